@@ -1,4 +1,4 @@
-// Workmanager is a work queue for iterated SHA-512.
+// Workmanager runs programs on many inputs, on this machine and on EC2. README.md has the manual.
 package main
 
 import (

@@ -11,9 +11,10 @@ import (
 
 // Row is a job's row as it travels between the nodes.
 type Row struct {
-	Job  Job
-	LSeq LSeq   // at the sender
-	Ext  []byte // fields that this release does not know, kept verbatim
+	Job   Job
+	LSeq  LSeq   // at the sender
+	Ext   []byte // fields that this release does not know, kept verbatim
+	Brief *Brief // of a job of a kind
 }
 
 // Cursor is how far a node has read its peer's feed: up to At and, during a
@@ -168,6 +169,7 @@ func Receive(here *Row, in Row, floor time.Time) Arrival {
 	now := in
 	if here != nil {
 		now.Job, now.Ext, now.LSeq = Merge(here.Job, in.Job), mergeExt(here.Ext, in.Ext), here.LSeq
+		now.Brief = mergeBriefs(here, &in, &now.Job)
 		if Diverge(here.Job, in.Job) || disagreeRungs(here.Job, in.Job) && cmpWork(here.Job, in.Job) == 0 {
 			now.Job, _ = now.Job.Distrust() // this is replicated to the sender, which rolls back its row too
 		}
@@ -178,12 +180,12 @@ func Receive(here *Row, in Row, floor time.Time) Arrival {
 	}
 	now.Job, _ = now.Job.Raised(floor)
 	if now.Job.Purged {
-		now.Ext = nil
+		now.Ext, now.Brief = nil, nil
 	}
 	return Arrival{
 		Row:     now,
-		Changed: here == nil || !now.Job.Equal(here.Job) || !bytes.Equal(now.Ext, here.Ext),
-		Echo:    now.Job.Equal(in.Job) && bytes.Equal(now.Ext, in.Ext) || broken(RuleEcho),
+		Changed: here == nil || !now.Job.Equal(here.Job) || !bytes.Equal(now.Ext, here.Ext) || !now.Brief.equal(here.Brief),
+		Echo:    now.Job.Equal(in.Job) && bytes.Equal(now.Ext, in.Ext) && now.Brief.equal(in.Brief) || broken(RuleEcho),
 	}
 }
 

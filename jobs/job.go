@@ -51,6 +51,10 @@ type Job struct {
 	DoneAt   time.Time
 	Pulled   bool // handed out by a consuming pull
 	Purged   bool // erased by its owner
+	// Missing: it was accepted, and its input was only on a disk that is gone. Its rank is
+	// Failed, and any other row of the job wins over it. Expired: its output is not kept
+	// any more. Both are for jobs of kinds.
+	Missing, Expired bool
 
 	Checkpoint Progress // if Open; Done is 0 if there is none
 	Attempts   uint32   // leases given
@@ -150,6 +154,7 @@ type Outcome struct {
 	Ticket     string // of the lease that an Order asked for, "" if there is none
 	LSeq       LSeq   // of its row
 	Durability Durability
+	Task       *Task // of a job of a kind after a report of its worker
 	Err        error // of this job only; the rest of the batch continues
 }
 

@@ -12,12 +12,13 @@ import (
 //
 //   - purged over not purged, before all else: v1 is erased, so nothing shows
 //     which state belongs to which work;
+//   - a job whose input is on some disk over one that is missing its input;
 //   - the work (v1, iterations): if it differs, the smaller wins with its own
 //     state, a conflict of keys that [Conflict] reports;
 //   - a final rank: completed over cancelled, and both over all else. Of rows
 //     that may still change, the later retry, and then failed over open;
-//   - at one rank the verified result, then the smaller bytes, then the earlier
-//     end;
+//   - at one rank the verified result, then the smaller bytes, then the one whose
+//     output has expired, then the earlier end;
 //   - the restarts of one work: the higher number, and with it the results
 //     since: the checkpoint and the kept checkpoints of that row;
 //   - the checkpoint, while open: the furthest, then the most lost workers, of
@@ -32,7 +33,7 @@ func Merge(a, b Job) Job {
 	if cmpState(a, b) < 0 {
 		m = b
 	}
-	if a.Purged == b.Purged && cmpWork(a, b) == 0 {
+	if a.Purged == b.Purged && a.Missing == b.Missing && cmpWork(a, b) == 0 {
 		m.Keep, m.Rungs = a.Keep, a.Rungs
 		if cmpRungs(a, b) < 0 {
 			m.Keep, m.Rungs = b.Keep, b.Rungs
@@ -86,7 +87,7 @@ func Conflict(a, b Job) bool {
 // wrong: an alarm that recomputing must resolve. So is a value that may have
 // been computed from a checkpoint that the other row has rolled back.
 func Disagree(a, b Job) bool {
-	return !a.Purged && !b.Purged && cmpWork(a, b) == 0 &&
+	return a.Kind == "" && !a.Purged && !b.Purged && cmpWork(a, b) == 0 &&
 		(a.Rank == Completed && b.Rank == Completed && a.Result != b.Result || disagreeRungs(a, b) || outdated(a, b) || outdated(b, a))
 }
 
@@ -112,14 +113,23 @@ func cmpState(a, b Job) int {
 	}
 	return cmp.Or(
 		CompareBool(a.Purged, b.Purged),
+		cmpMissing(a, b),
 		-cmpWork(a, b),
 		cmpRetries(a, b),
 		cmp.Compare(a.Rank, b.Rank),
 		CompareBool(a.Verified, b.Verified),
 		-bytes.Compare(a.Result[:], b.Result[:]),
+		CompareBool(a.Expired, b.Expired),
 		-cmp.Compare(a.Err, b.Err),
 		-a.DoneAt.Compare(b.DoneAt),
 	)
+}
+
+func cmpMissing(a, b Job) int {
+	if broken(RuleMissingLoses) {
+		return 0
+	}
+	return -CompareBool(a.Missing, b.Missing)
 }
 
 func cmpWork(a, b Job) int {

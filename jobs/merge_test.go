@@ -53,10 +53,58 @@ func (s *source) job() jobs.Job {
 		j.Verified = s.n(3) == 1
 		j.Pulled = s.n(2) == 1
 	}
+	if s.n(4) == 1 { // a job of a kind, which has no chain
+		j.Kind, j.Iterations, j.Keep, j.Rungs, j.ResumedFrom, j.Restarts, j.Checkpoint, j.Lost, j.Verified = "k", 1, 0, "", 0, 0, jobs.Progress{}, 0, false
+		switch s.n(4) {
+		case 1:
+			j = j.Miss(s.at())
+		case 2:
+			j, _ = j.Expire()
+		}
+	}
 	if s.n(4) == 1 {
 		j, _ = j.Purge(s.at())
 	}
 	return j
+}
+
+// row draws a row of a job of a kind with its brief.
+func (s *source) row() jobs.Row {
+	j := s.job()
+	for j.Kind == "" && len(*s) > 0 {
+		j = s.job()
+	}
+	r := jobs.Row{Job: j}
+	if j.Kind == "" || j.Purged {
+		return r
+	}
+	b := &jobs.Brief{Name: string(rune('a' + s.n(2))), Retries: s.n(2), Needs: jobs.Needs{Cores: s.n(2)}, Action: []byte{j.V1[63]}}
+	if j.Rank == jobs.Completed {
+		b = b.With(int64(j.Result[63]), string(rune('a'+s.n(3))))
+	}
+	r.Brief = b
+	return r
+}
+
+// TestBriefLaws: what travels with the row of a job of a kind is merged by the same laws, so
+// that two nodes hold the same whatever came first.
+func TestBriefLaws(t *testing.T) {
+	random, b := rand.New(rand.NewPCG(3, 4)), make([]byte, 512)
+	merge := func(a, b jobs.Row) jobs.Row { return jobs.Receive(&a, b, time.Time{}).Row }
+	equal := func(a, b jobs.Row) bool { return !jobs.Receive(&a, b, time.Time{}).Changed && a.Job.Equal(b.Job) }
+	for range tier.Of(20_000, 500_000) {
+		for i := 0; i < len(b); i += 8 {
+			binary.LittleEndian.PutUint64(b[i:], random.Uint64())
+		}
+		s := source(b)
+		x, y, z := s.row(), s.row(), s.row()
+		if xy, yx := merge(x, y), merge(y, x); !equal(xy, yx) || !equal(yx, xy) {
+			t.Fatalf("x = %+v %+v\ny = %+v %+v\nx, y: %+v\ny, x: %+v", x, x.Brief, y, y.Brief, xy.Brief, yx.Brief)
+		}
+		if l, r := merge(merge(x, y), z), merge(x, merge(y, z)); !equal(l, r) || !equal(r, l) {
+			t.Fatalf("x = %+v %+v\ny = %+v %+v\nz = %+v %+v\n(xy)z: %+v\nx(yz): %+v", x, x.Brief, y, y.Brief, z, z.Brief, l.Brief, r.Brief)
+		}
+	}
 }
 
 // FuzzMerge checks the laws of a join (J6) and that no state falls (J1).
@@ -103,7 +151,7 @@ func laws(t *testing.T, b []byte) {
 	if again := jobs.Merge(xy, x); again != xy {
 		t.Errorf("Merge is not inflationary: Merge(%+v, %+v) = %+v", xy, x, again)
 	}
-	if x.V1 == y.V1 && x.Iterations == y.Iterations && x.Purged == y.Purged {
+	if x.V1 == y.V1 && x.Iterations == y.Iterations && x.Purged == y.Purged && x.Missing == y.Missing {
 		if top := max(x.Rank, y.Rank); xy.Rank < top && (x.Retries == y.Retries || top > jobs.Failed) {
 			t.Errorf("J1: Merge of ranks %v and %v is %v", x.Rank, y.Rank, xy.Rank)
 		}
@@ -121,7 +169,7 @@ func laws(t *testing.T, b []byte) {
 	if !xy.Purged && x.V1 == y.V1 && x.Iterations == y.Iterations && x.Keep == y.Keep && x.Restarts == y.Restarts && xy.Rungs.Len() != max(x.Rungs.Len(), y.Rungs.Len()) {
 		t.Errorf("Merge of %d and %d kept checkpoints has %d", x.Rungs.Len(), y.Rungs.Len(), xy.Rungs.Len())
 	}
-	if x.V1 == y.V1 && x.Iterations == y.Iterations && !xy.Purged {
+	if x.V1 == y.V1 && x.Iterations == y.Iterations && !xy.Purged && x.Missing == y.Missing {
 		if xy.Retries != max(x.Retries, y.Retries) {
 			t.Errorf("Merge of %d and %d retries has %d", x.Retries, y.Retries, xy.Retries)
 		}

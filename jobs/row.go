@@ -81,6 +81,8 @@ func (j Job) Hash() int64 {
 	if j.Kind != "" { // likewise
 		u(1 << 34)
 		s(j.Kind)
+		f(j.Missing)
+		f(j.Expired)
 	}
 	sum := sha256.Sum256(b)
 	return int64(binary.LittleEndian.Uint64(sum[:8]))

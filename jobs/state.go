@@ -178,10 +178,37 @@ func (j Job) Cancel(now time.Time) (Job, bool) {
 	return j.end(Cancelled, now), true
 }
 
+// Miss records that the input of a job that this node has never had is on no disk any more:
+// it has ended, and whoever sends it again opens it.
+func (j Job) Miss(now time.Time) Job {
+	j = j.end(Failed, now)
+	j.Missing, j.Err, j.Result, j.Retries = true, "its input was only on a disk that is gone: submit it again", Value{}, 0
+	return j
+}
+
+// Resend opens a job again whose input was missing: it was submitted again.
+func (j Job) Resend(now time.Time) (Job, bool) {
+	if !j.Missing || j.Purged {
+		return j, false
+	}
+	j.Rank, j.Err, j.DoneAt, j.Missing = Open, "", time.Time{}, false
+	j.GCAfter = later(j.GCAfter, now)
+	return j, true
+}
+
+// Expire records that the output of a completed job is not kept any more.
+func (j Job) Expire() (Job, bool) {
+	if j.Kind == "" || j.Rank != Completed || j.Purged || j.Expired {
+		return j, false
+	}
+	j.Expired = true
+	return j, true
+}
+
 // Retry reopens a failed job. It resumes from the last kept checkpoint, or from
 // v1. A job that was cancelled was withdrawn by its owner and stays cancelled.
 func (j Job) Retry(now time.Time) (Job, bool) {
-	if j.Rank != Failed || j.Purged || j.Retries == math.MaxUint32 {
+	if j.Rank != Failed || j.Purged || j.Missing || j.Retries == math.MaxUint32 {
 		return j, false
 	}
 	j.Rank, j.Err, j.DoneAt = Open, "", time.Time{}
@@ -214,7 +241,7 @@ func (j Job) Purge(now time.Time) (Job, bool) {
 	j, _ = j.Cancel(now)
 	j.V1, j.Result, j.Checkpoint = Value{}, Value{}, Progress{}
 	j.Keep, j.Rungs, j.ResumedFrom, j.Restarts, j.Retries = 0, "", 0, 0, 0
-	j.Verified, j.Purged = false, true
+	j.Verified, j.Missing, j.Expired, j.Purged = false, false, false, true
 	return j, true
 }
 

@@ -80,10 +80,12 @@ func CheckName(where, name string) error {
 
 // Action is what a job of a kind does. Its canonical form is JSON, see Encode.
 type Action struct {
-	Kind  string            `json:"kind"`
-	Args  []Arg             `json:"args,omitempty"`
-	Env   map[string]string `json:"env,omitempty"`
-	Input string            `json:"input,omitempty"` // SHA-512 of its standard input, in hexadecimal; "" if that is empty
+	Kind    string            `json:"kind"`
+	Program string            `json:"program,omitempty"` // its name, or the path of the file that it is; "" if it is called as the kind
+	Args    []Arg             `json:"args,omitempty"`
+	Env     map[string]string `json:"env,omitempty"`
+	Input   string            `json:"input,omitempty"` // SHA-512 of its standard input, in hexadecimal; "" if that is empty
+	Files   []ActionFile      `json:"files,omitempty"` // that come along, by their paths
 }
 
 // Arg is an argument of a program: mostly text, but any bytes without a zero may be one.
@@ -133,7 +135,7 @@ func (a Action) Encode() ([]byte, error) {
 	}
 	if len(b) > MaxActionBytes {
 		return nil, Invalid("body", "args", "value_error.any_str.max_length",
-			"the arguments and variables have %d bytes, at most %d are allowed; send what is long as the input", len(b), MaxActionBytes)
+			"the arguments, variables and the list of files have %d bytes, at most %d are allowed; send what is long as the input, and many files as one archive", len(b), MaxActionBytes)
 	}
 	return b, nil
 }
@@ -154,8 +156,10 @@ type Order struct {
 	Name     string
 	Priority int
 	Retries  int // how often a failure is tried again
-	Action   Action
-	Input    Upload // nil: empty
+	Needs    Needs
+	Action   Action      // its Input and Files are those of the order
+	Input    Upload      // nil: empty
+	Files    []OrderFile // that come along
 
 	// Worker gets the job at once, for TTL, if that is not 0: its submitter does it. So
 	// it does with one that exists, unless that has ended or another worker has it.
@@ -169,10 +173,19 @@ func (o *Order) Job() (Job, []byte, error) {
 	if o.Input != nil && o.Input.Content().Size > 0 {
 		a.Input = o.Input.Content().Sum.String()
 	}
-	for _, err := range []error{CheckKind("body", a.Kind), CheckName("body", o.Name)} {
+	a.Files = nil
+	for _, f := range o.Files {
+		c := f.Upload.Content()
+		a.Files = append(a.Files, ActionFile{Path: f.Path, Sum: c.Sum.String(), Size: c.Size, Executable: f.Executable})
+	}
+	slices.SortFunc(a.Files, func(a, b ActionFile) int { return strings.Compare(a.Path, b.Path) })
+	for _, err := range []error{CheckKind("body", a.Kind), CheckName("body", o.Name), a.checkFiles()} {
 		if err != nil {
 			return Job{}, nil, err
 		}
+	}
+	if err := o.Needs.Check("body"); err != nil {
+		return Job{}, nil, err
 	}
 	if o.Retries < 0 || o.Retries > MaxRetries {
 		return Job{}, nil, Invalid("body", "retries", "value_error.number", "%d is not from 0 to %d", o.Retries, MaxRetries)
@@ -197,7 +210,8 @@ type Task struct {
 	Failures   int     `json:"failures,omitempty"` // since it was submitted, or retried by hand
 	Returned   bool    `json:"returned,omitempty"` // the latest worker has given the job back, so its lease is over for good
 	Done       float64 `json:"done,omitempty"`     // of the present run, 0 to 1, as its worker says
-	Tries      []Try   `json:"tries,omitempty"`    // the latest runs that have ended, the oldest first
+	Needs      Needs   `json:"needs,omitzero"`
+	Tries      []Try   `json:"tries,omitempty"` // the latest runs that have ended, the oldest first
 
 	Action []byte `json:"-"` // canonical JSON
 
@@ -298,8 +312,9 @@ func (t Task) FailedAt(worker string) bool {
 
 // LeaseQuery asks for a job of a kind.
 type LeaseQuery struct {
-	Kind   string
+	Kind   string // "" for any, of the jobs of one owner
 	Owner  string // whose jobs, "" for all
+	Has    Needs  // what the worker has; 0 and "" are no limit
 	Worker string // who asks, "" if it has no name
 	TTL    time.Duration
 	Wait   time.Duration
@@ -310,6 +325,18 @@ type TaskLease struct {
 	Job    Job
 	Task   Task
 	Ticket string
+}
+
+// TaskReport is what a worker says of a job that it has or had: it gives an output, or gives
+// the job back, or has failed. With none of these it only keeps Stderr.
+type TaskReport struct {
+	Ticket string
+	Output Upload // an empty one is an output, too
+	Type   string // media type of Output, "" if unknown
+	Back   bool   // others get the job, and nothing is counted
+	Error  string // why there is no output
+	Final  bool   // no other try can help
+	Stderr []byte // the end of what the program said; nil leaves what there is
 }
 
 // File is a content to read. Its reader must be closed.

@@ -59,6 +59,9 @@ type Config struct {
 	Clients string `flag:"clients" validate:"oneof=own all"`
 	// DataDir holds the database; only one process at a time may use it.
 	DataDir string `flag:"data-dir" validate:"required"`
+	// Inbox is a folder, on the disk of DataDir, from which callers may hand over outputs by
+	// name; "" is none. Only for a node at a socket that nobody but its user can open.
+	Inbox string
 	// Binaries is a folder with this program for other architectures, which instances
 	// download from the node: workmanager-linux-amd64, workmanager-linux-arm64.
 	Binaries string `flag:"binaries"`

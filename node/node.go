@@ -99,9 +99,9 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	}()
 	opt := store.Options{
 		Node: cfg.Name, Now: parts.Now, Limits: cfg.Limits, Log: parts.Log, DSN: parts.StoreDSN, KeepContents: cfg.KeepOutputs,
-		OnReady: func(kind string) {
+		OnReady: func(kind, owner string) {
 			if n.tasks != nil { // not while it opens
-				n.tasks.Ready(kind)
+				n.tasks.Ready(kind, owner)
 			}
 		},
 	}
@@ -140,7 +140,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		return nil, errors.Join(err, n.listener.Close(), st.Close())
 	}
 	n.pair, n.stepped = n.queue.Pair(), n.queue.SteppedAt
-	n.tasks = tasks.New(tasks.Config{Store: st, Alone: n.alone, Job: n.queue.Job, Max: cfg.Limits.InputBytes, Now: parts.Now, Log: parts.Log})
+	n.tasks = tasks.New(tasks.Config{Store: st, Alone: n.alone, Job: n.queue.Job, Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, Now: parts.Now, Log: parts.Log})
 	deps := fleet.Deps{
 		Node: cfg.Name, Cluster: cfg.Cluster, DataDir: cfg.DataDir, URL: n.ownURL(cfg.Advertise), Advertise: cfg.Advertise,
 		CAFile: cmp.Or(cfg.Keys.CA, filepath.Join(cfg.Keys.Dir, keys.CAFile)), Keys: n.keys, Programs: n.programs,
@@ -158,7 +158,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	statusConfig := status.Config{
 		Node: cfg.Name, Version: Version(), ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // as crypto/ed25519 says
 		StartedAt: parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
-		Now: parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Kinds: n.tasks.Kinds,
+		Now: parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
 	}
 	if n.keys != nil {
 		statusConfig.Expiry = n.keys.Expiry

@@ -85,6 +85,7 @@ func (e *Engine) recordRequest(ctx context.Context, req Request) error {
 	}
 	e.state.asked(now, good, e.tail.last, req.Complete)
 	e.release(good)
+	e.releaseEffects(req.Effects)
 	if was == SessionSync && e.state.session != SessionSync {
 		e.leaveSync()
 	}

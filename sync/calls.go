@@ -95,18 +95,7 @@ func serveCall[In any](e *Engine, w http.ResponseWriter, r *http.Request, who fu
 		e.writeError(w, e.refuse(&Refusal{RefusedMalformed, err.Error()}))
 		return
 	}
-	id := who(&in).identity()
-	no := checkCertificate(r, id.Node)
-	if no == nil {
-		no = e.checkIdentity(id)
-	}
-	if no == nil {
-		no = e.rejectTwin(id)
-	}
-	if no == nil && e.store.Reading().Peer != id.Node { // only a request for the feed introduces a peer
-		no = &Refusal{RefusedStranger, fmt.Sprintf("node %s is not the peer of %s", id.Node, e.cfg.Node)}
-	}
-	if no != nil {
+	if no := e.checkCaller(r, who(&in).identity()); no != nil {
 		e.writeError(w, e.refuse(no))
 		return
 	}
@@ -121,6 +110,21 @@ func serveCall[In any](e *Engine, w http.ResponseWriter, r *http.Request, who fu
 		return
 	}
 	writeBody(w, body)
+}
+
+// checkCaller refuses a call that is not the peer's.
+func (e *Engine) checkCaller(r *http.Request, id Identity) *Refusal {
+	no := checkCertificate(r, id.Node)
+	if no == nil {
+		no = e.checkIdentity(id)
+	}
+	if no == nil {
+		no = e.rejectTwin(id)
+	}
+	if no == nil && e.store.Reading().Peer != id.Node { // only a request for the feed introduces a peer
+		no = &Refusal{RefusedStranger, fmt.Sprintf("node %s is not the peer of %s", id.Node, e.cfg.Node)}
+	}
+	return no
 }
 
 // foundJob is a job as its home knows it.

@@ -68,6 +68,7 @@ type Host interface {
 type Engine struct {
 	cfg   Config
 	store Store
+	held  Contents // nil if the store keeps no contents
 	host  Host
 	now   func() time.Time
 	log   *slog.Logger
@@ -91,6 +92,7 @@ type Engine struct {
 	count      counters
 	compare    compareState
 	shared     shared // state of sharing quarantines
+	effects    effects
 	twins      twins
 
 	fleetLast []byte    // the scheduler's data, as last sent
@@ -148,6 +150,7 @@ func New(cfg Config, store Store, host Host) *Engine {
 		news:       store.Head(),
 	}
 	e.tail.from, e.tail.last = e.news, e.news
+	e.held, _ = store.(Contents)
 	e.wire.init(e)
 	e.state.barrier = e.paired()
 	e.peer.api = store.Reading().API

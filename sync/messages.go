@@ -37,10 +37,14 @@ type Request struct {
 	Durable  jobs.Cursor
 	WordOf   jobs.ID // the boot that issued the ack token, zero for none
 	Word     uint64  // the newest ack token that the sender has received
-	Unlisted bool    // the sender's gossip does not list the receiver, which should join again
-	Wait     time.Duration
-	Rows     int
-	Bytes    int
+	// Effects are rows of this feed which name contents, and are in effect at the sender
+	// since its last request that was answered. They end with the EffectsTo-th.
+	Effects   []jobs.Effect
+	EffectsTo uint64
+	Unlisted  bool // the sender's gossip does not list the receiver, which should join again
+	Wait      time.Duration
+	Rows      int
+	Bytes     int
 }
 
 // Confirmed returns the cursor that covers the rows on the sender's disk.

@@ -21,6 +21,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	var gossipErr error
 	all.Go(func() { e.tick(ctx) })
 	all.Go(func() { e.follow(ctx) })
+	all.Go(func() { e.fetchContents(ctx) })
 	all.Go(func() { e.rounds(ctx) })
 	all.Go(func() { e.takeCopies(ctx) })
 	if e.gossip != nil {

@@ -38,6 +38,7 @@ func (e *Engine) Handler() http.Handler {
 func (e *Engine) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /peer/changes":     e.serveChanges,
+		"POST /peer/content":    e.serveContent,
 		"POST /peer/gc":         e.serveFloor,
 		"POST /peer/steal":      e.serveSteal,
 		"POST /peer/leased":     e.serveLeased,

@@ -7,6 +7,22 @@ import (
 	"workmanager/jobs"
 )
 
+// Contents is the part of a store that keeps the contents of jobs of kinds. One that has none
+// of it has no such jobs.
+type Contents interface {
+	// Parked reports whether the last version of a job that the peer has sent waits for
+	// its contents.
+	Parked(id jobs.ID) bool
+	// Parks reports whether there is any such version.
+	Parks() bool
+	// Wants returns what parked versions lack, the smallest first, at most so many.
+	Wants(ctx context.Context, most int) ([]jobs.Want, error)
+	// Offer answers a want of the peer. The caller must close the body.
+	Offer(ctx context.Context, w jobs.Want) (jobs.Offer, error)
+	// Got takes the peer's answer to a want, and returns the rows that it changed.
+	Got(ctx context.Context, w jobs.Want, o jobs.Offer) ([]jobs.Changed, error)
+}
+
 // Store is the part of a store that replication needs. A *store.Store fits. Its
 // methods are safe for concurrent use.
 type Store interface {

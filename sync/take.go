@@ -15,7 +15,8 @@ func (e *Engine) Ask() Request {
 	r := e.store.Reading()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return Request{Identity: e.me, Cursor: r.Cursor, Complete: e.state.complete, Now: e.now(),
+	told, to := e.effects.next()
+	return Request{Identity: e.me, Effects: told, EffectsTo: to, Cursor: r.Cursor, Complete: e.state.complete, Now: e.now(),
 		WordOf: e.peer.ackTokenBoot, Word: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: maxPark, Rows: maxChunkRows, Bytes: maxChunkBytes}
 }
 
@@ -66,12 +67,17 @@ func (e *Engine) Take(ctx context.Context, req Request, reply Reply) error {
 			return err
 		}
 	}
+	_, current := e.store.Reading().Take(c) // a late chunk does not say what is in effect now
 	changed, err := e.store.Receive(ctx, c)
 	now := e.now()
 	e.mu.Lock()
 	e.state.committing = false
 	if err == nil {
 		e.state.heard = now
+		e.effects.told(req.EffectsTo)
+		if current {
+			e.tellEffects(c.Rows)
+		}
 		if reply.End.Word > 0 {
 			e.peer.ackToken, e.peer.ackTokenBoot = reply.End.Word, h.Boot
 		}

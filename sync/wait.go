@@ -25,6 +25,8 @@ type waiter struct {
 	w        *Wait
 	id       jobs.ID
 	lseq     jobs.LSeq // 0: not assigned yet
+	named    bool      // the row names contents: the peer says when it is in effect
+	rank     jobs.Rank // of the row
 	ackToken uint64    // not confirmed before the peer has returned this ack token
 	at       int       // index in the heap, -1 outside
 	both     bool
@@ -79,8 +81,19 @@ func (e *Engine) Stamped(changed []jobs.Changed) {
 			if it.lseq > 0 && jobs.Broken(jobs.RuleWaitFollowsRow) {
 				continue
 			}
+			e.name(it, &changed[i].Row)
 			e.waiters.move(it, changed[i].LSeq)
 		}
+	}
+}
+
+// name notes what the peer has to confirm: the row, or with its contents. An effect says not
+// of which version it is, so one that is told before this one was sent does not count; mu is
+// held.
+func (e *Engine) name(it *waiter, r *jobs.Row) {
+	it.named, it.rank = len(r.Contents()) > 0 && !jobs.Broken(jobs.RuleEffectIsTold), r.Job.Rank
+	if it.named {
+		it.ackToken = e.issueToken()
 	}
 }
 
@@ -199,7 +212,7 @@ func (e *Engine) release(c jobs.Cursor) {
 	var later []*waiter // in the range of a backfill that is not read yet
 	for len(ws.heap) > 0 && ws.heap[0].lseq <= max(c.At, c.BackAt) {
 		it := ws.heap[0]
-		if c.Covers(it.lseq) && it.ackToken <= e.ackedToken {
+		if !it.named && c.Covers(it.lseq) && it.ackToken <= e.ackedToken {
 			e.state.timeouts = 0
 			ws.end(it, true)
 			continue

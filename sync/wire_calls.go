@@ -1,6 +1,7 @@
 package sync
 
 import (
+	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -40,6 +41,7 @@ const (
 	askWordOf      = "word_of"
 	askWord        = "word"
 	askDone        = "done_" // begins the names of Durable
+	askEffects     = "effects"
 )
 
 // encodeRequest returns q as the query of GET /peer/changes.
@@ -87,6 +89,13 @@ func encodeRequest(q Request) url.Values {
 		v.Set(askWordOf, hex.EncodeToString(q.WordOf[:]))
 		number(askWord, int64(q.Word))
 	}
+	if len(q.Effects) > 0 {
+		b := make([]byte, 0, len(q.Effects)*effectBytes)
+		for _, f := range q.Effects {
+			b = append(append(b, f.ID[:]...), byte(f.Rank))
+		}
+		v.Set(askEffects, base64.RawURLEncoding.EncodeToString(b))
+	}
 	flag(askUnlisted, q.Unlisted)
 	number(askWait, max(q.Wait.Microseconds(), 0))
 	number(askRows, int64(q.Rows))
@@ -116,6 +125,7 @@ func decodeRequest(v url.Values) (Request, error) {
 		q.Durable = p.cursor(askDone)
 	}
 	q.WordOf, q.Word = p.id(askWordOf), uint64(p.number(askWord, math.MaxInt64))
+	q.Effects = p.effects(askEffects)
 	q.Unlisted = p.flag(askUnlisted)
 	wait := p.number(askWait, math.MaxInt64)
 	rows, size := p.number(askRows, math.MaxInt64), p.number(askBytes, math.MaxInt64)
@@ -165,6 +175,29 @@ func (p *params) cursor(prefix string) jobs.Cursor {
 		p.fail(prefix+askBackAt, "%d is above %s, %d", c.BackAt, prefix+askBackTo, c.BackTo)
 	}
 	return c
+}
+
+// effectBytes is the size of an effect: the ID of its job and its rank.
+const effectBytes = len(jobs.ID{}) + 1
+
+// effects decodes rows that are in effect at the peer.
+func (p *params) effects(name string) []jobs.Effect {
+	s, _ := p.get(name)
+	b, err := base64.RawURLEncoding.Strict().DecodeString(s)
+	if err != nil || len(b)%effectBytes != 0 || len(b) > maxEffects*effectBytes {
+		p.fail(name, "%.40q is no list of at most %d rows", s, maxEffects)
+		return nil
+	}
+	var list []jobs.Effect
+	for ; len(b) > 0; b = b[effectBytes:] {
+		f := jobs.Effect{ID: jobs.ID(b[:effectBytes-1]), Rank: jobs.Rank(b[effectBytes-1])}
+		if f.Rank > jobs.Completed {
+			p.fail(name, "%d is no rank", f.Rank)
+			return nil
+		}
+		list = append(list, f)
+	}
+	return list
 }
 
 func (p *params) fail(name, format string, args ...any) {

@@ -79,7 +79,8 @@ func FuzzRow(f *testing.F) {
 		if len(again) > len(payload) {
 			t.Fatalf("%x grew to %x", payload, again)
 		}
-		m := jobs.Row{Job: jobs.Merge(r.Job, wireRows()["row_checkpoint"].Job)}
+		other := wireRows()["row_checkpoint"]
+		m := jobs.Receive(&other, r, time.Time{}).Row
 		if _, err := decodeRow(appendRowFields(nil, &m)); err != nil {
 			t.Fatalf("%+v merged: %+v: %v", r.Job, m.Job, err)
 		}
@@ -88,7 +89,8 @@ func FuzzRow(f *testing.F) {
 
 func FuzzRequest(f *testing.F) {
 	q := Request{Identity: wireIdentity(), Complete: true, Now: wireEpoch, Unlisted: true,
-		Cursor: jobs.Cursor{Boot: wireID(0x30), At: 20, SeenHead: 30, BackAt: 1, BackTo: 9}, Wait: time.Second, Rows: 500, Bytes: 1 << 19}
+		Cursor: jobs.Cursor{Boot: wireID(0x30), At: 20, SeenHead: 30, BackAt: 1, BackTo: 9}, Wait: time.Second, Rows: 500, Bytes: 1 << 19,
+		Effects: []jobs.Effect{{ID: wireID(0x40), Rank: jobs.Completed}, {ID: wireID(0x41)}}}
 	f.Add(encodeRequest(q).Encode())
 	f.Add(encodeRequest(Request{Identity: wireIdentity()}).Encode())
 	f.Add(string(encodeFloorRequest(FloorRequest{Identity: wireIdentity(), Floor: wireEpoch, Head: 9})))
@@ -97,7 +99,7 @@ func FuzzRequest(f *testing.F) {
 		if v, err := url.ParseQuery(s); err == nil {
 			if q, err := decodeRequest(v); err == nil {
 				again := encodeRequest(q)
-				if got, err := decodeRequest(again); err != nil || got != q {
+				if got, err := decodeRequest(again); err != nil || !reflect.DeepEqual(got, q) {
 					t.Fatalf("%q\ndecodes to     %+v\nencoded anew %q\ndecodes to     %+v, %v", s, q, again.Encode(), got, err)
 				}
 			}

@@ -2,6 +2,7 @@ package sync
 
 import (
 	"bytes"
+	"crypto/sha512"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -70,20 +72,29 @@ func wireRows() map[string]jobs.Row {
 	owned.Owner = "client-1"
 	restarted, _ := ahead.TakeBack(jobs.Progress{Done: 1 << 38, Value: wireValue(7)}, 0)
 	retried, _ := failed.Retry(wireEpoch.Add(2 * time.Minute))
+	work := wireKindRow(rand.New(rand.NewPCG(3, 4)), 1)
+	open, done, missing := work, work, work
+	open.Job.Home = ""
+	done.Job, _ = work.Job.Complete(wireValue(4), wireEpoch.Add(time.Hour))
+	done.Brief = work.Brief.With(1<<33, "text/plain")
+	missing.Job = work.Job.Miss(wireEpoch.Add(time.Hour))
 	return map[string]jobs.Row{
-		"row_retried":    {Job: retried, LSeq: 987665},
-		"row_owned":      {Job: owned, LSeq: 987663},
-		"row_restarted":  {Job: restarted, LSeq: 987664},
-		"row_kept":       {Job: keeping, LSeq: 987662},
-		"row_open":       {Job: born, LSeq: 987654},
-		"row_checkpoint": {Job: ahead, LSeq: 987655},
-		"row_completed":  {Job: completed, LSeq: 987656},
-		"row_pulled":     {Job: pulled, LSeq: 987657},
-		"row_failed":     {Job: failed, LSeq: 987658},
-		"row_cancelled":  {Job: cancelled, LSeq: 987659},
-		"row_purged":     {Job: purged, LSeq: 987660},
-		"row_one":        {Job: one, LSeq: 1},
-		"row_ext":        {Job: born, LSeq: 987661, Ext: []byte{29, 2, 0xAB, 0xCD, 0x81, 0x80, 0x01, 0}},
+		"row_kind":         open,
+		"row_kind_done":    done,
+		"row_kind_missing": missing,
+		"row_retried":      {Job: retried, LSeq: 987665},
+		"row_owned":        {Job: owned, LSeq: 987663},
+		"row_restarted":    {Job: restarted, LSeq: 987664},
+		"row_kept":         {Job: keeping, LSeq: 987662},
+		"row_open":         {Job: born, LSeq: 987654},
+		"row_checkpoint":   {Job: ahead, LSeq: 987655},
+		"row_completed":    {Job: completed, LSeq: 987656},
+		"row_pulled":       {Job: pulled, LSeq: 987657},
+		"row_failed":       {Job: failed, LSeq: 987658},
+		"row_cancelled":    {Job: cancelled, LSeq: 987659},
+		"row_purged":       {Job: purged, LSeq: 987660},
+		"row_one":          {Job: one, LSeq: 1},
+		"row_ext":          {Job: born, LSeq: 987661, Ext: []byte{60, 2, 0xAB, 0xCD, 0x81, 0x80, 0x01, 0}},
 	}
 }
 
@@ -142,7 +153,7 @@ func randomRow(rng *rand.Rand) jobs.Row {
 	}
 	r := jobs.Row{Job: j, LSeq: jobs.LSeq(rng.Int64N(math.MaxInt64))}
 	for range max(0, rng.IntN(6)-3) {
-		r.Ext = binary.AppendUvarint(r.Ext, 29+rng.Uint64N(1<<rng.UintN(60)))
+		r.Ext = binary.AppendUvarint(r.Ext, rowOutputType+1+rng.Uint64N(1<<rng.UintN(60)))
 		n := rng.IntN(300)
 		r.Ext = binary.AppendUvarint(r.Ext, uint64(n))
 		for range n {
@@ -154,7 +165,7 @@ func randomRow(rng *rand.Rand) jobs.Row {
 
 // same reports whether two rows are equal by ==, as the store compares them.
 func same(a, b jobs.Row) bool {
-	return a.Job == b.Job && a.LSeq == b.LSeq && bytes.Equal(a.Ext, b.Ext)
+	return a.Job == b.Job && a.LSeq == b.LSeq && bytes.Equal(a.Ext, b.Ext) && reflect.DeepEqual(a.Brief, b.Brief)
 }
 
 // oneFrame returns the only frame of stream.
@@ -216,4 +227,26 @@ func hexLines(b []byte) string {
 		fmt.Fprintf(&s, "%x\n", line)
 	}
 	return s.String()
+}
+
+// wireKindRow returns the row of an open job of a kind.
+func wireKindRow(rng *rand.Rand, id byte) jobs.Row {
+	a := jobs.Action{Kind: "resize", Args: []jobs.Arg{"-w", jobs.Arg(strings.Repeat("ü", 1+rng.IntN(100)))}}
+	if rng.IntN(2) == 0 {
+		a.Input = jobs.Value{byte(rng.Uint32())}.String()
+	}
+	for i := range rng.IntN(3) {
+		a.Files = append(a.Files, jobs.ActionFile{Path: fmt.Sprint("f", i), Sum: jobs.Value{byte(rng.Uint32())}.String(), Size: rng.Int64N(1 << 40)})
+	}
+	text, err := a.Encode()
+	if err != nil {
+		panic(err)
+	}
+	b := &jobs.Brief{Name: "a job", Retries: rng.IntN(jobs.MaxRetries + 1), Action: text, Input: rng.Int64N(1 << 40),
+		Needs: jobs.Needs{Cores: rng.IntN(9), Memory: rng.Int64N(jobs.MaxMemory), Timeout: time.Duration(rng.IntN(1e9)) * time.Microsecond, Arch: "arm64"}}
+	if err := b.Read(); err != nil {
+		panic(err)
+	}
+	j := jobs.Job{ID: wireID(id), V1: sha512.Sum512(text), Iterations: 1, Kind: a.Kind}.Born("node-a", wireEpoch, nil)
+	return jobs.Row{Job: j, Brief: b, LSeq: jobs.LSeq(rng.Int64N(1000))}
 }

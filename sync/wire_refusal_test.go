@@ -88,7 +88,21 @@ func TestImpossibleRowsAreRefused(t *testing.T) {
 		{"restarted", "row_restarted", func(f map[byte][]byte) { f[rowRestarted] = f[rowRestarted][1:] }},
 		{"restarted", "row_restarted", func(f map[byte][]byte) { copy(f[rowRestarted], make([]byte, 8)) }},
 		{"restarted", "row_restarted", func(f map[byte][]byte) { f[rowRestarted][7] = 1 }},
-		{"field 29", "row_open", func(f map[byte][]byte) { f[29] = make([]byte, maxExt-2) }},
+		{"kind", "row_kind", func(f map[byte][]byte) { f[rowKind] = []byte("a b") }},
+		{"action", "row_kind", func(f map[byte][]byte) { delete(f, rowKind); f[rowHome] = []byte("a"); f[rowIterations] = uvarint(2) }},
+		{"mark", "row_failed", func(f map[byte][]byte) { f[rowMark] = uvarint(markMissing) }},
+		{"mark", "row_kind", func(f map[byte][]byte) { f[rowMark] = uvarint(markMissing) }},
+		{"mark", "row_kind", func(f map[byte][]byte) { f[rowMark] = uvarint(markExpired) }},
+		{"mark", "row_kind", func(f map[byte][]byte) { f[rowMark] = uvarint(3) }},
+		{"iterations", "row_kind", func(f map[byte][]byte) { f[rowIterations] = uvarint(2) }},
+		{"action", "row_kind", func(f map[byte][]byte) { delete(f, rowAction) }},
+		{"action", "row_kind", func(f map[byte][]byte) { f[rowAction][1]++ }},
+		{"action", "row_purged", func(f map[byte][]byte) {
+			f[rowKind], f[rowIterations], f[rowName] = []byte("k"), uvarint(1), []byte("x")
+		}},
+		{"output", "row_kind", func(f map[byte][]byte) { f[rowOutput] = uvarint(1) }},
+		{"cores", "row_kind", func(f map[byte][]byte) { f[rowCores] = uvarint(jobs.MaxCores + 1) }},
+		{"field 60", "row_open", func(f map[byte][]byte) { f[60] = make([]byte, maxExt-2) }},
 	} {
 		r := valid[tc.row]
 		fields := map[byte][]byte{}
@@ -100,7 +114,7 @@ func TestImpossibleRowsAreRefused(t *testing.T) {
 		}
 		tc.edit(fields)
 		var b []byte
-		for key := range byte(32) {
+		for key := range byte(70) {
 			if val, ok := fields[key]; ok {
 				b = binary.AppendUvarint(append(b, key), uint64(len(val)))
 				b = append(b, val...)

@@ -68,6 +68,8 @@ var rowNames = []string{
 	rowPriority: "priority", rowKeep: "keep", rowResumedFrom: "resumed_from", rowRungs: "rungs",
 	rowOwner: "owner", rowRestarts: "restarts", rowRestarted: "restarted",
 	rowRetries: "retries",
+	rowKind:    "kind", rowMark: "mark", rowAction: "action", rowName: "name", rowTries: "tries", rowCores: "cores", rowMemory: "memory",
+	rowTimeout: "timeout", rowArch: "arch", rowInput: "input", rowOutput: "output", rowOutputType: "output_type",
 }
 
 // appendRow appends the frame of r.
@@ -124,6 +126,9 @@ func appendRowFields(b []byte, r *jobs.Row) []byte {
 		b = append(b, j.Checkpoint.Value[:]...)
 	}
 	b = appendUint(b, rowRetries, uint64(j.Retries))
+	if j.Kind != "" {
+		b = appendKind(b, r)
+	}
 	return append(b, r.Ext...)
 }
 
@@ -226,6 +231,8 @@ func (d *rowDecoder) decode(payload []byte) (jobs.Row, error) {
 			}
 			restarted.Done = binary.LittleEndian.Uint64(val)
 			copy(restarted.Value[:], val[8:])
+		case rowKind, rowMark, rowAction, rowName, rowTries, rowCores, rowMemory, rowTimeout, rowArch, rowInput, rowOutput, rowOutputType:
+			err = readKind(&r, key, val)
 		default:
 			if len(r.Ext)+len(raw) > maxExt {
 				return fmt.Errorf("more than %d bytes of fields that this release does not know", maxExt)
@@ -236,6 +243,9 @@ func (d *rowDecoder) decode(payload []byte) (jobs.Row, error) {
 	})
 	if err == nil {
 		err = checkRow(j, seen)
+	}
+	if err == nil {
+		err = checkKind(&r)
 	}
 	if err == nil {
 		err = takeRestarted(j, restarted, seen)
@@ -281,19 +291,19 @@ func checkRow(j *jobs.Job, seen uint64) error {
 		return errors.New("row: iterations: is missing")
 	case j.Origin == "":
 		return errors.New("row: origin: is missing")
-	case j.Home == "":
+	case j.Home == "" && j.Kind == "":
 		return errors.New("row: home: is missing")
 	case j.CreatedAt.IsZero(): // it would be the earliest in any merge
 		return errors.New("row: created_at: is missing")
 	case j.Purged && !j.Ended():
 		return errors.New("row: rank: open, but the job is purged")
-	case j.Iterations == 1 && !j.Ended():
+	case j.Iterations == 1 && !j.Ended() && j.Kind == "":
 		return errors.New("row: rank: open, but a job of one iteration is born completed")
 	case has(rowResult) && !completed:
 		return fmt.Errorf("row: result: is there, but the job is %s", shown(j))
 	case !has(rowResult) && completed:
 		return errors.New("row: result: is missing")
-	case completed && j.Iterations == 1 && j.Result != j.V1:
+	case completed && j.Iterations == 1 && j.Result != j.V1 && j.Kind == "":
 		return errors.New("row: result: is not v1, the value of one iteration")
 	case j.Verified && !completed:
 		return fmt.Errorf("row: verified: but the job is %s", shown(j))

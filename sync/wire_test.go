@@ -102,6 +102,43 @@ func TestRowRoundTrip(t *testing.T) {
 	}
 }
 
+// TestKindRowRoundTrip: rows of jobs of kinds arrive as they were sent, and so do their merges.
+func TestKindRowRoundTrip(t *testing.T) {
+	rng := rand.New(rand.NewPCG(5, 6))
+	var before jobs.Row
+	for n := range 5000 {
+		r := wireKindRow(rng, 1)
+		now := wireEpoch.Add(time.Duration(rng.IntN(1e9)) * time.Microsecond)
+		switch rng.IntN(6) {
+		case 0:
+			r.Job, _ = r.Job.Complete(jobs.Value{byte(rng.Uint32())}, now)
+			r.Brief = r.Brief.With(rng.Int64N(1<<40), "text/plain")
+			if rng.IntN(2) == 0 {
+				r.Job, _ = r.Job.Expire()
+			}
+		case 1:
+			r.Job, _ = r.Job.Fail("no", now)
+		case 2:
+			r.Job, _ = r.Job.Cancel(now)
+		case 3:
+			r.Job, _ = r.Job.Purge(now)
+			r.Brief = nil
+		case 4:
+			r.Job = r.Job.Miss(now)
+		}
+		sent := []jobs.Row{r}
+		if n > 0 {
+			sent = append(sent, jobs.Receive(&before, r, time.Time{}).Row)
+		}
+		for _, r := range sent {
+			if got, err := decodeRow(appendRowFields(nil, &r)); err != nil || !same(got, r) {
+				t.Fatalf("row %d: got %+v %+v, %v\nwant %+v %+v", n, got, got.Brief, err, r, r.Brief)
+			}
+		}
+		before = r
+	}
+}
+
 func TestTimesCompareWithTheStores(t *testing.T) {
 	for _, at := range []time.Time{{}, wireEpoch, wireEpoch.Add(999), time.Unix(-1, 1000), time.UnixMicro(0),
 		wireEpoch.In(time.FixedZone("", 3600)), time.Now()} {
@@ -170,7 +207,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 
 // unknown are fields of a later release, one with a key that is written longer
 // than it need be.
-var unknown = []byte{29, 0, 30, 3, 1, 2, 3, 0xA3, 0x00, 1, 9, 0xFF, 0xFF, 0x7F, 2, 7, 7, 29, 1, 5}
+var unknown = []byte{60, 0, 61, 3, 1, 2, 3, 0xC3, 0x00, 1, 9, 0xFF, 0xFF, 0x7F, 2, 7, 7, 60, 1, 5}
 
 func TestUnknownFieldsSurvive(t *testing.T) {
 	for name, r := range wireRows() {
@@ -306,7 +343,7 @@ func TestRequestRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		v.Set("added_later", "1")
-		if got, err := decodeRequest(v); err != nil || got != want {
+		if got, err := decodeRequest(v); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, %v, want %+v", got, err, want)
 		}
 	}

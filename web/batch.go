@@ -59,6 +59,8 @@ type batchRun struct {
 	ack        jobs.Ack
 	key        string // of the whole batch, "" for none
 	owner      string // of its jobs
+	worker     string // that gets the jobs of kinds at once, for ttl unless that is 0
+	ttl        time.Duration
 	spool      *spool
 
 	mu      sync.Mutex // guards what follows
@@ -79,6 +81,7 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) error {
 	}
 	p := params{r: r, limits: &s.cfg.Limits}
 	b := &batchRun{s: s, authorized: func() bool { return s.stillAuthorized(r) }, ack: p.ack(), key: p.key(), owner: jobs.OwnerOf(r.Context()), rc: controller(w)}
+	b.worker, b.ttl = p.leaseTo()
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
@@ -284,7 +287,7 @@ func (b *batchRun) parseLine(g *group, reader *lineReader, line int64, text []by
 			l.key = b.key + "/" + strconv.FormatInt(line, 10)
 		}
 		if l.order != nil {
-			l.order.key = l.key
+			l.order.key, l.order.Worker, l.order.TTL = l.key, b.worker, b.ttl
 			if err = b.s.identify(b.ctx, l.order); err == nil {
 				g.orders = append(g.orders, l.order)
 			} else {

@@ -193,6 +193,10 @@ func appendReply(b []byte, line int64, out *jobs.Outcome) []byte {
 	b = append(b, jobs.StateOf(out.Job.Rank, false)...)
 	b = append(b, `","durability":"`...)
 	b = append(b, out.Durability.String()...)
+	if out.Ticket != "" {
+		b = append(b, `","lease":"`...)
+		b = append(b, out.Ticket...)
+	}
 	if out.Existed {
 		return append(b, "\",\"existed\":true}\n"...)
 	}

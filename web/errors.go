@@ -53,6 +53,7 @@ var statuses = map[jobs.Code]struct {
 	jobs.CodeNoRoute:      {http.StatusNotFound, "no such route", 0},
 	jobs.CodeMisdirected:  {http.StatusMisdirectedRequest, "the request is for another host", 0},
 	jobs.CodeMethod:       {http.StatusMethodNotAllowed, "the route does not allow this method", 0},
+	jobs.CodeNotUploaded:  {http.StatusUnprocessableEntity, "a content is to be uploaded first", 0},
 	jobs.CodeLeaseEnded:   {http.StatusGone, "the lease has ended", 0},
 	jobs.CodeInternal:     {http.StatusInternalServerError, "internal error", 0},
 }

@@ -150,7 +150,8 @@ func FuzzRequests(f *testing.F) {
 		"PUT /enqueue?iterations=5&priority=3&ack=local", "POST /pullCompleted?top=10&consume=true", "GET /status", "POST /v1/jobs?iterations=5", "GET /v1/jobs?state=leased&limit=3&after=abc",
 		"GET /v1/jobs/" + id + "?wait=1ms", "GET /v1/jobs/" + id + "?wait=replicated", "DELETE /v1/jobs/" + id + "?purge=true", "GET /v1/jobs/" + id + "/checkpoints", "GET /v1/jobs/" + id + "/receipt", "GET /v1/results?after=x&limit=1&wait=0",
 		"PUT /enqueue?kind=k&name=n&arg=a&arg=b", "POST /v1/jobs?kind=k&retries=1", "PUT /v1/run/k?wait=1ms", "POST /v1/work/k?lease=10m&worker=w", "GET /v1/leases/x", "PUT /v1/leases/x", "POST /v1/leases/x?lease=1s",
-		"DELETE /v1/leases/x?reason=r&final=true", "PUT /v1/leases/x/stderr", "GET /v1/jobs/" + id + "/output", "GET /v1/results?kind=k",
+		"DELETE /v1/leases/x?reason=r&final=true", "PUT /v1/leases/x/stderr", "POST /v1/work", "POST /v1/work/k?cores=2&memory=1&arch=arm64", "GET /v1/leases/x/files/" + valueOf("x"), "PUT /v1/contents/" + valueOf("x"), "HEAD /v1/contents/" + valueOf("x"),
+		"POST /v1/leases", "POST /v1/outputs/drop", "POST /v1/jobs/" + id + "/lease?worker=w", "GET /v1/jobs/" + id + "/output", "GET /v1/results?kind=k",
 		"GET /v1/fleet", "POST /v1/fleet?do=drain&instance=i-1", "GET /metrics", "GET /assets/%2e%2e%2fx", "GET /v1/jobs/", "POST /login", "GET //v1/status", "OPTIONS /peer/x", "get /status", "GET /v1/results?limit=1_0&limit=%zz&%61fter=1",
 	} {
 		method, target, _ := strings.Cut(line, " ")
@@ -158,7 +159,7 @@ func FuzzRequests(f *testing.F) {
 		f.Add(method, target, "Idempotency-Key", "a b", []byte("data=x"))
 	}
 	f.Add("PUT", "/enqueue?iterations=5", "Content-Type", "multipart/form-data; boundary=\"", []byte("--\r\n"))
-	f.Add("POST", "/v1/jobs", "Content-Type", "application/json", []byte(`{"data":"QQ==","kind":"k","args":["a",{"base64":"/w=="}],"env":{"A":"b"},"retries":3,"name":"n"}`))
+	f.Add("POST", "/v1/jobs", "Content-Type", "application/json", []byte(`{"data":"QQ==","kind":"k","args":["a",{"base64":"/w=="}],"env":{"A":"b"},"retries":3,"name":"n","program":"p","files":[{"path":"a/b","sha512":"x","executable":true}],"cores":2,"memory":5,"timeout":1.5,"arch":"arm64"}`))
 	f.Add("PUT", "/enqueue?kind=k", "Content-Type", "multipart/form-data; boundary=b", []byte("--b\r\nContent-Disposition: form-data; name=file; filename=x\r\n\r\nx\r\n--b--"))
 	f.Add("PUT", "/enqueue?iterations=5", "Content-Encoding", "gzip", []byte("\x1f\x8b"))
 	f.Add("GET", "/", "Cookie", "workmanager=x; =;", []byte(nil))

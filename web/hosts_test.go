@@ -86,6 +86,12 @@ func TestHosts_every_route(t *testing.T) {
 		}
 		path = strings.NewReplacer("{$}", "", "{id}", "0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801", "{name}", "app.js", "{arch}", "amd64").Replace(path)
 		a := ask(method, path, "evil.example:5000")
+		if method == "HEAD" { // which has no body
+			if a.status != 421 {
+				t.Errorf("%s: %d, want 421", pattern, a.status)
+			}
+			continue
+		}
 		a.refused(t, 421, jobs.CodeMisdirected, `"evil.example:5000"`, "--allow-host evil.example")
 	}
 	if a := ask("GET", "/healthz", "localhost:1"); a.status != 200 {

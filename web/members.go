@@ -3,6 +3,7 @@ package web
 import (
 	"encoding/json"
 	"errors"
+	"strings"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -15,6 +16,7 @@ type members struct {
 	data   *upload.Data
 	job    api.SubmitJob
 	args   []jobs.Arg
+	needs  jobs.Needs
 	found  map[string]bool // members with a value that is not null
 	wrong  map[string]error
 	extra  []string // names that no job has
@@ -26,9 +28,9 @@ type members struct {
 
 // The members of a job, in the order in which errors name them.
 var (
-	memberNames = []string{"iterations", "key", "priority", "checkpoints", "kind", "name", "args", "env", "retries"}
+	memberNames = []string{"iterations", "key", "priority", "checkpoints", "kind", "name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}
 	chainOnly   = []string{"iterations", "checkpoints"}
-	kindOnly    = []string{"name", "args", "env", "retries"}
+	kindOnly    = []string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}
 )
 
 // maxMember bounds the text of a member other than data. Arguments of the most bytes that
@@ -114,6 +116,42 @@ func (m *members) decode(name string, raw []byte) (err error) {
 		if err = decodeField("body", name, raw, &m.job.Retries); err == nil && m.job.Retries != nil && (*m.job.Retries < 0 || *m.job.Retries > jobs.MaxRetries) {
 			err = jobs.Invalid("body", name, "value_error.number", "%d is not from 0 to %d", *m.job.Retries, jobs.MaxRetries)
 		}
+	case "program":
+		m.job.Program = ""
+		err = decodeField("body", name, raw, &m.job.Program)
+	case "files":
+		m.job.Files = nil
+		err = decodeField("body", name, raw, &m.job.Files)
+	case "cores", "memory", "timeout", "arch":
+		err = m.decodeNeed(name, raw)
+	}
+	return err
+}
+
+// decodeNeed decodes a member that says what a job needs of a machine.
+func (m *members) decodeNeed(name string, raw []byte) (err error) {
+	one := jobs.Needs{}
+	switch name {
+	case "cores":
+		m.needs.Cores = 0
+		err = decodeField("body", name, raw, &m.needs.Cores)
+		one.Cores = m.needs.Cores
+	case "memory":
+		m.needs.Memory = 0
+		err = decodeField("body", name, raw, &m.needs.Memory)
+		one.Memory = m.needs.Memory
+	case "timeout":
+		secs := 0.0
+		err = decodeField("body", name, raw, &secs)
+		m.needs.Timeout = durationOf(secs)
+		one.Timeout = m.needs.Timeout
+	case "arch":
+		m.needs.Arch = ""
+		err = decodeField("body", name, raw, &m.needs.Arch)
+		one.Arch = m.needs.Arch
+	}
+	if err == nil {
+		err = one.Check("body")
 	}
 	return err
 }
@@ -137,7 +175,7 @@ func (m *members) ofKind() error {
 func (m *members) finish(p *problems) api.SubmitJob {
 	for _, name := range m.extra {
 		p.add(jobs.Invalid("body", name, "value_error.extra",
-			"no such field; a job has data, iterations, key, priority and checkpoints, and one of a kind data, kind, name, args, env, retries, key and priority"))
+			"no such field; a job has data, iterations, key, priority and checkpoints, and one of a kind data, kind, key, priority, %s", strings.Join(kindOnly, ", ")))
 	}
 	if m.kind {
 		p.add(m.data.CheckOptionalInput())
@@ -176,7 +214,8 @@ func (m *members) refuse(p *problems, names []string, why func(in, name string) 
 // order returns the job of a kind. The kind is that of the query, if the body has none.
 func (m *members) order(kind string) *order {
 	o := &order{}
-	o.Action = jobs.Action{Kind: m.job.Kind, Args: m.args, Env: m.job.Env}
+	o.Action = jobs.Action{Kind: m.job.Kind, Program: m.job.Program, Args: m.args, Env: m.job.Env}
+	o.files, o.Needs = m.job.Files, m.needs
 	if !m.found["kind"] {
 		o.Action.Kind = kind
 	}

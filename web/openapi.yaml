@@ -31,8 +31,9 @@ info:
 
     **Work of your own.** A job may name a `kind` instead of iterations. Then its data is an
     input that is stored until the job has completed, a worker of yours leases it with
-    `POST /v1/work/{kind}` and gives an output, and `value` is the SHA-512 of that. No node ever
-    runs a program.
+    `POST /v1/work/{kind}` and gives an output, and `value` is the SHA-512 of that. Its program
+    and other files may come along: upload them by `PUT /v1/contents/{sha512}`. No node ever runs
+    a program.
 
     **Results.** A returned value never changes. `POST /pullCompleted` returns the newest ones,
     `GET /v1/results` returns all of them in order, after a cursor. Delivery is at least once:
@@ -100,6 +101,10 @@ paths:
         - $ref: '#/components/parameters/Name'
         - $ref: '#/components/parameters/Arg'
         - $ref: '#/components/parameters/Retries'
+        - $ref: '#/components/parameters/Cores'
+        - $ref: '#/components/parameters/Memory'
+        - $ref: '#/components/parameters/Timeout'
+        - $ref: '#/components/parameters/Arch'
         - $ref: '#/components/parameters/Priority'
         - $ref: '#/components/parameters/Checkpoints'
         - $ref: '#/components/parameters/Ack'
@@ -255,6 +260,10 @@ paths:
         - $ref: '#/components/parameters/Name'
         - $ref: '#/components/parameters/Arg'
         - $ref: '#/components/parameters/Retries'
+        - $ref: '#/components/parameters/Cores'
+        - $ref: '#/components/parameters/Memory'
+        - $ref: '#/components/parameters/Timeout'
+        - $ref: '#/components/parameters/Arch'
         - name: lease
           in: query
           description: >-
@@ -359,6 +368,15 @@ paths:
       parameters:
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
+        - &leaseNow
+          name: lease
+          in: query
+          description: >-
+            Lease the jobs of kinds to the caller at once, for so long: it does them itself. The
+            answer then has a `lease`, unless the job exists and has ended, or another worker has it.
+          schema: {type: string, minLength: 1}
+          example: 1m
+        - &leaseAs {name: worker, in: query, description: The name of that worker., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
       requestBody:
         required: true
         content:
@@ -751,6 +769,10 @@ paths:
         - $ref: '#/components/parameters/Arg'
         - $ref: '#/components/parameters/Priority'
         - $ref: '#/components/parameters/Retries'
+        - $ref: '#/components/parameters/Cores'
+        - $ref: '#/components/parameters/Memory'
+        - $ref: '#/components/parameters/Timeout'
+        - $ref: '#/components/parameters/Arch'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
       requestBody:
@@ -842,14 +864,18 @@ paths:
       parameters:
         - $ref: '#/components/parameters/Wait'
         - $ref: '#/components/parameters/Lease'
-        - name: worker
+        - $ref: '#/components/parameters/HasCores'
+        - $ref: '#/components/parameters/HasMemory'
+        - $ref: '#/components/parameters/HasArch'
+        - &workerName
+          name: worker
           in: query
           description: >-
             The worker's name, up to 100 visible ASCII characters, by default that of its token or
             its address. A job that failed at a worker goes to another first, if there is one.
           schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}
           example: w1
-      responses:
+      responses: &work
         '200':
           description: A job. The body is its input.
           headers:
@@ -868,13 +894,192 @@ paths:
               schema: {type: integer, minimum: 1}
             ETag: {$ref: '#/components/headers/ETag'}
           content: *bytes
-        '204': {description: No job of this kind waited or came within the wait.}
+        '204': {description: No such job waited or came within the wait.}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '422': {$ref: '#/components/responses/Invalid'}
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/work:
+    post:
+      tags: [work]
+      operationId: leaseAnyWork
+      summary: Take your next job of any kind.
+      description: |
+        As `POST /v1/work/{kind}`, for a worker that runs the programs that its jobs name, as
+        `workmanager worker --programs` does. It gets the jobs of its own client only, by its token.
+        Where no tokens are required the answer is 403: anybody could choose what the worker runs.
+      parameters:
+        - name: kind
+          in: query
+          description: Only your jobs of this kind.
+          schema: {$ref: '#/components/schemas/Kind'}
+        - $ref: '#/components/parameters/Wait'
+        - $ref: '#/components/parameters/Lease'
+        - $ref: '#/components/parameters/HasCores'
+        - $ref: '#/components/parameters/HasMemory'
+        - $ref: '#/components/parameters/HasArch'
+        - *workerName
+      responses: *work
+  /v1/contents/{sha512}:
+    parameters:
+      - $ref: '#/components/parameters/ContentPath'
+    head:
+      tags: [work]
+      operationId: hasContent
+      summary: Whether you have a content here.
+      description: |
+        It is there if you have uploaded it, or if a job of yours names it, and is then kept for
+        another hour. Knowing a hash is no right to a content: one that only others have is not there.
+      responses:
+        '200': {description: It is there; `Content-Length` is its size.}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    put:
+      tags: [work]
+      operationId: putContent
+      summary: Upload a file for jobs.
+      description: |
+        A program or another file that is to come along with jobs. Upload it once, then name it in
+        the `files` of each job:
+
+        `curl --fail -T model.bin "http://127.0.0.1:5000/v1/contents/$(sha512sum < model.bin | cut -c-128)"`
+
+        It is kept for an hour, and then for as long as a job needs it. After a restart of the node,
+        upload it again unless a job names it. Safe to repeat.
+      requestBody:
+        description: The bytes, at most 64 MiB unless the operator changed the limit.
+        content:
+          '*/*':
+            schema: {description: The raw bytes., contentMediaType: application/octet-stream}
+      responses:
+        '204': {description: It is there.}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422':
+          description: The bytes have another SHA-512 than the path says. Code `invalid`.
+          content: *problem
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
+  /v1/jobs/{id}/lease:
+    parameters:
+      - name: id
+        in: path
+        required: true
+        description: The job's id.
+        schema: {$ref: '#/components/schemas/ID'}
+    post:
+      tags: [work]
+      operationId: leaseJob
+      summary: Take one job of a kind, to do it yourself.
+      description: >-
+        The answer has `Workmanager-Lease`, unless the job has ended or another worker has it.
+      parameters:
+        - $ref: '#/components/parameters/Lease'
+        - *leaseAs
+      responses:
+        '200':
+          description: The job.
+          headers:
+            Workmanager-Lease:
+              description: The lease. Whoever has it may report on the job.
+              schema: {type: string, minLength: 1}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/Job'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/outputs/drop:
+    post:
+      tags: [work]
+      operationId: dropOutputs
+      summary: Delete the outputs of jobs that you have fetched.
+      description: As `DELETE /v1/jobs/{id}/output` does, for up to 1,000 jobs. Those without one stay as they are.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [ids]
+              additionalProperties: false
+              properties:
+                ids: {type: array, maxItems: 1000, items: {$ref: '#/components/schemas/ID'}}
+            example: {ids: [0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801]}
+      responses:
+        '200':
+          description: How many there were.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [dropped]
+                properties:
+                  dropped: {type: integer, minimum: 0}
+              example: {dropped: 1}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/leases:
+    post:
+      tags: [work]
+      operationId: reportWork
+      summary: Report on many leased jobs at once.
+      description: |
+        For many short jobs with small outputs. The body is NDJSON: one `WorkReport` a line, up to
+        1,000 lines and 16 MiB. The answer has one `BatchLine` for each, in their order; a blank line
+        is counted and not answered. A job whose lease is over gets an error of its own.
+      requestBody:
+        required: true
+        content:
+          application/x-ndjson:
+            schema: {$ref: '#/components/schemas/WorkReport'}
+            example: {lease: AZOixH4hfD6bGl0vYMToAQAAAAG1x0m3, output: SEVMTE8=}
+          '*/*':
+            schema: {$ref: '#/components/schemas/WorkReport'}
+      responses:
+        '200':
+          description: One line for each line of the body. The schema is that of one line.
+          content:
+            application/x-ndjson:
+              schema: {$ref: '#/components/schemas/BatchLine'}
+              example: {line: 1, id: 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801, state: completed, durability: local}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
   /v1/leases/{lease}:
     parameters:
       - $ref: '#/components/parameters/LeasePath'
@@ -1044,6 +1249,33 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '507': {$ref: '#/components/responses/DiskFull'}
+  /v1/leases/{lease}/files/{sha512}:
+    parameters:
+      - $ref: '#/components/parameters/LeasePath'
+      - $ref: '#/components/parameters/ContentPath'
+    get:
+      tags: [work]
+      operationId: getLeasedFile
+      summary: A file that came along with a leased job.
+      description: The action of the job has its path and its SHA-512; see `GET /v1/leases/{lease}`.
+      parameters:
+        - $ref: '#/components/parameters/Range'
+        - $ref: '#/components/parameters/IfNoneMatch'
+      responses:
+        '200': {$ref: '#/components/responses/File'}
+        '206': {$ref: '#/components/responses/PartOfFile'}
+        '304':
+          description: Your copy is current.
+          headers:
+            ETag: {$ref: '#/components/headers/ETag'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/results:
     get:
       tags: [results]
@@ -1753,6 +1985,50 @@ components:
       in: query
       description: How often a job of a kind is tried again after a failure.
       schema: {type: integer, minimum: 0, maximum: 100, default: 2}
+    Cores:
+      name: cores
+      in: query
+      description: How many cores the program of a job of a kind uses. Only workers that have them get the job.
+      schema: {type: integer, minimum: 1, maximum: 4096, default: 1}
+    Memory:
+      name: memory
+      in: query
+      description: How many bytes of memory it needs. Only workers that have them get the job.
+      schema: {type: integer, minimum: 0, maximum: 1125899906842624, default: 0}
+    Timeout:
+      name: timeout
+      in: query
+      description: >-
+        How long one try may take: seconds, or a duration such as `90s` or `10m`, up to 720h. Workers end the
+        program then, which counts as a failure. Without it there is no limit.
+      schema: {type: string, maxLength: 32}
+      example: 10m
+    Arch:
+      name: arch
+      in: query
+      description: The architecture that its program is for, as Go names it. Only such workers get the job.
+      schema: {$ref: '#/components/schemas/Arch'}
+    HasCores:
+      name: cores
+      in: query
+      description: How many cores you have for the job. Jobs that need more go to others; without it you get them too.
+      schema: {type: integer, minimum: 1, maximum: 4096}
+    HasMemory:
+      name: memory
+      in: query
+      description: How many bytes of memory you have for it, likewise.
+      schema: {type: integer, minimum: 0, maximum: 1125899906842624}
+    HasArch:
+      name: arch
+      in: query
+      description: Your architecture, likewise.
+      schema: {$ref: '#/components/schemas/Arch'}
+    ContentPath:
+      name: sha512
+      in: path
+      required: true
+      description: The SHA-512 of the bytes, as `sha512sum` prints it.
+      schema: {type: string, pattern: '^[0-9a-fA-F]{128}$'}
     Lease:
       name: lease
       in: query
@@ -2050,7 +2326,7 @@ components:
     LeasedJob:
       type: object
       description: A leased job and what it is to do.
-      required: [job, action, lease_seconds]
+      required: [job, action, needs, lease_seconds]
       properties:
         job: {$ref: '#/components/schemas/Job'}
         action:
@@ -2058,14 +2334,55 @@ components:
           required: [kind]
           properties:
             kind: {$ref: '#/components/schemas/Kind'}
+            program: {type: string, minLength: 1, description: 'The name of the program, or the path of the file that it is; absent if it is called as the kind.'}
             args: {type: array, items: {$ref: '#/components/schemas/Arg'}}
             env: {type: object, additionalProperties: {type: string}}
             input: {type: string, pattern: '^[0-9a-f]{128}$', description: The SHA-512 of the input; absent if that is empty.}
+            files:
+              type: array
+              description: 'What came along, by `path`. `GET /v1/leases/{lease}/files/{sha512}` has the bytes.'
+              items:
+                type: object
+                required: [path, sha512, size]
+                properties:
+                  path: {type: string, minLength: 1, description: Below the folder in which the program is to start.}
+                  sha512: {type: string, pattern: '^[0-9a-f]{128}$'}
+                  size: {type: integer, minimum: 0, description: Bytes.}
+                  executable: {type: boolean}
+        needs:
+          type: object
+          description: What the job needs of a machine.
+          required: [cores]
+          properties:
+            cores: {type: integer, minimum: 1}
+            memory: {type: integer, minimum: 1, description: Bytes.}
+            timeout: {type: number, exclusiveMinimum: 0, description: Seconds that this try may take.}
+            arch: {$ref: '#/components/schemas/Arch'}
         lease_seconds: {type: number, minimum: 0, description: How long the lease still lasts.}
       example:
         job: *completedWork
         action: {kind: mp3, args: [-b, 128k]}
+        needs: {cores: 1}
         lease_seconds: 598.2
+    WorkReport:
+      type: object
+      description: How a leased job has ended. It has an `output`, an `error` or `back`.
+      required: [lease]
+      additionalProperties: false
+      properties:
+        lease: {type: string, minLength: 1, description: The lease.}
+        output: {type: string, format: byte, description: The output in base64; it may be empty.}
+        file: {type: string, description: 'For `workmanager run` at a node of its own: the name of a file with the output.'}
+        type: {type: string, description: Media type of the output.}
+        error: {type: string, description: Why there is no output.}
+        final: {type: boolean, description: 'No other try can help, so there is none.'}
+        back: {type: boolean, description: 'The job has not failed; give it to another worker at once, and count nothing.'}
+        stderr: {type: string, format: byte, description: 'The end of what the program said, in base64.'}
+    Arch:
+      type: string
+      description: An architecture, as Go names it.
+      enum: [amd64, arm64, '386', arm, riscv64, ppc64le, s390x, loong64, ppc64, mips64le, mips64, mipsle, mips]
+      example: arm64
     Arg:
       description: 'An argument: a string, or an object with its base64 if it is not UTF-8.'
       oneOf:
@@ -2093,6 +2410,22 @@ components:
         args: {type: array, items: {$ref: '#/components/schemas/Arg'}, description: Arguments for its program.}
         env: {type: object, additionalProperties: {type: string}, description: Variables for its program.}
         retries: {type: integer, minimum: 0, maximum: 100, default: 2, description: How often a failure is tried again.}
+        program: {type: string, description: 'Its program, by name or by the path of one of the `files`; by default it is called as the kind.'}
+        files:
+          type: array
+          description: 'Files that come along. Upload each first, by `PUT /v1/contents/{sha512}`; else the answer is 422, code `not_uploaded`.'
+          items:
+            type: object
+            required: [path, sha512]
+            additionalProperties: false
+            properties:
+              path: {type: string, minLength: 1, description: 'Relative, below the folder in which the program starts.'}
+              sha512: {type: string, pattern: '^[0-9a-fA-F]{128}$'}
+              executable: {type: boolean, default: false}
+        cores: {type: integer, minimum: 0, maximum: 4096, description: 'As the parameter `cores`.'}
+        memory: {type: integer, minimum: 0, maximum: 1125899906842624, description: 'As the parameter `memory`.'}
+        timeout: {type: number, minimum: 0, maximum: 2592000, description: 'Seconds that one try may take; 0 for ever.'}
+        arch: {type: string, description: 'As the parameter `arch`; empty for any.'}
       example: {data: aGVsbG8=, iterations: 5}
     Job:
       type: object
@@ -2218,6 +2551,7 @@ components:
         state: {$ref: '#/components/schemas/State'}
         durability: {$ref: '#/components/schemas/Durability'}
         existed: {type: boolean, description: The key named this job before.}
+        lease: {type: string, minLength: 1, description: The lease that was asked for.}
         error: {$ref: '#/components/schemas/Problem'}
     Result:
       type: object
@@ -2247,7 +2581,7 @@ components:
         code:
           type: string
           description: Stable; compare this.
-          enum: [invalid, malformed, not_found, conflict, not_completed, not_failed, failed, not_yet, lease_ended, too_large, unsupported, timeout, limited, busy, stopping, disk_full, unavailable, internal, no_route, method, forbidden, unauthorized, misdirected]
+          enum: [invalid, malformed, not_found, conflict, not_completed, not_failed, failed, not_yet, not_uploaded, lease_ended, too_large, unsupported, timeout, limited, busy, stopping, disk_full, unavailable, internal, no_route, method, forbidden, unauthorized, misdirected]
         errors:
           type: array
           description: Every wrong value of the request.

@@ -189,7 +189,9 @@ func (d *apiDoc) check(r *http.Request, sent *capped, rec *recorder) []error {
 	found, _ := handler.(documented)
 	var op *openapi3.Operation
 	if found.item != nil {
-		op = found.item.GetOperation(strings.ReplaceAll(r.Method, http.MethodHead, http.MethodGet))
+		if op = found.item.GetOperation(r.Method); op == nil && r.Method == http.MethodHead {
+			op = found.item.Get
+		}
 	}
 	var ref *openapi3.ResponseRef
 	switch {

@@ -97,32 +97,42 @@ type StatusReporter interface {
 type Tasks interface {
 	// Receive stores a body of at most Limits.InputBytes. The caller must release it.
 	Receive(ctx context.Context, body io.Reader) (jobs.Upload, error)
+	// Keep holds an upload for its sender for an hour, so that it can be a file of a job;
+	// again if it was kept before.
+	Keep(ctx context.Context, u jobs.Upload) error
+	// Hold returns a content that the caller has sent, or that a job of its names. The
+	// caller must release it. The error, of jobs.CodeNotUploaded, is the same for one that
+	// does not exist and one that is another's.
+	Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error)
+	// Adopt takes a file that a worker of the node's own user has put into its inbox, by
+	// its name there, without a copy. Most nodes have no inbox. The caller must release it.
+	Adopt(ctx context.Context, name string) (jobs.Upload, error)
 	// Submit makes the jobs durable, and returns one outcome a job. It does not
 	// release their inputs.
 	Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error)
-	// Lease hands out the next job of a kind; nil if there is none within the wait.
+	// Lease hands out the next job of a kind that the worker can do, or of any kind if
+	// there is none in the query; nil if there is none within the wait.
 	Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error)
+	// LeaseJob gives one job to a worker. Outcome.Ticket is "" if it cannot be had: it has
+	// ended, or another worker has it.
+	LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error)
 	// Leased returns the job of a ticket, as long as its lease lasts.
 	Leased(ctx context.Context, ticket string) (jobs.TaskLease, error)
+	// File opens a file of the job of a ticket, as long as its lease lasts. The caller must
+	// close the body.
+	File(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error)
 	// Renew extends a lease to ttl from now; done is the progress from 0 to 1, or
 	// negative if unknown. It fails once the job is not this worker's any more.
 	Renew(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error)
-	// Complete takes the output of a leased job. Its media type may be "". It is safe
-	// to repeat, and does not release the output.
-	Complete(ctx context.Context, ticket string, out jobs.Upload, mediaType string) (jobs.Outcome, error)
-	// Fail takes the reason why a leased job has no output. It is tried again, unless
-	// final is set or it has failed too often.
-	Fail(ctx context.Context, ticket, reason string, final bool) (jobs.Outcome, error)
-	// HandBack gives a leased job to others; it does not count as a failure.
-	HandBack(ctx context.Context, ticket string) (jobs.Outcome, error)
-	// Stderr keeps the end of what the program of a leased job has said.
-	Stderr(ctx context.Context, ticket string, tail []byte) error
+	// Report takes what workers say of their jobs, and returns one outcome each. It does
+	// not release the outputs. All of it is safe to repeat.
+	Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error)
 	// Input, Output and Messages open what was sent in, what was given back, and the
 	// end of what the program said. The caller must close the body.
 	Input(ctx context.Context, id jobs.ID) (jobs.File, error)
 	Output(ctx context.Context, id jobs.ID) (jobs.File, error)
 	Messages(ctx context.Context, id jobs.ID) (jobs.File, error)
-	// DropOutput deletes the output of a completed job, which stays. It is safe to
-	// repeat.
-	DropOutput(ctx context.Context, id jobs.ID) error
+	// DropOutputs deletes the outputs of completed jobs, which stay, and returns how many
+	// there were. It is safe to repeat.
+	DropOutputs(ctx context.Context, ids []jobs.ID) (int, error)
 }

@@ -246,11 +246,13 @@ func (s *Server) finish(w *response, r *http.Request) {
 	responses.Put(w)
 }
 
-// logged is a path as the log has it: without the ticket of a lease, and without a token
-// that somebody put there by mistake. Queries are not logged.
+// logged is a path as the log has it: without the ticket of a lease or the hash of a
+// content, and without a token that somebody put there by mistake. Queries are not logged.
 func logged(path string) string {
-	if strings.HasPrefix(path, leasePath) {
-		return leasePath + "…"
+	for _, secret := range []string{leasePath, contentsPath} {
+		if strings.HasPrefix(path, secret) {
+			return secret + "…"
+		}
 	}
 	if i := strings.Index(path, "wm_"); i >= 0 {
 		return path[:i] + "wm_…"

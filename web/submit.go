@@ -36,7 +36,9 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	var job api.Job
 	if o := sub.order; o != nil {
 		defer o.release()
-		if err = s.leaseTo(r, &o.Order); err == nil {
+		p := params{r: r, limits: &s.cfg.Limits}
+		o.Worker, o.TTL = p.leaseTo()
+		if err = p.wrong.err(); err == nil {
 			out, err = s.submitOrder(r, o)
 		}
 		if err == nil {

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -51,6 +52,49 @@ func TestWork_goes_round(t *testing.T) {
 	}
 }
 
+// TestTask_files_and_needs: a file that was uploaded comes along with a job, whose worker
+// learns what the program needs; one that lacks that does not get the job.
+func TestTask_files_and_needs(t *testing.T) {
+	t.Parallel()
+	s, _ := startTasks(t)
+	const program = "#!/bin/sh\necho hello\n"
+	path := "/v1/contents/" + valueOf(program)
+	if got := s.do("HEAD", path, nil); got.status != http.StatusNotFound {
+		t.Errorf("HEAD before the upload: %d", got.status)
+	}
+	for range 2 {
+		if got := s.do("PUT", path, strings.NewReader(program)); got.status != http.StatusNoContent {
+			t.Fatalf("PUT: %d %s", got.status, got.body)
+		}
+	}
+	if got := s.do("HEAD", path, nil); got.status != http.StatusOK || got.header.Get("Content-Length") != "21" {
+		t.Errorf("HEAD after the upload: %d %v", got.status, got.header)
+	}
+	job := fmt.Sprintf(`{"kind":"k","program":"bin/hi","files":[{"path":"z","sha512":%q},{"path":"bin/hi","sha512":%[1]q,"executable":true}],"cores":2,"memory":1000,"timeout":1.5}`, valueOf(program))
+	if got := s.do("POST", "/v1/jobs?arch=arm64&cores=7", strings.NewReader(job), "Content-Type: application/json"); got.status != http.StatusCreated {
+		t.Fatalf("submit: %d %s", got.status, got.body)
+	}
+	for _, lacks := range []string{"cores=1", "arch=amd64"} {
+		if got := s.do("POST", "/v1/work/k?"+lacks, nil); got.status != http.StatusNoContent {
+			t.Errorf("a worker of %s: %d", lacks, got.status)
+		}
+	}
+	got := s.do("POST", "/v1/work/k?cores=2&memory=1000&arch=arm64", nil)
+	lease := "/v1/leases/" + got.header.Get(api.HeaderLease)
+	var l api.LeasedJob
+	s.do("GET", lease, nil).into(t, &l)
+	a, err := jobs.DecodeAction(l.Action)
+	if err != nil || a.Program != "bin/hi" || len(a.Files) != 2 || a.Files[0] != (jobs.ActionFile{Path: "bin/hi", Sum: valueOf(program), Size: 21, Executable: true}) {
+		t.Errorf("the action: %+v, %v", a, err)
+	}
+	if want := (api.Needs{Cores: 2, Memory: 1000, Timeout: 1.5, Arch: "arm64"}); l.Needs != want {
+		t.Errorf("its needs: %+v, want %+v", l.Needs, want)
+	}
+	if got := s.do("GET", lease+"/files/"+a.Files[0].Sum, nil, "Range: bytes=2-8"); got.status != http.StatusPartialContent || got.body != "/bin/sh" || got.header.Get("ETag") != `"`+valueOf(program)+`"` {
+		t.Errorf("a part of the file: %d %q %v", got.status, got.body, got.header)
+	}
+}
+
 // leased makes a job of a kind and leases it; it returns the job's ID and the path of the
 // lease.
 func (s *service) leased(kind, query, input string) (id, lease string) {
@@ -61,6 +105,66 @@ func (s *service) leased(kind, query, input string) (id, lease string) {
 		s.t.Fatalf("lease job %s: %d %q %v", id, got.status, got.body, got.header)
 	}
 	return id, "/v1/leases/" + got.header.Get(api.HeaderLease)
+}
+
+// TestTask_reports_in_a_batch: a submitter leases its jobs as it submits them, and reports
+// on all of them at once; a line that is wrong concerns no other.
+func TestTask_reports_in_a_batch(t *testing.T) {
+	t.Parallel()
+	s, _ := startTasks(t)
+	lines := func(method, path, body string) (out []api.BatchLine) {
+		got := s.do(method, path, strings.NewReader(body), "Content-Type: application/x-ndjson")
+		for text := range strings.Lines(got.body) {
+			var l api.BatchLine
+			if err := json.Unmarshal([]byte(text), &l); err != nil || got.status != http.StatusOK {
+				t.Fatalf("%s %s: %d %q: %v", method, path, got.status, text, err)
+			}
+			out = append(out, l)
+		}
+		return out
+	}
+	jobs := lines("POST", "/v1/jobs/batch?lease=1m&worker=w1", strings.Repeat(`{"kind":"k"}`+"\n", 4)+`{"data":"aGVsbG8=","iterations":5}`)
+	if len(jobs) != 5 || jobs[0].Lease == "" || jobs[3].Lease == "" || jobs[4].Lease != "" {
+		t.Fatalf("submitted %+v, want four leases", jobs)
+	}
+	got := lines("POST", "/v1/leases", fmt.Sprintf(`{"lease":%q,"output":"SEVMTE8=","type":"text/plain"}
+{"lease":%q,"output":""}
+{"lease":"foreign","output":""}
+{"lease":%q,"error":"exit 1","final":true,"stderr":"bm8="}
+
+{"lease":%q,"back":true}
+{"lease":%[4]q,"back":true,"error":"both"}
+{"lease":`, jobs[0].Lease, jobs[1].Lease, jobs[2].Lease, jobs[3].Lease))
+	want := []string{"completed", "completed", "not_found", "failed", "" /* blank */, "queued", "invalid", "malformed"}
+	got = slices.Insert(got, 4, api.BatchLine{Line: 5})
+	if len(got) != len(want) {
+		t.Fatalf("%d answers, want %d: %+v", len(got), len(want), got)
+	}
+	for i, l := range got {
+		state := l.State
+		if l.Error != nil {
+			state = l.Error.Code
+		}
+		if state != want[i] || l.Line != int64(i+1) {
+			t.Errorf("answer %d: line %d, %q, want %q: %+v", i+1, l.Line, state, want[i], l.Error)
+		}
+	}
+	if got := s.do("GET", "/v1/jobs/"+jobs[0].ID+"/output", nil); got.body != "HELLO" || got.header.Get("Content-Type") != "text/plain" {
+		t.Errorf("the output is %d %q %v", got.status, got.body, got.header)
+	}
+	if got := s.do("GET", "/v1/jobs/"+jobs[2].ID+"/stderr", nil); got.body != "no" {
+		t.Errorf("stderr is %d %q", got.status, got.body)
+	}
+	// The one that was handed back can be had again, once.
+	for i, leased := range []bool{true, false} {
+		got := s.do("POST", "/v1/jobs/"+jobs[3].ID+"/lease?worker=w2", nil)
+		if got.status != http.StatusOK || (got.header.Get(api.HeaderLease) != "") != leased {
+			t.Errorf("call %d for the lease of a job: %d %v, want a lease: %v", i+1, got.status, got.header, leased)
+		}
+	}
+	if got := s.do("POST", "/v1/leases", strings.NewReader(strings.Repeat(`{"lease":"x","back":true}`+"\n", 1001))); got.status != http.StatusRequestEntityTooLarge {
+		t.Errorf("1,001 reports: %d %q", got.status, got.body)
+	}
 }
 
 // TestTask_input_in_every_form: the input is what was sent, however that was done.
@@ -193,6 +297,28 @@ func TestTask_bad_requests(t *testing.T) {
 		{"PUT", "/v1/run/k?wait=soon", "x", "", 422, "wait: "},
 		{"PUT", "/v1/run/k?iterations=5", "x", "", 422, "iterations: a job of a kind has none"},
 		{"POST", "/v1/work/a%2Fb", "", "", 422, "'/'"},
+		{"POST", "/v1/jobs", `{"kind":"k","files":[{"path":"../x","sha512":"` + valueOf("x") + `"}]}`, asJSON, 422, "does not name a file below the folder"},
+		{"POST", "/v1/jobs", `{"kind":"k","files":[{"path":"/etc/passwd","sha512":"` + valueOf("x") + `"}]}`, asJSON, 422, "is absolute"},
+		{"POST", "/v1/jobs", `{"kind":"k","files":[{"path":"x","sha512":"` + valueOf("x") + `"}]}`, asJSON, 422, "upload it first"},
+		{"POST", "/v1/jobs", `{"kind":"k","files":[{"path":"x","sha512":"12"}]}`, asJSON, 422, "not 128 hexadecimal digits"},
+		{"POST", "/v1/jobs", `{"kind":"k","files":"x"}`, asJSON, 422, "files: a JSON string is not a list"},
+		{"POST", "/v1/jobs", `{"kind":"k","program":"/bin/sh"}`, asJSON, 422, "send the program along"},
+		{"POST", "/v1/jobs", `{"kind":"k","cores":5000}`, asJSON, 422, "cores: 5000 is not from 1 to 4096"},
+		{"POST", "/v1/jobs", `{"kind":"k","memory":-1}`, asJSON, 422, "memory: -1 is not from 0"},
+		{"POST", "/v1/jobs", `{"kind":"k","timeout":1e300}`, asJSON, 422, "timeout: 1440h0m0s is not from 0 to 720h"},
+		{"POST", "/v1/jobs", `{"kind":"k","arch":"x86_64"}`, asJSON, 422, "write amd64"},
+		{"POST", "/v1/jobs", `{"iterations":5,"data":"QQ==","cores":2}`, asJSON, 422, "cores: only a job of a kind has it"},
+		{"PUT", "/enqueue?kind=k&cores=0", "x", "", 422, "cores: 0 is not from 1 to 4096"},
+		{"PUT", "/enqueue?kind=k&timeout=soon", "x", "", 422, "timeout: value is not a duration"},
+		{"PUT", "/enqueue?kind=k&memory=4G", "x", "", 422, "memory: value is not a number of bytes"},
+		{"POST", "/v1/work/k?arch=pdp11", "", "", 422, "arch: "},
+		{"POST", "/v1/work", "", "", 403, "start it with --keys"},
+		{"PUT", "/v1/contents/12", "x", "", 422, "128 hexadecimal digits"},
+		{"PUT", "/v1/contents/" + valueOf("x"), "y", "", 422, "they are other bytes"},
+		{"PUT", "/v1/contents/" + valueOf("x"), strings.Repeat("x", 100_001), "", 413, "--max-input-bytes"},
+		{"PUT", "/v1/contents/" + valueOf("x"), "x", "Content-Encoding: gzip", 415, "gzip"},
+		{"GET", "/v1/contents/" + valueOf("x"), "", "", 405, "takes HEAD, PUT"},
+		{"GET", "/v1/leases/none/files/" + valueOf("x"), "", "", 404, "no such lease"},
 		{"POST", "/v1/work/k?lease=25h", "", "", 422, "not from 1s to 24h"},
 		{"POST", "/v1/work/k?lease=1ms", "", "", 422, "not from 1s to 24h"},
 		{"POST", "/v1/work/k?lease=NaN", "", "", 422, "not a duration"},

@@ -69,6 +69,77 @@ func TestClient_Run(t *testing.T) {
 	}
 }
 
+// TestClient_Upload: a file is sent once, comes along with a job, and its worker reads it,
+// though the connection breaks.
+func TestClient_Upload(t *testing.T) {
+	t.Parallel()
+	k := newTasks()
+	f := &fake{tasks: k, job: k.view}
+	h := validated(t, f.server(t))
+	var puts, gets atomic.Int32
+	s := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "PUT" && strings.HasPrefix(r.URL.Path, "/v1/contents/") {
+			puts.Add(1)
+		}
+		if strings.Contains(r.URL.Path, "/files/") && gets.Add(1) == 1 {
+			w = &cut{w, 1 << 16}
+		}
+		h.ServeHTTP(w, r)
+	}))
+	c := &client.Client{URLs: []string{s.URL}, WaitMin: time.Millisecond}
+	defer c.Close()
+	tool := bytes.Repeat([]byte("a tool"), 1<<16)
+	var content jobs.Content
+	for range 2 {
+		var err error
+		if content, err = c.Upload(t.Context(), client.Bytes(tool)); err != nil || content.Sum.String() != valueOf(string(tool)) || content.Size != int64(len(tool)) {
+			t.Fatalf("Upload() = %v, %v", content, err)
+		}
+	}
+	if puts.Load() != 1 {
+		t.Errorf("a file was sent %d times", puts.Load())
+	}
+	reads := 0
+	changes := func() (io.ReadCloser, int64, error) { // a file that somebody writes
+		reads++
+		return client.Bytes(fmt.Append(nil, reads))()
+	}
+	if _, err := c.Upload(t.Context(), changes); jobs.CodeOf(err) != jobs.CodeInvalid || !strings.Contains(err.Error(), "they are other bytes") {
+		t.Errorf("Upload() of a file that changes: %v", err)
+	}
+
+	task := client.Task{
+		Kind: "k", Program: "bin/tool", Files: []client.TaskFile{{Path: "bin/tool", Sum: content.Sum, Size: content.Size, Executable: true}},
+		Needs: client.Needs{Cores: 2, Memory: 1 << 30, Timeout: 1500 * time.Millisecond, Arch: "arm64"},
+	}
+	if _, err := c.Submit(t.Context(), task); err != nil {
+		t.Fatal(err)
+	}
+	do := func(ctx context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+		if job.Kind != "k" || job.Program != task.Program || !slices.Equal(job.Files, task.Files) || job.Needs != task.Needs {
+			t.Errorf("the worker got %+v, want %+v", job, task)
+		}
+		var got bytes.Buffer
+		if err := job.ReadFile(ctx, job.Files[0], &got); err != nil || !bytes.Equal(got.Bytes(), tool) {
+			t.Errorf("ReadFile() = %d bytes, %v", got.Len(), err)
+		}
+		return nil, nil
+	}
+	if found, err := c.Work(t.Context(), "k", client.WorkOptions{Has: client.Needs{Cores: 1}}, do); found || err != nil {
+		t.Errorf("a worker of one core: %v, %v", found, err)
+	}
+	if found, err := c.Work(t.Context(), "k", client.WorkOptions{Has: task.Needs}, do); !found || err != nil {
+		t.Errorf("Work() = %v, %v", found, err)
+	}
+	if _, err := c.Work(t.Context(), "", client.WorkOptions{}, do); jobs.CodeOf(err) != jobs.CodeForbidden {
+		t.Errorf("any job of a node without tokens: %v", err)
+	}
+	task.Files[0].Sum = jobs.Value{1}
+	if _, err := c.Submit(t.Context(), task); jobs.CodeOf(err) != jobs.CodeNotUploaded {
+		t.Errorf("a file that nobody has sent: %v", err)
+	}
+}
+
 // TestClient_Work_fails: what a worker's error, its end and a cancel mean for the job.
 func TestClient_Work_fails(t *testing.T) {
 	t.Parallel()

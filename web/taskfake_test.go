@@ -26,6 +26,13 @@ type tasks struct {
 	order   []jobs.ID
 	tickets map[string]jobs.ID
 	held    int // uploads that were not released
+	sent    map[ownedBytes][]byte
+}
+
+// ownedBytes names a content of a client.
+type ownedBytes struct {
+	owner string
+	sum   jobs.Value
 }
 
 // task is one job of the fake.
@@ -37,7 +44,7 @@ type task struct {
 }
 
 func newTasks() *tasks {
-	return &tasks{limits: jobs.DefaultLimits(), change: make(chan struct{}), jobs: map[jobs.ID]*task{}, tickets: map[string]jobs.ID{}}
+	return &tasks{limits: jobs.DefaultLimits(), change: make(chan struct{}), jobs: map[jobs.ID]*task{}, tickets: map[string]jobs.ID{}, sent: map[ownedBytes][]byte{}}
 }
 
 // startTasks serves a fake node that keeps jobs of kinds, with each answer checked against
@@ -156,6 +163,38 @@ func (k *tasks) Receive(_ context.Context, body io.Reader) (jobs.Upload, error) 
 	return &stored{k: k, b: b}, nil
 }
 
+func (k *tasks) Keep(ctx context.Context, u jobs.Upload) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.sent[ownedBytes{jobs.OwnerOf(ctx), u.Content().Sum}] = u.(*stored).b
+	return nil
+}
+
+func (k *tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	b, there := k.sent[ownedBytes{jobs.OwnerOf(ctx), sum}]
+	if !there {
+		return nil, jobs.Errorf(jobs.CodeNotUploaded, "upload it first")
+	}
+	k.held++
+	return &stored{k: k, b: b}, nil
+}
+
+func (k *tasks) File(ctx context.Context, ticket string, sum jobs.Value) (f jobs.File, err error) {
+	_, err = k.with(ticket, func(t *task) {
+		f = jobs.File{Content: jobs.Content{Sum: sum}, Body: openFile{bytes.NewReader(nil)}}
+		if b := k.sent[ownedBytes{t.Owner, sum}]; bytes.Contains(t.Action, []byte(sum.String())) {
+			f.Size, f.Body = int64(len(b)), openFile{bytes.NewReader(b)}
+		}
+	})
+	return f, err
+}
+
+func (k *tasks) Adopt(context.Context, string) (jobs.Upload, error) {
+	return nil, jobs.Errorf(jobs.CodeInvalid, "there is no inbox")
+}
+
 func (k *tasks) Submit(_ context.Context, batch []jobs.Order, _ jobs.Ack) ([]jobs.Outcome, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -172,13 +211,16 @@ func (k *tasks) Submit(_ context.Context, batch []jobs.Order, _ jobs.Ack) ([]job
 			}
 			continue
 		}
-		t := &task{Job: j.Born("a", time.UnixMicro(1), nil), Task: jobs.Task{Name: o.Name, Retries: o.Retries, Action: action, Input: jobs.EmptyContent}}
+		t := &task{Job: j.Born("a", time.UnixMicro(1), nil), Task: jobs.Task{Name: o.Name, Retries: o.Retries, Needs: o.Needs, Action: action, Input: jobs.EmptyContent}}
 		if o.Input != nil {
 			t.Input, t.input = o.Input.Content(), o.Input.(*stored).b
 		}
 		k.jobs[j.ID] = t
 		k.order = append(k.order, j.ID)
 		out[i] = jobs.Outcome{Job: t.Job, Durability: jobs.Durability{Both: true}}
+		if o.TTL > 0 {
+			out[i].Ticket = k.give(t, o.Worker, o.TTL)
+		}
 	}
 	k.changed()
 	return out, nil
@@ -190,13 +232,10 @@ func (k *tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 		k.mu.Lock()
 		for _, id := range k.order {
 			t := k.jobs[id]
-			if t.Ended() || t.Phase != jobs.Ready || t.Kind != q.Kind || q.Owner != "" && q.Owner != t.Owner {
+			if t.Ended() || t.Phase != jobs.Ready || q.Kind != "" && t.Kind != q.Kind || !q.Has.Fits(t.Needs.Class()) || q.Owner != "" && q.Owner != t.Owner {
 				continue
 			}
-			t.Task = t.Task.Lease(q.Worker, time.Now(), q.TTL)
-			sum := sha512.Sum512(fmt.Appendf(nil, "%s %d", id, t.Attempt))
-			t.ticket = hex.EncodeToString(sum[:16])
-			k.tickets[t.ticket] = id
+			k.give(t, q.Worker, q.TTL)
 			l := t.lease()
 			k.mu.Unlock()
 			return &l, nil
@@ -211,6 +250,29 @@ func (k *tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 			return nil, ctx.Err()
 		}
 	}
+}
+
+func (k *tasks) LeaseJob(_ context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	t := k.jobs[id]
+	if t == nil {
+		return jobs.Outcome{}, jobs.Errorf(jobs.CodeNotFound, "job %s is not known", id)
+	}
+	out := jobs.Outcome{Job: t.Job}
+	if t.Phase == jobs.Ready {
+		out.Ticket = k.give(t, worker, ttl)
+	}
+	return out, nil
+}
+
+// give leases a job. mu is held.
+func (k *tasks) give(t *task, worker string, ttl time.Duration) string {
+	t.Task = t.Task.Lease(worker, time.Now(), ttl)
+	sum := sha512.Sum512(fmt.Appendf(nil, "%s %d", t.ID, t.Attempt))
+	t.ticket = hex.EncodeToString(sum[:16])
+	k.tickets[t.ticket] = t.ID
+	return t.ticket
 }
 
 func (t *task) lease() jobs.TaskLease {
@@ -258,35 +320,40 @@ func (k *tasks) Renew(_ context.Context, ticket string, ttl time.Duration, done 
 	return l, err
 }
 
-func (k *tasks) Complete(_ context.Context, ticket string, out jobs.Upload, mediaType string) (jobs.Outcome, error) {
+func (k *tasks) Report(_ context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
+	var all []jobs.Outcome
+	for _, r := range reports {
+		out, err := k.report(r)
+		out.Err = err
+		all = append(all, out)
+	}
+	return all, nil
+}
+
+func (k *tasks) report(r jobs.TaskReport) (jobs.Outcome, error) {
 	k.mu.Lock()
-	if t := k.jobs[k.tickets[ticket]]; t != nil && t.Rank == jobs.Completed { // the first output stays
+	if t := k.jobs[k.tickets[r.Ticket]]; r.Output != nil && t != nil && t.Rank == jobs.Completed { // the first output stays
 		defer k.mu.Unlock()
 		return jobs.Outcome{Job: t.Job, Existed: true, Durability: jobs.Durability{Both: true}}, nil
 	}
 	k.mu.Unlock()
-	return k.with(ticket, func(t *task) {
-		t.Task = t.Task.Complete(time.Now(), out.Content(), mediaType)
-		t.output = out.(*stored).b
-		t.Job, _ = t.Job.Complete(out.Content().Sum, time.Now())
-	})
-}
-
-func (k *tasks) Fail(_ context.Context, ticket, reason string, final bool) (jobs.Outcome, error) {
-	return k.with(ticket, func(t *task) {
-		if t.Task = t.Task.Fail(time.Now(), reason, final); t.Phase == jobs.Over {
-			t.Rank, t.Err, t.DoneAt = jobs.Failed, reason, time.Now()
+	return k.with(r.Ticket, func(t *task) {
+		if r.Stderr != nil {
+			t.message = slices.Clone(r.Stderr)
+		}
+		switch {
+		case r.Output != nil:
+			t.Task = t.Task.Complete(time.Now(), r.Output.Content(), r.Type)
+			t.output = r.Output.(*stored).b
+			t.Job, _ = t.Job.Complete(r.Output.Content().Sum, time.Now())
+		case r.Back:
+			t.Task = t.Task.HandBack()
+		case r.Error != "":
+			if t.Task = t.Task.Fail(time.Now(), r.Error, r.Final); t.Phase == jobs.Over {
+				t.Rank, t.Err, t.DoneAt = jobs.Failed, r.Error, time.Now()
+			}
 		}
 	})
-}
-
-func (k *tasks) HandBack(_ context.Context, ticket string) (jobs.Outcome, error) {
-	return k.with(ticket, func(t *task) { t.Task = t.Task.HandBack() })
-}
-
-func (k *tasks) Stderr(_ context.Context, ticket string, tail []byte) error {
-	_, err := k.with(ticket, func(t *task) { t.message = slices.Clone(tail) })
-	return err
 }
 
 // cancel ends a job as DELETE /v1/jobs/{id} does.
@@ -332,12 +399,19 @@ func (k *tasks) Output(_ context.Context, id jobs.ID) (jobs.File, error) {
 	})
 }
 
-func (k *tasks) DropOutput(ctx context.Context, id jobs.ID) error {
-	f, err := k.Output(ctx, id)
-	if err == nil {
-		_ = f.Body.Close() // it is memory
+func (k *tasks) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
+	n := 0
+	for _, id := range ids {
+		f, err := k.Output(ctx, id)
+		if jobs.CodeOf(err) == jobs.CodeNotFound {
+			return n, err
+		}
+		if err == nil {
+			_ = f.Body.Close() // it is memory
+			n++
+		}
 	}
-	return err
+	return n, nil
 }
 
 func (k *tasks) Messages(_ context.Context, id jobs.ID) (jobs.File, error) {

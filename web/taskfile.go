@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -134,11 +133,7 @@ func (s *Server) file(what string, open func(Tasks, context.Context, jobs.ID) (j
 			return err
 		}
 		defer f.Body.Close() //nolint:errcheck // it was only read
-		describeFile(w.Header(), &f)
-		if !oneRange(r.Header.Values("Range"), f.Size) {
-			r.Header.Del("Range") // which may always be ignored
-		}
-		http.ServeContent(&deadlineWriter{ResponseWriter: w, rc: controller(w)}, r, "", time.Time{}, f.Body)
+		serveFile(w, r, &f)
 		return nil
 	})
 }
@@ -152,12 +147,46 @@ func (s *Server) dropOutput(ctx context.Context, req oneJob) (api.Job, error) {
 	if s.stopping() {
 		return api.Job{}, errStopping()
 	}
-	if err := tasks.DropOutput(ctx, req.id); err != nil {
-		return api.Job{}, err
-	}
 	v, err := s.cfg.Reader.Job(ctx, req.id, 0)
 	if err != nil {
 		return api.Job{}, err
 	}
+	if v.Rank != jobs.Completed || v.Task == nil {
+		return api.Job{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s has no output: only a completed job of a kind has one", v.ID)
+	}
+	if _, err := tasks.DropOutputs(ctx, []jobs.ID{req.id}); err != nil {
+		return api.Job{}, err
+	}
+	if v, err = s.cfg.Reader.Job(ctx, req.id, 0); err != nil {
+		return api.Job{}, err
+	}
 	return wire.JobOf(v), nil
+}
+
+// maxDrops bounds the jobs of POST /v1/outputs/drop.
+const (
+	maxDrops    = 1000
+	maxDropBody = 64 << 10
+)
+
+// dropOutputs answers POST /v1/outputs/drop.
+func (s *Server) dropOutputs(ctx context.Context, req api.Drop) (api.Dropped, error) {
+	tasks, err := s.tasks()
+	if err != nil {
+		return api.Dropped{}, err
+	}
+	if s.stopping() {
+		return api.Dropped{}, errStopping()
+	}
+	if len(req.IDs) > maxDrops {
+		return api.Dropped{}, jobs.Invalid("body", "ids", "value_error.list.max_items", "%d jobs are named, at most %d are allowed", len(req.IDs), maxDrops)
+	}
+	ids := make([]jobs.ID, len(req.IDs))
+	for i, id := range req.IDs {
+		if ids[i], err = jobs.ParseID(id); err != nil {
+			return api.Dropped{}, err
+		}
+	}
+	n, err := tasks.DropOutputs(ctx, ids)
+	return api.Dropped{Dropped: n}, err
 }

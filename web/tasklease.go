@@ -19,6 +19,9 @@ import (
 	"workmanager/web/wire"
 )
 
+// anyWork is the route that leases jobs of any kind.
+const anyWork = "POST /v1/work"
+
 // leasePath is where the ticket of a lease stands.
 const leasePath = "/v1/leases/"
 
@@ -28,17 +31,34 @@ func (p *params) lease() time.Duration {
 	if !ok {
 		return jobs.DefaultTaskLease
 	}
-	d, err := time.ParseDuration(v)
-	if secs, bad := strconv.ParseFloat(v, 64); err != nil && bad == nil && !math.IsNaN(secs) {
-		d, err = time.Duration(min(max(secs, -1), 2*jobs.MaxTaskLease.Seconds())*float64(time.Second)), nil
-	}
+	d, ok := parseDuration(v)
 	switch {
-	case err != nil:
-		p.wrong.add(jobs.Invalid("query", "lease", "type_error.duration", "value is not a duration: %q; give seconds, or a number with a unit such as 90s or 10m", jobs.Clip(v)))
+	case !ok:
+		p.wrong.add(errDuration("lease", v))
 	case d < jobs.MinTaskLease || d > jobs.MaxTaskLease:
 		p.wrong.add(jobs.Invalid("query", "lease", "value_error.duration", "%q is not from %v to %v", jobs.Clip(v), jobs.MinTaskLease, jobs.MaxTaskLease))
 	}
 	return d
+}
+
+// parseDuration reads a Go duration or seconds. One that is longer than any that is allowed
+// is cut.
+func parseDuration(v string) (time.Duration, bool) {
+	d, err := time.ParseDuration(v)
+	if err == nil {
+		return d, true
+	}
+	secs, err := strconv.ParseFloat(v, 64)
+	return durationOf(secs), err == nil && !math.IsNaN(secs)
+}
+
+// durationOf returns so many seconds, cut to twice what any job may have.
+func durationOf(secs float64) time.Duration {
+	return time.Duration(min(max(secs, -1), 2*jobs.MaxTimeout.Seconds()) * float64(time.Second))
+}
+
+func errDuration(name, v string) error {
+	return jobs.Invalid("query", name, "type_error.duration", "value is not a duration: %q; give seconds, or a number with a unit such as 90s or 10m", jobs.Clip(v))
 }
 
 // maxWorkerBytes bounds the name that a worker gives itself.
@@ -60,6 +80,16 @@ func (p *params) worker() string {
 	return addrOf(p.r).String()
 }
 
+// leaseAny answers POST /v1/work: the next job of any kind, or of that of the query. Who
+// takes such jobs runs programs that their submitters chose, so they are the caller's own, by
+// its token.
+func (s *Server) leaseAny(w http.ResponseWriter, r *http.Request) error {
+	if s.open {
+		return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so anybody who reaches it could choose what its workers run: start it with --keys, or take jobs of one kind (POST /v1/work/KIND) and run a command of your own for them")
+	}
+	return s.leaseTask(w, r)
+}
+
 // leaseTask answers POST /v1/work/{kind}: the next job of that kind, its input as the
 // body.
 func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
@@ -74,8 +104,15 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if owner != "" {
 		r = r.WithContext(jobs.WithView(r.Context(), owner))
 	}
-	q := jobs.LeaseQuery{Kind: r.PathValue("kind"), Owner: owner, Worker: p.worker(), TTL: p.lease(), Wait: p.wait()}
-	p.wrong.add(jobs.CheckKind("path", q.Kind))
+	q := jobs.LeaseQuery{Kind: r.PathValue("kind"), Owner: owner, Has: p.needs(), Worker: p.worker(), TTL: p.lease(), Wait: p.wait()}
+	in := "path"
+	if r.Pattern == anyWork {
+		in = "query"
+		q.Kind, _ = p.get("kind")
+	}
+	if in == "path" || q.Kind != "" {
+		p.wrong.add(jobs.CheckKind(in, q.Kind))
+	}
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
@@ -137,7 +174,7 @@ const handBackTimeout = 5 * time.Second
 func (s *Server) handBack(ctx context.Context, l *jobs.TaskLease) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handBackTimeout)
 	defer cancel()
-	if _, err := s.cfg.Tasks.HandBack(ctx, l.Ticket); err != nil {
+	if _, err := s.tell(ctx, jobs.TaskReport{Ticket: l.Ticket, Back: true}); err != nil {
 		s.log.Debug("a job was not handed back, its lease ends by itself", "job", l.Job.ID, "err", err)
 	}
 }
@@ -161,7 +198,7 @@ func (s *Server) getLease(ctx context.Context, req leaseRequest) (api.LeasedJob,
 		return api.LeasedJob{}, err
 	}
 	left := max(time.Until(l.Task.Due), 0).Round(time.Millisecond)
-	return api.LeasedJob{Job: leasedJob(&l), Action: json.RawMessage(l.Task.Action), LeaseSeconds: left.Seconds()}, nil
+	return api.LeasedJob{Job: leasedJob(&l), Action: json.RawMessage(l.Task.Action), Needs: needsOf(l.Task.Needs), LeaseSeconds: left.Seconds()}, nil
 }
 
 // leasedJob is the job of a lease as the API shows it.
@@ -191,7 +228,7 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request) error {
 	if err := s.recheck(r); err != nil {
 		return err
 	}
-	out, err := tasks.Complete(r.Context(), r.PathValue("lease"), held, outputType(r))
+	out, err := s.tell(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: held, Type: outputType(r)})
 	return s.replyTask(w, r, out, err)
 }
 
@@ -212,11 +249,17 @@ func outputType(r *http.Request) string {
 	return v
 }
 
+// tell passes on what a worker says of one job.
+func (s *Server) tell(ctx context.Context, report jobs.TaskReport) (jobs.Outcome, error) {
+	out, err := s.cfg.Tasks.Report(ctx, []jobs.TaskReport{report})
+	if err != nil {
+		return jobs.Outcome{}, err
+	}
+	return out[0], out[0].Err
+}
+
 // replyTask answers a report of a worker with the job as it is now.
 func (s *Server) replyTask(w http.ResponseWriter, r *http.Request, out jobs.Outcome, err error) error {
-	if err == nil {
-		err = out.Err
-	}
 	if err != nil {
 		return err
 	}
@@ -272,8 +315,7 @@ func (s *Server) renewTask(w http.ResponseWriter, r *http.Request) error {
 // endTask answers DELETE /v1/leases/{lease}: the job has no output, or is handed back. The
 // body is the end of what the program said.
 func (s *Server) endTask(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
+	if _, err := s.tasks(); err != nil {
 		return err
 	}
 	p := params{r: r, limits: &s.cfg.Limits}
@@ -289,35 +331,24 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	ticket := r.PathValue("lease")
-	if len(tail) > 0 {
-		if err := tasks.Stderr(r.Context(), ticket, tail); err != nil {
-			return err
-		}
+	report := jobs.TaskReport{Ticket: r.PathValue("lease"), Back: back, Final: final, Stderr: tail}
+	if report.Error = reason; !back && strings.TrimSpace(reason) == "" {
+		report.Error = lastLine(tail)
 	}
-	var out jobs.Outcome
-	if back {
-		out, err = tasks.HandBack(r.Context(), ticket)
-	} else {
-		if strings.TrimSpace(reason) == "" {
-			reason = lastLine(tail)
-		}
-		out, err = tasks.Fail(r.Context(), ticket, reason, final)
-	}
+	out, err := s.tell(r.Context(), report)
 	return s.replyTask(w, r, out, err)
 }
 
 // putMessages answers PUT /v1/leases/{lease}/stderr.
 func (s *Server) putMessages(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
+	if _, err := s.tasks(); err != nil {
 		return err
 	}
 	tail, err := s.messages(w, r)
 	if err != nil {
 		return err
 	}
-	if err := tasks.Stderr(r.Context(), r.PathValue("lease"), tail); err != nil {
+	if _, err := s.tell(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Stderr: append([]byte{}, tail...)}); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -14,12 +15,17 @@ import (
 // order is a job of a kind to submit, and how.
 type order struct {
 	jobs.Order
-	key string
-	ack jobs.Ack
+	key   string
+	ack   jobs.Ack
+	files []api.JobFile // that identify will hold
 }
 
-// release gives up the input. The job keeps its own, once it is submitted.
+// release gives up the input and the files. The job keeps its own, once it is submitted.
 func (o *order) release() {
+	for _, f := range o.Files {
+		f.Upload.Release()
+	}
+	o.Files = nil
 	if o.Input != nil {
 		o.Input.Release()
 		o.Input = nil
@@ -46,6 +52,26 @@ func (p *params) name() string {
 	return v
 }
 
+// needs reads what a job needs of a machine, or what that of a worker has.
+func (p *params) needs() jobs.Needs {
+	n := jobs.Needs{Cores: p.number("cores", 0, 1, jobs.MaxCores)}
+	if v, given := p.get("memory"); given {
+		bytes, ok := parseInteger(v)
+		if n.Memory = bytes; !ok {
+			p.wrong.add(jobs.Invalid("query", "memory", "type_error.integer", "value is not a number of bytes: %q", jobs.Clip(v)))
+		}
+	}
+	if v, given := p.get("timeout"); given {
+		d, ok := parseDuration(v)
+		if n.Timeout = d; !ok {
+			p.wrong.add(errDuration("timeout", v))
+		}
+	}
+	n.Arch, _ = p.get("arch")
+	p.wrong.add(n.Check("query"))
+	return n
+}
+
 // args reads the arguments of a job of a kind, in their order.
 func (p *params) args() (args []jobs.Arg) {
 	for query := p.r.URL.RawQuery; query != ""; {
@@ -59,13 +85,13 @@ func (p *params) args() (args []jobs.Arg) {
 	return args
 }
 
-// leaseTo reads whether the submitter does the job itself, and as which worker.
-func (s *Server) leaseTo(r *http.Request, o *jobs.Order) error {
-	p := params{r: r, limits: &s.cfg.Limits}
+// leaseTo reads whether the submitter does the jobs itself, and as which worker. ttl is 0
+// if not.
+func (p *params) leaseTo() (worker string, ttl time.Duration) {
 	if _, given := p.get("lease"); given {
-		o.Worker, o.TTL = p.worker(), p.lease()
+		return p.worker(), p.lease()
 	}
-	return p.wrong.err()
+	return "", 0
 }
 
 // checkArgs returns an error if no program can be given the arguments.
@@ -102,6 +128,7 @@ func (s *Server) dataOrder(w http.ResponseWriter, r *http.Request, kind string) 
 	o.Name = p.name()
 	o.Priority = p.number("priority", 0, 0, jobs.MaxPriority)
 	o.Retries = p.number("retries", jobs.DefaultRetries, 0, jobs.MaxRetries)
+	o.Needs = p.needs()
 	if err := p.wrong.err(); err != nil {
 		return nil, err
 	}
@@ -146,6 +173,19 @@ func (s *Server) jsonOrder(p *params, m *members, sub submission, kind string) (
 	if !m.found["retries"] {
 		o.Retries = p.number("retries", jobs.DefaultRetries, 0, jobs.MaxRetries)
 	}
+	asked := p.needs()
+	if !m.found["cores"] {
+		o.Needs.Cores = asked.Cores
+	}
+	if !m.found["memory"] {
+		o.Needs.Memory = asked.Memory
+	}
+	if !m.found["timeout"] {
+		o.Needs.Timeout = asked.Timeout
+	}
+	if !m.found["arch"] {
+		o.Needs.Arch = asked.Arch
+	}
 	if err := p.wrong.err(); err != nil {
 		return sub, err
 	}
@@ -171,10 +211,13 @@ func (s *Server) submitOrder(r *http.Request, o *order) (jobs.Outcome, error) {
 	return out[0], out[0].Err
 }
 
-// identify gives the job its ID and its owner, or returns why it can be no job.
+// identify gives the job its ID, its owner and its files, or returns why it can be no job.
 func (s *Server) identify(ctx context.Context, o *order) (err error) {
 	o.Owner = jobs.OwnerOf(ctx)
 	if o.ID, err = s.cfg.NewID(ctx, o.key); err == nil {
+		err = s.holdFiles(ctx, o)
+	}
+	if err == nil {
 		_, _, err = o.Job()
 	}
 	return err
@@ -201,7 +244,7 @@ func (s *Server) ordered(ctx context.Context, o *order, out jobs.Outcome) api.Jo
 		return s.taskOf(ctx, out)
 	}
 	v := viewOf(out.Job, out.Durability)
-	v.Task = &jobs.Task{Name: o.Name, Retries: o.Retries}
+	v.Task = &jobs.Task{Name: o.Name, Retries: o.Retries, Needs: o.Needs}
 	if o.Input != nil {
 		v.Task.Input = o.Input.Content()
 	}
@@ -210,6 +253,11 @@ func (s *Server) ordered(ctx context.Context, o *order, out jobs.Outcome) api.Jo
 
 // taskOf returns a job of a kind after a change, with the durability of that.
 func (s *Server) taskOf(ctx context.Context, out jobs.Outcome) api.Job {
+	if out.Task != nil {
+		v := viewOf(out.Job, out.Durability)
+		v.Task, v.Leased, v.Worker = out.Task, out.Task.Phase == jobs.Leased, out.Task.Worker
+		return wire.JobOf(v)
+	}
 	v, err := s.cfg.Reader.Job(ctx, out.Job.ID, 0)
 	if err != nil { // the change is committed all the same
 		return wire.JobOf(viewOf(out.Job, out.Durability))

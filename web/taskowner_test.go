@@ -27,9 +27,91 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 		}
 		return head.Get(api.HeaderLease)
 	})
+	// Bob, who knows the hash of what alice has sent, gets and names nothing by it.
+	contents := func(t *testing.T, method, path string) {
+		for i, data := range []string{"alice's file", strings.Repeat("alice's large file", 1000)} {
+			path, name := "/v1/contents/"+valueOf(data), func(sum string) string {
+				return `{"kind":"bobs","files":[{"path":"stolen","sha512":"` + sum + `"}]}`
+			}
+			if status, body := o.do("alice", "PUT", path, data); status != http.StatusNoContent {
+				t.Fatalf("alice's upload: %d %s", status, body)
+			}
+			if i == 0 { // also one that a job names
+				if status, body := o.do("alice", "POST", "/v1/jobs", name(valueOf(data)), "Content-Type", "application/json"); status != http.StatusCreated {
+					t.Fatalf("alice's job: %d %s", status, body)
+				}
+			}
+			for who, want := range map[string]int{"alice": http.StatusOK, "bob": http.StatusNotFound, "operator": http.StatusNotFound} {
+				if status, _ := o.do(who, "HEAD", path, ""); status != want {
+					t.Errorf("HEAD of alice's content by %s: %d, want %d", who, status, want)
+				}
+			}
+			none := valueOf("nobody's")
+			status, body := o.do("bob", "POST", "/v1/jobs", name(valueOf(data)), "Content-Type", "application/json")
+			_, nothing := o.do("bob", "POST", "/v1/jobs", name(none), "Content-Type", "application/json")
+			if status != http.StatusUnprocessableEntity || !strings.Contains(body, "not_uploaded") || strings.ReplaceAll(body, valueOf(data)[:16], none[:16]) != nothing {
+				t.Errorf("bob names alice's content: %d %s, one that is none: %s", status, body, nothing)
+			}
+			if status, body := o.do("bob", "PUT", path, "a guess"); status != http.StatusUnprocessableEntity {
+				t.Errorf("bob sends other bytes: %d %s", status, body)
+			}
+		}
+	}
 	rules := map[string]func(t *testing.T, method, path string){
 		"POST /v1/work/{kind}": func(t *testing.T, method, path string) {
 			leased()
+		},
+		"POST /v1/work": func(t *testing.T, method, path string) { // also with the same content
+			leased()
+			o.do("alice", "PUT", "/enqueue?kind=another", "alice's input")
+			if status, body := o.do("bob", method, path, ""); status != http.StatusNoContent {
+				t.Errorf("bob gets alice's job: %d %s", status, body)
+			}
+			if status, body := o.do("alice", method, path, ""); status != http.StatusOK {
+				t.Errorf("alice gets %d %s, want a job of hers", status, body)
+			}
+		},
+		"HEAD /v1/contents/{sha512}": contents,
+		"PUT /v1/contents/{sha512}":  contents,
+		"GET /v1/leases/{lease}/files/{sha512}": func(t *testing.T, method, path string) {
+			ticket, sum := leased(), valueOf("alice's input")
+			path = strings.Replace(path, "{sha512}", sum, 1)
+			status, body := o.do("bob", method, strings.Replace(path, "{lease}", ticket, 1), "")
+			none, nothing := o.do("bob", method, strings.Replace(path, "{lease}", unknown, 1), "")
+			if status != http.StatusNotFound || none != status || body != nothing {
+				t.Errorf("a file of alice's lease: %d %s, of none: %d %s", status, body, none, nothing)
+			}
+		},
+		"POST /v1/leases": func(t *testing.T, method, path string) {
+			ticket := leased()
+			_, body := o.do("bob", method, path, `{"lease":"`+ticket+`","output":"eA=="}`)
+			_, nothing := o.do("bob", method, path, `{"lease":"`+unknown+`","output":"eA=="}`)
+			if body != nothing || !strings.Contains(body, "not_found") {
+				t.Errorf("bob reports on alice's job: %s, on none: %s", body, nothing)
+			}
+		},
+		"POST /v1/jobs/{id}/lease": func(t *testing.T, method, path string) {
+			const none = "0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"
+			id := o.id(o.do("alice", "POST", "/v1/jobs?kind=a-third", "x", "Content-Type", "application/octet-stream"))
+			status, body := o.do("bob", method, strings.Replace(path, "{id}", id, 1), "")
+			if _, nothing := o.do("bob", method, strings.Replace(path, "{id}", none, 1), ""); status != http.StatusNotFound || strings.ReplaceAll(body, id, none) != nothing {
+				t.Errorf("bob leases alice's job: %d %s, one that is none: %s", status, body, nothing)
+			}
+		},
+		"POST /v1/outputs/drop": func(t *testing.T, method, path string) {
+			const none = "0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"
+			id := o.id(o.do("alice", "POST", "/v1/jobs?kind=with-output", "x", "Content-Type", "application/octet-stream"))
+			_, lease, _ := o.ask("alice", "POST", "/v1/work/with-output?lease=1h", "")
+			if status, body := o.do("alice", "PUT", "/v1/leases/"+lease.Get(api.HeaderLease), "alice's output"); status != http.StatusOK {
+				t.Fatalf("alice's output: %d %s", status, body)
+			}
+			status, body := o.do("bob", method, path, `{"ids":["`+id+`"]}`, "Content-Type", "application/json")
+			if missing, nothing := o.do("bob", method, path, `{"ids":["`+none+`"]}`, "Content-Type", "application/json"); status != http.StatusNotFound || status != missing || strings.ReplaceAll(body, id, none) != nothing {
+				t.Errorf("bob drops alice's output: %d %s, that of none: %d %s", status, body, missing, nothing)
+			}
+			if _, body := o.do("alice", "GET", "/v1/jobs/"+id+"/output", ""); body != "alice's output" {
+				t.Errorf("alice's output, after bob: %s", body)
+			}
 		},
 		"PUT /v1/run/{kind}": func(t *testing.T, method, path string) {
 			leased()

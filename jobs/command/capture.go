@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"unicode/utf8"
 )
@@ -15,29 +17,51 @@ import (
 // Captured is what a program gave.
 type Captured struct {
 	Exit   Exit
-	Output *os.File // at its start; the caller closes it, and it has no name
-	Bytes  int64
-	Stderr []byte // the end of it
+	Output *Output // the caller closes it
+	Stderr []byte  // the end of it
+}
+
+// MemoryBytes is up to how large an output stays in memory, so that the next program need
+// not wait for the disk. It is also how much a program can write of a larger one before it
+// has to wait for us.
+const MemoryBytes = 1 << 20
+
+// firstBytes is up to how much of an output is read as a pipe gives it at first.
+const firstBytes = 64 << 10
+
+// Output is what a program wrote: bytes to read, in memory or in a file without a name.
+type Output struct {
+	*io.SectionReader
+	Bytes []byte // all of it, nil if it is in a file
+	file  *os.File
+}
+
+// WriteTo writes all of it, from one file to the other by the system alone.
+func (o *Output) WriteTo(w io.Writer) (int64, error) {
+	to, ok := w.(*os.File)
+	if o.file == nil || !ok {
+		return io.Copy(w, o.SectionReader)
+	}
+	if _, err := o.file.Seek(0, io.SeekStart); err != nil {
+		return 0, err
+	}
+	return to.ReadFrom(o.file)
+}
+
+// Close gives up the bytes.
+func (o *Output) Close() error {
+	if o.file == nil {
+		return nil
+	}
+	return o.file.Close()
 }
 
 // ErrTooLarge means that a program was ended because it wrote more than it may.
 var ErrTooLarge = errors.New("the output is too large")
 
-// Capture runs a program, keeps at most max bytes of its output in a file without a name
-// below dir ("" is that of the system), and the last tail bytes of what it says.
-func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, tail int) (got Captured, err error) {
-	file, err := os.CreateTemp(dir, "workmanager-output-*")
-	if err != nil {
-		return Captured{}, fmt.Errorf("keep the output of a program: %w", err)
-	}
-	defer func() {
-		if err != nil {
-			_ = file.Close() // the error that matters is err
-		}
-	}()
-	if err := os.Remove(file.Name()); err != nil {
-		return Captured{}, fmt.Errorf("keep the output of a program: %w", err)
-	}
+// Capture runs a program, keeps at most max bytes of its output, in a file below dir ("" is
+// that of the system) if it is large, and the last tail bytes of what it says.
+func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, tail int) (Captured, error) {
 	outRead, outWrite, err := os.Pipe()
 	if err != nil {
 		return Captured{}, fmt.Errorf("run a program: %w", err)
@@ -53,38 +77,95 @@ func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, 
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	end := ring{max: tail}
-	var bytes int64
+	var output *Output
 	var copied error
 	var reading sync.WaitGroup
 	reading.Go(func() {
-		if bytes, copied = io.Copy(file, io.LimitReader(outRead, max)); copied == nil && bytes == max {
-			var more [1]byte
-			if n, _ := outRead.Read(more[:]); n > 0 {
-				copied = ErrTooLarge
-			}
-		}
-		if copied != nil {
+		if output, copied = keep(outRead, dir, max); copied != nil {
 			stop(copied)
 			_, _ = io.Copy(io.Discard, outRead) // so that the program can end
 		}
 	})
-	reading.Go(func() { _, _ = io.Copy(&end, errRead) }) // what cannot be read is not there
+	reading.Go(func() { _, _ = end.ReadFrom(errRead) }) // what cannot be read is not there
 	exit, err := r.Run(ctx, c)
 	_ = errors.Join(outWrite.Close(), errWrite.Close()) // only the program has written
 	reading.Wait()
-	if e, ok := errors.AsType[*fs.PathError](copied); ok { // the file has no name any more
-		copied = fmt.Errorf("keep the output of a program in %s: %w", filepath.Dir(e.Path), e.Err)
-	}
 	if err == nil {
 		err = copied
 	}
 	if err != nil {
+		if output != nil {
+			_ = output.Close() // the error that matters is err
+		}
 		return Captured{Exit: exit, Stderr: end.bytes()}, err
 	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return Captured{}, fmt.Errorf("keep the output of a program: %w", err)
+	return Captured{Exit: exit, Output: output, Stderr: end.bytes()}, nil
+}
+
+// keep reads an output to its end, or until it has more than max bytes.
+func keep(from *os.File, dir string, max int64) (*Output, error) {
+	head := make([]byte, 0, 512)
+	for len(head) <= MemoryBytes {
+		n, err := from.Read(head[len(head):min(cap(head), MemoryBytes+1)]) // it may have more room than was asked for
+		head = head[:len(head)+n]
+		if int64(len(head)) > max {
+			return nil, ErrTooLarge
+		}
+		if err == io.EOF {
+			return &Output{SectionReader: io.NewSectionReader(bytes.NewReader(head), 0, int64(len(head))), Bytes: head}, nil
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read the output of a program: %w", err)
+		}
+		switch {
+		case len(head) < cap(head):
+		case len(head) >= firstBytes: // there is more to come than most programs write
+			widen(from)
+			head = slices.Grow(head, MemoryBytes+1-len(head))
+		default:
+			head = slices.Grow(head, len(head))
+		}
 	}
-	return Captured{Exit: exit, Output: file, Bytes: bytes, Stderr: end.bytes()}, nil
+	file, err := unnamed(dir)
+	if err != nil {
+		return nil, fmt.Errorf("keep the output of a program: %w", err)
+	}
+	_, err = file.Write(head)
+	size := int64(len(head))
+	for buf, ended := head[:MemoryBytes], false; err == nil && !ended && size <= max; {
+		n, rerr := io.ReadFull(from, buf)
+		if ended = rerr == io.EOF || rerr == io.ErrUnexpectedEOF; !ended {
+			err = rerr
+		}
+		if _, werr := file.Write(buf[:n]); err == nil {
+			err = werr
+		}
+		size += int64(n)
+	}
+	if err == nil && size > max {
+		err = ErrTooLarge
+	}
+	if err != nil {
+		_ = file.Close()                                    // the error that matters is err
+		if e, ok := errors.AsType[*fs.PathError](err); ok { // the file has no name any more
+			err = fmt.Errorf("keep the output of a program in %s: %w", filepath.Dir(e.Path), e.Err)
+		}
+		return nil, err
+	}
+	return &Output{SectionReader: io.NewSectionReader(file, 0, size), file: file}, nil
+}
+
+// unnamedByHand is for file systems, and systems, that cannot make a file without a name.
+func unnamedByHand(dir string) (*os.File, error) {
+	file, err := os.CreateTemp(dir, "workmanager-output-*")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(file.Name()); err != nil {
+		_ = file.Close() // the error that matters is err
+		return nil, err
+	}
+	return file, nil
 }
 
 // ring keeps the end of what is written to it.
@@ -93,13 +174,25 @@ type ring struct {
 	b   []byte
 }
 
-// Write never fails.
-func (r *ring) Write(p []byte) (int, error) {
-	r.b = append(r.b, p...)
-	if len(r.b) > 2*r.max {
-		r.b = append(r.b[:0], r.b[len(r.b)-r.max:]...)
+// ReadFrom reads to the end of from: most programs say nothing, which needs no buffer of
+// io.Copy.
+func (r *ring) ReadFrom(from io.Reader) (n int64, err error) {
+	for {
+		if len(r.b) == cap(r.b) {
+			r.b = slices.Grow(r.b, max(512, len(r.b)))
+		}
+		m, err := from.Read(r.b[len(r.b):min(cap(r.b), 2*r.max+1)])
+		n += int64(m)
+		if r.b = r.b[:len(r.b)+m]; len(r.b) > 2*r.max {
+			r.b = append(r.b[:0], r.b[len(r.b)-r.max:]...)
+		}
+		if err == io.EOF {
+			return n, nil
+		}
+		if err != nil {
+			return n, err
+		}
 	}
-	return len(p), nil
 }
 
 func (r *ring) bytes() []byte { return r.b[max(0, len(r.b)-r.max):] }

@@ -27,8 +27,8 @@ func capture(t *testing.T, r *Runner, script string, max int64) (Captured, strin
 	}
 	defer got.Output.Close()
 	out, err := io.ReadAll(got.Output)
-	if err != nil || int64(len(out)) != got.Bytes {
-		t.Fatalf("read %d of %d bytes: %v", len(out), got.Bytes, err)
+	if err != nil || int64(len(out)) != got.Output.Size() {
+		t.Fatalf("read %d of %d bytes: %v", len(out), got.Output.Size(), err)
 	}
 	return got, string(out), nil
 }
@@ -50,6 +50,28 @@ func TestCapture(t *testing.T) {
 	got, _, err = capture(t, &r, "yes word | head -c 100000 >&2; exec >&-; sleep 0.05; exit 1", 1000)
 	if err != nil || len(got.Stderr) != 100 || got.Exit.Code != 1 {
 		t.Errorf("a long stderr, and no stdout: %d bytes, %+v, %v", len(got.Stderr), got.Exit, err)
+	}
+}
+
+// TestKeep_fast: a program that writes faster than it is read fills whatever there is.
+func TestKeep_fast(t *testing.T) {
+	for _, size := range []int64{firstBytes, MemoryBytes, MemoryBytes + 1, 3 * MemoryBytes} {
+		f, err := os.CreateTemp(t.TempDir(), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		if err := f.Truncate(size); err != nil {
+			t.Fatal(err)
+		}
+		out, err := keep(f, t.TempDir(), size)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n, err := io.Copy(io.Discard, out); err != nil || n != size || (out.Bytes != nil) != (size <= MemoryBytes) {
+			t.Errorf("%d of %d bytes, %d in memory: %v", n, size, len(out.Bytes), err)
+		}
+		_ = out.Close() // it was only read
 	}
 }
 

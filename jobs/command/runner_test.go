@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -120,6 +121,35 @@ func TestRun_leaves_nothing(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestRun_done_context: the end of the context of one program does not end the next one.
+func TestRun_done_context(t *testing.T) {
+	path, err := exec.LookPath("true")
+	if err != nil {
+		t.Skip(err)
+	}
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer null.Close()
+	var running sync.WaitGroup
+	for range 4 * runtime.GOMAXPROCS(0) {
+		running.Go(func() {
+			var r Runner
+			defer r.Close()
+			for range 200 {
+				ctx, cancel := context.WithCancel(t.Context())
+				exit, err := r.Run(ctx, Command{Path: path, Args: []string{"true"}, Stdin: null, Stdout: null, Stderr: null})
+				cancel()
+				if err != nil || exit.Stopped || exit.Failure() != "" {
+					t.Errorf("got %+v, %v", exit, err)
+				}
+			}
+		})
+	}
+	running.Wait()
 }
 
 func BenchmarkRun(b *testing.B) {

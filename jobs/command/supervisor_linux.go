@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -26,7 +27,7 @@ import (
 type order struct {
 	Path string        `json:"path,omitempty"`
 	Args [][]byte      `json:"args,omitempty"` // any bytes, not only UTF-8
-	Env  [][]byte      `json:"env,omitempty"`
+	Env  [][]byte      `json:"env"`            // of this program and the next; nil is that of the last
 	Dir  string        `json:"dir,omitempty"`
 	Stop time.Duration `json:"stop,omitempty"` // end it; SIGKILL after so long
 }
@@ -46,6 +47,7 @@ type report struct {
 type supervisor struct {
 	process *exec.Cmd
 	conn    *net.UnixConn
+	env     []string // that it knows
 }
 
 func (s *supervisor) start() error {
@@ -83,7 +85,7 @@ func (s *supervisor) close() {
 	}
 	_ = s.conn.Close() // which ends it, with all that it has started
 	_ = s.process.Wait()
-	s.conn, s.process = nil, nil
+	s.conn, s.process, s.env = nil, nil, nil
 }
 
 func (s *supervisor) run(ctx context.Context, c Command) (Exit, error) {
@@ -94,21 +96,24 @@ func (s *supervisor) run(ctx context.Context, c Command) (Exit, error) {
 	for _, a := range c.Args {
 		o.Args = append(o.Args, []byte(a))
 	}
-	for _, v := range c.Env {
-		o.Env = append(o.Env, []byte(v))
+	if s.env == nil || !slices.Equal(c.Env, s.env) {
+		o.Env = make([][]byte, 0, len(c.Env))
+		for _, v := range c.Env {
+			o.Env = append(o.Env, []byte(v))
+		}
+		s.env = append([]string{}, c.Env...)
 	}
 	if err := send(s.conn, o, c.Stdin, c.Stdout, c.Stderr); err != nil {
 		return Exit{}, fmt.Errorf("%w: %w", errGone, err)
 	}
-	ended := make(chan struct{})
-	defer close(ended)
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		select {
-		case <-ctx.Done():
-			_ = send(s.conn, order{Stop: c.Grace}) // if it is gone, the read below says so
-		case <-ended:
+	told := make(chan struct{})
+	unneeded := context.AfterFunc(ctx, func() {
+		defer close(told)
+		_ = send(s.conn, order{Stop: c.Grace}) // if it is gone, the read below says so
+	})
+	defer func() {
+		if !unneeded() {
+			<-told // or it would be for the next program
 		}
 	}()
 	var r report
@@ -209,6 +214,7 @@ type watcher struct {
 	conn   *net.UnixConn
 	orders chan order      // closed when the worker has gone
 	files  chan []*os.File // of an order that starts a program
+	env    []string
 }
 
 // read passes on the orders of the worker.
@@ -264,12 +270,15 @@ func received(rights []byte) ([]*os.File, error) {
 // run runs one program, and ends all that is left of it.
 func (w *watcher) run(o order, files []*os.File) report {
 	began := time.Now()
-	c := exec.Cmd{Path: o.Path, Dir: o.Dir, Env: []string{}, Stdin: files[0], Stdout: files[1], Stderr: files[2], SysProcAttr: &syscall.SysProcAttr{Setpgid: true}}
+	if o.Env != nil {
+		w.env = make([]string, 0, len(o.Env)) // never nil: that would be this process's own
+		for _, v := range o.Env {
+			w.env = append(w.env, string(v))
+		}
+	}
+	c := exec.Cmd{Path: o.Path, Dir: o.Dir, Env: w.env, Stdin: files[0], Stdout: files[1], Stderr: files[2], SysProcAttr: &syscall.SysProcAttr{Setpgid: true}}
 	for _, a := range o.Args {
 		c.Args = append(c.Args, string(a))
-	}
-	for _, v := range o.Env {
-		c.Env = append(c.Env, string(v))
 	}
 	err := c.Start()
 	for _, f := range files {

@@ -76,7 +76,7 @@ func (in *input) fill(b []byte) (n int, err error) {
 		m, err := in.r.Read(b[n:])
 		n += m
 		if in.left -= int64(m); in.left < 0 {
-			return n, jobs.Errorf(jobs.CodeTooLarge, "the content is larger than %s: send less, or raise --max-input-bytes", words(in.max))
+			return n, tooLarge(in.max)
 		}
 		if in.end = err == io.EOF; err != nil && !in.end {
 			return n, fmt.Errorf("receive a content: %w", err)
@@ -86,6 +86,10 @@ func (in *input) fill(b []byte) (n int, err error) {
 		return n, io.EOF
 	}
 	return n, nil
+}
+
+func tooLarge(max int64) error {
+	return jobs.Errorf(jobs.CodeTooLarge, "the content is larger than %s: send less, or raise --max-input-bytes", words(max))
 }
 
 // partial is a content on its way to the disk.

@@ -37,7 +37,7 @@ type Incomplete struct {
 // Lack is a content that a job needs and a backup has not.
 type Lack struct {
 	Job  jobs.ID
-	What string // input or output
+	What string // input, output or file
 	Why  string
 }
 
@@ -156,22 +156,22 @@ func (s *sealed) addFile(ctx context.Context, c jobs.Content, in io.Reader) (who
 	return false, s.file.Truncate(at)
 }
 
+const lacksSQL = `
+SELECT j.id, CASE WHEN a.role = ?1 THEN 'output' WHEN t.input = a.sum THEN 'input' ELSE 'file' END
+FROM names AS a JOIN jobs AS j ON j.n = a.n JOIN tasks AS t ON t.n = a.n WHERE a.sum = ?2`
+
 // lacksOf returns the jobs that need a content.
 func lacksOf(ctx context.Context, db *sql.DB, sum jobs.Value, why string) (lacks []Lack, err error) {
-	rows, err := db.QueryContext(ctx, "SELECT j.id, a.role FROM names AS a JOIN jobs AS j ON j.n = a.n WHERE a.sum = ?", sum[:])
+	rows, err := db.QueryContext(ctx, lacksSQL, int(asOutput), sum[:])
 	if err != nil {
 		return nil, fmt.Errorf("back up: %w", err)
 	}
 	defer rows.Close()
 	for rows.Next() {
 		var id []byte
-		var as role
-		if err := rows.Scan(&id, &as); err != nil {
+		var what string
+		if err := rows.Scan(&id, &what); err != nil {
 			return nil, fmt.Errorf("back up: %w", err)
-		}
-		what := "input"
-		if as == asOutput {
-			what = "output"
 		}
 		lacks = append(lacks, Lack{jobs.ID(id), what, why})
 	}

@@ -37,6 +37,9 @@ func inputOf(id jobs.ID) []byte {
 	return bytes.Repeat([]byte{n}, 100*int(n))
 }
 
+// cameWith returns the file that comes along with a job.
+func cameWith(id jobs.ID) []byte { return append([]byte("a file for "), inputOf(id)...) }
+
 func outputOf(id jobs.ID) []byte { return append([]byte("the output of "), inputOf(id)...) }
 
 // taskLoad submits jobs and brings them into all states until ctx ends. It returns how many.
@@ -55,13 +58,14 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 	}
 	for ctx.Err() == nil && err == nil {
 		id := taskID(client, n)
-		u := upload(inputOf(id))
+		u, file := upload(inputOf(id)), upload(cameWith(id))
 		if err != nil {
 			break
 		}
-		_, serr := s.Submit(on, []jobs.Order{{ID: id, Retries: 1, Action: jobs.Action{Kind: "copy"}, Input: u}})
+		_, serr := s.Submit(on, []jobs.Order{{ID: id, Retries: 1, Action: jobs.Action{Kind: "copy"}, Input: u, Files: []jobs.OrderFile{{Path: "file", Upload: file}}}})
 		expect(serr)
 		u.Release()
+		file.Release()
 		n++
 		change := func(apply func(jobs.Job, store.Clock) (jobs.Job, bool)) {
 			_, rerr := s.Record(on, []store.Fact{{ID: taskID(client, rng.IntN(n)), Apply: apply}})
@@ -81,7 +85,7 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 				continue
 			}
 			if rng.IntN(3) == 0 {
-				_, ferr := s.FailTask(on, l.Ticket, "exit 1", rng.IntN(2) == 0)
+				_, ferr := reportTask(on, s, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 1", Final: rng.IntN(2) == 0})
 				expect(ferr)
 				continue
 			}
@@ -89,7 +93,7 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 			if err != nil {
 				break
 			}
-			_, cerr := s.CompleteTask(on, l.Ticket, u, "text/plain")
+			_, cerr := reportTask(on, s, jobs.TaskReport{Ticket: l.Ticket, Output: u, Type: "text/plain"})
 			expect(cerr)
 			u.Release()
 		}
@@ -140,6 +144,15 @@ func holdsTasks(t *testing.T, dir string, clients, most int) (found, files int) 
 			default: // a failed one may be tried again
 				f, err := s.Input(t.Context(), j)
 				check(id, inputOf(id), f, err)
+				came := cameWith(id)
+				held, err := s.HoldContent(t.Context(), "", sha512.Sum512(came))
+				if err != nil {
+					t.Fatalf("the file of job %v: %v", id, err)
+				}
+				held.Release()
+				if len(came) > content.SmallBytes {
+					needed[held.Content().Sum] = true
+				}
 			}
 		}
 	}

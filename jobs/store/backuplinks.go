@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -31,8 +32,8 @@ const (
 	fileNamesSQL = `SELECT sum, min(n) FROM src.names WHERE size > ? GROUP BY sum`
 	// newFilesSQL lists those that jobs got lately: they are the first to go.
 	newFilesSQL = `
-SELECT sum FROM src.jobs AS j JOIN src.tasks AS t ON t.n = j.n JOIN src.names AS a ON a.sum IN (t.input, t.output)
-WHERE j.lseq > ? AND a.size > ?`
+SELECT CASE WHEN t.input_size > ?2 THEN t.input END, CASE WHEN t.output_size > ?2 THEN t.output END, t.files
+FROM src.jobs AS j JOIN src.tasks AS t ON t.n = j.n WHERE j.lseq > ?1`
 )
 
 // links are the files of the contents that a snapshot names.
@@ -96,12 +97,16 @@ func (l *links) take(ctx context.Context, s *snapshot) error {
 		}
 		if look > 0 {
 			err := s.each(ctx, func(r *sql.Rows) error {
-				var sum []byte
-				if err := r.Scan(&sum); err != nil {
+				var input, output, files []byte
+				if err := r.Scan(&input, &output, &files); err != nil {
 					return fmt.Errorf("back up: %w", err)
 				}
-				_, err := l.add(jobs.Value(sum))
-				return err
+				for sum := range slices.Chunk(slices.Concat(input, output, files), sumBytes) {
+					if _, err := l.add(jobs.Value(sum)); err != nil {
+						return err
+					}
+				}
+				return nil
 			}, newFilesSQL, head, content.SmallBytes)
 			if err != nil {
 				return err

@@ -54,6 +54,9 @@ func (s *Store) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 				}
 				return now, changed
 			})
+			if err == nil && found && !changed {
+				r, err = w.renumber(r)
+			}
 			if err != nil {
 				return err
 			}

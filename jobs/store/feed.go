@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 
 	"workmanager/jobs"
@@ -81,19 +82,23 @@ func (s *Store) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from, 
 		return 0, err
 	}
 	defer rows.Close()
-	n := 0
+	n, first := 0, len(c.Rows)
+	var ns []int64
 	for ; *bytes > 0 && rows.Next(); n++ {
 		r, err := scanRow(rows)
 		if err != nil {
 			return 0, err
 		}
-		c.Rows = append(c.Rows, r.wire())
+		c.Rows, ns = append(c.Rows, r.wire()), append(ns, r.n)
 		*bytes -= rowBytes + len(r.job.Rungs)
 	}
 	if n > 0 && (n == limit || *bytes <= 0) {
 		to = c.Rows[len(c.Rows)-1].LSeq
 	}
-	return to, rows.Err()
+	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
+		return 0, err
+	}
+	return to, s.addBriefs(ctx, tx, c.Rows[first:], ns)
 }
 
 // Chain returns the boots of this store, oldest first. It does not change while

@@ -18,6 +18,9 @@ type kindCounts struct {
 	seconds float64
 }
 
+// readyKind says whose jobs of which kind a worker may lease.
+type readyKind struct{ kind, owner string }
+
 // recentRuns is of how many runs the average is kept, about.
 const recentRuns = 100
 
@@ -61,11 +64,11 @@ func (w *writer) kindOf(kind string) *kindCounts {
 	return c
 }
 
-func (w *writer) saveKinds(ctx context.Context) error {
+func (w *writer) saveKinds() error {
 	for kind := range w.kindsOld {
 		c := w.kinds[kind]
 		c.dirty = false
-		if _, err := w.conn.ExecContext(ctx, saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.runs, c.seconds); err != nil {
+		if err := w.once.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.runs, c.seconds); err != nil {
 			return err
 		}
 	}
@@ -74,7 +77,7 @@ func (w *writer) saveKinds(ctx context.Context) error {
 
 func (w *writer) loadKinds(ctx context.Context) error {
 	w.kinds, w.kindsOld = map[string]*kindCounts{}, map[string]kindCounts{}
-	w.used, w.readyKinds = map[string]int64{}, map[string]bool{}
+	w.used, w.readyKinds = map[string]int64{}, map[readyKind]bool{}
 	rows, err := w.conn.QueryContext(ctx, "SELECT kind, open, failed, cancelled, completed, runs, seconds FROM kinds")
 	if err != nil {
 		return fmt.Errorf("read the counts of kinds: %w", err)
@@ -199,16 +202,16 @@ func (s *Store) LeasedTasks(ctx context.Context, most int) ([]jobs.ID, error) {
 }
 
 const aheadOfTaskSQL = `
-SELECT count(*) FROM (SELECT 1 FROM tasks WHERE phase = 0 AND kind = ?1 AND (priority > ?2 OR priority = ?2 AND n < ?3) LIMIT ?4)`
+SELECT count(*) FROM (SELECT 1 FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?5 AND (priority > ?2 OR priority = ?2 AND n < ?3) LIMIT ?4)`
 
-// AheadOfTask returns how many jobs of its kind a worker gets before j, counting up to
-// most.
+// AheadOfTask returns how many jobs of its kind with the same needs a worker gets before j,
+// counting up to most.
 func (s *Store) AheadOfTask(ctx context.Context, j jobs.Job, most int) (n int, err error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil || !found {
 		return 0, err
 	}
-	err = s.read.QueryRowContext(ctx, aheadOfTaskSQL, j.Kind, j.Priority, t.n, most).Scan(&n)
+	err = s.read.QueryRowContext(ctx, aheadOfTaskSQL, j.Kind, j.Priority, t.n, most, int64(t.Needs.Class())).Scan(&n)
 	return n, s.readError("count what is ahead of a job", err)
 }
 

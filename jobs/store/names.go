@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -23,9 +24,9 @@ const contentDir = "content"
 type role int
 
 const (
-	asInput  role = iota
-	asOutput      // of a completed job
-	asSpare       // input of a failed one, in case it is tried again
+	asInput  role = iota // or a file that comes along
+	asOutput             // of a completed job
+	asSpare              // input or file of a failed one, in case it is tried again
 )
 
 // Upload is a content that is on the disk, or small enough to go into the database with
@@ -50,15 +51,39 @@ func (s *Store) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 	if err != nil {
 		return nil, err
 	}
+	if len(s.parked.lacking(h.Sum)) > 0 {
+		if err := s.write(ctx, 1, func(w *writer) error { return w.arrived(h) }); err != nil {
+			h.Release()
+			return nil, err
+		}
+	}
+	return &Upload{h}, nil
+}
+
+// AdoptFile is Upload for a file that may be taken as it is.
+func (s *Store) AdoptFile(ctx context.Context, name string, max int64) (*Upload, error) {
+	if err := s.Err(); err != nil {
+		return nil, err
+	}
+	if full := s.disk.usage().Full; full != nil {
+		return nil, full
+	}
+	h, err := s.files.Adopt(ctx, name, max)
+	if err != nil {
+		return nil, err
+	}
 	return &Upload{h}, nil
 }
 
 const (
-	nameSQL     = `INSERT INTO names (sum, n, role, size, owner) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`
-	unnameSQL   = `DELETE FROM names WHERE sum = ? AND n = ? AND role = ? RETURNING size, owner`
+	nameSQL     = `INSERT INTO names (sum, owner, n, role, size) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`
+	unnameSQL   = `DELETE FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ? RETURNING size`
+	renameSQL   = `UPDATE names SET role = ?5 WHERE sum = ?1 AND owner = ?2 AND n = ?3 AND role = ?4`
 	namedSQL    = `SELECT 1 FROM names WHERE sum = ? LIMIT 1`
+	ownsSQL     = `SELECT size FROM names WHERE sum = ? AND owner = ? LIMIT 1`
+	namesSQL    = `SELECT 1 FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
 	smallSQL    = `SELECT bytes FROM contents WHERE sum = ?`
-	useSQL      = `SELECT coalesce(owner, ''), sum(size) FROM names GROUP BY owner`
+	useSQL      = `SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner) GROUP BY owner`
 	allNamesSQL = `SELECT DISTINCT sum FROM names WHERE size > ?`
 )
 
@@ -67,49 +92,95 @@ func (w *writer) name(n int64, as role, owner string, u jobs.Upload) error {
 	if u == nil || u.Content().Size == 0 {
 		return nil
 	}
-	c, ctx := u.Content(), context.Background()
-	if _, err := w.conn.ExecContext(ctx, nameSQL, c.Sum[:], n, int(as), c.Size, textIf(owner != "", owner)); err != nil {
+	c := u.Content()
+	if err := w.nameContent(n, as, owner, c); err != nil {
 		return err
 	}
-	w.used[owner] += c.Size
 	if own, ok := u.(*Upload); ok && own.held.Small != nil {
-		_, err := w.conn.ExecContext(ctx, "INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT DO NOTHING", c.Sum[:], own.held.Small)
-		return err
+		return w.once.exec("INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT DO NOTHING", c.Sum[:], own.held.Small)
 	}
 	return nil
 }
 
+// nameContent is name for a content that is here.
+func (w *writer) nameContent(n int64, as role, owner string, c jobs.Content) error {
+	had, err := w.owns(owner, c.Sum[:])
+	if err != nil {
+		return err
+	}
+	if err := w.once.exec(nameSQL, c.Sum[:], owner, n, int(as), c.Size); err != nil {
+		return err
+	}
+	if !had {
+		w.use(owner, c, true)
+	}
+	return nil
+}
+
+// owns reports whether a job of the owner names a content.
+func (w *writer) owns(owner string, sum []byte) (bool, error) {
+	var size int64
+	err := w.stmts.owns.QueryRowContext(context.Background(), sum, owner).Scan(&size)
+	if err == sql.ErrNoRows {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// use counts a content that the jobs of an owner need from now on, or no more. However many
+// of them name it, it counts once.
+func (w *writer) use(owner string, c jobs.Content, needed bool) {
+	if needed {
+		w.used[owner] += c.Size
+	} else {
+		w.used[owner] -= c.Size
+	}
+	if w.s.uploads.named(owner, c.Sum, needed) {
+		w.uploadsNamed = append(w.uploadsNamed, namedUpload{ownedContent{owner, c.Sum}, needed})
+	}
+}
+
 // unname records that a job needs a content no more. It is deleted if no other does: a
-// small one in this transaction, a file after it.
-func (w *writer) unname(sum []byte, n int64, as role) error {
+// small one at the end of this transaction, a file after it.
+func (w *writer) unname(t *taskRow, sum []byte, as role) error {
 	if sum == nil {
 		return nil
 	}
-	ctx := context.Background()
 	var size int64
-	var owner sql.NullString
-	err := w.conn.QueryRowContext(ctx, unnameSQL, sum, n, int(as)).Scan(&size, &owner)
+	err := w.once.scan(&size, unnameSQL, sum, t.owner, t.n, int(as))
 	if err == sql.ErrNoRows {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	w.used[owner.String] -= size
-	var one int
-	if err := w.conn.QueryRowContext(ctx, namedSQL, sum).Scan(&one); err != sql.ErrNoRows {
+	if has, err := w.owns(t.owner, sum); err != nil || has {
 		return err
 	}
-	if size > content.SmallBytes {
-		w.unnamed = append(w.unnamed, jobs.Value(sum))
-		return nil
+	w.use(t.owner, jobs.Content{Sum: jobs.Value(sum), Size: size}, false)
+	w.unnamed = append(w.unnamed, jobs.Content{Sum: jobs.Value(sum), Size: size})
+	return nil
+}
+
+// dropSmall deletes the contents in the database that have lost their last name in this
+// transaction.
+func (w *writer) dropSmall() error {
+	for _, c := range w.unnamed {
+		if c.Size > content.SmallBytes {
+			continue
+		}
+		if err := w.once.exec("DELETE FROM contents WHERE sum = ?1 AND NOT EXISTS (SELECT 1 FROM names WHERE sum = ?1)", c.Sum[:]); err != nil {
+			return err
+		}
 	}
-	_, err = w.conn.ExecContext(ctx, "DELETE FROM contents WHERE sum = ?", sum)
-	return err
+	return nil
 }
 
 // named reports whether a job needs a content. See content.Options.
 func (s *Store) named(sum jobs.Value) (bool, error) {
+	if s.parked.named(sum) {
+		return true, nil
+	}
 	var one int
 	err := s.read.QueryRowContext(context.Background(), namedSQL, sum[:]).Scan(&one)
 	if err == sql.ErrNoRows {
@@ -121,17 +192,34 @@ func (s *Store) named(sum jobs.Value) (bool, error) {
 // contentsOf is the share of all contents that those of one client may take.
 const contentsOf = jobs.CallerShare
 
-// overContents returns why a client may send no further input of so many bytes.
-func (w *writer) overContents(owner string, size int64) error {
-	if owner == "" || size == 0 {
+// overContents returns why a client may not have these contents too.
+func (w *writer) overContents(owner string, more ...jobs.Upload) error {
+	if owner == "" {
+		return nil
+	}
+	size := int64(0)
+	for i, u := range more {
+		if u == nil || u.Content().Size == 0 || slices.ContainsFunc(more[:i], func(v jobs.Upload) bool { return v != nil && v.Content() == u.Content() }) {
+			continue
+		}
+		sum := u.Content().Sum
+		had, err := w.owns(owner, sum[:])
+		if err != nil {
+			return err
+		}
+		if _, held := w.s.uploads.get(owner, sum); !had && !held {
+			size += u.Content().Size
+		}
+	}
+	if size == 0 {
 		return nil
 	}
 	_, most, err := w.s.files.Room()
 	if err != nil {
 		return nil // then the disk will say so
 	}
-	if have := w.s.contentUse[owner] + w.used[owner]; have+size > most/contentsOf {
-		return jobs.Errorf(jobs.CodeLimited, "inputs and outputs of client %q have %d MiB, and one client may have %d MiB: fetch and erase some (DELETE /v1/jobs/ID?purge=true), or wait until they expire",
+	if have := w.s.contentUse[owner] + w.used[owner] + w.s.uploads.bytes(owner); have+size > most/contentsOf {
+		return jobs.Errorf(jobs.CodeLimited, "inputs, files and outputs of client %q have %d MiB, and one client may have %d MiB: fetch and erase some (DELETE /v1/jobs/ID?purge=true), or wait until they expire",
 			owner, have>>20, (most/contentsOf)>>20).Retry(retryFull)
 	}
 	return nil
@@ -146,13 +234,20 @@ func (w *writer) commitContents() {
 		}
 	}
 	clear(w.used)
-	if len(w.unnamed) > 0 {
-		w.s.files.Dropped(w.unnamed...)
-		w.unnamed = w.unnamed[:0]
+	w.endParking(true)
+	for _, c := range w.erased {
+		w.s.uploads.drop(c.owner, c.sum)
 	}
+	w.erased, w.uploadsNamed = w.erased[:0], w.uploadsNamed[:0]
+	for _, c := range w.unnamed {
+		if c.Size > content.SmallBytes {
+			w.s.files.Dropped(c.Sum)
+		}
+	}
+	w.unnamed = w.unnamed[:0]
 	if f := w.s.opt.OnReady; f != nil {
-		for kind := range w.readyKinds {
-			f(kind)
+		for r := range w.readyKinds {
+			f(r.kind, r.owner)
 		}
 	}
 	clear(w.readyKinds)
@@ -160,9 +255,13 @@ func (w *writer) commitContents() {
 
 // rollbackContents forgets the changes of a transaction that was rolled back.
 func (w *writer) rollbackContents() {
+	w.endParking(false)
 	clear(w.used)
 	clear(w.readyKinds)
-	w.unnamed = w.unnamed[:0]
+	for _, c := range slices.Backward(w.uploadsNamed) {
+		w.s.uploads.named(c.owner, c.sum, !c.named)
+	}
+	w.unnamed, w.erased, w.uploadsNamed = w.unnamed[:0], w.erased[:0], w.uploadsNamed[:0]
 }
 
 // openContents opens the files, deletes those that no job names, and marks the jobs whose
@@ -252,6 +351,14 @@ func (s *Store) giveUp(ctx context.Context, sum []byte) (int, error) {
 		}
 		for _, at := range of {
 			n++
+			if w.s.opt.Pair {
+				if parked, err := w.parkOwn(at, jobs.Value(sum)); parked || err != nil {
+					if err != nil {
+						return err
+					}
+					continue
+				}
+			}
 			if err := w.loseContent(at, sum); err != nil {
 				return err
 			}
@@ -266,16 +373,23 @@ func (w *writer) loseContent(n int64, sum []byte) error {
 	if err != nil {
 		return err
 	}
-	if !r.job.Ended() {
-		if _, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
-			return j.Fail("its input is no longer on the disk of node "+w.s.opt.Node+": submit it again", w.stamp())
-		}); err != nil {
-			return err
-		}
-	}
 	t, found, err := w.taskOf(n)
 	if err != nil || !found {
 		return err
+	}
+	if !r.job.Ended() {
+		what := "its input is"
+		if !bytes.Equal(t.input, sum) {
+			what = "a file that came along with it is"
+		}
+		if _, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
+			return j.Fail(what+" no longer on the disk of node "+w.s.opt.Node+": submit it again", w.stamp())
+		}); err != nil {
+			return err
+		}
+		if t, _, err = w.taskOf(n); err != nil {
+			return err
+		}
 	}
 	t.Expired, t.Due = bytes.Equal(t.output, sum), time.Time{}
 	if err := w.dropContents(&t); err != nil {

@@ -45,9 +45,9 @@ type Options struct {
 	// KeepContents is how long outputs are kept, and the inputs of failed jobs; 0 is
 	// DefaultKeep.
 	KeepContents time.Duration
-	// OnReady, if not nil, is called after a commit for each kind that has jobs which a
-	// worker may lease. It runs in the writer and must not block.
-	OnReady func(kind string)
+	// OnReady, if not nil, is called after a commit for each kind and owner that has jobs
+	// which a worker may lease. It runs in the writer and must not block.
+	OnReady func(kind, owner string)
 	// OnStamp, if not nil, is called before each commit with the rows that it
 	// will have changed. It runs in the writer, must not block, and must not
 	// keep the slice. The commit may fail.
@@ -61,6 +61,8 @@ type Options struct {
 	// row that is stored from now on. It runs in the writer and must not block.
 	// The commit may fail, and the same row may arrive again.
 	OnDisagree func(here, came, merged jobs.Job)
+	// Pair lets a node that has a peer, or waits for one, keep jobs of kinds.
+	Pair bool
 	// Log receives messages for the operator; nil discards them.
 	Log *slog.Logger
 	// DSN is appended to the DSN of every connection, "&name=value". Tests use
@@ -79,6 +81,8 @@ type Store struct {
 	read  *sql.DB
 	get   *sql.Stmt // of getSQL; parsing it takes longer than answering
 	disk  diskWatch
+
+	parked parked
 
 	ops     chan *op
 	running atomic.Bool
@@ -115,6 +119,7 @@ type Store struct {
 	files      *content.Files
 	ticketKey  []byte
 	contentUse map[string]int64 // bytes of each client's contents; the writer's
+	uploads    uploads
 	kindCounts atomic.Pointer[[]jobs.KindCount]
 	timing     timing
 }
@@ -203,6 +208,7 @@ func (s *Store) open(ctx context.Context) error {
 		return damaged(path, err)
 	}
 	s.w = writer{s: s, db: db, conn: conn, cache: make(map[jobs.ID]row), prefetched: make(map[jobs.ID]row)}
+	s.w.once.w = &s.w
 	if err := s.w.start(ctx, path, version); err != nil {
 		return err
 	}
@@ -215,7 +221,7 @@ func (s *Store) open(ctx context.Context) error {
 		return damaged(path, err)
 	}
 	s.publish()
-	if err := errors.Join(s.loadTicketKey(ctx), s.openContents(ctx)); err != nil {
+	if err := errors.Join(s.loadTicketKey(ctx), s.w.loadParked(ctx), s.openContents(ctx), s.lookParked(ctx)); err != nil {
 		return damaged(path, err)
 	}
 	return damaged(path, s.startScrub(ctx))

@@ -18,8 +18,8 @@ const idleCursor = time.Second
 // receiveSQL returns the INSERT of rows that came from the peer.
 func receiveSQL(rows int) string {
 	return `INSERT OR ROLLBACK INTO jobs (id, v1, iterations, priority, origin, created_at, gc_after, rank, result, err, verified, done_at,
-  pulled, purged, ck_done, ck_value, attempts, lost, own_epoch, home, lseq, rseq, via, rhash, ext, kept, owner, restarts, retries, kind) VALUES ` +
-		repeat(rows, "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)") + onKnownID
+  pulled, purged, ck_done, ck_value, attempts, lost, own_epoch, home, lseq, rseq, via, rhash, ext, kept, owner, restarts, retries, kind, mark) VALUES ` +
+		repeat(rows, "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)") + onKnownID
 }
 
 // receivePlainSQL is receiveSQL for rows unchanged since they were created: most of
@@ -37,12 +37,15 @@ func (s *Store) Reading() jobs.Reading { return *s.reading.Load() }
 func (s *Store) SetPeer(ctx context.Context, node, api, gossip string) error {
 	return s.write(ctx, 1, func(w *writer) error {
 		r := w.reading
-		if r.Peer != node && len(w.s.Kinds()) > 0 {
+		if r.Peer != node && len(w.s.Kinds()) > 0 && !w.s.opt.Pair {
 			return fmt.Errorf("node %s keeps jobs of kinds, and can have no peer", w.s.opt.Node)
 		}
 		if r.Peer != node {
 			r = jobs.Reading{Peer: node, Amnesia: true}
 			if _, err := w.conn.ExecContext(context.Background(), "DELETE FROM peers"); err != nil { // only one peer is stored, or the next start might read the other
+				return err
+			}
+			if err := w.giveUpParked(); err != nil {
 				return err
 			}
 		}
@@ -113,6 +116,7 @@ func (s *Store) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, erro
 	var changed []jobs.Changed
 	err := s.write(ctx, len(c.Rows)+1, func(w *writer) error {
 		changed = nil
+		_, w.current = w.reading.Take(c)
 		if c.Peer != w.reading.Peer {
 			return fmt.Errorf("a chunk of node %q, the peer is %q", c.Peer, w.reading.Peer)
 		}
@@ -162,6 +166,19 @@ func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
 	fresh := make([]row, 0, insertRows)
 	for i := range rows {
 		in := &rows[i]
+		if in.Job.Kind != "" {
+			if err := w.insertReceived(fresh, rows[:i], boot, floor); err != nil {
+				return err
+			}
+			fresh = fresh[:0]
+			if !w.current { // it is older than what is parked, and comes again if it matters
+				continue
+			}
+			if err := w.receiveKind(*in, boot, floor); err != nil {
+				return err
+			}
+			continue
+		}
 		if slices.ContainsFunc(fresh, func(r row) bool { return r.job.ID == in.Job.ID }) { // no peer of this release sends a job twice
 			if err := w.insertReceived(fresh, rows[:i], boot, floor); err != nil {
 				return err
@@ -226,7 +243,7 @@ func (w *writer) insertReceived(fresh []row, came []jobs.Row, boot jobs.ID, floo
 			stmt = w.stmts.receive8
 		}
 		first, firstR := w.lseq, w.rseq
-		var space [insertRows * 30]any
+		var space [insertRows * 31]any
 		args := space[:0]
 		for i := range some {
 			r := &some[i]
@@ -300,7 +317,18 @@ func receiveArgs(args []any, r *row) []any {
 		j.Verified, intIf(j.Rank != jobs.Open, micros(j.DoneAt)), j.Pulled, j.Purged, int64(j.Checkpoint.Done),
 		blobIf(j.Checkpoint.Done > 0, j.Checkpoint.Value[:]), int64(j.Attempts), int64(j.Lost), int64(j.OwnEpoch), j.Home,
 		int64(r.lseq), intIf(r.rseq > 0, int64(r.rseq)), blobIf(r.via != jobs.ID{}, r.via[:]), j.Hash(), blobIf(len(r.ext) > 0, r.ext), keptOf(j),
-		textIf(j.Owner != "", j.Owner), int64(j.Restarts), int64(j.Retries), textIf(j.Kind != "", j.Kind))
+		textIf(j.Owner != "", j.Owner), int64(j.Restarts), int64(j.Retries), textIf(j.Kind != "", j.Kind), markOf(j))
+}
+
+// markOf returns the column mark.
+func markOf(j *jobs.Job) int64 {
+	switch {
+	case j.Missing:
+		return 1
+	case j.Expired:
+		return 2
+	}
+	return 0
 }
 
 // mergeRow merges a row from the peer into the local one.
@@ -377,6 +405,10 @@ func (s *Store) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row
 		floor, promise := w.s.Floor()
 		from := len(w.changed)
 		for _, in := range rows {
+			if in.Job.Kind != "" { // its contents do not come this way
+				ignored++
+				continue
+			}
 			old, found, err := w.get(in.Job.ID)
 			if err != nil {
 				return err

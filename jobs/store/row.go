@@ -50,7 +50,7 @@ const (
 )
 
 const firstColumns = `n, id, v1, iterations, priority, origin, created_at, gc_after, rank, result, err,
-verified, done_at, pulled, purged, ck_done, ck_value, attempts, lost, own_epoch, home, lseq, rseq, ext, owner, restarts, retries, kind, `
+verified, done_at, pulled, purged, ck_done, ck_value, attempts, lost, own_epoch, home, lseq, rseq, ext, owner, restarts, retries, kind, mark, `
 
 // scanRow reads the current row of r.
 func scanRow(r interface{ Scan(...any) error }) (row, error) {
@@ -62,11 +62,11 @@ func scanRow(r interface{ Scan(...any) error }) (row, error) {
 		done, rseq               sql.NullInt64
 		failure, owner, kind     sql.NullString
 		verified, pulled, purged bool
-		rank, priority           uint8
+		rank, priority, mark     uint8
 	)
 	err := r.Scan(&w.n, &id, &v1, &j.Iterations, &priority, &j.Origin, &created, &gcAfter, &rank, &result, &failure,
 		&verified, &done, &pulled, &purged, &j.Checkpoint.Done, &ck, &j.Attempts, &j.Lost, &j.OwnEpoch, &j.Home, &w.lseq, &rseq, &w.ext,
-		&owner, &j.Restarts, &j.Retries, &kind, &kept)
+		&owner, &j.Restarts, &j.Retries, &kind, &mark, &kept)
 	if err != nil {
 		return row{}, err
 	}
@@ -78,6 +78,7 @@ func scanRow(r interface{ Scan(...any) error }) (row, error) {
 	j.CreatedAt, j.GCAfter, j.DoneAt = instant(created), instant(gcAfter), instant(done.Int64)
 	j.Verified, j.Pulled, j.Purged = verified, pulled, purged
 	j.Owner, j.Kind = owner.String, kind.String
+	j.Missing, j.Expired = mark == 1, mark == 2
 	w.rseq = jobs.RSeq(rseq.Int64)
 	readKept(j, kept)
 	return w, nil
@@ -126,7 +127,7 @@ type statements struct {
 	lastPair, savePair      *sql.Stmt
 	task, updateTask        *sql.Stmt
 	insertTask              *sql.Stmt
-	insertAction            *sql.Stmt
+	insertAction, owns      *sql.Stmt
 }
 
 // prepare prepares every statement once.
@@ -146,6 +147,7 @@ func (w *writer) prepare(ctx context.Context) error {
 		{&w.stmts.receivePlain, receivePlainSQL(1)}, {&w.stmts.receivePlain8, receivePlainSQL(insertRows)},
 		{&w.stmts.saveReading, saveReadingSQL}, {&w.stmts.lastPair, lastPairSQL}, {&w.stmts.savePair, savePairSQL},
 		{&w.stmts.task, taskSQL}, {&w.stmts.updateTask, updateTaskSQL}, {&w.stmts.insertTask, insertTaskSQL}, {&w.stmts.insertAction, insertActionSQL},
+		{&w.stmts.owns, ownsSQL},
 	} {
 		stmt, err := w.conn.PrepareContext(ctx, p.sql)
 		if err != nil {
@@ -192,7 +194,7 @@ const replaceSQL = `
 UPDATE OR ROLLBACK jobs SET rank = ?, result = ?, err = ?, verified = ?, done_at = ?, gc_after = ?, pulled = ?,
   ck_done = ?, ck_value = ?, attempts = ?, lost = ?, lseq = ?, rseq = ?, rhash = ?, via = ?,
   v1 = ?, iterations = ?, priority = ?, origin = ?, created_at = ?, purged = ?, own_epoch = ?, home = ?, ext = ?, kept = ?,
-  owner = ?, restarts = ?, retries = ?, kind = ?
+  owner = ?, restarts = ?, retries = ?, kind = ?, mark = ?
 WHERE n = ? AND lseq = ?`
 
 // change applies a fact to the row of id. It returns the row after it, whether
@@ -252,14 +254,21 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	if err != nil {
 		return err
 	}
-	if now.Kind != "" {
+	if now.Kind != "" && !w.settled {
 		if err := w.followJob(was, now, r.n); err != nil {
 			return err
 		}
 	}
 	w.count(*was, *now)
 	w.remember(*r)
-	w.changed = append(w.changed, jobs.Changed{Row: r.wire(), RSeq: r.rseq, Via: r.via, Copy: copied})
+	full, err := w.withBrief(r)
+	if err != nil {
+		return err
+	}
+	w.changed = append(w.changed, jobs.Changed{Row: full, RSeq: r.rseq, Via: r.via, Copy: copied})
+	if r.via == (jobs.ID{}) {
+		w.lookAt(now.ID)
+	}
 	return nil
 }
 
@@ -267,7 +276,7 @@ func (w *writer) put(old row, r *row, copied bool) error {
 // was. born means that the columns set at its creation have not changed, as in most updates.
 func (w *writer) update(was jobs.LSeq, r row, born bool) error {
 	j := &r.job
-	var space [31]any
+	var space [32]any
 	args := append(space[:0], int64(j.Rank),
 		blobIf(j.Rank == jobs.Completed && !j.Purged, j.Result[:]), textIf(j.Rank == jobs.Failed, j.Err), j.Verified,
 		intIf(j.Rank != jobs.Open, micros(j.DoneAt)), micros(j.GCAfter), j.Pulled,
@@ -277,7 +286,7 @@ func (w *writer) update(was jobs.LSeq, r row, born bool) error {
 	if !born {
 		stmt = w.stmts.replace
 		args = append(args, blobIf(!j.Purged, j.V1[:]), int64(j.Iterations), int64(j.Priority), j.Origin, micros(j.CreatedAt),
-			j.Purged, int64(j.OwnEpoch), j.Home, blobIf(len(r.ext) > 0, r.ext), keptOf(j), textIf(j.Owner != "", j.Owner), int64(j.Restarts), int64(j.Retries), textIf(j.Kind != "", j.Kind))
+			j.Purged, int64(j.OwnEpoch), j.Home, blobIf(len(r.ext) > 0, r.ext), keptOf(j), textIf(j.Owner != "", j.Owner), int64(j.Restarts), int64(j.Retries), textIf(j.Kind != "", j.Kind), markOf(j))
 	}
 	if err := w.exec(stmt, 1, append(args, r.n, int64(was))...); err != nil {
 		return fmt.Errorf("job %s at lseq %d: %w", j.ID, was, err)
@@ -303,7 +312,7 @@ func (w *writer) exec(stmt *sql.Stmt, want int64, args ...any) error {
 func sameCreation(a, b *row) bool {
 	x, y := &a.job, &b.job
 	return x.Purged == y.Purged && x.V1 == y.V1 && x.Iterations == y.Iterations && x.Priority == y.Priority && x.Origin == y.Origin &&
-		x.CreatedAt.Equal(y.CreatedAt) && x.Owner == y.Owner && x.Restarts == y.Restarts && x.Retries == y.Retries && x.Kind == y.Kind && x.OwnEpoch == y.OwnEpoch && x.Home == y.Home && bytes.Equal(a.ext, b.ext) && sameKept(x, y)
+		x.CreatedAt.Equal(y.CreatedAt) && x.Owner == y.Owner && x.Restarts == y.Restarts && x.Retries == y.Retries && x.Kind == y.Kind && x.Missing == y.Missing && x.Expired == y.Expired && x.OwnEpoch == y.OwnEpoch && x.Home == y.Home && bytes.Equal(a.ext, b.ext) && sameKept(x, y)
 }
 
 // remember caches a row that will change again, so that it need not be read.

@@ -5,7 +5,9 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -24,15 +26,28 @@ type taskRow struct {
 	priority int
 	input    []byte // sums of the contents, nil if they are empty
 	output   []byte
+	files    []byte // one after the other, each once
 }
 
+// needed returns the contents without which the job cannot run.
+func (t *taskRow) needed() [][]byte {
+	out := make([][]byte, 0, 1+len(t.files)/sumBytes)
+	if t.input != nil {
+		out = append(out, t.input)
+	}
+	return slices.AppendSeq(out, slices.Chunk(t.files, sumBytes))
+}
+
+const sumBytes = len(jobs.Value{})
+
 const (
-	taskColumns = `t.n, t.kind, t.owner, t.priority, t.phase, t.due, t.attempt, t.input, t.input_size, t.output, t.output_size, t.info`
+	taskColumns = `t.n, t.kind, t.owner, t.priority, t.phase, t.due, t.attempt, t.input, t.input_size, t.output, t.output_size, t.files, t.info`
 
 	taskSQL       = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.n = ?`
 	insertTaskSQL = `
-INSERT INTO tasks (n, kind, owner, priority, phase, due, attempt, input, input_size, output_size, info) VALUES (?, ?, ?, ?, 0, NULL, 0, ?, ?, 0, ?)`
-	updateTaskSQL = `UPDATE tasks SET phase = ?, due = ?, attempt = ?, output = ?, output_size = ?, info = ? WHERE n = ?`
+INSERT INTO tasks (n, kind, owner, priority, phase, due, attempt, input, input_size, output_size, files, class, memory, info)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?, ?, ?, ?)`
+	updateTaskSQL = `UPDATE tasks SET phase = ?, due = ?, attempt = ?, output = ?, output_size = ?, class = ?, memory = ?, info = ? WHERE n = ?`
 
 	insertActionSQL = `INSERT INTO actions (n, action) VALUES (?, ?)`
 	stderrSQL       = `UPDATE actions SET stderr = ? WHERE n = ?`
@@ -46,7 +61,7 @@ func scanTask(r interface{ Scan(...any) error }) (taskRow, error) {
 	var owner sql.NullString
 	var due sql.NullInt64
 	var info []byte
-	if err := r.Scan(&t.n, &t.kind, &owner, &t.priority, &t.Phase, &due, &t.Attempt, &t.input, &t.Input.Size, &t.output, &t.Output.Size, &info); err != nil {
+	if err := r.Scan(&t.n, &t.kind, &owner, &t.priority, &t.Phase, &due, &t.Attempt, &t.input, &t.Input.Size, &t.output, &t.Output.Size, &t.files, &info); err != nil {
 		return taskRow{}, err
 	}
 	if err := json.Unmarshal(info, &t.Task); err != nil {
@@ -99,7 +114,7 @@ func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome,
 		wrong[i] = out[i].Err != nil
 	}
 	err := s.write(ctx, 3*len(batch), func(w *writer) error {
-		if refused = nil; w.reading.Peer != "" {
+		if refused = nil; w.reading.Peer != "" && !w.s.opt.Pair {
 			refused = errPaired
 			return nil
 		}
@@ -118,8 +133,13 @@ func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome,
 		return nil, err
 	}
 	for i := range batch {
-		if u, ok := batch[i].Input.(*Upload); ok && out[i].Err == nil {
-			u.held.Named()
+		if out[i].Err != nil || out[i].Existed { // one that has ended needs them no more
+			continue
+		}
+		for _, u := range uploadsOf(&batch[i]) {
+			if own, ok := u.(*Upload); ok {
+				own.held.Named()
+			}
 		}
 	}
 	if len(batch) == 1 && out[0].Err != nil {
@@ -131,15 +151,35 @@ func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome,
 // errPaired is returned by a node that has a peer: jobs of kinds are on one disk so far.
 var errPaired = jobs.Errorf(jobs.CodeUnavailable, "this node has a peer, and jobs of kinds are kept by a single node only: submit them to one without a peer")
 
-// submit inserts one job of a kind with its action and the name of its input.
+// uploadsOf returns the contents that a job is submitted with, the input first: nil if it
+// has none.
+func uploadsOf(o *jobs.Order) []jobs.Upload {
+	out := make([]jobs.Upload, 1, 1+len(o.Files))
+	out[0] = o.Input
+	for _, f := range o.Files {
+		out = append(out, f.Upload)
+	}
+	return out
+}
+
+// submit inserts one job of a kind with its action and the names of its contents.
 func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
 	old, found, err := w.get(j.ID)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
+	if out, done, err := w.submitParked(o, j, action, old, found); done || err != nil {
+		return out, err
+	}
 	if found {
+		if old, err = w.renumber(old); err != nil {
+			return jobs.Outcome{}, err
+		}
 		out := knownOutcome(old, &j)
 		if out.Err == nil {
+			err = w.changeNeeds(o, old)
+		}
+		if out.Err == nil && err == nil {
 			out.Ticket, err = w.leaseTo(o, old)
 		}
 		return out, err
@@ -148,9 +188,10 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 	if o.Input != nil {
 		input = o.Input.Content()
 	}
+	contents := uploadsOf(o)
 	why := w.full(j.Owner)
 	if why == nil {
-		why = w.overContents(j.Owner, input.Size)
+		why = w.overContents(j.Owner, contents...)
 	}
 	if why != nil {
 		return jobs.Outcome{Job: j, Err: why}, nil
@@ -166,26 +207,61 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		return jobs.Outcome{}, err
 	}
 	w.inserted(r)
-	info, err := json.Marshal(jobs.Task{Name: o.Name, Retries: o.Retries})
+	t := jobs.Task{Name: o.Name, Retries: o.Retries, Needs: o.Needs}
+	ticket := ""
+	if o.TTL > 0 {
+		t = t.Lease(o.Worker, w.s.opt.Now(), o.TTL)
+		ticket = w.s.ticket(j.ID, t.Attempt)
+	} else {
+		w.readyKinds[readyKind{j.Kind, j.Owner}] = true
+	}
+	info, err := json.Marshal(t)
 	if err != nil {
 		return jobs.Outcome{}, fmt.Errorf("submit a job of a kind: %w", err)
 	}
 	if _, err := w.stmts.insertTask.ExecContext(ctx, r.n, j.Kind, textIf(j.Owner != "", j.Owner), o.Priority,
-		blobIf(input.Size > 0, input.Sum[:]), input.Size, string(info)); err != nil {
+		int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), t.Attempt, blobIf(input.Size > 0, input.Sum[:]), input.Size,
+		filesOf(o), int64(o.Needs.Class()), o.Needs.Memory, string(info)); err != nil {
 		return jobs.Outcome{}, err
 	}
 	if _, err := w.stmts.insertAction.ExecContext(ctx, r.n, action); err != nil {
 		return jobs.Outcome{}, err
 	}
-	if err := w.name(r.n, asInput, j.Owner, o.Input); err != nil {
-		return jobs.Outcome{}, err
+	for _, u := range contents {
+		if err := w.name(r.n, asInput, j.Owner, u); err != nil {
+			return jobs.Outcome{}, err
+		}
 	}
-	if o.TTL > 0 {
-		ticket, err := w.leaseTo(o, r)
-		return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, err
+	w.lookAt(j.ID)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.briefNew(&r)
+}
+
+// filesOf returns the sums of the files of a job that are not empty, each once; nil if
+// there are none.
+func filesOf(o *jobs.Order) any {
+	var sums []byte
+	seen := map[jobs.Value]bool{}
+	for _, f := range o.Files {
+		if c := f.Upload.Content(); c.Size > 0 && !seen[c.Sum] {
+			seen[c.Sum] = true
+			sums = append(sums, c.Sum[:]...)
+		}
 	}
-	w.readyKinds[j.Kind] = true
-	return jobs.Outcome{Job: r.job, LSeq: r.lseq}, nil
+	return blobIf(len(sums) > 0, sums)
+}
+
+// changeNeeds gives a job that is submitted again what it needs now: it may have waited for a
+// machine that there is not.
+func (w *writer) changeNeeds(o *jobs.Order, r row) error {
+	if r.job.Ended() {
+		return nil
+	}
+	t, found, err := w.taskOf(r.n)
+	if err != nil || !found || t.Needs == o.Needs {
+		return err
+	}
+	t.Needs = o.Needs
+	return w.saveTask(&t)
 }
 
 // leaseTo leases a job to its submitter, if the order asks for that and the job can be
@@ -204,6 +280,9 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 
 // taskOf returns what a job has besides its row, as the open transaction sees it.
 func (w *writer) taskOf(n int64) (taskRow, bool, error) {
+	if t := w.changing; t != nil && t.n == n {
+		return *t, true, nil
+	}
 	t, err := scanTask(w.stmts.task.QueryRowContext(context.Background(), n))
 	if err == sql.ErrNoRows {
 		return taskRow{}, false, nil
@@ -212,14 +291,17 @@ func (w *writer) taskOf(n int64) (taskRow, bool, error) {
 }
 
 func (w *writer) saveTask(t *taskRow) error {
+	if w.changing != nil && w.changing.n == t.n {
+		*w.changing = *t
+	}
 	info, err := json.Marshal(t.Task)
 	if err != nil {
 		return fmt.Errorf("save what a job of a kind has: %w", err)
 	}
 	if t.Phase == jobs.Ready {
-		w.readyKinds[t.kind] = true
+		w.readyKinds[readyKind{t.kind, t.owner}] = true
 	}
-	return w.exec(w.stmts.updateTask, 1, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), t.Attempt, t.output, t.Output.Size, string(info), t.n)
+	return w.exec(w.stmts.updateTask, 1, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), t.Attempt, t.output, t.Output.Size, int64(t.Needs.Class()), t.Needs.Memory, string(info), t.n)
 }
 
 // followJob changes what a job of a kind has besides its row, after that row: contents
@@ -228,12 +310,16 @@ func (w *writer) followJob(was, now *jobs.Job, n int64) error {
 	if now.Purged {
 		return w.dropTask(n)
 	}
-	if was.Rank == now.Rank {
+	if was.Rank == now.Rank && was.Expired == now.Expired {
 		return nil
 	}
 	t, found, err := w.taskOf(n)
 	if err != nil || !found {
 		return err
+	}
+	if now.Expired {
+		t.Expired, t.Due = true, time.Time{}
+		return errors.Join(w.dropContents(&t), w.saveTask(&t))
 	}
 	switch now.Rank {
 	case jobs.Open: // it is tried again: inputKept has seen to its input
@@ -245,31 +331,30 @@ func (w *writer) followJob(was, now *jobs.Job, n int64) error {
 	case jobs.Failed:
 		err = w.rename(&t, asInput, asSpare)
 	default:
-		if err = w.unname(t.input, n, asInput); err == nil {
-			err = w.unname(t.input, n, asSpare)
-		}
+		err = w.dropNeeded(&t)
 	}
 	if err != nil {
 		return err
 	}
 	t.Phase, t.Due, t.Worker, t.Since, t.Done = jobs.Over, time.Time{}, "", time.Time{}, 0
-	if now.Rank == jobs.Failed && t.input != nil || now.Rank == jobs.Completed && t.output != nil {
+	if now.Rank == jobs.Failed && len(t.needed()) > 0 || now.Rank == jobs.Completed && t.output != nil {
 		t.Due = now.DoneAt.Add(w.s.opt.KeepContents)
 	}
 	return w.saveTask(&t)
 }
 
-// rename gives the input of a job another role.
+// rename gives the input and the files of a job another role.
 func (w *writer) rename(t *taskRow, from, to role) error {
-	if t.input == nil {
-		return nil
+	for _, sum := range t.needed() {
+		if _, err := w.conn.ExecContext(context.Background(), renameSQL, sum, t.owner, t.n, int(from), int(to)); err != nil {
+			return err
+		}
 	}
-	_, err := w.conn.ExecContext(context.Background(), "UPDATE names SET role = ? WHERE sum = ? AND n = ? AND role = ?", int(to), t.input, t.n, int(from))
-	return err
+	return nil
 }
 
 // inputKept returns why a failed job of a kind cannot be tried again, nil if it can: its
-// input is not kept for ever.
+// input and its files are not kept for ever.
 func (w *writer) inputKept(j *jobs.Job) error {
 	if j.Kind == "" {
 		return nil
@@ -282,15 +367,15 @@ func (w *writer) inputKept(j *jobs.Job) error {
 	if err != nil {
 		return err
 	}
-	if found && t.input != nil {
-		var one int
-		err := w.conn.QueryRowContext(context.Background(), "SELECT 1 FROM names WHERE sum = ? AND n = ? AND role = ?", t.input, t.n, int(asSpare)).Scan(&one)
-		if err == sql.ErrNoRows {
-			return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be tried again: its input is no longer kept, %s after it failed; submit it again with its input", j.ID, w.s.opt.KeepContents)
-		}
-		return err
+	if !found || len(t.needed()) == 0 {
+		return nil
 	}
-	return nil
+	var one int // they go together
+	err = w.conn.QueryRowContext(context.Background(), namesSQL, t.needed()[0], t.owner, t.n, int(asSpare)).Scan(&one)
+	if err == sql.ErrNoRows {
+		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be tried again: its input is no longer kept, %s after it failed; submit it again with its input", j.ID, w.s.opt.KeepContents)
+	}
+	return err
 }
 
 // dropTask erases what a job had besides its row.
@@ -301,6 +386,11 @@ func (w *writer) dropTask(n int64) error {
 	}
 	if err := w.dropContents(&t); err != nil {
 		return err
+	}
+	for _, sum := range append(t.needed(), t.output) {
+		if sum != nil {
+			w.erased = append(w.erased, ownedContent{t.owner, jobs.Value(sum)})
+		}
 	}
 	ctx := context.Background()
 	for _, query := range []string{"DELETE FROM tasks WHERE n = ?", "DELETE FROM actions WHERE n = ?"} {
@@ -313,10 +403,20 @@ func (w *writer) dropTask(n int64) error {
 
 // dropContents takes every content from a job.
 func (w *writer) dropContents(t *taskRow) error {
-	for _, r := range []role{asInput, asSpare} {
-		if err := w.unname(t.input, t.n, r); err != nil {
-			return err
+	if err := w.dropNeeded(t); err != nil {
+		return err
+	}
+	return w.unname(t, t.output, asOutput)
+}
+
+// dropNeeded takes its input and its files from a job.
+func (w *writer) dropNeeded(t *taskRow) error {
+	for _, sum := range t.needed() {
+		for _, r := range []role{asInput, asSpare} {
+			if err := w.unname(t, sum, r); err != nil {
+				return err
+			}
 		}
 	}
-	return w.unname(t.output, t.n, asOutput)
+	return nil
 }

@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha512"
 	"fmt"
 	"io"
@@ -23,17 +24,20 @@ type kindStore struct {
 	t   *testing.T
 	now time.Time
 	dir string
+
+	limits jobs.Limits
+	came   map[jobs.ID][][]byte // files of jobs
 }
 
 func newKindStore(t *testing.T) *kindStore {
-	k := &kindStore{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), dir: t.TempDir()}
+	k := &kindStore{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), dir: t.TempDir(), came: map[jobs.ID][][]byte{}}
 	k.open()
 	return k
 }
 
 func (k *kindStore) open() {
 	k.t.Helper()
-	s, err := store.Open(k.t.Context(), k.dir, store.Options{Node: "a", Now: func() time.Time { return k.now }, KeepContents: time.Hour})
+	s, err := store.Open(k.t.Context(), k.dir, store.Options{Node: "a", Now: func() time.Time { return k.now }, KeepContents: time.Hour, Limits: k.limits})
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -51,12 +55,19 @@ func (k *kindStore) upload(b []byte) *store.Upload {
 	return u
 }
 
-// submit submits a job of the kind "copy" with an input.
-func (k *kindStore) submit(id byte, input []byte) jobs.Job {
+// submit submits a job of the kind "copy" with an input, and files that come along.
+func (k *kindStore) submit(id byte, input []byte, files ...[]byte) jobs.Job {
 	k.t.Helper()
 	u := k.upload(input)
 	defer u.Release()
-	out, err := k.Submit(k.t.Context(), []jobs.Order{{ID: jobs.ID{id}, Name: fmt.Sprint("job ", id), Retries: 1, Action: jobs.Action{Kind: "copy"}, Input: u}})
+	o := jobs.Order{ID: jobs.ID{id}, Name: fmt.Sprint("job ", id), Retries: 1, Action: jobs.Action{Kind: "copy"}, Input: u}
+	for i, b := range files {
+		f := k.upload(b)
+		defer f.Release()
+		o.Files = append(o.Files, jobs.OrderFile{Path: fmt.Sprint("file", i), Upload: f})
+	}
+	k.came[o.ID] = files
+	out, err := k.Submit(k.t.Context(), []jobs.Order{o})
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -76,7 +87,7 @@ func (k *kindStore) complete(ticket string, output []byte) (jobs.Outcome, error)
 	k.t.Helper()
 	u := k.upload(output)
 	defer u.Release()
-	return k.CompleteTask(k.t.Context(), ticket, u, "text/plain")
+	return reportTask(k.t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Output: u, Type: "text/plain"})
 }
 
 func (k *kindStore) job(id jobs.ID) jobs.Job {
@@ -146,6 +157,7 @@ func TestTask(t *testing.T) {
 		if again, err := k.complete(l.Ticket, []byte("another")); err != nil || !again.Existed || again.Job.Result != out.Job.Result {
 			t.Errorf("a second output: %+v, %v", again, err)
 		}
+		k.submit(1, input) // again: it needs no input now
 		if want := map[bool]int{true: 1}[len(output) > content.SmallBytes]; k.files() != want {
 			t.Errorf("size %d: %d files are left, want %d", size, k.files(), want)
 		}
@@ -170,13 +182,13 @@ func TestTask_fails(t *testing.T) {
 		if l == nil {
 			t.Fatalf("try %d: nothing to lease", try)
 		}
-		if _, err := k.FailTask(t.Context(), l.Ticket, fmt.Sprint("exit ", try), false); err != nil {
+		if _, err := reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: fmt.Sprint("exit ", try), Final: false}); err != nil {
 			t.Fatal(err)
 		}
 		if k.lease("w") != nil {
 			t.Error("it was leased again at once")
 		}
-		if _, err := k.FailTask(t.Context(), l.Ticket, "again", false); jobs.CodeOf(err) != jobs.CodeLeaseEnded {
+		if _, err := reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "again", Final: false}); jobs.CodeOf(err) != jobs.CodeLeaseEnded {
 			t.Errorf("it failed twice: %v", err)
 		}
 		k.now = k.now.Add(1100 * time.Millisecond)
@@ -200,7 +212,7 @@ func TestTask_retry(t *testing.T) {
 	fail := func() {
 		t.Helper()
 		l := k.lease("w")
-		if _, err := k.FailTask(t.Context(), l.Ticket, "exit 3: no space", true); err != nil {
+		if _, err := reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 3: no space", Final: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -268,9 +280,11 @@ func TestTask_lost(t *testing.T) {
 // again, does not keep it from others.
 func TestTask_returned(t *testing.T) {
 	for name, giveBack := range map[string]func(k *kindStore, ticket string) (jobs.Outcome, error){
-		"handed back": func(k *kindStore, ticket string) (jobs.Outcome, error) { return k.HandBackTask(t.Context(), ticket) },
+		"handed back": func(k *kindStore, ticket string) (jobs.Outcome, error) {
+			return reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Back: true})
+		},
 		"failed": func(k *kindStore, ticket string) (jobs.Outcome, error) {
-			return k.FailTask(t.Context(), ticket, "exit 1", false)
+			return reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Error: "exit 1", Final: false})
 		},
 	} {
 		k := newKindStore(t)
@@ -331,7 +345,7 @@ func TestTasks_model(t *testing.T) {
 	}
 	var tickets []string
 	for id := byte(1); id < 120; id++ {
-		k.submit(id, inputs[rng.IntN(len(inputs))])
+		k.submit(id, inputs[rng.IntN(len(inputs))], inputs[1+rng.IntN(5):]...)
 		for range 3 {
 			switch rng.IntN(7) {
 			case 0, 1, 2:
@@ -344,7 +358,7 @@ func TestTasks_model(t *testing.T) {
 				}
 			case 4:
 				if len(tickets) > 0 {
-					_, _ = k.FailTask(t.Context(), tickets[rng.IntN(len(tickets))], "exit 1", rng.IntN(2) == 0) // likewise
+					_, _ = reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: tickets[rng.IntN(len(tickets))], Error: "exit 1", Final: rng.IntN(2) == 0}) // likewise
 				}
 			case 5:
 				change := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
@@ -405,6 +419,17 @@ func (k *kindStore) compare() {
 			k.t.Errorf("an open job has no input: %v", err)
 		}
 		note(f, err)
+		for i, b := range k.came[j.ID] {
+			if err != nil || len(b) <= content.SmallBytes {
+				continue // they go with the input
+			}
+			needed[sha512.Sum512(b)] = true
+			if held, err := k.HoldContent(k.t.Context(), "", sha512.Sum512(b)); err != nil {
+				k.t.Errorf("a job of rank %v has lost file %d: %v", j.Rank, i, err)
+			} else {
+				held.Release()
+			}
+		}
 		task, found, terr := k.Task(k.t.Context(), j.ID)
 		if terr != nil || found == j.Purged {
 			k.t.Errorf("Task() = %v, %v of a job that is purged: %v", found, terr, j.Purged)
@@ -478,4 +503,13 @@ func TestTasks_listed(t *testing.T) {
 	if got, err := k.Consume(t.Context(), "", 10, ""); err != nil || len(got) != 3 {
 		t.Errorf("Consume() = %d results (%v), want the 3 chains", len(got), err)
 	}
+}
+
+// reportTask is Store.Report for one job.
+func reportTask(ctx context.Context, s *store.Store, r jobs.TaskReport) (jobs.Outcome, error) {
+	out, err := s.Report(ctx, []jobs.TaskReport{r})
+	if err != nil {
+		return jobs.Outcome{}, err
+	}
+	return out[0], out[0].Err
 }

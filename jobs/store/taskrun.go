@@ -1,13 +1,18 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"database/sql"
 	"encoding/base64"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io/fs"
+	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -60,11 +65,15 @@ func errLeaseEnded(id jobs.ID, why string) error {
 	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended: %s; stop working on it", id, why)
 }
 
+// The jobs that are ready, of a kind, of a kind and an owner, or of any kind of an owner.
+// Each index has them by the class of their needs, so that a worker finds those that it can
+// do however many there are of others.
 const (
-	readySQL      = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = 0 AND t.kind = ?1 ORDER BY t.priority DESC, t.n LIMIT ?2`
-	readyOwnedSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = 0 AND t.owner IS NOT NULL AND t.kind = ?1 AND t.owner = ?3 ORDER BY t.priority DESC, t.n LIMIT ?2`
-	// readyPage is how many jobs are looked at for one that another worker has not just
-	// failed.
+	readyOfKind  = `t.phase = 0 AND t.kind = ?1`
+	readyOfOwner = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2 AND t.kind = ?1`
+	readyOfAny   = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2`
+	// readyPage is how many jobs of a class are looked at for one that another worker has
+	// not just failed.
 	readyPage = 32
 
 	dueSQL     = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.due <= ?1 ORDER BY t.due LIMIT ?2`
@@ -73,34 +82,81 @@ const (
 	dueSlice = 256
 )
 
-// LeaseTask gives the next job of a kind to a worker, the most urgent first and then the
-// oldest; nil if there is none. It passes over those that skip returns true for.
+// classesSQL lists the classes of ready jobs, by one look into the index for each.
+func classesSQL(ready string) string {
+	return `
+WITH RECURSIVE classes (class) AS (
+  SELECT min(t.class) FROM tasks AS t WHERE ` + ready + `
+  UNION ALL SELECT (SELECT min(t.class) FROM tasks AS t WHERE ` + ready + ` AND t.class > classes.class) FROM classes WHERE classes.class IS NOT NULL
+) SELECT class FROM classes WHERE class IS NOT NULL`
+}
+
+// readySQL lists the next jobs of a class that need at most so much memory.
+func readySQL(ready string) string {
+	return `SELECT ` + taskColumns + ` FROM tasks AS t WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n LIMIT ?5`
+}
+
+// nextReady returns the first job for a worker that skip does not return true for, nil if
+// there is none.
+func (w *writer) nextReady(q *jobs.LeaseQuery, skip func(jobs.Task) bool) (next *taskRow, err error) {
+	ready := readyOfKind
+	switch {
+	case q.Kind == "" && q.Owner == "":
+		return nil, errors.New("lease a job of any kind: whose is not said")
+	case q.Kind == "":
+		ready = readyOfAny
+	case q.Owner != "":
+		ready = readyOfOwner
+	}
+	memory := cmp.Or(q.Has.Memory, math.MaxInt64)
+	var classes []jobs.Class
+	err = w.each(classesSQL(ready), func(r *sql.Rows) (bool, error) {
+		var c jobs.Class
+		err := r.Scan(&c)
+		if q.Has.Fits(c) {
+			classes = append(classes, c)
+		}
+		return true, err
+	}, q.Kind, q.Owner)
+	for _, c := range classes {
+		if err != nil {
+			break
+		}
+		err = w.each(readySQL(ready), func(r *sql.Rows) (bool, error) {
+			t, err := scanTask(r)
+			if err != nil || next != nil && (next.priority > t.priority || next.priority == t.priority && next.n < t.n) {
+				return false, err // what another class has comes first
+			}
+			if skip(t.Task) {
+				return true, nil
+			}
+			next = &t
+			return false, nil
+		}, q.Kind, q.Owner, int64(c), memory, readyPage)
+	}
+	return next, err
+}
+
+// each calls f for the rows of a query, until it returns false.
+func (w *writer) each(query string, f func(*sql.Rows) (bool, error), args ...any) error {
+	rows, err := w.conn.QueryContext(context.Background(), query, args...)
+	if err != nil {
+		return err
+	}
+	for more := true; more && err == nil && rows.Next(); {
+		more, err = f(rows)
+	}
+	return errors.Join(err, rows.Close(), rows.Err())
+}
+
+// LeaseTask gives the next job of a kind to a worker, or of any kind of one owner, the most
+// urgent first and then the oldest; nil if there is none. It passes over those that skip
+// returns true for, and those that need more than the worker has.
 func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.Task) bool) (*jobs.TaskLease, error) {
 	var out *jobs.TaskLease
 	err := s.write(ctx, 1, func(w *writer) error {
 		out = nil
-		query, args := byOwner(q.Owner, readySQL, readyOwnedSQL, q.Kind, readyPage)
-		rows, err := w.conn.QueryContext(context.Background(), query, args...)
-		if err != nil {
-			return err
-		}
-		var next *taskRow
-		for next == nil && rows.Next() {
-			t, serr := scanTask(rows)
-			if serr != nil {
-				err = serr
-				break
-			}
-			if !skip(t.Task) {
-				next = &t
-			}
-		}
-		if cerr := rows.Close(); err == nil {
-			err = cerr
-		}
-		if err == nil {
-			err = rows.Err()
-		}
+		next, err := w.nextReady(&q, skip)
 		if err != nil || next == nil {
 			return err
 		}
@@ -119,6 +175,22 @@ func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs
 		return nil, err
 	}
 	return out, s.readAction(ctx, out)
+}
+
+// LeaseJob gives one job to a worker. The ticket is "" if it cannot be had: it has ended,
+// or another worker has it.
+func (s *Store) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (out jobs.Outcome, err error) {
+	err = s.write(ctx, 1, func(w *writer) error {
+		r, found, err := w.get(id)
+		if err != nil || !found || r.job.Kind == "" {
+			out.Err = errNoContent(id, "lease", "only a job of a kind has one")
+			return err
+		}
+		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
+		out.Ticket, err = w.leaseTo(&jobs.Order{Worker: worker, TTL: ttl}, r)
+		return err
+	})
+	return out, cmp.Or(err, out.Err)
 }
 
 func (s *Store) readAction(ctx context.Context, l *jobs.TaskLease) error {
@@ -236,101 +308,139 @@ func (s *Store) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, 
 	return out, s.readAction(ctx, &out)
 }
 
-// CompleteTask takes the output of a job from whoever has or had it. The output must be held
-// until it returns. Outcome.Existed says that there was an output before, which stays.
-func (s *Store) CompleteTask(ctx context.Context, ticket string, output jobs.Upload, mediaType string) (jobs.Outcome, error) {
-	var out jobs.Outcome
-	err := s.onLease(ctx, ticket, func(w *writer, l *leased) error {
-		if l.job.Rank == jobs.Completed {
-			out = jobs.Outcome{Job: l.job, LSeq: l.lseq, Existed: true}
-			return nil
-		}
-		now, c := w.stamp(), output.Content()
-		took := now.Sub(l.task.Since).Seconds()
-		if l.current {
-			l.task.Task = l.task.Task.Complete(now, c, mediaType)
-			w.ran(l.job.Kind, took)
-		} else { // late, but an output all the same
-			l.task.Output, l.task.OutputType, l.task.Phase = c, mediaType, jobs.Over
-		}
-		if c.Size > 0 {
-			l.task.output = c.Sum[:]
-		}
-		if err := w.name(l.n, asOutput, l.job.Owner, output); err != nil {
-			return err
-		}
-		if err := w.saveTask(&l.task); err != nil {
-			return err
-		}
-		r, _, _, err := w.change(l.job.ID, func(j jobs.Job) (jobs.Job, bool) {
-			j.Attempts = uint32(l.task.Attempt)
-			return j.Complete(c.Sum, now)
-		})
-		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
-		return err
-	})
-	if u, ok := output.(*Upload); ok && err == nil && !out.Existed {
-		u.held.Named()
+// LeasedFile opens a file of the job of a ticket, as long as its worker has it.
+func (s *Store) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
+	l, err := s.LeasedTask(ctx, ticket)
+	if err != nil {
+		return jobs.File{}, err
 	}
-	return out, err
+	action, err := jobs.DecodeAction(l.Task.Action)
+	if err != nil {
+		return jobs.File{}, err
+	}
+	i := slices.IndexFunc(action.Files, func(f jobs.ActionFile) bool { return f.Sum == sum.String() })
+	if i < 0 {
+		return jobs.File{}, jobs.Errorf(jobs.CodeNotFound, "job %s has no file with this content; its action has the SHA-512 of each", l.Job.ID)
+	}
+	c := jobs.Content{Sum: sum, Size: action.Files[i].Size}
+	body, err := s.content(ctx, c)
+	if errors.Is(err, fs.ErrNotExist) {
+		return jobs.File{}, errLeaseEnded(l.Job.ID, "it has ended just now, or its file is missing on this disk")
+	}
+	if err != nil {
+		return jobs.File{}, err
+	}
+	return jobs.File{Content: c, Name: action.Files[i].Path, Body: body}, nil
 }
 
-// FailTask takes the reason why a worker has no output. The job is tried again, unless final
-// is set or it has failed too often: then it ends with that reason.
-func (s *Store) FailTask(ctx context.Context, ticket, reason string, final bool) (jobs.Outcome, error) {
-	return s.giveBack(ctx, ticket, func(l *leased, now time.Time) (string, error) {
-		l.task.Task = l.task.Task.Fail(now, reason, final)
-		return reason, nil
+// Report takes what workers say of jobs that they have or had, and returns one outcome
+// each. A job whose lease is over gets an error of its own, but an output is taken from
+// whoever has or had it: Outcome.Existed says that there was one before, which stays.
+// Outputs must be held until it returns.
+func (s *Store) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
+	out := make([]jobs.Outcome, len(reports))
+	err := s.write(ctx, 2*len(reports), func(w *writer) error {
+		for i := range reports {
+			var err error
+			if out[i], err = w.report(&reports[i]); jobs.CodeOf(err) != jobs.CodeInternal {
+				out[i].Err, err = err, nil
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
+	for i := range reports {
+		if u, ok := reports[i].Output.(*Upload); ok && out[i].Err == nil && !out[i].Existed {
+			u.held.Named()
+		}
+	}
+	return out, nil
 }
 
-// HandBackTask gives a job to other workers. It does not count as a failure.
-func (s *Store) HandBackTask(ctx context.Context, ticket string) (jobs.Outcome, error) {
-	return s.giveBack(ctx, ticket, func(l *leased, _ time.Time) (string, error) {
-		l.task.Task = l.task.Task.HandBack()
-		return "", nil
-	})
-}
-
-func (s *Store) giveBack(ctx context.Context, ticket string, apply func(*leased, time.Time) (string, error)) (jobs.Outcome, error) {
-	var out jobs.Outcome
-	err := s.onLease(ctx, ticket, func(w *writer, l *leased) error {
+func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
+	id, attempt, err := w.s.parseTicket(r.Ticket)
+	if err != nil {
+		return jobs.Outcome{}, err
+	}
+	l, err := w.leased(id, attempt)
+	if err != nil {
+		return jobs.Outcome{}, err
+	}
+	if !l.current && !l.job.Ended() && r.Output == nil {
+		return jobs.Outcome{}, l.mine()
+	}
+	if r.Stderr != nil {
+		tail := r.Stderr[max(0, len(r.Stderr)-jobs.MaxStderrBytes):]
+		if err := w.once.exec(stderrSQL, tail, l.n); err != nil {
+			return jobs.Outcome{}, err
+		}
+	}
+	now := w.stamp()
+	switch {
+	case r.Output != nil:
+		return w.complete(&l, r, now)
+	case r.Back || r.Error != "":
 		if err := l.mine(); err != nil {
-			return err
+			return jobs.Outcome{}, err
 		}
-		now := w.stamp()
-		reason, err := apply(l, now)
-		if err != nil {
-			return err
+		if r.Back {
+			l.task.Task = l.task.Task.HandBack()
+		} else {
+			l.task.Task = l.task.Task.Fail(now, r.Error, r.Final)
 		}
-		out, err = w.afterRun(&l.task, l.row, reason, now)
-		return err
-	})
-	return out, err
+		return w.afterRun(&l.task, l.row, r.Error, now)
+	}
+	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, nil
+}
+
+// complete gives a job its output.
+func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Outcome, error) {
+	if l.job.Rank == jobs.Completed {
+		var err error
+		if l.row, err = w.renumber(l.row); err != nil {
+			return jobs.Outcome{}, err
+		}
+		return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task, Existed: true}, nil
+	}
+	c := r.Output.Content()
+	if l.current {
+		took := now.Sub(l.task.Since).Seconds()
+		l.task.Task = l.task.Task.Complete(now, c, r.Type)
+		w.ran(l.job.Kind, took)
+	} else { // late, but an output all the same
+		l.task.Output, l.task.OutputType, l.task.Phase = c, r.Type, jobs.Over
+	}
+	if c.Size > 0 {
+		l.task.output = c.Sum[:]
+	}
+	if err := w.name(l.n, asOutput, l.job.Owner, r.Output); err != nil {
+		return jobs.Outcome{}, err
+	}
+	w.changing = &l.task // followJob saves it
+	defer func() { w.changing = nil }()
+	j := l.job
+	j.Attempts = uint32(l.task.Attempt)
+	j, _ = j.Complete(c.Sum, now)
+	next := row{job: j, n: l.n, ext: l.ext}
+	err := w.put(l.row, &next, false)
+	return jobs.Outcome{Job: next.job, LSeq: next.lseq, Task: &l.task.Task}, err
 }
 
 // afterRun saves a job whose run gave no output, and ends it if that was the last.
 func (w *writer) afterRun(t *taskRow, r row, reason string, now time.Time) (jobs.Outcome, error) {
 	if err := w.saveTask(t); err != nil || t.Phase != jobs.Over {
-		return jobs.Outcome{Job: r.job, LSeq: r.lseq}, err
+		return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
 	}
 	r, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
 		j.Attempts = uint32(t.Attempt)
 		return j.Fail(reason, now)
 	})
-	return jobs.Outcome{Job: r.job, LSeq: r.lseq}, err
-}
-
-// SaveStderr keeps the end of what the program of a leased job has said.
-func (s *Store) SaveStderr(ctx context.Context, ticket string, tail []byte) error {
-	tail = tail[max(0, len(tail)-jobs.MaxStderrBytes):]
-	return s.onLease(ctx, ticket, func(w *writer, l *leased) error {
-		if !l.current && !l.job.Ended() {
-			return l.mine()
-		}
-		_, err := w.conn.ExecContext(context.Background(), stderrSQL, tail, l.n)
-		return err
-	})
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
 }
 
 // NextDue returns when Due has something to do, the zero time if never.
@@ -395,6 +505,14 @@ func (w *writer) due(t *taskRow, now time.Time) error {
 	case jobs.Paused:
 		t.Phase, t.Due = jobs.Ready, time.Time{}
 	case jobs.Over:
+		if w.s.opt.Pair && t.output != nil { // the peer is told by the row
+			r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, t.n))
+			if err != nil {
+				return err
+			}
+			_, _, _, err = w.change(r.job.ID, jobs.Job.Expire)
+			return err
+		}
 		if err := w.dropContents(t); err != nil {
 			return err
 		}
@@ -405,20 +523,39 @@ func (w *writer) due(t *taskRow, now time.Time) error {
 	return w.saveTask(t)
 }
 
-// DropOutput deletes the output of a completed job, as if it had been kept long enough.
-func (s *Store) DropOutput(ctx context.Context, j jobs.Job) error {
-	if j.Rank != jobs.Completed || j.Kind == "" {
-		return errNoContent(j.ID, "output", "only a completed job of a kind has one")
+// DropOutputs deletes the outputs of completed jobs, as if they had been kept long enough,
+// and returns how many there were. Other jobs stay as they are.
+func (s *Store) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err error) {
+	for some := range slices.Chunk(ids, dueSlice) {
+		dropped := 0
+		err := s.write(ctx, len(some), func(w *writer) error {
+			dropped = 0
+			for _, id := range some {
+				r, found, err := w.get(id)
+				if err != nil {
+					return err
+				}
+				if !found || r.job.Kind == "" || r.job.Rank != jobs.Completed {
+					continue
+				}
+				t, found, err := w.taskOf(r.n)
+				if err != nil {
+					return err
+				}
+				if !found || t.output == nil || t.Expired {
+					continue
+				}
+				dropped++
+				if err := w.due(&t, s.opt.Now()); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return n, err
+		}
+		n += dropped
 	}
-	return s.write(ctx, 1, func(w *writer) error {
-		r, found, err := w.get(j.ID)
-		if err != nil || !found {
-			return err
-		}
-		t, found, err := w.taskOf(r.n)
-		if err != nil || !found || t.Phase != jobs.Over {
-			return err
-		}
-		return w.due(&t, s.opt.Now())
-	})
+	return n, nil
 }

@@ -68,11 +68,16 @@ type writer struct {
 	moves         []move // of the open transaction
 
 	// Of the open transaction, for jobs of kinds: see names.go and kinds.go.
-	kinds      map[string]*kindCounts
-	kindsOld   map[string]kindCounts
-	used       map[string]int64 // bytes by which the contents of each client grow
-	unnamed    []jobs.Value     // contents that no job needs any more
-	readyKinds map[string]bool
+	kinds        map[string]*kindCounts
+	kindsOld     map[string]kindCounts
+	used         map[string]int64 // bytes by which the contents of each client grow
+	unnamed      []jobs.Content   // that have lost a name
+	erased       []ownedContent   // those of jobs that were purged
+	uploadsNamed []namedUpload
+	readyKinds   map[readyKind]bool
+	parking
+	settled  bool     // what it has besides is as the row will be: followJob has nothing to do
+	changing *taskRow // what a job of a kind has, while its row changes: followJob saves it
 
 	checkpointAt     int // pages in the WAL from which on it is checkpointed
 	restartNext      time.Time
@@ -82,6 +87,49 @@ type writer struct {
 	walSize, checkpointWAL  *sql.Stmt
 	stmts                   statements
 	prepared                []*sql.Stmt // all of them
+	once                    preparedOnce
+}
+
+// preparedOnce runs statements on the writer's connection, and prepares each when it is
+// first needed.
+type preparedOnce struct {
+	w     *writer
+	stmts map[string]*sql.Stmt
+}
+
+func (p *preparedOnce) stmt(ctx context.Context, query string) (*sql.Stmt, error) {
+	if s := p.stmts[query]; s != nil {
+		return s, nil
+	}
+	s, err := p.w.conn.PrepareContext(ctx, query)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", query, err)
+	}
+	if p.stmts == nil {
+		p.stmts = map[string]*sql.Stmt{}
+	}
+	p.stmts[query] = s
+	p.w.prepared = append(p.w.prepared, s)
+	return s, nil
+}
+
+func (p *preparedOnce) exec(query string, args ...any) error {
+	ctx := context.Background()
+	s, err := p.stmt(ctx, query)
+	if err == nil {
+		_, err = s.ExecContext(ctx, args...)
+	}
+	return err
+}
+
+// scan reads one column of one row. It returns sql.ErrNoRows if there is none.
+func (p *preparedOnce) scan(to any, query string, args ...any) error {
+	ctx := context.Background()
+	s, err := p.stmt(ctx, query)
+	if err != nil {
+		return err
+	}
+	return s.QueryRowContext(ctx, args...).Scan(to)
 }
 
 // counts is one row of the counts table.
@@ -311,13 +359,19 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	if err := w.insertNew(); err != nil {
 		return err
 	}
+	if err := w.lookAgain(); err != nil {
+		return err
+	}
+	if err := w.dropSmall(); err != nil {
+		return err
+	}
 	if err := w.saveCounts(ctx); err != nil {
 		return err
 	}
 	if err := w.s.owned.save(ctx, &w.stmts); err != nil {
 		return err
 	}
-	if err := w.saveKinds(ctx); err != nil {
+	if err := w.saveKinds(); err != nil {
 		return err
 	}
 	if w.purging {

@@ -105,6 +105,9 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 			path = append(path, &level{command: c, name: arg, flags: c.Flags, commands: c.Subcommands})
 			continue
 		}
+		if short := arg[:min(len(arg), 2)]; short != "--" && len(arg) > 2 && strings.Trim(arg[2:], "0123456789") == "" && inner().kind(short[1:]) == valueFlag {
+			arg = short + "=" + arg[2:] // -j4, as make and others have it
+		}
 		name, _, hasValue := strings.Cut(undashed(arg), "=")
 		k := unknownFlag
 		for j := len(path) - 1; j >= 0 && k == unknownFlag; j-- {

@@ -39,6 +39,7 @@ func TestArrange(t *testing.T) {
 		"unknown_flag_with_value": {"enqueue f --what=5 g", "enqueue --what=5 f g"},
 		"flag_of_another_command": {"-n 5 status", "status -n=5"},
 		"empty_value":             {"enqueue f --key= -n 5", "enqueue --key= -n 5 f"},
+		"number_behind_a_letter":  {"run -j4 --lines -- make -j4", "run -j=4 --lines -- -- make -j4"},
 		"completion":              {"--node u wait ID --time --generate-bash-completion", "job wait --node u ID --generate-bash-completion"},
 		"nothing":                 {"", ""},
 	} {

@@ -37,7 +37,9 @@ const (
 	groupProgress = "PROGRESS"
 	groupLimits   = "LIMITS"
 	groupPair     = "PAIR"
-	groupKeys     = "KEYS"
+	// groupElsewhere has the flags of run that are for workers of a node.
+	groupElsewhere = "WORKERS ELSEWHERE"
+	groupKeys      = "KEYS"
 
 	// defaultGossip is where a node can be joined, if nothing else listens there.
 	defaultGossip = "127.0.0.1:7946"

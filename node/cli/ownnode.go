@@ -36,6 +36,9 @@ func stateDir() (string, error) {
 // ownData is the data folder of the user's own node, in that of the state.
 const ownData = "node"
 
+// ownInbox is the folder through which runs hand it large outputs without a copy.
+const ownInbox = "outputs"
+
 // ownNode is the node of this user that runs share: the first of them has it in its
 // process, and when that ends another takes over. It listens at a socket that only this
 // user can open.
@@ -109,6 +112,10 @@ func (o *ownNode) serve() error {
 	}
 	cfg := node.Default()
 	cfg.Name, cfg.DataDir, cfg.Listen = "own", filepath.Join(o.dir, ownData), "unix:"+o.socket
+	cfg.Inbox = filepath.Join(o.dir, ownInbox)
+	if err := os.MkdirAll(cfg.Inbox, 0o700); err != nil {
+		return fmt.Errorf("make a folder for outputs: %w", err)
+	}
 	cfg.Workers, cfg.CacheEntries, cfg.AuditRate = 0, 0, 0
 	cfg.Limits.InputBytes = maxOutput
 	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))})

@@ -31,6 +31,7 @@ func (p *program) retryCommand(formats []cli.Flag) *cli.Command {
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: failedFlag, Usage: "every failed job", DisableDefaultText: true},
 			&cli.StringFlag{Name: errorFlag, Usage: "every failed job whose error contains `TEXT`"},
+			&cli.StringFlag{Name: "kind", Usage: "of these, only jobs of the kind `NAME`", DefaultText: "any"},
 		}, formats...),
 		BashComplete: p.completeIDs,
 		Action:       p.jobRetry,
@@ -47,8 +48,12 @@ func (p *program) jobRetry(c *cli.Context) error {
 	switch {
 	case all && c.Args().Present():
 		return usagef("job retry takes job IDs, or --failed or --error, not both")
+	case c.IsSet("kind") && !all:
+		return usagef("--kind narrows --failed or --error: give one of them")
 	case all:
-		err = r.run(c.Context, func(give func(jobs.ID) bool) error { return eachFailed(c.Context, cl, c.String(errorFlag), give) })
+		err = r.run(c.Context, func(give func(jobs.ID) bool) error {
+			return eachFailed(c.Context, cl, c.String(errorFlag), c.String("kind"), give)
+		})
 	default:
 		ids, wrong := p.readIDs(c)
 		if wrong != nil {
@@ -72,9 +77,9 @@ func (p *program) jobRetry(c *cli.Context) error {
 	return err
 }
 
-// eachFailed gives the failed jobs whose error has text in it, page by page, until
-// give returns false.
-func eachFailed(ctx context.Context, cl *client.Client, text string, give func(jobs.ID) bool) error {
+// eachFailed gives the failed jobs whose error has text in it, of a kind unless that is "",
+// page by page, until give returns false.
+func eachFailed(ctx context.Context, cl *client.Client, text, kind string, give func(jobs.ID) bool) error {
 	q := jobs.ListQuery{State: jobs.StateFailed, Limit: listPage}
 	for {
 		page, err := cl.Jobs(ctx, q)
@@ -82,7 +87,7 @@ func eachFailed(ctx context.Context, cl *client.Client, text string, give func(j
 			return err
 		}
 		for _, v := range page.Jobs {
-			if !v.Purged && strings.Contains(strings.ToLower(v.Err), strings.ToLower(text)) && !give(v.ID) {
+			if !v.Purged && (kind == "" || v.Kind == kind) && strings.Contains(strings.ToLower(v.Err), strings.ToLower(text)) && !give(v.ID) {
 				return nil
 			}
 		}

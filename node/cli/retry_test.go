@@ -30,7 +30,11 @@ func TestJobRetry(t *testing.T) {
 		}
 		list := api.JobList{Jobs: []api.Job{}, Cursor: strconv.Itoa(min(from+limit, failed)), More: from+limit < failed}
 		for i := from; i < min(from+limit, failed); i++ {
-			list.Jobs = append(list.Jobs, api.Job{ID: id(i), State: "failed", Iterations: 5, Error: []string{"no memory", "5 workers lost"}[i%2]})
+			j := api.Job{ID: id(i), State: "failed", Iterations: 5, Error: []string{"no memory", "5 workers lost"}[i%2]}
+			if i < 10 {
+				j.Kind, j.Iterations = "mp3", 1
+			}
+			list.Jobs = append(list.Jobs, j)
 		}
 		_ = json.NewEncoder(w).Encode(list)
 	})
@@ -61,6 +65,8 @@ func TestJobRetry(t *testing.T) {
 		{"--failed -o table", exitDone, "2,006 jobs queued again\n", "skipped: job " + id(3) + " is completed", failed},
 		{"--error MEMORY -o json", exitDone, "\"retried\": 1004,\n  \"skipped\": 0\n", "", listPage + 4},
 		{"--error elsewhere -o table", exitDone, "0 jobs queued again\n", "", 0},
+		{"--error memory --kind mp3 -o table", exitDone, "5 jobs queued again\n", "", 5},
+		{id(1) + " --kind mp3", exitUsage, "", "--kind narrows", 0},
 		{id(1) + " " + id(2) + " -o id", exitDone, id(1) + "\n" + id(2) + "\n", "2 jobs queued again", 2},
 		{id(3) + " " + id(4) + " -o id", exitFailed, id(4) + "\n", "is completed", 2},
 		{id(5) + " -o id", exitDone, id(5) + "\n", "workmanager: 1 job retried before, and completed since\n", 1},

@@ -7,9 +7,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
@@ -17,6 +18,16 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/worker"
 	"workmanager/node/run"
+)
+
+// runGCPercent lets the heap of a run, a few MB, grow fivefold: with thousands of short
+// programs a quarter of the time went into collecting it.
+const (
+	runGCPercent = 400
+	runMemory    = 512 << 20 // from here on it is collected as often as needed
+	// runAwayRounds makes a run wait for about ten minutes when its node is away, as a
+	// worker does.
+	runAwayRounds = 125
 )
 
 // runName is the command whose own arguments end at the first "--".
@@ -30,55 +41,74 @@ func (p *program) runCommand() *cli.Command {
 			"instead, and an empty input: {} the file, {.} without its extension, {/} without its\n" +
 			"folder, {//} its folder, {/.} without both, {#} its number.\n\n" +
 			"  workmanager run *.wav --out '{.}.mp3' -- ffmpeg -i - -f mp3 -\n" +
-			"  seq 1000 | workmanager run --lines -- ./simulate.py --seed {}\n\n" +
+			"  seq 1000 | workmanager run --lines -- ./simulate.py --seed {}\n" +
+			"  workmanager run *.log -- sh -c 'grep ERROR | sort | uniq -c'\n\n" +
+			"No shell is started unless you name one, as in the last line.\n\n" +
 			"Nothing has to run before: without --node the jobs are kept by a node of your own in\n" +
 			"~/.local/state/workmanager, which nobody else reaches. If the run is interrupted, by\n" +
 			"Ctrl-C, a crash or a power cut, the same command in the same folder goes on: what is done\n" +
-			"is not done again. Once all outputs were written it begins anew.\n\n" +
+			"is not done again. Once all outputs were written it begins anew; another --label begins\n" +
+			"anew before that, as after a change of the program.\n\n" +
+			"With --node and a token, the workers of that node do the jobs, too ('workmanager worker\n" +
+			"--programs'): the program, the files that the command names and those of --with travel\n" +
+			"along. Everybody who may see the jobs sees the arguments; a secret goes into a variable,\n" +
+			"by --env, which only the workers get.\n\n" +
 			"Exit code 3: some jobs have failed. The same command tries only those again.",
-		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "out", Usage: "write each output to a `FILE`, named with placeholders", DefaultText: "standard output"},
+		Flags: append(progressFlags(),
+			&cli.StringFlag{Name: "out", Usage: "write each output to a `FILE`, named with placeholders, and print the names", DefaultText: "print the outputs"},
 			&cli.BoolFlag{Name: "lines", Usage: "a job for each line of standard input, or of the files", DisableDefaultText: true},
 			&cli.IntFlag{Name: "jobs", Aliases: []string{"j"}, Usage: "run `N` programs at once", DefaultText: "one per CPU"},
-			&cli.IntFlag{Name: "retries", Usage: "try a job that fails `N` times more", Value: jobs.DefaultRetries},
+			&cli.IntFlag{Name: "retries", Usage: "try a job that fails `N` times more, after 1, 4, 16 s and so on", Value: jobs.DefaultRetries},
 			&cli.DurationFlag{Name: "job-timeout", Usage: "end a program after `DURATION`; 0 is never", DefaultText: "never"},
 			&cli.GenericFlag{Name: "max-output", Usage: "`SIZE` of one output", Value: &size{1 << 30}},
 			&cli.StringFlag{Name: "label", Usage: "tell this run from another of the same command by `TEXT`"},
 			&cli.StringFlag{Name: "key", Usage: "never run a job twice under this `KEY`, also after the run is over: for cron"},
 			&cli.StringFlag{Name: "kind", Usage: "`NAME` of the kind of the jobs", DefaultText: "that of the program"},
-			nodeFlag(), reportFlag(),
-		},
+			&cli.IntFlag{Name: "priority", Usage: "`N` from 0 to 9: higher goes first"},
+			&cli.IntFlag{Name: "cores", Usage: "each program needs `N` cores", Value: 1},
+			&cli.GenericFlag{Name: "memory", Usage: "each program needs `SIZE` of memory", Value: &size{}, DefaultText: "not known"},
+			&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "send `FILE` to workers elsewhere, too; may be given more than once", Category: groupElsewhere},
+			&cli.StringSliceFlag{Name: "env", Usage: "send the variable `NAME` to them; may be given more than once", Category: groupElsewhere},
+			&cli.BoolFlag{Name: "elsewhere", Usage: "compute nothing here; without a command, --kind says what to do", DisableDefaultText: true, Category: groupElsewhere},
+			&cli.BoolFlag{Name: "detach", Usage: "submit the jobs, print their IDs and end; the same command collects the outputs", DisableDefaultText: true, Category: groupElsewhere},
+			ownNodeFlag(), reportFlag(),
+		),
 		Action: p.run,
 	}
 }
 
+// ownNodeFlag is --node of a command that never guesses an address.
+func ownNodeFlag() cli.Flag {
+	f := nodeFlag().(*cli.StringSliceFlag)
+	f.DefaultText = "one of your own"
+	return f
+}
+
 // run splits its arguments at the "--" that arrange has put there.
 func (p *program) run(c *cli.Context) error {
-	args := c.Args().Slice()
-	at := slices.Index(args, "--")
-	if at < 0 || at == len(args)-1 {
+	files, command := splitRun(c.Args().Slice())
+	lines, named, elsewhere := c.Bool("lines"), c.IsSet("node") && strings.Join(c.StringSlice("node"), "") != "", c.Bool("elsewhere") || c.Bool("detach")
+	switch n, most := c.Int("retries"), c.Generic("max-output").(*size).n; {
+	case len(command) == 0 && !(elsewhere && c.String("kind") != ""):
 		return usagef("run needs a command behind --: workmanager run *.txt -- wc -w")
-	}
-	files, command := args[:at], args[at+1:]
-	lines := c.Bool("lines")
-	if len(files) == 0 && !lines {
+	case len(files) == 0 && !lines:
 		return usagef("run needs files before the --, or --lines to read lines from standard input")
-	}
-	count := c.Int("jobs")
-	switch {
-	case !c.IsSet("jobs"):
-		count = worker.CPUs()
-	case count < 1 || count > maxCores:
-		return usagef("--jobs must be from 1 to %d: %d given", maxCores, count)
-	}
-	if n := c.Int("retries"); n > jobs.MaxRetries {
+	case !named && (elsewhere || len(c.Generic("with").(*fileNames).list)+len(c.StringSlice("env")) > 0):
+		return usagef("--elsewhere, --detach, --with and --env are for the workers of a node: name it by --node")
+	case n < 0 || n > jobs.MaxRetries:
 		return usagef("--retries must be from 0 to %d: %d given", jobs.MaxRetries, n)
-	}
-	if n := c.Generic("max-output").(*size).n; n < 1 || n > maxOutput {
-		return usagef("--max-output must be from 1 byte to %s: %s given", &size{maxOutput}, &size{n})
-	}
-	if c.IsSet("key") && c.String("key") == "" {
+	case most < 1 || most > maxOutput:
+		return usagef("--max-output must be from 1 byte to %s: %s given", &size{maxOutput}, &size{most})
+	case c.Int("priority") < 0 || c.Int("priority") > jobs.MaxPriority:
+		return usagef("--priority must be from 0 to %d: %d given", jobs.MaxPriority, c.Int("priority"))
+	case c.IsSet("out") && c.String("out") == "":
+		return usagef("--out is empty: without it, the outputs go to standard output")
+	case c.IsSet("key") && c.String("key") == "":
 		return usagef("--key is empty: without it, the run begins anew each time")
+	}
+	count, err := places(c)
+	if err != nil {
+		return err
 	}
 	state, err := stateDir()
 	if err != nil {
@@ -90,7 +120,8 @@ func (p *program) run(c *cli.Context) error {
 	cfg := run.Config{
 		State: state, Command: command, Kind: c.String("kind"), Label: c.String("label"), Key: c.String("key"), Out: c.String("out"), Stdout: p.stdout,
 		Jobs: count, Retries: c.Int("retries"), Timeout: c.Duration("job-timeout"), Max: c.Generic("max-output").(*size).n,
-		Worker: "run-" + nameOf(hostname()), Known: !lines,
+		Worker: "run-" + nameOf(hostname()), Known: !lines, Priority: c.Int("priority"), Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n,
+		With: c.Generic("with").(*fileNames).list, Env: c.StringSlice("env"), Elsewhere: elsewhere, Detach: c.Bool("detach"),
 	}
 	if lines {
 		cfg.Inputs = func(yield func(run.Input) bool) error { return p.eachLine(c.Context, files, yield) }
@@ -104,110 +135,65 @@ func (p *program) run(c *cli.Context) error {
 			return nil
 		}
 	}
-	if c.IsSet("node") && strings.Join(c.StringSlice("node"), "") != "" {
-		cfg.Client, cfg.Send, cfg.Owner = p.client(c), true, strings.Join(c.StringSlice("node"), " ")
+	if named {
+		cfg.Client, cfg.Owner = p.client(c), strings.Join(c.StringSlice("node"), " ")
+		// A node that is open to everybody has no workers that run programs.
+		cfg.Shared = elsewhere || cfg.Client.Token != ""
 		defer cfg.Client.Close()
+		if _, err := cfg.Client.Status(c.Context); err != nil { // a wrong address is told at once
+			return err
+		}
+		cfg.Client.AwayRounds = runAwayRounds
 	} else {
 		own := newOwnNode(state)
 		defer own.close()
 		if err := own.start(c.Context); err != nil {
 			return err
 		}
-		cfg.Client = own.client()
+		cfg.Client, cfg.Inbox = own.client(), filepath.Join(state, ownInbox)
 		defer cfg.Client.Close()
 	}
 
-	began := time.Now()
-	show := isTerminal(p.stderr) && (cfg.Out != "" || !isTerminal(p.stdout)) && format(c) == formatTable
-	var m *meter
-	if show {
-		m = p.meter(c, "jobs", len(files))
-	}
-	failed := 0
-	var failures []runFailure
-	cfg.Ended = func(r run.Result) {
-		if m != nil {
-			m.track(r.Input.Name, 1).end()
-		}
-		if r.Err == nil {
-			return
-		}
-		if failed++; failed <= maxFailuresTold {
-			p.say("FAILED  %s: %s", brief(r.Input.Name, 100), brief(r.Err.Error(), 500))
-		}
-		failures = append(failures, runFailure{r.Input.Name, r.Err.Error(), r.ID.String()})
-	}
+	debug.SetGCPercent(runGCPercent)
+	debug.SetMemoryLimit(runMemory)
+	screen := p.runScreen(c, &cfg, files)
+	cfg.Started, cfg.Stopped, cfg.Ended, cfg.Stays = screen.started, screen.stopped, screen.ended, screen.stays
+	cfg.Waits = screen.waits
 	sum, err := run.Run(c.Context, cfg)
-	if m != nil {
-		m.close()
-	}
-	return p.ran(c, sum, failures, time.Since(began), err)
+	return screen.end(sum, err)
 }
 
-// maxFailuresTold is how many failures are told as they come.
-const maxFailuresTold = 20
-
-// brief returns text for a line of a terminal: its begin and its end, if it has more than
-// most characters.
-func brief(s string, most int) string {
-	c := []rune(printable(s))
-	if len(c) <= most {
-		return string(c)
+// splitRun returns what is before and behind the "--" that arrange has put there.
+func splitRun(args []string) (files, command []string) {
+	if at := slices.Index(args, "--"); at >= 0 {
+		return args[:at], args[at+1:]
 	}
-	return string(c[:most/2]) + "…" + string(c[len(c)-most/2:])
+	return args, nil
 }
 
-// runFailure is one job of a run that has no output.
-type runFailure struct {
-	Input string `json:"input"`
-	Error string `json:"error"`
-	ID    string `json:"id"`
-}
-
-// ran says how a run has ended.
-func (p *program) ran(c *cli.Context, sum run.Summary, failures []runFailure, took time.Duration, err error) error {
-	all := sum.Done + sum.Failed
-	if f := format(c); f != formatTable && err == nil { // the outputs are on stdout
-		if err := p.printRun(f, sum, failures, took); err != nil {
-			return err
-		}
-	}
+// places returns how many programs run here at once: as many as the machine has cores and
+// memory for, unless --jobs says it.
+func places(c *cli.Context) (int, error) {
+	cores, need := c.Int("cores"), c.Generic("memory").(*size)
+	n := c.Int("jobs")
 	switch {
-	case err != nil && c.Context.Err() != nil:
-		return &failure{exit: exitInterrupted, code: "interrupted", err: fmt.Errorf("interrupted; %s done and kept: the same command goes on from there", jobsAreDone(sum.Done))}
-	case err != nil:
-		return err
-	case sum.Failed > 0:
-		return &failure{exit: exitJobFailed, code: "failed", err: fmt.Errorf("%s of %s failed", jobs.Commas(int64(sum.Failed)), jobs.Plural(all, "job")), hint: "the same command tries only those again"}
-	case isTerminal(p.stderr) || sum.Before > 0:
-		text := fmt.Sprintf("%s done in %s: %s", jobs.Plural(all, "job"), roughly(took), humanize.IBytes(uint64(max(sum.Bytes, 0))))
-		if sum.Before > 0 {
-			text += fmt.Sprintf("; %s from an earlier run that was interrupted", jobs.Commas(int64(sum.Before)))
+	case cores < 1 || cores > maxCores:
+		return 0, usagef("--cores must be from 1 to %d: %d given", maxCores, cores)
+	case c.IsSet("jobs") && (n < 1 || n > maxCores):
+		return 0, usagef("--jobs must be from 1 to %d: %d given", maxCores, n)
+	case c.IsSet("jobs") || c.Bool("elsewhere") || c.Bool("detach"):
+		return max(n, 1), nil
+	case cores > worker.CPUs():
+		return 0, usagef("--cores %d: this machine has %d; see --elsewhere", cores, worker.CPUs())
+	}
+	n = worker.CPUs() / cores
+	if most := machineMemory(); need.n > 0 && most > 0 {
+		if need.n > most {
+			return 0, usagef("--memory %s: this machine has %s; see --elsewhere", need, humanize.IBytes(uint64(most)))
 		}
-		p.say("%s", text)
+		n = min(n, int(most/need.n))
 	}
-	return nil
-}
-
-func jobsAreDone(n int) string {
-	if n == 1 {
-		return "1 job is"
-	}
-	return jobs.Plural(n, "job") + " are"
-}
-
-// printRun prints the summary as JSON, on stderr: stdout has the outputs.
-func (p *program) printRun(f string, sum run.Summary, failures []runFailure, took time.Duration) error {
-	q := *p
-	q.stdout = p.stderr
-	return q.printJSON(f, struct {
-		Done     int          `json:"done"`
-		Failed   int          `json:"failed"`
-		Before   int          `json:"done_before"`
-		Bytes    int64        `json:"bytes"`
-		Seconds  float64      `json:"seconds"`
-		Failures []runFailure `json:"failures,omitempty"`
-	}{sum.Done, sum.Failed, sum.Before, sum.Bytes, took.Seconds(), failures})
+	return n, nil
 }
 
 func hostname() string {

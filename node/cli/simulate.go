@@ -23,6 +23,7 @@ func (p *program) simulateCommand() *cli.Command {
 			&cli.Uint64Flag{Name: "runs", Usage: "`N` runs, one seed each", Value: 1000},
 			&cli.IntFlag{Name: "steps", Usage: "`N` steps a run", Value: 1500},
 			&cli.GenericFlag{Name: "store", Usage: "keep rows in `STORE`: memory, sqlite", Value: &choice{"memory", []string{"memory", "sqlite"}}},
+			&cli.BoolFlag{Name: "kinds", Usage: "jobs of kinds, with contents that travel beside them", DisableDefaultText: true},
 			reportFlag(),
 		},
 		Action: p.simulate,
@@ -92,7 +93,7 @@ func (p *program) simulate(c *cli.Context) error {
 	case c.Int("steps") < 1:
 		return usagef("--steps must be at least 1: %d given", c.Int("steps"))
 	}
-	config := sim.Config{Steps: c.Int("steps"), SQLite: c.Generic("store").(*choice).value == "sqlite"}
+	config := sim.Config{Steps: c.Int("steps"), SQLite: c.Generic("store").(*choice).value == "sqlite", Kinds: c.Bool("kinds")}
 	var next atomic.Uint64
 	var mu sync.Mutex // guards total, bad, failed, violations and what is printed
 	var total sim.Stats

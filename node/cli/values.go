@@ -386,3 +386,16 @@ func parseDuration(s string) (time.Duration, error) {
 	}
 	return days + d, nil
 }
+
+// fileNames are the values of a flag that may be given more than once; the library's own list
+// would split them at commas.
+type fileNames struct{ list []string }
+
+// Set adds one.
+func (v *fileNames) Set(s string) error {
+	v.list = append(v.list, s)
+	return nil
+}
+
+// String returns them for people.
+func (v *fileNames) String() string { return strings.Join(v.list, " ") }

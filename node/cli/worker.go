@@ -45,12 +45,17 @@ func (p *program) workerCommand() *cli.Command {
 		Description: "Name both nodes of a pair, or one: the worker learns from it where the other is.\n" +
 			"SIGTERM, Ctrl-C and a closed terminal hand back its jobs, with their progress, within\n" +
 			"2 s; a second signal ends it at once. Up to 16384 values that no node has accepted yet\n" +
-			"are kept in memory; beyond that the worker leases no more jobs.",
+			"are kept in memory; beyond that the worker leases no more jobs.\n\n" +
+			"It computes chains of hashes, unless --programs asks for the jobs of 'workmanager run',\n" +
+			"or --kind for those of a kind:\n\n" +
+			"  workmanager worker --programs --node https://10.0.0.1:5000 --ca ca.crt --token @FILE\n" +
+			"  workmanager worker --kind mp3='ffmpeg -i - -f mp3 -'",
 		Flags: []cli.Flag{
 			nodeFlag(),
 			&cli.StringFlag{Name: "name", Usage: "`NAME` of the worker; several workers may have the same", DefaultText: "the host's name"},
 			&cli.BoolFlag{Name: "ec2", Usage: "run as an instance of the fleet: the instance ID is the name, and the nodes authenticate it by its AWS identity", DisableDefaultText: true},
 			kindFlag(),
+			&cli.BoolFlag{Name: "programs", Usage: "do your own jobs of any kind, by the programs that they name, which came along or are on this machine; only where tokens are required", DisableDefaultText: true},
 			&cli.IntFlag{Name: "cores", Usage: "compute on `N` cores", DefaultText: "one per CPU"},
 			&cli.IntFlag{Name: "lanes", Usage: "compute `N` chains at once on each core", DefaultText: "chosen by the hash kernel"},
 			&cli.DurationFlag{Name: "idle-timeout", Usage: "exit after `DURATION` without a job; 0 is never", DefaultText: "never"},
@@ -74,8 +79,14 @@ func (p *program) worker(c *cli.Context) error {
 	}
 	log, _ := p.logger(c)
 	cfg.Log = log
+	kinds, err := workedKinds(c)
+	if err != nil {
+		return err
+	}
 	cl := p.client(c)
-	cl.Worker = cfg.Name
+	if len(kinds) == 0 { // others are clients
+		cl.Worker = cfg.Name
+	}
 	defer cl.Close()
 	if c.Bool("ec2") {
 		if err := onInstance(c, log, &cfg, cl); err != nil {
@@ -90,7 +101,6 @@ func (p *program) worker(c *cli.Context) error {
 	}
 	// A thread that computes holds its place for a chunk: others have their own.
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + talkThreads)
-	kinds := c.Generic("kind").(*kindCommands).list
 	log.Info("worker runs", "worker", cfg.Name, "instance", cfg.Instance, "cores", cfg.Cores, "nodes", strings.Join(cl.URLs, " "))
 	if f := format(c); f != formatTable {
 		if err := p.printJSON(f, workerStarted{cfg.Name, cfg.Instance, cfg.Cores, cl.URLs, cfg.Version, os.Getpid()}); err != nil {

@@ -7,7 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -32,20 +32,26 @@ const (
 	kindWait = time.Second
 )
 
-// kindCommand is the command that a worker runs for the jobs of a kind.
+// kindCommand is what a worker runs for the jobs of a kind: a line for the shell, or, if that
+// is "", the program that is called as the kind. With no kind it does all, by the programs
+// that they name.
 type kindCommand struct{ kind, line string }
+
+// chosen reports whether the submitter of a job has a say in what runs. Such jobs are the
+// client's own, from nodes that require tokens.
+func (k kindCommand) chosen() bool { return k.line == "" }
 
 // kindCommands are the values of --kind.
 type kindCommands struct{ list []kindCommand }
 
-// Set adds NAME=COMMAND.
+// Set adds NAME=COMMAND or NAME.
 func (v *kindCommands) Set(s string) error {
 	kind, line, found := strings.Cut(s, "=")
 	if err := jobs.CheckKind("flag", kind); err != nil {
 		return fmt.Errorf("%q has no kind before the '=': %w", jobs.Clip(s), err)
 	}
-	if strings.TrimSpace(line) == "" || !found {
-		return fmt.Errorf("%q has no command: write %s='COMMAND', which gets the input on its standard input", jobs.Clip(s), kind)
+	if strings.TrimSpace(line) == "" && found {
+		return fmt.Errorf("%q has no command: write %s='COMMAND', which gets the input on its standard input, or %s alone for the program of that name", jobs.Clip(s), kind, kind)
 	}
 	if slices.ContainsFunc(v.list, func(k kindCommand) bool { return k.kind == kind }) {
 		return fmt.Errorf("%s was given before", kind)
@@ -59,21 +65,39 @@ func (v *kindCommands) String() string {
 	if len(v.list) == 0 {
 		return ""
 	}
+	if v.list[0].line == "" {
+		return v.list[0].kind
+	}
 	return v.list[0].kind + "=" + v.list[0].line
 }
 
-// workKinds runs commands for the jobs of kinds, on each core one, until ctx is done or one
+// workKinds runs programs for the jobs of kinds, on each core one, until ctx is done or one
 // of the timeouts of cfg has passed.
 func workKinds(ctx context.Context, cfg worker.Config, cl *client.Client, kinds []kindCommand) error {
+	if slices.ContainsFunc(kinds, kindCommand.chosen) {
+		if err := requireTokens(ctx, cl); err != nil {
+			return err
+		}
+	}
+	dir, endFolder, err := workerFolder()
+	if err != nil {
+		return err
+	}
+	defer endFolder()
+	files := &jobFiles{dir: filepath.Join(dir, "files"), max: maxJobFiles, files: map[jobs.Value]*jobFile{}}
+	if err := os.Mkdir(files.dir, 0o700); err != nil {
+		return fmt.Errorf("make a folder for files of jobs: %w", err)
+	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	var working sync.WaitGroup
 	var seen activity
 	seen.mark(nil, true)
 	working.Go(func() { seen.watch(ctx, cfg, end) })
+	free := newCapacity(jobMachine(cfg.Cores))
 	for i := range cfg.Cores {
 		working.Go(func() {
-			w := kindWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, next: i, seen: &seen}
+			w := kindWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, next: i, seen: &seen, room: free, files: files, dir: dir, end: end}
 			defer w.runner.Close()
 			w.run(ctx)
 		})
@@ -145,22 +169,39 @@ type kindWorker struct {
 	next   int // of kinds, which is asked for first
 	runner command.Runner
 	seen   *activity
+	room   *capacity
+	files  *jobFiles
+	dir    string // for the folders of jobs
+	end    context.CancelCauseFunc
 }
 
 func (w *kindWorker) run(ctx context.Context) {
 	away := false
-	for ctx.Err() == nil {
+	for w.room.ask(ctx) {
 		wait := jobs.MaxWait
 		if len(w.kinds) > 1 {
 			wait = kindWait
 		}
 		k := w.kinds[w.next%len(w.kinds)]
-		did, err := w.client.Work(ctx, k.kind, client.WorkOptions{Worker: w.name, Wait: wait, Lease: taskLease}, func(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
+		asking := true
+		o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: taskLease, Has: w.room.has, Own: k.chosen()}
+		did, err := w.client.Work(ctx, k.kind, o, func(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
+			asking = false
+			free, err := w.room.take(ctx, job.Needs)
+			if err != nil {
+				return nil, err
+			}
+			defer free()
 			return w.do(ctx, k, input, job)
 		})
+		if asking {
+			w.room.asked()
+		}
 		w.seen.mark(err, did)
 		switch {
 		case ctx.Err() != nil:
+		case jobs.CodeOf(err) == jobs.CodeForbidden:
+			w.end(err)
 		case err != nil:
 			if !away {
 				w.log.Warn("no job: the nodes do not answer as they should, will be tried again", "kind", k.kind, "err", err)
@@ -186,21 +227,12 @@ func sleepFor(ctx context.Context, d time.Duration) {
 	}
 }
 
-// do runs the command of a kind for one job. The worker alone says what runs: whoever can
-// submit must not add to it, so a job that has arguments or variables is refused.
+// do runs the program of one job.
 func (w *kindWorker) do(ctx context.Context, k kindCommand, input io.Reader, job client.Leased) (io.Reader, error) {
-	if len(job.Args) > 0 || len(job.Env) > 0 {
-		w.log.Warn("a job is refused: it has arguments or variables", "kind", k.kind, "job", job.ID, "name", job.Name)
-		return nil, fmt.Errorf("%w: the job has arguments or variables, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, k.kind)
-	}
 	w.seen.work(1)
 	defer w.seen.work(-1)
 	began := time.Now()
-	shell, err := exec.LookPath("sh")
-	if err != nil {
-		return nil, fmt.Errorf("run %s: %w", k.kind, err)
-	}
-	dir, err := os.MkdirTemp("", "workmanager-job-*")
+	dir, err := os.MkdirTemp(w.dir, "workmanager-job-*")
 	if err != nil {
 		return nil, fmt.Errorf("make a folder for the job: %w", err)
 	}
@@ -210,22 +242,41 @@ func (w *kindWorker) do(ctx context.Context, k kindCommand, input io.Reader, job
 		return nil, err
 	}
 	defer stdin.Close()
-	got, err := w.runner.Capture(ctx, command.Command{Path: shell, Args: []string{"sh", "-c", k.line}, Env: programEnv(os.Environ()), Dir: dir, Stdin: stdin}, dir, maxOutput, jobs.MaxStderrBytes)
+	c, err := w.command(ctx, k, &job, dir)
+	if err != nil {
+		w.log.Warn("a job cannot be done here", "kind", job.Kind, "job", job.ID, "name", job.Name, "err", err)
+		return nil, err
+	}
+	c.Dir, c.Stdin = dir, stdin
+	limited, cancel := ctx, context.CancelFunc(func() {})
+	if job.Needs.Timeout > 0 {
+		limited, cancel = context.WithTimeout(ctx, job.Needs.Timeout)
+	}
+	defer cancel()
+	got, err := w.capture(limited, c)
 	if errors.Is(err, command.ErrTooLarge) {
 		return nil, fmt.Errorf("%w: %w", client.ErrFinal, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if why := got.Exit.Failure(); why != "" {
+	why := got.Exit.Failure()
+	if got.Exit.Stopped { // whatever it has made of that
+		if ctx.Err() != nil {
+			_ = got.Output.Close() // it is not whole
+			return nil, context.Cause(ctx)
+		}
+		why = fmt.Sprintf("it was ended after %v, its time limit", job.Needs.Timeout)
+	}
+	if why != "" {
 		_ = got.Output.Close() // nobody wants it
 		if line := command.LastLine(got.Stderr); line != "" {
 			why += ": " + line
 		}
-		w.log.Warn("a job has failed", "kind", k.kind, "job", job.ID, "name", job.Name, "err", why)
+		w.log.Warn("a job has failed", "kind", job.Kind, "job", job.ID, "name", job.Name, "err", why)
 		return nil, &client.Failed{Reason: why, Stderr: got.Stderr}
 	}
-	w.log.Info("a job is done", "kind", k.kind, "job", job.ID, "name", job.Name, "took", time.Since(began).Round(time.Millisecond), "bytes", got.Bytes)
+	w.log.Info("a job is done", "kind", job.Kind, "job", job.ID, "name", job.Name, "took", time.Since(began).Round(time.Millisecond), "bytes", got.Output.Size())
 	return &client.Done{Output: got.Output, Stderr: got.Stderr}, nil
 }
 
@@ -259,5 +310,5 @@ func programEnv(all []string) []string {
 
 func kindFlag() cli.Flag {
 	return &cli.GenericFlag{Name: "kind", Value: &kindCommands{}, DefaultText: "chains of hashes",
-		Usage: "do jobs of a kind, and no chains: `NAME=COMMAND` runs the command by the shell, with the input on its standard input; its output is the job's; may be given more than once"}
+		Usage: "do jobs of a kind, and no chains: `NAME=COMMAND` runs the command by the shell, with the input on its standard input; its output is the job's; NAME alone runs the program of that name with the arguments of your own jobs, where tokens are required; may be given more than once"}
 }

@@ -202,7 +202,7 @@ func TestKindsOutput(t *testing.T) {
 		}
 		var why api.Explanation
 		decode(t, n.must(http.StatusOK, "GET", r.header.Get("Location")+"/explain", nil), &why)
-		if !strings.Contains(why.Text, "no worker asks for jobs of kind nobody") {
+		if !strings.Contains(why.Text, "no worker offers nobody") {
 			t.Errorf("the explanation is %q", why.Text)
 		}
 		n.must(http.StatusNoContent, "POST", "/v1/work/other", nil)

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -73,8 +74,39 @@ func TestRun_killed(t *testing.T) {
 			}
 		}
 		if got, err := os.ReadDir(filepath.Join(r.dir, "out")); err != nil || len(got) != files {
-			t.Errorf("%d files in the folder of the outputs, want %d (%v)", len(got), files, err)
+			t.Errorf("%d files in the folder of the outputs, want %d (%v): %v", len(got), files, err, got)
 		}
+	}
+}
+
+// TestRun_killedKey: the jobs that a killed run with a key had at work are free a few seconds
+// later, and then the same line takes them at once.
+func TestRun_killedKey(t *testing.T) {
+	t.Parallel()
+	r := runner{dir: t.TempDir(), state: t.TempDir()}
+	line := func() (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {
+		cmd, out, log := r.command("--lines", "--key", "daily", "--", "sh", "-c", "touch begun; test -e free || sleep 600; echo $1", "sh", "{}")
+		cmd.Stdin = strings.NewReader("1\n2\n3\n")
+		return cmd, out, log
+	}
+	first, _, _ := line()
+	if err := first.Start(); err != nil {
+		t.Fatal(err)
+	}
+	poll(t, 20*time.Second, "a program runs", func() string {
+		if _, err := os.Stat(filepath.Join(r.dir, "begun")); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	if err := errors.Join(first.Process.Kill(), os.WriteFile(filepath.Join(r.dir, "free"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	_ = first.Wait() // it was killed
+	again, out, log := line()
+	began := time.Now()
+	if err := again.Run(); err != nil || out.String() != "1\n2\n3\n" || time.Since(began) > 30*time.Second {
+		t.Errorf("%v after %v, %q\n%s", err, time.Since(began), out, log)
 	}
 }
 

@@ -16,19 +16,19 @@ func writeFile(name, key string, from io.Reader) (err error) {
 	mode := os.FileMode(0o666) // less what umask takes
 	if info, err := os.Stat(name); err == nil {
 		if !info.Mode().IsRegular() {
-			return fmt.Errorf("write %s: it is there, and no file", name)
+			return fmt.Errorf("write %s: it is there, and no regular file", name)
 		}
 		if name, err = filepath.EvalSymlinks(name); err != nil {
 			return fmt.Errorf("write the output: %w", err)
 		}
 		mode = info.Mode().Perm()
 	} else if err := os.MkdirAll(filepath.Dir(name), 0o777); err != nil {
-		return fmt.Errorf("write the output: %w", err)
+		return fmt.Errorf("write %s: make its folder: %w", name, bare(err))
 	}
 	part := filepath.Join(filepath.Dir(name), "."+key+".part")
 	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
 	if err != nil {
-		return fmt.Errorf("write the output: %w", err)
+		return fmt.Errorf("write %s: make a file beside it: %w", name, bare(err))
 	}
 	_, err = io.Copy(f, from)
 	if err = errors.Join(err, f.Close()); err == nil {

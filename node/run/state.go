@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 )
@@ -68,10 +67,9 @@ func openState(dir, id string) (s *state, again bool, err error) {
 	if !again {
 		name = rand.Text()
 	}
-	if err := f.Truncate(0); err != nil {
-		return nil, false, fmt.Errorf("keep the state of the run: %w", err)
-	}
-	if _, err := f.WriteAt([]byte(name+" "+strconv.Itoa(os.Getpid())+"\n"), 0); err != nil {
+	// The name is written over by itself, and is there at any moment: without it, all would be
+	// done again.
+	if _, err := f.WriteAt(fmt.Appendf(nil, "%s %-10d\n", name, os.Getpid()), 0); err != nil {
 		return nil, false, fmt.Errorf("keep the state of the run: %w", err)
 	}
 	return &state{f, name}, again, errors.Join(f.Sync(), syncDir(dir))

@@ -24,9 +24,13 @@ type memRow struct {
 	rseq jobs.RSeq // 0 if it is no result
 	ext  []byte
 	via  jobs.ID
+
+	brief *jobs.Brief // of a job of a kind
 }
 
-func (r *memRow) wire() jobs.Row { return jobs.Row{Job: r.job, LSeq: r.lseq, Ext: r.ext} }
+func (r *memRow) wire() jobs.Row {
+	return jobs.Row{Job: r.job, LSeq: r.lseq, Ext: r.ext, Brief: r.brief}
+}
 
 // memPair says that all that the peer numbers up to rcov under boot is among
 // the results up to own.
@@ -54,6 +58,9 @@ type disk struct {
 	pairs          []memPair  // ascending by own
 	lost           []jobs.Job // what merges of different work did not keep
 	pulls          map[string]keyList
+
+	files  map[jobs.Value]bool    // contents
+	parked map[jobs.ID]*parkedRow // versions of the peer whose contents are not here
 
 	starts int // of this disk; a store of an earlier one refuses
 }
@@ -102,13 +109,16 @@ func (o *ordered) clone() ordered {
 }
 
 // newDisk returns an empty disk.
-func newDisk() *disk { return &disk{rows: map[jobs.ID]*memRow{}, pulls: map[string]keyList{}} }
+func newDisk() *disk {
+	return &disk{rows: map[jobs.ID]*memRow{}, pulls: map[string]keyList{}, files: map[jobs.Value]bool{}, parked: map[jobs.ID]*parkedRow{}}
+}
 
 // clone returns a copy of the disk: a backup of it, or what a kill leaves.
 func (d *disk) clone() *disk {
 	c := *d
 	c.chain, c.rows, c.feed, c.done = slices.Clone(d.chain), maps.Clone(d.rows), d.feed.clone(), d.done.clone()
 	c.pairs, c.lost, c.pulls = slices.Clone(d.pairs), slices.Clone(d.lost), maps.Clone(d.pulls)
+	c.files, c.parked = maps.Clone(d.files), maps.Clone(d.parked)
 	return &c
 }
 
@@ -130,6 +140,7 @@ type memStore struct {
 	savedAt time.Time
 	changed []jobs.Changed // of the commit under way
 	holds   store.Holds
+	contents
 
 	conflicts, disagreements int64
 }
@@ -145,6 +156,7 @@ func (d *disk) open(node string, boot jobs.ID, now func() time.Time) *memStore {
 	}
 	d.starts++
 	s := &memStore{d: d, name: node, boot: boot, now: now, start: d.starts, reading: d.reading, last: max(d.floor, d.promise)}
+	s.contents = newContents()
 	for _, r := range d.feed.rows {
 		if r != nil {
 			s.last = max(s.last, micros(r.job.CreatedAt))
@@ -160,6 +172,7 @@ func (d *disk) open(node string, boot jobs.ID, now func() time.Time) *memStore {
 	if len(d.chain) > 1000 {
 		d.chain = d.chain[1:]
 	}
+	s.compareContents()
 	return s
 }
 
@@ -203,7 +216,11 @@ func (s *memStore) commit(write func()) error {
 		return err
 	}
 	s.changed = s.changed[:0]
+	undo := s.begin()
 	write()
+	s.lookAgain()
+	s.middle(undo)
+	defer s.unlink()
 	if len(s.changed) == 0 {
 		return nil
 	}
@@ -224,9 +241,18 @@ func (s *memStore) stamp() time.Time {
 
 // put writes now in the place of old, nil if there is none, under the next numbers.
 func (s *memStore) put(old *memRow, now jobs.Job, ext []byte, via jobs.ID, copied bool) *memRow {
-	d := s.d
+	row := jobs.Row{Job: now, Ext: ext}
+	if old != nil && !now.Purged {
+		row.Brief = old.brief
+	}
+	return s.putRow(old, row, via, copied)
+}
+
+// putRow is put for a row with its brief.
+func (s *memStore) putRow(old *memRow, row jobs.Row, via jobs.ID, copied bool) *memRow {
+	d, now := s.d, row.Job
 	d.lseq++
-	r := &memRow{job: now, lseq: d.lseq, ext: ext, via: via}
+	r := &memRow{job: now, lseq: d.lseq, ext: row.Ext, via: via, brief: row.Brief}
 	was := jobs.Rank(0)
 	if old == nil {
 		d.n++
@@ -258,6 +284,7 @@ func (s *memStore) put(old *memRow, now jobs.Job, ext []byte, via jobs.ID, copie
 	}
 	d.feed.add(int64(r.lseq), r)
 	d.rows[now.ID] = r
+	s.named(old, r)
 	s.count(&now, 1)
 	if now.Purged && (old == nil || !old.job.Purged) {
 		d.lost = slices.DeleteFunc(d.lost, func(j jobs.Job) bool { return j.ID == now.ID })
@@ -321,6 +348,8 @@ func (s *memStore) Record(_ context.Context, facts []store.Fact) ([]store.Effect
 			now, changed := f.Apply(r.job, s.stamp)
 			if changed {
 				r = s.put(r, now, r.ext, jobs.ID{}, false)
+			} else {
+				r = s.renumber(r)
 			}
 			out[i] = store.Effect{Job: r.job, LSeq: r.lseq, Found: true, Changed: changed}
 		}

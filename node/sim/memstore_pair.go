@@ -76,9 +76,12 @@ func (s *memStore) Receive(_ context.Context, c jobs.Chunk) ([]jobs.Changed, err
 		s.raise(micros(c.Floor))
 		from := len(s.changed)
 		floor := instant(s.d.floor)
+		_, current := s.reading.Take(c)
 		for _, in := range c.Rows {
-			old := s.d.rows[in.Job.ID]
-			s.arrive(old, in, jobs.Receive(here(old), in, floor), c.Boot, false)
+			if !current && in.Job.Kind != "" && !jobs.Broken(jobs.RuleLateParksNothing) {
+				continue // it is older than what is parked, and comes again if it matters
+			}
+			s.receive(in, c.Boot, floor)
 		}
 		changed = slices.Clone(s.changed[from:])
 		s.advance(c)
@@ -108,7 +111,7 @@ func (s *memStore) arrive(old *memRow, in jobs.Row, a jobs.Arrival, boot jobs.ID
 	if a.Echo {
 		via = boot
 	}
-	s.put(old, a.Row.Job, a.Row.Ext, via, copied)
+	s.putRow(old, a.Row, via, copied)
 }
 
 // conflict keeps what the merge of two different works did not.

@@ -54,45 +54,85 @@ var rules = []struct {
 	{jobs.RuleKeyAtBoth, "what a key got is told to nobody", 1, 500},
 }
 
+// kindRules are those of contents, likewise.
+var kindRules = []struct {
+	name, broken string
+	from, runs   uint64
+}{
+	{jobs.RuleFileThenRow, "a row before its file", 1, 500},
+	{jobs.RuleHoldThenLook, "a content is named without a hold", 1, 500},
+	{jobs.RuleRowThenUnlink, "a file goes before the commit", 1, 500},
+	{jobs.RuleUnlinkAtEnd, "a file stays that nobody names in the end", 1, 500},
+	{jobs.RuleParkedFreesNone, "a parked completion frees the input", 1, 500},
+	{jobs.RuleCompareAtStart, "rows and files are not compared", 1, 500},
+	{jobs.RuleReadAnew, "the feed is not read anew for a row without its file", 1050, 500},
+	{jobs.RuleContentFirst, "in effect before its contents", 1, 500},
+	{jobs.RuleParkedIsDurable, "parked in memory only", 1, 500},
+	{jobs.RuleLateParksNothing, "a late chunk takes the place of what is parked", 1250, 500},
+	{jobs.RuleLastOneCounts, "parked versions are merged", 140, 500},
+	{jobs.RuleLookAgain, "looked at again only after a fetch", 1, 500},
+	{jobs.RuleOwnChange, "what took effect late counts as the peer's", 1, 500},
+	{jobs.RuleRowInAnswer, "no row in the answer", 1, 500},
+	{jobs.RuleLateAnswer, "a late answer counts", 1600, 500},
+	{jobs.RuleGiveUp, "never given up", 1, 500},
+	{jobs.RuleMissingIsKnown, "a job that nobody has is forgotten", 1, 500},
+	{jobs.RuleMissingLoses, "a missing input is a failure like others", 1, 500},
+	{jobs.RuleOnlyWanted, "a late content is kept", 1, 500},
+	{jobs.RuleEffectIsTold, "the cursor confirms contents", 1, 500},
+	{jobs.RuleOnlyEffectsAreTold, "parked versions are told", 1, 500},
+}
+
+// TestKindMutants is TestMutants for the rules of contents.
+func TestKindMutants(t *testing.T) {
+	for _, r := range kindRules {
+		t.Run(r.name, func(t *testing.T) { notices(t, r.name, r.broken, Config{Kinds: true}, r.from, r.runs) })
+	}
+}
+
 // TestMutants: each rule is needed, and the simulator would notice if it went.
 func TestMutants(t *testing.T) {
 	for _, r := range rules {
-		t.Run(r.name, func(t *testing.T) {
-			jobs.Break = r.name
-			defer func() { jobs.Break = "" }()
-			var next, seen atomic.Uint64
-			var first *Violation
-			var mu sync.Mutex // guards first
-			var all sync.WaitGroup
-			next.Store(r.from - 1)
-			most := r.from + r.runs - 1
-			if s, err := strconv.ParseUint(os.Getenv("WORKMANAGER_SIM_MUTANT_RUNS"), 10, 64); err == nil {
-				most = s
-			}
-			for range runtime.GOMAXPROCS(0) {
-				all.Go(func() {
-					for seed := next.Add(1); seed <= most && seen.Load() < 3; seed = next.Add(1) {
-						out, err := Run(Config{Seed: seed})
-						if err != nil {
-							t.Error(err)
-							return
-						}
-						if v := out.Violation; v != nil {
-							seen.Add(1)
-							mu.Lock()
-							if first == nil || v.Seed < first.Seed {
-								first = v
-							}
-							mu.Unlock()
-						}
+		t.Run(r.name, func(t *testing.T) { notices(t, r.name, r.broken, Config{}, r.from, r.runs) })
+	}
+}
+
+// notices breaks a rule and fails if no run of so many notices.
+func notices(t *testing.T, rule, broken string, c Config, from, runs uint64) {
+	jobs.Break = rule
+	defer func() { jobs.Break = "" }()
+	var next, seen atomic.Uint64
+	var first *Violation
+	var mu sync.Mutex // guards first
+	var all sync.WaitGroup
+	next.Store(from - 1)
+	most := from + runs - 1
+	if s, err := strconv.ParseUint(os.Getenv("WORKMANAGER_SIM_MUTANT_RUNS"), 10, 64); err == nil {
+		most = s
+	}
+	for range runtime.GOMAXPROCS(0) {
+		all.Go(func() {
+			for seed := next.Add(1); seed <= most && seen.Load() < 3; seed = next.Add(1) {
+				c := c
+				c.Seed = seed
+				out, err := Run(c)
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				if v := out.Violation; v != nil {
+					seen.Add(1)
+					mu.Lock()
+					if first == nil || v.Seed < first.Seed {
+						first = v
 					}
-				})
+					mu.Unlock()
+				}
 			}
-			all.Wait()
-			if first == nil {
-				t.Fatalf("%s: not noticed in %d runs", r.broken, most)
-			}
-			t.Logf("%s: %d of %d runs; %.200s", r.broken, seen.Load(), min(next.Load(), most), first)
 		})
 	}
+	all.Wait()
+	if first == nil {
+		t.Fatalf("%s: not noticed in %d runs", broken, most)
+	}
+	t.Logf("%s: %d of %d runs; %.200s", broken, seen.Load(), min(next.Load(), most), first)
 }

@@ -16,6 +16,8 @@ type Config struct {
 	// SQLite keeps the rows in real databases below Dir instead of in memory.
 	SQLite bool
 	Dir    string
+	// Kinds makes it a world of jobs of kinds, with their contents.
+	Kinds bool
 	// Trace, if not nil, is told what happens.
 	Trace io.Writer
 }
@@ -129,6 +131,9 @@ func Run(c Config) (out Outcome, err error) {
 		}
 		c.Dir = dir
 		defer os.RemoveAll(dir)
+	}
+	if c.Kinds {
+		return runKinds(c)
 	}
 	w := newWorld(c)
 	defer w.close()

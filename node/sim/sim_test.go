@@ -54,6 +54,9 @@ func repeat(c Config) string {
 	if c.SQLite {
 		s += " --store sqlite"
 	}
+	if c.Kinds {
+		s += " --kinds"
+	}
 	return s
 }
 

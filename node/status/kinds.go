@@ -130,12 +130,15 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		if err != nil {
 			return err
 		}
+		offers := r.cfg.Offers(v.Job)
 		n := int64(ahead)
 		e.Position, e.AtLeast = &n, ahead == maxAhead
 		switch {
-		case unserved(&kind) || kind.Kind == "" && kind.Workers == 0 && jobs.ViewOf(ctx) == "":
-			e.Text = fmt.Sprintf("It waits because no worker asks for jobs of kind %s.", v.Kind)
+		case len(offers) == 0 && kind.Leased == 0:
+			e.Text = fmt.Sprintf("It waits because no worker offers %s.", v.Kind)
 			addReason(e, "A worker does so by POST /v1/work/%s: see 'Work of your own' in the README.", v.Kind)
+		case len(offers) > 0 && lacking(offers, t.Needs) != "":
+			e.Text = fmt.Sprintf("It waits because %s.", lacking(offers, t.Needs))
 		case ahead == 0:
 			e.Text = "It is next: it waits for a worker to ask for a job of kind " + v.Kind + "."
 		default:
@@ -153,6 +156,28 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 	}
 	return nil
 }
+
+// lacking returns which need no worker has, or that none has all of them.
+func lacking(has []jobs.Needs, n jobs.Needs) string {
+	cores := func(h jobs.Needs) bool { return h.Cores == 0 || n.Cores <= h.Cores }
+	memory := func(h jobs.Needs) bool { return h.Memory == 0 || n.Memory <= h.Memory }
+	arch := func(h jobs.Needs) bool { return h.Arch == "" || n.Arch == "" || n.Arch == h.Arch }
+	switch {
+	case slices.ContainsFunc(has, func(h jobs.Needs) bool { return cores(h) && memory(h) && arch(h) }):
+		return ""
+	case !slices.ContainsFunc(has, arch):
+		return fmt.Sprintf("it needs a machine of the architecture %s, and no worker has one", n.Arch)
+	case !slices.ContainsFunc(has, cores):
+		most := slices.MaxFunc(has, func(a, b jobs.Needs) int { return cmp.Compare(a.Cores, b.Cores) })
+		return fmt.Sprintf("it needs %d cores, and the largest worker has %d", n.Cores, most.Cores)
+	case !slices.ContainsFunc(has, memory):
+		most := slices.MaxFunc(has, func(a, b jobs.Needs) int { return cmp.Compare(a.Memory, b.Memory) })
+		return fmt.Sprintf("it needs %s of memory, and the largest worker has %s", mib(n.Memory), mib(most.Memory))
+	}
+	return "no worker has all that it needs: its cores, its memory and its architecture together"
+}
+
+func mib(n int64) string { return jobs.Commas((n+1<<20-1)>>20) + " MiB" }
 
 // failedWhere says whether the input or a machine seems to be the cause.
 func failedWhere(t *jobs.Task) string {

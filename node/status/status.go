@@ -38,6 +38,9 @@ type Config struct {
 	Fleet         func(decisions int) api.FleetStatus // with its last decisions
 	// Kinds returns how many jobs each kind has.
 	Kinds func(context.Context) ([]jobs.KindCount, error)
+	// Offers returns what those workers have that would get a job of a kind, if they can
+	// do it.
+	Offers func(jobs.Job) []jobs.Needs
 }
 
 // Reader builds the snapshot that the API, the dashboard, the CLI and the metrics show.

@@ -9,6 +9,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -37,8 +38,11 @@ type Config struct {
 	// Job is that of the queue.
 	Job func(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error)
 	Max int64 // bytes of one input or output
-	Now func() time.Time
-	Log *slog.Logger
+	// Inbox is a folder from which outputs are taken by name, "" for none: whoever reaches
+	// this node has to be its own user.
+	Inbox string
+	Now   func() time.Time
+	Log   *slog.Logger
 }
 
 // Tasks implements web.Tasks. It is safe for concurrent use.
@@ -49,36 +53,39 @@ type Tasks struct {
 	stopOnce sync.Once
 
 	mu      sync.Mutex // guards the rest
-	wake    map[string]chan struct{}
-	workers map[asker]time.Time // when each worker last asked for a kind
+	wake    map[wanted]chan struct{}
+	workers map[asker]offer      // the latest of each
+	busy    map[string]time.Time // when each worker last renewed a lease
 }
 
-// asker is a worker that asks for a kind.
-type asker struct{ kind, worker string }
+// wanted is what a worker waits for: jobs of a kind, or those of any kind ("") of an owner.
+type wanted struct{ kind, owner string }
 
 // New returns Tasks of a store. Its OnReady must call Ready.
 func New(cfg Config) *Tasks {
-	return &Tasks{cfg: cfg, stopping: make(chan struct{}), wake: map[string]chan struct{}{}, workers: map[asker]time.Time{}}
+	return &Tasks{cfg: cfg, stopping: make(chan struct{}), wake: map[wanted]chan struct{}{}, workers: map[asker]offer{}, busy: map[string]time.Time{}}
 }
 
-// Ready wakes the workers that wait for a job of the kind. It does not block.
-func (t *Tasks) Ready(kind string) {
+// Ready wakes the workers that wait for a job of the kind and owner. It does not block.
+func (t *Tasks) Ready(kind, owner string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if ch := t.wake[kind]; ch != nil {
-		close(ch)
-		delete(t.wake, kind)
+	for _, w := range []wanted{{kind, owner}, {kind, ""}, {"", owner}} {
+		if ch := t.wake[w]; ch != nil {
+			close(ch)
+			delete(t.wake, w)
+		}
 	}
 }
 
-// next returns a channel that is closed when a job of the kind may be there.
-func (t *Tasks) next(kind string) <-chan struct{} {
+// next returns a channel that is closed when such a job may be there.
+func (t *Tasks) next(w wanted) <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	ch := t.wake[kind]
+	ch := t.wake[w]
 	if ch == nil {
 		ch = make(chan struct{})
-		t.wake[kind] = ch
+		t.wake[w] = ch
 	}
 	return ch
 }
@@ -99,8 +106,9 @@ func (t *Tasks) Run(ctx context.Context) error {
 	}
 }
 
-// Step ends the leases whose time is over.
+// Step ends the leases whose time is over, and the holds of uploads.
 func (t *Tasks) Step(ctx context.Context) error {
+	t.cfg.Store.ExpireUploads()
 	for {
 		next, err := t.cfg.Store.NextDue(ctx)
 		if err != nil || next.IsZero() || next.After(t.cfg.Now()) {
@@ -118,6 +126,35 @@ func (t *Tasks) Stop() { t.stopOnce.Do(func() { close(t.stopping) }) }
 // Receive stores a body. See web.Tasks.
 func (t *Tasks) Receive(ctx context.Context, body io.Reader) (jobs.Upload, error) {
 	u, err := t.cfg.Store.Upload(ctx, body, t.cfg.Max)
+	if err != nil {
+		return nil, err
+	}
+	return u, nil
+}
+
+// Adopt takes a file of the inbox. See web.Tasks.
+func (t *Tasks) Adopt(ctx context.Context, name string) (jobs.Upload, error) {
+	if t.cfg.Inbox == "" || name != filepath.Base(name) || !filepath.IsLocal(name) {
+		return nil, jobs.Invalid("body", "file", "value_error.const", "this node takes no files by name: send the output itself")
+	}
+	u, err := t.cfg.Store.AdoptFile(ctx, filepath.Join(t.cfg.Inbox, name), t.cfg.Max)
+	if err != nil {
+		return nil, err
+	}
+	return u, nil
+}
+
+// Keep holds an upload for its sender. See web.Tasks.
+func (t *Tasks) Keep(ctx context.Context, u jobs.Upload) error {
+	if err := t.cfg.Alone(); err != nil {
+		return err
+	}
+	return t.cfg.Store.KeepUpload(ctx, jobs.OwnerOf(ctx), u.(*store.Upload))
+}
+
+// Hold returns a content that the caller may name. See web.Tasks.
+func (t *Tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
+	u, err := t.cfg.Store.HoldContent(ctx, jobs.OwnerOf(ctx), sum)
 	if err != nil {
 		return nil, err
 	}
@@ -144,19 +181,21 @@ func (t *Tasks) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([
 	return out, err
 }
 
-// Lease hands out the next job of a kind. See web.Tasks.
+// Lease hands out the next job of a kind, or of any. See web.Tasks.
 func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error) {
-	if err := jobs.CheckKind("path", q.Kind); err != nil {
-		return nil, err
-	}
 	q.Owner = jobs.ViewOf(ctx)
+	if q.Kind != "" || q.Owner == "" {
+		if err := jobs.CheckKind("path", q.Kind); err != nil {
+			return nil, err
+		}
+	}
 	q.TTL = min(max(q.TTL, jobs.MinTaskLease), jobs.MaxTaskLease)
 	timeout := time.NewTimer(min(q.Wait, jobs.MaxWait))
 	defer timeout.Stop()
 	for {
-		more := t.next(q.Kind)
+		more := t.next(wanted{q.Kind, q.Owner})
 		now := t.cfg.Now()
-		others := t.note(asker{q.Kind, q.Worker}, now)
+		others := t.note(asker{q.Kind, q.Owner, q.Worker}, offer{now, q.Has})
 		left := time.Duration(0) // until a job that is kept for others may come here all the same
 		l, err := t.cfg.Store.LeaseTask(ctx, q, func(j jobs.Task) bool {
 			if !others || !j.FailedAt(q.Worker) {
@@ -189,21 +228,12 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 	}
 }
 
-// note records that a worker asks for a kind, and reports whether others do.
-func (t *Tasks) note(a asker, now time.Time) (others bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for b, at := range t.workers {
-		if now.Sub(at) > workerTimeout {
-			delete(t.workers, b)
-		} else if b.kind == a.kind && b.worker != a.worker {
-			others = true
-		}
+// LeaseJob gives one job to its submitter. See web.Tasks.
+func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
+	if _, err := t.cfg.Job(ctx, id, 0); err != nil { // which answers that there is no such job, and other clients' likewise
+		return jobs.Outcome{}, err
 	}
-	if len(t.workers) < maxWorkers {
-		t.workers[a] = now
-	}
-	return others
+	return t.cfg.Store.LeaseJob(ctx, id, worker, min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease))
 }
 
 // Kinds returns how many jobs and workers each kind has.
@@ -223,8 +253,8 @@ func (t *Tasks) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 		k := &kinds[i]
 		k.Leased = min(leased[k.Kind], k.Queued)
 		k.Queued -= k.Leased
-		for a, at := range t.workers {
-			if a.kind == k.Kind && now.Sub(at) <= workerTimeout {
+		for a, o := range t.workers {
+			if (a.kind == k.Kind || a.kind == "") && t.there(a, o, now) {
 				k.Workers++
 			}
 		}
@@ -243,12 +273,24 @@ func (t *Tasks) Leased(ctx context.Context, ticket string) (jobs.TaskLease, erro
 
 var errNoLease = jobs.Errorf(jobs.CodeNotFound, "there is no such lease; the header Workmanager-Lease of POST /v1/work/KIND has it")
 
+// File opens a file of the job of a ticket. See web.Tasks.
+func (t *Tasks) File(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
+	if err := t.mayReport(ctx, ticket); err != nil {
+		return jobs.File{}, err
+	}
+	return t.cfg.Store.LeasedFile(ctx, ticket, sum)
+}
+
 // Renew extends a lease. See web.Tasks.
 func (t *Tasks) Renew(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	if err := t.mayReport(ctx, ticket); err != nil {
 		return jobs.TaskLease{}, err
 	}
-	return t.cfg.Store.RenewTask(ctx, ticket, min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease), done)
+	l, err := t.cfg.Store.RenewTask(ctx, ticket, min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease), done)
+	if err == nil {
+		t.heard(l.Task.Worker)
+	}
+	return l, err
 }
 
 // mayReport returns an error unless the caller may see the job of a ticket: one that was
@@ -268,39 +310,33 @@ func (t *Tasks) mayReport(ctx context.Context, ticket string) error {
 	return err
 }
 
-// Complete takes the output of a job. See web.Tasks.
-func (t *Tasks) Complete(ctx context.Context, ticket string, out jobs.Upload, mediaType string) (jobs.Outcome, error) {
-	if err := t.mayReport(ctx, ticket); err != nil {
-		return jobs.Outcome{}, err
+// Report takes what workers say of their jobs. See web.Tasks.
+func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
+	refused := make(map[int]error)
+	may := reports
+	if jobs.ViewOf(ctx) != "" {
+		may = nil
+		for i := range reports {
+			if err := t.mayReport(ctx, reports[i].Ticket); err != nil {
+				refused[i] = err
+				continue
+			}
+			may = append(may, reports[i])
+		}
 	}
-	return t.cfg.Store.CompleteTask(ctx, ticket, out, mediaType)
-}
-
-// Fail takes the reason why a job has no output. See web.Tasks.
-func (t *Tasks) Fail(ctx context.Context, ticket, reason string, final bool) (jobs.Outcome, error) {
-	if err := t.mayReport(ctx, ticket); err != nil {
-		return jobs.Outcome{}, err
+	done, err := t.cfg.Store.Report(ctx, may)
+	if err != nil || len(refused) == 0 {
+		return done, err
 	}
-	if reason == "" {
-		reason = "its worker gave no reason"
+	out := make([]jobs.Outcome, len(reports))
+	for i := range out {
+		if why := refused[i]; why != nil {
+			out[i].Err = why
+		} else {
+			out[i], done = done[0], done[1:]
+		}
 	}
-	return t.cfg.Store.FailTask(ctx, ticket, reason, final)
-}
-
-// HandBack gives a job to others. See web.Tasks.
-func (t *Tasks) HandBack(ctx context.Context, ticket string) (jobs.Outcome, error) {
-	if err := t.mayReport(ctx, ticket); err != nil {
-		return jobs.Outcome{}, err
-	}
-	return t.cfg.Store.HandBackTask(ctx, ticket)
-}
-
-// Stderr keeps the end of what a program has said. See web.Tasks.
-func (t *Tasks) Stderr(ctx context.Context, ticket string, tail []byte) error {
-	if err := t.mayReport(ctx, ticket); err != nil {
-		return err
-	}
-	return t.cfg.Store.SaveStderr(ctx, ticket, tail)
+	return out, nil
 }
 
 // Input opens the input of a job. See web.Tasks.
@@ -330,11 +366,14 @@ func (t *Tasks) open(ctx context.Context, id jobs.ID, of func(context.Context, j
 	return f, nil
 }
 
-// DropOutput deletes the output of a completed job. See web.Tasks.
-func (t *Tasks) DropOutput(ctx context.Context, id jobs.ID) error {
-	v, err := t.cfg.Job(ctx, id, 0)
-	if err != nil {
-		return err
+// DropOutputs deletes the outputs of completed jobs. See web.Tasks.
+func (t *Tasks) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
+	if jobs.ViewOf(ctx) != "" || len(ids) == 1 {
+		for _, id := range ids {
+			if _, err := t.cfg.Job(ctx, id, 0); err != nil { // there is none, or it is another client's
+				return 0, err
+			}
+		}
 	}
-	return t.cfg.Store.DropOutput(ctx, v.Job)
+	return t.cfg.Store.DropOutputs(ctx, ids)
 }

@@ -67,6 +67,27 @@ type SubmitJob struct {
 	Args    []any             `json:"args,omitempty"` // strings, or {"base64":"..."} for bytes that are not UTF-8
 	Env     map[string]string `json:"env,omitempty"`
 	Retries *int              `json:"retries,omitempty"` // how often a failure is tried again
+	Program string            `json:"program,omitempty"` // its name, or the path of the file that it is; else that of the kind
+	Files   []JobFile         `json:"files,omitempty"`
+	Cores   *int              `json:"cores,omitempty"`   // that the program uses; 1 if nobody says
+	Memory  *int64            `json:"memory,omitempty"`  // bytes that it needs
+	Timeout *float64          `json:"timeout,omitempty"` // seconds that one try may take
+	Arch    string            `json:"arch,omitempty"`    // of the machine, as Go names it; "" any
+}
+
+// JobFile is a file that comes along with a job, and was uploaded before it.
+type JobFile struct {
+	Path       string `json:"path"`   // below the folder in which the program starts
+	SHA512     string `json:"sha512"` // 128 hexadecimal digits
+	Executable bool   `json:"executable,omitempty"`
+}
+
+// Needs is what a job needs of the machine that does it.
+type Needs struct {
+	Cores   int     `json:"cores"`
+	Memory  int64   `json:"memory,omitempty"`  // bytes; 0 if nobody knows
+	Timeout float64 `json:"timeout,omitempty"` // seconds that one try may take; 0 for ever
+	Arch    string  `json:"arch,omitempty"`    // as Go names it; "" any
 }
 
 // Job is a job as its owner sees it.
@@ -119,10 +140,34 @@ type Renewal struct {
 	Done *float64 `json:"done,omitempty"` // from 0 to 1
 }
 
+// WorkReport is what a worker says of one of its jobs: a line of POST /v1/leases. It has
+// either an output, or an error, or back.
+type WorkReport struct {
+	Lease  string  `json:"lease"`
+	Output *[]byte `json:"output,omitempty"` // base64; "" is an empty one
+	File   string  `json:"file,omitempty"`   // or the name of a file with it, see Tasks.Adopt of package web
+	Type   string  `json:"type,omitempty"`   // media type of the output
+	Error  string  `json:"error,omitempty"`
+	Final  bool    `json:"final,omitempty"`  // no other try can help
+	Back   bool    `json:"back,omitempty"`   // others get the job
+	Stderr []byte  `json:"stderr,omitempty"` // base64 of the end of what the program said
+}
+
+// Drop names completed jobs whose outputs are not needed any more.
+type Drop struct {
+	IDs []string `json:"ids"`
+}
+
+// Dropped says how many of them had one.
+type Dropped struct {
+	Dropped int `json:"dropped"`
+}
+
 // LeasedJob is a job in the hands of a worker, and what it is to do.
 type LeasedJob struct {
 	Job          Job             `json:"job"`
-	Action       json.RawMessage `json:"action"`        // kind, args, env and the SHA-512 of the input
+	Action       json.RawMessage `json:"action"` // kind, program, args, env, and the SHA-512 of the input and of each file
+	Needs        Needs           `json:"needs"`
 	LeaseSeconds float64         `json:"lease_seconds"` // how long the lease still lasts
 }
 
@@ -146,6 +191,7 @@ type BatchLine struct {
 	State      string   `json:"state,omitempty"`
 	Durability string   `json:"durability,omitempty"`
 	Existed    bool     `json:"existed,omitempty"` // the key named this job before
+	Lease      string   `json:"lease,omitempty"`   // of a job that its submitter does
 	Error      *Problem `json:"error,omitempty"`
 }
 

@@ -59,6 +59,8 @@ type Client struct {
 	Instance *api.EnrolInstanceRequest
 	// Rounds is how many times all the nodes are tried; 0 is DefaultRounds.
 	Rounds int
+	// AwayRounds, if it is more, is how many times while no node can be reached.
+	AwayRounds int
 	// WaitMin and WaitMax bound the wait between two rounds, which doubles
 	// from the one to the other; 0 are 100 ms and 5 s. A Retry-After counts
 	// instead, unless it is longer than MaxRetryAfter: then the call gives up.

@@ -30,7 +30,7 @@ func refusal(resp *http.Response) error {
 	}
 	var p api.Problem
 	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
-	ours := media == api.MediaProblem && json.Unmarshal(body, &p) == nil
+	ours := media == api.MediaProblem && (json.Unmarshal(body, &p) == nil || resp.Request.Method == http.MethodHead)
 	if !ours {
 		p = api.Problem{}
 		if resp.StatusCode == http.StatusBadRequest && bytes.HasPrefix(body, []byte(httpToTLS)) {

@@ -221,3 +221,39 @@ func ExampleClient_Run() {
 	// HELLO
 	// a.txt completed dec5b5e130d1694e
 }
+
+// Send a file once, and let it come along with jobs. 'workmanager worker --programs' finds it
+// under its path; your own worker reads it as here.
+func ExampleClient_Upload() {
+	url, stop := startNode(0)
+	defer stop()
+	ctx := context.Background()
+	c := &client.Client{URLs: []string{url}}
+	defer c.Close()
+
+	model, err := c.Upload(ctx, client.Bytes([]byte("the model says ")))
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	files := []client.TaskFile{{Path: "data/model", Sum: model.Sum}}
+	for _, word := range []string{"yes", "no"} {
+		if _, err := c.Submit(ctx, client.Task{Kind: "ask", Files: files, Input: client.Bytes([]byte(word))}); err != nil {
+			fmt.Println(err)
+			return
+		}
+		if _, err := c.Work(ctx, "ask", client.WorkOptions{}, func(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
+			if err := job.ReadFile(ctx, job.Files[0], os.Stdout); err != nil {
+				return nil, err
+			}
+			_, err := io.Copy(os.Stdout, input)
+			fmt.Println()
+			return nil, err
+		}); err != nil {
+			fmt.Println(err)
+		}
+	}
+	// Output:
+	// the model says yes
+	// the model says no
+}

@@ -95,7 +95,7 @@ func (c *Client) retrier(t *try, r request) *retryablehttp.Client {
 		HTTPClient:   h,
 		RetryWaitMin: least,
 		RetryWaitMax: most,
-		RetryMax:     c.rounds()*len(c.bases) - 1,
+		RetryMax:     max(c.rounds(), c.AwayRounds)*len(c.bases) - 1,
 		CheckRetry:   t.again,
 		Backoff:      t.backoff,
 		PrepareRetry: t.next,
@@ -173,7 +173,7 @@ func (t *try) again(ctx context.Context, resp *http.Response, err error) (bool, 
 	switch resp.StatusCode {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		t.failed++
-		return !t.roundOver() || retryAfter(resp.Header) <= MaxRetryAfter, nil
+		return !t.roundOver() || retryAfter(resp.Header) <= MaxRetryAfter && t.failed < t.c.rounds()*len(t.c.bases), nil
 	case http.StatusInternalServerError, http.StatusInsufficientStorage:
 		// Time will not mend it, but the other node may be well.
 		t.failed++

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/sha512"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,13 +23,52 @@ import (
 type Task struct {
 	Kind     string
 	Name     string   // for people, mostly that of a file
-	Args     []string // for the program that does it
+	Program  string   // its name, or the path of the one of Files that it is; "" if it is called as Kind
+	Args     []string // for the program
 	Env      map[string]string
-	Input    Data // nil: empty
-	Priority int  // 0..jobs.MaxPriority
-	Retries  int  // how often a failure is tried again; 0 is jobs.DefaultRetries, -1 never
+	Input    Data       // nil: empty
+	Files    []TaskFile // that come along; Upload each first
+	Needs    Needs      // of the machine that does it
+	Priority int        // 0..jobs.MaxPriority
+	Retries  int        // how often a failure is tried again; 0 is jobs.DefaultRetries, -1 never
 	Key      string
 	Ack      jobs.Ack
+}
+
+// TaskFile is a file that comes along with a job, below the folder in which its program
+// starts.
+type TaskFile struct {
+	Path       string     // relative, with '/'
+	Sum        jobs.Value // as Upload has returned it
+	Size       int64      // of a leased job; not needed to submit one
+	Executable bool
+}
+
+// Needs is what a job needs of a machine, or what that of a worker has.
+type Needs = jobs.Needs
+
+// Upload sends a file that is to come along with jobs, unless the nodes have it of this
+// client. They keep it for an hour, and then for as long as a job needs it. It is safe to
+// repeat: do that if a submission fails with jobs.CodeNotUploaded.
+func (c *Client) Upload(ctx context.Context, d Data) (jobs.Content, error) {
+	body, _, err := d()
+	if err != nil {
+		return jobs.Content{}, err
+	}
+	defer body.Close()
+	hash := sha512.New()
+	size, err := io.Copy(hash, body)
+	if err != nil {
+		return jobs.Content{}, fmt.Errorf("read a file to upload: %w", err)
+	}
+	content := jobs.Content{Sum: jobs.Value(hash.Sum(nil)), Size: size}
+	path := "/v1/contents/" + content.Sum.String()
+	_, err = c.do(ctx, request{method: http.MethodHead, path: path})
+	if code := jobs.CodeOf(err); code != jobs.CodeNotFound && code != jobs.CodeNoRoute {
+		return content, err
+	}
+	_, err = c.do(ctx, request{method: http.MethodPut, path: path, header: http.Header{"Content-Type": {"application/octet-stream"}}, data: d})
+	return content, err
 }
 
 // maxQueryArgs is how many bytes of arguments go into the URL. More are sent as JSON.
@@ -59,7 +99,7 @@ func (c *Client) submission(t Task) (request, error) {
 	for _, a := range t.Args {
 		size += len(a)
 	}
-	if len(t.Env) > 0 || size > maxQueryArgs {
+	if len(t.Env) > 0 || size > maxQueryArgs || t.Program != "" || len(t.Files) > 0 || t.Needs != (Needs{}) {
 		if r.data == nil {
 			r.data = Bytes(nil)
 		}
@@ -104,7 +144,19 @@ func (t *Task) object() string {
 		Env      map[string]string `json:"env,omitempty"`
 		Priority int               `json:"priority"`
 		Retries  *int              `json:"retries"`
-	}{Kind: t.Kind, Name: t.Name, Env: t.Env, Priority: t.Priority, Retries: &retries}
+		Program  string            `json:"program,omitempty"`
+		Files    []api.JobFile     `json:"files,omitempty"`
+		Cores    int               `json:"cores,omitempty"`
+		Memory   int64             `json:"memory,omitempty"`
+		Timeout  float64           `json:"timeout,omitempty"`
+		Arch     string            `json:"arch,omitempty"`
+	}{
+		Kind: t.Kind, Name: t.Name, Env: t.Env, Priority: t.Priority, Retries: &retries, Program: t.Program,
+		Cores: t.Needs.Cores, Memory: t.Needs.Memory, Timeout: t.Needs.Timeout.Seconds(), Arch: t.Needs.Arch,
+	}
+	for _, f := range t.Files {
+		o.Files = append(o.Files, api.JobFile{Path: f.Path, SHA512: f.Sum.String(), Executable: f.Executable})
+	}
 	for _, a := range t.Args {
 		o.Args = append(o.Args, jobs.Arg(a))
 	}
@@ -134,7 +186,7 @@ func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, err
 // Output writes what a job of a kind gave to w. If the connection breaks it goes on where
 // it was.
 func (c *Client) Output(ctx context.Context, id jobs.ID, w io.Writer) error {
-	return c.content(ctx, id, "output", w)
+	return c.jobContent(ctx, id, "output", w)
 }
 
 // DropOutput deletes the output of a job that was fetched. The job stays. It is safe to
@@ -146,27 +198,32 @@ func (c *Client) DropOutput(ctx context.Context, id jobs.ID) error {
 
 // Stderr writes the end of what the program of a job has said to w, as Output does.
 func (c *Client) Stderr(ctx context.Context, id jobs.ID, w io.Writer) error {
-	return c.content(ctx, id, "stderr", w)
+	return c.jobContent(ctx, id, "stderr", w)
 }
 
 // Input writes the input of a job to w, as Output does.
 func (c *Client) Input(ctx context.Context, id jobs.ID, w io.Writer) error {
-	return c.content(ctx, id, "input", w)
+	return c.jobContent(ctx, id, "input", w)
 }
 
-func (c *Client) content(ctx context.Context, id jobs.ID, part string, w io.Writer) error {
+func (c *Client) jobContent(ctx context.Context, id jobs.ID, part string, w io.Writer) error {
+	return c.content(ctx, "/v1/jobs/"+id.String()+"/"+part, fmt.Sprintf("the %s of job %s", part, id), w)
+}
+
+// content writes what path has to w. what names it in errors.
+func (c *Client) content(ctx context.Context, path, what string, w io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	written := int64(0)
-	r := request{method: http.MethodGet, path: "/v1/jobs/" + id.String() + "/" + part, content: true}
+	r := request{method: http.MethodGet, path: path, content: true}
 	r.decode = func(body io.Reader) error {
 		if _, err := io.CopyN(io.Discard, body, written); err != nil { // a job's content never changes
-			return fmt.Errorf("read the %s of job %s: %w", part, id, err)
+			return fmt.Errorf("read %s: %w", what, err)
 		}
 		n, err := io.Copy(&localWriter{w, cancel}, body)
 		written += n
 		if err != nil {
-			return fmt.Errorf("read the %s of job %s: %w", part, id, err)
+			return fmt.Errorf("read %s: %w", what, err)
 		}
 		return nil
 	}
@@ -193,15 +250,31 @@ type WorkOptions struct {
 	Worker string        // its name; "" is that of its token, or its address
 	Wait   time.Duration // for a job, if there is none
 	Lease  time.Duration // how long a job stays away from others if this process dies; 0 is jobs.DefaultTaskLease
+	Has    Needs         // what this machine has for a job; 0 and "" are no limit
+	// Own takes this client's own jobs only, and only of nodes that require tokens: for a
+	// worker that runs what the submitter has chosen.
+	Own bool
 }
 
 // Leased is a job in the hands of this worker.
 type Leased struct {
 	ID      jobs.ID
 	Name    string
+	Kind    string
+	Program string // its name, or the path of the one of Files that it is
 	Args    []string
 	Env     map[string]string
+	Files   []TaskFile // that came along
+	Needs   Needs
 	Attempt int // 1 for the first worker that has it
+
+	lease *lease
+}
+
+// ReadFile writes a file that came along with the job to w. If the connection breaks it goes
+// on where it was.
+func (j *Leased) ReadFile(ctx context.Context, f TaskFile, w io.Writer) error {
+	return j.lease.c.content(ctx, j.lease.path+"/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
 }
 
 // ErrFinal, wrapped by the error of a job, says that no other try can help.
@@ -226,7 +299,8 @@ type Done struct {
 func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 
 // Work takes the next job of a kind, calls do for it and sends back the output that do
-// returns. It reports whether there was a job within o.Wait.
+// returns. It reports whether there was a job within o.Wait. For the kind "" it takes the
+// next job of any kind of this client's own, which only nodes that require tokens give.
 //
 // While do works and its output is read the lease is renewed. The context of do ends if the
 // job is not this worker's any more, because it was cancelled, for one. An error of do goes
@@ -241,7 +315,7 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 		return false, err
 	}
 	defer input.Close()
-	l := lease{c: c, path: "/v1/leases/" + url.PathEscape(head.Get(api.HeaderLease)), ttl: o.Lease}
+	l := newLease(c, head.Get(api.HeaderLease), o.Lease)
 	job, err := l.job(ctx, head)
 	if err != nil {
 		return true, errors.Join(err, l.back(ctx))
@@ -269,10 +343,25 @@ func (c *Client) take(ctx context.Context, kind string, o WorkOptions) (*spool, 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var input *spool
-	r := request{method: http.MethodPost, path: "/v1/work/" + url.PathEscape(kind), query: waitQuery(min(o.Wait, jobs.MaxWait)), patient: o.Wait > 0, content: true}
+	r := request{method: http.MethodPost, path: "/v1/work", query: waitQuery(min(o.Wait, jobs.MaxWait)), patient: o.Wait > 0, content: true}
 	r.query.Set("lease", o.Lease.String())
+	switch {
+	case kind != "" && o.Own:
+		r.query.Set("kind", kind)
+	case kind != "":
+		r.path += "/" + url.PathEscape(kind)
+	}
 	if o.Worker != "" {
 		r.query.Set("worker", o.Worker)
+	}
+	if o.Has.Cores > 0 {
+		r.query.Set("cores", strconv.Itoa(o.Has.Cores))
+	}
+	if o.Has.Memory > 0 {
+		r.query.Set("memory", strconv.FormatInt(o.Has.Memory, 10))
+	}
+	if o.Has.Arch != "" {
+		r.query.Set("arch", o.Has.Arch)
 	}
 	r.decode = func(body io.Reader) error {
 		if input != nil {
@@ -294,9 +383,14 @@ func (c *Client) take(ctx context.Context, kind string, o WorkOptions) (*spool, 
 
 // lease is a job of ours, as the nodes know it.
 type lease struct {
-	c    *Client
-	path string
-	ttl  time.Duration
+	c      *Client
+	ticket string
+	path   string
+	ttl    time.Duration
+}
+
+func newLease(c *Client, ticket string, ttl time.Duration) lease {
+	return lease{c, ticket, "/v1/leases/" + url.PathEscape(ticket), ttl}
 }
 
 // job returns what there is to do.
@@ -315,7 +409,15 @@ func (l *lease) job(ctx context.Context, head http.Header) (j Leased, err error)
 	for _, a := range action.Args {
 		j.Args = append(j.Args, string(a))
 	}
-	j.Name, j.Env = out.Job.Name, action.Env
+	for _, f := range action.Files {
+		c, err := f.Content()
+		if err != nil {
+			return j, err
+		}
+		j.Files = append(j.Files, TaskFile{Path: f.Path, Sum: c.Sum, Size: c.Size, Executable: f.Executable})
+	}
+	j.Kind, j.Program, j.Name, j.Env, j.lease = action.Kind, action.ProgramName(), out.Job.Name, action.Env, l
+	j.Needs = Needs{Cores: out.Needs.Cores, Memory: out.Needs.Memory, Timeout: time.Duration(out.Needs.Timeout * float64(time.Second)), Arch: out.Needs.Arch}
 	j.Attempt, _ = strconv.Atoi(head.Get(api.HeaderAttempt)) // 0 is not known
 	return j, nil
 }
@@ -386,11 +488,7 @@ func (l *lease) said(ctx context.Context, stderr []byte) error {
 
 // fail says why there is no output.
 func (l *lease) fail(ctx context.Context, why error) error {
-	reason := why.Error()
-	if len(reason) > jobs.MaxErrBytes { // more is not kept
-		reason = strings.ToValidUTF8(reason[:jobs.MaxErrBytes], "")
-	}
-	r := request{method: http.MethodDelete, path: l.path, query: url.Values{"reason": {reason}}}
+	r := request{method: http.MethodDelete, path: l.path, query: url.Values{"reason": {reasonOf(why)}}}
 	if errors.Is(why, ErrFinal) {
 		r.query.Set("final", "true")
 	}
@@ -398,6 +496,15 @@ func (l *lease) fail(ctx context.Context, why error) error {
 		r.data = Bytes(f.Stderr)
 	}
 	return l.report(ctx, r)
+}
+
+// reasonOf is what the nodes keep of an error.
+func reasonOf(why error) string {
+	reason := why.Error()
+	if len(reason) > jobs.MaxErrBytes {
+		reason = strings.ToValidUTF8(reason[:jobs.MaxErrBytes], "")
+	}
+	return reason
 }
 
 // back gives the job to others.

@@ -1,11 +1,12 @@
--- How often a job was tried again after it had failed, and the kind of one that is
--- no chain of hashes, NULL for chains. ALTER TABLE would read
+-- How often a job was tried again after it had failed; the kind of one that is no chain of
+-- hashes, NULL for chains; and its mark: 1 its input was only on a disk that is gone, 2 its
+-- output is not kept any more. ALTER TABLE would read
 -- every row of a STRICT table; what a row says without the column is its default,
 -- so the declaration is all there is to change. See "Making Other Kinds Of Table
 -- Schema Changes" in SQLite's documentation of ALTER TABLE.
 PRAGMA writable_schema = ON;
 UPDATE sqlite_schema
-SET sql = replace(sql, 'CHECK (restarts >= 0)', 'CHECK (restarts >= 0), retries INTEGER NOT NULL DEFAULT 0 CHECK (retries >= 0), kind TEXT CHECK (kind IS NULL OR length(kind) BETWEEN 1 AND 63)')
+SET sql = replace(sql, 'CHECK (restarts >= 0)', 'CHECK (restarts >= 0), retries INTEGER NOT NULL DEFAULT 0 CHECK (retries >= 0), kind TEXT CHECK (kind IS NULL OR length(kind) BETWEEN 1 AND 63), mark INTEGER NOT NULL DEFAULT 0 CHECK (mark BETWEEN 0 AND 2)')
 WHERE type = 'table' AND name = 'jobs';
 PRAGMA writable_schema = RESET;
 
@@ -19,7 +20,9 @@ INSERT INTO meta (k, v) SELECT 'older_peer', 1 FROM peers LIMIT 1;
 -- What a job of a kind has besides its row; n is that of the row, whose home is '',
 -- since no node computes it. phase: 0 a worker may lease it, 1 leased, 2 waits for
 -- its next try, 3 ended. due: until when it is leased, or waits; when its contents
--- expire. attempt counts the leases. info is JSON, see jobs.Task.
+-- expire. attempt counts the leases. files has the sums of the files that come along.
+-- class sums up what a worker must have, see jobs.Needs, and memory is that exactly. info
+-- is JSON, see jobs.Task.
 CREATE TABLE tasks (
   n           INTEGER PRIMARY KEY,
   kind        TEXT    NOT NULL,
@@ -32,12 +35,16 @@ CREATE TABLE tasks (
   input_size  INTEGER NOT NULL,
   output      BLOB    CHECK (output IS NULL OR length(output) = 64),
   output_size INTEGER NOT NULL,
+  files       BLOB    CHECK (files IS NULL OR length(files) > 0 AND length(files) % 64 = 0),
+  class       INTEGER NOT NULL,
+  memory      INTEGER NOT NULL,
   info        TEXT    NOT NULL
 ) STRICT;
-CREATE INDEX tasks_ready       ON tasks (kind, priority DESC, n)        WHERE phase = 0;
-CREATE INDEX tasks_ready_owner ON tasks (owner, kind, priority DESC, n) WHERE phase = 0 AND owner IS NOT NULL;
-CREATE INDEX tasks_leased      ON tasks (n)                             WHERE phase = 1;
-CREATE INDEX tasks_due         ON tasks (due)                           WHERE due IS NOT NULL;
+CREATE INDEX tasks_ready       ON tasks (kind, class, priority DESC, n)        WHERE phase = 0;
+CREATE INDEX tasks_ready_owner ON tasks (owner, kind, class, priority DESC, n) WHERE phase = 0 AND owner IS NOT NULL;
+CREATE INDEX tasks_ready_any   ON tasks (owner, class, priority DESC, n)       WHERE phase = 0 AND owner IS NOT NULL;
+CREATE INDEX tasks_leased      ON tasks (n)                                    WHERE phase = 1;
+CREATE INDEX tasks_due         ON tasks (due)                                  WHERE due IS NOT NULL;
 
 -- What such a job does, in canonical JSON, and the end of what its program said.
 CREATE TABLE actions (
@@ -46,16 +53,16 @@ CREATE TABLE actions (
   stderr BLOB
 ) STRICT;
 
--- Which job needs which content: role 0 its input, 1 its output, 2 the input of a
--- failed one, in case it is tried again. A content is kept as long as it has a row
--- here: in this database if it is small, else as a file.
+-- Which job needs which content: role 0 its input and files, 1 its output, 2 the input
+-- and files of a failed one, in case it is tried again. A content is kept as long as it has
+-- a row here: in this database if it is small, else as a file. owner is '' for none.
 CREATE TABLE names (
   sum   BLOB    NOT NULL CHECK (length(sum) = 64),
+  owner TEXT    NOT NULL,
   n     INTEGER NOT NULL,
   role  INTEGER NOT NULL CHECK (role BETWEEN 0 AND 2),
   size  INTEGER NOT NULL,
-  owner TEXT,
-  PRIMARY KEY (sum, n, role)
+  PRIMARY KEY (sum, owner, n, role)
 ) WITHOUT ROWID, STRICT;
 CREATE TABLE contents (
   n     INTEGER PRIMARY KEY,
@@ -78,10 +85,7 @@ CREATE TABLE kinds (
 -- The last version that the peer sent of a job whose content is not here yet: the row in
 -- effect stays until it is. A node without a peer has none.
 CREATE TABLE parked (
-  id    BLOB    PRIMARY KEY CHECK (length(id) = 16),
-  row   BLOB    NOT NULL,
-  boot  BLOB    NOT NULL CHECK (length(boot) = 16),
-  lseq  INTEGER NOT NULL,
-  since INTEGER NOT NULL,
-  rcov  INTEGER NOT NULL
+  id   BLOB PRIMARY KEY CHECK (length(id) = 16),
+  boot BLOB NOT NULL CHECK (length(boot) = 16), -- of the peer, zero for a row of this node's own that has lost its file
+  row  TEXT NOT NULL                            -- JSON, see jobs.Row
 ) WITHOUT ROWID, STRICT;

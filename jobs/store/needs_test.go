@@ -1,0 +1,100 @@
+package store_test
+
+import (
+	"encoding/binary"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// order submits a job without an input and returns its ID.
+func (k *kindStore) order(n int, o jobs.Order) jobs.ID {
+	k.t.Helper()
+	binary.BigEndian.PutUint32(o.ID[:], uint32(n)+1)
+	if _, err := k.Submit(k.t.Context(), []jobs.Order{o}); err != nil {
+		k.t.Fatal(err)
+	}
+	return o.ID
+}
+
+// next leases a job and returns its ID, the zero one if there is none.
+func (k *kindStore) next(q jobs.LeaseQuery) jobs.ID {
+	k.t.Helper()
+	q.TTL = time.Hour
+	l, err := k.LeaseTask(k.t.Context(), q, func(jobs.Task) bool { return false })
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	if l == nil {
+		return jobs.ID{}
+	}
+	return l.Job.ID
+}
+
+// TestLeaseTask_needs: a worker gets what it can do, in the order of priority and age, and
+// many jobs that it cannot do are in nobody's way.
+func TestLeaseTask_needs(t *testing.T) {
+	k := newKindStore(t)
+	copying := jobs.Action{Kind: "copy"}
+	const gib = 1 << 30
+	for i := range 200 { // far more than are looked at for one
+		k.order(i, jobs.Order{Action: copying, Priority: 9, Needs: jobs.Needs{Cores: 2 + i%3, Arch: "arm64"}})
+	}
+	exact := k.order(200, jobs.Order{Action: copying, Needs: jobs.Needs{Memory: gib}})
+	plain := k.order(201, jobs.Order{Action: copying})
+	later := k.order(202, jobs.Order{Action: copying, Needs: jobs.Needs{Memory: 1000}})
+	urgent := k.order(203, jobs.Order{Action: copying, Priority: 1, Needs: jobs.Needs{Cores: 2, Arch: "amd64"}})
+	k.order(204, jobs.Order{Action: jobs.Action{Kind: "other"}, Priority: 9})
+
+	small := jobs.LeaseQuery{Kind: "copy", Has: jobs.Needs{Cores: 1, Memory: gib - 1, Arch: "amd64"}}
+	large := jobs.LeaseQuery{Kind: "copy", Has: jobs.Needs{Cores: 2, Memory: gib, Arch: "amd64"}}
+	for i, c := range []struct {
+		q    jobs.LeaseQuery
+		want jobs.ID
+	}{{small, plain}, {large, urgent}, {large, exact}, {small, later}, {large, jobs.ID{}}, {small, jobs.ID{}}} {
+		if got := k.next(c.q); got != c.want {
+			t.Errorf("lease %d by %+v: job %x, want %x", i, c.q.Has, got[:4], c.want[:4])
+		}
+	}
+	if got := k.next(jobs.LeaseQuery{Kind: "copy"}); got != (jobs.ID{0, 0, 0, 1}) {
+		t.Errorf("a worker that says nothing of itself gets %x, want the first", got[:4])
+	}
+}
+
+// TestSubmit_other_needs: a job that waits for a machine that there is not gets other needs
+// when it is submitted again.
+func TestSubmit_other_needs(t *testing.T) {
+	k := newKindStore(t)
+	o := jobs.Order{Action: jobs.Action{Kind: "copy"}, Needs: jobs.Needs{Cores: 64}}
+	q := jobs.LeaseQuery{Kind: "copy", Has: jobs.Needs{Cores: 4}}
+	id := k.order(0, o)
+	if got := k.next(q); got != (jobs.ID{}) {
+		t.Error("a worker of 4 cores has a job that needs 64")
+	}
+	o.Needs.Cores = 4
+	k.order(0, o)
+	if got := k.next(q); got != id {
+		t.Error("the job still waits for 64 cores")
+	}
+}
+
+// TestLeaseTask_any: without a kind a worker gets the jobs of its owner, and of no other.
+func TestLeaseTask_any(t *testing.T) {
+	k := newKindStore(t)
+	var want []jobs.ID
+	for i, owner := range []string{"anna", "ben", "", "anna", "ben"} {
+		id := k.order(i, jobs.Order{Owner: owner, Action: jobs.Action{Kind: "k" + owner[:min(i, len(owner))]}, Needs: jobs.Needs{Cores: 1 + i%2}})
+		if owner == "anna" {
+			want = append(want, id)
+		}
+	}
+	for _, id := range append(want, jobs.ID{}) {
+		if got := k.next(jobs.LeaseQuery{Owner: "anna"}); got != id {
+			t.Errorf("anna gets %x, want %x", got[:4], id[:4])
+		}
+	}
+	if l, err := k.LeaseTask(t.Context(), jobs.LeaseQuery{TTL: time.Hour}, func(jobs.Task) bool { return false }); err == nil {
+		t.Errorf("any job of anybody: %+v, want an error", l)
+	}
+}

@@ -1,0 +1,350 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+)
+
+// A version of a job that the peer has sent takes effect when the contents that it names are
+// here. Until then it is parked, beside the row in effect. The rules, and why each of them is
+// needed: jobs/want.go and node/sim.
+
+// parking is what the writer knows of parked versions.
+type parking struct {
+	current bool                 // the chunk under way is not late
+	look    map[jobs.ID]bool     // parked versions to look at again in this transaction
+	holds   []*content.Held      // of contents that it names
+	parked  map[jobs.ID]*lacking // its changes; nil: parked no more
+}
+
+// receiveKind takes a version from the peer's feed: it becomes the row if all that the merged
+// row names is here. Else it is parked, and the row in effect stays.
+func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
+	old, here, err := w.here(in.Job.ID)
+	if err != nil {
+		return err
+	}
+	a := jobs.Receive(here, in, floor)
+	if !a.Ignored {
+		lacks, err := w.lacks(&a.Row)
+		if err != nil {
+			return err
+		}
+		if lacks != nil {
+			return w.park(old, here, in, boot, *lacks)
+		}
+	}
+	if err := w.unpark(in.Job.ID); err != nil || a.Ignored {
+		return err
+	}
+	via := jobs.ID{}
+	if a.Echo {
+		via = boot
+	}
+	return w.take(old, here, in, a, via)
+}
+
+// here returns the row in effect, and as it travels; nil if there is none.
+func (w *writer) here(id jobs.ID) (row, *jobs.Row, error) {
+	old, found, err := w.get(id)
+	if err != nil || !found {
+		return row{}, nil, err
+	}
+	full, err := w.withBrief(&old)
+	return old, &full, err
+}
+
+// lacks returns the first content that a row names and that is not here. The others are held
+// until the transaction is over.
+func (w *writer) lacks(r *jobs.Row) (*jobs.Content, error) {
+	for _, c := range r.Contents() {
+		if c.Size > content.SmallBytes {
+			h, there := w.s.files.Hold(c.Sum)
+			if !there {
+				return &c, nil
+			}
+			w.holds = append(w.holds, h)
+			continue
+		}
+		var one int
+		if err := w.once.scan(&one, "SELECT 1 FROM contents WHERE sum = ?", c.Sum[:]); err == sql.ErrNoRows {
+			return &c, nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+// park keeps a version until its contents are here. The last one counts.
+func (w *writer) park(old row, here *jobs.Row, in jobs.Row, boot jobs.ID, lacks jobs.Content) error {
+	text, err := json.Marshal(in)
+	if err != nil {
+		return fmt.Errorf("park a version of a job: %w", err)
+	}
+	id := in.Job.ID
+	if err := w.once.exec("INSERT INTO parked (id, boot, row) VALUES (?1, ?2, ?3) ON CONFLICT (id) DO UPDATE SET boot = ?2, row = ?3", id[:], boot[:], string(text)); err != nil {
+		return err
+	}
+	w.notePark(&in, boot, lacks)
+	if here == nil || !old.job.GCAfter.Before(in.Job.Key()) {
+		return nil
+	}
+	now := row{job: old.job, n: old.n, ext: old.ext} // both are dropped together
+	now.job.GCAfter = in.Job.Key()
+	err = w.put(old, &now, false)
+	delete(w.look, id)
+	return err
+}
+
+// notePark records that a version is parked, and what it lacks.
+func (w *writer) notePark(in *jobs.Row, boot jobs.ID, lacks jobs.Content) {
+	if was := w.parkedNow(in.Job.ID); was != nil && (was.Boot != boot || was.LSeq != in.LSeq) {
+		w.unnamed = append(w.unnamed, was.all...)
+	}
+	w.setParked(in.Job.ID, &lacking{jobs.Want{ID: in.Job.ID, Sum: lacks.Sum, Size: lacks.Size, Boot: boot, LSeq: in.LSeq}, in.Contents()})
+}
+
+func (w *writer) setParked(id jobs.ID, l *lacking) {
+	if w.parked == nil {
+		w.parked = map[jobs.ID]*lacking{}
+	}
+	w.parked[id] = l
+}
+
+// unpark drops a parked version.
+func (w *writer) unpark(id jobs.ID) error {
+	was := w.parkedNow(id)
+	if was == nil {
+		return nil
+	}
+	w.unnamed = append(w.unnamed, was.all...)
+	w.setParked(id, nil)
+	return w.once.exec("DELETE FROM parked WHERE id = ?", id[:])
+}
+
+// isParked reports whether there is a parked version, as the open transaction leaves it.
+func (w *writer) isParked(id jobs.ID) bool { return w.parkedNow(id) != nil }
+
+func (w *writer) parkedNow(id jobs.ID) *lacking {
+	if l, changed := w.parked[id]; changed {
+		return l
+	}
+	return w.s.parked.get(id)
+}
+
+// parkedVersion returns the parked version of a job.
+func (w *writer) parkedVersion(id jobs.ID) (r jobs.Row, boot jobs.ID, err error) {
+	s, err := w.once.stmt(context.Background(), "SELECT boot, row FROM parked WHERE id = ?")
+	if err != nil {
+		return r, boot, err
+	}
+	return scanParked(s.QueryRowContext(context.Background(), id[:]))
+}
+
+func scanParked(s interface{ Scan(...any) error }) (r jobs.Row, boot jobs.ID, err error) {
+	var b, text []byte
+	if err = s.Scan(&b, &text); err == nil {
+		copy(boot[:], b)
+		if err = json.Unmarshal(text, &r); err == nil && r.Brief != nil {
+			err = r.Brief.Read()
+		}
+	}
+	if err != nil {
+		err = fmt.Errorf("read a parked version of a job: %w", err)
+	}
+	return r, boot, err
+}
+
+// lookAt has the parked version of a job looked at again in this transaction, if it has one.
+func (w *writer) lookAt(id jobs.ID) {
+	if w.s.opt.Pair && w.isParked(id) {
+		if w.look == nil {
+			w.look = map[jobs.ID]bool{}
+		}
+		w.look[id] = true
+	}
+}
+
+// lookAgain takes in parked versions that may be true now: their contents have come, or the
+// row in effect has changed. That is a change of this node's own.
+func (w *writer) lookAgain() error {
+	for len(w.look) > 0 {
+		id := slices.MinFunc(slices.Collect(maps.Keys(w.look)), compareIDs)
+		delete(w.look, id)
+		if !w.isParked(id) {
+			continue
+		}
+		in, boot, err := w.parkedVersion(id)
+		if err != nil {
+			return err
+		}
+		old, here, err := w.here(id)
+		if err != nil {
+			return err
+		}
+		floor, _ := w.s.Floor()
+		a := jobs.Receive(here, in, floor)
+		if !a.Ignored {
+			lacks, err := w.lacks(&a.Row)
+			if err != nil {
+				return err
+			}
+			if lacks != nil {
+				w.notePark(&in, boot, *lacks)
+				continue
+			}
+		}
+		if err := w.unpark(id); err != nil {
+			return err
+		}
+		if !a.Ignored {
+			if err := w.take(old, here, in, a, jobs.ID{}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func compareIDs(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
+
+// parkOwn parks a row whose content is gone from this disk, if it is not true without it: the
+// peer may have it still. It reports whether it did.
+func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
+	r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, n))
+	if err != nil {
+		return false, err
+	}
+	full, err := w.withBrief(&r)
+	if err != nil || !slices.ContainsFunc(full.Contents(), func(c jobs.Content) bool { return c.Sum == sum }) {
+		return false, err
+	}
+	if err := w.park(row{}, nil, full, jobs.ID{}, jobs.Content{}); err != nil {
+		return false, err
+	}
+	erased := len(w.erased)
+	if err := w.dropTask(n); err != nil {
+		return false, err
+	}
+	w.erased = w.erased[:erased]
+	w.count(r.job, jobs.Job{})
+	delete(w.cache, r.job.ID)
+	if _, err := w.conn.ExecContext(context.Background(), dropSQL, n); err != nil {
+		return false, err
+	}
+	if _, err := w.conn.ExecContext(context.Background(), highsSQL, int64(w.lseq), int64(w.rseq), int64(r.rseq)); err != nil {
+		return false, err
+	}
+	reading := w.reading // what the peer has sent of it may be truer: it is read again
+	reading.Cursor = jobs.Cursor{}
+	return true, w.saveReading(reading)
+}
+
+// endParking makes the changes of a transaction known, or forgets them.
+func (w *writer) endParking(committed bool) {
+	if committed && len(w.parked) > 0 {
+		w.s.parked.change(w.parked)
+	}
+	clear(w.parked)
+	clear(w.look)
+	for _, h := range w.holds {
+		h.Release()
+	}
+	w.holds = w.holds[:0]
+}
+
+// lookParked takes in the parked versions whose contents are here.
+func (s *Store) lookParked(ctx context.Context) error {
+	if !s.Parks() {
+		return nil
+	}
+	return s.write(ctx, 1, func(w *writer) error {
+		for _, id := range w.s.parked.lacking(jobs.Value{}) {
+			w.lookAt(id)
+		}
+		return nil
+	})
+}
+
+// loadParked reads which versions are parked.
+func (w *writer) loadParked(ctx context.Context) error {
+	rows, err := w.conn.QueryContext(ctx, "SELECT boot, row FROM parked")
+	if err != nil {
+		return fmt.Errorf("read the parked versions: %w", err)
+	}
+	defer rows.Close()
+	for rows.Next() {
+		r, boot, err := scanParked(rows)
+		if err != nil {
+			return err
+		}
+		w.notePark(&r, boot, jobs.Content{})
+	}
+	w.s.parked.change(w.parked)
+	clear(w.parked)
+	return rows.Err()
+}
+
+// renumber gives a row that names contents a new number, where a write has not changed it: so
+// the peer gets it, and says again that it is in effect there.
+func (w *writer) renumber(r row) (row, error) {
+	if r.job.Kind == "" || !w.s.opt.Pair {
+		return r, nil
+	}
+	full, err := w.withBrief(&r)
+	if err != nil || len(full.Contents()) == 0 {
+		return r, err
+	}
+	next := row{job: r.job, n: r.n, ext: r.ext}
+	err = w.put(r, &next, false)
+	return next, err
+}
+
+// submitParked is submit for a job of which there is a parked version, or one that has lost
+// its input. done is false if it is submitted like others.
+func (w *writer) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row, found bool) (out jobs.Outcome, done bool, err error) {
+	if !w.s.opt.Pair {
+		return out, false, nil
+	}
+	if !found {
+		if !w.isParked(j.ID) {
+			return out, false, nil
+		}
+		p, _, err := w.parkedVersion(j.ID)
+		if err == nil && !p.Job.Purged && p.Job.V1 != j.V1 {
+			return knownOutcome(row{job: p.Job}, &j), true, nil
+		}
+		return out, false, err
+	}
+	if !old.job.Missing || old.job.V1 != j.V1 {
+		return out, false, nil
+	}
+	brief := jobs.NewBrief(o, action)
+	if err := brief.Read(); err != nil {
+		return out, false, err
+	}
+	again, _ := old.job.Resend(w.stamp())
+	full := jobs.Row{Job: again, Ext: old.ext, Brief: brief}
+	for _, u := range uploadsOf(o) { // take names them
+		if own, ok := u.(*Upload); ok && own.held.Small != nil {
+			if err := w.once.exec("INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT DO NOTHING", own.held.Sum[:], own.held.Small); err != nil {
+				return out, false, err
+			}
+		}
+	}
+	if err := w.take(old, &jobs.Row{Job: old.job}, full, jobs.Arrival{Row: full, Changed: true}, jobs.ID{}); err != nil {
+		return out, false, err
+	}
+	r, _, err := w.get(j.ID)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq}, true, err
+}

@@ -1,0 +1,269 @@
+package store_test
+
+import (
+	"bytes"
+	"crypto/sha512"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+	"workmanager/jobs/store"
+)
+
+// keep uploads b for a client, as PUT /v1/contents does.
+func (k *kindStore) keep(owner string, b []byte) error {
+	k.t.Helper()
+	u := k.upload(b)
+	defer u.Release()
+	return k.KeepUpload(k.t.Context(), owner, u)
+}
+
+// hold returns a content that a client may name.
+func (k *kindStore) hold(owner string, b []byte) (*store.Upload, error) {
+	return k.HoldContent(k.t.Context(), owner, sha512.Sum512(b))
+}
+
+// has reports whether a client may name a content. Any error is the one that says what to
+// do, and the same for what is not there.
+func (k *kindStore) has(owner string, b []byte) bool {
+	k.t.Helper()
+	u, err := k.hold(owner, b)
+	if err == nil {
+		u.Release()
+		return true
+	}
+	if jobs.CodeOf(err) != jobs.CodeNotUploaded || !strings.Contains(err.Error(), "upload it first") {
+		k.t.Errorf("HoldContent() = %v", err)
+	}
+	return false
+}
+
+// submitOf submits a job of a client with files that it has uploaded.
+func (k *kindStore) submitOf(owner string, id byte, files ...[]byte) (jobs.Job, error) {
+	k.t.Helper()
+	o := jobs.Order{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: "copy"}}
+	for i, b := range files {
+		u, err := k.hold(owner, b)
+		if err != nil {
+			k.t.Fatal(err)
+		}
+		defer u.Release()
+		o.Files = append(o.Files, jobs.OrderFile{Path: fmt.Sprint(i), Upload: u})
+	}
+	out, err := k.Submit(k.t.Context(), []jobs.Order{o})
+	if err != nil {
+		return jobs.Job{}, err
+	}
+	return out[0].Job, nil
+}
+
+var sizes = []int{1, content.SmallBytes, content.SmallBytes + 1, 100_000}
+
+// TestHoldContent: a content may be named by who has uploaded it, for an hour, and by who
+// has a job that names it. To others it is as if it did not exist.
+func TestHoldContent(t *testing.T) {
+	for _, size := range sizes {
+		k := newKindStore(t)
+		b := bytes.Repeat([]byte("x"), size)
+		if k.has("anna", b) {
+			t.Fatal("a content is there that nobody has sent")
+		}
+		if err := k.keep("anna", b); err != nil {
+			t.Fatal(err)
+		}
+		if !k.has("anna", b) || k.has("ben", b) || k.has("", b) {
+			t.Errorf("%d bytes: anna has %v, ben %v, an operator %v; want it to be anna's", size, k.has("anna", b), k.has("ben", b), k.has("", b))
+		}
+		k.now = k.now.Add(50 * time.Minute)
+		if err := k.keep("anna", b); err != nil { // which renews it
+			t.Fatal(err)
+		}
+		k.now = k.now.Add(50 * time.Minute)
+		if k.ExpireUploads(); !k.has("anna", b) {
+			t.Errorf("%d bytes: a renewed upload is gone", size)
+		}
+		j, err := k.submitOf("anna", 1, b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		k.now = k.now.Add(2 * time.Hour)
+		if k.ExpireUploads(); !k.has("anna", b) || k.has("ben", b) {
+			t.Errorf("%d bytes: anna, whose job names it, has %v, and ben %v", size, k.has("anna", b), k.has("ben", b))
+		}
+		cancel := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
+		if _, err := k.Record(t.Context(), []store.Fact{{ID: j.ID, Apply: cancel}}); err != nil {
+			t.Fatal(err)
+		}
+		if k.has("anna", b) || k.files() != 0 {
+			t.Errorf("%d bytes: it is there without a job, in %d files", size, k.files())
+		}
+		if err := k.keep("anna", b); err != nil {
+			t.Fatal(err)
+		}
+		if err := k.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if k.open(); k.has("anna", b) || k.files() != 0 {
+			t.Errorf("%d bytes: an upload is there after a restart, in %d files", size, k.files())
+		}
+	}
+}
+
+// TestKeepUpload_purge: a job that is purged takes its files with it, although they were
+// uploaded just now.
+func TestKeepUpload_purge(t *testing.T) {
+	for _, size := range sizes {
+		k := newKindStore(t)
+		b := bytes.Repeat([]byte("x"), size)
+		if err := k.keep("anna", b); err != nil {
+			t.Fatal(err)
+		}
+		j, err := k.submitOf("anna", 1, b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		purge := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Purge(at()) }
+		if _, err := k.Record(t.Context(), []store.Fact{{ID: j.ID, Apply: purge}}); err != nil {
+			t.Fatal(err)
+		}
+		if k.has("anna", b) || k.files() != 0 {
+			t.Errorf("%d bytes: a purged content is there, in %d files", size, k.files())
+		}
+	}
+}
+
+// TestKeepUpload_quota: what a client has uploaded counts, once, whether jobs name it or
+// not; and it is free again when it is gone.
+func TestKeepUpload_quota(t *testing.T) {
+	k := newKindStore(t)
+	if err := k.Close(); err != nil {
+		t.Fatal(err)
+	}
+	const most = 100_000 // for one client
+	k.limits = jobs.DefaultLimits()
+	k.limits.ContentBytes = most * jobs.CallerShare
+	k.open()
+	a, b := bytes.Repeat([]byte("a"), 60_000), bytes.Repeat([]byte("b"), 60_000)
+	over := func() bool {
+		t.Helper()
+		err := k.keep("anna", b)
+		if err != nil && jobs.CodeOf(err) != jobs.CodeLimited {
+			t.Fatal(err)
+		}
+		return err != nil
+	}
+	if err := k.keep("anna", a); err != nil {
+		t.Fatal(err)
+	}
+	if !over() {
+		t.Fatal("two uploads of 60 kB fit into 100 kB")
+	}
+	if err := k.keep("ben", b); err != nil {
+		t.Errorf("another client: %v", err)
+	}
+	for id := range byte(5) { // all name a, one of them twice
+		if _, err := k.submitOf("anna", id+1, a, a); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !over() {
+		t.Error("a content that jobs name does not count")
+	}
+	k.now = k.now.Add(2 * time.Hour)
+	k.ExpireUploads()
+	for id := range byte(5) {
+		if !over() {
+			t.Errorf("%d jobs have a content that does not count", 5-id)
+		}
+		cancel := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
+		if _, err := k.Record(t.Context(), []store.Fact{{ID: jobs.ID{id + 1}, Apply: cancel}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if over() {
+		t.Error("a content counts that is gone")
+	}
+}
+
+// TestTask_files: what comes along with a job is there for its worker, after a failure too,
+// and goes with the job.
+func TestTask_files(t *testing.T) {
+	k := newKindStore(t)
+	big, small := make([]byte, 9000), []byte("small")
+	j := k.submit(1, make([]byte, 5000), big, small, nil, small)
+	read1 := func(ticket string, b []byte) error {
+		f, err := k.LeasedFile(t.Context(), ticket, sha512.Sum512(b))
+		if err == nil && !bytes.Equal(read(t, f, nil), b) {
+			t.Errorf("a file of %d bytes is another", len(b))
+		}
+		return err
+	}
+	for range 2 {
+		l := k.lease("w")
+		for _, b := range [][]byte{big, small, nil} {
+			if err := read1(l.Ticket, b); err != nil {
+				t.Errorf("a file of %d bytes: %v", len(b), err)
+			}
+		}
+		if err := read1(l.Ticket, []byte("no file of it")); jobs.CodeOf(err) != jobs.CodeNotFound {
+			t.Errorf("another content: %v", err)
+		}
+		if _, err := reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 1", Final: true}); err != nil {
+			t.Fatal(err)
+		}
+		if err := read1(l.Ticket, big); jobs.CodeOf(err) != jobs.CodeLeaseEnded {
+			t.Errorf("a file of a job that has ended: %v", err)
+		}
+		retry := []store.Fact{{ID: j.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Retry(at()) }}}
+		if out, err := k.Record(t.Context(), retry); err != nil || !out[0].Changed {
+			t.Fatalf("retry: %+v, %v", out, err)
+		}
+	}
+	if _, err := k.complete(k.lease("w").Ticket, small); err != nil || k.files() != 0 || k.has("", big) {
+		t.Errorf("%d files are left (%v)", k.files(), err)
+	}
+	if !k.has("", small) {
+		t.Error("the output has gone with a file that was the same")
+	}
+}
+
+// TestTask_files_lost: a job whose file is gone from the disk fails, and says so.
+func TestTask_files_lost(t *testing.T) {
+	k := newKindStore(t)
+	j := k.submit(1, nil, make([]byte, 9000))
+	if err := k.Close(); err != nil {
+		t.Fatal(err)
+	}
+	k.removeFiles()
+	k.open()
+	if j := k.job(j.ID); j.Rank != jobs.Failed || !strings.Contains(j.Err, "a file that came along") {
+		t.Errorf("a job without its file: %+v", j)
+	}
+}
+
+// removeFiles deletes all contents that are files.
+func (k *kindStore) removeFiles() {
+	k.t.Helper()
+	if err := os.RemoveAll(filepath.Join(k.dir, "content")); err != nil {
+		k.t.Fatal(err)
+	}
+}
+
+// TestKeepUpload_many: of very many uploads the latest are held.
+func TestKeepUpload_many(t *testing.T) {
+	k := newKindStore(t)
+	for i := range 4097 {
+		k.now = k.now.Add(time.Millisecond)
+		if err := k.keep("anna", fmt.Append(nil, i)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if k.has("anna", []byte("0")) || !k.has("anna", []byte("1")) || !k.has("anna", []byte("4096")) {
+		t.Error("the oldest upload is held, or another is not")
+	}
+}

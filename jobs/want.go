@@ -1,0 +1,56 @@
+package jobs
+
+import "io"
+
+// A node takes a version of a job from its peer only when the contents that it names are
+// here. Until then the version is parked, beside the row in effect, and the node asks the
+// peer for what it lacks.
+
+// Want asks the peer for one content of a parked version.
+type Want struct {
+	ID   ID
+	Sum  Value
+	Size int64
+	Boot ID   // of the peer when it sent the version
+	LSeq LSeq // its number there
+}
+
+// Offer is the peer's answer: the bytes, or what the job has become meanwhile, or neither,
+// since it has none of them.
+type Offer struct {
+	Body io.ReadCloser
+	Row  *Row
+}
+
+// Effect tells the peer that a row of its feed which names contents is in effect here, at
+// that rank or above.
+type Effect struct {
+	ID   ID
+	Rank Rank
+}
+
+// Rules of contents that the simulator breaks one at a time, as those of rulenames.go. See
+// node/sim.
+const (
+	RuleFileThenRow        = "C1"   // a content is durable before the row that names it
+	RuleHoldThenLook       = "C2"   // who is about to name a content holds it before it looks for it
+	RuleRowThenUnlink      = "C3"   // a file goes after the commit that leaves it without a name
+	RuleUnlinkAtEnd        = "C3b"  // also at the end of the last hold
+	RuleParkedFreesNone    = "C3c"  // a parked version frees no file
+	RuleCompareAtStart     = "C4"   // rows and files are compared at the start
+	RuleReadAnew           = "C4b"  // the feed is read anew if a row lacked its file
+	RuleContentFirst       = "C5"   // a version takes effect only with its contents
+	RuleParkedIsDurable    = "C5b"  // it is parked in the transaction that moves the cursor
+	RuleLateParksNothing   = "C5c"  // a late chunk neither parks nor frees a version
+	RuleLastOneCounts      = "C6"   // parked versions are replaced, never merged
+	RuleLookAgain          = "C7"   // a parked version is looked at again when the row in effect changes
+	RuleOwnChange          = "C7b"  // what takes effect this way is this node's own change
+	RuleRowInAnswer        = "C8"   // an answer without bytes has the peer's row
+	RuleLateAnswer         = "C8b"  // an answer without bytes counts only for the version asked for
+	RuleGiveUp             = "C9"   // a version whose content nobody has is given up
+	RuleMissingIsKnown     = "C9b"  // a job without any other row is not forgotten
+	RuleMissingLoses       = "C9c"  // any row wins over one that is missing its input
+	RuleOnlyWanted         = "C10"  // a content that came late is kept only if it is wanted
+	RuleEffectIsTold       = "C12"  // a row that names contents is confirmed by its effect, not by the cursor
+	RuleOnlyEffectsAreTold = "C12b" // and a parked version is not in effect
+)

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestRunScreen_terminal runs the program on a real terminal, whose stdout it is, too: when
+// the run is over, the outputs and the last words stand there, and nothing else.
+func TestRunScreen_terminal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, name := range []string{"a", "b\nc", "東京", "fails"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("in "+name), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cmd := exec.CommandContext(t.Context(), "terminal", "workmanager", "run", "a", "b\nc", "東京", "fails", "--jobs", "2", "--retries", "0", "--",
+		"sh", "-c", `sleep 1; grep -v fails || { echo why >&2; exit 4; }`)
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+t.TempDir(), "WORKMANAGER_NODE=", "CI=", "TERM=xterm")
+	out, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != exitJobFailed {
+		t.Fatalf("%v, want exit code %d\n%s", err, exitJobFailed, out)
+	}
+	if !strings.Contains(string(out), "[------------------------]  0/4  2 running\n") {
+		t.Errorf("it never showed how far it was: %q", out)
+	}
+	got := strings.Join(screenOf(string(out)), "\n")
+	got = regexp.MustCompile(`in \d+(\.\d+)?s|[0-9a-f-]{36}`).ReplaceAllString(got, "*")
+	// The outputs come in order, and the failure when it happens.
+	told := "FAILED  fails  exit 4: why\n"
+	if !strings.Contains(got, told) {
+		t.Errorf("no failure was told: %s", got)
+	}
+	if got, want := strings.Replace(got, told, "", 1), `run sh: 4 files, 27 B, 2 places
+in a
+in b
+c
+in 東京
+3 of 4 done *: 22 B. 1 failed:
+
+  fails  exit 4
+      why
+
+Again, only what is missing:  the same command
+Look at one:  workmanager job get *
+`; got != want {
+		t.Errorf("on the screen is\n%s\nwant\n%s", got, want)
+	}
+}
+
+// screenOf returns the lines of a terminal, wide enough, after a text with the few sequences
+// that a run writes.
+func screenOf(text string) []string {
+	lines, row, col := [][]rune{nil}, 0, 0
+	for text != "" {
+		switch {
+		case strings.HasPrefix(text, "\x1b[J"):
+			lines, text = append(lines[:row:row], lines[row][:min(col, len(lines[row]))]), text[3:]
+			continue
+		case strings.HasPrefix(text, "\x1b[K"):
+			lines[row], text = lines[row][:min(col, len(lines[row]))], text[3:]
+			continue
+		case strings.HasPrefix(text, "\x1b[C"):
+			col, text = col+1, text[3:]
+			continue
+		case strings.HasPrefix(text, "\x1b[A"):
+			row, text = row-1, text[3:]
+			continue
+		case strings.HasPrefix(text, "\x1b[?7l"), strings.HasPrefix(text, "\x1b[?7h"):
+			text = text[5:]
+			continue
+		}
+		c := []rune(text[:min(len(text), 4)])[0]
+		text = text[len(string(c)):]
+		switch c {
+		case '\n':
+			if row, col = row+1, 0; row == len(lines) {
+				lines = append(lines, nil)
+			}
+		case '\r':
+			col = 0
+		default:
+			for len(lines[row]) <= col {
+				lines[row] = append(lines[row], ' ')
+			}
+			lines[row][col] = c
+			col++
+		}
+	}
+	var out []string
+	for _, line := range lines {
+		out = append(out, string(line))
+	}
+	return out
+}

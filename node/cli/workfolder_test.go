@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// TestWorkerFolder: a worker deletes the folder of one that was killed, and no other.
+func TestWorkerFolder(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	dead := filepath.Join(os.TempDir(), workerFolders+"1")
+	if err := os.MkdirAll(filepath.Join(dead, "files", "of jobs"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	first, end, err := workerFolder()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer end()
+	second, endSecond, err := workerFolder()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for dir, want := range map[string]bool{dead: false, first: true, second: true} {
+		if _, err := os.Stat(dir); (err == nil) != want {
+			t.Errorf("%s is there: %v, want %v", dir, err == nil, want)
+		}
+	}
+	endSecond()
+	if left, _ := filepath.Glob(filepath.Join(os.TempDir(), "*")); len(left) != 1 || left[0] != first {
+		t.Errorf("left: %q, want %q alone", left, first)
+	}
+}

@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/web/client"
+)
+
+// workedKinds returns what --kind and --programs ask for, nothing for chains of hashes.
+func workedKinds(c *cli.Context) ([]kindCommand, error) {
+	kinds := c.Generic("kind").(*kindCommands).list
+	if c.Bool("programs") {
+		if len(kinds) > 0 {
+			return nil, usagef("--programs does jobs of any kind: leave out --kind, or start another worker for it")
+		}
+		kinds = []kindCommand{{}}
+	}
+	if c.Bool("ec2") && slices.ContainsFunc(kinds, kindCommand.chosen) {
+		return nil, usagef("with --ec2 a worker runs no programs that its jobs choose: they could act as its instance")
+	}
+	return kinds, nil
+}
+
+// requireTokens returns an error if a node answers without a token: whoever reaches it could
+// choose what runs here. A node that is away gives no jobs now, and refuses them later if it
+// requires no tokens then.
+func requireTokens(ctx context.Context, cl *client.Client) error {
+	var refusal error
+	for _, url := range cl.URLs {
+		stranger := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, Rounds: 1}
+		_, err := stranger.Status(ctx)
+		stranger.Close()
+		if err == nil {
+			return &failure{exit: exitUsage, code: "usage", hint: "start it with --keys, or fix the whole command here: --kind NAME='COMMAND'",
+				err: fmt.Errorf("node %s requires no tokens, so anybody who reaches it could choose what this worker runs", url)}
+		}
+		if jobs.CodeOf(err) == jobs.CodeAuth {
+			refusal = err
+		}
+	}
+	if cl.Token == "" {
+		return refusal
+	}
+	return nil
+}
+
+// command returns what to run for a job, whose files it puts into dir.
+func (w *kindWorker) command(ctx context.Context, k kindCommand, job *client.Leased, dir string) (command.Command, error) {
+	env := programEnv(os.Environ())
+	if !k.chosen() {
+		// The worker alone says what runs: whoever can submit must not add to it.
+		if len(job.Args) > 0 || len(job.Env) > 0 || len(job.Files) > 0 || job.Program != job.Kind {
+			return command.Command{}, fmt.Errorf("%w: the job has arguments, variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, k.kind)
+		}
+		shell, err := exec.LookPath("sh")
+		if err != nil {
+			return command.Command{}, fmt.Errorf("run %s: %w", k.kind, err)
+		}
+		return command.Command{Path: shell, Args: []string{"sh", "-c", k.line}, Env: env}, nil
+	}
+	if err := w.files.place(ctx, job.Files, job.ReadFile, dir); err != nil {
+		return command.Command{}, err
+	}
+	name, err := w.program(k, job, dir)
+	if err != nil {
+		return command.Command{}, err
+	}
+	for variable, value := range job.Env {
+		env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, variable+"=") })
+		env = append(env, variable+"="+value)
+	}
+	slices.Sort(env) // the supervisor gets it again only if it is another
+	return command.Command{Path: name, Args: append([]string{job.Program}, job.Args...), Env: env}, nil
+}
+
+// program returns the file of the program of a job: one that came along, or one of this
+// machine.
+func (w *kindWorker) program(k kindCommand, job *client.Leased, dir string) (string, error) {
+	came := slices.IndexFunc(job.Files, func(f client.TaskFile) bool { return f.Path == job.Program && f.Executable })
+	switch {
+	case k.kind != "" && job.Program != k.kind:
+		return "", fmt.Errorf("the job names the program %s, and this worker runs %s only", job.Program, k.kind)
+	case k.kind == "" && came >= 0:
+		return filepath.Join(dir, job.Program), nil
+	case strings.Contains(job.Program, "/"):
+		return "", fmt.Errorf("%w: the program %s did not come along", client.ErrFinal, job.Program)
+	}
+	path, err := exec.LookPath(job.Program)
+	if err != nil {
+		host, _ := os.Hostname() // "" if it has none
+		return "", fmt.Errorf("there is no program %s on the PATH of worker %s (%s): install it there, or send it along", job.Program, w.name, host)
+	}
+	return filepath.Abs(path)
+}
+
+// busyTries is how often a program is started whose file is still open for writing.
+const busyTries = 20
+
+// capture runs a program. Its file was written just now: another process that is being
+// started may have it open for a moment.
+func (w *kindWorker) capture(ctx context.Context, c command.Command) (got command.Captured, err error) {
+	for range busyTries {
+		if got, err = w.runner.Capture(ctx, c, c.Dir, maxOutput, jobs.MaxStderrBytes); !errors.Is(err, syscall.ETXTBSY) {
+			break
+		}
+		sleepFor(ctx, 10*time.Millisecond)
+	}
+	switch {
+	case errors.Is(err, syscall.ENOENT): // the file itself is there
+		err = fmt.Errorf("%s: the interpreter in its first line, or a library, is not on this machine: %w", c.Args[0], err)
+	case errors.Is(err, command.ErrStart):
+		err = fmt.Errorf("%s: %w", c.Args[0], err)
+	}
+	return got, err
+}

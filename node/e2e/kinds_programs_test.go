@@ -1,0 +1,175 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/client"
+)
+
+// closedNode runs a node that requires tokens, and returns it with its keys and clients of
+// these names.
+func closedNode(t *testing.T, names ...string) (n *node, keys string, clients map[string]*client.Client) {
+	t.Helper()
+	keys = filepath.Join(t.TempDir(), "keys")
+	initKeys(t, keys)
+	addr := freeAddr(t)
+	clients = map[string]*client.Client{}
+	for _, name := range names {
+		p := command(t, "token", "create", "--keys", keys, "--role", "client", "--name", name)
+		if p.code != 0 {
+			t.Fatalf("token create: exit code %d: %s", p.code, p.log.String())
+		}
+		c := &client.Client{URLs: []string{"https://" + addr}, Token: strings.TrimSpace(p.out.String()), CAFile: filepath.Join(keys, "ca.crt")}
+		t.Cleanup(c.Close)
+		clients[name] = c
+	}
+	n = &node{addr: addr, dir: t.TempDir(), http: secure(t, keys)}
+	n.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", n.addr, "--gossip", "",
+		"--data-dir", n.dir, "--workers", "0", "--log-format", "text")
+	poll(t, upTimeout, "the node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
+	return n, keys, clients
+}
+
+// TestPrograms has two clients, each with a worker for any kind of job: the jobs of each run
+// with the programs that it has sent along, and neither reaches anything of the other.
+func TestPrograms(t *testing.T) {
+	t.Parallel()
+	need(t, false, "sh")
+	n, keys, clients := closedNode(t, "alice", "bob")
+	var workers []*process
+	for name, c := range clients {
+		workers = append(workers, launch(t, name+"'s worker", "env", "WORKMANAGER_TOKEN="+c.Token, "SECRET=of the worker", binary, "worker", "--programs",
+			"--node", c.URLs[0], "--ca", filepath.Join(keys, "ca.crt"), "--name", name+"s", "--cores", "2", "--log-format", "text"))
+	}
+	upload := func(c *client.Client, path, text string) client.TaskFile {
+		t.Helper()
+		content, err := c.Upload(t.Context(), client.Bytes([]byte(text)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return client.TaskFile{Path: path, Sum: content.Sum, Executable: strings.HasPrefix(text, "#!")}
+	}
+	run := func(c *client.Client, task client.Task) (string, error) {
+		var out bytes.Buffer
+		_, err := c.Run(t.Context(), task, &out)
+		return out.String(), err
+	}
+
+	// Each has a program of the same name, which tells what it sees.
+	var tools []client.TaskFile
+	for name, c := range clients {
+		script := "#!/bin/sh\necho of " + name + " \"$@\" $GIVEN; cat - data/words; env | grep -c -e SECRET -e TOKEN; ls | tr '\\n' ' '\n" +
+			"echo changed >> data/words; echo '#' >> bin/tool; exit 0\n"
+		tool, words := upload(c, "bin/tool", script), upload(c, "data/words", strings.Repeat("x", 5000)+"\n")
+		tools = append(tools, tool)
+		for try := range 2 { // what the first has changed is its own
+			got, err := run(c, client.Task{
+				Kind: "tell", Program: "bin/tool", Args: []string{"a b", fmt.Sprint(try)}, Env: map[string]string{"GIVEN": "given"},
+				Files: []client.TaskFile{tool, words}, Input: client.Bytes([]byte("input\n")), Retries: -1,
+			})
+			if want := fmt.Sprintf("of %s a b %d given\ninput\n%s\n0\nbin data ", name, try, strings.Repeat("x", 5000)); err != nil || got != want {
+				t.Errorf("%s's program, run %d: %.60q (%d bytes), %v, want %.60q (%d)", name, try+1, got, len(got), err, want, len(want))
+			}
+		}
+	}
+	for i, c := range []*client.Client{clients["alice"], clients["bob"]} {
+		for _, tool := range tools {
+			_, err := c.Submit(t.Context(), client.Task{Kind: "wait", Files: []client.TaskFile{tool}, Needs: client.Needs{Cores: 9}})
+			if err != nil && jobs.CodeOf(err) != jobs.CodeNotUploaded {
+				t.Error(err)
+			}
+			if err == nil {
+				i += 10
+			}
+		}
+		if i/10 != 1 {
+			t.Errorf("a client may name %d of the two programs, want its own only", i/10)
+		}
+	}
+
+	alice := clients["alice"]
+	script := func(text string) client.Task {
+		return client.Task{Kind: "s", Files: []client.TaskFile{upload(alice, "s", "#!/bin/sh\n"+text)}, Retries: -1}
+	}
+	for name, c := range map[string]struct {
+		task client.Task
+		why  string
+	}{
+		"a program of the machine":   {client.Task{Kind: "echo", Args: []string{"-n"}}, ""},
+		"one that is not there":      {client.Task{Kind: "k", Program: "no-such-program", Retries: -1}, "there is no program no-such-program on the PATH of worker alices"},
+		"one that fails":             {script("echo no codec >&2; exit 3"), "exit 3: no codec"},
+		"one without an interpreter": {client.Task{Kind: "s", Files: []client.TaskFile{upload(alice, "s", "#!/no/such\n")}, Retries: -1}, "interpreter"},
+	} {
+		if got, err := run(alice, c.task); got != "" || (err == nil) != (c.why == "") || err != nil && !strings.Contains(err.Error(), c.why) {
+			t.Errorf("%s: %q, %v, want %q", name, got, err, c.why)
+		}
+	}
+	slow := script("trap 'exit 0' TERM; sleep 60 & wait")
+	slow.Needs.Timeout = 300 * time.Millisecond
+	if _, err := run(alice, slow); err == nil || !strings.Contains(err.Error(), "300ms, its time limit") {
+		t.Errorf("a program that takes too long: %v", err)
+	}
+
+	other := map[string]string{"amd64": "arm64"}[runtime.GOARCH]
+	if other == "" {
+		other = "amd64"
+	}
+	for _, c := range []struct {
+		needs client.Needs
+		why   string
+	}{
+		{client.Needs{Arch: other}, "it needs a machine of the architecture " + other + ", and no worker has one"},
+		{client.Needs{Cores: 3}, "it needs 3 cores, and the largest worker has 2"},
+	} {
+		v, err := alice.Submit(t.Context(), client.Task{Kind: "echo", Needs: c.needs})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if v, err = alice.Job(t.Context(), v.ID, time.Second); err != nil || v.Ended() || v.Leased {
+			t.Errorf("a job that needs %+v: %v, %v, want it to wait", c.needs, v.State(), err)
+		}
+		if e, err := alice.Explain(t.Context(), v.ID); err != nil || !strings.Contains(e.Text, c.why) {
+			t.Errorf("explain: %q, %v, want %q", e.Text, err, c.why)
+		}
+	}
+
+	for _, w := range workers {
+		w.signal(syscall.SIGTERM)
+		if code := w.wait(downTimeout); code != 0 {
+			t.Errorf("%s ended with exit code %d: %s", w.name, code, w.log.String())
+		}
+	}
+	n.stop()
+}
+
+// TestProgramOfKind: a worker of one kind runs the program of that name, with the arguments
+// of the job, and no other.
+func TestProgramOfKind(t *testing.T) {
+	t.Parallel()
+	need(t, false, "printf")
+	_, keys, clients := closedNode(t, "alice")
+	c := clients["alice"]
+	launch(t, "worker", "env", "WORKMANAGER_TOKEN="+c.Token, binary, "worker", "--kind", "printf", "--node", c.URLs[0], "--ca", filepath.Join(keys, "ca.crt"), "--name", "w1", "--cores", "1")
+	var out bytes.Buffer
+	if _, err := c.Run(t.Context(), client.Task{Kind: "printf", Args: []string{"<%s>", "a", "b c"}}, &out); err != nil || out.String() != "<a><b c>" {
+		t.Errorf("printf: %q, %v", out.String(), err)
+	}
+	if _, err := c.Run(t.Context(), client.Task{Kind: "printf", Program: "sh", Args: []string{"-c", "echo x"}, Retries: -1}, &out); err == nil || !strings.Contains(err.Error(), "runs printf only") {
+		t.Errorf("another program: %v", err)
+	}
+	v, err := c.Submit(t.Context(), client.Task{Kind: "sh"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if e, err := c.Explain(t.Context(), v.ID); err != nil || !strings.Contains(e.Text, "no worker offers sh") {
+		t.Errorf("explain: %q, %v", e.Text, err)
+	}
+}

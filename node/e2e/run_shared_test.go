@@ -1,0 +1,164 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// TestRun_shared: cron starts the same run on two machines, which name one node. Each job is
+// done once, both get every output, and it does not matter that one machine dies.
+func TestRun_shared(t *testing.T) {
+	t.Parallel()
+	keys := filepath.Join(t.TempDir(), "keys")
+	made := initKeys(t, keys)
+	addr := freeAddr(t)
+	n := &node{addr: addr, dir: t.TempDir(), http: secure(t, keys)}
+	n.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "",
+		"--data-dir", n.dir, "--workers", "0", "--log-format", "text")
+	poll(t, upTimeout, "the node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
+
+	dir, log := t.TempDir(), filepath.Join(t.TempDir(), "log") // one folder, as of a network disk
+	const files = 24
+	var names []string
+	want := ""
+	for i := range files {
+		name := fmt.Sprintf("f%02d.txt", i)
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(name+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		names = append(names, name)
+		want += strings.ToUpper(name) + "\n"
+	}
+	machine := func(args ...string) (start func(), wait func() (string, string, error), kill func()) {
+		r := runner{dir: dir, state: t.TempDir()}
+		cmd, out, said := r.command(append([]string{"--node", "https://" + addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", made.Tokens["client"], "--jobs", "2"}, args...)...)
+		return func() {
+				if err := cmd.Start(); err != nil {
+					t.Fatal(err)
+				}
+			}, func() (string, string, error) {
+				err := cmd.Wait()
+				return out.String(), said.String(), err
+			}, func() { _ = cmd.Process.Kill() } // it may be done
+	}
+	script := "read name; echo $name >>" + log + "; sleep 0.1; echo $name | tr a-z A-Z"
+	line := append([]string{"--key", "report-2026-12-24"}, append(names, "--", "sh", "-c", script)...)
+
+	begin, end, _ := machine(line...)
+	dies, died, kill := machine(line...)
+	begin()
+	dies()
+	pause(500 * time.Millisecond) // in the middle, on most machines; right at any moment
+	kill()
+	_, _, _ = died() // it was killed, or is done
+	if out, said, err := end(); err != nil || out != want {
+		t.Errorf("the machine that lives: %v, %q\n%s", err, out, said)
+	}
+	// Again, on a third machine and much later: all outputs, and no program.
+	did, err := os.ReadFile(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if runs := strings.Count(string(did), "\n"); runs < files || runs > files+4 { // two ran at the dead one, and two outputs were on their way
+		t.Errorf("%d programs ran for %d jobs", runs, files)
+	}
+	begin, end, _ = machine(line...)
+	begin()
+	if out, said, err := end(); err != nil || out != want {
+		t.Errorf("the run again: %v, %q\n%s", err, out, said)
+	}
+	if now, err := os.ReadFile(log); err != nil || string(now) != string(did) {
+		t.Errorf("the run again did something: %v", err)
+	}
+
+	// Submitted by one process, which ends at once; the same line does and collects them.
+	line = append(names, "--", "sed", "s/f/F/")
+	begin, end, _ = machine(append([]string{"--detach"}, line...)...)
+	begin()
+	if out, said, err := end(); err != nil || strings.Count(out, "\n") != files {
+		t.Errorf("--detach: %v, %q\n%s", err, out, said)
+	}
+	n.stop()
+}
+
+// TestRun_elsewhere: what cannot be done by other workers is told, and when their node is
+// away for longer than a call is tried, a run waits for it and goes on.
+func TestRun_elsewhere(t *testing.T) {
+	t.Parallel()
+	n, keys, clients := closedNode(t, "alice")
+	r := runner{dir: t.TempDir(), state: t.TempDir()}
+	line := func(args ...string) (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {
+		return r.command(append([]string{"--node", "https://" + n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}, args...)...)
+	}
+	// What cannot travel is told, and never sent as something else.
+	for _, name := range []string{"tool", "\xff", "a,b"} {
+		if err := os.WriteFile(filepath.Join(r.dir, name), []byte("#!/bin/sh\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for why, args := range map[string][]string{
+		"./tool is no program that could be sent":                                     {"tool", "--elsewhere", "--", "./tool"},
+		"FAILED \uFFFD: it cannot be done elsewhere: it has a name that is not UTF-8": {"\xff", "--elsewhere", "--", "cat", "{}"},
+	} {
+		if cmd, _, log := line(args...); cmd.Run() == nil || !strings.Contains(log.String(), why) {
+			t.Errorf("%q: no %q in %s", args, why, log)
+		}
+	}
+	// A folder that the command names is there if files of it were sent.
+	if err := os.Mkdir(filepath.Join(r.dir, "lib"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(r.dir, "lib", "words"), []byte("words\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	launch(t, "worker", "env", "WORKMANAGER_TOKEN="+clients["alice"].Token, binary, "worker", "--programs",
+		"--node", "https://"+n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--cores", "1", "--log-format", "text")
+	if cmd, out, log := line("tool", "--elsewhere", "--with", "lib/words", "--", "ls", "lib"); cmd.Run() != nil || out.String() != "words\n" {
+		t.Errorf("a folder: %s%s", out, log)
+	}
+	if cmd, _, log := line("tool", "--elsewhere", "--max-output", "5", "--", "cat"); cmd.Run() == nil || !strings.Contains(log.String(), "it has more than 5 bytes") {
+		t.Errorf("a large output: %s", log)
+	}
+	cmd, out, log := line("tool", "--detach", "--with", "a,b", "--", "sleep", "600")
+	if cmd.Run() != nil || strings.Count(out.String(), "\n") != 1 {
+		t.Errorf("--detach: %s%s", out, log)
+	}
+	if id, err := jobs.ParseID(strings.TrimSpace(out.String())); err != nil {
+		t.Error(err)
+	} else if _, err := clients["alice"].Cancel(t.Context(), id, false, jobs.AckDefault); err != nil {
+		t.Error(err)
+	}
+	if cmd, _, log := line("tool", "--elsewhere", "--with", "a,b", "--", "sleep", "600"); cmd.Run() == nil || !strings.Contains(log.String(), "it was cancelled: another --label") {
+		t.Errorf("after a cancel: %s", log)
+	}
+	if cmd, out, log := line("tool", "--detach", "--kind", "ocr"); cmd.Run() != nil || strings.Count(out.String(), "\n") != 1 {
+		t.Errorf("without a command: %s%s", out, log)
+	}
+
+	cmd, out, log = line("--lines", "--", "sh", "-c", "sleep 0.1; echo $1", "sh", "{}")
+	var lines strings.Builder
+	for i := range 30 {
+		fmt.Fprintln(&lines, i)
+	}
+	cmd.Stdin = strings.NewReader(lines.String())
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	pause(500 * time.Millisecond) // in the middle, on most machines; right at any moment
+	n.kill()
+	pause(5 * time.Second) // that long it is away
+	n.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", n.addr, "--gossip", "",
+		"--data-dir", n.dir, "--workers", "0", "--log-format", "text")
+	if err := cmd.Wait(); err != nil || out.String() != lines.String() {
+		t.Errorf("%v, %q\n%s", err, out, log)
+	}
+	n.stop()
+}

@@ -1,0 +1,280 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/web/client"
+)
+
+// do brings one job to its end: its output is here, or at the node.
+func (r *run) do(j *job) error {
+	t := r.task(j)
+	if r.Shared {
+		stays, err := r.equip(&t, j)
+		switch {
+		case err != nil:
+			return err
+		case stays == "":
+			return r.share(j, t)
+		case r.Elsewhere:
+			return fmt.Errorf("it cannot be done elsewhere: %s", stays)
+		}
+		r.tell(func(in Input) {
+			if r.Stays != nil {
+				r.Stays(in, stays)
+			}
+		}, j)
+	}
+	var failed error // our last try, if another is due
+	anew, try := false, 0
+	for {
+		v, lease, err := r.submit(t)
+		if err != nil {
+			return r.refused(err)
+		}
+		j.id = v.ID
+		switch {
+		case lease != nil:
+			again, err := r.try(j, lease, nil)
+			if err == nil || !again || try >= r.Retries {
+				return err
+			}
+			if !r.sleep(time.Second << min(2*try, 6)) {
+				return context.Cause(r.ctx)
+			}
+			failed = err
+			try++
+		case v.Rank == jobs.Completed:
+			j.before = try == 0 && !anew
+			return r.has(j, &v)
+		case v.Rank == jobs.Failed && (failed != nil || !anew):
+			// In an earlier process, perhaps with fewer retries: the job keeps that number.
+			if _, err := r.Client.Retry(r.ctx, v.ID, jobs.AckDefault); err != nil {
+				return err
+			}
+			failed, anew = nil, true
+		case v.Rank == jobs.Cancelled:
+			return errCancelled
+		case v.Ended():
+			return fmt.Errorf("it was %s", v.State())
+		default: // another worker has it
+			j.begin()
+			if _, err := r.Client.Job(r.ctx, v.ID, otherWait); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// has takes note of an output that is at the node.
+func (r *run) has(j *job, v *jobs.View) error {
+	j.bytes = v.Task.Output.Size
+	if v.Task.Expired {
+		return errors.New("it was done before, and its output is no longer kept: start the run anew with another --label")
+	}
+	if j.bytes > r.Max { // others take any that the node takes
+		return r.tooLarge(command.ErrTooLarge)
+	}
+	return nil
+}
+
+func (r *run) tooLarge(err error) error {
+	return fmt.Errorf("%w: it has more than %s bytes; --max-output raises the limit", err, jobs.Commas(r.Max))
+}
+
+// refused returns why the node did not take a job. If that concerns all of them it ends the
+// run.
+func (r *run) refused(err error) error {
+	_, ofFile := errors.AsType[*fs.PathError](err)
+	if code := jobs.CodeOf(err); !ofFile && code != jobs.CodeTooLarge && code != jobs.CodeInvalid && r.ctx.Err() == nil {
+		r.stop(err)
+	}
+	return err
+}
+
+// clip shortens the name of an input to that of a job.
+func clip(name string) string {
+	if len(name) <= jobs.MaxNameBytes {
+		return name
+	}
+	return strings.ToValidUTF8(name[len(name)-jobs.MaxNameBytes:], "")
+}
+
+func (r *run) sleep(d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-r.ctx.Done():
+		return false
+	}
+}
+
+// try runs the program once, by runner or, if that is nil, the next that is free. again says
+// that another try may help.
+func (r *run) try(j *job, lease *client.Lease, runner *command.Runner) (again bool, err error) {
+	ctx, lost := context.WithCancelCause(r.ctx)
+	var keeping sync.WaitGroup
+	keeping.Go(func() { lease.Keep(ctx, func() { lost(errLost) }) })
+	defer keeping.Wait()
+	defer lost(nil)
+	got, err := r.execute(ctx, j, runner)
+	switch {
+	case r.ctx.Err() != nil:
+		return false, errors.Join(context.Cause(r.ctx), lease.HandBack(r.ctx))
+	case errors.Is(context.Cause(ctx), errLost):
+		return true, errLost
+	case err != nil:
+		if errors.Is(err, command.ErrTooLarge) || errors.Is(err, command.ErrStart) {
+			err = final{err}
+		}
+		untold := lease.Fail(r.ctx, err)
+		if untold == nil {
+			return !errors.Is(err, client.ErrFinal), err
+		}
+		return r.release(lease, fmt.Errorf("%w; %w", err, untold))
+	}
+	j.bytes, j.took = got.Output.Size(), got.Exit.Took
+	if err := r.complete(lease, got); err != nil {
+		_ = got.Output.Close() // nobody wants it
+		return r.release(lease, err)
+	}
+	return false, r.keep(j, got.Output)
+}
+
+// submit submits a job and leases it, if there is anything to do.
+func (r *run) submit(t client.Task) (jobs.View, *client.Lease, error) {
+	if t.Input == nil {
+		o, err := r.submits.ask(t)
+		if err = cmp.Or(err, o.Err); err != nil || o.Lease != nil || !o.Existed {
+			return jobs.View{Job: jobs.Job{ID: o.ID}}, o.Lease, err
+		}
+	}
+	return r.Client.SubmitOwn(r.ctx, t, r.Worker, r.ttl)
+}
+
+// complete sends an output.
+func (r *run) complete(l *client.Lease, got command.Captured) error {
+	if b := got.Output.Bytes; b != nil && len(b) <= sentTogether {
+		refused, err := r.reports.ask(client.OwnReport{Lease: l, Output: b, Stderr: got.Stderr})
+		return cmp.Or(err, refused)
+	}
+	if r.Inbox != "" {
+		name := rand.Text()
+		path := filepath.Join(r.Inbox, name)
+		if err := got.Output.Link(path); err == nil {
+			refused, err := r.Client.ReportOwn(r.ctx, []client.OwnReport{{Lease: l, File: name, Stderr: got.Stderr}})
+			if err == nil && refused[0] == nil {
+				return nil
+			}
+			_ = os.Remove(path) // it is sent instead
+		}
+	}
+	return l.Complete(r.ctx, func() (io.ReadCloser, int64, error) {
+		return io.NopCloser(io.NewSectionReader(got.Output, 0, got.Output.Size())), got.Output.Size(), nil
+	}, got.Stderr)
+}
+
+// release hands a job back whose end the node did not take, because of err. If it does not
+// take that either, another try would only wait for the lease of this one to end.
+func (r *run) release(lease *client.Lease, err error) (again bool, _ error) {
+	return lease.HandBack(r.ctx) == nil, err
+}
+
+// final is an error that another try would meet again.
+type final struct{ error }
+
+func (f final) Unwrap() error        { return f.error }
+func (f final) Is(target error) bool { return target == client.ErrFinal }
+
+// errCancelled is for ever: a job that was withdrawn is not tried again.
+var errCancelled = errors.New("it was cancelled: another --label starts the run anew, with this job")
+
+var errLost = errors.New("the job was cancelled, or nothing was heard of this process for too long")
+
+// execute runs the program of a job, when it is its turn if there is no runner yet.
+func (r *run) execute(ctx context.Context, j *job, runner *command.Runner) (command.Captured, error) {
+	if runner == nil {
+		select {
+		case <-j.turn:
+		case <-ctx.Done():
+			return command.Captured{}, context.Cause(ctx)
+		}
+		select {
+		case runner = <-r.runners:
+			j.begin()
+		case <-ctx.Done():
+			return command.Captured{}, context.Cause(ctx)
+		}
+	}
+	defer func() { r.runners <- runner }()
+	if r.Timeout > 0 {
+		limited, cancel := context.WithTimeoutCause(ctx, r.Timeout, fmt.Errorf("ended after its limit of %s", r.Timeout))
+		defer cancel()
+		ctx = limited
+	}
+	stdin, before := r.null, fs.FileInfo(nil)
+	if !j.Line && !namesInput(r.Command) {
+		var err error
+		if stdin, err = os.Open(j.Name); err != nil {
+			return command.Captured{}, fmt.Errorf("read the input: %w", err)
+		}
+		defer stdin.Close()
+		if before, err = stdin.Stat(); err != nil {
+			return command.Captured{}, fmt.Errorf("read the input: %w", err)
+		}
+	}
+	r.busy.Add(1)
+	defer r.busy.Add(-1)
+	r.tell(r.Started, j)
+	defer r.tell(r.Stopped, j)
+	got, err := runner.Capture(ctx, command.Command{Path: r.path, Args: j.words, Env: r.env, Stdin: stdin}, r.State, r.Max, jobs.MaxStderrBytes)
+	if err != nil {
+		if errors.Is(err, command.ErrTooLarge) {
+			err = r.tooLarge(err)
+		}
+		return got, err
+	}
+	r.pace.took(got.Exit.Took)
+	why := got.Exit.Failure()
+	if got.Exit.Stopped && ctx.Err() != nil {
+		why = context.Cause(ctx).Error()
+	}
+	if why == "" && before != nil {
+		if after, err := stdin.Stat(); err != nil || after.Size() != before.Size() || !after.ModTime().Equal(before.ModTime()) {
+			why = "the file has changed while it was read"
+		}
+	}
+	if why == "" {
+		return got, nil
+	}
+	_ = got.Output.Close() // nobody wants it
+	if line := command.LastLine(got.Stderr); line != "" {
+		why += ": " + line
+	}
+	return got, &client.Failed{Reason: why, Stderr: got.Stderr}
+}
+
+// tell calls one of the functions that the run's caller gave.
+func (r *run) tell(f func(Input), j *job) {
+	if f == nil {
+		return
+	}
+	r.telling.Lock()
+	defer r.telling.Unlock()
+	f(j.Input)
+}

@@ -1,0 +1,121 @@
+package tasks_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/node/tasks"
+)
+
+// fixture is Tasks of a store, with a clock of its own.
+type fixture struct {
+	*tasks.Tasks
+	t *testing.T
+
+	mu  sync.Mutex // guards now
+	now time.Time
+}
+
+func (f *fixture) clock() time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.now
+}
+
+func (f *fixture) pass(d time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.now = f.now.Add(d)
+}
+
+func start(t *testing.T) *fixture {
+	t.Helper()
+	f := &fixture{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+	s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: "a", Now: f.clock, OnReady: func(kind, owner string) { f.Ready(kind, owner) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	f.Tasks = tasks.New(tasks.Config{Store: s, Alone: func() error { return nil }, Max: 1 << 20, Now: f.clock})
+	return f
+}
+
+func (f *fixture) submit(id byte, owner, kind string) jobs.Job {
+	f.t.Helper()
+	out, err := f.Submit(f.t.Context(), []jobs.Order{{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: kind}}}, jobs.AckDefault)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return out[0].Job
+}
+
+// TestLease_waits: a job wakes those that wait for its kind, and those that wait for any of
+// its owner.
+func TestLease_waits(t *testing.T) {
+	f := start(t)
+	got := make(chan jobs.ID, 3)
+	wait := func(owner, kind string) {
+		go func() {
+			l, err := f.Lease(jobs.WithView(t.Context(), owner), jobs.LeaseQuery{Kind: kind, Worker: owner + kind, Wait: jobs.MaxWait, TTL: time.Hour})
+			if err != nil || l == nil {
+				t.Errorf("%s, kind %q: %v, %v", owner, kind, l, err)
+				got <- jobs.ID{}
+				return
+			}
+			got <- l.Job.ID
+		}()
+		for len(f.Offers(jobs.Job{Kind: "k", Owner: owner})) == 0 { // until it waits
+			time.Sleep(time.Millisecond)
+		}
+	}
+	take := func(id byte, owner, kind string) {
+		t.Helper()
+		j := f.submit(id, owner, kind)
+		select {
+		case id := <-got:
+			if id != j.ID {
+				t.Fatalf("job %v was taken, want %v", id, j.ID)
+			}
+		case <-time.After(time.Minute):
+			t.Fatalf("nobody has taken job %v", j.ID)
+		}
+	}
+	wait("anna", "")
+	wait("ben", "k")
+	take(1, "anna", "other")
+	take(2, "ben", "k")
+	wait("", "k") // sees the jobs of all, so not before ben has his
+	take(3, "cara", "k")
+}
+
+// TestOffers: a worker counts while it asks, and while it is at work, for whom it works.
+func TestOffers(t *testing.T) {
+	f := start(t)
+	j := f.submit(1, "anna", "k")
+	has := jobs.Needs{Cores: 4}
+	l, err := f.Lease(jobs.WithView(t.Context(), "anna"), jobs.LeaseQuery{Worker: "w", Has: has, TTL: 24 * time.Hour})
+	if err != nil || l == nil {
+		t.Fatal(l, err)
+	}
+	offers := func(j jobs.Job) int { return len(f.Offers(j)) }
+	for range 5 { // it asks for nothing else
+		if offers(j) != 1 || offers(jobs.Job{Kind: "other", Owner: "anna"}) != 1 || offers(jobs.Job{Kind: "k", Owner: "ben"}) != 0 {
+			t.Fatalf("%d offers for anna's job, %d for another of hers, %d for ben's, want 1, 1, 0", offers(j), offers(jobs.Job{Kind: "other", Owner: "anna"}), offers(jobs.Job{Kind: "k", Owner: "ben"}))
+		}
+		f.pass(50 * time.Second)
+		if _, err := f.Renew(context.Background(), l.Ticket, 24*time.Hour, -1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if f.pass(10 * time.Minute); offers(j) != 0 {
+		t.Error("a worker counts of which nothing was heard for 10 minutes")
+	}
+}

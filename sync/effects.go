@@ -1,0 +1,76 @@
+package sync
+
+import "workmanager/jobs"
+
+// A cursor says that rows are on the peer's disk, not that their contents are. So for rows
+// that name contents a node tells the peer, with each request, which are in effect here. A
+// list that was lost is sent again; one that dies with the node costs a write that answers
+// local.
+
+// maxEffects bounds the rows of one request. The next has the others.
+const maxEffects = 64
+
+// effects are the rows to tell the peer of, numbered from first. Engine.mu guards it.
+type effects struct {
+	list  []jobs.Effect
+	first uint64
+}
+
+// next returns what the next request tells, and the number of its last.
+func (f *effects) next() ([]jobs.Effect, uint64) {
+	n := min(len(f.list), maxEffects)
+	return f.list[:n:n], f.first + uint64(n)
+}
+
+// told removes the rows up to a number: a request that told of them was answered.
+func (f *effects) told(to uint64) {
+	if to > f.first {
+		n := min(int(to-f.first), len(f.list))
+		f.list, f.first = f.list[n:], f.first+uint64(n)
+	}
+}
+
+// tellEffects notes rows of the peer's feed that are in effect here; mu is held.
+func (e *Engine) tellEffects(rows []jobs.Row) {
+	if e.held == nil {
+		return
+	}
+	for i := range rows {
+		r := &rows[i]
+		if len(r.Contents()) > 0 && (!e.held.Parked(r.Job.ID) || jobs.Broken(jobs.RuleOnlyEffectsAreTold)) {
+			e.effects.list = append(e.effects.list, jobs.Effect{ID: r.Job.ID, Rank: r.Job.Rank})
+		}
+	}
+}
+
+// TellEffects notes rows that took effect here because a content came.
+func (e *Engine) TellEffects(changed []jobs.Changed) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for i := range changed {
+		e.tellEffects([]jobs.Row{changed[i].Row})
+	}
+}
+
+// Whole reports whether this node has read its peer's feed to the end since its start, and has
+// the contents of all jobs in it: then it does not matter to a job on both disks which of them
+// is lost.
+func (e *Engine) Whole() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.complete && (e.held == nil || !e.held.Parks())
+}
+
+// releaseEffects confirms rows that are in effect at the peer; mu is held.
+func (e *Engine) releaseEffects(list []jobs.Effect) {
+	for _, f := range list {
+		for it := e.waiters.byID[f.ID]; it != nil; {
+			next := it.next
+			if it.named && it.rank <= f.Rank && it.ackToken <= e.ackedToken {
+				e.state.timeouts = 0
+				e.waiters.end(it, true)
+			}
+			it = next
+		}
+	}
+}

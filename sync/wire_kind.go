@@ -1,0 +1,144 @@
+package sync
+
+import (
+	"crypto/sha512"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// The keys of ROW that only jobs of kinds have.
+const (
+	rowKind = rowRetries + 1 + iota
+	rowMark // markMissing or markExpired
+	rowAction
+	rowName
+	rowTries // how often a failure is tried again
+	rowCores
+	rowMemory
+	rowTimeout // microseconds
+	rowArch
+	rowInput // the sizes of input and output
+	rowOutput
+	rowOutputType
+)
+
+const (
+	markMissing = 1 + iota
+	markExpired
+)
+
+const (
+	maxArch       = 32
+	maxOutputType = 1 << 10
+)
+
+// appendKind appends what the row of a job of a kind has besides.
+func appendKind(b []byte, r *jobs.Row) []byte {
+	j := &r.Job
+	b = appendBytes(b, rowKind, j.Kind)
+	switch {
+	case j.Missing:
+		b = appendUint(b, rowMark, markMissing)
+	case j.Expired:
+		b = appendUint(b, rowMark, markExpired)
+	}
+	w := r.Brief
+	if w == nil {
+		return b
+	}
+	b = appendBytes(b, rowAction, w.Action)
+	b = appendBytes(b, rowName, w.Name)
+	b = appendUint(b, rowTries, uint64(w.Retries))
+	b = appendUint(b, rowCores, uint64(w.Needs.Cores))
+	b = appendUint(b, rowMemory, uint64(w.Needs.Memory))
+	b = appendUint(b, rowTimeout, uint64(w.Needs.Timeout.Microseconds()))
+	b = appendBytes(b, rowArch, w.Needs.Arch)
+	b = appendUint(b, rowInput, uint64(w.Input))
+	b = appendUint(b, rowOutput, uint64(w.Output))
+	return appendBytes(b, rowOutputType, w.OutputType)
+}
+
+// readKind reads a field that only jobs of kinds have.
+func readKind(r *jobs.Row, key uint64, val []byte) (err error) {
+	switch key {
+	case rowKind:
+		r.Job.Kind, err = readText(val, jobs.MaxKindBytes)
+		return err
+	case rowMark:
+		mark, err := readNumber[uint8](val, markExpired)
+		r.Job.Missing, r.Job.Expired = mark == markMissing, mark == markExpired
+		return err
+	}
+	if r.Brief == nil {
+		r.Brief = &jobs.Brief{}
+	}
+	b := r.Brief
+	switch key {
+	case rowAction:
+		if len(val) > jobs.MaxActionBytes {
+			return fmt.Errorf("has %d bytes, at most %d", len(val), jobs.MaxActionBytes)
+		}
+		b.Action = append([]byte(nil), val...)
+	case rowName:
+		b.Name, err = readText(val, jobs.MaxNameBytes)
+	case rowTries:
+		b.Retries, err = readNumber[int](val, jobs.MaxRetries)
+	case rowCores:
+		b.Needs.Cores, err = readNumber[int](val, jobs.MaxCores)
+	case rowMemory:
+		b.Needs.Memory, err = readNumber[int64](val, jobs.MaxMemory)
+	case rowTimeout:
+		var us int64
+		us, err = readNumber[int64](val, uint64(jobs.MaxTimeout.Microseconds()))
+		b.Needs.Timeout = time.Duration(us) * time.Microsecond
+	case rowArch:
+		b.Needs.Arch, err = readText(val, maxArch)
+	case rowInput:
+		b.Input, err = readNumber[int64](val, math.MaxInt64)
+	case rowOutput:
+		b.Output, err = readNumber[int64](val, math.MaxInt64)
+	case rowOutputType:
+		b.OutputType, err = readText(val, maxOutputType)
+	}
+	return err
+}
+
+// checkKind returns an error naming the first field that no job of a kind can have, or that
+// only such a job can have.
+func checkKind(r *jobs.Row) error {
+	j, b := &r.Job, r.Brief
+	switch {
+	case j.Kind == "" && (j.Missing || j.Expired):
+		return errors.New("row: mark: is there, but the job is a chain of hashes")
+	case j.Kind == "" && b != nil:
+		return errors.New("row: action: is there, or what goes with it, but the job is a chain of hashes")
+	case j.Kind == "":
+		return nil
+	case jobs.CheckKind("row", j.Kind) != nil:
+		return fmt.Errorf("row: kind: %.40q is none", j.Kind)
+	case j.Iterations != 1:
+		return fmt.Errorf("row: iterations: %d, but a job of a kind has 1", j.Iterations)
+	case j.Purged && (b != nil || j.Missing || j.Expired):
+		return errors.New("row: action: is there, or what goes with it, but the job is purged")
+	case j.Purged:
+		return nil
+	case b == nil || len(b.Action) == 0:
+		return errors.New("row: action: is missing")
+	case sha512.Sum512(b.Action) != j.V1:
+		return errors.New("row: action: its SHA-512 is not v1")
+	case j.Missing && j.Rank != jobs.Failed:
+		return fmt.Errorf("row: mark: the input is missing, but the job is %s", shown(j))
+	case j.Expired && j.Rank != jobs.Completed:
+		return fmt.Errorf("row: mark: the output has expired, but the job is %s", shown(j))
+	case (b.Output > 0 || b.OutputType != "") && j.Rank != jobs.Completed:
+		return fmt.Errorf("row: output: is there, but the job is %s", shown(j))
+	}
+	if err := b.Read(); err != nil {
+		return fmt.Errorf("row: action: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,146 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// contentsPath is where a content stands by its hash.
+const contentsPath = "/v1/contents/"
+
+// sum reads the SHA-512 of a content from the path.
+func (p *params) sum() jobs.Value {
+	v := p.r.PathValue("sha512")
+	sum, err := jobs.ParseValue(v)
+	if err != nil {
+		p.wrong.add(jobs.Invalid("path", "sha512", "value_error.str", "%q is not a SHA-512 of 128 hexadecimal digits, as sha512sum prints it", jobs.Clip(v)))
+	}
+	return sum
+}
+
+// putContent answers PUT /v1/contents/{sha512}: a file for jobs that will be submitted.
+func (s *Server) putContent(w http.ResponseWriter, r *http.Request) error {
+	tasks, err := s.tasks()
+	if err != nil {
+		return err
+	}
+	if err := s.acceptsUpload(r); err != nil {
+		return err
+	}
+	p := params{r: r, limits: &s.cfg.Limits}
+	sum := p.sum()
+	if err := p.wrong.err(); err != nil {
+		return err
+	}
+	b, err := s.openBody(w, r, s.cfg.Limits.InputBytes)
+	if err != nil {
+		return s.overInput(err)
+	}
+	defer b.Close()
+	held, err := tasks.Receive(r.Context(), b)
+	if err != nil {
+		return s.overInput(err)
+	}
+	defer held.Release()
+	if got := held.Content(); got.Sum != sum {
+		return jobs.Invalid("body", "data", "value_error.const", "the SHA-512 of these %d bytes begins with %s, and that in the path with %s: they are other bytes, or were damaged on their way", got.Size, got.Sum.String()[:16], sum.String()[:16])
+	}
+	if err := s.recheck(r); err != nil {
+		return err
+	}
+	if err := tasks.Keep(r.Context(), held); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// hasContent answers HEAD /v1/contents/{sha512}, and keeps the content for the caller as an
+// upload does.
+func (s *Server) hasContent(w http.ResponseWriter, r *http.Request) error {
+	tasks, err := s.tasks()
+	if err != nil {
+		return err
+	}
+	p := params{r: r, limits: &s.cfg.Limits}
+	sum := p.sum()
+	if err := p.wrong.err(); err != nil {
+		return err
+	}
+	held, err := tasks.Hold(r.Context(), sum)
+	if jobs.CodeOf(err) == jobs.CodeNotUploaded {
+		return jobs.Errorf(jobs.CodeNotFound, "%v", err)
+	}
+	if err != nil {
+		return err
+	}
+	defer held.Release()
+	if err := tasks.Keep(r.Context(), held); err != nil {
+		return err
+	}
+	w.Header().Set("Content-Length", strconv.FormatInt(held.Content().Size, 10))
+	w.WriteHeader(http.StatusOK)
+	return nil
+}
+
+// leasedFile answers GET /v1/leases/{lease}/files/{sha512}: a file of the job.
+func (s *Server) leasedFile(w http.ResponseWriter, r *http.Request) error {
+	tasks, err := s.tasks()
+	if err != nil {
+		return err
+	}
+	p := params{r: r, limits: &s.cfg.Limits}
+	sum := p.sum()
+	if err := p.wrong.err(); err != nil {
+		return err
+	}
+	f, err := tasks.File(r.Context(), r.PathValue("lease"), sum)
+	if err != nil {
+		return err
+	}
+	defer f.Body.Close() //nolint:errcheck // it was only read
+	serveFile(w, r, &f)
+	return nil
+}
+
+// serveFile answers with a content, or the part of it that is asked for.
+func serveFile(w http.ResponseWriter, r *http.Request, f *jobs.File) {
+	describeFile(w.Header(), f)
+	if !oneRange(r.Header.Values("Range"), f.Size) {
+		r.Header.Del("Range") // which may always be ignored
+	}
+	http.ServeContent(&deadlineWriter{ResponseWriter: w, rc: controller(w)}, r, "", time.Time{}, f.Body)
+}
+
+// holdFiles holds the files of a job, which its submitter names by their hash.
+func (s *Server) holdFiles(ctx context.Context, o *order) error {
+	for _, f := range o.files {
+		if err := jobs.CheckPath("body", f.Path); err != nil {
+			return err
+		}
+		sum, err := jobs.ParseValue(f.SHA512)
+		if err != nil {
+			return jobs.Invalid("body", "files", "value_error.str", "the sha512 of file %q is %q, not 128 hexadecimal digits", jobs.Clip(f.Path), jobs.Clip(f.SHA512))
+		}
+		held, err := s.cfg.Tasks.Hold(ctx, sum)
+		if err != nil {
+			if jobs.CodeOf(err) == jobs.CodeNotUploaded {
+				err = jobs.Errorf(jobs.CodeNotUploaded, "file %q: %v", jobs.Clip(f.Path), err)
+			}
+			return err
+		}
+		o.Files = append(o.Files, jobs.OrderFile{Path: f.Path, Executable: f.Executable, Upload: held})
+	}
+	o.files = nil
+	return nil
+}
+
+// needsOf is what the API shows of the needs of a job.
+func needsOf(n jobs.Needs) api.Needs {
+	return api.Needs{Cores: max(n.Cores, 1), Memory: n.Memory, Timeout: n.Timeout.Seconds(), Arch: n.Arch}
+}

@@ -1,0 +1,137 @@
+package web
+
+import (
+	"bufio"
+	"bytes"
+	"net/http"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/upload"
+)
+
+const (
+	// maxReports bounds the lines of POST /v1/leases, and maxReportsBytes all of them.
+	maxReports      = 1000
+	maxReportsBytes = 16 << 20
+)
+
+// leaseJob answers POST /v1/jobs/{id}/lease.
+func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request) error {
+	tasks, err := s.tasks()
+	if err != nil {
+		return err
+	}
+	p := params{r: r, limits: &s.cfg.Limits}
+	id, err := jobs.ParseID(r.PathValue("id"))
+	if err != nil {
+		p.wrong.add(err)
+	}
+	worker, ttl := p.worker(), p.lease()
+	if err := p.wrong.err(); err != nil {
+		return err
+	}
+	out, err := tasks.LeaseJob(r.Context(), id, worker, ttl)
+	if err != nil {
+		return err
+	}
+	if out.Ticket != "" {
+		w.Header().Set(api.HeaderLease, out.Ticket)
+	}
+	job := s.taskOf(r.Context(), out)
+	return s.reply(w, r, &job)
+}
+
+// reportTasks answers POST /v1/leases: what a worker says of many jobs at once.
+func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
+	tasks, err := s.tasks()
+	if err != nil {
+		return err
+	}
+	if err := s.acceptsUpload(r); err != nil {
+		return err
+	}
+	body, err := s.openBody(w, r, maxReportsBytes)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	var reports []jobs.TaskReport
+	defer func() {
+		for _, t := range reports {
+			if t.Output != nil {
+				t.Output.Release()
+			}
+		}
+	}()
+	lines := bufio.NewScanner(body)
+	lines.Buffer(make([]byte, 0, 64<<10), maxReportsBytes)
+	var answers []groupLine // one a line, without an error for a report
+	for line := int64(1); lines.Scan(); line++ {
+		text := lines.Bytes()
+		if blanks(text, 0) == len(text) { // it counts but is not answered, as in any batch
+			continue
+		}
+		if len(answers) == maxReports {
+			return upload.TooLarge("there are more than %d lines, which is the limit; send the rest in another request", maxReports)
+		}
+		t, err := s.readReport(r, text)
+		if answers = append(answers, groupLine{line: line, err: err}); err == nil {
+			reports = append(reports, t)
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return err
+	}
+	if err := s.recheck(r); err != nil {
+		return err
+	}
+	var done []jobs.Outcome
+	if len(reports) > 0 {
+		if done, err = tasks.Report(r.Context(), reports); err != nil {
+			return err
+		}
+	}
+	w.Header()["Content-Type"] = headerNDJSON
+	var out []byte
+	for _, l := range answers {
+		if l.err != nil {
+			out = s.appendError(out, l.line, l.err)
+			continue
+		}
+		if o := &done[0]; o.Err != nil {
+			out = s.appendError(out, l.line, o.Err)
+		} else {
+			out = appendReply(out, l.line, o)
+		}
+		done = done[1:]
+	}
+	_, _ = w.Write(out) // a client that has gone sends them again
+	return nil
+}
+
+// readReport reads one line, and stores its output.
+func (s *Server) readReport(r *http.Request, line []byte) (jobs.TaskReport, error) {
+	var in api.WorkReport
+	if err := unmarshal(line, &in); err != nil {
+		return jobs.TaskReport{}, err
+	}
+	t := jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr}
+	says := 0
+	for _, said := range []bool{in.Output != nil, in.File != "", in.Back, in.Error != ""} {
+		if said {
+			says++
+		}
+	}
+	if says != 1 {
+		return t, jobs.Invalid("body", "output", "value_error.missing", "a report has either an output, which may be empty, or an error, or back")
+	}
+	var err error
+	switch {
+	case in.File != "":
+		t.Output, err = s.cfg.Tasks.Adopt(r.Context(), in.File)
+	case in.Output != nil:
+		t.Output, err = s.cfg.Tasks.Receive(r.Context(), bytes.NewReader(*in.Output))
+	}
+	return t, err
+}
