@@ -56,6 +56,7 @@ func (f *Files) Adopt(ctx context.Context, name string, max int64) (*Held, error
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("receive a content: %w", err)
 	}
+	uncache(file) // its writer has it, and reads this one only after a crash
 	sum := jobs.Value(hash.Sum(nil))
 	if h, ok := f.Hold(sum); ok {
 		if h.Size == p.size {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -124,12 +125,22 @@ func (h *Held) Release() {
 // its last hold ends. The unlinking is not synced: what a power loss brings back
 // goes with the next Sweep.
 func (f *Files) Dropped(sums ...jobs.Value) {
-	for _, sum := range sums {
-		if _, err := f.drop(sum); err != nil {
-			f.stays(err)
-		}
+	var all sync.WaitGroup
+	for some := range slices.Chunk(sums, len(sums)/unlinkers+1) {
+		all.Go(func() {
+			for _, sum := range some {
+				if _, err := f.drop(sum); err != nil {
+					f.stays(err)
+				}
+			}
+		})
 	}
+	all.Wait()
 }
+
+// unlinkers is how many files are unlinked at once: each may wait for the disk to discard
+// its blocks.
+const unlinkers = 16
 
 // Sweep unlinks every file that no row names and nothing holds, and returns
 // how many. After an error the rest stay for the next time.

@@ -239,11 +239,13 @@ func (w *writer) commitContents() {
 		w.s.uploads.drop(c.owner, c.sum)
 	}
 	w.erased, w.uploadsNamed = w.erased[:0], w.uploadsNamed[:0]
+	var files []jobs.Value
 	for _, c := range w.unnamed {
 		if c.Size > content.SmallBytes {
-			w.s.files.Dropped(c.Sum)
+			files = append(files, c.Sum)
 		}
 	}
+	w.s.files.Dropped(files...)
 	w.unnamed = w.unnamed[:0]
 	if f := w.s.opt.OnReady; f != nil {
 		for r := range w.readyKinds {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -28,6 +29,8 @@ const (
 	// runAwayRounds makes a run wait for about ten minutes when its node is away, as a
 	// worker does.
 	runAwayRounds = 125
+	// runDiskThreads may wait for the disk without holding up the next program.
+	runDiskThreads = 4
 )
 
 // runName is the command whose own arguments end at the first "--".
@@ -154,6 +157,7 @@ func (p *program) run(c *cli.Context) error {
 		defer cfg.Client.Close()
 	}
 
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
 	debug.SetGCPercent(runGCPercent)
 	debug.SetMemoryLimit(runMemory)
 	screen := p.runScreen(c, &cfg, files)
