@@ -32,12 +32,48 @@ const firstBytes = 64 << 10
 // Output is what a program wrote: bytes to read, in memory or in a file without a name.
 type Output struct {
 	*io.SectionReader
-	Bytes []byte // all of it, nil if it is in a file
+	Bytes []byte // all of it, nil if it is in a file; not to be used after Close
 	file  *os.File
+	lent  *lent // has Bytes, if they are many
+}
+
+// buffers are for outputs of more than firstBytes: a new one each costs as much as filling it.
+var buffers = sync.Pool{New: func() any { return new([MemoryBytes + 1]byte) }}
+
+// lent is one of the buffers. A request that was given up may read on after it was given back,
+// and must not get the output of another job.
+type lent struct {
+	mu  sync.Mutex // guards buf
+	buf *[MemoryBytes + 1]byte
+}
+
+func (l *lent) ReadAt(p []byte, at int64) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.buf == nil {
+		return 0, fs.ErrClosed
+	}
+	return bytes.NewReader(l.buf[:]).ReadAt(p, at)
+}
+
+func (l *lent) giveBack() {
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.buf != nil {
+		buffers.Put(l.buf)
+		l.buf = nil
+	}
 }
 
 // WriteTo writes all of it, from one file to the other by the system alone.
 func (o *Output) WriteTo(w io.Writer) (int64, error) {
+	if len(o.Bytes) > 0 {
+		n, err := w.Write(o.Bytes)
+		return int64(n), err
+	}
 	to, ok := w.(*os.File)
 	if o.file == nil || !ok {
 		return io.Copy(w, o.SectionReader)
@@ -50,6 +86,7 @@ func (o *Output) WriteTo(w io.Writer) (int64, error) {
 
 // Close gives up the bytes.
 func (o *Output) Close() error {
+	o.lent.giveBack()
 	if o.file == nil {
 		return nil
 	}
@@ -105,11 +142,18 @@ func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, 
 // keep reads an output to its end, or until it has more than max bytes.
 func keep(from *os.File, dir string, max int64) (*Output, error) {
 	head := make([]byte, 0, 512)
+	var large *lent
+	defer func() { large.giveBack() }()
 	for len(head) <= MemoryBytes {
 		n, err := from.Read(head[len(head):min(cap(head), MemoryBytes+1)]) // it may have more room than was asked for
 		head = head[:len(head)+n]
 		if int64(len(head)) > max {
 			return nil, ErrTooLarge
+		}
+		if err == io.EOF && large != nil {
+			out := &Output{SectionReader: io.NewSectionReader(large, 0, int64(len(head))), Bytes: head, lent: large}
+			large = nil
+			return out, nil
 		}
 		if err == io.EOF {
 			return &Output{SectionReader: io.NewSectionReader(bytes.NewReader(head), 0, int64(len(head))), Bytes: head}, nil
@@ -118,12 +162,13 @@ func keep(from *os.File, dir string, max int64) (*Output, error) {
 			return nil, fmt.Errorf("read the output of a program: %w", err)
 		}
 		switch {
-		case len(head) < cap(head):
+		case len(head) < cap(head) || large != nil:
 		case len(head) >= firstBytes: // there is more to come than most programs write
 			widen(from)
-			head = slices.Grow(head, MemoryBytes+1-len(head))
+			large = &lent{buf: buffers.Get().(*[MemoryBytes + 1]byte)}
+			head = append(large.buf[:0], head...)
 		default:
-			head = slices.Grow(head, len(head))
+			head = append(make([]byte, 0, min(16*len(head), firstBytes)), head...)
 		}
 	}
 	file, err := unnamed(dir)

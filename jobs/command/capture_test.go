@@ -33,6 +33,21 @@ func capture(t *testing.T, r *Runner, script string, max int64) (Captured, strin
 	return got, string(out), nil
 }
 
+// TestCapture_closed: the memory of an output that was closed is another's, and cannot be read.
+func TestCapture_closed(t *testing.T) {
+	var r Runner
+	defer r.Close()
+	for _, word := range []string{"a", "b"} {
+		got, out, err := capture(t, &r, "yes "+word+" | head -c 200000", MemoryBytes)
+		if err != nil || out != strings.Repeat(word+"\n", 100_000) {
+			t.Fatalf("lines of %s: got %d other bytes, %v", word, len(out), err)
+		}
+		if _, err := got.Output.ReadAt(make([]byte, 1), 0); !errors.Is(err, os.ErrClosed) {
+			t.Errorf("a read after Close: got %v, want %v", err, os.ErrClosed)
+		}
+	}
+}
+
 func TestCapture(t *testing.T) {
 	var r Runner
 	defer r.Close()
