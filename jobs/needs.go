@@ -23,11 +23,15 @@ const (
 	MaxTimeout = 30 * 24 * time.Hour
 )
 
+// NoArch is the architecture of a job that no worker fits, whatever it has. Such a job is
+// leased only by its ID or when it is submitted: only its submitter has what it takes.
+const NoArch = "none"
+
 // archs are the architectures that a job may need. The place of each is part of Class, so
 // new ones come last.
-var archs = []string{"", "amd64", "arm64", "386", "arm", "riscv64", "ppc64le", "s390x", "loong64", "ppc64", "mips64le", "mips64", "mipsle", "mips"}
+var archs = []string{"", "amd64", "arm64", "386", "arm", "riscv64", "ppc64le", "s390x", "loong64", "ppc64", "mips64le", "mips64", "mipsle", "mips", NoArch}
 
-// CheckArch returns an *Error unless arch is "" or the name of an architecture.
+// CheckArch returns an *Error unless arch is "", NoArch or the name of an architecture.
 func CheckArch(where, arch string) error {
 	if slices.Contains(archs, arch) {
 		return nil
@@ -84,6 +88,9 @@ func memoryClass(n int64) int {
 // memory. What is 0 or "" has no limit.
 func (n Needs) Fits(c Class) bool {
 	arch, cores, memory := int(c>>(coreBits+memoryBits)), int(c>>memoryBits)&(1<<coreBits-1)+1, int(c)&(1<<memoryBits-1)
+	if arch < len(archs) && archs[arch] == NoArch {
+		return false
+	}
 	return (arch == 0 || n.Arch == "" || arch < len(archs) && archs[arch] == n.Arch) &&
 		(n.Cores == 0 || cores <= n.Cores) &&
 		(n.Memory == 0 || memory <= memoryClass(n.Memory))
