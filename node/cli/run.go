@@ -39,8 +39,8 @@ const runName = "run"
 func (p *program) runCommand() *cli.Command {
 	return &cli.Command{
 		Name: runName, Usage: "run a command over files or lines, on all cores, and go on where it was after a crash", ArgsUsage: "[FILE...] -- COMMAND [ARG...]",
-		Description: "Runs the command once for each file, which is its standard input, and prints the outputs\n" +
-			"in the order of the files. With a placeholder in the command the program gets the name\n" +
+		Description: "Runs the command once for each file or line, which is its standard input, and prints the\n" +
+			"outputs in their order. With a placeholder in the command the program gets the name\n" +
 			"instead, and an empty input: {} the file, {.} without its extension, {/} without its\n" +
 			"folder, {//} its folder, {/.} without both, {#} its number.\n\n" +
 			"  workmanager run *.wav --out '{.}.mp3' -- ffmpeg -i - -f mp3 -\n" +
@@ -127,6 +127,7 @@ func (p *program) run(c *cli.Context) error {
 		With: c.Generic("with").(*fileNames).list, Env: c.StringSlice("env"), Elsewhere: elsewhere, Detach: c.Bool("detach"),
 	}
 	if lines {
+		cfg.Lists = files
 		cfg.Inputs = func(yield func(run.Input) bool) error { return p.eachLine(c.Context, files, yield) }
 	} else {
 		cfg.Inputs = func(yield func(run.Input) bool) error {
@@ -162,7 +163,7 @@ func (p *program) run(c *cli.Context) error {
 	debug.SetMemoryLimit(runMemory)
 	screen := p.runScreen(c, &cfg, files)
 	cfg.Started, cfg.Stopped, cfg.Ended, cfg.Stays = screen.started, screen.stopped, screen.ended, screen.stays
-	cfg.Waits = screen.waits
+	cfg.Waits, cfg.Sent = screen.waits, screen.sent
 	sum, err := run.Run(c.Context, cfg)
 	return screen.end(sum, err)
 }
@@ -210,13 +211,17 @@ func (p *program) eachLine(ctx context.Context, files []string, yield func(run.I
 	n := 0
 	read := func(r io.Reader) (more bool, err error) {
 		in := bufio.NewReaderSize(r, 64<<10)
-		if head, _ := in.Peek(4); jobs.UTF16(head) != nil { // what '>' writes in PowerShell
+		head, _ := in.Peek(2) // no more: a short first line must not wait for the second
+		if string(head) == "\xEF\xBB" {
+			head, _ = in.Peek(3) // an error comes again
+		}
+		if jobs.UTF16(head) != nil { // what '>' writes in PowerShell
 			all, err := io.ReadAll(in)
 			if err != nil {
 				return false, err
 			}
 			in = bufio.NewReader(strings.NewReader(string(jobs.Text(all))))
-		} else if string(head[:min(len(head), 3)]) == "\xEF\xBB\xBF" {
+		} else if string(head) == "\xEF\xBB\xBF" {
 			_, _ = in.Discard(3) // they are there
 		}
 		for {

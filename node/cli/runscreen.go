@@ -130,6 +130,17 @@ func (s *runScreen) stopped(in run.Input) {
 	s.count.stop(in, now)
 }
 
+// sent is told of the files that leave this machine with each job.
+func (s *runScreen) sent(files []client.TaskFile) {
+	var names []string
+	for _, f := range files {
+		names = append(names, brief(f.Path, 100))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.told = append(s.told, "sent along: "+strings.Join(names, ", "))
+}
+
 // stays is told of each job that is done here though the run is shared.
 func (s *runScreen) stays(in run.Input, why string) {
 	s.mu.Lock()

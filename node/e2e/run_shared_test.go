@@ -121,8 +121,11 @@ func TestRun_elsewhere(t *testing.T) {
 	}
 	launch(t, "worker", "env", "WORKMANAGER_TOKEN="+clients["alice"].Token, binary, "worker", "--programs",
 		"--node", "https://"+n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--cores", "1", "--log-format", "text")
-	if cmd, out, log := line("tool", "--elsewhere", "--with", "lib/words", "--", "ls", "lib"); cmd.Run() != nil || out.String() != "words\n" {
+	if cmd, out, log := line("tool", "--elsewhere", "--with", "lib/words", "--", "ls", "lib"); cmd.Run() != nil || out.String() != "words\n" || !strings.Contains(log.String(), "sent along: lib/words\n") {
 		t.Errorf("a folder: %s%s", out, log)
+	}
+	if cmd, out, log := line("--lines", "lib/words", "--elsewhere", "--", "cat"); cmd.Run() != nil || out.String() != "words\n" {
+		t.Errorf("a line as the input: %s%s", out, log)
 	}
 	if cmd, _, log := line("tool", "--elsewhere", "--max-output", "5", "--", "cat"); cmd.Run() == nil || !strings.Contains(log.String(), "it has more than 5 bytes") {
 		t.Errorf("a large output: %s", log)

@@ -229,11 +229,11 @@ func TestRun_interruptedInput(t *testing.T) {
 	}
 	timer := time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }) // it may be done
 	defer timer.Stop()
-	if _, err := fmt.Fprintln(lines, "begun"); err != nil {
+	if _, err := fmt.Fprintln(lines, "1"); err != nil { // shorter than a byte order mark
 		t.Fatal(err)
 	}
 	poll(t, 10*time.Second, "the first line is done", func() string {
-		if _, err := os.Stat(filepath.Join(r.dir, "begun")); err != nil {
+		if _, err := os.Stat(filepath.Join(r.dir, "1")); err != nil {
 			return err.Error()
 		}
 		return ""

@@ -1,12 +1,14 @@
 package run
 
 import (
+	"crypto/sha256"
 	"fmt"
+	"io"
 	"os"
-	"path/filepath"
 	"strconv"
 	"sync/atomic"
 	"time"
+
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 )
@@ -55,7 +57,11 @@ func (r *run) prepare(in Input) (j *job, wrong error) {
 		if info.Mode().Type() == os.ModeNamedPipe { // it could be read once only, and may never have a writer
 			return j, fmt.Errorf("%s is a pipe: write what comes from it into a file first", in.Name)
 		}
-		parts = append(parts, strconv.FormatInt(info.Size(), 10), strconv.FormatInt(info.ModTime().UnixNano(), 10))
+		version, err := r.version(in.Name, info)
+		if err != nil {
+			return j, fmt.Errorf("read the input: %w", err)
+		}
+		parts = append(parts, strconv.FormatInt(info.Size(), 10), version)
 	}
 	j.key = "run-" + identity(parts...)
 	if r.Out != "" {
@@ -63,13 +69,20 @@ func (r *run) prepare(in Input) (j *job, wrong error) {
 		if err != nil {
 			return j, err
 		}
-		if other, taken := r.targets[r.full(name)]; taken {
+		full := r.resolve(name)
+		if in.Line && !below(full, r.folder) {
+			return j, fmt.Errorf("--out %s gives %q for the line %q: a link leads outside the current folder", r.Out, name, in.Name)
+		}
+		if r.sources[full] {
+			return j, fmt.Errorf("--out %s gives %q for %q, and that is an input, too", r.Out, name, in.Name)
+		}
+		if other, taken := r.targets[full]; taken {
 			return j, fmt.Errorf("--out %s gives %q for both %q and %q", r.Out, name, other, in.Name)
 		}
 		if !in.Line && sameFile(name, in.Name) {
 			return j, fmt.Errorf("--out %s gives %q, which is the input itself", r.Out, name)
 		}
-		r.targets[r.full(name)], j.target = in.Name, name
+		r.targets[full], j.target = in.Name, name
 	}
 	return j, nil
 }
@@ -82,12 +95,20 @@ func (j *job) begin() {
 	}
 }
 
-// full is the one name of a file from the root.
-func (r *run) full(name string) string {
-	if filepath.IsAbs(name) {
-		return filepath.Clean(name)
+// version tells an input from what it was at another time. With a key that is by its content:
+// each machine may have a copy of its own, made at another time.
+func (r *run) version(name string, info os.FileInfo) (string, error) {
+	if checking := r.name == ""; r.Key == "" || checking || !info.Mode().IsRegular() {
+		return strconv.FormatInt(info.ModTime().UnixNano(), 10), nil
 	}
-	return filepath.Join(r.folder, name)
+	f, err := os.Open(name)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	h := sha256.New()
+	_, err = io.Copy(h, f)
+	return string(h.Sum(nil)), err
 }
 
 func sameFile(a, b string) bool {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+
 	"workmanager/jobs/command"
 )
 
@@ -13,15 +14,15 @@ import (
 func (r *run) keep(j *job, out *command.Output) error {
 	if j.target != "" {
 		defer out.Close()
-		err := writeFile(j.target, j.key, out)
+		err := r.write(j, out)
 		j.there = err == nil
 		return err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch small := out.Bytes != nil; {
-	case small && r.kept+j.bytes <= keptAll:
-		r.kept += j.bytes
+	case small && r.kept+int64(cap(out.Bytes)) <= keptAll:
+		r.kept += int64(cap(out.Bytes))
 	case !small && r.files < keptFiles:
 		r.files++
 	default:
@@ -40,7 +41,7 @@ func (r *run) forget(j *job) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if j.output.Bytes != nil {
-		r.kept -= j.bytes
+		r.kept -= int64(cap(j.output.Bytes))
 	} else {
 		r.files--
 	}
@@ -53,7 +54,8 @@ func (r *run) end(j *job, err error) {
 	if err == nil && j.target != "" && !j.there && !r.Detach {
 		read, write := io.Pipe()
 		go func() { _ = write.CloseWithError(r.Client.Output(r.ctx, j.id, write)) }() // never fails
-		err = writeFile(j.target, j.key, read)
+		err = r.write(j, read)
+		_ = read.Close() // ends the download if that has failed
 	}
 	j.err = err
 	if !r.Detach { // else the IDs are told in the order of the inputs
@@ -134,9 +136,8 @@ func (r *run) settle() error {
 func (r *run) folders() []string {
 	var dirs []string
 	for name := range r.targets {
-		if dir := filepath.Dir(name); !slices.Contains(dirs, dir) {
-			dirs = append(dirs, dir)
-		}
+		dirs = append(dirs, filepath.Dir(name))
 	}
-	return dirs
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
 }

@@ -50,8 +50,9 @@ type Config struct {
 	Owner   string         // whatever makes the runs of two users or nodes differ
 	Command []string       // the program and its arguments, with placeholders
 	Inputs  func(yield func(Input) bool) error
-	Known   bool   // Inputs may be called again: all are checked before any is run
-	Kind    string // "" is the program's name
+	Known   bool     // Inputs may be called again: all are checked before any is run
+	Lists   []string // files that Inputs reads its lines from
+	Kind    string   // "" is the program's name
 	Label   string
 	Key     string // "" but for a run that is never done twice
 	Out     string // pattern of the files for the outputs; "" writes them to Stdout
@@ -84,6 +85,8 @@ type Config struct {
 	Ended            func(Result)
 	Stays            func(in Input, why string)
 	Waits            func(why string)
+	// Sent is called before them, with the files that travel with each job, if there are any.
+	Sent func(files []client.TaskFile)
 }
 
 // Result is how one job has ended.
@@ -111,13 +114,14 @@ type run struct {
 	ctx     context.Context //nolint:containedctx // of the one run
 	stop    context.CancelCauseFunc
 	path    string // of the program
-	folder  string // the current one
+	folder  string // the current one, without links
 	env     []string
 	state   *state // nil with a key
 	name    string // of the run's jobs
 	runners chan *command.Runner
 	null    *os.File          // standard input of programs without one
 	targets map[string]string // files of the outputs, and whose they are
+	sources map[string]bool   // files that are read besides the inputs: no output may replace one
 	seen    map[string]int    // how often each input came
 	pace    pace
 	ttl     time.Duration // of a lease without a word of this process
@@ -150,10 +154,17 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 		return Summary{}, err
 	}
 	folder, err := os.Getwd()
+	if err == nil {
+		folder, err = filepath.EvalSymlinks(folder)
+	}
 	if err != nil {
 		return Summary{}, fmt.Errorf("find the current folder: %w", err)
 	}
 	r := &run{Config: cfg, path: path, folder: folder, env: environment(), targets: map[string]string{}, seen: map[string]int{}, runners: make(chan *command.Runner, cfg.Jobs), sends: make(chan struct{}, sending)}
+	r.sources = map[string]bool{}
+	for _, name := range slices.Concat(cfg.Lists, cfg.With) {
+		r.sources[r.resolve(name)] = true
+	}
 	if cfg.Known {
 		if err := r.check(); err != nil {
 			return Summary{}, err
@@ -165,6 +176,9 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 		}
 		if why := r.baggage.stays; why != "" && cfg.Elsewhere {
 			return Summary{}, fmt.Errorf("nothing can be done elsewhere: %s", why)
+		}
+		if len(r.baggage.files) > 0 && cfg.Sent != nil {
+			cfg.Sent(r.baggage.files)
 		}
 	}
 	r.ttl = ownTTL
@@ -325,7 +339,7 @@ func (r *run) check() error {
 	})
 	if err == nil && wrong == nil && r.Out != "" {
 		err = r.Inputs(func(in Input) bool {
-			if other, taken := r.targets[r.full(in.Name)]; taken {
+			if other, taken := r.targets[r.resolve(in.Name)]; taken {
 				wrong = fmt.Errorf("--out %s gives %q for %q, and that is an input, too", r.Out, in.Name, other)
 			}
 			return wrong == nil

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"workmanager/jobs"
 	"workmanager/web/client"
 )
 
@@ -143,9 +144,11 @@ func architecture(name string) string {
 	return map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64", elf.EM_386: "386", elf.EM_ARM: "arm", elf.EM_RISCV: "riscv64"}[f.Machine]
 }
 
-// task returns a job as the node is told of it.
+// task returns a job as the node is told of it. It has neither input nor program, so no worker
+// may get it before equip has added them.
 func (r *run) task(j *job) client.Task {
 	t := client.Task{Kind: r.Kind, Name: clip(j.Name), Priority: r.Priority, Retries: r.Retries, Key: j.key}
+	t.Needs.Arch = jobs.NoArch
 	if r.Retries == 0 {
 		t.Retries = -1
 	}
@@ -181,6 +184,8 @@ func (r *run) equip(t *client.Task, j *job) (stays string, err error) {
 		}
 	case !j.Line:
 		t.Input = client.File(j.Name)
+	case !namesInput(r.Command):
+		t.Input = client.Bytes([]byte(j.Name + "\n"))
 	}
 	return "", nil
 }

@@ -42,6 +42,13 @@ func (r *run) do(j *job) error {
 	anew, try := false, 0
 	for {
 		v, lease, err := r.submit(t)
+		if jobs.CodeOf(err) == jobs.CodeConflict && !r.Shared { // the same line has left it to others, by --detach
+			if stays, err := r.equip(&t, j); err != nil {
+				return err
+			} else if stays == "" {
+				return r.share(j, t)
+			}
+		}
 		if err != nil {
 			return r.refused(err)
 		}
@@ -98,6 +105,9 @@ func (r *run) tooLarge(err error) error {
 // refused returns why the node did not take a job. If that concerns all of them it ends the
 // run.
 func (r *run) refused(err error) error {
+	if jobs.CodeOf(err) == jobs.CodeConflict {
+		return errOtherwise
+	}
 	_, ofFile := errors.AsType[*fs.PathError](err)
 	if code := jobs.CodeOf(err); !ofFile && code != jobs.CodeTooLarge && code != jobs.CodeInvalid && r.ctx.Err() == nil {
 		r.stop(err)
@@ -204,6 +214,8 @@ func (f final) Is(target error) bool { return target == client.ErrFinal }
 // errCancelled is for ever: a job that was withdrawn is not tried again.
 var errCancelled = errors.New("it was cancelled: another --label starts the run anew, with this job")
 
+var errOtherwise = errors.New("it was submitted before with another input, or to be done here only: give the line as it was, or start anew with another --label or --key")
+
 var errLost = errors.New("the job was cancelled, or nothing was heard of this process for too long")
 
 // execute runs the program of a job, when it is its turn if there is no runner yet.
@@ -238,6 +250,13 @@ func (r *run) execute(ctx context.Context, j *job, runner *command.Runner) (comm
 			return command.Captured{}, fmt.Errorf("read the input: %w", err)
 		}
 	}
+	if j.Line && !namesInput(r.Command) {
+		var err error
+		if stdin, err = pipeOf(j.Name + "\n"); err != nil {
+			return command.Captured{}, fmt.Errorf("give the program its line: %w", err)
+		}
+		defer stdin.Close()
+	}
 	r.busy.Add(1)
 	defer r.busy.Add(-1)
 	r.tell(r.Started, j)
@@ -267,6 +286,27 @@ func (r *run) execute(ctx context.Context, j *job, runner *command.Runner) (comm
 		why += ": " + line
 	}
 	return got, &client.Failed{Reason: why, Stderr: got.Stderr}
+}
+
+// pipeHolds is how many bytes any pipe takes without a reader.
+const pipeHolds = 512
+
+// pipeOf returns a pipe from which text is read. Closing it ends its writer.
+func pipeOf(text string) (*os.File, error) {
+	read, write, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	fill := func() {
+		_, _ = write.WriteString(text) // a program need not read it
+		_ = write.Close()              // likewise
+	}
+	if len(text) <= pipeHolds {
+		fill()
+	} else {
+		go fill()
+	}
+	return read, nil
 }
 
 // tell calls one of the functions that the run's caller gave.

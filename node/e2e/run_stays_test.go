@@ -1,0 +1,71 @@
+package e2e
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestRun_stays: a job whose input only its run has goes to no worker when it is handed back.
+func TestRun_stays(t *testing.T) {
+	t.Parallel()
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	r := runner{dir: t.TempDir(), state: t.TempDir()}
+	args := []string{"--node", "http://" + n.addr, "--lines", "--", "sh", "-c", "test -e begun || { touch begun; sleep 600; }; cat"}
+	first, _, _ := r.command(args...)
+	first.Stdin = strings.NewReader("a line\n")
+	if err := first.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = first.Process.Kill() }) // it may be done
+	poll(t, 20*time.Second, "the program runs", func() string {
+		if _, err := os.Stat(filepath.Join(r.dir, "begun")); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	if err := first.Process.Signal(os.Interrupt); err != nil {
+		t.Fatal(err)
+	}
+	_ = first.Wait() // it was interrupted
+	for _, has := range []string{"", "&arch=amd64", "&arch=none"} {
+		n.must(http.StatusNoContent, "POST", "/v1/work/sh?wait=0s"+has, nil)
+	}
+	away, _, log := r.command(append([]string{"--detach"}, args...)...)
+	away.Stdin = strings.NewReader("a line\n")
+	if err := away.Run(); err == nil || !strings.Contains(log.String(), "to be done here only") {
+		t.Errorf("the same line with --detach: %v\n%s", err, log)
+	}
+	again, out, log := r.command(args...)
+	again.Stdin = strings.NewReader("a line\n")
+	if err := again.Run(); err != nil || out.String() != "a line\n" {
+		t.Errorf("the same line again: %v, %q\n%s", err, out, log)
+	}
+	n.stop()
+}
+
+// TestRun_collects: at a node without tokens, too, the line without --detach takes the outputs.
+func TestRun_collects(t *testing.T) {
+	t.Parallel()
+	n := start(t, t.TempDir(), nil, "--workers", "0")
+	r := runner{dir: t.TempDir(), state: t.TempDir()}
+	line := func(flags ...string) string {
+		cmd, out, log := r.command(append(flags, "--node", "http://"+n.addr, "--lines", "--", "cat")...)
+		cmd.Stdin = strings.NewReader("a line\n")
+		if err := cmd.Run(); err != nil {
+			t.Fatalf("%q: %v\n%s", flags, err, log)
+		}
+		return out.String()
+	}
+	line("--detach")
+	const want = "of a worker"
+	lease, _ := n.take("cat", "")
+	n.must(http.StatusOK, "PUT", lease, strings.NewReader(want))
+	if got := line(); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	n.stop()
+}
