@@ -18,7 +18,10 @@ type Brief struct {
 	Output     int64 // bytes, of a completed job
 	OutputType string
 
-	needs []Content // see contents
+	Run    RunState
+	Stderr []byte // of the latest run; left out while a worker has the job
+
+	needs []Content // the input first; see Read
 }
 
 // NewBrief returns the brief of an order.
@@ -100,6 +103,24 @@ func (b *Brief) Sums() (input, files []byte, err error) {
 	return input, files, nil
 }
 
+// Inputs returns the input and the files of the job, each once, but for empty ones.
+func (b *Brief) Inputs() []Content { return b.needs }
+
+// ExtraBytes returns about how much larger the row is than that of a plain chain.
+func (r *Row) ExtraBytes() int {
+	n := len(r.Job.Rungs)
+	if b := r.Brief; b != nil {
+		n += len(b.Action) + len(b.Stderr) + len(b.Name)
+		for i := range b.Run.Tries {
+			n += len(b.Run.Tries[i].Error)
+		}
+	}
+	for _, c := range r.Small {
+		n += len(c)
+	}
+	return n
+}
+
 // Contents returns the contents that the row names: those without which it is not true. An
 // open job needs its input and files, a completed one its output, and others nothing.
 func (r *Row) Contents() []Content {
@@ -151,9 +172,10 @@ func mergeBriefs(a, b *Row, m *Job) *Brief {
 	return &out
 }
 
-// cmpBriefs orders the briefs of one work by what its submitter has chosen besides it.
+// cmpBriefs orders the briefs of one work by their runs, and then by what its submitter has
+// chosen besides it.
 func cmpBriefs(a, b *Brief) int {
-	return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.Retries, b.Retries), cmp.Compare(a.Needs.Cores, b.Needs.Cores),
+	return cmp.Or(a.Run.compare(&b.Run), strings.Compare(a.Name, b.Name), cmp.Compare(a.Retries, b.Retries), cmp.Compare(a.Needs.Cores, b.Needs.Cores),
 		cmp.Compare(a.Needs.Memory, b.Needs.Memory), cmp.Compare(a.Needs.Timeout, b.Needs.Timeout), strings.Compare(a.Needs.Arch, b.Needs.Arch), cmp.Compare(a.Input, b.Input))
 }
 

@@ -12,9 +12,10 @@ import (
 // Row is a job's row as it travels between the nodes.
 type Row struct {
 	Job   Job
-	LSeq  LSeq   // at the sender
-	Ext   []byte // fields that this release does not know, kept verbatim
-	Brief *Brief // of a job of a kind
+	LSeq  LSeq     // at the sender
+	Ext   []byte   // fields that this release does not know, kept verbatim
+	Brief *Brief   // of a job of a kind
+	Small [][]byte // small contents that it names: they need not be fetched
 }
 
 // Cursor is how far a node has read its peer's feed: up to At and, during a

@@ -167,7 +167,8 @@ type View struct {
 	Rate       float64 // iterations a second, 0 if not known
 	Worker     string  // the holder of the lease
 	Durability Durability
-	Task       *Task // of a job of a kind, nil for a chain
+	Task       *Task  // of a job of a kind, nil for a chain
+	Arriving   string // the node from which a content of it is still on its way here
 }
 
 // State returns the state shown.

@@ -129,7 +129,7 @@ func (j Job) Complete(v Value, now time.Time) (Job, bool) {
 		return j, false
 	}
 	j = j.end(Completed, now)
-	j.Result, j.Err = v, ""
+	j.Result, j.Err, j.Missing = v, "", false
 	return j, true
 }
 

@@ -208,10 +208,13 @@ type Task struct {
 	Expired    bool    `json:"expired,omitempty"`  // the output is not kept any more
 	Retries    int     `json:"retries,omitempty"`  // how often a failure is tried again
 	Failures   int     `json:"failures,omitempty"` // since it was submitted, or retried by hand
-	Returned   bool    `json:"returned,omitempty"` // the latest worker has given the job back, so its lease is over for good
+	Returned   bool    `json:"returned,omitempty"` // the latest worker has had its last word, so its lease is over for good
 	Done       float64 `json:"done,omitempty"`     // of the present run, 0 to 1, as its worker says
 	Needs      Needs   `json:"needs,omitzero"`
 	Tries      []Try   `json:"tries,omitempty"` // the latest runs that have ended, the oldest first
+
+	Revision int    `json:"revision,omitempty"` // how often its RunState has changed
+	By       string `json:"by,omitempty"`       // the node that changed it last
 
 	Action []byte `json:"-"` // canonical JSON
 
@@ -261,7 +264,12 @@ func (t Task) end(now time.Time, why string, lost bool) Task {
 // Complete records that the present run gave the output.
 func (t Task) Complete(now time.Time, out Content, mediaType string) Task {
 	t = t.end(now, "", false)
-	t.Phase, t.Output, t.OutputType = Over, out, mediaType
+	return t.CompleteLate(out, mediaType)
+}
+
+// CompleteLate records the output of a run that was given up.
+func (t Task) CompleteLate(out Content, mediaType string) Task {
+	t.Phase, t.Returned, t.Output, t.OutputType = Over, true, out, clip(mediaType, MaxNameBytes)
 	return t
 }
 

@@ -1,6 +1,9 @@
 package jobs
 
-import "io"
+import (
+	"io"
+	"time"
+)
 
 // A node takes a version of a job from its peer only when the contents that it names are
 // here. Until then the version is parked, beside the row in effect, and the node asks the
@@ -14,6 +17,38 @@ type Want struct {
 	Boot ID   // of the peer when it sent the version
 	LSeq LSeq // its number there
 }
+
+// SizeClasses is how many classes of size are fetched side by side: a large content holds up
+// no small one, and small ones do not keep it waiting for ever.
+const SizeClasses = 3
+
+// SizeClass returns the class of a content, the smallest first.
+func (w Want) SizeClass() int {
+	switch {
+	case w.Size <= 256<<10:
+		return 0
+	case w.Size <= 8<<20:
+		return 1
+	}
+	return 2
+}
+
+// Parking sums up the parked versions of a node. A job gets a number when it is parked, and
+// keeps it when a newer version takes the place of that one.
+type Parking struct {
+	Jobs  int
+	Bytes int64  // that are asked for
+	Next  uint64 // number to be given
+
+	// Of the job that has been parked for the longest time:
+	Oldest uint64
+	Since  time.Time
+	Boot   ID   // of the peer
+	From   LSeq // of its first parked version there
+}
+
+// Any reports whether a version is parked.
+func (p Parking) Any() bool { return p.Jobs > 0 }
 
 // Offer is the peer's answer: the bytes, or what the job has become meanwhile, or neither,
 // since it has none of them.

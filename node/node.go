@@ -131,7 +131,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		Peer: peersync.Config{
 			Node: cfg.Name, Cluster: cfg.Cluster, Join: cfg.Join, API: cfg.Advertise, Muted: cfg.GossipMuted,
 			Retention: cfg.Retention, CompareInterval: cfg.CompareInterval, Now: parts.Now, Log: parts.Log,
-			GossipKeys: n.keys.Gossip(), Dial: n.keys.Dialer(), Single: n.single,
+			GossipKeys: n.keys.Gossip(), Dial: n.keys.Dialer(),
 		},
 		TLS: n.keys != nil, CheckpointInterval: cfg.CheckpointInterval, AuditRate: cfg.AuditRate,
 		CacheEntries: cfg.CacheEntries, CacheApart: cfg.Clients == ClientsOwn,
@@ -140,7 +140,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		return nil, errors.Join(err, n.listener.Close(), st.Close())
 	}
 	n.pair, n.stepped = n.queue.Pair(), n.queue.SteppedAt
-	n.tasks = tasks.New(tasks.Config{Store: st, Alone: n.alone, Job: n.queue.Job, Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, Now: parts.Now, Log: parts.Log})
+	n.tasks = tasks.New(tasks.Config{Store: st, Queue: n.queue, Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, Now: parts.Now, Log: parts.Log})
 	deps := fleet.Deps{
 		Node: cfg.Name, Cluster: cfg.Cluster, DataDir: cfg.DataDir, URL: n.ownURL(cfg.Advertise), Advertise: cfg.Advertise,
 		CAFile: cmp.Or(cfg.Keys.CA, filepath.Join(cfg.Keys.Dir, keys.CAFile)), Keys: n.keys, Programs: n.programs,
@@ -217,22 +217,6 @@ func listen(addr string) (net.Listener, error) {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
-}
-
-// single returns why this node may have no peer, "" if it may.
-func (n *Node) single() string {
-	if len(n.store.Kinds()) > 0 {
-		return "it keeps jobs of kinds, which are on one node only; run it without --join and --gossip, or let them end and expire first"
-	}
-	return ""
-}
-
-// alone returns why this node may not keep jobs of kinds, nil if it may.
-func (n *Node) alone() error {
-	if n.pair.Paired() {
-		return jobs.Errorf(jobs.CodeUnavailable, "this node has a peer, and jobs of kinds are kept by a single node only: submit them to one without a peer")
-	}
-	return nil
 }
 
 // openKeys reads the keys, if there are any, and warns of a node that is open to others

@@ -28,12 +28,37 @@ func (e *Engine) await(ctx context.Context, w *Wait, patience time.Duration) {
 	if patience == 0 {
 		return
 	}
-	timer := time.NewTimer(patience)
+	if outlasts(ctx, w, patience) && outlasts(ctx, w, e.contentPatience(w)) {
+		e.timedOut(w)
+	}
+}
+
+// outlasts reports whether a wait is still open after d.
+func outlasts(ctx context.Context, w *Wait, d time.Duration) bool {
+	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-w.done:
 	case <-timer.C:
-		e.timedOut(w)
+		return true
 	case <-ctx.Done():
 	}
+	return false
+}
+
+// contentPatience returns how much longer a write waits for its contents: one more round, and
+// their way.
+func (e *Engine) contentPatience(w *Wait) time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	var bytes int64
+	for i := range w.items {
+		if it := &w.items[i]; !it.ended {
+			bytes += it.bytes
+		}
+	}
+	if bytes == 0 {
+		return 0
+	}
+	return min(e.cfg.AckTimeout+travelTime(bytes), maxContentPatience)
 }

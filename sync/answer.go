@@ -3,6 +3,7 @@ package sync
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"workmanager/jobs"
 )
@@ -20,20 +21,17 @@ func (e *Engine) checkIdentity(id Identity) *Refusal {
 		return &Refusal{RefusedSameStore, fmt.Sprintf("node %s has a copy of the data directory of %s: two nodes must not begin from one; empty one of the two", id.Node, e.cfg.Node)}
 	case id.Node == e.cfg.Node:
 		return &Refusal{RefusedSameNode, fmt.Sprintf("two nodes are named %s: give one another --name", id.Node)}
-	case e.single() != "":
-		return &Refusal{RefusedKinds, fmt.Sprintf("node %s can have no peer: %s", e.cfg.Node, e.single())}
+	case id.ProtoMax < protoContents && e.held != nil && e.held.KeepsKinds():
+		return e.tooOld(id)
 	case known != "" && id.Node != known:
 		return &Refusal{RefusedStranger, fmt.Sprintf("node %s has node %s as its peer; %s is a third", e.cfg.Node, known, id.Node)}
 	}
 	return nil
 }
 
-// single returns why this node may have no peer, "" if it may.
-func (e *Engine) single() string {
-	if e.cfg.Single == nil {
-		return ""
-	}
-	return e.cfg.Single()
+// tooOld refuses a node that would take jobs of kinds for chains.
+func (e *Engine) tooOld(id Identity) *Refusal {
+	return &Refusal{RefusedKinds, fmt.Sprintf("node %s keeps jobs of kinds, which the release of node %s does not know: upgrade %[2]s", e.cfg.Node, id.Node)}
 }
 
 // storePeer stores a node that was admitted as the peer, if there was none.
@@ -76,7 +74,7 @@ func (e *Engine) recordRequest(ctx context.Context, req Request) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	was := e.state.session
-	e.peer.skew = req.Now.Sub(now)
+	e.peer.skew, e.peer.parkedFrom = req.Now.Sub(now), req.ParkedFrom
 	if e.newsFor != req.Boot { // after a restart it may lack what came from its last start
 		e.newsFor, e.news = req.Boot, e.tail.last
 	}
@@ -126,6 +124,9 @@ func (e *Engine) read(ctx context.Context, req Request) (Reply, error) {
 		if c, err = e.store.Feed(ctx, q); err != nil {
 			return Reply{}, fmt.Errorf("read the feed for node %s: %w", req.Node, err)
 		}
+	}
+	if req.ProtoMax < protoContents && slices.ContainsFunc(c.Rows, func(r jobs.Row) bool { return r.Job.Kind != "" }) { // the first came while it waited
+		return Reply{}, e.refuse(e.tooOld(req.Identity))
 	}
 	r := Reply{Hello: e.hello(), Rows: c.Rows, End: End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,
 		More: c.More, RCov: c.RCov, HasRCov: c.HasRCov}}
@@ -178,6 +179,6 @@ func (e *Engine) hello() Hello {
 	h := Hello{Identity: e.me, Head: e.store.Head(), Floor: floor, Promise: promise, Now: e.now(), Load: e.loadOf()}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	h.Complete = e.state.complete
+	h.Complete = e.whole()
 	return h
 }

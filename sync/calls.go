@@ -147,7 +147,7 @@ func (e *Engine) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) 
 	if err != nil {
 		return jobs.View{}, false, err
 	}
-	v, err := f.view()
+	v, err := f.view(e.now())
 	if err != nil || v.ID != id {
 		return jobs.View{}, false, fmt.Errorf("%w: %w", ErrNoPeer, errGarbage)
 	}
@@ -156,14 +156,20 @@ func (e *Engine) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) 
 
 // onWire returns a job for the wire, with few of its kept checkpoints: callers
 // want its progress, and often.
-func onWire(v jobs.View) foundJob {
+func onWire(v jobs.View, now time.Time) foundJob {
 	v.Rungs = v.Rungs.First(fewRungs)
-	return foundJob{Row: appendRowFields(nil, &jobs.Row{Job: v.Job}), Leased: v.Leased, Done: v.Done, Rate: v.Rate, Worker: v.Worker}
+	row := jobs.Row{Job: v.Job}
+	if v.Task != nil {
+		row.Brief = v.Task.Brief(now)
+	}
+	return foundJob{Row: appendRowFields(nil, &row), Leased: v.Leased, Done: v.Done, Rate: v.Rate, Worker: v.Worker}
 }
 
-func (f foundJob) view() (jobs.View, error) {
+func (f foundJob) view(now time.Time) (jobs.View, error) {
 	row, err := decodeRow(f.Row)
-	return jobs.View{Job: row.Job, Leased: f.Leased, Done: f.Done, Rate: f.Rate, Worker: f.Worker}, err
+	v := row.View(now)
+	v.Leased, v.Done, v.Rate, v.Worker = f.Leased, f.Done, f.Rate, f.Worker
+	return v, err
 }
 
 func (e *Engine) serveFind(w http.ResponseWriter, r *http.Request) {
@@ -185,7 +191,7 @@ func (e *Engine) serveFind(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "not here", http.StatusNotFound)
 		return
 	}
-	body, _ := json.Marshal(onWire(v)) // plain fields never fail
+	body, _ := json.Marshal(onWire(v, e.now())) // plain fields never fail
 	writeBody(w, body)
 }
 

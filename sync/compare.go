@@ -93,6 +93,9 @@ func (e *Engine) settled(now time.Time, age time.Duration, floor int64) (jobs.Se
 		return jobs.Settled{}, false
 	}
 	of := jobs.Settled{Upto: min(e.minute.before(old), e.state.theirs.At), Floor: mine}
+	if from := e.peer.parkedFrom; from > 0 { // later ones may differ until their contents are there
+		of.Upto = min(of.Upto, from-1)
+	}
 	if asked := time.UnixMicro(floor).UTC(); floor > 0 && asked.After(mine) {
 		of.Floor = asked
 	}

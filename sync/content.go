@@ -3,23 +3,38 @@ package sync
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
 	"workmanager/jobs"
 )
 
-// Contents travel beside the feed: a node asks for what its parked versions lack, the
-// smallest first, so that a large one holds up no others.
+// Large contents travel beside the feed: a node asks for what its parked versions lack.
 
 const (
-	contentLanes = 4 // contents that are fetched at once
 	mediaContent = "application/octet-stream"
+	// contentRate is the bytes a second that are expected of network and disk together.
+	contentRate = 16 << 20
+	// contentTimeout is for how long a transfer may stand still, beside the time to check
+	// or to sync all of it.
+	contentTimeout = 5 * time.Second
+	// maxContentPatience keeps the answer to a write within the time that clients give it.
+	maxContentPatience = 8 * time.Second
 )
+
+// contentsAtOnce is how many of each class of size are fetched side by side.
+var contentsAtOnce = [jobs.SizeClasses]int{16, 8, 2}
+
+var contentBuffers = sync.Pool{New: func() any { return new([256 << 10]byte) }}
+
+func travelTime(bytes int64) time.Duration {
+	return time.Duration(float64(bytes) / contentRate * float64(time.Second))
+}
 
 // wireWant asks for a content.
 type wireWant struct {
@@ -56,8 +71,11 @@ func (e *Engine) serveContent(w http.ResponseWriter, r *http.Request) {
 	case offer.Body != nil:
 		defer offer.Body.Close() //nolint:errcheck // it was only read
 		w.Header().Set("Content-Type", mediaContent)
+		w.Header().Set("Content-Length", strconv.FormatInt(in.Size, 10))
 		to := patientWriter{w, http.NewResponseController(w)}
-		if _, err := io.CopyBuffer(to, struct{ io.Reader }{offer.Body}, make([]byte, writePiece)); err != nil {
+		buf := contentBuffers.Get().(*[256 << 10]byte)
+		defer contentBuffers.Put(buf)
+		if _, err := io.CopyBuffer(to, struct{ io.Reader }{offer.Body}, buf[:]); err != nil {
 			panic(http.ErrAbortHandler) // what has arrived must not look complete
 		}
 	case offer.Row != nil:
@@ -75,7 +93,7 @@ type patientWriter struct {
 }
 
 func (p patientWriter) Write(b []byte) (int, error) {
-	_ = p.rc.SetWriteDeadline(time.Now().Add(writeTimeout)) // not supported over a pipe
+	_ = p.rc.SetWriteDeadline(time.Now().Add(6 * contentTimeout)) // not supported over a pipe
 	return p.w.Write(b)
 }
 
@@ -84,41 +102,42 @@ func (e *Engine) fetchContents(ctx context.Context) {
 	if e.held == nil {
 		return
 	}
-	var lanes sync.WaitGroup
-	defer lanes.Wait()
-	var mu sync.Mutex // guards under
-	under := map[jobs.Value]bool{}
-	t := time.NewTicker(stepInterval)
+	var all sync.WaitGroup
+	defer all.Wait()
+	var busy [jobs.SizeClasses]int
+	under, ended := map[jobs.Value]bool{}, make(chan jobs.Want)
+	t := time.NewTicker(roundsInterval)
 	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case want := <-ended:
+			busy[want.SizeClass()]--
+			delete(under, want.Sum)
+		case <-e.wire.wanted:
 		case <-t.C:
 		}
-		if !e.held.Parks() || !e.Connected() {
+		wants, err := e.held.Wants(ctx, 2*contentsAtOnce[0])
+		if err != nil || len(wants) == 0 || !e.Connected() { // of an error the store tells elsewhere
 			continue
 		}
-		wants, err := e.held.Wants(ctx, 4*contentLanes)
-		if err != nil {
-			continue // the store says so elsewhere
-		}
 		for _, want := range wants {
-			mu.Lock()
-			if under[want.Sum] || len(under) >= contentLanes {
-				mu.Unlock()
+			class := want.SizeClass()
+			if under[want.Sum] || busy[class] >= contentsAtOnce[class] {
 				continue
 			}
 			under[want.Sum] = true
-			mu.Unlock()
-			lanes.Go(func() {
+			busy[class]++
+			all.Go(func() {
 				if err := e.fetchContent(ctx, want); err != nil && ctx.Err() == nil {
 					e.warn("content", "an input or output of the peer was not fetched, will be tried again", "job", want.ID, "bytes", want.Size, "err", err)
 					e.pause(ctx, backoffMax)
 				}
-				mu.Lock()
-				defer mu.Unlock()
-				delete(under, want.Sum)
+				select {
+				case ended <- want:
+				case <-ctx.Done():
+				}
 			})
 		}
 	}
@@ -126,23 +145,49 @@ func (e *Engine) fetchContents(ctx context.Context) {
 
 // fetchContent asks the peer for a content once, and takes its answer.
 func (e *Engine) fetchContent(ctx context.Context, want jobs.Want) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	watchdog := time.AfterFunc(e.silence(), func() { cancel(errSilent) })
-	defer watchdog.Stop()
-	offer, err := e.askContent(ctx, want, func() { watchdog.Reset(e.silence()) })
+	offer, err := e.watchContent(ctx, want)
 	if err == nil {
 		var changed []jobs.Changed
-		changed, err = e.held.Got(ctx, want, offer)
-		e.TellEffects(changed)
+		if changed, err = e.held.Got(ctx, want, offer); err == nil {
+			e.TellEffects(changed)
+			signal(e.wire.fetched)
+		}
 	}
-	if cause := context.Cause(ctx); err != nil && errors.Is(cause, errSilent) {
-		return cause
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.peer.unfetched = ""; err != nil {
+		e.peer.unfetched = clipText(err.Error())
 	}
 	return err
 }
 
-func (e *Engine) askContent(ctx context.Context, want jobs.Want, heard func()) (jobs.Offer, error) {
+// Content opens a content of a job at the peer. The error is fs.ErrNotExist if the peer does
+// not have it.
+func (e *Engine) Content(ctx context.Context, id jobs.ID, c jobs.Content) (io.ReadCloser, error) {
+	if !e.Connected() {
+		return nil, ErrNoPeer
+	}
+	offer, err := e.watchContent(ctx, jobs.Want{ID: id, Sum: c.Sum, Size: c.Size})
+	if err == nil && offer.Body == nil {
+		err = fs.ErrNotExist
+	}
+	return offer.Body, err
+}
+
+// watchContent is askContent, but that it ends when the peer is silent, also in the body.
+func (e *Engine) watchContent(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	watchdog := time.AfterFunc(contentTimeout+travelTime(want.Size), func() { cancel(errSilent) })
+	offer, err := e.askContent(ctx, want)
+	watchdog.Stop()
+	if err != nil || offer.Body == nil {
+		cancel(nil)
+		return offer, err
+	}
+	return jobs.Offer{Body: watchedBody{offer.Body, watchdog, cancel}}, nil
+}
+
+func (e *Engine) askContent(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
 	addr := e.target()
 	if addr == "" {
 		return jobs.Offer{}, ErrNoPeer
@@ -157,9 +202,8 @@ func (e *Engine) askContent(ctx context.Context, want jobs.Want, heard func()) (
 	if err != nil {
 		return jobs.Offer{}, err
 	}
-	heard()
 	if resp.StatusCode == http.StatusOK && resp.Header.Get("Content-Type") == mediaContent {
-		return jobs.Offer{Body: heardBody{resp.Body, heard}}, nil // Got closes it
+		return jobs.Offer{Body: resp.Body}, nil
 	}
 	defer resp.Body.Close() //nolint:errcheck // it was only read
 	switch resp.StatusCode {
@@ -182,16 +226,20 @@ func (e *Engine) askContent(ctx context.Context, want jobs.Want, heard func()) (
 	return jobs.Offer{}, readRefusal(resp)
 }
 
-// heardBody calls heard when bytes come.
-type heardBody struct {
-	io.ReadCloser
-	heard func()
+// watchedBody bounds each read.
+type watchedBody struct {
+	body     io.ReadCloser
+	watchdog *time.Timer
+	cancel   context.CancelCauseFunc
 }
 
-func (b heardBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	if n > 0 {
-		b.heard()
-	}
-	return n, err
+func (b watchedBody) Read(p []byte) (int, error) {
+	b.watchdog.Reset(contentTimeout)
+	defer b.watchdog.Stop()
+	return b.body.Read(p)
+}
+
+func (b watchedBody) Close() error {
+	defer b.cancel(nil)
+	return b.body.Close()
 }

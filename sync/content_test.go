@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // fetchAll gets what a node lacks, and returns how many errors there were.
@@ -51,8 +52,8 @@ func TestContents(t *testing.T) {
 		t.Fatal(out, err)
 	}
 	p.feed()
-	if _, found, _ := p.b.Job(ctx, o.ID); found || !p.b.Parks() {
-		t.Fatalf("before its contents came, the job is there: %v; parked: %v", found, p.b.Parks())
+	if _, found, _ := p.b.Job(ctx, o.ID); found || !p.b.Parking().Any() {
+		t.Fatalf("before its contents came, the job is there: %v; parked: %v", found, p.b.Parking().Any())
 	}
 	p.spoil = func(path string, reply []byte) []byte {
 		if path == "/peer/content" {
@@ -60,12 +61,12 @@ func TestContents(t *testing.T) {
 		}
 		return reply
 	}
-	if failed := p.b.fetchAll(2); failed == 0 || !p.b.Parks() {
+	if failed := p.b.fetchAll(2); failed == 0 || !p.b.Parking().Any() {
 		t.Fatalf("half an answer was taken: %d errors", failed)
 	}
 	p.spoil = nil
-	if failed := p.b.fetchAll(3); failed > 0 || p.b.Parks() {
-		t.Fatalf("%d errors; parked: %v", failed, p.b.Parks())
+	if failed := p.b.fetchAll(3); failed > 0 || p.b.Parking().Any() {
+		t.Fatalf("%d errors; parked: %v", failed, p.b.Parking().Any())
 	}
 	here := func(n *comparedNode, open func(context.Context, jobs.Job) (jobs.File, error), want string) {
 		t.Helper()
@@ -85,7 +86,7 @@ func TestContents(t *testing.T) {
 	here(p.b, p.b.Input, input)
 
 	// The other node does the job.
-	l, err := p.b.LeaseTask(ctx, jobs.LeaseQuery{Kind: "k", Worker: "w", TTL: time.Minute}, func(jobs.Task) bool { return false })
+	l, err := p.b.LeaseTask(ctx, jobs.LeaseQuery{Kind: "k", Worker: "w", TTL: time.Minute}, func(jobs.ID, *jobs.Task) bool { return false })
 	if err != nil || l == nil {
 		t.Fatalf("leased %v, %v", l, err)
 	}
@@ -99,8 +100,8 @@ func TestContents(t *testing.T) {
 		t.Fatal(out, err)
 	}
 	p.feed()
-	if failed := p.a.fetchAll(1); failed > 0 || p.a.Parks() {
-		t.Fatalf("%d errors; parked: %v", failed, p.a.Parks())
+	if failed := p.a.fetchAll(1); failed > 0 || p.a.Parking().Any() {
+		t.Fatalf("%d errors; parked: %v", failed, p.a.Parking().Any())
 	}
 	here(p.a, p.a.Output, string(output))
 }
@@ -128,10 +129,104 @@ func TestContents_lost(t *testing.T) {
 	if err := p.b.SetPeer(ctx, "c", "", ""); err != nil {
 		t.Fatal(err)
 	}
-	if j, found, err := p.b.Job(ctx, jobs.ID{1}); err != nil || !found || !j.Missing || j.Rank != jobs.Failed || p.b.Parks() {
-		t.Fatalf("%+v, %v, %v; parked: %v", j, found, err, p.b.Parks())
+	if j, found, err := p.b.Job(ctx, jobs.ID{1}); err != nil || !found || !j.Missing || j.Rank != jobs.Failed || p.b.Parking().Any() {
+		t.Fatalf("%+v, %v, %v; parked: %v", j, found, err, p.b.Parking().Any())
 	}
 	if j := submit(p.b); j.Missing || j.Rank != jobs.Open {
 		t.Errorf("submitted again: %+v", j)
+	}
+}
+
+// submitKind submits a job of a kind with an input.
+func (n *comparedNode) submitKind(id jobs.ID, name, input string) {
+	n.p.t.Helper()
+	u, err := n.Upload(context.Background(), strings.NewReader(input), 1<<30)
+	if err != nil {
+		n.p.t.Fatal(err)
+	}
+	defer u.Release()
+	if _, err := n.Submit(context.Background(), []jobs.Order{{ID: id, Name: name, Action: jobs.Action{Kind: "k"}, Input: u}}); err != nil {
+		n.p.t.Fatal(err)
+	}
+}
+
+// TestContents_spoiled: wherever a transfer breaks off or has a wrong byte, nothing of it stays.
+func TestContents_spoiled(t *testing.T) {
+	p := newComparedPair(t)
+	const size = 4200
+	p.a.submitKind(jobs.ID{1}, "", strings.Repeat("x", size))
+	p.feed()
+	for at := size - 1; at >= 0; at -= tier.Of(221, 1) {
+		for how, spoil := range map[string]func(string, []byte) []byte{
+			"cut":     func(_ string, b []byte) []byte { return b[:at] },
+			"changed": func(_ string, b []byte) []byte { b[at]++; return b },
+		} {
+			p.spoil = spoil
+			failed := p.b.fetchAll(1)
+			if kept, _, _ := p.b.Contents(); failed != 1 || kept > 0 || !p.b.Parked(jobs.ID{1}) {
+				t.Fatalf("%s at byte %d: %d errors, %d bytes kept", how, at, failed, kept)
+			}
+		}
+	}
+	if p.spoil = nil; p.b.fetchAll(1) > 0 || p.b.Parked(jobs.ID{1}) {
+		t.Error("the whole content was not taken")
+	}
+}
+
+// TestContents_small: a small input comes with its row, whatever the job is called.
+func TestContents_small(t *testing.T) {
+	p := newComparedPair(t)
+	p.feed()
+	p.a.submitKind(jobs.ID{1}, strings.Repeat("\xe4", jobs.MaxNameBytes), "small")
+	if p.feed(); len(p.b.rows()) != 1 {
+		t.Errorf("the job is not in effect; parked: %+v", p.b.Parking())
+	}
+}
+
+// TestContents_keyOfChain: one key names a chain at one node and a job of a kind at the other.
+func TestContents_keyOfChain(t *testing.T) {
+	p := newComparedPair(t)
+	p.feed()
+	for i, v1 := range []jobs.Value{{0, 0, 1}, {0xff, 0xff}} { // it wins, it loses
+		id := jobs.ID{byte(1 + i)}
+		p.a.submitKind(id, "", "small")
+		if _, err := p.b.Enqueue(t.Context(), []jobs.Job{{ID: id, V1: v1, Iterations: 5}}); err != nil {
+			t.Fatal(err)
+		}
+		p.feed()
+		for _, n := range []*comparedNode{p.a, p.b} {
+			if _, isKind, err := n.Task(t.Context(), id); err != nil || isKind != (i == 1) || p.differences() > 0 {
+				t.Errorf("job %d at %s: of a kind %v, %d rows differ (%v)", i, n.name, isKind, p.differences(), err)
+			}
+		}
+	}
+}
+
+// TestContents_compared: a parked job is no difference, and a row that another program has
+// changed or deleted comes back with its input.
+func TestContents_compared(t *testing.T) {
+	for _, query := range []string{"UPDATE jobs SET priority = 5", "DELETE FROM jobs"} {
+		p := newComparedPair(t)
+		p.a.submitKind(jobs.ID{1}, "", strings.Repeat("x", 5000))
+		p.pass(3*p.interval, true)
+		if c := p.a.e.Peer().Counters; c.Repaired+c.Alarms > 0 {
+			t.Errorf("with a parked job: %+v", c)
+		}
+		p.b.fetchAll(1)
+		p.feed()
+		p.b.behind(query)
+		for range 6 {
+			p.pass(p.interval, true)
+			p.b.fetchAll(1)
+		}
+		j := p.b.rows()[jobs.ID{1}]
+		f, err := p.b.Input(t.Context(), j)
+		if err != nil {
+			t.Fatalf("after %s: %v\n%s", query, err, &p.b.log)
+		}
+		_ = f.Body.Close() // it was not read
+		if k := p.b.Kinds(); p.differences() > 0 || j.Priority != 0 || len(k) != 1 || k[0].Queued != 1 {
+			t.Errorf("after %s: %+v, counted as %+v", query, j, k)
+		}
 	}
 }

@@ -1,6 +1,12 @@
 package sync
 
-import "workmanager/jobs"
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"workmanager/jobs"
+)
 
 // A cursor says that rows are on the peer's disk, not that their contents are. So for rows
 // that name contents a node tells the peer, with each request, which are in effect here. A
@@ -8,7 +14,7 @@ import "workmanager/jobs"
 // local.
 
 // maxEffects bounds the rows of one request. The next has the others.
-const maxEffects = 64
+const maxEffects = maxChunkRows
 
 // effects are the rows to tell the peer of, numbered from first. Engine.mu guards it.
 type effects struct {
@@ -53,12 +59,77 @@ func (e *Engine) TellEffects(changed []jobs.Changed) {
 }
 
 // Whole reports whether this node has read its peer's feed to the end since its start, and has
-// the contents of all jobs in it: then it does not matter to a job on both disks which of them
-// is lost.
+// the contents of all jobs up to there: then it does not matter to a job on both disks which of
+// them is lost.
 func (e *Engine) Whole() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.state.complete && (e.held == nil || !e.held.Parks())
+	return e.whole()
+}
+
+func (e *Engine) whole() bool {
+	p := e.parking()
+	return e.state.complete && (!p.Any() || p.Oldest >= e.refillEnd)
+}
+
+func (e *Engine) parking() jobs.Parking {
+	if e.held == nil {
+		return jobs.Parking{}
+	}
+	return e.held.Parking()
+}
+
+// parkedFor returns how many jobs are parked here, and for how long the oldest is.
+func (e *Engine) parkedFor() (int64, time.Duration) {
+	p := e.parking()
+	if !p.Any() {
+		return 0, 0
+	}
+	return int64(p.Jobs), max(e.now().Sub(p.Since), 0)
+}
+
+// parkedFrom returns Request.ParkedFrom; mu is held.
+func (e *Engine) parkedFrom(c jobs.Cursor) jobs.LSeq {
+	switch p := e.parking(); {
+	case !p.Any():
+		return 0
+	case e.whole() && p.Boot == c.Boot: // then they were parked in the order of the feed
+		return max(p.From, 1)
+	}
+	return 1
+}
+
+// InEffect is Replicated for a row that names contents.
+func (e *Engine) InEffect(l jobs.LSeq) jobs.Durability {
+	d := e.Replicated(l)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if from := e.peer.parkedFrom; d.Both && from > 0 && l >= from {
+		return jobs.Durability{Reason: reasonContent}
+	}
+	return d
+}
+
+// announceEffects has the peer end this node's parked request when a content has come, until
+// ctx ends: the next request tells of it.
+func (e *Engine) announceEffects(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-e.wire.fetched:
+			_ = e.call(ctx, findTimeout, http.MethodPost, "/peer/wake", e.caller(), &struct{}{}) // else the request ends by itself
+		}
+	}
+}
+
+func (e *Engine) serveWake(w http.ResponseWriter, r *http.Request) {
+	serveCall(e, w, r, func(c *caller) caller { return *c }, func(context.Context, *caller) (any, error) {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.issueToken()
+		return struct{}{}, nil
+	})
 }
 
 // releaseEffects confirms rows that are in effect at the peer; mu is held.

@@ -29,8 +29,6 @@ type Config struct {
 	// Muted lets gossip find the peer and suppresses it from then on: for
 	// tests, which must all pass without it.
 	Muted bool
-	// Single returns why this node may have no peer, "" if it may; nil: it may.
-	Single func() string
 	// Retention is how long an ended job is kept.
 	Retention time.Duration
 	// CompareInterval is how often rows are compared for silent divergence.
@@ -66,13 +64,14 @@ type Host interface {
 // drives these; Run and Handler drive the same over HTTP. It is safe for
 // concurrent use, except that only one caller may follow (Ask and Take).
 type Engine struct {
-	cfg   Config
-	store Store
-	held  Contents // nil if the store keeps no contents
-	host  Host
-	now   func() time.Time
-	log   *slog.Logger
-	me    Identity
+	cfg        Config
+	store      Store
+	held       Contents // nil if the store keeps no contents
+	host       Host
+	dispatcher Dispatcher // nil until SetDispatcher
+	now        func() time.Time
+	log        *slog.Logger
+	me         Identity
 
 	gossip *gossip // nil without one
 	wire   network
@@ -93,6 +92,7 @@ type Engine struct {
 	compare    compareState
 	shared     shared // state of sharing quarantines
 	effects    effects
+	refillEnd  uint64 // jobs parked under a lower number came before the end of the peer's feed was read
 	twins      twins
 
 	fleetLast []byte    // the scheduler's data, as last sent
@@ -108,6 +108,7 @@ type peerView struct {
 	loadAt       time.Time
 	fleetAt      time.Time // when it last sent its scheduler's data
 	head         jobs.LSeq
+	parkedFrom   jobs.LSeq     // see Request
 	heads        marks         // past values of head
 	ackToken     uint64        // the newest ack token that it issued
 	ackTokenBoot jobs.ID       // its boot then
@@ -116,6 +117,7 @@ type peerView struct {
 	gossip       string        // address of its gossip
 	name         string        // name of the node at these addresses
 	addrStored   bool          // these are on the disk
+	unfetched    string        // why its last content did not come, "" if it did
 	refused      string        // why it rejects this node, "" if it does not
 }
 
@@ -243,6 +245,7 @@ const fleetInterval = time.Second
 // loadOf returns how busy this node is.
 func (e *Engine) loadOf() Load {
 	l := e.host.Load()
+	l.Parked, l.ParkedFor = e.parkedFor()
 	if l.Fleet == nil {
 		return l
 	}

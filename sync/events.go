@@ -163,7 +163,7 @@ func (o *outbox) put(changed []jobs.Changed, peer jobs.ID) (dropped int) {
 	defer o.mu.Unlock()
 	for i := range changed {
 		c := &changed[i]
-		if c.Via != (jobs.ID{}) && c.Via == peer || len(c.Job.Rungs) > maxPacket {
+		if c.Via != (jobs.ID{}) && c.Via == peer || len(c.Job.Rungs) > maxPacket || c.Job.Kind != "" {
 			continue
 		}
 		if _, ok := o.rows[c.Job.ID]; !ok {

@@ -30,11 +30,13 @@ const (
 
 // network is the network state of Run and Handler.
 type network struct {
-	client *http.Client
-	kick   chan struct{} // capacity 1: the peer is there, send a request now
-	stop   chan struct{} // closed when Run ends
-	copies chan packet
-	out    outbox
+	client  *http.Client
+	kick    chan struct{} // capacity 1: the peer is there, send a request now
+	wanted  chan struct{} // capacity 1: there may be a content to fetch
+	fetched chan struct{} // capacity 1: one has come, and the peer is to hear of it
+	stop    chan struct{} // closed when Run ends
+	copies  chan packet
+	out     outbox
 }
 
 // packet is one datagram of gossip.
@@ -46,20 +48,24 @@ type packet struct {
 func (w *network) init(e *Engine) {
 	dial := &net.Dialer{Timeout: dialTimeout, KeepAlive: 5 * time.Second}
 	w.client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, Transport: &http.Transport{
-		DialContext: dial.DialContext, MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute, DisableCompression: true,
+		DialContext: dial.DialContext, MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute, DisableCompression: true,
 		DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return e.cfg.Dial(ctx, addr, e.peerName())
 		},
 	}}
 	w.kick, w.stop = make(chan struct{}, 1), make(chan struct{})
+	w.wanted, w.fetched = make(chan struct{}, 1), make(chan struct{}, 1)
 	w.copies = make(chan packet, 256)
 	w.out.init()
 }
 
 // followNow makes the follower send a request at once.
-func (e *Engine) followNow() {
+func (e *Engine) followNow() { signal(e.wire.kick) }
+
+// signal wakes the loop that reads a channel of capacity 1.
+func signal(ch chan<- struct{}) {
 	select {
-	case e.wire.kick <- struct{}{}:
+	case ch <- struct{}{}:
 	default: // it is about to
 	}
 }
@@ -100,11 +106,11 @@ func (e *Engine) follow(ctx context.Context) {
 	empty := 0
 	for ctx.Err() == nil {
 		if addr := e.target(); addr != "" {
-			asked, before := e.now(), e.store.Reading().Cursor
+			asked, before, head := e.now(), e.store.Reading().Cursor, e.store.Head()
 			err := e.followOnce(ctx, addr)
 			if err == nil {
 				backoff = backoffMin
-				if e.store.Reading().Cursor != before || e.now().Sub(asked) >= stepInterval {
+				if e.store.Reading().Cursor != before || e.store.Head() != head || e.now().Sub(asked) >= stepInterval {
 					empty = 0
 				} else if empty++; empty > emptyReplies {
 					e.pause(ctx, backoffMin)

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"workmanager/jobs"
 )
 
-// No row records whether its job is leased: only its home knows.
+// No row records whether a chain is leased: only its home knows.
 
 // LeasedPage is leased jobs by their IDs: all up to Until, if there are more. A
 // page may have fewer than requested even then.
@@ -54,7 +55,7 @@ func (e *Engine) Leased(ctx context.Context, of []jobs.ID, after jobs.ID, most i
 	}
 	p := LeasedPage{Jobs: make([]jobs.View, len(r.Jobs)), Until: r.Until, More: r.More}
 	for i, f := range r.Jobs {
-		if p.Jobs[i], err = f.view(); err != nil {
+		if p.Jobs[i], err = f.view(e.now()); err != nil {
 			return LeasedPage{}, fmt.Errorf("%w: %w", ErrNoPeer, err)
 		}
 	}
@@ -71,9 +72,10 @@ func (e *Engine) serveLeased(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return nil, err
 		}
+		p.Jobs = slices.DeleteFunc(p.Jobs, func(v jobs.View) bool { return v.Kind != "" }) // their rows tell of it
 		out := leasedReply{Jobs: make([]foundJob, len(p.Jobs)), Until: p.Until, More: p.More}
 		for i, v := range p.Jobs {
-			out.Jobs[i] = onWire(v)
+			out.Jobs[i] = onWire(v, e.now())
 		}
 		return out, nil
 	})

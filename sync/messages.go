@@ -10,7 +10,9 @@ import (
 // number (wire_row.go and others) and a zero value that keeps the earlier meaning.
 const (
 	protoMin = 1
-	protoMax = 1
+	protoMax = protoContents
+	// protoContents is the first version with jobs of kinds.
+	protoContents = 2
 )
 
 // Identity identifies a node in every request and reply.
@@ -31,7 +33,7 @@ type Identity struct {
 type Request struct {
 	Identity
 	Cursor   jobs.Cursor
-	Complete bool      // the sender has read this feed to its end since its boot
+	Complete bool      // see Engine.Whole
 	Now      time.Time // the sender's clock, for display only
 	Ahead    bool      // sent while the previous chunk is being written
 	Durable  jobs.Cursor
@@ -41,10 +43,12 @@ type Request struct {
 	// since its last request that was answered. They end with the EffectsTo-th.
 	Effects   []jobs.Effect
 	EffectsTo uint64
-	Unlisted  bool // the sender's gossip does not list the receiver, which should join again
-	Wait      time.Duration
-	Rows      int
-	Bytes     int
+	// ParkedFrom is a number below which no row of this feed is parked at the sender; 0: none is.
+	ParkedFrom jobs.LSeq
+	Unlisted   bool // the sender's gossip does not list the receiver, which should join again
+	Wait       time.Duration
+	Rows       int
+	Bytes      int
 }
 
 // Confirmed returns the cursor that covers the rows on the sender's disk.
@@ -65,7 +69,7 @@ type Hello struct {
 	Now      time.Time
 	Reset    bool      // the cursor was not valid
 	LiveFrom jobs.LSeq // with Reset: new rows are above it, the backfill ends at it
-	Complete bool      // the replying node has read the sender's feed to its end since its boot
+	Complete bool      // see Engine.Whole
 	Load     Load
 }
 
@@ -81,6 +85,9 @@ type Load struct {
 	Arriving  int64  // jobs enqueued in 1,000 s
 	Incoming  int64  // iterations a second of the enqueued jobs
 	Fleet     []byte // the scheduler's shared data, nil if unchanged
+
+	Parked    int64         // jobs whose contents are on their way to it
+	ParkedFor time.Duration // the oldest of them
 }
 
 // Heartbeat is sent while a request is parked.
@@ -122,7 +129,7 @@ const (
 	RefusedStranger  = "stranger"   // a third node: this one has its peer
 	RefusedForgotten = "forgotten"  // of a member that the operator has forgotten
 	RefusedProto     = "proto"      // no common version of the protocol
-	RefusedKinds     = "kinds"      // it keeps jobs of kinds, which stay on one node
+	RefusedKinds     = "kinds"      // it keeps jobs of kinds, which the release of the other does not know
 	RefusedRound     = "round"      // a floor cannot be agreed now
 	RefusedStopping  = "stopping"
 	RefusedMalformed = "malformed"

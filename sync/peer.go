@@ -32,6 +32,9 @@ type Peer struct {
 	Lag             time.Duration
 	Behind          int64
 	BehindFor       time.Duration
+	Parked          int64         // jobs whose contents are on their way here
+	ParkedFor       time.Duration // the oldest of them
+	ParkedWhy       string        // why the last was not fetched, "" if it was
 	Refilling       bool          // its feed is being backfilled
 	Complete        bool          // its feed was read to the end since our start
 	PeerComplete    bool          // it has read ours to the end since its start
@@ -66,12 +69,15 @@ func (e *Engine) Peer() Peer {
 		Load: e.peer.load, LoadFresh: s.Fresh(now) && now.Sub(e.peer.loadAt) < 5*silentGone, HeardAt: s.heard, FleetAt: e.peer.fleetAt,
 		UnderReplicated: int64(e.tail.last - s.theirs.At), Lag: s.recent.age(now, s.theirs.At),
 		Behind: int64(max(e.peer.head-r.Cursor.At, 0)), BehindFor: e.peer.heads.age(now, r.Cursor.At),
-		Refilling: r.Cursor.Refilling(), Complete: s.complete, PeerComplete: s.peerComplete && !s.theirs.Refilling(),
+		Refilling: r.Cursor.Refilling(), Complete: e.whole(), PeerComplete: s.peerComplete && !s.theirs.Refilling(),
 		Skew: e.peer.skew, Floor: floor, Promise: promise, Compare: e.compare.status(),
 		Counters: Counters{RowsIn: c.rowsIn, RowsOut: c.rowsOut, AckTimeouts: c.timeouts, Refusals: c.refusals, BadFrames: c.badFrames,
 			Strangers: c.strays, CopiesIn: c.copiesIn, CopiesOut: c.copiesOut, CopiesDropped: c.copiesDropped,
 			FloorRounds: c.floorRounds, Stolen: c.stolen, Resets: c.resets,
 			Compared: c.compared, Differed: c.differed, Repaired: c.repaired, Alarms: c.pairAlarm},
+	}
+	if p.Parked, p.ParkedFor = e.parkedFor(); p.Parked > 0 {
+		p.ParkedWhy = e.peer.unfetched
 	}
 	if e.newsFor == e.peer.hello.Boot && s.theirs.Boot != (jobs.ID{}) && s.theirs.At >= e.news { // the rows that it has not read came from itself
 		p.UnderReplicated, p.Lag = 0, 0
@@ -95,6 +101,13 @@ func (e *Engine) KeepsRetries() (keeps, said bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.peer.hello.Schema >= schemaRetries, e.peer.hello.Schema > 0
+}
+
+// KeepsContents is KeepsRetries for jobs of kinds.
+func (e *Engine) KeepsContents() (keeps, said bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.peer.hello.ProtoMax >= protoContents, e.peer.hello.ProtoMax > 0
 }
 
 // Paired reports whether there is a peer, or one is configured.

@@ -81,7 +81,7 @@ func (n *comparedNode) open() {
 	n.host = &quietHost{}
 	log := slog.New(slog.NewTextHandler(&n.log, nil))
 	var err error
-	n.Store, err = store.Open(context.Background(), n.dir, store.Options{Node: n.name, Pair: true, Log: log, DSN: "&_pragma=synchronous(OFF)",
+	n.Store, err = store.Open(context.Background(), n.dir, store.Options{Node: n.name, Log: log, DSN: "&_pragma=synchronous(OFF)",
 		Now: func() time.Time { return n.p.now }, OnCommit: func(c []jobs.Changed) { n.e.Committed(c) }})
 	if err != nil {
 		n.p.t.Fatal(err)

@@ -22,6 +22,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	all.Go(func() { e.tick(ctx) })
 	all.Go(func() { e.follow(ctx) })
 	all.Go(func() { e.fetchContents(ctx) })
+	all.Go(func() { e.announceEffects(ctx) })
 	all.Go(func() { e.rounds(ctx) })
 	all.Go(func() { e.takeCopies(ctx) })
 	if e.gossip != nil {

@@ -39,6 +39,9 @@ func (e *Engine) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /peer/changes":     e.serveChanges,
 		"POST /peer/content":    e.serveContent,
+		"POST /peer/wake":       e.serveWake,
+		"POST /peer/claim":      e.serveClaim,
+		"POST /peer/dispatch":   e.serveDispatch,
 		"POST /peer/gc":         e.serveFloor,
 		"POST /peer/steal":      e.serveSteal,
 		"POST /peer/leased":     e.serveLeased,

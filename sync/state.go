@@ -289,5 +289,6 @@ const (
 	reasonCatchup = "catchup: the peer is catching up"
 	reasonSlow    = "peer_slow: the peer confirms too slowly"
 	reasonTimeout = "peer_timeout: the peer did not confirm within 300ms"
+	reasonContent = "content: the peer has the job, and has not confirmed its input or output yet"
 	reasonAsked   = "ack=local: not waited for"
 )

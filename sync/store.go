@@ -13,9 +13,11 @@ type Contents interface {
 	// Parked reports whether the last version of a job that the peer has sent waits for
 	// its contents.
 	Parked(id jobs.ID) bool
-	// Parks reports whether there is any such version.
-	Parks() bool
-	// Wants returns what parked versions lack, the smallest first, at most so many.
+	// Parking sums up all such versions.
+	Parking() jobs.Parking
+	// KeepsKinds reports whether there is a job of a kind, in effect or parked.
+	KeepsKinds() bool
+	// Wants returns what parked versions lack: at most so many of each class of size.
 	Wants(ctx context.Context, most int) ([]jobs.Want, error)
 	// Offer answers a want of the peer. The caller must close the body.
 	Offer(ctx context.Context, w jobs.Want) (jobs.Offer, error)

@@ -7,8 +7,8 @@ import "workmanager/jobs"
 // would cost a sixth of the commit.
 const maxTail = 4096
 
-// maxTailRungs bounds the bytes of their kept checkpoints. Beyond it all rows
-// are read from the disk, which is as fast as they can be sent.
+// maxTailRungs bounds the bytes of their kept checkpoints and briefs. Beyond it
+// all rows are read from the disk, which is as fast as they can be sent.
 const maxTailRungs = 8 << 20
 
 // tail is the newest rows committed, in the order of their lseqs: all of (from,
@@ -25,7 +25,10 @@ func (t *tail) add(changed []jobs.Changed) {
 	t.last = changed[len(changed)-1].LSeq
 	for i := range changed {
 		t.results = max(t.results, changed[i].RSeq)
-		t.keptBytes += len(changed[i].Job.Rungs)
+		t.keptBytes += changed[i].ExtraBytes()
+		if c := &changed[i]; c.Job.Kind != "" && !c.Job.Purged && c.Brief == nil { // written before there was a peer
+			t.keptBytes = maxTailRungs + 1
+		}
 	}
 	if t.keptBytes > maxTailRungs {
 		t.clear()
@@ -86,7 +89,7 @@ func (t *tail) chunk(q jobs.FeedQuery, boot jobs.ID) (jobs.Chunk, bool) {
 			break
 		}
 		c.Rows = append(c.Rows, r.Row)
-		bytes -= tailRowBytes + len(r.Job.Rungs)
+		bytes -= tailRowBytes + r.ExtraBytes()
 	}
 	c.Next = q.Cursor.Advance(boot, t.last, at, 0)
 	c.RCov, c.HasRCov = t.results, !c.More && t.results > 0

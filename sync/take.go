@@ -16,8 +16,12 @@ func (e *Engine) Ask() Request {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	told, to := e.effects.next()
-	return Request{Identity: e.me, Effects: told, EffectsTo: to, Cursor: r.Cursor, Complete: e.state.complete, Now: e.now(),
-		WordOf: e.peer.ackTokenBoot, Word: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: maxPark, Rows: maxChunkRows, Bytes: maxChunkBytes}
+	wait := maxPark
+	if len(told) < len(e.effects.list) { // the next request has more to tell
+		wait = 0
+	}
+	return Request{Identity: e.me, Effects: told, EffectsTo: to, ParkedFrom: e.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: e.whole(), Now: e.now(),
+		WordOf: e.peer.ackTokenBoot, Word: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: wait, Rows: maxChunkRows, Bytes: maxChunkBytes}
 }
 
 // errGarbage means that a reply is not valid in the protocol.
@@ -83,6 +87,9 @@ func (e *Engine) Take(ctx context.Context, req Request, reply Reply) error {
 		}
 		e.count.chunksIn++
 		e.count.rowsIn += int64(len(c.Rows))
+		if !e.state.complete || c.Reset || c.From.Refilling() {
+			e.refillEnd = e.parking().Next
+		}
 		if !c.More && !c.Next.Refilling() && !e.state.complete {
 			e.state.complete = true
 			e.log.Info("all jobs of the peer are replicated", "peer", h.Node)
@@ -96,6 +103,9 @@ func (e *Engine) Take(ctx context.Context, req Request, reply Reply) error {
 	e.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("store what node %s sent: %w", h.Node, err)
+	}
+	if e.parking().Any() {
+		signal(e.wire.wanted)
 	}
 	if len(changed) > 0 {
 		e.host.Arrived(changed)

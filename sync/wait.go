@@ -2,6 +2,7 @@ package sync
 
 import (
 	"container/heap"
+	"slices"
 
 	"workmanager/jobs"
 )
@@ -26,6 +27,7 @@ type waiter struct {
 	id       jobs.ID
 	lseq     jobs.LSeq // 0: not assigned yet
 	named    bool      // the row names contents: the peer says when it is in effect
+	bytes    int64     // of these
 	rank     jobs.Rank // of the row
 	ackToken uint64    // not confirmed before the peer has returned this ack token
 	at       int       // index in the heap, -1 outside
@@ -81,7 +83,7 @@ func (e *Engine) Stamped(changed []jobs.Changed) {
 			if it.lseq > 0 && jobs.Broken(jobs.RuleWaitFollowsRow) {
 				continue
 			}
-			e.name(it, &changed[i].Row)
+			e.name(it, &changed[i])
 			e.waiters.move(it, changed[i].LSeq)
 		}
 	}
@@ -90,11 +92,22 @@ func (e *Engine) Stamped(changed []jobs.Changed) {
 // name notes what the peer has to confirm: the row, or with its contents. An effect says not
 // of which version it is, so one that is told before this one was sent does not count; mu is
 // held.
-func (e *Engine) name(it *waiter, r *jobs.Row) {
-	it.named, it.rank = len(r.Contents()) > 0 && !jobs.Broken(jobs.RuleEffectIsTold), r.Job.Rank
-	if it.named {
+func (e *Engine) name(it *waiter, c *jobs.Changed) {
+	it.rank, it.bytes = c.Job.Rank, 0
+	for _, content := range c.Contents() {
+		it.bytes += content.Size
+	}
+	theirs := c.Via != (jobs.ID{}) && c.Via == e.newsFor // it is in effect there, and is not sent back
+	it.named = it.bytes > 0 && !theirs && !jobs.Broken(jobs.RuleEffectIsTold)
+	if it.bytes > 0 {
 		it.ackToken = e.issueToken()
 	}
+}
+
+// travelling reports whether the peer has the row, and only its contents are waited for; mu
+// is held.
+func (e *Engine) travelling(it *waiter) bool {
+	return it.named && !it.both && e.state.theirs.Covers(it.lseq)
 }
 
 // Stands sets the lseq of the i-th row of a wait, if its write did not change
@@ -107,6 +120,7 @@ func (e *Engine) Stands(w *Wait, i int, at jobs.LSeq) {
 	defer e.mu.Unlock()
 	it := &w.items[i]
 	if it.ended || it.lseq >= at {
+		it.both = it.both && (it.lseq >= at || it.bytes == 0) // else a renewal was confirmed, before this write
 		return
 	}
 	if jobs.Broken(jobs.RuleCoveredRow) {
@@ -143,7 +157,8 @@ func (e *Engine) Cancel(w *Wait) {
 func (e *Engine) timedOut(w *Wait) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if w.left > 0 && w.reason == "" {
+	// Slow contents do not make chains local.
+	if w.reason == "" && slices.ContainsFunc(w.items, func(it waiter) bool { return !it.ended && !e.travelling(&it) }) {
 		e.count.timeouts++
 		e.state.timeouts++
 		if e.state.update(e.now(), e.head()) {
@@ -198,6 +213,9 @@ func (e *Engine) settle(w *Wait, ack jobs.Ack) []jobs.Durability {
 		out[i] = jobs.Durability{Both: it.both}
 		if !it.both {
 			out[i].Reason = reason
+			if reason == reasonTimeout && e.travelling(it) {
+				out[i].Reason = reasonContent
+			}
 			if reason == reasonTimeout && jobs.Broken(jobs.RuleTimeoutIsLocal) {
 				out[i].Reason = "" // an error
 			}

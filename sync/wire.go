@@ -194,6 +194,8 @@ const (
 	helloDone
 	helloArriving
 	helloIncoming
+	helloParked
+	helloParkedFor // microseconds
 )
 
 var helloNames = []string{
@@ -203,6 +205,7 @@ var helloNames = []string{
 	helloNow: "now", helloReset: "reset", helloLiveFrom: "live_from", helloComplete: "complete",
 	helloWaiting: "waiting", helloRemaining: "remaining", helloLeased: "leased", helloFreeLanes: "free_lanes",
 	helloWorkers: "workers", helloFleet: "fleet", helloRate: "rate", helloDone: "done", helloArriving: "arriving", helloIncoming: "incoming",
+	helloParked: "parked", helloParkedFor: "parked_for",
 }
 
 // appendHello appends the frame of h.
@@ -360,6 +363,8 @@ func appendLoad(b []byte, l *Load) []byte {
 	b = appendUint(b, helloDone, uint64(max(l.Done, 0)))
 	b = appendUint(b, helloArriving, uint64(max(l.Arriving, 0)))
 	b = appendUint(b, helloIncoming, uint64(max(l.Incoming, 0)))
+	b = appendUint(b, helloParked, uint64(max(l.Parked, 0)))
+	b = appendUint(b, helloParkedFor, uint64(max(l.ParkedFor.Microseconds(), 0)))
 	return b
 }
 
@@ -386,6 +391,12 @@ func (l *Load) field(key uint64, val []byte) (err error) {
 		l.Arriving, err = readNumber[int64](val, math.MaxInt64)
 	case helloIncoming:
 		l.Incoming, err = readNumber[int64](val, math.MaxInt64)
+	case helloParked:
+		l.Parked, err = readNumber[int64](val, math.MaxInt64)
+	case helloParkedFor:
+		var us int64
+		us, err = readNumber[int64](val, math.MaxInt64/1000)
+		l.ParkedFor = time.Duration(us) * time.Microsecond
 	case helloFleet:
 		if len(val) > maxFleet {
 			return fmt.Errorf("has %d bytes, at most %d", len(val), maxFleet)

@@ -42,6 +42,7 @@ const (
 	askWord        = "word"
 	askDone        = "done_" // begins the names of Durable
 	askEffects     = "effects"
+	askParkedFrom  = "parked_from"
 )
 
 // encodeRequest returns q as the query of GET /peer/changes.
@@ -96,6 +97,7 @@ func encodeRequest(q Request) url.Values {
 		}
 		v.Set(askEffects, base64.RawURLEncoding.EncodeToString(b))
 	}
+	number(askParkedFrom, int64(q.ParkedFrom))
 	flag(askUnlisted, q.Unlisted)
 	number(askWait, max(q.Wait.Microseconds(), 0))
 	number(askRows, int64(q.Rows))
@@ -126,6 +128,7 @@ func decodeRequest(v url.Values) (Request, error) {
 	}
 	q.WordOf, q.Word = p.id(askWordOf), uint64(p.number(askWord, math.MaxInt64))
 	q.Effects = p.effects(askEffects)
+	q.ParkedFrom = jobs.LSeq(p.number(askParkedFrom, math.MaxInt64))
 	q.Unlisted = p.flag(askUnlisted)
 	wait := p.number(askWait, math.MaxInt64)
 	rows, size := p.number(askRows, math.MaxInt64), p.number(askBytes, math.MaxInt64)

@@ -1,7 +1,10 @@
 package sync
 
 import (
+	"bytes"
 	"crypto/sha512"
+	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -24,6 +27,9 @@ const (
 	rowInput // the sizes of input and output
 	rowOutput
 	rowOutputType
+	rowRun // JSON, see jobs.RunState
+	rowStderr
+	rowSmall // contents, each after its length
 )
 
 const (
@@ -32,6 +38,7 @@ const (
 )
 
 const (
+	maxJobName    = 3 * jobs.MaxNameBytes // a byte that is not UTF-8 is stored as U+FFFD
 	maxArch       = 32
 	maxOutputType = 1 << 10
 )
@@ -59,7 +66,28 @@ func appendKind(b []byte, r *jobs.Row) []byte {
 	b = appendBytes(b, rowArch, w.Needs.Arch)
 	b = appendUint(b, rowInput, uint64(w.Input))
 	b = appendUint(b, rowOutput, uint64(w.Output))
-	return appendBytes(b, rowOutputType, w.OutputType)
+	b = appendBytes(b, rowOutputType, w.OutputType)
+	if !w.Run.IsZero() {
+		b = appendBytes(b, rowRun, encodeBody(&w.Run))
+	}
+	b = appendBytes(b, rowStderr, w.Stderr)
+	var small []byte
+	for _, c := range r.Small {
+		small = append(binary.AppendUvarint(small, uint64(len(c))), c...)
+	}
+	return appendBytes(b, rowSmall, small)
+}
+
+// readSmall reads the contents that came with a row.
+func readSmall(val []byte) (all [][]byte, err error) {
+	for val = bytes.Clone(val); len(val) > 0; {
+		size, n := binary.Uvarint(val)
+		if n <= 0 || size == 0 || size > uint64(len(val)-n) {
+			return nil, errors.New("is no list of contents")
+		}
+		all, val = append(all, val[n:n+int(size)]), val[n+int(size):]
+	}
+	return all, nil
 }
 
 // readKind reads a field that only jobs of kinds have.
@@ -84,7 +112,7 @@ func readKind(r *jobs.Row, key uint64, val []byte) (err error) {
 		}
 		b.Action = append([]byte(nil), val...)
 	case rowName:
-		b.Name, err = readText(val, jobs.MaxNameBytes)
+		b.Name, err = readText(val, maxJobName)
 	case rowTries:
 		b.Retries, err = readNumber[int](val, jobs.MaxRetries)
 	case rowCores:
@@ -103,6 +131,18 @@ func readKind(r *jobs.Row, key uint64, val []byte) (err error) {
 		b.Output, err = readNumber[int64](val, math.MaxInt64)
 	case rowOutputType:
 		b.OutputType, err = readText(val, maxOutputType)
+	case rowRun:
+		var run jobs.RunState
+		if err = json.Unmarshal(val, &run); err == nil && !run.IsZero() {
+			b.Run, err = run, run.Check()
+		}
+	case rowStderr:
+		if len(val) > jobs.MaxStderrBytes {
+			return fmt.Errorf("has %d bytes, at most %d", len(val), jobs.MaxStderrBytes)
+		}
+		b.Stderr = append([]byte(nil), val...)
+	case rowSmall:
+		r.Small, err = readSmall(val)
 	}
 	return err
 }

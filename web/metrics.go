@@ -206,6 +206,8 @@ var figures = []figure{
 		one(func(s *api.Status) int { return yes(s.Peer.Complete) })},
 	{"workmanager_under_replicated_rows", "The most rows that this node has and the peer may lack.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) int64 { return s.Peer.UnderReplicated })},
+	{"workmanager_arriving_jobs", "Jobs whose input or output the peer has and this node still lacks.", prometheus.GaugeValue, nil,
+		one(func(s *api.Status) int64 { return s.Peer.Arriving })},
 	{"workmanager_replication_lag_rows", "The most rows that one node has and the other may lack: out, rows of this node; in, rows of the peer.", prometheus.GaugeValue, []string{"direction"},
 		direction(func(s *api.Status) (in, out int64) { return s.Peer.Behind, s.Peer.UnderReplicated })},
 	{"workmanager_replication_lag_seconds", "Age of the oldest row that this node has and the peer may lack, not counted beyond some 20 s; 0 if there is none.", prometheus.GaugeValue, nil,

@@ -95,6 +95,7 @@ func TestMetrics(t *testing.T) {
 		`workmanager_peer_session{session="sync"} 0`,
 		`workmanager_peer_clock_skew_seconds -0.25`,
 		`workmanager_peer_complete 1`,
+		"workmanager_arriving_jobs 0",
 		`workmanager_under_replicated_rows 34`,
 		`workmanager_replication_lag_rows{direction="in"} 9`,
 		`workmanager_replication_lag_rows{direction="out"} 34`,

@@ -2381,7 +2381,7 @@ components:
     Arch:
       type: string
       description: An architecture, as Go names it.
-      enum: [amd64, arm64, '386', arm, riscv64, ppc64le, s390x, loong64, ppc64, mips64le, mips64, mipsle, mips]
+      enum: [amd64, arm64, '386', arm, riscv64, ppc64le, s390x, loong64, ppc64, mips64le, mips64, mipsle, mips, none]
       example: arm64
     Arg:
       description: 'An argument: a string, or an object with its base64 if it is not UTF-8.'
@@ -2460,6 +2460,9 @@ components:
         input_bytes: {type: integer, minimum: 0, description: Of a job of a kind.}
         output_bytes: {type: integer, minimum: 0, description: 'Of a job of a kind, when completed. Its `value` is the SHA-512 of the output.'}
         output_type: {type: string, minLength: 1, description: 'The media type of the output, as its worker says.'}
+        arriving: {type: boolean, description: 'Its input or output is still on its way to this node, which shows the job as it was before, or as queued.'}
+        arriving_from: {type: string, description: The node that has it.}
+        lost: {type: boolean, description: 'It was accepted as `local`, and has failed because that disk is gone. The same submit with the same Idempotency-Key opens it again.'}
         output_expired: {type: boolean, description: The output is not kept any more.}
         tries:
           type: array
@@ -2807,6 +2810,11 @@ components:
         refilling: {type: boolean, description: 'This node is reading all rows again, after the loss of its disk.'}
         complete: {type: boolean, description: This node has read all rows of the peer since its start.}
         peer_complete: {type: boolean, description: The peer has read all rows of this node since its start.}
+        arriving: {type: integer, description: Jobs whose input or output is at the peer and not here yet.}
+        arriving_seconds: {type: number, description: For how long the oldest of them has waited.}
+        arriving_error: {type: string, description: Why the last transfer has failed.}
+        peer_arriving: {type: integer, description: Jobs whose input or output is here and not at the peer yet.}
+        peer_arriving_seconds: {type: number, description: For how long the oldest of them has waited.}
         clock_skew_seconds: {type: number, description: Its clock less ours. Nothing but display and retention depends on it.}
         in_step:
           type: boolean

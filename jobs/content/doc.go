@@ -10,9 +10,8 @@
 // hold. What a crash leaves behind goes with the next Open and Sweep.
 //
 // The package does not know rows or owners: whether somebody may read a content
-// is for the caller to decide, and a hash is no proof of it. Nor does it read a
-// file again to compare it with its name. One process at a time may have the
-// folder; the lock of the data directory sees to that.
+// is for the caller to decide, and a hash is no proof of it. One process at a time
+// may have the folder; the lock of the data directory sees to that.
 //
 // Why not:
 //

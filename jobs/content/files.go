@@ -42,11 +42,12 @@ type Files struct {
 	making sync.Mutex // guards made, over the I/O that makes it true
 	made   bool       // dir and its folder of partial files exist, durably
 
-	mu     sync.Mutex // guards the rest; never held over I/O
-	kept   [256]map[jobs.Value]int64
-	bytes  int64 // of all kept
-	coming int64 // of the partial files
-	uses   map[jobs.Value]*use
+	mu      sync.Mutex // guards the rest; never held over I/O
+	kept    [256]map[jobs.Value]int64
+	bytes   int64 // of all kept
+	coming  int64 // of the partial files
+	checked map[jobs.Value]check
+	uses    map[jobs.Value]*use
 }
 
 // Open returns the files in dir, which is created with the first of them. It removes

@@ -25,6 +25,19 @@ var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 // even if the same is there already. After any error nothing is left. The end of
 // ctx is noticed between two reads.
 func (f *Files) Receive(ctx context.Context, r io.Reader, max int64) (*Held, error) {
+	return f.receive(ctx, r, max, false)
+}
+
+// ReceiveCopy is Receive for a content that the peer has accepted. Only the disk limits it:
+// an output that had to wait for room would keep the input that takes the room.
+func (f *Files) ReceiveCopy(ctx context.Context, r io.Reader, size int64) (*Held, error) {
+	if room, err := f.room(0, true); err == nil && size > SmallBytes && size > room.left {
+		return nil, f.noRoom(room) // before it is sent
+	}
+	return f.receive(ctx, r, size, true)
+}
+
+func (f *Files) receive(ctx context.Context, r io.Reader, max int64, copied bool) (*Held, error) {
 	in := &input{ctx: ctx, r: r, left: max, max: max}
 	head := make([]byte, SmallBytes+1)
 	n, err := in.fill(head)
@@ -39,6 +52,7 @@ func (f *Files) Receive(ctx context.Context, r io.Reader, max int64) (*Held, err
 		return nil, err
 	}
 	defer p.remove()
+	p.copied = copied
 	sum, err := p.copy(in, head)
 	if err != nil {
 		return nil, err
@@ -94,10 +108,11 @@ func tooLarge(max int64) error {
 
 // partial is a content on its way to the disk.
 type partial struct {
-	files *Files
-	file  *os.File
-	size  int64 // written, and counted in Files.coming
-	named bool  // it has got the name of its content
+	files  *Files
+	file   *os.File
+	size   int64 // written, and counted in Files.coming
+	copied bool  // see ReceiveCopy
+	named  bool  // it has got the name of its content
 }
 
 func (f *Files) newPartial() (*partial, error) {
@@ -122,7 +137,7 @@ func (p *partial) copy(in *input, head []byte) (jobs.Value, error) {
 			return jobs.Value{}, err
 		}
 		b := buf[:n+m]
-		if err := p.files.reserve(int64(len(b))); err != nil {
+		if err := p.files.reserveFor(int64(len(b)), p.copied); err != nil {
 			return jobs.Value{}, err
 		}
 		p.size += int64(len(b))
@@ -159,6 +174,9 @@ func (p *partial) place(sum jobs.Value) (*Held, error) {
 		return nil, err
 	}
 	p.settle(sum)
+	if info, err := p.file.Stat(); err == nil {
+		f.matched(sum, info)
+	}
 	return f.hold(sum, p.size, u), nil
 }
 

@@ -28,13 +28,13 @@ type room struct {
 
 // Room returns how much more fits, and how much all files together may take.
 func (f *Files) Room() (left, max int64, err error) {
-	r, err := f.room(0)
+	r, err := f.room(0, false)
 	return r.left, r.max, err
 }
 
 // room returns how much fits beside what is kept and coming, and reserves n
-// bytes of it if they fit.
-func (f *Files) room(n int64) (room, error) {
+// bytes of it if they fit. For copied see ReceiveCopy.
+func (f *Files) room(n int64, copied bool) (room, error) {
 	var disk syscall.Statfs_t
 	err := syscall.Statfs(f.dir, &disk)
 	if err == syscall.ENOENT { // there is no content yet
@@ -55,7 +55,7 @@ func (f *Files) room(n int64) (room, error) {
 		r.max = (free + used) / 2
 	}
 	r.left = max(r.max-used, 0)
-	if spare := max(free-reserve, 0); spare <= r.left { // a higher limit would not help
+	if spare := max(free-reserve, 0); spare <= r.left || copied { // a higher limit would not help
 		r.left, r.short = spare, true
 	}
 	if n <= r.left {
@@ -65,14 +65,19 @@ func (f *Files) room(n int64) (room, error) {
 }
 
 // reserve takes n bytes of the room for a partial file.
-func (f *Files) reserve(n int64) error {
-	r, err := f.room(n)
-	switch {
-	case err != nil:
+func (f *Files) reserve(n int64) error { return f.reserveFor(n, false) }
+
+func (f *Files) reserveFor(n int64, copied bool) error {
+	r, err := f.room(n, copied)
+	if err != nil || n <= r.left {
 		return err
-	case n <= r.left:
-		return nil
-	case r.short:
+	}
+	return f.noRoom(r)
+}
+
+// noRoom returns the error for a content that does not fit.
+func (f *Files) noRoom(r room) error {
+	if r.short {
 		return jobs.Errorf(jobs.CodeDiskFull, "the disk has no room for this content: %s are left; free some space", words(r.left)).Retry(retryFull)
 	}
 	help := "raise --max-content-bytes"

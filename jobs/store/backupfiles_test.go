@@ -79,7 +79,7 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 		case 3:
 			change(func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Retry(at()) })
 		case 4, 5, 6:
-			l, lerr := s.LeaseTask(on, jobs.LeaseQuery{Kind: "copy", Worker: "w", TTL: time.Minute}, func(jobs.Task) bool { return false })
+			l, lerr := s.LeaseTask(on, jobs.LeaseQuery{Kind: "copy", Worker: "w", TTL: time.Minute}, func(jobs.ID, *jobs.Task) bool { return false })
 			expect(lerr)
 			if l == nil {
 				continue

@@ -5,65 +5,150 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
+
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 )
 
 // What travels with the row of a job of a kind, and how a row that came with it is stored.
 
-const briefSQL = `SELECT t.input_size, t.output_size, t.info, a.action FROM tasks AS t JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
+const briefSQL = `SELECT ` + taskColumns + `, a.action, iif(t.phase = 1, NULL, a.stderr) FROM tasks AS t JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
-// scanBrief reads the brief of a row, nil if it has none.
-func scanBrief(r *sql.Row) (*jobs.Brief, error) {
-	var b jobs.Brief
-	var t jobs.Task
-	var info []byte
-	err := r.Scan(&b.Input, &b.Output, &info, &b.Action)
+// maxSmallBytes bounds the small contents that travel with one row. More are fetched.
+const maxSmallBytes = 8 * content.SmallBytes
+
+// scanner is a row of a query.
+type scanner = interface{ Scan(...any) error }
+
+// addBrief completes the n-th row with what travels with it, if it is of a kind.
+func (s *Store) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner) error {
+	if r.Job.Kind == "" || r.Job.Purged {
+		return nil
+	}
+	var action, stderr []byte
+	t, err := scanTask(scanMore{scanMore{query(briefSQL, n), &stderr}, &action})
 	if err == sql.ErrNoRows {
-		return nil, nil
+		return nil
 	}
 	if err == nil {
-		err = json.Unmarshal(info, &t)
+		t.Action = action
+		r.Brief = t.Brief(s.opt.Now())
+		r.Brief.Stderr = stderr
+		err = r.Brief.Read()
 	}
-	if err == nil {
-		b.Name, b.Retries, b.Needs, b.OutputType = t.Name, t.Retries, t.Needs, t.OutputType
-		err = b.Read()
+	left := int64(maxSmallBytes)
+	for _, c := range r.Contents() {
+		if err != nil || c.Size > min(content.SmallBytes, left) {
+			continue
+		}
+		var b []byte
+		if err = query(smallSQL, c.Sum[:]).Scan(&b); err == sql.ErrNoRows {
+			err = nil // whoever asks for it finds that out
+			continue
+		}
+		r.Small, left = append(r.Small, b), left-c.Size
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the brief of a job: %w", err)
+		return fmt.Errorf("read the brief of a job: %w", err)
 	}
-	return &b, nil
+	return nil
 }
 
-// withBrief returns the row as it travels, with its brief.
+// paired reports whether there is a peer. Until there is, nothing is prepared for one: it
+// reads all rows from the disk.
+func (w *writer) paired() bool { return w.reading.Peer != "" }
+
+// withBrief returns the row as it travels.
 func (w *writer) withBrief(r *row) (jobs.Row, error) {
+	if r.job.Kind == "" || !w.paired() {
+		return r.wire(), nil
+	}
 	out := r.wire()
-	if r.job.Kind == "" || r.job.Purged || !w.s.opt.Pair {
-		return out, nil
-	}
-	s, err := w.once.stmt(context.Background(), briefSQL)
-	if err == nil {
-		out.Brief, err = scanBrief(s.QueryRowContext(context.Background(), r.n))
-	}
+	err := w.s.addBrief(&out, r.n, w.once.row)
 	return out, err
 }
 
 // briefNew adds its brief to the row that was inserted last.
 func (w *writer) briefNew(r *row) (err error) {
-	if w.s.opt.Pair {
-		w.changed[len(w.changed)-1].Row, err = w.withBrief(r)
-	}
+	w.changed[len(w.changed)-1].Row, err = w.withBrief(r)
 	return err
 }
 
-// addBriefs completes rows that were read in one snapshot. ns has their places.
-func (s *Store) addBriefs(ctx context.Context, tx *sql.Tx, rows []jobs.Row, ns []int64) (err error) {
-	for i := 0; i < len(rows) && err == nil; i++ {
-		if rows[i].Job.Kind != "" && !rows[i].Job.Purged {
-			rows[i].Brief, err = scanBrief(tx.QueryRowContext(ctx, briefSQL, ns[i]))
+// addBriefs completes rows that were read in one snapshot, until they have used up the bytes,
+// and returns how many. ns has their places.
+func (s *Store) addBriefs(ctx context.Context, tx *sql.Tx, rows []jobs.Row, ns []int64, bytes *int) (int, error) {
+	query := queryIn(ctx, tx)
+	for i := range rows {
+		if rows[i].Job.Kind == "" {
+			continue
+		}
+		if err := s.addBrief(&rows[i], ns[i], query); err != nil {
+			return 0, err
+		}
+		if *bytes -= rows[i].ExtraBytes(); *bytes <= 0 {
+			return i + 1, nil
 		}
 	}
-	return err
+	return len(rows), nil
+}
+
+func queryIn(ctx context.Context, tx *sql.Tx) func(string, ...any) scanner {
+	return func(q string, args ...any) scanner { return tx.QueryRowContext(ctx, q, args...) }
+}
+
+// Version returns the row of a job as it travels, nil if none is in effect.
+func (s *Store) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
+	if err := s.Err(); err != nil {
+		return nil, err
+	}
+	tx, err := s.read.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
+	if err != nil {
+		return nil, s.readError("read a job", err)
+	}
+	defer tx.Rollback() //nolint:errcheck // it only reads
+	r, err := scanRow(tx.QueryRowContext(ctx, getSQL, id[:]))
+	if err == sql.ErrNoRows {
+		return nil, nil
+	}
+	out := r.wire()
+	if err == nil {
+		err = s.addBrief(&out, r.n, queryIn(ctx, tx))
+	}
+	return &out, s.readError("read a job", err)
+}
+
+// saveRun is saveTask for a change that the peer is to hear of.
+func (w *writer) saveRun(t *taskRow) error {
+	w.revise(t)
+	if w.paired() {
+		if w.untold == nil {
+			w.untold = map[int64]bool{}
+		}
+		w.untold[t.n] = true
+	}
+	return w.saveTask(t)
+}
+
+func (w *writer) revise(t *taskRow) { t.Revision, t.By = t.Revision+1, w.s.opt.Node }
+
+// tellRuns gives new numbers to the rows of which only the run has changed.
+func (w *writer) tellRuns() error {
+	if len(w.untold) == 0 {
+		return nil
+	}
+	for _, n := range slices.Sorted(maps.Keys(w.untold)) {
+		r, err := scanRow(w.once.row(rowByNSQL, n))
+		if err == nil {
+			err = w.put(r, &row{job: r.job, n: r.n, ext: r.ext}, false)
+		}
+		if err != nil && err != sql.ErrNoRows {
+			return err
+		}
+	}
+	return nil
 }
 
 // take makes a merged row, whose contents are here, that of its job.
@@ -80,20 +165,21 @@ func (w *writer) take(old row, here *jobs.Row, in jobs.Row, a jobs.Arrival, via 
 	if here == nil {
 		return w.insertKind(r, &a.Row)
 	}
-	if r.job.Purged { // put erases what it has besides its row
+	if r.job.Purged || r.job.Kind == "" { // put erases what it has besides its row
 		return w.put(old, &r, false)
 	}
-	// What the job has besides its row is made anew, but for the runs that it had here.
 	t, found, err := w.taskOf(old.n)
 	if err != nil {
 		return err
 	}
-	erased := len(w.erased)
-	if found {
-		if err := w.dropTask(old.n); err != nil {
+	if found && goesOn(&old.job, &r.job) {
+		if err := w.updateBrief(&t, &old.job, &a.Row); err != nil {
 			return err
 		}
-		w.erased = w.erased[:erased] // nothing was: its client may name them as before
+		return w.put(old, &r, false)
+	}
+	if err := w.unmakeTask(old.n); err != nil {
+		return err
 	}
 	if err := w.insertBrief(old.n, &a.Row, t.Task); err != nil {
 		return err
@@ -101,6 +187,55 @@ func (w *writer) take(old row, here *jobs.Row, in jobs.Row, a jobs.Arrival, via 
 	w.settled = true
 	defer func() { w.settled = false }()
 	return w.put(old, &r, false)
+}
+
+// goesOn reports whether a job comes from was to now as it could at one node. Else what it has
+// besides its row is made anew.
+func goesOn(was, now *jobs.Job) bool {
+	return was.V1 == now.V1 && was.Missing == now.Missing && was.Owner == now.Owner && was.Priority == now.Priority &&
+		was.Rank <= now.Rank && (was.Rank != jobs.Completed || was.Result == now.Result)
+}
+
+// updateBrief takes the run and the output of a row. followJob sees to the rest.
+func (w *writer) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
+	t.Task = t.Follow(r, w.s.opt.Now())
+	if r.Job.Rank == jobs.Completed && was.Rank != jobs.Completed {
+		w.ranAtPeer(r)
+		if t.Output.Size > 0 {
+			t.output = r.Job.Result[:]
+		}
+		for _, c := range r.Contents() {
+			if err := w.nameContent(t.n, asOutput, t.owner, c); err != nil {
+				return err
+			}
+		}
+	}
+	if err := w.keepStderr(t.n, r.Brief); err != nil {
+		return err
+	}
+	return w.saveTask(t)
+}
+
+func (w *writer) keepStderr(n int64, b *jobs.Brief) error {
+	if len(b.Stderr) == 0 {
+		return nil
+	}
+	return w.once.exec(stderrSQL, b.Stderr, n)
+}
+
+// ranAtPeer counts the run that gave a job its output, if the row tells of it.
+func (w *writer) ranAtPeer(r *jobs.Row) {
+	if tries := r.Brief.Run.Tries; len(tries) > 0 && tries[len(tries)-1].Error == "" {
+		w.ran(r.Job.Kind, tries[len(tries)-1].Secs)
+	}
+}
+
+// unmakeTask is dropTask for a job that is not erased: its client may name its contents as before.
+func (w *writer) unmakeTask(n int64) error {
+	erased := len(w.erased)
+	err := w.dropTask(n)
+	w.erased = w.erased[:erased]
+	return err
 }
 
 // insertKind inserts the row of a job of a kind, and what it has besides.
@@ -119,7 +254,12 @@ func (w *writer) insertKind(r row, full *jobs.Row) error {
 		return err
 	}
 	w.inserted(r)
-	if !r.job.Purged {
+	if err := w.unmakeTask(r.n); err != nil { // of a row that another program has deleted
+		return err
+	}
+	if r.job.Purged {
+		w.purging = true // a parked version may have had its bytes
+	} else {
 		if err := w.insertBrief(r.n, full, jobs.Task{}); err != nil {
 			return err
 		}
@@ -135,15 +275,12 @@ func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 		return fmt.Errorf("job %s of kind %s came without what it is to do", j.ID, j.Kind)
 	}
 	completed := j.Rank == jobs.Completed && b.Output > 0
-	t.Name, t.Retries, t.Needs, t.OutputType, t.Expired = b.Name, b.Retries, b.Needs, b.OutputType, j.Expired
-	switch {
-	case j.Ended():
-		t.Phase, t.Due, t.Worker, t.Since, t.Done = jobs.Over, time.Time{}, "", time.Time{}, 0
-		if completed && !j.Expired {
-			t.Due = j.DoneAt.Add(w.s.opt.KeepContents)
-		}
-	case t.Phase == jobs.Over:
-		t.Phase, t.Due, t.Failures = jobs.Ready, time.Time{}, 0
+	if t = t.Follow(r, w.s.opt.Now()); j.Ended() {
+		t.Due = time.Time{}
+		w.ranAtPeer(r)
+	}
+	if completed && !j.Expired {
+		t.Due = j.DoneAt.Add(w.s.opt.KeepContents)
 	}
 	info, err := json.Marshal(t)
 	if err != nil {
@@ -178,5 +315,5 @@ VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`, n, j.Kind, textIf(j.Owner
 	if t.Phase == jobs.Ready {
 		w.readyKinds[readyKind{j.Kind, j.Owner}] = true
 	}
-	return nil
+	return w.keepStderr(n, b)
 }

@@ -75,6 +75,11 @@ func (w *writer) expire(before time.Time) (int, error) {
 		return 0, err
 	}
 	for _, n := range ofKinds {
+		r, err := scanRow(w.once.row(rowByNSQL, n))
+		if err != nil {
+			return 0, err
+		}
+		w.lookAt(r.job.ID) // a parked version goes with it
 		if err := w.dropTask(n); err != nil {
 			return 0, err
 		}

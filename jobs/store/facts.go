@@ -54,6 +54,12 @@ func (s *Store) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 				}
 				return now, changed
 			})
+			if err == nil && !found && w.isParked(f.ID) {
+				if out[i], err = w.changeParked(f); err != nil {
+					return err
+				}
+				continue
+			}
 			if err == nil && found && !changed {
 				r, err = w.renumber(r)
 			}

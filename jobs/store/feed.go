@@ -98,7 +98,12 @@ func (s *Store) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from, 
 	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
 		return 0, err
 	}
-	return to, s.addBriefs(ctx, tx, c.Rows[first:], ns)
+	fit, err := s.addBriefs(ctx, tx, c.Rows[first:], ns, bytes)
+	if err == nil && fit < n {
+		c.Rows = c.Rows[:first+fit]
+		to = c.Rows[len(c.Rows)-1].LSeq
+	}
+	return to, err
 }
 
 // Chain returns the boots of this store, oldest first. It does not change while

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -62,6 +61,21 @@ func (s *Store) Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.LS
 	return instant(t), head, err
 }
 
+// openHomes returns the homes that may have open rows; that of jobs of kinds is "". They are
+// sorted, so that a simulator seed is reproducible.
+func (w *writer) openHomes() (homes []string) {
+	if len(w.kinds) > 0 {
+		homes = append(homes, "")
+	}
+	for home, c := range w.counts {
+		if c.Open != 0 {
+			homes = append(homes, home)
+		}
+	}
+	slices.Sort(homes)
+	return homes
+}
+
 // oldestOpen returns the key of the oldest open row, 0 if none is open.
 func (w *writer) oldestOpen() (int64, error) {
 	ctx := context.Background()
@@ -83,10 +97,7 @@ func (w *writer) oldestOpen() (int64, error) {
 		}
 		return rows.Err()
 	}
-	for home, c := range w.counts {
-		if c.Open == 0 {
-			continue
-		}
+	for _, home := range w.openHomes() {
 		for p := range jobs.MaxPriority + 1 {
 			if err := note(oldestFreshSQL, home, p); err != nil {
 				return 0, err
@@ -128,10 +139,7 @@ func (w *writer) raise(floor time.Time) error {
 // one, for at most limit of them, and returns how many.
 func (w *writer) restamp(below, to int64, limit int) (int, error) {
 	n := 0
-	for _, home := range slices.Sorted(maps.Keys(w.counts)) { // sorted, so that a simulator seed is reproducible
-		if w.counts[home].Open == 0 {
-			continue
-		}
+	for _, home := range w.openHomes() {
 		for p := range jobs.MaxPriority + 1 {
 			found, err := w.openBelow(home, p, below, limit-n)
 			if err != nil {
@@ -170,8 +178,8 @@ func (w *writer) openBelow(home string, priority int, below int64, limit int) ([
 	return found, rows.Err()
 }
 
-// Refresh restarts the retention of this home's open jobs that were created
-// before an instant, at most limit of them, and returns how many: one old job
+// Refresh restarts the retention of this home's open jobs, and of those of kinds, that were
+// created before an instant, at most limit of them, and returns how many: one old job
 // must not hold back the floor for ever.
 func (s *Store) Refresh(ctx context.Context, before time.Time, limit int) (int, error) {
 	var n int
@@ -182,7 +190,11 @@ func (s *Store) Refresh(ctx context.Context, before time.Time, limit int) (int, 
 			if err != nil {
 				return err
 			}
-			for _, old := range found {
+			ofKinds, err := w.openBelow("", p, micros(before), limit-n-len(found))
+			if err != nil {
+				return err
+			}
+			for _, old := range append(found, ofKinds...) {
 				r := row{job: old.job, n: old.n, ext: old.ext}
 				r.job.GCAfter = w.stamp()
 				if err := w.put(old, &r, false); err != nil {

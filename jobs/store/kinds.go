@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -219,4 +220,51 @@ func (s *Store) AheadOfTask(ctx context.Context, j jobs.Job, most int) (n int, e
 func (s *Store) Contents() (used, most int64, err error) {
 	_, most, err = s.files.Room()
 	return s.files.Bytes(), most, err
+}
+
+const (
+	// miscountedKindsSQL returns by how much the counters of kinds are wrong.
+	miscountedKindsSQL = `
+SELECT kind, sum(o), sum(f), sum(x), sum(c) FROM (
+  SELECT kind, rank = 0 AS o, rank = 1 AS f, rank = 2 AS x, rank = 3 AS c FROM jobs WHERE kind IS NOT NULL
+  UNION ALL SELECT kind, -open, -failed, -cancelled, -completed FROM kinds
+) GROUP BY kind HAVING sum(o) OR sum(f) OR sum(x) OR sum(c)`
+	orphansSQL = `SELECT n FROM tasks WHERE n NOT IN (SELECT n FROM jobs)`
+)
+
+// recountKinds is Recount for jobs of kinds. It also drops what is left of deleted rows.
+func (s *Store) recountKinds(ctx context.Context) error {
+	if !s.KeepsKinds() {
+		return nil
+	}
+	var wrong []jobs.KindCount
+	var orphans []int64
+	err := errors.Join(s.eachRow(ctx, miscountedKindsSQL, func(r scanner) error {
+		var k jobs.KindCount
+		err := r.Scan(&k.Kind, &k.Queued, &k.Failed, &k.Cancelled, &k.Completed)
+		wrong = append(wrong, k)
+		return err
+	}), s.eachRow(ctx, orphansSQL, func(r scanner) error {
+		orphans = append(orphans, 0)
+		return r.Scan(&orphans[len(orphans)-1])
+	}))
+	if err != nil || len(wrong)+len(orphans) == 0 {
+		return err
+	}
+	return s.write(ctx, 1+len(orphans), func(w *writer) error {
+		for _, by := range wrong {
+			c := w.kindOf(by.Kind)
+			c.Open, c.Failed, c.Cancelled, c.Completed = c.Open+by.Queued, c.Failed+by.Failed, c.Cancelled+by.Cancelled, c.Completed+by.Completed
+		}
+		for _, n := range orphans {
+			_, err := scanRow(w.once.row(rowByNSQL, n))
+			if err == sql.ErrNoRows { // else a new job has the number
+				err = w.unmakeTask(n)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }

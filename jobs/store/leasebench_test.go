@@ -36,7 +36,7 @@ func BenchmarkLeaseTask(b *testing.B) {
 				}
 				q.TTL, q.Has = time.Hour, jobs.Needs{Cores: 4}
 				for b.Loop() {
-					l, err := s.LeaseTask(b.Context(), q, func(jobs.Task) bool { return false })
+					l, err := s.LeaseTask(b.Context(), q, func(jobs.ID, *jobs.Task) bool { return false })
 					if err != nil || l == nil {
 						b.Fatal(l, err)
 					}

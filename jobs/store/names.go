@@ -1,17 +1,12 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
@@ -76,15 +71,16 @@ func (s *Store) AdoptFile(ctx context.Context, name string, max int64) (*Upload,
 }
 
 const (
-	nameSQL     = `INSERT INTO names (sum, owner, n, role, size) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`
-	unnameSQL   = `DELETE FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ? RETURNING size`
-	renameSQL   = `UPDATE names SET role = ?5 WHERE sum = ?1 AND owner = ?2 AND n = ?3 AND role = ?4`
-	namedSQL    = `SELECT 1 FROM names WHERE sum = ? LIMIT 1`
-	ownsSQL     = `SELECT size FROM names WHERE sum = ? AND owner = ? LIMIT 1`
-	namesSQL    = `SELECT 1 FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
-	smallSQL    = `SELECT bytes FROM contents WHERE sum = ?`
-	useSQL      = `SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner) GROUP BY owner`
-	allNamesSQL = `SELECT DISTINCT sum FROM names WHERE size > ?`
+	nameSQL      = `INSERT INTO names (sum, owner, n, role, size) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`
+	unnameSQL    = `DELETE FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ? RETURNING size`
+	renameSQL    = `UPDATE names SET role = ?5 WHERE sum = ?1 AND owner = ?2 AND n = ?3 AND role = ?4`
+	namedSQL     = `SELECT 1 FROM names WHERE sum = ? LIMIT 1`
+	ownsSQL      = `SELECT size FROM names WHERE sum = ? AND owner = ? LIMIT 1`
+	namesSQL     = `SELECT 1 FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
+	smallSQL     = `SELECT bytes FROM contents WHERE sum = ?`
+	keepSmallSQL = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT DO NOTHING`
+	useSQL       = `SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner) GROUP BY owner`
+	allNamesSQL  = `SELECT DISTINCT sum FROM names WHERE size > ?`
 )
 
 // name records that a job needs a content, which is kept from now on.
@@ -97,7 +93,7 @@ func (w *writer) name(n int64, as role, owner string, u jobs.Upload) error {
 		return err
 	}
 	if own, ok := u.(*Upload); ok && own.held.Small != nil {
-		return w.once.exec("INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT DO NOTHING", c.Sum[:], own.held.Small)
+		return w.once.exec(keepSmallSQL, c.Sum[:], own.held.Small)
 	}
 	return nil
 }
@@ -295,204 +291,4 @@ func (s *Store) openContents(ctx context.Context) (err error) {
 		return err
 	}
 	return s.missContents(ctx)
-}
-
-// missContents gives up jobs whose content is not on the disk.
-func (s *Store) missContents(ctx context.Context) error {
-	there := map[jobs.Value]bool{}
-	for sum := range s.files.All() {
-		there[sum] = true
-	}
-	rows, err := s.w.conn.QueryContext(ctx, allNamesSQL, content.SmallBytes)
-	if err != nil {
-		return fmt.Errorf("compare contents with their names: %w", err)
-	}
-	var gone [][]byte
-	for rows.Next() {
-		var sum []byte
-		if err = rows.Scan(&sum); err != nil {
-			break
-		}
-		if !there[jobs.Value(sum)] {
-			gone = append(gone, sum)
-		}
-	}
-	if err = errors.Join(err, rows.Err(), rows.Close()); err != nil {
-		return fmt.Errorf("compare contents with their names: %w", err)
-	}
-	for _, sum := range gone {
-		n, err := s.giveUp(ctx, sum)
-		if err != nil {
-			return err
-		}
-		s.opt.Log.Error("an input or output is missing on this disk", "sha512", jobs.Value(sum).String()[:16], "jobs", n)
-	}
-	return nil
-}
-
-// giveUp ends the jobs that need a content which is gone, and returns how many: an open
-// one fails, and a completed one has no output any more.
-func (s *Store) giveUp(ctx context.Context, sum []byte) (int, error) {
-	n := 0
-	err := s.write(ctx, 1, func(w *writer) error {
-		n = 0
-		rows, err := w.conn.QueryContext(ctx, "SELECT n FROM names WHERE sum = ?", sum)
-		if err != nil {
-			return err
-		}
-		var of []int64
-		for rows.Next() {
-			var at int64
-			if err = rows.Scan(&at); err != nil {
-				break
-			}
-			of = append(of, at)
-		}
-		if err := errors.Join(err, rows.Err(), rows.Close()); err != nil {
-			return err
-		}
-		for _, at := range of {
-			n++
-			if w.s.opt.Pair {
-				if parked, err := w.parkOwn(at, jobs.Value(sum)); parked || err != nil {
-					if err != nil {
-						return err
-					}
-					continue
-				}
-			}
-			if err := w.loseContent(at, sum); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	return n, err
-}
-
-func (w *writer) loseContent(n int64, sum []byte) error {
-	r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, n))
-	if err != nil {
-		return err
-	}
-	t, found, err := w.taskOf(n)
-	if err != nil || !found {
-		return err
-	}
-	if !r.job.Ended() {
-		what := "its input is"
-		if !bytes.Equal(t.input, sum) {
-			what = "a file that came along with it is"
-		}
-		if _, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
-			return j.Fail(what+" no longer on the disk of node "+w.s.opt.Node+": submit it again", w.stamp())
-		}); err != nil {
-			return err
-		}
-		if t, _, err = w.taskOf(n); err != nil {
-			return err
-		}
-	}
-	t.Expired, t.Due = bytes.Equal(t.output, sum), time.Time{}
-	if err := w.dropContents(&t); err != nil {
-		return err
-	}
-	return w.saveTask(&t)
-}
-
-// errNoContent is returned where a job has no such content any more.
-func errNoContent(id jobs.ID, what, why string) error {
-	return jobs.Errorf(jobs.CodeNotCompleted, "job %s has no %s: %s", id, what, why)
-}
-
-// content opens one that a job names. It is fs.ErrNotExist if it is not there.
-func (s *Store) content(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
-	switch {
-	case c.Size == 0:
-		return nopCloser{bytes.NewReader(nil)}, nil
-	case c.Size > content.SmallBytes:
-		f, err := s.files.Open(c.Sum)
-		if err != nil {
-			return nil, err
-		}
-		return f, nil
-	}
-	var b []byte
-	err := s.read.QueryRowContext(ctx, smallSQL, c.Sum[:]).Scan(&b)
-	if err == sql.ErrNoRows {
-		return nil, fs.ErrNotExist
-	}
-	return nopCloser{bytes.NewReader(b)}, s.readError("read a content", err)
-}
-
-type nopCloser struct{ io.ReadSeeker }
-
-func (nopCloser) Close() error { return nil }
-
-var _ io.ReadSeekCloser = (*os.File)(nil)
-
-// Input opens the input of a job of a kind.
-func (s *Store) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
-	return s.file(ctx, j, "input", func(t *taskRow) (jobs.Content, string, string) {
-		switch {
-		case j.Rank == jobs.Completed || j.Rank == jobs.Cancelled:
-			return t.Input, "", "inputs are kept until a job has completed or was cancelled"
-		case j.Rank == jobs.Failed && !s.opt.Now().Before(t.Due) && t.input != nil:
-			return t.Input, "", "those of failed jobs are kept for " + s.opt.KeepContents.String()
-		}
-		return t.Input, "", ""
-	})
-}
-
-// Output opens the output of a completed job of a kind.
-func (s *Store) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
-	return s.file(ctx, j, "output", func(t *taskRow) (jobs.Content, string, string) {
-		switch {
-		case j.Rank == jobs.Open:
-			return t.Output, "", "it has not ended yet"
-		case j.Rank != jobs.Completed:
-			return t.Output, "", map[bool]string{true: "it has failed", false: "it was cancelled"}[j.Rank == jobs.Failed]
-		case t.Expired:
-			return t.Output, "", "outputs are kept for " + s.opt.KeepContents.String()
-		}
-		return t.Output, t.OutputType, ""
-	})
-}
-
-// Stderr opens the end of what the program of a job has said.
-func (s *Store) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
-	t, found, err := s.task(ctx, j.ID)
-	if err != nil {
-		return jobs.File{}, err
-	}
-	if !found {
-		return jobs.File{}, errNoContent(j.ID, "messages", "it is a chain of hashes, or was erased")
-	}
-	var b []byte
-	if err := s.read.QueryRowContext(ctx, "SELECT stderr FROM actions WHERE n = ?", t.n).Scan(&b); err != nil && err != sql.ErrNoRows {
-		return jobs.File{}, s.readError("read the messages of a program", err)
-	}
-	return jobs.File{Content: jobs.Content{Size: int64(len(b))}, Name: t.Name, Type: "text/plain", Body: nopCloser{bytes.NewReader(b)}}, nil
-}
-
-func (s *Store) file(ctx context.Context, j jobs.Job, what string, of func(*taskRow) (c jobs.Content, mediaType, missing string)) (jobs.File, error) {
-	t, found, err := s.task(ctx, j.ID)
-	if err != nil {
-		return jobs.File{}, err
-	}
-	if !found {
-		return jobs.File{}, errNoContent(j.ID, what, "it is a chain of hashes, or was erased")
-	}
-	c, mediaType, missing := of(&t)
-	if missing != "" {
-		return jobs.File{}, errNoContent(j.ID, what, missing)
-	}
-	body, err := s.content(ctx, c)
-	if errors.Is(err, fs.ErrNotExist) {
-		return jobs.File{}, errNoContent(j.ID, what, "it was deleted just now, or is missing on this disk")
-	}
-	if err != nil {
-		return jobs.File{}, err
-	}
-	return jobs.File{Content: c, Name: t.Name, Type: mediaType, Body: body}, nil
 }

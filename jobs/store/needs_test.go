@@ -22,7 +22,7 @@ func (k *kindStore) order(n int, o jobs.Order) jobs.ID {
 func (k *kindStore) next(q jobs.LeaseQuery) jobs.ID {
 	k.t.Helper()
 	q.TTL = time.Hour
-	l, err := k.LeaseTask(k.t.Context(), q, func(jobs.Task) bool { return false })
+	l, err := k.LeaseTask(k.t.Context(), q, func(jobs.ID, *jobs.Task) bool { return false })
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func TestLeaseTask_any(t *testing.T) {
 			t.Errorf("anna gets %x, want %x", got[:4], id[:4])
 		}
 	}
-	if l, err := k.LeaseTask(t.Context(), jobs.LeaseQuery{TTL: time.Hour}, func(jobs.Task) bool { return false }); err == nil {
+	if l, err := k.LeaseTask(t.Context(), jobs.LeaseQuery{TTL: time.Hour}, func(jobs.ID, *jobs.Task) bool { return false }); err == nil {
 		t.Errorf("any job of anybody: %+v, want an error", l)
 	}
 }

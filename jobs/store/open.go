@@ -61,8 +61,6 @@ type Options struct {
 	// row that is stored from now on. It runs in the writer and must not block.
 	// The commit may fail, and the same row may arrive again.
 	OnDisagree func(here, came, merged jobs.Job)
-	// Pair lets a node that has a peer, or waits for one, keep jobs of kinds.
-	Pair bool
 	// Log receives messages for the operator; nil discards them.
 	Log *slog.Logger
 	// DSN is appended to the DSN of every connection, "&name=value". Tests use
@@ -110,15 +108,15 @@ type Store struct {
 	results                  atomic.Int64             // head rseq
 	reading                  atomic.Pointer[jobs.Reading]
 	floor, promise           atomic.Int64 // microseconds; changed by the writer alone
-	olderPeer                atomic.Bool
+	olderPeer, peerContents  atomic.Bool
 	conflicts, disagreements atomic.Int64
 	sizing                   sizing
 	owned                    ownerCounts
 	holds                    Holds
 
 	files      *content.Files
-	ticketKey  []byte
-	contentUse map[string]int64 // bytes of each client's contents; the writer's
+	ticketKeys atomic.Pointer[[][]byte] // its own first
+	contentUse map[string]int64         // bytes of each client's contents; the writer's
 	uploads    uploads
 	kindCounts atomic.Pointer[[]jobs.KindCount]
 	timing     timing
@@ -221,7 +219,7 @@ func (s *Store) open(ctx context.Context) error {
 		return damaged(path, err)
 	}
 	s.publish()
-	if err := errors.Join(s.loadTicketKey(ctx), s.w.loadParked(ctx), s.openContents(ctx), s.lookParked(ctx)); err != nil {
+	if err := errors.Join(s.loadTicketKeys(ctx), s.w.loadParked(ctx), s.openContents(ctx), s.lookParked(ctx)); err != nil {
 		return damaged(path, err)
 	}
 	return damaged(path, s.startScrub(ctx))

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"context"
+	"crypto/sha512"
 	"database/sql"
 	"encoding/json"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 type parking struct {
 	current bool                 // the chunk under way is not late
 	look    map[jobs.ID]bool     // parked versions to look at again in this transaction
+	untold  map[int64]bool       // rows whose run has changed in it, without a new number so far
 	holds   []*content.Held      // of contents that it names
 	parked  map[jobs.ID]*lacking // its changes; nil: parked no more
 }
@@ -75,6 +77,13 @@ func (w *writer) lacks(r *jobs.Row) (*jobs.Content, error) {
 			w.holds = append(w.holds, h)
 			continue
 		}
+		if i := slices.IndexFunc(r.Small, func(b []byte) bool { return int64(len(b)) == c.Size && sha512.Sum512(b) == c.Sum }); i >= 0 {
+			if err := w.once.exec(keepSmallSQL, c.Sum[:], r.Small[i]); err != nil {
+				return nil, err
+			}
+			w.unnamed = append(w.unnamed, c) // it goes again unless the row takes effect
+			continue
+		}
 		var one int
 		if err := w.once.scan(&one, "SELECT 1 FROM contents WHERE sum = ?", c.Sum[:]); err == sql.ErrNoRows {
 			return &c, nil
@@ -111,7 +120,7 @@ func (w *writer) notePark(in *jobs.Row, boot jobs.ID, lacks jobs.Content) {
 	if was := w.parkedNow(in.Job.ID); was != nil && (was.Boot != boot || was.LSeq != in.LSeq) {
 		w.unnamed = append(w.unnamed, was.all...)
 	}
-	w.setParked(in.Job.ID, &lacking{jobs.Want{ID: in.Job.ID, Sum: lacks.Sum, Size: lacks.Size, Boot: boot, LSeq: in.LSeq}, in.Contents()})
+	w.setParked(in.Job.ID, &lacking{jobs.Want{ID: in.Job.ID, Sum: lacks.Sum, Size: lacks.Size, Boot: boot, LSeq: in.LSeq}, in.Contents(), in.Job.Rank == jobs.Completed})
 }
 
 func (w *writer) setParked(id jobs.ID, l *lacking) {
@@ -142,9 +151,21 @@ func (w *writer) parkedNow(id jobs.ID) *lacking {
 	return w.s.parked.get(id)
 }
 
+// parksResults reports whether a completed version may be parked.
+func (w *writer) parksResults() bool {
+	for _, l := range w.parked {
+		if l != nil && l.result {
+			return true
+		}
+	}
+	return w.s.parked.hasResults()
+}
+
+const parkedSQL = `SELECT boot, row FROM parked WHERE id = ?`
+
 // parkedVersion returns the parked version of a job.
 func (w *writer) parkedVersion(id jobs.ID) (r jobs.Row, boot jobs.ID, err error) {
-	s, err := w.once.stmt(context.Background(), "SELECT boot, row FROM parked WHERE id = ?")
+	s, err := w.once.stmt(context.Background(), parkedSQL)
 	if err != nil {
 		return r, boot, err
 	}
@@ -167,7 +188,7 @@ func scanParked(s interface{ Scan(...any) error }) (r jobs.Row, boot jobs.ID, er
 
 // lookAt has the parked version of a job looked at again in this transaction, if it has one.
 func (w *writer) lookAt(id jobs.ID) {
-	if w.s.opt.Pair && w.isParked(id) {
+	if w.isParked(id) {
 		if w.look == nil {
 			w.look = map[jobs.ID]bool{}
 		}
@@ -179,41 +200,66 @@ func (w *writer) lookAt(id jobs.ID) {
 // row in effect has changed. That is a change of this node's own.
 func (w *writer) lookAgain() error {
 	for len(w.look) > 0 {
-		id := slices.MinFunc(slices.Collect(maps.Keys(w.look)), compareIDs)
-		delete(w.look, id)
-		if !w.isParked(id) {
-			continue
-		}
-		in, boot, err := w.parkedVersion(id)
-		if err != nil {
-			return err
-		}
-		old, here, err := w.here(id)
-		if err != nil {
-			return err
-		}
-		floor, _ := w.s.Floor()
-		a := jobs.Receive(here, in, floor)
-		if !a.Ignored {
-			lacks, err := w.lacks(&a.Row)
-			if err != nil {
-				return err
-			}
-			if lacks != nil {
-				w.notePark(&in, boot, *lacks)
-				continue
-			}
-		}
-		if err := w.unpark(id); err != nil {
-			return err
-		}
-		if !a.Ignored {
-			if err := w.take(old, here, in, a, jobs.ID{}); err != nil {
+		for _, id := range slices.SortedFunc(maps.Keys(w.look), compareIDs) {
+			delete(w.look, id)
+			if err := w.lookAgainAt(id); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+func (w *writer) lookAgainAt(id jobs.ID) error {
+	if !w.isParked(id) {
+		return nil
+	}
+	in, boot, err := w.parkedVersion(id)
+	if err != nil {
+		return err
+	}
+	old, here, err := w.here(id)
+	if err != nil {
+		return err
+	}
+	floor, _ := w.s.Floor()
+	a := jobs.Receive(here, in, floor)
+	if a.Ignored {
+		return w.unpark(id)
+	}
+	lacks, err := w.lacks(&a.Row)
+	if err != nil {
+		return err
+	}
+	if lacks != nil {
+		w.notePark(&in, boot, *lacks)
+		return nil
+	}
+	if err := w.unpark(id); err != nil {
+		return err
+	}
+	return w.take(old, here, in, a, jobs.ID{})
+}
+
+// changeParked applies a fact to a job of which there is only a parked version. What ends
+// the job needs no content, and takes effect at once.
+func (w *writer) changeParked(f Fact) (Effect, error) {
+	p, _, err := w.parkedVersion(f.ID)
+	if err != nil {
+		return Effect{}, err
+	}
+	var changed bool
+	if p.Job, changed = f.Apply(p.Job, w.stamp); !changed || len(p.Contents()) > 0 {
+		if p.Job.Rank != jobs.Completed {
+			return Effect{}, nil
+		}
+		return Effect{Job: p.Job, Found: true, Err: jobs.Errorf(jobs.CodeConflict, "job %s was completed at node %s, and its output is on its way here", f.ID, w.reading.Peer)}, nil
+	}
+	if err := w.unpark(f.ID); err != nil {
+		return Effect{}, err
+	}
+	err = w.insertKind(row{job: p.Job}, &p)
+	return Effect{Job: p.Job, LSeq: w.lseq, Found: true, Changed: true}, err
 }
 
 func compareIDs(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
@@ -232,17 +278,11 @@ func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
 	if err := w.park(row{}, nil, full, jobs.ID{}, jobs.Content{}); err != nil {
 		return false, err
 	}
-	erased := len(w.erased)
-	if err := w.dropTask(n); err != nil {
+	if err := w.remove(r); err != nil {
 		return false, err
 	}
-	w.erased = w.erased[:erased]
-	w.count(r.job, jobs.Job{})
-	delete(w.cache, r.job.ID)
-	if _, err := w.conn.ExecContext(context.Background(), dropSQL, n); err != nil {
-		return false, err
-	}
-	if _, err := w.conn.ExecContext(context.Background(), highsSQL, int64(w.lseq), int64(w.rseq), int64(r.rseq)); err != nil {
+	w.lookAt(r.job.ID)
+	if err := w.once.exec("DELETE FROM rcovs"); err != nil { // they may cover a result that is not here any more
 		return false, err
 	}
 	reading := w.reading // what the peer has sent of it may be truer: it is read again
@@ -250,13 +290,27 @@ func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
 	return true, w.saveReading(reading)
 }
 
+// remove takes a row out of effect that is not true.
+func (w *writer) remove(r row) error {
+	if err := w.unmakeTask(r.n); err != nil {
+		return err
+	}
+	w.count(r.job, jobs.Job{})
+	delete(w.cache, r.job.ID)
+	if err := w.once.exec(dropSQL, r.n); err != nil {
+		return err
+	}
+	return w.once.exec(highsSQL, int64(w.lseq), int64(w.rseq), int64(r.rseq))
+}
+
 // endParking makes the changes of a transaction known, or forgets them.
 func (w *writer) endParking(committed bool) {
 	if committed && len(w.parked) > 0 {
-		w.s.parked.change(w.parked)
+		w.s.parked.change(w.parked, w.s.opt.Now())
 	}
 	clear(w.parked)
 	clear(w.look)
+	clear(w.untold)
 	for _, h := range w.holds {
 		h.Release()
 	}
@@ -265,7 +319,7 @@ func (w *writer) endParking(committed bool) {
 
 // lookParked takes in the parked versions whose contents are here.
 func (s *Store) lookParked(ctx context.Context) error {
-	if !s.Parks() {
+	if !s.Parking().Any() {
 		return nil
 	}
 	return s.write(ctx, 1, func(w *writer) error {
@@ -290,7 +344,7 @@ func (w *writer) loadParked(ctx context.Context) error {
 		}
 		w.notePark(&r, boot, jobs.Content{})
 	}
-	w.s.parked.change(w.parked)
+	w.s.parked.change(w.parked, w.s.opt.Now())
 	clear(w.parked)
 	return rows.Err()
 }
@@ -298,7 +352,7 @@ func (w *writer) loadParked(ctx context.Context) error {
 // renumber gives a row that names contents a new number, where a write has not changed it: so
 // the peer gets it, and says again that it is in effect there.
 func (w *writer) renumber(r row) (row, error) {
-	if r.job.Kind == "" || !w.s.opt.Pair {
+	if r.job.Kind == "" || !w.paired() {
 		return r, nil
 	}
 	full, err := w.withBrief(&r)
@@ -313,9 +367,6 @@ func (w *writer) renumber(r row) (row, error) {
 // submitParked is submit for a job of which there is a parked version, or one that has lost
 // its input. done is false if it is submitted like others.
 func (w *writer) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row, found bool) (out jobs.Outcome, done bool, err error) {
-	if !w.s.opt.Pair {
-		return out, false, nil
-	}
 	if !found {
 		if !w.isParked(j.ID) {
 			return out, false, nil
@@ -337,7 +388,7 @@ func (w *writer) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row,
 	full := jobs.Row{Job: again, Ext: old.ext, Brief: brief}
 	for _, u := range uploadsOf(o) { // take names them
 		if own, ok := u.(*Upload); ok && own.held.Small != nil {
-			if err := w.once.exec("INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT DO NOTHING", own.held.Sum[:], own.held.Small); err != nil {
+			if err := w.once.exec(keepSmallSQL, own.held.Sum[:], own.held.Small); err != nil {
 				return out, false, err
 			}
 		}
@@ -346,5 +397,8 @@ func (w *writer) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row,
 		return out, false, err
 	}
 	r, _, err := w.get(j.ID)
-	return jobs.Outcome{Job: r.job, LSeq: r.lseq}, true, err
+	if out = (jobs.Outcome{Job: r.job, LSeq: r.lseq}); err == nil {
+		out.Ticket, err = w.leaseTo(o, r)
+	}
+	return out, true, err
 }

@@ -71,9 +71,9 @@ func TestPlans(t *testing.T) {
 
 		"task":          {taskSQL, "SEARCH t USING INTEGER PRIMARY KEY (rowid=?)"},
 		"task_by_id":    {taskByIDSQL, "SEARCH j USING COVERING INDEX sqlite_autoindex_jobs_1 (id=?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?)"},
-		"ready":         {readySQL(readyOfKind), "SEARCH t USING INDEX tasks_ready (kind=? AND class=?)"},
-		"ready_owned":   {readySQL(readyOfOwner), "SEARCH t USING INDEX tasks_ready_owner (owner=? AND kind=? AND class=?)"},
-		"ready_any":     {readySQL(readyOfAny), "SEARCH t USING INDEX tasks_ready_any (owner=? AND class=?)"},
+		"ready":         {readySQL(readyOfKind), "SEARCH t USING INDEX tasks_ready (kind=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
+		"ready_owned":   {readySQL(readyOfOwner), "SEARCH t USING INDEX tasks_ready_owner (owner=? AND kind=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
+		"ready_any":     {readySQL(readyOfAny), "SEARCH t USING INDEX tasks_ready_any (owner=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
 		"classes":       {classesSQL(readyOfKind), "CO-ROUTINE classes; SETUP; SEARCH t USING COVERING INDEX tasks_ready (kind=?); RECURSIVE STEP; SCAN classes; CORRELATED SCALAR SUBQUERY 2; SEARCH t USING COVERING INDEX tasks_ready (kind=? AND class>?); SCAN classes"},
 		"classes_owned": {classesSQL(readyOfOwner), "CO-ROUTINE classes; SETUP; SEARCH t USING COVERING INDEX tasks_ready_owner (owner=? AND kind=?); RECURSIVE STEP; SCAN classes; CORRELATED SCALAR SUBQUERY 2; SEARCH t USING COVERING INDEX tasks_ready_owner (owner=? AND kind=? AND class>?); SCAN classes"},
 		"classes_any":   {classesSQL(readyOfAny), "CO-ROUTINE classes; SETUP; SEARCH t USING COVERING INDEX tasks_ready_any (owner=?); RECURSIVE STEP; SCAN classes; CORRELATED SCALAR SUBQUERY 2; SEARCH t USING COVERING INDEX tasks_ready_any (owner=? AND class>?); SCAN classes"},

@@ -37,9 +37,6 @@ func (s *Store) Reading() jobs.Reading { return *s.reading.Load() }
 func (s *Store) SetPeer(ctx context.Context, node, api, gossip string) error {
 	return s.write(ctx, 1, func(w *writer) error {
 		r := w.reading
-		if r.Peer != node && len(w.s.Kinds()) > 0 && !w.s.opt.Pair {
-			return fmt.Errorf("node %s keeps jobs of kinds, and can have no peer", w.s.opt.Node)
-		}
 		if r.Peer != node {
 			r = jobs.Reading{Peer: node, Amnesia: true}
 			if _, err := w.conn.ExecContext(context.Background(), "DELETE FROM peers"); err != nil { // only one peer is stored, or the next start might read the other
@@ -77,6 +74,20 @@ func (s *Store) NotePeer(ctx context.Context, older bool) error {
 	}
 	return err
 }
+
+// PeerKeepsContents reports whether the peer's release, as last reported, keeps jobs of kinds.
+func (s *Store) PeerKeepsContents() bool { return s.peerContents.Load() }
+
+// NotePeerContents stores the value for PeerKeepsContents.
+func (s *Store) NotePeerContents(ctx context.Context, keeps bool) error {
+	err := s.write(ctx, 1, func(w *writer) error { return w.once.exec(replaceMetaSQL, "peer_contents", keeps) })
+	if err == nil {
+		s.peerContents.Store(keeps)
+	}
+	return err
+}
+
+const replaceMetaSQL = `INSERT INTO meta (k, v) VALUES (?1, ?2) ON CONFLICT (k) DO UPDATE SET v = ?2`
 
 const saveReadingSQL = `
 INSERT INTO peers (node, boot, at, seen_head, back_at, back_to, amnesia, api, gossip) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
@@ -153,7 +164,7 @@ func (w *writer) advance(c jobs.Chunk) error {
 		w.reading = r
 		return nil
 	}
-	if err := w.saveReading(r); err != nil || !c.HasRCov {
+	if err := w.saveReading(r); err != nil || !c.HasRCov || w.parksResults() { // a client that changes nodes would skip those
 		return err
 	}
 	return w.recordPair(c.Boot, c.RCov)
@@ -333,6 +344,9 @@ func markOf(j *jobs.Job) int64 {
 
 // mergeRow merges a row from the peer into the local one.
 func (w *writer) mergeRow(old row, in jobs.Row, boot jobs.ID, floor time.Time) error {
+	if old.job.Kind != "" { // one key was used for both
+		return w.receiveKind(in, boot, floor)
+	}
 	here := old.wire()
 	a := jobs.Receive(&here, in, floor)
 	return w.applyArrival(old, in, a, boot, false)

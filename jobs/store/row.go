@@ -254,7 +254,7 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	if err != nil {
 		return err
 	}
-	if now.Kind != "" && !w.settled {
+	if (now.Kind != "" || was.Kind != "") && !w.settled {
 		if err := w.followJob(was, now, r.n); err != nil {
 			return err
 		}
@@ -267,6 +267,7 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	}
 	w.changed = append(w.changed, jobs.Changed{Row: full, RSeq: r.rseq, Via: r.via, Copy: copied})
 	if r.via == (jobs.ID{}) {
+		delete(w.untold, r.n)
 		w.lookAt(now.ID)
 	}
 	return nil

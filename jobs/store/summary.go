@@ -192,6 +192,16 @@ func (s *Store) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled) (
 			return nil, s.readError("read jobs to compare", err)
 		}
 		w := r.wire()
+		if r.job.Kind != "" {
+			whole, err := s.Version(ctx, id)
+			if err != nil {
+				return nil, err
+			}
+			if whole == nil {
+				continue
+			}
+			w = *whole
+		}
 		out[i] = jobs.Standing{Row: w, Found: true, Damaged: r.damaged, Settled: of.Has(&w) || r.damaged && w.LSeq <= of.Upto}
 	}
 	return out, nil
@@ -282,6 +292,12 @@ func (w *writer) adopt(boot jobs.ID, in jobs.Row) error {
 	if in.Job.Ended() && in.Job.Key().Before(floor) {
 		return nil
 	}
+	if in.Job.Kind != "" && !old.job.Purged && !in.Job.Purged { // it takes effect when its contents are here
+		if err := w.remove(old.row); err != nil {
+			return err
+		}
+		return w.receiveKind(in, boot, floor)
+	}
 	r := row{job: in.Job, n: old.n, ext: in.Ext, via: boot}
 	if old.job.Purged && !in.Job.Purged {
 		r.job, r.ext, r.via = jobs.Merge(old.job, in.Job), nil, jobs.ID{}
@@ -298,6 +314,9 @@ func (w *writer) adopt(boot jobs.ID, in jobs.Row) error {
 // program. The writer continues meanwhile: the error of the counters stays
 // the same whatever is committed meanwhile.
 func (s *Store) Recount(ctx context.Context) error {
+	if err := s.recountKinds(ctx); err != nil {
+		return s.readError("count jobs of kinds", err)
+	}
 	wrong, shares, err := s.miscounted(ctx)
 	if err != nil || len(wrong)+len(shares) == 0 {
 		return s.readError("count jobs", err)
@@ -360,6 +379,9 @@ func miscountedHomes(ctx context.Context, tx *sql.Tx) (map[string]jobs.Counts, e
 		var lo, hi uint64
 		if err := rows.Scan(&home, &rank, &n, &pulled, &lo, &hi); err != nil {
 			return nil, err
+		}
+		if home == "" { // see recountKinds
+			continue
 		}
 		c := counts{Counts: lack[home]}
 		*c.of(jobs.Rank(rank)) += n

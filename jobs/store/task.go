@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -108,16 +107,11 @@ func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome,
 	if full := s.disk.usage().Full; full != nil {
 		return s.answerKnown(ctx, rows, full)
 	}
-	var refused error
 	wrong := make([]bool, len(batch))
 	for i := range out {
 		wrong[i] = out[i].Err != nil
 	}
 	err := s.write(ctx, 3*len(batch), func(w *writer) error {
-		if refused = nil; w.reading.Peer != "" && !w.s.opt.Pair {
-			refused = errPaired
-			return nil
-		}
 		for i := range batch {
 			if wrong[i] {
 				continue
@@ -129,7 +123,7 @@ func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome,
 		}
 		return nil
 	})
-	if err = cmp.Or(err, refused); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	for i := range batch {
@@ -147,9 +141,6 @@ func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome,
 	}
 	return out, nil
 }
-
-// errPaired is returned by a node that has a peer: jobs of kinds are on one disk so far.
-var errPaired = jobs.Errorf(jobs.CodeUnavailable, "this node has a peer, and jobs of kinds are kept by a single node only: submit them to one without a peer")
 
 // uploadsOf returns the contents that a job is submitted with, the input first: nil if it
 // has none.
@@ -177,7 +168,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		}
 		out := knownOutcome(old, &j)
 		if out.Err == nil {
-			err = w.changeNeeds(o, old)
+			err = errors.Join(w.changeNeeds(o, old), w.keepInputs(old, uploadsOf(o)))
 		}
 		if out.Err == nil && err == nil {
 			out.Ticket, err = w.leaseTo(o, old)
@@ -211,6 +202,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 	ticket := ""
 	if o.TTL > 0 {
 		t = t.Lease(o.Worker, w.s.opt.Now(), o.TTL)
+		t.By = w.s.opt.Node
 		ticket = w.s.ticket(j.ID, t.Attempt)
 	} else {
 		w.readyKinds[readyKind{j.Kind, j.Owner}] = true
@@ -253,7 +245,7 @@ func filesOf(o *jobs.Order) any {
 // changeNeeds gives a job that is submitted again what it needs now: it may have waited for a
 // machine that there is not.
 func (w *writer) changeNeeds(o *jobs.Order, r row) error {
-	if r.job.Ended() {
+	if r.job.Rank > jobs.Failed {
 		return nil
 	}
 	t, found, err := w.taskOf(r.n)
@@ -261,7 +253,7 @@ func (w *writer) changeNeeds(o *jobs.Order, r row) error {
 		return err
 	}
 	t.Needs = o.Needs
-	return w.saveTask(&t)
+	return w.saveRun(&t)
 }
 
 // leaseTo leases a job to its submitter, if the order asks for that and the job can be
@@ -275,7 +267,7 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 		return "", err
 	}
 	t.Task = t.Task.Lease(o.Worker, w.s.opt.Now(), o.TTL)
-	return w.s.ticket(r.job.ID, t.Attempt), w.saveTask(&t)
+	return w.s.ticket(r.job.ID, t.Attempt), w.saveRun(&t)
 }
 
 // taskOf returns what a job has besides its row, as the open transaction sees it.
@@ -307,7 +299,7 @@ func (w *writer) saveTask(t *taskRow) error {
 // followJob changes what a job of a kind has besides its row, after that row: contents
 // that the job needs no more lose their name.
 func (w *writer) followJob(was, now *jobs.Job, n int64) error {
-	if now.Purged {
+	if now.Purged || now.Kind == "" { // or a chain has won the conflict of a key
 		return w.dropTask(n)
 	}
 	if was.Rank == now.Rank && was.Expired == now.Expired {
@@ -351,6 +343,35 @@ func (w *writer) rename(t *taskRow, from, to role) error {
 		}
 	}
 	return nil
+}
+
+// KeepInputs gives a failed job its input and all its files again, so that it can be retried
+// here. They must be held until it returns.
+func (s *Store) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error {
+	return s.write(ctx, 1, func(w *writer) error {
+		r, found, err := w.get(id)
+		if err != nil || !found {
+			return err
+		}
+		return w.keepInputs(r, inputs)
+	})
+}
+
+func (w *writer) keepInputs(r row, inputs []jobs.Upload) error {
+	if r.job.Rank != jobs.Failed || r.job.Missing {
+		return nil
+	}
+	t, found, err := w.taskOf(r.n)
+	if err != nil || !found || len(t.needed()) == 0 || !t.Due.IsZero() || w.overContents(t.owner, inputs...) != nil {
+		return err
+	}
+	for _, u := range inputs {
+		if err := w.name(r.n, asSpare, t.owner, u); err != nil {
+			return err
+		}
+	}
+	t.Due = w.s.opt.Now().Add(w.s.opt.KeepContents)
+	return w.saveTask(&t)
 }
 
 // inputKept returns why a failed job of a kind cannot be tried again, nil if it can: its

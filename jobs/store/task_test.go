@@ -76,7 +76,7 @@ func (k *kindStore) submit(id byte, input []byte, files ...[]byte) jobs.Job {
 
 func (k *kindStore) lease(worker string) *jobs.TaskLease {
 	k.t.Helper()
-	l, err := k.LeaseTask(k.t.Context(), jobs.LeaseQuery{Kind: "copy", Worker: worker, TTL: 10 * time.Second}, func(jobs.Task) bool { return false })
+	l, err := k.LeaseTask(k.t.Context(), jobs.LeaseQuery{Kind: "copy", Worker: worker, TTL: 10 * time.Second}, func(jobs.ID, *jobs.Task) bool { return false })
 	if err != nil {
 		k.t.Fatal(err)
 	}

@@ -3,185 +3,25 @@ package store
 import (
 	"cmp"
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
 	"database/sql"
-	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"workmanager/jobs"
 )
-
-// A ticket says that a worker was given one lease of one job: the job's ID, the number of
-// the lease, and a signature of both. So a late output is known to come from somebody who
-// had the job, and nobody can guess a ticket. A lease is durable: it outlives a restart.
-
-const ticketSum = 12 // bytes of the signature
-
-// loadTicketKey reads the key that signs tickets. The first boot has made it.
-func (s *Store) loadTicketKey(ctx context.Context) error {
-	return s.w.conn.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'ticket_key'").Scan(&s.ticketKey)
-}
-
-func (s *Store) ticket(id jobs.ID, attempt int) string {
-	b := binary.BigEndian.AppendUint32(id[:len(id):len(id)], uint32(attempt))
-	h := hmac.New(sha256.New, s.ticketKey)
-	h.Write(b)
-	return base64.RawURLEncoding.EncodeToString(h.Sum(b)[:len(b)+ticketSum])
-}
-
-// parseTicket returns the job and the number of the lease of a ticket.
-func (s *Store) parseTicket(ticket string) (jobs.ID, int, error) {
-	b, err := base64.RawURLEncoding.Strict().DecodeString(ticket)
-	if err != nil || len(b) != 16+4+ticketSum || strings.ContainsAny(ticket, "\r\n") {
-		return jobs.ID{}, 0, errNoLease()
-	}
-	id, attempt := jobs.ID(b[:16]), int(binary.BigEndian.Uint32(b[16:]))
-	if !hmac.Equal([]byte(s.ticket(id, attempt)), []byte(ticket)) {
-		return jobs.ID{}, 0, errNoLease()
-	}
-	return id, attempt, nil
-}
-
-// TicketJob returns the job of a ticket.
-func (s *Store) TicketJob(ticket string) (jobs.ID, error) {
-	id, _, err := s.parseTicket(ticket)
-	return id, err
-}
-
-func errNoLease() error {
-	return jobs.Errorf(jobs.CodeNotFound, "there is no such lease; the header Workmanager-Lease of POST /v1/work/KIND has it")
-}
-
-// errLeaseEnded tells a worker that its job is not its own any more.
-func errLeaseEnded(id jobs.ID, why string) error {
-	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended: %s; stop working on it", id, why)
-}
-
-// The jobs that are ready, of a kind, of a kind and an owner, or of any kind of an owner.
-// Each index has them by the class of their needs, so that a worker finds those that it can
-// do however many there are of others.
-const (
-	readyOfKind  = `t.phase = 0 AND t.kind = ?1`
-	readyOfOwner = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2 AND t.kind = ?1`
-	readyOfAny   = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2`
-	// readyPage is how many jobs of a class are looked at for one that another worker has
-	// not just failed.
-	readyPage = 32
-
-	dueSQL     = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.due <= ?1 ORDER BY t.due LIMIT ?2`
-	nextDueSQL = `SELECT due FROM tasks WHERE due IS NOT NULL ORDER BY due LIMIT 1`
-	// dueSlice bounds the jobs that one transaction of Due changes.
-	dueSlice = 256
-)
-
-// classesSQL lists the classes of ready jobs, by one look into the index for each.
-func classesSQL(ready string) string {
-	return `
-WITH RECURSIVE classes (class) AS (
-  SELECT min(t.class) FROM tasks AS t WHERE ` + ready + `
-  UNION ALL SELECT (SELECT min(t.class) FROM tasks AS t WHERE ` + ready + ` AND t.class > classes.class) FROM classes WHERE classes.class IS NOT NULL
-) SELECT class FROM classes WHERE class IS NOT NULL`
-}
-
-// readySQL lists the next jobs of a class that need at most so much memory.
-func readySQL(ready string) string {
-	return `SELECT ` + taskColumns + ` FROM tasks AS t WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n LIMIT ?5`
-}
-
-// nextReady returns the first job for a worker that skip does not return true for, nil if
-// there is none.
-func (w *writer) nextReady(q *jobs.LeaseQuery, skip func(jobs.Task) bool) (next *taskRow, err error) {
-	ready := readyOfKind
-	switch {
-	case q.Kind == "" && q.Owner == "":
-		return nil, errors.New("lease a job of any kind: whose is not said")
-	case q.Kind == "":
-		ready = readyOfAny
-	case q.Owner != "":
-		ready = readyOfOwner
-	}
-	memory := cmp.Or(q.Has.Memory, math.MaxInt64)
-	var classes []jobs.Class
-	err = w.each(classesSQL(ready), func(r *sql.Rows) (bool, error) {
-		var c jobs.Class
-		err := r.Scan(&c)
-		if q.Has.Fits(c) {
-			classes = append(classes, c)
-		}
-		return true, err
-	}, q.Kind, q.Owner)
-	for _, c := range classes {
-		if err != nil {
-			break
-		}
-		err = w.each(readySQL(ready), func(r *sql.Rows) (bool, error) {
-			t, err := scanTask(r)
-			if err != nil || next != nil && (next.priority > t.priority || next.priority == t.priority && next.n < t.n) {
-				return false, err // what another class has comes first
-			}
-			if skip(t.Task) {
-				return true, nil
-			}
-			next = &t
-			return false, nil
-		}, q.Kind, q.Owner, int64(c), memory, readyPage)
-	}
-	return next, err
-}
-
-// each calls f for the rows of a query, until it returns false.
-func (w *writer) each(query string, f func(*sql.Rows) (bool, error), args ...any) error {
-	rows, err := w.conn.QueryContext(context.Background(), query, args...)
-	if err != nil {
-		return err
-	}
-	for more := true; more && err == nil && rows.Next(); {
-		more, err = f(rows)
-	}
-	return errors.Join(err, rows.Close(), rows.Err())
-}
-
-// LeaseTask gives the next job of a kind to a worker, or of any kind of one owner, the most
-// urgent first and then the oldest; nil if there is none. It passes over those that skip
-// returns true for, and those that need more than the worker has.
-func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.Task) bool) (*jobs.TaskLease, error) {
-	var out *jobs.TaskLease
-	err := s.write(ctx, 1, func(w *writer) error {
-		out = nil
-		next, err := w.nextReady(&q, skip)
-		if err != nil || next == nil {
-			return err
-		}
-		r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, next.n))
-		if err != nil {
-			return err
-		}
-		next.Task = next.Task.Lease(q.Worker, s.opt.Now(), q.TTL)
-		if err := w.saveTask(next); err != nil {
-			return err
-		}
-		out = &jobs.TaskLease{Job: r.job, Task: next.Task, Ticket: s.ticket(r.job.ID, next.Attempt)}
-		return nil
-	})
-	if err != nil || out == nil {
-		return nil, err
-	}
-	return out, s.readAction(ctx, out)
-}
 
 // LeaseJob gives one job to a worker. The ticket is "" if it cannot be had: it has ended,
 // or another worker has it.
 func (s *Store) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (out jobs.Outcome, err error) {
 	err = s.write(ctx, 1, func(w *writer) error {
 		r, found, err := w.get(id)
+		if err == nil && !found && w.paired() { // it cannot be had here yet
+			out = jobs.Outcome{Job: jobs.Job{ID: id}}
+			return nil
+		}
 		if err != nil || !found || r.job.Kind == "" {
 			out.Err = errNoContent(id, "lease", "only a job of a kind has one")
 			return err
@@ -214,8 +54,8 @@ func (w *writer) leased(id jobs.ID, attempt int) (leased, error) {
 	if err != nil {
 		return leased{}, err
 	}
-	if !found || r.job.Purged {
-		return leased{}, errLeaseEnded(id, "it was erased")
+	if !found {
+		return leased{}, w.s.errNoRow(id)
 	}
 	t, found, err := w.taskOf(r.n)
 	if err != nil {
@@ -226,6 +66,10 @@ func (w *writer) leased(id jobs.ID, attempt int) (leased, error) {
 	}
 	if r.job.Rank == jobs.Cancelled {
 		return leased{}, errLeaseEnded(id, "it was cancelled")
+	}
+	if attempt > t.Attempt && !r.job.Ended() { // the peer gave the lease, and its worker is here before the news
+		t.Task = t.Lease("", w.s.opt.Now(), jobs.DefaultTaskLease)
+		t.Attempt = attempt
 	}
 	return leased{row: r, task: t, current: t.Attempt == attempt && !r.job.Ended() && !t.Returned}, nil
 }
@@ -282,7 +126,7 @@ func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration,
 			l.task.Done = min(done, 1)
 		}
 		out = jobs.TaskLease{Job: l.job, Task: l.task.Task, Ticket: ticket}
-		return w.saveTask(&l.task)
+		return w.saveRun(&l.task)
 	})
 	return out, err
 }
@@ -301,7 +145,10 @@ func (s *Store) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, 
 	if err != nil {
 		return jobs.TaskLease{}, err
 	}
-	if !found || !there || j.Ended() || t.Attempt != attempt {
+	if !found {
+		return jobs.TaskLease{}, s.errNoRow(id)
+	}
+	if !there || j.Ended() || t.Attempt > attempt {
 		return jobs.TaskLease{}, errLeaseEnded(id, "it has ended, or another worker has it")
 	}
 	out := jobs.TaskLease{Job: j, Task: t, Ticket: ticket}
@@ -395,7 +242,7 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 		}
 		return w.afterRun(&l.task, l.row, r.Error, now)
 	}
-	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, nil
+	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.saveRun(&l.task)
 }
 
 // complete gives a job its output.
@@ -413,8 +260,9 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 		l.task.Task = l.task.Task.Complete(now, c, r.Type)
 		w.ran(l.job.Kind, took)
 	} else { // late, but an output all the same
-		l.task.Output, l.task.OutputType, l.task.Phase = c, r.Type, jobs.Over
+		l.task.Task = l.task.CompleteLate(c, r.Type)
 	}
+	w.revise(&l.task)
 	if c.Size > 0 {
 		l.task.output = c.Sum[:]
 	}
@@ -433,7 +281,7 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 
 // afterRun saves a job whose run gave no output, and ends it if that was the last.
 func (w *writer) afterRun(t *taskRow, r row, reason string, now time.Time) (jobs.Outcome, error) {
-	if err := w.saveTask(t); err != nil || t.Phase != jobs.Over {
+	if err := w.saveRun(t); err != nil || t.Phase != jobs.Over {
 		return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
 	}
 	r, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
@@ -442,6 +290,13 @@ func (w *writer) afterRun(t *taskRow, r row, reason string, now time.Time) (jobs
 	})
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
 }
+
+const (
+	dueSQL     = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.due <= ?1 ORDER BY t.due LIMIT ?2`
+	nextDueSQL = `SELECT due FROM tasks WHERE due IS NOT NULL ORDER BY due LIMIT 1`
+	// dueSlice bounds the jobs that one transaction of Due changes.
+	dueSlice = 256
+)
 
 // NextDue returns when Due has something to do, the zero time if never.
 func (s *Store) NextDue(ctx context.Context) (time.Time, error) {
@@ -495,7 +350,7 @@ func (s *Store) Due(ctx context.Context) (n int, err error) {
 func (w *writer) due(t *taskRow, now time.Time) error {
 	switch t.Phase {
 	case jobs.Leased:
-		r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, t.n))
+		r, err := scanRow(w.once.row(rowByNSQL, t.n))
 		if err != nil {
 			return err
 		}
@@ -505,8 +360,8 @@ func (w *writer) due(t *taskRow, now time.Time) error {
 	case jobs.Paused:
 		t.Phase, t.Due = jobs.Ready, time.Time{}
 	case jobs.Over:
-		if w.s.opt.Pair && t.output != nil { // the peer is told by the row
-			r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, t.n))
+		if t.output != nil && !t.Expired { // the peer is told by the row
+			r, err := scanRow(w.once.row(rowByNSQL, t.n))
 			if err != nil {
 				return err
 			}

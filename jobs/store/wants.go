@@ -1,110 +1,66 @@
 package store
 
 import (
-	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"slices"
-	"sync"
+
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 )
 
-// lacking is what is known of a parked version.
-type lacking struct {
-	jobs.Want                // the next content to ask for; its size is 0 before the first look
-	all       []jobs.Content // that it names
-}
-
-// parked is what everybody else knows: which there are, and what each lacks.
-type parked struct {
-	mu    sync.Mutex // guards the rest
-	of    map[jobs.ID]*lacking
-	names map[jobs.Value]int // parked versions that name each content
-}
-
-func (p *parked) get(id jobs.ID) *lacking {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.of[id]
-}
-
-func (p *parked) change(by map[jobs.ID]*lacking) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.of == nil {
-		p.of, p.names = map[jobs.ID]*lacking{}, map[jobs.Value]int{}
-	}
-	for id, now := range by {
-		if was := p.of[id]; was != nil {
-			for _, c := range was.all {
-				if p.names[c.Sum]--; p.names[c.Sum] == 0 {
-					delete(p.names, c.Sum)
-				}
-			}
-		}
-		if now == nil {
-			delete(p.of, id)
-			continue
-		}
-		p.of[id] = now
-		for _, c := range now.all {
-			p.names[c.Sum]++
-		}
-	}
-}
-
-// named reports whether a parked version names a content: what has come of it stays.
-func (p *parked) named(sum jobs.Value) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.names[sum] > 0
-}
-
-func (p *parked) ids() []jobs.ID {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.SortedFunc(maps.Keys(p.of), compareIDs)
-}
-
-// lacking returns the parked versions that lack a content.
-func (p *parked) lacking(sum jobs.Value) (ids []jobs.ID) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for id, want := range p.of {
-		if want.Sum == sum {
-			ids = append(ids, id)
-		}
-	}
-	return ids
-}
-
 // Parked implements sync.Contents.
 func (s *Store) Parked(id jobs.ID) bool { return s.parked.get(id) != nil }
 
-// Parks implements sync.Contents.
-func (s *Store) Parks() bool {
-	s.parked.mu.Lock()
-	defer s.parked.mu.Unlock()
-	return len(s.parked.of) > 0
+// ParkedResult reports whether the peer has completed a job whose output is not here yet.
+func (s *Store) ParkedResult(id jobs.ID) bool {
+	l := s.parked.get(id)
+	return l != nil && l.result
 }
+
+// ParkedVersion returns the parked version of a job, nil if there is none, and the content
+// that it waits for.
+func (s *Store) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, jobs.Content, error) {
+	l := s.parked.get(id)
+	if l == nil {
+		return nil, jobs.Content{}, nil
+	}
+	r, _, err := scanParked(s.read.QueryRowContext(ctx, parkedSQL, id[:]))
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil, jobs.Content{}, nil
+	}
+	return &r, jobs.Content{Sum: l.Sum, Size: l.Size}, s.readError("read a job", err)
+}
+
+// Parking implements sync.Contents.
+func (s *Store) Parking() jobs.Parking { return s.parked.summary() }
 
 // Wants implements sync.Contents.
 func (s *Store) Wants(_ context.Context, most int) ([]jobs.Want, error) {
-	s.parked.mu.Lock()
-	defer s.parked.mu.Unlock()
-	var out []jobs.Want
-	for _, l := range s.parked.of {
-		if l.Size > 0 {
-			out = append(out, l.Want)
-		}
+	return s.parked.wants(most), s.Err()
+}
+
+// KeepsKinds implements sync.Contents.
+func (s *Store) KeepsKinds() bool { return len(*s.kindCounts.Load()) > 0 || s.Parking().Any() }
+
+// Room returns how many more bytes of contents fit, beside those that are on their way.
+func (s *Store) Room() (int64, error) {
+	left, _, err := s.files.Room()
+	return max(left-s.Parking().Bytes, 0), err
+}
+
+// TakesRoom reports whether a content would take more of that room: it is a file, and no
+// job names it yet.
+func (s *Store) TakesRoom(c jobs.Content) (bool, error) {
+	if c.Size <= content.SmallBytes {
+		return false, nil
 	}
-	slices.SortFunc(out, func(a, b jobs.Want) int { return cmp.Or(cmp.Compare(a.Size, b.Size), compareIDs(a.ID, b.ID)) })
-	return out[:min(len(out), most)], s.Err()
+	named, err := s.named(c.Sum)
+	return !named, err
 }
 
 // Offer implements sync.Contents.
@@ -113,10 +69,7 @@ func (s *Store) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err 
 		return out, err
 	}
 	out.Body = nil
-	err = s.write(ctx, 1, func(w *writer) (err error) {
-		_, out.Row, err = w.here(want.ID)
-		return err
-	})
+	out.Row, err = s.Version(ctx, want.ID)
 	return out, err
 }
 
@@ -128,12 +81,12 @@ func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed 
 		if !s.parked.named(want.Sum) { // it came late
 			return nil, nil
 		}
-		if held, err = s.files.Receive(ctx, io.LimitReader(o.Body, want.Size+1), want.Size); err != nil {
+		if held, err = s.files.ReceiveCopy(ctx, io.LimitReader(o.Body, want.Size), want.Size); err != nil {
 			return nil, err
 		}
 		defer held.Release()
 		if held.Sum != want.Sum {
-			return nil, fmt.Errorf("the peer was asked for the content %.16s and sent another", want.Sum)
+			return nil, fmt.Errorf("take a content of the peer: %w", content.ErrDamaged)
 		}
 	}
 	err = s.write(ctx, 2, func(w *writer) error {
@@ -158,7 +111,7 @@ func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed 
 // arrived has the parked versions looked at again that lack a content: it is here.
 func (w *writer) arrived(h *content.Held) error {
 	if w.s.parked.named(h.Sum) && h.Small != nil {
-		if err := w.once.exec("INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT DO NOTHING", h.Sum[:], h.Small); err != nil {
+		if err := w.once.exec(keepSmallSQL, h.Sum[:], h.Small); err != nil {
 			return err
 		}
 	}
@@ -191,7 +144,7 @@ func (w *writer) giveUpVersion(p *jobs.Row) error {
 		return err
 	}
 	_, here, err := w.here(p.Job.ID)
-	if err != nil || here != nil {
+	if floor, _ := w.s.Floor(); err != nil || here != nil || p.Job.Ended() && p.Job.Key().Before(floor) {
 		return err
 	}
 	missing := jobs.Row{Job: p.Job.Miss(w.stamp()), Brief: p.Brief.With(0, "")}

@@ -124,13 +124,21 @@ func (p *preparedOnce) exec(query string, args ...any) error {
 
 // scan reads one column of one row. It returns sql.ErrNoRows if there is none.
 func (p *preparedOnce) scan(to any, query string, args ...any) error {
+	return p.row(query, args...).Scan(to)
+}
+
+func (p *preparedOnce) row(query string, args ...any) scanner {
 	ctx := context.Background()
 	s, err := p.stmt(ctx, query)
 	if err != nil {
-		return err
+		return failedRow{err}
 	}
-	return s.QueryRowContext(ctx, args...).Scan(to)
+	return s.QueryRowContext(ctx, args...)
 }
+
+type failedRow struct{ err error }
+
+func (f failedRow) Scan(...any) error { return f.err }
 
 // counts is one row of the counts table.
 type counts struct {
@@ -357,6 +365,9 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 		}
 	}
 	if err := w.insertNew(); err != nil {
+		return err
+	}
+	if err := w.tellRuns(); err != nil {
 		return err
 	}
 	if err := w.lookAgain(); err != nil {
@@ -617,6 +628,11 @@ SELECT max(coalesce((SELECT max(lseq) FROM jobs), 0), coalesce((SELECT v FROM me
 		return fmt.Errorf("read the peer's release: %w", err)
 	}
 	w.s.olderPeer.Store(older != 0)
+	keeps, err := w.int(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'peer_contents'), 0)")
+	if err != nil {
+		return fmt.Errorf("read the peer's release: %w", err)
+	}
+	w.s.peerContents.Store(keeps != 0)
 	if err := w.s.owned.load(ctx, w.conn); err != nil {
 		return err
 	}

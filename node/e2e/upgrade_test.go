@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -77,6 +79,9 @@ func TestUpgrade(t *testing.T) {
 	for _, s := range p.nodes() { // the two builds confirm each other's jobs
 		s.both(syncTimeout)
 	}
+	if r := p.a.must(http.StatusServiceUnavailable, "PUT", "/v1/run/x?wait=0", strings.NewReader("in")); !strings.Contains(string(r.body), "upgrade the peer first") {
+		t.Errorf("a job of a kind beside the former build: %v", r)
+	}
 	t.Logf("node a %s, node b %s: in step", p.a.status().Version, was)
 	clients.stop()
 
@@ -91,10 +96,19 @@ func TestUpgrade(t *testing.T) {
 	b.faultless(t)
 	p.audit(b)
 
+	p.a.onBoth(file("in"))
 	p.a.stop()
 	p.a.binary = old
 	back := launch(t, "the former build", p.a.argv()...)
 	if code := back.wait(downTimeout); code == 0 || !strings.Contains(back.log.String(), "this release knows up to") {
 		t.Errorf("the former build on the new database: exit code %d, %s", code, back.log.String())
 	}
+	p.a.wipe() // nor on an empty one, now that there is a job of a kind
+	p.a.up()
+	poll(t, syncTimeout, "the former build is refused", func() string {
+		if s := p.a.status().Peer; !strings.Contains(s.Refused, "upgrade a") {
+			return fmt.Sprintf("%+v", s)
+		}
+		return ""
+	})
 }

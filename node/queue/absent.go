@@ -12,6 +12,8 @@ import (
 // confirmed it; while the peer cannot be asked, the answer is unavailable. Every lookup
 // that misses a row comes here.
 
+const reasonPeerOnly = "on the peer only, so far"
+
 // peerLookup asks the peer for jobs that this node does not have. It serves one request.
 type peerLookup struct {
 	q   *Queue
@@ -26,7 +28,7 @@ func (l *peerLookup) find(ctx context.Context, id jobs.ID) (jobs.View, error) {
 		case ctx.Err() != nil:
 			return jobs.View{}, ctx.Err()
 		case err == nil && found && jobs.Sees(ctx, v.Job):
-			v.Durability = jobs.Durability{Reason: "on the peer only, so far"}
+			v.Durability = jobs.Durability{Reason: reasonPeerOnly}
 			return v, nil
 		}
 		l.err = err

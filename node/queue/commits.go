@@ -75,7 +75,8 @@ func (q *Queue) committed(changed []jobs.Changed) {
 // for a worker, or was left on disk for lack of room. q.mu is held.
 func (q *Queue) applyCommit(j *jobs.Job) (waits, left bool) {
 	switch {
-	case j.Kind != "": // package tasks leases it
+	case j.Kind != "": // package tasks leases it; a chain may have had its key
+		q.table.Remove(j.ID)
 	case j.Ended():
 		q.cache.put(*j)
 		q.table.Remove(j.ID)

@@ -84,7 +84,14 @@ func (q *Queue) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) {
 	if err != nil || !found {
 		return jobs.View{}, false, err
 	}
-	return q.views([]jobs.Row{row})[0], true, nil
+	if row.Job.Kind == "" {
+		return q.views([]jobs.Row{row})[0], true, nil
+	}
+	whole, err := q.store.Version(ctx, id)
+	if err != nil || whole == nil {
+		return jobs.View{}, false, err
+	}
+	return whole.View(q.now()), true, nil
 }
 
 // GiveAway moves waiting jobs to the peer, whose workers are idle. See sync.Host.
@@ -114,6 +121,22 @@ func (q *Queue) GiveAway(ctx context.Context, to string, most int) ([]jobs.ID, e
 		return nil, fmt.Errorf("give jobs to node %s: %w", to, err)
 	}
 	return moved, nil
+}
+
+// Write makes a write to the jobs by commit, which returns one outcome each, and waits for the
+// peer as ack says.
+func (q *Queue) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
+	if err := q.mayWrite(ctx, ack); err != nil {
+		return nil, err
+	}
+	w := q.pair.Expect(ids) // before the commit: the peer may confirm before that returns
+	out, err := commit()
+	if err != nil {
+		q.pair.Cancel(w)
+		return nil, err
+	}
+	q.confirm(ctx, w, out, ack)
+	return out, nil
 }
 
 // mayWrite rejects a client's write before anything is written: at a node that the pair

@@ -125,22 +125,20 @@ func (q *Queue) Pair() *peersync.Engine { return q.pair }
 
 // Enqueue makes the jobs durable. See web.Queue.
 func (q *Queue) Enqueue(ctx context.Context, batch []jobs.Job, ack jobs.Ack) ([]jobs.Outcome, error) {
-	if err := q.mayWrite(ctx, ack); err != nil {
-		return nil, err
-	}
 	prepared, ids := make([]jobs.Job, len(batch)), make([]jobs.ID, len(batch))
-	for i, j := range batch {
-		prepared[i], ids[i] = q.withCachedProgress(j), j.ID
+	for i := range batch {
+		ids[i] = batch[i].ID
 	}
-	w := q.pair.Expect(ids) // before the commit: the peer may confirm before that returns
-	out, err := q.store.Enqueue(ctx, prepared)
-	if err != nil {
-		q.pair.Cancel(w)
-		return nil, err
-	}
-	q.meter.countEnqueued(out)
-	q.confirm(ctx, w, out, ack)
-	return out, nil
+	return q.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) {
+		for i, j := range batch {
+			prepared[i] = q.withCachedProgress(j)
+		}
+		out, err := q.store.Enqueue(ctx, prepared)
+		if err == nil {
+			q.meter.countEnqueued(out)
+		}
+		return out, err
+	})
 }
 
 // withCachedProgress returns a new job with its cached result, or resumed from the

@@ -71,6 +71,10 @@ func (q *Queue) JobReplicated(ctx context.Context, id jobs.ID, wait time.Duratio
 // job returns the job as either node would show it: the home of an open job knows more
 // than its row says, and a job that is missing here may be on the peer.
 func (q *Queue) job(ctx context.Context, id jobs.ID) (jobs.View, error) {
+	parked, _, err := q.store.ParkedVersion(ctx, id) // first: it may take effect meanwhile
+	if err != nil {
+		return jobs.View{}, err
+	}
 	row, found, err := q.store.Row(ctx, id)
 	if err != nil {
 		return jobs.View{}, err
@@ -81,14 +85,24 @@ func (q *Queue) job(ctx context.Context, id jobs.ID) (jobs.View, error) {
 			return jobs.View{}, err
 		}
 		v := views[0]
-		if !v.Ended() && v.Home != q.node && v.Kind == "" && q.pair.Connected() {
+		if v.Kind != "" {
+			return q.withPeersContents(ctx, v, row.LSeq), nil
+		}
+		if !v.Ended() && v.Home != q.node && q.pair.Connected() {
 			if there, ok, err := q.pair.Find(ctx, id); err == nil && ok {
 				return mergeViews(v, there), nil
 			}
 		}
 		return v, nil
 	}
-	return (&peerLookup{q: q}).find(ctx, id)
+	if parked != nil && jobs.Sees(ctx, parked.Job) {
+		return q.arriving(parked.View(q.now())), nil
+	}
+	v, err := (&peerLookup{q: q}).find(ctx, id)
+	if err == nil && v.Kind != "" && mayNameContents(&v.Job) {
+		v = q.arriving(v)
+	}
+	return v, err
 }
 
 // mergeViews adds to this node's view what the job's home knows.
@@ -117,7 +131,11 @@ func (q *Queue) views(page []jobs.Row) []jobs.View {
 	}
 	q.mu.Unlock()
 	for i := range page {
-		out[i].Durability = q.pair.Replicated(page[i].LSeq)
+		if j := &page[i].Job; j.Kind != "" && mayNameContents(j) {
+			out[i].Durability = q.pair.InEffect(page[i].LSeq)
+		} else {
+			out[i].Durability = q.pair.Replicated(page[i].LSeq)
+		}
 	}
 	return out
 }
@@ -142,6 +160,9 @@ func (q *Queue) addTasks(ctx context.Context, page []jobs.View) error {
 			v := &page[i]
 			v.Task, v.Worker, v.Leased = &t, t.Worker, !v.Ended() && t.Phase == jobs.Leased
 			v.Attempts = max(v.Attempts, uint32(t.Attempt))
+			if q.store.Parked(v.ID) {
+				v.Arriving = q.store.Reading().Peer
+			}
 		}
 	}
 	return nil

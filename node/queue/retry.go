@@ -16,6 +16,13 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 	if !q.peerSupportsRetries() {
 		return nil, jobs.Errorf(jobs.CodeUnavailable, "no job can be retried while node %s runs an older release without retries: upgrade it first", q.pair.Peer().Node).Retry(time.Minute)
 	}
+	if q.pair.Paired() {
+		for _, id := range ids {
+			if err := q.fetchInputs(ctx, id); err != nil {
+				return nil, err
+			}
+		}
+	}
 	lastQuarantine := q.verifier.LastQuarantine()
 	return q.change(ctx, ids, ack, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 		j, opened := j.Retry(at())
@@ -35,8 +42,13 @@ func (q *Queue) peerSupportsRetries() bool {
 	return !q.store.PeerIsOlder()
 }
 
-// savePeerRelease commits for the next start whether the peer supports retries.
+// savePeerRelease commits for the next start whether the peer supports retries and contents.
 func (q *Queue) savePeerRelease(ctx context.Context) error {
+	if keeps, known := q.pair.KeepsContents(); known && keeps != q.store.PeerKeepsContents() {
+		if err := q.store.NotePeerContents(ctx, keeps); err != nil {
+			return err
+		}
+	}
 	if supports, known := q.pair.KeepsRetries(); known && supports == q.store.PeerIsOlder() {
 		return q.store.NotePeer(ctx, !supports)
 	}
@@ -49,6 +61,8 @@ func retryRefusal(j jobs.Job) error {
 	switch {
 	case j.Purged:
 		return jobs.Errorf(jobs.CodeNotFailed, "job %s was erased by its owner: submit it again", j.ID)
+	case j.Missing:
+		return jobs.Errorf(jobs.CodeNotFailed, "job %s has lost its input with a disk: submit it again, with the same Idempotency-Key to keep its ID", j.ID)
 	case j.Rank == jobs.Cancelled:
 		return jobs.Errorf(jobs.CodeNotFailed, "job %s was cancelled, and only a failed job can be retried: submit it again, with a new Idempotency-Key if it had one", j.ID)
 	case j.Retries > 0 && j.Rank != jobs.Failed:

@@ -742,7 +742,7 @@ func (w *kinds) rest() {
 	}
 	for quiet, round := 0, 0; quiet < 4; round++ {
 		if round == 500 {
-			w.violate("rest", nil, "the nodes do not come to rest; versions are parked: %v, %v", w.nodes[0].rows.Parks(), w.nodes[1].rows.Parks())
+			w.violate("rest", nil, "the nodes do not come to rest; versions are parked: %v, %v", w.nodes[0].rows.Parking().Any(), w.nodes[1].rows.Parking().Any())
 		}
 		heads := [2]jobs.LSeq{w.nodes[0].rows.Head(), w.nodes[1].rows.Head()}
 		at := [2]jobs.Cursor{w.nodes[0].rows.Reading().Cursor, w.nodes[1].rows.Reading().Cursor}
@@ -813,7 +813,7 @@ func (w *kinds) rest() {
 		if left := n.rows.left(named); left != 0 {
 			w.violate("left", nil, "%v keeps %d contents that no job names", n, left)
 		}
-		if n.rows.Parks() {
+		if n.rows.Parking().Any() {
 			w.violate("rest", nil, "%v has versions parked for ever", n)
 		}
 

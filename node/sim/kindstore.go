@@ -76,7 +76,7 @@ type fileKinds struct{ fileMedium }
 func newFileKinds(root string) *fileKinds { return &fileKinds{*newFileMedium(root)} }
 
 func (m *fileKinds) open(n *keeper) kindStore {
-	s, err := store.Open(ctx, m.dir, store.Options{Node: n.name, Now: n.now, OnCommit: n.committed, DSN: "&_pragma=synchronous(OFF)", Pair: true,
+	s, err := store.Open(ctx, m.dir, store.Options{Node: n.name, Now: n.now, OnCommit: n.committed, DSN: "&_pragma=synchronous(OFF)",
 		OnStamp: func(changed []jobs.Changed) {
 			n.mayCrash() // in the middle of the transaction
 			n.stamped(changed)

@@ -19,17 +19,19 @@ import (
 // parkedRow is the last version of a job that the peer has sent, or one of this node's own
 // that has lost its file, while a content that it names is not here.
 type parkedRow struct {
-	row  jobs.Row // its lseq is the peer's
-	boot jobs.ID  // of the peer then; zero for one of its own
+	row    jobs.Row // its lseq is the peer's
+	number uint64   // see jobs.Parking
+	boot   jobs.ID  // of the peer then; zero for one of its own
 }
 
 // contents is what a start of a node knows of contents.
 type contents struct {
-	held  map[jobs.Value]int // by uploads, and by answers under way
-	names map[jobs.Value]int // rows in effect that name each
-	look  map[jobs.ID]bool   // parked versions to look at again in this transaction
-	gone  []jobs.Value       // that have lost a name in it
-	crash func()             // may end the process in the middle of a commit
+	held     map[jobs.Value]int // by uploads, and by answers under way
+	names    map[jobs.Value]int // rows in effect that name each
+	look     map[jobs.ID]bool   // parked versions to look at again in this transaction
+	gone     []jobs.Value       // that have lost a name in it
+	parkings uint64             // the next number
+	crash    func()             // may end the process in the middle of a commit
 }
 
 func newContents() contents {
@@ -148,8 +150,13 @@ func (s *memStore) park(old *memRow, in jobs.Row, boot jobs.ID) {
 			s.gone = append(s.gone, c.Sum)
 		}
 	}
+	number := s.parkings
+	s.parkings++
+	if p := s.d.parked[in.Job.ID]; p != nil {
+		number = p.number
+	}
 	s.unpark(in.Job.ID)
-	s.d.parked[in.Job.ID] = &parkedRow{in, boot}
+	s.d.parked[in.Job.ID] = &parkedRow{in, number, boot}
 	if old != nil && old.job.GCAfter.Before(in.Job.Key()) { // both are dropped together
 		now := old.job
 		now.GCAfter = in.Job.Key()
@@ -230,7 +237,8 @@ func (s *memStore) compareContents() {
 		s.reading.Cursor = jobs.Cursor{}
 		d.reading, d.pairs = s.reading, nil
 	}
-	for id := range d.parked { // what can take effect does so with the first commit
+	for id, p := range d.parked { // what can take effect does so with the first commit
+		s.parkings = max(s.parkings, p.number+1)
 		s.look[id] = true
 	}
 }
@@ -365,8 +373,24 @@ func (s *memStore) Give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
 // Parked implements sync.Contents.
 func (s *memStore) Parked(id jobs.ID) bool { return s.d.parked[id] != nil }
 
-// Parks implements sync.Contents.
-func (s *memStore) Parks() bool { return len(s.d.parked) > 0 }
+// Parking implements sync.Contents.
+func (s *memStore) Parking() jobs.Parking {
+	all := jobs.Parking{Jobs: len(s.d.parked), Next: s.parkings, Oldest: s.parkings}
+	for _, p := range s.d.parked {
+		all.Oldest = min(all.Oldest, p.number)
+	}
+	return all
+}
+
+// KeepsKinds implements sync.Contents.
+func (s *memStore) KeepsKinds() bool {
+	for _, r := range s.d.rows {
+		if r.job.Kind != "" {
+			return true
+		}
+	}
+	return len(s.d.parked) > 0
+}
 
 // Wants implements sync.Contents.
 func (s *memStore) Wants(_ context.Context, most int) ([]jobs.Want, error) {

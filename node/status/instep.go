@@ -32,8 +32,8 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 		name = "node " + p.Node
 	}
 	copies := "all jobs of this node are on both disks"
-	if p.UnderReplicated > 0 {
-		copies = "up to " + jobs.Plural(p.UnderReplicated, "job") + " may be on this node's disk only"
+	if n := p.UnderReplicated + p.PeerArriving; n > 0 {
+		copies = "up to " + jobs.Plural(n, "job") + " may be on this node's disk only"
 	}
 	lagging := func(rows int64, complete bool, seconds float64) bool {
 		return rows > 0 && (!complete || time.Duration(seconds*float64(time.Second)) > inFlight)
@@ -47,12 +47,20 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 		add("%s does not answer; %s", name, copies)
 	case p.Session == "connected":
 		add("only one of the two directions between %s and this node works; %s", name, copies)
+	case lagging(p.PeerArriving, p.PeerComplete, p.PeerArrivingSeconds):
+		add("%s is still fetching inputs and outputs from this node; %s", name, copies)
 	case !p.PeerComplete || lagging(p.UnderReplicated, p.PeerComplete, p.LagSeconds):
 		add("%s is still reading the jobs of this node; %s", name, copies)
 	case p.Session == "catchup":
 		add("%s is catching up; %s", name, copies)
 	}
 	switch {
+	case lagging(p.Arriving, p.Complete, p.ArrivingSeconds):
+		why := ""
+		if p.ArrivingError != "" {
+			why = " (" + p.ArrivingError + ")"
+		}
+		add("the inputs or outputs of %s are on the disk of %s only, and still on their way here%s", jobs.Plural(p.Arriving, "job"), name, why)
 	case !p.Complete && !p.Refilling && p.Behind == 0:
 		add("not all jobs of %s may be on this node: they were not read to their end since it started", name)
 	case !p.Complete || p.Refilling || lagging(p.Behind, p.Complete, p.BehindSeconds):

@@ -103,7 +103,16 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 			kind = k
 		}
 	}
+	coming, err := r.onItsWay(ctx, &v, &st.Peer)
+	if err != nil {
+		return err
+	}
 	switch {
+	case v.Arriving != "" && !v.Ended():
+		e.Text, coming = coming, ""
+	case v.Missing:
+		e.Text = "It failed: " + v.Err + "."
+		addReason(e, "With the same Idempotency-Key it keeps its ID.")
 	case v.Rank == jobs.Completed:
 		e.Text = fmt.Sprintf("It was completed %s after it came in.", formatDuration(v.DoneAt.Sub(v.CreatedAt)))
 		if t.Expired {
@@ -123,6 +132,9 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 			addReason(e, "A job of kind %s takes about %s.", v.Kind, formatEstimate(kind.RunSeconds))
 		}
 		addReason(e, "If nothing is heard of the worker for %s, another gets the job.", formatEstimate(max(t.Due.Sub(now).Seconds(), 0)))
+	case t.Needs.Arch == jobs.NoArch:
+		e.Text = "It waits for the 'workmanager run' that submitted it: what it needs is on that machine only."
+		addReason(e, "If that run was interrupted, the same command in the same folder goes on with it.")
 	case t.Phase == jobs.Paused:
 		e.Text = fmt.Sprintf("It has failed, and is tried again in %s.", formatEstimate(max(t.Due.Sub(now).Seconds(), 0)))
 	default:
@@ -148,6 +160,9 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 				addReason(e, "Each takes about %s, at %s.", formatEstimate(kind.RunSeconds), jobs.Plural(kind.Workers, "worker"))
 			}
 		}
+	}
+	if coming != "" {
+		addReason(e, "%s", coming)
 	}
 	for i, try := range t.Tries {
 		if try.Error != "" {

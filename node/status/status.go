@@ -174,9 +174,11 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 		Node: p.Node, Session: p.Session.String(), Since: api.Instant(p.Since), Reason: p.Reason, Refused: p.Refused,
 		API: p.API, Gossip: p.Gossip, Alive: p.Alive, Gone: p.Gone, HeardAt: api.Instant(p.HeardAt), Heard: p.LoadFresh,
 		// A row is in the feed once, however often it has changed.
-		UnderReplicated: min(max(p.UnderReplicated, 0), r.store.Counts().Total()), LagSeconds: p.Lag.Seconds(),
+		UnderReplicated: min(max(p.UnderReplicated, 0), r.allJobs()), LagSeconds: p.Lag.Seconds(),
 		Behind: max(p.Behind, 0), BehindSeconds: p.BehindFor.Seconds(),
 		Refilling: p.Refilling, Complete: p.Complete, PeerComplete: p.PeerComplete, SkewSeconds: p.Skew.Seconds(),
+		Arriving: p.Parked, ArrivingSeconds: p.ParkedFor.Seconds(), ArrivingError: p.ParkedWhy,
+		PeerArriving: p.Load.Parked, PeerArrivingSeconds: p.Load.ParkedFor.Seconds(),
 		Floor: api.Instant(p.Floor),
 		Compare: api.CompareStatus{
 			At: api.Instant(p.Compare.At), TookSeconds: p.Compare.Took.Seconds(), Rows: p.Compare.Rows, Running: p.Compare.Running, Error: p.Compare.Err,

@@ -2,7 +2,7 @@
 // their inputs and outputs. The store has the rules of a job's life; this package waits,
 // knows who asks for what, and lets each caller see its own jobs only.
 //
-// So far one node keeps such jobs by itself: a node that has a peer refuses them.
+// In a pair either node does all of that: see pair.go.
 package tasks
 
 import (
@@ -15,6 +15,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/node/queue"
+	peersync "workmanager/sync"
 )
 
 const (
@@ -33,11 +35,8 @@ const (
 // Config has what Tasks needs.
 type Config struct {
 	Store *store.Store
-	// Alone returns why this node may not keep such jobs, nil if it may.
-	Alone func() error
-	// Job is that of the queue.
-	Job func(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error)
-	Max int64 // bytes of one input or output
+	Queue *queue.Queue // over the same store
+	Max   int64        // bytes of one input or output
 	// Inbox is a folder from which outputs are taken by name, "" for none: whoever reaches
 	// this node has to be its own user.
 	Inbox string
@@ -47,7 +46,8 @@ type Config struct {
 
 // Tasks implements web.Tasks. It is safe for concurrent use.
 type Tasks struct {
-	cfg Config
+	cfg  Config
+	pair *peersync.Engine
 
 	stopping chan struct{}
 	stopOnce sync.Once
@@ -56,6 +56,9 @@ type Tasks struct {
 	wake    map[wanted]chan struct{}
 	workers map[asker]offer      // the latest of each
 	busy    map[string]time.Time // when each worker last renewed a lease
+	claims  map[jobs.ID]claim
+	peer    peersync.Dispatch // as it came last
+	peerAt  time.Time
 }
 
 // wanted is what a worker waits for: jobs of a kind, or those of any kind ("") of an owner.
@@ -63,7 +66,10 @@ type wanted struct{ kind, owner string }
 
 // New returns Tasks of a store. Its OnReady must call Ready.
 func New(cfg Config) *Tasks {
-	return &Tasks{cfg: cfg, stopping: make(chan struct{}), wake: map[wanted]chan struct{}{}, workers: map[asker]offer{}, busy: map[string]time.Time{}}
+	t := &Tasks{cfg: cfg, pair: cfg.Queue.Pair(), stopping: make(chan struct{}), wake: map[wanted]chan struct{}{},
+		workers: map[asker]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{}}
+	t.pair.SetDispatcher(t)
+	return t
 }
 
 // Ready wakes the workers that wait for a job of the kind and owner. It does not block.
@@ -92,6 +98,9 @@ func (t *Tasks) next(w wanted) <-chan struct{} {
 
 // Run ends leases whose time is over, until ctx is done.
 func (t *Tasks) Run(ctx context.Context) error {
+	var exchanging sync.WaitGroup
+	defer exchanging.Wait()
+	exchanging.Go(func() { t.keepExchanging(ctx) })
 	tick := time.NewTicker(stepInterval)
 	defer tick.Stop()
 	for {
@@ -109,6 +118,10 @@ func (t *Tasks) Run(ctx context.Context) error {
 // Step ends the leases whose time is over, and the holds of uploads.
 func (t *Tasks) Step(ctx context.Context) error {
 	t.cfg.Store.ExpireUploads()
+	t.expireClaims()
+	if !t.pair.MayLease() { // the peer may have renewed them
+		return nil
+	}
 	for {
 		next, err := t.cfg.Store.NextDue(ctx)
 		if err != nil || next.IsZero() || next.After(t.cfg.Now()) {
@@ -146,7 +159,7 @@ func (t *Tasks) Adopt(ctx context.Context, name string) (jobs.Upload, error) {
 
 // Keep holds an upload for its sender. See web.Tasks.
 func (t *Tasks) Keep(ctx context.Context, u jobs.Upload) error {
-	if err := t.cfg.Alone(); err != nil {
+	if err := t.mayAccept(); err != nil {
 		return err
 	}
 	return t.cfg.Store.KeepUpload(ctx, jobs.OwnerOf(ctx), u.(*store.Upload))
@@ -163,22 +176,23 @@ func (t *Tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
 
 // Submit makes the jobs durable. See web.Tasks.
 func (t *Tasks) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
-	if err := t.cfg.Alone(); err != nil {
+	if err := t.mayAccept(); err != nil {
 		return nil, err
 	}
-	if ack == jobs.AckBoth {
-		return nil, jobs.Errorf(jobs.CodeUnavailable, "jobs of kinds are on one node only, so none can be on both; leave out the ack")
+	if err := t.roomAtPeer(ctx, batch); err != nil {
+		return nil, err
 	}
+	ids := make([]jobs.ID, len(batch))
 	for i := range batch {
-		if o := &batch[i]; o.TTL > 0 {
+		o := &batch[i]
+		if ids[i] = o.ID; o.TTL > 0 {
 			o.TTL = min(max(o.TTL, jobs.MinTaskLease), jobs.MaxTaskLease)
 		}
 	}
-	out, err := t.cfg.Store.Submit(ctx, batch)
-	for i := range out {
-		out[i].Durability.Reason = "no peer configured"
+	if err := t.claimOwn(ctx, batch); err != nil {
+		return nil, err
 	}
-	return out, err
+	return t.cfg.Queue.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Submit(ctx, batch) })
 }
 
 // Lease hands out the next job of a kind, or of any. See web.Tasks.
@@ -196,24 +210,18 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 		more := t.next(wanted{q.Kind, q.Owner})
 		now := t.cfg.Now()
 		others := t.note(asker{q.Kind, q.Owner, q.Worker}, offer{now, q.Has})
-		left := time.Duration(0) // until a job that is kept for others may come here all the same
-		l, err := t.cfg.Store.LeaseTask(ctx, q, func(j jobs.Task) bool {
-			if !others || !j.FailedAt(q.Worker) {
-				return false
-			}
-			try := j.Tries[len(j.Tries)-1]
-			wait := elsewhereFirst - now.Sub(try.At.Add(time.Duration(try.Secs*float64(time.Second))))
-			if wait > 0 && (left == 0 || wait < left) {
-				left = wait
-			}
-			return wait > 0
+		passed := false // over a job that may come here all the same
+		l, err := t.cfg.Store.LeaseTask(ctx, q, func(id jobs.ID, j *jobs.Task) bool {
+			skip := others && justFailedAt(j, q.Worker, now) || !t.mayLease(id) || !t.claim(ctx, jobs.Claim{ID: id, Attempt: j.Attempt + 1})[0]
+			passed = passed || skip
+			return skip
 		})
 		if err != nil || l != nil || q.Wait <= 0 {
 			return l, err
 		}
 		var again <-chan time.Time
-		if left > 0 {
-			again = time.After(left)
+		if passed {
+			again = time.After(stepInterval)
 		}
 		select {
 		case <-more:
@@ -228,12 +236,25 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 	}
 }
 
+// justFailedAt reports whether a job is still kept for others than this worker.
+func justFailedAt(j *jobs.Task, worker string, now time.Time) bool {
+	if !j.FailedAt(worker) {
+		return false
+	}
+	try := j.Tries[len(j.Tries)-1]
+	return now.Sub(try.At.Add(time.Duration(try.Secs*float64(time.Second)))).Abs() < elsewhereFirst // it may be of the peer's clock
+}
+
 // LeaseJob gives one job to its submitter. See web.Tasks.
 func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
-	if _, err := t.cfg.Job(ctx, id, 0); err != nil { // which answers that there is no such job, and other clients' likewise
+	if _, err := t.cfg.Queue.Job(ctx, id, 0); err != nil { // which answers that there is no such job, and other clients' likewise
 		return jobs.Outcome{}, err
 	}
-	return t.cfg.Store.LeaseJob(ctx, id, worker, min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease))
+	own := []jobs.Order{{ID: id, Worker: worker, TTL: min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease)}}
+	if err := t.claimOwn(ctx, own); err != nil {
+		return jobs.Outcome{}, err
+	}
+	return t.cfg.Store.LeaseJob(ctx, id, worker, own[0].TTL)
 }
 
 // Kinds returns how many jobs and workers each kind has.
@@ -246,15 +267,13 @@ func (t *Tasks) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 	if err != nil {
 		return nil, err
 	}
-	now := t.cfg.Now()
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	offers := t.allOffers()
 	for i := range kinds {
 		k := &kinds[i]
 		k.Leased = min(leased[k.Kind], k.Queued)
 		k.Queued -= k.Leased
-		for a, o := range t.workers {
-			if (a.kind == k.Kind || a.kind == "") && t.there(a, o, now) {
+		for a := range offers {
+			if a.kind == k.Kind || a.kind == "" {
 				k.Workers++
 			}
 		}
@@ -264,18 +283,17 @@ func (t *Tasks) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 
 // Leased returns the job of a ticket. See web.Tasks.
 func (t *Tasks) Leased(ctx context.Context, ticket string) (jobs.TaskLease, error) {
-	l, err := t.cfg.Store.LeasedTask(ctx, ticket)
-	if err == nil && !jobs.Sees(ctx, l.Job) {
-		err = errNoLease
+	if _, err := t.ticketJob(ctx, ticket); err != nil {
+		return jobs.TaskLease{}, err
 	}
-	return l, err
+	return t.cfg.Store.LeasedTask(ctx, ticket)
 }
 
 var errNoLease = jobs.Errorf(jobs.CodeNotFound, "there is no such lease; the header Workmanager-Lease of POST /v1/work/KIND has it")
 
 // File opens a file of the job of a ticket. See web.Tasks.
 func (t *Tasks) File(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
-	if err := t.mayReport(ctx, ticket); err != nil {
+	if _, err := t.ticketJob(ctx, ticket); err != nil {
 		return jobs.File{}, err
 	}
 	return t.cfg.Store.LeasedFile(ctx, ticket, sum)
@@ -283,7 +301,7 @@ func (t *Tasks) File(ctx context.Context, ticket string, sum jobs.Value) (jobs.F
 
 // Renew extends a lease. See web.Tasks.
 func (t *Tasks) Renew(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
-	if err := t.mayReport(ctx, ticket); err != nil {
+	if _, err := t.ticketJob(ctx, ticket); err != nil {
 		return jobs.TaskLease{}, err
 	}
 	l, err := t.cfg.Store.RenewTask(ctx, ticket, min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease), done)
@@ -293,38 +311,46 @@ func (t *Tasks) Renew(ctx context.Context, ticket string, ttl time.Duration, don
 	return l, err
 }
 
-// mayReport returns an error unless the caller may see the job of a ticket: one that was
+// ticketJob returns the job of a ticket, or an error unless the caller may see it: one that was
 // found somewhere is of no use to other clients.
-func (t *Tasks) mayReport(ctx context.Context, ticket string) error {
-	if jobs.ViewOf(ctx) == "" {
-		return nil
-	}
+func (t *Tasks) ticketJob(ctx context.Context, ticket string) (jobs.ID, error) {
 	id, err := t.cfg.Store.TicketJob(ticket)
-	if err != nil {
-		return err
+	if err != nil && t.pair.Paired() { // the peer may have a new key
+		if t.exchange(ctx) != nil && len(t.cfg.Store.TicketKeys()) == 1 {
+			return id, jobs.Errorf(jobs.CodeUnavailable, "this lease may be one of the other node: %s", t.pair.Unasked()).Retry(time.Second)
+		}
+		id, err = t.cfg.Store.TicketJob(ticket)
+	}
+	if err != nil || jobs.ViewOf(ctx) == "" {
+		return id, err
 	}
 	j, found, err := t.cfg.Store.Job(ctx, id)
-	if err == nil && (!found || !jobs.Sees(ctx, j)) {
+	if err == nil && !found {
+		var v jobs.View
+		v, err = t.cfg.Queue.Job(ctx, id, 0)
+		j = v.Job
+	}
+	if jobs.CodeOf(err) == jobs.CodeNotFound || err == nil && !jobs.Sees(ctx, j) {
 		err = errNoLease
 	}
-	return err
+	return id, err
 }
 
 // Report takes what workers say of their jobs. See web.Tasks.
 func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	refused := make(map[int]error)
-	may := reports
-	if jobs.ViewOf(ctx) != "" {
-		may = nil
-		for i := range reports {
-			if err := t.mayReport(ctx, reports[i].Ticket); err != nil {
-				refused[i] = err
-				continue
-			}
-			may = append(may, reports[i])
+	may, ids, ack := make([]jobs.TaskReport, 0, len(reports)), make([]jobs.ID, 0, len(reports)), jobs.AckLocal
+	for i, r := range reports {
+		id, err := t.ticketJob(ctx, r.Ticket)
+		if err != nil {
+			refused[i] = err
+			continue
+		}
+		if may, ids = append(may, r), append(ids, id); r.Output != nil || r.Error != "" {
+			ack = jobs.AckDefault
 		}
 	}
-	done, err := t.cfg.Store.Report(ctx, may)
+	done, err := t.cfg.Queue.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Report(ctx, may) })
 	if err != nil || len(refused) == 0 {
 		return done, err
 	}
@@ -339,38 +365,11 @@ func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 	return out, nil
 }
 
-// Input opens the input of a job. See web.Tasks.
-func (t *Tasks) Input(ctx context.Context, id jobs.ID) (jobs.File, error) {
-	return t.open(ctx, id, t.cfg.Store.Input)
-}
-
-// Output opens its output. See web.Tasks.
-func (t *Tasks) Output(ctx context.Context, id jobs.ID) (jobs.File, error) {
-	return t.open(ctx, id, t.cfg.Store.Output)
-}
-
-// Messages opens the end of what its program has said. See web.Tasks.
-func (t *Tasks) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
-	return t.open(ctx, id, t.cfg.Store.Stderr)
-}
-
-func (t *Tasks) open(ctx context.Context, id jobs.ID, of func(context.Context, jobs.Job) (jobs.File, error)) (jobs.File, error) {
-	v, err := t.cfg.Job(ctx, id, 0) // which answers that there is no such job, and other clients' likewise
-	if err != nil {
-		return jobs.File{}, err
-	}
-	f, err := of(ctx, v.Job)
-	if err != nil {
-		return jobs.File{}, err
-	}
-	return f, nil
-}
-
 // DropOutputs deletes the outputs of completed jobs. See web.Tasks.
 func (t *Tasks) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
 	if jobs.ViewOf(ctx) != "" || len(ids) == 1 {
 		for _, id := range ids {
-			if _, err := t.cfg.Job(ctx, id, 0); err != nil { // there is none, or it is another client's
+			if _, err := t.cfg.Queue.Job(ctx, id, 0); err != nil { // there is none, or it is another client's
 				return 0, err
 			}
 		}

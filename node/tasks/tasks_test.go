@@ -2,13 +2,16 @@ package tasks_test
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"testing"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/node/queue"
 	"workmanager/node/tasks"
+	peersync "workmanager/sync"
 )
 
 // fixture is Tasks of a store, with a clock of its own.
@@ -35,7 +38,9 @@ func (f *fixture) pass(d time.Duration) {
 func start(t *testing.T) *fixture {
 	t.Helper()
 	f := &fixture{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
-	s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: "a", Now: f.clock, OnReady: func(kind, owner string) { f.Ready(kind, owner) }})
+	opt := store.Options{Node: "a", Now: f.clock, OnReady: func(kind, owner string) { f.Ready(kind, owner) }}
+	commits := queue.Listen(&opt)
+	s, err := store.Open(t.Context(), t.TempDir(), opt)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +49,11 @@ func start(t *testing.T) *fixture {
 			t.Error(err)
 		}
 	})
-	f.Tasks = tasks.New(tasks.Config{Store: s, Alone: func() error { return nil }, Max: 1 << 20, Now: f.clock})
+	q, err := queue.New(queue.Config{Peer: peersync.Config{Node: "a", Now: f.clock, Log: slog.New(slog.DiscardHandler)}}, s, commits)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Tasks = tasks.New(tasks.Config{Store: s, Queue: q, Max: 1 << 20, Now: f.clock})
 	return f
 }
 

@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -35,7 +36,9 @@ func (t *Tasks) note(a asker, o offer) (others bool) {
 	if len(t.workers) < maxWorkers {
 		t.workers[a] = o
 	}
-	return others
+	return others || slices.ContainsFunc(t.peersOffers(o.at), func(b jobs.WorkerOffer) bool {
+		return b.Kind == a.kind && b.Owner == a.owner && b.Worker != a.worker
+	})
 }
 
 // heard records that a worker is there, though it is too busy to ask.
@@ -53,14 +56,43 @@ func (t *Tasks) there(a asker, o offer, now time.Time) bool {
 }
 
 // Offers returns what the workers have that would get a job, if they can do it.
-func (t *Tasks) Offers(j jobs.Job) (has []jobs.Needs) {
-	now := t.cfg.Now()
+func (t *Tasks) Offers(j jobs.Job) (all []jobs.Needs) {
+	for a, has := range t.allOffers() {
+		if a.mayHave(j.Kind, j.Owner) {
+			all = append(all, has)
+		}
+	}
+	return all
+}
+
+// ownOffers returns what the workers have that ask at this node.
+func (t *Tasks) ownOffers() map[asker]jobs.Needs {
+	now, all := t.cfg.Now(), map[asker]jobs.Needs{}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for a, o := range t.workers {
-		if t.there(a, o, now) && a.mayHave(j.Kind, j.Owner) {
-			has = append(has, o.has)
+		if t.there(a, o, now) {
+			all[a] = o.has
 		}
 	}
-	return has
+	return all
+}
+
+// allOffers is ownOffers for both nodes.
+func (t *Tasks) allOffers() map[asker]jobs.Needs {
+	all := t.ownOffers()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, o := range t.peersOffers(t.cfg.Now()) {
+		all[asker{o.Kind, o.Owner, o.Worker}] = o.Has
+	}
+	return all
+}
+
+// peersOffers returns the workers that ask at the peer. t.mu is locked.
+func (t *Tasks) peersOffers(now time.Time) []jobs.WorkerOffer {
+	if now.Sub(t.peerAt).Abs() > dispatchTTL {
+		return nil
+	}
+	return t.peer.Workers
 }

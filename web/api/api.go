@@ -124,6 +124,9 @@ type Job struct {
 	OutputBytes   *int64  `json:"output_bytes,omitempty"`   // when completed
 	OutputType    string  `json:"output_type,omitempty"`    // media type, as its worker says
 	OutputExpired bool    `json:"output_expired,omitempty"` // the output is not kept any more
+	Arriving      bool    `json:"arriving,omitempty"`       // its input or output is still on its way to this node
+	ArrivingFrom  string  `json:"arriving_from,omitempty"`  // from that one
+	Lost          bool    `json:"lost,omitempty"`           // it has failed since its input was only on a disk that is gone
 	Tries         []Try   `json:"tries,omitempty"`          // the latest runs that have ended, the oldest first
 }
 
@@ -350,6 +353,12 @@ type PeerStatus struct {
 	Complete        bool    `json:"complete"`           // all that it had was read since our start
 	PeerComplete    bool    `json:"peer_complete"`      // it has read all that we had
 	SkewSeconds     float64 `json:"clock_skew_seconds"` // its clock less ours
+
+	Arriving            int64   `json:"arriving,omitempty"`         // jobs whose input or output is there and not here
+	ArrivingSeconds     float64 `json:"arriving_seconds,omitempty"` // for so long the oldest of them waits
+	ArrivingError       string  `json:"arriving_error,omitempty"`   // why the last transfer has failed
+	PeerArriving        int64   `json:"peer_arriving,omitempty"`    // the same the other way
+	PeerArrivingSeconds float64 `json:"peer_arriving_seconds,omitempty"`
 
 	InStep    bool   `json:"in_step"`               // every row of both nodes is on two disks: either may be touched
 	NotInStep string `json:"not_in_step,omitempty"` // why not

@@ -220,6 +220,7 @@ func toView(j api.Job) (v jobs.View, err error) {
 	v.Durability = durability(j.Durability, j.DurabilityReason)
 	if j.Kind != "" {
 		v.Kind, v.Task = j.Kind, toTask(j, v.Result)
+		v.Arriving, v.Missing, v.Expired = j.ArrivingFrom, j.Lost, j.OutputExpired
 	}
 	return v, nil
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net/http"
 	"net/url"
@@ -214,13 +215,19 @@ func (c *Client) jobContent(ctx context.Context, id jobs.ID, part string, w io.W
 func (c *Client) content(ctx context.Context, path, what string, w io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	written := int64(0)
+	written, sum := int64(0), crc32.NewIEEE()
 	r := request{method: http.MethodGet, path: path, content: true}
 	r.decode = func(body io.Reader) error {
-		if _, err := io.CopyN(io.Discard, body, written); err != nil { // a job's content never changes
+		again := crc32.NewIEEE()
+		same, err := io.CopyN(again, body, written)
+		if err != nil && err != io.EOF {
 			return fmt.Errorf("read %s: %w", what, err)
 		}
-		n, err := io.Copy(&localWriter{w, cancel}, body)
+		if same < written || again.Sum32() != sum.Sum32() { // each node may have had a run of its own
+			cancel(fmt.Errorf("%s broke off after %d bytes, and is that of another run now: read it again", what, written))
+			return context.Cause(ctx)
+		}
+		n, err := io.Copy(io.MultiWriter(&localWriter{w, cancel}, sum), body)
 		written += n
 		if err != nil {
 			return fmt.Errorf("read %s: %w", what, err)

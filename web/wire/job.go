@@ -47,7 +47,8 @@ func JobOf(v jobs.View) api.Job {
 
 // addTask adds what a job of a kind has besides its row.
 func addTask(j *api.Job, v jobs.View) {
-	j.Kind, j.Done = v.Kind, 0
+	j.Kind, j.Done, j.Lost = v.Kind, 0, v.Missing
+	j.Arriving, j.ArrivingFrom = v.Arriving != "", v.Arriving
 	if v.Rank == jobs.Completed {
 		j.Done = j.Iterations
 	}

@@ -1,0 +1,122 @@
+package jobs
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
+
+// RunState is where a job of a kind stands with its workers. It travels with the row, so
+// either node shows it and takes a worker's word, and a lease outlives the node that gave it.
+// Of two the later counts, whole: see compare. A wrong choice costs a run, never a job.
+type RunState struct {
+	Attempt  int    `json:"attempt,omitempty"`
+	Returned bool   `json:"returned,omitempty"`
+	Revision int    `json:"revision,omitempty"`
+	By       string `json:"by,omitempty"`
+
+	Phase    Phase         `json:"phase,omitempty"`
+	Left     time.Duration `json:"left,omitempty"` // of the lease or the pause: the clocks of two nodes differ
+	Worker   string        `json:"worker,omitempty"`
+	Since    time.Time     `json:"since,omitzero"`
+	Done     float64       `json:"done,omitempty"`
+	Failures int           `json:"failures,omitempty"`
+	Tries    []Try         `json:"tries,omitempty"`
+}
+
+// peerGrace is how much longer a lease lasts at the node that has only heard of it: a renewal
+// needs time to come there.
+const peerGrace = time.Second
+
+// Check returns an error for a state that no job can have.
+func (r *RunState) Check() error {
+	if r.Phase > Over || min(r.Attempt, r.Revision, r.Failures) < 0 || r.Left < 0 || r.Left > MaxTaskLease || len(r.Tries) > MaxTries {
+		return fmt.Errorf("no job has phase %d for %v in attempt %d, after %d runs", r.Phase, r.Left, r.Attempt, len(r.Tries))
+	}
+	return nil
+}
+
+// compare orders two states: the later lease, then the one in which its worker has had the
+// last word, then the one that was changed more often.
+func (r *RunState) compare(o *RunState) int {
+	return cmp.Or(cmp.Compare(r.Attempt, o.Attempt), CompareBool(r.Returned, o.Returned), cmp.Compare(r.Revision, o.Revision), cmp.Compare(r.By, o.By))
+}
+
+// IsZero reports whether nothing has happened to the job yet.
+func (r *RunState) IsZero() bool { return r.compare(&RunState{}) == 0 }
+
+func (t *Task) runState(now time.Time) RunState {
+	r := RunState{Attempt: t.Attempt, Returned: t.Returned, Revision: t.Revision, By: t.By,
+		Phase: t.Phase, Worker: t.Worker, Since: t.Since, Done: t.Done, Failures: t.Failures, Tries: t.Tries}
+	if t.Phase == Leased || t.Phase == Paused {
+		r.Left = min(max(t.Due.Sub(now), 0), MaxTaskLease)
+	}
+	return r
+}
+
+// Brief returns what travels of a task, which has its action. See Brief.Read.
+func (t *Task) Brief(now time.Time) *Brief {
+	return &Brief{Name: t.Name, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Input: t.Input.Size,
+		Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
+}
+
+// Follow returns the task as a row has it that came from the peer, or was merged with one.
+func (t Task) Follow(row *Row, now time.Time) Task {
+	b, j := row.Brief, &row.Job
+	t.Name, t.Retries, t.Needs, t.Action, t.Expired = b.Name, b.Retries, b.Needs, b.Action, j.Expired
+	t.Input, t.Output, t.OutputType = EmptyContent, EmptyContent, b.OutputType
+	if b.Input > 0 && len(b.needs) > 0 {
+		t.Input = b.needs[0]
+	}
+	if j.Rank == Completed {
+		t.Output = Content{Sum: j.Result, Size: b.Output}
+	}
+	var kept time.Time // until when its contents are
+	if t.Phase == Over {
+		kept = t.Due
+	}
+	if have, r := t.runState(now), &b.Run; have.compare(r) != 0 {
+		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
+		t.Phase, t.Worker, t.Since, t.Done, t.Failures, t.Tries = r.Phase, r.Worker, r.Since, r.Done, r.Failures, r.Tries
+		switch r.Phase {
+		case Leased:
+			t.Due = now.Add(r.Left + peerGrace)
+		case Paused:
+			t.Due = now.Add(r.Left)
+		default:
+			t.Due = time.Time{}
+		}
+	}
+	switch {
+	case j.Ended():
+		t.Phase, t.Due, t.Worker, t.Since, t.Done = Over, kept, "", time.Time{}, 0
+	case t.Phase == Over: // it was retried
+		t.Phase, t.Due, t.Failures = Ready, time.Time{}, 0
+	}
+	return t
+}
+
+// View returns a job as far as its row tells of it.
+func (r *Row) View(now time.Time) View {
+	v := View{Job: r.Job}
+	if r.Brief != nil {
+		t := Task{}.Follow(r, now)
+		v.Task, v.Leased, v.Worker = &t, t.Phase == Leased, t.Worker
+	}
+	return v
+}
+
+// Claim asks for the right to give one lease of a job, so that two nodes do not both give it.
+type Claim struct {
+	ID      ID     `json:"id"`
+	Attempt int    `json:"attempt"`
+	Holder  string `json:"holder,omitempty"` // who may claim the same again, "" nobody
+}
+
+// WorkerOffer is a worker that asks for jobs: of a kind, or of any ("") of one owner.
+type WorkerOffer struct {
+	Kind   string `json:"kind,omitempty"`
+	Owner  string `json:"owner,omitempty"`
+	Worker string `json:"worker"`
+	Has    Needs  `json:"has,omitzero"`
+}

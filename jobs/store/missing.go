@@ -1,0 +1,147 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha512"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+)
+
+// missContents gives up jobs whose content is not on the disk.
+func (s *Store) missContents(ctx context.Context) error {
+	there := map[jobs.Value]bool{}
+	for sum := range s.files.All() {
+		there[sum] = true
+	}
+	rows, err := s.w.conn.QueryContext(ctx, allNamesSQL, content.SmallBytes)
+	if err != nil {
+		return fmt.Errorf("compare contents with their names: %w", err)
+	}
+	var gone [][]byte
+	for rows.Next() {
+		var sum []byte
+		if err = rows.Scan(&sum); err != nil {
+			break
+		}
+		if !there[jobs.Value(sum)] {
+			gone = append(gone, sum)
+		}
+	}
+	if err = errors.Join(err, rows.Err(), rows.Close()); err != nil {
+		return fmt.Errorf("compare contents with their names: %w", err)
+	}
+	for _, sum := range gone {
+		if err := s.miss(ctx, jobs.Value(sum)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// miss sees to the jobs that name a content which is not here, if there are any.
+func (s *Store) miss(ctx context.Context, sum jobs.Value) error {
+	n, err := s.giveUp(ctx, sum[:])
+	if n > 0 && err == nil {
+		s.opt.Log.Error("an input or output is missing on this disk", "sha512", sum.String()[:16], "jobs", n, "peer", s.Reading().Peer)
+	}
+	return err
+}
+
+// giveUp parks the jobs that need a content which is gone, and returns how many. Without a
+// peer an open one fails, and a completed one has no output any more.
+func (s *Store) giveUp(ctx context.Context, sum []byte) (int, error) {
+	n := 0
+	err := s.write(ctx, 1, func(w *writer) error {
+		n = 0
+		if there, err := w.intact(jobs.Value(sum)); there || err != nil { // it has come again
+			return err
+		}
+		rows, err := w.conn.QueryContext(context.Background(), "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sum)
+		if err != nil {
+			return err
+		}
+		var of []int64
+		for rows.Next() {
+			var at int64
+			if err = rows.Scan(&at); err != nil {
+				break
+			}
+			of = append(of, at)
+		}
+		if err := errors.Join(err, rows.Err(), rows.Close()); err != nil {
+			return err
+		}
+		for _, at := range of {
+			n++
+			if w.paired() {
+				if parked, err := w.parkOwn(at, jobs.Value(sum)); parked || err != nil {
+					if err != nil {
+						return err
+					}
+					continue
+				}
+			}
+			if err := w.loseContent(at, sum); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return n, err
+}
+
+// intact reports whether a content is here. A small one with other bytes is deleted.
+func (w *writer) intact(sum jobs.Value) (bool, error) {
+	if h, there := w.s.files.Hold(sum); there {
+		w.holds = append(w.holds, h)
+		return true, nil
+	}
+	var b []byte
+	switch err := w.once.scan(&b, smallSQL, sum[:]); {
+	case err == sql.ErrNoRows:
+		return false, nil
+	case err != nil || sha512.Sum512(b) == sum:
+		return true, err
+	}
+	return false, w.once.exec("DELETE FROM contents WHERE sum = ?", sum[:])
+}
+
+func (w *writer) loseContent(n int64, sum []byte) error {
+	r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, n))
+	if err != nil {
+		return err
+	}
+	t, found, err := w.taskOf(n)
+	if err != nil || !found {
+		return err
+	}
+	if !r.job.Ended() {
+		what := "its input is"
+		if !bytes.Equal(t.input, sum) {
+			what = "a file that came along with it is"
+		}
+		if _, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
+			return j.Fail(what+" no longer on the disk of node "+w.s.opt.Node+": submit it again", w.stamp())
+		}); err != nil {
+			return err
+		}
+		if t, _, err = w.taskOf(n); err != nil {
+			return err
+		}
+	}
+	if bytes.Equal(t.output, sum) {
+		_, _, _, err := w.change(r.job.ID, jobs.Job.Expire)
+		return err
+	}
+	t.Due = time.Time{}
+	if err := w.dropContents(&t); err != nil {
+		return err
+	}
+	return w.saveTask(&t)
+}

@@ -1,0 +1,138 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"workmanager/jobs"
+)
+
+// The jobs that are ready, of a kind, of a kind and an owner, or of any kind of an owner.
+// Each index has them by the class of their needs, so that a worker finds those that it can
+// do however many there are of others.
+const (
+	readyOfKind  = `t.phase = 0 AND t.kind = ?1`
+	readyOfOwner = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2 AND t.kind = ?1`
+	readyOfAny   = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2`
+	// firstReady jobs are read for a worker, and up to maxReady if it passes over all of them.
+	firstReady = 8
+	maxReady   = 512
+)
+
+// classesSQL lists the classes of ready jobs, by one look into the index for each.
+func classesSQL(ready string) string {
+	return `
+WITH RECURSIVE classes (class) AS (
+  SELECT min(t.class) FROM tasks AS t WHERE ` + ready + `
+  UNION ALL SELECT (SELECT min(t.class) FROM tasks AS t WHERE ` + ready + ` AND t.class > classes.class) FROM classes WHERE classes.class IS NOT NULL
+) SELECT class FROM classes WHERE class IS NOT NULL`
+}
+
+// readySQL lists the next jobs of a class that need at most so much memory.
+func readySQL(ready string) string {
+	return `SELECT j.id, ` + taskColumns + ` FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n LIMIT ?5`
+}
+
+// readyJob is a job that a worker may lease.
+type readyJob struct {
+	id jobs.ID
+	taskRow
+}
+
+// readyJobs returns the next jobs for a worker in their order, at most so many of each class.
+func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, most int) (out []readyJob, err error) {
+	ready := readyOfKind
+	switch {
+	case q.Kind == "" && q.Owner == "":
+		return nil, errors.New("lease a job of any kind: whose is not said")
+	case q.Kind == "":
+		ready = readyOfAny
+	case q.Owner != "":
+		ready = readyOfOwner
+	}
+	var classes []jobs.Class
+	err = s.eachRow(ctx, classesSQL(ready), func(r scanner) error {
+		var c jobs.Class
+		err := r.Scan(&c)
+		if q.Has.Fits(c) {
+			classes = append(classes, c)
+		}
+		return err
+	}, q.Kind, q.Owner)
+	for i := 0; i < len(classes) && err == nil; i++ {
+		err = s.eachRow(ctx, readySQL(ready), func(r scanner) error {
+			var id []byte
+			t, err := scanTask(scanFirst{r, &id})
+			if err == nil {
+				out = append(out, readyJob{jobs.ID(id), t})
+			}
+			return err
+		}, q.Kind, q.Owner, int64(classes[i]), cmp.Or(q.Has.Memory, math.MaxInt64), most)
+	}
+	slices.SortFunc(out, func(a, b readyJob) int { return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.n, b.n)) })
+	return out[:min(len(out), most)], s.readError("look for a job to lease", err)
+}
+
+// eachRow calls f for the rows of a query.
+func (s *Store) eachRow(ctx context.Context, query string, f func(scanner) error, args ...any) error {
+	rows, err := s.query(ctx, query, args...)
+	if err != nil {
+		return err
+	}
+	for err == nil && rows.Next() {
+		err = f(rows)
+	}
+	return errors.Join(err, rows.Close(), rows.Err())
+}
+
+// LeaseTask gives the next job of a kind to a worker, or of any kind of one owner, the most
+// urgent first and then the oldest; nil if there is none. It passes over those that need more
+// than the worker has, and those that skip returns true for, which may take its time.
+func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.ID, *jobs.Task) bool) (*jobs.TaskLease, error) {
+	for most := firstReady; most <= maxReady; most *= 8 {
+		ready, err := s.readyJobs(ctx, &q, most)
+		if err != nil {
+			return nil, err
+		}
+		for i := range ready {
+			if skip(ready[i].id, &ready[i].Task) {
+				continue
+			}
+			if l, err := s.leaseReady(context.WithoutCancel(ctx), &ready[i], &q); err != nil || l != nil {
+				return l, err
+			}
+		}
+		if len(ready) < most {
+			break
+		}
+	}
+	return nil, nil
+}
+
+// leaseReady leases a job, unless something has happened to it since it was read.
+func (s *Store) leaseReady(ctx context.Context, was *readyJob, q *jobs.LeaseQuery) (out *jobs.TaskLease, err error) {
+	err = s.write(ctx, 1, func(w *writer) error {
+		out = nil
+		r, found, err := w.get(was.id)
+		if err != nil || !found {
+			return err
+		}
+		t, found, err := w.taskOf(r.n)
+		if err != nil || !found || t.Phase != jobs.Ready || t.Attempt != was.Attempt || t.kind != was.kind {
+			return err
+		}
+		if err := w.once.scan(&t.Action, actionSQL, r.n); err != nil {
+			return err
+		}
+		t.Task = t.Lease(q.Worker, s.opt.Now(), q.TTL)
+		out = &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: s.ticket(r.job.ID, t.Attempt)}
+		return w.saveRun(&t)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}

@@ -1,0 +1,78 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// Figures of contents on a pair: go test -run '^$' -bench Contents -benchtime 1x ./node/e2e
+
+var inputsSent atomic.Int64
+
+// sendInputs submits so many different inputs with ack=both, by 8 clients.
+func (n *node) sendInputs(count, size int) {
+	filler := strings.Repeat("x", size-10)
+	var next atomic.Int64
+	var clients sync.WaitGroup
+	for range 8 {
+		clients.Go(func() {
+			for next.Add(1) <= int64(count) {
+				body := io.MultiReader(strings.NewReader(fmt.Sprintf("%10d", inputsSent.Add(1))), strings.NewReader(filler))
+				if r, err := n.ask("PUT", "/enqueue?kind=x&ack=both", body, "Content-Type", "application/octet-stream"); err != nil || r.status != http.StatusOK {
+					n.t.Error(r, err)
+					return
+				}
+			}
+		})
+	}
+	clients.Wait()
+}
+
+func BenchmarkContents_submit(b *testing.B) {
+	p := newPair(b, "--workers", "0")
+	b.SetBytes(500 << 20)
+	for b.Loop() {
+		p.a.sendInputs(500, 1<<20)
+	}
+}
+
+// BenchmarkContents_behind times jobs of 20 KiB while one of 64 MiB is on its way to the peer.
+func BenchmarkContents_behind(b *testing.B) {
+	p := newPair(b, "--workers", "0")
+	var took []time.Duration
+	for b.Loop() {
+		for i := range 10 {
+			p.a.must(http.StatusOK, "PUT", "/enqueue?kind=x&ack=local", strings.NewReader(fmt.Sprintf("%10d", len(took)+i)+strings.Repeat("x", 64<<20-10)))
+			for more := true; more; more = p.b.status().Peer.Arriving > 0 {
+				begin := time.Now()
+				p.a.sendInputs(1, 20<<10)
+				took = append(took, time.Since(begin))
+			}
+		}
+	}
+	for name, q := range map[string]float64{"p50-ms": 0.5, "p99-ms": 0.99} {
+		b.ReportMetric(percentile(took, q).Seconds()*1000, name)
+	}
+}
+
+func BenchmarkContents_refill(b *testing.B) {
+	p := newPair(b, "--workers", "0")
+	p.a.sendInputs(10_000, 100<<10)
+	for b.Loop() {
+		b.StopTimer()
+		p.b.kill()
+		p.b.wipe()
+		b.StartTimer()
+		p.b.up()
+		p.safe()
+	}
+	if whole, _ := contents(b, p.b.dir); len(whole) != 10_000 {
+		b.Errorf("%d contents have come", len(whole))
+	}
+}
