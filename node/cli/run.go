@@ -70,7 +70,7 @@ func (p *program) runCommand() *cli.Command {
 			&cli.IntFlag{Name: "priority", Usage: "`N` from 0 to 9: higher goes first"},
 			&cli.IntFlag{Name: "cores", Usage: "each program needs `N` cores", Value: 1},
 			&cli.GenericFlag{Name: "memory", Usage: "each program needs `SIZE` of memory", Value: &size{}, DefaultText: "not known"},
-			&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "send `FILE` to workers elsewhere, too; may be given more than once", Category: groupElsewhere},
+			&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "the jobs need `FILE`: it is sent to workers elsewhere, and if it changes they are done anew; may be given more than once", Category: groupElsewhere},
 			&cli.StringSliceFlag{Name: "env", Usage: "send the variable `NAME` to them; may be given more than once", Category: groupElsewhere},
 			&cli.BoolFlag{Name: "elsewhere", Usage: "compute nothing here; without a command, --kind says what to do", DisableDefaultText: true, Category: groupElsewhere},
 			&cli.BoolFlag{Name: "detach", Usage: "submit the jobs, print their IDs and end; the same command collects the outputs", DisableDefaultText: true, Category: groupElsewhere},
@@ -96,8 +96,8 @@ func (p *program) run(c *cli.Context) error {
 		return usagef("run needs a command behind --: workmanager run *.txt -- wc -w")
 	case len(files) == 0 && !lines:
 		return usagef("run needs files before the --, or --lines to read lines from standard input")
-	case !named && (elsewhere || len(c.Generic("with").(*fileNames).list)+len(c.StringSlice("env")) > 0):
-		return usagef("--elsewhere, --detach, --with and --env are for the workers of a node: name it by --node")
+	case !named && (elsewhere || len(c.StringSlice("env")) > 0):
+		return usagef("--elsewhere, --detach and --env are for the workers of a node: name it by --node")
 	case n < 0 || n > jobs.MaxRetries:
 		return usagef("--retries must be from 0 to %d: %d given", jobs.MaxRetries, n)
 	case most < 1 || most > maxOutput:
@@ -140,7 +140,7 @@ func (p *program) run(c *cli.Context) error {
 		}
 	}
 	if named {
-		cfg.Client, cfg.Owner = p.client(c), strings.Join(c.StringSlice("node"), " ")
+		cfg.Client, cfg.Owner = p.client(c), strings.Join(slices.Sorted(slices.Values(c.StringSlice("node"))), " ")
 		// A node that is open to everybody has no workers that run programs.
 		cfg.Shared = elsewhere || cfg.Client.Token != ""
 		defer cfg.Client.Close()
@@ -148,6 +148,7 @@ func (p *program) run(c *cli.Context) error {
 			return err
 		}
 		cfg.Client.AwayRounds = runAwayRounds
+		defer cfg.Client.FindPeer(c.Context)()
 	} else {
 		own := newOwnNode(state)
 		defer own.close()

@@ -30,6 +30,8 @@ const (
 	// kindWait is how long a worker of several kinds waits for one before it asks for the
 	// next.
 	kindWait = time.Second
+	// nodeWait is how long it waits at one node before it asks the other.
+	nodeWait = 5 * time.Second
 )
 
 // kindCommand is what a worker runs for the jobs of a kind: a line for the shell, or, if that
@@ -79,6 +81,7 @@ func workKinds(ctx context.Context, cfg worker.Config, cl *client.Client, kinds 
 			return err
 		}
 	}
+	defer cl.FindPeer(ctx)()
 	dir, endFolder, err := workerFolder()
 	if err != nil {
 		return err
@@ -178,7 +181,7 @@ type kindWorker struct {
 func (w *kindWorker) run(ctx context.Context) {
 	away := false
 	for w.room.ask(ctx) {
-		wait := jobs.MaxWait
+		wait := nodeWait
 		if len(w.kinds) > 1 {
 			wait = kindWait
 		}

@@ -26,6 +26,11 @@ type job struct {
 	begun  bool            // it is closed
 
 	submitted atomic.Pointer[jobs.ID] // for others to read before done is closed
+	setback   atomic.Pointer[string]  // likewise: the last one
+
+	setbacks int               // see mend
+	retrying bool              // it has failed in an earlier process, and is not open again yet
+	unsent   *command.Captured // an output that no node has taken yet
 
 	// Set before done is closed.
 	id     jobs.ID

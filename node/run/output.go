@@ -1,13 +1,18 @@
 package run
 
 import (
+	"bytes"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 
 	"workmanager/jobs/command"
 )
+
+// printedFromMemory is up to how large an output is fetched into memory, and not into a file.
+const printedFromMemory = 8 << 20
 
 // keep holds on to an output until its turn, if there is room. Else it is fetched from the
 // node again.
@@ -51,16 +56,25 @@ func (r *run) forget(j *job) {
 // end writes the output of a job to its file, if it has one that was not written, and
 // counts the job.
 func (r *run) end(j *job, err error) {
-	if err == nil && j.target != "" && !j.there && !r.Detach {
-		read, write := io.Pipe()
-		go func() { _ = write.CloseWithError(r.Client.Output(r.ctx, j.id, write)) }() // never fails
-		err = r.write(j, read)
-		_ = read.Close() // ends the download if that has failed
+	if err == nil {
+		err = r.fetch(j)
 	}
-	j.err = err
+	j.err = r.mend(j, err, r.fetch)
 	if !r.Detach { // else the IDs are told in the order of the inputs
 		r.count(j)
 	}
+}
+
+// fetch writes an output that is at the node to its file, if it has one.
+func (r *run) fetch(j *job) error {
+	if j.target == "" || j.there || r.Detach {
+		return nil
+	}
+	read, write := io.Pipe()
+	defer read.Close() // ends the download if the file cannot be written
+	id := j.id
+	go func() { _ = write.CloseWithError(r.Client.Output(r.ctx, id, write)) }() // never fails
+	return r.write(j, read)
 }
 
 // count counts a job that has ended.
@@ -99,16 +113,42 @@ func (r *run) deliver(j *job) {
 	if r.ctx.Err() != nil || j.err != nil || j.target != "" {
 		return // if it is done, the next process prints it
 	}
-	var err error
-	switch {
-	case j.output != nil:
-		_, err = io.Copy(r.Stdout, j.output)
-	case j.bytes > 0:
-		err = r.Client.Output(r.ctx, j.id, r.Stdout)
-	}
-	if err != nil { // nobody reads any more, or the disk is full: no other output could be printed either
+	if err := r.mend(j, r.print(j), r.print); err != nil { // nobody reads any more, or the disk is full: no other output could be printed either
 		r.stop(fmt.Errorf("write the output: %w", err))
 	}
+}
+
+// print writes an output to Stdout. After a setback nothing of it was written.
+func (r *run) print(j *job) error {
+	switch {
+	case j.output != nil:
+		_, err := io.Copy(r.Stdout, j.output)
+		return err
+	case j.bytes == 0:
+		return nil
+	case j.bytes <= printedFromMemory:
+		var whole bytes.Buffer
+		if err := r.Client.Output(r.ctx, j.id, &whole); err != nil {
+			return err
+		}
+		_, err := whole.WriteTo(r.Stdout)
+		return err
+	}
+	whole, err := os.CreateTemp(r.State, "output-*")
+	if err != nil {
+		return err
+	}
+	defer whole.Close()
+	if err := os.Remove(whole.Name()); err != nil {
+		return err
+	}
+	if err := r.Client.Output(r.ctx, j.id, whole); err != nil {
+		return err
+	}
+	if _, err = whole.Seek(0, io.SeekStart); err == nil {
+		_, err = io.Copy(r.Stdout, whole)
+	}
+	return err
 }
 
 // settle ends a run whose outputs were all written: they are made durable, the run is

@@ -181,6 +181,11 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 			cfg.Sent(r.baggage.files)
 		}
 	}
+	if !cfg.Shared || r.baggage.stays != "" {
+		if r.baggage.files, err = hashFiles(cfg.With); err != nil {
+			return Summary{}, err
+		}
+	}
 	r.ttl = ownTTL
 	if cfg.Shared || cfg.Key != "" { // the same line may run elsewhere at this moment
 		r.ttl = sharedTTL
@@ -313,7 +318,7 @@ func (r *run) all(ctx context.Context) error {
 			r.stop(fed)
 		}
 	})
-	if r.Shared && r.Waits != nil && !r.Detach {
+	if r.Inbox == "" && r.Waits != nil && !r.Detach {
 		working.Go(func() { r.watch(delivered) })
 	}
 	for j := range order {

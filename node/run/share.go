@@ -22,6 +22,9 @@ const (
 	waitsAfter = 2
 	// answerWait is for how long a node may say nothing until that is told.
 	answerWait = 3 * time.Second
+	// arrivalWait is how long a node is given to get a job from its peer, which may be dead. Then
+	// the job is sent from here.
+	arrivalWait = 3 * time.Second
 	// elsewhereFirst is how long a job that has failed here is left to others.
 	elsewhereFirst = 3 * time.Second
 )
@@ -33,21 +36,29 @@ func (r *run) share(j *job, t client.Task) error {
 	if err != nil {
 		return r.refused(err)
 	}
-	j.id, j.before = v.ID, v.Rank == jobs.Completed
+	fresh := j.id != v.ID
+	j.id, j.before = v.ID, fresh && v.Rank == jobs.Completed
 	j.submitted.Store(&v.ID)
 	if r.Detach {
 		return nil
 	}
-	if v.Rank == jobs.Failed { // in an earlier process
-		if v, err = r.Client.Retry(r.ctx, v.ID, jobs.AckDefault); err != nil {
+	if v.Rank == jobs.Failed && !v.Missing && (fresh || j.retrying) { // in an earlier process
+		v, err = r.Client.Retry(r.ctx, v.ID, jobs.AckDefault)
+		if j.retrying = err != nil; j.retrying {
 			return err
 		}
 	}
-	var failed error   // our last try
-	var here time.Time // from when on it may be done here
+	var failed error       // our last try
+	var here time.Time     // from when on it may be done here
+	var arriving time.Time // since when its input or output is on its way to the node
 	for !v.Ended() {
+		if v.Arriving == "" || arriving.IsZero() {
+			arriving = time.Now()
+		} else if time.Since(arriving) > arrivalWait {
+			return errMissing
+		}
 		places, first := r.runners, (<-chan struct{})(nil)
-		if r.Elsewhere || v.Leased || time.Now().Before(here) {
+		if r.Elsewhere || v.Leased || v.Arriving != "" || time.Now().Before(here) {
 			places, first = nil, j.first // all that follows waits for it
 		}
 		leased := v.Leased // elsewhere
@@ -61,7 +72,7 @@ func (r *run) share(j *job, t client.Task) error {
 				break
 			}
 			again, why := r.try(j, lease, runner)
-			if why == nil || !again {
+			if why == nil || !again || setback(why) {
 				return why
 			}
 			failed, here = why, time.Now().Add(elsewhereFirst)
@@ -86,6 +97,8 @@ func (r *run) share(j *job, t client.Task) error {
 		return r.has(j, &v)
 	case v.Rank == jobs.Cancelled:
 		return errCancelled
+	case v.Missing:
+		return errMissing
 	case failed != nil:
 		return failed
 	}
@@ -129,6 +142,9 @@ func (r *run) watch(done <-chan struct{}) {
 func (r *run) why(j *job) string {
 	id := j.submitted.Load()
 	if id == nil {
+		if why := j.setback.Load(); why != nil {
+			return "No node takes the jobs yet: " + *why + "."
+		}
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, answerWait)

@@ -2,8 +2,11 @@ package run
 
 import (
 	"context"
+	"crypto/sha512"
 	"debug/elf"
+	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -111,7 +114,7 @@ func (r *run) send(ctx context.Context, name string) (client.TaskFile, error) {
 	case err != nil:
 		return client.TaskFile{}, bare(err)
 	case !info.Mode().IsRegular():
-		return client.TaskFile{}, fmt.Errorf("it is no regular file")
+		return client.TaskFile{}, errIrregular
 	case fixed(name) != "":
 		return client.TaskFile{}, fmt.Errorf("it %s", fixed(name))
 	}
@@ -119,8 +122,46 @@ func (r *run) send(ctx context.Context, name string) (client.TaskFile, error) {
 	if err != nil {
 		return client.TaskFile{}, err
 	}
-	return client.TaskFile{Path: filepath.ToSlash(filepath.Clean(name)), Sum: c.Sum, Size: c.Size, Executable: info.Mode()&0o111 != 0}, nil
+	return taskFile(name, info, c), nil
 }
+
+func taskFile(name string, info os.FileInfo, c jobs.Content) client.TaskFile {
+	return client.TaskFile{Path: filepath.ToSlash(filepath.Clean(name)), Sum: c.Sum, Size: c.Size, Executable: info.Mode()&0o111 != 0}
+}
+
+// hashFiles describes files that are not sent.
+func hashFiles(names []string) (files []client.TaskFile, _ error) {
+	for _, name := range names {
+		f, err := hashFile(name)
+		if err != nil {
+			return nil, fmt.Errorf("--with %s: %w", name, bare(err))
+		}
+		if !slices.Contains(files, f) {
+			files = append(files, f)
+		}
+	}
+	return files, nil
+}
+
+func hashFile(name string) (client.TaskFile, error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return client.TaskFile{}, err
+	}
+	if !info.Mode().IsRegular() {
+		return client.TaskFile{}, errIrregular
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return client.TaskFile{}, err
+	}
+	defer f.Close()
+	h := sha512.New()
+	size, err := io.Copy(h, f)
+	return taskFile(name, info, jobs.Content{Sum: jobs.Value(h.Sum(nil)), Size: size}), err
+}
+
+var errIrregular = errors.New("it is no regular file")
 
 // sendAgain gives the node the files of a job that it no longer has.
 func (r *run) sendAgain(t *client.Task) error {
@@ -175,7 +216,9 @@ func (r *run) equip(t *client.Task, j *job) (stays string, err error) {
 	}
 	switch {
 	case byName:
+		r.sends <- struct{}{} // whoever has one gives it back when the run is stopped
 		f, err := r.send(r.ctx, j.Name)
+		<-r.sends
 		if err != nil {
 			return "", fmt.Errorf("send the input: %w", err)
 		}

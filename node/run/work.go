@@ -53,10 +53,11 @@ func (r *run) do(j *job) error {
 			return r.refused(err)
 		}
 		j.id = v.ID
+		j.setback.Store(nil)
 		switch {
 		case lease != nil:
 			again, err := r.try(j, lease, nil)
-			if err == nil || !again || try >= r.Retries {
+			if err == nil || !again || setback(err) || try >= r.Retries {
 				return err
 			}
 			if !r.sleep(time.Second << min(2*try, 6)) {
@@ -65,8 +66,10 @@ func (r *run) do(j *job) error {
 			failed = err
 			try++
 		case v.Rank == jobs.Completed:
-			j.before = try == 0 && !anew
+			j.before = try == 0 && !anew && j.setbacks == 0
 			return r.has(j, &v)
+		case v.Missing:
+			return errMissing
 		case v.Rank == jobs.Failed && (failed != nil || !anew):
 			// In an earlier process, perhaps with fewer retries: the job keeps that number.
 			if _, err := r.Client.Retry(r.ctx, v.ID, jobs.AckDefault); err != nil {
@@ -77,7 +80,7 @@ func (r *run) do(j *job) error {
 			return errCancelled
 		case v.Ended():
 			return fmt.Errorf("it was %s", v.State())
-		default: // another worker has it
+		default: // another worker has it, or the nodes have not settled yet who gives the lease
 			j.begin()
 			if _, err := r.Client.Job(r.ctx, v.ID, otherWait); err != nil {
 				return err
@@ -88,6 +91,9 @@ func (r *run) do(j *job) error {
 
 // has takes note of an output that is at the node.
 func (r *run) has(j *job, v *jobs.View) error {
+	if v.Task == nil {
+		return errors.New("it was done before, and erased: start the run anew with another --label")
+	}
 	j.bytes = v.Task.Output.Size
 	if v.Task.Expired {
 		return errors.New("it was done before, and its output is no longer kept: start the run anew with another --label")
@@ -109,7 +115,7 @@ func (r *run) refused(err error) error {
 		return errOtherwise
 	}
 	_, ofFile := errors.AsType[*fs.PathError](err)
-	if code := jobs.CodeOf(err); !ofFile && code != jobs.CodeTooLarge && code != jobs.CodeInvalid && r.ctx.Err() == nil {
+	if code := jobs.CodeOf(err); !ofFile && !setback(err) && code != jobs.CodeTooLarge && code != jobs.CodeInvalid && r.ctx.Err() == nil {
 		r.stop(err)
 	}
 	return err
@@ -147,6 +153,9 @@ func (r *run) try(j *job, lease *client.Lease, runner *command.Runner) (again bo
 	case r.ctx.Err() != nil:
 		return false, errors.Join(context.Cause(r.ctx), lease.HandBack(r.ctx))
 	case errors.Is(context.Cause(ctx), errLost):
+		if err == nil {
+			j.unsent = &got
+		}
 		return true, errLost
 	case err != nil:
 		if errors.Is(err, command.ErrTooLarge) || errors.Is(err, command.ErrStart) {
@@ -159,7 +168,10 @@ func (r *run) try(j *job, lease *client.Lease, runner *command.Runner) (again bo
 		return r.release(lease, fmt.Errorf("%w; %w", err, untold))
 	}
 	j.bytes, j.took = got.Output.Size(), got.Exit.Took
-	if err := r.complete(lease, got); err != nil {
+	if err := r.complete(lease, got); setback(err) {
+		j.unsent = &got
+		return true, err
+	} else if err != nil {
 		_ = got.Output.Close() // nobody wants it
 		return r.release(lease, err)
 	}
@@ -216,10 +228,17 @@ var errCancelled = errors.New("it was cancelled: another --label starts the run 
 
 var errOtherwise = errors.New("it was submitted before with another input, or to be done here only: give the line as it was, or start anew with another --label or --key")
 
-var errLost = errors.New("the job was cancelled, or nothing was heard of this process for too long")
+// errChanged is final: if the program itself writes to its input, another try would do so again.
+var errChanged = final{errors.New("the file has changed while the program ran: the same line does it again, as it is now")}
 
 // execute runs the program of a job, when it is its turn if there is no runner yet.
 func (r *run) execute(ctx context.Context, j *job, runner *command.Runner) (command.Captured, error) {
+	if got := j.unsent; got != nil {
+		if j.unsent = nil; runner != nil {
+			r.runners <- runner
+		}
+		return *got, nil
+	}
 	if runner == nil {
 		select {
 		case <-j.turn:
@@ -257,6 +276,10 @@ func (r *run) execute(ctx context.Context, j *job, runner *command.Runner) (comm
 		}
 		defer stdin.Close()
 	}
+	var named fs.FileInfo
+	if !j.Line && namesInput(r.Command) {
+		named, _ = os.Stat(j.Name) // the program tells if it is gone
+	}
 	r.busy.Add(1)
 	defer r.busy.Add(-1)
 	r.tell(r.Started, j)
@@ -274,8 +297,15 @@ func (r *run) execute(ctx context.Context, j *job, runner *command.Runner) (comm
 		why = context.Cause(ctx).Error()
 	}
 	if why == "" && before != nil {
-		if after, err := stdin.Stat(); err != nil || after.Size() != before.Size() || !after.ModTime().Equal(before.ModTime()) {
+		if after, err := stdin.Stat(); err != nil || written(before, after) {
 			why = "the file has changed while it was read"
+		}
+	}
+	if why == "" && named != nil && named.Mode().IsRegular() {
+		// One that was removed or replaced, as by gzip or sed -i, was whole for who had it open.
+		if after, err := os.Stat(j.Name); err == nil && os.SameFile(named, after) && written(named, after) {
+			_ = got.Output.Close() // nobody wants it
+			return got, errChanged
 		}
 	}
 	if why == "" {
@@ -286,6 +316,11 @@ func (r *run) execute(ctx context.Context, j *job, runner *command.Runner) (comm
 		why += ": " + line
 	}
 	return got, &client.Failed{Reason: why, Stderr: got.Stderr}
+}
+
+// written reports whether a file was written to between two looks.
+func written(before, after fs.FileInfo) bool {
+	return after.Size() != before.Size() || !after.ModTime().Equal(before.ModTime())
 }
 
 // pipeHolds is how many bytes any pipe takes without a reader.

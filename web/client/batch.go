@@ -81,14 +81,15 @@ func (c *Client) Batch(ctx context.Context, batch iter.Seq[Submission], ack jobs
 		defer stop()
 		defer cancel(errBatchOver)
 
-		b := &batchTry{try: try{c: c, at: int(c.good.Load())}, w: w, ack: ack}
+		bases, at := c.nodes()
+		b := &batchTry{try: try{c: c, bases: bases, at: at}, w: w, ack: ack}
 		for {
 			over, err := b.send(ctx, yield)
 			if over {
 				return
 			}
 			if wait, again := b.wait(ctx, err); again && sleep(ctx, wait) {
-				b.at = (b.at + 1) % len(c.bases)
+				b.at = (b.at + 1) % len(bases)
 				continue
 			}
 			if ctx.Err() != nil {
@@ -141,7 +142,7 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 	for sent := int64(1); ; sent++ {
 		line, err := r.ReadBytes('\n')
 		if errors.Is(err, io.EOF) && b.w.done() {
-			b.c.good.Store(int32(b.at))
+			b.c.good.Store(b.bases[b.at])
 			return true, nil
 		}
 		if err != nil {
@@ -175,7 +176,7 @@ func (b *batchTry) unreachable(err error) error {
 
 // wait returns whether to send again after err, and the delay.
 func (b *batchTry) wait(ctx context.Context, err error) (time.Duration, bool) {
-	if ctx.Err() != nil || b.failed+1 >= b.c.rounds()*len(b.c.bases) {
+	if ctx.Err() != nil || b.failed+1 >= b.c.rounds()*len(b.bases) {
 		return 0, false
 	}
 	least, most := b.c.waits()

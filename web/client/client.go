@@ -59,7 +59,8 @@ type Client struct {
 	Instance *api.EnrolInstanceRequest
 	// Rounds is how many times all the nodes are tried; 0 is DefaultRounds.
 	Rounds int
-	// AwayRounds, if it is more, is how many times while no node can be reached.
+	// AwayRounds, if it is more, is how many times while no node can be reached. While
+	// one can, its answer counts.
 	AwayRounds int
 	// WaitMin and WaitMax bound the wait between two rounds, which doubles
 	// from the one to the other; 0 are 100 ms and 5 s. A Retry-After counts
@@ -74,7 +75,8 @@ type Client struct {
 	quick   *http.Client // for answers that come at once
 	patient *http.Client // for long polls and streams
 	direct  *http.Client // patient, and not watched: see hang.go
-	good    atomic.Int32 // index of the base that answered last
+
+	good atomic.Pointer[url.URL] // the node that answered last
 
 	pair     pairState              // what Lease and Report know of the nodes
 	renewed  atomic.Pointer[string] // the token, if RenewToken gave another

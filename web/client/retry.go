@@ -34,7 +34,8 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 	if c.baseErr != nil {
 		return nil, c.baseErr
 	}
-	t := &try{c: c, at: int(c.good.Load()), decode: r.decode, content: r.content, why: make([]error, len(c.bases))}
+	bases, at := c.nodes()
+	t := &try{c: c, bases: bases, at: at, decode: r.decode, content: r.content, why: make([]error, len(bases))}
 	var body any
 	if r.data != nil {
 		body = retryablehttp.ReaderFunc(t.open(r.data))
@@ -78,7 +79,7 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 	case resp.StatusCode/100 != 2: // the last of many, not given to the handler
 		return nil, refusal(resp)
 	}
-	c.good.Store(int32(t.at))
+	c.good.Store(bases[t.at])
 	return resp.Header, nil
 }
 
@@ -95,7 +96,7 @@ func (c *Client) retrier(t *try, r request) *retryablehttp.Client {
 		HTTPClient:   h,
 		RetryWaitMin: least,
 		RetryWaitMax: most,
-		RetryMax:     max(c.rounds(), c.AwayRounds)*len(c.bases) - 1,
+		RetryMax:     max(c.rounds(), c.AwayRounds)*len(t.bases) - 1,
 		CheckRetry:   t.again,
 		Backoff:      t.backoff,
 		PrepareRetry: t.next,
@@ -106,6 +107,7 @@ func (c *Client) retrier(t *try, r request) *retryablehttp.Client {
 // try is the state of one call over all its requests.
 type try struct {
 	c       *Client
+	bases   []*url.URL
 	at      int // index of the base in use
 	failed  int // requests that have failed
 	content bool
@@ -124,7 +126,7 @@ func (t *try) local() error {
 }
 
 func (t *try) url(path string, query url.Values) string {
-	u := t.c.bases[t.at].JoinPath(path)
+	u := t.bases[t.at].JoinPath(path)
 	u.RawQuery = query.Encode()
 	return u.String()
 }
@@ -135,7 +137,11 @@ func (t *try) unreachable(err error) error {
 	for i, why := range t.why {
 		if why != nil {
 			format += map[bool]string{true: ": ", false: "; "}[len(args) == 1] + "%s: %w"
-			args = append(args, t.c.URLs[i], explain(why))
+			name := strings.TrimSuffix(t.bases[i].String(), "/")
+			if i < len(t.c.URLs) {
+				name = t.c.URLs[i]
+			}
+			args = append(args, name, explain(why))
 		}
 	}
 	if len(args) == 1 {
@@ -145,7 +151,10 @@ func (t *try) unreachable(err error) error {
 }
 
 // roundOver reports whether every node has failed as often as the others.
-func (t *try) roundOver() bool { return t.failed%len(t.c.bases) == 0 }
+func (t *try) roundOver() bool { return t.failed%len(t.bases) == 0 }
+
+// othersTried reports whether every node has failed at least once.
+func (t *try) othersTried() bool { return t.failed >= len(t.bases) }
 
 // again decides after each request whether there is another one.
 func (t *try) again(ctx context.Context, resp *http.Response, err error) (bool, error) {
@@ -173,11 +182,14 @@ func (t *try) again(ctx context.Context, resp *http.Response, err error) (bool, 
 	switch resp.StatusCode {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		t.failed++
-		return !t.roundOver() || retryAfter(resp.Header) <= MaxRetryAfter && t.failed < t.c.rounds()*len(t.c.bases), nil
+		if t.c.AwayRounds > 0 && t.othersTried() && (t.failed >= t.c.rounds()*len(t.bases) || resp.StatusCode == http.StatusServiceUnavailable && retryAfter(resp.Header) >= MaxRetryAfter) {
+			return false, nil
+		}
+		return !t.roundOver() || retryAfter(resp.Header) <= MaxRetryAfter && t.failed < t.c.rounds()*len(t.bases), nil
 	case http.StatusInternalServerError, http.StatusInsufficientStorage:
 		// Time will not mend it, but the other node may be well.
 		t.failed++
-		return !t.roundOver(), nil
+		return !t.roundOver() && !(t.c.AwayRounds > 0 && t.othersTried()), nil
 	}
 	return false, nil
 }
@@ -187,14 +199,14 @@ func (t *try) backoff(least, most time.Duration, _ int, resp *http.Response) tim
 	if !t.roundOver() {
 		return 0
 	}
-	return retryablehttp.DefaultBackoff(least, most, t.failed/len(t.c.bases)-1, resp)
+	return retryablehttp.DefaultBackoff(least, most, t.failed/len(t.bases)-1, resp)
 }
 
 // next turns the request to the next node.
 func (t *try) next(req *http.Request) error {
-	from := t.c.bases[t.at]
-	t.at = (t.at + 1) % len(t.c.bases)
-	to := t.c.bases[t.at]
+	from := t.bases[t.at]
+	t.at = (t.at + 1) % len(t.bases)
+	to := t.bases[t.at]
 	u := *req.URL
 	u.Scheme, u.Host, u.User = to.Scheme, to.Host, to.User
 	u.Path = to.JoinPath(strings.TrimPrefix(u.Path, strings.TrimSuffix(from.Path, "/"))).Path

@@ -211,6 +211,10 @@ func (c *Client) jobContent(ctx context.Context, id jobs.ID, part string, w io.W
 	return c.content(ctx, "/v1/jobs/"+id.String()+"/"+part, fmt.Sprintf("the %s of job %s", part, id), w)
 }
 
+// ErrOtherOutput is the error when an output broke off and the other node has another: each may
+// have had a run of its own. What was written is of no use.
+var ErrOtherOutput = errors.New("is that of another run now: read it again")
+
 // content writes what path has to w. what names it in errors.
 func (c *Client) content(ctx context.Context, path, what string, w io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -224,7 +228,7 @@ func (c *Client) content(ctx context.Context, path, what string, w io.Writer) er
 			return fmt.Errorf("read %s: %w", what, err)
 		}
 		if same < written || again.Sum32() != sum.Sum32() { // each node may have had a run of its own
-			cancel(fmt.Errorf("%s broke off after %d bytes, and is that of another run now: read it again", what, written))
+			cancel(fmt.Errorf("%s broke off after %d bytes, and %w", what, written, ErrOtherOutput))
 			return context.Cause(ctx)
 		}
 		n, err := io.Copy(io.MultiWriter(&localWriter{w, cancel}, sum), body)
@@ -281,8 +285,15 @@ type Leased struct {
 // ReadFile writes a file that came along with the job to w. If the connection breaks it goes
 // on where it was.
 func (j *Leased) ReadFile(ctx context.Context, f TaskFile, w io.Writer) error {
-	return j.lease.c.content(ctx, j.lease.path+"/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
+	err := j.lease.c.content(ctx, j.lease.path+"/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
+	if errors.Is(err, ErrUnreachable) || jobs.CodeOf(err) == jobs.CodeUnavailable {
+		return fmt.Errorf("%w: %w", errNodes, err)
+	}
+	return err
 }
+
+// errNodes is no failure of a job: it is handed back, and keeps its retries.
+var errNodes = errors.New("no node gives it now")
 
 // ErrFinal, wrapped by the error of a job, says that no other try can help.
 var ErrFinal = errors.New("no other try can help")
@@ -341,6 +352,8 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 		return true, errors.Join(context.Cause(ctx), l.back(ctx))
 	case errors.Is(context.Cause(ours), errLost): // the error of do only follows from it
 		return true, nil
+	case errors.Is(err, errNodes):
+		return true, errors.Join(err, l.back(ctx))
 	}
 	return true, l.fail(ctx, err)
 }
@@ -384,6 +397,9 @@ func (c *Client) take(ctx context.Context, kind string, o WorkOptions) (*spool, 
 	if input != nil && (err != nil || head.Get(api.HeaderLease) == "") { // nothing to do
 		input.Close()
 		input = nil
+	}
+	if input == nil && err == nil && o.Wait > 0 {
+		c.turn()
 	}
 	return input, head, err
 }

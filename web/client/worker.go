@@ -49,6 +49,7 @@ const (
 type pairState struct {
 	mu        sync.Mutex // guards the rest
 	learned   []*url.URL
+	turnedAt  time.Time              // see Client.turn
 	last      string                 // the base that gave leases last
 	failed    map[string]time.Time   // when, by base
 	grantedBy map[jobs.ID]string     // the base, by the boot in its fences

@@ -1,0 +1,162 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
+)
+
+// TestKindsPairMachineLost loses one of two machines in the middle of a run: its node, its disk
+// and its two workers. Everybody was told of that node only.
+func TestKindsPairMachineLost(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	var workers []*process
+	for i := range 4 {
+		workers = append(workers, s.worker(s.nodes()[i/2].host, fmt.Sprint("w", i), s.a))
+	}
+	w := s.shout(500, "")
+	run := s.run(w, "--elsewhere --out out/{} -- ./shout", s.a)
+	s.reaches(s.a, "four workers are in the middle", func(k api.KindStatus) bool { return k.Workers >= 4 && k.Completed >= 200 })
+	s.net.Both(s.a.host, s.b.host, Rule{Cut: true}) // a dead machine refuses no connection
+	s.net.Both(s.a.host, s.desk, Rule{Cut: true})
+	workers[0].signal(syscall.SIGKILL)
+	workers[1].signal(syscall.SIGKILL)
+	s.a.kill()
+	s.a.wipe()
+	w.check(run)
+	s.net.Heal()
+	s.start(s.a)
+	s.tidy()
+}
+
+// TestKindsPairOnOneDisk loses the only disk that has the jobs of a run, and the outputs that wait
+// for the first one.
+func TestKindsPairOnOneDisk(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, line string
+		replaced   bool
+	}{
+		{"replaced", "--elsewhere -- ./shout {}", true},
+		{"gone", "--elsewhere -- ./shout {}", false},
+		{"here", "--jobs 2 -- ./shout {} .", false}, // a folder does not travel
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if !c.replaced {
+				tier.Long(t)
+			}
+			t.Parallel()
+			s := newSite(t)
+			gate := filepath.Join(t.TempDir(), "gate")
+			w := s.shout(4, "while [ $1 = f0 -a ! -e "+gate+" ]; do sleep 0.05; done")
+			s.worker(s.desk, "w0", s.a)
+			s.worker(s.desk, "w1", s.a)
+			s.net.Both(s.a.host, s.b.host, Rule{Cut: true})
+			run := s.run(w, c.line, s.a)
+			s.reaches(s.a, "all but the first are done", func(k api.KindStatus) bool { return k.Completed == 3 && k.Leased == 1 })
+			pause(500 * time.Millisecond) // the run has seen that, on most machines; right at any moment
+			s.a.kill()
+			s.a.wipe()
+			s.net.Heal()
+			if c.replaced {
+				s.start(s.a)
+			}
+			if err := os.WriteFile(gate, nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			w.check(run)
+			if !c.replaced {
+				s.start(s.a)
+			}
+			s.tidy()
+		})
+	}
+}
+
+// TestKindsPairOrderOfNodes: a run is the same whichever node is named first.
+func TestKindsPairOrderOfNodes(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	w := s.shout(2, "")
+	ids := func(nodes ...*pairNode) string {
+		run := s.run(w, "--detach -- ./shout", nodes...)
+		run.wait(downTimeout)
+		return run.out.String()
+	}
+	if ab, ba := ids(s.a, s.b), ids(s.b, s.a); ab != ba || strings.Count(ab, "\n") != 2 {
+		t.Errorf("the jobs are %q, and the other way round %q", ab, ba)
+	}
+}
+
+// TestKindsPairFaults kills, freezes and cuts off nodes, takes their disks and kills workers while
+// runs of every form are at work. WORKMANAGER_E2E_FAULTS says how often.
+func TestKindsPairFaults(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	workers := map[*pairNode]*process{}
+	hire := func(n *pairNode) { workers[n] = s.worker(n.host, "at-"+n.label, n) }
+	hire(s.a)
+	hire(s.b)
+	moment := func(most int) { pause(time.Duration(s.rng.IntN(most)) * time.Millisecond) }
+	cut := func(a, b *Host) {
+		s.net.Set(a, b, Rule{Cut: true})
+		if s.rng.IntN(3) > 0 {
+			s.net.Set(b, a, Rule{Cut: true})
+		}
+		moment(1500)
+		s.net.Heal()
+	}
+	faults := []func(n *pairNode){
+		func(n *pairNode) { n.kill(); moment(500); s.start(n) },
+		func(n *pairNode) { cut(n.host, n.other().host) },
+		func(n *pairNode) { s.safe(); n.kill(); n.wipe(); s.start(n) },
+		func(n *pairNode) { n.pauseProcess(); moment(1500); n.resume() },
+		func(n *pairNode) { cut(n.host, s.desk) },
+		func(n *pairNode) { workers[n].signal(syscall.SIGKILL); n.kill(); s.start(n); hire(n) },
+		func(n *pairNode) { n.kill(); n.other().kill(); s.start(n); s.start(n.other()) },
+	}
+	// Without retries: no fault may count as a failure of the program.
+	lines := []string{"--elsewhere -- ./shout", "--out out/{} -- ./shout {}", "--elsewhere --out out/{} -- ./shout", "-- ./shout {} ."}
+	const files = 20
+	works, runs, outputs := make([]*shout, len(lines)), make([]*process, len(lines)), 0
+	count := number(t, "WORKMANAGER_E2E_FAULTS", tier.Of(4, 40))
+	for i := range count {
+		for k, line := range lines {
+			if runs[k] != nil {
+				if runs[k].running() {
+					continue
+				}
+				works[k].check(runs[k])
+			}
+			works[k] = s.shout(files, "sleep 0.05")
+			runs[k] = s.run(works[k], "--retries 0 --jobs 1 "+line, s.nodes()[k%2], s.nodes()[1-k%2])
+			outputs += files
+			poll(t, upTimeout, "the run has begun", func() string { // it ends at once if it finds no node
+				if runs[k].running() && runs[k].log.String() == "" {
+					return "it says nothing"
+				}
+				return ""
+			})
+		}
+		moment(500)
+		fault, n := i, s.nodes()[s.rng.IntN(2)]
+		if i >= len(faults) {
+			fault = s.rng.IntN(len(faults))
+		}
+		t.Logf("%s step %d: fault %d at %s", time.Now().Format("15:04:05.000"), i, fault, n.label)
+		faults[fault](n)
+	}
+	for k := range runs {
+		works[k].check(runs[k])
+	}
+	s.tidy()
+	t.Logf("%d faults, %d right outputs", count, outputs)
+}

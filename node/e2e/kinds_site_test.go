@@ -1,0 +1,221 @@
+package e2e
+
+import (
+	"bytes"
+	"crypto/sha512"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs/content"
+	"workmanager/web/api"
+)
+
+// site is two machines with a node each, with keys, and the machine of a user.
+type site struct {
+	*pair
+	net    *Net
+	desk   *Host
+	rng    *rand.Rand
+	keys   string
+	tokens map[string]string
+	held   map[string]bool // uploads, by hash: the node that got one keeps it for an hour
+}
+
+func newSite(t *testing.T) *site {
+	t.Helper()
+	need(t, true, "sh", "tr")
+	rng := random(t)
+	n, a, b := twoHosts(t, rng.Uint64())
+	s := &site{pair: newPairOn(t, a, b), net: n, desk: n.Host("10.9.0.3"), rng: rng, keys: filepath.Join(t.TempDir(), "keys"), held: map[string]bool{}}
+	var made keysMade
+	p := command(t, "init", "--out", s.keys, "--node", "a="+a.IP, "--node", "b="+b.IP, "-o", "json")
+	if err := json.Unmarshal([]byte(p.out.String()), &made); err != nil {
+		t.Fatalf("init: %v: %s", err, p.log.String())
+	}
+	s.tokens = made.Tokens
+	s.start(s.a)
+	s.start(s.b)
+	s.safe()
+	return s
+}
+
+// start starts a node and waits until it serves.
+func (s *site) start(n *pairNode) {
+	s.t.Helper()
+	argv := slices.DeleteFunc(n.argv(), func(word string) bool { return word == "--insecure" })
+	p := launchBy(s.t, n.host.Start, "node "+n.label, append(argv, "--keys", filepath.Join(s.keys, n.label), "--workers", "0")...)
+	n.node = &node{process: p, dir: n.dir, addr: n.addr, http: secure(s.t, s.keys)}
+	n.http.Transport.(*http.Transport).DialContext = n.host.Dial
+	poll(s.t, upTimeout, n.name+" serves", func() string { return n.answers("", "GET", "/healthz", http.StatusOK) })
+}
+
+// client starts a command of the user in dir, which is told of the nodes.
+func (s *site) client(h *Host, dir, name string, nodes []*pairNode, args ...string) *process {
+	s.t.Helper()
+	argv := []string{binary, name, "--ca", filepath.Join(s.keys, "ca.crt")}
+	for _, n := range nodes {
+		argv = append(argv, "--node", "https://"+n.addr)
+	}
+	return launchBy(s.t, func(cmd *exec.Cmd) error {
+		cmd.Dir, cmd.Env = dir, append(cmd.Env, "WORKMANAGER_TOKEN="+s.tokens["client"], "XDG_STATE_HOME="+dir, "TMPDIR="+dir)
+		return h.Start(cmd)
+	}, name, append(argv, args...)...)
+}
+
+// worker starts one that is told of one node only.
+func (s *site) worker(h *Host, name string, n *pairNode) *process {
+	return s.client(h, s.t.TempDir(), "worker", []*pairNode{n}, "--programs", "--name", name, "--cores", "1", "--log-format", "text", "--log-level", "warn")
+}
+
+func (s *site) read(n *pairNode, path string, out any) {
+	s.t.Helper()
+	poll(s.t, upTimeout, "GET "+path, func() string {
+		r, err := n.tlsAsk("GET", path, "", s.tokens["operator"])
+		if err != nil || r.status != http.StatusOK {
+			return fmt.Sprint(r, err)
+		}
+		decode(s.t, r, out)
+		return ""
+	})
+}
+
+// safe waits until both nodes say that either disk may go.
+func (s *site) safe() {
+	s.t.Helper()
+	poll(s.t, convergeTimeout, "the nodes are in step", func() string {
+		for _, n := range s.nodes() {
+			var st api.Status
+			if s.read(n, "/v1/status", &st); !st.Peer.InStep {
+				return n.label + ": " + st.Peer.NotInStep
+			}
+		}
+		return ""
+	})
+}
+
+// reaches waits until the jobs at a node are as ok wants them.
+func (s *site) reaches(n *pairNode, what string, ok func(api.KindStatus) bool) {
+	s.t.Helper()
+	poll(s.t, convergeTimeout, what, func() string {
+		var st api.Status
+		if s.read(n, "/v1/status", &st); len(st.Kinds) != 1 || !ok(st.Kinds[0]) {
+			return fmt.Sprintf("%+v", st.Kinds)
+		}
+		return ""
+	})
+}
+
+// tidy waits until all jobs are completed, alike at both nodes, and each has the files that they
+// name and no others.
+func (s *site) tidy() {
+	s.t.Helper()
+	s.safe()
+	poll(s.t, convergeTimeout, "both nodes have the files that their jobs name", func() string {
+		var values [2]map[string]string
+		for i, n := range s.nodes() {
+			values[i] = map[string]string{}
+			named := map[string]bool{}
+			for after, more := "", true; more; {
+				var page api.JobList
+				s.read(n, "/v1/jobs?limit=1000&after="+after, &page)
+				for _, j := range page.Jobs {
+					if j.State != "completed" {
+						return fmt.Sprintf("at %s: %+v", n.label, j)
+					}
+					values[i][j.ID] = fmt.Sprint(j.Value, j.OutputExpired)
+					if !j.OutputExpired && *j.OutputBytes > content.SmallBytes {
+						named[j.Value] = true
+					}
+				}
+				after, more = page.Cursor, page.More
+			}
+			files, _ := filepath.Glob(filepath.Join(n.dir, "content", "*", "*")) // the pattern is right
+			for _, f := range files {
+				sum := filepath.Base(f)
+				if !named[sum] && !s.held[sum] {
+					return "no job names " + f
+				}
+				if b, err := os.ReadFile(f); err != nil || fmt.Sprintf("%x", sha512.Sum512(b)) != sum {
+					return fmt.Sprint("other bytes in ", f, err)
+				}
+				delete(named, sum)
+			}
+			if len(named) > 0 {
+				return fmt.Sprintf("%s lacks %d files", n.label, len(named))
+			}
+		}
+		if len(values[0]) == 0 || !maps.Equal(values[0], values[1]) {
+			return fmt.Sprintf("the %d jobs of a are not the %d of b", len(values[0]), len(values[1]))
+		}
+		return ""
+	})
+}
+
+// shout is a folder with files, and a program that writes them in capitals.
+type shout struct {
+	dir   string
+	names []string
+	texts [][]byte
+}
+
+// shout makes count files, of sizes that ride with their rows and that do not. The program runs
+// first before it reads.
+func (s *site) shout(count int, first string) *shout {
+	w := &shout{dir: s.t.TempDir()}
+	write := func(name string, b []byte) {
+		if err := os.WriteFile(filepath.Join(w.dir, name), b, 0o700); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	write("shout", []byte("#!/bin/sh\n"+first+"\n[ $# = 0 ] || exec <$1\nexec tr a-z A-Z\n"))
+	for i := range count {
+		lines := []int{1, 100, 300, 1000}[i%4]
+		if i%20 == 0 {
+			lines = 15_000
+		}
+		w.names = append(w.names, fmt.Sprint("f", i))
+		w.texts = append(w.texts, bytes.Repeat(fmt.Appendf(nil, "text %016x\n", s.rng.Uint64()), lines))
+		write(w.names[i], w.texts[i])
+	}
+	return w
+}
+
+// run starts 'workmanager run FILES line' at the user's machine.
+func (s *site) run(w *shout, line string, nodes ...*pairNode) *process {
+	if strings.HasSuffix(line, "{}") {
+		for _, text := range w.texts {
+			s.held[fmt.Sprintf("%x", sha512.Sum512(text))] = true
+		}
+	}
+	return s.client(s.desk, w.dir, "run", nodes, slices.Concat(w.names, strings.Fields(line))...)
+}
+
+// check waits for the end of a run, and compares every output.
+func (w *shout) check(run *process) {
+	t := run.t
+	t.Helper()
+	if code := run.wait(3 * time.Minute); code != 0 {
+		t.Fatalf("run: exit code %d: %s", code, tail(run.log.String(), 2000))
+	}
+	if !slices.Contains(run.cmd.Args, "--out") {
+		if got, want := run.out.String(), bytes.ToUpper(bytes.Join(w.texts, nil)); got != string(want) {
+			t.Fatalf("run has printed %d bytes, which are not the %d of the outputs", len(got), len(want))
+		}
+		return
+	}
+	for i, name := range w.names {
+		if got, err := os.ReadFile(filepath.Join(w.dir, "out", name)); err != nil || !bytes.Equal(got, bytes.ToUpper(w.texts[i])) {
+			t.Fatalf("the output of %s is wrong: %d bytes for %d, %v", name, len(got), len(w.texts[i]), err)
+		}
+	}
+}
