@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/worker"
+	"workmanager/node/keys"
 	"workmanager/web/client"
 )
 
@@ -22,12 +24,12 @@ const (
 	// has ten times as much to do, too.
 	demoTimeout = 2 * time.Minute
 	// demoCompute is how long the nodes are to compute, together, were nothing
-	// to happen to them; all else takes as long again.
-	demoCompute = 2500 * time.Millisecond
+	// to happen to them; the programs need the cores, too.
+	demoCompute = 600 * time.Millisecond
 	// demoClients submit while the node dies, each every demoRest.
 	demoClients = 2
 	demoRest    = 10 * time.Millisecond
-	demoPoll    = 5 * time.Millisecond
+	demoPoll    = 20 * time.Millisecond
 	// demoSmall are the iterations of the jobs that the clients submit.
 	demoSmall = 2000
 )
@@ -35,11 +37,12 @@ const (
 func (p *program) demoCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "demo",
-		Usage: "run two nodes, kill one during a batch, and check every value",
-		Description: "Starts two nodes on this machine, in a temporary folder, and submits a batch of jobs.\n" +
-			"Halfway through, one node is killed, as by a power cut, while clients keep submitting.\n" +
-			"Then every value is recomputed here. It takes about 15 seconds, exits with 0 if no job\n" +
-			"was lost and no value is wrong, and leaves no files behind.",
+		Usage: "run two nodes, lose one with its disk during a run, and check every output",
+		Description: "Starts two nodes with keys and four workers on this machine, in a temporary folder, runs\n" +
+			"a program over 500 files and submits a batch of hash chains. In the middle one node and\n" +
+			"two workers are killed and the node's disk is deleted, while clients keep submitting.\n" +
+			"Then every output and value is checked here. It takes about 15 seconds, exits with 0 if\n" +
+			"nothing was lost or is wrong, and leaves no files behind.",
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "jobs", Usage: "`N` jobs in the batch", Value: 240},
 			reportFlag(),
@@ -56,6 +59,11 @@ type demo struct {
 	nodes [2]*demoNode
 	both  *client.Client // knows both nodes
 
+	token     string // of the user whose files they are
+	workers   []*demoProcess
+	files     *demoProcess   // the run over them
+	processes []*demoProcess // all
+
 	mu      sync.Mutex // guards the rest
 	jobs    map[jobs.ID]demoJob
 	local   int // answered so; the others are on two disks
@@ -67,6 +75,14 @@ type demo struct {
 type demoJob struct {
 	data       string
 	iterations uint64
+	local      bool // it was acknowledged on one disk
+}
+
+// demoKey returns the key of the job with that data.
+func demoKey(data string) string { return fmt.Sprintf("demo-%x", sha256.Sum256([]byte(data))) }
+
+func (j demoJob) enqueue(ctx context.Context, c *client.Client) (jobs.ID, jobs.Durability, error) {
+	return c.Enqueue(ctx, client.Bytes([]byte(j.data)), j.iterations, client.EnqueueOptions{Key: demoKey(j.data)})
 }
 
 func (p *program) demo(c *cli.Context) error {
@@ -100,7 +116,7 @@ func (d *demo) run(ctx context.Context, count int, format string) error {
 		return err
 	}
 	a, b := d.nodes[0], d.nodes[1]
-	d.say("node a starts at http://%s, node b at http://%s", a.listen, b.listen)
+	d.say("keys are made; node a starts at https://%s, node b at https://%s", a.listen, b.listen)
 	for _, n := range d.nodes {
 		if err := n.start(); err != nil {
 			return err
@@ -114,11 +130,14 @@ func (d *demo) run(ctx context.Context, count int, format string) error {
 	d.say("both are in step: acknowledged jobs are on the disks of both")
 
 	iterations := demoIterations(ctx, count)
+	if err := d.startFiles(ctx); err != nil {
+		return err
+	}
 	onBoth, err := d.batch(ctx, a, count, iterations)
 	if err != nil {
 		return err
 	}
-	d.say("%d jobs of %s iterations given to node a; %d of them on both disks", count, jobs.Commas(int64(iterations)), onBoth)
+	d.say("%d hash chains of %s iterations given to node a; %d of them on both disks", count, jobs.Commas(int64(iterations)), onBoth)
 
 	stopClients := d.clients(ctx)
 	defer stopClients()
@@ -129,11 +148,15 @@ func (d *demo) run(ctx context.Context, count int, format string) error {
 	if err != nil {
 		return err
 	}
-	killed := time.Now()
-	if err := a.kill(); err != nil {
+	filesDone, err := d.filesDone(ctx)
+	if err != nil {
 		return err
 	}
-	d.say("node a is killed (SIGKILL) with %s of its own not done", jobs.Plural(len(theirs), "job"))
+	killed := time.Now()
+	if err := d.loseMachine(); err != nil {
+		return err
+	}
+	d.say("node a and two workers are killed (SIGKILL) and its disk is deleted, with %s and %s not done", jobs.Plural(demoFiles-filesDone, "file"), jobs.Plural(len(theirs), "chain"))
 	noticed, err := d.noticed(ctx, b, killed)
 	if err != nil {
 		return err
@@ -144,10 +167,13 @@ func (d *demo) run(ctx context.Context, count int, format string) error {
 	}
 	during := stopClients()
 	d.say("clients kept submitting: %s around the kill, the longest call took %s", jobs.Plural(during, "job"), roughly(d.longest))
+	if err := d.sendAgain(ctx, b); err != nil {
+		return err
+	}
 	if err := d.idle(ctx, b); err != nil {
 		return err
 	}
-	d.say("all jobs are done, by node b alone")
+	d.say("all chains are done, by node b alone")
 
 	back := time.Now()
 	if err := a.start(); err != nil {
@@ -164,13 +190,19 @@ func (d *demo) run(ctx context.Context, count int, format string) error {
 		return err
 	}
 	caughtUp := time.Since(back)
-	d.say("node a was restarted, caught up, and holds the same %d jobs", len(values))
+	d.say("node a was started with an empty disk, caught up, and holds the same %d chains", len(values))
 
 	d.say("every value is recomputed here")
 	lost, wrong, err := d.check(ctx, values)
 	if err != nil {
 		return err
 	}
+	filesLost, filesWrong, err := d.checkFiles(ctx)
+	if err != nil {
+		return err
+	}
+	checked := len(d.jobs) - lost
+	lost, wrong = lost+filesLost, wrong+filesWrong
 	taken := 0
 	for _, id := range theirs {
 		if homes[id] == "b" {
@@ -188,14 +220,16 @@ func (d *demo) run(ctx context.Context, count int, format string) error {
 		{"taken over", taken, "jobs of the dead node"},
 		{"time to take over", roughly(noticed), "from the kill until they could be leased"},
 		{"back in step", roughly(caughtUp), "from the start of the dead node until both held the same"},
-		{"values checked", len(d.jobs) - lost, ""},
+		{"values checked", checked, ""},
+		{"outputs checked", demoFiles - filesLost, "of the program over the files"},
 		{"wrong", wrong, ""},
 		{"lost", lost, ""},
 	}
 	if format != formatTable {
 		err = d.p.printJSON(format, map[string]any{
 			"jobs": len(d.jobs), "both": len(d.jobs) - d.local, "local": d.local, "client_errors": len(d.errs), "longest_stall_seconds": d.longest.Seconds(),
-			"taken_over": taken, "take_over_seconds": noticed.Seconds(), "back_in_step_seconds": caughtUp.Seconds(), "checked": len(d.jobs) - lost, "wrong": wrong, "lost": lost,
+			"taken_over": taken, "take_over_seconds": noticed.Seconds(), "back_in_step_seconds": caughtUp.Seconds(), "checked": checked, "wrong": wrong, "lost": lost,
+			"files": demoFiles, "outputs_checked": demoFiles - filesLost,
 		})
 	} else {
 		err = d.p.printTable([]string{"WHAT", "HOW MUCH", ""}, rows)
@@ -212,24 +246,35 @@ func (d *demo) run(ctx context.Context, count int, format string) error {
 	return nil
 }
 
-// prepare makes the folder and the places of the nodes.
+// prepare makes the folder, the keys and the places of the nodes.
 func (d *demo) prepare() error {
-	var err error
-	if d.dir, err = os.MkdirTemp("", "workmanager-demo-"); err != nil {
+	temp, err := filepath.Abs(os.TempDir()) // the processes start in another folder
+	if err != nil {
+		return fmt.Errorf("find the folder for temporary files: %w", err)
+	}
+	if d.dir, err = os.MkdirTemp(temp, "workmanager-demo-"); err != nil {
 		return fmt.Errorf("make a folder: %w", err)
 	}
 	addrs, err := freeAddrs(4)
 	if err != nil {
 		return err
 	}
-	for i, name := range []string{"a", "b"} {
-		n := &demoNode{name: name, listen: addrs[2*i], gossip: addrs[2*i+1],
-			dir: filepath.Join(d.dir, name), log: filepath.Join(d.dir, name+".log")}
-		n.client = &client.Client{URLs: []string{n.listen}}
+	folder := filepath.Join(d.dir, "keys")
+	hosts := []keys.Host{{Node: "a", Hosts: []string{"127.0.0.1"}}, {Node: "b", Hosts: []string{"127.0.0.1"}}}
+	made, err := keys.Init(folder, hosts, keys.NodeTTL, time.Now(), func(made keys.Made) string { return clientEnv(folder, hosts, made) })
+	if err != nil {
+		return fmt.Errorf("make the keys: %w", err)
+	}
+	ca, operator := filepath.Join(folder, keys.CAFile), made.Tokens["operator"]
+	d.token = made.Tokens["client"]
+	for i, h := range hosts {
+		n := &demoNode{name: h.Node, listen: addrs[2*i], dir: filepath.Join(d.dir, h.Node)}
+		n.demoProcess = d.process("node "+n.name, "node", "--name", n.name, "--listen", n.listen, "--gossip", addrs[2*i+1], "--join", addrs[3-2*i],
+			"--keys", made.Folders[n.name], "--data-dir", n.dir, "--workers", "1", "--log-format", "text")
+		n.client = &client.Client{URLs: []string{n.listen}, CAFile: ca, Token: operator}
 		d.nodes[i] = n
 	}
-	d.nodes[0].join, d.nodes[1].join = d.nodes[1].gossip, d.nodes[0].gossip
-	d.both = &client.Client{URLs: []string{addrs[0], addrs[2]}, WaitMin: 10 * time.Millisecond, WaitMax: 100 * time.Millisecond, Rounds: 30}
+	d.both = &client.Client{URLs: []string{addrs[0], addrs[2]}, CAFile: ca, Token: operator, WaitMin: 10 * time.Millisecond, WaitMax: 100 * time.Millisecond, Rounds: 30}
 	return nil
 }
 
@@ -256,7 +301,30 @@ func (d *demo) submitted(id jobs.ID, j demoJob, got jobs.Durability) {
 	if _, known := d.jobs[id]; !known && !got.Both {
 		d.local++
 	}
+	j.local = !got.Both
 	d.jobs[id] = j
+}
+
+// sendAgain does what a client does after the loss of a disk: it submits the jobs again that were
+// acknowledged on that one only. The clients have stopped.
+func (d *demo) sendAgain(ctx context.Context, n *demoNode) error {
+	there, err := d.list(ctx, n)
+	if err != nil {
+		return err
+	}
+	count := 0
+	for id, j := range d.jobs {
+		if _, kept := there[id]; !kept && j.local {
+			if _, _, err := j.enqueue(ctx, n.client); err != nil {
+				return err
+			}
+			count++
+		}
+	}
+	if count > 0 {
+		d.say("submitted again: %s acknowledged as on the disk of node a only", jobs.Plural(count, "job"))
+	}
+	return nil
 }
 
 // inStep waits until a job given to a node is on both disks.
@@ -269,8 +337,8 @@ func (d *demo) inStep(ctx context.Context, n *demoNode) error {
 			return ctx.Err()
 		default:
 		}
-		j := demoJob{fmt.Sprintf("demo %s: is node %s there? %d", d.begin, n.name, try), 1}
-		id, got, err := n.client.Enqueue(ctx, client.Bytes([]byte(j.data)), j.iterations, client.EnqueueOptions{})
+		j := demoJob{data: fmt.Sprintf("demo %s: is node %s there? %d", d.begin, n.name, try), iterations: 1}
+		id, got, err := j.enqueue(ctx, n.client)
 		if err == nil {
 			d.submitted(id, j, got)
 			if got.Both {
@@ -279,7 +347,7 @@ func (d *demo) inStep(ctx context.Context, n *demoNode) error {
 		} else if ctx.Err() == nil && !errors.Is(err, client.ErrUnreachable) {
 			return err
 		}
-		if err := pause(ctx, 10*demoPoll); err != nil {
+		if err := pause(ctx, 2*demoPoll); err != nil {
 			return err
 		}
 	}
@@ -320,7 +388,7 @@ func (d *demo) batch(ctx context.Context, n *demoNode, count int, iterations uin
 	data := func(i int) string { return fmt.Sprintf("demo %s: job %d", d.begin, i) }
 	all := func(yield func(client.Submission) bool) {
 		for i := range count {
-			if !yield(client.Submission{Data: []byte(data(i)), Iterations: iterations}) {
+			if !yield(client.Submission{Data: []byte(data(i)), Key: demoKey(data(i)), Iterations: iterations}) {
 				return
 			}
 		}
@@ -329,7 +397,7 @@ func (d *demo) batch(ctx context.Context, n *demoNode, count int, iterations uin
 		if err = errors.Join(err, s.Err); err != nil {
 			return 0, fmt.Errorf("submit the batch: %w", err)
 		}
-		d.submitted(s.ID, demoJob{data(int(s.Line) - 1), iterations}, s.Durability)
+		d.submitted(s.ID, demoJob{data: data(int(s.Line) - 1), iterations: iterations}, s.Durability)
 		if s.Durability.Both {
 			onBoth++
 		}
@@ -351,9 +419,9 @@ func (d *demo) clients(ctx context.Context) (stop func() int) {
 					return
 				default:
 				}
-				j := demoJob{fmt.Sprintf("demo %s: client %d, job %d", d.begin, k, i), demoSmall}
+				j := demoJob{data: fmt.Sprintf("demo %s: client %d, job %d", d.begin, k, i), iterations: demoSmall}
 				begin := time.Now()
-				id, got, err := d.both.Enqueue(ctx, client.Bytes([]byte(j.data)), j.iterations, client.EnqueueOptions{})
+				id, got, err := j.enqueue(ctx, d.both)
 				took := time.Since(begin)
 				if err == nil {
 					d.submitted(id, j, got)
@@ -418,7 +486,7 @@ func (d *demo) noticed(ctx context.Context, n *demoNode, killed time.Time) (time
 	return time.Since(killed), err
 }
 
-// list returns all jobs of a node.
+// list returns all chains of a node.
 func (d *demo) list(ctx context.Context, n *demoNode) (map[jobs.ID]jobs.View, error) {
 	all := map[jobs.ID]jobs.View{}
 	for q, more := (jobs.ListQuery{Limit: 1000}), true; more; {
@@ -427,7 +495,9 @@ func (d *demo) list(ctx context.Context, n *demoNode) (map[jobs.ID]jobs.View, er
 			return nil, fmt.Errorf("ask node %s for its jobs: %w", n.name, err)
 		}
 		for _, v := range page.Jobs {
-			all[v.ID] = v
+			if v.Kind == "" {
+				all[v.ID] = v
+			}
 		}
 		q.After, more = page.Cursor, page.More
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -17,12 +18,26 @@ import (
 
 // demoNode is a place for a node: its processes come and go.
 type demoNode struct {
-	name, listen, gossip, dir string
-	join                      string // the other one's gossip
-	client                    *client.Client
-	cmd                       *exec.Cmd
-	exited                    chan struct{}
-	log                       string // a file
+	*demoProcess
+	name, listen, dir string
+	client            *client.Client
+}
+
+// demoProcess is a command of this program, which may be started more than once.
+type demoProcess struct {
+	what      string // for people
+	folder    string
+	args, env []string
+	log       string // a file
+	cmd       *exec.Cmd
+	exited    chan struct{}
+}
+
+// process returns a command that ends with the demo.
+func (d *demo) process(what string, args ...string) *demoProcess {
+	p := &demoProcess{what: what, folder: d.dir, args: args, log: filepath.Join(d.dir, what+".log")}
+	d.processes = append(d.processes, p)
+	return p
 }
 
 // freeAddrs returns loopback addresses that nobody uses, by TCP or UDP.
@@ -56,31 +71,31 @@ func freeAddrs(n int) ([]string, error) {
 	return addrs, nil
 }
 
-// start runs the node's process. It dies with this one where the system can do
+// start runs the process. It dies with this one where the system can do
 // that.
-func (n *demoNode) start() error {
+func (p *demoProcess) start() error {
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find this program: %w", err)
 	}
-	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return fmt.Errorf("open the log of node %s: %w", n.name, err)
+		return fmt.Errorf("open the log of %s: %w", p.what, err)
 	}
 	defer log.Close() // the process has its own
-	n.cmd = exec.Command(self, "node", "--name", n.name, "--listen", n.listen, "--gossip", n.gossip, "--data-dir", n.dir,
-		"--workers", "1", "--log-format", "text", "--join", n.join)
-	n.cmd.Stderr = log
-	n.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") })
-	n.cmd.SysProcAttr = dieWithUs()
-	if err := n.cmd.Start(); err != nil {
-		return fmt.Errorf("start node %s: %w", n.name, err)
+	p.cmd = exec.Command(self, p.args...)
+	p.cmd.Stderr, p.cmd.Dir = log, p.folder
+	p.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") })
+	p.cmd.Env = append(p.cmd.Env, p.env...)
+	p.cmd.SysProcAttr = dieWithUs()
+	if err := p.cmd.Start(); err != nil {
+		return fmt.Errorf("start %s: %w", p.what, err)
 	}
-	n.exited = make(chan struct{})
+	p.exited = make(chan struct{})
 	go func(cmd *exec.Cmd, exited chan struct{}) { // kill waits for it
 		defer close(exited)
 		_ = cmd.Wait() // it is killed in the end
-	}(n.cmd, n.exited)
+	}(p.cmd, p.exited)
 	return nil
 }
 
@@ -94,28 +109,48 @@ func dieWithUs() *syscall.SysProcAttr {
 	return a
 }
 
-// kill ends the node's process as a power cut would, and waits for it.
-func (n *demoNode) kill() error {
-	if n.cmd == nil || n.cmd.Process == nil {
+// kill ends the process as a power cut would, and waits for it.
+func (p *demoProcess) kill() error {
+	if p.cmd == nil || p.cmd.Process == nil {
 		return nil
 	}
-	if err := n.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return fmt.Errorf("kill node %s: %w", n.name, err)
+	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		return fmt.Errorf("kill %s: %w", p.what, err)
 	}
-	<-n.exited
+	<-p.exited
 	return nil
+}
+
+func (p *demoProcess) ended() bool {
+	select {
+	case <-p.exited:
+		return true
+	default:
+		return false
+	}
+}
+
+// loseMachine kills node a and its half of the workers, and deletes its disk.
+func (d *demo) loseMachine() error {
+	a := d.nodes[0]
+	err := a.kill()
+	for _, w := range d.workers[:demoWorkers/2] {
+		err = errors.Join(err, w.kill())
+	}
+	return errors.Join(err, os.RemoveAll(a.dir))
 }
 
 // end leaves nothing behind.
 func (d *demo) end() {
-	for _, n := range d.nodes {
-		if n == nil {
-			continue
-		}
+	for _, n := range d.processes {
 		if err := n.kill(); err != nil {
 			d.say("%v", err)
 		}
-		n.client.Close()
+	}
+	for _, n := range d.nodes {
+		if n != nil {
+			n.client.Close()
+		}
 	}
 	if d.both != nil {
 		d.both.Close()
@@ -127,18 +162,15 @@ func (d *demo) end() {
 	}
 }
 
-// showLogs prints what the nodes said last.
+// showLogs prints what the processes said last.
 func (d *demo) showLogs() {
-	for _, n := range d.nodes {
-		if n == nil {
-			continue
-		}
+	for _, n := range d.processes {
 		b, err := os.ReadFile(n.log)
 		if err != nil {
 			continue // it never ran
 		}
 		lines := strings.Split(strings.TrimSpace(string(b)), "\n")
-		fmt.Fprintf(d.p.stderr, "node %s said last:\n", n.name)
+		fmt.Fprintf(d.p.stderr, "%s said last:\n", n.what)
 		for _, l := range lines[max(0, len(lines)-8):] {
 			fmt.Fprintln(d.p.stderr, "  "+l)
 		}

@@ -70,6 +70,9 @@ func TestDemo(t *testing.T) {
 			t.Errorf("stdout does not tell of %q", want)
 		}
 	}
+	if want := "500 of 500 outputs are right"; !strings.Contains(stderr.String(), want) {
+		t.Errorf("stderr does not say %q", want)
+	}
 	for line := range strings.Lines(stdout.String()) {
 		for _, what := range []string{"wrong", "lost", "client errors"} {
 			if rest, ok := strings.CutPrefix(line, what); ok && strings.TrimSpace(rest) != "0" {
@@ -100,9 +103,9 @@ func TestDemoInterrupted(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL} {
 		t.Run(sig.String(), func(t *testing.T) {
 			cmd, stdout, stderr, dir := startDemo(t, binary)
-			within(t, 2*time.Minute, func() bool { return strings.Contains(stderr.String(), "in step") })
-			if len(running(t, dir)) < 2 {
-				t.Fatalf("processes of the demo: %v, want both nodes", running(t, dir))
+			within(t, 2*time.Minute, func() bool { return strings.Contains(stderr.String(), "hash chains of") })
+			if len(running(t, dir)) < 6 {
+				t.Fatalf("processes of the demo: %v, want nodes and workers", running(t, dir))
 			}
 			if err := cmd.Process.Signal(sig); err != nil {
 				t.Fatal(err)
