@@ -114,6 +114,8 @@ func (t *Tasks) mayAccept() error {
 		return nil
 	case s.Reading().Peer == "":
 		return jobs.Errorf(jobs.CodeUnavailable, "jobs of kinds are accepted once the other node has said that its release keeps them: %s", t.pair.Unasked()).Retry(time.Second)
+	case !said: // as after a start with an empty disk: the peer's name is stored before its release
+		return jobs.Errorf(jobs.CodeUnavailable, "node %s has not said yet that its release keeps jobs of kinds: %s; if it has an earlier one, upgrade the peer first", s.Reading().Peer, t.pair.Unasked()).Retry(time.Second)
 	}
 	return jobs.Errorf(jobs.CodeUnavailable, "node %s was last seen with a release that keeps no jobs of kinds: upgrade the peer first", s.Reading().Peer).Retry(time.Minute)
 }
