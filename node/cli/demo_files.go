@@ -12,8 +12,8 @@ import (
 
 const (
 	// demoFiles are given to demoProgram, by demoWorkers.
-	demoFiles   = 500
-	demoProgram = "sleep 0.02; LC_ALL=C exec tr a-z A-Z"
+	demoFiles   = 200
+	demoProgram = "sleep 0.04; LC_ALL=C exec tr a-z A-Z"
 	demoWorkers = 4
 )
 

@@ -70,7 +70,7 @@ func TestDemo(t *testing.T) {
 			t.Errorf("stdout does not tell of %q", want)
 		}
 	}
-	if want := "500 of 500 outputs are right"; !strings.Contains(stderr.String(), want) {
+	if want := "200 of 200 outputs are right"; !strings.Contains(stderr.String(), want) {
 		t.Errorf("stderr does not say %q", want)
 	}
 	for line := range strings.Lines(stdout.String()) {
