@@ -126,7 +126,7 @@ func (r *Row) ExtraBytes() int {
 func (r *Row) Contents() []Content {
 	b, j := r.Brief, &r.Job
 	switch {
-	case b == nil || j.Purged || j.Missing || j.Expired:
+	case b == nil || j.Purged || j.Missing || j.Expired && !broken(RuleExpiredNamesNone):
 		return nil
 	case j.Rank == Open:
 		return b.needs
@@ -175,7 +175,11 @@ func mergeBriefs(a, b *Row, m *Job) *Brief {
 // cmpBriefs orders the briefs of one work by their runs, and then by what its submitter has
 // chosen besides it.
 func cmpBriefs(a, b *Brief) int {
-	return cmp.Or(a.Run.compare(&b.Run), strings.Compare(a.Name, b.Name), cmp.Compare(a.Retries, b.Retries), cmp.Compare(a.Needs.Cores, b.Needs.Cores),
+	run := a.Run.compare(&b.Run)
+	if broken(RuleRunTravels) {
+		run = 0
+	}
+	return cmp.Or(run, strings.Compare(a.Name, b.Name), cmp.Compare(a.Retries, b.Retries), cmp.Compare(a.Needs.Cores, b.Needs.Cores),
 		cmp.Compare(a.Needs.Memory, b.Needs.Memory), cmp.Compare(a.Needs.Timeout, b.Needs.Timeout), strings.Compare(a.Needs.Arch, b.Needs.Arch), cmp.Compare(a.Input, b.Input))
 }
 

@@ -88,4 +88,20 @@ const (
 	RuleOnlyWanted         = "C10"  // a content that came late is kept only if it is wanted
 	RuleEffectIsTold       = "C12"  // a row that names contents is confirmed by its effect, not by the cursor
 	RuleOnlyEffectsAreTold = "C12b" // and a parked version is not in effect
+	RuleEffectAfterRow     = "C12c" // an effect counts only once the peer has read the version that waits
+	RuleEffectStillTrue    = "C12d" // and is not told once a later version is parked
+	RuleCopyParksNothing   = "C11"  // a copy by gossip leaves parked versions alone
+	RuleUnlinkThenConfirm  = "C13"  // purged contents are gone before the purge is confirmed
+	RuleSharedStays        = "C13b" // but for those that another job names
+	RuleDroppedTogether    = "C14"  // parking a version raises the retention of the row in effect
+	RuleExpiredNamesNone   = "C14b" // a row whose output has expired names nothing
+	RuleWholeWithContents  = "C15"  // a node is whole when it has the contents, too
+	RuleParkedSince        = "C15b" // a version is parked since the one that it replaces was
+	RuleResultsWait        = "C16"  // no results position is noted while a result is parked
+	RuleOlderGetsNone      = "C17"  // a peer of an older release gets no job of a kind
+	RuleOlderIsRefused     = "C17b" // and no feed without them
+	RuleCheckFetched       = "C18"  // fetched bytes are compared with their name
+	RuleCheckOffered       = "C18b" // and so are those that leave a node
+	RuleRunTravels         = "C19"  // of two briefs the one with the later run counts
+	RuleParkedIsNotBoth    = "C20"  // a row is not shown as on both while it may be parked
 )

@@ -21,12 +21,17 @@ func (e *Engine) checkIdentity(id Identity) *Refusal {
 		return &Refusal{RefusedSameStore, fmt.Sprintf("node %s has a copy of the data directory of %s: two nodes must not begin from one; empty one of the two", id.Node, e.cfg.Node)}
 	case id.Node == e.cfg.Node:
 		return &Refusal{RefusedSameNode, fmt.Sprintf("two nodes are named %s: give one another --name", id.Node)}
-	case id.ProtoMax < protoContents && e.held != nil && e.held.KeepsKinds():
+	case lacksKinds(id) && e.held != nil && e.held.KeepsKinds():
 		return e.tooOld(id)
 	case known != "" && id.Node != known:
 		return &Refusal{RefusedStranger, fmt.Sprintf("node %s has node %s as its peer; %s is a third", e.cfg.Node, known, id.Node)}
 	}
 	return nil
+}
+
+// lacksKinds reports whether the release of a node knows no jobs of kinds.
+func lacksKinds(id Identity) bool {
+	return id.ProtoMax < protoContents && !jobs.Broken(jobs.RuleOlderGetsNone) && !jobs.Broken(jobs.RuleOlderIsRefused)
 }
 
 // tooOld refuses a node that would take jobs of kinds for chains.
@@ -83,7 +88,7 @@ func (e *Engine) recordRequest(ctx context.Context, req Request) error {
 	}
 	e.state.asked(now, good, e.tail.last, req.Complete)
 	e.release(good)
-	e.releaseEffects(req.Effects)
+	e.releaseEffects(req.Effects, good)
 	if was == SessionSync && e.state.session != SessionSync {
 		e.leaveSync()
 	}
@@ -125,7 +130,11 @@ func (e *Engine) read(ctx context.Context, req Request) (Reply, error) {
 			return Reply{}, fmt.Errorf("read the feed for node %s: %w", req.Node, err)
 		}
 	}
-	if req.ProtoMax < protoContents && slices.ContainsFunc(c.Rows, func(r jobs.Row) bool { return r.Job.Kind != "" }) { // the first came while it waited
+	ofKind := func(r jobs.Row) bool { return r.Job.Kind != "" }
+	if jobs.Broken(jobs.RuleOlderIsRefused) && req.ProtoMax < protoContents {
+		c.Rows = slices.DeleteFunc(c.Rows, ofKind)
+	}
+	if lacksKinds(req.Identity) && slices.ContainsFunc(c.Rows, ofKind) { // the first came while it waited
 		return Reply{}, e.refuse(e.tooOld(req.Identity))
 	}
 	r := Reply{Hello: e.hello(), Rows: c.Rows, End: End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,

@@ -3,6 +3,7 @@ package sync
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -49,6 +50,15 @@ func (e *Engine) tellEffects(rows []jobs.Row) {
 	}
 }
 
+// stillInEffect leaves out the jobs of which a later version has been parked: the peer would
+// take the effect for that of this version.
+func (e *Engine) stillInEffect(list []jobs.Effect) []jobs.Effect {
+	if !e.parking().Any() || jobs.Broken(jobs.RuleEffectStillTrue) || jobs.Broken(jobs.RuleOnlyEffectsAreTold) {
+		return list
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(f jobs.Effect) bool { return e.held.Parked(f.ID) })
+}
+
 // TellEffects notes rows that took effect here because a content came.
 func (e *Engine) TellEffects(changed []jobs.Changed) {
 	e.mu.Lock()
@@ -69,7 +79,11 @@ func (e *Engine) Whole() bool {
 
 func (e *Engine) whole() bool {
 	p := e.parking()
-	return e.state.complete && (!p.Any() || p.Oldest >= e.refillEnd)
+	if !p.Any() || jobs.Broken(jobs.RuleWholeWithContents) {
+		return e.state.complete
+	}
+	lostFile := e.store.Reading().Cursor == jobs.Cursor{} // then the feed is read anew
+	return e.state.complete && !lostFile && p.Oldest >= e.refillEnd
 }
 
 func (e *Engine) parking() jobs.Parking {
@@ -104,7 +118,7 @@ func (e *Engine) InEffect(l jobs.LSeq) jobs.Durability {
 	d := e.Replicated(l)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if from := e.peer.parkedFrom; d.Both && from > 0 && l >= from {
+	if from := e.peer.parkedFrom; d.Both && from > 0 && l >= from && !jobs.Broken(jobs.RuleParkedIsNotBoth) {
 		return jobs.Durability{Reason: reasonContent}
 	}
 	return d
@@ -132,12 +146,14 @@ func (e *Engine) serveWake(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// releaseEffects confirms rows that are in effect at the peer; mu is held.
-func (e *Engine) releaseEffects(list []jobs.Effect) {
+// releaseEffects confirms rows that are in effect at the peer, which has read up to c. Before it
+// has read a version, an effect is of an earlier one: a retried job is open twice; mu is held.
+func (e *Engine) releaseEffects(list []jobs.Effect, c jobs.Cursor) {
 	for _, f := range list {
 		for it := e.waiters.byID[f.ID]; it != nil; {
 			next := it.next
-			if it.named && it.rank <= f.Rank && it.ackToken <= e.ackedToken {
+			read := c.Covers(it.lseq) || jobs.Broken(jobs.RuleEffectAfterRow)
+			if it.named && read && it.rank <= f.Rank && it.ackToken <= e.ackedToken {
 				e.state.timeouts = 0
 				e.waiters.end(it, true)
 			}

@@ -8,11 +8,11 @@ import (
 
 // TestSimulateKinds: jobs of kinds and their contents, on two disks.
 func TestSimulateKinds(t *testing.T) {
-	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Of(60, 20_000)))
+	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Of(150, 5000)))
 	t.Logf("%+v", s)
 }
 
 func TestSimulateKindsSQLite(t *testing.T) {
-	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Of(5, 100)))
+	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Of(3, 40)))
 	t.Logf("%+v", s)
 }

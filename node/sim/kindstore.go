@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
 )
@@ -21,6 +22,16 @@ type kindStore interface {
 	peersync.Contents
 	Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error)
 	Record(ctx context.Context, facts []store.Fact) ([]store.Effect, error)
+	KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error
+	Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error)
+	Expire(ctx context.Context) (int, error)
+	Refresh(ctx context.Context, before time.Time, limit int) (int, error)
+	// parked returns the parked version of a job, nil if there is none.
+	parked(id jobs.ID) *jobs.Row
+	// file returns what is in the file of a content, nil if there is none.
+	file(c jobs.Content) []byte
+	// work is the next step of a worker with an open job.
+	work(n *keeper, j *kindJob)
 	// keep receives a content and holds it, give completes a job with one.
 	keep(b []byte) (jobs.Upload, error)
 	give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error)
@@ -40,6 +51,8 @@ type kindDisk interface {
 	drop()
 	// lose deletes a content behind the store's back.
 	lose(c jobs.Content)
+	// spoil puts other bytes in its file.
+	spoil(c jobs.Content, b []byte)
 }
 
 type memKinds struct{ d *disk }
@@ -47,18 +60,27 @@ type memKinds struct{ d *disk }
 func (m memKinds) open(n *keeper) kindStore {
 	s := m.d.open(n.name, n.w.id(1), n.now)
 	s.crash, s.OnStamp, s.OnCommit = n.mayCrash, n.stamped, n.committed
+	s.doomed = func() bool { return n.crashIn == 1 }
 	return s
 }
-func (m memKinds) kill()               {}
-func (m memKinds) drop()               {}
-func (m memKinds) copy() kindDisk      { return memKinds{m.d.clone()} }
-func (m memKinds) lose(c jobs.Content) { delete(m.d.files, c.Sum) }
+func (m memKinds) kill()                          {}
+func (m memKinds) drop()                          {}
+func (m memKinds) copy() kindDisk                 { return memKinds{m.d.clone()} }
+func (m memKinds) lose(c jobs.Content)            { delete(m.d.files, c.Sum) }
+func (m memKinds) spoil(c jobs.Content, b []byte) { m.d.files[c.Sum] = b }
 
-func (s *memStore) keep(b []byte) (jobs.Upload, error) { return s.Keep(contentOf(b)) }
-func (s *memStore) give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
-	return s.Give(id, output)
+// KeepInputs has nothing to do: their holds keep them until the job is retried.
+func (s *memStore) KeepInputs(context.Context, jobs.ID, []jobs.Upload) error { return nil }
+
+func (s *memStore) parked(id jobs.ID) *jobs.Row {
+	if p := s.d.parked[id]; p != nil {
+		return &p.row
+	}
+	return nil
 }
-func (s *memStore) has(c jobs.Content) bool { return s.d.files[c.Sum] }
+
+func (s *memStore) file(c jobs.Content) []byte { return s.d.files[c.Sum] }
+func (s *memStore) has(c jobs.Content) bool    { return s.file(c) != nil }
 func (s *memStore) left(named map[jobs.Value]int64) (n int64) {
 	for sum := range s.d.files {
 		if _, ok := named[sum]; !ok {
@@ -118,8 +140,24 @@ func (m *fileKinds) copy() kindDisk {
 }
 
 func (m *fileKinds) lose(c jobs.Content) {
+	_ = os.Remove(contentPath(m.dir, c)) // it may not be there
+}
+
+func (m *fileKinds) spoil(c jobs.Content, b []byte) {
+	m.lose(c)
+	must(os.WriteFile(contentPath(m.dir, c), b, 0o600))
+}
+
+func contentPath(dir string, c jobs.Content) string {
 	name := c.Sum.String()
-	_ = os.Remove(filepath.Join(m.dir, "content", name[:2], name)) // it may not be there
+	return filepath.Join(dir, "content", name[:2], name)
+}
+
+// must ends the run for an error of the machine.
+func must(err error) {
+	if err != nil {
+		panic(machineError{err})
+	}
 }
 
 type fileKindStore struct {
@@ -153,12 +191,21 @@ func (s *fileKindStore) give(id jobs.ID, output jobs.Upload) (jobs.Outcome, erro
 func (s *fileKindStore) spares() bool { return true }
 
 func (s *fileKindStore) has(c jobs.Content) bool {
-	if c.Size <= 4<<10 { // it is in the database, with its row
-		return true
+	return c.Size <= content.SmallBytes || s.file(c) != nil // a small one is in the database, with its row
+}
+
+func (s *fileKindStore) file(c jobs.Content) []byte {
+	b, err := os.ReadFile(contentPath(s.dir, c))
+	if !errors.Is(err, fs.ErrNotExist) {
+		must(err)
 	}
-	name := c.Sum.String()
-	_, err := os.Stat(filepath.Join(s.dir, "content", name[:2], name))
-	return err == nil
+	return b
+}
+
+func (s *fileKindStore) parked(id jobs.ID) *jobs.Row {
+	r, _, err := s.ParkedVersion(ctx, id)
+	must(err)
+	return r
 }
 
 func (s *fileKindStore) left(named map[jobs.Value]int64) (n int64) {

@@ -59,7 +59,7 @@ type disk struct {
 	lost           []jobs.Job // what merges of different work did not keep
 	pulls          map[string]keyList
 
-	files  map[jobs.Value]bool    // contents
+	files  map[jobs.Value][]byte  // contents
 	parked map[jobs.ID]*parkedRow // versions of the peer whose contents are not here
 
 	starts int // of this disk; a store of an earlier one refuses
@@ -110,7 +110,7 @@ func (o *ordered) clone() ordered {
 
 // newDisk returns an empty disk.
 func newDisk() *disk {
-	return &disk{rows: map[jobs.ID]*memRow{}, pulls: map[string]keyList{}, files: map[jobs.Value]bool{}, parked: map[jobs.ID]*parkedRow{}}
+	return &disk{rows: map[jobs.ID]*memRow{}, pulls: map[string]keyList{}, files: map[jobs.Value][]byte{}, parked: map[jobs.ID]*parkedRow{}}
 }
 
 // clone returns a copy of the disk: a backup of it, or what a kill leaves.
@@ -343,9 +343,14 @@ func (s *memStore) Record(_ context.Context, facts []store.Fact) ([]store.Effect
 		for i, f := range facts {
 			r, found := s.d.rows[f.ID]
 			if !found {
+				out[i] = s.changeParked(f)
 				continue
 			}
 			now, changed := f.Apply(r.job, s.stamp)
+			if _, lacks := s.lacks(&jobs.Row{Job: now, Brief: r.brief}); lacks && r.job.Rank == jobs.Failed {
+				out[i] = store.Effect{Job: r.job, LSeq: r.lseq, Found: true, Err: jobs.Errorf(jobs.CodeNotFailed, "the input of job %v is no longer kept", f.ID)}
+				continue
+			}
 			if changed {
 				r = s.put(r, now, r.ext, jobs.ID{}, false)
 			} else {
@@ -406,6 +411,10 @@ func (s *memStore) Expire(context.Context) (n int, err error) {
 			}
 			s.count(&r.job, -1)
 			delete(d.rows, r.job.ID)
+			s.named(r, nil)
+			if s.Parked(r.job.ID) { // it goes with the row
+				s.look[r.job.ID] = true
+			}
 			n++
 		}
 	})

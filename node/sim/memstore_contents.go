@@ -1,16 +1,18 @@
 package sim
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
+	"workmanager/jobs/store"
 )
 
 // What a store does with the contents of jobs of kinds. The comments name the rules; each has
@@ -19,9 +21,9 @@ import (
 // parkedRow is the last version of a job that the peer has sent, or one of this node's own
 // that has lost its file, while a content that it names is not here.
 type parkedRow struct {
-	row    jobs.Row // its lseq is the peer's
-	number uint64   // see jobs.Parking
-	boot   jobs.ID  // of the peer then; zero for one of its own
+	row   jobs.Row     // its lseq is the peer's
+	first jobs.Parking // as if it were the oldest
+	boot  jobs.ID      // of the peer then; zero for one of its own
 }
 
 // contents is what a start of a node knows of contents.
@@ -32,6 +34,8 @@ type contents struct {
 	gone     []jobs.Value       // that have lost a name in it
 	parkings uint64             // the next number
 	crash    func()             // may end the process in the middle of a commit
+	doomed   func() bool        // it will, the next time
+	late     []jobs.Value       // purged, and left for the next commit by a mutant
 }
 
 func newContents() contents {
@@ -50,7 +54,14 @@ func (s *memStore) named(old, now *memRow) {
 		w := old.wire()
 		for _, c := range w.Contents() {
 			s.names[c.Sum]--
-			s.gone = append(s.gone, c.Sum)
+			switch purged := now != nil && now.job.Purged; {
+			case purged && jobs.Broken(jobs.RuleUnlinkThenConfirm):
+				s.late = append(s.late, c.Sum)
+			case purged && jobs.Broken(jobs.RuleSharedStays):
+				delete(s.d.files, c.Sum)
+			default:
+				s.gone = append(s.gone, c.Sum)
+			}
 		}
 	}
 	if now != nil && now.via == (jobs.ID{}) && s.d.parked[now.job.ID] != nil && !jobs.Broken(jobs.RuleLookAgain) {
@@ -58,10 +69,10 @@ func (s *memStore) named(old, now *memRow) {
 	}
 }
 
-// begin returns the disk as it is before a transaction, if that may end in the middle.
+// begin returns the disk as it is before a transaction, if that will end in the middle.
 func (s *memStore) begin() *disk {
-	s.gone = s.gone[:0]
-	if s.crash == nil {
+	s.gone, s.late = append(s.gone[:0], s.late...), nil
+	if s.doomed == nil || !s.doomed() {
 		return nil
 	}
 	return s.d.clone()
@@ -71,6 +82,7 @@ func (s *memStore) begin() *disk {
 // nothing.
 func (s *memStore) middle(undo *disk) {
 	if undo == nil {
+		s.end()
 		return
 	}
 	if jobs.Broken(jobs.RuleRowThenUnlink) {
@@ -118,7 +130,7 @@ func (s *memStore) unlink() {
 // lacks returns the first content that a row names and that is not here.
 func (s *memStore) lacks(r *jobs.Row) (jobs.Content, bool) {
 	for _, c := range r.Contents() {
-		if !s.d.files[c.Sum] {
+		if !s.has(c) {
 			return c, true
 		}
 	}
@@ -150,14 +162,10 @@ func (s *memStore) park(old *memRow, in jobs.Row, boot jobs.ID) {
 			s.gone = append(s.gone, c.Sum)
 		}
 	}
-	number := s.parkings
-	s.parkings++
-	if p := s.d.parked[in.Job.ID]; p != nil {
-		number = p.number
-	}
+	first := s.since(&in, boot)
 	s.unpark(in.Job.ID)
-	s.d.parked[in.Job.ID] = &parkedRow{in, number, boot}
-	if old != nil && old.job.GCAfter.Before(in.Job.Key()) { // both are dropped together
+	s.d.parked[in.Job.ID] = &parkedRow{in, first, boot}
+	if old != nil && old.job.GCAfter.Before(in.Job.Key()) && !jobs.Broken(jobs.RuleDroppedTogether) {
 		now := old.job
 		now.GCAfter = in.Job.Key()
 		s.put(old, now, old.ext, jobs.ID{}, false)
@@ -204,49 +212,97 @@ func (s *memStore) arrived(sum jobs.Value) {
 
 // compareContents makes rows and files agree at the start.
 func (s *memStore) compareContents() {
-	d, lacked := s.d, false
+	d := s.d
 	if jobs.Broken(jobs.RuleParkedIsDurable) {
 		clear(d.parked)
 	}
+	for _, p := range d.parked {
+		s.parkings = max(s.parkings, p.first.Oldest+1)
+	}
 	for _, r := range d.rows {
-		if r.brief == nil {
-			continue
-		}
-		w := r.wire()
-		if _, lacks := s.lacks(&w); lacks && !jobs.Broken(jobs.RuleCompareAtStart) {
-			lacked = true
-			d.parked[r.job.ID] = &parkedRow{row: w}
-			d.feed.set(int64(r.lseq), nil)
-			if r.rseq > 0 {
-				d.done.set(int64(r.rseq), nil)
-			}
-			s.count(&r.job, -1)
-			delete(d.rows, r.job.ID)
-			continue
-		}
-		for _, c := range w.Contents() {
-			s.names[c.Sum]++
-		}
+		s.named(nil, r)
+	}
+	if !jobs.Broken(jobs.RuleCompareAtStart) {
+		s.parkOwn()
 	}
 	for sum := range d.files {
-		if s.names[sum] == 0 {
+		if !s.wanted(sum) {
 			delete(d.files, sum)
 		}
 	}
-	if lacked && !jobs.Broken(jobs.RuleReadAnew) {
-		s.reading.Cursor = jobs.Cursor{}
-		d.reading, d.pairs = s.reading, nil
-	}
-	for id, p := range d.parked { // what can take effect does so with the first commit
-		s.parkings = max(s.parkings, p.number+1)
+	for id := range d.parked { // what can take effect does so with the first commit
 		s.look[id] = true
 	}
+}
+
+// parkOwn parks the rows that have lost a file.
+func (s *memStore) parkOwn() {
+	d := s.d
+	for _, r := range d.feed.rows {
+		if r == nil || r.brief == nil {
+			continue
+		}
+		w := r.wire()
+		if _, lacks := s.lacks(&w); !lacks {
+			continue
+		}
+		s.park(nil, w, jobs.ID{})
+		d.feed.set(int64(r.lseq), nil)
+		if r.rseq > 0 {
+			d.done.set(int64(r.rseq), nil)
+		}
+		s.count(&r.job, -1)
+		s.named(r, nil)
+		delete(d.rows, r.job.ID)
+		if !jobs.Broken(jobs.RuleReadAnew) {
+			s.reading.Cursor = jobs.Cursor{}
+			d.reading, d.pairs = s.reading, nil
+		}
+	}
+}
+
+// since returns from when on a version counts as parked.
+func (s *memStore) since(in *jobs.Row, boot jobs.ID) jobs.Parking {
+	if p := s.d.parked[in.Job.ID]; p != nil && !jobs.Broken(jobs.RuleParkedSince) {
+		return p.first
+	}
+	s.parkings++
+	return jobs.Parking{Oldest: s.parkings - 1, Boot: boot, From: in.LSeq}
+}
+
+func (s *memStore) parksResults() bool {
+	for _, p := range s.d.parked {
+		if p.row.Job.Rank == jobs.Completed {
+			return true
+		}
+	}
+	return false
+}
+
+// changeParked applies a fact to a job without a row in effect. What ends a parked version
+// needs no content.
+func (s *memStore) changeParked(f store.Fact) store.Effect {
+	p := s.d.parked[f.ID]
+	if p == nil {
+		return store.Effect{}
+	}
+	now, changed := f.Apply(p.row.Job, s.stamp)
+	if !changed {
+		return store.Effect{}
+	}
+	row := jobs.Row{Job: now}
+	if !now.Purged {
+		row.Brief = p.row.Brief
+	}
+	s.unpark(f.ID)
+	return store.Effect{Job: now, LSeq: s.putRow(nil, row, jobs.ID{}, false).lseq, Found: true, Changed: true}
 }
 
 // held is a content in the hands of somebody who is about to name it.
 type heldContent struct {
 	s     *memStore
 	c     jobs.Content
+	bytes []byte
 	ended bool
 }
 
@@ -261,14 +317,15 @@ func (h *heldContent) Release() {
 	s := h.s
 	if s.held[h.c.Sum]--; s.held[h.c.Sum] == 0 {
 		delete(s.held, h.c.Sum)
-		if s.names[h.c.Sum] == 0 && !jobs.Broken(jobs.RuleUnlinkAtEnd) {
+		if !s.wanted(h.c.Sum) && !jobs.Broken(jobs.RuleUnlinkAtEnd) {
 			delete(s.d.files, h.c.Sum)
 		}
 	}
 }
 
-// Keep receives a content and holds it.
-func (s *memStore) Keep(c jobs.Content) (jobs.Upload, error) {
+// keep receives a content and holds it.
+func (s *memStore) keep(b []byte) (jobs.Upload, error) {
+	c := contentOf(b)
 	if err := s.alive(); err != nil {
 		return nil, err
 	}
@@ -276,9 +333,9 @@ func (s *memStore) Keep(c jobs.Content) (jobs.Upload, error) {
 		s.held[c.Sum]++
 	}
 	if !jobs.Broken(jobs.RuleFileThenRow) {
-		s.d.files[c.Sum] = true
+		s.d.files[c.Sum] = b
 	}
-	return &heldContent{s: s, c: c}, s.commit(func() { s.arrived(c.Sum) })
+	return &heldContent{s: s, c: c, bytes: b}, s.commit(func() { s.arrived(c.Sum) })
 }
 
 // Submit commits jobs of kinds, whose contents are held.
@@ -292,7 +349,7 @@ func (s *memStore) Submit(_ context.Context, batch []jobs.Order) ([]jobs.Outcome
 	s.end()
 	for i := range batch {
 		for _, u := range uploadsOf(&batch[i]) {
-			s.d.files[u.Content().Sum] = true // it is, unless the rule is broken that it was before
+			s.d.files[u.Content().Sum] = u.(*heldContent).bytes // it is, unless the rule is broken that it was before
 		}
 	}
 	return out, err
@@ -346,8 +403,8 @@ func (s *memStore) renumber(r *memRow) *memRow {
 	return s.put(r, r.job, r.ext, jobs.ID{}, false)
 }
 
-// Give completes a job with an output, which is held.
-func (s *memStore) Give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
+// give completes a job with an output, which is held.
+func (s *memStore) give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
 	var out jobs.Outcome
 	err := s.commit(func() {
 		old := s.d.rows[id]
@@ -366,7 +423,7 @@ func (s *memStore) Give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
 		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
 	})
 	s.end()
-	s.d.files[output.Content().Sum] = true // as in Submit
+	s.d.files[output.Content().Sum] = output.(*heldContent).bytes // as in Submit
 	return out, err
 }
 
@@ -375,10 +432,13 @@ func (s *memStore) Parked(id jobs.ID) bool { return s.d.parked[id] != nil }
 
 // Parking implements sync.Contents.
 func (s *memStore) Parking() jobs.Parking {
-	all := jobs.Parking{Jobs: len(s.d.parked), Next: s.parkings, Oldest: s.parkings}
+	all := jobs.Parking{Oldest: s.parkings}
 	for _, p := range s.d.parked {
-		all.Oldest = min(all.Oldest, p.number)
+		if p.first.Oldest < all.Oldest {
+			all = p.first
+		}
 	}
+	all.Jobs, all.Next = len(s.d.parked), s.parkings
 	return all
 }
 
@@ -396,8 +456,7 @@ func (s *memStore) KeepsKinds() bool {
 func (s *memStore) Wants(_ context.Context, most int) ([]jobs.Want, error) {
 	var out []jobs.Want
 	for id, p := range s.d.parked {
-		a := jobs.Receive(here(s.d.rows[id]), p.row, time.Time{})
-		if c, lacks := s.lacks(&a.Row); lacks {
+		if c, lacks := s.lacks(&p.row); lacks {
 			out = append(out, jobs.Want{ID: id, Sum: c.Sum, Size: c.Size, Boot: p.boot, LSeq: p.row.LSeq})
 		}
 	}
@@ -407,8 +466,15 @@ func (s *memStore) Wants(_ context.Context, most int) ([]jobs.Want, error) {
 
 // Offer implements sync.Contents.
 func (s *memStore) Offer(_ context.Context, w jobs.Want) (jobs.Offer, error) {
-	if s.d.files[w.Sum] {
-		return jobs.Offer{Body: io.NopCloser(strings.NewReader("its bytes"))}, s.alive()
+	b := s.d.files[w.Sum]
+	if b != nil && (contentOf(b).Sum == w.Sum || jobs.Broken(jobs.RuleCheckOffered)) {
+		return jobs.Offer{Body: io.NopCloser(bytes.NewReader(b))}, s.alive()
+	}
+	delete(s.d.files, w.Sum)
+	if s.names[w.Sum] > 0 {
+		if err := s.commit(s.parkOwn); err != nil {
+			return jobs.Offer{}, err
+		}
 	}
 	if r := s.d.rows[w.ID]; r != nil && !jobs.Broken(jobs.RuleRowInAnswer) {
 		row := r.wire()
@@ -419,11 +485,20 @@ func (s *memStore) Offer(_ context.Context, w jobs.Want) (jobs.Offer, error) {
 
 // Got implements sync.Contents.
 func (s *memStore) Got(_ context.Context, w jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
+	var b []byte
+	if o.Body != nil {
+		if b, err = io.ReadAll(o.Body); err != nil {
+			return nil, err
+		}
+		if contentOf(b).Sum != w.Sum && !jobs.Broken(jobs.RuleCheckFetched) {
+			return nil, content.ErrDamaged
+		}
+	}
 	err = s.commit(func() {
 		switch p := s.d.parked[w.ID]; {
 		case o.Body != nil:
 			if s.wanted(w.Sum) || jobs.Broken(jobs.RuleOnlyWanted) {
-				s.d.files[w.Sum] = true
+				s.d.files[w.Sum] = b
 				s.arrived(w.Sum)
 			}
 		case p == nil || (p.boot != w.Boot || p.row.LSeq != w.LSeq) && !jobs.Broken(jobs.RuleLateAnswer):
@@ -442,9 +517,8 @@ func (s *memStore) wanted(sum jobs.Value) bool {
 	if s.held[sum] > 0 || s.names[sum] > 0 {
 		return true
 	}
-	for id, p := range s.d.parked {
-		a := jobs.Receive(here(s.d.rows[id]), p.row, time.Time{})
-		if slices.ContainsFunc(a.Row.Contents(), func(c jobs.Content) bool { return c.Sum == sum }) {
+	for _, p := range s.d.parked {
+		if slices.ContainsFunc(p.row.Contents(), func(c jobs.Content) bool { return c.Sum == sum }) {
 			return true
 		}
 	}
@@ -456,7 +530,7 @@ func (s *memStore) wanted(sum jobs.Value) bool {
 func (s *memStore) giveUp(p *parkedRow) {
 	id := p.row.Job.ID
 	s.unpark(id)
-	if s.d.rows[id] != nil || jobs.Broken(jobs.RuleMissingIsKnown) {
+	if s.d.rows[id] != nil || p.row.Job.Ended() && p.row.Job.Key().Before(instant(s.d.floor)) || jobs.Broken(jobs.RuleMissingIsKnown) {
 		return
 	}
 	s.putRow(nil, jobs.Row{Job: p.row.Job.Miss(s.stamp()), Brief: p.row.Brief.With(0, "")}, jobs.ID{}, false)

@@ -141,7 +141,7 @@ func (s *memStore) advance(c jobs.Chunk) {
 		return
 	}
 	s.save(r)
-	if c.HasRCov {
+	if c.HasRCov && (!s.parksResults() || jobs.Broken(jobs.RuleResultsWait)) {
 		s.pair(c.Boot, c.RCov)
 	}
 }
@@ -174,6 +174,13 @@ func (s *memStore) ReceiveCopies(_ context.Context, boot jobs.ID, rows []jobs.Ro
 		}
 		floor, promise := s.Floor()
 		for _, in := range rows {
+			if in.Job.Kind != "" { // its contents do not come this way
+				if jobs.Broken(jobs.RuleCopyParksNothing) {
+					s.receive(in, boot, floor)
+				}
+				ignored++
+				continue
+			}
 			old := s.d.rows[in.Job.ID]
 			a := jobs.ReceiveCopy(here(old), in, floor, promise)
 			if a.Ignored {
@@ -229,7 +236,7 @@ func (s *memStore) raise(t int64) {
 // Refresh counts the retention of this home's old open jobs from now on.
 func (s *memStore) Refresh(_ context.Context, before time.Time, limit int) (n int, err error) {
 	err = s.commit(func() {
-		for _, old := range s.openRows(func(j *jobs.Job) bool { return j.Home == s.name && j.Key().Before(before) }) {
+		for _, old := range s.openRows(func(j *jobs.Job) bool { return (j.Home == s.name || j.Kind != "") && j.Key().Before(before) }) {
 			if n == limit {
 				break
 			}

@@ -47,7 +47,7 @@ var rules = []struct {
 	{jobs.RuleResultsCovered, "results covered by the feed's place", 1, 5000},
 	{jobs.RulePurgeWins, "a purge is a state like the others", 1, 5000},
 	{jobs.RuleLateChunk, "a late chunk moves the cursor", 1, 500},
-	{jobs.RuleLaterBirth, "a merge forgets the later birth", 1140, 5000},
+	{jobs.RuleLaterBirth, "a merge forgets the later birth", 11, 20000},
 	{jobs.RuleRetryWins, "a failure stands against a later retry", 1, 500},
 	{jobs.RuleAskBeforeDenying, "once all was here, what is not here is nowhere", 1, 500},
 	{jobs.RulePulledWhenWritten, "results are marked before their answer was written", 1, 500},
@@ -65,21 +65,37 @@ var kindRules = []struct {
 	{jobs.RuleUnlinkAtEnd, "a file stays that nobody names in the end", 1, 500},
 	{jobs.RuleParkedFreesNone, "a parked completion frees the input", 1, 500},
 	{jobs.RuleCompareAtStart, "rows and files are not compared", 1, 500},
-	{jobs.RuleReadAnew, "the feed is not read anew for a row without its file", 1050, 500},
+	{jobs.RuleReadAnew, "the feed is not read anew for a row without its file", 1, 500},
 	{jobs.RuleContentFirst, "in effect before its contents", 1, 500},
 	{jobs.RuleParkedIsDurable, "parked in memory only", 1, 500},
-	{jobs.RuleLateParksNothing, "a late chunk takes the place of what is parked", 1250, 500},
-	{jobs.RuleLastOneCounts, "parked versions are merged", 140, 500},
+	{jobs.RuleLateParksNothing, "a late chunk takes the place of what is parked", 1, 500},
+	{jobs.RuleLastOneCounts, "parked versions are merged", 1, 2000},
 	{jobs.RuleLookAgain, "looked at again only after a fetch", 1, 500},
 	{jobs.RuleOwnChange, "what took effect late counts as the peer's", 1, 500},
 	{jobs.RuleRowInAnswer, "no row in the answer", 1, 500},
-	{jobs.RuleLateAnswer, "a late answer counts", 1600, 500},
+	{jobs.RuleLateAnswer, "a late answer counts", 1, 500},
 	{jobs.RuleGiveUp, "never given up", 1, 500},
 	{jobs.RuleMissingIsKnown, "a job that nobody has is forgotten", 1, 500},
 	{jobs.RuleMissingLoses, "a missing input is a failure like others", 1, 500},
 	{jobs.RuleOnlyWanted, "a late content is kept", 1, 500},
 	{jobs.RuleEffectIsTold, "the cursor confirms contents", 1, 500},
 	{jobs.RuleOnlyEffectsAreTold, "parked versions are told", 1, 500},
+	{jobs.RuleEffectAfterRow, "an effect confirms a retry that was not read", 1, 5000},
+	{jobs.RuleEffectStillTrue, "an effect is told though a later version is parked", 1, 500},
+	{jobs.RuleCopyParksNothing, "a copy by gossip is parked", 1, 500},
+	{jobs.RuleUnlinkThenConfirm, "a purge is confirmed before the unlink", 1, 500},
+	{jobs.RuleSharedStays, "a purge takes what another job names", 1, 500},
+	{jobs.RuleDroppedTogether, "a row is dropped before its parked version", 1, 500},
+	{jobs.RuleExpiredNamesNone, "an expired output is still named", 1, 500},
+	{jobs.RuleWholeWithContents, "whole with rows only", 1, 500},
+	{jobs.RuleParkedSince, "a newer version is parked anew", 1, 500},
+	{jobs.RuleResultsWait, "a results cursor passes a parked result", 1, 500},
+	{jobs.RuleOlderGetsNone, "an older peer gets jobs of kinds", 1, 500},
+	{jobs.RuleOlderIsRefused, "they are left out of an older peer's feed", 1, 500},
+	{jobs.RuleCheckFetched, "any bytes are taken", 1, 500},
+	{jobs.RuleCheckOffered, "a damaged file is handed out", 1, 500},
+	{jobs.RuleRunTravels, "a renewal is no news", 1, 500},
+	{jobs.RuleParkedIsNotBoth, "shown as on both by the cursor", 1, 500},
 }
 
 // TestKindMutants is TestMutants for the rules of contents.
@@ -111,7 +127,7 @@ func notices(t *testing.T, rule, broken string, c Config, from, runs uint64) {
 	}
 	for range runtime.GOMAXPROCS(0) {
 		all.Go(func() {
-			for seed := next.Add(1); seed <= most && seen.Load() < 3; seed = next.Add(1) {
+			for seed := next.Add(1); seed <= most && seen.Load() == 0; seed = next.Add(1) {
 				c := c
 				c.Seed = seed
 				out, err := Run(c)

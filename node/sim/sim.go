@@ -68,7 +68,8 @@ type Stats struct {
 	Restarted int             `json:"restarted"` // cursors that began anew
 	Looks     int             `json:"looks"`     // for a job that is at the other node only
 	Retried   int             `json:"retried"`
-	Handed    int             `json:"handed"` // results on their way to clients of consuming pulls
+	Handed    int             `json:"handed"`  // results on their way to clients of consuming pulls
+	Renewed   int             `json:"renewed"` // leases of jobs of kinds
 	Faults    [faultKinds]int `json:"-"`
 }
 
@@ -84,12 +85,15 @@ const (
 	faultDropped
 	faultDelayed
 	faultDuplicated
+	faultGarbled
+	faultFile
+	faultOlder
 	faultKinds
 )
 
 // FaultNames names the kinds of fault, in the order of Stats.Faults.
 var FaultNames = [faultKinds]string{"cut", "cut one way", "crash", "crash inside", "disk lost", "disk restored",
-	"slow", "message dropped", "message delayed", "message duplicated"}
+	"slow", "message dropped", "message delayed", "message duplicated", "content garbled", "file damaged", "older peer"}
 
 // Add adds o to s.
 func (s *Stats) Add(o Stats) {
@@ -102,6 +106,7 @@ func (s *Stats) Add(o Stats) {
 		{&s.Dropped, o.Dropped}, {&s.Restamped, o.Restamped}, {&s.TakenOver, o.TakenOver}, {&s.Stolen, o.Stolen},
 		{&s.Rounds, o.Rounds}, {&s.Raised, o.Raised}, {&s.Pulls, o.Pulls}, {&s.Rows, o.Rows}, {&s.Resets, o.Resets}, {&s.Copies, o.Copies},
 		{&s.Results, o.Results}, {&s.Restarted, o.Restarted}, {&s.Looks, o.Looks}, {&s.Retried, o.Retried}, {&s.Handed, o.Handed},
+		{&s.Renewed, o.Renewed},
 	} {
 		*p.to += p.n
 	}
