@@ -74,6 +74,7 @@ const (
 	RuleParkedFreesNone    = "C3c"  // a parked version frees no file
 	RuleCompareAtStart     = "C4"   // rows and files are compared at the start
 	RuleReadAnew           = "C4b"  // the feed is read anew if a row lacked its file
+	RuleLostRowComesBack   = "C4c"  // a peer that has less than it once sent gets that back
 	RuleContentFirst       = "C5"   // a version takes effect only with its contents
 	RuleParkedIsDurable    = "C5b"  // it is parked in the transaction that moves the cursor
 	RuleLateParksNothing   = "C5c"  // a late chunk neither parks nor frees a version

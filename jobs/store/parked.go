@@ -26,6 +26,10 @@ type parking struct {
 	untold  map[int64]bool       // rows whose run has changed in it, without a new number so far
 	holds   []*content.Held      // of contents that it names
 	parked  map[jobs.ID]*lacking // its changes; nil: parked no more
+
+	// lostRow is set once this start has taken a row out of effect. The peer does not send back
+	// what it has from this start, so from then on it is shown every version that is taken here.
+	lostRow bool
 }
 
 // receiveKind takes a version from the peer's feed: it becomes the row if all that the merged
@@ -49,8 +53,11 @@ func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
 		return err
 	}
 	via := jobs.ID{}
-	if a.Echo {
+	if a.Echo && !w.lostRow {
 		via = boot
+	}
+	if !a.Changed && !a.Echo && old.via == boot && boot != (jobs.ID{}) { // the peer has less than it once sent
+		return w.put(old, &row{job: old.job, n: old.n, ext: old.ext}, false)
 	}
 	return w.take(old, here, in, a, via)
 }
@@ -281,6 +288,7 @@ func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
 	if err := w.remove(r); err != nil {
 		return false, err
 	}
+	w.lostRow = true
 	w.lookAt(r.job.ID)
 	if err := w.once.exec("DELETE FROM rcovs"); err != nil { // they may cover a result that is not here any more
 		return false, err

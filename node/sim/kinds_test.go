@@ -12,6 +12,13 @@ func TestSimulateKinds(t *testing.T) {
 	t.Logf("%+v", s)
 }
 
+// TestSimulateKindsSeeds repeats the worlds that have found a bug.
+func TestSimulateKindsSeeds(t *testing.T) {
+	for _, seed := range []uint64{263, 404, 5530} {
+		run(t, Config{Kinds: true}, seed, 1)
+	}
+}
+
 func TestSimulateKindsSQLite(t *testing.T) {
 	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Of(3, 40)))
 	t.Logf("%+v", s)

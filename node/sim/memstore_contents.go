@@ -36,6 +36,7 @@ type contents struct {
 	crash    func()             // may end the process in the middle of a commit
 	doomed   func() bool        // it will, the next time
 	late     []jobs.Value       // purged, and left for the next commit by a mutant
+	lostRow  bool               // one was taken out of effect: the peer is shown all that is taken
 }
 
 func newContents() contents {
@@ -147,6 +148,13 @@ func (s *memStore) receive(in jobs.Row, boot jobs.ID, floor time.Time) {
 		return
 	}
 	s.unpark(in.Job.ID)
+	if in.Job.Kind != "" && !jobs.Broken(jobs.RuleLostRowComesBack) {
+		if old != nil && !a.Changed && !a.Echo && old.via == boot && boot != (jobs.ID{}) {
+			s.put(old, old.job, old.ext, jobs.ID{}, false)
+			return
+		}
+		a.Echo = a.Echo && !s.lostRow
+	}
 	s.arrive(old, in, a, boot, false)
 }
 
@@ -246,6 +254,7 @@ func (s *memStore) parkOwn() {
 		if _, lacks := s.lacks(&w); !lacks {
 			continue
 		}
+		s.lostRow = true
 		s.park(nil, w, jobs.ID{})
 		d.feed.set(int64(r.lseq), nil)
 		if r.rseq > 0 {

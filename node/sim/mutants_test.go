@@ -66,6 +66,7 @@ var kindRules = []struct {
 	{jobs.RuleParkedFreesNone, "a parked completion frees the input", 1, 500},
 	{jobs.RuleCompareAtStart, "rows and files are not compared", 1, 500},
 	{jobs.RuleReadAnew, "the feed is not read anew for a row without its file", 1, 500},
+	{jobs.RuleLostRowComesBack, "a row that a running node has lost is not sent back", 5530, 5000},
 	{jobs.RuleContentFirst, "in effect before its contents", 1, 500},
 	{jobs.RuleParkedIsDurable, "parked in memory only", 1, 500},
 	{jobs.RuleLateParksNothing, "a late chunk takes the place of what is parked", 1, 500},
