@@ -320,10 +320,11 @@ func (t Task) FailedAt(worker string) bool {
 
 // LeaseQuery asks for a job of a kind.
 type LeaseQuery struct {
-	Kind   string // "" for any, of the jobs of one owner
-	Owner  string // whose jobs, "" for all
-	Has    Needs  // what the worker has; 0 and "" are no limit
-	Worker string // who asks, "" if it has no name
+	Kind   string   // "" for any, of the jobs of one owner
+	Kinds  []string // if not nil, any of these in its place
+	Owner  string   // whose jobs, "" for all
+	Has    Needs    // what the worker has; 0 and "" are no limit
+	Worker string   // who asks, "" if it has no name
 	TTL    time.Duration
 	Wait   time.Duration
 }
@@ -361,4 +362,5 @@ type KindCount struct {
 	Queued, Leased, Completed, Failed, Cancelled int64
 	Seconds                                      float64 // of the latest runs that gave an output, on average; 0 if unknown
 	Workers                                      int     // that asked for it lately
+	Program                                      string  // NAME@VERSION that is registered for it, "" if none is
 }

@@ -165,7 +165,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	}
 	n.status = status.New(statusConfig)
 	apiConfig := web.Config{
-		Queue: n.queue, Reader: n.queue, Leaser: n.queue, Tasks: n.tasks,
+		Queue: n.queue, Reader: n.queue, Leaser: n.queue, Tasks: n.tasks, Registry: n.tasks,
 		Status: n.status, Insight: n.status, Alive: n.checkAlive, Quarantine: n.queue,
 		Sign: func(j jobs.Job) (receipt.Signed, error) {
 			r, err := receipt.Of(j, cfg.Name)

@@ -219,6 +219,9 @@ func (s *Server) account(addr netip.Addr, now time.Time) *account {
 // withOwner returns the context of a request of c. It restricts a client to its own
 // jobs, on every route.
 func (s *Server) withOwner(ctx context.Context, c Caller) context.Context {
+	if c.Role == Worker {
+		return jobs.WithEnrolled(ctx)
+	}
 	if c.Role != Client {
 		return ctx
 	}

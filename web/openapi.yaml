@@ -1489,6 +1489,88 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/programs:
+    get:
+      tags: [work]
+      operationId: listPrograms
+      summary: The programs that are registered for all clients.
+      description: |
+        A job whose kind is `NAME` runs the version that was added last when a worker takes it, and
+        one of `NAME@VERSION` that version. It may have an input, arguments and files, but no program
+        and no variables of its own (403). Workers with a credential get such jobs, and no others,
+        from `POST /v1/work`; the action of their lease has the program and its files.
+      responses:
+        '200':
+          description: Every version.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/ProgramList'}
+              example: {programs: [{kind: resize@2, name: resize, version: '2', default: true, bytes: 812, cores: 1, added_at: '2026-11-26T12:00:00Z'}]}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/programs/{kind}:
+    put:
+      tags: [work]
+      operationId: addProgram
+      summary: Register a version of a program.
+      description: |
+        For operators of nodes that require tokens. Upload its files first, by `PUT /v1/contents/{sha512}`.
+        Without a version it gets the next number. A version never changes (409); the same again is
+        no change. At most 1,000 versions are registered.
+      parameters:
+        - {name: kind, in: path, required: true, description: 'NAME@VERSION, or NAME.', schema: {type: string, maxLength: 63}}
+      requestBody:
+        required: true
+        description: At most 64 KiB.
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/Registration'}
+            example: {command: [gzip, '-9'], expect: 2}
+      responses:
+        '200':
+          description: The version.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/ProgramList'}
+              example: {programs: [{kind: resize@2, name: resize, version: '2', default: true, bytes: 812, cores: 1, added_at: '2026-11-26T12:00:00Z'}]}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
+    delete:
+      tags: [work]
+      operationId: removeProgram
+      summary: Remove a version of a program, or all.
+      description: Jobs that run go on. Those that wait get the version before if they named none, or wait until one is registered.
+      parameters:
+        - {name: kind, in: path, required: true, description: 'NAME@VERSION, or NAME.', schema: {type: string, maxLength: 63}}
+      responses:
+        '200':
+          description: The versions that were removed.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/ProgramList'}
+              example: {programs: [{kind: resize@2, name: resize, version: '2', default: false, bytes: 812, cores: 1, added_at: '2026-11-26T12:00:00Z'}]}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
   /v1/quarantine:
     get:
       tags: [status]
@@ -2644,11 +2726,63 @@ components:
         peer: {$ref: '#/components/schemas/PeerStatus'}
         certificate: {$ref: '#/components/schemas/CertificateStatus'}
         since_start: {$ref: '#/components/schemas/SinceStart'}
+    Registration:
+      type: object
+      required: [command]
+      properties:
+        command: {type: array, items: {type: string}, description: 'The first word is one of the files, or a program that workers have. The arguments of a job follow.'}
+        files:
+          type: array
+          items:
+            type: object
+            required: [path, sha512]
+            properties:
+              path: {type: string}
+              sha512: {type: string}
+              executable: {type: boolean}
+        cores: {type: integer, description: That a run needs at least.}
+        memory: {type: integer, description: 'Bytes, likewise.'}
+        timeout: {type: number, description: Seconds that a run may take at most.}
+        arch: {type: string, description: 'Of the machines that can run it, such as amd64; any if left out.'}
+        expect: {type: number, description: 'Seconds that a run counts for the fleet until one has ended; 10 if left out.'}
+    Program:
+      type: object
+      description: One registered version. Clients do not see `command`, `files` and `added_by`.
+      required: [kind, name, version, default, bytes, cores, added_at]
+      properties:
+        kind: {type: string, description: NAME@VERSION.}
+        name: {type: string}
+        version: {type: string}
+        default: {type: boolean, description: Jobs get it that name no version.}
+        bytes: {type: integer, description: Of all files.}
+        command: {type: array, items: {type: string}, description: 'The first word is one of the files, or a program that workers have. The arguments of a job follow.'}
+        files:
+          type: array
+          items:
+            type: object
+            required: [path, sha512]
+            properties:
+              path: {type: string}
+              sha512: {type: string}
+              executable: {type: boolean}
+        cores: {type: integer, description: That a run needs at least.}
+        memory: {type: integer, description: 'Bytes, likewise.'}
+        timeout: {type: number, description: Seconds that a run may take at most.}
+        arch: {type: string, description: 'Of the machines that can run it, such as amd64; any if left out.'}
+        expect: {type: number, description: 'Seconds that a run counts for the fleet until one has ended; 10 if left out.'}
+        added_at: {type: string, format: date-time}
+        added_by: {type: string}
+    ProgramList:
+      type: object
+      required: [programs]
+      properties:
+        programs: {type: array, items: {$ref: '#/components/schemas/Program'}}
     KindStatus:
       type: object
       description: How many jobs of one kind there are, and who works on them.
       required: [kind, queued, leased, completed, failed, cancelled, workers]
       properties:
+        program: {type: string, description: NAME@VERSION that is registered for it.}
         kind: {$ref: '#/components/schemas/Kind'}
         queued: {type: integer, minimum: 0, description: Those that wait for their next try among them.}
         leased: {type: integer, minimum: 0}
@@ -3044,7 +3178,7 @@ components:
         who: {type: string, description: 'The name of the token or the worker; empty if unknown.'}
         role: {type: string, description: 'client, operator, worker, worker''s token, or nobody.'}
         address: {type: string, description: 'The address of the caller, for IPv6 its /64 network; empty on loopback without tokens.'}
-        action: {type: string, enum: [cancel, purge, retry, drain, terminate, pause, resume, quarantine, lift, login, enrol, call]}
+        action: {type: string, enum: [cancel, purge, retry, drain, terminate, pause, resume, quarantine, lift, register, unregister, login, enrol, call]}
         target: {type: string, description: 'The job, instance, worker or route.'}
         kind: {type: string, minLength: 1, description: 'Of the job, if it is no chain of hashes.'}
         outcome: {type: string, minLength: 1, description: '`done`, or the code of the error.'}

@@ -279,10 +279,11 @@ func TestOwners(t *testing.T) {
 			has(t, clean2(clean, t, o, method, path+"?limit=1"), mine)
 			clean2(clean, t, o, method, path+"?after="+page.Cursor+"&wait=1ms")
 		},
-		"GET /status":     func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
-		"GET /v1/status":  func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
-		"GET /metrics":    func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
-		"GET /v1/history": func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /status":      func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /v1/status":   func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /metrics":     func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /v1/history":  func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /v1/programs": func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
 		"GET /v1/events": func(t *testing.T, method, path string) {
 			_, seen := o.do("alice", method, path, "")
 			if !strings.Contains(seen, leased) {

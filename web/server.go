@@ -25,8 +25,9 @@ type Config struct {
 	Reader Reader
 	Leaser Leaser
 	// Tasks is nil where jobs of users' own kinds are not kept.
-	Tasks  Tasks
-	Status StatusReporter
+	Tasks    Tasks
+	Registry Registry // nil: no programs are registered
+	Status   StatusReporter
 	// Insight is nil where there is none.
 	Insight Insight
 	// Fleet is nil where this node has none.

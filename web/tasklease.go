@@ -71,7 +71,7 @@ func (p *params) worker() string {
 	if len(v) > maxWorkerBytes || strings.IndexFunc(v, func(r rune) bool { return r <= ' ' || r > '~' }) >= 0 {
 		p.wrong.add(jobs.Invalid("query", "worker", "value_error.str", "%q is not 1 to %d visible ASCII characters", jobs.Clip(v), maxWorkerBytes))
 	}
-	if v != "" {
+	if v != "" && !jobs.Enrolled(p.r.Context()) { // which has the name of its credential
 		return v
 	}
 	if c, known := CallerOf(p.r.Context()); known && c.Name != "" {
@@ -82,7 +82,7 @@ func (p *params) worker() string {
 
 // leaseAny answers POST /v1/work: the next job of any kind, or of that of the query. Who
 // takes such jobs runs programs that their submitters chose, so they are the caller's own, by
-// its token.
+// its token, or for an enrolled worker those of registered programs.
 func (s *Server) leaseAny(w http.ResponseWriter, r *http.Request) error {
 	if s.open {
 		return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so anybody who reaches it could choose what its workers run: start it with --keys, or take jobs of one kind (POST /v1/work/KIND) and run a command of your own for them")

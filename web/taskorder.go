@@ -220,6 +220,9 @@ func (s *Server) identify(ctx context.Context, o *order) (err error) {
 	if err == nil {
 		_, _, err = o.Job()
 	}
+	if err == nil && s.cfg.Registry != nil {
+		err = s.cfg.Registry.Allows(ctx, &o.Order)
+	}
 	return err
 }
 

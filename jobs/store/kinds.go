@@ -103,6 +103,13 @@ func (w *writer) publishKinds() {
 	out := make([]jobs.KindCount, 0, len(w.kinds))
 	for _, kind := range slices.Sorted(maps.Keys(w.kinds)) {
 		c := w.kinds[kind]
+		if kind == jobs.ProgramKind {
+			if _, changed := w.kindsOld[kind]; changed || w.s.kindCounts.Load() == nil {
+				w.s.registry.changes.Add(1)
+				w.s.registry.rows.Store(c.Total())
+			}
+			continue
+		}
 		k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
 		if c.runs > 0 {
 			k.Seconds = c.seconds / float64(c.runs)

@@ -80,7 +80,8 @@ type Store struct {
 	get   *sql.Stmt // of getSQL; parsing it takes longer than answering
 	disk  diskWatch
 
-	parked parked
+	parked   parked
+	registry registry
 
 	ops     chan *op
 	running atomic.Bool

@@ -42,8 +42,22 @@ type readyJob struct {
 	taskRow
 }
 
-// readyJobs returns the next jobs for a worker in their order, at most so many of each class.
+// readyJobs returns the next jobs for a worker in their order, at most so many.
 func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, most int) (out []readyJob, err error) {
+	if q.Kinds == nil {
+		out, err = s.readyOf(ctx, q, most)
+	}
+	for i := 0; i < len(q.Kinds) && err == nil; i++ {
+		var some []readyJob
+		some, err = s.readyOf(ctx, &jobs.LeaseQuery{Kind: q.Kinds[i], Owner: q.Owner, Has: q.Has}, most)
+		out = append(out, some...)
+	}
+	slices.SortFunc(out, func(a, b readyJob) int { return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.n, b.n)) })
+	return out[:min(len(out), most)], err
+}
+
+// readyOf returns the next jobs of q.Kind, at most so many of each class.
+func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, most int) (out []readyJob, err error) {
 	ready := readyOfKind
 	switch {
 	case q.Kind == "" && q.Owner == "":
@@ -72,8 +86,7 @@ func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, most int) (ou
 			return err
 		}, q.Kind, q.Owner, int64(classes[i]), cmp.Or(q.Has.Memory, math.MaxInt64), most)
 	}
-	slices.SortFunc(out, func(a, b readyJob) int { return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.n, b.n)) })
-	return out[:min(len(out), most)], s.readError("look for a job to lease", err)
+	return out, s.readError("look for a job to lease", err)
 }
 
 // eachRow calls f for the rows of a query.

@@ -83,6 +83,7 @@ func (p *program) app() *cli.App {
 			p.jobCommand(),
 			p.statusCommand(),
 			p.fleetCommand(),
+			p.programCommand(),
 			p.quarantineCommand(),
 			p.verifyCommand(),
 			p.backupCommand(),

@@ -91,6 +91,7 @@ func ownNodeFlag() cli.Flag {
 func (p *program) run(c *cli.Context) error {
 	files, command := splitRun(c.Args().Slice())
 	lines, named, elsewhere := c.Bool("lines"), c.IsSet("node") && strings.Join(c.StringSlice("node"), "") != "", c.Bool("elsewhere") || c.Bool("detach")
+	elsewhere = elsewhere || named && len(command) == 0 // the workers of its kind know what to do
 	switch n, most := c.Int("retries"), c.Generic("max-output").(*size).n; {
 	case len(command) == 0 && !(elsewhere && c.String("kind") != ""):
 		return usagef("run needs a command behind --: workmanager run *.txt -- wc -w")
@@ -146,6 +147,11 @@ func (p *program) run(c *cli.Context) error {
 		defer cfg.Client.Close()
 		if _, err := cfg.Client.Status(c.Context); err != nil { // a wrong address is told at once
 			return err
+		}
+		if cfg.Shared && !elsewhere {
+			if cfg.Elsewhere, err = runsRegistered(c, &cfg); err != nil {
+				return err
+			}
 		}
 		cfg.Client.AwayRounds = runAwayRounds
 		defer cfg.Client.FindPeer(c.Context)()

@@ -178,7 +178,7 @@ func (q *Queue) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, erro
 	if err != nil {
 		return jobs.List{}, err
 	}
-	views := q.views(page)
+	views := q.views(slices.DeleteFunc(page, func(r jobs.Row) bool { return r.Job.Kind == jobs.ProgramKind }))
 	if err := q.addTasks(ctx, views); err != nil {
 		return jobs.List{}, err
 	}

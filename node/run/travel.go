@@ -85,7 +85,7 @@ func (r *run) pack(ctx context.Context) (b baggage, err error) {
 		}
 	}
 	if len(r.Command) > 0 && strings.Contains(r.Command[0], "/") {
-		b.arch = architecture(r.Command[0])
+		b.arch = Architecture(r.Command[0])
 	}
 	return b, nil
 }
@@ -175,8 +175,8 @@ func (r *run) sendAgain(t *client.Task) error {
 	return nil
 }
 
-// architecture returns that of a program, as Go calls it; "" if it is a script, or unknown.
-func architecture(name string) string {
+// Architecture returns that of a program, as Go calls it; "" if it is a script, or unknown.
+func Architecture(name string) string {
 	f, err := elf.Open(name)
 	if err != nil {
 		return ""

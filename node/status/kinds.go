@@ -24,7 +24,7 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status) error {
 	for _, c := range counts {
 		k := api.KindStatus{
 			Kind: c.Kind, Queued: c.Queued, Leased: c.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled,
-			Workers: c.Workers, RunSeconds: c.Seconds,
+			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program,
 		}
 		if at := max(int64(c.Workers), c.Leased); at > 0 && c.Seconds > 0 {
 			k.LeftSecs = c.Seconds * float64(c.Queued+c.Leased) / float64(at)
@@ -137,20 +137,35 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		addReason(e, "If that run was interrupted, the same command in the same folder goes on with it.")
 	case t.Phase == jobs.Paused:
 		e.Text = fmt.Sprintf("It has failed, and is tried again in %s.", formatEstimate(max(t.Due.Sub(now).Seconds(), 0)))
+		addReason(e, "That is try %d of %d; it waits for the pause after a failure, and then for a worker.", t.Failures+1, t.Retries+1)
 	default:
 		ahead, err := r.store.AheadOfTask(ctx, v.Job, maxAhead)
 		if err != nil {
 			return err
 		}
-		offers := r.cfg.Offers(v.Job)
+		programs, err := r.store.Programs(ctx)
+		if err != nil {
+			return err
+		}
+		program, needs := programs.Find(v.Kind), t.Needs
+		if program != nil {
+			needs = program.NeedsOf(needs)
+		}
+		offers := r.cfg.Offers(v.Job, program != nil)
+		if last := len(t.Tries) - 1; last >= 0 && len(offers) > 1 {
+			addReason(e, "Its next try is kept a few seconds for another worker than %s.", cmp.Or(t.Tries[last].Worker, "the last"))
+		}
 		n := int64(ahead)
 		e.Position, e.AtLeast = &n, ahead == maxAhead
 		switch {
-		case len(offers) == 0 && kind.Leased == 0:
+		case len(offers) == 0 && program != nil:
+			e.Text = fmt.Sprintf("It waits for a worker that runs the registered program %s.", program.Kind())
+		case len(offers) == 0:
 			e.Text = fmt.Sprintf("It waits because no worker offers %s.", v.Kind)
-			addReason(e, "A worker does so by POST /v1/work/%s: see 'Work of your own' in the README.", v.Kind)
-		case len(offers) > 0 && lacking(offers, t.Needs) != "":
-			e.Text = fmt.Sprintf("It waits because %s.", lacking(offers, t.Needs))
+			addReason(e, "No program is registered under that name, or it was removed: 'workmanager program add %s FILE' registers one for the fleet.", v.Kind)
+			addReason(e, "A worker of your own offers it by 'workmanager worker --kind %[1]s=COMMAND', by '--programs', or by POST /v1/work/%[1]s.", v.Kind)
+		case len(offers) > 0 && lacking(offers, needs) != "":
+			e.Text = fmt.Sprintf("It waits because %s.", lacking(offers, needs))
 		case ahead == 0:
 			e.Text = "It is next: it waits for a worker to ask for a job of kind " + v.Kind + "."
 		default:

@@ -40,7 +40,7 @@ type Config struct {
 	Kinds func(context.Context) ([]jobs.KindCount, error)
 	// Offers returns what those workers have that would get a job of a kind, if they can
 	// do it.
-	Offers func(jobs.Job) []jobs.Needs
+	Offers func(j jobs.Job, registered bool) []jobs.Needs
 }
 
 // Reader builds the snapshot that the API, the dashboard, the CLI and the metrics show.

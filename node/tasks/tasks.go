@@ -49,8 +49,9 @@ type Tasks struct {
 	cfg  Config
 	pair *peersync.Engine
 
-	stopping chan struct{}
-	stopOnce sync.Once
+	stopping    chan struct{}
+	stopOnce    sync.Once
+	registering sync.Mutex // one program at a time gets its version
 
 	mu      sync.Mutex // guards the rest
 	wake    map[wanted]chan struct{}
@@ -61,7 +62,8 @@ type Tasks struct {
 	peerAt  time.Time
 }
 
-// wanted is what a worker waits for: jobs of a kind, or those of any kind ("") of an owner.
+// wanted is what a worker waits for: jobs of a kind, or those of any kind ("") of an owner,
+// or with neither those of registered programs.
 type wanted struct{ kind, owner string }
 
 // New returns Tasks of a store. Its OnReady must call Ready.
@@ -76,7 +78,13 @@ func New(cfg Config) *Tasks {
 func (t *Tasks) Ready(kind, owner string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, w := range []wanted{{kind, owner}, {kind, ""}, {"", owner}} {
+	if kind == jobs.ProgramKind { // it may be the one that any of them waits for
+		for _, ch := range t.wake {
+			close(ch)
+		}
+		clear(t.wake)
+	}
+	for _, w := range []wanted{{kind, owner}, {kind, ""}, {"", owner}, {}} {
 		if ch := t.wake[w]; ch != nil {
 			close(ch)
 			delete(t.wake, w)
@@ -198,7 +206,7 @@ func (t *Tasks) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([
 // Lease hands out the next job of a kind, or of any. See web.Tasks.
 func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error) {
 	q.Owner = jobs.ViewOf(ctx)
-	if q.Kind != "" || q.Owner == "" {
+	if q.Kind != "" || q.Owner == "" && !jobs.Enrolled(ctx) {
 		if err := jobs.CheckKind("path", q.Kind); err != nil {
 			return nil, err
 		}
@@ -210,6 +218,10 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 		more := t.next(wanted{q.Kind, q.Owner})
 		now := t.cfg.Now()
 		others := t.note(asker{q.Kind, q.Owner, q.Worker}, offer{now, q.Has})
+		var err error
+		if q.Kinds, err = t.kindsFor(ctx, &q); err != nil {
+			return nil, err
+		}
 		passed := false // over a job that may come here all the same
 		l, err := t.cfg.Store.LeaseTask(ctx, q, func(id jobs.ID, j *jobs.Task) bool {
 			skip := others && justFailedAt(j, q.Worker, now) || !t.mayLease(id) || !t.claim(ctx, jobs.Claim{ID: id, Attempt: j.Attempt + 1})[0]
@@ -267,13 +279,21 @@ func (t *Tasks) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 	if err != nil {
 		return nil, err
 	}
+	programs, err := t.Programs(ctx)
+	if err != nil {
+		return nil, err
+	}
 	offers := t.allOffers()
 	for i := range kinds {
 		k := &kinds[i]
 		k.Leased = min(leased[k.Kind], k.Queued)
 		k.Queued -= k.Leased
+		p := programs.Find(k.Kind)
+		if p != nil {
+			k.Program = p.Kind()
+		}
 		for a := range offers {
-			if a.kind == k.Kind || a.kind == "" {
+			if a.mayHave(k.Kind, a.owner, p != nil) {
 				k.Workers++
 			}
 		}
@@ -286,7 +306,11 @@ func (t *Tasks) Leased(ctx context.Context, ticket string) (jobs.TaskLease, erro
 	if _, err := t.ticketJob(ctx, ticket); err != nil {
 		return jobs.TaskLease{}, err
 	}
-	return t.cfg.Store.LeasedTask(ctx, ticket)
+	l, err := t.cfg.Store.LeasedTask(ctx, ticket)
+	if err == nil {
+		err = t.withProgram(ctx, &l)
+	}
+	return l, err
 }
 
 var errNoLease = jobs.Errorf(jobs.CodeNotFound, "there is no such lease; the header Workmanager-Lease of POST /v1/work/KIND has it")
@@ -296,7 +320,11 @@ func (t *Tasks) File(ctx context.Context, ticket string, sum jobs.Value) (jobs.F
 	if _, err := t.ticketJob(ctx, ticket); err != nil {
 		return jobs.File{}, err
 	}
-	return t.cfg.Store.LeasedFile(ctx, ticket, sum)
+	f, err := t.cfg.Store.LeasedFile(ctx, ticket, sum)
+	if jobs.CodeOf(err) == jobs.CodeNotFound && jobs.Enrolled(ctx) {
+		return t.programFile(ctx, ticket, sum)
+	}
+	return f, err
 }
 
 // Renew extends a lease. See web.Tasks.

@@ -81,7 +81,7 @@ func TestLease_waits(t *testing.T) {
 			}
 			got <- l.Job.ID
 		}()
-		for len(f.Offers(jobs.Job{Kind: "k", Owner: owner})) == 0 { // until it waits
+		for len(f.Offers(jobs.Job{Kind: "k", Owner: owner}, false)) == 0 { // until it waits
 			time.Sleep(time.Millisecond)
 		}
 	}
@@ -114,7 +114,7 @@ func TestOffers(t *testing.T) {
 	if err != nil || l == nil {
 		t.Fatal(l, err)
 	}
-	offers := func(j jobs.Job) int { return len(f.Offers(j)) }
+	offers := func(j jobs.Job) int { return len(f.Offers(j, false)) }
 	for range 5 { // it asks for nothing else
 		if offers(j) != 1 || offers(jobs.Job{Kind: "other", Owner: "anna"}) != 1 || offers(jobs.Job{Kind: "k", Owner: "ben"}) != 0 {
 			t.Fatalf("%d offers for anna's job, %d for another of hers, %d for ben's, want 1, 1, 0", offers(j), offers(jobs.Job{Kind: "other", Owner: "anna"}), offers(jobs.Job{Kind: "k", Owner: "ben"}))

@@ -7,7 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// asker is a worker that asks for jobs: of a kind, or of any ("") of one owner.
+// asker is a worker that asks for jobs: of a kind, or of any ("") of one owner, or with
+// neither of registered programs.
 type asker struct{ kind, owner, worker string }
 
 // offer is what a worker had when it last asked.
@@ -17,8 +18,8 @@ type offer struct {
 }
 
 // mayHave reports whether the worker gets jobs of a kind and an owner.
-func (a asker) mayHave(kind, owner string) bool {
-	return (a.kind == "" || a.kind == kind) && (a.owner == "" || a.owner == owner)
+func (a asker) mayHave(kind, owner string, registered bool) bool {
+	return (a.kind == kind || a.kind == "" && registered == (a.owner == "")) && (a.owner == "" || a.owner == owner)
 }
 
 // note records that a worker asks, and reports whether others ask for the same.
@@ -56,9 +57,9 @@ func (t *Tasks) there(a asker, o offer, now time.Time) bool {
 }
 
 // Offers returns what the workers have that would get a job, if they can do it.
-func (t *Tasks) Offers(j jobs.Job) (all []jobs.Needs) {
+func (t *Tasks) Offers(j jobs.Job, registered bool) (all []jobs.Needs) {
 	for a, has := range t.allOffers() {
-		if a.mayHave(j.Kind, j.Owner) {
+		if a.mayHave(j.Kind, j.Owner, registered) {
 			all = append(all, has)
 		}
 	}

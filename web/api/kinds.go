@@ -3,7 +3,8 @@ package api
 // KindStatus is how many jobs of one kind there are, and who works on them.
 type KindStatus struct {
 	Kind       string  `json:"kind"`
-	Queued     int64   `json:"queued"` // those that wait for their next try among them
+	Program    string  `json:"program,omitempty"` // NAME@VERSION that is registered for it
+	Queued     int64   `json:"queued"`            // those that wait for their next try among them
 	Leased     int64   `json:"leased"`
 	Completed  int64   `json:"completed"`
 	Failed     int64   `json:"failed"`

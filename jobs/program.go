@@ -1,0 +1,181 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// An operator registers a program under a name. Enrolled workers, those of the fleet among
+// them, run it for the jobs of all clients whose kind is that name.
+//
+// A registration is kept as an open row of ProgramKind that no worker fits and no caller sees.
+// So it is on both disks with its files, in every backup, and back after a refill.
+
+const (
+	// ProgramKind is the kind of the rows that are registrations.
+	ProgramKind = "@program"
+	// MaxPrograms bounds the registered versions of all programs.
+	MaxPrograms = 1000
+	// DefaultExpect is how long a run counts whose kind has had none.
+	DefaultExpect = 10 * time.Second
+)
+
+// Program is one registered version of a program.
+type Program struct {
+	Name    string        `json:"name"`
+	Version string        `json:"version"`
+	Command []string      `json:"command"` // the first word is one of Files, or a program that workers have
+	Needs   Needs         `json:"needs,omitzero"`
+	Expect  time.Duration `json:"expect,omitempty"` // of a run, until one has ended; 0 is DefaultExpect
+
+	// Of its row:
+	ID      ID           `json:"-"`
+	Files   []ActionFile `json:"-"`
+	By      string       `json:"-"`
+	AddedAt time.Time    `json:"-"`
+}
+
+// Kind returns the kind of the jobs that are for this version and no other.
+func (p *Program) Kind() string { return p.Name + "@" + p.Version }
+
+// SplitProgram returns the parts of NAME@VERSION, or of NAME.
+func SplitProgram(where, kind string) (name, version string, err error) {
+	if err := CheckKind(where, kind); err != nil {
+		return "", "", err
+	}
+	name, version, versioned := strings.Cut(kind, "@")
+	if strings.Trim(name, ".") == "" || versioned && version == "" || strings.Contains(version, "@") {
+		return "", "", Invalid(where, "kind", "value_error.str.regex", "%q is not NAME or NAME@VERSION, such as resize@2", kind)
+	}
+	return name, version, nil
+}
+
+// Order returns the row that registers the program with its files.
+func (p Program) Order(files []OrderFile) (Order, error) {
+	switch {
+	case len(p.Command) == 0 || p.Command[0] == "":
+		return Order{}, Invalid("body", "command", "value_error.missing", "is empty; its first word is the path of one of the files, or a program that workers have")
+	case slices.ContainsFunc(p.Command, func(w string) bool { return strings.ContainsRune(w, 0) }):
+		return Order{}, Invalid("body", "command", "value_error.str", "has a zero byte, which no program can be given")
+	case p.Expect < 0 || p.Expect > MaxTimeout:
+		return Order{}, Invalid("body", "expect", "value_error.duration", "%v is not from 0 to %v", p.Expect, MaxTimeout)
+	}
+	if err := cmp.Or(CheckKind("path", p.Kind()), p.Needs.Check("body")); err != nil {
+		return Order{}, err
+	}
+	text, err := marshal(p)
+	return Order{ID: p.ID, Name: p.By, Files: files, Needs: Needs{Arch: NoArch},
+		Action: Action{Kind: ProgramKind, Program: p.Command[0], Args: []Arg{Arg(text)}}}, err
+}
+
+// ProgramOf reads the action of what Order returned.
+func ProgramOf(action []byte) (p Program, err error) {
+	a, err := DecodeAction(action)
+	if err == nil && len(a.Args) == 1 {
+		err = json.Unmarshal([]byte(a.Args[0]), &p)
+	}
+	if err != nil || len(p.Command) == 0 {
+		return p, fmt.Errorf("read a registered program: it has no command (%v)", err)
+	}
+	p.Files, p.Command[0] = a.Files, a.ProgramName()
+	return p, nil
+}
+
+// Same reports whether two versions do the same.
+func (p *Program) Same(o *Program) bool {
+	return slices.Equal(p.Command, o.Command) && slices.Equal(p.Files, o.Files) && p.Needs == o.Needs && p.Expect == o.Expect
+}
+
+// Run returns what a worker does for a job of the program: the registered command with the
+// job's arguments behind it, among the files of both. The error says what a job may not choose.
+func (p *Program) Run(job Action) (Action, error) {
+	refuse := func(what string) (Action, error) {
+		return Action{}, Errorf(CodeForbidden, "%s is a registered program, and its jobs may not choose %s: leave that out, or give the job a kind of your own", p.Name, what)
+	}
+	switch {
+	case job.Program != "" && job.Program != p.Name:
+		return refuse(fmt.Sprintf("another, %q", Clip(job.Program)))
+	case len(job.Env) > 0:
+		return refuse("variables")
+	}
+	a := Action{Kind: job.Kind, Program: p.Command[0], Input: job.Input, Files: slices.Clone(p.Files)}
+	for _, word := range p.Command[1:] {
+		a.Args = append(a.Args, Arg(word))
+	}
+	a.Args = append(a.Args, job.Args...)
+	for _, f := range job.Files {
+		if slices.Contains(p.Files, f) {
+			continue
+		}
+		if f.Path == a.Program || f.Path == job.Kind && f.Executable {
+			return refuse(fmt.Sprintf("a file %q in its place", Clip(f.Path)))
+		}
+		a.Files = append(a.Files, f)
+	}
+	if err := a.checkFiles(); err != nil {
+		return refuse("files where it has its own (" + err.Error() + ")")
+	}
+	return a, nil
+}
+
+// NeedsOf returns what a job of the program takes: it may ask for more, and for less time.
+func (p *Program) NeedsOf(job Needs) Needs {
+	n := Needs{Cores: max(p.Needs.Cores, job.Cores), Memory: max(p.Needs.Memory, job.Memory), Arch: cmp.Or(job.Arch, p.Needs.Arch), Timeout: p.Needs.Timeout}
+	if n.Timeout == 0 || job.Timeout > 0 && job.Timeout < n.Timeout {
+		n.Timeout = job.Timeout
+	}
+	return n
+}
+
+// Programs are the registered versions, the oldest first.
+type Programs []Program
+
+// Find returns the version for a kind, nil if there is none. For a name alone it is the one
+// that was added last.
+func (all Programs) Find(kind string) *Program {
+	name, version, versioned := strings.Cut(kind, "@")
+	for i := len(all) - 1; i >= 0; i-- {
+		if p := &all[i]; p.Name == name && (!versioned || p.Version == version) {
+			return p
+		}
+	}
+	return nil
+}
+
+// ProgramBacklog is the work of a registered kind that is not done, at both nodes.
+type ProgramBacklog struct {
+	Kind     string
+	Run      time.Duration // of one job: the mean of the latest, or else what is expected
+	Measured bool
+	Ended    int64 // jobs that are kept
+	Queued   []QueuedJobs
+	Running  []RunningJob
+}
+
+// QueuedJobs wait for a worker, and need about the same.
+type QueuedJobs struct {
+	Needs Needs
+	Count int64
+}
+
+// RunningJob is in the hands of a worker.
+type RunningJob struct {
+	Needs  Needs
+	Worker string
+	Since  time.Time
+}
+
+type enrolledKey struct{}
+
+// WithEnrolled returns the context of an enrolled worker, which gets registered programs.
+func WithEnrolled(ctx context.Context) context.Context {
+	return context.WithValue(ctx, enrolledKey{}, true)
+}
+
+// Enrolled reports whether ctx comes from WithEnrolled.
+func Enrolled(ctx context.Context) bool { return ctx.Value(enrolledKey{}) != nil }

@@ -1,0 +1,218 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/run"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+func (p *program) programCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "program",
+		Usage: "register programs that the fleet runs for all clients, list them, remove them",
+		Subcommands: []*cli.Command{
+			{
+				Name: "add", Usage: "register a version of a program; for operators", ArgsUsage: "NAME[@VERSION] PROGRAM [-- ARG...]",
+				Description: "PROGRAM is a file here, which is sent, or the name of one that workers have. It gets the\n" +
+					"input of a job on its standard input, and the job's arguments behind these. It has no\n" +
+					"network. Without a version it gets the next number; jobs that name none get the newest.\n\n" +
+					"  workmanager program add resize ./resize --with palette.icc --expect 3s\n" +
+					"  workmanager run *.jpg --out 'small/{}' -- resize",
+				Flags: []cli.Flag{
+					&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "send `FILE` along, under this relative name; may be given more than once"},
+					&cli.IntFlag{Name: "cores", Usage: "each run needs `N` cores", Value: 1},
+					&cli.GenericFlag{Name: "memory", Usage: "each run needs `SIZE` of memory, and gets no more", Value: &size{}, DefaultText: "the share of its cores"},
+					&cli.DurationFlag{Name: "job-timeout", Usage: "end a run after `DURATION`; 0 is never", DefaultText: "never"},
+					&cli.DurationFlag{Name: "expect", Usage: "a run takes about `DURATION`: the fleet counts so until one has ended", DefaultText: jobs.DefaultExpect.String()},
+					nodeFlag(), documentFlag(),
+				},
+				Action: p.programAdd,
+			},
+			{Name: "ls", Usage: "list the registered programs", Flags: []cli.Flag{nodeFlag(), listFlag()}, Action: p.programList},
+			{
+				Name: "rm", Usage: "remove a version of a program, or all; its jobs wait until there is another", ArgsUsage: "NAME[@VERSION]...",
+				Flags: []cli.Flag{nodeFlag(), documentFlag()}, Action: p.programRemove,
+			},
+		},
+	}
+}
+
+func (p *program) programAdd(c *cli.Context) error {
+	if c.NArg() < 2 {
+		return usagef("add needs a name and a program: workmanager program add resize ./resize")
+	}
+	kind, in := c.Args().First(), api.Registration{Command: c.Args().Tail(), Expect: c.Duration("expect").Seconds()}
+	if _, _, err := jobs.SplitProgram("argument", kind); err != nil {
+		return usagef("%v", err)
+	}
+	in.Needs = api.Needs{Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n, Timeout: c.Duration("job-timeout").Seconds()}
+	cl := p.client(c)
+	defer cl.Close()
+	send := func(name, path string, executable bool) error {
+		if slices.ContainsFunc(in.Files, func(f api.JobFile) bool { return f.Path == path }) {
+			return nil
+		}
+		sent, err := cl.Upload(c.Context, client.File(name))
+		in.Files = append(in.Files, api.JobFile{Path: path, SHA512: sent.Sum.String(), Executable: executable})
+		return err
+	}
+	if name := in.Command[0]; regular(name) != nil || strings.Contains(name, "/") {
+		if err := checkRunnable(name); err != nil {
+			return err
+		}
+		if in.Command[0], in.Arch = filepath.Clean(name), run.Architecture(name); !filepath.IsLocal(name) {
+			in.Command[0] = filepath.Base(name)
+		}
+		if err := send(name, in.Command[0], true); err != nil {
+			return err
+		}
+	} else {
+		p.say("there is no file %s here: workers need a program of that name on their PATH", name)
+	}
+	named := slices.DeleteFunc(slices.Clone(in.Command[1:]), func(word string) bool { return regular(word) == nil || !filepath.IsLocal(word) })
+	for _, name := range append(named, c.Generic("with").(*fileNames).list...) {
+		info := regular(name)
+		if info == nil || !filepath.IsLocal(name) {
+			return usagef("--with %s: that is no regular file below the current folder", name)
+		}
+		if err := send(name, filepath.Clean(name), info.Mode()&0o111 != 0); err != nil {
+			return err
+		}
+	}
+	added, err := cl.AddProgram(c.Context, kind, in)
+	if err != nil {
+		return err
+	}
+	return p.printPrograms(c, added)
+}
+
+// regular returns what is known of a regular file, nil if name is none.
+func regular(name string) os.FileInfo {
+	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
+		return info
+	}
+	return nil
+}
+
+// checkRunnable finds out here what every job would fail of.
+func checkRunnable(name string) error {
+	if regular(name) == nil {
+		return usagef("there is no regular file %s", name)
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return fmt.Errorf("read the program: %w", err)
+	}
+	defer f.Close()
+	head, err := io.ReadAll(io.LimitReader(f, 256))
+	first, _, _ := bytes.Cut(head, []byte("\n"))
+	switch script := bytes.HasPrefix(first, []byte("#!")); {
+	case err != nil:
+		return fmt.Errorf("read the program: %w", err)
+	case script && bytes.Contains(first, []byte("\r")):
+		return usagef("%s has lines that end in CR, as Windows writes them, and would not start: save it with LF", name)
+	case bytes.HasPrefix(head, []byte("\xEF\xBB\xBF")) || !bytes.HasPrefix(head, []byte("\x7fELF")) && jobs.UTF16(head) != nil:
+		return usagef("%s has a byte order mark or is UTF-16, and would not start: save it as plain UTF-8", name)
+	case !script && !bytes.HasPrefix(head, []byte("\x7fELF")):
+		return usagef("%s is no program for Linux, nor a script whose first line names one, such as #!/bin/sh", name)
+	}
+	return nil
+}
+
+func (p *program) programList(c *cli.Context) error {
+	if err := noArgs(c); err != nil {
+		return err
+	}
+	cl := p.client(c)
+	defer cl.Close()
+	all, err := cl.Programs(c.Context)
+	if err != nil {
+		return err
+	}
+	return p.printPrograms(c, all)
+}
+
+func (p *program) programRemove(c *cli.Context) error {
+	kinds := listed(c)
+	if len(kinds) == 0 {
+		return usagef("rm needs the names of programs; 'workmanager program ls' lists them")
+	}
+	cl := p.client(c)
+	defer cl.Close()
+	var all api.ProgramList
+	for _, kind := range kinds {
+		gone, err := cl.RemoveProgram(c.Context, kind)
+		if jobs.CodeOf(err) == jobs.CodeNotFound {
+			return &failure{exit: exitNotFound, code: string(jobs.CodeNotFound), err: err, hint: "'workmanager program ls' lists the programs"}
+		} else if err != nil {
+			return err
+		}
+		all.Programs = append(all.Programs, gone.Programs...)
+	}
+	return p.printPrograms(c, all)
+}
+
+func (p *program) printPrograms(c *cli.Context, l api.ProgramList) (err error) {
+	f := format(c)
+	var rows [][]any
+	for _, v := range l.Programs {
+		switch {
+		case f == formatID:
+			_, err = fmt.Fprintln(p.stdout, v.Kind)
+		case f == formatJSONL:
+			err = p.printJSON(f, v)
+		}
+		if err != nil {
+			return err
+		}
+		needs, newest := jobs.Plural(v.Cores, "core"), ""
+		if v.Memory > 0 {
+			needs += ", " + humanize.IBytes(uint64(v.Memory))
+		}
+		if v.Default {
+			newest = "yes"
+		}
+		rows = append(rows, []any{v.Kind, newest, needs, cmp.Or(v.Arch, "any"), humanize.IBytes(uint64(v.Bytes)), v.AddedAt.Local().Format(time.DateTime), cmp.Or(v.AddedBy, "-")})
+	}
+	switch {
+	case f == formatID || f == formatJSONL:
+		return nil
+	case f != formatTable:
+		return p.printJSON(f, l)
+	case len(rows) == 0:
+		_, err = fmt.Fprintln(p.stdout, "No program is registered.")
+		return err
+	}
+	return p.printTable([]string{"PROGRAM", "DEFAULT", "NEEDS", "ARCH", "SIZE", "ADDED", "BY"}, rows)
+}
+
+// runsRegistered reports whether a run is one of a registered program. That is done elsewhere,
+// whatever has the same name here, unless the command names a file or another program.
+func runsRegistered(c *cli.Context, cfg *run.Config) (bool, error) {
+	kind := cfg.Kind
+	if len(cfg.Command) > 0 {
+		if kind = cmp.Or(kind, cfg.Command[0]); kind != cfg.Command[0] {
+			return false, nil
+		}
+	}
+	all, err := cfg.Client.Programs(c.Context)
+	if jobs.CodeOf(err) == jobs.CodeNoRoute {
+		return false, nil
+	}
+	name, _, _ := strings.Cut(kind, "@")
+	return slices.ContainsFunc(all.Programs, func(p api.Program) bool { return p.Name == name }), err
+}

@@ -1,0 +1,118 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/client"
+)
+
+// TestKindsRegistry: what an operator registers, in which version, is what an enrolled worker
+// gets for a client's job, and the client has no say in it.
+func TestKindsRegistry(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	n, keys, clients := closedNode(t, "alice")
+	alice := clients["alice"]
+	token := func(role string) string {
+		return strings.TrimSpace(command(t, "token", "create", "--keys", keys, "--role", role, "--name", "a-"+role).out.String())
+	}
+	worker := &client.Client{URLs: alice.URLs, CAFile: alice.CAFile, Token: token("worker"), Worker: "w"}
+	defer worker.Close()
+	operator := token("operator")
+	poll(t, upTimeout, "the node knows the tokens", func() string {
+		pause(time.Second / 2) // unknown tokens are limited
+		return n.answers(operator, "GET", "/v1/audit", 200)
+	})
+	says := func(token string, code int, want string, args ...string) {
+		t.Helper()
+		p := command(t, append(args, "--node", alice.URLs[0], "--ca", alice.CAFile, "--token", token)...)
+		if said := p.out.String() + p.log.String(); p.code != code || !strings.Contains(said, want) {
+			t.Fatalf("%q: exit code %d, %s; want %d, %s", args, p.code, said, code, want)
+		}
+	}
+	script := func(text string) string {
+		name := filepath.Join(t.TempDir(), "tool.sh")
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	submit := func(task client.Task) string {
+		t.Helper()
+		v, err := alice.Submit(ctx, task)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v.ID.String()
+	}
+	gets := func(c *client.Client, want string) {
+		t.Helper()
+		var got bytes.Buffer
+		_, err := c.Work(ctx, "", client.WorkOptions{Has: client.Needs{Cores: 2}}, func(ctx context.Context, _ io.Reader, j client.Leased) (io.Reader, error) {
+			fmt.Fprint(&got, j.Program, j.Args, j.Needs.Cores)
+			return nil, j.ReadFile(ctx, j.Files[0], &got)
+		})
+		if err != nil || got.String() != want {
+			t.Fatalf("the worker gets %q, want %q (%v)", &got, want, err)
+		}
+	}
+	one, two := "#!/bin/sh\necho one\n", "#!/bin/sh\necho two\n"
+	submit(client.Task{Kind: "tool", Args: []string{"x"}})
+	gets(worker, "")
+	says(alice.Token, 4, "operator", "program", "add", "tool", script(one))
+	says(operator, 2, "save it with LF", "program", "add", "tool", script("#!/bin/sh\r\n"))
+	for range 2 {
+		says(operator, 0, "tool@1", "program", "add", "tool", script(one), "first")
+	}
+	gets(alice, "")
+	gets(worker, "tool.sh[first x] 1"+one)
+	says(operator, 1, "never changes", "program", "add", "tool@1", script(two))
+	says(operator, 0, "tool@2", "program", "add", "tool", script(two), "--cores", "2")
+	submit(client.Task{Kind: "tool"})
+	submit(client.Task{Kind: "tool@1"})
+	gets(worker, "tool.sh[] 2"+two)
+	gets(worker, "tool.sh[first] 1"+one)
+	says(alice.Token, 0, "tool@1\ntool@2\n", "program", "ls", "-o", "id")
+
+	own, err := alice.Upload(ctx, client.Bytes([]byte("#!/bin/sh\n")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, task := range map[string]client.Task{
+		"variables":      {Kind: "tool", Env: map[string]string{"LD_PRELOAD": "x"}},
+		"another":        {Kind: "tool", Program: "sh"},
+		"in its place":   {Kind: "tool", Files: []client.TaskFile{{Path: "tool.sh", Sum: own.Sum, Executable: true}}},
+		"reserved":       {Kind: jobs.ProgramKind},
+		"newest version": {Kind: "tool@9"},
+	} {
+		if _, err := alice.Submit(ctx, task); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v, want a refusal with %q", task, err, want)
+		}
+	}
+
+	says(operator, 0, "tool@3", "program", "add", "tool", script(two), "--cores", "64")
+	id := submit(client.Task{Kind: "tool"})
+	gets(worker, "")
+	says(alice.Token, 0, "it needs 64 cores", "job", "explain", id)
+	says(operator, 0, "tool@2", "program", "rm", "tool")
+	says(operator, 6, "no program tool", "program", "rm", "tool")
+	gets(worker, "")
+	ops := &client.Client{URLs: alice.URLs, CAFile: alice.CAFile, Token: operator}
+	defer ops.Close()
+	if l, err := ops.Jobs(ctx, jobs.ListQuery{Limit: 100}); err != nil || len(l.Jobs) != 4 {
+		t.Errorf("%d jobs are listed, want those 4 and no registration (%v)", len(l.Jobs), err)
+	}
+	r, err := n.askAt(alice.URLs[0]+"/v1/audit", "GET", nil, "Authorization", "Bearer "+operator)
+	if err != nil || !bytes.Contains(r.body, []byte(`"register"`)) || !bytes.Contains(r.body, []byte(`"unregister"`)) {
+		t.Errorf("the audit log: %v, %v", r, err)
+	}
+}

@@ -1,0 +1,240 @@
+package tasks
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// Programs returns the registered programs. See web.Registry.
+func (t *Tasks) Programs(ctx context.Context) (jobs.Programs, error) {
+	return t.cfg.Store.Programs(ctx)
+}
+
+// AddProgram registers a version. See web.Registry.
+func (t *Tasks) AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error) {
+	t.registering.Lock()
+	defer t.registering.Unlock()
+	all, err := t.Programs(ctx)
+	if err != nil {
+		return p, jobs.Durability{}, err
+	}
+	o, err := registration(all, &p, files)
+	if err != nil {
+		return p, jobs.Durability{}, err
+	}
+	out, err := t.Submit(ctx, []jobs.Order{o}, jobs.AckDefault)
+	if err != nil {
+		return p, jobs.Durability{}, err
+	}
+	p.AddedAt = out[0].Job.CreatedAt
+	return p, out[0].Durability, out[0].Err
+}
+
+// registration gives p its version and its files, and returns its row: that of a registered
+// version, if p is the same.
+func registration(all jobs.Programs, p *jobs.Program, files []jobs.OrderFile) (jobs.Order, error) {
+	was, versioned := all.Find(p.Kind()), p.Version != ""
+	if !versioned {
+		last := 0
+		for _, other := range all {
+			if n, err := strconv.Atoi(other.Version); err == nil && other.Name == p.Name {
+				last = max(last, n)
+			}
+		}
+		was, p.Version = all.Find(p.Name), strconv.Itoa(last+1)
+	}
+	o, err := p.Order(files)
+	if err != nil {
+		return o, err
+	}
+	_, action, err := o.Job()
+	if err != nil {
+		return o, err
+	}
+	kept, err := jobs.ProgramOf(action)
+	switch p.Command, p.Files = kept.Command, kept.Files; {
+	case err != nil:
+		return o, err
+	case was != nil && was.Same(p):
+		*p = *was
+	case was != nil && versioned:
+		return o, jobs.Errorf(jobs.CodeConflict, "%s is registered with other files or settings, and a version never changes: give another, or none for the next", p.Kind())
+	case len(all) >= jobs.MaxPrograms:
+		return o, jobs.Errorf(jobs.CodeConflict, "%d versions of programs are registered, which is the limit: remove some", len(all))
+	}
+	return p.Order(files)
+}
+
+// RemoveProgram removes one version, or all of a name. See web.Registry.
+func (t *Tasks) RemoveProgram(ctx context.Context, kind string) (gone jobs.Programs, d jobs.Durability, err error) {
+	all, err := t.Programs(ctx)
+	if err != nil {
+		return nil, d, err
+	}
+	var ids []jobs.ID
+	var facts []store.Fact
+	for _, p := range all {
+		if p.Name == kind || p.Kind() == kind {
+			gone, ids = append(gone, p), append(ids, p.ID)
+			facts = append(facts, store.Fact{ID: p.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }})
+		}
+	}
+	if len(gone) == 0 {
+		return nil, d, jobs.Errorf(jobs.CodeNotFound, "no program %s is registered", kind)
+	}
+	out, err := t.cfg.Queue.Write(ctx, ids, jobs.AckDefault, func() (out []jobs.Outcome, err error) {
+		effects, err := t.cfg.Store.Record(ctx, facts)
+		for _, e := range effects {
+			out = append(out, jobs.Outcome{Job: e.Job, LSeq: e.LSeq})
+		}
+		return out, err
+	})
+	if err != nil {
+		return nil, d, err
+	}
+	return gone, out[len(out)-1].Durability, nil
+}
+
+// Allows returns why a job may not be submitted as it is. See web.Registry.
+func (t *Tasks) Allows(ctx context.Context, o *jobs.Order) error {
+	if o.Action.Kind == jobs.ProgramKind {
+		return jobs.Errorf(jobs.CodeForbidden, "the kind %s is reserved: choose another", jobs.ProgramKind)
+	}
+	all, err := t.Programs(ctx)
+	if err != nil || o.Needs.Arch == jobs.NoArch { // its submitter alone does it
+		return err
+	}
+	p := all.Find(o.Action.Kind)
+	if p == nil {
+		name, _, _ := strings.Cut(o.Action.Kind, "@")
+		if newest := all.Find(name); newest != nil {
+			return jobs.Invalid("body", "kind", "value_error.const", "%s is not registered; the newest version is %s", o.Action.Kind, newest.Kind())
+		}
+		return nil
+	}
+	if a, b := o.Needs.Arch, p.Needs.Arch; a != "" && b != "" && a != b {
+		return jobs.Invalid("body", "arch", "value_error.const", "%s is a program for %s, not for %s", p.Kind(), b, a)
+	}
+	_, action, err := o.Job()
+	if err == nil {
+		_, err = runOf(p, action)
+	}
+	return err
+}
+
+// runOf is Program.Run for an action as it is stored and sent.
+func runOf(p *jobs.Program, action []byte) ([]byte, error) {
+	a, err := jobs.DecodeAction(action)
+	if err == nil {
+		a, err = p.Run(a)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(a) // both together may be larger than a job's
+}
+
+// kindsFor returns the kinds from which a worker gets jobs now, nil for what it has asked for.
+// An enrolled one gets registered kinds only, and one that takes any job of its client none.
+func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, error) {
+	enrolled := jobs.Enrolled(ctx)
+	all, err := t.Programs(ctx)
+	if err != nil || !enrolled && (q.Kind != "" || len(all) == 0) {
+		return nil, err
+	}
+	kinds := []string{}
+	for _, k := range t.cfg.Store.Kinds() {
+		if k.Queued == 0 || q.Kind != "" && k.Kind != q.Kind {
+			continue
+		}
+		p := all.Find(k.Kind)
+		if p == nil && !enrolled || p != nil && enrolled && q.Has.Fits(p.Needs.Class()) && (q.Has.Memory == 0 || p.Needs.Memory <= q.Has.Memory) {
+			kinds = append(kinds, k.Kind)
+		}
+	}
+	return kinds, nil
+}
+
+// withProgram puts the registered program into the lease of an enrolled worker.
+func (t *Tasks) withProgram(ctx context.Context, l *jobs.TaskLease) error {
+	all, err := t.Programs(ctx)
+	if err != nil || !jobs.Enrolled(ctx) {
+		return err
+	}
+	p := all.Find(l.Job.Kind)
+	if p == nil {
+		return errRemoved(l)
+	}
+	l.Task.Needs = p.NeedsOf(l.Task.Needs)
+	if l.Task.Action, err = runOf(p, l.Task.Action); jobs.CodeOf(err) != jobs.CodeForbidden {
+		return err
+	}
+	// The name was registered after the job came in.
+	_, failed := t.cfg.Store.Report(ctx, []jobs.TaskReport{{Ticket: l.Ticket, Error: err.Error(), Final: true}})
+	return cmp.Or(failed, error(jobs.Errorf(jobs.CodeLeaseEnded, "job %s has failed: %v", l.Job.ID, err)))
+}
+
+func errRemoved(l *jobs.TaskLease) error {
+	return jobs.Errorf(jobs.CodeLeaseEnded, "the program %s of job %s is not registered at this node any more: hand the job back", l.Job.Kind, l.Job.ID)
+}
+
+// programFile opens a file of the program of a lease. It may be of any version: another may
+// have been added since.
+func (t *Tasks) programFile(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
+	l, err := t.cfg.Store.LeasedTask(ctx, ticket)
+	if err != nil {
+		return jobs.File{}, err
+	}
+	all, err := t.Programs(ctx)
+	if err != nil {
+		return jobs.File{}, err
+	}
+	hex := sum.String()
+	for _, p := range all {
+		i := slices.IndexFunc(p.Files, func(f jobs.ActionFile) bool { return f.Sum == hex })
+		if i >= 0 && (p.Name == l.Job.Kind || p.Kind() == l.Job.Kind) {
+			return t.cfg.Store.ProgramFile(ctx, p.Files[i])
+		}
+	}
+	return jobs.File{}, errRemoved(&l)
+}
+
+// Backlog returns the work for enrolled workers, by kind.
+func (t *Tasks) Backlog(ctx context.Context) (out []jobs.ProgramBacklog, err error) {
+	all, err := t.Programs(ctx)
+	if err != nil || !t.cfg.Store.KeepsKinds() {
+		return nil, err
+	}
+	running, err := t.cfg.Store.Running(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range t.cfg.Store.Kinds() {
+		b := jobs.ProgramBacklog{Kind: k.Kind, Measured: k.Seconds > 0, Ended: k.Completed + k.Failed + k.Cancelled, Running: running[k.Kind]}
+		p := all.Find(k.Kind)
+		if p != nil {
+			if b.Queued, err = t.cfg.Store.QueuedOf(ctx, k.Kind, k.Queued-int64(len(b.Running))); err != nil {
+				return nil, err
+			}
+		} else if p = new(jobs.Program); len(b.Running) == 0 { // those of one that was removed run to their end
+			continue
+		}
+		b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, jobs.DefaultExpect)
+		for i := range b.Queued {
+			b.Queued[i].Needs = p.NeedsOf(b.Queued[i].Needs)
+		}
+		for i := range b.Running {
+			b.Running[i].Needs = p.NeedsOf(b.Running[i].Needs)
+		}
+		out = append(out, b)
+	}
+	return out, nil
+}

@@ -1,0 +1,33 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"workmanager/web/api"
+)
+
+// Programs returns the programs that are registered for all clients.
+func (c *Client) Programs(ctx context.Context) (api.ProgramList, error) {
+	return body[api.ProgramList](ctx, c, request{method: http.MethodGet, path: "/v1/programs"})
+}
+
+// AddProgram registers NAME@VERSION, or the next version of NAME, and returns it. Upload its
+// files first. It is for operators, and safe to repeat.
+func (c *Client) AddProgram(ctx context.Context, kind string, p api.Registration) (api.ProgramList, error) {
+	text, err := json.Marshal(p)
+	if err != nil {
+		return api.ProgramList{}, fmt.Errorf("register %s: %w", kind, err)
+	}
+	return body[api.ProgramList](ctx, c, request{method: http.MethodPut, path: "/v1/programs/" + url.PathEscape(kind),
+		header: http.Header{"Content-Type": {"application/json"}}, data: Bytes(text)})
+}
+
+// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns them. It is for
+// operators.
+func (c *Client) RemoveProgram(ctx context.Context, kind string) (api.ProgramList, error) {
+	return body[api.ProgramList](ctx, c, request{method: http.MethodDelete, path: "/v1/programs/" + url.PathEscape(kind)})
+}

@@ -1,0 +1,119 @@
+package web
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// Registry keeps the programs that operators have registered for all clients.
+type Registry interface {
+	// Programs returns every version.
+	Programs(ctx context.Context) (jobs.Programs, error)
+	// AddProgram registers one, under the next number if it has no version. It is safe to
+	// repeat, and does not release the files.
+	AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error)
+	// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns them.
+	RemoveProgram(ctx context.Context, kind string) (jobs.Programs, jobs.Durability, error)
+	// Allows returns why a job may not be submitted as it is, nil if it may.
+	Allows(ctx context.Context, o *jobs.Order) error
+}
+
+// listPrograms answers GET /v1/programs.
+func (s *Server) listPrograms(ctx context.Context, _ none) (api.ProgramList, error) {
+	if s.cfg.Registry == nil {
+		return programsOf(ctx, nil, nil), nil
+	}
+	all, err := s.cfg.Registry.Programs(ctx)
+	return programsOf(ctx, all, all), err
+}
+
+// programsOf returns some of all versions as the caller may see them.
+func programsOf(ctx context.Context, some, all jobs.Programs) api.ProgramList {
+	l := api.ProgramList{Programs: []api.Program{}}
+	for _, p := range some {
+		newest := all.Find(p.Name)
+		out := api.Program{Kind: p.Kind(), Name: p.Name, Version: p.Version, Default: newest != nil && newest.ID == p.ID,
+			Command: p.Command, Needs: needsOf(p.Needs), Expect: p.Expect.Seconds(), AddedAt: p.AddedAt, AddedBy: p.By}
+		for _, f := range p.Files {
+			out.Bytes += f.Size
+			out.Files = append(out.Files, api.JobFile{Path: f.Path, SHA512: f.Sum, Executable: f.Executable})
+		}
+		if jobs.OwnerOf(ctx) != "" {
+			out.Command, out.Files, out.AddedBy = nil, nil, ""
+		}
+		l.Programs = append(l.Programs, out)
+	}
+	return l
+}
+
+// changePrograms returns the handler of a change of the registry. It is audited, and answered
+// with the versions that it concerns.
+func (s *Server) changePrograms(action string, change func(w http.ResponseWriter, r *http.Request, p jobs.Program) (jobs.Programs, jobs.Durability, error)) http.Handler {
+	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
+		ctx, kind := r.Context(), r.PathValue("kind")
+		caller, known := CallerOf(ctx)
+		if s.cfg.Registry == nil {
+			return s.noRoute(w, r)
+		}
+		if !known {
+			return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so anybody who reaches it could choose what its workers run: start it with --keys")
+		}
+		name, version, err := jobs.SplitProgram("path", kind)
+		if err != nil {
+			return err
+		}
+		changed, d, err := change(w, r, jobs.Program{Name: name, Version: version, By: caller.Name})
+		if err != nil {
+			s.auditLog.action(ctx, action, kind, err)
+			return err
+		}
+		for _, p := range changed {
+			s.auditLog.action(ctx, action, p.Kind(), nil)
+		}
+		all, err := s.cfg.Registry.Programs(ctx)
+		if err != nil {
+			return err
+		}
+		setDurability(w.Header(), d)
+		l := programsOf(ctx, changed, all)
+		return s.reply(w, r, &l)
+	})
+}
+
+// addProgram is PUT /v1/programs/{kind}.
+func (s *Server) addProgram(w http.ResponseWriter, r *http.Request, p jobs.Program) (_ jobs.Programs, d jobs.Durability, err error) {
+	body, err := s.openBody(w, r, jobs.MaxActionBytes)
+	if err != nil {
+		return nil, d, err
+	}
+	defer body.Close()
+	var in api.Registration
+	text, err := io.ReadAll(body)
+	if err == nil {
+		err = unmarshal(text, &in)
+	}
+	if err != nil {
+		return nil, d, err
+	}
+	o := &order{files: in.Files}
+	defer o.release()
+	if err := s.holdFiles(r.Context(), o); err != nil {
+		return nil, d, err
+	}
+	if p.ID, err = s.cfg.NewID(r.Context(), ""); err != nil {
+		return nil, d, err
+	}
+	p.Command, p.Expect = in.Command, durationOf(in.Expect)
+	p.Needs = jobs.Needs{Cores: in.Cores, Memory: in.Memory, Timeout: durationOf(in.Timeout), Arch: in.Arch}
+	p, d, err = s.cfg.Registry.AddProgram(r.Context(), p, o.Files)
+	return jobs.Programs{p}, d, err
+}
+
+// removeProgram is DELETE /v1/programs/{kind}.
+func (s *Server) removeProgram(_ http.ResponseWriter, r *http.Request, _ jobs.Program) (jobs.Programs, jobs.Durability, error) {
+	return s.cfg.Registry.RemoveProgram(r.Context(), r.PathValue("kind"))
+}
