@@ -10,9 +10,14 @@
 // A program gets no descriptor but the three that are its own, and no variable but those
 // of its command.
 //
+// Other people's work runs in a [Sandbox] instead: namespaces of its own for each program,
+// with this binary as their process 1, which builds the root, starts the program without
+// privileges and measures what it uses.
+//
 // Why not:
 //
 //   - A process group alone: a child that calls setsid stays alive.
-//   - A process namespace: it costs 2 to 5 ms a program, and is not allowed in containers.
+//   - A cgroup for a sandbox: an ordinary user has none to divide, unless it was delegated.
+//   - A process namespace for all: it costs 2 to 5 ms a program, and is not allowed in containers.
 //   - Starting the supervisor anew for each program: that takes longer than most of them.
 package command

@@ -28,6 +28,9 @@ type Command struct {
 
 	// Grace is how long it may take to end after SIGTERM; 0 is DefaultGrace.
 	Grace time.Duration
+
+	// Sandbox, unless nil, shuts the program in. Path is then one inside, and Dir is required.
+	Sandbox *Sandbox
 }
 
 // Exit is how a program has ended.
@@ -37,12 +40,15 @@ type Exit struct {
 	// Stopped: it was ended because its context was done.
 	Stopped bool
 	Took    time.Duration
-	Memory  int64 // the most that it had resident, in bytes; 0 unknown
+	Memory  int64  // the most that it had resident, in bytes; 0 unknown
+	Limit   string // says which limit of its sandbox has ended it, "" if none has
 }
 
 // Failure returns why the program has failed, "" if it has not.
 func (e Exit) Failure() string {
 	switch {
+	case e.Limit != "":
+		return e.Limit
 	case e.Signal == syscall.SIGKILL && !e.Stopped:
 		return "killed; perhaps the memory was full"
 	case e.Signal != 0:
@@ -77,6 +83,9 @@ type Runner struct{ s supervisor }
 func (r *Runner) Run(ctx context.Context, c Command) (Exit, error) {
 	if c.Grace <= 0 {
 		c.Grace = DefaultGrace
+	}
+	if c.Sandbox != nil {
+		return runSandboxed(ctx, c)
 	}
 	exit, err := r.s.run(ctx, c)
 	if errors.Is(err, errGone) {

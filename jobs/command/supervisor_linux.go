@@ -20,6 +20,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Supervision names what ends the processes of a program that has no sandbox.
+const Supervision = "a subreaper"
+
 // The worker and its supervisor speak over a pair of sockets: each message is its length,
 // 4 bytes, and JSON. Descriptors travel with the first bytes of an order.
 
@@ -164,6 +167,9 @@ func receive(conn io.Reader, message any) error {
 
 // Supervise runs the supervisor if this process is one, and then does not return.
 func Supervise() {
+	if len(os.Args) == 2 && os.Args[1] == initArgument {
+		sandboxInit()
+	}
 	if len(os.Args) != 2 || os.Args[1] != Argument {
 		return
 	}

@@ -10,6 +10,9 @@ import (
 	"time"
 )
 
+// Supervision names what ends the processes of a program that has no sandbox.
+const Supervision = "a process group"
+
 // supervisor ends the process group of a program: there is no better way here.
 type supervisor struct{}
 

@@ -45,6 +45,9 @@ type Config struct {
 	// IdleTimeout ends Run after so long without a lease; 0: never. A Source
 	// that is a Director may lengthen or shorten it.
 	IdleTimeout time.Duration
+	// LastBusy, unless nil, returns when the process last had other work than
+	// chains: it has been idle since then at most.
+	LastBusy func() time.Time
 	// CutoffTimeout ends Run, with ErrCutOff, when every call to the Source has
 	// failed for so long; 0: never.
 	CutoffTimeout time.Duration
@@ -319,6 +322,9 @@ func (w *worker) idleLeft(idle time.Duration) (left time.Duration, ends bool) {
 	most := w.cfg.IdleTimeout
 	if w.director != nil {
 		_, most = w.director.Orders(most)
+	}
+	if w.cfg.LastBusy != nil {
+		idle = min(idle, w.cfg.Now().Sub(w.cfg.LastBusy()))
 	}
 	return most - idle, most > 0
 }

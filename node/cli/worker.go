@@ -47,7 +47,7 @@ func (p *program) workerCommand() *cli.Command {
 			"2 s; a second signal ends it at once. Up to 16384 values that no node has accepted yet\n" +
 			"are kept in memory; beyond that the worker leases no more jobs.\n\n" +
 			"It computes chains of hashes, unless --programs asks for the jobs of 'workmanager run',\n" +
-			"or --kind for those of a kind:\n\n" +
+			"or --kind for those of a kind. --registered adds the programs of 'workmanager program':\n\n" +
 			"  workmanager worker --programs --node https://10.0.0.1:5000 --ca ca.crt --token @FILE\n" +
 			"  workmanager worker --kind mp3='ffmpeg -i - -f mp3 -'",
 		Flags: []cli.Flag{
@@ -56,6 +56,7 @@ func (p *program) workerCommand() *cli.Command {
 			&cli.BoolFlag{Name: "ec2", Usage: "run as an instance of the fleet: the instance ID is the name, and the nodes authenticate it by its AWS identity", DisableDefaultText: true},
 			kindFlag(),
 			&cli.BoolFlag{Name: "programs", Usage: "do your own jobs of any kind, by the programs that they name, which came along or are on this machine; only where tokens are required", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "registered", Usage: "run registered programs for all clients, each in a sandbox, beside chains; needs a worker's token; on with --ec2", DisableDefaultText: true},
 			&cli.IntFlag{Name: "cores", Usage: "compute on `N` cores", DefaultText: "one per CPU"},
 			&cli.IntFlag{Name: "lanes", Usage: "compute `N` chains at once on each core", DefaultText: "chosen by the hash kernel"},
 			&cli.DurationFlag{Name: "idle-timeout", Usage: "exit after `DURATION` without a job; 0 is never", DefaultText: "never"},
@@ -96,6 +97,10 @@ func (p *program) worker(c *cli.Context) error {
 	if err := cl.Check(); err != nil {
 		return err
 	}
+	programs := c.Bool("registered") || c.Bool("ec2")
+	if programs && cl.Token == "" && cl.Instance == nil {
+		return usagef("--registered needs --token, a worker's, and nodes with --keys: on others anybody could choose what runs here")
+	}
 	if cfg.Cores == 0 {
 		cfg.Cores = worker.CPUs()
 	}
@@ -108,12 +113,19 @@ func (p *program) worker(c *cli.Context) error {
 		}
 	}
 	ctx, end := context.WithCancelCause(c.Context)
-	stop := func() { end(nil) }
+	running, handBack := context.WithCancel(c.Context) // of programs, which outlast a Spot notice
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	defer stop()
+	defer handBack()
+	defer end(nil)
 	if asked := c.Bool("spot-notice") || c.Bool("ec2"); asked || awscloud.OnInstance() {
-		watching.Go(func() { watchTermination(ctx, log, awscloud.NewNotices(0), asked, stop) })
+		watching.Go(func() {
+			watchTermination(ctx, log, awscloud.NewNotices(0), asked, func(at time.Time) {
+				end(nil)
+				sleepFor(running, time.Until(at.Add(-spotMargin)))
+				handBack()
+			})
+		})
 	}
 	src := &refusable{directed: cl, now: time.Now, end: end}
 	switch {
@@ -123,9 +135,25 @@ func (p *program) worker(c *cli.Context) error {
 		src.most, src.first = strangerTimeout, true
 	}
 	if len(kinds) > 0 {
-		return workKinds(ctx, cfg, cl, kinds)
+		err := workKinds(ctx, cfg, cl, kinds)
+		if !c.Bool("programs") || jobs.CodeOf(err) != jobs.CodeForbidden || cl.Token == "" {
+			return err
+		}
+		cl.Worker, programs = cfg.Name, true
+		if _, refused := cl.Enrol(ctx); refused != nil {
+			return err
+		}
+		log.Info("the token is a worker's, which has no jobs of its own: going on as with --registered")
 	}
-	err = p.compute(ctx, log, cfg, src)
+	chains := func(cfg worker.Config) error { return p.compute(ctx, cfg, src) }
+	if programs {
+		err = registered{cfg, cl, c.Bool("ec2") || awscloud.OnInstance()}.run(running, ctx, chains)
+	} else {
+		err = chains(cfg)
+	}
+	if err == nil {
+		log.Info("worker stopped", "worker", cfg.Name)
+	}
 	if cause := context.Cause(ctx); err == nil && c.Context.Err() == nil && jobs.CodeOf(cause) != jobs.CodeInternal {
 		return cause // nil if it was not the reason
 	}
@@ -150,7 +178,7 @@ type notices interface {
 
 // watchTermination calls drain when the machine is about to be terminated. Unless
 // --spot-notice is given, it does not wait for a missing metadata service.
-func watchTermination(ctx context.Context, log *slog.Logger, n notices, asked bool, drain func()) {
+func watchTermination(ctx context.Context, log *slog.Logger, n notices, asked bool, drain func(at time.Time)) {
 	if !asked && !n.Available(ctx) {
 		return
 	}
@@ -162,20 +190,17 @@ func watchTermination(ctx context.Context, log *slog.Logger, n notices, asked bo
 		return
 	}
 	log.Info("Spot notice: the worker ends", "action", i.Action, "at", i.Time)
-	drain()
+	drain(i.Time)
 }
 
 // compute runs the worker to its end.
-func (p *program) compute(ctx context.Context, log *slog.Logger, cfg worker.Config, src *refusable) error {
+func (p *program) compute(ctx context.Context, cfg worker.Config, src *refusable) error {
 	err := worker.Run(ctx, cfg, src)
 	if errors.Is(err, worker.ErrCutOff) {
 		if refusal := src.refusal(); refusal != nil {
 			return refusal
 		}
 		return fmt.Errorf("the worker ends after %s: %w", cfg.CutoffTimeout, cmp.Or(src.unreachable(), client.ErrUnreachable))
-	}
-	if err == nil {
-		log.Info("worker stopped", "worker", cfg.Name)
 	}
 	return err
 }

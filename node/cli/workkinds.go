@@ -82,30 +82,13 @@ func workKinds(ctx context.Context, cfg worker.Config, cl *client.Client, kinds 
 		}
 	}
 	defer cl.FindPeer(ctx)()
-	dir, endFolder, err := workerFolder()
-	if err != nil {
-		return err
-	}
-	defer endFolder()
-	files := &jobFiles{dir: filepath.Join(dir, "files"), max: maxJobFiles, files: map[jobs.Value]*jobFile{}}
-	if err := os.Mkdir(files.dir, 0o700); err != nil {
-		return fmt.Errorf("make a folder for files of jobs: %w", err)
-	}
 	ctx, end := context.WithCancelCause(ctx)
-	defer end(nil)
-	var working sync.WaitGroup
-	var seen activity
-	seen.mark(nil, true)
-	working.Go(func() { seen.watch(ctx, cfg, end) })
-	free := newCapacity(jobMachine(cfg.Cores))
-	for i := range cfg.Cores {
-		working.Go(func() {
-			w := kindWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, next: i, seen: &seen, room: free, files: files, dir: dir, end: end}
-			defer w.runner.Close()
-			w.run(ctx)
-		})
-	}
-	working.Wait()
+	w := kindWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, seen: new(activity), end: end}
+	w.seen.mark(nil, true)
+	var watching sync.WaitGroup
+	watching.Go(func() { w.seen.watch(ctx, cfg, end) })
+	end(w.onCores(ctx, ctx, cfg.Cores))
+	watching.Wait()
 	if err := context.Cause(ctx); !errors.Is(err, errIdle) && !errors.Is(err, context.Canceled) {
 		return err
 	}
@@ -144,6 +127,16 @@ func (a *activity) work(n int) {
 	a.job = time.Now()
 }
 
+// lastBusy returns when there was a job last, which is now while one runs.
+func (a *activity) lastBusy() time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.busy > 0 {
+		return time.Now()
+	}
+	return a.job
+}
+
 // watch ends the worker when one of its timeouts has passed.
 func (a *activity) watch(ctx context.Context, cfg worker.Config, end context.CancelCauseFunc) {
 	for ctx.Err() == nil {
@@ -176,11 +169,40 @@ type kindWorker struct {
 	files  *jobFiles
 	dir    string // for the folders of jobs
 	end    context.CancelCauseFunc
+
+	enrolled  bool // it does registered programs; the loop for chains says when the worker ends
+	sandboxed bool
 }
 
-func (w *kindWorker) run(ctx context.Context) {
+// onCores runs a copy of w on each core. They take jobs until taking is done, and hand back
+// those that run when ctx is.
+func (w kindWorker) onCores(ctx, taking context.Context, cores int) error {
+	dir, endFolder, err := workerFolder()
+	if err != nil {
+		return err
+	}
+	defer endFolder()
+	w.dir, w.room = dir, newCapacity(jobMachine(cores))
+	w.files = &jobFiles{dir: filepath.Join(dir, "files"), max: maxJobFiles, files: map[jobs.Value]*jobFile{}}
+	if err := os.Mkdir(w.files.dir, 0o700); err != nil {
+		return fmt.Errorf("make a folder for files of jobs: %w", err)
+	}
+	var working sync.WaitGroup
+	for i := range cores {
+		working.Go(func() {
+			one := w
+			one.next = i
+			defer one.runner.Close()
+			one.run(ctx, taking)
+		})
+	}
+	working.Wait()
+	return nil
+}
+
+func (w *kindWorker) run(ctx, taking context.Context) {
 	away := false
-	for w.room.ask(ctx) {
+	for w.room.ask(taking) {
 		wait := nodeWait
 		if len(w.kinds) > 1 {
 			wait = kindWait
@@ -188,29 +210,45 @@ func (w *kindWorker) run(ctx context.Context) {
 		k := w.kinds[w.next%len(w.kinds)]
 		asking := true
 		o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: taskLease, Has: w.room.has, Own: k.chosen()}
-		did, err := w.client.Work(ctx, k.kind, o, func(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
+		call, endCall := context.WithCancel(ctx)
+		keep := context.AfterFunc(taking, endCall)
+		did, err := w.client.Work(call, k.kind, o, func(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
 			asking = false
+			w.seen.work(1)
+			if w.sandboxed {
+				job.Needs = granted(job.Needs, w.room.has)
+			}
 			free, err := w.room.take(ctx, job.Needs)
 			if err != nil {
 				return nil, err
 			}
 			defer free()
+			if !keep() {
+				endCall() // hands it back
+				return nil, call.Err()
+			}
 			return w.do(ctx, k, input, job)
 		})
+		keep()
+		endCall()
 		if asking {
 			w.room.asked()
+		} else {
+			w.seen.work(-1)
 		}
 		w.seen.mark(err, did)
 		switch {
-		case ctx.Err() != nil:
-		case jobs.CodeOf(err) == jobs.CodeForbidden:
+		case taking.Err() != nil:
+		case w.enrolled && (jobs.CodeOf(err) == jobs.CodeNoRoute || jobs.CodeOf(err) == jobs.CodeMethod):
+			sleepFor(taking, oldNodeWait)
+		case !w.enrolled && jobs.CodeOf(err) == jobs.CodeForbidden:
 			w.end(err)
 		case err != nil:
 			if !away {
 				w.log.Warn("no job: the nodes do not answer as they should, will be tried again", "kind", k.kind, "err", err)
 			}
 			away = true
-			sleepFor(ctx, time.Second)
+			sleepFor(taking, time.Second)
 		default:
 			away = false
 		}
@@ -232,8 +270,6 @@ func sleepFor(ctx context.Context, d time.Duration) {
 
 // do runs the program of one job.
 func (w *kindWorker) do(ctx context.Context, k kindCommand, input io.Reader, job client.Leased) (io.Reader, error) {
-	w.seen.work(1)
-	defer w.seen.work(-1)
 	began := time.Now()
 	dir, err := os.MkdirTemp(w.dir, "workmanager-job-*")
 	if err != nil {

@@ -22,6 +22,9 @@ import (
 // workedKinds returns what --kind and --programs ask for, nothing for chains of hashes.
 func workedKinds(c *cli.Context) ([]kindCommand, error) {
 	kinds := c.Generic("kind").(*kindCommands).list
+	if c.Bool("registered") && (len(kinds) > 0 || c.Bool("programs")) {
+		return nil, usagef("--registered does chains and all registered programs: leave out --kind and --programs, or start another worker for them")
+	}
 	if c.Bool("programs") {
 		if len(kinds) > 0 {
 			return nil, usagef("--programs does jobs of any kind: leave out --kind, or start another worker for it")
@@ -74,6 +77,9 @@ func (w *kindWorker) command(ctx context.Context, k kindCommand, job *client.Lea
 	if err := w.files.place(ctx, job.Files, job.ReadFile, dir); err != nil {
 		return command.Command{}, err
 	}
+	if w.sandboxed {
+		return w.sandboxCommand(job)
+	}
 	name, err := w.program(k, job, dir)
 	if err != nil {
 		return command.Command{}, err
@@ -119,10 +125,10 @@ func (w *kindWorker) capture(ctx context.Context, c command.Command) (got comman
 		sleepFor(ctx, 10*time.Millisecond)
 	}
 	switch {
-	case errors.Is(err, syscall.ENOENT): // the file itself is there
-		err = fmt.Errorf("%s: the interpreter in its first line, or a library, is not on this machine: %w", c.Args[0], err)
 	case errors.Is(err, command.ErrStart):
-		err = fmt.Errorf("%s: %w", c.Args[0], err)
+		err = explainStart(c, err)
+	case errors.Is(err, command.ErrSandbox):
+		w.log.Error("a program was not started", "err", err)
 	}
 	return got, err
 }

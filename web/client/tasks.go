@@ -286,7 +286,7 @@ type Leased struct {
 // on where it was.
 func (j *Leased) ReadFile(ctx context.Context, f TaskFile, w io.Writer) error {
 	err := j.lease.c.content(ctx, j.lease.path+"/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
-	if errors.Is(err, ErrUnreachable) || jobs.CodeOf(err) == jobs.CodeUnavailable {
+	if errors.Is(err, ErrUnreachable) || jobs.CodeOf(err) == jobs.CodeUnavailable || gone(err) { // gone: its program was removed
 		return fmt.Errorf("%w: %w", errNodes, err)
 	}
 	return err

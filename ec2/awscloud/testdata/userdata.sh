@@ -109,6 +109,11 @@ RestartSec=2
 # It is not let in, or no node answers: starting again would not help.
 SuccessExitStatus=4 5
 TimeoutStopSec=30
+# The worker ends its programs and keeps them to their limits, each in namespaces
+# with a /proc of its own: nothing here may forbid those, or cover parts of /proc.
+KillMode=mixed
+OOMPolicy=continue
+TasksMax=infinity
 DynamicUser=yes
 NoNewPrivileges=yes
 ProtectSystem=strict

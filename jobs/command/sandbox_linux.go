@@ -1,0 +1,142 @@
+package command
+
+import (
+	"bytes"
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// initArgument is the only argument of process 1 of a sandbox. It reads an initOrder from
+	// its stdin and writes an initReport to its stdout; descriptors 3 to 5 are the program's.
+	initArgument = "sandbox-program"
+	// nobody is the user and the group of a program, as it sees them.
+	nobody = 65534
+)
+
+type initOrder struct {
+	Path, Dir string
+	Args, Env []string
+	Limits    Sandbox
+	CPUs      []int
+}
+
+type initReport struct {
+	Exit  Exit
+	Errno syscall.Errno // why the program did not start
+	Error string        // why there is no sandbox
+}
+
+// runSandboxed is the worker's side of a sandbox. The kernel ends every process in it with
+// its process 1, and that ends when its stdin is closed.
+func runSandboxed(ctx context.Context, c Command) (Exit, error) {
+	began := time.Now()
+	cpus, release, err := claimCPUs(c.Sandbox.Cores)
+	defer release()
+	if err != nil {
+		return Exit{}, fmt.Errorf("%w: choose its cores: %w", ErrSandbox, err)
+	}
+	var answer bytes.Buffer
+	p := exec.CommandContext(ctx, "/proc/self/exe", initArgument)
+	p.Args[0], p.Env, p.Stdout = "workmanager", []string{"GOMAXPROCS=2"}, &answer
+	p.ExtraFiles, p.SysProcAttr = []*os.File{c.Stdin, c.Stdout, c.Stderr}, namespaces()
+	p.Cancel, p.WaitDelay = func() error { return p.Process.Signal(syscall.SIGTERM) }, c.Grace
+	orders, err := p.StdinPipe()
+	if err == nil {
+		err = p.Start()
+	}
+	if err != nil && ctx.Err() == nil {
+		return Exit{}, fmt.Errorf("%w: make namespaces: %w", ErrSandbox, err)
+	}
+	if err == nil {
+		err = errors.Join(gob.NewEncoder(orders).Encode(initOrder{c.Path, c.Dir, c.Args, c.Env, *c.Sandbox, cpus}), p.Wait())
+	}
+	var r initReport
+	switch silent := gob.NewDecoder(&answer).Decode(&r) != nil; {
+	case silent && ctx.Err() == nil:
+		return Exit{}, fmt.Errorf("the sandbox has ended before its program; perhaps the memory was full: %w", err)
+	case silent:
+		r.Exit = Exit{Signal: syscall.SIGKILL, Stopped: true}
+	case r.Errno != 0:
+		return Exit{}, startError(r.Errno)
+	case r.Error != "":
+		return Exit{}, fmt.Errorf("%w: %s", ErrSandbox, r.Error)
+	}
+	r.Exit.Stopped = r.Exit.Stopped && ctx.Err() != nil // a program can send the signal, too
+	r.Exit.Took = time.Since(began)
+	return r.Exit, nil
+}
+
+// namespaces says how process 1 starts. To the machine a program is the worker's user, unless
+// that is root, for whom limits do not count.
+func namespaces() *syscall.SysProcAttr {
+	a := &syscall.SysProcAttr{
+		Setsid:      true, // without the worker's terminal
+		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS | unix.CLONE_NEWCGROUP,
+		UidMappings: []syscall.SysProcIDMap{{ContainerID: nobody, HostID: os.Geteuid(), Size: 1}},
+		GidMappings: []syscall.SysProcIDMap{{ContainerID: nobody, HostID: os.Getegid(), Size: 1}},
+		AmbientCaps: []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN, unix.CAP_SETPCAP, unix.CAP_SYS_RESOURCE, unix.CAP_SYS_PTRACE},
+	}
+	if os.Geteuid() == 0 && hasNobody() {
+		other := syscall.SysProcIDMap{ContainerID: nobody, HostID: nobody, Size: 1}
+		a.UidMappings[0].ContainerID, a.GidMappings[0].ContainerID = 0, 0
+		a.UidMappings, a.GidMappings = append(a.UidMappings, other), append(a.GidMappings, other)
+		a.GidMappingsEnableSetgroups = true
+	}
+	return a
+}
+
+// hasNobody reports whether that user exists in the worker's own user namespace.
+func hasNobody() bool {
+	text, _ := os.ReadFile("/proc/self/uid_map") // without it there are no namespaces
+	for line := range strings.Lines(string(text)) {
+		var first, outside, n int64
+		if _, err := fmt.Sscan(line, &first, &outside, &n); err == nil && first <= nobody && nobody < first+n {
+			return true
+		}
+	}
+	return false
+}
+
+// claimCPUs returns the n CPUs with the fewest programs on them, of all workers of the machine.
+// A claim is the name of an abstract socket on which nothing listens: it ends with its process.
+func claimCPUs(n int) (cpus []int, release func(), err error) {
+	var claims []int
+	release = func() {
+		for _, fd := range claims {
+			_ = unix.Close(fd) // nothing was written
+		}
+	}
+	var allowed unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
+		return nil, release, err
+	}
+	const setSize = 1024
+	for i := 0; len(cpus) < min(n, allowed.Count()); i++ {
+		cpu, turn := i%setSize, i/setSize
+		if !allowed.IsSet(cpu) || slices.Contains(cpus, cpu) {
+			continue
+		}
+		fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+		if err != nil {
+			return nil, release, err
+		}
+		// After any other error the CPU is used without a claim.
+		if unix.Bind(fd, &unix.SockaddrUnix{Name: fmt.Sprintf("@workmanager-cpu-%d-%d", cpu, turn)}) == unix.EADDRINUSE {
+			_ = unix.Close(fd) // nothing was written
+			continue
+		}
+		cpus, claims = append(cpus, cpu), append(claims, fd)
+	}
+	return cpus, release, nil
+}

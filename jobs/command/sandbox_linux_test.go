@@ -1,0 +1,136 @@
+package command
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// sandboxed returns the command for a script of bash with small limits and the file "sent".
+func sandboxed(t testing.TB, script string) Command {
+	t.Helper()
+	if out, err := exec.Command("unshare", "-Urpnmf", "--mount-proc", "/bin/bash", "-c", ":").CombinedOutput(); err != nil {
+		t.Skipf("namespaces are not allowed here: %v: %s", err, out)
+	}
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "sent"), []byte("along\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	stdin, err := unnamed(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { stdin.Close() })
+	return Command{Path: "/bin/bash", Args: []string{"bash", "-c", script}, Env: []string{"PATH=" + SandboxPath}, Dir: dir, Stdin: stdin,
+		Sandbox: &Sandbox{Cores: 1, Memory: 32 << 20, Processes: 16}}
+}
+
+func TestSandbox(t *testing.T) {
+	t.Setenv("SECRET", "of the worker")
+	server, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	for _, row := range []struct{ name, script, want string }{
+		{"its files", "mv sent /tmp/x && cat /tmp/x >y && cat y >/dev/stdout; exit 3", "along\nexit 3"},
+		{"other files", "test -e " + t.TempDir() + " -o -e /run -o -e /home -o -e /etc/shadow", "exit 1"},
+		{"writable", `while read _ at _ how _; do [[ $how = rw* ]] && echo $at; done </proc/mounts | sort`, "/dev/shm\n/job\n/tmp\n"},
+		{"network", fmt.Sprintf(": </dev/tcp/127.0.0.1/%d", server.Addr().(*net.TCPAddr).Port), "exit 1"},
+		{"privileges", `id -un; grep -c '^Cap.*0000000000000000' /proc/self/status; unshare -U true`, "nobody\n5\nexit 1"},
+		{"process 1", "cat /proc/1/environ", "exit 1"},
+		{"inherited", "echo $SECRET; ls /proc/self/fd", "\n0\n1\n2\n3\n"},
+		{"cores", "taskset ffff nproc", "1\n"},
+		{"signal", "kill -SEGV $$", "ended by signal segmentation fault"},
+		{"a child stays", "setsid sleep 600 & echo left", "left\n"},
+		{"memory", "for i in 1 2 3 4; do dd if=/dev/zero bs=12M count=1 | sleep 600 & done; wait", "it was beyond its limit of 32 MiB of memory"},
+		{"shared pages", "printf -v x %6000000s; for i in {1..6}; do (sleep .3; :) & done; wait; echo fits", "fits\n"},
+		{"disk", "head -c 64M /dev/zero >/tmp/x", "the files that it wrote filled its limit of 32 MiB of memory"},
+		{"input", "head -c 40M /dev/zero >&0", "the files that it wrote filled its limit of 32 MiB of memory"},
+		{"forks", "for i in {1..100}; do sleep 600 & done; wait", "it was beyond its limit of 16 processes and threads"},
+		{"the kernel's limits", "ulimit -Hu; cat /proc/self/oom_score_adj", "48\n1000\n"},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			got, err := new(Runner).Capture(ctx, sandboxed(t, row.script), "", 1<<10, 1<<10)
+			if err != nil {
+				t.Fatal(err)
+			}
+			why, _, _ := strings.Cut(got.Exit.Failure(), " (")
+			if said := string(got.Output.Bytes) + why; said != row.want {
+				t.Errorf("%q, want %q; stderr: %s", said, row.want, got.Stderr)
+			}
+		})
+	}
+}
+
+func TestSandboxStops(t *testing.T) {
+	for trap, grace := range map[string]time.Duration{"exit 7": time.Minute, "": time.Millisecond} {
+		c := sandboxed(t, "trap '"+trap+"' TERM; sleep 600 & echo; wait")
+		read, write, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer read.Close()
+		defer write.Close()
+		c.Stdout, c.Stderr, c.Grace = write, write, grace
+		ctx, stop := context.WithCancel(t.Context())
+		go func() {
+			_, _ = bufio.NewReader(read).ReadByte()
+			stop()
+		}()
+		e, err := new(Runner).Run(ctx, c)
+		if err != nil || !e.Stopped || (e.Code == 7) != (trap != "") || (e.Signal == syscall.SIGKILL) != (trap == "") {
+			t.Errorf("with the trap %q: %+v, %v", trap, e, err)
+		}
+	}
+}
+
+// TestSandboxOfUser runs the tests above without root, for whom a sandbox is made in another way.
+func TestSandboxOfUser(t *testing.T) {
+	if os.Geteuid() != 0 || !hasNobody() {
+		t.Skip("they have run so")
+	}
+	p := exec.Command("/proc/self/exe", "-test.v", "-test.run=^TestSandbox(Stops)?$")
+	p.Dir, p.Env = "/", []string{"PATH=" + SandboxPath}
+	p.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 61234, Gid: 61234}}
+	if out, err := p.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	} else if strings.Contains(string(out), "SKIP") {
+		t.Skipf("%s", out)
+	}
+}
+
+func TestClaimCPUs(t *testing.T) {
+	all, release, err := claimCPUs(4096)
+	if release(); err != nil {
+		t.Fatal(err)
+	}
+	for tries := 0; len(all) > 0; tries++ { // other tests may have claims
+		one, release, err := claimCPUs(1)
+		defer release()
+		if err != nil || tries > 2048 {
+			t.Fatalf("the CPUs %v are never given: %v", all, err)
+		}
+		all = slices.DeleteFunc(all, func(cpu int) bool { return cpu == one[0] })
+	}
+}
+
+func BenchmarkSandbox(b *testing.B) {
+	c := sandboxed(b, ":")
+	for b.Loop() {
+		if _, err := new(Runner).Capture(b.Context(), c, "", 1, 1); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

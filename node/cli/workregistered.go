@@ -1,0 +1,106 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/jobs/command"
+	"workmanager/jobs/worker"
+	"workmanager/web/client"
+)
+
+const (
+	// drainTime is how long programs may go on after an order to drain. The scheduler
+	// terminates the instance after two minutes.
+	drainTime = 90 * time.Second
+	// spotMargin is how long before the end of a Spot instance its programs are handed back.
+	spotMargin = 20 * time.Second
+	// processesPerCore bounds the processes and threads of a program.
+	processesPerCore = 256
+	// oldNodeWait is how long a worker asks for no programs after a node did not know of any.
+	oldNodeWait = 15 * time.Second
+)
+
+// registered says how an enrolled worker runs registered programs beside its chains.
+type registered struct {
+	cfg      worker.Config
+	client   *client.Client
+	instance bool // programs could act as this machine if they had its network
+}
+
+// run takes programs for as long as chains runs, which ends with leasing, by an order or by a
+// timeout. Those that run then get time to finish, unless ctx is done.
+func (r registered) run(ctx, leasing context.Context, chains func(worker.Config) error) error {
+	log := r.cfg.Log
+	w := kindWorker{log: log, client: r.client, name: r.cfg.Name, kinds: []kindCommand{{}}, seen: new(activity), enrolled: true}
+	const hint = "it needs Linux 5.14 or later, and a user who may make user namespaces and mount /proc in them"
+	switch err := command.CheckSandbox(leasing); {
+	case leasing.Err() != nil:
+		return chains(r.cfg)
+	case err == nil:
+		w.sandboxed = true
+		log.Info("registered programs run in a sandbox, without a network")
+	case r.instance:
+		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", hint)
+		return chains(r.cfg)
+	default:
+		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", hint)
+	}
+	running, handBack := context.WithCancel(ctx)
+	defer handBack()
+	taking, stopTaking := context.WithCancel(leasing)
+	defer stopTaking()
+	var working sync.WaitGroup
+	working.Go(func() {
+		if err := w.onCores(running, taking, r.cfg.Cores); err != nil {
+			log.Error("this worker takes no programs, only chains", "err", err)
+		}
+	})
+	r.cfg.LastBusy = w.seen.lastBusy
+	err := chains(r.cfg)
+	stopTaking()
+	switch cause := context.Cause(leasing); {
+	case err != nil, ctx.Err() != nil, cause != nil && !errors.Is(cause, context.Canceled): // cut off, stopped or refused
+		handBack()
+	case cause == nil: // drained or idle; after a Spot notice ctx ends in time
+		log.Info("no more programs are taken; those that run may finish", "within", drainTime)
+		defer time.AfterFunc(drainTime, handBack).Stop()
+	}
+	working.Wait()
+	return err
+}
+
+// granted returns what a job gets in a sandbox. Without a wish for memory that is the share of
+// its cores, of what is left when the system and the worker have an eighth.
+func granted(n, has client.Needs) client.Needs {
+	n.Cores = max(n.Cores, 1)
+	share := has.Memory / 8 * 7 / int64(max(has.Cores, worker.CPUs()))
+	n.Memory = cmp.Or(n.Memory, cmp.Or(share, 1<<30)*int64(n.Cores))
+	return n
+}
+
+// sandboxCommand returns what to run for a job whose needs were granted.
+func (w *kindWorker) sandboxCommand(job *client.Leased) (command.Command, error) {
+	c := command.Command{
+		Path: filepath.Join(command.SandboxDir, job.Program), Args: append([]string{job.Program}, job.Args...),
+		Env:     []string{"HOME=/tmp", "LANG=C.UTF-8", "PATH=" + command.SandboxPath, "TMPDIR=/tmp"},
+		Sandbox: &command.Sandbox{Cores: job.Needs.Cores, Memory: job.Needs.Memory, Processes: processesPerCore * job.Needs.Cores},
+	}
+	if slices.ContainsFunc(job.Files, func(f client.TaskFile) bool { return f.Path == job.Program && f.Executable }) {
+		return c, nil
+	}
+	for _, dir := range filepath.SplitList(command.SandboxPath) {
+		if found, err := exec.LookPath(filepath.Join(dir, job.Program)); err == nil {
+			c.Path = found
+			return c, nil
+		}
+	}
+	return c, fmt.Errorf("worker %s has no program %s in %s: install it there, or register its file", w.name, job.Program, command.SandboxPath)
+}
