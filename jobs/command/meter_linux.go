@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,13 +79,13 @@ func processUse(exact bool) (bytes, threads int64, err error) {
 		if pid, _ := strconv.Atoi(p.Name()); pid <= 1 { // 0 is no process
 			continue
 		}
-		status, err := os.ReadFile("/proc/" + p.Name() + "/status")
+		dir, status, err := processStatus("/proc/" + p.Name())
 		if err != nil && !processEnded(err) {
 			return 0, 0, err
 		}
 		kib := sumOf(status, "RssAnon", "RssShmem", "VmSwap")
 		if exact {
-			if shares, err := os.ReadFile("/proc/" + p.Name() + "/smaps_rollup"); err == nil || processEnded(err) {
+			if shares, err := os.ReadFile(dir + "/smaps_rollup"); err == nil || processEnded(err) {
 				kib = sumOf(shares, "Pss_Anon", "Pss_Shmem", "SwapPss")
 			}
 		}
@@ -92,6 +93,21 @@ func processUse(exact bool) (bytes, threads int64, err error) {
 		threads += sumOf(status, "Threads")
 	}
 	return bytes, threads, err
+}
+
+// processStatus returns the status of a process and the folder that has it: that of another
+// thread if the first has ended, which then shows no memory.
+func processStatus(dir string) (string, []byte, error) {
+	status, err := os.ReadFile(dir + "/status")
+	if sumOf(status, "Threads") > 1 && sumOf(status, "VmSize") == 0 {
+		threads, _ := filepath.Glob(dir + "/task/*") // the pattern is right
+		for _, thread := range threads {
+			if other, err := os.ReadFile(thread + "/status"); err == nil && sumOf(other, "VmSize") > 0 {
+				return thread, other, nil
+			}
+		}
+	}
+	return dir, status, err
 }
 
 func processEnded(err error) bool {

@@ -31,8 +31,8 @@ func workedKinds(c *cli.Context) ([]kindCommand, error) {
 		}
 		kinds = []kindCommand{{}}
 	}
-	if c.Bool("ec2") && slices.ContainsFunc(kinds, kindCommand.chosen) {
-		return nil, usagef("with --ec2 a worker runs no programs that its jobs choose: they could act as its instance")
+	if c.Bool("ec2") && len(kinds) > 0 {
+		return nil, usagef("with --ec2 a worker runs registered programs only, since others could act as its instance: leave out --kind and --programs")
 	}
 	return kinds, nil
 }
