@@ -61,11 +61,12 @@ func (s *Scheduler) act(ctx context.Context, now time.Time, d Decision) []string
 	if err := s.deps.Backlog.Order(ctx, orders); err != nil {
 		outcome = append(outcome, fmt.Sprintf("order workers: %v", err))
 	}
-	return append(outcome, s.launchAll(ctx, now, fill)...)
+	return append(outcome, s.launchAll(ctx, now, fill, d.special)...)
 }
 
-// launchAll launches into the slots, and into others where an offer has run out.
-func (s *Scheduler) launchAll(ctx context.Context, now time.Time, slots []Slot) []string {
+// launchAll launches into the slots, and into others where an offer has run out. The next
+// decision replaces the special ones, which need certain types.
+func (s *Scheduler) launchAll(ctx context.Context, now time.Time, slots, special []Slot) []string {
 	var outcome []string
 	full := map[int]bool{}
 	s.mu.Lock()
@@ -92,7 +93,7 @@ func (s *Scheduler) launchAll(ctx context.Context, now time.Time, slots []Slot) 
 		cancel()
 		s.mu.Lock()
 		result, more := s.handleLaunch(now, x, i, err)
-		if more {
+		if more && !slices.Contains(special, x) {
 			for _, other := range pick(s.ledger.free(now, s.aliveByQuota(now)), full, 1) {
 				full[other.Slot] = true
 				slots = append(slots, other)

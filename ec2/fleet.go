@@ -101,6 +101,9 @@ type Demand struct {
 	Workers []Worker  // that report to either node
 	// Quarantined are the instances whose worker gets no jobs, with the reason.
 	Quarantined map[string]string
+
+	Programs []jobs.ProgramBacklog
+	Offers   map[string]jobs.Needs // what the workers have that ask for programs, by name
 }
 
 // Orders are given to workers with the next answer of a node. They replace the last
@@ -147,6 +150,7 @@ type Config struct {
 	BudgetPerDay    float64       // dollars a UTC day; 0: no limit; -1: nothing
 
 	Types   []string
+	Shapes  Shapes // until a worker of the type has said it
 	Subnets []Subnet
 	Spot    bool               // Spot first, on demand where it has run out
 	Prices  map[string]float64 // dollars an hour on demand, by type

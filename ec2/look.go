@@ -116,6 +116,9 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, whole bool, d Demand
 		if !whole && !m.dead() && now.Sub(w.SeenAt) < peerReportTTL { // its worker proves that it runs
 			m.seenAt, m.presumedUntil = now, now.Add(s.cfg.Scaled(describeLag))
 		}
+		if at := m.programs.firstAt; !at.IsZero() && (!w.Leased || at.Before(w.LeasedAt)) {
+			w.Leased, w.LeasedAt = true, at
+		}
 		if m.worker = &w; !m.registered {
 			m.registered = true
 			s.failures.unregistered = 0
@@ -133,6 +136,7 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, whole bool, d Demand
 		s.est.lanes, s.est.rate = lanes/known, rate/known
 	}
 	s.updateQuarantined(now, d)
+	s.observeRunners(now, d)
 	for id, m := range s.machines {
 		if now.Sub(m.seenAt) > forgetTime {
 			s.addToBill(now, m) // unless its end was seen

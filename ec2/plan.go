@@ -33,11 +33,13 @@ const (
 func Plan(now time.Time, cfg Config, in *Input) Decision {
 	p := planner{now: now, cfg: cfg, in: in, out: Decision{At: now, MaxNow: cfg.Max}}
 	p.sort()
+	p.findRuns()
 	p.safety()
 	p.count()
 	p.launch()
 	p.shrink()
 	p.idle()
+	p.estimate()
 	p.explain()
 	return p.out
 }
@@ -66,6 +68,10 @@ type Input struct {
 	// PeerAway says that the other node does not answer. Workers that registered only
 	// there are unknown here, so no machine is ended that may have one.
 	PeerAway bool
+
+	Programs        []Program // registered kinds with open jobs
+	Shapes          Shapes    // of the types that there is a slot for
+	WithoutPrograms int       // instances in a row that never asked for programs
 }
 
 // Machine is an instance with its worker and state.
@@ -81,6 +87,8 @@ type Machine struct {
 	// worked for long.
 	Quarantined string
 	Unproven    bool
+	// WithoutPrograms says that its worker has not asked for programs that wait.
+	WithoutPrograms bool
 }
 
 // Slot is a place for one machine, with the generation to launch.
@@ -127,6 +135,11 @@ type Decision struct {
 	// needs, "" if none did: of several the strictest.
 	Held Limit
 	Why  string // in a sentence
+
+	Kinds []KindPlan
+	// MachineSeconds are still to be paid for their jobs, with boots and idle time.
+	MachineSeconds float64
+	special        []Slot // for which no other type will do
 }
 
 // Limit is a reason to launch fewer workers than needed.
@@ -165,6 +178,7 @@ type planner struct {
 	running      int64
 	unregistered int // launches that this decision gives up
 	reasons      []string
+	programs     programs
 }
 
 // DrainTime returns the time in which the backlog is to be done, given the boot time:
@@ -234,17 +248,18 @@ func (p *planner) safety() {
 				continue // it does no work
 			}
 		}
-		if other, taken := holder[m.Slot]; taken && m.Slot >= 0 && !p.in.PeerAway {
+		longRun := p.longRun(m)
+		if other, taken := holder[m.Slot]; taken && m.Slot >= 0 && !p.in.PeerAway && !longRun {
 			p.retire(m, "slot %d belongs to %s, which is older", m.Slot, other)
 			continue
 		}
 		holder[m.Slot] = m.ID
 		switch {
 		case p.in.PeerAway:
-		case m.Slot >= p.cfg.SlotCount():
+		case m.Slot >= p.cfg.SlotCount() && !longRun:
 			p.retire(m, "slot %d no longer exists", m.Slot)
 			continue
-		case age >= maxAge:
+		case age >= maxAge && !longRun:
 			p.retire(m, "it is %s old", seconds(age))
 			continue
 		case p.cfg.BudgetPerDay != 0 && p.in.Spent >= p.cfg.BudgetPerDay:
@@ -281,6 +296,7 @@ func (p *planner) retire(m *Machine, format string, args ...any) {
 // unusable says why a machine seems lost, "" if it does not.
 func (p *planner) unusable(m *Machine, age time.Duration) string {
 	switch {
+	case p.runs(m): // it renews a lease
 	case m.Worker != nil:
 		if silent := p.now.Sub(m.Worker.SeenAt); silent >= p.cfg.Scaled(silenceLimit) {
 			return "it has said nothing for " + seconds(silent)
@@ -319,6 +335,7 @@ func (p *planner) count() {
 	}
 	p.out.Have = len(p.active)
 	p.out.Work = p.in.Capped + p.in.Rate*t.Seconds()
+	p.countPrograms()
 	p.out.Want = ceil(p.out.Work / (p.lanes * t.Seconds()))
 }
 
@@ -326,12 +343,14 @@ func (p *planner) count() {
 func (p *planner) launch() {
 	n, t := len(p.active), p.cfg.DrainTime(p.in.Boot)
 	m := 0
+	missing, special, taken := p.specialSlots()
+	p.out.Capacity = max(0, p.out.Capacity-taken*p.lanes*t.Seconds())
 	if p.out.Work > p.out.Capacity {
 		m = ceil((p.out.Work - p.out.Capacity) / (p.lanes * max(p.cfg.minAge(), t-p.in.Boot).Seconds()))
-		m = min(m, ceil((float64(p.in.Jobs)+math.Ceil(p.in.Rate*t.Seconds()))/p.lanes)-n)
+		m = min(m, ceil((float64(p.in.Jobs)+math.Ceil(p.in.Rate*t.Seconds()))/p.lanes+max(0, p.programs.common.atOnce+taken-rounding))-n)
 	}
-	m = max(m, p.cfg.Min-n)
-	if m <= 0 {
+	common := max(m, p.cfg.Min-n-len(special), 0)
+	if m = common + missing; m == 0 {
 		return
 	}
 	wanted := m
@@ -390,7 +409,8 @@ func (p *planner) launch() {
 		}
 		limit(HeldUnhealthy, 1-unproven, "%d workers in a row were quarantined, so one at a time is tried", p.in.Unhealthy)
 	}
-	free := pick(p.in.Slots, p.occupied, m)
+	free := slices.Concat(special, pick(p.in.Slots, p.occupied, common))
+	p.out.special = special
 	limit(HeldSlots, len(free), "no slot is usable: all are taken or in cooldown")
 	if m < wanted {
 		p.note("so %d of %d launches are made", m, wanted)
@@ -416,13 +436,19 @@ func pick(slots []Slot, full map[int]bool, n int) []Slot {
 
 // keep returns how many workers are needed.
 func (p *planner) keep() int {
-	return max(p.out.Want, ceil(float64(p.running)/p.lanes), p.cfg.Min)
+	busy := 0
+	for _, m := range p.active {
+		if p.longRun(m) {
+			busy++
+		}
+	}
+	return max(p.out.Want, ceil(float64(p.running)/p.lanes+max(0, p.programs.running-rounding)), p.cfg.Min, busy)
 }
 
 // shrink drains workers that were not needed for a while.
 func (p *planner) shrink() {
 	surplus := len(p.active) - p.keep()
-	if p.in.Queued > 0 || surplus <= 0 {
+	if p.in.Queued+p.programs.queued > 0 || surplus <= 0 {
 		return
 	}
 	if p.out.SurplusSince = p.in.SurplusSince; p.out.SurplusSince.IsZero() {
@@ -439,7 +465,8 @@ func (p *planner) shrink() {
 	var able []*Machine
 	for _, m := range p.active {
 		switch {
-		case m.Worker == nil && p.running > 0:
+		case p.longRun(m):
+		case m.Worker == nil && (p.running > 0 || p.programs.running > 0):
 			surplus-- // it can go once it has registered, rather than one that works
 		case p.now.Sub(m.LaunchedAt) >= p.cfg.minAge():
 			able = append(able, m)
@@ -447,7 +474,7 @@ func (p *planner) shrink() {
 	}
 	slices.SortStableFunc(able, func(a, b *Machine) int {
 		wa, wb := a.worker(), b.worker()
-		return cmp.Or(jobs.CompareBool(wa.Leased, wb.Leased), cmp.Compare(wa.Leases, wb.Leases),
+		return cmp.Or(cmp.Compare(p.programs.oldest[a.ID], p.programs.oldest[b.ID]), jobs.CompareBool(wa.Leased, wb.Leased), cmp.Compare(wa.Leases, wb.Leases),
 			cmp.Compare(wa.Remaining, wb.Remaining), cmp.Compare(b.Slot, a.Slot))
 	})
 	for _, m := range able[:max(0, min(surplus, len(able)))] {
@@ -469,7 +496,7 @@ func (p *planner) idle() {
 	short := len(p.active) - max(p.out.Want, 1, p.cfg.Min)
 	for i := len(p.active) - 1; i >= 0; i-- {
 		m := p.active[i]
-		if m.Worker == nil || m.Worker.Leases > 0 {
+		if m.Worker == nil || m.Worker.Leases > 0 || p.runs(m) {
 			continue
 		}
 		switch {

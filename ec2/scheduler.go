@@ -80,6 +80,7 @@ type Scheduler struct {
 	view           view
 	failures       failures
 	counts         counts
+	runners        runners
 	bill           bill
 	paused         launchPause
 	spotPrices     spotPrices
@@ -162,6 +163,7 @@ type machine struct {
 	countedUnhealthy    bool // in failures.unhealthy
 	quarantined         string
 	price               float64
+	programs            runner
 }
 
 func (m *machine) dead() bool { return !m.endedAt.IsZero() }
@@ -185,7 +187,7 @@ func New(cfg Config, p Deps) *Scheduler {
 		p.Rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	}
 	return &Scheduler{
-		cfg: cfg, deps: p, wake: make(chan struct{}, 1), ledger: newLedger(cfg), machines: map[string]*machine{},
+		cfg: cfg, deps: p, wake: make(chan struct{}, 1), ledger: newLedger(cfg), machines: map[string]*machine{}, runners: runners{shapes: Shapes{}},
 		est: estimates{lanes: float64(cfg.Lanes), rate: cfg.Rate, boot: cfg.Boot}, peer: peerState{workers: map[string]Worker{}}, operatorOrders: map[string]operatorOrder{},
 	}
 }
@@ -241,6 +243,7 @@ func (s *Scheduler) Step(ctx context.Context, now time.Time) error {
 	}
 	s.mu.Lock()
 	s.countArrivals(now, demand)
+	s.runners.backlog = s.runners.intake.Programs(now, demand.Programs)
 	s.localWorkers = demand.Workers // also on a follower, which shares them with the leader
 	since := now.Sub(s.view.listedAt)
 	look := leads || since >= s.cfg.Scaled(followInterval) || s.view.refreshSoon && since >= s.cfg.interval()
@@ -368,6 +371,7 @@ func (s *Scheduler) input(now time.Time, d Demand) Input {
 	in := Input{
 		Slots: s.ledger.free(now, s.aliveByQuota(now)), QuotaMax: s.ledger.quotaMax(now), Queued: d.Queued, Rate: s.est.arrivals.Rate(now), Lanes: s.est.lanes, Boot: s.est.boot, SurplusSince: s.surplusSince,
 		Unregistered: s.failures.unregistered, Unhealthy: s.failures.unhealthy, LaunchesLastHour: len(s.counts.lastHour), Spent: spent, PausedUntil: s.paused.until, Pause: s.paused.why, PeerAway: s.peer.away,
+		Programs: s.runners.backlog, Shapes: s.shapes(), WithoutPrograms: s.runners.without,
 	}
 	if s.pausedByOperator() {
 		in.PausedUntil, in.Pause = now.Add(s.cfg.interval()), OperatorPause
@@ -382,6 +386,7 @@ func (s *Scheduler) input(now time.Time, d Demand) Input {
 			continue
 		}
 		x := Machine{Instance: m.Instance, Worker: m.worker, DrainAt: m.drainAt, Suspect: m.suspectSince, Ending: m.ending, Ordered: s.operatorOrders[m.ID].do, Quarantined: m.quarantined, Unproven: s.unproven(m)}
+		x.WithoutPrograms = m.programs.counted && !m.programs.asked
 		in.Machines = append(in.Machines, x)
 	}
 	if len(in.Slots) > 0 {
@@ -395,7 +400,7 @@ func (s *Scheduler) explain(now time.Time, why string, in Input) string {
 	if !s.view.failingSince.IsZero() {
 		why += fmt.Sprintf("; EC2 has not listed the fleet since %s, so its instances are requested zone by zone", s.view.failingSince.UTC().Format(time.TimeOnly))
 	}
-	if in.Jobs > 0 || s.cfg.Min > 0 {
+	if in.Jobs > 0 || len(in.Programs) > 0 || s.cfg.Min > 0 {
 		for _, a := range s.ledger.explain(now) {
 			why += "; " + a
 		}

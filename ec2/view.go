@@ -59,6 +59,10 @@ type Fleet struct {
 	Refused    int64   // launches that the cloud rejected, since the start
 	SeenAt     time.Time
 	Machines   []FleetMachine
+
+	// Kinds and MachineSeconds are those of the last decision, and Cost their dollars, 0 if unknown.
+	Kinds                []KindPlan
+	MachineSeconds, Cost float64
 }
 
 // FleetMachine is one machine of the snapshot.
@@ -93,8 +97,10 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 		if m.worker != nil {
 			x.Worker = *m.worker
 		}
+		x.Leases += m.programs.running
 		f.Machines = append(f.Machines, x)
 	}
+	f.Kinds, f.MachineSeconds, f.Cost = s.last.Kinds, s.last.MachineSeconds, s.programsCost(f.Machines)
 	for _, w := range s.unlistedWorkers(now) {
 		f.Machines = append(f.Machines, FleetMachine{
 			Instance: Instance{ID: w.Instance, State: Running, Slot: -1, Gen: -1}, Worker: w, Phase: (&machine{worker: &w}).phase(now),
@@ -132,6 +138,8 @@ func (m *machine) phase(now time.Time) string {
 		return "draining"
 	case m.State == Stopped:
 		return "stopped"
+	case m.programs.running > 0:
+		return "working"
 	case m.worker == nil && m.State == Pending:
 		return "pending"
 	case m.worker == nil:

@@ -26,6 +26,8 @@ func (p *planner) explain() {
 	}
 	var why string
 	switch {
+	case len(p.out.Kinds) > 0:
+		why = p.whyPrograms()
 	case p.in.Jobs == 0 && p.in.Rate == 0:
 		why = "nothing is queued or running"
 	case p.out.Work > p.out.Capacity:
@@ -68,6 +70,9 @@ func seconds(d time.Duration) string { return d.Round(time.Second).String() }
 
 // whyLaunch says which work needs more workers.
 func (p *planner) whyLaunch() string {
+	if p.programs.queued > 0 {
+		return p.whyPrograms()
+	}
 	if p.out.Work <= p.out.Capacity {
 		return fmt.Sprintf("--min-workers is %d", p.cfg.Min)
 	}

@@ -144,7 +144,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	deps := fleet.Deps{
 		Node: cfg.Name, Cluster: cfg.Cluster, DataDir: cfg.DataDir, URL: n.ownURL(cfg.Advertise), Advertise: cfg.Advertise,
 		CAFile: cmp.Or(cfg.Keys.CA, filepath.Join(cfg.Keys.Dir, keys.CAFile)), Keys: n.keys, Programs: n.programs,
-		Backlog: n.queue, Store: st, Pair: n.pair, Now: parts.Now, Log: parts.Log,
+		Backlog: n.queue, Tasks: n.tasks, Store: st, Pair: n.pair, Now: parts.Now, Log: parts.Log,
 	}
 	if parts.cloud != nil && cfg.Fleet.On() {
 		deps.Cloud = parts.cloud(cfg)
@@ -158,7 +158,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	statusConfig := status.Config{
 		Node: cfg.Name, Version: Version(), ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // as crypto/ed25519 says
 		StartedAt: parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
-		Now: parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
+		Now: parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
 	}
 	if n.keys != nil {
 		statusConfig.Expiry = n.keys.Expiry

@@ -3209,6 +3209,26 @@ components:
         refused: {type: integer, minimum: 0, description: 'Launches that the cloud rejected, since the start of this node.'}
         seen_at: {type: string, format: date-time, description: When the instances were last listed.}
         decisions: {type: array, items: {$ref: '#/components/schemas/FleetDecision'}, description: 'The newest first, at most 50; in a status at most five, and none in that of a client.'}
+        programs: {$ref: '#/components/schemas/FleetPrograms'}
+    FleetPrograms:
+      type: object
+      description: 'The open jobs of registered programs at the last decision; absent if there are none, and for a client.'
+      required: [kinds, machine_seconds, dollars]
+      properties:
+        kinds: {type: array, items: {$ref: '#/components/schemas/FleetKind'}}
+        machine_seconds: {type: number, minimum: 0, description: 'Still to be paid for them, with boots and idle time.'}
+        dollars: {type: [number, 'null'], description: The list price of that; null if it is unknown.}
+    FleetKind:
+      type: object
+      required: [kind, queued, running, run_seconds, measured]
+      properties:
+        kind: {type: string, minLength: 1}
+        queued: {type: integer, minimum: 0}
+        running: {type: integer, minimum: 0}
+        run_seconds: {type: number, minimum: 0, description: How long a queued job is expected to run.}
+        measured: {type: boolean, description: Whether a run of the kind has ended.}
+        unfit: {type: integer, minimum: 1, description: Queued jobs for which nothing is launched.}
+        why: {type: string, minLength: 1, description: Why not.}
     Instance:
       type: object
       required: [id, state, slot, generation, lanes, leases, rate, price_per_hour]

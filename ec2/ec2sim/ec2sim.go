@@ -4,7 +4,7 @@
 // jobs take, and the bounds that no rule can beat.
 //
 // It does not simulate faults, Spot, prices of anything but workers, or wrong
-// estimates of job costs.
+// estimates of what chains cost.
 package ec2sim
 
 import (
@@ -39,6 +39,9 @@ type Workload struct {
 	Name string
 	At   []float64 // seconds
 	Cost []float64 // lane-seconds
+	// Second is the first job of a second kind, if the jobs are programs; 0: there is one.
+	Second int
+	Cores  int // of a worker, if the jobs are programs
 }
 
 // Workloads returns the seven workloads that every rule is measured by. They are always
@@ -91,6 +94,7 @@ func Workloads() []Workload {
 			add(1, 1800+exp(1800))
 		}
 	})
+	all[len(all)-1].Second = 20_000
 	return all
 }
 
@@ -109,7 +113,7 @@ func (w Workload) Bound() Result {
 	longest := slices.Max(w.Cost)
 	sorted := slices.Sorted(slices.Values(w.Cost))
 	return Result{
-		Dollars: Price / 3600 * (max(w.Work()/Lanes, longest) + minBoot),
+		Dollars: Price / 3600 * (max(w.Work()/float64(cmp.Or(w.Cores, Lanes)), longest) + minBoot),
 		Mean:    w.Work() / float64(len(w.Cost)),
 		P95:     percentile(sorted, 0.95),
 	}
@@ -139,15 +143,17 @@ type Rule struct {
 	// Event adds a decision a second after an arrival while there is no worker.
 	Event bool
 	// ByCost starts long chains first, then the shortest; else in order of arrival.
-	ByCost bool
-	Drain  float64 // the drain time in seconds, for rules that have one
-	decide func(w *world)
+	ByCost   bool
+	Programs bool    // the jobs are runs of programs, not chains
+	Drain    float64 // the drain time in seconds, for rules that have one
+	decide   func(w *world)
 }
 
 type chain struct {
 	at, left float64
 	order    int // in the queue
 	began    float64
+	kind     int
 	on       *machine
 	version  int // of its end in the heap
 }
@@ -235,10 +241,13 @@ type world struct {
 	sizes  jobs.Sizes // of what waits
 	alive  []*machine // by id
 	nextID int
+	places int // for jobs on a worker
 	want   int // of the last decision
 
 	arrivals ec2.Arrivals
 	since    time.Time
+	kinds    [2]runs
+	intake   ec2.Intake
 	history  []past // of a rule that looks back
 
 	open      int
@@ -260,7 +269,7 @@ func (w *world) at(t float64, e event) {
 
 // Run runs the workload under the rule, with boot times drawn from the seed.
 func Run(load Workload, rule Rule, seed int64) Result {
-	w := &world{rule: rule, rng: rand.New(rand.NewSource(seed)), open: len(load.At)}
+	w := &world{rule: rule, rng: rand.New(rand.NewSource(seed)), open: len(load.At), places: cmp.Or(load.Cores, Lanes)}
 	w.queue = waiting{byCost: rule.ByCost, t: rule.Drain}
 	next := 0
 	arrive := func() {
@@ -270,7 +279,7 @@ func Run(load Workload, rule Rule, seed int64) Result {
 	}
 	arrive()
 	w.at(rule.First, event{kind: tick, version: -1})
-	for len(w.events) > 0 && w.open > 0 {
+	for len(w.events) > 0 && (w.open > 0 || rule.Programs && len(w.alive) > 0) {
 		e := heap.Pop(&w.events).(event)
 		if e.at > horizon {
 			break
@@ -280,6 +289,9 @@ func Run(load Workload, rule Rule, seed int64) Result {
 		case arrival:
 			for next < len(load.At) && load.At[next] == w.now {
 				c := &chain{at: w.now, left: load.Cost[next]}
+				if load.Second > 0 && next >= load.Second {
+					c.kind = 1
+				}
 				next++
 				w.arrivals.Add(w.time(), c.left)
 				w.put(c)
@@ -368,11 +380,13 @@ func (w *world) put(c *chain) {
 	c.order = w.order
 	w.order++
 	heap.Push(&w.queue, c)
+	w.kinds[c.kind].queued++
 	w.sizes.Add(uint64(c.left * scale))
 }
 
 func (w *world) take() *chain {
 	c := heap.Pop(&w.queue).(*chain)
+	w.kinds[c.kind].queued--
 	w.sizes.Sub(uint64(c.left * scale))
 	return c
 }
@@ -390,7 +404,7 @@ func (w *world) fill() {
 }
 
 func (w *world) serve(m *machine) {
-	for w.queue.Len() > 0 && len(m.running) < Lanes {
+	for w.queue.Len() > 0 && len(m.running) < w.places {
 		c := w.take()
 		c.on, c.began = m, w.now
 		c.version++
@@ -405,6 +419,7 @@ func (w *world) finished(c *chain) {
 	c.on = nil
 	m.running = slices.DeleteFunc(m.running, func(x *chain) bool { return x == c })
 	w.open--
+	w.kinds[c.kind].add(w.now - c.began)
 	w.latencies = append(w.latencies, w.now-c.at)
 	if w.rule.Poll > 0 || w.queue.Len() > 0 { // a busy worker refills at once
 		w.serve(m)
@@ -455,7 +470,9 @@ func (w *world) end(m *machine) {
 	for _, c := range m.running {
 		c.on = nil
 		c.version++
-		c.left -= max(0, w.now-c.began-lostOnMove)
+		if !w.rule.Programs {
+			c.left -= max(0, w.now-c.began-lostOnMove)
+		}
 		w.result.Moved++
 		w.put(c)
 	}

@@ -51,6 +51,9 @@ func (w *world) plan(cfg ec2.Config, slots []ec2.Slot) {
 		}
 		in.Machines = append(in.Machines, x)
 	}
+	if w.rule.Programs {
+		w.asPrograms(&in)
+	}
 	d := ec2.Plan(now, cfg, &in)
 	w.want, w.since = d.Want, d.SurplusSince
 	launches := 0

@@ -146,7 +146,11 @@ func (p *program) fleetExplain(c *cli.Context) error {
 	f.Decisions = f.Decisions[:min(limit, len(f.Decisions))]
 	switch format(c) {
 	case formatJSON:
-		return p.printJSON(formatJSON, map[string]any{"decisions": append([]api.FleetDecision{}, f.Decisions...)})
+		out := map[string]any{"decisions": append([]api.FleetDecision{}, f.Decisions...)}
+		if f.Programs != nil {
+			out["programs"] = f.Programs
+		}
+		return p.printJSON(formatJSON, out)
 	case formatJSONL:
 		if f.Kind == "none" { // else nothing would be said at all
 			p.say("this node has no fleet")
@@ -163,11 +167,50 @@ func (p *program) fleetExplain(c *cli.Context) error {
 		fmt.Fprintln(p.stdout, "This node has no fleet.")
 	case len(f.Decisions) == 0:
 		fmt.Fprintln(p.stdout, "Nothing was decided so far.")
+	case f.Programs != nil:
+		if err := p.explainPrograms(f); err != nil {
+			return err
+		}
 	}
 	for _, d := range f.Decisions {
 		p.explain(d)
 	}
 	return nil
+}
+
+// explainPrograms prints the kinds that the fleet works for, and what they will cost.
+func (p *program) explainPrograms(f api.FleetStatus) error {
+	span := func(seconds float64) string { return roughly(time.Duration(min(seconds, 9e9) * float64(time.Second))) }
+	var rows [][]any
+	for _, k := range f.Programs.Kinds {
+		run := fmt.Sprintf("%.3g s", k.RunSeconds)
+		if k.RunSeconds >= 100 {
+			run = span(k.RunSeconds)
+		}
+		if !k.Measured {
+			run += " (a guess: none has ended)"
+		}
+		rows = append(rows, []any{k.Kind, jobs.Commas(k.Queued), jobs.Commas(k.Running), run})
+	}
+	if err := p.printTable([]string{"KIND", "QUEUED", "RUNNING", "A RUN"}, rows); err != nil {
+		return err
+	}
+	for _, k := range f.Programs.Kinds {
+		if k.Unfit > 0 {
+			fmt.Fprintf(p.stdout, "The fleet launches nothing for %s of kind %s: %s.\n", jobs.Plural(k.Unfit, "job"), k.Kind, k.Why)
+		}
+	}
+	cost := ""
+	if d := f.Programs.Dollars; d != nil {
+		cost = fmt.Sprintf(": about $%.4f on top of today's $%.4f", *d, f.SpentToday)
+	} else if f.Kind == node.FleetEC2 {
+		cost = "; --prices TYPE=DOLLARS at both nodes tells the cost"
+	}
+	if s := f.Programs.MachineSeconds; s > 0 {
+		fmt.Fprintf(p.stdout, "These programs take %s of machine time, with boots and idle time%s.\n", span(s), cost)
+	}
+	_, err := fmt.Fprintln(p.stdout)
+	return err
 }
 
 func (p *program) explain(d api.FleetDecision) {

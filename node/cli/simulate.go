@@ -57,6 +57,8 @@ func (p *program) simulateFleet(c *cli.Context) error {
 	}
 	loads := ec2sim.Workloads()
 	rows := ec2sim.Table(loads, rules, worker.CPUs())
+	runs := ec2sim.ProgramWorkloads(ec2sim.Cores)
+	ofRuns := ec2sim.Table(runs, []ec2sim.Rule{ec2sim.Programs(drain)}, worker.CPUs())
 	if f := format(c); f != formatTable {
 		type workload struct {
 			Name  string        `json:"name"`
@@ -68,9 +70,11 @@ func (p *program) simulateFleet(c *cli.Context) error {
 		for _, l := range loads {
 			list = append(list, workload{l.Name, len(l.At), l.Work(), l.Bound()})
 		}
-		return p.printJSON(f, map[string]any{"workloads": list, "rules": rows})
+		return p.printJSON(f, map[string]any{"workloads": list, "rules": rows, "programs": ofRuns[0]})
 	}
 	ec2sim.Print(p.stdout, loads, rows)
+	fmt.Fprintln(p.stdout)
+	ec2sim.Print(p.stdout, runs, ofRuns)
 	return nil
 }
 

@@ -47,6 +47,7 @@ func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 	if len(cfg.Types) == 0 {
 		cfg.Types = defaultTypes
 	}
+	cfg.Shapes = shapesOf(cfg.Types)
 	sums, err := c.Programs.hashes()
 	if err != nil {
 		return fail(err)

@@ -52,6 +52,7 @@ type Deps struct {
 	Keys                   *keys.Keys // nil: the pair is open
 	Programs               *Programs
 	Backlog                ec2.Backlog
+	Tasks                  Tasks
 	Store                  *store.Store
 	Pair                   *peersync.Engine
 	Now                    func() time.Time
@@ -160,7 +161,7 @@ func (m *Manager) try(ctx context.Context) (*ec2.Scheduler, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	parts.Backlog, parts.Members, parts.Log, parts.OnDecision = m.Backlog, m.members, m.Log, m.decided
+	parts.Backlog, parts.Members, parts.Log, parts.OnDecision = backlog{m.Backlog, m.Tasks}, m.members, m.Log, m.decided
 	s := ec2.New(cfg, parts)
 	switch b, err := os.ReadFile(m.file()); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -330,6 +331,14 @@ func fleetStatus(f ec2.Fleet) api.FleetStatus {
 		Kind: f.Kind, Leader: f.Leader, Min: f.Min, Max: f.Max, Want: f.Want, Have: f.Have, Paused: f.Paused, PauseAsked: f.ByOperator,
 		DrainSeconds: f.DrainTime.Seconds(), BootSeconds: f.Boot.Seconds(), SpentToday: f.Spent, SpentUnknown: f.Unpriced, Launched: f.Launched, Refused: f.Refused, SeenAt: api.Instant(f.SeenAt),
 		Instances: []api.Instance{},
+	}
+	if len(f.Kinds) > 0 {
+		st.Programs = &api.FleetPrograms{MachineSeconds: f.MachineSeconds, Dollars: price(f.Cost)}
+	}
+	for _, k := range f.Kinds {
+		st.Programs.Kinds = append(st.Programs.Kinds, api.FleetKind{
+			Kind: k.Kind, Queued: k.Queued, Running: k.Running, RunSeconds: k.Run.Seconds(), Measured: k.Measured, Unfit: k.Unfit, Why: k.Why,
+		})
 	}
 	sum, known := 0.0, true
 	paid, rate := 0.0, 0.0 // of workers with a known price and rate

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 
@@ -76,6 +77,9 @@ func newProcessCloud(cfg Config, deps *Deps) (*processCloud, error) {
 
 func (c *processCloud) Begin(context.Context) (ec2.Config, ec2.Deps, error) {
 	cfg, err := c.cfg.Plan(c.deps.Cluster)
+	if c.runsPrograms() {
+		cfg.Shapes = ec2.Shapes{Process: {Cores: 1, Arch: runtime.GOARCH}}
+	}
 	return cfg, ec2.Deps{Cloud: c.runs}, err
 }
 
@@ -88,8 +92,14 @@ func (c *processCloud) workerCommand(program string) []string {
 	if c.deps.Keys != nil {
 		argv = append(argv, "--ca", c.deps.CAFile)
 	}
+	if c.runsPrograms() {
+		argv = append(argv, "--registered")
+	}
 	return argv
 }
+
+// runsPrograms reports whether workers run registered programs: not where anybody may register one.
+func (c *processCloud) runsPrograms() bool { return c.deps.Keys != nil && c.deps.Keys.Tokens() }
 
 // workerEnv is the environment of a worker: without the settings of this node, and with
 // a token if workers need one. All users of the machine can read arguments, so it is

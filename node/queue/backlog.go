@@ -146,6 +146,16 @@ func (q *Queue) Orders(w jobs.Worker) jobs.Orders {
 	return t.Orders
 }
 
+// Barred reports whether the remote worker of that name drains or is quarantined.
+func (q *Queue) Barred(name string) bool {
+	w := jobs.Worker{Name: name, Instance: "any"} // both go by the name
+	quarantined := q.verifier.QuarantineReason(w) != ""
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	draining, _ := q.draining(&w)
+	return draining || quarantined
+}
+
 // draining reports whether the worker gets no more leases, and whether it was informed.
 // q.mu is held.
 func (q *Queue) draining(w *jobs.Worker) (draining, informed bool) {

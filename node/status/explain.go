@@ -23,6 +23,9 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 	}
 	e := api.Explanation{ID: id.String(), State: string(v.State()), Reasons: []string{}}
 	if v.Kind != "" {
+		if jobs.OwnerOf(ctx) != "" {
+			st.Fleet = redactFleet(st.Fleet)
+		}
 		return e, r.explainTask(ctx, &e, v, &st)
 	}
 	if v.Ended() {

@@ -168,3 +168,21 @@ func drainReason(s *api.Status, left float64) string {
 	}
 	return ""
 }
+
+// fleetReason says what the fleet does about a queued job of a registered program, "" if there
+// is nothing to say. With served, a worker that can do it is there.
+func fleetReason(s *api.Status, unfit string, served bool) string {
+	const start = "start 'workmanager worker --registered' with a worker's token on a machine that can run it."
+	f := &s.Fleet
+	switch {
+	case served && (noFleet(f) || unfit != ""):
+		return ""
+	case noFleet(f):
+		return "This node has no fleet: " + start
+	case unfit != "":
+		return "The fleet launches nothing for it: " + unfit + ". An operator can change the fleet's settings, or " + start
+	case served || booting(s) > 0:
+		return strings.TrimSpace(growingReason(s))
+	}
+	return noWorker(s)
+}

@@ -34,8 +34,25 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status) error {
 	if used, most, err := r.store.Contents(); err == nil {
 		st.Content = &api.ContentStatus{Bytes: used, MaxBytes: most}
 	}
-	st.Forecast = forecastKinds(st.Forecast, st.Kinds)
+	st.Forecast = forecastKinds(st.Forecast, st.Kinds, st)
+	st.Plain = forecastKinds(st.Plain, []api.KindStatus{allKinds(st.Kinds)}, st)
 	return nil
+}
+
+// allKinds sums up the kinds with open jobs as one without a name: a client does not learn
+// what others have submitted.
+func allKinds(kinds []api.KindStatus) (all api.KindStatus) {
+	known := true
+	for _, k := range kinds {
+		if k.Queued+k.Leased > 0 {
+			all.Queued, all.Leased, all.Workers = all.Queued+k.Queued, all.Leased+k.Leased, max(all.Workers, k.Workers)
+			all.LeftSecs, all.Program, known = max(all.LeftSecs, k.LeftSecs), cmp.Or(all.Program, k.Program), known && k.LeftSecs > 0
+		}
+	}
+	if !known {
+		all.LeftSecs = 0
+	}
+	return all
 }
 
 // maxKindsTold bounds the kinds of a forecast: the table of kinds has the others.
@@ -43,7 +60,7 @@ const maxKindsTold = 3
 
 // forecastKinds adds the open jobs of kinds to the forecast of the chains: those that
 // nobody works on first. If there are no chains, the first kind is the forecast.
-func forecastKinds(f api.Forecast, kinds []api.KindStatus) api.Forecast {
+func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.Forecast {
 	open := slices.DeleteFunc(slices.Clone(kinds), func(k api.KindStatus) bool { return k.Queued+k.Leased == 0 })
 	slices.SortStableFunc(open, func(a, b api.KindStatus) int {
 		return cmp.Or(jobs.CompareBool(unserved(&b), unserved(&a)), cmp.Compare(b.Queued+b.Leased, a.Queued+a.Leased))
@@ -62,6 +79,10 @@ func forecastKinds(f api.Forecast, kinds []api.KindStatus) api.Forecast {
 		f.State = api.ForecastDraining
 		if unserved(&open[0]) {
 			f.State = api.ForecastStalled
+			if n := booting(st); n > 0 && open[0].Program != "" {
+				f.State = api.ForecastStarting
+				told[0] = jobsOf(open[0].Queued, open[0].Kind) + " queued, " + jobs.Plural(n, "instance") + " starting" + readyIn(st)
+			}
 		}
 		f.Text, f.Reason, told = told[0], "", told[1:]
 		f.LeftSeconds = open[0].LeftSecs
@@ -75,16 +96,24 @@ func forecastKinds(f api.Forecast, kinds []api.KindStatus) api.Forecast {
 // unserved reports whether nobody works on the jobs of a kind.
 func unserved(k *api.KindStatus) bool { return k.Workers == 0 && k.Leased == 0 && k.Queued > 0 }
 
+// jobsOf counts jobs of a kind, or of any ("").
+func jobsOf(n int64, kind string) string {
+	if kind == "" {
+		return jobs.Plural(n, "job") + " of programs"
+	}
+	return jobs.Plural(n, "job") + " of kind " + kind
+}
+
 func kindText(k *api.KindStatus) string {
 	switch {
 	case unserved(k):
-		return fmt.Sprintf("%s of kind %s queued, and no worker asks for them", jobs.Plural(k.Queued, "job"), k.Kind)
+		return fmt.Sprintf("%s queued, and no worker asks for them", jobsOf(k.Queued, k.Kind))
 	case k.LeftSecs > 0:
-		return fmt.Sprintf("%s of kind %s done in about %s", jobs.Plural(k.Queued+k.Leased, "job"), k.Kind, formatEstimate(k.LeftSecs))
+		return fmt.Sprintf("%s done in about %s", jobsOf(k.Queued+k.Leased, k.Kind), formatEstimate(k.LeftSecs))
 	case k.Queued == 0:
-		return fmt.Sprintf("%s of kind %s running", jobs.Plural(k.Leased, "job"), k.Kind)
+		return fmt.Sprintf("%s running", jobsOf(k.Leased, k.Kind))
 	}
-	return fmt.Sprintf("%s of kind %s queued, %d running", jobs.Plural(k.Queued, "job"), k.Kind, k.Leased)
+	return fmt.Sprintf("%s queued, %d running", jobsOf(k.Queued, k.Kind), k.Leased)
 }
 
 // maxAhead bounds the jobs that are counted ahead of one.
@@ -173,6 +202,11 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 			if kind.RunSeconds > 0 && kind.Workers > 0 {
 				e.WaitSeconds = kind.RunSeconds * float64(ahead) / float64(kind.Workers)
 				addReason(e, "Each takes about %s, at %s.", formatEstimate(kind.RunSeconds), jobs.Plural(kind.Workers, "worker"))
+			}
+		}
+		if program != nil {
+			if why := fleetReason(st, r.cfg.Unfit(needs), len(offers) > 0 && lacking(offers, needs) == ""); why != "" {
+				addReason(e, "%s", why)
 			}
 		}
 	}

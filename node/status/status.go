@@ -36,6 +36,8 @@ type Config struct {
 	Pair          *peersync.Engine
 	Expiry        func() keys.Expiry                  // of the certificate; nil without one
 	Fleet         func(decisions int) api.FleetStatus // with its last decisions
+	// Unfit says why the fleet launches nothing for a job of a registered program, or "".
+	Unfit func(jobs.Needs) string
 	// Kinds returns how many jobs each kind has.
 	Kinds func(context.Context) ([]jobs.KindCount, error)
 	// Offers returns what those workers have that would get a job of a kind, if they can

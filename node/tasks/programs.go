@@ -144,6 +144,7 @@ func runOf(p *jobs.Program, action []byte) ([]byte, error) {
 
 // kindsFor returns the kinds from which a worker gets jobs now, nil for what it has asked for.
 // An enrolled one gets registered kinds only, and one that takes any job of its client none.
+// One that drains or is quarantined gets nothing.
 func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, error) {
 	enrolled := jobs.Enrolled(ctx)
 	all, err := t.Programs(ctx)
@@ -151,6 +152,9 @@ func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, err
 		return nil, err
 	}
 	kinds := []string{}
+	if enrolled && t.cfg.Queue.Barred(q.Worker) {
+		return kinds, nil
+	}
 	for _, k := range t.cfg.Store.Kinds() {
 		if k.Queued == 0 || q.Kind != "" && k.Kind != q.Kind {
 			continue

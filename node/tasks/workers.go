@@ -66,6 +66,17 @@ func (t *Tasks) Offers(j jobs.Job, registered bool) (all []jobs.Needs) {
 	return all
 }
 
+// Enrolled returns what the workers have that ask either node for registered programs, by name.
+func (t *Tasks) Enrolled() map[string]jobs.Needs {
+	out := map[string]jobs.Needs{}
+	for a, has := range t.allOffers() {
+		if a.kind == "" && a.owner == "" {
+			out[a.worker] = has
+		}
+	}
+	return out
+}
+
 // ownOffers returns what the workers have that ask at this node.
 func (t *Tasks) ownOffers() map[asker]jobs.Needs {
 	now, all := t.cfg.Now(), map[asker]jobs.Needs{}

@@ -451,6 +451,25 @@ type FleetStatus struct {
 	Refused        int64           `json:"refused"`                       // launches that the cloud rejected, since the start
 	SeenAt         *time.Time      `json:"seen_at,omitempty"`
 	Decisions      []FleetDecision `json:"decisions,omitempty"` // for operators, the newest first
+	Programs       *FleetPrograms  `json:"programs,omitempty"`  // for operators, while such jobs are open
+}
+
+// FleetPrograms is the open jobs of registered programs at the last decision.
+type FleetPrograms struct {
+	Kinds          []FleetKind `json:"kinds"`
+	MachineSeconds float64     `json:"machine_seconds"` // still to be paid, with boots and idle time
+	Dollars        *float64    `json:"dollars"`         // for those; null unknown
+}
+
+// FleetKind is the open jobs of one kind.
+type FleetKind struct {
+	Kind       string  `json:"kind"`
+	Queued     int64   `json:"queued"`
+	Running    int64   `json:"running"`
+	RunSeconds float64 `json:"run_seconds"`     // that a queued job counts
+	Measured   bool    `json:"measured"`        // a run has ended
+	Unfit      int64   `json:"unfit,omitempty"` // queued jobs for which nothing is launched
+	Why        string  `json:"why,omitempty"`   // not
 }
 
 // Instance is one machine of the fleet.

@@ -7,7 +7,7 @@ const PausedForNow = "it cannot for now, and tries again by itself"
 // Totals returns the fleet for a client: the number of instances, their cost and what
 // limits the fleet, without the instances, the decisions and messages of the cloud.
 func (f FleetStatus) Totals() FleetStatus {
-	f.Instances, f.Decisions = []Instance{}, nil
+	f.Instances, f.Decisions, f.Programs = []Instance{}, nil, nil
 	if f.Paused != "" && !f.PauseAsked {
 		f.Paused = PausedForNow
 	}

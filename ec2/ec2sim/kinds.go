@@ -1,0 +1,72 @@
+package ec2sim
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"workmanager/ec2"
+	"workmanager/jobs"
+)
+
+// Programs is Recommended where each job is a run of a registered program.
+// Plan is told nothing of how long a job takes, jobs start in their order, and none can move.
+// Workers are billed until each has ended, and not for a fixed tail.
+func Programs(drain time.Duration) Rule {
+	r := Recommended(drain)
+	r.Name, r.ByCost, r.Programs = "Plan, kinds of unknown length", false, true
+	return r
+}
+
+// Cores are those of the instances that have Lanes lanes, and cost Price.
+const Cores = 2
+
+// ProgramWorkloads returns the Workloads as runs of programs, on workers of so many cores. A
+// core does one at a time, so only every n-th job is kept, which is as much work for a worker.
+func ProgramWorkloads(cores int) (all []Workload) {
+	n := Lanes / cores
+	for _, w := range Workloads() {
+		x := Workload{Name: strings.Replace(w.Name, "chain", "long run", 1), Second: w.Second / n, Cores: cores}
+		for i := 0; i < len(w.At); i += n {
+			x.At, x.Cost = append(x.At, w.At[i]), append(x.Cost, w.Cost[i])
+		}
+		all = append(all, x)
+	}
+	return all
+}
+
+// runs is what a node knows of a kind.
+type runs struct {
+	queued, ended int64
+	recent        int
+	seconds       float64 // of the recent runs
+}
+
+// add counts a run as a store does.
+func (r *runs) add(seconds float64) {
+	if r.recent >= 100 {
+		r.recent, r.seconds = r.recent/2, r.seconds/2
+	}
+	r.ended, r.recent, r.seconds = r.ended+1, r.recent+1, r.seconds+seconds
+}
+
+// asPrograms replaces the chains of an input by programs.
+func (w *world) asPrograms(in *ec2.Input) {
+	in.Jobs, in.Queued, in.Capped, in.Rate, in.Shapes = 0, 0, 0, 0, ec2.Shapes{"sim": {Cores: w.places}}
+	backlog := make([]jobs.ProgramBacklog, len(w.kinds))
+	for i, k := range w.kinds {
+		b := &backlog[i]
+		*b = jobs.ProgramBacklog{Kind: strconv.Itoa(i), Run: jobs.DefaultExpect, Ended: k.ended, Queued: []jobs.QueuedJobs{{Count: k.queued}}}
+		if b.Measured = k.recent > 0; b.Measured {
+			b.Run = time.Duration(k.seconds / float64(k.recent) * 1e9)
+		}
+	}
+	for i, m := range w.alive {
+		x := &in.Machines[i]
+		for _, c := range m.running {
+			x.Worker.Leases, x.Worker.Remaining = 0, 0
+			backlog[c.kind].Running = append(backlog[c.kind].Running, jobs.RunningJob{Worker: x.ID, Since: instant(c.began)})
+		}
+	}
+	in.Programs = w.intake.Programs(w.time(), backlog)
+}
