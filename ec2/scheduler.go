@@ -246,7 +246,8 @@ func (s *Scheduler) Step(ctx context.Context, now time.Time) error {
 	s.runners.backlog = s.runners.intake.Programs(now, demand.Programs)
 	s.localWorkers = demand.Workers // also on a follower, which shares them with the leader
 	since := now.Sub(s.view.listedAt)
-	look := leads || since >= s.cfg.Scaled(followInterval) || s.view.refreshSoon && since >= s.cfg.interval()
+	programs := len(s.runners.backlog)+len(s.last.Kinds) > 0 // a follower tells their cost too
+	look := leads || since >= s.cfg.Scaled(followInterval) || (s.view.refreshSoon || programs) && since >= s.cfg.interval()
 	theirs := s.peer.orders
 	s.mu.Unlock()
 	if !leads {
