@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/store"
 	"workmanager/node/queue"
@@ -17,7 +18,8 @@ import (
 // fixture is Tasks of a store, with a clock of its own.
 type fixture struct {
 	*tasks.Tasks
-	t *testing.T
+	t     *testing.T
+	queue *queue.Queue
 
 	mu  sync.Mutex // guards now
 	now time.Time
@@ -53,6 +55,7 @@ func start(t *testing.T) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
+	f.queue = q
 	f.Tasks = tasks.New(tasks.Config{Store: s, Queue: q, Max: 1 << 20, Now: f.clock})
 	return f
 }
@@ -126,5 +129,37 @@ func TestOffers(t *testing.T) {
 	}
 	if f.pass(10 * time.Minute); offers(j) != 0 {
 		t.Error("a worker counts of which nothing was heard for 10 minutes")
+	}
+}
+
+// TestBacklog has the jobs that enrolled workers get, and those that drain or are quarantined
+// get none.
+func TestBacklog(t *testing.T) {
+	f, ctx := start(t), t.Context()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, _, err := f.AddProgram(ctx, jobs.Program{ID: jobs.ID{9}, Name: "k", Command: []string{"cat"}, Needs: jobs.Needs{Cores: 2}, Expect: time.Hour}, nil)
+	must(err)
+	for id, kind := range []string{"k", "k", "k", "not-registered"} {
+		f.submit(byte(id+1), "anna", kind)
+	}
+	_, err = f.Submit(ctx, []jobs.Order{{ID: jobs.ID{8}, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Arch: jobs.NoArch}}}, jobs.AckDefault)
+	must(err)
+	must(f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
+	must(f.queue.OrderQuarantine(ctx, "add", "i-wrong", "ops", "a test"))
+	for name, want := range map[string]bool{"i-drains": false, "i-wrong": false, "i-good": true} {
+		if l, err := f.Lease(jobs.WithEnrolled(ctx), jobs.LeaseQuery{Worker: name, TTL: time.Hour}); err != nil || (l != nil) != want {
+			t.Errorf("%s gets %v (%v)", name, l, err)
+		}
+	}
+	all, err := f.Backlog(ctx)
+	must(err)
+	if len(all) != 1 || all[0].Run != time.Hour || len(all[0].Running) != 1 || all[0].Running[0].Worker != "i-good" ||
+		len(all[0].Queued) != 1 || all[0].Queued[0] != (jobs.QueuedJobs{Needs: jobs.Needs{Cores: 2}, Count: 2}) {
+		t.Errorf("the backlog is %+v", all)
 	}
 }

@@ -1,0 +1,158 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
+)
+
+// as returns a command line at node b with the token of a role.
+func (p *ec2Pair) as(role string, args ...string) []string {
+	return append([]string{"env", "HOME=" + p.t.TempDir(), "WORKMANAGER_NODE=https://" + p.b.addr, "WORKMANAGER_CA=" + filepath.Join(p.keys, "ca.crt"),
+		"WORKMANAGER_TOKEN=" + p.made.Tokens[role], binary}, args...)
+}
+
+// tells repeats a command until it prints a text, and returns all that it printed.
+func (p *ec2Pair) tells(role, want string, args ...string) (out string) {
+	p.t.Helper()
+	poll(p.t, 2*time.Minute, fmt.Sprintf("%q says %q", args, want), func() string {
+		c := launch(p.t, args[0], p.as(role, args...)...)
+		if c.wait(time.Minute); c.code != 0 {
+			p.t.Fatalf("%q: exit code %d: %s", args, c.code, c.log.String())
+		}
+		if out = c.out.String(); !strings.Contains(out, want) {
+			pause(time.Second / 4)
+			return "it says: " + out
+		}
+		return ""
+	})
+	return out
+}
+
+// shout registers a script that takes so many seconds, and lets a client run it over files.
+// The function waits for the end, and checks every output.
+func (p *ec2Pair) shout(files int, seconds string) (done func()) {
+	p.t.Helper()
+	dir := p.t.TempDir()
+	write := func(name, text string) string {
+		name = filepath.Join(dir, name)
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			p.t.Fatal(err)
+		}
+		return name
+	}
+	p.tells("operator", "shout@1", "program", "add", "shout", write("shout.sh", "#!/bin/sh\nsleep "+seconds+"\nexec tr a-z A-Z\n"))
+	args, want := []string{"run"}, ""
+	for i := range files {
+		args, want = append(args, write(fmt.Sprint(i, ".txt"), fmt.Sprintln("file", i))), want+fmt.Sprintln("FILE", i)
+	}
+	run := launch(p.t, "run", p.as("client", append(args, "--", "shout")...)...)
+	return func() {
+		p.t.Helper()
+		if run.wait(5 * time.Minute); run.code != 0 || run.out.String() != want {
+			p.t.Fatalf("run: exit code %d, %s\n%s", run.code, run.log.String(), tail(run.out.String(), 500))
+		}
+	}
+}
+
+// TestFleet_programs: processes come for a client's jobs of a registered program, and for each
+// job that waits it is said why.
+func TestFleet_programs(t *testing.T) {
+	t.Parallel()
+	needSandbox(t)
+	keys, addr := filepath.Join(t.TempDir(), "keys"), freeAddr(t)
+	p := &ec2Pair{closedPair: &closedPair{t: t, keys: keys, made: initKeys(t, keys), b: &node{addr: addr, http: secure(t, keys)}}} // one node, which leads at once
+	p.b.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(),
+		"--fleet", "process", "--max-workers", "1")
+	defer p.b.stop() // which ends its workers
+	poll(t, upTimeout, "the node serves", func() string { return p.b.answers("", "GET", "/readyz", 200) })
+	submit := func(query string) string {
+		r, err := p.b.tlsAsk("PUT", "/enqueue?kind=shout"+query, "x", p.made.Tokens["client"])
+		if err != nil {
+			t.Fatal(err)
+		}
+		var w api.WorkID
+		decode(t, r, &w)
+		return w.ID
+	}
+	p.tells("operator", "", "fleet", "pause")
+	done := p.shout(5, "0")
+	p.tells("client", "workmanager fleet resume", "job", "explain", submit(""))
+	large := submit("&cores=3")
+	p.tells("client", "no type fits: 3 cores", "job", "explain", large)
+	if st := p.tells("client", "7 jobs of programs queued", "status", "-o", "json"); strings.Contains(st, "shout") {
+		t.Errorf("a client's status names a kind: %s", st)
+	}
+	t.Log(p.tells("operator", "launches nothing for 1 job of kind shout", "fleet", "explain", "-o", "table", "--limit", "1"))
+	p.tells("operator", "", "fleet", "resume")
+	done()
+	p.tells("operator", "", "program", "rm", "shout")
+	p.tells("client", "no worker offers shout", "job", "explain", large)
+}
+
+// TestFleet_programs_bill: instances come for 500 files and go. How near the forecast is to the
+// bill depends on the load of this machine: TestPrograms_bill in ec2 holds it in virtual time.
+func TestFleet_programs_bill(t *testing.T) {
+	tier.Long(t)
+	needSandbox(t)
+	const price = 0.10264
+	p, fake := newEC2Pair(t, nil, "--max-workers", "4", "--prices", fmt.Sprint("c7a.large=", price))
+	done := p.shout(500, "0.5")
+	var said, bill float64
+	poll(t, 3*time.Minute, "runs have ended, and the cost is said", func() string {
+		f := p.fleet(p.a)
+		if f.Programs == nil || f.Programs.Dollars == nil || !f.Programs.Kinds[0].Measured {
+			return fmt.Sprintf("%+v", f)
+		}
+		said = f.SpentToday + *f.Programs.Dollars
+		return ""
+	})
+	t.Log(p.tells("operator", "on top of today's", "fleet", "explain", "-o", "table", "--limit", "1"))
+	done()
+	p.left()
+	for _, i := range fake.All() {
+		bill += price * i.EndedAt.Sub(i.LaunchedAt).Hours()
+	}
+	t.Logf("%d instances: $%.5f said, $%.5f billed, %.2f of it", len(fake.All()), said, bill, bill/said)
+}
+
+// TestFleet_programs_faults: of the instances for 1,000 programs one dies, one hangs and one is
+// taken back. Every output is right, and nothing is left.
+func TestFleet_programs_faults(t *testing.T) {
+	tier.Long(t)
+	needSandbox(t)
+	p, fake := newEC2Pair(t, nil, "--max-workers", "5", "--max-launches-per-hour", "100")
+	done := p.shout(1000, "0.1")
+	killed := p.busy()
+	killed.kill()
+	hung := p.busy(killed)
+	if err := syscall.Kill(-int(hung.pgid.Load()), syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	taken := p.busy(killed, hung)
+	taken.interrupt()
+	done()
+	p.left()
+	if log := taken.read("log"); !strings.Contains(log, "Spot notice") {
+		t.Errorf("the instance that was taken back says:\n%s", tail(log, 4000))
+	}
+	if !p.said(hung, "it has said nothing") && !p.said(hung, "still runs") {
+		t.Errorf("none was terminated for hanging: %+v", p.fleet(p.a))
+	}
+	t.Logf("%d instances came and went", len(fake.All()))
+}
+
+func needSandbox(t *testing.T) {
+	t.Helper()
+	if out, err := exec.Command("unshare", "-Urpnmf", "--mount-proc", "true").CombinedOutput(); err != nil {
+		skip(t, "namespaces are not allowed here: %v: %s", err, out)
+	}
+}
