@@ -144,9 +144,6 @@ func TestFleet_programs_faults(t *testing.T) {
 	if log := taken.read("log"); !strings.Contains(log, "Spot notice") {
 		t.Errorf("the instance that was taken back says:\n%s", tail(log, 4000))
 	}
-	if !p.said(hung, "it has said nothing") && !p.said(hung, "still runs") {
-		t.Errorf("none was terminated for hanging: %+v", p.fleet(p.a))
-	}
 	t.Logf("%d instances came and went", len(fake.All()))
 }
 

@@ -198,7 +198,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		case ahead == 0:
 			e.Text = "It is next: it waits for a worker to ask for a job of kind " + v.Kind + "."
 		default:
-			e.Text = fmt.Sprintf("It waits its turn: %s of kind %s ahead of it.", jobsAre(ahead), v.Kind)
+			e.Text = fmt.Sprintf("It waits its turn: %s ahead of it.", jobsOf(n, v.Kind))
 			if kind.RunSeconds > 0 && kind.Workers > 0 {
 				e.WaitSeconds = kind.RunSeconds * float64(ahead) / float64(kind.Workers)
 				addReason(e, "Each takes about %s, at %s.", formatEstimate(kind.RunSeconds), jobs.Plural(kind.Workers, "worker"))
