@@ -10,6 +10,7 @@ import (
 // sizes of its contents. It is never changed, so rows share it.
 type Brief struct {
 	Name    string
+	Tags    Tags
 	Retries int
 	Needs   Needs
 	Action  []byte // canonical JSON; v1 is its SHA-512
@@ -26,7 +27,7 @@ type Brief struct {
 
 // NewBrief returns the brief of an order.
 func NewBrief(o *Order, action []byte) *Brief {
-	b := &Brief{Name: o.Name, Retries: o.Retries, Needs: o.Needs, Action: action}
+	b := &Brief{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Action: action}
 	if o.Input != nil {
 		b.Input = o.Input.Content().Size
 	}
@@ -180,7 +181,8 @@ func cmpBriefs(a, b *Brief) int {
 		run = 0
 	}
 	return cmp.Or(run, strings.Compare(a.Name, b.Name), cmp.Compare(a.Retries, b.Retries), cmp.Compare(a.Needs.Cores, b.Needs.Cores),
-		cmp.Compare(a.Needs.Memory, b.Needs.Memory), cmp.Compare(a.Needs.Timeout, b.Needs.Timeout), strings.Compare(a.Needs.Arch, b.Needs.Arch), cmp.Compare(a.Input, b.Input))
+		cmp.Compare(a.Needs.Memory, b.Needs.Memory), cmp.Compare(a.Needs.Timeout, b.Needs.Timeout), strings.Compare(a.Needs.Arch, b.Needs.Arch), cmp.Compare(a.Input, b.Input),
+		strings.Compare(a.Tags.Run, b.Tags.Run), strings.Compare(a.Tags.Label, b.Tags.Label), strings.Compare(a.Tags.Output, b.Tags.Output))
 }
 
 // equal reports whether two briefs, nil for none, are the same.

@@ -191,10 +191,11 @@ const maxETA = 290 * 365 * 24 * time.Hour
 
 // ListQuery asks for a page of jobs.
 type ListQuery struct {
-	Owner string // whose jobs, "" for all
-	State State  // "" is any
-	Limit int    // 1..Limits.ListJobs
-	After string // the cursor of the page before, "" for the first
+	Owner  string  // whose jobs, "" for all
+	State  State   // "" is any
+	Limit  int     // 1..Limits.ListJobs
+	After  string  // the cursor of the page before, "" for the first
+	Filter *Filter // nil: all, in the order of their state
 }
 
 // List is a page of jobs. Cursor continues after it; More reports whether there

@@ -36,5 +36,5 @@ func ViewOf(ctx context.Context) string {
 // Sees reports whether ctx may learn that the job exists.
 func Sees(ctx context.Context, j Job) bool {
 	v := ViewOf(ctx)
-	return (v == "" || v == j.Owner) && j.Kind != ProgramKind
+	return (v == "" || v == j.Owner) && !Reserved(j.Kind)
 }

@@ -56,14 +56,14 @@ func (t *Task) runState(now time.Time) RunState {
 
 // Brief returns what travels of a task, which has its action. See Brief.Read.
 func (t *Task) Brief(now time.Time) *Brief {
-	return &Brief{Name: t.Name, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Input: t.Input.Size,
+	return &Brief{Name: t.Name, Tags: t.Tags, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Input: t.Input.Size,
 		Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
 }
 
 // Follow returns the task as a row has it that came from the peer, or was merged with one.
 func (t Task) Follow(row *Row, now time.Time) Task {
 	b, j := row.Brief, &row.Job
-	t.Name, t.Retries, t.Needs, t.Action, t.Expired = b.Name, b.Retries, b.Needs, b.Action, j.Expired
+	t.Name, t.Tags, t.Retries, t.Needs, t.Action, t.Expired = b.Name, b.Tags, b.Retries, b.Needs, b.Action, j.Expired
 	t.Input, t.Output, t.OutputType = EmptyContent, EmptyContent, b.OutputType
 	if b.Input > 0 && len(b.needs) > 0 {
 		t.Input = b.needs[0]

@@ -154,6 +154,7 @@ type Order struct {
 	ID       ID
 	Owner    string
 	Name     string
+	Tags     Tags
 	Priority int
 	Retries  int // how often a failure is tried again
 	Needs    Needs
@@ -179,7 +180,7 @@ func (o *Order) Job() (Job, []byte, error) {
 		a.Files = append(a.Files, ActionFile{Path: f.Path, Sum: c.Sum.String(), Size: c.Size, Executable: f.Executable})
 	}
 	slices.SortFunc(a.Files, func(a, b ActionFile) int { return strings.Compare(a.Path, b.Path) })
-	for _, err := range []error{CheckKind("body", a.Kind), CheckName("body", o.Name), a.checkFiles()} {
+	for _, err := range []error{CheckKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), a.checkFiles()} {
 		if err != nil {
 			return Job{}, nil, err
 		}
@@ -202,6 +203,7 @@ func (o *Order) Job() (Job, []byte, error) {
 // Task is what a job of a kind has besides its row.
 type Task struct {
 	Name       string  `json:"name,omitempty"`
+	Tags       Tags    `json:"tags,omitzero"`
 	Input      Content `json:"-"`
 	Output     Content `json:"-"`
 	OutputType string  `json:"type,omitempty"`     // media type of the output, as its worker says

@@ -20,6 +20,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/receipt"
 	"workmanager/jobs/store"
+	"workmanager/node/browse"
 	"workmanager/node/fleet"
 	"workmanager/node/keys"
 	"workmanager/node/queue"
@@ -56,6 +57,7 @@ type Node struct {
 	store    *store.Store
 	queue    *queue.Queue
 	tasks    *tasks.Tasks
+	browser  *browse.Browser
 	pair     *peersync.Engine
 	fleet    *fleet.Manager // nil without a fleet
 	api      *web.Server
@@ -164,8 +166,9 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		statusConfig.Expiry = n.keys.Expiry
 	}
 	n.status = status.New(statusConfig)
+	n.browser = browse.New(browse.Config{Store: st, Queue: n.queue, Tasks: n.tasks, CorePrice: n.fleet.CorePrice})
 	apiConfig := web.Config{
-		Queue: n.queue, Reader: n.queue, Leaser: n.queue, Tasks: n.tasks, Registry: n.tasks,
+		Queue: n.queue, Reader: n.queue, Leaser: n.queue, Tasks: n.tasks, Registry: n.tasks, Browser: n.browser,
 		Status: n.status, Insight: n.status, Alive: n.checkAlive, Quarantine: n.queue,
 		Sign: func(j jobs.Job) (receipt.Signed, error) {
 			r, err := receipt.Of(j, cfg.Name)

@@ -69,6 +69,7 @@ func (n *Node) Run(ctx context.Context) error {
 	queueLoop := start(func() error { return n.queue.Run(work) })
 	retention := start(func() error { return n.queue.Retain(work) })
 	taskLoop := start(func() error { return n.tasks.Run(work) })
+	actions := start(func() error { return n.browser.Run(work) })
 	localWorker := start(func() error { return n.compute(work) })
 	pair := start(func() error { return n.pair.Run(work) })
 	rebalancing := start(func() error { return n.queue.Rebalance(work) })
@@ -111,7 +112,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.tasks.Stop()
 	n.pair.Stop()
 	stopWork()
-	for _, p := range []*service{scheduler, localWorker, verifying, queueLoop, taskLoop, retention, rebalancing, keyReload, history, notifier, profiles, pair} {
+	for _, p := range []*service{scheduler, actions, localWorker, verifying, queueLoop, taskLoop, retention, rebalancing, keyReload, history, notifier, profiles, pair} {
 		if !p.wait(drainTimeout) {
 			fail(errors.New("a part did not stop in time"))
 		}

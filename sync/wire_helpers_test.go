@@ -153,7 +153,7 @@ func randomRow(rng *rand.Rand) jobs.Row {
 	}
 	r := jobs.Row{Job: j, LSeq: jobs.LSeq(rng.Int64N(math.MaxInt64))}
 	for range max(0, rng.IntN(6)-3) {
-		r.Ext = binary.AppendUvarint(r.Ext, rowSmall+1+rng.Uint64N(1<<rng.UintN(60)))
+		r.Ext = binary.AppendUvarint(r.Ext, rowTags+1+rng.Uint64N(1<<rng.UintN(60)))
 		n := rng.IntN(300)
 		r.Ext = binary.AppendUvarint(r.Ext, uint64(n))
 		for range n {

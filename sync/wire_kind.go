@@ -30,6 +30,7 @@ const (
 	rowRun // JSON, see jobs.RunState
 	rowStderr
 	rowSmall // contents, each after its length
+	rowTags  // JSON, see jobs.Tags
 )
 
 const (
@@ -75,7 +76,11 @@ func appendKind(b []byte, r *jobs.Row) []byte {
 	for _, c := range r.Small {
 		small = append(binary.AppendUvarint(small, uint64(len(c))), c...)
 	}
-	return appendBytes(b, rowSmall, small)
+	b = appendBytes(b, rowSmall, small)
+	if w.Tags != (jobs.Tags{}) {
+		b = appendBytes(b, rowTags, encodeBody(w.Tags))
+	}
+	return b
 }
 
 // readSmall reads the contents that came with a row.
@@ -141,6 +146,8 @@ func readKind(r *jobs.Row, key uint64, val []byte) (err error) {
 			return fmt.Errorf("has %d bytes, at most %d", len(val), jobs.MaxStderrBytes)
 		}
 		b.Stderr = append([]byte(nil), val...)
+	case rowTags:
+		err = json.Unmarshal(val, &b.Tags)
 	case rowSmall:
 		r.Small, err = readSmall(val)
 	}

@@ -70,7 +70,7 @@ var rowNames = []string{
 	rowRetries: "retries",
 	rowKind:    "kind", rowMark: "mark", rowAction: "action", rowName: "name", rowTries: "tries", rowCores: "cores", rowMemory: "memory",
 	rowTimeout: "timeout", rowArch: "arch", rowInput: "input", rowOutput: "output", rowOutputType: "output_type",
-	rowRun: "run", rowStderr: "stderr", rowSmall: "small",
+	rowRun: "run", rowStderr: "stderr", rowSmall: "small", rowTags: "tags",
 }
 
 // appendRow appends the frame of r.
@@ -232,7 +232,7 @@ func (d *rowDecoder) decode(payload []byte) (jobs.Row, error) {
 			}
 			restarted.Done = binary.LittleEndian.Uint64(val)
 			copy(restarted.Value[:], val[8:])
-		case rowKind, rowMark, rowAction, rowName, rowTries, rowCores, rowMemory, rowTimeout, rowArch, rowInput, rowOutput, rowOutputType, rowRun, rowStderr, rowSmall:
+		case rowKind, rowMark, rowAction, rowName, rowTries, rowCores, rowMemory, rowTimeout, rowArch, rowInput, rowOutput, rowOutputType, rowRun, rowStderr, rowSmall, rowTags:
 			err = readKind(&r, key, val)
 		default:
 			if len(r.Ext)+len(raw) > maxExt {

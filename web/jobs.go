@@ -16,6 +16,7 @@ const defaultPage = 100
 type jobRequest struct {
 	id         jobs.ID
 	wait       time.Duration
+	details    bool
 	replicated bool // wait for the copy, not for the end
 }
 
@@ -28,6 +29,7 @@ func (q *jobRequest) read(p *params) (err error) {
 	} else {
 		q.wait = p.wait()
 	}
+	q.details = p.flag("details")
 	q.id, err = p.id()
 	return err
 }
@@ -35,6 +37,15 @@ func (q *jobRequest) read(p *params) (err error) {
 // getJob answers GET /v1/jobs/{id}, with a wait when the job has ended, or is on
 // both disks, or the wait is over. A node that stops answers at once, with the job as it is.
 func (s *Server) getJob(ctx context.Context, req jobRequest) (api.Job, error) {
+	v, err := s.awaitJob(ctx, req)
+	j := wire.JobOf(v)
+	if err == nil && req.details && s.cfg.Browser != nil {
+		j.JobDetails, err = s.cfg.Browser.Details(ctx, &v)
+	}
+	return j, err
+}
+
+func (s *Server) awaitJob(ctx context.Context, req jobRequest) (jobs.View, error) {
 	if req.wait > 0 && !s.stopping() {
 		ask := s.cfg.Reader.Job
 		if req.replicated {
@@ -42,33 +53,38 @@ func (s *Server) getJob(ctx context.Context, req jobRequest) (api.Job, error) {
 		}
 		v, err := longPoll(ctx, s, func(ctx context.Context) (jobs.View, error) { return ask(ctx, req.id, req.wait) })
 		if err == nil || !s.stopping() {
-			return wire.JobOf(v), err
+			return v, err
 		}
 	}
-	v, err := s.cfg.Reader.Job(ctx, req.id, 0)
-	if err != nil {
-		return api.Job{}, err
-	}
-	return wire.JobOf(v), nil
+	return s.cfg.Reader.Job(ctx, req.id, 0)
 }
 
 // listRequest asks for a page of jobs.
 type listRequest struct {
-	State string `json:"state" validate:"omitempty,oneof=queued leased completed failed cancelled"`
-	limit int
-	after string
+	State  string `json:"state" validate:"omitempty,oneof=queued leased completed failed cancelled"`
+	limit  int
+	after  string
+	filter *jobs.Filter
 }
 
 func (q *listRequest) read(p *params) error {
 	q.State, _ = p.get("state")
 	q.limit = p.number("limit", min(defaultPage, p.limits.ListJobs), 1, p.limits.ListJobs)
 	q.after, _ = p.get("after")
+	f, given := p.filter()
+	order, _ := p.get("order")
+	if order != "" && order != "newest" && order != "oldest" {
+		p.wrong.add(jobs.Invalid("query", "order", "value_error.const", "value is not newest or oldest: %q", jobs.Clip(order)))
+	}
+	if f.Newest = order == "newest"; given || order != "" {
+		q.filter = &f
+	}
 	return nil
 }
 
 // listJobs answers GET /v1/jobs.
 func (s *Server) listJobs(ctx context.Context, req listRequest) (api.JobList, error) {
-	page, err := s.cfg.Reader.Jobs(ctx, jobs.ListQuery{State: jobs.State(req.State), Limit: req.limit, After: req.after})
+	page, err := s.cfg.Reader.Jobs(ctx, jobs.ListQuery{State: jobs.State(req.State), Limit: req.limit, After: req.after, Filter: req.filter})
 	if err != nil {
 		return api.JobList{}, err
 	}
@@ -76,5 +92,10 @@ func (s *Server) listJobs(ctx context.Context, req listRequest) (api.JobList, er
 	for i, v := range page.Jobs {
 		list.Jobs[i] = wire.JobOf(v)
 	}
-	return list, nil
+	if req.filter == nil || req.after != "" || s.cfg.Browser == nil {
+		return list, nil
+	}
+	totals, err := s.cfg.Browser.Totals(ctx, *req.filter)
+	list.Totals = (*api.Totals)(&totals)
+	return list, err
 }

@@ -324,7 +324,22 @@ paths:
         none, while there are more. Queued jobs are listed node by node, in the order in which
         they will be leased. `apart` is set while the other node does not answer: jobs submitted
         there may be missing, and jobs leased there are listed as queued.
+
+        With a filter or an `order` jobs are listed by age, and the first page has `totals` of all
+        states. Completed jobs may come in the order of their ends, and leased ones by ID. Names,
+        times and the chains of one client are counted up to 10,000 a state, a search lists as many,
+        and errors of chains are looked for among the newest 2,000 failed jobs: then `at_least` is set.
       parameters:
+        - $ref: '#/components/parameters/ByKind'
+        - $ref: '#/components/parameters/ByRun'
+        - $ref: '#/components/parameters/ByLabel'
+        - $ref: '#/components/parameters/ByOwner'
+        - $ref: '#/components/parameters/ByError'
+        - $ref: '#/components/parameters/ByErrorKey'
+        - {name: name, in: query, description: 'Only jobs of this name.', schema: {type: string, maxLength: 1024}}
+        - {name: q, in: query, description: 'The beginning of a name, or 4 and more digits of an ID.', schema: {type: string, maxLength: 1024}}
+        - {name: since, in: query, description: 'Only jobs that came in since: RFC 3339, a day, or a duration such as `2h` or `7d`.', schema: {type: string, maxLength: 1024}}
+        - {name: order, in: query, description: 'Which come first.', schema: {type: string, enum: [oldest, newest]}}
         - name: state
           in: query
           description: Only jobs in this state.
@@ -419,6 +434,7 @@ paths:
         The answer is 503, not 404, for a job that this node does not have while the other node
         is unreachable.
       parameters:
+        - {name: details, in: query, description: 'Adds `command`, `env`, `files`, `input`, `output`, `stderr_tail`, `error_key` and `cost`.', schema: {type: boolean}}
         - name: wait
           in: query
           description: >-
@@ -1489,6 +1505,186 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/runs:
+    get:
+      tags: [jobs]
+      operationId: listRuns
+      summary: The jobs of each command.
+      description: |
+        Runs that go on come first, then the latest. A client gets its own.
+      parameters:
+        - $ref: '#/components/parameters/ByKind'
+        - $ref: '#/components/parameters/ByRun'
+        - $ref: '#/components/parameters/ByLabel'
+        - $ref: '#/components/parameters/ByOwner'
+        - $ref: '#/components/parameters/ByError'
+        - $ref: '#/components/parameters/ByErrorKey'
+        - {name: limit, in: query, description: 'At most so many.', schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
+      responses:
+        '200':
+          description: As it is now.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/RunList'}
+              example: {runs: [{run: episode-12~k3f9, name: episode-12, owner: mara, kinds: [ffmpeg], totals: {queued: 14, leased: 4, completed: 21, failed: 1, cancelled: 0}, output_bytes: 88080384, started_at: '2026-11-26T12:00:00Z', left_seconds: 28}], more: false, owners: [{owner: mara, totals: {queued: 14, leased: 4, completed: 21, failed: 1, cancelled: 0}}]}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/failures:
+    get:
+      tags: [jobs]
+      operationId: listFailures
+      summary: Failed jobs by their errors.
+      description: |
+        Workers and verdict are of the latest 50 jobs of each. Beyond 100 errors of one run the rest are `other errors`.
+      parameters:
+        - $ref: '#/components/parameters/ByKind'
+        - $ref: '#/components/parameters/ByRun'
+        - $ref: '#/components/parameters/ByLabel'
+        - $ref: '#/components/parameters/ByOwner'
+        - $ref: '#/components/parameters/ByError'
+        - $ref: '#/components/parameters/ByErrorKey'
+        - {name: limit, in: query, description: 'At most so many.', schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
+      responses:
+        '200':
+          description: As it is now.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/FailureList'}
+              example: {failures: [{error_key: 'exit 1: No space left on device', jobs: 7, kinds: [ffmpeg], workers: [i-0c3d9e21], first_at: '2026-11-26T12:00:00Z', last_at: '2026-11-26T12:00:00Z', verdict: machine}], more: false}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/kinds:
+    get:
+      tags: [jobs]
+      operationId: listKinds
+      summary: Jobs by their kinds.
+      description: |
+        With who offers each, and the run times of its latest 50 jobs. A client gets its own, without costs.
+      parameters:
+        - $ref: '#/components/parameters/ByKind'
+        - $ref: '#/components/parameters/ByRun'
+        - $ref: '#/components/parameters/ByLabel'
+        - $ref: '#/components/parameters/ByOwner'
+        - $ref: '#/components/parameters/ByError'
+        - $ref: '#/components/parameters/ByErrorKey'
+        - {name: limit, in: query, description: 'At most so many.', schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
+      responses:
+        '200':
+          description: As it is now.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/KindList'}
+              example: {kinds: [{kind: ffmpeg, totals: {queued: 14, leased: 4, completed: 21, failed: 1, cancelled: 0}, workers: [w1], run_seconds: [6.1, 7], left_seconds: 28}], more: false}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/jobs/actions:
+    post:
+      tags: [jobs]
+      operationId: actOnJobs
+      summary: Retry, cancel or purge many jobs.
+      description: |
+        Takes up to 10,000 `ids`, or a `filter`. Without a state that is the failed jobs for `retry` and the
+        open ones for `cancel`. If there are more than `expect` nothing is changed (409); jobs that come in
+        later are left alone. What takes longer than a second goes on in the background, four actions a caller.
+      requestBody:
+        required: true
+        description: At most 1 MiB.
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/ActionRequest'}
+            example: {do: retry, filter: {error: No space left}, expect: 7}
+      responses:
+        '200':
+          description: As it is now.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/BulkAction'}
+              example: {id: X7KQ2M4NAB5CDEFGHIJK3LMNOP, do: retry, jobs: 7, changed: 7, skipped: 0, ended: true}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
+  /v1/actions/{action}:
+    get:
+      tags: [jobs]
+      operationId: getAction
+      summary: How far an action on many jobs is.
+      description: |
+        Only the node that began it knows it, until its next start. What it has changed is durable.
+      parameters:
+        - {name: action, in: path, required: true, description: Its id., schema: {type: string}}
+      responses:
+        '200':
+          description: As it is now.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/BulkAction'}
+              example: {id: X7KQ2M4NAB5CDEFGHIJK3LMNOP, do: retry, jobs: 7, changed: 7, skipped: 0, ended: true}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/queue:
+    post:
+      tags: [jobs]
+      operationId: orderQueue
+      summary: Pause or resume the queue, or one kind.
+      description: |
+        For operators. No worker of either node gets a paused job, and the fleet does not count those that wait.
+        Jobs that run go on, and new ones are accepted. A pause survives restarts; to resume without a kind ends all.
+      requestBody:
+        required: true
+        description: At most 4 KiB.
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/QueueOrder'}
+            example: {pause: true, kind: ffmpeg, reason: a new codec}
+      responses:
+        '200':
+          description: As it is now.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/PauseList'}
+              example: {pauses: [{kind: ffmpeg, by: ops, reason: a new codec, at: '2026-11-26T12:00:00Z'}]}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
   /v1/programs:
     get:
       tags: [work]
@@ -2012,6 +2208,12 @@ components:
   securitySchemes:
     token: {type: http, scheme: bearer, description: 'Made by `workmanager init` and `workmanager token create`.'}
   parameters:
+    ByKind: {name: kind, in: query, description: 'Only jobs of this kind; `sha512` is chains.', schema: {type: string, maxLength: 1024}}
+    ByRun: {name: run, in: query, description: 'Only jobs of this run, with or without what follows its `~`.', schema: {type: string, maxLength: 1024}}
+    ByLabel: {name: label, in: query, description: 'Only jobs with this label.', schema: {type: string, maxLength: 1024}}
+    ByOwner: {name: owner, in: query, description: 'Only jobs of this client.', schema: {type: string, maxLength: 1024}}
+    ByError: {name: error, in: query, description: 'Only failed jobs whose `error_key` has this text, in upper or lower case.', schema: {type: string, maxLength: 1024}}
+    ByErrorKey: {name: error_key, in: query, description: 'Only failed jobs with exactly this key; may be repeated.', schema: {type: array, items: {type: string}}}
     Iterations:
       name: iterations
       in: query
@@ -2545,6 +2747,20 @@ components:
         arriving: {type: boolean, description: 'Its input or output is still on its way to this node, which shows the job as it was before, or as queued.'}
         arriving_from: {type: string, description: The node that has it.}
         lost: {type: boolean, description: 'It was accepted as `local`, and has failed because that disk is gone. The same submit with the same Idempotency-Key opens it again.'}
+        run: {type: string, description: The same for the jobs of one command.}
+        labels: {type: array, items: {type: string}}
+        retries: {type: integer, description: How often a failure is tried again.}
+        run_seconds: {type: number, description: Of the present or the last run.}
+        exit_code: {type: integer, description: Of the last run.}
+        signal: {type: string, description: That has ended the last run.}
+        command: {type: array, items: {type: string}}
+        env: {type: array, items: {type: string}, description: 'Names only.'}
+        files: {type: array, items: {type: string}, description: 'That came along.'}
+        input: {$ref: '#/components/schemas/JobContent'}
+        output: {$ref: '#/components/schemas/JobContent'}
+        stderr_tail: {type: string}
+        error_key: {type: string}
+        cost: {type: number, description: 'Dollars of its runs, where the fleet''s price is known.'}
         output_expired: {type: boolean, description: The output is not kept any more.}
         tries:
           type: array
@@ -2557,6 +2773,7 @@ components:
               at: {type: string, format: date-time}
               seconds: {type: number, minimum: 0}
               worker: {type: string, minLength: 1}
+              exit_code: {type: integer}
               error: {type: string, minLength: 1, description: Why it gave no output.}
     Checkpoints:
       type: object
@@ -2620,6 +2837,7 @@ components:
       type: object
       required: [jobs, cursor, more]
       properties:
+        totals: {$ref: '#/components/schemas/Totals'}
         jobs: {type: array, items: {$ref: '#/components/schemas/Job'}}
         cursor: {type: string, description: Send it as `after` for the next page.}
         more: {type: boolean, description: Whether there was more when the page was made.}
@@ -2683,6 +2901,7 @@ components:
       description: A node's snapshot, the one that everything shows.
       required: [Jobs, Workers, node, version, boot, started_at, now, queued, leased, completed, failed, cancelled, pulled, remaining_iterations, rate_iterations, rate_completed, rate_enqueued, lane_rate, retention, retention_seconds, store_bytes, wal_bytes, disk_free_bytes, writable, alarms, cache, workers_list, audit, fleet, clients, forecast, failures, peer, since_start]
       properties:
+        pauses: {type: array, items: {$ref: '#/components/schemas/Pause'}}
         Jobs: {type: integer, minimum: 0, description: 'Jobs waiting, at both nodes; the same as queued.'}
         Workers: {type: integer, minimum: 0, description: 'Live workers of both nodes, one a core.'}
         node: {type: string, minLength: 1, description: This node's name.}
@@ -2726,6 +2945,154 @@ components:
         peer: {$ref: '#/components/schemas/PeerStatus'}
         certificate: {$ref: '#/components/schemas/CertificateStatus'}
         since_start: {$ref: '#/components/schemas/SinceStart'}
+    Totals:
+      type: object
+      description: 'How many jobs there are in each state.'
+      required: [queued, leased, completed, failed, cancelled]
+      properties:
+        queued: {type: integer}
+        leased: {type: integer}
+        completed: {type: integer}
+        failed: {type: integer}
+        cancelled: {type: integer}
+        at_least: {type: boolean, description: 'Counting has stopped.'}
+    JobContent:
+      type: object
+      description: 'The input or the output of a job.'
+      required: [bytes]
+      properties:
+        name: {type: string}
+        bytes: {type: integer}
+        type: {type: string, description: 'As its first bytes look.'}
+        kept_until: {type: string, format: date-time}
+    Run:
+      type: object
+      description: 'The jobs of one command.'
+      required: [run, name, kinds, totals, output_bytes, started_at]
+      properties:
+        run: {type: string, description: 'As filters take it.'}
+        name: {type: string, description: 'Without what follows its ''~''.'}
+        owner: {type: string}
+        kinds: {type: array, items: {type: string}}
+        totals: {$ref: '#/components/schemas/Totals'}
+        output_bytes: {type: integer}
+        started_at: {type: string, format: date-time}
+        finished_at: {type: string, format: date-time}
+        left_seconds: {type: number}
+    RunList:
+      type: object
+      description: 'The answer of GET /v1/runs: those that go on, and then the latest.'
+      required: [runs, more, owners]
+      properties:
+        runs: {type: array, items: {$ref: '#/components/schemas/Run'}}
+        more: {type: boolean}
+        owners: {type: array, items: {$ref: '#/components/schemas/OwnerJobs'}, description: 'Of the jobs of kinds that match, with or without a run.'}
+    OwnerJobs:
+      type: object
+      description: 'The jobs of one client.'
+      required: [owner, totals]
+      properties:
+        owner: {type: string}
+        totals: {$ref: '#/components/schemas/Totals'}
+    Failure:
+      type: object
+      description: 'The jobs that have failed with one error.'
+      required: [error_key, jobs, kinds, workers, first_at, last_at]
+      properties:
+        error_key: {type: string, description: 'The error, with {} for the job''s name and # for long numbers.'}
+        jobs: {type: integer}
+        kinds: {type: array, items: {type: string}}
+        workers: {type: array, items: {type: string}, description: 'Of the latest.'}
+        first_at: {type: string, format: date-time}
+        last_at: {type: string, format: date-time}
+        verdict: {type: string, enum: [files, machine], description: 'files: most have failed alike at two workers. machine: all at one, while others succeed.'}
+    FailureList:
+      type: object
+      description: 'The answer of GET /v1/failures, the most frequent first.'
+      required: [failures, more]
+      properties:
+        failures: {type: array, items: {$ref: '#/components/schemas/Failure'}}
+        more: {type: boolean}
+    KindJobs:
+      type: object
+      description: 'The jobs of one kind that the caller sees.'
+      required: [kind, totals, workers, run_seconds]
+      properties:
+        kind: {type: string}
+        program: {type: string, description: 'NAME@VERSION that is registered for it.'}
+        totals: {$ref: '#/components/schemas/Totals'}
+        workers: {type: array, items: {type: string}, description: 'That offer it.'}
+        run_seconds: {type: array, items: {type: number}, description: 'Of the latest that have completed, ascending.'}
+        left_seconds: {type: number}
+        cost: {type: number, description: 'Dollars of a run, where the fleet''s price is known.'}
+        paused: {type: boolean}
+    KindList:
+      type: object
+      description: 'The answer of GET /v1/kinds, the largest first and chains last.'
+      required: [kinds, more]
+      properties:
+        kinds: {type: array, items: {$ref: '#/components/schemas/KindJobs'}}
+        more: {type: boolean}
+    JobFilter:
+      type: object
+      description: 'The parameters of GET /v1/jobs that choose jobs.'
+      properties:
+        state: {type: string}
+        kind: {type: string}
+        run: {type: string}
+        label: {type: string}
+        owner: {type: string}
+        name: {type: string}
+        q: {type: string}
+        error: {type: string}
+        error_key: {type: array, items: {type: string}}
+        since: {type: string, description: 'An instant of RFC 3339, or a duration before now.'}
+    ActionRequest:
+      type: object
+      description: 'The body of POST /v1/jobs/actions. It has IDs or a filter.'
+      required: [do]
+      properties:
+        do: {type: string, enum: [retry, cancel, purge]}
+        ids: {type: array, items: {type: string}}
+        filter: {$ref: '#/components/schemas/JobFilter'}
+        expect: {type: integer, description: 'It is refused if there are more jobs.'}
+        dry_run: {type: boolean, description: 'Only count them.'}
+    BulkAction:
+      type: object
+      description: 'How far a bulk action is.'
+      required: [do, jobs, changed, skipped, ended]
+      properties:
+        id: {type: string}
+        do: {type: string, enum: [retry, cancel, purge]}
+        jobs: {type: integer}
+        changed: {type: integer}
+        skipped: {type: integer}
+        why: {type: string, description: 'The first was skipped.'}
+        ended: {type: boolean}
+        error: {type: string, description: 'That has ended it early.'}
+    QueueOrder:
+      type: object
+      description: 'The body of POST /v1/queue.'
+      required: [pause]
+      properties:
+        pause: {type: boolean}
+        kind: {type: string}
+        reason: {type: string}
+    Pause:
+      type: object
+      description: 'An operator''s order that no worker gets jobs.'
+      required: [at]
+      properties:
+        kind: {type: string, description: 'All if there is none.'}
+        by: {type: string}
+        reason: {type: string}
+        at: {type: string, format: date-time}
+    PauseList:
+      type: object
+      description: 'The answer of POST /v1/queue: the pauses in force.'
+      required: [pauses]
+      properties:
+        pauses: {type: array, items: {$ref: '#/components/schemas/Pause'}}
     Registration:
       type: object
       required: [command]

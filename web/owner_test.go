@@ -279,10 +279,31 @@ func TestOwners(t *testing.T) {
 			has(t, clean2(clean, t, o, method, path+"?limit=1"), mine)
 			clean2(clean, t, o, method, path+"?after="+page.Cursor+"&wait=1ms")
 		},
-		"GET /status":      func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
-		"GET /v1/status":   func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
-		"GET /metrics":     func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
-		"GET /v1/history":  func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /status":     func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /v1/status":  func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /metrics":    func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /v1/history": func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"POST /v1/jobs/actions": func(t *testing.T, method, path string) {
+			status, body := o.do("bob", method, path, `{"do":"purge","filter":{"owner":"alice"}}`, "Content-Type", "application/json")
+			if !strings.Contains(clean(t, status, body), `"jobs":0,`) {
+				t.Errorf("bob reaches jobs of alice: %s", body)
+			}
+		},
+		"GET /v1/actions/{action}": func(t *testing.T, method, _ string) {
+			_, body := o.do("alice", "POST", "/v1/jobs/actions", `{"do":"retry","ids":["`+jobs.KeyID("", "", "none").String()+`"]}`, "Content-Type", "application/json")
+			var a api.Action
+			if err := json.Unmarshal([]byte(body), &a); err != nil {
+				t.Fatal(err)
+			}
+			for who, want := range map[string]int{"alice": 200, "bob": 404} {
+				if status, body := o.do(who, method, "/v1/actions/"+a.ID, ""); status != want {
+					t.Errorf("an action of alice, for %s: %d %s", who, status, body)
+				}
+			}
+		},
+		"GET /v1/runs":     func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /v1/failures": func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
+		"GET /v1/kinds":    func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
 		"GET /v1/programs": func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
 		"GET /v1/events": func(t *testing.T, method, path string) {
 			_, seen := o.do("alice", method, path, "")

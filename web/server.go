@@ -27,6 +27,7 @@ type Config struct {
 	// Tasks is nil where jobs of users' own kinds are not kept.
 	Tasks    Tasks
 	Registry Registry // nil: no programs are registered
+	Browser  Browser  // nil: no runs, groups and actions
 	Status   StatusReporter
 	// Insight is nil where there is none.
 	Insight Insight

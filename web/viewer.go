@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"slices"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -32,6 +33,7 @@ func (s *Server) shown(v viewer, st api.Status) api.Status {
 	}
 	if v.view != "" { // it names no job
 		st.Kinds, st.Content = nil, nil
+		st.Pauses = slices.DeleteFunc(slices.Clone(st.Pauses), func(p api.Pause) bool { return p.Kind != "" && p.Kind != jobs.ChainKind })
 		st.Audit.Alarms = []api.Alarm{}
 		st.Failures.Groups = []api.FailureGroup{} // errors may have details of other clients' jobs
 	}

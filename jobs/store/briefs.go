@@ -264,6 +264,9 @@ func (w *writer) insertKind(r row, full *jobs.Row) error {
 			return err
 		}
 	}
+	if err := w.retally(jobs.Open, &r.job, r.n); err != nil {
+		return err
+	}
 	return w.briefNew(&r)
 }
 

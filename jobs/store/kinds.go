@@ -78,6 +78,7 @@ func (w *writer) saveKinds() error {
 
 func (w *writer) loadKinds(ctx context.Context) error {
 	w.kinds, w.kindsOld = map[string]*kindCounts{}, map[string]kindCounts{}
+	w.tallies = tallying{map[tallyKey]int64{}, map[int64]tallyChange{}}
 	w.used, w.readyKinds = map[string]int64{}, map[readyKind]bool{}
 	rows, err := w.conn.QueryContext(ctx, "SELECT kind, open, failed, cancelled, completed, runs, seconds FROM kinds")
 	if err != nil {
@@ -103,10 +104,10 @@ func (w *writer) publishKinds() {
 	out := make([]jobs.KindCount, 0, len(w.kinds))
 	for _, kind := range slices.Sorted(maps.Keys(w.kinds)) {
 		c := w.kinds[kind]
-		if kind == jobs.ProgramKind {
-			if _, changed := w.kindsOld[kind]; changed || w.s.kindCounts.Load() == nil {
+		if jobs.Reserved(kind) {
+			if _, changed := w.kindsOld[kind]; changed || w.s.kindCounts.Load() == nil && c.Total() > 0 {
 				w.s.registry.changes.Add(1)
-				w.s.registry.rows.Store(c.Total())
+				w.readyKinds[readyKind{kind: kind}] = true // others may get jobs now
 			}
 			continue
 		}

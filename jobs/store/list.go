@@ -30,6 +30,9 @@ WHERE rseq IS NOT NULL AND rseq > ?1 ORDER BY rseq LIMIT ?2`
 // With an owner it lists that owner's jobs only, those that have not completed
 // by age: see owner.go.
 func (s *Store) List(ctx context.Context, home string, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
+	if q.Filter != nil {
+		return s.Find(ctx, q)
+	}
 	if q.Owner != "" {
 		return s.listOwned(ctx, q)
 	}

@@ -10,47 +10,63 @@ import (
 	"workmanager/jobs"
 )
 
-// registry is the registered programs as they were last read.
+// registry is the rows that are no jobs, as they were last read.
 type registry struct {
 	changes atomic.Int64 // commits that have changed them, and the start if there are any
-	rows    atomic.Int64 // also of those that were removed
 
-	mu   sync.Mutex // guards the rest, over the read
-	read int64      // changes before it
-	all  jobs.Programs
+	mu       sync.Mutex // guards the rest, over the read
+	read     int64      // changes before it
+	programs jobs.Programs
+	pauses   jobs.Pauses
 }
 
-const programsSQL = `
-SELECT j.id, j.created_at, coalesce(t.info ->> 'name', ''), a.action FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n CROSS JOIN actions AS a ON a.n = t.n
-WHERE t.phase = 0 AND t.kind = ? ORDER BY j.created_at, j.id`
+const reservedSQL = `
+SELECT t.kind, j.id, j.created_at, coalesce(t.info ->> 'name', ''), a.action FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n CROSS JOIN actions AS a ON a.n = t.n
+WHERE t.phase = 0 AND t.kind IN (?, ?) ORDER BY j.created_at, j.id`
 
 // Programs returns the registered programs. The caller must not change them.
 func (s *Store) Programs(ctx context.Context) (jobs.Programs, error) {
+	programs, _, err := s.reserved(ctx)
+	return programs, err
+}
+
+// Pauses returns the pauses in force, likewise.
+func (s *Store) Pauses(ctx context.Context) (jobs.Pauses, error) {
+	_, pauses, err := s.reserved(ctx)
+	return pauses, err
+}
+
+func (s *Store) reserved(ctx context.Context) (programs jobs.Programs, pauses jobs.Pauses, err error) {
 	reg := &s.registry
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	changes := reg.changes.Load()
 	if changes == reg.read {
-		return reg.all, nil
+		return reg.programs, reg.pauses, nil
 	}
-	var all jobs.Programs
-	err := s.eachRow(ctx, programsSQL, func(r scanner) error {
+	err = s.eachRow(ctx, reservedSQL, func(r scanner) error {
 		var id, action []byte
 		var at int64
-		var by string
-		if err := r.Scan(&id, &at, &by, &action); err != nil {
+		var kind, by string
+		if err := r.Scan(&kind, &id, &at, &by, &action); err != nil {
+			return err
+		}
+		if kind == jobs.PauseKind {
+			p, err := jobs.PauseOf(action)
+			p.ID, p.At, p.By = jobs.ID(id), instant(at), by
+			pauses = append(pauses, p)
 			return err
 		}
 		p, err := jobs.ProgramOf(action)
 		p.ID, p.AddedAt, p.By = jobs.ID(id), instant(at), by
-		all = append(all, p)
+		programs = append(programs, p)
 		return err
-	}, jobs.ProgramKind)
+	}, jobs.ProgramKind, jobs.PauseKind)
 	if err != nil {
-		return nil, s.readError("read the registered programs", err)
+		return nil, nil, s.readError("read registered programs and pauses", err)
 	}
-	reg.all, reg.read = all, changes
-	return all, nil
+	reg.programs, reg.pauses, reg.read = programs, pauses, changes
+	return programs, pauses, nil
 }
 
 // ProgramFile opens a file of a registered program.

@@ -259,6 +259,11 @@ func (w *writer) put(old row, r *row, copied bool) error {
 			return err
 		}
 	}
+	if now.Kind != "" {
+		if err := w.retally(was.Rank, now, r.n); err != nil {
+			return err
+		}
+	}
 	w.count(*was, *now)
 	w.remember(*r)
 	full, err := w.withBrief(r)

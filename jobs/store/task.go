@@ -23,6 +23,7 @@ type taskRow struct {
 	kind     string
 	owner    string
 	priority int
+	tally    int64
 	input    []byte // sums of the contents, nil if they are empty
 	output   []byte
 	files    []byte // one after the other, each once
@@ -40,12 +41,12 @@ func (t *taskRow) needed() [][]byte {
 const sumBytes = len(jobs.Value{})
 
 const (
-	taskColumns = `t.n, t.kind, t.owner, t.priority, t.phase, t.due, t.attempt, t.input, t.input_size, t.output, t.output_size, t.files, t.info`
+	taskColumns = `t.n, t.kind, t.owner, t.priority, t.phase, t.due, t.attempt, t.input, t.input_size, t.output, t.output_size, t.files, t.info, t.tally`
 
 	taskSQL       = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.n = ?`
 	insertTaskSQL = `
-INSERT INTO tasks (n, kind, owner, priority, phase, due, attempt, input, input_size, output_size, files, class, memory, info)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?, ?, ?, ?)`
+INSERT INTO tasks (n, kind, owner, priority, phase, due, attempt, input, input_size, output_size, files, class, memory, info, tally, created_at, name)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?, ?, ?, ?, ?, ?, ?)`
 	updateTaskSQL = `UPDATE tasks SET phase = ?, due = ?, attempt = ?, output = ?, output_size = ?, class = ?, memory = ?, info = ? WHERE n = ?`
 
 	insertActionSQL = `INSERT INTO actions (n, action) VALUES (?, ?)`
@@ -60,7 +61,7 @@ func scanTask(r interface{ Scan(...any) error }) (taskRow, error) {
 	var owner sql.NullString
 	var due sql.NullInt64
 	var info []byte
-	if err := r.Scan(&t.n, &t.kind, &owner, &t.priority, &t.Phase, &due, &t.Attempt, &t.input, &t.Input.Size, &t.output, &t.Output.Size, &t.files, &info); err != nil {
+	if err := r.Scan(&t.n, &t.kind, &owner, &t.priority, &t.Phase, &due, &t.Attempt, &t.input, &t.Input.Size, &t.output, &t.Output.Size, &t.files, &info, &t.tally); err != nil {
 		return taskRow{}, err
 	}
 	if err := json.Unmarshal(info, &t.Task); err != nil {
@@ -198,7 +199,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		return jobs.Outcome{}, err
 	}
 	w.inserted(r)
-	t := jobs.Task{Name: o.Name, Retries: o.Retries, Needs: o.Needs}
+	t := jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs}
 	ticket := ""
 	if o.TTL > 0 {
 		t = t.Lease(o.Worker, w.s.opt.Now(), o.TTL)
@@ -211,9 +212,13 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 	if err != nil {
 		return jobs.Outcome{}, fmt.Errorf("submit a job of a kind: %w", err)
 	}
+	tally, err := w.enterTally(&r.job, &t)
+	if err != nil {
+		return jobs.Outcome{}, err
+	}
 	if _, err := w.stmts.insertTask.ExecContext(ctx, r.n, j.Kind, textIf(j.Owner != "", j.Owner), o.Priority,
 		int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), t.Attempt, blobIf(input.Size > 0, input.Sum[:]), input.Size,
-		filesOf(o), int64(o.Needs.Class()), o.Needs.Memory, string(info)); err != nil {
+		filesOf(o), int64(o.Needs.Class()), o.Needs.Memory, string(info), tally, micros(r.job.CreatedAt), asStored(o.Name)); err != nil {
 		return jobs.Outcome{}, err
 	}
 	if _, err := w.stmts.insertAction.ExecContext(ctx, r.n, action); err != nil {
@@ -408,6 +413,7 @@ func (w *writer) dropTask(n int64) error {
 	if err := w.dropContents(&t); err != nil {
 		return err
 	}
+	w.leaveTally(&t, t.Output.Size)
 	for _, sum := range append(t.needed(), t.output) {
 		if sum != nil {
 			w.erased = append(w.erased, ownedContent{t.owner, jobs.Value(sum)})

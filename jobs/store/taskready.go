@@ -89,6 +89,9 @@ func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, most int) (out 
 	return out, s.readError("look for a job to lease", err)
 }
 
+// errEnough ends eachRow without an error.
+var errEnough = errors.New("enough rows")
+
 // eachRow calls f for the rows of a query.
 func (s *Store) eachRow(ctx context.Context, query string, f func(scanner) error, args ...any) error {
 	rows, err := s.query(ctx, query, args...)
@@ -97,6 +100,9 @@ func (s *Store) eachRow(ctx context.Context, query string, f func(scanner) error
 	}
 	for err == nil && rows.Next() {
 		err = f(rows)
+	}
+	if err == errEnough {
+		err = nil
 	}
 	return errors.Join(err, rows.Close(), rows.Err())
 }

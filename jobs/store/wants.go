@@ -46,7 +46,7 @@ func (s *Store) Wants(_ context.Context, most int) ([]jobs.Want, error) {
 
 // KeepsKinds implements sync.Contents.
 func (s *Store) KeepsKinds() bool {
-	return len(*s.kindCounts.Load()) > 0 || s.registry.rows.Load() > 0 || s.Parking().Any()
+	return len(*s.kindCounts.Load()) > 0 || s.registry.changes.Load() > 0 || s.Parking().Any()
 }
 
 // Room returns how many more bytes of contents fit, beside those that are on their way.

@@ -75,6 +75,7 @@ type writer struct {
 	erased       []ownedContent   // those of jobs that were purged
 	uploadsNamed []namedUpload
 	readyKinds   map[readyKind]bool
+	tallies      tallying
 	parking
 	settled  bool     // what it has besides is as the row will be: followJob has nothing to do
 	changing *taskRow // what a job of a kind has, while its row changes: followJob saves it
@@ -354,6 +355,8 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	}
 	w.newJobs = w.newJobs[:0]
 	clear(w.s.owned.pending)
+	clear(w.tallies.ids)
+	clear(w.tallies.changes)
 	for _, o := range batch {
 		if !o.enqueues {
 			if err := w.insertNew(); err != nil {
@@ -380,6 +383,9 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 		return err
 	}
 	if err := w.s.owned.save(ctx, &w.stmts); err != nil {
+		return err
+	}
+	if err := w.saveTallies(); err != nil {
 		return err
 	}
 	if err := w.saveKinds(); err != nil {

@@ -1,7 +1,9 @@
 package fleet
 
 import (
+	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 
 	"workmanager/ec2"
@@ -29,4 +31,20 @@ func shapesOf(types []string) ec2.Shapes {
 		out[name] = has
 	}
 	return out
+}
+
+// CorePrice returns the dollars of a core for an hour, on average of the types that have a
+// price; 0 if none has, or there is no fleet.
+func (m *Manager) CorePrice() float64 {
+	if m == nil {
+		return 0
+	}
+	all, _ := prices(m.cfg.Prices) // they were checked at the start
+	dollars, cores := 0.0, 0
+	for name, has := range shapesOf(slices.Collect(maps.Keys(all))) {
+		if has.Cores > 0 {
+			dollars, cores = dollars+all[name], cores+has.Cores
+		}
+	}
+	return dollars / float64(max(cores, 1))
 }

@@ -53,6 +53,9 @@ func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d.Queued = max(open.Jobs()-leased-int64(q.table.Leased()), 0)
+	if q.paused { // no machine would get any of them
+		d.Open, d.Queued = new(jobs.Sizes), 0
+	}
 	at := map[string]int{} // index in d.Workers, by instance
 	for key, s := range q.workers {
 		if !ofFleet(&s.worker) {

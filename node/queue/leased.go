@@ -68,7 +68,7 @@ func (q *Queue) leased(ctx context.Context, query jobs.ListQuery) (jobs.List, er
 		after = jobs.ID(text)
 	}
 	limit := query.Limit
-	if query.Owner != "" { // leases of other owners are skipped
+	if query.Owner != "" || query.Filter != nil { // leases of other owners are skipped
 		limit = max(limit, maxScanned)
 	}
 	ours, err := q.LeasedHere(ctx, nil, after, limit)
@@ -89,7 +89,7 @@ func (q *Queue) leased(ctx context.Context, query jobs.ListQuery) (jobs.List, er
 	}
 	all := slices.Concat(ours.Jobs, theirs.Jobs)
 	all = slices.DeleteFunc(all, func(v jobs.View) bool {
-		return !v.Leased || !jobs.Sees(ctx, v.Job) || more && compareID(v.ID, until) > 0
+		return !v.Leased || !jobs.Sees(ctx, v.Job) || !query.Filter.MatchesRow(&v.Job) || more && compareID(v.ID, until) > 0
 	})
 	slices.SortStableFunc(all, func(a, b jobs.View) int { return compareID(a.ID, b.ID) })
 	all = slices.CompactFunc(all, func(a, b jobs.View) bool { return a.ID == b.ID }) // a job may just have moved between the nodes
@@ -139,3 +139,13 @@ func (q *Queue) mergePeerLeases(ctx context.Context, page []jobs.View) {
 }
 
 func compareID(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
+
+// LeasedChains returns how many chains are leased at both nodes.
+func (q *Queue) LeasedChains() (n int64) {
+	if p := q.pair.Peer(); p.LoadFresh {
+		n = p.Load.Leased
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return n + int64(q.table.Leased())
+}

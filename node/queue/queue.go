@@ -66,6 +66,7 @@ type Queue struct {
 	workers        map[string]*workerInfo // by key
 	directives     map[string]directive   // for workers of the fleet, by name
 	rollbacks      []rollback             // not committed yet
+	paused         bool                   // by an operator
 	leasingBlocked bool                   // the peer's jobs have not been read yet
 	wake           chan struct{}          // closed when a job becomes available, nil if nobody waits
 	waiters        int                    // calls that wait for it
@@ -117,7 +118,7 @@ func New(cfg Config, s *store.Store, l *CommitListener) (*Queue, error) {
 	q.leasingBlocked = !q.pair.MayLease()
 	q.verifier = verify.New(verify.Config{Node: q.node, Rate: cfg.AuditRate, Now: q.now, Log: q.log}, s, q, q.pair)
 	l.queue = q
-	return q, q.verifier.Restore(context.Background())
+	return q, errors.Join(q.verifier.Restore(context.Background()), q.FollowPauses(context.Background()))
 }
 
 // Pair returns the engine that replicates between the two nodes.
@@ -250,7 +251,7 @@ func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan stru
 		return nil, nil
 	}
 	q.noteWorker(now, w)
-	if drains, _ := q.draining(&w); q.leasingBlocked || drains {
+	if drains, _ := q.draining(&w); q.leasingBlocked || q.paused || drains {
 		c.Jobs = 0
 	}
 	leases := q.table.Grant(now, w.Key(), c, ttlOf(w))

@@ -171,14 +171,20 @@ func (q *Queue) addTasks(ctx context.Context, page []jobs.View) error {
 // Jobs returns a page of jobs. See web.Reader.
 func (q *Queue) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, error) {
 	query.Owner = jobs.ViewOf(ctx)
-	if query.State == jobs.StateLeased {
+	if query.Filter != nil {
+		f, visible := query.Filter.For(ctx)
+		if query.Filter = &f; !visible {
+			return jobs.List{}, nil
+		}
+	}
+	if query.State == jobs.StateLeased && (query.Filter == nil || query.Filter.Plain()) {
 		return q.leased(ctx, query)
 	}
 	page, next, more, err := q.store.List(ctx, q.node, query)
 	if err != nil {
 		return jobs.List{}, err
 	}
-	views := q.views(slices.DeleteFunc(page, func(r jobs.Row) bool { return r.Job.Kind == jobs.ProgramKind }))
+	views := q.views(slices.DeleteFunc(page, func(r jobs.Row) bool { return jobs.Reserved(r.Job.Kind) }))
 	if err := q.addTasks(ctx, views); err != nil {
 		return jobs.List{}, err
 	}

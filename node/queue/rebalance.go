@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"time"
+
 	"workmanager/jobs"
 	peersync "workmanager/sync"
 )
@@ -110,7 +111,7 @@ func (q *Queue) rebalance(ctx context.Context) error {
 	} else if !may {
 		q.leasingBlocked = true
 	}
-	idle, blocked, cores := q.hasIdleWorkers(), q.leasingBlocked, 0
+	idle, blocked, cores := q.hasIdleWorkers(), q.leasingBlocked || q.paused, 0
 	for _, s := range q.workers {
 		cores += max(s.worker.Cores, 1)
 	}

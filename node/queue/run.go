@@ -34,7 +34,7 @@ func (q *Queue) Run(ctx context.Context) error {
 				q.meter.tick(now, q.store.CountsOf(q.node).Open > 0)
 				err = q.loadLowerPriorities(ctx)
 			}
-			err = errors.Join(q.step(ctx, now), q.savePeerRelease(ctx), err)
+			err = errors.Join(q.step(ctx, now), q.savePeerRelease(ctx), q.FollowPauses(ctx), err)
 			q.steppedAt.Store(now.UnixMicro())
 		}
 		if err != nil && ctx.Err() == nil {

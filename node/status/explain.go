@@ -22,6 +22,9 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 		return api.Explanation{}, err
 	}
 	e := api.Explanation{ID: id.String(), State: string(v.State()), Reasons: []string{}}
+	if paused, err := r.explainPause(ctx, &e, &v); paused || err != nil {
+		return e, err
+	}
 	if v.Kind != "" {
 		if jobs.OwnerOf(ctx) != "" {
 			st.Fleet = redactFleet(st.Fleet)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"encoding/hex"
+	"errors"
 	"strings"
 	"sync"
 	"time"
@@ -129,7 +130,8 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	clientView := st
 	clientView.Fleet = redactFleet(st.Fleet)
 	st.Plain = forecast(&clientView, o)
-	return st, r.addKinds(ctx, &st)
+	err = errors.Join(r.addKinds(ctx, &st), r.addPauses(ctx, &st))
+	return st, err
 }
 
 // laneRate returns the iterations per second of one job, as the workers measured them.

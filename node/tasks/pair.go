@@ -72,8 +72,11 @@ func (t *Tasks) mayLease(id jobs.ID) bool {
 	return t.pair.MayLease() && !(t.cfg.Store.ParkedResult(id) && t.pair.MayTakeOver() == "")
 }
 
-// claimOwn takes the lease from those orders whose jobs the peer gives to another.
+// claimOwn takes the lease from those orders whose jobs are paused, or the peer gives to another.
 func (t *Tasks) claimOwn(ctx context.Context, batch []jobs.Order) error {
+	if err := t.holdPaused(ctx, batch); err != nil {
+		return err
+	}
 	var own []*jobs.Order
 	var ids []jobs.ID
 	for i := range batch {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/store"
 )
 
 // Programs returns the registered programs. See web.Registry.
@@ -80,33 +79,22 @@ func (t *Tasks) RemoveProgram(ctx context.Context, kind string) (gone jobs.Progr
 		return nil, d, err
 	}
 	var ids []jobs.ID
-	var facts []store.Fact
 	for _, p := range all {
 		if p.Name == kind || p.Kind() == kind {
 			gone, ids = append(gone, p), append(ids, p.ID)
-			facts = append(facts, store.Fact{ID: p.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }})
 		}
 	}
 	if len(gone) == 0 {
 		return nil, d, jobs.Errorf(jobs.CodeNotFound, "no program %s is registered", kind)
 	}
-	out, err := t.cfg.Queue.Write(ctx, ids, jobs.AckDefault, func() (out []jobs.Outcome, err error) {
-		effects, err := t.cfg.Store.Record(ctx, facts)
-		for _, e := range effects {
-			out = append(out, jobs.Outcome{Job: e.Job, LSeq: e.LSeq})
-		}
-		return out, err
-	})
-	if err != nil {
-		return nil, d, err
-	}
-	return gone, out[len(out)-1].Durability, nil
+	d, err = t.withdraw(ctx, ids)
+	return gone, d, err
 }
 
 // Allows returns why a job may not be submitted as it is. See web.Registry.
 func (t *Tasks) Allows(ctx context.Context, o *jobs.Order) error {
-	if o.Action.Kind == jobs.ProgramKind {
-		return jobs.Errorf(jobs.CodeForbidden, "the kind %s is reserved: choose another", jobs.ProgramKind)
+	if jobs.Reserved(o.Action.Kind) {
+		return jobs.Errorf(jobs.CodeForbidden, "the kind %s is reserved: choose another", o.Action.Kind)
 	}
 	all, err := t.Programs(ctx)
 	if err != nil || o.Needs.Arch == jobs.NoArch { // its submitter alone does it
@@ -217,6 +205,10 @@ func (t *Tasks) Backlog(ctx context.Context) (out []jobs.ProgramBacklog, err err
 	if err != nil || !t.cfg.Store.KeepsKinds() {
 		return nil, err
 	}
+	pauses, err := t.cfg.Store.Pauses(ctx)
+	if err != nil {
+		return nil, err
+	}
 	running, err := t.cfg.Store.Running(ctx)
 	if err != nil {
 		return nil, err
@@ -224,11 +216,11 @@ func (t *Tasks) Backlog(ctx context.Context) (out []jobs.ProgramBacklog, err err
 	for _, k := range t.cfg.Store.Kinds() {
 		b := jobs.ProgramBacklog{Kind: k.Kind, Measured: k.Seconds > 0, Ended: k.Completed + k.Failed + k.Cancelled, Running: running[k.Kind]}
 		p := all.Find(k.Kind)
-		if p != nil {
+		if p != nil && pauses.Of(k.Kind) == nil {
 			if b.Queued, err = t.cfg.Store.QueuedOf(ctx, k.Kind, k.Queued-int64(len(b.Running))); err != nil {
 				return nil, err
 			}
-		} else if p = new(jobs.Program); len(b.Running) == 0 { // those of one that was removed run to their end
+		} else if p = cmp.Or(p, new(jobs.Program)); len(b.Running) == 0 { // those of one that is paused or removed run to their end
 			continue
 		}
 		b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, jobs.DefaultExpect)

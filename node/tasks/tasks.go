@@ -78,7 +78,7 @@ func New(cfg Config) *Tasks {
 func (t *Tasks) Ready(kind, owner string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if kind == jobs.ProgramKind { // it may be the one that any of them waits for
+	if jobs.Reserved(kind) { // it may be the one that any of them waits for
 		for _, ch := range t.wake {
 			close(ch)
 		}
@@ -222,6 +222,9 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 		if q.Kinds, err = t.kindsFor(ctx, &q); err != nil {
 			return nil, err
 		}
+		if err := t.leaveOutPaused(ctx, &q); err != nil {
+			return nil, err
+		}
 		passed := false // over a job that may come here all the same
 		l, err := t.cfg.Store.LeaseTask(ctx, q, func(id jobs.ID, j *jobs.Task) bool {
 			skip := others && justFailedAt(j, q.Worker, now) || !t.mayLease(id) || !t.claim(ctx, jobs.Claim{ID: id, Attempt: j.Attempt + 1})[0]
@@ -259,10 +262,11 @@ func justFailedAt(j *jobs.Task, worker string, now time.Time) bool {
 
 // LeaseJob gives one job to its submitter. See web.Tasks.
 func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
-	if _, err := t.cfg.Queue.Job(ctx, id, 0); err != nil { // which answers that there is no such job, and other clients' likewise
+	v, err := t.cfg.Queue.Job(ctx, id, 0) // which answers that there is no such job, and other clients' likewise
+	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	own := []jobs.Order{{ID: id, Worker: worker, TTL: min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease)}}
+	own := []jobs.Order{{ID: id, Action: jobs.Action{Kind: v.Kind}, Worker: worker, TTL: min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease)}}
 	if err := t.claimOwn(ctx, own); err != nil {
 		return jobs.Outcome{}, err
 	}

@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -107,4 +108,16 @@ func (t *Tasks) peersOffers(now time.Time) []jobs.WorkerOffer {
 		return nil
 	}
 	return t.peer.Workers
+}
+
+// Workers returns the names of those that offer a kind to an owner, or to any for "".
+func (t *Tasks) Workers(kind, owner string, registered bool) []string {
+	names := []string{}
+	for a := range t.allOffers() {
+		if a.mayHave(kind, cmp.Or(owner, a.owner), registered) {
+			names = append(names, a.worker)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }

@@ -117,25 +117,33 @@ type Job struct {
 
 	// Of a job of a kind only. Its iterations are 1, and its value is the SHA-512 of its
 	// output.
-	Kind          string  `json:"kind,omitempty"`
-	Name          string  `json:"name,omitempty"`
-	Progress      float64 `json:"progress,omitempty"` // from 0 to 1, as its worker says; done is a whole number
-	InputBytes    *int64  `json:"input_bytes,omitempty"`
-	OutputBytes   *int64  `json:"output_bytes,omitempty"`   // when completed
-	OutputType    string  `json:"output_type,omitempty"`    // media type, as its worker says
-	OutputExpired bool    `json:"output_expired,omitempty"` // the output is not kept any more
-	Arriving      bool    `json:"arriving,omitempty"`       // its input or output is still on its way to this node
-	ArrivingFrom  string  `json:"arriving_from,omitempty"`  // from that one
-	Lost          bool    `json:"lost,omitempty"`           // it has failed since its input was only on a disk that is gone
-	Tries         []Try   `json:"tries,omitempty"`          // the latest runs that have ended, the oldest first
+	Kind          string   `json:"kind,omitempty"`
+	Name          string   `json:"name,omitempty"`
+	Progress      float64  `json:"progress,omitempty"` // from 0 to 1, as its worker says; done is a whole number
+	InputBytes    *int64   `json:"input_bytes,omitempty"`
+	OutputBytes   *int64   `json:"output_bytes,omitempty"`   // when completed
+	OutputType    string   `json:"output_type,omitempty"`    // media type, as its worker says
+	OutputExpired bool     `json:"output_expired,omitempty"` // the output is not kept any more
+	Run           string   `json:"run,omitempty"`
+	Labels        []string `json:"labels,omitempty"`
+	Retries       int      `json:"retries,omitempty"`     // how often a failure is tried again
+	RunSeconds    float64  `json:"run_seconds,omitempty"` // of the present or the last run
+	ExitCode      *int     `json:"exit_code,omitempty"`   // of the last run
+	Signal        string   `json:"signal,omitempty"`      // that has ended it
+	JobDetails
+	Arriving     bool   `json:"arriving,omitempty"`      // its input or output is still on its way to this node
+	ArrivingFrom string `json:"arriving_from,omitempty"` // from that one
+	Lost         bool   `json:"lost,omitempty"`          // it has failed since its input was only on a disk that is gone
+	Tries        []Try  `json:"tries,omitempty"`         // the latest runs that have ended, the oldest first
 }
 
 // Try is one run of a job of a kind at a worker.
 type Try struct {
-	At      time.Time `json:"at"`
-	Seconds float64   `json:"seconds"`
-	Worker  string    `json:"worker,omitempty"`
-	Error   string    `json:"error,omitempty"` // why it gave no output
+	ExitCode *int      `json:"exit_code,omitempty"`
+	At       time.Time `json:"at"`
+	Seconds  float64   `json:"seconds"`
+	Worker   string    `json:"worker,omitempty"`
+	Error    string    `json:"error,omitempty"` // why it gave no output
 }
 
 // Renewal is the body that renews the lease of a job of a kind. It may be missing.
@@ -200,10 +208,11 @@ type BatchLine struct {
 
 // JobList is a page of jobs.
 type JobList struct {
-	Jobs   []Job  `json:"jobs"`
-	Cursor string `json:"cursor"`
-	More   bool   `json:"more"`
-	Apart  string `json:"apart,omitempty"` // why jobs of the other node may not be among them
+	Jobs   []Job   `json:"jobs"`
+	Cursor string  `json:"cursor"`
+	More   bool    `json:"more"`
+	Apart  string  `json:"apart,omitempty"`  // why jobs of the other node may not be among them
+	Totals *Totals `json:"totals,omitempty"` // of the filter without its state, on the first page of a list with a filter or an order
 }
 
 // Result is a completed job's value.
@@ -297,6 +306,7 @@ type Status struct {
 	// Kinds has the jobs of users' own kinds, which the figures above do not count. A
 	// client gets none. Content is there once there is an input or output.
 	Kinds   []KindStatus   `json:"kinds,omitempty"`
+	Pauses  []Pause        `json:"pauses,omitempty"`
 	Content *ContentStatus `json:"content,omitempty"`
 
 	Peer PeerStatus `json:"peer"`

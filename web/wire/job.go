@@ -2,6 +2,8 @@ package wire
 
 import (
 	"cmp"
+	"strconv"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -62,6 +64,38 @@ func addTask(j *api.Job, v jobs.View) {
 		j.Progress, j.OutputBytes, j.OutputType = 1, &t.Output.Size, t.OutputType
 	}
 	for _, try := range t.Tries {
-		j.Tries = append(j.Tries, api.Try{At: try.At.UTC().Truncate(time.Microsecond), Seconds: try.Secs, Worker: try.Worker, Error: try.Error})
+		j.ExitCode, j.Signal = exitOf(try.Error)
+		j.RunSeconds = try.Secs
+		j.Tries = append(j.Tries, api.Try{ExitCode: j.ExitCode, At: try.At.UTC().Truncate(time.Microsecond), Seconds: try.Secs, Worker: try.Worker, Error: try.Error})
 	}
+	if j.Run, j.Retries = t.Tags.Run, t.Retries; t.Tags.Label != "" {
+		j.Labels = []string{t.Tags.Label}
+	}
+	if v.Leased && !t.Since.IsZero() {
+		j.RunSeconds = max(time.Since(t.Since).Round(time.Millisecond).Seconds(), 0)
+	}
+}
+
+// exitOf reads how a program has ended from the error of its run, as our workers word it.
+func exitOf(err string) (code *int, signal string) {
+	how, _, _ := strings.Cut(err, ":")
+	if n, nan := strconv.Atoi(strings.TrimPrefix(how, "exit ")); err == "" || nan == nil && strings.HasPrefix(how, "exit ") {
+		return &n, ""
+	}
+	if signal, found := strings.CutPrefix(how, "ended by signal "); found {
+		return nil, signal
+	}
+	if strings.HasPrefix(how, "killed") {
+		signal = "killed"
+	}
+	return nil, signal
+}
+
+// PausesOf turns pauses into their wire form.
+func PausesOf(all jobs.Pauses) []api.Pause {
+	out := make([]api.Pause, len(all))
+	for i, p := range all {
+		out[i] = api.Pause{Kind: p.Kind, By: p.By, Reason: p.Reason, At: p.At}
+	}
+	return out
 }

@@ -38,13 +38,36 @@ CREATE TABLE tasks (
   files       BLOB    CHECK (files IS NULL OR length(files) > 0 AND length(files) % 64 = 0),
   class       INTEGER NOT NULL,
   memory      INTEGER NOT NULL,
-  info        TEXT    NOT NULL
+  info        TEXT    NOT NULL,
+  tally       INTEGER NOT NULL DEFAULT 0, -- these three are for lists
+  created_at  INTEGER NOT NULL DEFAULT 0,
+  name        TEXT    NOT NULL DEFAULT '' COLLATE NOCASE
 ) STRICT;
 CREATE INDEX tasks_ready       ON tasks (kind, class, priority DESC, n)        WHERE phase = 0;
 CREATE INDEX tasks_ready_owner ON tasks (owner, kind, class, priority DESC, n) WHERE phase = 0 AND owner IS NOT NULL;
 CREATE INDEX tasks_ready_any   ON tasks (owner, class, priority DESC, n)       WHERE phase = 0 AND owner IS NOT NULL;
 CREATE INDEX tasks_leased      ON tasks (n)                                    WHERE phase = 1;
 CREATE INDEX tasks_due         ON tasks (due)                                  WHERE due IS NOT NULL;
+CREATE INDEX tasks_listed      ON tasks (tally, created_at);
+CREATE INDEX tasks_named       ON tasks (tally, name, created_at DESC);
+
+-- A tally counts the jobs of kinds that no filter tells apart but by name and time, and is
+-- kept by the transactions that change them. '' is none. bytes are those of the outputs.
+CREATE TABLE tallies (
+  id       INTEGER PRIMARY KEY,
+  owner    TEXT    NOT NULL,
+  run      TEXT    NOT NULL,
+  label    TEXT    NOT NULL,
+  kind     TEXT    NOT NULL,
+  rank     INTEGER NOT NULL,
+  error    TEXT    NOT NULL,
+  jobs     INTEGER NOT NULL DEFAULT 0,
+  bytes    INTEGER NOT NULL DEFAULT 0,
+  began_at INTEGER NOT NULL, -- when the first came in
+  first_at INTEGER NOT NULL, -- when the first and the last came to this rank
+  last_at  INTEGER NOT NULL,
+  UNIQUE (owner, run, label, kind, rank, error)
+) STRICT;
 
 -- What such a job does, in canonical JSON, and the end of what its program said.
 CREATE TABLE actions (

@@ -1,0 +1,186 @@
+package store
+
+import (
+	"cmp"
+	"database/sql"
+	"encoding/hex"
+	"fmt"
+	"strings"
+
+	"workmanager/jobs"
+)
+
+// maxMatches bounds the jobs that one call looks at where no counter or index has the answer.
+const maxMatches = 10_000
+
+// selection builds the SQL of a filter. All that users have typed is in args.
+type selection struct {
+	jobs.Filter
+	state jobs.State
+	args  []any
+}
+
+// source is a query for jobs, with the columns at, n and keep. Its order is by at and n.
+// Those that it is not to keep are left in, since there may be any number of them in a row.
+type source struct {
+	sql    string
+	sieved bool // keep may be false
+}
+
+func (sel *selection) arg(v any) string {
+	name := fmt.Sprint("a", len(sel.args))
+	sel.args = append(sel.args, sql.Named(name, v))
+	return ":" + name
+}
+
+func (sel *selection) in(values []string) string {
+	names := make([]string, len(values))
+	for i, v := range values {
+		names[i] = sel.arg(v)
+	}
+	return " IN (" + strings.Join(names, ", ") + ")"
+}
+
+// bound is the LIMIT on what is looked at.
+func (sel *selection) bound() string {
+	if sel.Exhaustive {
+		return ""
+	}
+	return fmt.Sprint(" LIMIT ", maxMatches)
+}
+
+// ranks returns the condition on a column of ranks.
+func (sel *selection) ranks() string {
+	return cmp.Or(map[jobs.State]string{"": " IN (0, 1, 2, 3)", jobs.StateFailed: " = 1", jobs.StateCancelled: " = 2", jobs.StateCompleted: " = 3"}[sel.state], " = 0")
+}
+
+// equal returns the condition that a column has a value, if one is given.
+func (sel *selection) equal(column, value string) string {
+	if value == "" {
+		return ""
+	}
+	return " AND " + column + " = " + sel.arg(value)
+}
+
+func (sel *selection) errors(column string) (where string) {
+	if sel.Error != "" {
+		where = " AND instr(lower(" + column + "), lower(" + sel.arg(sel.Error) + "))"
+	}
+	if len(sel.ErrorKeys) > 0 {
+		where += " AND " + column + sel.in(sel.ErrorKeys)
+	}
+	return where
+}
+
+func (sel *selection) times(column string) (where string) {
+	if !sel.Since.IsZero() {
+		where = " AND " + column + " >= " + sel.arg(micros(sel.Since))
+	}
+	if !sel.Until.IsZero() {
+		where += " AND +" + column + " <= " + sel.arg(micros(sel.Until))
+	}
+	return where
+}
+
+// tallies returns the condition on the table of tallies.
+func (sel *selection) tallies() string {
+	where := "rank" + sel.ranks() + sel.equal("owner", sel.Owner) + sel.equal("kind", sel.Kind) + sel.equal("label", sel.Label) + sel.errors("error")
+	if sel.Run != "" {
+		where += fmt.Sprintf(" AND (run = %[1]s OR run > %[1]s || '~' AND run < %[1]s || char(127))", sel.arg(sel.Run))
+	}
+	return where
+}
+
+// tasks returns the condition on the table of tasks, but for Search.
+func (sel *selection) tasks() string {
+	return "t.tally IN (SELECT id FROM tallies WHERE " + sel.tallies() + ")" + sel.equal("t.name", sel.Name) + sel.times("t.created_at") +
+		map[jobs.State]string{jobs.StateLeased: " AND t.phase = 1"}[sel.state]
+}
+
+func (sel *selection) namePrefix() string {
+	return fmt.Sprintf("t.name >= %[1]s AND t.name < %[1]s || char(1114111)", sel.arg(sel.Search))
+}
+
+// ofChain returns the condition that a row j is a chain that matches, but for Search.
+func (sel *selection) ofChain() string {
+	return "j.kind IS NULL AND +j.rank" + sel.ranks() + sel.equal("+j.owner", sel.Owner) + sel.errors("j.err") + sel.times("+j.created_at")
+}
+
+// maxFailed bounds failedRows.
+const maxFailed = 2000
+
+// failedRows is the newest failed jobs: chains have no tallies, and rarely fail.
+func (sel *selection) failedRows() string {
+	bound := fmt.Sprint(" LIMIT ", maxFailed)
+	if sel.Exhaustive {
+		bound = ""
+	}
+	return "(SELECT n, id, created_at, done_at, rank, kind, owner, err FROM jobs WHERE rank IN (1, 2) AND rank = 1" + sel.equal("owner", sel.Owner) + " ORDER BY created_at DESC" + bound + ") AS j"
+}
+
+// minIDPrefix is from how many digits on a search may be for an ID.
+const minIDPrefix = 4
+
+// sources returns the queries that together have each job of a filter once.
+func (s *Store) sources(sel *selection) []source {
+	if sel.Plain() {
+		return []source{s.plainSource(sel)}
+	}
+	index, where := "tasks_listed", sel.tasks()
+	if sel.Search != "" {
+		where += " AND " + sel.namePrefix() + " ORDER BY t.tally DESC" + sel.bound()
+	}
+	if sel.Search != "" || sel.Name != "" {
+		index = "tasks_named"
+	}
+	if sel.state == jobs.StateLeased {
+		index = "tasks_leased"
+	}
+	all := []source{{sql: "SELECT t.created_at AS at, t.n AS n, 1 AS keep FROM tasks AS t INDEXED BY " + index + " WHERE " + where}}
+	const fromRows = "SELECT j.created_at AS at, j.n AS n, 1 AS keep FROM "
+	digits := strings.ReplaceAll(sel.Search, "-", "")
+	rest := max(2*len(jobs.ID{})-len(digits), 0)
+	from, err := hex.DecodeString(digits + strings.Repeat("0", rest))
+	to, _ := hex.DecodeString(digits + strings.Repeat("f", rest)) // it fails if from does
+	chains := sel.Chains() && sel.state != jobs.StateLeased       // the store does not know their leases
+	switch {
+	case err == nil && len(digits) >= minIDPrefix:
+		where := "EXISTS (SELECT 1 FROM tasks AS t NOT INDEXED WHERE t.n = j.n AND " + sel.tasks() + " AND NOT (" + sel.namePrefix() + "))"
+		if chains {
+			where += " OR " + sel.ofChain()
+		}
+		all = append(all, source{sql: fromRows + "(SELECT n FROM jobs WHERE id BETWEEN " + sel.arg(from) + " AND " + sel.arg(to) + " ORDER BY id DESC" + sel.bound() + ") AS i CROSS JOIN jobs AS j ON j.n = i.n WHERE " + where})
+	case sel.Search == "" && chains && s.Counts().Failed > 0 && (sel.state == "" || sel.state == jobs.StateFailed):
+		all = append(all, source{sql: fromRows + sel.failedRows() + " WHERE " + sel.ofChain()})
+	}
+	return all
+}
+
+// plainSource reads along an index of the table of all jobs. Completed jobs of all owners are
+// in the order of their results.
+func (s *Store) plainSource(sel *selection) source {
+	at, keep, index, where := "created_at", "1", "jobs_created", "1"
+	switch {
+	case sel.Owner != "":
+		index, where = "jobs_owner", "owner IS NOT NULL"+sel.equal("owner", sel.Owner)+" AND rank"+sel.ranks()
+	case sel.state == jobs.StateCompleted:
+		at, index, where = "rseq", "jobs_results", "rseq IS NOT NULL"
+	case sel.state == jobs.StateFailed || sel.state == jobs.StateCancelled:
+		index, where = "jobs_ended", "rank IN (1, 2) AND rank"+sel.ranks()
+	case sel.state != "":
+		homes := *s.homes.Load()
+		if sel.Kind == "" {
+			homes = append([]string{""}, homes...)
+		}
+		index, where = "jobs_open", "rank = 0 AND priority IN (0, 1, 2, 3, 4, 5, 6, 7, 8, 9) AND home"+sel.in(append([]string{s.opt.Node}, homes...))
+	}
+	if at == "rseq" {
+		keep += sel.times("created_at")
+	} else {
+		where += sel.times("created_at")
+	}
+	if sel.Kind != "" && index != "jobs_open" && s.KeepsKinds() {
+		keep += " AND (kind IS NULL OR kind = '" + jobs.ChainKind + "')"
+	}
+	return source{"SELECT " + at + " AS at, n, " + keep + " AS keep FROM jobs INDEXED BY " + index + " WHERE " + where, keep != "1"}
+}

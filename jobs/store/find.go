@@ -1,0 +1,223 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// The kinds of the cursors of filtered lists: at, n.
+const (
+	cursorOldest = 'F'
+	cursorNewest = 'N'
+)
+
+// Find is List for a query with a filter, by age. Its jobs of StateQueued include leased ones,
+// and of StateLeased it knows those of kinds only.
+func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
+	type match struct {
+		at, n int64
+		keep  bool
+	}
+	sel := &selection{Filter: *q.Filter, state: q.State}
+	kind, last, sign, behind, order := byte(cursorOldest), match{}, 1, ">", "at, n"
+	if sel.Newest {
+		kind, last.at, sign, behind, order = cursorNewest, math.MaxInt64, -1, "<", "at DESC, n DESC"
+	}
+	if q.After != "" {
+		if err := parseCursor(q.After, kind, &last.at, &last.n); err != nil {
+			return nil, "", false, err
+		}
+	}
+	var found []match
+	for _, from := range s.sources(sel) {
+		most, kept := q.Limit+1, 0
+		if from.sieved {
+			most += maxMatches
+		}
+		query := fmt.Sprintf("SELECT at, n, keep FROM (%s) WHERE at %[2]s= %[3]s AND (at %[2]s %[3]s OR n %[2]s %[4]s) ORDER BY %[5]s LIMIT %[6]d", from.sql, behind, sel.arg(last.at), sel.arg(last.n), order, most)
+		err := s.eachRow(ctx, query, func(r scanner) error {
+			var m match
+			err := r.Scan(&m.at, &m.n, &m.keep)
+			if found = append(found, m); m.keep {
+				kept++
+			}
+			if most--; err == nil && (kept > q.Limit || most == 0) {
+				more, err = true, errEnough
+			}
+			return err
+		}, sel.args...)
+		if err != nil {
+			return nil, "", false, s.readError("list jobs", err)
+		}
+	}
+	slices.SortFunc(found, func(a, b match) int { return sign * cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.n, b.n)) })
+	ns := []int64{}
+	for _, m := range found {
+		if m.keep && len(ns) == q.Limit {
+			more = true
+			break
+		}
+		if last = m; m.keep {
+			ns = append(ns, m.n)
+		}
+	}
+	list, _ := json.Marshal(ns) // numbers never fail
+	err = s.eachRow(ctx, "SELECT "+leanColumns+" FROM (SELECT key AS place, value AS wanted FROM json_each(?)) CROSS JOIN jobs ON n = wanted ORDER BY place", func(from scanner) error {
+		r, err := scanRow(from)
+		page = append(page, r.wire())
+		return err
+	}, string(list))
+	return page, cursor(kind, last.at, last.n), more, s.readError("list jobs", err)
+}
+
+// Totals returns how many jobs a filter has. Leased chains count as queued.
+func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err error) {
+	sel := &selection{Filter: f}
+	chains := s.Counts()
+	if !sel.Chains() || sel.ByError() && chains.Failed == 0 {
+		chains = jobs.Counts{}
+	}
+	if f.Name == "" && f.Search == "" && f.Since.IsZero() && f.Until.IsZero() && (chains.Total() == 0 || f.Owner == "" && !sel.ByError()) {
+		t = jobs.Totals{Queued: chains.Open, Completed: chains.Completed, Failed: chains.Failed, Cancelled: chains.Cancelled}
+		query := "SELECT rank, sum(jobs) FROM tallies WHERE " + sel.tallies() + " GROUP BY rank"
+		err = s.eachRow(ctx, query, func(r scanner) error {
+			var rank jobs.Rank
+			var n int64
+			err := r.Scan(&rank, &n)
+			t.Add(rank, n)
+			return err
+		}, sel.args...)
+	} else {
+		for rank := jobs.Open; rank <= jobs.Completed && err == nil; rank++ {
+			var n int64
+			n, err = s.count(ctx, &selection{Filter: f, state: jobs.StateOf(rank, false)}, &t)
+			t.Add(rank, n)
+		}
+	}
+	if failed := chains.Failed; sel.ByError() && failed > 0 && !f.Exhaustive {
+		for _, k := range s.Kinds() {
+			failed += k.Failed
+		}
+		t.AtLeast = t.AtLeast || failed > maxFailed
+	}
+	if err == nil && t.Queued > 0 {
+		var n int64
+		if sel = (&selection{Filter: f, state: jobs.StateLeased}); sel.Plain() {
+			query := "SELECT count(*) FROM tasks AS t INDEXED BY tasks_leased WHERE " + sel.tasks()
+			err = s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n)
+		} else {
+			n, err = s.count(ctx, sel, &t)
+		}
+		t.Lease(n)
+	}
+	return t, s.readError("count jobs", err)
+}
+
+// count counts jobs one by one, and notes in t if it has stopped.
+func (s *Store) count(ctx context.Context, sel *selection, t *jobs.Totals) (sum int64, err error) {
+	for _, from := range s.sources(sel) {
+		var seen, n int64
+		order := ""
+		if from.sieved {
+			order = " ORDER BY at DESC"
+		}
+		if err := s.read.QueryRowContext(ctx, "SELECT count(*), coalesce(sum(keep), 0) FROM (SELECT keep FROM ("+from.sql+")"+order+sel.bound()+")", sel.args...).Scan(&seen, &n); err != nil {
+			return 0, err
+		}
+		sum, t.AtLeast = sum+n, t.AtLeast || seen == maxMatches && !sel.Exhaustive
+	}
+	if sel.Plain() && sel.Owner == "" && sel.Kind == "" { // rows that are no jobs were counted, too
+		var n int64
+		query := "SELECT count(*) FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.tally = 0 AND j.rank" + sel.ranks() + sel.times("j.created_at")
+		err = s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n)
+		sum = max(sum-n, 0)
+	}
+	return sum, err
+}
+
+// Group is the jobs of kinds that have one thing in common.
+type Group struct {
+	Key   string
+	Owner string // of a run
+	Kinds []string
+	jobs.Totals
+	Bytes                    int64     // of their outputs
+	BeganAt, FirstAt, LastAt time.Time // when the first came in; when the first and the last came to their state
+}
+
+// Grouping is what that is.
+type Grouping struct{ key, by, order string }
+
+// The groupings: runs that go on first and then the latest, and the others by their size.
+var (
+	ByRun   = Grouping{"run", "run, owner", "sum(rank = 0) > 0 DESC, min(began_at) DESC"}
+	ByKind  = Grouping{"kind", "kind", "sum(jobs) DESC, kind"}
+	ByOwner = Grouping{"owner", "owner", "sum(jobs) DESC, owner"}
+	ByError = Grouping{"error", "error", "sum(jobs) DESC, error"}
+)
+
+// Groups returns at most so many groups of the jobs of a filter, which is taken without its
+// names and times. Only those by error have chains.
+func (s *Store) Groups(ctx context.Context, f jobs.Filter, g Grouping, most int) (out []Group, err error) {
+	sel := &selection{Filter: f}
+	from := "SELECT id, owner, run, kind, rank, error, jobs, bytes, began_at, first_at, last_at FROM tallies WHERE " + g.key + " != '' AND " + sel.tallies()
+	if g == ByError && sel.Chains() && s.Counts().Failed > 0 {
+		from += " UNION ALL SELECT 0, '', '', '" + jobs.ChainKind + "', 1, err, 1, 0, created_at, done_at, done_at FROM " + sel.failedRows() + " WHERE " + sel.ofChain()
+	}
+	query := `SELECT ` + g.key + `, max(owner), json_group_array(DISTINCT kind), sum(jobs * (rank = 0)), sum(jobs * (rank = 1)), sum(jobs * (rank = 2)), sum(jobs * (rank = 3)),
+  coalesce(sum(leased), 0), sum(bytes), min(began_at), min(first_at), max(last_at)
+FROM (` + from + `) LEFT JOIN (SELECT tally, count(*) AS leased FROM tasks INDEXED BY tasks_leased WHERE phase = 1 GROUP BY tally) ON tally = id
+GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(most)
+	err = s.eachRow(ctx, query, func(r scanner) error {
+		var g Group
+		var kinds []byte
+		var leased, began, first, last int64
+		if err := r.Scan(&g.Key, &g.Owner, &kinds, &g.Queued, &g.Failed, &g.Cancelled, &g.Completed, &leased, &g.Bytes, &began, &first, &last); err != nil {
+			return err
+		}
+		g.Lease(leased)
+		g.BeganAt, g.FirstAt, g.LastAt = instant(began), instant(first), instant(last)
+		err := json.Unmarshal(kinds, &g.Kinds)
+		out = append(out, g)
+		return err
+	}, sel.args...)
+	return out, s.readError("group jobs", err)
+}
+
+// Latest returns the newest jobs of kinds that a filter has in a state, at most so many.
+func (s *Store) Latest(ctx context.Context, f jobs.Filter, state jobs.State, most int) (out []jobs.Task, err error) {
+	sel := &selection{Filter: f, state: state}
+	query := "SELECT " + taskColumns + " FROM tasks AS t WHERE n IN (SELECT n FROM tasks AS t INDEXED BY tasks_listed WHERE " + sel.tasks() + " ORDER BY created_at DESC LIMIT " + sel.arg(most) + ") ORDER BY created_at DESC"
+	err = s.eachRow(ctx, query, func(r scanner) error {
+		t, err := scanTask(r)
+		out = append(out, t.Task)
+		return err
+	}, sel.args...)
+	return out, s.readError("list jobs", err)
+}
+
+// ContentHead returns the first bytes of a content, to tell its type by; nil if it is not here.
+func (s *Store) ContentHead(ctx context.Context, c jobs.Content) (head []byte) {
+	if f, err := s.files.Open(c.Sum); err == nil {
+		defer f.Close()
+		head = make([]byte, 512)
+		n, _ := f.Read(head) // what cannot be read has no type
+		return head[:n]
+	}
+	_ = s.read.QueryRowContext(ctx, smallSQL, c.Sum[:]).Scan(&head) // likewise
+	return head
+}
+
+// NewestAt returns when the newest job came in.
+func (s *Store) NewestAt(ctx context.Context) (time.Time, error) {
+	var at int64
+	err := s.read.QueryRowContext(ctx, "SELECT coalesce(max(created_at), 0) FROM jobs").Scan(&at)
+	return instant(at), s.readError("read the newest job", err)
+}

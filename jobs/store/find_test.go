@@ -1,0 +1,166 @@
+package store_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// listed is a store with so many jobs of all sorts, in runs of a size.
+func listed(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
+	t.Helper()
+	ctx, rng := t.Context(), rand.New(rand.NewPCG(20, 1))
+	s, err := store.Open(ctx, t.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() }) // nothing of it is kept
+	var ids []jobs.ID
+	for r := range count / run {
+		var orders []jobs.Order
+		var chains []jobs.Job
+		var facts []store.Fact
+		for i := range run {
+			id, owner := jobs.KeyID("", "", fmt.Sprint(r, " ", i)), []string{"", "ann", "bob"}[r%3]
+			if ids = append(ids, id); i%5 == 0 {
+				chains = append(chains, jobs.Job{ID: id, V1: jobs.Value{1}, Iterations: 9, Owner: owner, Priority: uint8(i % 3)})
+			} else {
+				o := jobs.Order{ID: id, Owner: owner, Name: fmt.Sprint("File-", i), Tags: jobs.Tags{Run: fmt.Sprint("r", r/2, "~", r)}, Action: jobs.Action{Kind: fmt.Sprint("k", r%4)}}
+				if i < 3 {
+					o.TTL = time.Hour
+				}
+				orders = append(orders, o)
+			}
+			for range 2 {
+				what := rng.IntN(8)
+				facts = append(facts, store.Fact{ID: id, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
+					switch what {
+					case 0, 1:
+						return j.Fail([]string{"No space", "bad data"}[what], at())
+					case 2:
+						return j.Cancel(at())
+					case 3, 4:
+						return j.Complete(jobs.EmptyContent.Sum, at())
+					}
+					return j.Retry(at())
+				}})
+			}
+		}
+		if _, err = s.Submit(ctx, orders); err == nil {
+			if _, err = s.Enqueue(ctx, chains); err == nil {
+				_, err = s.Record(ctx, facts)
+			}
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s, ids
+}
+
+// TestFind: for any filter the pages and the totals have what a look at every job gives.
+func TestFind(t *testing.T) {
+	t.Parallel()
+	ctx, rng := t.Context(), rand.New(rand.NewPCG(20, 2))
+	s, ids := listed(t, 180, 15)
+	tasks, err := s.Tasks(ctx, ids)
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := make([]jobs.Job, len(ids))
+	for i, id := range ids {
+		if all[i], _, err = s.Job(ctx, id); err != nil {
+			t.Fatal(err)
+		}
+	}
+	slices.SortFunc(all, func(a, b jobs.Job) int { return a.CreatedAt.Compare(b.CreatedAt) })
+	maybe := func(of ...string) string {
+		if rng.IntN(4) > 0 {
+			return ""
+		}
+		return of[rng.IntN(len(of))]
+	}
+	for range 200 {
+		f := jobs.Filter{Owner: maybe("ann", "'"), Kind: maybe("k1", jobs.ChainKind), Run: maybe("r1", "r1~2"), Error: maybe("no SPACE"),
+			Search: maybe("file-1", "%", ids[rng.IntN(len(ids))].String()[:10]), Newest: rng.IntN(2) == 0}
+		if maybe("since") != "" {
+			f.Since = all[rng.IntN(len(all))].CreatedAt
+		}
+		state := []jobs.State{"", jobs.StateQueued, jobs.StateFailed, jobs.StateCancelled, jobs.StateCompleted}[rng.IntN(5)]
+		var want, got []string
+		var totals jobs.Totals
+		for _, j := range all {
+			task := tasks[j.ID]
+			if f.Owner != "" && j.Owner != f.Owner || f.Kind != "" && j.Kind != strings.TrimPrefix(f.Kind, jobs.ChainKind) || j.CreatedAt.Before(f.Since) ||
+				f.Run != "" && !strings.HasPrefix(task.Tags.Run+"~", f.Run+"~") || f.Error != "" && j.Err != "No space" ||
+				!strings.HasPrefix(strings.ToLower(task.Name), f.Search) && !strings.HasPrefix(j.ID.String(), f.Search) {
+				continue
+			}
+			if totals.Add(j.Rank, 1); task.Phase == jobs.Leased {
+				totals.Lease(1)
+			}
+			if state == "" || jobs.StateOf(j.Rank, false) == state {
+				want = append(want, j.ID.String())
+			}
+		}
+		for q, more := (jobs.ListQuery{State: state, Limit: 17, Filter: &f}), true; more; {
+			var page []jobs.Row
+			if page, q.After, more, err = s.Find(ctx, q); err != nil {
+				t.Fatalf("%+v: %v", f, err)
+			}
+			for _, r := range page {
+				got = append(got, r.Job.ID.String())
+			}
+		}
+		if f.Newest {
+			slices.Reverse(got)
+		}
+		if state == jobs.StateCompleted { // they may be in the order of their results
+			slices.Sort(got)
+			slices.Sort(want)
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("%q %+v: got %.8s, want %.8s", state, f, got, want)
+		}
+		if got, err := s.Totals(ctx, f); err != nil || got != totals {
+			t.Fatalf("%+v: totals %+v, want %+v (%v)", f, got, totals, err)
+		}
+	}
+}
+
+// BenchmarkFind times a page with its totals among a million jobs in 1,000 runs; a tenth with -short.
+func BenchmarkFind(b *testing.B) {
+	count := 1_000_000
+	if testing.Short() {
+		count /= 10
+	}
+	s, ids := listed(b, count, 1000)
+	for name, f := range map[string]jobs.Filter{
+		"all": {}, "kind": {Kind: "k1"}, "chains": {Kind: jobs.ChainKind}, "run": {Run: "r7"}, "owner": {Owner: "ann"}, "error": {Error: "space"},
+		"name": {Search: "file-77"}, "any_name": {Search: "f"}, "id": {Search: ids[5].String()[:8]}, "since": {Since: time.Unix(1, 0)},
+	} {
+		b.Run(name, func(b *testing.B) {
+			f.Newest = true
+			var took []time.Duration
+			for b.Loop() {
+				begin, state := time.Now(), []jobs.State{"", jobs.StateQueued, jobs.StateFailed, jobs.StateCompleted}[len(took)%4]
+				_, _, _, err := s.Find(b.Context(), jobs.ListQuery{State: state, Limit: 50, Filter: &f})
+				if err == nil {
+					_, err = s.Totals(b.Context(), f)
+				}
+				if err != nil {
+					b.Fatal(err)
+				}
+				took = append(took, time.Since(begin))
+			}
+			slices.Sort(took)
+			b.ReportMetric(took[len(took)*99/100].Seconds()*1000, "p99-ms")
+		})
+	}
+}

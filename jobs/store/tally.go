@@ -1,0 +1,127 @@
+package store
+
+import (
+	"database/sql"
+	"strings"
+
+	"workmanager/jobs"
+)
+
+// Each job of a kind is in one tally. A filter picks tallies, whose counters are its totals and
+// whose jobs stand in an index by age: so lists cost as much as there are runs, not jobs.
+
+const (
+	// maxErrors bounds the errors of one run that have a tally each. The rest share otherErrors.
+	maxErrors   = 100
+	otherErrors = "other errors"
+
+	sameRun     = `owner = ?1 AND run = ?2 AND label = ?3 AND kind = ?4 AND rank = ?5`
+	tallySQL    = `SELECT id FROM tallies WHERE ` + sameRun + ` AND error = ?6`
+	errorsSQL   = `SELECT count(*) FROM tallies WHERE ` + sameRun
+	newTallySQL = `INSERT INTO tallies (owner, run, label, kind, rank, error, began_at, first_at, last_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8) RETURNING id`
+	addTallySQL = `UPDATE tallies SET jobs = jobs + ?2, bytes = bytes + ?3, began_at = min(began_at, coalesce(?4, began_at)), last_at = max(last_at, ?5) WHERE id = ?1 RETURNING jobs`
+	retallySQL  = `UPDATE tasks SET tally = ?, created_at = ?, name = ? WHERE n = ?`
+)
+
+type tallyKey struct {
+	owner, run, label, kind string
+	rank                    jobs.Rank
+	error                   string
+}
+
+type tallyChange struct{ jobs, bytes, began, last int64 }
+
+// tallying is what the open transaction knows of tallies.
+type tallying struct {
+	ids     map[tallyKey]int64
+	changes map[int64]tallyChange
+}
+
+// enterTally counts a job, and returns its tally; 0 for a row that is no job.
+func (w *writer) enterTally(j *jobs.Job, t *jobs.Task) (int64, error) {
+	if jobs.Reserved(j.Kind) {
+		return 0, nil
+	}
+	key := tallyKey{j.Owner, asStored(t.Tags.Run), asStored(t.Tags.Label), j.Kind, j.Rank, ""}
+	if j.Rank == jobs.Failed {
+		key.error = jobs.ErrorKey(j.Err, t.Name)
+	}
+	began := micros(j.CreatedAt)
+	at := max(began, micros(j.DoneAt))
+	id, err := w.tallyOf(key, began, at)
+	if err != nil {
+		return 0, err
+	}
+	c := w.tallies.changes[id]
+	if c.began == 0 || began < c.began {
+		c.began = began
+	}
+	c.jobs, c.bytes, c.last = c.jobs+1, c.bytes+t.Output.Size, max(c.last, at)
+	w.tallies.changes[id] = c
+	return id, nil
+}
+
+// asStored returns a text as it comes back from JSON.
+func asStored(s string) string { return strings.Map(func(r rune) rune { return r }, s) }
+
+func (w *writer) tallyOf(k tallyKey, began, at int64) (id int64, err error) {
+	if id, known := w.tallies.ids[k]; known {
+		return id, nil
+	}
+	args := []any{k.owner, k.run, k.label, k.kind, int64(k.rank), k.error, began, at}
+	if err = w.once.scan(&id, tallySQL, args[:6]...); err == sql.ErrNoRows {
+		var errors int
+		if err := w.once.scan(&errors, errorsSQL, args[:5]...); err != nil {
+			return 0, err
+		}
+		if errors >= maxErrors && k.error != otherErrors {
+			k.error = otherErrors
+			return w.tallyOf(k, began, at)
+		}
+		err = w.once.scan(&id, newTallySQL, args...)
+	}
+	w.tallies.ids[k] = id
+	return id, err
+}
+
+// leaveTally takes a job out of its tally, which has counted so many bytes of it.
+func (w *writer) leaveTally(t *taskRow, bytes int64) {
+	if t.tally != 0 {
+		c := w.tallies.changes[t.tally]
+		c.jobs, c.bytes = c.jobs-1, c.bytes-bytes
+		w.tallies.changes[t.tally] = c
+	}
+}
+
+// retally moves the n-th job to the tally of its new row.
+func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
+	t, found, err := w.taskOf(n)
+	if err != nil || !found {
+		return err
+	}
+	counted := int64(0)
+	if was == jobs.Completed {
+		counted = t.Output.Size
+	}
+	w.leaveTally(&t, counted)
+	id, err := w.enterTally(now, &t.Task)
+	if err != nil || id == t.tally {
+		return err
+	}
+	return w.once.exec(retallySQL, id, micros(now.CreatedAt), t.Name, n)
+}
+
+// saveTallies writes the counters, and drops tallies without jobs.
+func (w *writer) saveTallies() error {
+	for id, c := range w.tallies.changes {
+		var left int64
+		err := w.once.scan(&left, addTallySQL, id, c.jobs, c.bytes, intIf(c.began != 0, c.began), c.last)
+		if err == nil && left <= 0 {
+			err = w.once.exec("DELETE FROM tallies WHERE id = ?", id)
+		}
+		if err != nil && err != sql.ErrNoRows {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,183 @@
+package browse
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// A bulk action runs in the background, a page of jobs a commit. It is known to this start of
+// this node only: what it has changed is durable, and the same again does the rest.
+
+const (
+	actionPage = 500
+	// maxActing bounds the actions of one caller that run, and maxActions all that are remembered.
+	maxActing  = 4
+	maxActions = 1000
+	// actionWait is for how long the answer waits for the end: most need no second call.
+	actionWait = time.Second
+)
+
+type action struct {
+	api.Action
+	owner string
+}
+
+// Act begins to change the jobs of a query or, if it has no filter, those of ids.
+func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error) {
+	a := &action{api.Action{Do: req.Do, Jobs: int64(len(ids))}, jobs.OwnerOf(ctx)}
+	if f := q.Filter; f != nil {
+		q.State = cmp.Or(q.State, map[string]jobs.State{api.DoRetry: jobs.StateFailed, api.DoCancel: jobs.StateOpen}[req.Do])
+		f.Exhaustive, q.Limit = true, actionPage
+		t, err := b.Totals(ctx, *f)
+		if err != nil {
+			return api.Action{}, err
+		}
+		a.Jobs = t.Of(q.State)
+		if f.Until, err = b.Store.NewestAt(ctx); err != nil { // what comes in from now on was not meant
+			return api.Action{}, err
+		}
+	}
+	if req.Expect != nil && a.Jobs > *req.Expect {
+		return api.Action{}, jobs.Errorf(jobs.CodeConflict, "there are %s now, and %s were expected: nothing was changed; look at them again", jobs.Plural(a.Jobs, "job"), jobs.Commas(*req.Expect))
+	}
+	if a.Ended = req.DryRun || a.Jobs == 0; a.Ended {
+		return a.Action, nil
+	}
+	a.ID = rand.Text()
+	ended := make(chan struct{})
+	err := b.begin(a, func() {
+		defer close(ended)
+		err := b.act(context.WithoutCancel(ctx), a, ids, q)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if a.Ended = true; err != nil {
+			a.Error = err.Error()
+		}
+	})
+	if err != nil {
+		return api.Action{}, err
+	}
+	select {
+	case <-ended:
+	case <-time.After(actionWait):
+	}
+	return b.Action(ctx, a.ID)
+}
+
+var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping: the same action at the other does the rest")
+
+func (b *Browser) stopped() bool {
+	select {
+	case <-b.stopping:
+		return true
+	default:
+		return false
+	}
+}
+
+// begin starts an action, if there is room for it.
+func (b *Browser) begin(a *action, run func()) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	running := 0
+	for _, other := range b.actions {
+		if !other.Ended && other.owner == a.owner {
+			running++
+		}
+	}
+	if b.stopped() {
+		return errStopping
+	}
+	if running >= maxActing {
+		return jobs.Errorf(jobs.CodeLimited, "%d actions of yours are running, which is the limit: wait for one", running).Retry(actionWait)
+	}
+	if i := slices.IndexFunc(b.actions, func(a *action) bool { return a.Ended }); i >= 0 && len(b.actions) >= maxActions {
+		b.actions = slices.Delete(b.actions, i, i+1)
+	}
+	b.actions = append(b.actions, a)
+	b.acting.Go(run)
+	return nil
+}
+
+func (b *Browser) act(ctx context.Context, a *action, ids []jobs.ID, q jobs.ListQuery) error {
+	for some := range slices.Chunk(ids, actionPage) {
+		if err := b.change(ctx, a, some); err != nil {
+			return err
+		}
+	}
+	for left, more := int(a.Jobs), q.Filter != nil; more && left > 0; left -= len(ids) {
+		page, err := b.Queue.Jobs(ctx, q)
+		if err != nil {
+			return err
+		}
+		ids, q.After, more = nil, page.Cursor, page.More
+		for _, v := range page.Jobs[:min(len(page.Jobs), left)] {
+			if !v.Purged {
+				ids = append(ids, v.ID)
+			}
+		}
+		if err := b.change(ctx, a, ids); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *Browser) change(ctx context.Context, a *action, ids []jobs.ID) (err error) {
+	var out []jobs.Outcome
+	switch {
+	case b.stopped():
+		return errStopping
+	case a.Do == api.DoRetry:
+		out, err = b.Queue.Retry(ctx, ids, jobs.AckDefault)
+	default:
+		out, err = b.Queue.Cancel(ctx, ids, a.Do == api.DoPurge, jobs.AckDefault)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, o := range out {
+		if o.Err == nil && a.Do == api.DoCancel && o.Job.Rank != jobs.Cancelled {
+			o.Err = errors.New("job " + o.Job.ID.String() + " has " + o.Job.Rank.String() + " before")
+		}
+		if o.Err == nil {
+			a.Changed++
+		} else {
+			a.Skipped, a.Why = a.Skipped+1, cmp.Or(a.Why, o.Err.Error())
+		}
+	}
+	return err
+}
+
+// Action returns how far one of the caller's is.
+func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, a := range b.actions {
+		if a.ID == id && a.owner == jobs.OwnerOf(ctx) {
+			return a.Action, nil
+		}
+	}
+	return api.Action{}, jobs.Errorf(jobs.CodeNotFound, "this node knows no such action: ask the one that began it; after a restart the same action does the rest")
+}
+
+// Run ends the actions when ctx is done, and waits for them.
+func (b *Browser) Run(ctx context.Context) error {
+	<-ctx.Done()
+	b.mu.Lock()
+	close(b.stopping)
+	b.mu.Unlock()
+	b.acting.Wait()
+	return nil
+}
+
+// SetPause pauses or resumes, and returns the pauses in force.
+func (b *Browser) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error) {
+	return b.Tasks.SetPause(ctx, p, on)
+}

@@ -1,0 +1,219 @@
+// Package browse answers what screens ask about many jobs: totals, runs, failures and kinds,
+// and it changes many at once. Each caller gets only its own jobs: see jobs.Filter.For.
+package browse
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/node/queue"
+	"workmanager/node/tasks"
+	"workmanager/web/api"
+)
+
+// samples is from how many of the latest jobs run times and verdicts are taken.
+const samples = 50
+
+// Config has what a Browser reads.
+type Config struct {
+	Store *store.Store
+	Queue *queue.Queue
+	Tasks *tasks.Tasks
+	// CorePrice returns the dollars of one core of the fleet for an hour, 0 if not known.
+	CorePrice func() float64
+}
+
+// Browser implements web.Browser. It is safe for concurrent use.
+type Browser struct {
+	Config
+	stopping chan struct{}
+	acting   sync.WaitGroup
+
+	mu      sync.Mutex // guards actions, and what they have
+	actions []*action  // the oldest first
+}
+
+// New returns a Browser.
+func New(cfg Config) *Browser { return &Browser{Config: cfg, stopping: make(chan struct{})} }
+
+// Totals returns how many jobs a filter has.
+func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
+	f, visible := f.For(ctx)
+	if !visible {
+		return jobs.Totals{}, nil
+	}
+	t, err := b.Store.Totals(ctx, f)
+	if err != nil || !f.Plain() || t.Queued == 0 || b.Store.Counts().Open == 0 {
+		return t, err
+	}
+	if f.Owner == "" && f.Since.IsZero() {
+		t.Lease(b.Queue.LeasedChains())
+		return t, nil
+	}
+	f.Kind = jobs.ChainKind
+	leased, err := b.Queue.Jobs(ctx, jobs.ListQuery{State: jobs.StateLeased, Limit: actionPage, Filter: &f})
+	t.Lease(int64(len(leased.Jobs)))
+	return t, err
+}
+
+// groups returns the groups that the caller sees, and whether there are more.
+func (b *Browser) groups(ctx context.Context, f *jobs.Filter, by store.Grouping, most int) ([]store.Group, bool, error) {
+	own, visible := f.For(ctx)
+	if !visible {
+		return nil, false, nil
+	}
+	*f = own
+	all, err := b.Store.Groups(ctx, own, by, most+1)
+	return all[:min(len(all), most)], len(all) > most, err
+}
+
+// Runs returns the runs of a filter.
+func (b *Browser) Runs(ctx context.Context, f jobs.Filter, most int) (api.RunList, error) {
+	runs, more, err := b.groups(ctx, &f, store.ByRun, most)
+	if err != nil {
+		return api.RunList{}, err
+	}
+	l := api.RunList{Runs: []api.Run{}, More: more, Owners: []api.OwnerJobs{}}
+	for _, g := range runs {
+		r := api.Run{Run: g.Key, Name: g.Key, Owner: g.Owner, Kinds: g.Kinds, Totals: api.Totals(g.Totals), OutputBytes: g.Bytes, StartedAt: g.BeganAt}
+		if at := strings.LastIndexByte(g.Key, '~'); at > 0 {
+			r.Name = g.Key[:at]
+		}
+		if g.Of(jobs.StateOpen) == 0 {
+			r.FinishedAt = &g.LastAt
+		} else if g.Leased > 0 {
+			took, _, err := b.completed(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key})
+			if err != nil {
+				return l, err
+			}
+			r.LeftSeconds = left(g.Totals, took)
+		}
+		l.Runs = append(l.Runs, r)
+	}
+	owners, _, err := b.groups(ctx, &f, store.ByOwner, samples)
+	for _, g := range owners {
+		l.Owners = append(l.Owners, api.OwnerJobs{Owner: g.Key, Totals: api.Totals(g.Totals)})
+	}
+	return l, err
+}
+
+// completed returns the seconds, ascending, and the workers of the latest runs with an output.
+func (b *Browser) completed(ctx context.Context, f jobs.Filter) (took []float64, workers []string, err error) {
+	latest, err := b.Store.Latest(ctx, f, jobs.StateCompleted, samples)
+	took = []float64{}
+	for _, t := range latest {
+		if n := len(t.Tries); n > 0 && t.Tries[n-1].Error == "" {
+			took, workers = append(took, t.Tries[n-1].Secs), append(workers, t.Tries[n-1].Worker)
+		}
+	}
+	slices.Sort(took)
+	return took, workers, err
+}
+
+func mean(all []float64) (m float64) {
+	for _, x := range all {
+		m += x / float64(len(all))
+	}
+	return m
+}
+
+// left returns the seconds until all jobs are done if as many run as do now, 0 if none does.
+func left(t jobs.Totals, took []float64) float64 {
+	if t.Leased == 0 {
+		return 0
+	}
+	return mean(took) * (0.5 + float64(t.Queued)/float64(t.Leased))
+}
+
+// Failures returns the failed jobs of a filter by their errors.
+func (b *Browser) Failures(ctx context.Context, f jobs.Filter, most int) (api.FailureList, error) {
+	groups, more, err := b.groups(ctx, &f, store.ByError, most)
+	l := api.FailureList{Failures: make([]api.Failure, len(groups)), More: more}
+	for i := 0; i < len(groups) && err == nil; i++ {
+		g := &groups[i]
+		l.Failures[i] = api.Failure{ErrorKey: g.Key, Jobs: g.Failed, Kinds: g.Kinds, Workers: []string{}, FirstAt: g.FirstAt, LastAt: g.LastAt}
+		err = b.judge(ctx, f, &l.Failures[i])
+	}
+	return l, err
+}
+
+// judge finds out where the jobs have failed, and what that says.
+func (b *Browser) judge(ctx context.Context, f jobs.Filter, of *api.Failure) error {
+	f.ErrorKeys = []string{of.ErrorKey}
+	latest, err := b.Store.Latest(ctx, f, jobs.StateFailed, samples)
+	twice := 0
+	for _, t := range latest {
+		var at []string
+		for _, try := range t.Tries {
+			if jobs.ErrorKey(try.Error, t.Name) == of.ErrorKey && try.Worker != "" && !slices.Contains(at, try.Worker) {
+				at = append(at, try.Worker)
+			}
+		}
+		if of.Workers = append(of.Workers, at...); len(at) > 1 {
+			twice++
+		}
+	}
+	slices.Sort(of.Workers)
+	switch of.Workers = slices.Compact(of.Workers); {
+	case 2*twice > len(latest):
+		of.Verdict = api.VerdictFiles
+	case err == nil && len(of.Workers) == 1:
+		var good []string
+		_, good, err = b.completed(ctx, jobs.Filter{Owner: f.Owner, Kind: of.Kinds[0]})
+		if slices.ContainsFunc(good, func(w string) bool { return w != of.Workers[0] }) {
+			of.Verdict = api.VerdictMachine
+		}
+	}
+	return err
+}
+
+// Kinds returns the jobs of a filter by their kinds.
+func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindList, error) {
+	groups, more, err := b.groups(ctx, &f, store.ByKind, most)
+	l := api.KindList{Kinds: []api.Kind{}, More: more}
+	if err != nil {
+		return l, err
+	}
+	programs, err := b.Store.Programs(ctx)
+	if err != nil {
+		return l, err
+	}
+	pauses, err := b.Store.Pauses(ctx)
+	if err != nil {
+		return l, err
+	}
+	chains := f.Chains() && b.Store.Counts().Total() > 0
+	for _, g := range groups {
+		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}
+		f.Kind = g.Key
+		if k.RunSeconds, _, err = b.completed(ctx, f); err != nil {
+			return l, err
+		}
+		p := programs.Find(g.Key)
+		if p != nil {
+			k.Program, k.Cost = p.Kind(), b.cost(ctx, mean(k.RunSeconds), p.Needs)
+		}
+		k.Workers, k.LeftSeconds = b.Tasks.Workers(g.Key, f.Owner, p != nil), left(g.Totals, k.RunSeconds)
+		l.Kinds = append(l.Kinds, k)
+	}
+	if f.Kind = jobs.ChainKind; chains {
+		var t jobs.Totals
+		if t, err = b.Totals(ctx, f); t.Of("") > 0 {
+			l.Kinds = append(l.Kinds, api.Kind{Kind: f.Kind, Totals: api.Totals(t), Workers: []string{}, RunSeconds: []float64{}, Paused: pauses.Of(f.Kind) != nil})
+		}
+	}
+	return l, err
+}
+
+// cost returns the dollars of so many seconds on the fleet. Prices concern operators.
+func (b *Browser) cost(ctx context.Context, seconds float64, n jobs.Needs) float64 {
+	if jobs.OwnerOf(ctx) != "" {
+		return 0
+	}
+	return b.CorePrice() * float64(max(n.Cores, 1)) * seconds / time.Hour.Seconds()
+}

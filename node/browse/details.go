@@ -1,0 +1,65 @@
+package browse
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// stderrTail is how much of the end of a program's messages is part of a job's details.
+const stderrTail = 4 << 10
+
+// Details returns what the page of a job shows besides the job, which the caller may see.
+func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, err error) {
+	row, err := b.Store.Version(ctx, v.ID)
+	if err != nil || row == nil || row.Brief == nil || v.Task == nil {
+		return api.JobDetails{ErrorKey: v.Err}, err
+	}
+	action, err := jobs.DecodeAction(row.Brief.Action)
+	if err != nil {
+		return d, err
+	}
+	t, said := v.Task, row.Brief.Stderr
+	d.Command, d.Env, d.ErrorKey = []string{action.ProgramName()}, slices.Sorted(maps.Keys(action.Env)), jobs.ErrorKey(v.Err, t.Name)
+	for _, arg := range action.Args {
+		d.Command = append(d.Command, string(arg))
+	}
+	for _, f := range action.Files {
+		if d.Files = append(d.Files, f.Path); f.Path == d.Command[0] && f.Executable {
+			d.Command[0] = "./" + f.Path
+		}
+	}
+	d.StderrTail = strings.ToValidUTF8(string(said[max(0, len(said)-stderrTail):]), "\uFFFD")
+	d.Input = b.content(ctx, t.Name, t.Input, v.Rank == jobs.Open || v.Rank == jobs.Failed && !t.Due.IsZero())
+	switch v.Rank {
+	case jobs.Failed:
+		d.Input.KeptUntil = api.Instant(t.Due)
+	case jobs.Completed:
+		d.Output = b.content(ctx, t.Tags.Output, t.Output, !t.Expired)
+		d.Output.KeptUntil = api.Instant(t.Due)
+	}
+	programs, err := b.Store.Programs(ctx)
+	if p := programs.Find(v.Kind); p != nil {
+		for _, try := range t.Tries {
+			d.Cost += b.cost(ctx, try.Secs, p.NeedsOf(t.Needs))
+		}
+	}
+	return d, err
+}
+
+// content describes one. It is looked at only while the job keeps it: else its type would tell
+// that somebody else has the same.
+func (b *Browser) content(ctx context.Context, name string, c jobs.Content, kept bool) *api.JobContent {
+	out := &api.JobContent{Name: name, Bytes: c.Size}
+	if kept {
+		if head := b.Store.ContentHead(ctx, c); len(head) > 0 {
+			out.Type, _, _ = strings.Cut(http.DetectContentType(head), ";")
+		}
+	}
+	return out
+}

@@ -1,0 +1,173 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/wire"
+)
+
+// Browser answers what screens ask about many jobs, within what the caller may see.
+type Browser interface {
+	Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error)
+	// Runs, Failures and Kinds return at most so many groups of the jobs of a filter.
+	Runs(ctx context.Context, f jobs.Filter, most int) (api.RunList, error)
+	Failures(ctx context.Context, f jobs.Filter, most int) (api.FailureList, error)
+	Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindList, error)
+	Details(ctx context.Context, v *jobs.View) (api.JobDetails, error)
+	// Act begins to change the jobs of a query or, if it has no filter, those of ids. Action
+	// returns how far that is.
+	Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error)
+	Action(ctx context.Context, id string) (api.Action, error)
+	// SetPause pauses or resumes, and returns the pauses in force.
+	SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error)
+}
+
+const (
+	defaultGroups, maxGroups = 20, 200
+	maxFilterBytes           = 1 << 10 // of one value
+	maxActionBody            = 1 << 20
+)
+
+var errNoBrowser = jobs.Errorf(jobs.CodeNoRoute, "this node has no runs, groups and actions")
+
+// filter reads the parameters that choose jobs, but for their state.
+func (p *params) filter() (f jobs.Filter, given bool) {
+	in := api.JobFilter{ErrorKeys: p.r.URL.Query()["error_key"]}
+	for name, to := range filterFields(&in) {
+		*to, _ = p.get(name)
+		given = given || *to != ""
+	}
+	f, err := filterOf("query", &in)
+	p.wrong.add(err)
+	return f, given || len(in.ErrorKeys) > 0
+}
+
+func filterFields(f *api.JobFilter) map[string]*string {
+	return map[string]*string{"kind": &f.Kind, "run": &f.Run, "label": &f.Label, "owner": &f.Owner, "name": &f.Name, "q": &f.Search, "error": &f.Error, "since": &f.Since}
+}
+
+func filterOf(where string, in *api.JobFilter) (jobs.Filter, error) {
+	f := jobs.Filter{Kind: in.Kind, Run: in.Run, Label: in.Label, Owner: in.Owner, Name: in.Name, Search: in.Search, Error: in.Error, ErrorKeys: in.ErrorKeys}
+	for name, v := range filterFields(in) {
+		if len(*v) > maxFilterBytes {
+			return f, jobs.Invalid(where, name, "value_error.any_str.max_length", "has %d bytes, at most %d are allowed", len(*v), maxFilterBytes)
+		}
+	}
+	if len(f.ErrorKeys) > maxGroups {
+		return f, jobs.Invalid(where, "error_key", "value_error.list.max_items", "%d are given, at most %d are allowed", len(f.ErrorKeys), maxGroups)
+	}
+	var ok bool
+	if f.Since, ok = parseSince(in.Since); !ok {
+		return f, jobs.Invalid(where, "since", "value_error.datetime", "%q is no instant such as 2026-11-26T12:00:00Z, no day, and no duration such as 2h or 7d", jobs.Clip(in.Since))
+	}
+	return f, nil
+}
+
+func parseSince(v string) (time.Time, bool) {
+	for _, layout := range []string{time.RFC3339, time.DateOnly} {
+		if at, err := time.Parse(layout, strings.ReplaceAll(v, " ", "+")); err == nil || v == "" { // a '+' in a URL is a blank
+			return at, true
+		}
+	}
+	if days, err := strconv.ParseUint(strings.TrimSuffix(v, "d"), 10, 16); err == nil && strings.HasSuffix(v, "d") {
+		return time.Now().AddDate(0, 0, -int(days)), true
+	}
+	d, err := time.ParseDuration(v)
+	return time.Now().Add(-d), err == nil && d >= 0
+}
+
+// groupRequest asks for runs, failures or kinds.
+type groupRequest struct {
+	filter jobs.Filter
+	limit  int
+}
+
+func (q *groupRequest) read(p *params) error {
+	q.filter, _ = p.filter()
+	q.limit = p.number("limit", defaultGroups, 1, maxGroups)
+	for _, name := range []string{"name", "q", "since"} {
+		if v, _ := p.get(name); v != "" {
+			p.wrong.add(jobs.Invalid("query", name, "value_error.extra", "groups are narrowed by kind, run, label, owner, error and error_key only; GET /v1/jobs takes it"))
+		}
+	}
+	return nil
+}
+
+// grouped returns the handler of GET /v1/runs, /v1/failures or /v1/kinds.
+func grouped[List any](s *Server, of func(Browser, context.Context, jobs.Filter, int) (List, error)) func(context.Context, groupRequest) (List, error) {
+	return func(ctx context.Context, req groupRequest) (none List, _ error) {
+		if s.cfg.Browser == nil {
+			return none, errNoBrowser
+		}
+		return of(s.cfg.Browser, ctx, req.filter, req.limit)
+	}
+}
+
+// act answers POST /v1/jobs/actions.
+func (s *Server) act(ctx context.Context, req api.ActionRequest) (a api.Action, err error) {
+	if s.cfg.Browser == nil {
+		return a, errNoBrowser
+	}
+	if (req.Filter == nil) == (len(req.IDs) == 0) {
+		return a, jobs.Invalid("body", "ids", "value_error.missing", "give either ids or a filter; {} is the filter of all jobs")
+	}
+	ids := make([]jobs.ID, len(req.IDs))
+	for i, id := range req.IDs {
+		if ids[i], err = jobs.ParseID(id); err != nil {
+			return a, err
+		}
+	}
+	var q jobs.ListQuery
+	if req.Filter != nil {
+		f, err := filterOf("body", req.Filter)
+		if err != nil {
+			return a, err
+		}
+		if q = (jobs.ListQuery{State: jobs.State(req.Filter.State), Filter: &f}); q.State != "" && !slices.Contains(jobs.States, q.State) {
+			return a, jobs.Invalid("body", "state", "value_error.const", "%q is none of %v", jobs.Clip(req.Filter.State), jobs.States)
+		}
+	}
+	a, err = s.cfg.Browser.Act(ctx, req, ids, q)
+	if c, known := CallerOf(ctx); known && c.Role == Operator && !req.DryRun {
+		s.auditLog.action(ctx, req.Do, fmt.Sprint(a.Jobs, " jobs"), err)
+	}
+	return a, err
+}
+
+type actionRequest struct{ id string }
+
+func (q *actionRequest) read(p *params) error {
+	q.id = p.r.PathValue("action")
+	return nil
+}
+
+// getAction answers GET /v1/actions/{action}.
+func (s *Server) getAction(ctx context.Context, req actionRequest) (api.Action, error) {
+	if s.cfg.Browser == nil {
+		return api.Action{}, errNoBrowser
+	}
+	return s.cfg.Browser.Action(ctx, req.id)
+}
+
+// orderQueue answers POST /v1/queue.
+func (s *Server) orderQueue(ctx context.Context, req api.QueueOrder) (api.PauseList, error) {
+	if s.cfg.Browser == nil {
+		return api.PauseList{}, errNoBrowser
+	}
+	id, err := s.cfg.NewID(ctx, "")
+	if err = cmp.Or(err, jobs.CheckKind("body", cmp.Or(req.Kind, jobs.ChainKind)), jobs.CheckReason("body", req.Reason)); err != nil {
+		return api.PauseList{}, err
+	}
+	caller, _ := CallerOf(ctx) // nobody has a name without tokens
+	all, err := s.cfg.Browser.SetPause(ctx, jobs.Pause{ID: id, Kind: req.Kind, By: caller.Name, Reason: req.Reason}, *req.Pause)
+	s.auditLog.action(ctx, map[bool]string{true: "pause", false: "resume"}[*req.Pause], strings.TrimSpace("queue "+req.Kind), err)
+	return api.PauseList{Pauses: wire.PausesOf(all)}, err
+}
