@@ -17,6 +17,7 @@ type members struct {
 	job    api.SubmitJob
 	args   []jobs.Arg
 	needs  jobs.Needs
+	tags   jobs.Tags
 	found  map[string]bool // members with a value that is not null
 	wrong  map[string]error
 	extra  []string // names that no job has
@@ -28,9 +29,9 @@ type members struct {
 
 // The members of a job, in the order in which errors name them.
 var (
-	memberNames = []string{"iterations", "key", "priority", "checkpoints", "kind", "name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}
+	memberNames = []string{"iterations", "key", "priority", "checkpoints", "kind", "name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch", "run", "label", "output_name"}
 	chainOnly   = []string{"iterations", "checkpoints"}
-	kindOnly    = []string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}
+	kindOnly    = []string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch", "run", "label", "output_name"}
 )
 
 // maxMember bounds the text of a member other than data. Arguments of the most bytes that
@@ -100,6 +101,12 @@ func (m *members) decode(name string, raw []byte) (err error) {
 		if err = decodeField("body", name, raw, &m.job.Name); err == nil {
 			err = jobs.CheckName("body", m.job.Name)
 		}
+	case "run", "label", "output_name":
+		var one jobs.Tags
+		if err = decodeField("body", name, raw, tagOf(&one, name)); err == nil {
+			err = one.Check("body")
+		}
+		*tagOf(&m.tags, name) = *tagOf(&one, name)
 	case "args":
 		m.args = nil
 		if err = json.Unmarshal(raw, &m.args); err != nil {
@@ -215,7 +222,7 @@ func (m *members) refuse(p *problems, names []string, why func(in, name string) 
 func (m *members) order(kind string) *order {
 	o := &order{}
 	o.Action = jobs.Action{Kind: m.job.Kind, Program: m.job.Program, Args: m.args, Env: m.job.Env}
-	o.files, o.Needs = m.job.Files, m.needs
+	o.files, o.Needs, o.Tags = m.job.Files, m.needs, m.tags
 	if !m.found["kind"] {
 		o.Action.Kind = kind
 	}

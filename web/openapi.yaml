@@ -99,6 +99,9 @@ paths:
         - $ref: '#/components/parameters/Iterations'
         - $ref: '#/components/parameters/Kind'
         - $ref: '#/components/parameters/Name'
+        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/Label'
+        - $ref: '#/components/parameters/OutputName'
         - $ref: '#/components/parameters/Arg'
         - $ref: '#/components/parameters/Retries'
         - $ref: '#/components/parameters/Cores'
@@ -258,6 +261,9 @@ paths:
           schema: {$ref: '#/components/schemas/Iterations'}
         - $ref: '#/components/parameters/Kind'
         - $ref: '#/components/parameters/Name'
+        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/Label'
+        - $ref: '#/components/parameters/OutputName'
         - $ref: '#/components/parameters/Arg'
         - $ref: '#/components/parameters/Retries'
         - $ref: '#/components/parameters/Cores'
@@ -782,6 +788,9 @@ paths:
           schema: {type: string, maxLength: 32, default: 50s}
           example: 50s
         - $ref: '#/components/parameters/Name'
+        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/Label'
+        - $ref: '#/components/parameters/OutputName'
         - $ref: '#/components/parameters/Arg'
         - $ref: '#/components/parameters/Priority'
         - $ref: '#/components/parameters/Retries'
@@ -2258,6 +2267,24 @@ components:
       description: What a job of a kind is called, in lists and as a file; by default as the file that a form has in it.
       schema: {type: string, maxLength: 255}
       example: in.wav
+    Run:
+      name: run
+      in: query
+      description: The same for jobs of a kind that belong together. Lists show it up to its last `~`.
+      schema: {type: string, maxLength: 255}
+      example: episode-12~4f09c2
+    Label:
+      name: label
+      in: query
+      description: A text to find a job of a kind by.
+      schema: {type: string, maxLength: 255}
+      example: podcast
+    OutputName:
+      name: output_name
+      in: query
+      description: The name of the file that the output is for.
+      schema: {type: string, maxLength: 255}
+      example: out.mp3
     Arg:
       name: arg
       in: query
@@ -2693,6 +2720,9 @@ components:
         name: {type: string, maxLength: 255, description: What a job of a kind is called.}
         args: {type: array, items: {$ref: '#/components/schemas/Arg'}, description: Arguments for its program.}
         env: {type: object, additionalProperties: {type: string}, description: Variables for its program.}
+        run: {type: string, maxLength: 255, description: 'The same for jobs of a kind that belong together. Lists show it up to its last `~`.'}
+        label: {type: string, maxLength: 255, description: 'A text to find a job of a kind by.'}
+        output_name: {type: string, maxLength: 255, description: 'The name of the file that the output is for.'}
         retries: {type: integer, minimum: 0, maximum: 100, default: 2, description: How often a failure is tried again.}
         program: {type: string, description: 'Its program, by name or by the path of one of the `files`; by default it is called as the kind.'}
         files:

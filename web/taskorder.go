@@ -52,6 +52,28 @@ func (p *params) name() string {
 	return v
 }
 
+// tagOf returns the tag that a parameter or a member sets.
+func tagOf(t *jobs.Tags, name string) *string {
+	switch name {
+	case "run":
+		return &t.Run
+	case "label":
+		return &t.Label
+	}
+	return &t.Output
+}
+
+// tags reads the tags of a job of a kind, but for those that its body has.
+func (p *params) tags(t *jobs.Tags, inBody map[string]bool) {
+	var read jobs.Tags
+	for _, name := range []string{"run", "label", "output_name"} {
+		if v, given := p.get(name); given && !inBody[name] {
+			*tagOf(t, name), *tagOf(&read, name) = v, v
+		}
+	}
+	p.wrong.add(read.Check("query"))
+}
+
 // needs reads what a job needs of a machine, or what that of a worker has.
 func (p *params) needs() jobs.Needs {
 	n := jobs.Needs{Cores: p.number("cores", 0, 1, jobs.MaxCores)}
@@ -126,6 +148,7 @@ func (s *Server) dataOrder(w http.ResponseWriter, r *http.Request, kind string) 
 	o := &order{key: p.key(), ack: p.ack()}
 	o.Action = jobs.Action{Kind: kind, Args: p.args()}
 	o.Name = p.name()
+	p.tags(&o.Tags, nil)
 	o.Priority = p.number("priority", 0, 0, jobs.MaxPriority)
 	o.Retries = p.number("retries", jobs.DefaultRetries, 0, jobs.MaxRetries)
 	o.Needs = p.needs()
@@ -164,6 +187,7 @@ func (s *Server) jsonOrder(p *params, m *members, sub submission, kind string) (
 	if !m.found["name"] {
 		o.Name = p.name()
 	}
+	p.tags(&o.Tags, m.found)
 	if !m.found["args"] {
 		o.Action.Args = p.args()
 	}

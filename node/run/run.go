@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -118,6 +119,7 @@ type run struct {
 	env     []string
 	state   *state // nil with a key
 	name    string // of the run's jobs
+	tag     string // of them in lists: see jobs.Tags.Run
 	runners chan *command.Runner
 	null    *os.File          // standard input of programs without one
 	targets map[string]string // files of the outputs, and whose they are
@@ -201,6 +203,7 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 		defer s.close()
 		r.state, r.name, r.sum.Again = s, s.name, again
 	}
+	r.tag = clip(cmp.Or(cfg.Label, cfg.Kind) + "~" + identity(r.name)[:8])
 	if r.null, err = os.Open(os.DevNull); err != nil {
 		return r.sum, fmt.Errorf("open an empty input: %w", err)
 	}

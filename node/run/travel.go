@@ -189,6 +189,7 @@ func Architecture(name string) string {
 // may get it before equip has added them.
 func (r *run) task(j *job) client.Task {
 	t := client.Task{Kind: r.Kind, Name: clip(j.Name), Priority: r.Priority, Retries: r.Retries, Key: j.key}
+	t.Run, t.Label, t.OutputName = r.tag, clip(r.Label), clip(j.target)
 	t.Needs.Arch = jobs.NoArch
 	if r.Retries == 0 {
 		t.Retries = -1

@@ -123,6 +123,7 @@ func (r *run) refused(err error) error {
 
 // clip shortens the name of an input to that of a job.
 func clip(name string) string {
+	name = strings.ToValidUTF8(name, "\uFFFD") // as JSON would, which makes it longer
 	if len(name) <= jobs.MaxNameBytes {
 		return name
 	}

@@ -73,6 +73,11 @@ type SubmitJob struct {
 	Memory  *int64            `json:"memory,omitempty"`  // bytes that it needs
 	Timeout *float64          `json:"timeout,omitempty"` // seconds that one try may take
 	Arch    string            `json:"arch,omitempty"`    // of the machine, as Go names it; "" any
+
+	// For lists and downloads; see jobs.Tags.
+	Run        string `json:"run,omitempty"`
+	Label      string `json:"label,omitempty"`
+	OutputName string `json:"output_name,omitempty"`
 }
 
 // JobFile is a file that comes along with a job, and was uploaded before it.

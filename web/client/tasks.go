@@ -34,6 +34,10 @@ type Task struct {
 	Retries  int        // how often a failure is tried again; 0 is jobs.DefaultRetries, -1 never
 	Key      string
 	Ack      jobs.Ack
+
+	Run        string // the same for jobs that belong together; lists show it up to its last '~'
+	Label      string // to find it by
+	OutputName string // of the file that the output is for
 }
 
 // TaskFile is a file that comes along with a job, below the folder in which its program
@@ -110,9 +114,7 @@ func (c *Client) submission(t Task) (request, error) {
 	}
 	r.header.Set("Content-Type", "application/octet-stream")
 	r.query.Set("kind", t.Kind)
-	if t.Name != "" {
-		r.query.Set("name", t.Name)
-	}
+	setGiven(r.query, map[string]string{"name": t.Name, "run": t.Run, "label": t.Label, "output_name": t.OutputName})
 	if len(t.Args) > 0 {
 		r.query["arg"] = t.Args
 	}
@@ -123,6 +125,15 @@ func (c *Client) submission(t Task) (request, error) {
 		r.query.Set("retries", strconv.Itoa(t.retries()))
 	}
 	return r, nil
+}
+
+// setGiven sets the parameters that have a value.
+func setGiven(q url.Values, all map[string]string) {
+	for name, v := range all {
+		if v != "" {
+			q.Set(name, v)
+		}
+	}
 }
 
 func (t *Task) retries() int {
@@ -151,7 +162,12 @@ func (t *Task) object() string {
 		Memory   int64             `json:"memory,omitempty"`
 		Timeout  float64           `json:"timeout,omitempty"`
 		Arch     string            `json:"arch,omitempty"`
+
+		Run        string `json:"run,omitempty"`
+		Label      string `json:"label,omitempty"`
+		OutputName string `json:"output_name,omitempty"`
 	}{
+		Run: t.Run, Label: t.Label, OutputName: t.OutputName,
 		Kind: t.Kind, Name: t.Name, Env: t.Env, Priority: t.Priority, Retries: &retries, Program: t.Program,
 		Cores: t.Needs.Cores, Memory: t.Needs.Memory, Timeout: t.Needs.Timeout.Seconds(), Arch: t.Needs.Arch,
 	}
