@@ -82,6 +82,7 @@ func (p *program) app() *cli.App {
 			p.resultsCommand(),
 			p.jobCommand(),
 			p.statusCommand(),
+			p.queueCommand(),
 			p.fleetCommand(),
 			p.programCommand(),
 			p.quarantineCommand(),
@@ -126,6 +127,9 @@ func finish(commands []*cli.Command) {
 		}
 		for i := range c.Flags {
 			c.Flags[i] = ours(c.Flags[i])
+			if choosesJobs(c.Flags[i]) {
+				continue
+			}
 			if c.Name != runName || slices.Contains([]string{"node", "token", "ca"}, c.Flags[i].Names()[0]) {
 				setTwin(c.Flags[i]) // else a setting for a node would be one of a run
 			}

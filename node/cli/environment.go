@@ -86,7 +86,8 @@ func environmentHelp(commands []*cli.Command) string {
 	var b strings.Builder
 	b.WriteString("Every flag can be set in the environment. A flag overrides its variable, and that the\n" +
 		"default; commas separate several values. NO_COLOR, CI and TERM=dumb are honoured.\n" +
-		"Unknown WORKMANAGER_ variables are reported.\n\n")
+		"Unknown WORKMANAGER_ variables are reported. Flags that choose jobs, as --kind of\n" +
+		"'job ls', have no variable.\n\n")
 	names, usage, of := twins(commands)
 	for _, n := range names {
 		cmds := of[n]

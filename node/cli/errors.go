@@ -134,7 +134,7 @@ func (p *program) report(ctx context.Context, err error, asJSON bool) int {
 		}
 	}
 	for line := range strings.SplitSeq(f.err.Error(), "\n") { // of errors that were joined
-		p.say("%s", line)
+		p.say("%s", printable(line)) // it may quote the error of a job
 	}
 	if f.hint != "" {
 		p.say("hint: %s", f.hint)

@@ -4,13 +4,11 @@ import (
 	"fmt"
 
 	"github.com/urfave/cli/v2"
-
-	"workmanager/jobs"
 )
 
 func (p *program) explainCommand() *cli.Command {
 	return &cli.Command{
-		Name: "explain", Usage: "say why a job waits, or what became of it", ArgsUsage: "ID",
+		Name: "explain", Usage: "say why a job waits, or what became of it", ArgsUsage: "ID|NAME",
 		Description: "For a waiting job: how many jobs are ahead of it, about how long they take, and the\n" +
 			"reasons for the delay. 'workmanager fleet explain' shows why there are not more workers.",
 		Flags:        []cli.Flag{nodeFlag(), documentFlag()},
@@ -20,15 +18,12 @@ func (p *program) explainCommand() *cli.Command {
 }
 
 func (p *program) jobExplain(c *cli.Context) error {
-	if c.NArg() != 1 {
-		return usagef("job explain needs one ID, got %d arguments", c.NArg())
-	}
-	id, err := jobs.ParseID(c.Args().First())
-	if err != nil {
-		return usagef("%w", err)
-	}
 	cl, done := p.anyClient(c)
 	defer done()
+	id, err := p.oneJob(c, cl)
+	if err != nil {
+		return err
+	}
 	e, err := cl.Explain(c.Context, id)
 	if err != nil {
 		return err
@@ -36,9 +31,9 @@ func (p *program) jobExplain(c *cli.Context) error {
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, e)
 	}
-	fmt.Fprintln(p.stdout, e.Text)
+	fmt.Fprintln(p.stdout, printable(e.Text))
 	for _, reason := range e.Reasons {
-		fmt.Fprintln(p.stdout, reason)
+		fmt.Fprintln(p.stdout, printable(reason))
 	}
 	return nil
 }

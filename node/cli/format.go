@@ -26,8 +26,8 @@ const (
 // (reportFlag), and so do those whose output is for programs anyway (outputFlag).
 // TestFormats lists the commands of each kind.
 
-func listFlag() cli.Flag {
-	return outputByPlace(formatID, formatTable, formatJSON, formatJSONL, formatID)
+func listFlag(more ...string) cli.Flag {
+	return outputByPlace(formatID, append([]string{formatTable, formatJSON, formatJSONL, formatID}, more...)...)
 }
 
 func linesFlag(more ...string) cli.Flag {

@@ -3,12 +3,11 @@ package cli
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/web/client"
+	"workmanager/web/api"
 	"workmanager/web/wire"
 )
 
@@ -19,7 +18,7 @@ func (p *program) jobCommand() *cli.Command {
 		Usage: "show, wait for, cancel, retry and list jobs",
 		Subcommands: append([]*cli.Command{
 			{
-				Name: "get", Usage: "print jobs as they are now", ArgsUsage: "ID...|-",
+				Name: "get", Usage: "print jobs as they are now", ArgsUsage: "ID|NAME...|-",
 				Flags:        formats(),
 				BashComplete: p.completeIDs,
 				Action:       p.jobGet,
@@ -33,8 +32,10 @@ func (p *program) jobCommand() *cli.Command {
 			{
 				Name: "cancel", Usage: "cancel jobs; with --purge erase them", ArgsUsage: "ID...|-",
 				Description: "A job that has ended keeps its state. --purge erases all that is stored of a job, its\n" +
-					"value too, and cannot be undone.",
-				Flags:        append([]cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "erase v1, checkpoints and value too", DisableDefaultText: true}}, formats()...),
+					"value too, and cannot be undone.\n\n" +
+					"A filter instead of IDs cancels all its open jobs, and with --purge erases all its jobs:\n\n" +
+					"   workmanager job cancel --run episode-12",
+				Flags:        slices.Concat([]cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "erase v1, checkpoints and value too", DisableDefaultText: true}}, actionFlags(), formats()),
 				BashComplete: p.completeIDs,
 				Action:       p.jobCancel,
 			},
@@ -47,28 +48,43 @@ func (p *program) jobCommand() *cli.Command {
 				BashComplete: p.completeIDs,
 				Action:       p.jobReceipt,
 			},
-			{
-				Name: "ls", Usage: "list jobs, oldest first",
-				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "state", Usage: "only jobs in `STATE`: queued, leased, completed, failed, cancelled", DefaultText: "any"},
-					&cli.IntFlag{Name: "limit", Usage: "at most `N` jobs", Value: 50},
-					&cli.StringFlag{Name: "after", Usage: "start after this `CURSOR`, which -o json prints"},
-					nodeFlag(), listFlag(),
-				},
-				Action: p.jobList,
-			},
+			p.listCommand(),
 		}, p.contentCommands()...),
 	}
 }
 
 func (p *program) jobGet(c *cli.Context) error {
-	return p.eachJob(c, func(cl *client.Client, id jobs.ID) (jobs.View, error) { return cl.Job(c.Context, id, 0) })
+	cl, done := p.anyClient(c)
+	defer done()
+	ids, err := p.readJobs(c, cl)
+	if err != nil {
+		return err
+	}
+	if len(ids) != 1 || format(c) != formatTable {
+		return p.eachJob(c, ids, func(id jobs.ID) (jobs.View, error) { return cl.Job(c.Context, id, 0) })
+	}
+	v, details, err := cl.Details(c.Context, ids[0])
+	if err != nil {
+		return err
+	}
+	return p.printJob(v, details)
 }
 
 func (p *program) jobCancel(c *cli.Context) error {
-	purge := c.Bool("purge")
-	return p.eachJob(c, func(cl *client.Client, id jobs.ID) (jobs.View, error) {
-		return cl.Cancel(c.Context, id, purge, jobs.AckDefault)
+	do := api.DoCancel
+	if c.Bool("purge") {
+		do = api.DoPurge
+	}
+	return p.change(c, do, func(c *cli.Context) error {
+		ids, err := p.readIDs(c)
+		if err != nil {
+			return err
+		}
+		cl, done := p.anyClient(c)
+		defer done()
+		return p.eachJob(c, ids, func(id jobs.ID) (jobs.View, error) {
+			return cl.Cancel(c.Context, id, do == api.DoPurge, jobs.AckDefault)
+		})
 	})
 }
 
@@ -95,17 +111,11 @@ func (p *program) jobReceipt(c *cli.Context) error {
 
 // eachJob does one call a job, prints what came back, and goes on after an
 // error that is the job's own. It returns the first.
-func (p *program) eachJob(c *cli.Context, call func(*client.Client, jobs.ID) (jobs.View, error)) error {
-	ids, err := p.readIDs(c)
-	if err != nil {
-		return err
-	}
-	cl, done := p.anyClient(c)
-	defer done()
+func (p *program) eachJob(c *cli.Context, ids []jobs.ID, call func(jobs.ID) (jobs.View, error)) (err error) {
 	var list jobs.List
 	var first error
 	for _, id := range ids {
-		v, err := call(cl, id)
+		v, err := call(id)
 		if err == nil {
 			list.Jobs = append(list.Jobs, v)
 			continue
@@ -121,7 +131,7 @@ func (p *program) eachJob(c *cli.Context, call func(*client.Client, jobs.ID) (jo
 	}
 	if len(list.Jobs) > 0 || first == nil {
 		if len(ids) == 1 && format(c) == formatTable {
-			err = p.printJob(list.Jobs[0])
+			err = p.printJob(list.Jobs[0], api.JobDetails{})
 		} else {
 			err = p.printJobs(format(c), list)
 		}
@@ -133,22 +143,20 @@ func (p *program) eachJob(c *cli.Context, call func(*client.Client, jobs.ID) (jo
 }
 
 // printJob prints one job with all that is known of it.
-func (p *program) printJob(v jobs.View) error {
+func (p *program) printJob(v jobs.View, d api.JobDetails) error {
+	if v.Task != nil {
+		return p.printTask(v, d)
+	}
 	line := func(name string, value any) {
 		if s := fmt.Sprint(value); s != "" {
-			fmt.Fprintf(p.stdout, "%-12s%s\n", name, s)
+			fmt.Fprintf(p.stdout, "%-12s%s\n", name, printable(s))
 		}
 	}
 	j := wire.JobOf(v)
 	line("id", j.ID)
 	line("state", j.State)
-	if v.Task == nil {
-		line("iterations", j.Iterations)
-		line("done", fmt.Sprintf("%d (%s)", j.Done, share(j.Done, j.Iterations)))
-	} else {
-		line("name", printable(j.Name))
-		line("kind", j.Kind)
-	}
+	line("iterations", j.Iterations)
+	line("done", fmt.Sprintf("%d (%s)", j.Done, share(j.Done, j.Iterations)))
 	if v.Rate > 0 {
 		line("rate", number(v.Rate)+" it/s, ETA "+roughly(v.ETA()))
 	}
@@ -159,9 +167,6 @@ func (p *program) printJob(v jobs.View) error {
 	}
 	if j.Checkpoints > 0 {
 		line("checkpoints", j.Checkpoints)
-	}
-	if v.Task != nil {
-		p.printTask(v, line)
 	}
 	line("value", j.Value)
 	line("error", j.Error)
@@ -216,44 +221,4 @@ func (p *program) jobWait(c *cli.Context) error {
 		err = jobFailure(list.Jobs)
 	}
 	return err
-}
-
-// listPage bounds one call of job ls.
-const listPage = 1000
-
-func (p *program) jobList(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	q := jobs.ListQuery{State: jobs.State(c.String("state")), After: c.String("after")}
-	left := c.Int("limit")
-	switch {
-	case q.State != "" && !slices.Contains(jobs.States, q.State):
-		return usagef("--state must be one of %s: %q given", strings.ReplaceAll(strings.Trim(fmt.Sprint(jobs.States), "[]"), " ", ", "), q.State)
-	case left < 1:
-		return usagef("--limit %d is below 1", left)
-	}
-	cl, done := p.anyClient(c)
-	defer done()
-	all := jobs.List{More: true}
-	for left > 0 && all.More {
-		q.Limit = min(left, listPage)
-		page, err := cl.Jobs(c.Context, q)
-		if err != nil {
-			return err
-		}
-		all.Jobs = append(all.Jobs, page.Jobs...)
-		all.Cursor, all.More, all.Apart, q.After = page.Cursor, page.More, page.Apart, page.Cursor
-		left -= len(page.Jobs)
-	}
-	if err := p.printJobs(format(c), all); err != nil {
-		return err
-	}
-	if all.More && format(c) != formatJSON { // which has it
-		p.say("there are more: --limit, or --after %s", all.Cursor)
-	}
-	if all.Apart != "" {
-		p.say("%s", all.Apart)
-	}
-	return nil
 }

@@ -111,6 +111,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 		"init":    {"--out keys --node a=127.0.0.1 --node b=127.0.0.2", 0},
 		"run":     {"", exitUsage}, // what follows "--" is the command
 		"enqueue": {"file file -n 5", 0}, "pull": {"--top 1", 0}, "results": {"", 0},
+		"queue": {"nothing", exitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0},
 		"job": {"nothing", exitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, exitFailed}, "job input": {id, exitFailed}, "job stderr": {id, exitFailed}, // it is a chain
 
 		"status": {"", 0}, "verify": {id + " file", 0},

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
@@ -59,55 +60,29 @@ func what(v jobs.View) string {
 // printable returns text of users for a terminal: one line, without control characters.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r >= 0x7f && r < 0xa0 || r >= 0x200e && r <= 0x200f || r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 {
+		if unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
 			return ' '
 		}
 		return r
 	}, s)
 }
 
-// printTask prints what a job of a kind has besides the lines that every job has.
-func (p *program) printTask(v jobs.View, line func(name string, value any)) {
-	t := v.Task
-	line("input", humanize.IBytes(uint64(max(t.Input.Size, 0))))
-	if v.Rank == jobs.Completed {
-		output := humanize.IBytes(uint64(max(t.Output.Size, 0)))
-		if t.OutputType != "" {
-			output += ", " + printable(t.OutputType)
-		}
-		if t.Expired {
-			output += ", no longer kept"
-		}
-		line("output", output)
-	}
-	for i, try := range t.Tries {
-		name := ""
-		if i == 0 {
-			name = "runs"
-		}
-		fmt.Fprintf(p.stdout, "%-12s%s  %s  %s  %s\n", name, try.At.Local().Format(time.TimeOnly), roughly(inSeconds(try.Secs)), cmp.Or(try.Worker, "?"), printable(cmp.Or(try.Error, "ok")))
-	}
-}
-
 // contentCommand prints one of the contents of a job.
 func (p *program) contentCommand(name, usage string, of func(*client.Client) func(*cli.Context, jobs.ID, io.Writer) error) *cli.Command {
 	return &cli.Command{
-		Name: name, Usage: usage, ArgsUsage: "ID",
+		Name: name, Usage: usage, ArgsUsage: "ID|NAME",
 		Flags: []cli.Flag{
 			nodeFlag(), outputFlag(formatTable, formatJSON, formatJSONL),
 			&cli.StringFlag{Name: "out", Usage: "write to `FILE`, which gets its name once it is whole", DefaultText: "standard output"},
 		},
 		BashComplete: p.completeIDs,
 		Action: func(c *cli.Context) error {
-			if c.NArg() != 1 {
-				return usagef("job %s needs one ID, got %d arguments", name, c.NArg())
-			}
-			id, err := jobs.ParseID(c.Args().First())
-			if err != nil {
-				return usagef("%w", err)
-			}
 			cl, done := p.anyClient(c)
 			defer done()
+			id, err := p.oneJob(c, cl)
+			if err != nil {
+				return err
+			}
 			write := func(w io.Writer) error { return of(cl)(c, id, w) }
 			if format(c) != formatTable {
 				write = func(w io.Writer) error { return writeData(w, id, func(w io.Writer) error { return of(cl)(c, id, w) }) }

@@ -92,7 +92,7 @@ func note(v jobs.View) string {
 	case v.Purged:
 		notes = append(notes, "purged")
 	case v.Err != "":
-		notes = append(notes, v.Err)
+		notes = append(notes, printable(v.Err))
 	case v.Leased && v.Rate > 0:
 		notes = append(notes, number(v.Rate)+" it/s", "ETA "+roughly(v.ETA()))
 	}

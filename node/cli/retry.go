@@ -1,14 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"strings"
+	"slices"
 	"sync"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
@@ -16,93 +18,39 @@ const (
 	retriers   = 32 // jobs that are retried at once: they share commits
 	toldSkips  = 10 // jobs that are named with why they were skipped
 	failedFlag = "failed"
-	errorFlag  = "error"
 )
 
 func (p *program) retryCommand(formats []cli.Flag) *cli.Command {
 	return &cli.Command{
-		Name: "retry", Usage: "try failed jobs again", ArgsUsage: "ID...|-",
+		Name: "retry", Usage: "try failed jobs again", ArgsUsage: "ID|NAME...|-",
 		Description: "The job is queued again under its ID: clients that wait for it keep waiting, and it\n" +
 			"resumes from its last kept checkpoint, if it has any. Cancelled jobs cannot be retried:\n" +
 			"submit them again.\n\n" +
 			"   workmanager job retry --failed\n" +
 			"   workmanager job retry --error 'workers lost'\n\n" +
-			"These two print the number of jobs; -o id prints their IDs.",
-		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: failedFlag, Usage: "every failed job", DisableDefaultText: true},
-			&cli.StringFlag{Name: errorFlag, Usage: "every failed job whose error contains `TEXT`"},
-			&cli.StringFlag{Name: "kind", Usage: "of these, only jobs of the kind `NAME`", DefaultText: "any"},
-		}, formats...),
+			"A filter retries all its failed jobs, and prints their number.",
+		Flags:        slices.Concat([]cli.Flag{&cli.BoolFlag{Name: failedFlag, Usage: "every failed job", Category: groupFilter, DisableDefaultText: true}}, actionFlags(), formats),
 		BashComplete: p.completeIDs,
-		Action:       p.jobRetry,
+		Action:       func(c *cli.Context) error { return p.change(c, api.DoRetry, p.retryNamed) },
 	}
 }
 
-func (p *program) jobRetry(c *cli.Context) error {
-	all := c.Bool(failedFlag) || c.IsSet(errorFlag)
+func (p *program) retryNamed(c *cli.Context) error {
 	cl, done := p.anyClient(c)
 	defer done()
-	f := format(c)
-	r := &retrying{p: p, cl: cl, all: all, keep: !all || f == formatID || f == formatJSONL, views: map[int]jobs.View{}}
-	var err error
-	switch {
-	case all && c.Args().Present():
-		return usagef("job retry takes job IDs, or --failed or --error, not both")
-	case c.IsSet("kind") && !all:
-		return usagef("--kind narrows --failed or --error: give one of them")
-	case all:
-		err = r.run(c.Context, func(give func(jobs.ID) bool) error {
-			return eachFailed(c.Context, cl, c.String(errorFlag), c.String("kind"), give)
-		})
-	default:
-		ids, wrong := p.readIDs(c)
-		if wrong != nil {
-			return wrong
-		}
-		err = r.run(c.Context, func(give func(jobs.ID) bool) error {
-			for _, id := range ids {
-				if !give(id) {
-					break
-				}
-			}
-			return nil
-		})
-		if err == nil {
-			err = r.skip
-		}
+	ids, err := p.readJobs(c, cl)
+	if err != nil {
+		return err
 	}
-	if perr := r.print(f); perr != nil && err == nil {
-		err = perr
-	}
-	return err
-}
-
-// eachFailed gives the failed jobs whose error has text in it, of a kind unless that is "",
-// page by page, until give returns false.
-func eachFailed(ctx context.Context, cl *client.Client, text, kind string, give func(jobs.ID) bool) error {
-	q := jobs.ListQuery{State: jobs.StateFailed, Limit: listPage}
-	for {
-		page, err := cl.Jobs(ctx, q)
-		if err != nil {
-			return err
-		}
-		for _, v := range page.Jobs {
-			if !v.Purged && (kind == "" || v.Kind == kind) && strings.Contains(strings.ToLower(v.Err), strings.ToLower(text)) && !give(v.ID) {
-				return nil
-			}
-		}
-		if q.After = page.Cursor; !page.More {
-			return nil
-		}
-	}
+	r := &retrying{p: p, cl: cl, views: map[int]jobs.View{}}
+	err = r.run(c.Context, ids)
+	return cmp.Or(err, r.skip, r.print(format(c)))
 }
 
 // retrying retries many jobs, some at a time.
 type retrying struct {
-	p    *program
-	cl   *client.Client
-	all  bool // they were not named one by one
-	keep bool // the jobs, to print them
+	p  *program
+	cl *client.Client
 
 	mu      sync.Mutex        // guards the rest
 	views   map[int]jobs.View // as they are after, by their places
@@ -111,8 +59,8 @@ type retrying struct {
 	skip    error // why the first was
 }
 
-// run retries what jobs gives. It stops at the first error that is not a job's own.
-func (r *retrying) run(ctx context.Context, each func(give func(jobs.ID) bool) error) error {
+// run retries jobs. It stops at the first error that is not a job's own.
+func (r *retrying) run(ctx context.Context, ids []jobs.ID) (err error) {
 	type item struct {
 		i  int
 		id jobs.ID
@@ -132,16 +80,12 @@ func (r *retrying) run(ctx context.Context, each func(give func(jobs.ID) bool) e
 			}
 		})
 	}
-	n := 0
-	err := each(func(id jobs.ID) bool {
+	for i := 0; i < len(ids) && ctx.Err() == nil; i++ {
 		select {
-		case next <- item{n, id}:
-			n++
-			return true
+		case next <- item{i, ids[i]}:
 		case <-ctx.Done():
-			return false
 		}
-	})
+	}
 	close(next)
 	all.Wait()
 	if ctx.Err() != nil {
@@ -160,13 +104,11 @@ func (r *retrying) note(i int, v jobs.View, err error) error {
 	switch code := jobs.CodeOf(err); {
 	case err == nil:
 		r.done++
-		if r.keep {
-			r.views[i] = v
-		}
+		r.views[i] = v
 	case code == jobs.CodeNotFailed || code == jobs.CodeNotFound:
 		r.skipped++
 		switch {
-		case r.skip == nil && !r.all: // the command ends with it
+		case r.skip == nil: // the command ends with it
 			r.skip = err
 		case r.skipped <= toldSkips:
 			r.p.say("skipped: %v", err)
@@ -188,14 +130,9 @@ func (r *retrying) print(f string) error {
 		}
 	}
 	switch {
-	case r.all && f == formatTable:
-		_, err := fmt.Fprintf(r.p.stdout, "%s queued again\n", jobs.Plural(r.done, "job"))
-		return err
-	case r.all && f == formatJSON:
-		return r.p.printJSON(f, map[string]int64{"retried": r.done, "skipped": r.skipped})
 	case len(list.Jobs) == 1 && f == formatTable:
-		return r.p.printJob(list.Jobs[0])
-	case len(list.Jobs) == 0 && !r.all:
+		return r.p.printJob(list.Jobs[0], api.JobDetails{})
+	case len(list.Jobs) == 0:
 		return nil
 	}
 	if err := r.p.printJobs(f, list); err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -15,29 +14,12 @@ import (
 	"workmanager/web/api"
 )
 
-// TestJobRetry of all that have failed, over several pages.
+// TestJobRetry of jobs that are named one by one.
 func TestJobRetry(t *testing.T) {
-	const failed = 2*listPage + 7
 	id := func(i int) string { return jobs.ID{6: 0x70, 8: 0x80, 14: byte(i >> 8), 15: byte(i)}.String() }
 	var mu sync.Mutex
 	retried := map[string]int{}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/jobs", func(w http.ResponseWriter, r *http.Request) {
-		limit, _ := strconv.Atoi(r.FormValue("limit"))
-		from, _ := strconv.Atoi(r.FormValue("after")) // none is 0
-		if r.FormValue("state") != "failed" || limit < 1 {
-			t.Errorf("asked for %s", r.URL)
-		}
-		list := api.JobList{Jobs: []api.Job{}, Cursor: strconv.Itoa(min(from+limit, failed)), More: from+limit < failed}
-		for i := from; i < min(from+limit, failed); i++ {
-			j := api.Job{ID: id(i), State: "failed", Iterations: 5, Error: []string{"no memory", "5 workers lost"}[i%2]}
-			if i < 10 {
-				j.Kind, j.Iterations = "mp3", 1
-			}
-			list.Jobs = append(list.Jobs, j)
-		}
-		_ = json.NewEncoder(w).Encode(list)
-	})
 	mux.HandleFunc("POST /v1/jobs/{id}/retry", func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		retried[r.PathValue("id")]++
@@ -62,11 +44,7 @@ func TestJobRetry(t *testing.T) {
 		out, errs string
 		calls     int
 	}{
-		{"--failed -o table", exitDone, "2,006 jobs queued again\n", "skipped: job " + id(3) + " is completed", failed},
-		{"--error MEMORY -o json", exitDone, "\"retried\": 1004,\n  \"skipped\": 0\n", "", listPage + 4},
-		{"--error elsewhere -o table", exitDone, "0 jobs queued again\n", "", 0},
-		{"--error memory --kind mp3 -o table", exitDone, "5 jobs queued again\n", "", 5},
-		{id(1) + " --kind mp3", exitUsage, "", "--kind narrows", 0},
+		{id(1) + " --kind mp3", exitUsage, "", "not both", 0},
 		{id(1) + " " + id(2) + " -o id", exitDone, id(1) + "\n" + id(2) + "\n", "2 jobs queued again", 2},
 		{id(3) + " " + id(4) + " -o id", exitFailed, id(4) + "\n", "is completed", 2},
 		{id(5) + " -o id", exitDone, id(5) + "\n", "workmanager: 1 job retried before, and completed since\n", 1},

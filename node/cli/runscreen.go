@@ -334,8 +334,10 @@ func (s *runScreen) head() string {
 }
 
 // width returns that of the terminal, and where there is none one that can be read.
-func (s *runScreen) width() int {
-	if f, ok := s.p.stderr.(*os.File); ok {
+func (s *runScreen) width() int { return widthOf(s.p.stderr) }
+
+func widthOf(w io.Writer) int {
+	if f, ok := w.(*os.File); ok {
 		if width, _, err := term.GetSize(int(f.Fd())); err == nil && width > 0 {
 			return width
 		}

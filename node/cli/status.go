@@ -86,7 +86,10 @@ func (p *program) printStatus(f string, s api.Status) error {
 	if f != formatTable {
 		return p.printJSON(f, s)
 	}
-	fmt.Fprintln(p.stdout, forecast(s, time.Now()))
+	for line := range strings.SplitSeq(forecast(s, time.Now()), "\n") {
+		fmt.Fprintln(p.stdout, printable(line)) // it may quote an error, or the reason of a pause
+	}
+	p.printPauses(s.Pauses)
 	if s.Alarms > 0 {
 		fmt.Fprintf(p.stdout, "ALARM: %s a value differed from another worker's or the recomputed one; see the node's log.\n", jobs.Plural(s.Alarms, "time"))
 	}

@@ -25,7 +25,7 @@ var meant = map[string][]string{
 	"add": {"enqueue", "create"}, "new": {"enqueue", "create"}, "create": {"enqueue", "add"},
 	"push": {"enqueue"}, "put": {"enqueue"}, "send": {"enqueue"}, "publish": {"enqueue"},
 	"pop": {"pull"}, "receive": {"pull"}, "consume": {"pull"}, "dequeue": {"pull"}, "fetch": {"pull"}, "peek": {"pull"}, "output": {"results"},
-	"ps": {"list"}, "jobs": {"list"}, "queue": {"list"}, "tasks": {"list"}, "show": {"get"}, "describe": {"get"}, "inspect": {"get"},
+	"ps": {"list"}, "jobs": {"list"}, "tasks": {"list"}, "show": {"get"}, "describe": {"get"}, "inspect": {"get"},
 	"delete": ending, "rm": ending, "remove": ending, "kill": ending, "abort": ending, "stop": ending, "purge": ending,
 	"requeue": {"retry"}, "redrive": {"retry"}, "rerun": {"retry"}, "resubmit": {"retry"}, "why": {"explain"},
 	"info": {"status", "get"}, "stats": {"status"}, "top": {"status"}, "nodes": {"status"}, "watch": {"follow", "status"},

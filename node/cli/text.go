@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/web/client"
 )
 
 // Text arrives in many forms: saved by a Windows editor, copied with its quotes,
@@ -79,10 +80,21 @@ func checkText(c *cli.Context) error {
 
 // readIDs reads the job IDs among the arguments; "-" stands for those on stdin.
 // White space and commas separate them. Invalid IDs are reported before any call.
-func (p *program) readIDs(c *cli.Context) ([]jobs.ID, error) {
+func (p *program) readIDs(c *cli.Context) ([]jobs.ID, error) { return p.readJobs(c, nil) }
+
+// readJobs is readIDs, but that an argument may be a name if there is a client to ask.
+func (p *program) readJobs(c *cli.Context, cl *client.Client) ([]jobs.ID, error) {
 	var ids []jobs.ID
 	var wrong []error
 	for _, arg := range c.Args().Slice() {
+		if cl != nil && isName(arg) {
+			id, err := p.jobNamed(c, cl, arg)
+			if err != nil {
+				return nil, err
+			}
+			ids = append(ids, id)
+			continue
+		}
 		if arg == "-" {
 			b, err := io.ReadAll(p.stdin)
 			if err != nil {

@@ -79,6 +79,9 @@ func (c *Client) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 
 // Jobs returns a page of jobs.
 func (c *Client) Jobs(ctx context.Context, q jobs.ListQuery) (jobs.List, error) {
+	if q.Filter != nil {
+		return jobs.List{}, jobs.Errorf(jobs.CodeInvalid, "Client.Jobs takes no filter: call Client.Find")
+	}
 	r := request{method: http.MethodGet, path: "/v1/jobs", query: pageQuery(q.After, q.Limit)}
 	if q.State != "" {
 		r.query.Set("state", string(q.State))
@@ -87,7 +90,11 @@ func (c *Client) Jobs(ctx context.Context, q jobs.ListQuery) (jobs.List, error) 
 	if err != nil {
 		return jobs.List{}, err
 	}
-	l := jobs.List{Cursor: out.Cursor, More: out.More, Apart: out.Apart, Jobs: make([]jobs.View, len(out.Jobs))}
+	return toList(out)
+}
+
+func toList(out api.JobList) (l jobs.List, err error) {
+	l = jobs.List{Cursor: out.Cursor, More: out.More, Apart: out.Apart, Jobs: make([]jobs.View, len(out.Jobs))}
 	for i, j := range out.Jobs {
 		if l.Jobs[i], err = toView(j); err != nil {
 			return jobs.List{}, err
@@ -228,6 +235,12 @@ func toView(j api.Job) (v jobs.View, err error) {
 // toTask reads what a job of a kind has besides its row, as far as it is on the wire.
 func toTask(j api.Job, value jobs.Value) *jobs.Task {
 	t := &jobs.Task{Name: j.Name, Done: j.Progress, OutputType: j.OutputType, Expired: j.OutputExpired, Worker: j.Worker, Attempt: int(j.Attempts)}
+	if t.Tags.Run, t.Retries = j.Run, j.Retries; len(j.Labels) > 0 {
+		t.Tags.Label = j.Labels[0]
+	}
+	if j.State == string(jobs.StateLeased) && j.RunSeconds > 0 {
+		t.Since = time.Now().Add(-time.Duration(j.RunSeconds * float64(time.Second)))
+	}
 	if j.InputBytes != nil {
 		t.Input.Size = *j.InputBytes
 	}

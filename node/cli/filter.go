@@ -1,0 +1,122 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// groupFilter has the flags that choose jobs. They have no environment twins: the
+// WORKMANAGER_KIND of a worker would narrow a list, or cancel jobs.
+const groupFilter = "WHICH JOBS (never from the environment)"
+
+func filterFlag(name, usage string) cli.Flag {
+	return &cli.StringFlag{Name: name, Usage: usage, Category: groupFilter}
+}
+
+func filterFlags() []cli.Flag {
+	return []cli.Flag{
+		filterFlag("kind", "jobs of the kind `NAME`; "+jobs.ChainKind+" is that of chains"),
+		filterFlag("run", "jobs of the runs called `NAME`; -o wide of 'job ls' shows what tells them apart"),
+		filterFlag("owner", "jobs of the client `NAME`"),
+		filterFlag("label", "jobs with the label `TEXT`"),
+		filterFlag("search", "jobs whose name or ID begins with `TEXT`"),
+		filterFlag("error", "failed jobs whose error contains `TEXT`, as 'job ls --by error' shows it"),
+		filterFlag("since", "jobs that came in since `TIME`: 2h, 7d, a day (UTC) or an instant of RFC 3339"),
+	}
+}
+
+// actionFlags are those of commands that change the jobs of a filter.
+func actionFlags() []cli.Flag {
+	return append(filterFlags(),
+		filterFlag("state", "jobs in `STATE`: queued, leased, completed, failed, cancelled"),
+		&cli.BoolFlag{Name: "dry-run", Usage: "count the jobs of the filter, and change none", Category: groupFilter, DisableDefaultText: true})
+}
+
+func choosesJobs(f cli.Flag) bool {
+	c, ok := f.(cli.CategorizableFlag)
+	return ok && c.GetCategory() == groupFilter
+}
+
+// filterOf reads the filter of a command. given reports whether a flag of groupFilter has a part in it.
+func filterOf(c *cli.Context) (f api.JobFilter, given bool, err error) {
+	for _, flag := range c.Command.Flags {
+		if s, ok := flag.(*cli.StringFlag); ok && choosesJobs(s) && c.IsSet(s.Name) {
+			if given = true; c.String(s.Name) == "" { // a variable that is not set must not mean all jobs
+				return f, true, usagef("--%s is empty: give it a value, or leave it out", s.Name)
+			}
+		}
+	}
+	state := jobs.State(c.String("state"))
+	for s, word := range stateWords {
+		if word == string(state) {
+			state = s
+		}
+	}
+	if state != "" && !slices.Contains(jobs.States, state) {
+		return f, given, usagef("--state must be one of %s: %q given", strings.ReplaceAll(strings.Trim(fmt.Sprint(jobs.States), "[]"), " ", ", "), state)
+	}
+	return api.JobFilter{State: string(state), Kind: c.String("kind"), Run: c.String("run"), Owner: c.String("owner"), Label: c.String("label"),
+		Search: c.String("search"), Error: c.String("error"), Since: c.String("since")}, given, nil
+}
+
+// stateWords has the states that screens call otherwise than JSON does.
+var stateWords = map[jobs.State]string{jobs.StateLeased: "running", jobs.StateCompleted: "done"}
+
+func stateWord(s jobs.State) string { return cmp.Or(stateWords[s], string(s)) }
+
+// actionLineInterval is how often a long action says how far it is.
+const actionLineInterval = 5 * time.Second
+
+// change does something to the jobs of the command's filter or, without one, calls named.
+func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error {
+	f, given, err := filterOf(c)
+	given = given || c.Bool(failedFlag)
+	dry := c.Bool("dry-run")
+	switch {
+	case err != nil:
+		return err
+	case !given && dry:
+		return usagef("--dry-run counts the jobs of a filter: give one, such as --run NAME")
+	case !given:
+		return named(c)
+	case c.Args().Present():
+		return usagef("job %s takes jobs or a filter, not both", c.Command.Name)
+	case format(c) == formatID:
+		return usagef("a filter prints a number, not IDs; for those: workmanager job ls FILTER | workmanager job %s - -o id", c.Command.Name)
+	}
+	cl, done := p.anyClient(c)
+	defer done()
+	key := map[string]string{api.DoRetry: "retried", api.DoCancel: "cancelled", api.DoPurge: "purged"}[do]
+	verb, told := strings.Replace(key, "retried", "queued again", 1), time.Now()
+	a, err := cl.Act(c.Context, api.ActionRequest{Do: do, Filter: &f, DryRun: dry}, func(a api.Action) {
+		if time.Since(told) >= actionLineInterval {
+			told = time.Now()
+			p.say("%s of %s %s", jobs.Commas(a.Changed), jobs.Plural(a.Jobs, "job"), verb)
+		}
+	})
+	if a.Skipped > 0 {
+		p.say("skipped %s; the first: %s", jobs.Plural(a.Skipped, "job"), printable(a.Why))
+	}
+	switch {
+	case err != nil && c.Context.Err() != nil && !dry:
+		p.say("the node goes on with what it has begun")
+	case err != nil && a.Changed > 0:
+		err = fmt.Errorf("%w; %s %s before that: run the command again for the rest", err, jobs.Plural(a.Changed, "job"), verb)
+	case err != nil:
+	case format(c) != formatTable:
+		err = p.printJSON(format(c), map[string]int64{"matched": a.Jobs, key: a.Changed, "skipped": a.Skipped})
+	case dry:
+		_, err = fmt.Fprintf(p.stdout, "%s would be %s\n", jobs.Plural(a.Jobs, "job"), verb)
+	default:
+		_, err = fmt.Fprintf(p.stdout, "%s %s\n", jobs.Plural(a.Changed, "job"), verb)
+	}
+	return err
+}

@@ -1,0 +1,249 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/client"
+	"workmanager/web/wire"
+)
+
+const (
+	listPage    = 1000 // bounds one call of job ls
+	maxByError  = 200  // groups that a node gives
+	formatWide  = "wide"
+	leastColumn = 16 // to which a text of users is cut
+)
+
+func (p *program) listCommand() *cli.Command {
+	return &cli.Command{
+		Name: "ls", Usage: "list jobs: newest first on a terminal, else oldest first",
+		Description: "-o wide adds ID, owner and worker, and cuts nothing short.",
+		Flags: append(filterFlags(),
+			filterFlag("by", "group failed jobs by `error`"),
+			&cli.StringFlag{Name: "state", Usage: "only jobs in `STATE`: queued, leased, completed, failed, cancelled", DefaultText: "any"},
+			&cli.IntFlag{Name: "limit", Usage: "at most `N` jobs", Value: 50},
+			&cli.StringFlag{Name: "after", Usage: "start after this `CURSOR`, which -o json prints"},
+			nodeFlag(), listFlag(formatWide)),
+		Action: p.jobList,
+	}
+}
+
+func (p *program) jobList(c *cli.Context) error {
+	filter, given, err := filterOf(c)
+	if err = cmp.Or(noArgs(c), err); err != nil {
+		return err
+	}
+	f := format(c)
+	s := client.Search{JobFilter: filter, Limit: c.Int("limit"), After: c.String("after")}
+	if s.Limit < 1 {
+		return usagef("--limit %d is below 1", s.Limit)
+	}
+	cl, done := p.anyClient(c)
+	defer done()
+	if c.IsSet("by") {
+		return p.listByError(c, cl, s)
+	}
+	s.Newest = isTerminal(p.stdout) && (f == formatTable || f == formatWide) && s.After == ""
+	all, totals, err := collectJobs(c, cl, s, given || s.Newest)
+	if errors.Is(err, client.ErrOldNode) && !given {
+		p.say("oldest first: the node is of an earlier release")
+		s.Newest = false
+		all, totals, err = collectJobs(c, cl, s, false)
+	}
+	switch {
+	case err != nil:
+	case f == formatWide || s.Newest && slices.ContainsFunc(all.Jobs, func(v jobs.View) bool { return v.Kind != "" }):
+		err = p.printNamed(all.Jobs, waitReasons(c, cl, all.Jobs), f == formatWide)
+	default:
+		err = p.printJobs(f, all)
+	}
+	switch {
+	case err != nil:
+		return err
+	case s.Newest:
+		fmt.Fprintln(p.stderr, totalsLine(all, totals, jobs.State(s.State)))
+	case all.More && f != formatJSON: // which has it
+		p.say("there are more: --limit, or --after %s", all.Cursor)
+	}
+	if all.Apart != "" {
+		p.say("%s", all.Apart)
+	}
+	return nil
+}
+
+// collectJobs reads up to s.Limit jobs, page by page. Without find it asks as every release understands it.
+func collectJobs(c *cli.Context, cl *client.Client, s client.Search, find bool) (all jobs.List, totals jobs.Totals, err error) {
+	if find && s.After != "" { // only a first page shows whether the node knows filters
+		_, _, err = cl.Find(c.Context, client.Search{JobFilter: s.JobFilter, Limit: 1})
+	}
+	all.More = true
+	for most := s.Limit; err == nil && all.More && len(all.Jobs) < most; s.After = all.Cursor {
+		before := all.Jobs
+		var t jobs.Totals
+		if s.Limit = min(most-len(before), listPage); find {
+			all, t, err = cl.Find(c.Context, s)
+		} else {
+			all, err = cl.Jobs(c.Context, jobs.ListQuery{State: jobs.State(s.State), Limit: s.Limit, After: s.After})
+		}
+		all.Jobs, totals = append(before, all.Jobs...), cmp.Or(totals, t)
+	}
+	return all, totals, err
+}
+
+func totalsLine(l jobs.List, t jobs.Totals, state jobs.State) string {
+	shown := int64(len(l.Jobs))
+	if !l.More {
+		return jobs.Plural(shown, "job") + "."
+	}
+	all := jobs.Commas(max(t.Of(state), shown))
+	if t.AtLeast {
+		all = "at least " + all
+	}
+	return fmt.Sprintf("%s of %s. Narrow with --state --kind --run --owner --search; more with --limit.", jobs.Commas(shown), all)
+}
+
+// waitReasons returns, by kind, why its queued jobs get no worker.
+func waitReasons(c *cli.Context, cl *client.Client, list []jobs.View) map[string]string {
+	why := map[string]string{}
+	if !slices.ContainsFunc(list, func(v jobs.View) bool { return v.State() == jobs.StateQueued }) {
+		return why
+	}
+	l, _ := cl.Kinds(c.Context, api.JobFilter{}, 0) // the list is right without reasons
+	for _, k := range l.Kinds {
+		if k.Paused {
+			why[k.Kind] = "paused"
+		} else if len(k.Workers) == 0 && k.Totals.Leased == 0 && k.Kind != jobs.ChainKind {
+			why[k.Kind] = "no worker offers " + k.Kind
+		}
+	}
+	return why
+}
+
+// printNamed prints jobs by their names; one without a name by its ID.
+func (p *program) printNamed(list []jobs.View, waits map[string]string, wide bool) error {
+	head := []string{"NAME", "KIND", "STATE", "WHAT", "RAN", "RUN"}
+	rows := make([][]any, len(list))
+	for i, v := range list {
+		j := wire.JobOf(v)
+		kind, says, ran := cmp.Or(j.Kind, jobs.ChainKind), what(v), "-"
+		if v.State() == jobs.StateQueued {
+			says = cmp.Or(waits[kind], says)
+		}
+		if j.RunSeconds > 0 {
+			ran = roughly(inSeconds(j.RunSeconds))
+		}
+		rows[i] = []any{cell(j.Name), kind, stateWord(v.State()), cell(says), ran}
+		if wide {
+			rows[i] = append(rows[i], cell(j.Run), j.ID, cell(j.Owner), cell(j.Worker))
+		} else if rows[i] = append(rows[i], cell(runTitle(j.Run))); j.Name == "" {
+			rows[i][0] = v.ID
+		}
+	}
+	if wide {
+		return p.printTable(append(head, "ID", "OWNER", "WORKER"), rows)
+	}
+	return p.printFitted(head, rows)
+}
+
+func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search) error {
+	f := format(c)
+	switch {
+	case c.String("by") != "error":
+		return usagef("--by must be error: %q given", c.String("by"))
+	case s.Search != "" || s.Since != "" || s.After != "" || s.State != "" && s.State != string(jobs.StateFailed):
+		return usagef("--by error groups failed jobs, narrowed by --kind, --run, --owner, --label and --error only")
+	case f == formatID && c.IsSet("output"):
+		return usagef("errors have no IDs: give -o table, json or jsonl")
+	}
+	s.State = ""
+	l, err := cl.Failures(c.Context, s.JobFilter, min(s.Limit, maxByError))
+	if err != nil {
+		return err
+	}
+	if f == formatJSON {
+		return p.printJSON(f, l)
+	}
+	var rows [][]any
+	for _, g := range l.Failures {
+		with := map[string]string{api.VerdictFiles: "the files", api.VerdictMachine: strings.Join(g.Workers, ", ")}[g.Verdict]
+		if f == formatTable || f == formatWide {
+			rows = append(rows, []any{g.Jobs, strings.Join(g.Kinds, ", "), cell(g.ErrorKey), clockTime(g.LastAt, "15:04"), cell(with)})
+		} else if err := p.printJSON(formatJSONL, g); err != nil {
+			return err
+		}
+	}
+	show := p.printFitted
+	if f == formatWide {
+		show = p.printTable
+	}
+	if err = show([]string{"JOBS", "KIND", "ERROR", "LAST", "FAILS WITH"}, rows); l.More {
+		p.say("there are more errors: narrow with --kind or --run, or give --limit, up to %d", maxByError)
+	} else if len(rows) == 0 && f == formatTable {
+		fmt.Fprintln(p.stderr, "No failed jobs.")
+	}
+	return err
+}
+
+// printFitted prints a table whose widest strings are cut until it fits the terminal.
+func (p *program) printFitted(head []string, rows [][]any) error {
+	widths, least := make([]int, len(head)), make([]int, len(head))
+	over := -2 - widthOf(p.stdout)
+	for i := range head {
+		widths[i], least[i] = len(head[i]), leastColumn
+		for _, row := range rows {
+			n := columns(fmt.Sprint(row[i]))
+			if _, cut := row[i].(string); !cut {
+				least[i] = max(least[i], n)
+			}
+			widths[i] = max(widths[i], n)
+		}
+		over += widths[i] + 2
+	}
+	for ; over > 0; over-- {
+		widest := -1
+		for i, w := range widths {
+			if w > least[i] && (widest < 0 || w >= widths[widest]) {
+				widest = i
+			}
+		}
+		if widest < 0 {
+			break
+		}
+		widths[widest]--
+	}
+	for _, row := range rows {
+		for i := range row {
+			if s, cut := row[i].(string); cut {
+				row[i] = fit(s, widths[i])
+			}
+		}
+	}
+	return p.printTable(head, rows)
+}
+
+func cell(s string) string { return cmp.Or(printable(s), "-") }
+
+// runTitle is a run without what tells it from others of its name.
+func runTitle(run string) string {
+	if at := strings.LastIndexByte(run, '~'); at > 0 {
+		return run[:at]
+	}
+	return run
+}
+
+// clockTime prints a time of day, and the day unless it is today.
+func clockTime(at time.Time, layout string) string {
+	if at = at.Local(); at.Format(time.DateOnly) != time.Now().Format(time.DateOnly) {
+		layout = time.DateOnly + " " + layout
+	}
+	return at.Format(layout)
+}

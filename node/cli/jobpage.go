@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"mime"
+	"path"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/wire"
+)
+
+// pageStderr is how many lines of its stderr the page of a job shows.
+const pageStderr = 3
+
+// printTask prints one job of a kind, with as many details as d has.
+func (p *program) printTask(v jobs.View, d api.JobDetails) error {
+	var b strings.Builder
+	field := func(name string, lines ...string) {
+		for _, line := range lines {
+			if line != "" {
+				fmt.Fprintf(&b, "%-10s%s\n", name, printable(line))
+				name = ""
+			}
+		}
+	}
+	j, t := wire.JobOf(v), v.Task
+	state := stateWord(v.State())
+	switch {
+	case v.Purged:
+		state += ", purged"
+	case v.Rank == jobs.Open || v.Rank == jobs.Failed:
+		state = joinGiven(", ", state, what(v))
+	}
+	if j.FinishedAt != nil {
+		state += ", " + clockTime(*j.FinishedAt, time.TimeOnly)
+	}
+	field("name", j.Name)
+	field("state", state)
+	if v.Rank == jobs.Failed {
+		field("why", whyFailed(t, d))
+	}
+	field("command", shellLine(d.Command...))
+	if len(d.Command) == 0 || d.Command[0] != j.Kind {
+		field("kind", j.Kind)
+	}
+	field("with", shellLine(d.Files...))
+	field("env", shellLine(d.Env...))
+	if j.Run != "" {
+		field("run", joinGiven(", of ", runTitle(j.Run), j.Owner))
+	} else {
+		field("owner", j.Owner)
+	}
+	if t.Tags.Label != runTitle(j.Run) {
+		field("label", t.Tags.Label)
+	}
+	if j.Priority > 0 {
+		field("priority", fmt.Sprint(j.Priority))
+	}
+	in, out := cmp.Or(d.Input, &api.JobContent{}), cmp.Or(d.Output, &api.JobContent{})
+	input, output := "none was sent", "none"
+	if t.Input.Size > 0 {
+		input = joinGiven(", ", humanize.IBytes(uint64(t.Input.Size)), in.Type)
+	}
+	if v.Rank == jobs.Completed {
+		if output = joinGiven(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name); t.Expired {
+			output += ", no longer kept"
+		}
+	}
+	field("input", input)
+	field("output", output)
+	field("attempts", attemptLines(t.Tries)...)
+	said := strings.FieldsFunc(d.StderrTail, func(r rune) bool { return r == '\n' || r == '\r' })
+	if len(said) > pageStderr {
+		said = append(said[len(said)-pageStderr:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", pageStderr, j.ID))
+	}
+	field("stderr", said...)
+	if in.Type != "" { // else it is not kept
+		field("here", "workmanager job input "+j.ID+` \`, "| "+shellLine(d.Command...)+" > "+j.ID+".out")
+	}
+	field("stored", j.Durability+reason(j.DurabilityReason))
+	field("id", j.ID)
+	_, err := io.WriteString(p.stdout, b.String())
+	return err
+}
+
+func attemptLines(tries []jobs.Try) (lines []string) {
+	for i, try := range tries {
+		lines = append(lines, fmt.Sprintf("%d  %s  %s  %s  %s", i+1, clockTime(try.At, time.TimeOnly), roughly(inSeconds(try.Secs)), cmp.Or(try.Worker, "?"), fit(cmp.Or(try.Error, "ok"), 60)))
+	}
+	return lines
+}
+
+// whyFailed says what the input and the attempts of a failed job tell, if anything.
+func whyFailed(t *jobs.Task, d api.JobDetails) string {
+	looks := ""
+	if said := family(mime.TypeByExtension(path.Ext(t.Name))); said != "" && d.Input != nil {
+		if is := family(d.Input.Type); is != "" && is != said {
+			looks = "the input looks like " + is
+		}
+	}
+	f := runFailure{Input: t.Name}
+	if f.tried(t.Tries, ""); f.where != "" && len(f.notes) == 0 {
+		f.where += ": a retry will not help"
+	}
+	return joinGiven("; ", looks, f.where)
+}
+
+func joinGiven(sep string, parts ...string) (s string) {
+	for _, part := range parts {
+		if s != "" && part != "" {
+			s += sep
+		}
+		s += part
+	}
+	return s
+}
+
+var bareWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
+
+// shellLine returns words as a shell reads them back, in printable characters.
+func shellLine(all ...string) string {
+	out := make([]string, len(all))
+	for i, word := range all {
+		switch {
+		case bareWord.MatchString(word):
+			out[i] = word
+		case printable(word) == word:
+			out[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		default:
+			b := []byte("$'")
+			for _, c := range []byte(word) {
+				if c < ' ' || c > '~' || c == '\'' || c == '\\' {
+					b = fmt.Appendf(b, `\%03o`, c)
+				} else {
+					b = append(b, c)
+				}
+			}
+			out[i] = string(b) + "'"
+		}
+	}
+	return strings.Join(out, " ")
+}

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+func (p *program) queueCommand() *cli.Command {
+	flags := func(more ...cli.Flag) []cli.Flag {
+		return append(more, filterFlag("kind", "only the kind `NAME`; "+jobs.ChainKind+" is that of chains"), nodeFlag(), documentFlag())
+	}
+	return &cli.Command{
+		Name: "queue", Usage: "pause and resume the queue, or one kind",
+		Subcommands: []*cli.Command{
+			{
+				Name: "pause", Usage: "give workers no more jobs",
+				Description: "For operators. Jobs that run go on, and new ones are accepted. A pause holds at both\nnodes and over restarts.",
+				Flags:       flags(&cli.StringFlag{Name: "reason", Usage: "`TEXT` that tells others why"}),
+				Action:      p.orderQueue,
+			},
+			{Name: "resume", Usage: "end every pause, or that of one kind", Flags: flags(), Action: p.orderQueue},
+		},
+	}
+}
+
+func (p *program) orderQueue(c *cli.Context) error {
+	f, _, err := filterOf(c)
+	if err = cmp.Or(noArgs(c), err); err != nil {
+		return err
+	}
+	cl, done := p.anyClient(c)
+	defer done()
+	var l api.PauseList
+	if c.Command.Name == "pause" {
+		l, err = cl.Pause(c.Context, f.Kind, c.String("reason"))
+	} else {
+		l, err = cl.Resume(c.Context, f.Kind)
+	}
+	switch {
+	case err != nil:
+		return err
+	case format(c) != formatTable:
+		return p.printJSON(format(c), l)
+	case len(l.Pauses) == 0:
+		fmt.Fprintln(p.stdout, "Nothing is paused.")
+	}
+	p.printPauses(l.Pauses)
+	return nil
+}
+
+func (p *program) printPauses(all []api.Pause) {
+	for _, one := range all {
+		fmt.Fprintf(p.stdout, "PAUSED: %s, since %s, by %s\n", cmp.Or(one.Kind, "the whole queue"), clockTime(one.At, time.TimeOnly), printable(cmp.Or(one.By, "an operator")+reason(one.Reason)))
+	}
+}
