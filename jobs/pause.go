@@ -3,6 +3,7 @@ package jobs
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -39,9 +40,11 @@ func PauseOf(action []byte) (Pause, error) {
 // Pauses are those in force, the oldest first.
 type Pauses []Pause
 
-// Of returns the pause that holds for a kind, nil if none does.
+// Of returns the pause that holds for a kind, nil if none does. That of NAME holds for every
+// NAME@VERSION.
 func (all Pauses) Of(kind string) *Pause {
-	if i := slices.IndexFunc(all, func(p Pause) bool { return p.Kind == "" || p.Kind == kind }); i >= 0 {
+	name, _, _ := strings.Cut(kind, "@")
+	if i := slices.IndexFunc(all, func(p Pause) bool { return p.Kind == "" || p.Kind == kind || p.Kind == name }); i >= 0 {
 		return &all[i]
 	}
 	return nil

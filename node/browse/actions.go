@@ -59,6 +59,8 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		defer b.mu.Unlock()
 		if a.Ended = true; err != nil {
 			a.Error = err.Error()
+		} else if rest := a.Jobs - a.Changed - a.Skipped; rest > 0 {
+			a.Skipped, a.Why = a.Skipped+rest, cmp.Or(a.Why, "it was purged before, or has left the filter meanwhile")
 		}
 	})
 	if err != nil {

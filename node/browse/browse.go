@@ -56,9 +56,13 @@ func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error
 		return t, nil
 	}
 	f.Kind = jobs.ChainKind
-	leased, err := b.Queue.Jobs(ctx, jobs.ListQuery{State: jobs.StateLeased, Limit: actionPage, Filter: &f})
-	t.Lease(int64(len(leased.Jobs)))
-	return t, err
+	for q := (jobs.ListQuery{State: jobs.StateLeased, Limit: actionPage, Filter: &f}); ; {
+		page, err := b.Queue.Jobs(ctx, q)
+		t.Lease(int64(len(page.Jobs)))
+		if q.After = page.Cursor; err != nil || !page.More || !f.Exhaustive { // an action ends at its count
+			return t, err
+		}
+	}
 }
 
 // groups returns the groups that the caller sees, and whether there are more.

@@ -34,8 +34,8 @@ func (p *program) orderQueue(c *cli.Context) error {
 	if err = cmp.Or(noArgs(c), err); err != nil {
 		return err
 	}
-	cl, done := p.anyClient(c)
-	defer done()
+	cl := p.client(c) // not the node that 'run' starts for itself: the next run would wait for ever
+	defer cl.Close()
 	var l api.PauseList
 	if c.Command.Name == "pause" {
 		l, err = cl.Pause(c.Context, f.Kind, c.String("reason"))

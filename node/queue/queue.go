@@ -182,6 +182,9 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 		if q.answerDraining(ctx, w, timeout) {
 			return nil, nil
 		}
+		if err := q.FollowPauses(ctx); err != nil { // one may just have come from the peer
+			return nil, err
+		}
 		leases, more := q.grant(w, c)
 		if len(leases) > 0 {
 			return q.deliverLeases(ctx, w, leases), nil

@@ -1,0 +1,339 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// office is a closed pair with the clients alice and bob, and an operator.
+type office struct {
+	*closedPair
+	clients map[string]*client.Client // by name@node
+}
+
+func newOffice(t *testing.T, flags ...string) *office {
+	t.Helper()
+	o := &office{clients: map[string]*client.Client{}}
+	o.closedPair = newClosedPairBy(t, func(p *closedPair) {
+		p.flags = append(flags, "--workers", "1")
+		for _, name := range []string{"alice", "bob"} {
+			p.made.Tokens[name] = strings.TrimSpace(command(t, "token", "create", "--keys", p.keys, "--role", "client", "--name", name).out.String())
+		}
+	})
+	for who, token := range o.made.Tokens {
+		for at, addr := range o.addr {
+			c := &client.Client{URLs: []string{"https://" + addr}, Token: token, CAFile: filepath.Join(o.keys, "ca.crt")}
+			t.Cleanup(c.Close)
+			o.clients[who+"@"+at] = c
+		}
+	}
+	return o
+}
+
+// says runs a command with the settings of a worker around it. What it prints must be harmless.
+func (o *office) says(who string, code int, want string, args ...string) string {
+	o.t.Helper()
+	c := o.clients[who]
+	p := launchBy(o.t, func(cmd *exec.Cmd) error {
+		cmd.Dir = o.data
+		cmd.Env = append(cmd.Env, "WORKMANAGER_NODE="+c.URLs[0], "WORKMANAGER_CA="+c.CAFile, "WORKMANAGER_TOKEN="+c.Token, "XDG_STATE_HOME="+o.data,
+			"WORKMANAGER_OUTPUT=table", "WORKMANAGER_KIND=other", "WORKMANAGER_NAME=other")
+		return startHere(cmd)
+	}, args[0], append([]string{binary}, args...)...)
+	got := p.wait(convergeTimeout)
+	said := p.out.String() + p.log.String()
+	if got != code || !strings.Contains(said, want) || strings.ContainsAny(said, "\x1b\u202e\u061c") {
+		o.t.Errorf("%s %q: exit code %d, %q; want %d, %q", who, args, got, said, code, want)
+	}
+	return said
+}
+
+func (o *office) submit(who string, task client.Task) jobs.ID {
+	o.t.Helper()
+	v, err := o.clients[who].Submit(o.t.Context(), task)
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	return v.ID
+}
+
+// work does a job, if there is one at once; it fails with why unless that is nil.
+func (o *office) work(who, kind, worker string, why error) bool {
+	done, _ := o.clients[who].Work(o.t.Context(), kind, client.WorkOptions{Worker: worker}, func(context.Context, io.Reader, client.Leased) (io.Reader, error) {
+		return strings.NewReader("made"), why
+	})
+	return done
+}
+
+func (o *office) works(who, kind, worker string, why error) {
+	o.t.Helper()
+	poll(o.t, convergeTimeout, worker+" gets a job of "+kind, func() string {
+		return map[bool]string{false: "none"}[o.work(who, kind, worker, why)]
+	})
+}
+
+// tallied waits until both nodes count, list and group the jobs of a run alike, and as wanted.
+func (o *office) tallied(run string, want jobs.Totals, outputs int64) {
+	o.t.Helper()
+	ctx, f := o.t.Context(), api.JobFilter{Run: run}
+	poll(o.t, convergeTimeout, "the tallies of "+run, func() string {
+		var errs []string
+		for _, at := range []string{"a", "b"} {
+			c := o.clients["operator@"+at]
+			l, totals, err := c.Find(ctx, client.Search{JobFilter: f, Limit: 1000})
+			if err != nil || totals != want || int64(len(l.Jobs)) != min(want.Of(""), 1000) {
+				return fmt.Sprintf("%s lists %d and counts %+v, want %+v (%v)", at, len(l.Jobs), totals, want, err)
+			}
+			r, err := c.Runs(ctx, f, 0)
+			if first := append(r.Runs, api.Run{})[0]; err != nil || int64(len(r.Runs)) != min(want.Of(""), 1) || first.Totals != api.Totals(want) || first.OutputBytes != outputs {
+				return fmt.Sprintf("%s has the runs %+v (%v)", at, r.Runs, err)
+			}
+			groups, err := c.Failures(ctx, f, 0)
+			said := fmt.Sprint(err)
+			for _, g := range groups.Failures {
+				said += fmt.Sprint(g.ErrorKey, g.Jobs, g.Verdict, g.Workers)
+			}
+			errs = append(errs, said)
+		}
+		return map[bool]string{true: fmt.Sprintf("failures %q", errs)}[errs[0] != errs[1]]
+	})
+}
+
+// TestBrowse_failures follows a run through verdicts, retry, purge and the loss of a disk.
+func TestBrowse_failures(t *testing.T) {
+	t.Parallel()
+	o := newOffice(t)
+	const alice, odd = "alice@a", "\x1b[2J\u202e\u061c"
+	add := func(name string, retries int) jobs.ID {
+		return o.submit(alice, client.Task{Kind: "conv", Name: name, Run: "ep~1", Label: "pod", OutputName: "out.png", Retries: retries,
+			Args: []string{"-", "it's", odd}, Input: client.Bytes([]byte("<html>" + name))})
+	}
+	add("good.jpg", -1)
+	o.works(alice, "conv", "w1", nil)
+	gone := add("gone.jpg", -1)
+	o.works(alice, "conv", "w1", nil)
+	add("page.jpg", 1)
+	for _, w := range []string{"w1", "w2"} {
+		o.works(alice, "conv", w, fmt.Errorf("exit 1: page.jpg is invalid%s", odd))
+	}
+	strange := odd + strings.Repeat("🎧", 60)
+	full := add(strange, -1)
+	o.works(alice, "conv", "w2", fmt.Errorf("exit 1: no space left%s", odd))
+	o.tallied("ep", jobs.Totals{Completed: 2, Failed: 2}, 8)
+
+	said := o.says("alice@b", 0, "the files\n", "job", "ls", "--by", "error")
+	said += o.says("alice@b", 0, "w2\n", "job", "ls", "--by", "error", "--error", "SPACE")
+	said += o.says(alice, 0, "the input looks like HTML; the same on 2 workers: a retry will not help", "job", "get", "page.jpg")
+	said += o.says("alice@b", 0, "out.png", "job", "get", "good.jpg")
+	t.Log("\n" + said + o.says(alice, 0, "ep~1", "job", "ls", "-o", "wide", "--label", "pod", "--since", "1h"))
+	o.says(alice, 0, "good.jpg", "job", "ls")
+	o.says(alice, 0, `conv - 'it'\''s' $'\033[2J`, "job", "get", strange)
+	o.says(alice, 0, "no space", "job", "explain", strange)
+	o.says(alice, 1, "no output", "job", "output", strange)
+	o.says(alice, 0, "made", "job", "output", "good.jpg")
+	o.says(alice, 0, "<html>page.jpg", "job", "input", "page.jpg")
+	o.says(alice, 2, "is not a job ID", "job", "get", full.String()[1:])
+	o.says(alice, 2, "no job has that name", "job", "get", strings.Repeat("🎧", 255))
+	o.says(alice, 2, "--run is empty", "job", "cancel", "--run", "")
+	o.says(alice, 2, "needs a job ID", "job", "cancel")
+
+	// Bob sees and changes nothing of it.
+	for _, path := range []string{"/v1/runs?", "/v1/failures?", "/v1/kinds?", "/v1/jobs?order=newest", "/v1/jobs?run=ep", "/v1/jobs?q=" + full.String(), "/v1/jobs/" + full.String() + "?details=true"} {
+		for _, path := range []string{path, path + "&owner=alice"} {
+			for who, sees := range map[string]bool{"alice": true, "operator": true, "bob": false, "worker": false} {
+				r, err := o.b.tlsAsk("GET", path, "", o.made.Tokens[who])
+				var l api.JobList
+				_ = json.Unmarshal(r.body, &l) // only lists have totals
+				if err != nil || (bytes.Contains(r.body, []byte(`"conv"`)) || l.Totals != nil && l.Totals.Failed > 0) != sees {
+					t.Errorf("%s gets %s: %v, %v", who, path, r, err)
+				}
+			}
+		}
+	}
+	for _, do := range []string{api.DoRetry, api.DoCancel, api.DoPurge} {
+		for _, req := range []api.ActionRequest{{IDs: []string{full.String()}}, {Filter: &api.JobFilter{}}, {Filter: &api.JobFilter{Owner: "alice"}}} {
+			req.Do = do
+			if a, err := o.clients["bob@a"].Act(t.Context(), req, nil); err != nil || a.Changed != 0 || a.Jobs != int64(len(req.IDs)) {
+				t.Errorf("bob's %+v: %+v, %v", req, a, err)
+			}
+		}
+	}
+
+	o.says("alice@b", 0, "2 jobs would be queued again", "job", "retry", "--failed", "--dry-run")
+	o.says("alice@b", 0, "1 job queued again", "job", "retry", "--error", "No space")
+	o.tallied("ep", jobs.Totals{Completed: 2, Failed: 1, Queued: 1}, 8)
+	o.says(alice, 0, "", "job", "cancel", "--purge", gone.String())
+	left := jobs.Totals{Completed: 1, Failed: 1, Queued: 1}
+	o.tallied("ep", left, 4)
+	o.says("alice@b", 2, "no job has that name", "job", "get", "gone.jpg")
+
+	o.b.kill()
+	if err := os.RemoveAll(o.b.dir); err != nil {
+		t.Fatal(err)
+	}
+	o.b = o.up("b")
+	o.tallied("ep", left, 4)
+	o.says(alice, 0, "queued", "job", "retry", "page.jpg")
+	o.says(alice, 0, "3 jobs purged", "job", "cancel", "--purge", "--owner", "alice")
+	o.says(alice, 0, "0 jobs purged\nworkmanager: skipped 4 jobs", "job", "cancel", "--purge", "--owner", "alice")
+	o.tallied("ep", jobs.Totals{}, 0)
+	for _, who := range []string{alice, "alice@b"} { // purged jobs stay in lists, and so in their totals
+		for _, f := range []api.JobFilter{{}, {Kind: "conv"}} {
+			if l, totals, err := o.clients[who].Find(t.Context(), client.Search{JobFilter: f}); err != nil || int64(len(l.Jobs)) != totals.Of("") {
+				t.Errorf("%s lists %d jobs of %+v and counts %+v (%v)", who, len(l.Jobs), f, totals, err)
+			}
+		}
+	}
+}
+
+// TestBrowse_many changes more jobs than a page has.
+func TestBrowse_many(t *testing.T) {
+	t.Parallel()
+	o := newOffice(t)
+	const n = 1100
+	batch := strings.Repeat(`{"kind":"conv","run":"big~1","label":"l","output_name":"o"}`+"\n", n)
+	if r, err := o.a.askAt("https://"+o.a.addr+"/v1/jobs/batch", "POST", strings.NewReader(batch), "Authorization", "Bearer "+o.made.Tokens["alice"], "Content-Type", "application/x-ndjson"); err != nil || r.status != 200 {
+		t.Fatal(r, err)
+	}
+	o.submit("bob@b", client.Task{Kind: "conv", Run: "bigger", Label: "l", Env: map[string]string{"AS": "JSON"}})
+	o.tallied("big", jobs.Totals{Queued: n}, 0)
+	ids := strings.Fields(o.says("alice@b", 0, "", "job", "ls", "--label", "l", "--limit", "5000", "-o", "id"))
+	if slices.Sort(ids); len(ids) != n || len(slices.Compact(ids)) != n {
+		t.Errorf("%d jobs are listed, want %d different ones", len(ids), n)
+	}
+	req := api.ActionRequest{Do: api.DoCancel, Filter: &api.JobFilter{Label: "l"}, Expect: new(int64(n - 1))}
+	if _, err := o.clients["alice@b"].Act(t.Context(), req, nil); jobs.CodeOf(err) != jobs.CodeConflict {
+		t.Errorf("with more jobs than expected: %v", err)
+	}
+	*req.Expect = n
+	a, err := o.clients["alice@b"].Act(t.Context(), req, nil)
+	if err != nil || a.Changed != n {
+		t.Errorf("%+v, %v", a, err)
+	}
+	for who, status := range map[string]int{"alice": 200, "bob": 404} {
+		if wrong := o.b.answers(o.made.Tokens[who], "GET", "/v1/actions/"+a.ID, status); wrong != "" {
+			t.Error(who, wrong)
+		}
+	}
+	o.tallied("big", jobs.Totals{Cancelled: n}, 0)
+	o.tallied("bigger", jobs.Totals{Queued: 1}, 0)
+	o.says("operator@a", 0, "1 job cancelled", "job", "cancel", "--kind", "conv")
+	o.says("operator@a", 0, "1,100 jobs purged", "job", "cancel", "--purge", "--owner", "alice")
+	o.tallied("big", jobs.Totals{}, 0)
+
+	// The same command again is another run of the same name.
+	if err := os.WriteFile(filepath.Join(o.data, "in.txt"), []byte("x"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		o.says("alice@a", 0, "", "run", "in.txt", "--out", "{.}.copy", "--", "cat")
+	}
+	if l, err := o.clients["alice@a"].Runs(t.Context(), api.JobFilter{Run: "cat"}, 0); err != nil || len(l.Runs) != 2 {
+		t.Errorf("%+v, %v", l, err)
+	}
+	if said := o.says("alice@a", 0, "2 jobs have this name", "job", "get", "in.txt"); !strings.Contains(said, "in.copy") {
+		t.Errorf("the output has no name: %s", said)
+	}
+}
+
+// TestBrowse_pause: a pause holds chains and kinds at both nodes, over restarts and past the retention.
+func TestBrowse_pause(t *testing.T) {
+	t.Parallel()
+	o := newOffice(t, "--retention", "2s")
+	o.says("alice@a", 4, "operator", "queue", "pause")
+	o.says("operator@a", 0, "PAUSED: the whole queue", "queue", "pause", "--reason", "new disks")
+	id := o.submit("alice@a", client.Task{Kind: "conv", Name: "held", Run: "r"})
+	for _, n := range []*node{o.b, o.a} {
+		if r, err := n.tlsAsk("PUT", "/enqueue?iterations=1000", n.name, o.made.Tokens["bob"]); err != nil || r.status != 200 {
+			t.Fatal(r, err)
+		}
+	}
+	chains := func(at string) []jobs.View {
+		l, _, err := o.clients["bob@"+at].Find(t.Context(), client.Search{JobFilter: api.JobFilter{State: "queued"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return l.Jobs
+	}
+	holds := func(when string, want int) {
+		t.Helper()
+		for _, at := range []string{"a", "b"} {
+			_, lease, err := o.clients["alice@"+at].LeaseOwn(t.Context(), id, "w", time.Minute)
+			if o.work("alice@"+at, "conv", "w", nil) || o.work("alice@"+at, "", "w", nil) || lease != nil || err != nil {
+				t.Fatalf("%s %s hands out a paused job (%v, %v)", when, at, lease, err)
+			}
+			if l := chains(at); want > 0 && len(l) != want {
+				t.Errorf("%s %d chains are queued at %s, want %d", when, len(l), at, want)
+			}
+		}
+	}
+	o.says("alice@b", 4, "operator", "queue", "resume")
+	o.says("alice@b", 0, "PAUSED: the whole queue", "status")
+	o.says("alice@b", 0, "new disks", "job", "explain", "held")
+	holds("at first", 2)
+	o.a.kill()
+	o.b.kill()
+	o.a, o.b = o.up("a"), o.up("b")
+	o.inStep()
+	holds("after a restart", 2)
+
+	o.submit("alice@a", client.Task{Kind: "conv", Run: "old"})
+	o.says("alice@a", 0, "1 job cancelled", "job", "cancel", "--run", "old")
+	o.tallied("old", jobs.Totals{}, 0)
+	holds("past the retention", 2)
+	o.says("operator@a", 0, "1 job would be", "job", "cancel", "--kind", "conv", "--dry-run")
+
+	o.says("operator@b", 0, "Nothing is paused", "queue", "resume")
+	o.says("operator@b", 0, "PAUSED: conv", "queue", "pause", "--kind", "conv")
+	poll(t, convergeTimeout, "the chains go on", func() string { return strings.Repeat("queued ", len(chains("a"))+len(chains("b"))) })
+	o.submit("alice@a", client.Task{Kind: "conv@1"}) // a version of it
+	holds("with one kind paused", 0)
+	o.submit("alice@a", client.Task{Kind: "free"})
+	o.works("alice@a", "free", "w", nil)
+	woken := make(chan string, 1)
+	go func() {
+		done, err := o.clients["alice@b"].Work(t.Context(), "conv", client.WorkOptions{Worker: "waits", Wait: jobs.MaxWait},
+			func(_ context.Context, in io.Reader, _ client.Leased) (io.Reader, error) { return in, nil })
+		woken <- fmt.Sprint(done, err)
+	}()
+	poll(t, convergeTimeout, "the worker waits", func() string {
+		l, err := o.clients["alice@b"].Kinds(t.Context(), api.JobFilter{Kind: "conv"}, 0)
+		return map[bool]string{false: fmt.Sprint(l, err)}[len(l.Kinds) == 1 && l.Kinds[0].Paused && slices.Contains(l.Kinds[0].Workers, "waits")]
+	})
+	o.says("operator@a", 0, "Nothing is paused", "queue", "resume", "--kind", "conv")
+	if got := <-woken; got != "true <nil>" {
+		t.Errorf("the worker that waits at the other node: %s", got)
+	}
+	o.says("operator@a", 0, "", "queue", "pause")
+	o.says("operator@a", 0, "", "job", "cancel", "--purge", "--since", "1h")
+	o.says("operator@b", 0, "PAUSED", "status") // a pause is no job
+}
+
+// TestBrowse_former_node, which would ignore a filter, is not asked to.
+func TestBrowse_former_node(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	addr := freeAddr(t)
+	launch(t, "former", former(t), "node", "--listen", addr, "--gossip", freeAddr(t), "--data-dir", t.TempDir(), "--workers", "0")
+	poll(t, upTimeout, "it lists jobs", func() string { return command(t, "job", "ls", "--node", addr).log.String() })
+	for line, code := range map[string]int{"job ls --kind k": 1, "job ls --kind k --after x": 1, "job ls --by error": 1, "job cancel --run r": 1, "job retry --failed": 1, "queue pause": 1, "job get a.wav": 2} {
+		if p := command(t, append(strings.Fields(line), "--node", addr)...); p.code != code || !strings.Contains(p.log.String(), "earlier release") {
+			t.Errorf("%s: exit code %d, %s", line, p.code, p.log.String())
+		}
+	}
+}
