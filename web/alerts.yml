@@ -1,6 +1,6 @@
 # Alerting rules for Prometheus, over the /metrics of both nodes. Give the scrape
 # the job name "workmanager". What each means and what to do is in
-# node/OPERATIONS.md, where every alert has a line of its own.
+# web/docs/alerts.md, where every alert has a line of its own.
 #
 #   scrape_configs:
 #     - job_name: workmanager
@@ -18,39 +18,39 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} does not answer; the other one goes on alone.
-          runbook: node/OPERATIONS.md#workmanagernodedown
+          runbook: web/docs/alerts.md#workmanagernodedown
       - alert: WorkmanagerNotWritable
         expr: workmanager_writable == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} refuses new jobs for want of room on its disk.
-          runbook: node/OPERATIONS.md#workmanagernotwritable
+          runbook: web/docs/alerts.md#workmanagernotwritable
       - alert: WorkmanagerStalled
         expr: max by (job) (workmanager_jobs{state="queued"}) > 0 and sum by (job) (rate(workmanager_iterations_total[5m])) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: Jobs wait and nothing is computed.
-          runbook: node/OPERATIONS.md#workmanagerstalled
+          runbook: web/docs/alerts.md#workmanagerstalled
       - alert: WorkmanagerValuesDisagree
         expr: workmanager_alarms_total > 0
         labels: {severity: critical}
         annotations:
           summary: Two different values were seen for one job at {{ $labels.instance }}.
-          runbook: node/OPERATIONS.md#workmanagervaluesdisagree
+          runbook: web/docs/alerts.md#workmanagervaluesdisagree
       - alert: WorkmanagerRowsDamaged
         expr: workmanager_compare_alarms_total > 0
         labels: {severity: critical}
         annotations:
           summary: Rows of {{ $labels.instance }} were damaged, or differ again after their repair.
-          runbook: node/OPERATIONS.md#workmanagerrowsdamaged
+          runbook: web/docs/alerts.md#workmanagerrowsdamaged
       - alert: WorkmanagerInternalErrors
         expr: increase(workmanager_requests_refused_total{code="internal"}[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} has answered with an error of its own.
-          runbook: node/OPERATIONS.md#workmanagerinternalerrors
+          runbook: web/docs/alerts.md#workmanagerinternalerrors
 
       # Somebody has to look today.
       - alert: WorkmanagerPairNotInStep
@@ -59,80 +59,80 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} is not in step with its peer; what it takes is on one disk.
-          runbook: node/OPERATIONS.md#workmanagerpairnotinstep
+          runbook: web/docs/alerts.md#workmanagerpairnotinstep
       - alert: WorkmanagerReplicationLags
         expr: workmanager_replication_lag_seconds > 5 and on (instance) workmanager_peer_session{session="sync"} == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: Rows of {{ $labels.instance }} are {{ $value }} s old and not at its peer.
-          runbook: node/OPERATIONS.md#workmanagerreplicationlags
+          runbook: web/docs/alerts.md#workmanagerreplicationlags
       - alert: WorkmanagerClocksDiffer
         expr: abs(workmanager_peer_clock_skew_seconds) > 5
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The clocks of the two nodes differ by {{ $value }} s.
-          runbook: node/OPERATIONS.md#workmanagerclocksdiffer
+          runbook: web/docs/alerts.md#workmanagerclocksdiffer
       - alert: WorkmanagerVersionsDiffer
         expr: count by (job) (count by (job, version) (workmanager_build_info)) > 1
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: The two nodes run different versions for an hour.
-          runbook: node/OPERATIONS.md#workmanagerversionsdiffer
+          runbook: web/docs/alerts.md#workmanagerversionsdiffer
       - alert: WorkmanagerDiskFillsUp
         expr: predict_linear(workmanager_disk_free_bytes[6h], 24 * 3600) < 256 * 1024 * 1024 and workmanager_writable == 1
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: The disk of {{ $labels.instance }} is full within a day at this pace.
-          runbook: node/OPERATIONS.md#workmanagerdiskfillsup
+          runbook: web/docs/alerts.md#workmanagerdiskfillsup
       - alert: WorkmanagerCommitsSlow
         expr: histogram_quantile(0.99, rate(workmanager_store_commit_duration_seconds_bucket[5m])) > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The slowest hundredth of the commits of {{ $labels.instance }} take {{ $value }} s.
-          runbook: node/OPERATIONS.md#workmanagercommitsslow
+          runbook: web/docs/alerts.md#workmanagercommitsslow
       - alert: WorkmanagerQueueOld
         expr: workmanager_oldest_queued_age_seconds > 3600
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The oldest queued job waits for {{ humanizeDuration $value }}.
-          runbook: node/OPERATIONS.md#workmanagerqueueold
+          runbook: web/docs/alerts.md#workmanagerqueueold
       - alert: WorkmanagerJobsFail
         expr: delta(workmanager_jobs{state="failed"}[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Jobs have failed in the last quarter of an hour.
-          runbook: node/OPERATIONS.md#workmanagerjobsfail
+          runbook: web/docs/alerts.md#workmanagerjobsfail
       - alert: WorkmanagerLeasesLost
         expr: increase(workmanager_leases_lost_total[15m]) > 20
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} leases of {{ $labels.instance }} ended because their worker fell silent."
-          runbook: node/OPERATIONS.md#workmanagerleaseslost
+          runbook: web/docs/alerts.md#workmanagerleaseslost
       - alert: WorkmanagerWorkerWrong
         expr: workmanager_workers_quarantined > 0 or workmanager_audit_wrong_total > 0
         labels: {severity: warning}
         annotations:
           summary: A worker has computed wrongly and gets no more work from {{ $labels.instance }}.
-          runbook: node/OPERATIONS.md#workmanagerworkerwrong
+          runbook: web/docs/alerts.md#workmanagerworkerwrong
       - alert: WorkmanagerOverloaded
         expr: sum by (job, instance) (rate(workmanager_requests_refused_total{code="busy"}[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} refuses {{ $value }} requests a second because it is busy.
-          runbook: node/OPERATIONS.md#workmanageroverloaded
+          runbook: web/docs/alerts.md#workmanageroverloaded
       - alert: WorkmanagerCertificateEnds
         expr: workmanager_certificate_expiry_timestamp_seconds - time() < 21 * 86400
         labels: {severity: warning}
         annotations:
           summary: The certificate of the {{ $labels.certificate }} at {{ $labels.instance }} ends in {{ humanizeDuration $value }}.
-          runbook: node/OPERATIONS.md#workmanagercertificateends
+          runbook: web/docs/alerts.md#workmanagercertificateends
 
       # The fleet: what it costs, and why it does not grow.
       - alert: WorkmanagerFleetPaused
@@ -141,24 +141,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The scheduler launches nothing for a quarter of an hour.
-          runbook: node/OPERATIONS.md#workmanagerfleetpaused
+          runbook: web/docs/alerts.md#workmanagerfleetpaused
       - alert: WorkmanagerLaunchesRefused
         expr: increase(workmanager_fleet_launches_refused_total[30m]) > 10
         labels: {severity: warning}
         annotations:
           summary: EC2 has said no to {{ $value }} launches in half an hour.
-          runbook: node/OPERATIONS.md#workmanagerlaunchesrefused
+          runbook: web/docs/alerts.md#workmanagerlaunchesrefused
       - alert: WorkmanagerFleetAtMax
         expr: workmanager_fleet_workers_wanted > workmanager_fleet_workers_max and workmanager_fleet_workers_max > 0 and workmanager_fleet_leader == 1
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: The work asks for more workers than --max-workers allows.
-          runbook: node/OPERATIONS.md#workmanagerfleetatmax
+          runbook: web/docs/alerts.md#workmanagerfleetatmax
       - alert: WorkmanagerFleetIdle
         expr: workmanager_fleet_cost_dollars_per_hour > 0 and on (instance) workmanager_jobs{state="queued"} == 0 and on (instance) workmanager_jobs{state="leased"} == 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: Instances cost {{ $value }} dollars an hour and nothing is to be done.
-          runbook: node/OPERATIONS.md#workmanagerfleetidle
+          runbook: web/docs/alerts.md#workmanagerfleetidle

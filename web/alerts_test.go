@@ -17,7 +17,7 @@ import (
 
 var (
 	alertName  = regexp.MustCompile(`(?m)^ +- alert: (\w+)$`)
-	alertBook  = regexp.MustCompile(`(?m)^ +runbook: node/OPERATIONS\.md#(\w+)$`)
+	alertBook  = regexp.MustCompile(`(?m)^ +runbook: web/docs/alerts\.md#(\w+)$`)
 	metricName = regexp.MustCompile(`\bworkmanager_\w+`)
 )
 
@@ -48,7 +48,7 @@ func TestAlerts(t *testing.T) {
 	st, price := busyStatus(), 0.1
 	st.Fleet.PricePerHour = &price
 	served := body(t, get(pageServer(t, fixedStatus{status: st}), "GET", "/metrics"))
-	book, err := os.ReadFile("../node/OPERATIONS.md")
+	book, err := os.ReadFile("docs/alerts.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,15 +79,15 @@ func TestAlerts(t *testing.T) {
 		if m == nil || m[1] != strings.ToLower(name) {
 			t.Errorf("%s leads to %q in the runbook, want its own line", name, m)
 		}
-		_, line, ok := strings.Cut(string(book), "\n### "+name+"\n")
+		_, line, ok := strings.Cut(string(book), "\n## "+name+"\n")
 		line, _, _ = strings.Cut(line, "\n#")
 		if !ok || len(strings.TrimSpace(line)) < 40 {
-			t.Errorf("node/OPERATIONS.md says nothing of %s", name)
+			t.Errorf("web/docs/alerts.md says nothing of %s", name)
 		}
 	}
-	for _, m := range regexp.MustCompile(`(?m)^### (Workmanager\w+)$`).FindAllStringSubmatch(string(book), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^## (Workmanager\w+)$`).FindAllStringSubmatch(string(book), -1) {
 		if !slices.Contains(names, m[1]) {
-			t.Errorf("node/OPERATIONS.md explains %s, which is no alert", m[1])
+			t.Errorf("web/docs/alerts.md explains %s, which is no alert", m[1])
 		}
 	}
 }

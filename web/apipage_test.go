@@ -12,7 +12,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 )
 
-// TestAPIPage holds API.md to openapi.yaml, which it is made of: go test ./web
+// TestAPIPage holds docs/api.md to openapi.yaml, which it is made of: go test ./web
 // -run APIPage -update.
 func TestAPIPage(t *testing.T) {
 	d, err := loadAPIDoc()
@@ -21,16 +21,16 @@ func TestAPIPage(t *testing.T) {
 	}
 	want := apiPage(d.doc)
 	if *update {
-		if err := os.WriteFile("API.md", []byte(want), 0o644); err != nil {
+		if err := os.WriteFile("docs/api.md", []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile("API.md")
+	got, err := os.ReadFile("docs/api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Errorf("API.md is not what openapi.yaml says; run go test ./web -run APIPage -update")
+		t.Errorf("docs/api.md is not what openapi.yaml says; run go test ./web -run APIPage -update")
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-const deployPage = "../../node/DEPLOYMENT.md"
+const deployPage = "../../web/docs/aws.md"
 
 // TestDeployPage runs what the page on deployment says, in its order: plan, make, use,
 // change, renew, a second deployment, teardown. In between a node is lost for good, and

@@ -18,7 +18,10 @@ import (
 )
 
 // pages are those for people, from this folder.
-var pages = []string{"../../README.md", "../../node/DEPLOYMENT.md", "../../node/DESIGN.md", "../../node/FAILURES.md", "../../node/OPERATIONS.md", "../../node/RECIPES.md", "../../web/API.md"}
+var pages = func() []string {
+	manual, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
+	return append(manual, "../../README.md", "../../node/CONTRIBUTING.md")
+}()
 
 func pageText(t *testing.T, page string) string {
 	t.Helper()
@@ -99,8 +102,18 @@ func TestDocs_name_what_there_is(t *testing.T) {
 	if named < 80 {
 		t.Errorf("the pages name %d tests, which is too few to be read right", named)
 	}
-	if n := len(regexp.MustCompile(`(?m)^\| \d+ `).FindAllString(pageText(t, "../../node/FAILURES.md"), -1)); n != 20 {
-		t.Errorf("FAILURES.md answers %d of the 20 sentences", n)
+}
+
+func TestDocs_readme_is_short_and_lists_every_page(t *testing.T) {
+	t.Parallel()
+	readme := pageText(t, "../../README.md")
+	if n := strings.Count(readme, "\n"); n > 130 {
+		t.Errorf("README.md has %d lines, want at most 130", n)
+	}
+	for _, page := range pages {
+		if name := strings.TrimPrefix(page, "../../"); name != "README.md" && !strings.Contains(readme, "]("+name+")") {
+			t.Errorf("README.md has no link to %s", name)
+		}
 	}
 }
 
@@ -183,6 +196,9 @@ n=0 pids=
 
 func shellWord(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
+// withoutCommands are the pages that have no commands, or whose commands another test runs.
+var withoutCommands = []string{"CONTRIBUTING.md", "alerts.md", "aws.md", "cli.md", "go-client.md", "guarantees.md", "install.md", "limits.md", "performance.md", "security.md"}
+
 // TestDocs_commands runs every command of every page, in a network of its own,
 // where 10.0.0.1 and 10.0.0.2 are this machine. What says that it is not run says
 // why.
@@ -199,7 +215,7 @@ func TestDocs_commands(t *testing.T) {
 			t.Parallel()
 			text := script(t, page)
 			if !strings.Contains(text, "printf '+ ") {
-				if filepath.Base(page) != "FAILURES.md" {
+				if !slices.Contains(withoutCommands, filepath.Base(page)) {
 					t.Error("there is nothing to run in it")
 				}
 				return

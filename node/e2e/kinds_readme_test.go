@@ -12,14 +12,14 @@ import (
 	"workmanager/web/api"
 )
 
-// TestKindsReadme runs the lines of the README's section on work of your own, as they are
+// TestKindsReadme runs the lines of the manual's section on workers over HTTP, as they are
 // but for the port. Whoever types them is slower than a script, so before a worker is
 // killed it gets its job.
 func TestKindsReadme(t *testing.T) {
 	t.Parallel()
 	need(t, false, "bash", "curl", "gzip", "python3")
 	readme := pageText(t, "../../README.md")
-	_, section, found := strings.Cut(readme, "\n## Work of your own\n")
+	_, section, found := strings.Cut(pageText(t, "../../web/docs/workers.md"), "\n## Workers over HTTP\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	blocks := block.FindAllStringSubmatch(section, -1)
 	if !found || len(blocks) != 1 {

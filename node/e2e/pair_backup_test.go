@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// TestPairBackup is the drill of the README: a node is copied under load, goes
+// TestPairBackup is the drill of operations.md: a node is copied under load, goes
 // on, loses its disk, and starts on the copy, which is behind by then. Nothing
 // that was answered as both is missing anywhere, and the pair holds the same.
 func TestPairBackup(t *testing.T) {

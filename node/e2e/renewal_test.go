@@ -23,7 +23,7 @@ import (
 )
 
 // TestRenewal exchanges the certificates and the gossip key of a pair under
-// load, by the steps of the README. No client of either node is answered with
+// load, by the steps of operations.md. No client of either node is answered with
 // an error, be its connection new or kept, and the two never lose each other.
 // Then a token is revoked, and what goes on under it ends at both nodes.
 func TestRenewal(t *testing.T) {

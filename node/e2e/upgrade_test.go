@@ -50,7 +50,7 @@ func former(t *testing.T) string {
 	return program
 }
 
-// TestUpgrade takes a pair from a former build to this one as OPERATIONS.md says,
+// TestUpgrade takes a pair from a former build to this one as operations.md says,
 // a node at a time, under clients: none of them sees an error at the node that
 // runs, the two builds keep each other's jobs meanwhile, and every value is right
 // in the end. There is no way back, and the former build says so.

@@ -32,7 +32,7 @@ func TestLogout(t *testing.T) {
 		t.Errorf("after the logout: %v, its sibling %v; want false, true", good(k, one), good(k, two))
 	}
 	if !good(kb, one) {
-		t.Error("the other node has heard of it: then the words on this in the README are wrong")
+		t.Error("the other node has heard of it: then the words on this in security.md are wrong")
 	}
 	if _, _, ok := k.Identify(cred); !ok {
 		t.Error("the worker's credential has ended too")
