@@ -5,3 +5,5 @@ package content
 import "os"
 
 func uncache(*os.File) {}
+
+func writeBehind(*os.File) error { return nil }

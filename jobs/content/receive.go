@@ -17,6 +17,10 @@ import (
 // bufferBytes is written at once. It is the memory that an upload takes.
 const bufferBytes = 256 << 10
 
+// behindBytes is from where on a content goes to the disk as it streams in: else every commit
+// would wait behind the sync at its end.
+const behindBytes = 8 * bufferBytes
+
 var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
 // Receive reads a content of at most max bytes from r and returns it held. It
@@ -141,7 +145,10 @@ func (p *partial) copy(in *input, head []byte) (jobs.Value, error) {
 			return jobs.Value{}, err
 		}
 		p.size += int64(len(b))
-		if _, err := p.file.Write(b); err != nil {
+		if _, err = p.file.Write(b); err == nil && p.size > behindBytes {
+			err = writeBehind(p.file)
+		}
+		if err != nil {
 			return jobs.Value{}, explain("write a content", err)
 		}
 		hash.Write(b)
