@@ -103,7 +103,7 @@ func (p *Program) Run(job Action) (Action, error) {
 	case len(job.Env) > 0:
 		return refuse("variables")
 	}
-	a := Action{Kind: job.Kind, Program: p.Command[0], Input: job.Input, Files: slices.Clone(p.Files)}
+	a := Action{Kind: job.Kind, Program: p.Command[0], Input: job.Input, Files: slices.Clone(p.Files), Steered: len(job.Args)+len(job.Files) > 0}
 	for _, word := range p.Command[1:] {
 		a.Args = append(a.Args, Arg(word))
 	}

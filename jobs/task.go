@@ -86,6 +86,8 @@ type Action struct {
 	Env     map[string]string `json:"env,omitempty"`
 	Input   string            `json:"input,omitempty"` // SHA-512 of its standard input, in hexadecimal; "" if that is empty
 	Files   []ActionFile      `json:"files,omitempty"` // that come along, by their paths
+	// Steered: it is a registered program, and has arguments or files of its client. See Program.Run.
+	Steered bool `json:"steered,omitempty"`
 }
 
 // Arg is an argument of a program: mostly text, but any bytes without a zero may be one.

@@ -63,8 +63,11 @@ func (sel *selection) equal(column, value string) string {
 }
 
 func (sel *selection) errors(column string) (where string) {
-	if sel.Error != "" {
-		where = " AND instr(lower(" + column + "), lower(" + sel.arg(sel.Error) + "))"
+	if part := sel.Error; part != "" {
+		if column == "error" { // of a tally, which has no long numbers
+			part = jobs.ErrorKey(part, "")
+		}
+		where = " AND instr(lower(" + column + "), lower(" + sel.arg(part) + "))"
 	}
 	if len(sel.ErrorKeys) > 0 {
 		where += " AND " + column + sel.in(sel.ErrorKeys)

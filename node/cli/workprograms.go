@@ -74,6 +74,9 @@ func (w *kindWorker) command(ctx context.Context, k kindCommand, job *client.Lea
 		}
 		return command.Command{Path: shell, Args: []string{"sh", "-c", k.line}, Env: env}, nil
 	}
+	if job.Steered && !w.sandboxed { // a module beside a script would do to read the keys of a node here
+		return command.Command{}, fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
+	}
 	if err := w.files.place(ctx, job.Files, job.ReadFile, dir); err != nil {
 		return command.Command{}, err
 	}

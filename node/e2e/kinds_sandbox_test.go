@@ -200,7 +200,8 @@ func TestKindsSandboxIdle(t *testing.T) {
 	s.within(0, second, jobs.StateCompleted)
 }
 
-// TestKindsSandboxForbidden: without namespaces a worker that is no instance warns, and works.
+// TestKindsSandboxForbidden: without namespaces a worker that is no instance warns, and does
+// the jobs in which a client has no say.
 func TestKindsSandboxForbidden(t *testing.T) {
 	t.Parallel()
 	s := newSandboxSite(t)
@@ -210,7 +211,12 @@ func TestKindsSandboxForbidden(t *testing.T) {
 		t.Skip("this machine is an instance")
 	}
 	s.logs(w, "WITHOUT a sandbox")
-	s.gives("script", "cat; echo .", "input.")
+	s.gives("script", "cat", "has no sandbox")
+	s.register("plain", "#!/bin/sh\ncat\n")
+	var out strings.Builder
+	if _, err := s.alice.Run(t.Context(), client.Task{Kind: "plain", Input: client.Bytes([]byte("in"))}, &out); err != nil || out.String() != "in" {
+		t.Errorf("a job with an input only: %q, %v", &out, err)
+	}
 }
 
 // TestKindsSandboxRemoved: a job whose program is removed between lease and fetch waits again.

@@ -293,7 +293,8 @@ type Leased struct {
 	Env     map[string]string
 	Files   []TaskFile // that came along
 	Needs   Needs
-	Attempt int // 1 for the first worker that has it
+	Steered bool // see jobs.Action
+	Attempt int  // 1 for the first worker that has it
 
 	lease *lease
 }
@@ -457,6 +458,7 @@ func (l *lease) job(ctx context.Context, head http.Header) (j Leased, err error)
 	}
 	j.Kind, j.Program, j.Name, j.Env, j.lease = action.Kind, action.ProgramName(), out.Job.Name, action.Env, l
 	j.Needs = Needs{Cores: out.Needs.Cores, Memory: out.Needs.Memory, Timeout: time.Duration(out.Needs.Timeout * float64(time.Second)), Arch: out.Needs.Arch}
+	j.Steered = action.Steered
 	j.Attempt, _ = strconv.Atoi(head.Get(api.HeaderAttempt)) // 0 is not known
 	return j, nil
 }
