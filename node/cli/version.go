@@ -4,11 +4,18 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node"
 )
+
+func init() { // the library has no other hook for --version
+	cli.VersionPrinter = func(c *cli.Context) {
+		fmt.Fprintf(c.App.Writer, "%s version %s\n", c.App.Name, node.FindVersion())
+	}
+}
 
 func (p *program) versionCommand() *cli.Command {
 	return &cli.Command{
@@ -40,7 +47,8 @@ func (b build) commit() string {
 }
 
 func readBuild() build {
-	b := build{Version: node.Version(), Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH}
+	b := build{Version: node.FindVersion(), Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH}
+	b.Modified = strings.HasSuffix(b.Version, "+dirty")
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return b

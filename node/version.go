@@ -1,0 +1,125 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	noVersion  = "devel"
+	gitTimeout = 10 * time.Second
+)
+
+// release is set by scripts/package, through the linker.
+var release string
+
+// Version returns the release, or a pseudo-version that names the commit, as the
+// build recorded it. Every command calls it, so it asks git only under 'go run'.
+func Version() string { return version() }
+
+var version = sync.OnceValue(func() string {
+	if release != "" {
+		return release
+	}
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
+		return info.Main.Version
+	}
+	if exe, err := os.Executable(); err == nil && goRun.MatchString(exe) {
+		return sourceVersion(time.Now()) // go has just compared it with its source
+	}
+	return noVersion
+})
+
+// goRun matches where 'go run' puts a program: its work folder, or the build cache.
+var goRun = regexp.MustCompile(`/(go-build\d+/b\d+/exe|[0-9a-f]{64}-d)/[^/]+$`)
+
+// FindVersion is Version, and asks git whenever the build recorded none: go does
+// not in a git worktree, nor with -buildvcs=false.
+func FindVersion() string {
+	if v := Version(); v != noVersion {
+		return v
+	}
+	exe, err := os.Executable()
+	if err != nil {
+		return noVersion
+	}
+	info, err := os.Stat(exe)
+	if err != nil {
+		return noVersion
+	}
+	return sourceVersion(info.ModTime())
+}
+
+// sourceVersion returns the version of the folder that this program was compiled in.
+func sourceVersion(builtAt time.Time) string {
+	_, file, _, ok := runtime.Caller(0)
+	if !ok || !filepath.IsAbs(file) { // -trimpath
+		return noVersion
+	}
+	return checkoutVersion(filepath.Dir(filepath.Dir(file)), builtAt)
+}
+
+// checkoutVersion returns the version that go records in a clone, or noVersion if
+// dir is no checkout or has changed since builtAt, and so is of another program.
+func checkoutVersion(dir string, builtAt time.Time) string {
+	if _, err := os.Stat(filepath.Join(dir, ".git")); err != nil { // one further up is not ours
+		return noVersion
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), gitTimeout)
+	defer cancel()
+	// Inside a git hook, GIT_DIR and its like name another repository.
+	env := slices.DeleteFunc(os.Environ(), func(s string) bool { return strings.HasPrefix(s, "GIT_") })
+	var failed error
+	git := func(args ...string) string {
+		cmd := exec.CommandContext(ctx, "git", append([]string{"--no-optional-locks", "-c", "core.fsmonitor=", "-c", "versionsort.suffix=-"}, args...)...)
+		cmd.Dir, cmd.Env, cmd.WaitDelay = dir, append(env, "TZ=UTC"), time.Second
+		out, err := cmd.Output()
+		failed = cmp.Or(failed, err)
+		return strings.Trim(string(out), "\n\x00")
+	}
+	for name := range strings.SplitSeq(git("ls-files", "-z"), "\x00") {
+		if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.ModTime().After(builtAt) {
+			return noVersion
+		}
+	}
+	v := releaseTag.FindString(git("tag", "--sort=-v:refname", "--points-at", "HEAD"))
+	if v == "" {
+		v = pseudoPrefix(git("tag", "--sort=-v:refname", "--merged", "HEAD")) +
+			git("log", "-1", "--no-show-signature", "--abbrev=12", "--date=format-local:%Y%m%d%H%M%S", "--format=%cd-%h")
+	}
+	if git("status", "--porcelain") != "" {
+		v += "+dirty"
+	}
+	if failed != nil {
+		return noVersion
+	}
+	return v
+}
+
+var releaseTag = regexp.MustCompile(`(?m)^(v\d+\.\d+)\.(\d{1,9})(-[0-9A-Za-z.-]+)?$`)
+
+// pseudoPrefix returns how the version of a commit after tags, the highest first,
+// begins: https://go.dev/ref/mod#pseudo-versions.
+func pseudoPrefix(tags string) string {
+	m := releaseTag.FindStringSubmatch(tags)
+	switch {
+	case m == nil:
+		return "v0.0.0-"
+	case m[3] != "":
+		return m[0] + ".0."
+	}
+	patch, _ := strconv.Atoi(m[2]) // nine digits at most
+	return fmt.Sprintf("%s.%d-0.", m[1], patch+1)
+}
