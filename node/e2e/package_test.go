@@ -1,0 +1,116 @@
+package e2e
+
+import (
+	"context"
+	"debug/elf"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs/jobstest/tier"
+)
+
+// outputIn runs a shell script in dir, which must succeed, and returns its output.
+func outputIn(t *testing.T, dir, script string, args ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
+	defer cancel()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "sh", append([]string{"-euc", script, "sh"}, args...)...)
+	cmd.Dir, cmd.Env, cmd.Stderr, cmd.WaitDelay = dir, environment(), &stderr, time.Minute
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s\n%s", script, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// TestPackage uses what scripts/package makes for this machine, inside a folder.
+func TestPackage(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	need(t, false, "dpkg-deb", "git", "sha256sum")
+	if _, err := os.Stat("../../.git"); err != nil {
+		skip(t, "needs a git checkout: %v", err)
+	}
+	dir, err := os.MkdirTemp("", "package") // another user cannot enter a t.TempDir
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	prints := func(t *testing.T, script string, wants ...string) {
+		t.Helper()
+		got := outputIn(t, dir, script)
+		for _, want := range wants {
+			if !strings.Contains(got, want) {
+				t.Errorf("%s printed %q, want %q in it", script, tail(got, 2000), want)
+			}
+		}
+	}
+	outputIn(t, "../..", `GOFLAGS="$(go env GOFLAGS) -trimpath=false" scripts/package --out "$1/dist" "$2"`, dir, "linux/"+runtime.GOARCH)
+	outputIn(t, dir, `chmod 755 .; dpkg-deb -x dist/*.deb deb; mkdir tar; tar -xzf dist/*.tar.gz -C tar --strip-components=1`)
+
+	t.Run("one_version_in_all", func(t *testing.T) {
+		version := strings.TrimPrefix(outputIn(t, dir, `PATH= deb/usr/bin/workmanager --version`), "workmanager version ")
+		if want := outputIn(t, "../..", `git describe --tags --exact-match --match 'v[0-9]*' || git rev-parse --short=12 HEAD`); !strings.Contains(version, want) {
+			t.Errorf("version %q, want %q in it", version, want)
+		}
+		name := "workmanager-" + version + "-linux-" + runtime.GOARCH
+		debian := strings.ReplaceAll(strings.Replace(version[1:], "-", "~", 1), "-", ".")
+		prints(t, "cd dist; LC_ALL=C sha256sum -c workmanager-"+version+".sha256", name+": OK", name+".tar.gz: OK", debian+"_"+runtime.GOARCH+".deb: OK")
+		prints(t, `dpkg-deb -f dist/*.deb Version`, debian)
+		prints(t, `tar/bin/workmanager version`, version)
+		prints(t, `zcat deb/usr/share/man/man1/workmanager.1.gz`, version, ".SS workmanager job wait", `\-\-lines`)
+		if got := outputIn(t, "../..", `go run . help`); !strings.Contains(got, version) {
+			t.Errorf("go run . help printed %q, want %q in it", got, version)
+		}
+	})
+
+	t.Run("contents", func(t *testing.T) {
+		f, err := elf.Open(filepath.Join(dir, "deb/usr/bin/workmanager"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		if f.Section(".interp") != nil {
+			t.Error("the program is linked dynamically")
+		}
+		for root, prefix := range map[string]string{"deb/usr": "/usr", "tar": "/usr/local"} {
+			start := "ExecStart=" + prefix + "/bin/workmanager "
+			prints(t, "cat "+root+"/lib/systemd/system/*", start+"node", start+"backup", "OnCalendar=daily")
+			prints(t, "cd "+root+"/share; cat bash-completion/*/workmanager zsh/*/_workmanager fish/*/workmanager.fish doc/workmanager/install.md",
+				"\n_workmanager() {", "#compdef workmanager", "complete -c workmanager", "# Install")
+		}
+	})
+
+	t.Run("any_user_runs_a_command_over_files", func(t *testing.T) {
+		user := ""
+		if os.Geteuid() == 0 {
+			need(t, true, "setpriv")
+			user = "setpriv --reuid 65534 --regid 65534 --clear-groups"
+		}
+		prints(t, `umask 022; mkdir -m 777 home; cd home; echo one >a; echo two >b; `+user+
+			` env -i HOME="$PWD" PATH="$PWD/../deb/usr/bin:/usr/bin:/bin" workmanager run a b -- tr a-z A-Z`, "ONE\nTWO")
+	})
+
+	t.Run("install_upgrade_purge", func(t *testing.T) {
+		need(t, true, "dpkg", "systemd-sysusers", "systemd-tmpfiles", "deb-systemd-helper")
+		const dpkg = `dpkg --root="$PWD/root" --log=dpkg.log --force-script-chrootless --force-depends `
+		prints(t, `mkdir -p root/var/lib/dpkg; `+dpkg+`-i dist/*.deb; find root/etc/systemd -type l`,
+			"multi-user.target.wants/workmanager.service", "timers.target.wants/workmanager-backup.timer")
+		owner := outputIn(t, dir, `grep ^workmanager: root/etc/passwd | cut -d: -f3`) + " 700"
+		prints(t, `stat -c '%u %a' root/var/lib/workmanager root/var/backups/workmanager`, owner+"\n"+owner)
+
+		const enabled = "root/etc/systemd/system/multi-user.target.wants/workmanager.service"
+		outputIn(t, dir, `echo WORKMANAGER_NAME=mine >>root/etc/workmanager/node.env; echo my jobs >root/var/lib/workmanager/data; rm `+enabled)
+		prints(t, dpkg+`-i dist/*.deb; test ! -L `+enabled+`; cat root/etc/workmanager/node.env`, "WORKMANAGER_NAME=mine")
+		prints(t, dpkg+`--purge workmanager; cat root/var/lib/workmanager/data`, "my jobs")
+		if left := outputIn(t, dir, `find root -path root/var -prune -o -name 'workmanager*' -print`); left != "" {
+			t.Errorf("the purge left %s", left)
+		}
+	})
+}

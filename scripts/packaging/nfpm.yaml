@@ -1,0 +1,26 @@
+# scripts/package lays out usr/ beside a copy of this folder.
+name: workmanager
+arch: ${DEB_ARCH}
+version: ${DEB_VERSION}
+version_schema: none
+section: utils
+priority: optional
+maintainer: The workmanager authors <workmanager@example.invalid>
+license: MIT
+description: |
+  durable work queue that runs commands over files
+  Runs a command over many files or lines, on this machine or on workers, and
+  goes on after a crash. The package starts a node on loopback and backs it up
+  daily.
+depends:
+  - systemd | systemd-standalone-sysusers | systemd-sysusers
+  - systemd | systemd-standalone-tmpfiles | systemd-tmpfiles
+recommends:
+  - ca-certificates
+contents:
+  - {src: usr, dst: /usr, type: tree}
+  - {src: node.env, dst: /etc/workmanager/node.env, type: config, file_info: {mode: 0600}}
+scripts:
+  postinstall: postinst.sh
+  preremove: prerm.sh
+  postremove: postrm.sh

@@ -1,0 +1,22 @@
+#!/bin/sh
+# usage: by dpkg, after unpacking; DPKG_ROOT is its --root
+set -eu
+case $1 in configure | abort-upgrade | abort-deconfigure | abort-remove) ;; *) exit 0 ;; esac
+
+systemd-sysusers ${DPKG_ROOT:+"--root=$DPKG_ROOT"} workmanager.conf
+systemd-tmpfiles ${DPKG_ROOT:+"--root=$DPKG_ROOT"} --create workmanager.conf
+
+# A unit that the administrator has disabled stays so.
+for unit in workmanager.service workmanager-backup.timer; do
+	if deb-systemd-helper --quiet was-enabled $unit; then
+		deb-systemd-helper enable $unit
+	else
+		deb-systemd-helper update-state $unit
+	fi
+done
+
+if [ -z "${DPKG_ROOT:-}" ] && [ -d /run/systemd/system ]; then
+	systemctl daemon-reload
+	deb-systemd-invoke restart workmanager.service workmanager-backup.timer ||
+		echo "workmanager: the node did not start: see 'journalctl -u workmanager' and /etc/workmanager/node.env" >&2
+fi

@@ -1,0 +1,7 @@
+#!/bin/sh
+# usage: by dpkg, before removal; in an upgrade the node runs until postinst restarts it
+set -eu
+if [ "$1" = remove ] && [ -z "${DPKG_ROOT:-}" ] && [ -d /run/systemd/system ]; then
+	deb-systemd-invoke stop workmanager-backup.timer workmanager-backup.service workmanager.service ||
+		echo "workmanager: the node did not stop: see 'systemctl status workmanager'" >&2
+fi
