@@ -3,6 +3,7 @@ package web_test
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"slices"
@@ -19,7 +20,7 @@ func TestAPIPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := apiPage(d.doc)
+	want := apiPage(t, d.doc)
 	if *update {
 		if err := os.WriteFile("docs/api.md", []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -34,25 +35,20 @@ func TestAPIPage(t *testing.T) {
 	}
 }
 
-var methodOrder = []string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete}
+var methodOrder = []string{http.MethodGet, http.MethodPut, http.MethodHead, http.MethodPost, http.MethodDelete}
 
-func apiPage(doc *openapi3.T) string {
+func apiPage(t *testing.T, doc *openapi3.T) string {
 	var b strings.Builder
-	b.WriteString("# The API\n\n" +
-		"Made from [openapi.yaml](openapi.yaml) by `go test ./web -run APIPage -update`; a running node serves that file at `/v1/openapi.yaml`\n" +
-		"and shows it at `/docs`. [routes.go](routes.go) and the README, SECURITY, list who may call a route.\n\n" +
-		"```sh\n" +
-		"curl -X PUT -F data=@README.md 'http://127.0.0.1:5000/enqueue?iterations=1000'\n" +
-		"curl -X PUT --data-binary @README.md -H 'Content-Type: application/octet-stream' 'http://127.0.0.1:5000/enqueue?iterations=1000'\n" +
-		"curl -d '{\"data\":\"aGVsbG8=\",\"iterations\":1000}' -H 'Content-Type: application/json' http://127.0.0.1:5000/v1/jobs\n" +
-		"curl 'http://127.0.0.1:5000/v1/results?limit=10'\n" +
-		"curl http://127.0.0.1:5000/v1/status\n" +
-		"```\n\n" +
+	b.WriteString("# HTTP API\n\n<!-- Generated from openapi.yaml by go test ./web -run APIPage -update. -->\n\n" +
+		"A node serves the OpenAPI file at `/v1/openapi.yaml` and `/openapi.json`. [Security](security.md#credentials) lists who may call a route.\n\n" +
+		"The examples need a running node, bash, jq, curl 7.84 or later, and these definitions. For a node with keys, add\n" +
+		"`--cacert keys/ca.crt -H \"Authorization: Bearer $TOKEN\"` to each call.\n\n" +
+		"```sh\n" + exampleSetup + "```\n\n## Errors\n\n" +
 		"An error is `application/problem+json`: `title`, `status`, `detail` for people, `code` for programs, `type`, a URI that ends in the code,\n" +
 		"and `errors` with every value that is wrong. The codes:\n\n| code | status |\n|---|---|\n")
 	b.WriteString(codesOf(doc))
 	common := commonAnswers(doc)
-	b.WriteString("\nAnswers that most routes may return, not repeated below:\n\n| answer | meaning |\n|---|---|\n")
+	b.WriteString("\nResponses that most routes may return, not repeated below:\n\n| status | meaning |\n|---|---|\n")
 	for _, c := range common {
 		fmt.Fprintf(&b, "| %s | %s |\n", c[0], c[1])
 	}
@@ -83,7 +79,7 @@ func apiPage(doc *openapi3.T) string {
 			if !slices.Contains(order, tag) {
 				order = append(order, tag)
 			}
-			tags[tag] = append(tags[tag], operation(method, path, item, op, common))
+			tags[tag] = append(tags[tag], operation(t, method, path, item, op, common))
 		}
 	}
 	for _, tag := range order {
@@ -96,6 +92,16 @@ func apiPage(doc *openapi3.T) string {
 		}
 		for _, text := range tags[tag] {
 			b.WriteString(text)
+		}
+	}
+	b.WriteString("\n## Types\n\nFields marked `?` are optional.\n")
+	for _, name := range slices.Sorted(maps.Keys(doc.Components.Schemas)) {
+		if s := doc.Components.Schemas[name].Value; len(s.Properties) > 0 {
+			fmt.Fprintf(&b, "\n### %s object\n", name)
+			if s.Description != "" {
+				fmt.Fprintf(&b, "\n%s\n", strings.TrimSpace(s.Description))
+			}
+			b.WriteString(fieldTable(s))
 		}
 	}
 	return b.String()
@@ -148,12 +154,13 @@ func commonAnswers(doc *openapi3.T) [][2]string {
 	return out
 }
 
-func operation(method, path string, item *openapi3.PathItem, op *openapi3.Operation, common [][2]string) string {
+func operation(t *testing.T, method, path string, item *openapi3.PathItem, op *openapi3.Operation, common [][2]string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n### `%s %s`\n\n%s\n", method, path, strings.TrimSpace(op.Summary))
 	if op.Description != "" {
 		fmt.Fprintf(&b, "\n%s\n", strings.TrimSpace(op.Description))
 	}
+	b.WriteString(routeExample(t, method, path, op.OperationID))
 	params := append(slices.Clone(item.Parameters), op.Parameters...)
 	if len(params) > 0 {
 		b.WriteString("\n| parameter | in | meaning |\n|---|---|---|\n")
@@ -169,14 +176,11 @@ func operation(method, path string, item *openapi3.PathItem, op *openapi3.Operat
 		}
 	}
 	if op.RequestBody != nil {
-		var types []string
-		for name := range op.RequestBody.Value.Content {
-			types = append(types, "`"+name+"`")
-		}
-		slices.Sort(types)
-		fmt.Fprintf(&b, "\nBody: %s.\n", strings.Join(types, ", "))
+		content := op.RequestBody.Value.Content
+		fmt.Fprintf(&b, "\nBody: %s.\n%s", bodyTypes(content), inlineFields(content))
 	}
-	b.WriteString("\n| answer | meaning |\n|---|---|\n")
+	b.WriteString("\n| status | meaning |\n|---|---|\n")
+	var bodies string
 	statuses := op.Responses.Map()
 	var list []string
 	for s := range statuses {
@@ -191,9 +195,18 @@ func operation(method, path string, item *openapi3.PathItem, op *openapi3.Operat
 		if slices.Contains(common, [2]string{s, d}) {
 			continue
 		}
+		if r := statuses[s].Value; s[0] == '2' {
+			if len(r.Content) > 0 {
+				d += " Body: " + bodyTypes(r.Content) + "."
+			}
+			if len(r.Headers) > 0 {
+				d += " Headers: `" + strings.Join(slices.Sorted(maps.Keys(r.Headers)), "`, `") + "`."
+			}
+			bodies = cmp.Or(bodies, inlineFields(r.Content)+bodyExample(t, r.Content))
+		}
 		fmt.Fprintf(&b, "| %s | %s |\n", s, d)
 	}
-	return b.String()
+	return b.String() + bodies
 }
 
 // oneRow makes a text fit a cell.

@@ -43,12 +43,13 @@ type document struct {
 	mediaType string
 	etag      string
 	length    string
+	policy    string
 }
 
 // newDocument returns the document of body.
 func newDocument(mediaType string, body []byte) document {
 	sum := sha256.Sum256(body)
-	return document{body: body, mediaType: mediaType, etag: `"` + hex.EncodeToString(sum[:16]) + `"`, length: strconv.Itoa(len(body))}
+	return document{body: body, mediaType: mediaType, etag: `"` + hex.EncodeToString(sum[:16]) + `"`, length: strconv.Itoa(len(body)), policy: pagePolicy}
 }
 
 // ServeHTTP answers 304 if the client has this document, else all of it.
@@ -56,7 +57,7 @@ func (d document) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("ETag", d.etag)
 	h.Set("Cache-Control", "no-cache")
-	h.Set("Content-Security-Policy", pagePolicy)
+	h.Set("Content-Security-Policy", d.policy)
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	if holds(r.Header.Values("If-None-Match"), d.etag) {

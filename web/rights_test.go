@@ -88,6 +88,7 @@ var rights = map[string]string{
 	"GET /v1/openapi.yaml":                  "ncoewp",
 	"GET /openapi.json":                     "ncoewp",
 	"GET /docs":                             "ncoewp",
+	"GET /docs/{name}":                      "ncoewp",
 	"GET /redoc":                            "ncoewp",
 	"GET /{$}":                              "ncoewp", // the page; nobody is sent to the login
 	"GET /assets/{name}":                    "ncoewp",

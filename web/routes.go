@@ -91,6 +91,7 @@ func (s *Server) table() []route {
 		{"GET /v1/openapi.yaml", anyone, s.openapiYAML()},
 		{"GET /openapi.json", anyone, s.openapiJSON()},
 		{"GET /docs", anyone, s.docs()},
+		{"GET /docs/{name}", anyone, s.serve(s.manualPage)},
 		{"GET /redoc", anyone, s.redoc()},
 		{"GET /{$}", anyone, s.serve(s.home)},
 		{"GET /assets/{name}", anyone, s.serve(s.asset)},

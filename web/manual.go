@@ -1,0 +1,130 @@
+package web
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"embed"
+	"encoding/base64"
+	"fmt"
+	"html"
+	"io/fs"
+	"net/http"
+	"path"
+	"regexp"
+	"strings"
+	"sync"
+
+	"github.com/russross/blackfriday/v2"
+
+	"workmanager/jobs"
+)
+
+//go:embed docs/*.md docs/*.svg
+var manualFiles embed.FS
+
+// manualLayout takes a page's title, the list of pages and the page's body. Its links are
+// relative, so that they work behind a proxy.
+const manualLayout = `<!doctype html>
+<html lang="en">
+<head>
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>%s · workmanager</title>
+<link rel="icon" href="../assets/favicon.svg" type="image/svg+xml">
+<link rel="stylesheet" href="../assets/style.css">
+<link rel="stylesheet" href="../assets/docs.css">
+</head>
+<body>
+<a class="skip" href="#page">Skip to the content</a>
+<header class="top">
+<strong>workmanager</strong>
+<nav aria-label="Pages"><a href="../">Overview</a> <a href="../docs">API</a></nav>
+</header>
+<main class="manual">
+<nav aria-label="Manual" class="card topics">%s</nav>
+<article id="page" class="card">%s</article>
+</main>
+</body>
+</html>
+`
+
+// manualPage serves a page of the manual, or one of its pictures.
+func (s *Server) manualPage(w http.ResponseWriter, r *http.Request) error {
+	all, err := manual()
+	if err != nil {
+		return fmt.Errorf("render the manual: %w", err)
+	}
+	name := strings.TrimPrefix(r.URL.Path, "/docs/")
+	d, ok := all[strings.TrimSuffix(name, ".md")]
+	if !ok {
+		return jobs.Errorf(jobs.CodeNoRoute, "%s: no such page; /docs lists them", jobs.Clip(name))
+	}
+	d.ServeHTTP(w, r)
+	return nil
+}
+
+// manual returns the documents by name. It renders them on first use, not at every command's start.
+var manual = sync.OnceValues(func() (map[string]document, error) {
+	files, err := manualFiles.ReadDir("docs")
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]document{}
+	for _, f := range files {
+		text, err := manualFiles.ReadFile(path.Join("docs", f.Name()))
+		if err != nil {
+			return nil, err
+		}
+		name, isPage := strings.CutSuffix(f.Name(), ".md")
+		if !isPage {
+			all[name] = picture(text)
+			continue
+		}
+		title, _, _ := strings.Cut(strings.TrimPrefix(string(text), "# "), "\n")
+		all[name] = newDocument(mediaTypes[".html"], fmt.Appendf(nil, manualLayout, html.EscapeString(title), manualLinks(files, name), renderMarkdown(text)))
+	}
+	return all, nil
+})
+
+func manualLinks(files []fs.DirEntry, current string) string {
+	var b strings.Builder
+	for _, f := range files {
+		switch name, isPage := strings.CutSuffix(f.Name(), ".md"); {
+		case name == current:
+			fmt.Fprintf(&b, `<a href="%s" aria-current="page">%[1]s</a> `, name)
+		case isPage:
+			fmt.Fprintf(&b, `<a href="%s">%[1]s</a> `, name)
+		}
+	}
+	return b.String()
+}
+
+// renderMarkdown drops raw HTML. Headings get the anchors that GitHub gives them, so a link
+// works in both places.
+func renderMarkdown(text []byte) []byte {
+	notInAnchor := regexp.MustCompile(`[^a-z0-9 _-]`)
+	parser := blackfriday.New(blackfriday.WithExtensions(blackfriday.NoIntraEmphasis | blackfriday.Tables | blackfriday.FencedCode))
+	renderer := blackfriday.NewHTMLRenderer(blackfriday.HTMLRendererParameters{Flags: blackfriday.SkipHTML})
+	var b bytes.Buffer
+	parser.Parse(text).Walk(func(n *blackfriday.Node, entering bool) blackfriday.WalkStatus {
+		if n.Type == blackfriday.Heading && entering {
+			var words []byte
+			for c := n.FirstChild; c != nil; c = c.Next {
+				words = append(words, c.Literal...)
+			}
+			n.HeadingID = strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(string(words)), ""), " ", "-")
+		}
+		return renderer.RenderNode(&b, n, entering)
+	})
+	return b.Bytes()
+}
+
+// picture returns an SVG file with a policy that allows only its own style element.
+func picture(svg []byte) document {
+	_, style, _ := bytes.Cut(svg, []byte("<style>"))
+	style, _, _ = bytes.Cut(style, []byte("</style>"))
+	sum := sha256.Sum256(style)
+	d := newDocument(mediaTypes[".svg"], svg)
+	d.policy = "default-src 'none'; frame-ancestors 'none'; style-src 'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
+	return d
+}
