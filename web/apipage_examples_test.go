@@ -72,7 +72,7 @@ var exampleNeeds = map[string]string{
 	"removeProgram": "a node with keys",
 	"leaseAnyWork":  "a node with keys",
 	"enrol":         "a node with keys",
-	"getAction":     "the id from a 202 of POST /v1/jobs/actions",
+	"getAction":     "an id from POST /v1/jobs/actions",
 	"enrolInstance": "an instance of the fleet",
 	"getLeasedFile": "the lease of a job with files",
 	"orderFleet":    "a node with a fleet",

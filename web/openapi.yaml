@@ -2088,6 +2088,23 @@ paths:
           content:
             text/html: {schema: {type: string}}
         '304': {$ref: '#/components/responses/NotModified'}
+  /docs/{name}:
+    get:
+      tags: [documents]
+      operationId: manualPage
+      summary: A page of the manual, or one of its pictures.
+      parameters:
+        - {name: name, in: path, required: true, description: 'With or without `.md`.', schema: {type: string}, example: run}
+        - $ref: '#/components/parameters/IfNoneMatch'
+      responses:
+        '200':
+          description: The page.
+          headers: *document
+          content:
+            text/html: {schema: {type: string}}
+            image/svg+xml: {schema: {type: string}}
+        '304': {$ref: '#/components/responses/NotModified'}
+        '404': {$ref: '#/components/responses/NotFound'}
   /redoc:
     get:
       tags: [documents]
@@ -3097,9 +3114,9 @@ components:
         jobs: {type: integer}
         changed: {type: integer}
         skipped: {type: integer}
-        why: {type: string, description: 'The first was skipped.'}
+        why: {type: string, description: 'Why the first skipped job was skipped.'}
         ended: {type: boolean}
-        error: {type: string, description: 'That has ended it early.'}
+        error: {type: string, description: 'The error that ended it early.'}
     QueueOrder:
       type: object
       description: 'The body of POST /v1/queue.'

@@ -58,9 +58,10 @@ func (p *program) app() *cli.App {
 	app := &cli.App{
 		Name:     "workmanager",
 		HelpName: "workmanager",
-		Usage:    "a work queue for iterated SHA-512",
-		Description: "A job is some bytes and a number of iterations; its value is the iterated SHA-512\n" +
-			"of the bytes. Start a node with 'workmanager node', then submit with\n" +
+		Usage:    "run CPU-bound jobs so that they survive a crash",
+		Description: "Run a command over files with 'workmanager run *.txt -- wc -w'.\n\n" +
+			"'workmanager node' starts a shared queue and serves the manual at /docs. It also\n" +
+			"computes hash chains, the iterated SHA-512 of some bytes: submit one with\n" +
 			"'workmanager enqueue FILE -n 1000000 --wait'.\n\n" +
 			"The commands of 'job' also work without that word: 'workmanager list', wait ID,\n" +
 			"cancel ID, retry ID.\n\n" +

@@ -262,7 +262,7 @@ func (d *doctor) state(st api.Status) {
 		d.add("database", stateFail, next, "%s rejects new jobs: %s", name, st.WriteProblem)
 	}
 	if st.Alarms > 0 {
-		d.add("values", stateFail, "see the node's log, and WorkmanagerValuesDisagree in node/OPERATIONS.md", "%s found %s of different values for one job", name, jobs.Plural(st.Alarms, "pair"))
+		d.add("values", stateFail, "see the node's log, and WorkmanagerValuesDisagree on its page /docs/alerts", "%s found %s of different values for one job", name, jobs.Plural(st.Alarms, "pair"))
 	}
 	if n := len(st.Audit.Quarantined); n > 0 {
 		d.add("values", stateFail, "stop that worker, or 'workmanager quarantine lift' it once its machine is repaired", "%s has quarantined %s, among them %s: %s", name, jobs.Plural(n, "worker"), st.Audit.Quarantined[0].Worker, st.Audit.Quarantined[0].Reason)
