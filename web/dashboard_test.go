@@ -206,7 +206,7 @@ func TestRedoc_goes_to_docs(t *testing.T) {
 
 func TestAssets_refuses(t *testing.T) {
 	h := pageServer(t, fixedStatus{})
-	for _, target := range []string{"/assets/nothing.js", "/assets/index.html", "/assets/", "/assets/lib/x.js", "/assets/lib", "/assets/lib/lib/uplot.js", "/assets/..%2fopenapi.yaml", "/assets/%00"} {
+	for _, target := range []string{"/assets/nothing.js", "/assets/index.html", "/assets/", "/assets/lib/x.js", "/assets/lib", "/assets/lib/lib/preact-htm.js", "/assets/..%2fopenapi.yaml", "/assets/%00"} {
 		if got := get(h, "GET", target); got.StatusCode != 404 {
 			t.Errorf("GET %s = %d, want 404", target, got.StatusCode)
 		}
@@ -288,7 +288,7 @@ func TestLibraries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range regexp.MustCompile(`"(htm|preact|uplot)": "([^"]+)"`).FindAllStringSubmatch(string(versions), -1) {
+	for _, m := range regexp.MustCompile(`"(htm|preact)": "([^"]+)"`).FindAllStringSubmatch(string(versions), -1) {
 		if !strings.Contains(string(licences), m[1]+" "+m[2]+"\n") {
 			t.Errorf("LICENSES.txt does not have %s %s", m[1], m[2])
 		}
@@ -356,7 +356,7 @@ func TestDashboard_hangs_together(t *testing.T) {
 	if heads, scoped := count(`<th[ >]`), count(`<th scope=`); heads == 0 || heads != scoped {
 		t.Errorf("the page has %d header cells, %d with a scope", heads, scoped)
 	}
-	if inputs, labels := count(`<input`), count(`<label for=`)+count(`<input type="search" id="search" aria-label=`); inputs == 0 || inputs != labels {
+	if inputs, labels := count(`<input`), count(`<label for=`)+count(`<input [^>$]*aria-label=`); inputs == 0 || inputs != labels {
 		t.Errorf("the page has %d inputs and %d labels", inputs, labels)
 	}
 	if live := count(`aria-live=`); live != 1 {

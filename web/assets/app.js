@@ -1,11 +1,14 @@
 // The dashboard: one event stream in, one page out. Nothing is ever set as HTML.
-import { html, render, useEffect, useState } from "./lib/preact-htm.js";
+import { html, render, useEffect, useMemo, useState } from "./lib/preact-htm.js";
 import { age, clock } from "./format.js";
 import { connect, dataAge, idPattern, keep, load, oldAfter, onChange, state, turnTo } from "./store.js";
-import { Chart } from "./chart.js";
-import { JobPage, MyJobs } from "./jobs.js";
-import { Decisions, Failures, Fleet, Forecast, Nodes, Tiles, Trouble, Workers } from "./panels.js";
-import { Submit } from "./submit.js";
+import { jobsAt } from "./data.js";
+import { ask, Dialogs, tell } from "./actions.js";
+import { JobPage } from "./jobs.js";
+import { Kinds } from "./kinds.js";
+import { Jobs } from "./list.js";
+import { Machines } from "./machines.js";
+import { Forecast, Overview, Trouble } from "./overview.js";
 
 const themes = ["auto", "light", "dark"];
 
@@ -35,27 +38,25 @@ function Age() {
 }
 
 function Search() {
-  const [text, setText] = useState("");
-  const [wrong, setWrong] = useState(false);
   const go = (e) => {
     e.preventDefault();
-    const id = text.trim().toLowerCase();
-    if (!idPattern.test(id)) return setWrong(true);
-    setText("");
-    location.hash = "#/job/" + id;
+    const q = e.target.search.value.trim(), id = q.toLowerCase();
+    e.target.reset();
+    location.hash = idPattern.test(id) ? "#/job/" + id : jobsAt({ q });
   };
   return html`<form class="search" role="search" onSubmit=${go}>
-    <input type="search" id="search" aria-label="Find a job by its ID" placeholder="Find a job by its ID" autocomplete="off" spellcheck=${false} value=${text}
-      aria-invalid=${wrong} aria-describedby="search-error" onInput=${(e) => { setText(e.target.value); setWrong(false); }} />
-    <span class="error" id="search-error" role="alert">${wrong ? "■ This is no job ID." : ""}</span>
+    <input type="search" id="search" aria-label="Find jobs by name or ID" aria-keyshortcuts="/" placeholder="Find jobs by name or ID" autocomplete="off" spellcheck=${false} />
   </form>`;
 }
 
+const sections = new Map([["", "Overview"], ["jobs", "Jobs"], ["job", "Jobs"], ["run", "Jobs"], ["kinds", "Kinds"], ["machines", "Machines"]]);
+let place = {}; // of the address #/page/name?params
+
 function Top() {
-  const links = [["#forecast", "Overview"], ["#mine", "My jobs"], ["#fleet", "Fleet"], ["#failures", "Failures"], ["docs", "API"]];
+  const links = [["#/", "Overview"], ["#/jobs", "Jobs"], ["#/kinds", "Kinds"], ["#/machines", "Machines"], ["docs", "API"]];
   return html`<header class="top">
     <h1><a href="#/">workmanager</a></h1>
-    <nav aria-label="Pages">${links.map(([to, word]) => html`<a key=${to} href=${to}>${word}</a>`)}</nav>
+    <nav aria-label="Pages">${links.map(([to, word]) => html`<a key=${to} href=${to} aria-current=${sections.get(place.page) === word ? "page" : null}>${word}</a>`)}</nav>
     <${Search} />
     <${Age} />
     <${Theme} />
@@ -63,23 +64,17 @@ function Top() {
   </header>`;
 }
 
-function Overview({ s }) {
-  const fleet = s && s.fleet.kind !== "none";
-  return html`<main id="main">
-    <${Forecast} s=${s} />
-    <${Trouble} s=${s} />
-    <${Tiles} s=${s} />
-    <div class="grid">
-      <${Chart} s=${s} />
-      <${Submit} s=${s} />
-      <${MyJobs} />
-      <${Nodes} s=${s} />
-      ${fleet ? html`<${Fleet} key="fleet" s=${s} />${state.you.role === "operator" && html`<${Decisions} key="decisions" s=${s} />`}` : null}
-      <${Workers} s=${s} />
-      ${fleet ? null : html`<${Fleet} key="fleet" s=${s} />`}
-      <${Failures} s=${s} wide=${!fleet} />
-    </div>
-  </main>`;
+function Page({ s }) {
+  const { page, name, params } = place;
+  const list = useMemo(() => html`<${Jobs} params=${params} run=${name} />`, [place, state.you]); // which no snapshot changes
+  if (state.page) return html`<${JobPage} key=${state.page} id=${state.page} />`;
+  switch (page) {
+    case "": return html`<${Overview} s=${s} />`;
+    case "jobs": case "run": return html`${s?.forecast.state === "paused" && html`<${Forecast} s=${s} />`}${list}`;
+    case "kinds": return html`<${Kinds} />`;
+    case "machines": return html`<${Forecast} s=${s} /><${Trouble} s=${s} /><${Machines} s=${s} />`;
+  }
+  return html`<p class="card">There is no such page. <a href="#/">Overview</a></p>`;
 }
 
 function Foot({ s }) {
@@ -89,25 +84,45 @@ function Foot({ s }) {
 
 function App() {
   const s = state.status;
-  const title = (state.done ? `(${state.done} done) ` : "") + (state.page ? "Job " + state.page.slice(0, 8) + " · " : "") + "workmanager";
+  const title = (state.done ? `(${state.done} done) ` : "") + (state.page ? "Job " + state.page.slice(0, 8) + " · " : place.page && (sections.get(place.page) ?? "Not found") + " · ") + "workmanager";
   useEffect(() => { document.title = title; }, [title]);
-  return html`<${Top} />${state.page ? html`<${JobPage} key=${state.page} id=${state.page} />` : html`<${Overview} s=${s} />`}<${Foot} s=${s} />`;
+  return html`<${Top} /><main id="main" tabindex="-1"><${Page} s=${s} /><${Dialogs} /></main><${Foot} s=${s} />`;
 }
 
 const root = document.getElementById("app");
 root.replaceChildren();
 const draw = () => render(html`<${App} />`, root);
 
-/** The page that the address names. Other fragments are places of the overview. */
+/** Shows the page that the address names. */
 function route() {
-  const job = /^#\/job\/([0-9a-f-]+)$/.exec(location.hash);
-  const place = location.hash && !location.hash.startsWith("#/") ? location.hash.slice(1) : "";
-  const was = state.page;
-  turnTo(job && idPattern.test(job[1]) ? job[1] : "");
-  if (place && was) queueMicrotask(() => { draw(); document.getElementById(place)?.scrollIntoView(); });
-  else if (was !== state.page) scrollTo(0, 0);
+  const hash = { "#fleet": "#/machines", "#failures": "#/jobs?state=failed" }[location.hash] ?? location.hash; // old bookmarks
+  let [, page = "", name = "", params] = /^#\/([^/?]*)\/?([^?]*)(.*)/.exec(hash) ?? [];
+  try {
+    name = decodeURIComponent(name);
+  } catch {
+    // A percent sign that stands for itself.
+  }
+  if (page !== place.page || name !== place.name) {
+    focusMain();
+    scrollTo(0, 0);
+    tell("");
+  }
+  place = { page, name, params: new URLSearchParams(params) };
+  ask(null);
+  turnTo(page === "job" && idPattern.test(name) ? name : "");
 }
 
+function focusMain(e) {
+  e?.preventDefault();
+  document.getElementById("main")?.focus();
+}
+
+document.querySelector(".skip").addEventListener("click", focusMain);
+addEventListener("keydown", (e) => {
+  if (e.key !== "/" || e.target.closest("input:not([type=checkbox]), select, dialog")) return;
+  e.preventDefault();
+  document.getElementById("search").focus();
+});
 // A file that misses its place must not replace the page.
 for (const name of ["dragover", "drop"]) addEventListener(name, (e) => e.preventDefault());
 addEventListener("hashchange", route);

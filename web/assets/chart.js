@@ -1,134 +1,39 @@
-// Queue depth and workers over time, from the rings that the node keeps.
-import uPlot from "./lib/uplot.js";
-import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
+// Open jobs and workers over time, from the rings that the node keeps.
+import { html, useState } from "./lib/preact-htm.js";
 import { clock, count, short } from "./format.js";
-import { call, state } from "./store.js";
-import { Card } from "./parts.js";
+import { useData } from "./data.js";
+import { Card, Choice } from "./parts.js";
 
-const spans = [["1h", "1 h"], ["24h", "24 h"]];
-
-const colour = (name) => () => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
-
-/** The place where var() is resolved: canvas knows no light-dark(). */
-function paint(name) {
-  const probe = document.getElementById("paint-" + name);
-  return () => (probe ? getComputedStyle(probe).color : colour("--" + name)());
+/** The top of an axis from zero whose quarters are round numbers. */
+function ceiling(values) {
+  const quarter = Math.max(...values, 3) * 1.05 / 4, unit = 10 ** Math.max(Math.floor(Math.log10(quarter)), 0);
+  return Math.ceil(quarter / unit) * unit * 4;
 }
 
-function options(width, height, point) {
-  const grid = { stroke: paint("line"), width: 1 };
-  const axis = { stroke: paint("soft"), grid, ticks: { show: false }, font: "12px system-ui, sans-serif", gap: 6 };
-  return {
-    width, height, legend: { show: false }, padding: [12, 0, 0, 0],
-    cursor: { y: false, points: { size: 7 }, drag: { x: false, y: false } },
-    scales: { x: { time: true }, y: { range: (_, __, max) => [0, Math.max(max * 1.1, 4)] },
-      w: { range: (_, __, max) => [0, Math.max(Math.ceil(max * 1.25), 2)] } },
-    axes: [
-      { ...axis, size: 30, space: 80, values: (_, at, __, ___, step) => at.map((t) => clock(new Date(t * 1000), step < 60)) },
-      { ...axis, size: 62, values: (_, v) => v.map((n) => (Number.isInteger(n) ? short(n) : "")) },
-      { ...axis, scale: "w", side: 1, size: 40, grid: { show: false }, values: (_, v) => v.map((n) => (Number.isInteger(n) ? count(n) : "")) },
-    ],
-    series: [
-      {},
-      { label: "queued", stroke: paint("link"), fill: paint("area"), width: 2, points: { show: false } },
-      { label: "workers", scale: "w", stroke: paint("steps"), width: 2, points: { show: false }, paths: uPlot.paths.stepped?.({ align: 1 }) },
-    ],
-    hooks: { setCursor: [point] },
+function Plot({ h }) {
+  const [pointed, point] = useState(-1);
+  const open = h.queued.map((n, i) => n + h.leased[i]), last = open.length - 1, span = h.at[last] - h.at[0];
+  const top = ceiling(open), topWorkers = ceiling(h.workers), i = h.at[pointed] ? pointed : last;
+  const x = (i) => (100 * (h.at[i] - h.at[0]) / span).toFixed(2), y = (n, of) => (100 - 100 * n / of).toFixed(1);
+  const time = (t) => clock(new Date(t * 1000), span < 600), line = open.map((n, i) => x(i) + " " + y(n, top)).join("L");
+  const move = (e) => {
+    const box = e.currentTarget.getBoundingClientRect();
+    point(h.at.findIndex((t) => t >= h.at[0] + span * (e.clientX - box.x) / box.width));
   };
+  return html`<div class="plot"><svg role="img" onPointerMove=${move} onPointerLeave=${() => point(-1)}
+      aria-label=${`Open jobs since ${time(h.at[0])}: from ${count(open[0])} to ${count(open[last])}, at most ${count(Math.max(...open))}. Workers now ${count(h.workers[last])}.`}>
+      ${[0, 0.25, 0.5, 0.75, 1].map((p) => html`<text x="-8" y=${y(p, 1) + "%"} dy="4" text-anchor="end">${short(p * top)}</text><text x="100%" dx="8" y=${y(p, 1) + "%"} dy="4">${p * topWorkers}</text>`)}
+      ${[0, 0.5, 1].map((p) => html`<text x=${p * 100 + "%"} y="100%" dy="19" text-anchor="middle">${time(h.at[0] + p * span)}</text>`)}
+      <svg viewBox="0 0 100 100" preserveAspectRatio="none"><path class="rule" d=${[0, 25, 50, 75, 100].map((y) => `M0 ${y}H100`).join("") + (i < last ? `M${x(i)} 0V100` : "")} />
+        <path class="area" d=${`M0 100L${line}V100`} /><path class="depth" d=${"M" + line} />
+        <path class="steps" d=${h.workers.map((n, i) => (i ? `H${x(i)}V` : "M0 ") + y(n, topWorkers)).join("")} /></svg></svg></div>
+    <p class="legend" aria-hidden="true"><span>${time(h.at[i])}</span><span><i class="key area"></i>open jobs ${count(open[i])}</span><span><i class="key steps"></i>workers ${count(h.workers[i])}</span></p>`;
 }
 
-function columns(h) {
-  return [h.at, h.queued.map((n, i) => n + h.leased[i]), h.workers];
-}
-
-/** Adds the newest snapshot where its point is due. A point a step, and no more
- * than the node keeps. */
-function extend(data, step, s) {
-  const at = Math.floor(Date.parse(s.now) / 1000 / step) * step;
-  if (data[0].length && at <= data[0][data[0].length - 1]) return false;
-  for (const [i, v] of [at, s.queued + s.leased, s.Workers].entries()) {
-    data[i].push(v);
-    if (data[i].length > 3600 * 24 / 60) data[i].shift();
-  }
-  return true;
-}
-
-/** What the chart shows, for those who do not see it. */
-function summary(data) {
-  const [at, open, workers] = data;
-  if (at.length < 2) return "";
-  const last = open.length - 1, top = Math.max(...open);
-  const trend = open[last] > open[0] ? "rising" : open[last] < open[0] ? "falling" : "level";
-  return `Open jobs from ${clock(new Date(at[0] * 1000))} to ${clock(new Date(at[last] * 1000))}: ${trend} from ${count(open[0])} to ${count(open[last])}, at most ${count(top)}. Workers now ${count(workers[last])}.`;
-}
-
-export function Chart({ s }) {
+export function Chart() {
   const [span, setSpan] = useState("1h");
-  const [points, setPoints] = useState(0);
-  const [error, setError] = useState("");
-  const [at, setAt] = useState(null);
-  const box = useRef(null);
-  const own = useRef({ plot: null, data: [[], [], []], step: 5 });
-
-  useEffect(() => { // the history of the span, once
-    let gone = false;
-    call("GET", "v1/history?span=" + span).then((h) => {
-      if (gone) return;
-      own.current.data = columns(h);
-      own.current.step = h.step_seconds;
-      if (state.status) extend(own.current.data, h.step_seconds, state.status);
-      setError("");
-      setPoints(own.current.data[0].length);
-      own.current.plot?.setData(own.current.data);
-    }, (e) => setError(e.message));
-    return () => { gone = true; };
-  }, [span]);
-
-  useEffect(() => { // the live end
-    if (!s || !own.current.data[0].length || !extend(own.current.data, own.current.step, s)) return;
-    setPoints(own.current.data[0].length);
-    own.current.plot?.setData(own.current.data);
-  }, [s]);
-
-  const shown = points >= 2;
-  useEffect(() => { // the plot lives as long as its box
-    const el = box.current;
-    if (!shown || !el) return;
-    const plot = new uPlot(options(Math.max(el.clientWidth, 200), 232, (u) => {
-      const i = u.cursor.idx;
-      setAt(i == null ? null : [u.data[0][i], u.data[1][i], u.data[2][i]]);
-    }), own.current.data, el);
-    own.current.plot = plot;
-    const size = new ResizeObserver(() => plot.setSize({ width: Math.max(el.clientWidth, 200), height: 232 }));
-    size.observe(el);
-    const redraw = () => plot.redraw(false, true);
-    const dark = matchMedia("(prefers-color-scheme: dark)");
-    dark.addEventListener("change", redraw);
-    const theme = new MutationObserver(redraw);
-    theme.observe(document.documentElement, { attributes: true, attributeFilter: ["data-theme"] });
-    return () => {
-      size.disconnect();
-      theme.disconnect();
-      dark.removeEventListener("change", redraw);
-      plot.destroy();
-      own.current.plot = null;
-    };
-  }, [shown]);
-
-  const buttons = html`<div class="group" role="group" aria-label="Time shown">
-    ${spans.map(([id, word]) => html`<button type="button" key=${id} class="small" aria-pressed=${span === id} onClick=${() => setSpan(id)}>${word}</button>`)}
-  </div>`;
-  const now = s && !at ? [null, s.queued + s.leased, s.Workers] : at;
-  return html`<${Card} id="chart" title="Queue depth and workers" aside=${buttons}>
-    <span id="paint-link" class="paint"></span><span id="paint-area" class="paint"></span><span id="paint-steps" class="paint"></span>
-    <span id="paint-soft" class="paint"></span><span id="paint-line" class="paint"></span>
-    ${shown
-      ? html`<div class="plot" ref=${box} role="img" aria-label=${summary(own.current.data)}></div>`
-      : html`<p class="empty plot-empty">${error ? "■ " + error : "The chart begins when this node has run for ten seconds."}</p>`}
-    <p class="legend" aria-hidden="true">
-      <span>${now?.[0] ? clock(new Date(now[0] * 1000), true) : "now"}</span>
-      <span><i class="key area"></i>open jobs ${now ? count(now[1]) : "–"}</span>
-      <span><i class="key steps"></i>workers ${now ? count(now[2]) : "–"}</span>
-    </p>
+  const [h, error] = useData("v1/history?span=" + span, span === "1h" ? 5 : 60);
+  return html`<${Card} id="chart" title="Open jobs and workers" aside=${html`<${Choice} label="Time shown" value=${span} set=${setSpan} of=${[["1h", "1 h"], ["24h", "24 h"]]} />`}>
+    ${h?.at.length > 1 ? html`<${Plot} h=${h} />` : html`<p class="empty plot-empty">${error ?? (h && "The chart begins when this node has run for a while.")}</p>`}
   <//>`;
 }

@@ -55,7 +55,7 @@ export function about(s) {
 
 /** The time of day, 24 h: 14:22:01. */
 export function clock(at, seconds) {
-  return at.toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit", second: seconds ? "2-digit" : undefined });
+  return at.toTimeString().slice(0, seconds ? 8 : 5);
 }
 
 /** Dollars: whole micro-dollars, rounded once. */
@@ -75,4 +75,28 @@ export function rate(n) {
 /** Of an instant of the API. */
 export function seconds(at) {
   return Date.parse(at) / 1000;
+}
+
+/** The time of an instant, with its day unless that is today. */
+export function when(instant, exact) {
+  const at = new Date(instant), day = at.toDateString();
+  return day === new Date().toDateString() ? clock(at, exact) : day.slice(4, 11) + clock(at);
+}
+
+/** How long something took. Of seconds. */
+export function lasted(s) {
+  return s < 1 ? Math.max(Math.round(s * 1000), 0) + " ms" : s < 10 ? s.toFixed(1) + " s" : age(s);
+}
+
+/** Characters that cannot be seen, or that reorder what is around them. */
+export const unseen = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu;
+
+/** A user's text with those spelled out. */
+export function plain(s = "") {
+  return s.replace(unseen, (c) => c === "\n" ? "\\n" : "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
+}
+
+/** A user's name for a file, such that it is neither hidden nor in another folder. */
+export function fileName(s) {
+  return [...s.split(/[/\\]/).pop().replace(unseen, "_")].slice(-60).join("").replace(/^\.|^$/, "_");
 }

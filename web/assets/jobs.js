@@ -1,9 +1,10 @@
 // Jobs: those of this browser, and the page of one.
-import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
-import { about, age, clock, count, plural, seconds, short } from "./format.js";
+import { html, useEffect, useState } from "./lib/preact-htm.js";
+import { about, clock, count, lasted, plain, plural, seconds, short } from "./format.js";
 import { call, ended, forget, state, take } from "./store.js";
 import { Ask, Card, Copy, Line, Scroll, State, nodeFlag } from "./parts.js";
 import { Verify } from "./check.js";
+import { Task } from "./task.js";
 
 /** Never 100 % before it is done. */
 export function percent(j) {
@@ -17,10 +18,6 @@ function left(j, why) {
   if (j.state === "leased") return why ? "" : j.eta ? about(j.eta) + " left" : "just begun";
   if (j.state === "queued") return !why ? "" : why.position === 0 ? "next" : (why.at_least ? "over " : "") + plural(why.position, "job") + " ahead";
   return j.finished_at ? "after " + lasted(seconds(j.finished_at) - seconds(j.created_at)) : "";
-}
-
-function lasted(s) {
-  return s < 1 ? Math.max(Math.round(s * 1000), 0) + " ms" : age(s);
 }
 
 function Bar({ j }) {
@@ -64,7 +61,7 @@ function useWhy(id, on, j) {
 
 function Why({ why }) {
   if (!why) return html`<p class="soft">Asking.</p>`;
-  return html`<p><strong>${why.text}</strong></p>${why.reasons.map((r) => html`<p key=${r} class="soft">${r}</p>`)}`;
+  return html`<p><strong>${plain(why.text)}</strong></p>${why.reasons.map((r) => html`<p key=${r} class="soft">${plain(r)}</p>`)}`;
 }
 
 function Mine({ id, place, ask }) {
@@ -79,7 +76,7 @@ function Mine({ id, place, ask }) {
   const flip = (what) => setOpen(open === what ? "" : what);
   return html`<li>
     <div class="what">${link}<span class="state"><${State} state=${j.state} /> <span class="soft">${left(j, why)}</span></span></div>
-    <div class="how">${j.state === "failed" ? html`<span class="bad clip" title=${j.error}>${j.error}</span>`
+    <div class="how">${j.state === "failed" ? html`<span class="bad clip" title=${plain(j.error)}>${plain(j.error)}</span>`
       : j.value ? html`<code class="clip" title="The value">${j.value}</code>`
       : j.state === "cancelled" ? html`<span class="soft">withdrawn at ${percent(j)}</span>`
       : html`<${Bar} j=${j} />`}</div>
@@ -100,11 +97,10 @@ export function MyJobs() {
   let places = 5; // so many are asked for their place in the queue
   const known = state.mine.filter((id) => state.jobs.get(id));
   const open = known.filter((id) => !ended(state.jobs.get(id))).length;
-  return html`<${Card} id="mine" title="My jobs" aside=${known.length ? html`<span class="soft">${open ? count(open) + " open of " : ""}${count(known.length)}, newest first</span>` : null}>
-    ${state.mine.length ? html`<ul class="jobs live" aria-label="Jobs submitted from this browser, newest first">
+  return state.mine.length > 0 && html`<${Card} id="mine" title="Hash chains from this browser" wide aside=${known.length ? html`<span class="soft">${open ? count(open) + " open of " : ""}${count(known.length)}, newest first</span>` : null}>
+    <ul class="jobs live" aria-label="Jobs submitted from this browser, newest first">
       ${state.mine.map((id) => html`<${Mine} key=${id} id=${id} ask=${setAsk} place=${state.jobs.get(id)?.state === "queued" && places-- > 0} />`)}
-    </ul>`
-    : html`<p class="empty" id="mine-empty">None yet. Submit a file, and its job appears here with its progress. This browser keeps only the ids.</p>`}
+    </ul>
     <${Ask} ask=${ask} close=${() => setAsk(null)} />
   <//>`;
 }
@@ -152,21 +148,23 @@ function Receipt({ j }) {
 
 export function JobPage({ id }) {
   const [ask, setAsk] = useState(null);
-  const title = useRef(null);
   const j = state.jobs.get(id);
   const why = useWhy(id, Boolean(j), j);
-  useEffect(() => { title.current?.focus(); }, [id]);
-  const head = html`<p><a href="#/">← Overview</a></p>`;
+  const { list } = state, place = list?.ids.indexOf(id) ?? -1;
+  const step = (by, word) => list.ids[place + by] && html`<a href=${"#/job/" + list.ids[place + by]}>${word}</a>`;
+  const head = place < 0 ? html`<p><a href="#/jobs">← Jobs</a></p>`
+    : html`<p class="crumb"><a href=${list.at}>← ${list.title}</a>${step(-1, "Previous")}${step(1, "Next")}</p>`;
+  if (j?.kind) return html`${head}<${Task} job=${j} why=${html`<${Why} why=${why} />`} />`;
   if (!j) {
-    return html`<main id="main">${head}<section class="card" aria-labelledby="job-title"><h2 id="job-title" tabindex="-1" ref=${title}>Job <code class="id">${id}</code></h2>
-      <p class="empty">${j === null ? "Not known here: it never was, or retention has dropped it. Look at the ID once more." : "Asking the node."}</p></section></main>`;
+    return html`${head}<section class="card" aria-labelledby="job-title"><h2 id="job-title">Job <code class="id">${id}</code></h2>
+      <p class="empty">${j === null ? "Not known here: it never was, or retention has dropped it. Look at the ID once more." : "Asking the node."}</p></section>`;
   }
   const at = (t) => html`<time datetime=${t} title=${t}>${new Date(t).toLocaleDateString("en-CA")} ${clock(new Date(t), true)}</time>`;
   const facts = [
     ["State", html`<${State} state=${j.state} /> <span class="soft">${left(j, why)}</span>`],
     ["Progress", html`<${Bar} j=${j} /> <span class="soft">${count(j.done)} of ${count(j.iterations)} iterations${j.rate && j.state === "leased" ? `, ${short(j.rate)}/s` : ""}</span>`],
     j.value && ["Value", html`<code class="whole" id="job-value">${j.value}</code> <${Copy} text=${j.value} what="the value" />`],
-    j.error && ["Error", html`<span class="bad">■ ${j.error}</span>`],
+    j.error && ["Error", html`<span class="bad">■ ${plain(j.error)}</span>`],
     ["On disk at", j.replicated ? "both nodes" : html`this node only${j.durability_reason ? html`<span class="soft">: ${j.durability_reason}</span>` : ""}`],
     ["Node", html`${j.node}${j.worker ? html`, worker <code>${j.worker}</code>` : ""}`],
     ["Attempts", count(j.attempts)],
@@ -175,9 +173,9 @@ export function JobPage({ id }) {
     ["Came in", at(j.created_at)],
     j.finished_at && ["Ended", html`${at(j.finished_at)} <span class="soft">after ${lasted(seconds(j.finished_at) - seconds(j.created_at))}</span>`],
   ].filter(Boolean);
-  return html`<main id="main">${head}
+  return html`${head}
     <section class="card live" id="job" aria-labelledby="job-title">
-      <div class="head"><h2 id="job-title" tabindex="-1" ref=${title}>Job <code class="id">${id}</code></h2>
+      <div class="head"><h2 id="job-title">Job <code class="id">${id}</code></h2>
         <span class="row"><${Copy} text=${id} what="the ID" label="Copy ID" /><${Retry} j=${j} ask=${setAsk} />
         ${ended(j) ? j.purged ? null : html`<button type="button" class="small" onClick=${() => setAsk(cancelling(j, true))}>Erase</button>`
         : html`<button type="button" class="small" onClick=${() => setAsk(cancelling(j, false))}>Cancel</button>`}</span></div>
@@ -190,6 +188,5 @@ export function JobPage({ id }) {
       <${Checkpoints} j=${j} />
       <${Receipt} j=${j} />
     </div>
-    <${Ask} ask=${ask} close=${() => setAsk(null)} />
-  </main>`;
+    <${Ask} ask=${ask} close=${() => setAsk(null)} />`;
 }

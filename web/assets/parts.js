@@ -1,13 +1,30 @@
 // Small things that every panel uses.
 import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
+import { plain, unseen } from "./format.js";
+
+/** A user's text: all of it can be seen, and its direction ends with it. */
+export const text = (s) => html`<bdi>${plain(s)}</bdi>`;
+
+export const Problem = ({ error }) => error && html`<p class="error" role="alert">■ ${text(error)}</p>`;
+
+/** Buttons of which one is pressed. of has a value and a word for each. */
+export function Choice({ label, of, value, set }) {
+  return html`<div class="group" role="group" aria-label=${label}>${of.map(([v, word]) => html`<button type="button" class="small" aria-pressed=${v === value} onClick=${() => set(v)}>${word}</button>`)}</div>`;
+}
+
+/** A bar. Each part is a class, a start and a length; the shortest can still be seen. */
+export function Track({ of, parts }) {
+  const share = (n) => 100 * n / of || 0;
+  return html`<svg class="track" aria-hidden="true">${parts.map(([look, from, n]) => html`<rect class=${look} x=${Math.min(share(from), 99.2) + "%"} width=${Math.max(share(n), 0.8) + "%"} height="100%" />`)}</svg>`;
+}
 
 /** The shape, the word and the colour of each state: never one alone. */
 const states = {
-  queued: ["○", "soft"], leased: ["▶", "good"], completed: ["●", "good"], failed: ["■", "bad"], cancelled: ["▲", "warn"],
+  queued: ["○", "soft"], leased: ["▶", "good", "running"], completed: ["●", "good", "done"], failed: ["■", "bad"], cancelled: ["▲", "warn"],
 };
 
-export function State({ state, says }) {
-  const [mark, level] = states[state] ?? ["○", "soft"];
+export function State({ state }) {
+  const [mark, level, says] = states[state] ?? ["○", "soft"];
   return html`<span class=${level}><span aria-hidden="true">${mark}</span> ${says ?? state}</span>`;
 }
 
@@ -47,7 +64,7 @@ export function Line({ text, what }) {
 }
 
 /** Asks before harm. The question names the object; the answer that does
- * nothing has the focus. ask is {title, text, yes, run} or null. */
+ * nothing has the focus. ask is {title, text, yes, run} or null; with a field, run gets its text. */
 export function Ask({ ask, close }) {
   const dialog = useRef(null);
   const [error, setError] = useState("");
@@ -62,7 +79,7 @@ export function Ask({ ask, close }) {
   const run = async () => {
     setBusy(true);
     try {
-      await ask.run();
+      await ask.run(dialog.current.querySelector("input")?.value);
       dialog.current?.close();
     } catch (e) {
       setError(e instanceof Error ? e.message : String(e));
@@ -72,6 +89,7 @@ export function Ask({ ask, close }) {
   return html`<dialog ref=${dialog} aria-labelledby="ask-title" aria-describedby="ask-text" onClose=${close}>
     <h2 id="ask-title">${ask.title}</h2>
     <p id="ask-text">${ask.text}</p>
+    ${ask.field && html`<label for="ask-field" class="say">${ask.field}</label><input type="text" id="ask-field" autofocus onKeyDown=${(e) => e.key === "Enter" && run()} />`}
     <p class="error" role="alert">${error && "■ " + error}</p>
     <div class="row end">
       <button type="button" autofocus onClick=${() => dialog.current?.close()}>Leave it</button>
@@ -80,10 +98,14 @@ export function Ask({ ask, close }) {
   </dialog>`;
 }
 
-/** Quotes for a POSIX shell. */
+/** Quotes for a POSIX shell. What cannot be seen is written as its bytes. */
 export function quote(s) {
-  return /^[A-Za-z0-9_.,:=@%+/-]+$/.test(s) ? s : "'" + s.replaceAll("'", "'\\''") + "'";
+  const octal = (c) => Array.from(new TextEncoder().encode(c), (b) => "\\" + b.toString(8).padStart(3, "0")).join("");
+  if (s.match(unseen)) return "$'" + s.replace(/['\\]/g, octal).replace(unseen, octal) + "'";
+  return /^[A-Za-z0-9_.,:@%+/-]+$|^-[\w=.,:/-]+$/.test(s) ? s : "'" + s.replaceAll("'", "'\\''") + "'";
 }
+
+export const commandLine = (words) => words.map(quote).join(" ");
 
 /** Where this node is, without a last slash. */
 export const base = location.origin + location.pathname.slice(0, -1);

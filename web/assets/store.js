@@ -30,7 +30,8 @@ export const state = {
   you: { role: "client", tokens: false },
   jobs: new Map(), // the newest Job of each id that is watched; null: not known here
   mine: Array.isArray(kept) ? kept.filter((id) => typeof id === "string" && idPattern.test(id)).slice(0, maxMine) : [],
-  page: "", // the id of the job that is shown, "" for the overview
+  page: "", // the id of the job that is shown, "" on other pages
+  list: null, // the list that was shown last: its address, title and ids
   tries: 0, // of connecting, since the last success
   decisions: [], // of the scheduler, the newest first, as operators are told them
   done: 0, // jobs of mine that ended while nobody looked
@@ -68,7 +69,7 @@ export function forget(id) {
   changed();
 }
 
-/** Shows a job, or the overview for "". */
+/** Shows a job, or none for "". */
 export function turnTo(id) {
   state.page = id;
   if (id && !state.mine.includes(id)) {
@@ -155,16 +156,17 @@ document.addEventListener("visibilitychange", () => {
 
 // ---- calls --------------------------------------------------------------
 
-/** Calls the API and returns its JSON; an error is in the node's own words. */
-export async function call(method, path) {
-  let r;
-  try {
-    r = await fetch(path, { method });
-  } catch {
-    throw new Error("The node did not answer.");
-  }
+/** Calls the API and returns its JSON. */
+export async function call(method, path, body) {
+  const headers = body && { "Content-Type": "application/json" };
+  return (await request(path, { method, headers, body: JSON.stringify(body), signal: AbortSignal.timeout(30_000) })).json();
+}
+
+/** Is fetch, with an error in the node's own words. */
+export async function request(path, options) {
+  const r = await fetch(path, options).catch(() => { throw new Error("The node did not answer."); });
+  if (r.ok) return r;
   const answer = await r.json().catch(() => null);
-  if (r.ok) return answer;
   // The login page says why one is there, and leads back to this place.
   if (r.status === 401) location.assign((/^the login/.test(answer?.detail) ? "login?revoked" : "login?over") + location.hash);
   throw new Error(answer?.detail ?? `The node answered ${r.status}.`);

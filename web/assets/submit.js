@@ -1,14 +1,15 @@
 // Submit: by drop, by paste, by the file chooser; what it takes before, and the
 // same for a shell.
-import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
-import { about, bytes, money, plural } from "./format.js";
-import { remember } from "./store.js";
-import { base, Card, Line, nodeFlag, quote } from "./parts.js";
+import { html, useEffect, useState } from "./lib/preact-htm.js";
+import { about, bytes, money, plain, plural } from "./format.js";
+import { keep, load, remember } from "./store.js";
+import { query, refresh, runAt } from "./data.js";
+import { base, Card, Choice, commandLine, Line, nodeFlag, quote } from "./parts.js";
 
 /** A whole number as the API takes it, NaN if it is none. */
 export function iterations(text) {
-  const plain = text.trim().replaceAll(/[_, ]/g, "");
-  const n = /^\d+$/.test(plain) ? Number(plain) : NaN;
+  const digits = text.trim().replaceAll(/[_, ]/g, "");
+  const n = /^\d+$/.test(digits) ? Number(digits) : NaN;
   return n >= 1 && n <= 2 ** 53 ? n : NaN;
 }
 
@@ -44,12 +45,12 @@ function newKey() {
 }
 
 /** Sends the file and tells of its progress; fetch tells nothing of that. Gives the job's ID. */
-function send(file, n, progress) {
+function send(file, params, progress) {
   return new Promise((done, failed) => {
     const form = new FormData();
     form.append("data", file);
     const req = new XMLHttpRequest();
-    req.open("PUT", "enqueue?iterations=" + n);
+    req.open("PUT", "enqueue" + params);
     req.setRequestHeader("Idempotency-Key", newKey());
     req.upload.addEventListener("progress", (p) => progress(p.lengthComputable ? p.loaded / p.total : 0));
     req.addEventListener("loadend", () => {
@@ -66,31 +67,41 @@ function send(file, n, progress) {
   });
 }
 
-/** The same request for a shell. */
-function shell(how, name, n) {
-  const file = quote(name || "FILE"), count = String(n >= 1 ? n : 1000000);
+/** The words of a command as a shell splits them; null if it would do more than that. */
+function split(command) {
+  const piece = /'([^']*)'|"((?:[^"\\]|\\.)*)"|\\(.)|([^\s'"\\|&;<>$`])/g, word = new RegExp(`(?:${piece.source})+`, "g");
+  if (command.replace(word, "").trim()) return null;
+  return command.match(word)?.map((w) => w.replace(piece, (_, single, double, escaped, bare) => single ?? double?.replace(/\\(["\\$`])/g, "$1") ?? escaped ?? bare));
+}
+
+const kindQuery = ([kind, ...args], more) => query({ kind, ...more }) + args.map((a) => "&arg=" + encodeURIComponent(a)).join("");
+
+/** The same request for a shell: of a command's words, or else of n iterations. */
+function shell(how, files, words, n) {
+  const names = files.length ? files.map((f) => f.name.replace(/^-/, "./-")) : ["FILE"], count = n >= 1 ? n : 1000000;
   if (how === "curl") {
     const token = location.protocol === "https:" ? '--cacert "$WORKMANAGER_CA" -H "Authorization: Bearer $WORKMANAGER_TOKEN" ' : "";
-    return `curl ${token}-T ${file} '${base}/enqueue?iterations=${count}'`;
+    return `curl ${token}-T ${quote(names[0])} ${quote(base + "/enqueue" + (words ? kindQuery(words) : "?iterations=" + count))}`;
   }
-  return `workmanager enqueue ${file} -n ${count} --wait${nodeFlag()}`;
+  return words ? `workmanager run ${commandLine(names)} --node ${base} -- ${commandLine(words)}` : `workmanager enqueue ${commandLine(names)} -n ${count} --wait${nodeFlag()}`;
 }
 
 export function Submit({ s }) {
-  const [file, setFile] = useState(null);
+  const [chain, setChain] = useState(() => load("workmanager.chain", false) === true);
+  const [command, setCommand] = useState("");
+  const [files, setFiles] = useState([]);
   const [text, setText] = useState("1000000");
   const [over, setOver] = useState(false);
   const [error, setError] = useState("");
   const [sent, setSent] = useState("");
   const [part, setPart] = useState(-1);
   const [how, setHow] = useState("cli");
-  const input = useRef(null);
-  const n = iterations(text);
+  const n = iterations(text), words = split(command), size = files.reduce((sum, f) => sum + f.size, 0);
 
-  const choose = (f) => {
+  const choose = (some) => {
     setOver(false);
-    if (!f) return;
-    setFile(f);
+    if (!some?.length) return;
+    setFiles([...some]);
     setError("");
     setSent("");
   };
@@ -103,7 +114,7 @@ export function Submit({ s }) {
       const f = data.files[0] ?? (words ? new File([words], "pasted.txt", { type: "text/plain" }) : null);
       if (!f) return;
       e.preventDefault();
-      choose(f);
+      choose([f]);
     };
     document.addEventListener("paste", paste);
     return () => document.removeEventListener("paste", paste);
@@ -111,18 +122,25 @@ export function Submit({ s }) {
 
   const submit = async (e) => {
     e.preventDefault();
-    if (!file) return setError("Choose a file first: drop it, paste it, or use the button.");
-    if (!(n >= 1)) return setError(`${JSON.stringify(text)} is no whole number from 1 to 9007199254740992 (2^53).`);
+    if (!files.length) return setError("Choose a file first: drop it, paste it, or use the button.");
+    if (!chain && !words) return setError("Give a program and its arguments, with all quotes closed. For pipes and variables: sh -c '…'");
+    if (chain && !(n >= 1)) return setError(`${JSON.stringify(text)} is no whole number from 1 to 9007199254740992 (2^53).`);
     setError("");
     setSent("");
     setPart(0);
-    try {
-      const id = await send(file, n, setPart);
-      setSent(id);
-      remember(id);
-    } catch (err) {
-      setError(err instanceof Error ? err.message : String(err));
+    const run = words && words[0] + "~" + newKey().slice(0, 8);
+    for (const [i, file] of files.entries()) {
+      try {
+        const id = await send(file, chain ? "?iterations=" + n : kindQuery(words, { run, name: file.name }), (p) => setPart((i + p) / files.length));
+        setSent(chain ? html`<a href=${"#/job/" + id}><code>${id}</code></a>` : html`<a href=${runAt(run)}>${plural(i + 1, "job")}</a>`);
+        if (chain) remember(id);
+      } catch (err) {
+        setError(plain(file.name + ": " + err.message));
+        setFiles(files.slice(i)); // the next press sends the rest
+        break;
+      }
     }
+    refresh();
     setPart(-1);
   };
   const drag = (e) => {
@@ -131,34 +149,31 @@ export function Submit({ s }) {
   };
   const drop = (e) => {
     e.preventDefault();
-    choose(e.dataTransfer?.files[0]);
+    choose(e.dataTransfer?.files);
   };
-  return html`<${Card} id="submit" title="Submit a job">
+  return html`<${Card} id="submit" title="Submit jobs" aside=${html`<${Choice} label="What to do" value=${chain} set=${(on) => { setChain(on); keep("workmanager.chain", on); }} of=${[[false, "Command"], [true, "Hash chain"]]} />`}>
     <form onSubmit=${submit} novalidate>
       <div class=${"drop" + (over ? " over" : "")} id="drop" onDragEnter=${drag} onDragOver=${drag} onDragLeave=${() => setOver(false)} onDrop=${drop}>
-        <input type="file" id="file" class="hidden" ref=${input} aria-describedby="file-hint" onChange=${(e) => choose(e.target.files[0])} />
-        <label for="file" class="button">Choose a file</label>
-        <span id="file-name">${file ? html`<strong>${file.name}</strong>, ${bytes(file.size)}` : "or drop one here, or paste text"}</span>
+        <input type="file" id="file" class="hidden" multiple onChange=${(e) => choose(e.target.files)} />
+        <label for="file" class="button">Choose files</label>
+        <span id="file-name">${files.length ? html`<strong>${files[1] ? plural(files.length, "file") : plain(files[0].name)}</strong>, ${bytes(size)}` : "or drop them here, or paste text"}</span>
       </div>
-      <p class="hint" id="file-hint">Any bytes. They are hashed as they arrive and never stored.</p>
       <div class="field">
-        <label for="iterations">Iterations</label>
+        ${chain ? html`<label for="iterations">Iterations</label>` : html`<label for="command">Command</label>`}
         <div class="row">
-          <input type="text" id="iterations" inputmode="numeric" autocomplete="off" value=${text} aria-describedby="estimate" onInput=${(e) => setText(e.target.value)} />
-          <button type="submit" class="primary" id="enqueue" disabled=${part >= 0}>Enqueue</button>
+          ${chain ? html`<input type="text" id="iterations" inputmode="numeric" autocomplete="off" value=${text} aria-describedby="estimate" onInput=${(e) => setText(e.target.value)} />`
+          : html`<input type="text" id="command" placeholder="gzip -9" autocapitalize="off" spellcheck=${false} value=${command} aria-describedby="estimate" onInput=${(e) => setCommand(e.target.value)} />`}
+          <button type="submit" class="primary" id="enqueue" disabled=${part >= 0}>${chain ? "Enqueue" : "Run"}</button>
         </div>
-        <p class="hint" id="estimate">${estimate(s, n)}</p>
+        <p class="hint" id="estimate">${chain ? estimate(s, n) : "A worker that offers the program gives it each file as its input, and its output is kept."}</p>
       </div>
-      ${part >= 0 && file && file.size > 1 << 20 ? html`<progress max="1" value=${part} aria-label="Upload" />` : null}
+      ${part >= 0 && size > 1 << 20 ? html`<progress max="1" value=${part} aria-label="Upload" />` : null}
       <p class="error" id="submit-error" role="alert">${error && "■ " + error}</p>
-      <p class="good" id="submit-sent" role="status">${sent && html`● Accepted: <a href=${"#/job/" + sent}><code>${sent}</code></a>`}</p>
+      <p class="good" id="submit-sent" role="status">${sent && html`● Accepted: ${sent}`}</p>
     </form>
     <div class="same">
-      <div class="group" role="group" aria-label="The same from a shell">
-        <button type="button" class="small" aria-pressed=${how === "cli"} onClick=${() => setHow("cli")}>Command line</button>
-        <button type="button" class="small" aria-pressed=${how === "curl"} onClick=${() => setHow("curl")}>curl</button>
-      </div>
-      <${Line} text=${shell(how, file?.name ?? "", n)} what="the same from a shell" />
+      <${Choice} label="The same from a shell" value=${how} set=${setHow} of=${[["cli", "Command line"], ["curl", "curl"]]} />
+      <${Line} text=${shell(how, files, !chain && (words ?? ["gzip", "-9"]), n)} what="the same from a shell" />
     </div>
   <//>`;
 }

@@ -13,7 +13,6 @@ const bundles = {
     export { h, render, Fragment, Component, createRef } from "preact";
     export { useState, useEffect, useLayoutEffect, useRef, useMemo, useCallback, useReducer } from "preact/hooks";
     export const html = htm.bind(h);`,
-  "uplot.js": `export { default } from "uplot";`,
 };
 const options = {
   bundle: true, minify: true, format: "esm", target: "es2022", charset: "utf8", legalComments: "none", write: false, logLevel: "warning",
@@ -23,10 +22,8 @@ for (const [name, contents] of Object.entries(bundles)) {
   const r = await build({ ...options, stdin: { contents, resolveDir: new URL(".", import.meta.url).pathname } });
   files[name] = r.outputFiles[0].text;
 }
-const css = await build({ ...options, entryPoints: ["node_modules/uplot/dist/uPlot.min.css"], outfile: "uplot.css" });
-files["uplot.css"] = css.outputFiles[0].text;
 
-const licences = ["preact", "htm", "uplot"].map((name) => {
+const licences = ["preact", "htm"].map((name) => {
   const text = readFileSync(new URL(`node_modules/${name}/LICENSE`, import.meta.url), "utf8").trim();
   return `${name} ${own[name]}\n\n${text}\n`;
 });

@@ -1,87 +1,18 @@
-// The panels of the overview that only show.
-import { html, useEffect, useState } from "./lib/preact-htm.js";
-import { about, age, bytes, clock, count, money, plural, rate, seconds, short } from "./format.js";
+// The page of the machines: nodes, workers, the fleet and its decisions.
+import { html, useState } from "./lib/preact-htm.js";
+import { about, age, bytes, clock, count, money, plural, seconds, short } from "./format.js";
 import { call, state } from "./store.js";
-import { Ask, base, Card, Scroll } from "./parts.js";
-
-/** Shape and colour of each state of the forecast. */
-const looks = {
-  idle: ["●", "good"], draining: ["●", "good"], measuring: ["○", "soft"], starting: ["○", "soft"],
-  holding: ["▲", "warn"], growing: ["▲", "warn"], stalled: ["■", "bad"], split: ["■", "bad"],
-};
-
-/** The node's sentence, with the clock of here. */
-export function sentence(f) {
-  const at = f.state === "draining" && f.done_at && f.left_seconds >= 60 && f.left_seconds < 20 * 3600 ? ` (${clock(new Date(f.done_at))})` : "";
-  return f.text + at + ".";
-}
-
-/** Is said aloud only when the state changes, not with every snapshot. */
-function Spoken({ f }) {
-  const [text, say] = useState("");
-  useEffect(() => { if (f) say(sentence(f)); }, [f?.state]);
-  return html`<p class="hidden" id="forecast-live" aria-live="polite">${text}</p>`;
-}
-
-export function Forecast({ s }) {
-  const f = s?.forecast;
-  const [mark, level] = looks[f?.state] ?? ["○", "soft"];
-  return html`<section class=${"card forecast live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
-    <p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${f ? sentence(f) : "Connecting."}</strong></p>
-    <p class="reason" id="forecast-reason">${f?.reason}</p>
-    <${Spoken} f=${f} />
-  </section>`;
-}
-
-/** What needs a person, a line each. */
-export function troubles(s) {
-  const list = [];
-  if (!s.writable) list.push("Submits are refused: " + (s.write_problem || "the store cannot be written") + ". Reads go on.");
-  if (s.alarms > 0) list.push(plural(s.alarms, "alarm") + ": different values for one job. See this node's log.");
-  for (const q of s.audit.quarantined.slice(0, 3)) list.push("Worker " + q.worker + " is quarantined: " + q.reason + ".");
-  if (s.audit.disputed + s.audit.doubted > 0) list.push(plural(s.audit.disputed + s.audit.doubted, "value") + " to be recomputed.");
-  if (s.peer.compare.alarms > 0) list.push(plural(s.peer.compare.alarms, "job") + " damaged, or different at the two nodes again after a repair. See this node's log.");
-  if (s.peer.refused) list.push((s.peer.node ?? "The peer") + " and this node do not talk: " + s.peer.refused + ".");
-  const c = s.certificate;
-  if (c && c.days_left < 30) list.push(`The certificate of ${s.node} is good for ${plural(Math.max(c.days_left, 0), "day")} more: workmanager init --renew.`);
-  return list;
-}
-
-export function Trouble({ s }) {
-  const list = s ? troubles(s) : [];
-  if (!list.length) return null;
-  return html`<section class="card bad" id="trouble" aria-label="Trouble">${list.map((t) => html`<p key=${t}><span aria-hidden="true">■</span> ${t}</p>`)}</section>`;
-}
-
-function Tile({ name, value, sub, warn = false, href = "" }) {
-  return html`<div><dt>${href ? html`<a href=${href}>${name}</a>` : name}</dt><dd>${value}</dd><dd class=${"sub" + (warn ? " warn" : "")}>${sub}</dd></div>`;
-}
-
-export function Tiles({ s }) {
-  if (!s) return html`<dl class="card tiles" aria-label="Figures">${["Queued", "Running", "Throughput", "Failed", "Cost now"].map((n) => html`<${Tile} key=${n} name=${n} value="–" sub="" />`)}</dl>`;
-  const f = s.forecast, fleet = s.fleet;
-  const oldest = s.oldest_queued_at ? "oldest " + age(seconds(s.now) - seconds(s.oldest_queued_at)) : "none waits";
-  const last = s.failures.groups.map((g) => g.last_at).sort().pop();
-  const price = fleet.price_per_hour;
-  const cost = fleet.kind === "none" ? html`<${Tile} name="Completed" value=${count(s.completed)} sub=${s.cancelled ? count(s.cancelled) + " cancelled" : "kept " + about(s.retention_seconds)} />`
-    : html`<${Tile} name="Cost now" href="#fleet" value=${there(fleet) ? price == null ? "unknown" : perHour(price) : "$0"}
-        sub=${fleet.kind === "process" ? "processes of this machine" : `today ${fleet.spent_unknown ? fleet.spent_today ? "over " + money(fleet.spent_today) : "unknown" : money(fleet.spent_today)}, list price`} />`;
-  return html`<dl class="card tiles live" aria-label="Figures">
-    <${Tile} name="Queued" value=${count(s.queued)} sub=${oldest} />
-    <${Tile} name="Running" value=${count(s.leased)} sub=${"on " + plural(s.Workers, "worker")} />
-    <${Tile} name="Throughput" value=${rate(f.rate_completed)} sub=${short(f.rate_iterations) + " it/s · " + rate(f.rate_arriving) + " in"} />
-    <${Tile} name="Failed" href="#failures" value=${count(s.failed)} sub=${s.failed ? "▲ " + (last ? "last " + clock(new Date(last)) : "of all clients") : "none"} warn=${s.failed > 0} />
-    ${cost}
-  </dl>`;
-}
+import { Ask, base, Card, Scroll, text } from "./parts.js";
+import { useData } from "./data.js";
+import { Offers } from "./kinds.js";
 
 /** How many: all that a client is told. */
-const there = (f) => f.instances.length || f.running + f.booting;
+export const there = (f) => f.instances.length || f.running + f.booting;
 
 // ---- the two nodes ---------------------------------------------------------
 
 /** How this node sees its peer. */
-function session(p) {
+export function session(p) {
   if (p.refused) return ["■", "bad", "refused"];
   switch (p.session) {
     case "sync": return ["●", "good", "in sync"];
@@ -139,25 +70,25 @@ export function Nodes({ s }) {
   <//>`;
 }
 
-// ---- workers, fleet, decisions, failures -------------------------------------
+// ---- workers, fleet, decisions -----------------------------------------------
 
 export function Workers({ s }) {
   const list = s?.workers_list ?? [], here = s ? s.Workers - s.peer.workers : 0;
-  return html`<${Card} id="workers" title="Workers of this node">
+  return html`<${Card} id="workers" title="Workers for hash chains">
     ${list.length ? html`<${Scroll} label="Table of workers">
       <table class="live">
         <caption class="hidden">Live workers with the jobs they have and their rate</caption>
         <thead><tr><th scope="col">Worker</th><th scope="col" class="num">Cores</th><th scope="col" class="num">Jobs held</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Last seen</th></tr></thead>
         <tbody>${list.slice(0, 50).map((w) => {
           const quiet = seconds(s.now) - seconds(w.seen_at);
-          return html`<tr key=${w.name + "/" + w.instance}><th scope="row"><code>${w.name}</code>${w.kernel ? html` <span class="soft">${w.kernel}</span>` : ""}</th>
+          return html`<tr key=${w.name + "/" + w.instance}><th scope="row"><code>${text(w.name)}</code>${w.kernel ? html` <span class="soft">${w.kernel}</span>` : ""}</th>
             <td class="num">${count(w.cores)}</td><td class="num">${count(w.leases)}</td><td class="num">${w.leases > 0 && w.rate > 0 ? short(w.rate) : "–"}</td>
             <td class="num">${quiet < 2 ? "just now" : age(quiet) + " ago"}</td></tr>`;
         })}</tbody>
       </table>
     <//>${list.length > 50 ? html`<p class="hint">Showing 50 of ${count(list.length)}.</p>` : null}`
     : here ? html`<p class="live">${plural(here, "worker")} connected here.</p>`
-    : html`<p class="empty">No worker is connected here. ${s && s.fleet.kind !== "none" ? "They come with the work." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
+    : html`<p class="empty">None is connected here. ${s && s.fleet.kind !== "none" ? "They come with the work." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
   <//>`;
 }
 
@@ -184,7 +115,7 @@ function orders(f) {
 export function Fleet({ s }) {
   const [ask, setAsk] = useState(null);
   if (!s || s.fleet.kind === "none") {
-    return html`<${Card} id="fleet" title="Fleet">
+    return html`<${Card} id="fleet" title="Fleet" wide>
       <p class="empty">This node starts no machines: workers are what people connect. With <code>--fleet ec2</code> instances come with the backlog and go with it; <code>--fleet process</code> tries that here.</p>
     <//>`;
   }
@@ -192,7 +123,7 @@ export function Fleet({ s }) {
   const button = (word, question, of = "") => html`<button type="button" class="small" aria-label=${word + (of && " " + of)} onClick=${() => setAsk(question())}>${word}</button>`;
   const head = html`<span class="group"><span class="soft">${f.booting ? count(f.booting) + " booting, " : ""}${count(f.running)} running, of at most ${count(f.max)}${pays && n ? `, ${perHour(f.price_per_hour)}` : ""}</span>
     ${operator ? [f.pause_asked ? button("Resume launches", asks.resume) : button("Pause launches", asks.pause), n ? button("Stop all", asks.stop) : null] : null}</span>`;
-  return html`<${Card} id="fleet" title="Fleet" aside=${head}>
+  return html`<${Card} id="fleet" title="Fleet" aside=${head} wide=${!operator}>
     ${f.paused || f.held ? html`<p class="warn">▲ ${f.paused ? "Nothing is launched: " + f.paused : "Held by " + f.held}.</p>` : null}
     ${n && !operator ? html`<p class="empty">Operators see which they are, and why so many.</p>`
     : n ? html`<${Scroll} label="Table of instances" tall>
@@ -216,7 +147,7 @@ export function Fleet({ s }) {
   <//>`;
 }
 
-function perHour(dollars) {
+export function perHour(dollars) {
   return dollars == null ? "price unknown" : money(dollars) + "/h";
 }
 
@@ -243,18 +174,11 @@ export function Decisions({ s }) {
   <//>`;
 }
 
-export function Failures({ s, wide }) {
-  const f = s?.failures;
-  return html`<${Card} id="failures" title="Failures" wide=${wide}>
-    ${f?.groups.length ? html`<${Scroll} label="Table of failures">
-      <table class="live wrap">
-        <caption class="hidden">Failed jobs by error</caption>
-        <thead><tr><th scope="col">Error</th><th scope="col" class="num">Jobs</th><th scope="col">Last</th><th scope="col">Newest</th></tr></thead>
-        <tbody>${f.groups.map((g) => html`<tr key=${g.error}><th scope="row"><span class="bad" aria-hidden="true">■</span> ${g.error}</th><td class="num">${count(g.jobs)}</td>
-          <td class="nowrap">${clock(new Date(g.last_at))}</td><td><a href=${"#/job/" + g.example} aria-label=${"Newest job with this error: " + g.example}>open</a></td></tr>`)}</tbody>
-      </table>
-    <//>${f.looked < s.failed ? html`<p class="hint">The newest ${count(f.looked)} of ${count(s.failed)} failed jobs.</p>` : null}`
-    : s?.failed ? html`<p>The errors of all clients' jobs are shown to operators. Yours: <code>workmanager job ls --state failed -o table</code></p>`
-    : html`<p class="empty">No job has failed.</p>`}
-  <//>`;
+export function Machines({ s }) {
+  const [list] = useData("v1/kinds?limit=200", 5), fleet = s && s.fleet.kind !== "none";
+  return html`<div class="grid">
+    ${fleet && html`<${Fleet} s=${s} />${state.you.role === "operator" && html`<${Decisions} s=${s} />`}`}
+    <${Workers} s=${s} /><${Nodes} s=${s} /><${Offers} kinds=${list?.kinds ?? []} />
+    ${s && !fleet && html`<${Fleet} s=${s} />`}
+  </div>`;
 }

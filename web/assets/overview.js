@@ -1,0 +1,95 @@
+// The overview: when all is done, and whether somebody has to act.
+import { html, useEffect, useState } from "./lib/preact-htm.js";
+import { about, age, clock, count, money, plain, plural, rate, seconds, when } from "./format.js";
+import { jobsAt, useData } from "./data.js";
+import { Pause } from "./actions.js";
+import { Chart } from "./chart.js";
+import { Failures } from "./failures.js";
+import { MyJobs } from "./jobs.js";
+import { unoffered } from "./kinds.js";
+import { perHour, session, there } from "./machines.js";
+import { Card, Problem, text } from "./parts.js";
+import { Runs } from "./runs.js";
+import { Submit } from "./submit.js";
+
+/** Shape and colour of each state of the forecast. */
+const looks = {
+  idle: ["●", "good"], draining: ["●", "good"], measuring: ["○", "soft"], starting: ["○", "soft"],
+  paused: ["▲", "warn"], holding: ["▲", "warn"], growing: ["▲", "warn"], stalled: ["■", "bad"], split: ["■", "bad"],
+};
+
+/** The node's sentence, with the clock of here. */
+export function sentence(f) {
+  const at = f.state === "draining" && f.done_at && f.left_seconds >= 60 && f.left_seconds < 20 * 3600 ? ` (${clock(new Date(f.done_at))})` : "";
+  return plain(f.text) + at + ".";
+}
+
+/** Is said aloud only when the state changes, not with every snapshot. */
+function Spoken({ f }) {
+  const [text, say] = useState("");
+  useEffect(() => { if (f) say(sentence(f)); }, [f?.state]);
+  return html`<p class="hidden" id="forecast-live" aria-live="polite">${text}</p>`;
+}
+
+export function Forecast({ s, kinds = [] }) {
+  const f = s?.forecast;
+  const [mark, level] = looks[f?.state] ?? ["○", "soft"];
+  return html`<section class=${"card forecast split live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
+    <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${f ? sentence(f) : "Connecting."}</strong></p>
+    <p class="reason" id="forecast-reason">${plain(f?.reason)}</p>
+    ${f?.state !== "paused" && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href="#/kinds">${p.kind}</a>` : "The queue"} is paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
+    ${kinds.filter(unoffered).slice(0, 3).map((k) => html`<p class="warn say">▲ No worker offers <strong>${k.kind}</strong>: ${plural(k.totals.queued, "job")} waiting. <a href="#/kinds">Offer it</a></p>`)}
+    <${Spoken} f=${f} /></div><${Pause} />
+  </section>`;
+}
+
+/** What needs a person, a line each. */
+export function troubles(s) {
+  const list = [];
+  if (!s.writable) list.push("Submits are refused: " + (s.write_problem || "the store cannot be written") + ". Reads go on.");
+  if (s.alarms > 0) list.push(plural(s.alarms, "alarm") + ": different values for one job. See this node's log.");
+  for (const q of s.audit.quarantined.slice(0, 3)) list.push("Worker " + q.worker + " is quarantined: " + q.reason + ".");
+  if (s.audit.disputed + s.audit.doubted > 0) list.push(plural(s.audit.disputed + s.audit.doubted, "value") + " to be recomputed.");
+  if (s.peer.compare.alarms > 0) list.push(plural(s.peer.compare.alarms, "job") + " damaged, or different at the two nodes again after a repair. See this node's log.");
+  if (s.peer.refused) list.push((s.peer.node ?? "The peer") + " and this node do not talk: " + s.peer.refused + ".");
+  const c = s.certificate;
+  if (c && c.days_left < 30) list.push(`The certificate of ${s.node} is good for ${plural(Math.max(c.days_left, 0), "day")} more: workmanager init --renew.`);
+  return list;
+}
+
+export function Trouble({ s }) {
+  const list = s ? troubles(s) : [];
+  if (!list.length) return null;
+  return html`<section class="card bad" id="trouble" aria-label="Trouble">${list.map((t) => html`<p key=${t}><span aria-hidden="true">■</span> ${plain(t)}</p>`)}</section>`;
+}
+
+function Tiles({ s, t, oldest, workers }) {
+  const tile = (name, href, value, sub, warn) => html`<a href=${href}><span class="sub">${name}</span> <strong>${value}</strong> <span class=${warn ? "sub warn" : "sub"}>${sub}</span></a>`;
+  const jobs = (name, state, sub, warn) => tile(name, jobsAt({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
+  const f = s?.fleet, done = s?.forecast.rate_completed;
+  return html`<nav class="card tiles live" aria-label="Jobs by state">
+    ${jobs("Queued", "queued", () => oldest ? "oldest " + age(seconds(s.now) - seconds(oldest.created_at)) : "none waits")}
+    ${jobs("Running", "leased", () => plural(workers, "worker"))}
+    ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
+    ${jobs("Done", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
+    ${f?.kind === "ec2" && (!there(f) || f.price_per_hour != null) && tile("Cost now", "#/machines", there(f) ? perHour(f.price_per_hour) : "$0", `today ${f.spent_unknown ? "over " : ""}${money(f.spent_today ?? 0)}, list price`)}
+  </nav>`;
+}
+
+function Summary({ s, workers }) {
+  const [mark, level, word] = session(s.peer), f = s.fleet;
+  return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">all</a>`}><p class="live">
+    ${s.peer.session === "none" ? `Node ${s.node} runs alone.` : html`<span class=${level}>${mark} Node ${s.node}, and ${s.peer.node ?? "its peer"}: ${word}.</span>`} ${plural(workers, "worker")}${f.kind !== "none" && `, ${count(f.running)} of at most ${count(f.max)} from the fleet`}.</p><//>`;
+}
+
+const chart = html`<${Chart} />`; // one element, so that no snapshot draws it again
+
+export function Overview({ s }) {
+  const [queued, error] = useData("v1/jobs?state=queued&order=oldest&limit=1");
+  const kinds = useData("v1/kinds", 4)[0]?.kinds ?? [];
+  const workers = s && s.Workers + new Set(kinds.flatMap((k) => k.workers).filter((name) => !s.workers_list.some((w) => w.name === name))).size;
+  return html`<${Forecast} s=${s} kinds=${kinds} /><${Trouble} s=${s} /><${Problem} error=${error} />
+    <${Tiles} s=${s} t=${queued?.totals} oldest=${queued?.jobs[0]} workers=${workers} />
+    <div class="grid"><${Runs} kinds=${kinds} /><${Failures} failed=${queued?.totals.failed} brief />${chart}<${Submit} s=${s} /><${MyJobs} /></div>
+    ${s && html`<${Summary} s=${s} workers=${workers} />`}`;
+}
