@@ -50,7 +50,7 @@ func browseFor(t *testing.T, d time.Duration, url string, options ...chromedp.Ex
 	for _, f := range []string{"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync", "hide-scrollbars"} {
 		opts = append(opts, chromedp.Flag(f, true))
 	}
-	ctx, stop := chromedp.NewExecAllocator(t.Context(), append(opts, options...)...)
+	ctx, stop := chromedp.NewExecAllocator(context.WithoutCancel(t.Context()), append(opts, options...)...) // a cleanup reads the console
 	t.Cleanup(stop)
 	ctx, stop = chromedp.NewContext(ctx)
 	t.Cleanup(stop)
@@ -86,7 +86,9 @@ func opened(t *testing.T, ctx context.Context, url string) *tab {
 			if err != nil || m.Text == "end of test" {
 				break
 			}
-			t.Errorf("console of %s: %s: %s", url, m.Type, m.Text)
+			if !strings.HasPrefix(m.Text, "Failed to load resource") { // a refusal of the node, which the page shows
+				t.Errorf("console of %s: %s: %s", url, m.Type, m.Text)
+			}
 		}
 	})
 	b.do(chromedp.Navigate(url))
@@ -231,6 +233,7 @@ func (b *tab) fill(selector, text string) {
 // submit sends a file by the file chooser and returns the job's ID.
 func (b *tab) submit(path, iterations string) string {
 	b.t.Helper()
+	b.click("Hash chain")
 	before := b.text("#submit-sent")
 	b.do(chromedp.SetUploadFiles("#file", []string{path}))
 	b.until(10*time.Second, "#file-name", filepath.Base(path))
@@ -267,4 +270,28 @@ func (b *tab) press(label string) {
 		}
 	}
 	b.do(click)
+}
+
+// says is until with the time that a busy machine may need.
+func (b *tab) says(selector string, words ...string) {
+	b.t.Helper()
+	b.until(30*time.Second, selector, words...)
+}
+
+// open goes to a page of the dashboard, as a link does.
+func (b *tab) open(fragment string) {
+	b.t.Helper()
+	b.do(chromedp.Evaluate[chromedp.Void](`location.hash = ` + quoted(fragment)))
+}
+
+// click waits for a button or a link with this text that nothing covers, and clicks it.
+func (b *tab) click(text string) {
+	b.t.Helper()
+	b.holds(30*time.Second, `[...document.querySelectorAll("a, button:enabled")].some((el) => {
+		if (el.innerText !== `+quoted(text)+`) return false;
+		el.scrollIntoView({ block: "center" });
+		const r = el.getClientRects()[0], free = r && el.contains(document.elementFromPoint(r.x + r.width / 2, r.y + r.height / 2));
+		if (free) el.click();
+		return free;
+	})`)
 }

@@ -40,11 +40,6 @@ const (
 // of an hour and wants a machine with nothing else to do:
 //
 //	WORKMANAGER_E2E_DASH=1 go test -count=1 -timeout 40m -run DashboardCost -v ./node/e2e
-//
-// On two cores of a busy machine, 970 jobs a second done beside a million that
-// wait: the node takes 15.0 % of a core without a page and 15.5 % with one, the
-// tab 2.2 %, and 2.0 MiB of JavaScript that rise by 70 KiB in six minutes; the
-// first paint comes after 192 ms, and after 88 ms where nothing else runs.
 func TestDashboardCost(t *testing.T) {
 	if os.Getenv("WORKMANAGER_E2E_DASH") == "" {
 		t.Skip("measures for a quarter of an hour only where WORKMANAGER_E2E_DASH=1 is set")
@@ -133,6 +128,29 @@ func TestDashboardCost(t *testing.T) {
 		t.Errorf("the page takes %.1f %% of a core to draw, want at most %.0f", 100*tab, 100*dashCore)
 	}
 	t.Logf("first paint, busy: %s", b.firstPaints(11))
+}
+
+// TestDashboardPace measures in two minutes the first paint, and what each page costs its tab
+// at 1,000 jobs a second. The aims are 100 ms and 3 % of a core, on an idle machine:
+//
+//	WORKMANAGER_E2E_DASH=1 go test -count=1 -run DashboardPace -v ./node/e2e
+func TestDashboardPace(t *testing.T) {
+	if os.Getenv("WORKMANAGER_E2E_DASH") == "" {
+		t.Skip("measures only where WORKMANAGER_E2E_DASH=1 is set")
+	}
+	n := start(t, t.TempDir(), nil, "--workers", "1")
+	b := browse(t, n.url("/"))
+	t.Logf("first paint: %s", b.firstPaints(11))
+	defer n.busy()()
+	for _, page := range []string{"#/machines", "#/kinds", "#/jobs", "#/"} {
+		b.open(page)
+		pause(3 * time.Second)
+		before, done, at := b.processor()["renderer"], n.status().Completed, time.Now()
+		pause(dashWindow)
+		took := time.Since(at).Seconds()
+		t.Logf("%s: %.1f %% of a core at %.0f jobs/s", page, 100*(b.processor()["renderer"]-before)/took, float64(n.status().Completed-done)/took)
+		b.says("#age-text", "live")
+	}
 }
 
 // backlog enqueues so many jobs of some size.

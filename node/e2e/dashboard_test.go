@@ -26,8 +26,8 @@ func TestDashboard(t *testing.T) {
 	p := newPair(t, "--workers", "1")
 	b := browse(t, p.a.url("/"))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")
-	b.until(20*time.Second, "#nodes-table", "in sync", "has all our rows")
-	b.until(10*time.Second, "#mine", "None yet")
+	b.says("#runs", "None yet")
+	b.click("Hash chain")
 	b.paints(t)
 	run := func(name string, f func(t *testing.T)) {
 		t.Run(name, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestDashboard(t *testing.T) {
 	more("submit by the file chooser, watch it to its end, verify it", func(t *testing.T) {
 		text := "a block header"
 		id := b.submit(inputFile(t, "header.bin", text), "1_500_000")
-		b.until(time.Minute, row(id), "completed", chain(text, 1_500_000)[:20])
+		b.until(time.Minute, row(id), "done", chain(text, 1_500_000)[:20])
 		b.press("Verify job " + id)
 		b.press("Verify here the value of job " + id)
 		b.until(time.Minute, row(id), "Right: 1,500,000 iterations")
@@ -60,7 +60,7 @@ func TestDashboard(t *testing.T) {
 		b.fill("#iterations", "1000")
 		b.do(chromedp.Click("#enqueue"))
 		id := b.accepted(before)
-		b.until(30*time.Second, row(id), "completed", chain("dropped", 1000)[:20])
+		b.until(30*time.Second, row(id), "done", chain("dropped", 1000)[:20])
 	})
 
 	more("submit by paste", func(t *testing.T) {
@@ -69,7 +69,7 @@ func TestDashboard(t *testing.T) {
 		b.until(10*time.Second, "#file-name", "pasted.txt", "12 B")
 		b.do(chromedp.Click("#enqueue"))
 		id := b.accepted(before)
-		b.until(30*time.Second, row(id), "completed", chain("pasted words", 1000)[:20])
+		b.until(30*time.Second, row(id), "done", chain("pasted words", 1000)[:20])
 	})
 
 	run("what is refused is said, with the value and the limit", func(t *testing.T) {
@@ -136,6 +136,7 @@ func TestDashboard(t *testing.T) {
 			send("/worker/report", said, &struct{ api.ReportReply }{})
 		}
 		b.until(20*time.Second, row(id), "failed", "no memory")
+		b.says("#failures", "no memory")
 		b.press("Retry job " + id)
 		b.do(chromedp.Click("dialog[open] .danger"))
 		b.until(20*time.Second, row(id), "queued")
@@ -152,7 +153,7 @@ func TestDashboard(t *testing.T) {
 					return fmt.Sprintf("%q is not %q", said, s.Forecast.Text)
 				}
 			}
-			if tile := b.text(".tiles div:nth-child(1) dd"); tile != fmt.Sprint(s.Queued) || reason == "" {
+			if tile := b.text(".tiles strong"); tile != fmt.Sprint(s.Queued) || reason == "" {
 				return fmt.Sprintf("tile %q, status %d, reason %q", tile, s.Queued, reason)
 			}
 			return ""
@@ -168,10 +169,10 @@ func TestDashboard(t *testing.T) {
 		decode(t, p.a.must(201, "POST", "/v1/jobs", strings.NewReader(`{"data":"d2l0aCBjaGVja3BvaW50cw==","iterations":100000,"checkpoints":9,"priority":9}`), "Content-Type", "application/json"), &sent)
 		b.fill("#search", "0193a2c4")
 		b.do(chromedp.KeyEvent(kb.Enter))
-		b.until(10*time.Second, "#search-error", "no job ID")
+		b.until(10*time.Second, "#list", "No job matches")
 		b.fill("#search", sent.ID)
 		b.do(chromedp.KeyEvent(kb.Enter))
-		b.until(time.Minute, "#job", sent.ID, "completed", chain(text, 100000))
+		b.until(time.Minute, "#job", sent.ID, "done", chain(text, 100000))
 		b.until(20*time.Second, "#checkpoints", "11 places", "50,000")
 		b.until(20*time.Second, "#receipt", "node a")
 		b.do(chromedp.SetUploadFiles("#verify-file", []string{inputFile(t, "other.bin", "other")}))
@@ -183,19 +184,18 @@ func TestDashboard(t *testing.T) {
 		b.do(chromedp.Navigate(p.a.url("/") + "#/job/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"))
 		b.until(20*time.Second, "#main", "Not known here")
 		b.do(chromedp.Navigate(p.a.url("/") + "#/"))
-		b.until(20*time.Second, "#nodes-table", "in sync")
+		b.until(20*time.Second, "#machines", "in sync")
 	})
 
 	more("the chart has the history", func(t *testing.T) {
-		b.holds(30*time.Second, `document.querySelector("#chart canvas") && document.querySelector("#chart [role=img]").getAttribute("aria-label").includes("Workers now 2")`)
-		// The line is drawn with the next frame.
-		b.holds(20*time.Second, `(() => { const c = document.querySelector("#chart canvas"), d = c.getContext("2d").getImageData(0, 0, c.width, c.height).data; for (let i = 0; i < d.length; i += 4) if (d[i + 2] > d[i] + 60 && d[i + 3] > 40) return true; return false; })()`) // a pixel of the colour of the jobs
+		b.holds(30*time.Second, `document.querySelector("#chart svg") && document.querySelector("#chart [role=img]").getAttribute("aria-label").includes("Workers now 2")`)
+		b.holds(20*time.Second, `document.querySelector("#chart .depth").getBoundingClientRect().width > 300`)
 	})
 
 	more("axe finds nothing, in light and dark", func(t *testing.T) {
 		axe := axeCore(t)
 		job := ask[string](b, `document.querySelector("#mine code").textContent`)
-		for page, there := range map[string]string{"#/": "#chart canvas", "#/job/" + job: "#receipt .facts, #why-text strong"} {
+		for page, there := range map[string]string{"#/machines": "#nodes-table", "#/": "#chart svg", "#/job/" + job: "#receipt .facts, #why-text strong"} {
 			b.do(chromedp.Navigate(p.a.url("/") + page))
 			b.holds(20*time.Second, `document.querySelector(`+quoted(there)+`)`) // of this page: the other one may still be there
 			for _, dark := range []bool{false, true} {
@@ -232,17 +232,20 @@ func TestDashboard(t *testing.T) {
 		for range 2 {
 			other := b.another(t, p.a.url("/"))
 			other.until(20*time.Second, "#age-text", "live")
-			other.until(20*time.Second, "#nodes-table", "in sync")
+			other.until(20*time.Second, "#machines", "in sync")
 		}
 	})
 
 	run("a lost node is said", func(t *testing.T) {
 		p.b.kill()
 		b.until(30*time.Second, "#forecast-text", "b unreachable for", "still accepted here")
+		b.open("#/machines")
 		b.until(10*time.Second, "#nodes-table", "does not answer", "not known")
+		b.open("#/")
 		id := b.submit(inputFile(t, "alone.bin", "alone"), "1")
-		b.until(20*time.Second, row(id), "completed")
+		b.until(20*time.Second, row(id), "done")
 		p.b.up()
+		b.open("#/machines")
 		b.until(time.Minute, "#nodes-table", "in sync", "has all our rows")
 		b.holds(30*time.Second, `!document.querySelector("#forecast-text").innerText.includes("unreachable")`)
 	})

@@ -19,10 +19,9 @@ import (
 func TestFleet_page(t *testing.T) {
 	tier.Long(t)
 	f := newFleetNode(t, "--max-workers", "2", "--drain-seconds", "2")
-	b := browse(t, f.url("/"))
+	b := browse(t, f.url("/#/machines"))
 	b.until(20*time.Second, "#fleet", "0 running, of at most 2", "No instance runs", "The first is launched when jobs wait")
 	b.until(20*time.Second, "#decisions", "hold at 0", "nothing is queued or running")
-	b.until(20*time.Second, ".tiles", "Cost now", "$0")
 
 	var long []string
 	for i := range 30 { // more than the lanes of two workers would take at once
@@ -35,7 +34,6 @@ func TestFleet_page(t *testing.T) {
 			return cells && cells[0].innerText.includes("working") && +cells[1].innerText > 0 && /^[\d.,]+( [kMG])?$/.test(cells[2].innerText) && / s$/.test(cells[3].innerText) && cells[4].innerText === "n/a"; })()`)
 	}
 	b.until(10*time.Second, "#fleet", "2 running, of at most 2", is[0].Address)
-	b.until(10*time.Second, ".tiles", "unknown")
 	b.until(10*time.Second, "#decisions", "launch", "lane-seconds of work are to be done in", "launch into slot 0 (process): "+is[0].ID)
 
 	// One is drained, behind a question; what came of it is said as it happens.

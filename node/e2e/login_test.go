@@ -41,20 +41,11 @@ func TestDashboard_login(t *testing.T) {
 		t.Errorf("the page can read its session: %s", secret)
 	}
 	id := b.submit(inputFile(t, "closed.bin", "closed"), "20000")
-	b.until(30*time.Second, row(id), "completed", chain("closed", 20000)[:20])
+	b.until(30*time.Second, row(id), "done", chain("closed", 20000)[:20])
 	b.press("Verify job " + id)
 	b.press("Verify here the value of job " + id)
 	b.until(time.Minute, row(id), "Right: 20,000 iterations")
 	b.until(10*time.Second, ".same", "workmanager enqueue closed.bin -n 20000 --wait --node https://"+addr)
-
-	// A client is told how many jobs have failed, and of whose errors it is told none.
-	b.do(chromedp.Evaluate[chromedp.Void](`void Promise.all([import("./assets/panels.js"), import("./assets/lib/preact-htm.js")]).then(([p, l]) => {
-		const at = document.createElement("div");
-		at.id = "told";
-		document.body.append(at);
-		l.render(l.html` + "`<${p.Failures} s=${{ failed: 2, failures: { groups: [], looked: 2 } }} />`" + `, at);
-	})`))
-	b.until(10*time.Second, "#told", "shown to operators", "job ls --state failed")
 
 	b.leave(chromedp.Click("#logout"))
 	b.until(20*time.Second, "#main", "Log in")

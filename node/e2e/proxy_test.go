@@ -87,7 +87,7 @@ func TestDashboard_behind_a_proxy(t *testing.T) {
 	b.do(chromedp.Navigate(p.URL + "/queue/#/"))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")
 	id := b.submit(inputFile(t, "prefix.bin", "prefix"), "20000")
-	b.until(30*time.Second, row(id), "completed", chain("prefix", 20000)[:20])
+	b.until(30*time.Second, row(id), "done", chain("prefix", 20000)[:20])
 	b.press("Verify job " + id)
 	b.press("Verify here the value of job " + id)
 	b.until(time.Minute, row(id), "Right: 20,000 iterations")
@@ -102,7 +102,7 @@ func TestDashboard_behind_a_proxy(t *testing.T) {
 	b.do(chromedp.Evaluate[chromedp.Void](`location.hash = "#/job/` + id + `"; void fetch("logout", { method: "POST" })`))
 	b.until(30*time.Second, "#login-over", "12 hours", "another tab")
 	login(made.Tokens["operator"])
-	b.until(20*time.Second, "#job", id, "completed")
+	b.until(20*time.Second, "#job", id, "done")
 	b.leave(chromedp.Click("#logout"))
 	b.until(20*time.Second, "#main", "Log in")
 }
@@ -120,7 +120,7 @@ func TestDashboard_in_the_background(t *testing.T) {
 		return err
 	}))
 	b.do(chromedp.Navigate(p.URL + "/queue/"))
-	b.until(20*time.Second, "#submit", "Submit a job")
+	b.until(20*time.Second, "#submit", "Submit jobs")
 	b.do(chromedp.Evaluate[chromedp.Void](`localStorage.length`))
 	if open := p.streams.Load(); open != 0 {
 		t.Errorf("a tab in the background has %d streams", open)
@@ -128,7 +128,7 @@ func TestDashboard_in_the_background(t *testing.T) {
 	b.do(chromedp.Evaluate[chromedp.Void](`look(true)`))
 	b.until(20*time.Second, "#age-text", "live")
 	// The proxy has TLS and the nodes do not: so has the link to the other one none.
-	b.do(chromedp.Evaluate[chromedp.Void](`void Promise.all([fetch("v1/status").then((r) => r.json()), import("./assets/panels.js"), import("./assets/lib/preact-htm.js")]).then(([s, p, l]) => {
+	b.do(chromedp.Evaluate[chromedp.Void](`void Promise.all([fetch("v1/status").then((r) => r.json()), import("./assets/machines.js"), import("./assets/lib/preact-htm.js")]).then(([s, p, l]) => {
 		const at = document.createElement("div");
 		at.id = "told";
 		document.body.append(at);

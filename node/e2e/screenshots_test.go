@@ -8,10 +8,12 @@ import (
 	"image/color"
 	"image/png"
 	"maps"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -26,69 +28,85 @@ import (
 //	WORKMANAGER_E2E_SHOTS=web/screenshots go test -run Screenshots ./node/e2e
 func TestScreenshots(t *testing.T) {
 	dir := shotsDir(t)
-	p := newPair(t, "--workers", "1")
+	need(t, false, "python3", "gzip", "xz")
+	p := newPair(t, "--workers", "0")
 	b := browse(t, p.a.url("/"))
-	shoot := func(name string) { t.Helper(); b.shoot(dir, name) }
-	phone := b.phone
-	b.dark(false)
-	phone(false)
-	b.until(20*time.Second, "#forecast-text", "Nothing queued")
-	b.until(20*time.Second, "#nodes-table", "in sync")
-	shoot("empty-light")
-	phone(true)
-	shoot("empty-phone")
-	phone(false)
-
-	// Work for some minutes, a part of it from this browser.
-	b.submit(inputFile(t, "header.bin", "a block header"), "1500000")
-	b.submit(inputFile(t, "wallet.dat", "key material"), "30000000")
-	var lines strings.Builder
-	for i := range 4000 {
-		fmt.Fprintf(&lines, "{\"data\":\"%s\",\"iterations\":%d}\n", "YWJj"+fmt.Sprintf("%04d", i), 4_000_000+i*500)
+	worker := func(name string, kinds ...string) *process {
+		argv := []string{binary, "worker", "--node", p.a.url(""), "--name", name, "--cores", "1"}
+		for _, kind := range kinds {
+			argv = append(argv, "--kind", kind)
+		}
+		return launch(t, name, argv...)
 	}
-	p.a.must(200, "POST", "/v1/jobs/batch", strings.NewReader(lines.String()), "Content-Type", "application/x-ndjson")
-	b.submit(inputFile(t, "photo.raw", "a photo"), "50000000")
-	withdrawn := b.submit(inputFile(t, "draft.txt", "a draft"), "40000000")
-	b.press("Cancel job " + withdrawn)
-	b.do(chromedp.Click("dialog[open] .danger"))
-	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 75)) * time.Second)
-	b.do(chromedp.Evaluate[chromedp.Void](`document.querySelector("#submit-sent").textContent`))
-	shoot("busy-light")
-	b.dark(true)
-	shoot("busy-dark")
-	phone(true)
-	shoot("busy-phone-dark")
-	b.dark(false)
-	shoot("busy-phone")
-	phone(false)
-	done := ask[string](b, `document.querySelectorAll("#mine li a")[document.querySelectorAll("#mine li a").length - 1].textContent`)
-	b.do(chromedp.Navigate(p.a.url("/") + "#/job/" + done))
-	b.until(20*time.Second, "#receipt", "Signed by")
-	shoot("job-light")
-	phone(true)
-	shoot("job-phone")
-	phone(false)
-	b.do(chromedp.Navigate(p.a.url("/") + "#/"))
+	submit := func(kind, name string, n int, input func(int) string) (first string) {
+		for i := range n {
+			first = cmp.Or(first, p.a.submit(kind+"&name="+url.QueryEscape(fmt.Sprintf(name, i+1)), input(i)))
+		}
+		return first
+	}
+	log := func(i int) string { return strings.Repeat(fmt.Sprintln("GET /page", i), 500*(i+1)) }
 
+	// One worker has a full disk, some downloads are pages of errors, and nobody offers ocrmypdf.
+	full := worker("attic", `xz=sh -c "xz >/dev/full"`)
+	submit("xz&run=logs-november&retries=0", "error-%02d.log", 4, log)
+	b.says("#runs", "4 failed")
+	full.signal(syscall.SIGTERM)
+	full.wait(downTimeout)
+	for _, name := range []string{"studio", "laptop"} {
+		worker(name, "xz", "gzip", "render=python3 "+inputFile(t, "render.py", renderProgram))
+	}
+	submit("xz&run=logs-november", "access-%02d.log", 30, log)
+	broken := submit("gzip&arg=-d&run=downloads&retries=1", "census-200%d.csv.gz", 6, func(i int) string { return fmt.Sprint("<html>Not found: ", i) })
+	submit("ocrmypdf&arg=-&arg=-&run=invoices", "invoice-%04d.pdf", 17, log)
+	b.until(time.Minute, "#runs", "6 failed")
+	frame := submit("render&run=julia-film", "frame-%03d.txt", 160, func(i int) string { return fmt.Sprint(i) })
+	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 45)) * time.Second)
+
+	shoot := func(page, there string, names ...string) {
+		t.Helper()
+		b.open(page)
+		b.holds(time.Minute, `document.querySelector(`+quoted(there)+`)`)
+		for _, name := range names {
+			b.dark(strings.HasSuffix(name, "dark"))
+			b.phone(strings.HasSuffix(name, "phone"))
+			b.shoot(dir, name)
+		}
+	}
+	shoot("#/", ".plot", "busy-light", "busy-dark", "busy-phone")
+	shoot("#/kinds", ".hist", "kinds-dark")
+	shoot("#/run/logs-november?state=failed", ".groups li", "run-light")
+	shoot("#/job/"+frame, ".picture", "job-light", "job-phone")
+	shoot("#/jobs?state=failed", ".groups li")
+	b.do(chromedp.Click("tbody tr:nth-child(7) input"), chromedp.Click("tbody tr:nth-child(8) input"))
+	shoot("#/jobs?state=failed", "#bulk", "jobs-light", "jobs-phone")
+	shoot("#/job/"+broken, "#stderr pre", "job-failed-dark")
 	p.b.kill()
-	b.until(30*time.Second, "#forecast-text", "b unreachable")
-	b.dark(true)
-	shoot("split-dark")
-	b.dark(false)
-	shoot("split-light")
+	shoot("#/machines", "[data-state=split]", "split-dark")
 }
+
+// renderProgram reads the number of a frame and writes a Julia set as a PNG.
+const renderProgram = `import struct, sys, zlib
+c, w, h = complex(-0.8, 0.17 + int(input()) / 2000), 640, 360
+def depth(z):
+    for n in range(64):
+        z = z * z + c
+        if abs(z) > 2: break
+    return n
+def chunk(b): return struct.pack(">I", len(b) - 4) + b + struct.pack(">I", zlib.crc32(b))
+rows = b"".join(bytes([0] + [depth(complex(x - w / 2, y - h / 2) / 195) for x in range(w)]) for y in range(h))
+colours = bytes(v for n in range(64) for v in (n * n // 16, n * 4, min(255, 40 + n * 6)))
+sys.stdout.buffer.write(b"\x89PNG\r\n\x1a\n" + b"".join(map(chunk, [b"IHDR" + struct.pack(">IIBB3x", w, h, 8, 3), b"PLTE" + colours, b"IDAT" + zlib.compress(rows), b"IEND"])))
+`
 
 // TestScreenshots_fleet takes those of a node that starts workers of its own.
 func TestScreenshots_fleet(t *testing.T) {
 	dir := shotsDir(t)
 	f := newFleetNode(t, "--name", "c", "--max-workers", "4", "--drain-seconds", "5")
-	b := browse(t, f.url("/"))
+	b := browse(t, f.url("/#/machines"))
 	shoot := func(name string) { t.Helper(); b.shoot(dir, name) }
-	phone := b.phone
-	phone(false)
+	b.phone(false)
 	b.dark(false)
 	b.until(20*time.Second, "#decisions", "hold at 0")
-	shoot("fleet-empty-light")
 	var lines strings.Builder
 	for i := range 400 {
 		fmt.Fprintf(&lines, "{\"data\":\"%s\",\"iterations\":%d}\n", "YWJj"+fmt.Sprintf("%04d", i), 60_000_000+i*500)
@@ -101,17 +119,6 @@ func TestScreenshots_fleet(t *testing.T) {
 	b.until(20*time.Second, "#decisions", "drain "+is[1].ID)
 	pause(2 * time.Second)
 	shoot("fleet-light")
-	b.dark(true)
-	shoot("fleet-dark")
-	phone(true)
-	shoot("fleet-phone-dark")
-	b.dark(false)
-	shoot("fleet-phone")
-	phone(false)
-	b.press("Stop all")
-	b.do(chromedp.Click("dialog[open] .danger"))
-	b.until(time.Minute, "#forecast-text", "no worker is connected")
-	shoot("fleet-stopped-light")
 }
 
 // shotsDir is where pictures go, or the test is skipped.
@@ -133,7 +140,7 @@ func shotsDir(t *testing.T) string {
 // shoot takes a picture of the whole page.
 func (b *tab) shoot(dir, name string) {
 	b.t.Helper()
-	b.do(chromedp.Evaluate[chromedp.Void](`document.activeElement?.blur(); scrollTo(0, 0)`))
+	b.do(chromedp.Evaluate[chromedp.Void](`document.activeElement?.blur(); scrollTo(0, 0); document.querySelector("#bulk")?.style.setProperty("position", "static")`)) // the picture has no lower edge to stick to
 	pause(300 * time.Millisecond)
 	picture, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
 	if err == nil {

@@ -247,6 +247,9 @@ func (r *Reader) sample(ctx context.Context, now time.Time) {
 	if err != nil { // the store reports it
 		return
 	}
+	for _, k := range st.Kinds { // one worker may offer several, so they are not added up
+		st.Queued, st.Leased, st.Workers = st.Queued+k.Queued, st.Leased+k.Leased, max(st.Workers, k.Workers)
+	}
 	r.history.add(point{
 		at: now.Unix(), queued: st.Queued, leased: st.Leased, workers: int32(min(st.Workers, 1<<30)),
 		done: float32(st.Forecast.RateCompleted), iterations: st.Forecast.RateIterations,

@@ -8,7 +8,7 @@ import { JobPage } from "./jobs.js";
 import { Kinds } from "./kinds.js";
 import { Jobs } from "./list.js";
 import { Machines } from "./machines.js";
-import { Forecast, Overview, Trouble } from "./overview.js";
+import { Forecast, Overview, paused, Trouble } from "./overview.js";
 
 const themes = ["auto", "light", "dark"];
 
@@ -70,7 +70,7 @@ function Page({ s }) {
   if (state.page) return html`<${JobPage} key=${state.page} id=${state.page} />`;
   switch (page) {
     case "": return html`<${Overview} s=${s} />`;
-    case "jobs": case "run": return html`${s?.forecast.state === "paused" && html`<${Forecast} s=${s} />`}${list}`;
+    case "jobs": case "run": return html`${paused(s) && html`<${Forecast} s=${s} />`}${list}`;
     case "kinds": return html`<${Kinds} />`;
     case "machines": return html`<${Forecast} s=${s} /><${Trouble} s=${s} /><${Machines} s=${s} />`;
   }

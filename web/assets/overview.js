@@ -15,7 +15,7 @@ import { Submit } from "./submit.js";
 /** Shape and colour of each state of the forecast. */
 const looks = {
   idle: ["●", "good"], draining: ["●", "good"], measuring: ["○", "soft"], starting: ["○", "soft"],
-  paused: ["▲", "warn"], holding: ["▲", "warn"], growing: ["▲", "warn"], stalled: ["■", "bad"], split: ["■", "bad"],
+  holding: ["▲", "warn"], growing: ["▲", "warn"], stalled: ["■", "bad"], split: ["■", "bad"],
 };
 
 /** The node's sentence, with the clock of here. */
@@ -31,13 +31,16 @@ function Spoken({ f }) {
   return html`<p class="hidden" id="forecast-live" aria-live="polite">${text}</p>`;
 }
 
+/** Whether a pause is the headline. Its state is "stalled". */
+export const paused = (s) => s?.pauses && s.forecast.text.startsWith("Paused");
+
 export function Forecast({ s, kinds = [] }) {
   const f = s?.forecast;
-  const [mark, level] = looks[f?.state] ?? ["○", "soft"];
+  const [mark, level] = looks[paused(s) ? "holding" : f?.state] ?? ["○", "soft"];
   return html`<section class=${"card forecast split live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
     <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${f ? sentence(f) : "Connecting."}</strong></p>
     <p class="reason" id="forecast-reason">${plain(f?.reason)}</p>
-    ${f?.state !== "paused" && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href="#/kinds">${p.kind}</a>` : "The queue"} is paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
+    ${!paused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href="#/kinds">${p.kind}</a>` : "The queue"} is paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
     ${kinds.filter(unoffered).slice(0, 3).map((k) => html`<p class="warn say">▲ No worker offers <strong>${k.kind}</strong>: ${plural(k.totals.queued, "job")} waiting. <a href="#/kinds">Offer it</a></p>`)}
     <${Spoken} f=${f} /></div><${Pause} />
   </section>`;

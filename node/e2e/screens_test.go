@@ -1,0 +1,357 @@
+package e2e
+
+import (
+	"archive/tar"
+	"bytes"
+	"fmt"
+	"image"
+	"image/png"
+	"io"
+	"maps"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/browser"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
+)
+
+// team is a node with TLS, the clients mara and jonas, an operator, and a browser.
+type team struct {
+	*tab
+	node   *node
+	keys   string
+	tokens map[string]string
+}
+
+func newTeam(t *testing.T) *team {
+	t.Helper()
+	tier.Long(t)
+	chromium(t)
+	m := &team{keys: filepath.Join(t.TempDir(), "keys")}
+	m.tokens = initKeys(t, m.keys).Tokens
+	for _, name := range []string{"mara", "jonas"} {
+		m.tokens[name] = strings.TrimSpace(command(t, "token", "create", "--keys", m.keys, "--role", "client", "--name", name).out.String())
+	}
+	n := &node{addr: freeAddr(t), http: secure(t, m.keys)}
+	n.process = launch(t, "node", binary, "node", "--keys", filepath.Join(m.keys, "a"), "--listen", n.addr, "--gossip", "", "--data-dir", t.TempDir(), "--workers", "0", "--log-format", "text")
+	poll(t, upTimeout, "the node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
+	m.node, m.tab = n, browse(t, "https://"+n.addr+"/", chromedp.IgnoreCertErrors)
+	return m
+}
+
+func (m *team) login(who string) {
+	m.t.Helper()
+	if m.text("#logout") != "" {
+		m.leave(chromedp.Click("#logout"))
+	}
+	m.says("#main", "Log in")
+	m.leave(chromedp.SetValue("#token", m.tokens[who]), chromedp.Click("button.primary"))
+	m.says("#age-text", "live")
+}
+
+// shellEnv is what the command line needs to be somebody.
+func (m *team) shellEnv(who string) []string {
+	return []string{"WORKMANAGER_CA=" + filepath.Join(m.keys, "ca.crt"), "WORKMANAGER_TOKEN=" + m.tokens[who], "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
+}
+
+// pasted runs the text of an element in a shell and returns its output.
+func (m *team) pasted(who, selector string) string {
+	m.t.Helper()
+	sh := exec.CommandContext(m.ctx, "bash", "-o", "pipefail", "-c", m.text(selector))
+	var said bytes.Buffer
+	sh.Dir, sh.Env, sh.Stderr = m.t.TempDir(), append(environment(), m.shellEnv(who)...), &said
+	out, err := sh.Output()
+	if err != nil {
+		m.t.Errorf("%s: %v: %s", sh, err, &said)
+	}
+	return string(out)
+}
+
+func (m *team) call(who, method, path, body string, headers ...string) reply {
+	m.t.Helper()
+	r, err := m.node.askAt(m.url+path, method, strings.NewReader(body), append(headers, "Authorization", "Bearer "+m.tokens[who])...)
+	if err != nil || r.status >= 300 {
+		m.t.Fatalf("%s, %s %s: %v, %v", who, method, path, r, err)
+	}
+	return r
+}
+
+func (m *team) enqueue(who, query, input string) string {
+	m.t.Helper()
+	var w api.WorkID
+	decode(m.t, m.call(who, "PUT", "enqueue?"+query, input, "Content-Type", "application/octet-stream"), &w)
+	return w.ID
+}
+
+// lease takes the next job of a kind as a worker, and returns the path of the lease.
+func (m *team) lease(kind, worker string) string {
+	m.t.Helper()
+	return "v1/leases/" + m.call("operator", "POST", "v1/work/"+kind+"?wait=25s&worker="+worker, "").header.Get(api.HeaderLease)
+}
+
+func (m *team) has(query string, want api.Totals) {
+	m.t.Helper()
+	var list api.JobList
+	if decode(m.t, m.call("operator", "GET", "v1/jobs?"+query, ""), &list); *list.Totals != want {
+		m.t.Errorf("jobs of %s: got %+v, want %+v", query, *list.Totals, want)
+	}
+}
+
+// sound checks the page as it is: it fits every width, and axe finds nothing in either theme.
+func (m *team) sound(t *testing.T, what string) {
+	t.Helper()
+	for _, width := range []int64{390, 730, 1010, 1600} {
+		m.do(chromedp.EmulateViewport(width, 900))
+		if got := ask[int64](m.tab, `document.documentElement.scrollWidth`); got > width {
+			t.Errorf("%s is %d px wide in a window of %d", what, got, width)
+		}
+	}
+	t.Run("axe: "+what, func(t *testing.T) {
+		for _, dark := range []bool{true, false} {
+			m.dark(dark)
+			m.phone(dark)
+			m.accessible(t, axeCore(t), fmt.Sprint("dark ", dark))
+		}
+	})
+	m.phone(false)
+}
+
+// saved clicks a button and returns the files of the archive that the browser saves.
+func (m *team) saved(button string) map[string]string {
+	m.t.Helper()
+	dir := m.t.TempDir()
+	if _, err := chromedp.CallBrowser(m.ctx, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: dir}); err != nil {
+		m.t.Fatal(err)
+	}
+	m.click(button)
+	var archive []byte
+	poll(m.t, time.Minute, "the archive is saved", func() string {
+		names, _ := filepath.Glob(filepath.Join(dir, "*.tar")) // the pattern is well formed
+		for _, name := range names {
+			if archive, _ = os.ReadFile(name); len(archive) > 0 { // else it is read again
+				return ""
+			}
+		}
+		return "not yet: " + m.text("#notice")
+	})
+	files := map[string]string{}
+	for r := tar.NewReader(bytes.NewReader(archive)); ; {
+		h, err := r.Next()
+		if err == io.EOF {
+			return files
+		}
+		body, readErr := io.ReadAll(r)
+		if err != nil || readErr != nil {
+			m.t.Fatalf("read the archive: %v, %v", err, readErr)
+		}
+		files[h.Name] = string(body)
+	}
+}
+
+// TestScreens has two clients and an operator submit, watch, retry what may pass, cancel a
+// selection, pause, resume and log out.
+func TestScreens(t *testing.T) {
+	m := newTeam(t)
+	m.sound(t, "the login")
+	m.login("mara")
+	m.do(chromedp.SetUploadFiles("#file", []string{inputFile(t, "one.txt", "a b"), inputFile(t, "two.txt", "c d")}))
+	m.fill("#command", "tr | wc"+kb.Enter)
+	m.says("#submit-error", "sh -c")
+	m.fill("#command", `tr 'a-z ' "A-Z_"`+kb.Enter)
+	m.says("#runs", "tr 'a-z ' A-Z_", "0 of 2 done", "no worker offers tr")
+	m.click("Offer it")
+	m.says("#kinds", "workmanager worker --kind tr")
+	launch(t, "worker", append(append([]string{"env"}, m.shellEnv("mara")...), "bash", "-c", "exec "+m.text(".alone .line"))...)
+	m.open("#/run/tr")
+	m.says("#run", "2 of 2 done")
+	if got, want := m.saved("Get 2 files"), map[string]string{"tr/one.txt.out": "A_B", "tr/two.txt.out": "C_D"}; !maps.Equal(got, want) {
+		t.Errorf("the archive has %v, want %v", got, want)
+	}
+	m.click("two.txt")
+	m.says("#output", "C_D")
+	m.click("Next")
+	m.says("#output", "A_B")
+
+	// One job fails wherever it runs, and two at a worker whose disk is full.
+	broken := m.enqueue("mara", "kind=mp3&name=broken.wav&retries=1", "<html>404")
+	for _, worker := range []string{"full", "good"} {
+		m.call("operator", "DELETE", m.lease("mp3", worker)+"?reason=Invalid+data", "")
+	}
+	for i := range 3 {
+		m.enqueue("mara", fmt.Sprint("kind=mp3&retries=0&name=tape", i), fmt.Sprint(i))
+	}
+	m.call("operator", "PUT", m.lease("mp3", "good"), "sound")
+	for range 2 {
+		m.call("operator", "DELETE", m.lease("mp3", "full")+"?reason=No+space", "")
+	}
+	m.open("#/jobs?state=failed")
+	m.says("#failures", "A retry will not help", "The machine: all on full")
+	m.click("Retry the 2 that may pass")
+	m.says("#notice", "2 jobs queued again")
+	m.has("kind=mp3", api.Totals{Queued: 2, Completed: 1, Failed: 1})
+	m.click("broken.wav")
+	m.says("#job", "looks like HTML", "will not help")
+	m.says("#attempts", "full", "good", "the same way")
+
+	// Another client sees none of that, and cancels by keyboard.
+	for i := range 55 {
+		m.enqueue("jonas", fmt.Sprint("kind=ocr&run=invoices&name=invoice-", i), fmt.Sprint(i))
+	}
+	m.login("jonas")
+	m.says("#runs", "invoices", "55 queued")
+	if all := m.all(); strings.Contains(all, "mara") || strings.Contains(all, "Invalid data") || strings.Contains(all, "Pause") {
+		t.Errorf("jonas sees what is mara's or an operator's:\n%s", all)
+	}
+	m.open("#/job/" + broken)
+	m.says("#main", "Not known here")
+	m.do(chromedp.KeyEvent("/invoice-5" + kb.Enter))
+	m.says("#list-title", "6 jobs")
+	for _, step := range []string{"tbody input", "tbody input", "#bulk .group button"} {
+		m.tabTo(t, step)
+		m.do(chromedp.KeyEvent(" "))
+	}
+	m.says("dialog[open]", "Cancel 2 jobs?")
+	m.do(chromedp.KeyEvent(kb.Tab + kb.Enter))
+	m.says("#notice", "2 jobs cancelled")
+	m.has("q=invoice-5", api.Totals{Queued: 4, Cancelled: 2})
+
+	m.login("operator")
+	m.click("Pause the queue")
+	m.says("dialog[open]", "Reason")
+	m.fill("#ask-field", "new disks"+kb.Enter)
+	m.says("#forecast-text", "Paused by init: new disks")
+	if r := m.call("jonas", "POST", "v1/work/ocr", ""); r.status != 204 {
+		t.Errorf("a worker gets %v during the pause, want nothing", r)
+	}
+	m.says("#chart", "open jobs 55")
+	m.sound(t, "the paused overview")
+	m.click("Resume the queue")
+	m.says("#forecast", "Pause the queue")
+	m.call("operator", "PUT", m.lease("ocr", "good"), "text")
+	m.open("#/kinds")
+	m.press("Pause ocr")
+	m.do(chromedp.Click("dialog[open] .danger"))
+	m.says("#kinds", "paused")
+	m.sound(t, "kinds")
+	m.press("Resume ocr")
+
+	// A selection that grows while it is confirmed is refused.
+	m.open("#/jobs?state=queued")
+	m.click("Next page")
+	m.says("#list", "54 queued jobs", "tape2")
+	m.click("First page")
+	m.says("#list", "invoice-52")
+	m.do(chromedp.Click("thead input"))
+	m.click("Select all 54")
+	m.click("Cancel 54…")
+	m.says("dialog[open]", "Cancel 54 jobs?", "jonas, mara")
+	m.enqueue("jonas", "kind=ocr&name=latecomer", "late")
+	m.says(".tabs", "Queued 55")
+	if strings.Contains(m.text("#list"), "latecomer") {
+		t.Error("the list has moved under a selection")
+	}
+	m.click("Cancel 54 jobs")
+	m.says("dialog[open]", "55 jobs now", "nothing was changed")
+	m.sound(t, "a question")
+	m.click("Leave it")
+
+	// So is one whose login has ended; the next login leads back to the list.
+	m.click("Cancel 54…")
+	m.says("dialog[open]", "Cancel 55 jobs?")
+	m.do(chromedp.Evaluate[chromedp.Void](`void fetch("logout", { method: "POST" }).then(() => document.querySelector("dialog .danger").click())`))
+	m.holds(time.Minute, `document.querySelector("#login-over:not([hidden])")`)
+	m.login("operator")
+	m.says("#list-title", "55 queued jobs")
+	m.open("#/run/invoices")
+	m.click("Cancel the rest")
+	m.click("Cancel 52 jobs")
+	m.says("#notice", "52 jobs cancelled")
+	m.has("order=newest", api.Totals{Queued: 3, Completed: 4, Failed: 1, Cancelled: 54})
+}
+
+// TestScreens_bad_input: users' text stays text, on every page and in a shell, and their bytes
+// are shown only as what they are.
+func TestScreens_bad_input(t *testing.T) {
+	m := newTeam(t)
+	const markup = `<img src=x id=made>'"%/?#`
+	odd, q := markup+"\u202egnp.exe\x1b[2J\a\n", url.QueryEscape
+	args := []string{"", odd, "$(echo no) `echo no` \\ * ~ !", "it's"}
+	query := "kind=sh&retries=0&run=" + q(markup) + "&label=" + q(markup) + "&arg=-c&arg=" + q(`cat; printf '%s|' "$@"`) + "&arg=sh"
+	for _, arg := range args {
+		query += "&arg=" + q(arg)
+	}
+	var failed []string
+	for _, name := range []string{odd, strings.Repeat("😀", 63)} { // a name has 255 bytes at most
+		failed = append(failed, m.enqueue("mara", query+"&name="+q(name), "input "))
+		lease := m.lease("sh", "w")
+		m.call("operator", "PUT", lease+"/stderr", odd+strings.Repeat("W", 900))
+		m.call("operator", "DELETE", lease+"?reason="+q("\u202e"+markup+strings.Repeat("W", 90)+strings.Repeat("😀", 255)), "")
+	}
+	m.login("mara")
+	for _, page := range [][]string{
+		{"#/", "#failures", markup},
+		{"#/jobs?state=failed&label=" + q(markup), "#list", markup + `\u202egnp.exe`, "😀"},
+		{"#/run/" + url.PathEscape(markup), "#run", markup, "2 failed", "printf"},
+		{"#/job/" + failed[1], "#main", "😀", "Download all"},
+		{"#/machines", "#offers", "sh"},
+		{"#/job/" + failed[0], "#stderr", markup},
+	} {
+		m.open(page[0])
+		m.says(page[1], page[2:]...)
+		if page[1] == "#list" {
+			m.do(chromedp.Click("tbody input"))
+			if got := m.pasted("mara", ".same .line"); !strings.Contains(got, failed[1]) {
+				t.Errorf("the same list from a shell lacks job %s: %s", failed[1], got)
+			}
+		}
+		if all := m.all(); strings.ContainsAny(all, "\u202e\x1b\a") || ask[bool](m.tab, `!!document.getElementById("made")`) {
+			t.Errorf("%s obeys a user's text: %q", page[0], all)
+		}
+		m.sound(t, page[1])
+	}
+	if got, want := m.pasted("mara", "#here pre"), "input "+strings.Join(args, "|")+"|"; got != want {
+		t.Errorf("the command to run it here prints %q, want %q", got, want)
+	}
+
+	var picture bytes.Buffer
+	if err := png.Encode(&picture, image.NewGray(image.Rect(0, 0, 7, 7))); err != nil {
+		t.Fatal(err)
+	}
+	show := func(output, said string) {
+		id := m.enqueue("mara", "kind=draw&run=..&output_name="+q("../../a.png"), output)
+		m.call("operator", "PUT", m.lease("draw", "w"), output, "Content-Type", said)
+		m.open("#/job/" + id)
+	}
+	const script = `<script>console.error("an output has run")</script>`
+	for output, want := range map[string]string{"<html>" + script: "No preview of text/html", "GIF89a" + script: "cannot be shown", "<svg>" + script: script, strings.Repeat("a", 1<<20): "The first 16 KiB", "": "It is empty"} {
+		show(output, "image/png")
+		m.says("#output", want)
+	}
+	show(picture.String(), "text/html")
+	m.holds(time.Minute, `document.querySelector("#output img")?.naturalWidth === 7`)
+	m.sound(t, "a picture")
+	m.click("..")
+	files := m.saved("Get 6 files")
+	for name := range files {
+		if !filepath.IsLocal(name) || len(files) != 6 {
+			t.Errorf("the archive has %q among %d files, want 6 in its folder", name, len(files))
+		}
+	}
+
+	for page, want := range map[string]string{
+		"jobs?kind=nobody": "No job matches", "jobs?colour=red": `no filter "colour"`, "jobs?state=asleep": "asleep", "jobs?since=soon": `"soon" is no instant`,
+		"run/100%": "No run is called 100%", "nothing": "no such page",
+	} {
+		m.open("#/" + page)
+		m.says("#main", want)
+	}
+}
