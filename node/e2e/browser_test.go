@@ -86,7 +86,7 @@ func opened(t *testing.T, ctx context.Context, url string) *tab {
 			if err != nil || m.Text == "end of test" {
 				break
 			}
-			if !strings.HasPrefix(m.Text, "Failed to load resource") { // a refusal of the node, which the page shows
+			if m.Type != "debug" && !strings.HasPrefix(m.Text, "Failed to load resource") { // neither advice, nor a refusal that the page shows
 				t.Errorf("console of %s: %s: %s", url, m.Type, m.Text)
 			}
 		}

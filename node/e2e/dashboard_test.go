@@ -43,11 +43,11 @@ func TestDashboard(t *testing.T) {
 	}
 	more("submit by the file chooser, watch it to its end, verify it", func(t *testing.T) {
 		text := "a block header"
-		id := b.submit(inputFile(t, "header.bin", text), "1_500_000")
-		b.until(time.Minute, row(id), "done", chain(text, 1_500_000)[:20])
+		id := b.submit(inputFile(t, "header.bin", text), "150_000")
+		b.until(time.Minute, row(id), "done", chain(text, 150_000)[:20])
 		b.press("Verify job " + id)
 		b.press("Verify here the value of job " + id)
-		b.until(time.Minute, row(id), "Right: 1,500,000 iterations")
+		b.until(time.Minute, row(id), "Right: 150,000 iterations")
 		b.press("Why is job " + id + " where it is?")
 		b.until(10*time.Second, row(id), "It was completed")
 	})

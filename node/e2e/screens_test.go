@@ -63,10 +63,10 @@ func (m *team) shellEnv(who string) []string {
 	return []string{"WORKMANAGER_CA=" + filepath.Join(m.keys, "ca.crt"), "WORKMANAGER_TOKEN=" + m.tokens[who], "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
 }
 
-// pasted runs the text of an element in a shell and returns its output.
+// pasted runs the text of an element in a shell and returns what it has printed or written.
 func (m *team) pasted(who, selector string) string {
 	m.t.Helper()
-	sh := exec.CommandContext(m.ctx, "bash", "-o", "pipefail", "-c", m.text(selector))
+	sh := exec.CommandContext(m.ctx, "bash", "-eo", "pipefail", "-O", "nullglob", "-c", m.text(selector)+"\ncat /dev/null *.out")
 	var said bytes.Buffer
 	sh.Dir, sh.Env, sh.Stderr = m.t.TempDir(), append(environment(), m.shellEnv(who)...), &said
 	out, err := sh.Output()
@@ -163,6 +163,7 @@ func TestScreens(t *testing.T) {
 	m := newTeam(t)
 	m.sound(t, "the login")
 	m.login("mara")
+	m.click("Command")
 	m.do(chromedp.SetUploadFiles("#file", []string{inputFile(t, "one.txt", "a b"), inputFile(t, "two.txt", "c d")}))
 	m.fill("#command", "tr | wc"+kb.Enter)
 	m.says("#submit-error", "sh -c")
@@ -213,7 +214,9 @@ func TestScreens(t *testing.T) {
 	}
 	m.open("#/job/" + broken)
 	m.says("#main", "Not known here")
-	m.do(chromedp.KeyEvent("/invoice-5" + kb.Enter))
+	m.do(chromedp.KeyEvent("/"))
+	m.holds(time.Minute, `document.activeElement.id === "search"`)
+	m.fill("#search", "invoice-5"+kb.Enter)
 	m.says("#list-title", "6 jobs")
 	for _, step := range []string{"tbody input", "tbody input", "#bulk .group button"} {
 		m.tabTo(t, step)

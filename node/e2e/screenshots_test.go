@@ -53,14 +53,14 @@ func TestScreenshots(t *testing.T) {
 	full.signal(syscall.SIGTERM)
 	full.wait(downTimeout)
 	for _, name := range []string{"studio", "laptop"} {
-		worker(name, "xz", "gzip", "render=python3 "+inputFile(t, "render.py", renderProgram))
+		worker(name, "xz=xz", "gunzip=gzip -d", "render=python3 "+inputFile(t, "render.py", renderProgram))
 	}
 	submit("xz&run=logs-november", "access-%02d.log", 30, log)
-	broken := submit("gzip&arg=-d&run=downloads&retries=1", "census-200%d.csv.gz", 6, func(i int) string { return fmt.Sprint("<html>Not found: ", i) })
-	submit("ocrmypdf&arg=-&arg=-&run=invoices", "invoice-%04d.pdf", 17, log)
+	submit("xz&run=invoices-2025", "invoice-%03d.csv", 12, func(i int) string { return log(i + 30) })
+	broken := submit("gunzip&run=downloads&retries=1", "census-200%d.csv.gz", 6, func(i int) string { return fmt.Sprint("<html>Not found: ", i) })
 	b.until(time.Minute, "#runs", "6 failed")
-	frame := submit("render&run=julia-film", "frame-%03d.txt", 160, func(i int) string { return fmt.Sprint(i) })
-	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 45)) * time.Second)
+	frame := submit("render&run=julia-film", "frame-%03d.txt", 90, func(i int) string { return fmt.Sprint(i) })
+	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 40)) * time.Second)
 
 	shoot := func(page, there string, names ...string) {
 		t.Helper()
@@ -73,6 +73,7 @@ func TestScreenshots(t *testing.T) {
 		}
 	}
 	shoot("#/", ".plot", "busy-light", "busy-dark", "busy-phone")
+	submit("ocrmypdf&run=invoices", "invoice-%04d.pdf", 17, log)
 	shoot("#/kinds", ".hist", "kinds-dark")
 	shoot("#/run/logs-november?state=failed", ".groups li", "run-light")
 	shoot("#/job/"+frame, ".picture", "job-light", "job-phone")

@@ -1,6 +1,7 @@
 // Kinds: how long their jobs take, who offers them, when they clear and what they cost.
 import { html } from "./lib/preact-htm.js";
 import { about, count, lasted, money, plural, when } from "./format.js";
+import { state } from "./store.js";
 import { jobsAt, useData } from "./data.js";
 import { Pause, pauseOf } from "./actions.js";
 import { Card, Line, nodeFlag, Problem, quote, Scroll, text } from "./parts.js";
@@ -28,7 +29,7 @@ function Kind({ k }) {
     <div class="counts">${[["queued"], ["leased", "running"], ["failed"], ["completed", "done"]].map(([state, word = state]) => html`<a href=${jobsAt({ kind: k.kind, state })}><b>${count(t[state])}</b> <span class=${state === "failed" && t.failed ? "sub warn" : "sub"}>${word}</span></a>`)}</div>
     <${Histogram} took=${k.run_seconds} />
     <div><b class=${level}>${big}</b><p class="sub">${small}</p>${k.cost && html`<p class="sub">${money(k.cost * 1000)} for 1,000 jobs</p>`}</div>
-    ${unoffered(k) && html`<div class="alone"><p><strong>No worker offers ${k.kind}.</strong> On any machine that has the program:</p><${Line} text=${"workmanager worker --kind " + quote(k.kind) + nodeFlag()} what=${"how to offer " + k.kind} /></div>`}</li>`;
+    ${unoffered(k) && html`<div class="alone"><p><strong>No worker offers ${k.kind}.</strong> On any machine that has the program${!state.you.tokens && " (without tokens, only for jobs that have no arguments)"}:</p><${Line} text=${"workmanager worker --kind " + quote(k.kind) + (state.you.tokens ? "" : "=" + quote(k.kind)) + nodeFlag()} what=${"how to offer " + k.kind} /></div>`}</li>`;
 }
 
 export function Offers({ kinds }) {

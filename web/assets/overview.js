@@ -1,6 +1,7 @@
 // The overview: when all is done, and whether somebody has to act.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, age, clock, count, money, plain, plural, rate, seconds, when } from "./format.js";
+import { state } from "./store.js";
 import { jobsAt, useData } from "./data.js";
 import { Pause } from "./actions.js";
 import { Chart } from "./chart.js";
@@ -35,13 +36,13 @@ function Spoken({ f }) {
 export const paused = (s) => s?.pauses && s.forecast.text.startsWith("Paused");
 
 export function Forecast({ s, kinds = [] }) {
-  const f = s?.forecast;
+  const f = s?.forecast, lacking = kinds.filter(unoffered).map((k) => k.kind).join(", ");
   const [mark, level] = looks[paused(s) ? "holding" : f?.state] ?? ["○", "soft"];
   return html`<section class=${"card forecast split live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
     <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${f ? sentence(f) : "Connecting."}</strong></p>
     <p class="reason" id="forecast-reason">${plain(f?.reason)}</p>
     ${!paused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href="#/kinds">${p.kind}</a>` : "The queue"} is paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
-    ${kinds.filter(unoffered).slice(0, 3).map((k) => html`<p class="warn say">▲ No worker offers <strong>${k.kind}</strong>: ${plural(k.totals.queued, "job")} waiting. <a href="#/kinds">Offer it</a></p>`)}
+    ${lacking && html`<p class="warn say">▲ No worker offers <strong>${lacking}</strong>. <a href="#/kinds">Offer it</a></p>`}
     <${Spoken} f=${f} /></div><${Pause} />
   </section>`;
 }
@@ -66,12 +67,15 @@ export function Trouble({ s }) {
   return html`<section class="card bad" id="trouble" aria-label="Trouble">${list.map((t) => html`<p key=${t}><span aria-hidden="true">■</span> ${plain(t)}</p>`)}</section>`;
 }
 
+/** An operator's tiles come from the same snapshot as the headline. A client's count its own jobs. */
+const totalsOf = (s) => Object.fromEntries(["queued", "leased", "completed", "failed", "cancelled"].map((of) => [of, (s.kinds ?? []).reduce((n, k) => n + k[of], s[of])]));
+
 function Tiles({ s, t, oldest, workers }) {
   const tile = (name, href, value, sub, warn) => html`<a href=${href}><span class="sub">${name}</span> <strong>${value}</strong> <span class=${warn ? "sub warn" : "sub"}>${sub}</span></a>`;
   const jobs = (name, state, sub, warn) => tile(name, jobsAt({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
   const f = s?.fleet, done = s?.forecast.rate_completed;
   return html`<nav class="card tiles live" aria-label="Jobs by state">
-    ${jobs("Queued", "queued", () => oldest ? "oldest " + age(seconds(s.now) - seconds(oldest.created_at)) : "none waits")}
+    ${jobs("Queued", "queued", () => t.queued ? oldest && "oldest " + age(seconds(s.now) - seconds(oldest.created_at)) : "none waits")}
     ${jobs("Running", "leased", () => plural(workers, "worker"))}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
     ${jobs("Done", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
@@ -82,7 +86,7 @@ function Tiles({ s, t, oldest, workers }) {
 function Summary({ s, workers }) {
   const [mark, level, word] = session(s.peer), f = s.fleet;
   return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">all</a>`}><p class="live">
-    ${s.peer.session === "none" ? `Node ${s.node} runs alone.` : html`<span class=${level}>${mark} Node ${s.node}, and ${s.peer.node ?? "its peer"}: ${word}.</span>`} ${plural(workers, "worker")}${f.kind !== "none" && `, ${count(f.running)} of at most ${count(f.max)} from the fleet`}.</p><//>`;
+    ${s.peer.session === "none" ? `Node ${s.node} runs alone.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : "The other node:"} ${word}.</span>`} ${plural(workers, "worker")}${f.kind !== "none" && `, ${count(f.running)} of at most ${count(f.max)} from the fleet`}.</p><//>`;
 }
 
 const chart = html`<${Chart} />`; // one element, so that no snapshot draws it again
@@ -92,7 +96,7 @@ export function Overview({ s }) {
   const kinds = useData("v1/kinds", 4)[0]?.kinds ?? [];
   const workers = s && s.Workers + new Set(kinds.flatMap((k) => k.workers).filter((name) => !s.workers_list.some((w) => w.name === name))).size;
   return html`<${Forecast} s=${s} kinds=${kinds} /><${Trouble} s=${s} /><${Problem} error=${error} />
-    <${Tiles} s=${s} t=${queued?.totals} oldest=${queued?.jobs[0]} workers=${workers} />
-    <div class="grid"><${Runs} kinds=${kinds} /><${Failures} failed=${queued?.totals.failed} brief />${chart}<${Submit} s=${s} /><${MyJobs} /></div>
+    <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} workers=${workers} />
+    <div class="grid"><${Runs} kinds=${kinds} /><${Failures} failed=${queued?.totals.failed} brief />${chart}<${Submit} s=${s} offered=${kinds.find((k) => k.workers.length)?.kind} /><${MyJobs} /></div>
     ${s && html`<${Summary} s=${s} workers=${workers} />`}`;
 }

@@ -89,10 +89,10 @@ export function Ask({ ask, close }) {
   return html`<dialog ref=${dialog} aria-labelledby="ask-title" aria-describedby="ask-text" onClose=${close}>
     <h2 id="ask-title">${ask.title}</h2>
     <p id="ask-text">${ask.text}</p>
-    ${ask.field && html`<label for="ask-field" class="say">${ask.field}</label><input type="text" id="ask-field" autofocus onKeyDown=${(e) => e.key === "Enter" && run()} />`}
+    ${ask.field && html`<label for="ask-field" class="say">${ask.field}</label><input type="text" id="ask-field" onKeyDown=${(e) => e.key === "Enter" && run()} />`}
     <p class="error" role="alert">${error && "■ " + error}</p>
     <div class="row end">
-      <button type="button" autofocus onClick=${() => dialog.current?.close()}>Leave it</button>
+      <button type="button" onClick=${() => dialog.current?.close()}>Leave it</button>
       <button type="button" class="danger" disabled=${busy} onClick=${run}>${ask.yes}</button>
     </div>
   </dialog>`;

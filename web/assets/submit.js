@@ -2,7 +2,7 @@
 // same for a shell.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, bytes, money, plain, plural } from "./format.js";
-import { keep, load, remember } from "./store.js";
+import { keep, load, remember, state } from "./store.js";
 import { query, refresh, runAt } from "./data.js";
 import { base, Card, Choice, commandLine, Line, nodeFlag, quote } from "./parts.js";
 
@@ -86,8 +86,9 @@ function shell(how, files, words, n) {
   return words ? `workmanager run ${commandLine(names)} --node ${base} -- ${commandLine(words)}` : `workmanager enqueue ${commandLine(names)} -n ${count} --wait${nodeFlag()}`;
 }
 
-export function Submit({ s }) {
-  const [chain, setChain] = useState(() => load("workmanager.chain", false) === true);
+/** offered is a kind that has a worker. Without one, the form begins with what every node can do. */
+export function Submit({ s, offered }) {
+  const [chosen, setChain] = useState(() => load("workmanager.chain", null)), chain = Boolean(chosen ?? !offered);
   const [command, setCommand] = useState("");
   const [files, setFiles] = useState([]);
   const [text, setText] = useState("1000000");
@@ -124,6 +125,7 @@ export function Submit({ s }) {
     e.preventDefault();
     if (!files.length) return setError("Choose a file first: drop it, paste it, or use the button.");
     if (!chain && !words) return setError("Give a program and its arguments, with all quotes closed. For pipes and variables: sh -c '…'");
+    if (!chain && /\{[./#]*\}/.test(command)) return setError("Only workmanager run fills in {}. Here the program reads each file on its standard input.");
     if (chain && !(n >= 1)) return setError(`${JSON.stringify(text)} is no whole number from 1 to 9007199254740992 (2^53).`);
     setError("");
     setSent("");
@@ -152,7 +154,7 @@ export function Submit({ s }) {
     choose(e.dataTransfer?.files);
   };
   return html`<${Card} id="submit" title="Submit jobs" aside=${html`<${Choice} label="What to do" value=${chain} set=${(on) => { setChain(on); keep("workmanager.chain", on); }} of=${[[false, "Command"], [true, "Hash chain"]]} />`}>
-    <form onSubmit=${submit} novalidate>
+    <form onSubmit=${submit} onInput=${() => setChain(chain)} novalidate>
       <div class=${"drop" + (over ? " over" : "")} id="drop" onDragEnter=${drag} onDragOver=${drag} onDragLeave=${() => setOver(false)} onDrop=${drop}>
         <input type="file" id="file" class="hidden" multiple onChange=${(e) => choose(e.target.files)} />
         <label for="file" class="button">Choose files</label>
@@ -162,10 +164,10 @@ export function Submit({ s }) {
         ${chain ? html`<label for="iterations">Iterations</label>` : html`<label for="command">Command</label>`}
         <div class="row">
           ${chain ? html`<input type="text" id="iterations" inputmode="numeric" autocomplete="off" value=${text} aria-describedby="estimate" onInput=${(e) => setText(e.target.value)} />`
-          : html`<input type="text" id="command" placeholder="gzip -9" autocapitalize="off" spellcheck=${false} value=${command} aria-describedby="estimate" onInput=${(e) => setCommand(e.target.value)} />`}
+          : html`<input type="text" id="command" placeholder=${offered ?? "gzip"} autocapitalize="off" spellcheck=${false} value=${command} aria-describedby="estimate" onInput=${(e) => setCommand(e.target.value)} />`}
           <button type="submit" class="primary" id="enqueue" disabled=${part >= 0}>${chain ? "Enqueue" : "Run"}</button>
         </div>
-        <p class="hint" id="estimate">${chain ? estimate(s, n) : "A worker that offers the program gives it each file as its input, and its output is kept."}</p>
+        <p class="hint" id="estimate">${chain ? estimate(s, n) : "A worker that offers the program gives it each file as its input, and its output is kept." + (state.you.tokens ? "" : " Without tokens, workmanager worker takes no arguments from a job.")}</p>
       </div>
       ${part >= 0 && size > 1 << 20 ? html`<progress max="1" value=${part} aria-label="Upload" />` : null}
       <p class="error" id="submit-error" role="alert">${error && "■ " + error}</p>
@@ -173,7 +175,7 @@ export function Submit({ s }) {
     </form>
     <div class="same">
       <${Choice} label="The same from a shell" value=${how} set=${setHow} of=${[["cli", "Command line"], ["curl", "curl"]]} />
-      <${Line} text=${shell(how, files, !chain && (words ?? ["gzip", "-9"]), n)} what="the same from a shell" />
+      <${Line} text=${shell(how, files, !chain && (words ?? [offered ?? "gzip"]), n)} what="the same from a shell" />
     </div>
   <//>`;
 }

@@ -1,6 +1,6 @@
 // The page of a job of a kind: its output, its messages, its attempts, and how to run it here.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
-import { bytes, count, fileName, lasted, money, plain, seconds, when } from "./format.js";
+import { bytes, count, lasted, money, plain, seconds, when } from "./format.js";
 import { ended, request } from "./store.js";
 import { jobsAt, query, refresh, runAt, runName, useData } from "./data.js";
 import { retry, withdraw } from "./actions.js";
@@ -35,9 +35,11 @@ function Attempts({ j }) {
       <${Track} of=${to - from} parts=${[[t.error ? "failed" : "done", seconds(t.at) - from, t.seconds]]} /><span class="num">${lasted(t.seconds)}</span></li>`)}</ol><//>`;
 }
 
+/** The output gets a name that no file has, and an input that is not kept is the user's own file. */
 function runHere(j) {
-  const run = commandLine(j.command) + (j.output?.name ? " > " + quote(fileName(j.output.name)) : "");
-  return j.input?.bytes ? `workmanager job input \\\n  ${j.id}${nodeFlag().replace(" ", " \\\n  ")} \\\n  | ${run}` : run + " < /dev/null";
+  const run = commandLine(j.command), out = ` > ${j.id.slice(-12)}.out`;
+  if (j.input?.type) return `workmanager job input \\\n  ${j.id}${nodeFlag().replace(" ", " \\\n  ")} \\\n  | ${run}${out}`;
+  return `${run} < ${j.input?.bytes ? quote(j.name || "FILE") : "/dev/null"}${out}`;
 }
 
 /** job is as the stream has it; why is the node's explanation. */
