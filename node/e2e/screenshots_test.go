@@ -81,6 +81,9 @@ func TestScreenshots(t *testing.T) {
 	b.do(chromedp.Click("tbody tr:nth-child(7) input"), chromedp.Click("tbody tr:nth-child(8) input"))
 	shoot("#/jobs?state=failed", "#bulk", "jobs-light", "jobs-phone")
 	shoot("#/job/"+broken, "#stderr pre", "job-failed-dark")
+	p.a.must(200, "POST", "/v1/jobs/actions", strings.NewReader(`{"do":"cancel","filter":{"run":"invoices"}}`), "Content-Type", "application/json")
+	worker("attic")
+	p.a.enqueue("a long chain", 500_000_000)
 	p.b.kill()
 	shoot("#/machines", "[data-state=split]", "split-dark")
 }

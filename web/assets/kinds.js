@@ -34,7 +34,7 @@ function Kind({ k }) {
 
 export function Offers({ kinds }) {
   const workers = [...new Set(kinds.flatMap((k) => k.workers))].sort();
-  return workers.length > 0 && html`<${Card} id="offers" title="Who offers what" wide><${Scroll} label="Table of workers and kinds" tall>
+  return workers.length > 0 && html`<${Card} id="offers" title="Who offers what"><${Scroll} label="Table of workers and kinds" tall>
     <table class="wrap"><caption class="hidden">Workers and their kinds</caption><thead><tr><th scope="col">Worker</th><th scope="col">Kinds</th></tr></thead>
       <tbody>${workers.map((w) => html`<tr><th scope="row"><code>${text(w)}</code></th><td>${kinds.filter((k) => k.workers.includes(w)).map((k) => k.kind).join(", ")}</td></tr>`)}</tbody></table><//><//>`;
 }

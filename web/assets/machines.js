@@ -50,8 +50,8 @@ export function Nodes({ s }) {
   const rows = [
     ["Sees the other", html`${mark(session(p))}<span class="soft">${p.session === "down" || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`, mark(seen(p))],
     ["Not at the other", plural(p.under_replicated, "row") + (lag && ", " + lag), plural(p.behind, "row")],
-    ["Queued, running", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
-    ["Workers", count(here), p.heard ? count(p.workers) : "not known"],
+    ["Chains queued, running", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
+    ["Their workers", count(here), p.heard ? count(p.workers) : "not known"],
     ["Clock", "–", p.session === "down" ? "–" : skew < 0.05 ? "in step" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
   ];
   const other = p.node && p.api ? html`<a href=${`http${s.certificate ? "s" : ""}://${p.api}/`}>${p.node}</a>` : p.node ?? "peer";
@@ -178,7 +178,7 @@ export function Machines({ s }) {
   const [list] = useData("v1/kinds?limit=200", 5), fleet = s && s.fleet.kind !== "none";
   return html`<div class="grid">
     ${fleet && html`<${Fleet} s=${s} />${state.you.role === "operator" && html`<${Decisions} s=${s} />`}`}
-    <${Workers} s=${s} /><${Nodes} s=${s} /><${Offers} kinds=${list?.kinds ?? []} />
+    <div class="column"><${Offers} kinds=${list?.kinds ?? []} /><${Workers} s=${s} /></div><${Nodes} s=${s} />
     ${s && !fleet && html`<${Fleet} s=${s} />`}
   </div>`;
 }

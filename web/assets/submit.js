@@ -81,7 +81,7 @@ function shell(how, files, words, n) {
   const names = files.length ? files.map((f) => f.name.replace(/^-/, "./-")) : ["FILE"], count = n >= 1 ? n : 1000000;
   if (how === "curl") {
     const token = location.protocol === "https:" ? '--cacert "$WORKMANAGER_CA" -H "Authorization: Bearer $WORKMANAGER_TOKEN" ' : "";
-    return `curl ${token}-T ${quote(names[0])} ${quote(base + "/enqueue" + (words ? kindQuery(words) : "?iterations=" + count))}`;
+    return `curl ${token}-T ${quote(names[0])} ${quote(`${base}/enqueue` + (words ? kindQuery(words) : "?iterations=" + count))}`;
   }
   return words ? `workmanager run ${commandLine(names)} --node ${base} -- ${commandLine(words)}` : `workmanager enqueue ${commandLine(names)} -n ${count} --wait${nodeFlag()}`;
 }

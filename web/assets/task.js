@@ -67,7 +67,7 @@ export function Task({ job, why }) {
     <div class="grid"><div class="column">
       ${j.output && html`<${Card} id="output" title="Output">${kept ? html`<${Preview} url=${url + "/output"} of=${j.output} />` : html`<p class="empty">It is not kept here any more: fetched already, or expired.</p>`}<//>`}
       ${(j.stderr_tail || !j.output) && html`<${Card} id="stderr" title="Error output" aside=${j.stderr_tail && html`<span class="group"><a class="button small" href=${url + "/stderr"} download="">Download all</a><${Copy} text=${lines(j.stderr_tail)} what="the error output" /></span>`}>
-        ${j.stderr_tail ? block("End of the error output", lines(j.stderr_tail).split("\n").slice(-14).join("\n")) : html`<p class="empty">${ended(j) ? "None." : "It is shown when an attempt has ended."}</p>`}<//>`}</div>
+        ${j.stderr_tail ? block("End of the error output", lines(j.stderr_tail).replace(/^\n+/, "").split("\n").slice(-14).join("\n")) : html`<p class="empty">${ended(j) ? "None." : "It is shown when an attempt has ended."}</p>`}<//>`}</div>
       <${Card} id="here" title="Run it here" aside=${j.command && html`<${Copy} text=${runHere(j)} what="the command" />`}>${j.command && block("The command", runHere(j))}
         <dl class="facts say">${facts.filter(([, is]) => is).map(([name, is]) => html`<dt>${name}</dt><dd>${is}</dd>`)}</dl><//>
       ${j.tries && html`<${Attempts} j=${j} />`}</div>`;
