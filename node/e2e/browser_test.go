@@ -157,7 +157,7 @@ func (b *tab) text(selector string) string {
 func ask[T any](b *tab, expression string) T {
 	b.t.Helper()
 	v, err := chromedp.Run(b.ctx, chromedp.Evaluate[T](expression))
-	for replaced(err) && b.ctx.Err() == nil {
+	for err != nil && b.ctx.Err() == nil && (replaced(err) || strings.Contains(err.Error(), "target navigated")) {
 		pause(10 * time.Millisecond)
 		v, err = chromedp.Run(b.ctx, chromedp.Evaluate[T](expression))
 	}
