@@ -88,7 +88,7 @@ export function Jobs({ params, run }) {
 
   // A selection holds the list that it was made in, and ends with the address.
   const [selection, select] = useState(null), picked = selection?.params === params ? selection : null;
-  const [live, error] = useData(path({ after, limit: 50 }));
+  const [live, error] = useData(path({ after, limit: 50 }), 5); // on a busy queue every row is new each time
   const [first] = useData(after && path({ limit: 1 })); // later pages have no totals
   const now = (first ?? live)?.totals, { list, totals } = picked ?? { list: live, totals: now };
   const pick = (ids, all) => select(ids.length ? { params, list, totals, ids, all } : null);
