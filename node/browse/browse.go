@@ -91,11 +91,11 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, most int) (api.RunLis
 		if g.Of(jobs.StateOpen) == 0 {
 			r.FinishedAt = &g.LastAt
 		} else if g.Leased > 0 {
-			took, _, err := b.completed(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key})
+			took, workers, err := b.completed(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key})
 			if err != nil {
 				return l, err
 			}
-			r.LeftSeconds = left(g.Totals, took)
+			r.LeftSeconds = left(g.Totals, took, workers)
 		}
 		l.Runs = append(l.Runs, r)
 	}
@@ -126,12 +126,14 @@ func mean(all []float64) (m float64) {
 	return m
 }
 
-// left returns the seconds until all jobs are done if as many run as do now, 0 if none does.
-func left(t jobs.Totals, took []float64) float64 {
+// left returns the seconds until all jobs are done, 0 if none runs. Of the workers that did the
+// latest, some may be between two jobs just now.
+func left(t jobs.Totals, took []float64, latest []string) float64 {
 	if t.Leased == 0 {
 		return 0
 	}
-	return mean(took) * (0.5 + float64(t.Queued)/float64(t.Leased))
+	workers := slices.Compact(slices.Sorted(slices.Values(latest[:min(len(latest), 4*int(t.Leased))])))
+	return mean(took) * (0.5 + float64(t.Queued)/float64(max(t.Leased, int64(len(workers)))))
 }
 
 // Failures returns the failed jobs of a filter by their errors.
@@ -195,14 +197,15 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindL
 	for _, g := range groups {
 		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}
 		f.Kind = g.Key
-		if k.RunSeconds, _, err = b.completed(ctx, f); err != nil {
+		var workers []string
+		if k.RunSeconds, workers, err = b.completed(ctx, f); err != nil {
 			return l, err
 		}
 		p := programs.Find(g.Key)
 		if p != nil {
 			k.Program, k.Cost = p.Kind(), b.cost(ctx, mean(k.RunSeconds), p.Needs)
 		}
-		k.Workers, k.LeftSeconds = b.Tasks.Workers(g.Key, f.Owner, p != nil), left(g.Totals, k.RunSeconds)
+		k.Workers, k.LeftSeconds = b.Tasks.Workers(g.Key, f.Owner, p != nil), left(g.Totals, k.RunSeconds, workers)
 		l.Kinds = append(l.Kinds, k)
 	}
 	if f.Kind = jobs.ChainKind; chains {

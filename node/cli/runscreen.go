@@ -388,7 +388,9 @@ func (s *runScreen) end(sum run.Summary, err error) error {
 			return nil
 		}
 		e := runEnd{sum: sum, took: took, files: s.cfg.Out != "", failures: s.failures}
-		e.page, e.flag = s.node()
+		if e.page, e.flag = s.node(); e.page != "" {
+			e.page += "#/run/" + url.PathEscape(sum.Run)
+		}
 		s.last(e.text(s.width()))
 	}
 	if sum.Failed > 0 {

@@ -53,7 +53,7 @@ func TestFleet_page(t *testing.T) {
 	b.until(20*time.Second, "#fleet", "Nothing is launched: an operator asked for it")
 	b.until(40*time.Second, "#fleet", "0 running, of at most 2", "No instance runs")
 	b.until(20*time.Second, "#forecast-text", "30 jobs queued, and no worker is connected")
-	b.until(10*time.Second, "#forecast-reason", "an operator asked for it", "Resume launches under Fleet")
+	b.until(10*time.Second, "#forecast-reason", "an operator asked for it", "Resume launches under Machines")
 	if left := f.alive(); len(left) > 0 {
 		t.Errorf("the page shows no instance, and %v run", left)
 	}

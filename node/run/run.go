@@ -103,8 +103,9 @@ type Result struct {
 
 // Summary is how a run has ended.
 type Summary struct {
-	Done, Failed, Before int // Before: of those done, in an earlier process
-	Elsewhere            int // others go on with so many, after an interruption
+	Run                  string // its name in lists
+	Done, Failed, Before int    // Before: of those done, in an earlier process
+	Elsewhere            int    // others go on with so many, after an interruption
 	Bytes                int64
 	Again                bool // it went on from where an earlier process was
 }
@@ -204,6 +205,7 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 		r.state, r.name, r.sum.Again = s, s.name, again
 	}
 	r.tag = clip(cmp.Or(cfg.Label, cfg.Kind) + "~" + identity(r.name)[:8])
+	r.sum.Run = r.tag
 	if r.null, err = os.Open(os.DevNull); err != nil {
 		return r.sum, fmt.Errorf("open an empty input: %w", err)
 	}

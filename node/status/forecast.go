@@ -50,6 +50,8 @@ func forecast(s *api.Status, o forecastInput) api.Forecast {
 	return f
 }
 
+const nothingQueued = "Nothing queued"
+
 // queueForecast is the forecast without the state of the peer.
 func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	f := api.Forecast{
@@ -70,7 +72,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	rates := fmt.Sprintf("%s/s done, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, "worker"))
 	switch {
 	case open == 0:
-		f.State, f.Text, f.Reason = api.ForecastIdle, "Nothing queued", idleReason(s)
+		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s)
 		return f
 	case s.Workers == 0 && undecided(s):
 		f.State, f.Text, f.Reason = api.ForecastStarting, queued+", the scheduler is about to decide", "No worker is connected yet."

@@ -58,7 +58,7 @@ func TestForecast(t *testing.T) {
 			s.Workers = 0
 		}), forecastInput{}, "stalled",
 			"12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. The fleet launches nothing: an operator asked for it. Resume launches under Fleet, or by: workmanager fleet resume.", 0},
+			"The oldest has waited 4 min 0 s. The fleet launches nothing: an operator asked for it. Resume launches under Machines, or by: workmanager fleet resume.", 0},
 		"no worker, launches fail": {work(func(s *api.Status) { fleet(api.FleetStatus{Max: 8, Decisions: refused})(s); s.Workers = 0 }), forecastInput{}, "stalled",
 			"12,470 jobs queued, and no worker is connected",
 			"The oldest has waited 4 min 0 s. The scheduler, 7 s ago: hold at 0: no slot is usable. launch into slot 0: InsufficientInstanceCapacity. It tries again by itself; another of --types", 0},

@@ -75,6 +75,9 @@ func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.F
 	if more := len(open) - len(told); more > 0 {
 		told = append(told, jobs.Plural(more, "more kind")+" with open jobs")
 	}
+	if f.State == api.ForecastSplit && strings.HasPrefix(f.Reason, nothingQueued) { // that is of chains
+		f.Reason = ""
+	}
 	if f.State == api.ForecastIdle {
 		f.State = api.ForecastDraining
 		if unserved(&open[0]) {

@@ -36,7 +36,7 @@ func (t *Tasks) note(a asker, o offer) (others bool) {
 		}
 	}
 	if len(t.workers) < maxWorkers {
-		t.workers[a] = o
+		t.workers[a], t.busy[a.worker] = o, o.at // its other kinds wait their turn
 	}
 	return others || slices.ContainsFunc(t.peersOffers(o.at), func(b jobs.WorkerOffer) bool {
 		return b.Kind == a.kind && b.Owner == a.owner && b.Worker != a.worker
