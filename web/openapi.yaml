@@ -2,10 +2,10 @@ openapi: 3.1.0
 info:
   title: workmanager
   version: 1.0.0
-  summary: A work queue for iterated SHA-512.
+  summary: A work queue for programs of your own and for iterated SHA-512.
   license: {name: MIT, identifier: MIT}
   description: |
-    A job is some bytes (`data`) and a number of `iterations`. Its value is
+    A job without a `kind` is some bytes (`data`) and a number of `iterations`. Its value is
     `v(iterations)`, where `v1 = SHA-512(data)` and `v(k+1) = SHA-512(v(k))`:
     64 bytes, shown as 128 lower-case hexadecimal digits.
 
@@ -2665,6 +2665,7 @@ components:
             program: {type: string, minLength: 1, description: 'The name of the program, or the path of the file that it is; absent if it is called as the kind.'}
             args: {type: array, items: {$ref: '#/components/schemas/Arg'}}
             env: {type: object, additionalProperties: {type: string}}
+            steered: {type: boolean, description: 'It is a registered program, with arguments or files of its client.'}
             input: {type: string, pattern: '^[0-9a-f]{128}$', description: The SHA-512 of the input; absent if that is empty.}
             files:
               type: array
