@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -144,31 +145,38 @@ func (o *ownNode) close() {
 // dialDefault is how long the node at the default address may take to accept.
 const dialDefault = time.Second
 
+// ownAddress, as --node, is the user's own node, whatever listens at the default address.
+const ownAddress = "@own"
+
 // anyClient returns a client for commands that look at jobs, and what ends it. Without
 // --node, and if nobody listens at the default address, it is one of the user's own node,
 // which has the jobs of runs.
 func (p *program) anyClient(c *cli.Context) (*client.Client, func()) {
-	cl := p.client(c)
-	if c.IsSet("node") {
-		return cl, cl.Close
-	}
-	if conn, err := net.DialTimeout("tcp", strings.TrimPrefix(defaultNode, "http://"), dialDefault); !errors.Is(err, syscall.ECONNREFUSED) {
-		if err == nil {
-			_ = conn.Close() // nothing was sent
-		}
-		return cl, cl.Close
-	}
 	dir, err := stateDir()
-	if err != nil {
-		return cl, cl.Close
+	named := slices.Equal(c.StringSlice("node"), []string{ownAddress})
+	if named && err == nil {
+		err = os.MkdirAll(dir, 0o700)
 	}
-	if _, err := os.Stat(filepath.Join(dir, ownData)); err != nil { // there was no run
+	if err != nil || !named && (c.IsSet("node") || !onlyOwnNode(dir)) {
+		cl := p.client(c)
 		return cl, cl.Close
 	}
 	own := newOwnNode(dir)
-	cl = own.client()
+	cl := own.client()
 	return cl, func() {
 		cl.Close()
 		own.close()
 	}
+}
+
+// onlyOwnNode reports whether there was a run, and nobody listens at the default address.
+func onlyOwnNode(dir string) bool {
+	if _, err := os.Stat(filepath.Join(dir, ownData)); err != nil {
+		return false
+	}
+	conn, err := net.DialTimeout("tcp", strings.TrimPrefix(defaultNode, "http://"), dialDefault)
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
 }

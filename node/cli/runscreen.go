@@ -410,7 +410,7 @@ func (s *runScreen) last(text string) {
 func (s *runScreen) node() (page, flag string) {
 	nodes := s.c.StringSlice("node")
 	if !s.c.IsSet("node") || len(nodes) == 0 {
-		return "", ""
+		return "", " --node " + ownAddress
 	}
 	u, err := url.Parse(nodes[0])
 	if err != nil || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {

@@ -167,7 +167,7 @@ func TestRun_shown(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", "-n", "bash", "-ec",
-		`ip link set lo up; "$0" run "some words" -- wc -w; "$0" job ls -o table; "$0" status -o table; "$0" job output "$("$0" job ls -o id)"`, binary)
+		`ip link set lo up; "$0" run "some words" -- wc -w; "$0" job ls -o table; "$0" status -o table; "$0" job output --node @own "$("$0" job ls -o id)"`, binary)
 	cmd.Dir, cmd.Env = dir, append(environment(), "XDG_STATE_HOME="+t.TempDir())
 	out, err := cmd.CombinedOutput()
 	for _, want := range []string{"\n3\n", "some words  wc    completed", "wc         0       0        0          1       0"} {
