@@ -333,7 +333,7 @@ paths:
 
         With a filter or an `order` jobs are listed by age, and the first page has `totals` of all
         states. Completed jobs may come in the order of their ends, and leased ones by ID. Names,
-        times and the chains of one client are counted up to 10,000 a state, a search lists as many,
+        times and the chains of one client are counted up to 10,000 a state, a search finds up to 1,000,
         and errors of chains are looked for among the newest 2,000 failed jobs: then `at_least` is set.
       parameters:
         - $ref: '#/components/parameters/ByKind'

@@ -11,7 +11,8 @@ import (
 )
 
 // maxMatches bounds the jobs that one call looks at where no counter or index has the answer.
-const maxMatches = 10_000
+// Those of a search lie scattered, and maxFound bounds them.
+const maxMatches, maxFound = 10_000, 1000
 
 // selection builds the SQL of a filter. All that users have typed is in args.
 type selection struct {
@@ -46,7 +47,14 @@ func (sel *selection) bound() string {
 	if sel.Exhaustive {
 		return ""
 	}
-	return fmt.Sprint(" LIMIT ", maxMatches)
+	return fmt.Sprint(" LIMIT ", sel.most())
+}
+
+func (sel *selection) most() int64 {
+	if sel.Search != "" {
+		return maxFound
+	}
+	return maxMatches
 }
 
 // ranks returns the condition on a column of ranks.
@@ -96,7 +104,12 @@ func (sel *selection) tallies() string {
 
 // tasks returns the condition on the table of tasks, but for Search.
 func (sel *selection) tasks() string {
-	return "t.tally IN (SELECT id FROM tallies WHERE " + sel.tallies() + ")" + sel.equal("t.name", sel.Name) + sel.times("t.created_at") +
+	return "t.tally IN (SELECT id FROM tallies WHERE " + sel.tallies() + ")" + sel.ofTask()
+}
+
+// ofTask is the part of that which a tally does not tell.
+func (sel *selection) ofTask() string {
+	return sel.equal("t.name", sel.Name) + sel.times("t.created_at") +
 		map[jobs.State]string{jobs.StateLeased: " AND t.phase = 1"}[sel.state]
 }
 
@@ -148,7 +161,7 @@ func (s *Store) sources(sel *selection) []source {
 	chains := sel.Chains() && sel.state != jobs.StateLeased       // the store does not know their leases
 	switch {
 	case err == nil && len(digits) >= minIDPrefix:
-		where := "EXISTS (SELECT 1 FROM tasks AS t NOT INDEXED WHERE t.n = j.n AND " + sel.tasks() + " AND NOT (" + sel.namePrefix() + "))"
+		where := "EXISTS (SELECT 1 FROM tasks AS t NOT INDEXED WHERE t.n = j.n AND EXISTS (SELECT 1 FROM tallies WHERE id = t.tally AND " + sel.tallies() + ")" + sel.ofTask() + " AND NOT (" + sel.namePrefix() + "))"
 		if chains {
 			where += " OR " + sel.ofChain()
 		}

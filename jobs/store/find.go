@@ -131,7 +131,7 @@ func (s *Store) count(ctx context.Context, sel *selection, t *jobs.Totals) (sum 
 		if err := s.read.QueryRowContext(ctx, "SELECT count(*), coalesce(sum(keep), 0) FROM (SELECT keep FROM ("+from.sql+")"+order+sel.bound()+")", sel.args...).Scan(&seen, &n); err != nil {
 			return 0, err
 		}
-		sum, t.AtLeast = sum+n, t.AtLeast || seen == maxMatches && !sel.Exhaustive
+		sum, t.AtLeast = sum+n, t.AtLeast || seen == sel.most() && !sel.Exhaustive
 	}
 	if sel.Plain() && sel.Owner == "" && sel.Kind == "" { // rows that are no jobs were counted, too
 		var n int64
