@@ -409,7 +409,7 @@ func (s *runScreen) last(text string) {
 // the flag without which other commands would ask another one.
 func (s *runScreen) node() (page, flag string) {
 	nodes := s.c.StringSlice("node")
-	if !s.c.IsSet("node") || len(nodes) == 0 {
+	if !s.c.IsSet("node") || strings.Join(nodes, "") == "" {
 		return "", " --node " + ownAddress
 	}
 	u, err := url.Parse(nodes[0])
