@@ -49,7 +49,7 @@ in 東京
       why
 
 Again, only what is missing:  the same command
-Look at one:  workmanager job get *
+Look at one:  workmanager job get * --node @own
 `; got != want {
 		t.Errorf("on the screen is\n%s\nwant\n%s", got, want)
 	}
