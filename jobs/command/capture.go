@@ -99,12 +99,12 @@ var ErrTooLarge = errors.New("the output is too large")
 // Capture runs a program, keeps at most max bytes of its output, in a file below dir ("" is
 // that of the system) if it is large, and the last tail bytes of what it says.
 func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, tail int) (Captured, error) {
-	outRead, outWrite, err := os.Pipe()
+	outRead, outWrite, err := outputPipe()
 	if err != nil {
 		return Captured{}, fmt.Errorf("run a program: %w", err)
 	}
 	defer outRead.Close()
-	errRead, errWrite, err := os.Pipe()
+	errRead, errWrite, err := outputPipe()
 	if err != nil {
 		_ = outWrite.Close() // nothing was written
 		return Captured{}, fmt.Errorf("run a program: %w", err)

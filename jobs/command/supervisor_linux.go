@@ -10,14 +10,9 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Supervision names what ends the processes of a program that has no sandbox.
@@ -71,7 +66,9 @@ func (s *supervisor) start() error {
 	process := exec.Command("/proc/self/exe", Argument)
 	process.Args[0] = "workmanager"
 	process.Stderr = os.Stderr
-	process.Env = []string{} // it needs none, and no program may find any there
+	// None of ours: a program could read them there. With one processor to spare the runtime
+	// leaves a thread alone that waits in a system call.
+	process.Env = []string{"GOMAXPROCS=2"}
 	process.ExtraFiles = []*os.File{theirs}
 	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the worker
 	if err := process.Start(); err != nil {
@@ -132,12 +129,16 @@ func (s *supervisor) run(ctx context.Context, c Command) (Exit, error) {
 	return Exit{Code: r.Code, Signal: syscall.Signal(r.Signal), Stopped: r.Stopped, Took: r.Took, Memory: r.Memory}, nil
 }
 
-func send(conn *net.UnixConn, message any, files ...*os.File) error {
+func frame(message any) ([]byte, error) {
 	text, err := json.Marshal(message)
+	return append(binary.LittleEndian.AppendUint32(nil, uint32(len(text))), text...), err
+}
+
+func send(conn *net.UnixConn, message any, files ...*os.File) error {
+	b, err := frame(message)
 	if err != nil {
 		return err
 	}
-	b := append(binary.LittleEndian.AppendUint32(nil, uint32(len(text))), text...)
 	var rights []byte
 	if len(files) > 0 {
 		fds := make([]int, len(files))
@@ -163,211 +164,4 @@ func receive(conn io.Reader, message any) error {
 		return err
 	}
 	return json.Unmarshal(text, message)
-}
-
-// Supervise runs the supervisor if this process is one, and then does not return.
-func Supervise() {
-	if len(os.Args) == 2 && os.Args[1] == initArgument {
-		sandboxInit()
-	}
-	if len(os.Args) != 2 || os.Args[1] != Argument {
-		return
-	}
-	conn, err := net.FileConn(os.NewFile(3, "worker"))
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "workmanager: this command is for workers only:", err)
-		os.Exit(2)
-	}
-	keepDescriptors()
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		fmt.Fprintln(os.Stderr, "workmanager: programs may leave processes behind:", err)
-	}
-	// The worker says when to end. The signals are not ignored, or programs would begin so.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM)
-	w := &watcher{conn: conn.(*net.UnixConn), orders: make(chan order), files: make(chan []*os.File, 1)}
-	go w.read()
-	for o := range w.orders {
-		if o.Stop > 0 {
-			continue // for a program that has ended
-		}
-		if err := send(w.conn, w.run(o, <-w.files)); err != nil {
-			break
-		}
-	}
-	killAll()
-	os.Exit(0)
-}
-
-// keepDescriptors keeps every descriptor that this process has from programs: those that
-// the worker itself was started with, too.
-func keepDescriptors() {
-	if unix.CloseRange(3, 1<<31-1, unix.CLOSE_RANGE_CLOEXEC) == nil {
-		return
-	}
-	open, err := os.ReadDir("/proc/self/fd") // Linux before 5.11
-	if err != nil {
-		return
-	}
-	for _, f := range open {
-		if fd, err := strconv.Atoi(f.Name()); err == nil && fd > 2 {
-			syscall.CloseOnExec(fd)
-		}
-	}
-}
-
-// watcher is the supervisor's side.
-type watcher struct {
-	conn   *net.UnixConn
-	orders chan order      // closed when the worker has gone
-	files  chan []*os.File // of an order that starts a program
-	env    []string
-}
-
-// read passes on the orders of the worker.
-func (w *watcher) read() {
-	defer close(w.orders)
-	for {
-		var size [4]byte
-		rights := make([]byte, syscall.CmsgSpace(3*4))
-		n, m, _, _, err := w.conn.ReadMsgUnix(size[:], rights)
-		if err != nil || n == 0 {
-			return
-		}
-		if _, err := io.ReadFull(w.conn, size[n:]); err != nil {
-			return
-		}
-		text := make([]byte, binary.LittleEndian.Uint32(size[:]))
-		if _, err := io.ReadFull(w.conn, text); err != nil {
-			return
-		}
-		var o order
-		if err := json.Unmarshal(text, &o); err != nil {
-			return
-		}
-		if o.Stop == 0 {
-			files, err := received(rights[:m])
-			if err != nil {
-				return
-			}
-			w.files <- files
-		}
-		w.orders <- o
-	}
-}
-
-// received returns the descriptors that came with an order.
-func received(rights []byte) ([]*os.File, error) {
-	messages, err := syscall.ParseSocketControlMessage(rights)
-	if err != nil || len(messages) != 1 {
-		return nil, fmt.Errorf("no descriptors: %w", err)
-	}
-	fds, err := syscall.ParseUnixRights(&messages[0])
-	if err != nil || len(fds) != 3 {
-		return nil, fmt.Errorf("%d descriptors: %w", len(fds), err)
-	}
-	files := make([]*os.File, len(fds))
-	for i, fd := range fds {
-		syscall.CloseOnExec(fd)
-		files[i] = os.NewFile(uintptr(fd), "program")
-	}
-	return files, nil
-}
-
-// run runs one program, and ends all that is left of it.
-func (w *watcher) run(o order, files []*os.File) report {
-	began := time.Now()
-	if o.Env != nil {
-		w.env = make([]string, 0, len(o.Env)) // never nil: that would be this process's own
-		for _, v := range o.Env {
-			w.env = append(w.env, string(v))
-		}
-	}
-	c := exec.Cmd{Path: o.Path, Dir: o.Dir, Env: w.env, Stdin: files[0], Stdout: files[1], Stderr: files[2], SysProcAttr: &syscall.SysProcAttr{Setpgid: true}}
-	for _, a := range o.Args {
-		c.Args = append(c.Args, string(a))
-	}
-	err := c.Start()
-	for _, f := range files {
-		_ = f.Close() // the program has its own
-	}
-	if err != nil {
-		why, _ := errors.AsType[syscall.Errno](err)
-		return report{Error: err.Error(), Errno: why}
-	}
-	ended := make(chan struct{})
-	go func() {
-		_ = c.Wait() // ProcessState says it
-		close(ended)
-	}()
-	stopped := false
-	var kill <-chan time.Time
-	for running := true; running; {
-		select {
-		case <-ended:
-			running = false
-		case next, more := <-w.orders:
-			stopped = true
-			if !more { // the worker is gone
-				killAll()
-				os.Exit(0)
-			}
-			_ = syscall.Kill(-c.Process.Pid, syscall.SIGTERM) // it may have ended just now
-			kill = time.After(next.Stop)
-		case <-kill:
-			_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) // likewise
-		}
-	}
-	_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) // what it has left in its group
-	killAll()
-	r := report{Stopped: stopped, Took: time.Since(began)}
-	if status, ok := c.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		r.Signal = int(status.Signal())
-	}
-	if usage, ok := c.ProcessState.SysUsage().(*syscall.Rusage); ok {
-		r.Memory = usage.Maxrss << 10
-	}
-	r.Code = max(c.ProcessState.ExitCode(), 0)
-	return r
-}
-
-// killAll ends every child, and every process that becomes one when its parent ends.
-func killAll() {
-	for {
-		pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
-		if err == syscall.ECHILD {
-			return
-		}
-		if err != nil || pid > 0 {
-			continue
-		}
-		for _, pid := range children() {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended just now
-		}
-		time.Sleep(time.Millisecond) // they end, and leave their own children here
-	}
-}
-
-// children returns the processes whose parent is this one.
-func children() []int {
-	var pids []int
-	all, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
-	for _, p := range all {
-		pid, err := strconv.Atoi(p.Name())
-		if err != nil {
-			continue
-		}
-		stat, err := os.ReadFile("/proc/" + p.Name() + "/stat")
-		if err != nil { // it has ended
-			continue
-		}
-		// "PID (NAME) STATE PPID ...", and the name may have any bytes.
-		fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-		if len(fields) > 1 && fields[1] == strconv.Itoa(os.Getpid()) {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
 }

@@ -18,3 +18,5 @@ func (o *Output) Link(name string) error {
 	}
 	return errors.ErrUnsupported
 }
+
+func outputPipe() (read, write *os.File, err error) { return os.Pipe() }
