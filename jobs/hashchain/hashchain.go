@@ -17,6 +17,8 @@
 // A core is bound by its ports or by the latency of a round, so some kernels stand
 // twice: with fewest instructions, and with the shortest way from round to round.
 // [Calibrate] measures which of them a machine runs faster.
+//
+// [Sums] is plain SHA-512 of many long messages, four at a time in AVX2.
 package hashchain
 
 import (

@@ -10,6 +10,15 @@ import (
 //go:generate go run -C _asm . avx512x2 -out ../avx512x2_amd64.s -stubs ../avx512x2_amd64.go -pkg hashchain
 //go:generate go run -C _asm . single -out ../single_amd64.s -stubs ../single_amd64.go -pkg hashchain
 //go:generate go run -C _asm . avx2 -out ../avx2_amd64.s -stubs ../avx2_amd64.go -pkg hashchain
+//go:generate go run -C _asm . blocks -out ../blocks_amd64.s -stubs ../blocks_amd64.go -pkg hashchain
+
+// blocksKernel returns the kernel of [Sums], nil if this machine has none.
+func blocksKernel() blocksFunc {
+	if cpu.X86.HasAVX2 {
+		return blocksAVX2
+	}
+	return nil
+}
 
 // Features returns what this machine has of all that kernels ask for.
 func Features() []string {

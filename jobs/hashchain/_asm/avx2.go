@@ -22,29 +22,24 @@ const rowBytes = 4 * 8
 func (x *avx2) konst(c uint64) Mem { return Mem{Base: x.k, Disp: rowBytes * x.table.index(c)} }
 func (x *avx2) word(t int) Mem     { return Mem{Base: x.w, Disp: rowBytes * t} }
 
-func emitAVX2() {
-	x := &avx2{
+func newAVX2() *avx2 {
+	return &avx2{
 		table: constants{at: map[uint64]int{}}, k: reg.RAX, w: reg.RDX, row8: reg.Y15,
 		t:     [6]reg.VecPhysical{reg.Y8, reg.Y9, reg.Y10, reg.Y11, reg.Y12, reg.Y13},
 		fixed: map[int]uint64{},
 	}
+}
+
+func emitAVX2() {
+	x := newAVX2()
 	for i, c := range padding {
 		x.fixed[8+i] = c
 	}
 	TEXT("stepsAVX2", 0, "func(st *[8][4]uint64, n uint64)")
 	Pragma("noescape")
 	Doc("stepsAVX2 takes 4 chains on by n > 0 steps; st holds word w of lane l at st[w][l].")
-	frame := AllocLocal(80*rowBytes + rowBytes)
 	st, n := Load(Param("st"), reg.RDI), Load(Param("n"), reg.RCX)
-	LEAQ(NewDataAddr(NewStaticSymbol("stepRows"), 0), x.k)
-	LEAQ(frame.Offset(rowBytes-1), x.w)
-	ANDQ(I32(-rowBytes), x.w) // a row never crosses a cache line
-	mask := GLOBL("rotate8", RODATA|NOPTR)
-	for i := range 4 {
-		lane := uint64(8 * (i % 2))
-		DATA(8*i, U64(0x0007060504030201+lane*0x0101010101010101)) // byte i takes byte i+1 of its word
-	}
-	VMOVDQU(mask, x.row8)
+	x.begin()
 	for w := range 8 {
 		VMOVDQU(Mem{Base: st, Disp: w * rowBytes}, x.t[0])
 		VMOVDQU(x.t[0], x.word(w))
@@ -58,6 +53,25 @@ func emitAVX2() {
 		VMOVDQU(x.word(w), x.t[0])
 		VMOVDQU(x.t[0], Mem{Base: st, Disp: w * rowBytes})
 	}
+	x.end()
+}
+
+// begin sets up the table, the frame and the mask.
+func (x *avx2) begin() {
+	frame := AllocLocal(80*rowBytes + rowBytes)
+	LEAQ(NewDataAddr(NewStaticSymbol("stepRows"), 0), x.k)
+	LEAQ(frame.Offset(rowBytes-1), x.w)
+	ANDQ(I32(-rowBytes), x.w) // a row never crosses a cache line
+	mask := GLOBL("rotate8", RODATA|NOPTR)
+	for i := range 4 {
+		lane := uint64(8 * (i % 2))
+		DATA(8*i, U64(0x0007060504030201+lane*0x0101010101010101)) // byte i takes byte i+1 of its word
+	}
+	VMOVDQU(mask, x.row8)
+}
+
+// end returns, and writes the table.
+func (x *avx2) end() {
 	VZEROUPPER()
 	RET()
 
@@ -75,8 +89,10 @@ type avx2State struct {
 	bc reg.VecPhysical    // b ^ c
 }
 
+var firstState = avx2State{s: [8]reg.VecPhysical{reg.Y0, reg.Y1, reg.Y2, reg.Y3, reg.Y4, reg.Y5, reg.Y6, reg.Y7}, bc: reg.Y14}
+
 func (x *avx2) step() {
-	r := avx2State{s: [8]reg.VecPhysical{reg.Y0, reg.Y1, reg.Y2, reg.Y3, reg.Y4, reg.Y5, reg.Y6, reg.Y7}, bc: reg.Y14}
+	r := firstState
 	// Round 0, of a state that is all constant.
 	p := &program{}
 	first := p.sum(constant(k[0]), constant(iv[7]), p.ternary(tableCh, constant(iv[4]), constant(iv[5]), constant(iv[6])), p.bigSigma1(constant(iv[4])))
@@ -107,7 +123,7 @@ func (x *avx2) round(t int, r *avx2State) {
 	a, b, d := r.s[0], r.s[1], r.s[3]
 	e, f, g, h := r.s[4], r.s[5], r.s[6], r.s[7]
 	switch fixed, is := x.fixed[t]; {
-	case t <= 3: // h is constant too
+	case t <= 3 && len(x.fixed) > 0: // of a chain, h is constant too
 		VMOVDQU(x.word(t), h)
 		VPADDQ(x.konst(k[t]+iv[7-t]), h, h)
 	case is:

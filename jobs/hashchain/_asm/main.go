@@ -27,6 +27,8 @@ func main() {
 		emitSingle(true)
 	case "avx2":
 		emitAVX2()
+	case "blocks":
+		emitBlocks()
 	default:
 		log.Fatalf("no kernels %q", which)
 	}

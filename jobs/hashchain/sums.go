@@ -1,0 +1,124 @@
+package hashchain
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha512"
+	"encoding/binary"
+	"io"
+	"slices"
+	"sync"
+)
+
+// blocksFunc takes the hashes of four messages on by n blocks each.
+type blocksFunc func(st *[8][4]uint64, data *[4]*byte, n uint64)
+
+// initial is the state that SHA-512 begins with (FIPS 180-4, 5.3.5).
+var initial = [8]uint64{
+	0x6a09e667f3bcc908, 0xbb67ae8584caa73b, 0x3c6ef372fe94f82b, 0xa54ff53a5f1d36f1,
+	0x510e527fade682d1, 0x9b05688c2b3e6c1f, 0x1f83d9abfb41bd6b, 0x5be0cd19137e2179,
+}
+
+// Message is bytes to hash, and what [Sums] has found.
+type Message struct {
+	Data io.Reader
+	Size int64 // so much of Data counts; less is io.ErrUnexpectedEOF
+
+	Sum [64]byte // SHA-512
+	Err error
+}
+
+var pieces = sync.Pool{New: func() any { return new([4][pieceBytes]byte) }}
+
+// Sums hashes messages, four at a time where the machine can and their sizes keep the lanes
+// filled.
+func Sums(messages []*Message) {
+	bufs := pieces.Get().(*[4][pieceBytes]byte)
+	defer pieces.Put(bufs)
+	left := slices.SortedFunc(slices.Values(messages), func(a, b *Message) int { return cmp.Compare(b.Size, a.Size) })
+	var total int64
+	for _, m := range left {
+		total += m.Size
+	}
+	blocks := blocksKernel()
+	// A lane has less than half the speed of crypto/sha512: three must be busy for a gain.
+	for ; len(left) > 0 && (blocks == nil || 3*left[0].Size > total); left = left[1:] {
+		total -= left[0].Size
+		left[0].sumAlone(bufs[0][:])
+	}
+	sumInLanes(blocks, left, bufs)
+}
+
+func (m *Message) sumAlone(buf []byte) {
+	h := sha512.New()
+	n, err := io.CopyBuffer(h, io.LimitReader(m.Data, m.Size), buf)
+	if err == nil && n < m.Size {
+		err = io.ErrUnexpectedEOF
+	}
+	m.Sum, m.Err = [64]byte(h.Sum(nil)), err
+}
+
+func sumInLanes(blocks blocksFunc, left []*Message, bufs *[4][pieceBytes]byte) {
+	var st [8][4]uint64
+	var lanes [4]stream
+	for {
+		var data [4]*byte
+		n, busy := pieceBytes, false
+		for l := range lanes {
+			s := &lanes[l]
+			for !s.fill(bufs[l][:]) && len(left) > 0 {
+				*s, left = newStream(left[0]), left[1:]
+				for w, v := range initial {
+					st[w][l] = v
+				}
+			}
+			data[l] = &bufs[l][0] // an idle lane hashes what lies there
+			if len(s.piece) > 0 {
+				data[l], n, busy = &s.piece[0], min(n, len(s.piece)), true
+			}
+		}
+		if !busy {
+			return
+		}
+		blocks(&st, &data, uint64(n/sha512.BlockSize))
+		for l := range lanes {
+			if s := &lanes[l]; len(s.piece) > 0 {
+				s.piece = s.piece[n:]
+				for w := range st { // after the last block it is the hash
+					binary.BigEndian.PutUint64(s.message.Sum[8*w:], st[w][l])
+				}
+			}
+		}
+	}
+}
+
+// stream is a message in a lane.
+type stream struct {
+	message *Message
+	padded  io.Reader
+	unread  int64  // of padded
+	piece   []byte // whole blocks, read and not hashed yet
+}
+
+func newStream(m *Message) stream {
+	const least = 1 + 16 // the mark and the length
+	padding := make([]byte, least+(-m.Size-least)&(sha512.BlockSize-1))
+	padding[0] = 0x80
+	binary.BigEndian.PutUint64(padding[len(padding)-8:], uint64(m.Size)*8)
+	return stream{message: m, padded: io.MultiReader(io.LimitReader(m.Data, m.Size), bytes.NewReader(padding)), unread: m.Size + int64(len(padding))}
+}
+
+// fill reports whether there are blocks to hash, and reads some if it has to.
+func (s *stream) fill(buf []byte) bool {
+	if len(s.piece) == 0 && s.unread > 0 {
+		s.piece = buf[:min(int64(len(buf)), s.unread)]
+		s.unread -= int64(len(s.piece))
+		if _, err := io.ReadFull(s.padded, s.piece); err != nil {
+			if err == io.EOF {
+				err = io.ErrUnexpectedEOF
+			}
+			s.message.Err, s.piece, s.unread = err, nil, 0
+		}
+	}
+	return len(s.piece) > 0
+}
