@@ -104,9 +104,10 @@ type Tasks interface {
 	// caller must release it. The error, of jobs.CodeNotUploaded, is the same for one that
 	// does not exist and one that is another's.
 	Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error)
-	// Adopt takes a file that a worker of the node's own user has put into its inbox, by
-	// its name there, without a copy. Most nodes have no inbox. The caller must release it.
-	Adopt(ctx context.Context, name string) (jobs.Upload, error)
+	// Adopt takes files that a worker of the node's own user has put into its inbox, by
+	// their names there, without a copy. Most nodes have no inbox. It returns an error or an
+	// upload for each, which the caller must release.
+	Adopt(ctx context.Context, names []string) ([]jobs.Upload, []error)
 	// Submit makes the jobs durable, and returns one outcome a job. It does not
 	// release their inputs.
 	Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error)

@@ -191,8 +191,9 @@ func (k *tasks) File(ctx context.Context, ticket string, sum jobs.Value) (f jobs
 	return f, err
 }
 
-func (k *tasks) Adopt(context.Context, string) (jobs.Upload, error) {
-	return nil, jobs.Errorf(jobs.CodeInvalid, "there is no inbox")
+func (k *tasks) Adopt(_ context.Context, names []string) ([]jobs.Upload, []error) {
+	err := jobs.Invalid("body", "file", "value_error.const", "this node takes no files by name")
+	return make([]jobs.Upload, len(names)), slices.Repeat([]error{err}, len(names))
 }
 
 func (k *tasks) Submit(_ context.Context, batch []jobs.Order, _ jobs.Ack) ([]jobs.Outcome, error) {

@@ -3,6 +3,7 @@ package web
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"net/http"
 
 	"workmanager/jobs"
@@ -56,9 +57,9 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer body.Close()
-	var reports []jobs.TaskReport
+	var answers []reportLine
 	defer func() {
-		for _, t := range reports {
+		for _, t := range answers {
 			if t.Output != nil {
 				t.Output.Release()
 			}
@@ -66,7 +67,6 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 	}()
 	lines := bufio.NewScanner(body)
 	lines.Buffer(make([]byte, 0, 64<<10), maxReportsBytes)
-	var answers []groupLine // one a line, without an error for a report
 	for line := int64(1); lines.Scan(); line++ {
 		text := lines.Bytes()
 		if blanks(text, 0) == len(text) { // it counts but is not answered, as in any batch
@@ -75,13 +75,19 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 		if len(answers) == maxReports {
 			return upload.TooLarge("there are more than %d lines, which is the limit; send the rest in another request", maxReports)
 		}
-		t, err := s.readReport(r, text)
-		if answers = append(answers, groupLine{line: line, err: err}); err == nil {
-			reports = append(reports, t)
-		}
+		l := reportLine{line: line}
+		l.err = s.readReport(r, text, &l)
+		answers = append(answers, l)
 	}
 	if err := lines.Err(); err != nil {
 		return err
+	}
+	s.adopt(r.Context(), answers)
+	var reports []jobs.TaskReport
+	for _, l := range answers {
+		if l.err == nil {
+			reports = append(reports, l.TaskReport)
+		}
 	}
 	if err := s.recheck(r); err != nil {
 		return err
@@ -110,13 +116,39 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// readReport reads one line, and stores its output.
-func (s *Server) readReport(r *http.Request, line []byte) (jobs.TaskReport, error) {
+// reportLine is a line of POST /v1/leases.
+type reportLine struct {
+	jobs.TaskReport
+	file string // in the inbox, that has the output
+	line int64
+	err  error
+}
+
+// adopt takes the files that lines name, all at once: they are hashed side by side.
+func (s *Server) adopt(ctx context.Context, lines []reportLine) {
+	var named []*reportLine
+	var names []string
+	for i, l := range lines {
+		if l.file != "" {
+			named, names = append(named, &lines[i]), append(names, l.file)
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	outputs, errs := s.cfg.Tasks.Adopt(ctx, names)
+	for i, l := range named {
+		l.Output, l.err = outputs[i], errs[i]
+	}
+}
+
+// readReport reads one line into t, and stores an output that stands in it.
+func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 	var in api.WorkReport
 	if err := unmarshal(line, &in); err != nil {
-		return jobs.TaskReport{}, err
+		return err
 	}
-	t := jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr}
+	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr}
 	says := 0
 	for _, said := range []bool{in.Output != nil, in.File != "", in.Back, in.Error != ""} {
 		if said {
@@ -124,14 +156,11 @@ func (s *Server) readReport(r *http.Request, line []byte) (jobs.TaskReport, erro
 		}
 	}
 	if says != 1 {
-		return t, jobs.Invalid("body", "output", "value_error.missing", "a report has either an output, which may be empty, or an error, or back")
+		return jobs.Invalid("body", "output", "value_error.missing", "a report has either an output, which may be empty, or an error, or back")
 	}
 	var err error
-	switch {
-	case in.File != "":
-		t.Output, err = s.cfg.Tasks.Adopt(r.Context(), in.File)
-	case in.Output != nil:
+	if t.file = in.File; in.Output != nil {
 		t.Output, err = s.cfg.Tasks.Receive(r.Context(), bytes.NewReader(*in.Output))
 	}
-	return t, err
+	return err
 }

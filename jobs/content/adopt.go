@@ -1,68 +1,104 @@
 package content
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha512"
 	"errors"
 	"fmt"
-	"io"
 	"os"
+	"slices"
+	"sync"
 
-	"workmanager/jobs"
+	"workmanager/jobs/hashchain"
 )
 
-// Adopt takes a file of the same file system as a content, like Receive, but without a copy.
-// The file is gone from its name then, also after an error. Nobody may write to it any more.
-func (f *Files) Adopt(ctx context.Context, name string, max int64) (*Held, error) {
-	file, err := os.Open(name)
-	if err != nil {
-		return nil, fmt.Errorf("open a content: %w", bare(err))
+// hashedTogether is how many files one goroutine hashes: as many as hashchain.Sums has lanes.
+const hashedTogether = 4
+
+// Adopt takes files of the same file system as contents, like Receive, but without a copy. It
+// returns a hold or an error for each. A file is gone from its name then, also after an error.
+// Nobody may write to it any more.
+func (f *Files) Adopt(ctx context.Context, names []string, max int64) ([]*Held, []error) {
+	held, errs := make([]*Held, len(names)), make([]error, len(names))
+	var large []adoption
+	for i, name := range names {
+		file, size, err := openRegular(name)
+		if errs[i] = err; err != nil {
+			continue
+		}
+		p := &partial{files: f, file: file}
+		defer p.remove()
+		if size <= SmallBytes {
+			held[i], errs[i] = f.Receive(ctx, file, max)
+		} else if errs[i] = p.admit(size, max); errs[i] == nil {
+			large = append(large, adoption{p, i, &hashchain.Message{Data: file, Size: size}})
+		}
+	}
+	slices.SortFunc(large, func(a, b adoption) int { return cmp.Compare(b.size, a.size) })
+	var all sync.WaitGroup
+	for some := range slices.Chunk(large, hashedTogether) {
+		all.Go(func() {
+			var messages []*hashchain.Message
+			for _, a := range some {
+				messages = append(messages, a.hash)
+				errs[a.index] = writeBehind(a.file) // while it is read
+			}
+			hashchain.Sums(messages)
+			for _, a := range some {
+				if err := cmp.Or(errs[a.index], a.hash.Err, a.file.Sync()); err != nil {
+					errs[a.index] = explain("take a content", err)
+					continue
+				}
+				held[a.index], errs[a.index] = a.finish(ctx)
+			}
+		})
+	}
+	all.Wait()
+	return held, errs
+}
+
+// adoption is a file on its way to being a content.
+type adoption struct {
+	*partial
+	index int // among the names
+	hash  *hashchain.Message
+}
+
+func openRegular(name string) (file *os.File, size int64, err error) {
+	if file, err = os.Open(name); err != nil {
+		return nil, 0, fmt.Errorf("open a content: %w", bare(err))
 	}
 	info, err := file.Stat()
 	if err != nil || !info.Mode().IsRegular() {
 		_ = file.Close() // it was not read
-		return nil, errors.New("open a content: it is no regular file")
+		return nil, 0, errors.New("open a content: it is no regular file")
 	}
-	p := &partial{files: f, file: file}
-	defer p.remove()
-	if info.Size() <= SmallBytes {
-		return f.Receive(ctx, file, max)
+	return file, info.Size(), nil
+}
+
+// admit reserves the room for a file that is written already.
+func (p *partial) admit(size, max int64) error {
+	if size > max {
+		return tooLarge(max)
 	}
-	if info.Size() > max {
-		return nil, tooLarge(max)
+	if err := p.files.prepare(); err != nil {
+		return explain("make a folder for contents", err)
 	}
-	if err := f.prepare(); err != nil {
-		return nil, explain("make a folder for contents", err)
+	if err := p.files.reserve(size); err != nil {
+		return err
 	}
-	if err := f.reserve(info.Size()); err != nil {
-		return nil, err
-	}
-	p.size = info.Size()
-	synced := make(chan error, 1)
-	go func() { synced <- file.Sync() }() // while it is read
-	hash := sha512.New()
-	buf := buffers.Get().(*[bufferBytes]byte)
-	n, err := io.CopyBuffer(hash, struct{ io.Reader }{file}, buf[:])
-	buffers.Put(buf)
-	if serr := <-synced; err == nil {
-		err = serr
-	}
-	if err != nil {
-		return nil, explain("read a content", err)
-	}
-	if n != p.size {
+	p.size = size
+	return nil
+}
+
+// finish places a file that is hashed and synced.
+func (a adoption) finish(ctx context.Context) (*Held, error) {
+	if info, err := a.file.Stat(); err != nil || info.Size() != a.size {
 		return nil, errors.New("a content has changed while it was read")
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("receive a content: %w", err)
 	}
-	uncache(file) // its writer has it, and reads this one only after a crash
-	sum := jobs.Value(hash.Sum(nil))
-	if h, ok := f.Hold(sum); ok {
-		if h.Size == p.size {
-			return h, nil
-		}
-		h.Release() // damaged: it is replaced
-	}
-	return p.place(sum)
+	uncache(a.file) // its writer has it, and reads this one only after a crash
+	return a.place(a.hash.Sum)
 }

@@ -2,7 +2,9 @@ package content_test
 
 import (
 	"bytes"
+	"crypto/sha512"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -19,17 +21,18 @@ func TestAdopt(t *testing.T) {
 	dir := t.TempDir()
 	f := open(t, filepath.Join(dir, "content"), content.Options{Named: newRows().named})
 	const most = 1 << 20
-	for i, size := range []int{0, 1, content.SmallBytes, content.SmallBytes + 1, 300_000, 300_000, most, most + 1} {
-		seed := uint64(i)
-		if i == 5 {
-			seed = 4 // the same again
-		}
-		want := random(seed, size)
-		name := filepath.Join(dir, "output")
-		if err := os.WriteFile(name, want, 0o600); err != nil {
+	sizes := []int{0, 1, content.SmallBytes, content.SmallBytes + 1, 300_000, 300_000, most - 500, most - 100, most - 1, most, most + 1}
+	var names []string
+	for i, size := range sizes {
+		names = append(names, filepath.Join(dir, fmt.Sprint("output", i)))
+		if err := os.WriteFile(names[i], random(uint64(size), size), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		h, err := f.Adopt(t.Context(), name, most)
+	}
+	folder := t.TempDir()
+	held, errs := f.Adopt(t.Context(), append(names, filepath.Join(dir, "none"), folder), most)
+	for i, size := range sizes {
+		name, want, h, err := names[i], random(uint64(size), size), held[i], errs[i]
 		if _, serr := os.Stat(name); !errors.Is(serr, fs.ErrNotExist) {
 			t.Errorf("%d bytes: the file is still there: %v", size, serr)
 		}
@@ -54,7 +57,7 @@ func TestAdopt(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if !bytes.Equal(got, want) || h.Size != int64(size) {
+		if !bytes.Equal(got, want) || h.Size != int64(size) || h.Sum != sha512.Sum512(want) {
 			t.Errorf("%d bytes: got %d, size %d", size, len(got), h.Size)
 		}
 		h.Release()
@@ -62,11 +65,10 @@ func TestAdopt(t *testing.T) {
 	if left, _, err := f.Room(); err != nil || left != 16<<20 {
 		t.Errorf("%d bytes are left at the end, %v; want all", left, err)
 	}
-	if _, err := f.Adopt(t.Context(), filepath.Join(dir, "none"), most); !errors.Is(err, fs.ErrNotExist) {
+	if err := errs[len(sizes)]; !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a file that is not there: %v", err)
 	}
-	folder := t.TempDir()
-	if _, err := f.Adopt(t.Context(), folder, most); err == nil {
+	if errs[len(sizes)+1] == nil {
 		t.Error("a folder was taken")
 	}
 	if _, err := os.Stat(folder); err != nil {

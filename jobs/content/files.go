@@ -116,6 +116,10 @@ func (f *Files) learn(i int) error {
 	if err != nil {
 		return err
 	}
+	f.folders[i].made = true // prepare has synced its parent
+	if len(entries) == 0 {
+		return nil
+	}
 	for _, e := range entries {
 		sum, err := jobs.ParseValue(e.Name())
 		if err != nil || int(sum[0]) != i || sum.String() != e.Name() || !e.Type().IsRegular() {

@@ -55,19 +55,24 @@ func (s *Store) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 	return &Upload{h}, nil
 }
 
-// AdoptFile is Upload for a file that may be taken as it is.
-func (s *Store) AdoptFile(ctx context.Context, name string, max int64) (*Upload, error) {
-	if err := s.Err(); err != nil {
-		return nil, err
+// AdoptFiles is Upload for files that may be taken as they are. It returns an upload or an
+// error for each.
+func (s *Store) AdoptFiles(ctx context.Context, names []string, max int64) ([]jobs.Upload, []error) {
+	uploads := make([]jobs.Upload, len(names))
+	err := s.Err()
+	if full := s.disk.usage().Full; err == nil && full != nil {
+		err = full
 	}
-	if full := s.disk.usage().Full; full != nil {
-		return nil, full
-	}
-	h, err := s.files.Adopt(ctx, name, max)
 	if err != nil {
-		return nil, err
+		return uploads, slices.Repeat([]error{err}, len(names))
 	}
-	return &Upload{h}, nil
+	held, errs := s.files.Adopt(ctx, names, max)
+	for i, h := range held {
+		if h != nil {
+			uploads[i] = &Upload{h}
+		}
+	}
+	return uploads, errs
 }
 
 const (

@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"sync"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 )
 
 // LeaseJob gives one job to a worker. The ticket is "" if it cannot be had: it has ended,
@@ -381,36 +383,60 @@ func (w *writer) due(t *taskRow, now time.Time) error {
 // DropOutputs deletes the outputs of completed jobs, as if they had been kept long enough,
 // and returns how many there were. Other jobs stay as they are.
 func (s *Store) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err error) {
-	for some := range slices.Chunk(ids, dueSlice) {
+	var unlinking sync.WaitGroup
+	defer unlinking.Wait()
+	for some := range slices.Chunk(ids, dropSlice) {
+		// Their files are held over the commit, so that not the writer waits for the disk to
+		// free them.
+		var held []*content.Held
 		dropped := 0
 		err := s.write(ctx, len(some), func(w *writer) error {
 			dropped = 0
 			for _, id := range some {
-				r, found, err := w.get(id)
+				output, err := w.dropOutput(id)
 				if err != nil {
 					return err
 				}
-				if !found || r.job.Kind == "" || r.job.Rank != jobs.Completed {
-					continue
-				}
-				t, found, err := w.taskOf(r.n)
-				if err != nil {
-					return err
-				}
-				if !found || t.output == nil || t.Expired {
+				if output == nil {
 					continue
 				}
 				dropped++
-				if err := w.due(&t, s.opt.Now()); err != nil {
-					return err
+				if h, ok := s.files.Hold(jobs.Value(output)); ok {
+					held = append(held, h)
 				}
 			}
 			return nil
 		})
+		unlinking.Wait()
+		for _, h := range held {
+			unlinking.Go(h.Release)
+		}
 		if err != nil {
 			return n, err
 		}
 		n += dropped
 	}
 	return n, nil
+}
+
+// dropSlice is how many outputs go in one commit, and are unlinked at once.
+const dropSlice = 64
+
+// dropOutput lets the output of a job expire and returns its hash, nil if it has none.
+func (w *writer) dropOutput(id jobs.ID) ([]byte, error) {
+	r, found, err := w.get(id)
+	if err != nil || !found || r.job.Kind == "" || r.job.Rank != jobs.Completed {
+		return nil, err
+	}
+	t, found, err := w.taskOf(r.n)
+	if err != nil || !found || t.output == nil || t.Expired {
+		return nil, err
+	}
+	expired, changed := r.job.Expire()
+	if !changed {
+		return nil, nil
+	}
+	w.changing = &t
+	defer func() { w.changing = nil }()
+	return t.output, w.put(r, &row{job: expired, n: r.n, ext: r.ext}, false)
 }

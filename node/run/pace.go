@@ -22,6 +22,7 @@ type pace struct {
 
 	mu   sync.Mutex // guards the rest
 	n    int
+	seen int           // how many programs mean stands for, 8 at most
 	mean time.Duration // of the latest programs, about
 }
 
@@ -64,6 +65,10 @@ func (p *pace) end() {
 	p.mu.Lock()
 	p.n--
 	p.mu.Unlock()
+	p.wake()
+}
+
+func (p *pace) wake() {
 	select {
 	case p.more <- struct{}{}:
 	default:
@@ -73,6 +78,8 @@ func (p *pace) end() {
 // took records the time of a program.
 func (p *pace) took(d time.Duration) {
 	p.mu.Lock()
-	p.mean += (d - p.mean) / 8
+	p.seen = min(p.seen+1, 8)
+	p.mean += (d - p.mean) / time.Duration(p.seen)
 	p.mu.Unlock()
+	p.wake()
 }

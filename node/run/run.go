@@ -37,6 +37,8 @@ const (
 	// how many: less than 16 MiB in all. The node need not keep larger ones for long.
 	sentTogether = 64 << 10
 	maxReports   = 100
+	// linkedTogether is the same for an output that goes through the inbox.
+	linkedTogether = 4 << 20
 	// lastWord is the time for reports once the run was interrupted.
 	lastWord = 5 * time.Second
 	// keptFiles bounds the larger ones that wait in a file.
@@ -135,6 +137,7 @@ type run struct {
 
 	front atomic.Pointer[job] // that all wait for
 	busy  atomic.Int64        // programs that run here
+	ready atomic.Int64        // those, and the leased jobs that wait for a place
 
 	mu    sync.Mutex // guards what follows
 	kept  int64      // bytes of outputs in memory
@@ -283,10 +286,11 @@ func (r *run) all(ctx context.Context) error {
 		most = maxShared
 	}
 	r.pace.init(r.Jobs, most)
-	r.submits = together[client.Task, client.Owned]{most: client.MaxOwnBatch, call: func(ts []client.Task) ([]client.Owned, error) {
+	supplied := func() bool { return r.ready.Load() > int64(4*r.Jobs) }
+	r.submits = together[client.Task, client.Owned]{pays: supplied, most: client.MaxOwnBatch, call: func(ts []client.Task) ([]client.Owned, error) {
 		return r.Client.SubmitOwnBatch(r.ctx, ts, r.Worker, r.ttl)
 	}}
-	r.reports = together[client.OwnReport, error]{most: maxReports, call: func(rs []client.OwnReport) ([]error, error) {
+	r.reports = together[client.OwnReport, error]{pays: supplied, most: maxReports, call: func(rs []client.OwnReport) ([]error, error) {
 		return r.Client.ReportOwn(last, rs)
 	}}
 	order, delivered := make(chan *job, maxWaiting), make(chan struct{})

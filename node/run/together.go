@@ -6,14 +6,18 @@ import (
 )
 
 // gather is how long more questions are waited for after a call, so that the next has many.
-// One that comes alone never waits.
-const gather = 25 * time.Millisecond
+// One that comes alone never waits. Every gatherStep it is looked whether waiting still pays.
+const (
+	gather     = 50 * time.Millisecond
+	gatherStep = 5 * time.Millisecond
+)
 
 // together makes one call of those that wait at the same time: a node commits a hundred
 // small jobs about as fast as one.
 type together[Q, A any] struct {
 	call func([]Q) ([]A, error) // returns one answer each
 	most int                    // of one call
+	pays func() bool            // to wait: the places for programs have enough to do meanwhile
 
 	mu      sync.Mutex // guards the rest
 	waiting []question[Q, A]
@@ -48,8 +52,8 @@ func (t *together[Q, A]) ask(q Q) (A, error) {
 
 func (t *together[Q, A]) run() {
 	for again := false; ; again = true {
-		if again {
-			time.Sleep(gather)
+		for end := time.Now().Add(gather); again && t.pays() && !t.full() && time.Now().Before(end); {
+			time.Sleep(gatherStep)
 		}
 		t.mu.Lock()
 		n := min(len(t.waiting), t.most)
@@ -73,4 +77,10 @@ func (t *together[Q, A]) run() {
 			some[i].answer <- a
 		}
 	}
+}
+
+func (t *together[Q, A]) full() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.waiting) >= t.most
 }

@@ -200,16 +200,29 @@ func (r *run) complete(l *client.Lease, got command.Captured) error {
 		name := rand.Text()
 		path := filepath.Join(r.Inbox, name)
 		if err := got.Output.Link(path); err == nil {
-			refused, err := r.Client.ReportOwn(r.ctx, []client.OwnReport{{Lease: l, File: name, Stderr: got.Stderr}})
-			if err == nil && refused[0] == nil {
+			if r.reportFile(client.OwnReport{Lease: l, File: name, Stderr: got.Stderr}, got.Output.Size()) == nil {
 				return nil
 			}
-			_ = os.Remove(path) // it is sent instead
 		}
+		_ = os.Remove(path) // it is sent instead
 	}
 	return l.Complete(r.ctx, func() (io.ReadCloser, int64, error) {
 		return io.NopCloser(io.NewSectionReader(got.Output, 0, got.Output.Size())), got.Output.Size(), nil
 	}, got.Stderr)
+}
+
+// reportFile reports an output that lies in the inbox. A large one goes alone, so that no
+// other waits while it is hashed.
+func (r *run) reportFile(report client.OwnReport, size int64) error {
+	if size <= linkedTogether {
+		refused, err := r.reports.ask(report)
+		return cmp.Or(err, refused)
+	}
+	refused, err := r.Client.ReportOwn(r.ctx, []client.OwnReport{report})
+	if err != nil {
+		return err
+	}
+	return refused[0]
 }
 
 // release hands a job back whose end the node did not take, because of err. If it does not
@@ -240,6 +253,8 @@ func (r *run) execute(ctx context.Context, j *job, runner *command.Runner) (comm
 		}
 		return *got, nil
 	}
+	r.ready.Add(1)
+	defer r.ready.Add(-1)
 	if runner == nil {
 		select {
 		case <-j.turn:

@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -153,16 +154,17 @@ func (t *Tasks) Receive(ctx context.Context, body io.Reader) (jobs.Upload, error
 	return u, nil
 }
 
-// Adopt takes a file of the inbox. See web.Tasks.
-func (t *Tasks) Adopt(ctx context.Context, name string) (jobs.Upload, error) {
-	if t.cfg.Inbox == "" || name != filepath.Base(name) || !filepath.IsLocal(name) {
-		return nil, jobs.Invalid("body", "file", "value_error.const", "this node takes no files by name: send the output itself")
+// Adopt takes files of the inbox. See web.Tasks.
+func (t *Tasks) Adopt(ctx context.Context, names []string) ([]jobs.Upload, []error) {
+	paths := make([]string, len(names))
+	for i, name := range names {
+		if t.cfg.Inbox == "" || name != filepath.Base(name) || !filepath.IsLocal(name) {
+			err := jobs.Invalid("body", "file", "value_error.const", "this node takes no files by name: send the output itself")
+			return make([]jobs.Upload, len(names)), slices.Repeat([]error{err}, len(names))
+		}
+		paths[i] = filepath.Join(t.cfg.Inbox, name)
 	}
-	u, err := t.cfg.Store.AdoptFile(ctx, filepath.Join(t.cfg.Inbox, name), t.cfg.Max)
-	if err != nil {
-		return nil, err
-	}
-	return u, nil
+	return t.cfg.Store.AdoptFiles(ctx, paths, t.cfg.Max)
 }
 
 // Keep holds an upload for its sender. See web.Tasks.
