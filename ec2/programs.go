@@ -28,10 +28,11 @@ const (
 	noSandbox = "its last instances never asked for programs: their log says why; 'workmanager fleet pause' and then 'fleet resume' tries again"
 )
 
-// Program is the backlog of a kind with the jobs that keep arriving, a second.
+// Program is the backlog of a kind with the jobs that keep arriving.
 type Program struct {
 	jobs.ProgramBacklog
-	Rate float64
+	Rate  float64       // jobs a second
+	Usual time.Duration // that one of them will run
 }
 
 // KindPlan is what a decision has counted for a kind with open jobs.
@@ -196,7 +197,7 @@ func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string
 		machines := float64(count) * p.in.Shapes.share(cmp.Or(on.Type, p.firstOf(l.types)), n)
 		limit := cmp.Or(n.Timeout, jobs.MaxTimeout)
 		each := min(left, limit).Seconds()
-		due, steady := each, machines*coming*min(min(k.Run, limit).Seconds(), t)
+		due, steady := each, machines*coming*min(min(k.Usual, limit).Seconds(), t)
 		if on.ID == "" {
 			due *= haste
 		}
@@ -323,31 +324,4 @@ func (p *planner) whyPrograms() string {
 	}
 	return fmt.Sprintf("%s: %.0f machine-seconds are wanted within %s, against %.0f of %s",
 		what, p.out.Work/p.lanes, seconds(p.cfg.DrainTime(p.in.Boot)), p.out.Capacity/p.lanes, jobs.Plural(p.out.Have, "worker"))
-}
-
-// Intake measures the rate at which jobs of each kind keep coming in.
-type Intake struct{ kinds map[string]*intake }
-
-type intake struct {
-	Arrivals
-	jobs int64
-}
-
-// Programs counts the jobs that are new since the last call, and returns the kinds with their
-// rates.
-func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []Program) {
-	kinds := make(map[string]*intake, len(backlog))
-	for _, b := range backlog {
-		all := b.Ended + int64(len(b.Running))
-		for _, q := range b.Queued {
-			all += q.Count
-		}
-		k := cmp.Or(in.kinds[b.Kind], &intake{jobs: all})
-		k.Add(now, float64(max(all-k.jobs, 0)))
-		if k.jobs, kinds[b.Kind] = all, k; all > b.Ended {
-			out = append(out, Program{b, k.Rate(now)})
-		}
-	}
-	in.kinds = kinds
-	return out
 }

@@ -46,8 +46,10 @@ type Workload struct {
 
 // Workloads returns the seven workloads that every rule is measured by. They are always
 // the same.
-func Workloads() []Workload {
-	r := rand.New(rand.NewSource(7))
+func Workloads() []Workload { return workloads(7) }
+
+func workloads(seed int64) []Workload {
+	r := rand.New(rand.NewSource(seed))
 	var all []Workload
 	make := func(name string, fill func(add func(at, cost float64))) {
 		w := Workload{Name: name}

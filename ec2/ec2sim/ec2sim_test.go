@@ -44,16 +44,20 @@ func TestTable(t *testing.T) {
 	}
 }
 
+// TestTable_programs scores the workloads of the table, and others drawn like them that the
+// policy was not chosen by.
 func TestTable_programs(t *testing.T) {
-	loads := ProgramWorkloads(Cores)
-	rows := Table(loads, []Rule{Programs(300 * time.Second)}, runtime.GOMAXPROCS(0))
-	Print(os.Stdout, loads, rows)
-	for i, r := range rows[0].Results {
-		if r.Stranded > 0 {
-			t.Errorf("%s: %.0f jobs never ended", loads[i].Name, r.Stranded)
+	for _, chains := range [][]Workload{Workloads(), workloads(11), workloads(12), workloads(13)} {
+		loads := forCores(chains, Cores)
+		rows := Table(loads, []Rule{Programs(300 * time.Second)}, runtime.GOMAXPROCS(0))
+		Print(os.Stdout, loads, rows)
+		for i, r := range rows[0].Results {
+			if r.Stranded > 0 {
+				t.Errorf("%s: %.0f jobs never ended", loads[i].Name, r.Stranded)
+			}
 		}
-	}
-	if got := rows[0].Product; got > 1.36 {
-		t.Errorf("cost x latency against the bounds = %.2f, want at most 1.36", got)
+		if got := rows[0].Product; got > 1.3 {
+			t.Errorf("cost x latency against the bounds = %.2f, want at most 1.3", got)
+		}
 	}
 }

@@ -23,9 +23,11 @@ const Cores = 2
 
 // ProgramWorkloads returns the Workloads as runs of programs, on workers of so many cores. A
 // core does one at a time, so only every n-th job is kept, which is as much work for a worker.
-func ProgramWorkloads(cores int) (all []Workload) {
+func ProgramWorkloads(cores int) []Workload { return forCores(Workloads(), cores) }
+
+func forCores(loads []Workload, cores int) (all []Workload) {
 	n := Lanes / cores
-	for _, w := range Workloads() {
+	for _, w := range loads {
 		x := Workload{Name: strings.Replace(w.Name, "chain", "long run", 1), Second: w.Second / n, Cores: cores}
 		for i := 0; i < len(w.At); i += n {
 			x.At, x.Cost = append(x.At, w.At[i]), append(x.Cost, w.Cost[i])
