@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"database/sql"
 	"encoding/hex"
 	"fmt"
@@ -18,6 +19,7 @@ const maxMatches, maxFound = 10_000, 1000
 type selection struct {
 	jobs.Filter
 	state jobs.State
+	rare  bool // see rareName
 	args  []any
 }
 
@@ -104,7 +106,15 @@ func (sel *selection) tallies() string {
 
 // tasks returns the condition on the table of tasks, but for Search.
 func (sel *selection) tasks() string {
+	if sel.rare {
+		return sel.eachTask()
+	}
 	return "t.tally IN (SELECT id FROM tallies WHERE " + sel.tallies() + ")" + sel.ofTask()
+}
+
+// eachTask is the same for a few tasks that were found by another index.
+func (sel *selection) eachTask() string {
+	return "EXISTS (SELECT 1 FROM tallies WHERE id = t.tally AND " + sel.tallies() + ")" + sel.ofTask()
 }
 
 // ofTask is the part of that which a tally does not tell.
@@ -115,6 +125,25 @@ func (sel *selection) ofTask() string {
 
 func (sel *selection) namePrefix() string {
 	return fmt.Sprintf("t.name >= %[1]s AND t.name < %[1]s || char(1114111)", sel.arg(sel.Search))
+}
+
+// maxRare is from how many jobs on a name is not rare.
+const maxRare = 2500
+
+// rareName reports whether so few jobs have the name that a filter asks for that looking at
+// each is faster than looking for it in every tally.
+func (s *Store) rareName(ctx context.Context, f jobs.Filter) bool {
+	sel := &selection{Filter: f}
+	where := sel.equal("t.name", f.Name)
+	if f.Search != "" {
+		where += " AND " + sel.namePrefix()
+	}
+	if where == "" {
+		return false
+	}
+	var n int
+	query := fmt.Sprint("SELECT count(*) FROM (SELECT 1 FROM tasks AS t INDEXED BY tasks_rare_name WHERE 1", where, " LIMIT ", maxRare, ")")
+	return s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n) == nil && n < maxRare // either way is right
 }
 
 // ofChain returns the condition that a row j is a chain that matches, but for Search.
@@ -137,17 +166,23 @@ func (sel *selection) failedRows() string {
 // minIDPrefix is from how many digits on a search may be for an ID.
 const minIDPrefix = 4
 
-// sources returns the queries that together have each job of a filter once.
+// sources returns the queries that together have each job of a filter once. Those that it has
+// by their names are in the first.
 func (s *Store) sources(sel *selection) []source {
 	if sel.Plain() {
 		return []source{s.plainSource(sel)}
 	}
 	index, where := "tasks_listed", sel.tasks()
 	if sel.Search != "" {
-		where += " AND " + sel.namePrefix() + " ORDER BY t.tally DESC" + sel.bound()
+		if where += " AND " + sel.namePrefix(); !sel.rare {
+			where += " ORDER BY t.tally DESC" + sel.bound()
+		}
 	}
 	if sel.Search != "" || sel.Name != "" {
 		index = "tasks_named"
+	}
+	if sel.rare {
+		index = "tasks_rare_name"
 	}
 	if sel.state == jobs.StateLeased {
 		index = "tasks_leased"
@@ -161,7 +196,7 @@ func (s *Store) sources(sel *selection) []source {
 	chains := sel.Chains() && sel.state != jobs.StateLeased       // the store does not know their leases
 	switch {
 	case err == nil && len(digits) >= minIDPrefix:
-		where := "EXISTS (SELECT 1 FROM tasks AS t NOT INDEXED WHERE t.n = j.n AND EXISTS (SELECT 1 FROM tallies WHERE id = t.tally AND " + sel.tallies() + ")" + sel.ofTask() + " AND NOT (" + sel.namePrefix() + "))"
+		where := "+j.rank" + sel.ranks() + " AND EXISTS (SELECT 1 FROM tasks AS t NOT INDEXED WHERE t.n = j.n AND " + sel.eachTask() + " AND NOT (" + sel.namePrefix() + "))"
 		if chains {
 			where += " OR " + sel.ofChain()
 		}

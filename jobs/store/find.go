@@ -25,7 +25,7 @@ func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, ne
 		at, n int64
 		keep  bool
 	}
-	sel := &selection{Filter: *q.Filter, state: q.State}
+	sel := &selection{Filter: *q.Filter, state: q.State, rare: s.rareName(ctx, *q.Filter)}
 	kind, last, sign, behind, order := byte(cursorOldest), match{}, 1, ">", "at, n"
 	if sel.Newest {
 		kind, last.at, sign, behind, order = cursorNewest, math.MaxInt64, -1, "<", "at DESC, n DESC"
@@ -80,7 +80,7 @@ func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, ne
 // Totals returns how many jobs a filter has. Leased chains count as queued.
 func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err error) {
 	sel := &selection{Filter: f}
-	chains := s.Counts()
+	chains, rare := s.Counts(), s.rareName(ctx, f)
 	if !sel.Chains() || sel.ByError() && chains.Failed == 0 {
 		chains = jobs.Counts{}
 	}
@@ -97,7 +97,7 @@ func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err e
 	} else {
 		for rank := jobs.Open; rank <= jobs.Completed && err == nil; rank++ {
 			var n int64
-			n, err = s.count(ctx, &selection{Filter: f, state: jobs.StateOf(rank, false)}, &t)
+			n, err = s.count(ctx, &selection{Filter: f, state: jobs.StateOf(rank, false), rare: rare}, &t)
 			t.Add(rank, n)
 		}
 	}
@@ -109,7 +109,7 @@ func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err e
 	}
 	if err == nil && t.Queued > 0 {
 		var n int64
-		if sel = (&selection{Filter: f, state: jobs.StateLeased}); sel.Plain() {
+		if sel = (&selection{Filter: f, state: jobs.StateLeased, rare: rare}); sel.Plain() {
 			query := "SELECT count(*) FROM tasks AS t INDEXED BY tasks_leased WHERE " + sel.tasks()
 			err = s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n)
 		} else {
@@ -117,12 +117,35 @@ func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err e
 		}
 		t.Lease(n)
 	}
+	if err == nil && rare {
+		err = s.countRare(ctx, &selection{Filter: f}, &t)
+	}
 	return t, s.readError("count jobs", err)
+}
+
+// countRare adds the jobs with a rare name to t, all states in one pass.
+func (s *Store) countRare(ctx context.Context, sel *selection, t *jobs.Totals) error {
+	query := "SELECT y.rank, count(*), sum(t.phase = 1) FROM tasks AS t INDEXED BY tasks_rare_name CROSS JOIN (SELECT id, rank FROM tallies WHERE " + sel.tallies() + ") AS y WHERE y.id = t.tally" + sel.ofTask()
+	if sel.Search != "" {
+		query += " AND " + sel.namePrefix()
+	}
+	return s.eachRow(ctx, query+" GROUP BY y.rank", func(r scanner) error {
+		var rank jobs.Rank
+		var n, leased int64
+		err := r.Scan(&rank, &n, &leased)
+		t.Add(rank, n)
+		t.Lease(leased)
+		return err
+	}, sel.args...)
 }
 
 // count counts jobs one by one, and notes in t if it has stopped.
 func (s *Store) count(ctx context.Context, sel *selection, t *jobs.Totals) (sum int64, err error) {
-	for _, from := range s.sources(sel) {
+	sources := s.sources(sel)
+	if sel.rare { // countRare has those
+		sources = sources[1:]
+	}
+	for _, from := range sources {
 		var seen, n int64
 		order := ""
 		if from.sieved {

@@ -134,6 +134,20 @@ func TestFind(t *testing.T) {
 	}
 }
 
+// TestFind_commonName: a name that too many jobs have for its own index is found by the tallies.
+func TestFind_commonName(t *testing.T) {
+	t.Parallel()
+	s, _ := listed(t, 3200, 100)
+	f := jobs.Filter{Search: "file", Run: "r1~2"}
+	page, _, _, err := s.Find(t.Context(), jobs.ListQuery{Limit: 100, Filter: &f})
+	if err != nil || len(page) != 80 {
+		t.Errorf("got %d jobs (%v), want the 80 of the run", len(page), err)
+	}
+	if got, err := s.Totals(t.Context(), f); err != nil || got.Of("") != 80 || got.AtLeast {
+		t.Errorf("totals %+v (%v), want 80", got, err)
+	}
+}
+
 // BenchmarkFind times a page with its totals among a million jobs in 1,000 runs; a tenth with -short.
 func BenchmarkFind(b *testing.B) {
 	count := 1_000_000
@@ -143,7 +157,7 @@ func BenchmarkFind(b *testing.B) {
 	s, ids := listed(b, count, 1000)
 	for name, f := range map[string]jobs.Filter{
 		"all": {}, "kind": {Kind: "k1"}, "chains": {Kind: jobs.ChainKind}, "run": {Run: "r7"}, "owner": {Owner: "ann"}, "error": {Error: "space"},
-		"name": {Search: "file-77"}, "any_name": {Search: "f"}, "id": {Search: ids[5].String()[:8]}, "since": {Since: time.Unix(1, 0)},
+		"name": {Search: "file-77"}, "no_name": {Search: "file-77x"}, "one_in_each_run": {Search: "file-777"}, "any_name": {Search: "f"}, "id": {Search: ids[5].String()[:8]}, "since": {Since: time.Unix(1, 0)},
 	} {
 		b.Run(name, func(b *testing.B) {
 			f.Newest = true

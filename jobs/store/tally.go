@@ -15,12 +15,13 @@ const (
 	maxErrors   = 100
 	otherErrors = "other errors"
 
-	sameRun     = `owner = ?1 AND run = ?2 AND label = ?3 AND kind = ?4 AND rank = ?5`
-	tallySQL    = `SELECT id FROM tallies WHERE ` + sameRun + ` AND error = ?6`
-	errorsSQL   = `SELECT count(*) FROM tallies WHERE ` + sameRun
-	newTallySQL = `INSERT INTO tallies (owner, run, label, kind, rank, error, began_at, first_at, last_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8) RETURNING id`
-	addTallySQL = `UPDATE tallies SET jobs = jobs + ?2, bytes = bytes + ?3, began_at = min(began_at, coalesce(?4, began_at)), last_at = max(last_at, ?5) WHERE id = ?1 RETURNING jobs`
-	retallySQL  = `UPDATE tasks SET tally = ?, created_at = ?, name = ? WHERE n = ?`
+	sameRun      = `owner = ?1 AND run = ?2 AND label = ?3 AND kind = ?4 AND rank = ?5`
+	tallySQL     = `SELECT id FROM tallies WHERE ` + sameRun + ` AND error = ?6`
+	errorsSQL    = `SELECT count(*) FROM tallies WHERE ` + sameRun
+	newTallySQL  = `INSERT INTO tallies (owner, run, label, kind, rank, error, began_at, first_at, last_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8) RETURNING id`
+	addTallySQL  = `UPDATE tallies SET jobs = jobs + ?2, bytes = bytes + ?3, began_at = min(began_at, coalesce(?4, began_at)), last_at = max(last_at, ?5) WHERE id = ?1 RETURNING jobs`
+	retallySQL   = `UPDATE tasks SET tally = ?, created_at = ?, name = ? WHERE n = ?`
+	moveTallySQL = `UPDATE tasks SET tally = ? WHERE n = ?`
 )
 
 type tallyKey struct {
@@ -107,6 +108,9 @@ func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
 	id, err := w.enterTally(now, &t.Task)
 	if err != nil || id == t.tally {
 		return err
+	}
+	if t.tally != 0 && w.changing != nil { // by a report, which changes no name: that index stays as it is
+		return w.once.exec(moveTallySQL, id, n)
 	}
 	return w.once.exec(retallySQL, id, micros(now.CreatedAt), t.Name, n)
 }

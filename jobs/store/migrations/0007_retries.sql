@@ -50,6 +50,7 @@ CREATE INDEX tasks_leased      ON tasks (n)                                    W
 CREATE INDEX tasks_due         ON tasks (due)                                  WHERE due IS NOT NULL;
 CREATE INDEX tasks_listed      ON tasks (tally, created_at);
 CREATE INDEX tasks_named       ON tasks (tally, name, created_at DESC);
+CREATE INDEX tasks_rare_name   ON tasks (name);
 
 -- A tally counts the jobs of kinds that no filter tells apart but by name and time, and is
 -- kept by the transactions that change them. '' is none. bytes are those of the outputs.
