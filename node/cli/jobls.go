@@ -62,7 +62,7 @@ func (p *program) jobList(c *cli.Context) error {
 	switch {
 	case err != nil:
 	case f == formatWide || s.Newest && slices.ContainsFunc(all.Jobs, func(v jobs.View) bool { return v.Kind != "" }):
-		err = p.printNamed(all.Jobs, waitReasons(c, cl, all.Jobs), f == formatWide)
+		err = p.printNamed(all.Jobs, outlooks(c.Context, cl, all.Jobs), f == formatWide)
 	default:
 		err = p.printJobs(f, all)
 	}
@@ -111,33 +111,13 @@ func totalsLine(l jobs.List, t jobs.Totals, state jobs.State) string {
 	return fmt.Sprintf("%s of %s. Narrow with --state --kind --run --owner --search; more with --limit.", jobs.Commas(shown), all)
 }
 
-// waitReasons returns, by kind, why its queued jobs get no worker.
-func waitReasons(c *cli.Context, cl *client.Client, list []jobs.View) map[string]string {
-	why := map[string]string{}
-	if !slices.ContainsFunc(list, func(v jobs.View) bool { return v.State() == jobs.StateQueued }) {
-		return why
-	}
-	l, _ := cl.Kinds(c.Context, api.JobFilter{}, 0) // the list is right without reasons
-	for _, k := range l.Kinds {
-		if k.Paused {
-			why[k.Kind] = "paused"
-		} else if len(k.Workers) == 0 && k.Totals.Leased == 0 && k.Kind != jobs.ChainKind {
-			why[k.Kind] = "no worker offers " + k.Kind
-		}
-	}
-	return why
-}
-
 // printNamed prints jobs by their names; one without a name by its ID.
-func (p *program) printNamed(list []jobs.View, waits map[string]string, wide bool) error {
+func (p *program) printNamed(list []jobs.View, outlook []string, wide bool) error {
 	head := []string{"NAME", "KIND", "STATE", "WHAT", "RAN", "RUN"}
 	rows := make([][]any, len(list))
 	for i, v := range list {
 		j := wire.JobOf(v)
-		kind, says, ran := cmp.Or(j.Kind, jobs.ChainKind), what(v), "-"
-		if v.State() == jobs.StateQueued {
-			says = cmp.Or(waits[kind], says)
-		}
+		kind, says, ran := cmp.Or(j.Kind, jobs.ChainKind), cmp.Or(outlook[i], what(v)), "-"
 		if j.RunSeconds > 0 {
 			ran = roughly(inSeconds(j.RunSeconds))
 		}
