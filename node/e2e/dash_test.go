@@ -130,8 +130,8 @@ func TestDashboardCost(t *testing.T) {
 	t.Logf("first paint, busy: %s", b.firstPaints(11))
 }
 
-// TestDashboardPace measures in two minutes the first paint, and what each page costs its tab
-// at 1,000 jobs a second. The aims are 100 ms and 3 % of a core, on an idle machine:
+// TestDashboardPace measures what each page takes of a core at 1,000 jobs a second. The aim is
+// 3 %, on an idle machine:
 //
 //	WORKMANAGER_E2E_DASH=1 go test -count=1 -run DashboardPace -v ./node/e2e
 func TestDashboardPace(t *testing.T) {
@@ -140,7 +140,6 @@ func TestDashboardPace(t *testing.T) {
 	}
 	n := start(t, t.TempDir(), nil, "--workers", "1")
 	b := browse(t, n.url("/"))
-	t.Logf("first paint: %s", b.firstPaints(11))
 	defer n.busy()()
 	for _, page := range []string{"#/machines", "#/kinds", "#/jobs", "#/"} {
 		b.open(page)
@@ -151,6 +150,15 @@ func TestDashboardPace(t *testing.T) {
 		t.Logf("%s: %.1f %% of a core at %.0f jobs/s", page, 100*(b.processor()["renderer"]-before)/took, float64(n.status().Completed-done)/took)
 		b.says("#age-text", "live")
 	}
+}
+
+// TestDashboardPaint measures the first paint. The aim is 100 ms.
+func TestDashboardPaint(t *testing.T) {
+	if os.Getenv("WORKMANAGER_E2E_DASH") == "" {
+		t.Skip("measures only where WORKMANAGER_E2E_DASH=1 is set")
+	}
+	n := start(t, t.TempDir(), nil, "--workers", "1")
+	t.Logf("first paint: %s", browse(t, n.url("/")).firstPaints(41))
 }
 
 // backlog enqueues so many jobs of some size.

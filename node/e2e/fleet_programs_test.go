@@ -115,6 +115,21 @@ func TestFleet_programs_bill(t *testing.T) {
 		said = f.SpentToday + *f.Programs.Dollars
 		return ""
 	})
+	for role, priced := range map[string]bool{"operator": true, "client": false} {
+		poll(t, time.Minute, "what a run costs is shown to operators only", func() string {
+			r, err := p.b.tlsAsk("GET", "/v1/kinds", "", p.made.Tokens[role])
+			if err != nil {
+				return err.Error()
+			}
+			var l api.KindList
+			decode(t, r, &l)
+			const least = price / 2 * 0.5 / 3600 // one of two cores for half a second
+			if len(l.Kinds) != 1 || len(l.Kinds[0].RunSeconds) == 0 || priced && l.Kinds[0].Cost < least || !priced && l.Kinds[0].Cost != 0 {
+				return fmt.Sprintf("%s: %+v", role, l)
+			}
+			return ""
+		})
+	}
 	t.Log(p.tells("operator", "on top of today's", "fleet", "explain", "-o", "table", "--limit", "1"))
 	done()
 	p.left()

@@ -59,7 +59,7 @@ func TestScreenshots(t *testing.T) {
 	submit("xz&run=invoices-2025", "invoice-%03d.csv", 12, func(i int) string { return log(i + 30) })
 	broken := submit("gunzip&run=downloads&retries=1", "census-200%d.csv.gz", 6, func(i int) string { return fmt.Sprint("<html>Not found: ", i) })
 	b.until(time.Minute, "#runs", "6 failed")
-	frame := submit("render&run=julia-film", "frame-%03d.txt", 90, func(i int) string { return fmt.Sprint(i) })
+	frame := submit("render&run=julia-film", "frame-%03d.txt", 240, func(i int) string { return fmt.Sprint(i) })
 	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 40)) * time.Second)
 
 	shoot := func(page, there string, names ...string) {
@@ -90,7 +90,7 @@ func TestScreenshots(t *testing.T) {
 
 // renderProgram reads the number of a frame and writes a Julia set as a PNG.
 const renderProgram = `import struct, sys, zlib
-c, w, h = complex(-0.8, 0.17 + int(input()) / 2000), 640, 360
+c, w, h = complex(-0.8, 0.17 + int(input()) / 8000), 640, 360
 def depth(z):
     for n in range(64):
         z = z * z + c

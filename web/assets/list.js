@@ -12,10 +12,13 @@ const tabs = { "": "All", queued: "Queued", leased: "Running", failed: "Failed",
 const chips = { q: "Name or ID begins with", name: "Name", label: "Label", error: "Error has", error_key: "Error" };
 const known = ["state", "kind", "run", "owner", "since", ...Object.keys(chips)];
 
+/** Seconds between two looks. On a busy queue every row is new each time: longer, to read them. */
+const pace = () => state.status?.forecast.rate_completed > 50 ? 10 : 5;
+
 function Filters({ filter, order, at }) {
   const by = grouping(filter);
-  const [kinds] = useData("v1/kinds" + query({ ...by, kind: "", limit: 50 }), 5);
-  const [runs] = useData("v1/runs" + query({ ...by, run: "", limit: 50 }), 5);
+  const [kinds] = useData("v1/kinds" + query({ ...by, kind: "", limit: 50 }), pace());
+  const [runs] = useData("v1/runs" + query({ ...by, run: "", limit: 50 }), pace());
   const counted = (list = [], key) => list.filter((x) => x[key]).map((x) => [x[key], (x.name ?? x[key]) + (by ? ` (${count(total(x.totals, filter.state))})` : "")]);
   const select = (key, label, none, options, value = filter[key] ?? "") => html`<label>${label}<select name=${key} class=${value && "set"} value=${value} onChange=${(e) => { location.hash = at({ [key]: e.target.value }); }}>
     ${[["", none], ...options, ...value && !options.some(([v]) => v === value) ? [[value, value]] : []].map(([v, word]) => html`<option value=${v}>${plain(word)}</option>`)}</select></label>`;
@@ -88,7 +91,7 @@ export function Jobs({ params, run }) {
 
   // A selection holds the list that it was made in, and ends with the address.
   const [selection, select] = useState(null), picked = selection?.params === params ? selection : null;
-  const [live, error] = useData(path({ after, limit: 50 }), 5); // on a busy queue every row is new each time
+  const [live, error] = useData(path({ after, limit: 50 }), pace());
   const [first] = useData(after && path({ limit: 1 })); // later pages have no totals
   const now = (first ?? live)?.totals, { list, totals } = picked ?? { list: live, totals: now };
   const pick = (ids, all) => select(ids.length ? { params, list, totals, ids, all } : null);
