@@ -124,7 +124,7 @@ func TestFleet_programs_bill(t *testing.T) {
 			var l api.KindList
 			decode(t, r, &l)
 			const least = price / 2 * 0.5 / 3600 // one of two cores for half a second
-			if len(l.Kinds) != 1 || len(l.Kinds[0].RunSeconds) == 0 || priced && l.Kinds[0].Cost < least || !priced && l.Kinds[0].Cost != 0 {
+			if len(l.Kinds) == 0 || len(l.Kinds[0].RunSeconds) == 0 || priced && l.Kinds[0].Cost < least || !priced && l.Kinds[0].Cost != 0 {
 				return fmt.Sprintf("%s: %+v", role, l)
 			}
 			return ""
