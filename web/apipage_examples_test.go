@@ -11,8 +11,8 @@ import (
 const exampleSetup = `NODE=http://127.0.0.1:5000
 CHAIN=$(workmanager enqueue README.md -n 100000 --checkpoints 4 -o id); workmanager job wait $CHAIN
 SUM=$(sha512sum <README.md | cut -c1-128)
-submit() { JOB=$(curl --json '{"kind":"copy","data":"aGVsbG8="}' $NODE/v1/jobs | jq -r .id); }
-take() { submit; LEASE=$(curl -X POST -o /dev/null -w '%header{workmanager-lease}' $NODE/v1/jobs/$JOB/lease); }
+submit() { JOB=$(curl --json '{"kind":"copy","data":"aGVsbG8="'"$*"'}' $NODE/v1/jobs | jq -r .id); }
+take() { submit "$@"; LEASE=$(curl -X POST -o /dev/null -w '%header{workmanager-lease}' $NODE/v1/jobs/$JOB/lease); }
 deliver() { take; curl -X PUT -d HELLO $NODE/v1/leases/$LEASE; }
 `
 
@@ -30,11 +30,13 @@ var routeExamples = map[string]string{
 	"enrolInstance": `curl --json '{"instance":"i-0123456789abcdef0"}' $NODE/worker/enrol/instance`,
 	"events":        `head -n 3 <(curl -N $NODE/v1/events)`,
 	"failWork":      `take; curl -X DELETE "$NODE/v1/leases/$LEASE?reason=broken"`,
-	"getAction":     `curl $NODE/v1/actions/$ACTION`,
-	"getInput":      `submit; curl $NODE/v1/jobs/$JOB/input`,
-	"getLease":      `take; curl $NODE/v1/leases/$LEASE`,
-	"getLeasedFile": `curl $NODE/v1/leases/$LEASE/files/$SUM`,
-	"getOutput":     `deliver; curl $NODE/v1/jobs/$JOB/output`,
+	"getAction": `submit; ACTION=$(curl --json '{"do":"cancel","ids":["'$JOB'"]}' $NODE/v1/jobs/actions | jq -r .id)` + "\n" +
+		`curl $NODE/v1/actions/$ACTION`,
+	"getInput": `submit; curl $NODE/v1/jobs/$JOB/input`,
+	"getLease": `take; curl $NODE/v1/leases/$LEASE`,
+	"getLeasedFile": `curl -T README.md $NODE/v1/contents/$SUM; take ',"files":[{"path":"README.md","sha512":"'$SUM'"}]'` + "\n" +
+		`curl $NODE/v1/leases/$LEASE/files/$SUM`,
+	"getOutput": `deliver; curl $NODE/v1/jobs/$JOB/output`,
 	"getStderr": `take; curl -X PUT -d oops $NODE/v1/leases/$LEASE/stderr` + "\n" +
 		`curl $NODE/v1/jobs/$JOB/stderr`,
 	"hasContent":      `curl -I $NODE/v1/contents/$SUM`,
@@ -72,9 +74,7 @@ var exampleNeeds = map[string]string{
 	"removeProgram": "a node with keys",
 	"leaseAnyWork":  "a node with keys",
 	"enrol":         "a node with keys",
-	"getAction":     "an id from POST /v1/jobs/actions",
 	"enrolInstance": "an instance of the fleet",
-	"getLeasedFile": "the lease of a job with files",
 	"orderFleet":    "a node with a fleet",
 }
 

@@ -48,10 +48,12 @@ func apiPage(t *testing.T, doc *openapi3.T) string {
 		"and `errors` with every value that is wrong. The codes:\n\n| code | status |\n|---|---|\n")
 	b.WriteString(codesOf(doc))
 	common := commonAnswers(doc)
-	b.WriteString("\nResponses that most routes may return, not repeated below:\n\n| status | meaning |\n|---|---|\n")
+	b.WriteString("\nResponses that many routes may return, not repeated below:\n\n| status | meaning |\n|---|---|\n")
 	for _, c := range common {
 		fmt.Fprintf(&b, "| %s | %s |\n", c[0], c[1])
 	}
+	shared := sharedParameters(doc)
+	b.WriteString("\n## Shared parameters\n" + parameterHead + strings.Join(shared, ""))
 	tags := map[string][]string{}
 	var order []string
 	for _, tag := range doc.Tags {
@@ -79,7 +81,7 @@ func apiPage(t *testing.T, doc *openapi3.T) string {
 			if !slices.Contains(order, tag) {
 				order = append(order, tag)
 			}
-			tags[tag] = append(tags[tag], operation(t, method, path, item, op, common))
+			tags[tag] = append(tags[tag], operation(t, method, path, item, op, common, shared))
 		}
 	}
 	for _, tag := range order {
@@ -126,12 +128,12 @@ func codesOf(doc *openapi3.T) string {
 			}
 		}
 		slices.Sort(of)
-		fmt.Fprintf(&b, "| `%s` | %s |\n", code, cmp.Or(strings.Join(of, ", "), map[any]string{"method": "405", "misdirected": "421"}[code])) // those that any route may answer
+		fmt.Fprintf(&b, "| `%s` | %s |\n", code, cmp.Or(strings.Join(of, ", "), map[any]string{"method": "405", "misdirected": "421", "not_uploaded": "422"}[code])) // those that no response names
 	}
 	return b.String()
 }
 
-// commonAnswers are the answers, status and text, of more than half of all calls.
+// commonAnswers are the errors, status and text, of more than a fifth of all calls.
 func commonAnswers(doc *openapi3.T) [][2]string {
 	n, all := map[[2]string]int{}, 0
 	for _, item := range doc.Paths.Map() {
@@ -146,7 +148,7 @@ func commonAnswers(doc *openapi3.T) [][2]string {
 	}
 	var out [][2]string
 	for a, times := range n {
-		if 2*times > all {
+		if 5*times > all && a[0] >= "400" {
 			out = append(out, a)
 		}
 	}
@@ -154,26 +156,59 @@ func commonAnswers(doc *openapi3.T) [][2]string {
 	return out
 }
 
-func operation(t *testing.T, method, path string, item *openapi3.PathItem, op *openapi3.Operation, common [][2]string) string {
+const parameterHead = "\n| parameter | in | meaning |\n|---|---|---|\n"
+
+func parameterRow(p *openapi3.Parameter) string {
+	what := oneRow(p.Description)
+	if s := p.Schema; s != nil && s.Value != nil {
+		what = strings.TrimSpace(what + bounds(s.Value))
+	}
+	if p.Required {
+		what = "required. " + what
+	}
+	return fmt.Sprintf("| `%s` | %s | %s |\n", p.Name, p.In, what)
+}
+
+// sharedParameters are the rows that three or more calls have. Of a name with several meanings
+// only the most frequent is shared.
+func sharedParameters(doc *openapi3.T) []string {
+	times := map[string]int{}
+	for _, item := range doc.Paths.Map() {
+		for _, op := range item.Operations() {
+			for _, p := range slices.Concat(item.Parameters, op.Parameters) {
+				times[parameterRow(p.Value)]++
+			}
+		}
+	}
+	best := map[[2]string]string{}
+	for _, row := range slices.Sorted(maps.Keys(times)) {
+		if key := [2]string(strings.Split(row, " | ")); times[row] > max(2, times[best[key]]) {
+			best[key] = row
+		}
+	}
+	return slices.Sorted(maps.Values(best))
+}
+
+func operation(t *testing.T, method, path string, item *openapi3.PathItem, op *openapi3.Operation, common [][2]string, shared []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n### `%s %s`\n\n%s\n", method, path, strings.TrimSpace(op.Summary))
 	if op.Description != "" {
 		fmt.Fprintf(&b, "\n%s\n", strings.TrimSpace(op.Description))
 	}
 	b.WriteString(routeExample(t, method, path, op.OperationID))
-	params := append(slices.Clone(item.Parameters), op.Parameters...)
-	if len(params) > 0 {
-		b.WriteString("\n| parameter | in | meaning |\n|---|---|---|\n")
-		for _, p := range params {
-			what := oneRow(p.Value.Description)
-			if s := p.Value.Schema; s != nil && s.Value != nil {
-				what = strings.TrimSpace(what + bounds(s.Value))
-			}
-			if p.Value.Required {
-				what = "required. " + what
-			}
-			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", p.Value.Name, p.Value.In, what)
+	var rows, named []string
+	for _, p := range slices.Concat(item.Parameters, op.Parameters) {
+		if row := parameterRow(p.Value); !slices.Contains(shared, row) {
+			rows = append(rows, row)
+		} else if p.Value.In != "path" {
+			named = append(named, p.Value.Name)
 		}
+	}
+	if len(rows) > 0 {
+		b.WriteString(parameterHead + strings.Join(rows, ""))
+	}
+	if len(named) > 0 {
+		fmt.Fprintf(&b, "\n[Shared parameters](#shared-parameters): `%s`.\n", strings.Join(named, "`, `"))
 	}
 	if op.RequestBody != nil {
 		content := op.RequestBody.Value.Content
@@ -217,11 +252,13 @@ func oneRow(s string) string {
 // bounds says what a value may be.
 func bounds(s *openapi3.Schema) string {
 	var out []string
-	if s.Min != nil {
-		out = append(out, fmt.Sprintf("from %.0f", *s.Min))
-	}
-	if s.Max != nil {
-		out = append(out, fmt.Sprintf("to %.0f", *s.Max))
+	switch {
+	case s.Min != nil && s.Max != nil:
+		out = append(out, fmt.Sprintf("%.0f to %.0f", *s.Min, *s.Max))
+	case s.Min != nil:
+		out = append(out, fmt.Sprintf("at least %.0f", *s.Min))
+	case s.Max != nil:
+		out = append(out, fmt.Sprintf("at most %.0f", *s.Max))
 	}
 	if len(s.Enum) > 0 {
 		var words []string
@@ -231,10 +268,10 @@ func bounds(s *openapi3.Schema) string {
 		out = append(out, strings.Join(words, ", "))
 	}
 	if s.Default != nil {
-		out = append(out, fmt.Sprintf("by default `%v`", s.Default))
+		out = append(out, fmt.Sprintf("default `%v`", s.Default))
 	}
 	if len(out) == 0 {
 		return ""
 	}
-	return " (" + strings.Join(out, " ") + ")"
+	return " (" + strings.Join(out, "; ") + ")"
 }

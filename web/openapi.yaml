@@ -277,7 +277,7 @@ paths:
             then has `Workmanager-Lease`, unless the job exists and has ended, or another worker has it.
           schema: {type: string, minLength: 1}
           example: 1m
-        - {name: worker, in: query, description: The name of that worker., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
+        - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
         - $ref: '#/components/parameters/Priority'
         - $ref: '#/components/parameters/Checkpoints'
         - $ref: '#/components/parameters/Ack'
@@ -333,7 +333,7 @@ paths:
 
         With a filter or an `order` jobs are listed by age, and the first page has `totals` of all
         states. Completed jobs may come in the order of their ends, and leased ones by ID. Names,
-        times and the chains of one client are counted up to 10,000 a state, a search finds up to 1,000,
+        times and the chains of one client are counted up to 10,000 a state, a search with very many matches finds 1,000,
         and errors of chains are looked for among the newest 2,000 failed jobs: then `at_least` is set.
       parameters:
         - $ref: '#/components/parameters/ByKind'
@@ -397,7 +397,7 @@ paths:
             answer then has a `lease`, unless the job exists and has ended, or another worker has it.
           schema: {type: string, minLength: 1}
           example: 1m
-        - &leaseAs {name: worker, in: query, description: The name of that worker., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
+        - &leaseAs {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
       requestBody:
         required: true
         content:
@@ -1027,7 +1027,11 @@ paths:
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
-        '409': {$ref: '#/components/responses/Conflict'}
+        '409':
+          description: 'The job is a chain. Code `not_completed`.'
+          content:
+            application/problem+json:
+              schema: {$ref: '#/components/schemas/Problem'}
         '422': {$ref: '#/components/responses/Invalid'}
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
@@ -1629,7 +1633,11 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
         '408': {$ref: '#/components/responses/Timeout'}
-        '409': {$ref: '#/components/responses/Conflict'}
+        '409':
+          description: 'More jobs match than `expect` allows; nothing was changed. Code `conflict`.'
+          content:
+            application/problem+json:
+              schema: {$ref: '#/components/schemas/Problem'}
         '413': {$ref: '#/components/responses/TooLarge'}
         '415': {$ref: '#/components/responses/Unsupported'}
         '422': {$ref: '#/components/responses/Invalid'}
@@ -1746,7 +1754,11 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
         '408': {$ref: '#/components/responses/Timeout'}
-        '409': {$ref: '#/components/responses/Conflict'}
+        '409':
+          description: 'This version exists with other files or settings, or too many are registered. Code `conflict`.'
+          content:
+            application/problem+json:
+              schema: {$ref: '#/components/schemas/Problem'}
         '413': {$ref: '#/components/responses/TooLarge'}
         '415': {$ref: '#/components/responses/Unsupported'}
         '422': {$ref: '#/components/responses/Invalid'}
@@ -2252,7 +2264,7 @@ components:
     Priority:
       name: priority
       in: query
-      description: 0 to 9; higher goes first.
+      description: Higher goes first.
       schema: {type: integer, minimum: 0, maximum: 9, default: 0}
     Checkpoints:
       name: checkpoints
@@ -2801,13 +2813,13 @@ components:
         run_seconds: {type: number, description: Of the present or the last run.}
         exit_code: {type: integer, description: Of the last run.}
         signal: {type: string, description: That has ended the last run.}
-        command: {type: array, items: {type: string}}
+        command: {type: array, items: {type: string}, description: 'The program and its arguments.'}
         env: {type: array, items: {type: string}, description: 'Names only.'}
         files: {type: array, items: {type: string}, description: 'That came along.'}
         input: {$ref: '#/components/schemas/JobContent'}
         output: {$ref: '#/components/schemas/JobContent'}
-        stderr_tail: {type: string}
-        error_key: {type: string}
+        stderr_tail: {type: string, description: 'The last 4 KiB of stderr.'}
+        error_key: {type: string, description: 'The error without the name of the job and long numbers; failures are grouped by it.'}
         cost: {type: number, description: 'Dollars of its runs, where the fleet''s price is known.'}
         output_expired: {type: boolean, description: The output is not kept any more.}
         tries:
@@ -2999,7 +3011,7 @@ components:
       required: [queued, leased, completed, failed, cancelled]
       properties:
         queued: {type: integer}
-        leased: {type: integer}
+        leased: {type: integer, description: 'Running at a worker.'}
         completed: {type: integer}
         failed: {type: integer}
         cancelled: {type: integer}
@@ -3012,7 +3024,7 @@ components:
         name: {type: string}
         bytes: {type: integer}
         type: {type: string, description: 'As its first bytes look.'}
-        kept_until: {type: string, format: date-time}
+        kept_until: {type: string, format: date-time, description: 'When it is deleted.'}
     Run:
       type: object
       description: 'The jobs of one command.'
@@ -3025,15 +3037,15 @@ components:
         totals: {$ref: '#/components/schemas/Totals'}
         output_bytes: {type: integer}
         started_at: {type: string, format: date-time}
-        finished_at: {type: string, format: date-time}
-        left_seconds: {type: number}
+        finished_at: {type: string, format: date-time, description: 'Set when no job is open.'}
+        left_seconds: {type: number, description: 'Estimated time until all are done.'}
     RunList:
       type: object
       description: 'The answer of GET /v1/runs: those that go on, and then the latest.'
       required: [runs, more, owners]
       properties:
         runs: {type: array, items: {$ref: '#/components/schemas/Run'}}
-        more: {type: boolean}
+        more: {type: boolean, description: 'There are more than `limit`.'}
         owners: {type: array, items: {$ref: '#/components/schemas/OwnerJobs'}, description: 'Of the jobs of kinds that match, with or without a run.'}
     OwnerJobs:
       type: object
@@ -3048,11 +3060,11 @@ components:
       required: [error_key, jobs, kinds, workers, first_at, last_at]
       properties:
         error_key: {type: string, description: 'The error, with {} for the job''s name and # for long numbers.'}
-        jobs: {type: integer}
+        jobs: {type: integer, description: 'How many have this error.'}
         kinds: {type: array, items: {type: string}}
         workers: {type: array, items: {type: string}, description: 'Of the latest.'}
-        first_at: {type: string, format: date-time}
-        last_at: {type: string, format: date-time}
+        first_at: {type: string, format: date-time, description: 'When the first of them failed.'}
+        last_at: {type: string, format: date-time, description: 'When the latest failed.'}
         verdict: {type: string, enum: [files, machine], description: 'files: most have failed alike at two workers. machine: all at one, while others succeed.'}
     FailureList:
       type: object
@@ -3060,7 +3072,7 @@ components:
       required: [failures, more]
       properties:
         failures: {type: array, items: {$ref: '#/components/schemas/Failure'}}
-        more: {type: boolean}
+        more: {type: boolean, description: 'There are more than `limit`.'}
     KindJobs:
       type: object
       description: 'The jobs of one kind that the caller sees.'
@@ -3071,7 +3083,7 @@ components:
         totals: {$ref: '#/components/schemas/Totals'}
         workers: {type: array, items: {type: string}, description: 'That offer it.'}
         run_seconds: {type: array, items: {type: number}, description: 'Of the latest that have completed, ascending.'}
-        left_seconds: {type: number}
+        left_seconds: {type: number, description: 'Estimated time until all are done.'}
         cost: {type: number, description: 'Dollars of a run, where the fleet''s price is known.'}
         paused: {type: boolean}
     KindList:
@@ -3080,7 +3092,7 @@ components:
       required: [kinds, more]
       properties:
         kinds: {type: array, items: {$ref: '#/components/schemas/KindJobs'}}
-        more: {type: boolean}
+        more: {type: boolean, description: 'There are more than `limit`.'}
     JobFilter:
       type: object
       description: 'The parameters of GET /v1/jobs that choose jobs.'
@@ -3101,7 +3113,7 @@ components:
       required: [do]
       properties:
         do: {type: string, enum: [retry, cancel, purge]}
-        ids: {type: array, items: {type: string}}
+        ids: {type: array, items: {type: string}, description: 'The jobs, unless there is a `filter`.'}
         filter: {$ref: '#/components/schemas/JobFilter'}
         expect: {type: integer, description: 'It is refused if there are more jobs.'}
         dry_run: {type: boolean, description: 'Only count them.'}
@@ -3110,29 +3122,29 @@ components:
       description: 'How far a bulk action is.'
       required: [do, jobs, changed, skipped, ended]
       properties:
-        id: {type: string}
+        id: {type: string, description: 'For `GET /v1/actions/{action}`.'}
         do: {type: string, enum: [retry, cancel, purge]}
-        jobs: {type: integer}
-        changed: {type: integer}
-        skipped: {type: integer}
+        jobs: {type: integer, description: 'How many matched.'}
+        changed: {type: integer, description: 'Of those, so far.'}
+        skipped: {type: integer, description: 'Those whose state did not allow it.'}
         why: {type: string, description: 'Why the first skipped job was skipped.'}
-        ended: {type: boolean}
+        ended: {type: boolean, description: 'No more jobs will be changed.'}
         error: {type: string, description: 'The error that ended it early.'}
     QueueOrder:
       type: object
       description: 'The body of POST /v1/queue.'
       required: [pause]
       properties:
-        pause: {type: boolean}
-        kind: {type: string}
-        reason: {type: string}
+        pause: {type: boolean, description: 'False resumes.'}
+        kind: {type: string, description: 'Only this kind.'}
+        reason: {type: string, description: 'Shown to those who wait.'}
     Pause:
       type: object
       description: 'An operator''s order that no worker gets jobs.'
       required: [at]
       properties:
         kind: {type: string, description: 'All if there is none.'}
-        by: {type: string}
+        by: {type: string, description: 'The name of the operator.'}
         reason: {type: string}
         at: {type: string, format: date-time}
     PauseList:
@@ -3496,7 +3508,7 @@ components:
       properties:
         id: {$ref: '#/components/schemas/ID'}
         boot: {$ref: '#/components/schemas/ID'}
-        fence: {type: integer, minimum: 0}
+        fence: {type: integer, minimum: 0, description: 'As the lease gave it.'}
         v1: {$ref: '#/components/schemas/Value'}
         iterations: {$ref: '#/components/schemas/Iterations'}
         kind: {type: string, enum: [progress, value, failure, hand_back]}
@@ -3671,8 +3683,8 @@ components:
         last_at: {type: string, format: date-time}
         times: {type: integer, minimum: 1}
         leader: {type: boolean, description: 'False: this node did not act on it.'}
-        want: {type: integer, minimum: 0}
-        have: {type: integer, minimum: 0}
+        want: {type: integer, minimum: 0, description: 'Workers needed, before any limit.'}
+        have: {type: integer, minimum: 0, description: 'Workers that are not draining, booting ones included.'}
         why: {type: string, minLength: 1}
         actions: {type: array, items: {$ref: '#/components/schemas/FleetAction'}}
         outcome: {type: array, items: {type: string}, description: The results of the actions.}

@@ -16,6 +16,8 @@ func (p *program) jobCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "job",
 		Usage: "show, wait for, cancel, retry and list jobs",
+		Description: "--node @own reaches the jobs of your own runs. That is the default while no node listens\n" +
+			"at " + defaultNode + ".",
 		Subcommands: append([]*cli.Command{
 			{
 				Name: "get", Usage: "print jobs as they are now", ArgsUsage: "ID|NAME...|-",
