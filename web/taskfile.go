@@ -99,14 +99,19 @@ func sendFile(w http.ResponseWriter, r *http.Request, f *jobs.File) bool {
 	w.Header().Set("Content-Length", strconv.FormatInt(f.Size, 10))
 	out := &deadlineWriter{ResponseWriter: w, rc: controller(w)}
 	out.WriteHeader(http.StatusOK)
-	n, err := io.Copy(out, io.LimitReader(f.Body, f.Size))
+	// The client is looked for before the last byte: with that one it may hang up at once.
+	n, err := io.Copy(out, io.LimitReader(f.Body, f.Size-1))
 	if err != nil || r.Context().Err() != nil {
 		return false
 	}
-	if n < f.Size { // it was cut on the disk, and must not look whole
+	last, err := io.Copy(out, io.LimitReader(f.Body, f.Size-n))
+	if err != nil {
+		return false
+	}
+	if n+last < f.Size { // it was cut on the disk, and must not look whole
 		panic(http.ErrAbortHandler)
 	}
-	return flushed(out.rc) && r.Context().Err() == nil
+	return flushed(out.rc)
 }
 
 // file returns the handler of a content of a job: what names it in errors.
