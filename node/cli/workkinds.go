@@ -202,10 +202,13 @@ func (w kindWorker) onCores(ctx, taking context.Context, cores int) error {
 
 func (w *kindWorker) run(ctx, taking context.Context) {
 	away := false
+	empty := 0 // answers in a row without a job
 	for w.room.ask(taking) {
 		wait := nodeWait
 		if len(w.kinds) > 1 {
-			wait = kindWait
+			if wait = kindWait; empty < len(w.kinds) { // another kind may have jobs
+				wait = 0
+			}
 		}
 		k := w.kinds[w.next%len(w.kinds)]
 		asking := true
@@ -252,8 +255,9 @@ func (w *kindWorker) run(ctx, taking context.Context) {
 		default:
 			away = false
 		}
-		if !did {
-			w.next++
+		w.next++ // also after a job, or a backlog of one kind would starve the others
+		if empty++; did {
+			empty = 0
 		}
 	}
 }
