@@ -74,7 +74,7 @@ const flagTableHead = "\n| flag | meaning |\n|---|---|\n"
 
 var (
 	// flagExtras matches a flag's environment variable, and the repetition of a list flag.
-	flagExtras   = regexp.MustCompile(` \[(\$| -)[^]]*\]`)
+	flagExtras   = regexp.MustCompile(` \[(\$[^]]*| -.*? )\]`)
 	markdownText = strings.NewReplacer("|", `\|`, "*", `\*`, "<", `\<`).Replace
 )
 

@@ -14,11 +14,11 @@ const groupFleet = "FLEET"
 func fleetFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.GenericFlag{Name: "fleet", Usage: "start workers on demand: `KIND` process (on this machine), ec2 (instances), none", Value: &choice{node.FleetNone, []string{node.FleetNone, node.FleetProcess, node.FleetEC2}}, Category: groupFleet},
-		&cli.IntFlag{Name: "max-workers", Usage: "at most `N` workers; 0 is none", DefaultText: "10; for processes one per CPU", Category: groupFleet},
+		&cli.IntFlag{Name: "max-workers", Usage: "at most `N` workers; 0 launches nothing", DefaultText: "10; for processes one per CPU", Category: groupFleet},
 		&cli.IntFlag{Name: "min-workers", Usage: "keep `N` workers even without work", Category: groupFleet},
 		&cli.Float64Flag{Name: "drain-seconds", Usage: "run enough workers to finish the backlog in `S` seconds; more is cheaper and slower", DefaultText: "300; for processes 10", Category: groupFleet},
-		&cli.IntFlag{Name: "max-launches-per-hour", Usage: "start at most `N` workers an hour; 0 is none", DefaultText: "three times --max-workers; for processes 3600", Category: groupFleet},
-		&cli.Float64Flag{Name: "budget-per-day", Usage: "spend at most `DOLLARS` a UTC day, by list prices; 0 is none", DefaultText: "no limit", Category: groupFleet},
+		&cli.IntFlag{Name: "max-launches-per-hour", Usage: "start at most `N` workers an hour; 0 launches nothing", DefaultText: "three times --max-workers; for processes 3600", Category: groupFleet},
+		&cli.Float64Flag{Name: "budget-per-day", Usage: "spend at most `DOLLARS` a UTC day, by list prices; 0 launches nothing", DefaultText: "no limit", Category: groupFleet},
 		&cli.BoolFlag{Name: "spot", Usage: "use Spot instances first, and on-demand ones where Spot capacity has run out", Category: groupFleet, DisableDefaultText: true},
 		&cli.StringFlag{Name: "ami", Usage: "`ID` of the image", DefaultText: "the newest Debian 12", Category: groupFleet},
 		&cli.StringSliceFlag{Name: "subnets", Usage: "`ID` of a subnet, or ID=ZONE, in the order to use them; may be given more than once", DefaultText: "those of the default VPC", Category: groupFleet},

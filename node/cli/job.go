@@ -69,7 +69,7 @@ func (p *program) jobGet(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return p.printJob(v, details)
+	return p.printJob(v, details, sameNode(c))
 }
 
 func (p *program) jobCancel(c *cli.Context) error {
@@ -133,7 +133,7 @@ func (p *program) eachJob(c *cli.Context, ids []jobs.ID, call func(jobs.ID) (job
 	}
 	if len(list.Jobs) > 0 || first == nil {
 		if len(ids) == 1 && format(c) == formatTable {
-			err = p.printJob(list.Jobs[0], api.JobDetails{})
+			err = p.printJob(list.Jobs[0], api.JobDetails{}, "")
 		} else {
 			err = p.printJobs(format(c), list)
 		}
@@ -144,10 +144,10 @@ func (p *program) eachJob(c *cli.Context, ids []jobs.ID, call func(jobs.ID) (job
 	return err
 }
 
-// printJob prints one job with all that is known of it.
-func (p *program) printJob(v jobs.View, d api.JobDetails) error {
+// printJob prints one job with all that is known of it. Commands for its details end in node.
+func (p *program) printJob(v jobs.View, d api.JobDetails, node string) error {
 	if v.Task != nil {
-		return p.printTask(v, d)
+		return p.printTask(v, d, node)
 	}
 	line := func(name string, value any) {
 		if s := fmt.Sprint(value); s != "" {

@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"io"
 	"mime"
+	"net/url"
+	"os"
 	"path"
 	"regexp"
 	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -21,7 +24,7 @@ import (
 const pageStderr = 3
 
 // printTask prints one job of a kind, with as many details as d has.
-func (p *program) printTask(v jobs.View, d api.JobDetails) error {
+func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 	var b strings.Builder
 	field := func(name string, lines ...string) {
 		for _, line := range lines {
@@ -68,6 +71,8 @@ func (p *program) printTask(v jobs.View, d api.JobDetails) error {
 	input, output := "none was sent", "none"
 	if t.Input.Size > 0 {
 		input = joinGiven(", ", humanize.IBytes(uint64(t.Input.Size)), in.Type)
+	} else if t.Needs.Arch == jobs.NoArch {
+		input = "not stored: it stayed on the machine of the run"
 	}
 	if v.Rank == jobs.Completed {
 		if output = joinGiven(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name); t.Expired {
@@ -79,16 +84,32 @@ func (p *program) printTask(v jobs.View, d api.JobDetails) error {
 	field("attempts", attemptLines(t.Tries)...)
 	said := strings.FieldsFunc(d.StderrTail, func(r rune) bool { return r == '\n' || r == '\r' })
 	if len(said) > pageStderr {
-		said = append(said[len(said)-pageStderr:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", pageStderr, j.ID))
+		said = append(said[len(said)-pageStderr:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", pageStderr, j.ID+node))
 	}
 	field("stderr", said...)
 	if in.Type != "" { // else it is not kept
-		field("here", "workmanager job input "+j.ID+` \`, "| "+shellLine(d.Command...)+" > "+j.ID+".out")
+		field("here", "workmanager job input "+j.ID+node+` \`, "| "+shellLine(d.Command...)+" > "+j.ID+".out")
+		if len(d.Command) == 1 && d.Command[0] == j.Kind {
+			field("", "(or the command that your workers have for this kind)")
+		}
 	}
 	field("stored", j.Durability+reason(j.DurabilityReason))
 	field("id", j.ID)
 	_, err := io.WriteString(p.stdout, b.String())
 	return err
+}
+
+// sameNode returns the flag by which another command asks the node that this one has asked, ""
+// if it needs none.
+func sameNode(c *cli.Context) string {
+	nodes := c.StringSlice("node")
+	if len(nodes) == 0 || nodes[0] == defaultNode || os.Getenv(twinPrefix+"NODE") == strings.Join(nodes, ",") {
+		return ""
+	}
+	if u, err := url.Parse(nodes[0]); err == nil && u.User != nil { // a password is not printed
+		return ""
+	}
+	return " --node " + shellLine(nodes[0])
 }
 
 func attemptLines(tries []jobs.Try) (lines []string) {

@@ -131,7 +131,7 @@ func (r *retrying) print(f string) error {
 	}
 	switch {
 	case len(list.Jobs) == 1 && f == formatTable:
-		return r.p.printJob(list.Jobs[0], api.JobDetails{})
+		return r.p.printJob(list.Jobs[0], api.JobDetails{}, "")
 	case len(list.Jobs) == 0:
 		return nil
 	}

@@ -416,10 +416,7 @@ func (s *runScreen) node() (page, flag string) {
 	if err != nil || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {
 		return "", ""
 	}
-	if nodes[0] != defaultNode && os.Getenv(twinPrefix+"NODE") != strings.Join(nodes, ",") {
-		flag = " --node " + nodes[0]
-	}
-	return strings.TrimRight(nodes[0], "/") + "/", flag
+	return strings.TrimRight(nodes[0], "/") + "/", sameNode(s.c)
 }
 
 // json prints the summary.

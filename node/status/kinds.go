@@ -256,6 +256,8 @@ func failedWhere(t *jobs.Task) string {
 	}
 	const retry = " Retry it once the cause is mended: it keeps its ID and its input."
 	switch {
+	case t.Needs.Arch == jobs.NoArch:
+		return "To try it again, repeat its 'workmanager run' in the same folder."
 	case len(at) > 1:
 		return fmt.Sprintf("It failed at %d workers: the input is the likely cause.", len(at)) + retry
 	case len(t.Tries) > 1:
