@@ -23,6 +23,9 @@ const workerFD = 3
 // that tells of its end.
 const lookInterval = 5 * time.Millisecond
 
+// reapInterval bounds how long an orphan stays a zombie: its program may wait for it to be gone.
+const reapInterval = 100 * time.Millisecond
+
 // Supervise runs the supervisor if this process is one, and then does not return.
 func Supervise() {
 	if len(os.Args) == 2 && os.Args[1] == initArgument {
@@ -141,17 +144,22 @@ func (w *watcher) run(o order, fds []int) report {
 func (w *watcher) wait(pid, pidfd int) (r report) {
 	var killAt time.Time
 	for {
-		timeout := -1
+		timeout := reapInterval
 		if pidfd < 0 || r.Stopped {
-			timeout = int(lookInterval.Milliseconds())
+			timeout = lookInterval
 		}
 		events := []unix.PollFd{{Fd: workerFD, Events: unix.POLLIN}, {Fd: int32(pidfd), Events: unix.POLLIN}}
-		_, _ = unix.Poll(events, timeout) // after a signal it is looked at all the same
+		_, _ = unix.Poll(events, int(timeout.Milliseconds())) // after a signal it is looked at all the same
 		var status syscall.WaitStatus
 		var usage syscall.Rusage
-		if ended, err := syscall.Wait4(pid, &status, syscall.WNOHANG, &usage); err != nil {
+		ended, err := syscall.Wait4(-1, &status, syscall.WNOHANG, &usage)
+		for ended > 0 && ended != pid {
+			ended, err = syscall.Wait4(-1, &status, syscall.WNOHANG, &usage)
+		}
+		if err != nil {
 			return report{Error: "wait for it: " + err.Error()}
-		} else if ended == pid {
+		}
+		if ended == pid {
 			r.Code, r.Signal, r.Memory = max(status.ExitStatus(), 0), max(int(status.Signal()), 0), usage.Maxrss<<10
 			return r
 		}
