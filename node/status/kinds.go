@@ -203,7 +203,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		default:
 			e.Text = fmt.Sprintf("It waits its turn: %s ahead of it.", jobsOf(n, v.Kind))
 			if kind.RunSeconds > 0 && kind.Workers > 0 {
-				e.WaitSeconds = kind.RunSeconds * float64(ahead) / float64(kind.Workers)
+				e.WaitSeconds = kind.RunSeconds * float64(ahead) / float64(max(int64(kind.Workers), kind.Leased))
 				addReason(e, "Each takes about %s, at %s.", formatEstimate(kind.RunSeconds), jobs.Plural(kind.Workers, "worker"))
 			}
 		}
