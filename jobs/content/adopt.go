@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
+	"runtime"
 	"sync"
 
 	"workmanager/jobs/hashchain"
@@ -20,7 +20,24 @@ const hashedTogether = 4
 // Nobody may write to it any more.
 func (f *Files) Adopt(ctx context.Context, names []string, max int64) ([]*Held, []error) {
 	held, errs := make([]*Held, len(names)), make([]error, len(names))
+	var all sync.WaitGroup
+	places := make(chan struct{}, 4*runtime.GOMAXPROCS(0)) // most wait for the disk; it bounds the open files
+	for from := 0; from < len(names); from += hashedTogether {
+		to := min(from+hashedTogether, len(names))
+		places <- struct{}{}
+		all.Go(func() {
+			defer func() { <-places }()
+			f.adoptTogether(ctx, names[from:to], max, held[from:to], errs[from:to])
+		})
+	}
+	all.Wait()
+	return held, errs
+}
+
+// adoptTogether sets the hold or the error of each name.
+func (f *Files) adoptTogether(ctx context.Context, names []string, max int64, held []*Held, errs []error) {
 	var large []adoption
+	var messages []*hashchain.Message
 	for i, name := range names {
 		file, size, err := openRegular(name)
 		if errs[i] = err; err != nil {
@@ -31,30 +48,19 @@ func (f *Files) Adopt(ctx context.Context, names []string, max int64) ([]*Held, 
 		if size <= SmallBytes {
 			held[i], errs[i] = f.Receive(ctx, file, max)
 		} else if errs[i] = p.admit(size, max); errs[i] == nil {
-			large = append(large, adoption{p, i, &hashchain.Message{Data: file, Size: size}})
+			m := &hashchain.Message{Data: file, Size: size}
+			large, messages = append(large, adoption{p, i, m}), append(messages, m)
+			errs[i] = writeBehind(file) // while it is read
 		}
 	}
-	slices.SortFunc(large, func(a, b adoption) int { return cmp.Compare(b.size, a.size) })
-	var all sync.WaitGroup
-	for some := range slices.Chunk(large, hashedTogether) {
-		all.Go(func() {
-			var messages []*hashchain.Message
-			for _, a := range some {
-				messages = append(messages, a.hash)
-				errs[a.index] = writeBehind(a.file) // while it is read
-			}
-			hashchain.Sums(messages)
-			for _, a := range some {
-				if err := cmp.Or(errs[a.index], a.hash.Err, a.file.Sync()); err != nil {
-					errs[a.index] = explain("take a content", err)
-					continue
-				}
-				held[a.index], errs[a.index] = a.finish(ctx)
-			}
-		})
+	hashchain.Sums(messages)
+	for _, a := range large {
+		if err := cmp.Or(errs[a.index], a.hash.Err, a.file.Sync()); err != nil {
+			errs[a.index] = explain("take a content", err)
+			continue
+		}
+		held[a.index], errs[a.index] = a.finish(ctx)
 	}
-	all.Wait()
-	return held, errs
 }
 
 // adoption is a file on its way to being a content.

@@ -28,7 +28,7 @@ func (r *run) keep(j *job, out *command.Output) error {
 	switch small := out.Bytes != nil; {
 	case small && r.kept+int64(cap(out.Bytes)) <= keptAll:
 		r.kept += int64(cap(out.Bytes))
-	case !small && r.files < keptFiles:
+	case !small && r.files < min(keptFiles, r.pace.ahead):
 		r.files++
 	default:
 		return out.Close()

@@ -3,6 +3,7 @@ package run
 import (
 	"context"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -17,16 +18,18 @@ const (
 // many, and of long ones hardly more than run.
 type pace struct {
 	places int
+	ahead  int           // at most so many besides those
 	most   int           // so many at any time, if it is not 0
 	more   chan struct{} // has a token if there may be room
 
 	mu   sync.Mutex // guards the rest
 	n    int
-	seen int           // how many programs mean stands for, 8 at most
+	seen int           // programs that have ended
 	mean time.Duration // of the latest programs, about
 }
 
-func (p *pace) init(places, most int) {
+func (p *pace) init(places, ahead, most int) {
+	p.ahead = ahead
 	p.places, p.most, p.mean, p.more = places, most, aheadTime/4, make(chan struct{}, 1)
 }
 
@@ -36,7 +39,8 @@ func (p *pace) begin(ctx context.Context) bool {
 		p.mu.Lock()
 		most := p.most
 		if most == 0 {
-			most = p.places + max(min(int(int64(p.places)*int64(aheadTime)/int64(max(p.mean, time.Microsecond))), maxAhead), 1)
+			trusted := min(4*(p.places+p.seen), p.ahead) // one quick program says little of the next
+			most = p.places + max(min(int(int64(p.places)*int64(aheadTime)/int64(max(p.mean, time.Microsecond))), trusted), 1)
 		}
 		room := p.n < most
 		if room {
@@ -78,8 +82,20 @@ func (p *pace) wake() {
 // took records the time of a program.
 func (p *pace) took(d time.Duration) {
 	p.mu.Lock()
-	p.seen = min(p.seen+1, 8)
-	p.mean += (d - p.mean) / time.Duration(p.seen)
+	p.seen++
+	p.mean += (d - p.mean) / time.Duration(min(p.seen, 8))
 	p.mu.Unlock()
 	p.wake()
+}
+
+// spareJobs returns how many jobs that do not run may be open, by the limit on open files. One
+// with a large output has it open twice, both ends of a connection, and another while it waits
+// to be printed.
+func spareJobs(places int) int {
+	const ofNode, ofPlace, ofJob = 32, 12, 6
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		return maxAhead
+	}
+	return min((int(min(limit.Cur, 1<<20))-ofNode-places*ofPlace)/ofJob, maxAhead)
 }

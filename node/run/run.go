@@ -37,8 +37,6 @@ const (
 	// how many: less than 16 MiB in all. The node need not keep larger ones for long.
 	sentTogether = 64 << 10
 	maxReports   = 100
-	// linkedTogether is the same for an output that goes through the inbox.
-	linkedTogether = 4 << 20
 	// lastWord is the time for reports once the run was interrupted.
 	lastWord = 5 * time.Second
 	// keptFiles bounds the larger ones that wait in a file.
@@ -285,7 +283,7 @@ func (r *run) all(ctx context.Context) error {
 	if r.Shared {
 		most = maxShared
 	}
-	r.pace.init(r.Jobs, most)
+	r.pace.init(r.Jobs, spareJobs(r.Jobs), most)
 	supplied := func() bool { return r.ready.Load() > int64(4*r.Jobs) }
 	r.submits = together[client.Task, client.Owned]{pays: supplied, most: client.MaxOwnBatch, call: func(ts []client.Task) ([]client.Owned, error) {
 		return r.Client.SubmitOwnBatch(r.ctx, ts, r.Worker, r.ttl)

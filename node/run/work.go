@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"workmanager/jobs"
@@ -200,7 +201,7 @@ func (r *run) complete(l *client.Lease, got command.Captured) error {
 		name := rand.Text()
 		path := filepath.Join(r.Inbox, name)
 		if err := got.Output.Link(path); err == nil {
-			if r.reportFile(client.OwnReport{Lease: l, File: name, Stderr: got.Stderr}, got.Output.Size()) == nil {
+			if r.reportFile(client.OwnReport{Lease: l, File: name, Stderr: got.Stderr}, got.Output) == nil {
 				return nil
 			}
 		}
@@ -211,10 +212,10 @@ func (r *run) complete(l *client.Lease, got command.Captured) error {
 	}, got.Stderr)
 }
 
-// reportFile reports an output that lies in the inbox. A large one goes alone, so that no
-// other waits while it is hashed.
-func (r *run) reportFile(report client.OwnReport, size int64) error {
-	if size <= linkedTogether {
+// reportFile reports an output that lies in the inbox. One too large for memory goes alone: it
+// holds a descriptor while it waits, and others would wait while it is hashed.
+func (r *run) reportFile(report client.OwnReport, out *command.Output) error {
+	if out.Bytes != nil {
 		refused, err := r.reports.ask(report)
 		return cmp.Or(err, refused)
 	}
@@ -304,6 +305,8 @@ func (r *run) execute(ctx context.Context, j *job, runner *command.Runner) (comm
 	if err != nil {
 		if errors.Is(err, command.ErrTooLarge) {
 			err = r.tooLarge(err)
+		} else if errors.Is(err, syscall.EMFILE) {
+			err = fmt.Errorf("%w: lower --jobs, or raise 'ulimit -n'", err)
 		}
 		return got, err
 	}
