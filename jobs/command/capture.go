@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 	"unicode/utf8"
 )
 
@@ -28,6 +29,10 @@ const MemoryBytes = 1 << 20
 
 // firstBytes is up to how much of an output is read as a pipe gives it at first.
 const firstBytes = 64 << 10
+
+// briefTime is for how long the pipes of a program are left unread if the one before was brief.
+// One that ends meanwhile needs no goroutines, which cost a tenth of its start.
+const briefTime = 10 * time.Millisecond
 
 // Output is what a program wrote: bytes to read, in memory or in a file without a name.
 type Output struct {
@@ -99,12 +104,12 @@ var ErrTooLarge = errors.New("the output is too large")
 // Capture runs a program, keeps at most max bytes of its output, in a file below dir ("" is
 // that of the system) if it is large, and the last tail bytes of what it says.
 func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, tail int) (Captured, error) {
-	outRead, outWrite, err := outputPipe()
+	outRead, outWrite, err := Pipe(!r.brief)
 	if err != nil {
 		return Captured{}, fmt.Errorf("run a program: %w", err)
 	}
 	defer outRead.Close()
-	errRead, errWrite, err := outputPipe()
+	errRead, errWrite, err := Pipe(!r.brief)
 	if err != nil {
 		_ = outWrite.Close() // nothing was written
 		return Captured{}, fmt.Errorf("run a program: %w", err)
@@ -117,16 +122,34 @@ func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, 
 	var output *Output
 	var copied error
 	var reading sync.WaitGroup
-	reading.Go(func() {
+	reading.Add(2)
+	readOutput := func() {
+		defer reading.Done()
 		if output, copied = keep(outRead, dir, max); copied != nil {
 			stop(copied)
 			_, _ = io.Copy(io.Discard, outRead) // so that the program can end
 		}
+	}
+	readStderr := func() {
+		defer reading.Done()
+		_, _ = end.ReadFrom(errRead) // what cannot be read is not there
+	}
+	var delay time.Duration
+	if r.brief {
+		delay = briefTime
+	}
+	readers := time.AfterFunc(delay, func() {
+		go readStderr()
+		readOutput()
 	})
-	reading.Go(func() { _, _ = end.ReadFrom(errRead) }) // what cannot be read is not there
 	exit, err := r.Run(ctx, c)
 	_ = errors.Join(outWrite.Close(), errWrite.Close()) // only the program has written
+	if err == nil && readers.Stop() {
+		readOutput()
+		readStderr()
+	}
 	reading.Wait()
+	r.brief = exit.Took < briefTime && output != nil && output.Size() < firstBytes
 	if err == nil {
 		err = copied
 	}

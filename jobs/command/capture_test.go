@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -97,6 +98,28 @@ func TestLastLine(t *testing.T) {
 	} {
 		if got := LastLine([]byte(text)); got != want {
 			t.Errorf("LastLine(%.20q) = %q, want %q", text, got, want)
+		}
+	}
+}
+
+// TestCapture_after_a_brief_program: one that fills both pipes does not wait for ever.
+func TestCapture_after_a_brief_program(t *testing.T) {
+	null, err := os.Open(os.DevNull)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer null.Close()
+	var r Runner
+	defer r.Close()
+	for _, size := range []int{0, 10, 300_000} {
+		r.brief = true
+		line := fmt.Sprintf("head -c %d /dev/zero >&2; head -c %[1]d /dev/zero", size)
+		got, err := r.Capture(t.Context(), Command{Path: "/bin/sh", Args: []string{"sh", "-c", line}, Env: os.Environ(), Stdin: null}, t.TempDir(), MemoryBytes, MemoryBytes)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(got.Output.Bytes) != size || len(got.Stderr) != size {
+			t.Errorf("got %d bytes of output and %d of stderr, want %d each", len(got.Output.Bytes), len(got.Stderr), size)
 		}
 	}
 }

@@ -76,7 +76,13 @@ func startError(err error) error {
 }
 
 // Runner runs programs, one at a time. Its zero value is ready. Close ends it.
-type Runner struct{ s supervisor }
+type Runner struct {
+	s     supervisor
+	brief bool // the last program ended within briefTime, and wrote little
+}
+
+// Prepare lets the runner start up now, and not with its first program.
+func (r *Runner) Prepare() { _ = r.s.start() } // Run tries again, and tells
 
 // Run runs a program to its end. When ctx is done it gets SIGTERM, and after Grace
 // SIGKILL. The error is for a program that could not be started.

@@ -16,6 +16,8 @@ const Supervision = "a process group"
 // supervisor ends the process group of a program: there is no better way here.
 type supervisor struct{}
 
+func (supervisor) start() error { return nil }
+
 func (supervisor) close() {}
 
 func (supervisor) run(ctx context.Context, c Command) (Exit, error) {

@@ -38,13 +38,15 @@ func (o *Output) Link(name string) error {
 	return unix.Linkat(unix.AT_FDCWD, fmt.Sprintf("/proc/self/fd/%d", o.file.Fd()), unix.AT_FDCWD, name, unix.AT_SYMLINK_FOLLOW)
 }
 
-// outputPipe returns a pipe that a program writes to. Unlike os.Pipe it leaves the program's end
-// out of the poller, which saves half the system calls.
-func outputPipe() (read, write *os.File, err error) {
+// Pipe is os.Pipe with half the system calls: its ends block a thread, but for the one to read
+// from if that is to be polled.
+func Pipe(polled bool) (read, write *os.File, err error) {
 	var fds [2]int
 	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC); err != nil {
 		return nil, nil, os.NewSyscallError("pipe2", err)
 	}
-	_, _ = unix.FcntlInt(uintptr(fds[0]), unix.F_SETFL, unix.O_NONBLOCK) // else a read takes a thread
+	if polled {
+		_, _ = unix.FcntlInt(uintptr(fds[0]), unix.F_SETFL, unix.O_NONBLOCK) // else a read takes a thread
+	}
 	return os.NewFile(uintptr(fds[0]), "|0"), os.NewFile(uintptr(fds[1]), "|1"), nil
 }

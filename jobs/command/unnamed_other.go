@@ -19,4 +19,5 @@ func (o *Output) Link(name string) error {
 	return errors.ErrUnsupported
 }
 
-func outputPipe() (read, write *os.File, err error) { return os.Pipe() }
+// Pipe is os.Pipe.
+func Pipe(bool) (read, write *os.File, err error) { return os.Pipe() }

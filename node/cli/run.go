@@ -17,6 +17,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/jobs/command"
 	"workmanager/jobs/worker"
 	"workmanager/node/run"
 )
@@ -31,6 +32,8 @@ const (
 	runAwayRounds = 125
 	// runDiskThreads may wait for the disk without holding up the next program.
 	runDiskThreads = 4
+	// preparedRunners start while the own node does.
+	preparedRunners = 2
 )
 
 // runName is the command whose own arguments end at the first "--".
@@ -156,6 +159,11 @@ func (p *program) run(c *cli.Context) error {
 		cfg.Client.AwayRounds = runAwayRounds
 		defer cfg.Client.FindPeer(c.Context)()
 	} else {
+		for range min(cfg.Jobs, preparedRunners) {
+			runner := preparedRunner()
+			defer runner.Close()
+			cfg.Runners = append(cfg.Runners, runner)
+		}
 		own := newOwnNode(state)
 		defer own.close()
 		if err := own.start(c.Context); err != nil {
@@ -173,6 +181,12 @@ func (p *program) run(c *cli.Context) error {
 	cfg.Waits, cfg.Sent = screen.waits, screen.sent
 	sum, err := run.Run(c.Context, cfg)
 	return screen.end(sum, err)
+}
+
+func preparedRunner() *command.Runner {
+	runner := new(command.Runner)
+	runner.Prepare()
+	return runner
 }
 
 // splitRun returns what is before and behind the "--" that arrange has put there.

@@ -59,7 +59,8 @@ type Config struct {
 	Out     string // pattern of the files for the outputs; "" writes them to Stdout
 	Stdout  io.Writer
 
-	Jobs     int // at once
+	Jobs     int               // at once
+	Runners  []*command.Runner // for the first of those, if the caller has prepared some
 	Retries  int
 	Timeout  time.Duration // of one try; 0 is none
 	Priority int
@@ -211,8 +212,12 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 		return r.sum, fmt.Errorf("open an empty input: %w", err)
 	}
 	defer r.null.Close()
-	for range cfg.Jobs {
-		r.runners <- new(command.Runner)
+	for i := range cfg.Jobs {
+		runner := new(command.Runner)
+		if i < len(cfg.Runners) {
+			runner = cfg.Runners[i]
+		}
+		r.runners <- runner
 	}
 	defer func() {
 		for range cfg.Jobs {
@@ -284,7 +289,7 @@ func (r *run) all(ctx context.Context) error {
 		most = maxShared
 	}
 	r.pace.init(r.Jobs, spareJobs(r.Jobs), most)
-	supplied := func() bool { return r.ready.Load() > int64(4*r.Jobs) }
+	supplied := func(waiting int) bool { return r.ready.Load() > int64(4*r.Jobs+waiting/2) }
 	r.submits = together[client.Task, client.Owned]{pays: supplied, most: client.MaxOwnBatch, call: func(ts []client.Task) ([]client.Owned, error) {
 		return r.Client.SubmitOwnBatch(r.ctx, ts, r.Worker, r.ttl)
 	}}

@@ -17,7 +17,7 @@ const (
 type together[Q, A any] struct {
 	call func([]Q) ([]A, error) // returns one answer each
 	most int                    // of one call
-	pays func() bool            // to wait: the places for programs have enough to do meanwhile
+	pays func(waiting int) bool // to wait: the places for programs have enough to do meanwhile
 
 	mu      sync.Mutex // guards the rest
 	waiting []question[Q, A]
@@ -52,7 +52,7 @@ func (t *together[Q, A]) ask(q Q) (A, error) {
 
 func (t *together[Q, A]) run() {
 	for again := false; ; again = true {
-		for end := time.Now().Add(gather); again && t.pays() && !t.full() && time.Now().Before(end); {
+		for end := time.Now().Add(gather); again && t.mayWait() && time.Now().Before(end); {
 			time.Sleep(gatherStep)
 		}
 		t.mu.Lock()
@@ -79,8 +79,8 @@ func (t *together[Q, A]) run() {
 	}
 }
 
-func (t *together[Q, A]) full() bool {
+func (t *together[Q, A]) mayWait() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.waiting) >= t.most
+	return len(t.waiting) < t.most && t.pays(len(t.waiting))
 }

@@ -347,7 +347,7 @@ const pipeHolds = 512
 
 // pipeOf returns a pipe from which text is read. Closing it ends its writer.
 func pipeOf(text string) (*os.File, error) {
-	read, write, err := os.Pipe()
+	read, write, err := command.Pipe(false)
 	if err != nil {
 		return nil, err
 	}
