@@ -18,6 +18,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
+	"github.com/jedib0t/go-pretty/v6/text"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
@@ -203,7 +204,11 @@ func (f *runFailure) write(b *strings.Builder, width int) {
 		why += ". " + strings.Join(f.notes, ". ") + "."
 	}
 	name := fit(f.Input, width/2)
-	fmt.Fprintf(b, "  %s  %s\n", name, fit(why, max(width-columns(name)-4, 20)))
+	room := max(width-columns(name)-4, 20)
+	for line := range strings.Lines(text.WrapSoft(fit(why, 3*room), room)) {
+		fmt.Fprintf(b, "  %s  %s\n", name, strings.TrimSpace(line))
+		name = strings.Repeat(" ", columns(name))
+	}
 	for _, line := range f.stderr {
 		fmt.Fprintf(b, "      %s\n", fit(line, width-6))
 	}

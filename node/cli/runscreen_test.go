@@ -148,6 +148,8 @@ func TestRunEnd(t *testing.T) {
 	full := failed("episode-12-23.wav", "exit 1: No space left on device", "No space left on device")
 	full.where, full.notes = "only on i-0c3d9e21", []string{"A retry may pass"}
 	limit := failed("a\nb", "ended after its limit of 10m", "")
+	memory := failed("big", "it was beyond its limit of 200 MiB of memory (ask for more with --memory)", "")
+	memory.where = "the same on 2 workers"
 	var many []runFailure
 	for i := range 7 {
 		many = append(many, failed(fmt.Sprintf("disk-%d.wav", i), "exit 1: No space left on device", ""))
@@ -183,6 +185,14 @@ func TestRunEnd(t *testing.T) {
 Again, only what is missing:  the same command
 Look at one:  workmanager job get ` + id + ` --node http://10.0.0.1:5000
 All of them:  http://10.0.0.1:5000/`},
+		{"a_long_reason", runEnd{sum: run.Summary{Failed: 1}, took: time.Second, failures: []runFailure{memory}}, `
+0 of 1 done in 1s. 1 failed:
+
+  big  it was beyond its limit of 200 MiB of memory (ask for more with
+       --memory), the same on 2 workers
+
+Again, only what is missing:  the same command
+Look at one:  workmanager job get ` + id},
 		{"many_failures", runEnd{sum: run.Summary{Failed: 29}, took: 3700 * time.Second, failures: many}, `
 0 of 29 done in 1h 01m. 29 failed:
 
