@@ -14,7 +14,8 @@ import (
 
 // hangup handles SIGHUP. It arrives when a terminal is closed, and ends a command as
 // Ctrl-C does: a worker hands back its jobs, a node closes its database. A node with
-// keys reloads them instead, as long as its terminal is open. Under nohup it is ignored.
+// keys or under systemd reloads instead, as long as its terminal is open. Under nohup it
+// is ignored.
 type hangup struct {
 	came      chan os.Signal
 	terminals []int          // of standard input and output, at the start

@@ -131,7 +131,7 @@ func (p *program) node(c *cli.Context) error {
 			log.Warn("the watchdog of systemd is not told that the node works", "err", err)
 		}
 	}
-	if cfg.Keys.Given() {
+	if cfg.Keys.Given() || parts.Notify != nil { // systemctl reload must not stop a node without keys
 		parts.Reload = p.hangup.reloading()
 	}
 	n, err := node.New(cfg, parts)

@@ -6,12 +6,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
 
 // TestSystemd is what systemd hears of a node: READY when it serves, then that it
-// works and how it is, and at the end that it stops.
+// works and how it is, also after a reload, and at the end that it stops.
 func TestSystemd(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -40,6 +41,7 @@ func TestSystemd(t *testing.T) {
 			t.Errorf("first %q, want %s in it", first, want)
 		}
 	}
+	n.signal(syscall.SIGHUP) // systemctl reload
 	for range 3 {
 		if got := next(); !strings.Contains(got, "WATCHDOG=1") || strings.Contains(got, "READY") {
 			t.Errorf("then %q, want that it works", got)
