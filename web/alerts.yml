@@ -102,8 +102,15 @@ groups:
         annotations:
           summary: The oldest queued job waits for {{ humanizeDuration $value }}.
           runbook: web/docs/alerts.md#workmanagerqueueold
+      - alert: WorkmanagerKindUnserved
+        expr: max by (job) (workmanager_unserved_jobs) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} jobs wait for a kind that no worker offers."
+          runbook: web/docs/alerts.md#workmanagerkindunserved
       - alert: WorkmanagerJobsFail
-        expr: delta(workmanager_jobs{state="failed"}[15m]) > 0
+        expr: delta(workmanager_jobs{state="failed"}[15m]) > 0 or delta(workmanager_all_kinds_jobs{state="failed"}[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Jobs have failed in the last quarter of an hour.
@@ -156,7 +163,7 @@ groups:
           summary: The work asks for more workers than --max-workers allows.
           runbook: web/docs/alerts.md#workmanagerfleetatmax
       - alert: WorkmanagerFleetIdle
-        expr: workmanager_fleet_cost_dollars_per_hour > 0 and on (instance) workmanager_jobs{state="queued"} == 0 and on (instance) workmanager_jobs{state="leased"} == 0
+        expr: workmanager_fleet_cost_dollars_per_hour > 0 and on (instance) workmanager_jobs{state="queued"} == 0 and on (instance) workmanager_jobs{state="leased"} == 0 unless on (instance) workmanager_all_kinds_jobs{state="leased"} > 0
         for: 1h
         labels: {severity: warning}
         annotations:

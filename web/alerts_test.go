@@ -94,6 +94,8 @@ func TestAlerts(t *testing.T) {
 
 // healthy is a pair that is well, as series of promtool: each holds for eight hours.
 var healthy = map[string]string{
+	`workmanager_unserved_jobs{job="workmanager",instance="a"}`:                                           "0x480",
+	`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="leased"}`:                           "0x480",
 	`up{job="workmanager",instance="a"}`:                                                                  "1x480",
 	`workmanager_writable{job="workmanager",instance="a"}`:                                                "1x480",
 	`workmanager_jobs{job="workmanager",instance="a",state="queued"}`:                                     "5x480",
@@ -143,6 +145,7 @@ var ills = map[string]map[string]string{
 	"WorkmanagerCommitsSlow":     {`workmanager_store_commit_duration_seconds_bucket{job="workmanager",instance="a",le="0.01"}`: "0+50x480"},
 	"WorkmanagerQueueOld":        {`workmanager_oldest_queued_age_seconds{job="workmanager",instance="a"}`: "3601x480"},
 	"WorkmanagerJobsFail":        {`workmanager_jobs{job="workmanager",instance="a",state="failed"}`: "3x470 4x10"},
+	"WorkmanagerKindUnserved":    {`workmanager_unserved_jobs{job="workmanager",instance="a"}`: "4x480"},
 	"WorkmanagerLeasesLost":      {`workmanager_leases_lost_total{job="workmanager",instance="a"}`: "0+2x480"},
 	"WorkmanagerWorkerWrong":     {`workmanager_workers_quarantined{job="workmanager",instance="a"}`: "1x480"},
 	"WorkmanagerOverloaded":      {`workmanager_requests_refused_total{job="workmanager",instance="a",code="busy"}`: "0+120x480"},
@@ -180,13 +183,17 @@ func TestAlerts_fire(t *testing.T) {
 			}
 		}
 		fmt.Fprintf(&file, "    promql_expr_test:\n      - expr: count by (alertname) (ALERTS{alertstate=\"firing\"})\n        eval_time: 479m\n        exp_samples:")
-		if ill == nil {
+		if name == "well" {
 			fmt.Fprintf(&file, " []\n")
 			return
 		}
 		fmt.Fprintf(&file, "\n          - {labels: '{alertname=\"%s\"}', value: 1}\n", name)
 	}
 	add("well", nil)
+	onlyPrograms := maps.Clone(ills["WorkmanagerFleetIdle"])
+	onlyPrograms[`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="leased"}`] = "2x480"
+	add("well", onlyPrograms)
+	add("WorkmanagerJobsFail", map[string]string{`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="failed"}`: "0x470 1x10"})
 	for _, name := range names {
 		if ills[name] == nil {
 			t.Errorf("%s: this test knows nothing that makes it fire", name)

@@ -98,6 +98,17 @@ var figures = []figure{
 				set(float64(k.Cancelled), k.Kind, string(jobs.StateCancelled))
 			}
 		}},
+	{"workmanager_all_kinds_jobs", "Jobs of all kinds but hash chains, by state. Clients get this sum too.", prometheus.GaugeValue, []string{"state"},
+		func(s *api.Status, set func(float64, ...string)) {
+			all := s.AllKinds.Jobs
+			set(float64(all.Queued), string(jobs.StateQueued))
+			set(float64(all.Leased), string(jobs.StateLeased))
+			set(float64(all.Completed), string(jobs.StateCompleted))
+			set(float64(all.Failed), string(jobs.StateFailed))
+			set(float64(all.Cancelled), string(jobs.StateCancelled))
+		}},
+	{"workmanager_unserved_jobs", "Queued jobs of kinds that have no worker and are not paused.", prometheus.GaugeValue, nil,
+		one(func(s *api.Status) int64 { return s.AllKinds.Unserved })},
 	{"workmanager_kind_workers", "Workers that have asked for jobs of a kind within the last minute.", prometheus.GaugeValue, []string{"kind"},
 		func(s *api.Status, set func(float64, ...string)) {
 			for _, k := range fewKinds(s.Kinds) {

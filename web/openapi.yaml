@@ -3001,6 +3001,7 @@ components:
           type: array
           items: {$ref: '#/components/schemas/KindStatus'}
           description: 'Jobs of users'' own kinds, which the figures above do not count; absent if there are none, and for a client.'
+        all_kinds: {$ref: '#/components/schemas/KindTotals'}
         content: {$ref: '#/components/schemas/ContentStatus'}
         peer: {$ref: '#/components/schemas/PeerStatus'}
         certificate: {$ref: '#/components/schemas/CertificateStatus'}
@@ -3219,6 +3220,14 @@ components:
         workers: {type: integer, minimum: 0, description: That have asked for the kind within the last minute.}
         run_seconds: {type: number, minimum: 0, description: 'Of a run, on average of the latest.'}
         left_seconds: {type: number, minimum: 0, description: 'Until all are done, where that is known.'}
+    KindTotals:
+      type: object
+      description: The jobs of all kinds but hash chains, of all clients; absent if there are none.
+      required: [jobs, unserved]
+      properties:
+        jobs: {$ref: '#/components/schemas/Totals'}
+        unserved: {type: integer, minimum: 0, description: Queued jobs of kinds that have no worker and are not paused.}
+        unserved_since: {type: string, format: date-time, description: 'Since when this node has seen any, without a break.'}
     ContentStatus:
       type: object
       description: The room that inputs and outputs of jobs of kinds take as files.

@@ -26,7 +26,7 @@ var checkWords = []string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}
 func checkFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "check", Usage: "print the health in one line; exit 0 ok, 1 warning, 2 critical, 3 unknown", Category: groupCheck, DisableDefaultText: true},
-		&cli.DurationFlag{Name: "max-oldest", Usage: "warn if a job has waited for more than `DURATION`; 0 is never", Value: time.Hour, Category: groupCheck},
+		&cli.DurationFlag{Name: "max-oldest", Usage: "warn if a chain has waited, or a kind had no worker, for `DURATION`; 0 is never", Value: time.Hour, Category: groupCheck},
 		&cli.DurationFlag{Name: "max-lag", Usage: "warn if a change is still on one disk only after `DURATION`", Value: 5 * time.Second, Category: groupCheck},
 		&cli.IntFlag{Name: "min-nodes", Usage: "critical if fewer than `N` nodes answer, 1 or 2", Value: 1, Category: groupCheck},
 	}
@@ -72,6 +72,10 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 		age := s.Now.Sub(*at)
 		note(&light, age > oldest, "the oldest job waits for %s", roughly(age))
 	}
+	if at := s.AllKinds.UnservedSince; at != nil && oldest > 0 {
+		age := s.Now.Sub(*at)
+		note(&light, age > oldest, "no worker for %s of programs, for %s", jobs.Plural(s.AllKinds.Unserved, "job"), roughly(age))
+	}
 	light = append(light, status.Apart(&s, lag)...)
 	note(&light, inSeconds(s.Peer.SkewSeconds).Abs() >= failSkew, "the clocks of the two nodes differ by %s", roughly(inSeconds(s.Peer.SkewSeconds).Abs()))
 	note(&light, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
@@ -84,7 +88,8 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 		code = checkWarning
 	}
 	problems := append(grave, light...)
-	figures := fmt.Sprintf("node %s, %s queued, %d leased, %s", s.Node, jobs.Plural(s.Queued, "job"), s.Leased, jobs.Plural(s.Workers, "worker"))
+	kinds := s.AllKinds.Jobs
+	figures := fmt.Sprintf("node %s, %s queued, %d leased, %s", s.Node, jobs.Plural(s.Queued+kinds.Queued, "job"), s.Leased+kinds.Leased, jobs.Plural(s.Workers, "worker"))
 	return checked{State: checkWords[code], Code: code, Problems: problems, Said: strings.Join(append(problems, figures), "; ")}
 }
 

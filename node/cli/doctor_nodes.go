@@ -250,7 +250,9 @@ func (d *doctor) clock(what string, skew, doubt time.Duration) {
 // state checks the status that a node reports.
 func (d *doctor) state(st api.Status) {
 	name := "node " + st.Node
-	size := fmt.Sprintf("%s keeps %s in %s, and has %s free", name, jobs.Plural(st.Queued+st.Leased+st.Completed+st.Failed+st.Cancelled, "job"),
+	k := st.AllKinds.Jobs
+	kept := st.Queued + st.Leased + st.Completed + st.Failed + st.Cancelled + k.Queued + k.Leased + k.Completed + k.Failed + k.Cancelled
+	size := fmt.Sprintf("%s keeps %s in %s, and has %s free", name, jobs.Plural(kept, "job"),
 		humanize.IBytes(uint64(max(0, st.StoreBytes+st.WALBytes))), humanize.IBytes(uint64(max(0, st.DiskFreeBytes))))
 	if st.Writable {
 		d.add("database", stateOK, "", "%s", size)

@@ -91,6 +91,7 @@ func TestFleet_programs(t *testing.T) {
 	if st := p.tells("client", "7 jobs of programs queued", "status", "-o", "json"); strings.Contains(st, "shout") {
 		t.Errorf("a client's status names a kind: %s", st)
 	}
+	p.tells("client", "unserved_since", "status", "-o", "json")
 	t.Log(p.tells("operator", "launches nothing for 1 job of kind shout", "fleet", "explain", "-o", "table", "--limit", "1"))
 	p.tells("operator", "", "fleet", "resume")
 	done()

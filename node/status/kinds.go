@@ -39,6 +39,31 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status) error {
 	return nil
 }
 
+// kindTotals sums up the kinds of a status, for monitoring.
+func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
+	var pauses jobs.Pauses
+	for _, p := range st.Pauses {
+		pauses = append(pauses, jobs.Pause{Kind: p.Kind})
+	}
+	for _, k := range st.Kinds {
+		all.Jobs.Queued += k.Queued
+		all.Jobs.Leased += k.Leased
+		all.Jobs.Completed += k.Completed
+		all.Jobs.Failed += k.Failed
+		all.Jobs.Cancelled += k.Cancelled
+		if unserved(&k) && pauses.Of(k.Kind) == nil {
+			all.Unserved += k.Queued
+		}
+	}
+	if all.Unserved == 0 {
+		r.unservedSince.Store(nil)
+		return all
+	}
+	r.unservedSince.CompareAndSwap(nil, new(st.Now))
+	all.UnservedSince = r.unservedSince.Load()
+	return all
+}
+
 // allKinds sums up the kinds with open jobs as one without a name: a client does not learn
 // what others have submitted.
 func allKinds(kinds []api.KindStatus) (all api.KindStatus) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -53,6 +54,8 @@ type Reader struct {
 	store   *store.Store
 	pair    *peersync.Engine
 	history *history
+
+	unservedSince atomic.Pointer[time.Time] // see api.KindTotals
 
 	mu            sync.Mutex // guards the rest
 	oldest        *time.Time
@@ -131,6 +134,9 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	clientView.Fleet = redactFleet(st.Fleet)
 	st.Plain = forecast(&clientView, o)
 	err = errors.Join(r.addKinds(ctx, &st), r.addPauses(ctx, &st))
+	if err == nil {
+		st.AllKinds = r.kindTotals(&st)
+	}
 	return st, err
 }
 

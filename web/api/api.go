@@ -313,6 +313,8 @@ type Status struct {
 	Kinds   []KindStatus   `json:"kinds,omitempty"`
 	Pauses  []Pause        `json:"pauses,omitempty"`
 	Content *ContentStatus `json:"content,omitempty"`
+	// AllKinds is the sum of Kinds. It names none, so clients get it too.
+	AllKinds KindTotals `json:"all_kinds,omitzero"`
 
 	Peer PeerStatus `json:"peer"`
 

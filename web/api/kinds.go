@@ -1,5 +1,7 @@
 package api
 
+import "time"
+
 // KindStatus is how many jobs of one kind there are, and who works on them.
 type KindStatus struct {
 	Kind       string  `json:"kind"`
@@ -12,6 +14,15 @@ type KindStatus struct {
 	Workers    int     `json:"workers"`                // that have asked for the kind within the last minute
 	RunSeconds float64 `json:"run_seconds,omitempty"`  // of a run, on average of the latest; 0 unknown
 	LeftSecs   float64 `json:"left_seconds,omitempty"` // until all are done, where that is known
+}
+
+// KindTotals counts the jobs of all kinds but hash chains.
+type KindTotals struct {
+	Jobs Totals `json:"jobs"`
+	// Unserved counts the queued jobs of kinds that have no worker and are not paused.
+	// UnservedSince is since when this node has seen any, without a break.
+	Unserved      int64      `json:"unserved"`
+	UnservedSince *time.Time `json:"unserved_since,omitempty"`
 }
 
 // ContentStatus is the room that inputs and outputs take.
