@@ -107,10 +107,15 @@ func (l *kindsLedger) work(ctx context.Context, n *node, rng *rand.Rand) {
 	if string(r.body) != inputOf(name) {
 		l.fault("job %s has an input of %d bytes, want %d", name, len(r.body), len(inputOf(name)))
 	}
-	switch rng.IntN(20) {
-	case 0:
+	// From its third attempt on a job succeeds: a fourth failure would make it wait a minute.
+	attempt, err := strconv.Atoi(r.header.Get(api.HeaderAttempt))
+	if err != nil {
+		l.fault("job %s: attempt: %v", name, err)
+	}
+	switch fate := rng.IntN(20); {
+	case fate == 0 && attempt < 3:
 		l.ask(ctx, n, "DELETE", lease+"?reason=exit+1", "", []int{200, 410})
-	case 1:
+	case fate == 1 && attempt < 3:
 	default:
 		if _, ok := l.ask(ctx, n, "PUT", lease, outputOf(name), []int{200, 410}); ok {
 			l.mu.Lock()
@@ -253,7 +258,7 @@ func TestKindsKill9(t *testing.T) {
 	poll(t, 60*time.Second, "all jobs end", func() string {
 		l.work(t.Context(), n, rng)
 		if k := n.status().Kinds[0]; k.Queued+k.Leased > 0 {
-			return fmt.Sprintf("%+v", k)
+			return fmt.Sprintf("%+v: %s", k, n.must(http.StatusOK, "GET", "/v1/jobs?state=queued&limit=1", nil).body)
 		}
 		return ""
 	})
