@@ -33,6 +33,15 @@ func one[N int | int64 | uint64 | float64](f func(s *api.Status) N) func(*api.St
 	return func(s *api.Status, set func(float64, ...string)) { set(float64(f(s))) }
 }
 
+// byState sets one sample for each state, which is its last label.
+func byState(set func(float64, ...string), t api.Totals, labels ...string) {
+	set(float64(t.Queued), append(labels, string(jobs.StateQueued))...)
+	set(float64(t.Leased), append(labels, string(jobs.StateLeased))...)
+	set(float64(t.Completed), append(labels, string(jobs.StateCompleted))...)
+	set(float64(t.Failed), append(labels, string(jobs.StateFailed))...)
+	set(float64(t.Cancelled), append(labels, string(jobs.StateCancelled))...)
+}
+
 // maxKinds bounds the kinds that are labels.
 const maxKinds = 50
 
@@ -80,32 +89,19 @@ func yes(b bool) int {
 var figures = []figure{
 	{"workmanager_jobs", "Jobs of the pair as this node knows them, by state. Do not add up those of two nodes.", prometheus.GaugeValue, []string{"state"},
 		func(s *api.Status, set func(float64, ...string)) {
-			set(float64(s.Queued), string(jobs.StateQueued))
-			set(float64(s.Leased), string(jobs.StateLeased))
-			set(float64(s.Completed), string(jobs.StateCompleted))
-			set(float64(s.Failed), string(jobs.StateFailed))
-			set(float64(s.Cancelled), string(jobs.StateCancelled))
+			byState(set, api.Totals{Queued: s.Queued, Leased: s.Leased, Completed: s.Completed, Failed: s.Failed, Cancelled: s.Cancelled})
 		}},
 	{"workmanager_jobs_pulled", "Completed jobs that a consuming pull has handed out.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) int64 { return s.Pulled })},
 	{"workmanager_kind_jobs", "Jobs of users' own kinds by state; those of kinds beyond the first 50 have the kind \"\".", prometheus.GaugeValue, []string{"kind", "state"},
 		func(s *api.Status, set func(float64, ...string)) {
 			for _, k := range fewKinds(s.Kinds) {
-				set(float64(k.Queued), k.Kind, string(jobs.StateQueued))
-				set(float64(k.Leased), k.Kind, string(jobs.StateLeased))
-				set(float64(k.Completed), k.Kind, string(jobs.StateCompleted))
-				set(float64(k.Failed), k.Kind, string(jobs.StateFailed))
-				set(float64(k.Cancelled), k.Kind, string(jobs.StateCancelled))
+				byState(set, api.Totals{Queued: k.Queued, Leased: k.Leased, Completed: k.Completed, Failed: k.Failed, Cancelled: k.Cancelled}, k.Kind)
 			}
 		}},
 	{"workmanager_all_kinds_jobs", "Jobs of all kinds but hash chains, by state. Clients get this sum too.", prometheus.GaugeValue, []string{"state"},
 		func(s *api.Status, set func(float64, ...string)) {
-			all := s.AllKinds.Jobs
-			set(float64(all.Queued), string(jobs.StateQueued))
-			set(float64(all.Leased), string(jobs.StateLeased))
-			set(float64(all.Completed), string(jobs.StateCompleted))
-			set(float64(all.Failed), string(jobs.StateFailed))
-			set(float64(all.Cancelled), string(jobs.StateCancelled))
+			byState(set, s.AllKinds.Jobs)
 		}},
 	{"workmanager_unserved_jobs", "Queued jobs of kinds that have no worker and are not paused.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) int64 { return s.AllKinds.Unserved })},
