@@ -104,6 +104,11 @@ func (p *Program) Run(job Action) (Action, error) {
 		return refuse("variables")
 	}
 	a := Action{Kind: job.Kind, Program: p.Command[0], Input: job.Input, Files: slices.Clone(p.Files), Steered: len(job.Args)+len(job.Files) > 0}
+	for _, f := range p.Files {
+		if IsLibrary(f.Path) {
+			a.Libraries = append(a.Libraries, f.Path)
+		}
+	}
 	for _, word := range p.Command[1:] {
 		a.Args = append(a.Args, Arg(word))
 	}
@@ -121,6 +126,12 @@ func (p *Program) Run(job Action) (Action, error) {
 		return refuse("files where it has its own (" + err.Error() + ")")
 	}
 	return a, nil
+}
+
+// IsLibrary reports whether a path names a shared library, such as libz.so or lib/libz.so.1.
+func IsLibrary(path string) bool {
+	name := path[strings.LastIndexByte(path, '/')+1:]
+	return strings.HasSuffix(name, ".so") || strings.Contains(name, ".so.")
 }
 
 // NeedsOf returns what a job of the program takes: it may ask for more, and for less time.

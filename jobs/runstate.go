@@ -115,8 +115,9 @@ type Claim struct {
 
 // WorkerOffer is a worker that asks for jobs: of a kind, or of any ("") of one owner.
 type WorkerOffer struct {
-	Kind   string `json:"kind,omitempty"`
-	Owner  string `json:"owner,omitempty"`
-	Worker string `json:"worker"`
-	Has    Needs  `json:"has,omitzero"`
+	Kind       string `json:"kind,omitempty"`
+	Owner      string `json:"owner,omitempty"`
+	Worker     string `json:"worker"`
+	Has        Needs  `json:"has,omitzero"`
+	Unconfined string `json:"unconfined,omitempty"` // see LeaseQuery
 }

@@ -88,6 +88,9 @@ type Action struct {
 	Files   []ActionFile      `json:"files,omitempty"` // that come along, by their paths
 	// Steered: it is a registered program, and has arguments or files of its client. See Program.Run.
 	Steered bool `json:"steered,omitempty"`
+	// Libraries are the paths of the shared libraries in Files that the operator registered.
+	// Only Program.Run sets it.
+	Libraries []string `json:"libraries,omitempty"`
 }
 
 // Arg is an argument of a program: mostly text, but any bytes without a zero may be one.
@@ -331,6 +334,8 @@ type LeaseQuery struct {
 	Worker string   // who asks, "" if it has no name
 	TTL    time.Duration
 	Wait   time.Duration
+	// Unconfined is why the worker runs registered programs without a sandbox, or "".
+	Unconfined string
 }
 
 // TaskLease is a job in the hands of a worker. Whoever has the ticket may report on it.

@@ -46,6 +46,8 @@ type Parts struct {
 	StoreDSN string
 
 	cloud func(Config) fleet.Cloud // for tests: replaces the fleet's own
+	// FleetUnconfined is why workers of a process fleet have no sandbox here, or "". See api.Unconfined.
+	FleetUnconfined string
 }
 
 // Node is one node: a store, a queue, an API and the workers in this process.
@@ -160,6 +162,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		Node: cfg.Name, Version: Version(), ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // as crypto/ed25519 says
 		StartedAt: parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
 		Now: parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
+		Unconfined: n.tasks.Unconfined, FleetUnconfined: parts.FleetUnconfined,
 	}
 	if n.keys != nil {
 		statusConfig.Expiry = n.keys.Expiry

@@ -940,6 +940,10 @@ paths:
           in: query
           description: Only your jobs of this kind.
           schema: {$ref: '#/components/schemas/Kind'}
+        - name: unconfined
+          in: query
+          description: Set by a worker that runs registered programs without a sandbox, to the sysctl that forbids user namespaces or to `other`.
+          schema: {type: string, pattern: '^[a-z0-9_.]{0,64}$'}
         - $ref: '#/components/parameters/Wait'
         - $ref: '#/components/parameters/Lease'
         - $ref: '#/components/parameters/HasCores'
@@ -2677,6 +2681,7 @@ components:
             program: {type: string, minLength: 1, description: 'The name of the program, or the path of the file that it is; absent if it is called as the kind.'}
             args: {type: array, items: {$ref: '#/components/schemas/Arg'}}
             env: {type: object, additionalProperties: {type: string}}
+            libraries: {type: array, items: {type: string}, description: 'Paths of the shared libraries among the files of a registered program. Put these on the library path, and no others.'}
             steered: {type: boolean, description: 'It is a registered program, with arguments or files of its client.'}
             input: {type: string, pattern: '^[0-9a-f]{128}$', description: The SHA-512 of the input; absent if that is empty.}
             files:
@@ -3002,6 +3007,7 @@ components:
           items: {$ref: '#/components/schemas/KindStatus'}
           description: 'Jobs of users'' own kinds, which the figures above do not count; absent if there are none, and for a client.'
         all_kinds: {$ref: '#/components/schemas/KindTotals'}
+        unconfined: {type: array, items: {$ref: '#/components/schemas/Unconfined'}, description: Absent if all registered programs run in a sandbox.}
         content: {$ref: '#/components/schemas/ContentStatus'}
         peer: {$ref: '#/components/schemas/PeerStatus'}
         certificate: {$ref: '#/components/schemas/CertificateStatus'}
@@ -3220,6 +3226,14 @@ components:
         workers: {type: integer, minimum: 0, description: That have asked for the kind within the last minute.}
         run_seconds: {type: number, minimum: 0, description: 'Of a run, on average of the latest.'}
         left_seconds: {type: number, minimum: 0, description: 'Until all are done, where that is known.'}
+    Unconfined:
+      type: object
+      description: The workers that run registered programs without a sandbox for one cause.
+      required: [cause, workers]
+      properties:
+        cause: {type: string, description: 'The sysctl that forbids user namespaces, or `other`.'}
+        workers: {type: integer, minimum: 0, description: Currently connected to either node.}
+        fleet: {type: boolean, description: 'Applies to this node''s `--fleet process`, even while it has no workers.'}
     KindTotals:
       type: object
       description: The jobs of all kinds but hash chains, of all clients; absent if there are none.

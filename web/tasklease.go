@@ -9,6 +9,7 @@ import (
 	"math"
 	"mime"
 	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -80,6 +81,18 @@ func (p *params) worker() string {
 	return addrOf(p.r).String()
 }
 
+// causePattern matches the name of a sysctl, and api.CauseOther.
+var causePattern = regexp.MustCompile(`^[a-z0-9_.]{0,64}$`)
+
+// unconfined reads why a worker has no sandbox.
+func (p *params) unconfined() string {
+	v, _ := p.get("unconfined")
+	if !causePattern.MatchString(v) {
+		p.wrong.add(jobs.Invalid("query", "unconfined", "value_error.str.regex", "%q is neither the name of a sysctl nor %q", jobs.Clip(v), api.CauseOther))
+	}
+	return v
+}
+
 // leaseAny answers POST /v1/work: the next job of any kind, or of that of the query. Who
 // takes such jobs runs programs that their submitters chose, so they are the caller's own, by
 // its token, or for an enrolled worker those of registered programs.
@@ -105,6 +118,9 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 		r = r.WithContext(jobs.WithView(r.Context(), owner))
 	}
 	q := jobs.LeaseQuery{Kind: r.PathValue("kind"), Owner: owner, Has: p.needs(), Worker: p.worker(), TTL: p.lease(), Wait: p.wait()}
+	if jobs.Enrolled(r.Context()) {
+		q.Unconfined = p.unconfined()
+	}
 	in := "path"
 	if r.Pattern == anyWork {
 		in = "query"

@@ -80,6 +80,9 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 	note(&light, inSeconds(s.Peer.SkewSeconds).Abs() >= failSkew, "the clocks of the two nodes differ by %s", roughly(inSeconds(s.Peer.SkewSeconds).Abs()))
 	note(&light, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
 	note(&light, s.Fleet.Leader && s.Fleet.Paused != "", "launches pause: %s", s.Fleet.Paused)
+	for _, u := range s.Unconfined {
+		light = append(light, fmt.Sprintf("%s (%s)", describeUnconfined(u), sandboxHint(u.Cause)))
+	}
 	code := checkOK
 	switch {
 	case len(grave) > 0:

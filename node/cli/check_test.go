@@ -40,7 +40,10 @@ func TestCheck(t *testing.T) {
 		"certificate_fresh":   {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: 300, CADaysLeft: 900} }, 1, checkOK, ""},
 		"quarantined":         {func(s *api.Status) { s.Audit.Quarantined = []api.Quarantine{{Worker: "w"}} }, 1, checkWarning, "1 worker quarantined"},
 		"paused":              {func(s *api.Status) { s.Fleet = api.FleetStatus{Leader: true, Paused: "an operator asked for it"} }, 1, checkWarning, "launches pause"},
-		"the_gravest_first":   {func(s *api.Status) { s.Peer.LagSeconds, s.Peer.UnderReplicated, s.Alarms = 6, 1, 1 }, 1, checkCritical, "1 pair of different values for one job; node b is still"},
+		"unconfined": {func(s *api.Status) {
+			s.Unconfined = []api.Unconfined{{Cause: "kernel.apparmor_restrict_unprivileged_userns", Workers: 2}}
+		}, 1, checkWarning, "without a sandbox on 2 workers: sysctl kernel.apparmor_restrict_unprivileged_userns"},
+		"the_gravest_first": {func(s *api.Status) { s.Peer.LagSeconds, s.Peer.UnderReplicated, s.Alarms = 6, 1, 1 }, 1, checkCritical, "1 pair of different values for one job; node b is still"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := well

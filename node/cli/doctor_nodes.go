@@ -274,6 +274,9 @@ func (d *doctor) state(st api.Status) {
 			d.ends("authority", "the authority at "+name, c.CAExpiresAt, "make keys for both nodes with 'workmanager init', and start both with them")
 		}
 	}
+	for _, u := range st.Unconfined {
+		d.add("sandbox", stateWarn, sandboxHint(u.Cause)+"; then restart those workers, or the node of the fleet", "%s: %s", name, describeUnconfined(u))
+	}
 	d.peer(name, st)
 }
 

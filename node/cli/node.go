@@ -120,7 +120,7 @@ func (p *program) node(c *cli.Context) error {
 	}
 	log, text := p.logger(c)
 	node.Tune(cfg)
-	parts := node.Parts{Log: log}
+	parts := node.Parts{Log: log, FleetUnconfined: checkFleetSandbox(c.Context, cfg, log)}
 	if os.Getenv("NOTIFY_SOCKET") != "" { // systemd runs it
 		parts.Notify = func(state string) error {
 			_, err := daemon.SdNotify(false, state)

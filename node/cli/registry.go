@@ -62,12 +62,14 @@ func (p *program) programAdd(c *cli.Context) error {
 	in.Needs = api.Needs{Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n, Timeout: c.Duration("job-timeout").Seconds()}
 	cl := p.client(c)
 	defer cl.Close()
+	var sent []string // local names
 	send := func(name, path string, executable bool) error {
 		if slices.ContainsFunc(in.Files, func(f api.JobFile) bool { return f.Path == path }) {
 			return nil
 		}
-		sent, err := cl.Upload(c.Context, client.File(name))
-		in.Files = append(in.Files, api.JobFile{Path: path, SHA512: sent.Sum.String(), Executable: executable})
+		blob, err := cl.Upload(c.Context, client.File(name))
+		sent = append(sent, name)
+		in.Files = append(in.Files, api.JobFile{Path: path, SHA512: blob.Sum.String(), Executable: executable})
 		return err
 	}
 	if name := in.Command[0]; regular(name) != nil || strings.Contains(name, "/") {
@@ -96,6 +98,9 @@ func (p *program) programAdd(c *cli.Context) error {
 	added, err := cl.AddProgram(c.Context, kind, in)
 	if err != nil {
 		return err
+	}
+	for _, warning := range imageWarnings(c.Args().Get(1), sent) {
+		p.say("warning: %s", warning)
 	}
 	return p.printPrograms(c, added)
 }

@@ -170,8 +170,9 @@ type kindWorker struct {
 	dir    string // for the folders of jobs
 	end    context.CancelCauseFunc
 
-	enrolled  bool // it does registered programs; the loop for chains says when the worker ends
-	sandboxed bool
+	enrolled   bool // it does registered programs; the loop for chains says when the worker ends
+	sandboxed  bool
+	unconfined string // why registered programs run without a sandbox; see api.Unconfined
 }
 
 // onCores runs a copy of w on each core. They take jobs until taking is done, and hand back
@@ -212,7 +213,7 @@ func (w *kindWorker) run(ctx, taking context.Context) {
 		}
 		k := w.kinds[w.next%len(w.kinds)]
 		asking := true
-		o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: taskLease, Has: w.room.has, Own: k.chosen()}
+		o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: taskLease, Has: w.room.has, Own: k.chosen(), Unconfined: w.unconfined}
 		call, endCall := context.WithCancel(ctx)
 		keep := context.AfterFunc(taking, endCall)
 		did, err := w.client.Work(call, k.kind, o, func(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {

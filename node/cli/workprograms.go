@@ -80,8 +80,18 @@ func (w *kindWorker) command(ctx context.Context, k kindCommand, job *client.Lea
 	if err := w.files.place(ctx, job.Files, job.ReadFile, dir); err != nil {
 		return command.Command{}, err
 	}
+	var libraries string // relative to the job's directory
+	if w.enrolled && len(job.Libraries) > 0 {
+		var err error
+		if libraries, err = linkLibraries(dir, job.Libraries); err != nil {
+			return command.Command{}, err
+		}
+	}
 	if w.sandboxed {
-		return w.sandboxCommand(job)
+		return w.sandboxCommand(job, libraries)
+	}
+	if libraries != "" {
+		env = prependLibraryPath(env, filepath.Join(dir, libraries))
 	}
 	name, err := w.program(k, job, dir)
 	if err != nil {

@@ -40,7 +40,6 @@ type registered struct {
 func (r registered) run(ctx, leasing context.Context, chains func(worker.Config) error) error {
 	log := r.cfg.Log
 	w := kindWorker{log: log, client: r.client, name: r.cfg.Name, kinds: []kindCommand{{}}, seen: new(activity), enrolled: true}
-	const hint = "it needs Linux 5.14 or later, and a user who may make user namespaces and mount /proc in them"
 	switch err := command.CheckSandbox(leasing); {
 	case leasing.Err() != nil:
 		return chains(r.cfg)
@@ -48,10 +47,11 @@ func (r registered) run(ctx, leasing context.Context, chains func(worker.Config)
 		w.sandboxed = true
 		log.Info("registered programs run in a sandbox, without a network")
 	case r.instance:
-		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", hint)
+		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", sandboxHint(unconfinedCause()))
 		return chains(r.cfg)
 	default:
-		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", hint)
+		w.unconfined = unconfinedCause()
+		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", sandboxHint(w.unconfined))
 	}
 	running, handBack := context.WithCancel(ctx)
 	defer handBack()
@@ -86,12 +86,16 @@ func granted(n, has client.Needs) client.Needs {
 	return n
 }
 
-// sandboxCommand returns what to run for a job whose needs were granted.
-func (w *kindWorker) sandboxCommand(job *client.Leased) (command.Command, error) {
+// sandboxCommand returns what to run for a job whose needs were granted. libraries is the
+// result of linkLibraries, or "".
+func (w *kindWorker) sandboxCommand(job *client.Leased, libraries string) (command.Command, error) {
 	c := command.Command{
 		Path: filepath.Join(command.SandboxDir, job.Program), Args: append([]string{job.Program}, job.Args...),
 		Env:     []string{"HOME=/tmp", "LANG=C.UTF-8", "PATH=" + command.SandboxPath, "TMPDIR=/tmp"},
 		Sandbox: &command.Sandbox{Cores: job.Needs.Cores, Memory: job.Needs.Memory, Processes: processesPerCore * job.Needs.Cores},
+	}
+	if libraries != "" {
+		c.Env = prependLibraryPath(c.Env, filepath.Join(command.SandboxDir, libraries))
 	}
 	if slices.ContainsFunc(job.Files, func(f client.TaskFile) bool { return f.Path == job.Program && f.Executable }) {
 		return c, nil

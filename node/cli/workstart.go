@@ -33,22 +33,14 @@ func explainStart(c command.Command, err error) error {
 
 // inspectProgram returns the architecture of a binary or the interpreter of a script, if known.
 func inspectProgram(name string) (arch, interpreter string) {
-	f, err := os.Open(name)
-	if err != nil {
-		return "", ""
+	head := readHead(name)
+	if words := shebang(head); len(words) > 0 {
+		interpreter = words[0]
 	}
-	defer f.Close()
-	var b [256]byte
-	n, _ := f.Read(b[:]) // what cannot be read tells nothing
-	head := string(b[:n])
-	if line, script := strings.CutPrefix(head, "#!"); script {
-		line, _, _ = strings.Cut(line, "\n")
-		interpreter, _, _ = strings.Cut(strings.TrimLeft(line, " \t"), " ")
-	}
-	if !strings.HasPrefix(head, elf.ELFMAG) {
+	if !strings.HasPrefix(head, elf.ELFMAG) || len(head) < 20 {
 		return "", interpreter
 	}
-	switch machine := elf.Machine(b[18]) | elf.Machine(b[19])<<8; machine {
+	switch machine := elf.Machine(head[18]) | elf.Machine(head[19])<<8; machine {
 	case elf.EM_X86_64:
 		return "amd64", ""
 	case elf.EM_AARCH64:
@@ -56,4 +48,27 @@ func inspectProgram(name string) (arch, interpreter string) {
 	default:
 		return strings.ToLower(strings.TrimPrefix(machine.String(), "EM_")), ""
 	}
+}
+
+// readHead returns the first bytes of a file, or "" if it cannot be read.
+func readHead(name string) string {
+	f, err := os.Open(name)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	var b [256]byte
+	n, _ := f.Read(b[:]) // n is 0 after an error
+	return string(b[:n])
+}
+
+// shebang returns the words of the "#!" line with which a script begins, or nil. Like the
+// kernel, it treats a carriage return as part of a word.
+func shebang(head string) []string {
+	line, ok := strings.CutPrefix(head, "#!")
+	if !ok {
+		return nil
+	}
+	line, _, _ = strings.Cut(line, "\n")
+	return strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' })
 }

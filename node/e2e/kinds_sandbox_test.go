@@ -212,6 +212,12 @@ func TestKindsSandboxForbidden(t *testing.T) {
 	}
 	s.logs(w, "WITHOUT a sandbox")
 	s.gives("script", "cat", "has no sandbox")
+	for _, args := range [][]string{{"status", "--check"}, {"doctor"}} {
+		p := command(t, s.as("operator", args...)...)
+		if want := "without a sandbox on 1 worker: sysctl user.max_user_namespaces"; !strings.Contains(p.out.String(), want) {
+			t.Errorf("%s printed %q, want %q in it", args, p.out.String(), want)
+		}
+	}
 	s.register("plain", "#!/bin/sh\ncat\n")
 	var out strings.Builder
 	if _, err := s.alice.Run(t.Context(), client.Task{Kind: "plain", Input: client.Bytes([]byte("in"))}, &out); err != nil || out.String() != "in" {

@@ -107,7 +107,11 @@ func TestPackage(t *testing.T) {
 
 		const enabled = "root/etc/systemd/system/multi-user.target.wants/workmanager.service"
 		outputIn(t, dir, `echo WORKMANAGER_NAME=mine >>root/etc/workmanager/node.env; echo my jobs >root/var/lib/workmanager/data; rm `+enabled)
+		// The AppArmor profile is installed only where AppArmor can parse it.
+		const profile = "root/etc/apparmor.d/workmanager"
+		outputIn(t, dir, `test ! -L `+profile+`; mkdir -p root/etc/apparmor.d/abi; touch root/etc/apparmor.d/abi/4.0`)
 		prints(t, dpkg+`-i dist/*.deb; test ! -L `+enabled+`; cat root/etc/workmanager/node.env`, "WORKMANAGER_NAME=mine")
+		prints(t, `cat "root$(readlink `+profile+`)"`, "profile workmanager /usr/{,local/}bin/workmanager", "userns,")
 		prints(t, dpkg+`--purge workmanager; cat root/var/lib/workmanager/data`, "my jobs")
 		if left := outputIn(t, dir, `find root -path root/var -prune -o -name 'workmanager*' -print`); left != "" {
 			t.Errorf("the purge left %s", left)

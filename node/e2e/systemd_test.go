@@ -79,8 +79,12 @@ func TestUnit(t *testing.T) {
 		if out, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", unit).CombinedOutput(); err != nil || strings.Contains(string(out), unit) {
 			t.Errorf("%s: systemd-analyze verify: %v\n%s", name, err, out)
 		}
-		if out, err := exec.CommandContext(t.Context(), "systemd-analyze", "security", "--offline=yes", "--threshold=20", unit).CombinedOutput(); err != nil {
-			t.Errorf("%s is more open than 2.0 of 10: %v\n%s", name, err, out)
+		threshold := "20"
+		if !strings.HasSuffix(name, "-backup.service") {
+			threshold = "30" // the sandbox needs namespaces and mounts
+		}
+		if out, err := exec.CommandContext(t.Context(), "systemd-analyze", "security", "--offline=yes", "--threshold="+threshold, unit).CombinedOutput(); err != nil {
+			t.Errorf("%s: exposure above %s of 100: %v\n%s", name, threshold, err, out)
 		}
 	}
 }

@@ -45,6 +45,10 @@ type Config struct {
 	// Offers returns what those workers have that would get a job of a kind, if they can
 	// do it.
 	Offers func(j jobs.Job, registered bool) []jobs.Needs
+	// Unconfined counts the workers without a sandbox, by cause. It may be nil.
+	Unconfined func() map[string]int
+	// FleetUnconfined is why the workers of this node's process fleet have no sandbox, or "".
+	FleetUnconfined string
 }
 
 // Reader builds the snapshot that the API, the dashboard, the CLI and the metrics show.
@@ -128,6 +132,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	if reason := r.pair.Outcast(); reason != "" {
 		st.Writable, st.WriteProblem = false, reason
 	}
+	st.Unconfined = r.unconfined()
 	o := r.forecastInput(now, &q, &st)
 	st.Forecast = forecast(&st, o)
 	clientView := st

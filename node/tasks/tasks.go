@@ -219,7 +219,7 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 	for {
 		more := t.next(wanted{q.Kind, q.Owner})
 		now := t.cfg.Now()
-		others := t.note(asker{q.Kind, q.Owner, q.Worker}, offer{now, q.Has})
+		others := t.note(asker{q.Kind, q.Owner, q.Worker}, offer{now, q.Has, q.Unconfined})
 		var err error
 		if q.Kinds, err = t.kindsFor(ctx, &q); err != nil {
 			return nil, err

@@ -14,8 +14,9 @@ type asker struct{ kind, owner, worker string }
 
 // offer is what a worker had when it last asked.
 type offer struct {
-	at  time.Time
-	has jobs.Needs
+	at         time.Time
+	has        jobs.Needs
+	unconfined string // see jobs.LeaseQuery
 }
 
 // mayHave reports whether the worker gets jobs of a kind and an owner.
@@ -59,9 +60,9 @@ func (t *Tasks) there(a asker, o offer, now time.Time) bool {
 
 // Offers returns what the workers have that would get a job, if they can do it.
 func (t *Tasks) Offers(j jobs.Job, registered bool) (all []jobs.Needs) {
-	for a, has := range t.allOffers() {
+	for a, o := range t.allOffers() {
 		if a.mayHave(j.Kind, j.Owner, registered) {
-			all = append(all, has)
+			all = append(all, o.has)
 		}
 	}
 	return all
@@ -70,34 +71,45 @@ func (t *Tasks) Offers(j jobs.Job, registered bool) (all []jobs.Needs) {
 // Enrolled returns what the workers have that ask either node for registered programs, by name.
 func (t *Tasks) Enrolled() map[string]jobs.Needs {
 	out := map[string]jobs.Needs{}
-	for a, has := range t.allOffers() {
+	for a, o := range t.allOffers() {
 		if a.kind == "" && a.owner == "" {
-			out[a.worker] = has
+			out[a.worker] = o.has
 		}
 	}
 	return out
 }
 
+// Unconfined counts the workers of both nodes that run registered programs without a sandbox, by cause.
+func (t *Tasks) Unconfined() map[string]int {
+	counts := map[string]int{}
+	for _, o := range t.allOffers() {
+		if o.unconfined != "" {
+			counts[o.unconfined]++
+		}
+	}
+	return counts
+}
+
 // ownOffers returns what the workers have that ask at this node.
-func (t *Tasks) ownOffers() map[asker]jobs.Needs {
-	now, all := t.cfg.Now(), map[asker]jobs.Needs{}
+func (t *Tasks) ownOffers() map[asker]offer {
+	now, all := t.cfg.Now(), map[asker]offer{}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for a, o := range t.workers {
 		if t.there(a, o, now) {
-			all[a] = o.has
+			all[a] = o
 		}
 	}
 	return all
 }
 
 // allOffers is ownOffers for both nodes.
-func (t *Tasks) allOffers() map[asker]jobs.Needs {
+func (t *Tasks) allOffers() map[asker]offer {
 	all := t.ownOffers()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, o := range t.peersOffers(t.cfg.Now()) {
-		all[asker{o.Kind, o.Owner, o.Worker}] = o.Has
+		all[asker{o.Kind, o.Owner, o.Worker}] = offer{t.peerAt, o.Has, o.Unconfined}
 	}
 	return all
 }

@@ -6,6 +6,17 @@ case $1 in configure | abort-upgrade | abort-deconfigure | abort-remove) ;; *) e
 systemd-sysusers ${DPKG_ROOT:+"--root=$DPKG_ROOT"} workmanager.conf
 systemd-tmpfiles ${DPKG_ROOT:+"--root=$DPKG_ROOT"} --create workmanager.conf
 
+# AppArmor before version 4 cannot parse the profile, and does not need it. A file
+# that the administrator has put in its place stays.
+profile=${DPKG_ROOT:-}/etc/apparmor.d/workmanager
+if [ -e "${DPKG_ROOT:-}/etc/apparmor.d/abi/4.0" ]; then
+	[ -e "$profile" ] || [ -L "$profile" ] || ln -s /usr/share/workmanager/apparmor "$profile"
+	if [ -z "${DPKG_ROOT:-}" ] && aa-enabled --quiet 2>/dev/null; then
+		apparmor_parser --replace --skip-read-cache "$profile" ||
+			echo "workmanager: cannot load $profile: registered programs may run without a sandbox; see 'workmanager doctor'" >&2
+	fi
+fi
+
 # A unit that the administrator has disabled stays so.
 for unit in workmanager.service workmanager-backup.timer; do
 	if deb-systemd-helper --quiet was-enabled $unit; then

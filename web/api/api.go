@@ -315,6 +315,8 @@ type Status struct {
 	Content *ContentStatus `json:"content,omitempty"`
 	// AllKinds is the sum of Kinds. It names none, so clients get it too.
 	AllKinds KindTotals `json:"all_kinds,omitzero"`
+	// Unconfined lists why registered programs run without a sandbox. It is empty if none do.
+	Unconfined []Unconfined `json:"unconfined,omitempty"`
 
 	Peer PeerStatus `json:"peer"`
 

@@ -25,6 +25,16 @@ type KindTotals struct {
 	UnservedSince *time.Time `json:"unserved_since,omitempty"`
 }
 
+// Unconfined describes the workers that run registered programs without a sandbox for one cause.
+type Unconfined struct {
+	Cause   string `json:"cause"`           // the sysctl that forbids user namespaces, or CauseOther
+	Workers int    `json:"workers"`         // currently connected to either node
+	Fleet   bool   `json:"fleet,omitempty"` // applies to this node's --fleet process, even while it has no workers
+}
+
+// CauseOther is the cause of an Unconfined that no sysctl explains.
+const CauseOther = "other"
+
 // ContentStatus is the room that inputs and outputs take.
 type ContentStatus struct {
 	Bytes    int64 `json:"bytes"` // of those that are files

@@ -281,6 +281,9 @@ type WorkOptions struct {
 	// Own takes this client's own jobs only, and only of nodes that require tokens: for a
 	// worker that runs what the submitter has chosen.
 	Own bool
+	// Unconfined is set by a worker that runs registered programs without a sandbox. It is the
+	// cause, as in api.Unconfined.
+	Unconfined string
 }
 
 // Leased is a job in the hands of this worker.
@@ -295,6 +298,8 @@ type Leased struct {
 	Needs   Needs
 	Steered bool // see jobs.Action
 	Attempt int  // 1 for the first worker that has it
+
+	Libraries []string // see jobs.Action
 
 	lease *lease
 }
@@ -391,6 +396,9 @@ func (c *Client) take(ctx context.Context, kind string, o WorkOptions) (*spool, 
 	if o.Worker != "" {
 		r.query.Set("worker", o.Worker)
 	}
+	if o.Unconfined != "" {
+		r.query.Set("unconfined", o.Unconfined)
+	}
 	if o.Has.Cores > 0 {
 		r.query.Set("cores", strconv.Itoa(o.Has.Cores))
 	}
@@ -458,7 +466,7 @@ func (l *lease) job(ctx context.Context, head http.Header) (j Leased, err error)
 	}
 	j.Kind, j.Program, j.Name, j.Env, j.lease = action.Kind, action.ProgramName(), out.Job.Name, action.Env, l
 	j.Needs = Needs{Cores: out.Needs.Cores, Memory: out.Needs.Memory, Timeout: time.Duration(out.Needs.Timeout * float64(time.Second)), Arch: out.Needs.Arch}
-	j.Steered = action.Steered
+	j.Steered, j.Libraries = action.Steered, action.Libraries
 	j.Attempt, _ = strconv.Atoi(head.Get(api.HeaderAttempt)) // 0 is not known
 	return j, nil
 }

@@ -1,0 +1,67 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs/jobstest/tier"
+)
+
+// TestUnit_sandboxesProcessFleet boots systemd in unprivileged namespaces and runs a registered
+// program, with a library of its own, on the process fleet of the packaged unit.
+func TestUnit_sandboxesProcessFleet(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	need(t, true, "/lib/systemd/systemd", "gcc")
+	const root = 1 << 20 // the host's ID for root in the namespace
+
+	// The namespace's root cannot enter a t.TempDir.
+	dir, err := os.MkdirTemp("", "unit")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	outputIn(t, ".", `cp "$2" "$1/workmanager"; cp testdata/unit/* ../../scripts/workmanager.service "$1"; chmod -R a+rX "$1"; chmod 777 "$1"`, dir, binary)
+
+	parent := outputIn(t, ".", `echo "$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)$(sed -n 's/^0:://p' /proc/self/cgroup)"`)
+	if _, err := os.Stat(filepath.Join(parent, "cgroup.controllers")); err != nil {
+		skip(t, "needs cgroup2: %v", err)
+	}
+	group, err := os.MkdirTemp(parent, "workmanager-test-")
+	if err != nil {
+		skip(t, "needs a cgroup: %v", err)
+	}
+	defer outputIn(t, ".", `find "$1" -depth -type d -exec rmdir {} +`, group)
+	outputIn(t, ".", `chmod 755 "$1"; chown -R 1048576:1048576 "$1"`, group)
+	fd, err := os.Open(group)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer fd.Close()
+
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	ids := []syscall.SysProcIDMap{{HostID: root, Size: 1 << 16}}
+	boot := exec.CommandContext(ctx, "unshare", "--cgroup", "sh", "boot.sh")
+	boot.Dir, boot.Env = dir, []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+	boot.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS | syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
+		UidMappings: ids, GidMappings: ids, GidMappingsEnableSetgroups: true, Credential: &syscall.Credential{},
+		UseCgroupFD: true, CgroupFD: int(fd.Fd()), Setsid: true,
+	}
+	out, err := boot.CombinedOutput()
+	if errors.Is(err, os.ErrPermission) {
+		skip(t, "namespaces are not allowed here: %v", err)
+	}
+	log, _ := os.ReadFile(filepath.Join(dir, "log")) // reported as missing output
+	if want := "RESULT operator /job nobody no-keys\n"; err != nil || !strings.Contains(string(log), want) {
+		t.Errorf("want %q; error %v\n%s\n%s", want, err, out, log)
+	}
+}

@@ -1,0 +1,45 @@
+# Process 1 of TestUnit_sandboxesProcessFleet: installs the unit on private mounts and becomes systemd.
+set -eu
+mount --make-rprivate /
+mount -t proc proc /proc
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount -t tmpfs -o mode=755 tmpfs /run
+mkdir /run/test /run/units
+mount --bind . /run/test
+cd /run/test
+for dir in /tmp /var/tmp; do mount -t tmpfs tmpfs $dir; done
+for dir in /var/lib /usr/local/bin; do mount -t tmpfs -o mode=755 tmpfs $dir; done
+cp workmanager /usr/local/bin/
+printf 'root:x:0:0::/:/bin/sh\nworkmanager:x:900:900::/:/bin/sh\n' >/run/passwd
+printf 'root:x:0:\nworkmanager:x:900:\n' >/run/group
+for file in passwd group; do mount --bind /run/$file /etc/$file; done
+
+workmanager init --out /run/keys --node a=127.0.0.1 >/dev/null
+workmanager token create --keys /run/keys --role operator --name ops >/run/token
+chown -R workmanager /run/keys
+touch log
+
+cp workmanager.service /run/units/
+cd /run/units
+mkdir workmanager.service.d
+cat >workmanager.service.d/test.conf <<UNIT
+[Unit]
+DefaultDependencies=no
+[Service]
+Environment=WORKMANAGER_KEYS=/run/keys/a WORKMANAGER_LISTEN=127.0.0.1:5077 WORKMANAGER_FLEET=process
+StandardOutput=append:/run/test/log
+Restart=no
+UNIT
+cat >test.service <<UNIT
+[Unit]
+DefaultDependencies=no
+Wants=workmanager.service
+After=workmanager.service
+SuccessAction=exit-force
+FailureAction=exit-force
+[Service]
+Type=oneshot
+ExecStart=/bin/sh /run/test/client.sh
+StandardOutput=append:/run/test/log
+UNIT
+container=test SYSTEMD_UNIT_PATH=/run/units SYSTEMD_GENERATOR_PATH=/nonexistent exec /lib/systemd/systemd --unit=test.service

@@ -1,0 +1,23 @@
+package status
+
+import (
+	"maps"
+	"slices"
+
+	"workmanager/web/api"
+)
+
+// unconfined lists why registered programs run without a sandbox, sorted by cause.
+func (r *Reader) unconfined() (list []api.Unconfined) {
+	counts := map[string]int{}
+	if cause := r.cfg.FleetUnconfined; cause != "" {
+		counts[cause] = 0
+	}
+	if r.cfg.Unconfined != nil {
+		maps.Copy(counts, r.cfg.Unconfined())
+	}
+	for _, cause := range slices.Sorted(maps.Keys(counts)) {
+		list = append(list, api.Unconfined{Cause: cause, Workers: counts[cause], Fleet: cause == r.cfg.FleetUnconfined})
+	}
+	return list
+}
