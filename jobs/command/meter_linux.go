@@ -69,7 +69,7 @@ func fileUse() (bytes int64, full bool, err error) {
 	return usedBytes(&s) + max(input.Size, input.Blocks*512), s.Ffree == 0, err
 }
 
-func usedBytes(s *unix.Statfs_t) int64 { return int64(s.Blocks-s.Bfree) * int64(s.Bsize) }
+func usedBytes(s *unix.Statfs_t) int64 { return int64(s.Blocks-s.Bfree) * int64(s.Frsize) }
 
 // processUse sums up all processes but this one. Pages that they share count for each, unless
 // it is exact, which takes milliseconds for a GiB.

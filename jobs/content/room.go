@@ -8,16 +8,11 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 )
 
-// The room that contents leave to the database: a fiftieth of the file system,
-// and never more than maxReserve. Below it the database takes no new jobs.
-const (
-	reserveShare = 50
-	maxReserve   = 256 << 20
-	// retryFull is when a caller may try again: jobs end, and their files go.
-	retryFull = 10 * time.Second
-)
+// retryFull is when a caller may try again: jobs end, and their files go.
+const retryFull = 10 * time.Second
 
 // room is how much more fits.
 type room struct {
@@ -35,17 +30,14 @@ func (f *Files) Room() (left, max int64, err error) {
 // room returns how much fits beside what is kept and coming, and reserves n
 // bytes of it if they fit. For copied see ReceiveCopy.
 func (f *Files) room(n int64, copied bool) (room, error) {
-	var disk syscall.Statfs_t
-	err := syscall.Statfs(f.dir, &disk)
-	if err == syscall.ENOENT { // there is no content yet
-		err = syscall.Statfs(filepath.Dir(f.dir), &disk)
+	space, err := disk.Stat(f.dir)
+	if errors.Is(err, syscall.ENOENT) { // there is no content yet
+		space, err = disk.Stat(filepath.Dir(f.dir))
 	}
 	if err != nil {
-		return room{}, fmt.Errorf("read the free space for contents: %w", err)
+		return room{}, fmt.Errorf("read the free space for contents: %w", bare(err))
 	}
-	block := int64(disk.Bsize)
-	free := int64(disk.Bavail) * block
-	reserve := min(int64(disk.Blocks)*block/reserveShare, maxReserve)
+	free, reserve := space.Free, space.Reserve()
 
 	f.mu.Lock()
 	defer f.mu.Unlock()

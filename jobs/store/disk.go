@@ -10,16 +10,11 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 )
 
-// The room that new jobs leave to results, checkpoints and SQLite's WAL: a
-// fiftieth of the file system, and never more than maxReserve.
-const (
-	reserveShare = 50
-	maxReserve   = 256 << 20
-	// diskEvery is how long a reading of the disk is reused.
-	diskEvery = 200 * time.Millisecond
-)
+// diskEvery is how long a reading of the disk is reused.
+const diskEvery = 200 * time.Millisecond
 
 // Disk is the space that the store uses and the space that is left.
 type Disk struct {
@@ -53,13 +48,12 @@ func (d *diskWatch) usage() Disk {
 
 func (d *diskWatch) read() Disk {
 	k := Disk{StoreBytes: size(d.dir, fileName), WALBytes: size(d.dir, fileName+"-wal")}
-	var fs syscall.Statfs_t
-	if err := syscall.Statfs(d.dir, &fs); err != nil {
+	space, err := disk.Stat(d.dir)
+	if err != nil {
 		return k // no reason to reject jobs: a write will fail if there is no room
 	}
-	block := int64(fs.Bsize)
-	k.FreeBytes = int64(fs.Bavail) * block
-	reserve := min(int64(fs.Blocks)*block/reserveShare, maxReserve)
+	k.FreeBytes = space.Free
+	reserve := space.Reserve()
 	switch {
 	case k.FreeBytes < reserve:
 		k.Short = true

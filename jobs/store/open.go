@@ -231,6 +231,7 @@ func (s *Store) open(ctx context.Context) error {
 func (s *Store) dsn(path, more string) string {
 	return "file:" + (&url.URL{Path: path}).EscapedPath() +
 		"?_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)" +
+		"&_pragma=fullfsync(1)&_pragma=checkpoint_fullfsync(1)" + // on macOS, fsync alone leaves data in the drive's cache
 		"&_pragma=wal_autocheckpoint(1000)&_pragma=journal_size_limit(67108864)" +
 		"&_pragma=cache_size(-65536)&_pragma=foreign_keys(0)&_pragma=secure_delete(1)&_pragma=temp_store(2)" + more + s.opt.DSN
 }

@@ -1,0 +1,42 @@
+// Package disk reads the free space of a file system and defines the reserve that a node keeps on it.
+package disk
+
+import (
+	"io/fs"
+	"syscall"
+)
+
+// Space describes a file system, in bytes.
+type Space struct {
+	Free  int64 // available to unprivileged users
+	Total int64
+}
+
+// Stat returns the space of the file system that holds path.
+func Stat(path string) (Space, error) {
+	var s syscall.Statfs_t
+	if err := syscall.Statfs(path, &s); err != nil {
+		return Space{}, &fs.PathError{Op: "statfs", Path: path, Err: err}
+	}
+	return spaceOf(&s), nil
+}
+
+func spaceOf(s *syscall.Statfs_t) Space {
+	return Space{Free: int64(s.Bavail) * blockSize(s), Total: int64(s.Blocks) * blockSize(s)}
+}
+
+// Reserve returns the bytes kept for results, checkpoints and SQLite's WAL: 2% of the file
+// system, at most 256 MiB. A node with less free space refuses new jobs and blobs.
+func (s Space) Reserve() int64 { return min(s.Total/50, 256<<20) }
+
+// Same reports whether two paths draw on the same free space.
+func Same(a, b string) bool {
+	var sa, sb syscall.Stat_t
+	if syscall.Stat(a, &sa) == nil && syscall.Stat(b, &sb) == nil && sa.Dev == sb.Dev {
+		return true
+	}
+	// Btrfs subvolumes have different device numbers, but report the same space.
+	x, errA := Stat(a)
+	y, errB := Stat(b)
+	return errA == nil && errB == nil && x == y
+}
