@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"workmanager/jobs/store"
@@ -14,37 +13,37 @@ import (
 // BackupInfo describes a backup.
 type BackupInfo = store.BackupInfo
 
-// Backup writes a copy of the database in dir, whose node may run, to out: a new file, or
-// a folder, where it chooses the name and deletes all but the newest keep backups of this
-// database; 0 keeps all. It returns the file, also with an error after it was made.
+// BackupFile is a backup in a folder of backups.
+type BackupFile = store.BackupFile
+
+// Rotation limits the number and total size of the backups in a folder.
+type Rotation = store.Rotation
+
+// Backup is BackupAndRotate with the default size limit.
 func Backup(ctx context.Context, dir, out string, keep int, now time.Time) (file string, info BackupInfo, err error) {
-	folder := ""
+	return BackupAndRotate(ctx, dir, out, Rotation{Keep: max(keep, 0)}, now)
+}
+
+// BackupAndRotate writes a copy of the database in dir, whose node may be running, to out: a
+// new file, or a folder, where it chooses the name and deletes old backups of this database
+// as r requires. It returns the file whenever one was written, even with an error.
+func BackupAndRotate(ctx context.Context, dir, out string, r Rotation, now time.Time) (file string, info BackupInfo, err error) {
 	if fi, err := os.Stat(out); err == nil && fi.IsDir() {
-		name, err := store.NodeOf(ctx, dir)
-		if err != nil {
-			return "", info, err
-		}
-		folder = out
-		for at := now; ; at = at.Add(time.Second) { // another node of that name may have written one just now
-			out = filepath.Join(folder, store.BackupName(name, at))
-			if _, err := os.Lstat(out); err != nil {
-				break
-			}
-		}
-	} else if keep > 0 {
-		return "", info, fmt.Errorf("--keep is for a folder of backups, and %s is none", out)
+		return store.BackupToFolder(ctx, dir, out, r, now)
+	}
+	if r != (Rotation{}) {
+		return "", info, fmt.Errorf("%s is not a folder: --keep and --max-bytes apply to a folder of backups", out)
 	}
 	info, err = store.Backup(ctx, dir, out, now)
-	if _, made := errors.AsType[*store.Incomplete](err); made {
-		return out, info, err // an older one may have what this one lacks
-	}
-	if err != nil {
+	if _, incomplete := errors.AsType[*store.Incomplete](err); err != nil && !incomplete {
 		return "", info, err
 	}
-	if folder != "" && keep > 0 {
-		_, err = store.KeepBackups(ctx, out, keep, now)
-	}
 	return out, info, err
+}
+
+// ListBackups returns the backups in a folder, oldest first.
+func ListBackups(ctx context.Context, folder string) ([]BackupFile, error) {
+	return store.ListBackups(ctx, folder)
 }
 
 // CheckBackup reads a whole backup and checks the database in it.

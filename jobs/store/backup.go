@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"database/sql"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -12,12 +11,9 @@ import (
 	"hash"
 	"io"
 	"io/fs"
-	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
-	"strings"
 	"time"
 
 	"workmanager/jobs/content"
@@ -59,15 +55,13 @@ type BackupInfo struct {
 // database any more are not in the copy either; what is purged meanwhile leaves the
 // disk when Backup returns. Memory is bounded by SQLite's cache.
 //
+// On the node's own disk, Backup fails rather than take the space that the node needs.
 // If this disk has lost contents, the backup is made without them and the error is
 // an *Incomplete.
 func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, error) {
-	if err := processOnce(); err != nil {
+	d, err := describeDataDir(ctx, dir)
+	if err != nil {
 		return BackupInfo{}, err
-	}
-	source := filepath.Join(dir, fileName)
-	if fi, err := os.Stat(source); err != nil || fi.Size() == 0 {
-		return BackupInfo{}, fmt.Errorf("back up: there is no database in %s; is it the --data-dir of a node?", dir)
 	}
 	if _, err := os.Lstat(out); !errors.Is(err, fs.ErrNotExist) {
 		if err == nil {
@@ -75,8 +69,12 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 		}
 		return BackupInfo{}, fmt.Errorf("back up to %s: %w", out, err)
 	}
-	out, err := filepath.Abs(out)
+	out, err = filepath.Abs(out)
 	if err != nil {
+		return BackupInfo{}, fmt.Errorf("back up: %w", err)
+	}
+	checkRoom := headroomCheck(dir, filepath.Dir(out))
+	if err := checkRoom(d.backupBytes); err != nil {
 		return BackupInfo{}, fmt.Errorf("back up: %w", err)
 	}
 	part, err := os.CreateTemp(filepath.Dir(out), filepath.Base(out)+".part-*") // 0600
@@ -96,7 +94,7 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 	if err := info.read(ctx, part.Name(), "quick_check"); err != nil {
 		return BackupInfo{}, fmt.Errorf("back up: the copy is not sound: %w", err)
 	}
-	to := &sealed{file: part, hash: sha256.New(), buf: make([]byte, copyBuffer)}
+	to := &sealed{file: part, hash: sha256.New(), buf: make([]byte, copyBuffer), checkRoom: checkRoom}
 	if to.size, err = io.Copy(to.hash, contextReader{ctx, part}); err != nil {
 		return BackupInfo{}, fmt.Errorf("back up: read the copy: %w", err)
 	}
@@ -228,85 +226,6 @@ func openBackup(file string) (f *os.File, info BackupInfo, line []byte, err erro
 		return bad(fmt.Sprintf("it has %d bytes, and says it has %d", fi.Size(), want))
 	}
 	return f, info, line, nil
-}
-
-// BackupName returns the file name of a backup in a folder of backups; sorted
-// by name they are sorted by age.
-func BackupName(node string, now time.Time) string {
-	return "workmanager-" + node + "-" + now.UTC().Format("20060102T150405Z") + ".backup"
-}
-
-var (
-	backupNames = regexp.MustCompile(`^workmanager-.*-\d{8}T\d{6}Z\.backup$`)
-	backupParts = regexp.MustCompile(`^workmanager-.*-\d{8}T\d{6}Z\.backup\.part-\d+$`)
-)
-
-// KeepBackups deletes the oldest backups of made's database until keep of them are
-// left, always including made, whatever the clock said; and the remains of backups that
-// were interrupted a day ago. Backups of other databases in the folder stay and do not
-// count, even of nodes with the same name. It returns the names of the deleted files.
-func KeepBackups(ctx context.Context, made string, keep int, now time.Time) (deleted []string, err error) {
-	folder, own := filepath.Split(made)
-	entries, err := os.ReadDir(filepath.Clean(folder))
-	if err != nil {
-		return nil, fmt.Errorf("delete old backups: %w", err)
-	}
-	id, err := storeOf(ctx, made)
-	if err != nil {
-		return nil, fmt.Errorf("delete old backups: %w", err)
-	}
-	var have []string
-	for _, e := range entries {
-		switch {
-		case e.Name() == own:
-		case backupNames.MatchString(e.Name()):
-			if of, err := storeOf(ctx, filepath.Join(folder, e.Name())); err == nil && bytes.Equal(of, id) {
-				have = append(have, e.Name())
-			}
-		case backupParts.MatchString(e.Name()):
-			if fi, err := e.Info(); err == nil && now.Sub(fi.ModTime()) > 24*time.Hour {
-				deleted = append(deleted, e.Name())
-			}
-		}
-	}
-	stamp := func(name string) string { return name[len(name)-len("20060102T150405Z.backup"):] }
-	slices.SortFunc(have, func(a, b string) int { return strings.Compare(stamp(a), stamp(b)) })
-	if others := keep - 1; others < len(have) {
-		deleted = append(deleted, have[:len(have)-others]...)
-	}
-	for _, name := range deleted {
-		if err := os.Remove(filepath.Join(folder, name)); err != nil {
-			return nil, fmt.Errorf("delete old backups: %w", err)
-		}
-	}
-	return deleted, nil
-}
-
-// storeOf returns the ID of the database in a backup.
-func storeOf(ctx context.Context, file string) (id []byte, err error) {
-	db, err := openStill(file)
-	if err != nil {
-		return nil, err
-	}
-	defer db.Close()
-	err = db.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'store_id'").Scan(&id)
-	return id, err
-}
-
-// NodeOf returns the name of the node whose database is in dir.
-func NodeOf(ctx context.Context, dir string) (name string, err error) {
-	if err := processOnce(); err != nil { // before the first file is opened
-		return "", err
-	}
-	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: filepath.Join(dir, fileName)}).EscapedPath()+"?mode=ro&_pragma=busy_timeout(5000)")
-	if err == nil {
-		err = db.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'node'").Scan(&name)
-		_ = db.Close() // it was only read
-	}
-	if err != nil {
-		return "", fmt.Errorf("there is no database of a node in %s: %w", dir, err)
-	}
-	return name, nil
 }
 
 // contextReader reads until its context is done.

@@ -206,50 +206,6 @@ func TestBackupForgetsThePurged(t *testing.T) {
 	}
 }
 
-// TestKeepBackups: those of one database are counted, and the one just made stays
-// though another has a stamp from the future.
-func TestKeepBackups(t *testing.T) {
-	dir, data := t.TempDir(), map[string]string{}
-	now := time.Date(2026, 11, 26, 5, 0, 0, 0, time.UTC)
-	backup := func(of string, day int) string {
-		if data[of] == "" {
-			data[of] = t.TempDir()
-			openIn(t, data[of], store.Options{DSN: "&_pragma=synchronous(OFF)"})
-		}
-		name := store.BackupName("a", now.AddDate(0, 0, day))
-		if _, err := store.Backup(t.Context(), data[of], filepath.Join(dir, name), now); err != nil {
-			t.Fatal(err)
-		}
-		return name
-	}
-	old, older, future := backup("one", 1), backup("one", 0), backup("one", 99)
-	want := []string{future, backup("another pair", 2), backup("another pair", 3)}
-	made := backup("one", 4)
-	mine := []string{"notes.txt", "workmanager-a.backup", store.BackupName("a", now.AddDate(0, 0, -9)), store.BackupName("a", now) + ".part-7"}
-	for _, name := range mine {
-		touch(t, filepath.Join(dir, name), now)
-	}
-	part := store.BackupName("a", now) + ".part-8"
-	touch(t, filepath.Join(dir, part), now.AddDate(0, 0, -2))
-	for _, step := range []struct {
-		keep int
-		gone []string
-	}{{4, []string{part}}, {2, []string{older, old}}} {
-		deleted, err := store.KeepBackups(t.Context(), filepath.Join(dir, made), step.keep, now)
-		if err != nil || !slices.Equal(deleted, step.gone) {
-			t.Errorf("keep %d: deleted %v, %v, want %v", step.keep, deleted, err, step.gone)
-		}
-	}
-	want = append(append(want, made), mine...)
-	slices.Sort(want)
-	if got := filesIn(t, dir); !slices.Equal(got, want) {
-		t.Errorf("left %v, want %v", got, want)
-	}
-	if deleted, err := store.KeepBackups(t.Context(), filepath.Join(dir, made), 1, now); err != nil || !slices.Equal(deleted, []string{future}) {
-		t.Errorf("keep 1: deleted %v, %v, want %s", deleted, err, future)
-	}
-}
-
 func touch(t *testing.T, name string, at time.Time) {
 	t.Helper()
 	if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Chtimes(name, at, at)); err != nil {

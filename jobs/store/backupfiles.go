@@ -56,6 +56,8 @@ type sealed struct {
 	hash hash.Hash
 	size int64
 	buf  []byte
+
+	checkRoom func(n int64) error // see headroomCheck
 }
 
 func (s *sealed) Write(p []byte) (int, error) {
@@ -112,6 +114,9 @@ func (b *BackupInfo) addContents(ctx context.Context, to *sealed, l *links) ([]L
 
 // addContent appends a content, or returns why it cannot.
 func (s *sealed) addContent(ctx context.Context, c jobs.Content, l *links) (why string, err error) {
+	if err := s.checkRoom(c.Size); err != nil { // the node keeps writing
+		return "", err
+	}
 	file, link := l.paths(c.Sum)
 	why = "is missing"
 	for _, name := range []string{link, file} { // a damaged file may have been replaced

@@ -17,11 +17,13 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	diskspace "workmanager/jobs/disk"
 	"workmanager/jobs/store"
 )
 
 func init() {
 	roles["backup"], roles["restore"] = backupOnce, restoreOnce
+	roles["dailybackups"] = dailyBackupsOnNodeDisk
 	roles["fullbackup"], roles["nolinks"] = backupToFullDisk, backupWithoutLinks
 }
 
@@ -260,4 +262,49 @@ func backupWithoutLinks() error {
 		}
 	}
 	return errors.New("the content was never copied")
+}
+
+func TestBackup_leavesTheNodeRoomOnItsDisk(t *testing.T) {
+	t.Log(inNamespace(t, "dailybackups", []string{"mount"}))
+}
+
+// dailyBackupsOnNodeDisk is a default AWS node at a scale of 1:512: a 16 GiB volume, 2 GiB
+// of blobs, and more than a week of backups.
+func dailyBackupsOnNodeDisk() error {
+	ctx, mnt := context.Background(), filepath.Join(os.Args[1], "mnt")
+	dir, folder := filepath.Join(mnt, "data"), filepath.Join(mnt, "backups")
+	if err := os.Mkdir(mnt, 0o700); err != nil {
+		return err
+	}
+	if err := mount("-t", "tmpfs", "-o", "size=32m", "tmpfs", mnt); err != nil {
+		return err
+	}
+	if err := errors.Join(os.Mkdir(folder, 0o700), inputs(dir, 4, 1<<20)); err != nil {
+		return err
+	}
+	for day := range 9 {
+		if _, _, err := store.BackupToFolder(ctx, dir, folder, store.Rotation{Keep: 7}, time.Now().AddDate(0, 0, day)); err != nil {
+			return fmt.Errorf("day %d: %w", day, err)
+		}
+	}
+	if list, err := store.ListBackups(ctx, folder); err != nil || len(list) < 2 {
+		return fmt.Errorf("%d backups are left, want at least 2 (%v)", len(list), err)
+	}
+	if err := inputs(dir, 7, 1<<20); err != nil {
+		return fmt.Errorf("submit after 9 days: %w", err)
+	}
+
+	// A single backup that would fit only by taking the reserve is refused.
+	space, err := diskspace.Stat(mnt)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(mnt, "filler"), make([]byte, space.Free-7<<20-space.Reserve()), 0o600); err != nil {
+		return err
+	}
+	if _, err = store.Backup(ctx, dir, filepath.Join(mnt, "one"), time.Now()); err == nil || !strings.Contains(err.Error(), "kept for the node") {
+		return fmt.Errorf("a backup into the reserve: error %v", err)
+	}
+	fmt.Println(err)
+	return nil
 }

@@ -26,11 +26,12 @@ func (p *program) backupCommand() *cli.Command {
 			"It contains no keys and no tokens, so back up the folder of 'workmanager init' too. Jobs\n" +
 			"purged later remain in the backup.\n\n" +
 			"Inputs and outputs that the disk has lost are listed: the backup is made without them,\n" +
-			"--keep deletes none, and the exit code is 1.",
+			"complete backups are deleted only for space, and the exit code is 1.",
 		Flags: []cli.Flag{
 			dataDirFlag("`FOLDER` of the node's database"),
 			&cli.StringFlag{Name: "out", Usage: "`FILE` to create, or an existing folder, in which the file is named after node and time"},
 			&cli.IntFlag{Name: "keep", Usage: "in a folder, keep the newest `N` backups of this database; 0 keeps all"},
+			&cli.GenericFlag{Name: "max-bytes", Usage: "in a folder, delete the oldest backups of this database until all fit in `SIZE`", Value: &size{}, DefaultText: "with --keep, half of the node's free space"},
 			reportFlag(),
 		},
 		Action: p.backup,
@@ -94,7 +95,8 @@ func (p *program) backup(c *cli.Context) error {
 	if c.String("out") == "" {
 		return usagef("--out FILE is missing: the file to create")
 	}
-	file, info, err := node.Backup(c.Context, c.String("data-dir"), c.String("out"), c.Int("keep"), time.Now())
+	rotation := node.Rotation{Keep: c.Int("keep"), MaxBytes: c.Generic("max-bytes").(*size).n}
+	file, info, err := node.BackupAndRotate(c.Context, c.String("data-dir"), c.String("out"), rotation, time.Now())
 	if file == "" {
 		return err
 	}

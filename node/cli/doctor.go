@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -16,6 +15,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/awscloud"
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/node"
 	"workmanager/node/keys"
 )
@@ -64,11 +64,12 @@ func (p *program) doctorCommand() *cli.Command {
 		Name:  "doctor",
 		Usage: "check ports, clocks, disk, certificates, keys, replication and AWS permissions, and suggest fixes",
 		Description: "Run it on the machine of a node, with the settings of that node, to check its key files,\n" +
-			"its data folder and the ports of the other node as well. It changes nothing and exits\n" +
-			"with 1 if something needs fixing.",
+			"its data folder, its backups and the ports of the other node as well. It changes nothing\n" +
+			"and exits with 1 if something needs fixing.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "keys", Usage: "`FOLDER` of a node's keys", Category: groupKeys},
 			&cli.StringFlag{Name: "data-dir", Usage: "`FOLDER` of the node's database", Value: node.Default().DataDir},
+			&cli.StringFlag{Name: "backup-dir", Usage: "`FOLDER` of the node's backups", Value: defaultBackupDir},
 			&cli.StringSliceFlag{Name: "join", Usage: "gossip `HOST:PORT` to check, besides those that the nodes report", Category: groupPair},
 			&cli.StringFlag{Name: "cluster", Usage: "`NAME` of the pair", Category: groupPair},
 			&cli.DurationFlag{Name: "timeout", Usage: "wait `DURATION` for each answer", Value: 2 * time.Second},
@@ -101,6 +102,7 @@ func (p *program) doctor(c *cli.Context) error {
 	d.settings(os.Environ(), c.App.Commands)
 	d.keyFiles()
 	d.dataFolder(c.String("data-dir"), c.IsSet("data-dir"))
+	d.backups(c.Context, c.String("backup-dir"), c.IsSet("backup-dir"), time.Now())
 	d.nodes(c.Context, c.StringSlice("node"), c.Generic("token").(*secret).text, c.StringSlice("join"))
 	d.aws(c)
 	if err := c.Context.Err(); err != nil {
@@ -214,14 +216,6 @@ func (d *doctor) ends(check, what string, at time.Time, next string) {
 	}
 }
 
-// A node rejects new jobs with less than 1/leastFree of the disk free; below
-// 1/nearFree that is close.
-const (
-	leastFree = 50
-	nearFree  = 10
-	mostKept  = 256 << 20
-)
-
 // dataFolder checks the data folder and disk of the node on this machine.
 func (d *doctor) dataFolder(dir string, asked bool) {
 	fi, err := os.Stat(dir)
@@ -245,18 +239,18 @@ func (d *doctor) dataFolder(dir string, asked bool) {
 		}
 		return nil
 	})
-	var disk syscall.Statfs_t
-	if err := syscall.Statfs(dir, &disk); err != nil {
-		d.add("disk", stateFail, "check the file system", "%s: %v", dir, err)
+	space, err := disk.Stat(dir)
+	if err != nil {
+		d.add("disk", stateFail, "check the file system", "%v", err)
 		return
 	}
-	free, all := int64(disk.Bavail)*int64(disk.Bsize), int64(disk.Blocks)*int64(disk.Bsize)
+	free, all := space.Free, space.Total
 	what := fmt.Sprintf("%s has %s of %s free; the database takes %s", dir, humanize.IBytes(uint64(free)), humanize.IBytes(uint64(all)), humanize.IBytes(uint64(bytes)))
 	next := "free disk space or enlarge the disk; a shorter --retention shrinks the database over time"
 	switch {
-	case free < min(all/leastFree, mostKept):
+	case free < space.Reserve():
 		d.add("disk", stateFail, next, "%s: new jobs are refused", what)
-	case free < min(all/nearFree, 4*mostKept):
+	case free < min(all/10, 1<<30):
 		d.add("disk", stateWarn, next, "%s", what)
 	default:
 		d.add("disk", stateOK, "", "%s", what)

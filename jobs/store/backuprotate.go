@@ -1,0 +1,284 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"workmanager/jobs/content"
+	"workmanager/jobs/disk"
+)
+
+const backupStamp = "20060102T150405Z"
+
+// BackupName returns the file name of a backup in a folder of backups. The names of one
+// node sort by age.
+func BackupName(node string, now time.Time) string {
+	return "workmanager-" + node + "-" + now.UTC().Format(backupStamp) + ".backup"
+}
+
+var (
+	backupNames = regexp.MustCompile(`^workmanager-.*-\d{8}T\d{6}Z\.backup$`)
+	backupParts = regexp.MustCompile(`^workmanager-.*-\d{8}T\d{6}Z\.backup\.part-\d+$`)
+)
+
+// BackupFile is a backup in a folder of backups.
+type BackupFile struct {
+	Path     string
+	Bytes    int64
+	MadeAt   time.Time // zero if the file is truncated
+	Complete bool      // it has every blob that its jobs refer to; checksums are not verified
+
+	storeID []byte
+}
+
+// ListBackups returns the backups in a folder, in the order of the times in their names. It
+// skips files whose database cannot be read.
+func ListBackups(ctx context.Context, folder string) ([]BackupFile, error) {
+	if err := processOnce(); err != nil {
+		return nil, err
+	}
+	entries, err := os.ReadDir(folder)
+	if err != nil {
+		return nil, fmt.Errorf("list backups: %w", err)
+	}
+	var list []BackupFile
+	for _, e := range entries {
+		if !backupNames.MatchString(e.Name()) {
+			continue
+		}
+		if b, err := inspectBackup(ctx, filepath.Join(folder, e.Name())); err == nil {
+			list = append(list, b)
+		}
+	}
+	stamp := func(b BackupFile) string { return b.Path[len(b.Path)-len(backupStamp+".backup"):] }
+	slices.SortFunc(list, func(a, b BackupFile) int { return strings.Compare(stamp(a), stamp(b)) })
+	return list, ctx.Err()
+}
+
+func inspectBackup(ctx context.Context, file string) (BackupFile, error) {
+	db, err := openStill(file)
+	if err != nil {
+		return BackupFile{}, err
+	}
+	defer db.Close()
+	d, err := describeDatabase(ctx, db)
+	if err != nil {
+		return BackupFile{}, err
+	}
+	b := BackupFile{Path: file, Bytes: size(filepath.Split(file)), storeID: d.storeID}
+	if f, info, _, err := openBackup(file); err == nil {
+		_ = f.Close() // only read
+		b.MadeAt, b.Complete = info.MadeAt, info.Contents == d.blobs
+	}
+	return b, nil
+}
+
+// Rotation limits the backups of one database in a folder. The zero value deletes nothing.
+type Rotation struct {
+	// Keep is the maximum number of backups, or 0 for no limit.
+	Keep int
+	// MaxBytes is their maximum total size. If it is 0 and Keep is set, see backupBudget.
+	MaxBytes int64
+}
+
+// BackupToFolder writes a backup of the database in dir to a new file in folder. It deletes
+// the oldest backups of that database beyond r's limits, even if the new one fails, and makes
+// room for the new one first. The newest backup and the newest complete one are never deleted,
+// and r.Keep does not let an incomplete backup replace a complete one. Backups of other
+// databases stay and do not count.
+//
+// file is set whenever a backup was written, even if err is not nil.
+func BackupToFolder(ctx context.Context, dir, folder string, r Rotation, now time.Time) (file string, info BackupInfo, err error) {
+	d, err := describeDataDir(ctx, dir)
+	if err != nil {
+		return "", info, err
+	}
+	for at := now; ; at = at.Add(time.Second) { // another node of that name may have written one just now
+		file = filepath.Join(folder, BackupName(d.node, at))
+		if _, err := os.Lstat(file); err != nil {
+			break
+		}
+	}
+	var own []BackupFile
+	keep, budget := cmp.Or(r.Keep, math.MaxInt), cmp.Or(r.MaxBytes, math.MaxInt64)
+	if r != (Rotation{}) {
+		if own, err = ListBackups(ctx, folder); err != nil {
+			return "", info, err
+		}
+		own = slices.DeleteFunc(own, func(b BackupFile) bool { return !bytes.Equal(b.storeID, d.storeID) })
+		if err := removeParts(folder, now); err != nil {
+			return "", info, err
+		}
+		if r.MaxBytes == 0 {
+			if budget, err = backupBudget(dir, folder, totalBytes(own)); err != nil {
+				return "", info, err
+			}
+		}
+	}
+	if d.backupBytes > budget {
+		_, err := pruneBackups(own, keep, budget)
+		return "", info, errors.Join(fmt.Errorf("back up: the backup needs %s, but backups in %s may use only %s; free some space, back up to another disk, or set a higher --max-bytes",
+			formatMiB(d.backupBytes), folder, formatMiB(budget)), err)
+	}
+	if own, err = pruneBackups(own, math.MaxInt, budget-d.backupBytes); err != nil {
+		return "", info, err
+	}
+	info, err = Backup(ctx, dir, file, now)
+	// The new backup goes last, whatever the clock said when the others were named.
+	made := BackupFile{Path: file, Bytes: info.Bytes, Complete: err == nil}
+	switch _, incomplete := errors.AsType[*Incomplete](err); {
+	case err == nil:
+		own = append(own, made)
+	case incomplete: // complete backups have what this one lacks
+		own = append(slices.DeleteFunc(own, func(b BackupFile) bool { return b.Complete }), made)
+	default:
+		file = ""
+	}
+	_, pruneErr := pruneBackups(own, keep, budget)
+	return file, info, errors.Join(err, pruneErr)
+}
+
+// backupBudget returns the default limit for backups that now use the given bytes in folder.
+// On a disk of their own they may fill it. On the node's disk they get half of the space that
+// would be free without them, which leaves the node room for more blobs than a backup holds.
+func backupBudget(dir, folder string, used int64) (int64, error) {
+	space, err := disk.Stat(folder)
+	switch {
+	case err != nil:
+		return 0, fmt.Errorf("back up: %w", err)
+	case space.Total == 0: // some FUSE file systems report no size
+		return math.MaxInt64, nil
+	case !disk.Same(dir, folder):
+		return space.Free + used, nil
+	}
+	return max(space.Free+used-backupHeadroom(space), 0) / 2, nil
+}
+
+// backupHeadroom returns the bytes that a backup leaves free on the node's disk: the node's
+// reserve, and as much again so that it still accepts jobs.
+func backupHeadroom(s disk.Space) int64 { return 2 * s.Reserve() }
+
+// headroomCheck returns a function that fails if writing n more bytes to folder would take the
+// headroom of the node in dir.
+func headroomCheck(dir, folder string) func(n int64) error {
+	shared := disk.Same(dir, folder)
+	return func(n int64) error {
+		if !shared {
+			return nil
+		}
+		space, err := disk.Stat(folder)
+		if err != nil || space.Total == 0 || space.Free-n >= backupHeadroom(space) {
+			return err
+		}
+		return fmt.Errorf("%s is on the node's disk, which has %s free: the backup needs %s, and %s are kept for the node; free some space, or back up to another disk",
+			folder, formatMiB(space.Free), formatMiB(n), formatMiB(backupHeadroom(space)))
+	}
+}
+
+// pruneBackups deletes backups from the front of list until at most keep files and maxBytes
+// are left, and returns the rest. It spares the last backup and the last complete one.
+func pruneBackups(list []BackupFile, keep int, maxBytes int64) (left []BackupFile, err error) {
+	complete := -1
+	for i, b := range list {
+		if b.Complete {
+			complete = i
+		}
+	}
+	count, total := len(list), totalBytes(list)
+	for i, b := range list {
+		if i == len(list)-1 || i == complete || count <= keep && total <= maxBytes {
+			left = append(left, b)
+			continue
+		}
+		if err := os.Remove(b.Path); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, fmt.Errorf("delete an old backup: %w", err)
+		}
+		count, total = count-1, total-b.Bytes
+	}
+	return left, nil
+}
+
+// removeParts deletes the partial files of backups that were killed. A running backup keeps
+// writing, so its file is recent.
+func removeParts(folder string, now time.Time) error {
+	entries, err := os.ReadDir(folder)
+	for _, e := range entries {
+		if !backupParts.MatchString(e.Name()) {
+			continue
+		}
+		if fi, statErr := e.Info(); statErr == nil && now.Sub(fi.ModTime()) > 12*time.Hour {
+			err = errors.Join(err, os.Remove(filepath.Join(folder, e.Name())))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("delete interrupted backups: %w", err)
+	}
+	return nil
+}
+
+func totalBytes(list []BackupFile) (n int64) {
+	for _, b := range list {
+		n += b.Bytes
+	}
+	return n
+}
+
+func formatMiB(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
+
+// databaseInfo is what a backup needs to know about a database in advance.
+type databaseInfo struct {
+	node        string
+	storeID     []byte
+	blobs       int64 // stored as files
+	backupBytes int64 // estimated
+}
+
+// describeDataDir describes the database in dir, whose node may be running.
+func describeDataDir(ctx context.Context, dir string) (d databaseInfo, err error) {
+	if err := processOnce(); err != nil { // before the first file is opened
+		return d, err
+	}
+	if size(dir, fileName) == 0 {
+		return d, fmt.Errorf("back up: there is no database in %s; is it the --data-dir of a node?", dir)
+	}
+	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: filepath.Join(dir, fileName)}).EscapedPath()+"?mode=ro&_pragma=busy_timeout(5000)")
+	if err == nil {
+		defer db.Close()
+		d, err = describeDatabase(ctx, db)
+	}
+	if err != nil {
+		return d, fmt.Errorf("back up: read the database in %s: %w", dir, err)
+	}
+	return d, nil
+}
+
+const (
+	describeSQL = `
+SELECT (SELECT v FROM meta WHERE k = 'node'), (SELECT v FROM meta WHERE k = 'store_id'),
+	(c.page_count - f.freelist_count) * p.page_size, EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'names')
+FROM pragma_page_count AS c, pragma_freelist_count AS f, pragma_page_size AS p`
+	blobTotalsSQL = `SELECT count(*), coalesce(sum(size), 0) FROM (SELECT DISTINCT sum, size FROM names WHERE size > ?)`
+)
+
+func describeDatabase(ctx context.Context, db *sql.DB) (d databaseInfo, err error) {
+	var hasBlobs bool // false for the schema before program jobs
+	if err = db.QueryRowContext(ctx, describeSQL).Scan(&d.node, &d.storeID, &d.backupBytes, &hasBlobs); err != nil || !hasBlobs {
+		return d, err
+	}
+	var blobBytes int64
+	err = db.QueryRowContext(ctx, blobTotalsSQL, content.SmallBytes).Scan(&d.blobs, &blobBytes)
+	d.backupBytes += blobBytes + d.blobs*int64(contentHead)
+	return d, err
+}
