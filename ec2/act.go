@@ -170,6 +170,13 @@ func (s *Scheduler) handleLaunch(now time.Time, x Slot, i Instance, err error) (
 	case NoSpot:
 		s.ledger.disableSpot(now, no.Code)
 		return at + "; only on-demand instances are launched for a day", true
+	case FreePlan:
+		if s.ledger.excludeType(now, x.Type) {
+			return at + "; other types are tried", true
+		}
+		s.pause(now.Add(pauseTime), freePlanPause)
+		s.deps.Log.Error("launch rejected", "code", no.Code, "text", freePlanPause)
+		return at + "; launches pause for " + pauseTime.String(), false
 	case Mismatch:
 		pause := s.ledger.mismatch(now, s.view.listedAt, x)
 		if pause == 0 {

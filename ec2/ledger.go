@@ -211,6 +211,21 @@ func (l *ledger) disableSpot(now time.Time, why string) {
 	}
 }
 
+// excludeType keeps a type that the Free plan excludes from being requested for
+// pauseTime, in all zones and markets. It reports whether another type is left to try.
+func (l *ledger) excludeType(now time.Time, name string) (othersLeft bool) {
+	const why = "the account's Free plan excludes this type"
+	for k := range l.slots {
+		o := pool(l.cfg.Offer(k))
+		if o.Type == name {
+			l.cooldowns[o] = cooldown{until: now.Add(pauseTime), why: why}
+		} else if l.cooldowns[o].why != why || !l.coolingDown(now, o) {
+			othersLeft = true
+		}
+	}
+	return othersLeft
+}
+
 // mismatch handles a token that is bound to other launch parameters, those of another
 // version of the settings. Either an instance holds it, which the cloud will list, or a
 // launch that failed for capacity bound it, and then none ever will. listed is when all

@@ -3,6 +3,7 @@ package ec2
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Refusal is an error with which a cloud rejects a launch: nothing was launched.
@@ -42,7 +43,25 @@ const (
 	Ended                 // the token's instance has ended
 	Mismatch              // the token was used with other parameters
 	NoSpot                // the account cannot have Spot instances
+	FreePlan              // the account is on AWS's Free plan, which excludes this type
 )
+
+// FreePlanAdvice is the remedy for a FreePlan refusal.
+const FreePlanAdvice = "set --types c7i-flex.large,m7i-flex.large ($0.085 and $0.096 an hour) at both nodes, or upgrade the account to the Paid plan; " +
+	"the Free plan also allows t3.small ($0.021), t3.micro ($0.010), t4g.small ($0.017) and t4g.micro ($0.008)"
+
+// freePlanPause is the reason of a pause after every type was rejected as FreePlan.
+const freePlanPause = "the AWS account is on the Free plan, which allows none of the fleet's instance types: " + FreePlanAdvice
+
+// NewRefusal returns the Refusal for an error code and message of EC2.
+func NewRefusal(code, text string) *Refusal {
+	r := &Refusal{Kind: KindOf(code), Code: code, Text: text}
+	// The Free plan has no code of its own, and rejects images with similar words.
+	if code == "InvalidParameterCombination" && strings.Contains(text, "instance type is not eligible for Free Tier") {
+		r.Kind = FreePlan
+	}
+	return r
+}
 
 // KindOf returns the Kind of an error code of EC2.
 func KindOf(code string) Kind {

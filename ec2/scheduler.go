@@ -140,9 +140,10 @@ type spotPrices struct {
 
 // peerState is what the scheduler of the other node shares.
 type peerState struct {
-	away    bool
-	workers map[string]Worker // that report there
-	orders  Orders
+	away     bool
+	workers  map[string]Worker // that report there
+	orders   Orders
+	freePlan bool // the peer leads, and is pausedByFreePlan
 }
 
 // machine is an instance with its state in the scheduler.
@@ -364,6 +365,12 @@ func (s *Scheduler) pause(until time.Time, why string) {
 	if until.After(s.paused.until) {
 		s.paused.until, s.paused.why = until, why
 	}
+}
+
+// pausedByFreePlan reports whether launches pause because the Free plan allows none of
+// the types.
+func (s *Scheduler) pausedByFreePlan(now time.Time) bool {
+	return now.Before(s.paused.until) && s.paused.why == freePlanPause
 }
 
 // input collects the arguments of Plan.

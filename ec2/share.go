@@ -33,6 +33,8 @@ type share struct {
 	Idle    []string `json:"i,omitempty"` // instance and seconds
 	Pauses  uint64   `json:"p,omitempty"` // the larger one holds
 	Asked   []string `json:"o,omitempty"` // instance and the operator's order
+
+	FreePlan bool `json:"f,omitempty"` // the leader pauses because the Free plan allows none of the types
 }
 
 func shareWorker(now time.Time, w Worker) string {
@@ -118,7 +120,7 @@ func (s *Scheduler) Share(now time.Time) []byte {
 		out.Asked = append(out.Asked, id+" "+string(s.operatorOrders[id].do))
 	}
 	if out.Leads = s.leading; s.leading {
-		out.Drain = s.orders.Drain
+		out.Drain, out.FreePlan = s.orders.Drain, s.pausedByFreePlan(now)
 		for id, ttl := range s.orders.Idle {
 			out.Idle = append(out.Idle, fmt.Sprintf("%s %d", id, int(ttl.Seconds())))
 		}
@@ -162,6 +164,7 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 			s.peer.workers[w.Instance] = w
 		}
 	}
+	s.peer.freePlan = in.FreePlan
 	if in.Pauses > s.paused.toggles {
 		s.paused.toggles = in.Pauses
 		s.wakeSoon()

@@ -51,6 +51,7 @@ type Fleet struct {
 	Have       int
 	Paused     string // why nothing is launched, "" if launches are allowed
 	ByOperator bool   // an operator paused it
+	ByFreePlan bool   // the account's Free plan allows none of the types
 	Boot       time.Duration
 	DrainTime  time.Duration
 	Spent      float64 // dollars today, of instances with a known price
@@ -86,6 +87,8 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 	switch {
 	case s.pausedByOperator():
 		f.Paused, f.ByOperator = OperatorPause, true
+	case s.pausedByFreePlan(now), s.peer.freePlan && !s.leading:
+		f.Paused, f.ByFreePlan = freePlanPause, true
 	case now.Before(s.paused.until):
 		f.Paused = fmt.Sprintf("until %s: %s", s.paused.until.UTC().Format(time.TimeOnly), s.paused.why)
 	}

@@ -279,7 +279,7 @@ func refusalOf(err error) error {
 	case ec2.IsServiceError(no.ErrorCode(), statusOf(err)):
 		return &ec2.ServiceError{Err: fmt.Errorf("run an instance: %w", err)}
 	}
-	return &ec2.Refusal{Kind: ec2.KindOf(no.ErrorCode()), Code: no.ErrorCode(), Text: no.ErrorMessage()}
+	return ec2.NewRefusal(no.ErrorCode(), no.ErrorMessage())
 }
 
 func statusOf(err error) int {
@@ -364,10 +364,11 @@ func (c *Cloud) ShutdownTerminates(ctx context.Context, id string) (bool, error)
 
 // Permission is the result of trying one action that a fleet needs.
 type Permission struct {
-	Action string
-	Err    error // nil: allowed
-	Denied bool  // EC2 denied it; else it could not be tried
-	Note   string
+	Action   string
+	Err      error // nil: allowed
+	Denied   bool  // EC2 denied it; else it could not be tried
+	FreePlan bool  // the account's Free plan excludes the instance type
+	Note     string
 }
 
 // Permissions tries the actions of a fleet without effect: it launches r and terminates
@@ -380,7 +381,8 @@ func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 			err = nil
 		}
 		denied := errors.As(err, &no) && slices.Contains(deniedCodes, no.ErrorCode())
-		out = append(out, Permission{Action: action, Err: err, Denied: denied, Note: note})
+		freePlan := errors.As(err, &no) && ec2.NewRefusal(no.ErrorCode(), no.ErrorMessage()).Kind == ec2.FreePlan
+		out = append(out, Permission{Action: action, Err: err, Denied: denied, FreePlan: freePlan, Note: note})
 	}
 	have, err := c.Instances(ctx)
 	add("ec2:DescribeInstances", err, fmt.Sprintf("%d instances of this cluster are listed", len(have)))

@@ -87,7 +87,7 @@ func (c cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
 	case no != nil && (no.lost || ec2.IsServiceError(no.code, no.status)):
 		return ec2.Instance{}, no.err()
 	case no != nil:
-		return ec2.Instance{}, &ec2.Refusal{Kind: ec2.KindOf(no.code), Code: no.code, Text: no.text}
+		return ec2.Instance{}, ec2.NewRefusal(no.code, no.text)
 	}
 	return c.e.answer(out[0]).instance(), nil
 }

@@ -56,7 +56,17 @@ type Options struct {
 	// Quota returns the error code if a quota of the account rejects one more instance,
 	// "" if not. On demand and Spot have their own quotas, and so do families of types.
 	Quota func(i Instance, alive []Instance) string
+	// FreePlan rejects launches of all but FreePlanTypes. A dry run succeeds all the same:
+	// AWS does not document whether it checks the plan.
+	FreePlan bool
 }
+
+// FreePlanTypes are the instance types that an account on AWS's Free plan may launch.
+var FreePlanTypes = []string{"t3.micro", "t3.small", "t4g.micro", "t4g.small", "c7i-flex.large", "m7i-flex.large"}
+
+// NotFreeTier is EC2's message for any other type.
+const NotFreeTier = "The specified instance type is not eligible for Free Tier. " +
+	"For a list of Free Tier instance types, run 'describe-instance-types' with the filter 'free-tier-eligible=true'."
 
 // Call is a request.
 type Call struct {
@@ -197,6 +207,9 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 	}
 	if l.dry {
 		return nil, refuse(412, "DryRunOperation", "Request would have succeeded, but DryRun flag is set.")
+	}
+	if e.o.FreePlan && !slices.Contains(FreePlanTypes, l.Type) {
+		return nil, refuse(400, "InvalidParameterCombination", NotFreeTier)
 	}
 	now := e.o.Now()
 	zone := cmp.Or(e.o.Zones[l.Subnet], "zone-1")

@@ -281,6 +281,8 @@ func (d *doctor) aws(c *cli.Context) {
 		switch {
 		case right.Err == nil:
 			d.add("AWS", stateOK, "", "may %s: %s", right.Action, right.Note)
+		case right.FreePlan:
+			d.add("AWS", stateFail, ec2.FreePlanAdvice, "the account is on the Free plan, which excludes %s", r.Type)
 		case right.Denied:
 			d.add("AWS", stateFail, "allow "+right.Action+" in the role of the nodes; 'scripts/setup.sh' creates such a role", "may not %s: %v", right.Action, right.Err)
 		default:

@@ -277,7 +277,21 @@ func (d *doctor) state(st api.Status) {
 	for _, u := range st.Unconfined {
 		d.add("sandbox", stateWarn, sandboxHint(u.Cause)+"; then restart those workers, or the node of the fleet", "%s: %s", name, describeUnconfined(u))
 	}
+	d.fleet(name, st.Fleet)
 	d.peer(name, st)
+}
+
+// fleet reports a fleet that launches nothing.
+func (d *doctor) fleet(name string, f api.FleetStatus) {
+	switch {
+	case f.Paused == "":
+	case f.PauseAsked:
+		d.add("fleet", stateWarn, "run 'workmanager fleet resume'", "%s launches no workers: %s", name, f.Paused)
+	case f.Paused == api.PausedForNow:
+		d.add("fleet", stateWarn, "run doctor with an operator's token to see the reason", "%s launches no workers", name)
+	default:
+		d.add("fleet", stateWarn, "'workmanager fleet explain' lists the rejected launches", "%s launches no workers: %s", name, f.Paused)
+	}
 }
 
 // peer checks the replication between a node and its peer.

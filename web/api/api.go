@@ -471,6 +471,9 @@ type FleetStatus struct {
 	SeenAt         *time.Time      `json:"seen_at,omitempty"`
 	Decisions      []FleetDecision `json:"decisions,omitempty"` // for operators, the newest first
 	Programs       *FleetPrograms  `json:"programs,omitempty"`  // for operators, while such jobs are open
+
+	// PausePublic makes Totals keep Paused, which quotes nothing of the cloud. It is not sent.
+	PausePublic bool `json:"-"`
 }
 
 // FleetPrograms is the open jobs of registered programs at the last decision.

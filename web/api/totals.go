@@ -8,7 +8,7 @@ const PausedForNow = "it cannot for now, and tries again by itself"
 // limits the fleet, without the instances, the decisions and messages of the cloud.
 func (f FleetStatus) Totals() FleetStatus {
 	f.Instances, f.Decisions, f.Programs = []Instance{}, nil, nil
-	if f.Paused != "" && !f.PauseAsked {
+	if f.Paused != "" && !f.PauseAsked && !f.PausePublic {
 		f.Paused = PausedForNow
 	}
 	return f
