@@ -1,21 +1,15 @@
-# usage: awsd.py SOCKET      the AWS CLI, loaded once and forked for each call
+# usage: awsd.py SOCKET      serves calls of the AWS CLI from one process
 #
-# Loading it takes most of a second, and the tests of scripts/setup.sh call it
-# some thousand times. A call is a line of JSON, a list of arguments; the answer
-# is {"code", "out", "err"}.
-import json, os, socket, sys, tempfile
+# Loading the CLI takes a second and creating a client 40 ms, and the tests of
+# scripts/setup.sh call it some thousand times. So both are done once, and calls are
+# served one at a time, as a script makes them. A call is a line of JSON, a list of
+# arguments; the answer is {"code", "out", "err"}.
+import contextlib, functools, json, os, socket, sys, tempfile
 
 import awscli.clidriver
 
 driver = awscli.clidriver.create_clidriver()
-for warm in (["ec2", "describe-vpcs"], ["iam", "get-role", "--role-name", "none"], ["sts", "get-caller-identity"]):
-    out = os.dup(1), os.dup(2)
-    null = os.open(os.devnull, os.O_WRONLY)
-    os.dup2(null, 1), os.dup2(null, 2)
-    try:
-        driver.main(warm)
-    finally:
-        os.dup2(out[0], 1), os.dup2(out[1], 2)
+driver.session.create_client = functools.lru_cache(maxsize=None)(driver.session.create_client)
 
 listener = socket.socket(socket.AF_UNIX)
 listener.bind(sys.argv[1])
@@ -23,38 +17,19 @@ listener.listen(16)
 print("ready", flush=True)
 
 
-def answer(conn):
-    with conn, conn.makefile("r") as r:
-        argv = json.loads(r.readline())
-        files = tempfile.TemporaryFile(), tempfile.TemporaryFile()
-        pid = os.fork()
-        if pid == 0:
-            os.dup2(files[0].fileno(), 1), os.dup2(files[1].fileno(), 2)
-            code = 255
-            try:
-                code = driver.main(argv)
-            except SystemExit as e:
-                code = e.code if isinstance(e.code, int) else 255
-            finally:
-                sys.stdout.flush(), sys.stderr.flush()
-                os._exit(code or 0)
-        code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-        texts = []
-        for f in files:
-            f.seek(0)
-            texts.append(f.read().decode(errors="replace"))
-        conn.sendall(json.dumps({"code": code, "out": texts[0], "err": texts[1]}).encode())
+def call(argv):
+    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
+        os.dup2(out.fileno(), 1), os.dup2(err.fileno(), 2)
+        try:
+            code = driver.main(argv)
+        except SystemExit as e:
+            code = e.code if isinstance(e.code, int) else 255
+        sys.stdout.flush(), sys.stderr.flush()
+        out.seek(0), err.seek(0)
+        return {"code": code or 0, "out": out.read().decode(errors="replace"), "err": err.read().decode(errors="replace")}
 
 
 while True:
     conn, _ = listener.accept()
-    pid = os.fork()
-    if pid == 0:
-        if os.fork() == 0:
-            try:
-                answer(conn)
-            finally:
-                os._exit(0)
-        os._exit(0)
-    os.waitpid(pid, 0)
-    conn.close()
+    with conn, conn.makefile("r") as r, contextlib.suppress(OSError, ValueError):  # the script was killed
+        conn.sendall(json.dumps(call(json.loads(r.readline()))).encode())
