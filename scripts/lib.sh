@@ -67,6 +67,24 @@ soon() {
 	done
 }
 
+# sha256 prints the SHA-256 of standard input. macOS has shasum instead of sha256sum.
+sha256() {
+	if command -v sha256sum >/dev/null 2>&1; then sha256sum; else shasum -a 256; fi | cut -c 1-64
+}
+
+# price TYPE prints dollars an hour, or nothing if the type is not listed.
+price() { awk -v n="$1" '$1 == n { print $2 }' "$parts/prices"; }
+
+# The instance types of AWS's Free plan, and the best of them for workers.
+free_types='c7i-flex.large m7i-flex.large t3.small t3.micro t4g.small t4g.micro'
+free_worker_types=c7i-flex.large,m7i-flex.large
+
+free_plan_advice() {
+	say "The account is on AWS's Free plan, which allows only these types:"
+	for t in $free_types; do say "  $t $(price "$t" | sed 's|.*|$&/h|')"; done
+	say "Use --node-type t4g.small --types $free_worker_types, or upgrade the account to the Paid plan."
+}
+
 # explain says in plain words what the last call failed of.
 explain() {
 	case $(code) in
@@ -79,10 +97,16 @@ explain() {
 	InsufficientInstanceCapacity | Unsupported)
 		say "AWS has none of this type in that zone now: run this again later, or with another --node-type." ;;
 	RequestLimitExceeded | Throttling) say "Too many calls at once: run this again in a minute." ;;
+	InvalidParameterCombination) ! grep -q 'instance type is not eligible for Free Tier' "$tmp/err" || free_plan_advice ;;
 	OptInRequired) say "The account is not active in this region." ;;
 	'')
 		case $(cat "$tmp/err") in
-		*redentials*) say "No AWS credentials were found: run 'aws configure', or set AWS_PROFILE." ;;
+		*redentials*)
+			say "No AWS credentials were found: run 'aws configure', or set AWS_PROFILE."
+			case $AWS_EC2_METADATA_DISABLED in [Tt][Rr][Uu][Ee])
+				say "On an EC2 instance with a role, set AWS_EC2_METADATA_DISABLED=false instead: without it the role is not used." ;;
+			esac
+			;;
 		*'Could not connect to the endpoint'*) say "AWS is not reached: is there a region $region, and a way to the internet?" ;;
 		esac
 		;;
@@ -210,6 +234,6 @@ rules_of() {
 		with = ""
 		for (i = 7; i <= 9; i++) if ($i != "None") with = $i
 		port = $5 == $6 ? $5 : $5 "-" $6
-		print $1, $2, $3 == "True" ? "out" : "in", $4, port, with
+		print $1, $2, ($3 == "True" ? "out" : "in"), $4, port, with
 	}' "$tmp/list"
 }

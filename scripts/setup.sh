@@ -22,12 +22,16 @@ usage: scripts/setup.sh [flags]
   --allow-cidr CIDR       open the API to it; may be given more than once. Default: nobody
   --ssh-cidr A.B.C.D/32   this machine's public address, let in on port 22 while setup runs;
                           default: an --allow-cidr of one address, else the address that this
-                          machine has itself, which behind a NAT is the wrong one
+                          machine has itself. A private address (behind a NAT) is refused
   --keep-ssh              leave port 22 open to it afterwards
   --node-type TYPE        default t4g.small; of a node that runs it is not changed: the plan says how
   --node-workers N        cores of each node that compute; default 0, the instances do
   --types TYPE,...        instance types of workers, in order; default c8a.large,m8a.large,c7a.large,c8i.large,
-                          c7i.large,c6i.large: those that compute most for a dollar
+                          c7i.large,c6i.large: those that compute most for a dollar; on AWS's Free plan
+                          c7i-flex.large,m7i-flex.large
+  --ami ID                image of workers, for programs that need more than Debian 12 has; it must
+                          have systemd, cloud-init and python3. Nodes always run Debian 12
+  --max-input-bytes SIZE  limit of one input or output of a program job, such as 500MiB; default 64MiB
   --max-workers N         default 8
   --spot, --no-spot       Spot instances first, or none
   --budget-per-day N      launch no more for that many dollars a day
@@ -36,10 +40,12 @@ usage: scripts/setup.sh [flags]
   --instance-profile NAME of the nodes, made by an administrator; nothing is made in IAM
   --binaries FOLDER       with workmanager-linux-amd64 and -arm64, and workmanager for this
                           machine; default: built here with go
-  --smoke-worker          also launch one worker, have it compute, and wait until it is gone
+  --smoke-worker          launch one worker, have it compute, and wait until it is gone; the default
+                          for a new deployment, until it has succeeded once
+  --no-smoke-worker       skip that test
 
-Settings are kept in the state folder: run again without them. "none" takes back --allow-cidr,
---budget-per-day, --kms-key and --instance-profile. Exit codes: 0 done, 1 failed,
+Settings are kept in the state folder: run again without them. "none" takes back --allow-cidr, --ami,
+--max-input-bytes, --budget-per-day, --kms-key and --instance-profile. Exit codes: 0 done, 1 failed,
 2 usage.
 USAGE
 }
@@ -48,18 +54,20 @@ api=5000
 gossip=7946
 steps=10
 default_types=c8a.large,m8a.large,c7a.large,c8i.large,c7i.large,c6i.large
+public_address_hint="Give this machine's public address as --ssh-cidr A.B.C.D/32; 'curl https://checkip.amazonaws.com' prints it"
 ssh_user='admin' # of Debian's images
 images=136693071363 # the account that Debian's images come from
 
 main() {
 	read_flags "$@"
-	begin ssh scp ssh-keygen tar
+	begin ssh scp ssh-keygen "$(command -v shasum || say sha256sum)"
 	trap finish EXIT
 	trap 'exit 130' INT
 	trap 'exit 143' TERM HUP
 	find_region
 	settle_flags
 	find_cluster
+	settle_smoke_worker
 	preflight
 	show_plan
 	[ -z "$dry_run" ] || exit 0
@@ -84,9 +92,13 @@ main() {
 	number 7 'keys'
 	find_keys
 	number 8 'delivery'
-	deliver
+	if [ -n "$smoke_worker" ]; then deliver 0; else deliver "$node_workers"; fi # a node must not take the test job
 	number 9 'proof'
 	prove
+	if [ -n "$smoke_worker" ] && [ "$node_workers" != 0 ]; then
+		found "restarting the nodes with --node-workers $node_workers"
+		deliver "$node_workers"
+	fi
 	number 10 'port 22'
 	close_ssh
 	done_in "$(($(date +%s) - started))"
@@ -97,7 +109,7 @@ main() {
 read_flags() {
 	state=${WORKMANAGER_STATE:-$HOME/.workmanager/prod}
 	dry_run='' yes='' allow='' ssh_cidr='' own='' keep_ssh='' node_type='' node_workers='' types='' max_workers='' spot=''
-	budget='' volume='' kms_key='' given_profile='' binaries='' smoke_worker='' opened=''
+	budget='' volume='' kms_key='' given_profile='' binaries='' smoke_worker='' opened='' ami='' max_input=''
 	while [ $# -gt 0 ]; do
 		flag=$1
 		shift
@@ -114,11 +126,12 @@ read_flags() {
 		--spot) spot=yes && continue ;;
 		--no-spot) spot=none && continue ;;
 		--smoke-worker) smoke_worker=yes && continue ;;
+		--no-smoke-worker) smoke_worker=no && continue ;;
 		-h | --help)
 			usage
 			exit 0
 			;;
-		--region | --state | --cluster | --allow-cidr | --ssh-cidr | --node-type | --node-workers | --types | --max-workers | --budget-per-day | --volume-gib | --kms-key | --instance-profile | --binaries) ;;
+		--region | --state | --cluster | --allow-cidr | --ssh-cidr | --node-type | --node-workers | --types | --ami | --max-input-bytes | --max-workers | --budget-per-day | --volume-gib | --kms-key | --instance-profile | --binaries) ;;
 		*) usage_error "$flag is no flag of setup.sh" ;;
 		esac
 		[ $# -gt 0 ] || usage_error "$flag needs a value"
@@ -131,6 +144,8 @@ read_flags() {
 		--node-type) node_type=$1 ;;
 		--node-workers) node_workers=$1 ;;
 		--types) types=$1 ;;
+		--ami) ami=$1 ;;
+		--max-input-bytes) max_input=$1 ;;
 		--max-workers) max_workers=$1 ;;
 		--budget-per-day) budget=$1 ;;
 		--volume-gib) volume=$1 ;;
@@ -154,6 +169,10 @@ settle_flags() {
 	[ -n "$volume" ] || volume=$(saved volume)
 	[ -n "$kms_key" ] || kms_key=$(saved kms_key)
 	[ -n "$given_profile" ] || given_profile=$(saved profile)
+	[ -n "$ami" ] || ami=$(saved ami)
+	[ -n "$max_input" ] || max_input=$(saved max_input)
+	[ "$ami" != none ] || ami=''
+	[ "$max_input" != none ] || max_input=''
 	[ "$spot" != none ] || spot=''
 	[ "$budget" != none ] || budget=''
 	[ "$kms_key" != none ] || kms_key=''
@@ -167,7 +186,7 @@ settle_flags() {
 
 	for c in $allow; do
 		plain_cidr "$c" || usage_error "--allow-cidr $c: want a range such as 203.0.113.7/32"
-		case $c in */32) [ -n "$ssh_cidr" ] || ssh_cidr=$c ;; esac
+		case $c in */32) [ -n "$ssh_cidr" ] || is_private "$c" || ssh_cidr=$c ;; esac
 	done
 	allow=$(for c in $allow; do first_of "$c"; done | tr '\n' ' ')
 	allow=${allow% }
@@ -181,6 +200,10 @@ settle_flags() {
 	*) usage_error "--ssh-cidr $ssh_cidr: want one address, such as 203.0.113.7/32; port 22 is opened to no range" ;;
 	esac
 	operator=${ssh_cidr:-$own/32}
+	# A dry run without an address still shows the plan, with this as a warning.
+	if is_private "$operator" && { [ -n "$ssh_cidr" ] || [ -z "$dry_run" ]; }; then
+		usage_error "${operator%/32} is a private address: behind a NAT the nodes see a different one, so ssh would never connect. $public_address_hint"
+	fi
 	for n in "--node-workers=$node_workers" "--max-workers=$max_workers" "--volume-gib=$volume"; do
 		case ${n#*=} in '' | *[!0-9]*) usage_error "${n%%=*} must be a whole number: ${n#*=} given" ;; esac
 	done
@@ -189,6 +212,12 @@ settle_flags() {
 	[ "$volume" -ge 8 ] || usage_error "--volume-gib must be at least 8, the size of the image: $volume given"
 	case $budget in *[!0-9.]* | *.*.* | .) usage_error "--budget-per-day must be dollars, such as 12.50: $budget given" ;; esac
 	case $kms_key in '' | arn:aws*:kms:*:key/*) ;; *) usage_error "--kms-key must be the ARN of a key, arn:aws:kms:REGION:ACCOUNT:key/ID: $kms_key given" ;; esac
+	[ -z "$ami" ] || say "$ami" | grep -Eqx 'ami-[0-9a-f]+' || usage_error "--ami must be an ID such as ami-0123456789abcdef0: $ami given"
+	max_input_bytes=''
+	if [ -n "$max_input" ]; then
+		max_input_bytes=$(parse_size "$max_input") || usage_error "--max-input-bytes must be a size above 0, such as 500MiB or 1.5GB: $max_input given"
+		[ "$max_input_bytes" -lt $((volume * 1073741824)) ] || usage_error "--max-input-bytes $max_input does not fit a node's volume of $volume GiB: raise --volume-gib"
+	fi
 	for t in $node_type $types; do
 		case $t in
 		*[!a-z0-9.-]* | .* | *.) usage_error "$t is no instance type such as c7a.large" ;;
@@ -203,6 +232,43 @@ settle_flags() {
 			usage_error "--types: all workers start from one image, and $t is for $(arch_of "$t") while the others are for $worker_arch"
 		worker_arch=$(arch_of "$t")
 	done
+}
+
+# settle_smoke_worker decides whether this run tests a worker. A new deployment does until
+# the test has passed or was declined, so a setup that is resumed still runs it.
+settle_smoke_worker() {
+	no_launch=''
+	[ "$max_workers" -gt 0 ] || no_launch='--max-workers is 0'
+	case $budget in '' | *[1-9]*) ;; *) no_launch='--budget-per-day is 0' ;; esac
+	case $smoke_worker in
+	yes) [ -z "$no_launch" ] || usage_error "--smoke-worker needs to launch a worker, but $no_launch" ;;
+	no) smoke_worker='' ;;
+	*) if [ -z "$no_launch" ] && [ -n "$new$(saved smoke_worker)" ]; then smoke_worker=yes; fi ;;
+	esac
+}
+
+# parse_size SIZE prints the bytes of a size such as 1000000, 500MiB or 1.5 GB.
+parse_size() {
+	say "$1" | awk '{
+		size = toupper($0)
+		gsub(/ /, "", size)
+		if (size !~ /^[0-9]+(B|(\.[0-9]+)?[KMGT]I?B?)?$/) exit 1
+		unit = size
+		sub(/^[0-9.]+/, "", unit)
+		power = unit == "" ? 0 : index("KMGT", substr(unit, 1, 1))
+		n = substr(size, 1, length(size) - length(unit)) * (index(unit, "I") ? 1024 : 1000) ^ power
+		if (n < 1 || n > 1e18) exit 1
+		printf "%.0f\n", n
+	}'
+}
+
+# is_private CIDR reports whether a range is never the source of a connection from the
+# internet: RFC 1918, carrier-grade NAT, loopback or link-local.
+is_private() {
+	say "$1" | awk -F '[./]' '{
+		exit !(($1 == 10 || $1 == 127) && $5 >= 8 || $1 == 100 && $2 >= 64 && $2 < 128 && $5 >= 10 ||
+			$1 == 172 && $2 >= 16 && $2 < 32 && $5 >= 12 || ($1 == 192 && $2 == 168 || $1 == 169 && $2 == 254) && $5 >= 16)
+	}'
 }
 
 # own_address is the one with which this machine goes out, by Linux and by macOS.
@@ -238,6 +304,7 @@ keep_flags() {
 	[ -f "$state/settings" ] || : >"$state/settings"
 	save region "$region" # before the cluster: without both nothing of it is found
 	save account "$account"
+	save smoke_worker "$smoke_worker" # until it has passed
 	[ "$(saved cluster)" = "$cluster" ] || save cluster "$cluster"
 	save allow "$allow"
 	save ssh_cidr "$ssh_cidr"
@@ -251,6 +318,8 @@ keep_flags() {
 	save kms_key "$kms_key"
 	save volume "$volume"
 	save profile "$given_profile"
+	save ami "$ami"
+	save max_input "$max_input"
 }
 
 list_of() { printf '%s' "$1" | tr ' ' ','; }
@@ -284,6 +353,8 @@ preflight() {
 	[ "$vpc" != None ] || failed "region $region has no default VPC: 'aws ec2 create-default-vpc --region $region' makes one"
 	call ec2 describe-subnets --filters "Name=vpc-id,Values=$vpc" Name=default-for-az,Values=true Name=state,Values=available \
 		--query 'sort_by(Subnets,&AvailabilityZone)[].[SubnetId,AvailabilityZone]' >"$tmp/subnets" || failed 'the subnets of the default VPC cannot be seen'
+	check_free_plan
+	check_ami
 	choose_zones
 	call ec2 describe-security-groups --filters Name=tag-key,Values=workmanager:cluster Name=tag:workmanager:role,Values=node \
 		--query "SecurityGroups[].Tags[?Key=='workmanager:cluster'][].Value" >"$tmp/list" || failed 'the security groups of the region cannot be seen'
@@ -292,6 +363,47 @@ preflight() {
 	look_at_running
 	[ -z "$new" ] || [ ! -s "$tmp/others" ] || [ -n "$(saved region)" ] ||
 		note "there are deployments in $region already: $(tr '\n' ' ' <"$tmp/others")- this makes another one; --cluster ID goes on with one of them"
+}
+
+# check_free_plan refuses the types that an account on the Free plan cannot launch, and
+# replaces the default types of workers. If the plan cannot be read (an older AWS CLI, no
+# permission), the first rejected launch gives the same advice.
+check_free_plan() {
+	free_plan=''
+	[ "$partition" = aws ] || return 0
+	plan=$(call freetier get-account-plan-state --query accountPlanType) || plan=''
+	: >"$tmp/err"
+	[ "$plan" = FREE ] || return 0
+	free_plan=yes
+	eligible=$(call ec2 describe-instance-types --filters Name=free-tier-eligible,Values=true --query 'InstanceTypes[].InstanceType' | tr '\t\n' '  ')
+	: >"$tmp/err"
+	[ -z "${eligible% }" ] || free_types=${eligible% }
+	# The saved types of an earlier run may be the defaults, less any that the region lacks.
+	if [ -z "$asked_types" ] && [ -z "$(words_not_in "$(say "$default_types" | tr ',' ' ')" "$types")" ]; then
+		types=$(say "$free_worker_types" | tr ',' ' ')
+	fi
+	excluded=$(words_not_in "$free_types" "$node_type $types")
+	[ -z "$excluded" ] || failed "cannot launch $(list_of "${excluded% }"). $(free_plan_advice)"
+}
+
+# words_not_in LIST WORDS prints the words that the list lacks.
+words_not_in() {
+	for word in $2; do
+		case " $1 " in *" $word "*) ;; *) printf '%s ' "$word" ;; esac
+	done
+}
+
+# check_ami refuses an image that the workers cannot boot from, and reads its size.
+check_ami() {
+	worker_gib=8
+	[ -n "$ami" ] || return 0
+	call ec2 describe-images --image-ids "$ami" --query 'Images[].[State,Architecture,BlockDeviceMappings[0].Ebs.VolumeSize]' >"$tmp/image" ||
+		failed "--ami $ami: cannot find the image in $region; an image belongs to one region"
+	read -r image_state image_arch image_gib <"$tmp/image" || failed "--ami $ami: no such image in $region; an image belongs to one region"
+	[ "$image_state" = available ] || failed "--ami $ami: the image is $image_state, not available"
+	[ "$image_arch" != x86_64 ] || image_arch=amd64
+	[ "$image_arch" = "$worker_arch" ] || usage_error "--ami $ami is for $image_arch, but --types $(list_of "$types") is for $worker_arch"
+	[ "$image_gib" = None ] || worker_gib=$image_gib
 }
 
 # look_at_running finds what the nodes are that run already: another --node-type or
@@ -356,17 +468,28 @@ choose_zones() {
 	done
 }
 
-# price TYPE is that of the list, "" if it is not there.
-price() { awk -v n="$1" '$1 == n { print $2 }' "$parts/prices"; }
+# worker_price prints the highest price of the workers' types, or nothing if one is unknown.
+worker_price() {
+	for t in $types; do [ -n "$(price "$t")" ] || return 0; done
+	for t in $types; do price "$t"; done | sort -n | tail -n 1
+}
+
+# smoke_cost prints the cost of five minutes of one worker, rounded up to a cent.
+smoke_cost() {
+	awk -v worker="$(worker_price)" -v gib="$(price gib)" -v size="$worker_gib" 'BEGIN {
+		if (worker == "") print "an unknown price"
+		else printf "$%.2f\n", (int((worker + size * gib) * 100 * 5 / 60) + 1) / 100
+	}'
+}
 
 # money says what is paid.
 money() {
 	awk -v a="$(price "$(type_of a)")" -v b="$(price "$(type_of b)")" -v address="$(price address)" -v gib="$(price gib)" -v volumes="$(($(size_of a) + $(size_of b)))" \
-		-v worker="$(for t in $types; do price "$t"; done | sort -n | tail -n 1)" -v max="$max_workers" -v known="$(for t in $types; do price "$t"; done | wc -l)" -v types="$(printf '%s' "$types" | wc -w)" 'BEGIN {
+		-v worker="$(worker_price)" -v size="$worker_gib" -v max="$max_workers" 'BEGIN {
 		if (a == "" || b == "") { print "n/a: the price of this --node-type is not known here"; exit }
 		now = a + b + 2 * address + volumes * gib
 		printf "$%.3f/h now", now
-		if (known == types) printf ", at most $%.2f/h with %d workers on demand", now + max * (worker + 8 * gib), max
+		if (worker != "") printf ", at most $%.2f/h with %d workers on demand", now + max * (worker + size * gib), max
 		print " (list price of us-east-1, with volumes and addresses; traffic not counted)"
 	}'
 }
@@ -400,17 +523,24 @@ show_plan() {
 	say "              2 nodes $node_type in ${zones% *} and ${zones#* }, encrypted volumes of $volume GiB"
 	not_changed
 	say "              workers as needed: $market, at most $max_workers, $(printf '%s' "$types" | sed 's/ /, /g')"
+	[ -z "$free_plan" ] || say "              (the account is on AWS's Free plan, which allows few other types)"
+	[ -z "$ami" ] || say "              workers boot from $ami"
+	[ -z "$max_input" ] || say "              an input or output of a program job may have $max_input"
 	say "Cost          $(money)"
 	surplus | sed 's/^/              /'
+	[ -z "$smoke_worker" ] || say "Tests         that one worker boots, computes and terminates: about 5 minutes and $(smoke_cost); --no-smoke-worker skips it"
 	if [ -n "$allow" ]; then say "Opens         port $api (API, dashboard) to $(printf '%s' "$allow" | sed 's/ /, /g')"; else
 		say "Opens         port $api (API, dashboard) to nobody; --allow-cidr A.B.C.D/32 opens it"
 	fi
-	for c in $allow; do [ "$c" != 0.0.0.0/0 ] || say "              THAT IS EVERYBODY: tokens alone guard it"; done
+	for c in $allow; do
+		[ "$c" != 0.0.0.0/0 ] || say "              THAT IS EVERYBODY: tokens alone guard it"
+		! is_private "$c" || say "              $c is private: it admits clients inside the VPC, none from behind a NAT"
+	done
 	say "              ports $api and $gossip between the nodes, $api from workers to nodes; nothing to workers"
 	if [ -n "$keep_ssh" ]; then say "              port 22 to $operator, and it stays open"; else
 		say "              port 22 to $operator while this runs"
 	fi
-	[ -n "$ssh_cidr" ] || say "              (this machine's own address; behind a NAT say the public one with --ssh-cidr)"
+	! is_private "$operator" || say "              $own is a private address, behind a NAT, and setup will refuse it. $public_address_hint"
 }
 
 confirm() {
@@ -474,6 +604,7 @@ close_quietly() {
 # and a new one must not arrive overnight.
 find_images() {
 	for arch in $node_arch $worker_arch; do
+		[ -z "$ami" ] || [ "$arch" = "$node_arch" ] || continue
 		[ -z "$(saved "image_$arch")" ] || continue
 		their=x86_64
 		[ "$arch" = amd64 ] || their=arm64
@@ -490,7 +621,8 @@ find_images() {
 	read -r worker_image _ <<-IMAGE
 		$(saved "image_$worker_arch")
 	IMAGE
-	found "Debian 12: nodes $node_image ($node_arch), workers $worker_image ($worker_arch)"
+	worker_image=${ami:-$worker_image}
+	found "nodes: Debian 12, $node_image ($node_arch); workers: ${ami:-Debian 12, $worker_image} ($worker_arch)"
 	# Allowed at all? The words of the calls to come, without their doing.
 	dry ec2:RunInstances ec2 run-instances --image-id "$node_image" --instance-type "$node_type" --count 1
 	dry ec2:CreateSecurityGroup ec2 create-security-group --group-name "wm-$cluster-dry-run" --description 'dry run'
@@ -503,6 +635,7 @@ dry() {
 	if call "$@" --dry-run >/dev/null; then return; fi
 	case $(code) in
 	DryRunOperation) ;;
+	InvalidParameterCombination) failed "AWS rejects a trial of $action" ;;
 	*) failed "$action is needed, and refused" ;;
 	esac
 }
@@ -548,7 +681,7 @@ find_key_pair() {
 		mv "$state/ssh_key.new.pub" "$state/ssh_key.pub"
 		mv "$state/ssh_key.new" "$state/ssh_key"
 	}
-	mine=$(sha256sum <"$state/ssh_key.pub" | cut -c 1-64)
+	mine=$(sha256 <"$state/ssh_key.pub")
 	call ec2 describe-key-pairs --filters "$(ours)" --query "KeyPairs[].[KeyName,Tags[?Key=='workmanager:sum']|[0].Value]" >"$tmp/pair" || failed 'the key pairs cannot be seen'
 	read -r name sum <"$tmp/pair" || name=''
 	if [ -n "$name" ] && [ "$sum" = "$mine" ]; then
@@ -618,10 +751,7 @@ set_rules() {
 		for way in in out; do
 			verb=ingress
 			[ "$way" = in ] || verb=egress
-			gone=$(while read -r id rule; do
-				case $rule in "$group $way "*) ;; *) continue ;; esac
-				grep -qxF "$rule" "$tmp/want" || printf '%s ' "$id"
-			done <"$tmp/rules")
+			gone=$(unwanted_rules "$group" "$way")
 			# shellcheck disable=SC2086 # words
 			[ -z "$gone" ] || soon ec2 "revoke-security-group-$verb" --group-id "$group" --security-group-rule-ids $gone >/dev/null || return 1
 			add=$(comm -23 "$tmp/want" "$tmp/have" | awk -v g="$group" -v w="$way" '$1 == g && $2 == w {
@@ -631,6 +761,14 @@ set_rules() {
 			[ -z "$add" ] || soon ec2 "authorize-security-group-$verb" --group-id "$group" --ip-permissions "[$add]" >/dev/null || return 1
 		done
 	done
+}
+
+# unwanted_rules GROUP WAY prints the IDs of the rules to revoke. It is a function because
+# bash 3.2, the sh of macOS, cannot parse a case statement in a command substitution.
+unwanted_rules() {
+	while read -r id rule; do
+		case $rule in "$1 $2 "*) grep -qxF "$rule" "$tmp/want" || printf '%s ' "$id" ;; esac
+	done <"$tmp/rules"
 }
 
 # policy prints what the nodes may do.
@@ -833,7 +971,8 @@ config() {
 		WORKMANAGER_DATA_DIR=/var/lib/workmanager
 		WORKMANAGER_KEYS=/etc/workmanager/keys
 		WORKMANAGER_BINARIES=/opt/workmanager/binaries
-		WORKMANAGER_WORKERS=$node_workers
+		WORKMANAGER_WORKERS=$cores
+		WORKMANAGER_MAX_INPUT_BYTES=$max_input_bytes
 		WORKMANAGER_LOG_FORMAT=json
 		WORKMANAGER_FLEET=ec2
 		WORKMANAGER_AMI=$worker_image
@@ -869,7 +1008,9 @@ ask() {
 	cat "$token" - | remote "$on" "IFS= read -r WORKMANAGER_TOKEN && export WORKMANAGER_TOKEN && sudo --preserve-env=WORKMANAGER_TOKEN /usr/local/bin/workmanager $* --node https://$(of "$on" 4):$api --ca /etc/workmanager/keys/ca.crt" 2>"$tmp/err"
 }
 
+# deliver CORES installs both nodes, each computing on that many of its cores.
 deliver() {
+	cores=$1
 	for node in a b; do pack "$node"; done
 	for node in a b; do
 		looks=0
@@ -907,7 +1048,11 @@ deliver() {
 }
 
 # restarts NODE reports whether what is new there makes the node start anew.
-restarts() { grep -vxFf "$tmp/there.$1" "$tmp/manifest.$1" | grep -Eq ' (workmanager.*|node\.env)$'; }
+restarts() { changed_files "$1" | grep -Eqx 'workmanager.*|node\.env'; }
+
+# changed_files NODE prints the files that the node lacks or has with another sum. It avoids
+# grep -f, whose handling of an empty file differs between GNU and BSD.
+changed_files() { awk 'FILENAME == ARGV[1] { there[$0]; next } !($0 in there) { print $2 }' "$tmp/there.$1" "$tmp/manifest.$1"; }
 
 # pack NODE lists what a node has.
 pack() {
@@ -920,12 +1065,12 @@ pack() {
 	cp "$state/bin/workmanager-linux-$node_arch" "$dir/workmanager"
 	[ "$node_arch" = "$worker_arch" ] || cp "$state/bin/workmanager-linux-$worker_arch" "$dir/"
 	cp "$here/workmanager.service" "$parts/workmanager-backup.service" "$parts/workmanager-backup.timer" "$state/keys/$1"/* "$dir/"
-	(cd "$dir" && sha256sum -- * | sed 's/  / /') >"$tmp/manifest.$1"
+	for file in "$dir"/*; do say "$(sha256 <"$file") ${file##*/}"; done >"$tmp/manifest.$1"
 }
 
 install_on() {
 	dir=$tmp/pack.$1
-	to_send=$(grep -vxFf "$tmp/there.$1" "$tmp/manifest.$1" | cut -d ' ' -f 2) || true
+	to_send=$(changed_files "$1")
 	if [ -z "$to_send" ] && remote "$1" 'systemctl is-active --quiet workmanager.service' </dev/null 2>/dev/null; then
 		found "node $1: no change, not restarted"
 		return
@@ -942,7 +1087,7 @@ install_on() {
 		"$dir"/* "$ssh_user@$(of "$1" 5):wm-delivery/" 2>"$tmp/err" || failed "the delivery to node $1 did not come over"
 	remote "$1" 'sudo sh wm-delivery/install.sh wm-delivery' </dev/null >"$tmp/said" 2>"$tmp/err" || failed "node $1 cannot be installed"
 	: >"$tmp/err"
-	found "node $1: $(cat "$tmp/said"), $(printf '%s\n' "$to_send" | wc -w) files sent"
+	found "node $1: $(cat "$tmp/said"), $(printf '%s\n' "$to_send" | wc -w | tr -d ' ') files sent"
 }
 
 # in_session NODE reports whether a node serves and hears its peer.
@@ -974,19 +1119,61 @@ prove() {
 	[ -z "$smoke_worker" ] || iterations=1000000
 	head -c 4096 /dev/urandom >"$tmp/proof"
 	id=$(ask a client enqueue - -n "$iterations" -o id <"$tmp/proof") || failed 'node a takes no job'
+	[ -z "$smoke_worker" ] || wait_for_worker
 	ask b client job wait "$id" --timeout 15m --no-progress -o json </dev/null >"$tmp/job" || failed "node b does not have the result of $id"
-	value=$(sed -n 's/^.*"value": *"\([0-9a-f]*\)".*/\1/p' "$tmp/job")
+	value=$(json_string value "$tmp/job")
 	"$program_here" verify "$tmp/proof" -n "$iterations" --value "$value" >/dev/null 2>"$tmp/err" || failed "the value of $id is not right"
 	: >"$tmp/err"
 	found "job $id: enqueued on a, read on b, value right ($iterations iterations computed again here)"
-	[ -n "$smoke_worker" ] || return 0
+	if [ -z "$smoke_worker" ]; then
+		found 'this run tested no worker; --smoke-worker does'
+		return
+	fi
+	found 'a worker booted and computed it; waiting until it terminates, after 90 s without work'
 	looks=0
-	while instances worker >"$tmp/living" || failed 'the workers cannot be seen' && [ -s "$tmp/living" ]; do
+	while :; do
+		instances worker >"$tmp/living" || failed 'the workers cannot be seen'
+		[ -s "$tmp/living" ] || break
 		looks=$((looks + 1))
-		[ "$looks" -lt $((patience * 4)) ] || failed 'the worker does not end: workmanager fleet explain'
+		[ "$looks" -lt $((patience * 4)) ] || failed "the worker does not terminate; 'workmanager fleet explain' says why"
 		sleep "$pause"
 	done
+	save smoke_worker ''
 	found 'its worker is gone again'
+}
+
+# json_string NAME FILE prints the string of the first member with that name.
+json_string() { sed -n "s/^.*\"$1\": *\"\\([^\"]*\\)\".*/\\1/p" "$2" | head -n 1; }
+
+# wait_for_worker waits until job $id is done. It gives up at once if AWS rejects the
+# launch for a reason that waiting does not cure. Node a leads the fleet.
+wait_for_worker() {
+	found "job $id waits for a worker to boot, which takes one or two minutes"
+	looks=0
+	until ask b client job wait "$id" --timeout "${pause}s" --no-progress -o json </dev/null >"$tmp/job"; do
+		ask a operator fleet ls -o json </dev/null >"$tmp/fleet" || true # the next round asks again
+		ask a operator fleet explain --limit 1 -o json </dev/null >"$tmp/decision" || true
+		paused=$(json_string paused "$tmp/fleet")
+		case $paused in
+		*RequestLimitExceeded* | *Throttling*) ;;
+		*'Free plan'*) no_worker "$(free_plan_advice) After an upgrade the fleet may take 15 minutes to try again." ;;
+		until*) no_worker "launches pause $paused" ;;
+		'an operator'*) no_worker "launches are paused: run 'workmanager fleet resume'" ;;
+		esac
+		if grep -Eq '"have": *0' "$tmp/fleet" && grep -q VcpuLimitExceeded "$tmp/decision"; then
+			no_worker "the account's vCPU quota has no room for one beside the nodes (VcpuLimitExceeded): ask AWS for more ('Service Quotas', EC2)"
+		fi
+		looks=$((looks + 1))
+		[ "$looks" -lt $((patience * 2)) ] || no_worker "${paused:-$(json_string why "$tmp/decision")}; 'aws ec2 get-console-output' shows how an instance booted"
+	done
+}
+
+# no_worker REASON fails the setup. It cancels the test job, for which the fleet would
+# otherwise keep launching.
+no_worker() {
+	ask a client job cancel "$id" </dev/null >/dev/null || note "cannot cancel the test job: run 'workmanager job cancel $id'"
+	: >"$tmp/err"
+	failed "the nodes run, but no worker computed the test job (--no-smoke-worker skips it): $1"
 }
 
 close_ssh() {

@@ -171,9 +171,16 @@ stop_fleet() {
 	until_gone $silent
 }
 
-# limited COMMAND... gives it ten seconds.
+# limited COMMAND... kills the command after ten seconds. macOS has no timeout(1).
 limited() {
-	if command -v timeout >/dev/null 2>&1; then timeout 10 "$@" </dev/null; else "$@" </dev/null; fi
+	"$@" </dev/null &
+	limited_pid=$!
+	{ sleep 10 && kill "$limited_pid"; } &
+	timer_pid=$!
+	limited_status=0
+	wait "$limited_pid" || limited_status=$?
+	kill "$timer_pid" || true
+	return "$limited_status"
 }
 
 # terminate IDS ends instances. One that AWS does not know keeps the others from

@@ -20,7 +20,8 @@ import (
 type account struct {
 	id, region string
 	ec2        *ec2test.EC2
-	lag        int // calls that do not know yet what was just made
+	lag        int    // calls that do not know yet what was just made
+	plan       string // FREE or PAID
 
 	mu       sync.Mutex // guards the rest
 	next     int
@@ -50,14 +51,22 @@ type groupRule struct {
 	protocol, port, cidr, with string
 }
 
-func newAccount(id, region string) *account {
+func newAccount(id, region, plan string) *account {
 	a := &account{
-		id: id, region: region, groups: map[string]*accountGroup{}, pairs: map[string]*thing{}, roles: map[string]*thing{}, profiles: map[string]*thing{},
+		id: id, region: region, plan: plan, groups: map[string]*accountGroup{}, pairs: map[string]*thing{}, roles: map[string]*thing{}, profiles: map[string]*thing{},
 	}
+	launchesNode := false // guarded by the lock of a.ec2
 	a.ec2 = ec2test.New(ec2test.Options{
+		FreePlan: plan == "FREE",
 		Shutdown: 300 * time.Millisecond, Zones: map[string]string{"subnet-a": region + "a", "subnet-b": region + "b", "subnet-c": region + "c"},
-		Address: func(n int) string { return fmt.Sprintf("172.31.%d.%d", n/250, 1+n%250) },
+		Address: func(n int) string {
+			if !launchesNode {
+				return "127.0.0.1" // the source address of a guest's requests
+			}
+			return fmt.Sprintf("172.31.%d.%d", n/250, 1+n%250)
+		},
 		Fault: func(c ec2test.Call) *ec2test.Fault {
+			launchesNode = strings.Contains(c.Token, "-node-")
 			if a.fault != nil {
 				return a.fault(c)
 			}
@@ -66,6 +75,12 @@ func newAccount(id, region string) *account {
 	})
 	return a
 }
+
+// getPlan is the action that reads an account's plan. Unlike the others it speaks JSON.
+const getPlan = "GetAccountPlanState"
+
+// ownImage is an image that the account's owner has built, for amd64.
+const ownImage = "ami-0123456789abcdef0"
 
 // awsNo is an error of AWS.
 type awsNo struct{ code, text string }
@@ -84,6 +99,10 @@ func text(name, value string) string {
 }
 
 func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("X-Amz-Target") == "AWSFreeTierService."+getPlan {
+		fmt.Fprintf(w, `{"accountId":%q,"accountPlanType":%q,"accountPlanStatus":"ACTIVE"}`, a.id, a.plan)
+		return
+	}
 	r.Body = http.MaxBytesReader(w, r.Body, 1<<20)
 	if err := r.ParseForm(); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -205,7 +224,7 @@ func fits(f url.Values, id string, tags map[string]string) bool {
 }
 
 // typesHere are the instance types, and those that one zone only has.
-var typesHere = []string{"t3.small", "t3.medium", "t4g.small", "c8a.large", "m8a.large", "c7a.large", "c6a.large", "c8i.large", "c7i.large", "c6i.large", "m5.large", "c5.large"}
+var typesHere = []string{"t3.small", "t3.medium", "t4g.small", "c8a.large", "m8a.large", "c7a.large", "c6a.large", "c8i.large", "c7i.large", "c6i.large", "m5.large", "c5.large", "c7i-flex.large", "m7i-flex.large"}
 
 // network answers what the scripts ask of EC2 beside its instances.
 func (a *account) network(action string, f url.Values) (string, *awsNo) {
@@ -229,7 +248,19 @@ func (a *account) network(action string, f url.Values) (string, *awsNo) {
 			}
 		}
 		return el("instanceTypeOfferingSet", items...), nil
+	case "DescribeInstanceTypes":
+		for _, t := range ec2test.FreePlanTypes {
+			item(text("instanceType", t))
+		}
+		return el("instanceTypeSet", items...), nil
 	case "DescribeImages":
+		if id := f.Get("ImageId.1"); id == ownImage {
+			item(text("imageId", id), text("imageState", "available"), text("architecture", "x86_64"), text("rootDeviceName", "/dev/sda1"),
+				el("blockDeviceMapping", el("item", text("deviceName", "/dev/sda1"), el("ebs", text("volumeSize", "30")))))
+			return el("imagesSet", items...), nil
+		} else if id != "" && !strings.HasPrefix(id, "ami-0d") {
+			return "", no("InvalidAMIID.NotFound", "The image id '[%s]' does not exist", id)
+		}
 		arch := "a"
 		if strings.Contains(f.Encode(), "arm64") {
 			arch = "b"

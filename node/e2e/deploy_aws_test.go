@@ -49,6 +49,7 @@ type deployer struct {
 	proxy   *awsProxy
 	folder  string // of the hosts
 	path    string
+	mac     *macTools // nil: the scripts run with this machine's sh and tools
 	env     []string
 }
 
@@ -57,13 +58,18 @@ const scriptLimit = 5 * time.Minute
 
 func newDeployer(t *testing.T, region string) *deployer {
 	t.Helper()
+	return newDeployerOnPlan(t, region, "PAID")
+}
+
+func newDeployerOnPlan(t *testing.T, region, plan string) *deployer {
+	t.Helper()
 	need(t, false, "aws", "awk", "ssh-keygen", "setsid", "sha256sum")
 	stands, err := filepath.Abs("testdata/deploy")
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := &deployer{folder: t.TempDir()}
-	d.account = newAccount("123456789012", region)
+	d.account = newAccount("123456789012", region, plan)
 	server := httptest.NewServer(d.account)
 	t.Cleanup(server.Close)
 	d.proxy = newAWSProxy(t, strings.TrimPrefix(server.URL, "http://"))
@@ -109,11 +115,11 @@ func newDeployer(t *testing.T, region string) *deployer {
 	return d
 }
 
-// startAWSCLI loads the AWS CLI once, to be forked for each call, and returns the
+// startAWSCLI loads the AWS CLI once, to serve all calls, and returns the
 // socket where it is called; "" if it is none that can be loaded.
 func startAWSCLI(t *testing.T, script string, env []string) string {
 	t.Helper()
-	if err := exec.Command("python3", "-c", "import awscli.clidriver").Run(); err != nil {
+	if err := exec.Command("python3", "-c", "import awscli").Run(); err != nil {
 		t.Log("the AWS CLI cannot be loaded into Python: each call loads it anew, and the test takes minutes more")
 		return ""
 	}
@@ -189,11 +195,12 @@ type scriptRun struct {
 
 func (r scriptRun) String() string { return tail(r.out, 6000) }
 
-// run runs a script with nodes of a type that this machine can stand for.
+// run runs a script with nodes of a type that this machine can stand for. No worker
+// boots unless the test has started guests.
 func (d *deployer) run(t *testing.T, p place, script string, args ...string) scriptRun {
 	t.Helper()
 	if script == "setup.sh" {
-		args = append([]string{"--node-type", "t3.small", "--binaries", d.programs()}, args...)
+		args = append([]string{"--node-type", "t3.small", "--no-smoke-worker", "--binaries", d.programs()}, args...)
 	}
 	return d.runBare(t, p, script, args...)
 }
@@ -211,7 +218,12 @@ func (d *deployer) runBare(t *testing.T, p place, script string, args ...string)
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), scriptLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "../../scripts/"+script, append([]string{"--state", p.state}, args...)...)
+	args = append([]string{"../../scripts/" + script, "--state", p.state}, args...)
+	path := os.Getenv("PATH")
+	if d.mac != nil {
+		args, path = append([]string{d.mac.sh}, args...), d.mac.path
+	}
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	var out jobstest.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	for _, v := range environment() {
@@ -219,7 +231,7 @@ func (d *deployer) runBare(t *testing.T, p place, script string, args ...string)
 			cmd.Env = append(cmd.Env, v)
 		}
 	}
-	cmd.Env = append(append(cmd.Env, d.env...), "PATH="+d.path+":"+os.Getenv("PATH"))
+	cmd.Env = append(append(cmd.Env, d.env...), "PATH="+d.path+":"+path, "WORKMANAGER_HOST_PATH="+d.path+":"+os.Getenv("PATH"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 5 * time.Second

@@ -10,7 +10,7 @@ import (
 
 // TestDeployHome: in another region, or with credentials of another account, AWS shows
 // nothing of a deployment. That is no proof that it is gone: its keys and settings stay.
-// TestDeployElsewhere has the same with a deployment that runs.
+// TestDeploy/elsewhere has the same with a deployment that runs.
 func TestDeployHome(t *testing.T) {
 	t.Parallel()
 	need(t, false, "awk", "ssh-keygen", "tar")
@@ -66,15 +66,21 @@ func TestDeployFlags(t *testing.T) {
 	home := t.TempDir()
 	aws := `#!/bin/sh
 case "$*" in
+*role-region*) echo 'Unable to locate credentials.' >&2 && exit 253 ;;
 *get-caller-identity*) printf '1\tarn:aws:iam::1:user/x\n' ;;
+*get-account-plan-state*) case "$*" in *free-region*) echo FREE ;; esac ;;
 *describe-vpcs*) echo vpc-1 ;;
 *describe-subnets*) printf 'subnet-1\tzone-a\nsubnet-2\tzone-b\n' ;;
-*offerings*) for t in t4g.small c8a.large m8a.large c7a.large c8i.large c7i.large c6i.large; do printf "$t\tzone-a\n$t\tzone-b\n"; done ;;
+*offerings*) for t in t4g.small c8a.large m8a.large c7a.large c8i.large c7i.large c6i.large c7i-flex.large m7i-flex.large; do printf "$t\tzone-a\n$t\tzone-b\n"; done ;;
 esac
 `
 	if err := os.WriteFile(filepath.Join(home, "aws"), []byte(aws), 0o755); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.WriteFile(filepath.Join(home, "ip"), []byte("#!/bin/sh\necho '192.0.2.1 dev eth0 src 192.168.1.20 uid 0'\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	mac := newMacTools(t)
 	scripts, err := filepath.Abs("../../scripts")
 	if err != nil {
 		t.Fatal(err)
@@ -93,6 +99,25 @@ esac
 		{plan + "--allow-cidr 0.0.0.0/0 --allow-cidr 198.51.100.255/32", 0, "to 0.0.0.0/0, 198.51.100.255/32\n"},
 		{plan + "--state=~/there", 0, "state in " + home + "/there\n"}, // which a shell leaves as it is
 		{plan + "--state there", 0, "state in " + home + "/there\n"},
+		{plan, 0, "terminates: about 5 minutes and $0.02; --no-smoke-worker"},
+		{plan + "--smoke-worker --max-workers 0", 2, "but --max-workers is 0"},
+		{plan + "--smoke-worker --budget-per-day 0.00", 2, "but --budget-per-day is 0"},
+		{plan + "--ami debian", 2, "--ami must be an ID"},
+		{plan + "--max-input-bytes 1.5gib", 0, "may have 1.5gib"},
+		{plan + "--max-input-bytes 1,5GB", 2, "must be a size"},
+		{plan + "--max-input-bytes 0", 2, "must be a size above 0"},
+		{plan + "--max-input-bytes 16GiB", 2, "raise --volume-gib"},
+		{plan + "--region free-region", 0, "at most 8, c7i-flex.large, m7i-flex.large\n"},
+		{plan + "--region free-region --types c7i-flex.large,c8a.large", 1, "cannot launch c8a.large. The account is on AWS's Free plan"},
+		{plan + "--region free-region --node-type t4g.medium", 1, "  t4g.small $0.0168/h\n"},
+		{plan + "--region role-region", 1, "with a role, set AWS_EC2_METADATA_DISABLED=false"},
+		{"setup.sh --yes", 2, "192.168.1.20 is a private address"},
+		{"setup.sh --dry-run", 0, "setup will refuse it"},
+		{"setup.sh --yes --ssh-cidr 172.31.0.9/32", 2, "172.31.0.9 is a private address"},
+		{"setup.sh --yes --ssh-cidr 100.64.0.9/32", 2, "100.64.0.9 is a private address"},
+		{"setup.sh --dry-run --ssh-cidr 172.32.0.9/32", 0, "port 22 to 172.32.0.9/32 while"},
+		{"setup.sh --dry-run --allow-cidr 10.0.0.5/32 --allow-cidr 203.0.113.7/32", 0, "port 22 to 203.0.113.7/32 while"},
+		{plan + "--allow-cidr 10.0.0.0/8", 0, "10.0.0.0/8 is private"},
 		{plan + "--state=", 2, "--state must be a folder"},
 		{"teardown.sh --yes --state there", 2, home + "/there: there is no such folder"}, // its instances may run
 		{"teardown.sh --yes", 0, "0 left: there is no deployment in " + home + "/.workmanager/prod"},
@@ -100,9 +125,9 @@ esac
 		t.Run(row.command, func(t *testing.T) {
 			t.Parallel()
 			args := strings.Fields(row.command)
-			cmd := exec.CommandContext(t.Context(), filepath.Join(scripts, args[0]), args[1:]...)
+			cmd := exec.CommandContext(t.Context(), mac.sh, append([]string{filepath.Join(scripts, args[0])}, args[1:]...)...)
 			cmd.Dir = home
-			cmd.Env = []string{"PATH=" + home + ":" + os.Getenv("PATH"), "HOME=" + home, "PWD=" + home, "AWS_REGION=us-east-1"}
+			cmd.Env = []string{"PATH=" + home + ":" + mac.path, "HOME=" + home, "PWD=" + home, "AWS_REGION=us-east-1"}
 			out, _ := cmd.CombinedOutput() // the code tells
 			if code := cmd.ProcessState.ExitCode(); code != row.code || !strings.Contains(string(out), row.says) {
 				t.Errorf("exit code %d, want %d and %q: %s", code, row.code, row.says, out)

@@ -11,16 +11,9 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// TestDeployElsewhere: what the scripts are told of another region or another account
-// than the deployment is in, they refuse, and forget nothing.
-func TestDeployElsewhere(t *testing.T) {
-	t.Parallel()
-	tier.Long(t)
-	d := newDeployer(t, "us-east-1")
-	p := d.place("one")
-	if r := d.run(t, p, "setup.sh", "--yes", "--ssh-cidr", "203.0.113.7/32"); r.code != 0 {
-		t.Fatalf("setup: exit code %d: %s", r.code, r)
-	}
+// testElsewhere checks that the scripts refuse another region or account than that of
+// the running deployment p, and keep its state.
+func testElsewhere(t *testing.T, d *deployer, p place) {
 	cluster := p.setting(t, "cluster")
 	nodes := len(d.living(t, cluster))
 	lost := d.place("lost")
@@ -64,9 +57,6 @@ func TestDeployElsewhere(t *testing.T) {
 				t.Errorf("%d instances, want %d", n, nodes)
 			}
 		})
-	}
-	if r := d.run(t, p, "teardown.sh", "--yes"); r.code != 0 || !strings.Contains(r.out, "0 left of "+cluster) {
-		t.Errorf("teardown: exit code %d: %s", r.code, r)
 	}
 }
 

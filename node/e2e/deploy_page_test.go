@@ -34,7 +34,7 @@ func TestDeployPage(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "scripts"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for name, flags := range map[string]string{"setup.sh": "--yes --node-type t3.small --binaries " + d.programs(), "teardown.sh": "--yes"} {
+	for name, flags := range map[string]string{"setup.sh": "--yes --no-smoke-worker --node-type t3.small --binaries " + d.programs(), "teardown.sh": "--yes"} {
 		text := fmt.Sprintf("#!/bin/sh\nexec %s/%s \"$@\" %s\n", scripts, name, flags)
 		if err := os.WriteFile(filepath.Join(dir, "scripts", name), []byte(text), 0o700); err != nil {
 			t.Fatal(err)
@@ -160,8 +160,8 @@ func (d *deployer) nodeOf(t *testing.T, cluster, node string) (host, instance st
 }
 
 var (
-	scriptCalls = regexp.MustCompile(`(aws )?\b(ec2|iam) "?([a-z]+(?:-[a-z$]+)+)`)
-	askedFor    = regexp.MustCompile(`"((?:ec2|iam):[A-Za-z]+)"`)
+	scriptCalls = regexp.MustCompile(`(aws )?\b(ec2|iam|freetier) "?([a-z]+(?:-[a-z$]+)+)`)
+	askedFor    = regexp.MustCompile(`"((?:ec2|iam|freetier):[A-Za-z]+)"`)
 )
 
 // TestDeployRights: what the page says that an operator must be allowed is what
@@ -230,6 +230,8 @@ func allowed(t *testing.T, calls []awsCall) {
 		service := "ec2"
 		if strings.Contains(c.authorization, "/iam/") {
 			service = "iam"
+		} else if c.action == getPlan {
+			service = "freetier"
 		}
 		if c.action != "GetCallerIdentity" && !strings.Contains(string(b), `"`+service+":"+c.action+`"`) { // the former needs no right
 			t.Errorf("it asks for %s:%s, which operator.json does not allow", service, c.action)

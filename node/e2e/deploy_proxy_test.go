@@ -109,6 +109,9 @@ func (p *awsProxy) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	form, _ := url.ParseQuery(string(body)) // the account tells what is wrong
 	c := awsCall{action: form.Get("Action"), form: form, body: string(body), authorization: r.Header.Get("Authorization"), script: strings.Contains(r.UserAgent(), "aws-cli")}
+	if _, action, ok := strings.Cut(r.Header.Get("X-Amz-Target"), "."); ok {
+		c.action = action
+	}
 	p.mu.Lock()
 	p.calls = append(p.calls, c)
 	code := p.refused[c.action]

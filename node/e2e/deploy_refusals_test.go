@@ -28,7 +28,7 @@ func TestDeployPlans(t *testing.T) {
 				t.Fatalf("exit code %d, calls %v: %s", r.code, actions(r.calls), r)
 			}
 			for _, c := range r.calls {
-				if !strings.Contains(c.authorization, "/"+row.region+"/") {
+				if c.action != getPlan && !strings.Contains(c.authorization, "/"+row.region+"/") { // the former has one global endpoint
 					t.Errorf("%s goes to another region: %s", c.action, c.authorization)
 				}
 			}
@@ -60,6 +60,8 @@ func TestDeployRefusals(t *testing.T) {
 		{"two_architectures", []string{cidr, "--types", "c7a.large,c7g.large"}, nil, nil, 2, []string{"one image", "c7g.large", "arm64"}},
 		{"no_type", []string{cidr, "--types", "large"}, nil, nil, 2, []string{"large is no instance type"}},
 		{"no_flag", []string{"--allow"}, nil, nil, 2, []string{"--allow is no flag"}},
+		{"unknown_image", []string{cidr, "--yes", "--ami", "ami-0badbadbad"}, nil, nil, 1, []string{"--ami ami-0badbadbad", "us-east-1", "InvalidAMIID.NotFound"}},
+		{"image_of_another_architecture", []string{cidr, "--yes", "--ami", ownImage, "--types", "t4g.small"}, nil, nil, 2, []string{"is for amd64, but --types t4g.small is for arm64"}},
 		{"no_answer", []string{cidr}, nil, nil, 2, []string{"--yes"}},
 		{"a_type_that_no_zone_has", []string{cidr, "--yes", "--types", "c99.large"}, nil, nil, 1, []string{"no two zones", "c99.large"}},
 		{"no_credentials", []string{cidr, "--yes"}, map[string]string{"GetCallerIdentity": "InvalidClientTokenId"}, nil, 1, []string{"InvalidClientTokenId", "sign in"}},

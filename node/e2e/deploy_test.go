@@ -137,6 +137,8 @@ func TestDeploy(t *testing.T) {
 		}
 	})
 
+	t.Run("elsewhere", func(t *testing.T) { testElsewhere(t, d, one) })
+
 	t.Run("again_nothing_is_made_twice", func(t *testing.T) {
 		before := d.pids(t)
 		r := d.run(t, one, "setup.sh", "--yes")

@@ -1,0 +1,100 @@
+package e2e
+
+import (
+	"cmp"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// macTools is as much of macOS as this machine can offer to a script.
+type macTools struct {
+	sh   string // bash as sh; WORKMANAGER_E2E_BASH names another one, such as 3.2
+	path string // only commands that macOS has, with its awk if original-awk is installed
+}
+
+func newMacTools(t *testing.T) *macTools {
+	t.Helper()
+	need(t, false, "bash", "shasum")
+	links := map[string]string{"sh": cmp.Or(os.Getenv("WORKMANAGER_E2E_BASH"), "bash")}
+	for name := range strings.FieldsSeq("awk cat chmod cmp comm cp cut date dirname grep head mkdir mktemp mv od rm scp sed shasum sleep sort ssh ssh-keygen tail tr wc") {
+		links[name] = name
+	}
+	if _, err := exec.LookPath("original-awk"); err == nil {
+		links["awk"] = "original-awk"
+	}
+	dir := t.TempDir()
+	for name, command := range links {
+		file, err := exec.LookPath(command)
+		if err != nil {
+			skip(t, "needs %s, which is not installed", command)
+		}
+		if err := os.Symlink(file, filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if aws, err := exec.LookPath("aws"); err == nil { // it may need other commands to start
+		wrapper := "#!/bin/sh\nPATH=$WORKMANAGER_HOST_PATH exec '" + aws + "' \"$@\"\n"
+		if err := os.WriteFile(filepath.Join(dir, "aws"), []byte(wrapper), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return &macTools{sh: filepath.Join(dir, "sh"), path: dir}
+}
+
+// notOnMac matches commands and options that macOS lacks or interprets differently.
+var notOnMac = regexp.MustCompile(`(^|[\s|(;])(sha(1|256|512)sum|md5sum|timeout \d|nproc|realpath|tac|readlink -f|stat -c|date -d|xargs -r|sed -[a-zA-Z]*[ir]|grep -[a-zA-Z]*[Pf]|head -[nc] -|echo -[ne])\b` +
+	`|\bsed [^|]*\\[+?|swb]` +
+	`|\bprintf? [^(;}']* (==|!=|~) `) // macOS's awk needs parentheses around a comparison in print
+
+// macProblems returns the lines of a script that do not work on macOS.
+func macProblems(script string) (lines []string) {
+	depth := 0 // of parentheses, inside a command substitution
+	for line := range strings.Lines(script) {
+		code := strings.TrimSpace(line)
+		if strings.HasPrefix(code, "#") {
+			continue
+		}
+		bad := notOnMac.MatchString(code) && !strings.Contains(code, "command -v")
+		for i := range len(code) {
+			switch rest := code[i:]; {
+			case rest[0] == '(' && (depth > 0 || strings.HasSuffix(code[:i], "$")):
+				depth++
+			case rest[0] == ')' && depth > 0:
+				depth--
+			case depth > 0 && strings.HasPrefix(rest, "case "): // bash 3.2 ends the substitution at the first pattern
+				bad = true
+			}
+		}
+		if bad {
+			lines = append(lines, code)
+		}
+	}
+	return lines
+}
+
+func TestDeployScriptsRunOnMacOS(t *testing.T) {
+	t.Parallel()
+	for _, bad := range []string{"x=$(while read -r a; do\ncase $a in b) ;; esac\ndone)", "a | sha256sum", "sed -i s/a/b/ f", "grep -vxFf a b", `sed 's/a\+//'`, "timeout 5 a", `print $1 == 2 ? "a" : "b"`} {
+		if len(macProblems(bad)) != 1 {
+			t.Errorf("%q is not detected", bad)
+		}
+	}
+	mac := newMacTools(t)
+	for _, name := range []string{"setup.sh", "teardown.sh", "lib.sh", "package", "packaging/man.sh"} {
+		file := "../../scripts/" + name
+		script, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, line := range macProblems(string(script)) {
+			t.Errorf("%s does not work on macOS: %s", name, line)
+		}
+		if out, err := exec.Command(mac.sh, "-n", file).CombinedOutput(); err != nil {
+			t.Errorf("%s: %v: %s", name, err, out)
+		}
+	}
+}
