@@ -260,6 +260,10 @@ func TestContents_restored(t *testing.T) {
 	if c := command(t, "restore", backup, "--data-dir", p.a.dir); c.code != 0 {
 		t.Fatalf("restore: %s", c.log.String())
 	}
+	// Checked before the node starts, because the peer would replace a missing blob.
+	if blobs, _ := contents(t, p.a.dir); len(blobs) != 1 || blobs[0] != chain(file("old"), 1) {
+		t.Errorf("restored blobs: %v, want only the input of the open job", blobs)
+	}
 	p.a.up()
 	p.safe()
 	p.b.kill()
