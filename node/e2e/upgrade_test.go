@@ -30,24 +30,43 @@ func former(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), "git", "-C", root, "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
-		skip(t, "the history has no commit %s to upgrade from: %v %s", commit, err, out)
+	hash, err := exec.CommandContext(t.Context(), "git", "-C", root, "rev-parse", "--verify", commit+"^{commit}").Output()
+	if err != nil {
+		skip(t, "the history has no commit %s to upgrade from: %v", commit, err)
 	}
-	dir := t.TempDir()
-	source, program := filepath.Join(dir, "source"), filepath.Join(dir, "workmanager")
-	if err := os.Mkdir(source, 0o700); err != nil {
-		t.Fatal(err)
+	// The build cache is keyed by directory, so the source stays in one place per commit.
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		cache = t.TempDir()
 	}
-	archive := exec.CommandContext(t.Context(), "sh", "-c", `git -C "$1" archive "$2" | tar -x -C "$3"`, "sh", root, commit, source)
-	if out, err := archive.CombinedOutput(); err != nil {
-		t.Fatalf("take commit %s out: %v: %s", commit, err, out)
+	source := filepath.Join(cache, "workmanager-e2e", strings.TrimSpace(string(hash)))
+	if _, err := os.Stat(source); err != nil {
+		extractCommit(t, root, commit, source)
 	}
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, ".")
+	program := filepath.Join(t.TempDir(), "workmanager")
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", program, ".")
 	build.Dir = source
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build commit %s: %v: %s", commit, err, out)
 	}
 	return program
+}
+
+// extractCommit creates dir atomically, with the files of a commit.
+func extractCommit(t *testing.T, root, commit, dir string) {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	tmp, err := os.MkdirTemp(filepath.Dir(dir), "tmp")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(tmp)
+	outputIn(t, root, `git archive "$1" | tar -x -C "$2"`, commit, tmp)
+	if err := os.Rename(tmp, dir); err != nil && !os.IsExist(err) { // another test may have been faster
+		t.Fatal(err)
+	}
 }
 
 // TestUpgrade takes a pair from a former build to this one as operations.md says,
