@@ -210,7 +210,7 @@ func (d *nodePair) complete(s *testNode, n int) []jobs.ID {
 // everything must work without it.
 func eachGossip(t *testing.T, f func(t *testing.T, mute bool)) {
 	for _, mute := range []bool{false, true} {
-		if mute && !tier.IsLong {
+		if mute && !tier.IsLong() {
 			continue
 		}
 		t.Run(map[bool]string{false: "gossip", true: "muted"}[mute], func(t *testing.T) { f(t, mute) })

@@ -37,7 +37,7 @@ func TestCompareMendsWhatWasAltered(t *testing.T) {
 		"id_exchanged": {"UPDATE jobs SET id = zeroblob(16) WHERE id = ?", true},
 	} {
 		for i, damaged := range []string{"a", "b"} {
-			if i != len(name)%2 && !tier.IsLong {
+			if i != len(name)%2 && !tier.IsLong() {
 				continue // half of the rows at either node
 			}
 			t.Run(name+"_at_"+damaged, func(t *testing.T) {

@@ -9,5 +9,5 @@ import (
 )
 
 // With the tag mutants the rule named in the environment is switched off, and
-// the suite must fail.
+// the suite must fail. Use -count=1: the test cache does not see this variable.
 func init() { jobs.Break = os.Getenv("WORKMANAGER_BREAK") }

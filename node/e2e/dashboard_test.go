@@ -37,7 +37,7 @@ func TestDashboard(t *testing.T) {
 		})
 	}
 	more := func(name string, f func(t *testing.T)) {
-		if tier.IsLong {
+		if tier.IsLong() {
 			run(name, f)
 		}
 	}

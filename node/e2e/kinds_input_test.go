@@ -119,7 +119,7 @@ func TestKindsInput(t *testing.T) {
 	n.must(http.StatusOK, "PUT", lease, strings.NewReader(file("out"))) // the lease has outlived both
 	n.given(id, file("out"))
 
-	if tier.IsLong {
+	if tier.IsLong() {
 		if r := stalled.answer(); r.status != http.StatusRequestTimeout || !strings.Contains(problem(t, r).Detail, "30") {
 			t.Errorf("an input that stands still: got %v, want 408 that says how long it may", r)
 		}

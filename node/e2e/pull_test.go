@@ -86,7 +86,7 @@ func TestPairPull(t *testing.T) {
 	faults := []string{"frozen", "killed", "answering"}
 	var net *Net
 	var p *pair
-	if tier.IsLong {
+	if tier.IsLong() {
 		n, a, b := twoHosts(t, rng.Uint64())
 		net, p, faults = n, newPairOn(t, a, b, "--workers", "0"), append(faults, "cut", "frozen")
 	} else {

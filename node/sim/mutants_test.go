@@ -14,7 +14,8 @@ import (
 )
 
 // With the tag mutants the rule named in the environment is switched off in
-// every test, to see what it does.
+// every test, to see what it does. Use -count=1: the test cache does not see this
+// variable.
 func init() { jobs.Break = os.Getenv("WORKMANAGER_BREAK") }
 
 // rules are the rules that are switched off one at a time, with the seed to

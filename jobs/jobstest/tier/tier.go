@@ -1,20 +1,29 @@
 // Package tier defines which tests run when. `go test ./...` is the quick tier: it
 // shows each promise once. WORKMANAGER_E2E_LONG=1 adds the long tier, which tries
-// the same promises against more seeds, kills and disks; scripts/check sets it.
+// the same promises against more seeds, kills and disks; scripts/check sets it
+// for the tests that use this package, which scripts/longtests finds.
 package tier
 
 import (
+	"flag"
 	"os"
 	"testing"
 )
 
-// IsLong reports whether the long tier runs.
-var IsLong = os.Getenv("WORKMANAGER_E2E_LONG") != ""
+// IsLong reports whether the long tier runs. It panics during package
+// initialization: the test cache records only the environment that is read while
+// tests run, so it would pass off the quick tier's result as the long tier's.
+func IsLong() bool {
+	if !flag.Parsed() {
+		panic("tier: used during package initialization; call it from a test")
+	}
+	return os.Getenv("WORKMANAGER_E2E_LONG") != ""
+}
 
 // Long skips a test that only the long tier runs.
 func Long(t testing.TB) {
 	t.Helper()
-	if !IsLong {
+	if !IsLong() {
 		t.Skip("long tier: set WORKMANAGER_E2E_LONG=1")
 	}
 }
@@ -22,7 +31,7 @@ func Long(t testing.TB) {
 // Of returns how much to do of something: quick in the quick tier, long in the
 // long one.
 func Of(quick, long int) int {
-	if IsLong {
+	if IsLong() {
 		return long
 	}
 	return quick

@@ -1,0 +1,13 @@
+package tier
+
+import "testing"
+
+// The test cache sees the variable only if it is read while a test runs.
+func TestOf_readsEnvironmentOnEachCall(t *testing.T) {
+	for value, want := range map[string]int{"": 1, "1": 2} {
+		t.Setenv("WORKMANAGER_E2E_LONG", value)
+		if got := Of(1, 2); got != want {
+			t.Errorf("WORKMANAGER_E2E_LONG=%s: Of(1, 2) = %d, want %d", value, got, want)
+		}
+	}
+}
