@@ -12,6 +12,7 @@
 //
 //	WORKMANAGER_E2E_LONG=1            all of them, not only one of each promise
 //	WORKMANAGER_E2E_RACE=1        the binary is built with the race detector
+//	WORKMANAGER_E2E_BINARY=/dir/workmanager   test this binary instead of building one
 //	WORKMANAGER_E2E_ROUNDS=15     rounds of the kill -9 loop
 //	WORKMANAGER_E2E_LINES=200000  lines of a large batch
 //	WORKMANAGER_E2E_BATCHES=4     batches of each shape in the batch loop

@@ -2,11 +2,14 @@ package e2e
 
 import (
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -42,6 +45,9 @@ func run(m *testing.M) int {
 			return 1
 		}
 	}
+	if binary = os.Getenv("WORKMANAGER_E2E_BINARY"); binary != "" && !raced {
+		return m.Run()
+	}
 	binary = filepath.Join(dir, "workmanager")
 	args := []string{"build", "-o", binary}
 	if raced {
@@ -56,6 +62,22 @@ func run(m *testing.M) int {
 	}
 	return m.Run()
 }
+
+// recordInputs shows the test cache what the binary was built from. The cache
+// records only what is read during m.Run, so without this a change to the product
+// would leave these tests "ok (cached)". Listing a directory records the size and
+// modification time of its files.
+var recordInputs = sync.OnceFunc(func() {
+	os.Getenv("WORKMANAGER_E2E_RACE")
+	_, _ = os.Stat(os.Getenv("WORKMANAGER_E2E_BINARY")) // usually unset
+	const root = "../.."
+	_ = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error { // an unreadable directory is no source
+		if err == nil && d.IsDir() && path != root && strings.HasPrefix(d.Name(), ".") {
+			return fs.SkipDir
+		}
+		return nil
+	})
+})
 
 // number returns an environment variable, or def if it is not set.
 func number(t *testing.T, name string, def int) int {
@@ -80,7 +102,7 @@ func random(t *testing.T) *rand.Rand {
 }
 
 // skip leaves a test out for want of something, aloud.
-func skip(t *testing.T, format string, args ...any) {
+func skip(t testing.TB, format string, args ...any) {
 	t.Helper()
 	if os.Getenv("WORKMANAGER_E2E_SKIP") == "fail" {
 		t.Fatalf("would be skipped: "+format, args...)

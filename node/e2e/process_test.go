@@ -95,6 +95,7 @@ func launchBy(t testing.TB, start func(*exec.Cmd) error, name string, argv ...st
 
 // environment returns ours without the settings of the product.
 func environment() []string {
+	recordInputs() // every process of the binary is started with this environment
 	env := []string{"GORACE=halt_on_error=1"}
 	for _, v := range os.Environ() {
 		if !strings.HasPrefix(v, "WORKMANAGER_") {
@@ -206,14 +207,36 @@ func (n *node) serves() (busy bool) {
 	return busy
 }
 
-// ports are tried in turn below the range that outgoing connections take.
-var ports atomic.Int64
+// Ports come from below the ephemeral range, in blocks. A test process reserves a
+// block by listening on its first port, so that no other test process takes the
+// port of a node that is down for a restart.
+const firstPort, portBlocks, portsPerBlock = 12000, 360, 50
+
+var ports struct {
+	sync.Mutex
+	last     int            // offset from firstPort
+	reserved []net.Listener // kept open until the process exits
+}
 
 func freeAddr(t testing.TB) string {
 	t.Helper()
+	ports.Lock()
+	defer ports.Unlock()
+	if ports.reserved == nil {
+		ports.last = os.Getpid()%portBlocks*portsPerBlock + portsPerBlock - 1
+	}
 	for range 1000 {
-		addr := "127.0.0.1:" + strconv.FormatInt(12000+(int64(os.Getpid())*61+ports.Add(1))%18000, 10)
+		ports.last = (ports.last + 1) % (portBlocks * portsPerBlock)
+		addr := "127.0.0.1:" + strconv.Itoa(firstPort+ports.last)
 		l, err := net.Listen("tcp", addr)
+		if ports.last%portsPerBlock == 0 {
+			if err == nil {
+				ports.reserved = append(ports.reserved, l)
+			} else {
+				ports.last += portsPerBlock - 1
+			}
+			continue
+		}
 		if err != nil {
 			continue
 		}
