@@ -26,7 +26,7 @@ type tab struct {
 }
 
 // chromium finds the browser, or skips the test aloud.
-func chromium(t *testing.T) string {
+func chromium(t testing.TB) string {
 	t.Helper()
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
@@ -38,13 +38,13 @@ func chromium(t *testing.T) string {
 }
 
 // browse opens a tab at the page of a node, in a browser of its own.
-func browse(t *testing.T, url string, options ...chromedp.ExecAllocatorOption) *tab {
+func browse(t testing.TB, url string, options ...chromedp.ExecAllocatorOption) *tab {
 	t.Helper()
 	return browseFor(t, 5*time.Minute, url, options...)
 }
 
 // browseFor is browse for a tab that is done with after d at most.
-func browseFor(t *testing.T, d time.Duration, url string, options ...chromedp.ExecAllocatorOption) *tab {
+func browseFor(t testing.TB, d time.Duration, url string, options ...chromedp.ExecAllocatorOption) *tab {
 	t.Helper()
 	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(chromium(t)), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.WindowSize(1280, 900))
 	for _, f := range []string{"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync", "hide-scrollbars"} {
@@ -67,7 +67,7 @@ func (b *tab) another(t *testing.T, url string) *tab {
 	return opened(t, ctx, url)
 }
 
-func opened(t *testing.T, ctx context.Context, url string) *tab {
+func opened(t testing.TB, ctx context.Context, url string) *tab {
 	t.Helper()
 	if err := chromedp.Do(ctx); err != nil { // opens the tab: always first
 		t.Fatalf("open a browser: %v", err)

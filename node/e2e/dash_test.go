@@ -152,13 +152,17 @@ func TestDashboardPace(t *testing.T) {
 	}
 }
 
-// TestDashboardPaint measures the first paint. The aim is 100 ms.
-func TestDashboardPaint(t *testing.T) {
-	if os.Getenv("WORKMANAGER_E2E_DASH") == "" {
-		t.Skip("measures only where WORKMANAGER_E2E_DASH=1 is set")
+// BenchmarkDashboardPaint measures the time from a reload to the first paint. The
+// goal is 100 ms.
+func BenchmarkDashboardPaint(b *testing.B) {
+	n := start(b, b.TempDir(), nil, "--workers", "1")
+	page := browse(b, n.url("/"))
+	var all []float64
+	for b.Loop() {
+		all = append(all, page.firstPaint())
 	}
-	n := start(t, t.TempDir(), nil, "--workers", "1")
-	t.Logf("first paint: %s", browse(t, n.url("/")).firstPaints(41))
+	b.ReportMetric(median(all), "median-ms/paint")
+	b.ReportMetric(0, "ns/op") // it includes waiting for the page to go live
 }
 
 // backlog enqueues so many jobs of some size.
@@ -269,13 +273,19 @@ func (b *tab) firstPaints(n int) string {
 	b.t.Helper()
 	var all []float64
 	for range n {
-		b.do(chromedp.Reload())
-		b.until(20*time.Second, "#age-text", "live")
-		b.holds(20*time.Second, `performance.getEntriesByName("first-contentful-paint").length`)
-		all = append(all, ask[float64](b, `performance.getEntriesByName("first-contentful-paint")[0].startTime`))
+		all = append(all, b.firstPaint())
 	}
 	slices.Sort(all)
 	return fmt.Sprintf("%.0f ms is the median of %d, from %.0f to %.0f", median(all), n, all[0], all[n-1])
+}
+
+// firstPaint reloads the page and returns the milliseconds until its first paint.
+func (b *tab) firstPaint() float64 {
+	b.t.Helper()
+	b.do(chromedp.Reload())
+	b.until(20*time.Second, "#age-text", "live")
+	b.holds(20*time.Second, `performance.getEntriesByName("first-contentful-paint").length`)
+	return ask[float64](b, `performance.getEntriesByName("first-contentful-paint")[0].startTime`)
 }
 
 func mean(all []float64) float64 {
