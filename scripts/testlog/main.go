@@ -1,9 +1,11 @@
-// Command testlog reads `go test -json` and prints what a person wants of it:
-// a line a package, everything that a failed test said, and at the end the tests
-// that took longest. What was skipped is appended to the file that it is given,
-// a line each with the reason.
+// Command testlog summarizes `go test -json`: one line per package, the output
+// of each failed test, and at the end the slowest tests. Skipped tests are listed
+// with their reasons, in FILE if one is given; those that the long tier runs
+// are left out.
 //
-//	go test -json ./... | go run ./scripts/testlog SKIPPED
+//	go test -json ./... | go run ./scripts/testlog [FILE]
+//
+// The exit code is 1 if anything failed or no package finished.
 package main
 
 import (
@@ -11,6 +13,8 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -22,94 +26,111 @@ type event struct {
 	Elapsed                       float64
 }
 
-// slowest is how many of the slowest tests are named.
-const slowest = 5
+// slowest is the number of tests listed at the end.
+const slowest = 15
 
 func main() {
-	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: go test -json … | testlog FILE")
+	if len(os.Args) > 2 {
+		fmt.Fprintln(os.Stderr, "usage: go test -json … | testlog [FILE]")
 		os.Exit(2)
 	}
-	failed, err := read(os.Args[1])
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "testlog:", err)
-		os.Exit(2)
+	skips := os.Stdout
+	if len(os.Args) == 2 {
+		var err error
+		if skips, err = os.OpenFile(os.Args[1], os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o666); err != nil {
+			fmt.Fprintln(os.Stderr, "testlog:", err)
+			os.Exit(2)
+		}
 	}
-	if failed {
+	if !summarize(os.Stdin, os.Stdout, skips) {
 		os.Exit(1)
 	}
 }
 
-// read reports whether anything failed, or no package came to its end.
-
-func read(file string) (failed bool, err error) {
-	skips, err := os.OpenFile(file, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o666)
-	if err != nil {
-		return false, err
-	}
-	defer skips.Close()
-	said := map[string][]string{} // by package and test, until it has ended
-	var tests []event
-	ended := 0 // packages
-	in := bufio.NewReader(os.Stdin)
+// summarize reports whether at least one package finished and nothing failed.
+func summarize(events io.Reader, out, skips io.Writer) (ok bool) {
+	output := map[string][]string{} // by package and test, until the test ends
+	times := timings{}
+	failed, finished := false, false
+	in := bufio.NewReader(events)
 	for {
 		line, err := in.ReadString('\n')
 		if line == "" && err != nil {
 			break
 		}
 		var e event
-		if json.Unmarshal([]byte(line), &e) != nil { // of the go command itself
-			fmt.Print(line)
+		if json.Unmarshal([]byte(line), &e) != nil { // from the go command itself
+			fmt.Fprint(out, line)
 			continue
 		}
 		name := e.Package + " " + e.Test
 		switch e.Action {
 		case "output", "build-output":
-			if e.Action == "build-output" || e.Test == "" && !chatter(e.Output) {
-				fmt.Print(e.Output)
-			} else if !strings.HasPrefix(e.Output, "=== ") {
-				said[name] = append(said[name], e.Output)
+			if e.Action == "build-output" || e.Test == "" && !isRedundant(e.Output) {
+				fmt.Fprint(out, e.Output)
+			} else if e.Test != "" && !strings.HasPrefix(e.Output, "=== ") {
+				output[name] = append(output[name], e.Output)
 			}
 		case "fail", "build-fail":
 			failed = true
-			fmt.Print(strings.Join(said[name], ""))
+			fmt.Fprint(out, strings.Join(output[name], ""))
+			if e.Test == "" { // after a timeout or a crash, some tests have no event of their own
+				for _, test := range slices.Sorted(maps.Keys(output)) {
+					if strings.HasPrefix(test, name) {
+						fmt.Fprintf(out, "--- unfinished: %s\n%s", test, strings.Join(output[test], ""))
+					}
+				}
+			}
 		case "skip":
-			if e.Test != "" {
-				fmt.Fprintf(skips, "%s: %s\n", name, reason(said[name]))
+			why := skipReason(output[name])
+			if e.Test != "" && !strings.HasPrefix(why, "long tier:") && !strings.Contains(e.Test, "/seed#") {
+				fmt.Fprintf(skips, "SKIPPED: %s: %s\n", name, why)
 			}
 		}
 		if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
-			delete(said, name)
+			delete(output, name)
 			if e.Test == "" {
-				ended++
-			} else if !strings.Contains(e.Test, "/") {
-				tests = append(tests, e)
+				finished = true
+			} else {
+				times[name] = e.Elapsed
 			}
 		}
 	}
-	slices.SortFunc(tests, func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })
-	for _, e := range tests[:min(slowest, len(tests))] {
-		if e.Elapsed >= 1 {
-			fmt.Printf("\t%6.1f s  %s %s\n", e.Elapsed, e.Package, e.Test)
-		}
-	}
-	return failed || ended == 0, nil
+	times.print(out)
+	return finished && !failed
 }
 
-// chatter reports whether a package's own line says nothing that its last does not.
-func chatter(line string) bool {
+// timings holds the seconds that each test and subtest took, by package and name.
+type timings map[string]float64
+
+// print lists the slowest tests. A test's own time excludes its parallel
+// subtests, so a subtest is listed if it took longer than its parent.
+func (t timings) print(out io.Writer) {
+	var names []string
+	for name, seconds := range t {
+		pkg, test, _ := strings.Cut(name, " ")
+		parent, _, isSubtest := strings.Cut(test, "/")
+		if seconds >= 1 && (!isSubtest || seconds > t[pkg+" "+parent]) {
+			names = append(names, name)
+		}
+	}
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(t[b], t[a]), cmp.Compare(a, b)) })
+	for _, name := range names[:min(slowest, len(names))] {
+		fmt.Fprintf(out, "\t%6.1f s  %s\n", t[name], name)
+	}
+}
+
+// isRedundant reports whether a package's line adds nothing to its summary line.
+func isRedundant(line string) bool {
 	return line == "PASS\n" || line == "FAIL\n" || strings.Contains(line, "[no test files]")
 }
 
-// reason is what a test said before it skipped.
-func reason(said []string) string {
-	for _, s := range said {
-		if s = strings.TrimSpace(s); s != "" && !strings.HasPrefix(s, "--- ") {
-			_, why, found := strings.Cut(s, ": ") // behind file and line
-			if found {
-				return why
-			}
-			return s
+// skipReason returns the last message that a skipped test logged.
+func skipReason(output []string) string {
+	for _, line := range slices.Backward(output) {
+		if _, why, found := strings.Cut(line, ".go:"); found {
+			_, why, _ = strings.Cut(why, ": ") // after the line number
+			return strings.TrimSpace(why)
 		}
 	}
 	return "no reason given"
