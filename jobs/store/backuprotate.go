@@ -136,7 +136,7 @@ func BackupToFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 		return "", info, err
 	}
 	info, err = Backup(ctx, dir, file, now)
-	// The new backup goes last, whatever the clock said when the others were named.
+	// The new backup goes last, even if another has a later time in its name.
 	made := BackupFile{Path: file, Bytes: info.Bytes, Complete: err == nil}
 	switch _, incomplete := errors.AsType[*Incomplete](err); {
 	case err == nil:

@@ -16,7 +16,7 @@ import (
 func unconfinedCause() string { return cmp.Or(command.BlockingSysctl(), api.CauseOther) }
 
 // checkFleetSandbox returns why the workers of a process fleet would have no sandbox, or "".
-// They inherit the node's restrictions, so the node can tell before the first one starts.
+// They inherit the node's restrictions, so the node can check before the first one starts.
 func checkFleetSandbox(ctx context.Context, cfg node.Config, log *slog.Logger) string {
 	if cfg.Fleet.Kind != "process" || !cfg.Keys.Given() { // without keys the fleet runs no programs
 		return ""
@@ -43,7 +43,7 @@ func describeUnconfined(u api.Unconfined) string {
 	return text
 }
 
-// sandboxHint says how to make the sandbox work, given the cause of its failure.
+// sandboxHint returns the fix for a sandbox that fails for the given cause.
 func sandboxHint(cause string) string {
 	switch cause {
 	case command.SysctlAppArmor:
