@@ -62,10 +62,10 @@ var routeExamples = map[string]string{
 	"retryJob": `take; curl -X DELETE "$NODE/v1/leases/$LEASE?reason=broken&final=true"` + "\n" +
 		`curl -X POST $NODE/v1/jobs/$JOB/retry`,
 	"runJob": `workmanager worker --kind gzip='gzip -9'    # in another terminal` + "\n" +
-		`curl -T README.md $NODE/v1/run/gzip -o README.md.gz`,
+		`curl -f -T README.md $NODE/v1/run/gzip -o README.md.gz`,
 	"submitBatch":  `seq 3 | jq -c '{data: "aGVsbG8=", iterations: .}' | curl --data-binary @- $NODE/v1/jobs/batch`,
 	"submitJob":    `curl --json '{"data":"aGVsbG8=","iterations":5}' $NODE/v1/jobs`,
-	"workerBinary": `curl $NODE/worker/binary/amd64 -o worker`,
+	"workerBinary": `curl -f $NODE/worker/binary/amd64 -o worker`,
 }
 
 // exampleNeeds names the examples that a node with default flags cannot serve.

@@ -21,6 +21,9 @@ func TestAPIPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := apiPage(t, d.doc)
+	if _, rest, _ := strings.Cut(want, "\n### "); !strings.HasPrefix(rest, "`PUT /enqueue`") {
+		t.Errorf("the first route is %.20q, want PUT /enqueue", rest)
+	}
 	if *update {
 		if err := os.WriteFile("docs/api.md", []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -43,17 +46,19 @@ func apiPage(t *testing.T, doc *openapi3.T) string {
 		"A node serves the OpenAPI file at `/v1/openapi.yaml` and `/openapi.json`. [Security](security.md#credentials) lists who may call a route.\n\n" +
 		"The examples need a running node, bash, jq, curl 7.84 or later, and these definitions. For a node with keys, add\n" +
 		"`--cacert keys/ca.crt -H \"Authorization: Bearer $TOKEN\"` to each call.\n\n" +
-		"```sh\n" + exampleSetup + "```\n\n## Errors\n\n" +
+		"```sh\n" + exampleSetup + "```\n")
+	var general strings.Builder // follows the basic routes
+	general.WriteString("\n## Errors\n\n" +
 		"An error is `application/problem+json`: `title`, `status`, `detail` for people, `code` for programs, `type`, a URI that ends in the code,\n" +
 		"and `errors` with every value that is wrong. The codes:\n\n| code | status |\n|---|---|\n")
-	b.WriteString(codesOf(doc))
+	general.WriteString(codesOf(doc))
 	common := commonAnswers(doc)
-	b.WriteString("\nResponses that many routes may return, not repeated below:\n\n| status | meaning |\n|---|---|\n")
+	general.WriteString("\nResponses that many routes may return, not repeated below:\n\n| status | meaning |\n|---|---|\n")
 	for _, c := range common {
-		fmt.Fprintf(&b, "| %s | %s |\n", c[0], c[1])
+		fmt.Fprintf(&general, "| %s | %s |\n", c[0], c[1])
 	}
 	shared := sharedParameters(doc)
-	b.WriteString("\n## Shared parameters\n" + parameterHead + strings.Join(shared, ""))
+	general.WriteString("\n## Shared parameters\n\nBooleans in a query ignore letter case. An integer may be written as `1000.0` or `1e3`, in a query or in JSON.\n" + parameterHead + strings.Join(shared, ""))
 	tags := map[string][]string{}
 	var order []string
 	for _, tag := range doc.Tags {
@@ -94,6 +99,9 @@ func apiPage(t *testing.T, doc *openapi3.T) string {
 		}
 		for _, text := range tags[tag] {
 			b.WriteString(text)
+		}
+		if tag == "basic" {
+			b.WriteString(general.String())
 		}
 	}
 	b.WriteString("\n## Types\n\nFields marked `?` are optional.\n")

@@ -79,6 +79,9 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
 	}
+	if err := checkLinesBody(r); err != nil {
+		return err
+	}
 	p := params{r: r, limits: &s.cfg.Limits}
 	b := &batchRun{s: s, authorized: func() bool { return s.stillAuthorized(r) }, ack: p.ack(), key: p.key(), owner: jobs.OwnerOf(r.Context()), rc: controller(w)}
 	b.worker, b.ttl = p.leaseTo()
@@ -214,6 +217,10 @@ func (b *batchRun) parse() {
 				last = overBatch(most)
 				return
 			}
+			if line == 0 && !skipping && opensArray(text) { // else its last element would be accepted alone
+				last = errArrayBody
+				return
+			}
 			line++
 			if !skipping {
 				b.parseLine(g, &reader, line, text)
@@ -267,7 +274,7 @@ func overBatch(most int64) error {
 }
 
 func (b *batchRun) longLine() error {
-	return upload.TooLarge("the line has more than %d bytes, which is the limit; send this job by itself", b.s.cfg.Limits.BatchLineBytes)
+	return upload.TooLarge("the line has more than %d bytes, which is the limit; send this job by itself, or, if the line holds many jobs, send one per line with curl --data-binary (-d removes line breaks)", b.s.cfg.Limits.BatchLineBytes)
 }
 
 // parseLine adds one line to g. A blank one counts but is not answered.

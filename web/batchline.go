@@ -35,7 +35,7 @@ func (p *lineReader) slow(line []byte) (l submission, err error) {
 	data.Hold(len(line))
 	m := newMembers(data)
 	if err = m.object.Parse(line); err != nil {
-		return l, err
+		return l, explainLine(line, err)
 	}
 	var wrong problems
 	job := m.finish(&wrong)

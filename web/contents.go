@@ -48,7 +48,7 @@ func (s *Server) putContent(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer held.Release()
 	if got := held.Content(); got.Sum != sum {
-		return jobs.Invalid("body", "data", "value_error.const", "the SHA-512 of these %d bytes begins with %s, and that in the path with %s: they are other bytes, or were damaged on their way", got.Size, got.Sum.String()[:16], sum.String()[:16])
+		return jobs.Invalid("body", "data", "value_error.const", "the SHA-512 of these %d bytes begins with %s, and that in the path with %s: they are other bytes, or were damaged on their way; send the file with curl -T or --data-binary (-d and -F change it)", got.Size, got.Sum.String()[:16], sum.String()[:16])
 	}
 	if err := s.recheck(r); err != nil {
 		return err

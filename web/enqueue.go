@@ -16,7 +16,7 @@ func (s *Server) enqueue(w http.ResponseWriter, r *http.Request) error {
 	if kind, given := queryLast(r.URL.RawQuery, "kind"); given {
 		return s.enqueueTask(w, r, kind)
 	}
-	sub, err := s.dataOnly(w, r, "")
+	sub, err := s.dataOnly(w, r, "give it in the query, as in /enqueue?iterations=1000")
 	if err != nil {
 		return err
 	}

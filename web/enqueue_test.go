@@ -134,6 +134,7 @@ func TestEnqueue_form_rule(t *testing.T) {
 	t.Parallel()
 	s := startNode(t)
 	const mp = "multipart/form-data; boundary=b"
+	long := strings.Repeat("x", 100<<10)
 	p := func(headers, data string) string {
 		return "--b\r\nContent-Disposition: form-data; " + headers + "\r\n\r\n" + data + "\r\n"
 	}
@@ -146,6 +147,13 @@ func TestEnqueue_form_rule(t *testing.T) {
 		{"unknown_type", "text/plain; charset=utf-16", "\xff\xfeA", "\xff\xfeA", 0, ""},
 		{"broken_type", "application/json;;; =", `{"data":"QQ=="}`, "A", 0, ""},
 		{"urlencoded_without_data_is_raw", "application/x-www-form-urlencoded", "x=1&data=2", "x=1&data=2", 0, ""},
+		{"urlencoded_data_after_parameters", urlencoded, "iterations=1&priority=0&data=a+b", "a b", 0, ""},
+		{"urlencoded_data_between_parameters", urlencoded, "iterations=1&data=" + long + "&ack=local", long, 0, ""},
+		{"urlencoded_unknown_last_field_is_raw", urlencoded, "iterations=1&data=a&x=1", "iterations=1&data=a&x=1", 0, ""},
+		{"urlencoded_only_parameters_is_raw", urlencoded, "iterations=1&name=data", "iterations=1&name=data", 0, ""},
+		{"urlencoded_unknown_field_after_long_data", urlencoded, "iterations=1&data=" + long + "&x=1", "", 422, "x: no such form field"},
+		{"multipart_names_the_field_that_arrived", mp, p(`name="file"; filename="f"`, "a") + "--b--\r\n", "", 422, `has only "file"; name the field data`},
+		{"json_names_the_member_that_arrived", "application/json", `{"payload":"QQ=="}`, "", 422, `has only "payload"`},
 		{"urlencoded_short_is_raw", "application/x-www-form-urlencoded", "dat", "dat", 0, ""},
 		{"urlencoded_last_wins", "application/x-www-form-urlencoded", "data=a&x=1&data=b", "b", 0, ""},
 		{"urlencoded_escaped_name", "application/x-www-form-urlencoded; charset=x", "data=a&d%61ta=c%2B", "c+", 0, ""},
@@ -219,6 +227,7 @@ func TestEnqueue_iterations(t *testing.T) {
 	for query, want := range map[string]uint64{
 		"iterations=5": 5, "iterations=%2B7": 7, "iterations=+7": 7, "iterations=%207%20": 7, "iterations=007": 7, "iterations=1_000": 1000, "iterations=abc&iterations=3": 3,
 		"iter%61tions=4": 4, "iterations=9007199254740992": jobs.MaxIterations, "x=1;2&iterations=6": 6,
+		"iterations=1000.0": 1000, "iterations=1e3": 1000, "iterations=1.5E+06": 1_500_000, "iterations=50e-1": 5,
 	} {
 		var j api.Job
 		s.do("GET", "/v1/jobs/"+s.do("PUT", "/enqueue?"+query, strings.NewReader("x")).id(t), nil).into(t, &j)
@@ -232,8 +241,9 @@ func TestEnqueue_iterations(t *testing.T) {
 		"iterations=":                     {"type_error.integer", `""`},
 		"iterations":                      {"type_error.integer", `""`},
 		"iterations=1.5":                  {"type_error.integer", `"1.5"`},
-		"iterations=1.0":                  {"type_error.integer", `"1.0"`},
-		"iterations=1e3":                  {"type_error.integer", `"1e3"`},
+		"iterations=1.000":                {"type_error.integer", `"1.000"`},
+		"iterations=1e-3":                 {"type_error.integer", `"1e-3"`},
+		"iterations=9007199254740992.5":   {"type_error.integer", `"9007199254740992.5"`},
 		"iterations=abc":                  {"type_error.integer", `"abc"`},
 		"iterations=%zz":                  {"type_error.integer", `"%zz"`},
 		"iterations=1__0":                 {"type_error.integer", `"1__0"`},

@@ -90,6 +90,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() != nil && errors.Is(err, context.Canceled) {
 		err = jobs.Errorf(jobs.CodeUnavailable, "the client gave up before the answer") // so nobody reads this
 	}
+	h.Del(api.HeaderWarning) // it describes an accepted job
 	p, retry := problem(err)
 	s.failed.count(jobs.Code(p.Code))
 	if why := codeRefusals[jobs.Code(p.Code)]; why != 0 {

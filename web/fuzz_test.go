@@ -72,8 +72,11 @@ func wantLine(line []byte) (key string, ok bool) {
 		if !has || string(raw) == "null" {
 			return !need
 		}
-		n, good := new(big.Int).SetString(string(raw), 10)
-		return good && raw[0] != '+' && n.Cmp(big.NewInt(min)) >= 0 && n.Cmp(big.NewInt(max)) <= 0
+		if _, exponent, _ := strings.Cut(strings.ToLower(string(raw)), "e"); len(strings.TrimLeft(exponent, "+-")) > 3 {
+			return false
+		}
+		n, good := new(big.Rat).SetString(string(raw))
+		return good && n.IsInt() && n.Num().Cmp(big.NewInt(min)) >= 0 && n.Num().Cmp(big.NewInt(max)) <= 0
 	}
 	if !in("iterations", 1, jobs.MaxIterations, true) || !in("priority", 0, jobs.MaxPriority, false) || !in("checkpoints", 0, jobs.MaxKeep, false) {
 		return "", false

@@ -104,9 +104,13 @@ func (s *Server) text(w http.ResponseWriter, r *http.Request, max int64) ([]byte
 
 // unmarshal reads text that is one JSON object, and nothing else, into v.
 func unmarshal(text []byte, v any) error {
-	d := json.NewDecoder(bytes.NewReader(jobs.Text(text)))
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
+	var d *json.Decoder
+	err := decodeWhole(jobs.Text(text), func(text []byte) error {
+		d = json.NewDecoder(bytes.NewReader(text))
+		d.DisallowUnknownFields()
+		return d.Decode(v)
+	})
+	if err != nil {
 		return badJSON(err)
 	}
 	if _, err := d.Token(); err != io.EOF {
@@ -124,7 +128,7 @@ func badJSON(err error) error {
 		}
 		kind, want := describeType(te.Type)
 		if kind == "type_error.integer" {
-			want = "a whole number of the range"
+			want = wholeInRange
 		}
 		return jobs.Invalid("body", name, kind, "a JSON %s is not %s", jobs.Clip(te.Value), want)
 	}

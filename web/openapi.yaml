@@ -63,32 +63,33 @@ security:
   - token: []
   - {}
 tags:
+  - {name: basic, description: 'The basic API: submit a hash job, pull its result, see the backlog.'}
   - {name: jobs, description: 'Submit, read and cancel jobs.'}
   - {name: results, description: Read values.}
   - {name: work, description: 'Work of your own: jobs of a kind, done by your workers.'}
   - {name: status, description: 'The state of the queue, now and live.'}
-  - {name: compatible, description: 'The three routes of the system this one replaces, with the same keys.'}
   - {name: operate, description: For operators and their tools.}
   - {name: documents, description: Pages and documents.}
   - {name: workers, description: 'Between our own programs; these routes may change with them.'}
 paths:
   /enqueue:
     put:
-      tags: [compatible]
+      tags: [basic]
       operationId: enqueue
       summary: Submit one job.
       description: |
-        The body is the data, in one of five forms, chosen by its media type in this order. The
-        bytes are hashed as they are: characters, line ends and blanks stay.
+        The media type of the body says where the data is. The bytes are hashed unchanged.
 
-        1. `multipart/form-data`: the last part named `data`, a file or a text field.
-        2. `application/json`: an object whose `data` is padded standard base64;
-           other keys are ignored. Send a JSON document that *is* the data as
-           `application/octet-stream`.
-        3. `application/x-www-form-urlencoded` and the body begins with `data=`: a
-           form; the last `data` wins.
-        4. Anything else, or no media type: the raw body. `curl --data-binary @f`
-           sends a form's media type; add `-H 'Content-Type: application/octet-stream'`.
+        | curl | media type | the data is |
+        |---|---|---|
+        | `-F data=@FILE` | `multipart/form-data` | the last part named `data`, a file or a text field |
+        | `--json '{"data":"aGk="}'` | `application/json` | the member `data`, in padded standard base64 |
+        | `-d data=hello` | `application/x-www-form-urlencoded` | the last field named `data`, if the body starts with `data=` or all other fields are parameters of this route |
+        | `--data-binary @FILE -H 'Content-Type: application/octet-stream'` | any other, or none | the whole body |
+
+        `curl -d '{"data":"aGk="}'` does not send a JSON media type, so the whole text is hashed and the
+        response has a `Workmanager-Warning` header. Parameters go in the query; a form may supply
+        `iterations` if the query does not.
 
         Empty data is accepted only as a file part; its value is the hash of nothing. The answer
         is 200 and has nothing but the id; its headers have the durability.
@@ -142,6 +143,7 @@ paths:
           headers:
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
+            Workmanager-Warning: {$ref: '#/components/headers/Warning'}
           content:
             application/json:
               schema: {$ref: '#/components/schemas/WorkID'}
@@ -160,7 +162,7 @@ paths:
         '507': {$ref: '#/components/responses/DiskFull'}
   /pullCompleted:
     post:
-      tags: [compatible]
+      tags: [basic]
       operationId: pullCompleted
       summary: Read the newest results, or consume the oldest.
       description: |
@@ -200,8 +202,8 @@ paths:
           example: 10
         - name: consume
           in: query
-          description: '`true` or `1` to consume; `false` or `0`, the default, to read.'
-          schema: {type: string, enum: ['true', 'false', '1', '0'], default: 'false'}
+          description: '`true` or `1` to consume; `false` or `0`, the default, to read. Letter case is ignored.'
+          schema: {type: string, pattern: '^([Tt][Rr][Uu][Ee]|[Ff][Aa][Ll][Ss][Ee]|1|0)$', default: 'false'}
         - $ref: '#/components/parameters/IdempotencyKey'
       responses:
         '200':
@@ -227,11 +229,12 @@ paths:
         '507': {$ref: '#/components/responses/DiskFull'}
   /status:
     get:
-      tags: [compatible]
+      tags: [basic]
       operationId: oldStatus
       summary: How many jobs wait and how many workers live.
       description: |
-        `Jobs` is the number of jobs waiting, `Workers` the number of live workers.
+        `Jobs` is the number of hash jobs waiting, `Workers` the number of live workers for them.
+        Program jobs are counted separately, in `all_kinds`.
         The other keys are those of `GET /v1/status`, from the same snapshot. It costs
         the same at ten jobs and at ten million.
       responses:
@@ -294,6 +297,7 @@ paths:
         '200':
           description: This key named a job before; here it is.
           headers: &submitted
+            Workmanager-Warning: {$ref: '#/components/headers/Warning'}
             Location: {$ref: '#/components/headers/Location'}
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
@@ -809,6 +813,7 @@ paths:
         '200':
           description: The output of the job.
           headers:
+            Workmanager-Warning: {$ref: '#/components/headers/Warning'}
             Workmanager-Job: {$ref: '#/components/headers/Job'}
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
@@ -881,7 +886,7 @@ paths:
         For your workers, in any language. The body of the answer is the input, its headers name
         the job and the lease:
 
-        `curl -X POST -D head -o in 'http://127.0.0.1:5000/v1/work/mp3?wait=50s&lease=10m'`
+        `curl -f -X POST -D head -o in 'http://127.0.0.1:5000/v1/work/mp3?wait=50s&lease=10m'`
 
         Then send the output to `PUT /v1/leases/{lease}`. A client gets its own jobs only. If the
         connection breaks before the input was sent whole, the job is handed back at once; if the
@@ -957,7 +962,7 @@ paths:
     head:
       tags: [work]
       operationId: hasContent
-      summary: Whether you have a content here.
+      summary: Whether you have uploaded a file, to either node.
       description: |
         It is there if you have uploaded it, or if a job of yours names it, and is then kept for
         another hour. Knowing a hash is no right to a content: one that only others have is not there.
@@ -980,8 +985,9 @@ paths:
 
         `curl --fail -T model.bin "http://127.0.0.1:5000/v1/contents/$(sha512sum < model.bin | cut -c-128)"`
 
-        It is kept for an hour, and then for as long as a job needs it. After a restart of the node,
-        upload it again unless a job names it. Safe to repeat.
+        It is kept for an hour, and then for as long as a job needs it. The job may be submitted
+        to either node. If the node that has the upload restarts or is down, the submit returns 422
+        `not_uploaded`: upload it again. Safe to repeat.
       requestBody:
         description: The bytes, at most 64 MiB unless the operator changed the limit.
         content:
@@ -1655,7 +1661,8 @@ paths:
       operationId: getAction
       summary: How far an action on many jobs is.
       description: |
-        Only the node that began it knows it, until its next start. What it has changed is durable.
+        Either node answers, until the node that runs the action restarts; the response is 503 while
+        that node is unreachable. The changes of an action are durable.
       parameters:
         - {name: action, in: path, required: true, description: Its id., schema: {type: string}}
       responses:
@@ -2432,6 +2439,9 @@ components:
       description: How to authenticate.
       required: true
       schema: {type: string, const: Bearer realm="workmanager"}
+    Warning:
+      description: The job was accepted, but the body was probably not read as intended. The text names the fix.
+      schema: {type: string}
     Durability:
       description: >-
         `both`: fsynced in the databases of both nodes. `local`: fsynced here, and replicated
@@ -2904,7 +2914,7 @@ components:
       properties:
         totals: {$ref: '#/components/schemas/Totals'}
         jobs: {type: array, items: {$ref: '#/components/schemas/Job'}}
-        cursor: {type: string, description: Send it as `after` for the next page.}
+        cursor: {type: string, description: 'Send it as `after` for the next page, to either node. The node that began the list serves it.'}
         more: {type: boolean, description: Whether there was more when the page was made.}
         apart: {type: string, minLength: 1, description: 'Why jobs of the other node may be missing; absent if none are.'}
     BatchLine:
@@ -2967,15 +2977,15 @@ components:
       required: [Jobs, Workers, node, version, boot, started_at, now, queued, leased, completed, failed, cancelled, pulled, remaining_iterations, rate_iterations, rate_completed, rate_enqueued, lane_rate, retention, retention_seconds, store_bytes, wal_bytes, disk_free_bytes, writable, alarms, cache, workers_list, audit, fleet, clients, forecast, failures, peer, since_start]
       properties:
         pauses: {type: array, items: {$ref: '#/components/schemas/Pause'}}
-        Jobs: {type: integer, minimum: 0, description: 'Jobs waiting, at both nodes; the same as queued.'}
-        Workers: {type: integer, minimum: 0, description: 'Live workers of both nodes, one a core.'}
+        Jobs: {type: integer, minimum: 0, description: 'Hash jobs waiting, at both nodes; the same as queued. Program jobs are in all_kinds.'}
+        Workers: {type: integer, minimum: 0, description: 'Live workers for hash jobs at both nodes, one per core.'}
         node: {type: string, minLength: 1, description: This node's name.}
         version: {type: string, minLength: 1}
         boot: {type: string, minLength: 1, description: Names this start of the node.}
         receipt_key: {type: string, pattern: '^[0-9a-f]{64}$', description: The public half of the key that this node signs receipts with.}
         started_at: {type: string, format: date-time}
         now: {type: string, format: date-time, description: When the snapshot was taken.}
-        queued: {type: integer, minimum: 0, description: 'Of the whole pair, as are the next ones; both nodes say the same once in step.'}
+        queued: {type: integer, minimum: 0, description: 'Hash jobs of the whole pair, like the next four fields.'}
         leased: {type: integer, minimum: 0}
         completed: {type: integer, minimum: 0, description: 'Kept, so at most as old as the retention.'}
         failed: {type: integer, minimum: 0}
@@ -3240,6 +3250,8 @@ components:
       required: [jobs, unserved]
       properties:
         jobs: {$ref: '#/components/schemas/Totals'}
+        workers: {type: integer, minimum: 0, description: 'Workers of programs that `Workers` does not include.'}
+        rate_completed: {type: number, minimum: 0, description: 'Jobs per second, over about 5 s.'}
         unserved: {type: integer, minimum: 0, description: Queued jobs of kinds that have no worker and are not paused.}
         unserved_since: {type: string, format: date-time, description: 'Since when this node has seen any, without a break.'}
     ContentStatus:

@@ -19,10 +19,10 @@ func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	var top int64
 	if v, ok := p.get("top"); !ok {
-		p.wrong.add(missing("query", "top", fmt.Sprintf("how many results to return, a whole number; up to %d are", s.cfg.Limits.Top)))
-	} else if top, ok = parseInteger(v); !ok {
+		p.wrong.add(missing("query", "top", fmt.Sprintf("give the number of results to return, as in ?top=10; at most %d are returned", s.cfg.Limits.Top)))
+	} else if top, ok = parseWhole(v); !ok {
 		p.wrong.add(jobs.Invalid("query", "top", "type_error.integer",
-			"value is not a valid integer: %q; give a whole number, of which %d counts at most", jobs.Clip(v), s.cfg.Limits.Top))
+			"value is not a valid integer: %q; give the number of results to return; at most %d are returned", jobs.Clip(v), s.cfg.Limits.Top))
 	}
 	consume := p.flag("consume")
 	if _, given := p.get("kind"); given {

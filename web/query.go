@@ -60,11 +60,11 @@ func missing(in, name, hint string) error {
 	return jobs.Invalid(in, name, "value_error.missing", "field required%s", hint)
 }
 
-// iterations reads the count from the query.
+// iterations reads the count from the query. hint says where to give a missing count.
 func (p *params) iterations(hint string) uint64 {
 	v, ok := p.get("iterations")
 	if !ok {
-		p.wrong.add(missing("query", "iterations", iterationsRange+hint))
+		p.wrong.add(missing("query", "iterations", iterationsRange+"; "+hint))
 		return 0
 	}
 	n, err := parseIterations("query", v)
@@ -74,7 +74,7 @@ func (p *params) iterations(hint string) uint64 {
 
 // parseIterations reads a count of iterations as it is spelt in a query.
 func parseIterations(in, v string) (uint64, error) {
-	n, ok := parseInteger(v)
+	n, ok := parseWhole(v)
 	if !ok {
 		return 0, jobs.Invalid(in, "iterations", "type_error.integer",
 			"value is not a valid integer: %q; give a whole number from 1 to %d (2^53)", jobs.Clip(v), uint64(jobs.MaxIterations))
@@ -134,7 +134,7 @@ func (p *params) number(name string, def, min, max int) int {
 	if !ok {
 		return def
 	}
-	n, ok := parseInteger(v)
+	n, ok := parseWhole(v)
 	switch {
 	case !ok:
 		p.wrong.add(jobs.Invalid("query", name, "type_error.integer", "value is not a valid integer: %q; give a whole number from %d to %d", jobs.Clip(v), min, max))
@@ -146,13 +146,13 @@ func (p *params) number(name string, def, min, max int) int {
 	return int(n)
 }
 
-// flag reads an optional true, false, 1 or 0.
+// flag reads an optional true, false, 1 or 0, in any letter case.
 func (p *params) flag(name string) bool {
 	v, ok := p.get(name)
 	if !ok {
 		return false
 	}
-	switch v {
+	switch strings.ToLower(strings.TrimSpace(v)) {
 	case "true", "1":
 		return true
 	case "false", "0":

@@ -51,7 +51,7 @@ func TestPull(t *testing.T) {
 	if h := s.do("POST", "/pullCompleted?top=4", nil).header.Get(api.HeaderTopLimit); h != "" {
 		t.Errorf("top at the limit: %s is %q, want none, as nothing was cut", api.HeaderTopLimit, h)
 	}
-	for query, word := range map[string]string{"": "field required", "TOP=1": "field required", "top=abc": `"abc"`, "top=1.5": `"1.5"`, "top=": `""`, "top=1&consume=yes": "true, false, 1 or 0", "top=1&consume=True": `"True"`} {
+	for query, word := range map[string]string{"": "field required", "TOP=1": "field required", "top=abc": `"abc"`, "top=1.5": `"1.5"`, "top=": `""`, "top=1&consume=yes": "true, false, 1 or 0", "consume=1": "are returned"} {
 		s.do("POST", "/pullCompleted?"+query, nil).refused(t, 422, jobs.CodeInvalid, word)
 	}
 
@@ -151,7 +151,7 @@ func TestJobs(t *testing.T) {
 		`{"data":"QQ==","iterations":0}`:                                          {"iterations: 0 is not from 1 to 9007199254740992"},
 		`{"data":"QQ==","iterations":-1}`:                                         {"iterations: -1 is not from 1 to"},
 		`{"data":"QQ==","iterations":1.5}`:                                        {"iterations: 1.5 is not a whole number"},
-		`{"data":"QQ==","iterations":1e3}`:                                        {"iterations: 1e3 is not a whole number"},
+		`{"data":"QQ==","iterations":1e-3}`:                                       {"iterations: 1e-3 is not a whole number"},
 		`{"data":"QQ==","iterations":"5"}`:                                        {"iterations: a JSON string is not a whole number from 1 to"},
 		`{"data":"QQ==","iterations":[5]}`:                                        {"iterations: a JSON array is not"},
 		`{"data":"QQ==","iterations":null}`:                                       {"iterations: field required"},

@@ -95,7 +95,7 @@ func TestReports_quick(t *testing.T) {
 		"cut off":                  {`]}`, `]`, "not a JSON object"},
 		"two":                      {`]}`, `]}{}`, "more text follows"},
 		"no worker":                {text[:strings.Index(text, `"reports"`)], `{`, ""},
-		"cores that are no number": {`"cores":2`, `"cores":2.0`, "whole number"},
+		"cores that are no number": {`"cores":2`, `"cores":2.5`, "whole number"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			other := strings.Replace(text, row.old, row.new, 1)

@@ -30,7 +30,7 @@ const (
 // table lists every route.
 func (s *Server) table() []route {
 	return []route{
-		// The three old routes.
+		// The basic API.
 		{"PUT /enqueue", users, s.serve(s.enqueue)},
 		{"POST /pullCompleted", users, s.serve(s.pull)},
 		{"GET /status", users, handle(s, s.status)},

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"net/http"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -34,28 +35,58 @@ func (s *Server) openBody(w http.ResponseWriter, r *http.Request, max int64) (*u
 	return s.uploads.Open(controller(w), r, max, admissionOf(r.Context()))
 }
 
-// readData reads the body of r, in any form, and gives its data to d. The error ends
+// readData reads the body of r, in form f, and gives its data to d. The error ends
 // the request; d.Check returns the errors of the data alone.
-func (s *Server) readData(w http.ResponseWriter, r *http.Request, d *upload.Data, idle time.Duration) error {
-	f, err := upload.FormOf(r)
-	if err != nil {
-		return err
-	}
+func (s *Server) readData(w http.ResponseWriter, r *http.Request, f upload.Form, d *upload.Data, idle time.Duration) error {
 	b, err := s.openBody(w, r, f.MaxBody(s.cfg.Limits.DataBytes))
 	if err != nil {
 		return err
 	}
 	defer b.Close()
 	b.SetIdle(idle)
-	return b.ReadData(f, d)
+	if err := b.ReadData(f, d); err != nil {
+		return err
+	}
+	warn(w, b.Warning(f))
+	return nil
+}
+
+// warn adds a warning to the response, unless text is empty.
+func warn(w http.ResponseWriter, text string) {
+	if text != "" {
+		w.Header().Add(api.HeaderWarning, text)
+	}
+}
+
+// warnIgnored warns of parameters that were sent in the body and have no effect there.
+// used names the field that was used, if any.
+func warnIgnored(w http.ResponseWriter, r *http.Request, fields []upload.Field, used string) {
+	var names []string
+	for _, f := range fields {
+		v, inQuery := queryLast(r.URL.RawQuery, f.Name)
+		repeatsQuery := inQuery && (f.Value == "" || f.Value == v)
+		if f.Name != used && upload.IsParameter(f.Name) && !repeatsQuery {
+			names = append(names, f.Name)
+		}
+	}
+	if len(names) > 0 {
+		warn(w, "ignored in the body: "+strings.Join(names, ", ")+"; parameters go in the query")
+	}
 }
 
 // dataOnly reads what PUT /enqueue takes: the parameters from the query and the header,
-// the data from the body in any of its forms. A wrong parameter is rejected without
-// waiting for a large body; with a small one the answer includes errors of the data.
+// the data from the body in any of its forms. A form may supply iterations if the query
+// does not. A wrong parameter is rejected without waiting for a large body; with a small
+// one the answer includes errors of the data.
 func (s *Server) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (sub submission, err error) {
 	p := params{r: r, limits: &s.cfg.Limits}
-	sub.iterations = p.iterations(hint)
+	f, formErr := upload.FormOf(r)
+	fromForm := ""
+	if _, given := p.get("iterations"); !given && f.HasFields() {
+		fromForm = "iterations"
+	} else {
+		sub.iterations = p.iterations(hint)
+	}
 	sub.priority = p.number("priority", 0, 0, jobs.MaxPriority)
 	sub.keep = p.number("checkpoints", 0, 0, jobs.MaxKeep)
 	sub.ack = p.ack()
@@ -70,7 +101,13 @@ func (s *Server) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (
 	if wrong {
 		idle = upload.DrainTimeout
 	}
-	if err = s.readData(w, r, data, idle); err == nil {
+	if err = formErr; err == nil {
+		err = s.readData(w, r, f, data, idle)
+	}
+	if err == nil {
+		if fromForm != "" {
+			sub.iterations = p.formIterations(data.Fields(), hint)
+		}
 		err = data.Check()
 	}
 	if err != nil && !p.wrong.add(err) && !wrong {
@@ -79,8 +116,21 @@ func (s *Server) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (
 	if err := p.wrong.err(); err != nil {
 		return sub, err
 	}
+	warnIgnored(w, r, data.Fields(), fromForm)
 	sub.v1 = data.V1()
 	return sub, nil
+}
+
+// formIterations reads the count from the fields of a form, for a query that has none.
+func (p *params) formIterations(fields []upload.Field, hint string) uint64 {
+	for _, f := range fields {
+		if f.Name == "iterations" {
+			n, err := parseIterations("body", f.Value)
+			p.wrong.add(err)
+			return n
+		}
+	}
+	return p.iterations(hint)
 }
 
 // enqueueOne commits one job and returns its outcome.

@@ -85,6 +85,7 @@ func (s *Server) receive(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	}
 	if f.Raw() {
 		held, err := s.cfg.Tasks.Receive(r.Context(), b)
+		warn(w, b.Warning(f))
 		return held, "", s.overInput(err)
 	}
 	in := &input{ctx: r.Context(), tasks: s.cfg.Tasks}
@@ -95,6 +96,8 @@ func (s *Server) receive(w http.ResponseWriter, r *http.Request, f upload.Form) 
 		err = data.CheckInput()
 	}
 	held, err := in.end(err)
+	warn(w, b.Warning(f))
+	warnIgnored(w, r, data.Fields(), "")
 	return held, data.FileName(), s.overInput(err)
 }
 

@@ -78,7 +78,7 @@ func (p *params) tags(t *jobs.Tags, inBody map[string]bool) {
 func (p *params) needs() jobs.Needs {
 	n := jobs.Needs{Cores: p.number("cores", 0, 1, jobs.MaxCores)}
 	if v, given := p.get("memory"); given {
-		bytes, ok := parseInteger(v)
+		bytes, ok := parseWhole(v)
 		if n.Memory = bytes; !ok {
 			p.wrong.add(jobs.Invalid("query", "memory", "type_error.integer", "value is not a number of bytes: %q", jobs.Clip(v)))
 		}

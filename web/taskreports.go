@@ -52,6 +52,9 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
 	}
+	if err := checkLinesBody(r); err != nil {
+		return err
+	}
 	body, err := s.openBody(w, r, maxReportsBytes)
 	if err != nil {
 		return err
@@ -146,7 +149,7 @@ func (s *Server) adopt(ctx context.Context, lines []reportLine) {
 func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 	var in api.WorkReport
 	if err := unmarshal(line, &in); err != nil {
-		return err
+		return explainLine(line, err)
 	}
 	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr}
 	says := 0

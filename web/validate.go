@@ -82,7 +82,7 @@ func message(fe validator.FieldError) (kind, msg string) {
 
 // decodeField reads one JSON value into v. Its errors have no Go types.
 func decodeField(in, name string, raw []byte, v any) error {
-	err := json.Unmarshal(raw, v)
+	err := decodeWhole(raw, func(text []byte) error { return json.Unmarshal(text, v) })
 	if err == nil {
 		return nil
 	}
@@ -99,11 +99,13 @@ func decodeField(in, name string, raw []byte, v any) error {
 	return jobs.Invalid(in, name, "value_error.json", "is not JSON")
 }
 
+const wholeInRange = "a whole number within the allowed range"
+
 // describeType returns the JSON name of a Go type.
 func describeType(t reflect.Type) (kind, want string) {
 	switch t.Kind() {
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return "type_error.integer", "a whole number of the range"
+		return "type_error.integer", wholeInRange
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		return "type_error.integer", fmt.Sprintf("a whole number from 1 to %d (2^53)", uint64(jobs.MaxIterations))
 	case reflect.Float32, reflect.Float64:

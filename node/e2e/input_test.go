@@ -54,7 +54,7 @@ func TestBadInput(t *testing.T) {
 		{"iterations_0", bad("/enqueue?iterations=0"), 422, "invalid", []string{"iterations", "1 to 9007199254740992"}},
 		{"iterations_negative", bad("/enqueue?iterations=-3"), 422, "invalid", []string{"iterations", "-3", "1 to 9007199254740992"}},
 		{"iterations_1.5", bad("/enqueue?iterations=1.5"), 422, "invalid", []string{"iterations", "1.5", "1 to 9007199254740992"}},
-		{"iterations_1e3", bad("/enqueue?iterations=1e3"), 422, "invalid", []string{"iterations", "1e3"}},
+		{"iterations_1e-3", bad("/enqueue?iterations=1e-3"), 422, "invalid", []string{"iterations", "1e-3"}},
 		{"iterations_abc", bad("/enqueue?iterations=abc"), 422, "invalid", []string{"iterations", "abc", "1 to 9007199254740992"}},
 		{"iterations_empty", bad("/enqueue?iterations="), 422, "invalid", []string{"iterations", "1 to 9007199254740992"}},
 		{"iterations_2^53+1", bad("/enqueue?iterations=9007199254740993"), 422, "invalid", []string{"iterations", "9007199254740993", "1 to 9007199254740992"}},

@@ -14,6 +14,7 @@ const (
 	HeaderDurabilityReason = "Workmanager-Durability-Reason" // why local
 	HeaderIdempotencyKey   = "Idempotency-Key"
 	HeaderTopLimit         = "Workmanager-Top-Limit" // set when a pull's top was cut to it
+	HeaderWarning          = "Workmanager-Warning"   // the request succeeded, but probably not as intended
 	HeaderRequestID        = "Workmanager-Request-Id"
 
 	// Of a leased job, and of one that was waited for.

@@ -19,6 +19,10 @@ type KindStatus struct {
 // KindTotals counts the jobs of all kinds but hash chains.
 type KindTotals struct {
 	Jobs Totals `json:"jobs"`
+	// Workers counts the workers of programs that Status.Workers does not include.
+	Workers int `json:"workers,omitempty"`
+	// RateCompleted is in jobs per second, between the last two points of the history.
+	RateCompleted float64 `json:"rate_completed,omitempty"`
 	// Unserved counts the queued jobs of kinds that have no worker and are not paused.
 	// UnservedSince is since when this node has seen any, without a break.
 	Unserved      int64      `json:"unserved"`

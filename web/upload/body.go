@@ -75,6 +75,9 @@ type Body struct {
 	meter Meter
 	gone  <-chan struct{} // closed when the client has gone
 
+	head        [256]byte // the first bytes, for Warning
+	rawFallback bool      // a urlencoded body was not a form
+
 	n       int64
 	started time.Time
 	set     time.Time     // when the deadline was set last
@@ -122,6 +125,9 @@ func (b *Body) Read(p []byte) (int, error) {
 	now := time.Now()
 	b.arm(now)
 	n, err := b.r.Read(p)
+	if b.n < int64(len(b.head)) {
+		copy(b.head[b.n:], p[:n])
+	}
 	b.n += int64(n)
 	if b.lined {
 		b.waited += time.Since(now)

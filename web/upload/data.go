@@ -20,6 +20,8 @@ type Data struct {
 	file bool  // it came as a file, which alone may be empty
 	bad  error // why what was found is not data
 
+	fields []Field // the other fields of the body
+
 	name string // of the file, with a Store
 	to   Store  // nil: the data is hashed
 	room int    // how much of it Hold keeps
@@ -77,7 +79,7 @@ func (d *Data) write(p []byte) error {
 func (d *Data) Check() error {
 	switch {
 	case !d.seen:
-		return errMissing
+		return d.missing(errMissing)
 	case d.bad != nil:
 		return d.bad
 	case d.n == 0 && !d.file:

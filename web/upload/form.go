@@ -18,6 +18,7 @@ import (
 type Form struct {
 	kind     formKind
 	boundary string // of a multipart form
+	explicit bool   // the client declared raw bytes
 }
 
 type formKind uint8
@@ -38,7 +39,9 @@ func FormOf(r *http.Request) (Form, error) {
 	}
 	media, _, _ := strings.Cut(contentType, ";")
 	switch media = strings.TrimSpace(media); {
-	case media == "" || media == "application/octet-stream":
+	case media == "":
+	case strings.EqualFold(media, "application/octet-stream"):
+		return Form{explicit: true}, nil
 	case strings.EqualFold(media, "application/x-www-form-urlencoded"):
 		return Form{kind: urlEncoded}, nil
 	case strings.EqualFold(media, "application/json"):
@@ -59,6 +62,12 @@ func FormOf(r *http.Request) (Form, error) {
 
 // Raw reports whether the body is the data as it is.
 func (f Form) Raw() bool { return f.kind == raw }
+
+// Multipart reports whether the body is multipart/form-data.
+func (f Form) Multipart() bool { return f.kind == formData }
+
+// HasFields reports whether the body may be a form with fields other than data.
+func (f Form) HasFields() bool { return f.kind == formData || f.kind == urlEncoded }
 
 // JSON reports whether the body is a JSON object.
 func (f Form) JSON() bool { return f.kind == jsonObject }
@@ -100,7 +109,7 @@ func (b *Body) ReadData(f Form, d *Data) error {
 		case urlEncoded:
 			return b.readURL(d, buf)
 		case jsonObject:
-			o := NewObject(d, nil, nil)
+			o := NewObject(d, func(name []byte) bool { d.addField(string(name), ""); return false }, nil)
 			defer o.data.release()
 			err := b.pump(buf, 0, o)
 			if e, ok := errors.AsType[*syntaxError](err); ok {
@@ -137,25 +146,32 @@ func (f rawData) write(p []byte) error {
 
 func (f rawData) finish() error { return f.write(nil) }
 
-// urlPrefix distinguishes a form from raw bytes that curl sends under the same type.
+// urlPrefix starts a body that is a form, whatever its other fields are.
 const urlPrefix = "data="
 
+// readURL reads a form, or raw bytes that curl sends under the same media type. It decides
+// by as much of the body as fits into buf.
 func (b *Body) readURL(d *Data, buf []byte) error {
-	n := 0
-	for n < len(urlPrefix) {
+	n, complete := 0, false
+	for n < len(buf) && !complete {
 		m, err := b.Read(buf[n:])
-		n += m
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
+		if err != nil && err != io.EOF {
 			return err
 		}
+		n += m
+		if bytes.HasPrefix(buf[:n], []byte(urlPrefix)) {
+			return b.pump(buf, n, &urlForm{d: d})
+		}
+		complete = err == io.EOF || int64(n) == b.length
+		if n > maxFieldBytes && !bytes.ContainsRune(buf[:maxFieldBytes], '=') { // no field name is so long
+			break
+		}
 	}
-	if !bytes.HasPrefix(buf[:n], []byte(urlPrefix)) {
-		return b.pump(buf, n, rawData{d})
+	if isForm(buf[:n], complete) {
+		return b.pump(buf, n, &urlForm{d: d, strict: true})
 	}
-	return b.pump(buf, n, &urlForm{d: d})
+	b.rawFallback = true
+	return b.pump(buf, n, rawData{d})
 }
 
 // pump gives b to dec through buf, of which n bytes have been read already.
@@ -202,7 +218,15 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 			return broken(err)
 		}
 		disposition, params, err := mime.ParseMediaType(part.Header.Get("Content-Disposition"))
-		if err != nil || disposition != "form-data" || !d.takes(params["name"]) {
+		if err != nil || disposition != "form-data" {
+			continue
+		}
+		if name := params["name"]; !d.takes(name) {
+			value, err := io.ReadAll(io.LimitReader(part, maxFieldBytes))
+			if err != nil {
+				return broken(err)
+			}
+			d.addField(name[:min(len(name), maxFieldBytes)], string(value))
 			continue
 		}
 		_, file := params["filename"]

@@ -60,7 +60,7 @@ func wantForm(contentType string, body []byte) (data []byte, ok bool) {
 		}
 		return wantBase64(m["data"])
 	case "application/x-www-form-urlencoded":
-		if !bytes.HasPrefix(body, []byte("data=")) {
+		if !bytes.HasPrefix(body, []byte("data=")) && !onlyDataAndParameters(string(body)) {
 			break
 		}
 		v, err := url.ParseQuery(string(body))
@@ -72,6 +72,18 @@ func wantForm(contentType string, body []byte) (data []byte, ok bool) {
 		return []byte(last), last != ""
 	}
 	return body, len(body) > 0
+}
+
+func onlyDataAndParameters(body string) (hasData bool) {
+	for _, pair := range strings.FieldsFunc(body, func(r rune) bool { return r == '&' }) {
+		name, _, hasValue := strings.Cut(pair, "=")
+		name, _ = url.QueryUnescape(name)
+		if !hasValue || name != "data" && !upload.IsParameter(name) {
+			return false
+		}
+		hasData = hasData || name == "data"
+	}
+	return hasData
 }
 
 // wantBase64 reads a JSON string of base64; line breaks are none.
@@ -92,7 +104,7 @@ func deep(b []byte) bool {
 func FuzzForms(f *testing.F) {
 	for _, body := range []string{
 		"", "data", "data=", "data=a+b%20c", "data=a&data=b", "data=a&x=1;2", "data=%zz", "data=%4", "data=a%26b&da%74a=c&data", "data=\xff\xfe&&=&",
-		"x=1&data=2", `{"data":"aGVsbG8="}`, `{"data":"aGVs\/G8="}`, `{"data":"aGVsbG8=","data":1}`, `{"data":1,"data":"QQ=="}`, `{"d\u0061ta":"QUJD","x":[1,-2.5e+3,{"data":"y"}],"y":null}`,
+		"x=1&data=2", "iterations=3&data=a", "ack=&&d%61ta=a&kind=%41", "iterations=3&data=a&x", "iterations=3&data", `{"data":"aGVsbG8="}`, `{"data":"aGVs\/G8="}`, `{"data":"aGVsbG8=","data":1}`, `{"data":1,"data":"QQ=="}`, `{"d\u0061ta":"QUJD","x":[1,-2.5e+3,{"data":"y"}],"y":null}`,
 		`{"data":"QUJDRA=="} x`, `{"data":"QU` + "\n" + `JD"}`, `{"data":"QU\nJD"}`, "{\"data\":\"QQ\n\n\n\n==\"}", `{"data":"QQ\n\n\n\n=="}`, `{"data":"QQ==QQ=="}`, `[]`, `null`, `{"data":null}`, `{"DATA":"QUJD"}`, `{"data":"QUJ"}`, `{"a":"\ud83d\ude00"}`, `{"data":"QUJD",}`,
 		strings.Repeat("x", 5000), `{"data":"` + strings.Repeat("QUJD", 3000) + `"}`, "data=" + strings.Repeat("%41b", 3000),
 	} {

@@ -44,7 +44,7 @@ func (d *Data) FileName() string { return d.name }
 // be empty.
 func (d *Data) CheckInput() error {
 	if !d.seen {
-		return errNoInput
+		return d.missing(errNoInput)
 	}
 	return d.bad
 }

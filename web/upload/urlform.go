@@ -6,15 +6,16 @@ import "workmanager/jobs"
 // apart by &, percent-escapes, + for a blank. Bytes from 0x80 on stay as they
 // are. The last pair named data counts.
 type urlForm struct {
-	d     *Data
-	state urlState
-	esc   [2]byte // digits of the escape being read
-	nesc  int
-	inEsc bool
-	key   [5]byte // the name, as far as it can be data
-	nkey  int
-	data  bool // the present value is data's
-	out   []byte
+	d      *Data
+	state  urlState
+	esc    [2]byte // digits of the escape being read
+	nesc   int
+	inEsc  bool
+	key    []byte // the name of the present pair, at most maxFieldBytes
+	value  []byte // likewise its value, unless it is data
+	strict bool   // a field that is not a parameter is an error
+	data   bool   // the present value is data's
+	out    []byte
 }
 
 type urlState uint8
@@ -51,7 +52,9 @@ func (f *urlForm) write(p []byte) error {
 				if hi|lo > 0xF {
 					return badURL("a % is not followed by two hexadecimal digits")
 				}
-				if f.data {
+				if !f.data {
+					f.value = appendBounded(f.value, hi<<4|lo)
+				} else {
 					f.out = append(f.out, hi<<4|lo)
 					if len(f.out) >= Small {
 						if err := f.flush(); err != nil {
@@ -67,10 +70,10 @@ func (f *urlForm) write(p []byte) error {
 				run++
 			}
 			if run > i {
-				if f.data {
-					if err := f.take(p[i:run]); err != nil {
-						return err
-					}
+				if !f.data {
+					f.value = appendBounded(f.value, p[i:run]...)
+				} else if err := f.take(p[i:run]); err != nil {
+					return err
 				}
 				i = run
 				continue
@@ -111,13 +114,11 @@ func (f *urlForm) finish() error {
 // put takes one decoded byte, of a name or of a value.
 func (f *urlForm) put(c byte) error {
 	if f.state == urlKey {
-		if f.nkey < len(f.key) {
-			f.key[f.nkey] = c
-		}
-		f.nkey++
+		f.key = appendBounded(f.key, c)
 		return nil
 	}
 	if !f.data {
+		f.value = appendBounded(f.value, c)
 		return nil
 	}
 	if f.out = append(f.out, c); len(f.out) >= Small {
@@ -151,19 +152,30 @@ func (f *urlForm) flush() error {
 
 func (f *urlForm) beginValue() {
 	f.state = urlValue
-	if f.data = f.nkey == 4 && string(f.key[:4]) == "data"; f.data {
+	if f.data = string(f.key) == "data"; f.data {
 		f.out = f.out[:0]
 		f.d.begin(false)
 	}
 }
 
 func (f *urlForm) endPair() error {
-	if f.state == urlKey && f.nkey > 0 {
+	if f.state == urlKey && len(f.key) > 0 {
 		f.beginValue() // a name without = has the empty value
 	}
+	if name := string(f.key); !f.data && name != "" {
+		if f.strict && !IsParameter(name) {
+			return jobs.Invalid("body", jobs.Clip(name), "value_error.extra", "no such form field; remove it, or send raw bytes as application/octet-stream")
+		}
+		f.d.addField(name, string(f.value))
+	}
 	err := f.flush()
-	f.state, f.nkey, f.data = urlKey, 0, false
+	f.state, f.key, f.value, f.data = urlKey, f.key[:0], f.value[:0], false
 	return err
+}
+
+// appendBounded appends to a name or value, up to maxFieldBytes.
+func appendBounded(b []byte, more ...byte) []byte {
+	return append(b, more[:min(len(more), maxFieldBytes-len(b))]...)
 }
 
 func badURL(what string) error {

@@ -1,0 +1,74 @@
+package web
+
+import (
+	"encoding/json"
+	"errors"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// Many languages print a whole number as 1000.0 or 1e+06. Every route accepts those
+// spellings where it expects an integer.
+
+var (
+	decimalNumber = regexp.MustCompile(`^([+-]?)([0-9]+)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]{1,3}))?$`)
+	// groupedNumber matches 1.000, which means one thousand in many countries.
+	groupedNumber = regexp.MustCompile(`^[+-]?[1-9][0-9]{0,2}\.000$`)
+	// jsonLiteral matches a JSON string or number.
+	jsonLiteral = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?[0-9][0-9.eE+-]*`)
+)
+
+// maxWholeDigits bounds the result of wholeDigits. No 64-bit integer is longer.
+const maxWholeDigits = 20
+
+// wholeDigits rewrites a decimal number whose value is whole as an integer. It works on
+// the digits, since a float64 would round 9007199254740992.5 to a whole number.
+func wholeDigits(s string) (string, bool) {
+	m := decimalNumber.FindStringSubmatch(s)
+	if m == nil {
+		return "", false
+	}
+	sign, all := m[1], strings.TrimLeft(m[2]+m[3], "0")
+	digits := strings.TrimRight(all, "0")
+	if digits == "" {
+		return "0", true
+	}
+	exponent, _ := strconv.Atoi(m[4]) // 0 if absent
+	zeros := exponent - len(m[3]) + len(all) - len(digits)
+	if zeros < 0 || len(digits)+zeros > maxWholeDigits {
+		return "", false
+	}
+	return sign + digits + strings.Repeat("0", zeros), true
+}
+
+// parseWhole parses an integer parameter: what parseInteger accepts, or a decimal number
+// whose value is whole.
+func parseWhole(s string) (int64, bool) {
+	if n, ok := parseInteger(s); ok {
+		return n, true
+	}
+	s = strings.Replace(strings.TrimSpace(s), " ", "+", 1) // a query turns 1e+06 into "1e 06"
+	digits, ok := wholeDigits(s)
+	if !ok || groupedNumber.MatchString(s) {
+		return 0, false
+	}
+	return parseInteger(digits)
+}
+
+// decodeWhole calls decode with JSON text. If a number does not fit its field, it calls
+// decode again with all whole numbers written as integers.
+func decodeWhole(text []byte, decode func([]byte) error) error {
+	err := decode(text)
+	if te, ok := errors.AsType[*json.UnmarshalTypeError](err); !ok || !strings.HasPrefix(te.Value, "number ") {
+		return err
+	}
+	return decode(jsonLiteral.ReplaceAllFunc(text, func(literal []byte) []byte {
+		if literal[0] != '"' {
+			if digits, ok := wholeDigits(string(literal)); ok {
+				return []byte(digits)
+			}
+		}
+		return literal
+	}))
+}

@@ -1,0 +1,102 @@
+package upload
+
+import (
+	"bytes"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"workmanager/jobs"
+)
+
+// parameters are the parameters of the routes that submit a job. A urlencoded body with
+// data and only these is a form, in any order.
+var parameters = []string{
+	"ack", "arch", "arg", "checkpoints", "cores", "iterations", "key", "kind", "label", "lease",
+	"memory", "name", "output_name", "priority", "retries", "run", "timeout", "wait", "worker",
+}
+
+// IsParameter reports whether name is a parameter of a route that submits a job.
+func IsParameter(name string) bool { return slices.Contains(parameters, name) }
+
+// Field is a field of a body other than data.
+type Field struct {
+	Name  string
+	Value string // at most maxFieldBytes; empty for a member of a JSON object
+}
+
+const (
+	maxFieldBytes = 64 // of a recorded name or value
+	maxUnknown    = 8  // recorded fields that are not parameters
+)
+
+// Fields returns the other fields of the body: all parameters, and the first few of the
+// rest. A repeated field has its last value.
+func (d *Data) Fields() []Field { return d.fields }
+
+func (d *Data) addField(name, value string) {
+	if i := slices.IndexFunc(d.fields, func(f Field) bool { return f.Name == name }); i >= 0 {
+		d.fields[i].Value = value
+	} else if len(d.fields) < maxUnknown || IsParameter(name) {
+		d.fields = append(d.fields, Field{name, value})
+	}
+}
+
+// missing returns the error for a body without data, which names the fields that it has.
+func (d *Data) missing(otherwise error) error {
+	if len(d.fields) == 0 {
+		return otherwise
+	}
+	names := make([]string, len(d.fields))
+	for i, f := range d.fields {
+		names[i] = fmt.Sprintf("%q", jobs.Clip(f.Name))
+	}
+	return jobs.Invalid("body", "data", "value_error.missing",
+		"field required: the body has only %s; name the field data, as in curl -F data=@FILE, or, if the body itself is the data, send it as application/octet-stream", strings.Join(names, ", "))
+}
+
+// isForm reports whether a urlencoded body that starts with head has a field named data
+// and otherwise only parameters. complete is true if head is the whole body.
+func isForm(head []byte, complete bool) bool {
+	hasData := false
+	for more := true; more; {
+		var pair []byte
+		pair, head, more = bytes.Cut(head, []byte("&"))
+		escaped, _, hasValue := bytes.Cut(pair, []byte("="))
+		if len(pair) == 0 || !hasValue && !more && !complete {
+			continue
+		}
+		if !hasValue || len(escaped) > maxFieldBytes {
+			return false
+		}
+		name, _ := url.QueryUnescape(string(escaped)) // "" if malformed
+		if name != "data" && !IsParameter(name) {
+			return false
+		}
+		hasData = hasData || name == "data"
+	}
+	return hasData
+}
+
+var (
+	jsonEnvelope = regexp.MustCompile(`^\s*\{(?:[^{]*,)?\s*"data"\s*:\s*"[A-Za-z0-9+/=\\]*(?:"|$)`)
+	formEnvelope = regexp.MustCompile(`^[\w.%+-]+=\S*&data=`)
+)
+
+// Warning returns a message if the body, in form f, was read as raw bytes although it looks
+// like an envelope around the data. Otherwise it returns "". Call it after reading the body.
+func (b *Body) Warning(f Form) string {
+	if f.explicit || f.kind != raw && !b.rawFallback {
+		return ""
+	}
+	head := bytes.TrimPrefix(b.head[:min(b.n, int64(len(b.head)))], []byte(ByteOrderMark))
+	switch {
+	case bytes.Contains(head, []byte(`"data"`)) && jsonEnvelope.Match(head):
+		return "the body looks like JSON but was used as raw bytes; send Content-Type: application/json to use its data member, or application/octet-stream to confirm raw bytes"
+	case bytes.Contains(head, []byte("&data=")) && formEnvelope.Match(head):
+		return "the body looks like a form but was used as raw bytes; send application/x-www-form-urlencoded with data as the first field, or application/octet-stream to confirm raw bytes"
+	}
+	return ""
+}
