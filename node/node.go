@@ -181,6 +181,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		},
 		NewID: n.newID, OpenOf: st.OpenOf, Limits: cfg.Limits, SpillDir: spill, Version: Version(), Log: parts.Log,
 		Keeper: n.keeper(), Instances: n.fleet.Instances(), Programs: n.programs, Hosts: cfg.hosts(), Shared: cfg.Clients == ClientsAll, Peer: n.pair.Handler(),
+		Pair: n.pair, Node: cfg.Name,
 	}
 	if n.fleet != nil {
 		apiConfig.Fleet = n.fleet

@@ -68,7 +68,8 @@ type Engine struct {
 	store      Store
 	held       Contents // nil if the store keeps no contents
 	host       Host
-	dispatcher Dispatcher // nil until SetDispatcher
+	dispatcher Dispatcher              // nil until SetDispatcher
+	queries    map[string]QueryHandler // by topic
 	now        func() time.Time
 	log        *slog.Logger
 	me         Identity

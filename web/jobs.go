@@ -65,9 +65,11 @@ type listRequest struct {
 	limit  int
 	after  string
 	filter *jobs.Filter
+	query  string // all parameters, as in the URL
 }
 
 func (q *listRequest) read(p *params) error {
+	q.query = p.r.URL.RawQuery
 	q.State, _ = p.get("state")
 	q.limit = p.number("limit", min(defaultPage, p.limits.ListJobs), 1, p.limits.ListJobs)
 	q.after, _ = p.get("after")
@@ -82,8 +84,8 @@ func (q *listRequest) read(p *params) error {
 	return nil
 }
 
-// listJobs answers GET /v1/jobs.
-func (s *Server) listJobs(ctx context.Context, req listRequest) (api.JobList, error) {
+// readPage returns a page of jobs, and with the first page of a filter its totals.
+func (s *Server) readPage(ctx context.Context, req listRequest) (api.JobList, error) {
 	page, err := s.cfg.Reader.Jobs(ctx, jobs.ListQuery{State: jobs.State(req.State), Limit: req.limit, After: req.after, Filter: req.filter})
 	if err != nil {
 		return api.JobList{}, err

@@ -105,6 +105,7 @@ var rights = map[string]string{
 	"POST /peer/content":                    "p",
 	"POST /peer/claim":                      "p",
 	"POST /peer/dispatch":                   "p",
+	"POST /peer/query":                      "p",
 	"POST /peer/wake":                       "p",
 	"POST /peer/leased":                     "p",
 	"POST /peer/consume":                    "p",

@@ -66,6 +66,9 @@ type Config struct {
 	Shared bool
 	// Peer serves the routes of the other node, below /peer/; may be nil.
 	Peer http.Handler
+	// Pair queries the other node; may be nil. Node is the name of this one.
+	Pair Pair
+	Node string
 }
 
 // Server is the public HTTP API. It is safe for concurrent use.
@@ -114,6 +117,9 @@ func New(cfg Config) *Server {
 		s.mux.Handle(r.pattern, s.guard(r.may, r.handler))
 	}
 	s.mux.Handle("/", s.guard(anyone, s.serve(s.noRoute)))
+	if cfg.Pair != nil {
+		cfg.Pair.HandleQuery(pageTopic, s.servePage)
+	}
 	return s
 }
 

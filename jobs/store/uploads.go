@@ -1,10 +1,12 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"sync"
 	"time"
@@ -269,6 +271,14 @@ func (s *Store) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		return nil, errNotUploaded(sum)
 	}
 	return &Upload{&content.Held{Sum: sum, Size: int64(len(b)), Small: b}}, s.readError("read a content", err)
+}
+
+// OpenUpload opens the bytes of an upload for a copy. The reader of the copy checks its hash.
+func (s *Store) OpenUpload(u *Upload) (io.ReadCloser, error) {
+	if u.held.Small != nil {
+		return io.NopCloser(bytes.NewReader(u.held.Small)), nil
+	}
+	return s.files.Open(u.held.Sum)
 }
 
 func errNotUploaded(sum jobs.Value) error {

@@ -1,10 +1,13 @@
 package browse
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
+	"io"
 	"slices"
 	"time"
 
@@ -12,8 +15,8 @@ import (
 	"workmanager/web/api"
 )
 
-// A bulk action runs in the background, a page of jobs a commit. It is known to this start of
-// this node only: what it has changed is durable, and the same again does the rest.
+// A bulk action runs in the background, a page of jobs a commit. Its progress is in the memory of
+// one node, which the peer queries. Its changes are durable, and repeating it does the rest.
 
 const (
 	actionPage = 500
@@ -70,7 +73,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	case <-ended:
 	case <-time.After(actionWait):
 	}
-	return b.Action(ctx, a.ID)
+	return b.localAction(ctx, a.ID)
 }
 
 var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping: the same action at the other does the rest")
@@ -157,8 +160,42 @@ func (b *Browser) change(ctx context.Context, a *action, ids []jobs.ID) (err err
 	return err
 }
 
-// Action returns how far one of the caller's is.
+// actionTopic is the peer query for the progress of an action. Its argument is the ID.
+const actionTopic = "action"
+
+var errNoAction = jobs.Errorf(jobs.CodeNotFound, "no such action; a node forgets its actions when it restarts, and repeating the action does the rest")
+
+// Action returns the progress of one of the caller's actions, at either node.
 func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
+	a, err := b.localAction(ctx, id)
+	if err == nil {
+		return a, nil
+	}
+	body, err := b.Queue.Pair().Query(ctx, actionTopic, jobs.Clip(id))
+	if jobs.CodeOf(err) == jobs.CodeNotFound {
+		return a, errNoAction
+	}
+	if err == nil {
+		defer body.Close() //nolint:errcheck // it was only read
+		err = json.NewDecoder(body).Decode(&a)
+	}
+	if err != nil {
+		return a, jobs.Errorf(jobs.CodeUnavailable, "the action may be running at the peer: %v", err)
+	}
+	return a, nil
+}
+
+// serveAction serves actionTopic.
+func (b *Browser) serveAction(ctx context.Context, id string) (io.ReadCloser, error) {
+	a, err := b.localAction(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	text, err := json.Marshal(a)
+	return io.NopCloser(bytes.NewReader(text)), err
+}
+
+func (b *Browser) localAction(ctx context.Context, id string) (api.Action, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, a := range b.actions {
@@ -166,7 +203,7 @@ func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 			return a.Action, nil
 		}
 	}
-	return api.Action{}, jobs.Errorf(jobs.CodeNotFound, "this node knows no such action: ask the one that began it; after a restart the same action does the rest")
+	return api.Action{}, errNoAction
 }
 
 // Run ends the actions when ctx is done, and waits for them.

@@ -39,7 +39,11 @@ type Browser struct {
 }
 
 // New returns a Browser.
-func New(cfg Config) *Browser { return &Browser{Config: cfg, stopping: make(chan struct{})} }
+func New(cfg Config) *Browser {
+	b := &Browser{Config: cfg, stopping: make(chan struct{})}
+	cfg.Queue.Pair().HandleQuery(actionTopic, b.serveAction)
+	return b
+}
 
 // Totals returns how many jobs a filter has.
 func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {

@@ -72,6 +72,7 @@ func New(cfg Config) *Tasks {
 	t := &Tasks{cfg: cfg, pair: cfg.Queue.Pair(), stopping: make(chan struct{}), wake: map[wanted]chan struct{}{},
 		workers: map[asker]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{}}
 	t.pair.SetDispatcher(t)
+	t.pair.HandleQuery(uploadTopic, t.openUpload)
 	return t
 }
 
@@ -165,23 +166,6 @@ func (t *Tasks) Adopt(ctx context.Context, names []string) ([]jobs.Upload, []err
 		paths[i] = filepath.Join(t.cfg.Inbox, name)
 	}
 	return t.cfg.Store.AdoptFiles(ctx, paths, t.cfg.Max)
-}
-
-// Keep holds an upload for its sender. See web.Tasks.
-func (t *Tasks) Keep(ctx context.Context, u jobs.Upload) error {
-	if err := t.mayAccept(); err != nil {
-		return err
-	}
-	return t.cfg.Store.KeepUpload(ctx, jobs.OwnerOf(ctx), u.(*store.Upload))
-}
-
-// Hold returns a content that the caller may name. See web.Tasks.
-func (t *Tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
-	u, err := t.cfg.Store.HoldContent(ctx, jobs.OwnerOf(ctx), sum)
-	if err != nil {
-		return nil, err
-	}
-	return u, nil
 }
 
 // Submit makes the jobs durable. See web.Tasks.

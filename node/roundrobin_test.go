@@ -1,0 +1,156 @@
+package node
+
+import (
+	"crypto/sha512"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// roundRobin sends each request to the other node than the last one.
+type roundRobin struct {
+	*nodePair
+	turn int
+}
+
+func (r *roundRobin) do(want int, method, target, body string) (string, http.Header) {
+	r.t.Helper()
+	r.turn++
+	n := []*testNode{r.a, r.b}[r.turn%2]
+	req, err := http.NewRequestWithContext(r.t.Context(), method, "http://"+n.Addr()+target, strings.NewReader(body))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	if strings.HasPrefix(body, "{") {
+		req.Header.Set("Content-Type", "application/json")
+	}
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	if err != nil || res.StatusCode != want {
+		r.t.Fatalf("%s %s at %s: %s %.300s, %v; want %d", method, target, n.cfg.Name, res.Status, text, err, want)
+	}
+	return string(text), res.Header
+}
+
+func roundRobinJSON[T any](r *roundRobin, want int, method, target, body string) (out T) {
+	r.t.Helper()
+	text, _ := r.do(want, method, target, body)
+	if err := json.Unmarshal([]byte(text), &out); err != nil {
+		r.t.Fatal(err)
+	}
+	return out
+}
+
+func TestRoundRobin(t *testing.T) {
+	t.Parallel()
+	d := newNodePair(t, false, nil)
+	with := func(t *testing.T) *roundRobin {
+		pair := *d
+		pair.t = t
+		return &roundRobin{nodePair: &pair}
+	}
+	hash := func(blob string) string { return fmt.Sprintf("%x", sha512.Sum512([]byte(blob))) }
+	jobWith := func(blob string) string {
+		return `{"kind":"k","files":[{"path":"f","sha512":"` + hash(blob) + `"}]}`
+	}
+
+	t.Run("upload, submit, lease and complete", func(t *testing.T) {
+		r := with(t)
+		for _, blob := range []string{"small", strings.Repeat("large", 100_000)} {
+			r.do(422, "POST", "/v1/jobs", jobWith(blob))
+			r.do(204, "PUT", "/v1/contents/"+hash(blob), blob)
+			id := roundRobinJSON[api.Job](r, 201, "POST", "/v1/jobs", jobWith(blob)).ID
+			r.do(200, "GET", "/v1/jobs/"+id+"?wait=replicated", "")
+			_, h := r.do(200, "POST", "/v1/work/k?wait=50s", "")
+			lease := "/v1/leases/" + h.Get(api.HeaderLease)
+			if got, _ := r.do(200, "GET", lease+"/files/"+hash(blob), ""); got != blob {
+				t.Errorf("the file has %d bytes, want the %d that were uploaded", len(got), len(blob))
+			}
+			r.do(200, "POST", lease, "")
+			r.do(200, "PUT", lease, "output")
+			if got, _ := r.do(200, "GET", "/v1/jobs/"+id+"/output", ""); got != "output" {
+				t.Errorf("output %q", got)
+			}
+		}
+		r.do(204, "PUT", "/v1/contents/"+hash("head"), "head")
+		r.do(200, "HEAD", "/v1/contents/"+hash("head"), "")
+	})
+
+	t.Run("an upload of another client is not copied", func(t *testing.T) {
+		alice, bob := jobs.WithOwner(t.Context(), "alice"), jobs.WithOwner(t.Context(), "bob")
+		u, err := d.a.tasks.Receive(alice, strings.NewReader("secret"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer u.Release()
+		if err := d.a.tasks.Keep(alice, u); err != nil {
+			t.Fatal(err)
+		}
+		copied, err := d.b.tasks.Hold(alice, u.Content().Sum)
+		if err != nil {
+			t.Fatal(err)
+		}
+		copied.Release()
+		if _, err := d.b.tasks.Hold(bob, u.Content().Sum); jobs.CodeOf(err) != jobs.CodeNotUploaded {
+			t.Errorf("bob names alice's upload: %v, want not_uploaded", err)
+		}
+	})
+
+	t.Run("pages list each job once", func(t *testing.T) {
+		r := with(t)
+		// The nodes store jobs in different orders if both accept some while they are apart.
+		d.b.stop()
+		ids := r.enqueue(d.a, 5, 1, jobs.AckLocal)
+		d.a.stop()
+		d.b.start()
+		ids = append(ids, r.enqueue(d.b, 6, 1, jobs.AckLocal)...)
+		d.a.start()
+		r.synced()
+		r.bothHave(ids)
+		for _, list := range []string{"state=completed", "order=newest", ""} {
+			seen := map[string]int{}
+			for page := (api.JobList{More: true}); page.More; {
+				page = roundRobinJSON[api.JobList](r, 200, "GET", "/v1/jobs?limit=2&"+list+"&after="+page.Cursor, "")
+				for _, j := range page.Jobs {
+					seen[j.ID]++
+				}
+			}
+			for _, id := range ids {
+				if n := seen[id.String()]; n != 1 {
+					t.Errorf("?%s lists job %s %d times", list, id, n)
+				}
+			}
+		}
+		r.do(422, "GET", "/v1/jobs?after=AAAA.c", "")
+	})
+
+	t.Run("action, and the peer down", func(t *testing.T) {
+		r := with(t)
+		id := r.enqueue(d.b, 1, 1000, jobs.AckDefault)[0]
+		action := roundRobinJSON[api.Action](r, 200, "POST", "/v1/jobs/actions", `{"do":"cancel","ids":["`+id.String()+`"]}`)
+		if got := roundRobinJSON[api.Action](r, 200, "GET", "/v1/actions/"+action.ID, ""); got.ID != action.ID || got.Jobs != 1 {
+			t.Errorf("action at the other node: %+v, want %+v", got, action)
+		}
+		cursor := roundRobinJSON[api.JobList](r, 200, "GET", "/v1/jobs?limit=1", "").Cursor
+		r.do(404, "GET", "/v1/actions/unknown", "")
+		r.do(204, "PUT", "/v1/contents/"+hash("lost"), "lost")
+
+		d.b.stop()
+		r.b = r.a
+		r.do(503, "GET", "/v1/actions/"+action.ID, "")
+		r.do(503, "GET", "/v1/jobs?after="+cursor, "")
+		r.do(422, "POST", "/v1/jobs", jobWith("lost"))
+		r.do(204, "PUT", "/v1/contents/"+hash("lost"), "lost")
+		r.do(201, "POST", "/v1/jobs", jobWith("lost"))
+	})
+}

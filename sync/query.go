@@ -1,0 +1,129 @@
+package sync
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// Some state is never replicated: an upload that no job names yet, the progress of a bulk
+// action, a position in a list. A query reads it from the peer on behalf of a client, so
+// that the client need not know which node has it. Queries change no row and are never
+// forwarded.
+
+// queryTimeout bounds the wait for the start of a response.
+const queryTimeout = 3 * time.Second
+
+// QueryHandler returns the response to a query. ctx has the client's owner and view. A
+// *jobs.Error is passed on to the client.
+type QueryHandler = func(ctx context.Context, arg string) (io.ReadCloser, error)
+
+// HandleQuery sets the handler of a topic. It must be called before the engine serves.
+func (e *Engine) HandleQuery(topic string, h QueryHandler) {
+	if e.queries == nil {
+		e.queries = map[string]QueryHandler{}
+	}
+	e.queries[topic] = h
+}
+
+type queryCall struct {
+	caller
+	Topic string `json:"topic"`
+	Arg   string `json:"arg"`
+	Owner string `json:"owner,omitempty"`
+	View  string `json:"view,omitempty"`
+}
+
+// Query calls the peer's handler of a topic for the client of ctx. The caller must close
+// the response. The error is the handler's *jobs.Error; one with jobs.CodeNotFound if there
+// is no peer or its release lacks the topic; or one with jobs.CodeUnavailable.
+func (e *Engine) Query(ctx context.Context, topic, arg string) (io.ReadCloser, error) {
+	if !e.paired() {
+		return nil, jobs.Errorf(jobs.CodeNotFound, "this node has no peer")
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	watchdog := time.AfterFunc(queryTimeout, func() { cancel(errSilent) })
+	body, err := e.sendQuery(ctx, queryCall{e.caller(), topic, arg, jobs.OwnerOf(ctx), jobs.ViewOf(ctx)})
+	watchdog.Stop()
+	if err == nil {
+		return watchedBody{body, watchdog, cancel}, nil
+	}
+	cancel(nil)
+	if _, ok := errors.AsType[*jobs.Error](err); !ok {
+		e.log.Debug("query of the peer failed", "topic", topic, "err", err)
+		err = jobs.Errorf(jobs.CodeUnavailable, "%s", e.Unasked()).Retry(time.Second)
+	}
+	return nil, err
+}
+
+func (e *Engine) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, error) {
+	addr := e.target()
+	if addr == "" || !e.Connected() {
+		return nil, ErrNoPeer
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/query"), bytes.NewReader(encodeBody(call)))
+	if err != nil {
+		return nil, fmt.Errorf("query the peer: %w", err)
+	}
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := e.wire.client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode == http.StatusOK {
+		return resp.Body, nil
+	}
+	defer resp.Body.Close() //nolint:errcheck // it was only read
+	switch resp.StatusCode {
+	case http.StatusNotFound:
+		return nil, jobs.Errorf(jobs.CodeNotFound, "the peer runs an earlier release; upgrade it")
+	case http.StatusUnprocessableEntity:
+		refused := new(jobs.Error)
+		if err := json.NewDecoder(io.LimitReader(resp.Body, maxReply)).Decode(refused); err != nil {
+			return nil, err
+		}
+		return nil, refused
+	}
+	return nil, readRefusal(resp)
+}
+
+// serveQuery serves POST /peer/query.
+func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
+	var in queryCall
+	if err := decodeBody(r.Body, &in); err != nil {
+		e.writeError(w, e.refuse(&Refusal{RefusedMalformed, err.Error()}))
+		return
+	}
+	if no := e.checkCaller(r, in.identity()); no != nil {
+		e.writeError(w, e.refuse(no))
+		return
+	}
+	handler := e.queries[in.Topic]
+	if handler == nil {
+		http.NotFound(w, r)
+		return
+	}
+	body, err := handler(jobs.WithView(jobs.WithOwner(r.Context(), in.Owner), in.View), in.Arg)
+	if refused, ok := errors.AsType[*jobs.Error](err); ok {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusUnprocessableEntity)
+		_ = json.NewEncoder(w).Encode(refused) // a peer that has disconnected is no error
+		return
+	}
+	if err != nil {
+		e.writeError(w, err)
+		return
+	}
+	defer body.Close() //nolint:errcheck // it was only read
+	w.Header().Set("Content-Type", mediaContent)
+	if _, err := io.Copy(patientWriter{w, http.NewResponseController(w)}, body); err != nil {
+		panic(http.ErrAbortHandler) // a partial response must not look complete
+	}
+}

@@ -1,0 +1,74 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// A cursor of GET /v1/jobs is a position in one node's database; at the other node it would
+// skip and repeat jobs. So in a pair a cursor ends in ".NODE", and that node serves the page.
+
+// Pair reads state that only the other node has. *sync.Engine implements it.
+type Pair interface {
+	Paired() bool
+	Query(ctx context.Context, topic, arg string) (io.ReadCloser, error)
+	HandleQuery(topic string, h func(ctx context.Context, arg string) (io.ReadCloser, error))
+}
+
+// pageTopic is the peer query for a page of jobs. Its argument is the client's URL query.
+const pageTopic = "jobs"
+
+// listJobs answers GET /v1/jobs.
+func (s *Server) listJobs(ctx context.Context, req listRequest) (list api.JobList, err error) {
+	_, node, _ := strings.Cut(req.after, ".")
+	if node == "" || node == s.cfg.Node || s.cfg.Pair == nil || !s.cfg.Pair.Paired() {
+		return s.localPage(ctx, req)
+	}
+	body, err := s.cfg.Pair.Query(ctx, pageTopic, req.query)
+	if jobs.CodeOf(err) == jobs.CodeInvalid {
+		return list, err
+	}
+	if err == nil {
+		defer body.Close() //nolint:errcheck // it was only read
+		err = json.NewDecoder(body).Decode(&list)
+	}
+	if err != nil {
+		return list, jobs.Errorf(jobs.CodeUnavailable, "this list began at the peer; leave out after to start it again at this node, or wait: %v", err)
+	}
+	return list, nil
+}
+
+// localPage returns a page from this node's database.
+func (s *Server) localPage(ctx context.Context, req listRequest) (api.JobList, error) {
+	suffix := "." + s.cfg.Node
+	req.after = strings.TrimSuffix(req.after, suffix) // the store rejects any other suffix
+	list, err := s.readPage(ctx, req)
+	if list.Cursor != "" && s.cfg.Pair != nil && s.cfg.Pair.Paired() {
+		list.Cursor += suffix
+	}
+	return list, err
+}
+
+// servePage serves pageTopic.
+func (s *Server) servePage(ctx context.Context, query string) (io.ReadCloser, error) {
+	p := params{r: &http.Request{URL: &url.URL{RawQuery: query}}, limits: &s.cfg.Limits}
+	var req listRequest
+	p.wrong.add(req.read(&p))
+	if err := p.wrong.err(); err != nil {
+		return nil, err
+	}
+	list, err := s.localPage(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	text, err := encode(list)
+	return io.NopCloser(bytes.NewReader(text)), err
+}
