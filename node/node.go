@@ -163,6 +163,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		StartedAt: parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
 		Now: parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
 		Unconfined: n.tasks.Unconfined, FleetUnconfined: parts.FleetUnconfined,
+		ProgramWorkers: n.tasks.AllWorkers,
 	}
 	if n.keys != nil {
 		statusConfig.Expiry = n.keys.Expiry

@@ -82,6 +82,12 @@ func TestRoundRobin(t *testing.T) {
 				t.Errorf("output %q", got)
 			}
 		}
+		for range 2 {
+			r.until("the totals include program jobs and their worker", func() bool {
+				st := roundRobinJSON[api.Status](r, 200, "GET", "/status", "")
+				return st.Completed == 0 && st.AllJobs().Completed == 2 && st.Workers == 0 && st.AllWorkers() == 1
+			})
+		}
 		r.do(204, "PUT", "/v1/contents/"+hash("head"), "head")
 		r.do(200, "HEAD", "/v1/contents/"+hash("head"), "")
 	})

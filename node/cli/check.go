@@ -91,8 +91,8 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 		code = checkWarning
 	}
 	problems := append(grave, light...)
-	kinds := s.AllKinds.Jobs
-	figures := fmt.Sprintf("node %s, %s queued, %d leased, %s", s.Node, jobs.Plural(s.Queued+kinds.Queued, "job"), s.Leased+kinds.Leased, jobs.Plural(s.Workers, "worker"))
+	all := s.AllJobs()
+	figures := fmt.Sprintf("node %s, %s queued, %d leased, %s", s.Node, jobs.Plural(all.Queued, "job"), all.Leased, jobs.Plural(s.AllWorkers(), "worker"))
 	return checked{State: checkWords[code], Code: code, Problems: problems, Said: strings.Join(append(problems, figures), "; ")}
 }
 

@@ -112,7 +112,8 @@ func (p *program) printStatus(f string, s api.Status) error {
 	}
 	peer := s.Peer
 	here := s.Workers - peer.Workers
-	nodes := [][]any{{s.Node, state, s.Queued - peer.Waiting, s.Leased - peer.Leased, here, s.Completed, s.Failed, humanize.IBytes(uint64(max(0, s.StoreBytes+s.WALBytes))),
+	all := s.AllJobs() // program jobs belong to neither node, so this node's row counts them
+	nodes := [][]any{{s.Node, state, all.Queued - peer.Waiting, all.Leased - peer.Leased, s.AllWorkers() - peer.Workers, all.Completed, all.Failed, humanize.IBytes(uint64(max(0, s.StoreBytes+s.WALBytes))),
 		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), cache, roughly(s.Now.Sub(s.StartedAt)), s.Version}}
 	if peer.Session != api.SessionNone {
 		nodes = append(nodes, []any{cmp.Or(peer.Node, "?"), peerState(peer), peer.Waiting, peer.Leased, peer.Workers})

@@ -128,3 +128,16 @@ func TestShareOf(t *testing.T) {
 		}
 	}
 }
+
+func TestStatus_nodeRowIncludesPrograms(t *testing.T) {
+	t.Parallel()
+	s := api.Status{Node: "a", Writable: true, Queued: 1, Leased: 2, Workers: 3, Completed: 4, Failed: 5, Peer: api.PeerStatus{Session: api.SessionNone},
+		AllKinds: api.KindTotals{Jobs: api.Totals{Queued: 10, Leased: 20, Completed: 40, Failed: 50}, Workers: 30}}
+	var out strings.Builder
+	if err := (&program{stdout: &out}).printStatus(formatTable, s); err != nil {
+		t.Fatal(err)
+	}
+	if want := "a healthy 11 22 33 44 55 "; !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
+		t.Errorf("no row %q in\n%s", want, out.String())
+	}
+}

@@ -14,6 +14,7 @@ import (
 
 // forecastInput is what a forecast needs in addition to the status.
 type forecastInput struct {
+	hasPrograms bool       // the store has program jobs, in any state
 	here, there queue.Flow // of this node, and as reported by the peer
 	longestLeft float64
 	jobRate     float64 // iterations per second of one job, 0 if unknown
@@ -72,7 +73,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	rates := fmt.Sprintf("%s/s done, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, "worker"))
 	switch {
 	case open == 0:
-		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s)
+		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s, o.hasPrograms)
 		return f
 	case s.Workers == 0 && undecided(s):
 		f.State, f.Text, f.Reason = api.ForecastStarting, queued+", the scheduler is about to decide", "No worker is connected yet."
@@ -150,14 +151,17 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	return f
 }
 
-func idleReason(s *api.Status) string {
+func idleReason(s *api.Status, hasPrograms bool) string {
 	if n := len(s.Fleet.Instances); n > 0 {
 		return jobs.Plural(n, "instance") + " still there; the scheduler ends those that stay idle."
+	}
+	if s.Workers == 0 && noFleet(&s.Fleet) && hasPrograms {
+		return "No worker for hash jobs is connected."
 	}
 	if s.Workers == 0 && noFleet(&s.Fleet) {
 		return "No worker is connected: a new job would wait. " + noWorker(s)
 	}
-	if s.Completed+s.Failed+s.Cancelled == 0 {
+	if s.Completed+s.Failed+s.Cancelled == 0 && !hasPrograms {
 		return "Submit a file to see it work."
 	}
 	if s.Workers == 0 {

@@ -99,3 +99,21 @@ func round3(x float64) float64 {
 	}
 	return float64(int64(x*1000+0.5)) / 1000
 }
+
+// rateMeter derives a rate per second from samples of a count.
+type rateMeter struct {
+	at    time.Time
+	count int64
+	rate  float64
+}
+
+// add records a sample and returns the rate since the previous one. The rate is 0 if the
+// count fell, or if it grew because old rows are being copied.
+func (m *rateMeter) add(now time.Time, count int64, copying bool) float64 {
+	rate := 0.0
+	if !m.at.IsZero() && now.After(m.at) && !copying {
+		rate = float64(max(count-m.count, 0)) / now.Sub(m.at).Seconds()
+	}
+	*m = rateMeter{now, count, rate}
+	return rate
+}

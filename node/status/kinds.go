@@ -12,14 +12,17 @@ import (
 	"workmanager/web/api"
 )
 
-// addKinds adds the jobs of users' own kinds to a status, and to its forecast.
-func (r *Reader) addKinds(ctx context.Context, st *api.Status) error {
+func (r *Reader) kindCounts(ctx context.Context) ([]jobs.KindCount, error) {
 	if r.cfg.Kinds == nil {
-		return nil
+		return nil, nil
 	}
-	counts, err := r.cfg.Kinds(ctx)
-	if err != nil || len(counts) == 0 {
-		return err
+	return r.cfg.Kinds(ctx)
+}
+
+// addKinds adds the program jobs to a status, and to its forecast.
+func (r *Reader) addKinds(st *api.Status, counts []jobs.KindCount) {
+	if len(counts) == 0 {
+		return
 	}
 	for _, c := range counts {
 		k := api.KindStatus{
@@ -36,7 +39,6 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status) error {
 	}
 	st.Forecast = forecastKinds(st.Forecast, st.Kinds, st)
 	st.Plain = forecastKinds(st.Plain, []api.KindStatus{allKinds(st.Kinds)}, st)
-	return nil
 }
 
 // kindTotals sums up the kinds of a status, for monitoring.
@@ -55,6 +57,16 @@ func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
 			all.Unserved += k.Queued
 		}
 	}
+	if r.cfg.ProgramWorkers != nil {
+		names := r.cfg.ProgramWorkers()
+		for _, w := range st.WorkerList {
+			delete(names, w.Name)
+		}
+		all.Workers = len(names)
+	}
+	r.mu.Lock()
+	all.RateCompleted = r.programRate.rate
+	r.mu.Unlock()
 	if all.Unserved == 0 {
 		r.unservedSince.Store(nil)
 		return all

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"encoding/hex"
-	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -49,6 +48,8 @@ type Config struct {
 	Unconfined func() map[string]int
 	// FleetUnconfined is why the workers of this node's process fleet have no sandbox, or "".
 	FleetUnconfined string
+	// ProgramWorkers returns the names of the workers that ask for program jobs.
+	ProgramWorkers func() map[string]bool
 }
 
 // Reader builds the snapshot that the API, the dashboard, the CLI and the metrics show.
@@ -67,6 +68,7 @@ type Reader struct {
 	failures      api.Failures
 	failuresCount int64     // failed jobs at failuresAt
 	failuresAt    time.Time // zero: never read
+	programRate   rateMeter // of completed program jobs
 }
 
 func New(cfg Config) *Reader {
@@ -133,13 +135,18 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 		st.Writable, st.WriteProblem = false, reason
 	}
 	st.Unconfined = r.unconfined()
+	kinds, err := r.kindCounts(ctx)
+	if err != nil {
+		return api.Status{}, err
+	}
 	o := r.forecastInput(now, &q, &st)
+	o.hasPrograms = len(kinds) > 0
 	st.Forecast = forecast(&st, o)
 	clientView := st
 	clientView.Fleet = redactFleet(st.Fleet)
 	st.Plain = forecast(&clientView, o)
-	err = errors.Join(r.addKinds(ctx, &st), r.addPauses(ctx, &st))
-	if err == nil {
+	r.addKinds(&st, kinds)
+	if err = r.addPauses(ctx, &st); err == nil {
 		st.AllKinds = r.kindTotals(&st)
 	}
 	return st, err
@@ -258,12 +265,13 @@ func (r *Reader) sample(ctx context.Context, now time.Time) {
 	if err != nil { // the store reports it
 		return
 	}
-	for _, k := range st.Kinds { // one worker may offer several, so they are not added up
-		st.Queued, st.Leased, st.Workers = st.Queued+k.Queued, st.Leased+k.Leased, max(st.Workers, k.Workers)
-	}
+	r.mu.Lock()
+	rate := r.programRate.add(now, st.AllKinds.Jobs.Completed, st.Peer.Refilling)
+	r.mu.Unlock()
+	all, workers := st.AllJobs(), st.AllWorkers()
 	r.history.add(point{
-		at: now.Unix(), queued: st.Queued, leased: st.Leased, workers: int32(min(st.Workers, 1<<30)),
-		done: float32(st.Forecast.RateCompleted), iterations: st.Forecast.RateIterations,
+		at: now.Unix(), queued: all.Queued, leased: all.Leased, workers: int32(min(workers, 1<<30)),
+		done: float32(st.Forecast.RateCompleted + rate), iterations: st.Forecast.RateIterations,
 	})
 }
 

@@ -133,3 +133,12 @@ func (t *Tasks) Workers(kind, owner string, registered bool) []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }
+
+// AllWorkers returns the names of the workers that ask either node for program jobs.
+func (t *Tasks) AllWorkers() map[string]bool {
+	names := map[string]bool{}
+	for a := range t.allOffers() {
+		names[a.worker] = true
+	}
+	return names
+}

@@ -13,3 +13,17 @@ func (f FleetStatus) Totals() FleetStatus {
 	}
 	return f
 }
+
+// AllJobs counts hash jobs and program jobs together.
+func (s *Status) AllJobs() Totals {
+	t := s.AllKinds.Jobs
+	t.Queued += s.Queued
+	t.Leased += s.Leased
+	t.Completed += s.Completed
+	t.Failed += s.Failed
+	t.Cancelled += s.Cancelled
+	return t
+}
+
+// AllWorkers counts the workers of hash jobs and of program jobs together.
+func (s *Status) AllWorkers() int { return s.Workers + s.AllKinds.Workers }

@@ -42,7 +42,7 @@ export function Nodes({ s }) {
   const p = s?.peer;
   if (!s) return html`<${Card} id="nodes" title="Nodes"><p class="empty">Waiting for the first snapshot.</p><//>`;
   const paired = p.session !== "none";
-  const here = s.Workers - p.workers;
+  const here = s.Workers - p.workers, programs = s.all_kinds?.jobs;
   const mark = ([m, level, word]) => html`<span class=${level}><span aria-hidden="true">${m}</span> ${word}</span>`;
   const heard = p.heard_at ? seconds(s.now) - seconds(p.heard_at) : 0;
   const skew = Math.abs(p.clock_skew_seconds);
@@ -50,7 +50,8 @@ export function Nodes({ s }) {
   const rows = [
     ["Sees the other", html`${mark(session(p))}<span class="soft">${p.session === "down" || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`, mark(seen(p))],
     ["Not at the other", plural(p.under_replicated, "row") + (lag && ", " + lag), plural(p.behind, "row")],
-    ["Chains queued, running", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
+    ...(programs ? [["Program jobs queued, running", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
+    ["Hash jobs queued, running", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
     ["Their workers", count(here), p.heard ? count(p.workers) : "not known"],
     ["Clock", "–", p.session === "down" ? "–" : skew < 0.05 ? "in step" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
   ];

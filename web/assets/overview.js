@@ -73,7 +73,7 @@ const totalsOf = (s) => Object.fromEntries(["queued", "leased", "completed", "fa
 function Tiles({ s, t, oldest, workers }) {
   const tile = (name, href, value, sub, warn) => html`<a href=${href}><span class="sub">${name}</span> <strong>${value}</strong> <span class=${warn ? "sub warn" : "sub"}>${sub}</span></a>`;
   const jobs = (name, state, sub, warn) => tile(name, jobsAt({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
-  const f = s?.fleet, done = s?.forecast.rate_completed;
+  const f = s?.fleet, done = s && s.forecast.rate_completed + (s.all_kinds?.rate_completed ?? 0);
   return html`<nav class="card tiles live" aria-label="Jobs by state">
     ${jobs("Queued", "queued", () => t.queued ? oldest && "oldest " + age(seconds(s.now) - seconds(oldest.created_at)) : "none waits")}
     ${jobs("Running", "leased", () => plural(workers, "worker"))}
