@@ -224,6 +224,7 @@ func TestDocs_commands(t *testing.T) {
 			text = strings.Replace(text, "n=0 pids=\n", "n=0 pids=\nserve './workmanager node'\n", 1) // pages are for whoever has one
 			for _, err := range []error{
 				os.WriteFile(filepath.Join(dir, "README.md"), []byte(readme), 0o600),
+				os.Symlink(repoPath(t, "web"), filepath.Join(dir, "web")),
 				os.Link(binary, filepath.Join(dir, "workmanager")),
 				os.WriteFile(filepath.Join(dir, "page.sh"), []byte(text), 0o600),
 			} {

@@ -1,0 +1,116 @@
+package e2e
+
+import (
+	"crypto/sha512"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
+)
+
+// TestLoadBalancer follows the manual's section with a real HAProxy. Each request has its
+// own connection, so consecutive requests reach different nodes.
+func TestLoadBalancer(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	need(t, false, "haproxy")
+	const name = "queue.example.com"
+	dir := t.TempDir()
+	keys := filepath.Join(dir, "keys")
+	token := initKeys(t, keys).Tokens["client"]
+	if p := command(t, "init", "--out", keys, "--renew", "--node", "a=127.0.0.1,"+name, "--node", "b=127.0.0.1,"+name); p.code != 0 {
+		t.Fatalf("init --renew: exit code %d: %s", p.code, p.log.String())
+	}
+	gossip := []string{freeAddr(t), freeAddr(t)}
+	var nodes []*node
+	for i, label := range []string{"a", "b"} {
+		addr := freeAddr(t)
+		p := launch(t, "node "+label, binary, "node", "--keys", filepath.Join(keys, label), "--listen", addr,
+			"--gossip", gossip[i], "--join", gossip[1-i], "--data-dir", filepath.Join(dir, label), "--workers", "1")
+		nodes = append(nodes, &node{process: p, addr: addr, http: secure(t, keys)})
+	}
+	for _, n := range nodes {
+		poll(t, syncTimeout, n.name+" is in sync", func() string { return notReady(n) })
+	}
+
+	_, config, _ := strings.Cut(pageText(t, "../../web/docs/pair.md"), "```haproxy\n")
+	config, _, _ = strings.Cut(config, "```")
+	front, file := freeAddr(t), filepath.Join(dir, "haproxy.cfg")
+	config = strings.NewReplacer(":443", front, "10.0.0.1:5000", nodes[0].addr, "10.0.0.2:5000", nodes[1].addr, "/etc/haproxy", keys).Replace(config)
+	if err := os.WriteFile(file, []byte("global\n  maxconn 100\n"+config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	tlsConfig := secureConfig(t, keys)
+	tlsConfig.ServerName = name
+	balancer := &node{process: launch(t, "haproxy", "haproxy", "-db", "-f", file), addr: front,
+		http: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}}}
+	poll(t, upTimeout, "HAProxy forwards", func() string {
+		if !balancer.running() {
+			t.Fatalf("HAProxy exited: %s", balancer.log.String())
+		}
+		return balancer.answers("", "GET", "/readyz", 200)
+	})
+	do := func(want int, method, path, body string) reply {
+		t.Helper()
+		contentType := "application/octet-stream"
+		if strings.HasPrefix(body, "{") {
+			contentType = "application/json"
+		}
+		r, err := balancer.askAt("https://"+front+path, method, strings.NewReader(body), "Authorization", "Bearer "+token, "Content-Type", contentType)
+		if err != nil || r.status != want {
+			t.Fatalf("%s %s: %v, %v; want %d", method, path, r, err, want)
+		}
+		return r
+	}
+	var first, second api.Status
+	decode(t, do(200, "GET", "/status", ""), &first)
+	decode(t, do(200, "GET", "/status", ""), &second)
+	if first.Node == second.Node {
+		t.Fatalf("two requests in a row reached node %s", first.Node)
+	}
+
+	// useQueue uploads a file, submits a job that names it, and cancels that job.
+	useQueue := func(blob string) {
+		sum := fmt.Sprintf("%x", sha512.Sum512([]byte(blob)))
+		do(204, "PUT", "/v1/contents/"+sum, blob)
+		var job api.Job
+		decode(t, do(201, "POST", "/v1/jobs", `{"kind":"k","files":[{"path":"f","sha512":"`+sum+`"}]}`), &job)
+		var action api.Action
+		decode(t, do(200, "POST", "/v1/jobs/actions", `{"do":"cancel","ids":["`+job.ID+`"]}`), &action)
+		poll(t, upTimeout, "the action ends", func() string {
+			if decode(t, do(200, "GET", "/v1/actions/"+action.ID, ""), &action); !action.Ended || action.Changed != 1 {
+				return fmt.Sprintf("%+v", action)
+			}
+			return ""
+		})
+		var submitted map[string]string
+		decode(t, do(200, "PUT", "/enqueue?iterations=1", blob), &submitted)
+		if decode(t, do(200, "GET", "/v1/jobs/"+submitted["Work ID"]+"?wait=50s", ""), &job); job.Value != sum {
+			t.Errorf("value %s, want %s", job.Value, sum)
+		}
+	}
+	useQueue(strings.Repeat("both nodes", 100_000))
+
+	nodes[0].kill()
+	useQueue("one node")
+	poll(t, upTimeout, "the health check notices", func() string {
+		if log := balancer.log.String(); !strings.Contains(log, "workmanager/a is DOWN") || strings.Contains(log, "workmanager/b is DOWN") {
+			return log
+		}
+		return ""
+	})
+}
+
+// notReady returns the reasons that /readyz lists, "" if there are none.
+func notReady(n *node) string {
+	r, err := n.tlsAsk("GET", "/readyz", "", "")
+	if err != nil || r.status != http.StatusOK || strings.Contains(string(r.body), "reasons") {
+		return fmt.Sprint(r, err)
+	}
+	return ""
+}
