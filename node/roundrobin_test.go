@@ -92,6 +92,32 @@ func TestRoundRobin(t *testing.T) {
 		r.do(200, "HEAD", "/v1/contents/"+hash("head"), "")
 	})
 
+	t.Run("fail, read stderr and retry", func(t *testing.T) {
+		r := with(t)
+		job := "/v1/jobs/" + roundRobinJSON[api.Job](r, 201, "POST", "/v1/jobs", `{"kind":"fails"}`).ID
+		_, h := r.do(200, "POST", "/v1/work/fails?wait=50s", "")
+		r.do(200, "DELETE", "/v1/leases/"+h.Get(api.HeaderLease)+"?final=true", "oops")
+		for range 2 {
+			r.do(200, "GET", job+"?wait=50s", "")
+		}
+		for range 2 {
+			if got, _ := r.do(200, "GET", job+"/stderr", ""); got != "oops" {
+				t.Errorf("stderr %q, want oops", got)
+			}
+		}
+		r.do(200, "POST", job+"/retry", "")
+		_, h = r.do(200, "POST", "/v1/work/fails?wait=50s", "")
+		r.do(200, "POST", "/v1/leases", `{"lease":"`+h.Get(api.HeaderLease)+`","output":"","stderr":"d2FybmluZw=="}`)
+		for range 2 {
+			r.do(200, "GET", job+"?wait=50s", "")
+		}
+		for range 2 {
+			if got, _ := r.do(200, "GET", job+"/stderr", ""); got != "warning" {
+				t.Errorf("stderr %q, want warning", got)
+			}
+		}
+	})
+
 	t.Run("an upload of another client is not copied", func(t *testing.T) {
 		alice, bob := jobs.WithOwner(t.Context(), "alice"), jobs.WithOwner(t.Context(), "bob")
 		u, err := d.a.tasks.Receive(alice, strings.NewReader("secret"))
