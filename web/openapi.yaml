@@ -78,7 +78,7 @@ paths:
       operationId: enqueue
       summary: Submit one job.
       description: |
-        The media type of the body says where the data is. The bytes are hashed unchanged.
+        The media type selects how the body is read. The bytes are hashed unchanged.
 
         | curl | media type | the data is |
         |---|---|---|
