@@ -47,7 +47,8 @@ func TestTable(t *testing.T) {
 // TestTable_programs scores the workloads of the table, and others drawn like them that the
 // policy was not chosen by.
 func TestTable_programs(t *testing.T) {
-	for _, chains := range [][]Workload{Workloads(), workloads(11), workloads(12), workloads(13)} {
+	sets := [][]Workload{Workloads(), workloads(11), workloads(12), workloads(13)}
+	for _, chains := range sets[:tier.Of(1, len(sets))] {
 		loads := forCores(chains, Cores)
 		rows := Table(loads, []Rule{Programs(300 * time.Second)}, runtime.GOMAXPROCS(0))
 		Print(os.Stdout, loads, rows)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 )
 
@@ -180,20 +181,20 @@ func (r *recording) crashes(t *testing.T, stride int) (wrong []string, states in
 // find losses, or it would prove nothing.
 func TestPowerLoss(t *testing.T) {
 	t.Run("full", func(t *testing.T) {
-		wrong, states := record(t, "", 3, 60).crashes(t, 10)
+		wrong, states := record(t, "", 3, 60).crashes(t, tier.Of(30, 10))
 		t.Logf("%d states", states)
 		for i, w := range wrong {
 			if i < 5 {
 				t.Error(w)
 			}
 		}
-		if states < 150 {
-			t.Errorf("%d states tried, want at least 150", states)
+		if want := tier.Of(40, 150); states < want {
+			t.Errorf("%d states tried, want at least %d", states, want)
 		}
 	})
 	for name, dsn := range map[string]string{"control_normal": "&_pragma=synchronous(NORMAL)", "control_off": "&_pragma=synchronous(OFF)"} {
 		t.Run(name, func(t *testing.T) {
-			wrong, states := record(t, dsn, 3, 60).crashes(t, 40)
+			wrong, states := record(t, dsn, 3, 60).crashes(t, tier.Of(80, 40))
 			t.Logf("%d of %d states have losses", len(wrong), states)
 			if len(wrong) < states/10 {
 				t.Errorf("%d of %d states have losses: the check finds too little", len(wrong), states)

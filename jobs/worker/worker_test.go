@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 func TestRun_every_job_is_reported_once(t *testing.T) {
@@ -511,7 +512,7 @@ func TestRun_ends_when_idle(t *testing.T) {
 // value is right.
 func TestRun_survives_any_mix_of_faults(t *testing.T) {
 	givenUp := 0 // rounds at whose end no report of the hand-back came through: one in 750
-	for seed := range uint64(8) {
+	for seed := range uint64(tier.Of(3, 8)) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			var mu sync.Mutex // guards rng
@@ -583,7 +584,7 @@ func TestRun_survives_any_mix_of_faults(t *testing.T) {
 		})
 	}
 	if givenUp > 2 {
-		t.Errorf("%d of 40 rounds ended with leases that were not handed back", givenUp)
+		t.Errorf("%d rounds ended with leases that were not handed back", givenUp)
 	}
 }
 
