@@ -99,14 +99,14 @@ func TestFleet_programs(t *testing.T) {
 	p.tells("client", "no worker offers shout", "job", "explain", large)
 }
 
-// TestFleet_programs_bill: instances come for 500 files and go. How near the forecast is to the
+// TestFleet_programs_bill: instances come for 150 files and go. How near the forecast is to the
 // bill depends on the load of this machine: TestPrograms_bill in ec2 holds it in virtual time.
 func TestFleet_programs_bill(t *testing.T) {
 	tier.Long(t)
 	needSandbox(t)
 	const price = 0.10264
 	p, fake := newEC2Pair(t, nil, "--max-workers", "4", "--prices", fmt.Sprint("c7a.large=", price))
-	done := p.shout(500, "0.5")
+	done := p.shout(150, "1.5")
 	var said, bill float64
 	poll(t, 3*time.Minute, "runs have ended, and the cost is said", func() string {
 		f := p.fleet(p.a)
@@ -124,7 +124,7 @@ func TestFleet_programs_bill(t *testing.T) {
 			}
 			var l api.KindList
 			decode(t, r, &l)
-			const least = price / 2 * 0.5 / 3600 // one of two cores for half a second
+			const least = price / 2 * 1.5 / 3600 // one of two cores for 1.5 s
 			if len(l.Kinds) == 0 || len(l.Kinds[0].RunSeconds) == 0 || priced && l.Kinds[0].Cost < least || !priced && l.Kinds[0].Cost != 0 {
 				return fmt.Sprintf("%s: %+v", role, l)
 			}
@@ -140,13 +140,13 @@ func TestFleet_programs_bill(t *testing.T) {
 	t.Logf("%d instances: $%.5f said, $%.5f billed, %.2f of it", len(fake.All()), said, bill, bill/said)
 }
 
-// TestFleet_programs_faults: of the instances for 1,000 programs one dies, one hangs and one is
+// TestFleet_programs_faults: of the instances for 300 programs one dies, one hangs and one is
 // taken back. Every output is right, and nothing is left.
 func TestFleet_programs_faults(t *testing.T) {
 	tier.Long(t)
 	needSandbox(t)
 	p, fake := newEC2Pair(t, nil, "--max-workers", "5", "--max-launches-per-hour", "100")
-	done := p.shout(1000, "0.1")
+	done := p.shout(300, "0.6")
 	killed := p.busy()
 	killed.kill()
 	hung := p.busy(killed)
