@@ -22,9 +22,10 @@ func TestKindsPairMachineLost(t *testing.T) {
 	for i := range 4 {
 		workers = append(workers, s.worker(s.nodes()[i/2].host, fmt.Sprint("w", i), s.a))
 	}
-	w := s.shout(500, "")
+	files := tier.Of(200, 500)
+	w := s.shout(files, "")
 	run := s.run(w, "--elsewhere --out out/{} -- ./shout", s.a)
-	s.reaches(s.a, "four workers are in the middle", func(k api.KindStatus) bool { return k.Workers >= 4 && k.Completed >= 200 })
+	s.reaches(s.a, "four workers are in the middle", func(k api.KindStatus) bool { return k.Workers >= 4 && int(k.Completed) >= files*2/5 })
 	s.net.Both(s.a.host, s.b.host, Rule{Cut: true}) // a dead machine refuses no connection
 	s.net.Both(s.a.host, s.desk, Rule{Cut: true})
 	workers[0].signal(syscall.SIGKILL)
