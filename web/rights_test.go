@@ -223,7 +223,10 @@ func (c *closed) as(t testing.TB, token, folder string, cookie ...string) func(m
 		}
 		resp, err := h.Do(r)
 		if err == nil {
-			resp.Body.Close() // the header says all; of a stream there is no end
+			if resp.ContentLength > 0 { // not a stream: drain it, so that the connection is reused
+				_, _ = io.Copy(io.Discard, resp.Body) // only the header is checked
+			}
+			resp.Body.Close()
 		}
 		return resp, err
 	}
