@@ -1,0 +1,206 @@
+package input
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"os"
+	"slices"
+	"strings"
+
+	"workmanager/jobs"
+)
+
+// Stdin is the path that stands for standard input in a List.
+const Stdin = "-"
+
+// List is a Source with one record for each non-empty entry of some files.
+//
+// Lines may end in LF, CRLF or, if a file has no other line ending, CR. The text may be
+// UTF-8 or UTF-16, with or without a byte order mark.
+type List struct {
+	Paths []string  // read in order
+	Stdin io.Reader // read for the path Stdin
+	NUL   bool      // entries end in a NUL byte, and may contain any other byte
+	Files bool      // entries are names of input files
+}
+
+// IsRepeatable implements Source. It is true if all lists are regular files.
+func (l *List) IsRepeatable() bool {
+	return !slices.ContainsFunc(l.Paths, func(path string) bool {
+		if path == Stdin {
+			return regularFile(l.Stdin) == nil
+		}
+		info, err := os.Stat(path)
+		return err == nil && !info.Mode().IsRegular() // Records reports a missing file
+	})
+}
+
+// regularFile returns r if r is an open regular file, and nil otherwise.
+func regularFile(r io.Reader) *os.File {
+	if f, ok := r.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return f
+		}
+	}
+	return nil
+}
+
+// Records implements Source.
+func (l *List) Records(ctx context.Context) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		n := 0
+		for _, path := range l.Paths {
+			err := l.scan(ctx, path, func(entry string) error {
+				if entry == "" {
+					return nil
+				}
+				if n++; !yield(Record{N: n, Fields: []string{entry}, IsFile: l.Files}, nil) {
+					return errStopped
+				}
+				return nil
+			})
+			if err != nil {
+				if path == Stdin {
+					path = "standard input"
+				}
+				if err != errStopped {
+					yield(Record{}, fmt.Errorf("read the list from %s: %w", path, err))
+				}
+				return
+			}
+		}
+	}
+}
+
+var errStopped = errors.New("the consumer stopped")
+
+// scan calls emit for each entry of one list.
+func (l *List) scan(ctx context.Context, path string, emit func(string) error) error {
+	var r io.Reader
+	if path != Stdin {
+		f, err := os.Open(path)
+		if err != nil {
+			return errors.Unwrap(err)
+		}
+		defer f.Close()
+		r = &contextReader{ctx, f}
+	} else if f := regularFile(l.Stdin); f != nil {
+		offset, err := f.Seek(0, io.SeekCurrent)
+		if err != nil {
+			return err
+		}
+		r = io.NewSectionReader(f, offset, math.MaxInt64-offset) // leaves the offset for the next pass
+	} else {
+		r = &contextReader{ctx, l.Stdin}
+	}
+	in := bufio.NewReaderSize(r, 64<<10)
+	if l.NUL {
+		return scanNUL(in, emit)
+	}
+	in, err := decode(in)
+	if err != nil {
+		return err
+	}
+	return scanLines(in, emit)
+}
+
+func scanNUL(in *bufio.Reader, emit func(string) error) error {
+	for first := true; ; first = false {
+		entry, readErr := in.ReadString(0)
+		if readErr != nil && readErr != io.EOF {
+			return readErr
+		}
+		if first && strings.HasSuffix(entry, "\n") {
+			return errors.New("the list has lines but no NUL byte; remove -0, or write the list with find -print0")
+		}
+		if err := emit(strings.TrimSuffix(entry, "\x00")); err != nil || readErr == io.EOF {
+			return err
+		}
+	}
+}
+
+func scanLines(in *bufio.Reader, emit func(string) error) error {
+	for n := 1; ; n++ {
+		line, readErr := in.ReadString('\n')
+		if readErr != nil && readErr != io.EOF {
+			return readErr
+		}
+		if strings.Contains(line, "\x00") {
+			return fmt.Errorf("line %d contains a NUL byte; use -0 for a list from find -print0", n)
+		}
+		line = strings.TrimRight(line, "\r\n")
+		entries := []string{line}
+		if n == 1 && strings.Contains(line, "\r") && (readErr == io.EOF || isAtEOF(in)) {
+			entries = strings.Split(line, "\r")
+		}
+		for _, entry := range entries {
+			if err := emit(entry); err != nil {
+				return err
+			}
+		}
+		if readErr == io.EOF {
+			return nil
+		}
+	}
+}
+
+func isAtEOF(in *bufio.Reader) bool {
+	_, err := in.Peek(1)
+	return err == io.EOF
+}
+
+// decode returns the text of in as UTF-8 without a byte order mark.
+func decode(in *bufio.Reader) (*bufio.Reader, error) {
+	const utf8BOM = "\xEF\xBB\xBF"
+	// Peeking further would make a short first line wait for the second. A read error
+	// recurs at the next read.
+	head, _ := in.Peek(2)
+	if string(head) == utf8BOM[:2] {
+		if head, _ = in.Peek(3); string(head) == utf8BOM {
+			_, err := in.Discard(3)
+			return in, err
+		}
+	}
+	if jobs.UTF16(head) == nil {
+		return in, nil
+	}
+	hasBOM := !bytes.Contains(head, []byte{0})
+	raw, err := io.ReadAll(in)
+	// The output of "find . -print0" also starts with a character and a NUL byte.
+	if text := jobs.Text(raw); hasBOM || bytes.Contains(text, []byte("\n")) && bytes.Count(raw, []byte{0}) >= len(raw)/4 {
+		raw = text
+	}
+	return bufio.NewReader(bytes.NewReader(raw)), err
+}
+
+// contextReader reads until ctx is done. A read from a terminal or a pipe cannot be
+// interrupted, so the last read is abandoned.
+type contextReader struct {
+	ctx context.Context //nolint:containedctx // io.Reader has no context argument
+	r   io.Reader
+}
+
+func (c *contextReader) Read(p []byte) (int, error) {
+	type result struct {
+		data []byte
+		err  error
+	}
+	done := make(chan result, 1)
+	go func() {
+		data := make([]byte, len(p))
+		n, err := c.r.Read(data)
+		done <- result{data[:n], err}
+	}()
+	select {
+	case r := <-done:
+		return copy(p, r.data), r.err
+	case <-c.ctx.Done():
+		return 0, context.Cause(c.ctx)
+	}
+}

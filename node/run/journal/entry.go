@@ -1,0 +1,196 @@
+package journal
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// State is the progress of a job.
+type State string
+
+// The states of a job.
+const (
+	// Imported jobs were submitted by a release without journals. Only Name and WasDone are set.
+	Imported State = "imported"
+	Queued   State = "queued"  // offered to workers
+	Started  State = "started" // the program is running, or was cut off
+	Failed   State = "failed"
+	Done     State = "done"
+	// Forgotten jobs belong to an invocation that finished. Only their Generation matters.
+	Forgotten State = "forgotten"
+)
+
+// Entry is the state of one job.
+type Entry struct {
+	Job   string   `json:"job"` // identifies the job, whatever the state of its input
+	State State    `json:"state"`
+	Name  jobs.Arg `json:"name,omitempty"`
+	// IsFile reports whether Name was a file when the job started.
+	IsFile bool `json:"file,omitempty"`
+
+	Key        string  `json:"key,omitempty"`
+	Generation int     `json:"generation,omitempty"` // how often the job needed a new key
+	ID         jobs.ID `json:"id,omitzero"`
+	Recipe     string  `json:"recipe,omitempty"`  // a hash of everything besides the input that decides the result
+	Version    string  `json:"version,omitempty"` // Invocation.Version when the job ran
+	// Input is the state of the input: after the job if it is done, otherwise before.
+	Input Stamp `json:"input,omitzero"`
+
+	Size     int64  `json:"size,omitempty"`   // of the output
+	IsStored bool   `json:"stored,omitempty"` // the node keeps a copy of the output
+	SHA512   string `json:"sha512,omitempty"` // of an output file
+	// Output is the whole output if it is small and the job changed its input, since such a job
+	// must not run again.
+	Output []byte `json:"output,omitempty"`
+	// WroteTarget reports that the program wrote the output file itself.
+	WroteTarget bool `json:"wrote_target,omitempty"`
+	// LostFiles names the files that the job left on a worker.
+	LostFiles []string `json:"lost_files,omitempty"`
+	WasDone   bool     `json:"was_done,omitempty"`
+
+	by string // the ID of the invocation that wrote the entry
+}
+
+// IsDone reports whether the job has a result.
+func (e *Entry) IsDone() bool { return e.State == Done || e.State == Imported && e.WasDone }
+
+// Invocation describes a process that has worked on the run.
+type Invocation struct {
+	Time    time.Time  `json:"time"`
+	Host    string     `json:"host"`
+	Dir     jobs.Arg   `json:"dir"`
+	Command []jobs.Arg `json:"command"`
+	Tag     string     `json:"tag"` // the run's name at the node
+	Node    string     `json:"node,omitempty"`
+	Key     string     `json:"key,omitempty"`
+	// Programs has a fingerprint of the program and of each script that the command names, and
+	// Version is a hash of Programs.
+	Programs map[string]string `json:"programs,omitempty"`
+	Version  string            `json:"version,omitempty"`
+}
+
+// event is a change that concerns a whole invocation or run.
+type event string
+
+const (
+	finished  event = "finished"   // the invocation delivered all its outputs
+	cancelled event = "cancelled"  // a user cancelled the run
+	localOnly event = "local-only" // the command writes files, so workers must not run it
+)
+
+// line is one line of a journal. By and one other field are set.
+type line struct {
+	By    string      `json:"by"`
+	Entry *Entry      `json:"entry,omitempty"`
+	Begin *Invocation `json:"begin,omitempty"`
+	Event event       `json:"event,omitempty"`
+}
+
+// history is the result of replaying a journal.
+type history struct {
+	entries     map[string]*Entry
+	invocations map[string]*Invocation
+	events      map[event]bool
+	first, last *Invocation
+}
+
+func newHistory() *history {
+	return &history{entries: map[string]*Entry{}, invocations: map[string]*Invocation{}, events: map[event]bool{}}
+}
+
+// replay applies the complete lines of r, except those of the invocation skip, and returns
+// their length. It ignores damaged lines: a power cut or a full disk may leave a partial one.
+func (h *history) replay(r *bufio.Reader, skip string) (n int64, err error) {
+	own := []byte(`{"by":"` + skip + `"`)
+	for {
+		text, err := r.ReadBytes('\n')
+		if err == io.EOF {
+			return n, nil
+		}
+		if err != nil {
+			return n, err
+		}
+		n += int64(len(text))
+		var l line
+		if !bytes.HasPrefix(text, own) && json.Unmarshal(text, &l) == nil {
+			h.apply(l)
+		}
+	}
+}
+
+func (h *history) apply(l line) {
+	switch {
+	case l.Entry != nil:
+		l.Entry.by = l.By
+		h.entries[l.Entry.Job] = l.Entry
+	case l.Begin != nil:
+		h.invocations[l.By], h.last = l.Begin, l.Begin
+		if h.first == nil {
+			h.first = l.Begin
+		}
+		delete(h.events, finished)
+	case l.Event == finished && !h.isKeyed():
+		for _, e := range h.entries {
+			if e.by == l.By {
+				e.forget()
+			}
+		}
+	case l.Event != "":
+		h.events[l.Event] = true
+	}
+}
+
+func (e *Entry) forget() {
+	*e = Entry{Job: e.Job, State: Forgotten, Generation: e.Generation, by: e.by}
+}
+
+// isKeyed reports whether the run has a key. Such a run forgets no job.
+func (h *history) isKeyed() bool { return h.first != nil && h.first.Key != "" }
+
+// isUnfinished reports whether a later invocation would resume the run.
+func (h *history) isUnfinished() bool {
+	for _, e := range h.entries {
+		if e.State != Forgotten {
+			return !h.events[finished]
+		}
+	}
+	return false
+}
+
+// write writes the shortest journal that gives this history.
+func (h *history) write(w io.Writer) error {
+	used := map[string]bool{}
+	for _, e := range h.entries {
+		used[e.Version] = true
+	}
+	var lines []line
+	for _, id := range slices.SortedFunc(maps.Keys(h.invocations), func(a, b string) int {
+		return h.invocations[a].Time.Compare(h.invocations[b].Time)
+	}) {
+		if inv := h.invocations[id]; inv == h.first || inv == h.last || used[inv.Version] {
+			delete(used, inv.Version)
+			lines = append(lines, line{By: id, Begin: inv})
+		}
+	}
+	for ev := range h.events {
+		lines = append(lines, line{Event: ev})
+	}
+	for _, e := range h.entries {
+		lines = append(lines, line{By: e.by, Entry: e})
+	}
+	out := bufio.NewWriter(w)
+	enc := json.NewEncoder(out)
+	for _, l := range lines {
+		if err := enc.Encode(l); err != nil {
+			return err
+		}
+	}
+	return out.Flush()
+}

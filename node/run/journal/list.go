@@ -1,0 +1,141 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// Info describes an unfinished run.
+type Info struct {
+	ID   string // the run's identity
+	Name string // the run's random name
+	// Invocation is the latest one. It is nil for a run of a release without journals.
+	Invocation   *Invocation
+	Began        time.Time
+	Done, Failed int
+	CutOff       int
+	Bytes        int64 // of the journal and of the outputs that the node stores
+	PID          int   // of an active invocation, or 0
+}
+
+var nameFilePattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
+
+// List returns the unfinished runs in dir, oldest first. The calling process must have no
+// Journal open, since List would release its locks.
+func List(dir string) ([]Info, error) {
+	files, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("list the runs: %w", err)
+	}
+	var runs []Info
+	for _, file := range files {
+		if !nameFilePattern.MatchString(file.Name()) {
+			continue
+		}
+		info, err := describe(filepath.Join(dir, file.Name()))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a run may finish meanwhile
+			return nil, fmt.Errorf("list the runs: %w", err)
+		}
+		if info != nil {
+			runs = append(runs, *info)
+		}
+	}
+	slices.SortFunc(runs, func(a, b Info) int { return a.Began.Compare(b.Began) })
+	return runs, nil
+}
+
+// describe returns nil for a run that has finished.
+func describe(path string) (*Info, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info := &Info{ID: filepath.Base(path), Began: time.Unix(0, Stat(path).Mtime), Bytes: Stat(path).Size + Stat(path+suffix).Size}
+	if info.Name, _ = readName(f); info.Name == "" {
+		return nil, nil
+	}
+	log, err := os.Open(path + suffix)
+	if errors.Is(err, fs.ErrNotExist) {
+		return info, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+	h, err := load(log)
+	if err != nil || h.first == nil {
+		return info, err
+	}
+	info.Invocation, info.Began = h.last, h.first.Time
+	isActive := map[string]bool{}
+	for id := range h.invocations {
+		if pid, held := lockHolder(log, invocationLock(id)); held {
+			info.PID, isActive[id] = pid, true
+		}
+	}
+	if info.PID == 0 && !h.isUnfinished() {
+		return nil, nil
+	}
+	for _, e := range h.entries {
+		switch {
+		case e.IsDone():
+			info.Done++
+		case e.State == Failed:
+			info.Failed++
+		case e.State == Started && !isActive[e.by]:
+			info.CutOff++
+		}
+		if e.IsStored {
+			info.Bytes += e.Size
+		}
+	}
+	return info, nil
+}
+
+// Remove forgets a run that is not active.
+func Remove(dir string, run Info) error {
+	f, err := os.OpenFile(filepath.Join(dir, run.ID), os.O_RDWR, 0)
+	if err != nil {
+		return fmt.Errorf("forget the run: %w", err)
+	}
+	defer f.Close()
+	if !tryFlock(f, syscall.LOCK_EX) {
+		pid := run.PID
+		if pid == 0 {
+			_, pid = readName(f)
+		}
+		return fmt.Errorf("the run is active in process %d; stop it first", pid)
+	}
+	return remove(f.Name())
+}
+
+// keyedRetention is how long the journal of a finished run with a key is kept. It matches the
+// default retention of jobs at a node.
+const keyedRetention = 30 * 24 * time.Hour
+
+// Sweep deletes the journals that no invocation will need: those of finished runs that have not
+// changed for 30 days, and those whose name file is gone. It never deletes an unfinished run.
+// The calling process must have no Journal open.
+func Sweep(dir string, now time.Time) {
+	logs, _ := filepath.Glob(filepath.Join(dir, "*"+suffix)) // the pattern is valid
+	for _, log := range logs {
+		if now.Sub(time.Unix(0, Stat(log).Mtime)) < keyedRetention {
+			continue
+		}
+		path := log[:len(log)-len(suffix)]
+		info, err := describe(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			_ = os.Remove(log) // the next sweep tries again
+		} else if err == nil && info == nil {
+			_ = Remove(dir, Info{ID: filepath.Base(path)}) // likewise
+		}
+	}
+}

@@ -1,0 +1,52 @@
+package journal
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"io"
+	"os"
+	"syscall"
+)
+
+// Named locks are POSIX record locks on single bytes of the journal. The kernel releases them
+// when their process dies, and reports the process that holds one. They exclude only other
+// processes, and closing any descriptor of the file releases all of them.
+
+func lockRange(name string, kind int16) *syscall.Flock_t {
+	sum := sha256.Sum256([]byte(name))
+	return &syscall.Flock_t{Type: kind, Whence: io.SeekStart, Start: int64(binary.BigEndian.Uint64(sum[:]) >> 2), Len: 1}
+}
+
+// TryLock takes a named lock. If another process holds the lock, TryLock returns false and the
+// ID of that process.
+func (j *Journal) TryLock(name string) (holder int, ok bool) {
+	err := syscall.FcntlFlock(j.log.Fd(), syscall.F_SETLK, lockRange(name, syscall.F_WRLCK))
+	if errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EACCES) {
+		if holder, held := lockHolder(j.log, name); held {
+			return holder, false
+		}
+		return j.TryLock(name)
+	}
+	return 0, true // a file system without locks must not prevent a run
+}
+
+// Unlock releases a named lock.
+func (j *Journal) Unlock(name string) {
+	_ = syscall.FcntlFlock(j.log.Fd(), syscall.F_SETLK, lockRange(name, syscall.F_UNLCK)) // Close releases it at the latest
+}
+
+func lockHolder(f *os.File, name string) (pid int, held bool) {
+	l := lockRange(name, syscall.F_WRLCK)
+	err := syscall.FcntlFlock(f.Fd(), syscall.F_GETLK, l)
+	return int(l.Pid), err == nil && l.Type != syscall.F_UNLCK
+}
+
+// invocationLock names the lock that an invocation holds while it is alive.
+func invocationLock(id string) string { return "invocation " + id }
+
+// tryFlock takes or converts the lock on a run's name file. It reports false if another process
+// has a conflicting lock; a failed conversion loses the previous lock.
+func tryFlock(f *os.File, how int) bool {
+	return !errors.Is(syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB), syscall.EWOULDBLOCK)
+}

@@ -1,0 +1,107 @@
+package journal
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// Stamp is the state of a file at one time. The zero Stamp means that the file is missing.
+type Stamp struct {
+	Size  int64 `json:"size,omitempty"`
+	Mtime int64 `json:"mtime,omitempty"` // in Unix nanoseconds
+	Ctime int64 `json:"ctime,omitempty"` // likewise; a program cannot set it back
+	IsDir bool  `json:"dir,omitempty"`
+	// Sum is the hexadecimal SHA-256 of the content, where only content counts.
+	Sum string `json:"sum,omitempty"`
+}
+
+// Exists reports whether the file existed.
+func (s Stamp) Exists() bool { return s != Stamp{} }
+
+// HasSameMetadata reports whether s and t are equal apart from Sum.
+func (s Stamp) HasSameMetadata(t Stamp) bool {
+	s.Sum, t.Sum = "", ""
+	return s == t
+}
+
+// Stat returns the Stamp of a file. For a directory it describes the directory itself.
+func Stat(name string) Stamp { return stat(name, unix.Stat) }
+
+func stat(name string, call func(string, *unix.Stat_t) error) Stamp {
+	var st unix.Stat_t
+	err := call(name, &st)
+	for err == unix.EINTR {
+		err = call(name, &st)
+	}
+	switch kind := st.Mode & unix.S_IFMT; {
+	case err != nil:
+		return Stamp{}
+	case kind != unix.S_IFREG && kind != unix.S_IFDIR && kind != unix.S_IFLNK:
+		return Stamp{Size: -1} // the times of a device say nothing about its content
+	default:
+		return Stamp{Size: st.Size, Mtime: st.Mtim.Nano(), Ctime: st.Ctim.Nano(), IsDir: kind == unix.S_IFDIR}
+	}
+}
+
+// maxTreeEntries bounds the cost of StatTree.
+const maxTreeEntries = 10_000
+
+// StatTree is like Stat, but the Stamp of a directory has the total size and the latest times
+// of the directory and the first 10,000 entries below it, in breadth-first order.
+func StatTree(name string) Stamp {
+	total := Stat(name)
+	if !total.IsDir {
+		return total
+	}
+	left := maxTreeEntries
+	for dirs := []string{name}; len(dirs) > 0; dirs = dirs[1:] {
+		entries, _ := os.ReadDir(dirs[0]) // a program cannot read an unreadable directory either
+		for _, entry := range entries {
+			if left--; left < 0 {
+				return total
+			}
+			path := dirs[0] + "/" + entry.Name()
+			s := stat(path, unix.Lstat)
+			total.Size, total.Mtime, total.Ctime = total.Size+s.Size, max(total.Mtime, s.Mtime), max(total.Ctime, s.Ctime)
+			if s.IsDir {
+				dirs = append(dirs, path)
+			}
+		}
+	}
+	return total
+}
+
+// Sum returns the hexadecimal SHA-256 of a file's content, or of the names and contents of the
+// regular files in a directory tree.
+func Sum(name string) (string, error) {
+	h := sha256.New()
+	add := func(path string) error {
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		_, err = io.Copy(h, f)
+		return err
+	}
+	var err error
+	if Stat(name).IsDir {
+		err = fs.WalkDir(os.DirFS(name), ".", func(path string, d fs.DirEntry, err error) error {
+			if err != nil || !d.Type().IsRegular() {
+				return err
+			}
+			path = filepath.Join(name, path)
+			fmt.Fprintf(h, "%s\x00%d\x00", path, Stat(path).Size)
+			return add(path)
+		})
+	} else {
+		err = add(name)
+	}
+	return fmt.Sprintf("%x", h.Sum(nil)), err
+}

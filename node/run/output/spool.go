@@ -1,0 +1,59 @@
+package output
+
+import (
+	"bytes"
+	"io"
+	"os"
+)
+
+// spoolMemory is the size up to which a Spool stays in memory.
+const spoolMemory = 256 << 10
+
+// Spool holds bytes until they can be printed in one piece. Beyond 256 KiB it uses an unnamed
+// file in Dir. The zero value is ready, and Close releases the file.
+type Spool struct {
+	Dir string
+
+	memory bytes.Buffer
+	file   *os.File
+	size   int64
+}
+
+// Write implements io.Writer.
+func (s *Spool) Write(p []byte) (n int, err error) {
+	if s.file == nil && s.memory.Len()+len(p) > spoolMemory {
+		if s.file, err = os.CreateTemp(s.Dir, "output-*"); err != nil {
+			return 0, err
+		}
+		if err := os.Remove(s.file.Name()); err != nil {
+			return 0, err
+		}
+	}
+	if s.file != nil {
+		n, err = s.file.Write(p)
+	} else {
+		n, err = s.memory.Write(p)
+	}
+	s.size += int64(n)
+	return n, err
+}
+
+// Size returns the number of bytes written.
+func (s *Spool) Size() int64 { return s.size }
+
+// Reader returns a reader of all bytes written.
+func (s *Spool) Reader() io.Reader {
+	head := bytes.NewReader(s.memory.Bytes())
+	if s.file == nil {
+		return head
+	}
+	return io.MultiReader(head, io.NewSectionReader(s.file, 0, s.size-head.Size()))
+}
+
+// Close implements io.Closer.
+func (s *Spool) Close() error {
+	if s.file == nil {
+		return nil
+	}
+	return s.file.Close()
+}

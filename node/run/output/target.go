@@ -1,0 +1,204 @@
+package output
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"crypto/sha512"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"workmanager/jobs"
+)
+
+// Target is the output file of one job. An output is first written to a temporary file
+// beside the target. The temporary name depends only on the target, so a later run reuses
+// the file that a killed run left.
+type Target struct {
+	// Name is the path as the user's pattern gives it.
+	Name string
+
+	workDir    string
+	isConfined bool // the file must stay inside workDir, even if links change meanwhile
+
+	dir        *os.Root // the directory of the target while a temporary file is open
+	base, temp string   // names in dir
+	file       *os.File // the temporary file
+}
+
+// Create returns the empty temporary file, and creates its directory. The caller writes the
+// output to the file, and then calls Commit or Discard.
+func (t *Target) Create() (*os.File, error) {
+	t.Discard()
+	if err := t.create(); err != nil {
+		t.Discard()
+		return nil, t.wrap(err)
+	}
+	return t.file, nil
+}
+
+func (t *Target) wrap(err error) error { return fmt.Errorf("write %s: %w", t.Name, withoutPath(err)) }
+
+func (t *Target) create() (err error) {
+	path := resolve(t.workDir, t.Name)
+	mode := os.FileMode(0o666)
+	if info, err := os.Stat(path); err == nil {
+		if !info.Mode().IsRegular() {
+			return errors.New("not a regular file")
+		}
+		mode = info.Mode().Perm()
+	}
+	if t.dir, err = t.openDir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	t.base, t.temp = filepath.Base(path), tempName(path)
+	t.file, err = openExclusive(t.dir, t.temp, mode)
+	return err
+}
+
+func tempName(path string) string {
+	sum := sha256.Sum256([]byte(filepath.Base(path)))
+	return fmt.Sprintf(".workmanager-%x.part", sum[:8])
+}
+
+// openDir creates and opens a directory.
+func (t *Target) openDir(dir string) (*os.Root, error) {
+	if !t.isConfined {
+		if err := os.MkdirAll(dir, 0o777); err != nil {
+			return nil, err
+		}
+		return os.OpenRoot(dir)
+	}
+	rel, err := filepath.Rel(t.workDir, dir)
+	if err != nil || !filepath.IsLocal(rel) {
+		return nil, errors.New("a symbolic link leads outside the current directory")
+	}
+	root, err := os.OpenRoot(t.workDir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	if err := root.MkdirAll(rel, 0o777); err != nil {
+		return nil, err
+	}
+	return root.OpenRoot(rel)
+}
+
+// openExclusive returns an empty file that is locked until it is closed. Two runs with the
+// same --key write the same outputs at the same time.
+func openExclusive(dir *os.Root, name string, mode fs.FileMode) (*os.File, error) {
+	for {
+		if info, err := dir.Lstat(name); err == nil && !info.Mode().IsRegular() {
+			return nil, fmt.Errorf("%s: not a regular file", name)
+		}
+		f, err := dir.OpenFile(name, os.O_RDWR|os.O_CREATE, mode)
+		if err != nil {
+			return nil, err
+		}
+		_ = syscall.Flock(int(f.Fd()), syscall.LOCK_EX) // some file systems have no locks
+		opened, err := f.Stat()
+		if err == nil {
+			var current fs.FileInfo
+			if current, err = dir.Lstat(name); errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(opened, current) {
+				_ = f.Close() // the other run has renamed the file
+				continue
+			}
+		}
+		if err == nil && opened.Size() > 0 {
+			err = f.Truncate(0)
+		}
+		if err != nil {
+			return nil, errors.Join(err, f.Close())
+		}
+		return f, nil
+	}
+}
+
+// IsOpen reports whether there is a temporary file.
+func (t *Target) IsOpen() bool { return t.file != nil }
+
+// Fill creates the temporary file and calls write to fill it.
+func (t *Target) Fill(write func(io.Writer) error) error {
+	f, err := t.Create()
+	if err != nil {
+		return err
+	}
+	if err := write(f); err != nil {
+		t.Discard()
+		return t.wrap(err)
+	}
+	return nil
+}
+
+// Commit syncs the temporary file and renames it to the target. With syncName the new name is
+// durable on return, otherwise after Targets.Sync.
+func (t *Target) Commit(syncName bool) error {
+	defer t.Discard()
+	if err := t.file.Sync(); err != nil {
+		return t.wrap(err)
+	}
+	if err := t.dir.Rename(t.temp, t.base); err != nil {
+		return t.wrap(cmp.Or(errors.Unwrap(err), err))
+	}
+	t.temp = ""
+	if !syncName {
+		return nil
+	}
+	d, err := t.dir.Open(".")
+	if err != nil {
+		return t.wrap(err)
+	}
+	defer d.Close()
+	if err := d.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOTSUP) {
+		return t.wrap(err)
+	}
+	return nil
+}
+
+// Discard removes the temporary file, if there is one.
+func (t *Target) Discard() {
+	if t.file != nil {
+		if t.temp != "" {
+			_ = t.dir.Remove(t.temp) // the next run reuses a file that remains
+		}
+		_ = t.file.Close() // the file is synced or unwanted
+	}
+	if t.dir != nil {
+		_ = t.dir.Close()
+	}
+	t.dir, t.file = nil, nil
+}
+
+// RemoveLeftovers removes the temporary file that a killed run left for the target. Earlier
+// releases named that file after the job's key.
+func (t *Target) RemoveLeftovers(key string) {
+	path := resolve(t.workDir, t.Name)
+	for _, name := range []string{tempName(path), "." + key + ".part"} {
+		_ = os.Remove(filepath.Join(filepath.Dir(path), name)) // usually there is none
+	}
+}
+
+// Has reports whether the target is a regular file with the given content.
+func (t *Target) Has(want jobs.Content) bool {
+	if info, err := os.Stat(t.Name); err != nil || !info.Mode().IsRegular() || info.Size() != want.Size {
+		return false
+	}
+	f, err := os.Open(t.Name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	got, err := Digest(f)
+	return err == nil && got == want
+}
+
+// Digest returns the size and the SHA-512 of everything in r.
+func Digest(r io.Reader) (jobs.Content, error) {
+	h := sha512.New()
+	size, err := io.Copy(h, r)
+	return jobs.Content{Sum: jobs.Value(h.Sum(nil)), Size: size}, err
+}

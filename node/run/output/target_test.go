@@ -1,0 +1,98 @@
+package output
+
+import (
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"workmanager/node/run/input"
+)
+
+func workDir(t *testing.T) string {
+	t.Chdir(t.TempDir())
+	dir, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resolve("/", dir)
+}
+
+func write(t *Target, content string) error {
+	err := t.Fill(func(w io.Writer) error {
+		_, err := io.WriteString(w, content)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return t.Commit(true)
+}
+
+func TestAssign_refusesUnsafeTargets(t *testing.T) {
+	dir := workDir(t)
+	if err := os.Symlink("..", "up"); err != nil {
+		t.Fatal(err)
+	}
+	for _, tc := range []struct {
+		pattern, names string
+		isFile         bool
+		want           string // the error for the last name
+	}{
+		{"{}/", "a", true, "not a file name"},
+		{"./{}", "a", true, "the input itself"},
+		{"{}.gz", "a a.gz", true, "also an input"},
+		{"{}.gz", "a.gz a", true, "also an input"},
+		{"{/}.gz", "x/a y/a", true, "for both"},
+		{"{}", "list", false, "also an input"},
+		{"{}", "../a", false, "outside"},
+		{"{}", "up/a", false, "outside"},
+		{"../{}", "a", true, ""},
+		{"{}.gz", dir + "/new/a", false, ""},
+	} {
+		targets := NewTargets(tc.pattern, "{}", dir, []string{"list"})
+		var err error
+		for name := range strings.FieldsSeq(tc.names) {
+			_, err = targets.Assign(input.Record{Fields: []string{name}, IsFile: tc.isFile})
+		}
+		if (err != nil) != (tc.want != "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("%+v: got %v", tc, err)
+		}
+	}
+}
+
+// Runs with the same key write the same target at the same time.
+func TestCommit_concurrentWritersLeaveAWholeFile(t *testing.T) {
+	dir, content := workDir(t), strings.Repeat("x", 100_000)
+	want, _ := Digest(strings.NewReader(content))
+	var writers sync.WaitGroup
+	for range 4 {
+		writers.Go(func() {
+			target := &Target{Name: "sub/out", workDir: dir, isConfined: true}
+			for range 5 {
+				if err := write(target, content); err != nil || !target.Has(want) {
+					t.Errorf("the file is wrong after %v", err)
+				}
+			}
+		})
+	}
+	writers.Wait()
+	if files, err := os.ReadDir("sub"); err != nil || len(files) != 1 {
+		t.Errorf("got %v and %v", files, err)
+	}
+}
+
+func TestSpool_returnsEverythingBeyondItsMemory(t *testing.T) {
+	s := Spool{Dir: t.TempDir()}
+	defer s.Close()
+	var want strings.Builder
+	for _, chunk := range []string{"head", strings.Repeat("x", spoolMemory), "tail"} {
+		if _, err := io.WriteString(io.MultiWriter(&s, &want), chunk); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := io.ReadAll(s.Reader()); err != nil || string(got) != want.String() {
+		t.Errorf("got %d bytes and %v", len(got), err)
+	}
+}

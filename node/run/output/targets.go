@@ -1,0 +1,123 @@
+// Package output writes the outputs of a run to files. A file gets its name only when it is
+// complete and on disk, and never replaces an input or another job's output.
+package output
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"workmanager/node/run/input"
+	"workmanager/node/run/template"
+)
+
+// Targets assigns an output file to each record. It is not safe for concurrent use.
+type Targets struct {
+	text    string
+	pattern template.Pattern
+	workDir string
+	inputs  map[string]bool   // resolved paths that no output may replace
+	taken   map[string]string // resolved paths of outputs, with the name of their record
+}
+
+// NewTargets returns the Targets of a pattern in which marker, or {}, stands for the input.
+// workDir is the current directory without symbolic links. No output may replace a file in
+// protected.
+func NewTargets(pattern, marker, workDir string, protected []string) *Targets {
+	t := &Targets{text: pattern, pattern: template.ParsePattern(pattern, marker, template.Default), workDir: workDir,
+		inputs: map[string]bool{}, taken: map[string]string{}}
+	for _, name := range protected {
+		t.inputs[resolve(workDir, name)] = true
+	}
+	return t
+}
+
+// HasPlaceholder reports whether records can have different targets.
+func (t *Targets) HasPlaceholder() bool { return t.pattern.HasPlaceholder() }
+
+// Assign returns the target of a record. A line is untrusted text, so its target must be
+// inside the current directory.
+func (t *Targets) Assign(r input.Record) (*Target, error) {
+	in, name := r.Name(), t.pattern.Expand(r)
+	if strings.HasSuffix(name, "/") || name == "" || strings.Contains(name, "\x00") {
+		return nil, fmt.Errorf("--out %s gives %q for %q, which is not a file name", t.text, name, in)
+	}
+	path := resolve(t.workDir, name)
+	if !r.IsFile && !IsInside(t.workDir, path) {
+		return nil, fmt.Errorf("--out %s gives %q for the line %q, which is outside the current directory", t.text, name, in)
+	}
+	if r.IsFile {
+		source := resolve(t.workDir, in)
+		if source == path || isSameFile(name, in) {
+			return nil, fmt.Errorf("--out %s gives %q, which is the input itself", t.text, name)
+		}
+		if other, ok := t.taken[source]; ok {
+			return nil, fmt.Errorf("--out %s gives %q for %q, which is also an input", t.text, in, other)
+		}
+		t.inputs[source] = true
+	}
+	if t.inputs[path] {
+		return nil, fmt.Errorf("--out %s gives %q for %q, which is also an input", t.text, name, in)
+	}
+	if other, ok := t.taken[path]; ok {
+		return nil, fmt.Errorf("--out %s gives %q for both %q and %q", t.text, name, other, in)
+	}
+	t.taken[path] = in
+	return &Target{Name: name, workDir: t.workDir, isConfined: !r.IsFile}, nil
+}
+
+// Sync makes the names of all targets durable, along with the files that programs wrote on
+// the same file systems.
+func (t *Targets) Sync() error {
+	synced := map[string]bool{}
+	for path := range t.taken {
+		if dir := filepath.Dir(path); !synced[dir] {
+			synced[dir] = true
+			if err := syncFileSystem(dir); err != nil {
+				return fmt.Errorf("sync the outputs in %s: %w", dir, err)
+			}
+		}
+	}
+	return nil
+}
+
+// IsInside reports whether path is dir or below dir. It does not follow symbolic links.
+func IsInside(dir, path string) bool {
+	rel, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(rel)
+}
+
+// resolve returns the absolute path of name without symbolic links. The file need not exist.
+func resolve(workDir, name string) string {
+	path, err := filepath.EvalSymlinks(name)
+	if err != nil {
+		path = name
+		if dir, last := filepath.Split(strings.TrimRight(name, "/")); dir != "" {
+			return filepath.Join(resolve(workDir, dir), last)
+		}
+	}
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(workDir, path)
+}
+
+func isSameFile(a, b string) bool {
+	x, err := os.Stat(a)
+	if err != nil {
+		return false
+	}
+	y, err := os.Stat(b)
+	return err == nil && os.SameFile(x, y)
+}
+
+// withoutPath returns the cause of a path error, for a message that names another path.
+func withoutPath(err error) error {
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return e.Err
+	}
+	return err
+}

@@ -1,0 +1,98 @@
+package template
+
+import (
+	"fmt"
+	"strings"
+	"unicode/utf8"
+)
+
+// shellSyntax has the characters with which text can end a string or start a command.
+const shellSyntax = "$`\\\"';&|<>()\n"
+
+// HasShellSyntax reports whether a shell would read a part of text as code.
+func HasShellSyntax(text string) bool { return strings.ContainsAny(text, shellSyntax) }
+
+// isPlain reports whether no character of s is special to a shell.
+func isPlain(s string) bool {
+	return !strings.HasPrefix(s, "=") && !strings.ContainsFunc(s, func(c rune) bool { // zsh expands "=name"
+		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c < utf8.RuneSelf && !strings.ContainsRune("_@%+=:,./-", c)
+	})
+}
+
+// Quote returns s as one word for a POSIX shell.
+func Quote(s string) string {
+	if s != "" && isPlain(s) {
+		return s
+	}
+	return "'" + escapeSingle[posix].Replace(s) + "'"
+}
+
+// Join returns words as a command line for a POSIX shell.
+func Join(words []string) string {
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		quoted[i] = Quote(word)
+	}
+	return strings.Join(quoted, " ")
+}
+
+var (
+	escapeSingle = map[dialect]*strings.Replacer{
+		posix: strings.NewReplacer(`'`, `'\''`),
+		fish:  strings.NewReplacer(`'`, `\'`, `\`, `\\`),
+		csh:   strings.NewReplacer(`'`, `'\''`, `!`, `\!`, "\n", "\\\n"),
+	}
+	escapeDouble = map[dialect]*strings.Replacer{
+		posix: strings.NewReplacer(`"`, `\"`, `\`, `\\`, `$`, `\$`, "`", "\\`"),
+		fish:  strings.NewReplacer(`"`, `\"`, `\`, `\\`, `$`, `\$`),
+	}
+)
+
+// quoter builds a script. Where escaping is unreliable, a value is assigned to a variable
+// before the script: a shell does not execute the value of a variable.
+type quoter struct {
+	assignments, script strings.Builder
+	variables           int
+}
+
+// insert appends a value to the script. It reports whether the value can be made safe.
+func (q *quoter) insert(value string, p position, d dialect) bool {
+	if isPlain(value) && !(p.isFirstWord && p.quoting == bare && strings.Contains(value, "=")) {
+		q.script.WriteString(value)
+		return true
+	}
+	if p.isEscaped || p.quoting == arithmetic || p.isReparsed && HasShellSyntax(value) {
+		return false
+	}
+	switch {
+	case p.quoting == comment:
+		q.script.WriteString("_")
+	case p.quoting == verbatim:
+		q.script.WriteString(value)
+		return !p.isIndirect && !strings.Contains(value, "\n") // a line could end the here-document
+	case p.isIndirect || p.quoting == expanded || p.quoting == ansiQuoted:
+		q.variables++
+		name := fmt.Sprintf("_workmanager_%d", q.variables)
+		fmt.Fprintf(&q.assignments, "%s=%s; ", name, Quote(value))
+		fmt.Fprintf(&q.script, references[p.quoting], name)
+		return d == posix
+	case p.quoting == singleQuoted:
+		q.script.WriteString(escapeSingle[d].Replace(value))
+	case p.quoting == doubleQuoted && d == csh: // csh has no escapes in double quotes
+		q.script.WriteString(`"'` + escapeSingle[d].Replace(value) + `'"`)
+	case p.quoting == doubleQuoted:
+		q.script.WriteString(escapeDouble[d].Replace(value))
+	default:
+		q.script.WriteString("'" + escapeSingle[d].Replace(value) + "'")
+	}
+	return true
+}
+
+// references has the format of a reference to a variable in each kind of quoting.
+var references = map[quoting]string{
+	bare:         `"${%s}"`,
+	singleQuoted: `'"${%s}"'`,
+	doubleQuoted: `${%s}`,
+	ansiQuoted:   `'"${%s}"$'`,
+	expanded:     `${%s}`,
+}

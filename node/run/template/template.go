@@ -1,0 +1,220 @@
+// Package template expands the placeholders in a command or a file name pattern.
+//
+// The placeholders are those of GNU parallel:
+//
+//	{}    the input
+//	{.}   the input without its extension
+//	{/}   the last element of the input's path
+//	{//}  the directory of the input
+//	{/.}  the last element without its extension
+//	{#}   the number of the input, from 1
+//
+// In the script of "sh -c", a file name is quoted so that the shell reads it as data.
+package template
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"workmanager/node/run/input"
+)
+
+// Default is the placeholder for the whole input, unless the user chooses another.
+const Default = "{}"
+
+const number = "{#}"
+
+var placeholders = map[string]func(input.Record) string{
+	Default: input.Record.Name,
+	"{.}":   func(r input.Record) string { return trimExtension(r.Name()) },
+	"{/}":   func(r input.Record) string { return base(r.Name()) },
+	"{//}":  func(r input.Record) string { return dir(r.Name()) },
+	"{/.}":  func(r input.Record) string { return base(trimExtension(r.Name())) },
+	number:  func(r input.Record) string { return strconv.Itoa(r.N) },
+}
+
+// base returns the text after the last slash.
+func base(name string) string { return name[strings.LastIndexByte(name, '/')+1:] }
+
+// dir returns the text before the last slash, or "." if there is no slash.
+func dir(name string) string {
+	switch i := strings.LastIndexByte(name, '/'); i {
+	case -1:
+		return "."
+	case 0:
+		return "/"
+	default:
+		return name[:i]
+	}
+}
+
+// trimExtension removes the extension. A name such as ".profile" has none.
+func trimExtension(name string) string {
+	last := base(name)
+	if i := strings.LastIndexByte(last, '.'); i > 0 {
+		return name[:len(name)-len(last)+i]
+	}
+	return name
+}
+
+// segment is literal text or a placeholder.
+type segment struct {
+	text     string // the literal text, or a key of placeholders
+	value    func(input.Record) string
+	position position // of a placeholder in a shell script
+}
+
+// Pattern is a parsed word.
+type Pattern []segment
+
+// ParsePattern parses a word in which each of markers stands for the whole input.
+func ParsePattern(word string, markers ...string) Pattern {
+	var p Pattern
+	start := 0
+	for i := 0; i < len(word); {
+		key, width := match(word[i:], markers)
+		if width == 0 {
+			i++
+			continue
+		}
+		if start < i {
+			p = append(p, segment{text: word[start:i]})
+		}
+		p = append(p, segment{text: key, value: placeholders[key]})
+		i += width
+		start = i
+	}
+	if start < len(word) {
+		p = append(p, segment{text: word[start:]})
+	}
+	return p
+}
+
+// match returns the longest placeholder at the start of s, and its length in s.
+func match(s string, markers []string) (key string, width int) {
+	for _, m := range markers {
+		if len(m) > width && strings.HasPrefix(s, m) {
+			key, width = Default, len(m)
+		}
+	}
+	if s[0] == '{' {
+		for p := range placeholders {
+			if p != Default && len(p) > width && strings.HasPrefix(s, p) {
+				key, width = p, len(p)
+			}
+		}
+	}
+	return key, width
+}
+
+// Expand returns the word for a record.
+func (p Pattern) Expand(r input.Record) string {
+	if len(p) == 1 && p[0].value == nil {
+		return p[0].text
+	}
+	var b strings.Builder
+	for _, s := range p {
+		if s.value != nil {
+			b.WriteString(s.value(r))
+		} else {
+			b.WriteString(s.text)
+		}
+	}
+	return b.String()
+}
+
+// HasPlaceholder reports whether the word depends on the record.
+func (p Pattern) HasPlaceholder() bool {
+	return slices.ContainsFunc(p, func(s segment) bool { return s.value != nil })
+}
+
+// namesInput reports whether the word contains the input or a part of the input.
+func (p Pattern) namesInput() bool {
+	return slices.ContainsFunc(p, func(s segment) bool { return s.value != nil && s.text != number })
+}
+
+// Command is a parsed program and its arguments.
+type Command struct {
+	words   []Pattern
+	script  int // the index of the word that a shell executes, or -1
+	dialect dialect
+}
+
+// Parse parses a command in which marker stands for the whole input.
+func Parse(words []string, marker string) *Command {
+	c := &Command{}
+	for _, word := range words {
+		c.words = append(c.words, ParsePattern(word, marker))
+	}
+	if c.script, c.dialect = findScript(words); c.script >= 0 {
+		locate(c.words[c.script], c.dialect)
+	}
+	return c
+}
+
+// HasPlaceholder reports whether word i depends on the record.
+func (c *Command) HasPlaceholder(i int) bool { return c.words[i].HasPlaceholder() }
+
+// NamesInput reports whether the program gets the input as an argument. If not, the
+// program gets the input on stdin.
+func (c *Command) NamesInput() bool { return slices.ContainsFunc(c.words, Pattern.namesInput) }
+
+// HasInputInScript reports whether the input becomes part of a shell script.
+func (c *Command) HasInputInScript() bool { return c.script >= 0 && c.words[c.script].namesInput() }
+
+// ScriptIndex returns the index of the word that a shell executes, or -1.
+func (c *Command) ScriptIndex() int { return c.script }
+
+// Words returns the command for a record, with all values inserted verbatim.
+func (c *Command) Words(r input.Record) []string {
+	words := make([]string, len(c.words))
+	for i, p := range c.words {
+		words[i] = p.Expand(r)
+	}
+	return words
+}
+
+// QuotedWords is like Words, but quotes the values in a shell script. It returns an error
+// if a value cannot be made safe at its position.
+func (c *Command) QuotedWords(r input.Record) ([]string, error) {
+	words := c.Words(r)
+	if c.script < 0 {
+		return words, nil
+	}
+	var q quoter
+	for _, s := range c.words[c.script] {
+		if s.value == nil {
+			q.script.WriteString(s.text)
+		} else if value := s.value(r); !q.insert(value, s.position, c.dialect) {
+			return nil, fmt.Errorf(`the file name %q cannot be quoted safely at its place in the script; pass it as an argument: sh -c '... "$1" ...' sh {}`, value)
+		}
+	}
+	words[c.script] = q.assignments.String() + q.script.String()
+	return words, nil
+}
+
+// foreign matches placeholders of GNU parallel that are plain text here. The first group
+// excludes shell variables and repetitions in regular expressions.
+var foreign = regexp.MustCompile(`(^|[^$\])\\]|\$[^{])(\{(?:%|[1-9][0-9]?(?:\.|/|//|/\.)?)\})`)
+
+// Unsupported returns the first text that GNU parallel would replace and this package does
+// not, or "" if there is none.
+func (c *Command) Unsupported() string {
+	for _, p := range c.words {
+		for _, s := range p {
+			if s.value != nil {
+				continue
+			}
+			if m := foreign.FindStringSubmatch(s.text); m != nil {
+				return m[2]
+			}
+			if len(p) == 1 && (s.text == ":::" || s.text == "::::") {
+				return s.text
+			}
+		}
+	}
+	return ""
+}
