@@ -37,9 +37,24 @@ const briefTime = 10 * time.Millisecond
 // Output is what a program wrote: bytes to read, in memory or in a file without a name.
 type Output struct {
 	*io.SectionReader
-	Bytes []byte // all of it, nil if it is in a file; not to be used after Close
-	file  *os.File
-	lent  *lent // has Bytes, if they are many
+	Bytes      []byte // all of it, nil if it is in a file; not to be used after Close
+	file       *os.File
+	isNamed    bool  // file is a user's file, which Link must not share
+	isBorrowed bool  // Close leaves file open
+	lent       *lent // has Bytes, if they are many
+}
+
+// BytesOutput returns an Output that reads b.
+func BytesOutput(b []byte) *Output {
+	if b == nil {
+		b = []byte{} // nil would mean that the output is in a file
+	}
+	return &Output{SectionReader: io.NewSectionReader(bytes.NewReader(b), 0, int64(len(b))), Bytes: b}
+}
+
+// FileOutput returns an Output that reads the first size bytes of f. Close closes f.
+func FileOutput(f *os.File, size int64) *Output {
+	return &Output{SectionReader: io.NewSectionReader(f, 0, size), file: f, isNamed: true}
 }
 
 // buffers are for outputs of more than firstBytes: a new one each costs as much as filling it.
@@ -92,7 +107,7 @@ func (o *Output) WriteTo(w io.Writer) (int64, error) {
 // Close gives up the bytes.
 func (o *Output) Close() error {
 	o.lent.giveBack()
-	if o.file == nil {
+	if o.file == nil || o.isBorrowed {
 		return nil
 	}
 	return o.file.Close()
@@ -125,14 +140,18 @@ func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, 
 	reading.Add(2)
 	readOutput := func() {
 		defer reading.Done()
-		if output, copied = keep(outRead, dir, max); copied != nil {
+		if output, copied = keep(outRead, c.Spill, dir, max); copied != nil {
 			stop(copied)
 			_, _ = io.Copy(io.Discard, outRead) // so that the program can end
 		}
 	}
 	readStderr := func() {
 		defer reading.Done()
-		_, _ = end.ReadFrom(errRead) // what cannot be read is not there
+		var from io.Reader = errRead
+		if c.CopyStderr != nil {
+			from = io.TeeReader(errRead, c.CopyStderr)
+		}
+		_, _ = end.ReadFrom(from) // what cannot be read is not there
 	}
 	var delay time.Duration
 	if r.brief {
@@ -163,7 +182,7 @@ func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, 
 }
 
 // keep reads an output to its end, or until it has more than max bytes.
-func keep(from *os.File, dir string, max int64) (*Output, error) {
+func keep(from *os.File, spill func() (*os.File, error), dir string, max int64) (*Output, error) {
 	head := make([]byte, 0, 512)
 	var large *lent
 	defer func() { large.giveBack() }()
@@ -179,7 +198,7 @@ func keep(from *os.File, dir string, max int64) (*Output, error) {
 			return out, nil
 		}
 		if err == io.EOF {
-			return &Output{SectionReader: io.NewSectionReader(bytes.NewReader(head), 0, int64(len(head))), Bytes: head}, nil
+			return BytesOutput(head), nil
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read the output of a program: %w", err)
@@ -194,7 +213,11 @@ func keep(from *os.File, dir string, max int64) (*Output, error) {
 			head = append(make([]byte, 0, min(16*len(head), firstBytes)), head...)
 		}
 	}
-	file, err := unnamed(dir)
+	isBorrowed := spill != nil
+	if !isBorrowed {
+		spill = func() (*os.File, error) { return unnamed(dir) }
+	}
+	file, err := spill()
 	if err != nil {
 		return nil, fmt.Errorf("keep the output of a program: %w", err)
 	}
@@ -214,13 +237,15 @@ func keep(from *os.File, dir string, max int64) (*Output, error) {
 		err = ErrTooLarge
 	}
 	if err != nil {
-		_ = file.Close()                                    // the error that matters is err
+		if !isBorrowed {
+			_ = file.Close() // the error that matters is err
+		}
 		if e, ok := errors.AsType[*fs.PathError](err); ok { // the file has no name any more
 			err = fmt.Errorf("keep the output of a program in %s: %w", filepath.Dir(e.Path), e.Err)
 		}
 		return nil, err
 	}
-	return &Output{SectionReader: io.NewSectionReader(file, 0, size), file: file}, nil
+	return &Output{SectionReader: io.NewSectionReader(file, 0, size), file: file, isNamed: isBorrowed, isBorrowed: isBorrowed}, nil
 }
 
 // unnamedByHand is for file systems, and systems, that cannot make a file without a name.

@@ -80,7 +80,7 @@ func TestKeep_fast(t *testing.T) {
 		if err := f.Truncate(size); err != nil {
 			t.Fatal(err)
 		}
-		out, err := keep(f, t.TempDir(), size)
+		out, err := keep(f, nil, t.TempDir(), size)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"syscall"
@@ -28,6 +29,16 @@ type Command struct {
 
 	// Grace is how long it may take to end after SIGTERM; 0 is DefaultGrace.
 	Grace time.Duration
+
+	// WaitChildren lifts the limit on how long children may hold stdout or stderr after the
+	// program has exited.
+	WaitChildren bool
+
+	// Spill, unless nil, returns the file to which Capture writes an output that is too large for
+	// memory. The caller closes the file after the output.
+	Spill func() (*os.File, error)
+	// CopyStderr, unless nil, receives all of stderr from Capture. Its Write must not fail.
+	CopyStderr io.Writer
 
 	// Sandbox, unless nil, shuts the program in. Path is then one inside, and Dir is required.
 	Sandbox *Sandbox

@@ -78,6 +78,7 @@ func (p *program) app() *cli.App {
 			p.initCommand(),
 			p.tokenCommand(),
 			p.runCommand(),
+			p.runsCommand(),
 			p.enqueueCommand(),
 			p.pullCommand(),
 			p.resultsCommand(),

@@ -134,7 +134,7 @@ func (p *program) enqueue(c *cli.Context) error {
 
 // fileKeys returns the key of each file of a run: that of the run for one alone, else
 // one made of it and the file's name, and how often that came before.
-func fileKeys(run string, in []input) []string {
+func fileKeys(run string, in []hashInput) []string {
 	if len(in) == 1 {
 		return []string{run}
 	}
@@ -163,7 +163,7 @@ func fileKey(run, name string, nth int) string {
 // submitAll submits all inputs, some at a time, and gives each job to done in
 // their order. It stops at the first error, but outlives nodes that go away, and
 // returns how many were taken.
-func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Client, in []input, iterations uint64, o client.EnqueueOptions, done func(i int, v jobs.View) error) (made int64, err error) {
+func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, iterations uint64, o client.EnqueueOptions, done func(i int, v jobs.View) error) (made int64, err error) {
 	m := p.meter(c, "files", len(in))
 	defer m.close()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -239,7 +239,7 @@ func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Clie
 	return 0, nil
 }
 
-func (p *program) awaitEnqueued(ctx context.Context, c *cli.Context, cl *client.Client, in []input, views []jobs.View) ([]jobs.View, error) {
+func (p *program) awaitEnqueued(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, views []jobs.View) ([]jobs.View, error) {
 	m := p.meter(c, "jobs", len(in))
 	defer m.close()
 	f := format(c)
@@ -262,7 +262,7 @@ func (p *program) awaitEnqueued(ctx context.Context, c *cli.Context, cl *client.
 }
 
 // verifyEnqueued recomputes every completed job.
-func (p *program) verifyEnqueued(ctx context.Context, c *cli.Context, in []input, views []jobs.View) error {
+func (p *program) verifyEnqueued(ctx context.Context, c *cli.Context, in []hashInput, views []jobs.View) error {
 	m := p.meter(c, "values", len(in))
 	defer m.close()
 	var chains []hashchain.Chain[int]
@@ -290,7 +290,7 @@ func (p *program) verifyEnqueued(ctx context.Context, c *cli.Context, in []input
 	return nil
 }
 
-func (p *program) printEnqueued(f string, in []input, views []jobs.View) error {
+func (p *program) printEnqueued(f string, in []hashInput, views []jobs.View) error {
 	if f == formatJSON {
 		list := make([]enqueued, len(views))
 		for i, v := range views {

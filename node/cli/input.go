@@ -9,8 +9,8 @@ import (
 	"workmanager/web/client"
 )
 
-// input is one thing to read: a file, or stdin.
-type input struct {
+// hashInput is one thing to read: a file, or stdin.
+type hashInput struct {
 	name string
 	data client.Data
 }
@@ -21,7 +21,7 @@ const memoryBytes = 8 << 20
 // inputs opens the named files once, to find a wrong name before anything is
 // sent, and takes all of stdin for "-". The files are read again when they are
 // sent. cleanup releases what stdin took.
-func (p *program) inputs(names []string) (in []input, cleanup func(), err error) {
+func (p *program) inputs(names []string) (in []hashInput, cleanup func(), err error) {
 	cleanup = func() {}
 	defer func() {
 		if err != nil {
@@ -41,7 +41,7 @@ func (p *program) inputs(names []string) (in []input, cleanup func(), err error)
 				return nil, cleanup, err
 			}
 			cleanup = free
-			in = append(in, input{name: "-", data: data})
+			in = append(in, hashInput{name: "-", data: data})
 			continue
 		}
 		data := client.File(name)
@@ -50,7 +50,7 @@ func (p *program) inputs(names []string) (in []input, cleanup func(), err error)
 			return nil, cleanup, err
 		}
 		body.Close()
-		in = append(in, input{name: name, data: data})
+		in = append(in, hashInput{name: name, data: data})
 	}
 	return in, cleanup, nil
 }

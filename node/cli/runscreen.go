@@ -6,50 +6,60 @@ import (
 	"io"
 	"net/url"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"workmanager/jobs"
 	"workmanager/node/run"
+	"workmanager/node/run/input"
 	"workmanager/web/client"
 )
 
-// runScreen is what a run shows while it works, and how it has ended, on stderr; and on
-// stdout, if that is no terminal, the name of each file of --out once it is whole.
+// runScreen implements run.Observer. It shows progress and the summary on stderr. If stdout is
+// not a terminal, it prints the name of each --out file there once the file is complete.
 //
-// The run tells it of each program. That only counts: all is written by the one goroutine
-// that steps, so a terminal that is stopped, or a slow reader, does not stop the programs.
+// Events only update counters and queues. One goroutine writes them, so a stopped terminal
+// does not stop programs. Only Log writes at once, since a job's stderr can be large.
 type runScreen struct {
-	p       *program
-	c       *cli.Context
-	cfg     *run.Config
-	files   []string // of the command line
-	began   time.Time
-	words   bool          // else the end is JSON
-	live    bool          // the last lines are redrawn
-	names   bool          // of the files of --out are printed
-	every   time.Duration // between two lines where none is redrawn; 0: there are none
-	done    chan struct{} // closed by end
-	stepper sync.WaitGroup
+	p         *program
+	c         *cli.Context
+	cfg       *run.Config
+	began     time.Time
+	words     bool          // the summary is text, not JSON
+	isVerbose bool          // notices and the stderr of jobs are printed
+	live      bool          // stderr is a terminal on which a bar may be drawn
+	names     bool          // the names of --out files are printed
+	every     time.Duration // between two progress lines where there is no bar; 0 is never
+	done      chan struct{} // closed by stop
+	stepper   sync.WaitGroup
 
-	unnamed error // why names could not be printed; of the stepper, and then of end
+	unnamed error // why names could not be printed; set by the stepper, and then by end
 
-	mu       sync.Mutex // guards what follows
-	count    runCount
-	failures []runFailure
-	told     []string // lines to print
-	whole    []string // names of files to print, or IDs
-	stay     int      // jobs that are only done here
-	hinted   bool     // it was told how to offer the kind
+	mu        sync.Mutex // guards the following group
+	count     runCount
+	slots     int
+	isPlanned bool
+	failures  []runFailure
+	told      []string // lines to print
+	whole     []string // names of files to print, or IDs
+	hinted    bool     // the hint on starting a worker was given
+
+	// hasPiped is set once stdout, a pipe, has data. The pipe's reader may write to the terminal
+	// at any time after that, so no bar is drawn.
+	hasPiped atomic.Bool
 
 	out    sync.Mutex // guards the rest, and is held while the terminal is written to
 	headed bool       // the first line was printed
-	drawn  bool       // the cursor is at the begin of lines that are redrawn
+	drawn  bool       // the cursor is at the start of the bar
 	within bool       // the cursor is behind an output that did not end its line
 }
 
@@ -67,98 +77,120 @@ const (
 // since tmux keeps a copy of what is cleared from the first of the screen.
 const erase = "\r\x1b[C\x1b[J\r\x1b[K"
 
-func (p *program) runScreen(c *cli.Context, cfg *run.Config, files []string) *runScreen {
-	s := &runScreen{p: p, c: c, cfg: cfg, files: files, began: time.Now(), words: format(c) == formatTable, done: make(chan struct{})}
+// runScreen starts a screen and makes it the observer of cfg.
+func (p *program) runScreen(c *cli.Context, cfg *run.Config) *runScreen {
+	s := &runScreen{p: p, c: c, cfg: cfg, began: time.Now(), words: format(c) == formatTable, done: make(chan struct{})}
+	s.isVerbose = s.words && !c.Bool("quiet")
+	s.names = s.words && (cfg.Out != "" && !isTerminal(p.stdout) || cfg.Detach)
 	s.count = runCount{running: map[int]runProgram{}}
 	if cfg.Elsewhere {
 		s.count.began = s.began
 	}
-	lines := !cfg.Known
-	if lines {
-		s.countLines()
-	} else {
-		s.count.all = len(files)
-	}
-	if s.words {
-		typed := lines && len(files) == 0 && isTerminal(p.stdin) // it would be drawn over
-		s.live = isTerminal(p.stderr) && !typed && !c.Bool("no-progress") && os.Getenv("CI") == "" && os.Getenv("TERM") != "dumb"
-		s.names = cfg.Out != "" && !isTerminal(p.stdout) || cfg.Detach
+	if s.isVerbose && !c.Bool("dry-run") {
+		isTyped := slices.Contains(cfg.Lists, input.Stdin) && isTerminal(p.stdin) // a bar would overwrite the typing
+		s.live = isTerminal(p.stderr) && !isTyped && !c.Bool("no-progress") && os.Getenv("CI") == "" && os.Getenv("TERM") != "dumb"
 		s.every = 30 * time.Second
 		if c.IsSet("progress") {
 			s.every = c.Duration("progress")
 		}
 	}
-	if s.live && isTerminal(p.stdout) {
-		cfg.Stdout = (*besideLines)(s)
+	switch {
+	case isTerminal(p.stdout) && isTerminal(p.stderr):
+		cfg.Stdout = (*terminalStdout)(s)
+	case s.live && isPipe(p.stdout):
+		cfg.Stdout = (*pipedStdout)(s)
 	}
+	cfg.Observer = s
 	s.stepper.Go(s.run)
 	return s
 }
 
-// countLines makes it known how many lines there are, once the last was read.
-func (s *runScreen) countLines() {
-	inputs := s.cfg.Inputs
-	s.cfg.Inputs = func(yield func(run.Input) bool) error {
-		n, all := 0, true
-		err := inputs(func(in run.Input) bool {
-			n++
-			all = yield(in)
-			return all
-		})
-		if err == nil && all {
-			s.mu.Lock()
-			s.count.all = n
-			s.mu.Unlock()
-		}
-		return err
+func isPipe(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
 	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
 
-// started is told of each program that begins here, and again when it is tried again.
-func (s *runScreen) started(in run.Input) {
+func (s *runScreen) hasBar() bool { return s.live && !s.hasPiped.Load() }
+
+// Planned implements run.Observer.
+func (s *runScreen) Planned(slots, total int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.slots, s.count.all, s.isPlanned = slots, max(total, 0), true
+}
+
+// Started implements run.Observer.
+func (s *runScreen) Started(in input.Record) {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.count.start(in, now)
 }
 
-// stopped is told when it is over.
-func (s *runScreen) stopped(in run.Input) {
+// Stopped implements run.Observer.
+func (s *runScreen) Stopped(in input.Record) {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.count.stop(in, now)
 }
 
-// sent is told of the files that leave this machine with each job.
-func (s *runScreen) sent(files []client.TaskFile) {
-	var names []string
-	for _, f := range files {
-		names = append(names, brief(f.Path, 100))
+// Notice implements run.Observer.
+func (s *runScreen) Notice(text string) {
+	if !s.isVerbose {
+		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.told = append(s.told, "sent along: "+strings.Join(names, ", "))
+	s.told = append(s.told, "workmanager: "+printable(text))
 }
 
-// stays is told of each job that is done here though the run is shared.
-func (s *runScreen) stays(in run.Input, why string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.stay++; s.stay == 1 {
-		s.told = append(s.told, fmt.Sprintf("%s is done here: %s", brief(in.Name, 100), printable(why)))
+// Log implements run.Observer.
+func (s *runScreen) Log(r io.Reader) {
+	if !s.isVerbose {
+		return
+	}
+	s.out.Lock()
+	defer s.out.Unlock()
+	s.printLocked(s.takeLines(), nil)
+	if s.within {
+		_, _ = io.WriteString(s.p.stderr, "\n")
+	}
+	w := lastByteWriter{w: s.p.stderr, last: '\n'}
+	_, _ = io.Copy(&w, r) // the run continues if stderr is closed
+	if s.within = false; w.last != '\n' {
+		_, _ = io.WriteString(s.p.stderr, "\n")
 	}
 }
 
-// waits is told why nothing goes on, or "".
-func (s *runScreen) waits(why string) {
+type lastByteWriter struct {
+	w    io.Writer
+	last byte
+}
+
+func (l *lastByteWriter) Write(b []byte) (int, error) {
+	if len(b) > 0 {
+		l.last = b[len(b)-1]
+	}
+	return l.w.Write(b)
+}
+
+// Waiting implements run.Observer.
+func (s *runScreen) Waiting(why string) {
+	if !s.isVerbose && s.cfg.Node == "" {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := general(s.count.waits, "")
 	if s.count.waits = why; why == "" {
 		return
 	}
-	if !s.live && general(why, "") != before { // else only a time has changed
+	if !s.hasBar() && general(why, "") != before { // else only a time has changed
 		s.told = append(s.told, time.Now().Format(time.TimeOnly)+" "+printable(why))
 	}
 	if s.cfg.Elsewhere && !s.hinted && strings.Contains(why, "no worker offers") {
@@ -171,8 +203,8 @@ func (s *runScreen) waits(why string) {
 	}
 }
 
-// ended is told of each job once it has ended for good.
-func (s *runScreen) ended(r run.Result) {
+// Ended implements run.Observer.
+func (s *runScreen) Ended(r run.Result) {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,7 +218,7 @@ func (s *runScreen) ended(r run.Result) {
 		}
 		return
 	}
-	f := runFailure{Input: r.Input.Name, Error: r.Err.Error(), ID: r.ID.String(), line: r.Input.Line, job: r.ID}
+	f := runFailure{Input: r.Input.Name(), Error: r.Err.Error(), ID: r.ID.String(), line: !r.Input.IsFile, job: r.ID}
 	if failed, ok := errors.AsType[*client.Failed](r.Err); ok && len(s.failures) < maxFailuresShown {
 		f.said(failed.Stderr)
 	}
@@ -217,11 +249,11 @@ func (s *runScreen) run() {
 		case <-s.done:
 			return
 		case now := <-tick.C:
-			due := !s.live && s.every > 0 && now.Sub(last) >= s.every
+			due := !s.hasBar() && s.every > 0 && now.Sub(last) >= s.every
 			if due {
 				last = now
 			}
-			s.step(now, due, s.live)
+			s.step(now, due, s.hasBar())
 		}
 	}
 }
@@ -230,27 +262,40 @@ func (s *runScreen) run() {
 // at the end of the terminal.
 func (s *runScreen) step(now time.Time, due, draw bool) {
 	width := s.width()
+	s.out.Lock()
+	lines := s.takeLines()
 	s.mu.Lock()
-	lines, names := s.told, s.whole
-	s.told, s.whole = nil, nil
+	names := s.whole
+	s.whole = nil
 	if due {
 		lines = append(lines, now.Format(time.TimeOnly)+" "+s.count.line(now))
 	}
 	var below []string
-	if draw {
+	if draw && s.isPlanned {
 		below = s.count.lines(now, width)
 	}
 	s.mu.Unlock()
-	s.print(lines, below)
+	s.printLocked(lines, below)
+	s.out.Unlock()
 	s.printNames(names)
 }
 
-// print writes lines, and below them those that the next call replaces.
-func (s *runScreen) print(lines, below []string) {
-	s.out.Lock()
-	defer s.out.Unlock()
+// takeLines returns the lines that wait to be printed.
+func (s *runScreen) takeLines() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	lines := s.told
+	s.told = nil
+	return lines
+}
+
+// printLocked writes lines, and below them those that the next call replaces. s.out is held.
+func (s *runScreen) printLocked(lines, below []string) {
 	if s.live && !s.foreground() {
 		below, s.drawn = nil, false
+	}
+	if s.hasPiped.Load() {
+		below = nil
 	}
 	if s.within && len(lines) == 0 {
 		below = nil
@@ -263,12 +308,14 @@ func (s *runScreen) print(lines, below []string) {
 		b.WriteString("\n")
 		s.within = false
 	}
-	if s.words && !s.headed && len(lines)+len(below) > 0 {
-		s.headed = true
-		if !s.live {
-			b.WriteString(s.began.Format(time.TimeOnly) + " ")
+	if s.isVerbose && !s.headed && len(lines)+len(below) > 0 {
+		if head := s.head(); head != "" {
+			s.headed = true
+			if !s.live {
+				b.WriteString(s.began.Format(time.TimeOnly) + " ")
+			}
+			b.WriteString(head + "\n")
 		}
-		b.WriteString(s.head() + "\n")
 	}
 	for _, line := range lines {
 		b.WriteString(line + "\n")
@@ -286,19 +333,19 @@ func (s *runScreen) printNames(names []string) {
 	if len(names) == 0 || s.unnamed != nil {
 		return
 	}
-	if _, err := io.WriteString(s.p.stdout, strings.Join(names, "\n")+"\n"); err != nil {
+	if _, err := io.WriteString(s.cfg.Stdout, strings.Join(names, "\n")+"\n"); err != nil {
 		s.unnamed = fmt.Errorf("print the names of the files: %w", err)
 	}
 }
 
-// besideLines is stdout on the terminal that has the lines: they make room for each output.
-type besideLines runScreen
+// terminalStdout is stdout on the terminal that also shows the bar, which it erases first.
+type terminalStdout runScreen
 
-func (w *besideLines) Write(b []byte) (int, error) {
+func (w *terminalStdout) Write(b []byte) (int, error) {
 	w.out.Lock()
 	defer w.out.Unlock()
 	if w.drawn {
-		_, _ = io.WriteString(w.p.stderr, erase) // as in print
+		_, _ = io.WriteString(w.p.stderr, erase) // as in printLocked
 		w.drawn = false
 	}
 	if len(b) > 0 {
@@ -307,30 +354,57 @@ func (w *besideLines) Write(b []byte) (int, error) {
 	return w.p.stdout.Write(b)
 }
 
-// head is the first line: what the run is.
+// pipedStdout is stdout as a pipe. It removes the bar for good before the first byte.
+type pipedStdout runScreen
+
+func (w *pipedStdout) Write(b []byte) (int, error) {
+	if len(b) > 0 && !w.hasPiped.Swap(true) {
+		w.out.Lock()
+		(*runScreen)(w).printLocked(nil, nil)
+		w.out.Unlock()
+	}
+	return w.p.stdout.Write(b)
+}
+
+// head returns the first line, which describes the run, or "" if the run has not begun.
 func (s *runScreen) head() string {
-	size := int64(-1)
-	if s.cfg.Known && len(s.files) <= maxSized {
-		size = 0
-		for _, name := range s.files {
-			if info, err := os.Stat(name); err == nil { // else the run says it
-				size += info.Size()
-			}
+	s.mu.Lock()
+	isPlanned, slots, total := s.isPlanned, s.slots, s.count.all
+	s.mu.Unlock()
+	if !isPlanned {
+		return ""
+	}
+	inputs := "inputs from a stream"
+	switch source := s.cfg.Inputs.(type) {
+	case input.Files:
+		inputs = describeFiles(source)
+	case *input.List:
+		if source.IsRepeatable() {
+			inputs = jobs.Plural(total, map[bool]string{true: "file", false: "line"}[source.Files])
 		}
 	}
 	kind := s.cfg.Kind
 	if kind == "" {
-		kind = s.cfg.Command[0][strings.LastIndexByte(s.cfg.Command[0], '/')+1:]
+		kind = filepath.Base(s.cfg.Command[0])
 	}
-	files := -1
-	if s.cfg.Known {
-		files = len(s.files)
+	return runHead(s.cfg.Label, kind, inputs, slots)
+}
+
+// describeFiles returns the number of files and, if that is cheap to find, their size.
+func describeFiles(names []string) string {
+	text := jobs.Plural(len(names), "file")
+	if len(names) > maxSized {
+		return text
 	}
-	places := s.cfg.Jobs
-	if s.cfg.Elsewhere {
-		places = 0
+	var size uint64
+	for _, name := range names {
+		if info, err := os.Stat(name); err == nil && info.IsDir() {
+			return jobs.Plural(len(names), "input")
+		} else if err == nil { // a job may have removed its input
+			size += uint64(info.Size())
+		}
 	}
-	return runHead(s.cfg.Label, kind, files, size, places)
+	return text + ", " + humanize.IBytes(size)
 }
 
 // width returns that of the terminal, and where there is none one that can be read.
@@ -356,60 +430,76 @@ func (s *runScreen) foreground() bool {
 	return err != nil || group == unix.Getpgrp()
 }
 
-// end says how the run has ended, and returns the error of the command.
-func (s *runScreen) end(sum run.Summary, err error) error {
+// stop prints what is pending and removes the bar.
+func (s *runScreen) stop() {
 	close(s.done)
 	s.stepper.Wait()
 	s.step(time.Now(), false, false)
+}
+
+// end prints the summary, and returns the error of the command.
+func (s *runScreen) end(sum run.Summary, err error) error {
+	s.stop()
 	took := time.Since(s.began)
-	interrupted := err != nil && s.c.Context.Err() != nil
-	if err == nil {
-		err = s.unnamed
+	isInterrupted, isCancelled := err != nil && s.c.Context.Err() != nil, errors.Is(err, run.ErrCancelled)
+	if len(sum.CutOff) > 0 && s.isVerbose {
+		slices.Sort(sum.CutOff)
+		s.last("workmanager: " + printable(run.CutOffText(sum.CutOff)))
 	}
 	switch {
-	case interrupted:
+	case isInterrupted:
 		if s.words {
 			s.last(stoppedText(sum.Done, s.count.all, sum.Elsewhere))
 		}
-		return &failure{exit: exitInterrupted, code: "interrupted", said: s.words, err: fmt.Errorf("interrupted; %s done and kept: the same command goes on from there", jobs.Plural(sum.Done, "job")+oneOrMore(sum.Done, " is", " are"))}
-	case err != nil:
+		return &failure{exit: exitInterrupted, code: "interrupted", said: s.words, err: fmt.Errorf("interrupted with %s done; the same command resumes", jobs.Plural(sum.Done, "job"))}
+	case isCancelled && s.words:
+	case err != nil && !isCancelled:
 		return err
-	}
-	if !s.words {
+	case s.unnamed != nil:
+		return s.unnamed
+	case !s.words:
 		if err := s.json(format(s.c), sum, took); err != nil {
 			return err
 		}
-	} else if sum.Failed > 0 || sum.Before > 0 || s.headed || isTerminal(s.p.stderr) {
-		if len(s.failures) <= maxFailuresShown {
-			s.explain()
-		}
-		if s.cfg.Detach && sum.Failed == 0 {
-			s.last(fmt.Sprintf("%s submitted. The same command without --detach collects the outputs.", jobs.Plural(sum.Done, "job")))
-			return nil
-		}
-		e := runEnd{sum: sum, took: took, files: s.cfg.Out != "", failures: s.failures}
-		if e.page, e.flag = s.node(); e.page != "" {
-			e.page += "#/run/" + url.PathEscape(sum.Run)
-		}
-		s.last(e.text(s.width()))
+	case sum.Failed > 0 || len(sum.LostFiles) > 0 || s.isVerbose && (sum.Before > 0 || s.headed || isTerminal(s.p.stderr)):
+		s.last(s.summary(sum, took))
 	}
-	if sum.Failed > 0 {
-		return &failure{exit: exitJobFailed, code: "failed", said: s.words, err: fmt.Errorf("%s of %s failed", jobs.Commas(int64(sum.Failed)), jobs.Plural(sum.Done+sum.Failed, "job")), hint: "the same command tries only those again"}
+	switch {
+	case isCancelled:
+		return &failure{exit: exitJobFailed, code: "cancelled", err: fmt.Errorf("%w, with %s done", err, jobs.Plural(sum.Done, "job")), hint: "the same command resumes it"}
+	case sum.Failed > 0:
+		return &failure{exit: exitJobFailed, code: "failed", said: s.words, err: fmt.Errorf("%s of %s failed", jobs.Commas(int64(sum.Failed)), jobs.Plural(sum.Done+sum.Failed, "job")), hint: "run the same command again to retry the failed jobs"}
 	}
 	return nil
 }
 
-// last prints the last words.
+func (s *runScreen) summary(sum run.Summary, took time.Duration) string {
+	if s.cfg.Detach && sum.Failed == 0 {
+		return fmt.Sprintf("%s submitted. The same command without --detach collects the outputs.", jobs.Plural(sum.Done, "job"))
+	}
+	if len(s.failures) <= maxFailuresShown {
+		s.explain(sum.Worker)
+	}
+	e := runEnd{sum: sum, took: took, files: s.cfg.Out != "", failures: s.failures}
+	if e.page, e.flag = s.node(); e.page != "" {
+		e.page += "#/run/" + url.PathEscape(sum.Run)
+	}
+	return e.text(s.width())
+}
+
+// last prints text after the run has ended.
 func (s *runScreen) last(text string) {
-	s.headed = true // it is over: what it was is not told any more
-	s.print([]string{text}, nil)
+	s.out.Lock()
+	defer s.out.Unlock()
+	s.headed = true // too late for the first line
+	s.printLocked([]string{text}, nil)
 }
 
 // node returns the dashboard of the node that has the jobs, "" if that is the user's own, and
 // the flag without which other commands would ask another one.
 func (s *runScreen) node() (page, flag string) {
 	nodes := s.c.StringSlice("node")
-	if !s.c.IsSet("node") || strings.Join(nodes, "") == "" {
+	if s.cfg.Node == "" {
 		return "", " --node " + ownAddress
 	}
 	u, err := url.Parse(nodes[0])
@@ -424,13 +514,16 @@ func (s *runScreen) json(f string, sum run.Summary, took time.Duration) error {
 	q := *s.p
 	q.stdout = s.p.stderr
 	return q.printJSON(f, struct {
-		Done     int          `json:"done"`
-		Failed   int          `json:"failed"`
-		Before   int          `json:"done_before"`
-		Bytes    int64        `json:"bytes"`
-		Seconds  float64      `json:"seconds"`
-		Failures []runFailure `json:"failures,omitempty"`
-	}{sum.Done, sum.Failed, sum.Before, sum.Bytes, took.Seconds(), s.failures})
+		Done      int          `json:"done"`
+		Failed    int          `json:"failed"`
+		Before    int          `json:"done_before"`
+		Bytes     int64        `json:"bytes"`
+		Seconds   float64      `json:"seconds"`
+		Failures  []runFailure `json:"failures,omitempty"`
+		Outdated  int          `json:"done_by_old_version,omitempty"`
+		Changed   []string     `json:"changed_programs,omitempty"`
+		LostFiles []string     `json:"lost_files,omitempty"`
+	}{sum.Done, sum.Failed, sum.Before, sum.Bytes, took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles})
 }
 
 // brief returns text for a line of a terminal: its begin and its end, if it has more than

@@ -22,6 +22,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/node/agent"
 	"workmanager/node/run"
 )
 
@@ -63,7 +64,7 @@ func (f *runFailure) said(stderr []byte) {
 }
 
 // explain finds out what can be said of the few failures there are.
-func (s *runScreen) explain() {
+func (s *runScreen) explain(worker string) {
 	ctx, cancel := context.WithTimeout(s.c.Context, explainTimeout)
 	defer cancel()
 	for i := range s.failures {
@@ -76,7 +77,7 @@ func (s *runScreen) explain() {
 					_ = s.cfg.Client.Stderr(ctx, f.job, &stderr) // as before
 					f.said(stderr.Bytes())
 				}
-				f.tried(v.Task.Tries, s.cfg.Worker)
+				f.tried(v.Task.Tries, worker)
 			}
 		}
 		if !f.line {
@@ -103,7 +104,9 @@ func (f *runFailure) tried(tries []jobs.Try, here string) {
 		for name := range workers {
 			f.where = "only on " + printable(name)
 		}
-		f.notes = append(f.notes, "A retry may pass")
+		if agent.CauseOf(f.Error) == agent.Unknown {
+			f.notes = append(f.notes, "A retry may pass")
+		}
 	}
 }
 
@@ -174,8 +177,15 @@ func (e *runEnd) text(width int) string {
 		fmt.Fprintf(&b, ", %s from an earlier run", jobs.Commas(int64(e.sum.Before)))
 	}
 	b.WriteString(".")
+	var warnings string
+	if e.sum.Outdated > 0 {
+		warnings += "\nWarning: " + printable(run.OutdatedText(e.sum.Outdated, e.sum.Changed)) + "."
+	}
+	if lost := slices.Compact(slices.Sorted(slices.Values(e.sum.LostFiles))); len(lost) > 0 {
+		warnings += "\nWarning: only stdout comes back from workers, so these files are lost: " + printable(run.ListText(lost))
+	}
 	if len(e.failures) == 0 {
-		return b.String()
+		return b.String() + warnings
 	}
 	fmt.Fprintf(&b, " %s failed:\n\n", jobs.Commas(int64(len(e.failures))))
 	if len(e.failures) <= maxFailuresShown {
@@ -185,12 +195,12 @@ func (e *runEnd) text(width int) string {
 	} else {
 		writeGroups(&b, e.failures, width)
 	}
-	b.WriteString("\nAgain, only what is missing:  the same command")
+	b.WriteString(warnings + "\nRun the same command again to retry the failed jobs.")
 	if i := slices.IndexFunc(e.failures, func(f runFailure) bool { return f.job != jobs.ID{} }); i >= 0 {
-		b.WriteString("\nLook at one:  workmanager job get " + e.failures[i].ID + e.flag)
+		b.WriteString("\nDetails:  workmanager job get " + e.failures[i].ID + e.flag)
 	}
 	if e.page != "" {
-		b.WriteString("\nAll of them:  " + e.page)
+		b.WriteString("\nDashboard:  " + e.page)
 	}
 	return b.String()
 }
@@ -292,16 +302,16 @@ func partOfWord(c rune) bool {
 	return c != utf8.RuneError && (unicode.IsLetter(c) || unicode.IsDigit(c))
 }
 
-// stoppedText is for a run that was interrupted. all is 0 if it is not known, and others go on
-// with so many jobs.
+// stoppedText is the summary of an interrupted run. all is 0 if the total is unknown, and
+// workers continue the given number of others.
 func stoppedText(done, all, others int) string {
 	of := ""
 	if all > 0 {
 		of = " of " + jobs.Commas(int64(all))
 	}
-	text := fmt.Sprintf("stopped; %s%s %s done and kept. The same command goes on from there.", jobs.Commas(int64(done)), of, oneOrMore(done, "is", "are"))
+	text := fmt.Sprintf("stopped; %s%s %s done and kept. The same command resumes.", jobs.Commas(int64(done)), of, oneOrMore(done, "is", "are"))
 	if others > 0 {
-		text += fmt.Sprintf("\n%s %s on elsewhere. The same command takes %s.", jobs.Plural(others, "job"), oneOrMore(others, "goes", "go"), oneOrMore(others, "its output", "their outputs"))
+		text += fmt.Sprintf("\n%s %s on workers. The same command collects %s.", jobs.Plural(others, "job"), oneOrMore(others, "continues", "continue"), oneOrMore(others, "its output", "their outputs"))
 	}
 	return text
 }

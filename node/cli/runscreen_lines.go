@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/jedib0t/go-pretty/v6/text"
 
 	"workmanager/jobs"
 	"workmanager/node/run"
+	"workmanager/node/run/input"
 )
 
 // runCount is how far a run is. Its methods are told the time.
@@ -34,14 +34,14 @@ type runProgram struct {
 	at   time.Time // it began
 }
 
-func (r *runCount) start(in run.Input, now time.Time) {
+func (r *runCount) start(in input.Record, now time.Time) {
 	if r.began.IsZero() {
 		r.began = now
 	}
-	r.running[in.N] = runProgram{in.Name, now}
+	r.running[in.N] = runProgram{in.Name(), now}
 }
 
-func (r *runCount) stop(in run.Input, now time.Time) {
+func (r *runCount) stop(in input.Record, now time.Time) {
 	if p, ok := r.running[in.N]; ok {
 		delete(r.running, in.N)
 		r.ended++
@@ -50,7 +50,9 @@ func (r *runCount) stop(in run.Input, now time.Time) {
 }
 
 func (r *runCount) end(e run.Result) {
-	if e.Before {
+	if e.Retracts {
+		r.done--
+	} else if e.Before {
 		r.before++
 	}
 	if e.Err != nil {
@@ -114,7 +116,7 @@ func (r *runCount) lines(now time.Time, width int) []string {
 	}
 	line := strings.Join(parts, "  ")
 	if bar := min(24, width-len(line)-4); r.all > 0 && bar >= 5 {
-		full := bar * r.done / r.all
+		full := min(bar*r.done/r.all, bar) // a list may grow while it is read
 		line = "[" + strings.Repeat("#", full) + strings.Repeat("-", bar-full) + "]  " + line
 	}
 	lines := []string{fit(line, width)}
@@ -150,24 +152,16 @@ func (r *runCount) programs(now time.Time, width int) string {
 	return fit(line, width)
 }
 
-// runHead is what a run is: files is -1 for lines, and size if it is not known. places is 0
-// if nothing is done here.
-func runHead(label, kind string, files int, size int64, places int) string {
+// runHead describes a run. slots is 0 if no job runs on this machine.
+func runHead(label, kind, inputs string, slots int) string {
 	name, offered := label, " for "+printable(kind)
 	if label == "" {
 		name, offered = kind, ""
 	}
-	what := "lines as they come"
-	if files >= 0 {
-		what = jobs.Plural(files, "file")
+	if slots == 0 {
+		return fmt.Sprintf("run %s: %s, on workers only", printable(name), inputs)
 	}
-	if size >= 0 {
-		what += ", " + humanize.IBytes(uint64(size))
-	}
-	if places == 0 {
-		return fmt.Sprintf("run %s: %s, done elsewhere", printable(name), what)
-	}
-	return fmt.Sprintf("run %s: %s, %s%s", printable(name), what, jobs.Plural(places, "place"), offered)
+	return fmt.Sprintf("run %s: %s, %s%s", printable(name), inputs, jobs.Plural(slots, "slot"), offered)
 }
 
 // spaced is a duration in a sentence: 1m 28s.

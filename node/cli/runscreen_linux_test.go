@@ -38,7 +38,7 @@ func TestRunScreen_terminal(t *testing.T) {
 	if !strings.Contains(got, told) {
 		t.Errorf("no failure was told: %s", got)
 	}
-	if got, want := strings.Replace(got, told, "", 1), `run sh: 4 files, 27 B, 2 places
+	if got, want := strings.Replace(strings.Replace(got, told, "", 1), "\nwhy\n", "\n", 1), `run sh: 4 files, 27 B, 2 slots
 in a
 in b
 c
@@ -48,8 +48,8 @@ in 東京
   fails  exit 4
       why
 
-Again, only what is missing:  the same command
-Look at one:  workmanager job get * --node @own
+Run the same command again to retry the failed jobs.
+Details:  workmanager job get * --node @own
 `; got != want {
 		t.Errorf("on the screen is\n%s\nwant\n%s", got, want)
 	}

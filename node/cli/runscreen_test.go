@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/run"
+	"workmanager/node/run/input"
 	"workmanager/web/client"
 )
 
@@ -29,7 +30,7 @@ func TestRunLines(t *testing.T) {
 	of := func(all, done, failed int, names ...string) *runCount {
 		r := &runCount{all: all, running: map[int]runProgram{}}
 		for i := range done + failed {
-			in := run.Input{Name: "before", N: i + 1}
+			in := input.Record{Fields: []string{"before"}, N: i + 1}
 			r.start(in, at.Add(time.Duration(i/4)*6*time.Second))
 			res := run.Result{Input: in}
 			if i < failed {
@@ -39,7 +40,7 @@ func TestRunLines(t *testing.T) {
 			r.end(res)
 		}
 		for i, name := range names {
-			r.start(run.Input{Name: name, N: 1000 + i}, at.Add(time.Duration(30+i)*time.Second))
+			r.start(input.Record{Fields: []string{name}, N: 1000 + i}, at.Add(time.Duration(30+i)*time.Second))
 		}
 		return r
 	}
@@ -93,10 +94,10 @@ func TestRunLeft(t *testing.T) {
 	for n := range 40 {
 		now := at.Add(time.Duration(n/4) * 6 * time.Second)
 		if n >= 4 {
-			r.stop(run.Input{N: n - 4}, now)
-			r.end(run.Result{Input: run.Input{N: n - 4}})
+			r.stop(input.Record{N: n - 4}, now)
+			r.end(run.Result{Input: input.Record{N: n - 4}})
 		}
-		r.start(run.Input{N: n}, now)
+		r.start(input.Record{N: n}, now)
 		if n%4 != 3 || n < 4 {
 			continue
 		}
@@ -110,11 +111,11 @@ func TestRunLeft(t *testing.T) {
 	// What an earlier process did says nothing of the rest.
 	r = &runCount{all: 1000, running: map[int]runProgram{}}
 	for n := range 900 {
-		r.end(run.Result{Input: run.Input{N: n}, Before: true})
+		r.end(run.Result{Input: input.Record{N: n}, Before: true})
 	}
-	r.start(run.Input{N: 900}, at)
-	r.stop(run.Input{N: 900}, at.Add(2*time.Second))
-	r.end(run.Result{Input: run.Input{N: 900}})
+	r.start(input.Record{N: 900}, at)
+	r.stop(input.Record{N: 900}, at.Add(2*time.Second))
+	r.end(run.Result{Input: input.Record{N: 900}})
 	if got, want := r.left(at.Add(2*time.Second)), 198*time.Second; got != want {
 		t.Errorf("%s are left, want %s", got, want)
 	}
@@ -123,10 +124,9 @@ func TestRunLeft(t *testing.T) {
 func TestRunHead(t *testing.T) {
 	t.Parallel()
 	for want, got := range map[string]string{
-		"run episode-12: 40 files, 1.6 GiB, 4 places for ffmpeg": runHead("episode-12", "ffmpeg", 40, 16<<30/10, 4),
-		"run ffmpeg: 1 file, 7 B, 1 place":                       runHead("", "ffmpeg", 1, 7, 1),
-		"run ffmpeg: 100,000 files, 4 places":                    runHead("", "ffmpeg", 100_000, -1, 4),
-		"run simulate.py: lines as they come, 4 places":          runHead("", "simulate.py", -1, -1, 4),
+		"run episode-12: 40 files, 4 slots for ffmpeg": runHead("episode-12", "ffmpeg", "40 files", 4),
+		"run ffmpeg: 1 file, 0 B, 1 slot":              runHead("", "ffmpeg", describeFiles([]string{"absent"}), 1),
+		"run du: 1 input, on workers only":             runHead("", "du", describeFiles([]string{"."}), 0),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -182,25 +182,25 @@ func TestRunEnd(t *testing.T) {
       No space left on device
   a b  ended after its limit of 10m
 
-Again, only what is missing:  the same command
-Look at one:  workmanager job get ` + id + ` --node http://10.0.0.1:5000
-All of them:  http://10.0.0.1:5000/`},
+Run the same command again to retry the failed jobs.
+Details:  workmanager job get ` + id + ` --node http://10.0.0.1:5000
+Dashboard:  http://10.0.0.1:5000/`},
 		{"a_long_reason", runEnd{sum: run.Summary{Failed: 1}, took: time.Second, failures: []runFailure{memory}}, `
 0 of 1 done in 1s. 1 failed:
 
   big  it was beyond its limit of 200 MiB of memory (ask for more with
        --memory), the same on 2 workers
 
-Again, only what is missing:  the same command
-Look at one:  workmanager job get ` + id},
+Run the same command again to retry the failed jobs.
+Details:  workmanager job get ` + id},
 		{"many_failures", runEnd{sum: run.Summary{Failed: 29}, took: 3700 * time.Second, failures: many}, `
 0 of 29 done in 1h 01m. 29 failed:
 
   22 x exit 1: tape-0388a.wav: invalid data at 0xabc0  in/tape-0388a.wav, ...
    7 x exit 1: No space left on device                 disk-0.wav, ...
 
-Again, only what is missing:  the same command
-Look at one:  workmanager job get ` + id},
+Run the same command again to retry the failed jobs.
+Details:  workmanager job get ` + id},
 		{"many_errors", runEnd{sum: run.Summary{Failed: 14}, took: time.Second, failures: different}, `
 0 of 14 done in 1s. 14 failed:
 
@@ -216,8 +216,8 @@ Look at one:  workmanager job get ` + id},
   1 x exit 1: yyyyyyyyyy  x
   4 with other errors
 
-Again, only what is missing:  the same command
-Look at one:  workmanager job get ` + id},
+Run the same command again to retry the failed jobs.
+Details:  workmanager job get ` + id},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if got, want := tc.e.text(80), strings.TrimPrefix(tc.want, "\n"); got != want {
@@ -226,9 +226,9 @@ Look at one:  workmanager job get ` + id},
 		})
 	}
 	for want, got := range map[string]string{
-		"stopped; 21 of 40 are done and kept. The same command goes on from there.":                                                             stoppedText(21, 40, 0),
-		"stopped; 1 is done and kept. The same command goes on from there.":                                                                     stoppedText(1, 0, 0),
-		"stopped; 1 of 5 is done and kept. The same command goes on from there.\n3 jobs go on elsewhere. The same command takes their outputs.": stoppedText(1, 5, 3),
+		"stopped; 21 of 40 are done and kept. The same command resumes.":                                                                    stoppedText(21, 40, 0),
+		"stopped; 1 is done and kept. The same command resumes.":                                                                            stoppedText(1, 0, 0),
+		"stopped; 1 of 5 is done and kept. The same command resumes.\n3 jobs continue on workers. The same command collects their outputs.": stoppedText(1, 5, 3),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -277,7 +277,7 @@ func TestRunScreen_explain(t *testing.T) {
 	cl := &client.Client{URLs: []string{node.URL}}
 	defer cl.Close()
 	s := &runScreen{c: c, cfg: &run.Config{Client: cl, Worker: "here"}, failures: []runFailure{{Input: "a line", Error: "it was failed", line: true, job: id}}}
-	s.explain()
+	s.explain("here")
 	f := s.failures[0]
 	if got, want := fmt.Sprintf("%s, %s: %q", f.reason, f.where, f.stderr), `exit 1, the same on 2 workers: ["first" "bad"]`; got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -317,17 +317,17 @@ func TestRunScreen_log(t *testing.T) {
 	}{
 		{"a_short_run_is_silent", 2, 0, "", "1.out\n2.out\n"},
 		{"a_short_one_with_a_failure", 2, 2, `
-+0s run cat: lines as they come, 1 place
++0s run cat: inputs from a stream, 1 slot
 +20s FAILED 2: exit 1: no
 1 of 2 done in 20s: 1 file, 7 B. 1 failed:
 
   2  exit 1
       no
 
-Again, only what is missing:  the same command
+Run the same command again to retry the failed jobs.
 `, "1.out\n"},
 		{"a_long_one_says_how_far_it_is", 7, 0, `
-+0s run cat: lines as they come, 1 place
++0s run cat: inputs from a stream, 1 slot
 +30s 2 done, 0 failed, 1 running
 +1m0s 5 done, 0 failed, 1 running
 7 of 7 done in 1m 10s: 7 files, 49 B.
@@ -341,20 +341,17 @@ Again, only what is missing:  the same command
 				flags.Var(&choice{value: formatTable}, "output", "")
 				c := cli.NewContext(nil, flags, nil)
 				c.Context = t.Context()
-				cfg := run.Config{Command: []string{"/bin/cat"}, Out: "{}.out", Jobs: 1, Inputs: func(yield func(run.Input) bool) error {
-					for n := range tc.jobs {
-						yield(run.Input{Name: fmt.Sprint(n + 1), Line: true, N: n + 1})
-					}
-					return nil
-				}}
+				cfg := run.Config{Command: []string{"/bin/cat"}, Out: "{}.out", Jobs: 1, Stdout: &stdout}
 				began := time.Now()
-				s := p.runScreen(c, &cfg, nil)
+				s := p.runScreen(c, &cfg)
+				s.Planned(1, -1)
 				time.Sleep(100 * time.Millisecond) // so that nothing ends at the moment of a line
 				var sum run.Summary
-				err := cfg.Inputs(func(in run.Input) bool {
-					s.started(in)
+				for n := range tc.jobs {
+					in := input.Record{Fields: []string{fmt.Sprint(n + 1)}, N: n + 1}
+					s.Started(in)
 					time.Sleep(10 * time.Second)
-					r := run.Result{Input: in, Target: in.Name + ".out", Bytes: 7}
+					r := run.Result{Input: in, Target: in.Name() + ".out", Bytes: 7}
 					if in.N == tc.fail {
 						r.Err = &client.Failed{Reason: "exit 1: no", Stderr: []byte("no\n")}
 						sum.Failed++
@@ -362,12 +359,8 @@ Again, only what is missing:  the same command
 						sum.Done++
 						sum.Bytes += r.Bytes
 					}
-					s.stopped(in)
-					s.ended(r)
-					return true
-				})
-				if err != nil {
-					t.Fatal(err)
+					s.Stopped(in)
+					s.Ended(r)
 				}
 				if err := s.end(sum, nil); (err != nil) != (tc.fail > 0) {
 					t.Errorf("the run ended with %v", err)
@@ -386,9 +379,9 @@ Again, only what is missing:  the same command
 
 // TestRunScreen_waits: a log has each reason once, whatever time it names.
 func TestRunScreen_waits(t *testing.T) {
-	s := &runScreen{cfg: &run.Config{}}
+	s := &runScreen{cfg: &run.Config{}, isVerbose: true}
 	for _, why := range []string{"", "It has failed, and is tried again in 2.1 s.", "It has failed, and is tried again in 1 s.", "", "No node answers.", "No node answers."} {
-		s.waits(why)
+		s.Waiting(why)
 	}
 	if len(s.told) != 2 || !strings.Contains(s.told[0], "in 2.1 s") || !strings.Contains(s.told[1], "No node") {
 		t.Errorf("told %q", s.told)
@@ -398,10 +391,10 @@ func TestRunScreen_waits(t *testing.T) {
 func BenchmarkRunScreen(b *testing.B) {
 	s := &runScreen{count: runCount{running: map[int]runProgram{}}}
 	for n := range 64 {
-		s.started(run.Input{Name: "other", N: -n})
+		s.Started(input.Record{Fields: []string{"other"}, N: -n})
 	}
 	for n := 1; b.Loop(); n++ {
-		s.started(run.Input{Name: "input", N: n})
-		s.ended(run.Result{Input: run.Input{Name: "input", N: n}})
+		s.Started(input.Record{Fields: []string{"input"}, N: n})
+		s.Ended(run.Result{Input: input.Record{Fields: []string{"input"}, N: n}})
 	}
 }

@@ -1,11 +1,14 @@
-// Package run runs a command over files or lines, each as a job of a node: so what was done
-// is kept if this process, the node or the machine dies, and the same run goes on from there.
+// Package run executes a command over many inputs, each as a job of a node, so that finished
+// work survives the loss of this process, the node or the machine.
 //
-// A run submits its jobs, a few ahead, and does them itself: it executes the command that it
-// holds in memory, never one that a node returns. A job has the same Idempotency-Key each
-// time, made of the run and of its input, so nothing is done twice: an output that the node
-// has is fetched. Once all outputs were written the run is over, and the next begins anew.
+// A run submits its jobs a few ahead and executes them in its own slots. It executes only the
+// command that it holds in memory, never one that a node returns. Every job has an idempotency
+// key derived from the run and the input, so submitting it again finds the earlier result.
 //
-// Outputs come in the order of the inputs. One that is written to a file gets its name when
-// it is whole.
+// The node stores outputs. The run's journal, on this machine, stores what only this machine
+// can know: the state of each input after its job, and which programs were cut off. The two
+// together decide whether a result is still valid (admit.go).
+//
+// Each job is driven by one state machine (machine.go) that depends on two interfaces, Queue
+// and Slot. Outputs are printed in the order of the inputs.
 package run

@@ -1,126 +1,106 @@
 package run
 
 import (
-	"crypto/sha256"
-	"fmt"
-	"io"
-	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/node/agent"
+	"workmanager/node/run/input"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
 )
 
-// job is one of the run.
+// job is the work for one input. One goroutine at a time drives a job.
 type job struct {
-	Input
-	words  []string
-	key    string
-	target string        // "" is Stdout
-	first  chan struct{} // closed when all jobs before it have ended
-	done   chan struct{}
-	turn   <-chan struct{} // began of the job before it
-	began  chan struct{}   // closed when its program has a place, or will not have one soon
-	begun  bool            // it is closed
+	input.Record
+	name       string
+	occurrence int            // 1 for the first input with this name
+	words      []string       // the command with the input inserted verbatim, from which the key derives
+	args       []string       // the command as it is executed
+	isQuoted   bool           // the input is quoted in a shell script
+	target     *output.Target // nil means stdout
 
-	submitted atomic.Pointer[jobs.ID] // for others to read before done is closed
-	setback   atomic.Pointer[string]  // likewise: the last one
+	isFirst chan struct{} // closed when all earlier jobs are delivered
+	ended   chan struct{} // closed when the job is ready for delivery
 
-	setbacks int               // see mend
-	retrying bool              // it has failed in an earlier process, and is not open again yet
-	unsent   *command.Captured // an output that no node has taken yet
+	// entry is the job's latest entry in the journal, or the one to be written.
+	entry      journal.Entry
+	isReused   bool // an earlier invocation wrote entry, and its result is still valid
+	hasHistory bool // the journal knows the key from an earlier invocation
+	mustRedo   bool // the result under the present key is unusable
 
-	// Set before done is closed.
-	id     jobs.ID
-	output *command.Output // if it waits here for its turn
-	bytes  int64
-	took   time.Duration
-	before bool
-	there  bool // target was written
-	err    error
+	status          Status
+	isOffered       bool           // workers may lease the job
+	isAttached      bool           // the job at the node has its files, so a worker may have run it
+	isBefore        bool           // the job had completed when this invocation first saw it
+	hasSeen         bool           // status comes from this invocation and the present key
+	mayReopen       bool           // a failure at the node comes from an earlier invocation
+	slot            Slot           // held by the job, or nil
+	result          *agent.Result  // a success that the node has not accepted yet
+	failure         error          // of the latest attempt on this machine
+	failures        int            // attempts that failed on this machine
+	seenTries       int            // attempts by workers that were reported
+	resubmits       int            // after recoverable errors
+	fetchErrors     int            // downloads that found no output
+	notBefore       time.Time      // until then the job is left to workers
+	arriving        time.Time      // since when the node has been waiting for a blob from its peer
+	targetWas       *journal.Stamp // the target before the first attempt
+	hasChangedInput bool           // the program changed or removed its input
+	isPlaced        bool           // the target has the output
+	placeError      error          // why the target could not be written
+
+	// The explainer reads these while the job is driven.
+	submitted  atomic.Pointer[jobs.ID]
+	waitReason atomic.Pointer[string]
+
+	held  *command.Output // an output that waits to be printed
+	bytes int64
+	err   error
 }
 
-// prepare works out what one job is, before it is run. There is one with an error, too.
-func (r *run) prepare(in Input) (j *job, wrong error) {
-	j = &job{Input: in, first: make(chan struct{}), done: make(chan struct{}), began: make(chan struct{})}
-	for _, word := range r.Command {
-		j.words = append(j.words, in.Expand(word))
-	}
-	r.seen[in.Name]++
-	parts := append([]string{r.name, in.Name, strconv.Itoa(r.seen[in.Name])}, j.words...)
-	parts = append(parts, r.baggage.marks()...)
-	if !in.Line {
-		info, err := os.Stat(in.Name)
-		if err != nil {
-			return j, fmt.Errorf("read the input: %w", err)
-		}
-		if info.IsDir() {
-			return j, fmt.Errorf("%s is a folder: give the files in it", in.Name)
-		}
-		if info.Mode().Type() == os.ModeNamedPipe { // it could be read once only, and may never have a writer
-			return j, fmt.Errorf("%s is a pipe: write what comes from it into a file first", in.Name)
-		}
-		version, err := r.version(in.Name, info)
-		if err != nil {
-			return j, fmt.Errorf("read the input: %w", err)
-		}
-		parts = append(parts, strconv.FormatInt(info.Size(), 10), version)
-	}
-	j.key = "run-" + identity(parts...)
-	if r.Out != "" {
-		name, err := target(r.Out, &in)
-		if err != nil {
-			return j, err
-		}
-		full := r.resolve(name)
-		if in.Line && !below(full, r.folder) {
-			return j, fmt.Errorf("--out %s gives %q for the line %q: a link leads outside the current folder", r.Out, name, in.Name)
-		}
-		if r.sources[full] {
-			return j, fmt.Errorf("--out %s gives %q for %q, and that is an input, too", r.Out, name, in.Name)
-		}
-		if other, taken := r.targets[full]; taken {
-			return j, fmt.Errorf("--out %s gives %q for both %q and %q", r.Out, name, other, in.Name)
-		}
-		if !in.Line && sameFile(name, in.Name) {
-			return j, fmt.Errorf("--out %s gives %q, which is the input itself", r.Out, name)
-		}
-		r.targets[full], j.target = in.Name, name
-	}
-	return j, nil
-}
-
-// begin lets the next job have a place: programs begin in the order of the inputs.
-func (j *job) begin() {
-	if !j.begun {
-		j.begun = true
-		close(j.began)
+func newJob(r input.Record, occurrence int) *job {
+	name := r.Name()
+	return &job{
+		Record: r, name: name, occurrence: occurrence, isFirst: make(chan struct{}), ended: make(chan struct{}),
+		entry: journal.Entry{Job: jobHash(name, occurrence), Name: jobs.Arg(name), IsFile: r.IsFile},
 	}
 }
 
-// version tells an input from what it was at another time. With a key that is by its content:
-// each machine may have a copy of its own, made at another time.
-func (r *run) version(name string, info os.FileInfo) (string, error) {
-	if checking := r.name == ""; r.Key == "" || checking || !info.Mode().IsRegular() {
-		return strconv.FormatInt(info.ModTime().UnixNano(), 10), nil
-	}
-	f, err := os.Open(name)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	h := sha256.New()
-	_, err = io.Copy(h, f)
-	return string(h.Sum(nil)), err
+// jobHash identifies a job in the journal, whatever the state of its input.
+func jobHash(name string, occurrence int) string {
+	return identity(name, strconv.Itoa(occurrence))[:20]
 }
 
-func sameFile(a, b string) bool {
-	x, err := os.Stat(a)
-	if err != nil {
-		return false
+// namesTarget reports whether the command contains the name of the job's output file, and so
+// probably writes that file itself.
+func (j *job) namesTarget() bool {
+	return len(j.words) > 0 && slices.ContainsFunc(j.words[1:], func(word string) bool {
+		name := strings.TrimPrefix(j.target.Name, "./")
+		for rest := word; ; {
+			before, after, found := strings.Cut(rest, name)
+			if !found {
+				return false
+			}
+			before = strings.TrimSuffix(before, "./")
+			if (before == "" || strings.ContainsAny(before[len(before)-1:], " \t\n'\"=>:") || len(before) == 2 && before[0] == '-') &&
+				(after == "" || strings.ContainsAny(after[:1], " \t\n'\";&|)")) {
+				return true
+			}
+			rest = rest[len(rest)-len(after)-len(name)+1:]
+		}
+	})
+}
+
+// waitFor records why the job waits, for the explainer. "" clears the reason.
+func (j *job) waitFor(reason string) {
+	if reason == "" {
+		j.waitReason.Store(nil)
+		return
 	}
-	y, err := os.Stat(b)
-	return err == nil && os.SameFile(x, y)
+	j.waitReason.Store(&reason)
 }

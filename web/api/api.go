@@ -168,6 +168,15 @@ type WorkReport struct {
 	Final  bool    `json:"final,omitempty"`  // no other try can help
 	Back   bool    `json:"back,omitempty"`   // others get the job
 	Stderr []byte  `json:"stderr,omitempty"` // base64 of the end of what the program said
+
+	// Delivered, instead of an output, describes one that the worker has put in its final place.
+	Delivered *DeliveredOutput `json:"delivered,omitempty"`
+}
+
+// DeliveredOutput is an output of which the node keeps no copy.
+type DeliveredOutput struct {
+	SHA512 string `json:"sha512"`
+	Bytes  int64  `json:"bytes"`
 }
 
 // Drop names completed jobs whose outputs are not needed any more.

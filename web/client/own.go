@@ -57,6 +57,10 @@ func (l *Lease) Keep(ctx context.Context, lost func()) {
 	l.l.keep(ctx, func(error) { lost() })
 }
 
+// SetTiming records when the program started and how long it ran, for the next report. Without
+// it, an attempt lasts from the lease to the report.
+func (l *Lease) SetTiming(start time.Time, d time.Duration) { l.l.start, l.l.duration = start, d }
+
 // Complete sends the output, and what the program said, of which the end is kept.
 func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error {
 	if err := l.l.said(ctx, stderr); err != nil {
@@ -108,8 +112,11 @@ type OwnReport struct {
 	Lease  *Lease
 	Output []byte
 	File   string // the name of a file with the output in the inbox of a node of one's own, instead
-	Stderr []byte
-	Err    error // why there is no output, see Failed and ErrFinal
+	// Delivered, instead of Output or File, describes an output that the client has put in its
+	// final place. The node keeps no copy. Only a private node accepts it.
+	Delivered *jobs.Content
+	Stderr    []byte
+	Err       error // why there is no output, see Failed and ErrFinal
 }
 
 // ReportOwn sends how many jobs with small outputs have ended, in one request. Each has an
@@ -120,6 +127,8 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		in := api.WorkReport{Lease: r.Lease.l.ticket, Stderr: r.Stderr}
 		if r.Err != nil {
 			in.Error, in.Final = reasonOf(r.Err), errors.Is(r.Err, ErrFinal)
+		} else if d := r.Delivered; d != nil {
+			in.Delivered = &api.DeliveredOutput{SHA512: d.Sum.String(), Bytes: d.Size}
 		} else if in.File = r.File; r.File == "" {
 			out := append([]byte{}, r.Output...) // never nil
 			in.Output = &out

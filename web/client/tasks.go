@@ -435,10 +435,13 @@ type lease struct {
 	ticket string
 	path   string
 	ttl    time.Duration
+
+	start    time.Time // of the program; zero if unknown
+	duration time.Duration
 }
 
 func newLease(c *Client, ticket string, ttl time.Duration) lease {
-	return lease{c, ticket, "/v1/leases/" + url.PathEscape(ticket), ttl}
+	return lease{c: c, ticket: ticket, path: "/v1/leases/" + url.PathEscape(ticket), ttl: ttl}
 }
 
 // job returns what there is to do.

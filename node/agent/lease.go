@@ -1,0 +1,67 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"sync"
+)
+
+// Lease is a worker's right to execute one job.
+type Lease interface {
+	// Keep renews the lease until ctx is done. It calls lost if the lease has ended.
+	Keep(ctx context.Context, lost func())
+	// Complete reports the output of a successful attempt.
+	Complete(ctx context.Context, r *Result) error
+	// Fail reports a failed attempt. r is nil if no program was started.
+	Fail(ctx context.Context, r *Result, reason error) error
+	// Release returns the job to the queue without counting an attempt.
+	Release(ctx context.Context) error
+}
+
+var (
+	// ErrLeaseLost means that the job was cancelled, or that its lease expired and another
+	// worker has the job.
+	ErrLeaseLost = errors.New("the job was cancelled or its lease expired")
+	// ErrRelease, wrapped in the error of an attempt, makes Drive release the job instead of
+	// reporting a failure.
+	ErrRelease = errors.New("the job was not attempted")
+)
+
+// ReportError means that the node did not accept the outcome of an attempt.
+type ReportError struct{ Err error }
+
+func (e *ReportError) Error() string { return e.Err.Error() }
+func (e *ReportError) Unwrap() error { return e.Err }
+
+// Drive calls attempt while it renews the lease, and reports the outcome. The context of
+// attempt ends when the lease is lost. A result is reported even if ctx ends meanwhile: the
+// work is done.
+//
+// Drive returns nil if the job is complete. Otherwise it returns the error of attempt,
+// ErrLeaseLost, the cause of ctx, or a *ReportError. The caller closes the result.
+func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*Result, error)) error {
+	leased, lose := context.WithCancelCause(ctx)
+	var renewing sync.WaitGroup
+	renewing.Go(func() { lease.Keep(leased, func() { lose(ErrLeaseLost) }) })
+	defer renewing.Wait()
+	defer lose(nil)
+
+	result, err := attempt(leased)
+	var refused error
+	switch {
+	case errors.Is(context.Cause(leased), ErrLeaseLost):
+		return ErrLeaseLost
+	case err == nil:
+		refused = lease.Complete(ctx, result)
+	case ctx.Err() != nil:
+		return errors.Join(context.Cause(ctx), lease.Release(ctx))
+	case errors.Is(err, ErrRelease):
+		refused = lease.Release(ctx)
+	default:
+		refused = lease.Fail(ctx, result, err)
+	}
+	if refused != nil {
+		return &ReportError{errors.Join(err, refused)}
+	}
+	return err
+}

@@ -1,0 +1,183 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/run"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/template"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// shortRunID is the length of the IDs that "runs" prints.
+const shortRunID = 8
+
+func (p *program) runsCommand() *cli.Command {
+	list := &cli.Command{Name: "ls", Usage: "list the unfinished runs; the same as 'workmanager runs'", Flags: []cli.Flag{reportFlag()}, Action: p.listRuns}
+	return &cli.Command{
+		Name: "runs", Usage: "list the unfinished runs of this user, or forget one",
+		Description: "A run is unfinished until all its jobs have succeeded. Repeat its command in its\n" +
+			"directory to resume it. DISK is the size of its journal and its stored outputs.",
+		Flags:  []cli.Flag{reportFlag()},
+		Action: p.listRuns,
+		Subcommands: []*cli.Command{list, {
+			Name: "rm", Usage: "forget unfinished runs and delete their stored outputs", ArgsUsage: "ID...",
+			Description: "The same command then starts over. Files that the jobs wrote stay.",
+			Action:      p.removeRuns,
+		}},
+	}
+}
+
+// unfinishedRun is a line of "runs".
+type unfinishedRun struct {
+	ID        string    `json:"id"`
+	Run       string    `json:"run,omitempty"` // the name at the node
+	StartedAt time.Time `json:"started_at"`
+	Dir       string    `json:"dir,omitempty"`
+	Command   []string  `json:"command,omitempty"`
+	Node      string    `json:"node,omitempty"`
+	Key       string    `json:"key,omitempty"`
+	Done      int       `json:"done"`
+	Failed    int       `json:"failed"`
+	CutOff    int       `json:"cut_off"`
+	DiskBytes int64     `json:"disk_bytes"`
+	PID       int       `json:"pid,omitempty"` // while the run is active
+
+	info journal.Info
+}
+
+// unfinishedRuns returns the runs in the state directory.
+func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedRun, err error) {
+	if dir, err = stateDir(); err != nil {
+		return "", nil, err
+	}
+	infos, err := journal.List(dir)
+	runs = make([]unfinishedRun, len(infos))
+	for i, info := range infos {
+		runs[i] = unfinishedRun{
+			ID: info.ID[:shortRunID], StartedAt: info.Began, Done: info.Done, Failed: info.Failed, CutOff: info.CutOff, DiskBytes: info.Bytes, PID: info.PID, info: info,
+		}
+		if r, inv := &runs[i], info.Invocation; inv != nil {
+			r.Run, r.Dir, r.Node, r.Key = inv.Tag, string(inv.Dir), inv.Node, inv.Key
+			for _, word := range inv.Command {
+				r.Command = append(r.Command, string(word))
+			}
+		}
+	}
+	if err != nil || !slices.ContainsFunc(runs, func(r unfinishedRun) bool { return r.Run == "" }) {
+		return dir, runs, err
+	}
+	// A run of a release without journals is described only at the node.
+	return dir, runs, withPrivateNode(dir, func(cl *client.Client) error {
+		list, err := cl.Runs(c.Context, api.JobFilter{}, maxRunsListed)
+		for i := range runs {
+			r := &runs[i]
+			at := slices.IndexFunc(list.Runs, func(known api.Run) bool { return run.IsTagOf(known.Run, r.info.Name) })
+			if r.Run == "" && at >= 0 {
+				known := list.Runs[at]
+				r.Run, r.Command, r.StartedAt = known.Run, known.Kinds, known.StartedAt
+				r.Done, r.Failed, r.DiskBytes = int(known.Totals.Completed), int(known.Totals.Failed), r.DiskBytes+known.OutputBytes
+			}
+		}
+		return err
+	})
+}
+
+// maxRunsListed is the number of runs that are read from the private node.
+const maxRunsListed = 200
+
+func withPrivateNode(dir string, f func(*client.Client) error) error {
+	own := newOwnNode(dir)
+	defer own.close()
+	cl := own.client()
+	defer cl.Close()
+	return f(cl)
+}
+
+func (p *program) listRuns(c *cli.Context) error {
+	if err := noArgs(c); err != nil {
+		return err
+	}
+	_, runs, err := p.unfinishedRuns(c)
+	switch f := format(c); {
+	case err != nil:
+		return err
+	case f == formatJSON:
+		return p.printJSON(f, map[string][]unfinishedRun{"runs": runs})
+	case f == formatJSONL:
+		for _, r := range runs {
+			if err := p.printJSON(f, r); err != nil {
+				return err
+			}
+		}
+		return nil
+	case len(runs) == 0:
+		_, err = fmt.Fprintln(p.stdout, "No run is unfinished.")
+		return err
+	}
+	var rows [][]any
+	for _, r := range runs {
+		state, dir := "stopped", cmp.Or(r.Dir, "-")
+		if r.PID != 0 {
+			state = fmt.Sprintf("running (pid %d)", r.PID)
+		}
+		if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(dir+"/", home+"/") {
+			dir = "~" + dir[len(home):]
+		}
+		rows = append(rows, []any{
+			r.ID, roughly(max(time.Since(r.StartedAt), time.Second).Round(time.Second)), state, jobs.Commas(int64(r.Done)), jobs.Commas(int64(r.Failed)),
+			humanize.IBytes(uint64(r.DiskBytes)), printable(dir), printable(cmp.Or(template.Join(r.Command), r.Run, "-")),
+		})
+	}
+	return p.printTable([]string{"ID", "AGE", "STATE", "DONE", "FAILED", "DISK", "DIRECTORY", "COMMAND"}, rows)
+}
+
+func (p *program) removeRuns(c *cli.Context) error {
+	if c.NArg() == 0 {
+		return usagef("rm needs the IDs of runs; 'workmanager runs' lists them")
+	}
+	dir, runs, err := p.unfinishedRuns(c)
+	if err != nil {
+		return err
+	}
+	for _, id := range c.Args().Slice() {
+		matches := slices.DeleteFunc(slices.Clone(runs), func(r unfinishedRun) bool {
+			return id == "" || !strings.HasPrefix(r.info.ID, strings.ToLower(id)) && r.Run != id && !strings.HasPrefix(r.Run, id+"~")
+		})
+		if len(matches) > 1 {
+			return usagef("%q matches %d runs; give an ID from 'workmanager runs'", id, len(matches))
+		}
+		if len(matches) == 0 {
+			return &failure{exit: exitNotFound, code: string(jobs.CodeNotFound), err: fmt.Errorf("no unfinished run has the ID %q", id), hint: "'workmanager runs' lists them"}
+		}
+		if err := p.removeRun(c, dir, matches[0]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *program) removeRun(c *cli.Context, dir string, r unfinishedRun) error {
+	if err := journal.Remove(dir, r.info); err != nil {
+		return err
+	}
+	switch {
+	case r.Key != "":
+		p.say("forgot the run %s; its jobs stay at the node, since no job runs twice under --key %s", r.ID, template.Quote(r.Key))
+	case r.Node != "":
+		p.say("forgot the run %s; to delete its jobs at the node: workmanager job cancel --purge --run %s --node %s", r.ID, template.Quote(r.Run), strings.Fields(r.Node)[0])
+	case r.Run != "":
+		return withPrivateNode(dir, func(cl *client.Client) error { return run.DropJobs(c.Context, cl, r.Run, true) })
+	}
+	return nil
+}

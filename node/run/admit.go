@@ -1,0 +1,186 @@
+package run
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// lockInterval is how often a job checks whether another invocation has released it.
+const lockInterval = 50 * time.Millisecond
+
+// admit locks a job and chooses its key. It reuses the key of an earlier result if the input is
+// as that job left it. Otherwise the key derives from the input's present state, with a new
+// generation if the journal knows the job: the same key may name an outdated result.
+func (e *engine) admit(ctx context.Context, j *job) (state, error) {
+	if err := e.lock(ctx, j); err != nil {
+		return 0, err
+	}
+	previous, err := e.journal.Adopt(j.entry.Job)
+	if err != nil {
+		return 0, e.abort(err)
+	}
+	if j.mustRedo {
+		previous = new(j.entry)
+	}
+	if previous != nil && previous.State == journal.Imported {
+		if previous = nil; j.target != nil {
+			defer func() { j.target.RemoveLeftovers(j.entry.Key) }()
+		}
+	}
+	if previous != nil && previous.State == journal.Started && j.target != nil {
+		j.target.RemoveLeftovers(previous.Key)
+	}
+	var now journal.Stamp
+	if j.IsFile || previous != nil || e.Shared {
+		if now, err = e.stampInput(ctx, j, previous); err != nil {
+			return 0, err
+		}
+	}
+	recipe := e.recipe(j)
+	isCurrent := !j.mustRedo && previous != nil && previous.State != journal.Forgotten && previous.Recipe == recipe && e.isSameInput(j, previous.Input, now)
+	j.isReused, j.hasHistory = isCurrent && previous.State == journal.Done, isCurrent
+	j.hasSeen, j.isBefore, j.isPlaced, j.status = false, false, false, Status{}
+	if j.isReused {
+		j.entry = *previous
+		return stateSubmit, nil
+	}
+
+	version, err := e.keyVersion(j, now)
+	if err != nil {
+		if previous != nil && previous.State == journal.Started && !now.Exists() {
+			err = fmt.Errorf("%w; its job was cut off, so check that job's files", err)
+		}
+		return 0, err
+	}
+	generation := 0
+	switch {
+	case previous == nil:
+	case isCurrent:
+		generation = previous.Generation
+	case e.Key == "" || j.mustRedo:
+		generation = previous.Generation + 1
+	case !j.IsFile && now.Sum != "" && previous.State == journal.Done:
+		// With --key, every machine must choose the same key for the same content.
+		n, _ := strconv.ParseInt(now.Sum[:7], 16, 32) // the sum is hexadecimal
+		generation = int(n) + 1
+	}
+	j.mustRedo = false
+	j.entry = journal.Entry{
+		Job: j.entry.Job, Name: j.entry.Name, IsFile: j.IsFile || now.Exists(), Recipe: recipe, Version: e.version, Input: now,
+		Generation: generation, Key: jobKey(e.name, j, e.attachments.marks(nil), version, generation),
+	}
+	if e.Shared || generation > 0 && !isCurrent {
+		return stateSubmit, e.record(j, journal.Queued)
+	}
+	return stateSubmit, nil
+}
+
+// lock waits until no other invocation works on a job. Runs with a key rely on leases instead,
+// since they may be on different machines.
+func (e *engine) lock(ctx context.Context, j *job) error {
+	defer j.waitFor("")
+	for e.Key == "" {
+		holder, ok := e.journal.TryLock(j.entry.Job)
+		if ok {
+			break
+		}
+		e.turns.pass(j.N)
+		j.waitFor(fmt.Sprintf("Waiting for process %d, which is running the same command on %s.", holder, j.name))
+		if err := sleep(ctx, lockInterval); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recipe returns a hash of everything besides the input that decides a job's result. A new
+// version of a script does not count: finished results are kept, with a notice.
+func (e *engine) recipe(j *job) string {
+	parts := append([]string{strconv.FormatBool(j.IsFile)}, j.words...)
+	return identity(append(parts, e.recipeMarks...)...)[:16]
+}
+
+// keyVersion returns the part of a job's key that describes its input file.
+func (e *engine) keyVersion(j *job, now journal.Stamp) ([]string, error) {
+	if !j.IsFile {
+		return nil, nil
+	}
+	info, err := e.checkInput(j)
+	if err != nil {
+		return nil, err
+	}
+	size := info.Size()
+	if now.Sum == "" {
+		return []string{strconv.FormatInt(size, 10), strconv.FormatInt(info.ModTime().UnixNano(), 10)}, nil
+	}
+	if info.IsDir() {
+		size = 0 // it depends on the file system
+	}
+	sum, err := hex.DecodeString(now.Sum)
+	return []string{strconv.FormatInt(size, 10), string(sum)}, err
+}
+
+// stampInput returns the state of the file that a job's input names. With --key it adds the hash
+// of the content, which it takes from known if the file is unchanged.
+func (e *engine) stampInput(ctx context.Context, j *job, known *journal.Entry) (journal.Stamp, error) {
+	now := e.statInput(j)
+	if e.Key == "" || !now.Exists() || now.Size < 0 || now.IsDir && !j.IsFile {
+		return now, nil
+	}
+	if known != nil && known.Input.Sum != "" && known.Input.HasSameMetadata(now) && !now.IsDir {
+		return known.Input, nil
+	}
+	err := e.limitIO(ctx, func() (err error) {
+		now.Sum, err = journal.Sum(j.name)
+		return err
+	})
+	switch {
+	case err == nil:
+		return now, nil
+	case j.IsFile || errors.Is(err, context.Cause(ctx)):
+		return now, fmt.Errorf("read the input: %w", err)
+	}
+	return journal.Stamp{}, nil // a line may name an unreadable file by chance
+}
+
+// statInput returns the state of the file that a job's input names. It ignores files that the
+// run itself changes: the job's target, and directories around the working or state directory.
+func (e *engine) statInput(j *job) journal.Stamp {
+	if j.target != nil && j.target.Name == j.name {
+		return journal.Stamp{}
+	}
+	s := journal.Stat(j.name)
+	if !s.IsDir {
+		return s
+	}
+	if dir, err := filepath.Abs(j.name); err != nil || output.IsInside(dir, e.workDir) || output.IsInside(dir, e.State) {
+		return journal.Stamp{Size: -1, IsDir: true}
+	}
+	return journal.StatTree(j.name)
+}
+
+// isSameInput reports whether a result for an input in one state is valid in another.
+func (e *engine) isSameInput(j *job, was, now journal.Stamp) bool {
+	if e.Key == "" {
+		return was == now
+	}
+	// Only content counts. A line may name a file that the job wrote and the user has consumed.
+	return was.Sum == now.Sum || !j.IsFile && (was.Sum == "" || now.Sum == "")
+}
+
+// record writes the state of a job to the journal. A run that cannot do so must stop.
+func (e *engine) record(j *job, s journal.State) error {
+	j.entry.State, j.entry.ID = s, j.status.ID
+	if err := e.journal.Write(j.entry); err != nil {
+		return e.abort(err)
+	}
+	return nil
+}

@@ -1,0 +1,189 @@
+package run
+
+import (
+	"context"
+	"debug/elf"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"workmanager/node/run/output"
+	"workmanager/web/client"
+)
+
+// attachments is what every job of a run needs on a worker, besides its input and the programs
+// that the worker's machine has.
+type attachments struct {
+	files []client.TaskFile
+	env   map[string]string
+	arch  string // of a program among the files; "" means any
+	// obstacle is the reason why no worker can run the jobs, or "".
+	obstacle string
+}
+
+// marks describes the attachments, without the files for which skip is true. A job with other
+// attachments is another job.
+func (a *attachments) marks(skip func(path string) bool) (marks []string) {
+	for _, f := range a.files {
+		if skip == nil || !skip(f.Path) {
+			marks = append(marks, f.Path, f.Sum.String())
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(a.env)) {
+		marks = append(marks, name, a.env[name])
+	}
+	return marks
+}
+
+// prepareAttachments uploads the attachments of a shared run. Other runs only hash the files of
+// --with, which are part of each key.
+func (e *engine) prepareAttachments(ctx context.Context) error {
+	a := &e.attachments
+	names, describe := e.With, hashFile
+	if e.Shared {
+		named, err := e.findAttachments()
+		switch {
+		case err != nil:
+			return err
+		case a.obstacle != "" && e.Elsewhere:
+			return fmt.Errorf("no job can run on a worker: %s", a.obstacle)
+		case a.obstacle == "":
+			names = slices.Concat(e.With, named)
+			describe = func(name string) (client.TaskFile, error) { return e.upload(ctx, name) }
+		}
+	}
+	var paths []string
+	for _, name := range names {
+		f, err := describe(name)
+		if err != nil {
+			if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+				err = pathErr.Err
+			}
+			if slices.Contains(e.With, name) {
+				return fmt.Errorf("--with %s: %w", name, err)
+			}
+			return fmt.Errorf("upload %s: %w", name, err)
+		}
+		if !slices.Contains(paths, f.Path) {
+			a.files, paths = append(a.files, f), append(paths, f.Path)
+		}
+	}
+	if e.Shared && a.obstacle == "" && len(paths) > 0 {
+		e.Observer.Notice("uploaded for workers: " + ListText(paths))
+	}
+	hasPath := func(path string) func(string) bool {
+		return func(name string) bool { return attachedPath(name) == path }
+	}
+	scripts := slices.Collect(maps.Keys(e.programs))
+	e.recipeMarks = a.marks(func(path string) bool {
+		return slices.ContainsFunc(scripts, hasPath(path)) && !slices.ContainsFunc(e.With, hasPath(path))
+	})
+	return nil
+}
+
+// findAttachments reads the variables of --env, and returns the files that the command names.
+func (e *engine) findAttachments() (names []string, err error) {
+	a := &e.attachments
+	a.env = map[string]string{}
+	for _, name := range e.Env {
+		value, ok := os.LookupEnv(name)
+		if !ok {
+			return nil, fmt.Errorf("--env %s: the variable is not set", name)
+		}
+		a.env[name] = value
+	}
+	for i, word := range e.Command {
+		if e.command.HasPlaceholder(i) || i == 0 && !strings.Contains(word, "/") {
+			continue // the input, or a program on the worker's PATH
+		}
+		info, err := os.Stat(word)
+		switch {
+		case i == 0 && (err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0):
+			return nil, fmt.Errorf("cannot upload the program %s: not an executable file", word)
+		case err != nil || !info.IsDir() && !info.Mode().IsRegular():
+			// Not a file, or a device that every machine has.
+		case info.IsDir() && slices.ContainsFunc(e.With, func(name string) bool { return output.IsInside(word, name) }):
+			// The directory exists on the worker, with the files of --with.
+		case info.IsDir():
+			a.obstacle = fmt.Sprintf("%q is a directory; name the files in it that jobs need with --with", word)
+		case checkPortable(word) != nil:
+			a.obstacle = checkPortable(word).Error()
+		default:
+			names = append(names, word)
+		}
+	}
+	if a.obstacle == "" && len(e.Command) > 0 && strings.Contains(e.Command[0], "/") {
+		a.arch = Architecture(e.Command[0])
+	}
+	return names, nil
+}
+
+// checkPortable returns an error if a file cannot have the same name on a worker.
+func checkPortable(name string) error {
+	switch {
+	case !filepath.IsLocal(name):
+		return fmt.Errorf("%q is not a relative path inside the current directory", name)
+	case !utf8.ValidString(name):
+		return fmt.Errorf("the name %q is not UTF-8", name)
+	}
+	return nil
+}
+
+func attachedPath(name string) string { return filepath.ToSlash(filepath.Clean(name)) }
+
+// statAttachment describes a file without its hash.
+func statAttachment(name string) (client.TaskFile, error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return client.TaskFile{}, err
+	}
+	if !info.Mode().IsRegular() {
+		return client.TaskFile{}, errors.New("not a regular file")
+	}
+	return client.TaskFile{Path: attachedPath(name), Executable: info.Mode()&0o111 != 0}, nil
+}
+
+// upload sends a file to the node, which keeps the file for the jobs that name it.
+func (e *engine) upload(ctx context.Context, name string) (client.TaskFile, error) {
+	f, err := statAttachment(name)
+	if err == nil {
+		err = checkPortable(name)
+	}
+	if err != nil {
+		return f, err
+	}
+	content, err := e.queue.Upload(ctx, name)
+	f.Sum, f.Size = content.Sum, content.Size
+	return f, err
+}
+
+func hashFile(name string) (client.TaskFile, error) {
+	f, err := statAttachment(name)
+	if err != nil {
+		return f, err
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return f, err
+	}
+	defer file.Close()
+	content, err := output.Digest(file)
+	f.Sum, f.Size = content.Sum, content.Size
+	return f, err
+}
+
+// Architecture returns the GOARCH of an executable, or "" for a script or an unknown format.
+func Architecture(name string) string {
+	f, err := elf.Open(name)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	return map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64", elf.EM_386: "386", elf.EM_ARM: "arm", elf.EM_RISCV: "riscv64"}[f.Machine]
+}

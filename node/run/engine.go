@@ -1,0 +1,309 @@
+package run
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+const (
+	// A dead process keeps a job from others for privateTTL if only the same run can want the
+	// job, since that run takes the lease over at once, and otherwise for sharedTTL.
+	privateTTL = time.Minute
+	sharedTTL  = 7 * time.Second
+	// maxUndelivered bounds the jobs that wait for their turn to be printed.
+	maxUndelivered = 100_000
+	// maxConcurrentIO bounds concurrent uploads, downloads and hashing.
+	maxConcurrentIO = 8
+)
+
+// engine is one invocation of a run.
+type engine struct {
+	*plan
+	queue   Queue
+	slots   chan Slot // the free slots
+	journal *journal.Journal
+	past    journal.Past
+	monitor *monitor
+	stop    context.CancelCauseFunc
+	ttl     time.Duration // of leases
+
+	name        string // see plan.runName
+	tag         string // see plan.runTag
+	programs    map[string]string
+	version     string // a hash of programs
+	attachments attachments
+	recipeMarks []string
+	targets     *output.Targets
+	total       int // of the inputs; -1 for a stream
+
+	window  *window
+	turns   turns
+	backlog backlog
+	io      chan struct{}       // a semaphore for limitIO
+	ready   atomic.Int64        // leased jobs that run or wait for a slot
+	front   atomic.Pointer[job] // the job for which delivery waits
+
+	localOnly     chan struct{} // closed once workers must not get the jobs
+	localOnlyOnce sync.Once
+
+	changedInputNotice, redoNotice, notPortableNotice sync.Once
+
+	mu      sync.Mutex // guards the rest
+	summary Summary
+	large   []jobs.ID // jobs whose stored outputs are deleted when the invocation finishes
+}
+
+func newEngine(p *plan) *engine {
+	slots, ahead, limit := fitOpenFiles(p.Jobs)
+	if slots < p.Jobs && !p.Elsewhere {
+		p.Observer.Notice(fmt.Sprintf("the limit on open files (ulimit -n) is %d, so --jobs is lowered from %d to %d", limit, p.Jobs, slots))
+	}
+	p.Jobs = slots
+	e := &engine{
+		plan: p, slots: make(chan Slot, slots), ttl: privateTTL, total: -1, targets: p.newTargets(),
+		window: newWindow(slots, ahead, p.Shared), backlog: backlog{maxFiles: min(maxHeldFiles, ahead)},
+		io: make(chan struct{}, maxConcurrentIO), localOnly: make(chan struct{}),
+	}
+	if p.Shared || p.Key != "" { // the same command may be running on another machine
+		e.ttl = sharedTTL
+		p.Worker += "-" + strings.ToLower(rand.Text()[:6])
+	}
+	e.summary.Worker = p.Worker
+	return e
+}
+
+// abort ends the run because of err, and returns err.
+func (e *engine) abort(err error) error {
+	e.stop(err)
+	return err
+}
+
+func (e *engine) tally(update func(*Summary)) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	update(&e.summary)
+}
+
+// limitIO calls f when fewer than maxConcurrentIO such calls are active.
+func (e *engine) limitIO(ctx context.Context, f func() error) error {
+	select {
+	case e.io <- struct{}{}:
+		defer func() { <-e.io }()
+		return f()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (e *engine) localSlots() int {
+	if e.Elsewhere {
+		return 0
+	}
+	return e.Jobs
+}
+
+// process does all work of an invocation between opening and finishing the journal.
+func (e *engine) process(ctx context.Context) error {
+	if err := e.prepare(ctx); err != nil {
+		return err
+	}
+	err := e.runJobs(ctx)
+	if errors.Is(err, ErrCancelled) {
+		return errors.Join(err, e.journal.MarkCancelled())
+	}
+	return err
+}
+
+// runJobs drives all jobs, and delivers their outputs in the order of the inputs.
+func (e *engine) runJobs(ctx context.Context) error {
+	background, endBackground := context.WithCancel(ctx)
+	var watchers sync.WaitGroup
+	if !e.Detach {
+		watchers.Go(func() { e.monitor.run(background) })
+		watchers.Go(func() { e.explainWaits(background) })
+	}
+	watchers.Go(func() { e.syncJournal(background) })
+
+	order := make(chan *job, maxUndelivered)
+	var feeder sync.WaitGroup
+	feeder.Go(func() {
+		defer close(order)
+		if err := e.feed(ctx, order); err != nil {
+			e.stop(err)
+		}
+	})
+	for j := range order {
+		e.front.Store(j)
+		close(j.isFirst)
+		<-j.ended
+		e.deliver(ctx, j)
+	}
+	feeder.Wait()
+	endBackground()
+	watchers.Wait()
+	if !e.Detach {
+		e.monitor.end(ctx)
+	}
+	return context.Cause(ctx)
+}
+
+// feed starts a goroutine for each job as the window allows, and sends the jobs to order.
+func (e *engine) feed(ctx context.Context, order chan<- *job) error {
+	a := advisor{plan: e.plan}
+	n := 0
+	for j, err := range e.jobs(ctx, e.targets) {
+		if n++; err == nil && n == 1 && e.total < 0 {
+			err = e.lockInputs(j.entry.Job)
+		}
+		if err != nil {
+			return err
+		}
+		a.checkJob(j)
+		e.monitor.setTotal(max(n, e.total), e.total < 0)
+		if !e.window.enter(ctx) {
+			return nil
+		}
+		go func() { // runJobs waits for j.ended
+			defer close(j.ended)
+			defer e.window.leave()
+			e.work(ctx, j)
+		}()
+		order <- j
+	}
+	e.monitor.setTotal(n, false)
+	if n != e.total {
+		e.Observer.Planned(e.localSlots(), n)
+	}
+	return nil
+}
+
+// work drives a job until only printing remains.
+func (e *engine) work(ctx context.Context, j *job) {
+	if j.err != nil {
+		e.turns.pass(j.N)
+	} else {
+		j.err = e.drive(ctx, j, stateAdmit, statePrint)
+	}
+	if !e.Detach { // deliver reports the IDs in the order of the inputs
+		e.count(ctx, j, false)
+	}
+}
+
+// deliver prints the output of a job, after those of all earlier jobs.
+func (e *engine) deliver(ctx context.Context, j *job) {
+	defer e.backlog.drop(j)
+	if e.Detach {
+		e.count(ctx, j, false)
+		return
+	}
+	if ctx.Err() != nil || j.err != nil || j.target != nil {
+		return // the next invocation prints the output of a job that is done
+	}
+	counted := j.outcome()
+	if j.err = e.drive(ctx, j, statePrint, stateDone); ctx.Err() != nil {
+		return
+	}
+	if j.err != nil || j.outcome() != counted { // the stored output was lost, and the job ran again
+		e.tally(func(sum *Summary) { e.add(sum, counted, -1) })
+		e.count(ctx, j, true)
+	}
+}
+
+// outcome is what a successful job contributes to the summary.
+type outcome struct {
+	bytes    int64
+	isBefore bool
+	version  string
+}
+
+func (j *job) outcome() outcome { return outcome{j.bytes, j.isBefore, j.entry.Version} }
+
+func (e *engine) add(sum *Summary, o outcome, sign int) {
+	sum.Done += sign
+	sum.Bytes += int64(sign) * o.bytes
+	if o.isBefore {
+		sum.Before += sign
+	}
+	if o.isBefore && o.version != e.version {
+		sum.Outdated += sign
+		sum.Changed = e.changedPrograms(sum.Changed, o.version)
+	}
+}
+
+// count adds a job that has ended to the summary. A job that the end of the run interrupted has
+// not ended: the next invocation continues it.
+func (e *engine) count(ctx context.Context, j *job, retracts bool) {
+	if j.err != nil && ctx.Err() != nil {
+		return
+	}
+	if j.err != nil && j.hasSeen && j.entry.State == "" { // keeps the run, and with it the reason
+		j.err = errors.Join(j.err, e.record(j, journal.Failed))
+	}
+	r := Result{Input: j.Record, ID: j.status.ID, Bytes: j.bytes, Before: j.isBefore, Err: j.err, Retracts: retracts}
+	if j.target != nil {
+		r.Target = j.target.Name
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if j.err != nil {
+		e.summary.Failed++
+	} else {
+		e.add(&e.summary, j.outcome(), 1)
+		if j.isReused {
+			e.summary.LostFiles = append(e.summary.LostFiles, j.entry.LostFiles...)
+		}
+		if j.entry.IsStored && j.entry.Size > maxBatchedOutput {
+			e.large = append(e.large, j.status.ID)
+		}
+	}
+	j.status = Status{View: jobs.View{Job: jobs.Job{ID: j.status.ID}}} // up to 100,000 jobs wait for delivery
+	e.monitor.setCounts(e.summary.Done, e.summary.Failed)
+	e.Observer.Ended(r)
+}
+
+// acquireSlot waits for a free slot. Programs start in the order of the inputs.
+func (e *engine) acquireSlot(ctx context.Context, j *job) error {
+	if j.slot != nil {
+		return nil
+	}
+	if err := e.turns.wait(ctx, j.N); err != nil {
+		return err
+	}
+	select {
+	case j.slot = <-e.slots:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (e *engine) releaseSlot(j *job) {
+	if j.slot != nil {
+		e.slots <- j.slot
+		j.slot = nil
+	}
+}
+
+// journalSyncInterval bounds the entries that a power cut can lose.
+const journalSyncInterval = time.Second
+
+func (e *engine) syncJournal(ctx context.Context) {
+	for sleep(ctx, journalSyncInterval) == nil {
+		if !e.journal.IsDirty() {
+			continue
+		}
+		if err := e.journal.Sync(); err != nil {
+			e.stop(err)
+		}
+	}
+}

@@ -1,0 +1,203 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/node/agent"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+	"workmanager/web/client"
+)
+
+// workersFirst is how long a job that failed on this machine is left to workers.
+const workersFirst = 3 * time.Second
+
+// execute runs a job under its lease, and decides whether a failure is retried.
+func (e *engine) execute(ctx context.Context, j *job) (state, error) {
+	lease := j.status.Lease
+	j.status.Lease, j.mayReopen = nil, false
+	var failure error
+	err := agent.Drive(ctx, lease, func(ctx context.Context) (*agent.Result, error) {
+		result, err := e.attempt(ctx, j)
+		if err == nil || ctx.Err() != nil || errors.Is(err, agent.ErrRelease) {
+			return result, err
+		}
+		j.failures++
+		if failure = err; !j.isOffered && !e.mayRetry(j, err) {
+			err = finalError{err}
+		}
+		return result, err
+	})
+	if _, isRefused := errors.AsType[*agent.ReportError](err); isRefused && !isRecoverable(err) && ctx.Err() == nil {
+		_ = lease.Release(ctx) // otherwise the lease expires
+		if jobs.CodeOf(err) != jobs.CodeTooLarge {
+			return 0, e.classifyRefusal(ctx, err)
+		}
+		return 0, errors.Join(err, e.record(j, journal.Failed))
+	}
+	switch {
+	case err == nil:
+		return e.keepOutput(j)
+	case ctx.Err() != nil:
+		return 0, err
+	case errors.Is(err, errCancelled):
+		return 0, errCancelled
+	case failure == nil || isRecoverable(err):
+		return 0, err
+	case !e.mayRetry(j, failure):
+		return 0, failure
+	}
+	j.failure = failure
+	if j.isOffered { // the node counts the attempts of all workers
+		j.notBefore = time.Now().Add(workersFirst)
+		status, err := e.queue.Status(ctx, j.status.ID, 0)
+		if e.observe(j, status); err == nil && !status.Ended() {
+			e.Observer.Notice(fmt.Sprintf("%s: %v; retrying", j.name, failure))
+		}
+		return stateDispatch, err
+	}
+	delay := time.Second << min(2*(j.failures-1), 6)
+	e.Observer.Notice(fmt.Sprintf("%s: %v; retry %d of %d in %s", j.name, failure, j.failures, e.Retries, delay))
+	return stateSubmit, sleep(ctx, delay)
+}
+
+// mayRetry reports whether another attempt may follow a failure on this machine.
+func (e *engine) mayRetry(j *job, err error) bool {
+	if errors.Is(err, client.ErrFinal) {
+		return false
+	}
+	f, ok := errors.AsType[*agent.Failure](err)
+	return j.isOffered || j.failures <= e.Retries && (!ok || f.Cause == agent.Unknown)
+}
+
+// finalError tells the node that no attempt follows.
+type finalError struct{ error }
+
+func (f finalError) Unwrap() []error { return []error{f.error, client.ErrFinal} }
+
+// attempt produces a job's result. It runs the program only if no earlier attempt has left a
+// result that the node lacks.
+func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
+	if j.result == nil && j.isReused {
+		j.result = e.restoreResult(j)
+	}
+	if j.result != nil {
+		e.turns.pass(j.N)
+		e.releaseSlot(j)
+		return j.result, nil
+	}
+	if j.isReused && j.IsFile {
+		if _, err := e.checkInput(j); err != nil {
+			return nil, finalError{fmt.Errorf("the stored output is lost, and the job cannot run again: %w", err)}
+		}
+	}
+	j.isReused, j.isBefore = false, false
+
+	result, err := e.runProgram(ctx, j)
+	if err == nil && j.target != nil {
+		err = e.placeResult(ctx, j, result)
+	}
+	if err != nil {
+		result.Close()
+		if j.target != nil {
+			j.target.Discard()
+		}
+		if _, isCutOff := errors.AsType[cutOffError](err); !isCutOff && j.entry.State == journal.Started {
+			err = errors.Join(err, e.record(j, journal.Failed))
+		}
+		return result, err
+	}
+	j.result = result
+	return result, nil
+}
+
+// cutOffError is the error of a program that the run stopped.
+type cutOffError struct{ error }
+
+func (c cutOffError) Unwrap() error { return c.error }
+
+// runProgram waits for a slot and executes the program. Without a target it also records a
+// success, before the next program can start in the slot.
+func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) {
+	e.ready.Add(1)
+	defer e.ready.Add(-1)
+	if err := e.acquireSlot(ctx, j); err != nil {
+		return nil, err
+	}
+	defer e.releaseSlot(j)
+	ctx, done, err := e.monitor.start(ctx, j.status.ID)
+	e.turns.pass(j.N)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", agent.ErrRelease, err)
+	}
+	defer done()
+
+	before := e.statInput(j)
+	if !before.HasSameMetadata(j.entry.Input) {
+		j.entry.Input = before
+	}
+	j.entry = journal.Entry{
+		Job: j.entry.Job, Name: j.entry.Name, IsFile: j.IsFile || before.Exists(), Key: j.entry.Key, Generation: j.entry.Generation,
+		Recipe: j.entry.Recipe, Version: e.version, Input: j.entry.Input,
+	}
+	if j.target != nil && j.targetWas == nil {
+		j.targetWas = new(journal.Stat(j.target.Name))
+	}
+	if err := e.record(j, journal.Started); err != nil {
+		return nil, err
+	}
+	stderr := logSpool{spool: output.Spool{Dir: e.State}}
+	defer stderr.spool.Close()
+	e.Observer.Started(j.Record)
+	result, err := j.slot.Execute(ctx, e.describeAttempt(j, &stderr))
+	e.Observer.Stopped(j.Record)
+	defer func() { e.logAttempt(j, &stderr, result, err) }()
+
+	switch {
+	case err != nil && ctx.Err() != nil:
+		e.tally(func(sum *Summary) { sum.CutOff = append(sum.CutOff, j.name) })
+		return result, cutOffError{fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))}
+	case errors.Is(err, command.ErrTooLarge):
+		return result, finalError{e.tooLarge()}
+	case err != nil:
+		return result, err
+	}
+	e.window.observe(result.Duration)
+	if err := e.stampResult(context.WithoutCancel(ctx), j, result); err != nil || j.target != nil {
+		return result, err
+	}
+	return result, e.recordResult(j)
+}
+
+// describeAttempt returns the attempt for a slot.
+func (e *engine) describeAttempt(j *job, stderr io.Writer) Attempt {
+	a := Attempt{Args: j.args, Stderr: stderr, MaxOutput: e.MaxOutput}
+	switch {
+	case e.command.NamesInput():
+	case j.IsFile:
+		a.StdinFile = j.name
+	default:
+		a.StdinText = j.name + "\n"
+	}
+	if j.target != nil && e.Inbox != "" {
+		if e.LiftOutLimit {
+			a.MaxOutput = unlimited
+		}
+		if e.Key == "" {
+			a.Spill = j.target.Create
+		}
+	}
+	return a
+}
+
+const unlimited = 1 << 62
+
+func (e *engine) tooLarge() error {
+	return fmt.Errorf("%w: more than %s bytes; --max-output raises the limit", command.ErrTooLarge, jobs.Commas(e.MaxOutput))
+}

@@ -1,0 +1,75 @@
+package run
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+
+	"workmanager/jobs"
+)
+
+// The identities and keys in this file are a stored format: an unfinished run of an earlier
+// release resumes only if they stay the same. TestKeys_matchReleasedFormat pins them.
+
+// identity returns a hash of parts.
+func identity(parts ...string) string {
+	h := sha256.New()
+	for _, p := range parts {
+		_, _ = fmt.Fprintf(h, "%d:%s", len(p), p) // a hash never fails
+	}
+	return hex.EncodeToString(h.Sum(nil)[:16])
+}
+
+// runID identifies a run among those in the state directory. It excludes the inputs, so that
+// the same command over more or fewer files is the same run.
+func (p *plan) runID() string {
+	parts := append([]string{p.Node, p.workDir, p.Out, p.Label, p.Kind}, p.Command...)
+	if p.Placeholder != "" && p.Placeholder != "{}" {
+		parts = append(parts, "\x00placeholder", p.Placeholder)
+	}
+	if p.Key != "" {
+		host, _ := os.Hostname() // hosts that share a home directory must not share this journal
+		parts = append(parts, "\x00key", p.Key, host)
+	}
+	return identity(parts...)
+}
+
+// runName returns the name from which the keys of a run derive. A run without --key has a
+// random name, which its journal keeps until the run has finished.
+func (p *plan) runName(random string) string {
+	if p.Key != "" {
+		return "key " + p.Key
+	}
+	return random
+}
+
+// runTag returns the name of a run at the node. See jobs.Tags.
+func (p *plan) runTag(name string) string {
+	return clipName(cmp.Or(p.Label, p.Kind) + tagSuffix(name))
+}
+
+func tagSuffix(name string) string { return "~" + identity(name)[:8] }
+
+// jobKey returns the idempotency key of a job. marks describes the attachments. version is the
+// size of an input file and its modification time or, with --key, its SHA-256.
+func jobKey(runName string, j *job, marks, version []string, generation int) string {
+	parts := append([]string{runName, j.name, strconv.Itoa(j.occurrence)}, j.words...)
+	key := "run-" + identity(append(append(parts, marks...), version...)...)
+	if generation > 0 {
+		key += "-" + strconv.Itoa(generation)
+	}
+	return key
+}
+
+// clipName shortens a name to the length that a node accepts, keeping the end.
+func clipName(name string) string {
+	name = strings.ToValidUTF8(name, "\uFFFD") // as JSON would, which makes the name longer
+	if len(name) <= jobs.MaxNameBytes {
+		return name
+	}
+	return strings.ToValidUTF8(name[len(name)-jobs.MaxNameBytes:], "")
+}

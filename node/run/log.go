@@ -1,0 +1,89 @@
+package run
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/node/agent"
+	"workmanager/node/run/output"
+)
+
+// maxLog bounds the stderr that is kept for printing, per attempt.
+const maxLog = 256 << 20
+
+// logSpool collects the stderr of one attempt. It drops what does not fit, since a write error
+// would block the program.
+type logSpool struct {
+	spool       output.Spool
+	isTruncated bool
+}
+
+func (l *logSpool) Write(p []byte) (int, error) {
+	if !l.isTruncated {
+		_, err := l.spool.Write(p)
+		l.isTruncated = err != nil || l.spool.Size() > maxLog
+	}
+	return len(p), nil
+}
+
+// logAttempt passes on the stderr of an attempt, after its stdout if the attempt failed.
+func (e *engine) logAttempt(j *job, stderr *logSpool, result *agent.Result, err error) {
+	var parts []io.Reader
+	if f, ok := errors.AsType[*agent.Failure](err); ok && !errors.Is(err, command.ErrTooLarge) {
+		parts = append(parts, stdoutExcerpt(j, f.Stdout, f.StdoutSize)...)
+	}
+	if stderr.spool.Size() > 0 {
+		parts = append(parts, stderr.spool.Reader())
+	}
+	if stderr.isTruncated && result != nil {
+		parts = append(parts, strings.NewReader("\n[stderr truncated; its end follows]\n"), bytes.NewReader(result.Stderr))
+	}
+	if len(parts) > 0 {
+		e.Observer.Log(io.MultiReader(parts...))
+	}
+	if result != nil && len(result.Killed) > 0 {
+		e.Observer.Notice(fmt.Sprintf("warning: %s: killed %s, which still held the job's stdout or stderr after the program had exited; --wait-children waits without a limit",
+			j.name, strings.Join(result.Killed, ", ")))
+	}
+}
+
+// logStdout passes on the end of an output that is discarded.
+func (e *engine) logStdout(j *job, out io.ReaderAt, size int64) {
+	tail, _ := io.ReadAll(io.NewSectionReader(out, max(0, size-jobs.MaxStderrBytes), jobs.MaxStderrBytes)) // a shorter excerpt will do
+	e.Observer.Log(io.MultiReader(stdoutExcerpt(j, tail, size)...))
+}
+
+// stdoutExcerpt returns the end of a failed job's stdout for a terminal.
+func stdoutExcerpt(j *job, tail []byte, size int64) []io.Reader {
+	if size == 0 {
+		return nil
+	}
+	if !agent.IsText(tail) {
+		return []io.Reader{strings.NewReader(fmt.Sprintf("[%s: %s of binary stdout not shown]\n", j.name, jobs.Plural(size, "byte")))}
+	}
+	var parts []io.Reader
+	if int64(len(tail)) < size {
+		for len(tail) > 0 && !utf8.RuneStart(tail[0]) {
+			tail = tail[1:]
+		}
+		parts = append(parts, strings.NewReader(fmt.Sprintf("[%s: the first %s of stdout not shown]\n", j.name, jobs.Plural(size-int64(len(tail)), "byte"))))
+	}
+	parts = append(parts, bytes.NewReader(tail))
+	if !bytes.HasSuffix(tail, []byte("\n")) {
+		parts = append(parts, strings.NewReader("\n"))
+	}
+	return parts
+}
+
+// log passes on the stderr of a worker's attempt.
+func (e *engine) log(stderr []byte) {
+	if len(stderr) > 0 {
+		e.Observer.Log(bytes.NewReader(stderr))
+	}
+}

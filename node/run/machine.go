@@ -1,0 +1,328 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/agent"
+	"workmanager/node/run/journal"
+	"workmanager/web/client"
+)
+
+// state is a step in the life of a job:
+//
+//	admit ──> submit ──> dispatch ──> execute ──> print ──> done
+//	  ^         ^         │  ^  │        │          ^
+//	  │         │         v  │  v        │          │
+//	  │         │         await collect ─│──────────┘
+//	  │         └─ retry, lost lease ────┘
+//	  └─ the stored result is unusable (from dispatch, collect or print)
+type state int
+
+const (
+	stateAdmit    state = iota // lock the job and choose its key
+	stateSubmit                // send the job to the node
+	stateDispatch              // act on the job's status
+	stateAwait                 // wait for a change of status, or for a slot
+	stateExecute               // run the program under a lease
+	stateCollect               // fetch an output that this invocation did not produce
+	statePrint                 // write the output to stdout, in the order of the inputs
+	stateDone
+)
+
+const (
+	// maxResubmits bounds the recoverable errors of one job. With the client's own retries, it
+	// covers about ten minutes of an unavailable node.
+	maxResubmits  = 120
+	resubmitDelay = time.Second
+	// leaseWait is how long a job waits for another worker, which may have died, before it asks
+	// for the lease again.
+	leaseWait = 2 * time.Second
+	// pollsPerSecond bounds the status requests of a shared run.
+	pollsPerSecond = 100
+	// arrivalTimeout is how long a node may wait for a blob from its peer, which may be dead,
+	// before the job is submitted again.
+	arrivalTimeout = 3 * time.Second
+)
+
+var (
+	errInputLost = errors.New("the input was only on a disk that is gone")
+	errCancelled = errors.New("the job was cancelled; --fresh starts the run over, with this job")
+	errConflict  = errors.New("the job was submitted before with another input, or for this machine only; repeat the earlier command, or start over with --fresh or another --key")
+)
+
+// drive advances a job from one state until it reaches the state until, or fails.
+func (e *engine) drive(ctx context.Context, j *job, s, until state) error {
+	defer e.release(j)
+	for s < until {
+		next, err := e.step(ctx, j, s)
+		if err != nil {
+			if err = e.backOff(ctx, j, err); err != nil {
+				return err
+			}
+			next = stateSubmit
+		}
+		s = next
+	}
+	return nil
+}
+
+func (e *engine) step(ctx context.Context, j *job, s state) (state, error) {
+	switch s {
+	case stateAdmit:
+		return e.admit(ctx, j)
+	case stateSubmit:
+		return e.submit(ctx, j)
+	case stateDispatch:
+		return e.dispatch(ctx, j)
+	case stateAwait:
+		return e.await(ctx, j)
+	case stateExecute:
+		return e.execute(ctx, j)
+	case stateCollect:
+		return e.collect(ctx, j)
+	default:
+		return e.print(ctx, j)
+	}
+}
+
+// release frees everything that a job holds, except an output that waits to be printed.
+func (e *engine) release(j *job) {
+	e.turns.pass(j.N)
+	e.releaseSlot(j)
+	j.result.Close()
+	j.result = nil
+	if j.target != nil {
+		j.target.Discard()
+	}
+	if e.Key == "" {
+		e.journal.Unlock(j.entry.Job)
+	}
+}
+
+// isRecoverable reports whether submitting the job again may help. A job or its blobs may have
+// been only on a disk that is gone; the run has everything to recreate them, and the key makes
+// that safe.
+func isRecoverable(err error) bool {
+	if e, ok := errors.AsType[*jobs.Error](err); ok {
+		switch e.Code {
+		case jobs.CodeNotFound, jobs.CodeNotCompleted, jobs.CodeNotUploaded:
+			return true
+		case jobs.CodeUnavailable:
+			return e.RetryAfter < client.MaxRetryAfter // otherwise an operator has to act
+		}
+	}
+	return errors.Is(err, agent.ErrLeaseLost) || errors.Is(err, errInputLost) || errors.Is(err, client.ErrOtherOutput)
+}
+
+// backOff waits before a job is submitted again after err. It returns an error if the job ends.
+func (e *engine) backOff(ctx context.Context, j *job, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if !isRecoverable(err) {
+		return err
+	}
+	e.turns.pass(j.N)
+	if j.resubmits++; j.resubmits > maxResubmits {
+		return e.abort(fmt.Errorf("%s was submitted %d times: %w", j.name, maxResubmits, err))
+	}
+	if j.resubmits == 1 {
+		return nil
+	}
+	j.waitFor("No node accepts the jobs yet: " + err.Error() + ".")
+	return sleep(ctx, resubmitDelay)
+}
+
+// submit sends a job to the node. The node refuses a key that it knows with another action, so
+// submit tries each form that an earlier invocation may have used.
+func (e *engine) submit(ctx context.Context, j *job) (state, error) {
+	if j.isReused && e.Shared && j.resubmits == 0 && j.entry.ID != (jobs.ID{}) { // saves the upload
+		status, err := e.queue.Status(ctx, j.entry.ID, 0)
+		if err != nil || status.Rank == jobs.Completed {
+			e.observe(j, status)
+			return stateDispatch, err
+		}
+	}
+	for _, f := range e.forms(j) {
+		task, err := e.task(ctx, j, f)
+		if errors.Is(err, errNotPortable) {
+			continue
+		}
+		if err != nil {
+			return 0, err
+		}
+		status, err := e.send(ctx, task, f)
+		if jobs.CodeOf(err) == jobs.CodeConflict {
+			continue
+		}
+		if err != nil {
+			return 0, e.classifyRefusal(ctx, err)
+		}
+		j.isOffered, j.isAttached = f.isOffered, f.isAttached
+		j.waitFor("")
+		e.observe(j, status)
+		return stateDispatch, nil
+	}
+	if e.Key == "" && j.hasHistory && j.entry.Version != e.version { // the job has the old script attached
+		return e.redo(j)
+	}
+	return 0, errConflict
+}
+
+// classifyRefusal ends the run if the node's refusal of one job applies to all jobs.
+func (e *engine) classifyRefusal(ctx context.Context, err error) error {
+	_, isFileError := errors.AsType[*fs.PathError](err)
+	if code := jobs.CodeOf(err); isFileError || isRecoverable(err) || code == jobs.CodeTooLarge || code == jobs.CodeInvalid || ctx.Err() != nil {
+		return err
+	}
+	return e.abort(err)
+}
+
+// observe records a job's status at the node.
+func (e *engine) observe(j *job, s Status) {
+	if s.ID == (jobs.ID{}) {
+		return
+	}
+	if !j.hasSeen {
+		j.hasSeen, j.mayReopen = true, true
+		j.isBefore = j.isReused || s.Rank == jobs.Completed
+		if s.Task != nil {
+			j.seenTries = len(s.Task.Tries)
+		}
+	}
+	j.status = s
+	j.submitted.Store(&s.ID)
+}
+
+// redo gives a job a new key, because the result under its present key is unusable.
+func (e *engine) redo(j *job) (state, error) {
+	j.mustRedo = true
+	return stateAdmit, nil
+}
+
+// dispatch chooses the next state from a job's status.
+func (e *engine) dispatch(ctx context.Context, j *job) (state, error) {
+	s := &j.status
+	if s.Lease != nil {
+		return stateExecute, nil
+	}
+	e.turns.pass(j.N)
+	e.noteRemoteRetries(j)
+	switch {
+	case e.Detach:
+		return stateDone, nil
+	case s.Rank == jobs.Completed:
+		return stateCollect, nil
+	case s.Missing:
+		return 0, errInputLost
+	case s.Rank == jobs.Cancelled && e.Key == "" && j.mayReopen && e.past.WasCancelled:
+		return e.redo(j) // the user cancelled the run, and has now resumed it
+	case s.Rank == jobs.Cancelled:
+		return 0, errCancelled
+	case s.Rank == jobs.Failed && (j.mayReopen || !j.isOffered && j.failure != nil):
+		// The failure is from an earlier invocation, or the job has that invocation's lower
+		// number of retries.
+		if err := e.queue.Retry(ctx, s.ID); err != nil {
+			return 0, err
+		}
+		j.mayReopen, j.failure = false, nil
+		return stateSubmit, nil
+	case s.Rank == jobs.Failed:
+		return 0, e.remoteFailure(ctx, j)
+	}
+	j.mayReopen = false
+	return stateAwait, nil
+}
+
+// await waits while a job is open and not leased to this process.
+func (e *engine) await(ctx context.Context, j *job) (state, error) {
+	s := j.status
+	if !j.isOffered { // another process has the lease, or the queue is paused
+		_, err := e.queue.Status(ctx, s.ID, leaseWait)
+		return stateSubmit, err
+	}
+	if s.Arriving == "" || j.arriving.IsZero() {
+		j.arriving = time.Now()
+	} else if time.Since(j.arriving) > arrivalTimeout {
+		return 0, errInputLost
+	}
+	slots, withdraw, isFirst := e.slots, e.localOnly, (<-chan struct{})(nil)
+	if e.Elsewhere || s.Leased || s.Arriving != "" || time.Now().Before(j.notBefore) {
+		slots, withdraw, isFirst = nil, nil, j.isFirst // delivery waits for this job, so follow it closely
+	}
+	poll := time.NewTimer(max(time.Duration(e.window.size())*time.Second/pollsPerSecond, time.Second/4))
+	defer poll.Stop()
+	var next Status
+	var err error
+	select {
+	case <-withdraw:
+		return stateSubmit, nil
+	case j.slot = <-slots:
+		if next, err = e.queue.Lease(ctx, s.ID); next.Lease == nil {
+			e.releaseSlot(j)
+			j.notBefore = time.Now().Add(time.Second)
+		}
+	case <-poll.C:
+		next, err = e.queue.Status(ctx, s.ID, 0)
+	case <-isFirst:
+		next, err = e.queue.Status(ctx, s.ID, time.Second)
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		if ctx.Err() != nil && (s.Leased || e.Elsewhere) {
+			e.tally(func(sum *Summary) { sum.Elsewhere++ })
+		}
+		return 0, err
+	}
+	e.observe(j, next)
+	return stateDispatch, nil
+}
+
+// noteRemoteRetries reports the failed attempts of workers that another attempt follows.
+func (e *engine) noteRemoteRetries(j *job) {
+	if j.status.Task == nil {
+		return
+	}
+	tries := j.status.Task.Tries
+	for i := j.seenTries; i < len(tries); i++ {
+		isLast := i == len(tries)-1 && j.status.Ended()
+		if t := tries[i]; t.Error != "" && t.Worker != e.Worker && !isLast {
+			e.Observer.Notice(fmt.Sprintf("%s: %s (on %s); retrying", j.name, t.Error, t.Worker))
+		}
+	}
+	j.seenTries = len(tries)
+}
+
+// remoteFailure returns the error of a job that has failed at the node.
+func (e *engine) remoteFailure(ctx context.Context, j *job) error {
+	if t := j.status.Task; j.failure != nil && (t == nil || len(t.Tries) == 0 || t.Tries[len(t.Tries)-1].Worker == e.Worker) {
+		return j.failure
+	}
+	stderr, err := e.queue.Stderr(ctx, j.status.ID)
+	if err != nil && ctx.Err() != nil {
+		return err
+	}
+	e.log(stderr)
+	if err := e.record(j, journal.Failed); err != nil {
+		return err
+	}
+	return &client.Failed{Reason: j.status.Err, Stderr: stderr}
+}
+
+// sleep waits for d, and returns the cause of ctx if that is done first.
+func sleep(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,344 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/agent"
+	"workmanager/node/run/input"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+func failure(reason string, cause agent.Cause) error {
+	return &agent.Failure{Failed: client.Failed{Reason: reason}, Cause: cause}
+}
+
+// failing returns a program whose first attempts on the input "b" fail.
+func failing(times int, err error) program {
+	return func(ctx context.Context, in string, attempt int) (string, error) {
+		if in == "b" && attempt <= times {
+			return "", err
+		}
+		return echo(ctx, in, attempt)
+	}
+}
+
+// refusing returns a hook that refuses the first calls of one kind for the input "b".
+func refusing(call string, times int, code jobs.Code) func(string, *fakeJob) error {
+	return func(name string, j *fakeJob) error {
+		if name != call || j.task.Name != "b" || times == 0 {
+			return nil
+		}
+		times--
+		return jobs.Errorf(code, "refused")
+	}
+}
+
+// worker returns a hook by which a worker completes the input "b".
+func worker(stdout, stderr string) func(*fakeJob) {
+	return func(j *fakeJob) {
+		if j.task.Name == "b" {
+			j.complete(stdout)
+			j.stderr = stderr
+		}
+	}
+}
+
+const leftFiles = "\nworkmanager: files left on the worker and deleted: [\"b.res\"]\n"
+
+func TestMachine(t *testing.T) {
+	for _, tc := range []struct {
+		name     string
+		cfg      Config
+		program  program
+		fail     func(string, *fakeJob) error
+		onSubmit func(*fakeJob)
+
+		ran, stdout string // ran is sorted
+		messages    []string
+		failed      int
+		lost        int
+		err         string
+	}{
+		{name: "success", ran: "a b c", stdout: "a;b;c;"},
+		{name: "each retry is reported", cfg: Config{Retries: 2}, program: failing(2, failure("exit 1", agent.Unknown)),
+			ran: "a b b b c", stdout: "a;b;c;", messages: []string{"b: exit 1; retry 1 of 2 in 1s", "b: exit 1; retry 2 of 2 in 4s"}},
+		{name: "retries run out", cfg: Config{Retries: 1}, program: failing(9, failure("exit 1", agent.Unknown)),
+			ran: "a b b c", stdout: "a;c;", failed: 1, messages: []string{"FAILED b: exit 1", "!retry 2"}},
+		{name: "a missing library is not retried", cfg: Config{Retries: 2}, program: failing(9, failure("exit 127", agent.Missing)),
+			ran: "a b c", stdout: "a;c;", failed: 1, messages: []string{"!retry"}},
+		{name: "a limit is not retried", cfg: Config{Retries: 2}, program: failing(9, failure("file too large", agent.Permanent)),
+			ran: "a b c", stdout: "a;c;", failed: 1, messages: []string{"!retry"}},
+		{name: "a failed job's stdout is logged", program: failing(9, &agent.Failure{Stdout: []byte("--- FAIL"), StdoutSize: 8}),
+			ran: "a b c", stdout: "a;c;", failed: 1, messages: []string{"--- FAIL\n"}},
+		{name: "binary stdout is not logged", program: failing(9, &agent.Failure{Stdout: []byte("\x1f\x8b\x00"), StdoutSize: 3}),
+			ran: "a b c", stdout: "a;c;", failed: 1, messages: []string{"3 bytes of binary stdout not shown", "!\x8b"}},
+		{name: "a refused report is repeated without the program", fail: refusing("complete", 3, jobs.CodeUnavailable), ran: "a b c", stdout: "a;b;c;"},
+		{name: "a job that the node lost is submitted again", fail: refusing("submit", 4, jobs.CodeNotFound), ran: "a b c", stdout: "a;b;c;"},
+		{name: "a node that stays unavailable ends the run", fail: refusing("submit", 1000, jobs.CodeUnavailable), ran: "a c", stdout: "a;", err: "b was submitted 120 times"},
+		{name: "a job that is too large fails alone", fail: refusing("submit", 1, jobs.CodeTooLarge), ran: "a c", stdout: "a;c;", failed: 1},
+		{name: "an output that is too large fails once", cfg: Config{Retries: 2}, fail: refusing("complete", 9, jobs.CodeTooLarge), ran: "a b c", stdout: "a;c;", failed: 1},
+		{name: "a worker's output and stderr are delivered", cfg: Config{Shared: true}, onSubmit: worker("B;", "from afar\n"),
+			ran: "a c", stdout: "a;B;c;"},
+		{name: "a worker's failure is reported", cfg: Config{Shared: true},
+			onSubmit: func(j *fakeJob) { j.Leased = j.task.Name == "b" },
+			fail: func(call string, j *fakeJob) error {
+				if call == "status" && j.Leased {
+					j.Rank, j.Err, j.stderr = jobs.Failed, "exit 2", "remote reason\n"
+					j.Task.Tries = []jobs.Try{{Worker: "w1", Error: "exit 1"}, {Worker: "w2", Error: "exit 2"}}
+				}
+				return nil
+			},
+			ran: "a c", stdout: "a;c;", failed: 1, messages: []string{"b: exit 1 (on w1); retrying", "remote reason", "FAILED b: exit 2", "!(on w2)"}},
+		{name: "a shared job is retried here", cfg: Config{Shared: true, Retries: 1}, program: failing(1, failure("exit 1", agent.Unknown)),
+			ran: "a b b c", stdout: "a;b;c;", messages: []string{"b: exit 1; retrying"}},
+		{name: "a job that only left files on a worker runs here", cfg: Config{Shared: true}, onSubmit: worker("", leftFiles),
+			ran: "a b c", stdout: "a;b;c;", messages: []string{"wrote files on a worker (b.res)"}},
+		{name: "a job that left files and printed is a warning", cfg: Config{Shared: true}, onSubmit: worker("B;", leftFiles),
+			ran: "a c", stdout: "a;B;c;", lost: 1},
+		{name: "with a key, a job that left files does not run again", cfg: Config{Shared: true, Key: "k"}, onSubmit: worker("", leftFiles),
+			ran: "a c", stdout: "a;c;", lost: 1},
+		{name: "elsewhere, lost files are a warning", cfg: Config{Shared: true, Elsewhere: true},
+			onSubmit: func(j *fakeJob) { j.complete(""); j.stderr = leftFiles }, lost: 3},
+		{name: "a lost target is a failure", cfg: Config{Shared: true, Elsewhere: true, Out: "{}.res"},
+			onSubmit: func(j *fakeJob) { j.complete(""); j.stderr = leftFiles }, lost: 3, failed: 1, messages: []string{"FAILED b: the program wrote b.res on a worker"}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			f := newFixture(t)
+			synctest.Test(t, func(t *testing.T) {
+				f.t, f.queue.fail, f.queue.onSubmit, tc.cfg.Inputs = t, tc.fail, tc.onSubmit, lines("a", "b", "c")
+				if tc.program != nil {
+					f.program = tc.program
+				}
+				sum, err := f.run(tc.cfg)
+				if (err != nil) != (tc.err != "") || err != nil && !strings.Contains(err.Error(), tc.err) {
+					t.Errorf("got error %v, want %q", err, tc.err)
+				}
+				if got := strings.Join(slices.Sorted(slices.Values(f.attempts)), " "); got != tc.ran || sum.Failed != tc.failed || len(sum.LostFiles) != tc.lost {
+					t.Errorf("ran %q with %+v, want %q with %d failed and %d lost files", got, sum, tc.ran, tc.failed, tc.lost)
+				}
+				f.expect(t, tc.stdout, tc.messages...)
+			})
+		})
+	}
+}
+
+// TestResume runs the files a and b, changes something, and runs them again.
+func TestResume(t *testing.T) {
+	expire := func(_ *testing.T, f *fixture) { f.queue.change("b", func(j *fakeJob) { j.Task.Expired = true }) }
+	reopen := func(_ *testing.T, f *fixture) { f.queue.change("b", func(j *fakeJob) { j.Rank = jobs.Open }) }
+	edit := func(t *testing.T, _ *fixture) { overwrite(t, "b", "B") }
+	inPlace := func(ctx context.Context, in string, n int) (string, error) {
+		return in + ";", os.WriteFile(in, []byte("edited"), 0o600)
+	}
+	remove := func(_ context.Context, in string, _ int) (string, error) { return "", os.Remove(in) }
+	writeTarget := func(_ context.Context, in string, _ int) (string, error) {
+		return "", os.WriteFile(in+".out", []byte(in+";"), 0o600)
+	}
+	removeTarget := func(t *testing.T, _ *fixture) {
+		if err := os.Remove("b.out"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	damageTarget := func(t *testing.T, _ *fixture) { overwrite(t, "b.out", "x;") }
+	type change = func(*testing.T, *fixture)
+	for _, tc := range []struct {
+		name    string
+		cfg     Config
+		asLines bool
+		program program
+		changes []change
+
+		reran, stdout string
+		messages      []string
+		failed        int
+	}{
+		{name: "nothing changed", stdout: "a;b;", messages: []string{"resuming the run that began at", "2 of 2 jobs already done; --fresh starts over"}},
+		{name: "same size and mtime", changes: []change{edit}, reran: "b", stdout: "a;b;", messages: []string{"1 of 2 jobs"}},
+		{name: "changed input on stdin", cfg: Config{Command: []string{"cat"}}, changes: []change{edit}, reran: "b", stdout: "a;b;"},
+		{name: "a line names the changed file", asLines: true, changes: []change{edit}, reran: "b", stdout: "a;b;"},
+		{name: "shared, changed input", cfg: Config{Shared: true}, changes: []change{edit}, reran: "b", stdout: "a;b;"},
+		{name: "in place", program: inPlace, stdout: "a;b;"},
+		{name: "in place, by line", asLines: true, program: inPlace, stdout: "a;b;"},
+		{name: "in place, shared", cfg: Config{Shared: true}, program: inPlace, stdout: "a;b;"},
+		{name: "in place, with a key", cfg: Config{Key: "k"}, program: inPlace, stdout: "a;b;"},
+		{name: "in place, then edited", program: inPlace, changes: []change{edit}, reran: "b", stdout: "a;b;"},
+		{name: "in place, output expired", program: inPlace, changes: []change{expire}, stdout: "a;b;"},
+		{name: "in place, killed before the report", program: inPlace, changes: []change{reopen}, stdout: "a;b;"},
+		{name: "input removed", program: remove},
+		{name: "input removed, killed before the report", program: remove, changes: []change{reopen}},
+		{name: "key, touched", cfg: Config{Key: "k"}, changes: []change{func(t *testing.T, _ *fixture) { writeFile(t, "b", "b") }}, stdout: "a;b;"},
+		{name: "key, other content", cfg: Config{Key: "k"}, changes: []change{edit}, reran: "b", stdout: "a;b;"},
+		{name: "key, a line names other content", cfg: Config{Key: "k"}, asLines: true, changes: []change{edit}, reran: "b", stdout: "a;b;"},
+		{name: "output expired", changes: []change{expire}, reran: "b", stdout: "a;b;", messages: []string{"expired or is damaged"}},
+		{name: "output damaged", changes: []change{func(_ *testing.T, f *fixture) { f.queue.fail = refusing("output", maxFetches, jobs.CodeNotCompleted) }}, reran: "b", stdout: "a;b;"},
+		{name: "output expired, file right", cfg: Config{Out: "{}.out"}, changes: []change{expire}},
+		{name: "output expired, file wrong", cfg: Config{Out: "{}.out"}, changes: []change{expire, damageTarget}, reran: "b"},
+		{name: "file wrong", cfg: Config{Out: "{}.out"}, changes: []change{damageTarget}},
+		{name: "file right, killed before the report", cfg: Config{Out: "{}.out"}, changes: []change{reopen}},
+		{name: "key, output expired, file right", cfg: Config{Out: "{}.out", Key: "k"}, changes: []change{expire}},
+		{name: "key, output expired, file gone", cfg: Config{Out: "{}.out", Key: "k"}, changes: []change{expire, removeTarget}, failed: 1, messages: []string{"no job runs twice"}},
+		{name: "the program's file stays", cfg: Config{Out: "{}.out"}, program: writeTarget},
+		{name: "the program's file is gone", cfg: Config{Out: "{}.out"}, program: writeTarget, changes: []change{removeTarget}, reran: "b"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			f := newFixture(t)
+			writeFile(t, "a", "a")
+			writeFile(t, "b", "b")
+			synctest.Test(t, func(t *testing.T) {
+				if f.t = t; tc.program != nil {
+					f.program = tc.program
+				}
+				invoke := func() Summary {
+					if tc.cfg.Inputs, f.attempts = (input.Files{"a", "b"}), nil; tc.asLines {
+						tc.cfg.Inputs = lines("a", "b")
+					}
+					return f.mustRun(tc.cfg)
+				}
+				if sum := invoke(); sum.Done != 2 {
+					t.Fatalf("the first invocation: %+v\n%s", sum, &f.messages)
+				}
+				for _, change := range tc.changes {
+					change(t, f)
+				}
+				if sum := invoke(); f.ran() != tc.reran || sum.Failed != tc.failed || sum.Before != 2-tc.failed-len(f.attempts) {
+					t.Errorf("ran %q again with %+v, want %q and %d failed", f.ran(), sum, tc.reran, tc.failed)
+				}
+				if f.expect(t, tc.stdout, tc.messages...); tc.cfg.Out != "" && tc.failed == 0 {
+					expectFile(t, "b.out", "b;")
+				}
+				if invoke(); f.ran() != "" {
+					t.Errorf("a third invocation ran %q", f.ran())
+				}
+			})
+		})
+	}
+}
+
+// blockOn returns a program that runs for an hour on one input, after it has called started.
+func blockOn(input string, started func()) program {
+	return func(ctx context.Context, in string, attempt int) (string, error) {
+		if in == input && attempt == 1 {
+			started()
+			if err := sleep(ctx, time.Hour); err != nil {
+				return "", err
+			}
+		}
+		return echo(ctx, in, attempt)
+	}
+}
+
+func TestInterrupt_namesCutOffJobsAtStopAndResume(t *testing.T) {
+	f := newFixture(t)
+	synctest.Test(t, func(t *testing.T) {
+		f.t, f.program = t, blockOn("b", func() { f.stop(context.Canceled) })
+		sum, err := f.run(Config{Inputs: lines("a", "b", "c")})
+		if !errors.Is(err, context.Canceled) || !slices.Equal(sum.CutOff, []string{"b"}) || sum.Failed != 0 {
+			t.Errorf("got %+v and %v", sum, err)
+		}
+		f.mustRun(Config{Inputs: lines("a", "b", "c")})
+		if f.expect(t, "a;b;c;", "1 job cut off, whose files may be incomplete: b\n"); f.ran() != "a b b c" {
+			t.Errorf("ran %q", f.ran())
+		}
+	})
+}
+
+func TestCancel(t *testing.T) {
+	cancelJob := func(name string) func(*fakeQueue) {
+		return func(q *fakeQueue) { q.change(name, func(j *fakeJob) { j.Rank = jobs.Cancelled }) }
+	}
+	for _, tc := range []struct {
+		name        string
+		cancel      func(*fakeQueue)
+		ran, stdout string
+		err         error
+		resumed     string // the stdout of the next invocation
+	}{
+		{"a leased job never starts", cancelJob("b"), "a c", "a;c;", nil, "a;c;"},
+		{"a running job is stopped", cancelJob("a"), "a b c", "b;c;", nil, "b;c;"},
+		{"a cancelled run stops and can be resumed", func(q *fakeQueue) {
+			cancelJob("")(q)
+			q.setControl(api.RunControl{Cancelled: true})
+		}, "a", "", ErrCancelled, "a;b;c;"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			f := newFixture(t)
+			synctest.Test(t, func(t *testing.T) {
+				f.t, f.program = t, blockOn("a", func() { time.AfterFunc(time.Hour-time.Second, func() { tc.cancel(f.queue) }) })
+				sum, err := f.run(Config{Inputs: lines("a", "b", "c")})
+				if f.expect(t, tc.stdout); !errors.Is(err, tc.err) || f.ran() != tc.ran || tc.err == nil && sum.Failed != 1 {
+					t.Errorf("ran %q with %+v and %v, want %q and %v", f.ran(), sum, err, tc.ran, tc.err)
+				}
+				f.queue.setControl(api.RunControl{})
+				f.mustRun(Config{Inputs: lines("a", "b", "c")})
+				f.expect(t, tc.resumed)
+			})
+		})
+	}
+}
+
+func TestPause_holdsJobsThatAreAlreadyLeased(t *testing.T) {
+	f := newFixture(t)
+	synctest.Test(t, func(t *testing.T) {
+		f.t, f.program = t, blockOn("a", func() {
+			time.AfterFunc(time.Minute, func() { f.queue.setControl(api.RunControl{Paused: true}) })
+			time.AfterFunc(2*time.Hour, func() {
+				if f.ran() != "a" {
+					t.Errorf("ran %q during the pause", f.ran())
+				}
+				f.queue.setControl(api.RunControl{})
+			})
+		})
+		f.mustRun(Config{Inputs: lines("a", "b")})
+		f.expect(t, "a;b;", "The queue is paused")
+	})
+}
+
+func TestHeartbeat_hasTheTotalAndOnlyRunningPrograms(t *testing.T) {
+	f := newFixture(t)
+	names := input.Files{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"}
+	for _, name := range names {
+		writeFile(t, name, "")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		f.t, f.program = t, func(ctx context.Context, _ string, _ int) (string, error) { return "", sleep(ctx, time.Second) }
+		f.mustRun(Config{Inputs: names, Jobs: 2})
+		most := 0
+		for _, h := range f.queue.beats {
+			if most = max(most, len(h.Running)); h.Total != 12 || h.Growing {
+				t.Fatalf("got %+v, want a total of 12", h)
+			}
+		}
+		if last := f.queue.beats[len(f.queue.beats)-1]; most != 2 || !last.Ended || last.Done != 12 {
+			t.Errorf("at most %d jobs were running, and the last heartbeat is %+v", most, last)
+		}
+	})
+}
+
+func TestWindow_growsOnlyAfterManyQuickPrograms(t *testing.T) {
+	for quick, want := range map[int]int{0: 10, 1: 14, 500: 402} {
+		w := newWindow(2, maxAhead, false)
+		for range quick {
+			w.observe(time.Millisecond)
+		}
+		if got := w.limit(); got != want {
+			t.Errorf("after %d programs of 1 ms the limit is %d, want %d", quick, got, want)
+		}
+	}
+}
+
+func TestDivideOpenFiles_lowersSlots(t *testing.T) {
+	for _, tc := range []struct{ wanted, limit, want int }{{8, 1024, 8}, {1000, 1024, 98}, {50, 64, 2}, {4, 20, 1}} {
+		if got, _ := divideOpenFiles(tc.wanted, tc.limit); got != tc.want {
+			t.Errorf("%d slots with %d files: got %d, want %d", tc.wanted, tc.limit, got, tc.want)
+		}
+	}
+}

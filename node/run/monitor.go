@@ -1,0 +1,213 @@
+package run
+
+import (
+	"context"
+	"crypto/rand"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+const (
+	// A heartbeat follows a change within heartbeatTick, and another within heartbeatInterval.
+	heartbeatTick     = 200 * time.Millisecond
+	heartbeatInterval = 500 * time.Millisecond
+	// heartbeatTimeout bounds the wait for a node that is down. Leased jobs start without it.
+	heartbeatTimeout = 2 * time.Second
+	// A program starts only if the last heartbeat was sent within maxStaleness, or within
+	// stalenessRoundTrips round trips on a slow link.
+	maxStaleness        = 25 * time.Millisecond
+	stalenessRoundTrips = 20
+	// explainAfter is how long a run may make no progress before it says why, and explainTimeout
+	// how long the node may take to give the reason.
+	explainAfter   = time.Second
+	explainTimeout = time.Second
+)
+
+// monitor sends the run's heartbeats and enforces the responses. The run leases jobs ahead of
+// time, so a lease alone does not show that a job may still start.
+type monitor struct {
+	queue Queue
+	stop  context.CancelCauseFunc
+
+	sending chan struct{} // holds a token during a heartbeat
+
+	mu        sync.Mutex // guards the rest
+	beat      api.RunHeartbeat
+	running   map[jobs.ID]runningJob
+	cancelled map[jobs.ID]bool
+	isPaused  bool
+	hasNews   bool          // the state differs from the last heartbeat
+	lastSent  time.Time     // when the last heartbeat began
+	roundTrip time.Duration // the shortest so far
+	isFailing bool          // the last heartbeat failed
+}
+
+type runningJob struct {
+	start  time.Time
+	cancel context.CancelCauseFunc
+}
+
+func newMonitor(e *engine) *monitor {
+	return &monitor{
+		queue: e.queue, stop: e.stop, sending: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{},
+		beat: api.RunHeartbeat{
+			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Worker: e.Worker, Slots: e.localSlots(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
+		},
+	}
+}
+
+func (m *monitor) update(change func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	change()
+	m.hasNews = true
+}
+
+func (m *monitor) setTotal(total int, isGrowing bool) {
+	m.update(func() { m.beat.Total, m.beat.Growing = int64(total), isGrowing })
+}
+
+func (m *monitor) setCounts(done, failed int) {
+	m.update(func() { m.beat.Done, m.beat.Failed = int64(done), int64(failed) })
+}
+
+// run sends heartbeats until ctx is done.
+func (m *monitor) run(ctx context.Context) {
+	for ok := true; ok; ok = sleep(ctx, heartbeatTick) == nil {
+		m.sendIf(ctx, func(age time.Duration) bool { return age >= heartbeatInterval || m.hasNews && age >= heartbeatTick/2 })
+	}
+}
+
+// end sends the last heartbeat, also after an interruption.
+func (m *monitor) end(ctx context.Context) {
+	m.update(func() { m.beat.Ended = true })
+	m.sendIf(context.WithoutCancel(ctx), func(time.Duration) bool { return !m.isFailing })
+}
+
+// sendIf sends a heartbeat if isDue, which is called with m.mu held and the age of the last one.
+func (m *monitor) sendIf(ctx context.Context, isDue func(age time.Duration) bool) {
+	select {
+	case m.sending <- struct{}{}:
+		defer func() { <-m.sending }()
+	case <-ctx.Done():
+		return
+	}
+	m.mu.Lock()
+	now := time.Now()
+	if !isDue(now.Sub(m.lastSent)) {
+		m.mu.Unlock()
+		return
+	}
+	beat := m.beat
+	for id, r := range m.running {
+		beat.Running = append(beat.Running, api.RunningJob{ID: id.String(), Seconds: now.Sub(r.start).Seconds()})
+	}
+	m.hasNews = false
+	m.mu.Unlock()
+
+	limited, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	control, cancelled, err := m.queue.Heartbeat(limited, beat)
+	if control.Cancelled {
+		m.stop(ErrCancelled)
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.lastSent, m.isFailing, m.isPaused = now, err != nil && ctx.Err() == nil, control.Paused
+	if took := time.Since(now); err == nil && (m.roundTrip == 0 || took < m.roundTrip) {
+		m.roundTrip = took
+	}
+	for _, id := range cancelled {
+		m.cancelled[id] = true
+		if r, ok := m.running[id]; ok {
+			r.cancel(errCancelled)
+		}
+	}
+}
+
+// start waits until a job may start, and registers it as running until done is called. The
+// returned context ends if the job is cancelled.
+func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, done func(), _ error) {
+	asked := time.Now()
+	isStale := func(time.Duration) bool {
+		return !m.isFailing && asked.Sub(m.lastSent) > max(maxStaleness, stalenessRoundTrips*m.roundTrip)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if isStale(0) {
+		m.mu.Unlock()
+		m.sendIf(ctx, isStale)
+		m.mu.Lock()
+	}
+	for m.isPaused && !m.cancelled[id] && ctx.Err() == nil {
+		m.mu.Unlock()
+		_ = sleep(ctx, heartbeatTick) // the loop checks ctx
+		m.mu.Lock()
+	}
+	switch {
+	case ctx.Err() != nil:
+		return ctx, nil, context.Cause(ctx)
+	case m.cancelled[id]:
+		return ctx, nil, errCancelled
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	m.running[id], m.hasNews = runningJob{time.Now(), cancel}, true
+	return ctx, func() {
+		m.update(func() { delete(m.running, id) })
+		cancel(nil)
+	}, nil
+}
+
+// state reports whether a program is running on this machine, and whether the queue is paused.
+func (m *monitor) state() (isBusy, isPaused bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.running) > 0, m.isPaused
+}
+
+// explainWaits tells the observer why the run makes no progress, until ctx is done.
+func (e *engine) explainWaits(ctx context.Context) {
+	var reported string
+	var last *job
+	var since, asked time.Time
+	for sleep(ctx, heartbeatTick) == nil {
+		reason := ""
+		j := e.front.Load()
+		if isBusy, _ := e.monitor.state(); j == nil || j != last || isBusy {
+			last, since = j, time.Now()
+		} else if time.Since(since) < explainAfter || time.Since(asked) < explainAfter {
+			continue
+		} else {
+			reason, asked = e.waitReason(ctx, j), time.Now()
+		}
+		if reason != reported && ctx.Err() == nil {
+			reported = reason
+			e.Observer.Waiting(reason)
+		}
+	}
+}
+
+// waitReason returns why a job waits, or "" if the reason is unknown.
+func (e *engine) waitReason(ctx context.Context, j *job) string {
+	if reason := j.waitReason.Load(); reason != nil {
+		return *reason
+	}
+	if _, isPaused := e.monitor.state(); isPaused {
+		return "The queue is paused; 'workmanager queue resume' continues the run."
+	}
+	id := j.submitted.Load()
+	if id == nil || e.Inbox != "" { // only this process works for the private node
+		return ""
+	}
+	limited, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	reason, _ := e.queue.Explain(limited, *id) // without an answer there is no reason
+	if limited.Err() != nil {
+		return "No node answers. The run continues when one does."
+	}
+	return reason
+}

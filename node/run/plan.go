@@ -1,0 +1,207 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"workmanager/jobs"
+	"workmanager/node/run/output"
+	"workmanager/node/run/template"
+)
+
+// plan is a validated Config. It turns records into jobs without contacting a node.
+type plan struct {
+	Config
+	command *template.Command
+	path    string   // of the program; "" if nothing runs on this machine
+	workDir string   // the current directory without symbolic links
+	environ []string // of the programs
+}
+
+func newPlan(cfg Config) (*plan, error) {
+	p := &plan{Config: cfg, command: template.Parse(cfg.Command, cmp.Or(cfg.Placeholder, template.Default))}
+	p.environ = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") })
+	if err := p.findProgram(); err != nil {
+		return nil, err
+	}
+	if err := jobs.CheckKind("flag", p.Kind); err != nil {
+		return nil, err
+	}
+	dir, err := os.Getwd()
+	if err == nil {
+		p.workDir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("find the current directory: %w", err)
+	}
+	return p, nil
+}
+
+// findProgram sets the path of the program, and the kind if there is none.
+func (p *plan) findProgram() error {
+	if len(p.Command) == 0 {
+		if p.Elsewhere && p.Kind != "" {
+			return nil // the workers of the kind have the command
+		}
+		return errors.New("no command given")
+	}
+	name := p.Command[0]
+	path, err := exec.LookPath(name)
+	if errors.Is(err, exec.ErrDot) {
+		err = nil
+	}
+	switch {
+	case err != nil && strings.ContainsAny(name, " |;<>"):
+		return fmt.Errorf(`program %q not found; do not quote the command as a whole, or name a shell: -- sh -c 'LINE with "$1"' sh {}`, name)
+	case p.command.HasPlaceholder(0):
+		return fmt.Errorf("the program %q has a placeholder; it must be the same for every input", name)
+	}
+	p.Kind = cmp.Or(p.Kind, kindOf(name))
+	if p.Elsewhere {
+		return nil
+	}
+	if _, isFunction := os.LookupEnv("BASH_FUNC_" + name + "%%"); err != nil && isFunction {
+		return fmt.Errorf(`%s is an exported shell function, not a program; call it through bash: -- bash -c '%s "$1"' bash {}`, name, name)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot run the program %q: %w", name, errors.Unwrap(err))
+	}
+	if p.path, err = filepath.Abs(path); err != nil {
+		return fmt.Errorf("find the program: %w", err)
+	}
+	return nil
+}
+
+// kindOf derives a valid kind from the name of a program.
+func kindOf(program string) string {
+	kind := strings.Map(func(c rune) rune {
+		if c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.ContainsRune("._+@-", c) {
+			return c
+		}
+		return '-'
+	}, program[strings.LastIndexByte(program, '/')+1:])
+	return kind[:min(len(kind), jobs.MaxKindBytes)]
+}
+
+// newTargets returns the output files of one pass over the inputs, or nil without Out.
+func (p *plan) newTargets() *output.Targets {
+	if p.Out == "" {
+		return nil
+	}
+	return output.NewTargets(p.Out, cmp.Or(p.Placeholder, template.Default), p.workDir, slices.Concat(p.Lists, p.With))
+}
+
+// jobs yields a job for each input. A job that cannot run has its err set. An error of the
+// sequence concerns the whole run, and ends the sequence.
+func (p *plan) jobs(ctx context.Context, targets *output.Targets) iter.Seq2[*job, error] {
+	return func(yield func(*job, error) bool) {
+		occurrences := map[string]int{}
+		var only *job // with a constant --out, held back until the inputs have ended
+		for r, err := range p.Inputs.Records(ctx) {
+			if err == nil && only != nil {
+				err = fmt.Errorf("--out %s names the same file for both %q and %q; add a placeholder, as in --out '{.}.out'", p.Out, only.name, r.Name())
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			occurrences[r.Name()]++
+			j := newJob(r, occurrences[r.Name()])
+			j.err = p.expand(j, targets)
+			if targets != nil && !targets.HasPlaceholder() {
+				only = j
+			} else if !yield(j, nil) {
+				return
+			}
+		}
+		if only != nil {
+			yield(only, nil)
+		}
+	}
+}
+
+// expand sets the command and the target of a job.
+func (p *plan) expand(j *job, targets *output.Targets) (err error) {
+	j.words = p.command.Words(j.Record)
+	j.args = j.words
+	if targets != nil {
+		if j.target, err = targets.Assign(j.Record); err != nil {
+			return err
+		}
+	}
+	if p.command.HasInputInScript() && (j.IsFile || exists(j.name)) {
+		j.isQuoted = true
+		j.args, err = p.command.QuotedWords(j.Record)
+	}
+	return err
+}
+
+func exists(name string) bool {
+	_, err := os.Lstat(name)
+	return err == nil
+}
+
+// checkInput returns the description of a job's input file, or why the file cannot be an input.
+func (p *plan) checkInput(j *job) (os.FileInfo, error) {
+	info, err := os.Stat(j.name)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("read the input: %w", err)
+	case info.IsDir() && !p.command.NamesInput():
+		return nil, fmt.Errorf("%s is a directory, which cannot be stdin; pass its name with {}, or list the files in it", j.name)
+	case info.Mode().Type() == os.ModeNamedPipe: // readable only once, and it may never have a writer
+		return nil, fmt.Errorf("%s is a pipe; save its data to a file first", j.name)
+	}
+	return info, nil
+}
+
+// DryRun prints the command of each job as a line for a shell, and runs nothing.
+func DryRun(ctx context.Context, cfg Config, w io.Writer) error {
+	p, err := newPlan(cfg)
+	if err != nil {
+		return err
+	}
+	a := advisor{plan: p}
+	a.checkCommand()
+	for j, err := range p.jobs(ctx, p.newTargets()) {
+		if err == nil {
+			err = j.err
+		}
+		if err == nil && j.IsFile {
+			_, err = p.checkInput(j)
+		}
+		if err != nil {
+			return err
+		}
+		a.checkJob(j)
+		if _, err := fmt.Fprintln(w, p.shellLine(j)); err != nil {
+			return fmt.Errorf("print the commands: %w", err)
+		}
+	}
+	return nil
+}
+
+// shellLine returns a line that has the effect of a job in a POSIX shell.
+func (p *plan) shellLine(j *job) string {
+	line := cmp.Or(template.Join(j.args), template.Quote(p.Kind))
+	switch {
+	case p.command.NamesInput():
+	case j.IsFile:
+		line += " < " + template.Quote(j.name)
+	default:
+		line = `printf '%s\n' ` + template.Quote(j.name) + " | " + line
+	}
+	if j.target != nil && !j.namesTarget() {
+		line += " > " + template.Quote(j.target.Name)
+	}
+	return line
+}

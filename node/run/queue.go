@@ -1,0 +1,222 @@
+package run
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/agent"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// Queue is the node as a run sees it.
+type Queue interface {
+	// Submit creates a job unless its key exists. withLease also asks for the job's lease.
+	Submit(ctx context.Context, t client.Task, withLease bool) (Status, error)
+	// Lease asks for the lease of a job.
+	Lease(ctx context.Context, id jobs.ID) (Status, error)
+	// Status returns the status of a job. It waits up to wait for the job to end.
+	Status(ctx context.Context, id jobs.ID, wait time.Duration) (Status, error)
+	// Retry reopens a failed job.
+	Retry(ctx context.Context, id jobs.ID) error
+	Upload(ctx context.Context, file string) (jobs.Content, error)
+	Output(ctx context.Context, id jobs.ID, w io.Writer) error
+	Stderr(ctx context.Context, id jobs.ID) ([]byte, error)
+	// Heartbeat reports the progress of the run. It returns the IDs of the cancelled jobs if they
+	// may have changed since the last call.
+	Heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, []jobs.ID, error)
+	// Explain returns why a job is queued, or "".
+	Explain(ctx context.Context, id jobs.ID) (string, error)
+}
+
+// Status is the state of a job at the node. After a batched Submit only ID and Rank are set.
+type Status struct {
+	jobs.View
+	// Lease is set if this process may execute the job.
+	Lease agent.Lease
+}
+
+const (
+	// maxBatchedOutput is the largest output that is reported in a batch, and maxReports the size
+	// of such a batch. Together they stay below the node's limit of 16 MiB.
+	maxBatchedOutput = 64 << 10
+	maxReports       = 80
+)
+
+// nodeQueue implements Queue over HTTP, and batches small submissions and reports.
+type nodeQueue struct {
+	client  *client.Client
+	worker  string
+	ttl     time.Duration
+	inbox   string
+	submits batcher[client.Task, client.Owned]
+	reports batcher[client.OwnReport, error]
+
+	// Heartbeat is not called concurrently, and only it uses these.
+	isOldNode bool
+	cancelled int64
+}
+
+// newNodeQueue returns the queue of e. Batches of submissions use ctx, and those of reports
+// use reportCtx.
+func newNodeQueue(ctx, reportCtx context.Context, e *engine) *nodeQueue {
+	q := &nodeQueue{client: e.Client, worker: e.Worker, ttl: e.ttl, inbox: e.Inbox}
+	slotsHaveWork := func(pending int) bool { return e.ready.Load() > int64(4*e.Jobs+pending/2) }
+	q.submits = batcher[client.Task, client.Owned]{mayDelay: slotsHaveWork, maxSize: client.MaxOwnBatch, send: func(tasks []client.Task) ([]client.Owned, error) {
+		return q.client.SubmitOwnBatch(ctx, tasks, q.worker, q.ttl)
+	}}
+	q.reports = batcher[client.OwnReport, error]{mayDelay: slotsHaveWork, maxSize: maxReports, send: func(reports []client.OwnReport) ([]error, error) {
+		return q.client.ReportOwn(reportCtx, reports)
+	}}
+	return q
+}
+
+func (q *nodeQueue) status(v jobs.View, l *client.Lease, err error) (Status, error) {
+	if l == nil {
+		return Status{View: v}, err
+	}
+	return Status{View: v, Lease: &nodeLease{l, q}}, err
+}
+
+func (q *nodeQueue) Submit(ctx context.Context, t client.Task, withLease bool) (Status, error) {
+	if !withLease {
+		v, err := q.client.Submit(ctx, t)
+		return Status{View: v}, err
+	}
+	if t.Input == nil && len(t.Files) == 0 {
+		o, err := q.submits.do(t)
+		v := jobs.View{Job: jobs.Job{ID: o.ID}}
+		if o.State == jobs.StateCompleted {
+			v.Rank = jobs.Completed
+		}
+		if err = cmp.Or(err, o.Err); err != nil || o.Lease != nil || !o.Existed || v.Ended() {
+			return q.status(v, o.Lease, err)
+		}
+	}
+	return q.status(q.client.SubmitOwn(ctx, t, q.worker, q.ttl))
+}
+
+func (q *nodeQueue) Lease(ctx context.Context, id jobs.ID) (Status, error) {
+	return q.status(q.client.LeaseOwn(ctx, id, q.worker, q.ttl))
+}
+
+func (q *nodeQueue) Status(ctx context.Context, id jobs.ID, wait time.Duration) (Status, error) {
+	v, err := q.client.Job(ctx, id, wait)
+	return Status{View: v}, err
+}
+
+func (q *nodeQueue) Retry(ctx context.Context, id jobs.ID) error {
+	_, err := q.client.Retry(ctx, id, jobs.AckDefault)
+	return err
+}
+
+func (q *nodeQueue) Upload(ctx context.Context, file string) (jobs.Content, error) {
+	return q.client.Upload(ctx, client.File(file))
+}
+
+func (q *nodeQueue) Output(ctx context.Context, id jobs.ID, w io.Writer) error {
+	return q.client.Output(ctx, id, w)
+}
+
+func (q *nodeQueue) Stderr(ctx context.Context, id jobs.ID) ([]byte, error) {
+	var b bytes.Buffer
+	err := q.client.Stderr(ctx, id, &b)
+	return b.Bytes(), err
+}
+
+func (q *nodeQueue) Explain(ctx context.Context, id jobs.ID) (string, error) {
+	e, err := q.client.Explain(ctx, id)
+	if err != nil || e.State != string(jobs.StateQueued) {
+		return "", err
+	}
+	return e.Text, nil
+}
+
+func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control api.RunControl, cancelled []jobs.ID, err error) {
+	filter := api.JobFilter{Run: h.Run, State: string(jobs.StateCancelled)}
+	if !q.isOldNode {
+		control, err = q.client.Heartbeat(ctx, h)
+		q.isOldNode = errors.Is(err, client.ErrOldNode)
+	}
+	if q.isOldNode {
+		var totals jobs.Totals
+		_, totals, err = q.client.Find(ctx, client.Search{JobFilter: filter, Limit: 1})
+		control.CancelledJobs = totals.Cancelled
+	}
+	if err != nil || control.CancelledJobs == q.cancelled {
+		return control, nil, err
+	}
+	if err = eachJob(ctx, q.client, filter, func(v jobs.View) { cancelled = append(cancelled, v.ID) }); err == nil {
+		q.cancelled = control.CancelledJobs
+	}
+	return control, cancelled, err
+}
+
+// nodeLease implements agent.Lease with the cheapest report that the node accepts.
+type nodeLease struct {
+	lease *client.Lease
+	queue *nodeQueue
+}
+
+func (l *nodeLease) Keep(ctx context.Context, lost func()) { l.lease.Keep(ctx, lost) }
+
+func (l *nodeLease) Release(ctx context.Context) error { return l.lease.HandBack(ctx) }
+
+func (l *nodeLease) Fail(ctx context.Context, r *agent.Result, reason error) error {
+	if r != nil {
+		l.lease.SetTiming(r.Start, r.Duration)
+	}
+	return l.lease.Fail(ctx, reason)
+}
+
+func (l *nodeLease) Complete(ctx context.Context, r *agent.Result) error {
+	l.lease.SetTiming(r.Start, r.Duration)
+	report, out := client.OwnReport{Lease: l.lease, Stderr: r.Stderr}, r.Output
+	switch {
+	case r.Delivered != nil:
+		report.Delivered = r.Delivered
+		// The private node may be in a process of an earlier release, which needs the bytes.
+		if err := l.sendBatched(report); jobs.CodeOf(err) != jobs.CodeInvalid || out == nil {
+			return err
+		}
+	case out.Bytes != nil && len(out.Bytes) <= maxBatchedOutput:
+		report.Output = out.Bytes
+		return l.sendBatched(report)
+	case l.queue.inbox != "":
+		report.File = rand.Text()
+		path := filepath.Join(l.queue.inbox, report.File)
+		if out.Link(path) == nil && l.sendFile(ctx, report, out.Bytes != nil) == nil {
+			return nil
+		}
+		_ = os.Remove(path) // the output is uploaded instead
+	}
+	return l.lease.Complete(ctx, func() (io.ReadCloser, int64, error) {
+		return io.NopCloser(io.NewSectionReader(out, 0, out.Size())), out.Size(), nil
+	}, r.Stderr)
+}
+
+func (l *nodeLease) sendBatched(report client.OwnReport) error {
+	refused, err := l.queue.reports.do(report)
+	return cmp.Or(err, refused)
+}
+
+// sendFile reports an output in the inbox. A large output goes alone: it holds a descriptor while
+// it waits, and a batch would wait while the node hashes it.
+func (l *nodeLease) sendFile(ctx context.Context, report client.OwnReport, isSmall bool) error {
+	if isSmall {
+		return l.sendBatched(report)
+	}
+	refused, err := l.queue.client.ReportOwn(ctx, []client.OwnReport{report})
+	if err != nil {
+		return err
+	}
+	return refused[0]
+}

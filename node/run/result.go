@@ -1,0 +1,184 @@
+package run
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/node/agent"
+	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+)
+
+// maxJournalOutput is the largest output that the journal keeps.
+const maxJournalOutput = 4 << 10
+
+// stampResult describes a successful attempt in the job's entry. A program that gets the name of
+// its input may change or remove the file, and the result then belongs to that new state.
+func (e *engine) stampResult(ctx context.Context, j *job, result *agent.Result) error {
+	before, size := j.entry.Input, result.Output.Size()
+	j.bytes, j.entry.Size, j.entry.IsStored = size, size, true
+	if j.IsFile && !e.command.NamesInput() {
+		return nil // the slot has checked that the program read the file as it was
+	}
+	after, err := e.stampInput(ctx, j, &j.entry)
+	if err != nil {
+		return err
+	}
+	j.entry.Input = after
+	j.hasChangedInput = before.Exists() && !after.HasSameMetadata(before)
+	if j.hasChangedInput && size <= maxJournalOutput {
+		j.entry.Output = bytes.Clone(result.Output.Bytes)
+	}
+	if j.hasChangedInput && size > 0 && after.Exists() && !after.IsDir && after.Mtime != before.Mtime {
+		e.changedInputNotice.Do(func() {
+			e.Observer.Notice(fmt.Sprintf("note: %s changed while its job ran; the job is assumed to have changed it", j.name))
+		})
+	}
+	return nil
+}
+
+// recordResult records a job as done. A job that changed its input must not run again even after
+// a power cut.
+func (e *engine) recordResult(j *job) error {
+	if err := e.record(j, journal.Done); err != nil || !j.hasChangedInput {
+		return err
+	}
+	if err := e.journal.Sync(); err != nil {
+		return e.abort(err)
+	}
+	return nil
+}
+
+// placeResult writes a successful attempt's output to the job's target, unless the program has
+// written that file itself.
+func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) error {
+	t, out := j.target, result.Output
+	now := journal.Stat(t.Name)
+	wrote := now.Exists() && now != *j.targetWas
+	if wrote && out.Size() > 0 {
+		e.logStdout(j, out, out.Size())
+		return finalError{fmt.Errorf("the program wrote %s itself and also printed %s; the file was kept. Remove --out, or let the program write only to stdout", t.Name, jobs.Plural(out.Size(), "byte"))}
+	}
+	if wrote || out.Size() == 0 && now.Exists() && j.namesTarget() { // as for make, which leaves a current file alone
+		j.entry.WroteTarget, j.isPlaced, j.bytes = true, true, now.Size
+		return e.recordResult(j)
+	}
+
+	content, err := output.Digest(io.NewSectionReader(out, 0, out.Size()))
+	if err != nil {
+		return fmt.Errorf("read the output: %w", err)
+	}
+	isDelivered := e.isDeliverable(content.Size)
+	j.entry.SHA512, j.entry.IsStored = content.Sum.String(), !isDelivered
+	if !t.IsOpen() {
+		err = t.Fill(func(w io.Writer) error {
+			_, err := out.WriteTo(w)
+			return err
+		})
+	}
+	// The entry precedes the rename, so that a job whose output file exists never runs again.
+	if err == nil || !isDelivered {
+		if err := e.recordResult(j); err != nil {
+			return err
+		}
+	}
+	if err == nil {
+		err = t.Commit(isDelivered)
+	}
+	if j.isPlaced, j.placeError = err == nil, err; err != nil && isDelivered {
+		return finalError{err}
+	}
+	if j.entry.Input.IsDir && err == nil { // the target may be inside the input
+		if j.entry.Input, err = e.stampInput(context.WithoutCancel(ctx), j, nil); err == nil {
+			err = e.recordResult(j)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if isDelivered {
+		result.Close()
+		result.Output, result.Delivered = openOutput(t.Name, content.Size), &content
+	}
+	return nil
+}
+
+// isDeliverable reports whether the node needs no copy of an output file of the given size.
+func (e *engine) isDeliverable(size int64) bool {
+	return e.Inbox != "" && (e.Key == "" && size > maxBatchedOutput || size > e.MaxOutput)
+}
+
+// openOutput returns a file as an output, or nil if the file cannot be opened.
+func openOutput(name string, size int64) *command.Output {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil
+	}
+	return command.FileOutput(f, size)
+}
+
+// restoreResult rebuilds the result of a job that finished just before its process died, so
+// that the node never received the output. It returns nil if the output is lost.
+func (e *engine) restoreResult(j *job) *agent.Result {
+	j.bytes = j.entry.Size
+	if j.target != nil {
+		if j.isPlaced = e.hasRecordedTarget(j); !j.isPlaced && j.entry.WroteTarget {
+			return nil
+		}
+	}
+	if hasWholeOutput(&j.entry) {
+		return &agent.Result{Output: command.BytesOutput(j.entry.Output)}
+	}
+	if !j.isPlaced {
+		return nil
+	}
+	result := &agent.Result{Output: openOutput(j.target.Name, j.entry.Size)}
+	if result.Output == nil {
+		return nil
+	}
+	if e.isDeliverable(j.entry.Size) {
+		result.Delivered = new(recordedContent(&j.entry))
+	}
+	return result
+}
+
+func hasWholeOutput(e *journal.Entry) bool { return int64(len(e.Output)) == e.Size }
+
+func recordedContent(e *journal.Entry) jobs.Content {
+	sum, _ := jobs.ParseValue(e.SHA512) // the zero value matches no file
+	return jobs.Content{Sum: sum, Size: e.Size}
+}
+
+// hasRecordedTarget reports whether a job's target has the output that the journal describes.
+func (e *engine) hasRecordedTarget(j *job) bool {
+	if !j.entry.WroteTarget {
+		return j.target.Has(recordedContent(&j.entry))
+	}
+	s := journal.Stat(j.target.Name)
+	j.bytes = s.Size
+	return s.Exists()
+}
+
+// keepOutput holds a reported output until it can be printed.
+func (e *engine) keepOutput(j *job) (state, error) {
+	result := j.result
+	j.result, j.failure = nil, nil
+	defer result.Close()
+	switch {
+	case j.target == nil:
+		if e.backlog.hold(j, result.Output) {
+			result.Output = nil
+		}
+		return statePrint, nil
+	case j.isPlaced:
+		return stateDone, nil
+	case j.placeError != nil:
+		return 0, j.placeError
+	}
+	return stateCollect, nil
+}

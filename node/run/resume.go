@@ -1,0 +1,325 @@
+package run
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/run/journal"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// openJournal opens the run, and applies --fresh.
+func (e *engine) openJournal(ctx context.Context) (err error) {
+	journal.Sweep(e.State, time.Now())
+	if e.journal, err = journal.Open(ctx, e.State, e.runID()); err != nil {
+		return err
+	}
+	e.name = e.runName(e.journal.Name)
+	e.tag = e.runTag(e.name)
+	e.summary.Run = e.tag
+	if e.journal.IsNew || e.Key != "" {
+		return nil
+	}
+	if e.journal.Past().Began.IsZero() {
+		if err := e.importJobs(ctx); err != nil {
+			return err
+		}
+	}
+	if e.Fresh {
+		return e.startOver(ctx)
+	}
+	return nil
+}
+
+func (e *engine) closeJournal() {
+	if e.journal != nil {
+		_ = e.journal.Close() // at worst a power cut makes a few jobs run again
+	}
+}
+
+// importJobs records the jobs of a run that a release without journals began, so that an
+// invocation over some of its inputs does not erase the others.
+func (e *engine) importJobs(ctx context.Context) error {
+	var entries []journal.Entry
+	occurrences := map[string]int{}
+	err := eachJob(ctx, e.Client, api.JobFilter{Run: e.tag}, func(v jobs.View) {
+		if v.Task == nil {
+			return
+		}
+		name := v.Task.Name
+		occurrences[name]++
+		entries = append(entries, journal.Entry{
+			Job: jobHash(name, occurrences[name]), State: journal.Imported, Name: jobs.Arg(name), IsFile: exists(name), WasDone: v.Rank == jobs.Completed,
+		})
+	})
+	if err != nil && !errors.Is(err, client.ErrOldNode) {
+		return fmt.Errorf("list the jobs of the unfinished run: %w", err)
+	}
+	return e.journal.Import(entries)
+}
+
+// eachJob calls f for each job that matches a filter.
+func eachJob(ctx context.Context, c *client.Client, filter api.JobFilter, f func(jobs.View)) error {
+	for search := (client.Search{JobFilter: filter}); ; {
+		page, _, err := c.Find(ctx, search)
+		for _, v := range page.Jobs {
+			f(v)
+		}
+		if err != nil || !page.More {
+			return err
+		}
+		search.After = page.Cursor
+	}
+}
+
+// startOver discards earlier progress: for the present inputs if they are only a part of the
+// run, and otherwise for the whole run.
+func (e *engine) startOver(ctx context.Context) error {
+	var own []string
+	isPart := false
+	if e.Inputs.IsRepeatable() {
+		for j, err := range e.jobs(ctx, nil) {
+			if err != nil {
+				return err
+			}
+			own = append(own, j.entry.Job)
+		}
+		slices.Sort(own)
+		if err := e.lockInputs(own...); err != nil {
+			return err
+		}
+		isPart = slices.ContainsFunc(e.journal.Inactive(), func(entry *journal.Entry) bool {
+			_, isOwn := slices.BinarySearch(own, entry.Job)
+			return !isOwn
+		})
+	}
+	if !isPart {
+		isDeleted, err := e.journal.Delete()
+		if err != nil {
+			return err
+		}
+		if isDeleted {
+			e.dropRun(ctx, true)
+			e.Fresh = false
+			return e.openJournal(ctx)
+		}
+		if own == nil {
+			return errors.New("cannot start over while the same command is running in another process; wait for it, or use another --label")
+		}
+	}
+	return e.journal.Forget(own)
+}
+
+// lockInputs fails if another process runs the command over the same inputs. A stream is
+// identified by its first input.
+func (e *engine) lockInputs(sortedJobs ...string) error {
+	if e.Key != "" || len(sortedJobs) == 0 {
+		return nil
+	}
+	if holder, ok := e.journal.TryLock(fmt.Sprintf("inputs %x", sha256.Sum256([]byte(strings.Join(sortedJobs, ""))))); !ok {
+		return &journal.BusyError{PID: holder}
+	}
+	return nil
+}
+
+// prepare does everything that precedes the first job: it checks the inputs, uploads the
+// attachments and reports what is resumed.
+func (e *engine) prepare(ctx context.Context) error {
+	(&advisor{plan: e.plan}).checkCommand()
+	e.past = e.journal.Past()
+	if e.past.IsLocalOnly && !e.Elsewhere {
+		e.localOnlyOnce.Do(func() { close(e.localOnly) })
+	}
+	e.programs, e.version = e.fingerprintPrograms()
+	resumed, err := e.surveyInputs(ctx)
+	if err != nil {
+		return err
+	}
+	if err := e.prepareAttachments(ctx); err != nil {
+		return err
+	}
+	host, _ := os.Hostname() // "" is a valid name
+	inv := journal.Invocation{
+		Time: time.Now(), Host: host, Dir: jobs.Arg(e.workDir), Tag: e.tag, Node: e.Node, Key: e.Key, Programs: e.programs, Version: e.version,
+	}
+	if e.past.Began.IsZero() && !e.journal.IsNew { // of an earlier release
+		inv.Time = e.journal.Created()
+		e.past.Began = inv.Time
+	}
+	for _, word := range e.Command {
+		inv.Command = append(inv.Command, jobs.Arg(word))
+	}
+	if err := e.journal.Begin(inv); err != nil {
+		return err
+	}
+	e.Observer.Planned(e.localSlots(), e.total)
+	e.announceResume(resumed)
+	e.monitor = newMonitor(e)
+	return nil
+}
+
+// surveyInputs counts the inputs if they can be read twice, and refuses the run if an input file
+// or its target is invalid. It returns the journal's entries that still apply to the inputs.
+func (e *engine) surveyInputs(ctx context.Context) ([]*journal.Entry, error) {
+	inactive := e.journal.Inactive()
+	if !e.Inputs.IsRepeatable() {
+		return inactive, nil
+	}
+	byJob := make(map[string]*journal.Entry, len(inactive))
+	for _, entry := range inactive {
+		byJob[entry.Job] = entry
+	}
+	var own []string
+	var resumed []*journal.Entry
+	for j, err := range e.jobs(ctx, e.newTargets()) {
+		if err != nil {
+			return nil, err
+		}
+		if j.IsFile && j.err != nil && !j.isQuoted { // an unsafe name fails only its own job
+			return nil, j.err
+		}
+		own = append(own, j.entry.Job)
+		if previous := e.journal.Peek(j.entry.Job); j.IsFile && (previous == nil || !mayHaveRemovedInput(previous)) {
+			if _, err := e.checkInput(j); err != nil {
+				return nil, err
+			}
+		}
+		if entry := byJob[j.entry.Job]; entry != nil && (entry.State != journal.Done || e.Key != "" || entry.Input == e.statInput(j)) {
+			resumed = append(resumed, entry)
+			delete(byJob, j.entry.Job)
+		}
+	}
+	for _, entry := range byJob {
+		if entry.State == journal.Started { // a pattern no longer matches an input that its job removed
+			resumed = append(resumed, entry)
+		}
+	}
+	e.total = len(own)
+	slices.Sort(own)
+	return resumed, e.lockInputs(own...)
+}
+
+func mayHaveRemovedInput(e *journal.Entry) bool {
+	return e.State == journal.Started || e.State == journal.Done && !e.Input.Exists()
+}
+
+// announceResume reports what earlier invocations have left.
+func (e *engine) announceResume(entries []*journal.Entry) {
+	var done, outdated int
+	var cutOff, changed []string
+	for _, entry := range entries {
+		switch {
+		case entry.IsDone():
+			done++
+			if entry.State == journal.Done && entry.Version != e.version {
+				outdated++
+				changed = e.changedPrograms(changed, entry.Version)
+			}
+		case entry.State == journal.Started:
+			cutOff = append(cutOff, string(entry.Name))
+		}
+	}
+	restart := "--fresh starts over"
+	if e.Key != "" {
+		restart = "another --key starts over"
+	}
+	if len(entries) > 0 && e.past.IsUnfinished {
+		count := jobs.Plural(done, "job")
+		if e.total >= 0 {
+			count = jobs.Commas(int64(done)) + " of " + jobs.Plural(e.total, "job")
+		}
+		e.Observer.Notice(fmt.Sprintf("resuming the run that began at %s: %s already done; %s", e.past.Began.Local().Format(time.DateTime), count, restart))
+	}
+	if outdated > 0 {
+		e.Observer.Notice("warning: " + OutdatedText(outdated, changed) + "; " + restart)
+	}
+	if len(cutOff) > 0 {
+		slices.Sort(cutOff)
+		e.Observer.Notice(CutOffText(cutOff))
+	}
+}
+
+// OutdatedText describes the results that come from an old version of the changed files.
+func OutdatedText(results int, changed []string) string {
+	return fmt.Sprintf("%s changed; %s from the old version kept", ListText(changed), jobs.Plural(results, "result"))
+}
+
+// CutOffText describes the jobs whose programs were stopped.
+func CutOffText(names []string) string {
+	return fmt.Sprintf("%s cut off, whose files may be incomplete: %s", jobs.Plural(len(names), "job"), ListText(names))
+}
+
+// ListText joins the first hundred names, and counts the others.
+func ListText(names []string) string {
+	const most = 100
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %s more", strings.Join(names[:most], ", "), jobs.Commas(int64(len(names)-most)))
+}
+
+// finish ends an invocation whose outputs are all delivered. The outputs become durable, then
+// the journal forgets the jobs, and only then may the node delete its copies.
+func (e *engine) finish(ctx context.Context) error {
+	if e.targets != nil {
+		if err := e.targets.Sync(); err != nil {
+			return err
+		}
+	}
+	isResumed := !e.journal.IsNew
+	isDeleted, err := e.journal.Finish(e.Key != "")
+	if err != nil || e.Key != "" {
+		return err
+	}
+	_ = e.Client.DropOutputs(ctx, e.large) // otherwise the outputs expire
+	if isDeleted && isResumed {
+		e.dropRun(ctx, false)
+	}
+	return nil
+}
+
+// dropRun cleans up at the node after a run is forgotten. It cancels the open jobs, which no
+// invocation will finish, and with withOutputs it deletes the stored outputs.
+func (e *engine) dropRun(ctx context.Context, withOutputs bool) {
+	_ = DropJobs(ctx, e.Client, e.tag, withOutputs) // the results are not affected
+}
+
+// DropJobs cancels the open jobs of a forgotten run. With withOutputs it also deletes the
+// outputs that the node stores.
+func DropJobs(ctx context.Context, c *client.Client, tag string, withOutputs bool) error {
+	var open []string
+	var stored []jobs.ID
+	states := []jobs.State{jobs.StateQueued, jobs.StateLeased}
+	if withOutputs {
+		states = append(states, jobs.StateCompleted)
+	}
+	for _, state := range states {
+		err := eachJob(ctx, c, api.JobFilter{Run: tag, State: string(state)}, func(v jobs.View) {
+			if !v.Ended() {
+				open = append(open, v.ID.String())
+			} else if !v.Expired {
+				stored = append(stored, v.ID)
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for ids := range slices.Chunk(open, client.MaxOwnBatch) {
+		if _, err := c.Act(ctx, api.ActionRequest{Do: "cancel", IDs: ids}, nil); err != nil {
+			return err
+		}
+	}
+	return c.DropOutputs(ctx, stored)
+}
+
+// IsTagOf reports whether tag is the name at the node of the run with the given random name.
+func IsTagOf(tag, name string) bool { return strings.HasSuffix(tag, tagSuffix(name)) }

@@ -1,0 +1,316 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs/command"
+	"workmanager/node"
+	"workmanager/node/agent"
+	"workmanager/node/run/input"
+	"workmanager/node/run/journal"
+	"workmanager/web/client"
+)
+
+func TestMain(m *testing.M) {
+	command.Supervise()
+	os.Exit(m.Run())
+}
+
+// machine has a real private node, and runs real programs.
+type machine struct {
+	recorder
+	base Config
+}
+
+func newMachine(t *testing.T) *machine {
+	state, err := os.MkdirTemp("", "run") // t.TempDir is too long for a socket
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg, socket := node.Default(), filepath.Join(state, "socket")
+	cfg.DataDir, cfg.Listen, cfg.Inbox, cfg.Workers = filepath.Join(state, "node"), "unix:"+socket, t.TempDir(), 0
+	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stopped := make(chan error)
+	go func() { stopped <- n.Run(t.Context()) }()
+	c := &client.Client{URLs: []string{"http://localhost"}, HTTP: &http.Client{Transport: &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", socket)
+		},
+	}}}
+	t.Cleanup(func() {
+		c.Close()
+		if err := <-stopped; err != nil {
+			t.Error(err)
+		}
+		if err := os.RemoveAll(state); err != nil {
+			t.Error(err)
+		}
+	})
+	return &machine{base: Config{Client: c, State: state, Inbox: cfg.Inbox}}
+}
+
+// run runs a command, given as arguments, and fails the test unless failed jobs fail.
+func (m *machine) run(t *testing.T, failed int, cfg Config, command ...string) Summary {
+	t.Helper()
+	sum, err := Run(t.Context(), m.configure(cfg, command...))
+	if err != nil || sum.Failed != failed {
+		t.Fatalf("got %+v and %v, want %d failed\n%s", sum, err, failed, &m.messages)
+	}
+	return sum
+}
+
+func (m *machine) configure(cfg Config, command ...string) Config {
+	m.recorder = recorder{}
+	cfg.Client, cfg.State, cfg.Inbox, cfg.Executor = m.base.Client, m.base.State, m.base.Inbox, m.base.Executor
+	cfg.Command, cfg.Worker, cfg.Jobs, cfg.Observer, cfg.Stdout = command, "test", max(cfg.Jobs, 1), &m.recorder, &m.stdout
+	if cfg.MaxOutput == 0 {
+		cfg.MaxOutput = 1 << 30
+	}
+	return cfg
+}
+
+// test runs f in a new directory that has the files a, b and c.
+func (m *machine) test(t *testing.T, name string, f func(t *testing.T)) {
+	t.Run(name, func(t *testing.T) {
+		t.Chdir(t.TempDir())
+		m.base.Executor = new(agent.Executor) // its supervisor inherits the directory
+		defer m.base.Executor.Close()
+		for _, name := range abc {
+			writeFile(t, name, name+"\n")
+		}
+		f(t)
+	})
+}
+
+var abc = input.Files{"a", "b", "c"}
+
+// logged is a script that logs its input, prints the file, and fails for c until there is a file "ok".
+const logged = `printf '%s ' {} >>log; test {} != c || test -e ok && cat {}`
+
+func TestRun_outputFiles(t *testing.T) {
+	m := newMachine(t)
+	m.test(t, "the program's own file is kept", func(t *testing.T) {
+		writeFile(t, "b.res", "stale")
+		m.run(t, 0, Config{Inputs: abc, Out: "{.}.res"}, "cp", "{}", "{.}.res")
+		expectFile(t, "a.res", "a\n")
+		expectFile(t, "b.res", "b\n")
+		m.run(t, 0, Config{Inputs: abc, Out: "{.}.res"}, "sh", "-c", "test -e {.}.res || cp {} {.}.res") // as make does
+		expectFile(t, "a.res", "a\n")
+	})
+	m.test(t, "a program that writes the file and prints fails once", func(t *testing.T) {
+		m.run(t, 1, Config{Inputs: abc[:1], Out: "{}.res", Retries: 2}, "sh", "-c", "cp {} {}.res; echo copied")
+		m.expect(t, "", "the program wrote a.res itself and also printed 7 bytes", "copied\n", "!retry")
+		expectFile(t, "a.res", "a\n")
+	})
+	m.test(t, "an empty output replaces a stale file", func(t *testing.T) {
+		writeFile(t, "a.res", "stale")
+		m.run(t, 0, Config{Inputs: abc[:1], Out: "{}.res"}, "sed", "-n", "/z/p", "{}")
+		expectFile(t, "a.res", "")
+	})
+	m.test(t, "a large output has no limit and no copy", func(t *testing.T) {
+		cfg := Config{Inputs: abc, Out: "out/{}", MaxOutput: 1000, LiftOutLimit: true}
+		script := `printf '%s ' {} >>log; test {} != c || test -e ok && yes {} | head -c 3000000`
+		m.run(t, 1, cfg, "sh", "-c", script)
+		if err := filepath.WalkDir(m.base.State, func(path string, _ fs.DirEntry, err error) error {
+			if journal.Stat(path).Size == 3_000_000 {
+				t.Errorf("%s is a copy of an output", path)
+			}
+			return err
+		}); err != nil {
+			t.Error(err)
+		}
+		writeFile(t, "ok", "")
+		overwrite(t, "out/b", strings.Repeat("x", 3_000_000))
+		m.run(t, 0, cfg, "sh", "-c", script)
+		expectFile(t, "out/b", strings.Repeat("b\n", 1_500_000))
+		if log, _ := os.ReadFile("log"); strings.Count(string(log), "a") != 1 {
+			t.Errorf("ran %s", log)
+		}
+		if files, err := os.ReadDir("out"); err != nil || len(files) != 3 {
+			t.Errorf("out has %v (%v)", files, err)
+		}
+	})
+	m.test(t, "an explicit limit holds", func(t *testing.T) {
+		m.run(t, 1, Config{Inputs: abc[:1], Out: "out", MaxOutput: 2 << 20, Retries: 2}, "yes")
+		m.expect(t, "", "--max-output raises the limit", "!retry")
+		if files, _ := filepath.Glob(".*.part"); len(files) > 0 || exists("out") {
+			t.Errorf("files remain: %q", files)
+		}
+	})
+	m.test(t, "an absolute path inside the directory", func(t *testing.T) {
+		dir, _ := os.Getwd()
+		m.run(t, 1, Config{Inputs: lines(dir+"/a", dir+"/../a"), Out: "{}.copy"}, "cat", "{}")
+		m.expect(t, "", "outside the current directory")
+		expectFile(t, "a.copy", "a\n")
+	})
+	m.test(t, "a constant name is refused before any job", func(t *testing.T) {
+		_, err := Run(t.Context(), m.configure(Config{Inputs: lines("1", "2"), Out: "all"}, "touch", "ran"))
+		if err == nil || !strings.Contains(err.Error(), "add a placeholder") || exists("ran") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestRun_commands(t *testing.T) {
+	m := newMachine(t)
+	m.test(t, "a file name is never executed", func(t *testing.T) {
+		const name = "$(touch x).txt"
+		writeFile(t, name, "safe\n")
+		for _, source := range []input.Source{input.Files{name}, lines(name)} {
+			m.run(t, 0, Config{Inputs: source}, "sh", "-c", `cat {} "{}" '{}'`)
+			if m.expect(t, "safe\nsafe\nsafe\n", "!warning"); exists("x") {
+				t.Error("the name was executed")
+			}
+		}
+	})
+	m.test(t, "other lines are inserted with one warning", func(t *testing.T) {
+		m.run(t, 0, Config{Inputs: lines("echo 1; echo 2", "echo 3 | cat")}, "sh", "-c", "{}")
+		m.expect(t, "1\n2\n3\n", `"echo 1; echo 2" contains shell syntax`, "!echo 3")
+	})
+	m.test(t, "another placeholder", func(t *testing.T) {
+		m.run(t, 0, Config{Inputs: abc[:1], Placeholder: "@"}, "echo", "interface{}", "@", "{1}")
+		m.expect(t, "interface{} a {1}\n", "{1} is not a placeholder")
+	})
+	m.test(t, "lines that name files go to stdin with a warning", func(t *testing.T) {
+		m.run(t, 0, Config{Inputs: lines("a", "b")}, "tr", "a-z", "A-Z")
+		m.expect(t, "A\nB\n", "use --files-from", `!"b"`)
+	})
+	m.test(t, "a list in a file has a total", func(t *testing.T) {
+		writeFile(t, "list", "a\nb\n")
+		m.run(t, 0, Config{Inputs: &input.List{Paths: []string{"list"}, Files: true}}, "cat")
+		if m.expect(t, "a\nb\n", "!warning"); m.total != 2 {
+			t.Errorf("the total is %d", m.total)
+		}
+	})
+	m.test(t, "stderr is complete and grouped", func(t *testing.T) {
+		m.run(t, 0, Config{Inputs: abc, Jobs: 3}, "sh", "-c", "yes {} | head -n 200000 >&2")
+		m.expect(t, "", strings.Repeat("a\n", 200_000), strings.Repeat("c\n", 200_000))
+	})
+	m.test(t, "an exported function gets a hint", func(t *testing.T) {
+		t.Setenv("BASH_FUNC_convert_one%%", "() { :; }")
+		if _, err := Run(t.Context(), m.configure(Config{Inputs: abc}, "convert_one", "{}")); err == nil || !strings.Contains(err.Error(), `bash -c 'convert_one "$1"' bash {}`) {
+			t.Errorf("got %v", err)
+		}
+	})
+	m.test(t, "a dry run prints the commands", func(t *testing.T) {
+		writeFile(t, "x y", "")
+		for want, cfg := range map[string]Config{
+			"gzip < 'x y' > 'x y.gz'\n":      {Inputs: input.Files{"x y"}, Out: "{}.gz", Command: []string{"gzip"}},
+			"cp a a.bak\n":                   {Inputs: abc[:1], Out: "{}.bak", Command: []string{"cp", "{}", "{}.bak"}},
+			"printf '%s\\n' '1 2' | wc -w\n": {Inputs: lines("1 2"), Command: []string{"wc", "-w"}},
+		} {
+			if err := DryRun(t.Context(), m.configure(cfg, cfg.Command...), &m.stdout); err != nil {
+				t.Error(err)
+			}
+			m.expect(t, want)
+		}
+	})
+}
+
+func TestRun_resume(t *testing.T) {
+	m := newMachine(t)
+	unfinished := func(t *testing.T) []journal.Info {
+		dir, _ := filepath.EvalSymlinks(must(os.Getwd()))
+		return slices.DeleteFunc(must(journal.List(m.base.State)), func(r journal.Info) bool { return r.Invocation != nil && string(r.Invocation.Dir) != dir })
+	}
+	m.test(t, "one file alone does not erase the larger run", func(t *testing.T) {
+		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", logged)
+		writeFile(t, "ok", "")
+		m.run(t, 0, Config{Inputs: abc[2:]}, "sh", "-c", logged)
+		if runs := unfinished(t); len(runs) != 1 || runs[0].Done != 2 {
+			t.Errorf("unfinished: %+v", runs)
+		}
+		m.run(t, 0, Config{Inputs: abc}, "sh", "-c", logged)
+		m.expect(t, "a\nb\nc\n", "2 of 3 jobs already done")
+		expectFile(t, "log", "a b c c c ")
+		if runs := unfinished(t); len(runs) != 0 {
+			t.Errorf("unfinished: %+v", runs)
+		}
+		m.run(t, 0, Config{Inputs: abc}, "sh", "-c", logged)
+		expectFile(t, "log", "a b c c c a b c ")
+	})
+	m.test(t, "jobs whose file is gone are forgotten", func(t *testing.T) {
+		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", "test {} != c || test -e ok && rm {}")
+		writeFile(t, "ok", "")
+		m.run(t, 0, Config{Inputs: abc[2:]}, "sh", "-c", "test {} != c || test -e ok && rm {}")
+		if runs := unfinished(t); len(runs) != 0 {
+			t.Errorf("unfinished: %+v", runs)
+		}
+	})
+	m.test(t, "fresh starts over, for its own inputs", func(t *testing.T) {
+		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", logged)
+		m.run(t, 1, Config{Inputs: abc, Fresh: true}, "sh", "-c", logged)
+		m.expect(t, "a\nb\n", "!resuming")
+		m.run(t, 1, Config{Inputs: abc[1:], Fresh: true}, "sh", "-c", logged)
+		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", logged)
+		expectFile(t, "log", "a b c a b c b c c ")
+	})
+	m.test(t, "a changed script is named", func(t *testing.T) {
+		for _, command := range [][]string{{"./tool", "{}"}, {"sh", "tool", "{}"}, {"sh", "-c", "echo >>log; ./tool {}"}} {
+			writeFile(t, "tool", "#!/bin/sh\ntest $1 != c && echo old\n")
+			m.run(t, 1, Config{Inputs: abc}, command...)
+			writeFile(t, "tool", "#!/bin/sh\necho new\n")
+			sum := m.run(t, 0, Config{Inputs: abc}, command...)
+			if m.expect(t, "old\nold\nnew\n", "tool changed; 2 results from the old version", "!log"); sum.Outdated != 2 || len(sum.Changed) != 1 {
+				t.Errorf("%q: got %+v", command, sum)
+			}
+		}
+	})
+	m.test(t, "a directory runs again if a file below it changed", func(t *testing.T) {
+		writeFile(t, "x/sub/f", "1")
+		writeFile(t, "y/sub/f", "1")
+		cfg := Config{Inputs: input.Files{"x", "y", "c"}, Out: "{}/copy"}
+		m.run(t, 1, cfg, "sh", "-c", "printf '%s ' {} >>log; cat {}/sub/f")
+		overwrite(t, "y/sub/f", "2")
+		m.run(t, 1, cfg, "sh", "-c", "printf '%s ' {} >>log; cat {}/sub/f")
+		expectFile(t, "log", "x y c y c ")
+		expectFile(t, "y/copy", "2")
+	})
+	m.test(t, "a run without a journal is imported", func(t *testing.T) {
+		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", logged)
+		if err := os.Remove(filepath.Join(m.base.State, unfinished(t)[0].ID+".journal")); err != nil {
+			t.Fatal(err)
+		}
+		writeFile(t, "ok", "")
+		m.run(t, 0, Config{Inputs: abc[2:]}, "sh", "-c", logged)
+		for time.Unix(0, journal.Stat("b").Ctime).Before(time.Unix(0, journal.Stat("log").Ctime)) {
+			overwrite(t, "b", "B\n")
+		}
+		m.run(t, 0, Config{Inputs: abc}, "sh", "-c", logged)
+		m.expect(t, "a\nB\nc\n", "resuming")
+		if log := must(os.ReadFile("log")); strings.Count(string(log), "a") != 1 || len(unfinished(t)) != 0 {
+			t.Errorf("ran %s; unfinished: %+v", log, unfinished(t))
+		}
+	})
+	m.test(t, "large outputs wait for their turn and for a resume", func(t *testing.T) {
+		var want strings.Builder
+		for i, size := range []int{100_000, 2_000_000} {
+			want.WriteString(strings.Repeat(fmt.Sprintln(i), size/2))
+		}
+		for range 2 {
+			m.run(t, 1, Config{Inputs: lines("0 100000", "1 2000000", "x y"), Jobs: 2}, "sh", "-c", "read n size; yes $n | head -c $size")
+			m.expect(t, want.String())
+		}
+	})
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}

@@ -1,0 +1,171 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/run/journal"
+	"workmanager/web/client"
+)
+
+const (
+	// fullDelay is how long a submission waits when the node has no room.
+	fullDelay = 2 * time.Second
+	// maxReuploads bounds how often one job uploads attachments that the node has dropped.
+	maxReuploads = 3
+)
+
+// form is a way to describe a job to the node.
+type form struct {
+	isAttached bool // the job has its input and attachments
+	isOffered  bool // workers may lease the job
+	isVerbatim bool // file names in a script are unquoted, as earlier releases submitted them
+}
+
+// forms returns the form in which a job is submitted, followed by those in which an earlier
+// invocation may have submitted it.
+func (e *engine) forms(j *job) []form {
+	forms := []form{{}, {isAttached: true, isOffered: true}} // --detach may have left the job to workers
+	switch {
+	case e.Elsewhere:
+		forms = forms[1:]
+	case e.isLocalOnly():
+		forms[1].isOffered = false
+	case e.Shared:
+		slices.Reverse(forms)
+	}
+	if !slices.Equal(j.args, j.words) {
+		for _, f := range forms {
+			forms = append(forms, form{isAttached: f.isAttached, isVerbatim: true}) // no worker may execute the name
+		}
+	}
+	return forms
+}
+
+func (e *engine) isLocalOnly() bool {
+	select {
+	case <-e.localOnly:
+		return true
+	default:
+		return false
+	}
+}
+
+// errNotPortable means that a job has no form with attachments.
+var errNotPortable = errors.New("the job cannot run on a worker")
+
+// task describes a job in a form, and uploads an input that the program opens by name.
+func (e *engine) task(ctx context.Context, j *job, f form) (client.Task, error) {
+	t := client.Task{Kind: e.Kind, Name: clipName(j.name), Priority: e.Priority, Retries: e.Retries, Key: j.entry.Key, Run: e.tag, Label: clipName(e.Label)}
+	if j.target != nil {
+		t.OutputName = clipName(j.target.Name)
+	}
+	if e.Retries == 0 {
+		t.Retries = -1
+	}
+	words := j.args
+	if f.isVerbatim {
+		words = j.words
+	}
+	if len(words) > 0 {
+		t.Args = words[1:]
+	}
+	t.Needs.Arch = jobs.NoArch
+	if !f.isAttached {
+		return t, nil
+	}
+
+	if obstacle := e.obstacle(j); obstacle != "" {
+		if e.Elsewhere {
+			return t, fmt.Errorf("cannot run on a worker: %s", obstacle)
+		}
+		if e.Shared {
+			e.notPortableNotice.Do(func() { e.Observer.Notice(fmt.Sprintf("%s runs on this machine: %s", j.name, obstacle)) })
+		}
+		return t, errNotPortable
+	}
+	t.Env, t.Files = e.attachments.env, slices.Clone(e.attachments.files)
+	if f.isOffered {
+		t.Needs = client.Needs{Cores: e.Cores, Memory: e.Memory, Timeout: e.Timeout, Arch: e.attachments.arch}
+	}
+	if len(words) > 0 && words[0] != e.Kind {
+		t.Program = words[0]
+	}
+	switch {
+	case !e.command.NamesInput() && j.IsFile:
+		t.Input = client.File(j.name)
+	case !e.command.NamesInput():
+		t.Input = client.Bytes([]byte(j.name + "\n"))
+	case j.IsFile:
+		err := e.limitIO(ctx, func() error {
+			file, err := e.upload(ctx, j.name)
+			if !slices.ContainsFunc(t.Files, func(other client.TaskFile) bool { return other.Path == file.Path }) {
+				t.Files = append(t.Files, file)
+			}
+			return err
+		})
+		if err != nil {
+			return t, fmt.Errorf("upload the input: %w", err)
+		}
+	}
+	return t, nil
+}
+
+// obstacle returns why no worker can run a job, or "".
+func (e *engine) obstacle(j *job) string {
+	if e.attachments.obstacle != "" || !j.IsFile || !e.command.NamesInput() {
+		return e.attachments.obstacle
+	}
+	if journal.Stat(j.name).IsDir {
+		return fmt.Sprintf("%q is a directory", j.name)
+	}
+	if err := checkPortable(j.name); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// send submits a task. While the node has no room, it waits as long as other jobs of the run can
+// make some.
+func (e *engine) send(ctx context.Context, t client.Task, f form) (status Status, err error) {
+	withLease := !f.isOffered && !e.Elsewhere
+	if !f.isAttached {
+		return e.queue.Submit(ctx, t, withLease)
+	}
+	err = e.limitIO(ctx, func() error {
+		for reuploads := 0; ; {
+			status, err = e.queue.Submit(ctx, t, withLease)
+			switch code := jobs.CodeOf(err); {
+			case code == jobs.CodeNotUploaded && reuploads < maxReuploads: // the node restarted, or an hour has passed
+				reuploads++
+				err = e.reupload(ctx, t.Files)
+			case (code == jobs.CodeLimited || code == jobs.CodeDiskFull) && e.window.size() > maxConcurrentIO:
+				err = sleep(ctx, fullDelay)
+			default:
+				return err
+			}
+			if err != nil {
+				return err
+			}
+		}
+	})
+	return status, err
+}
+
+func (e *engine) reupload(ctx context.Context, files []client.TaskFile) error {
+	for _, f := range files {
+		now, err := e.upload(ctx, filepath.FromSlash(f.Path))
+		if err != nil {
+			return fmt.Errorf("upload %s: %w", f.Path, err)
+		}
+		if now.Sum != f.Sum {
+			return fmt.Errorf("%s has changed since the run began", f.Path)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,165 @@
+package run
+
+import (
+	"context"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// aheadTime is how long the submitted jobs should keep the slots busy, so that no slot waits
+	// for the node's disk.
+	aheadTime = 200 * time.Millisecond
+	maxAhead  = 1000
+	// sharedWindow is the number of open jobs in a shared run, for whichever worker is free first.
+	sharedWindow = 1000
+)
+
+// window bounds the jobs that have begun and not ended. It admits many short jobs, and hardly more
+// long ones than there are slots.
+type window struct {
+	slots    int
+	ahead    int // the maximum number of jobs beyond the slots
+	isShared bool
+	changed  chan struct{} // has a token if there may be room
+
+	mu       sync.Mutex // guards the rest
+	open     int
+	observed int           // the number of programs that have ended
+	mean     time.Duration // a moving average of their durations
+}
+
+func newWindow(slots, ahead int, isShared bool) *window {
+	return &window{slots: slots, ahead: ahead, isShared: isShared, changed: make(chan struct{}, 1), mean: aheadTime / 4}
+}
+
+// enter waits until there is room for a job. It returns false if ctx is done first.
+func (w *window) enter(ctx context.Context) bool {
+	for ctx.Err() == nil {
+		w.mu.Lock()
+		hasRoom := w.open < w.limit()
+		if hasRoom {
+			w.open++
+		}
+		w.mu.Unlock()
+		if hasRoom {
+			return true
+		}
+		select {
+		case <-w.changed:
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
+
+// limit returns the present size of the window. w.mu is held.
+func (w *window) limit() int {
+	if w.isShared {
+		return sharedWindow
+	}
+	wanted := int(int64(w.slots) * int64(aheadTime) / int64(max(w.mean, time.Microsecond)))
+	trusted := 4 * (w.slots + w.observed) // one quick program predicts little
+	return w.slots + max(min(wanted, trusted, w.ahead), 1)
+}
+
+func (w *window) size() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.open
+}
+
+func (w *window) leave() {
+	w.mu.Lock()
+	w.open--
+	w.mu.Unlock()
+	w.signal()
+}
+
+// observe records the duration of a program.
+func (w *window) observe(d time.Duration) {
+	w.mu.Lock()
+	w.observed++
+	w.mean += (d - w.mean) / time.Duration(min(w.observed, 8))
+	w.mu.Unlock()
+	w.signal()
+}
+
+func (w *window) signal() {
+	select {
+	case w.changed <- struct{}{}:
+	default:
+	}
+}
+
+// fitOpenFiles returns how many slots, and how many jobs beyond those, the limit on open files
+// allows.
+func fitOpenFiles(wanted int) (slots, ahead, limit int) {
+	var rlimit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &rlimit); err != nil {
+		return wanted, maxAhead, 0
+	}
+	limit = int(min(rlimit.Cur, 1<<20))
+	slots, ahead = divideOpenFiles(wanted, limit)
+	return slots, ahead, limit
+}
+
+func divideOpenFiles(wanted, limit int) (slots, ahead int) {
+	// A slot has a stdin, both ends of two pipes, spill files and a connection. A job with a
+	// large output has the file twice, its directory, and both ends of a connection.
+	const reserved, perSlot, perJob = 40, 10, 6
+	slots = max(min(wanted, (limit-reserved)/perSlot), 1)
+	return slots, min((limit-reserved-slots*perSlot)/perJob, maxAhead)
+}
+
+// turns makes jobs take their first slot in the order of the inputs.
+type turns struct {
+	mu      sync.Mutex // guards the rest
+	last    int        // all jobs up to this number have passed
+	passed  map[int]bool
+	waiting map[int]chan struct{}
+}
+
+// wait returns when all jobs before job n have passed, or n itself has.
+func (t *turns) wait(ctx context.Context, n int) error {
+	t.mu.Lock()
+	if n <= t.last+1 || t.passed[n] {
+		t.mu.Unlock()
+		return nil
+	}
+	if t.waiting == nil {
+		t.waiting = map[int]chan struct{}{}
+	}
+	turn := make(chan struct{})
+	t.waiting[n] = turn
+	t.mu.Unlock()
+	select {
+	case <-turn:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// pass records that job n has started, or will not start soon. Repeated calls do nothing.
+func (t *turns) pass(n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n <= t.last {
+		return
+	}
+	if t.passed == nil {
+		t.passed = map[int]bool{}
+	}
+	t.passed[n] = true
+	delete(t.waiting, n)
+	for t.passed[t.last+1] {
+		t.last++
+		delete(t.passed, t.last)
+	}
+	if turn := t.waiting[t.last+1]; turn != nil {
+		close(turn)
+		delete(t.waiting, t.last+1)
+	}
+}

@@ -1,0 +1,12 @@
+package client
+
+import (
+	"context"
+
+	"workmanager/web/api"
+)
+
+// Heartbeat reports the progress of a run. A node of an earlier release gives ErrOldNode.
+func (c *Client) Heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
+	return postJSON[api.RunControl](ctx, c, "/v1/runs/heartbeat", h)
+}
