@@ -33,6 +33,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 	l.Close()
 	t.Chdir(dir)
 	t.Setenv("WORKMANAGER_NODE", addr)
+	t.Setenv("XDG_STATE_HOME", dir)
 
 	// The two that go on print what they are, and then go on.
 	long := func(args ...string) (first map[string]any) {
@@ -108,8 +109,9 @@ func TestEveryCommandAsJSON(t *testing.T) {
 		code int
 	}{
 		"node": {"--listen nowhere", exitUsage}, "worker": {"--cores -1", exitUsage}, // and above
-		"init":    {"--out keys --node a=127.0.0.1 --node b=127.0.0.2", 0},
-		"run":     {"", exitUsage}, // what follows "--" is the command
+		"init": {"--out keys --node a=127.0.0.1 --node b=127.0.0.2", 0},
+		"run":  {"", exitUsage}, // what follows "--" is the command
+		"runs": {"", 0}, "runs ls": {"", 0}, "runs rm": {"nosuch", exitNotFound},
 		"enqueue": {"file file -n 5", 0}, "pull": {"--top 1", 0}, "results": {"", 0},
 		"queue": {"nothing", exitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0},
 		"job": {"nothing", exitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, exitFailed}, "job input": {id, exitFailed}, "job stderr": {id, exitFailed}, // it is a chain

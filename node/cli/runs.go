@@ -33,6 +33,7 @@ func (p *program) runsCommand() *cli.Command {
 		Subcommands: []*cli.Command{list, {
 			Name: "rm", Usage: "forget unfinished runs and delete their stored outputs", ArgsUsage: "ID...",
 			Description: "The same command then starts over. Files that the jobs wrote stay.",
+			Flags:       []cli.Flag{reportFlag()},
 			Action:      p.removeRuns,
 		}},
 	}
@@ -150,6 +151,7 @@ func (p *program) removeRuns(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	var removed []unfinishedRun
 	for _, id := range c.Args().Slice() {
 		matches := slices.DeleteFunc(slices.Clone(runs), func(r unfinishedRun) bool {
 			return id == "" || !strings.HasPrefix(r.info.ID, strings.ToLower(id)) && r.Run != id && !strings.HasPrefix(r.Run, id+"~")
@@ -163,6 +165,10 @@ func (p *program) removeRuns(c *cli.Context) error {
 		if err := p.removeRun(c, dir, matches[0]); err != nil {
 			return err
 		}
+		removed = append(removed, matches[0])
+	}
+	if f := format(c); f != formatTable {
+		return p.printJSON(f, map[string][]unfinishedRun{"runs": removed})
 	}
 	return nil
 }

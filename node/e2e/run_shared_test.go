@@ -105,8 +105,8 @@ func TestRun_elsewhere(t *testing.T) {
 		}
 	}
 	for why, args := range map[string][]string{
-		"./tool is no program that could be sent":                                     {"tool", "--elsewhere", "--", "./tool"},
-		"FAILED \uFFFD: it cannot be done elsewhere: it has a name that is not UTF-8": {"\xff", "--elsewhere", "--", "cat", "{}"},
+		"cannot upload the program ./tool: not an executable file":                                     {"tool", "--elsewhere", "--", "./tool"},
+		"FAILED \uFFFD: cannot run on a worker: the name": {"\xff", "--elsewhere", "--", "cat", "{}"},
 	} {
 		if cmd, _, log := line(args...); cmd.Run() == nil || !strings.Contains(log.String(), why) {
 			t.Errorf("%q: no %q in %s", args, why, log)
@@ -121,13 +121,13 @@ func TestRun_elsewhere(t *testing.T) {
 	}
 	launch(t, "worker", "env", "WORKMANAGER_TOKEN="+clients["alice"].Token, binary, "worker", "--programs",
 		"--node", "https://"+n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--cores", "1", "--log-format", "text")
-	if cmd, out, log := line("tool", "--elsewhere", "--with", "lib/words", "--", "ls", "lib"); cmd.Run() != nil || out.String() != "words\n" || !strings.Contains(log.String(), "sent along: lib/words\n") {
+	if cmd, out, log := line("tool", "--elsewhere", "--with", "lib/words", "--", "ls", "lib"); cmd.Run() != nil || out.String() != "words\n" || !strings.Contains(log.String(), "uploaded for workers: lib/words\n") {
 		t.Errorf("a folder: %s%s", out, log)
 	}
 	if cmd, out, log := line("--lines", "lib/words", "--elsewhere", "--", "cat"); cmd.Run() != nil || out.String() != "words\n" {
 		t.Errorf("a line as the input: %s%s", out, log)
 	}
-	if cmd, _, log := line("tool", "--elsewhere", "--max-output", "5", "--", "cat"); cmd.Run() == nil || !strings.Contains(log.String(), "it has more than 5 bytes") {
+	if cmd, _, log := line("tool", "--elsewhere", "--max-output", "5", "--", "cat"); cmd.Run() == nil || !strings.Contains(log.String(), "more than 5 bytes") {
 		t.Errorf("a large output: %s", log)
 	}
 	cmd, out, log := line("tool", "--detach", "--with", "a,b", "--", "sleep", "600")
@@ -139,7 +139,7 @@ func TestRun_elsewhere(t *testing.T) {
 	} else if _, err := clients["alice"].Cancel(t.Context(), id, false, jobs.AckDefault); err != nil {
 		t.Error(err)
 	}
-	if cmd, _, log := line("tool", "--elsewhere", "--with", "a,b", "--", "sleep", "600"); cmd.Run() == nil || !strings.Contains(log.String(), "it was cancelled: another --label") {
+	if cmd, _, log := line("tool", "--elsewhere", "--with", "a,b", "--", "sleep", "600"); cmd.Run() == nil || !strings.Contains(log.String(), "the job was cancelled; --fresh") {
 		t.Errorf("after a cancel: %s", log)
 	}
 	if cmd, out, log := line("tool", "--detach", "--kind", "ocr"); cmd.Run() != nil || strings.Count(out.String(), "\n") != 1 {

@@ -36,7 +36,7 @@ func TestRun_stays(t *testing.T) {
 	}
 	away, _, log := r.command(append([]string{"--detach"}, args...)...)
 	away.Stdin = strings.NewReader("a line\n")
-	if err := away.Run(); err == nil || !strings.Contains(log.String(), "to be done here only") {
+	if err := away.Run(); err == nil || !strings.Contains(log.String(), "for this machine only") {
 		t.Errorf("the same line with --detach: %v\n%s", err, log)
 	}
 	again, out, log := r.command(args...)

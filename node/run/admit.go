@@ -35,8 +35,10 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 			defer func() { j.target.RemoveLeftovers(j.entry.Key) }()
 		}
 	}
-	if previous != nil && previous.State == journal.Started && j.target != nil {
-		j.target.RemoveLeftovers(previous.Key)
+	if previous != nil {
+		if err := e.inherit(j, previous); err != nil {
+			return 0, err
+		}
 	}
 	var now journal.Stamp
 	if j.IsFile || previous != nil || e.Shared {
@@ -83,13 +85,27 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	return stateSubmit, nil
 }
 
+// inherit applies what an earlier invocation knew about a job's files.
+func (e *engine) inherit(j *job, previous *journal.Entry) (err error) {
+	if j.target != nil && previous.HasRun && previous.State != journal.Done {
+		j.target.RemoveLeftovers(previous.Key)
+		j.wroteTarget = journal.Stat(j.target.Name) != previous.Target
+	}
+	j.wroteTarget = j.wroteTarget || previous.WroteTarget
+	if previous.IsFile && !j.isQuoted && e.command.HasInputInScript() { // the job has removed the file that its line names
+		j.isQuoted = true
+		j.args, err = e.command.QuotedWords(j.Record)
+	}
+	return err
+}
+
 // lock waits until no other invocation works on a job. Runs with a key rely on leases instead,
 // since they may be on different machines.
 func (e *engine) lock(ctx context.Context, j *job) error {
 	defer j.waitFor("")
 	for e.Key == "" {
 		holder, ok := e.journal.TryLock(j.entry.Job)
-		if ok {
+		if j.isLocked = ok; ok {
 			break
 		}
 		e.turns.pass(j.N)

@@ -53,6 +53,9 @@ type engine struct {
 	ready   atomic.Int64        // leased jobs that run or wait for a slot
 	front   atomic.Pointer[job] // the job for which delivery waits
 
+	// writesTargets is set once the program has written the output file of a job itself.
+	writesTargets atomic.Bool
+
 	localOnly     chan struct{} // closed once workers must not get the jobs
 	localOnlyOnce sync.Once
 
@@ -168,7 +171,9 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 		if err != nil {
 			return err
 		}
-		a.checkJob(j)
+		if previous := e.journal.Peek(j.entry.Job); previous == nil || !previous.IsDone() {
+			a.checkJob(j)
+		}
 		e.monitor.setTotal(max(n, e.total), e.total < 0)
 		if !e.window.enter(ctx) {
 			return nil

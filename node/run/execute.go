@@ -84,7 +84,8 @@ func (f finalError) Unwrap() []error { return []error{f.error, client.ErrFinal} 
 // attempt produces a job's result. It runs the program only if no earlier attempt has left a
 // result that the node lacks.
 func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
-	if j.result == nil && j.isReused {
+	isDone := j.entry.State == journal.Done
+	if j.result == nil && isDone {
 		j.result = e.restoreResult(j)
 	}
 	if j.result != nil {
@@ -92,7 +93,7 @@ func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 		e.releaseSlot(j)
 		return j.result, nil
 	}
-	if j.isReused && j.IsFile {
+	if isDone && j.IsFile {
 		if _, err := e.checkInput(j); err != nil {
 			return nil, finalError{fmt.Errorf("the stored output is lost, and the job cannot run again: %w", err)}
 		}
@@ -144,10 +145,13 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	}
 	j.entry = journal.Entry{
 		Job: j.entry.Job, Name: j.entry.Name, IsFile: j.IsFile || before.Exists(), Key: j.entry.Key, Generation: j.entry.Generation,
-		Recipe: j.entry.Recipe, Version: e.version, Input: j.entry.Input,
+		Recipe: j.entry.Recipe, Version: e.version, Input: j.entry.Input, HasRun: true,
 	}
-	if j.target != nil && j.targetWas == nil {
-		j.targetWas = new(journal.Stat(j.target.Name))
+	if j.target != nil {
+		if j.targetWas == nil {
+			j.targetWas = new(journal.Stat(j.target.Name))
+		}
+		j.entry.Target, j.entry.WroteTarget = *j.targetWas, j.wroteTarget
 	}
 	if err := e.record(j, journal.Started); err != nil {
 		return nil, err

@@ -99,8 +99,9 @@ func (e *engine) release(j *job) {
 	if j.target != nil {
 		j.target.Discard()
 	}
-	if e.Key == "" {
+	if j.isLocked {
 		e.journal.Unlock(j.entry.Job)
+		j.isLocked = false
 	}
 }
 
@@ -168,8 +169,10 @@ func (e *engine) submit(ctx context.Context, j *job) (state, error) {
 		e.observe(j, status)
 		return stateDispatch, nil
 	}
-	if e.Key == "" && j.hasHistory && j.entry.Version != e.version { // the job has the old script attached
-		return e.redo(j)
+	if j.entry.State == journal.Done { // with another version of an attached script, for example
+		status, err := e.queue.Lease(ctx, j.entry.ID)
+		e.observe(j, status)
+		return stateDispatch, err
 	}
 	return 0, errConflict
 }

@@ -16,10 +16,13 @@ const (
 	heartbeatInterval = 500 * time.Millisecond
 	// heartbeatTimeout bounds the wait for a node that is down. Leased jobs start without it.
 	heartbeatTimeout = 2 * time.Second
-	// A program starts only if the last heartbeat was sent within maxStaleness, or within
-	// stalenessRoundTrips round trips on a slow link.
-	maxStaleness        = 25 * time.Millisecond
+	// A program starts only after a heartbeat that is at most stalenessRoundTrips round trips
+	// old. While programs start more often than every burstInterval, the heartbeat may be
+	// burstStaleness old, plus stalenessPerJob for each running job that it has to list.
 	stalenessRoundTrips = 20
+	burstInterval       = 50 * time.Millisecond
+	burstStaleness      = 25 * time.Millisecond
+	stalenessPerJob     = 200 * time.Microsecond
 	// explainAfter is how long a run may make no progress before it says why, and explainTimeout
 	// how long the node may take to give the reason.
 	explainAfter   = time.Second
@@ -41,6 +44,7 @@ type monitor struct {
 	isPaused  bool
 	hasNews   bool          // the state differs from the last heartbeat
 	lastSent  time.Time     // when the last heartbeat began
+	lastStart time.Time     // when a job last asked to start
 	roundTrip time.Duration // the shortest so far
 	isFailing bool          // the last heartbeat failed
 }
@@ -133,11 +137,14 @@ func (m *monitor) sendIf(ctx context.Context, isDue func(age time.Duration) bool
 // returned context ends if the job is cancelled.
 func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, done func(), _ error) {
 	asked := time.Now()
-	isStale := func(time.Duration) bool {
-		return !m.isFailing && asked.Sub(m.lastSent) > max(maxStaleness, stalenessRoundTrips*m.roundTrip)
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	allowed := stalenessRoundTrips * m.roundTrip
+	if asked.Sub(m.lastStart) < burstInterval {
+		allowed = max(allowed, burstStaleness+time.Duration(len(m.running))*stalenessPerJob)
+	}
+	m.lastStart = asked
+	isStale := func(time.Duration) bool { return !m.isFailing && asked.Sub(m.lastSent) > allowed }
 	if isStale(0) {
 		m.mu.Unlock()
 		m.sendIf(ctx, isStale)

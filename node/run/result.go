@@ -64,8 +64,11 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 		e.logStdout(j, out, out.Size())
 		return finalError{fmt.Errorf("the program wrote %s itself and also printed %s; the file was kept. Remove --out, or let the program write only to stdout", t.Name, jobs.Plural(out.Size(), "byte"))}
 	}
-	if wrote || out.Size() == 0 && now.Exists() && j.namesTarget() { // as for make, which leaves a current file alone
-		j.entry.WroteTarget, j.isPlaced, j.bytes = true, true, now.Size
+	// A program such as make leaves its file alone if the file is current.
+	j.entry.WroteTarget = wrote || out.Size() == 0 && now.Exists() && (j.wroteTarget || e.writesTargets.Load() || j.namesTarget())
+	if j.entry.WroteTarget {
+		e.writesTargets.Store(true)
+		j.isPlaced, j.bytes = true, now.Size
 		return e.recordResult(j)
 	}
 
@@ -74,6 +77,7 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 		return fmt.Errorf("read the output: %w", err)
 	}
 	isDelivered := e.isDeliverable(content.Size)
+	j.targetWas = nil // the file is about to change
 	j.entry.SHA512, j.entry.IsStored = content.Sum.String(), !isDelivered
 	if !t.IsOpen() {
 		err = t.Fill(func(w io.Writer) error {

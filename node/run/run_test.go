@@ -116,6 +116,12 @@ func TestRun_outputFiles(t *testing.T) {
 		m.expect(t, "", "the program wrote a.res itself and also printed 7 bytes", "copied\n", "!retry")
 		expectFile(t, "a.res", "a\n")
 	})
+	m.test(t, "a file from a failed invocation is kept when the program skips it", func(t *testing.T) {
+		writeFile(t, "build", "#!/bin/sh\ntest -e $1.res || { cp $1 $1.res; exit 1; }\n")
+		m.run(t, 1, Config{Inputs: abc[:1], Out: "{}.res"}, "./build", "{}")
+		m.run(t, 0, Config{Inputs: abc[:1], Out: "{}.res"}, "./build", "{}")
+		expectFile(t, "a.res", "a\n")
+	})
 	m.test(t, "an empty output replaces a stale file", func(t *testing.T) {
 		writeFile(t, "a.res", "stale")
 		m.run(t, 0, Config{Inputs: abc[:1], Out: "{}.res"}, "sed", "-n", "/z/p", "{}")
@@ -249,6 +255,13 @@ func TestRun_resume(t *testing.T) {
 		m.run(t, 0, Config{Inputs: abc[2:]}, "sh", "-c", "test {} != c || test -e ok && rm {}")
 		if runs := unfinished(t); len(runs) != 0 {
 			t.Errorf("unfinished: %+v", runs)
+		}
+	})
+	m.test(t, "a line that named a removed file stays a file name", func(t *testing.T) {
+		writeFile(t, "x; touch y", "")
+		for range 2 {
+			m.run(t, 1, Config{Inputs: lines("x; touch y", "absent")}, "sh", "-c", "rm {}")
+			m.expect(t, "", "FAILED absent", "!shell syntax")
 		}
 	})
 	m.test(t, "fresh starts over, for its own inputs", func(t *testing.T) {

@@ -43,6 +43,11 @@ type Entry struct {
 	// Input is the state of the input: after the job if it is done, otherwise before.
 	Input Stamp `json:"input,omitzero"`
 
+	// HasRun reports that the program was started on this machine. Target is the state of the
+	// output file before the first attempt.
+	HasRun bool  `json:"ran,omitempty"`
+	Target Stamp `json:"target,omitzero"`
+
 	Size     int64  `json:"size,omitempty"`   // of the output
 	IsStored bool   `json:"stored,omitempty"` // the node keeps a copy of the output
 	SHA512   string `json:"sha512,omitempty"` // of an output file
