@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"os"
@@ -21,11 +22,13 @@ const formerCommit = "852bf06"
 // history is not there, as in a shallow clone or an archive.
 func former(t *testing.T) string {
 	t.Helper()
+	return buildCommit(t, cmp.Or(os.Getenv("WORKMANAGER_E2E_FORMER"), formerCommit))
+}
+
+// buildCommit builds the program of a commit.
+func buildCommit(t *testing.T, commit string) string {
+	t.Helper()
 	need(t, false, "git", "tar")
-	commit := os.Getenv("WORKMANAGER_E2E_FORMER")
-	if commit == "" {
-		commit = formerCommit
-	}
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
