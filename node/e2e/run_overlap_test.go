@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -49,7 +50,7 @@ func TestRun_overlappingInvocationsRunEachJobOnce(t *testing.T) {
 		}
 		return ""
 	})
-	second.signal(os.Interrupt)
+	second.signal(syscall.SIGINT)
 	second.wait(downTimeout)
 	r.write(t, "free")
 	first.wait(downTimeout)
