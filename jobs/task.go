@@ -54,6 +54,15 @@ type Upload interface {
 	Release()
 }
 
+// Delivered is an Upload without bytes: an output that its worker has put in its final place.
+type Delivered Content
+
+// Content returns the hash and size that the worker reported.
+func (d Delivered) Content() Content { return Content(d) }
+
+// Release does nothing.
+func (Delivered) Release() {}
+
 // CheckKind returns an *Error that says what a kind may be, unless kind is one.
 func CheckKind(where, kind string) error {
 	switch i := strings.IndexFunc(kind, func(r rune) bool {
@@ -211,12 +220,13 @@ type Task struct {
 	Tags       Tags    `json:"tags,omitzero"`
 	Input      Content `json:"-"`
 	Output     Content `json:"-"`
-	OutputType string  `json:"type,omitempty"`     // media type of the output, as its worker says
-	Expired    bool    `json:"expired,omitempty"`  // the output is not kept any more
-	Retries    int     `json:"retries,omitempty"`  // how often a failure is tried again
-	Failures   int     `json:"failures,omitempty"` // since it was submitted, or retried by hand
-	Returned   bool    `json:"returned,omitempty"` // the latest worker has had its last word, so its lease is over for good
-	Done       float64 `json:"done,omitempty"`     // of the present run, 0 to 1, as its worker says
+	OutputType string  `json:"type,omitempty"`      // media type of the output, as its worker says
+	Expired    bool    `json:"expired,omitempty"`   // the output is not kept any more
+	Delivered  bool    `json:"delivered,omitempty"` // Expired from the start: see the type Delivered
+	Retries    int     `json:"retries,omitempty"`   // how often a failure is tried again
+	Failures   int     `json:"failures,omitempty"`  // since it was submitted, or retried by hand
+	Returned   bool    `json:"returned,omitempty"`  // the latest worker has had its last word, so its lease is over for good
+	Done       float64 `json:"done,omitempty"`      // of the present run, 0 to 1, as its worker says
 	Needs      Needs   `json:"needs,omitzero"`
 	Tries      []Try   `json:"tries,omitempty"` // the latest runs that have ended, the oldest first
 
@@ -231,6 +241,9 @@ type Task struct {
 	Worker  string    `json:"worker,omitempty"`
 	Since   time.Time `json:"since,omitzero"` // of the lease
 }
+
+// IsLocalOnly reports whether only the "workmanager run" that submitted the job can execute it.
+func (t Task) IsLocalOnly() bool { return t.Needs.Arch == NoArch }
 
 // Phase is where such a job stands.
 type Phase uint8
@@ -258,6 +271,23 @@ func (t Task) Lease(worker string, now time.Time, ttl time.Duration) Task {
 	t.Attempt++
 	t.Returned = false
 	return t
+}
+
+// Timing is when a worker ran the program of a job. It is relative to the start of the lease, so
+// the clocks of worker and node need not agree.
+type Timing struct{ Wait, Duration time.Duration }
+
+// Timed moves the start of the current attempt to the start of its program, and returns when the
+// program ended. The attempt stays between the start of the lease and now. Without a timing it is
+// that whole interval.
+func (t Task) Timed(timing *Timing, now time.Time) (_ Task, end time.Time) {
+	if timing == nil || t.Since.IsZero() {
+		return t, now
+	}
+	leased := max(now.Sub(t.Since), 0)
+	duration := min(timing.Duration, leased)
+	t.Since = t.Since.Add(min(timing.Wait, leased-duration))
+	return t, t.Since.Add(duration)
 }
 
 // end records the end of the present run.
@@ -349,12 +379,13 @@ type TaskLease struct {
 // the job back, or has failed. With none of these it only keeps Stderr.
 type TaskReport struct {
 	Ticket string
-	Output Upload // an empty one is an output, too
-	Type   string // media type of Output, "" if unknown
-	Back   bool   // others get the job, and nothing is counted
-	Error  string // why there is no output
-	Final  bool   // no other try can help
-	Stderr []byte // the end of what the program said; nil leaves what there is
+	Output Upload  // an empty one is an output, too
+	Type   string  // media type of Output, "" if unknown
+	Back   bool    // others get the job, and nothing is counted
+	Error  string  // why there is no output
+	Final  bool    // no other try can help
+	Stderr []byte  // the end of what the program said; nil leaves what there is
+	Timing *Timing // nil if unknown
 }
 
 // File is a content to read. Its reader must be closed.

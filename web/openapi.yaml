@@ -1094,6 +1094,8 @@ paths:
         For many short jobs with small outputs. The body is NDJSON: one `WorkReport` a line, up to
         1,000 lines and 16 MiB. The answer has one `BatchLine` for each, in their order; a blank line
         is counted and not answered. A job whose lease is over gets an error of its own.
+      parameters:
+        - $ref: '#/components/parameters/Timing'
       requestBody:
         required: true
         content:
@@ -1153,6 +1155,8 @@ paths:
         job stays, and `value` says which that is. It is taken after the end of the lease too,
         unless the job was cancelled.
         A body may pause for 30 s at most, so write a slow program's output to a file first.
+      parameters:
+        - $ref: '#/components/parameters/Timing'
       requestBody:
         description: The output, at most 64 MiB unless the operator changed the limit.
         content:
@@ -1247,6 +1251,7 @@ paths:
 
         `curl -X DELETE --data-binary @stderr "http://127.0.0.1:5000/v1/leases/$LEASE?reason=exit+1"`
       parameters:
+        - $ref: '#/components/parameters/Timing'
         - name: reason
           in: query
           description: Why, for people; by default the last line of the body.
@@ -2307,6 +2312,14 @@ components:
       description: What a job of a kind is called, in lists and as a file; by default as the file that a form has in it.
       schema: {type: string, maxLength: 255}
       example: in.wav
+    Timing:
+      name: Workmanager-Timing
+      in: header
+      description: >-
+        `WAIT+DURATION` in microseconds: from receiving the lease to the start of the program, and how long
+        the program ran. A batch has one for each report, separated by commas. By default an attempt lasts from the lease to the report.
+      schema: {type: string}
+      example: 2500+1000000
     Run:
       name: run
       in: query
@@ -2729,6 +2742,14 @@ components:
         lease: {type: string, minLength: 1, description: The lease.}
         output: {type: string, format: byte, description: The output in base64; it may be empty.}
         file: {type: string, description: 'For `workmanager run` at a node of its own: the name of a file with the output.'}
+        delivered:
+          type: object
+          description: 'For `workmanager run` at its private node: an output that is already in its final place. The node keeps no copy.'
+          required: [sha512, bytes]
+          additionalProperties: false
+          properties:
+            sha512: {type: string, pattern: '^[0-9a-fA-F]{128}$', description: The SHA-512 of the output.}
+            bytes: {type: integer, minimum: 0, description: The size of the output.}
         type: {type: string, description: Media type of the output.}
         error: {type: string, description: Why there is no output.}
         final: {type: boolean, description: 'No other try can help, so there is none.'}
@@ -2837,6 +2858,8 @@ components:
         error_key: {type: string, description: 'The error without the name of the job and long numbers; failures are grouped by it.'}
         cost: {type: number, description: 'Dollars of its runs, where the fleet''s price is known.'}
         output_expired: {type: boolean, description: The output is not kept any more.}
+        output_delivered: {type: boolean, description: 'The output went to its `--out` file, and the node kept no copy.'}
+        local_only: {type: boolean, description: 'Only the `workmanager run` that submitted the job can execute it. To retry it, repeat that command.'}
         tries:
           type: array
           description: The latest runs of a job of a kind that have ended, the oldest first.

@@ -231,6 +231,10 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
 	}
+	timings, err := wire.ParseTimings(r.Header.Get(api.HeaderTiming))
+	if err != nil {
+		return err
+	}
 	b, err := s.openBody(w, r, s.cfg.Limits.InputBytes)
 	if err != nil {
 		return s.overInput(err)
@@ -244,7 +248,7 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request) error {
 	if err := s.recheck(r); err != nil {
 		return err
 	}
-	out, err := s.tell(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: held, Type: outputType(r)})
+	out, err := s.tell(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: held, Type: outputType(r), Timing: timings.At(0)})
 	return s.replyTask(w, r, out, err)
 }
 
@@ -343,11 +347,15 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request) error {
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
+	timings, err := wire.ParseTimings(r.Header.Get(api.HeaderTiming))
+	if err != nil {
+		return err
+	}
 	tail, err := s.messages(w, r)
 	if err != nil {
 		return err
 	}
-	report := jobs.TaskReport{Ticket: r.PathValue("lease"), Back: back, Final: final, Stderr: tail}
+	report := jobs.TaskReport{Ticket: r.PathValue("lease"), Back: back, Final: final, Stderr: tail, Timing: timings.At(0)}
 	if report.Error = reason; !back && strings.TrimSpace(reason) == "" {
 		report.Error = lastLine(tail)
 	}

@@ -9,6 +9,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/web/api"
 	"workmanager/web/upload"
+	"workmanager/web/wire"
 )
 
 const (
@@ -55,6 +56,10 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 	if err := checkLinesBody(r); err != nil {
 		return err
 	}
+	timings, err := wire.ParseTimings(r.Header.Get(api.HeaderTiming))
+	if err != nil {
+		return err
+	}
 	body, err := s.openBody(w, r, maxReportsBytes)
 	if err != nil {
 		return err
@@ -80,6 +85,7 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 		}
 		l := reportLine{line: line}
 		l.err = s.readReport(r, text, &l)
+		l.Timing = timings.At(len(answers))
 		answers = append(answers, l)
 	}
 	if err := lines.Err(); err != nil {
@@ -153,7 +159,7 @@ func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 	}
 	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr}
 	says := 0
-	for _, said := range []bool{in.Output != nil, in.File != "", in.Back, in.Error != ""} {
+	for _, said := range []bool{in.Output != nil, in.File != "", in.Delivered != nil, in.Back, in.Error != ""} {
 		if said {
 			says++
 		}
@@ -162,8 +168,19 @@ func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 		return jobs.Invalid("body", "output", "value_error.missing", "a report has either an output, which may be empty, or an error, or back")
 	}
 	var err error
+	if in.Delivered != nil {
+		t.Output, err = deliveredOf(in.Delivered)
+	}
 	if t.file = in.File; in.Output != nil {
 		t.Output, err = s.cfg.Tasks.Receive(r.Context(), bytes.NewReader(*in.Output))
 	}
 	return err
+}
+
+func deliveredOf(d *api.DeliveredOutput) (jobs.Upload, error) {
+	sum, err := jobs.ParseValue(d.SHA512)
+	if err != nil || d.Bytes < 0 || (d.Bytes == 0) != (sum == jobs.EmptyContent.Sum) {
+		return nil, jobs.Invalid("body", "delivered", "value_error", "no output has %d bytes and the SHA-512 %q; give its size and 128 hexadecimal digits", d.Bytes, jobs.Clip(d.SHA512))
+	}
+	return jobs.Delivered{Sum: sum, Size: d.Bytes}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strconv"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
@@ -81,6 +82,8 @@ func (s *Store) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
 			return t.Output, "", "it has not ended yet"
 		case j.Rank != jobs.Completed:
 			return t.Output, "", map[bool]string{true: "it has failed", false: "it was cancelled"}[j.Rank == jobs.Failed]
+		case t.Delivered:
+			return t.Output, "", "it was written to the --out file " + strconv.Quote(t.Tags.Output) + ", and the node kept no copy"
 		case t.Expired:
 			return t.Output, "", "outputs are kept for " + s.opt.KeepContents.String()
 		}

@@ -240,7 +240,8 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 		if r.Back {
 			l.task.Task = l.task.Task.HandBack()
 		} else {
-			l.task.Task = l.task.Task.Fail(now, r.Error, r.Final)
+			timed, end := l.task.Timed(r.Timing, now)
+			l.task.Task = timed.Fail(end, r.Error, r.Final)
 		}
 		return w.afterRun(&l.task, l.row, r.Error, now)
 	}
@@ -258,9 +259,9 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 	}
 	c := r.Output.Content()
 	if l.current {
-		took := now.Sub(l.task.Since).Seconds()
-		l.task.Task = l.task.Task.Complete(now, c, r.Type)
-		w.ran(l.job.Kind, took)
+		timed, end := l.task.Timed(r.Timing, now)
+		l.task.Task = timed.Complete(end, c, r.Type)
+		w.ran(l.job.Kind, end.Sub(timed.Since).Seconds())
 	} else { // late, but an output all the same
 		l.task.Task = l.task.CompleteLate(c, r.Type)
 	}
@@ -268,14 +269,18 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 	if c.Size > 0 {
 		l.task.output = c.Sum[:]
 	}
-	if err := w.name(l.n, asOutput, l.job.Owner, r.Output); err != nil {
+	if _, ok := r.Output.(jobs.Delivered); ok && c.Size > 0 {
+		l.task.Delivered, l.task.Worker, l.task.Since = true, "", time.Time{}
+	} else if err := w.name(l.n, asOutput, l.job.Owner, r.Output); err != nil {
 		return jobs.Outcome{}, err
 	}
 	w.changing = &l.task // followJob saves it
 	defer func() { w.changing = nil }()
 	j := l.job
 	j.Attempts = uint32(l.task.Attempt)
-	j, _ = j.Complete(c.Sum, now)
+	if j, _ = j.Complete(c.Sum, now); l.task.Delivered {
+		j, _ = j.Expire()
+	}
 	next := row{job: j, n: l.n, ext: l.ext}
 	err := w.put(l.row, &next, false)
 	return jobs.Outcome{Job: next.job, LSeq: next.lseq, Task: &l.task.Task}, err

@@ -75,7 +75,9 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 		input = "not stored: it stayed on the machine of the run"
 	}
 	if v.Rank == jobs.Completed {
-		if output = joinGiven(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name); t.Expired {
+		if output = joinGiven(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name); t.Delivered {
+			output += ", written to that file only"
+		} else if t.Expired {
 			output += ", no longer kept"
 		}
 	}

@@ -43,7 +43,7 @@ func what(v jobs.View) string {
 	switch {
 	case t == nil || v.Purged:
 		return strings.TrimSpace(share(v.Done, v.Iterations) + " " + printable(note(v)))
-	case v.Rank == jobs.Completed && t.Expired:
+	case v.Rank == jobs.Completed && t.Expired && !t.Delivered:
 		return "its output is no longer kept"
 	case v.Rank == jobs.Completed:
 		return humanize.IBytes(uint64(max(t.Output.Size, 0)))

@@ -184,7 +184,9 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		addReason(e, "With the same Idempotency-Key it keeps its ID.")
 	case v.Rank == jobs.Completed:
 		e.Text = fmt.Sprintf("It was completed %s after it came in.", formatDuration(v.DoneAt.Sub(v.CreatedAt)))
-		if t.Expired {
+		if t.Delivered {
+			addReason(e, "Its output was written to the --out file %q; the node kept no copy.", t.Tags.Output)
+		} else if t.Expired {
 			addReason(e, "Its output is no longer kept: --keep-outputs says how long.")
 		}
 	case v.Rank == jobs.Failed:

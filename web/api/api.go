@@ -23,6 +23,9 @@ const (
 	HeaderLeaseSeconds = "Workmanager-Lease-Seconds" // how long the lease lasts without a word of the worker
 	HeaderName         = "Workmanager-Name"          // the job's name, percent-encoded
 	HeaderAttempt      = "Workmanager-Attempt"       // 1 for the first worker that tries it
+
+	// HeaderTiming, in a report, is when the program started and how long it ran.
+	HeaderTiming = "Workmanager-Timing"
 )
 
 // MediaProblem is the media type of an error body, RFC 9457.
@@ -123,19 +126,21 @@ type Job struct {
 
 	// Of a job of a kind only. Its iterations are 1, and its value is the SHA-512 of its
 	// output.
-	Kind          string   `json:"kind,omitempty"`
-	Name          string   `json:"name,omitempty"`
-	Progress      float64  `json:"progress,omitempty"` // from 0 to 1, as its worker says; done is a whole number
-	InputBytes    *int64   `json:"input_bytes,omitempty"`
-	OutputBytes   *int64   `json:"output_bytes,omitempty"`   // when completed
-	OutputType    string   `json:"output_type,omitempty"`    // media type, as its worker says
-	OutputExpired bool     `json:"output_expired,omitempty"` // the output is not kept any more
-	Run           string   `json:"run,omitempty"`
-	Labels        []string `json:"labels,omitempty"`
-	Retries       int      `json:"retries,omitempty"`     // how often a failure is tried again
-	RunSeconds    float64  `json:"run_seconds,omitempty"` // of the present or the last run
-	ExitCode      *int     `json:"exit_code,omitempty"`   // of the last run
-	Signal        string   `json:"signal,omitempty"`      // that has ended it
+	Kind            string   `json:"kind,omitempty"`
+	Name            string   `json:"name,omitempty"`
+	Progress        float64  `json:"progress,omitempty"` // from 0 to 1, as its worker says; done is a whole number
+	InputBytes      *int64   `json:"input_bytes,omitempty"`
+	OutputBytes     *int64   `json:"output_bytes,omitempty"`     // when completed
+	OutputType      string   `json:"output_type,omitempty"`      // media type, as its worker says
+	OutputExpired   bool     `json:"output_expired,omitempty"`   // the output is not kept any more
+	OutputDelivered bool     `json:"output_delivered,omitempty"` // it went to its --out file, and was never kept
+	LocalOnly       bool     `json:"local_only,omitempty"`       // only the "workmanager run" that submitted it can execute it
+	Run             string   `json:"run,omitempty"`
+	Labels          []string `json:"labels,omitempty"`
+	Retries         int      `json:"retries,omitempty"`     // how often a failure is tried again
+	RunSeconds      float64  `json:"run_seconds,omitempty"` // of the present or the last run
+	ExitCode        *int     `json:"exit_code,omitempty"`   // of the last run
+	Signal          string   `json:"signal,omitempty"`      // that has ended it
 	JobDetails
 	Arriving     bool   `json:"arriving,omitempty"`      // its input or output is still on its way to this node
 	ArrivingFrom string `json:"arriving_from,omitempty"` // from that one

@@ -65,7 +65,7 @@ export function Task({ job, why }) {
       <span class="group">${kept && html`<a class="button primary" href=${url + "/output"} download="">Download, ${bytes(j.output.bytes)}</a>`}${failed && html`<button onClick=${() => retry(which)}>Retry</button>`}
         ${!j.purged && html`<button onClick=${() => withdraw(ended(j) ? "purge" : "cancel", which, [j])}>${ended(j) ? "Erase…" : "Cancel…"}</button>`}</span></section>
     <div class="grid"><div class="column">
-      ${j.output && html`<${Card} id="output" title="Output">${kept ? html`<${Preview} url=${url + "/output"} of=${j.output} />` : html`<p class="empty">It is not kept here any more: fetched already, or expired.</p>`}<//>`}
+      ${j.output && html`<${Card} id="output" title="Output">${kept ? html`<${Preview} url=${url + "/output"} of=${j.output} />` : html`<p class="empty">${j.output_delivered ? ["It was written to ", text(j.output.name), "; the node kept no copy."] : "It is not kept here any more: fetched already, or expired."}</p>`}<//>`}
       ${(j.stderr_tail || !j.output) && html`<${Card} id="stderr" title="Error output" aside=${j.stderr_tail && html`<span class="group"><a class="button small" href=${url + "/stderr"} download="">Download all</a><${Copy} text=${lines(j.stderr_tail)} what="the error output" /></span>`}>
         ${j.stderr_tail ? block("End of the error output", lines(j.stderr_tail).replace(/^\n+/, "").split("\n").slice(-14).join("\n")) : html`<p class="empty">${ended(j) ? "None." : "It is shown when an attempt has ended."}</p>`}<//>`}</div>
       <${Card} id="here" title="Run it here" aside=${j.command && html`<${Copy} text=${runHere(j)} what="the command" />`}>${j.command && block("The command", runHere(j))}

@@ -241,6 +241,9 @@ func toTask(j api.Job, value jobs.Value) *jobs.Task {
 	if j.State == string(jobs.StateLeased) && j.RunSeconds > 0 {
 		t.Since = time.Now().Add(-time.Duration(j.RunSeconds * float64(time.Second)))
 	}
+	if t.Delivered = j.OutputDelivered; j.LocalOnly {
+		t.Needs.Arch = jobs.NoArch
+	}
 	if j.InputBytes != nil {
 		t.Input.Size = *j.InputBytes
 	}

@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/wire"
 )
 
 // Lease is a job that its submitter does. One of Complete, Fail and HandBack ends it.
@@ -59,7 +60,11 @@ func (l *Lease) Keep(ctx context.Context, lost func()) {
 
 // SetTiming records when the program started and how long it ran, for the next report. Without
 // it, an attempt lasts from the lease to the report.
-func (l *Lease) SetTiming(start time.Time, d time.Duration) { l.l.start, l.l.duration = start, d }
+func (l *Lease) SetTiming(start time.Time, d time.Duration) {
+	if l.l.timing = nil; !start.IsZero() {
+		l.l.timing = &jobs.Timing{Wait: start.Sub(l.l.since), Duration: d}
+	}
+}
 
 // Complete sends the output, and what the program said, of which the end is kept.
 func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error {
@@ -123,7 +128,9 @@ type OwnReport struct {
 // error of its own, nil if the nodes have taken it or the job is not this worker's any more.
 func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, error) {
 	var text []byte
+	var timings wire.Timings
 	for _, r := range reports {
+		timings = append(timings, r.Lease.l.timing)
 		in := api.WorkReport{Lease: r.Lease.l.ticket, Stderr: r.Stderr}
 		if r.Err != nil {
 			in.Error, in.Final = reasonOf(r.Err), errors.Is(r.Err, ErrFinal)
@@ -140,7 +147,9 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		text = append(append(text, line...), '\n')
 	}
 	out := make([]error, len(reports))
-	err := c.lines(ctx, request{method: http.MethodPost, path: "/v1/leases"}, text, len(reports), func(i int, l api.BatchLine) error {
+	r := request{method: http.MethodPost, path: "/v1/leases"}
+	r.setTimings(timings)
+	err := c.lines(ctx, r, text, len(reports), func(i int, l api.BatchLine) error {
 		if l.Error != nil {
 			if err := fromProblem(*l.Error); !gone(err) {
 				out[i] = err
@@ -154,7 +163,10 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 // lines sends lines and calls each for the answer to every one.
 func (c *Client) lines(ctx context.Context, r request, text []byte, n int, each func(int, api.BatchLine) error) error {
 	r.data = Bytes(text)
-	r.header = http.Header{"Content-Type": {api.MediaNDJSON}}
+	if r.header == nil {
+		r.header = http.Header{}
+	}
+	r.header.Set("Content-Type", api.MediaNDJSON)
 	r.decode = func(body io.Reader) error {
 		in := json.NewDecoder(bufio.NewReader(body))
 		for i := range n {

@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/wire"
 )
 
 // Task is a job of a kind to submit: work of your own, which your workers do. Only Kind is
@@ -436,12 +437,12 @@ type lease struct {
 	path   string
 	ttl    time.Duration
 
-	start    time.Time // of the program; zero if unknown
-	duration time.Duration
+	since  time.Time    // when the lease was received
+	timing *jobs.Timing // nil if unknown
 }
 
 func newLease(c *Client, ticket string, ttl time.Duration) lease {
-	return lease{c: c, ticket: ticket, path: "/v1/leases/" + url.PathEscape(ticket), ttl: ttl}
+	return lease{c: c, ticket: ticket, path: "/v1/leases/" + url.PathEscape(ticket), ttl: ttl, since: time.Now()}
 }
 
 // job returns what there is to do.
@@ -574,8 +575,18 @@ func (l *lease) report(ctx context.Context, r request) error {
 		defer cancel()
 		ctx = late
 	}
+	r.setTimings(wire.Timings{l.timing})
 	if _, err := body[api.Job](ctx, l.c, r); err != nil && !gone(err) {
 		return err
 	}
 	return nil
+}
+
+func (r *request) setTimings(all wire.Timings) {
+	if text := all.String(); text != "" {
+		if r.header == nil {
+			r.header = http.Header{}
+		}
+		r.header.Set(api.HeaderTiming, text)
+	}
 }

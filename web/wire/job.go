@@ -59,6 +59,7 @@ func addTask(j *api.Job, v jobs.View) {
 		return
 	}
 	j.Name, j.Progress, j.OutputExpired = t.Name, t.Done, t.Expired
+	j.OutputDelivered, j.LocalOnly = t.Delivered, t.IsLocalOnly()
 	j.InputBytes, j.Attempts = &t.Input.Size, uint32(t.Attempt) // the row has them when it has ended
 	if v.Rank == jobs.Completed {
 		j.Progress, j.OutputBytes, j.OutputType = 1, &t.Output.Size, t.OutputType

@@ -1,0 +1,58 @@
+package wire
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// Timings is the value of api.HeaderTiming: one element for each report of a request, nil where
+// the timing is unknown. It is a header because earlier releases refuse unknown JSON fields.
+type Timings []*jobs.Timing
+
+// At returns the timing of the i-th report, or nil.
+func (all Timings) At(i int) *jobs.Timing {
+	if i >= len(all) {
+		return nil
+	}
+	return all[i]
+}
+
+// String returns "WAIT+DURATION" in microseconds for each report, separated by commas.
+func (all Timings) String() string {
+	var b []byte
+	for _, t := range all {
+		if t != nil {
+			b = append(strconv.AppendInt(b, max(t.Wait.Microseconds(), 0), 10), '+')
+			b = strconv.AppendInt(b, max(t.Duration.Microseconds(), 0), 10)
+		}
+		b = append(b, ',')
+	}
+	return strings.TrimRight(string(b), ",")
+}
+
+// ParseTimings is the inverse of Timings.String.
+func ParseTimings(header string) (Timings, error) {
+	if header == "" {
+		return nil, nil
+	}
+	var all Timings
+	for item := range strings.SplitSeq(header, ",") {
+		if item = strings.TrimSpace(item); item == "" {
+			all = append(all, nil)
+			continue
+		}
+		const bits = 53 // of microseconds that fit a time.Duration
+		first, second, _ := strings.Cut(item, "+")
+		wait, waitErr := strconv.ParseUint(first, 10, bits)
+		duration, err := strconv.ParseUint(second, 10, bits)
+		if waitErr != nil || err != nil {
+			return nil, jobs.Errorf(jobs.CodeMalformed, "invalid %s %q; give WAIT+DURATION in microseconds, for example 2500+1000000", api.HeaderTiming, jobs.Clip(item))
+		}
+		all = append(all, &jobs.Timing{Wait: time.Duration(wait) * time.Microsecond, Duration: time.Duration(duration) * time.Microsecond})
+	}
+	return all, nil
+}
