@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -116,73 +117,80 @@ func (o *Output) Close() error {
 // ErrTooLarge means that a program was ended because it wrote more than it may.
 var ErrTooLarge = errors.New("the output is too large")
 
-// Capture runs a program, keeps at most max bytes of its output, in a file below dir ("" is
-// that of the system) if it is large, and the last tail bytes of what it says.
-func (r *Runner) Capture(ctx context.Context, c Command, dir string, max int64, tail int) (Captured, error) {
-	outRead, outWrite, err := Pipe(!r.brief)
+// Limits bound one program.
+type Limits struct {
+	// Timeout limits the duration, without the time in suspension; 0 is no limit.
+	Timeout time.Duration
+	// Output limits the size of stdout.
+	Output int64
+	// Stderr is how much of the end of stderr is kept.
+	Stderr int
+	// TempDir holds an output that is too large for memory; "" is the system's.
+	TempDir string
+}
+
+// errTimeout is the cause of the context of a program that has reached Limits.Timeout.
+var errTimeout = errors.New("timeout")
+
+// Capture runs a program to its end and returns its output. When ctx is done, the program gets
+// SIGTERM, and SIGKILL after Command.Grace. A program that fails is not an error.
+func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Captured, err error) {
+	c.Grace = cmp.Or(c.Grace, DefaultGrace)
+	s, err := newStreams()
 	if err != nil {
-		return Captured{}, fmt.Errorf("run a program: %w", err)
+		return got, fmt.Errorf("run a program: %w", err)
 	}
-	defer outRead.Close()
-	errRead, errWrite, err := Pipe(!r.brief)
-	if err != nil {
-		_ = outWrite.Close() // nothing was written
-		return Captured{}, fmt.Errorf("run a program: %w", err)
-	}
-	defer errRead.Close()
-	c.Stdout, c.Stderr = outWrite, errWrite
+	defer s.close()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	end := ring{max: tail}
-	var output *Output
-	var copied error
-	var reading sync.WaitGroup
-	reading.Add(2)
-	readOutput := func() {
-		defer reading.Done()
-		if output, copied = keep(outRead, c.Spill, dir, max); copied != nil {
-			stop(copied)
-			_, _ = io.Copy(io.Discard, outRead) // so that the program can end
+	tail := ring{max: limits.Stderr}
+	var outputErr error
+	s.readStdout = func() {
+		if got.Output, outputErr = keep(&s.stdout, c.Spill, limits.TempDir, limits.Output); outputErr != nil {
+			stop(outputErr)
+			_, _ = io.Copy(io.Discard, &s.stdout) // so that the program can end
 		}
 	}
-	readStderr := func() {
-		defer reading.Done()
-		var from io.Reader = errRead
+	s.readStderr = func() {
+		var from io.Reader = &s.stderr
 		if c.CopyStderr != nil {
-			from = io.TeeReader(errRead, c.CopyStderr)
+			from = io.TeeReader(from, c.CopyStderr)
 		}
-		_, _ = end.ReadFrom(from) // what cannot be read is not there
+		_, _ = tail.ReadFrom(from) // a shorter tail will do
 	}
-	var delay time.Duration
-	if r.brief {
-		delay = briefTime
+	if r.isBrief.Load() {
+		s.delayed = time.AfterFunc(briefTime, s.start)
+	} else {
+		s.start()
 	}
-	readers := time.AfterFunc(delay, func() {
-		go readStderr()
-		readOutput()
-	})
-	exit, err := r.Run(ctx, c)
-	_ = errors.Join(outWrite.Close(), errWrite.Close()) // only the program has written
-	if err == nil && readers.Stop() {
-		readOutput()
-		readStderr()
-	}
-	reading.Wait()
-	r.brief = exit.Took < briefTime && output != nil && output.Size() < firstBytes
-	if err == nil {
-		err = copied
-	}
-	if err != nil {
-		if output != nil {
-			_ = output.Close() // the error that matters is err
+	cancelTimeout := func() {}
+	startTimeout := func() {
+		if limits.Timeout > 0 {
+			cancelTimeout = r.clock.afterFunc(limits.Timeout, func() { stop(errTimeout) })
 		}
-		return Captured{Exit: exit, Stderr: end.bytes()}, err
 	}
-	return Captured{Exit: exit, Output: output, Stderr: end.bytes()}, nil
+	isClosed := false
+	if c.Sandbox != nil {
+		startTimeout()
+		got.Exit, err = runSandboxed(ctx, c, s, r.childWait(c))
+	} else {
+		got.Exit, isClosed, err = r.run(ctx, c, s, startTimeout)
+	}
+	cancelTimeout()
+	s.finish(isClosed)
+	got.Stderr = tail.bytes()
+	got.Exit.TimedOut = got.Exit.Stopped && context.Cause(ctx) == errTimeout
+	got.Exit.HasSurvivor = s.stdout.isHeld || s.stderr.isHeld
+	r.isBrief.Store(got.Exit.Took < briefTime && got.Output != nil && got.Output.Size() < firstBytes)
+	if err = cmp.Or(err, outputErr); err != nil && got.Output != nil {
+		_ = got.Output.Close() // the error that matters is err
+		got.Output = nil
+	}
+	return got, err
 }
 
 // keep reads an output to its end, or until it has more than max bytes.
-func keep(from *os.File, spill func() (*os.File, error), dir string, max int64) (*Output, error) {
+func keep(from *pipe, spill func() (*os.File, error), dir string, max int64) (*Output, error) {
 	head := make([]byte, 0, 512)
 	var large *lent
 	defer func() { large.giveBack() }()
@@ -206,7 +214,7 @@ func keep(from *os.File, spill func() (*os.File, error), dir string, max int64) 
 		switch {
 		case len(head) < cap(head) || large != nil:
 		case len(head) >= firstBytes: // there is more to come than most programs write
-			widen(from)
+			widen(from.read)
 			large = &lent{buf: buffers.Get().(*[MemoryBytes + 1]byte)}
 			head = append(large.buf[:0], head...)
 		default:

@@ -22,7 +22,7 @@ func capture(t *testing.T, r *Runner, script string, max int64) (Captured, strin
 		t.Fatal(err)
 	}
 	defer null.Close()
-	got, err := r.Capture(t.Context(), Command{Path: shell, Args: []string{"sh", "-c", script}, Env: []string{"PATH=" + os.Getenv("PATH")}, Stdin: null}, t.TempDir(), max, 100)
+	got, err := r.Capture(t.Context(), Command{Path: shell, Args: []string{"sh", "-c", script}, Env: []string{"PATH=" + os.Getenv("PATH")}, Stdin: null}, Limits{Output: max, Stderr: 100, TempDir: t.TempDir()})
 	if err != nil {
 		return got, "", err
 	}
@@ -80,7 +80,7 @@ func TestKeep_fast(t *testing.T) {
 		if err := f.Truncate(size); err != nil {
 			t.Fatal(err)
 		}
-		out, err := keep(f, nil, t.TempDir(), size)
+		out, err := keep(&pipe{read: int(f.Fd()), file: f}, nil, t.TempDir(), size)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,9 +112,9 @@ func TestCapture_after_a_brief_program(t *testing.T) {
 	var r Runner
 	defer r.Close()
 	for _, size := range []int{0, 10, 300_000} {
-		r.brief = true
+		r.isBrief.Store(true)
 		line := fmt.Sprintf("head -c %d /dev/zero >&2; head -c %[1]d /dev/zero", size)
-		got, err := r.Capture(t.Context(), Command{Path: "/bin/sh", Args: []string{"sh", "-c", line}, Env: os.Environ(), Stdin: null}, t.TempDir(), MemoryBytes, MemoryBytes)
+		got, err := r.Capture(t.Context(), Command{Path: "/bin/sh", Args: []string{"sh", "-c", line}, Env: os.Environ(), Stdin: null}, Limits{Output: MemoryBytes, Stderr: MemoryBytes})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,14 +1,15 @@
-// Package command runs programs of users, each for one job, and leaves nothing of them
-// behind: when Run has returned, the program and all that it has started are gone, also
-// what left its process group or session.
+// Package command runs users' programs and cleans up after them.
 //
-// On Linux a supervisor process does that, one for each program at a time. It is the
-// reaper of all its descendants, so it sees those that their parents left, and it ends
-// with its worker. It is this binary, started with [Argument]: main calls [Supervise]
-// first. Elsewhere only the process group is ended.
+// One supervisor process starts all programs of a [Runner], each in its own process group. A
+// group is killed when its job ends. Descendants that left the group are killed when the
+// Runner is closed or its process dies, or after every job if the Runner is exclusive. The
+// supervisor is this binary, started with [Argument]: main calls [Supervise] first.
 //
-// A program gets no descriptor but the three that are its own, and no variable but those
-// of its command.
+// On Linux the supervisor is a subreaper, so it also finds descendants whose parents have
+// exited. On other systems such a daemon survives, but cannot delay the end of its job.
+//
+// A program inherits no descriptors except stdin, stdout and stderr, and no variables except
+// those of its [Command].
 //
 // Other people's work runs in a [Sandbox] instead: namespaces of its own for each program,
 // with this binary as their process 1, which builds the root, starts the program without
@@ -16,8 +17,9 @@
 //
 // Why not:
 //
-//   - A process group alone: a child that calls setsid stays alive.
+//   - A process group alone: a child that calls setsid stays alive, and so does every program
+//     after kill -9 of this process.
 //   - A cgroup for a sandbox: an ordinary user has none to divide, unless it was delegated.
 //   - A process namespace for all: it costs 2 to 5 ms a program, and is not allowed in containers.
-//   - Starting the supervisor anew for each program: that takes longer than most of them.
+//   - A supervisor for each program: it needs 4 MB, and starts more slowly than most programs.
 package command

@@ -52,6 +52,10 @@ func (o *initOrder) run() (r initReport, err error) {
 	if err != nil {
 		return r, err
 	}
+	if o.ListChanges {
+		changes := watchChanges(SandboxDir)
+		defer func() { r.Exit.Changed = changes() }()
+	}
 	var pid int
 	started := make(chan struct{})
 	go func() {
@@ -62,8 +66,33 @@ func (o *initOrder) run() (r initReport, err error) {
 	if <-started; err != nil || r.Errno != 0 {
 		return r, err
 	}
-	r.Exit = watch(pid, m, stop)
+	if r.Exit = watch(pid, m, stop); !r.Exit.Stopped && r.Exit.Limit == "" {
+		o.watchChildren(&r.Exit, pid, m, stop)
+	}
 	return r, nil
+}
+
+// watchChildren waits until no child of the exited program holds stdout or stderr. The children
+// that remain die with this process.
+func (o *initOrder) watchChildren(e *Exit, group int, m *meter, stop <-chan os.Signal) {
+	pipes := inodesOf(programStdout, programStderr)
+	start, isStopped := time.Now(), false
+	for e.Limit == "" && reapZombies() {
+		holders := findHolders(inspectPipes(listDescendants(1)), pipes, group)
+		if len(holders) == 0 { // a holder may have forked and exited during the scan
+			holders = findHolders(inspectPipes(listDescendants(1)), pipes, group)
+		}
+		if len(holders) == 0 || isStopped || o.ChildWait > 0 && time.Since(start) >= o.ChildWait {
+			e.Killed = names(holders)
+			return
+		}
+		select {
+		case <-stop:
+			isStopped = true
+		case <-time.After(meterInterval):
+		}
+		e.Limit, e.Memory = m.exceeded(), m.peak
+	}
 }
 
 // start starts the program, or says why that refused. It is held at its first instruction to

@@ -1,12 +1,15 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -17,6 +20,9 @@ const Argument = "supervise-programs"
 // DefaultGrace is how long a program may take to end after SIGTERM.
 const DefaultGrace = 5 * time.Second
 
+// DefaultChildWait is how long children may hold stdout or stderr after a program has exited.
+const DefaultChildWait = 10 * time.Second
+
 // Command is a program to run.
 type Command struct {
 	Path string   // of the program, as exec.LookPath returns it
@@ -24,8 +30,8 @@ type Command struct {
 	Env  []string // NAME=value; all of them
 	Dir  string   // "" is that of this process
 
-	// Stdin, Stdout and Stderr are the program's. The caller closes its own.
-	Stdin, Stdout, Stderr *os.File
+	// Stdin is required. The caller closes it.
+	Stdin *os.File
 
 	// Grace is how long it may take to end after SIGTERM; 0 is DefaultGrace.
 	Grace time.Duration
@@ -33,6 +39,9 @@ type Command struct {
 	// WaitChildren lifts the limit on how long children may hold stdout or stderr after the
 	// program has exited.
 	WaitChildren bool
+
+	// ListChanges sets Exit.Changed. Dir must be a private directory of this program.
+	ListChanges bool
 
 	// Spill, unless nil, returns the file to which Capture writes an output that is too large for
 	// memory. The caller closes the file after the output.
@@ -48,18 +57,32 @@ type Command struct {
 type Exit struct {
 	Code   int            // 0 to 255
 	Signal syscall.Signal // that ended it, 0 if none did
-	// Stopped: it was ended because its context was done.
-	Stopped bool
-	Took    time.Duration
-	Memory  int64  // the most that it had resident, in bytes; 0 unknown
-	Limit   string // says which limit of its sandbox has ended it, "" if none has
+	// Stopped means that the program was ended by its context or, with TimedOut, by its timeout.
+	Stopped, TimedOut bool
+	Start             time.Time
+	Took              time.Duration // includes the wait for children, and excludes suspension
+	Memory            int64         // the most that it had resident, in bytes; 0 unknown
+	Limit             string        // says which limit of its sandbox has ended it, "" if none has
+	// NeedsTerminal means that the program was killed because it waited for the terminal.
+	NeedsTerminal bool
+	// Killed names the children that were killed because they held stdout or stderr for too long.
+	Killed []string
+	// HasSurvivor means that a process that could not be killed still holds stdout or stderr.
+	HasSurvivor bool
+	// Changed lists the files in Command.Dir that the program created, changed or removed.
+	Changed []string
 }
+
+// TerminalFailure is the failure of a program that needs the terminal.
+const TerminalFailure = "the program tried to use the terminal (/dev/tty), which jobs cannot do; run it without prompts"
 
 // Failure returns why the program has failed, "" if it has not.
 func (e Exit) Failure() string {
 	switch {
 	case e.Limit != "":
 		return e.Limit
+	case e.NeedsTerminal:
+		return TerminalFailure
 	case e.Signal == syscall.SIGKILL && !e.Stopped:
 		return "killed; perhaps the memory was full"
 	case e.Signal != 0:
@@ -69,9 +92,6 @@ func (e Exit) Failure() string {
 	}
 	return ""
 }
-
-// errGone is returned if the supervisor has died, with all that it had started.
-var errGone = errors.New("the process that supervises programs has ended")
 
 // ErrStart means that a program cannot be started, now or later: its file is no program, or
 // its arguments are too long.
@@ -86,30 +106,171 @@ func startError(err error) error {
 	return fmt.Errorf("start the program: %w", err)
 }
 
-// Runner runs programs, one at a time. Its zero value is ready. Close ends it.
+// Runner runs programs under one supervisor process. It is safe for concurrent use, and its
+// zero value is ready. If the supervisor dies, its programs are killed and the next program
+// gets a new supervisor.
 type Runner struct {
-	s     supervisor
-	brief bool // the last program ended within briefTime, and wrote little
+	// Exclusive kills all descendants after each program, including those that left its process
+	// group. An exclusive Runner must run one program at a time.
+	Exclusive bool
+	// ChildWait replaces DefaultChildWait unless it is 0.
+	ChildWait time.Duration
+
+	noSubreaper bool
+	clock       clock
+	isBrief     atomic.Bool // the last program ended within briefTime, and wrote little
+
+	mu          sync.Mutex // guards the rest, and orders the start of the supervisor and suspension
+	conn        *connection
+	isSuspended bool
 }
 
-// Prepare lets the runner start up now, and not with its first program.
-func (r *Runner) Prepare() { _ = r.s.start() } // Run tries again, and tells
+// Prepare starts the supervisor now, so that the first program does not wait for it.
+func (r *Runner) Prepare() { _, _ = r.connection() } // Capture tries again, and reports the error
 
-// Run runs a program to its end. When ctx is done it gets SIGTERM, and after Grace
-// SIGKILL. The error is for a program that could not be started.
-func (r *Runner) Run(ctx context.Context, c Command) (Exit, error) {
-	if c.Grace <= 0 {
-		c.Grace = DefaultGrace
+func (r *Runner) connection() (*connection, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.conn != nil && r.conn.isAlive() {
+		return r.conn, nil
 	}
-	if c.Sandbox != nil {
-		return runSandboxed(ctx, c)
+	conn, err := connect(r.noSubreaper)
+	if err != nil {
+		return nil, fmt.Errorf("start the supervisor: %w", err)
 	}
-	exit, err := r.s.run(ctx, c)
-	if errors.Is(err, errGone) {
-		r.s.close()
+	if r.conn = conn; r.isSuspended {
+		conn.request(opSuspend)
 	}
-	return exit, err
+	return conn, nil
 }
 
-// Close ends the supervisor.
-func (r *Runner) Close() { r.s.close() }
+// Suspend stops all programs outside sandboxes, and their descendants. Time limits do not
+// advance until Resume.
+func (r *Runner) Suspend() { r.setSuspended(true, opSuspend) }
+
+// Resume continues the programs after Suspend.
+func (r *Runner) Resume() { r.setSuspended(false, opResume) }
+
+func (r *Runner) setSuspended(isSuspended bool, op operation) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isSuspended == isSuspended {
+		return
+	}
+	r.isSuspended = isSuspended
+	r.clock.setPaused(isSuspended)
+	if r.conn != nil {
+		r.conn.request(op)
+	}
+}
+
+// Close kills all remaining processes and ends the supervisor.
+func (r *Runner) Close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.conn != nil {
+		r.conn.close()
+		r.conn = nil
+	}
+}
+
+// childWait returns the limit on the wait for the children of c; 0 is no limit.
+func (r *Runner) childWait(c Command) time.Duration {
+	if c.WaitChildren {
+		return 0
+	}
+	return cmp.Or(r.ChildWait, DefaultChildWait)
+}
+
+// run runs a program under the supervisor, and calls onStart when the program has started.
+// isClosed reports that no process holds the write ends of s.
+func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func()) (exit Exit, isClosed bool, err error) {
+	conn, err := r.connection()
+	if err != nil {
+		return exit, false, err
+	}
+	if c.ListChanges {
+		changes := watchChanges(c.Dir)
+		defer func() { exit.Changed = changes() }()
+	}
+	call := conn.register(&call{isStarting: true, onStart: onStart, streams: s})
+	defer conn.unregister(call)
+	paused := r.clock.pausedTime()
+	if err := conn.start(ctx, call, c); err == errGone {
+		return exit, false, err
+	} else if err != nil {
+		return Exit{Stopped: true, Start: time.Now()}, false, nil
+	}
+	s.closeWriters()
+	cancelStop := context.AfterFunc(ctx, func() { conn.send(order{Op: opStop, ID: call.id, Grace: c.Grace}) })
+	end, err := conn.await(call)
+	cancelStop()
+	switch {
+	case err != nil:
+		return exit, false, err
+	case end.Errno != 0:
+		return exit, false, startError(end.Errno)
+	case end.Error != "":
+		return exit, false, startError(errors.New(end.Error))
+	}
+	exit = Exit{
+		Code: end.Code, Signal: end.Signal, Stopped: end.Stopped, NeedsTerminal: end.NeedsTerminal, Memory: end.Memory,
+		Start: time.Unix(0, end.Start), Took: max(0, end.Took-(r.clock.pausedTime()-paused)),
+	}
+	isClosed = !s.hasWriters()
+	if !isClosed && !exit.Stopped && !exit.NeedsTerminal {
+		if isClosed = r.waitForChildren(ctx, c, conn, s, &exit); !isClosed {
+			exit.Killed = names(conn.killHolders(call))
+		}
+		end.HasGroup = true // the answer to opFinish shows that the supervisor outlived the wait
+	}
+	if end.HasGroup || r.Exclusive {
+		conn.send(order{Op: opFinish, ID: call.id, KillAll: r.Exclusive})
+		if end, err = conn.await(call); err != nil {
+			return exit, false, err
+		}
+		exit.NeedsTerminal = exit.NeedsTerminal || end.NeedsTerminal
+	}
+	for tries := 0; !isClosed && tries < holderKills; tries++ {
+		if isClosed = s.waitFor(holderExitTime); !isClosed && len(conn.killHolders(call)) == 0 {
+			break
+		}
+	}
+	return exit, isClosed, nil
+}
+
+const (
+	// holderKills is how often the holders of a pipe are killed, in case they fork meanwhile.
+	holderKills = 10
+	// holderExitTime is how long killed processes may take to close a pipe.
+	holderExitTime = 100 * time.Millisecond
+)
+
+// waitForChildren waits until the children of an exited program have closed its stdout and
+// stderr, and reports whether they have.
+func (r *Runner) waitForChildren(ctx context.Context, c Command, conn *connection, s *streams, exit *Exit) bool {
+	elapsed := r.clock.stopwatch()
+	expired := make(chan struct{})
+	if limit := r.childWait(c); limit > 0 {
+		defer r.clock.afterFunc(limit, func() { close(expired) })()
+	}
+	s.start()
+	select {
+	case <-s.done:
+	case <-expired:
+	case <-ctx.Done():
+	case <-conn.done:
+	}
+	exit.Took += elapsed()
+	isClosed := !s.hasWriters()
+	// Without WaitChildren the program's own exit is the result, and a timeout only shortens the wait.
+	exit.Stopped = !isClosed && ctx.Err() != nil && (c.WaitChildren || context.Cause(ctx) != errTimeout)
+	return isClosed
+}
+
+func names(processes []process) (list []string) {
+	for _, p := range processes {
+		list = append(list, p.String())
+	}
+	return list
+}

@@ -2,42 +2,248 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// TestRun_without_worker: what a worker has started ends when the worker is killed.
-func TestRun_without_worker(t *testing.T) {
+// Each of these scripts starts a child and prints its PID on stderr when it runs sleep.
+const (
+	awaitSleep  = `until read name </proc/$!/comm && [ $name = sleep ]; do :; done; echo $! >&2; `
+	quietChild  = `sleep 600 >/dev/null 2>&1 & ` + awaitSleep
+	quietDaemon = `setsid sleep 600 >/dev/null 2>&1 & ` + awaitSleep
+	loudChild   = `sleep 600 & ` + awaitSleep
+	loudDaemon  = `setsid sleep 600 & ` + awaitSleep
+)
+
+// stateOf returns the state letter of a process, or "" if it has exited.
+func stateOf(pid int) string {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	_, rest, _ := strings.Cut(string(stat), ") ")
+	return strings.Trim(rest[:min(1, len(rest))], "ZX")
+}
+
+func eventually(t *testing.T, what string, isDone func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(30 * time.Second); !isDone(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("timeout: " + what)
+		}
+	}
+}
+
+func awaitState(t *testing.T, want string, pids ...int) {
+	t.Helper()
+	for _, pid := range pids {
+		eventually(t, fmt.Sprintf("process %d in state %q", pid, want), func() bool { return stateOf(pid) == want })
+	}
+}
+
+// background starts a program and returns the first n PIDs that it prints on stderr.
+func background(t *testing.T, ctx context.Context, r *Runner, c Command, limits Limits, n int) (pids []int, wait func() (Captured, error)) {
+	t.Helper()
+	printed, done := make(chan int, n), make(chan struct{})
+	c.CopyStderr = writerFunc(func(p []byte) {
+		for word := range strings.FieldsSeq(string(p)) {
+			if pid, err := strconv.Atoi(word); err == nil {
+				printed <- pid
+			}
+		}
+	})
+	var got Captured
+	var err error
+	go func() {
+		defer close(done)
+		defer close(printed)
+		got, err = r.Capture(ctx, c, limits)
+	}()
+	for range n {
+		pid, ok := <-printed
+		if !ok {
+			t.Fatalf("the program ended early: %+v, %v", got, err)
+		}
+		pids = append(pids, pid)
+		process, _ := os.FindProcess(pid) // holds a pidfd, so that no other process is killed
+		t.Cleanup(func() { _ = process.Kill() })
+	}
+	return pids, func() (Captured, error) { <-done; return got, err }
+}
+
+func TestRunner_groupEndsWithTheJobAndDaemonsWithTheRunner(t *testing.T) {
+	for _, isExclusive := range []bool{false, true} {
+		r := Runner{Exclusive: isExclusive}
+		defer r.Close()
+		pids, wait := background(t, t.Context(), &r, script(t, quietChild+quietDaemon), testLimits, 2)
+		if got, err := wait(); err != nil || got.Exit.Killed != nil || stateOf(pids[0]) != "" || (stateOf(pids[1]) == "") != isExclusive {
+			t.Errorf("exclusive %v: %+v, %v; child %q, daemon %q", isExclusive, got.Exit, err, stateOf(pids[0]), stateOf(pids[1]))
+		}
+		if r.Close(); stateOf(pids[1]) != "" {
+			t.Error("the daemon survived Close")
+		}
+	}
+}
+
+func TestRunner_killsAndNamesHoldersAfterTheLimit(t *testing.T) {
+	r := Runner{ChildWait: 10 * time.Millisecond}
+	defer r.Close()
+	others, _ := background(t, t.Context(), &r, script(t, loudDaemon+"wait"), testLimits, 1)
+	pids, wait := background(t, t.Context(), &r, script(t, loudChild+loudDaemon+quietChild+"echo ok"), testLimits, 3)
+	got, err := wait()
+	want := []string{fmt.Sprintf("sleep (pid %d)", pids[0]), fmt.Sprintf("sleep (pid %d)", pids[1])}
+	if err != nil || !slices.Equal(got.Exit.Killed, want) || got.Exit.Stopped || got.Exit.HasSurvivor || string(got.Output.Bytes) != "ok\n" {
+		t.Errorf("got %+v, %v; want %q killed", got, err, want)
+	}
+	if awaitState(t, "", pids...); stateOf(others[0]) == "" {
+		t.Error("the daemon of another job was killed")
+	}
+}
+
+func TestRunner_timeoutAndCancellationEndTheWait(t *testing.T) {
+	for _, test := range []struct {
+		name, end                                  string
+		noSubreaper, waitChildren, cancel, stopped bool
+	}{
+		{name: "a timeout shortens the wait"},
+		{name: "a timeout fails WaitChildren", waitChildren: true, stopped: true},
+		{name: "cancellation", waitChildren: true, cancel: true, stopped: true},
+		{name: "SIGTERM is ignored", end: "trap '' TERM; while :; do sleep 1; done", stopped: true},
+		{name: "no subreaper", noSubreaper: true},
+		{name: "no subreaper, and the program runs", end: "wait", noSubreaper: true, stopped: true},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			r := Runner{noSubreaper: test.noSubreaper, ChildWait: time.Hour}
+			defer r.Close()
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			c, limits := script(t, loudChild+loudDaemon+"echo $$ >&2; "+test.end), testLimits
+			c.WaitChildren, limits.Timeout = test.waitChildren, 50*time.Millisecond
+			r.clock.setPaused(true) // until the script has come to its last command
+			pids, wait := background(t, ctx, &r, c, limits, 3)
+			if test.end == "" {
+				eventually(t, "the program is reaped", func() bool { return syscall.Kill(pids[2], 0) != nil })
+			}
+			if r.clock.setPaused(test.cancel); test.cancel {
+				cancel()
+			}
+			got, err := wait()
+			if e := got.Exit; err != nil || e.Stopped != test.stopped || e.TimedOut != (test.stopped && !test.cancel) || e.HasSurvivor != test.noSubreaper {
+				t.Errorf("got %+v, %v", e, err)
+			}
+			if !test.stopped && !slices.Contains(got.Exit.Killed, fmt.Sprintf("sleep (pid %d)", pids[0])) {
+				t.Errorf("killed %q, want the child", got.Exit.Killed)
+			}
+			if awaitState(t, "", pids[0], pids[2]); !test.noSubreaper {
+				awaitState(t, "", pids[1])
+			}
+		})
+	}
+}
+
+func TestRunner_suspendStopsDescendantsAndTheTimeout(t *testing.T) {
 	var r Runner
-	read, write, err := os.Pipe()
+	defer r.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	pids, wait := background(t, ctx, &r, script(t, loudChild+loudDaemon+"echo $$ >&2; wait"), testLimits, 3)
+	r.Suspend()
+	awaitState(t, "T", pids...)
+
+	limits := testLimits
+	limits.Timeout = time.Millisecond
+	_, waitLate := background(t, t.Context(), &r, script(t, "exec sleep 600"), limits, 0)
+	eventually(t, "a program that starts now is stopped for longer than its timeout", func() bool { return r.clock.pausedTime() > 200*time.Millisecond })
+	resumed := time.Now()
+	r.Resume()
+	awaitState(t, "S", pids...)
+	if got, err := waitLate(); err != nil || !got.Exit.TimedOut || got.Exit.Took > time.Since(resumed) {
+		t.Errorf("got %+v, %v, %s after Resume", got.Exit, err, time.Since(resumed))
+	}
+	cancel()
+	if got, err := wait(); err != nil || !got.Exit.Stopped {
+		t.Errorf("got %+v, %v", got.Exit, err)
+	}
+}
+
+func TestRunner_programsEndWhenThisProcessDies(t *testing.T) {
+	for _, noSubreaper := range []bool{false, true} {
+		for _, isSuspended := range []bool{false, true} {
+			r := Runner{noSubreaper: noSubreaper}
+			defer r.Close()
+			pids, wait := background(t, t.Context(), &r, script(t, quietChild+quietDaemon+"echo $$ >&2; wait"), testLimits, 3)
+			if isSuspended {
+				r.Suspend()
+			}
+			r.conn.mu.Lock() // only the supervisor may clean up
+			if err := r.conn.socket.CloseWrite(); err != nil {
+				t.Error(err)
+			}
+			awaitState(t, "", pids...)
+			r.conn.mu.Unlock()
+			if _, err := wait(); !errors.Is(err, errGone) {
+				t.Errorf("got %v, want %v", err, errGone)
+			}
+		}
+	}
+}
+
+func TestRunner_deadSupervisorIsReportedAndReplaced(t *testing.T) {
+	var r Runner
+	defer r.Close()
+	pids, wait := background(t, t.Context(), &r, script(t, quietChild+quietDaemon+"("+loudDaemon+"); echo $$ >&2; wait"), testLimits, 4)
+	if err := r.conn.process.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := wait(); !errors.Is(err, errGone) {
+		t.Errorf("got %v, want %v", err, errGone)
+	}
+	awaitState(t, "", pids...)
+	if got := mustCapture(t, &r, script(t, "echo ok"), testLimits); string(got.Output.Bytes) != "ok\n" {
+		t.Errorf("the next program: %+v", got)
+	}
+}
+
+// TestRunner_programThatReadsTheTerminalFails runs itself in a session with a new terminal.
+func TestRunner_programThatReadsTheTerminalFails(t *testing.T) {
+	t.Parallel()
+	if os.Getenv("HAS_TEST_TERMINAL") != "" {
+		var r Runner
+		defer r.Close()
+		for _, text := range []string{"read x </dev/tty", "cat /dev/tty; :", "stty -echo </dev/tty; :", "timeout 600 cat /dev/tty; :"} {
+			limits := testLimits
+			limits.Timeout = 30 * time.Second
+			if got := mustCapture(t, &r, script(t, text), limits); got.Exit.Failure() != TerminalFailure {
+				t.Errorf("%s: got %+v", text, got)
+			}
+		}
+		return
+	}
+	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
+	if err != nil {
+		t.Skip(err)
+	}
+	defer master.Close()
+	n, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
+	if err = errors.Join(err, unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0)); err != nil {
+		t.Fatal(err)
+	}
+	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer read.Close()
-	done := make(chan error, 1)
-	go func() {
-		shell, _ := exec.LookPath("sh") // else Run says so
-		_, err := r.Run(context.Background(), Command{Path: shell, Args: []string{"sh", "-c", "sleep 600 & echo $!; sleep 600"}, Stdin: read, Stdout: write, Stderr: write})
-		done <- err
-	}()
-	var pid string
-	if _, err := fmt.Fscan(read, &pid); err != nil {
-		t.Fatal(err)
-	}
-	if err := r.s.conn.Close(); err != nil { // as when this process dies
-		t.Fatal(err)
-	}
-	if err := <-done; err == nil {
-		t.Error("Run() has no error")
-	}
-	_ = write.Close()
-	if _, err := io.Copy(io.Discard, read); err != nil { // ends when nobody can write any more
-		t.Fatal(err)
-	}
-	if alive(pid) {
-		t.Errorf("process %s is alive", pid)
+	defer terminal.Close()
+	p := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$")
+	p.Stdin, p.Env, p.SysProcAttr = terminal, append(os.Environ(), "HAS_TEST_TERMINAL=1"), &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	if out, err := p.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
 	}
 }

@@ -2,14 +2,17 @@ package command
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -18,154 +21,157 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// run runs a script of the shell with an input, and returns what it has printed.
-func run(t *testing.T, ctx context.Context, r *Runner, script, input string) (Exit, string) {
+var testLimits = Limits{Output: 1 << 10, Stderr: 1 << 10}
+
+type writerFunc func([]byte)
+
+func (f writerFunc) Write(p []byte) (int, error) { f(p); return len(p), nil }
+
+// script returns the command for a shell script, in a new directory and with an empty stdin.
+func script(t testing.TB, text string) Command {
 	t.Helper()
-	shell, err := exec.LookPath("sh")
-	if err != nil {
-		t.Skip("there is no shell")
-	}
-	dir := t.TempDir()
-	in := filepath.Join(dir, "in")
-	if err := os.WriteFile(in, []byte(input), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	stdin, err := os.Open(in)
+	null, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer stdin.Close()
-	stdout, err := os.Create(filepath.Join(dir, "out"))
-	if err != nil {
-		t.Fatal(err)
+	t.Cleanup(func() { null.Close() })
+	return Command{
+		Path: "/bin/sh", Args: []string{"sh", "-c", text, "the \xff name"}, Env: []string{"PATH=" + os.Getenv("PATH"), "GIVEN=a b"},
+		Dir: t.TempDir(), Stdin: null, Grace: 50 * time.Millisecond,
 	}
-	defer stdout.Close()
-	exit, err := r.Run(ctx, Command{
-		Path: shell, Args: []string{"sh", "-c", script, "the \xff name"}, Env: []string{"PATH=" + os.Getenv("PATH"), "GIVEN=a b"},
-		Stdin: stdin, Stdout: stdout, Stderr: stdout, Grace: 200 * time.Millisecond,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := os.ReadFile(stdout.Name())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return exit, string(out)
 }
 
-func TestRun(t *testing.T) {
+func mustCapture(t *testing.T, r *Runner, c Command, limits Limits) Captured {
+	t.Helper()
+	got, err := r.Capture(t.Context(), c, limits)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return got
+}
+
+func TestRunner_exitAndEnvironment(t *testing.T) {
 	t.Setenv("SECRET", "of the worker")
 	var r Runner
 	defer r.Close()
 	for _, c := range []struct {
-		script, input, output string
-		exit                  Exit
+		script, output string
+		exit           Exit
 	}{
-		{"cat", "some input", "some input", Exit{}},
-		{`echo "$GIVEN$SECRET"; exit 3`, "", "a b\n", Exit{Code: 3}},
-		{`printf %s "$0"`, "", "the \xff name", Exit{}},
-		{"kill -9 $$", "", "", Exit{Signal: syscall.SIGKILL}},
-		{"kill -TERM $$; sleep 1", "", "", Exit{Signal: syscall.SIGTERM}}, // which is not ignored
-		{"ls /proc/self/fd | wc -l", "", "4\n", Exit{}},                   // its three, and the folder
+		{`echo "$GIVEN$SECRET$GOMAXPROCS"; exit 3`, "a b\n", Exit{Code: 3}},
+		{`printf %s "$0"`, "the \xff name", Exit{}},
+		{"kill -9 $$", "", Exit{Signal: syscall.SIGKILL}},
+		{"kill -TERM $$; sleep 1", "", Exit{Signal: syscall.SIGTERM}}, // which is not ignored
+		{"ls /proc/self/fd | wc -l", "4\n", Exit{}},                   // its three, and the directory
 	} {
 		if runtime.GOOS != "linux" && strings.Contains(c.script, "/proc") {
 			continue
 		}
-		exit, out := run(t, t.Context(), &r, c.script, c.input)
-		if out != c.output || exit.Code != c.exit.Code || exit.Signal != c.exit.Signal || exit.Stopped {
-			t.Errorf("%s: %+v, %q; want %+v, %q", c.script, exit, out, c.exit, c.output)
+		got := mustCapture(t, &r, script(t, c.script), testLimits)
+		if exit := got.Exit; string(got.Output.Bytes) != c.output || exit.Code != c.exit.Code || exit.Signal != c.exit.Signal || exit.Stopped {
+			t.Errorf("%s: %+v, %q; want %+v, %q", c.script, exit, got.Output.Bytes, c.exit, c.output)
 		}
 	}
-	if _, err := r.Run(t.Context(), Command{Path: "/nowhere/program", Args: []string{"program"}, Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr}); err == nil || !strings.Contains(err.Error(), "no such file") {
-		t.Errorf("a program that is not there: %v", err)
+	c := script(t, `echo "[$GIVEN]"`)
+	if c.Env = nil; string(mustCapture(t, &r, c, testLimits).Output.Bytes) != "[]\n" {
+		t.Error("a program without variables got those of the previous program")
+	}
+	c.Path = "/nowhere/program"
+	for range 2 * maxStarting {
+		if _, err := r.Capture(t.Context(), c, testLimits); !errors.Is(err, ErrStart) || !errors.Is(err, syscall.ENOENT) {
+			t.Fatalf("a missing program: %v", err)
+		}
 	}
 }
 
-// alive reports whether a process runs, other than as a zombie.
-func alive(pid string) bool {
-	stat, err := os.ReadFile("/proc/" + pid + "/stat")
-	return err == nil && !strings.Contains(string(stat), ") Z ")
-}
-
-// TestRun_leaves_nothing: a program that is done, or is ended, takes with it what it has
-// started, also what has left its process group and session.
-func TestRun_leaves_nothing(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("only the process group is ended here")
-	}
-	if _, err := exec.LookPath("setsid"); err != nil {
-		t.Skip("setsid is not installed")
-	}
+func TestRunner_concurrentProgramsShareOneSupervisor(t *testing.T) {
 	var r Runner
 	defer r.Close()
-	const children = `sleep 600 & echo $!; setsid sleep 600 & echo $!; (setsid sh -c 'sleep 600 & echo $!; sleep 600' &) ; sleep 0.2; `
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	for _, c := range []struct {
-		ctx     context.Context
-		script  string
-		stopped bool
-	}{
-		{t.Context(), children, false},
-		{ctx, children + `trap "" TERM; while :; do sleep 1; done`, true},
-	} {
-		exit, out := run(t, c.ctx, &r, c.script, "")
-		pids := strings.Fields(out)
-		if len(pids) != 3 || exit.Stopped != c.stopped {
-			t.Fatalf("%+v: %q", exit, out)
-		}
-		for _, pid := range pids {
-			if alive(pid) {
-				t.Errorf("stopped %v: process %s is alive", c.stopped, pid)
-			}
-		}
-	}
-}
-
-// TestRun_done_context: the end of the context of one program does not end the next one.
-func TestRun_done_context(t *testing.T) {
-	path, err := exec.LookPath("true")
-	if err != nil {
-		t.Skip(err)
-	}
-	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer null.Close()
+	parents := make([]string, 3*maxStarting)
 	var running sync.WaitGroup
-	for range 4 * runtime.GOMAXPROCS(0) {
+	for i := range parents {
+		c := script(t, fmt.Sprintf("echo $PPID; echo %d >&2; exit %[1]d", i))
 		running.Go(func() {
-			var r Runner
-			defer r.Close()
-			for range 200 {
+			for range 3 {
 				ctx, cancel := context.WithCancel(t.Context())
-				exit, err := r.Run(ctx, Command{Path: path, Args: []string{"true"}, Stdin: null, Stdout: null, Stderr: null})
-				cancel()
-				if err != nil || exit.Stopped || exit.Failure() != "" {
-					t.Errorf("got %+v, %v", exit, err)
+				got, err := r.Capture(ctx, c, testLimits)
+				cancel() // must not stop another program
+				if err != nil || got.Exit.Stopped || got.Exit.Code != i || string(got.Stderr) != fmt.Sprintln(i) {
+					t.Errorf("program %d: got %+v, %v", i, got, err)
+					return
 				}
+				parents[i] = string(got.Output.Bytes)
 			}
 		})
 	}
 	running.Wait()
+	if parents = slices.Compact(parents); len(parents) != 1 {
+		t.Errorf("parents: %q, want one", parents)
+	}
 }
 
-func BenchmarkRun(b *testing.B) {
-	path, err := exec.LookPath("true")
-	if err != nil {
-		b.Skip(err)
+func TestRunner_waitsForChildrenThatHoldTheOutput(t *testing.T) {
+	const afterExit = `while kill -0 $$ 2>/dev/null; do sleep 0.01; done; sleep 0.02`
+	for _, noSubreaper := range []bool{false, true} {
+		r := Runner{noSubreaper: noSubreaper}
+		defer r.Close()
+		got := mustCapture(t, &r, script(t, `(exec >/dev/null; `+afterExit+`; echo late >&2) &`), testLimits)
+		if string(got.Stderr) != "late\n" || got.Exit.Killed != nil || got.Exit.Took < 20*time.Millisecond {
+			t.Errorf("got %+v", got)
+		}
+		r.ChildWait = time.Nanosecond
+		c := script(t, `(`+afterExit+`; echo late) &`)
+		if c.WaitChildren = true; string(mustCapture(t, &r, c, testLimits).Output.Bytes) != "late\n" {
+			t.Error("WaitChildren did not lift the limit")
+		}
 	}
-	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
-	if err != nil {
-		b.Fatal(err)
+}
+
+func TestClock_doesNotAdvanceWhilePaused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c clock
+		start, fired := time.Now(), make(chan time.Time)
+		elapsed := c.stopwatch()
+		c.afterFunc(3*time.Second, func() { fired <- time.Now() })
+		c.afterFunc(time.Second, func() { t.Error("a cancelled timer fired") })()
+		time.Sleep(time.Second)
+		c.setPaused(true)
+		time.Sleep(time.Minute)
+		c.setPaused(false)
+		if got := (<-fired).Sub(start); got != time.Minute+3*time.Second || elapsed() != 3*time.Second {
+			t.Errorf("fired after %s, at %s on the clock", got, elapsed())
+		}
+	})
+}
+
+func TestRunner_listsChangedFiles(t *testing.T) {
+	var r Runner
+	defer r.Close()
+	for text, want := range map[string]string{
+		"cat in sub/in; touch tmp; rm tmp":      "",
+		"printf X 1<>in":                        "in",
+		"rm sub/in; chmod +x in":                "in sub/in",
+		"mkdir -p a/b c; touch c/d; ln -s in e": "a/b/ c/d e",
+		"mkdir -p __pycache__ sub/.mypy_cache node_modules/.cache; touch x.pyc __pycache__/y node_modules/.cache/z": "",
+	} {
+		c := script(t, text)
+		c.ListChanges = true
+		err := errors.Join(os.Mkdir(filepath.Join(c.Dir, "sub"), 0o700), os.WriteFile(filepath.Join(c.Dir, "sub/in"), nil, 0o600), os.WriteFile(filepath.Join(c.Dir, "in"), []byte("x"), 0o600))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(mustCapture(t, &r, c, testLimits).Exit.Changed, " "); got != want {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
 	}
-	defer null.Close()
+}
+
+func BenchmarkCapture(b *testing.B) {
+	c := script(b, "")
 	var r Runner
 	defer r.Close()
 	for b.Loop() {
-		if _, err := r.Run(b.Context(), Command{Path: path, Args: []string{"true"}, Stdin: null, Stdout: null, Stderr: null}); err != nil {
+		if _, err := r.Capture(b.Context(), c, testLimits); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -8,6 +8,9 @@ import (
 )
 
 const (
+	// initArgument is the only argument of process 1 of a sandbox. It reads an initOrder from
+	// its stdin and writes an initReport to its stdout; descriptors 3 to 5 are the program's.
+	initArgument = "sandbox-program"
 	// SandboxDir is where a program starts in a sandbox, among copies of the files of Command.Dir.
 	SandboxDir = "/job"
 	// SandboxPath is where a sandbox has the programs of the machine.
@@ -37,7 +40,7 @@ func CheckSandbox(ctx context.Context) error {
 	}
 	defer stdin.Close()
 	c := Command{Path: "/bin/sh", Args: []string{"sh", "-c", ":"}, Dir: dir, Stdin: stdin, Sandbox: &Sandbox{Cores: 1, Memory: 64 << 20, Processes: 8}}
-	got, err := new(Runner).Capture(ctx, c, dir, 1<<10, 1<<10)
+	got, err := new(Runner).Capture(ctx, c, Limits{Output: 1 << 10, Stderr: 1 << 10, TempDir: dir})
 	if errors.Is(err, ErrStart) { // the machine has no shell: the sandbox was made
 		return nil
 	}

@@ -16,19 +16,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const (
-	// initArgument is the only argument of process 1 of a sandbox. It reads an initOrder from
-	// its stdin and writes an initReport to its stdout; descriptors 3 to 5 are the program's.
-	initArgument = "sandbox-program"
-	// nobody is the user and the group of a program, as it sees them.
-	nobody = 65534
-)
+// nobody is the user and the group of a program, as it sees them.
+const nobody = 65534
 
 type initOrder struct {
 	Path, Dir string
 	Args, Env []string
 	Limits    Sandbox
 	CPUs      []int
+
+	ChildWait   time.Duration // 0 is no limit
+	ListChanges bool
 }
 
 type initReport struct {
@@ -39,17 +37,20 @@ type initReport struct {
 
 // runSandboxed is the worker's side of a sandbox. The kernel ends every process in it with
 // its process 1, and that ends when its stdin is closed.
-func runSandboxed(ctx context.Context, c Command) (Exit, error) {
+func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Duration) (Exit, error) {
 	began := time.Now()
 	cpus, release, err := claimCPUs(c.Sandbox.Cores)
 	defer release()
 	if err != nil {
 		return Exit{}, fmt.Errorf("%w: choose its cores: %w", ErrSandbox, err)
 	}
+	stdout, stderr := s.stdout.takeWrite(), s.stderr.takeWrite()
+	defer stdout.Close()
+	defer stderr.Close()
 	var answer bytes.Buffer
 	p := exec.CommandContext(ctx, "/proc/self/exe", initArgument)
 	p.Args[0], p.Env, p.Stdout = "workmanager", []string{"GOMAXPROCS=2"}, &answer
-	p.ExtraFiles, p.SysProcAttr = []*os.File{c.Stdin, c.Stdout, c.Stderr}, namespaces()
+	p.ExtraFiles, p.SysProcAttr = []*os.File{c.Stdin, stdout, stderr}, namespaces()
 	p.Cancel, p.WaitDelay = func() error { return p.Process.Signal(syscall.SIGTERM) }, c.Grace
 	orders, err := p.StdinPipe()
 	if err == nil {
@@ -59,7 +60,7 @@ func runSandboxed(ctx context.Context, c Command) (Exit, error) {
 		return Exit{}, fmt.Errorf("%w: make namespaces: %w", ErrSandbox, err)
 	}
 	if err == nil {
-		err = errors.Join(gob.NewEncoder(orders).Encode(initOrder{c.Path, c.Dir, c.Args, c.Env, *c.Sandbox, cpus}), p.Wait())
+		err = errors.Join(gob.NewEncoder(orders).Encode(initOrder{c.Path, c.Dir, c.Args, c.Env, *c.Sandbox, cpus, childWait, c.ListChanges}), p.Wait())
 	}
 	var r initReport
 	switch silent := gob.NewDecoder(&answer).Decode(&r) != nil; {
@@ -73,7 +74,10 @@ func runSandboxed(ctx context.Context, c Command) (Exit, error) {
 		return Exit{}, fmt.Errorf("%w: %s", ErrSandbox, r.Error)
 	}
 	r.Exit.Stopped = r.Exit.Stopped && ctx.Err() != nil // a program can send the signal, too
-	r.Exit.Took = time.Since(began)
+	if len(r.Exit.Killed) > 0 && ctx.Err() != nil {     // see waitForChildren
+		r.Exit.Stopped = r.Exit.Stopped || c.WaitChildren || context.Cause(ctx) != errTimeout
+	}
+	r.Exit.Start, r.Exit.Took = began, time.Since(began)
 	return r.Exit, nil
 }
 
@@ -139,4 +143,11 @@ func claimCPUs(n int) (cpus []int, release func(), err error) {
 		cpus, claims = append(cpus, cpu), append(claims, fd)
 	}
 	return cpus, release, nil
+}
+
+// takeWrite passes the write end to the caller, who closes it.
+func (p *pipe) takeWrite() *os.File {
+	f := os.NewFile(uintptr(p.write), "|1")
+	p.write = -1
+	return f
 }

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"net"
@@ -62,7 +61,7 @@ func TestSandbox(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			got, err := new(Runner).Capture(ctx, sandboxed(t, row.script), "", 1<<10, 1<<10)
+			got, err := (&Runner{ChildWait: time.Millisecond}).Capture(ctx, sandboxed(t, row.script), testLimits)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -76,23 +75,28 @@ func TestSandbox(t *testing.T) {
 
 func TestSandboxStops(t *testing.T) {
 	for trap, grace := range map[string]time.Duration{"exit 7": time.Minute, "": time.Millisecond} {
-		c := sandboxed(t, "trap '"+trap+"' TERM; sleep 600 & echo; wait")
-		read, write, err := os.Pipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer read.Close()
-		defer write.Close()
-		c.Stdout, c.Stderr, c.Grace = write, write, grace
+		c := sandboxed(t, "trap '"+trap+"' TERM; sleep 600 & echo >&2; wait")
 		ctx, stop := context.WithCancel(t.Context())
-		go func() {
-			_, _ = bufio.NewReader(read).ReadByte()
-			stop()
-		}()
-		e, err := new(Runner).Run(ctx, c)
+		defer stop()
+		c.Grace, c.CopyStderr = grace, writerFunc(func([]byte) { stop() })
+		got, err := new(Runner).Capture(ctx, c, testLimits)
+		e := got.Exit
 		if err != nil || !e.Stopped || (e.Code == 7) != (trap != "") || (e.Signal == syscall.SIGKILL) != (trap == "") {
 			t.Errorf("with the trap %q: %+v, %v", trap, e, err)
 		}
+	}
+}
+
+func TestSandbox_waitsForChildrenAndListsChanges(t *testing.T) {
+	c := sandboxed(t, `(while kill -0 $$; do :; done 2>/dev/null; echo late; echo ALONG >sent; mkdir new) &`)
+	c.ListChanges = true
+	got, err := new(Runner).Capture(t.Context(), c, testLimits)
+	if err != nil || string(got.Output.Bytes) != "late\n" || !slices.Equal(got.Exit.Changed, []string{"new/", "sent"}) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	got, err = (&Runner{ChildWait: time.Millisecond}).Capture(t.Context(), sandboxed(t, "setsid sleep 600 &"), testLimits)
+	if err != nil || len(got.Exit.Killed) != 1 || got.Exit.Failure() != "" {
+		t.Errorf("a daemon: got %+v, %v", got.Exit, err)
 	}
 }
 
@@ -101,7 +105,7 @@ func TestSandboxOfUser(t *testing.T) {
 	if os.Geteuid() != 0 || !hasNobody() {
 		t.Skip("they have run so")
 	}
-	p := exec.Command("/proc/self/exe", "-test.v", "-test.run=^TestSandbox(Stops)?$")
+	p := exec.Command("/proc/self/exe", "-test.v", "-test.run=^TestSandbox(Stops|_.*)?$")
 	p.Dir, p.Env = "/", []string{"PATH=" + SandboxPath}
 	p.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 61234, Gid: 61234}}
 	if out, err := p.CombinedOutput(); err != nil {
@@ -129,7 +133,7 @@ func TestClaimCPUs(t *testing.T) {
 func BenchmarkSandbox(b *testing.B) {
 	c := sandboxed(b, ":")
 	for b.Loop() {
-		if _, err := new(Runner).Capture(b.Context(), c, "", 1, 1); err != nil {
+		if _, err := new(Runner).Capture(b.Context(), c, testLimits); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 func unnamed(dir string) (*os.File, error) { return unnamedByHand(dir) }
 
-func widen(*os.File) {}
+func widen(int) {}
 
 // Link makes the output a file of that name. It fails where that cannot be done.
 func (o *Output) Link(name string) error {
@@ -18,6 +18,3 @@ func (o *Output) Link(name string) error {
 	}
 	return errors.ErrUnsupported
 }
-
-// Pipe is os.Pipe.
-func Pipe(bool) (read, write *os.File, err error) { return os.Pipe() }

@@ -3,17 +3,16 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
-	"sync"
+	"syscall"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/web/client"
 )
 
 // Spec describes one attempt.
@@ -37,8 +36,25 @@ type Result struct {
 	Duration time.Duration
 	// Killed names the child processes that were killed after the program had exited.
 	Killed []string
+	// HasSurvivor means that a process that could not be killed still holds stdout or stderr.
+	HasSurvivor bool
+	// Changed lists the files that the program created, changed or removed; see Command.ListChanges.
+	Changed []string
 	// Delivered is set if the output is already in its final place, so the node needs no copy.
 	Delivered *jobs.Content
+}
+
+// Warning describes the children that outlived the program, or returns "". r may be nil.
+func (r *Result) Warning() string {
+	const held = "still held the job's stdout or stderr after the program had exited"
+	switch {
+	case r == nil:
+	case len(r.Killed) > 0:
+		return fmt.Sprintf("killed %s, which %s", strings.Join(r.Killed, ", "), held)
+	case r.HasSurvivor:
+		return "ignored further output of a process that " + held
+	}
+	return ""
 }
 
 // Close releases the output. r may be nil.
@@ -49,131 +65,60 @@ func (r *Result) Close() {
 	}
 }
 
-// Cause classifies a failure by whether another attempt can succeed.
-type Cause int
-
-const (
-	// Unknown failures may be transient.
-	Unknown Cause = iota
-	// Missing means that this machine lacks a program, an interpreter or a library.
-	Missing
-	// Permanent failures recur on every machine: a limit was exceeded, for example.
-	Permanent
-)
-
-// Failure is the error of a program that did not succeed.
-type Failure struct {
-	// Failed has the reason and the log that the node stores: the end of stdout, if that is
-	// text, followed by the end of stderr.
-	client.Failed
-	Cause Cause
-	// Stdout is the end of the program's stdout, which had StdoutSize bytes.
-	Stdout     []byte
-	StdoutSize int64
-	// Err is the underlying error, such as command.ErrTooLarge. It may be nil.
-	Err error
-}
-
-// Unwrap returns the errors that clients and callers test for.
-func (f *Failure) Unwrap() []error {
-	errs := []error{&f.Failed}
-	if f.Cause == Permanent {
-		errs = append(errs, client.ErrFinal)
-	}
-	if f.Err != nil {
-		errs = append(errs, f.Err)
-	}
-	return errs
-}
-
-// maxFailedStdout is how much of a failed program's stdout a Failure keeps.
-const maxFailedStdout = 1 << 20
-
-// Executor runs programs. It is safe for concurrent use, and its zero value is ready.
-type Executor struct {
-	mu   sync.Mutex // guards idle
-	idle []*command.Runner
-}
-
-// Prepare starts the supervisor now, so that the first program does not wait for it.
-func (e *Executor) Prepare() {}
-
-// Suspend stops all running programs. Their timeouts do not advance until Resume.
-func (e *Executor) Suspend() {}
-
-// Resume continues the programs after Suspend.
-func (e *Executor) Resume() {}
-
-// Close kills all remaining processes.
-func (e *Executor) Close() {
-	for _, r := range e.idle {
-		r.Close()
-	}
-}
+// Executor runs programs under one supervisor process. It is safe for concurrent use, and its
+// zero value is ready. Prepare, Suspend, Resume and Close are those of command.Runner.
+type Executor struct{ command.Runner }
 
 // Execute runs a program to its end. If the program fails or cannot be started, the error is
 // a *Failure. If ctx ends the program, the error is the cause of ctx. The result is never nil.
 func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
-	runner := new(command.Runner)
-	e.mu.Lock()
-	if n := len(e.idle); n > 0 {
-		runner, e.idle = e.idle[n-1], e.idle[:n-1]
-	}
-	e.mu.Unlock()
-	defer func() {
-		e.mu.Lock()
-		e.idle = append(e.idle, runner)
-		e.mu.Unlock()
-	}()
-	limited := ctx
-	if s.Timeout > 0 {
-		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(ctx, s.Timeout)
-		defer cancel()
-	}
 	start := time.Now()
-	got, err := runner.Capture(limited, s.Command, s.TempDir, s.MaxOutput, jobs.MaxStderrBytes)
-	r := &Result{Output: got.Output, Stderr: got.Stderr, Start: start, Duration: got.Exit.Took}
-	f := &Failure{Failed: client.Failed{Reason: got.Exit.Failure(), Stderr: got.Stderr}, Err: err}
+	got, err := e.capture(ctx, s)
+	exit := got.Exit
+	r := &Result{
+		Output: got.Output, Stderr: got.Stderr, Start: cmp.Or(exit.Start, start), Duration: exit.Took,
+		Killed: exit.Killed, HasSurvivor: exit.HasSurvivor, Changed: exit.Changed,
+	}
+	var reason string
 	switch {
 	case errors.Is(err, command.ErrTooLarge):
-		f.Reason, f.Cause = err.Error(), Permanent
-		return r, f
+		reason = err.Error()
 	case errors.Is(err, command.ErrStart):
-		f.Reason, f.Cause = err.Error(), Missing
-		return r, f
+		reason = explainStart(s.Command, err)
 	case err != nil:
 		return r, err
-	case got.Exit.Stopped && ctx.Err() != nil:
+	case exit.Stopped && ctx.Err() != nil:
 		r.Close()
 		return r, context.Cause(ctx)
-	case got.Exit.Stopped:
-		f.Reason = fmt.Sprintf("ended after its limit of %s", s.Timeout)
-	case f.Reason == "":
+	case exit.TimedOut:
+		reason = withLine(fmt.Sprintf("%s %s", timeoutReason, s.Timeout), command.LastLine(got.Stderr))
+	case exit.Failure() == "":
 		return r, nil
+	default:
+		reason = explainExit(s.Command, exit, got.Stderr)
 	}
-	if line := command.LastLine(got.Stderr); line != "" {
-		f.Reason += ": " + line
-	}
-	f.StdoutSize = got.Output.Size()
-	f.Stdout, _ = io.ReadAll(io.NewSectionReader(got.Output, max(0, f.StdoutSize-maxFailedStdout), maxFailedStdout))
-	r.Close()
-	return r, f
+	defer r.Close()
+	return r, newFailure(reason, r, err)
 }
 
-// IsText reports whether b looks like text, in any encoding that is a superset of ASCII.
-func IsText(b []byte) bool {
-	controls := 0
-	for _, c := range b {
-		if c == 0 {
-			return false
-		}
-		if c < ' ' && !strings.ContainsRune("\t\n\r\f\b\x1b", rune(c)) {
-			controls++
-		}
-	}
-	return controls <= len(b)/100
-}
+const (
+	// A program that was just written is busy while a concurrent fork has the file open.
+	busyTries = 20
+	busyDelay = 10 * time.Millisecond
+)
 
-// CauseOf classifies the reason of a failed attempt, as the node stores it.
-func CauseOf(reason string) Cause { return Unknown }
+// capture runs a program. Like a shell, it runs a text file without a "#!" line by sh.
+func (e *Executor) capture(ctx context.Context, s Spec) (command.Captured, error) {
+	limits := command.Limits{Timeout: s.Timeout, Output: s.MaxOutput, Stderr: jobs.MaxStderrBytes, TempDir: s.TempDir}
+	for tries := 1; ; tries++ {
+		got, err := e.Capture(ctx, s.Command, limits)
+		switch {
+		case errors.Is(err, syscall.ENOEXEC) && isPlainScript(programFile(s.Command)):
+			s.Path, s.Args = "/bin/sh", append([]string{"sh", s.Path}, s.Args[1:]...)
+			return e.Capture(ctx, s.Command, limits)
+		case !errors.Is(err, syscall.ETXTBSY) || tries == busyTries:
+			return got, err
+		}
+		time.Sleep(busyDelay)
+	}
+}

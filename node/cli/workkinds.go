@@ -163,7 +163,7 @@ type kindWorker struct {
 	name   string
 	kinds  []kindCommand
 	next   int // of kinds, which is asked for first
-	runner command.Runner
+	runner *command.Runner
 	seen   *activity
 	room   *capacity
 	files  *jobFiles
@@ -192,7 +192,7 @@ func (w kindWorker) onCores(ctx, taking context.Context, cores int) error {
 	for i := range cores {
 		working.Go(func() {
 			one := w
-			one.next = i
+			one.next, one.runner = i, &command.Runner{Exclusive: true}
 			defer one.runner.Close()
 			one.run(ctx, taking)
 		})

@@ -10,12 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"workmanager/jobs/command"
 	"workmanager/web/client"
 )
 
 // TestKindWorker_do: a job gets the command of the worker and adds nothing to it.
 func TestKindWorker_do(t *testing.T) {
-	w := kindWorker{log: slog.New(slog.DiscardHandler), seen: new(activity), dir: t.TempDir()}
+	w := kindWorker{log: slog.New(slog.DiscardHandler), seen: new(activity), dir: t.TempDir(), runner: new(command.Runner)}
 	defer w.runner.Close()
 	k := kindCommand{"upper", `tr a-z A-Z; printf %s "$*"`}
 	for name, test := range map[string]struct {
@@ -49,7 +50,7 @@ func TestKindWorker_do(t *testing.T) {
 // TestKindWorker_do_ended: a program that is ended with its worker has no output, though it
 // ends in order; neither has one that takes longer than it may.
 func TestKindWorker_do_ended(t *testing.T) {
-	w := kindWorker{log: slog.New(slog.DiscardHandler), seen: new(activity), dir: t.TempDir()}
+	w := kindWorker{log: slog.New(slog.DiscardHandler), seen: new(activity), dir: t.TempDir(), runner: new(command.Runner)}
 	defer w.runner.Close()
 	const line = `trap "exit 0" TERM; echo half; sleep 60 & wait`
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)

@@ -132,7 +132,7 @@ const busyTries = 20
 // started may have it open for a moment.
 func (w *kindWorker) capture(ctx context.Context, c command.Command) (got command.Captured, err error) {
 	for range busyTries {
-		if got, err = w.runner.Capture(ctx, c, c.Dir, maxOutput, jobs.MaxStderrBytes); !errors.Is(err, syscall.ETXTBSY) {
+		if got, err = w.runner.Capture(ctx, c, command.Limits{Output: maxOutput, Stderr: jobs.MaxStderrBytes, TempDir: c.Dir}); !errors.Is(err, syscall.ETXTBSY) {
 			break
 		}
 		sleepFor(ctx, 10*time.Millisecond)

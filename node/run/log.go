@@ -47,9 +47,8 @@ func (e *engine) logAttempt(j *job, stderr *logSpool, result *agent.Result, err 
 	if len(parts) > 0 {
 		e.Observer.Log(io.MultiReader(parts...))
 	}
-	if result != nil && len(result.Killed) > 0 {
-		e.Observer.Notice(fmt.Sprintf("warning: %s: killed %s, which still held the job's stdout or stderr after the program had exited; --wait-children waits without a limit",
-			j.name, strings.Join(result.Killed, ", ")))
+	if warning := result.Warning(); warning != "" {
+		e.Observer.Notice(fmt.Sprintf("warning: %s: %s; --wait-children waits without a limit", j.name, warning))
 	}
 }
 

@@ -80,7 +80,7 @@ func openStdin(a Attempt) (*os.File, error) {
 		}
 		return os.NewFile(uintptr(fd), os.DevNull), nil
 	}
-	r, w, err := command.Pipe(false)
+	r, w, err := command.Pipe()
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,292 @@
+package command
+
+import (
+	"bytes"
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// maxStarting bounds the unanswered start orders, because the kernel limits descriptors in transit.
+const maxStarting = 16
+
+// errGone is the error of the programs of a supervisor that has died.
+var errGone = errors.New("the supervisor process has ended, so the program was killed")
+
+// connection is a Runner's side of a supervisor process. It is safe for concurrent use.
+type connection struct {
+	process  *exec.Cmd
+	socket   *net.UnixConn
+	starting chan struct{} // holds one value for each unanswered start order
+	done     chan struct{} // closed when the supervisor and its programs are gone
+
+	sendMu  sync.Mutex // guards the next three, and keeps orders whole
+	encoded bytes.Buffer
+	orders  *gob.Encoder
+	env     []string // of the last start order; nil before the first
+
+	scanMu    sync.Mutex // guards the next two, so that concurrent jobs share a scan
+	scanned   []pipeUser
+	scannedAt time.Time
+
+	mu     sync.Mutex // guards the rest
+	calls  map[uint64]*call
+	lastID uint64
+	isGone bool
+}
+
+// call receives the reports for one ID.
+type call struct {
+	id      uint64
+	reports chan report
+
+	// The rest is for programs, and is guarded by connection.mu until the exit is received.
+	isStarting bool
+	onStart    func()
+	pid        int
+	streams    *streams
+}
+
+// connect starts a supervisor process.
+func connect(noSubreaper bool) (*connection, error) {
+	self, err := executable()
+	if err != nil {
+		return nil, err
+	}
+	syscall.ForkLock.RLock()
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err == nil {
+		syscall.CloseOnExec(pair[0])
+		syscall.CloseOnExec(pair[1])
+	}
+	syscall.ForkLock.RUnlock()
+	if err != nil {
+		return nil, os.NewSyscallError("socketpair", err)
+	}
+	ours, theirs := os.NewFile(uintptr(pair[0]), "supervisor"), os.NewFile(uintptr(pair[1]), "runner")
+	defer theirs.Close()
+	defer ours.Close() // FileConn has a copy
+	socket, err := net.FileConn(ours)
+	if err != nil {
+		return nil, err
+	}
+	process := exec.Command(self, Argument)
+	process.Args[0] = "workmanager"
+	process.Stderr = os.Stderr
+	// Programs can read the supervisor's environment, so it gets none of ours. With a spare
+	// processor, the runtime does not preempt the two threads that block in system calls.
+	process.Env = []string{"GOMAXPROCS=3"}
+	if noSubreaper {
+		process.Env = append(process.Env, noSubreaperEnv+"=1")
+	}
+	process.ExtraFiles = []*os.File{theirs}
+	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C and Ctrl-Z are for this process
+	if err := process.Start(); err != nil {
+		_ = socket.Close() // nothing was sent
+		return nil, err
+	}
+	c := &connection{process: process, socket: socket.(*net.UnixConn), starting: make(chan struct{}, maxStarting), done: make(chan struct{}), calls: map[uint64]*call{}}
+	c.orders = gob.NewEncoder(&c.encoded)
+	go c.receive()
+	return c, nil
+}
+
+// close ends the supervisor, which first kills its descendants.
+func (c *connection) close() {
+	_ = c.socket.CloseWrite() // fails if the supervisor is gone
+	<-c.done
+}
+
+func (c *connection) isAlive() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.isGone
+}
+
+// receive delivers reports until the supervisor exits.
+func (c *connection) receive() {
+	for reports := gob.NewDecoder(c.socket); ; {
+		var r report
+		if reports.Decode(&r) != nil {
+			break
+		}
+		c.deliver(r)
+	}
+	_ = c.socket.Close() // only read
+	c.killOrphans()
+	_ = c.process.Wait() // the calls fail with errGone
+	close(c.done)
+}
+
+func (c *connection) deliver(r report) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	call := c.calls[r.ID]
+	if call == nil {
+		return
+	}
+	if call.isStarting {
+		call.isStarting = false
+		<-c.starting
+	}
+	if r.PID == 0 {
+		call.reports <- r // a call has one such report outstanding
+		return
+	}
+	call.pid = r.PID
+	call.onStart()
+}
+
+// killOrphans kills the programs that were running when the supervisor died.
+func (c *connection) killOrphans() {
+	groups := map[int]bool{}
+	var pipes []uint64
+	c.mu.Lock()
+	c.isGone = true
+	for _, call := range c.calls {
+		if call.pid != 0 {
+			groups[call.pid] = true
+		}
+		if call.streams != nil {
+			pipes = append(pipes, call.streams.inodes()...)
+		}
+	}
+	c.mu.Unlock()
+	if len(pipes) == 0 {
+		return
+	}
+	// The pipes reveal daemons, and a program whose PID was not reported. An older process,
+	// such as an ssh master, has only been passed a descriptor.
+	all := listProcesses()
+	if i := slices.IndexFunc(all, func(p process) bool { return p.pid == c.process.Process.Pid }); i >= 0 {
+		candidates := slices.DeleteFunc(slices.Clone(all), func(p process) bool {
+			return p.start < all[i].start || p.pid == os.Getpid() || p.parent == os.Getpid()
+		})
+		for _, p := range findHolders(inspectPipes(candidates), pipes, -1) {
+			if p.pid == p.group {
+				groups[p.group] = true
+			}
+			sendSignal(p.pid, syscall.SIGKILL)
+		}
+	}
+	tree := newProcessTree(all)
+	for group := range groups {
+		sendSignal(-group, syscall.SIGKILL)
+		for _, p := range tree.descendants(group) {
+			sendSignal(p.pid, syscall.SIGKILL)
+		}
+	}
+}
+
+// register assigns an ID to a call. The caller must unregister it.
+func (c *connection) register(call *call) *call {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastID++
+	call.id, call.reports = c.lastID, make(chan report, 1)
+	c.calls[call.id] = call
+	return call
+}
+
+func (c *connection) unregister(call *call) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.calls, call.id)
+}
+
+// start orders the start of a program. The call must be registered with isStarting set.
+func (c *connection) start(ctx context.Context, call *call, cmd Command) error {
+	select {
+	case c.starting <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-c.done:
+		return errGone
+	}
+	o := order{Op: opStart, ID: call.id, Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Env}
+	c.send(o, int(cmd.Stdin.Fd()), call.streams.stdout.write, call.streams.stderr.write)
+	return nil
+}
+
+// send writes an order. After an error the stream is unusable, so send closes the socket, and
+// all calls fail with errGone.
+func (c *connection) send(o order, fds ...int) {
+	c.sendMu.Lock()
+	defer c.sendMu.Unlock()
+	var rights []byte
+	if o.Op == opStart {
+		rights = syscall.UnixRights(fds...)
+		if o.HasEnv = c.env == nil || !slices.Equal(o.Env, c.env); o.HasEnv {
+			c.env = append([]string{}, o.Env...)
+		} else {
+			o.Env = nil
+		}
+	}
+	c.encoded.Reset()
+	err := c.orders.Encode(o)
+	if b, n := c.encoded.Bytes(), 0; err == nil {
+		if n, _, err = c.socket.WriteMsgUnix(b, rights, nil); err == nil && n < len(b) {
+			_, err = c.socket.Write(b[n:])
+		}
+	}
+	if err != nil {
+		_ = c.socket.CloseWrite() // fails if the supervisor is gone
+	}
+}
+
+// await returns the next report for a call.
+func (c *connection) await(call *call) (report, error) {
+	select {
+	case r := <-call.reports:
+		return r, nil
+	case <-c.done:
+		return report{}, fmt.Errorf("%w (supervisor: %v)", errGone, c.process.ProcessState)
+	}
+}
+
+// request sends an order that belongs to no program, and waits for the answer or the end of
+// the supervisor.
+func (c *connection) request(op operation) {
+	call := c.register(new(call))
+	defer c.unregister(call)
+	c.send(order{Op: op, ID: call.id})
+	_, _ = c.await(call) // a dead supervisor has no programs
+}
+
+// listOurs returns the supervisor's descendants and the members of its programs' groups.
+// Without a subreaper, an orphan is only the latter.
+func (c *connection) listOurs() []process {
+	groups := map[int]bool{}
+	c.mu.Lock()
+	for _, call := range c.calls {
+		groups[call.pid] = call.pid != 0
+	}
+	c.mu.Unlock()
+	all := listProcesses()
+	others := slices.DeleteFunc(newProcessTree(all).descendants(c.process.Process.Pid), func(p process) bool { return groups[p.group] })
+	return append(slices.DeleteFunc(all, func(p process) bool { return p.isZombie || !groups[p.group] }), others...)
+}
+
+// killHolders kills those of our processes that hold the pipes of a program.
+func (c *connection) killHolders(call *call) []process {
+	requested := time.Now()
+	c.scanMu.Lock()
+	if c.scannedAt.Before(requested) {
+		c.scannedAt = time.Now()
+		c.scanned = inspectPipes(c.listOurs())
+	}
+	holders := findHolders(c.scanned, call.streams.inodes(), call.pid)
+	c.scanMu.Unlock()
+	for _, p := range holders {
+		sendSignal(p.pid, syscall.SIGKILL)
+	}
+	return holders
+}

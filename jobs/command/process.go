@@ -1,0 +1,90 @@
+package command
+
+import (
+	"fmt"
+	"slices"
+	"syscall"
+)
+
+// process is an entry of the system's process table.
+type process struct {
+	pid, parent, group int
+	name               string
+	start              int64 // orders processes by age; the unit depends on the system
+	isZombie           bool
+	stopSignal         syscall.Signal // 0 if the process is not stopped, or the signal is unknown
+}
+
+func (p process) String() string { return fmt.Sprintf("%s (pid %d)", p.name, p.pid) }
+
+// processTree maps a PID to the children of that process.
+type processTree map[int][]process
+
+func newProcessTree(all []process) processTree {
+	tree := processTree{}
+	for _, p := range all {
+		tree[p.parent] = append(tree[p.parent], p)
+	}
+	return tree
+}
+
+// descendants returns the live descendants of a process, parents first.
+func (t processTree) descendants(pid int) []process {
+	found := slices.Clone(t[pid])
+	for i := 0; i < len(found); i++ {
+		if found[i].pid != pid { // a reused PID can close a cycle: the table is not read atomically
+			found = append(found, t[found[i].pid]...)
+		}
+	}
+	return slices.DeleteFunc(found, func(p process) bool { return p.isZombie || p.pid == pid })
+}
+
+// listDescendants returns the current descendants of a process.
+func listDescendants(pid int) []process { return newProcessTree(listProcesses()).descendants(pid) }
+
+// sendSignal signals a process, or the group -pid. The target may have exited already.
+func sendSignal(pid int, sig syscall.Signal) { _ = syscall.Kill(pid, sig) }
+
+func groupExists(group int) bool { return syscall.Kill(-group, 0) != syscall.ESRCH }
+
+func isTerminalStop(sig syscall.Signal) bool { return sig == syscall.SIGTTIN || sig == syscall.SIGTTOU }
+
+// pipeUser is a process with the inodes of the pipes that it has open.
+type pipeUser struct {
+	process
+	pipes     []uint64
+	isVisible bool // pipes is known
+}
+
+func inspectPipes(processes []process) []pipeUser {
+	users := make([]pipeUser, len(processes))
+	for i, p := range processes {
+		users[i].process = p
+		users[i].pipes, users[i].isVisible = listPipes(p.pid)
+	}
+	return users
+}
+
+// findHolders returns the processes that have one of the pipes open. A member of group whose
+// descriptors are not visible counts as a holder.
+func findHolders(users []pipeUser, pipes []uint64, group int) []process {
+	var holders []process
+	for _, u := range users {
+		if !u.isVisible && u.group == group || slices.ContainsFunc(u.pipes, func(inode uint64) bool { return slices.Contains(pipes, inode) }) {
+			holders = append(holders, u.process)
+		}
+	}
+	return holders
+}
+
+// inodesOf returns the inodes of open descriptors.
+func inodesOf(fds ...int) []uint64 {
+	var inodes []uint64
+	for _, fd := range fds {
+		var stat syscall.Stat_t
+		if syscall.Fstat(fd, &stat) == nil {
+			inodes = append(inodes, uint64(stat.Ino))
+		}
+	}
+	return inodes
+}

@@ -1,0 +1,55 @@
+package command
+
+import (
+	"syscall"
+	"time"
+)
+
+// A Runner and its supervisor exchange gob streams over a socket pair: orders in one
+// direction, reports in the other. The descriptors of a program are attached to its start order.
+
+type operation int
+
+const (
+	// opStart is answered by one report with PID or Error, and after PID by one with the exit.
+	opStart operation = iota
+	// opStop sends SIGTERM to a program's group, and SIGKILL after Grace. It has no answer.
+	opStop
+	// opFinish kills the group of a program that has exited, and is answered when that is gone.
+	opFinish
+	opSuspend
+	opResume
+)
+
+type order struct {
+	Op operation
+	ID uint64
+
+	Path, Dir string
+	Args      []string
+	Env       []string // for this and all later programs, if HasEnv is set
+	HasEnv    bool
+
+	Grace   time.Duration
+	KillAll bool // opFinish kills all descendants of the supervisor
+}
+
+type report struct {
+	ID uint64
+
+	PID   int
+	Error string
+	Errno syscall.Errno // of Error, if it has one
+
+	Code          int
+	Signal        syscall.Signal
+	Stopped       bool
+	NeedsTerminal bool
+	Start         int64 // Unix nanoseconds
+	Took          time.Duration
+	Memory        int64
+	HasGroup      bool // the group still has members, so the supervisor expects opFinish
+}
+
+// noSubreaperEnv makes a supervisor on Linux behave as on other systems, for tests.
+const noSubreaperEnv = "WORKMANAGER_NO_SUBREAPER"

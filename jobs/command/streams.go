@@ -1,0 +1,164 @@
+package command
+
+import (
+	"errors"
+	"io"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Pipe is os.Pipe with half the system calls. Reads and writes block a thread.
+func Pipe() (read, write *os.File, err error) {
+	fds, err := newPipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	return os.NewFile(uintptr(fds[0]), "|0"), os.NewFile(uintptr(fds[1]), "|1"), nil
+}
+
+// pipe carries a program's stdout or stderr.
+type pipe struct {
+	read, write int
+	file        *os.File // owns read once the runtime polls it
+	drained     int      // bytes read after the deadline
+	isHeld      bool     // reading ended although a process still had the pipe open
+}
+
+// Read reads until EOF. After the deadline of p.file, it reads only what is buffered.
+func (p *pipe) Read(b []byte) (int, error) {
+	if p.file != nil {
+		if n, err := p.file.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) {
+			return n, err
+		}
+	}
+	n, err := syscall.Read(p.read, b)
+	switch {
+	case err == syscall.EINTR:
+		return p.Read(b)
+	case err == syscall.EAGAIN || n > 0 && p.drained > MemoryBytes: // no pipe buffers more
+		p.isHeld = true
+		return 0, io.EOF
+	case err != nil:
+		return 0, err
+	case n == 0:
+		return 0, io.EOF
+	}
+	p.drained += n
+	return n, nil
+}
+
+func (p *pipe) closeWrite() {
+	if p.write >= 0 {
+		_ = syscall.Close(p.write) // only the program writes
+		p.write = -1
+	}
+}
+
+func (p *pipe) close() {
+	if p.closeWrite(); p.file != nil {
+		_ = p.file.Close() // only read
+	} else {
+		_ = syscall.Close(p.read)
+	}
+}
+
+// streams reads a program's stdout and stderr.
+type streams struct {
+	stdout, stderr         pipe
+	readStdout, readStderr func()
+	delayed                *time.Timer // calls start; nil if the readers started at once
+	once                   sync.Once   // starts the readers
+	done                   chan struct{}
+}
+
+func newStreams() (*streams, error) {
+	stdout, err := newPipe()
+	if err != nil {
+		return nil, err
+	}
+	s := &streams{stdout: pipe{read: stdout[0], write: stdout[1]}, done: make(chan struct{})}
+	stderr, err := newPipe()
+	if err != nil {
+		s.stdout.close()
+		return nil, err
+	}
+	s.stderr = pipe{read: stderr[0], write: stderr[1]}
+	return s, nil
+}
+
+// start reads both pipes in the background. They are polled, so that a reader needs no thread.
+func (s *streams) start() {
+	s.once.Do(func() {
+		var finished atomic.Int32
+		background := func(p *pipe, read func()) {
+			_, _ = unix.FcntlInt(uintptr(p.read), unix.F_SETFL, unix.O_NONBLOCK) // cannot fail on an open pipe
+			p.file = os.NewFile(uintptr(p.read), "|0")
+			go func() {
+				if read(); finished.Add(1) == 2 {
+					close(s.done)
+				}
+			}()
+		}
+		background(&s.stdout, s.readStdout)
+		background(&s.stderr, s.readStderr)
+	})
+}
+
+// closeWriters closes this process's write ends.
+func (s *streams) closeWriters() {
+	s.stdout.closeWrite()
+	s.stderr.closeWrite()
+}
+
+// hasWriters reports whether any process has one of the pipes open for writing.
+func (s *streams) hasWriters() bool {
+	fds := []unix.PollFd{{Fd: int32(s.stdout.read), Events: unix.POLLIN}, {Fd: int32(s.stderr.read), Events: unix.POLLIN}}
+	_, err := unix.Poll(fds, 0)
+	if err == unix.EINTR {
+		return s.hasWriters()
+	}
+	return err != nil || fds[0].Revents&fds[1].Revents&unix.POLLHUP == 0
+}
+
+// waitFor reports whether both pipes reach EOF within d.
+func (s *streams) waitFor(d time.Duration) bool {
+	s.start()
+	select {
+	case <-s.done:
+		return true
+	case <-time.After(d):
+		return !s.hasWriters()
+	}
+}
+
+// finish reads what the pipes have buffered, and does not wait for more. isClosed means that
+// hasWriters has returned false.
+func (s *streams) finish(isClosed bool) {
+	s.closeWriters()
+	if s.delayed != nil {
+		s.delayed.Stop()
+	}
+	if isClosed {
+		s.once.Do(func() {
+			s.readStdout()
+			s.readStderr()
+			close(s.done)
+		})
+	} else {
+		s.start()
+		_ = errors.Join(s.stdout.file.SetReadDeadline(time.Now()), s.stderr.file.SetReadDeadline(time.Now())) // polled files have deadlines
+	}
+	<-s.done
+}
+
+func (s *streams) inodes() []uint64 { return inodesOf(s.stdout.read, s.stderr.read) }
+
+func (s *streams) close() {
+	s.stdout.close()
+	s.stderr.close()
+}

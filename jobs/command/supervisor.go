@@ -1,0 +1,379 @@
+package command
+
+import (
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// runnerFD is the supervisor's socket.
+	runnerFD = 3
+	// inspectInterval is how often the supervisor checks processes that are not its children.
+	inspectInterval = time.Second
+	// killTimeout bounds the wait for killed processes. One may be stuck in the kernel, or
+	// belong to another user.
+	killTimeout = 3 * time.Second
+)
+
+// Supervise runs the supervisor if this process is one, and then does not return.
+func Supervise() {
+	if len(os.Args) == 2 && os.Args[1] == initArgument {
+		sandboxInit()
+	}
+	if len(os.Args) != 2 || os.Args[1] != Argument {
+		return
+	}
+	if _, err := syscall.Getsockname(runnerFD); err != nil {
+		fmt.Fprintln(os.Stderr, "workmanager: this command is for workers only:", err)
+		os.Exit(2)
+	}
+	keepDescriptors()
+	if os.Getenv(noSubreaperEnv) == "" {
+		if err := becomeSubreaper(); err != nil {
+			fmt.Fprintln(os.Stderr, "workmanager: programs may leave processes behind:", err)
+		}
+	}
+	// Only the Runner ends the supervisor. The signals are caught, because programs would
+	// inherit an ignored signal.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	s := &supervisor{reports: gob.NewEncoder(os.NewFile(runnerFD, "runner")), hasChild: make(chan struct{}, 1), programs: map[uint64]*program{}, groups: map[int]*program{}}
+	go s.reap()
+	go s.inspect()
+	s.serve()
+}
+
+// keepDescriptors hides all descriptors of this process from programs, including inherited ones.
+func keepDescriptors() {
+	for _, dir := range []string{"/proc/self/fd", "/dev/fd"} {
+		entries, err := os.ReadDir(dir)
+		for _, e := range entries {
+			if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
+				syscall.CloseOnExec(fd)
+			}
+		}
+		if err == nil {
+			return
+		}
+	}
+}
+
+// supervisor is the state of a supervisor process. It needs no thread or descriptor per
+// program: one goroutine blocks in recvmsg and another in wait4.
+type supervisor struct {
+	hasChild chan struct{} // wakes reap
+
+	// mu guards the rest. It is held from a fork until the program is registered, and while a
+	// report is written, which keeps the reports of a program in order.
+	mu          sync.Mutex
+	reports     *gob.Encoder
+	env         []string
+	programs    map[uint64]*program // until the group is gone
+	groups      map[int]*program    // the same, by PID
+	isSuspended bool
+}
+
+// program is a process group, and its leader unless that has exited.
+type program struct {
+	id            uint64
+	pid           int
+	start         time.Time
+	hasExited     bool
+	isStopped     bool
+	needsTerminal bool
+}
+
+// serve executes orders until the Runner is gone.
+func (s *supervisor) serve() {
+	socket := &orderReader{oob: make([]byte, syscall.CmsgSpace(3*4)*maxStarting)}
+	for orders := gob.NewDecoder(socket); ; {
+		var o order
+		err := orders.Decode(&o)
+		s.mu.Lock()
+		switch {
+		case err != nil:
+			s.exit()
+		case o.Op == opStart:
+			n := min(3, len(socket.fds))
+			s.start(o, socket.fds[:n])
+			socket.fds = slices.Delete(socket.fds, 0, n)
+		case o.Op == opStop:
+			s.stop(o)
+		case o.Op == opFinish:
+			s.finish(o)
+		default:
+			s.setSuspended(o.Op == opSuspend)
+			s.send(report{ID: o.ID})
+		}
+		s.mu.Unlock()
+	}
+}
+
+// orderReader reads the socket and queues the descriptors that arrive.
+type orderReader struct {
+	oob []byte
+	fds []int
+}
+
+func (r *orderReader) Read(p []byte) (int, error) {
+	n, oobn, _, _, err := syscall.Recvmsg(runnerFD, p, r.oob, receiveFlags)
+	switch {
+	case err == syscall.EINTR:
+		return r.Read(p)
+	case err != nil:
+		return 0, err
+	case n == 0:
+		return 0, io.EOF
+	}
+	messages, err := syscall.ParseSocketControlMessage(r.oob[:oobn])
+	for _, m := range messages {
+		fds, err := syscall.ParseUnixRights(&m)
+		if err != nil {
+			return 0, err
+		}
+		if receiveFlags == 0 { // only this goroutine forks, so no program can inherit them first
+			for _, fd := range fds {
+				syscall.CloseOnExec(fd)
+			}
+		}
+		r.fds = append(r.fds, fds...)
+	}
+	return n, err
+}
+
+func (s *supervisor) send(r report) {
+	if s.reports.Encode(r) != nil {
+		s.exit()
+	}
+}
+
+// exit ends the supervisor and all its descendants.
+func (s *supervisor) exit() {
+	s.killAll()
+	os.Exit(0)
+}
+
+func (s *supervisor) start(o order, fds []int) {
+	if o.HasEnv {
+		s.env = (&exec.Cmd{Env: append([]string{}, o.Env...)}).Environ() // removes duplicates
+	}
+	p := &program{id: o.ID, start: time.Now()}
+	var err error = syscall.EMFILE // the kernel drops descriptors beyond the limit
+	if len(fds) == 3 {
+		p.pid, err = syscall.ForkExec(o.Path, o.Args, &syscall.ProcAttr{
+			Dir: o.Dir, Env: s.env, Files: []uintptr{uintptr(fds[0]), uintptr(fds[1]), uintptr(fds[2])},
+			Sys: &syscall.SysProcAttr{Setpgid: true},
+		})
+	}
+	for _, fd := range fds {
+		_ = syscall.Close(fd) // the program has copies
+	}
+	if err != nil {
+		errno, _ := errors.AsType[syscall.Errno](err)
+		s.send(report{ID: o.ID, Error: err.Error(), Errno: errno})
+		return
+	}
+	if old := s.groups[p.pid]; old != nil { // its PID was reused, so the group is gone
+		s.forget(old)
+	}
+	s.programs[p.id], s.groups[p.pid] = p, p
+	if s.isSuspended {
+		sendSignal(-p.pid, syscall.SIGSTOP)
+	}
+	select {
+	case s.hasChild <- struct{}{}:
+	default:
+	}
+	s.send(report{ID: o.ID, PID: p.pid})
+}
+
+func (s *supervisor) forget(p *program) {
+	delete(s.programs, p.id)
+	delete(s.groups, p.pid)
+}
+
+func (s *supervisor) stop(o order) {
+	p := s.programs[o.ID]
+	if p == nil || p.hasExited {
+		return
+	}
+	p.isStopped = true
+	sendSignal(-p.pid, syscall.SIGTERM)
+	sendSignal(-p.pid, syscall.SIGCONT)
+	time.AfterFunc(o.Grace, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if !p.hasExited {
+			sendSignal(p.pid, syscall.SIGKILL) // opFinish kills the group
+		}
+	})
+}
+
+func (s *supervisor) finish(o order) {
+	if o.KillAll {
+		s.killAll()
+	}
+	p := s.programs[o.ID]
+	if p == nil {
+		s.send(report{ID: o.ID})
+		return
+	}
+	s.forget(p)
+	if !o.KillAll {
+		sendSignal(-p.pid, syscall.SIGKILL)
+	}
+	go func() {
+		waitUntil(func() bool { return !groupExists(p.pid) })
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.send(report{ID: o.ID, NeedsTerminal: p.needsTerminal})
+	}()
+}
+
+// waitUntil polls isDone for at most killTimeout.
+func waitUntil(isDone func() bool) {
+	deadline := time.Now().Add(killTimeout)
+	for delay := 200 * time.Microsecond; !isDone() && time.Now().Before(deadline); delay = min(2*delay, 50*time.Millisecond) {
+		time.Sleep(delay)
+	}
+}
+
+// killAll kills all descendants and reaps them without reports.
+func (s *supervisor) killAll() {
+	var victims []process
+	if reapZombies() {
+		victims = listDescendants(os.Getpid()) // before their parents die, in case this is no subreaper
+	}
+	for group := range s.groups {
+		sendSignal(-group, syscall.SIGKILL)
+	}
+	waitUntil(func() bool {
+		for _, p := range victims {
+			sendSignal(p.pid, syscall.SIGKILL)
+		}
+		if !reapZombies() {
+			return true
+		}
+		victims = listDescendants(os.Getpid())
+		return false
+	})
+}
+
+// reapZombies reaps the children that have exited, and reports whether others remain.
+func reapZombies() bool {
+	for {
+		if pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); pid <= 0 && err != syscall.EINTR {
+			return err == nil
+		}
+	}
+}
+
+func (s *supervisor) setSuspended(isSuspended bool) {
+	s.isSuspended = isSuspended
+	sig := syscall.SIGCONT
+	if isSuspended {
+		sig = syscall.SIGSTOP
+	}
+	for group := range s.groups {
+		sendSignal(-group, sig)
+	}
+	// A descendant outside the groups may fork until it is stopped.
+	seen := map[int]bool{}
+	waitUntil(func() bool {
+		before := len(seen)
+		for _, p := range listDescendants(os.Getpid()) {
+			if s.groups[p.group] == nil && !seen[p.pid] {
+				seen[p.pid] = true
+				sendSignal(p.pid, sig)
+			}
+		}
+		return !isSuspended || len(seen) == before
+	})
+}
+
+// reap waits for programs and for orphans.
+func (s *supervisor) reap() {
+	for {
+		var status syscall.WaitStatus
+		var usage syscall.Rusage
+		pid, err := syscall.Wait4(-1, &status, syscall.WUNTRACED, &usage)
+		if err == syscall.ECHILD {
+			<-s.hasChild
+		}
+		if err != nil {
+			continue
+		}
+		s.mu.Lock()
+		switch p := s.groups[pid]; {
+		case status.Stopped():
+			// The terminal stops the whole group, whichever member used it.
+			if group, _ := syscall.Getpgid(pid); s.groups[group] != nil && isTerminalStop(status.StopSignal()) {
+				s.groups[group].denyTerminal()
+			}
+		case p != nil && !p.hasExited && (status.Exited() || status.Signaled()):
+			s.reportExit(p, status, &usage)
+		}
+		s.mu.Unlock()
+	}
+}
+
+func (s *supervisor) reportExit(p *program, status syscall.WaitStatus, usage *syscall.Rusage) {
+	p.hasExited = true
+	r := report{
+		ID: p.id, Code: max(status.ExitStatus(), 0), Signal: max(status.Signal(), 0), Stopped: p.isStopped, NeedsTerminal: p.needsTerminal,
+		Start: p.start.UnixNano(), Took: time.Since(p.start), Memory: int64(usage.Maxrss) * maxRSSUnit, HasGroup: groupExists(p.pid),
+	}
+	if !r.HasGroup {
+		s.forget(p)
+	}
+	s.send(r)
+}
+
+// denyTerminal kills a program that would wait for the terminal forever.
+func (p *program) denyTerminal() {
+	p.needsTerminal = true
+	sendSignal(-p.pid, syscall.SIGKILL)
+}
+
+// inspect handles the events that wait4 does not report. It forgets empty groups before their
+// IDs are reused, and finds descendants that wait for the terminal below a leader that is
+// not stopped, such as timeout(1).
+func (s *supervisor) inspect() {
+	tty, err := syscall.Open("/dev/tty", syscall.O_RDONLY|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
+	hasTerminal := err == nil
+	if hasTerminal {
+		_ = syscall.Close(tty) // nothing was read
+	}
+	var nextScan time.Time
+	for now := range time.Tick(inspectInterval) {
+		s.mu.Lock()
+		for _, p := range s.programs {
+			if p.hasExited && !p.needsTerminal && !groupExists(p.pid) {
+				s.forget(p)
+			}
+		}
+		shouldScan := hasTerminal && len(s.programs) > 0 && !s.isSuspended && now.After(nextScan)
+		s.mu.Unlock()
+		if !shouldScan {
+			continue
+		}
+		tree := newProcessTree(listProcesses())
+		nextScan = now.Add(min(100*time.Since(now), 10*time.Second)) // about 1 % of a CPU
+		s.mu.Lock()
+		for _, p := range s.programs {
+			if !p.hasExited && slices.ContainsFunc(tree.descendants(p.pid), func(d process) bool { return isTerminalStop(d.stopSignal) }) {
+				p.denyTerminal()
+			}
+		}
+		s.mu.Unlock()
+	}
+}

@@ -1,0 +1,156 @@
+package agent
+
+import (
+	"debug/elf"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+
+	"workmanager/jobs/command"
+)
+
+const (
+	utf8BOM  = "\xef\xbb\xbf"
+	crlfHint = "has CRLF line endings, so its #! line ends in a carriage return; convert it with dos2unix"
+)
+
+// explainStart returns the reason for a program that did not start.
+func explainStart(c command.Command, err error) string {
+	head := readHead(programFile(c))
+	words, arch := shebang(head), elfArch(head)
+	isMissing := errors.Is(err, syscall.ENOENT)
+	var detail string
+	switch {
+	case errors.Is(err, syscall.E2BIG) || head == "":
+		return err.Error()
+	case arch != "" && arch != runtime.GOARCH:
+		detail = fmt.Sprintf("is built for %s, and this machine is %s", arch, runtime.GOARCH)
+	case strings.HasPrefix(head, utf8BOM+"#!"):
+		detail = "has a byte order mark (BOM) before its #! line; save it as UTF-8 without a BOM"
+	case strings.HasPrefix(head, "\xff\xfe#\x00") || strings.HasPrefix(head, "\xfe\xff\x00#"):
+		detail = "is in UTF-16; save it as UTF-8 without a BOM"
+	case len(words) > 0 && strings.HasSuffix(words[0], "\r"):
+		detail = crlfHint
+	case len(words) > 0 && isMissing:
+		detail = fmt.Sprintf("needs the interpreter %q, which is not on this machine", words[0])
+	case len(words) > 0 && isExecutable(programFile(c)):
+		detail = fmt.Sprintf("needs the interpreter %q, which is not an executable program", words[0])
+	case isMissing:
+		detail = "needs a dynamic loader or library that is not on this machine"
+	default:
+		return err.Error()
+	}
+	return startReason(c, detail)
+}
+
+func startReason(c command.Command, detail string) string {
+	return fmt.Sprintf("%v: %s %s", command.ErrStart, c.Args[0], detail)
+}
+
+// explainExit returns the reason for a program that started and failed.
+func explainExit(c command.Command, exit command.Exit, stderr []byte) string {
+	const notFound, searched = 127, 4 << 10
+	line := command.LastLine(stderr)
+	if exit.NeedsTerminal {
+		return exit.Failure()
+	}
+	// env and shells start, and then reject the rest of the #! line.
+	text := strings.ToLower(string(tail(stderr, searched)))
+	isEnvError := exit.Code == notFound && strings.Contains(text, "env: ")
+	if isEnvError || strings.Contains(text, "\r: invalid option") || strings.Contains(text, "illegal option -\r") {
+		switch words := shebang(readHead(programFile(c))); {
+		case len(words) == 0:
+		case strings.HasSuffix(words[len(words)-1], "\r"):
+			return startReason(c, crlfHint)
+		case isEnvError && len(words) == 2 && filepath.Base(words[0]) == "env" && strings.Contains(line, words[1]):
+			return startReason(c, fmt.Sprintf("needs the interpreter %q, which is not on the PATH", words[1]))
+		}
+	}
+	if found := missingModuleLine().Find(tail(stderr, searched)); found != nil {
+		line = command.LastLine(found)
+	}
+	return withLine(exit.Failure(), line)
+}
+
+// withLine appends a line of stderr to a reason.
+func withLine(reason, line string) string {
+	if line == "" {
+		return reason
+	}
+	return reason + ": " + line
+}
+
+// programFile returns the path of a program as this process sees it.
+func programFile(c command.Command) string {
+	if name, ok := strings.CutPrefix(c.Path, command.SandboxDir+"/"); ok && c.Sandbox != nil {
+		return filepath.Join(c.Dir, name)
+	}
+	return c.Path
+}
+
+// isPlainScript reports whether a file is text without a "#!" line that names an interpreter.
+func isPlainScript(file string) bool {
+	head := readHead(file)
+	if head == "" {
+		info, err := os.Stat(file)
+		return err == nil && info.Size() == 0
+	}
+	return IsText([]byte(head)) && len(shebang(strings.TrimPrefix(head, utf8BOM))) == 0
+}
+
+func isExecutable(file string) bool {
+	info, err := os.Stat(file)
+	return err == nil && info.Mode()&0o111 != 0
+}
+
+// elfArch returns the architecture in an ELF header, in Go's spelling, or "".
+func elfArch(head string) string {
+	if !strings.HasPrefix(head, elf.ELFMAG) || len(head) < 20 {
+		return ""
+	}
+	field := []byte(head[18:20])
+	if elf.Data(head[elf.EI_DATA]) == elf.ELFDATA2MSB {
+		slices.Reverse(field)
+	}
+	switch machine := elf.Machine(field[0]) | elf.Machine(field[1])<<8; machine {
+	case elf.EM_NONE:
+		return ""
+	case elf.EM_X86_64:
+		return "amd64"
+	case elf.EM_AARCH64:
+		return "arm64"
+	default:
+		return strings.ToLower(strings.TrimPrefix(machine.String(), "EM_"))
+	}
+}
+
+// ReadShebang returns the words of a script's "#!" line, or nil.
+func ReadShebang(file string) []string { return shebang(readHead(file)) }
+
+// readHead returns the first bytes of a file, or "" if it cannot be read.
+func readHead(name string) string {
+	f, err := os.Open(name)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	var b [256]byte
+	n, _ := f.Read(b[:]) // n is 0 after an error
+	return string(b[:n])
+}
+
+// shebang returns the words of the "#!" line with which a script begins, or nil. Like the
+// kernel, it treats a carriage return as part of a word.
+func shebang(head string) []string {
+	line, ok := strings.CutPrefix(head, "#!")
+	if !ok {
+		return nil
+	}
+	line, _, _ = strings.Cut(line, "\n")
+	return strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' })
+}

@@ -1,0 +1,149 @@
+package agent
+
+import (
+	"bytes"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"unicode/utf8"
+
+	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/web/client"
+)
+
+// Cause classifies a failure by whether another attempt can succeed.
+type Cause int
+
+const (
+	// Unknown failures may be transient.
+	Unknown Cause = iota
+	// Missing means that this machine lacks a program, an interpreter or a library.
+	Missing
+	// Permanent failures recur on every machine: a limit was exceeded, for example.
+	Permanent
+)
+
+// Failure is the error of a program that did not succeed.
+type Failure struct {
+	// Failed has the reason and the log that the node stores: the end of stdout, if that is
+	// text, followed by the end of stderr.
+	client.Failed
+	Cause Cause
+	// Stdout is the end of the program's stdout, which had StdoutSize bytes.
+	Stdout     []byte
+	StdoutSize int64
+	// Err is the underlying error, such as command.ErrTooLarge. It may be nil.
+	Err error
+}
+
+// Unwrap returns the errors that clients and callers test for.
+func (f *Failure) Unwrap() []error {
+	errs := []error{&f.Failed}
+	if f.Cause == Permanent {
+		errs = append(errs, client.ErrFinal)
+	}
+	if f.Err != nil {
+		errs = append(errs, f.Err)
+	}
+	return errs
+}
+
+// maxFailedStdout is how much of a failed program's stdout a Failure keeps.
+const maxFailedStdout = 1 << 20
+
+func newFailure(reason string, r *Result, err error) *Failure {
+	f := &Failure{Failed: client.Failed{Reason: reason}, Cause: CauseOf(reason), Err: err}
+	if r.Output != nil {
+		f.StdoutSize = r.Output.Size()
+		f.Stdout, _ = io.ReadAll(io.NewSectionReader(r.Output, max(0, f.StdoutSize-maxFailedStdout), maxFailedStdout)) // a shorter excerpt will do
+	}
+	f.Stderr = joinLog(f.Stdout, r.Stderr)
+	return f
+}
+
+// joinLog returns the end of stdout, if that is text, and the end of stderr, in at most
+// jobs.MaxStderrBytes. If both are long, each gets half.
+func joinLog(stdout, stderr []byte) []byte {
+	if len(stdout) == 0 || !IsText(tail(stdout, jobs.MaxStderrBytes)) {
+		return stderr
+	}
+	if len(stderr) > 0 && !bytes.HasSuffix(stdout, []byte("\n")) {
+		stdout = append(slices.Clip(stdout), '\n')
+	}
+	stdout = tail(stdout, max(jobs.MaxStderrBytes/2, jobs.MaxStderrBytes-len(stderr)))
+	return slices.Concat(stdout, tail(stderr, jobs.MaxStderrBytes-len(stdout)))
+}
+
+// tail returns at most the last n bytes of b, without splitting a UTF-8 sequence.
+func tail(b []byte, n int) []byte {
+	if len(b) <= n {
+		return b
+	}
+	b = b[len(b)-n:]
+	for i := 1; i < utf8.UTFMax && len(b) > 0 && !utf8.RuneStart(b[0]); i++ {
+		b = b[1:]
+	}
+	return b
+}
+
+// IsText reports whether b looks like text, in any encoding that is a superset of ASCII.
+func IsText(b []byte) bool {
+	controls := 0
+	for _, c := range b {
+		if c == 0 {
+			return false
+		}
+		if c < ' ' && !strings.ContainsRune("\t\n\r\f\b\x1b", rune(c)) {
+			controls++
+		}
+	}
+	return controls <= len(b)/100
+}
+
+const timeoutReason = "ended after its limit of"
+
+// missingModule matches the start of the line with which Perl, Node.js, Ruby, R, Lua, Java and
+// macOS report a missing library. Other lines follow that line.
+const missingModule = `Can't locate \S+ in @INC|Error(?: \[\w+\])?: Cannot find (?:module|package) |.*cannot load such file -- .*\(LoadError\)|` +
+	`(?:Error.*)?there is no package called|lua[\d.]*: .*module '.*' not found|Error: Could not find or load main class|dyld.*Library not loaded`
+
+// The patterns are compiled on first use, because every supervisor and sandbox starts this binary.
+var (
+	missingModuleLine = lazyRegexp(`(?m)^(?:` + missingModule + `).*`)
+	missingReason     = lazyRegexp(`^(?:exit \d+|ended by signal abort[\w ]*): (?:` + missingModule +
+		`|(?:ModuleNotFoundError|ImportError): (?:No module named|.*cannot open shared object file)|\S*python[\d.]*: No module named` +
+		`|.*error while loading shared libraries|.*version .GLIBC\w*_[\d.]+' not found)` +
+		`|^exit 127: .*(?i:not found|no such file|symbol lookup error)` +
+		`|^exit 126: .*(?i:permission denied|cannot execute|exec format error|bad interpreter: no such|is a directory)` +
+		`|^there is no program |^worker \S+ has no program `)
+	permanentReason = lazyRegexp(`(?i)^(?:exit \d+: .*|ended by signal )(?:argument list too long|file ?size limit exceeded|file too large|cpu ?time limit exceeded)|` +
+		`^exit \d+: .*(?:/dev/tty.*(?:no such device|not configured)|(?:no such device|not configured).*/dev/tty|a terminal is required)|` +
+		`^(?:it was beyond|it reached|the files that it wrote filled) its limit of `)
+)
+
+// CauseOf classifies the reason of a failed attempt, as the node stores it.
+func CauseOf(reason string) Cause {
+	isExit := strings.HasPrefix(reason, "exit ")
+	isStart := !isExit && strings.Contains(reason, command.ErrStart.Error())
+	switch {
+	case strings.HasPrefix(reason, timeoutReason):
+		return Unknown
+	case !isExit && strings.Contains(reason, command.ErrTooLarge.Error()),
+		isStart && strings.Contains(reason, syscall.E2BIG.Error()),
+		strings.HasPrefix(reason, command.TerminalFailure),
+		strings.HasPrefix(reason, client.ErrFinal.Error()),
+		permanentReason().MatchString(reason):
+		return Permanent
+	case isStart, missingReason().MatchString(reason):
+		return Missing
+	}
+	return Unknown
+}
+
+func lazyRegexp(pattern string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
+}
