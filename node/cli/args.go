@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -75,10 +76,15 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 	inner := func() *level { return path[len(path)-1] }
 	var flags [][]string // each with its value, if that is an argument of its own
 	var rest []string
-	astray := false // a flag that nobody knows is before what could be a command, or its value
+	hasTail := false // arguments follow a "--"
+	astray := false  // a flag that nobody knows is before what could be a command, or its value
 
 	for i := 1; i < len(args); i++ {
 		arg := args[i]
+		if err := inner().checkAmbiguous(args, i); err != nil {
+			return nil, err
+		}
+		hasTail = arg == "--" && i+1 < len(args)
 		if arg == "--" && inner().name == runName { // its files end here, and a command begins
 			rest = append(append([]string{"--"}, rest...), args[i:]...)
 			break
@@ -105,9 +111,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 			path = append(path, &level{command: c, name: arg, flags: c.Flags, commands: c.Subcommands})
 			continue
 		}
-		if short := arg[:min(len(arg), 2)]; short != "--" && len(arg) > 2 && strings.Trim(arg[2:], "0123456789") == "" && inner().kind(short[1:]) == valueFlag {
-			arg = short + "=" + arg[2:] // -j4, as make and others have it
-		}
+		arg = inner().splitAttached(arg)
 		name, _, hasValue := strings.Cut(undashed(arg), "=")
 		k := unknownFlag
 		for j := len(path) - 1; j >= 0 && k == unknownFlag; j-- {
@@ -155,6 +159,11 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 				break
 			}
 		}
+		isVersion := to.command == nil && (name == "v" || name == "version")
+		isBare := len(rest) == 0 && len(flags) == 1 && (name == "version" || args[1] == flag[0])
+		if len(path) > 1 && (isVersion && !isBare || hasTail && (name == "h" || name == "help")) {
+			return nil, inner().refuseInfoFlag(flag[0], isVersion)
+		}
 		if to.kind(name) == unknownFlag {
 			// One argument, so that the value is not taken for the command's.
 			flag = []string{strings.Join(flag, "=")}
@@ -170,6 +179,61 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 		out = append(out, l.given...)
 	}
 	return append(out, rest...), nil
+}
+
+// splitAttached rewrites -j4 and -I{}, the forms of make and xargs, as -j=4 and -I={}.
+func (l *level) splitAttached(arg string) string {
+	if len(arg) <= 2 || arg[2] == '=' || l.kind(arg[1:2]) != valueFlag {
+		return arg
+	}
+	if short, value := arg[:2], arg[2:]; short == "-I" || strings.Trim(value, "0123456789") == "" {
+		return short + "=" + value
+	}
+	return arg
+}
+
+func (l *level) takesFiles() bool {
+	return l.command != nil && strings.Contains(l.command.ArgsUsage, "FILE")
+}
+
+// checkAmbiguous refuses args[i] if it is both a flag and the name of a file. A pattern such as *
+// may have produced it, and the file would then be skipped or change what the command does.
+func (l *level) checkAmbiguous(args []string, i int) error {
+	arg := args[i]
+	switch {
+	case !l.takesFiles() || arg == "-" || !strings.HasPrefix(arg, "-"):
+		return nil
+	case arg == "--" && !slices.Contains(args[i+1:], "--"):
+		return nil
+	case (arg == "--help" || arg == "-h") && i == len(args)-1 && args[i-1] == l.name:
+		return nil
+	}
+	if _, err := os.Lstat(arg); err != nil {
+		return nil
+	}
+	hint := "for the file write " + shellLine("./"+arg) + ", or ./* instead of *"
+	switch name := undashed(arg); {
+	case name == "help" || name == "h":
+	case l.kind(name) == switchFlag:
+		hint += "; for the flag write " + arg + "=true"
+	case l.kind(name) == valueFlag:
+		hint += "; for the flag write " + arg + "=VALUE"
+	}
+	return &failure{exit: exitUsage, code: "usage", err: fmt.Errorf("%s is ambiguous: it looks like a flag, and a file has that name", arg), hint: hint}
+}
+
+// refuseInfoFlag is the error for --version or --help on a line that asks for work. Obeying the
+// flag would exit 0 with nothing done.
+func (l *level) refuseInfoFlag(flag string, isVersion bool) error {
+	prints, alone := "help", l.name+" --help"
+	if isVersion {
+		prints, alone = "version", "--version"
+	}
+	hint := fmt.Sprintf("leave out %s; 'workmanager %s' prints the %s", flag, alone, prints)
+	if l.takesFiles() {
+		hint += "; for a file of that name write ./" + flag
+	}
+	return &failure{exit: exitUsage, code: "usage", err: fmt.Errorf("%s would only print the %s, and %s would do nothing", flag, prints, l.name), hint: hint}
 }
 
 // longDashes are taken for hyphens by people, and for a file's name by programs.

@@ -40,6 +40,9 @@ func TestArrange(t *testing.T) {
 		"flag_of_another_command": {"-n 5 status", "status -n=5"},
 		"empty_value":             {"enqueue f --key= -n 5", "enqueue --key= -n 5 f"},
 		"number_behind_a_letter":  {"run -j4 --lines -- make -j4", "run -j=4 --lines -- -- make -j4"},
+		"attached_placeholder":    {"run -I{} -0 -q -- cat", "run -I={} -0 -q -- -- cat"},
+		"placeholder_forms":       {"run -I@ -I % -I=x f -- cat", "run -I=@ -I % -I=x -- f -- cat"},
+		"help_in_the_command":     {"run f -- ls -v --help", "run -- f -- ls -v --help"},
 		"completion":              {"--node u wait ID --time --generate-bash-completion", "job wait --node u ID --generate-bash-completion"},
 		"nothing":                 {"", ""},
 	} {

@@ -32,6 +32,61 @@ var meant = map[string][]string{
 	"health": {"doctor"}, "check": {"doctor"}, "workers": {"fleet ls"}, "instances": {"fleet ls"}, "keys": {"init"}, "certs": {"init"},
 }
 
+// counterparts has, for flags of xargs and GNU parallel, how run does the same.
+var counterparts = []struct{ flags, hint string }{
+	{"P max-procs", "use --jobs N (or -j N)."},
+	{"j", "--jobs (or -j) takes a whole number; the default is one per CPU."},
+	{"timeout", "use --job-timeout DURATION, as in --job-timeout 30s."},
+	{"a arg-file", "use --lines FILE, or --files-from FILE if the lines name files."},
+	{"k keep-order group", "leave it out: outputs are always printed whole, in the order of the inputs."},
+	{"u ungroup line-buffer lb", "outputs are always printed whole; --out '{}.out' writes each one as soon as its job ends."},
+	{"n N L l X m max-args max-lines max-replace-args xargs", "leave it out: each job gets one input, which {} names in the command."},
+	{"i replace", "use -I STRING; the default is {}."},
+	{"d delimiter", "lines end in a newline, or with -0 in a NUL byte; convert other separators with tr."},
+	{"r no-run-if-empty", "leave it out: nothing runs without an input."},
+	{"t verbose dryrun p interactive", "--dry-run prints the commands and runs nothing."},
+	{"bar eta", "leave it out: a terminal shows a bar, and --progress INTERVAL sets the progress lines elsewhere."},
+	{"resume", "leave it out: the same command resumes, and --fresh starts over."},
+	{"resume-failed retry-failed", "leave it out: the same command retries the failed jobs, and --retries N sets the retries of each."},
+	{"joblog", "leave it out: the same command resumes, and 'workmanager job ls --node " + ownAddress + "' lists the jobs."},
+	{"results res files", "use --out with a placeholder, as in --out '{}.out'."},
+	{"halt halt-on-error", "a failed job never stops the others; the exit code is then 3, and --retries 0 turns retries off."},
+	{"memfree", "use --memory SIZE, the memory that each program needs."},
+	{"S sshlogin sshloginfile slf", "use --node URL, with 'workmanager worker --programs' on the other machines."},
+	{"basefile bf transferfile tf", "use --with FILE."},
+	{"pipe pipepart block", "split the input into files first, as with split -l; each file is the stdin of one job."},
+	{"C colsep", "a line is one input; split it in the command, as in sh -c 'read a b; ...'."},
+	{"tag tagstring", "use --out '{}.out' to keep the outputs apart."},
+	{"wd workdir", "change the directory in the command, as in sh -c 'cd {} && make'."},
+	{"will-cite no-notice", "leave it out."},
+}
+
+// counterpart returns the hint for a flag of xargs or GNU parallel, or "". A number may be attached
+// to a short flag, as in -P4.
+func counterpart(name string) string {
+	if len(name) > 1 && strings.Trim(name[1:], "0123456789+-%{}") == "" {
+		name = name[:1]
+	}
+	for _, c := range counterparts {
+		if slices.Contains(strings.Fields(c.flags), name) {
+			return c.hint
+		}
+	}
+	return ""
+}
+
+// argumentListHint returns a hint if a line of run has the ::: or :::: of GNU parallel, or "".
+func argumentListHint(c *cli.Context) string {
+	switch args := c.Args().Slice(); {
+	case c.Command.Name != runName:
+	case slices.Contains(args, ":::"):
+		return `run has no ':::'. Put files before the command, as in: workmanager run a b -- COMMAND {}; or pipe other values: printf '%s\n' a b | workmanager run --lines -- COMMAND {}`
+	case slices.Contains(args, "::::"):
+		return "run has no '::::'. Write: workmanager run --lines FILE -- COMMAND {}"
+	}
+	return ""
+}
+
 // synonym returns which of names other programs call name; "" if none.
 func synonym(name string, names []string) string {
 	for _, n := range meant[strings.ToLower(name)] {

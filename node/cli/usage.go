@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -27,7 +28,7 @@ func helped(action cli.ActionFunc) cli.ActionFunc {
 		help := c.Command.HelpName + " --help"
 		if f, ok := errors.AsType[*failure](err); ok {
 			if f.exit == exitUsage && f.hint == "" {
-				f.hint = help
+				f.hint = cmp.Or(argumentListHint(c), help)
 			}
 		} else if jobs.CodeOf(err) == jobs.CodeInvalid {
 			return &failure{exit: exitUsage, code: string(jobs.CodeInvalid), err: err, hint: help}
@@ -58,6 +59,9 @@ func usageOf(c *cli.Context, err error, _ bool) error {
 // likelyFlag says which flag may have been meant by one that the command has not, or
 // which other commands have it; "" if neither is known.
 func likelyFlag(c *cli.Context, name string) string {
+	if hint := counterpart(name); hint != "" && c.Command.Name == runName {
+		return hint
+	}
 	names := []string{"help", "h"}
 	for _, known := range c.Command.Flags {
 		names = append(names, known.Names()...)
