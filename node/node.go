@@ -44,6 +44,8 @@ type Parts struct {
 	// StoreDSN is appended to the database's data source name; tests put a
 	// failing file system below it.
 	StoreDSN string
+	// Owner, if not nil, guards a data directory that other hosts can reach.
+	Owner Owner
 
 	cloud func(Config) fleet.Cloud // for tests: replaces the fleet's own
 	// FleetUnconfined is why workers of a process fleet have no sandbox here, or "". See api.Unconfined.
@@ -101,7 +103,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		}
 	}()
 	opt := store.Options{
-		Node: cfg.Name, Now: parts.Now, Limits: cfg.Limits, Log: parts.Log, DSN: parts.StoreDSN, KeepContents: cfg.KeepOutputs,
+		Node: cfg.Name, Now: parts.Now, Limits: cfg.Limits, Log: parts.Log, DSN: parts.StoreDSN, KeepContents: cfg.KeepOutputs, Owner: parts.Owner,
 		OnReady: func(kind, owner string) {
 			if n.tasks != nil { // not while it opens
 				n.tasks.Ready(kind, owner)
@@ -198,6 +200,9 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	opened = true
 	return n, nil
 }
+
+// Owner is a claim on a data directory that does not depend on file locks.
+type Owner = store.Owner
 
 // ErrInUse means that another process has the data folder.
 var ErrInUse = store.ErrInUse

@@ -73,7 +73,7 @@ func (l *links) make() error {
 		return fmt.Errorf("back up: %w", err)
 	}
 	l.folder = folder
-	if l.lock, err = lockDir(folder); err != nil {
+	if l.lock, err = lockDir(folder, nil); err != nil {
 		l.remove()
 		return fmt.Errorf("back up: %w", err)
 	}
@@ -227,7 +227,7 @@ func clearLinks(dir string, log *slog.Logger) {
 			continue
 		}
 		folder := filepath.Join(dir, contentDir, e.Name())
-		lock, err := lockDir(folder)
+		lock, err := lockDir(folder, nil)
 		if errors.Is(err, ErrInUse) {
 			continue
 		}

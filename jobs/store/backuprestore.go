@@ -53,7 +53,7 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return BackupInfo{}, fmt.Errorf("restore: %w", err)
 	}
-	lock, err := lockDir(dir)
+	lock, err := lockDir(dir, nil)
 	if err != nil {
 		return BackupInfo{}, err
 	}

@@ -21,6 +21,12 @@ INSERT INTO meta (k, v) VALUES ('lseq_high', ?1), ('rseq_high', ?2), ('rseq_gone
 ON CONFLICT (k) DO UPDATE SET v = max(v, excluded.v)`
 )
 
+// HasEndedBefore reports whether Expire would delete a job if the floor were at t.
+func (s *Store) HasEndedBefore(ctx context.Context, t time.Time) (found bool, err error) {
+	err = s.read.QueryRowContext(ctx, "SELECT EXISTS ("+expiredSQL+")", micros(t), 1).Scan(&found)
+	return found, s.readError("look for expired jobs", err)
+}
+
 // Expire deletes ended jobs below the floor, at most expireSlice of them, and
 // returns how many. An open job is never deleted. The highest numbers are
 // recorded in the same commit, so that none is ever assigned again.

@@ -66,6 +66,18 @@ type Options struct {
 	// DSN is appended to the DSN of every connection, "&name=value". Tests use
 	// it to inject a failing file system, or to weaken synchronous.
 	DSN string
+	// Owner, if not nil, guards a directory that other hosts can reach.
+	Owner Owner
+}
+
+// Owner is a claim on a data directory that does not depend on file locks.
+type Owner interface {
+	// Check returns an error if the claim is lost. The store calls it before it writes, and never
+	// writes again after an error.
+	Check() error
+	// Lock replaces flock where the file system has none. It returns ErrInUse if another process
+	// has the directory.
+	Lock() error
 }
 
 // Store is the rows of one node. It is safe for concurrent use.
@@ -159,7 +171,7 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make data directory: %w", err)
 	}
-	lock, err := lockDir(dir)
+	lock, err := lockDir(dir, opt.Owner)
 	if err != nil {
 		return nil, err
 	}
@@ -392,6 +404,9 @@ func (s *Store) Boot() jobs.ID { return s.boot }
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := s.checkOwner(); err != nil { // closing a connection would checkpoint and delete the WAL
+		return errors.Join(err, s.lock.Close())
+	}
 	var err error
 	if s.w.conn != nil && s.Err() == nil {
 		s.w.truncateWAL(context.Background()) // SQLite's own, at the end, does not report a failed fsync
@@ -433,6 +448,21 @@ func (s *Store) Err() error {
 		return nil
 	}
 }
+
+// checkOwner fails the store if its directory now belongs to another host.
+func (s *Store) checkOwner() error {
+	if s.opt.Owner == nil {
+		return nil
+	}
+	err := s.opt.Owner.Check()
+	if err != nil {
+		s.fail(err)
+	}
+	return err
+}
+
+// isWritable reports whether the store has not failed and still owns its directory.
+func (s *Store) isWritable() bool { return s.checkOwner() == nil && s.Err() == nil }
 
 // fail records the first fatal error, so that Run returns it.
 func (s *Store) fail(err error) {

@@ -298,6 +298,9 @@ func (s *Store) commitBatch(batch []*op) {
 // transact runs the ops in one transaction. The context is the store's own: a
 // cancelled request must not interrupt the commit of the others.
 func (w *writer) transact(batch []*op) error {
+	if err := w.s.checkOwner(); err != nil {
+		return err
+	}
 	ctx := context.Background()
 	w.s.timing.begin()
 	defer func() { w.s.timing.end(len(w.changed)) }()
@@ -399,6 +402,9 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	if f := w.s.opt.OnStamp; f != nil && len(w.changed) > 0 {
 		f(w.changed)
 	}
+	if err := w.s.checkOwner(); err != nil { // the process may have been stopped meanwhile
+		return err
+	}
 	_, err := w.commit.ExecContext(ctx)
 	return err
 }
@@ -408,7 +414,7 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 // without reporting a failed write or fsync.
 func (w *writer) checkpoint(ctx context.Context) {
 	var busy, pages, moved int
-	if w.s.Err() != nil {
+	if !w.s.isWritable() {
 		return
 	}
 	err := w.walSize.QueryRowContext(ctx).Scan(&busy, &pages, &moved)

@@ -6,11 +6,13 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs/command"
 	"workmanager/node"
+	"workmanager/node/private"
 )
 
 // program is one run of the command line.
@@ -19,6 +21,9 @@ type program struct {
 	stdout, stderr io.Writer
 	shown          *meter // at work; nil: none
 	hangup         *hangup
+	jobControl     jobControl
+	private        *private.Node             // nil until a command uses it
+	screen         atomic.Pointer[runScreen] // nil unless a run is shown
 }
 
 // Main runs the command in args, of which the first is the program's name, and
@@ -50,6 +55,10 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	arranged, err := arrange(app, args)
 	if err == nil {
 		err = app.RunContext(ctx, arranged)
+	}
+	p.jobControl.close()
+	if p.private != nil {
+		p.private.Close()
 	}
 	return p.report(ctx, err, wantsJSON(args))
 }

@@ -103,7 +103,11 @@ func (p *program) doctor(c *cli.Context) error {
 	d.keyFiles()
 	d.dataFolder(c.String("data-dir"), c.IsSet("data-dir"))
 	d.backups(c.Context, c.String("backup-dir"), c.IsSet("backup-dir"), time.Now())
-	d.nodes(c.Context, c.StringSlice("node"), c.Generic("token").(*secret).text, c.StringSlice("join"))
+	if namesOwnNode(c) {
+		d.privateNode(c.Context, p.client(c))
+	} else {
+		d.nodes(c.Context, c.StringSlice("node"), c.Generic("token").(*secret).text, c.StringSlice("join"))
+	}
 	d.aws(c)
 	if err := c.Context.Err(); err != nil {
 		return err

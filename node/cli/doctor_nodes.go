@@ -22,6 +22,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/node"
 	"workmanager/node/keys"
+	"workmanager/node/private"
 	"workmanager/node/status"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -82,6 +83,18 @@ func (d *doctor) nodes(ctx context.Context, urls []string, token string, gossip 
 		d.add("versions", stateWarn, "finish the upgrade: stop, replace and start the nodes one after the other", "the nodes run different ones: %s", said(versions))
 	case len(versions) == 1:
 		d.add("versions", stateOK, "", "%s; this program is %s", said(versions), node.Version())
+	}
+}
+
+// privateNode checks the private node, which has no port, certificate or peer.
+func (d *doctor) privateNode(ctx context.Context, cl *client.Client) {
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(ctx, 2*d.timeout)
+	defer cancel()
+	if st, err := cl.Status(ctx); err != nil {
+		d.add("status", stateFail, private.Hint, "the private node: %v", err)
+	} else {
+		d.state(st)
 	}
 }
 

@@ -91,6 +91,11 @@ func (p *program) enqueue(c *cli.Context) error {
 		o.Key = id.String()
 	}
 	wait := c.Bool("wait") || c.Bool("verify")
+	if wait {
+		defer p.computeForOwnNode(c)()
+	} else if namesOwnNode(c) && format(c) != formatJSON && format(c) != formatJSONL {
+		p.say("the private node has no worker of its own: 'workmanager worker --node %s' computes the jobs", ownAddress)
+	}
 	f := format(c)
 	var views []jobs.View
 	end := outlivingReader()

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/private"
 	"workmanager/web/client"
 )
 
@@ -96,6 +97,10 @@ func iterationsOf(c *cli.Context) (uint64, error) {
 
 // client returns the client for the nodes that --node names.
 func (p *program) client(c *cli.Context) *client.Client {
+	if namesOwnNode(c) {
+		dir, _ := private.StateDir() // checkOwnNode has reported the error
+		return p.privateNode(c, dir).Client()
+	}
 	token := c.Generic("token").(*secret)
 	return &client.Client{URLs: c.StringSlice("node"), Token: token.text, RenewToken: token.renew(), CAFile: c.String("ca")}
 }

@@ -34,7 +34,7 @@ func (p *program) orderQueue(c *cli.Context) error {
 	if err = cmp.Or(noArgs(c), err); err != nil {
 		return err
 	}
-	cl := p.client(c) // not the node that 'run' starts for itself: the next run would wait for ever
+	cl := p.client(c) // only --node @own pauses the private node, since that holds up every run
 	defer cl.Close()
 	var l api.PauseList
 	if c.Command.Name == "pause" {

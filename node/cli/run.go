@@ -1,9 +1,9 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"os"
-	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/worker"
 	"workmanager/node/agent"
+	"workmanager/node/private"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
 )
@@ -103,7 +104,7 @@ func (p *program) run(c *cli.Context) error {
 		defer screen.stop()
 		return run.DryRun(c.Context, cfg, p.stdout)
 	}
-	if cfg.State, err = stateDir(); err != nil {
+	if cfg.State, err = private.StateDir(); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(cfg.State, 0o700); err != nil {
@@ -128,12 +129,10 @@ func (p *program) run(c *cli.Context) error {
 		defer cfg.Client.FindPeer(c.Context)()
 	} else {
 		cfg.Executor.Prepare()
-		own := newOwnNode(cfg.State)
-		defer own.close()
-		if err := own.start(c.Context); err != nil {
+		if cfg.Client, err = p.startPrivateNode(c, cfg.State); err != nil {
 			return err
 		}
-		cfg.Client, cfg.Inbox = own.client(), filepath.Join(cfg.State, ownInbox)
+		cfg.Inbox = private.Inbox(cfg.State)
 		defer cfg.Client.Close()
 	}
 
@@ -141,6 +140,15 @@ func (p *program) run(c *cli.Context) error {
 	debug.SetGCPercent(runGCPercent)
 	debug.SetMemoryLimit(runMemory)
 	screen := p.runScreen(c, &cfg)
+	p.screen.Store(screen)
+	p.jobControl.add(c.Context, func() (resume func(context.Context)) {
+		cfg.Executor.Suspend()
+		screen.setSuspended(true)
+		return func(context.Context) {
+			screen.setSuspended(false)
+			cfg.Executor.Resume()
+		}
+	})
 	sum, err := run.Run(c.Context, cfg)
 	return screen.end(sum, err)
 }
@@ -155,7 +163,7 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 		Worker: "run-" + nameOf(hostname()), Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n,
 		With: c.Generic("with").(*fileNames).list, Env: c.StringSlice("env"), Detach: c.Bool("detach"),
 	}
-	if nodes := c.StringSlice("node"); c.IsSet("node") && strings.Join(nodes, "") != "" && !slices.Equal(nodes, []string{ownAddress}) {
+	if nodes := c.StringSlice("node"); c.IsSet("node") && strings.Join(nodes, "") != "" && !namesOwnNode(c) {
 		cfg.Node = strings.Join(slices.Sorted(slices.Values(nodes)), " ")
 	}
 	cfg.Elsewhere = c.Bool("elsewhere") || cfg.Detach || cfg.Node != "" && len(command) == 0 // the workers of the kind have the command

@@ -40,7 +40,6 @@ func TestArguments_neverExitZeroWithoutRunning(t *testing.T) {
 		{"run --dry-run=true ./--dry-run -- cat {}", "--dry-run", 0, "cat ./--dry-run"},
 		{"run --dry-run -I@ -j4 -q f -- cat -v @ {}", "-v", 0, "cat -v f"},
 		{"run --help", "--help", 0, "USAGE"},
-		{"run f --help", "", 0, "USAGE"},
 		{"node --version", "", 0, "workmanager version"},
 
 		{"run -P 4 f -- cat", "", 2, "use --jobs"},

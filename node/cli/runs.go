@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/private"
 	"workmanager/node/run"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/template"
@@ -59,7 +60,7 @@ type unfinishedRun struct {
 
 // unfinishedRuns returns the runs in the state directory.
 func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedRun, err error) {
-	if dir, err = stateDir(); err != nil {
+	if dir, err = private.StateDir(); err != nil {
 		return "", nil, err
 	}
 	infos, err := journal.List(dir)
@@ -79,7 +80,7 @@ func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedR
 		return dir, runs, err
 	}
 	// A run of a release without journals is described only at the node.
-	return dir, runs, withPrivateNode(dir, func(cl *client.Client) error {
+	return dir, runs, p.withPrivateNode(c, dir, func(cl *client.Client) error {
 		list, err := cl.Runs(c.Context, api.JobFilter{}, maxRunsListed)
 		for i := range runs {
 			r := &runs[i]
@@ -97,10 +98,11 @@ func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedR
 // maxRunsListed is the number of runs that are read from the private node.
 const maxRunsListed = 200
 
-func withPrivateNode(dir string, f func(*client.Client) error) error {
-	own := newOwnNode(dir)
-	defer own.close()
-	cl := own.client()
+func (p *program) withPrivateNode(c *cli.Context, dir string, f func(*client.Client) error) error {
+	cl, err := p.startPrivateNode(c, dir)
+	if err != nil {
+		return err
+	}
 	defer cl.Close()
 	return f(cl)
 }
@@ -174,6 +176,11 @@ func (p *program) removeRuns(c *cli.Context) error {
 }
 
 func (p *program) removeRun(c *cli.Context, dir string, r unfinishedRun) error {
+	if r.Node == "" && r.PID == 0 { // the run may be active on a host whose locks are not visible here
+		if _, err := p.startPrivateNode(c, dir); err != nil {
+			return err
+		}
+	}
 	if err := journal.Remove(dir, r.info); err != nil {
 		return err
 	}
@@ -183,7 +190,7 @@ func (p *program) removeRun(c *cli.Context, dir string, r unfinishedRun) error {
 	case r.Node != "":
 		p.say("forgot the run %s; to delete its jobs at the node: workmanager job cancel --purge --run %s --node %s", r.ID, template.Quote(r.Run), strings.Fields(r.Node)[0])
 	case r.Run != "":
-		return withPrivateNode(dir, func(cl *client.Client) error { return run.DropJobs(c.Context, cl, r.Run, true) })
+		return p.withPrivateNode(c, dir, func(cl *client.Client) error { return run.DropJobs(c.Context, cl, r.Run, true) })
 	}
 	return nil
 }

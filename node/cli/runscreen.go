@@ -61,6 +61,8 @@ type runScreen struct {
 	headed bool       // the first line was printed
 	drawn  bool       // the cursor is at the start of the bar
 	within bool       // the cursor is behind an output that did not end its line
+
+	isSuspended bool // between Ctrl-Z and SIGCONT
 }
 
 const (
@@ -112,6 +114,17 @@ func isPipe(w io.Writer) bool {
 	}
 	info, err := f.Stat()
 	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
+}
+
+// setSuspended erases the bar for Ctrl-Z, and keeps it off the terminal until the run continues.
+func (s *runScreen) setSuspended(isSuspended bool) {
+	if !s.live { // s.out may be held by a write to a pipe whose reader is already stopped
+		return
+	}
+	s.out.Lock()
+	defer s.out.Unlock()
+	s.isSuspended = isSuspended
+	s.printLocked(nil, nil)
 }
 
 func (s *runScreen) hasBar() bool { return s.live && !s.hasPiped.Load() }
@@ -294,7 +307,7 @@ func (s *runScreen) printLocked(lines, below []string) {
 	if s.live && !s.foreground() {
 		below, s.drawn = nil, false
 	}
-	if s.hasPiped.Load() {
+	if s.hasPiped.Load() || s.isSuspended {
 		below = nil
 	}
 	if s.within && len(lines) == 0 {
@@ -511,8 +524,7 @@ func (s *runScreen) node() (page, flag string) {
 
 // json prints the summary.
 func (s *runScreen) json(f string, sum run.Summary, took time.Duration) error {
-	q := *s.p
-	q.stdout = s.p.stderr
+	q := &program{stdout: s.p.stderr}
 	return q.printJSON(f, struct {
 		Done      int          `json:"done"`
 		Failed    int          `json:"failed"`

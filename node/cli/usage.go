@@ -21,7 +21,7 @@ func usagef(format string, args ...any) error {
 // a better hint.
 func helped(action cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		err := checkText(c)
+		err := cmp.Or(checkText(c), checkOwnNode(c))
 		if err == nil {
 			err = action(c)
 		}

@@ -28,7 +28,7 @@ func (q *Queue) Retain(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		if err := q.expire(ctx); err != nil && ctx.Err() == nil && q.store.Err() == nil {
+		if err := q.Expire(ctx); err != nil && ctx.Err() == nil && q.store.Err() == nil {
 			q.log.Warn("retention failed, will be tried again", "err", err)
 		}
 		if err := q.store.Tidy(ctx); err != nil && ctx.Err() == nil && q.store.Err() == nil {
@@ -37,9 +37,9 @@ func (q *Queue) Retain(ctx context.Context) error {
 	}
 }
 
-// expire raises the floor, if this node may do so alone, and deletes in slices all jobs
+// Expire raises the floor, if this node may do so alone, and deletes in slices all jobs
 // below it.
-func (q *Queue) expire(ctx context.Context) error {
+func (q *Queue) Expire(ctx context.Context) error {
 	now := q.now()
 	for range refreshSlices {
 		done, err := q.store.Refresh(ctx, now.Add(-q.retention/2), refreshSlice)

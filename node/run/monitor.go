@@ -203,7 +203,9 @@ func (e *engine) waitReason(ctx context.Context, j *job) string {
 	if reason := j.waitReason.Load(); reason != nil {
 		return *reason
 	}
-	if _, isPaused := e.monitor.state(); isPaused {
+	if _, isPaused := e.monitor.state(); isPaused && e.Node == "" {
+		return "The queue is paused; 'workmanager queue resume --node @own' continues the run."
+	} else if isPaused {
 		return "The queue is paused; 'workmanager queue resume' continues the run."
 	}
 	id := j.submitted.Load()

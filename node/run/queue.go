@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -191,7 +192,7 @@ func (l *nodeLease) Complete(ctx context.Context, r *agent.Result) error {
 		report.Output = out.Bytes
 		return l.sendBatched(report)
 	case l.queue.inbox != "":
-		report.File = rand.Text()
+		report.File = fmt.Sprintf("%d-%s", os.Getpid(), rand.Text()) // the ID protects the file from the sweep
 		path := filepath.Join(l.queue.inbox, report.File)
 		if out.Link(path) == nil && l.sendFile(ctx, report, out.Bytes != nil) == nil {
 			return nil

@@ -1,0 +1,27 @@
+package store
+
+import "context"
+
+const (
+	// minCompactGain is the least free space for which the file is rewritten.
+	minCompactGain = 256 << 10
+	// maxCompactBytes bounds the data that Compact copies, through memory, while all writes wait.
+	maxCompactBytes = 128 << 20
+)
+
+// Compact rewrites the database without its free pages, if they are at least a third of the file
+// and the rest is small.
+func (s *Store) Compact(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	free := s.spare()
+	used := size(s.dir, fileName) + size(s.dir, fileName+"-wal") - free
+	if free < max(minCompactGain, used/2) || used > maxCompactBytes || !s.isWritable() {
+		return s.Err()
+	}
+	if _, err := s.w.conn.ExecContext(ctx, "VACUUM"); err != nil {
+		return explain("compact the database", err)
+	}
+	s.w.truncateWAL(ctx)
+	return s.Err()
+}

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/urfave/cli/v2"
+)
+
+func TestOwnNode_worksInEveryCommand(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
+	t.Setenv("WORKMANAGER_TOKEN", "of-another-node")
+	if err := os.WriteFile("f", []byte("data"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if code, _, stderr := runLine(t, "enqueue f -n 5 --wait --timeout 30s --node @own"); code != 0 {
+		t.Fatalf("enqueue: exit code %d: %s", code, stderr)
+	}
+	_, id, _ := runLine(t, "job ls -o id --node @own")
+	const unknownID = "0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"
+	type outcome struct {
+		args string
+		code int
+		want string
+	}
+	outcomes := map[string]outcome{
+		"enqueue":     {"f -n 6 -o id", 0, "worker --node @own"},
+		"worker":      {"--cores 1 --idle-timeout 100ms", 0, ""},
+		"run":         {"f -- cat", 0, "data"},
+		"pull":        {"--top 1", 0, ""},
+		"results":     {},
+		"verify":      {id + " f", 0, ""},
+		"status":      {"", 0, "own"},
+		"doctor":      {"-o table", 0, "node own keeps"},
+		"job ls":      {},
+		"job get":     {id, 0, "completed"},
+		"job wait":    {id, 0, ""},
+		"job explain": {id, 0, ""},
+		"job receipt": {id, 0, ""},
+		"job cancel":  {unknownID, exitNotFound, ""},
+		"job retry":   {unknownID, exitNotFound, ""},
+		"job output":  {unknownID, exitNotFound, ""},
+		"job input":   {unknownID, exitNotFound, ""},
+		"job stderr":  {unknownID, exitNotFound, ""},
+		"queue pause": {"-o table", 0, "PAUSED"}, "queue resume": {"-o table", 0, "Nothing is paused"},
+		"quarantine ls": {}, "quarantine add": {"w1", 0, ""}, "quarantine lift": {"w1", 0, ""},
+		"program ls": {}, "program add": {"x /bin/sh", exitUsage, "private node"}, "program rm": {"x", exitUsage, "private node"},
+		"fleet ls": {}, "fleet explain": {}, "fleet drain": {"i-1", exitNotFound, "no fleet"}, "fleet terminate": {"i-1", exitNotFound, "no fleet"},
+		"fleet pause": {"", exitNotFound, "no fleet"}, "fleet resume": {"", exitNotFound, "no fleet"},
+	}
+	check := func(line string, o outcome) {
+		if code, stdout, stderr := runLine(t, line+" "+o.args); code != o.code || !strings.Contains(stdout+stderr, o.want) {
+			t.Errorf("%s %s: exit code %d, want %d and %q in:\n%s%s", line, o.args, code, o.code, o.want, stdout, stderr)
+		}
+	}
+	walk(testApp().Commands, "", func(name string, c *cli.Command) {
+		if o, ok := outcomes[name]; ok {
+			check(name+" --node @own", o)
+		} else if asksNode(c) {
+			t.Errorf("%s takes --node and is not tried here", name)
+		}
+	})
+	t.Setenv("WORKMANAGER_NODE", "@own")
+	check("worker", outcomes["worker"]) // computes the job of enqueue
+	check("status --check", outcome{"", 0, "node own"})
+	check("worker --programs", outcome{"", exitUsage, "the private node has none"})
+	check("status --node @mine", outcome{"", exitUsage, "@own alone"})
+	check("status --node @own --node 127.0.0.1:1", outcome{"", exitUsage, "@own alone"})
+}

@@ -1,0 +1,73 @@
+package private
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// Names in the state directory. Processes of earlier releases use the first four as well.
+const (
+	dataName   = "node"
+	lockName   = dataName + "/lock" // has the ID of the hosting process
+	inboxName  = "outputs"
+	socketName = "socket"
+	ownersName = "owners"
+)
+
+// StateDir returns this user's state directory.
+func StateDir() (string, error) {
+	dir := os.Getenv("XDG_STATE_HOME")
+	if !filepath.IsAbs(dir) {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return "", fmt.Errorf("find the state directory: %w; set HOME or XDG_STATE_HOME", err)
+		}
+		dir = filepath.Join(home, ".local", "state")
+	}
+	return filepath.Join(dir, "workmanager"), nil
+}
+
+// Exists reports whether a private node has ever run in the state directory dir.
+func Exists(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, dataName))
+	return err == nil
+}
+
+// Inbox returns the directory from which the node takes outputs. The name of a file there begins
+// with the ID of the process that wrote it, and a hyphen.
+func Inbox(dir string) string { return filepath.Join(dir, inboxName) }
+
+// socketPath returns the path of the node's socket. The socket is in /tmp if the path in dir is too
+// long, or if the file system has no sockets, like CIFS, AFS and sshfs.
+func socketPath(dir string, isLocal bool) (string, error) {
+	path := filepath.Join(dir, socketName)
+	if len(path) < len(syscall.RawSockaddrUnix{}.Path) && (isLocal || supportsSockets(dir)) {
+		return path, nil
+	}
+	// TMPDIR may differ between two processes that must find each other.
+	parent := fmt.Sprintf("/tmp/workmanager-%d", os.Geteuid())
+	if err := os.MkdirAll(parent, 0o700); err != nil {
+		return "", err
+	}
+	var st syscall.Stat_t
+	if err := syscall.Lstat(parent, &st); err != nil || st.Mode&(syscall.S_IFMT|0o077) != syscall.S_IFDIR || int(st.Uid) != os.Geteuid() {
+		return "", fmt.Errorf("%s cannot hold a socket, and %s is not a private directory of this user", dir, parent)
+	}
+	resolved, err := filepath.EvalSymlinks(dir)
+	sum := sha256.Sum256([]byte(resolved))
+	return fmt.Sprintf("%s/%x", parent, sum[:12]), err
+}
+
+func supportsSockets(dir string) bool {
+	l, err := net.Listen("unix", filepath.Join(dir, "."+rand.Text()[:len(socketName)-1]))
+	if err != nil {
+		return false
+	}
+	_ = l.Close() // deletes the file
+	return true
+}

@@ -1,0 +1,265 @@
+package private
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"workmanager/node"
+)
+
+const (
+	// A process polls about every lockPoll for a node that is starting or stopping in another
+	// process, and about every ownerPoll for another host.
+	lockPoll  = 10 * time.Millisecond
+	ownerPoll = 100 * time.Millisecond
+	// noticeAfter is how long a wait may last before the user is told.
+	noticeAfter = time.Second
+	// expireBudget bounds the time that one start spends on expired jobs and outputs.
+	expireBudget = time.Second
+)
+
+// Hint is the way out of every problem with the state directory.
+const Hint = "set XDG_STATE_HOME to another directory on a local disk"
+
+// Config configures a Node. All fields are required.
+type Config struct {
+	Dir       string // the state directory
+	MaxOutput int64  // the size of the largest output that the node accepts
+	Log       *slog.Logger
+	// Notice reports what the process is waiting for.
+	Notice func(text string)
+	// Lost is called if another host has taken over the directory. The node writes nothing more,
+	// and the process should exit without touching the directory.
+	Lost func(error)
+}
+
+// Node is one process's access to the private node. It is safe for concurrent use.
+type Node struct {
+	cfg        Config
+	closing    context.Context
+	cancel     context.CancelFunc
+	background sync.WaitGroup
+	pending    atomic.Int64 // requests that wait for a response
+
+	mu          sync.Mutex // guards the rest; held while the node starts or stops
+	owner       *owner
+	socket      string // "" until the first use
+	hasStarted  bool
+	isSuspended bool
+	hosted      *hosted // nil unless this process hosts the node
+	lastNotice  string
+}
+
+// hosted is a node that runs in this process.
+type hosted struct {
+	stop  context.CancelFunc
+	ended chan struct{}
+	err   error // set before ended is closed
+}
+
+// New returns a Node. It does not touch the directory before the first use.
+func New(cfg Config) *Node {
+	n := &Node{cfg: cfg, owner: &owner{
+		dir: filepath.Join(cfg.Dir, ownersName), self: ownRecord(), interval: heartbeatInterval, onLost: cfg.Lost, watched: map[record]*observation{},
+	}}
+	n.closing, n.cancel = context.WithCancel(context.Background())
+	return n
+}
+
+// Start waits until this host owns the state directory and the node accepts connections.
+func (n *Node) Start(ctx context.Context) error {
+	conn, err := n.connect(ctx)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// Suspend hands the node and the directory over to other processes, and delays new connections
+// until Resume. A process calls it before it stops itself.
+func (n *Node) Suspend() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.isSuspended = true
+	if n.hosted != nil {
+		n.hosted.stop()
+		<-n.hosted.ended
+		n.hosted = nil
+	}
+	n.owner.release()
+}
+
+// Resume ends a suspension, and waits as Start does.
+func (n *Node) Resume(ctx context.Context) error {
+	n.mu.Lock()
+	n.isSuspended = false
+	n.mu.Unlock()
+	return n.Start(ctx)
+}
+
+// Close stops the node if this process hosts it, and gives up the directory.
+func (n *Node) Close() {
+	n.cancel()
+	n.Suspend()
+	n.background.Wait()
+}
+
+// connect returns a connection to the node, which it starts if no other process hosts it.
+func (n *Node) connect(ctx context.Context) (net.Conn, error) {
+	for since := time.Now(); ; {
+		conn, poll, err := n.tryConnect(time.Since(since) >= noticeAfter)
+		if err != nil {
+			return nil, fmt.Errorf("start the private node in %s: %w", n.cfg.Dir, err)
+		}
+		if conn != nil {
+			return conn, nil
+		}
+		if poll == 0 { // this process is not waiting for another
+			since, poll = time.Now(), lockPoll
+		}
+		if err := sleep(ctx, poll/2+rand.N(poll)); err != nil { // two processes must not collide again
+			return nil, err
+		}
+	}
+}
+
+// tryConnect returns a connection, or how long to wait for another process.
+func (n *Node) tryConnect(isOverdue bool) (_ net.Conn, poll time.Duration, _ error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err := n.closing.Err(); err != nil || n.isSuspended {
+		return nil, 0, err
+	}
+	if err := n.prepare(); err != nil {
+		return nil, 0, err
+	}
+	if holder, err := n.owner.tryAcquire(); holder != nil || err != nil {
+		if err == nil && isOverdue {
+			n.notice(fmt.Sprintf("waiting for %s: only one host at a time can use %s, and the claim of a dead process expires within %s",
+				holder, n.cfg.Dir, staleBeats*n.owner.interval))
+		}
+		return nil, ownerPoll, err
+	}
+	if !n.hasStarted {
+		n.hasStarted = true
+		paths := leftovers(n.cfg.Dir, n.owner)
+		n.background.Go(func() {
+			for _, path := range paths {
+				_ = os.Remove(path) // the next start tries again
+			}
+		})
+		n.background.Go(n.watchResponses)
+	}
+	conn, err := net.Dial("unix", n.socket)
+	if err != nil && n.hosted == nil {
+		if err := n.host(); errors.Is(err, node.ErrInUse) {
+			if isOverdue {
+				n.notice(fmt.Sprintf("waiting for the lock of %s, held by %s", n.cfg.Dir, n.describeHost()))
+			}
+			return nil, lockPoll, nil
+		} else if err != nil {
+			return nil, 0, err
+		}
+		conn, err = net.Dial("unix", n.socket)
+	}
+	if err != nil {
+		select {
+		case <-n.hosted.ended:
+			return nil, 0, errors.Join(errors.New("the node has stopped"), n.hosted.err)
+		default:
+			if errors.Is(err, os.ErrNotExist) && isOverdue { // somebody has deleted the socket
+				return nil, 0, err
+			}
+		}
+	}
+	return conn, lockPoll, nil
+}
+
+// prepare creates the directories, once.
+func (n *Node) prepare() (err error) {
+	if n.socket != "" {
+		return nil
+	}
+	for _, dir := range []string{n.owner.dir, Inbox(n.cfg.Dir)} {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			return err
+		}
+	}
+	n.owner.isLocal = isLocal(n.cfg.Dir)
+	n.socket, err = socketPath(n.cfg.Dir, n.owner.isLocal)
+	return err
+}
+
+// host starts the node in this process. It returns node.ErrInUse if another process has the lock.
+func (n *Node) host() error {
+	cfg := node.Default()
+	cfg.Name, cfg.DataDir, cfg.Listen, cfg.Inbox = "own", filepath.Join(n.cfg.Dir, dataName), "unix:"+n.socket, Inbox(n.cfg.Dir)
+	cfg.Workers, cfg.CacheEntries, cfg.AuditRate = 0, 0, 0
+	cfg.Limits.InputBytes = n.cfg.MaxOutput
+	started, err := node.New(cfg, node.Parts{Log: n.cfg.Log, Owner: n.owner})
+	if err != nil {
+		n.owner.unlock()
+		return err
+	}
+	started.Shrink(expireBudget) // most nodes end long before their timers fire
+	ctx, stop := context.WithCancel(context.Background())
+	h := &hosted{stop: stop, ended: make(chan struct{})}
+	go func() { // Suspend waits for h.ended
+		defer close(h.ended)
+		defer n.owner.unlock()
+		h.err = started.Run(ctx)
+	}()
+	n.hosted = h
+	return nil
+}
+
+// describeHost names the process that hosts the node. n.mu is held.
+func (n *Node) describeHost() string {
+	text, _ := os.ReadFile(filepath.Join(n.cfg.Dir, lockName)) // without it the process is unknown
+	pid, err := strconv.Atoi(string(text))
+	if err != nil {
+		return "another process"
+	}
+	r := n.owner.self
+	r.pid = pid
+	others, _, _ := n.owner.others() // an earlier release has no record
+	if i := slices.IndexFunc(others, func(r record) bool { return r.pid == pid }); i >= 0 {
+		r = others[i]
+	} else if !isAlive(pid) {
+		r.host = "another host"
+	}
+	if n.owner.self.sharesPIDs(r) && isStopped(pid) {
+		return fmt.Sprintf("%s (stopped; continue it with fg or 'kill -CONT %d')", r, pid)
+	}
+	return r.String()
+}
+
+// notice reports a wait, unless it was the last one reported. n.mu is held.
+func (n *Node) notice(text string) {
+	if text != n.lastNotice {
+		n.lastNotice = text
+		n.cfg.Notice(text + "; to work independently, " + Hint)
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,351 @@
+package private
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node"
+	"workmanager/web/client"
+)
+
+// process is a Node that stands for one process of a host.
+type process struct {
+	*Node
+	notices chan string
+	isLost  atomic.Bool
+}
+
+func newProcess(t *testing.T, dir, host string) *process {
+	p := &process{notices: make(chan string, 100)}
+	p.Node = New(Config{
+		Dir: dir, MaxOutput: 1 << 20, Log: slog.New(slog.DiscardHandler),
+		Notice: func(text string) { p.notices <- text }, Lost: func(error) { p.isLost.Store(true) },
+	})
+	p.owner.self.host, p.owner.self.boot = host, "boot-"+host
+	t.Cleanup(p.Close)
+	return p
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (p *process) submit(ctx context.Context) (jobs.View, error) {
+	cl := p.Client()
+	cl.Rounds = 1
+	defer cl.Close()
+	return cl.Submit(ctx, client.Task{Kind: "k", Key: rand.Text()})
+}
+
+// submitAsync submits a job in the background.
+func (p *process) submitAsync(t *testing.T) <-chan error {
+	done := make(chan error, 1)
+	go func() {
+		_, err := p.submit(t.Context())
+		done <- err
+	}()
+	return done
+}
+
+func (p *process) wantNotice(t *testing.T, done <-chan error, words ...string) {
+	t.Helper()
+	select {
+	case err := <-done:
+		t.Fatalf("the request did not wait: %v", err)
+	case text := <-p.notices:
+		for _, word := range append(words, "XDG_STATE_HOME") {
+			if !strings.Contains(text, word) {
+				t.Errorf("no %q in the notice %q", word, text)
+			}
+		}
+	case <-time.After(20 * time.Second):
+		t.Fatal("no notice")
+	}
+}
+
+func deadPID(t *testing.T) int {
+	cmd := exec.Command("true")
+	must(t, cmd.Run())
+	return cmd.Process.Pid
+}
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must(t, os.WriteFile(path, []byte(text), 0o600))
+}
+
+func TestNode_secondHostWaitsForAllProcessesOfTheFirst(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	a1, a2, b := newProcess(t, dir, "a"), newProcess(t, dir, "a"), newProcess(t, dir, "b")
+	must(t, a1.Start(t.Context()))
+	must(t, a2.Start(t.Context()))
+	done := b.submitAsync(t)
+	a1.Close()
+	b.wantNotice(t, done, fmt.Sprintf("process %d on a", os.Getpid()))
+	job, err := a2.submit(t.Context()) // takes the node over
+	must(t, err)
+	a2.Close()
+	must(t, <-done)
+	_, err = b.Client().Job(t.Context(), job.ID, 0)
+	must(t, err)
+}
+
+func TestNode_suspendHandsOverAndResumeReconnects(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 30)) // too long for a socket
+	a, b := newProcess(t, dir, "a"), newProcess(t, dir, "b")
+	must(t, a.Start(t.Context()))
+	a.Suspend()
+	done := a.submitAsync(t)
+	must(t, <-b.submitAsync(t))
+	b.Close()
+	must(t, a.Resume(t.Context()))
+	must(t, <-done)
+}
+
+func TestNode_namesHolderWithoutRecord(t *testing.T) {
+	t.Parallel()
+	for want, isListening := range map[string]bool{"waiting for the lock": false, "does not respond": true} {
+		t.Run(want, func(t *testing.T) {
+			t.Parallel()
+			dir, err := os.MkdirTemp("", "state") // short enough for a socket
+			must(t, err)
+			t.Cleanup(func() { os.RemoveAll(dir) })
+			writeFile(t, filepath.Join(dir, lockName), fmt.Sprint(os.Getppid()))
+			lock, err := os.Open(filepath.Join(dir, lockName))
+			must(t, err)
+			must(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
+			defer lock.Close()
+			if isListening {
+				l, err := net.Listen("unix", filepath.Join(dir, socketName))
+				must(t, err)
+				defer l.Close()
+			}
+			p := newProcess(t, dir, "a")
+			p.wantNotice(t, p.submitAsync(t), want, fmt.Sprintf("process %d on a", os.Getppid()))
+		})
+	}
+}
+
+func TestNode_writesNothingAfterLosingItsRecord(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	a := newProcess(t, dir, "a")
+	must(t, <-a.submitAsync(t))
+	database := func() map[string]string {
+		files := map[string]string{}
+		for _, name := range []string{"workmanager.db", "workmanager.db-wal"} {
+			text, err := os.ReadFile(filepath.Join(dir, dataName, name))
+			must(t, err)
+			files[name] = string(text)
+		}
+		return files
+	}
+	before := database()
+	must(t, os.Remove(a.owner.path(a.owner.self)))
+	a.owner.lastBeat.Store(new(time.Now().Add(-time.Minute))) // as after a stop
+	if _, err := a.submit(t.Context()); err == nil || !a.isLost.Load() {
+		t.Errorf("submit: %v; loss reported: %t", err, a.isLost.Load())
+	}
+	if a.Close(); !maps.Equal(before, database()) {
+		t.Error("the database has changed")
+	}
+}
+
+func newOwner(t *testing.T, dir, host string) *owner {
+	p := newProcess(t, dir, host)
+	must(t, p.prepare())
+	p.owner.isLocal = false
+	return p.owner
+}
+
+func TestOwner_takesOver(t *testing.T) {
+	t.Parallel()
+	const never, interval = -1, 20 * time.Millisecond
+	pid, dead := os.Getpid(), deadPID(t)
+	_, space := kernelIDs()
+	for name, tc := range map[string]struct {
+		other   record
+		isLocal bool
+		age     time.Duration
+		beats   time.Duration // until the record is deleted
+	}{
+		"dead process of this host":     {other: record{"a", dead, "boot-a", space, "x"}},
+		"this host before a reboot":     {other: record{"a", pid, "old", space, "x"}, isLocal: true},
+		"live process of this host":     {other: record{"a", pid, "boot-a", space, "x"}, age: time.Hour, beats: never},
+		"container on a local disk":     {other: record{"b", dead, "boot-a", "1", "x"}, isLocal: true, beats: never},
+		"container on a network mount":  {other: record{"b", dead, "boot-a", "1", "x"}, beats: staleBeats},
+		"other host with the same name": {other: record{"a", dead, "other", space, "x"}, beats: staleBeats},
+		"clock that is ahead":           {other: record{"b", pid, "boot-b", space, "x"}, age: -time.Hour, beats: staleBeats},
+		"clock that is behind":          {other: record{"b", pid, "boot-b", space, "x"}, age: time.Hour, beats: oldStaleBeats},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := newOwner(t, t.TempDir(), "a")
+			o.interval, o.isLocal = interval, tc.isLocal
+			writeFile(t, o.path(tc.other), "heartbeat")
+			must(t, os.Chtimes(o.path(tc.other), time.Time{}, time.Now().Add(-tc.age)))
+			began, polls := time.Now(), 0
+			for ; ; polls++ {
+				holder, err := o.tryAcquire()
+				if must(t, err); holder == nil {
+					break
+				}
+				time.Sleep(interval / 4)
+			}
+			_, err := os.Stat(o.path(tc.other))
+			if took := time.Since(began); isGone(err) != (tc.beats != never) || (polls > 0) != (tc.beats > 0) || took < tc.beats*interval {
+				t.Errorf("acquired after %d polls and %s; the other record: %v", polls, took, err)
+			}
+		})
+	}
+}
+
+func TestOwner_changingHeartbeatIsNeverStale(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	a, b := newOwner(t, dir, "a"), newOwner(t, dir, "b")
+	b.interval = time.Nanosecond // every poll counts as a heartbeat
+	_, err := a.tryAcquire()
+	must(t, err)
+	for range 3 * staleBeats {
+		must(t, a.beat())
+		must(t, os.Chtimes(a.path(a.self), time.Time{}, time.Unix(1, 0)))
+		if holder, err := b.tryAcquire(); holder == nil {
+			t.Fatalf("b took over: %v", err)
+		}
+	}
+}
+
+func TestOwner_excludesWithoutFlock(t *testing.T) {
+	t.Parallel()
+	for name, hosts := range map[string]string{"hosts": "abcd", "processes": "aaaa"} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			var inside atomic.Int32
+			var all sync.WaitGroup
+			for _, host := range hosts {
+				o := newOwner(t, dir, string(host))
+				all.Go(func() {
+					for entered := 0; entered < 25; o.release() {
+						holder, err := o.tryAcquire()
+						if holder == nil && err == nil && name == "processes" {
+							err = o.Lock()
+						}
+						if err != nil && !errors.Is(err, node.ErrInUse) {
+							t.Error(err)
+							return
+						}
+						if holder == nil && err == nil {
+							if entered++; inside.Add(1) > 1 {
+								t.Error("two owners at once")
+							}
+							time.Sleep(100 * time.Microsecond)
+							inside.Add(-1)
+						}
+					}
+				})
+			}
+			all.Wait()
+		})
+	}
+}
+
+func TestStart_sweepsOnlyLeftovers(t *testing.T) {
+	t.Parallel()
+	live, dead := fmt.Sprint(os.Getppid()), fmt.Sprint(deadPID(t))
+	const run = "0123456789abcdef0123456789abcdef"
+	for _, runPID := range []string{live, dead} { // of a run of an earlier release
+		dir := t.TempDir()
+		stays := map[string]bool{
+			"outputs/" + live + "-X": true, "outputs/" + dead + "-X": false, run + ".journal": true, "notes": true,
+			"outputs/X": runPID == live, "output-1": runPID == live, "workmanager-output-1": runPID == live,
+		}
+		for name := range stays {
+			writeFile(t, filepath.Join(dir, name), "x")
+		}
+		writeFile(t, filepath.Join(dir, run), "NAME "+runPID+"\n")
+		p := newProcess(t, dir, "a")
+		must(t, p.Start(t.Context()))
+		p.Close()
+		for name, want := range stays {
+			if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
+				t.Errorf("run is alive: %t; %s: %v", runPID == live, name, err)
+			}
+		}
+	}
+}
+
+func TestStart_expiresAndShrinks(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	for name, age := range map[string]time.Duration{"nothing": day, "outputs": 8 * day, "jobs": 31 * day} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			cfg := node.Default()
+			cfg.Name, cfg.DataDir, cfg.Listen, cfg.Workers = "own", filepath.Join(dir, dataName), "127.0.0.1:0", 0
+			past, err := node.New(cfg, node.Parts{Now: func() time.Time { return time.Now().Add(-age) }})
+			must(t, err)
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			ended := make(chan error, 1)
+			go func() { ended <- past.Run(ctx) }()
+			cl := &client.Client{URLs: []string{past.Addr()}}
+			var tasks []client.Task
+			for range 200 {
+				tasks = append(tasks, client.Task{Kind: "k", Key: rand.Text()})
+			}
+			owned, err := cl.SubmitOwnBatch(ctx, tasks, "w", time.Minute)
+			must(t, err)
+			unfinished := owned[0]
+			var reports []client.OwnReport
+			for i, o := range owned[1:] { // the first output is a file, and the others are rows
+				reports = append(reports, client.OwnReport{Lease: o.Lease, Output: fmt.Appendf(nil, "%*d", 4000+50_000/(50_000*i+1), i)})
+			}
+			refused, err := cl.ReportOwn(ctx, reports)
+			must(t, errors.Join(append(refused, err)...))
+			cl.Close()
+			stop()
+			must(t, <-ended)
+
+			usage := func() (size int64, blobs int) {
+				info, err := os.Stat(filepath.Join(cfg.DataDir, "workmanager.db"))
+				must(t, err)
+				files, _ := filepath.Glob(filepath.Join(cfg.DataDir, "*", "??", "*"))
+				return info.Size(), len(files)
+			}
+			before, _ := usage()
+			p := newProcess(t, dir, "a")
+			cl = p.Client()
+			_, err = cl.Job(t.Context(), unfinished.ID, 0)
+			must(t, err)
+			_, err = cl.Job(t.Context(), owned[1].ID, 0)
+			cl.Close()
+			p.Close()
+			after, blobs := usage()
+			if hasShrunk := name != "nothing"; (after < before/2) != hasShrunk || (blobs == 0) != hasShrunk || (err != nil) != (name == "jobs") {
+				t.Errorf("database from %d to %d bytes, %d blobs left; the finished job: %v", before, after, blobs, err)
+			}
+		})
+	}
+}

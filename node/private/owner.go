@@ -1,0 +1,262 @@
+package private
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"workmanager/node"
+)
+
+// A host owns the state directory while one of its processes has a record in owners/. A process
+// first creates its record and then lists the others; if one is of another host, the process
+// withdraws. Of two hosts that start together, at least one therefore sees the other.
+//
+// A record is stale when its heartbeat has not changed for a while on the observer's own clock.
+// Taking over means deleting the record, which is how its process learns of the loss.
+
+// The following durations are in heartbeats.
+const (
+	// trustedBeats is how long a process relies on its last heartbeat.
+	trustedBeats = 2
+	// staleBeats is how long a record must stay unchanged to be stale. If its modification time is
+	// older than oldBeats, which may also be due to a wrong clock, oldStaleBeats are enough.
+	staleBeats    = 10
+	oldStaleBeats = 4
+	oldBeats      = 60
+)
+
+const (
+	heartbeatInterval = time.Second
+	// orphanAge is the age at which the record of another container of this host is deleted.
+	orphanAge = 24 * time.Hour
+	// hostingSuffix, after the name of a record, names the file that replaces flock.
+	hostingSuffix = ",node"
+)
+
+// owner maintains the record of this process. Check is safe for concurrent use, and the caller
+// serializes the other methods.
+type owner struct {
+	dir      string // of the records
+	self     record
+	isLocal  bool
+	interval time.Duration
+	onLost   func(error)
+
+	watched map[record]*observation
+	stop    func() // ends the heartbeats; nil without a record
+
+	lastBeat atomic.Pointer[time.Time]
+	beating  sync.Mutex // held during a heartbeat; guards lost
+	lost     error
+}
+
+// observation is the history of another process's heartbeat.
+type observation struct {
+	heartbeat string
+	at        time.Time
+	unchanged time.Duration
+}
+
+func (o *owner) path(r record) string { return filepath.Join(o.dir, r.fileName()) }
+
+// isSameHost reports whether r's process shares memory and sockets with this one. On a local file
+// system that includes other containers, and processes from before a change of the host name.
+func (o *owner) isSameHost(r record) bool {
+	return r.boot == o.self.boot && (r.host == o.self.host || o.isLocal && r.boot != "")
+}
+
+// isDead reports whether r's process is known to have ended.
+func (o *owner) isDead(r record) bool {
+	switch {
+	case !o.isSameHost(r):
+		return o.isLocal && r.host == o.self.host && r.boot != "" && o.self.boot != "" // from before a reboot
+	case o.self.sharesPIDs(r):
+		return !isAlive(r.pid)
+	}
+	return o.age(r) > orphanAge
+}
+
+func (o *owner) age(r record) time.Duration {
+	info, err := os.Stat(o.path(r))
+	if err != nil {
+		return 0
+	}
+	return time.Since(info.ModTime())
+}
+
+// isStale reads r's heartbeat, and reports whether it has been unchanged for too long.
+func (o *owner) isStale(r record) bool {
+	heartbeat, _ := os.ReadFile(o.path(r)) // an unreadable heartbeat is unchanged
+	now, seen := time.Now(), o.watched[r]
+	if seen == nil || seen.heartbeat != string(heartbeat) {
+		o.watched[r] = &observation{heartbeat: string(heartbeat), at: now}
+		return false
+	}
+	// A long gap means that the file server or this process was stalled, so it does not count.
+	seen.unchanged, seen.at = seen.unchanged+min(now.Sub(seen.at), o.interval), now
+	return seen.unchanged >= staleBeats*o.interval || seen.unchanged >= oldStaleBeats*o.interval && o.age(r) > oldBeats*o.interval
+}
+
+// others returns the records of other processes, and which of them have a hosting file. It deletes
+// the records of dead processes and the stale ones of other hosts.
+func (o *owner) others() (all, hosting []record, err error) {
+	files, err := os.ReadDir(o.dir)
+	for _, file := range files {
+		name, isHosting := strings.CutSuffix(file.Name(), hostingSuffix)
+		switch r, ok := parseRecord(name); {
+		case !ok || r == o.self:
+		case isHosting && slices.Contains(all, r): // a record sorts before its hosting file
+			hosting = append(hosting, r)
+		case isHosting:
+			if _, err := os.Stat(o.path(r)); isGone(err) {
+				_ = o.remove(r) // the file has no effect without its record
+			}
+		case o.isDead(r) || !o.isSameHost(r) && o.isStale(r):
+			err = errors.Join(err, o.remove(r))
+		default:
+			all = append(all, r)
+		}
+	}
+	return all, hosting, err
+}
+
+func (o *owner) remove(r record) error {
+	_ = os.Remove(o.path(r) + hostingSuffix) // few processes have one
+	if err := os.Remove(o.path(r)); !isGone(err) {
+		return err
+	}
+	return nil
+}
+
+func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESTALE) }
+
+// foreign returns a live record of another host, or nil.
+func (o *owner) foreign() (*record, error) {
+	all, _, err := o.others()
+	if i := slices.IndexFunc(all, func(r record) bool { return !o.isSameHost(r) }); i >= 0 {
+		return &all[i], err
+	}
+	return nil, err
+}
+
+// tryAcquire creates the record of this process, or returns that of another host.
+func (o *owner) tryAcquire() (holder *record, err error) {
+	if o.stop != nil {
+		return nil, nil
+	}
+	if holder, err = o.foreign(); holder != nil || err != nil { // a waiting host leaves no trace
+		return holder, err
+	}
+	if err := os.WriteFile(o.path(o.self), nil, 0o600); err != nil {
+		return nil, err
+	}
+	o.lastBeat.Store(new(time.Now()))
+	if holder, err = o.foreign(); holder != nil || err != nil {
+		return holder, errors.Join(err, o.remove(o.self))
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var heartbeats sync.WaitGroup
+	heartbeats.Go(func() {
+		for sleep(ctx, o.interval) == nil && o.beat() == nil {
+		}
+	})
+	o.stop = func() {
+		cancel()
+		heartbeats.Wait()
+	}
+	return nil, nil
+}
+
+// release deletes the record of this process, if it has one.
+func (o *owner) release() {
+	if o.stop != nil {
+		o.stop()
+		o.stop = nil
+		_ = o.remove(o.self) // otherwise the record becomes stale
+	}
+}
+
+// isTrusted reports whether the last heartbeat is so recent that no host can have taken over. It
+// also consults the wall clock, since the monotonic one stands still while a machine sleeps.
+func (o *owner) isTrusted() bool {
+	last := *o.lastBeat.Load()
+	return max(time.Since(last), time.Since(last.Round(0))) < trustedBeats*o.interval
+}
+
+// beat writes a heartbeat. It returns an error only if the record is gone.
+func (o *owner) beat() error {
+	o.beating.Lock()
+	defer o.beating.Unlock()
+	if o.lost != nil {
+		return o.lost
+	}
+	now := time.Now()
+	err := o.writeHeartbeat(now)
+	if err == nil && !o.isTrusted() { // another host may be about to delete the record
+		time.Sleep(o.interval / 4)
+		err = o.writeHeartbeat(time.Now())
+	}
+	if err == nil {
+		o.lastBeat.Store(&now)
+	} else if isGone(err) {
+		o.lost = fmt.Errorf("lost the state directory %s: another host took it over while this process was stopped, or it was deleted", filepath.Dir(o.dir))
+		o.onLost(o.lost)
+	}
+	return o.lost
+}
+
+// writeHeartbeat opens and closes the file each time, since NFS synchronizes only then.
+func (o *owner) writeHeartbeat(now time.Time) error {
+	f, err := os.OpenFile(o.path(o.self), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(f, "%s, heartbeat %d\n", o.self, now.UnixNano())
+	return errors.Join(err, f.Close())
+}
+
+// Check implements node.Owner.
+func (o *owner) Check() error {
+	if o.isTrusted() {
+		return nil
+	}
+	return o.beat()
+}
+
+// Lock implements node.Owner. It excludes the other processes of this host in the same way as
+// tryAcquire excludes other hosts. The lock ends with unlock or release.
+func (o *owner) Lock() error {
+	err := o.checkNoneHosting()
+	if err == nil {
+		err = os.WriteFile(o.path(o.self)+hostingSuffix, nil, 0o600)
+	}
+	if err == nil {
+		err = o.checkNoneHosting()
+	}
+	return err
+}
+
+func (o *owner) unlock() { _ = os.Remove(o.path(o.self) + hostingSuffix) } // absent where flock works
+
+func (o *owner) checkNoneHosting() error {
+	_, hosting, err := o.others()
+	for _, r := range hosting {
+		// A stopped process keeps SQLite's locks. A stale one is in a container that has ended, or
+		// its ID was reused.
+		if o.self.sharesPIDs(r) && isStopped(r.pid) || !o.isStale(r) {
+			return node.ErrInUse
+		}
+		err = errors.Join(err, o.remove(r))
+	}
+	return err
+}

@@ -1,0 +1,57 @@
+package private
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// record identifies a process that uses the state directory. The fields make up the name of the
+// record's file, so they appear atomically and even on a full disk. The content is the heartbeat.
+type record struct {
+	host     string
+	pid      int
+	boot     string // distinguishes hosts with the same name
+	pidSpace string // distinguishes containers
+	nonce    string
+}
+
+func ownRecord() record {
+	r := record{pid: os.Getpid(), nonce: rand.Text()[:8]}
+	r.host, _ = os.Hostname() // the boot ID still identifies a host without a name
+	r.boot, r.pidSpace = kernelIDs()
+	return r
+}
+
+func (r record) fileName() string {
+	return strings.Join([]string{url.QueryEscape(r.host), strconv.Itoa(r.pid), r.boot, r.pidSpace, r.nonce}, ",")
+}
+
+func parseRecord(name string) (r record, ok bool) {
+	fields := strings.Split(name, ",")
+	if len(fields) != 5 {
+		return r, false
+	}
+	r = record{boot: fields[2], pidSpace: fields[3], nonce: fields[4]}
+	r.host, _ = url.QueryUnescape(fields[0]) // an invalid name fails the comparison below
+	r.pid, _ = strconv.Atoi(fields[1])
+	return r, r.pid > 0 && r.fileName() == name
+}
+
+func (r record) String() string { return fmt.Sprintf("process %d on %s", r.pid, r.host) }
+
+// sharesPIDs reports whether a process ID means the same to both processes.
+func (r record) sharesPIDs(other record) bool {
+	return r.boot == other.boot && r.pidSpace == other.pidSpace && (r.boot != "" || r.host == other.host)
+}
+
+func isAlive(pid int) bool {
+	return pid > 0 && !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) && processState(pid) != 'Z'
+}
+
+func isStopped(pid int) bool { return processState(pid) == 'T' }

@@ -1,0 +1,29 @@
+package node
+
+import (
+	"context"
+	"time"
+)
+
+// Shrink deletes expired jobs and outputs for about as long as budget, and then returns unused
+// space to the file system. It is for a node that may not live until its timers fire, and must be
+// called before Run. With nothing to do it only reads.
+func (n *Node) Shrink(budget time.Duration) {
+	warn := func(ctx context.Context, err error) {
+		if err != nil && ctx.Err() == nil {
+			n.log.Warn("clean-up at the start failed", "err", err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), budget)
+	defer cancel()
+	// Jobs go first, since their outputs go with them. Outputs keep a share of the time.
+	jobsCtx, cancelJobs := context.WithTimeout(ctx, budget*3/4)
+	defer cancelJobs()
+	hasExpired, err := n.store.HasEndedBefore(jobsCtx, n.now().Add(-n.cfg.Retention))
+	if hasExpired {
+		err = n.queue.Expire(jobsCtx)
+	}
+	warn(jobsCtx, err)
+	warn(ctx, n.tasks.Step(ctx))
+	warn(context.Background(), n.store.Compact(context.Background()))
+}
