@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/agent"
 	"workmanager/node/status"
 	"workmanager/web/api"
 )
@@ -81,7 +82,7 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 	note(&light, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
 	note(&light, s.Fleet.Leader && s.Fleet.Paused != "", "launches pause: %s", s.Fleet.Paused)
 	for _, u := range s.Unconfined {
-		light = append(light, fmt.Sprintf("%s (%s)", describeUnconfined(u), sandboxHint(u.Cause)))
+		light = append(light, fmt.Sprintf("%s (%s)", describeUnconfined(u), agent.SandboxHint(u.Cause)))
 	}
 	code := checkOK
 	switch {

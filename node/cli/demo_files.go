@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"workmanager/node/agent"
 )
 
 const (
@@ -71,7 +73,7 @@ func (d *demo) filesDone(ctx context.Context) (int64, error) {
 // checkFiles waits for the end of the run, and counts the outputs that are missing or wrong.
 func (d *demo) checkFiles(ctx context.Context) (lost, wrong int, err error) {
 	if !d.files.ended() {
-		d.say("the run goes on; the files of the dead workers are free again %v after their last word", taskLease)
+		d.say("the run goes on; the files of the dead workers are free again %v after their last word", agent.LeaseDuration)
 	}
 	if err := until(ctx, func() (bool, error) { return d.files.ended(), nil }); err != nil {
 		return 0, 0, err

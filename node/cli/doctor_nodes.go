@@ -21,6 +21,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node"
+	"workmanager/node/agent"
 	"workmanager/node/keys"
 	"workmanager/node/private"
 	"workmanager/node/status"
@@ -288,7 +289,7 @@ func (d *doctor) state(st api.Status) {
 		}
 	}
 	for _, u := range st.Unconfined {
-		d.add("sandbox", stateWarn, sandboxHint(u.Cause)+"; then restart those workers, or the node of the fleet", "%s: %s", name, describeUnconfined(u))
+		d.add("sandbox", stateWarn, agent.SandboxHint(u.Cause)+"; then restart those workers, or the node of the fleet", "%s: %s", name, describeUnconfined(u))
 	}
 	d.fleet(name, st.Fleet)
 	d.peer(name, st)

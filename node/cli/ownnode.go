@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs/worker"
 	"workmanager/node"
+	"workmanager/node/agent"
 	"workmanager/node/private"
 	"workmanager/web/client"
 )
@@ -54,7 +55,7 @@ func (p *program) privateNode(c *cli.Context, dir string) *private.Node {
 		return p.private
 	}
 	p.private = private.New(private.Config{
-		Dir: dir, MaxOutput: maxOutput,
+		Dir: dir, MaxOutput: agent.MaxOutput,
 		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 		Notice: func(text string) {
 			if screen := p.screen.Load(); screen != nil {

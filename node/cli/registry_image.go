@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/node/agent"
 )
 
 // The default image of EC2 instances is plain Debian 12. These tables describe its required
@@ -41,7 +42,7 @@ func imageWarnings(program string, files []string) (warnings []string) {
 	var sent []string
 	for _, name := range files {
 		if jobs.IsLibrary(name) {
-			sent = append(sent, libraryNames(name)...)
+			sent = append(sent, agent.LibraryNames(name)...)
 		}
 	}
 	for _, name := range files {
@@ -58,7 +59,7 @@ func imageWarnings(program string, files []string) (warnings []string) {
 
 // interpreterName returns the base name of a script's interpreter, also behind env, or "".
 func interpreterName(script string) string {
-	for _, word := range shebang(readHead(script)) {
+	for _, word := range agent.ReadShebang(script) {
 		if name := path.Base(word); name != "env" && !strings.HasPrefix(word, "-") && !strings.Contains(word, "=") {
 			return name
 		}

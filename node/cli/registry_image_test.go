@@ -1,19 +1,13 @@
 package cli
 
 import (
-	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
-
-	"workmanager/jobs"
-	"workmanager/web/client"
 )
 
-// buildWithLibrary compiles programs and libraries in a new current directory. tool prints
-// what libfoo.so.1 returns: "operator" from libfoo.so, "client" from other/libfoo.so.1.
+// buildWithLibrary compiles programs and libraries in a new current directory.
 func buildWithLibrary(t *testing.T) {
 	t.Helper()
 	if _, err := exec.LookPath("gcc"); err != nil || runtime.GOOS != "linux" {
@@ -21,12 +15,10 @@ func buildWithLibrary(t *testing.T) {
 	}
 	t.Chdir(t.TempDir())
 	const script = `
-mkdir other
 echo 'const char *who(void) { return WHO; }' >foo.c
 echo 'int puts(const char *); const char *who(void); int main(void) { return puts(who()) < 0; }' >tool.c
 gcc -c tool.c
 gcc -shared -fPIC -DWHO='"operator"' -Wl,-soname,libfoo.so.1 -o libfoo.so foo.c
-gcc -shared -fPIC -DWHO='"client"' -o other/libfoo.so.1 foo.c
 gcc -o tool tool.o libfoo.so
 gcc -o odd tool.o libfoo.so -Wl,-rpath,'$ORIGIN',--dynamic-linker,/lib/ld-musl.so.1
 echo 'GLIBC_2.38 { global: who; };' >versions
@@ -62,29 +54,6 @@ func TestRegisteredLibraries(t *testing.T) {
 					t.Errorf("%s: warning %q, want %q", files, got[i], want)
 				}
 			}
-		}
-	})
-
-	t.Run("only_the_operator's_are_loaded", func(t *testing.T) {
-		if err := os.Link("other/libfoo.so.1", "libfoo.so.1"); err != nil {
-			t.Fatal(err)
-		}
-		program := jobs.Program{Name: "tool", Command: []string{"tool"}, Files: []jobs.ActionFile{{Path: "tool"}, {Path: "libfoo.so"}}}
-		action, err := program.Run(jobs.Action{Kind: "tool", Files: []jobs.ActionFile{{Path: "libfoo.so.1"}}, Libraries: []string{"libfoo.so.1"}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		dir, _ := os.Getwd()
-		t.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
-		t.Setenv("LD_LIBRARY_PATH", "")
-		w := kindWorker{enrolled: true}
-		c, err := w.command(t.Context(), kindCommand{}, &client.Leased{Program: "tool", Libraries: action.Libraries}, dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		out, err := (&exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env}).CombinedOutput()
-		if string(out) != "operator\n" {
-			t.Errorf("output %q, error %v; want the operator's library", out, err)
 		}
 	})
 }

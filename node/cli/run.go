@@ -176,8 +176,8 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 		err = usagef("--elsewhere, --detach and --env are for the workers of a node: name it by --node")
 	case cfg.Retries < 0 || cfg.Retries > jobs.MaxRetries:
 		err = usagef("--retries must be from 0 to %d: %d given", jobs.MaxRetries, cfg.Retries)
-	case cfg.MaxOutput < 1 || cfg.MaxOutput > maxOutput && (cfg.Out == "" || cfg.Node != "" || cfg.Key != ""):
-		err = usagef("--max-output must be from 1 byte to %s: %s given", &size{maxOutput}, &size{cfg.MaxOutput})
+	case cfg.MaxOutput < 1 || cfg.MaxOutput > agent.MaxOutput && (cfg.Out == "" || cfg.Node != "" || cfg.Key != ""):
+		err = usagef("--max-output must be from 1 byte to %s: %s given", &size{agent.MaxOutput}, &size{cfg.MaxOutput})
 	case cfg.Priority < 0 || cfg.Priority > jobs.MaxPriority:
 		err = usagef("--priority must be from 0 to %d: %d given", jobs.MaxPriority, cfg.Priority)
 	case c.IsSet("out") && cfg.Out == "":
@@ -244,7 +244,7 @@ func places(c *cli.Context) (int, error) {
 		return 0, usagef("--cores %d: this machine has %d; see --elsewhere", cores, worker.CPUs())
 	}
 	n = worker.CPUs() / cores
-	if most := machineMemory(); need.n > 0 && most > 0 {
+	if most := agent.MachineMemory(); need.n > 0 && most > 0 {
 		if need.n > most {
 			return 0, usagef("--memory %s: this machine has %s; see --elsewhere", need, humanize.IBytes(uint64(most)))
 		}

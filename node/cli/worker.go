@@ -12,6 +12,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -23,6 +24,7 @@ import (
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/worker"
 	"workmanager/node"
+	"workmanager/node/agent"
 	"workmanager/web/client"
 )
 
@@ -36,6 +38,8 @@ const (
 	// talkThreads is how many threads may talk beside those that compute.
 	talkThreads = 2
 	maxCores    = 4096
+	// spotMargin is how long before the end of a Spot instance its programs are handed back.
+	spotMargin = 20 * time.Second
 )
 
 func (p *program) workerCommand() *cli.Command {
@@ -122,7 +126,10 @@ func (p *program) worker(c *cli.Context) error {
 		watching.Go(func() {
 			watchTermination(ctx, log, awscloud.NewNotices(0), asked, func(at time.Time) {
 				end(nil)
-				sleepFor(running, time.Until(at.Add(-spotMargin)))
+				select {
+				case <-time.After(time.Until(at.Add(-spotMargin))):
+				case <-running.Done():
+				}
 				handBack()
 			})
 		})
@@ -135,7 +142,12 @@ func (p *program) worker(c *cli.Context) error {
 		src.most, src.first = strangerTimeout, true
 	}
 	if len(kinds) > 0 {
-		err := workKinds(ctx, cfg, cl, kinds)
+		if slices.ContainsFunc(kinds, agent.Kind.RunsClientCommand) {
+			err = requireTokens(ctx, cl)
+		}
+		if err == nil {
+			err = agent.Work(ctx, cfg, cl, kinds)
+		}
 		if !c.Bool("programs") || jobs.CodeOf(err) != jobs.CodeForbidden || cl.Token == "" {
 			return err
 		}
@@ -147,7 +159,7 @@ func (p *program) worker(c *cli.Context) error {
 	}
 	chains := func(cfg worker.Config) error { return p.compute(ctx, cfg, src) }
 	if programs {
-		err = registered{cfg, cl, c.Bool("ec2") || awscloud.OnInstance()}.run(running, ctx, chains)
+		err = agent.Registered{Config: cfg, Client: cl, IsInstance: c.Bool("ec2") || awscloud.OnInstance()}.Run(running, ctx, chains)
 	} else {
 		err = chains(cfg)
 	}

@@ -1,4 +1,4 @@
-package cli
+package agent
 
 import (
 	"context"
@@ -12,67 +12,24 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/web/client"
 )
 
-// workedKinds returns what --kind and --programs ask for, nothing for chains of hashes.
-func workedKinds(c *cli.Context) ([]kindCommand, error) {
-	kinds := c.Generic("kind").(*kindCommands).list
-	if c.Bool("registered") && (len(kinds) > 0 || c.Bool("programs")) {
-		return nil, usagef("--registered does chains and all registered programs: leave out --kind and --programs, or start another worker for them")
-	}
-	if c.Bool("programs") {
-		if len(kinds) > 0 {
-			return nil, usagef("--programs does jobs of any kind: leave out --kind, or start another worker for it")
-		}
-		kinds = []kindCommand{{}}
-	}
-	if c.Bool("ec2") && len(kinds) > 0 {
-		return nil, usagef("with --ec2 a worker runs registered programs only, since others could act as its instance: leave out --kind and --programs")
-	}
-	return kinds, nil
-}
-
-// requireTokens returns an error if a node answers without a token: whoever reaches it could
-// choose what runs here. A node that is away gives no jobs now, and refuses them later if it
-// requires no tokens then.
-func requireTokens(ctx context.Context, cl *client.Client) error {
-	var refusal error
-	for _, url := range cl.URLs {
-		stranger := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, Rounds: 1}
-		_, err := stranger.Status(ctx)
-		stranger.Close()
-		if err == nil {
-			return &failure{exit: exitUsage, code: "usage", hint: "start it with --keys, or fix the whole command here: --kind NAME='COMMAND'",
-				err: fmt.Errorf("node %s requires no tokens, so anybody who reaches it could choose what this worker runs", url)}
-		}
-		if jobs.CodeOf(err) == jobs.CodeAuth {
-			refusal = err
-		}
-	}
-	if cl.Token == "" {
-		return refusal
-	}
-	return nil
-}
-
 // command returns what to run for a job, whose files it puts into dir.
-func (w *kindWorker) command(ctx context.Context, k kindCommand, job *client.Leased, dir string) (command.Command, error) {
+func (w *kindWorker) command(ctx context.Context, k Kind, job *client.Leased, dir string) (command.Command, error) {
 	env := programEnv(os.Environ())
-	if !k.chosen() {
+	if !k.RunsClientCommand() {
 		// The worker alone says what runs: whoever can submit must not add to it.
 		if len(job.Args) > 0 || len(job.Env) > 0 || len(job.Files) > 0 || job.Program != job.Kind {
-			return command.Command{}, fmt.Errorf("%w: the job has arguments, variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, k.kind)
+			return command.Command{}, fmt.Errorf("%w: the job has arguments, variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, k.Name)
 		}
 		shell, err := exec.LookPath("sh")
 		if err != nil {
-			return command.Command{}, fmt.Errorf("run %s: %w", k.kind, err)
+			return command.Command{}, fmt.Errorf("run %s: %w", k.Name, err)
 		}
-		return command.Command{Path: shell, Args: []string{"sh", "-c", k.line}, Env: env}, nil
+		return command.Command{Path: shell, Args: []string{"sh", "-c", k.Command}, Env: env}, nil
 	}
 	if job.Steered && !w.sandboxed { // a module beside a script would do to read the keys of a node here
 		return command.Command{}, fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
@@ -107,12 +64,12 @@ func (w *kindWorker) command(ctx context.Context, k kindCommand, job *client.Lea
 
 // program returns the file of the program of a job: one that came along, or one of this
 // machine.
-func (w *kindWorker) program(k kindCommand, job *client.Leased, dir string) (string, error) {
+func (w *kindWorker) program(k Kind, job *client.Leased, dir string) (string, error) {
 	came := slices.IndexFunc(job.Files, func(f client.TaskFile) bool { return f.Path == job.Program && f.Executable })
 	switch {
-	case k.kind != "" && job.Program != k.kind:
-		return "", fmt.Errorf("the job names the program %s, and this worker runs %s only", job.Program, k.kind)
-	case k.kind == "" && came >= 0:
+	case k.Name != "" && job.Program != k.Name:
+		return "", fmt.Errorf("the job names the program %s, and this worker runs %s only", job.Program, k.Name)
+	case k.Name == "" && came >= 0:
 		return filepath.Join(dir, job.Program), nil
 	case strings.Contains(job.Program, "/"):
 		return "", fmt.Errorf("%w: the program %s did not come along", client.ErrFinal, job.Program)
@@ -125,21 +82,18 @@ func (w *kindWorker) program(k kindCommand, job *client.Leased, dir string) (str
 	return filepath.Abs(path)
 }
 
-// busyTries is how often a program is started whose file is still open for writing.
-const busyTries = 20
-
 // capture runs a program. Its file was written just now: another process that is being
 // started may have it open for a moment.
 func (w *kindWorker) capture(ctx context.Context, c command.Command) (got command.Captured, err error) {
 	for range busyTries {
-		if got, err = w.runner.Capture(ctx, c, command.Limits{Output: maxOutput, Stderr: jobs.MaxStderrBytes, TempDir: c.Dir}); !errors.Is(err, syscall.ETXTBSY) {
+		if got, err = w.runner.Capture(ctx, c, command.Limits{Output: MaxOutput, Stderr: jobs.MaxStderrBytes, TempDir: c.Dir}); !errors.Is(err, syscall.ETXTBSY) {
 			break
 		}
 		sleepFor(ctx, 10*time.Millisecond)
 	}
 	switch {
 	case errors.Is(err, command.ErrStart):
-		err = explainStart(c, err)
+		err = errors.New(explainStart(c, err))
 	case errors.Is(err, command.ErrSandbox):
 		w.log.Error("a program was not started", "err", err)
 	}

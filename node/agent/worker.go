@@ -1,4 +1,4 @@
-package cli
+package agent
 
 import (
 	"context"
@@ -13,8 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/worker"
@@ -22,11 +20,11 @@ import (
 )
 
 const (
-	// taskLease is how long a job stays away from others if this worker dies: as long as a
+	// LeaseDuration is how long a job stays away from others if this worker dies: as long as a
 	// chain does.
-	taskLease = 7 * time.Second
-	// maxOutput bounds an output on this machine's disk: no node takes a larger one.
-	maxOutput = 4 << 30
+	LeaseDuration = 7 * time.Second
+	// MaxOutput bounds an output on this machine's disk: no node takes a larger one.
+	MaxOutput = 4 << 30
 	// kindWait is how long a worker of several kinds waits for one before it asks for the
 	// next.
 	kindWait = time.Second
@@ -34,53 +32,18 @@ const (
 	nodeWait = 5 * time.Second
 )
 
-// kindCommand is what a worker runs for the jobs of a kind: a line for the shell, or, if that
+// Kind is what a worker runs for the jobs of a kind: a line for the shell, or, if that
 // is "", the program that is called as the kind. With no kind it does all, by the programs
 // that they name.
-type kindCommand struct{ kind, line string }
+type Kind struct{ Name, Command string }
 
-// chosen reports whether the submitter of a job has a say in what runs. Such jobs are the
+// RunsClientCommand reports whether the submitter of a job has a say in what runs. Such jobs are the
 // client's own, from nodes that require tokens.
-func (k kindCommand) chosen() bool { return k.line == "" }
+func (k Kind) RunsClientCommand() bool { return k.Command == "" }
 
-// kindCommands are the values of --kind.
-type kindCommands struct{ list []kindCommand }
-
-// Set adds NAME=COMMAND or NAME.
-func (v *kindCommands) Set(s string) error {
-	kind, line, found := strings.Cut(s, "=")
-	if err := jobs.CheckKind("flag", kind); err != nil {
-		return fmt.Errorf("%q has no kind before the '=': %w", jobs.Clip(s), err)
-	}
-	if strings.TrimSpace(line) == "" && found {
-		return fmt.Errorf("%q has no command: write %s='COMMAND', which gets the input on its standard input, or %s alone for the program of that name", jobs.Clip(s), kind, kind)
-	}
-	if slices.ContainsFunc(v.list, func(k kindCommand) bool { return k.kind == kind }) {
-		return fmt.Errorf("%s was given before", kind)
-	}
-	v.list = append(v.list, kindCommand{kind, line})
-	return nil
-}
-
-// String gives back what Set takes, for one kind.
-func (v *kindCommands) String() string {
-	if len(v.list) == 0 {
-		return ""
-	}
-	if v.list[0].line == "" {
-		return v.list[0].kind
-	}
-	return v.list[0].kind + "=" + v.list[0].line
-}
-
-// workKinds runs programs for the jobs of kinds, on each core one, until ctx is done or one
+// Work runs programs for the jobs of kinds, on each core one, until ctx is done or one
 // of the timeouts of cfg has passed.
-func workKinds(ctx context.Context, cfg worker.Config, cl *client.Client, kinds []kindCommand) error {
-	if slices.ContainsFunc(kinds, kindCommand.chosen) {
-		if err := requireTokens(ctx, cl); err != nil {
-			return err
-		}
-	}
+func Work(ctx context.Context, cfg worker.Config, cl *client.Client, kinds []Kind) error {
 	defer cl.FindPeer(ctx)()
 	ctx, end := context.WithCancelCause(ctx)
 	w := kindWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, seen: new(activity), end: end}
@@ -161,7 +124,7 @@ type kindWorker struct {
 	log    *slog.Logger
 	client *client.Client
 	name   string
-	kinds  []kindCommand
+	kinds  []Kind
 	next   int // of kinds, which is asked for first
 	runner *command.Runner
 	seen   *activity
@@ -213,10 +176,10 @@ func (w *kindWorker) run(ctx, taking context.Context) {
 		}
 		k := w.kinds[w.next%len(w.kinds)]
 		asking := true
-		o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: taskLease, Has: w.room.has, Own: k.chosen(), Unconfined: w.unconfined}
+		o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: LeaseDuration, Has: w.room.has, Own: k.RunsClientCommand(), Unconfined: w.unconfined}
 		call, endCall := context.WithCancel(ctx)
 		keep := context.AfterFunc(taking, endCall)
-		did, err := w.client.Work(call, k.kind, o, func(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
+		did, err := w.client.Work(call, k.Name, o, func(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
 			asking = false
 			w.seen.work(1)
 			if w.sandboxed {
@@ -249,7 +212,7 @@ func (w *kindWorker) run(ctx, taking context.Context) {
 			w.end(err)
 		case err != nil:
 			if !away {
-				w.log.Warn("no job: the nodes do not answer as they should, will be tried again", "kind", k.kind, "err", err)
+				w.log.Warn("no job: the nodes do not answer as they should, will be tried again", "kind", k.Name, "err", err)
 			}
 			away = true
 			sleepFor(taking, time.Second)
@@ -274,7 +237,7 @@ func sleepFor(ctx context.Context, d time.Duration) {
 }
 
 // do runs the program of one job.
-func (w *kindWorker) do(ctx context.Context, k kindCommand, input io.Reader, job client.Leased) (io.Reader, error) {
+func (w *kindWorker) do(ctx context.Context, k Kind, input io.Reader, job client.Leased) (io.Reader, error) {
 	began := time.Now()
 	dir, err := os.MkdirTemp(w.dir, "workmanager-job-*")
 	if err != nil {
@@ -350,9 +313,4 @@ func programEnv(all []string) []string {
 		name, _, _ := strings.Cut(v, "=")
 		return !slices.Contains([]string{"PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "LANGUAGE", "TZ", "TMPDIR"}, name) && !strings.HasPrefix(name, "LC_")
 	})
-}
-
-func kindFlag() cli.Flag {
-	return &cli.GenericFlag{Name: "kind", Value: &kindCommands{}, DefaultText: "chains of hashes",
-		Usage: "do jobs of a kind, and no chains: `NAME=COMMAND` runs the command by the shell, with the input on its standard input; its output is the job's; NAME alone runs the program of that name with the arguments of your own jobs, where tokens are required; may be given more than once"}
 }

@@ -1,4 +1,4 @@
-package cli
+package agent
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 
 	"workmanager/jobs/command"
 	"workmanager/jobs/worker"
+	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
@@ -20,38 +21,36 @@ const (
 	// drainTime is how long programs may go on after an order to drain. The scheduler
 	// terminates the instance after two minutes.
 	drainTime = 90 * time.Second
-	// spotMargin is how long before the end of a Spot instance its programs are handed back.
-	spotMargin = 20 * time.Second
 	// processesPerCore bounds the processes and threads of a program.
 	processesPerCore = 256
 	// oldNodeWait is how long a worker asks for no programs after a node did not know of any.
 	oldNodeWait = 15 * time.Second
 )
 
-// registered says how an enrolled worker runs registered programs beside its chains.
-type registered struct {
-	cfg      worker.Config
-	client   *client.Client
-	instance bool // programs could act as this machine if they had its network
+// Registered says how an enrolled worker runs registered programs beside its chains.
+type Registered struct {
+	Config     worker.Config
+	Client     *client.Client
+	IsInstance bool // programs could act as this machine if they had its network
 }
 
-// run takes programs for as long as chains runs, which ends with leasing, by an order or by a
+// Run takes programs for as long as chains runs, which ends with leasing, by an order or by a
 // timeout. Those that run then get time to finish, unless ctx is done.
-func (r registered) run(ctx, leasing context.Context, chains func(worker.Config) error) error {
-	log := r.cfg.Log
-	w := kindWorker{log: log, client: r.client, name: r.cfg.Name, kinds: []kindCommand{{}}, seen: new(activity), enrolled: true}
+func (r Registered) Run(ctx, leasing context.Context, chains func(worker.Config) error) error {
+	log := r.Config.Log
+	w := kindWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, seen: new(activity), enrolled: true}
 	switch err := command.CheckSandbox(leasing); {
 	case leasing.Err() != nil:
-		return chains(r.cfg)
+		return chains(r.Config)
 	case err == nil:
 		w.sandboxed = true
 		log.Info("registered programs run in a sandbox, without a network")
-	case r.instance:
-		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", sandboxHint(unconfinedCause()))
-		return chains(r.cfg)
+	case r.IsInstance:
+		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", SandboxHint(UnconfinedCause()))
+		return chains(r.Config)
 	default:
-		w.unconfined = unconfinedCause()
-		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", sandboxHint(w.unconfined))
+		w.unconfined = UnconfinedCause()
+		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", SandboxHint(w.unconfined))
 	}
 	running, handBack := context.WithCancel(ctx)
 	defer handBack()
@@ -59,12 +58,12 @@ func (r registered) run(ctx, leasing context.Context, chains func(worker.Config)
 	defer stopTaking()
 	var working sync.WaitGroup
 	working.Go(func() {
-		if err := w.onCores(running, taking, r.cfg.Cores); err != nil {
+		if err := w.onCores(running, taking, r.Config.Cores); err != nil {
 			log.Error("this worker takes no programs, only chains", "err", err)
 		}
 	})
-	r.cfg.LastBusy = w.seen.lastBusy
-	err := chains(r.cfg)
+	r.Config.LastBusy = w.seen.lastBusy
+	err := chains(r.Config)
 	stopTaking()
 	switch cause := context.Cause(leasing); {
 	case err != nil, ctx.Err() != nil, cause != nil && !errors.Is(cause, context.Canceled): // cut off, stopped or refused
@@ -107,4 +106,21 @@ func (w *kindWorker) sandboxCommand(job *client.Leased, libraries string) (comma
 		}
 	}
 	return c, fmt.Errorf("worker %s has no program %s in %s: install it there, or register its file", w.name, job.Program, command.SandboxPath)
+}
+
+// UnconfinedCause returns the api.Unconfined cause for this machine, whose sandbox check has failed.
+func UnconfinedCause() string { return cmp.Or(command.BlockingSysctl(), api.CauseOther) }
+
+// SandboxHint returns the fix for a sandbox that fails for the given cause.
+func SandboxHint(cause string) string {
+	switch cause {
+	case command.SysctlAppArmor:
+		return "load the package's AppArmor profile, or run 'sysctl " + cause + "=0'"
+	case command.SysctlClone:
+		return "run 'sysctl " + cause + "=1'"
+	case command.SysctlMaxNamespaces:
+		return "run 'sysctl " + cause + "=15000'"
+	}
+	return "the sandbox needs Linux 5.14 or later and permission to create user namespaces and mount /proc: check the container or systemd unit, and the sysctls " +
+		command.SysctlAppArmor + ", " + command.SysctlClone + " and " + command.SysctlMaxNamespaces
 }

@@ -1,4 +1,4 @@
-package cli
+package agent
 
 import (
 	"log/slog"
@@ -12,9 +12,9 @@ import (
 func TestInstanceWithoutSandbox(t *testing.T) {
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing")) // none can be made then
 	var log strings.Builder
-	r := registered{cfg: worker.Config{Cores: 1, Log: slog.New(slog.NewTextHandler(&log, nil))}, instance: true}
+	r := Registered{Config: worker.Config{Cores: 1, Log: slog.New(slog.NewTextHandler(&log, nil))}, IsInstance: true}
 	chainsOnly := false
-	err := r.run(t.Context(), t.Context(), func(cfg worker.Config) error {
+	err := r.Run(t.Context(), t.Context(), func(cfg worker.Config) error {
 		chainsOnly = cfg.LastBusy == nil
 		return nil
 	})

@@ -1,4 +1,4 @@
-package cli
+package agent
 
 import (
 	"context"
@@ -105,12 +105,12 @@ func (p *capacity) changed() {
 
 // jobMachine returns what this machine has for jobs.
 func jobMachine(cores int) client.Needs {
-	return client.Needs{Cores: cores, Memory: machineMemory(), Arch: runtime.GOARCH}
+	return client.Needs{Cores: cores, Memory: MachineMemory(), Arch: runtime.GOARCH}
 }
 
-// machineMemory returns how many bytes of memory there are for programs here, 0 if that is
+// MachineMemory returns how many bytes of memory there are for programs here, 0 if that is
 // not known.
-func machineMemory() int64 {
+func MachineMemory() int64 {
 	var kib, most int64
 	if text, err := os.ReadFile("/proc/meminfo"); err == nil {
 		if _, err := fmt.Sscanf(string(text), "MemTotal: %d kB", &kib); err == nil {

@@ -1,4 +1,4 @@
-package cli
+package agent
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 func TestKindWorker_do(t *testing.T) {
 	w := kindWorker{log: slog.New(slog.DiscardHandler), seen: new(activity), dir: t.TempDir(), runner: new(command.Runner)}
 	defer w.runner.Close()
-	k := kindCommand{"upper", `tr a-z A-Z; printf %s "$*"`}
+	k := Kind{"upper", `tr a-z A-Z; printf %s "$*"`}
 	for name, test := range map[string]struct {
 		job     client.Leased
 		refused bool
@@ -55,11 +55,11 @@ func TestKindWorker_do_ended(t *testing.T) {
 	const line = `trap "exit 0" TERM; echo half; sleep 60 & wait`
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if out, err := w.do(ctx, kindCommand{"k", line}, strings.NewReader(""), client.Leased{}); !errors.Is(err, context.DeadlineExceeded) {
+	if out, err := w.do(ctx, Kind{"k", line}, strings.NewReader(""), client.Leased{}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the worker ends: %v, %v", out, err)
 	}
 	job := client.Leased{Needs: client.Needs{Timeout: 300 * time.Millisecond}}
-	if out, err := w.do(t.Context(), kindCommand{"k", line}, strings.NewReader(""), job); err == nil || !strings.Contains(err.Error(), "300ms, its time limit") {
+	if out, err := w.do(t.Context(), Kind{"k", line}, strings.NewReader(""), job); err == nil || !strings.Contains(err.Error(), "300ms, its time limit") {
 		t.Errorf("the time limit: %v, %v", out, err)
 	}
 }

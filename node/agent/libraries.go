@@ -1,4 +1,4 @@
-package cli
+package agent
 
 import (
 	"debug/elf"
@@ -21,7 +21,7 @@ func linkLibraries(dir string, libraries []string) (string, error) {
 		return "", fmt.Errorf("link the program's libraries: %w", err)
 	}
 	for _, library := range libraries {
-		for _, name := range libraryNames(filepath.Join(dir, library)) {
+		for _, name := range LibraryNames(filepath.Join(dir, library)) {
 			// Of two libraries with one name, the first wins.
 			if err := os.Symlink(filepath.Join("..", library), filepath.Join(links, name)); err != nil && !errors.Is(err, fs.ErrExist) {
 				return "", fmt.Errorf("link library %s: %w", library, err)
@@ -31,9 +31,9 @@ func linkLibraries(dir string, libraries []string) (string, error) {
 	return filepath.Base(links), nil
 }
 
-// libraryNames returns the names by which programs may ask for a library: its file name and
+// LibraryNames returns the names by which programs may ask for a library: its file name and
 // its SONAME.
-func libraryNames(file string) []string {
+func LibraryNames(file string) []string {
 	names := []string{filepath.Base(file)}
 	f, err := elf.Open(file)
 	if err != nil {

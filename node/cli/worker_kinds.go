@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/node/agent"
+	"workmanager/web/client"
+)
+
+// kindCommands are the values of --kind.
+type kindCommands struct{ list []agent.Kind }
+
+// Set adds NAME=COMMAND or NAME.
+func (v *kindCommands) Set(s string) error {
+	kind, line, found := strings.Cut(s, "=")
+	if err := jobs.CheckKind("flag", kind); err != nil {
+		return fmt.Errorf("%q has no kind before the '=': %w", jobs.Clip(s), err)
+	}
+	if strings.TrimSpace(line) == "" && found {
+		return fmt.Errorf("%q has no command: write %s='COMMAND', which gets the input on its standard input, or %s alone for the program of that name", jobs.Clip(s), kind, kind)
+	}
+	if slices.ContainsFunc(v.list, func(k agent.Kind) bool { return k.Name == kind }) {
+		return fmt.Errorf("%s was given before", kind)
+	}
+	v.list = append(v.list, agent.Kind{Name: kind, Command: line})
+	return nil
+}
+
+// String gives back what Set takes, for one kind.
+func (v *kindCommands) String() string {
+	if len(v.list) == 0 {
+		return ""
+	}
+	if v.list[0].Command == "" {
+		return v.list[0].Name
+	}
+	return v.list[0].Name + "=" + v.list[0].Command
+}
+
+func kindFlag() cli.Flag {
+	return &cli.GenericFlag{Name: "kind", Value: &kindCommands{}, DefaultText: "chains of hashes",
+		Usage: "do jobs of a kind, and no chains: `NAME=COMMAND` runs the command by the shell, with the input on its standard input; its output is the job's; NAME alone runs the program of that name with the arguments of your own jobs, where tokens are required; may be given more than once"}
+}
+
+// workedKinds returns what --kind and --programs ask for, nothing for chains of hashes.
+func workedKinds(c *cli.Context) ([]agent.Kind, error) {
+	kinds := c.Generic("kind").(*kindCommands).list
+	if c.Bool("registered") && (len(kinds) > 0 || c.Bool("programs")) {
+		return nil, usagef("--registered does chains and all registered programs: leave out --kind and --programs, or start another worker for them")
+	}
+	if c.Bool("programs") {
+		if len(kinds) > 0 {
+			return nil, usagef("--programs does jobs of any kind: leave out --kind, or start another worker for it")
+		}
+		kinds = []agent.Kind{{}}
+	}
+	if c.Bool("ec2") && len(kinds) > 0 {
+		return nil, usagef("with --ec2 a worker runs registered programs only, since others could act as its instance: leave out --kind and --programs")
+	}
+	return kinds, nil
+}
+
+// requireTokens returns an error if a node answers without a token: whoever reaches it could
+// choose what runs here. A node that is away gives no jobs now, and refuses them later if it
+// requires no tokens then.
+func requireTokens(ctx context.Context, cl *client.Client) error {
+	var refusal error
+	for _, url := range cl.URLs {
+		stranger := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, Rounds: 1}
+		_, err := stranger.Status(ctx)
+		stranger.Close()
+		if err == nil {
+			return &failure{exit: exitUsage, code: "usage", hint: "start it with --keys, or fix the whole command here: --kind NAME='COMMAND'",
+				err: fmt.Errorf("node %s requires no tokens, so anybody who reaches it could choose what this worker runs", url)}
+		}
+		if jobs.CodeOf(err) == jobs.CodeAuth {
+			refusal = err
+		}
+	}
+	if cl.Token == "" {
+		return refusal
+	}
+	return nil
+}
