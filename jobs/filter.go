@@ -79,6 +79,14 @@ func (f *Filter) MatchesRow(j *Job) bool {
 type Totals struct {
 	Queued, Leased, Completed, Failed, Cancelled int64
 	AtLeast                                      bool // counting has stopped
+
+	Unsubmitted int64 // the part of Queued that live runs have yet to submit
+	Growing     bool  // a live run is still reading its inputs
+}
+
+// AddUnsubmitted counts the inputs of a run that have no job yet as queued.
+func (t *Totals) AddUnsubmitted(r *LiveRun) {
+	t.Queued, t.Unsubmitted, t.Growing = t.Queued+r.Unsubmitted, t.Unsubmitted+r.Unsubmitted, t.Growing || r.Growing
 }
 
 // Add counts jobs; open ones as queued.

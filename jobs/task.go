@@ -245,6 +245,11 @@ type Task struct {
 // IsLocalOnly reports whether only the "workmanager run" that submitted the job can execute it.
 func (t Task) IsLocalOnly() bool { return t.Needs.Arch == NoArch }
 
+// ErrLocalOnly returns the error for retrying a job that no worker could take.
+func ErrLocalOnly(id ID) error {
+	return Errorf(CodeNotFailed, "no worker can take job %s: to retry it, run the same 'workmanager run' command again in the same directory", id)
+}
+
 // Phase is where such a job stands.
 type Phase uint8
 
@@ -403,4 +408,5 @@ type KindCount struct {
 	Seconds                                      float64 // of the latest runs that gave an output, on average; 0 if unknown
 	Workers                                      int     // that asked for it lately
 	Program                                      string  // NAME@VERSION that is registered for it, "" if none is
+	Growing                                      bool    // a live run is still reading its inputs
 }

@@ -17,13 +17,16 @@ type Dispatcher interface {
 	Claim(claims []jobs.Claim) []bool
 	// Exchange takes the peer's Dispatch and returns this node's.
 	Exchange(ctx context.Context, theirs Dispatch) (Dispatch, error)
+	// ExchangeRuns takes the peer's Runs and returns this node's.
+	ExchangeRuns(theirs Runs) Runs
 }
 
 // Dispatch is what the peer needs to know of a node's leasing beside the rows.
 type Dispatch struct {
 	TicketKeys [][]byte           `json:"ticket_keys"`
 	Workers    []jobs.WorkerOffer `json:"workers,omitempty"`
-	Room       int64              `json:"room"` // for contents, in bytes
+	Room       int64              `json:"room"`                 // for contents, in bytes
+	TakesRuns  bool               `json:"takes_runs,omitempty"` // the node supports ExchangeRuns
 }
 
 // SetDispatcher must be called before the engine serves, or never.

@@ -42,6 +42,7 @@ func (e *Engine) routes() map[string]http.HandlerFunc {
 		"POST /peer/wake":       e.serveWake,
 		"POST /peer/claim":      e.serveClaim,
 		"POST /peer/dispatch":   e.serveDispatch,
+		"POST /peer/runs":       e.serveRuns,
 		"POST /peer/query":      e.serveQuery,
 		"POST /peer/gc":         e.serveFloor,
 		"POST /peer/steal":      e.serveSteal,

@@ -26,6 +26,8 @@ type Browser interface {
 	// returns how far that is.
 	Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error)
 	Action(ctx context.Context, id string) (api.Action, error)
+	// Heartbeat records the progress of an invocation of a run.
+	Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunControl, error)
 	// SetPause pauses or resumes, and returns the pauses in force.
 	SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error)
 }

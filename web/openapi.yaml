@@ -444,7 +444,7 @@ paths:
         The answer is 503, not 404, for a job that this node does not have while the other node
         is unreachable.
       parameters:
-        - {name: details, in: query, description: 'Adds `command`, `env`, `files`, `input`, `output`, `stderr_tail`, `error_key` and `cost`.', schema: {type: boolean}}
+        - {name: details, in: query, description: 'Adds `command`, `env`, `files`, `input`, `output`, `stdin`, `dir`, `stderr_tail`, `error_key` and `cost`.', schema: {type: boolean}}
         - name: wait
           in: query
           description: >-
@@ -1684,6 +1684,39 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/runs/heartbeat:
+    post:
+      tags: [work]
+      operationId: runHeartbeat
+      summary: Report the progress of a run.
+      description: |
+        `workmanager run` calls this about twice a second. For 3 s after a heartbeat both nodes count the inputs that have
+        no job yet as queued, and show a job that `worker` has leased as queued unless it is in `running`.
+      requestBody:
+        required: true
+        description: At most 2 MiB.
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/RunHeartbeat'}
+            example: {run: gzip~4f09c2, invocation: k3, kind: gzip, total: 25}
+      responses:
+        '200':
+          description: What the process must obey.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/RunControl'}
+              example: {cancelled_jobs: 0}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/queue:
     post:
       tags: [jobs]
@@ -2855,6 +2888,8 @@ components:
         input: {$ref: '#/components/schemas/JobContent'}
         output: {$ref: '#/components/schemas/JobContent'}
         stderr_tail: {type: string, description: 'The last 4 KiB of stderr.'}
+        stdin: {type: string, enum: [file, line, unknown], description: 'The source of stdin: the file `name`, or `name` as a line. Missing if there was none.'}
+        dir: {type: string, description: 'The directory of its run.'}
         error_key: {type: string, description: 'The error without the name of the job and long numbers; failures are grouped by it.'}
         cost: {type: number, description: 'Dollars of its runs, where the fleet''s price is known.'}
         output_expired: {type: boolean, description: The output is not kept any more.}
@@ -3056,6 +3091,8 @@ components:
         failed: {type: integer}
         cancelled: {type: integer}
         at_least: {type: boolean, description: 'Counting has stopped.'}
+        unsubmitted: {type: integer, description: 'The part of `queued` that active runs have yet to submit. Lists do not show these.'}
+        growing: {type: boolean, description: 'An active run is still reading its inputs.'}
     JobContent:
       type: object
       description: 'The input or the output of a job.'
@@ -3079,6 +3116,17 @@ components:
         started_at: {type: string, format: date-time}
         finished_at: {type: string, format: date-time, description: 'Set when no job is open.'}
         left_seconds: {type: number, description: 'Estimated time until all are done.'}
+        local_only: {type: boolean, description: 'No worker could take its latest failed jobs.'}
+        active:
+          type: object
+          description: 'The progress of its processes, while they send heartbeats. Unlike `totals`, it excludes jobs that they have replaced.'
+          required: [total, done, failed, slots]
+          properties:
+            total: {type: integer, description: 'The number of inputs.'}
+            growing: {type: boolean, description: 'More inputs may follow.'}
+            done: {type: integer, description: 'Inputs that have a result.'}
+            failed: {type: integer, description: 'Inputs that failed or were cancelled.'}
+            slots: {type: integer, description: 'How many programs run at once.'}
     RunList:
       type: object
       description: 'The answer of GET /v1/runs: those that go on, and then the latest.'
@@ -3106,6 +3154,7 @@ components:
         first_at: {type: string, format: date-time, description: 'When the first of them failed.'}
         last_at: {type: string, format: date-time, description: 'When the latest failed.'}
         verdict: {type: string, enum: [files, machine], description: 'files: most have failed alike at two workers. machine: all at one, while others succeed.'}
+        local_only: {type: boolean, description: 'No worker could take the latest of these jobs.'}
     FailureList:
       type: object
       description: 'The answer of GET /v1/failures, the most frequent first.'
@@ -3170,6 +3219,46 @@ components:
         why: {type: string, description: 'Why the first skipped job was skipped.'}
         ended: {type: boolean, description: 'No more jobs will be changed.'}
         error: {type: string, description: 'The error that ended it early.'}
+        runs: {type: integer, description: 'Active runs that it stops: a cancel or purge without a state stops those that its filter covers whole.'}
+        unsubmitted: {type: integer, description: 'Their inputs that have no job.'}
+    RunHeartbeat:
+      type: object
+      description: 'The progress of one process of a run.'
+      required: [run, invocation, kind]
+      additionalProperties: false
+      properties:
+        run: {type: string, minLength: 1, maxLength: 255, description: 'The `run` of its jobs.'}
+        invocation: {type: string, minLength: 1, maxLength: 64, description: 'Identifies the process.'}
+        kind: {type: string, description: 'The kind of its jobs.'}
+        label: {type: string, maxLength: 255, description: 'The label of its jobs.'}
+        worker: {type: string, maxLength: 100, description: 'The name in its leases.'}
+        slots: {type: integer, minimum: 0, description: 'How many programs it runs at once.'}
+        program: {type: string, maxLength: 4096, description: 'The program as the user typed it.'}
+        stdin: {type: string, enum: [file, line], description: 'The source of stdin, as in `Job`.'}
+        dir: {type: string, maxLength: 4096, description: 'The directory of the run.'}
+        total: {type: integer, minimum: 0, description: 'The number of inputs.'}
+        growing: {type: boolean, description: 'More inputs may follow.'}
+        done: {type: integer, minimum: 0, description: 'Inputs that have a result.'}
+        failed: {type: integer, minimum: 0, description: 'Inputs that failed or were cancelled.'}
+        running:
+          type: array
+          maxItems: 16000
+          description: The jobs whose programs are running.
+          items:
+            type: object
+            required: [id, seconds]
+            properties:
+              id: {type: string, description: 'The job.'}
+              seconds: {type: number, description: 'Since the program started.'}
+        ended: {type: boolean, description: 'This is the last heartbeat.'}
+    RunControl:
+      type: object
+      description: 'The response to a heartbeat.'
+      required: [cancelled_jobs]
+      properties:
+        cancelled: {type: boolean, description: 'The run was cancelled while this process was active.'}
+        paused: {type: boolean, description: 'The queue or the kind is paused.'}
+        cancelled_jobs: {type: integer, description: 'The number of cancelled jobs in the run.'}
     QueueOrder:
       type: object
       description: 'The body of POST /v1/queue.'
@@ -3259,6 +3348,7 @@ components:
         workers: {type: integer, minimum: 0, description: That have asked for the kind within the last minute.}
         run_seconds: {type: number, minimum: 0, description: 'Of a run, on average of the latest.'}
         left_seconds: {type: number, minimum: 0, description: 'Until all are done, where that is known.'}
+        growing: {type: boolean, description: 'An active run is still reading its inputs.'}
     Unconfined:
       type: object
       description: The workers that run registered programs without a sandbox for one cause.

@@ -52,6 +52,7 @@ func (s *Server) table() []route {
 		{"POST /v1/jobs/actions", users, handleJSON(s, maxActionBody, s.act)},
 		{"GET /v1/actions/{action}", users, handle(s, s.getAction)},
 		{"GET /v1/runs", users, handle(s, grouped(s, Browser.Runs))},
+		{"POST /v1/runs/heartbeat", users, handleJSON(s, maxHeartbeatBody, s.heartbeat)},
 		{"GET /v1/failures", users, handle(s, grouped(s, Browser.Failures))},
 		{"GET /v1/kinds", users, handle(s, grouped(s, Browser.Kinds))},
 		{"POST /v1/queue", operators, handleJSON(s, maxRenewal, s.orderQueue)},

@@ -18,9 +18,10 @@ const maxMatches, maxFound = 10_000, 1000
 // selection builds the SQL of a filter. All that users have typed is in args.
 type selection struct {
 	jobs.Filter
-	state jobs.State
-	rare  bool // see rareName
-	args  []any
+	state   jobs.State
+	rare    bool         // see rareName
+	started startedTasks // needed for isRunning only
+	args    []any
 }
 
 // source is a query for jobs, with the columns at, n and keep. Its order is by at and n.
@@ -119,8 +120,11 @@ func (sel *selection) eachTask() string {
 
 // ofTask is the part of that which a tally does not tell.
 func (sel *selection) ofTask() string {
-	return sel.equal("t.name", sel.Name) + sel.times("t.created_at") +
-		map[jobs.State]string{jobs.StateLeased: " AND t.phase = 1"}[sel.state]
+	where := sel.equal("t.name", sel.Name) + sel.times("t.created_at")
+	if sel.state == jobs.StateLeased {
+		where += " AND " + sel.isRunning()
+	}
+	return where
 }
 
 func (sel *selection) namePrefix() string {

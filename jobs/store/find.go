@@ -26,6 +26,11 @@ func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, ne
 		keep  bool
 	}
 	sel := &selection{Filter: *q.Filter, state: q.State, rare: s.rareName(ctx, *q.Filter)}
+	if q.State == jobs.StateLeased {
+		if sel.started, err = s.started(ctx); err != nil {
+			return nil, "", false, err
+		}
+	}
 	kind, last, sign, behind, order := byte(cursorOldest), match{}, 1, ">", "at, n"
 	if sel.Newest {
 		kind, last.at, sign, behind, order = cursorNewest, math.MaxInt64, -1, "<", "at DESC, n DESC"
@@ -80,6 +85,10 @@ func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, ne
 // Totals returns how many jobs a filter has. Leased chains count as queued.
 func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err error) {
 	sel := &selection{Filter: f}
+	started, err := s.started(ctx)
+	if err != nil {
+		return t, err
+	}
 	chains, rare := s.Counts(), s.rareName(ctx, f)
 	if !sel.Chains() || sel.ByError() && chains.Failed == 0 {
 		chains = jobs.Counts{}
@@ -109,7 +118,7 @@ func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err e
 	}
 	if err == nil && t.Queued > 0 {
 		var n int64
-		if sel = (&selection{Filter: f, state: jobs.StateLeased, rare: rare}); sel.Plain() {
+		if sel = (&selection{Filter: f, state: jobs.StateLeased, rare: rare, started: started}); sel.Plain() {
 			query := "SELECT count(*) FROM tasks AS t INDEXED BY tasks_leased WHERE " + sel.tasks()
 			err = s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n)
 		} else {
@@ -118,14 +127,14 @@ func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err e
 		t.Lease(n)
 	}
 	if err == nil && rare {
-		err = s.countRare(ctx, &selection{Filter: f}, &t)
+		err = s.countRare(ctx, &selection{Filter: f, started: started}, &t)
 	}
 	return t, s.readError("count jobs", err)
 }
 
 // countRare adds the jobs with a rare name to t, all states in one pass.
 func (s *Store) countRare(ctx context.Context, sel *selection, t *jobs.Totals) error {
-	query := "SELECT y.rank, count(*), sum(t.phase = 1) FROM tasks AS t INDEXED BY tasks_rare_name CROSS JOIN (SELECT id, rank FROM tallies WHERE " + sel.tallies() + ") AS y WHERE y.id = t.tally" + sel.ofTask()
+	query := "SELECT y.rank, count(*), sum(" + sel.isRunning() + ") FROM tasks AS t INDEXED BY tasks_rare_name CROSS JOIN (SELECT id, rank FROM tallies WHERE " + sel.tallies() + ") AS y WHERE y.id = t.tally" + sel.ofTask()
 	if sel.Search != "" {
 		query += " AND " + sel.namePrefix()
 	}
@@ -190,13 +199,16 @@ var (
 // names and times. Only those by error have chains.
 func (s *Store) Groups(ctx context.Context, f jobs.Filter, g Grouping, most int) (out []Group, err error) {
 	sel := &selection{Filter: f}
+	if sel.started, err = s.started(ctx); err != nil {
+		return nil, err
+	}
 	from := "SELECT id, owner, run, kind, rank, error, jobs, bytes, began_at, first_at, last_at FROM tallies WHERE " + g.key + " != '' AND " + sel.tallies()
 	if g == ByError && sel.Chains() && s.Counts().Failed > 0 {
 		from += " UNION ALL SELECT 0, '', '', '" + jobs.ChainKind + "', 1, err, 1, 0, created_at, done_at, done_at FROM " + sel.failedRows() + " WHERE " + sel.ofChain()
 	}
 	query := `SELECT ` + g.key + `, max(owner), json_group_array(DISTINCT kind), sum(jobs * (rank = 0)), sum(jobs * (rank = 1)), sum(jobs * (rank = 2)), sum(jobs * (rank = 3)),
   coalesce(sum(leased), 0), sum(bytes), min(began_at), min(first_at), max(last_at)
-FROM (` + from + `) LEFT JOIN (SELECT tally, count(*) AS leased FROM tasks INDEXED BY tasks_leased WHERE phase = 1 GROUP BY tally) ON tally = id
+FROM (` + from + `) LEFT JOIN (SELECT tally, count(*) AS leased FROM tasks AS t INDEXED BY tasks_leased WHERE ` + sel.isRunning() + ` GROUP BY tally) ON tally = id
 GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(most)
 	err = s.eachRow(ctx, query, func(r scanner) error {
 		var g Group

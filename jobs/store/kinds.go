@@ -126,11 +126,19 @@ func (w *writer) publishKinds() {
 // are in Queued: see LeasedKinds.
 func (s *Store) Kinds() []jobs.KindCount { return slices.Clone(*s.kindCounts.Load()) }
 
-const leasedKindsSQL = `SELECT kind, count(*) FROM tasks WHERE phase = 1 GROUP BY kind`
+func leasedKindsSQL(sel *selection) string {
+	return "SELECT kind, count(*) FROM tasks AS t INDEXED BY tasks_leased WHERE " + sel.isRunning() + " GROUP BY kind"
+}
 
-// LeasedKinds returns how many jobs of each kind workers have.
+// LeasedKinds returns how many jobs of each kind are running.
 func (s *Store) LeasedKinds(ctx context.Context) (map[string]int64, error) {
-	rows, err := s.query(ctx, leasedKindsSQL)
+	started, err := s.started(ctx)
+	if err != nil {
+		return nil, err
+	}
+	sel := &selection{started: started}
+	query := leasedKindsSQL(sel)
+	rows, err := s.query(ctx, query, sel.args...)
 	if err != nil {
 		return nil, s.readError("count leased jobs of kinds", err)
 	}

@@ -92,8 +92,9 @@ type Store struct {
 	get   *sql.Stmt // of getSQL; parsing it takes longer than answering
 	disk  diskWatch
 
-	parked   parked
-	registry registry
+	parked     parked
+	registry   registry
+	heartbeats Heartbeats
 
 	ops     chan *op
 	running atomic.Bool

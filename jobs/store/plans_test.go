@@ -83,7 +83,7 @@ func TestPlans(t *testing.T) {
 		"next_due":      {nextDueSQL, "SEARCH tasks USING COVERING INDEX tasks_due (due>?)"},
 		"ahead_task":    {aheadOfTaskSQL, "CO-ROUTINE (subquery-1); SEARCH tasks USING COVERING INDEX tasks_ready (kind=? AND class=? AND priority>?); SCAN (subquery-1)"},
 		"leased_tasks":  {leasedTasksSQL, "SCAN t USING COVERING INDEX tasks_leased; SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
-		"leased_kinds":  {leasedKindsSQL, "SCAN tasks USING INDEX tasks_leased; USE TEMP B-TREE FOR GROUP BY"},
+		"leased_kinds":  {leasedKindsSQL(&selection{}), "SCAN t USING INDEX tasks_leased; USE TEMP B-TREE FOR GROUP BY"},
 		"named":         {namedSQL, "SEARCH names USING PRIMARY KEY (sum=?)"},
 		"unname":        {unnameSQL, "SEARCH names USING PRIMARY KEY (sum=? AND owner=? AND n=? AND role=?)"},
 		"small":         {smallSQL, "SEARCH contents USING INDEX sqlite_autoindex_contents_1 (sum=?)"},

@@ -121,11 +121,19 @@ func (w *writer) saveTallies() error {
 		var left int64
 		err := w.once.scan(&left, addTallySQL, id, c.jobs, c.bytes, intIf(c.began != 0, c.began), c.last)
 		if err == nil && left <= 0 {
-			err = w.once.exec("DELETE FROM tallies WHERE id = ?", id)
+			err = w.dropTally(id)
 		}
 		if err != nil && err != sql.ErrNoRows {
 			return err
 		}
 	}
 	return nil
+}
+
+func (w *writer) dropTally(id int64) error {
+	var owner, run string
+	if err := w.once.row("DELETE FROM tallies WHERE id = ? RETURNING owner, run", id).Scan(&owner, &run); err != nil || run == "" {
+		return err
+	}
+	return w.once.exec(dropLaunchSQL, owner, run)
 }

@@ -35,10 +35,19 @@ type action struct {
 // Act begins to change the jobs of a query or, if it has no filter, those of ids.
 func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error) {
 	a := &action{api.Action{Do: req.Do, Jobs: int64(len(ids))}, jobs.OwnerOf(ctx)}
+	var stopped []jobs.LiveRun
+	stopsRuns := q.Filter != nil && q.State == "" && req.Do != api.DoRetry
+	if stopsRuns {
+		b.Tasks.SyncRuns(ctx) // an invocation may have begun at the peer just now
+		var err error
+		if stopped, err = b.liveRuns(ctx, *q.Filter); err != nil {
+			return api.Action{}, err
+		}
+	}
 	if f := q.Filter; f != nil {
 		q.State = cmp.Or(q.State, map[string]jobs.State{api.DoRetry: jobs.StateFailed, api.DoCancel: jobs.StateOpen}[req.Do])
 		f.Exhaustive, q.Limit = true, actionPage
-		t, err := b.Totals(ctx, *f)
+		t, err := b.rowTotals(ctx, *f)
 		if err != nil {
 			return api.Action{}, err
 		}
@@ -47,8 +56,17 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 			return api.Action{}, err
 		}
 	}
-	if req.Expect != nil && a.Jobs > *req.Expect {
+	steady := a.Jobs // without the jobs of live runs, whose number changes all the time
+	for _, r := range stopped {
+		a.Runs, a.Unsubmitted, steady = a.Runs+1, a.Unsubmitted+r.Unsubmitted, steady-r.Rows.Of(q.State)
+	}
+	if req.Expect != nil && steady > *req.Expect {
 		return api.Action{}, jobs.Errorf(jobs.CodeConflict, "there are %s now, and %s were expected: nothing was changed; look at them again", jobs.Plural(a.Jobs, "job"), jobs.Commas(*req.Expect))
+	}
+	if stopsRuns && !req.DryRun {
+		if own, visible := q.Filter.For(ctx); visible {
+			b.Tasks.CancelRuns(context.WithoutCancel(ctx), own)
+		}
 	}
 	if a.Ended = req.DryRun || a.Jobs == 0; a.Ended {
 		return a.Action, nil
@@ -141,7 +159,7 @@ func (b *Browser) change(ctx context.Context, a *action, ids []jobs.ID) (err err
 	case b.stopped():
 		return errStopping
 	case a.Do == api.DoRetry:
-		out, err = b.Queue.Retry(ctx, ids, jobs.AckDefault)
+		out, err = b.retry(ctx, ids)
 	default:
 		out, err = b.Queue.Cancel(ctx, ids, a.Do == api.DoPurge, jobs.AckDefault)
 	}
@@ -158,6 +176,31 @@ func (b *Browser) change(ctx context.Context, a *action, ids []jobs.ID) (err err
 		}
 	}
 	return err
+}
+
+// retry reopens failed jobs, except those that no worker could take.
+func (b *Browser) retry(ctx context.Context, ids []jobs.ID) ([]jobs.Outcome, error) {
+	tasks, err := b.Store.Tasks(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	var refused []jobs.Outcome
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id jobs.ID) bool {
+		if !tasks[id].IsLocalOnly() {
+			return false
+		}
+		v, err := b.Queue.Job(ctx, id, 0) // which hides the jobs of other clients
+		if err != nil || v.Rank != jobs.Failed {
+			return false
+		}
+		refused = append(refused, jobs.Outcome{Err: jobs.ErrLocalOnly(id)})
+		return true
+	})
+	if len(ids) == 0 {
+		return refused, nil
+	}
+	out, err := b.Queue.Retry(ctx, ids, jobs.AckDefault)
+	return append(out, refused...), err
 }
 
 // actionTopic is the peer query for the progress of an action. Its argument is the ID.

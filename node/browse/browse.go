@@ -45,8 +45,21 @@ func New(cfg Config) *Browser {
 	return b
 }
 
-// Totals returns how many jobs a filter has.
+// Totals returns how many jobs a filter has, including those that live runs have yet to submit.
 func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
+	t, err := b.rowTotals(ctx, f)
+	if err != nil {
+		return t, err
+	}
+	live, err := b.liveRuns(ctx, f)
+	for i := range live {
+		t.AddUnsubmitted(&live[i])
+	}
+	return t, err
+}
+
+// rowTotals returns how many submitted jobs a filter has.
+func (b *Browser) rowTotals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
 	f, visible := f.For(ctx)
 	if !visible {
 		return jobs.Totals{}, nil
@@ -86,13 +99,27 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, most int) (api.RunLis
 	if err != nil {
 		return api.RunList{}, err
 	}
-	l := api.RunList{Runs: []api.Run{}, More: more, Owners: []api.OwnerJobs{}}
-	for _, g := range runs {
+	live, err := b.liveRuns(ctx, f)
+	if err == nil {
+		runs, err = b.withLiveRuns(ctx, runs, live)
+	}
+	if err != nil {
+		return api.RunList{}, err
+	}
+	l := api.RunList{Runs: []api.Run{}, More: more || len(runs) > most, Owners: []api.OwnerJobs{}}
+	for _, g := range runs[:min(len(runs), most)] {
 		r := api.Run{Run: g.Key, Name: g.Key, Owner: g.Owner, Kinds: g.Kinds, Totals: api.Totals(g.Totals), OutputBytes: g.Bytes, StartedAt: g.BeganAt}
 		if at := strings.LastIndexByte(g.Key, '~'); at > 0 {
 			r.Name = g.Key[:at]
 		}
-		if g.Of(jobs.StateOpen) == 0 {
+		if g.Failed > 0 {
+			failed, err := b.Store.Latest(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key}, jobs.StateFailed, samples)
+			if err != nil {
+				return l, err
+			}
+			r.LocalOnly = areLocalOnly(failed)
+		}
+		if r.Active = activeRun(&g, live); r.Active == nil && g.Of(jobs.StateOpen) == 0 {
 			r.FinishedAt = &g.LastAt
 		} else if g.Leased > 0 {
 			took, workers, err := b.completed(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key})
@@ -104,6 +131,7 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, most int) (api.RunLis
 		l.Runs = append(l.Runs, r)
 	}
 	owners, _, err := b.groups(ctx, &f, store.ByOwner, samples)
+	addUnsubmitted(owners, live, func(r *jobs.LiveRun, g *store.Group) bool { return r.Owner == g.Key })
 	for _, g := range owners {
 		l.Owners = append(l.Owners, api.OwnerJobs{Owner: g.Key, Totals: api.Totals(g.Totals)})
 	}
@@ -130,10 +158,10 @@ func mean(all []float64) (m float64) {
 	return m
 }
 
-// left returns the seconds until all jobs are done, 0 if none runs. Of the workers that did the
-// latest, some may be between two jobs just now.
+// left returns the seconds until all jobs are done, 0 if none runs or their number is unknown.
+// Of the workers that did the latest, some may be between two jobs just now.
 func left(t jobs.Totals, took []float64, latest []string) float64 {
-	if t.Leased == 0 {
+	if t.Leased == 0 || t.Growing {
 		return 0
 	}
 	workers := slices.Compact(slices.Sorted(slices.Values(latest[:min(len(latest), 4*int(t.Leased))])))
@@ -156,6 +184,7 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, most int) (api.Fa
 func (b *Browser) judge(ctx context.Context, f jobs.Filter, of *api.Failure) error {
 	f.ErrorKeys = []string{of.ErrorKey}
 	latest, err := b.Store.Latest(ctx, f, jobs.StateFailed, samples)
+	of.LocalOnly = areLocalOnly(latest)
 	twice := 0
 	for _, t := range latest {
 		var at []string
@@ -182,6 +211,10 @@ func (b *Browser) judge(ctx context.Context, f jobs.Filter, of *api.Failure) err
 	return err
 }
 
+func areLocalOnly(all []jobs.Task) bool {
+	return len(all) > 0 && !slices.ContainsFunc(all, func(t jobs.Task) bool { return !t.IsLocalOnly() })
+}
+
 // Kinds returns the jobs of a filter by their kinds.
 func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindList, error) {
 	groups, more, err := b.groups(ctx, &f, store.ByKind, most)
@@ -197,6 +230,11 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindL
 	if err != nil {
 		return l, err
 	}
+	live, err := b.liveRuns(ctx, f)
+	if err != nil {
+		return l, err
+	}
+	addUnsubmitted(groups, live, func(r *jobs.LiveRun, g *store.Group) bool { return r.Kind == g.Key })
 	chains := f.Chains() && b.Store.Counts().Total() > 0
 	for _, g := range groups {
 		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}
@@ -210,6 +248,13 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindL
 			k.Program, k.Cost = p.Kind(), b.cost(ctx, mean(k.RunSeconds), p.Needs)
 		}
 		k.Workers, k.LeftSeconds = b.Tasks.Workers(g.Key, f.Owner, p != nil), left(g.Totals, k.RunSeconds, workers)
+		for _, r := range live {
+			if r.Kind == g.Key {
+				k.Workers = append(k.Workers, r.Workers...)
+			}
+		}
+		slices.Sort(k.Workers)
+		k.Workers = slices.Compact(k.Workers)
 		l.Kinds = append(l.Kinds, k)
 	}
 	if f.Kind = jobs.ChainKind; chains {

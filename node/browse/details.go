@@ -1,11 +1,14 @@
 package browse
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha512"
 	"maps"
 	"net/http"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -34,6 +37,13 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 			d.Command[0] = "./" + f.Path
 		}
 	}
+	var launch jobs.Launch
+	if t.Tags.Run != "" {
+		if launch, err = b.Store.Launch(ctx, v.Owner, t.Tags.Run); err != nil {
+			return d, err
+		}
+	}
+	d.Command[0], d.Dir, d.Stdin = cmp.Or(launch.Program, d.Command[0]), launch.Dir, stdinOf(t, launch, d.Command[1:])
 	d.StderrTail = strings.ToValidUTF8(string(said[max(0, len(said)-stderrTail):]), "\uFFFD")
 	d.Input = b.content(ctx, t.Name, t.Input, v.Rank == jobs.Open || v.Rank == jobs.Failed && !t.Due.IsZero())
 	switch v.Rank {
@@ -50,6 +60,24 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 		}
 	}
 	return d, err
+}
+
+// stdinOf returns where the stdin of a job came from. See api.JobDetails.
+func stdinOf(t *jobs.Task, launch jobs.Launch, args []string) string {
+	stdin := launch.Stdin
+	switch {
+	case t.Input.Size > 0 && t.Input.Sum == sha512.Sum512([]byte(t.Name+"\n")):
+		return api.StdinLine
+	case t.Input.Size > 0:
+		stdin = cmp.Or(stdin, api.StdinFile)
+	case launch == jobs.Launch{} && t.IsLocalOnly() && !slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, t.Name) }):
+		return api.StdinUnknown // the run sent no heartbeats
+	}
+	isInexact := len(t.Name) > jobs.MaxNameBytes-utf8.UTFMax || strings.ContainsRune(t.Name, utf8.RuneError)
+	if stdin != "" && isInexact || stdin == api.StdinFile && t.Name == "" {
+		return api.StdinUnknown
+	}
+	return stdin
 }
 
 // content describes one. It is looked at only while the job keeps it: else its type would tell

@@ -112,11 +112,18 @@ func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error 
 		err = fmt.Errorf("%w; %s %s before that: run the command again for the rest", err, jobs.Plural(a.Changed, "job"), verb)
 	case err != nil:
 	case format(c) != formatTable:
-		err = p.printJSON(format(c), map[string]int64{"matched": a.Jobs, key: a.Changed, "skipped": a.Skipped})
+		counts := map[string]int64{"matched": a.Jobs, key: a.Changed, "skipped": a.Skipped}
+		if a.Runs > 0 {
+			counts["runs"], counts["unsubmitted"] = int64(a.Runs), a.Unsubmitted
+		}
+		err = p.printJSON(format(c), counts)
 	case dry:
 		_, err = fmt.Fprintf(p.stdout, "%s would be %s\n", jobs.Plural(a.Jobs, "job"), verb)
 	default:
 		_, err = fmt.Fprintf(p.stdout, "%s %s\n", jobs.Plural(a.Changed, "job"), verb)
+	}
+	if err == nil && a.Runs > 0 && format(c) == formatTable {
+		p.say("%s %s, with %s not yet submitted", map[bool]string{true: "would stop", false: "stopped"}[dry], jobs.Plural(a.Runs, "active run"), jobs.Plural(a.Unsubmitted, "input"))
 	}
 	return err
 }

@@ -101,11 +101,14 @@ func collectJobs(c *cli.Context, cl *client.Client, s client.Search, find bool) 
 
 func totalsLine(l jobs.List, t jobs.Totals, state jobs.State) string {
 	shown := int64(len(l.Jobs))
+	if !l.More && t.Unsubmitted > 0 && (state == "" || state == jobs.StateQueued) {
+		return fmt.Sprintf("%s of %s; active runs have yet to submit the rest.", jobs.Commas(shown), jobs.Plural(shown+t.Unsubmitted, "job"))
+	}
 	if !l.More {
 		return jobs.Plural(shown, "job") + "."
 	}
 	all := jobs.Commas(max(t.Of(state), shown))
-	if t.AtLeast {
+	if t.AtLeast || t.Growing {
 		all = "at least " + all
 	}
 	return fmt.Sprintf("%s of %s. Narrow with --state --kind --run --owner --search; more with --limit.", jobs.Commas(shown), all)

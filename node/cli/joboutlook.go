@@ -47,6 +47,8 @@ func outlooks(ctx context.Context, cl *client.Client, list []jobs.View) []string
 			}
 		case k.Paused:
 			out[i] = "paused"
+		case v.Task != nil && v.Task.IsLocalOnly() && len(v.Task.Tries) == 0:
+			out[i] = "waits for its run"
 		case len(k.Workers) == 0 && k.Totals.Leased == 0 && v.Kind != "":
 			out[i] = "no worker offers " + k.Kind
 		case len(inLine) < maxPlaces && (v.Task == nil || len(v.Task.Tries) == 0):

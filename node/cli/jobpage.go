@@ -89,16 +89,37 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 		said = append(said[len(said)-pageStderr:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", pageStderr, j.ID+node))
 	}
 	field("stderr", said...)
-	if in.Type != "" { // else it is not kept
-		field("here", "workmanager job input "+j.ID+node+` \`, "| "+shellLine(d.Command...)+" > "+j.ID+".out")
-		if len(d.Command) == 1 && d.Command[0] == j.Kind {
+	if in.Type != "" || j.Run != "" && len(d.Command) > 0 {
+		field("here", runHere(&j, &d, node)...)
+		if len(d.Command) == 1 && d.Command[0] == j.Kind && d.Dir == "" && !j.LocalOnly {
 			field("", "(or the command that your workers have for this kind)")
 		}
+		field("in", d.Dir)
+	}
+	if v.Rank == jobs.Failed && j.LocalOnly {
+		field("retry", "run the same 'workmanager run' command again; no worker can take this job")
 	}
 	field("stored", j.Durability+reason(j.DurabilityReason))
 	field("id", j.ID)
 	_, err := io.WriteString(p.stdout, b.String())
 	return err
+}
+
+// runHere returns the lines of a shell command that reproduces a job. Its output gets a name that
+// no file has.
+func runHere(j *api.Job, d *api.JobDetails, node string) []string {
+	command, out := shellLine(d.Command...), " > "+j.ID+".out"
+	switch {
+	case d.Input != nil && d.Input.Type != "": // the node still has the input
+		return []string{"workmanager job input " + j.ID + node + ` \`, "| " + command + out}
+	case d.Stdin == api.StdinLine:
+		return []string{`printf '%s\n' ` + shellLine(j.Name) + " | " + command + out}
+	case d.Stdin == api.StdinFile:
+		return []string{command + " < " + shellLine(j.Name) + out}
+	case d.Stdin == api.StdinUnknown:
+		return []string{command + " < INPUT" + out, "(INPUT is a file with the job's input, which the node does not have)"}
+	}
+	return []string{command + " < /dev/null" + out}
 }
 
 // sameNode returns the flag by which another command asks the node that this one has asked, ""

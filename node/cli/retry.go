@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -72,7 +73,7 @@ func (r *retrying) run(ctx context.Context, ids []jobs.ID) (err error) {
 	for range retriers {
 		all.Go(func() {
 			for it := range next {
-				v, err := r.cl.Retry(ctx, it.id, jobs.AckDefault)
+				v, err := r.retry(ctx, it.id)
 				if err = r.note(it.i, v, err); err != nil {
 					cancel(err)
 					return
@@ -95,6 +96,19 @@ func (r *retrying) run(ctx context.Context, ids []jobs.ID) (err error) {
 		return fmt.Errorf("%w; %s queued again before that: run the command again for the rest", err, jobs.Plural(r.done, "job"))
 	}
 	return err
+}
+
+// retry reopens a job, unless no worker could take it. The node would accept that, because a run
+// reopens its own jobs in the same way.
+func (r *retrying) retry(ctx context.Context, id jobs.ID) (jobs.View, error) {
+	v, err := r.cl.Job(ctx, id, 0)
+	if errors.Is(err, client.ErrUnreachable) { // Retry reports other errors
+		return v, err
+	}
+	if v.Rank == jobs.Failed && v.Task != nil && v.Task.IsLocalOnly() {
+		return v, jobs.ErrLocalOnly(id)
+	}
+	return r.cl.Retry(ctx, id, jobs.AckDefault)
 }
 
 // note records the outcome of one job, and returns an error that concerns all.

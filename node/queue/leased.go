@@ -102,6 +102,7 @@ func (q *Queue) leased(ctx context.Context, query jobs.ListQuery) (jobs.List, er
 
 // mergeOwnRows merges this node's rows into the peer's view of the same jobs.
 func (q *Queue) mergeOwnRows(ctx context.Context, theirs []jobs.View) error {
+	hasHeartbeats := len(q.store.Invocations().All) > 0
 	for i, v := range theirs {
 		row, found, err := q.store.Row(ctx, v.ID)
 		if err != nil {
@@ -109,6 +110,11 @@ func (q *Queue) mergeOwnRows(ctx context.Context, theirs []jobs.View) error {
 		}
 		if found {
 			theirs[i] = mergeViews(q.views([]jobs.Row{row})[0], v)
+		}
+		if found && hasHeartbeats { // the peer may lack them
+			if err := q.addTasks(ctx, theirs[i:i+1]); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -155,11 +155,13 @@ func (q *Queue) addTasks(ctx context.Context, page []jobs.View) error {
 	if err != nil {
 		return err
 	}
+	invocations := q.store.Invocations()
 	for i := range page {
 		if t, ok := tasks[page[i].ID]; ok {
 			v := &page[i]
 			v.Task, v.Worker, v.Leased = &t, t.Worker, !v.Ended() && t.Phase == jobs.Leased
 			v.Attempts = max(v.Attempts, uint32(t.Attempt))
+			invocations.Show(v)
 			if q.store.Parked(v.ID) {
 				v.Arriving = q.store.Reading().Peer
 			}

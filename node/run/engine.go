@@ -172,7 +172,9 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 			return err
 		}
 		if previous := e.journal.Peek(j.entry.Job); previous == nil || !previous.IsDone() {
-			a.checkJob(j)
+			if a.checkJob(j); n == 1 {
+				e.monitor.setLaunch(e.plan, j)
+			}
 		}
 		e.monitor.setTotal(max(n, e.total), e.total < 0)
 		if !e.window.enter(ctx) {

@@ -36,6 +36,7 @@ type monitor struct {
 	stop  context.CancelCauseFunc
 
 	sending chan struct{} // holds a token during a heartbeat
+	started chan struct{} // holds a token after a program has started
 
 	mu        sync.Mutex // guards the rest
 	beat      api.RunHeartbeat
@@ -56,9 +57,9 @@ type runningJob struct {
 
 func newMonitor(e *engine) *monitor {
 	return &monitor{
-		queue: e.queue, stop: e.stop, sending: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{},
+		queue: e.queue, stop: e.stop, sending: make(chan struct{}, 1), started: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{},
 		beat: api.RunHeartbeat{
-			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Worker: e.Worker, Slots: e.localSlots(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
+			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Label: clipName(e.Label), Worker: e.Worker, Slots: e.localSlots(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
 		},
 	}
 }
@@ -74,15 +75,42 @@ func (m *monitor) setTotal(total int, isGrowing bool) {
 	m.update(func() { m.beat.Total, m.beat.Growing = int64(total), isGrowing })
 }
 
+// setLaunch describes the command of the run by one of its jobs, for "Run it here".
+func (m *monitor) setLaunch(p *plan, j *job) {
+	m.update(func() {
+		if len(p.Command) > 0 {
+			m.beat.Program = p.Command[0]
+		}
+		switch m.beat.Dir = p.workDir; {
+		case p.command.NamesInput():
+		case j.IsFile:
+			m.beat.Stdin = api.StdinFile
+		default:
+			m.beat.Stdin = api.StdinLine
+		}
+	})
+}
+
 func (m *monitor) setCounts(done, failed int) {
 	m.update(func() { m.beat.Done, m.beat.Failed = int64(done), int64(failed) })
 }
 
 // run sends heartbeats until ctx is done.
 func (m *monitor) run(ctx context.Context) {
-	for ok := true; ok; ok = sleep(ctx, heartbeatTick) == nil {
-		m.sendIf(ctx, func(age time.Duration) bool { return age >= heartbeatInterval || m.hasNews && age >= heartbeatTick/2 })
+	for ctx.Err() == nil {
+		m.sendIf(ctx, func(age time.Duration) bool { return age >= heartbeatInterval || m.hasNews && age >= m.burstAge() })
+		select {
+		case <-m.started: // the node shows the job as queued until the next heartbeat
+			_ = sleep(ctx, burstStaleness) // the loop checks ctx
+		case <-time.After(heartbeatTick):
+		case <-ctx.Done():
+		}
 	}
+}
+
+// burstAge returns the shortest interval between heartbeats in a burst. m.mu is held.
+func (m *monitor) burstAge() time.Duration {
+	return burstStaleness + time.Duration(len(m.running))*stalenessPerJob
 }
 
 // end sends the last heartbeat, also after an interruption.
@@ -141,7 +169,7 @@ func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, don
 	defer m.mu.Unlock()
 	allowed := stalenessRoundTrips * m.roundTrip
 	if asked.Sub(m.lastStart) < burstInterval {
-		allowed = max(allowed, burstStaleness+time.Duration(len(m.running))*stalenessPerJob)
+		allowed = max(allowed, m.burstAge())
 	}
 	m.lastStart = asked
 	isStale := func(time.Duration) bool { return !m.isFailing && asked.Sub(m.lastSent) > allowed }
@@ -163,6 +191,10 @@ func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, don
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	m.running[id], m.hasNews = runningJob{time.Now(), cancel}, true
+	select {
+	case m.started <- struct{}{}:
+	default:
+	}
 	return ctx, func() {
 		m.update(func() { delete(m.running, id) })
 		cancel(nil)

@@ -27,9 +27,9 @@ func (r *Reader) addKinds(st *api.Status, counts []jobs.KindCount) {
 	for _, c := range counts {
 		k := api.KindStatus{
 			Kind: c.Kind, Queued: c.Queued, Leased: c.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled,
-			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program,
+			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program, Growing: c.Growing,
 		}
-		if at := max(int64(c.Workers), c.Leased); at > 0 && c.Seconds > 0 {
+		if at := max(int64(c.Workers), c.Leased); at > 0 && c.Seconds > 0 && !c.Growing {
 			k.LeftSecs = c.Seconds * float64(c.Queued+c.Leased) / float64(at)
 		}
 		st.Kinds = append(st.Kinds, k)
@@ -148,6 +148,8 @@ func kindText(k *api.KindStatus) string {
 	switch {
 	case unserved(k):
 		return fmt.Sprintf("%s queued, and no worker asks for them", jobsOf(k.Queued, k.Kind))
+	case k.Growing:
+		return fmt.Sprintf("%s queued so far, %d running", jobsOf(k.Queued, k.Kind), k.Leased)
 	case k.LeftSecs > 0:
 		return fmt.Sprintf("%s done in about %s", jobsOf(k.Queued+k.Leased, k.Kind), formatEstimate(k.LeftSecs))
 	case k.Queued == 0:
@@ -173,6 +175,10 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		}
 	}
 	coming, err := r.onItsWay(ctx, &v, &st.Peer)
+	if err != nil {
+		return err
+	}
+	run, err := r.liveRunOf(ctx, &v)
 	if err != nil {
 		return err
 	}
@@ -202,8 +208,13 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		if kind.RunSeconds > 0 {
 			addReason(e, "A job of kind %s takes about %s.", v.Kind, formatEstimate(kind.RunSeconds))
 		}
-		addReason(e, "If nothing is heard of the worker for %s, another gets the job.", formatEstimate(max(t.Due.Sub(now).Seconds(), 0)))
-	case t.Needs.Arch == jobs.NoArch:
+		if !t.IsLocalOnly() {
+			addReason(e, "If nothing is heard of the worker for %s, another gets the job.", formatEstimate(max(t.Due.Sub(now).Seconds(), 0)))
+		}
+	case run != nil && run.Slots > 0 && t.Phase == jobs.Ready:
+		e.Text = "It waits for a free slot of the 'workmanager run' that submitted it."
+		addReason(e, "The run has %s, and has finished %s of %s.", jobs.Plural(run.Slots, "slot"), jobs.Commas(run.Done+run.Failed), jobs.Plural(run.Total, "input"))
+	case t.IsLocalOnly() && run == nil:
 		e.Text = "It waits for the 'workmanager run' that submitted it: what it needs is on that machine only."
 		addReason(e, "If that run was interrupted, the same command in the same folder goes on with it.")
 	case t.Phase == jobs.Paused:
@@ -261,6 +272,17 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		}
 	}
 	return nil
+}
+
+// liveRunOf returns the run of a job, or nil if no process works on that run.
+func (r *Reader) liveRunOf(ctx context.Context, v *jobs.View) (*jobs.LiveRun, error) {
+	live, err := r.store.LiveRuns(ctx, jobs.Filter{Owner: v.Owner, Run: v.Task.Tags.Run})
+	for i := range live {
+		if live[i].Owner == v.Owner && live[i].Run == v.Task.Tags.Run {
+			return &live[i], nil
+		}
+	}
+	return nil, err
 }
 
 // lacking returns which need no worker has, or that none has all of them.

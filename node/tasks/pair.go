@@ -206,7 +206,7 @@ func (t *Tasks) Exchange(ctx context.Context, theirs peersync.Dispatch) (peersyn
 
 func (t *Tasks) dispatch() (peersync.Dispatch, error) {
 	room, err := t.cfg.Store.Room()
-	d := peersync.Dispatch{TicketKeys: t.cfg.Store.TicketKeys(), Room: room}
+	d := peersync.Dispatch{TicketKeys: t.cfg.Store.TicketKeys(), Room: room, TakesRuns: true}
 	for a, o := range t.ownOffers() {
 		d.Workers = append(d.Workers, jobs.WorkerOffer{Kind: a.kind, Owner: a.owner, Worker: a.worker, Has: o.has, Unconfined: o.unconfined})
 	}

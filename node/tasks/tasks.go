@@ -50,9 +50,10 @@ type Tasks struct {
 	cfg  Config
 	pair *peersync.Engine
 
-	stopping    chan struct{}
-	stopOnce    sync.Once
-	registering sync.Mutex // one program at a time gets its version
+	stopping     chan struct{}
+	newHeartbeat chan struct{} // holds a token until the peer has the latest heartbeat
+	stopOnce     sync.Once
+	registering  sync.Mutex // one program at a time gets its version
 
 	mu      sync.Mutex // guards the rest
 	wake    map[wanted]chan struct{}
@@ -70,7 +71,10 @@ type wanted struct{ kind, owner string }
 // New returns Tasks of a store. Its OnReady must call Ready.
 func New(cfg Config) *Tasks {
 	t := &Tasks{cfg: cfg, pair: cfg.Queue.Pair(), stopping: make(chan struct{}), wake: map[wanted]chan struct{}{},
-		workers: map[asker]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{}}
+		workers: map[asker]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{}, newHeartbeat: make(chan struct{}, 1)}
+	if cfg.Inbox != "" { // a private node dies with the run that hosts it
+		cfg.Store.Heartbeats().AbandonBefore(cfg.Now())
+	}
 	t.pair.SetDispatcher(t)
 	t.pair.HandleQuery(uploadTopic, t.openUpload)
 	return t
@@ -111,6 +115,7 @@ func (t *Tasks) Run(ctx context.Context) error {
 	var exchanging sync.WaitGroup
 	defer exchanging.Wait()
 	exchanging.Go(func() { t.keepExchanging(ctx) })
+	exchanging.Go(func() { t.forwardHeartbeats(ctx) })
 	tick := time.NewTicker(stepInterval)
 	defer tick.Stop()
 	for {
@@ -129,6 +134,7 @@ func (t *Tasks) Run(ctx context.Context) error {
 func (t *Tasks) Step(ctx context.Context) error {
 	t.cfg.Store.ExpireUploads()
 	t.expireClaims()
+	t.saveLaunches(ctx)
 	if !t.pair.MayLease() { // the peer may have renewed them
 		return nil
 	}
@@ -273,11 +279,20 @@ func (t *Tasks) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 	if err != nil {
 		return nil, err
 	}
+	live, err := t.cfg.Store.LiveRuns(ctx, jobs.Filter{})
+	if err != nil {
+		return nil, err
+	}
 	offers := t.allOffers()
 	for i := range kinds {
 		k := &kinds[i]
 		k.Leased = min(leased[k.Kind], k.Queued)
 		k.Queued -= k.Leased
+		for _, r := range live {
+			if r.Kind == k.Kind {
+				k.Queued, k.Workers, k.Growing = k.Queued+r.Unsubmitted, k.Workers+len(r.Workers), k.Growing || r.Growing
+			}
+		}
 		p := programs.Find(k.Kind)
 		if p != nil {
 			k.Program = p.Kind()

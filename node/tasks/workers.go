@@ -134,11 +134,18 @@ func (t *Tasks) Workers(kind, owner string, registered bool) []string {
 	return slices.Compact(names)
 }
 
-// AllWorkers returns the names of the workers that ask either node for program jobs.
+// AllWorkers returns the names of the workers that ask either node for program jobs, and
+// of the runs that execute their own.
 func (t *Tasks) AllWorkers() map[string]bool {
 	names := map[string]bool{}
 	for a := range t.allOffers() {
 		names[a.worker] = true
+	}
+	invocations := t.cfg.Store.Invocations()
+	for _, v := range slices.Concat(invocations.Live()...) {
+		if v.Slots > 0 {
+			names[v.Worker] = true
+		}
 	}
 	return names
 }

@@ -10,6 +10,9 @@ type Totals struct {
 	Failed    int64 `json:"failed"`
 	Cancelled int64 `json:"cancelled"`
 	AtLeast   bool  `json:"at_least,omitempty"` // counting has stopped
+
+	Unsubmitted int64 `json:"unsubmitted,omitempty"` // the part of Queued that active runs have yet to submit
+	Growing     bool  `json:"growing,omitempty"`     // an active run is still reading its inputs
 }
 
 // JobContent is the input or the output of a job.
@@ -30,7 +33,17 @@ type JobDetails struct {
 	StderrTail string      `json:"stderr_tail,omitempty"`
 	ErrorKey   string      `json:"error_key,omitempty"`
 	Cost       float64     `json:"cost,omitempty"` // dollars of its runs, where the fleet's price is known
+
+	Stdin string `json:"stdin,omitempty"` // the source of the program's stdin; "" if it had none
+	Dir   string `json:"dir,omitempty"`   // the directory of the job's run
 }
+
+// The sources of a program's stdin.
+const (
+	StdinFile    = "file" // the file with the job's name
+	StdinLine    = "line" // the job's name and a newline
+	StdinUnknown = "unknown"
+)
 
 // Run is the jobs of one command.
 type Run struct {
@@ -43,6 +56,18 @@ type Run struct {
 	StartedAt   time.Time  `json:"started_at"`
 	FinishedAt  *time.Time `json:"finished_at,omitempty"`
 	LeftSeconds float64    `json:"left_seconds,omitempty"`
+	Active      *ActiveRun `json:"active,omitempty"`
+	LocalOnly   bool       `json:"local_only,omitempty"` // no worker could take its latest failed jobs
+}
+
+// ActiveRun is the progress of a run whose process sends heartbeats. Unlike Totals, it excludes
+// jobs of earlier invocations that the process does not need.
+type ActiveRun struct {
+	Total   int64 `json:"total"`
+	Growing bool  `json:"growing,omitempty"`
+	Done    int64 `json:"done"`
+	Failed  int64 `json:"failed"` // including cancelled jobs
+	Slots   int   `json:"slots"`
 }
 
 // RunList is the answer of GET /v1/runs: those that go on, and then the latest.
@@ -66,13 +91,14 @@ const (
 
 // Failure is the jobs that have failed with one error.
 type Failure struct {
-	ErrorKey string    `json:"error_key"` // the error, with {} for the job's name and # for long numbers
-	Jobs     int64     `json:"jobs"`
-	Kinds    []string  `json:"kinds"`
-	Workers  []string  `json:"workers"` // of the latest
-	FirstAt  time.Time `json:"first_at"`
-	LastAt   time.Time `json:"last_at"`
-	Verdict  string    `json:"verdict,omitempty"`
+	ErrorKey  string    `json:"error_key"` // the error, with {} for the job's name and # for long numbers
+	Jobs      int64     `json:"jobs"`
+	Kinds     []string  `json:"kinds"`
+	Workers   []string  `json:"workers"` // of the latest
+	FirstAt   time.Time `json:"first_at"`
+	LastAt    time.Time `json:"last_at"`
+	Verdict   string    `json:"verdict,omitempty"`
+	LocalOnly bool      `json:"local_only,omitempty"` // no worker could take the latest
 }
 
 // FailureList is the answer of GET /v1/failures, the most frequent first.
@@ -139,6 +165,9 @@ type Action struct {
 	Why     string `json:"why,omitempty"` // the first was skipped
 	Ended   bool   `json:"ended"`
 	Error   string `json:"error,omitempty"` // that has ended it early
+
+	Runs        int   `json:"runs,omitempty"`        // active runs that it stops
+	Unsubmitted int64 `json:"unsubmitted,omitempty"` // their inputs that have no job
 }
 
 // QueueOrder is the body of POST /v1/queue.

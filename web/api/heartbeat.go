@@ -3,21 +3,27 @@ package api
 // RunHeartbeat is the progress of one invocation of "workmanager run". Nodes keep the latest
 // heartbeat in memory.
 type RunHeartbeat struct {
-	Run string `json:"run"` // as in Run.Run
+	Run string `json:"run" validate:"required,max=255"` // as in Run.Run
 	// Invocation identifies the process. Several may work on one run at the same time.
-	Invocation string `json:"invocation"`
+	Invocation string `json:"invocation" validate:"required,max=64"`
 	Kind       string `json:"kind"`
-	Worker     string `json:"worker"` // the name in the invocation's leases
-	Slots      int    `json:"slots"`  // 0 if the invocation executes no jobs itself
+	Label      string `json:"label,omitempty" validate:"max=255"`
+	Worker     string `json:"worker" validate:"max=100"`          // the name in the invocation's leases
+	Slots      int    `json:"slots" validate:"min=0,max=1000000"` // 0 if the invocation executes no jobs itself
+
+	// Program, Stdin and Dir complete the command of local jobs. See JobDetails.
+	Program string `json:"program,omitempty" validate:"max=4096"`
+	Stdin   string `json:"stdin,omitempty" validate:"omitempty,oneof=file line"`
+	Dir     string `json:"dir,omitempty" validate:"max=4096"`
 
 	// Total is the number of inputs, or with Growing the number read so far.
-	Total   int64 `json:"total"`
+	Total   int64 `json:"total" validate:"min=0,max=1000000000000"`
 	Growing bool  `json:"growing,omitempty"`
-	Done    int64 `json:"done"`
-	Failed  int64 `json:"failed"` // including cancelled jobs
+	Done    int64 `json:"done" validate:"min=0,max=1000000000000"`
+	Failed  int64 `json:"failed" validate:"min=0,max=1000000000000"` // including cancelled jobs
 
 	// Running lists the jobs whose programs run now. The worker's other leases wait for a slot.
-	Running []RunningJob `json:"running,omitempty"`
+	Running []RunningJob `json:"running,omitempty" validate:"max=16000"`
 	// Ended is set in the last heartbeat of an invocation.
 	Ended bool `json:"ended,omitempty"`
 }

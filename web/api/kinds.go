@@ -14,6 +14,7 @@ type KindStatus struct {
 	Workers    int     `json:"workers"`                // that have asked for the kind within the last minute
 	RunSeconds float64 `json:"run_seconds,omitempty"`  // of a run, on average of the latest; 0 unknown
 	LeftSecs   float64 `json:"left_seconds,omitempty"` // until all are done, where that is known
+	Growing    bool    `json:"growing,omitempty"`      // an active run is still reading its inputs
 }
 
 // KindTotals counts the jobs of all kinds but hash chains.

@@ -40,7 +40,7 @@ async function follow(a) {
     await new Promise((go) => setTimeout(go, 500));
     a = await call("GET", "v1/actions/" + a.id);
   }
-  tell(`${plural(a.changed, "job")} ${did}.${a.skipped ? ` ${count(a.skipped)} skipped: ${a.why}.` : ""} ${a.error ?? ""}`, a.error ? "bad" : a.skipped ? "warn" : "good");
+  tell(`${plural(a.changed, "job")} ${did}.${a.runs ? ` ${plural(a.runs, "run")} stopped, with ${plural(a.unsubmitted ?? 0, "input")} not yet submitted.` : ""}${a.skipped ? ` ${count(a.skipped)} skipped: ${a.why}.` : ""} ${a.error ?? ""}`, a.error ? "bad" : a.skipped ? "warn" : "good");
   refresh();
 }
 
@@ -49,14 +49,14 @@ export const retry = (which, expect) => act("retry", which, expect).catch(compla
 /** Asks before a cancel or a purge, with how many jobs they are now and whose. known are some of them. */
 export async function withdraw(what, which, known, then) {
   try {
-    const { jobs } = await post({ do: what, ...which, dry_run: true });
+    const { jobs, runs, unsubmitted = 0 } = await post({ do: what, ...which, dry_run: true });
     const by = which.filter && grouping(which.filter), only = which.filter?.state;
     const more = by ? (await call("GET", "v1/runs" + query({ ...by, limit: 1 }))).owners.filter(({ totals: t }) => only ? t[only] : t.queued + t.leased) : [];
     const owners = [...new Set([...known, ...more].map((j) => j.owner).filter(Boolean))].sort().join(", ");
-    const yes = (what === "purge" ? "Erase " : "Cancel ") + plural(jobs, "job");
+    const yes = (what === "purge" ? "Erase " : "Cancel ") + plural(jobs + (what === "cancel" ? unsubmitted : 0), "job");
     ask({
       title: yes + "?", yes,
-      text: (owners && `${which.ids ? "Submitted by" : "Among them are jobs of"} ${plain(owners)}. `) + (what === "purge" ? "Inputs and outputs are erased on both nodes." : "What runs is stopped.") + " There is no way back.",
+      text: (owners && `${which.ids ? "Submitted by" : "Among them are jobs of"} ${plain(owners)}. `) + (what === "purge" ? "Inputs and outputs are erased on both nodes." : "What runs is stopped.") + (runs ? ` This ends ${plural(runs, "active run")}.` : "") + " There is no way back.",
       run: () => act(what, which, jobs).then(then),
     });
   } catch (e) {

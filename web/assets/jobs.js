@@ -37,7 +37,7 @@ function cancelling(j, purge) {
 
 /** Opens a failed job again. */
 function Retry({ j, ask }) {
-  return j.state === "failed" && !j.purged && html`<button type="button" class="small" aria-label=${"Retry job " + j.id} onClick=${() => ask({
+  return j.state === "failed" && !j.purged && !j.local_only && html`<button type="button" class="small" aria-label=${"Retry job " + j.id} onClick=${() => ask({
     title: `Retry job ${j.id}?`,
     text: "It is queued again, with its id.",
     yes: "Retry it",

@@ -45,7 +45,8 @@ function outcome(j) {
 function Bulk({ jobs, all, filter, totals, selectAll, clear }) {
   const most = totals ? total(totals, filter.state) : 0;
   const button = (what, word, ...states) => {
-    const fit = jobs.filter((j) => states.includes(j.state) && !j.purged);
+    const fit = jobs.filter((j) => states.includes(j.state) && !j.purged && !(what === "retry" && j.local_only));
+    if (what === "retry" && !fit.length && jobs.some((j) => j.state === "failed" && j.local_only)) return null;
     const n = all ? states.reduce((sum, s) => sum + ((filter.state ?? s) === s ? totals[s] : 0), 0) : fit.length;
     const which = all ? { filter } : { ids: fit.map((j) => j.id) };
     return n > 0 && (what === "retry" ? html`<button class="primary" onClick=${() => retry(which, n).then(clear)}>${word} ${count(n)}</button>`

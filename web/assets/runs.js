@@ -11,21 +11,28 @@ function outlook(r, kinds) {
   if (r.finished_at) return "took " + lasted(seconds(r.finished_at) - seconds(r.started_at));
   const k = kinds?.find((k) => r.kinds.includes(k.kind));
   if (k?.paused) return html`<span class="warn">▲ paused</span>`;
-  if (r.totals.leased) return r.left_seconds ? about(r.left_seconds) + " left" : "running";
+  if (r.totals.leased || r.active?.slots) return r.left_seconds ? about(r.left_seconds) + " left" : "running";
   return k && !k.workers.length ? html`<a class="warn" href="#/kinds">▲ no worker offers ${k.kind}</a>` : "waits";
+}
+
+/** The totals of a run. An active run leaves out the jobs of earlier invocations that it has replaced. */
+function progress({ totals: t, active }) {
+  if (!active || total(t) <= active.total) return t;
+  const ended = Math.max(active.total - t.queued - t.leased, 0), failed = Math.min(t.failed, active.failed, ended), cancelled = Math.min(active.failed, ended) - failed;
+  return { ...t, failed, cancelled, completed: ended - failed - cancelled };
 }
 
 /** whole is for the page of the run. */
 function Run({ r, kinds, whole }) {
-  const filter = { run: r.run, owner: r.owner }, t = r.totals, all = total(t);
+  const filter = { run: r.run, owner: r.owner }, t = progress(r), all = total(t);
   const first = useData("v1/jobs" + query({ ...filter, limit: 1 }), 0)[0]?.jobs[0];
   const command = useData(first && `v1/jobs/${first.id}?details=true`, 0)[0]?.command;
   const button = (word, press) => html`<button class=${whole ? "" : "small"} aria-label=${word + " of " + plain(r.name)} onClick=${press}>${word}</button>`;
   return html`<li><div>
       <div class="clamp">${whole ? html`<h2 class="title">${text(r.name)}</h2>` : html`<a class="name" href=${runAt(r.run)}>${text(r.name)}</a>`} <code class="soft">${commandLine(command ?? r.kinds)}</code></div>
-      <p class="sub">${r.owner && [text(r.owner), ", "]}${when(r.started_at)} · ${count(t.completed)} of ${count(all)} done${t.failed > 0 && html`, <a class="bad nowrap" href=${jobsAt({ ...filter, state: "failed" })}>■ ${count(t.failed)} failed</a>`}
+      <p class="sub">${r.owner && [text(r.owner), ", "]}${when(r.started_at)} · ${count(t.completed)} of ${t.growing && "at least "}${count(all)} done${t.failed > 0 && html`, <a class="bad nowrap" href=${jobsAt({ ...filter, state: "failed" })}>■ ${count(t.failed)} failed</a>`}
         ${[[t.leased, "running"], [t.queued, "queued"], [t.cancelled, "cancelled"]].map(([n, word]) => n > 0 && `, ${count(n)} ${word}`)}</p></div>
-    <div class="acts">${t.failed > 0 && button("Retry " + count(t.failed), () => retry({ filter }, t.failed))}
+    <div class="acts">${t.failed > 0 && !r.local_only && button("Retry " + count(t.failed), () => retry({ filter }, t.failed))}
       ${r.output_bytes > 0 && (whole || r.finished_at) && button("Get " + plural(t.completed, "file"), () => saveOutputs(r).catch(complain))}
       ${whole && !r.finished_at && button("Cancel the rest", () => withdraw("cancel", { filter }, []))}</div>
     <div class="way"><${Track} of=${all} parts=${[["done", 0, t.completed], ["running", t.completed + t.failed, t.leased], ["failed", t.completed, t.failed]].filter((p) => p[2])} /><span class="sub">${outlook(r, kinds)}</span></div></li>`;

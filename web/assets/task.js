@@ -4,7 +4,7 @@ import { bytes, count, lasted, money, plain, seconds, when } from "./format.js";
 import { ended, request } from "./store.js";
 import { jobsAt, query, refresh, runAt, runName, useData } from "./data.js";
 import { retry, withdraw } from "./actions.js";
-import { Verdict } from "./failures.js";
+import { sameCommand, Verdict } from "./failures.js";
 import { Card, commandLine, Copy, nodeFlag, Problem, quote, State, text, Track } from "./parts.js";
 
 const maxText = 16 << 10, maxPicture = 20 << 20;
@@ -39,7 +39,8 @@ function Attempts({ j }) {
 function runHere(j) {
   const run = commandLine(j.command), out = ` > ${j.id.slice(-12)}.out`;
   if (j.input?.type) return `workmanager job input \\\n  ${j.id}${nodeFlag().replace(" ", " \\\n  ")} \\\n  | ${run}${out}`;
-  return `${run} < ${j.input?.bytes ? quote(j.name || "FILE") : "/dev/null"}${out}`;
+  if (j.stdin === "line") return `printf '%s\\n' ${quote(j.name ?? "")} | ${run}${out}`;
+  return `${run} < ${{ file: quote(j.name ?? ""), unknown: "INPUT" }[j.stdin] ?? "/dev/null"}${out}`;
 }
 
 /** job is as the stream has it; why is the node's explanation. */
@@ -51,9 +52,10 @@ export function Task({ job, why }) {
   const kept = j.output && !j.output_expired && !j.purged;
   const content = (c, part) => html`${c.name && part === "output" && [text(c.name), ", "]}${bytes(c.bytes)}${c.type ? html`, ${c.type}, <a href=${url + "/" + part} download="">download</a>${c.kept_until && " until " + when(c.kept_until)}` : c.bytes > 0 && ", not kept here"}`;
   const facts = [
+    ["Directory", j.dir && text(j.dir)], ["INPUT", j.stdin === "unknown" && !j.input?.type && "a file with the job's input, which the node does not have"],
     ["Needs the files", j.files && text(j.files.join(", "))], ["Needs the variables", j.env && text(j.env.join(", "))],
     ["ID", html`<code>${j.id}</code> <${Copy} text=${j.id} what="the ID" />`],
-    ["Input", j.input && content(j.input, "input")], ["Output", j.output ? content(j.output, "output") : "none"],
+    ["Input", j.input && (j.local_only && !j.input.bytes ? "stayed on the machine of the run" : content(j.input, "input"))], ["Output", j.output ? content(j.output, "output") : "none"],
     ["Labels", j.labels?.map((label) => html`<a href=${jobsAt({ label })}>${text(label)}</a> `)], ["Priority", j.priority],
     ["Cost", j.cost && money(j.cost)], ["On disk at", j.replicated ? "both nodes" : "this node only"],
   ];
@@ -61,8 +63,8 @@ export function Task({ job, why }) {
       <p><${State} state=${j.state} /> <span class="soft">${j.purged && "and erased, "}${j.kind}${j.run && html`, run <a href=${runAt(j.run)}>${text(runName(j.run))}</a>`}${j.owner && [", ", text(j.owner)]}, ${when(j.finished_at ?? j.created_at)}</span></p>
       <div class="say">${!ended(j) && why}${j.state === "leased" && j.progress && html`<progress value=${j.progress} aria-label="Progress" />`}
         ${failed && html`<p class="name">${text(j.error)}</p><p>${j.input?.type === "text/html" && !/\.x?html?$/i.test(j.name) && html`<strong class="warn">▲ The input looks like HTML. </strong>`}
-          ${group && html`<${Verdict} g=${group} /> ${group.jobs > 1 && html`<a href=${jobsAt({ ...alike, state: "failed" })}>${count(group.jobs - 1)} more with this error</a>`}`}</p>`}</div><${Problem} error=${error} /></div>
-      <span class="group">${kept && html`<a class="button primary" href=${url + "/output"} download="">Download, ${bytes(j.output.bytes)}</a>`}${failed && html`<button onClick=${() => retry(which)}>Retry</button>`}
+          ${group && html`<${Verdict} g=${group} /> ${group.jobs > 1 && html`<a href=${jobsAt({ ...alike, state: "failed" })}>${count(group.jobs - 1)} more with this error</a>`}`}</p>`}${failed && j.local_only && !group?.local_only && html`<p>${sameCommand}</p>`}</div><${Problem} error=${error} /></div>
+      <span class="group">${kept && html`<a class="button primary" href=${url + "/output"} download="">Download, ${bytes(j.output.bytes)}</a>`}${failed && !j.local_only && html`<button onClick=${() => retry(which)}>Retry</button>`}
         ${!j.purged && html`<button onClick=${() => withdraw(ended(j) ? "purge" : "cancel", which, [j])}>${ended(j) ? "Erase…" : "Cancel…"}</button>`}</span></section>
     <div class="grid"><div class="column">
       ${j.output && html`<${Card} id="output" title="Output">${kept ? html`<${Preview} url=${url + "/output"} of=${j.output} />` : html`<p class="empty">${j.output_delivered ? ["It was written to ", text(j.output.name), "; the node kept no copy."] : "It is not kept here any more: fetched already, or expired."}</p>`}<//>`}

@@ -1,0 +1,169 @@
+package jobs
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// "workmanager run" submits only a few jobs ahead and leases them before they start, so rows alone
+// misreport a run. Its heartbeats supply the rest. They change how jobs are shown, never a row.
+
+// HeartbeatTTL is how long an invocation counts as live after a heartbeat.
+const HeartbeatTTL = 3 * time.Second
+
+// InvocationKey identifies one process of a run.
+type InvocationKey struct {
+	Owner string `json:"owner,omitempty"`
+	Run   string `json:"run"`
+	ID    string `json:"id"`
+}
+
+// Invocation is the state of one process of a run at its latest heartbeat.
+type Invocation struct {
+	InvocationKey
+	Kind   string `json:"kind"`
+	Label  string `json:"label,omitempty"`
+	Worker string `json:"worker,omitempty"`
+	Slots  int    `json:"slots,omitempty"`
+	Launch Launch `json:"launch,omitzero"`
+
+	Total   int64 `json:"total"`
+	Growing bool  `json:"growing,omitempty"`
+	Done    int64 `json:"done"`
+	Failed  int64 `json:"failed"`
+	// Foreign is the number of ended jobs in the run minus those that Done and Failed count, such
+	// as the older generations of an input. It is negative if inputs failed without a job.
+	Foreign int64        `json:"foreign,omitempty"`
+	Running []StartedJob `json:"running,omitempty"`
+
+	FirstAt   time.Time `json:"first_at"` // of the heartbeats
+	LastAt    time.Time `json:"last_at"`
+	Ended     bool      `json:"ended,omitempty"`
+	Cancelled bool      `json:"cancelled,omitempty"`
+}
+
+// StartedJob is a job whose program was running at a heartbeat.
+type StartedJob struct {
+	ID  ID            `json:"id"`
+	For time.Duration `json:"for"`
+}
+
+// Launch is what the actions of a run's local jobs omit about their command.
+type Launch struct {
+	Program string `json:"program,omitempty"` // as the user typed it
+	Stdin   string `json:"stdin,omitempty"`   // as in api.JobDetails
+	Dir     string `json:"dir,omitempty"`
+}
+
+// IsLive reports whether the process is still working, as far as its heartbeats show.
+func (v *Invocation) IsLive(now time.Time) bool {
+	return !v.Ended && now.Sub(v.LastAt) < HeartbeatTTL
+}
+
+// SameRun reports whether two invocations work on the same run.
+func (k InvocationKey) SameRun(other InvocationKey) bool {
+	return k.Owner == other.Owner && k.Run == other.Run
+}
+
+// Covers reports whether the filter selects all jobs of an invocation, including future ones.
+func (f *Filter) Covers(v *Invocation) bool {
+	return (f.Owner == "" || f.Owner == v.Owner) && (f.Kind == "" || f.Kind == v.Kind) && (f.Label == "" || f.Label == v.Label) &&
+		(f.Run == "" || f.Run == v.Run || strings.HasPrefix(v.Run, f.Run+"~")) &&
+		f.Name == "" && f.Search == "" && !f.ByError() && !v.FirstAt.Before(f.Since)
+}
+
+// Invocations is a snapshot of the invocations that a node remembers.
+type Invocations struct {
+	Now time.Time
+	All []Invocation
+	// AbandonedBefore, if set, is a time before which every lease without a live invocation has
+	// lost its process.
+	AbandonedBefore time.Time
+}
+
+// Started reports whether the program of a leased job is running, and since when. A lease that no
+// invocation holds counts as running from its beginning.
+func (s *Invocations) Started(id ID, owner string, t *Task) (since time.Time, ok bool) {
+	isIdle := t.Since.Before(s.AbandonedBefore)
+	for i := range s.All {
+		v := &s.All[i]
+		if v.Run != t.Tags.Run || v.Owner != owner || v.Worker != t.Worker {
+			continue
+		}
+		if !v.IsLive(s.Now) { // a later lease belongs to a process that sends no heartbeats
+			isIdle = isIdle || t.Since.Before(v.LastAt.Add(HeartbeatTTL))
+			continue
+		}
+		if at := slices.IndexFunc(v.Running, func(j StartedJob) bool { return j.ID == id }); at >= 0 {
+			return v.LastAt.Add(-v.Running[at].For), true
+		}
+		isIdle = true
+	}
+	return t.Since, !isIdle
+}
+
+// Show corrects the view of a leased job: the job is queued until its program starts.
+func (s *Invocations) Show(v *View) {
+	if !v.Leased || v.Task == nil {
+		return
+	}
+	t := *v.Task
+	if t.Since, v.Leased = s.Started(v.ID, v.Owner, &t); !v.Leased {
+		t.Phase, t.Worker, t.Since, t.Due, v.Worker = Ready, "", time.Time{}, time.Time{}, ""
+		t.Attempt--
+		v.Attempts = uint32(max(t.Attempt, 0))
+	}
+	v.Task = &t
+}
+
+// Live returns the live invocations that were not cancelled, grouped by run.
+func (s *Invocations) Live() (runs [][]Invocation) {
+	for _, v := range s.All {
+		if !v.IsLive(s.Now) || v.Cancelled {
+			continue
+		}
+		if i := slices.IndexFunc(runs, func(r []Invocation) bool { return r[0].SameRun(v.InvocationKey) }); i >= 0 {
+			runs[i] = append(runs[i], v)
+		} else {
+			runs = append(runs, []Invocation{v})
+		}
+	}
+	return runs
+}
+
+// LiveRun is the sum of the live invocations of a run.
+type LiveRun struct {
+	Invocation           // the oldest, with the counts of all
+	Rows        Totals   // the run's jobs; open ones are Queued
+	Unsubmitted int64    // inputs that have no job yet
+	Workers     []string // of the invocations that execute jobs
+}
+
+// SumInvocations sums the invocations of one run. Those on one host have different inputs. Those
+// on different hosts share a --key, and are assumed to have the same inputs.
+func SumInvocations(all []Invocation, rows Totals) LiveRun {
+	r := LiveRun{Invocation: all[0], Rows: rows}
+	r.Total, r.Slots = -1, 0
+	for _, v := range all {
+		var total, done, failed int64
+		for _, other := range all {
+			if other.Worker == v.Worker {
+				total, done, failed = total+other.Total, done+other.Done, failed+other.Failed
+			}
+		}
+		if total > r.Total {
+			r.Total, r.Done, r.Failed = total, done, failed
+		}
+		r.Growing, r.Slots = r.Growing || v.Growing, r.Slots+v.Slots
+		if v.Slots > 0 && !slices.Contains(r.Workers, v.Worker) {
+			r.Workers = append(r.Workers, v.Worker)
+		}
+	}
+	r.Unsubmitted = r.Total - r.Done - r.Failed - rows.Queued
+	if len(all) == 1 { // the above counts a job twice between its end and the next heartbeat
+		r.Unsubmitted = min(r.Unsubmitted, r.Total+r.Foreign-rows.Of(""))
+	}
+	r.Unsubmitted = max(r.Unsubmitted, 0)
+	return r
+}

@@ -1,0 +1,111 @@
+package browse
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/web/api"
+)
+
+// Heartbeat records the heartbeat of an invocation, and returns what the invocation must obey.
+func (b *Browser) Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunControl, error) {
+	v, rows, err := b.Tasks.Heartbeat(ctx, v)
+	if err != nil {
+		return api.RunControl{}, err
+	}
+	if v.Ended && v.Cancelled && rows.Queued > 0 {
+		if err := b.cancelRest(ctx, &v); err != nil {
+			return api.RunControl{}, err
+		}
+	}
+	pauses, err := b.Store.Pauses(ctx)
+	return api.RunControl{Cancelled: v.Cancelled, Paused: pauses.Of(v.Kind) != nil, CancelledJobs: rows.Cancelled}, err
+}
+
+// cancelRest cancels the jobs that a cancelled invocation submitted before it learned of the
+// cancel, unless a later invocation continues the run.
+func (b *Browser) cancelRest(ctx context.Context, v *jobs.Invocation) error {
+	f := jobs.Filter{Owner: v.Owner, Run: v.Run, Exhaustive: true}
+	if live, err := b.Store.LiveRuns(ctx, f); err != nil || len(live) > 0 {
+		return err
+	}
+	for q, more := (jobs.ListQuery{State: jobs.StateOpen, Limit: actionPage, Filter: &f}), true; more; {
+		page, err := b.Queue.Jobs(ctx, q)
+		if err != nil {
+			return err
+		}
+		var ids []jobs.ID
+		for _, j := range page.Jobs {
+			if j.Owner == v.Owner && j.Task != nil && j.Task.Tags.Run == v.Run { // the filter is wider
+				ids = append(ids, j.ID)
+			}
+		}
+		if _, err := b.Queue.Cancel(ctx, ids, false, jobs.AckDefault); err != nil {
+			return err
+		}
+		q.After, more = page.Cursor, page.More
+	}
+	return nil
+}
+
+// liveRuns returns the live runs that a filter covers and that the caller sees.
+func (b *Browser) liveRuns(ctx context.Context, f jobs.Filter) ([]jobs.LiveRun, error) {
+	f, visible := f.For(ctx)
+	if !visible {
+		return nil, nil
+	}
+	return b.Store.LiveRuns(ctx, f)
+}
+
+// addUnsubmitted adds the inputs of live runs that have no job yet to the groups. isIn reports
+// whether a run belongs to a group.
+func addUnsubmitted(groups []store.Group, live []jobs.LiveRun, isIn func(*jobs.LiveRun, *store.Group) bool) {
+	for i := range groups {
+		for k := range live {
+			if isIn(&live[k], &groups[i]) {
+				groups[i].AddUnsubmitted(&live[k])
+			}
+		}
+	}
+}
+
+func isRun(r *jobs.LiveRun, g *store.Group) bool { return r.Run == g.Key && r.Owner == g.Owner }
+
+// withLiveRuns puts the live runs first among the groups of runs, including those that have no
+// open job at the moment.
+func (b *Browser) withLiveRuns(ctx context.Context, groups []store.Group, live []jobs.LiveRun) ([]store.Group, error) {
+	for i := range live {
+		r := &live[i]
+		if slices.ContainsFunc(groups, func(g store.Group) bool { return isRun(r, &g) }) {
+			continue
+		}
+		found, err := b.Store.Groups(ctx, jobs.Filter{Owner: r.Owner, Run: r.Run}, store.ByRun, samples)
+		if err != nil {
+			return nil, err
+		}
+		g := store.Group{Key: r.Run, Owner: r.Owner, Kinds: []string{r.Kind}, BeganAt: r.FirstAt.UTC()}
+		if at := slices.IndexFunc(found, func(g store.Group) bool { return isRun(r, &g) }); at >= 0 {
+			g = found[at]
+		}
+		groups = append(groups, g)
+	}
+	addUnsubmitted(groups, live, isRun)
+	isActive := func(g *store.Group) bool { return g.Of(jobs.StateOpen) > 0 || activeRun(g, live) != nil }
+	slices.SortStableFunc(groups, func(x, y store.Group) int {
+		return cmp.Or(jobs.CompareBool(isActive(&y), isActive(&x)), y.BeganAt.Compare(x.BeganAt))
+	})
+	return groups, nil
+}
+
+// activeRun returns the progress of the run of a group, or nil if the run is not live.
+func activeRun(g *store.Group, live []jobs.LiveRun) *api.ActiveRun {
+	for i := range live {
+		if r := &live[i]; isRun(r, g) {
+			return &api.ActiveRun{Total: r.Total, Growing: r.Growing, Done: r.Done, Failed: r.Failed, Slots: r.Slots}
+		}
+	}
+	return nil
+}

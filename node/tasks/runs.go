@@ -1,0 +1,105 @@
+package tasks
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+	peersync "workmanager/sync"
+)
+
+// forwardGap is the minimum time between two deliveries of heartbeats to the peer.
+const forwardGap = 25 * time.Millisecond
+
+// Heartbeat records the heartbeat of an invocation. It returns the state of the invocation and
+// the counters of its run.
+func (t *Tasks) Heartbeat(ctx context.Context, v jobs.Invocation) (jobs.Invocation, jobs.Totals, error) {
+	rows, err := t.cfg.Store.RunTotals(ctx, v.Owner, v.Run)
+	if err != nil {
+		return v, rows, err
+	}
+	now := t.cfg.Now()
+	v.FirstAt, v.LastAt, v.Foreign = now, now, rows.Of("")-rows.Queued-v.Done-v.Failed
+	if v, err = t.cfg.Store.Heartbeats().Put(v); err != nil {
+		return v, rows, err
+	}
+	select {
+	case t.newHeartbeat <- struct{}{}:
+	default:
+	}
+	if v.Ended { // a private node may stop before its next Step
+		t.saveLaunches(ctx)
+	}
+	return v, rows, nil
+}
+
+func (t *Tasks) saveLaunches(ctx context.Context) {
+	if err := t.cfg.Store.SaveLaunches(ctx); err != nil {
+		t.cfg.Log.Debug("command of a run not stored", "err", err)
+	}
+}
+
+// CancelRuns marks the invocations that a filter covers as cancelled, at both nodes. A peer that is
+// unreachable gets the marks when it returns.
+func (t *Tasks) CancelRuns(ctx context.Context, f jobs.Filter) {
+	t.cfg.Store.Heartbeats().Cancel(&f)
+	t.SyncRuns(ctx)
+}
+
+// SyncRuns exchanges heartbeats with the peer, if the peer is connected and supports them.
+func (t *Tasks) SyncRuns(ctx context.Context) {
+	if !t.pair.Connected() || !t.peerTakesRuns(ctx) {
+		return
+	}
+	theirs, err := t.pair.ExchangeRuns(ctx, t.exportRuns())
+	if err != nil {
+		t.cfg.Log.Debug("heartbeats not exchanged with the peer", "err", err)
+		return
+	}
+	t.importRuns(theirs)
+}
+
+func (t *Tasks) peerTakesRuns(ctx context.Context) bool {
+	announced := func() (takes, isFresh bool) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return t.peer.TakesRuns, t.cfg.Now().Sub(t.peerAt).Abs() <= dispatchTTL
+	}
+	takes, isFresh := announced()
+	if keeps, _ := t.pair.KeepsContents(); !isFresh && keeps && t.exchange(ctx) == nil {
+		takes, isFresh = announced()
+	}
+	return takes && isFresh
+}
+
+// forwardHeartbeats sends new heartbeats to the peer until ctx is done.
+func (t *Tasks) forwardHeartbeats(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.newHeartbeat:
+		}
+		t.SyncRuns(ctx)
+		select {
+		case <-ctx.Done():
+		case <-time.After(forwardGap):
+		}
+	}
+}
+
+// ExchangeRuns implements sync.Dispatcher.
+func (t *Tasks) ExchangeRuns(theirs peersync.Runs) peersync.Runs {
+	t.importRuns(theirs)
+	return t.exportRuns()
+}
+
+func (t *Tasks) exportRuns() peersync.Runs {
+	r := peersync.Runs{Now: t.cfg.Now()}
+	r.Recent, r.Cancelled = t.cfg.Store.Heartbeats().Export(r.Now)
+	return r
+}
+
+func (t *Tasks) importRuns(r peersync.Runs) {
+	t.cfg.Store.Heartbeats().Import(r.Recent, r.Cancelled, r.Now, t.cfg.Now())
+}

@@ -1,0 +1,40 @@
+package sync
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// Runs is a node's part of the heartbeats of runs. They are in memory only, so the nodes exchange
+// them beside the feed.
+type Runs struct {
+	Now       time.Time            `json:"now"` // by the sender's clock, like all times in Recent
+	Recent    []jobs.Invocation    `json:"recent,omitempty"`
+	Cancelled []jobs.InvocationKey `json:"cancelled,omitempty"`
+}
+
+func (Runs) maxBody() int64 { return 32 << 20 }
+
+type runsCall struct {
+	caller
+	Runs
+}
+
+// ExchangeRuns sends this node's Runs and returns the peer's. Call it only if the peer's Dispatch
+// has TakesRuns.
+func (e *Engine) ExchangeRuns(ctx context.Context, ours Runs) (theirs Runs, err error) {
+	err = e.call(ctx, stealTimeout, http.MethodPost, "/peer/runs", runsCall{e.caller(), ours}, &theirs)
+	return theirs, err
+}
+
+func (e *Engine) serveRuns(w http.ResponseWriter, r *http.Request) {
+	serveCall(e, w, r, func(c *runsCall) caller { return c.caller }, func(_ context.Context, c *runsCall) (any, error) {
+		if e.dispatcher == nil {
+			return nil, errNoDispatcher
+		}
+		return e.dispatcher.ExchangeRuns(c.Runs), nil
+	})
+}

@@ -1,0 +1,35 @@
+package web
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// maxHeartbeatBody has room for the running jobs that api.RunHeartbeat allows.
+const maxHeartbeatBody = 2 << 20
+
+// heartbeat answers POST /v1/runs/heartbeat. Like the jobs of the run, it belongs to the caller.
+func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
+	if s.cfg.Browser == nil {
+		return api.RunControl{}, errNoBrowser
+	}
+	if err := jobs.CheckKind("body", h.Kind); err != nil {
+		return api.RunControl{}, err
+	}
+	v := jobs.Invocation{
+		InvocationKey: jobs.InvocationKey{Owner: jobs.OwnerOf(ctx), Run: h.Run, ID: h.Invocation},
+		Kind:          h.Kind, Label: h.Label, Worker: h.Worker, Slots: h.Slots, Launch: jobs.Launch{Program: h.Program, Stdin: h.Stdin, Dir: h.Dir},
+		Total: h.Total, Growing: h.Growing, Done: h.Done, Failed: h.Failed, Ended: h.Ended,
+	}
+	for _, r := range h.Running {
+		id, err := jobs.ParseID(r.ID)
+		if err != nil {
+			return api.RunControl{}, jobs.Invalid("body", "running", "value_error.uuid", "invalid job ID %q", jobs.Clip(r.ID))
+		}
+		v.Running = append(v.Running, jobs.StartedJob{ID: id, For: max(durationOf(r.Seconds), 0).Round(time.Millisecond)})
+	}
+	return s.cfg.Browser.Heartbeat(ctx, v)
+}
