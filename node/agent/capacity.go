@@ -2,90 +2,84 @@ package agent
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"runtime"
-	"strconv"
-	"strings"
 	"sync"
 
 	"workmanager/web/client"
 )
 
-// capacity is the cores and the memory of a worker. A job takes what it needs, and waits
-// until that is free; meanwhile the worker asks for no others, or a large job would
-// wait for ever. It is safe for concurrent use.
+// capacity accounts for the cores and memory of a worker. While a job waits for its share, the
+// worker requests no other jobs, so that a large job cannot starve. It is safe for concurrent use.
 type capacity struct {
 	has client.Needs
 
-	mu      sync.Mutex // guards the rest
-	cores   int        // in use
-	memory  int64
-	asking  int           // calls that wait for a job
-	waiting int           // jobs that wait for their places
-	change  chan struct{} // closed when one of these falls
+	mu       sync.Mutex // guards the rest
+	cores    int        // in use
+	memory   int64
+	requests int           // open requests for a job
+	waiting  int           // jobs that wait for cores or memory
+	change   chan struct{} // closed when one of these numbers falls
 }
 
 func newCapacity(has client.Needs) *capacity { return &capacity{has: has, change: make(chan struct{})} }
 
-// ask waits until a core is free to ask a job for. It returns false if ctx ends before.
-func (p *capacity) ask(ctx context.Context) bool {
-	return p.wait(ctx, func() bool {
-		if p.waiting > 0 || p.cores+p.asking >= p.has.Cores {
+// beginRequest waits until a core is free for another job. It returns false if ctx ends first.
+func (c *capacity) beginRequest(ctx context.Context) bool {
+	return c.wait(ctx, func() bool {
+		if c.waiting > 0 || c.cores+c.requests >= c.has.Cores {
 			return false
 		}
-		p.asking++
+		c.requests++
 		return true
 	})
 }
 
-// asked ends what ask has begun, if no job came.
-func (p *capacity) asked() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.asking--
-	p.changed()
+// endRequest ends a request that returned no job.
+func (c *capacity) endRequest() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.requests--
+	c.broadcast()
 }
 
-// take ends what ask has begun with a job, and waits for its places. free gives them back.
-func (p *capacity) take(ctx context.Context, n client.Needs) (free func(), err error) {
-	cores, memory := min(max(n.Cores, 1), p.has.Cores), n.Memory
-	if p.has.Memory > 0 {
-		memory = min(memory, p.has.Memory)
+// reserve ends a request that returned a job, and waits for the cores and memory that the job needs.
+func (c *capacity) reserve(ctx context.Context, n client.Needs) (free func(), err error) {
+	cores, memory := min(max(n.Cores, 1), c.has.Cores), n.Memory
+	if c.has.Memory > 0 {
+		memory = min(memory, c.has.Memory)
 	}
-	p.mu.Lock()
-	p.asking--
-	p.waiting++
-	p.mu.Unlock()
-	ok := p.wait(ctx, func() bool {
-		if p.cores+cores > p.has.Cores || p.has.Memory > 0 && p.memory+memory > p.has.Memory {
+	c.mu.Lock()
+	c.requests--
+	c.waiting++
+	c.mu.Unlock()
+	ok := c.wait(ctx, func() bool {
+		if c.cores+cores > c.has.Cores || c.has.Memory > 0 && c.memory+memory > c.has.Memory {
 			return false
 		}
-		p.cores += cores
-		p.memory += memory
+		c.cores += cores
+		c.memory += memory
 		return true
 	})
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.waiting--
-	p.changed()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.waiting--
+	c.broadcast()
 	if !ok {
 		return nil, context.Cause(ctx)
 	}
 	return func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.cores -= cores
-		p.memory -= memory
-		p.changed()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.cores -= cores
+		c.memory -= memory
+		c.broadcast()
 	}, nil
 }
 
-func (p *capacity) wait(ctx context.Context, take func() bool) bool {
+func (c *capacity) wait(ctx context.Context, try func() bool) bool {
 	for ctx.Err() == nil {
-		p.mu.Lock()
-		ok, change := take(), p.change
-		p.mu.Unlock()
+		c.mu.Lock()
+		ok, change := try(), c.change
+		c.mu.Unlock()
 		if ok {
 			return true
 		}
@@ -97,29 +91,8 @@ func (p *capacity) wait(ctx context.Context, take func() bool) bool {
 	return false
 }
 
-// changed wakes those that wait. p.mu is locked.
-func (p *capacity) changed() {
-	close(p.change)
-	p.change = make(chan struct{})
-}
-
-// jobMachine returns what this machine has for jobs.
-func jobMachine(cores int) client.Needs {
-	return client.Needs{Cores: cores, Memory: MachineMemory(), Arch: runtime.GOARCH}
-}
-
-// MachineMemory returns how many bytes of memory there are for programs here, 0 if that is
-// not known.
-func MachineMemory() int64 {
-	var kib, most int64
-	if text, err := os.ReadFile("/proc/meminfo"); err == nil {
-		if _, err := fmt.Sscanf(string(text), "MemTotal: %d kB", &kib); err == nil {
-			most = kib << 10
-		}
-	}
-	limit, _ := os.ReadFile("/sys/fs/cgroup/memory.max") // of a container; "max", or no file, without one
-	if n, err := strconv.ParseInt(strings.TrimSpace(string(limit)), 10, 64); err == nil && n > 0 && (most == 0 || n < most) {
-		return n
-	}
-	return most
+// broadcast wakes all waiters. The caller holds c.mu.
+func (c *capacity) broadcast() {
+	close(c.change)
+	c.change = make(chan struct{})
 }

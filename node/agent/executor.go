@@ -1,5 +1,5 @@
-// Package agent executes program jobs. Its Executor and its lease driver, Drive, serve both
-// "workmanager worker" and "workmanager run".
+// Package agent executes program jobs. Its [Executor] and its lease driver, [Drive], serve both
+// "workmanager run" and the program workers, [Work] and [Registered].
 package agent
 
 import (
@@ -46,11 +46,16 @@ type Result struct {
 
 // Warning describes the children that outlived the program, or returns "". r may be nil.
 func (r *Result) Warning() string {
+	const maxNames = 10
 	const held = "still held the job's stdout or stderr after the program had exited"
 	switch {
 	case r == nil:
 	case len(r.Killed) > 0:
-		return fmt.Sprintf("killed %s, which %s", strings.Join(r.Killed, ", "), held)
+		names := strings.Join(r.Killed[:min(len(r.Killed), maxNames)], ", ")
+		if len(r.Killed) > maxNames {
+			names += fmt.Sprintf(" and %d more", len(r.Killed)-maxNames)
+		}
+		return fmt.Sprintf("killed %s, which %s", names, held)
 	case r.HasSurvivor:
 		return "ignored further output of a process that " + held
 	}

@@ -18,43 +18,43 @@ import (
 	"workmanager/web/client"
 )
 
-// maxJobFiles bounds the files of jobs that a worker keeps for the next ones.
-const maxJobFiles = 4 << 30
+// maxCacheBytes bounds the files that a worker keeps for later jobs.
+const maxCacheBytes = 4 << 30
 
-// jobFiles are files of jobs, each fetched once. Every job gets copies of its own, so that
-// its program changes nothing for the next. It is safe for concurrent use.
-type jobFiles struct {
+// fileCache downloads each file attached to jobs once. Every job gets its own copies, so a
+// program cannot affect the next job. It is safe for concurrent use.
+type fileCache struct {
 	dir string
-	max int64 // bytes; the latest file is kept though it is larger
+	max int64 // bytes; the latest file is kept even if it is larger
 
 	mu    sync.Mutex // guards the rest
-	files map[jobs.Value]*jobFile
+	files map[jobs.Value]*cachedFile
 	bytes int64
 }
 
-type jobFile struct {
+type cachedFile struct {
 	name string
 	size int64
 
-	// Guarded by jobFiles.mu.
+	// Guarded by fileCache.mu.
 	users int
 	used  time.Time
 
-	mu    sync.Mutex // guards there, over the fetch
-	there bool
+	mu        sync.Mutex // guards isFetched, and is held during the download
+	isFetched bool
 }
 
 // fileReader writes a file of a job to w, as client.Leased.ReadFile does.
 type fileReader func(ctx context.Context, f client.TaskFile, w io.Writer) error
 
-// place gives a job its files, below the folder in which its program starts.
-func (f *jobFiles) place(ctx context.Context, files []client.TaskFile, read fileReader, dir string) error {
+// place copies the files of a job into its directory.
+func (f *fileCache) place(ctx context.Context, files []client.TaskFile, read fileReader, dir string) error {
 	if len(files) == 0 {
 		return nil
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return fmt.Errorf("open the folder of the job: %w", err)
+		return fmt.Errorf("open the job's directory: %w", err)
 	}
 	defer root.Close()
 	for _, file := range files {
@@ -66,7 +66,7 @@ func (f *jobFiles) place(ctx context.Context, files []client.TaskFile, read file
 			err = f.copy(ctx, file, read, root)
 		}
 		if errors.Is(err, syscall.ENOSPC) {
-			return fmt.Errorf("the worker's folder for temporary files has no room for %s, of %d MiB", file.Path, (file.Size+1<<20-1)>>20)
+			return fmt.Errorf("the worker's temporary directory has no room for %s, of %d MiB", file.Path, (file.Size+1<<20-1)>>20)
 		}
 		if err != nil {
 			return fmt.Errorf("get file %s of the job: %w", file.Path, err)
@@ -75,10 +75,10 @@ func (f *jobFiles) place(ctx context.Context, files []client.TaskFile, read file
 	return nil
 }
 
-// copy writes one file into the folder of the job.
-func (f *jobFiles) copy(ctx context.Context, file client.TaskFile, read fileReader, to *os.Root) error {
-	kept := f.begin(file)
-	defer f.end(file.Sum, kept)
+// copy writes one file into the job's directory.
+func (f *fileCache) copy(ctx context.Context, file client.TaskFile, read fileReader, to *os.Root) error {
+	kept := f.acquire(file)
+	defer f.release(file.Sum, kept)
 	if err := kept.fetch(ctx, file, read); err != nil {
 		return err
 	}
@@ -99,13 +99,13 @@ func (f *jobFiles) copy(ctx context.Context, file client.TaskFile, read fileRead
 	return errors.Join(err, out.Close())
 }
 
-// begin returns the kept file, which stays until end.
-func (f *jobFiles) begin(file client.TaskFile) *jobFile {
+// acquire returns the cache entry of a file, which stays until release.
+func (f *fileCache) acquire(file client.TaskFile) *cachedFile {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	kept := f.files[file.Sum]
 	if kept == nil {
-		kept = &jobFile{name: filepath.Join(f.dir, file.Sum.String()), size: file.Size}
+		kept = &cachedFile{name: filepath.Join(f.dir, file.Sum.String()), size: file.Size}
 		f.files[file.Sum] = kept
 		f.bytes += kept.size
 	}
@@ -113,17 +113,17 @@ func (f *jobFiles) begin(file client.TaskFile) *jobFile {
 	return kept
 }
 
-// end deletes the files that were not used for the longest time, if there are too many.
-func (f *jobFiles) end(sum jobs.Value, kept *jobFile) {
+// release evicts the least recently used files while the cache is too large.
+func (f *fileCache) release(sum jobs.Value, kept *cachedFile) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	kept.users--
 	kept.used = time.Now()
-	if kept.users == 0 && !kept.there { // nobody has the mutex of the fetch any more
+	if kept.users == 0 && !kept.isFetched { // without users, no download holds kept.mu
 		f.remove(sum, kept)
 	}
 	for f.bytes > f.max && len(f.files) > 1 {
-		var oldest *jobFile
+		var oldest *cachedFile
 		var of jobs.Value
 		for sum, k := range f.files {
 			if k.users == 0 && (oldest == nil || k.used.Before(oldest.used)) {
@@ -137,17 +137,17 @@ func (f *jobFiles) end(sum jobs.Value, kept *jobFile) {
 	}
 }
 
-func (f *jobFiles) remove(sum jobs.Value, kept *jobFile) {
+func (f *fileCache) remove(sum jobs.Value, kept *cachedFile) {
 	delete(f.files, sum)
 	f.bytes -= kept.size
-	_ = os.Remove(kept.name) // the folder goes with the worker
+	_ = os.Remove(kept.name) // the directory is removed when the worker ends
 }
 
-// fetch reads the file from the node, unless it is there.
-func (k *jobFile) fetch(ctx context.Context, file client.TaskFile, read fileReader) error {
+// fetch downloads the file unless it is cached.
+func (k *cachedFile) fetch(ctx context.Context, file client.TaskFile, read fileReader) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.there {
+	if k.isFetched {
 		return nil
 	}
 	out, err := os.OpenFile(k.name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
@@ -161,8 +161,8 @@ func (k *jobFile) fetch(ctx context.Context, file client.TaskFile, read fileRead
 		return err
 	}
 	if jobs.Value(hash.Sum(nil)) != file.Sum {
-		return errors.New("it came with another SHA-512 than it should")
+		return errors.New("SHA-512 mismatch")
 	}
-	k.there = true
+	k.isFetched = true
 	return nil
 }

@@ -17,10 +17,10 @@ import (
 	"workmanager/web/client"
 )
 
-// TestJobFiles: each job gets its files, in copies of its own; a file is fetched once, and
+// TestFileCache: each job gets its files, in copies of its own; a file is fetched once, and
 // again when others have taken its place.
-func TestJobFiles(t *testing.T) {
-	f := &jobFiles{dir: t.TempDir(), max: 25, files: map[jobs.Value]*jobFile{}}
+func TestFileCache(t *testing.T) {
+	f := &fileCache{dir: t.TempDir(), max: 25, files: map[jobs.Value]*cachedFile{}}
 	var fetched atomic.Int32
 	contents := map[jobs.Value][]byte{}
 	file := func(path, text string) client.TaskFile {

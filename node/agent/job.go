@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"workmanager/jobs"
@@ -17,40 +17,126 @@ import (
 	"workmanager/web/client"
 )
 
-// command returns what to run for a job, whose files it puts into dir.
-func (w *kindWorker) command(ctx context.Context, k Kind, job *client.Leased, dir string) (command.Command, error) {
+// runJob executes a leased job and reports the outcome. A job that still waits for capacity when
+// leasing ends is released. The error concerns the nodes: a failed job is not an error.
+func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor, kind Kind, job *client.Taken) error {
+	defer job.Close()
+	w.activity.addRunning(1)
+	defer w.activity.addRunning(-1)
+	if w.isSandboxed {
+		job.Needs = grant(job.Needs, w.capacity.has)
+	}
+	var result *Result
+	defer func() { result.Close() }()
+	err := Drive(ctx, workerLease{job.Lease}, func(ctx context.Context) (*Result, error) {
+		waiting, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(leasing, cancel)()
+		free, err := w.capacity.reserve(waiting, job.Needs)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrRelease, err)
+		}
+		defer free()
+		if result, err = w.attempt(ctx, executor, kind, job); errors.Is(err, client.ErrFileUnavailable) {
+			err = fmt.Errorf("%w: %w", ErrRelease, err)
+		}
+		return result, err
+	})
+	log := w.log.With("kind", job.Kind, "job", job.ID, "name", job.Name)
+	if warning := result.Warning(); warning != "" {
+		log.Warn("child processes outlived the program", "detail", warning)
+	}
+	_, isRefused := errors.AsType[*ReportError](err)
+	switch {
+	case err == nil:
+		log.Info("job completed", "took", result.Duration.Round(time.Millisecond), "bytes", result.Output.Size())
+	case isRefused || ctx.Err() != nil || errors.Is(err, ErrRelease):
+		return err
+	case errors.Is(err, ErrLeaseLost):
+		log.Info("job stopped", "reason", err)
+	case errors.Is(err, command.ErrSandbox):
+		log.Error("program not started", "err", err)
+	default:
+		log.Warn("job failed", "err", err)
+	}
+	return nil
+}
+
+// attempt runs the program of a job in a new directory.
+func (w *programWorker) attempt(ctx context.Context, executor *Executor, kind Kind, job *client.Taken) (*Result, error) {
+	dir, err := os.MkdirTemp(w.dir, "workmanager-job-*")
+	if err != nil {
+		return nil, fmt.Errorf("create the job's directory: %w", err)
+	}
+	defer os.RemoveAll(dir) //nolint:errcheck // any rest is removed with w.dir
+	stdin, err := inputFile(job, dir)
+	if err != nil {
+		return nil, fmt.Errorf("store the input: %w", err)
+	}
+	defer stdin.Close()
+	c, err := w.command(ctx, kind, &job.Leased, dir)
+	if err != nil {
+		return nil, err
+	}
+	c.Dir, c.Stdin, c.ListChanges = dir, stdin, kind.RunsClientCommand()
+	return executor.Execute(ctx, Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: MaxOutput, TempDir: dir})
+}
+
+// inputFile returns a job's input as a file without a name.
+func inputFile(job *client.Taken, dir string) (*os.File, error) {
+	input, err := job.Input()
+	if err != nil {
+		return nil, err
+	}
+	defer input.Close()
+	f, err := os.CreateTemp(dir, "input-*")
+	if err != nil {
+		return nil, err
+	}
+	if _, err = io.Copy(f, input); err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err = errors.Join(err, os.Remove(f.Name())); err != nil {
+		_ = f.Close() // the error that matters is err
+		return nil, err
+	}
+	return f, nil
+}
+
+// command returns what to run for a job, and copies the job's files into dir.
+func (w *programWorker) command(ctx context.Context, kind Kind, job *client.Leased, dir string) (command.Command, error) {
 	env := programEnv(os.Environ())
-	if !k.RunsClientCommand() {
-		// The worker alone says what runs: whoever can submit must not add to it.
+	if !kind.RunsClientCommand() {
+		// A submitter must not be able to add anything to a fixed command.
 		if len(job.Args) > 0 || len(job.Env) > 0 || len(job.Files) > 0 || job.Program != job.Kind {
-			return command.Command{}, fmt.Errorf("%w: the job has arguments, variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, k.Name)
+			return command.Command{}, fmt.Errorf("%w: the job has arguments, variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, kind.Name)
 		}
 		shell, err := exec.LookPath("sh")
 		if err != nil {
-			return command.Command{}, fmt.Errorf("run %s: %w", k.Name, err)
+			return command.Command{}, fmt.Errorf("run %s: %w", kind.Name, err)
 		}
-		return command.Command{Path: shell, Args: []string{"sh", "-c", k.Command}, Env: env}, nil
+		return command.Command{Path: shell, Args: []string{"sh", "-c", kind.Command}, Env: env}, nil
 	}
-	if job.Steered && !w.sandboxed { // a module beside a script would do to read the keys of a node here
+	if job.Steered && !w.isSandboxed { // a module next to a script would be enough to read a node's keys
 		return command.Command{}, fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
 	}
 	if err := w.files.place(ctx, job.Files, job.ReadFile, dir); err != nil {
 		return command.Command{}, err
 	}
 	var libraries string // relative to the job's directory
-	if w.enrolled && len(job.Libraries) > 0 {
+	if w.isRegistered && len(job.Libraries) > 0 {
 		var err error
 		if libraries, err = linkLibraries(dir, job.Libraries); err != nil {
 			return command.Command{}, err
 		}
 	}
-	if w.sandboxed {
+	if w.isSandboxed {
 		return w.sandboxCommand(job, libraries)
 	}
 	if libraries != "" {
 		env = prependLibraryPath(env, filepath.Join(dir, libraries))
 	}
-	name, err := w.program(k, job, dir)
+	path, err := w.findProgram(kind, job, dir)
 	if err != nil {
 		return command.Command{}, err
 	}
@@ -58,44 +144,72 @@ func (w *kindWorker) command(ctx context.Context, k Kind, job *client.Leased, di
 		env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, variable+"=") })
 		env = append(env, variable+"="+value)
 	}
-	slices.Sort(env) // the supervisor gets it again only if it is another
-	return command.Command{Path: name, Args: append([]string{job.Program}, job.Args...), Env: env}, nil
+	slices.Sort(env) // an unchanged environment is not sent to the supervisor again
+	return command.Command{Path: path, Args: append([]string{job.Program}, job.Args...), Env: env}, nil
 }
 
-// program returns the file of the program of a job: one that came along, or one of this
-// machine.
-func (w *kindWorker) program(k Kind, job *client.Leased, dir string) (string, error) {
-	came := slices.IndexFunc(job.Files, func(f client.TaskFile) bool { return f.Path == job.Program && f.Executable })
+// findProgram returns the path of a job's program, which is attached to the job or installed here.
+func (w *programWorker) findProgram(kind Kind, job *client.Leased, dir string) (string, error) {
 	switch {
-	case k.Name != "" && job.Program != k.Name:
-		return "", fmt.Errorf("the job names the program %s, and this worker runs %s only", job.Program, k.Name)
-	case k.Name == "" && came >= 0:
+	case kind.Name != "" && job.Program != kind.Name:
+		return "", fmt.Errorf("the job names the program %s, and this worker runs %s only", job.Program, kind.Name)
+	case kind.Name == "" && hasAttachedProgram(job):
 		return filepath.Join(dir, job.Program), nil
 	case strings.Contains(job.Program, "/"):
-		return "", fmt.Errorf("%w: the program %s did not come along", client.ErrFinal, job.Program)
+		return "", fmt.Errorf("%w: the program %s is not attached to the job", client.ErrFinal, job.Program)
 	}
 	path, err := exec.LookPath(job.Program)
 	if err != nil {
 		host, _ := os.Hostname() // "" if it has none
-		return "", fmt.Errorf("there is no program %s on the PATH of worker %s (%s): install it there, or send it along", job.Program, w.name, host)
+		return "", fmt.Errorf("there is no program %s on the PATH of worker %s (%s): install it there, or attach it to the job", job.Program, w.name, host)
 	}
 	return filepath.Abs(path)
 }
 
-// capture runs a program. Its file was written just now: another process that is being
-// started may have it open for a moment.
-func (w *kindWorker) capture(ctx context.Context, c command.Command) (got command.Captured, err error) {
-	for range busyTries {
-		if got, err = w.runner.Capture(ctx, c, command.Limits{Output: MaxOutput, Stderr: jobs.MaxStderrBytes, TempDir: c.Dir}); !errors.Is(err, syscall.ETXTBSY) {
-			break
-		}
-		sleepFor(ctx, 10*time.Millisecond)
+func hasAttachedProgram(job *client.Leased) bool {
+	return slices.ContainsFunc(job.Files, func(f client.TaskFile) bool { return f.Path == job.Program && f.Executable })
+}
+
+// programEnv returns the variables that a program inherits from a worker. The others could hold
+// the worker's token or the machine's credentials.
+func programEnv(all []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		return !slices.Contains([]string{"PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "LANGUAGE", "TZ", "TMPDIR"}, name) && !strings.HasPrefix(name, "LC_")
+	})
+}
+
+// workerLease implements Lease for a worker.
+type workerLease struct{ *client.Lease }
+
+func (l workerLease) Release(ctx context.Context) error { return l.HandBack(ctx) }
+
+func (l workerLease) Complete(ctx context.Context, r *Result) error {
+	l.SetTiming(r.Start, r.Duration)
+	output := func() (io.ReadCloser, int64, error) {
+		return io.NopCloser(io.NewSectionReader(r.Output, 0, r.Output.Size())), r.Output.Size(), nil
 	}
-	switch {
-	case errors.Is(err, command.ErrStart):
-		err = errors.New(explainStart(c, err))
-	case errors.Is(err, command.ErrSandbox):
-		w.log.Error("a program was not started", "err", err)
+	return l.Lease.Complete(ctx, output, appendLostFiles(appendWarning(r.Stderr, r), r.Changed))
+}
+
+func (l workerLease) Fail(ctx context.Context, r *Result, reason error) error {
+	if r != nil {
+		l.SetTiming(r.Start, r.Duration)
 	}
-	return got, err
+	if f, ok := errors.AsType[*Failure](reason); ok {
+		f.Stderr = appendWarning(f.Stderr, r)
+	}
+	return l.Lease.Fail(ctx, reason)
+}
+
+// appendWarning appends the warning of r to a job's stderr, within jobs.MaxStderrBytes.
+func appendWarning(stderr []byte, r *Result) []byte {
+	if r.Warning() == "" {
+		return stderr
+	}
+	line := "workmanager: warning: " + r.Warning() + "\n"
+	if len(stderr) > 0 && stderr[len(stderr)-1] != '\n' {
+		line = "\n" + line
+	}
+	return tail(slices.Concat(stderr, []byte(line)), jobs.MaxStderrBytes)
 }

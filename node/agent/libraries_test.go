@@ -33,7 +33,7 @@ gcc -shared -fPIC -DWHO='"client"' -o libfoo.so.1 foo.c`
 	}
 	t.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	t.Setenv("LD_LIBRARY_PATH", "")
-	w := kindWorker{enrolled: true}
+	w := programWorker{isRegistered: true}
 	c, err := w.command(t.Context(), Kind{}, &client.Leased{Program: "tool", Libraries: action.Libraries}, dir)
 	if err != nil {
 		t.Fatal(err)

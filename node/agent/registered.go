@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -23,27 +22,27 @@ const (
 	drainTime = 90 * time.Second
 	// processesPerCore bounds the processes and threads of a program.
 	processesPerCore = 256
-	// oldNodeWait is how long a worker asks for no programs after a node did not know of any.
+	// oldNodeWait is the delay after a request to a node that has no registered programs API.
 	oldNodeWait = 15 * time.Second
 )
 
-// Registered says how an enrolled worker runs registered programs beside its chains.
+// Registered runs registered programs on a worker that also computes hash chains.
 type Registered struct {
 	Config     worker.Config
 	Client     *client.Client
 	IsInstance bool // programs could act as this machine if they had its network
 }
 
-// Run takes programs for as long as chains runs, which ends with leasing, by an order or by a
-// timeout. Those that run then get time to finish, unless ctx is done.
+// Run leases program jobs until chains returns, which it does when leasing ends, on an order to
+// drain, or after a timeout. Running programs then get drainTime to finish, unless ctx is done.
 func (r Registered) Run(ctx, leasing context.Context, chains func(worker.Config) error) error {
 	log := r.Config.Log
-	w := kindWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, seen: new(activity), enrolled: true}
+	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true}
 	switch err := command.CheckSandbox(leasing); {
 	case leasing.Err() != nil:
 		return chains(r.Config)
 	case err == nil:
-		w.sandboxed = true
+		w.isSandboxed = true
 		log.Info("registered programs run in a sandbox, without a network")
 	case r.IsInstance:
 		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", SandboxHint(UnconfinedCause()))
@@ -52,33 +51,33 @@ func (r Registered) Run(ctx, leasing context.Context, chains func(worker.Config)
 		w.unconfined = UnconfinedCause()
 		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", SandboxHint(w.unconfined))
 	}
-	running, handBack := context.WithCancel(ctx)
-	defer handBack()
+	running, release := context.WithCancel(ctx)
+	defer release()
 	taking, stopTaking := context.WithCancel(leasing)
 	defer stopTaking()
 	var working sync.WaitGroup
 	working.Go(func() {
-		if err := w.onCores(running, taking, r.Config.Cores); err != nil {
+		if err := w.runSlots(running, taking, r.Config.Cores); err != nil {
 			log.Error("this worker takes no programs, only chains", "err", err)
 		}
 	})
-	r.Config.LastBusy = w.seen.lastBusy
+	r.Config.LastBusy = w.activity.lastBusy
 	err := chains(r.Config)
 	stopTaking()
 	switch cause := context.Cause(leasing); {
 	case err != nil, ctx.Err() != nil, cause != nil && !errors.Is(cause, context.Canceled): // cut off, stopped or refused
-		handBack()
+		release()
 	case cause == nil: // drained or idle; after a Spot notice ctx ends in time
-		log.Info("no more programs are taken; those that run may finish", "within", drainTime)
-		defer time.AfterFunc(drainTime, handBack).Stop()
+		log.Info("draining: running programs may finish", "within", drainTime)
+		defer time.AfterFunc(drainTime, release).Stop()
 	}
 	working.Wait()
 	return err
 }
 
-// granted returns what a job gets in a sandbox. Without a wish for memory that is the share of
-// its cores, of what is left when the system and the worker have an eighth.
-func granted(n, has client.Needs) client.Needs {
+// grant returns the limits of a job's sandbox. By default a job gets its cores' share of seven
+// eighths of the memory; the rest is for the system and the worker.
+func grant(n, has client.Needs) client.Needs {
 	n.Cores = max(n.Cores, 1)
 	share := has.Memory / 8 * 7 / int64(max(has.Cores, worker.CPUs()))
 	n.Memory = cmp.Or(n.Memory, cmp.Or(share, 1<<30)*int64(n.Cores))
@@ -87,7 +86,7 @@ func granted(n, has client.Needs) client.Needs {
 
 // sandboxCommand returns what to run for a job whose needs were granted. libraries is the
 // result of linkLibraries, or "".
-func (w *kindWorker) sandboxCommand(job *client.Leased, libraries string) (command.Command, error) {
+func (w *programWorker) sandboxCommand(job *client.Leased, libraries string) (command.Command, error) {
 	c := command.Command{
 		Path: filepath.Join(command.SandboxDir, job.Program), Args: append([]string{job.Program}, job.Args...),
 		Env:     []string{"HOME=/tmp", "LANG=C.UTF-8", "PATH=" + command.SandboxPath, "TMPDIR=/tmp"},
@@ -96,7 +95,7 @@ func (w *kindWorker) sandboxCommand(job *client.Leased, libraries string) (comma
 	if libraries != "" {
 		c.Env = prependLibraryPath(c.Env, filepath.Join(command.SandboxDir, libraries))
 	}
-	if slices.ContainsFunc(job.Files, func(f client.TaskFile) bool { return f.Path == job.Program && f.Executable }) {
+	if hasAttachedProgram(job) {
 		return c, nil
 	}
 	for _, dir := range filepath.SplitList(command.SandboxPath) {

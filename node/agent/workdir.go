@@ -8,44 +8,43 @@ import (
 	"syscall"
 )
 
-const workerFolders = "workmanager-worker-"
+const workDirPrefix = "workmanager-worker-"
 
-// workerFolder makes a folder for the files of jobs in the one for temporary files. It is
-// locked while its worker lives: those that killed workers have left there are deleted. Call
-// end to delete it.
-func workerFolder() (dir string, end func(), err error) {
-	clearFolders(filepath.Join(os.TempDir(), workerFolders+"*"))
-	made, err := os.MkdirTemp("", "workmanager-new-*") // it gets its name when it is locked
+// makeWorkDir creates a temporary directory for jobs, which is locked until remove is called.
+// It first deletes the directories of workers that were killed.
+func makeWorkDir() (dir string, remove func(), err error) {
+	removeUnlocked(filepath.Join(os.TempDir(), workDirPrefix+"*"))
+	made, err := os.MkdirTemp("", "workmanager-new-*") // renamed once it is locked
 	if err != nil {
-		return "", nil, fmt.Errorf("make a folder for jobs: %w", err)
+		return "", nil, fmt.Errorf("create a directory for jobs: %w", err)
 	}
-	lock, err := lockFolder(made)
-	dir = filepath.Join(filepath.Dir(made), workerFolders+filepath.Base(made)[len("workmanager-new-"):])
+	lock, err := lockDir(made)
+	dir = filepath.Join(filepath.Dir(made), workDirPrefix+filepath.Base(made)[len("workmanager-new-"):])
 	if err == nil {
 		err = os.Rename(made, dir)
 	}
 	if err != nil {
-		return "", nil, errors.Join(fmt.Errorf("make a folder for jobs: %w", err), os.RemoveAll(made))
+		return "", nil, errors.Join(fmt.Errorf("create a directory for jobs: %w", err), os.RemoveAll(made))
 	}
 	return dir, func() {
-		_ = os.RemoveAll(dir) // the next worker deletes what stays
+		_ = os.RemoveAll(dir) // the next worker deletes any rest
 		_ = lock.Close()
 	}, nil
 }
 
-// clearFolders deletes folders that nobody has locked. It leaves those of other users.
-func clearFolders(pattern string) {
+// removeUnlocked deletes the matching directories that are not locked. It leaves other users' directories.
+func removeUnlocked(pattern string) {
 	found, _ := filepath.Glob(pattern) // the pattern is right
 	for _, dir := range found {
-		if lock, err := lockFolder(dir); err == nil {
+		if lock, err := lockDir(dir); err == nil {
 			_ = os.RemoveAll(dir) // the next worker tries again
 			_ = lock.Close()
 		}
 	}
 }
 
-// lockFolder locks a folder until the file is closed, or the process has ended.
-func lockFolder(dir string) (*os.File, error) {
+// lockDir locks a directory until the file is closed, or the process has ended.
+func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return nil, err

@@ -6,19 +6,19 @@ import (
 	"testing"
 )
 
-// TestWorkerFolder: a worker deletes the folder of one that was killed, and no other.
-func TestWorkerFolder(t *testing.T) {
+// TestMakeWorkDir: a worker deletes the directory of one that was killed, and no other.
+func TestMakeWorkDir(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	dead := filepath.Join(os.TempDir(), workerFolders+"1")
+	dead := filepath.Join(os.TempDir(), workDirPrefix+"1")
 	if err := os.MkdirAll(filepath.Join(dead, "files", "of jobs"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	first, end, err := workerFolder()
+	first, end, err := makeWorkDir()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer end()
-	second, endSecond, err := workerFolder()
+	second, endSecond, err := makeWorkDir()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,124 +1,209 @@
 package agent
 
 import (
+	"bytes"
 	"context"
 	"errors"
-	"io"
+	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"workmanager/jobs/command"
+	"workmanager/jobs"
+	"workmanager/jobs/worker"
+	"workmanager/node"
+	"workmanager/node/keys"
 	"workmanager/web/client"
 )
 
-// TestKindWorker_do: a job gets the command of the worker and adds nothing to it.
-func TestKindWorker_do(t *testing.T) {
-	w := kindWorker{log: slog.New(slog.DiscardHandler), seen: new(activity), dir: t.TempDir(), runner: new(command.Runner)}
-	defer w.runner.Close()
-	k := Kind{"upper", `tr a-z A-Z; printf %s "$*"`}
-	for name, test := range map[string]struct {
-		job     client.Leased
-		refused bool
+// startNode runs a node that requires tokens, and returns a client of it.
+func startNode(t *testing.T) *client.Client {
+	t.Helper()
+	keyDir := filepath.Join(t.TempDir(), "keys")
+	made, err := keys.Init(keyDir, []keys.Host{{Node: "a", Hosts: []string{"127.0.0.1"}}}, 90*24*time.Hour, time.Now(), func(keys.Made) string { return "" })
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := node.Default()
+	cfg.DataDir, cfg.Listen, cfg.Gossip, cfg.Workers, cfg.Keys.Dir = t.TempDir(), "127.0.0.1:0", "", 0, made.Folders["a"]
+	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background()) // the node outlives the workers
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := n.Run(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+	c := &client.Client{URLs: []string{fmt.Sprint("https://", n.Addr())}, Token: made.Tokens["client"], CAFile: filepath.Join(keyDir, "ca.crt")}
+	t.Cleanup(func() { c.Close(); stop(); running.Wait() })
+	return c
+}
+
+// testWorker has the log of a worker, which may be read after stop.
+type testWorker struct {
+	log  bytes.Buffer
+	stop func()
+}
+
+func startWorker(t *testing.T, run func(context.Context, worker.Config) error) *testWorker {
+	w := new(testWorker)
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := run(ctx, worker.Config{Name: "w", Cores: 2, Log: slog.New(slog.NewTextHandler(&w.log, nil))}); err != nil {
+			t.Error(err)
+		}
+	})
+	w.stop = func() { cancel(); running.Wait() }
+	t.Cleanup(w.stop)
+	return w
+}
+
+// runTask runs a job, and returns its output, its stored stderr and the reason of its failure.
+func runTask(t *testing.T, c *client.Client, task client.Task) (output, stderr, reason string) {
+	t.Helper()
+	var out, log bytes.Buffer
+	v, err := c.Run(t.Context(), task, &out)
+	if err != nil && jobs.CodeOf(err) != jobs.CodeFailed {
+		t.Fatal(err)
+	}
+	if err := c.Stderr(t.Context(), v.ID, &log); err != nil && jobs.CodeOf(err) != jobs.CodeNotFound {
+		t.Fatal(err)
+	}
+	if v.Rank != jobs.Completed {
+		reason = v.Err
+	}
+	return out.String(), log.String(), reason
+}
+
+func attach(t *testing.T, c *client.Client, path, text string) client.TaskFile {
+	t.Helper()
+	content, err := c.Upload(t.Context(), client.Bytes([]byte(text)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return client.TaskFile{Path: path, Sum: content.Sum, Executable: path == "tool"}
+}
+
+func shell(script string) client.Task {
+	return client.Task{Kind: "sh", Args: []string{"-c", script}, Retries: -1}
+}
+
+func TestWork_fixedCommandTakesOnlyTheInput(t *testing.T) {
+	c := startNode(t)
+	startWorker(t, func(ctx context.Context, cfg worker.Config) error {
+		return Work(ctx, cfg, c, []Kind{{"other", "false"}, {"upper", `tr a-z A-Z; printf %s "$*"; touch scratch`}})
+	})
+	if out, stderr, reason := runTask(t, c, client.Task{Kind: "upper", Input: client.Bytes([]byte("abc"))}); out != "ABC" || stderr+reason != "" {
+		t.Errorf("got %q, %q, %q", out, stderr, reason)
+	}
+	w := new(programWorker)
+	for _, job := range []client.Leased{{Args: []string{"; id"}}, {Program: "id"}, {Files: make([]client.TaskFile, 1)}, {Env: map[string]string{"LD_PRELOAD": "x"}}} {
+		if _, err := w.command(t.Context(), Kind{"upper", "cat"}, &job, ""); !errors.Is(err, client.ErrFinal) || CauseOf(err.Error()) != Permanent {
+			t.Errorf("%+v: got %v, want a final refusal", job, err)
+		}
+	}
+}
+
+func TestWork_clientCommands(t *testing.T) {
+	t.Setenv("SECRET", "of the worker")
+	c := startNode(t)
+	startWorker(t, func(ctx context.Context, cfg worker.Config) error { return Work(ctx, cfg, c, []Kind{{}}) })
+	for _, test := range []struct {
+		name                   string
+		task                   client.Task
+		output, stderr, reason string
+		lost                   []string
 	}{
-		"plain":     {client.Leased{}, false},
-		"arguments": {client.Leased{Args: []string{"; id"}}, true},
-		"a program": {client.Leased{Program: "id"}, true},
-		"files":     {client.Leased{Files: make([]client.TaskFile, 1)}, true},
-		"variables": {client.Leased{Env: map[string]string{"LD_PRELOAD": "x"}}, true},
+		{name: "attached script", output: "data 1\n",
+			task: client.Task{Kind: "tool", Env: map[string]string{"N": "1"}, Files: []client.TaskFile{attach(t, c, "tool", `echo $(cat d/in) $N $SECRET`), attach(t, c, "d/in", "data")}}},
+		{name: "files left behind", stderr: "log\n", lost: []string{"in", "out/new"},
+			task: client.Task{Kind: "sh", Args: []string{"-c", "printf X 1<>in; mkdir out __pycache__; touch out/new __pycache__/x; echo log >&2"}, Files: []client.TaskFile{attach(t, c, "in", "x")}}},
+		{name: "failure", task: shell("echo FAIL; touch x; echo why >&2; exit 3"), stderr: "FAIL\nwhy\n", reason: "exit 3: why"},
+		{name: "timeout", task: client.Task{Kind: "sleep", Args: []string{"600"}, Retries: -1, Needs: client.Needs{Timeout: 10 * time.Millisecond}}, reason: "ended after its limit of 10ms"},
+		{name: "missing program", task: client.Task{Kind: "no-such", Retries: -1}, reason: "there is no program no-such on the PATH of worker w"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			out, err := w.do(t.Context(), k, strings.NewReader("abc"), test.job)
-			if test.refused {
-				if !errors.Is(err, client.ErrFinal) {
-					t.Errorf("do() = %v, %v; want a refusal that no other try can help", out, err)
-				}
-				return
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got, err := io.ReadAll(out); string(got) != "ABC" || err != nil {
-				t.Errorf("output %q, %v", got, err)
-			}
-		})
+		output, stored, reason := runTask(t, c, test.task)
+		stderr, lost := CutLostFiles([]byte(stored))
+		if output != test.output || string(stderr) != test.stderr || !slices.Equal(lost, test.lost) || !strings.HasPrefix(reason, test.reason) || (reason == "") != (test.reason == "") {
+			t.Errorf("%s: got output %q, stderr %q, lost files %q and reason %q", test.name, output, stderr, lost, reason)
+		}
 	}
 }
 
-// TestKindWorker_do_ended: a program that is ended with its worker has no output, though it
-// ends in order; neither has one that takes longer than it may.
-func TestKindWorker_do_ended(t *testing.T) {
-	w := kindWorker{log: slog.New(slog.DiscardHandler), seen: new(activity), dir: t.TempDir(), runner: new(command.Runner)}
-	defer w.runner.Close()
-	const line = `trap "exit 0" TERM; echo half; sleep 60 & wait`
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	if out, err := w.do(ctx, Kind{"k", line}, strings.NewReader(""), client.Leased{}); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("the worker ends: %v, %v", out, err)
+func TestWorker_killsChildrenAfterEveryJobAndWarns(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs a subreaper")
 	}
-	job := client.Leased{Needs: client.Needs{Timeout: 300 * time.Millisecond}}
-	if out, err := w.do(t.Context(), Kind{"k", line}, strings.NewReader(""), job); err == nil || !strings.Contains(err.Error(), "300ms, its time limit") {
-		t.Errorf("the time limit: %v, %v", out, err)
+	c := startNode(t)
+	w := startWorker(t, func(ctx context.Context, cfg worker.Config) error {
+		w := &programWorker{log: cfg.Log, client: c, name: cfg.Name, kinds: []Kind{{}}, childWait: time.Millisecond}
+		return w.runSlots(ctx, ctx, 1)
+	})
+	const awaitSleep = `until read name </proc/$!/comm && [ $name = sleep ]; do :; done; echo $!; `
+	out, stderr, reason := runTask(t, c, shell("setsid sleep 600 & "+awaitSleep+"setsid sleep 600 >/dev/null 2>&1 & "+awaitSleep))
+	pids := strings.Fields(out)
+	if len(pids) != 2 || reason != "" {
+		t.Fatalf("got %q, %q", out, reason)
+	}
+	for _, text := range pids {
+		if pid, _ := strconv.Atoi(text); syscall.Kill(pid, 0) == nil {
+			t.Errorf("process %d survived its job", pid)
+		}
+	}
+	w.stop()
+	if want := "killed sleep (pid " + pids[0] + "), which"; !strings.Contains(stderr, want) || !strings.Contains(w.log.String(), want) {
+		t.Errorf("no %q in stderr %q or in the log:\n%s", want, stderr, &w.log)
 	}
 }
 
-// TestCapacity: jobs wait for the cores and the memory that they need, and no other is asked
-// for meanwhile.
-func TestCapacity(t *testing.T) {
+func TestWork_stoppedWorkerReleasesItsJob(t *testing.T) {
+	c := startNode(t)
+	work := func(ctx context.Context, cfg worker.Config) error { return Work(ctx, cfg, c, []Kind{{}}) }
+	first, mark := startWorker(t, work), filepath.Join(t.TempDir(), "started")
+	task := shell(`test -e ` + mark + ` && exec echo whole; trap "exit 0" TERM; echo half; sleep 600 & touch ` + mark + `; wait`)
+	task.Key = "once"
+	if _, err := c.Submit(t.Context(), task); err != nil {
+		t.Fatal(err)
+	}
+	for _, err := os.Stat(mark); err != nil; _, err = os.Stat(mark) {
+		time.Sleep(time.Millisecond)
+	}
+	first.stop()
+	startWorker(t, work)
+	if out, _, reason := runTask(t, c, task); out != "whole\n" { // the job has no retries
+		t.Errorf("got %q, %q", out, reason)
+	}
+}
+
+func TestActivity_timeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newCapacity(client.Needs{Cores: 4, Memory: 100})
-		job := func(n client.Needs) (free func()) {
-			t.Helper()
-			if !p.ask(t.Context()) {
-				t.Fatal("ask() = false")
-			}
-			free, err := p.take(t.Context(), n)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return free
+		var a activity
+		idle, cutoff := worker.Config{IdleTimeout: time.Minute}, worker.Config{CutoffTimeout: time.Minute}
+		a.recordRequest(nil)
+		a.addRunning(1)
+		time.Sleep(time.Hour)
+		a.recordRequest(client.ErrUnreachable)
+		if err := errors.Join(a.checkTimeouts(idle), a.checkTimeouts(cutoff)); err != nil || !a.lastBusy().Equal(time.Now()) {
+			t.Errorf("while a job runs: %v", err)
 		}
-		one, two := job(client.Needs{Memory: 60}), job(client.Needs{Cores: 2})
-		began := make(chan func(), 3)
-		go func() { began <- job(client.Needs{Cores: 2}) }()
-		synctest.Wait()
-		asked := false
-		go func() {
-			if asked = p.ask(t.Context()); asked {
-				p.asked()
-			}
-		}()
-		synctest.Wait()
-		if len(began) != 0 || asked {
-			t.Error("with one core left a job of two runs, or another is asked for")
+		if a.addRunning(-1); a.checkTimeouts(idle) != nil || !errors.Is(a.checkTimeouts(cutoff), client.ErrUnreachable) {
+			t.Error("after the job, only the cutoff timeout should have passed")
 		}
-		one()
-		synctest.Wait()
-		if len(began) != 1 || asked {
-			t.Errorf("with two cores left %d jobs of two run, and another is asked for: %v", len(began), asked)
-		}
-		two()
-		synctest.Wait()
-		if !asked {
-			t.Error("with two cores left no job is asked for")
-		}
-		large := job(client.Needs{Memory: 60})
-		go func() { began <- job(client.Needs{Memory: 60}) }()
-		synctest.Wait()
-		if len(began) != 1 {
-			t.Error("two jobs have more memory than there is")
-		}
-		large()
-		synctest.Wait()
-		if len(began) != 2 {
-			t.Error("a job does not get the memory of one that has ended")
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		if p.ask(ctx) {
-			t.Error("a worker that ends asks for a job")
+		if time.Sleep(time.Hour); a.checkTimeouts(idle) != errIdle {
+			t.Error("the idle timeout has not passed")
 		}
 	})
 }

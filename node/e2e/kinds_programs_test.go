@@ -114,7 +114,7 @@ func TestPrograms(t *testing.T) {
 	}
 	slow := script("trap 'exit 0' TERM; sleep 60 & wait")
 	slow.Needs.Timeout = 300 * time.Millisecond
-	if _, err := run(alice, slow); err == nil || !strings.Contains(err.Error(), "300ms, its time limit") {
+	if _, err := run(alice, slow); err == nil || !strings.Contains(err.Error(), "ended after its limit of 300ms") {
 		t.Errorf("a program that takes too long: %v", err)
 	}
 

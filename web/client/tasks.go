@@ -310,13 +310,14 @@ type Leased struct {
 func (j *Leased) ReadFile(ctx context.Context, f TaskFile, w io.Writer) error {
 	err := j.lease.c.content(ctx, j.lease.path+"/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
 	if errors.Is(err, ErrUnreachable) || jobs.CodeOf(err) == jobs.CodeUnavailable || gone(err) { // gone: its program was removed
-		return fmt.Errorf("%w: %w", errNodes, err)
+		return fmt.Errorf("%w: %w", ErrFileUnavailable, err)
 	}
 	return err
 }
 
-// errNodes is no failure of a job: it is handed back, and keeps its retries.
-var errNodes = errors.New("no node gives it now")
+// ErrFileUnavailable is the error of ReadFile when no node can serve the file now. The job has
+// not failed: hand it back, so that it keeps its retries.
+var ErrFileUnavailable = errors.New("no node can serve it now")
 
 // ErrFinal, wrapped by the error of a job, says that no other try can help.
 var ErrFinal = errors.New("no other try can help")
@@ -348,25 +349,18 @@ func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 // to the nodes, which try the job again, and is none of Work; if ctx has ended the job is
 // handed back instead. What is read and written is kept in a file if it is large.
 func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(ctx context.Context, input io.Reader, job Leased) (output io.Reader, err error)) (bool, error) {
-	if o.Lease == 0 {
-		o.Lease = jobs.DefaultTaskLease
+	t, isLeased, err := c.takeJob(ctx, kind, o)
+	if t == nil {
+		return isLeased, err
 	}
-	input, head, err := c.take(ctx, kind, o)
-	if input == nil || err != nil {
-		return false, err
-	}
-	defer input.Close()
-	l := newLease(c, head.Get(api.HeaderLease), o.Lease)
-	job, err := l.job(ctx, head)
-	if err != nil {
-		return true, errors.Join(err, l.back(ctx))
-	}
+	defer t.Close()
+	l := &t.Lease.l
 	ours, lost := context.WithCancelCause(ctx)
 	var keeping sync.WaitGroup
 	keeping.Go(func() { l.keep(ours, lost) })
 	defer keeping.Wait()
 	defer lost(nil)
-	output, err := run(ours, input, job, do)
+	output, err := run(ours, t.input, t.Leased, do)
 	switch {
 	case err == nil:
 		defer output.Close()
@@ -375,10 +369,50 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 		return true, errors.Join(context.Cause(ctx), l.back(ctx))
 	case errors.Is(context.Cause(ours), errLost): // the error of do only follows from it
 		return true, nil
-	case errors.Is(err, errNodes):
+	case errors.Is(err, ErrFileUnavailable):
 		return true, errors.Join(err, l.back(ctx))
 	}
 	return true, l.fail(ctx, err)
+}
+
+// Taken is a leased job with its input. The caller renews and ends the lease, and calls Close.
+type Taken struct {
+	Leased
+	Lease *Lease
+	input *spool
+}
+
+// Input returns the job's input from its beginning.
+func (t *Taken) Input() (io.ReadCloser, error) {
+	r, _, err := t.input.open()
+	return r, err
+}
+
+// Close deletes the local copy of the input.
+func (t *Taken) Close() { t.input.Close() }
+
+// Take leases the next job like Work, but leaves the lease to the caller. It returns nil if
+// there was no job within o.Wait.
+func (c *Client) Take(ctx context.Context, kind string, o WorkOptions) (*Taken, error) {
+	t, _, err := c.takeJob(ctx, kind, o)
+	return t, err
+}
+
+// takeJob also reports whether a job was leased, even if it had to be handed back.
+func (c *Client) takeJob(ctx context.Context, kind string, o WorkOptions) (t *Taken, isLeased bool, err error) {
+	if o.Lease == 0 {
+		o.Lease = jobs.DefaultTaskLease
+	}
+	input, head, err := c.take(ctx, kind, o)
+	if input == nil || err != nil {
+		return nil, false, err
+	}
+	t = &Taken{Lease: &Lease{newLease(c, head.Get(api.HeaderLease), o.Lease)}, input: input}
+	if t.Leased, err = t.Lease.l.job(ctx, head); err != nil {
+		t.Close()
+		return nil, true, errors.Join(err, t.Lease.HandBack(ctx))
+	}
+	return t, true, nil
 }
 
 // take leases a job; the spool is nil if there is none.

@@ -1,0 +1,64 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+)
+
+// fakeLease records the report that it receives.
+type fakeLease struct {
+	isLost  bool
+	refusal error
+	report  string
+}
+
+func (l *fakeLease) Keep(_ context.Context, lost func()) {
+	if l.isLost {
+		lost()
+	}
+}
+
+func (l *fakeLease) record(report string) error {
+	l.report += report
+	return l.refusal
+}
+
+func (l *fakeLease) Complete(context.Context, *Result) error    { return l.record("complete") }
+func (l *fakeLease) Fail(context.Context, *Result, error) error { return l.record("fail") }
+func (l *fakeLease) Release(context.Context) error              { return l.record("release") }
+
+func TestDrive_reportsOneOutcome(t *testing.T) {
+	failed, refused := errors.New("failed"), errors.New("refused")
+	for _, test := range []struct {
+		name          string
+		lease         fakeLease
+		isStopped     bool
+		attempt, want error
+		report        string
+	}{
+		{name: "success", report: "complete"},
+		{name: "success during shutdown", isStopped: true, report: "complete"},
+		{name: "failure", attempt: failed, want: failed, report: "fail"},
+		{name: "shutdown", isStopped: true, attempt: failed, want: context.Canceled, report: "release"},
+		{name: "not attempted", attempt: fmt.Errorf("%w: no file", ErrRelease), want: ErrRelease, report: "release"},
+		{name: "lost", lease: fakeLease{isLost: true}, want: ErrLeaseLost},
+		{name: "refused", lease: fakeLease{refusal: refused}, want: refused, report: "complete"},
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		err := Drive(ctx, &test.lease, func(ctx context.Context) (*Result, error) {
+			if test.isStopped {
+				cancel()
+			}
+			if test.lease.isLost {
+				<-ctx.Done()
+			}
+			return new(Result), test.attempt
+		})
+		cancel()
+		if _, isRefused := errors.AsType[*ReportError](err); !errors.Is(err, test.want) || test.lease.report != test.report || isRefused != (test.want == refused) {
+			t.Errorf("%s: got %v and report %q, want %v and %q", test.name, err, test.lease.report, test.want, test.report)
+		}
+	}
+}
