@@ -340,7 +340,7 @@ func (w *writer) transact(batch []*op) error {
 	if w.purging {
 		w.s.purged.Store(int64(w.lseq))
 	}
-	if w.truncate && !time.Now().Before(w.truncateAfter) {
+	if w.truncate && !time.Now().Before(w.truncateAfter) && w.s.isWritable() {
 		w.truncateWAL(ctx)
 	}
 	w.s.publish()

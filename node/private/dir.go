@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"syscall"
 )
 
@@ -41,6 +42,13 @@ func Exists(dir string) bool {
 // Inbox returns the directory from which the node takes outputs. The name of a file there begins
 // with the ID of the process that wrote it, and a hyphen.
 func Inbox(dir string) string { return filepath.Join(dir, inboxName) }
+
+// readLock returns the ID of the process that last hosted the node, or 0 if that is unknown.
+func readLock(dir string) int {
+	text, _ := os.ReadFile(filepath.Join(dir, lockName))
+	pid, _ := strconv.Atoi(string(text))
+	return pid
+}
 
 // socketPath returns the path of the node's socket. The socket is in /tmp if the path in dir is too
 // long, or if the file system has no sockets, like CIFS, AFS and sshfs.

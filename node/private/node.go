@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -226,9 +225,8 @@ func (n *Node) host() error {
 
 // describeHost names the process that hosts the node. n.mu is held.
 func (n *Node) describeHost() string {
-	text, _ := os.ReadFile(filepath.Join(n.cfg.Dir, lockName)) // without it the process is unknown
-	pid, err := strconv.Atoi(string(text))
-	if err != nil {
+	pid := readLock(n.cfg.Dir)
+	if pid == 0 {
 		return "another process"
 	}
 	r := n.owner.self

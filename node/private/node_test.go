@@ -172,6 +172,33 @@ func TestNode_writesNothingAfterLosingItsRecord(t *testing.T) {
 	}
 }
 
+func TestNode_evictsFrozenHostThatHoldsAllLocks(t *testing.T) {
+	t.Parallel()
+	dir, err := os.MkdirTemp("", "state") // short enough for a socket
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	a, b := newProcess(t, dir, "a"), newProcess(t, dir, "b")
+	a.owner.interval, b.owner.interval = time.Hour, 50*time.Millisecond // a's heartbeat stands still
+	job, err := a.submit(t.Context())
+	must(t, err)
+	for _, name := range []string{"workmanager.db", "workmanager.db-wal"} {
+		held, err := os.OpenFile(filepath.Join(dir, dataName, name), os.O_WRONLY, 0)
+		must(t, err)
+		defer held.Close()
+		defer func() {
+			before, _ := held.Stat()
+			if after, err := os.Stat(held.Name()); err != nil || os.SameFile(before, after) {
+				t.Errorf("%s: a can still write to it: %v", name, err)
+			}
+		}()
+	}
+	must(t, b.Start(t.Context()))
+	a.owner.lastBeat.Store(new(time.Time{}))
+	if _, err := b.Client().Job(t.Context(), job.ID, 0); err != nil || b.hosted == nil {
+		t.Errorf("the job of a: %v; b hosts the node: %t", err, b.hosted != nil)
+	}
+}
+
 func newOwner(t *testing.T, dir, host string) *owner {
 	p := newProcess(t, dir, host)
 	must(t, p.prepare())

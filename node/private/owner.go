@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"workmanager/node"
+	"workmanager/jobs/store"
 )
 
 // A host owns the state directory while one of its processes has a record in owners/. A process
@@ -108,7 +108,7 @@ func (o *owner) isStale(r record) bool {
 }
 
 // others returns the records of other processes, and which of them have a hosting file. It deletes
-// the records of dead processes and the stale ones of other hosts.
+// the records of dead processes.
 func (o *owner) others() (all, hosting []record, err error) {
 	files, err := os.ReadDir(o.dir)
 	for _, file := range files {
@@ -121,7 +121,7 @@ func (o *owner) others() (all, hosting []record, err error) {
 			if _, err := os.Stat(o.path(r)); isGone(err) {
 				_ = o.remove(r) // the file has no effect without its record
 			}
-		case o.isDead(r) || !o.isSameHost(r) && o.isStale(r):
+		case o.isDead(r):
 			err = errors.Join(err, o.remove(r))
 		default:
 			all = append(all, r)
@@ -140,13 +140,48 @@ func (o *owner) remove(r record) error {
 
 func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESTALE) }
 
-// foreign returns a live record of another host, or nil.
+// foreign returns a record of another host, or nil. It takes over if all such records are stale.
 func (o *owner) foreign() (*record, error) {
 	all, _, err := o.others()
-	if i := slices.IndexFunc(all, func(r record) bool { return !o.isSameHost(r) }); i >= 0 {
-		return &all[i], err
+	all = slices.DeleteFunc(all, o.isSameHost)
+	if len(all) == 0 || err != nil {
+		return nil, err
 	}
-	return nil, err
+	if live := slices.DeleteFunc(slices.Clone(all), o.isStale); len(live) > 0 {
+		return &live[0], nil
+	}
+	hostingPID := readLock(filepath.Dir(o.dir))
+	for _, r := range all {
+		if r.pid == hostingPID {
+			err = errors.Join(err, o.evict(r))
+		} else {
+			err = errors.Join(err, o.remove(r))
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("take over from %s: %w", all[0], err)
+	}
+	return o.foreign()
+}
+
+// evict deletes the stale record of the hosting process, which may be frozen with the database open.
+// The record is first renamed: that picks one of several waiting processes, and the others continue
+// to wait.
+func (o *owner) evict(r record) error {
+	renamed := r
+	renamed.nonce = o.self.nonce
+	err := os.Rename(o.path(r), o.path(renamed))
+	if state := filepath.Dir(o.dir); err == nil {
+		_ = os.Remove(filepath.Join(state, socketName)) // it may be elsewhere
+		err = store.Evict(filepath.Join(state, dataName), func() error { return o.writeHeartbeat(renamed) })
+	}
+	if err == nil {
+		return o.remove(renamed)
+	}
+	if _, statErr := os.Stat(o.path(renamed)); isGone(err) && isGone(statErr) { // another process is taking over
+		return nil
+	}
+	return err
 }
 
 // tryAcquire creates the record of this process, or returns that of another host.
@@ -201,10 +236,10 @@ func (o *owner) beat() error {
 		return o.lost
 	}
 	now := time.Now()
-	err := o.writeHeartbeat(now)
+	err := o.writeHeartbeat(o.self)
 	if err == nil && !o.isTrusted() { // another host may be about to delete the record
 		time.Sleep(o.interval / 4)
-		err = o.writeHeartbeat(time.Now())
+		err = o.writeHeartbeat(o.self)
 	}
 	if err == nil {
 		o.lastBeat.Store(&now)
@@ -216,16 +251,16 @@ func (o *owner) beat() error {
 }
 
 // writeHeartbeat opens and closes the file each time, since NFS synchronizes only then.
-func (o *owner) writeHeartbeat(now time.Time) error {
-	f, err := os.OpenFile(o.path(o.self), os.O_WRONLY, 0)
+func (o *owner) writeHeartbeat(r record) error {
+	f, err := os.OpenFile(o.path(r), os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(f, "%s, heartbeat %d\n", o.self, now.UnixNano())
+	_, err = fmt.Fprintf(f, "%s, heartbeat %d\n", r, time.Now().UnixNano())
 	return errors.Join(err, f.Close())
 }
 
-// Check implements node.Owner.
+// Check implements store.Owner.
 func (o *owner) Check() error {
 	if o.isTrusted() {
 		return nil
@@ -233,7 +268,7 @@ func (o *owner) Check() error {
 	return o.beat()
 }
 
-// Lock implements node.Owner. It excludes the other processes of this host in the same way as
+// Lock implements store.Owner. It excludes the other processes of this host in the same way as
 // tryAcquire excludes other hosts. The lock ends with unlock or release.
 func (o *owner) Lock() error {
 	err := o.checkNoneHosting()
@@ -254,7 +289,7 @@ func (o *owner) checkNoneHosting() error {
 		// A stopped process keeps SQLite's locks. A stale one is in a container that has ended, or
 		// its ID was reused.
 		if o.self.sharesPIDs(r) && isStopped(r.pid) || !o.isStale(r) {
-			return node.ErrInUse
+			return store.ErrInUse
 		}
 		err = errors.Join(err, o.remove(r))
 	}

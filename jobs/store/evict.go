@@ -1,0 +1,54 @@
+package store
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// evictChunk is how many bytes Evict copies between two calls of its check.
+const evictChunk = 4 << 20
+
+// Evict takes dir from a frozen process that still has its store open. It replaces the database
+// with a copy and deletes the lock files. The process then holds no lock that matters, and a write
+// that it had begun goes to a deleted file. Evict gives up when check returns an error.
+func Evict(dir string, check func() error) error {
+	// The WAL is copied last, since it repairs an interrupted checkpoint.
+	for _, name := range []string{fileName, fileName + "-wal"} {
+		if err := replaceWithCopy(filepath.Join(dir, name), check); err != nil {
+			return err
+		}
+	}
+	for _, name := range []string{fileName + "-shm", lockName} {
+		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return syncDir(dir)
+}
+
+func replaceWithCopy(path string, check func() error) error {
+	from, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	_ = os.Remove(path + ".copy") // of an eviction that was interrupted
+	to, err := os.OpenFile(path+".copy", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	for n := int64(evictChunk); n == evictChunk && err == nil; {
+		n, err = io.Copy(to, io.LimitReader(from, evictChunk))
+		err = errors.Join(err, to.Sync(), check())
+	}
+	if err = errors.Join(err, to.Close()); err != nil {
+		return errors.Join(err, os.Remove(to.Name()))
+	}
+	return os.Rename(to.Name(), path)
+}
