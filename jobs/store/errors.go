@@ -19,6 +19,10 @@ const (
 	codeNotADB   = 26
 
 	codeIOErrShmSize = 19<<8 | codeIOErr // the -shm file could not grow: no room
+	codeIOErrRdLock  = 9<<8 | codeIOErr
+	codeIOErrLock    = 15<<8 | codeIOErr
+	codeIOErrShmLock = 20<<8 | codeIOErr
+	codeIOErrShmMap  = 21<<8 | codeIOErr
 )
 
 // errFailed is the error that callers get after a fatal error; its cause is
@@ -67,4 +71,10 @@ func explain(doing string, err error) error {
 		return fmt.Errorf("%s: %w: %w", doing, errFailed, err)
 	}
 	return fmt.Errorf("%s: %w", doing, err)
+}
+
+// lacksLocks reports whether SQLite failed to lock or map a file.
+func lacksLocks(err error) bool {
+	code := sqliteCode(err)
+	return code == codeIOErrLock || code == codeIOErrRdLock || code == codeIOErrShmLock || code == codeIOErrShmMap
 }

@@ -256,6 +256,8 @@ func damaged(path string, err error) error {
 		return nil
 	case corrupt(err) || errors.Is(err, errCheck):
 		return fmt.Errorf("database %s is damaged (%w): restore it from a backup, or move it away to begin empty; nothing was changed", path, err)
+	case lacksLocks(err):
+		return fmt.Errorf("open database %s: cannot lock or map it (%w): SQLite needs a file system with fcntl locks and shared mappings", path, err)
 	case full(err):
 		return fmt.Errorf("open database %s: the disk is full (%w): free some space and start again; nothing is lost", path, err)
 	}
