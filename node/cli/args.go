@@ -77,7 +77,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 	var flags [][]string // each with its value, if that is an argument of its own
 	var rest []string
 	hasTail := false // arguments follow a "--"
-	astray := false  // a flag that nobody knows is before what could be a command, or its value
+	astray := false  // an unknown flag precedes a word that may be a command or the flag's value
 
 	for i := 1; i < len(args); i++ {
 		arg := args[i]

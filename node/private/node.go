@@ -22,7 +22,7 @@ const (
 	// process, and about every ownerPoll for another host.
 	lockPoll  = 10 * time.Millisecond
 	ownerPoll = 100 * time.Millisecond
-	// noticeAfter is how long a wait may last before the user is told.
+	// noticeAfter is how long a wait may last without a notice.
 	noticeAfter = time.Second
 	// expireBudget bounds the time that one start spends on expired jobs and outputs.
 	expireBudget = time.Second

@@ -184,7 +184,7 @@ func (o *owner) evict(r record) error {
 	return err
 }
 
-// tryAcquire creates the record of this process, or returns that of another host.
+// tryAcquire creates the record of this process, or returns the record of another host.
 func (o *owner) tryAcquire() (holder *record, err error) {
 	if o.stop != nil {
 		return nil, nil
