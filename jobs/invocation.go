@@ -77,15 +77,15 @@ func (f *Filter) Covers(v *Invocation) bool {
 type Invocations struct {
 	Now time.Time
 	All []Invocation
-	// AbandonedBefore, if set, is a time before which every lease without a live invocation has
-	// lost its process.
+	// AbandonedBefore, if set, is a time before which every lease of a run without a live
+	// invocation has lost its process.
 	AbandonedBefore time.Time
 }
 
 // Started reports whether the program of a leased job is running, and since when. A lease that no
 // invocation holds counts as running from its beginning.
 func (s *Invocations) Started(id ID, owner string, t *Task) (since time.Time, ok bool) {
-	isIdle := t.Since.Before(s.AbandonedBefore)
+	isIdle := t.Tags.Run != "" && t.Since.Before(s.AbandonedBefore)
 	for i := range s.All {
 		v := &s.All[i]
 		if v.Run != t.Tags.Run || v.Owner != owner || v.Worker != t.Worker {

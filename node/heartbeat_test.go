@@ -202,6 +202,26 @@ func TestHeartbeat_cancelAtEitherNodeStopsCoveredRuns(t *testing.T) {
 	}
 }
 
+func TestHeartbeat_clientNeitherSeesNorStopsRunsOfOthers(t *testing.T) {
+	b := newNodePair(t, false, nil).a.browser
+	beat := jobs.Invocation{InvocationKey: jobs.InvocationKey{Owner: "ann", Run: "nap~1", ID: "1"}, Kind: "nap", Total: 25}
+	orPanic(b.Heartbeat(t.Context(), beat))
+	for _, name := range []string{"bob", "ann"} {
+		ctx, isOwner := jobs.WithView(jobs.WithOwner(t.Context(), name), name), name == "ann"
+		for _, f := range []jobs.Filter{{}, {Owner: "ann"}} {
+			if runs := orPanic(b.Runs(ctx, f, 5)).Runs; (len(runs) > 0) != isOwner || (orPanic(b.Totals(ctx, f)).Queued > 0) != isOwner {
+				t.Errorf("%s sees %+v", name, runs)
+			}
+		}
+		for _, f := range []jobs.Filter{{}, {Owner: "ann"}} {
+			orPanic(b.Act(ctx, api.ActionRequest{Do: api.DoCancel}, nil, jobs.ListQuery{Filter: &f}))
+		}
+		if got := orPanic(b.Heartbeat(t.Context(), beat)).Cancelled; got != isOwner {
+			t.Errorf("after a cancel by %s: cancelled is %v", name, got)
+		}
+	}
+}
+
 func TestHeartbeat_reportsPausesAndCancelledJobs(t *testing.T) {
 	r := startRun(newNodePair(t, false, nil).a, "nap~1", 2)
 	orPanic(r.client.Cancel(t.Context(), r.owned[1].ID, false, jobs.AckDefault))

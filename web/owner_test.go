@@ -301,6 +301,22 @@ func TestOwners(t *testing.T) {
 				}
 			}
 		},
+		"POST /v1/runs/heartbeat": func(t *testing.T, method, path string) {
+			const beat = `{"run":"nap~1","invocation":"1","kind":"nap","total":25%s}`
+			send := func(who, more string) string {
+				_, body := o.do(who, method, path, fmt.Sprintf(beat, more), "Content-Type", "application/json")
+				return body
+			}
+			send("alice", "")
+			defer send("alice", `,"ended":true`)
+			if _, body := o.do("bob", "GET", "/v1/runs", ""); strings.Contains(body, "nap") {
+				t.Errorf("bob sees the run of alice: %s", body)
+			}
+			o.do("alice", "POST", "/v1/jobs/actions", `{"do":"cancel","filter":{"run":"nap"}}`, "Content-Type", "application/json")
+			if own, other := send("alice", ""), send("bob", `,"ended":true`); !strings.Contains(own, `"cancelled":true`) || strings.Contains(other, `"cancelled":true`) {
+				t.Errorf("after alice cancelled her run: she gets %s, bob gets %s", own, other)
+			}
+		},
 		"GET /v1/runs":     func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
 		"GET /v1/failures": func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
 		"GET /v1/kinds":    func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
