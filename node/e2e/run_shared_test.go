@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/client"
 )
 
 // TestRun_shared: cron starts the same run on two machines, which name one node. Each job is
@@ -155,7 +157,12 @@ func TestRun_elsewhere(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	pause(500 * time.Millisecond) // in the middle, on most machines; right at any moment
+	poll(t, 30*time.Second, "the run has submitted a job", func() string {
+		if list, _, err := clients["alice"].Find(t.Context(), client.Search{JobFilter: api.JobFilter{Kind: "sh"}}); err != nil || len(list.Jobs) == 0 {
+			return fmt.Sprint("none is listed: ", err)
+		}
+		return ""
+	})
 	n.kill()
 	pause(5 * time.Second) // that long it is away
 	n.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", n.addr, "--gossip", "",

@@ -178,7 +178,17 @@ func (l *nodeLease) Fail(ctx context.Context, r *agent.Result, reason error) err
 	return l.lease.Fail(ctx, reason)
 }
 
+// Complete returns agent.ErrLeaseLost if the node did not record the output, so that the job is
+// submitted again.
 func (l *nodeLease) Complete(ctx context.Context, r *agent.Result) error {
+	err := l.sendOutput(ctx, r)
+	if err == nil && l.lease.IsIgnored() {
+		return agent.ErrLeaseLost
+	}
+	return err
+}
+
+func (l *nodeLease) sendOutput(ctx context.Context, r *agent.Result) error {
 	l.lease.SetTiming(r.Start, r.Duration)
 	report, out := client.OwnReport{Lease: l.lease, Stderr: r.Stderr}, r.Output
 	switch {

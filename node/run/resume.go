@@ -274,13 +274,13 @@ func (e *engine) finish(ctx context.Context) error {
 			return err
 		}
 	}
-	isResumed := !e.journal.IsNew
+	mayHaveOpenJobs := !e.journal.IsNew || e.Node != "" // a node of a pair may have lost a completion with its disk
 	isDeleted, err := e.journal.Finish(e.Key != "")
 	if err != nil || e.Key != "" {
 		return err
 	}
 	_ = e.Client.DropOutputs(ctx, e.large) // otherwise the outputs expire
-	if isDeleted && isResumed {
+	if isDeleted && mayHaveOpenJobs {
 		e.dropRun(ctx, false)
 	}
 	return nil

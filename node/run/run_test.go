@@ -14,11 +14,13 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node"
 	"workmanager/node/agent"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
+	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
@@ -206,6 +208,14 @@ func TestRun_commands(t *testing.T) {
 		m.run(t, 0, Config{Inputs: abc, Jobs: 3}, "sh", "-c", "yes {} | head -n 200000 >&2")
 		m.expect(t, "", strings.Repeat("a\n", 200_000), strings.Repeat("c\n", 200_000))
 	})
+	m.test(t, "a job that is cancelled just before it ends has failed", func(t *testing.T) {
+		cfg := m.configure(Config{Inputs: abc[:1], Label: "late"}, "cat")
+		cfg.Observer = cancelAtExit{&m.recorder, t, cfg.Client}
+		if sum, err := Run(t.Context(), cfg); err != nil || sum.Failed != 1 {
+			t.Errorf("got %+v and %v", sum, err)
+		}
+		m.expect(t, "", "the job was cancelled")
+	})
 	m.test(t, "an exported function gets a hint", func(t *testing.T) {
 		t.Setenv("BASH_FUNC_convert_one%%", "() { :; }")
 		if _, err := Run(t.Context(), m.configure(Config{Inputs: abc}, "convert_one", "{}")); err == nil || !strings.Contains(err.Error(), `bash -c 'convert_one "$1"' bash {}`) {
@@ -319,6 +329,22 @@ func TestRun_resume(t *testing.T) {
 			m.expect(t, want.String())
 		}
 	})
+}
+
+// cancelAtExit cancels the jobs labelled "late" between a program's exit and its report.
+type cancelAtExit struct {
+	*recorder
+	t      *testing.T
+	client *client.Client
+}
+
+func (c cancelAtExit) Stopped(input.Record) {
+	err := eachJob(c.t.Context(), c.client, api.JobFilter{Label: "late"}, func(v jobs.View) {
+		must(c.client.Cancel(c.t.Context(), v.ID, false, jobs.AckDefault))
+	})
+	if err != nil {
+		c.t.Error(err)
+	}
 }
 
 func must[T any](v T, err error) T {

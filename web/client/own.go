@@ -80,6 +80,10 @@ func (l *Lease) Fail(ctx context.Context, why error) error { return l.l.fail(ctx
 // HandBack gives the job to others. It does not count as a failure.
 func (l *Lease) HandBack(ctx context.Context) error { return l.l.back(ctx) }
 
+// IsIgnored reports whether the node ignored a report because the lease had ended: the job was
+// cancelled, or the node lost the job or the lease. Such a report returns no error.
+func (l *Lease) IsIgnored() bool { return l.l.isIgnored }
+
 // Owned is the outcome of one job of SubmitOwnBatch.
 type Owned struct {
 	ID      jobs.ID
@@ -153,6 +157,8 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		if l.Error != nil {
 			if err := fromProblem(*l.Error); !gone(err) {
 				out[i] = err
+			} else {
+				reports[i].Lease.l.isIgnored = true
 			}
 		}
 		return nil

@@ -473,6 +473,8 @@ type lease struct {
 
 	since  time.Time    // when the lease was received
 	timing *jobs.Timing // nil if unknown
+
+	isIgnored bool // see Lease.IsIgnored
 }
 
 func newLease(c *Client, ticket string, ttl time.Duration) lease {
@@ -610,10 +612,11 @@ func (l *lease) report(ctx context.Context, r request) error {
 		ctx = late
 	}
 	r.setTimings(wire.Timings{l.timing})
-	if _, err := body[api.Job](ctx, l.c, r); err != nil && !gone(err) {
-		return err
+	_, err := body[api.Job](ctx, l.c, r)
+	if l.isIgnored = gone(err); l.isIgnored {
+		return nil
 	}
-	return nil
+	return err
 }
 
 func (r *request) setTimings(all wire.Timings) {
