@@ -107,8 +107,8 @@ func TestRun_elsewhere(t *testing.T) {
 		}
 	}
 	for why, args := range map[string][]string{
-		"cannot upload the program ./tool: not an executable file":                                     {"tool", "--elsewhere", "--", "./tool"},
-		"FAILED \uFFFD: cannot run on a worker: the name": {"\xff", "--elsewhere", "--", "cat", "{}"},
+		"cannot upload the program ./tool: not an executable file": {"tool", "--elsewhere", "--", "./tool"},
+		"FAILED \uFFFD: cannot run on a worker: the name":          {"\xff", "--elsewhere", "--", "cat", "{}"},
 	} {
 		if cmd, _, log := line(args...); cmd.Run() == nil || !strings.Contains(log.String(), why) {
 			t.Errorf("%q: no %q in %s", args, why, log)

@@ -87,9 +87,9 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 
 // inherit applies what an earlier invocation knew about a job's files.
 func (e *engine) inherit(j *job, previous *journal.Entry) (err error) {
-	if j.target != nil && previous.HasRun && previous.State != journal.Done {
+	if j.target != nil && previous.HasRun {
 		j.target.RemoveLeftovers(previous.Key)
-		j.wroteTarget = journal.Stat(j.target.Name) != previous.Target
+		j.wroteTarget = previous.State != journal.Done && journal.Stat(j.target.Name) != previous.Target
 	}
 	j.wroteTarget = j.wroteTarget || previous.WroteTarget
 	if previous.IsFile && !j.isQuoted && e.command.HasInputInScript() { // the job has removed the file that its line names

@@ -157,8 +157,13 @@ func (e *engine) replaceOutput(j *job, reason string) (state, error) {
 		return 0, fmt.Errorf("the job was done before, but %s, and with --key no job runs twice; use another --key", reason)
 	}
 	j.fetchErrors = 0
-	e.redoNotice.Do(func() { e.Observer.Notice(fmt.Sprintf("%s: %s; such jobs run again", j.name, reason)) })
+	e.noteRedo(j, reason)
 	return e.redo(j)
+}
+
+// noteRedo reports the first finished job that has to run again.
+func (e *engine) noteRedo(j *job, reason string) {
+	e.redoNotice.Do(func() { e.Observer.Notice(fmt.Sprintf("%s: %s; such jobs run again", j.name, reason)) })
 }
 
 // fetch copies a job's stored output to w.

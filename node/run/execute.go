@@ -98,6 +98,9 @@ func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 			return nil, finalError{fmt.Errorf("the stored output is lost, and the job cannot run again: %w", err)}
 		}
 	}
+	if isDone {
+		e.noteRedo(j, "the node no longer has the output")
+	}
 	j.isReused, j.isBefore = false, false
 
 	result, err := e.runProgram(ctx, j)

@@ -2,8 +2,11 @@ package run
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -182,6 +185,10 @@ func TestResume(t *testing.T) {
 		{name: "output damaged", changes: []change{func(_ *testing.T, f *fixture) { f.queue.fail = refusing("output", maxFetches, jobs.CodeNotCompleted) }}, reran: "b", stdout: "a;b;"},
 		{name: "output expired, file right", cfg: Config{Out: "{}.out"}, changes: []change{expire}},
 		{name: "output expired, file wrong", cfg: Config{Out: "{}.out"}, changes: []change{expire, damageTarget}, reran: "b"},
+		{name: "killed before the rename over a right file", cfg: Config{Out: "{}.out"}, changes: []change{reopen, func(t *testing.T, _ *fixture) {
+			writeFile(t, fmt.Sprintf(".workmanager-%.8x.part", sha256.Sum256([]byte("b.out"))), "b;")
+		}}},
+		{name: "the node lost the output", changes: []change{reopen}, reran: "b", stdout: "a;b;", messages: []string{"no longer has the output"}},
 		{name: "file wrong", cfg: Config{Out: "{}.out"}, changes: []change{damageTarget}},
 		{name: "file right, killed before the report", cfg: Config{Out: "{}.out"}, changes: []change{reopen}},
 		{name: "key, output expired, file right", cfg: Config{Out: "{}.out", Key: "k"}, changes: []change{expire}},
@@ -214,6 +221,9 @@ func TestResume(t *testing.T) {
 				}
 				if f.expect(t, tc.stdout, tc.messages...); tc.cfg.Out != "" && tc.failed == 0 {
 					expectFile(t, "b.out", "b;")
+				}
+				if parts, _ := filepath.Glob(".*.part"); len(parts) > 0 {
+					t.Errorf("%q remain", parts)
 				}
 				if invoke(); f.ran() != "" {
 					t.Errorf("a third invocation ran %q", f.ran())

@@ -214,7 +214,7 @@ func mayHaveRemovedInput(e *journal.Entry) bool {
 // announceResume reports what earlier invocations have left.
 func (e *engine) announceResume(entries []*journal.Entry) {
 	var done, outdated int
-	var cutOff, changed []string
+	var cutOff, touched, changed []string
 	for _, entry := range entries {
 		switch {
 		case entry.IsDone():
@@ -224,7 +224,11 @@ func (e *engine) announceResume(entries []*journal.Entry) {
 				changed = e.changedPrograms(changed, entry.Version)
 			}
 		case entry.State == journal.Started:
-			cutOff = append(cutOff, string(entry.Name))
+			name := string(entry.Name)
+			cutOff = append(cutOff, name)
+			if now := journal.Stat(name); entry.Input.Exists() && now.Exists() && !now.IsDir && !now.HasSameMetadata(entry.Input) {
+				touched = append(touched, name)
+			}
 		}
 	}
 	restart := "--fresh starts over"
@@ -244,6 +248,10 @@ func (e *engine) announceResume(entries []*journal.Entry) {
 	if len(cutOff) > 0 {
 		slices.Sort(cutOff)
 		e.Observer.Notice(CutOffText(cutOff))
+	}
+	if len(touched) > 0 {
+		slices.Sort(touched)
+		e.Observer.Notice("warning: changed since the job was started, so a program that edits in place may be applied twice: " + ListText(touched))
 	}
 }
 

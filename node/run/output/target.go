@@ -178,7 +178,14 @@ func (t *Target) Discard() {
 func (t *Target) RemoveLeftovers(key string) {
 	path := resolve(t.workDir, t.Name)
 	for _, name := range []string{tempName(path), "." + key + ".part"} {
-		_ = os.Remove(filepath.Join(filepath.Dir(path), name)) // usually there is none
+		f, err := os.OpenFile(filepath.Join(filepath.Dir(path), name), os.O_RDWR|syscall.O_NOFOLLOW, 0)
+		if err != nil {
+			continue // usually there is none
+		}
+		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) { // a live run locks its file
+			_ = os.Remove(f.Name()) // a leftover does no harm
+		}
+		_ = f.Close()
 	}
 }
 
