@@ -275,7 +275,7 @@ func (c *connection) listOurs() []process {
 	return append(slices.DeleteFunc(all, func(p process) bool { return p.isZombie || !groups[p.group] }), others...)
 }
 
-// killHolders kills those of our processes that hold the pipes of a program.
+// killHolders kills the processes of listOurs that hold the pipes of a program.
 func (c *connection) killHolders(call *call) []process {
 	requested := time.Now()
 	c.scanMu.Lock()

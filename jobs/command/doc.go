@@ -9,7 +9,7 @@
 // exited. On other systems such a daemon survives, but cannot delay the end of its job.
 //
 // A program inherits no descriptors except stdin, stdout and stderr, and no variables except
-// those of its [Command].
+// Command.Env.
 //
 // Other people's work runs in a [Sandbox] instead: namespaces of its own for each program,
 // with this binary as their process 1, which builds the root, starts the program without

@@ -62,7 +62,7 @@ type Exit struct {
 	Start             time.Time
 	Took              time.Duration // includes the wait for children, and excludes suspension
 	Memory            int64         // the most that it had resident, in bytes; 0 unknown
-	Limit             string        // says which limit of its sandbox has ended it, "" if none has
+	Limit             string        // the sandbox limit that ended the program, or ""
 	// NeedsTerminal means that the program was killed because it waited for the terminal.
 	NeedsTerminal bool
 	// Killed names the children that were killed because they held stdout or stderr for too long.

@@ -83,9 +83,10 @@ func TestRunner_groupEndsWithTheJobAndDaemonsWithTheRunner(t *testing.T) {
 		r := Runner{Exclusive: isExclusive}
 		defer r.Close()
 		pids, wait := background(t, t.Context(), &r, script(t, quietChild+quietDaemon), testLimits, 2)
-		if got, err := wait(); err != nil || got.Exit.Killed != nil || stateOf(pids[0]) != "" || (stateOf(pids[1]) == "") != isExclusive {
+		if got, err := wait(); err != nil || got.Exit.Killed != nil || (stateOf(pids[1]) == "") != isExclusive {
 			t.Errorf("exclusive %v: %+v, %v; child %q, daemon %q", isExclusive, got.Exit, err, stateOf(pids[0]), stateOf(pids[1]))
 		}
+		awaitState(t, "", pids[0])
 		if r.Close(); stateOf(pids[1]) != "" {
 			t.Error("the daemon survived Close")
 		}

@@ -29,7 +29,7 @@ type pipe struct {
 	isHeld      bool     // reading ended although a process still had the pipe open
 }
 
-// Read reads until EOF. After the deadline of p.file, it reads only what is buffered.
+// Read reads until EOF. After the deadline of p.file, it reads only buffered bytes.
 func (p *pipe) Read(b []byte) (int, error) {
 	if p.file != nil {
 		if n, err := p.file.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) {

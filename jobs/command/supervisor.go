@@ -23,6 +23,8 @@ const (
 	// killTimeout bounds the wait for killed processes. One may be stuck in the kernel, or
 	// belong to another user.
 	killTimeout = 3 * time.Second
+	// groupTimeout bounds the wait for a killed group, which may contain another parent's zombie.
+	groupTimeout = 250 * time.Millisecond
 )
 
 // Supervise runs the supervisor if this process is one, and then does not return.
@@ -232,16 +234,16 @@ func (s *supervisor) finish(o order) {
 		sendSignal(-p.pid, syscall.SIGKILL)
 	}
 	go func() {
-		waitUntil(func() bool { return !groupExists(p.pid) })
+		waitUntil(groupTimeout, func() bool { return !groupExists(p.pid) })
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.send(report{ID: o.ID, NeedsTerminal: p.needsTerminal})
 	}()
 }
 
-// waitUntil polls isDone for at most killTimeout.
-func waitUntil(isDone func() bool) {
-	deadline := time.Now().Add(killTimeout)
+// waitUntil polls isDone for at most timeout.
+func waitUntil(timeout time.Duration, isDone func() bool) {
+	deadline := time.Now().Add(timeout)
 	for delay := 200 * time.Microsecond; !isDone() && time.Now().Before(deadline); delay = min(2*delay, 50*time.Millisecond) {
 		time.Sleep(delay)
 	}
@@ -251,12 +253,12 @@ func waitUntil(isDone func() bool) {
 func (s *supervisor) killAll() {
 	var victims []process
 	if reapZombies() {
-		victims = listDescendants(os.Getpid()) // before their parents die, in case this is no subreaper
+		victims = listDescendants(os.Getpid()) // before their parents die, since only a subreaper adopts orphans
 	}
 	for group := range s.groups {
 		sendSignal(-group, syscall.SIGKILL)
 	}
-	waitUntil(func() bool {
+	waitUntil(killTimeout, func() bool {
 		for _, p := range victims {
 			sendSignal(p.pid, syscall.SIGKILL)
 		}
@@ -288,7 +290,7 @@ func (s *supervisor) setSuspended(isSuspended bool) {
 	}
 	// A descendant outside the groups may fork until it is stopped.
 	seen := map[int]bool{}
-	waitUntil(func() bool {
+	waitUntil(killTimeout, func() bool {
 		before := len(seen)
 		for _, p := range listDescendants(os.Getpid()) {
 			if s.groups[p.group] == nil && !seen[p.pid] {

@@ -71,7 +71,7 @@ func (r *Result) Close() {
 }
 
 // Executor runs programs under one supervisor process. It is safe for concurrent use, and its
-// zero value is ready. Prepare, Suspend, Resume and Close are those of command.Runner.
+// zero value is ready. See command.Runner for Prepare, Suspend, Resume and Close.
 type Executor struct{ command.Runner }
 
 // Execute runs a program to its end. If the program fails or cannot be started, the error is

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// drainTime is how long programs may go on after an order to drain. The scheduler
+	// drainTime is how long programs may continue after an order to drain. The scheduler
 	// terminates the instance after two minutes.
 	drainTime = 90 * time.Second
 	// processesPerCore bounds the processes and threads of a program.

@@ -88,7 +88,7 @@ func TestKindsSandbox(t *testing.T) {
 				return
 			}
 			s.gives("script", "head -c 64M /dev/zero >big", "limit of 32 MiB")
-			s.gives("odd", "", `"/usr/bin/no-such-shell", is not on this machine`)
+			s.gives("odd", "", `"/usr/bin/no-such-shell", which is not on this machine`)
 		})
 	}
 }
