@@ -231,7 +231,7 @@ func (s *runScreen) Ended(r run.Result) {
 		}
 		return
 	}
-	f := runFailure{Input: r.Input.Name(), Error: r.Err.Error(), ID: r.ID.String(), line: !r.Input.IsFile, job: r.ID}
+	f := runFailure{Input: r.Input.Name(), Error: r.Err.Error(), ID: r.ID.String(), line: !r.Input.IsFile, job: r.ID, isCancelled: errors.Is(r.Err, run.ErrJobCancelled)}
 	if failed, ok := errors.AsType[*client.Failed](r.Err); ok && len(s.failures) < maxFailuresShown {
 		f.said(failed.Stderr)
 	}

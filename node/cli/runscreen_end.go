@@ -42,12 +42,13 @@ type runFailure struct {
 	Error string `json:"error"`
 	ID    string `json:"id"`
 
-	line   bool // the input is no file
-	job    jobs.ID
-	reason string   // Error without what is in stderr
-	stderr []string // its last lines
-	where  string   // it failed, if that says something
-	notes  []string // what follows
+	line        bool // the input is no file
+	isCancelled bool
+	job         jobs.ID
+	reason      string   // Error without what is in stderr
+	stderr      []string // its last lines
+	where       string   // it failed, if that says something
+	notes       []string // what follows
 }
 
 // said keeps the last two lines of what the program said.
@@ -195,7 +196,10 @@ func (e *runEnd) text(width int) string {
 	} else {
 		writeGroups(&b, e.failures, width)
 	}
-	b.WriteString(warnings + "\nRun the same command again to retry the failed jobs.")
+	b.WriteString(warnings)
+	if slices.ContainsFunc(e.failures, func(f runFailure) bool { return !f.isCancelled }) {
+		b.WriteString("\nRun the same command again to retry the failed jobs.")
+	}
 	if i := slices.IndexFunc(e.failures, func(f runFailure) bool { return f.job != jobs.ID{} }); i >= 0 {
 		b.WriteString("\nDetails:  workmanager job get " + e.failures[i].ID + e.flag)
 	}

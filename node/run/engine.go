@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -163,6 +164,13 @@ func (e *engine) runJobs(ctx context.Context) error {
 // feed starts a goroutine for each job as the window allows, and sends the jobs to order.
 func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 	a := advisor{plan: e.plan}
+	ended := func(total int) {
+		e.monitor.setTotal(total)
+		e.Observer.Planned(e.localSlots(), total)
+	}
+	if e.total < 0 {
+		e.Inputs = input.ReadAhead(e.Inputs, ended)
+	}
 	n := 0
 	for j, err := range e.jobs(ctx, e.targets) {
 		if n++; err == nil && n == 1 && e.total < 0 {
@@ -176,7 +184,7 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 				e.monitor.setLaunch(e.plan, j)
 			}
 		}
-		e.monitor.setTotal(max(n, e.total), e.total < 0)
+		e.monitor.raiseTotal(n)
 		if !e.window.enter(ctx) {
 			return nil
 		}
@@ -187,9 +195,8 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 		}()
 		order <- j
 	}
-	e.monitor.setTotal(n, false)
-	if n != e.total {
-		e.Observer.Planned(e.localSlots(), n)
+	if e.total >= 0 && n != e.total { // the list has changed since it was counted
+		ended(n)
 	}
 	return nil
 }

@@ -46,8 +46,8 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 		return e.keepOutput(j)
 	case ctx.Err() != nil:
 		return 0, err
-	case errors.Is(err, errCancelled):
-		return 0, errCancelled
+	case errors.Is(err, ErrJobCancelled):
+		return 0, ErrJobCancelled
 	case failure == nil || isRecoverable(err):
 		return 0, err
 	case !e.mayRetry(j, failure):

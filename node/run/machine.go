@@ -51,8 +51,9 @@ const (
 
 var (
 	errInputLost = errors.New("the input was only on a disk that is gone")
-	errCancelled = errors.New("the job was cancelled; --fresh starts the run over, with this job")
-	errConflict  = errors.New("the job was submitted before with another input, or for this machine only; repeat the earlier command, or start over with --fresh or another --key")
+	// ErrJobCancelled is the error of a job that a user has cancelled.
+	ErrJobCancelled = errors.New("the job was cancelled; --fresh starts the run over, with this job")
+	errConflict     = errors.New("the job was submitted before with another input, or for this machine only; repeat the earlier command, or start over with --fresh or another --key")
 )
 
 // drive advances a job from one state until it reaches the state until, or fails.
@@ -226,7 +227,7 @@ func (e *engine) dispatch(ctx context.Context, j *job) (state, error) {
 	case s.Rank == jobs.Cancelled && e.Key == "" && j.mayReopen && e.past.WasCancelled:
 		return e.redo(j) // the user cancelled the run, and has now resumed it
 	case s.Rank == jobs.Cancelled:
-		return 0, errCancelled
+		return 0, ErrJobCancelled
 	case s.Rank == jobs.Failed && (j.mayReopen || !j.isOffered && j.failure != nil):
 		// The failure is from an earlier invocation, or the job has that invocation's lower
 		// number of retries.

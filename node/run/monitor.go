@@ -71,8 +71,14 @@ func (m *monitor) update(change func()) {
 	m.hasNews = true
 }
 
-func (m *monitor) setTotal(total int, isGrowing bool) {
-	m.update(func() { m.beat.Total, m.beat.Growing = int64(total), isGrowing })
+// setTotal records the final number of inputs.
+func (m *monitor) setTotal(total int) {
+	m.update(func() { m.beat.Total, m.beat.Growing = int64(total), false })
+}
+
+// raiseTotal records that there are at least n inputs.
+func (m *monitor) raiseTotal(n int) {
+	m.update(func() { m.beat.Total = max(m.beat.Total, int64(n)) })
 }
 
 // setLaunch describes the command of the run by one of its jobs, for "Run it here".
@@ -156,7 +162,7 @@ func (m *monitor) sendIf(ctx context.Context, isDue func(age time.Duration) bool
 	for _, id := range cancelled {
 		m.cancelled[id] = true
 		if r, ok := m.running[id]; ok {
-			r.cancel(errCancelled)
+			r.cancel(ErrJobCancelled)
 		}
 	}
 }
@@ -187,7 +193,7 @@ func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, don
 	case ctx.Err() != nil:
 		return ctx, nil, context.Cause(ctx)
 	case m.cancelled[id]:
-		return ctx, nil, errCancelled
+		return ctx, nil, ErrJobCancelled
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	m.running[id], m.hasNews = runningJob{time.Now(), cancel}, true

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"unicode/utf16"
 )
 
@@ -125,4 +126,22 @@ func FuzzList(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestReadAhead_findsTheEndOfShortStreamsOnly(t *testing.T) {
+	for lines, want := range map[int]int{25: 25, 3 * readAheadUnits: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			total := 0
+			for range ReadAhead(stream(strings.Repeat("a\n", lines), false), func(n int) { total = n }).Records(t.Context()) {
+				synctest.Wait()
+				break
+			}
+			if total != want {
+				t.Errorf("%d lines: the total at the first is %d, want %d", lines, total, want)
+			}
+		})
+	}
+	if got, err := read(t.Context(), ReadAhead(stream("a\nb\n\x00", false), nil)); err == nil || len(got) != 2 {
+		t.Errorf("got %q and %v, want two records and an error", got, err)
+	}
 }
