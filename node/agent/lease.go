@@ -3,7 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
-	"sync"
+	"time"
 )
 
 // Lease is a worker's right to execute one job.
@@ -27,6 +27,9 @@ var (
 	ErrRelease = errors.New("the job was not attempted")
 )
 
+// renewalDelay postpones the goroutine that renews a lease, so that a short job needs none.
+const renewalDelay = 500 * time.Millisecond
+
 // ReportError means that the node did not accept the outcome of an attempt.
 type ReportError struct{ Err error }
 
@@ -41,10 +44,16 @@ func (e *ReportError) Unwrap() error { return e.Err }
 // ErrLeaseLost, the cause of ctx, or a *ReportError. The caller closes the result.
 func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*Result, error)) error {
 	leased, lose := context.WithCancelCause(ctx)
-	var renewing sync.WaitGroup
-	renewing.Go(func() { lease.Keep(leased, func() { lose(ErrLeaseLost) }) })
-	defer renewing.Wait()
-	defer lose(nil)
+	stopped := make(chan struct{})
+	renewal := time.AfterFunc(renewalDelay, func() {
+		defer close(stopped)
+		lease.Keep(leased, func() { lose(ErrLeaseLost) })
+	})
+	defer func() {
+		if lose(nil); !renewal.Stop() {
+			<-stopped
+		}
+	}()
 
 	result, err := attempt(leased)
 	var refused error

@@ -161,7 +161,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// feed starts a goroutine for each job as the window allows, and sends the jobs to order.
+// feed hands each job to a goroutine as the window allows, and sends the jobs to order.
 func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 	a := advisor{plan: e.plan}
 	ended := func(total int) {
@@ -171,6 +171,8 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 	if e.total < 0 {
 		e.Inputs = input.ReadAhead(e.Inputs, ended)
 	}
+	idle := make(chan *job)
+	defer close(idle)
 	n := 0
 	for j, err := range e.jobs(ctx, e.targets) {
 		if n++; err == nil && n == 1 && e.total < 0 {
@@ -188,17 +190,26 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 		if !e.window.enter(ctx) {
 			return nil
 		}
-		go func() { // runJobs waits for j.ended
-			defer close(j.ended)
-			defer e.window.leave()
-			e.work(ctx, j)
-		}()
+		select {
+		case idle <- j:
+		default:
+			go e.workLoop(ctx, j, idle) // runJobs waits for j.ended
+		}
 		order <- j
 	}
 	if e.total >= 0 && n != e.total { // the list has changed since it was counted
 		ended(n)
 	}
 	return nil
+}
+
+// workLoop drives j, and then the jobs from next. Reusing a goroutine saves growing a stack.
+func (e *engine) workLoop(ctx context.Context, j *job, next <-chan *job) {
+	for ; j != nil; j = <-next {
+		e.work(ctx, j)
+		close(j.ended)
+		e.window.leave()
+	}
 }
 
 // work drives a job until only printing remains.

@@ -20,9 +20,11 @@ const (
 	// old. While programs start more often than every burstInterval, the heartbeat may be
 	// burstStaleness old, plus stalenessPerJob for each running job that it has to list.
 	stalenessRoundTrips = 20
-	burstInterval       = 50 * time.Millisecond
-	burstStaleness      = 25 * time.Millisecond
+	burstInterval       = 20 * time.Millisecond
+	burstStaleness      = 100 * time.Millisecond
 	stalenessPerJob     = 200 * time.Microsecond
+	// startDelay is how long after the start of a program a heartbeat reports it.
+	startDelay = 25 * time.Millisecond
 	// explainAfter is how long a run may make no progress before it says why, and explainTimeout
 	// how long the node may take to give the reason.
 	explainAfter   = time.Second
@@ -107,7 +109,7 @@ func (m *monitor) run(ctx context.Context) {
 		m.sendIf(ctx, func(age time.Duration) bool { return age >= heartbeatInterval || m.hasNews && age >= m.burstAge() })
 		select {
 		case <-m.started: // the node shows the job as queued until the next heartbeat
-			_ = sleep(ctx, burstStaleness) // the loop checks ctx
+			_ = sleep(ctx, startDelay) // the loop checks ctx
 		case <-time.After(heartbeatTick):
 		case <-ctx.Done():
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"syscall"
 
 	"workmanager/jobs/command"
@@ -38,7 +39,9 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, erro
 	if err != nil {
 		return nil, explainOpenFiles(fmt.Errorf("read the input: %w", err))
 	}
-	defer stdin.Close()
+	if a.StdinFile != "" || a.StdinText != "" {
+		defer stdin.Close()
+	}
 	var before os.FileInfo
 	if a.StdinFile != "" {
 		if before, err = stdin.Stat(); err != nil {
@@ -65,6 +68,9 @@ func explainOpenFiles(err error) error {
 	return err
 }
 
+// devNull is the stdin of all programs that have no input. It stays open.
+var devNull = sync.OnceValues(func() (*os.File, error) { return os.Open(os.DevNull) })
+
 // minPipeBuffer is the number of bytes that every pipe accepts without a reader.
 const minPipeBuffer = 512
 
@@ -74,11 +80,7 @@ func openStdin(a Attempt) (*os.File, error) {
 	case a.StdinFile != "":
 		return os.Open(a.StdinFile)
 	case a.StdinText == "":
-		fd, err := syscall.Open(os.DevNull, syscall.O_RDONLY|syscall.O_CLOEXEC, 0) // os.Open would try to poll it
-		if err != nil {
-			return nil, err
-		}
-		return os.NewFile(uintptr(fd), os.DevNull), nil
+		return devNull()
 	}
 	r, w, err := command.Pipe()
 	if err != nil {

@@ -180,13 +180,19 @@ func (j *Journal) catchUp() error {
 func (j *Journal) append(l line) error {
 	l.By = j.id
 	text, err := json.Marshal(l)
-	if err == nil {
-		if j.isTorn.Swap(false) {
-			text = append([]byte{'\n'}, text...)
-		}
-		_, err = j.log.Write(append(text, '\n'))
-		j.isDirty.Store(true)
+	if err != nil {
+		return err
 	}
+	return j.write(append(text, '\n'))
+}
+
+// write appends whole lines.
+func (j *Journal) write(text []byte) error {
+	if j.isTorn.Swap(false) {
+		text = append([]byte{'\n'}, text...)
+	}
+	_, err := j.log.Write(text)
+	j.isDirty.Store(true)
 	if err != nil {
 		j.isTorn.Store(true)
 		if errors.Is(err, syscall.ENOSPC) {
@@ -215,24 +221,19 @@ func (j *Journal) Begin(inv Invocation) error {
 
 // Write records the state of a job. The entry survives the end of the process at once, and a
 // power cut after Sync.
-func (j *Journal) Write(e Entry) error { return j.append(line{Entry: &e}) }
+func (j *Journal) Write(e Entry) error { return j.write(appendEntry(make([]byte, 0, 512), j.id, &e)) }
 
 // Import records jobs of an earlier release, which belong to no invocation.
 func (j *Journal) Import(entries []Entry) error {
 	var text []byte
 	for i := range entries {
-		l, err := json.Marshal(line{Entry: &entries[i]})
-		if err != nil {
-			return err
-		}
-		text = append(append(text, '\n'), l...)
+		text = appendEntry(text, "", &entries[i])
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if _, err := j.log.Write(append(text, '\n')); err != nil {
-		return fmt.Errorf("record the progress of the run: %w", err)
+	if err := j.write(text); err != nil {
+		return err
 	}
-	j.isDirty.Store(true)
 	return j.catchUp()
 }
 

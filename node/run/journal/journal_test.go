@@ -1,16 +1,20 @@
 package journal
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"workmanager/jobs"
 )
 
 const runID = "0123456789abcdef0123456789abcdef"
@@ -138,6 +142,40 @@ func TestSweep_deletesOnlyFinishedRunsWithAKey(t *testing.T) {
 			if (len(files) == 0) != (isFinished && age > keyedRetention) || (len(list(t, dir)) == 0) != isFinished {
 				t.Errorf("finished %v, after %s: %v remain", isFinished, age, files)
 			}
+		}
+	}
+}
+
+func TestAppendEntry_keepsEveryField(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	var fill func(v reflect.Value)
+	fill = func(v reflect.Value) {
+		switch {
+		case !v.CanSet() || v.Kind() != reflect.Struct && rng.IntN(4) == 0:
+		case v.Kind() == reflect.Struct:
+			for i := range v.NumField() {
+				fill(v.Field(i))
+			}
+		case v.Type() == reflect.TypeFor[jobs.ID]():
+			v.Set(reflect.ValueOf(jobs.KeyID("", "", "key")))
+		case v.Type() == reflect.TypeFor[jobs.Arg]():
+			v.SetString([]string{"plain", "a\n\"\\<ü", "\xff"}[rng.IntN(3)])
+		case v.Kind() == reflect.String:
+			v.SetString([]string{"plain", "a\n\"\\<ü"}[rng.IntN(2)])
+		case v.Kind() == reflect.Bool:
+			v.SetBool(true)
+		case v.Kind() == reflect.Slice:
+			v.Set(reflect.MakeSlice(v.Type(), 2, 2))
+		default:
+			v.SetInt(rng.Int64() - 1<<62)
+		}
+	}
+	for range 200 {
+		var want Entry
+		fill(reflect.ValueOf(&want).Elem())
+		var got line
+		if text := appendEntry(nil, "x", &want); json.Unmarshal(text, &got) != nil || !reflect.DeepEqual(*got.Entry, want) {
+			t.Fatalf("%s is not %+v", text, want)
 		}
 	}
 }
