@@ -93,7 +93,7 @@ func checkName(t *testing.T, name string) {
 	dir := t.TempDir()
 	for script, shells := range scripts {
 		for _, shell := range shells {
-			if _, err := exec.LookPath(shell); err != nil || strings.Contains(script, "sed") && strings.ContainsAny(name, "<\xff") {
+			if _, err := exec.LookPath(shell); err != nil || strings.Contains(script, "sed") && strings.Contains(name, "<") {
 				continue
 			}
 			words, err := Parse([]string{shell, "-c", script}, Default).QuotedWords(file(name))
