@@ -58,6 +58,7 @@ func running(t *testing.T, word string) (pids []string) {
 // TestDemo runs the demo to its end: nothing is lost or wrong, and nothing is
 // left behind.
 func TestDemo(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	cmd, stdout, stderr, dir := startDemo(t, demoBinary(t))
 	begin := time.Now()

@@ -116,6 +116,7 @@ func (o *office) tallied(run string, want jobs.Totals, outputs int64) {
 
 // TestBrowse_failures follows a run through verdicts, retry, purge and the loss of a disk.
 func TestBrowse_failures(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	o := newOffice(t)
 	const alice, odd = "alice@a", "\x1b[2J\u202e\u061c"
@@ -203,6 +204,7 @@ func TestBrowse_failures(t *testing.T) {
 
 // TestBrowse_many changes more jobs than a page has.
 func TestBrowse_many(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	o := newOffice(t)
 	const n = 1100

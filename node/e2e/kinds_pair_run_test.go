@@ -22,7 +22,7 @@ func TestKindsPairMachineLost(t *testing.T) {
 	for i := range 4 {
 		workers = append(workers, s.worker(s.nodes()[i/2].host, fmt.Sprint("w", i), s.a))
 	}
-	files := tier.Of(200, 500)
+	files := tier.Of(100, 500)
 	w := s.shout(files, "")
 	run := s.run(w, "--elsewhere --out out/{} -- ./shout", s.a)
 	s.reaches(s.a, "four workers are in the middle", func(k api.KindStatus) bool { return k.Workers >= 4 && int(k.Completed) >= files*2/5 })
@@ -84,6 +84,7 @@ func TestKindsPairOnOneDisk(t *testing.T) {
 
 // TestKindsPairOrderOfNodes: a run is the same whichever node is named first.
 func TestKindsPairOrderOfNodes(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newSite(t)
 	w := s.shout(2, "")
@@ -100,6 +101,7 @@ func TestKindsPairOrderOfNodes(t *testing.T) {
 // TestKindsPairFaults kills, freezes and cuts off nodes, takes their disks and kills workers while
 // runs of every form are at work. WORKMANAGER_E2E_FAULTS says how often.
 func TestKindsPairFaults(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newSite(t)
 	workers := map[*pairNode]*process{}
@@ -128,7 +130,7 @@ func TestKindsPairFaults(t *testing.T) {
 	lines := []string{"--elsewhere -- ./shout", "--out out/{} -- ./shout {}", "--elsewhere --out out/{} -- ./shout", "-- ./shout {} ."}
 	const files = 20
 	works, runs, outputs := make([]*shout, len(lines)), make([]*process, len(lines)), 0
-	count := number(t, "WORKMANAGER_E2E_FAULTS", tier.Of(4, 40))
+	count := number(t, "WORKMANAGER_E2E_FAULTS", 40)
 	for i := range count {
 		for k, line := range lines {
 			if runs[k] != nil {

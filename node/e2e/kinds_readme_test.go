@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
 
@@ -16,6 +17,7 @@ import (
 // but for the port. Whoever types them is slower than a script, so before a worker is
 // killed it gets its job.
 func TestKindsReadme(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, false, "bash", "curl", "gzip", "python3")
 	readme := pageText(t, "../../README.md")

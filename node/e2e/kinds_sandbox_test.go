@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/client"
 )
 
@@ -146,6 +147,7 @@ func (s *sandboxSite) logs(p *process, want string) {
 
 // TestKindsSandboxEnds: what becomes of a program whose worker has a reason to end.
 func TestKindsSandboxEnds(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for name, left := range map[string]time.Duration{"SIGTERM": 0, "Spot, no time": 21 * time.Second, "Spot, in time": time.Hour} {
 		t.Run(name, func(t *testing.T) {
@@ -192,6 +194,7 @@ func TestKindsSandboxEnds(t *testing.T) {
 
 // TestKindsSandboxIdle: the idle timeout counts from the end of a program.
 func TestKindsSandboxIdle(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newSandboxSite(t)
 	first, second := s.submit("sleep 6"), s.submit("true")
@@ -227,6 +230,7 @@ func TestKindsSandboxForbidden(t *testing.T) {
 
 // TestKindsSandboxRemoved: a job whose program is removed between lease and fetch waits again.
 func TestKindsSandboxRemoved(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newSandboxSite(t)
 	id := s.submit("true")

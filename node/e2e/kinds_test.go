@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
 
@@ -51,6 +52,7 @@ func exampleWorkers(t *testing.T) map[string][]string {
 // TestKindsExamples runs the two workers that the documentation shows: each gives
 // outputs and reasons, keeps a long job, and hands it back when it is stopped.
 func TestKindsExamples(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for name, worker := range exampleWorkers(t) {
 		t.Run(name, func(t *testing.T) {

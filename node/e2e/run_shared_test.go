@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -94,6 +95,7 @@ func TestRun_shared(t *testing.T) {
 // TestRun_elsewhere: what cannot be done by other workers is told, and when their node is
 // away for longer than a call is tried, a run waits for it and goes on.
 func TestRun_elsewhere(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n, keys, clients := closedNode(t, "alice")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}

@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 )
 
@@ -16,7 +17,7 @@ import (
 // No job is leased after its end was answered; in the end the table has none of the
 // peer's jobs and all of ours.
 func TestCommits_random(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range uint64(tier.Of(6, 30)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			c := newQueueWithPeer(t)
