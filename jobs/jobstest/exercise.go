@@ -12,7 +12,7 @@ import (
 
 // Exercise holds a kind of store to the promises of replication. newDisk returns
 // an empty disk.
-func Exercise(t *testing.T, newDisk func(t testing.TB) Disk) {
+func Exercise(t *testing.T, seeds int, newDisk func(t testing.TB) Disk) {
 	for _, c := range []struct {
 		name string
 		run  func(w *world)
@@ -64,7 +64,7 @@ func Exercise(t *testing.T, newDisk func(t testing.TB) Disk) {
 			c.run(newWorld(t, func() Disk { return newDisk(t) }))
 		})
 	}
-	for seed := range uint64(6) {
+	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("random_%d", seed), func(t *testing.T) {
 			Random(t, newDisk, seed, 500, false)
 		})

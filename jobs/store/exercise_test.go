@@ -6,12 +6,13 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 )
 
 // TestExercise runs the tests that replication has for any store.
 func TestExercise(t *testing.T) {
-	jobstest.Exercise(t, newDisk)
+	jobstest.Exercise(t, tier.Of(1, 6), newDisk)
 }
 
 func newDisk(t testing.TB) jobstest.Disk { return &disk{t, fastDir(t)} }

@@ -16,6 +16,7 @@ import (
 	lib "modernc.org/sqlite/lib"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 )
 
@@ -55,14 +56,14 @@ func TestNthFailure(t *testing.T) {
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			runs := 0
-			for n, hit := 1, true; hit; n += f.step {
+			for n, hit := 1, true; hit; n += f.step * tier.Of(3, 1) {
 				hit = nthFailure(t, n, f.kind, f.rc, f.half, f.full)
 				if t.Failed() {
 					t.Fatalf("with failure of %s %d", f.kind, n)
 				}
 				runs++
 			}
-			if runs < 10 {
+			if runs < tier.Of(3, 10) {
 				t.Errorf("%d runs: the failures were not reached", runs)
 			}
 		})

@@ -3,12 +3,14 @@ package store_test
 import (
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // TestModel drives stores at random over restarts and compares every answer,
 // every row and every number with a model in memory.
 func TestModel(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range uint64(tier.Of(2, 8)) {
 		d := newDriver(t, fastDir(t), "", seed)
 		d.expires = true
 		for range 4 {

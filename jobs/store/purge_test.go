@@ -201,6 +201,7 @@ func TestPurgeErases(t *testing.T) {
 // TestPurgeKilled: a kill right after the commit of a purge, before the unused
 // room is erased, leaves that to the next start.
 func TestPurgeKilled(t *testing.T) {
+	tier.Long(t)
 	dir, copied := t.TempDir(), t.TempDir()
 	var purged bool
 	s := openIn(t, dir, store.Options{OnCommit: func(changed []jobs.Changed) {

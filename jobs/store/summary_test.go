@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 )
 
@@ -95,7 +96,7 @@ func TestDigest(t *testing.T) {
 		t.Errorf("Digest() of at most 700 rows = %+v, %v, %v", d, ok, err)
 	}
 	rng := rand.New(rand.NewPCG(3, 0))
-	for range 20 {
+	for range tier.Of(5, 20) {
 		every, limit := rng.IntN(400), 1+rng.IntN(40)
 		cuts, err := s.Cuts(t.Context(), all, every, limit)
 		if err != nil || len(cuts) == 0 || len(cuts) > limit || !slices.IsSorted(cuts) {

@@ -12,7 +12,7 @@ import (
 // TestMemStore holds the store in memory to what the one on a disk promises.
 func TestMemStore(t *testing.T) {
 	var boots uint32
-	jobstest.Exercise(t, func(testing.TB) jobstest.Disk { return testDisk{newDisk(), &boots} })
+	jobstest.Exercise(t, 6, func(testing.TB) jobstest.Disk { return testDisk{newDisk(), &boots} })
 }
 
 type testDisk struct {
