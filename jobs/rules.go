@@ -3,7 +3,7 @@
 package jobs
 
 // broken reports whether a rule of replication is switched off. It never is:
-// only a build with the tag mutants can do so, to show that the simulator
+// only a build with the tag mutants can do so, to show that a test
 // notices.
 func broken(string) bool { return false }
 

@@ -64,8 +64,8 @@ type Effect struct {
 	Rank Rank
 }
 
-// Rules of contents that the simulator breaks one at a time, as those of rulenames.go. See
-// node/sim.
+// Rules of blobs and claims that tests break one at a time, like those of rulenames.go. See
+// node/sim and node/programs_mutants_test.go.
 const (
 	RuleFileThenRow        = "C1"   // a content is durable before the row that names it
 	RuleHoldThenLook       = "C2"   // who is about to name a content holds it before it looks for it
@@ -105,4 +105,7 @@ const (
 	RuleCheckOffered       = "C18b" // and so are those that leave a node
 	RuleRunTravels         = "C19"  // of two briefs the one with the later run counts
 	RuleParkedIsNotBoth    = "C20"  // a row is not shown as on both while it may be parked
+	RuleSweepAtStart       = "C4d"  // files that no row names are deleted at the start
+	RuleClaimOnce          = "L1"   // only the first claim of an attempt passes
+	RuleClaimAtPeer        = "L2"   // the node whose name sorts first settles the claims of both
 )

@@ -47,7 +47,8 @@ type Parts struct {
 	// Owner, if not nil, guards a data directory that other hosts can reach.
 	Owner Owner
 
-	cloud func(Config) fleet.Cloud // for tests: replaces the fleet's own
+	cloud func(Config) fleet.Cloud                                       // for tests: replaces the fleet's own
+	dial  func(ctx context.Context, addr, node string) (net.Conn, error) // for tests: replaces the network to the peer
 	// FleetUnconfined is why workers of a process fleet have no sandbox here, or "". See api.Unconfined.
 	FleetUnconfined string
 }
@@ -132,11 +133,14 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		cfg.Advertise = cfg.advertised(n.Addr())
 	}
 	n.checkCertificate(cfg.Advertise)
+	if parts.dial == nil {
+		parts.dial = n.keys.Dialer()
+	}
 	if n.queue, err = queue.New(queue.Config{
 		Peer: peersync.Config{
 			Node: cfg.Name, Cluster: cfg.Cluster, Join: cfg.Join, API: cfg.Advertise, Muted: cfg.GossipMuted,
 			Retention: cfg.Retention, CompareInterval: cfg.CompareInterval, Now: parts.Now, Log: parts.Log,
-			GossipKeys: n.keys.Gossip(), Dial: n.keys.Dialer(),
+			GossipKeys: n.keys.Gossip(), Dial: parts.dial,
 		},
 		TLS: n.keys != nil, CheckpointInterval: cfg.CheckpointInterval, AuditRate: cfg.AuditRate,
 		CacheEntries: cfg.CacheEntries, CacheApart: cfg.Clients == ClientsOwn,

@@ -47,7 +47,7 @@ func (dispatchCall) maxBody() int64 { return 8 << 20 }
 // Claim returns for each claim whether the peer lets it pass; nil if the peer has no say, or
 // does not answer.
 func (e *Engine) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) {
-	if len(claims) == 0 || !e.Connected() || e.cfg.Node < e.store.Reading().Peer {
+	if len(claims) == 0 || !e.Connected() || e.cfg.Node < e.store.Reading().Peer || jobs.Broken(jobs.RuleClaimAtPeer) {
 		return nil
 	}
 	if err := e.call(ctx, stealTimeout, http.MethodPost, "/peer/claim", claimCall{e.caller(), claims}, &first); err != nil || len(first) != len(claims) {

@@ -53,7 +53,7 @@ func (f *Files) check(sum jobs.Value, file *os.File) error {
 	if _, err := io.CopyBuffer(hash, io.NewSectionReader(file, 0, info.Size()), buf[:]); err != nil {
 		return err
 	}
-	if jobs.Value(hash.Sum(nil)) == sum {
+	if jobs.Value(hash.Sum(nil)) == sum || jobs.Broken(jobs.RuleCheckOffered) {
 		f.matched(sum, info)
 		return nil
 	}

@@ -113,7 +113,7 @@ func (h *Held) Release() {
 	}
 	look := u.look || !u.named
 	u.look, u.named = false, false
-	if look {
+	if look && !jobs.Broken(jobs.RuleUnlinkAtEnd) {
 		if _, err := h.files.unlinkUnnamed(h.Sum); err != nil {
 			h.files.stays(err)
 		}
@@ -146,6 +146,9 @@ const unlinkers = 16
 // how many. After an error the rest stay for the next time.
 func (f *Files) Sweep() (removed int, err error) {
 	for sum := range f.All() {
+		if jobs.Broken(jobs.RuleSweepAtStart) {
+			break
+		}
 		gone, err := f.drop(sum)
 		if err != nil {
 			return removed, err
@@ -160,7 +163,7 @@ func (f *Files) Sweep() (removed int, err error) {
 func (f *Files) drop(sum jobs.Value) (gone bool, err error) {
 	u := f.begin(sum)
 	defer f.end(sum, u)
-	if u.holds > 0 {
+	if u.holds > 0 && !jobs.Broken(jobs.RuleHoldThenLook) {
 		u.look = true
 		return false, nil
 	}

@@ -29,7 +29,7 @@ func (s *Store) missContents(ctx context.Context) error {
 		if err = rows.Scan(&sum); err != nil {
 			break
 		}
-		if !there[jobs.Value(sum)] {
+		if !there[jobs.Value(sum)] && !jobs.Broken(jobs.RuleCompareAtStart) {
 			gone = append(gone, sum)
 		}
 	}

@@ -155,6 +155,9 @@ func (w *writer) unname(t *taskRow, sum []byte, as role) error {
 	if err != nil {
 		return err
 	}
+	if jobs.Broken(jobs.RuleRowThenUnlink) || jobs.Broken(jobs.RuleSharedStays) && w.purging {
+		w.unlinkEarly(jobs.Content{Sum: jobs.Value(sum)})
+	}
 	if has, err := w.owns(t.owner, sum); err != nil || has {
 		return err
 	}
@@ -242,7 +245,7 @@ func (w *writer) commitContents() {
 	w.erased, w.uploadsNamed = w.erased[:0], w.uploadsNamed[:0]
 	var files []jobs.Value
 	for _, c := range w.unnamed {
-		if c.Size > content.SmallBytes {
+		if c.Size > content.SmallBytes && !(jobs.Broken(jobs.RuleUnlinkThenConfirm) && w.purging) {
 			files = append(files, c.Sum)
 		}
 	}

@@ -36,7 +36,7 @@ type parking struct {
 // row names is here. Else it is parked, and the row in effect stays.
 func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	old, here, err := w.here(in.Job.ID)
-	if err != nil {
+	if err != nil || jobs.Broken(jobs.RuleLastOneCounts) && w.isParked(in.Job.ID) {
 		return err
 	}
 	a := jobs.Receive(here, in, floor)
@@ -45,7 +45,7 @@ func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
 		if err != nil {
 			return err
 		}
-		if lacks != nil {
+		if lacks != nil && !jobs.Broken(jobs.RuleContentFirst) {
 			return w.park(old, here, in, boot, *lacks)
 		}
 	}
@@ -112,6 +112,9 @@ func (w *writer) park(old row, here *jobs.Row, in jobs.Row, boot jobs.ID, lacks 
 		return err
 	}
 	w.notePark(&in, boot, lacks)
+	if jobs.Broken(jobs.RuleParkedFreesNone) && here != nil {
+		w.unlinkEarly(here.Contents()...)
+	}
 	if here == nil || !old.job.GCAfter.Before(in.Job.Key()) {
 		return nil
 	}
@@ -294,7 +297,9 @@ func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
 		return false, err
 	}
 	reading := w.reading // what the peer has sent of it may be truer: it is read again
-	reading.Cursor = jobs.Cursor{}
+	if !jobs.Broken(jobs.RuleReadAnew) {
+		reading.Cursor = jobs.Cursor{}
+	}
 	return true, w.saveReading(reading)
 }
 
@@ -345,7 +350,7 @@ func (w *writer) loadParked(ctx context.Context) error {
 		return fmt.Errorf("read the parked versions: %w", err)
 	}
 	defer rows.Close()
-	for rows.Next() {
+	for rows.Next() && !jobs.Broken(jobs.RuleParkedIsDurable) {
 		r, boot, err := scanParked(rows)
 		if err != nil {
 			return err

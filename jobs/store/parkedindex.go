@@ -77,6 +77,9 @@ func (p *parked) change(by map[jobs.ID]*lacking, now time.Time) {
 	slices.SortFunc(fresh, func(a, b *lacking) int { return cmp.Or(cmp.Compare(a.LSeq, b.LSeq), compareIDs(a.ID, b.ID)) })
 	for _, l := range fresh {
 		j := p.of[l.ID]
+		if j != nil && jobs.Broken(jobs.RuleParkedSince) {
+			j.first.Oldest = p.next
+		}
 		if j == nil {
 			j = &parkedJob{first: jobs.Parking{Oldest: p.next, Since: now, Boot: l.Boot, From: l.LSeq}}
 			p.next++

@@ -164,7 +164,7 @@ func (w *writer) advance(c jobs.Chunk) error {
 		w.reading = r
 		return nil
 	}
-	if err := w.saveReading(r); err != nil || !c.HasRCov || w.parksResults() { // a client that changes nodes would skip those
+	if err := w.saveReading(r); err != nil || !c.HasRCov || w.parksResults() && !jobs.Broken(jobs.RuleResultsWait) { // a client that changes nodes would skip those
 		return err
 	}
 	return w.recordPair(c.Boot, c.RCov)

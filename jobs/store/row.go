@@ -273,7 +273,9 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	w.changed = append(w.changed, jobs.Changed{Row: full, RSeq: r.rseq, Via: r.via, Copy: copied})
 	if r.via == (jobs.ID{}) {
 		delete(w.untold, r.n)
-		w.lookAt(now.ID)
+		if !jobs.Broken(jobs.RuleLookAgain) {
+			w.lookAt(now.ID)
+		}
 	}
 	return nil
 }

@@ -79,14 +79,17 @@ func (s *Store) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err 
 func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
 	var held *content.Held
 	if o.Body != nil {
-		defer o.Body.Close()           //nolint:errcheck // it was only read
-		if !s.parked.named(want.Sum) { // it came late
+		defer o.Body.Close()                                                //nolint:errcheck // it was only read
+		if !s.parked.named(want.Sum) && !jobs.Broken(jobs.RuleOnlyWanted) { // it came late
 			return nil, nil
 		}
 		if held, err = s.files.ReceiveCopy(ctx, io.LimitReader(o.Body, want.Size), want.Size); err != nil {
 			return nil, err
 		}
 		defer held.Release()
+		if jobs.Broken(jobs.RuleOnlyWanted) {
+			held.Named()
+		}
 		if held.Sum != want.Sum {
 			return nil, fmt.Errorf("take a content of the peer: %w", content.ErrDamaged)
 		}
@@ -125,14 +128,14 @@ func (w *writer) arrived(h *content.Held) error {
 
 // answered takes an answer without bytes: the peer's row, or that it has none.
 func (w *writer) answered(want jobs.Want, in *jobs.Row) error {
-	if !w.isParked(want.ID) {
+	if !w.isParked(want.ID) || jobs.Broken(jobs.RuleGiveUp) && in == nil {
 		return nil
 	}
 	p, boot, err := w.parkedVersion(want.ID)
-	if err != nil || boot != want.Boot || p.LSeq != want.LSeq { // another version was asked for
+	if err != nil || (boot != want.Boot || p.LSeq != want.LSeq) && !jobs.Broken(jobs.RuleLateAnswer) { // another version was asked for
 		return err
 	}
-	if in != nil {
+	if in != nil && !jobs.Broken(jobs.RuleRowInAnswer) {
 		floor, _ := w.s.Floor()
 		return w.receiveKind(*in, boot, floor)
 	}
@@ -146,7 +149,7 @@ func (w *writer) giveUpVersion(p *jobs.Row) error {
 		return err
 	}
 	_, here, err := w.here(p.Job.ID)
-	if floor, _ := w.s.Floor(); err != nil || here != nil || p.Job.Ended() && p.Job.Key().Before(floor) {
+	if floor, _ := w.s.Floor(); err != nil || here != nil || p.Job.Ended() && p.Job.Key().Before(floor) || jobs.Broken(jobs.RuleMissingIsKnown) {
 		return err
 	}
 	missing := jobs.Row{Job: p.Job.Miss(w.stamp()), Brief: p.Brief.With(0, "")}

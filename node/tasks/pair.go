@@ -36,7 +36,7 @@ func (t *Tasks) Claim(claims []jobs.Claim) []bool {
 	defer t.mu.Unlock()
 	for i, c := range claims {
 		was := t.claims[c.ID]
-		if first[i] = c.Attempt > was.Attempt || c.Holder != "" && c.Holder == was.Holder; first[i] {
+		if first[i] = c.Attempt > was.Attempt || jobs.Broken(jobs.RuleClaimOnce) || c.Holder != "" && c.Holder == was.Holder; first[i] {
 			t.claims[c.ID] = claim{c, now}
 		}
 	}

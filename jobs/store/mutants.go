@@ -1,0 +1,17 @@
+package store
+
+import (
+	"os"
+
+	"workmanager/jobs"
+)
+
+// unlinkEarly deletes blob files before the commit, even if rows still name them. Only mutants
+// call it: see jobs.Broken.
+func (w *writer) unlinkEarly(blobs ...jobs.Content) {
+	for _, c := range blobs {
+		if f, err := w.s.files.Open(c.Sum); err == nil {
+			_, _ = os.Remove(f.Name()), f.Close() // a mutant that does no damage fails its test
+		}
+	}
+}
