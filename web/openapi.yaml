@@ -3367,6 +3367,7 @@ components:
         rate_completed: {type: number, minimum: 0, description: 'Jobs per second, over about 5 s.'}
         unserved: {type: integer, minimum: 0, description: Queued jobs of kinds that have no worker and are not paused.}
         unserved_since: {type: string, format: date-time, description: 'Since when this node has seen any, without a break.'}
+        refused_outputs: {type: integer, minimum: 0, description: Open jobs whose output this node has refused for lack of room.}
     ContentStatus:
       type: object
       description: The room that inputs and outputs of jobs of kinds take as files.

@@ -128,6 +128,10 @@ type Tasks interface {
 	// Report takes what workers say of their jobs, and returns one outcome each. It does
 	// not release the outputs. All of it is safe to repeat.
 	Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error)
+	// RefuseOutput acts on the error of storing the output of a lease, and returns the error for
+	// the worker. An output that is too large fails its job. If there is no room, the job fails
+	// after jobs.MaxOutputWait. size is negative if it is unknown.
+	RefuseOutput(ctx context.Context, ticket string, size int64, why error) error
 	// Input, Output and Messages open what was sent in, what was given back, and the
 	// end of what the program said. The caller must close the body.
 	Input(ctx context.Context, id jobs.ID) (jobs.File, error)

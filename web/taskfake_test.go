@@ -420,3 +420,5 @@ func (k *tasks) Messages(_ context.Context, id jobs.ID) (jobs.File, error) {
 }
 
 var _ web.Tasks = (*tasks)(nil)
+
+func (k *tasks) RefuseOutput(_ context.Context, _ string, _ int64, why error) error { return why }

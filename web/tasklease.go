@@ -235,21 +235,27 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	refuse := func(err error) error {
+		return tasks.RefuseOutput(r.Context(), r.PathValue("lease"), r.ContentLength, s.overInput(err))
+	}
 	b, err := s.openBody(w, r, s.cfg.Limits.InputBytes)
 	if err != nil {
-		return s.overInput(err)
+		return refuse(err)
 	}
 	defer b.Close()
 	held, err := tasks.Receive(r.Context(), b)
 	if err != nil {
-		return s.overInput(err)
+		return refuse(err)
 	}
 	defer held.Release()
 	if err := s.recheck(r); err != nil {
 		return err
 	}
 	out, err := s.tell(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: held, Type: outputType(r), Timing: timings.At(0)})
-	return s.replyTask(w, r, out, err)
+	if err != nil {
+		return refuse(err)
+	}
+	return s.replyTask(w, r, out, nil)
 }
 
 // maxMediaBytes bounds the media type of an output.
@@ -384,7 +390,7 @@ func (s *Server) messages(w http.ResponseWriter, r *http.Request) ([]byte, error
 	if err := upload.CheckEncoding(r); err != nil {
 		return nil, err
 	}
-	b, err := s.openBody(w, r, s.cfg.Limits.InputBytes)
+	b, err := s.openBody(w, r, max(s.cfg.Limits.InputBytes, jobs.MaxStderrBytes)) // a low limit must not block the report
 	if err != nil {
 		return nil, s.overInput(err)
 	}

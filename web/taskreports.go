@@ -172,7 +172,9 @@ func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 		t.Output, err = deliveredOf(in.Delivered)
 	}
 	if t.file = in.File; in.Output != nil {
-		t.Output, err = s.cfg.Tasks.Receive(r.Context(), bytes.NewReader(*in.Output))
+		if t.Output, err = s.cfg.Tasks.Receive(r.Context(), bytes.NewReader(*in.Output)); err != nil {
+			err = s.cfg.Tasks.RefuseOutput(r.Context(), in.Lease, int64(len(*in.Output)), err)
+		}
 	}
 	return err
 }

@@ -132,6 +132,7 @@ type Store struct {
 	ticketKeys atomic.Pointer[[][]byte] // its own first
 	contentUse map[string]int64         // bytes of each client's contents; the writer's
 	uploads    uploads
+	refusals   refusals
 	kindCounts atomic.Pointer[[]jobs.KindCount]
 	timing     timing
 }

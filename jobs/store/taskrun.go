@@ -204,6 +204,9 @@ func (s *Store) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 		return nil, err
 	}
 	for i := range reports {
+		if out[i].Job.Ended() {
+			s.refusals.remove(out[i].Job.ID)
+		}
 		if u, ok := reports[i].Output.(*Upload); ok && out[i].Err == nil && !out[i].Existed {
 			u.held.Named()
 		}
@@ -360,6 +363,10 @@ func (w *writer) due(t *taskRow, now time.Time) error {
 		r, err := scanRow(w.once.row(rowByNSQL, t.n))
 		if err != nil {
 			return err
+		}
+		if refusal, ok := w.s.Refusal(r.job.ID); ok && refusal.Attempt == t.Attempt { // the worker gave up; it was not lost
+			t.Task = t.HandBack()
+			return w.saveRun(t)
 		}
 		t.Task = t.Task.Lose(now)
 		_, err = w.afterRun(t, r, fmt.Sprintf("%d workers were lost while they had it", jobs.MaxLost), w.stamp())

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"workmanager/jobs"
@@ -26,6 +27,13 @@ func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor,
 	if w.isSandboxed {
 		job.Needs = grant(job.Needs, w.capacity.has)
 	}
+	log := w.log.With("kind", job.Kind, "job", job.ID, "name", job.Name)
+	var warnOnce sync.Once
+	onNoRoom := func(refusal error) {
+		warnOnce.Do(func() {
+			log.Warn("the node has no room for the output; sending it again", "limit", jobs.MaxOutputWait, "err", refusal)
+		})
+	}
 	var result *Result
 	defer func() { result.Close() }()
 	err := Drive(ctx, workerLease{job.Lease}, func(ctx context.Context) (*Result, error) {
@@ -41,8 +49,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor,
 			err = fmt.Errorf("%w: %w", ErrRelease, err)
 		}
 		return result, err
-	})
-	log := w.log.With("kind", job.Kind, "job", job.ID, "name", job.Name)
+	}, onNoRoom)
 	if warning := result.Warning(); warning != "" {
 		log.Warn("child processes outlived the program", "detail", warning)
 	}
@@ -50,6 +57,10 @@ func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor,
 	switch {
 	case err == nil:
 		log.Info("job completed", "took", result.Duration.Round(time.Millisecond), "bytes", result.Output.Size())
+	case isRefused && jobs.CodeOf(err) == jobs.CodeTooLarge: // a proxy or an earlier release leaves the job open
+		err = client.Final(jobs.OutputTooLarge(err))
+		log.Warn("job failed", "err", err)
+		return job.Lease.Fail(ctx, err)
 	case isRefused || ctx.Err() != nil || errors.Is(err, ErrRelease):
 		return err
 	case errors.Is(err, ErrLeaseLost):

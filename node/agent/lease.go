@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/client"
 )
 
 // Lease is a worker's right to execute one job.
@@ -40,9 +43,13 @@ func (e *ReportError) Unwrap() error { return e.Err }
 // attempt ends when the lease is lost. A result is reported even if ctx ends meanwhile: the
 // work is done.
 //
+// If the node has no room for the output, Drive calls onNoRoom with the refusal, keeps the lease
+// and sends the output again, and fails the job after jobs.MaxOutputWait. With a nil onNoRoom it
+// returns the refusal at once.
+//
 // Drive returns nil if the job is complete. Otherwise it returns the error of attempt,
-// ErrLeaseLost, the cause of ctx, or a *ReportError. The caller closes the result.
-func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*Result, error)) error {
+// ErrLeaseLost, jobs.ErrOutputWait, the cause of ctx, or a *ReportError. The caller closes the result.
+func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*Result, error), onNoRoom func(error)) error {
 	leased, lose := context.WithCancelCause(ctx)
 	stopped := make(chan struct{})
 	renewal := time.AfterFunc(renewalDelay, func() {
@@ -57,11 +64,27 @@ func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*Res
 
 	result, err := attempt(leased)
 	var refused error
+	if err == nil && !errors.Is(context.Cause(leased), ErrLeaseLost) {
+		send := func() error { return lease.Complete(ctx, result) }
+		if onNoRoom == nil {
+			refused = send()
+		} else {
+			refused = client.SendOutput(leased, send, onNoRoom)
+		}
+		switch {
+		case refused == nil:
+			return nil
+		case errors.Is(refused, jobs.ErrOutputWait):
+			err = client.Final(refused)
+		case leased.Err() != nil && errors.Is(refused, context.Cause(leased)):
+			err = refused
+		default:
+			return &ReportError{refused}
+		}
+	}
 	switch {
 	case errors.Is(context.Cause(leased), ErrLeaseLost):
 		return ErrLeaseLost
-	case err == nil:
-		refused = lease.Complete(ctx, result)
 	case ctx.Err() != nil:
 		return errors.Join(context.Cause(ctx), lease.Release(ctx))
 	case errors.Is(err, ErrRelease):

@@ -5,6 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/client"
 )
 
 // fakeLease records the report that it receives.
@@ -55,10 +60,49 @@ func TestDrive_reportsOneOutcome(t *testing.T) {
 				<-ctx.Done()
 			}
 			return new(Result), test.attempt
-		})
+		}, nil)
 		cancel()
 		if _, isRefused := errors.AsType[*ReportError](err); !errors.Is(err, test.want) || test.lease.report != test.report || isRefused != (test.want == refused) {
 			t.Errorf("%s: got %v and report %q, want %v and %q", test.name, err, test.lease.report, test.want, test.report)
 		}
+	}
+}
+
+// fullLease refuses outputs until a given time.
+type fullLease struct {
+	fakeLease
+	until   time.Time
+	refusal error
+}
+
+func (l *fullLease) Complete(ctx context.Context, r *Result) error {
+	if time.Now().Before(l.until) {
+		return l.refusal
+	}
+	return l.fakeLease.Complete(ctx, r)
+}
+
+func TestDrive_noRoom(t *testing.T) {
+	for _, test := range []struct {
+		name       string
+		full, stop time.Duration
+		want       error
+		report     string
+	}{
+		{name: "room in time", full: 9 * time.Minute, stop: time.Hour, report: "complete"},
+		{name: "no room", full: 11 * time.Minute, stop: time.Hour, want: client.ErrFinal, report: "fail"},
+		{name: "shutdown", full: time.Hour, stop: time.Minute, want: context.DeadlineExceeded, report: "release"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), test.stop)
+			defer cancel()
+			lease := &fullLease{until: time.Now().Add(test.full), refusal: jobs.Errorf(jobs.CodeDiskFull, "full")}
+			err := Drive(ctx, lease, func(context.Context) (*Result, error) { return new(Result), nil }, func(error) {
+				lease.refusal = client.ErrUnreachable // the node restarts
+			})
+			if !errors.Is(err, test.want) || lease.report != test.report {
+				t.Errorf("%s: got %v and report %q, want %v and %q", test.name, err, lease.report, test.want, test.report)
+			}
+		})
 	}
 }

@@ -160,7 +160,7 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 		Command: command, Placeholder: c.String("placeholder"), Kind: c.String("kind"), Label: c.String("label"), Key: c.String("key"), Fresh: c.Bool("fresh"),
 		Out: c.String("out"), Stdout: p.stdout, MaxOutput: c.Generic("max-output").(*size).n,
 		Retries: c.Int("retries"), Timeout: c.Duration("job-timeout"), WaitChildren: c.Bool("wait-children"), Priority: c.Int("priority"),
-		Worker: "run-" + nameOf(hostname()), Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n,
+		Worker: jobs.RunWorkerPrefix + nameOf(hostname()), Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n,
 		With: c.Generic("with").(*fileNames).list, Env: c.StringSlice("env"), Detach: c.Bool("detach"),
 	}
 	if nodes := c.StringSlice("node"); c.IsSet("node") && strings.Join(nodes, "") != "" && !namesOwnNode(c) {

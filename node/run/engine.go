@@ -60,7 +60,7 @@ type engine struct {
 	localOnly     chan struct{} // closed once workers must not get the jobs
 	localOnlyOnce sync.Once
 
-	changedInputNotice, redoNotice, notPortableNotice sync.Once
+	changedInputNotice, redoNotice, notPortableNotice, noRoomNotice sync.Once
 
 	mu      sync.Mutex // guards the rest
 	summary Summary

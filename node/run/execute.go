@@ -12,6 +12,7 @@ import (
 	"workmanager/node/agent"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
@@ -33,7 +34,8 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 			err = finalError{err}
 		}
 		return result, err
-	})
+	}, e.onNoRoom(j))
+	j.waitFor("")
 	if _, isRefused := errors.AsType[*agent.ReportError](err); isRefused && !isRecoverable(err) && ctx.Err() == nil {
 		_ = lease.Release(ctx) // otherwise the lease expires
 		if jobs.CodeOf(err) != jobs.CodeTooLarge {
@@ -65,6 +67,20 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 	delay := time.Second << min(2*(j.failures-1), 6)
 	e.Observer.Notice(fmt.Sprintf("%s: %v; retry %d of %d in %s", j.name, failure, j.failures, e.Retries, delay))
 	return stateSubmit, sleep(ctx, delay)
+}
+
+// onNoRoom returns the callback for an output that a shared node has no room for. It returns nil
+// for the private node: only the user can free that disk, so the run stops.
+func (e *engine) onNoRoom(j *job) func(error) {
+	if e.Node == "" || e.Inbox != "" {
+		return nil
+	}
+	return func(refusal error) {
+		j.waitFor(fmt.Sprintf("%s: %v.", api.ExplainNoRoom, refusal))
+		e.noRoomNotice.Do(func() {
+			e.Observer.Notice(fmt.Sprintf("%s: the node has no room for the output, which is sent again for up to 10 minutes: %v", j.name, refusal))
+		})
+	}
 }
 
 // mayRetry reports whether another attempt may follow a failure on this machine.

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -135,7 +136,7 @@ func (q *nodeQueue) Stderr(ctx context.Context, id jobs.ID) ([]byte, error) {
 
 func (q *nodeQueue) Explain(ctx context.Context, id jobs.ID) (string, error) {
 	e, err := q.client.Explain(ctx, id)
-	if err != nil || e.State != string(jobs.StateQueued) {
+	if err != nil || e.State != string(jobs.StateQueued) && !strings.HasPrefix(e.Text, api.ExplainNoRoom) {
 		return "", err
 	}
 	return e.Text, nil

@@ -64,6 +64,7 @@ func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
 		}
 		all.Workers = len(names)
 	}
+	all.RefusedOutputs = r.store.RefusedOutputs()
 	r.mu.Lock()
 	all.RateCompleted = r.programRate.rate
 	r.mu.Unlock()
@@ -182,6 +183,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 	if err != nil {
 		return err
 	}
+	refusal, isRefused := r.store.Refusal(v.ID)
 	switch {
 	case v.Arriving != "" && !v.Ended():
 		e.Text, coming = coming, ""
@@ -200,6 +202,14 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		addReason(e, "%s", failedWhere(t))
 	case v.Rank == jobs.Cancelled:
 		e.Text = fmt.Sprintf("Its owner cancelled it %s after it came in.", formatAge(v.DoneAt.Sub(v.CreatedAt)))
+	case isRefused && (refusal.Attempt == t.Attempt || t.Phase != jobs.Leased) && (t.Phase == jobs.Leased || r.store.AwaitsRoom(v.ID)):
+		e.Text = api.ExplainNoRoom + ": " + refusal.Reason + "."
+		if t.Phase == jobs.Leased {
+			addReason(e, "Worker %s has the lease, and can send the output again.", t.Worker)
+		} else {
+			addReason(e, "The worker has discarded the output. The job runs again when there is room.")
+		}
+		addReason(e, "Without room the job fails in %s.", formatEstimate(max((jobs.MaxOutputWait-now.Sub(refusal.First)).Seconds(), 0)))
 	case t.Phase == jobs.Leased:
 		e.Text = fmt.Sprintf("Worker %s has worked on it for %s.", t.Worker, formatAge(now.Sub(t.Since)))
 		if t.Done > 0 {

@@ -7,6 +7,7 @@ package tasks
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"path/filepath"
@@ -138,10 +139,11 @@ func (t *Tasks) Step(ctx context.Context) error {
 	if !t.pair.MayLease() { // the peer may have renewed them
 		return nil
 	}
+	checkErr := t.cfg.Store.CheckRefusals(ctx)
 	for {
 		next, err := t.cfg.Store.NextDue(ctx)
 		if err != nil || next.IsZero() || next.After(t.cfg.Now()) {
-			return err
+			return errors.Join(checkErr, err)
 		}
 		if _, err := t.cfg.Store.Due(ctx); err != nil {
 			return err
@@ -219,7 +221,7 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 		}
 		passed := false // over a job that may come here all the same
 		l, err := t.cfg.Store.LeaseTask(ctx, q, func(id jobs.ID, j *jobs.Task) bool {
-			skip := others && justFailedAt(j, q.Worker, now) || !t.mayLease(id) || !t.claim(ctx, jobs.Claim{ID: id, Attempt: j.Attempt + 1})[0]
+			skip := others && justFailedAt(j, q.Worker, now) || t.cfg.Store.AwaitsRoom(id) || !t.mayLease(id) || !t.claim(ctx, jobs.Claim{ID: id, Attempt: j.Attempt + 1})[0]
 			passed = passed || skip
 			return skip
 		})

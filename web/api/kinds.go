@@ -28,7 +28,12 @@ type KindTotals struct {
 	// UnservedSince is since when this node has seen any, without a break.
 	Unserved      int64      `json:"unserved"`
 	UnservedSince *time.Time `json:"unserved_since,omitempty"`
+	// RefusedOutputs counts the open jobs whose output this node has refused for lack of room.
+	RefusedOutputs int `json:"refused_outputs,omitempty"`
 }
+
+// ExplainNoRoom begins the Explanation of a job whose output was refused for lack of room.
+const ExplainNoRoom = "The node has no room for the job's output"
 
 // Unconfined describes the workers that run registered programs without a sandbox for one cause.
 type Unconfined struct {

@@ -348,6 +348,9 @@ func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 // job is not this worker's any more, because it was cancelled, for one. An error of do goes
 // to the nodes, which try the job again, and is none of Work; if ctx has ended the job is
 // handed back instead. What is read and written is kept in a file if it is large.
+//
+// An output for which the nodes have no room is sent again; see SendOutput. If that does not help,
+// or the output exceeds the nodes' limit, the job fails and Work returns the refusal.
 func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(ctx context.Context, input io.Reader, job Leased) (output io.Reader, err error)) (bool, error) {
 	t, isLeased, err := c.takeJob(ctx, kind, o)
 	if t == nil {
@@ -364,7 +367,7 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 	switch {
 	case err == nil:
 		defer output.Close()
-		return true, errors.Join(l.said(ctx, output.stderr), l.complete(ctx, output.open))
+		return true, l.deliver(ctx, ours, output)
 	case ctx.Err() != nil:
 		return true, errors.Join(context.Cause(ctx), l.back(ctx))
 	case errors.Is(context.Cause(ours), errLost): // the error of do only follows from it

@@ -1,0 +1,35 @@
+package jobs
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// MaxOutputWait is how long an output may be refused for lack of room before its job fails.
+const MaxOutputWait = 10 * time.Minute
+
+// ErrOutputWait begins the reason of a job that has failed after MaxOutputWait.
+var ErrOutputWait = errors.New("the node had no room for the output for 10 minutes")
+
+// IsNoRoom reports whether an upload was refused for a limit that the same upload may meet later.
+func IsNoRoom(err error) bool {
+	code := CodeOf(err)
+	return code == CodeDiskFull || code == CodeLimited
+}
+
+// OutputTooLarge returns the reason of a job whose output was refused with CodeTooLarge.
+func OutputTooLarge(refusal error) error {
+	return fmt.Errorf("the output is too large: %w", refusal)
+}
+
+// RunWorkerPrefix begins the worker name of a "workmanager run" that executes its own jobs.
+const RunWorkerPrefix = "run-"
+
+// IsLeasedToRun reports whether the current attempt belongs to the run that submitted the job.
+func (t Task) IsLeasedToRun() bool { return t.isRun(t.Worker) }
+
+func (t Task) isRun(worker string) bool {
+	return t.IsLocalOnly() || t.Tags.Run != "" && strings.HasPrefix(worker, RunWorkerPrefix)
+}

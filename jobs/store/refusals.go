@@ -1,0 +1,153 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+)
+
+const (
+	// maxRefusals bounds the refusals in memory, and refusalsPerCheck those that one call of
+	// CheckRefusals compares with their jobs.
+	maxRefusals      = 10_000
+	refusalsPerCheck = 64
+	// refusalDelay is how long a job is not run again if the room that its output needs is unknown.
+	refusalDelay = 30 * time.Second
+)
+
+// Refusal describes an open job whose output this node has refused for lack of room.
+type Refusal struct {
+	Reason      string
+	First, Last time.Time
+	Attempt     int // whose output was refused last
+
+	need int64 // the room that would be enough, 0 if unknown
+}
+
+// refusals are kept in memory, because the disk may be full.
+type refusals struct {
+	mu sync.Mutex // guards of
+	of map[jobs.ID]Refusal
+}
+
+func (r *refusals) remove(id jobs.ID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.of, id)
+}
+
+// Refusal returns the latest refusal of a job's output.
+func (s *Store) Refusal(id jobs.ID) (Refusal, bool) {
+	s.refusals.mu.Lock()
+	defer s.refusals.mu.Unlock()
+	r, ok := s.refusals.of[id]
+	return r, ok
+}
+
+// RefusedOutputs returns how many jobs have a Refusal.
+func (s *Store) RefusedOutputs() int {
+	s.refusals.mu.Lock()
+	defer s.refusals.mu.Unlock()
+	return len(s.refusals.of)
+}
+
+// RecordRefusal records that there was no room for the output of a lease. size is negative if it is
+// unknown. The job fails if its first refusal was jobs.MaxOutputWait ago.
+func (s *Store) RecordRefusal(ctx context.Context, ticket string, size int64, reason string) error {
+	id, attempt, err := s.parseTicket(ticket)
+	if err != nil {
+		return err
+	}
+	now := s.opt.Now()
+	r := Refusal{Reason: reason, First: now, Last: now, Attempt: attempt}
+	if !s.hasRoom(size) {
+		r.need = size
+	}
+	s.refusals.mu.Lock()
+	earlier, isKnown := s.refusals.of[id]
+	if isKnown {
+		r.First = earlier.First
+	}
+	if s.refusals.of == nil {
+		s.refusals.of = map[jobs.ID]Refusal{}
+	}
+	if isKnown || len(s.refusals.of) < maxRefusals {
+		s.refusals.of[id] = r
+	}
+	s.refusals.mu.Unlock()
+	return s.failIfOverdue(ctx, id, r)
+}
+
+func (s *Store) hasRoom(size int64) bool {
+	room, err := s.Room()
+	return err != nil || size <= room
+}
+
+// AwaitsRoom reports whether another attempt of a job would probably have its output refused too.
+func (s *Store) AwaitsRoom(id jobs.ID) bool {
+	r, ok := s.Refusal(id)
+	if r.need > 0 {
+		return !s.hasRoom(r.need)
+	}
+	return ok && s.opt.Now().Sub(r.Last).Abs() < refusalDelay
+}
+
+// CheckRefusals forgets the refusals of jobs that have ended, and fails the jobs that have waited
+// for room for jobs.MaxOutputWait.
+func (s *Store) CheckRefusals(ctx context.Context) error {
+	sample := map[jobs.ID]Refusal{}
+	s.refusals.mu.Lock()
+	for id, r := range s.refusals.of { // in random order
+		if sample[id] = r; len(sample) == refusalsPerCheck {
+			break
+		}
+	}
+	s.refusals.mu.Unlock()
+	var errs error
+	for id, r := range sample {
+		j, found, err := s.Job(ctx, id)
+		switch {
+		case err != nil:
+			return err
+		case !found || j.Ended():
+			s.refusals.remove(id)
+		case r.need > 0 && !s.hasRoom(r.need):
+			errs = errors.Join(errs, s.failIfOverdue(ctx, id, r))
+		}
+	}
+	return errs
+}
+
+// failIfOverdue fails a job that has waited too long for room, unless a later attempt is running.
+func (s *Store) failIfOverdue(ctx context.Context, id jobs.ID, r Refusal) error {
+	if s.opt.Now().Sub(r.First) < jobs.MaxOutputWait {
+		return nil
+	}
+	hasFailed := false
+	err := s.write(ctx, 2, func(w *writer) error {
+		hasFailed = false
+		row, found, err := w.get(id)
+		if err != nil || !found || row.job.Ended() {
+			return err
+		}
+		t, found, err := w.taskOf(row.n)
+		if err != nil || !found || t.Phase == jobs.Leased && t.Attempt != r.Attempt {
+			return err
+		}
+		now, reason := w.stamp(), fmt.Sprintf("%v: %s", jobs.ErrOutputWait, r.Reason)
+		if t.Phase == jobs.Leased {
+			t.Task = t.Fail(now, reason, true)
+		}
+		t.Phase, hasFailed = jobs.Over, true
+		_, err = w.afterRun(&t, row, reason, now)
+		return err
+	})
+	if err == nil && hasFailed {
+		s.refusals.remove(id)
+	}
+	return err
+}
