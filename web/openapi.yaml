@@ -488,6 +488,9 @@ paths:
         An open job becomes `cancelled` and its computation stops. A job that has ended does not
         change. Safe to repeat.
 
+        If the peer has completed the job first, the answer is `completed`. `cancelled` with
+        durability `both` is final; with `local` the peer may still complete the job.
+
         With `purge=true` the job's `v1`, checkpoints and value are erased as well, on both
         nodes, and removed from the database files. Until retention ends the id, the iterations,
         the times and `purged: true` remain. No list of results has a purged job. This cannot be

@@ -169,10 +169,15 @@ func (q *Queue) confirm(ctx context.Context, w *peersync.Wait, out []jobs.Outcom
 	for i := range out {
 		o := &out[i]
 		o.Durability = got[min(i, len(got)-1)]
-		if ack == jobs.AckBoth && o.Err == nil && !o.Durability.Both {
-			e := jobs.Errorf(jobs.CodeUnavailable, "ack=both was not reached in time: %s; it IS written on this node and will follow on the other. Try again with the same Idempotency-Key", o.Durability.Reason).Retry(time.Second)
-			e.Written = true
-			o.Err = e
-		}
+		requireAck(o, ack)
+	}
+}
+
+// requireAck gives an error to an outcome that is not on both disks although ack requires it.
+func requireAck(o *jobs.Outcome, ack jobs.Ack) {
+	if ack == jobs.AckBoth && o.Err == nil && !o.Durability.Both {
+		e := jobs.Errorf(jobs.CodeUnavailable, "ack=both was not reached in time: %s; it IS written on this node and will follow on the other. Try again with the same Idempotency-Key", o.Durability.Reason).Retry(time.Second)
+		e.Written = true
+		o.Err = e
 	}
 }

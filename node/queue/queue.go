@@ -114,6 +114,7 @@ func New(cfg Config, s *store.Store, l *CommitListener) (*Queue, error) {
 		q.scheme = "https://"
 	}
 	q.pair = peersync.New(cfg.Peer, s, q)
+	q.pair.HandleQuery(completedTopic, q.serveCompleted)
 	q.pulls = pull.Node{Store: s, Peer: q.pair, Now: q.now}
 	q.leasingBlocked = !q.pair.MayLease()
 	q.verifier = verify.New(verify.Config{Node: q.node, Rate: cfg.AuditRate, Now: q.now, Log: q.log}, s, q, q.pair)
@@ -381,6 +382,7 @@ func (q *Queue) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.
 			q.cache.drop(j)
 		}
 	}
+	q.settleCancels(ctx, out, ack)
 	return out, nil
 }
 

@@ -1,0 +1,136 @@
+package queue
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// A completion wins over a cancel (jobs.Merge), and a node that has the cancel completes the job no
+// more. So a cancel is final once the peer has it and has not completed the job before.
+
+const (
+	// completedTopic is the peer query for which of some jobs are completed. The argument and the
+	// response are JSON arrays of at most maxCompletedIDs IDs.
+	completedTopic  = "completed"
+	maxCompletedIDs = 10_000
+	// cancelPatience bounds the wait for a slow peer to receive a cancel, and to send a completion.
+	cancelPatience = 2 * time.Second
+
+	reasonUnsettled = "peer_timeout: the peer did not report whether it has completed the job"
+)
+
+// settleCancels replaces the cancelled outcomes of the jobs that a connected peer has completed.
+func (q *Queue) settleCancels(ctx context.Context, out []jobs.Outcome, ack jobs.Ack) {
+	if ack == jobs.AckLocal || !q.pair.Paired() {
+		return
+	}
+	patient, stop := context.WithTimeout(ctx, cancelPatience)
+	defer stop()
+	var cancelled []*jobs.Outcome
+	for i := range out {
+		if o := &out[i]; o.Err == nil && o.Job.Rank == jobs.Cancelled && !o.Job.Purged {
+			cancelled = append(cancelled, o)
+			if !o.Durability.Both {
+				q.awaitRow(patient, o.Job.ID, func(r jobs.Row) bool { return q.pair.Replicated(r.LSeq).Both })
+			}
+		}
+	}
+	for some := range slices.Chunk(cancelled, maxCompletedIDs) {
+		completed, err := q.completedAtPeer(ctx, some)
+		for _, o := range some {
+			switch {
+			case completed[o.Job.ID]:
+				q.answerCompleted(ctx, patient, o)
+			case err != nil && o.Durability.Both:
+				o.Durability = jobs.Durability{Reason: reasonUnsettled}
+			}
+			requireAck(o, ack)
+		}
+	}
+}
+
+// answerCompleted sets the outcome of a job that the peer has completed. It waits for the completion
+// to take effect here, until patient is done, so that the next read agrees.
+func (q *Queue) answerCompleted(ctx, patient context.Context, o *jobs.Outcome) {
+	if r, ok := q.awaitRow(patient, o.Job.ID, func(r jobs.Row) bool { return r.Job.Rank == jobs.Completed }); ok {
+		o.Job, o.LSeq, o.Durability = r.Job, r.LSeq, jobs.Durability{Both: true}
+	} else if v, found, _ := q.pair.Find(ctx, o.Job.ID); found {
+		o.Job, o.Durability = jobs.Merge(o.Job, v.Job), jobs.Durability{Reason: reasonPeerOnly}
+	} else {
+		o.Err = jobs.Errorf(jobs.CodeUnavailable, "job %s was completed at the peer before the cancel: %s", o.Job.ID, q.pair.Unasked()).Retry(time.Second)
+	}
+}
+
+// awaitRow polls a job's row until it satisfies ok. It gives up when ctx is done or the peer is away.
+func (q *Queue) awaitRow(ctx context.Context, id jobs.ID, ok func(jobs.Row) bool) (jobs.Row, bool) {
+	for {
+		r, found, err := q.store.Row(context.WithoutCancel(ctx), id)
+		if found && ok(r) {
+			return r, true
+		}
+		if err != nil || !q.pair.Connected() {
+			return r, false
+		}
+		select {
+		case <-ctx.Done():
+			return r, false
+		case <-time.After(replicationPoll):
+		}
+	}
+}
+
+// completedAtPeer returns which of the jobs the peer has completed.
+func (q *Queue) completedAtPeer(ctx context.Context, of []*jobs.Outcome) (map[jobs.ID]bool, error) {
+	ids, completed := make([]jobs.ID, len(of)), map[jobs.ID]bool{}
+	for i, o := range of {
+		ids[i] = o.Job.ID
+	}
+	arg, _ := json.Marshal(ids) // IDs never fail
+	body, err := q.pair.Query(ctx, completedTopic, string(arg))
+	if jobs.CodeOf(err) == jobs.CodeNotFound { // an earlier release is asked job by job
+		for _, id := range ids {
+			v, found, err := q.pair.Find(ctx, id)
+			if err != nil {
+				return completed, err
+			}
+			completed[id] = found && v.Rank == jobs.Completed
+		}
+		return completed, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close() //nolint:errcheck // it was only read
+	if err := json.NewDecoder(body).Decode(&ids); err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		completed[id] = true
+	}
+	return completed, nil
+}
+
+// serveCompleted serves completedTopic.
+func (q *Queue) serveCompleted(ctx context.Context, arg string) (io.ReadCloser, error) {
+	var ids, completed []jobs.ID
+	if err := json.Unmarshal([]byte(arg), &ids); err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		j, found, err := q.store.Job(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if found && j.Rank == jobs.Completed {
+			completed = append(completed, id)
+		}
+	}
+	text, err := json.Marshal(completed)
+	return io.NopCloser(bytes.NewReader(text)), err
+}
