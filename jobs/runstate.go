@@ -76,6 +76,9 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		kept = t.Due
 	}
 	if have, r := t.runState(now), &b.Run; have.compare(r) != 0 {
+		if t.Attempt != r.Attempt || t.Phase != r.Phase {
+			t.Period = 0
+		}
 		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
 		t.Phase, t.Worker, t.Since, t.Done, t.Failures, t.Tries = r.Phase, r.Worker, r.Since, r.Done, r.Failures, r.Tries
 		switch r.Phase {
@@ -85,6 +88,9 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 			t.Due = now.Add(r.Left)
 		default:
 			t.Due = time.Time{}
+		}
+		if r.Left > 0 && !t.Due.IsZero() { // the period is not replicated; a fresh row has nearly all of it left
+			t.Period = max(t.Period, t.Due.Sub(now))
 		}
 	}
 	switch {

@@ -240,6 +240,9 @@ type Task struct {
 	Attempt int       `json:"-"` // how often it was leased
 	Worker  string    `json:"worker,omitempty"`
 	Since   time.Time `json:"since,omitzero"` // of the lease
+
+	// Period is the full length of the current lease or retry delay, or 0 if that is unknown.
+	Period time.Duration `json:"period,omitempty"`
 }
 
 // IsLocalOnly reports whether only the "workmanager run" that submitted the job can execute it.
@@ -274,7 +277,24 @@ type Try struct {
 func (t Task) Lease(worker string, now time.Time, ttl time.Duration) Task {
 	t.Phase, t.Worker, t.Since, t.Due, t.Done = Leased, worker, now, now.Add(ttl), 0
 	t.Attempt++
-	t.Returned = false
+	t.Returned, t.Period = false, ttl
+	return t
+}
+
+// Resume returns the task after an absence of its node. With extend, a lease gets a full period,
+// since its worker could not renew it. No deadline stays more than a period away: the clock may have
+// been set back meanwhile.
+func (t Task) Resume(now time.Time, extend bool) Task {
+	if t.Phase != Leased && t.Phase != Paused {
+		return t
+	}
+	period := t.Period
+	if period == 0 { // stored by an earlier release, or received from the peer with no time left
+		period = max(min(t.Due.Sub(t.Since), DefaultTaskLease), min(t.Due.Sub(now), MaxTaskLease))
+	}
+	if full := now.Add(period); extend && t.Phase == Leased || t.Due.After(full) {
+		t.Due = full
+	}
 	return t
 }
 
@@ -299,7 +319,7 @@ func (t Task) Timed(timing *Timing, now time.Time) (_ Task, end time.Time) {
 func (t Task) end(now time.Time, why string, lost bool) Task {
 	try := Try{Worker: t.Worker, At: t.Since, Secs: max(now.Sub(t.Since).Seconds(), 0), Error: clip(why, MaxErrBytes), Lost: lost}
 	t.Tries = append(slices.Clip(t.Tries[max(0, len(t.Tries)+1-MaxTries):]), try)
-	t.Worker, t.Since, t.Due, t.Done = "", time.Time{}, time.Time{}, 0
+	t.Worker, t.Since, t.Due, t.Period, t.Done = "", time.Time{}, time.Time{}, 0, 0
 	return t
 }
 
@@ -326,7 +346,8 @@ func (t Task) Fail(now time.Time, why string, final bool) Task {
 		t.Phase = Over
 		return t
 	}
-	t.Phase, t.Due = Paused, now.Add(min(time.Second<<min(2*(t.Failures-1), 6), time.Minute))
+	t.Period = min(time.Second<<min(2*(t.Failures-1), 6), time.Minute)
+	t.Phase, t.Due = Paused, now.Add(t.Period)
 	return t
 }
 

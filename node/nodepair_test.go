@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,6 +35,7 @@ type testNode struct {
 	t      *testing.T
 	cfg    Config
 	cloud  func(Config) fleet.Cloud // nil: the fleet's own, if it has one
+	skew   atomic.Int64             // of its clock, a time.Duration
 	cancel context.CancelFunc
 	ended  chan error // nil while the node is stopped
 }
@@ -71,7 +73,8 @@ func (s *testNode) start() {
 	if os.Getenv("PAIR_LOG") != "" {
 		log = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("on", s.cfg.Name)
 	}
-	n, err := New(s.cfg, Parts{StoreDSN: "&_pragma=synchronous(OFF)", Log: log, cloud: s.cloud})
+	now := func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) }
+	n, err := New(s.cfg, Parts{Now: now, StoreDSN: "&_pragma=synchronous(OFF)", Log: log, cloud: s.cloud})
 	if err != nil {
 		s.t.Fatal(err)
 	}

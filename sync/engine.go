@@ -114,6 +114,7 @@ type peerView struct {
 	ackToken     uint64        // the newest ack token that it issued
 	ackTokenBoot jobs.ID       // its boot then
 	skew         time.Duration // its clock minus ours, as last seen
+	clock        time.Time     // its clock, as last seen
 	api          string        // address of its API, host:port
 	gossip       string        // address of its gossip
 	name         string        // name of the node at these addresses

@@ -121,6 +121,14 @@ func (e *Engine) Connected() bool {
 	return e.peer.api != "" && (e.state.Fresh(now) || e.state.committing)
 }
 
+// PeerClock returns the time that the peer has just reported. It returns false while the peer is away.
+func (e *Engine) PeerClock() (_ time.Time, ok bool) {
+	now := e.now()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.peer.clock, e.state.Fresh(now)
+}
+
 // Denies reports whether a job that this node does not have exists nowhere,
 // given the error of asking the peer: nil if the peer does not have it either.
 // Jobs submitted to the peer while the two are disconnected exist only there,

@@ -166,7 +166,7 @@ func (e *Engine) recordHello(ctx context.Context, h *Hello) error {
 	if !same {
 		e.peer.heads = newMarks()
 	}
-	e.peer.hello, e.peer.head, e.peer.refused = *h, h.Head, ""
+	e.peer.hello, e.peer.head, e.peer.clock, e.peer.refused = *h, h.Head, h.Now, ""
 	e.peer.heads.note(now, h.Head)
 	e.recordLoad(now, h.Load, same)
 	e.state.peerComplete = h.Complete
@@ -182,7 +182,7 @@ func (e *Engine) recordHeartbeat(h Heartbeat) {
 	defer e.mu.Unlock()
 	e.state.Heard(now, true)
 	e.heardPeer(now)
-	e.peer.head, e.peer.skew = h.Head, h.Now.Sub(now)
+	e.peer.head, e.peer.skew, e.peer.clock = h.Head, h.Now.Sub(now), h.Now
 	e.peer.heads.note(now, h.Head)
 	e.recordLoad(now, h.Load, true)
 }

@@ -35,7 +35,7 @@ func (s *Store) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanne
 	}
 	if err == nil {
 		t.Action = action
-		r.Brief = t.Brief(s.opt.Now())
+		r.Brief = t.Brief(s.LeaseTime())
 		r.Brief.Stderr = stderr
 		err = r.Brief.Read()
 	}
@@ -198,7 +198,7 @@ func goesOn(was, now *jobs.Job) bool {
 
 // updateBrief takes the run and the output of a row. followJob sees to the rest.
 func (w *writer) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
-	t.Task = t.Follow(r, w.s.opt.Now())
+	t.Task = t.Follow(r, w.s.LeaseTime())
 	if r.Job.Rank == jobs.Completed && was.Rank != jobs.Completed {
 		w.ranAtPeer(r)
 		if t.Output.Size > 0 {
@@ -278,12 +278,12 @@ func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 		return fmt.Errorf("job %s of kind %s came without what it is to do", j.ID, j.Kind)
 	}
 	completed := j.Rank == jobs.Completed && b.Output > 0
-	if t = t.Follow(r, w.s.opt.Now()); j.Ended() {
+	if t = t.Follow(r, w.s.LeaseTime()); j.Ended() {
 		t.Due = time.Time{}
 		w.ranAtPeer(r)
 	}
 	if completed && !j.Expired {
-		t.Due = j.DoneAt.Add(w.s.opt.KeepContents)
+		t.Due = w.keepUntil(j.DoneAt)
 	}
 	info, err := json.Marshal(t)
 	if err != nil {

@@ -96,6 +96,10 @@ type Store struct {
 	registry   registry
 	heartbeats Heartbeats
 
+	clock         leaseClock
+	deadlinesFrom atomic.Int64 // no lease or retry delay ends before this LeaseTime, in microseconds
+	peerClock     atomic.Int64 // see SetPeerClock, in microseconds
+
 	ops     chan *op
 	running atomic.Bool
 	// Work that a start leaves to Run: to check the whole file after an unclean
@@ -184,7 +188,7 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 		stop:   make(chan struct{}),
 		failed: make(chan struct{}),
 	}
-	s.disk.spare = s.spare
+	s.disk.spare, s.clock.source = s.spare, opt.Now
 	if err := s.open(ctx); err != nil {
 		_ = s.closeFiles() // the error that matters is err
 		return nil, err

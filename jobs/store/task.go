@@ -202,7 +202,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 	t := jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs}
 	ticket := ""
 	if o.TTL > 0 {
-		t = t.Lease(o.Worker, w.s.opt.Now(), o.TTL)
+		t = t.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
 		t.By = w.s.opt.Node
 		ticket = w.s.ticket(j.ID, t.Attempt)
 	} else {
@@ -271,7 +271,7 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	if err != nil || !found || t.Phase == jobs.Leased && t.Worker != o.Worker {
 		return "", err
 	}
-	t.Task = t.Task.Lease(o.Worker, w.s.opt.Now(), o.TTL)
+	t.Task = t.Task.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
 	return w.s.ticket(r.job.ID, t.Attempt), w.saveRun(&t)
 }
 
@@ -288,6 +288,11 @@ func (w *writer) taskOf(n int64) (taskRow, bool, error) {
 }
 
 func (w *writer) saveTask(t *taskRow) error {
+	if t.Phase == jobs.Leased || t.Phase == jobs.Paused {
+		if now := w.s.LeaseTime(); t.Due.Before(now) { // see Store.deadlinesFrom
+			t.Due = now
+		}
+	}
 	if w.changing != nil && w.changing.n == t.n {
 		*w.changing = *t
 	}
@@ -335,7 +340,7 @@ func (w *writer) followJob(was, now *jobs.Job, n int64) error {
 	}
 	t.Phase, t.Due, t.Worker, t.Since, t.Done = jobs.Over, time.Time{}, "", time.Time{}, 0
 	if now.Rank == jobs.Failed && len(t.needed()) > 0 || now.Rank == jobs.Completed && t.output != nil {
-		t.Due = now.DoneAt.Add(w.s.opt.KeepContents)
+		t.Due = w.keepUntil(now.DoneAt)
 	}
 	return w.saveTask(&t)
 }
@@ -375,7 +380,7 @@ func (w *writer) keepInputs(r row, inputs []jobs.Upload) error {
 			return err
 		}
 	}
-	t.Due = w.s.opt.Now().Add(w.s.opt.KeepContents)
+	t.Due = w.keepUntil(w.s.opt.Now())
 	return w.saveTask(&t)
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha512"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -44,6 +45,11 @@ func (k *kindStore) open() {
 	}
 	k.Store = s
 	k.t.Cleanup(func() { _ = s.Close() }) // some tests have closed it
+}
+
+// expire ends the leases, retry delays and blobs that are due.
+func (k *kindStore) expire() error {
+	return errors.Join(k.ExpireLeases(k.t.Context(), k.LeaseTime()), k.ExpireBlobs(k.t.Context(), k.now))
 }
 
 // upload receives b, which is held until the test ends.
@@ -164,8 +170,8 @@ func TestTask(t *testing.T) {
 		}
 
 		k.now = k.now.Add(2 * time.Hour) // the output has expired
-		if n, err := k.Due(t.Context()); err != nil || n != 1 || k.files() != 0 {
-			t.Errorf("Due() = %d, %v; %d files", n, err, k.files())
+		if err := k.expire(); err != nil || k.files() != 0 {
+			t.Errorf("%d files are left (%v)", k.files(), err)
 		}
 		if _, err := k.Output(t.Context(), out.Job); jobs.CodeOf(err) != jobs.CodeNotCompleted || !strings.Contains(err.Error(), "1h0m0s") {
 			t.Errorf("an expired output: %v", err)
@@ -193,7 +199,7 @@ func TestTask_fails(t *testing.T) {
 			t.Errorf("it failed twice: %v", err)
 		}
 		k.now = k.now.Add(1100 * time.Millisecond)
-		if _, err := k.Due(t.Context()); err != nil {
+		if err := k.expire(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -231,7 +237,7 @@ func TestTask_retry(t *testing.T) {
 	}
 	fail()
 	k.now = k.now.Add(2 * time.Hour)
-	if _, err := k.Due(t.Context()); err != nil || k.files() != 0 {
+	if err := k.expire(); err != nil || k.files() != 0 {
 		t.Errorf("%d files are left (%v)", k.files(), err)
 	}
 	out, err := k.Record(t.Context(), retry)
@@ -258,11 +264,11 @@ func TestTask_lost(t *testing.T) {
 			t.Fatal(err)
 		}
 		k.now = k.now.Add(9 * time.Second)
-		if _, err := k.Due(t.Context()); err != nil || k.lease("x") != nil {
+		if err := k.expire(); err != nil || k.lease("x") != nil {
 			t.Fatalf("a renewed lease has ended (%v)", err)
 		}
 		k.now = k.now.Add(2 * time.Second)
-		if _, err := k.Due(t.Context()); err != nil {
+		if err := k.expire(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -295,7 +301,7 @@ func TestTask_returned(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		k.now = k.now.Add(time.Minute) // the next try is due
-		if _, err := k.Due(t.Context()); err != nil {
+		if err := k.expire(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := k.RenewTask(t.Context(), ticket, time.Hour, 0); jobs.CodeOf(err) != jobs.CodeLeaseEnded {
@@ -371,7 +377,7 @@ func TestTasks_model(t *testing.T) {
 				}
 			case 6:
 				k.now = k.now.Add(time.Duration(rng.IntN(20)) * time.Minute)
-				if _, err := k.Due(t.Context()); err != nil {
+				if err := k.expire(); err != nil {
 					t.Fatal(err)
 				}
 			}

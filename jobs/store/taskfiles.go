@@ -67,7 +67,7 @@ func (s *Store) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
 		switch {
 		case j.Rank == jobs.Completed || j.Rank == jobs.Cancelled:
 			return t.Input, "", "inputs are kept until a job has completed or was cancelled"
-		case j.Rank == jobs.Failed && !s.opt.Now().Before(t.Due) && t.input != nil:
+		case j.Rank == jobs.Failed && t.Due.IsZero() && t.input != nil:
 			return t.Input, "", "those of failed jobs are kept for " + s.opt.KeepContents.String()
 		}
 		return t.Input, "", ""

@@ -146,7 +146,7 @@ func (s *Store) leaseReady(ctx context.Context, was *readyJob, q *jobs.LeaseQuer
 		if err := w.once.scan(&t.Action, actionSQL, r.n); err != nil {
 			return err
 		}
-		t.Task = t.Lease(q.Worker, s.opt.Now(), q.TTL)
+		t.Task = t.Lease(q.Worker, s.LeaseTime(), q.TTL)
 		out = &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: s.ticket(r.job.ID, t.Attempt)}
 		return w.saveRun(&t)
 	})

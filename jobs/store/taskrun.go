@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"io/fs"
 	"slices"
 	"sync"
@@ -70,7 +69,7 @@ func (w *writer) leased(id jobs.ID, attempt int) (leased, error) {
 		return leased{}, errLeaseEnded(id, "it was cancelled")
 	}
 	if attempt > t.Attempt && !r.job.Ended() { // the peer gave the lease, and its worker is here before the news
-		t.Task = t.Lease("", w.s.opt.Now(), jobs.DefaultTaskLease)
+		t.Task = t.Lease("", w.s.LeaseTime(), jobs.DefaultTaskLease)
 		t.Attempt = attempt
 	}
 	return leased{row: r, task: t, current: t.Attempt == attempt && !r.job.Ended() && !t.Returned}, nil
@@ -120,9 +119,9 @@ func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration,
 		if err := l.mine(); err != nil {
 			return err
 		}
-		l.task.Phase, l.task.Due = jobs.Leased, s.opt.Now().Add(ttl)
+		l.task.Phase, l.task.Due, l.task.Period = jobs.Leased, s.LeaseTime().Add(ttl), ttl
 		if l.task.Since.IsZero() {
-			l.task.Since = s.opt.Now()
+			l.task.Since = s.LeaseTime()
 		}
 		if done >= 0 {
 			l.task.Done = min(done, 1)
@@ -243,7 +242,7 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 		if r.Back {
 			l.task.Task = l.task.Task.HandBack()
 		} else {
-			timed, end := l.task.Timed(r.Timing, now)
+			timed, end := l.task.Timed(r.Timing, w.s.LeaseTime())
 			l.task.Task = timed.Fail(end, r.Error, r.Final)
 		}
 		return w.afterRun(&l.task, l.row, r.Error, now)
@@ -262,7 +261,7 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 	}
 	c := r.Output.Content()
 	if l.current {
-		timed, end := l.task.Timed(r.Timing, now)
+		timed, end := l.task.Timed(r.Timing, w.s.LeaseTime())
 		l.task.Task = timed.Complete(end, c, r.Type)
 		w.ran(l.job.Kind, end.Sub(timed.Since).Seconds())
 	} else { // late, but an output all the same
@@ -299,97 +298,6 @@ func (w *writer) afterRun(t *taskRow, r row, reason string, now time.Time) (jobs
 		return j.Fail(reason, now)
 	})
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
-}
-
-const (
-	dueSQL     = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.due <= ?1 ORDER BY t.due LIMIT ?2`
-	nextDueSQL = `SELECT due FROM tasks WHERE due IS NOT NULL ORDER BY due LIMIT 1`
-	// dueSlice bounds the jobs that one transaction of Due changes.
-	dueSlice = 256
-)
-
-// NextDue returns when Due has something to do, the zero time if never.
-func (s *Store) NextDue(ctx context.Context) (time.Time, error) {
-	if err := s.Err(); err != nil {
-		return time.Time{}, err
-	}
-	var us int64
-	err := s.read.QueryRowContext(ctx, nextDueSQL).Scan(&us)
-	if err == sql.ErrNoRows {
-		return time.Time{}, nil
-	}
-	return instant(us), s.readError("read when a lease ends", err)
-}
-
-// Due ends the leases of silent workers, makes jobs ready whose next try is due, and
-// deletes contents that were kept long enough. It returns how many jobs it changed.
-func (s *Store) Due(ctx context.Context) (n int, err error) {
-	now := s.opt.Now()
-	err = s.write(ctx, dueSlice, func(w *writer) error {
-		n = 0
-		rows, err := w.conn.QueryContext(context.Background(), dueSQL, micros(now), dueSlice)
-		if err != nil {
-			return err
-		}
-		var due []taskRow
-		for rows.Next() {
-			t, serr := scanTask(rows)
-			if serr != nil {
-				err = serr
-				break
-			}
-			due = append(due, t)
-		}
-		if cerr := rows.Close(); err == nil {
-			err = cerr
-		}
-		if err != nil {
-			return err
-		}
-		for i := range due {
-			if err := w.due(&due[i], now); err != nil {
-				return err
-			}
-		}
-		n = len(due)
-		return rows.Err()
-	})
-	return n, err
-}
-
-func (w *writer) due(t *taskRow, now time.Time) error {
-	switch t.Phase {
-	case jobs.Leased:
-		r, err := scanRow(w.once.row(rowByNSQL, t.n))
-		if err != nil {
-			return err
-		}
-		if refusal, ok := w.s.Refusal(r.job.ID); ok && refusal.Attempt == t.Attempt { // the worker gave up; it was not lost
-			t.Task = t.HandBack()
-			return w.saveRun(t)
-		}
-		t.Task = t.Task.Lose(now)
-		_, err = w.afterRun(t, r, fmt.Sprintf("%d workers were lost while they had it", jobs.MaxLost), w.stamp())
-		return err
-	case jobs.Paused:
-		t.Phase, t.Due = jobs.Ready, time.Time{}
-	case jobs.Over:
-		if t.output != nil && !t.Expired { // the peer is told by the row
-			r, err := scanRow(w.once.row(rowByNSQL, t.n))
-			if err != nil {
-				return err
-			}
-			_, _, _, err = w.change(r.job.ID, jobs.Job.Expire)
-			return err
-		}
-		if err := w.dropContents(t); err != nil {
-			return err
-		}
-		t.Expired, t.Due = t.output != nil, time.Time{}
-	default:
-		t.Due = time.Time{}
-	}
-	return w.saveTask(t)
 }
 
 // DropOutputs deletes the outputs of completed jobs, as if they had been kept long enough,

@@ -305,7 +305,7 @@ func (w *writer) transact(batch []*op) error {
 	w.s.timing.begin()
 	defer func() { w.s.timing.end(len(w.changed)) }()
 	lseq, rseq, last, reading := w.lseq, w.rseq, w.last, w.reading
-	floor, promise := w.s.floor.Load(), w.s.promise.Load()
+	floor, promise, offset := w.s.floor.Load(), w.s.promise.Load(), w.s.clock.offset.Load()
 	w.changed, w.purging, w.moves = w.changed[:0], false, w.moves[:0]
 	err := w.run(ctx, batch)
 	if err != nil {
@@ -315,6 +315,7 @@ func (w *writer) transact(batch []*op) error {
 		w.lseq, w.rseq, w.last, w.reading, w.readingSaved = lseq, rseq, last, reading, time.Time{}
 		w.s.floor.Store(floor)
 		w.s.promise.Store(promise)
+		w.s.clock.offset.Store(offset)
 		clear(w.cache)
 		for home, c := range w.countsOld {
 			*w.counts[home] = c

@@ -30,8 +30,8 @@ func (s *fileKindStore) work(n *keeper, j *kindJob) {
 	const ttl = 2 * time.Second
 	w := n.w
 	n.check("lease", s.TrustTicketKeys(ctx, n.peer().rows.(*fileKindStore).TicketKeys()))
-	_, err := s.Due(ctx)
-	n.check("lease", err)
+	n.check("lease", s.ExpireLeases(ctx, s.LeaseTime()))
+	n.check("lease", s.ExpireBlobs(ctx, n.now()))
 	t, _, err := s.Task(ctx, j.id)
 	n.check("lease", err)
 	if _, err := s.TicketJob(j.ticket); err != nil { // it has none, or the key is gone with a disk

@@ -7,7 +7,6 @@ package tasks
 
 import (
 	"context"
-	"errors"
 	"io"
 	"log/slog"
 	"path/filepath"
@@ -56,6 +55,11 @@ type Tasks struct {
 	stopOnce     sync.Once
 	registering  sync.Mutex // one program at a time gets its version
 
+	presence   presence
+	expiring   sync.Mutex // serializes the expiry of leases, and guards the next two
+	mustResume bool       // the deadlines date from before an absence of this node
+	mustExtend bool       // workers may have tried to renew during that absence
+
 	mu      sync.Mutex // guards the rest
 	wake    map[wanted]chan struct{}
 	workers map[asker]offer      // the latest of each
@@ -71,8 +75,13 @@ type wanted struct{ kind, owner string }
 
 // New returns Tasks of a store. Its OnReady must call Ready.
 func New(cfg Config) *Tasks {
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
 	t := &Tasks{cfg: cfg, pair: cfg.Queue.Pair(), stopping: make(chan struct{}), wake: map[wanted]chan struct{}{},
 		workers: map[asker]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{}, newHeartbeat: make(chan struct{}, 1)}
+	// A private node is started by whichever run needs it, so no renewal waits for its restart.
+	t.presence.last, t.mustResume, t.mustExtend = cfg.Now(), true, cfg.Inbox == ""
 	if cfg.Inbox != "" { // a private node dies with the run that hosts it
 		cfg.Store.Heartbeats().AbandonBefore(cfg.Now())
 	}
@@ -117,6 +126,7 @@ func (t *Tasks) Run(ctx context.Context) error {
 	defer exchanging.Wait()
 	exchanging.Go(func() { t.keepExchanging(ctx) })
 	exchanging.Go(func() { t.forwardHeartbeats(ctx) })
+	exchanging.Go(func() { t.watchPresence(ctx) })
 	tick := time.NewTicker(stepInterval)
 	defer tick.Stop()
 	for {
@@ -127,26 +137,6 @@ func (t *Tasks) Run(ctx context.Context) error {
 		}
 		if err := t.Step(ctx); err != nil && ctx.Err() == nil && t.cfg.Store.Err() == nil {
 			t.cfg.Log.Warn("leases of jobs of kinds not checked, will be tried again", "err", err)
-		}
-	}
-}
-
-// Step ends the leases whose time is over, and the holds of uploads.
-func (t *Tasks) Step(ctx context.Context) error {
-	t.cfg.Store.ExpireUploads()
-	t.expireClaims()
-	t.saveLaunches(ctx)
-	if !t.pair.MayLease() { // the peer may have renewed them
-		return nil
-	}
-	checkErr := t.cfg.Store.CheckRefusals(ctx)
-	for {
-		next, err := t.cfg.Store.NextDue(ctx)
-		if err != nil || next.IsZero() || next.After(t.cfg.Now()) {
-			return errors.Join(checkErr, err)
-		}
-		if _, err := t.cfg.Store.Due(ctx); err != nil {
-			return err
 		}
 	}
 }

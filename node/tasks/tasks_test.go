@@ -20,6 +20,8 @@ type fixture struct {
 	*tasks.Tasks
 	t     *testing.T
 	queue *queue.Queue
+	store *store.Store
+	dir   string
 
 	mu  sync.Mutex // guards now
 	now time.Time
@@ -39,25 +41,34 @@ func (f *fixture) pass(d time.Duration) {
 
 func start(t *testing.T) *fixture {
 	t.Helper()
-	f := &fixture{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+	f := &fixture{t: t, dir: t.TempDir(), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+	f.open("")
+	t.Cleanup(f.close)
+	return f
+}
+
+func (f *fixture) close() {
+	if err := f.store.Close(); err != nil {
+		f.t.Error(err)
+	}
+}
+
+// open starts the node, as a private one if it has an inbox.
+func (f *fixture) open(inbox string) {
+	t := f.t
+	t.Helper()
 	opt := store.Options{Node: "a", Now: f.clock, OnReady: func(kind, owner string) { f.Ready(kind, owner) }}
 	commits := queue.Listen(&opt)
-	s, err := store.Open(t.Context(), t.TempDir(), opt)
+	s, err := store.Open(t.Context(), f.dir, opt)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
 	q, err := queue.New(queue.Config{Peer: peersync.Config{Node: "a", Now: f.clock, Log: slog.New(slog.DiscardHandler)}}, s, commits)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.queue = q
-	f.Tasks = tasks.New(tasks.Config{Store: s, Queue: q, Max: 1 << 20, Now: f.clock})
-	return f
+	f.queue, f.store = q, s
+	f.Tasks = tasks.New(tasks.Config{Store: s, Queue: q, Max: 1 << 20, Inbox: inbox, Now: f.clock})
 }
 
 func (f *fixture) submit(id byte, owner, kind string) jobs.Job {

@@ -1,0 +1,39 @@
+package store
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// leaseClock measures leases and retry delays. It advances by elapsed time only, so it does not
+// jump with the wall clock. Store.AlignLeases moves it, together with all deadlines, to the wall
+// clock. It is safe for concurrent use.
+type leaseClock struct {
+	source func() time.Time
+	offset atomic.Int64 // the sum of all alignments; the writer changes it, and undoes that in a rollback
+
+	mu     sync.Mutex // guards the rest
+	last   time.Time  // the latest reading of source
+	steady time.Time  // the first reading plus the time elapsed since
+}
+
+// read returns the lease time, and how far the wall clock is ahead of it.
+func (c *leaseClock) read() (now time.Time, drift time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	wall := c.source()
+	if c.last.IsZero() {
+		c.last, c.steady = wall, wall.Round(0)
+	}
+	c.last, c.steady = wall, c.steady.Add(max(wall.Sub(c.last), 0)) // Sub uses the monotonic readings
+	now = c.steady.Add(time.Duration(c.offset.Load()))
+	return now, wall.Sub(now) // now has no monotonic reading
+}
+
+// LeaseTime returns the time that the deadlines of leases and retry delays refer to. It equals the
+// wall clock, except between a jump of that clock and the next AlignLeases.
+func (s *Store) LeaseTime() time.Time {
+	now, _ := s.clock.read()
+	return now
+}

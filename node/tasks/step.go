@@ -1,0 +1,102 @@
+package tasks
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// absentAfter is the longest gap between two readings of the clock that is not an absence.
+const absentAfter = time.Second
+
+// presence detects that this process was frozen, and so could not receive renewals. It is safe
+// for concurrent use.
+type presence struct {
+	mu        sync.Mutex // guards the rest
+	last      time.Time
+	wasAbsent bool
+}
+
+// observe reads the clock.
+func (p *presence) observe(clock func() time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := clock()
+	p.last, p.wasAbsent = now, p.wasAbsent || now.Sub(p.last) > absentAfter
+}
+
+// takeAbsence reports whether there was an absence since the last call.
+func (p *presence) takeAbsence() (wasAbsent bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	wasAbsent, p.wasAbsent = p.wasAbsent, false
+	return wasAbsent
+}
+
+// watchPresence reads the clock until ctx is done, so that a slow Step does not look like an absence.
+func (t *Tasks) watchPresence(ctx context.Context) {
+	tick := time.NewTicker(stepInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			t.presence.observe(t.cfg.Now)
+		}
+	}
+}
+
+// Step expires leases, retry delays, blobs and the holds of uploads. After a start, or after more
+// than a second in which neither Run nor Step has read the clock, each lease gets a full period.
+func (t *Tasks) Step(ctx context.Context) error {
+	t.cfg.Store.ExpireUploads()
+	t.expireClaims()
+	t.saveLaunches(ctx)
+	if !t.pair.MayLease() { // the peer may have renewed them
+		return nil
+	}
+	return errors.Join(t.cfg.Store.CheckRefusals(ctx), t.expireLeases(ctx), t.expireBlobs(ctx))
+}
+
+func (t *Tasks) expireLeases(ctx context.Context) error {
+	t.expiring.Lock()
+	defer t.expiring.Unlock()
+	s := t.cfg.Store
+	jump, err := s.AlignLeases(ctx)
+	if err != nil {
+		return err
+	}
+	if jump != 0 {
+		t.cfg.Log.Warn("the clock has jumped; leases keep their remaining time", "by", jump.Round(time.Millisecond))
+	}
+	now := s.LeaseTime() // before the check: a freeze after it must not count against a lease
+	t.presence.observe(t.cfg.Now)
+	if t.presence.takeAbsence() {
+		t.mustResume, t.mustExtend = true, true
+	}
+	if t.mustResume {
+		if err := s.ResumeLeases(ctx, t.mustExtend); err != nil {
+			return err
+		}
+		t.mustResume = false
+	}
+	return s.ExpireLeases(ctx, now)
+}
+
+// expireBlobs deletes the blobs that are old by this node's clock and, in a pair, by the peer's.
+func (t *Tasks) expireBlobs(ctx context.Context) error {
+	now := t.cfg.Now().Round(0) // only the wall clocks are compared
+	if t.pair.Paired() {
+		theirs, ok := t.pair.PeerClock()
+		if !ok {
+			return nil
+		}
+		t.cfg.Store.SetPeerClock(theirs)
+		if theirs.Before(now) {
+			now = theirs
+		}
+	}
+	return t.cfg.Store.ExpireBlobs(ctx, now)
+}
