@@ -188,6 +188,6 @@ func (e *Engine) hello() Hello {
 	h := Hello{Identity: e.me, Head: e.store.Head(), Floor: floor, Promise: promise, Now: e.now(), Load: e.loadOf()}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	h.Complete = e.whole()
+	h.Complete = e.isComplete()
 	return h
 }

@@ -93,13 +93,17 @@ func (e *Engine) parking() jobs.Parking {
 	return e.held.Parking()
 }
 
-// parkedFor returns how many jobs are parked here, and for how long the oldest is.
+// parkedFor returns how many jobs wait here for blobs of the peer, and for how long the oldest
+// parked one does.
 func (e *Engine) parkedFor() (int64, time.Duration) {
-	p := e.parking()
-	if !p.Any() {
-		return 0, 0
+	p, uncached := e.parking(), 0
+	if e.inputs != nil {
+		_, uncached = e.inputs.UncachedJobs(0)
 	}
-	return int64(p.Jobs), max(e.now().Sub(p.Since), 0)
+	if !p.Any() {
+		return int64(uncached), 0
+	}
+	return int64(p.Jobs + uncached), max(e.now().Sub(p.Since), 0)
 }
 
 // parkedFrom returns Request.ParkedFrom; mu is held.

@@ -66,7 +66,8 @@ type Host interface {
 type Engine struct {
 	cfg        Config
 	store      Store
-	held       Contents // nil if the store keeps no contents
+	held       Contents   // nil if the store keeps no contents
+	inputs     InputCache // likewise
 	host       Host
 	dispatcher Dispatcher              // nil until SetDispatcher
 	queries    map[string]QueryHandler // by topic
@@ -95,6 +96,9 @@ type Engine struct {
 	effects    effects
 	refillEnd  uint64 // jobs parked under a lower number came before the end of the peer's feed was read
 	twins      twins
+
+	isCaching     bool // Run fetches the inputs of failed jobs
+	isCacheFilled bool // it has fetched those that this start found
 
 	fleetLast []byte    // the scheduler's data, as last sent
 	fleetTold time.Time // when that was sent
@@ -155,6 +159,7 @@ func New(cfg Config, store Store, host Host) *Engine {
 	}
 	e.tail.from, e.tail.last = e.news, e.news
 	e.held, _ = store.(Contents)
+	e.inputs, _ = store.(InputCache)
 	e.wire.init(e)
 	e.state.barrier = e.paired()
 	e.peer.api = store.Reading().API

@@ -69,7 +69,7 @@ func (e *Engine) Peer() Peer {
 		Load: e.peer.load, LoadFresh: s.Fresh(now) && now.Sub(e.peer.loadAt) < 5*silentGone, HeardAt: s.heard, FleetAt: e.peer.fleetAt,
 		UnderReplicated: int64(e.tail.last - s.theirs.At), Lag: s.recent.age(now, s.theirs.At),
 		Behind: int64(max(e.peer.head-r.Cursor.At, 0)), BehindFor: e.peer.heads.age(now, r.Cursor.At),
-		Refilling: r.Cursor.Refilling(), Complete: e.whole(), PeerComplete: s.peerComplete && !s.theirs.Refilling(),
+		Refilling: r.Cursor.Refilling(), Complete: e.isComplete(), PeerComplete: s.peerComplete && !s.theirs.Refilling(),
 		Skew: e.peer.skew, Floor: floor, Promise: promise, Compare: e.compare.status(),
 		Counters: Counters{RowsIn: c.rowsIn, RowsOut: c.rowsOut, AckTimeouts: c.timeouts, Refusals: c.refusals, BadFrames: c.badFrames,
 			Strangers: c.strays, CopiesIn: c.copiesIn, CopiesOut: c.copiesOut, CopiesDropped: c.copiesDropped,

@@ -19,6 +19,10 @@ const (
 func (e *Engine) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	var gossipErr error
+	e.mu.Lock()
+	e.isCaching = e.inputs != nil
+	e.mu.Unlock()
+	all.Go(func() { e.cacheInputs(ctx) })
 	all.Go(func() { e.tick(ctx) })
 	all.Go(func() { e.follow(ctx) })
 	all.Go(func() { e.fetchContents(ctx) })

@@ -20,7 +20,7 @@ func (e *Engine) Ask() Request {
 	if len(told) < len(e.effects.list) { // the next request has more to tell
 		wait = 0
 	}
-	return Request{Identity: e.me, Effects: e.stillInEffect(told), EffectsTo: to, ParkedFrom: e.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: e.whole(), Now: e.now(),
+	return Request{Identity: e.me, Effects: e.stillInEffect(told), EffectsTo: to, ParkedFrom: e.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: e.isComplete(), Now: e.now(),
 		WordOf: e.peer.ackTokenBoot, Word: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: wait, Rows: maxChunkRows, Bytes: maxChunkBytes}
 }
 

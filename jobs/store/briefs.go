@@ -306,6 +306,9 @@ VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`, n, j.Kind, textIf(j.Owner
 	if _, err := w.stmts.insertAction.ExecContext(context.Background(), n, b.Action); err != nil {
 		return err
 	}
+	if input != nil || files != nil {
+		w.noteUncached(j)
+	}
 	as := asInput
 	if completed {
 		as = asOutput

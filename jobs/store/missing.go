@@ -140,6 +140,7 @@ func (w *writer) loseContent(n int64, sum []byte) error {
 		return err
 	}
 	t.Due = time.Time{}
+	w.noteUncached(&r.job)
 	if err := w.dropContents(&t); err != nil {
 		return err
 	}

@@ -137,6 +137,7 @@ type Store struct {
 	contentUse map[string]int64         // bytes of each client's contents; the writer's
 	uploads    uploads
 	refusals   refusals
+	uncached   uncachedJobs
 	kindCounts atomic.Pointer[[]jobs.KindCount]
 	timing     timing
 }
@@ -238,7 +239,7 @@ func (s *Store) open(ctx context.Context) error {
 		return damaged(path, err)
 	}
 	s.publish()
-	if err := errors.Join(s.loadTicketKeys(ctx), s.w.loadParked(ctx), s.openContents(ctx), s.lookParked(ctx)); err != nil {
+	if err := errors.Join(s.loadTicketKeys(ctx), s.w.loadParked(ctx), s.openContents(ctx), s.lookParked(ctx), s.findUncached(ctx)); err != nil {
 		return damaged(path, err)
 	}
 	return damaged(path, s.startScrub(ctx))

@@ -27,6 +27,8 @@ type parking struct {
 	holds   []*content.Held      // of contents that it names
 	parked  map[jobs.ID]*lacking // its changes; nil: parked no more
 
+	uncached []jobs.ID // jobs that it leaves failed and without their inputs
+
 	// lostRow is set once this start has taken a row out of effect. The peer does not send back
 	// what it has from this start, so from then on it is shown every version that is taken here.
 	lostRow bool
@@ -321,6 +323,10 @@ func (w *writer) endParking(committed bool) {
 	if committed && len(w.parked) > 0 {
 		w.s.parked.change(w.parked, w.s.opt.Now())
 	}
+	if committed {
+		w.s.uncached.add(w.uncached...)
+	}
+	w.uncached = w.uncached[:0]
 	clear(w.parked)
 	clear(w.look)
 	clear(w.untold)

@@ -169,7 +169,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		}
 		out := knownOutcome(old, &j)
 		if out.Err == nil {
-			err = errors.Join(w.changeNeeds(o, old), w.keepInputs(old, uploadsOf(o)))
+			err = errors.Join(w.changeNeeds(o, old), w.keepInputs(old, uploadsOf(o), false))
 		}
 		if out.Err == nil && err == nil {
 			out.Ticket, err = w.leaseTo(o, old)
@@ -355,35 +355,6 @@ func (w *writer) rename(t *taskRow, from, to role) error {
 	return nil
 }
 
-// KeepInputs gives a failed job its input and all its files again, so that it can be retried
-// here. They must be held until it returns.
-func (s *Store) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error {
-	return s.write(ctx, 1, func(w *writer) error {
-		r, found, err := w.get(id)
-		if err != nil || !found {
-			return err
-		}
-		return w.keepInputs(r, inputs)
-	})
-}
-
-func (w *writer) keepInputs(r row, inputs []jobs.Upload) error {
-	if r.job.Rank != jobs.Failed || r.job.Missing {
-		return nil
-	}
-	t, found, err := w.taskOf(r.n)
-	if err != nil || !found || len(t.needed()) == 0 || !t.Due.IsZero() || w.overContents(t.owner, inputs...) != nil {
-		return err
-	}
-	for _, u := range inputs {
-		if err := w.name(r.n, asSpare, t.owner, u); err != nil {
-			return err
-		}
-	}
-	t.Due = w.keepUntil(w.s.opt.Now())
-	return w.saveTask(&t)
-}
-
 // inputKept returns why a failed job of a kind cannot be tried again, nil if it can: its
 // input and its files are not kept for ever.
 func (w *writer) inputKept(j *jobs.Job) error {
@@ -404,7 +375,7 @@ func (w *writer) inputKept(j *jobs.Job) error {
 	var one int // they go together
 	err = w.conn.QueryRowContext(context.Background(), namesSQL, t.needed()[0], t.owner, t.n, int(asSpare)).Scan(&one)
 	if err == sql.ErrNoRows {
-		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be tried again: its input is no longer kept, %s after it failed; submit it again with its input", j.ID, w.s.opt.KeepContents)
+		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be tried again: %s; submit it again with its input", j.ID, w.s.whyNoInput(j))
 	}
 	return err
 }

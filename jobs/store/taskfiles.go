@@ -67,8 +67,10 @@ func (s *Store) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
 		switch {
 		case j.Rank == jobs.Completed || j.Rank == jobs.Cancelled:
 			return t.Input, "", "inputs are kept until a job has completed or was cancelled"
+		case j.Missing && t.input != nil:
+			return t.Input, "", j.Err
 		case j.Rank == jobs.Failed && t.Due.IsZero() && t.input != nil:
-			return t.Input, "", "those of failed jobs are kept for " + s.opt.KeepContents.String()
+			return t.Input, "", s.whyNoInput(&j)
 		}
 		return t.Input, "", ""
 	})

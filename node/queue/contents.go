@@ -2,8 +2,6 @@ package queue
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"time"
 
 	"workmanager/jobs"
@@ -37,36 +35,16 @@ func (q *Queue) withPeersContents(ctx context.Context, v jobs.View, at jobs.LSeq
 	return v
 }
 
-// fetchInputs gets the input and files of a failed job from the peer, if they are not here:
-// the job has failed before they came.
+// fetchInputs copies the input and files of the caller's failed job from the peer, unless they
+// are here.
 func (q *Queue) fetchInputs(ctx context.Context, id jobs.ID) error {
-	t, found, err := q.store.Task(ctx, id)
-	if err != nil || !found || t.Phase != jobs.Over || !t.Due.IsZero() {
+	j, found, err := q.store.Job(ctx, id)
+	if err != nil || !found || j.Kind == "" || !jobs.Sees(ctx, j) {
 		return err
 	}
-	row, err := q.store.Version(ctx, id)
-	if err != nil || row == nil || row.Brief == nil || row.Job.Rank != jobs.Failed || row.Job.Missing || !jobs.Sees(ctx, row.Job) {
-		return err
+	err = q.pair.FetchInputs(ctx, id)
+	if err != nil && jobs.CodeOf(err) == jobs.CodeInternal && ctx.Err() == nil {
+		return jobs.Errorf(jobs.CodeUnavailable, "cannot copy the input of job %s from the other node: %v; try again", id, err).Retry(time.Second)
 	}
-	var inputs []jobs.Upload
-	for _, c := range row.Brief.Inputs() {
-		body, err := q.pair.Content(ctx, id, c)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil // the retry says so
-		}
-		if err != nil {
-			return jobs.Errorf(jobs.CodeUnavailable, "the input of job %s is not on this node and may be on the other one: %s", id, q.pair.Unasked()).Retry(time.Second)
-		}
-		u, err := q.store.Upload(ctx, body, c.Size)
-		_ = body.Close() // it was only read
-		if err != nil {
-			return err
-		}
-		defer u.Release()
-		if u.Content() != c {
-			return jobs.Errorf(jobs.CodeUnavailable, "the input of job %s came damaged from the other node: try again", id).Retry(time.Second)
-		}
-		inputs = append(inputs, u)
-	}
-	return q.store.KeepInputs(ctx, id, inputs)
+	return err
 }

@@ -61,13 +61,17 @@ func (t *Tasks) open(ctx context.Context, id jobs.ID, here func(context.Context,
 			}
 		}
 	}
+	isCacheEntry := false // the input of a failed job, which only the peer may have
+	if v.Rank == jobs.Failed && !v.Missing && v.Task != nil {
+		_, isCacheEntry = there(&v)
+	}
 	switch gone := errors.Is(err, fs.ErrNotExist); {
 	case gone && v.Arriving != "":
 		return jobs.File{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s has no such file: it has its input until it has completed, and then its output", id)
-	case gone || v.Arriving == "" && !t.cfg.Store.Parked(id):
+	case gone || v.Arriving == "" && !t.cfg.Store.Parked(id) && !isCacheEntry:
 		return jobs.File{}, none
 	}
-	return jobs.File{}, jobs.Errorf(jobs.CodeUnavailable, "the file of job %s is on the other node only: %s", id, t.pair.Unasked()).Retry(time.Second)
+	return jobs.File{}, jobs.Errorf(jobs.CodeUnavailable, "the file of job %s is not on this node and may be on the other one: %s", id, t.pair.Unasked()).Retry(time.Second)
 }
 
 // peerFile is a content that is read from the peer, without room on this disk.

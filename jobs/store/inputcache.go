@@ -1,0 +1,185 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"sync"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+)
+
+// A failed row names no blob, so it takes effect without its input. A retry needs that input, so
+// each node keeps it as a cache entry, and fetches it from the peer if the row came first.
+
+// maxCacheTries is how often a fetch may fail before it waits for the next CheckBlobs.
+const maxCacheTries = 3
+
+// uncachedJobs is the failed jobs whose inputs are to be fetched. It is safe for concurrent use.
+type uncachedJobs struct {
+	mu       sync.Mutex // guards failures
+	failures map[jobs.ID]int
+}
+
+func (u *uncachedJobs) add(ids ...jobs.ID) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, id := range ids {
+		if u.failures == nil {
+			u.failures = map[jobs.ID]int{}
+		}
+		u.failures[id] = 0
+	}
+}
+
+// finish records the outcome of a fetch.
+func (u *uncachedJobs) finish(id jobs.ID, err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if n, ok := u.failures[id]; ok && err != nil && jobs.CodeOf(err) != jobs.CodeDiskFull && n+1 < maxCacheTries {
+		u.failures[id]++
+	} else {
+		delete(u.failures, id)
+	}
+}
+
+// UncachedJobs implements sync.InputCache.
+func (s *Store) UncachedJobs(limit int) (ids []jobs.ID, total int) {
+	s.uncached.mu.Lock()
+	defer s.uncached.mu.Unlock()
+	for id := range s.uncached.failures {
+		if len(ids) == limit {
+			break
+		}
+		ids = append(ids, id)
+	}
+	return ids, len(s.uncached.failures)
+}
+
+// isRetained reports whether the inputs of a failed job are still to be kept.
+func (s *Store) isRetained(j *jobs.Job) bool {
+	return s.opt.Now().Before(j.DoneAt.Add(s.opt.KeepContents))
+}
+
+// noteUncached has the inputs of a job fetched after the commit, if the job has failed.
+func (w *writer) noteUncached(j *jobs.Job) {
+	if w.paired() && j.Rank == jobs.Failed && !j.Missing && w.s.isRetained(j) {
+		w.uncached = append(w.uncached, j.ID)
+	}
+}
+
+const uncachedSQL = `
+SELECT j.id FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
+WHERE j.rank IN (1, 2) AND j.rank = 1 AND j.mark = 0 AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`
+
+// findUncached lists the failed jobs whose inputs are to be fetched.
+func (s *Store) findUncached(ctx context.Context) error {
+	if s.Reading().Peer == "" || !s.KeepsKinds() {
+		return nil
+	}
+	err := s.eachRow(ctx, uncachedSQL, func(r scanner) error {
+		var id []byte
+		err := r.Scan(&id)
+		if err == nil {
+			s.uncached.add(jobs.ID(id))
+		}
+		return err
+	}, micros(s.opt.Now().Add(-s.opt.KeepContents)))
+	return s.readError("list failed jobs without their inputs", err)
+}
+
+// CacheInputs implements sync.InputCache.
+func (s *Store) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) (err error) {
+	defer func() { s.uncached.finish(id, err) }()
+	t, found, err := s.task(ctx, id)
+	if err != nil || !found || t.Phase != jobs.Over || !t.Due.IsZero() || len(t.needed()) == 0 {
+		return err
+	}
+	row, err := s.Version(ctx, id)
+	if err != nil || row == nil || row.Brief == nil || row.Job.Rank != jobs.Failed || row.Job.Missing {
+		return err
+	}
+	var inputs []jobs.Upload
+	for _, c := range row.Brief.Inputs() {
+		held, err := s.holdOrFetch(ctx, c, fetch)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil // a retry gives the reason
+		}
+		if err != nil {
+			return err
+		}
+		defer held.Release()
+		inputs = append(inputs, &Upload{held})
+	}
+	return s.KeepInputs(ctx, id, inputs)
+}
+
+// holdOrFetch holds a blob, and fetches it first unless another job has it here.
+func (s *Store) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs.Content) (io.ReadCloser, error)) (*content.Held, error) {
+	if held, ok := s.files.Hold(c.Sum); ok {
+		return held, nil
+	}
+	if full := s.disk.usage().Full; full != nil {
+		return nil, full
+	}
+	var body io.ReadCloser
+	body, err := s.openChecked(ctx, c)
+	if err != nil {
+		body, err = fetch(c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close() //nolint:errcheck // it was only read
+	held, err := s.files.Receive(ctx, io.LimitReader(body, c.Size), c.Size)
+	if err == nil && held.Sum != c.Sum {
+		held.Release()
+		return nil, fmt.Errorf("copy an input from the peer: %w", content.ErrDamaged)
+	}
+	return held, err
+}
+
+// KeepInputs gives a failed job its input and all its files again, so that it can be retried
+// here. They must be held until it returns. No quota applies: the pair accepted them before.
+func (s *Store) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error {
+	return s.write(ctx, 1, func(w *writer) error {
+		r, found, err := w.get(id)
+		if err != nil || !found {
+			return err
+		}
+		return w.keepInputs(r, inputs, true)
+	})
+}
+
+// keepInputs names the inputs of a failed job that has none. Unless they are copies of the peer's,
+// they must fit the client's quota.
+func (w *writer) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
+	if r.job.Rank != jobs.Failed || r.job.Missing {
+		return nil
+	}
+	t, found, err := w.taskOf(r.n)
+	if err != nil || !found || len(t.needed()) == 0 || !t.Due.IsZero() || !isCopy && w.overContents(t.owner, inputs...) != nil {
+		return err
+	}
+	for _, u := range inputs {
+		if err := w.name(r.n, asSpare, t.owner, u); err != nil {
+			return err
+		}
+	}
+	t.Due = w.keepUntil(w.s.opt.Now())
+	return w.saveTask(&t)
+}
+
+// whyNoInput returns why a failed job has no input here, once the peer was asked.
+func (s *Store) whyNoInput(j *jobs.Job) string {
+	switch peer := s.Reading().Peer; {
+	case !s.isRetained(j):
+		return fmt.Sprintf("its input is no longer kept, %s after it failed (--keep-outputs)", s.opt.KeepContents)
+	case peer != "":
+		return fmt.Sprintf("neither node %s nor node %s has an intact copy of its input", s.opt.Node, peer)
+	}
+	return "its input was damaged or deleted on the disk of node " + s.opt.Node
+}

@@ -1,0 +1,78 @@
+package sync
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// InputCache is the part of a store that keeps the inputs of failed jobs for a retry. No row
+// names them, so they do not arrive with the rows.
+type InputCache interface {
+	// UncachedJobs returns up to limit failed jobs whose inputs are to be fetched, and their total.
+	UncachedJobs(limit int) (ids []jobs.ID, total int)
+	// CacheInputs stores the inputs of a failed job, unless they are here. It does nothing if
+	// fetch returns fs.ErrNotExist.
+	CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) error
+}
+
+// inputsAtOnce is for how many failed jobs the inputs are fetched concurrently.
+const inputsAtOnce = 8
+
+// FetchInputs copies the input and files of a failed job from the peer, unless they are here.
+// That the peer lacks them too is not an error.
+func (e *Engine) FetchInputs(ctx context.Context, id jobs.ID) error {
+	if e.inputs == nil {
+		return nil
+	}
+	return e.inputs.CacheInputs(ctx, id, func(c jobs.Content) (io.ReadCloser, error) {
+		body, err := e.Content(ctx, id, c)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			err = jobs.Errorf(jobs.CodeUnavailable, "the input of job %s is not on this node and may be on the other one: %s", id, e.Unasked()).Retry(time.Second)
+		}
+		return body, err
+	})
+}
+
+// cacheInputs fetches the inputs of failed jobs until ctx ends.
+func (e *Engine) cacheInputs(ctx context.Context) {
+	for e.inputs != nil && ctx.Err() == nil {
+		ids, _ := e.inputs.UncachedJobs(inputsAtOnce)
+		if len(ids) == 0 || !e.Connected() {
+			e.pause(ctx, roundsInterval)
+			continue
+		}
+		var all sync.WaitGroup
+		for _, id := range ids {
+			all.Go(func() {
+				if err := e.FetchInputs(ctx, id); err != nil && ctx.Err() == nil {
+					e.warn("input", "cannot copy the input of a failed job from the peer; will try again", "job", id, "err", err)
+					e.pause(ctx, roundsInterval)
+				}
+			})
+		}
+		all.Wait()
+	}
+}
+
+// uncachedJobs returns the number of failed jobs whose inputs Run has yet to fetch; mu is held.
+func (e *Engine) uncachedJobs() int {
+	if !e.isCaching {
+		return 0
+	}
+	_, n := e.inputs.UncachedJobs(0)
+	return n
+}
+
+// isComplete is whole, but after a start it also waits for the inputs of failed jobs, so that an
+// operator does not replace the disk that has their only copy; mu is held.
+func (e *Engine) isComplete() bool {
+	isWhole := e.whole()
+	e.isCacheFilled = e.isCacheFilled || isWhole && e.uncachedJobs() == 0
+	return isWhole && e.isCacheFilled
+}

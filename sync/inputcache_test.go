@@ -1,0 +1,89 @@
+package sync
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// failJob leases the next job and fails it for good.
+func (n *comparedNode) failJob() {
+	t := n.p.t
+	t.Helper()
+	l, err := n.LeaseTask(t.Context(), jobs.LeaseQuery{Kind: "k", Worker: "w", TTL: time.Minute}, func(jobs.ID, *jobs.Task) bool { return false })
+	if err != nil || l == nil {
+		t.Fatalf("LeaseTask() = %v, %v", l, err)
+	}
+	if out, err := n.Report(t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Error: "bad", Final: true}}); err != nil || out[0].Err != nil {
+		t.Fatalf("Report() = %v, %v", out, err)
+	}
+}
+
+// cacheAll does one round of cacheInputs.
+func (n *comparedNode) cacheAll() (err error) {
+	ids, _ := n.UncachedJobs(100)
+	for _, id := range ids {
+		if err = n.e.FetchInputs(n.p.t.Context(), id); err != nil {
+			break
+		}
+	}
+	return err
+}
+
+// retry reopens a failed job without asking the peer, and returns the refusal.
+func (n *comparedNode) retry(id jobs.ID) error {
+	n.p.t.Helper()
+	out, err := n.Record(n.p.t.Context(), []store.Fact{{ID: id, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Retry(at()) }}})
+	if err != nil {
+		n.p.t.Fatal(err)
+	}
+	return out[0].Err
+}
+
+// input returns the input of a job from this node's own disk.
+func (n *comparedNode) input(id jobs.ID) (string, error) {
+	f, err := n.Input(n.p.t.Context(), n.rows()[id])
+	if err != nil {
+		return "", err
+	}
+	defer f.Body.Close()
+	b, err := io.ReadAll(f.Body)
+	return string(b), err
+}
+
+func TestInputCache_failedJobsInputIsCopied(t *testing.T) {
+	for _, input := range []string{"small", strings.Repeat("large", 5000)} {
+		p, id := newComparedPair(t), jobs.ID{1}
+		p.b.e.isCaching = true
+		p.a.submitKind(id, "", input)
+		p.a.failJob()
+		p.feed()
+		if peer := p.b.e.Peer(); p.b.rows()[id].Rank != jobs.Failed || peer.Parked != 1 {
+			t.Fatalf("before the copy: row %+v, %d jobs arriving", p.b.rows()[id], peer.Parked)
+		}
+		if p.b.e.Peer().Complete || p.a.e.Peer().PeerComplete {
+			t.Error("node b counts as complete without the input")
+		}
+		p.spoil = func(_ string, b []byte) []byte { b[0]++; return b }
+		if err := p.b.cacheAll(); err == nil {
+			t.Error("a damaged copy was accepted")
+		}
+		p.spoil = nil
+		if err := p.b.cacheAll(); err != nil {
+			t.Fatal(err)
+		}
+		if peer := p.b.e.Peer(); peer.Parked != 0 || !peer.Complete {
+			t.Errorf("after the copy: %+v", peer)
+		}
+		if err := p.b.retry(id); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := p.b.input(id); got != input {
+			t.Errorf("input has %d bytes, want %d (%v)", len(got), len(input), err)
+		}
+	}
+}
