@@ -223,6 +223,7 @@ type Task struct {
 	OutputType string  `json:"type,omitempty"`      // media type of the output, as its worker says
 	Expired    bool    `json:"expired,omitempty"`   // the output is not kept any more
 	Delivered  bool    `json:"delivered,omitempty"` // Expired from the start: see the type Delivered
+	OutputLoss string  `json:"loss,omitempty"`      // why it has Expired early, if the disk lost the output
 	Retries    int     `json:"retries,omitempty"`   // how often a failure is tried again
 	Failures   int     `json:"failures,omitempty"`  // since it was submitted, or retried by hand
 	Returned   bool    `json:"returned,omitempty"`  // the latest worker has had its last word, so its lease is over for good

@@ -41,7 +41,7 @@ type Config struct {
 	// Cluster names the pair; nodes of another are rejected. Both nodes have the same,
 	// and it must not change: the IDs of keyed jobs are derived from it.
 	Cluster string `flag:"cluster" validate:"max=200"`
-	// CompareInterval is how often the two nodes compare their rows.
+	// CompareInterval is how often the two nodes compare their rows, and each checks its blobs.
 	CompareInterval time.Duration `flag:"compare-interval" validate:"min=1s"`
 	// Advertise is the address at which the peer reaches this node's API, host:port; ""
 	// is where it listens, at the address that the peer sees.

@@ -68,6 +68,7 @@ func (n *Node) Run(ctx context.Context) error {
 	writer := start(func() error { return n.store.Run(write) })
 	queueLoop := start(func() error { return n.queue.Run(work) })
 	retention := start(func() error { return n.queue.Retain(work) })
+	blobChecks := start(func() error { return n.store.WatchBlobs(work, n.cfg.CompareInterval) })
 	taskLoop := start(func() error { return n.tasks.Run(work) })
 	actions := start(func() error { return n.browser.Run(work) })
 	localWorker := start(func() error { return n.compute(work) })
@@ -112,7 +113,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.tasks.Stop()
 	n.pair.Stop()
 	stopWork()
-	for _, p := range []*service{scheduler, actions, localWorker, verifying, queueLoop, taskLoop, retention, rebalancing, keyReload, history, notifier, profiles, pair} {
+	for _, p := range []*service{scheduler, actions, localWorker, verifying, queueLoop, taskLoop, retention, blobChecks, rebalancing, keyReload, history, notifier, profiles, pair} {
 		if !p.wait(drainTimeout) {
 			fail(errors.New("a part did not stop in time"))
 		}

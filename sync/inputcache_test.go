@@ -11,14 +11,18 @@ import (
 )
 
 // failJob leases the next job and fails it for good.
-func (n *comparedNode) failJob() {
+func (n *comparedNode) failJob() { n.endJob(jobs.TaskReport{Error: "bad", Final: true}) }
+
+// endJob leases the next job and sends a report for it.
+func (n *comparedNode) endJob(r jobs.TaskReport) {
 	t := n.p.t
 	t.Helper()
 	l, err := n.LeaseTask(t.Context(), jobs.LeaseQuery{Kind: "k", Worker: "w", TTL: time.Minute}, func(jobs.ID, *jobs.Task) bool { return false })
 	if err != nil || l == nil {
 		t.Fatalf("LeaseTask() = %v, %v", l, err)
 	}
-	if out, err := n.Report(t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Error: "bad", Final: true}}); err != nil || out[0].Err != nil {
+	r.Ticket = l.Ticket
+	if out, err := n.Report(t.Context(), []jobs.TaskReport{r}); err != nil || out[0].Err != nil {
 		t.Fatalf("Report() = %v, %v", out, err)
 	}
 }

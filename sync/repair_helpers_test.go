@@ -96,6 +96,7 @@ func (n *comparedNode) open() {
 		}
 		rec := httptest.NewRecorder()
 		h.ServeHTTP(rec, r)
+		w.Header().Set("Content-Type", rec.Header().Get("Content-Type"))
 		w.WriteHeader(rec.Code)
 		_, _ = w.Write(n.p.spoil(r.URL.Path, rec.Body.Bytes())) // a client that has disconnected is no error
 	}))

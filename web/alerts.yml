@@ -45,6 +45,12 @@ groups:
         annotations:
           summary: Rows of {{ $labels.instance }} were damaged, or differ again after their repair.
           runbook: web/docs/alerts.md#workmanagerrowsdamaged
+      - alert: WorkmanagerBlobsLost
+        expr: workmanager_content_lost_jobs_total > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Inputs or outputs were damaged or missing at {{ $labels.instance }}, and no intact copy is left.
+          runbook: web/docs/alerts.md#workmanagerblobslost
       - alert: WorkmanagerInternalErrors
         expr: increase(workmanager_requests_refused_total{code="internal"}[15m]) > 0
         labels: {severity: critical}

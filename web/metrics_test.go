@@ -21,7 +21,7 @@ func TestMetrics(t *testing.T) {
 	}
 	st.Kinds = []api.KindStatus{{Kind: "mp3", Queued: 131, Leased: 132, Completed: 133, Failed: 134, Cancelled: 135, Workers: 136}}
 	st.AllKinds = api.KindTotals{Jobs: api.Totals{Queued: 151, Leased: 152, Completed: 153, Failed: 154, Cancelled: 155}, Unserved: 156}
-	st.Content = &api.ContentStatus{Bytes: 137, MaxBytes: 138}
+	st.Content = &api.ContentStatus{Bytes: 137, MaxBytes: 138, Damaged: 151, LostJobs: 152}
 	srv := pageServer(t, fixedStatus{status: st})
 	get(srv, "GET", "/nowhere")
 	get(srv, "GET", "/nowhere/else")
@@ -53,6 +53,8 @@ func TestMetrics(t *testing.T) {
 		`workmanager_kind_workers{kind="mp3"} 136`,
 		`workmanager_content_bytes 137`,
 		`workmanager_content_bytes_limit 138`,
+		`workmanager_content_damaged_total 151`,
+		`workmanager_content_lost_jobs_total 152`,
 		`workmanager_client_open_jobs_limit 5e+06`,
 		`workmanager_client_open_jobs_most 12000`,
 		`workmanager_clients_with_open_jobs 3`,

@@ -2878,7 +2878,7 @@ components:
         output_type: {type: string, minLength: 1, description: 'The media type of the output, as its worker says.'}
         arriving: {type: boolean, description: 'Its input or output is still on its way to this node, which shows the job as it was before, or as queued.'}
         arriving_from: {type: string, description: The node that has it.}
-        lost: {type: boolean, description: 'It was accepted as `local`, and has failed because that disk is gone. The same submit with the same Idempotency-Key opens it again.'}
+        lost: {type: boolean, description: 'It has failed because no disk has its input or output any more: it was `local` and that disk is gone, or every copy is damaged. The same submit with the same Idempotency-Key opens it again.'}
         run: {type: string, description: The same for the jobs of one command.}
         labels: {type: array, items: {type: string}}
         retries: {type: integer, description: How often a failure is tried again.}
@@ -3378,6 +3378,9 @@ components:
       properties:
         bytes: {type: integer, minimum: 0}
         max_bytes: {type: integer, minimum: 0, description: 'The most that they may take, see --max-content-bytes.'}
+        damaged: {type: integer, minimum: 0, description: Inputs and outputs found damaged or missing on this disk since the node started.}
+        lost_jobs: {type: integer, minimum: 0, description: Jobs that lost one because no intact copy was left; should be 0.}
+        last_loss: {type: string, description: 'The latest of these jobs, and the reason.'}
     ClientsStatus:
       type: object
       description: 'Open jobs of clients at both nodes, and their limit. It names no client.'

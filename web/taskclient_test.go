@@ -236,6 +236,59 @@ func TestClient_Output_goes_on(t *testing.T) {
 	}
 }
 
+func TestClient_damagedDownloadIsRejected(t *testing.T) {
+	t.Parallel()
+	k := newTasks()
+	h := (&fake{tasks: k, job: k.view}).server(t)
+	var damagedPath atomic.Value
+	damagedPath.Store("/v1/work/")
+	s := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, damagedPath.Load().(string)) {
+			w = bitFlipper{w}
+		}
+		h.ServeHTTP(w, r)
+	}))
+	c := &client.Client{URLs: []string{s.URL}}
+	defer c.Close()
+	file, err := c.Upload(t.Context(), client.Bytes([]byte("file")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	v, err := c.Submit(t.Context(), client.Task{Kind: "k", Retries: -1, Input: client.Bytes([]byte("in")), Files: []client.TaskFile{{Path: "f", Sum: file.Sum}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	do := func(ctx context.Context, in io.Reader, job client.Leased) (io.Reader, error) {
+		return in, job.ReadFile(ctx, job.Files[0], io.Discard)
+	}
+	// Each refusal releases the job: it has no retries.
+	for _, path := range []string{"/v1/work/", "/files/"} {
+		damagedPath.Store(path)
+		if found, err := c.Work(t.Context(), "k", client.WorkOptions{}, do); !found || !errors.Is(err, client.ErrDamaged) {
+			t.Fatalf("Work() with damage at %s = %v, %v", path, found, err)
+		}
+	}
+	damagedPath.Store("/output")
+	if found, err := c.Work(t.Context(), "k", client.WorkOptions{}, do); !found || err != nil {
+		t.Fatalf("Work() = %v, %v", found, err)
+	}
+	if err := c.Output(t.Context(), v.ID, io.Discard); !errors.Is(err, client.ErrDamaged) {
+		t.Errorf("Output() = %v, want ErrDamaged", err)
+	}
+}
+
+// bitFlipper flips a bit in each write.
+type bitFlipper struct{ http.ResponseWriter }
+
+func (f bitFlipper) Unwrap() http.ResponseWriter { return f.ResponseWriter }
+
+func (f bitFlipper) Write(p []byte) (int, error) {
+	if p = bytes.Clone(p); len(p) > 0 {
+		p[0] ^= 1
+	}
+	return f.ResponseWriter.Write(p)
+}
+
 // cut breaks the connection after some bytes.
 type cut struct {
 	http.ResponseWriter

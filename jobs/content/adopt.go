@@ -106,5 +106,6 @@ func (a adoption) finish(ctx context.Context) (*Held, error) {
 		return nil, fmt.Errorf("receive a content: %w", err)
 	}
 	uncache(a.file) // its writer has it, and reads this one only after a crash
+	a.files.dropIfDamaged(a.hash.Sum)
 	return a.place(a.hash.Sum)
 }

@@ -1,6 +1,8 @@
 package content
 
 import (
+	"cmp"
+	"context"
 	"crypto/sha512"
 	"errors"
 	"fmt"
@@ -12,10 +14,11 @@ import (
 )
 
 const (
-	// checkedTTL is for how long a file that has matched its name is believed, unless it
-	// is written to: a program that comes along with a thousand jobs is hashed once.
-	checkedTTL = time.Minute
-	maxChecked = 1 << 14
+	// A file above alwaysCheckBytes takes long to hash. Once it has matched its name it is trusted
+	// for checkedTTL, unless it is written to. Receivers check the hash in any case.
+	alwaysCheckBytes = 64 << 20
+	checkedTTL       = time.Minute
+	maxChecked       = 1 << 14
 )
 
 // ErrDamaged means that the bytes of a file did not match its name. It is deleted.
@@ -26,18 +29,54 @@ type check struct{ at, modified time.Time }
 
 // OpenChecked is Open for bytes that leave this node: it compares them with their name first.
 func (f *Files) OpenChecked(sum jobs.Value) (*os.File, error) {
+	return f.openChecked(context.Background(), sum)
+}
+
+func (f *Files) openChecked(ctx context.Context, sum jobs.Value) (*os.File, error) {
 	file, err := f.Open(sum)
 	if err != nil {
 		return nil, err
 	}
-	if err := f.check(sum, file); err != nil {
+	if err := f.check(ctx, sum, file); err != nil {
 		_ = file.Close() // it was only read
 		return nil, fmt.Errorf("read a content: %w", bare(err))
 	}
 	return file, nil
 }
 
-func (f *Files) check(sum jobs.Value, file *os.File) error {
+// Verify compares a file with its name, and evicts it from the page cache so that the next call
+// reads the disk. The error is fs.ErrNotExist or ErrDamaged if the blob is lost.
+func (f *Files) Verify(ctx context.Context, sum jobs.Value) error {
+	file, err := f.openChecked(ctx, sum)
+	if err != nil {
+		return err
+	}
+	uncache(file)
+	return file.Close()
+}
+
+// Size returns the size of a blob's file. The error is fs.ErrNotExist if there is none.
+func (f *Files) Size(sum jobs.Value) (int64, error) {
+	info, err := os.Stat(f.path(sum))
+	if err != nil {
+		return 0, fmt.Errorf("look for a blob: %w", bare(err))
+	}
+	return info.Size(), nil
+}
+
+// dropIfDamaged deletes the file of a blob if it is damaged, so that a new copy replaces it.
+func (f *Files) dropIfDamaged(sum jobs.Value) {
+	if !f.has(sum) {
+		return
+	}
+	if file, err := f.OpenChecked(sum); err == nil {
+		_ = file.Close() // it was only read
+	} else if errors.Is(err, ErrDamaged) {
+		f.opt.Log.Error("a blob was damaged on this disk; an upload replaces it", "sha512", sum.String()[:16])
+	}
+}
+
+func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -50,8 +89,15 @@ func (f *Files) check(sum jobs.Value, file *os.File) error {
 	}
 	hash, buf := sha512.New(), buffers.Get().(*[bufferBytes]byte)
 	defer buffers.Put(buf)
-	if _, err := io.CopyBuffer(hash, io.NewSectionReader(file, 0, info.Size()), buf[:]); err != nil {
-		return err
+	for at := int64(0); at < info.Size(); at += bufferBytes {
+		n, err := file.ReadAt(buf[:], at)
+		if err == io.EOF {
+			err = nil
+		}
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		hash.Write(buf[:n])
 	}
 	if jobs.Value(hash.Sum(nil)) == sum || jobs.Broken(jobs.RuleCheckOffered) {
 		f.matched(sum, info)
@@ -70,6 +116,9 @@ func (f *Files) check(sum jobs.Value, file *os.File) error {
 
 // matched notes that a file has the bytes of its name.
 func (f *Files) matched(sum jobs.Value, info os.FileInfo) {
+	if info.Size() <= alwaysCheckBytes {
+		return
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.checked == nil || len(f.checked) >= maxChecked {

@@ -80,10 +80,10 @@ func Open(dir string, opt Options) (*Files, error) {
 func (f *Files) prepare() error {
 	f.making.Lock()
 	defer f.making.Unlock()
-	if f.made {
+	tmp := filepath.Join(f.dir, tmpName)
+	if f.made && !isDeleted(tmp) {
 		return nil
 	}
-	tmp := filepath.Join(f.dir, tmpName)
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ type folder struct {
 func (d *folder) make() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.made {
+	if d.made && !isDeleted(d.path) {
 		return nil
 	}
 	if err := os.Mkdir(d.path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
@@ -32,6 +32,12 @@ func (d *folder) make() error {
 	}
 	d.made = true
 	return nil
+}
+
+// isDeleted reports whether a folder is gone: another program may delete it at any time.
+func isDeleted(path string) bool {
+	_, err := os.Stat(path)
+	return errors.Is(err, os.ErrNotExist)
 }
 
 // sync makes the names in the folder durable.

@@ -61,6 +61,7 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, copied bool
 	if err != nil {
 		return nil, err
 	}
+	f.dropIfDamaged(sum)
 	if h, ok := f.Hold(sum); ok {
 		if h.Size == p.size {
 			return h, nil

@@ -106,12 +106,16 @@ func (s *Store) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Con
 	for _, c := range row.Brief.Inputs() {
 		held, err := s.holdOrFetch(ctx, c, fetch)
 		if errors.Is(err, fs.ErrNotExist) {
+			if damage := s.describeDamage(c); damage != "" {
+				s.raiseAlarm(id, "its input "+damage+noOtherCopy)
+			}
 			return nil // a retry gives the reason
 		}
 		if err != nil {
 			return err
 		}
 		defer held.Release()
+		s.damage.replaced(c.Sum)
 		inputs = append(inputs, &Upload{held})
 	}
 	return s.KeepInputs(ctx, id, inputs)
@@ -181,5 +185,5 @@ func (s *Store) whyNoInput(j *jobs.Job) string {
 	case peer != "":
 		return fmt.Sprintf("neither node %s nor node %s has an intact copy of its input", s.opt.Node, peer)
 	}
-	return "its input was damaged or deleted on the disk of node " + s.opt.Node
+	return "its input was damaged or missing on the disk of node " + s.opt.Node
 }

@@ -37,7 +37,7 @@ func (s *Store) missContents(ctx context.Context) error {
 		return fmt.Errorf("compare contents with their names: %w", err)
 	}
 	for _, sum := range gone {
-		if err := s.miss(ctx, jobs.Value(sum)); err != nil {
+		if err := s.miss(ctx, jobs.Value(sum), false); err != nil {
 			return err
 		}
 	}
@@ -45,9 +45,12 @@ func (s *Store) missContents(ctx context.Context) error {
 }
 
 // miss sees to the jobs that name a content which is not here, if there are any.
-func (s *Store) miss(ctx context.Context, sum jobs.Value) error {
-	n, err := s.giveUp(ctx, sum[:])
-	if n > 0 && err == nil {
+func (s *Store) miss(ctx context.Context, sum jobs.Value, isDamaged bool) error {
+	n, err := s.giveUp(ctx, sum[:], isDamaged)
+	switch {
+	case isDamaged:
+		s.opt.Log.Error("an input or output was damaged on this disk, and is deleted", "sha512", sum.String()[:16], "jobs", n, "peer", s.Reading().Peer)
+	case n > 0 && err == nil:
 		s.opt.Log.Error("an input or output is missing on this disk", "sha512", sum.String()[:16], "jobs", n, "peer", s.Reading().Peer)
 	}
 	return err
@@ -55,7 +58,7 @@ func (s *Store) miss(ctx context.Context, sum jobs.Value) error {
 
 // giveUp parks the jobs that need a content which is gone, and returns how many. Without a
 // peer an open one fails, and a completed one has no output any more.
-func (s *Store) giveUp(ctx context.Context, sum []byte) (int, error) {
+func (s *Store) giveUp(ctx context.Context, sum []byte, isDamaged bool) (int, error) {
 	n := 0
 	err := s.write(ctx, 1, func(w *writer) error {
 		n = 0
@@ -76,6 +79,9 @@ func (s *Store) giveUp(ctx context.Context, sum []byte) (int, error) {
 		}
 		if err := errors.Join(err, rows.Err(), rows.Close()); err != nil {
 			return err
+		}
+		if len(of) > 0 {
+			s.damage.found(jobs.Value(sum), isDamaged)
 		}
 		for _, at := range of {
 			n++
@@ -121,13 +127,19 @@ func (w *writer) loseContent(n int64, sum []byte) error {
 	if err != nil || !found {
 		return err
 	}
+	what := "an attached file "
+	if bytes.Equal(t.output, sum) {
+		what = "its output "
+	} else if bytes.Equal(t.input, sum) {
+		what = "its input "
+	}
+	reason := what + w.s.describeDamage(jobs.Content{Sum: jobs.Value(sum)})
+	if !w.paired() { // otherwise the job has failed, and CacheInputs asks the peer
+		w.s.raiseAlarm(r.job.ID, reason)
+	}
 	if !r.job.Ended() {
-		what := "its input is"
-		if !bytes.Equal(t.input, sum) {
-			what = "a file that came along with it is"
-		}
 		if _, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
-			return j.Fail(what+" no longer on the disk of node "+w.s.opt.Node+": submit it again", w.stamp())
+			return j.Fail(reason+": submit it again", w.stamp())
 		}); err != nil {
 			return err
 		}
@@ -136,6 +148,10 @@ func (w *writer) loseContent(n int64, sum []byte) error {
 		}
 	}
 	if bytes.Equal(t.output, sum) {
+		t.OutputLoss = reason
+		if err := w.saveTask(&t); err != nil {
+			return err
+		}
 		_, _, _, err := w.change(r.job.ID, jobs.Job.Expire)
 		return err
 	}

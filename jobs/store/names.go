@@ -83,7 +83,7 @@ const (
 	ownsSQL      = `SELECT size FROM names WHERE sum = ? AND owner = ? LIMIT 1`
 	namesSQL     = `SELECT 1 FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
 	smallSQL     = `SELECT bytes FROM contents WHERE sum = ?`
-	keepSmallSQL = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT DO NOTHING`
+	keepSmallSQL = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT (sum) DO UPDATE SET bytes = excluded.bytes WHERE bytes <> excluded.bytes`
 	useSQL       = `SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner) GROUP BY owner`
 	allNamesSQL  = `SELECT DISTINCT sum FROM names WHERE size > ?`
 )

@@ -138,6 +138,7 @@ type Store struct {
 	uploads    uploads
 	refusals   refusals
 	uncached   uncachedJobs
+	damage     damageLog
 	kindCounts atomic.Pointer[[]jobs.KindCount]
 	timing     timing
 }

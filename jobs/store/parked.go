@@ -51,6 +51,13 @@ func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
 			return w.park(old, here, in, boot, *lacks)
 		}
 	}
+	if in.Job.Missing && here == nil && w.isParked(in.Job.ID) { // the peer gave up first
+		p, parkedBoot, err := w.parkedVersion(in.Job.ID)
+		if err != nil {
+			return err
+		}
+		w.explainLoss(&p, parkedBoot)
+	}
 	if err := w.unpark(in.Job.ID); err != nil || a.Ignored {
 		return err
 	}

@@ -25,12 +25,11 @@ func errNoContent(id jobs.ID, what, why string) error {
 // damaged: then the jobs that name it were seen to.
 func (s *Store) content(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
 	body, err := s.openChecked(ctx, c)
-	if errors.Is(err, content.ErrDamaged) {
-		s.opt.Log.Error("an input or output was damaged on this disk, and is deleted", "bytes", c.Size, "err", err)
-	} else if !errors.Is(err, fs.ErrNotExist) {
+	isDamaged := errors.Is(err, content.ErrDamaged)
+	if !isDamaged && !errors.Is(err, fs.ErrNotExist) {
 		return body, err
 	}
-	return nil, cmp.Or(s.miss(context.WithoutCancel(ctx), c.Sum), fs.ErrNotExist)
+	return nil, cmp.Or(s.miss(context.WithoutCancel(ctx), c.Sum, isDamaged), fs.ErrNotExist)
 }
 
 func (s *Store) openChecked(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
@@ -82,10 +81,14 @@ func (s *Store) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
 		switch {
 		case j.Rank == jobs.Open:
 			return t.Output, "", "it has not ended yet"
+		case j.Missing:
+			return t.Output, "", j.Err
 		case j.Rank != jobs.Completed:
 			return t.Output, "", map[bool]string{true: "it has failed", false: "it was cancelled"}[j.Rank == jobs.Failed]
 		case t.Delivered:
 			return t.Output, "", "it was written to the --out file " + strconv.Quote(t.Tags.Output) + ", and the node kept no copy"
+		case t.OutputLoss != "":
+			return t.Output, "", t.OutputLoss
 		case t.Expired:
 			return t.Output, "", "outputs are kept for " + s.opt.KeepContents.String()
 		}
@@ -106,7 +109,7 @@ func (s *Store) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	if err := s.read.QueryRowContext(ctx, "SELECT stderr FROM actions WHERE n = ?", t.n).Scan(&b); err != nil && err != sql.ErrNoRows {
 		return jobs.File{}, s.readError("read the messages of a program", err)
 	}
-	return jobs.File{Content: jobs.Content{Size: int64(len(b))}, Name: t.Name, Type: "text/plain", Body: nopCloser{bytes.NewReader(b)}}, nil
+	return jobs.File{Content: jobs.Content{Sum: sha512.Sum512(b), Size: int64(len(b))}, Name: t.Name, Type: "text/plain", Body: nopCloser{bytes.NewReader(b)}}, nil
 }
 
 func (s *Store) file(ctx context.Context, j jobs.Job, what string, of func(*taskRow) (c jobs.Content, mediaType, missing string)) (jobs.File, error) {
@@ -123,7 +126,7 @@ func (s *Store) file(ctx context.Context, j jobs.Job, what string, of func(*task
 	}
 	body, err := s.content(ctx, c)
 	if errors.Is(err, fs.ErrNotExist) {
-		return jobs.File{}, errNoContent(j.ID, what, "it was deleted just now, or is missing on this disk")
+		return jobs.File{}, errNoContent(j.ID, what, "it "+cmp.Or(s.describeDamage(c), "was deleted just now"))
 	}
 	if err != nil {
 		return jobs.File{}, err

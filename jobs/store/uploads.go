@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"context"
+	"crypto/sha512"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -267,7 +268,7 @@ func (s *Store) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 	}
 	var b []byte
 	err = s.read.QueryRowContext(ctx, smallSQL, sum[:]).Scan(&b)
-	if err == sql.ErrNoRows {
+	if err == sql.ErrNoRows || err == nil && sha512.Sum512(b) != sum { // an upload replaces damaged bytes
 		return nil, errNotUploaded(sum)
 	}
 	return &Upload{&content.Held{Sum: sum, Size: int64(len(b)), Small: b}}, s.readError("read a content", err)

@@ -241,7 +241,7 @@ func TestTask_files_lost(t *testing.T) {
 	}
 	k.removeFiles()
 	k.open()
-	if j := k.job(j.ID); j.Rank != jobs.Failed || !strings.Contains(j.Err, "a file that came along") {
+	if j := k.job(j.ID); j.Rank != jobs.Failed || !strings.Contains(j.Err, "an attached file was missing") {
 		t.Errorf("a job without its file: %+v", j)
 	}
 }

@@ -120,6 +120,7 @@ func (w *writer) arrived(h *content.Held) error {
 			return err
 		}
 	}
+	w.s.damage.replaced(h.Sum)
 	for _, id := range w.s.parked.lacking(h.Sum) {
 		w.lookAt(id)
 	}
@@ -139,12 +140,12 @@ func (w *writer) answered(want jobs.Want, in *jobs.Row) error {
 		floor, _ := w.s.Floor()
 		return w.receiveKind(*in, boot, floor)
 	}
-	return w.giveUpVersion(&p)
+	return w.giveUpVersion(&p, boot)
 }
 
 // giveUpVersion drops a parked version whose content nobody has. If there is a row in effect
 // the job is computed again, and else it waits for its client to submit it again.
-func (w *writer) giveUpVersion(p *jobs.Row) error {
+func (w *writer) giveUpVersion(p *jobs.Row, boot jobs.ID) error {
 	if err := w.unpark(p.Job.ID); err != nil {
 		return err
 	}
@@ -153,6 +154,7 @@ func (w *writer) giveUpVersion(p *jobs.Row) error {
 		return err
 	}
 	missing := jobs.Row{Job: p.Job.Miss(w.stamp()), Brief: p.Brief.With(0, "")}
+	missing.Job.Err = w.explainLoss(p, boot) + ": submit it again"
 	return w.insertKind(row{job: missing.Job}, &missing)
 }
 
@@ -162,9 +164,9 @@ func (w *writer) giveUpParked() error {
 		if !w.isParked(id) {
 			continue
 		}
-		p, _, err := w.parkedVersion(id)
+		p, boot, err := w.parkedVersion(id)
 		if err == nil {
-			err = w.giveUpVersion(&p)
+			err = w.giveUpVersion(&p, boot)
 		}
 		if err != nil {
 			return err

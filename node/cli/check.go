@@ -59,6 +59,7 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 	note(&grave, !s.Writable, "new jobs are refused: %s", s.WriteProblem)
 	note(&grave, s.Alarms > 0, "%s of different values for one job", jobs.Plural(s.Alarms, "pair"))
 	note(&grave, s.Peer.Compare.Alarms > 0, "%s damaged", jobs.Plural(s.Peer.Compare.Alarms, "row"))
+	note(&grave, status.BlobAlarm(&s) != "", "%s", status.BlobAlarm(&s))
 	note(&grave, open > 0 && s.Workers == 0, "%s and no worker", jobs.Plural(open, "job"))
 	note(&grave, answer < nodes, "%d of %d nodes answers", answer, nodes)
 	if c := s.Certificate; c != nil {

@@ -280,6 +280,9 @@ func (d *doctor) state(st api.Status) {
 	if st.Alarms > 0 {
 		d.add("values", stateFail, "see the node's log, and WorkmanagerValuesDisagree on its page /docs/alerts", "%s found %s of different values for one job", name, jobs.Plural(st.Alarms, "pair"))
 	}
+	if alarm := status.BlobAlarm(&st); alarm != "" {
+		d.add("values", stateFail, "see the node's log, and WorkmanagerBlobsLost on its page /docs/alerts", "at %s, %s", name, alarm)
+	}
 	if n := len(st.Audit.Quarantined); n > 0 {
 		d.add("values", stateFail, "stop that worker, or 'workmanager quarantine lift' it once its machine is repaired", "%s has quarantined %s, among them %s: %s", name, jobs.Plural(n, "worker"), st.Audit.Quarantined[0].Worker, st.Audit.Quarantined[0].Reason)
 	}

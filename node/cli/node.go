@@ -36,7 +36,7 @@ func (p *program) nodeCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "join", Usage: "gossip `HOST:PORT` of the peer; may be given more than once", Category: groupPair},
 			&cli.StringFlag{Name: "advertise", Usage: "`HOST:PORT` where the peer reaches this node's API; by default where it listens", Category: groupPair},
 			&cli.StringFlag{Name: "cluster", Usage: "`NAME` of the pair; nodes of other pairs are rejected", Category: groupPair},
-			&cli.DurationFlag{Name: "compare-interval", Usage: "compare the data of the two nodes every `DURATION`", Value: def.CompareInterval, Category: groupPair},
+			&cli.DurationFlag{Name: "compare-interval", Usage: "compare the two nodes, and check stored files, every `DURATION`", Value: def.CompareInterval, Category: groupPair},
 			&cli.StringFlag{Name: "keys", Usage: "`FOLDER` of this node from 'workmanager init': TLS, tokens, encrypted gossip", Category: groupKeys},
 			&cli.StringFlag{Name: "tls-cert", Usage: "`FILE` with the node's certificate, instead of node.crt in --keys", Category: groupKeys},
 			&cli.StringFlag{Name: "tls-key", Usage: "`FILE` with its key, instead of node.key", Category: groupKeys},

@@ -93,6 +93,9 @@ func (p *program) printStatus(f string, s api.Status) error {
 	if s.Alarms > 0 {
 		fmt.Fprintf(p.stdout, "ALARM: %s a value differed from another worker's or the recomputed one; see the node's log.\n", jobs.Plural(s.Alarms, "time"))
 	}
+	if alarm := status.BlobAlarm(&s); alarm != "" {
+		fmt.Fprintf(p.stdout, "ALARM: %s; see the node's log.\n", printable(alarm))
+	}
 	for _, b := range s.Audit.Quarantined[:min(len(s.Audit.Quarantined), 5)] {
 		fmt.Fprintf(p.stdout, "QUARANTINED: worker %s, since %s: %s\n", b.Worker, b.At.Local().Format(time.DateTime), b.Reason)
 	}

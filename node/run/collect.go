@@ -16,6 +16,7 @@ import (
 	"workmanager/node/agent"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
+	"workmanager/web/client"
 )
 
 // maxFetches is how often a completed job's output may be unavailable before it counts as lost.
@@ -172,7 +173,7 @@ func (e *engine) fetch(ctx context.Context, j *job, w io.Writer) error {
 		return nil
 	}
 	err := e.queue.Output(ctx, j.status.ID, w)
-	if jobs.CodeOf(err) == jobs.CodeNotCompleted {
+	if jobs.CodeOf(err) == jobs.CodeNotCompleted || errors.Is(err, client.ErrDamaged) {
 		j.fetchErrors++
 	}
 	return err

@@ -50,7 +50,7 @@ const (
 )
 
 var (
-	errInputLost = errors.New("the input was only on a disk that is gone")
+	errInputLost = errors.New("the input or output was lost with a disk")
 	// ErrJobCancelled is the error of a job that a user has cancelled.
 	ErrJobCancelled = errors.New("the job was cancelled; --fresh starts the run over, with this job")
 	errConflict     = errors.New("the job was submitted before with another input, or for this machine only; repeat the earlier command, or start over with --fresh or another --key")
@@ -118,7 +118,7 @@ func isRecoverable(err error) bool {
 			return e.RetryAfter < client.MaxRetryAfter // otherwise an operator has to act
 		}
 	}
-	return errors.Is(err, agent.ErrLeaseLost) || errors.Is(err, errInputLost) || errors.Is(err, client.ErrOtherOutput)
+	return errors.Is(err, agent.ErrLeaseLost) || errors.Is(err, errInputLost) || errors.Is(err, client.ErrOtherOutput) || errors.Is(err, client.ErrDamaged)
 }
 
 // backOff waits before a job is submitted again after err. It returns an error if the job ends.

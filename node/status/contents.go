@@ -66,3 +66,11 @@ func contentName(row *jobs.Row, c jobs.Content) string {
 	}
 	return fmt.Sprintf("Its %s of %s bytes", what, jobs.Commas(c.Size))
 }
+
+// BlobAlarm describes the jobs that have lost an input or output to a node's disk, "" if none has.
+func BlobAlarm(s *api.Status) string {
+	if s.Content == nil || s.Content.LostJobs == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s lost an input or output (%s)", jobs.Plural(s.Content.LostJobs, "job"), s.Content.LastLoss)
+}

@@ -21,6 +21,13 @@ func (r *Reader) kindCounts(ctx context.Context) ([]jobs.KindCount, error) {
 
 // addKinds adds the program jobs to a status, and to its forecast.
 func (r *Reader) addKinds(st *api.Status, counts []jobs.KindCount) {
+	damage := r.store.Damage()
+	if len(counts) > 0 || damage.Blobs+damage.LostJobs > 0 {
+		st.Content = &api.ContentStatus{Damaged: damage.Blobs, LostJobs: damage.LostJobs, LastLoss: damage.LastLoss}
+		if used, most, err := r.store.Contents(); err == nil {
+			st.Content.Bytes, st.Content.MaxBytes = used, most
+		}
+	}
 	if len(counts) == 0 {
 		return
 	}
@@ -33,9 +40,6 @@ func (r *Reader) addKinds(st *api.Status, counts []jobs.KindCount) {
 			k.LeftSecs = c.Seconds * float64(c.Queued+c.Leased) / float64(at)
 		}
 		st.Kinds = append(st.Kinds, k)
-	}
-	if used, most, err := r.store.Contents(); err == nil {
-		st.Content = &api.ContentStatus{Bytes: used, MaxBytes: most}
 	}
 	st.Forecast = forecastKinds(st.Forecast, st.Kinds, st)
 	st.Plain = forecastKinds(st.Plain, []api.KindStatus{allKinds(st.Kinds)}, st)
@@ -194,6 +198,8 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		e.Text = fmt.Sprintf("It was completed %s after it came in.", formatDuration(v.DoneAt.Sub(v.CreatedAt)))
 		if t.Delivered {
 			addReason(e, "Its output was written to the --out file %q; the node kept no copy.", t.Tags.Output)
+		} else if t.OutputLoss != "" {
+			addReason(e, "It has no output any more: %s.", t.OutputLoss)
 		} else if t.Expired {
 			addReason(e, "Its output is no longer kept: --keep-outputs says how long.")
 		}

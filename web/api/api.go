@@ -144,7 +144,7 @@ type Job struct {
 	JobDetails
 	Arriving     bool   `json:"arriving,omitempty"`      // its input or output is still on its way to this node
 	ArrivingFrom string `json:"arriving_from,omitempty"` // from that one
-	Lost         bool   `json:"lost,omitempty"`          // it has failed since its input was only on a disk that is gone
+	Lost         bool   `json:"lost,omitempty"`          // it has failed since no disk has its input or output any more
 	Tries        []Try  `json:"tries,omitempty"`         // the latest runs that have ended, the oldest first
 }
 

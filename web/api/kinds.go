@@ -49,4 +49,9 @@ const CauseOther = "other"
 type ContentStatus struct {
 	Bytes    int64 `json:"bytes"` // of those that are files
 	MaxBytes int64 `json:"max_bytes"`
+
+	// Since the node started:
+	Damaged  int64  `json:"damaged,omitempty"`   // blobs found damaged or missing on its disk
+	LostJobs int64  `json:"lost_jobs,omitempty"` // jobs whose blob the peer could not replace
+	LastLoss string `json:"last_loss,omitempty"` // the latest of these jobs, and the reason
 }

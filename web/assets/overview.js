@@ -54,6 +54,7 @@ export function troubles(s) {
   if (s.alarms > 0) list.push(plural(s.alarms, "alarm") + ": different values for one job. See this node's log.");
   for (const q of s.audit.quarantined.slice(0, 3)) list.push("Worker " + q.worker + " is quarantined: " + q.reason + ".");
   if (s.audit.disputed + s.audit.doubted > 0) list.push(plural(s.audit.disputed + s.audit.doubted, "value") + " to be recomputed.");
+  if (s.content?.lost_jobs > 0) list.push(plural(s.content.lost_jobs, "job") + " lost an input or output (" + s.content.last_loss + "). See this node's log.");
   if (s.peer.compare.alarms > 0) list.push(plural(s.peer.compare.alarms, "job") + " damaged, or different at the two nodes again after a repair. See this node's log.");
   if (s.peer.refused) list.push((s.peer.node ?? "The peer") + " and this node do not talk: " + s.peer.refused + ".");
   const c = s.certificate;

@@ -17,6 +17,7 @@ type spool struct {
 	file *os.File
 	size int64
 
+	sum    []byte // SHA-512, if it is an input
 	stderr []byte // what the program said that wrote it
 }
 

@@ -1,12 +1,12 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha512"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"net/http"
 	"net/url"
@@ -202,7 +202,7 @@ func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, err
 }
 
 // Output writes what a job of a kind gave to w. If the connection breaks it goes on where
-// it was.
+// it was. The error is ErrDamaged if the bytes do not match their hash.
 func (c *Client) Output(ctx context.Context, id jobs.ID, w io.Writer) error {
 	return c.jobContent(ctx, id, "output", w)
 }
@@ -232,19 +232,34 @@ func (c *Client) jobContent(ctx context.Context, id jobs.ID, part string, w io.W
 // have had a run of its own. What was written is of no use.
 var ErrOtherOutput = errors.New("is that of another run now: read it again")
 
-// content writes what path has to w. what names it in errors.
+// ErrDamaged is the error when an input, output or file does not match its SHA-512. What was
+// written is of no use; another try may succeed.
+var ErrDamaged = errors.New("arrived damaged: its bytes do not match its SHA-512")
+
+// verify compares the hash of a body with the ETag of its response. A proxy may have weakened or
+// replaced the tag, and earlier releases send zeros for stderr.
+func (c *Client) verify(head http.Header, sum []byte, what string) error {
+	want, err := jobs.ParseValue(strings.Trim(strings.TrimPrefix(head.Get("ETag"), "W/"), `"`))
+	if err != nil || want == (jobs.Value{}) || want == jobs.Value(sum) {
+		return nil
+	}
+	c.turn() // the other node may have an intact copy
+	return fmt.Errorf("%s %w", what, ErrDamaged)
+}
+
+// content writes what path has to w, and checks its hash. what names it in errors.
 func (c *Client) content(ctx context.Context, path, what string, w io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	written, sum := int64(0), crc32.NewIEEE()
+	written, sum := int64(0), sha512.New()
 	r := request{method: http.MethodGet, path: path, content: true}
 	r.decode = func(body io.Reader) error {
-		again := crc32.NewIEEE()
+		again := sha512.New()
 		same, err := io.CopyN(again, body, written)
 		if err != nil && err != io.EOF {
 			return fmt.Errorf("read %s: %w", what, err)
 		}
-		if same < written || again.Sum32() != sum.Sum32() { // each node may have had a run of its own
+		if same < written || !bytes.Equal(again.Sum(nil), sum.Sum(nil)) { // each node may have had a run of its own
 			cancel(fmt.Errorf("%s broke off after %d bytes, and %w", what, written, ErrOtherOutput))
 			return context.Cause(ctx)
 		}
@@ -255,8 +270,11 @@ func (c *Client) content(ctx context.Context, path, what string, w io.Writer) er
 		}
 		return nil
 	}
-	_, err := c.do(ctx, r)
-	return err
+	head, err := c.do(ctx, r)
+	if err != nil {
+		return err
+	}
+	return c.verify(head, sum.Sum(nil), what)
 }
 
 // localWriter ends a call whose answer cannot be written here: no node can help.
@@ -309,7 +327,7 @@ type Leased struct {
 // on where it was.
 func (j *Leased) ReadFile(ctx context.Context, f TaskFile, w io.Writer) error {
 	err := j.lease.c.content(ctx, j.lease.path+"/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
-	if errors.Is(err, ErrUnreachable) || jobs.CodeOf(err) == jobs.CodeUnavailable || gone(err) { // gone: its program was removed
+	if errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDamaged) || jobs.CodeOf(err) == jobs.CodeUnavailable || gone(err) { // gone: its program was removed
 		return fmt.Errorf("%w: %w", ErrFileUnavailable, err)
 	}
 	return err
@@ -411,7 +429,10 @@ func (c *Client) takeJob(ctx context.Context, kind string, o WorkOptions) (t *Ta
 		return nil, false, err
 	}
 	t = &Taken{Lease: &Lease{newLease(c, head.Get(api.HeaderLease), o.Lease)}, input: input}
-	if t.Leased, err = t.Lease.l.job(ctx, head); err != nil {
+	if err = c.verify(head, input.sum, "the input of job "+head.Get(api.HeaderJob)); err == nil {
+		t.Leased, err = t.Lease.l.job(ctx, head)
+	}
+	if err != nil {
 		t.Close()
 		return nil, true, errors.Join(err, t.Lease.HandBack(ctx))
 	}
@@ -451,9 +472,11 @@ func (c *Client) take(ctx context.Context, kind string, o WorkOptions) (*spool, 
 			input.Close()
 		}
 		input = &spool{}
-		if _, err := io.Copy(&localWriter{input, cancel}, body); err != nil {
+		hash := sha512.New()
+		if _, err := io.Copy(&localWriter{input, cancel}, io.TeeReader(body, hash)); err != nil {
 			return fmt.Errorf("read an input: %w", err)
 		}
+		input.sum = hash.Sum(nil)
 		return nil
 	}
 	head, err := c.do(ctx, r)

@@ -1,0 +1,141 @@
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+)
+
+// Damage to a blob that nobody reads would stay unnoticed until the other copy is gone too. So
+// a node looks for its blobs regularly, and slowly reads them. missing.go handles what it finds.
+
+const (
+	// blobPage is how many blobs one query lists.
+	blobPage = 1000
+	// verifyBytes is how much WatchBlobs reads each interval, and verifyRate how fast, in bytes
+	// a second.
+	verifyBytes = 256 << 20
+	verifyRate  = 32 << 20
+)
+
+const blobsSQL = `
+SELECT sum, max(size), max(size) <= ?3 AND NOT EXISTS (SELECT 1 FROM contents WHERE contents.sum = names.sum)
+FROM names WHERE sum > ?1 GROUP BY sum ORDER BY sum LIMIT ?2`
+
+// namedBlob is a blob that a job needs.
+type namedBlob struct {
+	jobs.Content
+	isRowMissing bool // it belongs in the database, and is not there
+}
+
+// WatchBlobs calls CheckBlobs and VerifyBlobs every interval until ctx is done.
+func (s *Store) WatchBlobs(ctx context.Context, interval time.Duration) error {
+	var next jobs.Value
+	_, _ = rand.Read(next[:]) // so that a node that restarts often reaches every blob; it never fails
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		checkErr := s.CheckBlobs(ctx)
+		var err error
+		next, err = s.VerifyBlobs(ctx, next, verifyBytes)
+		if err = errors.Join(checkErr, err); err != nil && ctx.Err() == nil && s.Err() == nil {
+			s.opt.Log.Error("cannot check inputs and outputs; will try again", "err", err)
+		}
+	}
+}
+
+// CheckBlobs checks that each blob that a job names exists with its size. It has missing ones
+// fetched from the peer, and the inputs of failed jobs too.
+func (s *Store) CheckBlobs(ctx context.Context) error {
+	err := s.eachBlob(ctx, jobs.Value{}, func(b namedBlob) error {
+		if b.Size > content.SmallBytes {
+			if size, err := s.files.Size(b.Sum); err == nil && size == b.Size {
+				return nil
+			}
+		} else if !b.isRowMissing {
+			return nil
+		}
+		return s.verifyBlob(ctx, b.Content)
+	})
+	return errors.Join(err, s.findUncached(ctx))
+}
+
+// VerifyBlobs compares about limit bytes of blobs with their hashes, each blob at most once. It
+// begins after the given hash, wraps around, and returns where to continue.
+func (s *Store) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) (next jobs.Value, err error) {
+	next = after
+	hasWrapped := false
+	verify := func(b namedBlob) error {
+		if limit <= 0 || hasWrapped && b.Sum.String() > after.String() {
+			return errEnough
+		}
+		next, limit = b.Sum, limit-max(b.Size, content.SmallBytes)
+		err := s.verifyBlob(ctx, b.Content)
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Duration(float64(b.Size) / verifyRate * float64(time.Second))):
+		}
+		return err
+	}
+	err = s.eachBlob(ctx, after, verify)
+	hasWrapped = true
+	err = errors.Join(err, s.eachBlob(ctx, jobs.Value{}, verify))
+	return next, err
+}
+
+// eachBlob calls f for the named blobs after a hash, in order, until f returns errEnough. An
+// error for one blob does not stop it; the last one is returned. No read transaction is open
+// during f.
+func (s *Store) eachBlob(ctx context.Context, after jobs.Value, f func(namedBlob) error) (last error) {
+	for {
+		var page []namedBlob
+		err := s.eachRow(ctx, blobsSQL, func(r scanner) error {
+			var b namedBlob
+			var sum []byte
+			err := r.Scan(&sum, &b.Size, &b.isRowMissing)
+			copy(b.Sum[:], sum)
+			page = append(page, b)
+			return err
+		}, after[:], blobPage, content.SmallBytes)
+		if err != nil {
+			return s.readError("list blobs", err)
+		}
+		for _, b := range page {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if err := f(b); err == errEnough {
+				return last
+			} else if err != nil {
+				last = err
+			}
+		}
+		if len(page) < blobPage {
+			return last
+		}
+		after = page[len(page)-1].Sum
+	}
+}
+
+// verifyBlob compares a blob with its hash, and handles its loss.
+func (s *Store) verifyBlob(ctx context.Context, c jobs.Content) (err error) {
+	if c.Size > content.SmallBytes {
+		err = s.files.Verify(ctx, c.Sum)
+	} else {
+		_, err = s.openChecked(ctx, c) // it is in memory, so there is nothing to close
+	}
+	if errors.Is(err, content.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
+		return s.miss(ctx, c.Sum, errors.Is(err, content.ErrDamaged))
+	}
+	return err
+}

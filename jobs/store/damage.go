@@ -1,0 +1,111 @@
+package store
+
+import (
+	"fmt"
+	"sync"
+
+	"workmanager/jobs"
+)
+
+// maxDamaged bounds the blobs whose kind of damage is remembered.
+const maxDamaged = 1 << 16
+
+// Damage sums up what this disk has done to blobs since the start.
+type Damage struct {
+	Blobs    int64  // found damaged or missing
+	LostJobs int64  // whose blob the peer could not replace
+	LastLoss string // the latest of these jobs, and the reason
+}
+
+// damageLog records damage. It is safe for concurrent use.
+type damageLog struct {
+	mu       sync.Mutex            // guards the rest
+	causes   map[jobs.Value]string // of the blobs that were not replaced: "damaged" or "missing"
+	lostJobs map[jobs.ID]bool
+	total    Damage
+}
+
+// Damage returns what this disk has done to blobs since the start.
+func (s *Store) Damage() Damage {
+	s.damage.mu.Lock()
+	defer s.damage.mu.Unlock()
+	return s.damage.total
+}
+
+// found records that a blob is gone. It is safe to repeat.
+func (d *damageLog) found(sum jobs.Value, isDamaged bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.causes == nil || len(d.causes) >= maxDamaged {
+		d.causes = map[jobs.Value]string{}
+	}
+	if d.causes[sum] == "" {
+		d.causes[sum] = "missing"
+		d.total.Blobs++
+	}
+	if isDamaged {
+		d.causes[sum] = "damaged"
+	}
+}
+
+// replaced records that an intact copy of a blob has arrived.
+func (d *damageLog) replaced(sum jobs.Value) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.causes, sum)
+}
+
+// describeDamage says what has happened to one of the blobs on this disk, as in "was damaged on
+// the disk of node a". It returns "" if nothing is known.
+func (s *Store) describeDamage(blobs ...jobs.Content) string {
+	s.damage.mu.Lock()
+	defer s.damage.mu.Unlock()
+	for _, c := range blobs {
+		if cause := s.damage.causes[c.Sum]; cause != "" {
+			return fmt.Sprintf("was %s on the disk of node %s", cause, s.opt.Node)
+		}
+	}
+	return ""
+}
+
+// raiseAlarm records that a job has lost a blob for good. It is safe to repeat.
+func (s *Store) raiseAlarm(id jobs.ID, reason string) {
+	d := &s.damage
+	d.mu.Lock()
+	isNew := !d.lostJobs[id]
+	if isNew {
+		if d.lostJobs == nil {
+			d.lostJobs = map[jobs.ID]bool{}
+		}
+		d.lostJobs[id] = true
+		d.total.LostJobs++
+		d.total.LastLoss = fmt.Sprintf("job %s: %s", id, reason)
+	}
+	d.mu.Unlock()
+	if isNew {
+		s.opt.Log.Error("a job has lost an input or output", "job", id, "reason", reason)
+	}
+}
+
+// noOtherCopy ends the reason of a loss in a pair.
+const noOtherCopy = ", and the other node has no intact copy"
+
+// explainLoss returns why the blobs of a parked version are on neither node, and raises the alarm
+// if this disk has lost one. boot is that of the version.
+func (w *writer) explainLoss(p *jobs.Row, boot jobs.ID) string {
+	what := "its input "
+	if p.Job.Rank == jobs.Completed {
+		what = "its output "
+	} else if len(p.Contents()) > 1 || p.Brief.Input == 0 {
+		what = "its input or an attached file "
+	}
+	damage := w.s.describeDamage(p.Contents()...)
+	if damage == "" && boot == (jobs.ID{}) { // found before this start
+		damage = "was damaged or missing on the disk of node " + w.s.opt.Node
+	}
+	if damage == "" {
+		return what + "was only on a disk that is gone or damaged"
+	}
+	w.s.raiseAlarm(p.Job.ID, what+damage+noOtherCopy)
+	return what + damage + noOtherCopy
+}
