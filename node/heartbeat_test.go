@@ -257,11 +257,11 @@ func TestReport_timingIsRecordedForEveryKindOfReport(t *testing.T) {
 	}
 }
 
-func TestReport_onlyPrivateNodeAcceptsDeliveredOutput(t *testing.T) {
+func TestReport_deliveredOutputIsNotStored(t *testing.T) {
 	d := newNodePair(t, false, func(a, _ *Config) { a.Inbox = t.TempDir() })
 	output := jobs.Content{Sum: sha512.Sum512([]byte("large")), Size: 1 << 40}
-	if err := startRun(d.b, "nap~b", 1).report(0, client.OwnReport{Delivered: &output}); jobs.CodeOf(err) != jobs.CodeInvalid {
-		t.Errorf("at an ordinary node: %v", err)
+	if err := startRun(d.b, "nap~b", 1).report(0, client.OwnReport{Delivered: &jobs.Content{Sum: output.Sum, Size: 5}}); jobs.CodeOf(err) != jobs.CodeInvalid {
+		t.Errorf("within the limit of a shared node: %v", err)
 	}
 	r := startRun(d.a, "nap~a", 1)
 	if err := r.report(0, client.OwnReport{Delivered: &jobs.Content{Sum: output.Sum, Size: -1}}); jobs.CodeOf(err) != jobs.CodeInvalid {

@@ -2780,7 +2780,7 @@ components:
         file: {type: string, description: 'For `workmanager run` at a node of its own: the name of a file with the output.'}
         delivered:
           type: object
-          description: 'For `workmanager run` at its private node: an output that is already in its final place. The node keeps no copy.'
+          description: 'For `workmanager run`: an output that is already in its final place. The node keeps no copy. A shared node accepts this only above its limit on outputs.'
           required: [sha512, bytes]
           additionalProperties: false
           properties:
@@ -3063,6 +3063,7 @@ components:
         store_bytes: {type: integer, minimum: 0}
         wal_bytes: {type: integer, minimum: 0}
         disk_free_bytes: {type: integer, minimum: 0}
+        max_input_bytes: {type: integer, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
         writable: {type: boolean, description: 'False: the disk is full or nearly so; submits get 507.'}
         write_problem: {type: string, minLength: 1, description: Why not writable.}
         alarms: {type: integer, minimum: 0, description: Pairs of different values for one job; should be 0.}

@@ -23,7 +23,7 @@ func (s *Server) snapshot(ctx context.Context) (api.Status, error) {
 	if st.WorkerList == nil {
 		st.WorkerList = []api.WorkerStatus{}
 	}
-	st.SinceStart.Refused = s.failed.all()
+	st.SinceStart.Refused, st.MaxInputBytes = s.failed.all(), s.cfg.Limits.InputBytes
 	if st.SinceStart.Commits.Buckets == nil {
 		st.SinceStart.Commits.Buckets = []api.CommitBucket{}
 	}

@@ -67,7 +67,7 @@ func (p *program) runCommand() *cli.Command {
 			&cli.IntFlag{Name: "retries", Usage: "retry a failed job `N` times, after 1, 4, 16 s and so on", Value: jobs.DefaultRetries},
 			&cli.DurationFlag{Name: "job-timeout", Usage: "stop a program after `DURATION`; 0 is never", DefaultText: "never"},
 			&cli.BoolFlag{Name: "wait-children", Usage: "wait without a limit, instead of 10 s, for children that hold a job's stdout or stderr", DisableDefaultText: true},
-			&cli.GenericFlag{Name: "max-output", Usage: "maximum `SIZE` of one output", Value: &size{1 << 30}, DefaultText: "1GiB; none for --out without --node"},
+			&cli.GenericFlag{Name: "max-output", Usage: "maximum `SIZE` of one output", Value: &size{1 << 30}, DefaultText: "1GiB; none for --out on this machine"},
 			&cli.BoolFlag{Name: "fresh", Usage: "start over instead of resuming", DisableDefaultText: true},
 			&cli.BoolFlag{Name: "dry-run", Usage: "print the commands and run nothing", DisableDefaultText: true},
 			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print only failures on stderr: no stderr of jobs, notices or progress", DisableDefaultText: true},
@@ -117,9 +117,11 @@ func (p *program) run(c *cli.Context) error {
 		// A node that is open to everybody has no workers that run programs.
 		cfg.Shared = cfg.Elsewhere || cfg.Client.Token != ""
 		defer cfg.Client.Close()
-		if _, err := cfg.Client.Status(c.Context); err != nil { // a wrong address fails at once
+		status, err := cfg.Client.Status(c.Context)
+		if err != nil { // a wrong address fails at once
 			return err
 		}
+		cfg.NodeLimit, cfg.NodeAliases = status.MaxInputBytes, nodeAliases(cfg.Node, status.Peer.API)
 		if cfg.Shared && !cfg.Elsewhere {
 			if cfg.Elsewhere, err = runsRegistered(c, &cfg); err != nil {
 				return err
@@ -151,6 +153,19 @@ func (p *program) run(c *cli.Context) error {
 	})
 	sum, err := run.Run(c.Context, cfg)
 	return screen.end(sum, err)
+}
+
+// nodeAliases returns the other ways to name a pair by --node, given the address of the peer.
+func nodeAliases(nodes, peer string) []string {
+	urls := strings.Fields(nodes)
+	if scheme, _, ok := strings.Cut(nodes, "://"); len(urls) == 1 && peer != "" {
+		if ok {
+			peer = scheme + "://" + peer
+		}
+		urls = append(urls, peer)
+	}
+	slices.Sort(urls)
+	return append(urls, strings.Join(urls, " "), strings.Join(urls, ","))
 }
 
 // runConfig validates the flags and arguments of run.

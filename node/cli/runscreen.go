@@ -474,7 +474,7 @@ func (s *runScreen) end(sum run.Summary, err error) error {
 		if err := s.json(format(s.c), sum, took); err != nil {
 			return err
 		}
-	case sum.Failed > 0 || len(sum.LostFiles) > 0 || s.isVerbose && (sum.Before > 0 || s.headed || isTerminal(s.p.stderr)):
+	case sum.Failed > 0 || len(sum.LostFiles)+len(sum.Warnings) > 0 || s.isVerbose && (sum.Before > 0 || s.headed || isTerminal(s.p.stderr)):
 		s.last(s.summary(sum, took))
 	}
 	switch {
@@ -535,7 +535,8 @@ func (s *runScreen) json(f string, sum run.Summary, took time.Duration) error {
 		Outdated  int          `json:"done_by_old_version,omitempty"`
 		Changed   []string     `json:"changed_programs,omitempty"`
 		LostFiles []string     `json:"lost_files,omitempty"`
-	}{sum.Done, sum.Failed, sum.Before, sum.Bytes, took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles})
+		Warnings  []string     `json:"warnings,omitempty"`
+	}{sum.Done, sum.Failed, sum.Before, sum.Bytes, took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles, sum.Warnings})
 }
 
 // brief returns text for a line of a terminal: its begin and its end, if it has more than

@@ -185,6 +185,9 @@ func (e *runEnd) text(width int) string {
 	if lost := slices.Compact(slices.Sorted(slices.Values(e.sum.LostFiles))); len(lost) > 0 {
 		warnings += "\nWarning: only stdout comes back from workers, so these files are lost: " + printable(run.ListText(lost))
 	}
+	for _, w := range e.sum.Warnings {
+		warnings += "\nWarning: " + printable(w)
+	}
 	if len(e.failures) == 0 {
 		return b.String() + warnings
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -116,6 +117,11 @@ func (e *engine) findAttachments() (names []string, err error) {
 			a.obstacle = checkPortable(word).Error()
 		default:
 			names = append(names, word)
+		}
+	}
+	for _, name := range slices.Concat(e.With, names) {
+		if info, err := os.Stat(name); err == nil && e.exceedsNodeLimit(info.Size()) {
+			a.obstacle = e.describeExcess(strconv.Quote(name), info.Size())
 		}
 	}
 	if a.obstacle == "" && len(e.Command) > 0 && strings.Contains(e.Command[0], "/") {

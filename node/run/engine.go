@@ -62,9 +62,9 @@ type engine struct {
 
 	changedInputNotice, redoNotice, notPortableNotice, noRoomNotice sync.Once
 
-	mu      sync.Mutex // guards the rest
-	summary Summary
-	large   []jobs.ID // jobs whose stored outputs are deleted when the invocation finishes
+	mu         sync.Mutex // guards the rest
+	summary    Summary
+	disposable []jobs.ID // jobs whose outputs are deleted, or which are purged, when the invocation finishes
 }
 
 func newEngine(p *plan) *engine {
@@ -287,8 +287,8 @@ func (e *engine) count(ctx context.Context, j *job, retracts bool) {
 		if j.isReused {
 			e.summary.LostFiles = append(e.summary.LostFiles, j.entry.LostFiles...)
 		}
-		if j.entry.IsStored && j.entry.Size > maxBatchedOutput {
-			e.large = append(e.large, j.status.ID)
+		if j.entry.IsStored && j.entry.Size > maxBatchedOutput || e.hasSecrets() {
+			e.disposable = append(e.disposable, j.status.ID)
 		}
 	}
 	j.status = Status{View: jobs.View{Job: jobs.Job{ID: j.status.ID}}} // up to 100,000 jobs wait for delivery

@@ -37,10 +37,12 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 	}, e.onNoRoom(j))
 	j.waitFor("")
 	if _, isRefused := errors.AsType[*agent.ReportError](err); isRefused && !isRecoverable(err) && ctx.Err() == nil {
-		_ = lease.Release(ctx) // otherwise the lease expires
 		if jobs.CodeOf(err) != jobs.CodeTooLarge {
+			_ = lease.Release(ctx) // otherwise the lease expires
 			return 0, e.classifyRefusal(ctx, err)
 		}
+		err = finalError{errors.New(e.describeExcess("the output", j.entry.Size))}
+		_ = lease.Fail(ctx, j.result, err) // likewise
 		return 0, errors.Join(err, e.record(j, journal.Failed))
 	}
 	switch {
@@ -208,7 +210,7 @@ func (e *engine) describeAttempt(j *job, stderr io.Writer) Attempt {
 	default:
 		a.StdinText = j.name + "\n"
 	}
-	if j.target != nil && e.Inbox != "" {
+	if j.target != nil && e.isDeliverable(unlimited) {
 		if e.LiftOutLimit {
 			a.MaxOutput = unlimited
 		}

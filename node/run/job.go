@@ -50,6 +50,7 @@ type job struct {
 	notBefore       time.Time      // until then the job is left to workers
 	arriving        time.Time      // since when the node has been waiting for a blob from its peer
 	targetWas       *journal.Stamp // the target before the first attempt
+	isTooLarge      bool           // the node has refused the input for its size
 	isLocked        bool           // in the journal
 	wroteTarget     bool           // the program wrote the target in an earlier invocation
 	hasChangedInput bool           // the program changed or removed its input

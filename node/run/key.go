@@ -26,8 +26,11 @@ func identity(parts ...string) string {
 
 // runID identifies a run among those in the state directory. It excludes the inputs, so that
 // the same command over more or fewer files is the same run.
-func (p *plan) runID() string {
-	parts := append([]string{p.Node, p.workDir, p.Out, p.Label, p.Kind}, p.Command...)
+func (p *plan) runID() string { return p.runIDAt(p.Node) }
+
+// runIDAt returns the identity that the run has with another value of Config.Node.
+func (p *plan) runIDAt(node string) string {
+	parts := append([]string{node, p.workDir, p.Out, p.Label, p.Kind}, p.Command...)
 	if p.Placeholder != "" && p.Placeholder != "{}" {
 		parts = append(parts, "\x00placeholder", p.Placeholder)
 	}

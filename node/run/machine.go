@@ -155,15 +155,20 @@ func (e *engine) submit(ctx context.Context, j *job) (state, error) {
 		if errors.Is(err, errNotPortable) {
 			continue
 		}
-		if err != nil {
-			return 0, err
+		var status Status
+		if err == nil {
+			if status, err = e.send(ctx, task, f); err != nil && jobs.CodeOf(err) != jobs.CodeConflict {
+				err = e.classifyRefusal(ctx, err)
+			}
 		}
-		status, err := e.send(ctx, task, f)
-		if jobs.CodeOf(err) == jobs.CodeConflict {
+		switch code := jobs.CodeOf(err); {
+		case code == jobs.CodeConflict:
 			continue
-		}
-		if err != nil {
-			return 0, e.classifyRefusal(ctx, err)
+		case code == jobs.CodeTooLarge && f.isAttached && j.IsFile && !j.isTooLarge: // the node has not announced its limit
+			j.isTooLarge = true
+			return stateSubmit, nil
+		case err != nil:
+			return 0, err
 		}
 		j.isOffered, j.isAttached = f.isOffered, f.isAttached
 		j.waitFor("")

@@ -79,6 +79,7 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 	isDelivered := e.isDeliverable(content.Size)
 	j.targetWas = nil // the file is about to change
 	j.entry.SHA512, j.entry.IsStored = content.Sum.String(), !isDelivered
+	isOnlyCopy := isDelivered || t.IsOpen() // an output that is too large for memory is in the temporary file
 	if !t.IsOpen() {
 		err = t.Fill(func(w io.Writer) error {
 			_, err := out.WriteTo(w)
@@ -94,7 +95,7 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 	if err == nil {
 		err = t.Commit(isDelivered)
 	}
-	if j.isPlaced, j.placeError = err == nil, err; err != nil && isDelivered {
+	if j.isPlaced, j.placeError = err == nil, err; err != nil && isOnlyCopy {
 		return finalError{err}
 	}
 	if j.entry.Input.IsDir && err == nil { // the target may be inside the input
@@ -105,16 +106,24 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 			return err
 		}
 	}
-	if isDelivered {
+	if isOnlyCopy {
 		result.Close()
-		result.Output, result.Delivered = openOutput(t.Name, content.Size), &content
+		result.Output = openOutput(t.Name, content.Size)
+	}
+	if isDelivered {
+		result.Delivered = &content
+	} else if result.Output == nil {
+		return fmt.Errorf("%s was removed before its upload", t.Name)
 	}
 	return nil
 }
 
 // isDeliverable reports whether the node needs no copy of an output file of the given size.
 func (e *engine) isDeliverable(size int64) bool {
-	return e.Inbox != "" && (e.Key == "" && size > maxBatchedOutput || size > e.MaxOutput)
+	if e.Inbox == "" { // with --key, other machines need the node's copy
+		return e.Key == "" && e.exceedsNodeLimit(size)
+	}
+	return e.Key == "" && size > maxBatchedOutput || size > e.MaxOutput
 }
 
 // openOutput returns a file as an output, or nil if the file cannot be opened.

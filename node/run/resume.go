@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/template"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -19,7 +20,7 @@ import (
 // openJournal opens the run, and applies --fresh.
 func (e *engine) openJournal(ctx context.Context) (err error) {
 	journal.Sweep(e.State, time.Now())
-	if e.journal, err = journal.Open(ctx, e.State, e.runID()); err != nil {
+	if e.journal, err = journal.Open(ctx, e.State, e.findRun(ctx)); err != nil {
 		return err
 	}
 	e.name = e.runName(e.journal.Name)
@@ -37,6 +38,31 @@ func (e *engine) openJournal(ctx context.Context) (err error) {
 		return e.startOver(ctx)
 	}
 	return nil
+}
+
+// findRun returns the identity under which the run is stored. A run belongs to a pair, which has
+// several URLs. An unfinished run of the same command under another URL is therefore this run if
+// the node has its jobs.
+func (e *engine) findRun(ctx context.Context) string {
+	id := e.runID()
+	if e.Node == "" {
+		return id
+	}
+	runs, _ := journal.List(e.State) // Open reports a state directory that cannot be read
+	if slices.ContainsFunc(runs, func(r journal.Info) bool { return r.ID == id }) {
+		return id
+	}
+	for _, r := range runs {
+		isCandidate := slices.ContainsFunc(e.NodeAliases, func(node string) bool { return r.ID == e.runIDAt(node) }) // it may have no journal
+		if inv := r.Invocation; !isCandidate && (inv == nil || inv.Node == "" || inv.Family != e.runIDAt("")) {
+			continue
+		}
+		page, _, err := e.Client.Find(ctx, client.Search{JobFilter: api.JobFilter{Run: e.runTag(e.runName(r.Name))}, Limit: 1})
+		if err == nil && len(page.Jobs) > 0 {
+			return r.ID
+		}
+	}
+	return id
 }
 
 func (e *engine) closeJournal() {
@@ -107,7 +133,9 @@ func (e *engine) startOver(ctx context.Context) error {
 			return err
 		}
 		if isDeleted {
-			e.dropRun(ctx, true)
+			if e.dropRun(ctx, true); e.hasSecrets() {
+				e.purge(ctx, true)
+			}
 			e.Fresh = false
 			return e.openJournal(ctx)
 		}
@@ -148,7 +176,7 @@ func (e *engine) prepare(ctx context.Context) error {
 	}
 	host, _ := os.Hostname() // "" is a valid name
 	inv := journal.Invocation{
-		Time: time.Now(), Host: host, Dir: jobs.Arg(e.workDir), Tag: e.tag, Node: e.Node, Key: e.Key, Programs: e.programs, Version: e.version,
+		Time: time.Now(), Host: host, Dir: jobs.Arg(e.workDir), Tag: e.tag, Node: e.Node, Family: e.runIDAt(""), Key: e.Key, Programs: e.programs, Version: e.version,
 	}
 	if e.past.Began.IsZero() && !e.journal.IsNew { // of an earlier release
 		inv.Time = e.journal.Created()
@@ -287,11 +315,41 @@ func (e *engine) finish(ctx context.Context) error {
 	if err != nil || e.Key != "" {
 		return err
 	}
-	_ = e.Client.DropOutputs(ctx, e.large) // otherwise the outputs expire
+	if e.hasSecrets() {
+		e.purge(ctx, isDeleted)
+		return nil
+	}
+	_ = e.Client.DropOutputs(ctx, e.disposable) // otherwise the outputs expire
 	if isDeleted && mayHaveOpenJobs {
 		e.dropRun(ctx, false)
 	}
 	return nil
+}
+
+// hasSecrets reports whether the jobs are purged when they are forgotten. The action of a job
+// has the values of --env, and the node never edits an action.
+func (e *engine) hasSecrets() bool { return len(e.Env) > 0 && e.Key == "" }
+
+// purge erases this invocation's jobs at the node, or all jobs of the run.
+func (e *engine) purge(ctx context.Context, wholeRun bool) {
+	requests := []api.ActionRequest{{Do: "purge", Filter: &api.JobFilter{Run: e.tag}}}
+	if !wholeRun {
+		requests = nil
+		for ids := range slices.Chunk(e.disposable, client.MaxOwnBatch) {
+			r := api.ActionRequest{Do: "purge"}
+			for _, id := range ids {
+				r.IDs = append(r.IDs, id.String())
+			}
+			requests = append(requests, r)
+		}
+	}
+	for _, r := range requests {
+		if _, err := e.Client.Act(ctx, r, nil); err != nil {
+			e.summary.Warnings = append(e.summary.Warnings, fmt.Sprintf(
+				"the values of --env are still at the node (%v); erase them with: workmanager job cancel --purge --run %s", err, template.Quote(e.tag)))
+			return
+		}
+	}
 }
 
 // dropRun cleans up at the node after a run is forgotten. It cancels the open jobs, which no

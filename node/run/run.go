@@ -38,8 +38,12 @@ type Config struct {
 
 	Client *client.Client
 	Node   string // the URLs of the node, as part of the run's identity; "" for the private node
-	Worker string // the name under which this process leases jobs
-	State  string // the directory of the journals
+	// NodeAliases has other values of Node that may name the same pair.
+	NodeAliases []string
+	// NodeLimit is the size of the largest input or output that the node stores; 0 is unknown.
+	NodeLimit int64
+	Worker    string // the name under which this process leases jobs
+	State     string // the directory of the journals
 	// Inbox is the directory from which the private node takes outputs without copying them. It
 	// is on the same file system as State, and is "" for other nodes.
 	Inbox string
@@ -98,6 +102,7 @@ type Summary struct {
 	Changed      []string // the files that differ from that version
 	Elsewhere    int      // jobs that workers continue after an interruption
 	CutOff       []string // inputs whose programs were stopped
+	Warnings     []string // about the clean-up after the last job
 	LostFiles    []string // files that jobs left on workers
 }
 

@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
+
+	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
 	"workmanager/node/run/journal"
@@ -118,16 +121,32 @@ func (e *engine) task(ctx context.Context, j *job, f form) (client.Task, error) 
 
 // obstacle returns why no worker can run a job, or "".
 func (e *engine) obstacle(j *job) string {
-	if e.attachments.obstacle != "" || !j.IsFile || !e.command.NamesInput() {
+	if e.attachments.obstacle != "" || !j.IsFile {
 		return e.attachments.obstacle
 	}
-	if journal.Stat(j.name).IsDir {
+	s := journal.Stat(j.name)
+	switch {
+	case s.IsDir:
 		return fmt.Sprintf("%q is a directory", j.name)
+	case j.isTooLarge || e.exceedsNodeLimit(s.Size):
+		return e.describeExcess(strconv.Quote(j.name), s.Size)
 	}
-	if err := checkPortable(j.name); err != nil {
+	if err := checkPortable(j.name); err != nil && e.command.NamesInput() {
 		return err.Error()
 	}
 	return ""
+}
+
+func (e *engine) exceedsNodeLimit(size int64) bool { return e.NodeLimit > 0 && size > e.NodeLimit }
+
+// describeExcess says that a file or an output is too large for the node.
+func (e *engine) describeExcess(subject string, size int64) string {
+	exact := func(n int64) string { return fmt.Sprintf("%s (%s bytes)", humanize.IBytes(uint64(n)), jobs.Commas(n)) }
+	limit := "the node accepts"
+	if e.NodeLimit > 0 {
+		limit = "the node's limit of " + exact(e.NodeLimit)
+	}
+	return fmt.Sprintf("%s has %s, more than %s; 'workmanager node --max-input-bytes' raises the limit", subject, exact(size), limit)
 }
 
 // send submits a task. While the node has no room, it waits as long as other jobs of the run can

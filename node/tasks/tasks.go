@@ -367,8 +367,8 @@ func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 	may, ids, ack := make([]jobs.TaskReport, 0, len(reports)), make([]jobs.ID, 0, len(reports)), jobs.AckLocal
 	for i, r := range reports {
 		id, err := t.ticketJob(ctx, r.Ticket)
-		if _, ok := r.Output.(jobs.Delivered); ok && t.cfg.Inbox == "" {
-			err = jobs.Invalid("body", "delivered", "value_error.const", "only a private node accepts a delivered output; send the output itself")
+		if d, ok := r.Output.(jobs.Delivered); ok && t.cfg.Inbox == "" && (d.Size <= t.cfg.Max || jobs.Enrolled(ctx)) {
+			err = jobs.Invalid("body", "delivered", "value_error.const", "a shared node accepts a delivered output only from the job's owner, and only above --max-input-bytes; send the output itself")
 		}
 		if err != nil {
 			refused[i] = err

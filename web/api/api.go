@@ -308,7 +308,8 @@ type Status struct {
 	StoreBytes    int64       `json:"store_bytes"`
 	WALBytes      int64       `json:"wal_bytes"`
 	DiskFreeBytes int64       `json:"disk_free_bytes"`
-	Writable      bool        `json:"writable"` // false: the disk is full or nearly so
+	MaxInputBytes int64       `json:"max_input_bytes,omitempty"` // of one input, file or output of a program job
+	Writable      bool        `json:"writable"`                  // false: the disk is full or nearly so
 	WriteProblem  string      `json:"write_problem,omitempty"`
 	Alarms        int64       `json:"alarms"` // pairs of different values for one job
 	Cache         CacheStatus `json:"cache"`

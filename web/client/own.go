@@ -122,7 +122,7 @@ type OwnReport struct {
 	Output []byte
 	File   string // the name of a file with the output in the inbox of a node of one's own, instead
 	// Delivered, instead of Output or File, describes an output that the client has put in its
-	// final place. The node keeps no copy. Only a private node accepts it.
+	// final place. The node keeps no copy. A shared node accepts it only above its limit.
 	Delivered *jobs.Content
 	Stderr    []byte
 	Err       error // why there is no output, see Failed and ErrFinal

@@ -74,7 +74,9 @@ type Invocation struct {
 	Command []jobs.Arg `json:"command"`
 	Tag     string     `json:"tag"` // the run's name at the node
 	Node    string     `json:"node,omitempty"`
-	Key     string     `json:"key,omitempty"`
+	// Family is the identity of the run without its node.
+	Family string `json:"family,omitempty"`
+	Key    string `json:"key,omitempty"`
 	// Programs has a fingerprint of the program and of each script that the command names, and
 	// Version is a hash of Programs.
 	Programs map[string]string `json:"programs,omitempty"`
