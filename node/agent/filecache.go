@@ -11,10 +11,10 @@ import (
 	"path"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/web/client"
 )
 
@@ -25,7 +25,7 @@ const maxCacheBytes = 4 << 30
 // program cannot affect the next job. It is safe for concurrent use.
 type fileCache struct {
 	dir string
-	max int64 // bytes; the latest file is kept even if it is larger
+	max int64 // bytes; the latest file is kept even if it is larger, as long as it fits the disk
 
 	mu    sync.Mutex // guards the rest
 	files map[jobs.Value]*cachedFile
@@ -65,8 +65,13 @@ func (f *fileCache) place(ctx context.Context, files []client.TaskFile, read fil
 		if err == nil {
 			err = f.copy(ctx, file, read, root)
 		}
-		if errors.Is(err, syscall.ENOSPC) {
-			return fmt.Errorf("the worker's temporary directory has no room for %s, of %d MiB", file.Path, (file.Size+1<<20-1)>>20)
+		if isStorageError(err) { // the cache fills the disk, or its files were deleted
+			f.evictUnused()
+			_ = root.Remove(file.Path) // it may not exist
+			err = downloadTo(ctx, file, read, root)
+		}
+		if isNoSpace(err) {
+			return fmt.Errorf("the worker's temporary directory has no room for %s, of %d MiB: %w", file.Path, (file.Size+1<<20-1)>>20, err)
 		}
 		if err != nil {
 			return fmt.Errorf("get file %s of the job: %w", file.Path, err)
@@ -87,16 +92,40 @@ func (f *fileCache) copy(ctx context.Context, file client.TaskFile, read fileRea
 		return err
 	}
 	defer in.Close()
-	mode := os.FileMode(0o600)
-	if file.Executable {
-		mode = 0o700
-	}
-	out, err := to.OpenFile(file.Path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
+	out, err := createJobFile(file, to)
 	if err != nil {
 		return err
 	}
 	_, err = io.Copy(out, in)
 	return errors.Join(err, out.Close())
+}
+
+// downloadTo writes one file into the job's directory without the cache.
+func downloadTo(ctx context.Context, file client.TaskFile, read fileReader, to *os.Root) error {
+	out, err := createJobFile(file, to)
+	if err != nil {
+		return err
+	}
+	return download(ctx, file, read, out)
+}
+
+func createJobFile(file client.TaskFile, in *os.Root) (*os.File, error) {
+	mode := os.FileMode(0o600)
+	if file.Executable {
+		mode = 0o700
+	}
+	return in.OpenFile(file.Path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
+}
+
+// evictUnused removes the files that no job is copying.
+func (f *fileCache) evictUnused() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for sum, kept := range f.files {
+		if kept.users == 0 {
+			f.remove(sum, kept)
+		}
+	}
 }
 
 // acquire returns the cache entry of a file, which stays until release.
@@ -113,16 +142,22 @@ func (f *fileCache) acquire(file client.TaskFile) *cachedFile {
 	return kept
 }
 
-// release evicts the least recently used files while the cache is too large.
+// release evicts the least recently used files while the cache is too large, or takes more than
+// half of the space that the disk would have without the cache.
 func (f *fileCache) release(sum jobs.Value, kept *cachedFile) {
+	space, err := disk.Stat(f.dir)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	fits := f.bytes
+	if err == nil && space.Total > 0 {
+		fits = (space.Free + f.bytes) / 2
+	}
 	kept.users--
 	kept.used = time.Now()
 	if kept.users == 0 && !kept.isFetched { // without users, no download holds kept.mu
 		f.remove(sum, kept)
 	}
-	for f.bytes > f.max && len(f.files) > 1 {
+	for f.bytes > f.max && len(f.files) > 1 || f.bytes > fits {
 		var oldest *cachedFile
 		var of jobs.Value
 		for sum, k := range f.files {
@@ -150,19 +185,25 @@ func (k *cachedFile) fetch(ctx context.Context, file client.TaskFile, read fileR
 	if k.isFetched {
 		return nil
 	}
+	_ = os.Mkdir(filepath.Dir(k.name), 0o700) // it usually exists
 	out, err := os.OpenFile(k.name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
+	if err == nil {
+		err = download(ctx, file, read, out)
 	}
+	k.isFetched = err == nil
+	return err
+}
+
+// download writes a file to out, closes out, and checks the hash.
+func download(ctx context.Context, file client.TaskFile, read fileReader, out *os.File) error {
 	hash := sha512.New()
 	buf := bufio.NewWriterSize(out, 256<<10)
-	err = read(ctx, file, io.MultiWriter(buf, hash))
+	err := read(ctx, file, io.MultiWriter(buf, hash))
 	if err = errors.Join(err, buf.Flush(), out.Close()); err != nil {
 		return err
 	}
 	if jobs.Value(hash.Sum(nil)) != file.Sum {
 		return errors.New("SHA-512 mismatch")
 	}
-	k.isFetched = true
 	return nil
 }

@@ -75,22 +75,30 @@ func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor,
 
 // attempt runs the program of a job in a new directory.
 func (w *programWorker) attempt(ctx context.Context, executor *Executor, kind Kind, job *client.Taken) (*Result, error) {
-	dir, err := os.MkdirTemp(w.dir, "workmanager-job-*")
+	workDir, _ := w.space.current()
+	dir, err := os.MkdirTemp(workDir, "workmanager-job-*")
 	if err != nil {
-		return nil, fmt.Errorf("create the job's directory: %w", err)
+		return nil, workerFault(fmt.Errorf("create the job's directory: %w", err))
 	}
-	defer os.RemoveAll(dir) //nolint:errcheck // any rest is removed with w.dir
+	defer os.RemoveAll(dir) //nolint:errcheck // any rest is removed with workDir
 	stdin, err := inputFile(job, dir)
 	if err != nil {
-		return nil, fmt.Errorf("store the input: %w", err)
+		return nil, workerFault(fmt.Errorf("store the input: %w", err))
 	}
 	defer stdin.Close()
 	c, err := w.command(ctx, kind, &job.Leased, dir)
+	if isStorageError(err) {
+		return nil, workerFault(err)
+	}
 	if err != nil {
 		return nil, err
 	}
 	c.Dir, c.Stdin, c.ListChanges = dir, stdin, kind.RunsClientCommand()
-	return executor.Execute(ctx, Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: MaxOutput, TempDir: dir})
+	result, err := executor.Execute(ctx, Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: MaxOutput, TempDir: dir})
+	if err != nil && ctx.Err() == nil {
+		err = blameMachine(err, workDir, dir)
+	}
+	return result, err
 }
 
 // inputFile returns a job's input as a file without a name.
@@ -131,7 +139,8 @@ func (w *programWorker) command(ctx context.Context, kind Kind, job *client.Leas
 	if job.Steered && !w.isSandboxed { // a module next to a script would be enough to read a node's keys
 		return command.Command{}, fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
 	}
-	if err := w.files.place(ctx, job.Files, job.ReadFile, dir); err != nil {
+	_, files := w.space.current()
+	if err := files.place(ctx, job.Files, job.ReadFile, dir); err != nil {
 		return command.Command{}, err
 	}
 	var libraries string // relative to the job's directory

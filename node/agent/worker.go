@@ -3,10 +3,8 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"runtime"
 	"sync"
 	"time"
@@ -76,22 +74,16 @@ type programWorker struct {
 
 	activity activity
 	capacity *capacity
-	files    *fileCache
-	dir      string // holds the directories of jobs
+	space    workspace
 }
 
 // runSlots runs n slots. They lease jobs until leasing is done, and release running jobs when ctx is done.
 func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
-	dir, remove, err := makeWorkDir()
-	if err != nil {
+	if err := w.space.create(); err != nil {
 		return err
 	}
-	defer remove()
-	w.dir, w.capacity = dir, newCapacity(client.Needs{Cores: n, Memory: MachineMemory(), Arch: runtime.GOARCH})
-	w.files = &fileCache{dir: filepath.Join(dir, "files"), max: maxCacheBytes, files: map[jobs.Value]*cachedFile{}}
-	if err := os.Mkdir(w.files.dir, 0o700); err != nil {
-		return fmt.Errorf("create the file cache: %w", err)
-	}
+	defer func() { w.space.remove() }()
+	w.capacity = newCapacity(client.Needs{Cores: n, Memory: MachineMemory(), Arch: runtime.GOARCH})
 	var slots sync.WaitGroup
 	for i := range n {
 		slots.Go(func() { w.runSlot(ctx, leasing, i) })
@@ -107,6 +99,7 @@ func (w *programWorker) runSlot(ctx, leasing context.Context, next int) {
 	hasWarned := false
 	// The kind also changes after a job, so that the backlog of one kind cannot starve the others.
 	for misses := 0; w.capacity.beginRequest(leasing); next++ {
+		w.space.awaitUsable(leasing, w.logFault)
 		kind := w.kinds[next%len(w.kinds)]
 		job, err := w.client.Take(leasing, kind.Name, client.WorkOptions{
 			Worker: w.name, Wait: w.requestWait(misses), Lease: LeaseDuration, Has: w.capacity.has, Own: kind.RunsClientCommand(), Unconfined: w.unconfined,
@@ -117,6 +110,12 @@ func (w *programWorker) runSlot(ctx, leasing context.Context, next int) {
 		} else {
 			err = w.runJob(ctx, leasing, executor, kind, job)
 			misses = 0
+		}
+		if isAny(err, errWorkerFault, client.ErrTempDir) {
+			w.logFault(err, w.space.pause())
+			err = nil // the nodes have answered
+		} else if job != nil {
+			w.space.resetDelay()
 		}
 		w.activity.recordRequest(err)
 		switch code := jobs.CodeOf(err); {
@@ -134,6 +133,10 @@ func (w *programWorker) runSlot(ctx, leasing context.Context, next int) {
 			sleep(leasing, time.Second)
 		}
 	}
+}
+
+func (w *programWorker) logFault(err error, pause time.Duration) {
+	w.log.Error("this worker cannot run jobs and leaves them to others; check its temporary directory", "dir", os.TempDir(), "pause", pause, "err", err)
 }
 
 // requestWait returns how long to wait for a job after misses requests in a row returned none.

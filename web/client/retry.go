@@ -25,6 +25,7 @@ type request struct {
 	patient      bool // the answer may take as long as a long poll
 	content      bool // the answer is an input or output, of any size
 	decode       func(io.Reader) error
+	onHeader     func(http.Header) // of a 2xx, before decode; may be nil
 }
 
 // do makes the call and gives a 2xx body to r.decode. Anything else comes
@@ -56,7 +57,12 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 		// A body over the limit is refused before it is sent.
 		req.Header.Set("Expect", "100-continue")
 	}
-	req.SetResponseHandler(t.read)
+	req.SetResponseHandler(func(resp *http.Response) error {
+		if r.onHeader != nil && resp.StatusCode/100 == 2 {
+			r.onHeader(resp.Header)
+		}
+		return t.read(resp)
+	})
 	resp, err := c.retrier(t, r).Do(req)
 	if resp != nil {
 		defer resp.Body.Close()

@@ -11,6 +11,11 @@ import (
 // spoolMemory is how much of a content is held in memory. A larger one is in a file.
 const spoolMemory = 1 << 20
 
+// ErrTempDir means that this machine cannot store a job's input or output in its temporary
+// directory. Work and Take then hand the job back, so that it keeps its retries; wait before you
+// ask for another job.
+var ErrTempDir = errors.New("cannot write to the temporary directory")
+
 // spool keeps what is written to it, to be read any number of times. It must be closed.
 type spool struct {
 	mem  bytes.Buffer
@@ -26,11 +31,11 @@ func (s *spool) Write(p []byte) (int, error) {
 	if s.file == nil && s.mem.Len()+len(p) > spoolMemory {
 		f, err := os.CreateTemp("", "workmanager-*")
 		if err != nil {
-			return 0, fmt.Errorf("keep a content: %w", err)
+			return 0, fmt.Errorf("%w: %w", ErrTempDir, err)
 		}
 		s.file = f
 		if _, err := f.Write(s.mem.Bytes()); err != nil {
-			return 0, fmt.Errorf("keep a content: %w", err)
+			return 0, fmt.Errorf("%w: %w", ErrTempDir, err)
 		}
 		s.mem = bytes.Buffer{}
 	}
@@ -40,6 +45,9 @@ func (s *spool) Write(p []byte) (int, error) {
 	}
 	n, err := s.file.Write(p)
 	s.size += int64(n)
+	if err != nil {
+		err = fmt.Errorf("%w: %w", ErrTempDir, err)
+	}
 	return n, err
 }
 

@@ -390,7 +390,7 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 		return true, errors.Join(context.Cause(ctx), l.back(ctx))
 	case errors.Is(context.Cause(ours), errLost): // the error of do only follows from it
 		return true, nil
-	case errors.Is(err, ErrFileUnavailable):
+	case errors.Is(err, ErrFileUnavailable), errors.Is(err, ErrTempDir):
 		return true, errors.Join(err, l.back(ctx))
 	}
 	return true, l.fail(ctx, err)
@@ -441,9 +441,10 @@ func (c *Client) takeJob(ctx context.Context, kind string, o WorkOptions) (t *Ta
 
 // take leases a job; the spool is nil if there is none.
 func (c *Client) take(ctx context.Context, kind string, o WorkOptions) (*spool, http.Header, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
+	taking, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var input *spool
+	var ticket string
 	r := request{method: http.MethodPost, path: "/v1/work", query: waitQuery(min(o.Wait, jobs.MaxWait)), patient: o.Wait > 0, content: true}
 	r.query.Set("lease", o.Lease.String())
 	switch {
@@ -479,7 +480,12 @@ func (c *Client) take(ctx context.Context, kind string, o WorkOptions) (*spool, 
 		input.sum = hash.Sum(nil)
 		return nil
 	}
-	head, err := c.do(ctx, r)
+	r.onHeader = func(h http.Header) { ticket = h.Get(api.HeaderLease) }
+	head, err := c.do(taking, r)
+	if errors.Is(err, ErrTempDir) && ticket != "" {
+		l := newLease(c, ticket, o.Lease)
+		err = errors.Join(err, l.back(ctx))
+	}
 	if input != nil && (err != nil || head.Get(api.HeaderLease) == "") { // nothing to do
 		input.Close()
 		input = nil

@@ -1,0 +1,170 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/disk"
+	"workmanager/web/client"
+)
+
+const (
+	// A worker pauses after a fault of its own, twice as long each time.
+	minFaultDelay = time.Second
+	maxFaultDelay = 30 * time.Second
+	// probeBytes is what a worker must be able to write before it asks for jobs again.
+	probeBytes = 64 << 10
+	// ampleSpace is the free space from which a job that fills the disk is itself at fault.
+	ampleSpace = 64 << 20
+)
+
+// errWorkerFault marks an error of this machine. The job is released, and keeps its retries.
+var errWorkerFault = fmt.Errorf("%w because of a fault of this worker", ErrRelease)
+
+func workerFault(err error) error { return fmt.Errorf("%w: %w", errWorkerFault, err) }
+
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}
+
+func isNoSpace(err error) bool { return isAny(err, syscall.ENOSPC, syscall.EDQUOT) }
+
+// isMachineError reports whether err comes from a damaged disk or an exhausted system resource.
+func isMachineError(err error) bool {
+	return isAny(err, syscall.EIO, syscall.EROFS, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN)
+}
+
+// isStorageError reports whether writing a job's files has failed for a reason other than their names.
+func isStorageError(err error) bool {
+	_, isFileError := errors.AsType[*os.PathError](err) // and not one of the network
+	return isFileError && (isNoSpace(err) || isMachineError(err) || isAny(err, os.ErrNotExist, os.ErrPermission))
+}
+
+var noSpaceText = lazyRegexp(`(?i)no space left|ENOSPC|quota exceeded|disk (?:is )?full`)
+
+// workspace is a worker's temporary directory, with its file cache and the pause after a fault.
+// It is safe for concurrent use.
+type workspace struct {
+	mu       sync.Mutex // guards the rest, and is held while the directory is repaired
+	dir      string     // holds the directories of jobs
+	remove   func()
+	files    *fileCache
+	delay    time.Duration // the latest pause; 0 after a job without a fault
+	resumeAt time.Time     // zero unless the worker is paused
+}
+
+// create replaces the directory by a new one. Unless s is new, s.mu is held.
+func (s *workspace) create() error {
+	dir, remove, err := makeWorkDir()
+	if err != nil {
+		return err
+	}
+	if s.remove != nil {
+		s.remove()
+	}
+	s.dir, s.remove = dir, remove
+	s.files = &fileCache{dir: filepath.Join(dir, "files"), max: maxCacheBytes, files: map[jobs.Value]*cachedFile{}}
+	return nil
+}
+
+func (s *workspace) current() (dir string, files *fileCache) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.dir, s.files
+}
+
+// pause stops all slots from asking for jobs, and returns for how long.
+func (s *workspace) pause() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.resumeAt.IsZero() { // several slots may meet the same fault
+		s.extendPause()
+	}
+	return s.delay
+}
+
+func (s *workspace) extendPause() {
+	s.delay = min(max(2*s.delay, minFaultDelay), maxFaultDelay)
+	s.resumeAt = time.Now().Add(s.delay)
+}
+
+func (s *workspace) resetDelay() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.resumeAt.IsZero() {
+		s.delay = 0
+	}
+}
+
+// awaitUsable waits until a pause is over and the directory is writable, or until ctx is done.
+// It calls onFault for each probe that fails.
+func (s *workspace) awaitUsable(ctx context.Context, onFault func(error, time.Duration)) {
+	for {
+		s.mu.Lock()
+		if !s.resumeAt.IsZero() && time.Until(s.resumeAt) <= 0 {
+			if err := s.repair(); err != nil {
+				s.extendPause()
+				onFault(err, s.delay)
+			} else {
+				s.resumeAt = time.Time{}
+			}
+		}
+		resumeAt := s.resumeAt
+		s.mu.Unlock()
+		if resumeAt.IsZero() || !sleep(ctx, time.Until(resumeAt)) {
+			return
+		}
+	}
+}
+
+// repair empties the cache, recreates a deleted directory, and checks that it can be written.
+func (s *workspace) repair() error {
+	s.files.evictUnused()
+	if isDeleted(s.dir) {
+		if err := s.create(); err != nil {
+			return err
+		}
+	}
+	probe := filepath.Join(s.dir, "probe")
+	defer os.Remove(probe) //nolint:errcheck // the next probe overwrites it
+	return os.WriteFile(probe, make([]byte, probeBytes), 0o600)
+}
+
+func isDeleted(dir string) bool {
+	_, err := os.Stat(dir)
+	return errors.Is(err, os.ErrNotExist)
+}
+
+// hasSpace reports whether a directory has n free bytes, as far as its file system tells.
+func hasSpace(dir string, n int64) bool {
+	space, err := disk.Stat(dir)
+	return err != nil || space.Total == 0 || space.Free >= n
+}
+
+// blameMachine returns the error of a program as a worker's fault if the machine has caused it.
+// It removes jobDir, to see how much space the job had.
+func blameMachine(err error, workDir, jobDir string) error {
+	if errors.Is(err, client.ErrFinal) {
+		return err
+	}
+	f, isFailure := errors.AsType[*Failure](err)
+	ranOutOfSpace := isNoSpace(err) || isFailure && noSpaceText().Match(f.Stderr) || !hasSpace(workDir, probeBytes)
+	_ = os.RemoveAll(jobDir) // any rest is removed with workDir
+	switch {
+	case isDeleted(workDir):
+		return workerFault(fmt.Errorf("%s was deleted: %w", workDir, err))
+	case ranOutOfSpace && !hasSpace(workDir, ampleSpace):
+		return workerFault(fmt.Errorf("%s is full: %w", workDir, err))
+	case isMachineError(err), !isFailure && isStorageError(err) && !isNoSpace(err):
+		return workerFault(err)
+	}
+	return err
+}
