@@ -28,8 +28,9 @@ func OutputTooLarge(refusal error) error {
 const RunWorkerPrefix = "run-"
 
 // IsLeasedToRun reports whether the current attempt belongs to the run that submitted the job.
-func (t Task) IsLeasedToRun() bool { return t.isRun(t.Worker) }
+func (t Task) IsLeasedToRun() bool { return t.IsRun(t.Worker) }
 
-func (t Task) isRun(worker string) bool {
+// IsRun reports whether a worker is the run that submitted the job.
+func (t Task) IsRun(worker string) bool {
 	return t.IsLocalOnly() || t.Tags.Run != "" && strings.HasPrefix(worker, RunWorkerPrefix)
 }

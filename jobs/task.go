@@ -352,23 +352,6 @@ func (t Task) Fail(now time.Time, why string, final bool) Task {
 	return t
 }
 
-// Lose records that the worker was silent for too long. The job is ready again at once,
-// unless it was lost at MaxLost different workers: then its phase is Over.
-func (t Task) Lose(now time.Time) Task {
-	t = t.end(now, "nothing was heard of the worker any more", true)
-	at := map[string]bool{}
-	for _, try := range t.Tries {
-		if try.Lost {
-			at[try.Worker] = true
-		}
-	}
-	t.Phase = Ready
-	if len(at) >= MaxLost {
-		t.Phase = Over
-	}
-	return t
-}
-
 // HandBack returns the job without a run that counts.
 func (t Task) HandBack() Task {
 	t.Phase, t.Worker, t.Since, t.Due, t.Done = Ready, "", time.Time{}, time.Time{}, 0

@@ -169,7 +169,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		StartedAt: parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
 		Now: parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
 		Unconfined: n.tasks.Unconfined, FleetUnconfined: parts.FleetUnconfined,
-		ProgramWorkers: n.tasks.AllWorkers,
+		ProgramWorkers: n.tasks.AllWorkers, Exclusions: n.tasks.Exclusions, SetAside: n.tasks.SetAside,
 	}
 	if n.keys != nil {
 		statusConfig.Expiry = n.keys.Expiry
@@ -178,7 +178,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	n.browser = browse.New(browse.Config{Store: st, Queue: n.queue, Tasks: n.tasks, CorePrice: n.fleet.CorePrice})
 	apiConfig := web.Config{
 		Queue: n.queue, Reader: n.queue, Leaser: n.queue, Tasks: n.tasks, Registry: n.tasks, Browser: n.browser,
-		Status: n.status, Insight: n.status, Alive: n.checkAlive, Quarantine: n.queue,
+		Status: n.status, Insight: n.status, Alive: n.checkAlive, Quarantine: quarantine{n.queue, n.tasks},
 		Sign: func(j jobs.Job) (receipt.Signed, error) {
 			r, err := receipt.Of(j, cfg.Name)
 			if err != nil {
@@ -354,3 +354,13 @@ func (n *Node) GossipAddr() string { return n.pair.GossipAddr() }
 
 // Queue returns the node's queue.
 func (n *Node) Queue() *queue.Queue { return n.queue }
+
+// quarantine implements web.Quarantine for the workers of both hash jobs and program jobs.
+type quarantine struct {
+	*queue.Queue
+	tasks *tasks.Tasks
+}
+
+func (q quarantine) OrderQuarantine(ctx context.Context, do, worker, by, reason string) error {
+	return q.tasks.OrderQuarantine(ctx, do, worker, by, reason)
+}

@@ -3372,6 +3372,7 @@ components:
         unserved: {type: integer, minimum: 0, description: Queued jobs of kinds that have no worker and are not paused.}
         unserved_since: {type: string, format: date-time, description: 'Since when this node has seen any, without a break.'}
         refused_outputs: {type: integer, minimum: 0, description: Open jobs whose output this node has refused for lack of room.}
+        set_aside: {type: integer, minimum: 0, description: Workers that this node avoids because their failed jobs pass elsewhere.}
     ContentStatus:
       type: object
       description: The room that inputs and outputs of jobs of kinds take as files.

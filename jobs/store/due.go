@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -60,7 +59,7 @@ func (w *writer) endDeadline(t *taskRow) error {
 		return w.saveRun(t)
 	}
 	t.Task = t.Task.Lose(w.s.LeaseTime())
-	_, err = w.afterRun(t, r, fmt.Sprintf("%d workers were lost while they had it", jobs.MaxLost), w.stamp())
+	_, err = w.afterRun(t, r, t.Tries[len(t.Tries)-1].Error, w.stamp())
 	return err
 }
 

@@ -119,6 +119,7 @@ func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration,
 		if err := l.mine(); err != nil {
 			return err
 		}
+		l.task.Task = l.task.Revive()
 		l.task.Phase, l.task.Due, l.task.Period = jobs.Leased, s.LeaseTime().Add(ttl), ttl
 		if l.task.Since.IsZero() {
 			l.task.Since = s.LeaseTime()
@@ -224,6 +225,9 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	}
 	if !l.current && !l.job.Ended() && r.Output == nil {
 		return jobs.Outcome{}, l.mine()
+	}
+	if !l.current && l.job.Rank != jobs.Completed && l.task.WasRevoked() {
+		return jobs.Outcome{}, errLeaseEnded(id, "a worker of the job was quarantined, so only the current lease counts")
 	}
 	if r.Stderr != nil {
 		tail := r.Stderr[max(0, len(r.Stderr)-jobs.MaxStderrBytes):]

@@ -143,7 +143,7 @@ func isDeleted(dir string) bool {
 	return errors.Is(err, os.ErrNotExist)
 }
 
-// hasSpace reports whether a directory has n free bytes, as far as its file system tells.
+// hasSpace reports whether a directory has n free bytes, or an unknown number.
 func hasSpace(dir string, n int64) bool {
 	space, err := disk.Stat(dir)
 	return err != nil || space.Total == 0 || space.Free >= n

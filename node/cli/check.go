@@ -79,6 +79,7 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 		note(&light, age > oldest, "no worker for %s of programs, for %s", jobs.Plural(s.AllKinds.Unserved, "job"), roughly(age))
 	}
 	note(&light, s.AllKinds.RefusedOutputs > 0, "no room for the output of %s: free some space or raise --max-content-bytes", jobs.Plural(s.AllKinds.RefusedOutputs, "job"))
+	note(&light, s.AllKinds.SetAside > 0, "%s set aside for failing jobs that pass elsewhere", jobs.Plural(s.AllKinds.SetAside, "worker"))
 	light = append(light, status.Apart(&s, lag)...)
 	note(&light, inSeconds(s.Peer.SkewSeconds).Abs() >= failSkew, "the clocks of the two nodes differ by %s", roughly(inSeconds(s.Peer.SkewSeconds).Abs()))
 	note(&light, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))

@@ -21,7 +21,7 @@ func (p *program) quarantineCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{Name: "ls", Usage: "list the quarantined workers, and why", Flags: []cli.Flag{&cli.BoolFlag{Name: "all", Usage: "include lifted quarantines"}, nodeFlag(), listFlag()}, Action: p.quarantineList},
 			{
-				Name: "add", Usage: "lease no more jobs to these workers, at both nodes, and recompute their last values", ArgsUsage: "WORKER...",
+				Name: "add", Usage: "lease no more jobs to these workers, at both nodes, end their leases, and recompute their last values", ArgsUsage: "WORKER...",
 				Flags: []cli.Flag{reason(), nodeFlag(), documentFlag()}, Action: func(c *cli.Context) error { return p.quarantineOrder(c, api.QuarantineAdd) },
 			},
 			{

@@ -159,6 +159,26 @@ func (q *Queue) Barred(name string) bool {
 	return draining || quarantined
 }
 
+// Quarantined returns the names of the quarantined workers outside the nodes, with the reasons.
+func (q *Queue) Quarantined() map[string]string {
+	rows, _ := q.verifier.Quarantines()
+	var reasons map[string]string
+	for i := range rows {
+		if r := &rows[i]; r.Barred && !r.Inside {
+			if reasons == nil {
+				reasons = map[string]string{}
+			}
+			reasons[r.Worker] = r.Reason
+		}
+	}
+	return reasons
+}
+
+// IsQuarantined reports whether the worker of that name, outside the nodes, is quarantined.
+func (q *Queue) IsQuarantined(name string) bool {
+	return q.verifier.QuarantineReason(jobs.Worker{Name: name, Instance: "any"}) != ""
+}
+
 // draining reports whether the worker gets no more leases, and whether it was informed.
 // q.mu is held.
 func (q *Queue) draining(w *jobs.Worker) (draining, informed bool) {

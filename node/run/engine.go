@@ -60,7 +60,9 @@ type engine struct {
 	localOnly     chan struct{} // closed once workers must not get the jobs
 	localOnlyOnce sync.Once
 
-	changedInputNotice, redoNotice, notPortableNotice, noRoomNotice sync.Once
+	changedInputNotice, redoNotice, notPortableNotice, noRoomNotice, withNotice sync.Once
+
+	inspected atomic.Int64 // failures on workers; see suggestWith
 
 	mu         sync.Mutex // guards the rest
 	summary    Summary

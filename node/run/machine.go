@@ -217,11 +217,12 @@ func (e *engine) redo(j *job) (state, error) {
 // dispatch chooses the next state from a job's status.
 func (e *engine) dispatch(ctx context.Context, j *job) (state, error) {
 	s := &j.status
+	e.suggestWith(ctx, j)
+	e.noteRemoteRetries(j)
 	if s.Lease != nil {
 		return stateExecute, nil
 	}
 	e.turns.pass(j.N)
-	e.noteRemoteRetries(j)
 	switch {
 	case e.Detach:
 		return stateDone, nil

@@ -69,6 +69,9 @@ func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
 		all.Workers = len(names)
 	}
 	all.RefusedOutputs = r.store.RefusedOutputs()
+	if r.cfg.SetAside != nil {
+		all.SetAside = r.cfg.SetAside()
+	}
 	r.mu.Lock()
 	all.RateCompleted = r.programRate.rate
 	r.mu.Unlock()
@@ -226,8 +229,13 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		}
 		if !t.IsLocalOnly() {
 			addReason(e, "If nothing is heard of the worker for %s, another gets the job.", formatEstimate(max(t.Due.Sub(now).Seconds(), 0)))
+			if t.Due.Sub(now) > jobs.DefaultTaskLease {
+				addReason(e, "If the worker is dead, an operator can free its leases now: 'workmanager quarantine add %s'.", t.Worker)
+			}
 		}
-	case run != nil && run.Slots > 0 && t.Phase == jobs.Ready:
+	case run != nil && t.IsLocalOnly() && len(run.Workers) > 0 && r.queue.IsQuarantined(run.Workers[0]):
+		e.Text = fmt.Sprintf("It waits because %s, the worker of its run, is quarantined; 'workmanager quarantine lift %[1]s' ends that.", run.Workers[0])
+	case run != nil && run.Slots > 0 && t.Phase == jobs.Ready && !slices.ContainsFunc(run.Workers, r.queue.IsQuarantined):
 		e.Text = "It waits for a free slot of the 'workmanager run' that submitted it."
 		addReason(e, "The run has %s, and has finished %s of %s.", jobs.Plural(run.Slots, "slot"), jobs.Commas(run.Done+run.Failed), jobs.Plural(run.Total, "input"))
 	case t.IsLocalOnly() && run == nil:
@@ -251,11 +259,18 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		}
 		offers := r.cfg.Offers(v.Job, program != nil)
 		if last := len(t.Tries) - 1; last >= 0 && len(offers) > 1 {
-			addReason(e, "Its next try is kept a few seconds for another worker than %s.", cmp.Or(t.Tries[last].Worker, "the last"))
+			addReason(e, "Its next attempt goes to a worker other than %s, if one is active.", cmp.Or(t.Tries[last].Worker, "the last"))
 		}
+		var excluded []string
+		if r.cfg.Exclusions != nil {
+			excluded = r.cfg.Exclusions(v.Job, t, program != nil)
+		}
+		e.Reasons = append(e.Reasons, excluded...)
 		n := int64(ahead)
 		e.Position, e.AtLeast = &n, ahead == maxAhead
 		switch {
+		case len(offers) == 0 && len(excluded) > 0:
+			e.Text = fmt.Sprintf("It waits because every worker that offers %s is quarantined.", v.Kind)
 		case len(offers) == 0 && program != nil:
 			e.Text = fmt.Sprintf("It waits for a worker that runs the registered program %s.", program.Kind())
 		case len(offers) == 0:

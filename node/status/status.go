@@ -44,6 +44,10 @@ type Config struct {
 	// Offers returns what those workers have that would get a job of a kind, if they can
 	// do it.
 	Offers func(j jobs.Job, registered bool) []jobs.Needs
+	// Exclusions says which workers ask for a job like this one and do not get it. It may be nil.
+	Exclusions func(j jobs.Job, t *jobs.Task, registered bool) []string
+	// SetAside counts the workers whose failed jobs pass elsewhere. It may be nil.
+	SetAside func() int
 	// Unconfined counts the workers without a sandbox, by cause. It may be nil.
 	Unconfined func() map[string]int
 	// FleetUnconfined is why the workers of this node's process fleet have no sandbox, or "".

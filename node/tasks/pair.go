@@ -72,7 +72,8 @@ func (t *Tasks) mayLease(id jobs.ID) bool {
 	return t.pair.MayLease() && !(t.cfg.Store.ParkedResult(id) && t.pair.MayTakeOver() == "")
 }
 
-// claimOwn takes the lease from those orders whose jobs are paused, or the peer gives to another.
+// claimOwn takes the lease from those orders whose job is paused, whose worker is quarantined, or
+// whose job the peer gives to another worker.
 func (t *Tasks) claimOwn(ctx context.Context, batch []jobs.Order) error {
 	if err := t.holdPaused(ctx, batch); err != nil {
 		return err
@@ -80,7 +81,9 @@ func (t *Tasks) claimOwn(ctx context.Context, batch []jobs.Order) error {
 	var own []*jobs.Order
 	var ids []jobs.ID
 	for i := range batch {
-		if o := &batch[i]; o.TTL > 0 && t.pair.Paired() {
+		if o := &batch[i]; o.TTL > 0 && t.cfg.Queue.IsQuarantined(o.Worker) {
+			o.TTL = 0
+		} else if o.TTL > 0 && t.pair.Paired() {
 			own, ids = append(own, o), append(ids, o.ID)
 		}
 	}

@@ -57,7 +57,7 @@ func (t *Tasks) Step(ctx context.Context) error {
 	if !t.pair.MayLease() { // the peer may have renewed them
 		return nil
 	}
-	return errors.Join(t.cfg.Store.CheckRefusals(ctx), t.expireLeases(ctx), t.expireBlobs(ctx))
+	return errors.Join(t.cfg.Store.CheckRefusals(ctx), t.enforceQuarantine(ctx), t.reviewFailures(ctx), t.expireLeases(ctx), t.expireBlobs(ctx))
 }
 
 func (t *Tasks) expireLeases(ctx context.Context) error {

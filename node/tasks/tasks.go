@@ -23,9 +23,6 @@ import (
 const (
 	// stepInterval is how often leases are checked for their end.
 	stepInterval = 200 * time.Millisecond
-	// elsewhereFirst is how long a job that has failed at a worker is kept for others,
-	// if there are any that ask for its kind.
-	elsewhereFirst = 10 * time.Second
 	// workerTimeout is how long a worker that has asked for a kind counts as there. It is
 	// longer than any wait.
 	workerTimeout = jobs.MaxWait + 10*time.Second
@@ -67,6 +64,13 @@ type Tasks struct {
 	claims  map[jobs.ID]claim
 	peer    peersync.Dispatch // as it came last
 	peerAt  time.Time
+
+	records   map[recordKey]*record
+	holders   map[string]time.Time // when each worker was last seen with a lease, at either node
+	holdersAt time.Time
+
+	enforced   map[string]string // the quarantines at the last enforceQuarantine
+	enforcedAt time.Time
 }
 
 // wanted is what a worker waits for: jobs of a kind, or those of any kind ("") of an owner,
@@ -79,7 +83,8 @@ func New(cfg Config) *Tasks {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	t := &Tasks{cfg: cfg, pair: cfg.Queue.Pair(), stopping: make(chan struct{}), wake: map[wanted]chan struct{}{},
-		workers: map[asker]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{}, newHeartbeat: make(chan struct{}, 1)}
+		workers: map[asker]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{},
+		records: map[recordKey]*record{}, holders: map[string]time.Time{}, newHeartbeat: make(chan struct{}, 1)}
 	// A private node is started by whichever run needs it, so no renewal waits for its restart.
 	t.presence.last, t.mustResume, t.mustExtend = cfg.Now(), true, cfg.Inbox == ""
 	if cfg.Inbox != "" { // a private node dies with the run that hosts it
@@ -209,9 +214,13 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 		if err := t.leaveOutPaused(ctx, &q); err != nil {
 			return nil, err
 		}
-		passed := false // over a job that may come here all the same
+		passed := t.cfg.Queue.IsQuarantined(q.Worker) // over a job that may come here all the same
+		if passed {
+			q.Kinds = []string{}
+		}
+		choice := chooser{tasks: t, worker: q.Worker, now: now, hasOthers: others}
 		l, err := t.cfg.Store.LeaseTask(ctx, q, func(id jobs.ID, j *jobs.Task) bool {
-			skip := others && justFailedAt(j, q.Worker, now) || t.cfg.Store.AwaitsRoom(id) || !t.mayLease(id) || !t.claim(ctx, jobs.Claim{ID: id, Attempt: j.Attempt + 1})[0]
+			skip := choice.prefersOther(ctx, id, j) || t.cfg.Store.AwaitsRoom(id) || !t.mayLease(id) || !t.claim(ctx, jobs.Claim{ID: id, Attempt: j.Attempt + 1})[0]
 			passed = passed || skip
 			return skip
 		})
@@ -235,15 +244,6 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 	}
 }
 
-// justFailedAt reports whether a job is still kept for others than this worker.
-func justFailedAt(j *jobs.Task, worker string, now time.Time) bool {
-	if !j.FailedAt(worker) {
-		return false
-	}
-	try := j.Tries[len(j.Tries)-1]
-	return now.Sub(try.At.Add(time.Duration(try.Secs*float64(time.Second)))).Abs() < elsewhereFirst // it may be of the peer's clock
-}
-
 // LeaseJob gives one job to its submitter. See web.Tasks.
 func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
 	v, err := t.cfg.Queue.Job(ctx, id, 0) // which answers that there is no such job, and other clients' likewise
@@ -251,6 +251,9 @@ func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl tim
 		return jobs.Outcome{}, err
 	}
 	own := []jobs.Order{{ID: id, Action: jobs.Action{Kind: v.Kind}, Worker: worker, TTL: min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease)}}
+	if t.hasFailedAndMustWait(ctx, worker, &v) {
+		own[0].TTL = 0
+	}
 	if err := t.claimOwn(ctx, own); err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -290,7 +293,7 @@ func (t *Tasks) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 			k.Program = p.Kind()
 		}
 		for a := range offers {
-			if a.mayHave(k.Kind, a.owner, p != nil) {
+			if a.mayHave(k.Kind, a.owner, p != nil) && !t.cfg.Queue.IsQuarantined(a.worker) {
 				k.Workers++
 			}
 		}
@@ -379,6 +382,9 @@ func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 		}
 	}
 	done, err := t.cfg.Queue.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Report(ctx, may) })
+	if err == nil {
+		t.recordOutcomes(done)
+	}
 	if err != nil || len(refused) == 0 {
 		return done, err
 	}

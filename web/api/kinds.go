@@ -30,6 +30,8 @@ type KindTotals struct {
 	UnservedSince *time.Time `json:"unserved_since,omitempty"`
 	// RefusedOutputs counts the open jobs whose output this node has refused for lack of room.
 	RefusedOutputs int `json:"refused_outputs,omitempty"`
+	// SetAside counts the workers that this node avoids because their failed jobs pass elsewhere.
+	SetAside int `json:"set_aside,omitempty"`
 }
 
 // ExplainNoRoom begins the Explanation of a job whose output was refused for lack of room.

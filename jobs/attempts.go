@@ -1,0 +1,75 @@
+package jobs
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// MaxLostAttempts is how many attempts of a program job may be lost, on any number of workers.
+const MaxLostAttempts = 10
+
+// The errors of a lost Try. The error of the loss that failed the job ends in lossHint instead,
+// so that a retry of the job starts a new count.
+const (
+	lossExpired     = "nothing was heard of the worker any more"
+	lossQuarantined = "the worker was quarantined"
+	lossHint        = "; the job may be killing its worker"
+)
+
+// RecentTries returns the attempts since the job was submitted or retried by hand.
+func (t Task) RecentTries() []Try {
+	failures := 0
+	for i, try := range slices.Backward(t.Tries) {
+		if !try.Lost {
+			failures++
+		}
+		if failures > t.Failures || try.Lost && strings.HasSuffix(try.Error, lossHint) {
+			return t.Tries[i+1:]
+		}
+	}
+	return t.Tries
+}
+
+// Lose records that the lease has expired. The job is ready again at once, unless it was lost on
+// MaxLost different workers or MaxLostAttempts times: then its phase is Over, and the error of its
+// last Try is the reason. Attempts of the submitting run do not count, because only a user restarts it.
+func (t Task) Lose(now time.Time) Task {
+	t = t.end(now, lossExpired, true)
+	losses, workers := 0, map[string]bool{}
+	for _, try := range t.RecentTries() {
+		if try.Lost && try.Error != lossQuarantined && !t.IsRun(try.Worker) {
+			losses, workers[try.Worker] = losses+1, true
+		}
+	}
+	t.Phase = Over
+	switch last := &t.Tries[len(t.Tries)-1]; {
+	case len(workers) >= MaxLost:
+		last.Error = fmt.Sprintf("%d workers were lost while they had it%s", len(workers), lossHint)
+	case losses >= MaxLostAttempts:
+		last.Error = fmt.Sprintf("%d attempts were lost, on %s%s", losses, Plural(len(workers), "worker"), lossHint)
+	default:
+		t.Phase = Ready
+	}
+	return t
+}
+
+// Revive undoes Lose for a worker that renews its expired lease before another worker has the job.
+func (t Task) Revive() Task {
+	if last := len(t.Tries) - 1; t.Phase == Ready && last >= 0 && t.Tries[last].Error == lossExpired {
+		t.Worker, t.Since, t.Tries = t.Tries[last].Worker, t.Tries[last].At, t.Tries[:last]
+	}
+	return t
+}
+
+// Revoke ends the lease of a quarantined worker. The attempt counts neither as a failure nor as a loss.
+func (t Task) Revoke(now time.Time) Task { return t.end(now, lossQuarantined, true).HandBack() }
+
+// WasRevoked reports whether a quarantined worker may have a ticket of the job.
+func (t Task) WasRevoked() bool {
+	return slices.ContainsFunc(t.Tries, func(try Try) bool { return try.Lost && try.Error == lossQuarantined })
+}
+
+// End returns when the attempt ended.
+func (t Try) End() time.Time { return t.At.Add(time.Duration(t.Secs * float64(time.Second))) }

@@ -1,0 +1,41 @@
+package jobs_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+func TestLose_tenLostAttemptsFailTheJob(t *testing.T) {
+	var task jobs.Task
+	at := time.Unix(1e9, 0)
+	for round := range 3 { // a retry by hand starts a new count
+		task = task.Lease("w0", at, time.Second).Revoke(at)
+		for i := 1; i <= jobs.MaxLostAttempts; i++ {
+			task = task.Lease(fmt.Sprint("w", i%2), at, time.Second).Lose(at).Revive() // late, but alive
+			if i == jobs.MaxLostAttempts {
+				break
+			}
+			if task = task.Lose(at); task.Phase != jobs.Ready {
+				t.Fatalf("round %d: the job failed after %d losses", round, i)
+			}
+		}
+		if reason := task.Tries[len(task.Tries)-1].Error; task.Phase != jobs.Over || !strings.HasPrefix(reason, "10 attempts were lost, on 2 workers") {
+			t.Fatalf("round %d: phase %d, %q", round, task.Phase, reason)
+		}
+	}
+}
+
+func TestLose_killedRunIsNotCounted(t *testing.T) {
+	at := time.Unix(1e9, 0)
+	for _, task := range []jobs.Task{{Needs: jobs.Needs{Arch: jobs.NoArch}}, {Tags: jobs.Tags{Run: "shared"}}} {
+		for i := range 3 * jobs.MaxLostAttempts {
+			if task = task.Lease(fmt.Sprint(jobs.RunWorkerPrefix, i), at, time.Second).Lose(at); task.Phase != jobs.Ready {
+				t.Fatalf("the job failed after %d losses", i+1)
+			}
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package store
+
+import (
+	"context"
+	"slices"
+
+	"workmanager/jobs"
+)
+
+// RevokeLeases ends the leases of the quarantined workers, and returns how many there were.
+// isQuarantined must not block.
+func (s *Store) RevokeLeases(ctx context.Context, isQuarantined func(worker string) bool) (int, error) {
+	var leased []int64
+	err := s.eachRow(ctx, allLeasedSQL, func(r scanner) error {
+		t, err := scanTask(r)
+		if err == nil && isQuarantined(t.Worker) {
+			leased = append(leased, t.n)
+		}
+		return err
+	})
+	if err != nil {
+		return 0, s.readError("list the leases of quarantined workers", err)
+	}
+	for some := range slices.Chunk(leased, dueSlice) {
+		err := s.write(ctx, len(some), func(w *writer) error {
+			for _, n := range some {
+				t, found, err := w.taskOf(n)
+				if err == nil && found && t.Phase == jobs.Leased && isQuarantined(t.Worker) {
+					t.Task = t.Revoke(s.LeaseTime())
+					err = w.saveRun(&t)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	return len(leased), nil
+}

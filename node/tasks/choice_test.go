@@ -1,0 +1,127 @@
+package tasks_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// end reports a failure, or an empty output if reason is "".
+func (f *fixture) end(l *jobs.TaskLease, reason string) error {
+	f.t.Helper()
+	if l == nil {
+		f.t.Fatal("the worker got no job")
+	}
+	report := jobs.TaskReport{Ticket: l.Ticket, Error: reason}
+	if reason == "" {
+		u, err := f.Receive(f.t.Context(), strings.NewReader(""))
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		defer u.Release()
+		report.Output = u
+	}
+	out, err := f.Report(f.t.Context(), []jobs.TaskReport{report})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return out[0].Err
+}
+
+func (f *fixture) mustEnd(l *jobs.TaskLease, reason string) {
+	f.t.Helper()
+	if err := f.end(l, reason); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func TestLease_retryGoesToAnotherWorker(t *testing.T) {
+	f := start(t)
+	f.order(jobs.Order{ID: jobs.ID{1}})
+	long := f.ask("good", time.Hour)
+	f.order(jobs.Order{ID: jobs.ID{2}, Retries: 5})
+	for _, worker := range []string{"bad1", "bad2"} {
+		f.mustEnd(f.ask(worker, time.Hour), "no module")
+		f.advance(20 * time.Second)
+	}
+	if f.ask("bad1", time.Hour) != nil || f.ask("bad2", time.Hour) != nil {
+		t.Fatal("the job went back to a worker that has failed, although another is only busy")
+	}
+	if own, err := f.LeaseJob(t.Context(), jobs.ID{2}, "bad1", time.Hour); err != nil || own.Ticket != "" {
+		t.Fatalf("a submitter that has failed got the job again (%v)", err)
+	}
+	f.mustEnd(long, "")
+	f.advance(15 * time.Second) // the good worker has gone
+	if f.ask("bad1", time.Hour) == nil {
+		t.Error("the job waits for a worker that is not active")
+	}
+}
+
+func TestLease_lastRetryIsKeptForTheSubmitter(t *testing.T) {
+	f := start(t)
+	f.order(jobs.Order{ID: jobs.ID{1}, Retries: 1, Tags: jobs.Tags{Run: "r"}})
+	f.mustEnd(f.ask("bad1", time.Hour), "no module")
+	f.advance(20 * time.Second)
+	if _, _, err := f.Heartbeat(t.Context(), jobs.Invocation{InvocationKey: jobs.InvocationKey{Run: "r", ID: "1"}, Kind: "k", Worker: "run-host", Slots: 1}); err != nil {
+		t.Fatal(err)
+	}
+	if f.ask("bad2", time.Hour) != nil {
+		t.Fatal("another worker got the last attempt")
+	}
+	if f.advance(jobs.HeartbeatTTL + time.Second); f.ask("bad2", time.Hour) == nil {
+		t.Error("the job waits for a run that has ended")
+	}
+}
+
+func TestLease_setsAsideAWorker(t *testing.T) {
+	for reason, isSetAside := range map[string]bool{"": true, "bad input": false} {
+		f := start(t)
+		for i := range byte(3) {
+			f.order(jobs.Order{ID: jobs.ID{i + 1}, Retries: 1})
+			f.mustEnd(f.ask("bad", time.Hour), "no module")
+			f.advance(2 * time.Second)
+			f.mustEnd(f.ask("good", time.Hour), reason)
+		}
+		f.advance(time.Second)
+		next := f.order(jobs.Order{ID: jobs.ID{9}}).Job
+		if told := f.Exclusions(next, new(jobs.Task), false); (f.SetAside() == 1) != isSetAside || (len(told) == 1) != isSetAside {
+			t.Errorf("%q elsewhere: %d workers are set aside: %q", reason, f.SetAside(), told)
+		}
+		if (f.ask("bad", time.Hour) == nil) != isSetAside {
+			t.Fatalf("%q elsewhere: want set aside = %v", reason, isSetAside)
+		}
+		if f.advance(15 * time.Second); isSetAside && f.ask("bad", time.Hour) == nil {
+			t.Error("the only active worker gets no job")
+		}
+	}
+}
+
+func TestQuarantine_endsLeases(t *testing.T) {
+	f, ctx := start(t), t.Context()
+	j := f.submit(1, "", "k")
+	l := f.ask("dead", jobs.MaxTaskLease)
+	if err := f.OrderQuarantine(ctx, "add", "dead", "ops", ""); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.Renew(ctx, l.Ticket, time.Hour, -1); jobs.CodeOf(err) != jobs.CodeLeaseEnded || jobs.CodeOf(f.end(l, "")) != jobs.CodeLeaseEnded {
+		t.Errorf("the renewal (%v) or the output of a quarantined worker was accepted", err)
+	}
+	if own, err := f.LeaseJob(ctx, j.ID, "dead", time.Hour); err != nil || own.Ticket != "" || f.ask("dead", time.Hour) != nil {
+		t.Fatalf("a quarantined worker got the job (%v)", err)
+	}
+	if told := f.Exclusions(j, new(jobs.Task), false); len(f.Offers(j, false)) > 0 || len(told) != 1 || !strings.Contains(told[0], "dead is quarantined") {
+		t.Errorf("the worker counts as an offer, or is not explained: %q", told)
+	}
+
+	f.ask("other", jobs.MaxTaskLease)
+	if err := f.queue.OrderQuarantine(ctx, "add", "other", "ops", ""); err != nil { // as the peer does
+		t.Fatal(err)
+	}
+	f.advance(time.Millisecond)
+	if err := f.OrderQuarantine(ctx, "lift", "dead", "ops", ""); err != nil {
+		t.Fatal(err)
+	}
+	f.mustEnd(f.ask("dead", time.Hour), "") // the job has no retries
+}

@@ -1,0 +1,133 @@
+package tasks
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+const (
+	// maxStrikes is how many failures in a row must pass on other workers before a worker is set aside.
+	maxStrikes = 3
+	// setAsideTime is how long a record counts after its last failure.
+	setAsideTime = 10 * time.Minute
+	// maxPending bounds the failed jobs of a record whose outcome is awaited, and reviewsPerStep
+	// the jobs that one Step reads.
+	maxPending     = 8
+	reviewsPerStep = 32
+)
+
+// recordKey identifies a worker and a group of similar jobs. The run is part of it because a
+// kind such as python3 covers unrelated programs.
+type recordKey struct{ worker, owner, kind, run string }
+
+func keyOf(worker string, j *jobs.Job, task *jobs.Task) recordKey {
+	return recordKey{worker, j.Owner, j.Kind, task.Tags.Run}
+}
+
+// record has the failures that a worker has reported to this node since its last success.
+type record struct {
+	pending []jobs.ID // failed here, and may still pass elsewhere
+	strikes int       // failed here, and passed elsewhere
+	at      time.Time // of the last failure or strike
+}
+
+// recordOutcomes updates the records with the attempts that reports have ended.
+func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
+	now := t.cfg.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range outcomes {
+		o := &outcomes[i]
+		if o.Err != nil || o.Existed || o.Task == nil || len(o.Task.Tries) == 0 {
+			continue
+		}
+		last := o.Task.Tries[len(o.Task.Tries)-1]
+		if o.Task.IsRun(last.Worker) { // a run chooses its own jobs
+			continue
+		}
+		key := keyOf(last.Worker, &o.Job, o.Task)
+		r := t.records[key]
+		switch {
+		case last.Error == "":
+			delete(t.records, key)
+		case o.Task.Phase != jobs.Paused || r == nil && len(t.records) >= maxWorkers:
+		case r == nil:
+			t.records[key] = &record{pending: []jobs.ID{o.Job.ID}, at: now}
+		default:
+			if r.at = now; len(r.pending) < maxPending && !slices.Contains(r.pending, o.Job.ID) {
+				r.pending = append(r.pending, o.Job.ID)
+			}
+		}
+	}
+}
+
+// reviewFailures turns the pending failures that have passed elsewhere into strikes. It reads
+// the store, because the other worker may report to the peer.
+func (t *Tasks) reviewFailures(ctx context.Context) error {
+	now, sample, n := t.cfg.Now(), map[recordKey][]jobs.ID{}, 0
+	t.mu.Lock()
+	for key, r := range t.records { // in random order
+		if now.Sub(r.at).Abs() > setAsideTime {
+			delete(t.records, key)
+		} else if n < reviewsPerStep && len(r.pending) > 0 {
+			sample[key], n = slices.Clone(r.pending), n+len(r.pending)
+		}
+	}
+	t.mu.Unlock()
+	for key, ids := range sample {
+		for _, id := range ids {
+			j, found, err := t.cfg.Store.Job(ctx, id)
+			if err != nil {
+				return err
+			}
+			if found && !j.Ended() {
+				continue
+			}
+			task, _, err := t.cfg.Store.Task(ctx, id)
+			if err != nil {
+				return err
+			}
+			hasPassed := j.Rank == jobs.Completed && len(task.Tries) > 0 && !task.FailedAt(key.worker) // the last try was elsewhere
+			if t.resolve(key, id, hasPassed, now) {
+				t.cfg.Log.Warn("worker set aside: its failed jobs pass on other workers", "worker", key.worker, "kind", key.kind, "for", setAsideTime)
+			}
+		}
+	}
+	return nil
+}
+
+// resolve removes a pending job from a record, and reports whether that has set the worker aside.
+func (t *Tasks) resolve(key recordKey, id jobs.ID, hasPassed bool, now time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.records[key]
+	if r == nil {
+		return false
+	}
+	r.pending = slices.DeleteFunc(r.pending, func(other jobs.ID) bool { return other == id })
+	if hasPassed {
+		r.strikes, r.at = r.strikes+1, now
+	} else if r.strikes == 0 && len(r.pending) == 0 { // the jobs were at fault
+		delete(t.records, key)
+	}
+	return hasPassed && r.strikes == maxStrikes
+}
+
+// SetAside returns how many workers this node has set aside for a kind that still has open jobs.
+func (t *Tasks) SetAside() int {
+	isOpen, workers := map[string]bool{}, map[string]bool{}
+	for _, k := range t.cfg.Store.Kinds() {
+		isOpen[k.Kind] = k.Queued > 0
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for key, r := range t.records {
+		if r.strikes >= maxStrikes && isOpen[key.kind] {
+			workers[key.worker] = true
+		}
+	}
+	return len(workers)
+}
