@@ -11,7 +11,7 @@ import (
 	"workmanager/jobs/content"
 )
 
-// Damage to a blob that nobody reads would stay unnoticed until the other copy is gone too. So
+// Damage to an unread blob would stay unnoticed until the other copy is gone too. So
 // a node looks for its blobs regularly, and slowly reads them. missing.go handles what it finds.
 
 const (

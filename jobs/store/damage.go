@@ -55,7 +55,7 @@ func (d *damageLog) replaced(sum jobs.Value) {
 	delete(d.causes, sum)
 }
 
-// describeDamage says what has happened to one of the blobs on this disk, as in "was damaged on
+// describeDamage returns what has happened to one of the blobs on this disk, as in "was damaged on
 // the disk of node a". It returns "" if nothing is known.
 func (s *Store) describeDamage(blobs ...jobs.Content) string {
 	s.damage.mu.Lock()
@@ -68,7 +68,7 @@ func (s *Store) describeDamage(blobs ...jobs.Content) string {
 	return ""
 }
 
-// raiseAlarm records that a job has lost a blob for good. It is safe to repeat.
+// raiseAlarm records that a job has permanently lost a blob. It is safe to repeat.
 func (s *Store) raiseAlarm(id jobs.ID, reason string) {
 	d := &s.damage
 	d.mu.Lock()
@@ -90,9 +90,9 @@ func (s *Store) raiseAlarm(id jobs.ID, reason string) {
 // noOtherCopy ends the reason of a loss in a pair.
 const noOtherCopy = ", and the other node has no intact copy"
 
-// explainLoss returns why the blobs of a parked version are on neither node, and raises the alarm
-// if this disk has lost one. boot is that of the version.
-func (w *writer) explainLoss(p *jobs.Row, boot jobs.ID) string {
+// reportLoss returns why the blobs of a parked version are on neither node, and raises the alarm
+// if this disk has lost one. boot is zero for a row of this node.
+func (w *writer) reportLoss(p *jobs.Row, boot jobs.ID) string {
 	what := "its input "
 	if p.Job.Rank == jobs.Completed {
 		what = "its output "

@@ -56,7 +56,7 @@ func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
 		if err != nil {
 			return err
 		}
-		w.explainLoss(&p, parkedBoot)
+		w.reportLoss(&p, parkedBoot)
 	}
 	if err := w.unpark(in.Job.ID); err != nil || a.Ignored {
 		return err

@@ -154,7 +154,7 @@ func (w *writer) giveUpVersion(p *jobs.Row, boot jobs.ID) error {
 		return err
 	}
 	missing := jobs.Row{Job: p.Job.Miss(w.stamp()), Brief: p.Brief.With(0, "")}
-	missing.Job.Err = w.explainLoss(p, boot) + ": submit it again"
+	missing.Job.Err = w.reportLoss(p, boot) + ": submit it again"
 	return w.insertKind(row{job: missing.Job}, &missing)
 }
 
