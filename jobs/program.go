@@ -158,6 +158,28 @@ func (all Programs) Find(kind string) *Program {
 	return nil
 }
 
+// Resolve leaves one registration of each version. Nodes that are disconnected can both register
+// it: then the later one wins. conflicts names the versions whose registrations differ.
+func (all Programs) Resolve() (winners, losers Programs, conflicts []string) {
+	for _, p := range all {
+		winner := all.Find(p.Kind())
+		if winner.ID == p.ID {
+			winners = append(winners, p)
+			continue
+		}
+		if losers = append(losers, p); !winner.Same(&p) && !slices.Contains(conflicts, p.Kind()) {
+			conflicts = append(conflicts, p.Kind())
+		}
+	}
+	return winners, losers, conflicts
+}
+
+// DescribeConflict returns the alarm for one of the conflicts of Resolve.
+func DescribeConflict(kind string) string {
+	name, _, _ := strings.Cut(kind, "@")
+	return fmt.Sprintf("%s was registered as two different programs while the nodes were disconnected; the later one is in effect, and jobs may have run with either. Add the right one again with 'workmanager program add %s'", kind, name)
+}
+
 // ProgramBacklog is the work of a registered kind that is not done, at both nodes.
 type ProgramBacklog struct {
 	Kind     string
@@ -188,5 +210,16 @@ func WithEnrolled(ctx context.Context) context.Context {
 	return context.WithValue(ctx, enrolledKey{}, true)
 }
 
-// Enrolled reports whether ctx comes from WithEnrolled.
+// WithWorker is WithEnrolled for the worker of that name.
+func WithWorker(ctx context.Context, name string) context.Context {
+	return context.WithValue(ctx, enrolledKey{}, name)
+}
+
+// Enrolled reports whether ctx comes from WithEnrolled or WithWorker.
 func Enrolled(ctx context.Context) bool { return ctx.Value(enrolledKey{}) != nil }
+
+// WorkerOf returns the name that was given to WithWorker, or "".
+func WorkerOf(ctx context.Context) string {
+	name, _ := ctx.Value(enrolledKey{}).(string)
+	return name
+}

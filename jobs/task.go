@@ -299,6 +299,30 @@ func (t Task) Resume(now time.Time, extend bool) Task {
 	return t
 }
 
+// Holder returns the worker of the latest lease as long as that lease can be renewed, which
+// includes one that has expired. It returns "" if there is no such worker or it is unknown.
+func (t Task) Holder() string {
+	if last := len(t.Tries) - 1; t.Phase == Ready && !t.Returned && last >= 0 && t.Tries[last].Lost {
+		return t.Tries[last].Worker
+	}
+	return t.Worker
+}
+
+// Holders returns the workers that may have taken a lease; "" stands for an unknown one. Tries
+// are not numbered, so for a lease that is over these are the workers of all tries.
+func (t Task) Holders(attempt int) (names []string) {
+	switch {
+	case attempt > t.Attempt:
+		return []string{""}
+	case attempt == t.Attempt && (t.Phase == Leased || t.Holder() != ""):
+		return []string{t.Holder()}
+	}
+	for _, try := range t.Tries {
+		names = append(names, try.Worker)
+	}
+	return names
+}
+
 // Timing is when a worker ran the program of a job. It is relative to the start of the lease, so
 // the clocks of worker and node need not agree.
 type Timing struct{ Wait, Duration time.Duration }
@@ -378,7 +402,7 @@ type LeaseQuery struct {
 	Unconfined string
 }
 
-// TaskLease is a job in the hands of a worker. Whoever has the ticket may report on it.
+// TaskLease is a job in the hands of a worker, who reports on it with the ticket.
 type TaskLease struct {
 	Job    Job
 	Task   Task

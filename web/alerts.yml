@@ -37,7 +37,7 @@ groups:
         expr: workmanager_alarms_total > 0
         labels: {severity: critical}
         annotations:
-          summary: Two different values were seen for one job at {{ $labels.instance }}.
+          summary: Two different values for one job, or two programs under one version, were seen at {{ $labels.instance }}.
           runbook: web/docs/alerts.md#workmanagervaluesdisagree
       - alert: WorkmanagerRowsDamaged
         expr: workmanager_compare_alarms_total > 0

@@ -220,7 +220,7 @@ func (s *Server) account(addr netip.Addr, now time.Time) *account {
 // jobs, on every route.
 func (s *Server) withOwner(ctx context.Context, c Caller) context.Context {
 	if c.Role == Worker {
-		return jobs.WithEnrolled(ctx)
+		return jobs.WithWorker(ctx, c.Name)
 	}
 	if c.Role != Client {
 		return ctx

@@ -197,7 +197,7 @@ var figures = []figure{
 		}},
 	{"workmanager_fleet_spent_today_dollars", "Spent on instances this UTC day, as far as prices are known.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) float64 { return s.Fleet.SpentToday })},
-	{"workmanager_alarms_total", "Pairs of different values seen for one job. Anything but 0 needs a person.", prometheus.CounterValue, nil,
+	{"workmanager_alarms_total", "Pairs of different values seen for one job, and program versions registered twice. Anything but 0 needs a person.", prometheus.CounterValue, nil,
 		one(func(s *api.Status) int64 { return s.Alarms })},
 	{"workmanager_audit_checked_total", "Reports and jobs that were recomputed to check them.", prometheus.CounterValue, nil,
 		one(func(s *api.Status) int64 { return s.Audit.Checked })},

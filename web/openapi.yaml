@@ -3053,7 +3053,7 @@ components:
         cancelled: {type: integer, minimum: 0}
         pulled: {type: integer, minimum: 0, description: Of the completed.}
         remaining_iterations: {type: number, minimum: 0, description: 'Of all open jobs, from their checkpoints.'}
-        oldest_queued_at: {type: string, format: date-time}
+        oldest_queued_at: {type: string, format: date-time, description: "When the oldest job that waits for a worker was submitted; program jobs count unless their kind is paused."}
         rate_iterations: {type: number, minimum: 0, description: 'Iterations a second at this node, over the last 10 s; so are the other rates.'}
         rate_completed: {type: number, minimum: 0, description: 'Jobs a second, over the last 10 s.'}
         rate_enqueued: {type: number, minimum: 0, description: 'Jobs a second, over the last 10 s.'}
@@ -3066,7 +3066,7 @@ components:
         max_input_bytes: {type: integer, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
         writable: {type: boolean, description: 'False: the disk is full or nearly so; submits get 507.'}
         write_problem: {type: string, minLength: 1, description: Why not writable.}
-        alarms: {type: integer, minimum: 0, description: Pairs of different values for one job; should be 0.}
+        alarms: {type: integer, minimum: 0, description: "Pairs of different values for one job, and `program_conflicts`; should be 0."}
         cache: {$ref: '#/components/schemas/CacheStatus'}
         workers_list: {type: array, items: {$ref: '#/components/schemas/WorkerStatus'}, description: Of this node; empty for a client.}
         audit: {$ref: '#/components/schemas/AuditStatus'}
@@ -3079,6 +3079,7 @@ components:
           items: {$ref: '#/components/schemas/KindStatus'}
           description: 'Jobs of users'' own kinds, which the figures above do not count; absent if there are none, and for a client.'
         all_kinds: {$ref: '#/components/schemas/KindTotals'}
+        program_conflicts: {type: array, items: {type: string}, description: "Each `NAME@VERSION` that the two nodes registered as different programs. The later one is in effect."}
         unconfined: {type: array, items: {$ref: '#/components/schemas/Unconfined'}, description: Absent if all registered programs run in a sandbox.}
         content: {$ref: '#/components/schemas/ContentStatus'}
         peer: {$ref: '#/components/schemas/PeerStatus'}

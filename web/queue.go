@@ -97,6 +97,8 @@ type StatusReporter interface {
 type Tasks interface {
 	// Receive stores a body of at most Limits.InputBytes. The caller must release it.
 	Receive(ctx context.Context, body io.Reader) (jobs.Upload, error)
+	// ReceiveOutput is Receive for the output of a lease, within the quota of the job's owner.
+	ReceiveOutput(ctx context.Context, ticket string, body io.Reader) (jobs.Upload, error)
 	// Keep holds an upload for its sender for an hour, so that it can be a file of a job;
 	// again if it was kept before.
 	Keep(ctx context.Context, u jobs.Upload) error

@@ -163,6 +163,10 @@ func (k *tasks) Receive(_ context.Context, body io.Reader) (jobs.Upload, error) 
 	return &stored{k: k, b: b}, nil
 }
 
+func (k *tasks) ReceiveOutput(ctx context.Context, _ string, body io.Reader) (jobs.Upload, error) {
+	return k.Receive(ctx, body)
+}
+
 func (k *tasks) Keep(ctx context.Context, u jobs.Upload) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

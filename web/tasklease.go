@@ -243,7 +243,7 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request) error {
 		return refuse(err)
 	}
 	defer b.Close()
-	held, err := tasks.Receive(r.Context(), b)
+	held, err := tasks.ReceiveOutput(r.Context(), r.PathValue("lease"), b)
 	if err != nil {
 		return refuse(err)
 	}

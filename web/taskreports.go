@@ -74,7 +74,7 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 		}
 	}()
 	lines := bufio.NewScanner(body)
-	lines.Buffer(make([]byte, 0, 64<<10), maxReportsBytes)
+	lines.Buffer(make([]byte, 0, 64<<10), maxReportsBytes+1) // so that the body reaches its limit first
 	for line := int64(1); lines.Scan(); line++ {
 		text := lines.Bytes()
 		if blanks(text, 0) == len(text) { // it counts but is not answered, as in any batch
@@ -115,6 +115,9 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 			continue
 		}
 		if o := &done[0]; o.Err != nil {
+			if l.Output != nil {
+				o.Err = tasks.RefuseOutput(r.Context(), l.Ticket, l.Output.Content().Size, o.Err)
+			}
 			out = s.appendError(out, l.line, o.Err)
 		} else {
 			out = appendReply(out, l.line, o)
@@ -172,7 +175,7 @@ func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 		t.Output, err = deliveredOf(in.Delivered)
 	}
 	if t.file = in.File; in.Output != nil {
-		if t.Output, err = s.cfg.Tasks.Receive(r.Context(), bytes.NewReader(*in.Output)); err != nil {
+		if t.Output, err = s.cfg.Tasks.ReceiveOutput(r.Context(), in.Lease, bytes.NewReader(*in.Output)); err != nil {
 			err = s.cfg.Tasks.RefuseOutput(r.Context(), in.Lease, int64(len(*in.Output)), err)
 		}
 	}

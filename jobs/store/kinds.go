@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"workmanager/jobs"
 )
@@ -218,18 +219,43 @@ func (s *Store) LeasedTasks(ctx context.Context, most int) ([]jobs.ID, error) {
 	return out, s.readError("list leased jobs of kinds", rows.Err())
 }
 
-const aheadOfTaskSQL = `
+const (
+	aheadOfTaskSQL = `
 SELECT count(*) FROM (SELECT 1 FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?5 AND (priority > ?2 OR priority = ?2 AND n < ?3) LIMIT ?4)`
+	ownedAheadOfTaskSQL = `
+SELECT count(*) FROM (SELECT 1 FROM tasks INDEXED BY tasks_ready_owner
+WHERE phase = 0 AND owner IS NOT NULL AND owner = ?6 AND kind = ?1 AND class = ?5 AND (priority > ?2 OR priority = ?2 AND n < ?3) LIMIT ?4)`
+)
 
 // AheadOfTask returns how many jobs of its kind with the same needs a worker gets before j,
-// counting up to most.
-func (s *Store) AheadOfTask(ctx context.Context, j jobs.Job, most int) (n int, err error) {
+// counting up to most. With an owner it counts only that owner's jobs.
+func (s *Store) AheadOfTask(ctx context.Context, j jobs.Job, owner string, most int) (n int, err error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil || !found {
 		return 0, err
 	}
-	err = s.read.QueryRowContext(ctx, aheadOfTaskSQL, j.Kind, j.Priority, t.n, most, int64(t.Needs.Class())).Scan(&n)
+	query, args := byOwner(owner, aheadOfTaskSQL, ownedAheadOfTaskSQL, j.Kind, j.Priority, t.n, most, int64(t.Needs.Class()))
+	err = s.read.QueryRowContext(ctx, query, args...).Scan(&n)
 	return n, s.readError("count what is ahead of a job", err)
+}
+
+// oldestTaskSQL reads the first ready job of each priority.
+const oldestTaskSQL = `
+WITH RECURSIVE priorities (p) AS (SELECT 0 UNION ALL SELECT p + 1 FROM priorities WHERE p < ?3)
+SELECT min((SELECT created_at FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?2 AND priority = p ORDER BY n LIMIT 1)) FROM priorities`
+
+// OldestTask returns when the oldest job of a kind that waits for a worker was submitted, the
+// zero time if there is none. Its cost does not depend on the number of jobs.
+func (s *Store) OldestTask(ctx context.Context, kind string) (oldest time.Time, err error) {
+	classes, err := s.readyOf(ctx, &jobs.LeaseQuery{Kind: kind}, 1)
+	for i := 0; i < len(classes) && err == nil; i++ {
+		var us sql.NullInt64
+		err = s.readError("read the oldest program job", s.read.QueryRowContext(ctx, oldestTaskSQL, kind, int64(classes[i].Needs.Class()), jobs.MaxPriority).Scan(&us))
+		if at := instant(us.Int64); us.Valid && (oldest.IsZero() || at.Before(oldest)) {
+			oldest = at
+		}
+	}
+	return oldest, err
 }
 
 // Contents returns how many bytes the files of inputs and outputs have, and may have.

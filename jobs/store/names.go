@@ -222,7 +222,7 @@ func (w *writer) overContents(owner string, more ...jobs.Upload) error {
 	if err != nil {
 		return nil // then the disk will say so
 	}
-	if have := w.s.contentUse[owner] + w.used[owner] + w.s.uploads.bytes(owner); have+size > most/contentsOf {
+	if have := w.bytesOf(owner); have+size > most/contentsOf {
 		return jobs.Errorf(jobs.CodeLimited, "inputs, files and outputs of client %q have %d MiB, and one client may have %d MiB: fetch and erase some (DELETE /v1/jobs/ID?purge=true), or wait until they expire",
 			owner, have>>20, (most/contentsOf)>>20).Retry(retryFull)
 	}

@@ -84,6 +84,8 @@ func TestPlans(t *testing.T) {
 		"timed_tasks":   {timedTasksSQL, "SEARCH j USING COVERING INDEX jobs_open (home=?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?)"},
 		"old_blobs":     {oldBlobsSQL, "SEARCH t USING INDEX tasks_due (due<?)"},
 		"ahead_task":    {aheadOfTaskSQL, "CO-ROUTINE (subquery-1); SEARCH tasks USING COVERING INDEX tasks_ready (kind=? AND class=? AND priority>?); SCAN (subquery-1)"},
+		"ahead_owned":   {ownedAheadOfTaskSQL, "CO-ROUTINE (subquery-1); SEARCH tasks USING COVERING INDEX tasks_ready_owner (owner=? AND kind=? AND class=? AND priority>?); SCAN (subquery-1)"},
+		"oldest_task":   {oldestTaskSQL, "CO-ROUTINE priorities; SETUP; SCAN CONSTANT ROW; RECURSIVE STEP; SCAN priorities; SEARCH priorities; CORRELATED SCALAR SUBQUERY 3; SEARCH tasks USING INDEX tasks_ready (kind=? AND class=? AND priority=?)"},
 		"leased_tasks":  {leasedTasksSQL, "SCAN t USING COVERING INDEX tasks_leased; SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
 		"leased_kinds":  {leasedKindsSQL(&selection{}), "SCAN t USING INDEX tasks_leased; USE TEMP B-TREE FOR GROUP BY"},
 		"named":         {namedSQL, "SEARCH names USING PRIMARY KEY (sum=?)"},

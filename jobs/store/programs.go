@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -18,6 +19,9 @@ type registry struct {
 	read     int64      // changes before it
 	programs jobs.Programs
 	pauses   jobs.Pauses
+
+	losers    jobs.Programs // see jobs.Programs.Resolve
+	conflicts []string
 }
 
 const reservedSQL = `
@@ -28,6 +32,22 @@ WHERE t.phase = 0 AND t.kind IN (?, ?) ORDER BY j.created_at, j.id`
 func (s *Store) Programs(ctx context.Context) (jobs.Programs, error) {
 	programs, _, err := s.reserved(ctx)
 	return programs, err
+}
+
+// ProgramLosers returns the registrations that lost against another of the same version, likewise.
+func (s *Store) ProgramLosers(ctx context.Context) (jobs.Programs, error) {
+	_, _, err := s.reserved(ctx)
+	s.registry.mu.Lock()
+	defer s.registry.mu.Unlock()
+	return s.registry.losers, err
+}
+
+// ProgramConflicts returns the versions that are registered as different programs, likewise.
+func (s *Store) ProgramConflicts(ctx context.Context) ([]string, error) {
+	_, _, err := s.reserved(ctx)
+	s.registry.mu.Lock()
+	defer s.registry.mu.Unlock()
+	return s.registry.conflicts, err
 }
 
 // Pauses returns the pauses in force, likewise.
@@ -65,7 +85,13 @@ func (s *Store) reserved(ctx context.Context) (programs jobs.Programs, pauses jo
 	if err != nil {
 		return nil, nil, s.readError("read registered programs and pauses", err)
 	}
-	reg.programs, reg.pauses, reg.read = programs, pauses, changes
+	programs, losers, conflicts := programs.Resolve()
+	for _, kind := range conflicts {
+		if !slices.Contains(reg.conflicts, kind) {
+			s.opt.Log.Error("alarm: a version was registered as two different programs, and the later one is in effect; add the right one again", "program", kind)
+		}
+	}
+	reg.programs, reg.losers, reg.conflicts, reg.pauses, reg.read = programs, losers, conflicts, pauses, changes
 	return programs, pauses, nil
 }
 

@@ -120,6 +120,7 @@ func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration,
 			return err
 		}
 		l.task.Task = l.task.Revive()
+		l.task.Worker = cmp.Or(l.task.Worker, jobs.WorkerOf(ctx)) // unknown if the peer gave the lease
 		l.task.Phase, l.task.Due, l.task.Period = jobs.Leased, s.LeaseTime().Add(ttl), ttl
 		if l.task.Since.IsZero() {
 			l.task.Since = s.LeaseTime()
@@ -264,6 +265,9 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 		return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task, Existed: true}, nil
 	}
 	c := r.Output.Content()
+	if err := w.checkReserve(l.job.Owner, c); err != nil {
+		return jobs.Outcome{}, err
+	}
 	if l.current {
 		timed, end := l.task.Timed(r.Timing, w.s.LeaseTime())
 		l.task.Task = timed.Complete(end, c, r.Type)

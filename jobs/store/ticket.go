@@ -69,7 +69,9 @@ func signTicket(key []byte, id jobs.ID, attempt int) string {
 	return base64.RawURLEncoding.EncodeToString(h.Sum(b)[:len(b)+ticketSum])
 }
 
-// parseTicket returns the job and the number of the lease of a ticket.
+// ParseTicket returns the job and the number of the lease of a ticket.
+func (s *Store) ParseTicket(ticket string) (jobs.ID, int, error) { return s.parseTicket(ticket) }
+
 func (s *Store) parseTicket(ticket string) (jobs.ID, int, error) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(ticket)
 	if err != nil || len(b) != 16+4+ticketSum || strings.ContainsAny(ticket, "\r\n") {

@@ -27,7 +27,7 @@ var checkWords = []string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}
 func checkFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "check", Usage: "print the health in one line; exit 0 ok, 1 warning, 2 critical, 3 unknown", Category: groupCheck, DisableDefaultText: true},
-		&cli.DurationFlag{Name: "max-oldest", Usage: "warn if a chain has waited, or a kind had no worker, for `DURATION`; 0 is never", Value: time.Hour, Category: groupCheck},
+		&cli.DurationFlag{Name: "max-oldest", Usage: "warn if a job has waited, or a kind had no worker, for `DURATION`; 0 is never", Value: time.Hour, Category: groupCheck},
 		&cli.DurationFlag{Name: "max-lag", Usage: "warn if a change is still on one disk only after `DURATION`", Value: 5 * time.Second, Category: groupCheck},
 		&cli.IntFlag{Name: "min-nodes", Usage: "critical if fewer than `N` nodes answer, 1 or 2", Value: 1, Category: groupCheck},
 	}
@@ -57,7 +57,10 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 	}
 	open := s.Queued + s.Leased
 	note(&grave, !s.Writable, "new jobs are refused: %s", s.WriteProblem)
-	note(&grave, s.Alarms > 0, "%s of different values for one job", jobs.Plural(s.Alarms, "pair"))
+	note(&grave, s.ValueAlarms() > 0, "%s of different values for one job", jobs.Plural(s.ValueAlarms(), "pair"))
+	for _, kind := range s.ProgramConflicts {
+		grave = append(grave, "alarm: "+jobs.DescribeConflict(kind))
+	}
 	note(&grave, s.Peer.Compare.Alarms > 0, "%s damaged", jobs.Plural(s.Peer.Compare.Alarms, "row"))
 	note(&grave, status.BlobAlarm(&s) != "", "%s", status.BlobAlarm(&s))
 	note(&grave, open > 0 && s.Workers == 0, "%s and no worker", jobs.Plural(open, "job"))
@@ -70,16 +73,16 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 		}
 		note(list, left < warnDays, "a certificate ends in %s", jobs.Plural(max(left, 0), "day"))
 	}
-	if at := s.OldestQueuedAt; at != nil && oldest > 0 {
-		age := s.Now.Sub(*at)
-		note(&light, age > oldest, "the oldest job waits for %s", roughly(age))
-	}
 	if at := s.AllKinds.UnservedSince; at != nil && oldest > 0 {
 		age := s.Now.Sub(*at)
 		note(&light, age > oldest, "no worker for %s of programs, for %s", jobs.Plural(s.AllKinds.Unserved, "job"), roughly(age))
 	}
 	note(&light, s.AllKinds.RefusedOutputs > 0, "no room for the output of %s: free some space or raise --max-content-bytes", jobs.Plural(s.AllKinds.RefusedOutputs, "job"))
 	note(&light, s.AllKinds.SetAside > 0, "%s set aside for failing jobs that pass elsewhere", jobs.Plural(s.AllKinds.SetAside, "worker"))
+	if at := s.OldestQueuedAt; at != nil && oldest > 0 {
+		age := s.Now.Sub(*at)
+		note(&light, age > oldest, "the oldest job waits for %s", roughly(age))
+	}
 	light = append(light, status.Apart(&s, lag)...)
 	note(&light, inSeconds(s.Peer.SkewSeconds).Abs() >= failSkew, "the clocks of the two nodes differ by %s", roughly(inSeconds(s.Peer.SkewSeconds).Abs()))
 	note(&light, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))

@@ -40,6 +40,7 @@ func TestCheck(t *testing.T) {
 		"certificate_fresh":   {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: 300, CADaysLeft: 900} }, 1, checkOK, ""},
 		"quarantined":         {func(s *api.Status) { s.Audit.Quarantined = []api.Quarantine{{Worker: "w"}} }, 1, checkWarning, "1 worker quarantined"},
 		"paused":              {func(s *api.Status) { s.Fleet = api.FleetStatus{Leader: true, Paused: "an operator asked for it"} }, 1, checkWarning, "launches pause"},
+		"programs":            {func(s *api.Status) { s.Alarms, s.ProgramConflicts = 1, []string{"v@1"} }, 1, checkCritical, "alarm: v@1 was registered as two"},
 		"unconfined": {func(s *api.Status) {
 			s.Unconfined = []api.Unconfined{{Cause: "kernel.apparmor_restrict_unprivileged_userns", Workers: 2}}
 		}, 1, checkWarning, "without a sandbox on 2 workers: sysctl kernel.apparmor_restrict_unprivileged_userns"},

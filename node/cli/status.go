@@ -90,8 +90,11 @@ func (p *program) printStatus(f string, s api.Status) error {
 		fmt.Fprintln(p.stdout, printable(line)) // it may quote an error, or the reason of a pause
 	}
 	p.printPauses(s.Pauses)
-	if s.Alarms > 0 {
-		fmt.Fprintf(p.stdout, "ALARM: %s a value differed from another worker's or the recomputed one; see the node's log.\n", jobs.Plural(s.Alarms, "time"))
+	for _, kind := range s.ProgramConflicts {
+		fmt.Fprintf(p.stdout, "ALARM: %s.\n", jobs.DescribeConflict(kind))
+	}
+	if s.ValueAlarms() > 0 {
+		fmt.Fprintf(p.stdout, "ALARM: %s a value differed from another worker's or the recomputed one; see the node's log.\n", jobs.Plural(s.ValueAlarms(), "time"))
 	}
 	if alarm := status.BlobAlarm(&s); alarm != "" {
 		fmt.Fprintf(p.stdout, "ALARM: %s; see the node's log.\n", printable(alarm))

@@ -245,10 +245,6 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		e.Text = fmt.Sprintf("It has failed, and is tried again in %s.", formatEstimate(max(t.Due.Sub(now).Seconds(), 0)))
 		addReason(e, "That is try %d of %d; it waits for the pause after a failure, and then for a worker.", t.Failures+1, t.Retries+1)
 	default:
-		ahead, err := r.store.AheadOfTask(ctx, v.Job, maxAhead)
-		if err != nil {
-			return err
-		}
 		programs, err := r.store.Programs(ctx)
 		if err != nil {
 			return err
@@ -256,6 +252,10 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		program, needs := programs.Find(v.Kind), t.Needs
 		if program != nil {
 			needs = program.NeedsOf(needs)
+		}
+		ahead, visible, err := r.aheadOfTask(ctx, v.Job, program != nil)
+		if err != nil {
+			return err
 		}
 		offers := r.cfg.Offers(v.Job, program != nil)
 		if last := len(t.Tries) - 1; last >= 0 && len(offers) > 1 {
@@ -266,8 +266,8 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 			excluded = r.cfg.Exclusions(v.Job, t, program != nil)
 		}
 		e.Reasons = append(e.Reasons, excluded...)
-		n := int64(ahead)
-		e.Position, e.AtLeast = &n, ahead == maxAhead
+		n := int64(visible)
+		e.Position, e.AtLeast = &n, visible == maxAhead
 		switch {
 		case len(offers) == 0 && len(excluded) > 0:
 			e.Text = fmt.Sprintf("It waits because every worker that offers %s is quarantined.", v.Kind)
@@ -283,6 +283,9 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 			e.Text = "It is next: it waits for a worker to ask for a job of kind " + v.Kind + "."
 		default:
 			e.Text = fmt.Sprintf("It waits its turn: %s ahead of it.", jobsOf(n, v.Kind))
+			if visible < ahead {
+				e.Text = fmt.Sprintf("It waits its turn behind jobs of other clients, who share its workers, and %s of yours.", jobs.Plural(n, "job"))
+			}
 			if kind.RunSeconds > 0 && kind.Workers > 0 {
 				e.WaitSeconds = kind.RunSeconds * float64(ahead) / float64(max(int64(kind.Workers), kind.Leased))
 				addReason(e, "Each takes about %s, at %s.", formatEstimate(kind.RunSeconds), jobs.Plural(kind.Workers, "worker"))
@@ -303,6 +306,63 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		}
 	}
 	return nil
+}
+
+// aheadOfTask returns how many jobs the workers of j take first, and how many of those the caller
+// may see. A client's workers take only its own jobs. Those of a registered program or of an
+// operator take everybody's.
+func (r *Reader) aheadOfTask(ctx context.Context, j jobs.Job, isRegistered bool) (ahead, visible int, err error) {
+	owner := j.Owner
+	if isRegistered || len(r.cfg.Offers(jobs.Job{Kind: j.Kind}, false)) > 0 {
+		owner = ""
+	}
+	ahead, err = r.store.AheadOfTask(ctx, j, owner, maxAhead)
+	if err != nil || owner != "" || jobs.ViewOf(ctx) == "" {
+		return ahead, ahead, err
+	}
+	visible, err = r.store.AheadOfTask(ctx, j, j.Owner, maxAhead)
+	return ahead, visible, err
+}
+
+// addOldestTask extends OldestQueuedAt to the program jobs that wait for a worker, except those of
+// paused kinds.
+func (r *Reader) addOldestTask(ctx context.Context, st *api.Status) error {
+	pauses, err := r.store.Pauses(ctx)
+	if err != nil {
+		return err
+	}
+	var kinds []string
+	for _, k := range st.Kinds {
+		if k.Queued > 0 && pauses.Of(k.Kind) == nil {
+			kinds = append(kinds, k.Kind)
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := &r.oldestTask
+	if st.Now.Sub(c.readAt).Abs() >= oldestInterval || !slices.Equal(kinds, c.kinds) {
+		var oldest time.Time
+		for _, kind := range kinds {
+			at, err := r.store.OldestTask(ctx, kind)
+			if err != nil {
+				return err
+			}
+			if oldest.IsZero() || !at.IsZero() && at.Before(oldest) {
+				oldest = at
+			}
+		}
+		*c = oldestTask{kinds: kinds, at: oldest, readAt: st.Now}
+	}
+	if !c.at.IsZero() && (st.OldestQueuedAt == nil || c.at.Before(*st.OldestQueuedAt)) {
+		st.OldestQueuedAt = new(c.at)
+	}
+	return nil
+}
+
+// oldestTask caches when the oldest waiting job of some kinds was submitted.
+type oldestTask struct {
+	kinds      []string
+	at, readAt time.Time
 }
 
 // liveRunOf returns the run of a job, or nil if no process works on that run.

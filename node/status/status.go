@@ -69,6 +69,7 @@ type Reader struct {
 	mu            sync.Mutex // guards the rest
 	oldest        *time.Time
 	oldestAt      time.Time
+	oldestTask    oldestTask
 	failures      api.Failures
 	failuresCount int64     // failed jobs at failuresAt
 	failuresAt    time.Time // zero: never read
@@ -150,6 +151,13 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	clientView.Fleet = redactFleet(st.Fleet)
 	st.Plain = forecast(&clientView, o)
 	r.addKinds(&st, kinds)
+	if err := r.addOldestTask(ctx, &st); err != nil { // after the forecast, which is about hash jobs
+		return api.Status{}, err
+	}
+	if st.ProgramConflicts, err = r.store.ProgramConflicts(ctx); err != nil {
+		return api.Status{}, err
+	}
+	st.Alarms += int64(len(st.ProgramConflicts))
 	if err = r.addPauses(ctx, &st); err == nil {
 		st.AllKinds = r.kindTotals(&st)
 	}

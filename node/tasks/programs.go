@@ -30,11 +30,30 @@ func (t *Tasks) AddProgram(ctx context.Context, p jobs.Program, files []jobs.Ord
 		return p, jobs.Durability{}, err
 	}
 	out, err := t.Submit(ctx, []jobs.Order{o}, jobs.AckDefault)
+	if err == nil && out[0].Err == nil {
+		err = t.withdrawLosers(ctx, p.Name)
+	}
 	if err != nil {
 		return p, jobs.Durability{}, err
 	}
 	p.AddedAt = out[0].Job.CreatedAt
 	return p, out[0].Durability, out[0].Err
+}
+
+// withdrawLosers removes the registrations of NAME or NAME@VERSION that lost against another of
+// the same version. That ends their alarm.
+func (t *Tasks) withdrawLosers(ctx context.Context, kind string) error {
+	losers, err := t.cfg.Store.ProgramLosers(ctx)
+	var ids []jobs.ID
+	for _, p := range losers {
+		if p.Name == kind || p.Kind() == kind {
+			ids = append(ids, p.ID)
+		}
+	}
+	if err == nil && len(ids) > 0 {
+		_, err = t.withdraw(ctx, ids)
+	}
+	return err
 }
 
 // registration gives p its version and its files, and returns its row: that of a registered
@@ -87,7 +106,9 @@ func (t *Tasks) RemoveProgram(ctx context.Context, kind string) (gone jobs.Progr
 	if len(gone) == 0 {
 		return nil, d, jobs.Errorf(jobs.CodeNotFound, "no program %s is registered", kind)
 	}
-	d, err = t.withdraw(ctx, ids)
+	if err = t.withdrawLosers(ctx, kind); err == nil { // first, or one of them would take effect
+		d, err = t.withdraw(ctx, ids)
+	}
 	return gone, d, err
 }
 

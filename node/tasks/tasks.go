@@ -247,6 +247,9 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 // LeaseJob gives one job to its submitter. See web.Tasks.
 func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
 	v, err := t.cfg.Queue.Job(ctx, id, 0) // which answers that there is no such job, and other clients' likewise
+	if err == nil {
+		err = checkOwner(ctx, &v.Job)
+	}
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -339,8 +342,7 @@ func (t *Tasks) Renew(ctx context.Context, ticket string, ttl time.Duration, don
 	return l, err
 }
 
-// ticketJob returns the job of a ticket, or an error unless the caller may see it: one that was
-// found somewhere is of no use to other clients.
+// ticketJob returns the job of a ticket, or an error unless the caller may use its lease.
 func (t *Tasks) ticketJob(ctx context.Context, ticket string) (jobs.ID, error) {
 	id, err := t.cfg.Store.TicketJob(ticket)
 	if err != nil && t.pair.Paired() { // the peer may have a new key
@@ -349,7 +351,10 @@ func (t *Tasks) ticketJob(ctx context.Context, ticket string) (jobs.ID, error) {
 		}
 		id, err = t.cfg.Store.TicketJob(ticket)
 	}
-	if err != nil || jobs.ViewOf(ctx) == "" {
+	if err == nil && jobs.WorkerOf(ctx) != "" {
+		return id, t.checkLeaseHolder(ctx, ticket)
+	}
+	if err != nil || jobs.ViewOf(ctx) == "" && jobs.OwnerOf(ctx) == "" {
 		return id, err
 	}
 	j, found, err := t.cfg.Store.Job(ctx, id)
@@ -360,6 +365,9 @@ func (t *Tasks) ticketJob(ctx context.Context, ticket string) (jobs.ID, error) {
 	}
 	if jobs.CodeOf(err) == jobs.CodeNotFound || err == nil && !jobs.Sees(ctx, j) {
 		err = errNoLease
+	}
+	if err == nil {
+		err = checkOwner(ctx, &j)
 	}
 	return id, err
 }

@@ -65,3 +65,12 @@ func (t *Tasks) openUpload(ctx context.Context, hash string) (io.ReadCloser, err
 	defer u.Release() // an open file stays readable
 	return t.cfg.Store.OpenUpload(u)
 }
+
+// ReceiveOutput stores the output of a lease. See web.Tasks.
+func (t *Tasks) ReceiveOutput(ctx context.Context, ticket string, body io.Reader) (jobs.Upload, error) {
+	u, err := t.cfg.Store.UploadOutput(ctx, ticket, body, t.cfg.Max)
+	if err != nil {
+		return nil, err
+	}
+	return u, nil
+}

@@ -311,7 +311,7 @@ type Status struct {
 	MaxInputBytes int64       `json:"max_input_bytes,omitempty"` // of one input, file or output of a program job
 	Writable      bool        `json:"writable"`                  // false: the disk is full or nearly so
 	WriteProblem  string      `json:"write_problem,omitempty"`
-	Alarms        int64       `json:"alarms"` // pairs of different values for one job
+	Alarms        int64       `json:"alarms"` // pairs of different values for one job, and ProgramConflicts
 	Cache         CacheStatus `json:"cache"`
 
 	WorkerList []WorkerStatus `json:"workers_list"` // of this node
@@ -333,6 +333,8 @@ type Status struct {
 	AllKinds KindTotals `json:"all_kinds,omitzero"`
 	// Unconfined lists why registered programs run without a sandbox. It is empty if none do.
 	Unconfined []Unconfined `json:"unconfined,omitempty"`
+	// ProgramConflicts lists each NAME@VERSION that the two nodes registered as different programs.
+	ProgramConflicts []string `json:"program_conflicts,omitempty"`
 
 	Peer PeerStatus `json:"peer"`
 

@@ -30,3 +30,6 @@ type Program struct {
 type ProgramList struct {
 	Programs []Program `json:"programs"`
 }
+
+// ValueAlarms returns the Alarms that are about the values of hash jobs.
+func (s *Status) ValueAlarms() int64 { return s.Alarms - int64(len(s.ProgramConflicts)) }

@@ -51,7 +51,9 @@ export function Forecast({ s, kinds = [] }) {
 export function troubles(s) {
   const list = [];
   if (!s.writable) list.push("Submits are refused: " + (s.write_problem || "the store cannot be written") + ". Reads go on.");
-  if (s.alarms > 0) list.push(plural(s.alarms, "alarm") + ": different values for one job. See this node's log.");
+  const conflicts = s.program_conflicts ?? [];
+  for (const kind of conflicts) list.push(kind + " was registered as two different programs. The later one is in effect: add the right one again.");
+  if (s.alarms > conflicts.length) list.push(plural(s.alarms - conflicts.length, "alarm") + ": different values for one job. See this node's log.");
   for (const q of s.audit.quarantined.slice(0, 3)) list.push("Worker " + q.worker + " is quarantined: " + q.reason + ".");
   if (s.audit.disputed + s.audit.doubted > 0) list.push(plural(s.audit.disputed + s.audit.doubted, "value") + " to be recomputed.");
   if (s.content?.lost_jobs > 0) list.push(plural(s.content.lost_jobs, "job") + " lost an input or output (" + s.content.last_loss + "). See this node's log.");

@@ -1,0 +1,83 @@
+package store
+
+import (
+	"context"
+	"io"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+)
+
+// A client's inputs are limited to its share of the space for blobs. Its outputs may exceed the
+// share, since their size is not known in advance and computing them was the expensive part. But
+// above its share a client cannot use the last quarter of the space, which stays free for others.
+
+// isInReserve reports whether the files reach into the last quarter of their space, and returns
+// the share of one client.
+func (s *Store) isInReserve() (share int64, ok bool) {
+	left, most, err := s.files.Room()
+	share = most / contentsOf
+	return share, err == nil && left < share // after an error, writing the file reports it
+}
+
+// bytesOf returns the size of the blobs that count against the share of a client.
+func (w *writer) bytesOf(owner string) int64 {
+	return w.s.contentUse[owner] + w.used[owner] + w.s.uploads.bytes(owner)
+}
+
+func errReserve(owner string, have, share int64) error {
+	return jobs.Errorf(jobs.CodeDiskFull, "there is no room for this output: client %q has %s bytes of inputs and outputs, its share is %s, and the last quarter of the space is kept for other clients; delete outputs (DELETE /v1/jobs/ID/output), purge jobs, or raise --max-content-bytes",
+		owner, jobs.Commas(have), jobs.Commas(share)).Retry(retryFull)
+}
+
+// checkReserve returns an error if a job of owner may not keep an output that has been received.
+func (w *writer) checkReserve(owner string, output jobs.Content) error {
+	if owner == "" || output.Size <= content.SmallBytes { // small blobs are in the database
+		return nil
+	}
+	share, ok := w.s.isInReserve()
+	have := w.bytesOf(owner)
+	if !ok || have+output.Size <= share {
+		return nil
+	}
+	if had, err := w.owns(owner, output.Sum[:]); had || err != nil {
+		return err
+	}
+	return errReserve(owner, have, share)
+}
+
+// UploadOutput is Upload for the output of a lease. It stops as soon as checkReserve would refuse
+// the output: workers send refused outputs again, and those would fill the reserve meanwhile.
+func (s *Store) UploadOutput(ctx context.Context, ticket string, r io.Reader, max int64) (*Upload, error) {
+	var read, have int64
+	var job *jobs.Job // read once the reserve is reached
+	return s.Upload(ctx, readerFunc(func(p []byte) (int, error) {
+		n, readErr := r.Read(p)
+		if read += int64(n); read <= content.SmallBytes {
+			return n, readErr
+		}
+		share, ok := s.isInReserve()
+		if !ok {
+			return n, readErr
+		}
+		if job == nil {
+			job = new(jobs.Job)
+			id, _ := s.TicketJob(ticket) // Report refuses an invalid ticket
+			if err := s.write(ctx, 1, func(w *writer) error {
+				row, _, err := w.get(id)
+				*job, have = row.job, w.bytesOf(row.job.Owner)
+				return err
+			}); err != nil {
+				return 0, err
+			}
+		}
+		if job.Owner != "" && job.Rank != jobs.Completed && have+read > share {
+			return 0, errReserve(job.Owner, have, share)
+		}
+		return n, readErr
+	}), max)
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }

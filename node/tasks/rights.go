@@ -1,0 +1,65 @@
+package tasks
+
+import (
+	"context"
+	"slices"
+
+	"workmanager/jobs"
+)
+
+// A lease reveals a job's variables and files, and its holder supplies the output. So a ticket
+// alone is not enough: the caller must be the job's owner, an operator, or the enrolled worker
+// that took the lease. Callers are compared by name, so a credential can be replaced meanwhile.
+
+// checkOwner returns an error if the caller is a client and j is not its own. With --clients all
+// a client sees such jobs.
+func checkOwner(ctx context.Context, j *jobs.Job) error {
+	if owner := jobs.OwnerOf(ctx); owner != "" && owner != j.Owner {
+		return jobs.Errorf(jobs.CodeForbidden, "job %s does not belong to client %q: only its owner or an operator may lease it or use its lease", j.ID, owner)
+	}
+	return nil
+}
+
+// checkLeaseHolder returns an error unless the enrolled worker of ctx took the lease of a ticket.
+func (t *Tasks) checkLeaseHolder(ctx context.Context, ticket string) error {
+	id, attempt, err := t.cfg.Store.ParseTicket(ticket)
+	if err != nil {
+		return err
+	}
+	task, found, err := t.cfg.Store.Task(ctx, id)
+	if err != nil {
+		return err
+	}
+	if attempt > task.Attempt && t.pair.Connected() { // the peer gave the lease just now
+		if v, ok, err := t.pair.Find(ctx, id); err == nil && ok && v.Task != nil {
+			task, found = *v.Task, true
+		}
+	}
+	if !found { // the store reports why
+		return nil
+	}
+	holders := task.Holders(attempt)
+	switch {
+	case slices.Contains(holders, jobs.WorkerOf(ctx)):
+		return nil
+	case slices.Contains(holders, ""):
+		return t.checkRegistered(ctx, id)
+	case attempt == task.Attempt && task.Holder() != "":
+		return errNoLease
+	}
+	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended; stop working on it", id)
+}
+
+// checkRegistered is the check for a lease whose holder is unknown, because the peer failed
+// before it replicated the lease: an enrolled worker must at least be able to lease the job.
+func (t *Tasks) checkRegistered(ctx context.Context, id jobs.ID) error {
+	j, _, err := t.cfg.Store.Job(ctx, id)
+	if err != nil {
+		return err
+	}
+	all, err := t.Programs(ctx)
+	if err == nil && all.Find(j.Kind) == nil {
+		return errNoLease
+	}
+	return err
+}
