@@ -944,8 +944,9 @@ find_keys() {
 		found "are there; the authority is $(cat "$state/keys/fingerprint")"
 	fi
 	for role in client operator; do
-		printf "# set -a; . '%s/%s.env'; set +a\nWORKMANAGER_NODE=https://%s:%s,https://%s:%s\nWORKMANAGER_CA='%s/keys/ca.crt'\nWORKMANAGER_TOKEN=%s\n" \
-			"$state" "$role" "$(of a 5)" "$api" "$(of b 5)" "$api" "$state" "$(cat "$state/keys/$role.token")" >"$state/$role.env"
+		printf "# set -a; . '%s/%s.env'; set +a\nWORKMANAGER_NODE=https://%s:%s,https://%s:%s\nWORKMANAGER_CA='%s/keys/ca.crt'\nWORKMANAGER_TOKEN=%s\nWORKMANAGER_CA_DATA=%s\n" \
+			"$state" "$role" "$(of a 5)" "$api" "$(of b 5)" "$api" "$state" "$(cat "$state/keys/$role.token")" \
+			"$(sed '/^-----/d' "$state/keys/ca.crt" | tr -d '\n')" >"$state/$role.env"
 	done
 }
 

@@ -44,6 +44,7 @@ type diagnosis struct {
 
 // doctor collects findings.
 type doctor struct {
+	caCopy  []byte // see client.Client.CACopy
 	timeout time.Duration
 	cluster string
 	keys    string // a node's folder, ""
@@ -95,7 +96,7 @@ func (p *program) doctor(c *cli.Context) error {
 	if c.Duration("timeout") <= 0 {
 		return usagef("--timeout must be above 0: %s given", c.Duration("timeout"))
 	}
-	d := &doctor{timeout: c.Duration("timeout"), cluster: c.String("cluster"), keys: c.String("keys"), ca: c.String("ca"), silent: map[string]bool{}}
+	d := &doctor{timeout: c.Duration("timeout"), cluster: c.String("cluster"), keys: c.String("keys"), ca: c.String("ca"), caCopy: caCopy(c), silent: map[string]bool{}}
 	if d.keys != "" && d.ca == "" {
 		d.ca = filepath.Join(d.keys, keys.CAFile)
 	}

@@ -202,6 +202,9 @@ func (d *doctor) reach(ctx context.Context, u, host string, secure bool) bool {
 	opt.DNSName, _, _ = net.SplitHostPort(host) // it was dialled
 	if d.ca != "" {
 		pem, err := os.ReadFile(d.ca)
+		if err != nil && d.caCopy != nil {
+			pem, err = d.caCopy, nil
+		}
 		opt.Roots = x509.NewCertPool()
 		if err != nil || !opt.Roots.AppendCertsFromPEM(jobs.Text(pem)) {
 			d.add("certificate", stateFail, "use the ca.crt that 'workmanager init' created", "no authority to check %s by in %s: %v", u, d.ca, cmp.Or(err, errors.New("it has no certificate in it")))
@@ -230,7 +233,7 @@ func (d *doctor) reach(ctx context.Context, u, host string, secure bool) bool {
 func (d *doctor) ask(ctx context.Context, u, token string) (api.Status, bool) {
 	ctx, cancel := context.WithTimeout(ctx, 2*d.timeout)
 	defer cancel()
-	cl := &client.Client{URLs: []string{u}, Token: token, CAFile: d.ca, Rounds: 1}
+	cl := &client.Client{URLs: []string{u}, Token: token, CAFile: d.ca, CACopy: d.caCopy, Rounds: 1}
 	defer cl.Close()
 	begin := time.Now()
 	st, err := cl.Status(ctx)
@@ -277,8 +280,11 @@ func (d *doctor) state(st api.Status) {
 		}
 		d.add("database", stateFail, next, "%s rejects new jobs: %s", name, st.WriteProblem)
 	}
-	if st.Alarms > 0 {
-		d.add("values", stateFail, "see the node's log, and WorkmanagerValuesDisagree on its page /docs/alerts", "%s found %s of different values for one job", name, jobs.Plural(st.Alarms, "pair"))
+	for _, kind := range st.ProgramConflicts {
+		d.add("programs", stateFail, "'workmanager program ls' shows the version in effect", "%s: %s", name, jobs.DescribeConflict(kind))
+	}
+	if st.ValueAlarms() > 0 {
+		d.add("values", stateFail, "see the node's log, and WorkmanagerValuesDisagree on its page /docs/alerts", "%s found %s of different values for one job", name, jobs.Plural(st.ValueAlarms(), "pair"))
 	}
 	if alarm := status.BlobAlarm(&st); alarm != "" {
 		d.add("values", stateFail, "see the node's log, and WorkmanagerBlobsLost on its page /docs/alerts", "at %s, %s", name, alarm)

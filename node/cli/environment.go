@@ -12,6 +12,9 @@ const (
 	twinPrefix = "WORKMANAGER_"
 	// testPrefix begins the settings of our own tests.
 	testPrefix = twinPrefix + "E2E_"
+	// caDataVariable has no flag. It holds the certificate of WORKMANAGER_CA, as DER in base64,
+	// so that client.env works where that path does not exist.
+	caDataVariable = twinPrefix + "CA_DATA"
 )
 
 // twins returns the environment names of all flags, sorted, each with the words
@@ -52,7 +55,7 @@ func unknownTwins(env []string, commands []*cli.Command) []unknownTwin {
 	var names []string
 	for _, v := range env {
 		name, _, _ := strings.Cut(v, "=")
-		if !strings.HasPrefix(name, twinPrefix) || strings.HasPrefix(name, testPrefix) {
+		if !strings.HasPrefix(name, twinPrefix) || strings.HasPrefix(name, testPrefix) || name == caDataVariable {
 			continue
 		}
 		if names == nil {
@@ -96,6 +99,8 @@ func environmentHelp(commands []*cli.Command) string {
 		}
 		fmt.Fprintf(&b, "%s\n    %s (%s)\n", n, usage[n], cmds)
 	}
+	b.WriteString("\n" + caDataVariable + ", which client.env sets, is a copy of the certificate authority. It is\n" +
+		"used if the file that WORKMANAGER_CA names cannot be read.\n")
 	b.WriteString("\nAWS_REGION, AWS_PROFILE and the others of the AWS SDK are for a node with --fleet ec2.\n" +
 		"NOTIFY_SOCKET and WATCHDOG_USEC are systemd's. GOGC and GOMAXPROCS are Go's.\n")
 	return b.String()

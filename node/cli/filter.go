@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"bufio"
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/client"
 )
 
 // groupFilter has the flags that choose jobs. They have no environment twins: the
@@ -96,7 +100,13 @@ func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error 
 	defer done()
 	key := map[string]string{api.DoRetry: "retried", api.DoCancel: "cancelled", api.DoPurge: "purged"}[do]
 	verb, told := strings.Replace(key, "retried", "queued again", 1), time.Now()
-	a, err := cl.Act(c.Context, api.ActionRequest{Do: do, Filter: &f, DryRun: dry}, func(a api.Action) {
+	req := api.ActionRequest{Do: do, Filter: &f, DryRun: dry}
+	if do == api.DoPurge && !dry && !c.Bool("yes") && isTerminal(p.stdin) && isTerminal(p.stderr) {
+		if req.Expect, err = p.confirmPurge(c.Context, cl, &f); err != nil {
+			return err
+		}
+	}
+	a, err := cl.Act(c.Context, req, func(a api.Action) {
 		if time.Since(told) >= actionLineInterval {
 			told = time.Now()
 			p.say("%s of %s %s", jobs.Commas(a.Changed), jobs.Plural(a.Jobs, "job"), verb)
@@ -126,4 +136,32 @@ func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error 
 		p.say("%s %s, with %s not yet submitted", map[bool]string{true: "would stop", false: "stopped"}[dry], jobs.Plural(a.Runs, "active run"), jobs.Plural(a.Unsubmitted, "input"))
 	}
 	return err
+}
+
+// confirmPurge asks before the jobs of a filter are erased, and returns how many the user agreed to.
+func (p *program) confirmPurge(ctx context.Context, cl *client.Client, f *api.JobFilter) (*int64, error) {
+	a, err := cl.Act(ctx, api.ActionRequest{Do: api.DoPurge, Filter: f, DryRun: true}, nil)
+	if err != nil || a.Jobs == 0 && a.Runs == 0 {
+		return &a.Jobs, err
+	}
+	runs := ""
+	if a.Runs > 0 {
+		runs = " and stop " + jobs.Plural(a.Runs, "active run")
+	}
+	fmt.Fprintf(p.stderr, "Purge %s%s? This cannot be undone. [y/N] ", jobs.Plural(a.Jobs, "job"), runs)
+	answer := make(chan string, 1)
+	go func() { // a read from a terminal cannot be interrupted; it ends with the process
+		line, _ := bufio.NewReader(p.stdin).ReadString('\n') // an error means no
+		answer <- line
+	}()
+	select {
+	case <-ctx.Done():
+		fmt.Fprintln(p.stderr)
+		return nil, ctx.Err()
+	case line := <-answer:
+		if word := strings.ToLower(strings.TrimSpace(line)); word != "y" && word != "yes" {
+			return nil, &failure{exit: exitFailed, code: "declined", err: errors.New("nothing was purged"), hint: "answer y, or pass --yes"}
+		}
+		return &a.Jobs, nil
+	}
 }

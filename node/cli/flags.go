@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"encoding/base64"
+	"encoding/pem"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -101,8 +104,30 @@ func (p *program) client(c *cli.Context) *client.Client {
 		dir, _ := private.StateDir() // checkOwnNode has reported the error
 		return p.privateNode(c, dir).Client()
 	}
+	return clientOf(c, c.StringSlice("node"))
+}
+
+func clientOf(c *cli.Context, urls []string) *client.Client {
 	token := c.Generic("token").(*secret)
-	return &client.Client{URLs: c.StringSlice("node"), Token: token.text, RenewToken: token.renew(), CAFile: c.String("ca")}
+	return &client.Client{URLs: urls, Token: token.text, RenewToken: token.renew(), CAFile: c.String("ca"), CACopy: caCopy(c)}
+}
+
+// programClient is client without the nodes whose release has no program jobs.
+func (p *program) programClient(c *cli.Context) (*client.Client, error) {
+	all := p.client(c)
+	defer all.Close()
+	urls, err := all.ProgramNodes(c.Context)
+	return clientOf(c, urls), err
+}
+
+// caCopy returns the certificate in caDataVariable as PEM. It returns nil if there is none, or
+// if --ca names another file than the environment.
+func caCopy(c *cli.Context) []byte {
+	der, err := base64.StdEncoding.DecodeString(os.Getenv(caDataVariable))
+	if err != nil || len(der) == 0 || c.String("ca") != os.Getenv(twinPrefix+"CA") {
+		return nil
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
 // noArgs rejects arguments of commands that take none.

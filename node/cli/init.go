@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net"
@@ -156,8 +157,8 @@ func clientEnv(dir string, hosts []keys.Host, made keys.Made) string {
 	if !plainPath.MatchString(ca) { // docker's --env-file knows no quotes, so there are none but where a shell needs them
 		ca = "'" + strings.ReplaceAll(ca, "'", `'\''`) + "'"
 	}
-	return fmt.Sprintf("# for the command line: set -a; . ./%s; set +a\nWORKMANAGER_NODE=%s\nWORKMANAGER_CA=%s\nWORKMANAGER_TOKEN=%s\n",
-		keys.EnvFile, strings.Join(urls, ","), ca, made.Tokens[keys.Client])
+	return fmt.Sprintf("# for the command line: set -a; . ./%s; set +a\nWORKMANAGER_NODE=%s\nWORKMANAGER_CA=%s\nWORKMANAGER_TOKEN=%s\n%s=%s\n",
+		keys.EnvFile, strings.Join(urls, ","), ca, made.Tokens[keys.Client], caDataVariable, base64.StdEncoding.EncodeToString(made.CA))
 }
 
 // place is where a node listens.

@@ -37,7 +37,8 @@ func (p *program) jobCommand() *cli.Command {
 					"value too, and cannot be undone.\n\n" +
 					"A filter instead of IDs cancels all its open jobs, and with --purge erases all its jobs:\n\n" +
 					"   workmanager job cancel --run episode-12",
-				Flags:        slices.Concat([]cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "erase v1, checkpoints and value too", DisableDefaultText: true}}, actionFlags(), formats()),
+				Flags: slices.Concat([]cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "erase v1, checkpoints and value too", DisableDefaultText: true}}, actionFlags(),
+					[]cli.Flag{&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "purge the jobs of the filter without asking; only a terminal is asked", Category: groupFilter, DisableDefaultText: true}}, formats()),
 				BashComplete: p.completeIDs,
 				Action:       p.jobCancel,
 			},

@@ -113,7 +113,9 @@ func (p *program) run(c *cli.Context) error {
 	cfg.Executor = new(agent.Executor)
 	defer cfg.Executor.Close()
 	if cfg.Node != "" {
-		cfg.Client = p.client(c)
+		if cfg.Client, err = p.programClient(c); err != nil {
+			return err
+		}
 		// A node that is open to everybody has no workers that run programs.
 		cfg.Shared = cfg.Elsewhere || cfg.Client.Token != ""
 		defer cfg.Client.Close()

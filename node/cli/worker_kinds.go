@@ -72,7 +72,7 @@ func workedKinds(c *cli.Context) ([]agent.Kind, error) {
 func requireTokens(ctx context.Context, cl *client.Client) error {
 	var refusal error
 	for _, url := range cl.URLs {
-		stranger := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, Rounds: 1}
+		stranger := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, CACopy: cl.CACopy, Rounds: 1}
 		_, err := stranger.Status(ctx)
 		stranger.Close()
 		if err == nil {

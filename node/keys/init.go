@@ -48,6 +48,7 @@ type Made struct {
 	Fingerprint string            `json:"fingerprint"` // of the authority, SHA-256
 	Folders     map[string]string `json:"folders"`     // by node
 	Tokens      map[string]string `json:"tokens"`      // by role: given out once
+	CA          []byte            `json:"-"`           // the authority's certificate, as DER
 }
 
 // ErrExists says that there are keys already.
@@ -127,7 +128,7 @@ func Init(dir string, nodes []Host, ttl time.Duration, now time.Time, env func(m
 	}
 	caPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: caDER})
 	sum := sha256.Sum256(caDER)
-	made = Made{Fingerprint: "SHA256:" + hex.EncodeToString(sum[:]), Folders: map[string]string{}, Tokens: map[string]string{}}
+	made = Made{CA: caDER, Fingerprint: "SHA256:" + hex.EncodeToString(sum[:]), Folders: map[string]string{}, Tokens: map[string]string{}}
 	var tokens []Token
 	for _, role := range Roles {
 		t, text, err := newToken(role, "init", 0, now)

@@ -88,6 +88,9 @@ func (c *Client) Batch(ctx context.Context, batch iter.Seq[Submission], ack jobs
 			if over {
 				return
 			}
+			if jobs.CodeOf(err) == jobs.CodeAuth && c.awaitToken(ctx, b.token) {
+				continue
+			}
 			if wait, again := b.wait(ctx, err); again && sleep(ctx, wait) {
 				b.at = (b.at + 1) % len(bases)
 				continue
@@ -123,8 +126,8 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 		return false, err
 	}
 	req.Header.Set("Content-Type", api.MediaNDJSON)
-	if token := b.c.token(); token != "" {
-		req.Header.Set("Authorization", "Bearer "+token)
+	if b.token = b.c.token(); b.token != "" {
+		req.Header.Set("Authorization", "Bearer "+b.token)
 	}
 	resp, err := b.c.patient.Do(req)
 	if err != nil {
@@ -149,7 +152,11 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 			return false, b.unreachable(fmt.Errorf("the answers to a batch broke off: %w", err))
 		}
 		var l api.BatchLine
-		if err := json.Unmarshal(line, &l); err != nil || l.Line != sent {
+		err = json.Unmarshal(line, &l)
+		if e := l.Error; e != nil && jobs.Code(e.Code) == jobs.CodeAuth && b.c.renew(b.token) {
+			return false, fromProblem(*e) // send the rest with the new token
+		}
+		if err != nil || l.Line != sent {
 			return false, b.unreachable(fmt.Errorf("answer %d of a batch cannot be read: %.100q", sent, line))
 		}
 		if e := l.Error; e != nil && (jobs.Code(e.Code) == jobs.CodeStopping || jobs.Code(e.Code) == jobs.CodeUnavailable) {

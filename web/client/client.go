@@ -51,6 +51,8 @@ type Client struct {
 	// CAFile holds the authority that the nodes' certificates are of; "" is those
 	// of the system. With it a URL without a scheme is https.
 	CAFile string
+	// CACopy, if given, is the content of CAFile, for a machine on which that cannot be read.
+	CACopy []byte
 	// Worker, if given, is the name of the worker that uses this client. Token is then
 	// one for enrolment, and is exchanged for credentials before they expire.
 	Worker string
@@ -80,6 +82,7 @@ type Client struct {
 
 	pair     pairState              // what Lease and Report know of the nodes
 	renewed  atomic.Pointer[string] // the token, if RenewToken gave another
+	renewing sync.Mutex             // held over RenewToken, so that an older token never replaces a newer one
 	enrolled enrolment
 }
 
@@ -92,7 +95,9 @@ const (
 	defaultWaitMax = 5 * time.Second
 	dialTimeout    = 3 * time.Second
 	answerTimeout  = 15 * time.Second // from the end of a request to the head of its answer
-	maxBodyBytes   = 256 << 20        // of one JSON answer; a pull of the most results is about 20 MB
+	tokenWait      = 2 * time.Second  // see awaitToken
+	tokenInterval  = 100 * time.Millisecond
+	maxBodyBytes   = 256 << 20 // of one JSON answer; a pull of the most results is about 20 MB
 )
 
 // ErrUnreachable is the error when no node could be reached, or none returned a whole
@@ -181,6 +186,9 @@ func (c *Client) roots() (*x509.CertPool, error) {
 		return nil, nil
 	}
 	b, err := os.ReadFile(c.CAFile)
+	if err != nil && c.CACopy != nil {
+		b, err = c.CACopy, nil
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the authority of the nodes: %w", err)
 	}
@@ -199,16 +207,28 @@ func (c *Client) token() string {
 	return c.Token
 }
 
-// renew reports whether there is a new token, after one was refused.
-func (c *Client) renew() bool {
+// renew reports whether there is another token than the refused one. A concurrent call may
+// have read it already.
+func (c *Client) renew(refused string) bool {
 	if c.RenewToken == nil {
 		return false
 	}
-	t, err := c.RenewToken()
-	if err != nil || t == "" || t == c.token() { // a file may just be replaced; the refusal says enough
-		return false
+	c.renewing.Lock()
+	defer c.renewing.Unlock()
+	if t, err := c.RenewToken(); err == nil && t != "" { // else the file is being rewritten
+		c.renewed.Store(&t)
 	}
-	c.renewed.Store(&t)
+	return c.token() != refused
+}
+
+// awaitToken is renew for a call. A client that waits for absent nodes also waits briefly for
+// its token file, which may be rewritten just after the old token was revoked.
+func (c *Client) awaitToken(ctx context.Context, refused string) bool {
+	for waited := time.Duration(0); !c.renew(refused); waited += tokenInterval {
+		if c.RenewToken == nil || c.AwayRounds == 0 || waited >= tokenWait || !sleep(ctx, tokenInterval) {
+			return false
+		}
+	}
 	return true
 }
 

@@ -70,7 +70,7 @@ func (c *Client) credential(ctx context.Context, path string) (string, error) {
 	}
 	x := e.running
 	if x == nil && e.refusal != nil && now.Before(e.again) {
-		if !c.renew() {
+		if !c.renew(c.token()) {
 			defer e.mu.Unlock()
 			return "", e.refusal
 		}
@@ -112,9 +112,10 @@ func (c *Client) credential(ctx context.Context, path string) (string, error) {
 // exchange gets a new credential.
 func (c *Client) exchange(ctx context.Context, x *exchange) {
 	defer x.end()
+	token := c.token()
 	got, err := c.Enrol(ctx)
 	refused := jobs.CodeOf(err) == jobs.CodeAuth || jobs.CodeOf(err) == jobs.CodeForbidden
-	renewed := refused && c.renew()
+	renewed := refused && c.renew(token)
 	if renewed {
 		got, err = c.Enrol(ctx)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,7 @@ type request struct {
 	content      bool // the answer is an input or output, of any size
 	decode       func(io.Reader) error
 	onHeader     func(http.Header) // of a 2xx, before decode; may be nil
+	oldNodes     []url.URL         // those that have answered that they lack the route
 }
 
 // do makes the call and gives a 2xx body to r.decode. Anything else comes
@@ -36,7 +38,10 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 		return nil, c.baseErr
 	}
 	bases, at := c.nodes()
-	t := &try{c: c, bases: bases, at: at, decode: r.decode, content: r.content, why: make([]error, len(bases))}
+	if len(r.oldNodes) > 0 {
+		at = max(0, slices.IndexFunc(bases, func(u *url.URL) bool { return !slices.Contains(r.oldNodes, *u) }))
+	}
+	t := &try{c: c, bases: bases, at: at, token: c.token(), decode: r.decode, content: r.content, why: make([]error, len(bases))}
 	var body any
 	if r.data != nil {
 		body = retryablehttp.ReaderFunc(t.open(r.data))
@@ -75,9 +80,15 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 	case err != nil:
 		return nil, t.unreachable(err)
 	case t.refusal != nil: // read by the handler
-		if jobs.CodeOf(t.refusal) == jobs.CodeAuth {
+		switch jobs.CodeOf(t.refusal) {
+		case jobs.CodeAuth:
 			c.dropCredential()
-			if c.renew() {
+			if c.awaitToken(ctx, t.token) {
+				return c.do(ctx, r)
+			}
+		case jobs.CodeNoRoute, jobs.CodeMethod: // the other node may have a later release
+			// An answer to HEAD has no code, so its 404 may be about the resource.
+			if r.oldNodes = append(r.oldNodes, *bases[t.at]); len(r.oldNodes) < len(bases) && t.failed == 0 && r.method != http.MethodHead {
 				return c.do(ctx, r)
 			}
 		}
@@ -114,8 +125,9 @@ func (c *Client) retrier(t *try, r request) *retryablehttp.Client {
 type try struct {
 	c       *Client
 	bases   []*url.URL
-	at      int // index of the base in use
-	failed  int // requests that have failed
+	at      int    // index of the base in use
+	failed  int    // requests that have failed
+	token   string // Client.token at the last request
 	content bool
 	decode  func(io.Reader) error
 	refusal error
@@ -217,6 +229,10 @@ func (t *try) next(req *http.Request) error {
 	u.Scheme, u.Host, u.User = to.Scheme, to.Host, to.User
 	u.Path = to.JoinPath(strings.TrimPrefix(u.Path, strings.TrimSuffix(from.Path, "/"))).Path
 	req.URL, req.Host = &u, u.Host
+	if token := t.c.token(); token != t.token && !t.c.enrols() { // another call has renewed it
+		t.token = token
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
 	return nil
 }
 

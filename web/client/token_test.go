@@ -1,0 +1,98 @@
+package client_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+func writeProblem(w http.ResponseWriter, status int, code jobs.Code) {
+	w.Header().Set("Content-Type", api.MediaProblem)
+	w.WriteHeader(status)
+	fmt.Fprintf(w, `{"status":%d,"code":%q}`, status, code)
+}
+
+func startServer(t *testing.T, h http.HandlerFunc) string {
+	s := httptest.NewServer(h)
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+func TestRenewToken_concurrentCalls(t *testing.T) {
+	const calls = 8
+	var arrived, done sync.WaitGroup
+	arrived.Add(calls)
+	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") == "Bearer new" {
+			fmt.Fprint(w, "{}")
+			return
+		}
+		arrived.Done()
+		arrived.Wait() // all calls have sent the old token
+		writeProblem(w, http.StatusUnauthorized, jobs.CodeAuth)
+	})
+	var reads atomic.Int64
+	c := &client.Client{URLs: []string{url}, Token: "old", AwayRounds: 10, RenewToken: func() (string, error) {
+		if reads.Add(1) == 1 { // the file is being rewritten
+			return "", nil
+		}
+		return "new", nil
+	}}
+	defer c.Close()
+	for range calls {
+		done.Go(func() {
+			if _, err := c.Status(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	done.Wait()
+}
+
+func TestRenewToken_batch(t *testing.T) {
+	for _, isStarted := range []bool{false, true} {
+		url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			switch {
+			case r.Header.Get("Authorization") == "Bearer new":
+				fmt.Fprintf(w, `{"line":1,"id":"%s","state":"queued"}`+"\n", jobs.ID{1})
+			case isStarted:
+				fmt.Fprintf(w, `{"line":1,"error":{"status":401,"code":%q}}`+"\n", jobs.CodeAuth)
+			default:
+				writeProblem(w, http.StatusUnauthorized, jobs.CodeAuth)
+			}
+		})
+		c := &client.Client{URLs: []string{url}, Token: "old", RenewToken: func() (string, error) { return "new", nil }}
+		defer c.Close()
+		for s, err := range c.Batch(t.Context(), slices.Values([]client.Submission{{Task: &client.Task{Kind: "k"}}}), jobs.AckDefault) {
+			if err != nil || s.Err != nil {
+				t.Errorf("started %v: %v, %v", isStarted, err, s.Err)
+			}
+		}
+	}
+}
+
+func TestOldNode_orderDoesNotMatter(t *testing.T) {
+	old := startServer(t, func(w http.ResponseWriter, _ *http.Request) { writeProblem(w, http.StatusNotFound, jobs.CodeNoRoute) })
+	current := startServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") })
+	for _, urls := range [][]string{{old, current}, {current, old}, {old}} {
+		c := &client.Client{URLs: urls}
+		defer c.Close()
+		works := len(urls) == 2
+		if _, err := c.Programs(t.Context()); (err == nil) != works {
+			t.Errorf("Programs at %v: %v", urls, err)
+		}
+		if got, err := c.ProgramNodes(t.Context()); (err == nil) != works || works && !slices.Equal(got, []string{current}) {
+			t.Errorf("ProgramNodes of %v = %v, %v", urls, got, err)
+		}
+	}
+}
