@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/keys"
 	"workmanager/web"
@@ -135,10 +136,11 @@ func TestRights_onJobsAndLeases(t *testing.T) {
 }
 
 func TestRights_expiredLeaseStaysWithItsWorker(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	o := startLeases(t, node.ClientsOwn)
 	id := o.id(o.do("alice", "POST", "/v1/jobs", `{"kind":"prog"}`, "Content-Type", "application/json"))
-	head, _ := o.must("w1", "POST", "/v1/work?lease=1m", "")
+	head, _ := o.must("w1", "POST", "/v1/work?lease=1s", "")
 	lease := "/v1/leases/" + head.Get(api.HeaderLease)
 	refused := func(when string) {
 		t.Helper()
@@ -148,12 +150,10 @@ func TestRights_expiredLeaseStaysWithItsWorker(t *testing.T) {
 			}
 		}
 	}
-	o.clock.turn(2 * time.Minute)
 	o.until("alice", id, "queued")
 	refused("expired")
-	o.must("w1b", "POST", lease+"?lease=1m", "")
+	o.must("w1b", "POST", lease+"?lease=1s", "")
 	refused("renewed")
-	o.clock.turn(4 * time.Minute)
 	o.until("alice", id, "queued")
 	o.must("w2", "POST", "/v1/work?lease=1h", "")
 	refused("superseded")
