@@ -1,0 +1,142 @@
+package node
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
+)
+
+// TestPrograms_seeded mixes random calls and faults with the fault scenarios. A seed repeats the
+// steps, though not the order of goroutines. WORKMANAGER_PAIR_SEEDS=N runs N seeds.
+func TestPrograms_seeded(t *testing.T) {
+	seeds, err := strconv.Atoi(os.Getenv("WORKMANAGER_PAIR_SEEDS"))
+	if err != nil {
+		seeds = tier.Of(2, 24)
+	}
+	for seed := 1; seed <= seeds; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			if err := runVirtualPair(t, seed, func(p *virtualPair) {
+				w := randomWalk{virtualPair: p}
+				w.steps(40)
+				p.settle()
+				s := faultScenarios[seed/2%len(faultScenarios)] // at either node
+				p.logf("%s", s.name)
+				s.run(p)
+				w.steps(40)
+			}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
+
+// randomWalk takes random steps on a pair.
+type randomWalk struct {
+	*virtualPair
+	own     []*programJob
+	tickets map[*programJob][]string // including those of leases that have ended
+	newDisk *virtualNode             // the node whose disk was replaced last
+}
+
+func (w *randomWalk) steps(n int) {
+	for range n {
+		at := pick(w.rng, w.nodes()...)
+		if w.rng.IntN(5) == 0 {
+			w.fault(at)
+		} else {
+			w.call(at)
+		}
+		w.checkFiles()
+	}
+}
+
+// call makes one call of a client or a worker. The node may refuse it, but only with a reason.
+func (w *randomWalk) call(n *virtualNode) {
+	err := w.callErr(n)
+	w.require(err == nil || jobs.CodeOf(err) != jobs.CodeInternal, "internal error: %v", err)
+}
+
+func (w *randomWalk) callErr(n *virtualNode) error {
+	if len(w.own) == 0 || w.rng.IntN(5) == 0 {
+		j := w.newJob()
+		j.mayFail = true // its leases may expire again and again
+		j.input, j.output = w.randomBlob(), w.randomBlob()
+		w.own = append(w.own, j)
+		return n.submit(j)
+	}
+	j := pick(w.rng, w.own[max(len(w.own)-3, 0):]...)
+	if len(w.tickets[j]) == 0 && w.rng.IntN(4) > 0 {
+		w.lease(n, j)
+		return nil
+	}
+	switch step := w.rng.IntN(16); {
+	case step == 0:
+		return n.cancel(j)
+	case step == 1:
+		return n.purge(j)
+	case step == 2:
+		return n.dropOutput(j)
+	case step < 5:
+		return n.retry(j)
+	case step < 7:
+		return n.submit(j)
+	case step < 9 || len(w.tickets[j]) == 0:
+		w.lease(n, j)
+		return nil
+	case step < 12:
+		return n.fail(j, pick(w.rng, w.tickets[j]...))
+	}
+	return n.complete(j, pick(w.rng, w.tickets[j]...))
+}
+
+// randomBlob returns a small blob, a large blob, or the input of another job.
+func (w *randomWalk) randomBlob() []byte {
+	if len(w.own) > 0 && w.rng.IntN(4) == 0 {
+		return pick(w.rng, w.own...).input
+	}
+	return w.newBlob(pick(w.rng, smallBlob, largeBlob, largeBlob))
+}
+
+func (w *randomWalk) lease(n *virtualNode, j *programJob) {
+	if ticket := n.lease(j, pick(w.rng, "w1", "w2")); ticket != "" {
+		if w.tickets == nil {
+			w.tickets = map[*programJob][]string{}
+		}
+		w.tickets[j] = append(w.tickets[j], ticket)
+	}
+}
+
+func (w *randomWalk) fault(n *virtualNode) {
+	switch step := w.rng.IntN(16); {
+	case step < 4:
+		w.settle()
+	case step < 6:
+		w.sleep(time.Duration(w.rng.Int64N(int64(leaseTTL))))
+	case step < 8:
+		n.blockRequests(blobRoute)
+	case step < 11:
+		n.blockResponses(pick(w.rng, blobRoute, feedRoute))
+	case step < 12:
+		w.partition()
+	case step < 13:
+		n.restart()
+	case step < 14:
+		n.fuse.Store(beforeNextCommit)
+		j := w.newJob()
+		w.own, j.mayFail = append(w.own, j), true
+		_ = n.submit(j) // accepted only if another commit came first and survived
+		n.restart()
+	case w.newDisk != n.peer || n.peer.pair.Whole(): // otherwise both copies would be lost
+		w.forgetLocalWrites()
+		n.replaceDisk()
+		w.newDisk = n
+	}
+}
