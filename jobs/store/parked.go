@@ -124,7 +124,7 @@ func (w *writer) park(old row, here *jobs.Row, in jobs.Row, boot jobs.ID, lacks 
 	if jobs.Broken(jobs.RuleParkedFreesNone) && here != nil {
 		w.unlinkEarly(here.Contents()...)
 	}
-	if here == nil || !old.job.GCAfter.Before(in.Job.Key()) {
+	if here == nil || !old.job.GCAfter.Before(in.Job.Key()) || jobs.Broken(jobs.RuleDroppedTogether) {
 		return nil
 	}
 	now := row{job: old.job, n: old.n, ext: old.ext} // both are dropped together

@@ -182,7 +182,7 @@ func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
 				return err
 			}
 			fresh = fresh[:0]
-			if !w.current { // it is older than what is parked, and comes again if it matters
+			if !w.current && !jobs.Broken(jobs.RuleLateParksNothing) { // it is older than what is parked, and comes again if it matters
 				continue
 			}
 			if err := w.receiveKind(*in, boot, floor); err != nil {
@@ -419,6 +419,9 @@ func (s *Store) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row
 		floor, promise := w.s.Floor()
 		from := len(w.changed)
 		for _, in := range rows {
+			if jobs.Broken(jobs.RuleCopyParksNothing) && in.Job.Kind != "" {
+				return w.receiveKind(in, boot, floor)
+			}
 			if in.Job.Kind != "" { // its contents do not come this way
 				ignored++
 				continue

@@ -90,7 +90,7 @@ func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed 
 		if jobs.Broken(jobs.RuleOnlyWanted) {
 			held.Named()
 		}
-		if held.Sum != want.Sum {
+		if held.Sum != want.Sum && !jobs.Broken(jobs.RuleCheckFetched) {
 			return nil, fmt.Errorf("take a content of the peer: %w", content.ErrDamaged)
 		}
 	}
