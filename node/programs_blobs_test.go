@@ -1,7 +1,11 @@
+//go:build !race
+
 package node
 
 import (
 	"bytes"
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -9,10 +13,11 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 	"workmanager/jobs/jobstest/tier"
 )
 
-// scenario is a situation that random steps rarely reach. It starts and ends on a settled pair.
+// scenario is a situation that random steps rarely reach. It starts on a settled pair.
 type scenario struct {
 	name string
 	run  func(*virtualPair)
@@ -114,6 +119,27 @@ var blobScenarios = []scenario{
 		p.require(!p.y.store.Parked(j.id), "a purged job is still parked")
 		p.checkFiles()
 	}, []string{jobs.RuleParkedFreesNone, jobs.RuleLookAgain, jobs.RuleUnlinkThenConfirm}},
+
+	{"late rows and wrong bytes leave a parked version alone", func(p *virtualPair) {
+		j := p.x.submitNew()
+		stale, err := p.x.store.Version(p.ctx, j.id)
+		p.must(err)
+		p.sleep(time.Second)
+		p.x.blockRequests(blobRoute)
+		p.x.run(j)
+		p.require(!p.y.row(j).Key().Before(p.x.row(j).Key()), "retention would drop the row before its parked version")
+
+		_, _, err = p.y.store.ReceiveCopies(p.ctx, p.x.store.Boot(), []jobs.Row{*stale})
+		p.must(err)
+		p.require(p.y.store.ParkedResult(j.id), "a copy by gossip replaced the parked version")
+		_, err = p.y.store.Receive(p.ctx, jobs.Chunk{Peer: p.x.cfg.Name, Boot: p.x.store.Boot(), Rows: []jobs.Row{*stale}})
+		p.must(err)
+		p.require(p.y.store.ParkedResult(j.id), "a late chunk replaced the parked version")
+
+		want := jobs.Want{ID: j.id, Sum: blobSum(j.output), Size: largeBlob}
+		_, err = p.y.store.Got(p.ctx, want, jobs.Offer{Body: io.NopCloser(bytes.NewReader(p.newBlob(largeBlob)))})
+		p.require(errors.Is(err, content.ErrDamaged), "wrong bytes were not refused: %v", err)
+	}, []string{jobs.RuleDroppedTogether, jobs.RuleCopyParksNothing, jobs.RuleLateParksNothing, jobs.RuleCheckFetched}},
 
 	{"a purge keeps the blob of another job", func(p *virtualPair) {
 		j, twin := p.x.submitNew(), p.newJob()

@@ -1,3 +1,5 @@
+//go:build !race
+
 package node
 
 import (
@@ -15,11 +17,7 @@ import (
 	"workmanager/web/client"
 )
 
-func TestPrograms_faults(t *testing.T) {
-	for _, s := range faultScenarios {
-		t.Run(s.name, func(t *testing.T) { runScenarios(t, []scenario{s}) })
-	}
-}
+func TestPrograms_faults(t *testing.T) { runScenarios(t, faultScenarios) }
 
 // work runs a worker for j at n, and returns the count of its runs and a function that stops it.
 func (n *virtualNode) work(j *programJob) (runs *atomic.Int64, stop func()) {
@@ -119,7 +117,7 @@ var faultScenarios = []scenario{
 		p.require(p.y.lease(j, "other") != "", "the lease of a dead worker does not end")
 	}},
 
-	{name: "a cancel that races with the output tells the truth", run: func(p *virtualPair) {
+	{name: "a cancel that races with the output answers completed", run: func(p *virtualPair) {
 		for _, route := range []string{feedRoute, blobRoute} {
 			j := p.x.submitNew()
 			ticket := p.x.awaitLease(j)

@@ -1,7 +1,10 @@
+//go:build !race
+
 package node
 
 // The programs_*_test.go files test program jobs on two whole nodes with real databases and
 // blob files. Only the network and the time are virtual, so machine load cannot change a result.
+// Like the simulators, they do not run under the race detector.
 
 import (
 	"context"
