@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	peersync "workmanager/sync"
 )
 
@@ -141,6 +142,7 @@ func TestPair_busy_node_and_a_dead_peer(t *testing.T) {
 // TestPair_barrier: a node that starts grants no lease before it has read its peer's
 // jobs, and waits at most two seconds for a peer that is not there.
 func TestPair_barrier(t *testing.T) {
+	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, nil)
 		ids := d.enqueue(d.b, 5, 1000, jobs.AckDefault)

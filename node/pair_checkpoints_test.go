@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // chain returns a job's checkpoints as a node's API shows them.
@@ -59,6 +60,7 @@ func (d *nodePair) leaseOne(s *testNode) (l jobs.Lease) {
 // TestPair_checkpoints: the checkpoints of a job are at both nodes, survive the death of its home,
 // continue at the other, are complete at the end, and are erased by a purge.
 func TestPair_checkpoints(t *testing.T) {
+	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, func(a, b *Config) {
 			a.CheckpointInterval, b.CheckpointInterval = 100*time.Millisecond, 100*time.Millisecond

@@ -5,6 +5,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // resumesAt returns the iteration from which a job's next lease at a node would begin.
@@ -17,6 +18,7 @@ func (s *testNode) resumesAt(id jobs.ID) uint64 {
 }
 
 func TestRemote_either_node_takes_reports(t *testing.T) {
+	tier.Long(t)
 	d := newNodePair(t, false, nil)
 	w := jobstest.Far("1")
 	ids := d.enqueue(d.a, 6, 1000, jobs.AckBoth)

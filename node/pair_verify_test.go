@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -37,6 +38,7 @@ func TestAudit_runs(t *testing.T) {
 // TestAudit_over_the_pair: the nodes completed a job with different values while
 // disconnected. Both get the true one, and then stop recomputing.
 func TestAudit_over_the_pair(t *testing.T) {
+	tier.Long(t)
 	for _, wrongAt := range []string{"a", "b"} {
 		for _, larger := range []bool{false, true} { // the merge keeps the smaller value
 			d := newNodePair(t, false, nil)
@@ -141,6 +143,7 @@ func TestAudit_two_checkpoints(t *testing.T) {
 // other either, even after restarts of both and after a disconnection; when the
 // quarantine is lifted at one node, it works at both.
 func TestQuarantine_over_the_pair(t *testing.T) {
+	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, nil)
 		w := jobstest.Elsewhere("liar")

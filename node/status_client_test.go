@@ -10,6 +10,7 @@ import (
 
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/fleet"
 	"workmanager/node/status"
 	"workmanager/web/api"
@@ -19,6 +20,7 @@ import (
 // the forecast and in the explanation of a waiting job, but no message of the scheduler
 // or the cloud. An operator sees those.
 func TestStatus_plain(t *testing.T) {
+	tier.Long(t)
 	const said = "sir-secret-of-EC2"
 	for name, c := range map[string]struct {
 		code string

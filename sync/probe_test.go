@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // TestProbe asks real gossip over real sockets.
 func TestProbe(t *testing.T) {
+	tier.Long(t)
 	t.Parallel() // it waits for responses that do not come
 	key, other := make([]byte, 32), make([]byte, 32)
 	other[0] = 1

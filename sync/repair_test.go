@@ -249,6 +249,7 @@ func TestCompareManyLost(t *testing.T) {
 // TestCompareGarbage: whatever the peer replies, it changes nothing and the
 // next comparison succeeds.
 func TestCompareGarbage(t *testing.T) {
+	tier.Long(t)
 	for name, spoil := range map[string]func(*SummaryReply){
 		"digests_missing": func(r *SummaryReply) { r.Digests = nil },
 		"digests_many":    func(r *SummaryReply) { r.Digests = append(r.Digests, make([]wireDigest, 20)...) },

@@ -52,6 +52,7 @@ func (c *closed) request(ctx context.Context, t testing.TB, method, path string,
 
 // TestRevoked: what is under way ends with the token that it began with.
 func TestRevoked(t *testing.T) {
+	t.Parallel()
 	c := startClosed(t)
 	h := c.browser(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

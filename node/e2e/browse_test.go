@@ -255,6 +255,7 @@ func TestBrowse_many(t *testing.T) {
 
 // TestBrowse_pause: a pause holds chains and kinds at both nodes, over restarts and past the retention.
 func TestBrowse_pause(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	o := newOffice(t, "--retention", "2s")
 	o.says("alice@a", 4, "operator", "queue", "pause")

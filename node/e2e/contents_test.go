@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
 
@@ -135,6 +136,7 @@ func TestContents_once(t *testing.T) {
 // TestContents_peerFull: what clients and operators see while contents cannot come to a node,
 // and that they come when there is room.
 func TestContents_peerFull(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	canMount(t)
 	ns, mnt := newNamespace(t), t.TempDir()

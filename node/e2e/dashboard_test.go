@@ -23,6 +23,7 @@ import (
 // explain, cancel, verify, find, and lose a node. Each tab ends with an empty
 // console, so that nothing broke the policy of the page either.
 func TestDashboard(t *testing.T) {
+	tier.Long(t)
 	p := newPair(t, "--workers", "1")
 	b := browse(t, p.a.url("/"))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")

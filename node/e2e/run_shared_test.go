@@ -19,6 +19,7 @@ import (
 // TestRun_shared: cron starts the same run on two machines, which name one node. Each job is
 // done once, both get every output, and it does not matter that one machine dies.
 func TestRun_shared(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	keys := filepath.Join(t.TempDir(), "keys")
 	made := initKeys(t, keys)

@@ -82,6 +82,7 @@ func TestRun_killed(t *testing.T) {
 // TestRun_killedKey: the jobs that a killed run with a key had at work are free a few seconds
 // later, and then the same line takes them at once.
 func TestRun_killedKey(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	line := func() (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {

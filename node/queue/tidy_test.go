@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 )
 
@@ -19,6 +20,7 @@ import (
 // purge erases, until the purge gives up. The next check of the retention erases the
 // data, with nothing to expire and without another purge.
 func TestRetention_erases_what_a_purge_left(t *testing.T) {
+	tier.Long(t)
 	t.Parallel() // it waits 5 s, SQLite's busy_timeout
 	dir := t.TempDir()
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "workmanager.db")+"?_pragma=wal_autocheckpoint(0)")

@@ -20,6 +20,7 @@ func TestSimulateKindsSeeds(t *testing.T) {
 }
 
 func TestSimulateKindsSQLite(t *testing.T) {
+	tier.Long(t)
 	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Of(3, 40)))
 	t.Logf("%+v", s)
 }
