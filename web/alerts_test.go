@@ -136,6 +136,7 @@ var ills = map[string]map[string]string{
 	"WorkmanagerStalled":         {`workmanager_iterations_total{job="workmanager",instance="a"}`: "7x480"},
 	"WorkmanagerValuesDisagree":  {`workmanager_alarms_total{job="workmanager",instance="a"}`: "1x480"},
 	"WorkmanagerRowsDamaged":     {`workmanager_compare_alarms_total{job="workmanager",instance="a"}`: "1x480"},
+	"WorkmanagerBlobsLost":       {`workmanager_content_lost_jobs_total{job="workmanager",instance="a"}`: "1x480"},
 	"WorkmanagerInternalErrors":  {`workmanager_requests_refused_total{job="workmanager",instance="a",code="internal"}`: "0x470 1x10"},
 	"WorkmanagerPairNotInStep":   {`workmanager_peer_session{job="workmanager",instance="a",session="sync"}`: "0x480"},
 	"WorkmanagerReplicationLags": {`workmanager_replication_lag_seconds{job="workmanager",instance="a"}`: "6x480"},

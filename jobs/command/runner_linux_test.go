@@ -184,12 +184,13 @@ func TestRunner_programsEndWhenThisProcessDies(t *testing.T) {
 			if isSuspended {
 				r.Suspend()
 			}
-			r.conn.mu.Lock() // only the supervisor may clean up
-			if err := r.conn.socket.CloseWrite(); err != nil {
+			conn := connectionOf(t, &r)
+			conn.mu.Lock() // only the supervisor may clean up
+			if err := conn.socket.CloseWrite(); err != nil {
 				t.Error(err)
 			}
 			awaitState(t, "", pids...)
-			r.conn.mu.Unlock()
+			conn.mu.Unlock()
 			if _, err := wait(); !errors.Is(err, errGone) {
 				t.Errorf("got %v, want %v", err, errGone)
 			}
@@ -201,7 +202,7 @@ func TestRunner_deadSupervisorIsReportedAndReplaced(t *testing.T) {
 	var r Runner
 	defer r.Close()
 	pids, wait := background(t, t.Context(), &r, script(t, quietChild+quietDaemon+"("+loudDaemon+"); echo $$ >&2; wait"), testLimits, 4)
-	if err := r.conn.process.Process.Kill(); err != nil {
+	if err := connectionOf(t, &r).process.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := wait(); !errors.Is(err, errGone) {
@@ -247,4 +248,13 @@ func TestRunner_programThatReadsTheTerminalFails(t *testing.T) {
 	if out, err := p.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
 	}
+}
+
+func connectionOf(t *testing.T, r *Runner) *connection {
+	t.Helper()
+	conn, err := r.connection()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return conn
 }
