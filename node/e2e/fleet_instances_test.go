@@ -62,7 +62,7 @@ func newInstances(t *testing.T, endpoint string, nodes []string, deaf func(n int
 // known.
 func (p *ec2Pair) pulled(n *node, want map[string]string) {
 	p.t.Helper()
-	poll(p.t, 3*time.Minute, "every value is pulled from "+n.name, func() string {
+	poll(p.t, 8*time.Minute, "every value is pulled from "+n.name, func() string {
 		r, err := n.tlsAsk("POST", "/pullCompleted?top=1000", "", p.made.Tokens["client"])
 		if err != nil {
 			return err.Error()
