@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"workmanager/node/keys"
-	peersync "workmanager/sync"
+	"workmanager/sync/gossip"
 )
 
 // ProbeGossip checks whether gossip answers at addr, by TCP and by UDP. A pair with keys
@@ -19,6 +19,6 @@ func ProbeGossip(ctx context.Context, addr, cluster string, files keys.Files, ti
 			return 0, nil, fmt.Errorf("read the key of gossip: %w", err)
 		}
 	}
-	p := peersync.Probe(ctx, addr, cluster, ring, timeout)
+	p := gossip.Probe(ctx, addr, cluster, ring, timeout)
 	return p.Took, p.TCP, p.UDP
 }

@@ -6,37 +6,38 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // checkIdentity returns why a node with this identity is not our peer, nil if it is or
 // may become it.
-func (e *Engine) checkIdentity(id Identity) *Refusal {
+func (e *Engine) checkIdentity(id wire.Identity) *wire.Refusal {
 	known := e.store.Reading().Peer
 	switch {
 	case id.Cluster != e.cfg.Cluster:
-		return &Refusal{RefusedCluster, fmt.Sprintf("node %s is of cluster %q, this one of %q: give both the same --cluster", id.Node, id.Cluster, e.cfg.Cluster)}
-	case id.ProtoMin > protoMax || id.ProtoMax < protoMin:
-		return &Refusal{RefusedProto, fmt.Sprintf("node %s speaks versions %d to %d of the protocol, this one %d to %d: upgrade the older", id.Node, id.ProtoMin, id.ProtoMax, protoMin, protoMax)}
+		return wire.Refusef(wire.RefusedCluster, "node %s is of cluster %q, this one of %q: give both the same --cluster", id.Node, id.Cluster, e.cfg.Cluster)
+	case id.ProtoMin > wire.ProtoMax || id.ProtoMax < wire.ProtoMin:
+		return wire.Refusef(wire.RefusedProto, "node %s speaks versions %d to %d of the protocol, this one %d to %d: upgrade the older", id.Node, id.ProtoMin, id.ProtoMax, wire.ProtoMin, wire.ProtoMax)
 	case id.Store == e.me.Store:
-		return &Refusal{RefusedSameStore, fmt.Sprintf("node %s has a copy of the data directory of %s: two nodes must not begin from one; empty one of the two", id.Node, e.cfg.Node)}
+		return wire.Refusef(wire.RefusedSameStore, "node %s has a copy of the data directory of %s: two nodes must not begin from one; empty one of the two", id.Node, e.cfg.Node)
 	case id.Node == e.cfg.Node:
-		return &Refusal{RefusedSameNode, fmt.Sprintf("two nodes are named %s: give one another --name", id.Node)}
+		return wire.Refusef(wire.RefusedSameNode, "two nodes are named %s: give one another --name", id.Node)
 	case lacksKinds(id) && e.held != nil && e.held.KeepsKinds():
 		return e.tooOld(id)
 	case known != "" && id.Node != known:
-		return &Refusal{RefusedStranger, fmt.Sprintf("node %s has node %s as its peer; %s is a third", e.cfg.Node, known, id.Node)}
+		return wire.Refusef(wire.RefusedStranger, "node %s has node %s as its peer; %s is a third", e.cfg.Node, known, id.Node)
 	}
 	return nil
 }
 
 // lacksKinds reports whether the release of a node knows no jobs of kinds.
-func lacksKinds(id Identity) bool {
-	return id.ProtoMax < protoContents && !jobs.Broken(jobs.RuleOlderGetsNone) && !jobs.Broken(jobs.RuleOlderIsRefused)
+func lacksKinds(id wire.Identity) bool {
+	return id.ProtoMax < wire.ProtoPrograms && !jobs.Broken(jobs.RuleOlderGetsNone) && !jobs.Broken(jobs.RuleOlderIsRefused)
 }
 
 // tooOld refuses a node that would take jobs of kinds for chains.
-func (e *Engine) tooOld(id Identity) *Refusal {
-	return &Refusal{RefusedKinds, fmt.Sprintf("node %s keeps jobs of kinds, which the release of node %s does not know: upgrade %[2]s", e.cfg.Node, id.Node)}
+func (e *Engine) tooOld(id wire.Identity) *wire.Refusal {
+	return wire.Refusef(wire.RefusedKinds, "node %s keeps jobs of kinds, which the release of node %s does not know: upgrade %[2]s", e.cfg.Node, id.Node)
 }
 
 // storePeer stores a node that was admitted as the peer, if there was none.
@@ -53,20 +54,20 @@ func (e *Engine) storePeer(ctx context.Context, node string) error {
 
 // Answer returns one whole reply to the peer, without waiting for news. The
 // error is a *Refusal if the caller is not our peer.
-func (e *Engine) Answer(ctx context.Context, req Request) (Reply, error) {
+func (e *Engine) Answer(ctx context.Context, req wire.Request) (wire.Reply, error) {
 	if err := e.recordRequest(ctx, req); err != nil {
-		return Reply{}, err
+		return wire.Reply{}, err
 	}
 	return e.read(ctx, req)
 }
 
 // recordRequest records a request of the peer, and the rows that it confirms.
-func (e *Engine) recordRequest(ctx context.Context, req Request) error {
+func (e *Engine) recordRequest(ctx context.Context, req wire.Request) error {
 	if r := e.checkIdentity(req.Identity); r != nil {
 		return e.refuse(r)
 	}
 	if e.stranger(req.Node) {
-		return &Refusal{RefusedStranger, fmt.Sprintf("node %s is not in the gossip of %s yet", req.Node, e.cfg.Node)}
+		return wire.Refusef(wire.RefusedStranger, "node %s is not in the gossip of %s yet", req.Node, e.cfg.Node)
 	}
 	if err := e.storePeer(ctx, req.Node); err != nil {
 		return err
@@ -121,23 +122,23 @@ func (e *Engine) logSession(was Session) {
 }
 
 // read builds the reply to a request from one snapshot of the store.
-func (e *Engine) read(ctx context.Context, req Request) (Reply, error) {
+func (e *Engine) read(ctx context.Context, req wire.Request) (wire.Reply, error) {
 	q := jobs.FeedQuery{Cursor: req.Cursor, Me: suppress(req.Identity), Rows: req.Rows, Bytes: req.Bytes}
 	c, ok := e.readTail(q)
 	if !ok {
 		var err error
 		if c, err = e.store.Feed(ctx, q); err != nil {
-			return Reply{}, fmt.Errorf("read the feed for node %s: %w", req.Node, err)
+			return wire.Reply{}, fmt.Errorf("read the feed for node %s: %w", req.Node, err)
 		}
 	}
 	ofKind := func(r jobs.Row) bool { return r.Job.Kind != "" }
-	if jobs.Broken(jobs.RuleOlderIsRefused) && req.ProtoMax < protoContents {
+	if jobs.Broken(jobs.RuleOlderIsRefused) && req.ProtoMax < wire.ProtoPrograms {
 		c.Rows = slices.DeleteFunc(c.Rows, ofKind)
 	}
 	if lacksKinds(req.Identity) && slices.ContainsFunc(c.Rows, ofKind) { // the first came while it waited
-		return Reply{}, e.refuse(e.tooOld(req.Identity))
+		return wire.Reply{}, e.refuse(e.tooOld(req.Identity))
 	}
-	r := Reply{Hello: e.hello(), Rows: c.Rows, End: End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,
+	r := wire.Reply{Hello: e.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,
 		More: c.More, RCov: c.RCov, HasRCov: c.HasRCov}}
 	r.Hello.Reset = c.Reset
 	if c.Reset {
@@ -175,7 +176,7 @@ func (e *Engine) readTail(q jobs.FeedQuery) (jobs.Chunk, bool) {
 // suppress returns the mark of the rows that came from a node, which are left
 // out of the replies to it: its boot, since a node that has restarted may not
 // have them.
-func suppress(id Identity) jobs.ID {
+func suppress(id wire.Identity) jobs.ID {
 	if jobs.Broken(jobs.RuleViaBoot) {
 		return jobs.KeyID("", "", id.Node)
 	}
@@ -183,9 +184,9 @@ func suppress(id Identity) jobs.ID {
 }
 
 // hello returns the beginning of a reply.
-func (e *Engine) hello() Hello {
+func (e *Engine) hello() wire.Hello {
 	floor, promise := e.store.Floor()
-	h := Hello{Identity: e.me, Head: e.store.Head(), Floor: floor, Promise: promise, Now: e.now(), Load: e.loadOf()}
+	h := wire.Hello{Identity: e.me, Head: e.store.Head(), Floor: floor, Promise: promise, Now: e.now(), Load: e.loadOf()}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h.Complete = e.isComplete()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // Calls to the live peer: one hop, never forwarded.
@@ -41,14 +42,14 @@ func (e *Engine) call(ctx context.Context, timeout time.Duration, method, path s
 	defer cancel()
 	var body []byte
 	if in != nil {
-		body = encodeBody(in)
+		body = wire.EncodeBody(in)
 	}
 	req, err := http.NewRequestWithContext(ctx, method, e.url(addr, path), bytes.NewReader(body))
 	if err != nil {
 		return fmt.Errorf("call the peer: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := e.wire.client.Do(req)
+	resp, err := e.net.client.Do(req)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoPeer, err)
 	}
@@ -81,18 +82,18 @@ type caller struct {
 }
 
 func (e *Engine) caller() caller {
-	return caller{e.me.Node, e.me.Cluster, e.me.Store, e.me.Boot, [2]int{protoMin, protoMax}}
+	return caller{e.me.Node, e.me.Cluster, e.me.Store, e.me.Boot, [2]int{wire.ProtoMin, wire.ProtoMax}}
 }
 
-func (c caller) identity() Identity {
-	return Identity{Node: c.Node, Cluster: c.Cluster, Store: c.Store, Boot: c.Boot, ProtoMin: c.Proto[0], ProtoMax: c.Proto[1]}
+func (c caller) identity() wire.Identity {
+	return wire.Identity{Node: c.Node, Cluster: c.Cluster, Store: c.Store, Boot: c.Boot, ProtoMin: c.Proto[0], ProtoMax: c.Proto[1]}
 }
 
 // serveCall decodes a call, checks its caller and responds with the result of f.
 func serveCall[In any](e *Engine, w http.ResponseWriter, r *http.Request, who func(*In) caller, f func(context.Context, *In) (any, error)) {
 	var in In
-	if err := decodeBody(r.Body, &in); err != nil {
-		e.writeError(w, e.refuse(&Refusal{RefusedMalformed, err.Error()}))
+	if err := wire.DecodeBody(r.Body, &in); err != nil {
+		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
 		return
 	}
 	if no := e.checkCaller(r, who(&in).identity()); no != nil {
@@ -113,7 +114,7 @@ func serveCall[In any](e *Engine, w http.ResponseWriter, r *http.Request, who fu
 }
 
 // checkCaller refuses a call that is not the peer's.
-func (e *Engine) checkCaller(r *http.Request, id Identity) *Refusal {
+func (e *Engine) checkCaller(r *http.Request, id wire.Identity) *wire.Refusal {
 	no := checkCertificate(r, id.Node)
 	if no == nil {
 		no = e.checkIdentity(id)
@@ -122,7 +123,7 @@ func (e *Engine) checkCaller(r *http.Request, id Identity) *Refusal {
 		no = e.rejectTwin(id)
 	}
 	if no == nil && e.store.Reading().Peer != id.Node { // only a request for the feed introduces a peer
-		no = &Refusal{RefusedStranger, fmt.Sprintf("node %s is not the peer of %s", id.Node, e.cfg.Node)}
+		no = wire.Refusef(wire.RefusedStranger, "node %s is not the peer of %s", id.Node, e.cfg.Node)
 	}
 	return no
 }
@@ -157,16 +158,16 @@ func (e *Engine) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) 
 // onWire returns a job for the wire, with few of its kept checkpoints: callers
 // want its progress, and often.
 func onWire(v jobs.View, now time.Time) foundJob {
-	v.Rungs = v.Rungs.First(fewRungs)
+	v.Rungs = v.Rungs.First(wire.FewRungs)
 	row := jobs.Row{Job: v.Job}
 	if v.Task != nil {
 		row.Brief = v.Task.Brief(now)
 	}
-	return foundJob{Row: appendRowFields(nil, &row), Leased: v.Leased, Done: v.Done, Rate: v.Rate, Worker: v.Worker}
+	return foundJob{Row: wire.AppendRowFields(nil, &row), Leased: v.Leased, Done: v.Done, Rate: v.Rate, Worker: v.Worker}
 }
 
 func (f foundJob) view(now time.Time) (jobs.View, error) {
-	row, err := decodeRow(f.Row)
+	row, err := wire.DecodeRow(f.Row)
 	v := row.View(now)
 	v.Leased, v.Done, v.Rate, v.Worker = f.Leased, f.Done, f.Rate, f.Worker
 	return v, err
@@ -175,7 +176,7 @@ func (f foundJob) view(now time.Time) (jobs.View, error) {
 func (e *Engine) serveFind(w http.ResponseWriter, r *http.Request) {
 	id, err := jobs.ParseID(r.PathValue("id"))
 	if err != nil {
-		e.writeError(w, e.refuse(&Refusal{RefusedMalformed, err.Error()}))
+		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
 		return
 	}
 	if no := checkCertificate(r, e.store.Reading().Peer); no != nil {
@@ -236,11 +237,11 @@ func (e *Engine) proposeFloor(ctx context.Context) error {
 	addr := e.target()
 	ctx, cancel := context.WithTimeout(ctx, floorPatience)
 	defer cancel()
-	hr, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/gc"), bytes.NewReader(encodeFloorRequest(req)))
+	hr, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/gc"), bytes.NewReader(wire.EncodeFloorRequest(req)))
 	if err != nil {
 		return fmt.Errorf("propose a floor: %w", err)
 	}
-	resp, err := e.wire.client.Do(hr)
+	resp, err := e.net.client.Do(hr)
 	if err != nil {
 		return fmt.Errorf("propose a floor: %w", err)
 	}
@@ -248,7 +249,7 @@ func (e *Engine) proposeFloor(ctx context.Context) error {
 	if resp.StatusCode != http.StatusOK {
 		return readRefusal(resp)
 	}
-	reply, err := decodeFloorReply(resp.Body)
+	reply, err := wire.DecodeFloorReply(resp.Body)
 	if err != nil {
 		return fmt.Errorf("propose a floor: %w", err)
 	}
@@ -262,7 +263,7 @@ func (e *Engine) proposeFloor(ctx context.Context) error {
 		case <-t.C:
 		case <-ctx.Done():
 			t.Stop()
-			return &Refusal{RefusedRound, "the peer's newest jobs did not come in time"}
+			return wire.Refusef(wire.RefusedRound, "the peer's newest jobs did not come in time")
 		}
 	}
 }

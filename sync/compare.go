@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // Comparer is the part of a store that comparing needs. A Store without it is
@@ -196,9 +197,9 @@ func (e *Engine) compared(ctx context.Context, w *comparison, ended bool, err er
 	c.busy = false
 	e.countCompared(w.status, w.counted)
 	w.counted = w.status
-	refused, isRefusal := errors.AsType[*Refusal](err)
+	refused, isRefusal := errors.AsType[*wire.Refusal](err)
 	switch {
-	case errors.Is(err, ErrNoPeer), isRefusal && refused.Code != RefusedMalformed: // it continues from there
+	case errors.Is(err, ErrNoPeer), isRefusal && refused.Code != wire.RefusedMalformed: // it continues from there
 		w.pause(now)
 		c.last.Err, c.due = err.Error(), now.Add(min(e.cfg.CompareInterval, compareRetry))
 	case err != nil:

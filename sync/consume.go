@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // The peer's part of a consuming pull. Package pull makes the decisions.
@@ -57,8 +58,8 @@ type wirePull struct {
 	Want  bool   `json:"want,omitempty"`
 }
 
-// maxBody allows for the list of a key: 100,000 results are 2 MB.
-func (*wirePull) maxBody() int64 { return maxReply }
+// MaxBody allows for the list of a key: 100,000 results are 2 MB.
+func (*wirePull) MaxBody() int64 { return maxReply }
 
 type wirePulled struct {
 	Hold    uint64       `json:"hold,omitempty"`
@@ -125,7 +126,7 @@ func unpackIDs(raw []byte) []jobs.ID {
 func (e *Engine) Holds() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.peer.hello.Schema >= schemaHold
+	return e.peer.hello.Schema >= wire.SchemaHold
 }
 
 // HasRow waits, like a write, until the peer has the row with this node's lseq l.
@@ -166,7 +167,7 @@ func (e *Engine) hasRead(l jobs.LSeq) bool {
 func (e *Engine) First() bool { return e.cfg.Node < e.store.Reading().Peer }
 
 // consumeCall hands out results of the peer's home and marks them at once, as
-// releases before schemaHold do: if its response is lost, so are they. With
+// releases before wire.SchemaHold do: if its response is lost, so are they. With
 // Again it returns only results that the key has received before.
 type consumeCall struct {
 	caller
@@ -197,7 +198,7 @@ func (e *Engine) Consume(ctx context.Context, top int, key string, again bool) (
 	owner := jobs.ViewOf(ctx)
 	if owner != "" {
 		e.mu.Lock()
-		knows := e.peer.hello.Schema >= schemaOwner
+		knows := e.peer.hello.Schema >= wire.SchemaOwner
 		e.mu.Unlock()
 		if !knows {
 			return nil, ErrNoPeer

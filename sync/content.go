@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // Large contents travel beside the feed: a node asks for what its parked versions lack.
@@ -48,12 +49,12 @@ type wireWant struct {
 // now, or with 204: then this node has neither.
 func (e *Engine) serveContent(w http.ResponseWriter, r *http.Request) {
 	var in wireWant
-	err := decodeBody(r.Body, &in)
+	err := wire.DecodeBody(r.Body, &in)
 	if err == nil && len(in.Sum) != len(jobs.Value{}) {
 		err = fmt.Errorf("sha512: has %d bytes", len(in.Sum))
 	}
 	if err != nil {
-		e.writeError(w, e.refuse(&Refusal{RefusedMalformed, err.Error()}))
+		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
 		return
 	}
 	if no := e.checkCaller(r, in.identity()); no != nil {
@@ -61,7 +62,7 @@ func (e *Engine) serveContent(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if e.held == nil {
-		e.writeError(w, e.refuse(&Refusal{RefusedMalformed, "this node keeps no contents"}))
+		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "this node keeps no contents")))
 		return
 	}
 	offer, err := e.held.Offer(r.Context(), jobs.Want{ID: in.Job, Sum: jobs.Value(in.Sum), Size: in.Size})
@@ -80,7 +81,7 @@ func (e *Engine) serveContent(w http.ResponseWriter, r *http.Request) {
 		}
 	case offer.Row != nil:
 		w.Header().Set("Content-Type", mediaFrames)
-		_, _ = w.Write(appendRow(nil, offer.Row)) // a peer that has disconnected asks again
+		_, _ = w.Write(wire.AppendRow(nil, offer.Row)) // a peer that has disconnected asks again
 	default:
 		w.WriteHeader(http.StatusNoContent)
 	}
@@ -115,7 +116,7 @@ func (e *Engine) fetchContents(ctx context.Context) {
 		case want := <-ended:
 			busy[want.SizeClass()]--
 			delete(under, want.Sum)
-		case <-e.wire.wanted:
+		case <-e.net.wanted:
 		case <-t.C:
 		}
 		wants, err := e.held.Wants(ctx, 2*contentsAtOnce[0])
@@ -150,7 +151,7 @@ func (e *Engine) fetchContent(ctx context.Context, want jobs.Want) error {
 		var changed []jobs.Changed
 		if changed, err = e.held.Got(ctx, want, offer); err == nil {
 			e.TellEffects(changed)
-			signal(e.wire.fetched)
+			signal(e.net.fetched)
 		}
 	}
 	e.mu.Lock()
@@ -192,13 +193,13 @@ func (e *Engine) askContent(ctx context.Context, want jobs.Want) (jobs.Offer, er
 	if addr == "" {
 		return jobs.Offer{}, ErrNoPeer
 	}
-	body := encodeBody(wireWant{caller: e.caller(), Job: want.ID, Sum: want.Sum[:], Size: want.Size})
+	body := wire.EncodeBody(wireWant{caller: e.caller(), Job: want.ID, Sum: want.Sum[:], Size: want.Size})
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/content"), bytes.NewReader(body))
 	if err != nil {
 		return jobs.Offer{}, fmt.Errorf("ask for a content: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := e.wire.client.Do(req)
+	resp, err := e.net.client.Do(req)
 	if err != nil {
 		return jobs.Offer{}, err
 	}
@@ -210,14 +211,14 @@ func (e *Engine) askContent(ctx context.Context, want jobs.Want) (jobs.Offer, er
 	case http.StatusNoContent:
 		return jobs.Offer{}, nil
 	case http.StatusOK:
-		kind, payload, err := newFrameReader(resp.Body).next()
-		if err == nil && kind != kindRow {
+		kind, payload, err := wire.NewFrameReader(resp.Body).Next()
+		if err == nil && kind != wire.KindRow {
 			err = errGarbage
 		}
 		if err != nil {
 			return jobs.Offer{}, err
 		}
-		row, err := decodeRow(payload)
+		row, err := wire.DecodeRow(payload)
 		if err == nil && row.Job.ID != want.ID {
 			err = errGarbage
 		}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // A job of a kind has no home: either node leases it, and the lease travels with its row. So
@@ -42,7 +43,7 @@ type dispatchCall struct {
 	Dispatch
 }
 
-func (dispatchCall) maxBody() int64 { return 8 << 20 }
+func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 
 // Claim returns for each claim whether the peer lets it pass; nil if the peer has no say, or
 // does not answer.
@@ -62,7 +63,7 @@ func (e *Engine) Exchange(ctx context.Context, ours Dispatch) (theirs Dispatch, 
 	return theirs, err
 }
 
-var errNoDispatcher = &Refusal{RefusedMalformed, "this node leases no jobs of kinds"}
+var errNoDispatcher = wire.Refusef(wire.RefusedMalformed, "this node leases no jobs of kinds")
 
 func (e *Engine) serveClaim(w http.ResponseWriter, r *http.Request) {
 	serveCall(e, w, r, func(c *claimCall) caller { return c.caller }, func(_ context.Context, c *claimCall) (any, error) {

@@ -7,15 +7,13 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // A cursor says that rows are on the peer's disk, not that their contents are. So for rows
 // that name contents a node tells the peer, with each request, which are in effect here. A
 // list that was lost is sent again; one that dies with the node costs a write that answers
 // local.
-
-// maxEffects bounds the rows of one request. The next has the others.
-const maxEffects = maxChunkRows
 
 // effects are the rows to tell the peer of, numbered from first. Engine.mu guards it.
 type effects struct {
@@ -25,7 +23,7 @@ type effects struct {
 
 // next returns what the next request tells, and the number of its last.
 func (f *effects) next() ([]jobs.Effect, uint64) {
-	n := min(len(f.list), maxEffects)
+	n := min(len(f.list), wire.MaxEffects)
 	return f.list[:n:n], f.first + uint64(n)
 }
 
@@ -135,7 +133,7 @@ func (e *Engine) announceEffects(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-e.wire.fetched:
+		case <-e.net.fetched:
 			_ = e.call(ctx, findTimeout, http.MethodPost, "/peer/wake", e.caller(), &struct{}{}) // else the request ends by itself
 		}
 	}

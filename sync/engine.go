@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/gossip"
+	"workmanager/sync/wire"
 )
 
 // Config configures an Engine. Node, Now and Log are required.
@@ -39,6 +41,9 @@ type Config struct {
 	Now                       func() time.Time
 	Log                       *slog.Logger
 }
+
+// Load is how busy a node is.
+type Load = wire.Load
 
 // Host is the node, as its peer calls it. It is safe for concurrent use.
 type Host interface {
@@ -73,10 +78,10 @@ type Engine struct {
 	queries    map[string]QueryHandler // by topic
 	now        func() time.Time
 	log        *slog.Logger
-	me         Identity
+	me         wire.Identity
 
-	gossip *gossip // nil without one
-	wire   network
+	gossip *gossip.Agent // nil without one
+	net    network
 
 	mu         sync.Mutex // guards the rest; never held across a call to the store
 	state      state
@@ -108,7 +113,7 @@ type Engine struct {
 
 // peerView is the state that the peer has reported.
 type peerView struct {
-	hello        Hello
+	hello        wire.Hello
 	load         Load
 	loadAt       time.Time
 	fleetAt      time.Time // when it last sent its scheduler's data
@@ -149,8 +154,8 @@ func New(cfg Config, store Store, host Host) *Engine {
 	}
 	e := &Engine{
 		cfg: cfg, store: store, host: host, now: cfg.Now, log: cfg.Log,
-		me: Identity{Node: cfg.Node, Cluster: cfg.Cluster, Store: store.ID(), Boot: store.Boot(),
-			ProtoMin: protoMin, ProtoMax: protoMax, Schema: store.Schema()},
+		me: wire.Identity{Node: cfg.Node, Cluster: cfg.Cluster, Store: store.ID(), Boot: store.Boot(),
+			ProtoMin: wire.ProtoMin, ProtoMax: wire.ProtoMax, Schema: store.Schema()},
 		state:      newState(cfg.Now()),
 		waiters:    waiters{byID: map[jobs.ID]*waiter{}},
 		minute:     marks{step: time.Second, keep: 2 * int(settledAge/time.Second)},
@@ -160,7 +165,7 @@ func New(cfg Config, store Store, host Host) *Engine {
 	e.tail.from, e.tail.last = e.news, e.news
 	e.held, _ = store.(Contents)
 	e.inputs, _ = store.(InputCache)
-	e.wire.init(e)
+	e.net.init(e)
 	e.state.barrier = e.paired()
 	e.peer.api = store.Reading().API
 	e.twins.init(e.peer.api != "")
@@ -222,7 +227,7 @@ func (e *Engine) wakeRequests() {
 }
 
 // refuse counts a rejection and logs it, at most once a minute for each code.
-func (e *Engine) refuse(r *Refusal) *Refusal {
+func (e *Engine) refuse(r *wire.Refusal) *wire.Refusal {
 	e.mu.Lock()
 	e.count.refusals++
 	e.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/sync/wire"
 )
 
 // shelf is a very small store: every change of a row in a list, the list being
@@ -256,8 +257,8 @@ type clock struct{ ms atomic.Int64 }
 func (c *clock) now() time.Time { return stateEpoch.Add(time.Duration(c.ms.Load()) * time.Millisecond) }
 
 // peerIdentity is the identity of the other node.
-func peerIdentity() Identity {
-	return Identity{Node: "b", Cluster: "c", Store: jobs.ID{2, 1}, Boot: jobs.ID{2, 2}, ProtoMin: 1, ProtoMax: 1, Schema: 1}
+func peerIdentity() wire.Identity {
+	return wire.Identity{Node: "b", Cluster: "c", Store: jobs.ID{2, 1}, Boot: jobs.ID{2, 2}, ProtoMin: 1, ProtoMax: 1, Schema: 1}
 }
 
 // newJob is an open job of the n-th ID.
@@ -269,7 +270,7 @@ func newJob(n int, home string) jobs.Job {
 // up brings an engine into sync with a peer that has read all.
 func (x *shelved) up(t testing.TB) {
 	t.Helper()
-	if err := x.recordHello(context.Background(), &Hello{Identity: peerIdentity(), Now: x.now()}); err != nil {
+	if err := x.recordHello(context.Background(), &wire.Hello{Identity: peerIdentity(), Now: x.now()}); err != nil {
 		t.Fatal(err)
 	}
 	head := x.s.Head()
@@ -285,13 +286,13 @@ func (x *shelved) ask(t testing.TB, c jobs.Cursor) {
 	x.mu.Lock()
 	word := x.ackToken
 	x.mu.Unlock()
-	if err := x.recordRequest(context.Background(), Request{Identity: peerIdentity(), Cursor: c, Now: x.now(), WordOf: x.s.boot, Word: word}); err != nil {
+	if err := x.recordRequest(context.Background(), wire.Request{Identity: peerIdentity(), Cursor: c, Now: x.now(), WordOf: x.s.boot, Word: word}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // carry lets to read one answer of from, as the network does it.
-func carry(t testing.TB, from, to *shelved) Reply {
+func carry(t testing.TB, from, to *shelved) wire.Reply {
 	t.Helper()
 	req := to.Ask()
 	reply, err := from.Answer(context.Background(), req)
@@ -351,8 +352,8 @@ func TestEngine_refuses(t *testing.T) {
 			x := newShelved("a", 1, time.Now)
 			x.up(t)
 			before := x.s.kept()
-			_, err := x.Answer(context.Background(), Request{Identity: tc.id, Now: time.Now()})
-			r, ok := errors.AsType[*Refusal](err)
+			_, err := x.Answer(context.Background(), wire.Request{Identity: tc.id, Now: time.Now()})
+			r, ok := errors.AsType[*wire.Refusal](err)
 			if !ok || r.Code != tc.code {
 				t.Errorf("Answer to %+v: %v, want a refusal %s", tc.id, err, tc.code)
 			}
@@ -368,21 +369,21 @@ func TestEngine_refuses(t *testing.T) {
 
 type stranger struct {
 	code string
-	id   Identity
+	id   wire.Identity
 }
 
 // strangers are identities that are not the peer's.
 func strangers() []stranger {
-	change := func(f func(*Identity)) Identity {
+	change := func(f func(*wire.Identity)) wire.Identity {
 		id := peerIdentity()
 		f(&id)
 		return id
 	}
 	return []stranger{
-		{RefusedCluster, change(func(i *Identity) { i.Cluster = "other" })},
-		{RefusedSameStore, change(func(i *Identity) { i.Store = jobs.ID{1, 1} })},
-		{RefusedSameNode, change(func(i *Identity) { i.Node = "a" })},
-		{RefusedStranger, change(func(i *Identity) { i.Node = "third" })},
-		{RefusedProto, change(func(i *Identity) { i.ProtoMin, i.ProtoMax = 9, 9 })},
+		{wire.RefusedCluster, change(func(i *wire.Identity) { i.Cluster = "other" })},
+		{wire.RefusedSameStore, change(func(i *wire.Identity) { i.Store = jobs.ID{1, 1} })},
+		{wire.RefusedSameNode, change(func(i *wire.Identity) { i.Node = "a" })},
+		{wire.RefusedStranger, change(func(i *wire.Identity) { i.Node = "third" })},
+		{wire.RefusedProto, change(func(i *wire.Identity) { i.ProtoMin, i.ProtoMax = 9, 9 })},
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/gossip"
+	"workmanager/sync/wire"
 )
 
 // The events between gossip and the engine. All of it is best effort: a hint
@@ -22,7 +24,7 @@ const (
 // Gossip starts membership, at an address at which the peer may join. Without
 // it a node has no peer. Call it before Run; Run closes it.
 func (e *Engine) Gossip(bind string) error {
-	g, err := newGossip(gossipConfig{
+	g, err := gossip.New(gossip.Config{
 		Node: e.cfg.Node, Cluster: e.cfg.Cluster, Boot: e.me.Boot, Store: e.me.Store, Schema: e.me.Schema,
 		Bind: bind, API: e.cfg.API, Join: e.cfg.Join, Head: e.store.Head, Keys: e.cfg.GossipKeys, Log: e.log,
 	}, e)
@@ -64,7 +66,7 @@ func (e *Engine) Allowed(node string) (bool, string) {
 }
 
 // Alive records a member that joined or restarted.
-func (e *Engine) Alive(m member) {
+func (e *Engine) Alive(m gossip.Member) {
 	if m.Node == e.cfg.Node {
 		return
 	}
@@ -83,7 +85,7 @@ func (e *Engine) Alive(m member) {
 }
 
 // setPeerAddr records the peer's new addresses; mu is held.
-func (e *Engine) setPeerAddr(m *member) {
+func (e *Engine) setPeerAddr(m *gossip.Member) {
 	e.peer.api, e.peer.gossip, e.peer.name, e.peer.addrStored = m.API, m.Gossip, m.Node, false
 	e.twins.movedTo = nil
 }
@@ -107,7 +109,7 @@ func (e *Engine) Hinted(_ string, boot8 [8]byte, head jobs.LSeq) {
 // Copies queues a packet of rows; it is dropped if there is no room.
 func (e *Engine) Copies(node string, data []byte) {
 	select {
-	case e.wire.copies <- packet{node, data}:
+	case e.net.copies <- packet{node, data}:
 	default:
 		e.mu.Lock()
 		e.count.copiesDropped++
@@ -130,9 +132,9 @@ func (e *Engine) takeCopies(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case p = <-e.wire.copies:
+		case p = <-e.net.copies:
 		}
-		boot, rows, err := decodeCopies(p.data)
+		boot, rows, err := wire.DecodeCopies(p.data)
 		if err != nil || p.node != e.store.Reading().Peer {
 			e.mu.Lock()
 			e.count.badFrames++
@@ -163,7 +165,7 @@ func (o *outbox) put(changed []jobs.Changed, peer jobs.ID) (dropped int) {
 	defer o.mu.Unlock()
 	for i := range changed {
 		c := &changed[i]
-		if c.Via != (jobs.ID{}) && c.Via == peer || len(c.Job.Rungs) > maxPacket || c.Job.Kind != "" {
+		if c.Via != (jobs.ID{}) && c.Via == peer || len(c.Job.Rungs) > wire.MaxPacket || c.Job.Kind != "" {
 			continue
 		}
 		if _, ok := o.rows[c.Job.ID]; !ok {
@@ -203,7 +205,7 @@ func (e *Engine) gossipNews(changed []jobs.Changed) {
 	}
 	load := e.host.Load()
 	e.gossip.Hint(e.store.Head(), load.Waiting, load.FreeLanes)
-	dropped := e.wire.out.put(changed, e.store.Reading().Cursor.Boot)
+	dropped := e.net.out.put(changed, e.store.Reading().Cursor.Boot)
 	if dropped > 0 {
 		e.mu.Lock()
 		e.count.copiesDropped += int64(dropped)
@@ -220,15 +222,15 @@ func (e *Engine) sendCopies(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-e.wire.out.wake:
+		case <-e.net.out.wake:
 		}
 		for {
-			rows := e.wire.out.take(maxPacket / 200)
+			rows := e.net.out.take(wire.MaxPacket / 200)
 			if len(rows) == 0 {
 				break
 			}
 			for len(rows) > 0 {
-				data, n := appendCopies(nil, e.me.Boot, rows, maxPacket)
+				data, n := wire.AppendCopies(nil, e.me.Boot, rows, wire.MaxPacket)
 				if n == 0 { // too large for a packet
 					rows = rows[1:]
 					continue

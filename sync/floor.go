@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // Ended rows are deleted below one instant that both nodes have agreed on, the
@@ -29,7 +30,7 @@ type round struct {
 
 // ProposeFloor starts a round, if this node is the one to propose, one is due
 // and both nodes are in sync. It returns false if not.
-func (e *Engine) ProposeFloor(ctx context.Context) (FloorRequest, bool, error) {
+func (e *Engine) ProposeFloor(ctx context.Context) (wire.FloorRequest, bool, error) {
 	r := e.store.Reading()
 	now := e.now()
 	every := min(floorInterval, max(e.cfg.Retention/8, time.Second/4))
@@ -43,34 +44,34 @@ func (e *Engine) ProposeFloor(ctx context.Context) (FloorRequest, bool, error) {
 	}
 	e.mu.Unlock()
 	if !ok {
-		return FloorRequest{}, false, nil
+		return wire.FloorRequest{}, false, nil
 	}
 	floor, _ := e.store.Floor()
 	t, head, err := e.store.Promise(ctx, now.Add(-e.cfg.Retention))
 	if err != nil {
-		return FloorRequest{}, false, fmt.Errorf("promise a floor: %w", err)
+		return wire.FloorRequest{}, false, fmt.Errorf("promise a floor: %w", err)
 	}
 	e.mu.Lock()
 	e.round.most = t
 	e.mu.Unlock()
-	return FloorRequest{Identity: e.me, Floor: t, Head: head}, t.After(floor), nil
+	return wire.FloorRequest{Identity: e.me, Floor: t, Head: head}, t.After(floor), nil
 }
 
 // AcceptFloor answers the peer's proposal with a promise of this node, at or below
 // the proposed floor. The error is a *Refusal if no floor can be agreed now.
-func (e *Engine) AcceptFloor(ctx context.Context, req FloorRequest) (FloorReply, error) {
+func (e *Engine) AcceptFloor(ctx context.Context, req wire.FloorRequest) (wire.FloorReply, error) {
 	if r := e.checkIdentity(req.Identity); r != nil {
-		return FloorReply{}, e.refuse(r)
+		return wire.FloorReply{}, e.refuse(r)
 	}
 	r := e.store.Reading()
 	e.mu.Lock()
 	complete := e.state.complete
 	e.mu.Unlock()
 	if !complete || r.Amnesia || r.Cursor.Refilling() {
-		return FloorReply{}, &Refusal{RefusedRound, "not all of your jobs are here yet"}
+		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "not all of your jobs are here yet")
 	}
 	if r.Cursor.Boot != req.Boot || r.Cursor.At < req.Head {
-		return FloorReply{}, &Refusal{RefusedRound, "your newest jobs are not here yet"}
+		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "your newest jobs are not here yet")
 	}
 	floor, _ := e.store.Floor()
 	upTo := req.Floor
@@ -79,27 +80,27 @@ func (e *Engine) AcceptFloor(ctx context.Context, req FloorRequest) (FloorReply,
 	}
 	t, head, err := e.store.Promise(ctx, upTo)
 	if err != nil {
-		return FloorReply{}, fmt.Errorf("promise a floor: %w", err)
+		return wire.FloorReply{}, fmt.Errorf("promise a floor: %w", err)
 	}
 	if !t.After(floor) {
-		return FloorReply{}, &Refusal{RefusedRound, "an open job here is as old as the floor"}
+		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "an open job here is as old as the floor")
 	}
-	return FloorReply{Identity: e.me, Floor: t, Head: head}, nil
+	return wire.FloorReply{Identity: e.me, Floor: t, Head: head}, nil
 }
 
 // FinishFloor ends a round: once this node has read everything that the peer
 // had when it promised, it raises the floor. It returns false until then, and
 // an error if the round is void.
-func (e *Engine) FinishFloor(ctx context.Context, reply FloorReply) (bool, error) {
+func (e *Engine) FinishFloor(ctx context.Context, reply wire.FloorReply) (bool, error) {
 	e.mu.Lock()
 	boot, most := e.round.boot, e.round.most
 	e.mu.Unlock()
 	r := e.store.Reading()
 	switch {
 	case reply.Floor.After(most):
-		return false, &Refusal{RefusedRound, "the peer answers with a floor above the one proposed"}
+		return false, wire.Refusef(wire.RefusedRound, "the peer answers with a floor above the one proposed")
 	case reply.Boot != boot || r.Cursor.Boot != boot || r.Cursor.Refilling() || r.Amnesia:
-		return false, &Refusal{RefusedRound, "the peer has started anew"}
+		return false, wire.Refusef(wire.RefusedRound, "the peer has started anew")
 	case r.Cursor.At < reply.Head:
 		return false, nil
 	}

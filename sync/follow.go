@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 const (
@@ -60,7 +61,7 @@ func (w *network) init(e *Engine) {
 }
 
 // followNow makes the follower send a request at once.
-func (e *Engine) followNow() { signal(e.wire.kick) }
+func (e *Engine) followNow() { signal(e.net.kick) }
 
 // signal wakes the loop that reads a channel of capacity 1.
 func signal(ch chan<- struct{}) {
@@ -129,7 +130,7 @@ func (e *Engine) follow(ctx context.Context) {
 		select {
 		case <-t.C:
 			backoff = min(2*backoff, backoffMax)
-		case <-e.wire.kick:
+		case <-e.net.kick:
 			backoff = backoffMin
 		case <-ctx.Done():
 		}
@@ -149,8 +150,8 @@ func (e *Engine) pause(ctx context.Context, d time.Duration) {
 
 // fetched is a reply, or the error if there is none.
 type fetched struct {
-	req   Request
-	reply Reply
+	req   wire.Request
+	reply wire.Reply
 	err   error
 }
 
@@ -191,22 +192,22 @@ func (e *Engine) followOnce(ctx context.Context, addr string) error {
 
 // requestFailed updates the state of the peer after a failed request.
 func (e *Engine) requestFailed(addr string, err error) {
-	r, refused := errors.AsType[*Refusal](err)
-	if !refused || r.Code != RefusedSameNode && r.Code != RefusedTwin { // no objection to the name of this node
+	r, refused := errors.AsType[*wire.Refusal](err)
+	if !refused || r.Code != wire.RefusedSameNode && r.Code != wire.RefusedTwin { // no objection to the name of this node
 		e.mu.Lock()
 		e.settleTwins("")
 		e.mu.Unlock()
 	}
 	switch {
-	case refused && r.Code == RefusedStopping, errors.Is(err, syscall.ECONNREFUSED):
+	case refused && r.Code == wire.RefusedStopping, errors.Is(err, syscall.ECONNREFUSED):
 		e.Refused()
-	case refused && r.Code == RefusedTwin:
+	case refused && r.Code == wire.RefusedTwin:
 		e.exclude(r)
 		return
-	case refused && r.Code == RefusedSameNode:
+	case refused && r.Code == wire.RefusedSameNode:
 		e.doubtTwins()
 		return
-	case refused && r.Code == RefusedStranger && !e.longUnknown(): // a pair that is just forming
+	case refused && r.Code == wire.RefusedStranger && !e.longUnknown(): // a pair that is just forming
 		return
 	case refused:
 		e.mu.Lock()
@@ -224,7 +225,7 @@ func (e *Engine) requestFailed(addr string, err error) {
 }
 
 // fetch requests one chunk and reads the reply.
-func (e *Engine) fetch(ctx context.Context, addr string, asked Request) (f fetched) {
+func (e *Engine) fetch(ctx context.Context, addr string, asked wire.Request) (f fetched) {
 	ctx, cancel := context.WithTimeout(ctx, longestReply)
 	defer cancel()
 	var silent atomic.Bool
@@ -238,18 +239,18 @@ func (e *Engine) fetch(ctx context.Context, addr string, asked Request) (f fetch
 	return f
 }
 
-func (e *Engine) get(ctx context.Context, addr string, asked Request, heard func()) (Reply, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, e.url(addr, "/peer/changes?"+encodeRequest(asked).Encode()), nil)
+func (e *Engine) get(ctx context.Context, addr string, asked wire.Request, heard func()) (wire.Reply, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, e.url(addr, "/peer/changes?"+wire.EncodeRequest(asked).Encode()), nil)
 	if err != nil {
-		return Reply{}, fmt.Errorf("ask for changes: %w", err)
+		return wire.Reply{}, fmt.Errorf("ask for changes: %w", err)
 	}
-	resp, err := e.wire.client.Do(req)
+	resp, err := e.net.client.Do(req)
 	if err != nil {
-		return Reply{}, err
+		return wire.Reply{}, err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return Reply{}, readRefusal(resp)
+		return wire.Reply{}, readRefusal(resp)
 	}
 	return e.readReply(ctx, resp.Body, heard)
 }
@@ -265,65 +266,65 @@ func (e *Engine) silence() time.Duration {
 
 // readRefusal reads why a request was rejected.
 func readRefusal(resp *http.Response) error {
-	r, err := decodeRefusal(resp.Body)
+	r, err := wire.DecodeRefusal(resp.Body)
 	if err != nil {
 		return fmt.Errorf("the peer answers %s", resp.Status)
 	}
-	return &Refusal{clipText(r.Code), clipText(r.Detail)}
+	return &wire.Refusal{Code: clipText(r.Code), Detail: clipText(r.Detail)}
 }
 
 // clipText bounds how much a peer can write into our log.
 func clipText(s string) string { return s[:min(len(s), 300)] }
 
 // maxReplyRows bounds the rows accepted from one reply, whatever was requested.
-const maxReplyRows = 4 * maxChunkRows
+const maxReplyRows = 4 * wire.MaxChunkRows
 
 // readReply reads a reply to its end.
-func (e *Engine) readReply(ctx context.Context, body io.Reader, heard func()) (Reply, error) {
-	var reply Reply
-	var rows rowDecoder
-	frames, greeted := newFrameReader(body), false
-	bad := func(err error) (Reply, error) {
+func (e *Engine) readReply(ctx context.Context, body io.Reader, heard func()) (wire.Reply, error) {
+	var reply wire.Reply
+	var rows wire.RowDecoder
+	frames, greeted := wire.NewFrameReader(body), false
+	bad := func(err error) (wire.Reply, error) {
 		if ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
 			e.mu.Lock()
 			e.count.badFrames++
 			e.mu.Unlock()
 		}
-		return Reply{}, err
+		return wire.Reply{}, err
 	}
 	for {
-		kind, payload, err := frames.next()
+		kind, payload, err := frames.Next()
 		if err != nil {
 			return bad(err)
 		}
 		heard()
-		if !greeted && kind != kindHello {
+		if !greeted && kind != wire.KindHello {
 			return bad(fmt.Errorf("%w: frame %d before the hello", errGarbage, kind))
 		}
 		switch kind {
-		case kindHello:
-			if reply.Hello, err = decodeHello(payload); err == nil {
+		case wire.KindHello:
+			if reply.Hello, err = wire.DecodeHello(payload); err == nil {
 				greeted, err = true, e.recordHello(ctx, &reply.Hello)
 				if err != nil {
-					return Reply{}, err
+					return wire.Reply{}, err
 				}
 			}
-		case kindRow:
+		case wire.KindRow:
 			var row jobs.Row
-			if row, err = rows.decode(payload); err == nil {
+			if row, err = rows.Decode(payload); err == nil {
 				if reply.Rows = append(reply.Rows, row); len(reply.Rows) > maxReplyRows {
 					err = fmt.Errorf("%w: more than %d rows", errGarbage, maxReplyRows)
 				}
 			}
-		case kindHeartbeat:
-			var h Heartbeat
-			if h, err = decodeHeartbeat(payload); err == nil {
+		case wire.KindHeartbeat:
+			var h wire.Heartbeat
+			if h, err = wire.DecodeHeartbeat(payload); err == nil {
 				e.recordHeartbeat(h)
 			}
-		case kindEnd:
-			if reply.End, err = decodeEnd(payload); err == nil {
+		case wire.KindEnd:
+			if reply.End, err = wire.DecodeEnd(payload); err == nil {
 				if _, err := io.Copy(io.Discard, io.LimitReader(body, 1)); err != nil { // so that the connection can be reused
-					return Reply{}, err
+					return wire.Reply{}, err
 				}
 				return reply, nil
 			}

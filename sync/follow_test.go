@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // pipes is a listener within one bubble: a dial is a net.Pipe.
@@ -75,7 +76,7 @@ func newFollowed(t *testing.T, answer http.HandlerFunc) *followed {
 		f.asked.Add(1)
 		(*f.answer.Load())(w, r)
 	})}
-	f.wire.client.Transport = &http.Transport{DialContext: p.dial, DisableCompression: true}
+	f.net.client.Transport = &http.Transport{DialContext: p.dial, DisableCompression: true}
 	f.mu.Lock()
 	f.peer.api = "peer:1"
 	f.mu.Unlock()
@@ -86,7 +87,7 @@ func newFollowed(t *testing.T, answer http.HandlerFunc) *followed {
 	all.Go(func() { f.tick(ctx) })
 	f.stop = func() {
 		cancel()
-		f.wire.client.CloseIdleConnections()
+		f.net.client.CloseIdleConnections()
 		_ = srv.Close()
 		all.Wait()
 	}
@@ -94,15 +95,15 @@ func newFollowed(t *testing.T, answer http.HandlerFunc) *followed {
 }
 
 // answered is a whole answer of the peer that brings one row.
-func answered(change func(h *Hello, end *End)) []byte {
-	h := Hello{Identity: peerIdentity(), Head: 1, Now: time.Now(), Reset: true, LiveFrom: 1}
-	end := End{At: 1, SeenHead: 1, BackAt: 1}
+func answered(change func(h *wire.Hello, end *wire.End)) []byte {
+	h := wire.Hello{Identity: peerIdentity(), Head: 1, Now: time.Now(), Reset: true, LiveFrom: 1}
+	end := wire.End{At: 1, SeenHead: 1, BackAt: 1}
 	if change != nil {
 		change(&h, &end)
 	}
-	b := appendHello(nil, &h)
-	b = appendRow(b, &jobs.Row{Job: newJob(1, "b"), LSeq: 1})
-	return appendEnd(b, &end)
+	b := wire.AppendHello(nil, &h)
+	b = wire.AppendRow(b, &jobs.Row{Job: newJob(1, "b"), LSeq: 1})
+	return wire.AppendEnd(b, &end)
 }
 
 // send answers with these bytes, and an end that looks whole.
@@ -120,9 +121,9 @@ func honest(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write(answered(nil))
 		return
 	}
-	_, _ = w.Write(appendHello(nil, &Hello{Identity: peerIdentity(), Head: 1, Now: time.Now()}))
+	_, _ = w.Write(wire.AppendHello(nil, &wire.Hello{Identity: peerIdentity(), Head: 1, Now: time.Now()}))
 	for range 10 {
-		_, _ = w.Write(appendHeartbeat(nil, &Heartbeat{Head: 1, Now: time.Now()}))
+		_, _ = w.Write(wire.AppendHeartbeat(nil, &wire.Heartbeat{Head: 1, Now: time.Now()}))
 		_ = http.NewResponseController(w).Flush()
 		select {
 		case <-r.Context().Done():
@@ -130,7 +131,7 @@ func honest(w http.ResponseWriter, r *http.Request) {
 		case <-time.After(heartbeatInterval):
 		}
 	}
-	_, _ = w.Write(appendEnd(nil, &End{At: 1, SeenHead: 1}))
+	_, _ = w.Write(wire.AppendEnd(nil, &wire.End{At: 1, SeenHead: 1}))
 }
 
 // TestFollow_hostile: whatever the peer's address returns, nothing of it
@@ -148,11 +149,11 @@ func TestFollow_hostile(t *testing.T) {
 			return b
 		}
 	}
-	hello := func(change func(*Hello)) http.HandlerFunc {
-		return send(func() []byte { return answered(func(h *Hello, _ *End) { change(h) }) })
+	hello := func(change func(*wire.Hello)) http.HandlerFunc {
+		return send(func() []byte { return answered(func(h *wire.Hello, _ *wire.End) { change(h) }) })
 	}
-	ends := func(change func(*End)) http.HandlerFunc {
-		return send(func() []byte { return answered(func(_ *Hello, e *End) { change(e) }) })
+	ends := func(change func(*wire.End)) http.HandlerFunc {
+		return send(func() []byte { return answered(func(_ *wire.Hello, e *wire.End) { change(e) }) })
 	}
 	status := func(code int, body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
@@ -175,20 +176,20 @@ func TestFollow_hostile(t *testing.T) {
 		{name: "checksum_of_the_hello", answer: send(flip(7)), bad: true, told: "wrong checksum"},
 		{name: "checksum_of_the_end", answer: send(flip(-1)), bad: true, told: "wrong checksum"},
 		{name: "frame_too_long", answer: send(func() []byte {
-			return append(answered(nil)[:len(answered(nil))-20], 0xff, 0xff, 0xff, 0x7f, kindRow, 0, 0, 0, 0)
+			return append(answered(nil)[:len(answered(nil))-20], 0xff, 0xff, 0xff, 0x7f, wire.KindRow, 0, 0, 0, 0)
 		}), bad: true},
-		{name: "frame_of_4_GiB", answer: send(func() []byte { return []byte{0xff, 0xff, 0xff, 0xff, kindHello, 0, 0, 0, 0} }), bad: true, told: "frame too long"},
+		{name: "frame_of_4_GiB", answer: send(func() []byte { return []byte{0xff, 0xff, 0xff, 0xff, wire.KindHello, 0, 0, 0, 0} }), bad: true, told: "frame too long"},
 		{name: "no_hello", answer: send(func() []byte {
-			return appendEnd(appendRow(nil, &jobs.Row{Job: newJob(1, "b"), LSeq: 1}), &End{At: 1, SeenHead: 1})
+			return wire.AppendEnd(wire.AppendRow(nil, &jobs.Row{Job: newJob(1, "b"), LSeq: 1}), &wire.End{At: 1, SeenHead: 1})
 		}), bad: true, told: "before the hello"},
-		{name: "end_without_hello", answer: send(func() []byte { return appendEnd(nil, &End{At: 1, SeenHead: 1}) }), bad: true, told: "before the hello"},
+		{name: "end_without_hello", answer: send(func() []byte { return wire.AppendEnd(nil, &wire.End{At: 1, SeenHead: 1}) }), bad: true, told: "before the hello"},
 		{name: "no_end_and_a_proper_end_of_the_body", answer: send(func() []byte {
 			b := answered(nil)
-			return b[:len(b)-len(appendEnd(nil, &End{At: 1, SeenHead: 1, BackAt: 1}))]
+			return b[:len(b)-len(wire.AppendEnd(nil, &wire.End{At: 1, SeenHead: 1, BackAt: 1}))]
 		}), lost: true},
 		{name: "no_end_and_the_connection_cut", answer: func(w http.ResponseWriter, r *http.Request) {
 			b := answered(nil)
-			_, _ = w.Write(b[:len(b)-len(appendEnd(nil, &End{At: 1, SeenHead: 1, BackAt: 1}))])
+			_, _ = w.Write(b[:len(b)-len(wire.AppendEnd(nil, &wire.End{At: 1, SeenHead: 1, BackAt: 1}))])
 			panic(http.ErrAbortHandler)
 		}, lost: true},
 		{name: "cut_within_a_row", answer: func(w http.ResponseWriter, r *http.Request) {
@@ -196,26 +197,26 @@ func TestFollow_hostile(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}, lost: true},
 		{name: "cut_before_the_header", answer: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, lost: true},
-		{name: "another_cluster", answer: hello(func(h *Hello) { h.Cluster = "other" }), refused: RefusedCluster, told: "of cluster"},
-		{name: "same_store", answer: hello(func(h *Hello) { h.Store = jobs.ID{1, 1} }), refused: RefusedSameStore, told: "data directory"},
-		{name: "same_node", answer: hello(func(h *Hello) { h.Node = "a" }), refused: RefusedSameNode, told: "two nodes are named"},
-		{name: "third_node", answer: hello(func(h *Hello) { h.Node = "x" }), refused: RefusedStranger, told: "is a third"},
-		{name: "proto_9", answer: hello(func(h *Hello) { h.ProtoMin, h.ProtoMax = 9, 9 }), refused: RefusedProto, told: "upgrade the older"},
-		{name: "no_name", answer: hello(func(h *Hello) { h.Node = "" }), bad: true, told: "node: is missing"},
-		{name: "live_from_above_the_head", answer: hello(func(h *Hello) { h.LiveFrom = 2 }), bad: true, told: "live_from"},
-		{name: "end_above_its_head", answer: ends(func(e *End) { e.At = 2 }), bad: true, told: "above the head"},
-		{name: "end_below_where_it_begins", answer: ends(func(e *End) { e.At = 0 }), bad: true, told: "cursor goes from"},
-		{name: "refill_beyond_its_end", answer: ends(func(e *End) { e.SeenHead, e.BackAt = 9, 9 }), bad: true, told: "cursor goes from"},
+		{name: "another_cluster", answer: hello(func(h *wire.Hello) { h.Cluster = "other" }), refused: wire.RefusedCluster, told: "of cluster"},
+		{name: "same_store", answer: hello(func(h *wire.Hello) { h.Store = jobs.ID{1, 1} }), refused: wire.RefusedSameStore, told: "data directory"},
+		{name: "same_node", answer: hello(func(h *wire.Hello) { h.Node = "a" }), refused: wire.RefusedSameNode, told: "two nodes are named"},
+		{name: "third_node", answer: hello(func(h *wire.Hello) { h.Node = "x" }), refused: wire.RefusedStranger, told: "is a third"},
+		{name: "proto_9", answer: hello(func(h *wire.Hello) { h.ProtoMin, h.ProtoMax = 9, 9 }), refused: wire.RefusedProto, told: "upgrade the older"},
+		{name: "no_name", answer: hello(func(h *wire.Hello) { h.Node = "" }), bad: true, told: "node: is missing"},
+		{name: "live_from_above_the_head", answer: hello(func(h *wire.Hello) { h.LiveFrom = 2 }), bad: true, told: "live_from"},
+		{name: "end_above_its_head", answer: ends(func(e *wire.End) { e.At = 2 }), bad: true, told: "above the head"},
+		{name: "end_below_where_it_begins", answer: ends(func(e *wire.End) { e.At = 0 }), bad: true, told: "cursor goes from"},
+		{name: "refill_beyond_its_end", answer: ends(func(e *wire.End) { e.SeenHead, e.BackAt = 9, 9 }), bad: true, told: "cursor goes from"},
 		{name: "a_row_that_could_not_be", answer: send(func() []byte {
-			b := appendHello(nil, &Hello{Identity: peerIdentity(), Head: 1, Reset: true, LiveFrom: 1})
+			b := wire.AppendHello(nil, &wire.Hello{Identity: peerIdentity(), Head: 1, Reset: true, LiveFrom: 1})
 			j := newJob(1, "b")
 			j.Home = ""
-			return appendEnd(appendRow(b, &jobs.Row{Job: j, LSeq: 1}), &End{At: 1, SeenHead: 1, BackAt: 1})
+			return wire.AppendEnd(wire.AppendRow(b, &jobs.Row{Job: j, LSeq: 1}), &wire.End{At: 1, SeenHead: 1, BackAt: 1})
 		}), bad: true, told: "home: is missing"},
 		{name: "rows_without_end", answer: func(w http.ResponseWriter, r *http.Request) {
-			b := appendHello(nil, &Hello{Identity: peerIdentity(), Head: 1, Reset: true, LiveFrom: 1})
+			b := wire.AppendHello(nil, &wire.Hello{Identity: peerIdentity(), Head: 1, Reset: true, LiveFrom: 1})
 			_, err := w.Write(b)
-			row := appendRow(nil, &jobs.Row{Job: newJob(1, "b"), LSeq: 1})
+			row := wire.AppendRow(nil, &jobs.Row{Job: newJob(1, "b"), LSeq: 1})
 			for n := 0; n < 10_000_000 && err == nil; n++ {
 				_, err = w.Write(row)
 			}
@@ -254,7 +255,7 @@ func TestFollow_hostile(t *testing.T) {
 		{name: "status_500", answer: status(500, "internal error"), told: "500 Internal Server Error"},
 		{name: "status_404", answer: status(404, "404 page not found"), told: "404 Not Found"},
 		{name: "status_204", answer: status(204, ""), told: "204 No Content"},
-		{name: "status_409_with_a_reason", answer: status(409, `{"code":"cluster","detail":"go away"}`), refused: RefusedCluster, told: "go away"},
+		{name: "status_409_with_a_reason", answer: status(409, `{"code":"cluster","detail":"go away"}`), refused: wire.RefusedCluster, told: "go away"},
 		{name: "status_409_without", answer: status(409, `{}`), told: "409 Conflict"},
 		{name: "status_503_stopping", answer: status(503, `{"code":"stopping","detail":"bye"}`), lost: true},
 		{name: "status_500_without_end", answer: func(w http.ResponseWriter, r *http.Request) {
@@ -332,12 +333,12 @@ func TestFollow_cursor_going_backwards(t *testing.T) {
 		f := newFollowed(t, func(w http.ResponseWriter, r *http.Request) {
 			q := r.URL.Query().Get("at")
 			asked.Store(&q)
-			h := Hello{Identity: peerIdentity(), Head: 5, Now: time.Now()}
-			end := End{At: 3, SeenHead: 5}
+			h := wire.Hello{Identity: peerIdentity(), Head: 5, Now: time.Now()}
+			end := wire.End{At: 3, SeenHead: 5}
 			if q == "" {
-				h.Reset, h.LiveFrom, end = true, 5, End{At: 5, SeenHead: 5, BackAt: 5}
+				h.Reset, h.LiveFrom, end = true, 5, wire.End{At: 5, SeenHead: 5, BackAt: 5}
 			}
-			_, _ = w.Write(appendEnd(appendHello(nil, &h), &end))
+			_, _ = w.Write(wire.AppendEnd(wire.AppendHello(nil, &h), &end))
 		})
 		defer f.stop()
 		time.Sleep(5 * time.Second)
@@ -408,7 +409,7 @@ func TestFollow_two_engines(t *testing.T) {
 		// b follows a the same way.
 		p := newPipes()
 		srv := &http.Server{Handler: a.Handler(), ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0)}
-		b.wire.client.Transport = &http.Transport{DialContext: p.dial, DisableCompression: true}
+		b.net.client.Transport = &http.Transport{DialContext: p.dial, DisableCompression: true}
 		b.mu.Lock()
 		b.peer.api = "peer:1"
 		b.mu.Unlock()
@@ -419,10 +420,10 @@ func TestFollow_two_engines(t *testing.T) {
 		all.Go(func() { b.tick(ctx) })
 		defer all.Wait()
 		defer srv.Close()
-		defer b.wire.client.CloseIdleConnections()
+		defer b.net.client.CloseIdleConnections()
 		defer cancel()
 
-		time.Sleep(maxPark + time.Second) // sync is entered by a request, and the last may be parked
+		time.Sleep(wire.MaxPark + time.Second) // sync is entered by a request, and the last may be parked
 		if aw, bw := a.Unsynced(), b.Unsynced(); aw != "" || bw != "" {
 			t.Fatalf("not in sync after 3 s: %q, %q", aw, bw)
 		}
@@ -439,7 +440,7 @@ func TestFollow_two_engines(t *testing.T) {
 		asked := a.asked.Load()
 		time.Sleep(20 * time.Second)
 		if n := a.asked.Load() - asked; n > 12 {
-			t.Errorf("%d requests in 20 idle seconds, want one per %v", n, maxPark)
+			t.Errorf("%d requests in 20 idle seconds, want one per %v", n, wire.MaxPark)
 		}
 		if aw, bw := a.Unsynced(), b.Unsynced(); aw != "" || bw != "" {
 			t.Errorf("not in sync after 20 idle seconds: %q, %q", aw, bw)
@@ -461,14 +462,14 @@ func TestFailed(t *testing.T) {
 	c := &clock{}
 	x := newShelved("a", 1, c.now)
 	x.up(t)
-	x.requestFailed("peer", &Refusal{RefusedStopping, "bye"})
+	x.requestFailed("peer", wire.Refusef(wire.RefusedStopping, "bye"))
 	x.mu.Lock()
 	if x.state.refused != 1 || x.state.lost.IsZero() {
 		t.Errorf("stopping: refused %d, lost %v", x.state.refused, x.state.lost)
 	}
 	x.mu.Unlock()
 	x.up(t)
-	x.requestFailed("peer", &Refusal{RefusedCluster, strings.Repeat("x", 100)})
+	x.requestFailed("peer", &wire.Refusal{Code: wire.RefusedCluster, Detail: strings.Repeat("x", 100)})
 	x.mu.Lock()
 	if x.state.refused != 0 || !x.state.lost.IsZero() {
 		t.Errorf("cluster: refused %d, lost %v: one that answers is not dead", x.state.refused, x.state.lost)

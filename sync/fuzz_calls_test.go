@@ -2,18 +2,20 @@ package sync
 
 import (
 	"bytes"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"strings"
+	"os"
+	"path/filepath"
 	"testing"
-
-	"github.com/hashicorp/memberlist"
+	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/gossip"
+	"workmanager/sync/wire"
 )
 
 // callPaths are the calls of the peer that have a body.
@@ -35,11 +37,10 @@ func FuzzCalls(f *testing.F) {
 		f.Add(byte(n), []byte(`,"adopt":["AAEC"],"resend":["01000000-0000-0000-0000-000000000000"],"ended":{"at":"2026-01-01T00:00:00Z"}}`), true)
 		f.Add(byte(n), []byte(`,"sum":"00","rows":[{"worker":"w","turn":1,"barred":true,"since":1000000,"said":"0102030405060708"},{"worker":""}],"more":true}`), true)
 		f.Add(byte(n), []byte(`{"node":1}`), false)
-		f.Add(byte(n), encodeFloorRequest(FloorRequest{Identity: id, Floor: wireEpoch, Head: 9}), false)
+		f.Add(byte(n), wire.EncodeFloorRequest(wire.FloorRequest{Identity: id, Floor: time.Unix(1<<30, 0), Head: 9}), false)
 		f.Add(byte(n), []byte(`,"max":-9223372036854775808,"top":1e3,"bounds":[9,1],"list":{"from":-1,"to":-5}}`), true)
 	}
-	for _, r := range wireRows() {
-		row, _ := json.Marshal(appendRowFields(nil, &r)) // bytes are JSON
+	for _, row := range goldenRows(f) {
 		f.Add(byte(3), fmt.Appendf(nil, `,"adopt":[%s]}`, row), true)
 	}
 	f.Fuzz(func(t *testing.T, path byte, body []byte, let bool) {
@@ -73,9 +74,8 @@ func FuzzReplies(f *testing.F) {
 	f.Add([]byte(`{"ids":["01000000-0000-0000-0000-000000000000"]}`), 200)
 	f.Add([]byte(`{"code":"stranger","detail":"x"}`), 409)
 	f.Add([]byte(`{"floor":1,"digests":[{"rows":1,"lo":4294967295,"hi":1}],"cuts":[1,2],"sums":[{"id":"01000000-0000-0000-0000-000000000000","sum":"7"}],"standing":[{"found":true,"row":"AA=="}]}`), 200)
-	f.Add(encodeFloorReply(FloorReply{Identity: peerIdentity(), Floor: wireEpoch, Head: 9}), 200)
-	for _, r := range wireRows() {
-		row, _ := json.Marshal(appendRowFields(nil, &r)) // bytes are JSON
+	f.Add(wire.EncodeFloorReply(wire.FloorReply{Identity: peerIdentity(), Floor: time.Unix(1<<30, 0), Head: 9}), 200)
+	for _, row := range goldenRows(f) {
 		f.Add(fmt.Appendf(nil, `{"row":%s,"leased":true}`, row), 200)
 	}
 	f.Fuzz(func(t *testing.T, body []byte, status int) {
@@ -85,10 +85,10 @@ func FuzzReplies(f *testing.F) {
 		c := &clock{}
 		x := newShelved("a", 1, c.now)
 		x.up(t)
-		x.wire.client = &http.Client{Transport: answers(func() *http.Response {
+		x.net.client = &http.Client{Transport: answers(func() *http.Response {
 			return &http.Response{StatusCode: status, Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(body))}
 		})}
-		x.Alive(member{Node: "b", API: "127.0.0.1:1"})
+		x.Alive(gossip.Member{Node: "b", API: "127.0.0.1:1"})
 		for _, id := range []jobs.ID{{1}, {}} {
 			v, found, err := x.Find(t.Context(), id)
 			if found && (err != nil || status != 200 || v.ID != id) {
@@ -109,53 +109,22 @@ type answers func() *http.Response
 
 func (a answers) RoundTrip(*http.Request) (*http.Response, error) { return a(), nil }
 
-// FuzzDelegate: data from memberlist, be it a packet, a state or a node's
-// metadata, comes from somebody who knows the key and may still be anything.
-func FuzzDelegate(f *testing.F) {
-	boot := wireID(0x30)
-	cfg := gossipTestConfig("b")
-	cfg.Boot = boot
-	meta, err := appendMeta(nil, cfg)
-	if err != nil {
-		f.Fatal(err)
+// goldenRows returns the payloads of package wire's golden rows, as JSON strings.
+func goldenRows(f *testing.F) (rows [][]byte) {
+	names, _ := filepath.Glob("wire/testdata/row_*.hex") // the pattern is valid
+	if len(names) == 0 {
+		f.Fatal("no golden rows")
 	}
-	f.Add(appendHint(nil, boot, 1<<40, 1000, 8), meta, "b")
-	for _, r := range wireRows() {
-		b, _ := appendCopies(nil, boot, []jobs.Row{r}, maxPacket)
-		f.Add(b, meta, "b")
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			f.Fatal(err)
+		}
+		_, payload, err := wire.NewFrameReader(hex.NewDecoder(bytes.NewReader(bytes.Join(bytes.Fields(text), nil)))).Next()
+		if err != nil {
+			f.Fatalf("%s: %v", name, err)
+		}
+		rows = append(rows, wire.EncodeBody(payload))
 	}
-	f.Add([]byte{packetCopies}, []byte{metaVersion}, "")
-	f.Add([]byte{}, []byte{}, "a")
-	f.Fuzz(func(t *testing.T, packet, said []byte, name string) {
-		h := &heard{}
-		g := &gossip{cfg: gossipTestConfig("a"), ev: h, join: make(chan struct{}, 1), hints: make(chan struct{}, 1)}
-		d := &delegate{g}
-		n := &memberlist.Node{Name: name, Addr: net.IPv4(10, 0, 0, 2), Port: 7946, Meta: said}
-		if d.NotifyAlive(n) == nil {
-			d.NotifyJoin(n)
-		}
-		d.NotifyConflict(n, &memberlist.Node{Name: "a", Addr: net.IPv4(10, 0, 0, 3), Port: 1})
-		d.NotifyMsg(packet)
-		d.MergeRemoteState(packet, false)
-		mended := packet
-		if len(packet) >= packetBytes { // else chance never meets the checksum
-			mended = endPacket(bytes.Clone(packet), 0)
-			d.NotifyMsg(mended)
-		}
-		if m := h.said().members; len(m) > 0 && (m[0].Node != name || name == "a" || m[0].API == "") {
-			t.Errorf("a node of name %q that says %x is %+v", name, said, m[0])
-		}
-		for _, heads := range h.said().heads {
-			if hint, err := decodeHint(mended); err != nil || hint.Head != heads {
-				t.Errorf("%x: told of head %d", packet, heads)
-			}
-		}
-		if len(h.said().members) == 0 && len(h.said().heads)+len(h.said().packets) > 0 {
-			t.Errorf("%x of nobody's was heard", packet)
-		}
-		d.NotifyLeave(n)
-		if strings.TrimSpace(name) != "" && g.peer != nil && g.peer.Node == name {
-			t.Errorf("%q has left and is there", name)
-		}
-	})
+	return rows
 }

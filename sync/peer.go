@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // Peer is this node's view of its peer.
@@ -100,14 +101,14 @@ func (e *Engine) Peer() Peer {
 func (e *Engine) KeepsRetries() (keeps, said bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.peer.hello.Schema >= schemaRetries, e.peer.hello.Schema > 0
+	return e.peer.hello.Schema >= wire.SchemaRetries, e.peer.hello.Schema > 0
 }
 
 // KeepsContents is KeepsRetries for jobs of kinds.
 func (e *Engine) KeepsContents() (keeps, said bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.peer.hello.ProtoMax >= protoContents, e.peer.hello.ProtoMax > 0
+	return e.peer.hello.ProtoMax >= wire.ProtoPrograms, e.peer.hello.ProtoMax > 0
 }
 
 // Paired reports whether there is a peer, or one is configured.

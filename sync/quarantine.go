@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // Both nodes quarantine the same workers. The rows are few, belong to no job
@@ -75,7 +76,7 @@ type wireQuarantine struct {
 }
 
 func toWire(q jobs.Quarantine) wireQuarantine {
-	return wireQuarantine{Worker: q.Worker, Inside: q.Inside, Turn: q.Turn, Barred: q.Barred, Since: instantMicros(q.Since), Node: q.Node, By: q.By,
+	return wireQuarantine{Worker: q.Worker, Inside: q.Inside, Turn: q.Turn, Barred: q.Barred, Since: wire.Micros(q.Since), Node: q.Node, By: q.By,
 		Reason: q.Reason, ID: q.ID, Done: q.Done, Said: q.Said.String(), Right: q.Right.String()}
 }
 
@@ -84,7 +85,7 @@ func (w wireQuarantine) row() (jobs.Quarantine, error) {
 	q := jobs.Quarantine{Subject: jobs.Subject{Worker: w.Worker, Inside: w.Inside}, Turn: w.Turn, Barred: w.Barred, Node: w.Node, By: w.By,
 		Reason: w.Reason, ID: w.ID, Done: w.Done}
 	var err error
-	if q.Since, err = microInstant(w.Since); err != nil {
+	if q.Since, err = wire.FromMicros(w.Since); err != nil {
 		return q, err
 	}
 	for _, p := range []struct {
@@ -210,7 +211,7 @@ func (e *Engine) recordSharing(boot jobs.ID, tried, both jobs.QuarantineSum, wai
 func (e *Engine) Quarantined(ctx context.Context, call *QuarantineCall) (QuarantineReply, error) {
 	host, ok := e.host.(Quarantiner)
 	if !ok {
-		return QuarantineReply{}, &Refusal{RefusedRound, "this node keeps no quarantines"}
+		return QuarantineReply{}, wire.Refusef(wire.RefusedRound, "this node keeps no quarantines")
 	}
 	if len(call.Rows) > 0 {
 		if err := host.TakeQuarantines(ctx, e.readQuarantines(call.Rows)); err != nil {

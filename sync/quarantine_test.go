@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // doubtful is a host that keeps quarantines.
@@ -60,7 +61,7 @@ func TestQuarantines_are_shared(t *testing.T) {
 				var over QuarantineCall
 				var back QuarantineReply
 				b, err := json.Marshal(call)
-				if err != nil || len(b) > maxBody || json.Unmarshal(b, &over) != nil {
+				if err != nil || len(b) > wire.MaxBody || json.Unmarshal(b, &over) != nil {
 					t.Fatalf("a call of %d bytes, %v", len(b), err)
 				}
 				calls, carried = calls+1, carried+len(call.Rows)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // Some state is never replicated: an upload that no job names yet, the progress of a bulk
@@ -68,12 +69,12 @@ func (e *Engine) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, 
 	if addr == "" || !e.Connected() {
 		return nil, ErrNoPeer
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/query"), bytes.NewReader(encodeBody(call)))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/query"), bytes.NewReader(wire.EncodeBody(call)))
 	if err != nil {
 		return nil, fmt.Errorf("query the peer: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := e.wire.client.Do(req)
+	resp, err := e.net.client.Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -97,8 +98,8 @@ func (e *Engine) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, 
 // serveQuery serves POST /peer/query.
 func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
 	var in queryCall
-	if err := decodeBody(r.Body, &in); err != nil {
-		e.writeError(w, e.refuse(&Refusal{RefusedMalformed, err.Error()}))
+	if err := wire.DecodeBody(r.Body, &in); err != nil {
+		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
 		return
 	}
 	if no := e.checkCaller(r, in.identity()); no != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // Two nodes in sync hold the same rows, or one of them has a damaged disk, was
@@ -93,7 +94,7 @@ func (w *comparison) full() bool { return w.repairs >= maxRepairs }
 func (w *comparison) ask(ctx context.Context, call SummaryCall) (SummaryReply, error) {
 	call.caller, call.Schema, call.Age = w.e.caller(), w.e.me.Schema, w.age.Microseconds()
 	mine, _ := w.e.store.Floor()
-	w.floor = max(w.floor, instantMicros(mine))
+	w.floor = max(w.floor, wire.Micros(mine))
 	call.Floor = w.floor
 	reply, err := w.send(ctx, call)
 	if err == nil && reply.Floor < w.floor {
@@ -107,7 +108,7 @@ func (w *comparison) ask(ctx context.Context, call SummaryCall) (SummaryReply, e
 func (w *comparison) here() (jobs.Settled, error) {
 	of, ok := w.e.settled(w.e.now(), w.age, w.floor)
 	if !ok {
-		return of, &Refusal{RefusedRound, "the clock was put back"}
+		return of, wire.Refusef(wire.RefusedRound, "the clock was put back")
 	}
 	return of, nil
 }
@@ -412,7 +413,7 @@ func (w *comparison) applyRepairs(ctx context.Context, m *pendingRepairs, of job
 	for rest := m.adoptThere; ; {
 		call := SummaryCall{Recount: m.recount[1] && !w.recounted[1]}
 		for size := 0; len(rest) > 0 && size < lookBytes; rest = rest[1:] {
-			call.Adopt = append(call.Adopt, appendRowFields(nil, &rest[0]))
+			call.Adopt = append(call.Adopt, wire.AppendRowFields(nil, &rest[0]))
 			size += len(call.Adopt[len(call.Adopt)-1])
 		}
 		if len(rest) == 0 {

@@ -104,7 +104,7 @@ func (n *comparedNode) open() {
 
 func (n *comparedNode) close() {
 	n.srv.Close()
-	n.e.wire.client.CloseIdleConnections()
+	n.e.net.client.CloseIdleConnections()
 	if err := n.Close(); err != nil {
 		n.p.t.Error(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha512"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/sync/wire"
 )
 
 func TestCompareMendsWhatWasAltered(t *testing.T) {
@@ -264,7 +266,7 @@ func TestCompareGarbage(t *testing.T) {
 		},
 		"other_row": func(r *SummaryReply) {
 			for i := range r.Standing {
-				r.Standing[i].Row = appendRowFields(nil, &jobs.Row{Job: jobs.Job{ID: jobs.ID{1}, V1: jobs.Value{1}, Iterations: 2, Origin: "a", Home: "a", CreatedAt: time.UnixMicro(1)}})
+				r.Standing[i].Row = wire.AppendRowFields(nil, &jobs.Row{Job: jobs.Job{ID: jobs.ID{1}, V1: jobs.Value{1}, Iterations: 2, Origin: "a", Home: "a", CreatedAt: time.UnixMicro(1)}})
 			}
 		},
 		"repaired": func(r *SummaryReply) { r.Repaired = 1 << 40 },
@@ -280,7 +282,7 @@ func TestCompareGarbage(t *testing.T) {
 					return body
 				}
 				spoil(&r)
-				return encodeBody(r)
+				return wire.EncodeBody(r)
 			}
 			rows, failed := p.a.rows(), 0
 			for range 25 {
@@ -314,7 +316,7 @@ func TestSummaryRefuses(t *testing.T) {
 	ask := func(change func(*SummaryCall)) (int, string) {
 		c := SummaryCall{caller: p.a.e.caller(), Schema: p.a.Schema(), Age: 1e6, Bounds: []int64{0, 1 << 60}}
 		change(&c)
-		resp, err := http.Post(p.b.srv.URL+"/peer/summary", "application/json", bytes.NewReader(encodeBody(c)))
+		resp, err := http.Post(p.b.srv.URL+"/peer/summary", "application/json", bytes.NewReader(wire.EncodeBody(c)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -345,7 +347,7 @@ func TestSummaryRefuses(t *testing.T) {
 	p.b.e.mu.Lock()
 	p.b.e.state.peerComplete = false
 	p.b.e.mu.Unlock()
-	if got, body := ask(func(*SummaryCall) {}); got != 409 || !strings.Contains(body, RefusedRound) {
+	if got, body := ask(func(*SummaryCall) {}); got != 409 || !strings.Contains(body, wire.RefusedRound) {
 		t.Errorf("with a peer that has not read all: %d %s", got, body)
 	}
 }
@@ -500,8 +502,9 @@ func TestCompareUpgraded(t *testing.T) {
 			}
 			old := r.Job
 			old.Keep, old.Rungs = 0, ""
-			few := forSchema(r, schemaRungs-1)
-			ext := appendBytes(appendUint(nil, rowKeep, uint64(few.Job.Keep)), rowRungs, few.Job.Rungs)
+			few := wire.ForSchema(r, wire.SchemaRungs-1)
+			const keyKeep, keyRungs = 22, 24 // of a ROW frame
+			ext := append(binary.AppendUvarint([]byte{keyKeep, 1, byte(few.Job.Keep), keyRungs}, uint64(len(few.Job.Rungs))), few.Job.Rungs...)
 			n.behind("UPDATE jobs SET kept = NULL, ext = ?, rhash = ? WHERE id = ?", ext, old.Hash(), id[:])
 		}
 		p.pass(6*p.interval, true)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"workmanager/sync/wire"
 )
 
 const (
@@ -38,14 +40,14 @@ func (e *Engine) Run(ctx context.Context) error {
 			select {
 			case <-member.Done():
 			case <-e.twins.gone: // another node has its name
-				e.gossip.skipLeave.Store(true)
+				e.gossip.SkipLeave()
 				leave()
 			}
 		})
 	}
 	<-ctx.Done()
 	all.Wait()
-	e.wire.client.CloseIdleConnections()
+	e.net.client.CloseIdleConnections()
 	return gossipErr
 }
 
@@ -53,7 +55,7 @@ func (e *Engine) Run(ctx context.Context) error {
 // once, and later ones are rejected. It may be called once, before Run's
 // context ends, so that the peer gets a response and not silence.
 func (e *Engine) Stop() {
-	close(e.wire.stop)
+	close(e.net.stop)
 }
 
 func (e *Engine) tick(ctx context.Context) {
@@ -81,7 +83,7 @@ func (e *Engine) rounds(ctx context.Context) {
 		}
 		e.mute()
 		if err := e.proposeFloor(ctx); err != nil && ctx.Err() == nil {
-			if r, ok := errors.AsType[*Refusal](err); ok {
+			if r, ok := errors.AsType[*wire.Refusal](err); ok {
 				e.log.Debug("no floor agreed", "reason", r.Error())
 			} else {
 				e.warn("floor", "no floor agreed, will be tried again", "err", err)

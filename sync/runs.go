@@ -16,7 +16,7 @@ type Runs struct {
 	Cancelled []jobs.InvocationKey `json:"cancelled,omitempty"`
 }
 
-func (Runs) maxBody() int64 { return 32 << 20 }
+func (Runs) MaxBody() int64 { return 32 << 20 }
 
 type runsCall struct {
 	caller

@@ -3,7 +3,6 @@ package sync
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 const (
@@ -61,7 +61,7 @@ func Patterns() []string { return slices.Sorted(maps.Keys((*Engine)(nil).routes(
 // checkCertificate rejects a request over TLS whose certificate is not that of the node
 // that it claims to come from. The server that mounts Handler must have
 // verified that the certificate belongs to this pair.
-func checkCertificate(r *http.Request, node string) *Refusal {
+func checkCertificate(r *http.Request, node string) *wire.Refusal {
 	if r.TLS == nil {
 		return nil
 	}
@@ -70,7 +70,7 @@ func checkCertificate(r *http.Request, node string) *Refusal {
 		name = r.TLS.VerifiedChains[0][0].Subject.CommonName
 	}
 	if name == "" || name != node {
-		return &Refusal{RefusedStranger, fmt.Sprintf("the certificate of node %q is shown for node %q", name, node)}
+		return wire.Refusef(wire.RefusedStranger, "the certificate of node %q is shown for node %q", name, node)
 	}
 	return nil
 }
@@ -78,11 +78,11 @@ func checkCertificate(r *http.Request, node string) *Refusal {
 // refusalStatus returns the HTTP status of a refusal.
 func refusalStatus(code string) int {
 	switch code {
-	case RefusedProto:
+	case wire.RefusedProto:
 		return http.StatusUpgradeRequired
-	case RefusedStopping:
+	case wire.RefusedStopping:
 		return http.StatusServiceUnavailable
-	case RefusedMalformed:
+	case wire.RefusedMalformed:
 		return http.StatusBadRequest
 	}
 	return http.StatusConflict
@@ -90,18 +90,18 @@ func refusalStatus(code string) int {
 
 // writeError responds with a refusal, or with 500 for an internal error.
 func (e *Engine) writeError(w http.ResponseWriter, err error) {
-	r, ok := errors.AsType[*Refusal](err)
+	r, ok := errors.AsType[*wire.Refusal](err)
 	status := http.StatusInternalServerError
 	switch {
 	case ok:
 		status = refusalStatus(r.Code)
 	case jobs.CodeOf(err) == jobs.CodeStopping:
-		r, status = &Refusal{RefusedStopping, "this node is stopping"}, http.StatusServiceUnavailable
+		r, status = wire.Refusef(wire.RefusedStopping, "this node is stopping"), http.StatusServiceUnavailable
 	default:
 		e.warn("peer-error", "request of the peer failed", "err", err)
-		r = &Refusal{"internal", "internal error"}
+		r = wire.Refusef("internal", "internal error")
 	}
-	body := encodeRefusal(r)
+	body := wire.EncodeRefusal(r)
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_, _ = w.Write(body) // a peer that has disconnected is no error
@@ -109,9 +109,9 @@ func (e *Engine) writeError(w http.ResponseWriter, err error) {
 
 // admit refuses a request that cannot be decoded, as malformed says, or that does not
 // come from the peer.
-func (e *Engine) admit(r *http.Request, id Identity, malformed error) error {
+func (e *Engine) admit(r *http.Request, id wire.Identity, malformed error) error {
 	if malformed != nil {
-		return e.refuse(&Refusal{RefusedMalformed, malformed.Error()})
+		return e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", malformed))
 	}
 	if no := checkCertificate(r, id.Node); no != nil {
 		return e.refuse(no)
@@ -125,7 +125,7 @@ func (e *Engine) admit(r *http.Request, id Identity, malformed error) error {
 // serveChanges serves GET /peer/changes: at once if there is news for the
 // requester, otherwise when there is, with heartbeats meanwhile.
 func (e *Engine) serveChanges(w http.ResponseWriter, r *http.Request) {
-	req, err := decodeRequest(r.URL.Query())
+	req, err := wire.DecodeRequest(r.URL.Query())
 	if err = e.admit(r, req.Identity, err); err != nil {
 		e.writeError(w, err)
 		return
@@ -135,7 +135,7 @@ func (e *Engine) serveChanges(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if e.stopping() {
-		e.writeError(w, &Refusal{RefusedStopping, "this node is stopping"})
+		e.writeError(w, wire.Refusef(wire.RefusedStopping, "this node is stopping"))
 		return
 	}
 	e.countRequest(1)
@@ -162,7 +162,7 @@ type answer struct {
 	hello bool // sent
 }
 
-func (a *answer) run(ctx context.Context, req Request) error {
+func (a *answer) run(ctx context.Context, req wire.Request) error {
 	e := a.e
 	parked := time.Now()
 	tick := time.NewTicker(heartbeatInterval)
@@ -179,7 +179,7 @@ func (a *answer) run(ctx context.Context, req Request) error {
 		}
 		if first {
 			h := e.hello()
-			if err := a.send(appendHello((*a.buf)[:0], &h)); err != nil {
+			if err := a.send(wire.AppendHello((*a.buf)[:0], &h)); err != nil {
 				return err
 			}
 			a.hello = true
@@ -187,13 +187,13 @@ func (a *answer) run(ctx context.Context, req Request) error {
 		select {
 		case <-wake:
 		case <-tick.C:
-			h := Heartbeat{Head: e.store.Head(), Now: e.now(), Load: e.loadOf()}
-			if err := a.send(appendHeartbeat((*a.buf)[:0], &h)); err != nil {
+			h := wire.Heartbeat{Head: e.store.Head(), Now: e.now(), Load: e.loadOf()}
+			if err := a.send(wire.AppendHeartbeat((*a.buf)[:0], &h)); err != nil {
 				return err
 			}
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-e.wire.stop:
+		case <-e.net.stop:
 		}
 	}
 }
@@ -201,16 +201,16 @@ func (a *answer) run(ctx context.Context, req Request) error {
 // finish sends the rows and the end, and the hello before them if it was not
 // sent yet. A floor that rose meanwhile is sent with the next reply. schema is
 // the requester's.
-func (a *answer) finish(r *Reply, schema int) error {
+func (a *answer) finish(r *wire.Reply, schema int) error {
 	b := (*a.buf)[:0]
 	if !a.hello {
-		b = appendHello(b, &r.Hello)
+		b = wire.AppendHello(b, &r.Hello)
 	}
 	for i := range r.Rows {
-		row := forSchema(r.Rows[i], schema)
-		b = appendRow(b, &row)
+		row := wire.ForSchema(r.Rows[i], schema)
+		b = wire.AppendRow(b, &row)
 	}
-	return a.send(appendEnd(b, &r.End))
+	return a.send(wire.AppendEnd(b, &r.End))
 }
 
 func (a *answer) send(b []byte) error {
@@ -228,7 +228,7 @@ func (a *answer) send(b []byte) error {
 
 // hasNews reports whether there is something for the requester, and returns the
 // channel that is closed at the next news.
-func (e *Engine) hasNews(req Request) (bool, <-chan struct{}) {
+func (e *Engine) hasNews(req wire.Request) (bool, <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.wake == nil {
@@ -239,7 +239,7 @@ func (e *Engine) hasNews(req Request) (bool, <-chan struct{}) {
 }
 
 // canAdvance reports whether the requester's cursor could advance, over its own rows.
-func (e *Engine) canAdvance(req Request) bool {
+func (e *Engine) canAdvance(req wire.Request) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.tail.last > req.Cursor.At
@@ -267,7 +267,7 @@ func (e *Engine) connectionLost() {
 // stopping reports whether Run is ending.
 func (e *Engine) stopping() bool {
 	select {
-	case <-e.wire.stop:
+	case <-e.net.stop:
 		return true
 	default:
 		return false
@@ -275,7 +275,7 @@ func (e *Engine) stopping() bool {
 }
 
 func (e *Engine) serveFloor(w http.ResponseWriter, r *http.Request) {
-	req, err := decodeFloorRequest(r.Body)
+	req, err := wire.DecodeFloorRequest(r.Body)
 	if err = e.admit(r, req.Identity, err); err != nil {
 		e.writeError(w, err)
 		return
@@ -285,7 +285,7 @@ func (e *Engine) serveFloor(w http.ResponseWriter, r *http.Request) {
 		e.writeError(w, err)
 		return
 	}
-	writeBody(w, encodeFloorReply(reply))
+	writeBody(w, wire.EncodeFloorReply(reply))
 }
 
 func writeBody(w http.ResponseWriter, body []byte) {

@@ -23,11 +23,12 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // asks is a valid request of the peer, changed.
 func asks(change func(url.Values)) string {
-	v := encodeRequest(Request{Identity: peerIdentity(), Now: stateEpoch, Cursor: jobs.Cursor{Boot: jobs.ID{1, 2}, At: 1, SeenHead: 1}})
+	v := wire.EncodeRequest(wire.Request{Identity: peerIdentity(), Now: stateEpoch, Cursor: jobs.Cursor{Boot: jobs.ID{1, 2}, At: 1, SeenHead: 1}})
 	if change != nil {
 		change(v)
 	}
@@ -45,7 +46,7 @@ func set(kv ...string) func(url.Values) {
 // refusalOf decodes the reason of a rejection.
 func refusalOf(t *testing.T, res *http.Response) string {
 	t.Helper()
-	r, err := decodeRefusal(res.Body)
+	r, err := wire.DecodeRefusal(res.Body)
 	if err != nil {
 		t.Fatalf("the answer, %s, is no refusal: %v", res.Status, err)
 	}
@@ -55,66 +56,66 @@ func refusalOf(t *testing.T, res *http.Response) string {
 // TestServe_hostile: only the peer's requests are served, whatever others ask
 // for, and nothing changes.
 func TestServe_hostile(t *testing.T) {
-	body := func(id Identity, more string) string {
+	body := func(id wire.Identity, more string) string {
 		c, err := json.Marshal(caller{Node: id.Node, Cluster: id.Cluster, Store: id.Store, Boot: id.Boot, Proto: [2]int{id.ProtoMin, id.ProtoMax}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return strings.TrimSuffix(string(c), "}") + more + "}"
 	}
-	floor := func(id Identity) string {
-		return string(encodeFloorRequest(FloorRequest{Identity: id, Floor: stateEpoch, Head: 0}))
+	floor := func(id wire.Identity) string {
+		return string(wire.EncodeFloorRequest(wire.FloorRequest{Identity: id, Floor: stateEpoch, Head: 0}))
 	}
-	huge := strings.Repeat(" ", maxBody+1) + body(peerIdentity(), "")
+	huge := strings.Repeat(" ", wire.MaxBody+1) + body(peerIdentity(), "")
 	type request struct {
 		name, method, target, body string
 		status                     int
 		code                       string
 	}
 	bad := func(name string, change func(url.Values)) request {
-		return request{"changes_" + name, "GET", asks(change), "", 400, RefusedMalformed}
+		return request{"changes_" + name, "GET", asks(change), "", 400, wire.RefusedMalformed}
 	}
 	list := []request{
 		bad("no_parameters", func(v url.Values) { clear(v) }),
-		bad("at_is_no_number", set(askAt, "x")),
-		bad("at_negative", set(askAt, "-1")),
-		bad("at_above_int64", set(askAt, "9223372036854775808")),
-		bad("at_above_its_head", set(askAt, "2")),
-		bad("at_twice", func(v url.Values) { v[askAt] = []string{"1", "1"} }),
-		bad("back_at_above_back_to", set(askBackAt, "2", askBackTo, "1", askSeenHead, "9")),
-		bad("back_to_above_its_head", set(askBackTo, "2")),
-		bad("boot_short", set(askBoot, "00")),
-		bad("boot_no_hex", set(askBoot, strings.Repeat("z", 32))),
-		bad("boot_long", set(askBoot, strings.Repeat("0", 1<<16))),
-		bad("me_missing", func(v url.Values) { v.Del(askMe) }),
-		bad("store_missing", func(v url.Values) { v.Del(askStore) }),
-		bad("node_missing", func(v url.Values) { v.Del(askNode) }),
-		bad("node_long", set(askNode, strings.Repeat("n", maxNode+1))),
-		bad("cluster_long", set(askCluster, strings.Repeat("n", maxCluster+1))),
-		bad("proto_backwards", set(askProto, "2-1")),
-		bad("proto_zero", set(askProto, "0-1")),
-		bad("now_beyond_time", set(askNow, "9223372036854775807")),
-		bad("complete_maybe", set(askComplete, "maybe")),
-		bad("wait_negative", set(askWait, "-5")),
-		bad("durable_above_its_head", set(askAhead, "1", askDone+askAt, "5")),
-		bad("word_negative", set(askWord, "-5")),
-		{"find_no_id", "GET", "/peer/jobs/%2e%2e%2f", "", 400, RefusedMalformed},
-		{"find_long", "GET", "/peer/jobs/" + strings.Repeat("a", 5000), "", 400, RefusedMalformed},
-		{"gc_without_names", "POST", "/peer/gc", `{}`, 400, RefusedMalformed},
-		{"gc_negative", "POST", "/peer/gc", strings.Replace(floor(peerIdentity()), `"head":0`, `"head":-1`, 1), 400, RefusedMalformed},
-		{"gc_before_the_feed_is_read", "POST", "/peer/gc", floor(peerIdentity()), 409, RefusedRound},
+		bad("at_is_no_number", set("at", "x")),
+		bad("at_negative", set("at", "-1")),
+		bad("at_above_int64", set("at", "9223372036854775808")),
+		bad("at_above_its_head", set("at", "2")),
+		bad("at_twice", func(v url.Values) { v["at"] = []string{"1", "1"} }),
+		bad("back_at_above_back_to", set("back_at", "2", "back_to", "1", "seen_head", "9")),
+		bad("back_to_above_its_head", set("back_to", "2")),
+		bad("boot_short", set("boot", "00")),
+		bad("boot_no_hex", set("boot", strings.Repeat("z", 32))),
+		bad("boot_long", set("boot", strings.Repeat("0", 1<<16))),
+		bad("me_missing", func(v url.Values) { v.Del("me") }),
+		bad("store_missing", func(v url.Values) { v.Del("store") }),
+		bad("node_missing", func(v url.Values) { v.Del("node") }),
+		bad("node_long", set("node", strings.Repeat("n", wire.MaxNode+1))),
+		bad("cluster_long", set("cluster", strings.Repeat("n", wire.MaxCluster+1))),
+		bad("proto_backwards", set("proto", "2-1")),
+		bad("proto_zero", set("proto", "0-1")),
+		bad("now_beyond_time", set("now", "9223372036854775807")),
+		bad("complete_maybe", set("complete", "maybe")),
+		bad("wait_negative", set("wait", "-5")),
+		bad("durable_above_its_head", set("ahead", "1", "done_at", "5")),
+		bad("word_negative", set("word", "-5")),
+		{"find_no_id", "GET", "/peer/jobs/%2e%2e%2f", "", 400, wire.RefusedMalformed},
+		{"find_long", "GET", "/peer/jobs/" + strings.Repeat("a", 5000), "", 400, wire.RefusedMalformed},
+		{"gc_without_names", "POST", "/peer/gc", `{}`, 400, wire.RefusedMalformed},
+		{"gc_negative", "POST", "/peer/gc", strings.Replace(floor(peerIdentity()), `"head":0`, `"head":-1`, 1), 400, wire.RefusedMalformed},
+		{"gc_before_the_feed_is_read", "POST", "/peer/gc", floor(peerIdentity()), 409, wire.RefusedRound},
 	}
 	for _, path := range []string{"gc", "steal", "consume", "summary"} {
 		for name, b := range map[string]string{"empty": "", "null_byte": "\x00", "array": "[1]", "wrong_type": `{"node":1}`, "cut": `{"node":"b`, "huge": huge} {
-			list = append(list, request{path + "_" + name, "POST", "/peer/" + path, b, 400, RefusedMalformed})
+			list = append(list, request{path + "_" + name, "POST", "/peer/" + path, b, 400, wire.RefusedMalformed})
 		}
 	}
 	for _, s := range strangers() {
 		status := 409
-		if s.code == RefusedProto {
+		if s.code == wire.RefusedProto {
 			status = 426
 		}
-		v := encodeRequest(Request{Identity: s.id, Cursor: jobs.Cursor{Boot: jobs.ID{1, 2}, At: 1, SeenHead: 1}})
+		v := wire.EncodeRequest(wire.Request{Identity: s.id, Cursor: jobs.Cursor{Boot: jobs.ID{1, 2}, At: 1, SeenHead: 1}})
 		list = append(list, request{"changes_of_" + s.code, "GET", "/peer/changes?" + v.Encode(), "", status, s.code},
 			request{"gc_of_" + s.code, "POST", "/peer/gc", floor(s.id), status, s.code},
 			request{"steal_of_" + s.code, "POST", "/peer/steal", body(s.id, `,"max":100`), status, s.code},
@@ -145,7 +146,7 @@ func TestServe_hostile(t *testing.T) {
 				t.Errorf("the node was asked %d times", n)
 			}
 			after := x.Peer()
-			if got := after.Counters.Refusals - peer.Counters.Refusals; got != 1 && tc.code != RefusedRound {
+			if got := after.Counters.Refusals - peer.Counters.Refusals; got != 1 && tc.code != wire.RefusedRound {
 				t.Errorf("%d refusals counted, want 1", got)
 			}
 			after.Counters, peer.Counters = Counters{}, Counters{}
@@ -181,7 +182,7 @@ func TestServe_peer(t *testing.T) {
 	}
 	srv := httptest.NewServer(x.Handler())
 	defer srv.Close()
-	get := func(target string) (Reply, *http.Response) {
+	get := func(target string) (wire.Reply, *http.Response) {
 		t.Helper()
 		res, err := http.Get(srv.URL + target)
 		if err != nil {
@@ -189,7 +190,7 @@ func TestServe_peer(t *testing.T) {
 		}
 		defer res.Body.Close()
 		if res.StatusCode != http.StatusOK {
-			return Reply{}, res
+			return wire.Reply{}, res
 		}
 		y := newShelved("b", 2, c.now) // reads as the peer does
 		reply, err := y.readReply(t.Context(), bufio.NewReader(res.Body), func() {})
@@ -200,21 +201,21 @@ func TestServe_peer(t *testing.T) {
 	}
 	first, _ := get(asks(func(v url.Values) {
 		for k := range v {
-			if k == askBoot || k == askAt || k == askSeenHead {
+			if k == "boot" || k == "at" || k == "seen_head" {
 				v.Del(k)
 			}
 		}
-		v.Set(askRows, "99999999")
-		v.Set(askBytes, "99999999999")
+		v.Set("max_rows", "99999999")
+		v.Set("max_bytes", "99999999999")
 	}))
-	if !first.Hello.Reset || first.Hello.LiveFrom != 1500 || len(first.Rows) != maxChunkRows || !first.End.More {
+	if !first.Hello.Reset || first.Hello.LiveFrom != 1500 || len(first.Rows) != wire.MaxChunkRows || !first.End.More {
 		t.Errorf("a first request gets reset %v, live_from %d, %d rows, more %v", first.Hello.Reset, first.Hello.LiveFrom, len(first.Rows), first.End.More)
 	}
-	other, _ := get(asks(set(askBoot, strings.Repeat("9", 32))))
+	other, _ := get(asks(set("boot", strings.Repeat("9", 32))))
 	if !other.Hello.Reset {
 		t.Error("a cursor of a boot that never was is not reset")
 	}
-	few, _ := get(asks(set(askRows, "3")))
+	few, _ := get(asks(set("max_rows", "3")))
 	if len(few.Rows) != 3 || few.End.At != 4 || !few.End.More || few.Hello.Load.Waiting != 7 {
 		t.Errorf("three rows behind 1: %d rows up to %d, more %v, waiting %d", len(few.Rows), few.End.At, few.End.More, few.Hello.Load.Waiting)
 	}
@@ -270,7 +271,7 @@ func TestServe_parks(t *testing.T) {
 	}{
 		{"no_wait", 0, nil, 0, "he", false},
 		{"nothing_new", time.Second, nil, time.Second, "h" + strings.Repeat("b", 10) + "e", false},
-		{"for_ever_is_2_s", time.Hour, nil, maxPark, "h" + strings.Repeat("b", 20) + "e", false},
+		{"for_ever_is_2_s", time.Hour, nil, wire.MaxPark, "h" + strings.Repeat("b", 20) + "e", false},
 		{"news", time.Second, func(x *shelved) { x.s.put(newJob(1, "a")) }, 450 * time.Millisecond, "hbbbbre", false},
 		{"its_own_row", time.Second, func(x *shelved) {
 			x.Committed([]jobs.Changed{{Row: jobs.Row{Job: newJob(1, "b"), LSeq: 1}, Via: jobs.ID{2, 2}}})
@@ -291,15 +292,15 @@ func TestServe_parks(t *testing.T) {
 					time.AfterFunc(450*time.Millisecond, func() { tc.do(x) })
 				}
 				began := time.Now()
-				v := encodeRequest(Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: began, Wait: tc.wait, WordOf: x.s.boot})
+				v := wire.EncodeRequest(wire.Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: began, Wait: tc.wait, WordOf: x.s.boot})
 				res, err := client.Get("http://peer/peer/changes?" + v.Encode())
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer res.Body.Close()
-				frames, got := newFrameReader(res.Body), ""
+				frames, got := wire.NewFrameReader(res.Body), ""
 				for {
-					kind, _, err := frames.next()
+					kind, _, err := frames.Next()
 					if err != nil {
 						if !errors.Is(err, io.EOF) {
 							t.Error(err)
@@ -341,7 +342,7 @@ func TestServe_asker_goes(t *testing.T) {
 		x.up(t)
 		client := x.client(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		v := encodeRequest(Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: time.Now(), Wait: time.Second})
+		v := wire.EncodeRequest(wire.Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: time.Now(), Wait: time.Second})
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://peer/peer/changes?"+v.Encode(), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -385,7 +386,7 @@ func TestServe_reader_stands_still(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		v := encodeRequest(Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: time.Now(), Wait: time.Second})
+		v := wire.EncodeRequest(wire.Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: time.Now(), Wait: time.Second})
 		if _, err := io.WriteString(conn, "GET /peer/changes?"+v.Encode()+" HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
 			t.Fatal(err)
 		}
@@ -409,7 +410,7 @@ func FuzzServe(f *testing.F) {
 	f.Add("node=b;cluster=c&%zz")
 	f.Fuzz(func(t *testing.T, query string) {
 		v, _ := url.ParseQuery(query) // the readable part of it, as the server does
-		v.Del(askWait)
+		v.Del("wait")
 		x := newShelved("a", 1, func() time.Time { return stateEpoch })
 		x.s.put(newJob(1, "a"))
 		before := x.s.kept()
@@ -420,7 +421,7 @@ func FuzzServe(f *testing.F) {
 		if after != before {
 			t.Errorf("%q: the store went from %+v to %+v", query, before, after)
 		}
-		if rec.Code == 500 || rec.Code == 200 && !bytes.HasPrefix(rec.Body.Bytes()[4:], []byte{kindHello}) {
+		if rec.Code == 500 || rec.Code == 200 && !bytes.HasPrefix(rec.Body.Bytes()[4:], []byte{wire.KindHello}) {
 			t.Errorf("%q: %d", query, rec.Code)
 		}
 	})
@@ -448,7 +449,7 @@ func TestServe_certificates(t *testing.T) {
 				text = fmt.Sprintf(`{"node":%q,"cluster":%q,"store":%q,"boot":%q,"proto":[%d,%d]}`, id.Node, id.Cluster, id.Store, id.Boot, id.ProtoMin, id.ProtoMax)
 			}
 			if path == "/peer/gc" {
-				text = string(encodeFloorRequest(FloorRequest{Identity: peerIdentity(), Floor: stateEpoch}))
+				text = string(wire.EncodeFloorRequest(wire.FloorRequest{Identity: peerIdentity(), Floor: stateEpoch}))
 			}
 			r := httptest.NewRequest(method, path, strings.NewReader(text))
 			r.TLS = shown(name)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // SummaryCall is POST /peer/summary. One of its questions is set.
@@ -65,7 +66,7 @@ func (s wireStand) standing(id jobs.ID) (jobs.Standing, error) {
 		return out, nil
 	}
 	var err error
-	if out.Row, err = decodeRow(s.Row); err != nil {
+	if out.Row, err = wire.DecodeRow(s.Row); err != nil {
 		return out, fmt.Errorf("%w: job %s: %w", errGarbage, id, err)
 	}
 	if out.Row.Job.ID != id {
@@ -94,16 +95,16 @@ func (e *Engine) Summary(ctx context.Context, call *SummaryCall) (SummaryReply, 
 	case call.Schema != e.me.Schema:
 		why = "the nodes are of different releases"
 	case call.Age < 0 || call.Age > settledAge.Microseconds() || call.Floor < 0:
-		return SummaryReply{}, e.refuse(&Refusal{RefusedMalformed, fmt.Sprintf("an age of %d or a floor of %d", call.Age, call.Floor)})
+		return SummaryReply{}, e.refuse(wire.Refusef(wire.RefusedMalformed, "an age of %d or a floor of %d", call.Age, call.Floor))
 	}
 	of, old := e.settled(e.now(), time.Duration(call.Age)*time.Microsecond, call.Floor)
 	if why == "" && !old {
 		why = "this node has just started"
 	}
 	if why != "" {
-		return SummaryReply{}, &Refusal{RefusedRound, why}
+		return SummaryReply{}, wire.Refusef(wire.RefusedRound, "%s", why)
 	}
-	reply := SummaryReply{Floor: instantMicros(of.Floor)}
+	reply := SummaryReply{Floor: wire.Micros(of.Floor)}
 	err := e.summarize(ctx, rows, call, of, &reply)
 	return reply, err
 }
@@ -112,7 +113,7 @@ func (e *Engine) summarize(ctx context.Context, rows Comparer, call *SummaryCall
 	switch {
 	case len(call.Bounds) > 0:
 		if n := len(call.Bounds); n < 2 || n > rangesAtOnce+1 || !slices.IsSorted(call.Bounds) {
-			return e.refuse(&Refusal{RefusedMalformed, fmt.Sprintf("%d bounds", n)})
+			return e.refuse(wire.Refusef(wire.RefusedMalformed, "%d bounds", n))
 		}
 		return digests(ctx, rows, call.Bounds, of, reply)
 	case call.Cut != nil:
@@ -136,7 +137,7 @@ func (e *Engine) summarize(ctx context.Context, rows Comparer, call *SummaryCall
 		return nil
 	}
 	if len(call.Resend)+len(call.Adopt) > maxRepairs {
-		return e.refuse(&Refusal{RefusedMalformed, fmt.Sprintf("%d rows to repair", len(call.Resend)+len(call.Adopt))})
+		return e.refuse(wire.Refusef(wire.RefusedMalformed, "%d rows to repair", len(call.Resend)+len(call.Adopt)))
 	}
 	if call.Recount {
 		if err := rows.Recount(ctx); err != nil {
@@ -146,8 +147,8 @@ func (e *Engine) summarize(ctx context.Context, rows Comparer, call *SummaryCall
 	adopt := make([]jobs.Row, len(call.Adopt))
 	for i, payload := range call.Adopt {
 		var err error
-		if adopt[i], err = decodeRow(payload); err != nil {
-			return e.refuse(&Refusal{RefusedMalformed, err.Error()})
+		if adopt[i], err = wire.DecodeRow(payload); err != nil {
+			return e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err))
 		}
 	}
 	adopted, err := e.adopt(ctx, rows, call.Boot, adopt)
@@ -200,7 +201,7 @@ func readStandings(ctx context.Context, rows Comparer, ids []jobs.ID, of jobs.Se
 			// Both nodes have one release now: fields that one has kept since it was of
 			// an older release are those that it lacks, and must not look like its own.
 			s.Row.Ext = nil
-			out.Row = appendRowFields(nil, &s.Row)
+			out.Row = wire.AppendRowFields(nil, &s.Row)
 		}
 		if size += cmp.Or(len(out.Row), 64); size > lookBytes && i > 0 {
 			return nil

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/sync/wire"
 )
 
 // tailModel is a tail beside the list of all that was committed.
@@ -130,7 +131,7 @@ func FuzzTail(f *testing.F) {
 					c.BackTo, c.BackAt = c.SeenHead, 0
 				}
 				m.check(jobs.FeedQuery{Cursor: c, Me: []jobs.ID{m.peer, {0xCC}}[rng.IntN(2)],
-					Rows: []int{0, 1, 2, 10, maxChunkRows}[rng.IntN(5)], Bytes: []int{0, 700, maxChunkBytes}[rng.IntN(3)]})
+					Rows: []int{0, 1, 2, 10, wire.MaxChunkRows}[rng.IntN(5)], Bytes: []int{0, 700, wire.MaxChunkBytes}[rng.IntN(3)]})
 			}
 		}
 		from := max(m.tail.from, jobs.LSeq(len(m.log)-200))
@@ -163,7 +164,7 @@ func TestTail_trims(t *testing.T) {
 			head := jobs.LSeq(len(m.log))
 			for _, at := range []jobs.LSeq{0, head - 2*maxTail - 1, head - 2*maxTail, head - maxTail - 1, head - maxTail, head - 1, head} {
 				if at = max(at, 0); at >= 0 {
-					m.check(jobs.FeedQuery{Cursor: jobs.Cursor{Boot: tailBoot, At: at, SeenHead: at}, Me: m.peer, Rows: maxChunkRows, Bytes: maxChunkBytes})
+					m.check(jobs.FeedQuery{Cursor: jobs.Cursor{Boot: tailBoot, At: at, SeenHead: at}, Me: m.peer, Rows: wire.MaxChunkRows, Bytes: wire.MaxChunkBytes})
 				}
 			}
 			if _, ok := m.tail.chunk(jobs.FeedQuery{Cursor: jobs.Cursor{Boot: tailBoot, At: m.tail.from - 1, SeenHead: head}}, tailBoot); ok {

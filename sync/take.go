@@ -7,21 +7,22 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 // Ask returns the next request to the peer: everything that its cursor covers
 // is on this disk.
-func (e *Engine) Ask() Request {
+func (e *Engine) Ask() wire.Request {
 	r := e.store.Reading()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	told, to := e.effects.next()
-	wait := maxPark
+	wait := wire.MaxPark
 	if len(told) < len(e.effects.list) { // the next request has more to tell
 		wait = 0
 	}
-	return Request{Identity: e.me, Effects: e.stillInEffect(told), EffectsTo: to, ParkedFrom: e.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: e.isComplete(), Now: e.now(),
-		WordOf: e.peer.ackTokenBoot, Word: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: wait, Rows: maxChunkRows, Bytes: maxChunkBytes}
+	return wire.Request{Identity: e.me, Effects: e.stillInEffect(told), EffectsTo: to, ParkedFrom: e.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: e.isComplete(), Now: e.now(),
+		WordOf: e.peer.ackTokenBoot, Word: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: wait, Rows: wire.MaxChunkRows, Bytes: wire.MaxChunkBytes}
 }
 
 // errGarbage means that a reply is not valid in the protocol.
@@ -29,7 +30,7 @@ var errGarbage = errors.New("the answer makes no sense")
 
 // chunkOf returns a reply as the chunk to commit. It returns an error if the
 // cursor would move to an impossible position.
-func chunkOf(req Request, reply *Reply) (jobs.Chunk, error) {
+func chunkOf(req wire.Request, reply *wire.Reply) (jobs.Chunk, error) {
 	h, end := &reply.Hello, reply.End
 	c := jobs.Chunk{Peer: h.Node, From: req.Cursor, Boot: suppress(h.Identity), Reset: h.Reset, Rows: reply.Rows, More: end.More,
 		RCov: end.RCov, HasRCov: end.HasRCov, Floor: h.Floor}
@@ -49,7 +50,7 @@ func chunkOf(req Request, reply *Reply) (jobs.Chunk, error) {
 
 // Take commits the peer's reply to a request. The rows and the cursor are one
 // transaction; the next request confirms it.
-func (e *Engine) Take(ctx context.Context, req Request, reply Reply) error {
+func (e *Engine) Take(ctx context.Context, req wire.Request, reply wire.Reply) error {
 	h := &reply.Hello
 	if err := e.recordHello(ctx, h); err != nil {
 		return err
@@ -105,7 +106,7 @@ func (e *Engine) Take(ctx context.Context, req Request, reply Reply) error {
 		return fmt.Errorf("store what node %s sent: %w", h.Node, err)
 	}
 	if e.parking().Any() {
-		signal(e.wire.wanted)
+		signal(e.net.wanted)
 	}
 	if len(changed) > 0 {
 		e.host.Arrived(changed)
@@ -146,7 +147,7 @@ func (e *Engine) TakeCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row) 
 }
 
 // recordHello records the identity and the state of a node that replied.
-func (e *Engine) recordHello(ctx context.Context, h *Hello) error {
+func (e *Engine) recordHello(ctx context.Context, h *wire.Hello) error {
 	if r := e.checkIdentity(h.Identity); r != nil {
 		e.mu.Lock()
 		e.peer.refused = r.Error()
@@ -176,7 +177,7 @@ func (e *Engine) recordHello(ctx context.Context, h *Hello) error {
 }
 
 // recordHeartbeat records a heartbeat of the peer.
-func (e *Engine) recordHeartbeat(h Heartbeat) {
+func (e *Engine) recordHeartbeat(h wire.Heartbeat) {
 	now := e.now()
 	e.mu.Lock()
 	defer e.mu.Unlock()

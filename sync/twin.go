@@ -2,10 +2,11 @@ package sync
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/gossip"
+	"workmanager/sync/wire"
 )
 
 // If a copy of a node's data folder is started, or two nodes are started with
@@ -36,7 +37,7 @@ type twins struct {
 	rejectedForGood map[jobs.ID]bool
 	// movedTo is the peer according to gossip, at another boot than the one that
 	// is still heard.
-	movedTo *member
+	movedTo *gossip.Member
 	// unknownSince is since when the peer has reported that it does not know this node.
 	unknownSince time.Time
 
@@ -64,7 +65,7 @@ func (e *Engine) hearsOtherBoot(boot jobs.ID, now time.Time) bool {
 }
 
 // rejectTwin rejects a node that has the peer's name while the peer is heard.
-func (e *Engine) rejectTwin(id Identity) *Refusal {
+func (e *Engine) rejectTwin(id wire.Identity) *wire.Refusal {
 	now := e.now()
 	e.mu.Lock()
 	t := &e.twins
@@ -87,10 +88,10 @@ func (e *Engine) rejectTwin(id Identity) *Refusal {
 	sure, api := t.rejectedForGood[id.Boot], e.peer.api
 	e.mu.Unlock()
 	if !sure {
-		return &Refusal{RefusedSameNode, fmt.Sprintf("a node named %s was heard just now at %s", id.Node, api)}
+		return wire.Refusef(wire.RefusedSameNode, "a node named %s was heard just now at %s", id.Node, api)
 	}
-	return e.refuse(&Refusal{RefusedTwin, fmt.Sprintf("another node named %s runs at %s, and node %s keeps its jobs with that one: "+
-		"two nodes need names of their own, and a copy of a data folder must not run beside it", id.Node, api, e.cfg.Node)})
+	return e.refuse(wire.Refusef(wire.RefusedTwin, "another node named %s runs at %s, and node %s keeps its jobs with that one: "+
+		"two nodes need names of their own, and a copy of a data folder must not run beside it", id.Node, api, e.cfg.Node))
 }
 
 // heardPeer records that the peer's boot has sent something; mu is held.
@@ -137,7 +138,7 @@ func (e *Engine) doubtTwins() {
 }
 
 // exclude records that this node is excluded from the pair.
-func (e *Engine) exclude(r *Refusal) {
+func (e *Engine) exclude(r *wire.Refusal) {
 	e.mu.Lock()
 	first := e.twins.excludedFor == ""
 	e.peer.refused = r.Error()

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/sync/gossip"
+	"workmanager/sync/wire"
 )
 
 // TestTwin_peer: of two nodes with the peer's name the one that is heard is
@@ -19,26 +21,26 @@ func TestTwin_peer(t *testing.T) {
 	x.up(t)
 	other := peerIdentity()
 	other.Boot = jobs.ID{2, 3}
-	code := func(id Identity) string {
-		var r *Refusal
+	code := func(id wire.Identity) string {
+		var r *wire.Refusal
 		if errors.As(x.admit(httptest.NewRequest(http.MethodGet, "/peer/changes", nil), id, nil), &r) {
 			return r.Code
 		}
 		return ""
 	}
-	hear := func() { x.recordHeartbeat(Heartbeat{Now: c.now()}) }
+	hear := func() { x.recordHeartbeat(wire.Heartbeat{Now: c.now()}) }
 	for _, s := range []struct {
 		what  string
 		ms    int64 // passes first
 		heard bool  // and the peer was heard then
 		want  string
 	}{
-		{"at once", 0, true, RefusedSameNode},
-		{"900 ms later", 900, true, RefusedSameNode},
+		{"at once", 0, true, wire.RefusedSameNode},
+		{"900 ms later", 900, true, wire.RefusedSameNode},
 		{"the peer is silent: it was a restart", 700, false, ""},
-		{"the peer is heard again", 10, true, RefusedSameNode},
-		{"and 1 s later", 1000, true, RefusedTwin},
-		{"and whatever becomes of the peer", 5000, false, RefusedTwin},
+		{"the peer is heard again", 10, true, wire.RefusedSameNode},
+		{"and 1 s later", 1000, true, wire.RefusedTwin},
+		{"and whatever becomes of the peer", 5000, false, wire.RefusedTwin},
 	} {
 		c.ms.Add(s.ms)
 		if s.heard {
@@ -50,8 +52,8 @@ func TestTwin_peer(t *testing.T) {
 		if got := code(peerIdentity()); got != "" {
 			t.Errorf("%s: the peer itself is refused: %q", s.what, got)
 		}
-		if s.want == RefusedSameNode { // gossip finds it meanwhile
-			x.Alive(member{Node: other.Node, Boot: other.Boot, API: "namesake:1"})
+		if s.want == wire.RefusedSameNode { // gossip finds it meanwhile
+			x.Alive(gossip.Member{Node: other.Node, Boot: other.Boot, API: "namesake:1"})
 		}
 	}
 	if x.target() == "namesake:1" {
@@ -73,7 +75,7 @@ func TestTwin_self(t *testing.T) {
 	if got := takes(); got != "" {
 		t.Fatalf("a node that nobody refuses: %s", got)
 	}
-	x.requestFailed("a", &Refusal{RefusedSameNode, "wait"})
+	x.requestFailed("a", wire.Refusef(wire.RefusedSameNode, "wait"))
 	waits := func(ctx context.Context) error {
 		ctx, cancel := context.WithCancel(ctx)
 		cancel()
@@ -88,7 +90,7 @@ func TestTwin_self(t *testing.T) {
 	if got := takes(); got != "" {
 		t.Errorf("after an answer of the peer: %s", got)
 	}
-	x.requestFailed("a", &Refusal{RefusedTwin, "another"})
+	x.requestFailed("a", wire.Refusef(wire.RefusedTwin, "another"))
 	if got := takes(); got != string(jobs.CodeUnavailable) || x.MayLease() || x.MayTakeOver() != "" || !strings.Contains(x.Outcast(), "another") {
 		t.Errorf("an outcast: takes jobs %q, leases %v", got, x.MayLease())
 	}
@@ -100,14 +102,14 @@ func TestFailed_a_pair_comes_together(t *testing.T) {
 	c := &clock{}
 	x := newShelved("b", 1, c.now)
 	for range 2 {
-		x.requestFailed("a", &Refusal{RefusedStranger, "not in the gossip yet"})
+		x.requestFailed("a", wire.Refusef(wire.RefusedStranger, "not in the gossip yet"))
 		if r := x.Peer().Refused; r != "" || x.log.String() != "" {
 			t.Errorf("refused %q, logged %q", r, x.log.String())
 		}
 		c.ms.Add(4900)
 	}
 	c.ms.Add(200)
-	x.requestFailed("a", &Refusal{RefusedStranger, "a third"})
+	x.requestFailed("a", wire.Refusef(wire.RefusedStranger, "a third"))
 	if r := x.Peer().Refused; r == "" || x.log.String() == "" {
 		t.Errorf("after 10 s: refused %q, logged %q", r, x.log.String())
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
 
 var waitID = jobs.ID{0x55}
@@ -85,7 +86,7 @@ func TestWait(t *testing.T) {
 		{"was_there_and_an_older_request_comes_late", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.read1(t, 5)
 			x.Stands(w, 0, 5)
-			if err := x.recordRequest(t.Context(), Request{Identity: peerIdentity(), Now: x.now(),
+			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.now(),
 				Cursor: jobs.Cursor{Boot: x.s.boot, At: 5, SeenHead: 5}}); err != nil { // without an ack token
 				t.Fatal(err)
 			}
@@ -93,7 +94,7 @@ func TestWait(t *testing.T) {
 		{"a_word_of_another_boot_counts_for_nothing", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.read1(t, 5)
 			x.Stands(w, 0, 5)
-			if err := x.recordRequest(t.Context(), Request{Identity: peerIdentity(), Now: x.now(), WordOf: jobs.ID{0x99}, Word: 99,
+			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.now(), WordOf: jobs.ID{0x99}, Word: 99,
 				Cursor: jobs.Cursor{Boot: x.s.boot, At: 5, SeenHead: 5}}); err != nil {
 				t.Fatal(err)
 			}
@@ -502,10 +503,10 @@ func FuzzWait(f *testing.F) {
 				}
 				said := x.ackToken - min(x.ackToken, rng.Uint64N(2))
 				c.ms.Add(1)
-				if err := x.recordHello(context.Background(), &Hello{Identity: peerIdentity(), Now: c.now()}); err != nil {
+				if err := x.recordHello(context.Background(), &wire.Hello{Identity: peerIdentity(), Now: c.now()}); err != nil {
 					t.Fatal(err)
 				}
-				if err := x.recordRequest(context.Background(), Request{Identity: peerIdentity(), Cursor: cur, WordOf: x.s.boot, Word: said, Now: c.now()}); err != nil {
+				if err := x.recordRequest(context.Background(), wire.Request{Identity: peerIdentity(), Cursor: cur, WordOf: x.s.boot, Word: said, Now: c.now()}); err != nil {
 					t.Fatal(err)
 				}
 				synced = true

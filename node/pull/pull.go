@@ -26,6 +26,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
+	"workmanager/sync/wire"
 )
 
 const (
@@ -354,7 +355,7 @@ func (n *Node) Serve(ctx context.Context, c peersync.PullCall) (peersync.PullRep
 		}
 		return r, err
 	default:
-		return peersync.PullReply{}, &peersync.Refusal{Code: peersync.RefusedMalformed, Detail: "a pull cannot " + c.Do}
+		return peersync.PullReply{}, &wire.Refusal{Code: wire.RefusedMalformed, Detail: "a pull cannot " + c.Do}
 	}
 	return peersync.PullReply{}, nil
 }

@@ -7,7 +7,7 @@ import (
 	"testing/iotest"
 
 	"workmanager/jobs"
-	peersync "workmanager/sync"
+	"workmanager/sync/wire"
 )
 
 // letter is a message on its way.
@@ -19,8 +19,8 @@ type letter struct {
 	asked  int64
 	hurt   int    // damages to any disk then
 	do     func() // of any other message: what its receiver does
-	req    *peersync.Request
-	reply  *peersync.Reply
+	req    *wire.Request
+	reply  *wire.Reply
 	want   *jobs.Want
 	offer  *jobs.Offer
 	body   []byte // of the offer, nil if it has none
@@ -149,7 +149,7 @@ func (w *kinds) older(n *keeper) {
 }
 
 func refused(err error) bool {
-	_, is := errors.AsType[*peersync.Refusal](err)
+	_, is := errors.AsType[*wire.Refusal](err)
 	return is
 }
 

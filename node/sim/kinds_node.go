@@ -5,6 +5,7 @@ import (
 
 	"workmanager/jobs"
 	peersync "workmanager/sync"
+	"workmanager/sync/wire"
 )
 
 // keeper is one of its nodes.
@@ -20,13 +21,13 @@ type keeper struct {
 	starts  int
 	rows    kindStore
 	eng     *peersync.Engine
-	asked   int                  // number of the request it waits for, 0: none
-	askedAt int64                // when it was sent
-	crashIn int                  // places where the process may be killed until it is; 0: never
-	hurt    int                  // damages to its disk
-	whole   bool                 // since the last it has read all of its peer, and has all contents
-	heard   int                  // damages to any disk when the last request that it got was sent
-	round   *peersync.FloorReply // that it has yet to finish
+	asked   int              // number of the request it waits for, 0: none
+	askedAt int64            // when it was sent
+	crashIn int              // places where the process may be killed until it is; 0: never
+	hurt    int              // damages to its disk
+	whole   bool             // since the last it has read all of its peer, and has all contents
+	heard   int              // damages to any disk when the last request that it got was sent
+	round   *wire.FloorReply // that it has yet to finish
 	waits   []*kindWait
 }
 

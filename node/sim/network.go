@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	peersync "workmanager/sync"
+	"workmanager/sync/wire"
 )
 
 // message is a request or its reply on the way.
@@ -16,10 +16,10 @@ type message struct {
 	starts int // of the requester, when it asked
 	asked  int64
 	hurt   int // damages to the sender's disk
-	req    *peersync.Request
-	reply  *peersync.Reply
-	floor  *peersync.FloorRequest
-	agreed *peersync.FloorReply
+	req    *wire.Request
+	reply  *wire.Reply
+	floor  *wire.FloorRequest
+	agreed *wire.FloorReply
 	err    error
 }
 
@@ -153,7 +153,7 @@ func (w *world) serve(m *message) {
 		n.heard = m.hurt
 		reply, err := n.eng.Answer(ctx, *m.req)
 		if err != nil {
-			if r, ok := errors.AsType[*peersync.Refusal](err); ok {
+			if r, ok := errors.AsType[*wire.Refusal](err); ok {
 				w.violate("I10", nil, "%v refuses its peer: %v", n, r)
 			}
 			w.violate("I10", nil, "%v does not answer: %v", n, err)
@@ -229,7 +229,7 @@ func (w *world) accept(m *message) {
 		reply, err := n.eng.AcceptFloor(ctx, *m.floor)
 		back := message{to: n.peer(), starts: m.starts, asked: m.asked, agreed: &reply}
 		if err != nil {
-			if _, ok := errors.AsType[*peersync.Refusal](err); !ok {
+			if _, ok := errors.AsType[*wire.Refusal](err); !ok {
 				w.violate("I6", nil, "%v: %v", n, err)
 			}
 			back.agreed, back.err = nil, err

@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs/store"
 	"workmanager/node/pull"
 	peersync "workmanager/sync"
+	"workmanager/sync/wire"
 )
 
 // rows is what a node needs of a store: *store.Store and *memStore fit.
@@ -95,7 +96,7 @@ type place struct {
 // round is a round of the floor under way at its proposer.
 type round struct {
 	on    bool
-	reply *peersync.FloorReply
+	reply *wire.FloorReply
 	until int64
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	peersync "workmanager/sync"
+	"workmanager/sync/wire"
 )
 
 // world is two nodes, what is between them, and what their clients know. It is
@@ -264,7 +264,7 @@ func (w *world) finish(n *node) {
 	n.call(func() {
 		done, err := n.eng.FinishFloor(ctx, *n.round.reply)
 		if err != nil {
-			if _, ok := errors.AsType[*peersync.Refusal](err); !ok {
+			if _, ok := errors.AsType[*wire.Refusal](err); !ok {
 				w.violate("I6", nil, "%v: %v", n, err)
 			}
 		}

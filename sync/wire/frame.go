@@ -1,21 +1,7 @@
-package sync
-
-import (
-	"bufio"
-	"bytes"
-	"encoding/binary"
-	"errors"
-	"fmt"
-	"hash/crc32"
-	"io"
-	"math"
-	"time"
-
-	"workmanager/jobs"
-)
-
-// The wire format between two nodes. A reply to GET /peer/changes is frames,
-// one after the other, little endian:
+// Package wire defines the messages between two nodes and their encoding. It
+// validates everything that it decodes.
+//
+// A reply to GET /peer/changes is a sequence of frames, little endian:
 //
 //	u32 length of the payload | u8 kind | u32 crc32c of kind and payload | payload
 //
@@ -33,17 +19,33 @@ import (
 // row (Ext), which it sends again after the fields it knows. So of a repeated
 // key the first counts: a later release writes its own value before the one
 // that an older release had kept for it.
+package wire
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math"
+	"time"
+
+	"workmanager/jobs"
+)
 
 // Bounds of the data that one node accepts from the other.
 const (
 	maxFrame      = 1 << 20         // bytes of a payload
-	maxChunkRows  = 1000            // rows of one answer
-	maxChunkBytes = 1 << 20         // bytes of rows of one answer, about
-	maxPark       = 2 * time.Second // how long a request waits for news
-	maxPacket     = 1300            // bytes of a gossip packet with copies
+	MaxChunkRows  = 1000            // rows of one answer
+	MaxEffects    = MaxChunkRows    // effects of one request; the next request has the rest
+	MaxChunkBytes = 1 << 20         // bytes of rows of one answer, about
+	MaxPark       = 2 * time.Second // how long a request waits for news
+	MaxPacket     = 1300            // bytes of a gossip packet with copies
 	maxHint       = 64              // bytes of a hint
-	maxNode       = 63              // bytes of a node's name
-	maxCluster    = 252             // bytes of a cluster's name: memberlist allows 255 with our prefix
+	MaxNode       = 63              // bytes of a node's name
+	MaxCluster    = 252             // bytes of a cluster's name: memberlist allows 255 with our prefix
 	maxExt        = 4 << 10         // bytes of unknown fields of one row
 	maxFleet      = 8 << 10         // bytes of the scheduler's ledger
 	maxEpoch      = 1 << 53         // of a home: a larger one leaves no room to raise it
@@ -51,10 +53,10 @@ const (
 
 // The kinds of frames.
 const (
-	kindHello byte = 1 + iota
-	kindRow
-	kindHeartbeat
-	kindEnd
+	KindHello byte = 1 + iota
+	KindRow
+	KindHeartbeat
+	KindEnd
 )
 
 // headerBytes is the size of a frame before its payload.
@@ -88,25 +90,25 @@ var (
 	errFrameSum   = errors.New("frame with a wrong checksum")
 )
 
-// frameReader reads frames. It holds at most one of them, and is not safe for
+// FrameReader reads frames. It holds at most one of them, and is not safe for
 // concurrent use.
-type frameReader struct {
+type FrameReader struct {
 	r   *bufio.Reader
 	buf []byte // of a frame that r cannot hold
 	err error  // the first: after it nothing can be trusted
 }
 
-// newFrameReader returns a frameReader over r, from which it reads ahead.
-func newFrameReader(r io.Reader) *frameReader {
-	return &frameReader{r: bufio.NewReaderSize(r, 64<<10)}
+// NewFrameReader returns a FrameReader over r, from which it reads ahead.
+func NewFrameReader(r io.Reader) *FrameReader {
+	return &FrameReader{r: bufio.NewReaderSize(r, 64<<10)}
 }
 
-// next returns the next frame; its payload is valid until the call after. The
+// Next returns the next frame; its payload is valid until the call after. The
 // error is io.EOF between two frames, wraps errFrameLong, errFrameShort or
 // errFrameSum if the frame is invalid, and is the error of the read otherwise.
 // One cut short wraps io.ErrUnexpectedEOF too: the connection broke, nobody
 // wrote garbage. The calls after an error return it again.
-func (f *frameReader) next() (kind byte, payload []byte, err error) {
+func (f *FrameReader) Next() (kind byte, payload []byte, err error) {
 	if f.err == nil {
 		kind, payload, f.err = f.read()
 	}
@@ -116,7 +118,7 @@ func (f *frameReader) next() (kind byte, payload []byte, err error) {
 	return kind, payload, nil
 }
 
-func (f *frameReader) read() (kind byte, payload []byte, err error) {
+func (f *FrameReader) read() (kind byte, payload []byte, err error) {
 	header, err := f.r.Peek(headerBytes)
 	if err != nil {
 		return 0, nil, readError(err, len(header), headerBytes)
@@ -139,7 +141,7 @@ func (f *frameReader) read() (kind byte, payload []byte, err error) {
 
 // whole reads size bytes, without copying them if the reader's buffer holds
 // them all. With an error it returns the bytes read so far.
-func (f *frameReader) whole(size int) ([]byte, error) {
+func (f *FrameReader) whole(size int) ([]byte, error) {
 	if size <= f.r.Size() {
 		frame, err := f.r.Peek(size)
 		if err == nil {
@@ -208,9 +210,9 @@ var helloNames = []string{
 	helloParked: "parked", helloParkedFor: "parked_for",
 }
 
-// appendHello appends the frame of h.
-func appendHello(b []byte, h *Hello) []byte {
-	b, start := beginFrame(b, kindHello)
+// AppendHello appends the frame of h.
+func AppendHello(b []byte, h *Hello) []byte {
+	b, start := beginFrame(b, KindHello)
 	b = appendUint(b, helloProtoMin, uint64(h.ProtoMin))
 	b = appendUint(b, helloProtoMax, uint64(h.ProtoMax))
 	b = appendUint(b, helloFeatures, h.Features)
@@ -231,9 +233,9 @@ func appendHello(b []byte, h *Hello) []byte {
 	return endFrame(b, start)
 }
 
-// decodeHello decodes the payload of a HELLO. It rejects an identity that no
+// DecodeHello decodes the payload of a HELLO. It rejects an identity that no
 // node can have, but does not compare it with this node's.
-func decodeHello(payload []byte) (Hello, error) {
+func DecodeHello(payload []byte) (Hello, error) {
 	var h Hello
 	_, err := eachField("hello", helloNames, payload, func(key uint64, val, _ []byte) (err error) {
 		switch key {
@@ -246,9 +248,9 @@ func decodeHello(payload []byte) (Hello, error) {
 		case helloSchema:
 			h.Schema, err = readNumber[int](val, math.MaxInt32)
 		case helloCluster:
-			h.Cluster, err = readText(val, maxCluster)
+			h.Cluster, err = readText(val, MaxCluster)
 		case helloNode:
-			h.Node, err = readText(val, maxNode)
+			h.Node, err = readText(val, MaxNode)
 		case helloStore:
 			err = readFixed(h.Store[:], val)
 		case helloBoot:
@@ -295,10 +297,10 @@ func (i *Identity) check(store, boot string) error {
 	switch {
 	case i.Node == "":
 		return errors.New("node: is missing")
-	case len(i.Node) > maxNode:
-		return fmt.Errorf("node: has %d bytes, at most %d", len(i.Node), maxNode)
-	case len(i.Cluster) > maxCluster:
-		return fmt.Errorf("cluster: has %d bytes, at most %d", len(i.Cluster), maxCluster)
+	case len(i.Node) > MaxNode:
+		return fmt.Errorf("node: has %d bytes, at most %d", len(i.Node), MaxNode)
+	case len(i.Cluster) > MaxCluster:
+		return fmt.Errorf("cluster: has %d bytes, at most %d", len(i.Cluster), MaxCluster)
 	case i.Store == jobs.ID{}:
 		return fmt.Errorf("%s: is missing", store)
 	case i.Boot == jobs.ID{}:
@@ -313,17 +315,17 @@ func (i *Identity) check(store, boot string) error {
 	return nil
 }
 
-// appendHeartbeat appends the frame of h.
-func appendHeartbeat(b []byte, h *Heartbeat) []byte {
-	b, start := beginFrame(b, kindHeartbeat)
+// AppendHeartbeat appends the frame of h.
+func AppendHeartbeat(b []byte, h *Heartbeat) []byte {
+	b, start := beginFrame(b, KindHeartbeat)
 	b = appendUint(b, helloHead, uint64(h.Head))
 	b = appendTime(b, helloNow, h.Now)
 	b = appendLoad(b, &h.Load)
 	return endFrame(b, start)
 }
 
-// decodeHeartbeat reads the payload of a HEARTBEAT.
-func decodeHeartbeat(payload []byte) (Heartbeat, error) {
+// DecodeHeartbeat reads the payload of a HEARTBEAT.
+func DecodeHeartbeat(payload []byte) (Heartbeat, error) {
 	var h Heartbeat
 	_, err := eachField("heartbeat", helloNames, payload, func(key uint64, val, _ []byte) (err error) {
 		switch key {
@@ -418,9 +420,9 @@ const (
 
 var endNames = []string{endAt: "at", endSeenHead: "seen_head", endBackAt: "back_at", endMore: "more", endRCov: "rcov", endWord: "word"}
 
-// appendEnd appends the frame of e.
-func appendEnd(b []byte, e *End) []byte {
-	b, start := beginFrame(b, kindEnd)
+// AppendEnd appends the frame of e.
+func AppendEnd(b []byte, e *End) []byte {
+	b, start := beginFrame(b, KindEnd)
 	b = appendUint(b, endAt, uint64(e.At))
 	b = appendUint(b, endSeenHead, uint64(e.SeenHead))
 	b = appendUint(b, endBackAt, uint64(e.BackAt))
@@ -433,9 +435,9 @@ func appendEnd(b []byte, e *End) []byte {
 	return endFrame(b, start)
 }
 
-// decodeEnd decodes the payload of an END. It rejects a cursor that is above
+// DecodeEnd decodes the payload of an END. It rejects a cursor that is above
 // the head of its snapshot.
-func decodeEnd(payload []byte) (End, error) {
+func DecodeEnd(payload []byte) (End, error) {
 	var e End
 	_, err := eachField("end", endNames, payload, func(key uint64, val, _ []byte) (err error) {
 		switch key {

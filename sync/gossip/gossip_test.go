@@ -1,4 +1,4 @@
-package sync
+package gossip
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/sync/memnet"
+	"workmanager/sync/wire"
 )
 
 func TestGossip(t *testing.T) {
@@ -34,9 +35,9 @@ func TestGossip(t *testing.T) {
 
 	bubble("nodes_meet_and_say_who_they_are", func(t *testing.T) {
 		a, b := gossipPair(t, &memnet.Network{})
-		want := member{
+		want := Member{
 			Node: "b", Boot: b.cfg.Boot, Store8: [8]byte(b.cfg.Store[:8]), API: "10.0.0.2:5000",
-			Gossip: "10.0.0.2:7946", ProtoMin: protoMin, ProtoMax: protoMax, Schema: 2,
+			Gossip: "10.0.0.2:7946", ProtoMin: wire.ProtoMin, ProtoMax: wire.ProtoMax, Schema: 2,
 		}
 		if got := a.said().members; len(got) != 1 || got[0] != want {
 			t.Errorf("a is told of %+v, want %+v alone", got, want)
@@ -176,33 +177,33 @@ func TestGossip(t *testing.T) {
 		nw := &memnet.Network{}
 		var head atomic.Int64
 		ta := nw.Host()
-		a := gossiping(t, gossipTestConfig("a", over(ta), func(c *gossipConfig) { c.Head = func() jobs.LSeq { return jobs.LSeq(head.Load()) } }))
+		a := gossiping(t, gossipTestConfig("a", over(ta), func(c *Config) { c.Head = func() jobs.LSeq { return jobs.LSeq(head.Load()) } }))
 		b := gossiping(t, gossipTestConfig("b", over(nw.Host()), joins(ta.Addr())))
 		pass(t, "they meet", time.Second, meet(a, b, true))
 		head.Store(77)
 		t.Log("told after", pass(t, "b is told of the head", 11*time.Second, func() bool { return slices.Contains(b.said().heads, 77) }))
-		if n := len(appendHint(nil, a.cfg.Boot, 1<<62, 1<<62, 1<<62)); n > 64 {
+		if n := len(wire.AppendHint(nil, a.cfg.Boot, 1<<62, 1<<62, 1<<62)); n > 64 {
 			t.Errorf("a hint has %d bytes, want 64 at most", n)
 		}
 	})
 
 	bubble("copies_arrive_and_are_bounded", func(t *testing.T) {
 		nw := &memnet.Network{}
-		lone := gossiping(t, gossipTestConfig("c", over(nw.Host()), func(c *gossipConfig) { c.Cluster = "lone" }))
+		lone := gossiping(t, gossipTestConfig("c", over(nw.Host()), func(c *Config) { c.Cluster = "lone" }))
 		if lone.SendCopies(lone.copies(100)) {
 			t.Error("copies were sent with no peer alive")
 		}
 		a, b := gossipPair(t, nw)
-		packet := a.copies(maxPacket)
+		packet := a.copies(wire.MaxPacket)
 		if !a.SendCopies(packet) {
 			t.Error("a packet of the largest size was not sent")
 		}
-		if a.SendCopies(a.copies(maxPacket + 1)) {
+		if a.SendCopies(a.copies(wire.MaxPacket + 1)) {
 			t.Error("a packet above the largest size was sent")
 		}
 		clear(packet) // the sender's again
 		synctest.Wait()
-		if len(b.said().packets) != 1 || !bytes.Equal(b.said().packets[0], a.copies(maxPacket)) {
+		if len(b.said().packets) != 1 || !bytes.Equal(b.said().packets[0], a.copies(wire.MaxPacket)) {
 			t.Errorf("%d packets arrived, want the one", len(b.said().packets))
 		}
 		b.stop()
@@ -214,11 +215,11 @@ func TestGossip(t *testing.T) {
 
 	bubble("packets_of_others_are_dropped", func(t *testing.T) {
 		a, b := gossipPair(t, &memnet.Network{})
-		d := &delegate{a.gossip}
+		d := &delegate{a.Agent}
 		before := a.Counts().Dropped
 		flipped := b.copies(100)
 		flipped[50] ^= 1
-		bad := [][]byte{nil, {0xFF}, {packetHint}, {packetCopies}, appendHint(nil, jobs.ID{1}, 5, 0, 0), a.copies(100), b.copies(maxPacket + 1), flipped}
+		bad := [][]byte{nil, {0xFF}, {wire.PacketHint}, {wire.PacketCopies}, wire.AppendHint(nil, jobs.ID{1}, 5, 0, 0), a.copies(100), b.copies(wire.MaxPacket + 1), flipped}
 		for _, p := range bad {
 			d.NotifyMsg(p)
 		}
@@ -231,7 +232,7 @@ func TestGossip(t *testing.T) {
 		if got := a.said().packets; len(got) != 1 || !bytes.Equal(got[0], b.copies(100)) {
 			t.Errorf("a good packet was told as %x", got)
 		}
-		d.NotifyMsg(appendHint(nil, b.cfg.Boot, 5, 0, 0))
+		d.NotifyMsg(wire.AppendHint(nil, b.cfg.Boot, 5, 0, 0))
 		if !slices.Equal(a.said().heads, []jobs.LSeq{5}) {
 			t.Errorf("a good hint was told as %v", a.said().heads)
 		}
@@ -316,7 +317,7 @@ func TestGossip(t *testing.T) {
 	bubble("another_cluster_does_not_get_in", func(t *testing.T) {
 		nw := &memnet.Network{}
 		a, _ := gossipPair(t, nw)
-		c := gossiping(t, gossipTestConfig("c", over(nw.Host()), joins(a.Addr()), func(c *gossipConfig) { c.Cluster = "other" }))
+		c := gossiping(t, gossipTestConfig("c", over(nw.Host()), joins(a.Addr()), func(c *Config) { c.Cluster = "other" }))
 		time.Sleep(30 * time.Second)
 		if len(c.said().members) != 0 || c.list.NumMembers() != 1 || a.list.NumMembers() != 2 {
 			t.Errorf("c is told of %v and lists %d, a lists %d", c.said().members, c.list.NumMembers(), a.list.NumMembers())
@@ -328,7 +329,7 @@ func TestGossip(t *testing.T) {
 
 	bubble("what_cannot_be_read_is_refused", func(t *testing.T) {
 		a, _ := gossipPair(t, &memnet.Network{})
-		err := (&delegate{a.gossip}).NotifyAlive(&memberlist.Node{Name: "d", Addr: net.IPv4(10, 0, 0, 9), Port: 1, Meta: []byte{metaVersion, 0}})
+		err := (&delegate{a.Agent}).NotifyAlive(&memberlist.Node{Name: "d", Addr: net.IPv4(10, 0, 0, 9), Port: 1, Meta: []byte{metaVersion, 0}})
 		if err == nil || len(a.said().strangers) != 1 {
 			t.Errorf("NotifyAlive = %v, strangers %q", err, a.said().strangers)
 		}
@@ -355,8 +356,8 @@ func TestGossip(t *testing.T) {
 	bubble("another_key_does_not_get_in", func(t *testing.T) {
 		nw := &memnet.Network{}
 		ta := nw.Host()
-		key := func(x byte) func(*gossipConfig) {
-			return func(c *gossipConfig) { c.Keys = [][]byte{bytes.Repeat([]byte{x}, 32)} }
+		key := func(x byte) func(*Config) {
+			return func(c *Config) { c.Keys = [][]byte{bytes.Repeat([]byte{x}, 32)} }
 		}
 		a := gossiping(t, gossipTestConfig("a", over(ta), key(1)))
 		c := gossiping(t, gossipTestConfig("c", over(nw.Host()), joins(ta.Addr()), key(2)))
@@ -373,7 +374,7 @@ func TestGossip(t *testing.T) {
 		nw := &memnet.Network{}
 		ta, tb := nw.Host(), nw.Host()
 		one, two, three := bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32), bytes.Repeat([]byte{3}, 32)
-		with := func(keys ...[]byte) func(*gossipConfig) { return func(c *gossipConfig) { c.Keys = keys } }
+		with := func(keys ...[]byte) func(*Config) { return func(c *Config) { c.Keys = keys } }
 		a := gossiping(t, gossipTestConfig("a", over(ta), with(one, three)))
 		b := gossiping(t, gossipTestConfig("b", over(tb), joins(ta.Addr()), with(one)))
 		pass(t, "they meet", time.Second, meet(a, b, true))
@@ -512,7 +513,7 @@ func TestGossip(t *testing.T) {
 	bubble("run_with_a_context_that_is_done_closes", func(t *testing.T) {
 		nw := &memnet.Network{}
 		tr := nw.Host()
-		g, err := newGossip(gossipTestConfig("a", over(tr), func(c *gossipConfig) { c.Log = slog.New(slog.DiscardHandler) }), &heard{})
+		g, err := New(gossipTestConfig("a", over(tr), func(c *Config) { c.Log = slog.New(slog.DiscardHandler) }), &heard{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -530,7 +531,7 @@ func TestGossip(t *testing.T) {
 // The same over real sockets, where time is real.
 func TestGossip_sockets(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	local := func(c *gossipConfig) { c.Bind, c.Keys = "127.0.0.1:0", [][]byte{bytes.Repeat([]byte{7}, 32)} }
+	local := func(c *Config) { c.Bind, c.Keys = "127.0.0.1:0", [][]byte{bytes.Repeat([]byte{7}, 32)} }
 	until := func(x *gossiper, what string, ok func() bool) {
 		t.Helper()
 		begin, limit := time.Now(), time.After(20*time.Second)
@@ -552,7 +553,7 @@ func TestGossip_sockets(t *testing.T) {
 	if host, _, _ := net.SplitHostPort(a.said().members[0].API); host != "127.0.0.1" || a.said().members[0].Gossip != b.Addr() {
 		t.Errorf("a sees b as %+v, want it at %s", a.said().members[0], b.Addr())
 	}
-	packet := a.copies(maxPacket)
+	packet := a.copies(wire.MaxPacket)
 	until(b, "copies arrive", func() bool { // a datagram may be lost
 		if len(b.said().packets) == 0 {
 			a.SendCopies(packet)
@@ -565,7 +566,7 @@ func TestGossip_sockets(t *testing.T) {
 
 	b.stop()
 	until(a, "a misses b", func() bool { return a.alive() == "" })
-	again := gossiping(t, gossipTestConfig("b", local, func(c *gossipConfig) { c.Bind = b.Addr() }, joins(a.Addr())))
+	again := gossiping(t, gossipTestConfig("b", local, func(c *Config) { c.Bind = b.Addr() }, joins(a.Addr())))
 	defer again.stop()
 	until(a, "a sees b's new boot", func() bool { return a.boot() == again.cfg.Boot })
 	again.stop()
@@ -596,13 +597,13 @@ func TestGossip_addresses(t *testing.T) {
 				}
 				l.Close()
 			}
-			cfg := gossipTestConfig("a", func(c *gossipConfig) {
+			cfg := gossipTestConfig("a", func(c *Config) {
 				c.Bind, c.Advertise, c.Log = tc.bind, tc.advertise, slog.New(slog.DiscardHandler)
 				if tc.join != "" {
 					c.Join = []string{tc.join}
 				}
 			})
-			g, err := newGossip(cfg, &heard{})
+			g, err := New(cfg, &heard{})
 			if tc.fails != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.fails) {
 					t.Errorf("newGossip = %v, want an error with %q", err, tc.fails)
@@ -627,7 +628,7 @@ func TestGossip_addresses(t *testing.T) {
 }
 
 func TestMeta(t *testing.T) {
-	cfg := gossipTestConfig("a", func(c *gossipConfig) { c.API = "api.example:5000" })
+	cfg := gossipTestConfig("a", func(c *Config) { c.API = "api.example:5000" })
 	b, err := appendMeta(nil, cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -635,7 +636,7 @@ func TestMeta(t *testing.T) {
 	at := func(meta []byte) *memberlist.Node {
 		return &memberlist.Node{Name: "a", Addr: net.IPv4(10, 0, 0, 1), Port: 7946, Meta: meta}
 	}
-	want := member{Node: "a", Boot: cfg.Boot, Store8: [8]byte(cfg.Store[:8]), API: "api.example:5000", Gossip: "10.0.0.1:7946", ProtoMin: protoMin, ProtoMax: protoMax, Schema: 2}
+	want := Member{Node: "a", Boot: cfg.Boot, Store8: [8]byte(cfg.Store[:8]), API: "api.example:5000", Gossip: "10.0.0.1:7946", ProtoMin: wire.ProtoMin, ProtoMax: wire.ProtoMax, Schema: 2}
 	for _, meta := range [][]byte{b, append(slices.Clone(b), "of a later release"...)} {
 		if got, err := decodeMeta(at(meta)); err != nil || got != want {
 			t.Errorf("decodeMeta(%x) = %+v, %v, want %+v", meta, got, err, want)

@@ -1,4 +1,4 @@
-package sync
+package wire
 
 import (
 	"bytes"
@@ -24,14 +24,14 @@ func TestWireGolden(t *testing.T) {
 	hello, end := wireHello(), End{At: 100, SeenHead: 300, BackAt: 42, More: true, RCov: 7, HasRCov: true}
 	beat := Heartbeat{Head: 77, Now: wireEpoch, Load: Load{Waiting: 2, Leased: 1, Workers: 4}}
 	frames := map[string][]byte{
-		"hello":     appendHello(nil, &hello),
-		"heartbeat": appendHeartbeat(nil, &beat),
-		"end":       appendEnd(nil, &end),
+		"hello":     AppendHello(nil, &hello),
+		"heartbeat": AppendHeartbeat(nil, &beat),
+		"end":       AppendEnd(nil, &end),
 	}
 	want := map[string]any{"hello": hello, "heartbeat": beat, "end": end}
 	rows := wireRows()
 	for name, r := range rows {
-		frames[name], want[name] = appendRow(nil, &r), r
+		frames[name], want[name] = AppendRow(nil, &r), r
 	}
 	for name, got := range frames {
 		golden := readGolden(t, name+".hex", []byte(hexLines(got)))
@@ -48,18 +48,18 @@ func TestWireGolden(t *testing.T) {
 		}
 	}
 
-	copies, taken := appendCopies(nil, wireID(0x20), []jobs.Row{rows["row_open"], rows["row_completed"], rows["row_ext"]}, maxPacket)
-	if taken != 3 || len(copies) > maxPacket {
-		t.Errorf("appendCopies took %d rows in %d bytes, want 3 in at most %d", taken, len(copies), maxPacket)
+	copies, taken := AppendCopies(nil, wireID(0x20), []jobs.Row{rows["row_open"], rows["row_completed"], rows["row_ext"]}, MaxPacket)
+	if taken != 3 || len(copies) > MaxPacket {
+		t.Errorf("appendCopies took %d rows in %d bytes, want 3 in at most %d", taken, len(copies), MaxPacket)
 	}
 	for name, got := range map[string]string{
 		"copies.hex": hexLines(copies),
-		"hint.hex":   hexLines(appendHint(nil, wireID(0x20), 123456, 1000, 8)),
-		"request.txt": encodeRequest(Request{Identity: wireIdentity(), Complete: true, Now: wireEpoch, Unlisted: true,
+		"hint.hex":   hexLines(AppendHint(nil, wireID(0x20), 123456, 1000, 8)),
+		"request.txt": EncodeRequest(Request{Identity: wireIdentity(), Complete: true, Now: wireEpoch, Unlisted: true,
 			Cursor: jobs.Cursor{Boot: wireID(0x30), At: 20, SeenHead: 30, BackAt: 1, BackTo: 9},
 			Wait:   time.Second, Rows: 500, Bytes: 1 << 19}).Encode() + "\n",
-		"floor.json":   string(encodeFloorRequest(FloorRequest{Identity: wireIdentity(), Floor: wireEpoch, Head: 9})) + "\n",
-		"refusal.json": string(encodeRefusal(&Refusal{Code: RefusedCluster, Detail: `cluster "x", this is "y"`})) + "\n",
+		"floor.json":   string(EncodeFloorRequest(FloorRequest{Identity: wireIdentity(), Floor: wireEpoch, Head: 9})) + "\n",
+		"refusal.json": string(EncodeRefusal(&Refusal{Code: RefusedCluster, Detail: `cluster "x", this is "y"`})) + "\n",
 	} {
 		if want := string(readGolden(t, name, []byte(got))); got != want {
 			t.Errorf("%s: encoded\n%swant\n%s", name, got, want)
@@ -69,17 +69,17 @@ func TestWireGolden(t *testing.T) {
 
 func TestRowRoundTrip(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	var d rowDecoder
+	var d RowDecoder
 	var b []byte
 	var before jobs.Row
 	for n := range 20_000 {
 		r := randomRow(rng)
-		b = appendRow(b[:0], &r)
-		kind, payload, err := newFrameReader(bytes.NewReader(b)).next()
-		if err != nil || kind != kindRow {
+		b = AppendRow(b[:0], &r)
+		kind, payload, err := NewFrameReader(bytes.NewReader(b)).Next()
+		if err != nil || kind != KindRow {
 			t.Fatalf("row %d, %+v: frame of kind %d, %v", n, r, kind, err)
 		}
-		got, err := d.decode(payload)
+		got, err := d.Decode(payload)
 		if err != nil || !same(got, r) {
 			t.Fatalf("row %d: got %+v, %v\nwant %+v", n, got, err, r)
 		}
@@ -92,9 +92,9 @@ func TestRowRoundTrip(t *testing.T) {
 				before.Job.V1 = jobs.Value{}
 			}
 		}
-		if _, err := decodeRow(appendRowFields(nil, &before)); n > 0 && err == nil {
+		if _, err := DecodeRow(AppendRowFields(nil, &before)); n > 0 && err == nil {
 			m := jobs.Row{Job: jobs.Merge(before.Job, r.Job), LSeq: r.LSeq}
-			if got, err := decodeRow(appendRowFields(nil, &m)); err != nil || !same(got, m) {
+			if got, err := DecodeRow(AppendRowFields(nil, &m)); err != nil || !same(got, m) {
 				t.Fatalf("row %d: Merge(%+v, %+v): got %+v, %v\nwant %+v", n, before.Job, r.Job, got, err, m)
 			}
 		}
@@ -131,7 +131,7 @@ func TestKindRowRoundTrip(t *testing.T) {
 			sent = append(sent, jobs.Receive(&before, r, time.Time{}).Row)
 		}
 		for _, r := range sent {
-			if got, err := decodeRow(appendRowFields(nil, &r)); err != nil || !same(got, r) {
+			if got, err := DecodeRow(AppendRowFields(nil, &r)); err != nil || !same(got, r) {
 				t.Fatalf("row %d: got %+v %+v, %v\nwant %+v %+v", n, got, got.Brief, err, r, r.Brief)
 			}
 		}
@@ -184,11 +184,11 @@ func TestMessagesRoundTrip(t *testing.T) {
 		live := jobs.LSeq(num())
 		hello := Hello{Identity: wireIdentity(), Features: rng.Uint64(), Head: live + jobs.LSeq(rng.Int64N(int64(math.MaxInt64-live))),
 			Floor: at(), Promise: at(), Now: at(), Reset: rng.IntN(2) == 0, LiveFrom: live, Complete: rng.IntN(2) == 0, Load: load}
-		if got, _, err := decodeAny(oneFrame(t, appendHello(nil, &hello))); err != nil || !reflect.DeepEqual(got, hello) {
+		if got, _, err := decodeAny(oneFrame(t, AppendHello(nil, &hello))); err != nil || !reflect.DeepEqual(got, hello) {
 			t.Fatalf("hello: got %+v, %v\nwant %+v", got, err, hello)
 		}
 		beat := Heartbeat{Head: jobs.LSeq(num()), Now: at(), Load: load}
-		if got, _, err := decodeAny(oneFrame(t, appendHeartbeat(nil, &beat))); err != nil || !reflect.DeepEqual(got, beat) {
+		if got, _, err := decodeAny(oneFrame(t, AppendHeartbeat(nil, &beat))); err != nil || !reflect.DeepEqual(got, beat) {
 			t.Fatalf("heartbeat: got %+v, %v\nwant %+v", got, err, beat)
 		}
 		end := End{SeenHead: jobs.LSeq(num()), More: rng.IntN(2) == 0}
@@ -196,11 +196,11 @@ func TestMessagesRoundTrip(t *testing.T) {
 		if rng.IntN(2) == 0 {
 			end.HasRCov, end.RCov = true, jobs.RSeq(num())
 		}
-		if got, _, err := decodeAny(oneFrame(t, appendEnd(nil, &end))); err != nil || !reflect.DeepEqual(got, end) {
+		if got, _, err := decodeAny(oneFrame(t, AppendEnd(nil, &end))); err != nil || !reflect.DeepEqual(got, end) {
 			t.Fatalf("end: got %+v, %v\nwant %+v", got, err, end)
 		}
 	}
-	if got, _, err := decodeAny(oneFrame(t, appendHeartbeat(nil, &Heartbeat{Load: Load{FreeLanes: -1}}))); err != nil || !reflect.DeepEqual(got, Heartbeat{}) {
+	if got, _, err := decodeAny(oneFrame(t, AppendHeartbeat(nil, &Heartbeat{Load: Load{FreeLanes: -1}}))); err != nil || !reflect.DeepEqual(got, Heartbeat{}) {
 		t.Errorf("heartbeat with -1 free lanes: got %+v, %v, want none", got, err)
 	}
 }
@@ -212,7 +212,7 @@ var unknown = []byte{60, 0, 61, 3, 1, 2, 3, 0xC3, 0x00, 1, 9, 0xFF, 0xFF, 0x7F, 
 func TestUnknownFieldsSurvive(t *testing.T) {
 	for name, r := range wireRows() {
 		r.Ext = nil
-		plain := appendRowFields(nil, &r)
+		plain := AppendRowFields(nil, &r)
 		// Before, between and after the known fields: they are sent again after
 		// these, in their order.
 		cut := 2 + len(r.Job.ID)
@@ -222,12 +222,12 @@ func TestUnknownFieldsSurvive(t *testing.T) {
 		mixed = append(mixed, unknown[2:7]...)
 		mixed = append(mixed, plain[cut:]...)
 		mixed = append(mixed, unknown[7:]...)
-		got, err := decodeRow(mixed)
+		got, err := DecodeRow(mixed)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if want := slices.Concat(plain, unknown); !bytes.Equal(appendRowFields(nil, &got), want) {
-			t.Errorf("%s: encoded again\n%x, want\n%x", name, appendRowFields(nil, &got), want)
+		if want := slices.Concat(plain, unknown); !bytes.Equal(AppendRowFields(nil, &got), want) {
+			t.Errorf("%s: encoded again\n%x, want\n%x", name, AppendRowFields(nil, &got), want)
 		}
 		if got.Job != r.Job || !bytes.Equal(got.Ext, unknown) {
 			t.Errorf("%s: got %+v, Ext %x, want %+v, Ext %x", name, got.Job, got.Ext, r.Job, unknown)
@@ -239,7 +239,7 @@ func TestUnknownFieldsSurvive(t *testing.T) {
 	}
 	later := []byte{200, 1, 2, 1, 2} // of key 200
 	hello, end := wireHello(), End{At: 1, SeenHead: 2}
-	for kind, frame := range map[byte][]byte{kindHello: appendHello(nil, &hello), kindEnd: appendEnd(nil, &end)} {
+	for kind, frame := range map[byte][]byte{KindHello: AppendHello(nil, &hello), KindEnd: AppendEnd(nil, &end)} {
 		_, payload := oneFrame(t, frame)
 		if _, again, err := decodeAny(kind, append(payload, later...)); err != nil || !bytes.Equal(again, frame) {
 			t.Errorf("kind %d with an unknown field: %x, %v, want it skipped", kind, again, err)
@@ -255,12 +255,12 @@ func TestOlderPeerKeepsRungs(t *testing.T) {
 	for r.Job.Rungs.Len() < jobs.MaxKeep {
 		r.Job.Rungs = r.Job.Rungs.Add(wireValue(byte(r.Job.Rungs.Len())))
 	}
-	if same := forSchema(r, schemaRungs); same.Job != r.Job {
+	if same := ForSchema(r, SchemaRungs); same.Job != r.Job {
 		t.Error("a peer of this release is sent less than all")
 	}
-	sent := forSchema(r, schemaRungs-1)
+	sent := ForSchema(r, SchemaRungs-1)
 	var known, ext []byte
-	if _, err := eachField("row", rowNames, appendRowFields(nil, &sent), func(key uint64, _, raw []byte) error {
+	if _, err := eachField("row", rowNames, AppendRowFields(nil, &sent), func(key uint64, _, raw []byte) error {
 		if key >= rowKeep {
 			ext = append(ext, raw...)
 		} else {
@@ -273,8 +273,8 @@ func TestOlderPeerKeepsRungs(t *testing.T) {
 	if len(ext) > maxExt {
 		t.Fatalf("%d bytes that the older release does not know, it takes %d", len(ext), maxExt)
 	}
-	back, err := decodeRow(append(known, ext...))
-	if want := r.Job.Rungs.First(fewRungs); err != nil || back.Job.Rungs != want || back.Job.Keep != r.Job.Keep || back.Job.ResumedFrom != r.Job.ResumedFrom {
+	back, err := DecodeRow(append(known, ext...))
+	if want := r.Job.Rungs.First(FewRungs); err != nil || back.Job.Rungs != want || back.Job.Keep != r.Job.Keep || back.Job.ResumedFrom != r.Job.ResumedFrom {
 		t.Errorf("came back with %d of %d kept checkpoints, resumed from %d, %v", back.Job.Rungs.Len(), back.Job.Keep, back.Job.ResumedFrom, err)
 	}
 	if m := jobs.Merge(r.Job, back.Job); m != r.Job {
@@ -284,9 +284,9 @@ func TestOlderPeerKeepsRungs(t *testing.T) {
 
 func TestFirstOfAFieldCounts(t *testing.T) {
 	r := wireRows()["row_open"]
-	payload := appendRowFields(nil, &r)
+	payload := AppendRowFields(nil, &r)
 	payload = append(appendUint(payload, rowPriority, 3), rowHome, 1, 'x')
-	if got, err := decodeRow(payload); err != nil || !same(got, r) {
+	if got, err := DecodeRow(payload); err != nil || !same(got, r) {
 		t.Errorf("got %+v, %v, want %+v", got, err, r)
 	}
 }
@@ -304,14 +304,14 @@ func TestFrameReader(t *testing.T) {
 		"whole":     bytes.NewReader(stream),
 		"dribbling": io.MultiReader(bytes.NewReader(stream[:1]), &dribble{b: stream[1:], rng: rand.New(rand.NewPCG(5, 6))}),
 	} {
-		f := newFrameReader(r)
+		f := NewFrameReader(r)
 		for i, n := range sizes {
-			kind, payload, err := f.next()
+			kind, payload, err := f.Next()
 			if err != nil || kind != byte(i+1) || !bytes.Equal(payload, bytes.Repeat([]byte{byte(i)}, n)) {
 				t.Fatalf("%s: frame %d: kind %d, %d bytes, %v, want kind %d, %d bytes", name, i, kind, len(payload), err, i+1, n)
 			}
 		}
-		if _, _, err := f.next(); err != io.EOF {
+		if _, _, err := f.Next(); err != io.EOF {
 			t.Errorf("%s: next at the end: %v, want %v", name, err, io.EOF)
 		}
 	}
@@ -336,26 +336,26 @@ func TestRequestRoundTrip(t *testing.T) {
 	full := Request{Identity: wireIdentity(), Complete: true, Now: wireEpoch, Unlisted: true,
 		Cursor: jobs.Cursor{Boot: wireID(0x30), At: 20, SeenHead: 30, BackAt: 1, BackTo: 9},
 		Wait:   time.Second, Rows: 500, Bytes: 1 << 19}
-	first := Request{Identity: wireIdentity(), Rows: maxChunkRows, Bytes: maxChunkBytes}
+	first := Request{Identity: wireIdentity(), Rows: MaxChunkRows, Bytes: MaxChunkBytes}
 	for _, want := range []Request{full, first} {
-		v, err := url.ParseQuery(encodeRequest(want).Encode())
+		v, err := url.ParseQuery(EncodeRequest(want).Encode())
 		if err != nil {
 			t.Fatal(err)
 		}
 		v.Set("added_later", "1")
-		if got, err := decodeRequest(v); err != nil || !reflect.DeepEqual(got, want) {
+		if got, err := DecodeRequest(v); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, %v, want %+v", got, err, want)
 		}
 	}
 	greedy := full
 	greedy.Wait, greedy.Rows, greedy.Bytes = time.Hour, 1<<40, 1<<40
-	got, err := decodeRequest(encodeRequest(greedy))
-	if err != nil || got.Wait != maxPark || got.Rows != maxChunkRows || got.Bytes != maxChunkBytes {
-		t.Errorf("greedy: wait %v, rows %d, bytes %d, %v, want %v, %d, %d", got.Wait, got.Rows, got.Bytes, err, maxPark, maxChunkRows, maxChunkBytes)
+	got, err := DecodeRequest(EncodeRequest(greedy))
+	if err != nil || got.Wait != MaxPark || got.Rows != MaxChunkRows || got.Bytes != MaxChunkBytes {
+		t.Errorf("greedy: wait %v, rows %d, bytes %d, %v, want %v, %d, %d", got.Wait, got.Rows, got.Bytes, err, MaxPark, MaxChunkRows, MaxChunkBytes)
 	}
 	late := full
 	late.Wait, late.Now = -time.Second, time.Unix(-5, 0)
-	if got, err := decodeRequest(encodeRequest(late)); err != nil || got.Wait != 0 || !got.Now.IsZero() {
+	if got, err := DecodeRequest(EncodeRequest(late)); err != nil || got.Wait != 0 || !got.Now.IsZero() {
 		t.Errorf("wait -1 s, a clock before 1970: wait %v, now %v, %v, want none", got.Wait, got.Now, err)
 	}
 	for name, values := range map[string][]string{
@@ -383,17 +383,17 @@ func TestRequestRoundTrip(t *testing.T) {
 			bad = append(bad, []string{s})
 		}
 		for _, b := range bad {
-			v := encodeRequest(full)
+			v := EncodeRequest(full)
 			v[name] = b
-			if q, err := decodeRequest(v); err == nil || !strings.HasPrefix(err.Error(), "parameter "+name+": ") {
+			if q, err := DecodeRequest(v); err == nil || !strings.HasPrefix(err.Error(), "parameter "+name+": ") {
 				t.Errorf("%s=%.70q: %+v, %v, want an error that names it", name, b, q, err)
 			}
 		}
 	}
 	for _, name := range []string{askNode, askStore, askMe, askProto} {
-		v := encodeRequest(full)
+		v := EncodeRequest(full)
 		v.Del(name)
-		if _, err := decodeRequest(v); err == nil || !strings.HasPrefix(err.Error(), "parameter "+name+": ") {
+		if _, err := DecodeRequest(v); err == nil || !strings.HasPrefix(err.Error(), "parameter "+name+": ") {
 			t.Errorf("without %s: %v, want an error that names it", name, err)
 		}
 	}
@@ -401,16 +401,16 @@ func TestRequestRoundTrip(t *testing.T) {
 
 func TestBodies(t *testing.T) {
 	want := FloorRequest{Identity: wireIdentity(), Floor: wireEpoch, Head: 1<<62 + 1}
-	b := encodeFloorRequest(want)
-	if got, err := decodeFloorRequest(bytes.NewReader(b)); err != nil || got != want {
+	b := EncodeFloorRequest(want)
+	if got, err := DecodeFloorRequest(bytes.NewReader(b)); err != nil || got != want {
 		t.Errorf("%s: got %+v, %v, want %+v", b, got, err, want)
 	}
 	reply := FloorReply(want)
-	if got, err := decodeFloorReply(bytes.NewReader(encodeFloorReply(reply))); err != nil || got != reply {
+	if got, err := DecodeFloorReply(bytes.NewReader(EncodeFloorReply(reply))); err != nil || got != reply {
 		t.Errorf("got %+v, %v, want %+v", got, err, reply)
 	}
 	refusal := &Refusal{Code: RefusedSameStore, Detail: "of \"a\" and <b>"}
-	if got, err := decodeRefusal(bytes.NewReader(encodeRefusal(refusal))); err != nil || *got != *refusal {
+	if got, err := DecodeRefusal(bytes.NewReader(EncodeRefusal(refusal))); err != nil || *got != *refusal {
 		t.Errorf("got %+v, %v, want %+v", got, err, refusal)
 	}
 	for _, tc := range []struct{ old, new, want string }{
@@ -431,13 +431,13 @@ func TestBodies(t *testing.T) {
 		{`"node":"a"`, `"node":7`, "node"},
 		{`}`, ``, "body"},
 		{`}`, `}}`, "body"},
-		{`{`, strings.Repeat(" ", maxBody) + `{`, "too long"},
+		{`{`, strings.Repeat(" ", MaxBody) + `{`, "too long"},
 	} {
 		s := strings.Replace(string(b), tc.old, tc.new, 1)
 		if s == string(b) {
 			t.Fatalf("%s is not in %s", tc.old, b)
 		}
-		got, err := decodeFloorRequest(strings.NewReader(s))
+		got, err := DecodeFloorRequest(strings.NewReader(s))
 		switch {
 		case tc.want == "" && (err != nil || got != want):
 			t.Errorf("%.300s: got %+v, %v, want %+v", s, got, err, want)
@@ -446,7 +446,7 @@ func TestBodies(t *testing.T) {
 		}
 	}
 	for _, s := range []string{"", "{}", "null", "<html>502", `{"code":""}`, `{"code":1}`, "[]"} {
-		if got, err := decodeRefusal(strings.NewReader(s)); err == nil {
+		if got, err := DecodeRefusal(strings.NewReader(s)); err == nil {
 			t.Errorf("refusal %q: got %+v, want an error", s, got)
 		}
 	}
@@ -459,22 +459,22 @@ func TestCopies(t *testing.T) {
 		for range rng.IntN(40) {
 			r := randomRow(rng)
 			rows = append(rows, r)
-			if packetBytes+2+len(appendRowFields(nil, &r)) <= maxPacket {
+			if packetBytes+2+len(AppendRowFields(nil, &r)) <= MaxPacket {
 				fit = append(fit, r)
 			}
 		}
 		var got []jobs.Row
 		for rest := rows; len(rest) > 0; {
-			out, taken := appendCopies([]byte("before"), wireID(3), rest, maxPacket)
+			out, taken := AppendCopies([]byte("before"), wireID(3), rest, MaxPacket)
 			packet, ok := bytes.CutPrefix(out, []byte("before"))
-			if !ok || taken < 1 || taken > len(rest) || len(packet) > maxPacket {
+			if !ok || taken < 1 || taken > len(rest) || len(packet) > MaxPacket {
 				t.Fatalf("packet of %d bytes, %d of %d rows taken", len(packet), taken, len(rest))
 			}
 			rest = rest[taken:]
 			if len(packet) == 0 {
 				continue
 			}
-			boot, some, err := decodeCopies(packet)
+			boot, some, err := DecodeCopies(packet)
 			if err != nil || boot != wireID(3) || len(some) > taken {
 				t.Fatalf("%x: boot %s, %d rows of %d, %v", packet, boot, len(some), taken, err)
 			}
@@ -484,64 +484,64 @@ func TestCopies(t *testing.T) {
 			t.Fatalf("%d rows came, want %d of %d", len(got), len(fit), len(rows))
 		}
 	}
-	if out, taken := appendCopies(nil, wireID(3), nil, maxPacket); len(out) != 0 || taken != 0 {
+	if out, taken := AppendCopies(nil, wireID(3), nil, MaxPacket); len(out) != 0 || taken != 0 {
 		t.Errorf("of no rows: %x, %d taken, want nothing", out, taken)
 	}
-	empty, start := beginPacket(nil, packetCopies, wireID(3))
-	if _, rows, err := decodeCopies(endPacket(empty, start)); err == nil {
+	empty, start := beginPacket(nil, PacketCopies, wireID(3))
+	if _, rows, err := DecodeCopies(endPacket(empty, start)); err == nil {
 		t.Errorf("a packet of no rows: %v, want an error", rows)
 	}
 	r := wireRows()["row_open"]
-	packet, _ := appendCopies(nil, jobs.ID{}, []jobs.Row{r}, maxPacket)
-	if _, rows, err := decodeCopies(packet); err == nil {
+	packet, _ := AppendCopies(nil, jobs.ID{}, []jobs.Row{r}, MaxPacket)
+	if _, rows, err := DecodeCopies(packet); err == nil {
 		t.Errorf("a packet of no boot: %v, want an error", rows)
 	}
 	r.Job.Origin = ""
-	packet, _ = appendCopies(nil, wireID(3), []jobs.Row{wireRows()["row_open"], r}, maxPacket)
-	if _, rows, err := decodeCopies(packet); err == nil || !strings.Contains(err.Error(), "row 1: row: origin") || rows != nil {
+	packet, _ = AppendCopies(nil, wireID(3), []jobs.Row{wireRows()["row_open"], r}, MaxPacket)
+	if _, rows, err := DecodeCopies(packet); err == nil || !strings.Contains(err.Error(), "row 1: row: origin") || rows != nil {
 		t.Errorf("a packet with a bad row: %v, %v, want an error that names it", rows, err)
 	}
 }
 
 func TestHint(t *testing.T) {
-	for _, want := range []hint{{Boot: wireID(1)}, {wireID(2), 1, 2, 3}, {wireID(3), math.MaxInt64, math.MaxInt64, math.MaxInt64}} {
-		b := appendHint(nil, want.Boot, want.Head, want.Waiting, want.FreeWorkers)
-		if got, err := decodeHint(b); err != nil || got != want || len(b) > maxHint {
+	for _, want := range []Hint{{Boot: wireID(1)}, {wireID(2), 1, 2, 3}, {wireID(3), math.MaxInt64, math.MaxInt64, math.MaxInt64}} {
+		b := AppendHint(nil, want.Boot, want.Head, want.Waiting, want.FreeWorkers)
+		if got, err := DecodeHint(b); err != nil || got != want || len(b) > maxHint {
 			t.Errorf("%d bytes: got %+v, %v, want %+v in at most %d", len(b), got, err, want, maxHint)
 		}
 		later := endPacket(append(b, 5), 0)
-		if got, err := decodeHint(later); err != nil || got != want {
+		if got, err := DecodeHint(later); err != nil || got != want {
 			t.Errorf("with a number more: got %+v, %v, want %+v", got, err, want)
 		}
 	}
-	if got, err := decodeHint(appendHint(nil, wireID(1), 1, -1, -1)); err != nil || got != (hint{Boot: wireID(1), Head: 1}) {
+	if got, err := DecodeHint(AppendHint(nil, wireID(1), 1, -1, -1)); err != nil || got != (Hint{Boot: wireID(1), Head: 1}) {
 		t.Errorf("negative counts: got %+v, %v, want none", got, err)
 	}
-	if got, err := decodeHint(endPacket(append(appendHint(nil, wireID(1), 1, 1, 1), make([]byte, maxHint)...), 0)); err == nil {
+	if got, err := DecodeHint(endPacket(append(AppendHint(nil, wireID(1), 1, 1, 1), make([]byte, maxHint)...), 0)); err == nil {
 		t.Errorf("a long hint: got %+v, want an error", got)
 	}
 }
 
 func TestNoGarbage(t *testing.T) {
 	r := wireRows()["row_completed"]
-	b := appendRow(nil, &r)
+	b := AppendRow(nil, &r)
 	payload := b[headerBytes:]
-	var d rowDecoder
-	if n := testing.AllocsPerRun(100, func() { b = appendRow(b[:0], &r) }); n != 0 {
+	var d RowDecoder
+	if n := testing.AllocsPerRun(100, func() { b = AppendRow(b[:0], &r) }); n != 0 {
 		t.Errorf("appendRow allocates %v times, want 0", n)
 	}
 	if n := testing.AllocsPerRun(100, func() {
-		if _, err := d.decode(payload); err != nil {
+		if _, err := d.Decode(payload); err != nil {
 			t.Fatal(err)
 		}
 	}); n != 0 {
 		t.Errorf("decode of a row allocates %v times, want 0", n)
 	}
 	src := bytes.NewReader(nil)
-	f := newFrameReader(src)
+	f := NewFrameReader(src)
 	if n := testing.AllocsPerRun(100, func() {
 		src.Reset(b)
-		if _, _, err := f.next(); err != nil {
+		if _, _, err := f.Next(); err != nil {
 			t.Fatal(err)
 		}
 	}); n != 0 {
@@ -552,26 +552,26 @@ func TestNoGarbage(t *testing.T) {
 func BenchmarkRow(b *testing.B) {
 	for _, name := range []string{"row_open", "row_checkpoint", "row_completed"} {
 		r := wireRows()[name]
-		frame := appendRow(nil, &r)
+		frame := AppendRow(nil, &r)
 		b.Run("encode/"+name, func(b *testing.B) {
 			b.SetBytes(int64(len(frame)))
 			b.ReportAllocs()
 			var buf []byte
 			for b.Loop() {
-				buf = appendRow(buf[:0], &r)
+				buf = AppendRow(buf[:0], &r)
 			}
 		})
 		b.Run("decode/"+name, func(b *testing.B) { // a stream of frames, checksum and checks included
 			b.SetBytes(int64(len(frame)))
 			b.ReportAllocs()
-			f := newFrameReader(&repeat{b: bytes.Repeat(frame, 1000)})
-			var d rowDecoder
+			f := NewFrameReader(&repeat{b: bytes.Repeat(frame, 1000)})
+			var d RowDecoder
 			for b.Loop() {
-				_, payload, err := f.next()
+				_, payload, err := f.Next()
 				if err != nil {
 					b.Fatal(err)
 				}
-				if _, err := d.decode(payload); err != nil {
+				if _, err := d.Decode(payload); err != nil {
 					b.Fatal(err)
 				}
 			}

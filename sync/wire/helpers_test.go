@@ -1,4 +1,4 @@
-package sync
+package wire
 
 import (
 	"bytes"
@@ -100,7 +100,7 @@ func wireRows() map[string]jobs.Row {
 
 // randomRow makes a row by the facts that make them in life.
 func randomRow(rng *rand.Rand) jobs.Row {
-	nodes := []string{"a", "b", "node-of-a-long-name", strings.Repeat("n", maxNode)}
+	nodes := []string{"a", "b", "node-of-a-long-name", strings.Repeat("n", MaxNode)}
 	j := jobs.Job{Iterations: 1 + rng.Uint64N(1<<rng.UintN(54)), Priority: uint8(rng.UintN(10))}
 	for _, b := range [][]byte{j.ID[:], j.V1[:]} {
 		for i := range b {
@@ -171,13 +171,13 @@ func same(a, b jobs.Row) bool {
 // oneFrame returns the only frame of stream.
 func oneFrame(t testing.TB, stream []byte) (kind byte, payload []byte) {
 	t.Helper()
-	r := newFrameReader(bytes.NewReader(stream))
-	kind, payload, err := r.next()
+	r := NewFrameReader(bytes.NewReader(stream))
+	kind, payload, err := r.Next()
 	if err != nil {
 		t.Fatalf("next of %x: %v", stream, err)
 	}
 	payload = bytes.Clone(payload)
-	if _, _, err := r.next(); err != io.EOF {
+	if _, _, err := r.Next(); err != io.EOF {
 		t.Fatalf("next behind the only frame: %v, want %v", err, io.EOF)
 	}
 	return kind, payload
@@ -186,18 +186,18 @@ func oneFrame(t testing.TB, stream []byte) (kind byte, payload []byte) {
 // decodeAny decodes a payload and encodes it again.
 func decodeAny(kind byte, payload []byte) (v any, again []byte, err error) {
 	switch kind {
-	case kindHello:
-		h, err := decodeHello(payload)
-		return h, appendHello(nil, &h), err
-	case kindRow:
-		r, err := decodeRow(payload)
-		return r, appendRow(nil, &r), err
-	case kindHeartbeat:
-		h, err := decodeHeartbeat(payload)
-		return h, appendHeartbeat(nil, &h), err
-	case kindEnd:
-		e, err := decodeEnd(payload)
-		return e, appendEnd(nil, &e), err
+	case KindHello:
+		h, err := DecodeHello(payload)
+		return h, AppendHello(nil, &h), err
+	case KindRow:
+		r, err := DecodeRow(payload)
+		return r, AppendRow(nil, &r), err
+	case KindHeartbeat:
+		h, err := DecodeHeartbeat(payload)
+		return h, AppendHeartbeat(nil, &h), err
+	case KindEnd:
+		e, err := DecodeEnd(payload)
+		return e, AppendEnd(nil, &e), err
 	}
 	return nil, nil, fmt.Errorf("kind %d", kind)
 }

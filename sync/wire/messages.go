@@ -1,18 +1,19 @@
-package sync
+package wire
 
 import (
+	"fmt"
 	"time"
 
 	"workmanager/jobs"
 )
 
 // The protocol between two nodes. Fields are only ever added, each with its own
-// number (wire_row.go and others) and a zero value that keeps the earlier meaning.
+// number (row.go and others) and a zero value that keeps the earlier meaning.
 const (
-	protoMin = 1
-	protoMax = protoContents
-	// protoContents is the first version with jobs of kinds.
-	protoContents = 2
+	ProtoMin = 1
+	ProtoMax = ProtoPrograms
+	// ProtoPrograms is the first version with jobs of kinds.
+	ProtoPrograms = 2
 )
 
 // Identity identifies a node in every request and reply.
@@ -33,7 +34,7 @@ type Identity struct {
 type Request struct {
 	Identity
 	Cursor   jobs.Cursor
-	Complete bool      // see Engine.Whole
+	Complete bool      // see Whole in package sync
 	Now      time.Time // the sender's clock, for display only
 	Ahead    bool      // sent while the previous chunk is being written
 	Durable  jobs.Cursor
@@ -69,7 +70,7 @@ type Hello struct {
 	Now      time.Time
 	Reset    bool      // the cursor was not valid
 	LiveFrom jobs.LSeq // with Reset: new rows are above it, the backfill ends at it
-	Complete bool      // see Engine.Whole
+	Complete bool      // see Whole in package sync
 	Load     Load
 }
 
@@ -134,6 +135,11 @@ const (
 	RefusedStopping  = "stopping"
 	RefusedMalformed = "malformed"
 )
+
+// Refusef returns a Refusal with a formatted detail.
+func Refusef(code, format string, args ...any) *Refusal {
+	return &Refusal{code, fmt.Sprintf(format, args...)}
+}
 
 // Error returns the code and the detail.
 func (r *Refusal) Error() string { return r.Code + ": " + r.Detail }

@@ -1,4 +1,4 @@
-package sync
+package wire
 
 import (
 	"encoding/base64"
@@ -45,8 +45,8 @@ const (
 	askParkedFrom  = "parked_from"
 )
 
-// encodeRequest returns q as the query of GET /peer/changes.
-func encodeRequest(q Request) url.Values {
+// EncodeRequest returns q as the query of GET /peer/changes.
+func EncodeRequest(q Request) url.Values {
 	v := url.Values{}
 	number := func(name string, n int64) {
 		if n != 0 {
@@ -68,7 +68,7 @@ func encodeRequest(q Request) url.Values {
 	number(askSchema, int64(q.Schema))
 	number(askMemberEpoch, q.MemberEpoch)
 	flag(askComplete, q.Complete)
-	number(askNow, max(instantMicros(q.Now), 0)) // a wrong clock is no reason for a rejection
+	number(askNow, max(Micros(q.Now), 0)) // a wrong clock is no reason for a rejection
 	if q.Cursor.Boot != (jobs.ID{}) {
 		v.Set(askBoot, hex.EncodeToString(q.Cursor.Boot[:]))
 	}
@@ -105,12 +105,12 @@ func encodeRequest(q Request) url.Values {
 	return v
 }
 
-// decodeRequest decodes the query of GET /peer/changes. The error names the
+// DecodeRequest decodes the query of GET /peer/changes. The error names the
 // first parameter that is missing, repeated, malformed or negative, or says why
 // no cursor can be like this; unknown parameters are skipped. Wait, Rows and
-// Bytes are cut to maxPark, maxChunkRows and maxChunkBytes; without Rows or
+// Bytes are cut to MaxPark, MaxChunkRows and MaxChunkBytes; without Rows or
 // Bytes the request gets the maximum.
-func decodeRequest(v url.Values) (Request, error) {
+func DecodeRequest(v url.Values) (Request, error) {
 	p := params{v: v}
 	var q Request
 	q.Node = p.text(askNode)
@@ -136,7 +136,7 @@ func decodeRequest(v url.Values) (Request, error) {
 		return Request{}, p.err
 	}
 	var err error
-	if q.Now, err = microInstant(now); err != nil {
+	if q.Now, err = FromMicros(now); err != nil {
 		return Request{}, fmt.Errorf("parameter %s: %w", askNow, err)
 	}
 	if err := q.Identity.check(askStore, askMe); err != nil {
@@ -145,13 +145,13 @@ func decodeRequest(v url.Values) (Request, error) {
 	if p.err != nil {
 		return Request{}, p.err
 	}
-	q.Wait = time.Duration(min(wait, maxPark.Microseconds())) * time.Microsecond
-	q.Rows, q.Bytes = maxChunkRows, maxChunkBytes
+	q.Wait = time.Duration(min(wait, MaxPark.Microseconds())) * time.Microsecond
+	q.Rows, q.Bytes = MaxChunkRows, MaxChunkBytes
 	if rows > 0 {
-		q.Rows = int(min(rows, maxChunkRows))
+		q.Rows = int(min(rows, MaxChunkRows))
 	}
 	if size > 0 {
-		q.Bytes = int(min(size, maxChunkBytes))
+		q.Bytes = int(min(size, MaxChunkBytes))
 	}
 	return q, nil
 }
@@ -187,8 +187,8 @@ const effectBytes = len(jobs.ID{}) + 1
 func (p *params) effects(name string) []jobs.Effect {
 	s, _ := p.get(name)
 	b, err := base64.RawURLEncoding.Strict().DecodeString(s)
-	if err != nil || len(b)%effectBytes != 0 || len(b) > maxEffects*effectBytes {
-		p.fail(name, "%.40q is no list of at most %d rows", s, maxEffects)
+	if err != nil || len(b)%effectBytes != 0 || len(b) > MaxEffects*effectBytes {
+		p.fail(name, "%.40q is no list of at most %d rows", s, MaxEffects)
 		return nil
 	}
 	var list []jobs.Effect
@@ -284,22 +284,22 @@ func parseHexID(s string) (jobs.ID, error) {
 	return id, nil
 }
 
-// maxBody bounds a JSON body between nodes.
-const maxBody = 1 << 20
+// MaxBody bounds a JSON body between nodes.
+const MaxBody = 1 << 20
 
-// decodeBody decodes one JSON value of at most maxBody bytes into v, or of v's
-// own limit. Unknown fields are skipped.
-func decodeBody(r io.Reader, v any) error {
-	maxBody := int64(maxBody)
-	if l, ok := v.(interface{ maxBody() int64 }); ok {
-		maxBody = l.maxBody()
+// DecodeBody decodes one JSON value of at most MaxBody bytes into v, or of
+// v.MaxBody() bytes if v has that method. Unknown fields are skipped.
+func DecodeBody(r io.Reader, v any) error {
+	limit := int64(MaxBody)
+	if l, ok := v.(interface{ MaxBody() int64 }); ok {
+		limit = l.MaxBody()
 	}
-	b, err := io.ReadAll(io.LimitReader(r, maxBody+1))
+	b, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {
 		return fmt.Errorf("read body: %w", err)
 	}
-	if int64(len(b)) > maxBody {
-		return fmt.Errorf("body too long: at most %d bytes", maxBody)
+	if int64(len(b)) > limit {
+		return fmt.Errorf("body too long: at most %d bytes", limit)
 	}
 	if err := json.Unmarshal(b, v); err != nil {
 		return fmt.Errorf("body: %w", err)
@@ -307,8 +307,8 @@ func decodeBody(r io.Reader, v any) error {
 	return nil
 }
 
-// encodeBody encodes values that JSON can always hold.
-func encodeBody(v any) []byte {
+// EncodeBody encodes values that JSON can always hold.
+func EncodeBody(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
 		panic("sync: a body that is no JSON: " + err.Error())
@@ -331,20 +331,20 @@ type floorBody struct {
 	Head        int64  `json:"head"`
 }
 
-// encodeFloorRequest returns f as the body of POST /peer/gc.
-func encodeFloorRequest(f FloorRequest) []byte {
-	return encodeBody(floorBody{
+// EncodeFloorRequest returns f as the body of POST /peer/gc.
+func EncodeFloorRequest(f FloorRequest) []byte {
+	return EncodeBody(floorBody{
 		Node: f.Node, Cluster: f.Cluster, Store: hex.EncodeToString(f.Store[:]), Boot: hex.EncodeToString(f.Boot[:]),
 		ProtoMin: f.ProtoMin, ProtoMax: f.ProtoMax, Schema: f.Schema, MemberEpoch: f.MemberEpoch,
-		Floor: instantMicros(f.Floor), Head: int64(f.Head),
+		Floor: Micros(f.Floor), Head: int64(f.Head),
 	})
 }
 
-// decodeFloorRequest decodes the result of encodeFloorRequest. The error names
+// DecodeFloorRequest decodes the result of EncodeFloorRequest. The error names
 // the field that is wrong.
-func decodeFloorRequest(r io.Reader) (FloorRequest, error) {
+func DecodeFloorRequest(r io.Reader) (FloorRequest, error) {
 	var b floorBody
-	if err := decodeBody(r, &b); err != nil {
+	if err := DecodeBody(r, &b); err != nil {
 		return FloorRequest{}, err
 	}
 	f := FloorRequest{
@@ -359,7 +359,7 @@ func decodeFloorRequest(r io.Reader) (FloorRequest, error) {
 	if f.Boot, err = parseHexID(b.Boot); err != nil {
 		return FloorRequest{}, fmt.Errorf("body: boot: %w", err)
 	}
-	if f.Floor, err = microInstant(b.Floor); err != nil {
+	if f.Floor, err = FromMicros(b.Floor); err != nil {
 		return FloorRequest{}, fmt.Errorf("body: floor: %w", err)
 	}
 	if b.Floor < 0 {
@@ -374,12 +374,14 @@ func decodeFloorRequest(r io.Reader) (FloorRequest, error) {
 	return f, nil
 }
 
-// encodeFloorReply returns f as the answer to POST /peer/gc.
-func encodeFloorReply(f FloorReply) []byte { return encodeFloorRequest(FloorRequest(f)) }
+// EncodeFloorReply returns f as the answer to POST /peer/gc.
+func EncodeFloorReply(f FloorReply) []byte {
+	return EncodeFloorRequest(FloorRequest(f))
+}
 
-// decodeFloorReply decodes the result of encodeFloorReply.
-func decodeFloorReply(r io.Reader) (FloorReply, error) {
-	f, err := decodeFloorRequest(r)
+// DecodeFloorReply decodes the result of EncodeFloorReply.
+func DecodeFloorReply(r io.Reader) (FloorReply, error) {
+	f, err := DecodeFloorRequest(r)
 	return FloorReply(f), err
 }
 
@@ -389,14 +391,14 @@ type refusalBody struct {
 	Detail string `json:"detail"`
 }
 
-// encodeRefusal returns r as the body of an error response.
-func encodeRefusal(r *Refusal) []byte { return encodeBody(refusalBody(*r)) }
+// EncodeRefusal returns r as the body of an error response.
+func EncodeRefusal(r *Refusal) []byte { return EncodeBody(refusalBody(*r)) }
 
-// decodeRefusal decodes the result of encodeRefusal. It returns an error if the
+// DecodeRefusal decodes the result of EncodeRefusal. It returns an error if the
 // body did not come from a node: it has no code.
-func decodeRefusal(r io.Reader) (*Refusal, error) {
+func DecodeRefusal(r io.Reader) (*Refusal, error) {
 	var b refusalBody
-	if err := decodeBody(r, &b); err != nil {
+	if err := DecodeBody(r, &b); err != nil {
 		return nil, err
 	}
 	if b.Code == "" {

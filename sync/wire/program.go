@@ -1,4 +1,4 @@
-package sync
+package wire
 
 import (
 	"bytes"
@@ -69,7 +69,7 @@ func appendKind(b []byte, r *jobs.Row) []byte {
 	b = appendUint(b, rowOutput, uint64(w.Output))
 	b = appendBytes(b, rowOutputType, w.OutputType)
 	if !w.Run.IsZero() {
-		b = appendBytes(b, rowRun, encodeBody(&w.Run))
+		b = appendBytes(b, rowRun, EncodeBody(&w.Run))
 	}
 	b = appendBytes(b, rowStderr, w.Stderr)
 	var small []byte
@@ -78,7 +78,7 @@ func appendKind(b []byte, r *jobs.Row) []byte {
 	}
 	b = appendBytes(b, rowSmall, small)
 	if w.Tags != (jobs.Tags{}) {
-		b = appendBytes(b, rowTags, encodeBody(w.Tags))
+		b = appendBytes(b, rowTags, EncodeBody(w.Tags))
 	}
 	return b
 }

@@ -1,4 +1,4 @@
-package sync
+package wire
 
 import (
 	"encoding/binary"
@@ -127,12 +127,12 @@ func readInstant(val []byte) (time.Time, error) {
 	if size <= 0 || size != len(val) {
 		return time.Time{}, fmt.Errorf("%d bytes are no instant", len(val))
 	}
-	return microInstant(us)
+	return FromMicros(us)
 }
 
-// microInstant returns the instant us microseconds after the Unix epoch, the
+// FromMicros returns the instant us microseconds after the Unix epoch, the
 // zero one for 0.
-func microInstant(us int64) (time.Time, error) {
+func FromMicros(us int64) (time.Time, error) {
 	switch {
 	case us == 0:
 		return time.Time{}, nil
@@ -142,8 +142,8 @@ func microInstant(us int64) (time.Time, error) {
 	return time.UnixMicro(us).UTC(), nil
 }
 
-// instantMicros is the inverse of microInstant.
-func instantMicros(t time.Time) int64 {
+// Micros is the inverse of FromMicros.
+func Micros(t time.Time) int64 {
 	if t.IsZero() {
 		return 0
 	}

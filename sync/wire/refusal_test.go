@@ -1,4 +1,4 @@
-package sync
+package wire
 
 import (
 	"bytes"
@@ -106,7 +106,7 @@ func TestImpossibleRowsAreRefused(t *testing.T) {
 	} {
 		r := valid[tc.row]
 		fields := map[byte][]byte{}
-		if _, err := eachField("row", rowNames, appendRowFields(nil, &r), func(key uint64, val, _ []byte) error {
+		if _, err := eachField("row", rowNames, AppendRowFields(nil, &r), func(key uint64, val, _ []byte) error {
 			fields[byte(key)] = bytes.Clone(val)
 			return nil
 		}); err != nil {
@@ -120,7 +120,7 @@ func TestImpossibleRowsAreRefused(t *testing.T) {
 				b = append(b, val...)
 			}
 		}
-		got, err := decodeRow(b)
+		got, err := DecodeRow(b)
 		if err == nil || !strings.HasPrefix(err.Error(), "row: "+tc.field+": ") {
 			t.Errorf("%s: a bad %s: %v, want an error that names it", tc.row, tc.field, err)
 		}
@@ -136,9 +136,9 @@ func TestImpossibleMessagesAreRefused(t *testing.T) {
 	hello := func(edit func(*Hello)) []byte {
 		h := wireHello()
 		edit(&h)
-		return appendHello(nil, &h)
+		return AppendHello(nil, &h)
 	}
-	end := func(e End) []byte { return appendEnd(nil, &e) }
+	end := func(e End) []byte { return AppendEnd(nil, &e) }
 	for _, tc := range []struct {
 		want  string
 		frame []byte
@@ -156,8 +156,8 @@ func TestImpossibleMessagesAreRefused(t *testing.T) {
 		{"hello: live_from: ", hello(func(h *Hello) { h.LiveFrom = h.Head + 1 })},
 		{"hello: now: ", hello(func(h *Hello) { h.Now = time.UnixMicro(math.MaxInt64) })},
 		{"hello: fleet: ", hello(func(h *Hello) { h.Load.Fleet = make([]byte, maxFleet+1) })},
-		{"heartbeat: fleet: ", appendHeartbeat(nil, &Heartbeat{Load: Load{Fleet: make([]byte, maxFleet+1)}})},
-		{"heartbeat: head: ", appendHeartbeat(nil, &Heartbeat{Head: -1})},
+		{"heartbeat: fleet: ", AppendHeartbeat(nil, &Heartbeat{Load: Load{Fleet: make([]byte, maxFleet+1)}})},
+		{"heartbeat: head: ", AppendHeartbeat(nil, &Heartbeat{Head: -1})},
 		{"end: at: ", end(End{At: 2, SeenHead: 1})},
 		{"end: back_at: ", end(End{BackAt: 2, SeenHead: 1})},
 		{"end: rcov: ", end(End{HasRCov: true, RCov: -1})},
@@ -168,7 +168,7 @@ func TestImpossibleMessagesAreRefused(t *testing.T) {
 		}
 	}
 	for _, payload := range [][]byte{{1}, {1, 5}, {0x80}, {1, 0x80}, {1, 2, 0}, bytes.Repeat([]byte{0xFF}, 30)} {
-		for kind := kindHello; kind <= kindEnd; kind++ {
+		for kind := KindHello; kind <= KindEnd; kind++ {
 			if v, _, err := decodeAny(kind, payload); err == nil || !strings.Contains(err.Error(), "cut short") {
 				t.Errorf("kind %d, payload %x: got %+v, %v, want a field cut short", kind, payload, v, err)
 			}
@@ -178,10 +178,10 @@ func TestImpossibleMessagesAreRefused(t *testing.T) {
 
 func TestFrameErrors(t *testing.T) {
 	r := wireRows()["row_completed"]
-	frame := appendRow(nil, &r)
-	long, start := beginFrame(nil, kindRow)
+	frame := AppendRow(nil, &r)
+	long, start := beginFrame(nil, KindRow)
 	long = endFrame(append(long, make([]byte, maxFrame+1)...), start)
-	large, start := beginFrame(nil, kindRow)
+	large, start := beginFrame(nil, KindRow)
 	large = endFrame(append(large, make([]byte, 100_000)...), start)
 	wrong := bytes.Clone(frame)
 	wrong[len(wrong)-1]++
@@ -203,9 +203,9 @@ func TestFrameErrors(t *testing.T) {
 		{"no body", failing{io.ErrUnexpectedEOF}, io.ErrUnexpectedEOF},
 		{"broken", io.MultiReader(bytes.NewReader(frame[:50]), failing{broken}), broken},
 	} {
-		f := newFrameReader(tc.r)
+		f := NewFrameReader(tc.r)
 		for range 2 { // it stays
-			if _, payload, err := f.next(); !errors.Is(err, tc.want) || payload != nil {
+			if _, payload, err := f.Next(); !errors.Is(err, tc.want) || payload != nil {
 				t.Errorf("%s: got %d bytes, %v, want %v", tc.name, len(payload), err, tc.want)
 			} else if tc.want == errFrameShort && !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("%s: %v, want one that is %v too", tc.name, err, io.ErrUnexpectedEOF)
@@ -221,13 +221,13 @@ func (f failing) Read([]byte) (int, error) { return 0, f.err }
 // TestDamageIsRefused flips every bit and cuts at every byte.
 func TestDamageIsRefused(t *testing.T) {
 	hello, end, beat := wireHello(), End{At: 1, SeenHead: 2}, Heartbeat{Head: 5, Load: wireLoad()}
-	frames := map[string][]byte{"hello": appendHello(nil, &hello), "end": appendEnd(nil, &end), "heartbeat": appendHeartbeat(nil, &beat)}
+	frames := map[string][]byte{"hello": AppendHello(nil, &hello), "end": AppendEnd(nil, &end), "heartbeat": AppendHeartbeat(nil, &beat)}
 	for name, r := range wireRows() {
-		frames[name] = appendRow(nil, &r)
+		frames[name] = AppendRow(nil, &r)
 	}
 	for name, frame := range frames {
 		next := func(b []byte) error {
-			_, _, err := newFrameReader(bytes.NewReader(b)).next()
+			_, _, err := NewFrameReader(bytes.NewReader(b)).Next()
 			return err
 		}
 		stream := slices.Concat(frame, frame) // so that a longer one has bytes to take
@@ -246,12 +246,12 @@ func TestDamageIsRefused(t *testing.T) {
 	}
 
 	rows := []jobs.Row{wireRows()["row_open"], wireRows()["row_failed"]}
-	copies, _ := appendCopies(nil, wireID(1), rows, maxPacket)
-	packets := map[string][]byte{"copies": copies, "hint": appendHint(nil, wireID(1), 1<<40, 1<<30, 1<<20)}
+	copies, _ := AppendCopies(nil, wireID(1), rows, MaxPacket)
+	packets := map[string][]byte{"copies": copies, "hint": AppendHint(nil, wireID(1), 1<<40, 1<<30, 1<<20)}
 	for name, packet := range packets {
 		open := func(b []byte) error {
-			_, _, errCopies := decodeCopies(b)
-			_, errHint := decodeHint(b)
+			_, _, errCopies := DecodeCopies(b)
+			_, errHint := DecodeHint(b)
 			if errCopies == nil || errHint == nil {
 				return nil
 			}

@@ -1,7 +1,9 @@
-package sync
+package gossip
 
 import (
 	"context"
+	"encoding/binary"
+	"hash/crc32"
 	"log/slog"
 	"slices"
 	"sync"
@@ -15,6 +17,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/sync/memnet"
+	"workmanager/sync/wire"
 )
 
 // heard is an engine that only listens.
@@ -28,7 +31,7 @@ type heard struct {
 
 // what is the events so far.
 type what struct {
-	members   []member
+	members   []Member
 	deaths    []string
 	heads     []jobs.LSeq
 	packets   [][]byte
@@ -52,7 +55,7 @@ func (h *heard) note(f func()) {
 	}
 }
 
-func (h *heard) Alive(m member) { h.note(func() { h.members = append(h.members, m) }) }
+func (h *heard) Alive(m Member) { h.note(func() { h.members = append(h.members, m) }) }
 
 func (h *heard) Dead(node string) { h.note(func() { h.deaths = append(h.deaths, node) }) }
 
@@ -102,17 +105,17 @@ func (h *heard) counts() (alive, dead, heads, packets, strangers int) {
 
 // gossiper is a node of which only gossip runs.
 type gossiper struct {
-	*gossip
+	*Agent
 	*heard
-	cfg  gossipConfig
+	cfg  Config
 	stop func()
 }
 
 var gossipBoots atomic.Uint32
 
-func gossipTestConfig(name string, change ...func(*gossipConfig)) gossipConfig {
+func gossipTestConfig(name string, change ...func(*Config)) Config {
 	n := byte(gossipBoots.Add(1))
-	cfg := gossipConfig{
+	cfg := Config{
 		Node: name, Cluster: "test", Schema: 2, API: ":5000",
 		Boot:  jobs.ID{0xB0, n, 8: n, 15: n},
 		Store: jobs.ID{0x50, name[0], 15: n},
@@ -123,14 +126,14 @@ func gossipTestConfig(name string, change ...func(*gossipConfig)) gossipConfig {
 	return cfg
 }
 
-func joins(addrs ...string) func(*gossipConfig) { return func(c *gossipConfig) { c.Join = addrs } }
+func joins(addrs ...string) func(*Config) { return func(c *Config) { c.Join = addrs } }
 
-func over(tr memberlist.Transport) func(*gossipConfig) {
-	return func(c *gossipConfig) { c.Transport = tr }
+func over(tr memberlist.Transport) func(*Config) {
+	return func(c *Config) { c.Transport = tr }
 }
 
 // gossiping starts a node. It is stopped at the end of the test, or before.
-func gossiping(t *testing.T, cfg gossipConfig, allow ...func(string) bool) *gossiper {
+func gossiping(t *testing.T, cfg Config, allow ...func(string) bool) *gossiper {
 	t.Helper()
 	log := &jobstest.Buffer{}
 	cfg.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelInfo}))
@@ -138,7 +141,7 @@ func gossiping(t *testing.T, cfg gossipConfig, allow ...func(string) bool) *goss
 	for _, f := range allow {
 		h.allow = f
 	}
-	g, err := newGossip(cfg, h)
+	g, err := New(cfg, h)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +153,7 @@ func gossiping(t *testing.T, cfg gossipConfig, allow ...func(string) bool) *goss
 			t.Errorf("%s: Run: %v", cfg.Node, err)
 		}
 	}()
-	x := &gossiper{gossip: g, heard: h, cfg: cfg, stop: func() { cancel(); <-done }}
+	x := &gossiper{Agent: g, heard: h, cfg: cfg, stop: func() { cancel(); <-done }}
 	t.Cleanup(func() {
 		x.stop()
 		if t.Failed() {
@@ -161,11 +164,11 @@ func gossiping(t *testing.T, cfg gossipConfig, allow ...func(string) bool) *goss
 }
 
 // crashing is gossiping of a node that ends without a good-bye.
-func crashing(t *testing.T, cfg gossipConfig) *gossiper {
+func crashing(t *testing.T, cfg Config) *gossiper {
 	t.Helper()
 	cfg.Log = slog.New(slog.DiscardHandler)
 	h := &heard{news: make(chan struct{}, 1)}
-	g, err := newGossip(cfg, h)
+	g, err := New(cfg, h)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,16 +178,27 @@ func crashing(t *testing.T, cfg gossipConfig) *gossiper {
 		defer close(done)
 		g.joinLoop(ctx)
 	}()
-	return &gossiper{gossip: g, heard: h, cfg: cfg, stop: func() { cancel(); g.list.Shutdown(); <-done }}
+	return &gossiper{Agent: g, heard: h, cfg: cfg, stop: func() { cancel(); g.list.Shutdown(); <-done }}
 }
 
 // crash removes a node from the network without a leave message.
 func (x *gossiper) crash() { x.cfg.Transport.Shutdown() }
 
 // copies is a packet of a node, of the size given. There are no rows in it.
-func (x *gossiper) copies(size int) []byte {
-	b, start := beginPacket(nil, packetCopies, x.cfg.Boot)
-	return endPacket(append(b, make([]byte, size-packetBytes)...), start)
+func (x *gossiper) copies(size int) []byte { return copiesPacket(x.cfg.Boot, size) }
+
+const packetHeader = 1 + 4 + 16 // kind, checksum, boot
+
+func copiesPacket(boot jobs.ID, size int) []byte {
+	b := make([]byte, size)
+	b[0] = wire.PacketCopies
+	copy(b[5:], boot[:])
+	return setChecksum(b)
+}
+
+func setChecksum(packet []byte) []byte {
+	binary.LittleEndian.PutUint32(packet[1:], crc32.Checksum(slices.Concat(packet[:1], packet[5:]), crc32.MakeTable(crc32.Castagnoli)))
+	return packet
 }
 
 // gossipPair starts a and b in a network whose losses cut decides.

@@ -1,4 +1,4 @@
-package sync
+package wire
 
 import (
 	"encoding/binary"
@@ -15,8 +15,8 @@ import (
 //
 // No text or frame begins with these kinds by chance.
 const (
-	packetCopies byte = 0xC1
-	packetHint   byte = 0xC2
+	PacketCopies byte = 0xC1
+	PacketHint   byte = 0xC2
 )
 
 // packetBytes is the size of a packet before its content.
@@ -31,8 +31,8 @@ func endPacket(b []byte, start int) []byte {
 	return b
 }
 
-// openPacket returns the boot and the content of a packet of the kind.
-func openPacket(packet []byte, kind byte) (boot jobs.ID, content []byte, err error) {
+// OpenPacket returns the boot and the content of a packet of the kind.
+func OpenPacket(packet []byte, kind byte) (boot jobs.ID, content []byte, err error) {
 	if len(packet) < packetBytes || packet[0] != kind {
 		return jobs.ID{}, nil, fmt.Errorf("%d bytes are no packet of kind %#x", len(packet), kind)
 	}
@@ -46,16 +46,16 @@ func openPacket(packet []byte, kind byte) (boot jobs.ID, content []byte, err err
 	return boot, packet[packetBytes:], nil
 }
 
-// appendCopies appends one packet of at most size bytes with copies of rows,
+// AppendCopies appends one packet of at most size bytes with copies of rows,
 // from the first on. taken is how many rows it has handled: those in the
 // packet, and those too large for any, which only the feed carries. If that
 // leaves none, out is b, and there is nothing to send.
-func appendCopies(b []byte, boot jobs.ID, rows []jobs.Row, size int) (out []byte, taken int) {
-	b, start := beginPacket(b, packetCopies, boot)
+func AppendCopies(b []byte, boot jobs.ID, rows []jobs.Row, size int) (out []byte, taken int) {
+	b, start := beginPacket(b, PacketCopies, boot)
 	first := len(b)
 	for i := range rows {
 		at := len(b)
-		b = appendRowFields(append(b, 0, 0), &rows[i])
+		b = AppendRowFields(append(b, 0, 0), &rows[i])
 		n := len(b) - at - 2
 		if len(b)-start <= size && n <= math.MaxUint16 {
 			binary.LittleEndian.PutUint16(b[at:], uint16(n))
@@ -74,20 +74,20 @@ func appendCopies(b []byte, boot jobs.ID, rows []jobs.Row, size int) (out []byte
 	return endPacket(b, start), taken
 }
 
-// decodeCopies decodes a packet of copies: its sender's boot and at least one
-// row, each as decodeRow returns it. One invalid row invalidates the packet.
-func decodeCopies(packet []byte) (boot jobs.ID, rows []jobs.Row, err error) {
-	boot, rest, err := openPacket(packet, packetCopies)
+// DecodeCopies decodes a packet of copies: its sender's boot and at least one
+// row, each as DecodeRow returns it. One invalid row invalidates the packet.
+func DecodeCopies(packet []byte) (boot jobs.ID, rows []jobs.Row, err error) {
+	boot, rest, err := OpenPacket(packet, PacketCopies)
 	if err != nil {
 		return jobs.ID{}, nil, err
 	}
-	var d rowDecoder
+	var d RowDecoder
 	for len(rest) > 0 || rows == nil {
 		if len(rest) < 2 || len(rest)-2 < int(binary.LittleEndian.Uint16(rest)) {
 			return jobs.ID{}, nil, fmt.Errorf("packet: row %d cut short", len(rows))
 		}
 		end := 2 + int(binary.LittleEndian.Uint16(rest))
-		r, err := d.decode(rest[2:end])
+		r, err := d.Decode(rest[2:end])
 		if err != nil {
 			return jobs.ID{}, nil, fmt.Errorf("packet: row %d: %w", len(rows), err)
 		}
@@ -96,39 +96,39 @@ func decodeCopies(packet []byte) (boot jobs.ID, rows []jobs.Row, err error) {
 	return boot, rows, nil
 }
 
-// hint notifies the peer that there may be something to fetch. It decides
+// Hint notifies the peer that there may be something to fetch. It decides
 // nothing.
-type hint struct {
+type Hint struct {
 	Boot                 jobs.ID // of the sender
 	Head                 jobs.LSeq
 	Waiting, FreeWorkers int64
 }
 
-// appendHint appends a hint of at most maxHint bytes.
-func appendHint(b []byte, boot jobs.ID, head jobs.LSeq, waiting, freeWorkers int64) []byte {
-	b, start := beginPacket(b, packetHint, boot)
+// AppendHint appends a hint of at most maxHint bytes.
+func AppendHint(b []byte, boot jobs.ID, head jobs.LSeq, waiting, freeWorkers int64) []byte {
+	b, start := beginPacket(b, PacketHint, boot)
 	b = binary.AppendUvarint(b, uint64(max(head, 0)))
 	b = binary.AppendUvarint(b, uint64(max(waiting, 0)))
 	b = binary.AppendUvarint(b, uint64(max(freeWorkers, 0)))
 	return endPacket(b, start)
 }
 
-// decodeHint decodes a hint. It skips fields that a later release has appended.
-func decodeHint(packet []byte) (hint, error) {
+// DecodeHint decodes a hint. It skips fields that a later release has appended.
+func DecodeHint(packet []byte) (Hint, error) {
 	if len(packet) > maxHint {
-		return hint{}, fmt.Errorf("hint: has %d bytes, at most %d", len(packet), maxHint)
+		return Hint{}, fmt.Errorf("hint: has %d bytes, at most %d", len(packet), maxHint)
 	}
-	boot, rest, err := openPacket(packet, packetHint)
+	boot, rest, err := OpenPacket(packet, PacketHint)
 	if err != nil {
-		return hint{}, fmt.Errorf("hint: %w", err)
+		return Hint{}, fmt.Errorf("hint: %w", err)
 	}
 	var numbers [3]int64
 	for i := range numbers {
 		n, size := binary.Uvarint(rest)
 		if size <= 0 || n > math.MaxInt64 {
-			return hint{}, fmt.Errorf("hint: number %d of %d is none", i+1, len(numbers))
+			return Hint{}, fmt.Errorf("hint: number %d of %d is none", i+1, len(numbers))
 		}
 		numbers[i], rest = int64(n), rest[size:]
 	}
-	return hint{Boot: boot, Head: jobs.LSeq(numbers[0]), Waiting: numbers[1], FreeWorkers: numbers[2]}, nil
+	return Hint{Boot: boot, Head: jobs.LSeq(numbers[0]), Waiting: numbers[1], FreeWorkers: numbers[2]}, nil
 }

@@ -1,4 +1,4 @@
-package sync
+package gossip
 
 import (
 	"bytes"
@@ -10,11 +10,13 @@ import (
 	"strings"
 
 	"github.com/hashicorp/memberlist"
+
+	"workmanager/sync/wire"
 )
 
 // delegate implements memberlist's callbacks. They run in its receive loop, and
 // those about members under its lock: they must neither block nor call it.
-type delegate struct{ g *gossip }
+type delegate struct{ g *Agent }
 
 var (
 	_ memberlist.Delegate         = (*delegate)(nil)
@@ -60,7 +62,7 @@ func (d *delegate) NotifyUpdate(n *memberlist.Node) {
 	}
 	to := *n
 	to.Addr, to.Meta = bytes.Clone(n.Addr), nil
-	d.g.found(&peer{member: m, to: to})
+	d.g.found(&peer{Member: m, to: to})
 }
 
 // NotifyLeave is called for a node that is dead or has left.
@@ -91,9 +93,9 @@ func (d *delegate) NotifyMsg(b []byte) {
 	p, ok := d.sender()
 	switch {
 	case !ok:
-	case len(b) > 0 && b[0] == packetCopies:
-		boot, _, err := openPacket(b, packetCopies)
-		if err != nil || boot != p.Boot || len(b) > maxPacket {
+	case len(b) > 0 && b[0] == wire.PacketCopies:
+		boot, _, err := wire.OpenPacket(b, wire.PacketCopies)
+		if err != nil || boot != p.Boot || len(b) > wire.MaxPacket {
 			d.g.dropped.Add(1)
 			return
 		}
@@ -113,7 +115,7 @@ func (d *delegate) LocalState(bool) []byte {
 	if muted || d.g.cfg.Head == nil {
 		return nil
 	}
-	return appendHint(nil, d.g.cfg.Boot, d.g.cfg.Head(), h.Waiting, h.FreeWorkers)
+	return wire.AppendHint(nil, d.g.cfg.Boot, d.g.cfg.Head(), h.Waiting, h.FreeWorkers)
 }
 
 // MergeRemoteState handles the LocalState of the other node.
@@ -138,7 +140,7 @@ func (d *delegate) sender() (*peer, bool) {
 }
 
 func (d *delegate) hinted(p *peer, b []byte) {
-	h, err := decodeHint(b)
+	h, err := wire.DecodeHint(b)
 	if err != nil || h.Boot != p.Boot {
 		d.g.dropped.Add(1)
 		return
@@ -154,15 +156,15 @@ func (d *delegate) hinted(p *peer, b []byte) {
 // changes. memberlist itself carries the node's name and gossip address.
 const metaVersion = 1
 
-func appendMeta(b []byte, cfg gossipConfig) ([]byte, error) {
+func appendMeta(b []byte, cfg Config) ([]byte, error) {
 	if _, err := apiAddr(cfg.API, net.IPv4zero); err != nil {
 		return nil, err
 	}
 	b = append(b, metaVersion)
 	b = append(b, cfg.Boot[:]...)
 	b = append(b, cfg.Store[:8]...)
-	b = binary.AppendUvarint(b, protoMin)
-	b = binary.AppendUvarint(b, protoMax)
+	b = binary.AppendUvarint(b, wire.ProtoMin)
+	b = binary.AppendUvarint(b, wire.ProtoMax)
 	b = binary.AppendUvarint(b, uint64(cfg.Schema))
 	b = binary.AppendUvarint(b, uint64(len(cfg.API)))
 	b = append(b, cfg.API...)
@@ -175,11 +177,11 @@ func appendMeta(b []byte, cfg gossipConfig) ([]byte, error) {
 var errMeta = errors.New("what it says of itself cannot be read")
 
 // decodeMeta decodes another node's metadata.
-func decodeMeta(n *memberlist.Node) (member, error) {
-	m := member{Node: n.Name, Gossip: n.Address()}
+func decodeMeta(n *memberlist.Node) (Member, error) {
+	m := Member{Node: n.Name, Gossip: n.Address()}
 	b := n.Meta
 	if len(b) < 1+len(m.Boot)+len(m.Store8) || b[0] != metaVersion {
-		return member{}, errMeta
+		return Member{}, errMeta
 	}
 	b = b[1:]
 	b = b[copy(m.Boot[:], b):]
@@ -188,17 +190,17 @@ func decodeMeta(n *memberlist.Node) (member, error) {
 	for i := range x {
 		v, size := binary.Uvarint(b)
 		if size <= 0 || v > 1<<31-1 {
-			return member{}, errMeta
+			return Member{}, errMeta
 		}
 		x[i], b = v, b[size:]
 	}
 	if x[0] > x[1] || x[3] > uint64(len(b)) {
-		return member{}, errMeta
+		return Member{}, errMeta
 	}
 	m.ProtoMin, m.ProtoMax, m.Schema = int(x[0]), int(x[1]), int(x[2])
 	var err error
 	if m.API, err = apiAddr(string(b[:x[3]]), n.Addr); err != nil {
-		return member{}, errMeta
+		return Member{}, errMeta
 	}
 	return m, nil
 }
@@ -217,7 +219,7 @@ func apiAddr(said string, ip net.IP) (string, error) {
 
 // logWriter passes on the log of memberlist. That logs every failed probe, so
 // each warning is repeated at most once a minute.
-type logWriter struct{ g *gossip }
+type logWriter struct{ g *Agent }
 
 // What memberlist logs of another cluster's nodes: it reports them nowhere else.
 var otherLabel = regexp.MustCompile(`unacceptable label "` + labelPrefix + `([^"]*)": from=(\S+)`)

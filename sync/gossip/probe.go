@@ -1,4 +1,4 @@
-package sync
+package gossip
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Probed is the result of Probe: nil means that there was a response.
-type Probed struct {
+// ProbeResult is the result of Probe: nil means that there was a response.
+type ProbeResult struct {
 	TCP, UDP error
 	Took     time.Duration // until the response by UDP
 }
@@ -26,8 +26,8 @@ const probeTries = 3
 // connection by TCP, and answers a ping by UDP. It joins nobody, so the nodes
 // there do not record it. Only gossip of that cluster, with one of the keys if
 // there are any, answers a ping.
-func Probe(ctx context.Context, addr, cluster string, keys [][]byte, timeout time.Duration) Probed {
-	var p Probed
+func Probe(ctx context.Context, addr, cluster string, keys [][]byte, timeout time.Duration) ProbeResult {
+	var p ProbeResult
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)

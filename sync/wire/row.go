@@ -1,4 +1,4 @@
-package sync
+package wire
 
 import (
 	"encoding/binary"
@@ -38,7 +38,7 @@ const (
 	rowOwner // from here on since schema 4
 	rowRestarts
 	rowRestarted
-	rowRetries // since schemaRetries
+	rowRetries // since SchemaRetries
 )
 
 // restartedBytes is the size of rowRestarted, the checkpoint of a job that was
@@ -47,17 +47,17 @@ const (
 // later.
 const restartedBytes = 8 + len(jobs.Value{})
 
-// schemaRungs is the first schema that has kept checkpoints. An older peer
+// SchemaRungs is the first schema that has kept checkpoints. An older peer
 // keeps them as unknown fields, of which it accepts maxExt bytes, so it is sent
-// the first fewRungs only. It gets the others when it has this release and the
+// the first FewRungs only. It gets the others when it has this release and the
 // two compare.
 const (
-	schemaRungs = 3
-	fewRungs    = 60
-	schemaOwner = 4 // the first that has owners of jobs
-	schemaHold  = 7 // the first that holds results for a response
-	// schemaRetries is the first in which a failed job can be retried.
-	schemaRetries = 7
+	SchemaRungs = 3
+	FewRungs    = 60
+	SchemaOwner = 4 // the first that has owners of jobs
+	SchemaHold  = 7 // the first that holds results for a response
+	// SchemaRetries is the first in which a failed job can be retried.
+	SchemaRetries = 7
 )
 
 var rowNames = []string{
@@ -73,15 +73,15 @@ var rowNames = []string{
 	rowRun: "run", rowStderr: "stderr", rowSmall: "small", rowTags: "tags",
 }
 
-// appendRow appends the frame of r.
-func appendRow(b []byte, r *jobs.Row) []byte {
-	b, start := beginFrame(b, kindRow)
-	return endFrame(appendRowFields(b, r), start)
+// AppendRow appends the frame of r.
+func AppendRow(b []byte, r *jobs.Row) []byte {
+	b, start := beginFrame(b, KindRow)
+	return endFrame(AppendRowFields(b, r), start)
 }
 
-// appendRowFields appends the payload of r, with Ext unchanged. Fields that a
+// AppendRowFields appends the payload of r, with Ext unchanged. Fields that a
 // row of its rank does not have are omitted, as in the store.
-func appendRowFields(b []byte, r *jobs.Row) []byte {
+func AppendRowFields(b []byte, r *jobs.Row) []byte {
 	j := &r.Job
 	b = appendBytes(b, rowID, j.ID[:])
 	if !j.Purged {
@@ -133,24 +133,24 @@ func appendRowFields(b []byte, r *jobs.Row) []byte {
 	return append(b, r.Ext...)
 }
 
-// forSchema returns the row in the form that a peer with the schema can keep.
-func forSchema(r jobs.Row, schema int) jobs.Row {
-	if schema < schemaRungs {
-		r.Job.Rungs = r.Job.Rungs.First(fewRungs)
+// ForSchema returns the row in the form that a peer with the schema can keep.
+func ForSchema(r jobs.Row, schema int) jobs.Row {
+	if schema < SchemaRungs {
+		r.Job.Rungs = r.Job.Rungs.First(FewRungs)
 	}
 	return r
 }
 
-// decodeRow is rowDecoder.decode for a single row.
-func decodeRow(payload []byte) (jobs.Row, error) {
-	var d rowDecoder
-	return d.decode(payload)
+// DecodeRow is RowDecoder.Decode for a single row.
+func DecodeRow(payload []byte) (jobs.Row, error) {
+	var d RowDecoder
+	return d.Decode(payload)
 }
 
-// rowDecoder decodes rows. It caches the names of the last nodes, so that only
+// RowDecoder decodes rows. It caches the names of the last nodes, so that only
 // the reason of a failure and unknown fields are allocated. The zero value is
 // ready; it is not safe for concurrent use.
-type rowDecoder struct {
+type RowDecoder struct {
 	nodes, owners recent
 }
 
@@ -160,10 +160,10 @@ type recent struct {
 	next  int
 }
 
-// decode decodes the payload of a ROW. It rejects an impossible row with an
+// Decode decodes the payload of a ROW. It rejects an impossible row with an
 // error naming the field: every row that it returns passes the CHECKs of the
 // store (jobs/store/migrations), and more. It keeps no part of payload.
-func (d *rowDecoder) decode(payload []byte) (jobs.Row, error) {
+func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 	var r jobs.Row
 	j := &r.Job
 	var restarted jobs.Progress
@@ -176,7 +176,7 @@ func (d *rowDecoder) decode(payload []byte) (jobs.Row, error) {
 		case rowIterations:
 			j.Iterations, err = readNumber[uint64](val, jobs.MaxIterations)
 		case rowOrigin:
-			j.Origin, err = d.nodes.name(val, maxNode)
+			j.Origin, err = d.nodes.name(val, MaxNode)
 		case rowCreatedAt:
 			j.CreatedAt, err = readInstant(val)
 		case rowGCAfter:
@@ -206,7 +206,7 @@ func (d *rowDecoder) decode(payload []byte) (jobs.Row, error) {
 		case rowOwnEpoch:
 			j.OwnEpoch, err = readNumber[uint64](val, maxEpoch)
 		case rowHome:
-			j.Home, err = d.nodes.name(val, maxNode)
+			j.Home, err = d.nodes.name(val, MaxNode)
 		case rowLSeq:
 			r.LSeq, err = readNumber[jobs.LSeq](val, math.MaxInt64)
 		case rowPriority:

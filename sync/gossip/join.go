@@ -1,4 +1,4 @@
-package sync
+package gossip
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 
 // joinLoop joins at once, and then again and again: without it a pair that lost
 // contact for a second stays apart for ever.
-func (g *gossip) joinLoop(ctx context.Context) {
+func (g *Agent) joinLoop(ctx context.Context) {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {
@@ -35,7 +35,7 @@ func (g *gossip) joinLoop(ctx context.Context) {
 
 // pause returns how long to wait for the next join, 20 % more or less: two
 // nodes that join each other at the same instant must not do so for ever.
-func (g *gossip) pause() time.Duration {
+func (g *Agent) pause() time.Duration {
 	g.mu.Lock()
 	d := refreshInterval
 	if g.peer == nil || time.Now().Before(g.unlisted) {
@@ -46,7 +46,7 @@ func (g *gossip) pause() time.Duration {
 }
 
 // joinAll joins every possible address of the peer.
-func (g *gossip) joinAll(ctx context.Context) {
+func (g *Agent) joinAll(ctx context.Context) {
 	g.mu.Lock()
 	where := slices.Clone(g.cfg.Join)
 	if g.last != "" && !slices.Contains(where, g.last) {
@@ -83,7 +83,7 @@ func (g *gossip) joinAll(ctx context.Context) {
 
 func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-func (g *gossip) alone() bool {
+func (g *Agent) alone() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.peer == nil
@@ -113,19 +113,19 @@ func resolve(ctx context.Context, addr string) ([]string, error) {
 
 // Rejoin makes us join the peer now: its HTTP request reports that it does not
 // list us. It never blocks.
-func (g *gossip) Rejoin() {
+func (g *Agent) Rejoin() {
 	g.joinOften()
 	g.joinSoon()
 }
 
 // joinOften makes us join every second for a while, as if no peer were alive.
-func (g *gossip) joinOften() {
+func (g *Agent) joinOften() {
 	g.mu.Lock()
 	g.unlisted = time.Now().Add(eagerTime)
 	g.mu.Unlock()
 }
 
-func (g *gossip) joinSoon() {
+func (g *Agent) joinSoon() {
 	select {
 	case g.join <- struct{}{}:
 	default: // it will anyway
@@ -134,7 +134,7 @@ func (g *gossip) joinSoon() {
 
 // SetPeerAddr sets the last known address of the peer's gossip, perhaps of an
 // earlier boot, to be joined beside the configured ones. It never blocks.
-func (g *gossip) SetPeerAddr(addr string) {
+func (g *Agent) SetPeerAddr(addr string) {
 	g.mu.Lock()
 	known := addr == g.last
 	g.last = addr

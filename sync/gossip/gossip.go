@@ -1,4 +1,7 @@
-package sync
+// Package gossip runs memberlist for a pair of nodes. It reports whether the peer
+// is alive, wakes the follower of the feed, and carries copies of rows. Every
+// message may be lost, repeated or late, so correctness never depends on gossip.
+package gossip
 
 import (
 	"bytes"
@@ -19,10 +22,8 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"workmanager/jobs"
+	"workmanager/sync/wire"
 )
-
-// Gossip reports who is alive, wakes the follower of the feed, and carries copies
-// of rows. All of it may be lost, repeated or late: nothing depends on it.
 
 // labelPrefix begins the label of every packet and stream. The cluster's name
 // follows it, so that nodes of two clusters never meet.
@@ -43,8 +44,8 @@ const (
 	conflictPatience = 5 * time.Second
 )
 
-// gossipConfig configures the gossip of a node.
-type gossipConfig struct {
+// Config configures the gossip of a node.
+type Config struct {
 	Node, Cluster string
 	Boot, Store   jobs.ID // the first 8 bytes must be unique
 	Schema        int
@@ -58,14 +59,14 @@ type gossipConfig struct {
 	Log           *slog.Logger
 }
 
-// gossipEvents receives the events of gossip. memberlist's goroutines call its
+// Events receives the events of gossip. memberlist's goroutines call its
 // methods, all but Hinted and Copies under memberlist's lock, so they must not
 // block: they stop everything else it does. Alive and Dead come one at a time.
-// The methods may call any of gossip's but Run and Mute. The first calls may
-// come before newGossip returns.
-type gossipEvents interface {
+// The methods may call any method of Agent but Run and Mute. The first calls may
+// come before New returns.
+type Events interface {
 	// Alive is called when a node is alive, or its metadata has changed: a new boot.
-	Alive(m member)
+	Alive(m Member)
 	// Dead is called when a node has left or does not respond.
 	Dead(node string)
 	// Hinted is called when a node's head has moved.
@@ -80,8 +81,8 @@ type gossipEvents interface {
 	Allowed(node string) (ok bool, why string)
 }
 
-// member is a node as gossip sees it.
-type member struct {
+// Member is a node as gossip sees it.
+type Member struct {
 	Node     string
 	Boot     jobs.ID
 	Store8   [8]byte // the first bytes of its store's ID
@@ -92,20 +93,20 @@ type member struct {
 	Schema   int
 }
 
-// gossipCounts counts since the start.
-type gossipCounts struct {
+// Counts counts since the start.
+type Counts struct {
 	HintsIn, HintsOut   int64
 	CopiesIn, CopiesOut int64
 	Dropped             int64 // packets of a node that is not our peer, or that cannot be decoded
 	Refused             int64 // times a node was rejected
 }
 
-// gossip is a node's membership: memberlist, configured for two nodes, and the
+// Agent is a node's membership: memberlist, configured for two nodes, and the
 // loop that joins the peer again, for ever, which memberlist does not do. All
 // methods are safe for concurrent use.
-type gossip struct {
-	cfg    gossipConfig
-	ev     gossipEvents
+type Agent struct {
+	cfg    Config
+	ev     Events
 	list   *memberlist.Memberlist
 	ring   *memberlist.Keyring // nil: no encryption
 	bound  string              // where we listen
@@ -114,7 +115,7 @@ type gossip struct {
 	join   chan struct{} // join now; bound 1, full means signalled
 	hints  chan struct{} // hint is new; bound 1
 	chance *rand.Rand    // of the join loop only
-	// skipLeave is set if another node has our name: a leave message would remove that one.
+
 	skipLeave atomic.Bool
 
 	rekey sync.Mutex // held over SetKeys
@@ -124,28 +125,28 @@ type gossip struct {
 	hintsIn, hintsOut, copiesIn, copiesOut, dropped, refused atomic.Int64
 
 	notifying sync.Mutex // held during Alive and Dead, so that they keep their order; guards notified
-	notified  *member    // the engine's knowledge: nil, or a peer that is alive
+	notified  *Member    // the engine's knowledge: nil, or a peer that is alive
 
 	mu           sync.Mutex // guards what follows
 	peer         *peer      // nil while none is alive; never changed, only replaced
 	last         string     // the last address at which the peer was alive
 	unlisted     time.Time  // until then the peer may not list us, or not at our address
-	hint         hint       // the latest
+	hint         wire.Hint  // the latest
 	muted        bool
 	everNotified bool // the engine was notified of a peer
 }
 
 // peer is a node that is alive, and its address for sending.
 type peer struct {
-	member
+	Member
 	to memberlist.Node
 }
 
-// newGossip binds, and listens: a peer may join us from now on. It joins
+// New binds, and listens: a peer may join us from now on. It joins
 // nobody. The caller must call Run, if only with a context that is done: that
 // closes it.
-func newGossip(cfg gossipConfig, ev gossipEvents) (*gossip, error) {
-	g := &gossip{
+func New(cfg Config, ev Events) (*Agent, error) {
+	g := &Agent{
 		cfg:    cfg,
 		ev:     ev,
 		join:   make(chan struct{}, 1),
@@ -179,7 +180,7 @@ func newGossip(cfg gossipConfig, ev gossipEvents) (*gossip, error) {
 }
 
 // memberlistConfig returns the settings for a pair, all but the addresses.
-func (g *gossip) memberlistConfig() *memberlist.Config {
+func (g *Agent) memberlistConfig() *memberlist.Config {
 	d := &delegate{g}
 	c := memberlist.DefaultLANConfig()
 	c.Name, c.Label = g.cfg.Node, labelPrefix+g.cfg.Cluster
@@ -203,7 +204,7 @@ func (g *gossip) memberlistConfig() *memberlist.Config {
 }
 
 // bind sets the addresses to listen on and to advertise. Names are looked up once.
-func (g *gossip) bind(c *memberlist.Config) error {
+func (g *Agent) bind(c *memberlist.Config) error {
 	at, err := net.ResolveTCPAddr("tcp", g.cfg.Bind)
 	if err != nil {
 		return fmt.Errorf("gossip on %s: %w", g.cfg.Bind, err)
@@ -238,7 +239,7 @@ func (g *gossip) bind(c *memberlist.Config) error {
 
 // source returns the local address of packets to the peer, or, if none is
 // configured, of packets to the internet. Nothing is sent.
-func (g *gossip) source() (net.IP, error) {
+func (g *Agent) source() (net.IP, error) {
 	var errs []error
 	for _, to := range append(slices.Clone(g.cfg.Join), "192.0.2.1:9") { // the last is reserved for documentation, RFC 5737
 		c, err := net.DialTimeout("udp", to, resolveTimeout)
@@ -254,13 +255,13 @@ func (g *gossip) source() (net.IP, error) {
 }
 
 // Addr returns the address that gossip listens on.
-func (g *gossip) Addr() string { return g.bound }
+func (g *Agent) Addr() string { return g.bound }
 
 // Run joins the peer whenever it is not there, and sends hints, until ctx is
 // done. Then it sends the peer a leave message, for 500 ms at most, closes and
 // waits for its goroutines: 1 s more if a join is in progress. memberlist's own
 // goroutines end by themselves within its TCPTimeout.
-func (g *gossip) Run(ctx context.Context) error {
+func (g *Agent) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() { g.joinLoop(ctx) })
 	loops.Go(func() { g.hintLoop(ctx) })
@@ -275,12 +276,16 @@ func (g *gossip) Run(ctx context.Context) error {
 	return err
 }
 
+// SkipLeave makes Run end without a leave message. Call it if another node has
+// our name: the message would remove that node.
+func (g *Agent) SkipLeave() { g.skipLeave.Store(true) }
+
 // Hint sends the peer, if there is one, our new head and how busy we are. At
 // most one packet leaves per 10 ms, with the latest values; it may be lost. It
 // never blocks.
-func (g *gossip) Hint(head jobs.LSeq, waiting, free int64) {
+func (g *Agent) Hint(head jobs.LSeq, waiting, free int64) {
 	g.mu.Lock()
-	g.hint = hint{Boot: g.cfg.Boot, Head: head, Waiting: waiting, FreeWorkers: free}
+	g.hint = wire.Hint{Boot: g.cfg.Boot, Head: head, Waiting: waiting, FreeWorkers: free}
 	g.mu.Unlock()
 	select {
 	case g.hints <- struct{}{}:
@@ -289,7 +294,7 @@ func (g *gossip) Hint(head jobs.LSeq, waiting, free int64) {
 }
 
 // SetKeys replaces the keys while gossip runs.
-func (g *gossip) SetKeys(keys [][]byte) error {
+func (g *Agent) SetKeys(keys [][]byte) error {
 	if g.ring == nil || len(keys) == 0 {
 		return nil
 	}
@@ -319,7 +324,7 @@ func (g *gossip) SetKeys(keys [][]byte) error {
 	return nil
 }
 
-func (g *gossip) hintLoop(ctx context.Context) {
+func (g *Agent) hintLoop(ctx context.Context) {
 	pause := time.NewTimer(hintInterval)
 	defer pause.Stop()
 	for {
@@ -331,7 +336,7 @@ func (g *gossip) hintLoop(ctx context.Context) {
 		g.mu.Lock()
 		h := g.hint
 		g.mu.Unlock()
-		if g.send(appendHint(nil, h.Boot, h.Head, h.Waiting, h.FreeWorkers)) {
+		if g.send(wire.AppendHint(nil, h.Boot, h.Head, h.Waiting, h.FreeWorkers)) {
 			g.hintsOut.Add(1)
 		}
 		pause.Reset(hintInterval)
@@ -348,15 +353,15 @@ func (g *gossip) hintLoop(ctx context.Context) {
 // name has no more than 60. It reports whether the packet was sent: not if it
 // is too large, if no peer is alive, or if the network rejected it. A packet
 // that was sent may still be lost.
-func (g *gossip) SendCopies(packet []byte) bool {
-	if len(packet) > maxPacket || !g.send(packet) {
+func (g *Agent) SendCopies(packet []byte) bool {
+	if len(packet) > wire.MaxPacket || !g.send(packet) {
 		return false
 	}
 	g.copiesOut.Add(1)
 	return true
 }
 
-func (g *gossip) send(packet []byte) bool {
+func (g *Agent) send(packet []byte) bool {
 	g.mu.Lock()
 	p, muted := g.peer, g.muted
 	g.mu.Unlock()
@@ -373,8 +378,8 @@ func (g *gossip) send(packet []byte) bool {
 // Mute suppresses gossip, for tests and to show that nothing depends on it: once
 // the engine was notified of a peer, it gets no more events, and no hint, no copy
 // and no head is sent. The nodes continue to list each other. When unmuted, it
-// reports what has changed. It must not be called from gossipEvents.
-func (g *gossip) Mute(on bool) {
+// reports what has changed. It must not be called from Events.
+func (g *Agent) Mute(on bool) {
 	g.mu.Lock()
 	g.muted = on
 	g.mu.Unlock()
@@ -382,15 +387,15 @@ func (g *gossip) Mute(on bool) {
 }
 
 // silent reports whether the engine gets no events.
-func (g *gossip) silent() bool {
+func (g *Agent) silent() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.muted && g.everNotified
 }
 
 // Counts returns the counters since the start.
-func (g *gossip) Counts() gossipCounts {
-	return gossipCounts{
+func (g *Agent) Counts() Counts {
+	return Counts{
 		HintsIn: g.hintsIn.Load(), HintsOut: g.hintsOut.Load(),
 		CopiesIn: g.copiesIn.Load(), CopiesOut: g.copiesOut.Load(),
 		Dropped: g.dropped.Load(), Refused: g.refused.Load(),
@@ -398,7 +403,7 @@ func (g *gossip) Counts() gossipCounts {
 }
 
 // found records a node that is alive, and notifies the engine.
-func (g *gossip) found(p *peer) {
+func (g *Agent) found(p *peer) {
 	g.mu.Lock()
 	g.peer, g.last = p, p.Gossip
 	g.mu.Unlock()
@@ -406,7 +411,7 @@ func (g *gossip) found(p *peer) {
 }
 
 // lost records a node that is gone, and joins it from now on every second.
-func (g *gossip) lost(node string) {
+func (g *Agent) lost(node string) {
 	g.mu.Lock()
 	ours := g.peer != nil && g.peer.Node == node
 	if ours {
@@ -420,13 +425,13 @@ func (g *gossip) lost(node string) {
 }
 
 // notifyEngine notifies the engine if the peer has changed.
-func (g *gossip) notifyEngine() {
+func (g *Agent) notifyEngine() {
 	g.notifying.Lock()
 	defer g.notifying.Unlock()
 	g.mu.Lock()
-	var now *member
+	var now *Member
 	if g.peer != nil {
-		now = &g.peer.member
+		now = &g.peer.Member
 	}
 	silent := g.muted && g.everNotified
 	if !silent && now != nil {
@@ -448,7 +453,7 @@ func (g *gossip) notifyEngine() {
 
 // refuse counts a node that may not be our peer, and reports it once a minute
 // if it has been rejected for as long as patience.
-func (g *gossip) refuse(node, addr, why string, patience time.Duration) error {
+func (g *Agent) refuse(node, addr, why string, patience time.Duration) error {
 	g.refused.Add(1)
 	if _, ok := g.refusals.due(node, patience); ok && !g.silent() {
 		g.ev.Stranger(node, addr, why)

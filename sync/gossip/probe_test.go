@@ -1,4 +1,4 @@
-package sync
+package gossip
 
 import (
 	"context"
@@ -18,7 +18,7 @@ func TestProbe(t *testing.T) {
 	key, other := make([]byte, 32), make([]byte, 32)
 	other[0] = 1
 	for _, keys := range [][][]byte{nil, {key}} {
-		g, err := newGossip(gossipConfig{Node: "a", Cluster: "x", Boot: jobs.ID{1}, Store: jobs.ID{1}, Bind: "127.0.0.1:0", API: "127.0.0.1:1", Keys: keys, Log: slog.New(slog.DiscardHandler)}, &heard{})
+		g, err := New(Config{Node: "a", Cluster: "x", Boot: jobs.ID{1}, Store: jobs.ID{1}, Bind: "127.0.0.1:0", API: "127.0.0.1:1", Keys: keys, Log: slog.New(slog.DiscardHandler)}, &heard{})
 		if err != nil {
 			t.Fatal(err)
 		}
