@@ -23,11 +23,11 @@ import (
 type Submission struct {
 	Data       []byte
 	Iterations uint64
-	Key        string // "" is a random one
+	Key        string // idempotency key; random if empty
 	Priority   int
-	Keep       int // checkpoints
-	// Task makes it a job of a kind, whose input is Data. Only the kind, name, arguments,
-	// variables, priority and retries of Task count, and no iterations and checkpoints.
+	Keep       int // checkpoints to keep
+	// Task, if not nil, makes this a program job with Data as its input. Only the Kind, Name,
+	// Args, Env, Priority and Retries of Task are used; Iterations and Keep are ignored.
 	Task *Task
 }
 
@@ -37,8 +37,8 @@ type Submitted struct {
 	ID         jobs.ID
 	State      jobs.State
 	Durability jobs.Durability
-	Existed    bool  // the key named this job before
-	Err        error // this job's own; the others go on
+	Existed    bool  // a job with this key already existed
+	Err        error // affects only this job
 }
 
 // The window of a batch has the lines sent and not yet answered. Its limits bound the
@@ -51,11 +51,10 @@ const (
 // errBatchOver cancels the rest of a batch whose caller has stopped reading.
 var errBatchOver = errors.New("batch over")
 
-// Batch submits many jobs over one connection and yields the outcome of each, in their
-// order, while later ones are still being sent. When the connection breaks, the jobs
-// not answered are sent again with the same keys, to the other node if there is one.
-// The error is yielded last and is for the whole batch: nothing is known of the jobs
-// not yielded before it.
+// Batch submits many jobs over one connection and yields their outcomes in order, while
+// later jobs are still being sent. If the connection breaks, unacknowledged jobs are sent
+// again with the same keys, to the other node if there is one. A non-nil error ends the
+// sequence; the outcome of the jobs not yet yielded is then unknown.
 //
 // batch runs on its own goroutine, which Batch waits for: a sequence that can
 // block for long must end when ctx does.
@@ -149,7 +148,7 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 			return true, nil
 		}
 		if err != nil {
-			return false, b.unreachable(fmt.Errorf("the answers to a batch broke off: %w", err))
+			return false, b.unreachable(fmt.Errorf("batch response interrupted: %w", err))
 		}
 		var l api.BatchLine
 		err = json.Unmarshal(line, &l)
@@ -157,7 +156,7 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 			return false, fromProblem(*e) // send the rest with the new token
 		}
 		if err != nil || l.Line != sent {
-			return false, b.unreachable(fmt.Errorf("answer %d of a batch cannot be read: %.100q", sent, line))
+			return false, b.unreachable(fmt.Errorf("invalid line %d in batch response: %.100q", sent, line))
 		}
 		if e := l.Error; e != nil && (jobs.Code(e.Code) == jobs.CodeStopping || jobs.Code(e.Code) == jobs.CodeUnavailable) {
 			return false, fromProblem(*e) // no fault of the job's: send it to the other
@@ -168,7 +167,7 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 		}
 		var known bool
 		if s.Line, known = b.w.answered(); !known {
-			return false, b.unreachable(fmt.Errorf("answer %d of a batch is to no line sent", sent))
+			return false, b.unreachable(fmt.Errorf("line %d of batch response matches no request line", sent))
 		}
 		b.failed = 0 // there was progress
 		if !yield(s, nil) {
@@ -215,7 +214,7 @@ func toSubmitted(l api.BatchLine) (Submitted, error) {
 	}
 	id, err := jobs.ParseID(l.ID)
 	if err != nil {
-		return Submitted{}, fmt.Errorf("read the answer to a batch: %w", err)
+		return Submitted{}, fmt.Errorf("read batch response: %w", err)
 	}
 	return Submitted{ID: id, State: jobs.State(l.State), Durability: durability(l.Durability, ""), Existed: l.Existed}, nil
 }
@@ -383,9 +382,9 @@ func appendLine(b []byte, s Submission) []byte {
 	return append(b, "}\n"...)
 }
 
-// appendTask is appendLine for a job of a kind.
+// appendTask is appendLine for a program job.
 func appendTask(b []byte, s Submission) []byte {
-	b = append(b, s.Task.object()...)
+	b = append(b, s.Task.jsonPrefix()...)
 	b = append(b, `,"data":"`...)
 	b = base64.StdEncoding.AppendEncode(b, s.Data)
 	key, _ := json.Marshal(s.Key) // never fails

@@ -13,21 +13,21 @@ import (
 	"workmanager/web/api"
 )
 
-// ErrOldNode is the error of what a node of an earlier release cannot do.
-var ErrOldNode = errors.New("the node is of an earlier release, which cannot filter or group jobs, change many at once or pause the queue: upgrade it")
+// ErrOldNode means that the node's release does not support the request.
+var ErrOldNode = errors.New("the node runs an earlier release that cannot filter or group jobs, apply bulk actions or pause the queue; upgrade it")
 
-// Search asks for a page of the jobs of a filter.
+// Search selects a page of the jobs that match a filter.
 type Search struct {
 	api.JobFilter
-	Newest bool   // first
-	Limit  int    // 0 is the node's default
-	After  string // the cursor of the page before, of the same search
+	Newest bool   // sort newest first
+	Limit  int    // 0 means the node's default
+	After  string // cursor from the previous page of the same search
 }
 
-// Find returns a page of jobs and, with the first, how many the filter has in each state. A
-// node that would ignore the filter gives ErrOldNode for the first page.
+// Find returns a page of jobs. The first page includes the number of matching jobs in each
+// state. If the node would ignore the filter, the first page fails with ErrOldNode.
 func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, error) {
-	r := filtered("/v1/jobs", s.JobFilter, s.After, s.Limit)
+	r := filterRequest("/v1/jobs", s.JobFilter, s.After, s.Limit)
 	if r.query.Set("order", "oldest"); s.Newest {
 		r.query.Set("order", "newest")
 	}
@@ -45,7 +45,7 @@ func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, er
 	return l, totals, err
 }
 
-// Details returns a job with its command, the types of its contents and the end of its stderr.
+// Details returns a job with its command, the media types of its blobs and the tail of its stderr.
 func (c *Client) Details(ctx context.Context, id jobs.ID) (jobs.View, api.JobDetails, error) {
 	out, err := body[api.Job](ctx, c, request{method: http.MethodGet, path: "/v1/jobs/" + id.String(), query: url.Values{"details": {"true"}}})
 	if err != nil {
@@ -55,28 +55,28 @@ func (c *Client) Details(ctx context.Context, id jobs.ID) (jobs.View, api.JobDet
 	return v, out.JobDetails, err
 }
 
-// Runs returns the runs that go on, and then the latest. Groups are narrowed by kind, run,
-// label, owner and error only. A limit of 0 is the node's default.
+// Runs returns the active runs, followed by the most recent ones. Only the filter's kind, run,
+// label, owner and error apply. A limit of 0 means the node's default.
 func (c *Client) Runs(ctx context.Context, f api.JobFilter, limit int) (api.RunList, error) {
-	return browse[api.RunList](ctx, c, filtered("/v1/runs", f, "", limit))
+	return bodyOrOldNode[api.RunList](ctx, c, filterRequest("/v1/runs", f, "", limit))
 }
 
-// Failures returns failed jobs by their errors, the most frequent first. See Runs.
+// Failures returns failed jobs grouped by error, most frequent first. See Runs.
 func (c *Client) Failures(ctx context.Context, f api.JobFilter, limit int) (api.FailureList, error) {
-	return browse[api.FailureList](ctx, c, filtered("/v1/failures", f, "", limit))
+	return bodyOrOldNode[api.FailureList](ctx, c, filterRequest("/v1/failures", f, "", limit))
 }
 
-// Kinds returns jobs by their kinds. See Runs.
+// Kinds returns jobs grouped by kind. See Runs.
 func (c *Client) Kinds(ctx context.Context, f api.JobFilter, limit int) (api.KindList, error) {
-	return browse[api.KindList](ctx, c, filtered("/v1/kinds", f, "", limit))
+	return bodyOrOldNode[api.KindList](ctx, c, filterRequest("/v1/kinds", f, "", limit))
 }
 
-// actionInterval is how often Act asks how far its action is.
+// actionInterval is how often Act polls for progress.
 const actionInterval = 250 * time.Millisecond
 
-// Act retries, cancels or purges many jobs and waits for the end; progress, unless nil, is
-// called meanwhile. With an error it returns the last that is known. The node goes on when ctx
-// ends; if the node ends, the same request does the rest.
+// Act retries, cancels or purges many jobs and waits until the action ends, calling progress
+// meanwhile unless it is nil. On error Act returns the last known state. The action continues
+// on the node if ctx ends. If the node stops, repeat the request to finish the action.
 func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(api.Action)) (api.Action, error) {
 	a, err := postJSON[api.Action](ctx, c, "/v1/jobs/actions", req)
 	for err == nil && !a.Ended {
@@ -99,20 +99,20 @@ func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(a
 	return a, err
 }
 
-// Pause keeps the jobs of a kind from workers, all for "", and returns the pauses in force. It
-// is for operators, and safe to repeat.
+// Pause stops the leasing of jobs of the given kind, or of all jobs if kind is empty, and
+// returns the active pauses. It requires operator rights and is idempotent.
 func (c *Client) Pause(ctx context.Context, kind, reason string) (api.PauseList, error) {
 	return postJSON[api.PauseList](ctx, c, "/v1/queue", api.QueueOrder{Pause: new(true), Kind: kind, Reason: reason})
 }
 
-// Resume ends the pause of a kind, every pause for "". See Pause.
+// Resume ends the pause of the given kind, or every pause if kind is empty. See Pause.
 func (c *Client) Resume(ctx context.Context, kind string) (api.PauseList, error) {
 	return postJSON[api.PauseList](ctx, c, "/v1/queue", api.QueueOrder{Pause: new(false), Kind: kind})
 }
 
-func filtered(path string, f api.JobFilter, after string, limit int) request {
+func filterRequest(path string, f api.JobFilter, after string, limit int) request {
 	q := pageQuery(after, limit)
-	setGiven(q, map[string]string{"state": f.State, "kind": f.Kind, "run": f.Run, "label": f.Label, "owner": f.Owner, "name": f.Name, "q": f.Search, "error": f.Error, "since": f.Since})
+	setNonEmpty(q, map[string]string{"state": f.State, "kind": f.Kind, "run": f.Run, "label": f.Label, "owner": f.Owner, "name": f.Name, "q": f.Search, "error": f.Error, "since": f.Since})
 	q["error_key"] = f.ErrorKeys
 	return request{method: http.MethodGet, path: path, query: q}
 }
@@ -122,11 +122,11 @@ func postJSON[T any](ctx context.Context, c *Client, path string, in any) (none 
 	if err != nil {
 		return none, fmt.Errorf("POST %s: %w", path, err)
 	}
-	return browse[T](ctx, c, request{method: http.MethodPost, path: path, header: http.Header{"Content-Type": {"application/json"}}, data: Bytes(text)})
+	return bodyOrOldNode[T](ctx, c, request{method: http.MethodPost, path: path, header: http.Header{"Content-Type": {"application/json"}}, data: Bytes(text)})
 }
 
-// browse is body for the routes that earlier releases lack.
-func browse[T any](ctx context.Context, c *Client, r request) (T, error) {
+// bodyOrOldNode is like body, but returns ErrOldNode if the node lacks the route.
+func bodyOrOldNode[T any](ctx context.Context, c *Client, r request) (T, error) {
 	out, err := body[T](ctx, c, r)
 	if code := jobs.CodeOf(err); code == jobs.CodeNoRoute || code == jobs.CodeMethod {
 		err = fmt.Errorf("%s %s: %w", r.method, r.path, ErrOldNode)

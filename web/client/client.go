@@ -1,13 +1,12 @@
-// Package client is the Go client of the public HTTP API: what the command
-// line, remote workers and tests use. It speaks jobs types, so a caller can
-// hardly tell a node elsewhere from one in its own process: an error body comes
-// back as the *jobs.Error that was sent.
+// Package client is the Go client of the public HTTP API, used by the command
+// line, remote workers and tests. It takes and returns the types of package
+// jobs; an error response is returned as the *jobs.Error that the node sent.
 //
-// A Client may know both nodes of a pair. A call that finds one away, stopping
-// or busy goes to the other at once, and from one that hangs after half a second.
-// Only then it waits and tries again, a bounded number of times. Every submit
-// carries an Idempotency-Key, so trying again never makes a second job. When no
-// node could be reached the error is [ErrUnreachable].
+// A Client may be given both nodes of a pair. A call fails over immediately if
+// a node is down, stopping or busy, and after half a second if it hangs. When
+// all nodes have failed, the call backs off and retries a bounded number of
+// times. Every submission carries an Idempotency-Key, so a retry never creates
+// a second job. If no node can be reached, the error is [ErrUnreachable].
 package client
 
 import (
@@ -33,42 +32,42 @@ import (
 	"workmanager/web/api"
 )
 
-// Client talks to one node, or to both of a pair. URLs is all it needs. It is
+// Client calls one node or both nodes of a pair. Only URLs is required. A Client is
 // safe for concurrent use; its fields must not change after the first call.
 type Client struct {
-	// URLs are the nodes, any of which can answer. "127.0.0.1:5000" is taken
-	// as http://127.0.0.1:5000.
+	// URLs lists the nodes; either node serves every request. "127.0.0.1:5000"
+	// means http://127.0.0.1:5000.
 	URLs []string
-	// HTTP makes the requests. Nil is a client with its own connection pools, which
-	// gives up on a node that accepts a request and does not answer.
+	// HTTP makes the requests. If nil, the Client uses its own connection pools,
+	// with a timeout for the response header.
 	HTTP *http.Client
 	// Token authenticates the client. It is never sent unencrypted, except to
 	// loopback.
 	Token string
-	// RenewToken, if given, returns the token anew when the nodes refuse it: another
-	// may have taken its place where it is from.
+	// RenewToken, if not nil, is called when the nodes reject the token. It returns
+	// the current token, for example by rereading a file.
 	RenewToken func() (string, error)
-	// CAFile holds the authority that the nodes' certificates are of; "" is those
-	// of the system. With it a URL without a scheme is https.
+	// CAFile is the CA certificate that signed the nodes' certificates. If empty, the
+	// system roots are used. If set, a URL without a scheme means https.
 	CAFile string
-	// CACopy, if given, is the content of CAFile, for a machine on which that cannot be read.
+	// CACopy, if not nil, is used as the content of CAFile when that file cannot be read.
 	CACopy []byte
-	// Worker, if given, is the name of the worker that uses this client. Token is then
-	// one for enrolment, and is exchanged for credentials before they expire.
+	// Worker, if set, names the worker that uses this client. Token is then an enrolment
+	// token, which the client exchanges for short-lived credentials as needed.
 	Worker string
-	// Instance, if given, is the instance of EC2 that Worker, of its name, runs on. It
-	// needs no Token: the nodes authenticate the instance through EC2.
+	// Instance, if not nil, identifies the EC2 instance on which Worker runs. No Token is
+	// needed then: the nodes authenticate the instance through EC2.
 	Instance *api.EnrolInstanceRequest
-	// Rounds is how many times all the nodes are tried; 0 is DefaultRounds.
+	// Rounds is how many times each node is tried; 0 means DefaultRounds.
 	Rounds int
-	// AwayRounds, if it is more, is how many times while no node can be reached. While
-	// one can, its answer counts.
+	// AwayRounds, if greater than Rounds, replaces Rounds while no node can be reached.
+	// The response of a reachable node is returned as usual.
 	AwayRounds int
-	// WaitMin and WaitMax bound the wait between two rounds, which doubles
-	// from the one to the other; 0 are 100 ms and 5 s. A Retry-After counts
-	// instead, unless it is longer than MaxRetryAfter: then the call gives up.
+	// WaitMin and WaitMax bound the exponential backoff between rounds; the defaults
+	// are 100 ms and 5 s. A Retry-After header overrides the backoff. If it exceeds
+	// MaxRetryAfter, the call fails.
 	WaitMin, WaitMax time.Duration
-	// Rand is where keys come from; nil is crypto/rand.
+	// Rand is the source of idempotency keys; nil means crypto/rand.
 	Rand io.Reader
 
 	once    sync.Once
@@ -76,17 +75,17 @@ type Client struct {
 	baseErr error
 	quick   *http.Client // for answers that come at once
 	patient *http.Client // for long polls and streams
-	direct  *http.Client // patient, and not watched: see hang.go
+	direct  *http.Client // patient without the hangDetector
 
 	good atomic.Pointer[url.URL] // the node that answered last
 
 	pair     pairState              // what Lease and Report know of the nodes
-	renewed  atomic.Pointer[string] // the token, if RenewToken gave another
+	renewed  atomic.Pointer[string] // the latest token from RenewToken
 	renewing sync.Mutex             // held over RenewToken, so that an older token never replaces a newer one
 	enrolled enrolment
 }
 
-// Bounds of trying again.
+// Retry limits.
 const (
 	DefaultRounds = 5
 	MaxRetryAfter = time.Minute
@@ -100,8 +99,8 @@ const (
 	maxBodyBytes   = 256 << 20 // of one JSON answer; a pull of the most results is about 20 MB
 )
 
-// ErrUnreachable is the error when no node could be reached, or none returned a whole
-// answer. Trying again later may help.
+// ErrUnreachable means that no node could be reached, or that none returned a complete
+// response. A later retry may succeed.
 var ErrUnreachable = errors.New("no node reachable")
 
 func (c *Client) init() {
@@ -112,7 +111,7 @@ func (c *Client) init() {
 		for _, s := range c.URLs {
 			u, err := parseBase(s, c.CAFile != "")
 			if err == nil && c.secret() && u.Scheme == "http" && !loopback(u.Hostname()) {
-				err = jobs.Invalid("flag", "node", "value_error.url", "%q is not encrypted: use https, or the token can be read on its way", s)
+				err = jobs.Invalid("flag", "node", "value_error.url", "%q is not encrypted; use https to protect the token", s)
 			}
 			if err != nil {
 				c.baseErr = err
@@ -128,18 +127,18 @@ func (c *Client) init() {
 			}
 			c.quick, c.direct = newHTTP(answerTimeout, roots), newHTTP(answerTimeout+jobs.MaxWait, roots)
 		}
-		c.quick, c.patient = c.watch(c.quick), c.watch(c.direct)
+		c.quick, c.patient = c.withHangDetector(c.quick), c.withHangDetector(c.direct)
 	})
 }
 
-// Check returns why no call can ever succeed: a URL that is none, say, or a CAFile that
-// cannot be read. It asks no node.
+// Check reports configuration errors, such as an invalid URL or an unreadable CAFile.
+// It sends no request.
 func (c *Client) Check() error {
 	c.init()
 	return c.baseErr
 }
 
-// Close closes the idle connections, and ends the enrolment in the background.
+// Close closes idle connections and stops any background enrolment.
 func (c *Client) Close() {
 	c.init()
 	c.enrolled.close()
@@ -159,7 +158,7 @@ func parseBase(s string, secure bool) (*url.URL, error) {
 		}
 	}
 	u, err := url.Parse(full)
-	valid, why := err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https"), "one looks like http://127.0.0.1:5000"
+	valid, why := err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https"), "example: http://127.0.0.1:5000"
 	switch {
 	case !valid && strings.Contains(s, " "):
 		why = "separate two URLs by a comma"
@@ -168,7 +167,7 @@ func parseBase(s string, secure bool) (*url.URL, error) {
 	case valid && u.Port() != "":
 		port, err := strconv.ParseUint(u.Port(), 10, 16)
 		if valid = err == nil && port > 0; !valid {
-			why = "its port is not from 1 to 65535"
+			why = "the port must be from 1 to 65535"
 		}
 	}
 	if !valid {
@@ -180,7 +179,7 @@ func parseBase(s string, secure bool) (*url.URL, error) {
 	return u, nil
 }
 
-// roots returns the authority that nodes are known by, nil for the system's.
+// roots returns the CA pool for the nodes' certificates, or nil for the system's.
 func (c *Client) roots() (*x509.CertPool, error) {
 	if c.CAFile == "" {
 		return nil, nil
@@ -190,11 +189,11 @@ func (c *Client) roots() (*x509.CertPool, error) {
 		b, err = c.CACopy, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the authority of the nodes: %w", err)
+		return nil, fmt.Errorf("read the CA certificate: %w", err)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(jobs.Text(b)) {
-		return nil, fmt.Errorf("read the authority of the nodes: %s has no certificate in it", c.CAFile)
+		return nil, fmt.Errorf("read the CA certificate: %s contains no certificate", c.CAFile)
 	}
 	return pool, nil
 }
@@ -207,8 +206,8 @@ func (c *Client) token() string {
 	return c.Token
 }
 
-// renew reports whether there is another token than the refused one. A concurrent call may
-// have read it already.
+// renew reports whether the current token differs from the refused token. A concurrent call
+// may have renewed it already.
 func (c *Client) renew(refused string) bool {
 	if c.RenewToken == nil {
 		return false
@@ -285,7 +284,7 @@ func get[T any](ctx context.Context, c *Client, r request) (T, http.Header, erro
 	r.decode = func(body io.Reader) error {
 		var fresh T // nothing of a broken answer may stay
 		if err := json.NewDecoder(body).Decode(&fresh); err != nil {
-			return fmt.Errorf("read the answer of %s %s: %w", r.method, r.path, err)
+			return fmt.Errorf("read the response to %s %s: %w", r.method, r.path, err)
 		}
 		out = fresh
 		return nil

@@ -537,10 +537,10 @@ func TestURLs(t *testing.T) {
 		"127.0.0.1:5000":                "",
 		"https://10.0.0.1/queue/":       "",
 		"[::1]:5000":                    "",
-		"http:/127.0.0.1:5000":          "one looks like http://127.0.0.1:5000",
-		"htp://127.0.0.1:5000":          "one looks like http://127.0.0.1:5000",
-		"127.0.0.1:50000000":            "its port is not from 1 to 65535",
-		"http://127.0.0.1:0":            "its port is not from 1 to 65535",
+		"http:/127.0.0.1:5000":          "example: http://127.0.0.1:5000",
+		"htp://127.0.0.1:5000":          "example: http://127.0.0.1:5000",
+		"127.0.0.1:50000000":            "the port must be from 1 to 65535",
+		"http://127.0.0.1:0":            "the port must be from 1 to 65535",
 		"http://10.0.0.1 http://10.0.2": "separate two URLs by a comma",
 	} {
 		cl := client.Client{URLs: []string{in}}

@@ -16,19 +16,19 @@ import (
 	"workmanager/web/api"
 )
 
-// Data opens a job's data at its start. It is called again for each request
-// that has to be made. The size is -1 where it is not known.
+// Data opens a job's data at its start. It is called once per request, so again
+// for each retry. The size is -1 if unknown.
 type Data func() (body io.ReadCloser, size int64, err error)
 
-// Bytes is data in memory.
+// Bytes returns a Data that reads b.
 func Bytes(b []byte) Data {
 	return func() (io.ReadCloser, int64, error) {
 		return io.NopCloser(bytes.NewReader(b)), int64(len(b)), nil
 	}
 }
 
-// File is the data in a file. A file that is no regular one, such as a named
-// pipe, can be opened once only and is no good here.
+// File returns a Data that reads the named file. It must be a regular file, because
+// a retry opens it again.
 func File(name string) Data {
 	return func() (io.ReadCloser, int64, error) {
 		f, err := os.Open(name)
@@ -49,14 +49,13 @@ func File(name string) Data {
 
 // EnqueueOptions are the optional parameters of a job.
 type EnqueueOptions struct {
-	Key      string // Idempotency-Key; "" is a random one
+	Key      string // Idempotency-Key; random if empty
 	Priority int    // 0..jobs.MaxPriority
 	Keep     int    // checkpoints to keep, 0..jobs.MaxKeep
 	Ack      jobs.Ack
 }
 
-// Enqueue submits one job and returns its ID and durability. The data is streamed, so
-// its size costs no memory here.
+// Enqueue submits one hash job and returns its ID and durability. The data is streamed.
 func (c *Client) Enqueue(ctx context.Context, data Data, iterations uint64, o EnqueueOptions) (jobs.ID, jobs.Durability, error) {
 	key := o.Key
 	if key == "" {
@@ -100,7 +99,7 @@ func submitted(s string, head http.Header, err error) (jobs.ID, jobs.Durability,
 	}
 	id, err := jobs.ParseID(s)
 	if err != nil {
-		return jobs.ID{}, jobs.Durability{}, fmt.Errorf("read the answer to a submit: %w", err)
+		return jobs.ID{}, jobs.Durability{}, fmt.Errorf("read the response to a submission: %w", err)
 	}
 	return id, durability(head.Get(api.HeaderDurability), head.Get(api.HeaderDurabilityReason)), nil
 }

@@ -18,12 +18,12 @@ const (
 	// enrolRetry is how long a credential that is good is used before it is
 	// exchanged again, if that failed.
 	enrolRetry = 5 * time.Second
-	// refusedMost bounds the pause before a worker that was refused tries again,
-	// which begins at a second and doubles: each try is a line in the audit log.
-	// Instances have less time: nodes refuse them until EC2 shows them.
+	// refusedMost bounds the backoff of a rejected worker, which starts at a second:
+	// each attempt adds a line to the audit log. The bound for instances is lower,
+	// because nodes reject them until EC2 lists them.
 	refusedMost, refusedInstance = time.Minute, 10 * time.Second
-	// enrolPatience is how long a call waits for a new credential while it has one
-	// that is good.
+	// enrolPatience is how long a call waits for a new credential while the old
+	// credential is still valid.
 	enrolPatience = 250 * time.Millisecond
 )
 
@@ -33,17 +33,17 @@ type enrolment struct {
 	credential string
 	again      time.Time // when to exchange it anew: half-way to its end
 	ends       time.Time
-	running    *exchange // way; nil: none
+	running    *exchange // in progress, or nil
 
-	refusal error         // of the last exchange, if there is nothing to go on with
+	refusal error         // of the last exchange, if no valid credential is left
 	pause   time.Duration // after the next refusal
 }
 
-// exchange is one for a new credential. All calls wait for the same one.
+// exchange is a request for a new credential, shared by all waiting calls.
 type exchange struct {
 	end  context.CancelFunc
-	done chan struct{} // closed when it is over
-	err  error         // valid then
+	done chan struct{} // closed when the request ends
+	err  error         // valid after done is closed
 }
 
 // enrols reports whether the client is a worker that authenticates by credentials.
@@ -77,7 +77,7 @@ func (c *Client) credential(ctx context.Context, path string) (string, error) {
 		e.pause = 0 // the nodes may not have read the new token so far
 	}
 	if x == nil {
-		// It is for all calls, so it does not end with this one, but with Close.
+		// The exchange is shared, so Close ends it and this call's context does not.
 		all, end := context.WithCancel(context.WithoutCancel(ctx))
 		x = &exchange{end: end, done: make(chan struct{})}
 		e.running = x
@@ -85,7 +85,7 @@ func (c *Client) credential(ctx context.Context, path string) (string, error) {
 	}
 	e.mu.Unlock()
 
-	var late <-chan time.Time // never, unless there is one to go on with
+	var late <-chan time.Time // nil unless the old credential is still valid
 	if good {
 		t := time.NewTimer(enrolPatience)
 		defer t.Stop()
@@ -144,7 +144,7 @@ func (c *Client) exchange(ctx context.Context, x *exchange) {
 	close(x.done)
 }
 
-// close ends an exchange that is under way, and waits for that.
+// close cancels any exchange in progress and waits for it.
 func (e *enrolment) close() {
 	e.mu.Lock()
 	x := e.running
@@ -162,8 +162,8 @@ func (c *Client) dropCredential() {
 	c.enrolled.credential = ""
 }
 
-// Enrol gets a credential of Worker, for Token or for what Instance is, from the
-// node that answers. Calls do it by themselves.
+// Enrol obtains a credential for Worker, authenticated by Token or Instance. Other
+// methods enrol automatically.
 func (c *Client) Enrol(ctx context.Context) (api.EnrolResponse, error) {
 	path, req := enrolPath, any(api.EnrolRequest{Name: c.Worker})
 	if c.Instance != nil {

@@ -18,11 +18,11 @@ import (
 
 const maxProblemBytes = 1 << 20
 
-// httpToTLS is what package http answers to plain HTTP at a TLS port.
+// httpToTLS is the response of net/http to plain HTTP on a TLS port.
 const httpToTLS = "Client sent an HTTP request to an HTTPS server"
 
-// refusal turns an answer that is no 2xx into the *jobs.Error it carries, or,
-// where something between us and the node answered, into the one that fits.
+// refusal converts a non-2xx response to the *jobs.Error that it carries. For a response
+// from a proxy, the code is derived from the status.
 func refusal(resp *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes))
 	if err != nil {
@@ -34,13 +34,13 @@ func refusal(resp *http.Response) error {
 	if !ours {
 		p = api.Problem{}
 		if resp.StatusCode == http.StatusBadRequest && bytes.HasPrefix(body, []byte(httpToTLS)) {
-			ours, p.Detail = true, "the node speaks TLS: give its URL as https://, and --ca"
+			ours, p.Detail = true, "the node uses TLS; use an https:// URL and --ca"
 		}
 	}
 	p.Status = resp.StatusCode
 	e := fromProblem(p)
 	e.RetryAfter = retryAfter(resp.Header)
-	e.Written = resp.Header.Get(api.HeaderDurability) != "" // a refusal says how durable only what it has written
+	e.Written = resp.Header.Get(api.HeaderDurability) != "" // an error has this header only after a commit
 	if !ours {
 		return notFromNode(resp, e)
 	}
@@ -52,7 +52,7 @@ func fromProblem(p api.Problem) *jobs.Error {
 	if e.Code == "" {
 		e.Code = cmp.Or(codes[p.Status], jobs.CodeInternal)
 	}
-	if e.Msg == "" && !strings.EqualFold(p.Title, http.StatusText(p.Status)) { // that is all a title says without a type
+	if e.Msg == "" && !strings.EqualFold(p.Title, http.StatusText(p.Status)) { // without a type, the title is only the status text
 		e.Msg = p.Title
 	}
 	if e.Msg == "" {
@@ -64,7 +64,7 @@ func fromProblem(p api.Problem) *jobs.Error {
 	return e
 }
 
-// codes are those of answers without a code of ours. Others are internal.
+// codes maps the status of a response without an error code. The default is jobs.CodeInternal.
 var codes = map[int]jobs.Code{
 	http.StatusBadRequest:            jobs.CodeMalformed,
 	http.StatusUnauthorized:          jobs.CodeAuth,

@@ -40,7 +40,7 @@ func startNode(workers int) (url string, stop func()) {
 			panic(err)
 		}
 		server.Close()
-		os.RemoveAll(dir) //nolint:errcheck // of an example
+		os.RemoveAll(dir) //nolint:errcheck // best effort
 	}
 }
 
@@ -50,7 +50,7 @@ func Example() {
 	defer stop()
 	ctx := context.Background()
 
-	c := &client.Client{URLs: []string{url}} // of a pair, give both
+	c := &client.Client{URLs: []string{url}} // for a pair, list both nodes
 	defer c.Close()
 	id, _, err := c.Enqueue(ctx, client.Bytes([]byte("hello")), 5, client.EnqueueOptions{})
 	if err != nil {
@@ -66,7 +66,7 @@ func Example() {
 	// Output: completed 5ab743e5b9704b2a
 }
 
-// With a key of your own, a program that crashed can submit again: the job exists once.
+// With an idempotency key, a program can resubmit after a crash without creating a duplicate.
 func ExampleClient_Enqueue() {
 	url, stop := startNode(1)
 	defer stop()
@@ -90,7 +90,7 @@ func ExampleClient_Enqueue() {
 	// conflict
 }
 
-// Submit many jobs over one connection, then read their results as they come.
+// Submit many jobs over one connection, then read their results as they arrive.
 func ExampleClient_Batch() {
 	url, stop := startNode(1)
 	defer stop()
@@ -100,13 +100,13 @@ func ExampleClient_Batch() {
 
 	batch := []client.Submission{
 		{Data: []byte("hello"), Iterations: 5},
-		{Data: []byte("hello"), Iterations: 0}, // refused, and no other with it
+		{Data: []byte("hello"), Iterations: 0}, // invalid; the other jobs are not affected
 		{Data: []byte("bye"), Iterations: 5, Priority: 9},
 	}
 	accepted := 0
 	for job, err := range c.Batch(ctx, slices.Values(batch), jobs.AckDefault) {
 		switch {
-		case err != nil: // the whole batch ended here
+		case err != nil: // the whole batch failed
 			fmt.Println(err)
 			return
 		case job.Err != nil:
@@ -124,7 +124,7 @@ func ExampleClient_Batch() {
 			return
 		}
 		accepted -= len(page.Results)
-		query.After = page.Cursor // store it to go on after a restart
+		query.After = page.Cursor // store the cursor to resume after a restart
 	}
 	fmt.Println("all results read")
 	// Output:
@@ -154,7 +154,7 @@ func ExampleClient_Retry() {
 	// queued <nil>
 }
 
-// failedJob submits a job and reports, as a worker, that it cannot be computed.
+// failedJob submits a job and, acting as a worker, reports failures until the job fails.
 func failedJob(ctx context.Context, c *client.Client) jobs.ID {
 	id, _, err := c.Enqueue(ctx, client.Bytes([]byte("hello")), 5, client.EnqueueOptions{})
 	who := jobs.Worker{Name: "w1", Instance: "i1", Cores: 1}
@@ -173,14 +173,13 @@ func failedJob(ctx context.Context, c *client.Client) jobs.ID {
 	return id
 }
 
-// upper is the work of the examples.
+// upper converts a job's input to upper case.
 func upper(_ context.Context, input io.Reader, _ client.Leased) (io.Reader, error) {
 	text, err := io.ReadAll(input)
 	return bytes.NewReader(bytes.ToUpper(text)), err
 }
 
-// A worker of your own: it does jobs of the kind upper until Ctrl-C, which hands the last
-// one back.
+// A custom worker that runs "upper" jobs until Ctrl-C, which releases the current job.
 func ExampleClient_Work() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -195,7 +194,7 @@ func ExampleClient_Work() {
 	}
 }
 
-// Submit work of a kind, wait until a worker has done it, and take the output.
+// Submit a program job, wait for a worker to run it, and read the output.
 func ExampleClient_Run() {
 	url, stop := startNode(0)
 	defer stop()
@@ -203,7 +202,7 @@ func ExampleClient_Run() {
 	c := &client.Client{URLs: []string{url}}
 	defer c.Close()
 
-	var worker sync.WaitGroup // mostly another process
+	var worker sync.WaitGroup // usually another process
 	defer worker.Wait()
 	worker.Go(func() {
 		if _, err := c.Work(ctx, "upper", client.WorkOptions{Wait: time.Minute}, upper); err != nil {
@@ -213,17 +212,17 @@ func ExampleClient_Run() {
 
 	job, err := c.Run(ctx, client.Task{Kind: "upper", Name: "a.txt", Input: client.Bytes([]byte("hello\n"))}, os.Stdout)
 	if err != nil {
-		fmt.Println(err) // with the reason, if the job has failed
+		fmt.Println(err) // includes the reason if the job failed
 		return
 	}
-	fmt.Println(job.Task.Name, job.State(), job.Result.String()[:16]) // as sha512sum says of the output
+	fmt.Println(job.Task.Name, job.State(), job.Result.String()[:16]) // the SHA-512 of the output
 	// Output:
 	// HELLO
 	// a.txt completed dec5b5e130d1694e
 }
 
-// Send a file once, and let it come along with jobs. 'workmanager worker --programs' finds it
-// under its path; your own worker reads it as here.
+// Upload a file once and attach it to many jobs. 'workmanager worker --programs' puts the file
+// at its path; a custom worker calls ReadFile.
 func ExampleClient_Upload() {
 	url, stop := startNode(0)
 	defer stop()

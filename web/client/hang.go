@@ -11,36 +11,35 @@ import (
 	"time"
 )
 
-// A node that hangs accepts connections and does not answer, just as a busy node or one
-// that holds a long poll. So while a request waits, the client probes the health route
-// of the other nodes, and if one answers, that of this node too. If this node does not
-// answer the probe, the request goes to the other. The same request is never at two
-// nodes on purpose: a long poll would cost twice, and two nodes that hand out results,
-// or leases, hand out different ones.
+// A hung node accepts connections but does not respond, just like a busy node or a long
+// poll. So while a request waits, the client probes the health route of the other nodes.
+// If another node responds and the request's node does not, the request fails over.
+// Requests are never hedged: a long poll would cost twice as much, and two nodes would
+// return different results or leases.
 const (
 	// probeAfter is how long a request waits before the first probe. The interval then
 	// doubles up to probeMaxInterval.
 	probeAfter       = 250 * time.Millisecond
 	probeMaxInterval = 5 * time.Second
-	// probeGrace is the time for the answer of this node, in addition to twice the
-	// time that the other took: on a slow network all are late.
+	// probeGrace is how long the request's node has to respond, in addition to twice the
+	// other node's latency, which allows for a slow network.
 	probeGrace = 250 * time.Millisecond
-	// probeTimeout ends a probe that no other node answers.
+	// probeTimeout bounds the probe of the other nodes.
 	probeTimeout = 3 * time.Second
 
 	healthPath = "healthz"
 )
 
-var errHangs = errors.New("it accepts connections and does not answer, while another node does")
+var errHangs = errors.New("node accepts connections but does not respond, while another node does")
 
-// hangDetector is a transport that gives up on a node that hangs.
+// hangDetector is a transport that cancels requests to a hung node.
 type hangDetector struct {
 	c    *Client
 	next http.RoundTripper
 }
 
-// watch returns h with its requests watched.
-func (c *Client) watch(h *http.Client) *http.Client {
+// withHangDetector returns a copy of h whose transport is a hangDetector.
+func (c *Client) withHangDetector(h *http.Client) *http.Client {
 	own := *h
 	if own.Transport == nil {
 		own.Transport = http.DefaultTransport
@@ -49,31 +48,31 @@ func (c *Client) watch(h *http.Client) *http.Client {
 	return &own
 }
 
-// RoundTrip makes the request. See http.RoundTripper.
+// RoundTrip implements http.RoundTripper.
 func (w *hangDetector) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(req.Context())
-	look := time.AfterFunc(probeAfter, func() { w.probe(ctx, req.URL, cancel) })
+	timer := time.AfterFunc(probeAfter, func() { w.probe(ctx, req.URL, cancel) })
 	stop := func() {
-		look.Stop()
+		timer.Stop()
 		cancel(nil)
 	}
 	resp, err := w.next.RoundTrip(req.WithContext(ctx))
 	if err != nil {
 		defer stop()
-		return nil, reason(ctx, err)
+		return nil, hangCause(ctx, err)
 	}
 	resp.Body = &hangDetectorBody{ReadCloser: resp.Body, ctx: ctx, stop: stop}
 	return resp, nil
 }
 
-// CloseIdleConnections is what http.Client looks for.
+// CloseIdleConnections is called by http.Client.
 func (w *hangDetector) CloseIdleConnections() {
 	if t, ok := w.next.(interface{ CloseIdleConnections() }); ok {
 		t.CloseIdleConnections()
 	}
 }
 
-// hangDetectorBody is watched until it is closed.
+// hangDetectorBody keeps the probes running until it is closed.
 type hangDetectorBody struct {
 	io.ReadCloser
 	ctx  context.Context
@@ -83,7 +82,7 @@ type hangDetectorBody struct {
 func (b *hangDetectorBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if err != nil && err != io.EOF {
-		err = reason(b.ctx, err)
+		err = hangCause(b.ctx, err)
 	}
 	return n, err
 }
@@ -93,58 +92,57 @@ func (b *hangDetectorBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// reason is err, or why the request was given up.
-func reason(ctx context.Context, err error) error {
+// hangCause returns errHangs if a probe cancelled the request, and err otherwise.
+func hangCause(ctx context.Context, err error) error {
 	if errors.Is(context.Cause(ctx), errHangs) {
 		return errHangs
 	}
 	return err
 }
 
-// probe gives up a request once its node is silent. It returns when the request is
-// over.
-func (w *hangDetector) probe(ctx context.Context, at *url.URL, giveUp context.CancelCauseFunc) {
+// probe cancels a request if its node hangs. It returns when the request ends.
+func (w *hangDetector) probe(ctx context.Context, at *url.URL, cancel context.CancelCauseFunc) {
 	for wait := probeAfter; ctx.Err() == nil; wait = min(2*wait, probeMaxInterval) {
-		this, others := w.c.nodeOf(at)
-		if this == nil || len(others) == 0 {
+		node, others := w.c.nodeOf(at)
+		if node == nil || len(others) == 0 {
 			return
 		}
-		if w.hangs(ctx, this, others) {
-			giveUp(errHangs)
+		if w.isHung(ctx, node, others) {
+			cancel(errHangs)
 			return
 		}
 		sleep(ctx, wait)
 	}
 }
 
-// hangs reports whether one of the others answers and this one does not.
-func (w *hangDetector) hangs(ctx context.Context, this *url.URL, others []*url.URL) bool {
+// isHung reports whether another node responds while node does not.
+func (w *hangDetector) isHung(ctx context.Context, node *url.URL, others []*url.URL) bool {
 	begin := time.Now()
 	if !w.anyResponds(ctx, others) {
 		return false
 	}
 	own, cancel := context.WithTimeout(ctx, probeGrace+2*time.Since(begin))
 	defer cancel()
-	return !w.responds(own, this) && ctx.Err() == nil
+	return !w.responds(own, node) && ctx.Err() == nil
 }
 
-// anyResponds reports whether one of the nodes answers within probeTimeout.
+// anyResponds reports whether any of the nodes responds within probeTimeout.
 func (w *hangDetector) anyResponds(ctx context.Context, nodes []*url.URL) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	words := make(chan bool, len(nodes))
+	results := make(chan bool, len(nodes))
 	for _, u := range nodes {
-		go func() { words <- w.responds(ctx, u) }()
+		go func() { results <- w.responds(ctx, u) }()
 	}
 	for range nodes {
-		if <-words {
+		if <-results {
 			return true
 		}
 	}
 	return false
 }
 
-// responds reports whether a node answers, with any status.
+// responds reports whether a node responds, with any status.
 func (w *hangDetector) responds(ctx context.Context, base *url.URL) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base.JoinPath(healthPath).String(), http.NoBody)
 	if err != nil {
@@ -154,21 +152,21 @@ func (w *hangDetector) responds(ctx context.Context, base *url.URL) bool {
 	if err != nil {
 		return false
 	}
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxProblemBytes)) // so that the connection can go on
-	_ = resp.Body.Close()                                                  // it was read
+	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxProblemBytes)) // so that the connection is reused
+	_ = resp.Body.Close()
 	return true
 }
 
-// nodeOf returns the node that a URL is of, nil if it is of none, and the others.
-func (c *Client) nodeOf(u *url.URL) (this *url.URL, others []*url.URL) {
+// nodeOf returns the node that serves u, or nil, and the other nodes.
+func (c *Client) nodeOf(u *url.URL) (node *url.URL, others []*url.URL) {
 	c.pair.mu.Lock()
 	defer c.pair.mu.Unlock()
 	for _, base := range slices.Concat(c.bases, c.pair.learned) {
-		if this == nil && base.Scheme == u.Scheme && base.Host == u.Host && strings.HasPrefix(u.Path, strings.TrimSuffix(base.Path, "/")+"/") {
-			this = base
+		if node == nil && base.Scheme == u.Scheme && base.Host == u.Host && strings.HasPrefix(u.Path, strings.TrimSuffix(base.Path, "/")+"/") {
+			node = base
 			continue
 		}
 		others = append(others, base)
 	}
-	return this, others
+	return node, others
 }

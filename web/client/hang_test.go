@@ -15,7 +15,7 @@ import (
 	"workmanager/web/client"
 )
 
-// after answers as f does, but that much later; a request for a word as well.
+// after delays the responses of f by d, including those to health probes.
 func after(d time.Duration, f func(*http.Request, []byte) (int, any)) func(*http.Request, []byte) (int, any) {
 	return func(r *http.Request, body []byte) (int, any) {
 		select {
@@ -26,8 +26,8 @@ func after(d time.Duration, f func(*http.Request, []byte) (int, any)) func(*http
 	}
 }
 
-// answers gives each route what its call can read, a long poll when it is over.
-func answers(r *http.Request, _ []byte) (int, any) {
+// validResponse returns a valid response for each route; a long poll first waits until its end.
+func validResponse(r *http.Request, _ []byte) (int, any) {
 	if wait, err := time.ParseDuration(r.URL.Query().Get("wait")); err == nil {
 		select {
 		case <-r.Context().Done():
@@ -45,7 +45,7 @@ func answers(r *http.Request, _ []byte) (int, any) {
 	return 200, struct{}{}
 }
 
-// calls are what clients do, each with how long it may take by itself.
+// calls returns one call of each sort that a client makes.
 func calls(t *testing.T, c *client.Client) map[string]func() error {
 	id, err := jobs.ParseID(testID)
 	if err != nil {
@@ -62,25 +62,24 @@ func calls(t *testing.T, c *client.Client) map[string]func() error {
 	}
 }
 
-// TestSilence has a node that takes requests and answers none, as one does that is
-// frozen: the other is asked soon.
-func TestSilence(t *testing.T) {
+// A frozen node accepts requests but never responds.
+func TestHungNode_failsOver(t *testing.T) {
 	for name := range calls(t, nil) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := &nodes{of: map[string]func(*http.Request, []byte) (int, any){"a": silent, "b": answers}}
+				n := &nodes{of: map[string]func(*http.Request, []byte) (int, any){"a": silent, "b": validResponse}}
 				c := &client.Client{URLs: []string{"a", "b"}, HTTP: &http.Client{Transport: n}}
 				own := time.Duration(0)
 				if name == "wait" || name == "results" {
 					own = 20 * time.Second
 				}
-				for i, most := range []time.Duration{time.Second, 0} { // then it begins where it went well
+				for i, most := range []time.Duration{time.Second, 0} { // the second call starts at the healthy node
 					from := time.Now()
 					if err := calls(t, c)[name](); err != nil {
 						t.Fatal(err)
 					}
 					if took := time.Since(from) - own; took > most {
-						t.Errorf("call %d took %v longer than by itself, want %v at most", i, took, most)
+						t.Errorf("call %d was delayed by %v, want at most %v", i, took, most)
 					}
 				}
 			})
@@ -88,41 +87,39 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// TestSilence_in_the_middle: a node freezes while it holds a long poll.
-func TestSilence_in_the_middle(t *testing.T) {
+func TestHungNode_failsOverDuringLongPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &nodes{of: map[string]func(*http.Request, []byte) (int, any){"a": answers, "b": answers}}
+		n := &nodes{of: map[string]func(*http.Request, []byte) (int, any){"a": validResponse, "b": validResponse}}
 		c := &client.Client{URLs: []string{"a", "b"}, HTTP: &http.Client{Transport: n}}
 		time.AfterFunc(7*time.Second, func() { n.set("a", silent) })
 		n.set("a", func(r *http.Request, body []byte) (int, any) {
 			if r.URL.Query().Has("wait") {
 				return silent(r, body)
 			}
-			return answers(r, body)
+			return validResponse(r, body)
 		})
 		from := time.Now()
 		if err := calls(t, c)["wait"](); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(from) - 20*time.Second; took < 7*time.Second || took > 13*time.Second {
-			t.Errorf("it went to the other node after %v, want soon after 7 s", took)
+			t.Errorf("failed over after %v, want soon after 7 s", took)
 		}
 	})
 }
 
-// TestSilence_of_slow_nodes leaves a request where it is: the node answers, or no
-// other is better.
-func TestSilence_of_slow_nodes(t *testing.T) {
+// A request stays at its node if the node responds to probes, or if no other node does.
+func TestSlowNode_keepsRequest(t *testing.T) {
 	for name, of := range map[string]map[string]func(*http.Request, []byte) (int, any){
-		"much to do": {"b": answers, "a": func(r *http.Request, body []byte) (int, any) {
+		"much to do": {"b": validResponse, "a": func(r *http.Request, body []byte) (int, any) {
 			if r.URL.Path == "/healthz" {
-				return answers(r, body)
+				return validResponse(r, body)
 			}
-			return after(9*time.Second, answers)(r, body)
+			return after(9*time.Second, validResponse)(r, body)
 		}},
-		"a slow line":    {"a": after(time.Second, answers), "b": after(900*time.Millisecond, answers)},
-		"a dead other":   {"a": after(9*time.Second, answers)},
-		"a silent other": {"a": after(9*time.Second, answers), "b": silent},
+		"a slow line":    {"a": after(time.Second, validResponse), "b": after(900*time.Millisecond, validResponse)},
+		"a dead other":   {"a": after(9*time.Second, validResponse)},
+		"a silent other": {"a": after(9*time.Second, validResponse), "b": silent},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -148,10 +145,9 @@ func TestSilence_of_slow_nodes(t *testing.T) {
 	}
 }
 
-// TestEnrol_at_the_node_that_answers has a worker of a closed pair whose first node
-// hangs, from the start or from some time on: it gets work from the other, and goes
-// on when its credential would have run out.
-func TestEnrol_at_the_node_that_answers(t *testing.T) {
+// The first node hangs, from the start or later. The worker gets jobs from the other node,
+// also after its first credential has expired.
+func TestEnrol_failsOverFromHungNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		given := 0
 		node := func(boot byte) func(r *http.Request, body []byte) (int, any) {
@@ -165,7 +161,7 @@ func TestEnrol_at_the_node_that_answers(t *testing.T) {
 					return 200, struct{}{}
 				}
 				if want := fmt.Sprint("Bearer wmc_", given); r.Header.Get("Authorization") != want {
-					t.Errorf("shows %q, want %q", r.Header.Get("Authorization"), want)
+					t.Errorf("Authorization = %q, want %q", r.Header.Get("Authorization"), want)
 				}
 				return leases(r, body)
 			}
@@ -198,7 +194,7 @@ func TestEnrol_at_the_node_that_answers(t *testing.T) {
 			t.Errorf("%d credentials in 200 s, want one each 30 s", given)
 		}
 
-		// Both hang for a while, or have much to do: a good credential is not waited for.
+		// While both nodes hang, calls use the valid credential without waiting for a new one.
 		time.Sleep(31 * time.Second)
 		old := given
 		busy := leaser(1)
@@ -210,7 +206,7 @@ func TestEnrol_at_the_node_that_answers(t *testing.T) {
 				return 200, struct{}{}
 			}
 			if got, want := r.Header.Get("Authorization"), fmt.Sprint("Bearer wmc_", old); got != want {
-				t.Errorf("shows %q, want %q", got, want)
+				t.Errorf("Authorization = %q, want %q", got, want)
 			}
 			return busy(r, body)
 		})

@@ -6,7 +6,7 @@ import (
 	"workmanager/web/api"
 )
 
-// Heartbeat reports the progress of a run. A node of an earlier release gives ErrOldNode.
+// Heartbeat reports the progress of a run. It returns ErrOldNode if the node lacks the route.
 func (c *Client) Heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
 	return postJSON[api.RunControl](ctx, c, "/v1/runs/heartbeat", h)
 }

@@ -13,15 +13,15 @@ import (
 	"workmanager/web/api"
 )
 
-// Job returns one job. With a wait it returns when the job has ended or the wait is
-// over; a node that stops may end it sooner. It asks again where a node waits for less.
+// Job returns one job. If wait is positive, Job blocks until the job ends or wait elapses,
+// over several requests if necessary. A node that is stopping may end the wait early.
 func (c *Client) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error) {
-	return patiently(wait, jobs.View.Ended, func(wait time.Duration) (jobs.View, error) { return c.job(ctx, id, wait) })
+	return longPoll(wait, jobs.View.Ended, func(wait time.Duration) (jobs.View, error) { return c.job(ctx, id, wait) })
 }
 
-// patiently asks until over holds for the answer or the wait has passed. An answer that
-// came early is given as it is: the node has a reason.
-func patiently[T any](wait time.Duration, over func(T) bool, ask func(time.Duration) (T, error)) (T, error) {
+// longPoll calls ask until over accepts the response or wait elapses. It returns an early
+// response unchanged, because the node had a reason to end the wait.
+func longPoll[T any](wait time.Duration, over func(T) bool, ask func(time.Duration) (T, error)) (T, error) {
 	for ; wait > jobs.MaxWait; wait -= jobs.MaxWait {
 		begin := time.Now()
 		if v, err := ask(jobs.MaxWait); err != nil || over(v) || time.Since(begin) < jobs.MaxWait {
@@ -45,9 +45,8 @@ func (c *Client) job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.
 	return c.view(ctx, r)
 }
 
-// Checkpoints returns the kept values of a job's chain, in its order: v1, the kept
-// checkpoints so far, and the value if the job is completed. The places rise; of a
-// purged job there are none.
+// Checkpoints returns the stored values of a job's chain by increasing position: v1, the
+// checkpoints kept so far, and the result if the job is completed. A purged job has none.
 func (c *Client) Checkpoints(ctx context.Context, id jobs.ID) ([]jobs.Progress, error) {
 	out, err := body[api.Checkpoints](ctx, c, request{method: http.MethodGet, path: "/v1/jobs/" + id.String() + "/checkpoints"})
 	if err != nil {
@@ -60,7 +59,7 @@ func (c *Client) Checkpoints(ctx context.Context, id jobs.ID) ([]jobs.Progress, 
 			return nil, fmt.Errorf("read the checkpoints of job %s: %w", id, err)
 		}
 		if p.Done < 1 || i > 0 && p.Done <= list[i-1].Done {
-			return nil, fmt.Errorf("read the checkpoints of job %s: the %d-th is at %d", id, i+1, p.Done)
+			return nil, fmt.Errorf("read the checkpoints of job %s: checkpoint %d has the invalid position %d", id, i+1, p.Done)
 		}
 	}
 	return list, nil
@@ -103,8 +102,8 @@ func toList(out api.JobList) (l jobs.List, err error) {
 	return l, nil
 }
 
-// Cancel withdraws one job; with purge it erases v1, checkpoints and value
-// too. A job that had ended stays as it was. It is safe to repeat.
+// Cancel cancels one job; a job that has already ended keeps its state. With purge, Cancel
+// also erases v1, the checkpoints and the result. It is idempotent.
 func (c *Client) Cancel(ctx context.Context, id jobs.ID, purge bool, ack jobs.Ack) (jobs.View, error) {
 	r := request{method: http.MethodDelete, path: "/v1/jobs/" + id.String(), query: ackQuery(ack)}
 	if purge {
@@ -113,8 +112,8 @@ func (c *Client) Cancel(ctx context.Context, id jobs.ID, purge bool, ack jobs.Ac
 	return c.view(ctx, r)
 }
 
-// Retry tries one failed job again, which keeps its ID. It is safe to repeat. The
-// code of the error is jobs.CodeNotFailed for a job that has not failed.
+// Retry queues a failed job again under the same ID. It is safe to repeat. If the job has
+// not failed, the error has the code jobs.CodeNotFailed.
 func (c *Client) Retry(ctx context.Context, id jobs.ID, ack jobs.Ack) (jobs.View, error) {
 	r := request{method: http.MethodPost, path: "/v1/jobs/" + id.String() + "/retry", query: ackQuery(ack)}
 	return c.view(ctx, r)
@@ -130,8 +129,8 @@ func (c *Client) Fleet(ctx context.Context) (api.FleetStatus, error) {
 	return body[api.FleetStatus](ctx, c, request{method: http.MethodGet, path: "/v1/fleet"})
 }
 
-// OrderFleet gives an operator's order: to drain or terminate an instance, or,
-// without one, to pause or resume launches. It is safe to repeat.
+// OrderFleet drains or terminates an instance or, if instance is empty, pauses or resumes
+// launches. It requires operator rights and is idempotent.
 func (c *Client) OrderFleet(ctx context.Context, do, instance string) (api.FleetStatus, error) {
 	r := request{method: http.MethodPost, path: "/v1/fleet", query: url.Values{"do": {do}}}
 	if instance != "" {
@@ -145,8 +144,8 @@ func (c *Client) Quarantines(ctx context.Context) (api.QuarantineList, error) {
 	return body[api.QuarantineList](ctx, c, request{method: http.MethodGet, path: "/v1/quarantine"})
 }
 
-// OrderQuarantine gives an operator's order: to quarantine a worker, or to lift
-// that. It is safe to repeat; what is not quarantined cannot be lifted.
+// OrderQuarantine quarantines a worker or lifts its quarantine. It requires operator rights
+// and is safe to repeat, but lifting fails if the worker is not quarantined.
 func (c *Client) OrderQuarantine(ctx context.Context, do, worker, reason string) (api.QuarantineList, error) {
 	r := request{method: http.MethodPost, path: "/v1/quarantine", query: url.Values{"do": {do}, "worker": {worker}}}
 	if reason != "" {
@@ -232,7 +231,7 @@ func toView(j api.Job) (v jobs.View, err error) {
 	return v, nil
 }
 
-// toTask reads what a job of a kind has besides its row, as far as it is on the wire.
+// toTask converts the fields that only program jobs have.
 func toTask(j api.Job, value jobs.Value) *jobs.Task {
 	t := &jobs.Task{Name: j.Name, Done: j.Progress, OutputType: j.OutputType, Expired: j.OutputExpired, Worker: j.Worker, Attempt: int(j.Attempts)}
 	if t.Tags.Run, t.Retries = j.Run, j.Retries; len(j.Labels) > 0 {

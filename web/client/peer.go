@@ -15,46 +15,46 @@ import (
 )
 
 const (
-	// peerInterval is how often a node is asked where its peer is, and firstPeerInterval how
-	// soon the second time: the two may just be starting.
+	// The interval between lookups of the peer's address doubles from firstPeerInterval, which
+	// is short because the pair may still be starting, up to peerInterval.
 	peerInterval      = 30 * time.Second
 	firstPeerInterval = time.Second
-	// turnInterval is for how long a worker stays with a node that has no job for it.
-	turnInterval = 4 * time.Second
-	// oldNodeTimeout bounds the wait of isOld for a node that hangs.
+	// rotateInterval is how long an idle worker stays with one node.
+	rotateInterval = 4 * time.Second
+	// oldNodeTimeout bounds how long isOld waits for a hung node.
 	oldNodeTimeout = time.Second
 )
 
-// FindPeer lets a client with one URL go on at the other node of the pair. It asks where that
-// is before it returns, and then from time to time until stop is called or ctx is done.
+// FindPeer lets a client with one URL fail over to the other node of the pair. It looks up the
+// peer's address before it returns, and then periodically until stop is called or ctx is done.
 func (c *Client) FindPeer(ctx context.Context) (stop func()) {
 	if c.Check() != nil || len(c.bases) > 1 {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	c.askForPeer(ctx)
-	var asking sync.WaitGroup
-	asking.Go(func() {
+	c.lookUpPeer(ctx)
+	var poller sync.WaitGroup
+	poller.Go(func() {
 		for wait := firstPeerInterval; sleep(ctx, wait); wait = min(2*wait, peerInterval) {
-			c.askForPeer(ctx)
+			c.lookUpPeer(ctx)
 		}
 	})
 	return func() {
 		cancel()
-		asking.Wait()
+		poller.Wait()
 	}
 }
 
-func (c *Client) askForPeer(ctx context.Context) {
+func (c *Client) lookUpPeer(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	s, err := c.Status(ctx)
-	if err != nil { // the calls that matter tell of it
+	if err != nil { // the caller's own requests will report the error
 		return
 	}
 	given := c.bases[0]
 	peer := url.URL{Scheme: given.Scheme, Host: s.Peer.API}
-	// The loopback of another machine is not ours.
+	// A remote node's loopback address is not reachable from here.
 	if host := peer.Hostname(); host != "" && (!loopback(host) || loopback(given.Hostname())) {
 		known, _ := c.nodes()
 		if slices.ContainsFunc(known, func(u *url.URL) bool { return u.Host == peer.Host }) || !c.isOld(ctx, peer.String()) {
@@ -63,9 +63,9 @@ func (c *Client) askForPeer(ctx context.Context) {
 	}
 }
 
-// ProgramNodes returns the URLs without those of nodes whose release has no program jobs, and an
-// error if none is left. Such a node takes a program job for an invalid hash job. A node that
-// does not answer stays in the list.
+// ProgramNodes returns c.URLs without the nodes whose release lacks program jobs, or an error if
+// no node is left. Such a node would reject a program job as an invalid hash job. A node that
+// does not respond stays in the list.
 func (c *Client) ProgramNodes(ctx context.Context) (urls []string, _ error) {
 	if err := c.Check(); err != nil {
 		return nil, err
@@ -76,13 +76,13 @@ func (c *Client) ProgramNodes(ctx context.Context) (urls []string, _ error) {
 		}
 	}
 	if len(urls) == 0 {
-		return nil, fmt.Errorf("%s: the node is of an earlier release, which has no program jobs: upgrade it", strings.Join(c.URLs, ", "))
+		return nil, fmt.Errorf("%s: the node runs an earlier release without program jobs; upgrade it", strings.Join(c.URLs, ", "))
 	}
 	return urls, nil
 }
 
-// isOld reports whether a node answers that it lacks the routes of program jobs. The request
-// needs no token: a later release answers 401.
+// isOld reports whether a node lacks the routes of program jobs. The request needs no token:
+// a later release responds with 401.
 func (c *Client) isOld(ctx context.Context, node string) bool {
 	ctx, cancel := context.WithTimeout(ctx, oldNodeTimeout)
 	defer cancel()
@@ -102,7 +102,7 @@ func (c *Client) isOld(ctx context.Context, node string) bool {
 	return jobs.CodeOf(refusal(resp)) == jobs.CodeNoRoute && resp.Header.Get("Content-Type") == api.MediaProblem
 }
 
-// nodes returns those that were given and those learned, and which of them answered last.
+// nodes returns the configured and learned nodes, and the index of the last to respond.
 func (c *Client) nodes() (all []*url.URL, good int) {
 	c.pair.mu.Lock()
 	defer c.pair.mu.Unlock()
@@ -113,14 +113,14 @@ func (c *Client) nodes() (all []*url.URL, good int) {
 	return all, good
 }
 
-// turn sends the next call to another node, after one had no job: while the two are apart,
-// each has jobs that the other does not know.
-func (c *Client) turn() {
+// rotateNode directs the next call to another node, at most once per rotateInterval. During a
+// partition each node has jobs that the other lacks.
+func (c *Client) rotateNode() {
 	all, good := c.nodes()
 	c.pair.mu.Lock()
 	defer c.pair.mu.Unlock()
-	if time.Since(c.pair.turnedAt) >= turnInterval {
-		c.pair.turnedAt = time.Now()
+	if time.Since(c.pair.rotatedAt) >= rotateInterval {
+		c.pair.rotatedAt = time.Now()
 		c.good.Store(all[(good+1)%len(all)])
 	}
 }

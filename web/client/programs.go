@@ -15,8 +15,8 @@ func (c *Client) Programs(ctx context.Context) (api.ProgramList, error) {
 	return body[api.ProgramList](ctx, c, request{method: http.MethodGet, path: "/v1/programs"})
 }
 
-// AddProgram registers NAME@VERSION, or the next version of NAME, and returns it. Upload its
-// files first. It is for operators, and safe to repeat.
+// AddProgram registers NAME@VERSION, or the next version of NAME, and returns the program.
+// Upload its files first. AddProgram requires operator rights and is idempotent.
 func (c *Client) AddProgram(ctx context.Context, kind string, p api.Registration) (api.ProgramList, error) {
 	text, err := json.Marshal(p)
 	if err != nil {
@@ -26,8 +26,8 @@ func (c *Client) AddProgram(ctx context.Context, kind string, p api.Registration
 		header: http.Header{"Content-Type": {"application/json"}}, data: Bytes(text)})
 }
 
-// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns them. It is for
-// operators.
+// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed
+// programs. It requires operator rights.
 func (c *Client) RemoveProgram(ctx context.Context, kind string) (api.ProgramList, error) {
 	return body[api.ProgramList](ctx, c, request{method: http.MethodDelete, path: "/v1/programs/" + url.PathEscape(kind)})
 }

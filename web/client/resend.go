@@ -12,9 +12,10 @@ import (
 // maxResendDelay bounds the time between two uploads of a refused output.
 const maxResendDelay = 4 * time.Second
 
-// SendOutput calls send, and calls it again while the nodes have no room for the output. Keep the
-// lease meanwhile. onRefusal, unless nil, gets each refusal. After jobs.MaxOutputWait the error wraps
-// jobs.ErrOutputWait, and the caller should fail the job. If ctx ends a wait, the error is its cause.
+// SendOutput calls send, and retries while the nodes have no space for the output. The caller must
+// keep renewing the lease. onRefusal, unless nil, is called with each such error. After
+// jobs.MaxOutputWait the error wraps jobs.ErrOutputWait, and the caller should fail the job.
+// If ctx ends between retries, SendOutput returns its cause.
 func SendOutput(ctx context.Context, send func() error, onRefusal func(error)) error {
 	err := send()
 	if !jobs.IsNoRoom(err) {
@@ -53,17 +54,17 @@ func (f finalError) Unwrap() []error { return []error{f.error, ErrFinal} }
 // deliver sends the output of Work, and fails the job if the nodes will never accept the output.
 // leased ends with ctx, or when the lease is lost.
 func (l *lease) deliver(ctx, leased context.Context, output *spool) error {
-	stderrErr := l.said(ctx, output.stderr)
+	stderrErr := l.sendStderr(ctx, output.stderr)
 	err := SendOutput(leased, func() error { return l.complete(ctx, output.open) }, nil)
 	switch {
-	case errors.Is(err, errLost):
+	case errors.Is(err, errLeaseLost):
 		return nil
 	case jobs.CodeOf(err) == jobs.CodeTooLarge:
 		err = errors.Join(err, l.fail(ctx, Final(jobs.OutputTooLarge(err))))
 	case errors.Is(err, jobs.ErrOutputWait):
 		err = errors.Join(err, l.fail(ctx, Final(err)))
 	case err != nil && ctx.Err() != nil:
-		err = errors.Join(err, l.back(ctx))
+		err = errors.Join(err, l.release(ctx))
 	}
 	return errors.Join(stderrErr, err)
 }

@@ -12,14 +12,14 @@ import (
 	"workmanager/web/api"
 )
 
-// Pull returns the newest results, newest first, and changes nothing. They
-// come with their ID and value only.
+// Pull returns the newest results, newest first, without consuming them. Only
+// their IDs and values are set.
 func (c *Client) Pull(ctx context.Context, top int) ([]jobs.Result, error) {
 	return c.pull(ctx, top, false, "")
 }
 
-// Consume hands out the oldest results, each once. The same key gets the same
-// results again; "" is a random one, so that a lost answer loses nothing.
+// Consume returns the oldest results and marks them as delivered. Repeating a key returns the
+// same results. An empty key is replaced by a random key, so that internal retries lose nothing.
 func (c *Client) Consume(ctx context.Context, top int, key string) ([]jobs.Result, error) {
 	if key == "" {
 		k, err := c.newKey()
@@ -50,11 +50,11 @@ func (c *Client) pull(ctx context.Context, top int, consume bool, key string) ([
 	return results, nil
 }
 
-// Results returns the results behind a cursor, oldest first. With a wait it
-// waits for the first if there is none, as [Client.Job] waits.
+// Results returns the results after a cursor, oldest first. If there are none, it
+// waits up to q.Wait, like [Client.Job].
 func (c *Client) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error) {
 	some := func(l jobs.Results) bool { return len(l.Results) > 0 || l.More || l.Restarted }
-	return patiently(q.Wait, some, func(wait time.Duration) (jobs.Results, error) { q.Wait = wait; return c.results(ctx, q) })
+	return longPoll(q.Wait, some, func(wait time.Duration) (jobs.Results, error) { q.Wait = wait; return c.results(ctx, q) })
 }
 
 func (c *Client) results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error) {

@@ -24,10 +24,10 @@ type request struct {
 	header       http.Header
 	data         Data // nil: no body
 	patient      bool // the answer may take as long as a long poll
-	content      bool // the answer is an input or output, of any size
+	content      bool // the response is a blob of any size
 	decode       func(io.Reader) error
 	onHeader     func(http.Header) // of a 2xx, before decode; may be nil
-	oldNodes     []url.URL         // those that have answered that they lack the route
+	oldNodes     []url.URL         // nodes that lack the route
 }
 
 // do makes the call and gives a 2xx body to r.decode. Anything else comes
@@ -100,7 +100,7 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 	return resp.Header, nil
 }
 
-// expectBytes is from where on a body waits for the node's leave.
+// expectBytes is the body size from which requests use Expect: 100-continue.
 const expectBytes = 1 << 20
 
 func (c *Client) retrier(t *try, r request) *retryablehttp.Client {
@@ -132,7 +132,7 @@ type try struct {
 	decode  func(io.Reader) error
 	refusal error
 
-	why      []error               // of each base, the last that no answer came for
+	why      []error               // the last transport error of each base
 	localErr atomic.Pointer[error] // ours, such as a file that cannot be read: no node can help
 }
 
@@ -149,7 +149,7 @@ func (t *try) url(path string, query url.Values) string {
 	return u.String()
 }
 
-// unreachable is the error when err was the last, with what is known of each node.
+// unreachable returns ErrUnreachable with each node's last error, or else with err.
 func (t *try) unreachable(err error) error {
 	format, args := "%w", []any{ErrUnreachable}
 	for i, why := range t.why {
@@ -188,7 +188,7 @@ func (t *try) again(ctx context.Context, resp *http.Response, err error) (bool, 
 	if err != nil {
 		t.failed++
 		t.why[t.at] = err
-		if _, ok := errors.AsType[*Trouble](err); ok { // time will not mend it
+		if _, ok := errors.AsType[*Trouble](err); ok { // waiting will not help
 			return !t.roundOver(), nil
 		}
 		if resp != nil { // a broken answer; the library would look at its status only
@@ -205,7 +205,7 @@ func (t *try) again(ctx context.Context, resp *http.Response, err error) (bool, 
 		}
 		return !t.roundOver() || retryAfter(resp.Header) <= MaxRetryAfter && t.failed < t.c.rounds()*len(t.bases), nil
 	case http.StatusInternalServerError, http.StatusInsufficientStorage:
-		// Time will not mend it, but the other node may be well.
+		// Waiting will not help, but the other node may be healthy.
 		t.failed++
 		return !t.roundOver() && !(t.c.AwayRounds > 0 && t.othersTried()), nil
 	}

@@ -8,22 +8,22 @@ import (
 	"os"
 )
 
-// spoolMemory is how much of a content is held in memory. A larger one is in a file.
+// spoolMemory is the size above which a spool moves from memory to a file.
 const spoolMemory = 1 << 20
 
 // ErrTempDir means that this machine cannot store a job's input or output in its temporary
-// directory. Work and Take then hand the job back, so that it keeps its retries; wait before you
-// ask for another job.
+// directory. Work and Take then release the lease, so that the job keeps its retries. Wait
+// before leasing another job.
 var ErrTempDir = errors.New("cannot write to the temporary directory")
 
-// spool keeps what is written to it, to be read any number of times. It must be closed.
+// spool buffers a stream so that it can be read repeatedly. It must be closed.
 type spool struct {
 	mem  bytes.Buffer
 	file *os.File
 	size int64
 
-	sum    []byte // SHA-512, if it is an input
-	stderr []byte // what the program said that wrote it
+	sum    []byte // SHA-512 of an input
+	stderr []byte // of the program that wrote an output
 }
 
 // Write implements io.Writer.
@@ -51,7 +51,7 @@ func (s *spool) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// open is a Data.
+// open implements Data.
 func (s *spool) open() (io.ReadCloser, int64, error) {
 	if s.file == nil {
 		return io.NopCloser(bytes.NewReader(s.mem.Bytes())), s.size, nil
@@ -62,7 +62,7 @@ func (s *spool) open() (io.ReadCloser, int64, error) {
 // Close removes the file, if there is one.
 func (s *spool) Close() {
 	if s.file != nil {
-		_ = errors.Join(s.file.Close(), os.Remove(s.file.Name())) // a temporary file that stays harms nobody
+		_ = errors.Join(s.file.Close(), os.Remove(s.file.Name())) // a leftover temporary file is harmless
 		s.file = nil
 	}
 }

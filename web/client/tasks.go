@@ -20,42 +20,40 @@ import (
 	"workmanager/web/wire"
 )
 
-// Task is a job of a kind to submit: work of your own, which your workers do. Only Kind is
-// required.
+// Task describes a program job to submit. Only Kind is required.
 type Task struct {
-	Kind     string
-	Name     string   // for people, mostly that of a file
-	Program  string   // its name, or the path of the one of Files that it is; "" if it is called as Kind
-	Args     []string // for the program
+	Kind     string // the name that workers ask for
+	Name     string // display name, usually a file name
+	Program  string // command name, or the Path of an entry in Files; defaults to Kind
+	Args     []string
 	Env      map[string]string
-	Input    Data       // nil: empty
-	Files    []TaskFile // that come along; Upload each first
-	Needs    Needs      // of the machine that does it
+	Input    Data       // standard input; nil means empty
+	Files    []TaskFile // attachments; Upload each first
+	Needs    Needs      // requirements on the worker's machine
 	Priority int        // 0..jobs.MaxPriority
-	Retries  int        // how often a failure is tried again; 0 is jobs.DefaultRetries, -1 never
-	Key      string
+	Retries  int        // retries after a failure; 0 means jobs.DefaultRetries, -1 none
+	Key      string     // idempotency key; random if empty
 	Ack      jobs.Ack
 
-	Run        string // the same for jobs that belong together; lists show it up to its last '~'
-	Label      string // to find it by
-	OutputName string // of the file that the output is for
+	Run        string // groups the jobs of a run; lists show the part before the last '~'
+	Label      string // for filtering
+	OutputName string // file name for the output
 }
 
-// TaskFile is a file that comes along with a job, below the folder in which its program
-// starts.
+// TaskFile is a file attached to a job. The worker puts it in the program's working directory.
 type TaskFile struct {
 	Path       string     // relative, with '/'
-	Sum        jobs.Value // as Upload has returned it
-	Size       int64      // of a leased job; not needed to submit one
+	Sum        jobs.Value // as returned by Upload
+	Size       int64      // set in a leased job; not needed for submission
 	Executable bool
 }
 
-// Needs is what a job needs of a machine, or what that of a worker has.
+// Needs describes the resources that a job requires or that a worker offers.
 type Needs = jobs.Needs
 
-// Upload sends a file that is to come along with jobs, unless the nodes have it of this
-// client. They keep it for an hour, and then for as long as a job needs it. It is safe to
-// repeat: do that if a submission fails with jobs.CodeNotUploaded.
+// Upload stores a file for use in Task.Files, unless this client has already uploaded it.
+// The nodes keep the file for an hour, and after that while a job refers to it. Upload is
+// idempotent; call it again if a submission fails with jobs.CodeNotUploaded.
 func (c *Client) Upload(ctx context.Context, d Data) (jobs.Content, error) {
 	body, _, err := d()
 	if err != nil {
@@ -77,21 +75,20 @@ func (c *Client) Upload(ctx context.Context, d Data) (jobs.Content, error) {
 	return content, err
 }
 
-// maxQueryArgs is how many bytes of arguments go into the URL. More are sent as JSON.
+// maxQueryArgs limits the bytes of arguments in the URL. Longer arguments are sent as JSON.
 const maxQueryArgs = 2 << 10
 
-// Submit submits a job of a kind. The input is streamed, and may be sent more than once if
-// a node does not answer: the job exists once.
+// Submit submits a program job. The input is streamed, and is sent again if a node does not
+// respond. The idempotency key prevents a duplicate job.
 func (c *Client) Submit(ctx context.Context, t Task) (jobs.View, error) {
-	r, err := c.submission(t)
+	r, err := c.submitRequest(t)
 	if err != nil {
 		return jobs.View{}, err
 	}
 	return c.view(ctx, r)
 }
 
-// submission returns the request that submits a job.
-func (c *Client) submission(t Task) (request, error) {
+func (c *Client) submitRequest(t Task) (request, error) {
 	key := t.Key
 	if key == "" {
 		k, err := c.newKey()
@@ -110,12 +107,12 @@ func (c *Client) submission(t Task) (request, error) {
 			r.data = Bytes(nil)
 		}
 		r.header.Set("Content-Type", "application/json")
-		r.data = asJSON(r.data, t.object())
+		r.data = asJSON(r.data, t.jsonPrefix())
 		return r, nil
 	}
 	r.header.Set("Content-Type", "application/octet-stream")
 	r.query.Set("kind", t.Kind)
-	setGiven(r.query, map[string]string{"name": t.Name, "run": t.Run, "label": t.Label, "output_name": t.OutputName})
+	setNonEmpty(r.query, map[string]string{"name": t.Name, "run": t.Run, "label": t.Label, "output_name": t.OutputName})
 	if len(t.Args) > 0 {
 		r.query["arg"] = t.Args
 	}
@@ -128,8 +125,8 @@ func (c *Client) submission(t Task) (request, error) {
 	return r, nil
 }
 
-// setGiven sets the parameters that have a value.
-func setGiven(q url.Values, all map[string]string) {
+// setNonEmpty sets the query parameters whose values are not empty.
+func setNonEmpty(q url.Values, all map[string]string) {
 	for name, v := range all {
 		if v != "" {
 			q.Set(name, v)
@@ -147,11 +144,11 @@ func (t *Task) retries() int {
 	return t.Retries
 }
 
-// object returns the job as a JSON object without its input and without its last brace.
-func (t *Task) object() string {
+// jsonPrefix returns the job as a JSON object without the input and the closing brace.
+func (t *Task) jsonPrefix() string {
 	retries := t.retries()
 	o := struct {
-		Kind     string            `json:"kind"` // before the data, so that that is kept
+		Kind     string            `json:"kind"` // must precede the data, so that the node stores the data
 		Name     string            `json:"name,omitempty"`
 		Args     []jobs.Arg        `json:"args,omitempty"`
 		Env      map[string]string `json:"env,omitempty"`
@@ -178,13 +175,12 @@ func (t *Task) object() string {
 	for _, a := range t.Args {
 		o.Args = append(o.Args, jobs.Arg(a))
 	}
-	b, _ := json.Marshal(o) // text and numbers never fail
+	b, _ := json.Marshal(o) // strings and numbers always encode
 	return string(b[:len(b)-1])
 }
 
-// Run submits a job of a kind, waits until it has ended, however long that takes, and
-// writes its output to out. The code of the error is jobs.CodeFailed for a job that has
-// none; its view has the reason.
+// Run submits a program job, waits for it to end and writes its output to out. If the job
+// fails or is cancelled, the error has the code jobs.CodeFailed and the view has the reason.
 func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, error) {
 	v, err := c.Submit(ctx, t)
 	for err == nil && !v.Ended() {
@@ -196,71 +192,70 @@ func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, err
 	case v.Rank == jobs.Cancelled:
 		return v, jobs.Errorf(jobs.CodeFailed, "job %s was cancelled", v.ID)
 	case v.Rank != jobs.Completed:
-		return v, jobs.Errorf(jobs.CodeFailed, "job %s has failed: %s", v.ID, v.Err)
+		return v, jobs.Errorf(jobs.CodeFailed, "job %s failed: %s", v.ID, v.Err)
 	}
 	return v, c.Output(ctx, v.ID, out)
 }
 
-// Output writes what a job of a kind gave to w. If the connection breaks it goes on where
-// it was. The error is ErrDamaged if the bytes do not match their hash.
+// Output writes the output of a program job to w, and resumes if the connection breaks.
+// It returns ErrDamaged if the bytes do not match their hash.
 func (c *Client) Output(ctx context.Context, id jobs.ID, w io.Writer) error {
-	return c.jobContent(ctx, id, "output", w)
+	return c.downloadJobBlob(ctx, id, "output", w)
 }
 
-// DropOutput deletes the output of a job that was fetched. The job stays. It is safe to
-// repeat.
+// DropOutput deletes a job's output but keeps the job. It is idempotent.
 func (c *Client) DropOutput(ctx context.Context, id jobs.ID) error {
 	_, err := c.view(ctx, request{method: http.MethodDelete, path: "/v1/jobs/" + id.String() + "/output"})
 	return err
 }
 
-// Stderr writes the end of what the program of a job has said to w, as Output does.
+// Stderr writes the stored tail of a job's stderr to w. See Output.
 func (c *Client) Stderr(ctx context.Context, id jobs.ID, w io.Writer) error {
-	return c.jobContent(ctx, id, "stderr", w)
+	return c.downloadJobBlob(ctx, id, "stderr", w)
 }
 
-// Input writes the input of a job to w, as Output does.
+// Input writes a job's input to w. See Output.
 func (c *Client) Input(ctx context.Context, id jobs.ID, w io.Writer) error {
-	return c.jobContent(ctx, id, "input", w)
+	return c.downloadJobBlob(ctx, id, "input", w)
 }
 
-func (c *Client) jobContent(ctx context.Context, id jobs.ID, part string, w io.Writer) error {
-	return c.content(ctx, "/v1/jobs/"+id.String()+"/"+part, fmt.Sprintf("the %s of job %s", part, id), w)
+func (c *Client) downloadJobBlob(ctx context.Context, id jobs.ID, part string, w io.Writer) error {
+	return c.download(ctx, "/v1/jobs/"+id.String()+"/"+part, fmt.Sprintf("the %s of job %s", part, id), w)
 }
 
-// ErrOtherOutput is the error when an output broke off and the other node has another: each may
-// have had a run of its own. What was written is of no use.
-var ErrOtherOutput = errors.New("is that of another run now: read it again")
+// ErrOtherOutput means that an interrupted download cannot resume because the other node has
+// the output of a different attempt. Discard the bytes already written.
+var ErrOtherOutput = errors.New("now comes from another attempt; download it again")
 
-// ErrDamaged is the error when an input, output or file does not match its SHA-512. What was
-// written is of no use; another try may succeed.
+// ErrDamaged means that an input, output or file does not match its SHA-512. Discard the bytes
+// already written; a retry may succeed.
 var ErrDamaged = errors.New("arrived damaged: its bytes do not match its SHA-512")
 
-// verify compares the hash of a body with the ETag of its response. A proxy may have weakened or
+// verify compares the hash of a body with the response's ETag. A proxy may have weakened or
 // replaced the tag, and earlier releases send zeros for stderr.
 func (c *Client) verify(head http.Header, sum []byte, what string) error {
 	want, err := jobs.ParseValue(strings.Trim(strings.TrimPrefix(head.Get("ETag"), "W/"), `"`))
 	if err != nil || want == (jobs.Value{}) || want == jobs.Value(sum) {
 		return nil
 	}
-	c.turn() // the other node may have an intact copy
+	c.rotateNode() // the other node may have an intact copy
 	return fmt.Errorf("%s %w", what, ErrDamaged)
 }
 
-// content writes what path has to w, and checks its hash. what names it in errors.
-func (c *Client) content(ctx context.Context, path, what string, w io.Writer) error {
+// download writes the blob at path to w and verifies its hash. what names the blob in errors.
+func (c *Client) download(ctx context.Context, path, what string, w io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	written, sum := int64(0), sha512.New()
 	r := request{method: http.MethodGet, path: path, content: true}
 	r.decode = func(body io.Reader) error {
-		again := sha512.New()
-		same, err := io.CopyN(again, body, written)
+		prefix := sha512.New()
+		same, err := io.CopyN(prefix, body, written)
 		if err != nil && err != io.EOF {
 			return fmt.Errorf("read %s: %w", what, err)
 		}
-		if same < written || !bytes.Equal(again.Sum(nil), sum.Sum(nil)) { // each node may have had a run of its own
-			cancel(fmt.Errorf("%s broke off after %d bytes, and %w", what, written, ErrOtherOutput))
+		if same < written || !bytes.Equal(prefix.Sum(nil), sum.Sum(nil)) { // each node may have run the job
+			cancel(fmt.Errorf("%s was interrupted after %d bytes and %w", what, written, ErrOtherOutput))
 			return context.Cause(ctx)
 		}
 		n, err := io.Copy(io.MultiWriter(&localWriter{w, cancel}, sum), body)
@@ -277,7 +272,7 @@ func (c *Client) content(ctx context.Context, path, what string, w io.Writer) er
 	return c.verify(head, sum.Sum(nil), what)
 }
 
-// localWriter ends a call whose answer cannot be written here: no node can help.
+// localWriter cancels a call on a local write error, which no retry can fix.
 type localWriter struct {
 	w    io.Writer
 	fail context.CancelCauseFunc
@@ -291,56 +286,56 @@ func (l *localWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// WorkOptions say how a worker takes jobs. The zero value is good.
+// WorkOptions configures how a worker leases jobs. The zero value is valid.
 type WorkOptions struct {
-	Worker string        // its name; "" is that of its token, or its address
-	Wait   time.Duration // for a job, if there is none
-	Lease  time.Duration // how long a job stays away from others if this process dies; 0 is jobs.DefaultTaskLease
-	Has    Needs         // what this machine has for a job; 0 and "" are no limit
-	// Own takes this client's own jobs only, and only of nodes that require tokens: for a
-	// worker that runs what the submitter has chosen.
+	Worker string        // worker name; defaults to the token's name or the client's address
+	Wait   time.Duration // how long to wait for a job
+	Lease  time.Duration // lease duration; 0 means jobs.DefaultTaskLease
+	Has    Needs         // resources available to a job; zero fields mean no limit
+	// Own restricts the worker to jobs that this client submitted, on nodes that require
+	// tokens. Set it if the worker runs whatever command the submitter chose.
 	Own bool
-	// Unconfined is set by a worker that runs registered programs without a sandbox. It is the
-	// cause, as in api.Unconfined.
+	// Unconfined is the reason why the worker runs registered programs without a sandbox,
+	// if it does. See api.Unconfined.
 	Unconfined string
 }
 
-// Leased is a job in the hands of this worker.
+// Leased describes a job that this worker has leased.
 type Leased struct {
 	ID      jobs.ID
 	Name    string
 	Kind    string
-	Program string // its name, or the path of the one of Files that it is
+	Program string // command name, or the Path of an entry in Files
 	Args    []string
 	Env     map[string]string
-	Files   []TaskFile // that came along
+	Files   []TaskFile // attachments; see ReadFile
 	Needs   Needs
-	Steered bool // see jobs.Action
-	Attempt int  // 1 for the first worker that has it
+	Steered bool // a registered program with arguments or files from the submitter
+	Attempt int  // counts from 1
 
-	Libraries []string // see jobs.Action
+	Libraries []string // paths of the registered shared libraries in Files
 
 	lease *lease
 }
 
-// ReadFile writes a file that came along with the job to w. If the connection breaks it goes
-// on where it was.
+// ReadFile writes an attached file to w, and resumes if the connection breaks.
 func (j *Leased) ReadFile(ctx context.Context, f TaskFile, w io.Writer) error {
-	err := j.lease.c.content(ctx, j.lease.path+"/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
-	if errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDamaged) || jobs.CodeOf(err) == jobs.CodeUnavailable || gone(err) { // gone: its program was removed
+	err := j.lease.c.download(ctx, j.lease.path+"/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
+	if errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDamaged) || jobs.CodeOf(err) == jobs.CodeUnavailable || isLeaseLost(err) { // not found: the program was removed
 		return fmt.Errorf("%w: %w", ErrFileUnavailable, err)
 	}
 	return err
 }
 
-// ErrFileUnavailable is the error of ReadFile when no node can serve the file now. The job has
-// not failed: hand it back, so that it keeps its retries.
-var ErrFileUnavailable = errors.New("no node can serve it now")
+// ErrFileUnavailable is returned by ReadFile when no node can serve the file at present. The
+// job is not at fault: release the lease, so that the job keeps its retries.
+var ErrFileUnavailable = errors.New("file temporarily unavailable")
 
-// ErrFinal, wrapped by the error of a job, says that no other try can help.
+// ErrFinal marks a job's error as permanent: a job whose error wraps it is not retried.
+// Its text appears in stored failure reasons, which are matched against it, so it must not change.
 var ErrFinal = errors.New("no other try can help")
 
-// Failed, as the error of a job, has what its program said. Only the end of that is kept.
+// Failed is a job's error together with the program's stderr. The nodes keep the tail of Stderr.
 type Failed struct {
 	Reason string
 	Stderr []byte
@@ -349,7 +344,8 @@ type Failed struct {
 // Error returns the reason.
 func (f *Failed) Error() string { return f.Reason }
 
-// Done, as the output of a job, has what its program said besides.
+// Done is a job's output together with the program's stderr. The function passed to Work may
+// return a *Done as its output.
 type Done struct {
 	Output io.ReadCloser
 	Stderr []byte
@@ -358,17 +354,17 @@ type Done struct {
 // Read reads the output.
 func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 
-// Work takes the next job of a kind, calls do for it and sends back the output that do
-// returns. It reports whether there was a job within o.Wait. For the kind "" it takes the
-// next job of any kind of this client's own, which only nodes that require tokens give.
+// Work leases the next job of the given kind, calls do and uploads the output that do
+// returns. It reports whether a job was leased within o.Wait. An empty kind matches all of
+// this client's own jobs, on nodes that require tokens.
 //
-// While do works and its output is read the lease is renewed. The context of do ends if the
-// job is not this worker's any more, because it was cancelled, for one. An error of do goes
-// to the nodes, which try the job again, and is none of Work; if ctx has ended the job is
-// handed back instead. What is read and written is kept in a file if it is large.
+// The lease is renewed until the output has been read. The context passed to do is cancelled
+// if the lease is lost, for example because the job was cancelled. An error from do is not
+// returned: it is reported to the nodes, which may retry the job. If ctx ends, the lease is
+// released instead. Large inputs and outputs are buffered in temporary files.
 //
-// An output for which the nodes have no room is sent again; see SendOutput. If that does not help,
-// or the output exceeds the nodes' limit, the job fails and Work returns the refusal.
+// If the nodes have no space for the output, the upload is retried; see SendOutput. If the
+// retries run out or the output exceeds the nodes' limit, the job fails and Work returns the error.
 func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(ctx context.Context, input io.Reader, job Leased) (output io.Reader, err error)) (bool, error) {
 	t, isLeased, err := c.takeJob(ctx, kind, o)
 	if t == nil {
@@ -376,22 +372,22 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 	}
 	defer t.Close()
 	l := &t.Lease.l
-	ours, lost := context.WithCancelCause(ctx)
-	var keeping sync.WaitGroup
-	keeping.Go(func() { l.keep(ours, lost) })
-	defer keeping.Wait()
+	leaseCtx, lost := context.WithCancelCause(ctx)
+	var renewer sync.WaitGroup
+	renewer.Go(func() { l.keepAlive(leaseCtx, lost) })
+	defer renewer.Wait()
 	defer lost(nil)
-	output, err := run(ours, t.input, t.Leased, do)
+	output, err := runToSpool(leaseCtx, t.input, t.Leased, do)
 	switch {
 	case err == nil:
 		defer output.Close()
-		return true, l.deliver(ctx, ours, output)
+		return true, l.deliver(ctx, leaseCtx, output)
 	case ctx.Err() != nil:
-		return true, errors.Join(context.Cause(ctx), l.back(ctx))
-	case errors.Is(context.Cause(ours), errLost): // the error of do only follows from it
+		return true, errors.Join(context.Cause(ctx), l.release(ctx))
+	case errors.Is(context.Cause(leaseCtx), errLeaseLost): // do failed because the lease was lost
 		return true, nil
 	case errors.Is(err, ErrFileUnavailable), errors.Is(err, ErrTempDir):
-		return true, errors.Join(err, l.back(ctx))
+		return true, errors.Join(err, l.release(ctx))
 	}
 	return true, l.fail(ctx, err)
 }
@@ -412,25 +408,25 @@ func (t *Taken) Input() (io.ReadCloser, error) {
 // Close deletes the local copy of the input.
 func (t *Taken) Close() { t.input.Close() }
 
-// Take leases the next job like Work, but leaves the lease to the caller. It returns nil if
-// there was no job within o.Wait.
+// Take leases the next job like Work, but the caller manages the lease. It returns nil if
+// no job was available within o.Wait.
 func (c *Client) Take(ctx context.Context, kind string, o WorkOptions) (*Taken, error) {
 	t, _, err := c.takeJob(ctx, kind, o)
 	return t, err
 }
 
-// takeJob also reports whether a job was leased, even if it had to be handed back.
+// takeJob is like Take, but also reports whether a job was leased and had to be released.
 func (c *Client) takeJob(ctx context.Context, kind string, o WorkOptions) (t *Taken, isLeased bool, err error) {
 	if o.Lease == 0 {
 		o.Lease = jobs.DefaultTaskLease
 	}
-	input, head, err := c.take(ctx, kind, o)
+	input, head, err := c.requestLease(ctx, kind, o)
 	if input == nil || err != nil {
 		return nil, false, err
 	}
 	t = &Taken{Lease: &Lease{newLease(c, head.Get(api.HeaderLease), o.Lease)}, input: input}
 	if err = c.verify(head, input.sum, "the input of job "+head.Get(api.HeaderJob)); err == nil {
-		t.Leased, err = t.Lease.l.job(ctx, head)
+		t.Leased, err = t.Lease.l.fetchJob(ctx, head)
 	}
 	if err != nil {
 		t.Close()
@@ -439,9 +435,9 @@ func (c *Client) takeJob(ctx context.Context, kind string, o WorkOptions) (t *Ta
 	return t, true, nil
 }
 
-// take leases a job; the spool is nil if there is none.
-func (c *Client) take(ctx context.Context, kind string, o WorkOptions) (*spool, http.Header, error) {
-	taking, cancel := context.WithCancelCause(ctx)
+// requestLease leases a job and downloads its input. The spool is nil if there is no job.
+func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions) (*spool, http.Header, error) {
+	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var input *spool
 	var ticket string
@@ -475,28 +471,28 @@ func (c *Client) take(ctx context.Context, kind string, o WorkOptions) (*spool, 
 		input = &spool{}
 		hash := sha512.New()
 		if _, err := io.Copy(&localWriter{input, cancel}, io.TeeReader(body, hash)); err != nil {
-			return fmt.Errorf("read an input: %w", err)
+			return fmt.Errorf("read input: %w", err)
 		}
 		input.sum = hash.Sum(nil)
 		return nil
 	}
 	r.onHeader = func(h http.Header) { ticket = h.Get(api.HeaderLease) }
-	head, err := c.do(taking, r)
+	head, err := c.do(callCtx, r)
 	if errors.Is(err, ErrTempDir) && ticket != "" {
 		l := newLease(c, ticket, o.Lease)
-		err = errors.Join(err, l.back(ctx))
+		err = errors.Join(err, l.release(ctx))
 	}
-	if input != nil && (err != nil || head.Get(api.HeaderLease) == "") { // nothing to do
+	if input != nil && (err != nil || head.Get(api.HeaderLease) == "") {
 		input.Close()
 		input = nil
 	}
 	if input == nil && err == nil && o.Wait > 0 {
-		c.turn()
+		c.rotateNode()
 	}
 	return input, head, err
 }
 
-// lease is a job of ours, as the nodes know it.
+// lease is the client's side of a program job's lease.
 type lease struct {
 	c      *Client
 	ticket string
@@ -513,8 +509,8 @@ func newLease(c *Client, ticket string, ttl time.Duration) lease {
 	return lease{c: c, ticket: ticket, path: "/v1/leases/" + url.PathEscape(ticket), ttl: ttl, since: time.Now()}
 }
 
-// job returns what there is to do.
-func (l *lease) job(ctx context.Context, head http.Header) (j Leased, err error) {
+// fetchJob returns the description of the leased job.
+func (l *lease) fetchJob(ctx context.Context, head http.Header) (j Leased, err error) {
 	out, err := body[api.LeasedJob](ctx, l.c, request{method: http.MethodGet, path: l.path})
 	if err != nil {
 		return j, err
@@ -539,12 +535,12 @@ func (l *lease) job(ctx context.Context, head http.Header) (j Leased, err error)
 	j.Kind, j.Program, j.Name, j.Env, j.lease = action.Kind, action.ProgramName(), out.Job.Name, action.Env, l
 	j.Needs = Needs{Cores: out.Needs.Cores, Memory: out.Needs.Memory, Timeout: time.Duration(out.Needs.Timeout * float64(time.Second)), Arch: out.Needs.Arch}
 	j.Steered, j.Libraries = action.Steered, action.Libraries
-	j.Attempt, _ = strconv.Atoi(head.Get(api.HeaderAttempt)) // 0 is not known
+	j.Attempt, _ = strconv.Atoi(head.Get(api.HeaderAttempt)) // 0 if unknown
 	return j, nil
 }
 
-// run calls do and keeps its output.
-func run(ctx context.Context, input *spool, job Leased, do func(context.Context, io.Reader, Leased) (io.Reader, error)) (*spool, error) {
+// runToSpool calls do and buffers its output.
+func runToSpool(ctx context.Context, input *spool, job Leased, do func(context.Context, io.Reader, Leased) (io.Reader, error)) (*spool, error) {
 	in, _, err := input.open()
 	if err != nil {
 		return nil, err
@@ -569,83 +565,83 @@ func run(ctx context.Context, input *spool, job Leased, do func(context.Context,
 	return kept, nil
 }
 
-// errLost is why the context of a job ends that is not ours any more.
-var errLost = errors.New("the job is not this worker's any more")
+// errLeaseLost is the cause with which a job's context is cancelled when its lease ends.
+var errLeaseLost = errors.New("lease lost")
 
-// keep renews the lease until ctx ends.
-func (l *lease) keep(ctx context.Context, lost context.CancelCauseFunc) {
+// keepAlive renews the lease until ctx ends.
+func (l *lease) keepAlive(ctx context.Context, lost context.CancelCauseFunc) {
 	for sleep(ctx, l.ttl/3) {
 		r := request{method: http.MethodPost, path: l.path, query: url.Values{"lease": {l.ttl.String()}}}
-		if _, err := body[api.Job](ctx, l.c, r); gone(err) {
-			lost(fmt.Errorf("%w: %w", errLost, err))
+		if _, err := body[api.Job](ctx, l.c, r); isLeaseLost(err) {
+			lost(fmt.Errorf("%w: %w", errLeaseLost, err))
 			return
 		}
 	}
 }
 
-// gone reports whether err says that the job is not ours any more.
-func gone(err error) bool {
+// isLeaseLost reports whether err means that this worker no longer holds the lease.
+func isLeaseLost(err error) bool {
 	code := jobs.CodeOf(err)
 	return code == jobs.CodeLeaseEnded || code == jobs.CodeNotFound
 }
 
-// complete sends the output.
+// complete uploads the output.
 func (l *lease) complete(ctx context.Context, output Data) error {
 	r := request{method: http.MethodPut, path: l.path, header: http.Header{"Content-Type": {"application/octet-stream"}}, data: output}
 	return l.report(ctx, r)
 }
 
-// said sends what the program of a job has said, if that is anything.
-func (l *lease) said(ctx context.Context, stderr []byte) error {
+// sendStderr uploads the program's stderr, unless it is empty.
+func (l *lease) sendStderr(ctx context.Context, stderr []byte) error {
 	if len(stderr) == 0 {
 		return nil
 	}
 	_, err := l.c.do(ctx, request{method: http.MethodPut, path: l.path + "/stderr", header: http.Header{"Content-Type": {"application/octet-stream"}}, data: Bytes(stderr)})
-	if gone(err) { // complete finds that out, too
+	if isLeaseLost(err) { // complete detects the lost lease too
 		return nil
 	}
 	return err
 }
 
-// fail says why there is no output.
-func (l *lease) fail(ctx context.Context, why error) error {
-	r := request{method: http.MethodDelete, path: l.path, query: url.Values{"reason": {reasonOf(why)}}}
-	if errors.Is(why, ErrFinal) {
+// fail reports a failed attempt.
+func (l *lease) fail(ctx context.Context, cause error) error {
+	r := request{method: http.MethodDelete, path: l.path, query: url.Values{"reason": {truncateReason(cause)}}}
+	if errors.Is(cause, ErrFinal) {
 		r.query.Set("final", "true")
 	}
-	if f, ok := errors.AsType[*Failed](why); ok && len(f.Stderr) > 0 {
+	if f, ok := errors.AsType[*Failed](cause); ok && len(f.Stderr) > 0 {
 		r.data = Bytes(f.Stderr)
 	}
 	return l.report(ctx, r)
 }
 
-// reasonOf is what the nodes keep of an error.
-func reasonOf(why error) string {
-	reason := why.Error()
+// truncateReason returns the error's text, cut to the length that the nodes store.
+func truncateReason(cause error) string {
+	reason := cause.Error()
 	if len(reason) > jobs.MaxErrBytes {
 		reason = strings.ToValidUTF8(reason[:jobs.MaxErrBytes], "")
 	}
 	return reason
 }
 
-// back gives the job to others.
-func (l *lease) back(ctx context.Context) error {
+// release returns the job to the queue.
+func (l *lease) release(ctx context.Context) error {
 	return l.report(ctx, request{method: http.MethodDelete, path: l.path, query: url.Values{"back": {"true"}}})
 }
 
-// lastWord is the time for a report once ctx has ended.
-const lastWord = 5 * time.Second
+// finalReportTimeout bounds a report that is sent after ctx has ended.
+const finalReportTimeout = 5 * time.Second
 
-// report tells the nodes. That the job is not ours any more is no error.
+// report sends the request that ends the lease. A lost lease is not an error.
 func (l *lease) report(ctx context.Context, r request) error {
 	if ctx.Err() != nil {
-		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWord)
+		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalReportTimeout)
 		defer cancel()
 		ctx = late
 	}
 	r.setTimings(wire.Timings{l.timing})
 	_, err := body[api.Job](ctx, l.c, r)
-	if l.isIgnored = gone(err); l.isIgnored {
+	if l.isIgnored = isLeaseLost(err); l.isIgnored {
 		return nil
 	}
 	return err

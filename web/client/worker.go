@@ -49,7 +49,7 @@ const (
 type pairState struct {
 	mu        sync.Mutex // guards the rest
 	learned   []*url.URL
-	turnedAt  time.Time              // see Client.turn
+	rotatedAt time.Time              // see Client.rotateNode
 	last      string                 // the base that gave leases last
 	failed    map[string]time.Time   // when, by base
 	grantedBy map[jobs.ID]string     // the base, by the boot in its fences
@@ -62,9 +62,9 @@ type timedOrders struct {
 	at time.Time
 }
 
-// Lease returns leases within capacity, from the node that answers. It tries every node
-// once, and the nodes learned from them. A node that has nothing, and does not reach
-// the other, sends the next call there. See worker.Source.
+// Lease leases hash jobs up to capacity. It tries each configured or learned node once.
+// If a node has no jobs and cannot reach its peer, the next call goes to the peer.
+// See worker.Source.
 func (c *Client) Lease(ctx context.Context, w jobs.Worker, capacity jobs.Capacity) ([]jobs.Lease, error) {
 	wait := max(0, min(capacity.Wait, maxLeaseWait))
 	body, err := json.Marshal(api.LeaseRequest{Worker: wire.Worker(w), Jobs: min(capacity.Jobs, api.MaxLeases), Iterations: capacity.Iterations, Wait: wait.Seconds()})
@@ -124,8 +124,8 @@ func (c *Client) otherNode(from string) string {
 	return from
 }
 
-// Report reports each lease to the node that gave it, and where that does not
-// answer to the other. See worker.Source.
+// Report sends each report to the node that granted the lease, or to the other node if
+// the first does not respond. See worker.Source.
 func (c *Client) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error) {
 	verdicts := make([]jobs.Verdict, len(batch))
 	groups := map[string][]int{}
@@ -205,10 +205,9 @@ func (c *Client) setOrders(base string, o api.Orders) {
 // maxIdle bounds what a node may say in seconds.
 const maxIdle = 1000 * time.Hour
 
-// Orders returns whether a node wants the worker to hand back and end, and how
-// long it may be idle, 0 being for ever, given how long that would be by itself:
-// as long as the node that allows more, of those that it talks to. See
-// worker.Director.
+// Orders returns whether a node has asked the worker to drain, and how long the worker may
+// stay idle; 0 means forever. idle is the worker's own limit. If the nodes disagree, the
+// longer limit applies. See worker.Director.
 func (c *Client) Orders(idle time.Duration) (drain bool, most time.Duration) {
 	now := time.Now()
 	p := &c.pair
@@ -319,8 +318,8 @@ func (c *Client) post(ctx context.Context, base *url.URL, path string, body []by
 	}
 	h := c.patient
 	if path == reportPath {
-		// The other node can take over what this one leased only once this one is
-		// dead to it, which lasts longer than to see that it hangs.
+		// The other node takes over this node's leases only after declaring it dead,
+		// which takes longer than detecting a hang.
 		h = c.direct
 	}
 	resp, err := h.Do(req)
@@ -339,7 +338,7 @@ func (c *Client) post(ctx context.Context, base *url.URL, path string, body []by
 		err = read(text)
 	}
 	if err != nil {
-		return fmt.Errorf("read the answer of %s: %w", path, err)
+		return fmt.Errorf("read the response from %s: %w", path, err)
 	}
 	return nil
 }

@@ -1,18 +1,18 @@
-"""python3 worker.py KIND PROGRAM [ARGUMENT...] does the jobs of a kind: the program reads the input
-and prints the output. WORKMANAGER_NODE is the node's URL, WORKMANAGER_TOKEN your token, if any."""
+"""python3 worker.py KIND PROGRAM [ARGUMENT...] runs PROGRAM for each KIND job, with the input on stdin
+and the output on stdout. WORKMANAGER_NODE is the node's URL, WORKMANAGER_TOKEN your token, if any."""
 import http.client, os, signal, subprocess, sys, threading, time, urllib.request
 
 def call(method, path, body=None):
-    """Asks the node, again while it is away: every request here is safe to repeat."""
+    """Sends a request and retries while the node is down. Every request here is safe to repeat."""
     url = os.environ.get("WORKMANAGER_NODE", "http://127.0.0.1:5000") + path
     request = urllib.request.Request(url, body, method=method)
     request.add_header("Authorization", "Bearer " + os.environ.get("WORKMANAGER_TOKEN", "none"))
     while True:
         try:
-            with urllib.request.urlopen(request, timeout=60) as answer:
-                return answer.status, answer.headers.get("Workmanager-Lease"), answer.read()
+            with urllib.request.urlopen(request, timeout=60) as response:
+                return response.status, response.headers.get("Workmanager-Lease"), response.read()
         except (OSError, http.client.HTTPException) as error:
-            if getattr(error, "code", 500) < 429:  # it will not change its mind
+            if getattr(error, "code", 500) < 429:  # a permanent error
                 return error.code, None, error.read()
             time.sleep(1)
 
@@ -22,7 +22,7 @@ def renew():
         if lease:
             call("POST", f"/v1/leases/{lease}?lease=10s")
 
-for name in signal.SIGINT, signal.SIGTERM:  # both, since "&" in a script turns the first off
+for name in signal.SIGINT, signal.SIGTERM:  # both, since "&" in a script ignores SIGINT
     signal.signal(name, signal.default_int_handler)
 threading.Thread(target=renew, daemon=True).start()
 try:

@@ -1,5 +1,5 @@
-// Command worker does the jobs of a kind with a program, as worker.py does: worker KIND
-// PROGRAM [ARGUMENT...]. Your own Go code can stand in the place of the program.
+// Command worker runs PROGRAM for each KIND job, like worker.py: worker KIND PROGRAM
+// [ARGUMENT...]. To run your own Go code instead, replace the function work.
 package main
 
 import (

@@ -17,29 +17,29 @@ import (
 	"workmanager/web/wire"
 )
 
-// Lease is a job that its submitter does. One of Complete, Fail and HandBack ends it.
+// Lease is a lease that the caller manages. End it with Complete, Fail or HandBack.
 type Lease struct{ l lease }
 
-// SubmitOwn is Submit, but that the submitter does the job itself, as the worker of that
-// name. The lease is nil if there is nothing to do: the job exists and has ended, or
-// another worker has it. It lasts for ttl without a word: see Keep.
+// SubmitOwn is like Submit, but also leases the job to the submitter under the given worker
+// name. The lease is nil if the job has already ended or another worker holds it. The lease
+// expires after ttl unless it is renewed; see Keep.
 func (c *Client) SubmitOwn(ctx context.Context, t Task, worker string, ttl time.Duration) (jobs.View, *Lease, error) {
-	r, err := c.submission(t)
+	r, err := c.submitRequest(t)
 	if err != nil {
 		return jobs.View{}, nil, err
 	}
 	r.query.Set("lease", ttl.String())
 	r.query.Set("worker", worker)
-	return c.owned(ctx, r, ttl)
+	return c.requestOwnLease(ctx, r, ttl)
 }
 
-// LeaseOwn leases a job that was submitted before. The lease is nil if it cannot be had.
+// LeaseOwn leases a previously submitted job. The lease is nil if the job is not available.
 func (c *Client) LeaseOwn(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.View, *Lease, error) {
 	r := request{method: http.MethodPost, path: "/v1/jobs/" + id.String() + "/lease", query: url.Values{"lease": {ttl.String()}, "worker": {worker}}}
-	return c.owned(ctx, r, ttl)
+	return c.requestOwnLease(ctx, r, ttl)
 }
 
-func (c *Client) owned(ctx context.Context, r request, ttl time.Duration) (jobs.View, *Lease, error) {
+func (c *Client) requestOwnLease(ctx context.Context, r request, ttl time.Duration) (jobs.View, *Lease, error) {
 	out, head, err := get[api.Job](ctx, c, r)
 	if err != nil {
 		return jobs.View{}, nil, err
@@ -52,10 +52,10 @@ func (c *Client) owned(ctx context.Context, r request, ttl time.Duration) (jobs.
 	return v, &Lease{newLease(c, ticket, ttl)}, nil
 }
 
-// Keep renews the lease until ctx ends, and calls lost if the job is not this worker's any
-// more: it was cancelled, for one.
+// Keep renews the lease until ctx ends. It calls lost if the lease is lost, for example
+// because the job was cancelled.
 func (l *Lease) Keep(ctx context.Context, lost func()) {
-	l.l.keep(ctx, func(error) { lost() })
+	l.l.keepAlive(ctx, func(error) { lost() })
 }
 
 // SetTiming records when the program started and how long it ran, for the next report. Without
@@ -66,19 +66,19 @@ func (l *Lease) SetTiming(start time.Time, d time.Duration) {
 	}
 }
 
-// Complete sends the output, and what the program said, of which the end is kept.
+// Complete uploads the job's output and stderr. The nodes keep the tail of stderr.
 func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error {
-	if err := l.l.said(ctx, stderr); err != nil {
+	if err := l.l.sendStderr(ctx, stderr); err != nil {
 		return err
 	}
 	return l.l.complete(ctx, output)
 }
 
-// Fail says why there is no output. See Failed and ErrFinal.
+// Fail reports a failed attempt. See Failed and ErrFinal.
 func (l *Lease) Fail(ctx context.Context, why error) error { return l.l.fail(ctx, why) }
 
-// HandBack gives the job to others. It does not count as a failure.
-func (l *Lease) HandBack(ctx context.Context) error { return l.l.back(ctx) }
+// HandBack releases the lease, so that another worker can run the job. It uses up no retry.
+func (l *Lease) HandBack(ctx context.Context) error { return l.l.release(ctx) }
 
 // IsIgnored reports whether the node ignored a report because the lease had ended: the job was
 // cancelled, or the node lost the job or the lease. Such a report returns no error.
@@ -88,16 +88,16 @@ func (l *Lease) IsIgnored() bool { return l.l.isIgnored }
 type Owned struct {
 	ID      jobs.ID
 	State   jobs.State
-	Existed bool   // the key named this job before
-	Lease   *Lease // nil if there is nothing to do
-	Err     error  // this job's own; the others are not concerned
+	Existed bool   // a job with this key already existed
+	Lease   *Lease // nil if the job has ended or another worker holds it
+	Err     error  // affects only this job
 }
 
-// MaxOwnBatch is how many jobs SubmitOwnBatch and ReportOwn take at once.
+// MaxOwnBatch is the maximum number of jobs in a call to SubmitOwnBatch or ReportOwn.
 const MaxOwnBatch = 1000
 
-// SubmitOwnBatch is SubmitOwn for many small jobs in one request. Each has a key, and no
-// input.
+// SubmitOwnBatch is like SubmitOwn for many small jobs in one request. Each task must have a
+// key and no input.
 func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string, ttl time.Duration) ([]Owned, error) {
 	var text []byte
 	for i := range batch {
@@ -105,7 +105,7 @@ func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string
 	}
 	r := request{method: http.MethodPost, path: "/v1/jobs/batch", query: url.Values{"lease": {ttl.String()}, "worker": {worker}}}
 	out := make([]Owned, len(batch))
-	err := c.lines(ctx, r, text, len(batch), func(i int, l api.BatchLine) error {
+	err := c.postLines(ctx, r, text, len(batch), func(i int, l api.BatchLine) error {
 		s, err := toSubmitted(l)
 		out[i] = Owned{ID: s.ID, State: s.State, Existed: s.Existed, Err: s.Err}
 		if l.Lease != "" {
@@ -116,20 +116,20 @@ func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string
 	return out, err
 }
 
-// OwnReport is how one job of a batch has ended.
+// OwnReport is the result of one job, for ReportOwn.
 type OwnReport struct {
 	Lease  *Lease
 	Output []byte
-	File   string // the name of a file with the output in the inbox of a node of one's own, instead
-	// Delivered, instead of Output or File, describes an output that the client has put in its
-	// final place. The node keeps no copy. A shared node accepts it only above its limit.
+	File   string // instead of Output: the name of the output file in a private node's inbox
+	// Delivered, instead of Output or File, describes an output that the client has already written
+	// to its destination. The node keeps no copy. A shared node accepts this only above its size limit.
 	Delivered *jobs.Content
 	Stderr    []byte
-	Err       error // why there is no output, see Failed and ErrFinal
+	Err       error // why the attempt failed; see Failed and ErrFinal
 }
 
-// ReportOwn sends how many jobs with small outputs have ended, in one request. Each has an
-// error of its own, nil if the nodes have taken it or the job is not this worker's any more.
+// ReportOwn reports the results of many jobs with small outputs in one request. It returns an
+// error per job, which is nil if the nodes accepted the report or the lease was lost.
 func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, error) {
 	var text []byte
 	var timings wire.Timings
@@ -137,7 +137,7 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		timings = append(timings, r.Lease.l.timing)
 		in := api.WorkReport{Lease: r.Lease.l.ticket, Stderr: r.Stderr}
 		if r.Err != nil {
-			in.Error, in.Final = reasonOf(r.Err), errors.Is(r.Err, ErrFinal)
+			in.Error, in.Final = truncateReason(r.Err), errors.Is(r.Err, ErrFinal)
 		} else if d := r.Delivered; d != nil {
 			in.Delivered = &api.DeliveredOutput{SHA512: d.Sum.String(), Bytes: d.Size}
 		} else if in.File = r.File; r.File == "" {
@@ -153,9 +153,9 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 	out := make([]error, len(reports))
 	r := request{method: http.MethodPost, path: "/v1/leases"}
 	r.setTimings(timings)
-	err := c.lines(ctx, r, text, len(reports), func(i int, l api.BatchLine) error {
+	err := c.postLines(ctx, r, text, len(reports), func(i int, l api.BatchLine) error {
 		if l.Error != nil {
-			if err := fromProblem(*l.Error); !gone(err) {
+			if err := fromProblem(*l.Error); !isLeaseLost(err) {
 				out[i] = err
 			} else {
 				reports[i].Lease.l.isIgnored = true
@@ -166,8 +166,8 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 	return out, err
 }
 
-// lines sends lines and calls each for the answer to every one.
-func (c *Client) lines(ctx context.Context, r request, text []byte, n int, each func(int, api.BatchLine) error) error {
+// postLines sends n lines of NDJSON and calls each with every line of the response.
+func (c *Client) postLines(ctx context.Context, r request, text []byte, n int, each func(int, api.BatchLine) error) error {
 	r.data = Bytes(text)
 	if r.header == nil {
 		r.header = http.Header{}
@@ -178,7 +178,7 @@ func (c *Client) lines(ctx context.Context, r request, text []byte, n int, each 
 		for i := range n {
 			var l api.BatchLine
 			if err := in.Decode(&l); err != nil {
-				return fmt.Errorf("read answer %d of %d of %s: %w", i+1, n, r.path, err)
+				return fmt.Errorf("read response line %d of %d from %s: %w", i+1, n, r.path, err)
 			}
 			if err := each(i, l); err != nil {
 				return err
@@ -190,17 +190,16 @@ func (c *Client) lines(ctx context.Context, r request, text []byte, n int, each 
 	return err
 }
 
-// DropOutputs deletes the outputs of jobs that were fetched, any number of them. The jobs
-// stay. It is safe to repeat.
+// DropOutputs deletes the outputs of any number of jobs but keeps the jobs. It is idempotent.
 func (c *Client) DropOutputs(ctx context.Context, ids []jobs.ID) error {
-	for some := range slices.Chunk(ids, MaxOwnBatch) {
+	for chunk := range slices.Chunk(ids, MaxOwnBatch) {
 		var in api.Drop
-		for _, id := range some {
+		for _, id := range chunk {
 			in.IDs = append(in.IDs, id.String())
 		}
 		text, err := json.Marshal(in)
 		if err != nil {
-			return fmt.Errorf("name the outputs: %w", err)
+			return fmt.Errorf("drop outputs: %w", err)
 		}
 		r := request{method: http.MethodPost, path: "/v1/outputs/drop", header: http.Header{"Content-Type": {"application/json"}}, data: Bytes(text)}
 		if _, err := body[api.Dropped](ctx, c, r); err != nil {
