@@ -28,7 +28,7 @@ func (e *Engine) await(ctx context.Context, w *Wait, patience time.Duration) {
 	if patience == 0 {
 		return
 	}
-	if outlasts(ctx, w, patience) && outlasts(ctx, w, e.contentPatience(w)) {
+	if outlasts(ctx, w, patience) && outlasts(ctx, w, e.blobWait(w)) {
 		e.timedOut(w)
 	}
 }
@@ -46,9 +46,9 @@ func outlasts(ctx context.Context, w *Wait, d time.Duration) bool {
 	return false
 }
 
-// contentPatience returns how much longer a write waits for its contents: one more round, and
-// their way.
-func (e *Engine) contentPatience(w *Wait) time.Duration {
+// blobWait returns how much longer a write waits for its blobs: one more round, plus
+// their transfer time.
+func (e *Engine) blobWait(w *Wait) time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var bytes int64
@@ -60,5 +60,5 @@ func (e *Engine) contentPatience(w *Wait) time.Duration {
 	if bytes == 0 {
 		return 0
 	}
-	return min(e.cfg.AckTimeout+travelTime(bytes), maxContentPatience)
+	return min(e.cfg.AckTimeout+transferTime(bytes), maxBlobWait)
 }

@@ -15,29 +15,29 @@ func (e *Engine) checkIdentity(id wire.Identity) *wire.Refusal {
 	known := e.store.Reading().Peer
 	switch {
 	case id.Cluster != e.cfg.Cluster:
-		return wire.Refusef(wire.RefusedCluster, "node %s is of cluster %q, this one of %q: give both the same --cluster", id.Node, id.Cluster, e.cfg.Cluster)
+		return wire.Refusef(wire.RefusedCluster, "node %s is in cluster %q, but this node is in %q; give both the same --cluster", id.Node, id.Cluster, e.cfg.Cluster)
 	case id.ProtoMin > wire.ProtoMax || id.ProtoMax < wire.ProtoMin:
-		return wire.Refusef(wire.RefusedProto, "node %s speaks versions %d to %d of the protocol, this one %d to %d: upgrade the older", id.Node, id.ProtoMin, id.ProtoMax, wire.ProtoMin, wire.ProtoMax)
+		return wire.Refusef(wire.RefusedProto, "node %s supports protocol versions %d to %d, this node %d to %d; upgrade the older node", id.Node, id.ProtoMin, id.ProtoMax, wire.ProtoMin, wire.ProtoMax)
 	case id.Store == e.me.Store:
-		return wire.Refusef(wire.RefusedSameStore, "node %s has a copy of the data directory of %s: two nodes must not begin from one; empty one of the two", id.Node, e.cfg.Node)
+		return wire.Refusef(wire.RefusedSameStore, "node %s has a copy of the data directory of %s; empty one of the two directories", id.Node, e.cfg.Node)
 	case id.Node == e.cfg.Node:
-		return wire.Refusef(wire.RefusedSameNode, "two nodes are named %s: give one another --name", id.Node)
-	case lacksKinds(id) && e.held != nil && e.held.KeepsKinds():
+		return wire.Refusef(wire.RefusedSameNode, "two nodes are named %s; give one of them a different --name", id.Node)
+	case lacksPrograms(id) && e.blobs != nil && e.blobs.KeepsKinds():
 		return e.tooOld(id)
 	case known != "" && id.Node != known:
-		return wire.Refusef(wire.RefusedStranger, "node %s has node %s as its peer; %s is a third", e.cfg.Node, known, id.Node)
+		return wire.Refusef(wire.RefusedStranger, "node %s is already paired with node %s; %s is a third node", e.cfg.Node, known, id.Node)
 	}
 	return nil
 }
 
-// lacksKinds reports whether the release of a node knows no jobs of kinds.
-func lacksKinds(id wire.Identity) bool {
+// lacksPrograms reports whether a node's release predates program jobs.
+func lacksPrograms(id wire.Identity) bool {
 	return id.ProtoMax < wire.ProtoPrograms && !jobs.Broken(jobs.RuleOlderGetsNone) && !jobs.Broken(jobs.RuleOlderIsRefused)
 }
 
-// tooOld refuses a node that would take jobs of kinds for chains.
+// tooOld refuses a node that would mistake program jobs for hash jobs.
 func (e *Engine) tooOld(id wire.Identity) *wire.Refusal {
-	return wire.Refusef(wire.RefusedKinds, "node %s keeps jobs of kinds, which the release of node %s does not know: upgrade %[2]s", e.cfg.Node, id.Node)
+	return wire.Refusef(wire.RefusedKinds, "node %s has program jobs, which the release of node %s does not support; upgrade %[2]s", e.cfg.Node, id.Node)
 }
 
 // storePeer stores a node that was admitted as the peer, if there was none.
@@ -46,7 +46,7 @@ func (e *Engine) storePeer(ctx context.Context, node string) error {
 		return nil
 	}
 	if err := e.store.SetPeer(ctx, node, "", ""); err != nil {
-		return fmt.Errorf("note the peer: %w", err)
+		return fmt.Errorf("record the peer: %w", err)
 	}
 	e.log.Info("peer found", "peer", node)
 	return nil
@@ -67,7 +67,7 @@ func (e *Engine) recordRequest(ctx context.Context, req wire.Request) error {
 		return e.refuse(r)
 	}
 	if e.stranger(req.Node) {
-		return wire.Refusef(wire.RefusedStranger, "node %s is not in the gossip of %s yet", req.Node, e.cfg.Node)
+		return wire.Refusef(wire.RefusedStranger, "node %s has not joined the gossip of node %s yet", req.Node, e.cfg.Node)
 	}
 	if err := e.storePeer(ctx, req.Node); err != nil {
 		return err
@@ -135,7 +135,7 @@ func (e *Engine) read(ctx context.Context, req wire.Request) (wire.Reply, error)
 	if jobs.Broken(jobs.RuleOlderIsRefused) && req.ProtoMax < wire.ProtoPrograms {
 		c.Rows = slices.DeleteFunc(c.Rows, ofKind)
 	}
-	if lacksKinds(req.Identity) && slices.ContainsFunc(c.Rows, ofKind) { // the first came while it waited
+	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, ofKind) { // the first came while it waited
 		return wire.Reply{}, e.refuse(e.tooOld(req.Identity))
 	}
 	r := wire.Reply{Hello: e.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,

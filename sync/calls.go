@@ -26,7 +26,7 @@ const (
 )
 
 // ErrNoPeer means that the peer cannot be reached now.
-var ErrNoPeer = errors.New("the peer cannot be asked")
+var ErrNoPeer = errors.New("the peer is unreachable")
 
 // call sends JSON to the peer and decodes its response. It returns ErrNoPeer,
 // wrapped, if the peer cannot be reached.
@@ -70,7 +70,7 @@ func (e *Engine) call(ctx context.Context, timeout time.Duration, method, path s
 	return nil
 }
 
-var errNotThere = errors.New("the peer does not have it")
+var errNotThere = errors.New("not found at the peer")
 
 // caller identifies the caller on the wire: every call but the look-up of one job has it.
 type caller struct {
@@ -263,7 +263,7 @@ func (e *Engine) proposeFloor(ctx context.Context) error {
 		case <-t.C:
 		case <-ctx.Done():
 			t.Stop()
-			return wire.Refusef(wire.RefusedRound, "the peer's newest jobs did not come in time")
+			return wire.Refusef(wire.RefusedRound, "the peer's newest jobs did not arrive in time")
 		}
 	}
 }

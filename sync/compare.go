@@ -74,7 +74,7 @@ func (e *Engine) incomparable(r jobs.Reading) string {
 	case s.session < SessionCatchup:
 		return notConnected
 	case !s.complete || !s.peerComplete || r.Amnesia || r.Cursor.Refilling() || s.theirs.Refilling() || s.theirs.Boot == (jobs.ID{}):
-		return "not all jobs are at both nodes yet"
+		return "some jobs are not replicated yet"
 	}
 	return ""
 }
@@ -94,7 +94,7 @@ func (e *Engine) settled(now time.Time, age time.Duration, floor int64) (jobs.Se
 		return jobs.Settled{}, false
 	}
 	of := jobs.Settled{Upto: min(e.minute.before(old), e.state.theirs.At), Floor: mine}
-	if from := e.peer.parkedFrom; from > 0 { // later ones may differ until their contents are there
+	if from := e.peer.parkedFrom; from > 0 { // later ones may differ until their blobs arrive
 		of.Upto = min(of.Upto, from-1)
 	}
 	if asked := time.UnixMicro(floor).UTC(); floor > 0 && asked.After(mine) {
@@ -144,7 +144,7 @@ func (e *Engine) compareDue(now time.Time, age time.Duration, r jobs.Reading) *c
 	}
 	why := e.incomparable(r)
 	if why == "" && e.peer.hello.Schema != e.me.Schema {
-		why = "the nodes are of different releases"
+		why = "the nodes run different releases"
 	}
 	switch {
 	case why == notConnected:
@@ -155,7 +155,7 @@ func (e *Engine) compareDue(now time.Time, age time.Duration, r jobs.Reading) *c
 		return nil
 	}
 	if key := (compareKey{e.peer.hello.Boot, e.count.resets}); key != c.key {
-		c.abandon("the peer has started anew")
+		c.abandon("the peer has restarted")
 		c.key, c.due = key, now.Add(age) // the rows of the reset have to settle
 	}
 	if c.due.Sub(now) > max(e.cfg.CompareInterval, age, compareRetry) { // the clock was set back

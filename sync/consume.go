@@ -13,41 +13,41 @@ import (
 
 // The peer's part of a consuming pull. Package pull makes the decisions.
 
-// consumeTimeout bounds how long the peer may take to respond during a consuming pull.
+// consumeTimeout bounds the peer's response time during a consuming pull.
 const consumeTimeout = 1200 * time.Millisecond
 
 // The calls of a consuming pull.
 const (
-	PullHold    = "hold"    // reserves up to Top results of the peer's home for one response
-	PullRenew   = "renew"   // extends that hold
-	PullRelease = "release" // ends that hold
-	PullNote    = "note"    // records that the key has received IDs
-	PullMark    = "mark"    // records that IDs have reached a client
+	PullHold    = "hold"    // reserves up to Top results whose home is the peer, for one response
+	PullRenew   = "renew"   // extends a hold
+	PullRelease = "release" // ends a hold
+	PullNote    = "note"    // records IDs as the results for Key
+	PullMark    = "mark"    // records that IDs were delivered to a client
 )
 
 // PullCall is one call of a consuming pull.
 type PullCall struct {
 	Do    string
-	Owner string // only results of its jobs
+	Owner string // restricts the results to this owner's jobs
 	Top   int
 	Hold  uint64
 	Key   string
 	IDs   []jobs.ID
-	Want  bool // with PullNote: return the results, even if the key has received no others
+	Want  bool // with PullNote: return the results even if Key had none recorded before
 }
 
 // PullReply is the response to a PullCall.
 type PullReply struct {
 	Hold    uint64
-	Results []jobs.Result // reserved, or those that the key has received
-	Last    jobs.LSeq     // the newest lseq of the reserved rows, at the peer
-	// Other means that the key has received other results before: IDs. Split means that
-	// it has received some from each node, which does not know those of the other.
+	Results []jobs.Result // the reserved results, or the results recorded for the key
+	Last    jobs.LSeq     // the peer's newest lseq among the reserved rows
+	// Other means that different results, listed in IDs, were already recorded for the key.
+	// Split means that each node has recorded results for the key that the other node lacks.
 	Other, Split bool
 	IDs          []jobs.ID
 }
 
-type wirePull struct {
+type pullBody struct {
 	caller
 	Do    string `json:"do"`
 	Owner string `json:"owner,omitempty"`
@@ -58,22 +58,22 @@ type wirePull struct {
 	Want  bool   `json:"want,omitempty"`
 }
 
-// MaxBody allows for the list of a key: 100,000 results are 2 MB.
-func (*wirePull) MaxBody() int64 { return maxReply }
+// MaxBody leaves room for all IDs of a key: 100,000 results take 2 MB.
+func (*pullBody) MaxBody() int64 { return maxReply }
 
-type wirePulled struct {
+type pullReplyBody struct {
 	Hold    uint64       `json:"hold,omitempty"`
-	Results []wireResult `json:"results,omitempty"`
+	Results []resultBody `json:"results,omitempty"`
 	Last    jobs.LSeq    `json:"last,omitempty"`
 	Other   bool         `json:"other,omitempty"`
 	Split   bool         `json:"split,omitempty"`
-	IDs     []byte       `json:"ids,omitempty"` // as above
+	IDs     []byte       `json:"ids,omitempty"` // 16 bytes each
 }
 
-// Pull calls the peer for its part of a consuming pull. It returns ErrNoPeer,
-// wrapped, if the peer cannot be reached, or did not respond in time: results
-// that it holds are then released soon. A peer that does not support holds
-// marks results at once, and supports no other call.
+// Pull performs the peer's part of a consuming pull. The error wraps ErrNoPeer
+// if the peer is unreachable or times out; its holds then expire shortly. A peer
+// without support for holds marks results as delivered immediately, and accepts
+// only PullHold.
 func (e *Engine) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 	if !e.Holds() {
 		if c.Do != PullHold {
@@ -82,26 +82,26 @@ func (e *Engine) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 		results, err := e.Consume(ctx, c.Top, "", false)
 		return PullReply{Results: results}, err
 	}
-	in := wirePull{e.caller(), c.Do, c.Owner, c.Top, c.Hold, c.Key, packIDs(c.IDs), c.Want}
-	var out wirePulled
+	in := pullBody{e.caller(), c.Do, c.Owner, c.Top, c.Hold, c.Key, packIDs(c.IDs), c.Want}
+	var out pullReplyBody
 	if err := e.call(ctx, consumeTimeout, http.MethodPost, "/peer/pull", in, &out); err != nil {
 		if !errors.Is(err, ErrNoPeer) {
-			e.warn("pull", "the peer failed its part of a pull: returning this node's results only", "do", c.Do, "err", err)
+			e.warn("pull", "pull failed at the peer; returning this node's results only", "do", c.Do, "err", err)
 		}
 		return PullReply{}, err
 	}
-	results, err := resultsOf(out.Results)
+	results, err := decodeResults(out.Results)
 	return PullReply{out.Hold, results, out.Last, out.Other, out.Split, unpackIDs(out.IDs)}, err
 }
 
 func (e *Engine) servePull(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *wirePull) caller { return c.caller }, func(ctx context.Context, c *wirePull) (any, error) {
+	serveCall(e, w, r, func(c *pullBody) caller { return c.caller }, func(ctx context.Context, c *pullBody) (any, error) {
 		in := PullCall{Do: c.Do, Owner: c.Owner, Top: max(c.Top, 0), Hold: c.Hold, Key: c.Key, Want: c.Want, IDs: unpackIDs(c.IDs)}
 		out, err := e.host.PullHere(ctx, in)
 		if err != nil {
 			return nil, err
 		}
-		return wirePulled{out.Hold, wireResults(out.Results), out.Last, out.Other, out.Split, packIDs(out.IDs)}, nil
+		return pullReplyBody{out.Hold, encodeResults(out.Results), out.Last, out.Other, out.Split, packIDs(out.IDs)}, nil
 	})
 }
 
@@ -121,8 +121,8 @@ func unpackIDs(raw []byte) []jobs.ID {
 	return ids
 }
 
-// Holds reports whether the peer can hold results for a response of this node:
-// an earlier release marks them at once.
+// Holds reports whether the peer can reserve results for a response of this node.
+// Earlier releases mark results as delivered immediately.
 func (e *Engine) Holds() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -136,7 +136,7 @@ func (e *Engine) HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durab
 	return e.Await(ctx, w, jobs.AckDefault)[0]
 }
 
-// ReadTo waits as long until this node has read the peer's feed up to l.
+// ReadTo reports whether this node reads the peer's feed up to l within AckTimeout.
 func (e *Engine) ReadTo(ctx context.Context, l jobs.LSeq) bool {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
@@ -162,39 +162,39 @@ func (e *Engine) hasRead(l jobs.LSeq) bool {
 	return c.Boot == e.peer.hello.Boot && c.Covers(l)
 }
 
-// First reports whether this node's decision wins when both decide at the same
-// time: its name is the smaller.
+// First reports whether this node wins when both nodes decide concurrently. The
+// node with the smaller name wins.
 func (e *Engine) First() bool { return e.cfg.Node < e.store.Reading().Peer }
 
-// consumeCall hands out results of the peer's home and marks them at once, as
-// releases before wire.SchemaHold do: if its response is lost, so are they. With
-// Again it returns only results that the key has received before.
+// consumeCall fetches results whose home is the peer and marks them as delivered in
+// one step, as releases before wire.SchemaHold do: a lost response loses the results.
+// With Again, only results already recorded for the key are returned.
 type consumeCall struct {
 	caller
 	Top   int    `json:"top"`
 	Key   string `json:"key,omitempty"`
 	Again bool   `json:"again,omitempty"`
-	Owner string `json:"owner,omitempty"` // only of its jobs
+	Owner string `json:"owner,omitempty"` // restricts the results to this owner's jobs
 }
 
-type consumed struct {
-	Results []wireResult `json:"results"`
+type consumeReply struct {
+	Results []resultBody `json:"results"`
 }
 
-type wireResult struct {
+type resultBody struct {
 	ID         jobs.ID `json:"id"`
 	Value      []byte  `json:"value"`
 	Iterations uint64  `json:"iterations"`
 	DoneAt     int64   `json:"done_at"` // microseconds
 }
 
-// Consume hands out results of the home of a peer that does not support Holds,
-// which marks them as pulled. It returns ErrNoPeer, wrapped, if the peer cannot
-// be reached: results that it may have marked are then handed out again only
-// for the same key. If ctx sees one owner's jobs only, so do the results, and a
-// peer that does not support owners is not called.
+// Consume fetches results from a peer that does not support holds; the peer marks
+// them as delivered. The error wraps ErrNoPeer if the peer is unreachable. Any results
+// that the peer had marked are then available only under the same key. If ctx is
+// restricted to one owner, so are the results, and a peer without support for owners
+// is not called.
 func (e *Engine) Consume(ctx context.Context, top int, key string, again bool) ([]jobs.Result, error) {
-	var out consumed
+	var out consumeReply
 	owner := jobs.ViewOf(ctx)
 	if owner != "" {
 		e.mu.Lock()
@@ -207,7 +207,7 @@ func (e *Engine) Consume(ctx context.Context, top int, key string, again bool) (
 	if err := e.call(ctx, consumeTimeout, http.MethodPost, "/peer/consume", consumeCall{e.caller(), top, key, again, owner}, &out); err != nil {
 		return nil, err
 	}
-	return resultsOf(out.Results)
+	return decodeResults(out.Results)
 }
 
 func (e *Engine) serveConsume(w http.ResponseWriter, r *http.Request) {
@@ -219,11 +219,11 @@ func (e *Engine) serveConsume(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return nil, err
 		}
-		return consumed{Results: wireResults(found)}, nil
+		return consumeReply{Results: encodeResults(found)}, nil
 	})
 }
 
-func resultsOf(wire []wireResult) ([]jobs.Result, error) {
+func decodeResults(wire []resultBody) ([]jobs.Result, error) {
 	results := make([]jobs.Result, 0, len(wire))
 	for _, r := range wire {
 		v := jobs.Result{ID: r.ID, Iterations: r.Iterations, DoneAt: time.UnixMicro(r.DoneAt).UTC()}
@@ -236,11 +236,11 @@ func resultsOf(wire []wireResult) ([]jobs.Result, error) {
 	return results, nil
 }
 
-func wireResults(found []jobs.Result) []wireResult {
-	out := make([]wireResult, 0, len(found))
+func encodeResults(found []jobs.Result) []resultBody {
+	out := make([]resultBody, 0, len(found))
 	for i := range found {
 		v := &found[i]
-		out = append(out, wireResult{v.ID, v.Value[:], v.Iterations, v.DoneAt.UnixMicro()})
+		out = append(out, resultBody{v.ID, v.Value[:], v.Iterations, v.DoneAt.UnixMicro()})
 	}
 	return out
 }

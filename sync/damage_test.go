@@ -11,7 +11,7 @@ import (
 	"workmanager/jobs"
 )
 
-// flipBit damages the file of a blob as a disk would: its size and time stay.
+// flipBit damages the file of a blob as a disk would, leaving its size and time unchanged.
 func (n *comparedNode) flipBit(blob string) {
 	t := n.p.t
 	t.Helper()
@@ -85,7 +85,7 @@ func TestDamage_isRepairedFromThePeer(t *testing.T) {
 	} {
 		for _, isFailed := range []bool{false, true} {
 			p, id := newComparedPair(t), jobs.ID{1}
-			if p.a.submitKind(id, "", tc.input); isFailed {
+			if p.a.submitProgram(id, "", tc.input); isFailed {
 				p.a.failJob()
 			}
 			p.converge()
@@ -113,7 +113,7 @@ func TestDamage_atBothNodesRaisesAnAlarm(t *testing.T) {
 		"failed":    {(*comparedNode).failJob, input, "its input was damaged on the disk of node"},
 	} {
 		p, id := newComparedPair(t), jobs.ID{1}
-		p.a.submitKind(id, "", input)
+		p.a.submitProgram(id, "", input)
 		tc.end(p.a)
 		p.converge()
 		p.a.flipBit(tc.blob)

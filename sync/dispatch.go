@@ -8,29 +8,29 @@ import (
 	"workmanager/sync/wire"
 )
 
-// A job of a kind has no home: either node leases it, and the lease travels with its row. So
-// that both do not give the same one, the node whose name sorts first settles their claims.
-// While they are apart each does as it likes, and a job may run twice.
+// A program job has no home: either node may lease it, and the lease is replicated with its row.
+// To avoid leasing a job twice, the node whose name sorts first arbitrates both nodes' claims.
+// During a partition each node leases independently, so a job may run twice.
 
-// Dispatcher is the part of a node that leases jobs of kinds, as its peer calls it.
+// Dispatcher is the part of a node that leases program jobs, as seen by its peer.
 type Dispatcher interface {
-	// Claim returns for each claim whether it is the first.
+	// Claim reports for each claim whether it is the first for its attempt.
 	Claim(claims []jobs.Claim) []bool
-	// Exchange takes the peer's Dispatch and returns this node's.
+	// Exchange records the peer's Dispatch and returns this node's.
 	Exchange(ctx context.Context, theirs Dispatch) (Dispatch, error)
-	// ExchangeRuns takes the peer's Runs and returns this node's.
+	// ExchangeRuns records the peer's Runs and returns this node's.
 	ExchangeRuns(theirs Runs) Runs
 }
 
-// Dispatch is what the peer needs to know of a node's leasing beside the rows.
+// Dispatch is the leasing state that nodes exchange outside the feed.
 type Dispatch struct {
 	TicketKeys [][]byte           `json:"ticket_keys"`
 	Workers    []jobs.WorkerOffer `json:"workers,omitempty"`
-	Room       int64              `json:"room"`                 // for contents, in bytes
+	Room       int64              `json:"room"`                 // free space for blobs, in bytes
 	TakesRuns  bool               `json:"takes_runs,omitempty"` // the node supports ExchangeRuns
 }
 
-// SetDispatcher must be called before the engine serves, or never.
+// SetDispatcher sets the optional Dispatcher. It must be called before the engine serves.
 func (e *Engine) SetDispatcher(d Dispatcher) { e.dispatcher = d }
 
 type claimCall struct {
@@ -45,8 +45,8 @@ type dispatchCall struct {
 
 func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 
-// Claim returns for each claim whether the peer lets it pass; nil if the peer has no say, or
-// does not answer.
+// Claim reports for each claim whether the peer grants it. It returns nil if this node is the
+// arbiter or the peer does not respond.
 func (e *Engine) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) {
 	if len(claims) == 0 || !e.Connected() || e.cfg.Node < e.store.Reading().Peer || jobs.Broken(jobs.RuleClaimAtPeer) {
 		return nil
@@ -63,7 +63,7 @@ func (e *Engine) Exchange(ctx context.Context, ours Dispatch) (theirs Dispatch, 
 	return theirs, err
 }
 
-var errNoDispatcher = wire.Refusef(wire.RefusedMalformed, "this node leases no jobs of kinds")
+var errNoDispatcher = wire.Refusef(wire.RefusedMalformed, "this node does not lease program jobs")
 
 func (e *Engine) serveClaim(w http.ResponseWriter, r *http.Request) {
 	serveCall(e, w, r, func(c *claimCall) caller { return c.caller }, func(_ context.Context, c *claimCall) (any, error) {

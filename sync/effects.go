@@ -10,89 +10,88 @@ import (
 	"workmanager/sync/wire"
 )
 
-// A cursor says that rows are on the peer's disk, not that their contents are. So for rows
-// that name contents a node tells the peer, with each request, which are in effect here. A
-// list that was lost is sent again; one that dies with the node costs a write that answers
-// local.
+// A cursor confirms that rows are on the peer's disk, but not that their blobs are. So each
+// request also lists effects: the rows with blobs that have taken effect at the sender, because
+// all their blobs are stored. A lost list is sent again. If a crash loses the list, the write
+// that waits for it is acknowledged as local.
 
-// effects are the rows to tell the peer of, numbered from first. Engine.mu guards it.
-type effects struct {
+// effectQueue holds the effects to send to the peer, numbered from first. Engine.mu guards it.
+type effectQueue struct {
 	list  []jobs.Effect
 	first uint64
 }
 
-// next returns what the next request tells, and the number of its last.
-func (f *effects) next() ([]jobs.Effect, uint64) {
+// next returns the effects for the next request, and the number of the last effect.
+func (f *effectQueue) next() ([]jobs.Effect, uint64) {
 	n := min(len(f.list), wire.MaxEffects)
 	return f.list[:n:n], f.first + uint64(n)
 }
 
-// told removes the rows up to a number: a request that told of them was answered.
-func (f *effects) told(to uint64) {
+// ack removes the effects up to the given number, after their request has succeeded.
+func (f *effectQueue) ack(to uint64) {
 	if to > f.first {
 		n := min(int(to-f.first), len(f.list))
 		f.list, f.first = f.list[n:], f.first+uint64(n)
 	}
 }
 
-// tellEffects notes rows of the peer's feed that are in effect here; mu is held.
-func (e *Engine) tellEffects(rows []jobs.Row) {
-	if e.held == nil {
+// queueEffects queues the rows from the peer's feed that have taken effect here; mu is held.
+func (e *Engine) queueEffects(rows []jobs.Row) {
+	if e.blobs == nil {
 		return
 	}
 	for i := range rows {
 		r := &rows[i]
-		if len(r.Contents()) > 0 && (!e.held.Parked(r.Job.ID) || jobs.Broken(jobs.RuleOnlyEffectsAreTold)) {
+		if len(r.Contents()) > 0 && (!e.blobs.Parked(r.Job.ID) || jobs.Broken(jobs.RuleOnlyEffectsAreTold)) {
 			e.effects.list = append(e.effects.list, jobs.Effect{ID: r.Job.ID, Rank: r.Job.Rank})
 		}
 	}
 }
 
-// stillInEffect leaves out the jobs of which a later version has been parked: the peer would
-// take the effect for that of this version.
-func (e *Engine) stillInEffect(list []jobs.Effect) []jobs.Effect {
+// withoutParked omits the jobs for which a later version has been parked since. The peer would
+// mistake the effect for a confirmation of the later version.
+func (e *Engine) withoutParked(list []jobs.Effect) []jobs.Effect {
 	if !e.parking().Any() || jobs.Broken(jobs.RuleEffectStillTrue) || jobs.Broken(jobs.RuleOnlyEffectsAreTold) {
 		return list
 	}
-	return slices.DeleteFunc(slices.Clone(list), func(f jobs.Effect) bool { return e.held.Parked(f.ID) })
+	return slices.DeleteFunc(slices.Clone(list), func(f jobs.Effect) bool { return e.blobs.Parked(f.ID) })
 }
 
-// TellEffects notes rows that took effect here because a content came.
+// TellEffects queues the effects of rows whose last missing blob has arrived.
 func (e *Engine) TellEffects(changed []jobs.Changed) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for i := range changed {
-		e.tellEffects([]jobs.Row{changed[i].Row})
+		e.queueEffects([]jobs.Row{changed[i].Row})
 	}
 }
 
-// Whole reports whether this node has read its peer's feed to the end since its start, and has
-// the contents of all jobs up to there: then it does not matter to a job on both disks which of
-// them is lost.
+// Whole reports whether this node has read the peer's feed to the end since it started, and
+// has the blobs of all jobs up to that point. A job on both disks then survives the loss of either.
 func (e *Engine) Whole() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.whole()
+	return e.isWhole()
 }
 
-func (e *Engine) whole() bool {
+func (e *Engine) isWhole() bool {
 	p := e.parking()
 	if !p.Any() || jobs.Broken(jobs.RuleWholeWithContents) {
 		return e.state.complete
 	}
-	lostFile := e.store.Reading().Cursor == jobs.Cursor{} // then the feed is read anew
+	lostFile := e.store.Reading().Cursor == jobs.Cursor{} // the feed is read again from the start
 	return e.state.complete && !lostFile && p.Oldest >= e.refillEnd
 }
 
 func (e *Engine) parking() jobs.Parking {
-	if e.held == nil {
+	if e.blobs == nil {
 		return jobs.Parking{}
 	}
-	return e.held.Parking()
+	return e.blobs.Parking()
 }
 
-// parkedFor returns how many jobs wait here for blobs of the peer, and for how long the oldest
-// parked one does.
+// parkedFor returns how many jobs are waiting for blobs from the peer, and the age of the oldest
+// parked job.
 func (e *Engine) parkedFor() (int64, time.Duration) {
 	p, uncached := e.parking(), 0
 	if e.inputs != nil {
@@ -109,13 +108,13 @@ func (e *Engine) parkedFrom(c jobs.Cursor) jobs.LSeq {
 	switch p := e.parking(); {
 	case !p.Any():
 		return 0
-	case e.whole() && p.Boot == c.Boot: // then they were parked in the order of the feed
+	case e.isWhole() && p.Boot == c.Boot: // the rows were parked in feed order
 		return max(p.From, 1)
 	}
 	return 1
 }
 
-// InEffect is Replicated for a row that names contents.
+// InEffect is like Replicated, but also requires the peer to have the row's blobs.
 func (e *Engine) InEffect(l jobs.LSeq) jobs.Durability {
 	d := e.Replicated(l)
 	e.mu.Lock()
@@ -126,15 +125,15 @@ func (e *Engine) InEffect(l jobs.LSeq) jobs.Durability {
 	return d
 }
 
-// announceEffects has the peer end this node's parked request when a content has come, until
-// ctx ends: the next request tells of it.
+// announceEffects runs until ctx ends. After each fetched blob it asks the peer to end this
+// node's long poll, so that the next request delivers the effect without delay.
 func (e *Engine) announceEffects(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-e.net.fetched:
-			_ = e.call(ctx, findTimeout, http.MethodPost, "/peer/wake", e.caller(), &struct{}{}) // else the request ends by itself
+			_ = e.call(ctx, findTimeout, http.MethodPost, "/peer/wake", e.caller(), &struct{}{}) // on failure the long poll times out
 		}
 	}
 }
@@ -148,14 +147,15 @@ func (e *Engine) serveWake(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// releaseEffects confirms rows that are in effect at the peer, which has read up to c. Before it
-// has read a version, an effect is of an earlier one: a retried job is open twice; mu is held.
+// releaseEffects confirms the writes whose rows have taken effect at the peer, which has read up
+// to c. An effect that precedes the peer's read of a version belongs to an earlier version: a
+// retried job is open twice. mu is held.
 func (e *Engine) releaseEffects(list []jobs.Effect, c jobs.Cursor) {
 	for _, f := range list {
 		for it := e.waiters.byID[f.ID]; it != nil; {
 			next := it.next
 			read := c.Covers(it.lseq) || jobs.Broken(jobs.RuleEffectAfterRow)
-			if it.named && read && it.rank <= f.Rank && it.ackToken <= e.ackedToken {
+			if it.hasBlobs && read && it.rank <= f.Rank && it.ackToken <= e.ackedToken {
 				e.state.timeouts = 0
 				e.waiters.end(it, true)
 			}

@@ -71,7 +71,7 @@ type Host interface {
 type Engine struct {
 	cfg        Config
 	store      Store
-	held       Contents   // nil if the store keeps no contents
+	blobs      Contents   // nil if the store keeps no blobs
 	inputs     InputCache // likewise
 	host       Host
 	dispatcher Dispatcher              // nil until SetDispatcher
@@ -98,8 +98,8 @@ type Engine struct {
 	count      counters
 	compare    compareState
 	shared     shared // state of sharing quarantines
-	effects    effects
-	refillEnd  uint64 // jobs parked under a lower number came before the end of the peer's feed was read
+	effects    effectQueue
+	refillEnd  uint64 // jobs parked under a lower number arrived before the peer's feed was read to the end
 	twins      twins
 
 	isCaching     bool // Run fetches the inputs of failed jobs
@@ -128,7 +128,7 @@ type peerView struct {
 	gossip       string        // address of its gossip
 	name         string        // name of the node at these addresses
 	addrStored   bool          // these are on the disk
-	unfetched    string        // why its last content did not come, "" if it did
+	fetchErr     string        // error of the last blob fetch, "" if it succeeded
 	refused      string        // why it rejects this node, "" if it does not
 }
 
@@ -163,7 +163,7 @@ func New(cfg Config, store Store, host Host) *Engine {
 		news:       store.Head(),
 	}
 	e.tail.from, e.tail.last = e.news, e.news
-	e.held, _ = store.(Contents)
+	e.blobs, _ = store.(Contents)
 	e.inputs, _ = store.(InputCache)
 	e.net.init(e)
 	e.state.barrier = e.paired()
@@ -231,7 +231,7 @@ func (e *Engine) refuse(r *wire.Refusal) *wire.Refusal {
 	e.mu.Lock()
 	e.count.refusals++
 	e.mu.Unlock()
-	e.warn(r.Code, "node refused", "reason", r.Error())
+	e.warn(r.Code, "node rejected", "reason", r.Error())
 	return r
 }
 
@@ -294,7 +294,7 @@ func (e *Engine) updateState(f func(now time.Time)) {
 	}
 	e.logSession(was)
 	if peer := e.store.Reading().Peer; e.state.gone && !gone && peer != "" {
-		e.log.Warn("peer is gone: its jobs are taken over as they are needed", "peer", peer)
+		e.log.Warn("peer is gone; taking over its jobs as workers need them", "peer", peer)
 	}
 }
 

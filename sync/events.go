@@ -74,8 +74,8 @@ func (e *Engine) Alive(m gossip.Member) {
 	e.mu.Lock()
 	e.state.Gossip(true)
 	switch {
-	case e.twins.rejectedForGood[m.Boot]:
-	case e.hearsOtherBoot(m.Boot, now), !e.twins.peerResponded && e.peer.api != "" && e.peer.api != m.API: // the known address is tried first
+	case e.twins.confirmed[m.Boot]:
+	case e.isOtherBootActive(m.Boot, now), !e.twins.peerResponded && e.peer.api != "" && e.peer.api != m.API: // the known address is tried first
 		e.twins.movedTo = &m
 	default:
 		e.setPeerAddr(&m)
@@ -268,7 +268,7 @@ func (e *Engine) notePeer(ctx context.Context) error {
 		return nil
 	}
 	if err := e.store.SetPeer(ctx, peer, api, gossip); err != nil {
-		return fmt.Errorf("note the peer's address: %w", err)
+		return fmt.Errorf("record the peer's address: %w", err)
 	}
 	e.mu.Lock()
 	p.addrStored = p.api == api

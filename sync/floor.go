@@ -68,10 +68,10 @@ func (e *Engine) AcceptFloor(ctx context.Context, req wire.FloorRequest) (wire.F
 	complete := e.state.complete
 	e.mu.Unlock()
 	if !complete || r.Amnesia || r.Cursor.Refilling() {
-		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "not all of your jobs are here yet")
+		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "this node is still catching up")
 	}
 	if r.Cursor.Boot != req.Boot || r.Cursor.At < req.Head {
-		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "your newest jobs are not here yet")
+		return wire.FloorReply{}, wire.Refusef(wire.RefusedRound, "the proposer's newest jobs are not replicated yet")
 	}
 	floor, _ := e.store.Floor()
 	upTo := req.Floor
@@ -98,9 +98,9 @@ func (e *Engine) FinishFloor(ctx context.Context, reply wire.FloorReply) (bool, 
 	r := e.store.Reading()
 	switch {
 	case reply.Floor.After(most):
-		return false, wire.Refusef(wire.RefusedRound, "the peer answers with a floor above the one proposed")
+		return false, wire.Refusef(wire.RefusedRound, "the peer's floor is above the proposed floor")
 	case reply.Boot != boot || r.Cursor.Boot != boot || r.Cursor.Refilling() || r.Amnesia:
-		return false, wire.Refusef(wire.RefusedRound, "the peer has started anew")
+		return false, wire.Refusef(wire.RefusedRound, "the peer has restarted")
 	case r.Cursor.At < reply.Head:
 		return false, nil
 	}

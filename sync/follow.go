@@ -33,8 +33,8 @@ const (
 type network struct {
 	client  *http.Client
 	kick    chan struct{} // capacity 1: the peer is there, send a request now
-	wanted  chan struct{} // capacity 1: there may be a content to fetch
-	fetched chan struct{} // capacity 1: one has come, and the peer is to hear of it
+	wanted  chan struct{} // capacity 1: there may be a blob to fetch
+	fetched chan struct{} // capacity 1: a blob has arrived; notify the peer
 	stop    chan struct{} // closed when Run ends
 	copies  chan packet
 	out     outbox
@@ -76,7 +76,7 @@ func (e *Engine) target() string {
 	now := e.now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if m := e.twins.movedTo; m != nil && e.twins.peerResponded && !e.twins.rejectedForGood[m.Boot] && !e.hearsOtherBoot(m.Boot, now) {
+	if m := e.twins.movedTo; m != nil && e.twins.peerResponded && !e.twins.confirmed[m.Boot] && !e.isOtherBootActive(m.Boot, now) {
 		e.setPeerAddr(m)
 	}
 	return e.peer.api
@@ -195,7 +195,7 @@ func (e *Engine) requestFailed(addr string, err error) {
 	r, refused := errors.AsType[*wire.Refusal](err)
 	if !refused || r.Code != wire.RefusedSameNode && r.Code != wire.RefusedTwin { // no objection to the name of this node
 		e.mu.Lock()
-		e.settleTwins("")
+		e.endTwinCheck("")
 		e.mu.Unlock()
 	}
 	switch {
@@ -205,22 +205,22 @@ func (e *Engine) requestFailed(addr string, err error) {
 		e.exclude(r)
 		return
 	case refused && r.Code == wire.RefusedSameNode:
-		e.doubtTwins()
+		e.startTwinCheck()
 		return
-	case refused && r.Code == wire.RefusedStranger && !e.longUnknown(): // a pair that is just forming
+	case refused && r.Code == wire.RefusedStranger && !e.isDiscoveryOverdue(): // a pair that is just forming
 		return
 	case refused:
 		e.mu.Lock()
 		e.peer.refused = r.Error()
 		e.mu.Unlock()
-		e.warn("refused-"+r.Code, "the peer refuses this node", "at", addr, "reason", r.Error())
+		e.warn("refused-"+r.Code, "the peer rejects this node", "at", addr, "reason", r.Error())
 		return
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		e.Lost()
 	}
 	e.log.Debug("request to the peer failed", "at", addr, "err", err)
 	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, io.EOF) {
-		e.warn("follow", "the peer's jobs are not read, will be tried again", "at", addr, "err", err)
+		e.warn("follow", "cannot read the peer's feed; will retry", "at", addr, "err", err)
 	}
 }
 
@@ -242,7 +242,7 @@ func (e *Engine) fetch(ctx context.Context, addr string, asked wire.Request) (f 
 func (e *Engine) get(ctx context.Context, addr string, asked wire.Request, heard func()) (wire.Reply, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, e.url(addr, "/peer/changes?"+wire.EncodeRequest(asked).Encode()), nil)
 	if err != nil {
-		return wire.Reply{}, fmt.Errorf("ask for changes: %w", err)
+		return wire.Reply{}, fmt.Errorf("request changes: %w", err)
 	}
 	resp, err := e.net.client.Do(req)
 	if err != nil {
@@ -255,7 +255,7 @@ func (e *Engine) get(ctx context.Context, addr string, asked wire.Request, heard
 	return e.readReply(ctx, resp.Body, heard)
 }
 
-var errSilent = errors.New("the peer has gone silent")
+var errSilent = errors.New("the peer timed out")
 
 // silence is how long a request may receive nothing before it is cancelled.
 func (e *Engine) silence() time.Duration {
@@ -268,7 +268,7 @@ func (e *Engine) silence() time.Duration {
 func readRefusal(resp *http.Response) error {
 	r, err := wire.DecodeRefusal(resp.Body)
 	if err != nil {
-		return fmt.Errorf("the peer answers %s", resp.Status)
+		return fmt.Errorf("the peer responded with %s", resp.Status)
 	}
 	return &wire.Refusal{Code: clipText(r.Code), Detail: clipText(r.Detail)}
 }

@@ -197,7 +197,7 @@ func TestFollow_hostile(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}, lost: true},
 		{name: "cut_before_the_header", answer: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, lost: true},
-		{name: "another_cluster", answer: hello(func(h *wire.Hello) { h.Cluster = "other" }), refused: wire.RefusedCluster, told: "of cluster"},
+		{name: "another_cluster", answer: hello(func(h *wire.Hello) { h.Cluster = "other" }), refused: wire.RefusedCluster, told: "in cluster"},
 		{name: "same_store", answer: hello(func(h *wire.Hello) { h.Store = jobs.ID{1, 1} }), refused: wire.RefusedSameStore, told: "data directory"},
 		{name: "same_node", answer: hello(func(h *wire.Hello) { h.Node = "a" }), refused: wire.RefusedSameNode, told: "two nodes are named"},
 		{name: "third_node", answer: hello(func(h *wire.Hello) { h.Node = "x" }), refused: wire.RefusedStranger, told: "is a third"},
@@ -221,12 +221,12 @@ func TestFollow_hostile(t *testing.T) {
 				_, err = w.Write(row)
 			}
 		}, bad: true, told: "more than 4000 rows"},
-		{name: "no_answer", answer: func(w http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, told: "gone silent", slow: true},
+		{name: "no_answer", answer: func(w http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, told: "peer timed out", slow: true},
 		{name: "a_header_and_no_more", answer: func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusOK)
 			_ = http.NewResponseController(w).Flush()
 			<-r.Context().Done()
-		}, told: "gone silent", slow: true},
+		}, told: "peer timed out", slow: true},
 		{name: "a_byte_a_second", answer: func(w http.ResponseWriter, r *http.Request) {
 			for _, c := range whole() {
 				select {
@@ -237,7 +237,7 @@ func TestFollow_hostile(t *testing.T) {
 				_, _ = w.Write([]byte{c})
 				_ = http.NewResponseController(w).Flush()
 			}
-		}, told: "gone silent", slow: true},
+		}, told: "peer timed out", slow: true},
 		{name: "a_refusal_that_drips", answer: func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusConflict)
 			for r.Context().Err() == nil {
@@ -248,10 +248,10 @@ func TestFollow_hostile(t *testing.T) {
 				case <-time.After(100 * time.Millisecond):
 				}
 			}
-		}, told: "gone silent", slow: true},
+		}, told: "peer timed out", slow: true},
 		{name: "redirect_to_itself", answer: func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "/peer/changes?"+r.URL.RawQuery, http.StatusTemporaryRedirect)
-		}, told: "peer's jobs are not read"},
+		}, told: "cannot read the peer's feed"},
 		{name: "status_500", answer: status(500, "internal error"), told: "500 Internal Server Error"},
 		{name: "status_404", answer: status(404, "404 page not found"), told: "404 Not Found"},
 		{name: "status_204", answer: status(204, ""), told: "204 No Content"},

@@ -21,11 +21,11 @@ type InputCache interface {
 	CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) error
 }
 
-// inputsAtOnce is for how many failed jobs the inputs are fetched concurrently.
-const inputsAtOnce = 8
+// maxInputFetches is the number of failed jobs whose inputs are fetched concurrently.
+const maxInputFetches = 8
 
 // FetchInputs copies the input and files of a failed job from the peer, unless they are here.
-// That the peer lacks them too is not an error.
+// It is not an error if the peer lacks them too.
 func (e *Engine) FetchInputs(ctx context.Context, id jobs.ID) error {
 	if e.inputs == nil {
 		return nil
@@ -42,7 +42,7 @@ func (e *Engine) FetchInputs(ctx context.Context, id jobs.ID) error {
 // cacheInputs fetches the inputs of failed jobs until ctx ends.
 func (e *Engine) cacheInputs(ctx context.Context) {
 	for e.inputs != nil && ctx.Err() == nil {
-		ids, _ := e.inputs.UncachedJobs(inputsAtOnce)
+		ids, _ := e.inputs.UncachedJobs(maxInputFetches)
 		if len(ids) == 0 || !e.Connected() {
 			e.pause(ctx, roundsInterval)
 			continue
@@ -51,7 +51,7 @@ func (e *Engine) cacheInputs(ctx context.Context) {
 		for _, id := range ids {
 			all.Go(func() {
 				if err := e.FetchInputs(ctx, id); err != nil && ctx.Err() == nil {
-					e.warn("input", "cannot copy the input of a failed job from the peer; will try again", "job", id, "err", err)
+					e.warn("input", "cannot copy the input of a failed job from the peer; will retry", "job", id, "err", err)
 					e.pause(ctx, roundsInterval)
 				}
 			})
@@ -69,10 +69,10 @@ func (e *Engine) uncachedJobs() int {
 	return n
 }
 
-// isComplete is whole, but after a start it also waits for the inputs of failed jobs, so that an
+// isComplete is like isWhole, but after a start it also waits for the inputs of failed jobs, so that an
 // operator does not replace the disk that has their only copy; mu is held.
 func (e *Engine) isComplete() bool {
-	isWhole := e.whole()
+	isWhole := e.isWhole()
 	e.isCacheFilled = e.isCacheFilled || isWhole && e.uncachedJobs() == 0
 	return isWhole && e.isCacheFilled
 }

@@ -10,7 +10,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// failJob leases the next job and fails it for good.
+// failJob leases the next job and fails it permanently.
 func (n *comparedNode) failJob() { n.endJob(jobs.TaskReport{Error: "bad", Final: true}) }
 
 // endJob leases the next job and sends a report for it.
@@ -63,7 +63,7 @@ func TestInputCache_failedJobsInputIsCopied(t *testing.T) {
 	for _, input := range []string{"small", strings.Repeat("large", 5000)} {
 		p, id := newComparedPair(t), jobs.ID{1}
 		p.b.e.isCaching = true
-		p.a.submitKind(id, "", input)
+		p.a.submitProgram(id, "", input)
 		p.a.failJob()
 		p.feed()
 		if peer := p.b.e.Peer(); p.b.rows()[id].Rank != jobs.Failed || peer.Parked != 1 {

@@ -10,20 +10,20 @@ import (
 	"workmanager/jobs"
 )
 
-// No row records whether a chain is leased: only its home knows.
+// Leases of hash jobs are not recorded in rows, so only a job's home knows them.
 
-// LeasedPage is leased jobs by their IDs: all up to Until, if there are more. A
-// page may have fewer than requested even then.
+// LeasedPage is a page of leased jobs, ordered by ID. If More is set, the page covers
+// the IDs up to Until, and may still have fewer jobs than requested.
 type LeasedPage struct {
 	Jobs  []jobs.View
 	Until jobs.ID
 	More  bool
 }
 
-// Leaser is a Host that lists its leased jobs: those among of or, with none,
-// the next that have an ID above after, at most so many.
+// Leaser is a Host that lists its leased jobs: the leased jobs among ids or, if ids
+// is empty, up to limit jobs with an ID above after.
 type Leaser interface {
-	LeasedHere(ctx context.Context, of []jobs.ID, after jobs.ID, most int) (LeasedPage, error)
+	LeasedHere(ctx context.Context, ids []jobs.ID, after jobs.ID, limit int) (LeasedPage, error)
 }
 
 // maxLeased bounds the jobs of one call.
@@ -42,11 +42,11 @@ type leasedReply struct {
 	More  bool       `json:"more,omitempty"`
 }
 
-// Leased returns the jobs that the peer has leased. See Leaser. For a peer of
-// an earlier release it returns none.
-func (e *Engine) Leased(ctx context.Context, of []jobs.ID, after jobs.ID, most int) (LeasedPage, error) {
+// Leased lists the jobs that the peer has leased; see Leaser. The page is empty if the
+// peer's release lacks the route.
+func (e *Engine) Leased(ctx context.Context, ids []jobs.ID, after jobs.ID, limit int) (LeasedPage, error) {
 	var r leasedReply
-	err := e.call(ctx, findTimeout, http.MethodPost, "/peer/leased", leasedCall{e.caller(), of, after, most}, &r)
+	err := e.call(ctx, findTimeout, http.MethodPost, "/peer/leased", leasedCall{e.caller(), ids, after, limit}, &r)
 	if errors.Is(err, errNotThere) {
 		return LeasedPage{}, nil
 	}
@@ -72,7 +72,7 @@ func (e *Engine) serveLeased(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return nil, err
 		}
-		p.Jobs = slices.DeleteFunc(p.Jobs, func(v jobs.View) bool { return v.Kind != "" }) // their rows tell of it
+		p.Jobs = slices.DeleteFunc(p.Jobs, func(v jobs.View) bool { return v.Kind != "" }) // a program job's lease is in its row
 		out := leasedReply{Jobs: make([]foundJob, len(p.Jobs)), Until: p.Until, More: p.More}
 		for i, v := range p.Jobs {
 			out.Jobs[i] = onWire(v, e.now())

@@ -33,9 +33,9 @@ type Peer struct {
 	Lag             time.Duration
 	Behind          int64
 	BehindFor       time.Duration
-	Parked          int64         // jobs whose contents are on their way here
-	ParkedFor       time.Duration // the oldest of them
-	ParkedWhy       string        // why the last was not fetched, "" if it was
+	Parked          int64         // jobs waiting for blobs from the peer
+	ParkedFor       time.Duration // age of the oldest parked job
+	ParkedWhy       string        // error of the last blob fetch, "" if it succeeded
 	Refilling       bool          // its feed is being backfilled
 	Complete        bool          // its feed was read to the end since our start
 	PeerComplete    bool          // it has read ours to the end since its start
@@ -78,7 +78,7 @@ func (e *Engine) Peer() Peer {
 			Compared: c.compared, Differed: c.differed, Repaired: c.repaired, Alarms: c.pairAlarm},
 	}
 	if p.Parked, p.ParkedFor = e.parkedFor(); p.Parked > 0 {
-		p.ParkedWhy = e.peer.unfetched
+		p.ParkedWhy = e.peer.fetchErr
 	}
 	if e.newsFor == e.peer.hello.Boot && s.theirs.Boot != (jobs.ID{}) && s.theirs.At >= e.news { // the rows that it has not read came from itself
 		p.UnderReplicated, p.Lag = 0, 0
@@ -104,7 +104,7 @@ func (e *Engine) KeepsRetries() (keeps, said bool) {
 	return e.peer.hello.Schema >= wire.SchemaRetries, e.peer.hello.Schema > 0
 }
 
-// KeepsContents is KeepsRetries for jobs of kinds.
+// KeepsContents is like KeepsRetries for program jobs.
 func (e *Engine) KeepsContents() (keeps, said bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -143,8 +143,7 @@ func (e *Engine) Denies(asked error) bool {
 	return jobs.Broken(jobs.RuleAskBeforeDenying) && e.state.complete
 }
 
-// Unasked returns a message on why the peer could not be reached just now, and
-// how to resolve that.
+// Unasked explains why the peer is unreachable, and what to do about it.
 func (e *Engine) Unasked() string {
 	name := e.store.Reading().Peer
 	now := e.now()
@@ -153,17 +152,17 @@ func (e *Engine) Unasked() string {
 	away := now.Sub(e.state.since)
 	switch {
 	case name == "" && e.peer.refused == "":
-		return "it has never answered. Start it, or start this node without --join if there is none"
+		return "the peer has never answered. Start it, or start this node without --join if there is no peer"
 	case e.peer.refused != "":
-		return "it refuses this node, " + e.peer.refused
+		return "the peer rejects this node: " + e.peer.refused
 	case e.state.session >= SessionCatchup || away < longAway:
-		return fmt.Sprintf("node %s does not answer now. Try again, or ask it", name)
+		return fmt.Sprintf("node %s is not responding. Try again, or send the request to that node", name)
 	}
-	return fmt.Sprintf("node %s has not answered for %s. Ask it, or start it again; if it is lost for good start an empty one of its name", name, away.Round(time.Second))
+	return fmt.Sprintf("node %s has not answered for %s. Send the request to that node, or restart it; if it is lost permanently, start an empty node with the same name", name, away.Round(time.Second))
 }
 
-// Missing returns why the peer may have jobs that this node lacks, except for
-// those of the last moment, "" if it has none.
+// Missing explains why the peer may have jobs that this node lacks, apart from
+// ordinary replication lag. It returns "" if there are no such jobs.
 func (e *Engine) Missing() string {
 	if !e.paired() {
 		return ""
@@ -174,11 +173,11 @@ func (e *Engine) Missing() string {
 	defer e.mu.Unlock()
 	switch {
 	case r.Peer == "":
-		return "the other node has never answered: jobs that it has are not here"
+		return "the peer has never answered; its jobs are not listed"
 	case r.Amnesia || r.Cursor.Refilling():
-		return fmt.Sprintf("not all jobs of node %s are here yet", r.Peer)
+		return fmt.Sprintf("still catching up with node %s; some of its jobs are not listed yet", r.Peer)
 	case !e.state.Fresh(now) && !e.state.committing:
-		return fmt.Sprintf("node %s does not answer: what came in there since is not here", r.Peer)
+		return fmt.Sprintf("node %s is down; jobs submitted to it since then are not listed", r.Peer)
 	}
 	return ""
 }

@@ -211,7 +211,7 @@ func (e *Engine) recordSharing(boot jobs.ID, tried, both jobs.QuarantineSum, wai
 func (e *Engine) Quarantined(ctx context.Context, call *QuarantineCall) (QuarantineReply, error) {
 	host, ok := e.host.(Quarantiner)
 	if !ok {
-		return QuarantineReply{}, wire.Refusef(wire.RefusedRound, "this node keeps no quarantines")
+		return QuarantineReply{}, wire.Refusef(wire.RefusedRound, "this node does not store quarantines")
 	}
 	if len(call.Rows) > 0 {
 		if err := host.TakeQuarantines(ctx, e.readQuarantines(call.Rows)); err != nil {

@@ -54,7 +54,7 @@ func (e *Engine) Query(ctx context.Context, topic, arg string) (io.ReadCloser, e
 	body, err := e.sendQuery(ctx, queryCall{e.caller(), topic, arg, jobs.OwnerOf(ctx), jobs.ViewOf(ctx)})
 	watchdog.Stop()
 	if err == nil {
-		return watchedBody{body, watchdog, cancel}, nil
+		return timeoutBody{body, watchdog, cancel}, nil
 	}
 	cancel(nil)
 	if _, ok := errors.AsType[*jobs.Error](err); !ok {
@@ -102,8 +102,8 @@ func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
 		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
 		return
 	}
-	if no := e.checkCaller(r, in.identity()); no != nil {
-		e.writeError(w, e.refuse(no))
+	if refusal := e.checkCaller(r, in.identity()); refusal != nil {
+		e.writeError(w, e.refuse(refusal))
 		return
 	}
 	handler := e.queries[in.Topic]
@@ -115,7 +115,7 @@ func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
 	if refused, ok := errors.AsType[*jobs.Error](err); ok {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusUnprocessableEntity)
-		_ = json.NewEncoder(w).Encode(refused) // a peer that has disconnected is no error
+		_ = json.NewEncoder(w).Encode(refused) // the peer may have disconnected
 		return
 	}
 	if err != nil {
@@ -123,8 +123,8 @@ func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer body.Close() //nolint:errcheck // it was only read
-	w.Header().Set("Content-Type", mediaContent)
-	if _, err := io.Copy(patientWriter{w, http.NewResponseController(w)}, body); err != nil {
+	w.Header().Set("Content-Type", mediaBlob)
+	if _, err := io.Copy(deadlineWriter{w, http.NewResponseController(w)}, body); err != nil {
 		panic(http.ErrAbortHandler) // a partial response must not look complete
 	}
 }

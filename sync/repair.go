@@ -108,7 +108,7 @@ func (w *comparison) ask(ctx context.Context, call SummaryCall) (SummaryReply, e
 func (w *comparison) here() (jobs.Settled, error) {
 	of, ok := w.e.settled(w.e.now(), w.age, w.floor)
 	if !ok {
-		return of, wire.Refusef(wire.RefusedRound, "the clock was put back")
+		return of, wire.Refusef(wire.RefusedRound, "the clock was set back")
 	}
 	return of, nil
 }
@@ -167,7 +167,7 @@ func (w *comparison) step(ctx context.Context, bounds *[]int64, top bool) error 
 		return nil
 	}
 	if n := len(reply.Digests); n == 0 || n > len(asked)-1 {
-		return fmt.Errorf("%w: %d digests of %d ranges", errGarbage, n, len(asked)-1)
+		return fmt.Errorf("%w: %d digests for %d ranges", errGarbage, n, len(asked)-1)
 	}
 	for i, theirs := range reply.Digests {
 		in := jobs.Range{From: asked[i], To: asked[i+1]}
@@ -233,7 +233,7 @@ func (w *comparison) examine(ctx context.Context, in jobs.Range, mine, theirs in
 		return err
 	}
 	if len(reply.Sums) > maxListed {
-		return fmt.Errorf("%w: %d rows of one range", errGarbage, len(reply.Sums))
+		return fmt.Errorf("%w: %d rows in one range", errGarbage, len(reply.Sums))
 	}
 	of, err := w.here()
 	if err != nil {
@@ -290,7 +290,7 @@ func (w *comparison) repair(ctx context.Context) error {
 		}
 		n := len(reply.Standing)
 		if n == 0 || n > len(ids) {
-			return fmt.Errorf("%w: %d rows of %d asked for", errGarbage, n, len(ids))
+			return fmt.Errorf("%w: %d rows, %d requested", errGarbage, n, len(ids))
 		}
 		of, err := w.here()
 		if err != nil {

@@ -27,7 +27,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	all.Go(func() { e.cacheInputs(ctx) })
 	all.Go(func() { e.tick(ctx) })
 	all.Go(func() { e.follow(ctx) })
-	all.Go(func() { e.fetchContents(ctx) })
+	all.Go(func() { e.fetchBlobs(ctx) })
 	all.Go(func() { e.announceEffects(ctx) })
 	all.Go(func() { e.rounds(ctx) })
 	all.Go(func() { e.takeCopies(ctx) })
@@ -39,7 +39,7 @@ func (e *Engine) Run(ctx context.Context) error {
 		all.Go(func() {
 			select {
 			case <-member.Done():
-			case <-e.twins.gone: // another node has its name
+			case <-e.twins.excluded: // another node has its name
 				e.gossip.SkipLeave()
 				leave()
 			}
@@ -86,17 +86,17 @@ func (e *Engine) rounds(ctx context.Context) {
 			if r, ok := errors.AsType[*wire.Refusal](err); ok {
 				e.log.Debug("no floor agreed", "reason", r.Error())
 			} else {
-				e.warn("floor", "no floor agreed, will be tried again", "err", err)
+				e.warn("floor", "cannot agree on a retention floor; will retry", "err", err)
 			}
 		}
 		if err := e.notePeer(ctx); err != nil && ctx.Err() == nil {
-			e.warn("peer", "the peer's address not stored, will be tried again", "err", err)
+			e.warn("peer", "cannot store the peer's address; will retry", "err", err)
 		}
 		if err := e.compareRound(ctx); err != nil && ctx.Err() == nil {
-			e.warn("compare", "rows not compared, will be tried again", "err", err)
+			e.warn("compare", "cannot compare rows; will retry", "err", err)
 		}
 		if err := e.shareRound(ctx); err != nil && ctx.Err() == nil {
-			e.warn("quarantines", "quarantines not shared, will be tried again", "err", err)
+			e.warn("quarantines", "cannot share quarantines; will retry", "err", err)
 		}
 	}
 }

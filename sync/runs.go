@@ -8,14 +8,15 @@ import (
 	"workmanager/jobs"
 )
 
-// Runs is a node's part of the heartbeats of runs. They are in memory only, so the nodes exchange
-// them beside the feed.
+// Runs is a node's view of the heartbeats of runs. Heartbeats are kept only in memory, so the
+// nodes exchange them outside the feed.
 type Runs struct {
 	Now       time.Time            `json:"now"` // by the sender's clock, like all times in Recent
 	Recent    []jobs.Invocation    `json:"recent,omitempty"`
 	Cancelled []jobs.InvocationKey `json:"cancelled,omitempty"`
 }
 
+// MaxBody returns the size limit of an encoded Runs.
 func (Runs) MaxBody() int64 { return 32 << 20 }
 
 type runsCall struct {

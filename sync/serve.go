@@ -38,7 +38,7 @@ func (e *Engine) Handler() http.Handler {
 func (e *Engine) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /peer/changes":     e.serveChanges,
-		"POST /peer/content":    e.serveContent,
+		"POST /peer/content":    e.serveBlob,
 		"POST /peer/wake":       e.serveWake,
 		"POST /peer/claim":      e.serveClaim,
 		"POST /peer/dispatch":   e.serveDispatch,
@@ -70,7 +70,7 @@ func checkCertificate(r *http.Request, node string) *wire.Refusal {
 		name = r.TLS.VerifiedChains[0][0].Subject.CommonName
 	}
 	if name == "" || name != node {
-		return wire.Refusef(wire.RefusedStranger, "the certificate of node %q is shown for node %q", name, node)
+		return wire.Refusef(wire.RefusedStranger, "the certificate is for node %q, not node %q", name, node)
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (e *Engine) writeError(w http.ResponseWriter, err error) {
 	case jobs.CodeOf(err) == jobs.CodeStopping:
 		r, status = wire.Refusef(wire.RefusedStopping, "this node is stopping"), http.StatusServiceUnavailable
 	default:
-		e.warn("peer-error", "request of the peer failed", "err", err)
+		e.warn("peer-error", "request from the peer failed", "err", err)
 		r = wire.Refusef("internal", "internal error")
 	}
 	body := wire.EncodeRefusal(r)
@@ -147,7 +147,7 @@ func (e *Engine) serveChanges(w http.ResponseWriter, r *http.Request) {
 		if r.Context().Err() != nil {
 			e.connectionLost()
 		} else {
-			e.warn("peer-answer", "answer to the peer broke off", "err", err)
+			e.warn("peer-answer", "response to the peer interrupted", "err", err)
 		}
 		panic(http.ErrAbortHandler) // the reply is incomplete, and its end must not look complete
 	}

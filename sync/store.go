@@ -7,21 +7,20 @@ import (
 	"workmanager/jobs"
 )
 
-// Contents is the part of a store that keeps the contents of jobs of kinds. One that has none
-// of it has no such jobs.
+// Contents is the part of a store that keeps the blobs of program jobs. A store that does
+// not implement it has no program jobs.
 type Contents interface {
-	// Parked reports whether the last version of a job that the peer has sent waits for
-	// its contents.
+	// Parked reports whether the peer's latest version of a job is waiting for its blobs.
 	Parked(id jobs.ID) bool
-	// Parking sums up all such versions.
+	// Parking summarizes all parked versions.
 	Parking() jobs.Parking
-	// KeepsKinds reports whether there is a job of a kind, in effect or parked.
+	// KeepsKinds reports whether the store has any program job, in effect or parked.
 	KeepsKinds() bool
-	// Wants returns what parked versions lack: at most so many of each class of size.
-	Wants(ctx context.Context, most int) ([]jobs.Want, error)
-	// Offer answers a want of the peer. The caller must close the body.
+	// Wants returns the blobs that parked versions lack, up to limit per size class.
+	Wants(ctx context.Context, limit int) ([]jobs.Want, error)
+	// Offer responds to the peer's request for a blob. The caller must close the body.
 	Offer(ctx context.Context, w jobs.Want) (jobs.Offer, error)
-	// Got takes the peer's answer to a want, and returns the rows that it changed.
+	// Got stores the peer's response to such a request and returns the changed rows.
 	Got(ctx context.Context, w jobs.Want, o jobs.Offer) ([]jobs.Changed, error)
 }
 

@@ -70,7 +70,7 @@ func (s wireStand) standing(id jobs.ID) (jobs.Standing, error) {
 		return out, fmt.Errorf("%w: job %s: %w", errGarbage, id, err)
 	}
 	if out.Row.Job.ID != id {
-		return out, fmt.Errorf("%w: job %s asked for, %s answered", errGarbage, id, out.Row.Job.ID)
+		return out, fmt.Errorf("%w: requested job %s, got %s", errGarbage, id, out.Row.Job.ID)
 	}
 	return out, nil
 }
@@ -93,9 +93,9 @@ func (e *Engine) Summary(ctx context.Context, call *SummaryCall) (SummaryReply, 
 	case !ok:
 		why = "this node's store cannot be compared"
 	case call.Schema != e.me.Schema:
-		why = "the nodes are of different releases"
+		why = "the nodes run different releases"
 	case call.Age < 0 || call.Age > settledAge.Microseconds() || call.Floor < 0:
-		return SummaryReply{}, e.refuse(wire.Refusef(wire.RefusedMalformed, "an age of %d or a floor of %d", call.Age, call.Floor))
+		return SummaryReply{}, e.refuse(wire.Refusef(wire.RefusedMalformed, "invalid age %d or floor %d", call.Age, call.Floor))
 	}
 	of, old := e.settled(e.now(), time.Duration(call.Age)*time.Microsecond, call.Floor)
 	if why == "" && !old {
@@ -113,7 +113,7 @@ func (e *Engine) summarize(ctx context.Context, rows Comparer, call *SummaryCall
 	switch {
 	case len(call.Bounds) > 0:
 		if n := len(call.Bounds); n < 2 || n > rangesAtOnce+1 || !slices.IsSorted(call.Bounds) {
-			return e.refuse(wire.Refusef(wire.RefusedMalformed, "%d bounds", n))
+			return e.refuse(wire.Refusef(wire.RefusedMalformed, "invalid number of bounds: %d", n))
 		}
 		return digests(ctx, rows, call.Bounds, of, reply)
 	case call.Cut != nil:
@@ -137,7 +137,7 @@ func (e *Engine) summarize(ctx context.Context, rows Comparer, call *SummaryCall
 		return nil
 	}
 	if len(call.Resend)+len(call.Adopt) > maxRepairs {
-		return e.refuse(wire.Refusef(wire.RefusedMalformed, "%d rows to repair", len(call.Resend)+len(call.Adopt)))
+		return e.refuse(wire.Refusef(wire.RefusedMalformed, "too many rows to repair: %d", len(call.Resend)+len(call.Adopt)))
 	}
 	if call.Recount {
 		if err := rows.Recount(ctx); err != nil {

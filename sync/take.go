@@ -18,15 +18,15 @@ func (e *Engine) Ask() wire.Request {
 	defer e.mu.Unlock()
 	told, to := e.effects.next()
 	wait := wire.MaxPark
-	if len(told) < len(e.effects.list) { // the next request has more to tell
+	if len(told) < len(e.effects.list) { // the next request has more effects
 		wait = 0
 	}
-	return wire.Request{Identity: e.me, Effects: e.stillInEffect(told), EffectsTo: to, ParkedFrom: e.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: e.isComplete(), Now: e.now(),
+	return wire.Request{Identity: e.me, Effects: e.withoutParked(told), EffectsTo: to, ParkedFrom: e.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: e.isComplete(), Now: e.now(),
 		WordOf: e.peer.ackTokenBoot, Word: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: wait, Rows: wire.MaxChunkRows, Bytes: wire.MaxChunkBytes}
 }
 
 // errGarbage means that a reply is not valid in the protocol.
-var errGarbage = errors.New("the answer makes no sense")
+var errGarbage = errors.New("invalid response from the peer")
 
 // chunkOf returns a reply as the chunk to commit. It returns an error if the
 // cursor would move to an impossible position.
@@ -72,16 +72,16 @@ func (e *Engine) Take(ctx context.Context, req wire.Request, reply wire.Reply) e
 			return err
 		}
 	}
-	_, current := e.store.Reading().Take(c) // a late chunk does not say what is in effect now
+	_, current := e.store.Reading().Take(c) // a late chunk does not show what is in effect now
 	changed, err := e.store.Receive(ctx, c)
 	now := e.now()
 	e.mu.Lock()
 	e.state.committing = false
 	if err == nil {
 		e.state.heard = now
-		e.effects.told(req.EffectsTo)
+		e.effects.ack(req.EffectsTo)
 		if current {
-			e.tellEffects(c.Rows)
+			e.queueEffects(c.Rows)
 		}
 		if reply.End.Word > 0 {
 			e.peer.ackToken, e.peer.ackTokenBoot = reply.End.Word, h.Boot
@@ -103,7 +103,7 @@ func (e *Engine) Take(ctx context.Context, req wire.Request, reply wire.Reply) e
 	}
 	e.mu.Unlock()
 	if err != nil {
-		return fmt.Errorf("store what node %s sent: %w", h.Node, err)
+		return fmt.Errorf("store rows from node %s: %w", h.Node, err)
 	}
 	if e.parking().Any() {
 		signal(e.net.wanted)
@@ -162,7 +162,7 @@ func (e *Engine) recordHello(ctx context.Context, h *wire.Hello) error {
 	defer e.mu.Unlock()
 	was := e.state.session
 	e.state.Heard(now, e.peer.hello.Boot == h.Boot)
-	e.heardPeer(now)
+	e.markPeerActive(now)
 	same := e.peer.hello.Boot == h.Boot
 	if !same {
 		e.peer.heads = newMarks()
@@ -182,7 +182,7 @@ func (e *Engine) recordHeartbeat(h wire.Heartbeat) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.state.Heard(now, true)
-	e.heardPeer(now)
+	e.markPeerActive(now)
 	e.peer.head, e.peer.skew, e.peer.clock = h.Head, h.Now.Sub(now), h.Now
 	e.peer.heads.note(now, h.Head)
 	e.recordLoad(now, h.Load, true)

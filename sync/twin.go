@@ -9,117 +9,109 @@ import (
 	"workmanager/sync/wire"
 )
 
-// If a copy of a node's data folder is started, or two nodes are started with
-// one name, the two have the same identity except for their boots. The valid
-// one is the one whose feed their peer follows and still receives. The peer
-// rejects the other, which is excluded from the pair from then on: jobs that it
-// accepted would reach nobody. A restarted node is not rejected for long, since
-// its former boot is silent.
+// Twins are two running nodes with the same name, for example because a copy of
+// a data directory was started. Only their boot IDs differ. The valid twin is
+// the node whose feed the peer is following and still receiving. The peer
+// rejects the other twin, which then stops accepting jobs, because they would
+// never be replicated. A restarted node is rejected only briefly, since its
+// previous boot sends nothing.
 
 const (
-	// twinSure is how long a node is rejected, with the other one heard all the
-	// while, until it cannot be a restart.
-	twinSure = time.Second
-	// doubtPatience is how long new jobs wait while that is not decided.
-	doubtPatience = 5 * time.Second
-	maxTwins      = 64
-	// strangePatience is how long the peer may not know a node that joins it.
-	strangePatience = 5 * time.Second
+	// twinConfirmTime is how long both boots must be active to rule out a restart.
+	twinConfirmTime = time.Second
+	// twinCheckTimeout is how long new jobs wait for the outcome of the twin check.
+	twinCheckTimeout = 5 * time.Second
+	maxTwins         = 64
+	// discoveryTimeout is how long the peer may take to discover a joining node.
+	discoveryTimeout = 5 * time.Second
 )
 
-// twins is the state of nodes with one name: with the peer's, and with this
-// node's. Engine.mu guards it.
+// twins tracks twins of the peer and of this node. Engine.mu guards it.
 type twins struct {
-	// Of the peer: when the boot that is followed last sent something, the other
-	// boots that were rejected, each since when, and which of them for good.
-	heard           time.Time
-	rejectedSince   map[jobs.ID]time.Time
-	rejectedForGood map[jobs.ID]bool
-	// movedTo is the peer according to gossip, at another boot than the one that
-	// is still heard.
-	movedTo *gossip.Member
-	// unknownSince is since when the peer has reported that it does not know this node.
-	unknownSince time.Time
+	// Twins of the peer.
+	lastActive    time.Time             // of the last message from the followed boot
+	rejectedSince map[jobs.ID]time.Time // by boot
+	confirmed     map[jobs.ID]bool      // boots that are rejected permanently
+	movedTo       *gossip.Member        // a new boot that gossip reported while the followed boot was active
+	unknownSince  time.Time             // when the peer began to reject this node as unknown
 
-	// Of this node: peerResponded is set once its peer has responded, or could
-	// not be reached; undecided is closed when it is decided whether this node is
-	// the valid one, nil if it is; excludedFor is why it is not.
-	peerResponded bool
-	undecided     chan struct{}
-	excludedFor   string
-	gone          chan struct{} // closed when excludedFor is set
+	// Twins of this node.
+	peerResponded bool          // the first request to the peer has succeeded or failed
+	undecided     chan struct{} // closed when the twin check ends; nil if none is in progress
+	excludedFor   string        // why this node is excluded from the pair, or ""
+	excluded      chan struct{} // closed when excludedFor is set
 }
 
-func (t *twins) init(inDoubt bool) {
-	t.rejectedSince, t.rejectedForGood, t.gone = map[jobs.ID]time.Time{}, map[jobs.ID]bool{}, make(chan struct{})
-	if inDoubt {
+func (t *twins) init(hasPeer bool) {
+	t.rejectedSince, t.confirmed, t.excluded = map[jobs.ID]time.Time{}, map[jobs.ID]bool{}, make(chan struct{})
+	if hasPeer {
 		t.undecided = make(chan struct{})
 	}
 }
 
-// hearsOtherBoot reports whether this node follows another boot of the peer than this
-// one, and still hears it; mu is held.
-func (e *Engine) hearsOtherBoot(boot jobs.ID, now time.Time) bool {
+// isOtherBootActive reports whether this node follows, and still receives, a boot of the peer
+// other than boot; mu is held.
+func (e *Engine) isOtherBootActive(boot jobs.ID, now time.Time) bool {
 	known := e.peer.hello.Boot
-	return known != (jobs.ID{}) && known != boot && e.state.lost.IsZero() && now.Sub(e.twins.heard) < silentSync
+	return known != (jobs.ID{}) && known != boot && e.state.lost.IsZero() && now.Sub(e.twins.lastActive) < silentSync
 }
 
-// rejectTwin rejects a node that has the peer's name while the peer is heard.
+// rejectTwin rejects a node that has the peer's name while the peer is active.
 func (e *Engine) rejectTwin(id wire.Identity) *wire.Refusal {
 	now := e.now()
 	e.mu.Lock()
 	t := &e.twins
 	first, refused := t.rejectedSince[id.Boot]
-	here := id.Node == e.peer.hello.Node && e.hearsOtherBoot(id.Boot, now)
+	isActive := id.Node == e.peer.hello.Node && e.isOtherBootActive(id.Boot, now)
 	switch {
-	case !here && !t.rejectedForGood[id.Boot]:
+	case !isActive && !t.confirmed[id.Boot]:
 		delete(t.rejectedSince, id.Boot)
 		e.mu.Unlock()
 		return nil
 	case !refused:
 		if len(t.rejectedSince) >= maxTwins { // the nodes rejected so far stop by themselves
 			clear(t.rejectedSince)
-			clear(t.rejectedForGood)
+			clear(t.confirmed)
 		}
 		t.rejectedSince[id.Boot] = now
-	case here && now.Sub(first) >= twinSure:
-		t.rejectedForGood[id.Boot] = true
+	case isActive && now.Sub(first) >= twinConfirmTime:
+		t.confirmed[id.Boot] = true
 	}
-	sure, api := t.rejectedForGood[id.Boot], e.peer.api
+	isConfirmed, api := t.confirmed[id.Boot], e.peer.api
 	e.mu.Unlock()
-	if !sure {
-		return wire.Refusef(wire.RefusedSameNode, "a node named %s was heard just now at %s", id.Node, api)
+	if !isConfirmed {
+		return wire.Refusef(wire.RefusedSameNode, "a node named %s was active a moment ago at %s", id.Node, api)
 	}
-	return e.refuse(wire.Refusef(wire.RefusedTwin, "another node named %s runs at %s, and node %s keeps its jobs with that one: "+
-		"two nodes need names of their own, and a copy of a data folder must not run beside it", id.Node, api, e.cfg.Node))
+	return e.refuse(wire.Refusef(wire.RefusedTwin, "another node named %s runs at %s and is the peer of node %s; "+
+		"give each node its own name, and never run a copy of a data directory alongside the original", id.Node, api, e.cfg.Node))
 }
 
-// heardPeer records that the peer's boot has sent something; mu is held.
-func (e *Engine) heardPeer(now time.Time) {
-	e.twins.heard, e.twins.unknownSince = now, time.Time{}
-	e.settleTwins("")
+// markPeerActive records a message from the followed boot; mu is held.
+func (e *Engine) markPeerActive(now time.Time) {
+	e.twins.lastActive, e.twins.unknownSince = now, time.Time{}
+	e.endTwinCheck("")
 }
 
-// longUnknown reports whether the peer has not known this node for longer than its
-// gossip takes to discover it.
-func (e *Engine) longUnknown() bool {
+// isDiscoveryOverdue reports whether the peer has rejected this node as unknown for longer
+// than gossip needs to discover a node.
+func (e *Engine) isDiscoveryOverdue() bool {
 	now := e.now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.twins.unknownSince.IsZero() {
 		e.twins.unknownSince = now
 	}
-	return now.Sub(e.twins.unknownSince) >= strangePatience
+	return now.Sub(e.twins.unknownSince) >= discoveryTimeout
 }
 
-// settleTwins ends the doubt whether this node is the valid one. A reason in no
-// means that it is not, until it is restarted; mu is held.
-func (e *Engine) settleTwins(no string) {
+// endTwinCheck ends the twin check. A non-empty reason excludes this node from the pair
+// until it is restarted; mu is held.
+func (e *Engine) endTwinCheck(reason string) {
 	t := &e.twins
 	t.peerResponded = true
-	if no != "" && t.excludedFor == "" {
-		t.excludedFor = no
-		close(t.gone)
+	if reason != "" && t.excludedFor == "" {
+		t.excludedFor = reason
+		close(t.excluded)
 	}
 	if t.undecided != nil {
 		close(t.undecided)
@@ -127,8 +119,8 @@ func (e *Engine) settleTwins(no string) {
 	}
 }
 
-// doubtTwins records that the peer hears another node of this one's name, for now.
-func (e *Engine) doubtTwins() {
+// startTwinCheck records that the peer currently sees another node with this node's name.
+func (e *Engine) startTwinCheck() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.twins.peerResponded = true
@@ -142,47 +134,46 @@ func (e *Engine) exclude(r *wire.Refusal) {
 	e.mu.Lock()
 	first := e.twins.excludedFor == ""
 	e.peer.refused = r.Error()
-	e.settleTwins(r.Detail)
+	e.endTwinCheck(r.Detail)
 	e.mu.Unlock()
 	if first {
-		e.log.Warn("this node takes no part in the pair, and no new jobs: stop one of the two; if this one is to stay, start it again then", "reason", r.Error())
+		e.log.Warn("this node is excluded from the pair and rejects new jobs; stop one of the two nodes with this name, and restart this node if you keep it", "reason", r.Error())
 	}
 }
 
-// Outcast returns why this node is excluded from the pair, "" if it is not:
-// another node of its name is running, and the peer replicates with that one.
+// Outcast returns why this node is excluded from the pair, or "" if it is not. A
+// node is excluded when the peer replicates with another node of the same name.
 func (e *Engine) Outcast() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.twins.excludedFor
 }
 
-// Takes returns an error if this node must accept nothing from clients, since
-// the pair would never receive it. Just after a start it may have to wait for
-// the peer's first response.
+// Takes returns an error if this node must reject writes because they would never
+// be replicated. Just after a start it may wait for the peer's first response.
 func (e *Engine) Takes(ctx context.Context) error {
 	e.mu.Lock()
-	doubt, no := e.twins.undecided, e.twins.excludedFor
+	undecided, reason := e.twins.undecided, e.twins.excludedFor
 	e.mu.Unlock()
-	if doubt != nil {
-		timer := time.NewTimer(doubtPatience)
+	if undecided != nil {
+		timer := time.NewTimer(twinCheckTimeout)
 		defer timer.Stop()
 		select {
-		case <-doubt:
+		case <-undecided:
 		case <-timer.C:
 			e.mu.Lock()
-			e.settleTwins("")
+			e.endTwinCheck("")
 			e.mu.Unlock()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		no = e.Outcast()
+		reason = e.Outcast()
 	}
-	if no == "" {
+	if reason == "" {
 		return nil
 	}
-	return jobs.Errorf(jobs.CodeUnavailable, "this node takes no part in the pair: %s. Use the other one. To have this one stay, stop the other and start this again", no).Retry(outcastRetry)
+	return jobs.Errorf(jobs.CodeUnavailable, "this node is excluded from the pair: %s. Use the other node with this name, or stop it and restart this node", reason).Retry(excludedRetry)
 }
 
-// outcastRetry is how long a client should wait after such an error.
-const outcastRetry = 10 * time.Second
+// excludedRetry is the Retry-After of an excluded node.
+const excludedRetry = 10 * time.Second

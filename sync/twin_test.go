@@ -13,9 +13,9 @@ import (
 	"workmanager/sync/wire"
 )
 
-// TestTwin_peer: of two nodes with the peer's name the one that is heard is
-// valid, the other is rejected, and for good once it cannot be a restart.
-func TestTwin_peer(t *testing.T) {
+// Of two nodes with the peer's name, the active node is valid. The other is rejected,
+// permanently once a restart is ruled out.
+func TestTwin_secondNodeWithPeersNameIsRejected(t *testing.T) {
 	c := &clock{}
 	x := newShelved("a", 1, c.now)
 	x.up(t)
@@ -31,8 +31,8 @@ func TestTwin_peer(t *testing.T) {
 	hear := func() { x.recordHeartbeat(wire.Heartbeat{Now: c.now()}) }
 	for _, s := range []struct {
 		what  string
-		ms    int64 // passes first
-		heard bool  // and the peer was heard then
+		ms    int64 // time to advance first
+		heard bool  // the followed boot sends a message
 		want  string
 	}{
 		{"at once", 0, true, wire.RefusedSameNode},
@@ -57,23 +57,23 @@ func TestTwin_peer(t *testing.T) {
 		}
 	}
 	if x.target() == "namesake:1" {
-		t.Error("the refused one is followed once the peer is silent")
+		t.Error("the rejected twin is followed once the peer is silent")
 	}
 	hear()
 	x.Lost()
 	other.Boot = jobs.ID{2, 4}
 	if got := code(other); got != "" {
-		t.Errorf("started anew after its connection broke: refused %q", got)
+		t.Errorf("restarted after its connection broke: refused %q", got)
 	}
 }
 
-// TestTwin_self: a node that its peer rejects as a twin accepts nothing until
-// that is decided, and nothing more if it is confirmed.
-func TestTwin_self(t *testing.T) {
+// A node that its peer suspects of being a twin delays writes until the check ends, and
+// rejects them if the suspicion is confirmed.
+func TestTwin_excludedNodeRejectsJobs(t *testing.T) {
 	x := newShelved("b", 1, (&clock{}).now)
 	takes := func() string { return string(jobs.CodeOf(x.Takes(t.Context()))) }
 	if got := takes(); got != "" {
-		t.Fatalf("a node that nobody refuses: %s", got)
+		t.Fatalf("node without a twin: %s", got)
 	}
 	x.requestFailed("a", wire.Refusef(wire.RefusedSameNode, "wait"))
 	waits := func(ctx context.Context) error {
@@ -82,23 +82,22 @@ func TestTwin_self(t *testing.T) {
 		return x.Takes(ctx)
 	}
 	if waits(t.Context()) == nil {
-		t.Error("takes jobs while it is not known whether it counts")
+		t.Error("accepts jobs during the twin check")
 	}
 	x.mu.Lock()
-	x.heardPeer(x.now())
+	x.markPeerActive(x.now())
 	x.mu.Unlock()
 	if got := takes(); got != "" {
 		t.Errorf("after an answer of the peer: %s", got)
 	}
 	x.requestFailed("a", wire.Refusef(wire.RefusedTwin, "another"))
 	if got := takes(); got != string(jobs.CodeUnavailable) || x.MayLease() || x.MayTakeOver() != "" || !strings.Contains(x.Outcast(), "another") {
-		t.Errorf("an outcast: takes jobs %q, leases %v", got, x.MayLease())
+		t.Errorf("excluded node: accepts jobs %q, leases %v", got, x.MayLease())
 	}
 }
 
-// TestFailed_a_pair_comes_together: it is no problem if the peer's gossip does
-// not list a node yet, but it is if it never does.
-func TestFailed_a_pair_comes_together(t *testing.T) {
+// The peer's gossip may take a while to list a node; only a long delay is reported.
+func TestRequestFailed_discoveryDelayIsTolerated(t *testing.T) {
 	c := &clock{}
 	x := newShelved("b", 1, c.now)
 	for range 2 {

@@ -26,7 +26,7 @@ type waiter struct {
 	w        *Wait
 	id       jobs.ID
 	lseq     jobs.LSeq // 0: not assigned yet
-	named    bool      // the row names contents: the peer says when it is in effect
+	hasBlobs bool      // the row has blobs, so an effect must confirm it
 	bytes    int64     // of these
 	rank     jobs.Rank // of the row
 	ackToken uint64    // not confirmed before the peer has returned this ack token
@@ -83,31 +83,31 @@ func (e *Engine) Stamped(changed []jobs.Changed) {
 			if it.lseq > 0 && jobs.Broken(jobs.RuleWaitFollowsRow) {
 				continue
 			}
-			e.name(it, &changed[i])
+			e.setRequired(it, &changed[i])
 			e.waiters.move(it, changed[i].LSeq)
 		}
 	}
 }
 
-// name notes what the peer has to confirm: the row, or with its contents. An effect says not
-// of which version it is, so one that is told before this one was sent does not count; mu is
-// held.
-func (e *Engine) name(it *waiter, c *jobs.Changed) {
+// setRequired records what the peer must confirm: the row alone, or the row and its blobs. An
+// effect does not identify its version, so an effect that precedes the sending of this version
+// does not count; mu is held.
+func (e *Engine) setRequired(it *waiter, c *jobs.Changed) {
 	it.rank, it.bytes = c.Job.Rank, 0
 	for _, content := range c.Contents() {
 		it.bytes += content.Size
 	}
-	theirs := c.Via != (jobs.ID{}) && c.Via == e.newsFor // it is in effect there, and is not sent back
-	it.named = it.bytes > 0 && !theirs && !jobs.Broken(jobs.RuleEffectIsTold)
+	theirs := c.Via != (jobs.ID{}) && c.Via == e.newsFor // already in effect at the peer, so not sent back
+	it.hasBlobs = it.bytes > 0 && !theirs && !jobs.Broken(jobs.RuleEffectIsTold)
 	if it.bytes > 0 {
 		it.ackToken = e.issueToken()
 	}
 }
 
-// travelling reports whether the peer has the row, and only its contents are waited for; mu
+// isAwaitingBlobs reports whether the peer has the row but not yet its blobs; mu
 // is held.
-func (e *Engine) travelling(it *waiter) bool {
-	return it.named && !it.both && e.state.theirs.Covers(it.lseq)
+func (e *Engine) isAwaitingBlobs(it *waiter) bool {
+	return it.hasBlobs && !it.both && e.state.theirs.Covers(it.lseq)
 }
 
 // Stands sets the lseq of the i-th row of a wait, if its write did not change
@@ -157,8 +157,8 @@ func (e *Engine) Cancel(w *Wait) {
 func (e *Engine) timedOut(w *Wait) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	// Slow contents do not make chains local.
-	if w.reason == "" && slices.ContainsFunc(w.items, func(it waiter) bool { return !it.ended && !e.travelling(&it) }) {
+	// Slow blobs must not make hash jobs local.
+	if w.reason == "" && slices.ContainsFunc(w.items, func(it waiter) bool { return !it.ended && !e.isAwaitingBlobs(&it) }) {
 		e.count.timeouts++
 		e.state.timeouts++
 		if e.state.update(e.now(), e.head()) {
@@ -213,7 +213,7 @@ func (e *Engine) settle(w *Wait, ack jobs.Ack) []jobs.Durability {
 		out[i] = jobs.Durability{Both: it.both}
 		if !it.both {
 			out[i].Reason = reason
-			if reason == reasonTimeout && e.travelling(it) {
+			if reason == reasonTimeout && e.isAwaitingBlobs(it) {
 				out[i].Reason = reasonContent
 			}
 			if reason == reasonTimeout && jobs.Broken(jobs.RuleTimeoutIsLocal) {
@@ -230,7 +230,7 @@ func (e *Engine) release(c jobs.Cursor) {
 	var later []*waiter // in the range of a backfill that is not read yet
 	for len(ws.heap) > 0 && ws.heap[0].lseq <= max(c.At, c.BackAt) {
 		it := ws.heap[0]
-		if !it.named && c.Covers(it.lseq) && it.ackToken <= e.ackedToken {
+		if !it.hasBlobs && c.Covers(it.lseq) && it.ackToken <= e.ackedToken {
 			e.state.timeouts = 0
 			ws.end(it, true)
 			continue

@@ -338,7 +338,7 @@ func TestPairRefusals(t *testing.T) {
 		twin  bool     // it has the name of one of the pair: it takes no jobs
 	}{
 		{name: "another_cluster", flags: []string{"--cluster", "elsewhere"}, own: []string{"cluster", "reaches no peer"}, pair: []string{"cluster"}}, // it is not told why
-		{name: "a_third_node", own: []string{"third", "has its peer", "peer is"}, pair: []string{"third", "has its peer", "peer is"}},
+		{name: "a_third_node", own: []string{"third", "peer is"}, pair: []string{"third", "peer is"}},
 		{name: "a_namesake", setup: func(t *testing.T, p *pair, odd *pairNode) { odd.label = "b" },
 			own: []string{"name"}, pair: []string{"name"}, twin: true},
 		{name: "a_cloned_disk", setup: func(t *testing.T, p *pair, odd *pairNode) {

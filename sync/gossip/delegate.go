@@ -42,7 +42,7 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	d.g.mu.Unlock()
 	if p != nil && p.Node != n.Name {
 		if ok, _ := d.g.ev.Allowed(p.Node); ok {
-			return d.g.refuse(n.Name, n.Address(), "this node has its peer: "+p.Node, 0)
+			return d.g.refuse(n.Name, n.Address(), "this node's peer is "+p.Node, 0)
 		}
 	}
 	return nil
@@ -76,9 +76,9 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 // know which is right: often it is one node, killed and back at another address
 // before anyone missed it.
 func (d *delegate) NotifyConflict(listed, other *memberlist.Node) {
-	why := fmt.Sprintf("it has the name of the node at %s", listed.Address())
+	why := fmt.Sprintf("same name as the node at %s", listed.Address())
 	if other.Name == d.g.cfg.Node {
-		why = "it has our name"
+		why = "same name as this node"
 		d.g.joinOften() // our peer lists that one, and must learn our address when it drops it
 	}
 	_ = d.g.refuse(other.Name, other.Address(), why, conflictPatience) // memberlist rejects it by itself
@@ -169,12 +169,12 @@ func appendMeta(b []byte, cfg Config) ([]byte, error) {
 	b = binary.AppendUvarint(b, uint64(len(cfg.API)))
 	b = append(b, cfg.API...)
 	if len(b) > memberlist.MetaMaxSize {
-		return nil, fmt.Errorf("gossip: the address of the API has %d bytes, of which %d are too many", len(cfg.API), len(b)-memberlist.MetaMaxSize)
+		return nil, fmt.Errorf("gossip: the API address has %d bytes, %d too many", len(cfg.API), len(b)-memberlist.MetaMaxSize)
 	}
 	return b, nil
 }
 
-var errMeta = errors.New("what it says of itself cannot be read")
+var errMeta = errors.New("invalid node metadata")
 
 // decodeMeta decodes another node's metadata.
 func decodeMeta(n *memberlist.Node) (Member, error) {
@@ -209,7 +209,7 @@ func decodeMeta(n *memberlist.Node) (Member, error) {
 func apiAddr(said string, ip net.IP) (string, error) {
 	host, port, err := net.SplitHostPort(said)
 	if err != nil {
-		return "", fmt.Errorf("gossip: address of the API: %w", err)
+		return "", fmt.Errorf("gossip: API address: %w", err)
 	}
 	if at := net.ParseIP(host); host == "" || at != nil && at.IsUnspecified() {
 		host = ip.String()

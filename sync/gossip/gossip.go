@@ -159,7 +159,7 @@ func New(cfg Config, ev Events) (*Agent, error) {
 	}
 	if len(cfg.Keys) > 0 {
 		if g.ring, err = memberlist.NewKeyring(cfg.Keys, cfg.Keys[0]); err != nil {
-			return nil, fmt.Errorf("keys of gossip: %w", err)
+			return nil, fmt.Errorf("gossip keys: %w", err)
 		}
 	}
 	c := g.memberlistConfig()
@@ -225,7 +225,7 @@ func (g *Agent) bind(c *memberlist.Config) error {
 			return fmt.Errorf("advertise gossip at %s: %w", g.cfg.Advertise, err)
 		}
 		if to.IP == nil || to.IP.IsUnspecified() {
-			return fmt.Errorf("advertise gossip at %s: nobody can reach that", g.cfg.Advertise)
+			return fmt.Errorf("advertise gossip at %s: not a routable address", g.cfg.Advertise)
 		}
 		out = *to
 	case at.IP == nil || at.IP.IsUnspecified():
@@ -251,7 +251,7 @@ func (g *Agent) source() (net.IP, error) {
 		c.Close()
 		return ip, nil
 	}
-	return nil, fmt.Errorf("gossip on %s: no address to advertise was given, and none is found: %s", g.cfg.Bind, oneLine(errors.Join(errs...)))
+	return nil, fmt.Errorf("gossip on %s: cannot detect an address to advertise: %s", g.cfg.Bind, oneLine(errors.Join(errs...)))
 }
 
 // Addr returns the address that gossip listens on.
@@ -302,7 +302,7 @@ func (g *Agent) SetKeys(keys [][]byte) error {
 	defer g.rekey.Unlock()
 	for _, k := range keys {
 		if err := g.ring.AddKey(k); err != nil {
-			return fmt.Errorf("keys of gossip: %w", err)
+			return fmt.Errorf("gossip keys: %w", err)
 		}
 	}
 	// UseKey moves a key to the front, so the old ones end up last. Only the
@@ -310,7 +310,7 @@ func (g *Agent) SetKeys(keys [][]byte) error {
 	// keys during the read.
 	for _, k := range slices.Backward(keys) {
 		if err := g.ring.UseKey(k); err != nil {
-			return fmt.Errorf("keys of gossip: %w", err)
+			return fmt.Errorf("gossip keys: %w", err)
 		}
 	}
 	for _, k := range slices.Backward(g.ring.GetKeys()) {
@@ -318,7 +318,7 @@ func (g *Agent) SetKeys(keys [][]byte) error {
 			break
 		}
 		if err := g.ring.RemoveKey(k); err != nil {
-			return fmt.Errorf("keys of gossip: %w", err)
+			return fmt.Errorf("gossip keys: %w", err)
 		}
 	}
 	return nil

@@ -291,10 +291,10 @@ func TestGossip(t *testing.T) {
 		a, b := gossipPair(t, nw)
 		clone := gossiping(t, gossipTestConfig("b", over(nw.Host()), joins(a.Addr())))
 		pass(t, "a and the clone are told", 20*time.Second, func() bool { return len(a.said().strangers) > 0 && len(clone.said().strangers) > 0 })
-		if got, want := a.said().strangers[0], "b at 10.0.0.3:7946: it has the name of the node at 10.0.0.2:7946"; got != want {
+		if got, want := a.said().strangers[0], "b at 10.0.0.3:7946: same name as the node at 10.0.0.2:7946"; got != want {
 			t.Errorf("a is told %q, want %q", got, want)
 		}
-		if got, want := clone.said().strangers[0], "b at 10.0.0.2:7946: it has our name"; got != want {
+		if got, want := clone.said().strangers[0], "b at 10.0.0.2:7946: same name as this node"; got != want {
 			t.Errorf("the clone is told %q, want %q", got, want)
 		}
 		if !meet(a, b, true)() || len(a.said().members) != 1 {
@@ -586,7 +586,7 @@ func TestGossip_addresses(t *testing.T) {
 		{bind: "0.0.0.0:0", join: "127.0.0.1:7946", want: "127.0.0.1"},
 		{bind: ":0", join: "127.0.0.1:7946", want: "127.0.0.1"},
 		{bind: "127.0.0.1:0", advertise: "192.0.2.7", want: "192.0.2.7"},
-		{bind: "127.0.0.1:0", advertise: "0.0.0.0", fails: "nobody can reach that"},
+		{bind: "127.0.0.1:0", advertise: "0.0.0.0", fails: "not a routable address"},
 		{bind: "127.0.0.1", fails: "missing port"},
 	} {
 		t.Run(tc.bind+" "+tc.advertise, func(t *testing.T) {

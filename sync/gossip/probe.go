@@ -60,12 +60,12 @@ func ping(addr, cluster string, keys [][]byte, timeout time.Duration) (time.Dura
 	c.Logger = log.New(io.Discard, "", 0)
 	if len(keys) > 0 {
 		if c.Keyring, err = memberlist.NewKeyring(keys, keys[0]); err != nil {
-			return 0, fmt.Errorf("keys of gossip: %w", err)
+			return 0, fmt.Errorf("gossip keys: %w", err)
 		}
 	}
 	list, err := memberlist.Create(c)
 	if err != nil {
-		return 0, fmt.Errorf("open a port to ask from: %w", err)
+		return 0, fmt.Errorf("open a local port for the probe: %w", err)
 	}
 	defer list.Shutdown() //nolint:errcheck // it has done its work
 	for range probeTries {

@@ -188,14 +188,14 @@ func (p *params) effects(name string) []jobs.Effect {
 	s, _ := p.get(name)
 	b, err := base64.RawURLEncoding.Strict().DecodeString(s)
 	if err != nil || len(b)%effectBytes != 0 || len(b) > MaxEffects*effectBytes {
-		p.fail(name, "%.40q is no list of at most %d rows", s, MaxEffects)
+		p.fail(name, "invalid list %.40q; want at most %d rows", s, MaxEffects)
 		return nil
 	}
 	var list []jobs.Effect
 	for ; len(b) > 0; b = b[effectBytes:] {
 		f := jobs.Effect{ID: jobs.ID(b[:effectBytes-1]), Rank: jobs.Rank(b[effectBytes-1])}
 		if f.Rank > jobs.Completed {
-			p.fail(name, "%d is no rank", f.Rank)
+			p.fail(name, "invalid rank %d", f.Rank)
 			return nil
 		}
 		list = append(list, f)
@@ -217,7 +217,7 @@ func (p *params) get(name string) (string, bool) {
 	case 1:
 		return v[0], true
 	default:
-		p.fail(name, "is there %d times", len(v))
+		p.fail(name, "given %d times", len(v))
 		return "", false
 	}
 }
@@ -246,7 +246,7 @@ func (p *params) number(name string, limit int64) int64 {
 	}
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || n > uint64(limit) {
-		p.fail(name, "%.40q is no number from 0 to %d", s, limit)
+		p.fail(name, "%.40q is not a number from 0 to %d", s, limit)
 		return 0
 	}
 	return int64(n)
@@ -266,7 +266,7 @@ func (p *params) span(name string) (low, high int) {
 	l, errLow := strconv.ParseUint(a, 10, 31)
 	h, errHigh := strconv.ParseUint(b, 10, 31)
 	if errLow != nil || errHigh != nil || l < 1 || h < l {
-		p.fail(name, "%.40q is no range of versions, as 1-2 is", s)
+		p.fail(name, "invalid version range %.40q; example: 1-2", s)
 		return 0, 0
 	}
 	return int(l), int(h)
@@ -311,7 +311,7 @@ func DecodeBody(r io.Reader, v any) error {
 func EncodeBody(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic("sync: a body that is no JSON: " + err.Error())
+		panic("wire: cannot encode body: " + err.Error())
 	}
 	return b
 }

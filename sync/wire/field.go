@@ -101,7 +101,7 @@ func cutField(payload []byte) (key uint64, val, rest []byte, ok bool) {
 func readNumber[T ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~int | ~int64](val []byte, limit uint64) (T, error) {
 	n, size := binary.Uvarint(val)
 	if size <= 0 || size != len(val) {
-		return 0, fmt.Errorf("%d bytes are no number", len(val))
+		return 0, fmt.Errorf("invalid number of %d bytes", len(val))
 	}
 	if n > limit {
 		return 0, fmt.Errorf("%d is above %d", n, limit)
@@ -125,7 +125,7 @@ var (
 func readInstant(val []byte) (time.Time, error) {
 	us, size := binary.Varint(val)
 	if size <= 0 || size != len(val) {
-		return time.Time{}, fmt.Errorf("%d bytes are no instant", len(val))
+		return time.Time{}, fmt.Errorf("invalid time of %d bytes", len(val))
 	}
 	return FromMicros(us)
 }

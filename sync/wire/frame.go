@@ -134,7 +134,7 @@ func (f *FrameReader) read() (kind byte, payload []byte, err error) {
 	}
 	kind, payload = frame[4], frame[headerBytes:]
 	if got, want := frameSum(frame[4:5], payload), binary.LittleEndian.Uint32(frame[5:]); got != want {
-		return 0, nil, fmt.Errorf("%w: %08x over kind %d and %d bytes, it says %08x", errFrameSum, got, kind, n, want)
+		return 0, nil, fmt.Errorf("%w: %08x over kind %d and %d bytes, want %08x", errFrameSum, got, kind, n, want)
 	}
 	return kind, payload, nil
 }
@@ -306,9 +306,9 @@ func (i *Identity) check(store, boot string) error {
 	case i.Boot == jobs.ID{}:
 		return fmt.Errorf("%s: is missing", boot)
 	case i.ProtoMin < 1 || i.ProtoMax < i.ProtoMin || i.ProtoMax > math.MaxInt32:
-		return fmt.Errorf("proto: %d-%d is no range of versions", i.ProtoMin, i.ProtoMax)
+		return fmt.Errorf("proto: invalid version range %d-%d", i.ProtoMin, i.ProtoMax)
 	case i.Schema < 0 || i.Schema > math.MaxInt32:
-		return fmt.Errorf("schema: %d is no version", i.Schema)
+		return fmt.Errorf("schema: invalid version %d", i.Schema)
 	case i.MemberEpoch < 0:
 		return fmt.Errorf("member_epoch: %d is negative", i.MemberEpoch)
 	}

@@ -72,7 +72,7 @@ func wireRows() map[string]jobs.Row {
 	owned.Owner = "client-1"
 	restarted, _ := ahead.TakeBack(jobs.Progress{Done: 1 << 38, Value: wireValue(7)}, 0)
 	retried, _ := failed.Retry(wireEpoch.Add(2 * time.Minute))
-	work := wireKindRow(rand.New(rand.NewPCG(3, 4)), 1)
+	work := wireProgramRow(rand.New(rand.NewPCG(3, 4)), 1)
 	open, done, missing := work, work, work
 	open.Job.Home = ""
 	done.Job, _ = work.Job.Complete(wireValue(4), wireEpoch.Add(time.Hour))
@@ -229,8 +229,8 @@ func hexLines(b []byte) string {
 	return s.String()
 }
 
-// wireKindRow returns the row of an open job of a kind.
-func wireKindRow(rng *rand.Rand, id byte) jobs.Row {
+// wireProgramRow returns the row of an open program job.
+func wireProgramRow(rng *rand.Rand, id byte) jobs.Row {
 	a := jobs.Action{Kind: "resize", Args: []jobs.Arg{"-w", jobs.Arg(strings.Repeat("ü", 1+rng.IntN(100)))}}
 	if rng.IntN(2) == 0 {
 		a.Input = jobs.Value{byte(rng.Uint32())}.String()

@@ -12,7 +12,7 @@ import (
 const (
 	ProtoMin = 1
 	ProtoMax = ProtoPrograms
-	// ProtoPrograms is the first version with jobs of kinds.
+	// ProtoPrograms is the first version with program jobs.
 	ProtoPrograms = 2
 )
 
@@ -40,11 +40,11 @@ type Request struct {
 	Durable  jobs.Cursor
 	WordOf   jobs.ID // the boot that issued the ack token, zero for none
 	Word     uint64  // the newest ack token that the sender has received
-	// Effects are rows of this feed which name contents, and are in effect at the sender
-	// since its last request that was answered. They end with the EffectsTo-th.
+	// Effects lists the rows with blobs that have taken effect at the sender since its last
+	// successful request. EffectsTo is the sequence number of the last entry.
 	Effects   []jobs.Effect
 	EffectsTo uint64
-	// ParkedFrom is a number below which no row of this feed is parked at the sender; 0: none is.
+	// ParkedFrom is a lower bound of the lseqs of the rows parked at the sender, or 0 if there are none.
 	ParkedFrom jobs.LSeq
 	Unlisted   bool // the sender's gossip does not list the receiver, which should join again
 	Wait       time.Duration
@@ -87,8 +87,8 @@ type Load struct {
 	Incoming  int64  // iterations a second of the enqueued jobs
 	Fleet     []byte // the scheduler's shared data, nil if unchanged
 
-	Parked    int64         // jobs whose contents are on their way to it
-	ParkedFor time.Duration // the oldest of them
+	Parked    int64         // jobs that are waiting for blobs
+	ParkedFor time.Duration // age of the oldest parked job
 }
 
 // Heartbeat is sent while a request is parked.
@@ -130,7 +130,7 @@ const (
 	RefusedStranger  = "stranger"   // a third node: this one has its peer
 	RefusedForgotten = "forgotten"  // of a member that the operator has forgotten
 	RefusedProto     = "proto"      // no common version of the protocol
-	RefusedKinds     = "kinds"      // it keeps jobs of kinds, which the release of the other does not know
+	RefusedKinds     = "kinds"      // this node has program jobs, which the other node's release does not support
 	RefusedRound     = "round"      // a floor cannot be agreed now
 	RefusedStopping  = "stopping"
 	RefusedMalformed = "malformed"

@@ -34,10 +34,10 @@ func endPacket(b []byte, start int) []byte {
 // OpenPacket returns the boot and the content of a packet of the kind.
 func OpenPacket(packet []byte, kind byte) (boot jobs.ID, content []byte, err error) {
 	if len(packet) < packetBytes || packet[0] != kind {
-		return jobs.ID{}, nil, fmt.Errorf("%d bytes are no packet of kind %#x", len(packet), kind)
+		return jobs.ID{}, nil, fmt.Errorf("%d bytes are not a packet of kind %#x", len(packet), kind)
 	}
 	if got, want := frameSum(packet[:1], packet[5:]), binary.LittleEndian.Uint32(packet[1:]); got != want {
-		return jobs.ID{}, nil, fmt.Errorf("packet with a wrong checksum: %08x, it says %08x", got, want)
+		return jobs.ID{}, nil, fmt.Errorf("packet with a wrong checksum: %08x, want %08x", got, want)
 	}
 	copy(boot[:], packet[5:])
 	if boot == (jobs.ID{}) {
@@ -126,7 +126,7 @@ func DecodeHint(packet []byte) (Hint, error) {
 	for i := range numbers {
 		n, size := binary.Uvarint(rest)
 		if size <= 0 || n > math.MaxInt64 {
-			return Hint{}, fmt.Errorf("hint: number %d of %d is none", i+1, len(numbers))
+			return Hint{}, fmt.Errorf("hint: number %d of %d is invalid", i+1, len(numbers))
 		}
 		numbers[i], rest = int64(n), rest[size:]
 	}

@@ -13,13 +13,13 @@ import (
 	"workmanager/jobs"
 )
 
-// The keys of ROW that only jobs of kinds have.
+// The keys of ROW that only program jobs have.
 const (
 	rowKind = rowRetries + 1 + iota
 	rowMark // markMissing or markExpired
 	rowAction
 	rowName
-	rowTries // how often a failure is tried again
+	rowTries // maximum number of automatic retries
 	rowCores
 	rowMemory
 	rowTimeout // microseconds
@@ -29,7 +29,7 @@ const (
 	rowOutputType
 	rowRun // JSON, see jobs.RunState
 	rowStderr
-	rowSmall // contents, each after its length
+	rowSmall // inlined blobs, each preceded by its length
 	rowTags  // JSON, see jobs.Tags
 )
 
@@ -44,8 +44,8 @@ const (
 	maxOutputType = 1 << 10
 )
 
-// appendKind appends what the row of a job of a kind has besides.
-func appendKind(b []byte, r *jobs.Row) []byte {
+// appendProgramFields appends the fields that only program jobs have.
+func appendProgramFields(b []byte, r *jobs.Row) []byte {
 	j := &r.Job
 	b = appendBytes(b, rowKind, j.Kind)
 	switch {
@@ -83,20 +83,20 @@ func appendKind(b []byte, r *jobs.Row) []byte {
 	return b
 }
 
-// readSmall reads the contents that came with a row.
-func readSmall(val []byte) (all [][]byte, err error) {
+// readInlineBlobs decodes the blobs that are sent within a row.
+func readInlineBlobs(val []byte) (all [][]byte, err error) {
 	for val = bytes.Clone(val); len(val) > 0; {
 		size, n := binary.Uvarint(val)
 		if n <= 0 || size == 0 || size > uint64(len(val)-n) {
-			return nil, errors.New("is no list of contents")
+			return nil, errors.New("invalid list of blobs")
 		}
 		all, val = append(all, val[n:n+int(size)]), val[n+int(size):]
 	}
 	return all, nil
 }
 
-// readKind reads a field that only jobs of kinds have.
-func readKind(r *jobs.Row, key uint64, val []byte) (err error) {
+// readProgramField decodes a field that only program jobs have.
+func readProgramField(r *jobs.Row, key uint64, val []byte) (err error) {
 	switch key {
 	case rowKind:
 		r.Job.Kind, err = readText(val, jobs.MaxKindBytes)
@@ -149,40 +149,40 @@ func readKind(r *jobs.Row, key uint64, val []byte) (err error) {
 	case rowTags:
 		err = json.Unmarshal(val, &b.Tags)
 	case rowSmall:
-		r.Small, err = readSmall(val)
+		r.Small, err = readInlineBlobs(val)
 	}
 	return err
 }
 
-// checkKind returns an error naming the first field that no job of a kind can have, or that
-// only such a job can have.
-func checkKind(r *jobs.Row) error {
+// checkProgramFields returns an error naming the first field that is invalid for a program
+// job, or that a hash job must not have.
+func checkProgramFields(r *jobs.Row) error {
 	j, b := &r.Job, r.Brief
 	switch {
 	case j.Kind == "" && (j.Missing || j.Expired):
-		return errors.New("row: mark: is there, but the job is a chain of hashes")
+		return errors.New("row: mark: not allowed in a hash job")
 	case j.Kind == "" && b != nil:
-		return errors.New("row: action: is there, or what goes with it, but the job is a chain of hashes")
+		return errors.New("row: action: program fields are not allowed in a hash job")
 	case j.Kind == "":
 		return nil
 	case jobs.CheckKind("row", j.Kind) != nil:
-		return fmt.Errorf("row: kind: %.40q is none", j.Kind)
+		return fmt.Errorf("row: kind: invalid name %.40q", j.Kind)
 	case j.Iterations != 1:
-		return fmt.Errorf("row: iterations: %d, but a job of a kind has 1", j.Iterations)
+		return fmt.Errorf("row: iterations: %d, but a program job has 1", j.Iterations)
 	case j.Purged && (b != nil || j.Missing || j.Expired):
-		return errors.New("row: action: is there, or what goes with it, but the job is purged")
+		return errors.New("row: action: program fields are not allowed in a purged job")
 	case j.Purged:
 		return nil
 	case b == nil || len(b.Action) == 0:
 		return errors.New("row: action: is missing")
 	case sha512.Sum512(b.Action) != j.V1:
-		return errors.New("row: action: its SHA-512 is not v1")
+		return errors.New("row: action: SHA-512 does not match v1")
 	case j.Missing && j.Rank != jobs.Failed:
 		return fmt.Errorf("row: mark: the input is missing, but the job is %s", shown(j))
 	case j.Expired && j.Rank != jobs.Completed:
 		return fmt.Errorf("row: mark: the output has expired, but the job is %s", shown(j))
 	case (b.Output > 0 || b.OutputType != "") && j.Rank != jobs.Completed:
-		return fmt.Errorf("row: output: is there, but the job is %s", shown(j))
+		return fmt.Errorf("row: output: is set, but the job is %s", shown(j))
 	}
 	if err := b.Read(); err != nil {
 		return fmt.Errorf("row: action: %w", err)

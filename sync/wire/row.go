@@ -128,7 +128,7 @@ func AppendRowFields(b []byte, r *jobs.Row) []byte {
 	}
 	b = appendUint(b, rowRetries, uint64(j.Retries))
 	if j.Kind != "" {
-		b = appendKind(b, r)
+		b = appendProgramFields(b, r)
 	}
 	return append(b, r.Ext...)
 }
@@ -217,7 +217,7 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 			j.ResumedFrom, err = readNumber[uint64](val, jobs.MaxIterations)
 		case rowRungs:
 			if len(val)%len(jobs.Value{}) != 0 {
-				return fmt.Errorf("%d bytes are no values of %d", len(val), len(jobs.Value{}))
+				return fmt.Errorf("length %d is not a multiple of %d", len(val), len(jobs.Value{}))
 			}
 			j.Rungs = jobs.Rungs(val)
 		case rowOwner:
@@ -233,10 +233,10 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 			restarted.Done = binary.LittleEndian.Uint64(val)
 			copy(restarted.Value[:], val[8:])
 		case rowKind, rowMark, rowAction, rowName, rowTries, rowCores, rowMemory, rowTimeout, rowArch, rowInput, rowOutput, rowOutputType, rowRun, rowStderr, rowSmall, rowTags:
-			err = readKind(&r, key, val)
+			err = readProgramField(&r, key, val)
 		default:
 			if len(r.Ext)+len(raw) > maxExt {
-				return fmt.Errorf("more than %d bytes of fields that this release does not know", maxExt)
+				return fmt.Errorf("more than %d bytes of unknown fields", maxExt)
 			}
 			r.Ext = append(r.Ext, raw...)
 		}
@@ -246,7 +246,7 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 		err = checkRow(j, seen)
 	}
 	if err == nil {
-		err = checkKind(&r)
+		err = checkProgramFields(&r)
 	}
 	if err == nil {
 		err = takeRestarted(j, restarted, seen)
@@ -285,7 +285,7 @@ func checkRow(j *jobs.Job, seen uint64) error {
 	case !has(rowID):
 		return errors.New("row: id: is missing")
 	case has(rowV1) && j.Purged:
-		return errors.New("row: v1: is there, but the job is purged")
+		return errors.New("row: v1: is set, but the job is purged")
 	case !has(rowV1) && !j.Purged:
 		return errors.New("row: v1: is missing")
 	case j.Iterations < 1:
@@ -299,37 +299,37 @@ func checkRow(j *jobs.Job, seen uint64) error {
 	case j.Purged && !j.Ended():
 		return errors.New("row: rank: open, but the job is purged")
 	case j.Iterations == 1 && !j.Ended() && j.Kind == "":
-		return errors.New("row: rank: open, but a job of one iteration is born completed")
+		return errors.New("row: rank: open, but a job of one iteration is completed on creation")
 	case has(rowResult) && !completed:
-		return fmt.Errorf("row: result: is there, but the job is %s", shown(j))
+		return fmt.Errorf("row: result: is set, but the job is %s", shown(j))
 	case !has(rowResult) && completed:
 		return errors.New("row: result: is missing")
 	case completed && j.Iterations == 1 && j.Result != j.V1 && j.Kind == "":
 		return errors.New("row: result: is not v1, the value of one iteration")
 	case j.Verified && !completed:
-		return fmt.Errorf("row: verified: but the job is %s", shown(j))
+		return fmt.Errorf("row: verified: is set, but the job is %s", shown(j))
 	case j.Err != "" && j.Rank != jobs.Failed:
-		return fmt.Errorf("row: err: is there, but the job is %s", shown(j))
+		return fmt.Errorf("row: err: is set, but the job is %s", shown(j))
 	case j.DoneAt.IsZero() && j.Ended():
 		return errors.New("row: done_at: is missing")
 	case !j.DoneAt.IsZero() && !j.Ended():
-		return errors.New("row: done_at: is there, but the job is open")
+		return errors.New("row: done_at: is set, but the job is open")
 	case j.Checkpoint.Done > 0 && j.Ended():
-		return fmt.Errorf("row: ck_done: is there, but the job is %s", shown(j))
+		return fmt.Errorf("row: ck_done: is set, but the job is %s", shown(j))
 	case j.Checkpoint.Done > 0 && j.Checkpoint.Done >= j.Iterations:
 		return fmt.Errorf("row: ck_done: %d is not below the iterations, %d", j.Checkpoint.Done, j.Iterations)
 	case has(rowCkValue) != (j.Checkpoint.Done > 0):
-		return fmt.Errorf("row: ck_value: does not go with ck_done, %d", j.Checkpoint.Done)
+		return fmt.Errorf("row: ck_value: inconsistent with ck_done, %d", j.Checkpoint.Done)
 	case j.Purged && (j.Keep > 0 || j.ResumedFrom > 0 || j.Rungs != ""):
-		return errors.New("row: keep: is there, but the job is purged")
+		return errors.New("row: keep: is set, but the job is purged")
 	case uint64(j.Keep) >= j.Iterations:
 		return fmt.Errorf("row: keep: %d is not below the iterations, %d", j.Keep, j.Iterations)
 	case j.Rungs.Len() > int(j.Keep):
-		return fmt.Errorf("row: rungs: %d are there, the job keeps %d", j.Rungs.Len(), j.Keep)
+		return fmt.Errorf("row: rungs: has %d, but the job keeps %d", j.Rungs.Len(), j.Keep)
 	case j.ResumedFrom >= j.Iterations:
 		return fmt.Errorf("row: resumed_from: %d is not below the iterations, %d", j.ResumedFrom, j.Iterations)
 	case j.Lost > 0 && j.Ended():
-		return fmt.Errorf("row: lost: is there, but the job is %s", shown(j))
+		return fmt.Errorf("row: lost: is set, but the job is %s", shown(j))
 	}
 	return nil
 }
@@ -340,7 +340,7 @@ func takeRestarted(j *jobs.Job, p jobs.Progress, seen uint64) error {
 	has := seen>>rowRestarted&1 == 1
 	switch {
 	case j.Restarts == 0 && has:
-		return errors.New("row: restarted: is there, but the job was not taken back")
+		return errors.New("row: restarted: is set, but the job was not rolled back")
 	case j.Restarts == 0:
 		return nil
 	case j.Purged || j.Ended(): // an older release ends such a job and keeps fields that it does not know

@@ -102,12 +102,12 @@ func TestRowRoundTrip(t *testing.T) {
 	}
 }
 
-// TestKindRowRoundTrip: rows of jobs of kinds arrive as they were sent, and so do their merges.
-func TestKindRowRoundTrip(t *testing.T) {
+// Rows of program jobs, and their merges, decode to what was encoded.
+func TestProgramRowRoundTrip(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	var before jobs.Row
 	for n := range 5000 {
-		r := wireKindRow(rng, 1)
+		r := wireProgramRow(rng, 1)
 		now := wireEpoch.Add(time.Duration(rng.IntN(1e9)) * time.Microsecond)
 		switch rng.IntN(6) {
 		case 0:

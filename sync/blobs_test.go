@@ -12,7 +12,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// fetchAll gets what a node lacks, and returns how many errors there were.
+// fetchAll fetches a node's missing blobs and returns the number of errors.
 func (n *comparedNode) fetchAll(tries int) (failed int) {
 	n.p.t.Helper()
 	for range tries {
@@ -21,7 +21,7 @@ func (n *comparedNode) fetchAll(tries int) (failed int) {
 			n.p.t.Fatal(err)
 		}
 		for _, want := range wants {
-			if err := n.e.fetchContent(context.Background(), want); err != nil {
+			if err := n.e.fetchBlob(context.Background(), want); err != nil {
 				failed++
 			}
 		}
@@ -29,9 +29,9 @@ func (n *comparedNode) fetchAll(tries int) (failed int) {
 	return failed
 }
 
-// TestContents: a job of a kind takes effect at the peer when its input and its files are
-// there, and so does its output. A transfer that breaks off is tried again.
-func TestContents(t *testing.T) {
+// A program job takes effect at the peer once its input and files have arrived, and likewise
+// its output. An interrupted transfer is retried.
+func TestBlobs_jobTakesEffectWhenTheyArrive(t *testing.T) {
 	ctx := t.Context()
 	p := newComparedPair(t)
 	o := jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}
@@ -53,7 +53,7 @@ func TestContents(t *testing.T) {
 	}
 	p.feed()
 	if _, found, _ := p.b.Job(ctx, o.ID); found || !p.b.Parking().Any() {
-		t.Fatalf("before its contents came, the job is there: %v; parked: %v", found, p.b.Parking().Any())
+		t.Fatalf("before the blobs arrived: found %v, parked %v", found, p.b.Parking().Any())
 	}
 	p.spoil = func(path string, reply []byte) []byte {
 		if path == "/peer/content" {
@@ -62,7 +62,7 @@ func TestContents(t *testing.T) {
 		return reply
 	}
 	if failed := p.b.fetchAll(2); failed == 0 || !p.b.Parking().Any() {
-		t.Fatalf("half an answer was taken: %d errors", failed)
+		t.Fatalf("a truncated response was accepted: %d errors", failed)
 	}
 	p.spoil = nil
 	if failed := p.b.fetchAll(3); failed > 0 || p.b.Parking().Any() {
@@ -106,9 +106,8 @@ func TestContents(t *testing.T) {
 	here(p.a, p.a.Output, string(output))
 }
 
-// TestContents_lost: when a node gets another peer, a job whose input was only on the old one
-// is not forgotten. Its client can submit it again.
-func TestContents_lost(t *testing.T) {
+// A job whose input was only on a replaced peer is kept, and can be submitted again.
+func TestBlobs_lostInputCanBeResubmitted(t *testing.T) {
 	ctx := t.Context()
 	p := newComparedPair(t)
 	submit := func(n *comparedNode) jobs.Job {
@@ -137,8 +136,8 @@ func TestContents_lost(t *testing.T) {
 	}
 }
 
-// submitKind submits a job of a kind with an input.
-func (n *comparedNode) submitKind(id jobs.ID, name, input string) {
+// submitProgram submits a program job with an input.
+func (n *comparedNode) submitProgram(id jobs.ID, name, input string) {
 	n.p.t.Helper()
 	u, err := n.Upload(context.Background(), strings.NewReader(input), 1<<30)
 	if err != nil {
@@ -150,11 +149,10 @@ func (n *comparedNode) submitKind(id jobs.ID, name, input string) {
 	}
 }
 
-// TestContents_spoiled: wherever a transfer breaks off or has a wrong byte, nothing of it stays.
-func TestContents_spoiled(t *testing.T) {
+func TestBlobs_corruptTransferLeavesNothing(t *testing.T) {
 	p := newComparedPair(t)
 	const size = 4200
-	p.a.submitKind(jobs.ID{1}, "", strings.Repeat("x", size))
+	p.a.submitProgram(jobs.ID{1}, "", strings.Repeat("x", size))
 	p.feed()
 	for at := size - 1; at >= 0; at -= tier.Of(221, 1) {
 		for how, spoil := range map[string]func(string, []byte) []byte{
@@ -169,45 +167,45 @@ func TestContents_spoiled(t *testing.T) {
 		}
 	}
 	if p.spoil = nil; p.b.fetchAll(1) > 0 || p.b.Parked(jobs.ID{1}) {
-		t.Error("the whole content was not taken")
+		t.Error("the intact blob was rejected")
 	}
 }
 
-// TestContents_small: a small input comes with its row, whatever the job is called.
-func TestContents_small(t *testing.T) {
+// A small input is sent within the row, whatever the job's name.
+func TestBlobs_smallInputIsInlined(t *testing.T) {
 	p := newComparedPair(t)
 	p.feed()
-	p.a.submitKind(jobs.ID{1}, strings.Repeat("\xe4", jobs.MaxNameBytes), "small")
+	p.a.submitProgram(jobs.ID{1}, strings.Repeat("\xe4", jobs.MaxNameBytes), "small")
 	if p.feed(); len(p.b.rows()) != 1 {
 		t.Errorf("the job is not in effect; parked: %+v", p.b.Parking())
 	}
 }
 
-// TestContents_keyOfChain: one key names a chain at one node and a job of a kind at the other.
-func TestContents_keyOfChain(t *testing.T) {
+// One key names a hash job at one node and a program job at the other.
+func TestBlobs_keyConflictWithHashJobConverges(t *testing.T) {
 	p := newComparedPair(t)
 	p.feed()
-	for i, v1 := range []jobs.Value{{0, 0, 1}, {0xff, 0xff}} { // it wins, it loses
+	for i, v1 := range []jobs.Value{{0, 0, 1}, {0xff, 0xff}} { // the hash job wins, then loses
 		id := jobs.ID{byte(1 + i)}
-		p.a.submitKind(id, "", "small")
+		p.a.submitProgram(id, "", "small")
 		if _, err := p.b.Enqueue(t.Context(), []jobs.Job{{ID: id, V1: v1, Iterations: 5}}); err != nil {
 			t.Fatal(err)
 		}
 		p.feed()
 		for _, n := range []*comparedNode{p.a, p.b} {
 			if _, isKind, err := n.Task(t.Context(), id); err != nil || isKind != (i == 1) || p.differences() > 0 {
-				t.Errorf("job %d at %s: of a kind %v, %d rows differ (%v)", i, n.name, isKind, p.differences(), err)
+				t.Errorf("job %d at %s: is a program job: %v, %d rows differ (%v)", i, n.name, isKind, p.differences(), err)
 			}
 		}
 	}
 }
 
-// TestContents_compared: a parked job is no difference, and a row that another program has
-// changed or deleted comes back with its input.
-func TestContents_compared(t *testing.T) {
+// A parked job does not count as a difference. A row that was changed or deleted behind the
+// store's back is restored with its input.
+func TestBlobs_comparisonRestoresInput(t *testing.T) {
 	for _, query := range []string{"UPDATE jobs SET priority = 5", "DELETE FROM jobs"} {
 		p := newComparedPair(t)
-		p.a.submitKind(jobs.ID{1}, "", strings.Repeat("x", 5000))
+		p.a.submitProgram(jobs.ID{1}, "", strings.Repeat("x", 5000))
 		p.pass(3*p.interval, true)
 		if c := p.a.e.Peer().Counters; c.Repaired+c.Alarms > 0 {
 			t.Errorf("with a parked job: %+v", c)
@@ -224,7 +222,7 @@ func TestContents_compared(t *testing.T) {
 		if err != nil {
 			t.Fatalf("after %s: %v\n%s", query, err, &p.b.log)
 		}
-		_ = f.Body.Close() // it was not read
+		_ = f.Body.Close() // unread
 		if k := p.b.Kinds(); p.differences() > 0 || j.Priority != 0 || len(k) != 1 || k[0].Queued != 1 {
 			t.Errorf("after %s: %+v, counted as %+v", query, j, k)
 		}

@@ -1,0 +1,246 @@
+package sync
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/sync/wire"
+)
+
+// Large blobs are not part of the feed. A row whose blobs are missing is parked, and takes
+// effect once this node has fetched the blobs from the peer.
+
+const (
+	mediaBlob = "application/octet-stream"
+	// blobRate is the expected throughput of network and disk together, in bytes per second.
+	blobRate = 16 << 20
+	// blobTimeout is how long a transfer may stall, in addition to the time needed to verify
+	// or sync the whole blob.
+	blobTimeout = 5 * time.Second
+	// maxBlobWait keeps the response to a write within the clients' timeout.
+	maxBlobWait = 8 * time.Second
+)
+
+// maxBlobFetches is the number of concurrent fetches per size class.
+var maxBlobFetches = [jobs.SizeClasses]int{16, 8, 2}
+
+var blobBuffers = sync.Pool{New: func() any { return new([256 << 10]byte) }}
+
+func transferTime(bytes int64) time.Duration {
+	return time.Duration(float64(bytes) / blobRate * float64(time.Second))
+}
+
+// blobCall requests a blob.
+type blobCall struct {
+	caller
+	Job  jobs.ID `json:"job"`
+	Sum  []byte  `json:"sha512"`
+	Size int64   `json:"size"`
+}
+
+// serveBlob serves POST /peer/content. It responds with the blob, or else with the job's
+// current row, or with 204 if this node has neither.
+func (e *Engine) serveBlob(w http.ResponseWriter, r *http.Request) {
+	var in blobCall
+	err := wire.DecodeBody(r.Body, &in)
+	if err == nil && len(in.Sum) != len(jobs.Value{}) {
+		err = fmt.Errorf("sha512: has %d bytes", len(in.Sum))
+	}
+	if err != nil {
+		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
+		return
+	}
+	if refusal := e.checkCaller(r, in.identity()); refusal != nil {
+		e.writeError(w, e.refuse(refusal))
+		return
+	}
+	if e.blobs == nil {
+		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "this node stores no blobs")))
+		return
+	}
+	offer, err := e.blobs.Offer(r.Context(), jobs.Want{ID: in.Job, Sum: jobs.Value(in.Sum), Size: in.Size})
+	switch {
+	case err != nil:
+		e.writeError(w, err)
+	case offer.Body != nil:
+		defer offer.Body.Close() //nolint:errcheck // read-only
+		w.Header().Set("Content-Type", mediaBlob)
+		w.Header().Set("Content-Length", strconv.FormatInt(in.Size, 10))
+		to := deadlineWriter{w, http.NewResponseController(w)}
+		buf := blobBuffers.Get().(*[256 << 10]byte)
+		defer blobBuffers.Put(buf)
+		if _, err := io.CopyBuffer(to, struct{ io.Reader }{offer.Body}, buf[:]); err != nil {
+			panic(http.ErrAbortHandler) // a partial response must not look complete
+		}
+	case offer.Row != nil:
+		w.Header().Set("Content-Type", mediaFrames)
+		_, _ = w.Write(wire.AppendRow(nil, offer.Row)) // a peer that has disconnected asks again
+	default:
+		w.WriteHeader(http.StatusNoContent)
+	}
+}
+
+// deadlineWriter sets a deadline for each write instead of the whole response.
+type deadlineWriter struct {
+	w  io.Writer
+	rc *http.ResponseController
+}
+
+func (p deadlineWriter) Write(b []byte) (int, error) {
+	_ = p.rc.SetWriteDeadline(time.Now().Add(6 * blobTimeout)) // not supported over a pipe
+	return p.w.Write(b)
+}
+
+// fetchBlobs fetches the missing blobs of parked rows until ctx ends.
+func (e *Engine) fetchBlobs(ctx context.Context) {
+	if e.blobs == nil {
+		return
+	}
+	var all sync.WaitGroup
+	defer all.Wait()
+	var busy [jobs.SizeClasses]int
+	inFlight, ended := map[jobs.Value]bool{}, make(chan jobs.Want)
+	t := time.NewTicker(roundsInterval)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case want := <-ended:
+			busy[want.SizeClass()]--
+			delete(inFlight, want.Sum)
+		case <-e.net.wanted:
+		case <-t.C:
+		}
+		wants, err := e.blobs.Wants(ctx, 2*maxBlobFetches[0])
+		if err != nil || len(wants) == 0 || !e.Connected() { // the store reports its own errors
+			continue
+		}
+		for _, want := range wants {
+			class := want.SizeClass()
+			if inFlight[want.Sum] || busy[class] >= maxBlobFetches[class] {
+				continue
+			}
+			inFlight[want.Sum] = true
+			busy[class]++
+			all.Go(func() {
+				if err := e.fetchBlob(ctx, want); err != nil && ctx.Err() == nil {
+					e.warn("content", "cannot fetch an input or output from the peer; will retry", "job", want.ID, "bytes", want.Size, "err", err)
+					e.pause(ctx, backoffMax)
+				}
+				select {
+				case ended <- want:
+				case <-ctx.Done():
+				}
+			})
+		}
+	}
+}
+
+// fetchBlob requests one blob from the peer and stores the response.
+func (e *Engine) fetchBlob(ctx context.Context, want jobs.Want) error {
+	offer, err := e.openBlob(ctx, want)
+	if err == nil {
+		var changed []jobs.Changed
+		if changed, err = e.blobs.Got(ctx, want, offer); err == nil {
+			e.TellEffects(changed)
+			signal(e.net.fetched)
+		}
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.peer.fetchErr = ""; err != nil {
+		e.peer.fetchErr = clipText(err.Error())
+	}
+	return err
+}
+
+// Content opens a job's blob at the peer. The error is fs.ErrNotExist if the peer lacks the blob.
+func (e *Engine) Content(ctx context.Context, id jobs.ID, c jobs.Content) (io.ReadCloser, error) {
+	if !e.Connected() {
+		return nil, ErrNoPeer
+	}
+	offer, err := e.openBlob(ctx, jobs.Want{ID: id, Sum: c.Sum, Size: c.Size})
+	if err == nil && offer.Body == nil {
+		err = fs.ErrNotExist
+	}
+	return offer.Body, err
+}
+
+// openBlob is requestBlob with a timeout, which also applies to each read of the body.
+func (e *Engine) openBlob(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	watchdog := time.AfterFunc(blobTimeout+transferTime(want.Size), func() { cancel(errSilent) })
+	offer, err := e.requestBlob(ctx, want)
+	watchdog.Stop()
+	if err != nil || offer.Body == nil {
+		cancel(nil)
+		return offer, err
+	}
+	return jobs.Offer{Body: timeoutBody{offer.Body, watchdog, cancel}}, nil
+}
+
+func (e *Engine) requestBlob(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
+	addr := e.target()
+	if addr == "" {
+		return jobs.Offer{}, ErrNoPeer
+	}
+	body := wire.EncodeBody(blobCall{caller: e.caller(), Job: want.ID, Sum: want.Sum[:], Size: want.Size})
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/content"), bytes.NewReader(body))
+	if err != nil {
+		return jobs.Offer{}, fmt.Errorf("request blob: %w", err)
+	}
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := e.net.client.Do(req)
+	if err != nil {
+		return jobs.Offer{}, err
+	}
+	if resp.StatusCode == http.StatusOK && resp.Header.Get("Content-Type") == mediaBlob {
+		return jobs.Offer{Body: resp.Body}, nil
+	}
+	defer resp.Body.Close() //nolint:errcheck // read-only
+	switch resp.StatusCode {
+	case http.StatusNoContent:
+		return jobs.Offer{}, nil
+	case http.StatusOK:
+		kind, payload, err := wire.NewFrameReader(resp.Body).Next()
+		if err == nil && kind != wire.KindRow {
+			err = errGarbage
+		}
+		if err != nil {
+			return jobs.Offer{}, err
+		}
+		row, err := wire.DecodeRow(payload)
+		if err == nil && row.Job.ID != want.ID {
+			err = errGarbage
+		}
+		return jobs.Offer{Row: &row}, err
+	}
+	return jobs.Offer{}, readRefusal(resp)
+}
+
+// timeoutBody cancels a request if a read of its response stalls.
+type timeoutBody struct {
+	body     io.ReadCloser
+	watchdog *time.Timer
+	cancel   context.CancelCauseFunc
+}
+
+func (b timeoutBody) Read(p []byte) (int, error) {
+	b.watchdog.Reset(blobTimeout)
+	defer b.watchdog.Stop()
+	return b.body.Read(p)
+}
+
+func (b timeoutBody) Close() error {
+	defer b.cancel(nil)
+	return b.body.Close()
+}
