@@ -30,7 +30,7 @@ func (w *world) enqueue(n *node) {
 			sub.Keep = uint16(w.step % 4)
 		}
 		if w.chance(0.05) {
-			sub.Rank, sub.Result = jobs.Completed, wk.value() // it was remembered
+			sub.Rank, sub.Result = jobs.Completed, wk.value() // from the memo
 		}
 		if sub.Ended() || wk.iterations == 1 {
 			j.ended = true
@@ -59,8 +59,8 @@ func (w *world) enqueue(n *node) {
 	})
 }
 
-// look is a client that asks both nodes for a job, one of the last. It draws no
-// chance, so that the seeds of old mean what they meant.
+// look asks both nodes for a recent job. It uses no random numbers, so that
+// older seeds produce the same events.
 func (w *world) look() {
 	if len(w.jobs) == 0 {
 		return
@@ -72,17 +72,16 @@ func (w *world) look() {
 			continue
 		}
 		w.stats.Looks++
-		if peer.up && w.link == [2]bool{true, true} { // it is asked, and has it
+		if peer.up && w.link == [2]bool{true, true} { // the peer is reachable and has the job
 			continue
 		}
 		if n.eng.Denies(peersync.ErrNoPeer) {
-			w.violate("I17", j, "%v says that there is no such job, and it is on the disk of %v", n, peer)
+			w.violate("I17", j, "%v reports no such job, but it is on the disk of %v", n, peer)
 		}
 	}
 }
 
-// retry is a client that has failed jobs tried again, of the last ones. Like look
-// it draws no chance.
+// retry retries recent failed jobs. Like look, it uses no random numbers.
 func (w *world) retry() {
 	n := w.nodes[w.step/3%2]
 	if w.step%3 > 0 || !n.up {
@@ -101,7 +100,7 @@ func (w *world) retry() {
 					return nil, err
 				}
 				if e := &effects[0]; !e.Changed || e.Job.Ended() {
-					w.violate("J1", j, "%v does not open it again: %+v", n, e.Job)
+					w.violate("J1", j, "%v did not reopen the job: %+v", n, e.Job)
 				}
 				return []jobs.Outcome{{Job: effects[0].Job, LSeq: effects[0].LSeq}}, nil
 			}, func() bool { return w.step%9 == 0 })
@@ -224,7 +223,7 @@ func (w *world) fact(n *node) {
 		}
 		e := &effects[0]
 		if !e.Found {
-			w.violate("I1", j, "%v has lost it", n)
+			w.violate("I1", j, "%v lost the job", n)
 		}
 		if e.Job.Ended() {
 			j.ended = true

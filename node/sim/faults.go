@@ -69,7 +69,7 @@ func (w *world) damage(n *node) {
 	}
 	for i, j := range w.jobs {
 		if j.both && !n.peer().shadow[i].there && !n.shadow[i].there && !j.gone[0] && !j.gone[1] {
-			w.violate("I1", j, "was answered as both, and is gone with the disk of %v", n)
+			w.violate("I1", j, "acknowledged as both, but lost with the disk of %v", n)
 		}
 	}
 	if w.chance(0.5) {

@@ -25,7 +25,7 @@ type memRow struct {
 	ext  []byte
 	via  jobs.ID
 
-	brief *jobs.Brief // of a job of a kind
+	brief *jobs.Brief // of a program job
 }
 
 func (r *memRow) wire() jobs.Row {
@@ -59,8 +59,8 @@ type disk struct {
 	lost           []jobs.Job // what merges of different work did not keep
 	pulls          map[string]keyList
 
-	files  map[jobs.Value][]byte  // contents
-	parked map[jobs.ID]*parkedRow // versions of the peer whose contents are not here
+	files  map[jobs.Value][]byte  // blobs
+	parked map[jobs.ID]*parkedRow // the peer's versions whose blobs are missing
 
 	starts int // of this disk; a store of an earlier one refuses
 }
@@ -140,7 +140,7 @@ type memStore struct {
 	savedAt time.Time
 	changed []jobs.Changed // of the commit under way
 	holds   store.Holds
-	contents
+	blobState
 
 	conflicts, disagreements int64
 }
@@ -156,7 +156,7 @@ func (d *disk) open(node string, boot jobs.ID, now func() time.Time) *memStore {
 	}
 	d.starts++
 	s := &memStore{d: d, name: node, boot: boot, now: now, start: d.starts, reading: d.reading, last: max(d.floor, d.promise)}
-	s.contents = newContents()
+	s.blobState = newBlobState()
 	for _, r := range d.feed.rows {
 		if r != nil {
 			s.last = max(s.last, micros(r.job.CreatedAt))
@@ -172,7 +172,7 @@ func (d *disk) open(node string, boot jobs.ID, now func() time.Time) *memStore {
 	if len(d.chain) > 1000 {
 		d.chain = d.chain[1:]
 	}
-	s.compareContents()
+	s.reconcileBlobs()
 	return s
 }
 
@@ -216,10 +216,10 @@ func (s *memStore) commit(write func()) error {
 		return err
 	}
 	s.changed = s.changed[:0]
-	undo := s.begin()
+	undo := s.beginTx()
 	write()
-	s.lookAgain()
-	s.middle(undo)
+	s.recheckParked()
+	s.crashBeforeCommit(undo)
 	defer s.unlink()
 	if len(s.changed) == 0 {
 		return nil
@@ -284,7 +284,7 @@ func (s *memStore) putRow(old *memRow, row jobs.Row, via jobs.ID, copied bool) *
 	}
 	d.feed.add(int64(r.lseq), r)
 	d.rows[now.ID] = r
-	s.named(old, r)
+	s.updateRefs(old, r)
 	s.count(&now, 1)
 	if now.Purged && (old == nil || !old.job.Purged) {
 		d.lost = slices.DeleteFunc(d.lost, func(j jobs.Job) bool { return j.ID == now.ID })
@@ -327,7 +327,7 @@ func (s *memStore) Enqueue(_ context.Context, batch []jobs.Job) ([]jobs.Outcome,
 				r = s.put(nil, sub.Born(s.name, s.stamp(), nil), nil, jobs.ID{}, false)
 				out[i] = jobs.Outcome{Job: r.job, LSeq: r.lseq}
 			case r.job.Iterations != sub.Iterations || !r.job.Purged && r.job.V1 != sub.V1:
-				out[i] = jobs.Outcome{Job: r.job, LSeq: r.lseq, Err: jobs.Errorf(jobs.CodeConflict, "job %v is other work", sub.ID)}
+				out[i] = jobs.Outcome{Job: r.job, LSeq: r.lseq, Err: jobs.Errorf(jobs.CodeConflict, "job %v exists with different data", sub.ID)}
 			default:
 				out[i] = jobs.Outcome{Job: r.job, LSeq: r.lseq, Existed: true}
 			}
@@ -347,7 +347,7 @@ func (s *memStore) Record(_ context.Context, facts []store.Fact) ([]store.Effect
 				continue
 			}
 			now, changed := f.Apply(r.job, s.stamp)
-			if _, lacks := s.lacks(&jobs.Row{Job: now, Brief: r.brief}); lacks && r.job.Rank == jobs.Failed {
+			if _, lacks := s.firstMissing(&jobs.Row{Job: now, Brief: r.brief}); lacks && r.job.Rank == jobs.Failed {
 				out[i] = store.Effect{Job: r.job, LSeq: r.lseq, Found: true, Err: jobs.Errorf(jobs.CodeNotFailed, "the input of job %v is no longer kept", f.ID)}
 				continue
 			}
@@ -411,9 +411,9 @@ func (s *memStore) Expire(context.Context) (n int, err error) {
 			}
 			s.count(&r.job, -1)
 			delete(d.rows, r.job.ID)
-			s.named(r, nil)
-			if s.Parked(r.job.ID) { // it goes with the row
-				s.look[r.job.ID] = true
+			s.updateRefs(r, nil)
+			if s.Parked(r.job.ID) { // dropped with the row
+				s.recheck[r.job.ID] = true
 			}
 			n++
 		}
@@ -486,7 +486,7 @@ func (s *memStore) Results(_ context.Context, q jobs.ResultsQuery) (jobs.Results
 	var after jobs.RSeq
 	if q.After != "" {
 		if len(q.After)%24 != 0 || len(q.After) > 48 {
-			return jobs.Results{}, jobs.Invalid("query", "after", "value_error.cursor", "is no cursor of the results")
+			return jobs.Results{}, jobs.Invalid("query", "after", "value_error.cursor", "invalid results cursor")
 		}
 		covered := false
 		for b := []byte(q.After); len(b) > 0 && !covered; b = b[24:] {

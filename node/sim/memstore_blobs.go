@@ -15,75 +15,75 @@ import (
 	"workmanager/jobs/store"
 )
 
-// What a store does with the contents of jobs of kinds. The comments name the rules; each has
-// its mutant in package jobs.
+// This file implements memStore's blobs. Each jobs.Broken call lets the mutation tests
+// switch off one replication rule.
 
-// parkedRow is the last version of a job that the peer has sent, or one of this node's own
-// that has lost its file, while a content that it names is not here.
+// parkedRow is a version of a job that waits for a missing blob: either the peer's latest
+// version, or a local row whose file was lost.
 type parkedRow struct {
-	row   jobs.Row     // its lseq is the peer's
-	first jobs.Parking // as if it were the oldest
-	boot  jobs.ID      // of the peer then; zero for one of its own
+	row   jobs.Row     // with the peer's lseq
+	first jobs.Parking // the value of Parking if this is the oldest parked version
+	boot  jobs.ID      // the peer's boot that sent the row; zero for a local row
 }
 
-// contents is what a start of a node knows of contents.
-type contents struct {
-	held     map[jobs.Value]int // by uploads, and by answers under way
-	names    map[jobs.Value]int // rows in effect that name each
-	look     map[jobs.ID]bool   // parked versions to look at again in this transaction
-	gone     []jobs.Value       // that have lost a name in it
-	parkings uint64             // the next number
-	crash    func()             // may end the process in the middle of a commit
-	doomed   func() bool        // it will, the next time
-	late     []jobs.Value       // purged, and left for the next commit by a mutant
-	lostRow  bool               // one was taken out of effect: the peer is shown all that is taken
+// blobState is memStore's volatile state for blobs.
+type blobState struct {
+	held         map[jobs.Value]int // holds by uploads and responses in progress
+	refs         map[jobs.Value]int // references from rows in effect
+	recheck      map[jobs.ID]bool   // parked versions to recheck in this transaction
+	dereferenced []jobs.Value       // blobs that lost a reference in this transaction
+	parkings     uint64             // sequence number for the next parked version
+	crash        func()             // a crash point; may kill the node
+	willCrash    func() bool        // reports whether the next crash point kills the node
+	late         []jobs.Value       // purged blobs whose deletion a mutant defers to the next commit
+	lostRow      bool               // a row was parked for a lost file, so all received rows are sent back
 }
 
-func newContents() contents {
-	return contents{held: map[jobs.Value]int{}, names: map[jobs.Value]int{}, look: map[jobs.ID]bool{}}
+func newBlobState() blobState {
+	return blobState{held: map[jobs.Value]int{}, refs: map[jobs.Value]int{}, recheck: map[jobs.ID]bool{}}
 }
 
-// named counts the names of contents when now takes the place of old.
-func (s *memStore) named(old, now *memRow) {
+// updateRefs updates the reference counts when the row now replaces old.
+func (s *memStore) updateRefs(old, now *memRow) {
 	if now != nil && now.brief != nil {
 		w := now.wire()
 		for _, c := range w.Contents() {
-			s.names[c.Sum]++
+			s.refs[c.Sum]++
 		}
 	}
 	if old != nil && old.brief != nil {
 		w := old.wire()
 		for _, c := range w.Contents() {
-			s.names[c.Sum]--
+			s.refs[c.Sum]--
 			switch purged := now != nil && now.job.Purged; {
 			case purged && jobs.Broken(jobs.RuleUnlinkThenConfirm):
 				s.late = append(s.late, c.Sum)
 			case purged && jobs.Broken(jobs.RuleSharedStays):
 				delete(s.d.files, c.Sum)
 			default:
-				s.gone = append(s.gone, c.Sum)
+				s.dereferenced = append(s.dereferenced, c.Sum)
 			}
 		}
 	}
 	if now != nil && now.via == (jobs.ID{}) && s.d.parked[now.job.ID] != nil && !jobs.Broken(jobs.RuleLookAgain) {
-		s.look[now.job.ID] = true
+		s.recheck[now.job.ID] = true
 	}
 }
 
-// begin returns the disk as it is before a transaction, if that will end in the middle.
-func (s *memStore) begin() *disk {
-	s.gone, s.late = append(s.gone[:0], s.late...), nil
-	if s.doomed == nil || !s.doomed() {
+// beginTx returns a snapshot of the disk if the transaction is going to crash, and nil otherwise.
+func (s *memStore) beginTx() *disk {
+	s.dereferenced, s.late = append(s.dereferenced[:0], s.late...), nil
+	if s.willCrash == nil || !s.willCrash() {
 		return nil
 	}
 	return s.d.clone()
 }
 
-// middle is between the writes of a transaction and its commit: what ends here has written
-// nothing.
-func (s *memStore) middle(undo *disk) {
+// crashBeforeCommit is the crash point between a transaction's writes and its commit. A crash
+// rolls the disk back to undo.
+func (s *memStore) crashBeforeCommit(undo *disk) {
 	if undo == nil {
-		s.end()
+		s.crashPoint()
 		return
 	}
 	if jobs.Broken(jobs.RuleRowThenUnlink) {
@@ -101,35 +101,35 @@ func (s *memStore) middle(undo *disk) {
 	s.crash()
 }
 
-// end is after a commit: the process may end here, too.
-func (s *memStore) end() {
+// crashPoint may kill the node.
+func (s *memStore) crashPoint() {
 	if s.crash != nil {
 		s.crash()
 	}
 }
 
-// unpark drops a parked version. What has come of its contents has nobody that wants it now.
+// unpark drops a parked version and marks its blobs for deletion.
 func (s *memStore) unpark(id jobs.ID) {
 	if p := s.d.parked[id]; p != nil {
 		delete(s.d.parked, id)
 		for _, c := range p.row.Contents() {
-			s.gone = append(s.gone, c.Sum)
+			s.dereferenced = append(s.dereferenced, c.Sum)
 		}
 	}
 }
 
-// unlink deletes contents that have lost their last name, and that no parked version wants.
+// unlink deletes the marked blobs that are no longer needed.
 func (s *memStore) unlink() {
-	for _, sum := range s.gone {
-		if !s.wanted(sum) {
+	for _, sum := range s.dereferenced {
+		if !s.isNeeded(sum) {
 			delete(s.d.files, sum)
 		}
 	}
-	s.gone = s.gone[:0]
+	s.dereferenced = s.dereferenced[:0]
 }
 
-// lacks returns the first content that a row names and that is not here.
-func (s *memStore) lacks(r *jobs.Row) (jobs.Content, bool) {
+// firstMissing returns the first blob of a row that is not stored.
+func (s *memStore) firstMissing(r *jobs.Row) (jobs.Content, bool) {
 	for _, c := range r.Contents() {
 		if !s.has(c) {
 			return c, true
@@ -138,12 +138,12 @@ func (s *memStore) lacks(r *jobs.Row) (jobs.Content, bool) {
 	return jobs.Content{}, false
 }
 
-// receive takes a version from the peer's feed: it becomes the row if all that the merged row
-// names is here. Else it is parked, and the row in effect stays.
+// receive merges a version from the peer's feed. If a blob of the merged row is missing, the
+// version is parked and the current row stays in effect.
 func (s *memStore) receive(in jobs.Row, boot jobs.ID, floor time.Time) {
 	old := s.d.rows[in.Job.ID]
 	a := jobs.Receive(here(old), in, floor)
-	if _, lacks := s.lacks(&a.Row); lacks && !a.Ignored && !jobs.Broken(jobs.RuleContentFirst) {
+	if _, lacks := s.firstMissing(&a.Row); lacks && !a.Ignored && !jobs.Broken(jobs.RuleContentFirst) {
 		s.park(old, in, boot)
 		return
 	}
@@ -158,7 +158,7 @@ func (s *memStore) receive(in jobs.Row, boot jobs.ID, floor time.Time) {
 	s.arrive(old, in, a, boot, false)
 }
 
-// park keeps a version until its contents are here. The last one counts.
+// park keeps a version until its blobs arrive, replacing any earlier parked version.
 func (s *memStore) park(old *memRow, in jobs.Row, boot jobs.ID) {
 	if p := s.d.parked[in.Job.ID]; p != nil && jobs.Broken(jobs.RuleLastOneCounts) {
 		in = jobs.Receive(&p.row, in, time.Time{}).Row
@@ -166,34 +166,34 @@ func (s *memStore) park(old *memRow, in jobs.Row, boot jobs.ID) {
 	if jobs.Broken(jobs.RuleParkedFreesNone) && old != nil && in.Job.Rank == jobs.Completed {
 		w := old.wire()
 		for _, c := range w.Contents() {
-			s.names[c.Sum]--
-			s.gone = append(s.gone, c.Sum)
+			s.refs[c.Sum]--
+			s.dereferenced = append(s.dereferenced, c.Sum)
 		}
 	}
-	first := s.since(&in, boot)
+	first := s.parkingFor(&in, boot)
 	s.unpark(in.Job.ID)
 	s.d.parked[in.Job.ID] = &parkedRow{in, first, boot}
 	if old != nil && old.job.GCAfter.Before(in.Job.Key()) && !jobs.Broken(jobs.RuleDroppedTogether) {
 		now := old.job
 		now.GCAfter = in.Job.Key()
 		s.put(old, now, old.ext, jobs.ID{}, false)
-		delete(s.look, in.Job.ID)
+		delete(s.recheck, in.Job.ID)
 	}
 }
 
-// lookAgain takes in parked versions that may be true now: their contents have come, or the
-// row in effect has changed. That is a change of this node's own.
-func (s *memStore) lookAgain() {
-	for len(s.look) > 0 {
-		id := slices.MinFunc(slices.Collect(maps.Keys(s.look)), compareIDs)
-		delete(s.look, id)
+// recheckParked applies the parked versions that can take effect now, because their blobs have
+// arrived or the row in effect has changed. The result counts as a local change.
+func (s *memStore) recheckParked() {
+	for len(s.recheck) > 0 {
+		id := slices.MinFunc(slices.Collect(maps.Keys(s.recheck)), compareIDs)
+		delete(s.recheck, id)
 		p := s.d.parked[id]
 		if p == nil {
 			continue
 		}
 		old := s.d.rows[id]
 		a := jobs.Receive(here(old), p.row, instant(s.d.floor))
-		if _, lacks := s.lacks(&a.Row); lacks && !a.Ignored {
+		if _, lacks := s.firstMissing(&a.Row); lacks && !a.Ignored {
 			continue
 		}
 		s.unpark(id)
@@ -209,17 +209,17 @@ func (s *memStore) lookAgain() {
 
 func compareIDs(a, b jobs.ID) int { return slices.Compare(a[:], b[:]) }
 
-// arrived has the parked versions looked at again that name a content: it is here.
-func (s *memStore) arrived(sum jobs.Value) {
+// blobArrived schedules a recheck of the parked versions that refer to a blob.
+func (s *memStore) blobArrived(sum jobs.Value) {
 	for id, p := range s.d.parked {
 		if slices.ContainsFunc(p.row.Contents(), func(c jobs.Content) bool { return c.Sum == sum }) {
-			s.look[id] = true
+			s.recheck[id] = true
 		}
 	}
 }
 
-// compareContents makes rows and files agree at the start.
-func (s *memStore) compareContents() {
+// reconcileBlobs makes rows and files consistent at startup.
+func (s *memStore) reconcileBlobs() {
 	d := s.d
 	if jobs.Broken(jobs.RuleParkedIsDurable) {
 		clear(d.parked)
@@ -228,30 +228,30 @@ func (s *memStore) compareContents() {
 		s.parkings = max(s.parkings, p.first.Oldest+1)
 	}
 	for _, r := range d.rows {
-		s.named(nil, r)
+		s.updateRefs(nil, r)
 	}
 	if !jobs.Broken(jobs.RuleCompareAtStart) {
-		s.parkOwn()
+		s.parkDamaged()
 	}
 	for sum := range d.files {
-		if !s.wanted(sum) {
+		if !s.isNeeded(sum) {
 			delete(d.files, sum)
 		}
 	}
-	for id := range d.parked { // what can take effect does so with the first commit
-		s.look[id] = true
+	for id := range d.parked { // the first commit applies the versions that can take effect
+		s.recheck[id] = true
 	}
 }
 
-// parkOwn parks the rows that have lost a file.
-func (s *memStore) parkOwn() {
+// parkDamaged parks the rows that have lost a file.
+func (s *memStore) parkDamaged() {
 	d := s.d
 	for _, r := range d.feed.rows {
 		if r == nil || r.brief == nil {
 			continue
 		}
 		w := r.wire()
-		if _, lacks := s.lacks(&w); !lacks {
+		if _, lacks := s.firstMissing(&w); !lacks {
 			continue
 		}
 		s.lostRow = true
@@ -261,7 +261,7 @@ func (s *memStore) parkOwn() {
 			d.done.set(int64(r.rseq), nil)
 		}
 		s.count(&r.job, -1)
-		s.named(r, nil)
+		s.updateRefs(r, nil)
 		delete(d.rows, r.job.ID)
 		if !jobs.Broken(jobs.RuleReadAnew) {
 			s.reading.Cursor = jobs.Cursor{}
@@ -270,8 +270,9 @@ func (s *memStore) parkOwn() {
 	}
 }
 
-// since returns from when on a version counts as parked.
-func (s *memStore) since(in *jobs.Row, boot jobs.ID) jobs.Parking {
+// parkingFor returns a version's position among the parked versions. A newer version of a
+// parked job keeps the job's position.
+func (s *memStore) parkingFor(in *jobs.Row, boot jobs.ID) jobs.Parking {
 	if p := s.d.parked[in.Job.ID]; p != nil && !jobs.Broken(jobs.RuleParkedSince) {
 		return p.first
 	}
@@ -288,8 +289,8 @@ func (s *memStore) parksResults() bool {
 	return false
 }
 
-// changeParked applies a fact to a job without a row in effect. What ends a parked version
-// needs no content.
+// changeParked applies a fact to a job that has only a parked version. A fact that ends the
+// job needs no blob.
 func (s *memStore) changeParked(f store.Fact) store.Effect {
 	p := s.d.parked[f.ID]
 	if p == nil {
@@ -307,18 +308,18 @@ func (s *memStore) changeParked(f store.Fact) store.Effect {
 	return store.Effect{Job: now, LSeq: s.putRow(nil, row, jobs.ID{}, false).lseq, Found: true, Changed: true}
 }
 
-// held is a content in the hands of somebody who is about to name it.
-type heldContent struct {
+// heldBlob is an uploaded blob that no row may refer to yet.
+type heldBlob struct {
 	s     *memStore
 	c     jobs.Content
 	bytes []byte
 	ended bool
 }
 
-func (h *heldContent) Content() jobs.Content { return h.c }
+func (h *heldBlob) Content() jobs.Content { return h.c }
 
-// Release ends the hold. Without a name the content goes.
-func (h *heldContent) Release() {
+// Release ends the hold and deletes the blob if it is no longer needed.
+func (h *heldBlob) Release() {
 	if h.ended || h.s.alive() != nil {
 		return
 	}
@@ -326,15 +327,14 @@ func (h *heldContent) Release() {
 	s := h.s
 	if s.held[h.c.Sum]--; s.held[h.c.Sum] == 0 {
 		delete(s.held, h.c.Sum)
-		if !s.wanted(h.c.Sum) && !jobs.Broken(jobs.RuleUnlinkAtEnd) {
+		if !s.isNeeded(h.c.Sum) && !jobs.Broken(jobs.RuleUnlinkAtEnd) {
 			delete(s.d.files, h.c.Sum)
 		}
 	}
 }
 
-// keep receives a content and holds it.
-func (s *memStore) keep(b []byte) (jobs.Upload, error) {
-	c := contentOf(b)
+func (s *memStore) upload(b []byte) (jobs.Upload, error) {
+	c := blobOf(b)
 	if err := s.alive(); err != nil {
 		return nil, err
 	}
@@ -344,10 +344,10 @@ func (s *memStore) keep(b []byte) (jobs.Upload, error) {
 	if !jobs.Broken(jobs.RuleFileThenRow) {
 		s.d.files[c.Sum] = b
 	}
-	return &heldContent{s: s, c: c, bytes: b}, s.commit(func() { s.arrived(c.Sum) })
+	return &heldBlob{s: s, c: c, bytes: b}, s.commit(func() { s.blobArrived(c.Sum) })
 }
 
-// Submit commits jobs of kinds, whose contents are held.
+// Submit commits program jobs whose blobs are held.
 func (s *memStore) Submit(_ context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(batch))
 	err := s.commit(func() {
@@ -355,10 +355,10 @@ func (s *memStore) Submit(_ context.Context, batch []jobs.Order) ([]jobs.Outcome
 			out[i] = s.submit(&batch[i])
 		}
 	})
-	s.end()
+	s.crashPoint()
 	for i := range batch {
 		for _, u := range uploadsOf(&batch[i]) {
-			s.d.files[u.Content().Sum] = u.(*heldContent).bytes // it is, unless the rule is broken that it was before
+			s.d.files[u.Content().Sum] = u.(*heldBlob).bytes // a no-op unless RuleFileThenRow is broken
 		}
 	}
 	return out, err
@@ -387,12 +387,12 @@ func (s *memStore) submit(o *jobs.Order) jobs.Outcome {
 	switch {
 	case old == nil:
 		if p := s.d.parked[j.ID]; p != nil && p.row.Job.V1 != j.V1 && !p.row.Job.Purged {
-			return jobs.Outcome{Job: p.row.Job, Err: jobs.Errorf(jobs.CodeConflict, "job %v is other work", j.ID)}
+			return jobs.Outcome{Job: p.row.Job, Err: jobs.Errorf(jobs.CodeConflict, "job %v exists with different data", j.ID)}
 		}
 		r := s.putRow(nil, jobs.Row{Job: j.Born(s.name, s.stamp(), nil), Brief: brief}, jobs.ID{}, false)
 		return jobs.Outcome{Job: r.job, LSeq: r.lseq}
 	case !old.job.Purged && old.job.V1 != j.V1:
-		return jobs.Outcome{Job: old.job, LSeq: old.lseq, Err: jobs.Errorf(jobs.CodeConflict, "job %v is other work", j.ID)}
+		return jobs.Outcome{Job: old.job, LSeq: old.lseq, Err: jobs.Errorf(jobs.CodeConflict, "job %v exists with different data", j.ID)}
 	case old.job.Missing:
 		now, _ := old.job.Resend(s.stamp())
 		r := s.putRow(old, jobs.Row{Job: now, Ext: old.ext, Brief: brief}, jobs.ID{}, false)
@@ -402,8 +402,8 @@ func (s *memStore) submit(o *jobs.Order) jobs.Outcome {
 	return jobs.Outcome{Job: old.job, LSeq: old.lseq, Existed: true}
 }
 
-// renumber gives a row that names contents a new number, where a write has not changed it: so
-// the peer gets it, and says again that it is in effect there.
+// renumber gives an unchanged row with blobs a new lseq, so that the peer receives the row and
+// confirms its effect again.
 func (s *memStore) renumber(r *memRow) *memRow {
 	w := r.wire()
 	if len(w.Contents()) == 0 {
@@ -412,8 +412,7 @@ func (s *memStore) renumber(r *memRow) *memRow {
 	return s.put(r, r.job, r.ext, jobs.ID{}, false)
 }
 
-// give completes a job with an output, which is held.
-func (s *memStore) give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
+func (s *memStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
 	var out jobs.Outcome
 	err := s.commit(func() {
 		old := s.d.rows[id]
@@ -431,8 +430,8 @@ func (s *memStore) give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
 		r := s.putRow(old, jobs.Row{Job: now, Ext: old.ext, Brief: old.brief.With(c.Size, "")}, jobs.ID{}, false)
 		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
 	})
-	s.end()
-	s.d.files[output.Content().Sum] = output.(*heldContent).bytes // as in Submit
+	s.crashPoint()
+	s.d.files[output.Content().Sum] = output.(*heldBlob).bytes // as in Submit
 	return out, err
 }
 
@@ -465,7 +464,7 @@ func (s *memStore) KeepsKinds() bool {
 func (s *memStore) Wants(_ context.Context, most int) ([]jobs.Want, error) {
 	var out []jobs.Want
 	for id, p := range s.d.parked {
-		if c, lacks := s.lacks(&p.row); lacks {
+		if c, lacks := s.firstMissing(&p.row); lacks {
 			out = append(out, jobs.Want{ID: id, Sum: c.Sum, Size: c.Size, Boot: p.boot, LSeq: p.row.LSeq})
 		}
 	}
@@ -476,12 +475,12 @@ func (s *memStore) Wants(_ context.Context, most int) ([]jobs.Want, error) {
 // Offer implements sync.Contents.
 func (s *memStore) Offer(_ context.Context, w jobs.Want) (jobs.Offer, error) {
 	b := s.d.files[w.Sum]
-	if b != nil && (contentOf(b).Sum == w.Sum || jobs.Broken(jobs.RuleCheckOffered)) {
+	if b != nil && (blobOf(b).Sum == w.Sum || jobs.Broken(jobs.RuleCheckOffered)) {
 		return jobs.Offer{Body: io.NopCloser(bytes.NewReader(b))}, s.alive()
 	}
 	delete(s.d.files, w.Sum)
-	if s.names[w.Sum] > 0 {
-		if err := s.commit(s.parkOwn); err != nil {
+	if s.refs[w.Sum] > 0 {
+		if err := s.commit(s.parkDamaged); err != nil {
 			return jobs.Offer{}, err
 		}
 	}
@@ -499,16 +498,16 @@ func (s *memStore) Got(_ context.Context, w jobs.Want, o jobs.Offer) (changed []
 		if b, err = io.ReadAll(o.Body); err != nil {
 			return nil, err
 		}
-		if contentOf(b).Sum != w.Sum && !jobs.Broken(jobs.RuleCheckFetched) {
+		if blobOf(b).Sum != w.Sum && !jobs.Broken(jobs.RuleCheckFetched) {
 			return nil, content.ErrDamaged
 		}
 	}
 	err = s.commit(func() {
 		switch p := s.d.parked[w.ID]; {
 		case o.Body != nil:
-			if s.wanted(w.Sum) || jobs.Broken(jobs.RuleOnlyWanted) {
+			if s.isNeeded(w.Sum) || jobs.Broken(jobs.RuleOnlyWanted) {
 				s.d.files[w.Sum] = b
-				s.arrived(w.Sum)
+				s.blobArrived(w.Sum)
 			}
 		case p == nil || (p.boot != w.Boot || p.row.LSeq != w.LSeq) && !jobs.Broken(jobs.RuleLateAnswer):
 		case o.Row != nil:
@@ -520,10 +519,9 @@ func (s *memStore) Got(_ context.Context, w jobs.Want, o jobs.Offer) (changed []
 	return slices.Clone(s.changed), err
 }
 
-// wanted reports whether a content is to be kept that has come: a parked version names it, or
-// somebody holds it.
-func (s *memStore) wanted(sum jobs.Value) bool {
-	if s.held[sum] > 0 || s.names[sum] > 0 {
+// isNeeded reports whether a blob is held, or referenced by a row or a parked version.
+func (s *memStore) isNeeded(sum jobs.Value) bool {
+	if s.held[sum] > 0 || s.refs[sum] > 0 {
 		return true
 	}
 	for _, p := range s.d.parked {
@@ -534,8 +532,8 @@ func (s *memStore) wanted(sum jobs.Value) bool {
 	return false
 }
 
-// giveUp drops a version whose content nobody has. The job is computed again if there is a
-// row in effect, and else it is missing.
+// giveUp drops a parked version whose blob neither node has. If a row is in effect, the job
+// runs again; otherwise the job is marked as missing its input.
 func (s *memStore) giveUp(p *parkedRow) {
 	id := p.row.Job.ID
 	s.unpark(id)

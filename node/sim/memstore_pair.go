@@ -79,7 +79,7 @@ func (s *memStore) Receive(_ context.Context, c jobs.Chunk) ([]jobs.Changed, err
 		_, current := s.reading.Take(c)
 		for _, in := range c.Rows {
 			if !current && in.Job.Kind != "" && !jobs.Broken(jobs.RuleLateParksNothing) {
-				continue // it is older than what is parked, and comes again if it matters
+				continue // older than the parked version; the feed resends it if needed
 			}
 			s.receive(in, c.Boot, floor)
 		}
@@ -174,7 +174,7 @@ func (s *memStore) ReceiveCopies(_ context.Context, boot jobs.ID, rows []jobs.Ro
 		}
 		floor, promise := s.Floor()
 		for _, in := range rows {
-			if in.Job.Kind != "" { // its contents do not come this way
+			if in.Job.Kind != "" { // gossip carries no blobs
 				if jobs.Broken(jobs.RuleCopyParksNothing) {
 					s.receive(in, boot, floor)
 				}

@@ -9,13 +9,13 @@ import (
 	"workmanager/jobs/store"
 )
 
-// keyList is what a key of a consuming pull has got, and when.
+// keyList records the results of a pull key, and when they were recorded.
 type keyList struct {
 	ids []jobs.ID
 	at  int64
 }
 
-// Hold gives an answer results of the homes to itself.
+// Hold reserves up to top results whose home is this node or one of others.
 func (s *memStore) Hold(_ context.Context, _ string, top int, others ...string) (store.Held, error) {
 	h := store.Held{N: s.holds.Begin(s.now(), binary.BigEndian.Uint64(s.boot[8:]))}
 	for _, home := range append([]string{s.name}, others...) {
@@ -32,13 +32,13 @@ func resultOf(r *memRow) jobs.Result {
 	return jobs.Result{ID: r.job.ID, Value: r.job.Result, Iterations: r.job.Iterations, DoneAt: r.job.DoneAt}
 }
 
-// Renew lets a hold last on.
+// Renew extends a hold.
 func (s *memStore) Renew(n uint64) bool { return s.holds.Renew(s.now(), n) }
 
 // Release ends a hold.
 func (s *memStore) Release(n uint64) { s.holds.Release(n) }
 
-// MarkPulled commits that results have reached a client.
+// MarkPulled records that results were delivered to a client.
 func (s *memStore) MarkPulled(_ context.Context, ids []jobs.ID) (missing []jobs.ID, err error) {
 	err = s.commit(func() {
 		for _, id := range ids {
@@ -56,13 +56,13 @@ func (s *memStore) MarkPulled(_ context.Context, ids []jobs.ID) (missing []jobs.
 	return missing, err
 }
 
-// PullList returns what a key has got.
+// PullList returns the results recorded for a key.
 func (s *memStore) PullList(_ context.Context, _, key string) (store.KeyList, error) {
 	l, known := s.d.pulls[key]
 	return store.KeyList{IDs: l.ids, Known: known, Whole: known}, s.alive()
 }
 
-// NotePull commits what a key has got, and returns what stands.
+// NotePull records a key's results, unless the key is known and over is false. It returns the stored list.
 func (s *memStore) NotePull(ctx context.Context, _, key string, ids []jobs.ID, over bool) (store.KeyList, error) {
 	if err := s.commit(func() {
 		if _, known := s.d.pulls[key]; !known || over {

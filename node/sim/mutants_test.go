@@ -49,73 +49,73 @@ var rules = []struct {
 	{jobs.RulePurgeWins, "a purge is a state like the others", 1, 5000},
 	{jobs.RuleLateChunk, "a late chunk moves the cursor", 1, 500},
 	{jobs.RuleLaterBirth, "a merge forgets the later birth", 11, 20000},
-	{jobs.RuleRetryWins, "a failure stands against a later retry", 1, 500},
-	{jobs.RuleAskBeforeDenying, "once all was here, what is not here is nowhere", 1, 500},
-	{jobs.RulePulledWhenWritten, "results are marked before their answer was written", 1, 500},
-	{jobs.RuleKeyAtBoth, "what a key got is told to nobody", 1, 500},
+	{jobs.RuleRetryWins, "a failure overrides a later retry", 1, 500},
+	{jobs.RuleAskBeforeDenying, "after catching up, a job is reported as not found without asking the peer", 1, 500},
+	{jobs.RulePulledWhenWritten, "results are marked before the response is written", 1, 500},
+	{jobs.RuleKeyAtBoth, "a key's results are not recorded at the peer", 1, 500},
 }
 
-// kindRules are those of contents, likewise.
-var kindRules = []struct {
+// blobRules is like rules for the replication of blobs.
+var blobRules = []struct {
 	name, broken string
 	from, runs   uint64
 }{
 	{jobs.RuleFileThenRow, "a row before its file", 1, 500},
-	{jobs.RuleHoldThenLook, "a content is named without a hold", 1, 500},
-	{jobs.RuleRowThenUnlink, "a file goes before the commit", 1, 500},
-	{jobs.RuleUnlinkAtEnd, "a file stays that nobody names in the end", 1, 500},
+	{jobs.RuleHoldThenLook, "a blob is referenced without a hold", 1, 500},
+	{jobs.RuleRowThenUnlink, "a file is deleted before the commit", 1, 500},
+	{jobs.RuleUnlinkAtEnd, "an unreferenced file is kept", 1, 500},
 	{jobs.RuleParkedFreesNone, "a parked completion frees the input", 1, 500},
 	{jobs.RuleCompareAtStart, "rows and files are not compared", 1, 500},
-	{jobs.RuleReadAnew, "the feed is not read anew for a row without its file", 1, 500},
+	{jobs.RuleReadAnew, "the feed is not reread for a row without its file", 1, 500},
 	{jobs.RuleLostRowComesBack, "a row that a running node has lost is not sent back", 5530, 5000},
-	{jobs.RuleContentFirst, "in effect before its contents", 1, 500},
+	{jobs.RuleContentFirst, "in effect before its blobs", 1, 500},
 	{jobs.RuleParkedIsDurable, "parked in memory only", 1, 500},
-	{jobs.RuleLateParksNothing, "a late chunk takes the place of what is parked", 1, 500},
+	{jobs.RuleLateParksNothing, "a late chunk replaces the parked version", 1, 500},
 	{jobs.RuleLastOneCounts, "parked versions are merged", 1, 2000},
-	{jobs.RuleLookAgain, "looked at again only after a fetch", 1, 500},
-	{jobs.RuleOwnChange, "what took effect late counts as the peer's", 1, 500},
-	{jobs.RuleRowInAnswer, "no row in the answer", 1, 500},
-	{jobs.RuleLateAnswer, "a late answer counts", 1, 500},
+	{jobs.RuleLookAgain, "rechecked only after a fetch", 1, 500},
+	{jobs.RuleOwnChange, "a row that took effect late counts as the peer's", 1, 500},
+	{jobs.RuleRowInAnswer, "no row in the response", 1, 500},
+	{jobs.RuleLateAnswer, "a late response counts", 1, 500},
 	{jobs.RuleGiveUp, "never given up", 1, 500},
-	{jobs.RuleMissingIsKnown, "a job that nobody has is forgotten", 1, 500},
+	{jobs.RuleMissingIsKnown, "a job whose blob neither node has is forgotten", 1, 500},
 	{jobs.RuleMissingLoses, "a missing input is a failure like others", 1, 500},
-	{jobs.RuleOnlyWanted, "a late content is kept", 1, 500},
-	{jobs.RuleEffectIsTold, "the cursor confirms contents", 1, 500},
-	{jobs.RuleOnlyEffectsAreTold, "parked versions are told", 1, 500},
+	{jobs.RuleOnlyWanted, "a late blob is kept", 1, 500},
+	{jobs.RuleEffectIsTold, "the cursor confirms blobs", 1, 500},
+	{jobs.RuleOnlyEffectsAreTold, "parked versions are reported as effects", 1, 500},
 	{jobs.RuleEffectAfterRow, "an effect confirms a retry that was not read", 1, 5000},
-	{jobs.RuleEffectStillTrue, "an effect is told though a later version is parked", 1, 500},
+	{jobs.RuleEffectStillTrue, "an effect is reported though a later version is parked", 1, 500},
 	{jobs.RuleCopyParksNothing, "a copy by gossip is parked", 1, 500},
 	{jobs.RuleUnlinkThenConfirm, "a purge is confirmed before the unlink", 1, 500},
-	{jobs.RuleSharedStays, "a purge takes what another job names", 1, 500},
+	{jobs.RuleSharedStays, "a purge deletes a shared blob", 1, 500},
 	{jobs.RuleDroppedTogether, "a row is dropped before its parked version", 1, 500},
-	{jobs.RuleExpiredNamesNone, "an expired output is still named", 1, 500},
+	{jobs.RuleExpiredNamesNone, "an expired output is still referenced", 1, 500},
 	{jobs.RuleWholeWithContents, "whole with rows only", 1, 500},
-	{jobs.RuleParkedSince, "a newer version is parked anew", 1, 500},
+	{jobs.RuleParkedSince, "a newer version loses the parked position", 1, 500},
 	{jobs.RuleResultsWait, "a results cursor passes a parked result", 1, 500},
-	{jobs.RuleOlderGetsNone, "an older peer gets jobs of kinds", 1, 500},
-	{jobs.RuleOlderIsRefused, "they are left out of an older peer's feed", 1, 500},
-	{jobs.RuleCheckFetched, "any bytes are taken", 1, 500},
-	{jobs.RuleCheckOffered, "a damaged file is handed out", 1, 500},
-	{jobs.RuleRunTravels, "a renewal is no news", 1, 500},
+	{jobs.RuleOlderGetsNone, "an older peer gets program jobs", 1, 500},
+	{jobs.RuleOlderIsRefused, "program jobs are left out of an older peer's feed", 1, 500},
+	{jobs.RuleCheckFetched, "fetched bytes are not verified", 1, 500},
+	{jobs.RuleCheckOffered, "a damaged file is served", 1, 500},
+	{jobs.RuleRunTravels, "a renewal is not replicated", 1, 500},
 	{jobs.RuleParkedIsNotBoth, "shown as on both by the cursor", 1, 500},
 }
 
-// TestKindMutants is TestMutants for the rules of contents.
-func TestKindMutants(t *testing.T) {
-	for _, r := range kindRules {
-		t.Run(r.name, func(t *testing.T) { notices(t, r.name, r.broken, Config{Kinds: true}, r.from, r.runs) })
+// TestBlobMutants is TestMutants for blobRules.
+func TestBlobMutants(t *testing.T) {
+	for _, r := range blobRules {
+		t.Run(r.name, func(t *testing.T) { checkMutantCaught(t, r.name, r.broken, Config{Kinds: true}, r.from, r.runs) })
 	}
 }
 
 // TestMutants: each rule is needed, and the simulator would notice if it went.
 func TestMutants(t *testing.T) {
 	for _, r := range rules {
-		t.Run(r.name, func(t *testing.T) { notices(t, r.name, r.broken, Config{}, r.from, r.runs) })
+		t.Run(r.name, func(t *testing.T) { checkMutantCaught(t, r.name, r.broken, Config{}, r.from, r.runs) })
 	}
 }
 
-// notices breaks a rule and fails if no run of so many notices.
-func notices(t *testing.T, rule, broken string, c Config, from, runs uint64) {
+// checkMutantCaught breaks a rule and fails unless one of the seeds finds a violation.
+func checkMutantCaught(t *testing.T, rule, broken string, c Config, from, runs uint64) {
 	jobs.Break = rule
 	defer func() { jobs.Break = "" }()
 	var next, seen atomic.Uint64

@@ -115,11 +115,11 @@ func (w *world) exchange(n *node, rows int) bool {
 	req.Rows = rows
 	reply, err := n.peer().eng.Answer(ctx, req)
 	if err != nil {
-		w.violate("I3", nil, "%v is refused: %v", n, err)
+		w.violate("I3", nil, "%v was rejected: %v", n, err)
 	}
 	n.peer().answers(nil)
 	if err := n.eng.Take(ctx, req, reply); err != nil {
-		w.violate("I3", nil, "%v does not take a reply: %v", n, err)
+		w.violate("I3", nil, "%v rejected a reply: %v", n, err)
 	}
 	now := n.rows.Reading().Cursor
 	n.look()
@@ -154,9 +154,9 @@ func (w *world) serve(m *message) {
 		reply, err := n.eng.Answer(ctx, *m.req)
 		if err != nil {
 			if r, ok := errors.AsType[*wire.Refusal](err); ok {
-				w.violate("I10", nil, "%v refuses its peer: %v", n, r)
+				w.violate("I10", nil, "%v rejected its peer: %v", n, r)
 			}
-			w.violate("I10", nil, "%v does not answer: %v", n, err)
+			w.violate("I10", nil, "%v failed a request: %v", n, err)
 		}
 		if n.rows.Chain().Covers(m.req.Cursor) {
 			n.answers(&m.req.Cursor)
@@ -189,14 +189,14 @@ func (w *world) replied(m *message) {
 		w.stats.Rows += len(m.reply.Rows)
 		was := n.rows.Reading().Cursor
 		if err := n.eng.Take(ctx, *m.req, *m.reply); err != nil {
-			w.violate("I3", nil, "%v does not take a reply: %v", n, err)
+			w.violate("I3", nil, "%v rejected a reply: %v", n, err)
 		}
 		if now := n.rows.Reading().Cursor; was != m.req.Cursor && now != was {
 			w.violate("I9", nil, "%v: a late reply moves the cursor from %+v to %+v", n, was, now)
 		}
 		for i := range m.reply.Rows {
 			if r := &m.reply.Rows[i]; !r.Job.Ended() && !n.shadow[w.job(r.Job.ID).i].there {
-				w.violate("I6", w.job(r.Job.ID), "%v refuses a job that has not ended: %+v", n, r.Job)
+				w.violate("I6", w.job(r.Job.ID), "%v rejected a job that has not ended: %+v", n, r.Job)
 			}
 		}
 		n.look()
@@ -298,7 +298,7 @@ func (w *world) deliver(*node) {
 			w.violate("I10", nil, "%v: gossip moves the cursor from %+v to %+v", n, was, now)
 		}
 		if w.stats.Both != both {
-			w.violate("I10", w.job(p.rows[0].Job.ID), "%v answers both because of gossip", n)
+			w.violate("I10", w.job(p.rows[0].Job.ID), "%v acknowledged both because of gossip", n)
 		}
 	})
 }

@@ -271,7 +271,7 @@ func (n *node) write(what string, ids []jobs.ID, commit func() ([]jobs.Outcome, 
 	n.writeAs(what, ids, commit, func() bool { return n.w.chance(0.3) })
 }
 
-// writeAs is write for a client that may want the strict answer.
+// writeAs is write for a client that may ask for ack=both.
 func (n *node) writeAs(what string, ids []jobs.ID, commit func() ([]jobs.Outcome, error), strict func() bool) {
 	w := n.w
 	var wt *peersync.Wait
@@ -322,7 +322,7 @@ func (n *node) answer(p *wait) bool {
 			n.w.stats.Both++
 			n.w.acked(n, p, want)
 		case d.Reason == "":
-			n.w.violate("I14", n.w.job(want.ID), "node %s answers %s after the commit with neither both nor local", n.name, p.what)
+			n.w.violate("I14", n.w.job(want.ID), "node %s acknowledged %s after the commit with neither both nor local", n.name, p.what)
 		default:
 			n.w.stats.Local++
 		}

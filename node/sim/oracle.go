@@ -21,9 +21,9 @@ type job struct {
 	erased   bool    // a client was told that it is purged on both
 	hurt     int     // damages when it was told so
 	remade   bool    // a client has sent its key again after retention had dropped it somewhere
-	retried  bool    // a client has had it tried again
+	retried  bool    // a client has retried the job
 	sent     int     // times a client has made its row
-	given    bool    // a client has got its result by a consuming pull
+	given    bool    // a client has received the result from a consuming pull
 }
 
 type work struct {
@@ -46,7 +46,7 @@ func (w work) value() jobs.Value {
 // from the work, so that the seeds of old mean what they meant.
 func (w work) keeps() bool { return w.v1[6]%3 == 0 && w.iterations > 10 }
 
-// kept are the kept checkpoints of the work from the from-th to the to-th.
+// kept returns the work's kept checkpoints with indexes from from to to.
 func (w work) kept(from, to int) (r jobs.Rungs) {
 	for i := from; i < to; i++ {
 		r = r.Add(work{w.v1, uint64(1000 + i)}.value())
@@ -66,7 +66,7 @@ func (j *job) workOf(v1 jobs.Value, iterations uint64) int {
 func (w *world) job(id jobs.ID) *job {
 	k := int(binary.BigEndian.Uint32(id[12:])) - 1<<20
 	if k < 0 || k >= len(w.jobs) {
-		w.violate("I3", nil, "a row of job %s, which nobody made", id)
+		w.violate("I3", nil, "a row of job %s, which was never submitted", id)
 	}
 	return w.jobs[k]
 }
@@ -94,30 +94,30 @@ func (w *world) seen(n *node, c *jobs.Changed) {
 	p := &n.shadow[j.i]
 	w.hash(uint64(n.i)<<62 ^ uint64(j.i)<<40 ^ uint64(c.LSeq))
 	if c.LSeq <= n.last {
-		w.violate("I8", j, "%v commits it at lseq %d, behind %d", n, c.LSeq, n.last)
+		w.violate("I8", j, "%v committed the job at lseq %d, after lseq %d", n, c.LSeq, n.last)
 	}
 	n.last = c.LSeq
 	now := &c.Job
 	if now.Purged && (now.V1 != jobs.Value{} || now.Result != jobs.Value{} || now.Checkpoint != jobs.Progress{} || now.Keep > 0 || now.Rungs != "" || now.Rank == jobs.Open) {
-		w.violate("I16", j, "%v has it purged and keeps %+v", n, *now)
+		w.violate("I16", j, "%v purged the job but keeps %+v", n, *now)
 	}
 	if !now.Purged {
 		k := j.workOf(now.V1, now.Iterations)
 		if k < 0 {
-			w.violate("I5", j, "%v has it with work that no client sent: %+v", n, *now)
+			w.violate("I5", j, "%v has the job with data that no client sent: %+v", n, *now)
 		}
 		if now.Rank == jobs.Completed && now.Result != j.works[k].value() {
-			w.violate("I5", j, "%v shows a value that is not its work's", n)
+			w.violate("I5", j, "%v shows a wrong result", n)
 		}
 		if kept := now.Rungs.Len(); kept > int(now.Keep) || now.Rungs != j.works[k].kept(0, kept) {
-			w.violate("I5", j, "%v keeps %d checkpoints that are not its work's", n, kept)
+			w.violate("I5", j, "%v keeps %d wrong checkpoints", n, kept)
 		}
 		if j.erased && w.damages() == j.hurt && !n.enqueuing {
-			w.violate("I16", j, "%v has its v1 again after the purge was on both", n)
+			w.violate("I16", j, "%v has v1 again after a purge on both", n)
 		}
 	}
 	if now.Rank == jobs.Open && now.Checkpoint.Done > 0 && now.Checkpoint.Done >= now.Iterations {
-		w.violate("J2", j, "%v has a checkpoint at its end", n)
+		w.violate("J2", j, "%v has a checkpoint at the end of the chain", n)
 	}
 	if p.there {
 		if m := jobs.Merge(p.job, *now); !m.Equal(*now) {
@@ -127,10 +127,10 @@ func (w *world) seen(n *node, c *jobs.Changed) {
 			w.stats.Restamped++
 		}
 	} else if !now.Ended() && (j.gone[0] || j.gone[1]) && w.damages() == j.goneHurt && !j.remade && !j.retried && !n.enqueuing {
-		w.violate("I7", j, "%v has it open again after retention dropped it: %+v", n, *now)
+		w.violate("I7", j, "%v reopened the job after retention dropped it: %+v", n, *now)
 	}
 	if now.Pulled && !j.given {
-		w.violate("I18", j, "%v has it marked as pulled, and no client has got it: %+v", n, *now)
+		w.violate("I18", j, "%v marked an undelivered result as pulled: %+v", n, *now)
 	}
 	if w.cfg.Trace != nil {
 		w.tracef("    %s: %d at lseq %d: %v home %s/%d gc %v", n.name, j.i, c.LSeq, now.Rank, now.Home, now.OwnEpoch, now.GCAfter.Sub(base))
@@ -155,10 +155,10 @@ func (w *world) acked(n *node, p *wait, want *jobs.Job) {
 			continue // to be dropped, and not to be taken in
 		}
 		if !at.there {
-			w.violate("I1", j, "%v answers both for %s, and it is not at %v", n, p.what, x)
+			w.violate("I1", j, "%v acknowledged %s as both, but the job is not at %v", n, p.what, x)
 		}
 		if m := jobs.Merge(at.job, *want); !m.Equal(at.job) {
-			w.violate("I1", j, "%v answers both for %s of %+v, and at %v is %+v", n, p.what, *want, x, at.job)
+			w.violate("I1", j, "%v acknowledged %s of %+v as both, but %v has %+v", n, p.what, *want, x, at.job)
 		}
 	}
 }
@@ -196,7 +196,7 @@ func (w *world) expired(n *node, count int) {
 		expected++
 		j := w.jobs[i]
 		if !j.ended {
-			w.violate("I6", j, "%v drops it, and it never ended", n)
+			w.violate("I6", j, "%v dropped a job that never ended", n)
 		}
 		first := !j.gone[0] && !j.gone[1]
 		if first {
@@ -214,7 +214,7 @@ func (w *world) expired(n *node, count int) {
 		}
 	}
 	if expected != count {
-		w.violate("I6", nil, "%v has dropped %d rows below its floor %v, there were %d", n, count, floor.Sub(base), expected)
+		w.violate("I6", nil, "%v has dropped %d rows below its floor %v, want %d", n, count, floor.Sub(base), expected)
 	}
 }
 
@@ -226,7 +226,7 @@ func (w *world) compare(n *node, invariant string) {
 		j := w.job(r.Job.ID)
 		p := &n.shadow[j.i]
 		if !p.there || !p.job.Equal(r.Job) || p.lseq != r.LSeq {
-			w.violate(invariant, j, "%v has %+v, its commits told %+v", n, *r, *p)
+			w.violate(invariant, j, "%v has %+v, but its commits reported %+v", n, *r, *p)
 		}
 	})
 	for i := range n.shadow {
@@ -235,7 +235,7 @@ func (w *world) compare(n *node, invariant string) {
 		}
 	}
 	if there != 0 {
-		w.violate(invariant, nil, "%v has %d rows more than its commits told", n, there)
+		w.violate(invariant, nil, "%v has %d rows more than its commits reported", n, there)
 	}
 }
 
@@ -307,14 +307,14 @@ func (c *client) read(n *node, limit int) (more bool) {
 			}
 		}
 		if k < 0 {
-			w.violate("I5", j, "%v gives a client a value that is not its work's", n)
+			w.violate("I5", j, "%v returned a wrong result", n)
 		}
 		if g.run != c.run {
 			g.run, g.here = c.run, 0
 		}
 		bit := byte(1) << k
 		if g.here&bit != 0 && len(j.works) == 1 && j.sent == 1 && !j.gone[0] && !j.gone[1] {
-			w.violate("I15", j, "%v gives a client the same result twice in one run", n)
+			w.violate("I15", j, "%v returned the same result twice without a cursor reset", n)
 		}
 		g.works, g.here = g.works|bit, g.here|bit
 	}
@@ -351,7 +351,7 @@ func (w *world) rest() {
 	quiet := 0
 	for round := 0; quiet < 3; round++ {
 		if round == 400 {
-			w.violate("I3", nil, "the nodes do not come to rest: %+v and %+v", w.nodes[0].rows.Reading(), w.nodes[1].rows.Reading())
+			w.violate("I3", nil, "the nodes do not converge: %+v and %+v", w.nodes[0].rows.Reading(), w.nodes[1].rows.Reading())
 		}
 		w.tick(20_000)
 		heads := [2]jobs.LSeq{w.nodes[0].last, w.nodes[1].last}
@@ -382,16 +382,16 @@ func (w *world) rest() {
 	for i, j := range w.jobs {
 		x, y := &a.shadow[i], &b.shadow[i]
 		if x.there != y.there || x.there && !x.job.Equal(y.job) {
-			w.violate("I3", j, "after rest\na %+v\nb %+v", *x, *y)
+			w.violate("I3", j, "the rows differ after convergence\na %+v\nb %+v", *x, *y)
 		}
 		if digest && x.there {
 			sum[0], sum[1] = sum[0]+x.job.Hash(), sum[1]+y.job.Hash()
 		}
 		if j.both && !x.there && !j.gone[0] && !j.gone[1] {
-			w.violate("I1", j, "was answered as both and is on neither node")
+			w.violate("I1", j, "acknowledged as both, but on neither node")
 		}
 		if j.erased && x.there && !x.job.Purged && w.damages() == j.hurt {
-			w.violate("I16", j, "was purged on both and is back: %+v", *x)
+			w.violate("I16", j, "reappeared after a purge on both: %+v", *x)
 		}
 	}
 	if sum[0] != sum[1] {
@@ -404,12 +404,12 @@ func (w *world) rest() {
 		for i, j := range w.jobs {
 			p := &a.shadow[i]
 			if p.there && p.job.Rank == jobs.Completed && !p.job.Purged && !c.got[i].told && !j.remade && c.got[i].works&(1<<j.workOf(p.job.V1, p.job.Iterations)) == 0 {
-				w.violate("I15", j, "client %d has followed the results to the end at %v and never saw it", c.i, n)
+				w.violate("I15", j, "client %d has followed the results to the end at %v without seeing the job", c.i, n)
 			}
 		}
 		for _, i := range c.missed {
 			if c.got[i].works == 0 && !a.shadow[i].job.Purged && !b.shadow[i].job.Purged && w.jobs[i].sent <= 1 {
-				w.violate("I15", w.jobs[i], "was dropped before client %d saw it, and the client was never told", c.i)
+				w.violate("I15", w.jobs[i], "dropped before client %d saw it, without a cursor reset", c.i)
 			}
 		}
 	}

@@ -9,36 +9,36 @@ import (
 	peersync "workmanager/sync"
 )
 
-// kindWait is a write whose client waits for its answer.
-type kindWait struct {
-	w     *peersync.Wait
-	j     *kindJob
-	job   jobs.Job
-	purge bool
-	hurt  int // damages to any disk when it began
-	until int64
+// pendingWrite is a write that has not been acknowledged yet.
+type pendingWrite struct {
+	w          *peersync.Wait
+	j          *programJob
+	job        jobs.Job
+	purge      bool
+	diskFaults int // diskFaults when the write began
+	until      int64
 }
 
-// submit is a client that sends a job, new or again.
-func (w *kinds) submit(n *keeper) {
+// submit submits a new job or resubmits an existing job.
+func (w *programWorld) submit(n *programNode) {
 	if !n.up {
 		return
 	}
-	var j *kindJob
+	var j *programJob
 	if len(w.jobs) > 0 && w.chance(0.25) {
 		j = w.jobs[w.rng.IntN(len(w.jobs))]
 	} else {
-		j = &kindJob{id: jobs.ID{0: 1, 6: 0x80, 8: 0x80}}
+		j = &programJob{id: jobs.ID{0: 1, 6: 0x80, 8: 0x80}}
 		binary.BigEndian.PutUint32(j.id[12:], uint32(len(w.jobs)+1<<20))
 		for i := range 3 {
-			j.own = append(j.own, w.content(poolContents+3*len(w.jobs)+i))
+			j.unique = append(j.unique, w.blob(sharedBlobs+3*len(w.jobs)+i))
 		}
 		for range w.rng.IntN(4) {
-			part := j.own[2]
+			part := j.unique[2]
 			if w.chance(0.7) {
-				part = w.content(w.rng.IntN(poolContents))
+				part = w.blob(w.rng.IntN(sharedBlobs))
 			}
-			j.parts = append(j.parts, part)
+			j.inputs = append(j.inputs, part)
 		}
 		j.order = jobs.Order{ID: j.id, Action: jobs.Action{Kind: "k", Args: []jobs.Arg{jobs.Arg(fmt.Sprint(len(w.jobs)))}}}
 		w.jobs = append(w.jobs, j)
@@ -53,8 +53,8 @@ func (w *kinds) submit(n *keeper) {
 			u.Release()
 		}
 	}()
-	for i, c := range j.parts {
-		u, err := n.rows.keep(c)
+	for i, c := range j.inputs {
+		u, err := n.rows.upload(c)
 		if err != nil {
 			w.violate("submit", j, "%v: %v", n, err)
 		}
@@ -64,7 +64,7 @@ func (w *kinds) submit(n *keeper) {
 		} else {
 			o.Files = append(o.Files, jobs.OrderFile{Path: fmt.Sprint("f", i), Upload: u})
 		}
-		if w.chance(0.1) { // it is slow: other things happen
+		if w.chance(0.1) { // a slow upload, interleaved with other events
 			w.tick(stepMicros)
 			if !n.up || n.starts != starts {
 				return
@@ -78,22 +78,22 @@ func (w *kinds) submit(n *keeper) {
 			return jobs.Outcome{}, err
 		}
 		if out[0].Err == nil {
-			j.accepted, j.excusable = true, false
+			j.accepted, j.mayBeLost = true, false
 		}
 		return out[0], nil
 	})
 }
 
-// write makes a client's write and enters its wait before the commit, as the node does.
-func (n *keeper) write(j *kindJob, purge bool, commit func() (jobs.Outcome, error)) {
+// write performs a client's write. Like the real node, it registers the wait before the commit.
+func (n *programNode) write(j *programJob, purge bool, commit func() (jobs.Outcome, error)) {
 	w := n.w
-	p := &kindWait{w: n.eng.Expect([]jobs.ID{j.id}), j: j, purge: purge, hurt: w.damages(), until: w.t + 2_000_000}
+	p := &pendingWrite{w: n.eng.Expect([]jobs.ID{j.id}), j: j, purge: purge, diskFaults: w.diskFaults(), until: w.t + 2_000_000}
 	out, err := commit()
 	if err != nil {
 		w.violate("write", j, "%v: %v", n, err)
 	}
 	switch {
-	case out.Err != nil, out.Job.Missing: // which promises nothing
+	case out.Err != nil, out.Job.Missing: // nothing is promised
 		n.eng.Drop(p.w, 0)
 		return
 	case out.Existed:
@@ -103,8 +103,8 @@ func (n *keeper) write(j *kindJob, purge bool, commit func() (jobs.Outcome, erro
 	n.waits = append(n.waits, p)
 }
 
-// answers tells the clients whose waits are decided.
-func (n *keeper) answers() {
+// ackWrites acknowledges the writes that were confirmed or have timed out.
+func (n *programNode) ackWrites() {
 	w := n.w
 	kept := n.waits[:0]
 	for _, p := range n.waits {
@@ -117,17 +117,17 @@ func (n *keeper) answers() {
 			continue
 		}
 		w.stats.Both++
-		w.confirmed(n, p)
+		w.checkConfirmed(n, p)
 	}
 	clear(n.waits[len(kept):])
 	n.waits = kept
 }
 
-// confirmed is told of an answer "both": the peer has the job, at that rank or above, and what
-// it names.
-func (w *kinds) confirmed(n *keeper, p *kindWait) {
-	if p.hurt != w.damages() {
-		return // what was confirmed may be lost since
+// checkConfirmed checks a write that was acknowledged as both: the peer must have the job at
+// that rank or above, with its blobs.
+func (w *programWorld) checkConfirmed(n *programNode, p *pendingWrite) {
+	if p.diskFaults != w.diskFaults() {
+		return // a disk fault may have destroyed the confirmed copy
 	}
 	w.tracef("%v: job %d is on both as %v", n, w.index(p.j.id), p.job.Rank)
 	w.checkAt(n.peer(), "both", &p.job)
@@ -135,19 +135,19 @@ func (w *kinds) confirmed(n *keeper, p *kindWait) {
 		p.j.erased = true
 		w.checkErased(n.peer(), p.j)
 	}
-	if !p.j.told || reaches(&p.job, &p.j.both) {
-		p.j.both, p.j.told = p.job, true
+	if !p.j.isAcked || isAtLeast(&p.job, &p.j.both) {
+		p.j.both, p.j.isAcked = p.job, true
 	}
 }
 
-func (w *kinds) damages() int { return w.nodes[0].hurt + w.nodes[1].hurt }
+func (w *programWorld) diskFaults() int { return w.nodes[0].diskFaults + w.nodes[1].diskFaults }
 
-// pick returns a row that is in effect at a node, nil if chance finds none.
-func (w *kinds) pick(n *keeper, open bool) *jobs.Row {
+// pick returns a random row that is in effect at a node, or nil if a few draws find none.
+func (w *programWorld) pick(n *programNode, open bool) *jobs.Row {
 	return w.pickIf(n, func(j *jobs.Job) bool { return !open || !j.Ended() })
 }
 
-func (w *kinds) pickIf(n *keeper, fits func(*jobs.Job) bool) *jobs.Row {
+func (w *programWorld) pickIf(n *programNode, fits func(*jobs.Job) bool) *jobs.Row {
 	for range 12 {
 		if len(w.jobs) == 0 {
 			return nil
@@ -163,8 +163,8 @@ func (w *kinds) pickIf(n *keeper, fits func(*jobs.Job) bool) *jobs.Row {
 	return nil
 }
 
-// give is a worker with an output. There are two that are right.
-func (w *kinds) give(n *keeper) {
+// complete completes an open job with one of its two valid outputs.
+func (w *programWorld) complete(n *programNode) {
 	if !n.up {
 		return
 	}
@@ -173,26 +173,26 @@ func (w *kinds) give(n *keeper) {
 		return
 	}
 	j := w.job(r.Job.ID)
-	u, err := n.rows.keep(j.own[w.rng.IntN(2)])
+	u, err := n.rows.upload(j.unique[w.rng.IntN(2)])
 	if err != nil {
 		w.violate("give", j, "%v: %v", n, err)
 	}
 	defer u.Release()
 	w.stats.Ended++
-	n.write(j, false, func() (jobs.Outcome, error) { return n.rows.give(j.id, u) })
+	n.write(j, false, func() (jobs.Outcome, error) { return n.rows.complete(j.id, u) })
 }
 
-// change is a client that cancels or erases a job, a worker that fails, or an output that expires.
-func (w *kinds) change(n *keeper) {
+// change cancels, purges or fails a job, or expires its output.
+func (w *programWorld) change(n *programNode) {
 	if !n.up {
 		return
 	}
 	r, how := w.pick(n, w.chance(0.5)), w.rng.IntN(5)
-	if w.few && w.chance(0.9) {
+	if w.fewJobs && w.chance(0.9) {
 		how = 3
 	}
 	if how < 2 && w.chance(0.4) {
-		if want, ok := w.want(n); ok && n.row(want.ID) == nil {
+		if want, ok := w.pickMissing(n); ok && n.row(want.ID) == nil {
 			r = n.rows.parked(want.ID)
 		}
 	}
@@ -204,7 +204,7 @@ func (w *kinds) change(n *keeper) {
 	case 0:
 		n.record(j, false, func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) })
 		if now := n.row(j.id); !r.Job.Ended() && (now == nil || !now.Job.Ended()) {
-			w.violate("cancel", j, "%v does not cancel it", n)
+			w.violate("cancel", j, "%v did not cancel the job", n)
 		}
 	case 1:
 		j.purged = true
@@ -218,8 +218,8 @@ func (w *kinds) change(n *keeper) {
 	}
 }
 
-// record writes a fact.
-func (n *keeper) record(j *kindJob, purge bool, apply func(jobs.Job, store.Clock) (jobs.Job, bool)) {
+// record applies a state change as a client's write.
+func (n *programNode) record(j *programJob, purge bool, apply func(jobs.Job, store.Clock) (jobs.Job, bool)) {
 	n.write(j, purge, func() (jobs.Outcome, error) {
 		e, err := n.rows.Record(ctx, []store.Fact{{ID: j.id, Apply: apply}})
 		if err != nil {
@@ -232,9 +232,8 @@ func (n *keeper) record(j *kindJob, purge bool, apply func(jobs.Job, store.Clock
 	})
 }
 
-// retry is a client that has a failed job tried again, with what is kept of its contents or
-// with new copies.
-func (w *kinds) retry(n *keeper) {
+// retry retries a failed job, with its stored inputs or with newly uploaded copies.
+func (w *programWorld) retry(n *programNode) {
 	r := w.pickIf(n, func(j *jobs.Job) bool { return j.Rank == jobs.Failed && !j.Missing && !j.Purged })
 	if !n.up || r == nil {
 		return
@@ -242,8 +241,8 @@ func (w *kinds) retry(n *keeper) {
 	j := w.job(r.Job.ID)
 	if w.chance(0.7) {
 		var held []jobs.Upload
-		for _, b := range j.parts {
-			u, err := n.rows.keep(b)
+		for _, b := range j.inputs {
+			u, err := n.rows.upload(b)
 			n.check("retry", err)
 			defer u.Release()
 			held = append(held, u)
@@ -256,9 +255,9 @@ func (w *kinds) retry(n *keeper) {
 	}
 }
 
-// read is a client that follows the results with one cursor, at either node. At the end of
-// them it has seen all that are there.
-func (w *kinds) read(n *keeper) {
+// readResults reads a page of results from either node with a single cursor. After the last
+// page the client must have seen every result at that node.
+func (w *programWorld) readResults(n *programNode) {
 	if !n.up {
 		return
 	}
@@ -266,7 +265,7 @@ func (w *kinds) read(n *keeper) {
 	n.check("results", err)
 	w.cursor = got.Cursor
 	w.stats.Results += len(got.Results)
-	w.tracef("%v hands out %d results", n, len(got.Results))
+	w.tracef("%v returns %d results", n, len(got.Results))
 	for i := range got.Results {
 		w.job(got.Results[i].ID).seen = true
 	}
@@ -274,15 +273,15 @@ func (w *kinds) read(n *keeper) {
 		if got.More || j.seen || j.purged {
 			continue
 		}
-		if r := n.row(j.id); r != nil && r.Job.Rank == jobs.Completed && !w.retired(j) {
-			w.violate("results", j, "the cursor has passed its result at %v", n)
+		if r := n.row(j.id); r != nil && r.Job.Rank == jobs.Completed && !w.isRetired(j) {
+			w.violate("results", j, "the cursor skipped the job's result at %v", n)
 		}
 	}
 }
 
-// look is a client that lists jobs: what is shown as on both disks is.
-func (w *kinds) look(n *keeper) {
-	if !n.up || n.heard != w.damages() { // it cannot know of that yet
+// checkListed checks that a job which a node lists as replicated is in effect at the peer.
+func (w *programWorld) checkListed(n *programNode) {
+	if !n.up || n.knownFaults != w.diskFaults() { // the node cannot know of the latest disk fault yet
 		return
 	}
 	for range 8 {

@@ -6,7 +6,7 @@ import (
 	"workmanager/jobs"
 )
 
-func (w *kinds) toggle(n *keeper) {
+func (w *programWorld) toggleLinks(n *programNode) {
 	switch {
 	case w.link != [2]bool{true, true}:
 		w.link = [2]bool{true, true}
@@ -21,7 +21,7 @@ func (w *kinds) toggle(n *keeper) {
 	w.tracef("links %v", w.link)
 }
 
-func (w *kinds) crash(n *keeper) {
+func (w *programWorld) crash(n *programNode) {
 	if n.up {
 		w.stats.Faults[faultCrash]++
 		w.tracef("%v crashes", n)
@@ -29,9 +29,8 @@ func (w *kinds) crash(n *keeper) {
 	}
 }
 
-// restart starts a node that is down. After a crash nothing is missing: no row without its
-// contents, and no job that was accepted.
-func (w *kinds) restart(n *keeper) {
+// restart starts a node that is down, and checks that the crash lost no row and no blob.
+func (w *programWorld) restart(n *programNode) {
 	if n.up {
 		n = n.peer()
 	}
@@ -42,24 +41,24 @@ func (w *kinds) restart(n *keeper) {
 	was := n.shadow
 	n.start()
 	for _, j := range w.jobs {
-		if was[j.id] != nil && n.row(j.id) == nil && !w.retired(j) {
-			w.violate("crash", j, "%v has lost it by a crash, or its contents", n)
+		if was[j.id] != nil && n.row(j.id) == nil && !w.isRetired(j) {
+			w.violate("crash", j, "%v lost the job or its blobs in a crash", n)
 		}
 	}
 }
 
-func (w *kinds) save(n *keeper) {
+func (w *programWorld) takeBackup(n *programNode) {
 	if n.up {
 		if n.backup != nil {
 			n.backup.drop()
 		}
-		n.backup = n.on.copy()
+		n.backup = n.disk.copy()
 	}
 }
 
-// damage takes a node's disk, or puts an older one in its place. Both have to be whole since
-// the last damage: else what is on both disks may be on one.
-func (w *kinds) damage(n *keeper) {
+// replaceDisk wipes a node's disk or restores a backup. Both nodes must have caught up since
+// the last disk fault; otherwise a job acknowledged as both may have only one copy left.
+func (w *programWorld) replaceDisk(n *programNode) {
 	p := n.peer()
 	if !n.whole || !p.whole {
 		return
@@ -67,17 +66,17 @@ func (w *kinds) damage(n *keeper) {
 	if n.up {
 		n.kill()
 	}
-	w.harm(n)
+	w.recordDiskFault(n)
 	if n.backup != nil && w.rng.IntN(2) == 0 {
 		w.tracef("%v is restored", n)
 		w.stats.Faults[faultRestored]++
-		n.on.drop()
-		n.on, n.backup = n.backup, nil
-		if w.chance(0.5) { // not all files were in it
+		n.disk.drop()
+		n.disk, n.backup = n.backup, nil
+		if w.chance(0.5) { // the backup lacks some files
 			for _, j := range w.jobs {
-				for _, c := range slices.Concat(j.parts, j.own[:2]) {
+				for _, c := range slices.Concat(j.inputs, j.unique[:2]) {
 					if w.chance(0.1) {
-						n.on.lose(contentOf(c))
+						n.disk.deleteBlob(blobOf(c))
 					}
 				}
 			}
@@ -85,8 +84,8 @@ func (w *kinds) damage(n *keeper) {
 	} else {
 		w.tracef("%v is wiped", n)
 		w.stats.Faults[faultWiped]++
-		n.on.drop()
-		n.on = w.newDisk()
+		n.disk.drop()
+		n.disk = w.newDisk()
 	}
 	n.start()
 	if w.chance(0.5) {
@@ -94,25 +93,25 @@ func (w *kinds) damage(n *keeper) {
 	}
 }
 
-// harm notes that anything on a node's disk may be gone.
-func (w *kinds) harm(n *keeper) {
+// recordDiskFault tells the oracle that anything on a node's disk may be lost.
+func (w *programWorld) recordDiskFault(n *programNode) {
 	p := n.peer()
-	n.hurt, n.whole = n.hurt+1, false
+	n.diskFaults, n.whole = n.diskFaults+1, false
 	for _, j := range w.jobs {
 		r := p.row(j.id)
 		heard := r != nil || p.rows.Parked(j.id)
 		j.known = j.known && heard
 		if n.row(j.id) != nil && (r == nil || r.Job.Missing) {
-			if j.told && !w.retired(j) {
-				w.violate("loss", j, "was answered as both, and is gone with the disk of %v", n)
+			if j.isAcked && !w.isRetired(j) {
+				w.violate("loss", j, "acknowledged as both, but lost with the disk of %v", n)
 			}
-			j.excusable, j.known = true, heard
+			j.mayBeLost, j.known = true, heard
 		}
 	}
 }
 
-// rot takes or spoils a file under a running node, which finds that out when it is read.
-func (w *kinds) rot(n *keeper) {
+// corruptFile deletes or corrupts a blob under a running node, which must notice on reading it.
+func (w *programWorld) corruptFile(n *programNode) {
 	r := w.pick(n, false)
 	if !n.up || !n.whole || !n.peer().whole || r == nil || len(r.Contents()) == 0 {
 		return
@@ -124,22 +123,22 @@ func (w *kinds) rot(n *keeper) {
 	}
 	w.tracef("%v loses a file of job %d", n, w.index(r.Job.ID))
 	w.stats.Faults[faultFile]++
-	w.harm(n)
+	w.recordDiskFault(n)
 	if w.chance(0.3) {
-		n.on.lose(c)
+		n.disk.deleteBlob(c)
 	} else {
-		n.on.spoil(c, w.garble(b))
+		n.disk.overwriteBlob(c, w.garble(b))
 	}
 	n.crashIn = 0
 	offer, err := n.rows.Offer(ctx, jobs.Want{ID: r.Job.ID, Sum: c.Sum, Size: c.Size})
 	if err != nil || offer.Body != nil || n.rows.file(c) != nil {
-		w.violate("bytes", w.job(r.Job.ID), "%v keeps or hands out a damaged file; error %v", n, err)
+		w.violate("bytes", w.job(r.Job.ID), "%v keeps or serves a damaged file; error %v", n, err)
 	}
-	n.reread()
+	n.reloadShadow()
 }
 
-// garble returns half of the bytes, or all with a wrong one.
-func (w *kinds) garble(b []byte) []byte {
+// garble returns b truncated to half, or with one bit flipped.
+func (w *programWorld) garble(b []byte) []byte {
 	if w.chance(0.5) {
 		return b[:len(b)/2]
 	}

@@ -6,8 +6,8 @@ import (
 	"workmanager/jobs"
 )
 
-// retain is a node's care for retention: a step of a floor round, and dropping.
-func (w *kinds) retain(n *keeper) {
+// stepRetention advances a node's floor round by one step, and may drop expired rows.
+func (w *programWorld) stepRetention(n *programNode) {
 	if !n.up || w.retention == time.Hour {
 		return
 	}
@@ -26,7 +26,7 @@ func (w *kinds) retain(n *keeper) {
 	}
 }
 
-func (w *kinds) proposeFloor(n *keeper) {
+func (w *programWorld) proposeFloor(n *programNode) {
 	req, due, err := n.eng.ProposeFloor(ctx)
 	if n.check("floor", err); !due {
 		return
@@ -34,13 +34,13 @@ func (w *kinds) proposeFloor(n *keeper) {
 	w.stats.Rounds++
 	to, starts := n.peer(), n.starts
 	w.follow(to)
-	w.send(letter{to: to, do: func() {
+	w.send(envelope{to: to, do: func() {
 		reply, err := to.eng.AcceptFloor(ctx, req)
-		if refused(err) {
+		if isRefusal(err) {
 			return
 		}
 		to.check("floor", err)
-		w.send(letter{to: n, do: func() {
+		w.send(envelope{to: n, do: func() {
 			if n.starts == starts {
 				n.round = &reply
 			}
@@ -48,9 +48,9 @@ func (w *kinds) proposeFloor(n *keeper) {
 	}})
 }
 
-func (w *kinds) finishFloor(n *keeper) {
+func (w *programWorld) finishFloor(n *programNode) {
 	done, err := n.eng.FinishFloor(ctx, *n.round)
-	if refused(err) {
+	if isRefusal(err) {
 		n.round = nil
 		return
 	}
@@ -65,15 +65,15 @@ func (w *kinds) finishFloor(n *keeper) {
 	n.round = nil
 }
 
-// expire drops what is below a node's floor. No row goes before its parked version.
-func (w *kinds) expire(n *keeper) {
+// expire drops the rows below a node's floor. A row must not be dropped before its parked version.
+func (w *programWorld) expire(n *programNode) {
 	count, err := n.rows.Expire(ctx)
 	if n.check("floor", err); count == 0 {
 		return
 	}
 	w.stats.Dropped += count
 	was := n.shadow
-	n.reread()
+	n.reloadShadow()
 	floor, _ := n.rows.Floor()
 	for _, j := range w.jobs {
 		r := was[j.id]
@@ -82,21 +82,23 @@ func (w *kinds) expire(n *keeper) {
 		}
 		w.tracef("%v drops job %d below %v", n, w.index(j.id), floor.Sub(base))
 		if !r.Job.Ended() || !r.Job.Key().Before(w.floor) {
-			w.violate("floor", j, "%v drops it, open or above the floor", n)
+			w.violate("floor", j, "%v dropped a job that is open or above the floor", n)
 		}
 		if p := n.rows.parked(j.id); p != nil && (p.Job.Ended() || !p.Job.Key().Before(floor)) {
-			w.violate("floor", j, "%v drops it, and keeps its parked version", n)
+			w.violate("floor", j, "%v dropped the row but kept its parked version", n)
 		}
 	}
 }
 
-// noteEnd is told of every row that is committed.
-func (w *kinds) noteEnd(job *jobs.Job) {
+// recordEnd updates a job's earliest retention date. It is called for every committed row.
+func (w *programWorld) recordEnd(job *jobs.Job) {
 	if j := w.job(job.ID); job.Ended() && (j.ended.IsZero() || job.Key().Before(j.ended)) {
 		j.ended = job.Key()
 	}
 }
 
-// retired reports whether a job has ended below the floor. The nodes still have to agree on
-// it, but what its clients were told holds no longer.
-func (w *kinds) retired(j *kindJob) bool { return !j.ended.IsZero() && j.ended.Before(w.floor) }
+// isRetired reports whether a job ended below the floor. The nodes must still agree on such
+// a job, but its acknowledgments no longer apply.
+func (w *programWorld) isRetired(j *programJob) bool {
+	return !j.ended.IsZero() && j.ended.Before(w.floor)
+}

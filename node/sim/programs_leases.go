@@ -6,16 +6,16 @@ import (
 	"workmanager/jobs"
 )
 
-// work is a worker that turns to either node.
-func (w *kinds) work(n *keeper) {
+// stepWorker performs a worker's next action on an open job, at either node.
+func (w *programWorld) stepWorker(n *programNode) {
 	r := w.pickIf(n, func(j *jobs.Job) bool { return !j.Ended() && (w.job(j.ID).ticket != "" || w.chance(0.3)) })
 	if n.up && r != nil {
-		n.rows.work(n, w.job(r.Job.ID))
+		n.rows.stepWorker(n, w.job(r.Job.ID))
 	}
 }
 
-// work renews a lease. This store knows no tickets: it is the run that travels.
-func (s *memStore) work(n *keeper, j *kindJob) {
+// stepWorker renews a lease. memStore has no tickets, so only the lease state is replicated.
+func (s *memStore) stepWorker(n *programNode, j *programJob) {
 	n.check("lease", s.commit(func() {
 		old := s.d.rows[j.id]
 		b := *old.brief
@@ -25,18 +25,18 @@ func (s *memStore) work(n *keeper, j *kindJob) {
 	n.w.stats.Renewed++
 }
 
-// work takes a lease, or renews, fails or hands back the one that either node gave.
-func (s *fileKindStore) work(n *keeper, j *kindJob) {
+// stepWorker takes a lease, or renews, fails or releases the lease that either node granted.
+func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 	const ttl = 2 * time.Second
 	w := n.w
-	n.check("lease", s.TrustTicketKeys(ctx, n.peer().rows.(*fileKindStore).TicketKeys()))
+	n.check("lease", s.TrustTicketKeys(ctx, n.peer().rows.(*fileProgramStore).TicketKeys()))
 	n.check("lease", s.ExpireLeases(ctx, s.LeaseTime()))
 	n.check("lease", s.ExpireBlobs(ctx, n.now()))
 	t, _, err := s.Task(ctx, j.id)
 	n.check("lease", err)
-	if _, err := s.TicketJob(j.ticket); err != nil { // it has none, or the key is gone with a disk
-		if j.ticket != "" && w.damages() == 0 {
-			w.violate("lease", j, "%v does not know its ticket: %v", n, err)
+	if _, err := s.TicketJob(j.ticket); err != nil { // no ticket yet, or its key was lost with a disk
+		if j.ticket != "" && w.diskFaults() == 0 {
+			w.violate("lease", j, "%v does not recognize the job's ticket: %v", n, err)
 		}
 		l, err := s.LeaseJob(ctx, j.id, "w", ttl)
 		n.check("lease", err)
@@ -54,22 +54,22 @@ func (s *fileKindStore) work(n *keeper, j *kindJob) {
 		err = out[0].Err
 	}
 	if err != nil && (jobs.CodeOf(err) == jobs.CodeInternal || t.Phase == jobs.Leased && t.Attempt == j.attempt) {
-		w.violate("lease", j, "%v refuses the worker that has it: %v", n, err)
+		w.violate("lease", j, "%v rejected the lease holder: %v", n, err)
 	}
 	j.ticket = ""
 }
 
-// checkRuns holds that the nodes at rest know the same of a job's workers.
-func (w *kinds) checkRuns(j *kindJob, a, b *jobs.Brief) {
+// checkAttempts checks that the converged nodes agree on a job's attempts.
+func (w *programWorld) checkAttempts(j *programJob, a, b *jobs.Brief) {
 	if a == nil || b == nil {
 		return
 	}
 	x, y := &a.Run, &b.Run
 	same := x.Attempt == y.Attempt && x.Revision == y.Revision && x.By == y.By
-	if w.damages() == 0 && !w.retired(j) { // else a node may have given a revision twice
+	if w.diskFaults() == 0 && !w.isRetired(j) { // otherwise a node may have reused a revision
 		same = same && len(x.Tries) == len(y.Tries)
 	}
 	if !same {
-		w.violate("lease", j, "the runs differ: %+v and %+v", *x, *y)
+		w.violate("lease", j, "the attempts differ: %+v and %+v", *x, *y)
 	}
 }

@@ -10,35 +10,35 @@ import (
 	"workmanager/sync/wire"
 )
 
-// letter is a message on its way.
-type letter struct {
-	due    int64
-	to     *keeper
-	starts int // of the asker, when it asked
-	number int
-	asked  int64
-	hurt   int    // damages to any disk then
-	do     func() // of any other message: what its receiver does
-	req    *wire.Request
-	reply  *wire.Reply
-	want   *jobs.Want
-	offer  *jobs.Offer
-	body   []byte // of the offer, nil if it has none
+// envelope is a message in transit.
+type envelope struct {
+	due        int64
+	to         *programNode
+	starts     int // the requester's start count when it sent the request
+	number     int
+	sentAt     int64  // when the request was sent
+	diskFaults int    // diskFaults at that time
+	do         func() // the receiver's action, for messages other than those below
+	req        *wire.Request
+	reply      *wire.Reply
+	want       *jobs.Want
+	offer      *jobs.Offer
+	body       []byte // of the offer, or nil
 }
 
-// send puts a message on its way.
-func (w *kinds) send(m letter) {
-	if w.chance(0.04 * w.calm) {
+// send delivers a message, or drops, duplicates or delays it.
+func (w *programWorld) send(m envelope) {
+	if w.chance(0.04 * w.faultRate) {
 		w.stats.Faults[faultDropped]++
 		return
 	}
-	if w.chance(0.04 * w.calm) {
+	if w.chance(0.04 * w.faultRate) {
 		w.stats.Faults[faultDuplicated]++
 		again := m
 		again.due = w.t + 1 + w.rng.Int64N(2_000_000)
 		w.net = append(w.net, again)
 	}
-	if late := m.want != nil && w.slow; late || w.chance(0.2*w.calm) {
+	if late := m.want != nil && w.slowBlobs; late || w.chance(0.2*w.faultRate) {
 		w.stats.Faults[faultDelayed]++
 		most := int64(400_000)
 		if late {
@@ -48,42 +48,42 @@ func (w *kinds) send(m letter) {
 		w.net = append(w.net, m)
 		return
 	}
-	w.arrive(&m)
+	w.deliver(&m)
 }
 
-func (w *kinds) number() int { w.sent++; return w.sent }
+func (w *programWorld) nextMessage() int { w.lastMessage++; return w.lastMessage }
 
-// follow is a round of a node's follower.
-func (w *kinds) follow(n *keeper) {
-	if !n.up || n.asked > 0 && w.t-n.askedAt < 1_000_000 {
+// follow sends a node's next request for the peer's feed.
+func (w *programWorld) follow(n *programNode) {
+	if !n.up || n.request > 0 && w.t-n.requestedAt < 1_000_000 {
 		return
 	}
 	req := n.eng.Ask()
 	for _, f := range req.Effects {
 		if n.rows.Parked(f.ID) {
-			w.violate("effect", w.job(f.ID), "%v tells its peer that it is in effect, and it is parked", n)
+			w.violate("effect", w.job(f.ID), "%v reports a parked job as in effect", n)
 		}
 	}
-	if req.Rows = 1 + w.rng.IntN(12); w.few {
+	if req.Rows = 1 + w.rng.IntN(12); w.fewJobs {
 		req.Rows = 1 + req.Rows/4
 	}
-	m := letter{to: n.peer(), starts: n.starts, number: w.number(), asked: w.t, hurt: w.damages(), req: &req}
-	n.asked, n.askedAt = m.number, w.t
+	m := envelope{to: n.peer(), starts: n.starts, number: w.nextMessage(), sentAt: w.t, diskFaults: w.diskFaults(), req: &req}
+	n.request, n.requestedAt = m.number, w.t
 	w.send(m)
 }
 
-// fetch asks the peer for a content.
-func (w *kinds) fetch(n *keeper) {
+// fetch requests a missing blob from the peer.
+func (w *programWorld) fetch(n *programNode) {
 	if !n.up {
 		return
 	}
-	if want, ok := w.want(n); ok {
-		w.send(letter{to: n.peer(), starts: n.starts, number: w.number(), asked: w.t, want: &want})
+	if want, ok := w.pickMissing(n); ok {
+		w.send(envelope{to: n.peer(), starts: n.starts, number: w.nextMessage(), sentAt: w.t, want: &want})
 	}
 }
 
-// want returns one of the contents that a node lacks.
-func (w *kinds) want(n *keeper) (jobs.Want, bool) {
+// pickMissing returns a random blob that a node lacks.
+func (w *programWorld) pickMissing(n *programNode) (jobs.Want, bool) {
 	wants, err := n.rows.Wants(ctx, 4)
 	n.check("fetch", err)
 	if len(wants) == 0 {
@@ -92,9 +92,9 @@ func (w *kinds) want(n *keeper) (jobs.Want, bool) {
 	return wants[w.rng.IntN(len(wants))], true
 }
 
-// fetched takes the answer to a want. Its bytes may be wrong, or break off.
-func (w *kinds) fetched(n *keeper, m *letter) {
-	offer, garbled := *m.offer, m.body != nil && w.chance(0.1*w.calm)
+// handleOffer processes the response to a blob request, which may arrive corrupt or truncated.
+func (w *programWorld) handleOffer(n *programNode, m *envelope) {
+	offer, garbled := *m.offer, m.body != nil && w.chance(0.1*w.faultRate)
 	switch {
 	case garbled:
 		w.stats.Faults[faultGarbled]++
@@ -106,26 +106,26 @@ func (w *kinds) fetched(n *keeper, m *letter) {
 	w.tracef("%v fetches for job %d at %d: %d bytes, row %v", n, w.index(m.want.ID), m.want.LSeq, len(m.body), offer.Row != nil)
 	check := func() {}
 	if p := n.rows.parked(m.want.ID); m.body == nil && p != nil && p.LSeq != m.want.LSeq {
-		check = w.staysParked(n, m.want.ID, "an answer for another version")
+		check = w.staysParked(n, m.want.ID, "a response for another version")
 	}
 	changed, err := n.rows.Got(ctx, *m.want, offer)
 	check()
 	if !garbled {
 		n.check("fetch", err)
-	} else if b := n.rows.file(contentOf(m.body)); b != nil && !bytes.Equal(b, m.body) {
-		w.violate("bytes", w.job(m.want.ID), "%v keeps wrong bytes", n)
+	} else if b := n.rows.file(blobOf(m.body)); b != nil && !bytes.Equal(b, m.body) {
+		w.violate("bytes", w.job(m.want.ID), "%v stored corrupt bytes", n)
 	}
 	n.eng.TellEffects(changed)
 }
 
-// gossip sends the copy of a row. No node does that for a job of a kind, and none may park it.
-func (w *kinds) gossip(n *keeper) {
+// gossip sends a copy of a row. Real nodes never gossip program jobs, and must not park such a copy.
+func (w *programWorld) gossip(n *programNode) {
 	r, to := w.pick(n, false), n.peer()
 	if !n.up || r == nil {
 		return
 	}
 	boot := n.rows.Boot()
-	w.send(letter{to: to, do: func() {
+	w.send(envelope{to: to, do: func() {
 		w.stats.Copies++
 		check := w.staysParked(to, r.Job.ID, "a copy by gossip")
 		to.check("gossip", to.eng.TakeCopies(ctx, boot, []jobs.Row{*r}))
@@ -133,8 +133,8 @@ func (w *kinds) gossip(n *keeper) {
 	}})
 }
 
-// older is a request of a node that was put back to a release without jobs of kinds.
-func (w *kinds) older(n *keeper) {
+// requestAsOldRelease sends the request of a node that was downgraded to a release without program jobs.
+func (w *programWorld) requestAsOldRelease(n *programNode) {
 	to := n.peer()
 	if !n.up || !to.up || len(to.shadow) == 0 {
 		return
@@ -143,18 +143,18 @@ func (w *kinds) older(n *keeper) {
 	req := n.eng.Ask()
 	req.ProtoMax = 1
 	reply, err := to.eng.Answer(ctx, req)
-	if !refused(err) {
-		w.violate("older", nil, "%v does not refuse an older release: %d rows up to %d, error %v", to, len(reply.Rows), reply.End.At, err)
+	if !isRefusal(err) {
+		w.violate("older", nil, "%v did not reject an older release: %d rows up to %d, error %v", to, len(reply.Rows), reply.End.At, err)
 	}
 }
 
-func refused(err error) bool {
+func isRefusal(err error) bool {
 	_, is := errors.AsType[*wire.Refusal](err)
 	return is
 }
 
-// arrive is the end of a message's way.
-func (w *kinds) arrive(m *letter) {
+// deliver passes a message to its receiver, unless the link is cut or the receiver is down.
+func (w *programWorld) deliver(m *envelope) {
 	n := m.to
 	if !w.link[1-n.i] || !n.up {
 		return
@@ -164,10 +164,10 @@ func (w *kinds) arrive(m *letter) {
 		case m.do != nil:
 			m.do()
 		case m.reply != nil:
-			w.replied(n, m)
+			w.handleReply(n, m)
 		case m.offer != nil:
 			if n.starts == m.starts {
-				w.fetched(n, m)
+				w.handleOffer(n, m)
 			}
 		case m.want != nil:
 			offer, err := n.rows.Offer(ctx, *m.want)
@@ -175,9 +175,9 @@ func (w *kinds) arrive(m *letter) {
 				w.violate("fetch", w.job(m.want.ID), "%v: %v", n, err)
 			}
 			if r := n.row(m.want.ID); offer == (jobs.Offer{}) && r != nil {
-				w.violate("known", w.job(m.want.ID), "%v says that it has no such job, and it is %v there", n, r.Job.Rank)
+				w.violate("known", w.job(m.want.ID), "%v reports no such job, but has it as %v", n, r.Job.Rank)
 			}
-			answer := letter{to: n.peer(), starts: m.starts, number: m.number, asked: m.asked, want: m.want, offer: &offer}
+			answer := envelope{to: n.peer(), starts: m.starts, number: m.number, sentAt: m.sentAt, want: m.want, offer: &offer}
 			if offer.Body != nil {
 				b, err := io.ReadAll(offer.Body)
 				if err = errors.Join(err, offer.Body.Close()); err != nil {
@@ -188,30 +188,30 @@ func (w *kinds) arrive(m *letter) {
 			w.send(answer)
 		default:
 			for _, f := range m.req.Effects {
-				w.tracef("%v is told that job %d is in effect as %v", n, w.index(f.ID), f.Rank)
+				w.tracef("%v receives the effect of job %d as %v", n, w.index(f.ID), f.Rank)
 			}
-			n.heard = m.hurt
+			n.knownFaults = m.diskFaults
 			reply, err := n.eng.Answer(ctx, *m.req)
 			if err != nil {
-				w.violate("follow", nil, "%v refuses its peer: %v", n, err)
+				w.violate("follow", nil, "%v rejected its peer: %v", n, err)
 			}
-			n.answers()
-			w.send(letter{to: n.peer(), starts: m.starts, number: m.number, asked: m.asked, req: m.req, reply: &reply})
+			n.ackWrites()
+			w.send(envelope{to: n.peer(), starts: m.starts, number: m.number, sentAt: m.sentAt, req: m.req, reply: &reply})
 		}
 	})
 }
 
-func (w *kinds) replied(n *keeper, m *letter) {
+func (w *programWorld) handleReply(n *programNode, m *envelope) {
 	for i := 0; w.cfg.Trace != nil && i < len(m.reply.Rows); i++ {
 		r := &m.reply.Rows[i]
-		w.tracef("%v gets job %d %v at %d, %d contents", n, w.index(r.Job.ID), r.Job.Rank, r.LSeq, len(r.Contents()))
+		w.tracef("%v receives job %d %v at %d, %d blobs", n, w.index(r.Job.ID), r.Job.Rank, r.LSeq, len(r.Contents()))
 	}
 	if n.starts != m.starts {
 		return
 	}
-	if n.asked == m.number {
-		n.asked = 0
-	} else if w.t-m.asked > tooLate {
+	if n.request == m.number {
+		n.request = 0
+	} else if w.t-m.sentAt > tooLate {
 		return
 	}
 	check := func() {}
@@ -219,7 +219,7 @@ func (w *kinds) replied(n *keeper, m *letter) {
 		check = w.staysParked(n, m.reply.Rows[0].Job.ID, "a late chunk")
 	}
 	if err := n.eng.Take(ctx, *m.req, *m.reply); err != nil {
-		w.violate("follow", nil, "%v does not take a reply: %v", n, err)
+		w.violate("follow", nil, "%v rejected a reply: %v", n, err)
 	}
 	check()
 	w.stats.Rows += len(m.reply.Rows)

@@ -8,66 +8,66 @@ import (
 	"workmanager/sync/wire"
 )
 
-// keeper is one of its nodes.
-type keeper struct {
-	w      *kinds
+// programNode is a node of a programWorld.
+type programNode struct {
+	w      *programWorld
 	i      int
 	name   string
-	on     kindDisk
-	backup kindDisk              // nil: none was taken
-	shadow map[jobs.ID]*jobs.Row // in effect on its disk, as its last commit told
+	disk   programDisk
+	backup programDisk           // nil if none was taken
+	shadow map[jobs.ID]*jobs.Row // the rows in effect, as reported by commits
 
-	up      bool
-	starts  int
-	rows    kindStore
-	eng     *peersync.Engine
-	asked   int              // number of the request it waits for, 0: none
-	askedAt int64            // when it was sent
-	crashIn int              // places where the process may be killed until it is; 0: never
-	hurt    int              // damages to its disk
-	whole   bool             // since the last it has read all of its peer, and has all contents
-	heard   int              // damages to any disk when the last request that it got was sent
-	round   *wire.FloorReply // that it has yet to finish
-	waits   []*kindWait
+	up          bool
+	starts      int
+	rows        programStore
+	eng         *peersync.Engine
+	request     int              // number of the outstanding feed request, or 0
+	requestedAt int64            // when that request was sent
+	crashIn     int              // crash points left until the node is killed; 0 means never
+	diskFaults  int              // number of faults of this node's disk
+	whole       bool             // the node has fetched all rows and blobs since its last disk fault
+	knownFaults int              // the world's diskFaults when the last received request was sent
+	round       *wire.FloorReply // the floor round to finish, or nil
+	waits       []*pendingWrite
 }
 
-func (n *keeper) peer() *keeper  { return n.w.nodes[1-n.i] }
-func (n *keeper) now() time.Time { return base.Add(time.Duration(n.w.t) * time.Microsecond) }
-func (n *keeper) String() string { return "node " + n.name }
+func (n *programNode) peer() *programNode { return n.w.nodes[1-n.i] }
+func (n *programNode) now() time.Time     { return base.Add(time.Duration(n.w.t) * time.Microsecond) }
+func (n *programNode) String() string     { return "node " + n.name }
 
-// killedKeeper is what a node's process ends with.
-type killedKeeper struct{ *keeper }
+// programNodeKilled is the panic value that simulates killing a node.
+type programNodeKilled struct{ *programNode }
 
-func (n *keeper) start() {
+func (n *programNode) start() {
 	n.starts++
 	n.shadow, n.rows = map[jobs.ID]*jobs.Row{}, nil
-	n.rows = n.on.open(n)
-	n.reread()
+	n.rows = n.disk.open(n)
+	n.reloadShadow()
 	n.eng = peersync.New(peersync.Config{Node: n.name, Cluster: "sim", Join: []string{"peer"}, Retention: n.w.retention, Now: n.now}, n.rows, host{})
 	n.up, n.crashIn, n.round = true, 0, nil
 }
 
-// reread makes the shadow anew: no commit tells of rows that go.
-func (n *keeper) reread() {
+// reloadShadow rebuilds the shadow from the store, because commits do not report dropped rows.
+func (n *programNode) reloadShadow() {
 	n.shadow = make(map[jobs.ID]*jobs.Row, len(n.w.jobs))
 	n.dump(func(r *jobs.Row) { n.shadow[r.Job.ID] = r })
 }
 
-// check takes an error of a node for a violation.
-func (n *keeper) check(invariant string, err error) {
+// check reports a node's error as a violation.
+func (n *programNode) check(invariant string, err error) {
 	if err != nil {
 		n.w.violate(invariant, nil, "%v: %v", n, err)
 	}
 }
 
-func (n *keeper) stamped(changed []jobs.Changed) {
+func (n *programNode) stamped(changed []jobs.Changed) {
 	if n.eng != nil {
 		n.eng.Stamped(changed)
 	}
 }
 
 // dump calls f with every row in effect.
-func (n *keeper) dump(f func(r *jobs.Row)) {
+func (n *programNode) dump(f func(r *jobs.Row)) {
 	q := jobs.FeedQuery{Rows: 1 << 20, Bytes: 1 << 30}
 	for {
 		c, err := n.rows.Feed(ctx, q)
@@ -83,20 +83,20 @@ func (n *keeper) dump(f func(r *jobs.Row)) {
 	}
 }
 
-// row returns the row in effect on its disk, nil if there is none.
-func (n *keeper) row(id jobs.ID) *jobs.Row {
+// row returns the job's row in effect, or nil.
+func (n *programNode) row(id jobs.ID) *jobs.Row {
 	return n.shadow[id]
 }
 
-// committed checks a row when it takes effect: what it names is here.
-func (n *keeper) committed(changed []jobs.Changed) {
+// committed checks that the blobs of each row are present when the row takes effect.
+func (n *programNode) committed(changed []jobs.Changed) {
 	for i := range changed {
 		r := changed[i].Row
 		n.shadow[r.Job.ID] = &r
-		n.w.noteEnd(&r.Job)
+		n.w.recordEnd(&r.Job)
 	}
 	if n.rows == nil {
-		return // it starts
+		return // still starting
 	}
 	for i := range changed {
 		r := &changed[i].Row
@@ -105,7 +105,7 @@ func (n *keeper) committed(changed []jobs.Changed) {
 		}
 		for _, c := range r.Contents() {
 			if !n.rows.has(c) && !jobs.Broken(jobs.RuleFileThenRow) {
-				n.w.violate("content", n.w.job(r.Job.ID), "%v has it %v, and not the content %s", n, r.Job.Rank, c.Sum.String()[:8])
+				n.w.violate("content", n.w.job(r.Job.ID), "%v has the job as %v but lacks blob %s", n, r.Job.Rank, c.Sum.String()[:8])
 			}
 		}
 		n.w.hash(uint64(r.LSeq)<<8 ^ uint64(n.i)<<4 ^ uint64(r.Job.Rank))
@@ -117,28 +117,28 @@ func (n *keeper) committed(changed []jobs.Changed) {
 	n.eng.Committed(changed)
 }
 
-// mayCrash is a place where the process may be killed.
-func (n *keeper) mayCrash() {
+// mayCrash marks a point at which the node may be killed.
+func (n *programNode) mayCrash() {
 	if n.crashIn > 0 {
 		if n.crashIn--; n.crashIn == 0 {
-			panic(killedKeeper{n})
+			panic(programNodeKilled{n})
 		}
 	}
 }
 
-func (n *keeper) kill() {
-	n.on.kill()
-	n.up, n.eng, n.asked, n.waits, n.crashIn = false, nil, 0, nil, 0
+func (n *programNode) kill() {
+	n.disk.kill()
+	n.up, n.eng, n.request, n.waits, n.crashIn = false, nil, 0, nil, 0
 }
 
-// call runs what may end the node's process.
-func (n *keeper) call(f func()) {
+// call runs f, and kills a node if f reaches that node's fatal crash point.
+func (n *programNode) call(f func()) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
-		case killedKeeper:
+		case programNodeKilled:
 			n.w.stats.Faults[faultCrashInside]++
-			n.w.tracef("%v crashes inside", r.keeper)
+			n.w.tracef("%v crashes during a call", r.programNode)
 			r.kill()
 		default:
 			panic(r)

@@ -6,10 +6,10 @@ import (
 	"workmanager/jobs"
 )
 
-// rest heals everything, lets both nodes read each other and compares them.
-func (w *kinds) rest() {
-	w.tracef("rest")
-	w.link, w.calm, w.slow = [2]bool{true, true}, 0, false
+// converge ends all faults, replicates until nothing changes and compares the nodes.
+func (w *programWorld) converge() {
+	w.tracef("faults end")
+	w.link, w.faultRate, w.slowBlobs = [2]bool{true, true}, 0, false
 	for _, n := range w.nodes {
 		n.crashIn = 0
 		if !n.up {
@@ -18,14 +18,14 @@ func (w *kinds) rest() {
 	}
 	for quiet, round := 0, 0; quiet < 4; round++ {
 		if round == 500 {
-			w.violate("rest", nil, "the nodes do not come to rest; versions are parked: %v, %v", w.nodes[0].rows.Parking().Any(), w.nodes[1].rows.Parking().Any())
+			w.violate("rest", nil, "the nodes do not converge; versions are parked: %v, %v", w.nodes[0].rows.Parking().Any(), w.nodes[1].rows.Parking().Any())
 		}
 		heads := [2]jobs.LSeq{w.nodes[0].rows.Head(), w.nodes[1].rows.Head()}
 		at := [2]jobs.Cursor{w.nodes[0].rows.Reading().Cursor, w.nodes[1].rows.Reading().Cursor}
 		w.tick(1_100_000)
 		busy := len(w.net) > 0
 		for _, n := range w.nodes {
-			n.asked = 0
+			n.request = 0
 			w.follow(n)
 			w.expire(n)
 			wants, err := n.rows.Wants(ctx, 100)
@@ -34,7 +34,7 @@ func (w *kinds) rest() {
 			}
 			for _, want := range wants {
 				busy = true
-				w.send(letter{to: n.peer(), starts: n.starts, want: &want})
+				w.send(envelope{to: n.peer(), starts: n.starts, want: &want})
 			}
 		}
 		if quiet++; busy || heads != [2]jobs.LSeq{w.nodes[0].rows.Head(), w.nodes[1].rows.Head()} ||
@@ -46,77 +46,77 @@ func (w *kinds) rest() {
 	w.checkRows()
 }
 
-// checkRows compares the nodes at rest with each other, and with what clients were told.
-func (w *kinds) checkRows() {
+// checkRows compares the converged nodes with each other and with the acknowledgments.
+func (w *programWorld) checkRows() {
 	a, b := w.nodes[0], w.nodes[1]
-	a.reread() // commits tell of no brief before there is a peer
-	b.reread()
+	a.reloadShadow() // commits report no brief until there is a peer
+	b.reloadShadow()
 	for _, j := range w.jobs {
 		x, y := a.row(j.id), b.row(j.id)
 		switch {
 		case (x == nil) != (y == nil):
-			w.violate("rest", j, "is at one node only: %v, %v", x != nil, y != nil)
+			w.violate("rest", j, "exists at one node only: %v, %v", x != nil, y != nil)
 		case x == nil:
-			if j.accepted && !w.retired(j) && (!j.excusable || j.known) {
-				w.violate("kept", j, "was accepted, and is at neither node; on one disk only: %v", j.excusable)
+			if j.accepted && !w.isRetired(j) && (!j.mayBeLost || j.known) {
+				w.violate("kept", j, "accepted, but at neither node; only copy lost with a disk: %v", j.mayBeLost)
 			}
 			continue
 		case !x.Job.Equal(y.Job):
-			w.violate("rest", j, "after rest\na %+v\nb %+v", x.Job, y.Job)
+			w.violate("rest", j, "the rows differ after convergence\na %+v\nb %+v", x.Job, y.Job)
 		}
 		if a := jobs.Receive(x, *y, time.Time{}); a.Changed {
 			w.violate("rest", j, "the briefs differ: %+v and %+v", x.Brief, y.Brief)
 		}
-		w.checkRuns(j, x.Brief, y.Brief)
-		if w.retired(j) {
+		w.checkAttempts(j, x.Brief, y.Brief)
+		if w.isRetired(j) {
 			continue
 		}
-		if x.Job.Missing && (j.told || !j.excusable) {
-			w.violate("kept", j, "is missing its input; answered as both: %v", j.told)
+		if x.Job.Missing && (j.isAcked || !j.mayBeLost) {
+			w.violate("kept", j, "the input is missing; acknowledged as both: %v", j.isAcked)
 		}
-		if j.told && !reaches(&x.Job, &j.both) {
-			w.violate("kept", j, "was %v on both, and is %v", j.both.Rank, x.Job.Rank)
+		if j.isAcked && !isAtLeast(&x.Job, &j.both) {
+			w.violate("kept", j, "acknowledged as %v on both, but now %v", j.both.Rank, x.Job.Rank)
 		}
 		if j.erased && !x.Job.Purged {
-			w.violate("purge", j, "was purged on both, and is back")
+			w.violate("purge", j, "reappeared after a purge on both")
 		}
 	}
 }
 
-// checkFiles holds that a node at rest has what its rows name, and no more.
-func (w *kinds) checkFiles() {
+// checkFiles checks that each converged node has exactly the blobs that its rows refer to.
+func (w *programWorld) checkFiles() {
 	for _, n := range w.nodes {
-		named := map[jobs.Value]int64{}
+		referenced := map[jobs.Value]int64{}
 		n.dump(func(r *jobs.Row) {
 			if at := n.row(r.Job.ID); at == nil || at.LSeq != r.LSeq {
-				w.violate("rest", w.job(r.Job.ID), "%v has it at %d, its commits told another", n, r.LSeq)
+				w.violate("rest", w.job(r.Job.ID), "%v has the job at lseq %d, which its commits did not report", n, r.LSeq)
 			}
 			if r.Job.Purged || r.Job.Expired {
 				return
 			}
-			if r.Job.Rank == jobs.Failed && n.rows.spares() {
-				for _, p := range w.job(r.Job.ID).parts {
-					named[contentOf(p).Sum] = int64(len(p))
+			if r.Job.Rank == jobs.Failed && n.rows.cachesInputs() {
+				for _, p := range w.job(r.Job.ID).inputs {
+					referenced[blobOf(p).Sum] = int64(len(p))
 				}
 			}
 			for _, c := range r.Contents() {
-				named[c.Sum] = c.Size
+				referenced[c.Sum] = c.Size
 				if !n.rows.has(c) {
-					w.violate("content", w.job(r.Job.ID), "%v has it %v, and not its content", n, r.Job.Rank)
+					w.violate("content", w.job(r.Job.ID), "%v has the job as %v but lacks a blob", n, r.Job.Rank)
 				}
 			}
 		})
-		if left := n.rows.left(named); left != 0 {
-			w.violate("left", nil, "%v keeps %d contents that no job names", n, left)
+		if left := n.rows.countOrphans(referenced); left != 0 {
+			w.violate("left", nil, "%v keeps %d unreferenced blobs", n, left)
 		}
 		if n.rows.Parking().Any() {
-			w.violate("rest", nil, "%v has versions parked for ever", n)
+			w.violate("rest", nil, "%v still has parked versions", n)
 		}
 	}
 }
 
-// reaches reports whether a job has come as far as it once was, or further.
-func reaches(now, was *jobs.Job) bool {
+// isAtLeast reports whether the state now is at least as advanced as the state was.
+func isAtLeast(now, was *jobs.Job) bool {
 	switch {
 	case now.Purged || was.Purged || now.Missing:
 		return now.Purged
@@ -126,49 +126,49 @@ func reaches(now, was *jobs.Job) bool {
 	return now.Rank >= was.Rank
 }
 
-// checkAt holds that a job is in effect at a node, in that state or a later one.
-func (w *kinds) checkAt(n *keeper, invariant string, job *jobs.Job) {
+// checkAt checks that a job is in effect at a node, in the given state or a later state.
+func (w *programWorld) checkAt(n *programNode, invariant string, job *jobs.Job) {
 	switch j, r := w.job(job.ID), n.row(job.ID); {
-	case w.retired(j):
+	case w.isRetired(j):
 	case r == nil:
-		w.violate(invariant, j, "is said to be %v on both, and is not in effect at %v", job.Rank, n)
-	case !reaches(&r.Job, job):
-		w.violate(invariant, j, "is said to be %v on both after %d retries, and at %v it is %v after %d, missing %v", job.Rank, job.Retries, n, r.Job.Rank, r.Job.Retries, r.Job.Missing)
+		w.violate(invariant, j, "reported as %v on both, but not in effect at %v", job.Rank, n)
+	case !isAtLeast(&r.Job, job):
+		w.violate(invariant, j, "reported as %v on both after %d retries, but %v has it as %v after %d, missing %v", job.Rank, job.Retries, n, r.Job.Rank, r.Job.Retries, r.Job.Missing)
 	}
 }
 
-// checkWhole holds that a node which calls itself whole has all that was answered as both.
-func (w *kinds) checkWhole(n *keeper) {
-	w.tracef("%v is whole", n)
+// checkWhole checks that a node which has caught up has every job that was acknowledged as both.
+func (w *programWorld) checkWhole(n *programNode) {
+	w.tracef("%v has caught up", n)
 	for _, j := range w.jobs {
-		if j.told {
+		if j.isAcked {
 			w.checkAt(n, "whole", &j.both)
 		}
 	}
 }
 
-// checkErased holds that nothing of a purged job is left at a node.
-func (w *kinds) checkErased(n *keeper, j *kindJob) {
-	if !n.up || w.uploading == j || w.retired(j) {
+// checkErased checks that nothing of a purged job is left at a node.
+func (w *programWorld) checkErased(n *programNode, j *programJob) {
+	if !n.up || w.uploading == j || w.isRetired(j) {
 		return
 	}
 	if r := n.row(j.id); r == nil || !r.Job.Purged || n.rows.Parked(j.id) {
-		w.violate("purge", j, "is not purged at %v, or still parked", n)
+		w.violate("purge", j, "not purged at %v, or still parked", n)
 	}
-	for _, b := range j.own {
-		if n.rows.file(contentOf(b)) != nil {
-			w.violate("purge", j, "is purged, and %v has its bytes", n)
+	for _, b := range j.unique {
+		if n.rows.file(blobOf(b)) != nil {
+			w.violate("purge", j, "purged, but %v still has its bytes", n)
 		}
 	}
 }
 
-// staysParked returns a check that stale news has not put another version of a job in the
-// place of the parked one.
-func (w *kinds) staysParked(n *keeper, id jobs.ID, news string) func() {
+// staysParked returns a function which checks that a stale message has not replaced the parked
+// version of a job.
+func (w *programWorld) staysParked(n *programNode, id jobs.ID, source string) func() {
 	was := n.rows.parked(id)
 	return func() {
 		if now := n.rows.parked(id); now != nil && (was == nil || was.LSeq != now.LSeq) {
-			w.violate("parked", w.job(id), "%v parks %s", n, news)
+			w.violate("parked", w.job(id), "%v parks %s", n, source)
 		}
 	}
 }

@@ -16,8 +16,8 @@ import (
 	peersync "workmanager/sync"
 )
 
-// kindStore is what a node with jobs of kinds needs of a store.
-type kindStore interface {
+// programStore is the store of a programNode.
+type programStore interface {
 	peersync.Store
 	peersync.Contents
 	Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error)
@@ -26,50 +26,50 @@ type kindStore interface {
 	Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error)
 	Expire(ctx context.Context) (int, error)
 	Refresh(ctx context.Context, before time.Time, limit int) (int, error)
-	// parked returns the parked version of a job, nil if there is none.
+	// parked returns the parked version of a job, or nil.
 	parked(id jobs.ID) *jobs.Row
-	// file returns what is in the file of a content, nil if there is none.
+	// file returns the bytes in a blob's file, or nil if there is no file.
 	file(c jobs.Content) []byte
-	// work is the next step of a worker with an open job.
-	work(n *keeper, j *kindJob)
-	// keep receives a content and holds it, give completes a job with one.
-	keep(b []byte) (jobs.Upload, error)
-	give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error)
-	// has reports whether a content is here, and left how many are that are not named.
+	// stepWorker performs a worker's next action on an open job.
+	stepWorker(n *programNode, j *programJob)
+	// upload stores a blob and holds it until Release.
+	upload(b []byte) (jobs.Upload, error)
+	// complete completes a job with an uploaded output.
+	complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error)
 	has(c jobs.Content) bool
-	left(named map[jobs.Value]int64) int64
-	// spares reports whether it may keep what a failed job was sent with, in case that it
-	// is tried again.
-	spares() bool
+	// countOrphans returns the number of stored blobs that are not in referenced.
+	countOrphans(referenced map[jobs.Value]int64) int64
+	// cachesInputs reports whether the store may keep a failed job's inputs for a retry.
+	cachesInputs() bool
 }
 
-// kindDisk is what such a store is on. It survives a kill of the node.
-type kindDisk interface {
-	open(n *keeper) kindStore
+// programDisk holds a programStore's data. It survives a kill of the node.
+type programDisk interface {
+	open(n *programNode) programStore
 	kill()
-	copy() kindDisk
+	copy() programDisk
 	drop()
-	// lose deletes a content behind the store's back.
-	lose(c jobs.Content)
-	// spoil puts other bytes in its file.
-	spoil(c jobs.Content, b []byte)
+	// deleteBlob deletes a blob's file without the store's knowledge.
+	deleteBlob(c jobs.Content)
+	// overwriteBlob replaces the bytes in a blob's file.
+	overwriteBlob(c jobs.Content, b []byte)
 }
 
-type memKinds struct{ d *disk }
+type memProgramDisk struct{ d *disk }
 
-func (m memKinds) open(n *keeper) kindStore {
-	s := m.d.open(n.name, n.w.id(1), n.now)
+func (m memProgramDisk) open(n *programNode) programStore {
+	s := m.d.open(n.name, n.w.newID(1), n.now)
 	s.crash, s.OnStamp, s.OnCommit = n.mayCrash, n.stamped, n.committed
-	s.doomed = func() bool { return n.crashIn == 1 }
+	s.willCrash = func() bool { return n.crashIn == 1 }
 	return s
 }
-func (m memKinds) kill()                          {}
-func (m memKinds) drop()                          {}
-func (m memKinds) copy() kindDisk                 { return memKinds{m.d.clone()} }
-func (m memKinds) lose(c jobs.Content)            { delete(m.d.files, c.Sum) }
-func (m memKinds) spoil(c jobs.Content, b []byte) { m.d.files[c.Sum] = b }
+func (m memProgramDisk) kill()                                  {}
+func (m memProgramDisk) drop()                                  {}
+func (m memProgramDisk) copy() programDisk                      { return memProgramDisk{m.d.clone()} }
+func (m memProgramDisk) deleteBlob(c jobs.Content)              { delete(m.d.files, c.Sum) }
+func (m memProgramDisk) overwriteBlob(c jobs.Content, b []byte) { m.d.files[c.Sum] = b }
 
-// KeepInputs has nothing to do: their holds keep them until the job is retried.
+// KeepInputs does nothing: the uploads hold the blobs until the job is retried.
 func (s *memStore) KeepInputs(context.Context, jobs.ID, []jobs.Upload) error { return nil }
 
 func (s *memStore) parked(id jobs.ID) *jobs.Row {
@@ -81,23 +81,23 @@ func (s *memStore) parked(id jobs.ID) *jobs.Row {
 
 func (s *memStore) file(c jobs.Content) []byte { return s.d.files[c.Sum] }
 func (s *memStore) has(c jobs.Content) bool    { return s.file(c) != nil }
-func (s *memStore) left(named map[jobs.Value]int64) (n int64) {
+func (s *memStore) countOrphans(referenced map[jobs.Value]int64) (n int64) {
 	for sum := range s.d.files {
-		if _, ok := named[sum]; !ok {
+		if _, ok := referenced[sum]; !ok {
 			n++
 		}
 	}
 	return n
 }
 
-func (s *memStore) spares() bool { return false }
+func (s *memStore) cachesInputs() bool { return false }
 
-// fileKinds is a directory with a real store.
-type fileKinds struct{ fileMedium }
+// fileProgramDisk is a directory with a real store.
+type fileProgramDisk struct{ fileMedium }
 
-func newFileKinds(root string) *fileKinds { return &fileKinds{*newFileMedium(root)} }
+func newFileProgramDisk(root string) *fileProgramDisk { return &fileProgramDisk{*newFileMedium(root)} }
 
-func (m *fileKinds) open(n *keeper) kindStore {
+func (m *fileProgramDisk) open(n *programNode) programStore {
 	s, err := store.Open(ctx, m.dir, store.Options{Node: n.name, Now: n.now, OnCommit: n.committed, DSN: "&_pragma=synchronous(OFF)",
 		OnStamp: func(changed []jobs.Changed) {
 			n.mayCrash() // in the middle of the transaction
@@ -107,74 +107,74 @@ func (m *fileKinds) open(n *keeper) kindStore {
 		panic(machineError{err})
 	}
 	m.s = s
-	return &fileKindStore{s, m.dir}
+	return &fileProgramStore{s, m.dir}
 }
 
-func (m *fileKinds) copyContents(to string) {
+func (m *fileProgramDisk) copyBlobs(to string) {
 	from := filepath.Join(m.dir, "content")
 	if _, err := os.Stat(from); errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	if err := os.CopyFS(filepath.Join(to, "content"), os.DirFS(from)); err != nil {
-		panic(machineError{fmt.Errorf("copy contents: %w", err)})
+		panic(machineError{fmt.Errorf("copy blobs: %w", err)})
 	}
 }
 
-func (m *fileKinds) kill() {
+func (m *fileProgramDisk) kill() {
 	was := m.dir
-	next := newFileKinds(m.root)
+	next := newFileProgramDisk(m.root)
 	m.copyFiles(next.dir)
-	m.copyContents(next.dir)
+	m.copyBlobs(next.dir)
 	if m.s != nil {
-		_ = m.s.Close() // what it says is of files that nobody reads again
+		_ = m.s.Close() // the old files are never read again
 	}
 	m.fileMedium = next.fileMedium
-	_ = os.RemoveAll(was) // the directory of the run goes in the end
+	_ = os.RemoveAll(was) // Run removes the parent directory anyway
 }
 
-func (m *fileKinds) copy() kindDisk {
-	c := newFileKinds(m.root)
+func (m *fileProgramDisk) copy() programDisk {
+	c := newFileProgramDisk(m.root)
 	m.copyFiles(c.dir)
-	m.copyContents(c.dir)
+	m.copyBlobs(c.dir)
 	return c
 }
 
-func (m *fileKinds) lose(c jobs.Content) {
-	_ = os.Remove(contentPath(m.dir, c)) // it may not be there
+func (m *fileProgramDisk) deleteBlob(c jobs.Content) {
+	_ = os.Remove(blobPath(m.dir, c)) // the file may not exist
 }
 
-func (m *fileKinds) spoil(c jobs.Content, b []byte) {
-	m.lose(c)
-	must(os.WriteFile(contentPath(m.dir, c), b, 0o600))
+func (m *fileProgramDisk) overwriteBlob(c jobs.Content, b []byte) {
+	m.deleteBlob(c)
+	must(os.WriteFile(blobPath(m.dir, c), b, 0o600))
 }
 
-func contentPath(dir string, c jobs.Content) string {
+func blobPath(dir string, c jobs.Content) string {
 	name := c.Sum.String()
 	return filepath.Join(dir, "content", name[:2], name)
 }
 
-// must ends the run for an error of the machine.
+// must aborts the simulation on an error of the host machine.
 func must(err error) {
 	if err != nil {
 		panic(machineError{err})
 	}
 }
 
-type fileKindStore struct {
+type fileProgramStore struct {
 	*store.Store
 	dir string
 }
 
-func (s *fileKindStore) keep(b []byte) (jobs.Upload, error) {
+func (s *fileProgramStore) upload(b []byte) (jobs.Upload, error) {
 	return s.Upload(ctx, bytes.NewReader(b), 1<<20)
 }
 
-func (s *fileKindStore) give(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
+func (s *fileProgramStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
 	l, err := s.LeaseJob(ctx, id, "w", time.Minute)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	if l.Ticket == "" { // it has ended: the client is told, and waits as for a repeated write
+	if l.Ticket == "" { // the job has ended; the client waits as for a repeated write
 		e, err := s.Record(ctx, []store.Fact{{ID: id, Apply: func(j jobs.Job, _ store.Clock) (jobs.Job, bool) { return j, false }}})
 		if err != nil {
 			return jobs.Outcome{}, err
@@ -188,32 +188,32 @@ func (s *fileKindStore) give(id jobs.ID, output jobs.Upload) (jobs.Outcome, erro
 	return out[0], nil
 }
 
-func (s *fileKindStore) spares() bool { return true }
+func (s *fileProgramStore) cachesInputs() bool { return true }
 
-func (s *fileKindStore) has(c jobs.Content) bool {
-	return c.Size <= content.SmallBytes || s.file(c) != nil // a small one is in the database, with its row
+func (s *fileProgramStore) has(c jobs.Content) bool {
+	return c.Size <= content.SmallBytes || s.file(c) != nil // small blobs are in the database
 }
 
-func (s *fileKindStore) file(c jobs.Content) []byte {
-	b, err := os.ReadFile(contentPath(s.dir, c))
+func (s *fileProgramStore) file(c jobs.Content) []byte {
+	b, err := os.ReadFile(blobPath(s.dir, c))
 	if !errors.Is(err, fs.ErrNotExist) {
 		must(err)
 	}
 	return b
 }
 
-func (s *fileKindStore) parked(id jobs.ID) *jobs.Row {
+func (s *fileProgramStore) parked(id jobs.ID) *jobs.Row {
 	r, _, err := s.ParkedVersion(ctx, id)
 	must(err)
 	return r
 }
 
-func (s *fileKindStore) left(named map[jobs.Value]int64) (n int64) {
+func (s *fileProgramStore) countOrphans(referenced map[jobs.Value]int64) (n int64) {
 	err := filepath.WalkDir(filepath.Join(s.dir, "content"), func(_ string, f fs.DirEntry, err error) error {
 		if err != nil || f.IsDir() {
 			return err
 		}
-		if sum, err := jobs.ParseValue(f.Name()); err != nil || named[sum] == 0 {
+		if sum, err := jobs.ParseValue(f.Name()); err != nil || referenced[sum] == 0 {
 			n++
 		}
 		return nil

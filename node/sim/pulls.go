@@ -11,46 +11,46 @@ import (
 	peersync "workmanager/sync"
 )
 
-// pulls are the clients of consuming pulls. They draw from a source of their own,
-// so that the seeds of old mean nearly what they meant.
+// pulls simulates the clients of consuming pulls. They have their own random source, so
+// that older seeds produce nearly the same events as without them.
 type pulls struct {
-	rng  *rand.Rand
-	keys []*pullKey
-	late []latePull
-	calm bool // nothing fails any more
+	rng      *rand.Rand
+	keys     []*pullKey
+	late     []latePull
+	noFaults bool // no more faults
 }
 
-// pullKey is a key, and what both nodes have said that it got.
+// pullKey is an idempotency key with the results that were acknowledged as both for it.
 type pullKey struct {
-	key  string
-	both bool
-	ids  []jobs.ID
-	at   [2]int64 // by the clocks of the nodes
-	hurt int
+	key        string
+	both       bool
+	ids        []jobs.ID
+	at         [2]int64 // by each node's clock
+	diskFaults int      // the number of disk faults at that time
 }
 
-// latePull is a call that a frozen node carries out when it goes on.
+// latePull is a call that a frozen node executes when it resumes.
 type latePull struct {
 	due  int64
 	to   *node
 	call peersync.PullCall
 }
 
-// link is a node's peer as its pulls see it.
-type link struct{ n *node }
+// pullPeer is a node's peer as package pull sees it.
+type pullPeer struct{ n *node }
 
-func (l link) Unsynced() string    { return l.n.eng.Unsynced() }
-func (l link) MayTakeOver() string { return l.n.eng.MayTakeOver() }
-func (l link) First() bool         { return l.n.i == 0 }
-func (l link) Connected() bool     { return l.n.eng.Peer().Session != peersync.SessionDown }
+func (l pullPeer) Unsynced() string    { return l.n.eng.Unsynced() }
+func (l pullPeer) MayTakeOver() string { return l.n.eng.MayTakeOver() }
+func (l pullPeer) First() bool         { return l.n.i == 0 }
+func (l pullPeer) Connected() bool     { return l.n.eng.Peer().Session != peersync.SessionDown }
 
-// Pull is a call to the peer: it, its answer or the peer may be lost in the
-// middle, and a frozen peer carries it out when nobody waits any more.
-func (l link) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullReply, err error) {
+// Pull calls the peer. The request or response may be lost, the peer may crash, and a
+// frozen peer executes the call after the caller has timed out.
+func (l pullPeer) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullReply, err error) {
 	w, to := l.n.w, l.n.peer()
 	rng := w.pulls.rng
 	fate := rng.IntN(20)
-	if w.pulls.calm {
+	if w.pulls.noFaults {
 		fate = 19
 	}
 	switch {
@@ -65,9 +65,9 @@ func (l link) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullReply
 		to.crashIn = 1 + rng.IntN(3)
 	}
 	answered := false
-	to.call(func() { // it is killed in this call, or not at all
+	to.call(func() { // the injected crash applies to this call only
 		if r, err = to.pulls().Serve(ctx, c); err != nil {
-			w.violate("I18", nil, "%v does not %s for its peer: %v", to, c.Do, err)
+			w.violate("I18", nil, "%v failed the peer's %s call: %v", to, c.Do, err)
 		}
 		answered = true
 		to.crashIn = was
@@ -78,8 +78,8 @@ func (l link) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullReply
 	return r, nil
 }
 
-// HasRow lets the peer read on, if it can, and says whether it has the row then.
-func (l link) HasRow(_ context.Context, id jobs.ID, at jobs.LSeq) jobs.Durability {
+// HasRow lets the peer read the feed, if it can, and reports whether it then has the row.
+func (l pullPeer) HasRow(_ context.Context, id jobs.ID, at jobs.LSeq) jobs.Durability {
 	w, to := l.n.w, l.n.peer()
 	wait := l.n.eng.Expect([]jobs.ID{id})
 	l.n.eng.Stands(wait, 0, at)
@@ -96,37 +96,37 @@ func (l link) HasRow(_ context.Context, id jobs.ID, at jobs.LSeq) jobs.Durabilit
 	return jobs.Durability{Both: true}
 }
 
-func (l link) ReadTo(_ context.Context, at jobs.LSeq) bool {
+func (l pullPeer) ReadTo(_ context.Context, at jobs.LSeq) bool {
 	c, to := l.n.rows.Reading().Cursor, l.n.peer()
 	return to.up && c.Boot == to.rows.Boot() && c.Covers(at)
 }
 
-// crashing is a node's store as its pulls see it: the process may be killed before
-// and after each commit.
-type crashing struct {
+// crashingStore is a node's store as package pull sees it, with a crash point before and
+// after each commit.
+type crashingStore struct {
 	rows
 	g guarded
 }
 
-func (c crashing) MarkPulled(ctx context.Context, ids []jobs.ID) ([]jobs.ID, error) {
+func (c crashingStore) MarkPulled(ctx context.Context, ids []jobs.ID) ([]jobs.ID, error) {
 	c.g.crash()
 	defer c.g.crash()
 	return c.rows.MarkPulled(ctx, ids)
 }
 
 func (n *node) pulls() *pull.Node {
-	return &pull.Node{Store: crashing{n.rows, guarded{n.rows, n}}, Peer: link{n}}
+	return &pull.Node{Store: crashingStore{n.rows, guarded{n.rows, n}}, Peer: pullPeer{n}}
 }
 
-// handOut is a client that consumes results at a node, with a key or without. It
-// gets its answer, or that breaks off, or the node is killed before or behind it.
-func (w *world) handOut() {
+// stepPulls executes the late calls that are due, and may consume results at a random node,
+// with or without a key.
+func (w *world) stepPulls() {
 	p := &w.pulls
 	for i := 0; i < len(p.late); i++ {
 		if l := p.late[i]; l.due <= w.t && l.to.up {
 			p.late = slices.Delete(p.late, i, i+1)
 			i--
-			l.to.call(func() { _, _ = l.to.pulls().Serve(ctx, l.call) }) // nobody waits for what it says
+			l.to.call(func() { _, _ = l.to.pulls().Serve(ctx, l.call) }) // the caller has timed out
 		}
 	}
 	n := w.nodes[p.rng.IntN(2)]
@@ -135,7 +135,7 @@ func (w *world) handOut() {
 	}
 	var k *pullKey
 	switch x := p.rng.IntN(10); {
-	case x < 3 && len(p.keys) > 0: // again, mostly one of the last
+	case x < 3 && len(p.keys) > 0: // repeat a recent key
 		k = p.keys[max(len(p.keys)-1-p.rng.IntN(5), 0)]
 	case x < 6:
 		k = &pullKey{key: fmt.Sprint("key ", len(p.keys))}
@@ -151,8 +151,8 @@ func (w *world) handOut() {
 	})
 }
 
-// consume is one call. Of its fates 0 is a kill before the answer was written, 1 an
-// answer that broke off, 2 a kill behind it.
+// consume performs one consuming pull. A fate of 0 kills the node before the response is
+// written, 1 interrupts the response, and 2 kills the node after the response.
 func (w *world) consume(n *node, top int, k *pullKey, fate int) (got int) {
 	key := ""
 	if k != nil {
@@ -160,17 +160,17 @@ func (w *world) consume(n *node, top int, k *pullKey, fate int) (got int) {
 	}
 	a, err := n.pulls().Begin(ctx, top, key)
 	if err != nil {
-		w.violate("I18", nil, "%v hands out nothing: %v", n, err)
+		w.violate("I18", nil, "pull failed at %v: %v", n, err)
 	}
 	w.stats.Handed += len(a.Results)
 	if w.cfg.Trace != nil {
 		w.tracef("%d %.2fs %s pulls %d at %s: %d results, %+v, fate %d", w.step, float64(w.t)/1e6, key, top, n.name, len(a.Results), a.Durability, fate)
 		for _, r := range a.Results {
-			w.tracef("    handed %d", w.job(r.ID).i)
+			w.tracef("    delivered %d", w.job(r.ID).i)
 		}
 	}
 	if k != nil {
-		w.same(n, k, a)
+		w.checkKey(n, k, a)
 	}
 	switch fate {
 	case 0:
@@ -188,15 +188,15 @@ func (w *world) consume(n *node, top int, k *pullKey, fate int) (got int) {
 		panic(killed{n})
 	}
 	if err := a.Settle(ctx, true); err != nil {
-		w.violate("I18", nil, "%v does not mark what it has handed out: %v", n, err)
+		w.violate("I18", nil, "%v cannot mark delivered results: %v", n, err)
 	}
 	return len(a.Results)
 }
 
-// same checks an answer to a key against what both nodes have said that it got,
-// and notes what they say now.
-func (w *world) same(n *node, k *pullKey, a *pull.Answer) {
-	forgotten := k.hurt != w.damages()
+// checkKey checks that a repeated key gets the results that were acknowledged as both
+// for it, and records any new acknowledgment.
+func (w *world) checkKey(n *node, k *pullKey, a *pull.Answer) {
+	forgotten := k.diskFaults != w.damages()
 	for i, x := range w.nodes {
 		forgotten = forgotten || micros(x.floor) >= k.at[i]
 	}
@@ -208,27 +208,27 @@ func (w *world) same(n *node, k *pullKey, a *pull.Answer) {
 	if k.both && !forgotten {
 		for _, id := range k.ids {
 			if j := w.job(id); !slices.Contains(ids, id) && !j.gone[0] && !j.gone[1] && !purged(j) {
-				w.violate("I19", j, "%v does not give it to %s again, which got it: %+v", n, k.key, n.shadow[j.i])
+				w.violate("I19", j, "%v omits the result when %s is repeated: %+v", n, k.key, n.shadow[j.i])
 			}
 		}
 		for _, id := range ids {
 			if j := w.job(id); !slices.Contains(k.ids, id) && !purged(j) {
-				w.violate("I19", j, "%v gives it to %s, which got others", n, k.key)
+				w.violate("I19", j, "%v adds the result when %s is repeated", n, k.key)
 			}
 		}
 	}
 	if a.Durability.Both && (!k.both || forgotten) {
-		k.both, k.ids, k.hurt = true, ids, w.damages()
+		k.both, k.ids, k.diskFaults = true, ids, w.damages()
 		for i, x := range w.nodes {
 			k.at[i] = micros(x.now())
 		}
 	}
 }
 
-// drain pulls until nothing is left: a result that no client has got is lost.
+// drain pulls until nothing is left, and checks that every result has reached a client.
 func (w *world) drain() {
-	w.t += 10_000_000 // no hold lasts so long
-	w.pulls.late, w.pulls.calm = nil, true
+	w.t += 10_000_000 // longer than any hold
+	w.pulls.late, w.pulls.noFaults = nil, true
 	for _, n := range w.nodes {
 		for n.eng.Step(); w.consume(n, 1000, nil, 9) > 0; {
 		}
@@ -236,7 +236,7 @@ func (w *world) drain() {
 	for i, j := range w.jobs {
 		for _, n := range w.nodes {
 			if p := &n.shadow[i]; p.there && p.job.Rank == jobs.Completed && !p.job.Purged && !j.given {
-				w.violate("I18", j, "no client has got its result, and none can: at %v is %+v", n, p.job)
+				w.violate("I18", j, "the result was never delivered and cannot be pulled; %v has %+v", n, p.job)
 			}
 		}
 	}

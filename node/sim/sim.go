@@ -9,16 +9,16 @@ import (
 	"workmanager/jobs"
 )
 
-// Config says what a world is. Two worlds of one Config live alike.
+// Config describes a simulation. Equal Configs produce identical simulations.
 type Config struct {
 	Seed  uint64
 	Steps int // 0: 1500
 	// SQLite keeps the rows in real databases below Dir instead of in memory.
 	SQLite bool
 	Dir    string
-	// Kinds makes it a world of jobs of kinds, with their contents.
+	// Kinds simulates program jobs and their blobs instead of hash jobs.
 	Kinds bool
-	// Trace, if not nil, is told what happens.
+	// Trace, if not nil, receives a log of events.
 	Trace io.Writer
 }
 
@@ -68,8 +68,8 @@ type Stats struct {
 	Restarted int             `json:"restarted"` // cursors that began anew
 	Looks     int             `json:"looks"`     // for a job that is at the other node only
 	Retried   int             `json:"retried"`
-	Handed    int             `json:"handed"`  // results on their way to clients of consuming pulls
-	Renewed   int             `json:"renewed"` // leases of jobs of kinds
+	Handed    int             `json:"handed"`  // results returned by consuming pulls
+	Renewed   int             `json:"renewed"` // leases of program jobs
 	Faults    [faultKinds]int `json:"-"`
 }
 
@@ -132,13 +132,13 @@ func Run(c Config) (out Outcome, err error) {
 	if c.SQLite {
 		dir, err := os.MkdirTemp(c.Dir, "sim")
 		if err != nil {
-			return out, fmt.Errorf("make a place for the databases: %w", err)
+			return out, fmt.Errorf("create a directory for the databases: %w", err)
 		}
 		c.Dir = dir
 		defer os.RemoveAll(dir)
 	}
 	if c.Kinds {
-		return runKinds(c)
+		return runPrograms(c)
 	}
 	w := newWorld(c)
 	defer w.close()

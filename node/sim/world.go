@@ -133,7 +133,7 @@ func (w *world) live() {
 		n.call(func() { ops[k].do(n) })
 		w.look()
 		w.retry()
-		w.handOut()
+		w.stepPulls()
 	}
 }
 
