@@ -271,7 +271,7 @@ func (n *node) write(what string, ids []jobs.ID, commit func() ([]jobs.Outcome, 
 	n.writeAs(what, ids, commit, func() bool { return n.w.chance(0.3) })
 }
 
-// writeAs is write for a client that may ask for ack=both.
+// writeAs is write for a client that may ask for a strict acknowledgment.
 func (n *node) writeAs(what string, ids []jobs.ID, commit func() ([]jobs.Outcome, error), strict func() bool) {
 	w := n.w
 	var wt *peersync.Wait

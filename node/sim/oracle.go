@@ -46,7 +46,7 @@ func (w work) value() jobs.Value {
 // from the work, so that the seeds of old mean what they meant.
 func (w work) keeps() bool { return w.v1[6]%3 == 0 && w.iterations > 10 }
 
-// kept returns the work's kept checkpoints with indexes from from to to.
+// kept returns the work's kept checkpoints with indexes in [from, to).
 func (w work) kept(from, to int) (r jobs.Rungs) {
 	for i := from; i < to; i++ {
 		r = r.Add(work{w.v1, uint64(1000 + i)}.value())
