@@ -1,9 +1,7 @@
 package sync
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
@@ -49,17 +47,12 @@ type blobCall struct {
 // serveBlob serves POST /peer/content. It responds with the blob, or else with the job's
 // current row, or with 204 if this node has neither.
 func (e *Engine) serveBlob(w http.ResponseWriter, r *http.Request) {
-	var in blobCall
-	err := wire.DecodeBody(r.Body, &in)
-	if err == nil && len(in.Sum) != len(jobs.Value{}) {
-		err = fmt.Errorf("sha512: has %d bytes", len(in.Sum))
-	}
-	if err != nil {
-		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
+	in, ok := readCall[blobCall](e, w, r)
+	if !ok {
 		return
 	}
-	if refusal := e.checkCaller(r, in.identity()); refusal != nil {
-		e.writeError(w, e.refuse(refusal))
+	if len(in.Sum) != len(jobs.Value{}) {
+		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "sha512: has %d bytes", len(in.Sum))))
 		return
 	}
 	if e.blobs == nil {
@@ -193,13 +186,7 @@ func (e *Engine) requestBlob(ctx context.Context, want jobs.Want) (jobs.Offer, e
 	if addr == "" {
 		return jobs.Offer{}, ErrNoPeer
 	}
-	body := wire.EncodeBody(blobCall{caller: e.caller(), Job: want.ID, Sum: want.Sum[:], Size: want.Size})
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/content"), bytes.NewReader(body))
-	if err != nil {
-		return jobs.Offer{}, fmt.Errorf("request blob: %w", err)
-	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := e.net.client.Do(req)
+	resp, err := e.send(ctx, http.MethodPost, e.url(addr, "/peer/content"), blobCall{caller: e.caller(), Job: want.ID, Sum: want.Sum[:], Size: want.Size})
 	if err != nil {
 		return jobs.Offer{}, err
 	}

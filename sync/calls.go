@@ -40,16 +40,7 @@ func (e *Engine) call(ctx context.Context, timeout time.Duration, method, path s
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var body []byte
-	if in != nil {
-		body = wire.EncodeBody(in)
-	}
-	req, err := http.NewRequestWithContext(ctx, method, e.url(addr, path), bytes.NewReader(body))
-	if err != nil {
-		return fmt.Errorf("call the peer: %w", err)
-	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := e.net.client.Do(req)
+	resp, err := e.send(ctx, method, e.url(addr, path), in)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoPeer, err)
 	}
@@ -68,6 +59,20 @@ func (e *Engine) call(ctx context.Context, timeout time.Duration, method, path s
 		return fmt.Errorf("%w: %w", ErrNoPeer, err)
 	}
 	return nil
+}
+
+// send makes a request to the peer, with in as its JSON body unless in is nil.
+func (e *Engine) send(ctx context.Context, method, url string, in any) (*http.Response, error) {
+	var body []byte
+	if in != nil {
+		body = wire.EncodeBody(in)
+	}
+	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, fmt.Errorf("call the peer: %w", err)
+	}
+	req.Header.Set("Content-Type", "application/json")
+	return e.net.client.Do(req)
 }
 
 var errNotThere = errors.New("not found at the peer")
@@ -89,15 +94,27 @@ func (c caller) identity() wire.Identity {
 	return wire.Identity{Node: c.Node, Cluster: c.Cluster, Store: c.Store, Boot: c.Boot, ProtoMin: c.Proto[0], ProtoMax: c.Proto[1]}
 }
 
-// serveCall decodes a call, checks its caller and responds with the result of f.
-func serveCall[In any](e *Engine, w http.ResponseWriter, r *http.Request, who func(*In) caller, f func(context.Context, *In) (any, error)) {
-	var in In
+// peerCall is the body of a call, which embeds a caller.
+type peerCall interface{ identity() wire.Identity }
+
+// readCall decodes a call and checks its caller. On failure it writes the response and returns false.
+func readCall[In peerCall](e *Engine, w http.ResponseWriter, r *http.Request) (in In, ok bool) {
+	var refusal *wire.Refusal
 	if err := wire.DecodeBody(r.Body, &in); err != nil {
-		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
-		return
+		refusal = wire.Refusef(wire.RefusedMalformed, "%v", err)
+	} else {
+		refusal = e.checkCaller(r, in.identity())
 	}
-	if no := e.checkCaller(r, who(&in).identity()); no != nil {
-		e.writeError(w, e.refuse(no))
+	if refusal != nil {
+		e.writeError(w, e.refuse(refusal))
+	}
+	return in, refusal == nil
+}
+
+// serveCall reads a call and responds with the result of f.
+func serveCall[In peerCall](e *Engine, w http.ResponseWriter, r *http.Request, f func(context.Context, *In) (any, error)) {
+	in, ok := readCall[In](e, w, r)
+	if !ok {
 		return
 	}
 	out, err := f(r.Context(), &in)
@@ -219,7 +236,7 @@ func (e *Engine) Steal(ctx context.Context, max int) (int, error) {
 }
 
 func (e *Engine) serveSteal(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *stealCall) caller { return c.caller }, func(ctx context.Context, c *stealCall) (any, error) {
+	serveCall(e, w, r, func(ctx context.Context, c *stealCall) (any, error) {
 		ids, err := e.host.GiveAway(ctx, c.Node, min(max(c.Max, 0), maxSteal))
 		if err != nil {
 			return nil, err

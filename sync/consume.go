@@ -95,7 +95,7 @@ func (e *Engine) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 }
 
 func (e *Engine) servePull(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *pullBody) caller { return c.caller }, func(ctx context.Context, c *pullBody) (any, error) {
+	serveCall(e, w, r, func(ctx context.Context, c *pullBody) (any, error) {
 		in := PullCall{Do: c.Do, Owner: c.Owner, Top: max(c.Top, 0), Hold: c.Hold, Key: c.Key, Want: c.Want, IDs: unpackIDs(c.IDs)}
 		out, err := e.host.PullHere(ctx, in)
 		if err != nil {
@@ -211,7 +211,7 @@ func (e *Engine) Consume(ctx context.Context, top int, key string, again bool) (
 }
 
 func (e *Engine) serveConsume(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *consumeCall) caller { return c.caller }, func(ctx context.Context, c *consumeCall) (any, error) {
+	serveCall(e, w, r, func(ctx context.Context, c *consumeCall) (any, error) {
 		if c.Owner != "" {
 			ctx = jobs.WithView(ctx, c.Owner)
 		}

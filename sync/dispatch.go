@@ -66,7 +66,7 @@ func (e *Engine) Exchange(ctx context.Context, ours Dispatch) (theirs Dispatch, 
 var errNoDispatcher = wire.Refusef(wire.RefusedMalformed, "this node does not lease program jobs")
 
 func (e *Engine) serveClaim(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *claimCall) caller { return c.caller }, func(_ context.Context, c *claimCall) (any, error) {
+	serveCall(e, w, r, func(_ context.Context, c *claimCall) (any, error) {
 		if e.dispatcher == nil {
 			return nil, errNoDispatcher
 		}
@@ -75,7 +75,7 @@ func (e *Engine) serveClaim(w http.ResponseWriter, r *http.Request) {
 }
 
 func (e *Engine) serveDispatch(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *dispatchCall) caller { return c.caller }, func(ctx context.Context, c *dispatchCall) (any, error) {
+	serveCall(e, w, r, func(ctx context.Context, c *dispatchCall) (any, error) {
 		if e.dispatcher == nil {
 			return nil, errNoDispatcher
 		}

@@ -139,7 +139,7 @@ func (e *Engine) announceEffects(ctx context.Context) {
 }
 
 func (e *Engine) serveWake(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *caller) caller { return *c }, func(context.Context, *caller) (any, error) {
+	serveCall(e, w, r, func(context.Context, *caller) (any, error) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		e.issueToken()

@@ -63,7 +63,7 @@ func (e *Engine) Leased(ctx context.Context, ids []jobs.ID, after jobs.ID, limit
 }
 
 func (e *Engine) serveLeased(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *leasedCall) caller { return c.caller }, func(ctx context.Context, c *leasedCall) (any, error) {
+	serveCall(e, w, r, func(ctx context.Context, c *leasedCall) (any, error) {
 		host, ok := e.host.(Leaser)
 		if !ok {
 			return leasedReply{}, nil

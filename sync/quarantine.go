@@ -230,7 +230,7 @@ func (e *Engine) Quarantined(ctx context.Context, call *QuarantineCall) (Quarant
 }
 
 func (e *Engine) serveQuarantine(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *QuarantineCall) caller { return c.caller }, func(ctx context.Context, c *QuarantineCall) (any, error) {
+	serveCall(e, w, r, func(ctx context.Context, c *QuarantineCall) (any, error) {
 		return e.Quarantined(ctx, c)
 	})
 }

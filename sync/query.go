@@ -1,17 +1,14 @@
 package sync
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/sync/wire"
 )
 
 // Some state is never replicated: an upload that no job names yet, the progress of a bulk
@@ -69,12 +66,7 @@ func (e *Engine) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, 
 	if addr == "" || !e.Connected() {
 		return nil, ErrNoPeer
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/query"), bytes.NewReader(wire.EncodeBody(call)))
-	if err != nil {
-		return nil, fmt.Errorf("query the peer: %w", err)
-	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := e.net.client.Do(req)
+	resp, err := e.send(ctx, http.MethodPost, e.url(addr, "/peer/query"), call)
 	if err != nil {
 		return nil, err
 	}
@@ -97,13 +89,8 @@ func (e *Engine) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, 
 
 // serveQuery serves POST /peer/query.
 func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
-	var in queryCall
-	if err := wire.DecodeBody(r.Body, &in); err != nil {
-		e.writeError(w, e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err)))
-		return
-	}
-	if refusal := e.checkCaller(r, in.identity()); refusal != nil {
-		e.writeError(w, e.refuse(refusal))
+	in, ok := readCall[queryCall](e, w, r)
+	if !ok {
 		return
 	}
 	handler := e.queries[in.Topic]

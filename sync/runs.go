@@ -32,7 +32,7 @@ func (e *Engine) ExchangeRuns(ctx context.Context, ours Runs) (theirs Runs, err 
 }
 
 func (e *Engine) serveRuns(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *runsCall) caller { return c.caller }, func(_ context.Context, c *runsCall) (any, error) {
+	serveCall(e, w, r, func(_ context.Context, c *runsCall) (any, error) {
 		if e.dispatcher == nil {
 			return nil, errNoDispatcher
 		}

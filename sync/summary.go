@@ -76,7 +76,7 @@ func (s wireStand) standing(id jobs.ID) (jobs.Standing, error) {
 }
 
 func (e *Engine) serveSummary(w http.ResponseWriter, r *http.Request) {
-	serveCall(e, w, r, func(c *SummaryCall) caller { return c.caller }, func(ctx context.Context, c *SummaryCall) (any, error) {
+	serveCall(e, w, r, func(ctx context.Context, c *SummaryCall) (any, error) {
 		return e.Summary(ctx, c)
 	})
 }

@@ -32,9 +32,7 @@ func (m *fileMedium) next() {
 
 func (m *fileMedium) open(n *node) rows {
 	s, err := store.Open(ctx, m.dir, store.Options{Node: n.name, Now: n.now, OnStamp: n.stamped, OnCommit: n.committed, DSN: "&_pragma=synchronous(OFF)"})
-	if err != nil {
-		panic(machineError{err})
-	}
+	must(err)
 	m.s = s
 	return s
 }
@@ -46,9 +44,7 @@ func (m *fileMedium) copyFiles(to string) {
 		if os.IsNotExist(err) {
 			continue
 		}
-		if err != nil {
-			panic(machineError{err})
-		}
+		must(err)
 		out, err := os.Create(filepath.Join(to, "workmanager.db"+suffix))
 		if err == nil {
 			_, err = io.Copy(out, from)

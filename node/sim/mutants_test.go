@@ -18,13 +18,15 @@ import (
 // variable.
 func init() { jobs.Break = os.Getenv("WORKMANAGER_BREAK") }
 
+type mutant struct {
+	name, broken string
+	from, runs   uint64
+}
+
 // rules are the rules that are switched off one at a time, with the seed to
 // begin with and the runs that the simulator may take to notice. Where from is
 // not 1 it is just before the first seed of a long search that noticed.
-var rules = []struct {
-	name, broken string
-	from, runs   uint64
-}{
+var rules = []mutant{
 	{jobs.RuleOpenBelowFloor, "refuse open rows below the floor", 1, 5000},
 	{jobs.RuleReset, "truncate to the common boot instead of reset", 1, 2000},
 	{jobs.RuleEcho, "do not send back a join that differs", 1, 2000},
@@ -56,10 +58,7 @@ var rules = []struct {
 }
 
 // blobRules is like rules for the replication of blobs.
-var blobRules = []struct {
-	name, broken string
-	from, runs   uint64
-}{
+var blobRules = []mutant{
 	{jobs.RuleFileThenRow, "a row before its file", 1, 500},
 	{jobs.RuleHoldThenLook, "a blob is referenced without a hold", 1, 500},
 	{jobs.RuleRowThenUnlink, "a file is deleted before the commit", 1, 500},

@@ -244,9 +244,7 @@ func (w *world) dump(n *node, f func(r *jobs.Row)) {
 	q := jobs.FeedQuery{Rows: 1 << 20, Bytes: 1 << 30}
 	for {
 		c, err := n.rows.Feed(ctx, q)
-		if err != nil {
-			panic(machineError{err})
-		}
+		must(err)
 		for i := range c.Rows {
 			f(&c.Rows[i])
 		}

@@ -126,30 +126,18 @@ func (w *programWorld) index(id jobs.ID) int { return int(binary.BigEndian.Uint3
 func (w *programWorld) job(id jobs.ID) *programJob { return w.jobs[w.index(id)] }
 
 func (w *programWorld) runSteps() {
-	steps := w.cfg.Steps
 	submits, gives, changes, retries := 12.0, 12.0, 6.0, 4.0
 	if w.fewJobs {
 		submits, gives, changes, retries = 2, 1, 12, 16
 	}
-	ops := []struct {
-		weight float64
-		do     func(*programNode)
-	}{
+	ops := []op[programNode]{
 		{submits, w.submit}, {gives, w.complete}, {changes, w.change}, {40, w.follow}, {25, w.fetch},
 		{5, w.stepWorker}, {retries, w.retry}, {3, w.readResults}, {4, w.checkListed}, {2, w.gossip}, {5, w.stepRetention}, {0.3, w.requestAsOldRelease}, {0.4, w.corruptFile},
 		{3 * w.faultRate, w.toggleLinks}, {3 * w.faultRate, w.crash}, {6, w.restart}, {2, w.takeBackup}, {0.5 + 0.5*w.faultRate, w.replaceDisk},
 	}
-	total := 0.0
-	for _, o := range ops {
-		total += o.weight
-	}
-	for w.step = 0; w.step < steps; w.step++ {
+	for w.step = 0; w.step < w.cfg.Steps; w.step++ {
 		w.tick(stepMicros/2 + w.rng.Int64N(stepMicros))
-		x, k := w.rng.Float64()*total, 0
-		for x >= ops[k].weight && k < len(ops)-1 {
-			x -= ops[k].weight
-			k++
-		}
+		k := pickOp(w.rng, ops)
 		n := w.nodes[w.rng.IntN(2)]
 		if n.up && w.chance(0.03*w.faultRate) {
 			n.crashIn = 1 + w.rng.IntN(4)

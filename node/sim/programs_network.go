@@ -180,9 +180,7 @@ func (w *programWorld) deliver(m *envelope) {
 			answer := envelope{to: n.peer(), starts: m.starts, number: m.number, sentAt: m.sentAt, want: m.want, offer: &offer}
 			if offer.Body != nil {
 				b, err := io.ReadAll(offer.Body)
-				if err = errors.Join(err, offer.Body.Close()); err != nil {
-					panic(machineError{err})
-				}
+				must(errors.Join(err, offer.Body.Close()))
 				answer.body, offer.Body = append([]byte{}, b...), nil
 			}
 			w.send(answer)

@@ -29,9 +29,7 @@ func (w *programWorld) converge() {
 			w.follow(n)
 			w.expire(n)
 			wants, err := n.rows.Wants(ctx, 100)
-			if err != nil {
-				panic(machineError{err})
-			}
+			must(err)
 			for _, want := range wants {
 				busy = true
 				w.send(envelope{to: n.peer(), starts: n.starts, want: &want})

@@ -103,9 +103,7 @@ func (m *fileProgramDisk) open(n *programNode) programStore {
 			n.mayCrash() // in the middle of the transaction
 			n.stamped(changed)
 		}})
-	if err != nil {
-		panic(machineError{err})
-	}
+	must(err)
 	m.s = s
 	return &fileProgramStore{s, m.dir}
 }
@@ -218,8 +216,8 @@ func (s *fileProgramStore) countOrphans(referenced map[jobs.Value]int64) (n int6
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		panic(machineError{err})
+	if !errors.Is(err, fs.ErrNotExist) {
+		must(err)
 	}
 	return n
 }

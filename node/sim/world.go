@@ -116,18 +116,9 @@ func (w *world) tracef(format string, args ...any) {
 // live takes the steps.
 func (w *world) live() {
 	ops := w.ops()
-	total := 0.0
-	for _, o := range ops {
-		total += o.weight
-	}
 	for w.step = 0; w.step < w.cfg.Steps; w.step++ {
 		w.tick(stepMicros/2 + w.rng.Int64N(stepMicros))
-		x := w.rng.Float64() * total
-		k := 0
-		for x >= ops[k].weight && k < len(ops)-1 {
-			x -= ops[k].weight
-			k++
-		}
+		k := pickOp(w.rng, ops)
 		w.hash(uint64(k))
 		n := w.nodes[w.rng.IntN(2)]
 		n.call(func() { ops[k].do(n) })
@@ -137,13 +128,26 @@ func (w *world) live() {
 	}
 }
 
-type op struct {
+// op is an event at a node of type N, with its relative probability.
+type op[N any] struct {
 	weight float64
-	do     func(n *node)
+	do     func(n *N)
 }
 
-func (w *world) ops() []op {
-	return []op{
+// pickOp returns the index of a random op.
+func pickOp[N any](rng *rand.Rand, ops []op[N]) (k int) {
+	total := 0.0
+	for _, o := range ops {
+		total += o.weight
+	}
+	for x := rng.Float64() * total; x >= ops[k].weight && k < len(ops)-1; k++ {
+		x -= ops[k].weight
+	}
+	return k
+}
+
+func (w *world) ops() []op[node] {
+	return []op[node]{
 		{22, w.enqueue},
 		{18, w.fact},
 		{40, w.pull},

@@ -385,24 +385,18 @@ func DecodeFloorReply(r io.Reader) (FloorReply, error) {
 	return FloorReply(f), err
 }
 
-// refusalBody is a Refusal in JSON.
-type refusalBody struct {
-	Code   string `json:"code"`
-	Detail string `json:"detail"`
-}
-
 // EncodeRefusal returns r as the body of an error response.
-func EncodeRefusal(r *Refusal) []byte { return EncodeBody(refusalBody(*r)) }
+func EncodeRefusal(r *Refusal) []byte { return EncodeBody(r) }
 
 // DecodeRefusal decodes the result of EncodeRefusal. It returns an error if the
 // body did not come from a node: it has no code.
 func DecodeRefusal(r io.Reader) (*Refusal, error) {
-	var b refusalBody
+	var b Refusal
 	if err := DecodeBody(r, &b); err != nil {
 		return nil, err
 	}
 	if b.Code == "" {
 		return nil, errors.New("body: code: is missing")
 	}
-	return &Refusal{Code: b.Code, Detail: b.Detail}, nil
+	return &b, nil
 }

@@ -117,8 +117,8 @@ type Reply struct {
 
 // Refusal is the reason why a node rejects another. It is an error.
 type Refusal struct {
-	Code   string
-	Detail string
+	Code   string `json:"code"`
+	Detail string `json:"detail"`
 }
 
 // The codes of a refusal.
@@ -128,7 +128,6 @@ const (
 	RefusedSameNode  = "same_node"  // two nodes with one name
 	RefusedTwin      = "twin"       // another node of its name is running, and is the peer
 	RefusedStranger  = "stranger"   // a third node: this one has its peer
-	RefusedForgotten = "forgotten"  // of a member that the operator has forgotten
 	RefusedProto     = "proto"      // no common version of the protocol
 	RefusedKinds     = "kinds"      // this node has program jobs, which the other node's release does not support
 	RefusedRound     = "round"      // a floor cannot be agreed now
@@ -153,8 +152,4 @@ type FloorRequest struct {
 }
 
 // FloorReply promises no new row below Floor, which is at or below the proposed one.
-type FloorReply struct {
-	Identity
-	Floor time.Time
-	Head  jobs.LSeq
-}
+type FloorReply FloorRequest

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"time"
@@ -117,12 +118,18 @@ func filterRequest(path string, f api.JobFilter, after string, limit int) reques
 	return request{method: http.MethodGet, path: path, query: q}
 }
 
-func postJSON[T any](ctx context.Context, c *Client, path string, in any) (none T, _ error) {
+func postJSON[T any](ctx context.Context, c *Client, path string, in any) (T, error) {
+	return bodyOrOldNode[T](ctx, c, jsonRequest(http.MethodPost, path, in))
+}
+
+// jsonRequest returns a request whose body is in as JSON. An encoding error fails the call.
+func jsonRequest(method, path string, in any) request {
 	text, err := json.Marshal(in)
+	data := Bytes(text)
 	if err != nil {
-		return none, fmt.Errorf("POST %s: %w", path, err)
+		data = func() (io.ReadCloser, int64, error) { return nil, 0, fmt.Errorf("%s %s: %w", method, path, err) }
 	}
-	return bodyOrOldNode[T](ctx, c, request{method: http.MethodPost, path: path, header: http.Header{"Content-Type": {"application/json"}}, data: Bytes(text)})
+	return request{method: method, path: path, header: http.Header{"Content-Type": {"application/json"}}, data: data}
 }
 
 // bodyOrOldNode is like body, but returns ErrOldNode if the node lacks the route.

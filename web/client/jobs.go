@@ -133,9 +133,7 @@ func (c *Client) Fleet(ctx context.Context) (api.FleetStatus, error) {
 // launches. It requires operator rights and is idempotent.
 func (c *Client) OrderFleet(ctx context.Context, do, instance string) (api.FleetStatus, error) {
 	r := request{method: http.MethodPost, path: "/v1/fleet", query: url.Values{"do": {do}}}
-	if instance != "" {
-		r.query.Set("instance", instance)
-	}
+	setNonEmpty(r.query, map[string]string{"instance": instance})
 	return body[api.FleetStatus](ctx, c, r)
 }
 
@@ -148,9 +146,7 @@ func (c *Client) Quarantines(ctx context.Context) (api.QuarantineList, error) {
 // and is safe to repeat, but lifting fails if the worker is not quarantined.
 func (c *Client) OrderQuarantine(ctx context.Context, do, worker, reason string) (api.QuarantineList, error) {
 	r := request{method: http.MethodPost, path: "/v1/quarantine", query: url.Values{"do": {do}, "worker": {worker}}}
-	if reason != "" {
-		r.query.Set("reason", reason)
-	}
+	setNonEmpty(r.query, map[string]string{"reason": reason})
 	return body[api.QuarantineList](ctx, c, r)
 }
 

@@ -197,12 +197,7 @@ func (c *Client) DropOutputs(ctx context.Context, ids []jobs.ID) error {
 		for _, id := range chunk {
 			in.IDs = append(in.IDs, id.String())
 		}
-		text, err := json.Marshal(in)
-		if err != nil {
-			return fmt.Errorf("drop outputs: %w", err)
-		}
-		r := request{method: http.MethodPost, path: "/v1/outputs/drop", header: http.Header{"Content-Type": {"application/json"}}, data: Bytes(text)}
-		if _, err := body[api.Dropped](ctx, c, r); err != nil {
+		if _, err := body[api.Dropped](ctx, c, jsonRequest(http.MethodPost, "/v1/outputs/drop", in)); err != nil {
 			return err
 		}
 	}

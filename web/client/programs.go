@@ -2,8 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/url"
 
@@ -18,12 +16,7 @@ func (c *Client) Programs(ctx context.Context) (api.ProgramList, error) {
 // AddProgram registers NAME@VERSION, or the next version of NAME, and returns the program.
 // Upload its files first. AddProgram requires operator rights and is idempotent.
 func (c *Client) AddProgram(ctx context.Context, kind string, p api.Registration) (api.ProgramList, error) {
-	text, err := json.Marshal(p)
-	if err != nil {
-		return api.ProgramList{}, fmt.Errorf("register %s: %w", kind, err)
-	}
-	return body[api.ProgramList](ctx, c, request{method: http.MethodPut, path: "/v1/programs/" + url.PathEscape(kind),
-		header: http.Header{"Content-Type": {"application/json"}}, data: Bytes(text)})
+	return body[api.ProgramList](ctx, c, jsonRequest(http.MethodPut, "/v1/programs/"+url.PathEscape(kind), p))
 }
 
 // RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed

@@ -449,20 +449,12 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions) (
 	case kind != "":
 		r.path += "/" + url.PathEscape(kind)
 	}
-	if o.Worker != "" {
-		r.query.Set("worker", o.Worker)
-	}
-	if o.Unconfined != "" {
-		r.query.Set("unconfined", o.Unconfined)
-	}
+	setNonEmpty(r.query, map[string]string{"worker": o.Worker, "unconfined": o.Unconfined, "arch": o.Has.Arch})
 	if o.Has.Cores > 0 {
 		r.query.Set("cores", strconv.Itoa(o.Has.Cores))
 	}
 	if o.Has.Memory > 0 {
 		r.query.Set("memory", strconv.FormatInt(o.Has.Memory, 10))
-	}
-	if o.Has.Arch != "" {
-		r.query.Set("arch", o.Has.Arch)
 	}
 	r.decode = func(body io.Reader) error {
 		if input != nil {
