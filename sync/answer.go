@@ -84,8 +84,8 @@ func (e *Engine) recordRequest(ctx context.Context, req wire.Request) error {
 	if e.newsFor != req.Boot { // after a restart it may lack what came from its last start
 		e.newsFor, e.news = req.Boot, e.tail.last
 	}
-	if req.WordOf == e.me.Boot {
-		e.ackedToken = req.Word
+	if req.AckTokenBoot == e.me.Boot {
+		e.ackedToken = req.AckToken
 	}
 	e.state.asked(now, good, e.tail.last, req.Complete)
 	e.release(good)
@@ -155,7 +155,7 @@ func (e *Engine) read(ctx context.Context, req wire.Request) (wire.Reply, error)
 	if c.Reset {
 		e.count.resets++
 	}
-	r.End.Word = e.ackToken
+	r.End.AckToken = e.ackToken
 	if jobs.Broken(jobs.RuleConfirmedWhenAsked) {
 		e.release(c.Next)
 	}

@@ -286,7 +286,7 @@ func (x *shelved) ask(t testing.TB, c jobs.Cursor) {
 	x.mu.Lock()
 	word := x.ackToken
 	x.mu.Unlock()
-	if err := x.recordRequest(context.Background(), wire.Request{Identity: peerIdentity(), Cursor: c, Now: x.now(), WordOf: x.s.boot, Word: word}); err != nil {
+	if err := x.recordRequest(context.Background(), wire.Request{Identity: peerIdentity(), Cursor: c, Now: x.now(), AckTokenBoot: x.s.boot, AckToken: word}); err != nil {
 		t.Fatal(err)
 	}
 }

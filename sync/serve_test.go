@@ -292,7 +292,7 @@ func TestServe_parks(t *testing.T) {
 					time.AfterFunc(450*time.Millisecond, func() { tc.do(x) })
 				}
 				began := time.Now()
-				v := wire.EncodeRequest(wire.Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: began, Wait: tc.wait, WordOf: x.s.boot})
+				v := wire.EncodeRequest(wire.Request{Identity: peerIdentity(), Cursor: jobs.Cursor{Boot: x.s.boot}, Now: began, Wait: tc.wait, AckTokenBoot: x.s.boot})
 				res, err := client.Get("http://peer/peer/changes?" + v.Encode())
 				if err != nil {
 					t.Fatal(err)

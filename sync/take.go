@@ -22,7 +22,7 @@ func (e *Engine) Ask() wire.Request {
 		wait = 0
 	}
 	return wire.Request{Identity: e.me, Effects: e.withoutParked(told), EffectsTo: to, ParkedFrom: e.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: e.isComplete(), Now: e.now(),
-		WordOf: e.peer.ackTokenBoot, Word: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: wait, Rows: wire.MaxChunkRows, Bytes: wire.MaxChunkBytes}
+		AckTokenBoot: e.peer.ackTokenBoot, AckToken: e.peer.ackToken, Unlisted: e.gossip != nil && e.state.dead, Wait: wait, Rows: wire.MaxChunkRows, Bytes: wire.MaxChunkBytes}
 }
 
 // errGarbage means that a reply is not valid in the protocol.
@@ -83,8 +83,8 @@ func (e *Engine) Take(ctx context.Context, req wire.Request, reply wire.Reply) e
 		if current {
 			e.queueEffects(c.Rows)
 		}
-		if reply.End.Word > 0 {
-			e.peer.ackToken, e.peer.ackTokenBoot = reply.End.Word, h.Boot
+		if reply.End.AckToken > 0 {
+			e.peer.ackToken, e.peer.ackTokenBoot = reply.End.AckToken, h.Boot
 		}
 		e.count.chunksIn++
 		e.count.rowsIn += int64(len(c.Rows))

@@ -94,7 +94,7 @@ func TestWait(t *testing.T) {
 		{"a_word_of_another_boot_counts_for_nothing", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.read1(t, 5)
 			x.Stands(w, 0, 5)
-			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.now(), WordOf: jobs.ID{0x99}, Word: 99,
+			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.now(), AckTokenBoot: jobs.ID{0x99}, AckToken: 99,
 				Cursor: jobs.Cursor{Boot: x.s.boot, At: 5, SeenHead: 5}}); err != nil {
 				t.Fatal(err)
 			}
@@ -506,7 +506,7 @@ func FuzzWait(f *testing.F) {
 				if err := x.recordHello(context.Background(), &wire.Hello{Identity: peerIdentity(), Now: c.now()}); err != nil {
 					t.Fatal(err)
 				}
-				if err := x.recordRequest(context.Background(), wire.Request{Identity: peerIdentity(), Cursor: cur, WordOf: x.s.boot, Word: said, Now: c.now()}); err != nil {
+				if err := x.recordRequest(context.Background(), wire.Request{Identity: peerIdentity(), Cursor: cur, AckTokenBoot: x.s.boot, AckToken: said, Now: c.now()}); err != nil {
 					t.Fatal(err)
 				}
 				synced = true

@@ -72,14 +72,13 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 	}
 }
 
-// NotifyConflict is called for two addresses with one name. memberlist does not
-// know which is right: often it is one node, killed and back at another address
-// before anyone missed it.
+// NotifyConflict is called when two addresses claim one name. Often this is a single node that
+// restarted at another address before its failure was detected.
 func (d *delegate) NotifyConflict(listed, other *memberlist.Node) {
 	why := fmt.Sprintf("same name as the node at %s", listed.Address())
 	if other.Name == d.g.cfg.Node {
 		why = "same name as this node"
-		d.g.joinOften() // our peer lists that one, and must learn our address when it drops it
+		d.g.joinOften() // the peer lists the other address, and must learn ours when it drops that
 	}
 	_ = d.g.refuse(other.Name, other.Address(), why, conflictPatience) // memberlist rejects it by itself
 }
@@ -217,11 +216,12 @@ func apiAddr(said string, ip net.IP) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// logWriter passes on the log of memberlist. That logs every failed probe, so
-// each warning is repeated at most once a minute.
+// logWriter forwards memberlist's log. memberlist logs every failed probe, so each warning is
+// repeated at most once a minute.
 type logWriter struct{ g *Agent }
 
-// What memberlist logs of another cluster's nodes: it reports them nowhere else.
+// otherLabel matches memberlist's log line about a node of another cluster, for which there is no
+// callback.
 var otherLabel = regexp.MustCompile(`unacceptable label "` + labelPrefix + `([^"]*)": from=(\S+)`)
 
 // Write logs a line of memberlist's.

@@ -31,16 +31,16 @@ const labelPrefix = "wm/"
 
 const (
 	joinInterval    = time.Second            // while no peer is alive, or it does not list us
-	refreshInterval = 10 * time.Second       // while it is
+	refreshInterval = 10 * time.Second       // while a peer is alive
 	eagerTime       = 10 * time.Second       // longer than a peer takes to drop our old address
 	joinSpacing     = 250 * time.Millisecond // between two joins, whatever their cause
 	resolveTimeout  = 2 * time.Second
 	leaveTimeout    = 500 * time.Millisecond
 	hintInterval    = 10 * time.Millisecond
 
-	// conflictPatience is how long two addresses must claim one name before it
-	// is reported. A node that was killed and is back at another address is
-	// such a case until the old one is found dead, 1 to 2 s, and dropped, 1 s.
+	// conflictPatience is how long two addresses must claim one name before the conflict is
+	// reported. A node that was killed and restarted at another address conflicts with itself
+	// until its old address is declared dead (1 to 2 s) and dropped (1 s).
 	conflictPatience = 5 * time.Second
 )
 
@@ -51,19 +51,17 @@ type Config struct {
 	Schema        int
 	Bind          string               // host:port to listen on; port 0 picks a free one
 	Advertise     string               // host, or host:port, at which peers reach Bind; "" detects it
-	API           string               // host:port at which peers reach the API; without a host, or with an unspecified one, it is at the address of our gossip that they see
+	API           string               // host:port of the API; without a specific host, peers use this node's gossip IP
 	Join          []string             // possible addresses of the peer's gossip, host:port
-	Keys          [][]byte             // of 32 bytes, the pair's own, the first one for sending; none: no encryption, for loopback only
-	Head          func() jobs.LSeq     // our head, for the exchange of states; it must not block. nil omits that
+	Keys          [][]byte             // 32 bytes each, the first for sending; none disables encryption, for loopback only
+	Head          func() jobs.LSeq     // this node's head, for the state exchange; optional, must not block
 	Transport     memberlist.Transport // nil: UDP and TCP at Bind
 	Log           *slog.Logger
 }
 
-// Events receives the events of gossip. memberlist's goroutines call its
-// methods, all but Hinted and Copies under memberlist's lock, so they must not
-// block: they stop everything else it does. Alive and Dead come one at a time.
-// The methods may call any method of Agent but Run and Mute. The first calls may
-// come before New returns.
+// Events receives gossip's events on memberlist's goroutines. The methods must not block: all but
+// Hinted and Copies run under memberlist's lock. Calls to Alive and Dead are serialized. The
+// methods may call any method of Agent except Run and Mute, and may be called before New returns.
 type Events interface {
 	// Alive is called when a node is alive, or its metadata has changed: a new boot.
 	Alive(m Member)
@@ -71,8 +69,8 @@ type Events interface {
 	Dead(node string)
 	// Hinted is called when a node's head has moved.
 	Hinted(node string, boot8 [8]byte, head jobs.LSeq)
-	// Copies receives a whole packet of copies, which claims to be of the
-	// node's boot and which it may keep. The rows in it are not checked.
+	// Copies receives a packet of row copies that carries the node's boot. The callee may retain
+	// the packet. The rows have not been validated.
 	Copies(node string, packet []byte)
 	// Stranger is called when a node was rejected, at most once a minute per
 	// name. The name is "" if it is not known.
@@ -101,9 +99,8 @@ type Counts struct {
 	Refused             int64 // times a node was rejected
 }
 
-// Agent is a node's membership: memberlist, configured for two nodes, and the
-// loop that joins the peer again, for ever, which memberlist does not do. All
-// methods are safe for concurrent use.
+// Agent runs memberlist, configured for two nodes, and keeps rejoining the peer, which memberlist
+// does not do. All methods are safe for concurrent use.
 type Agent struct {
 	cfg    Config
 	ev     Events
@@ -142,9 +139,8 @@ type peer struct {
 	to memberlist.Node
 }
 
-// New binds, and listens: a peer may join us from now on. It joins
-// nobody. The caller must call Run, if only with a context that is done: that
-// closes it.
+// New starts listening, so that a peer can join, but does not join. The caller must call Run to
+// close the Agent, if only with a cancelled context.
 func New(cfg Config, ev Events) (*Agent, error) {
 	g := &Agent{
 		cfg:    cfg,
@@ -257,10 +253,9 @@ func (g *Agent) source() (net.IP, error) {
 // Addr returns the address that gossip listens on.
 func (g *Agent) Addr() string { return g.bound }
 
-// Run joins the peer whenever it is not there, and sends hints, until ctx is
-// done. Then it sends the peer a leave message, for 500 ms at most, closes and
-// waits for its goroutines: 1 s more if a join is in progress. memberlist's own
-// goroutines end by themselves within its TCPTimeout.
+// Run rejoins the peer whenever necessary and sends hints until ctx is done. It then sends a leave
+// message, for at most 500 ms, closes the Agent and waits for its goroutines, which takes up to 1
+// s more if a join is in progress. memberlist's own goroutines end within its TCPTimeout.
 func (g *Agent) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() { g.joinLoop(ctx) })
@@ -280,16 +275,15 @@ func (g *Agent) Run(ctx context.Context) error {
 // our name: the message would remove that node.
 func (g *Agent) SkipLeave() { g.skipLeave.Store(true) }
 
-// Hint sends the peer, if there is one, our new head and how busy we are. At
-// most one packet leaves per 10 ms, with the latest values; it may be lost. It
-// never blocks.
+// Hint sends this node's head and load to the peer, best effort and without blocking. Hints are
+// coalesced to at most one packet per 10 ms.
 func (g *Agent) Hint(head jobs.LSeq, waiting, free int64) {
 	g.mu.Lock()
 	g.hint = wire.Hint{Boot: g.cfg.Boot, Head: head, Waiting: waiting, FreeWorkers: free}
 	g.mu.Unlock()
 	select {
 	case g.hints <- struct{}{}:
-	default: // the one that waits will have these values
+	default: // the pending hint will have these values
 	}
 }
 
@@ -348,11 +342,10 @@ func (g *Agent) hintLoop(ctx context.Context) {
 	}
 }
 
-// SendCopies sends the peer one packet of copies, of at most 1300 bytes: with
-// label, checksum and encryption it is a datagram of 1400, if the cluster's
-// name has no more than 60. It reports whether the packet was sent: not if it
-// is too large, if no peer is alive, or if the network rejected it. A packet
-// that was sent may still be lost.
+// SendCopies sends the peer a packet of row copies of at most 1300 bytes. With label, checksum and
+// encryption the datagram stays within 1400 bytes if the cluster's name has at most 60. It returns
+// false if the packet is too large, no peer is alive or the send failed. A sent packet may still
+// be lost.
 func (g *Agent) SendCopies(packet []byte) bool {
 	if len(packet) > wire.MaxPacket || !g.send(packet) {
 		return false
@@ -375,10 +368,9 @@ func (g *Agent) send(packet []byte) bool {
 	return true
 }
 
-// Mute suppresses gossip, for tests and to show that nothing depends on it: once
-// the engine was notified of a peer, it gets no more events, and no hint, no copy
-// and no head is sent. The nodes continue to list each other. When unmuted, it
-// reports what has changed. It must not be called from Events.
+// Mute suppresses gossip, so that tests can show that nothing depends on it. After the first
+// Alive, no more events are delivered and no hints, copies or heads are sent, but the nodes keep
+// listing each other. Unmuting reports any changes. Mute must not be called from Events.
 func (g *Agent) Mute(on bool) {
 	g.mu.Lock()
 	g.muted = on
@@ -475,8 +467,8 @@ type notice struct {
 
 const (
 	noticeInterval = time.Minute
-	noticeGap      = 20 * time.Second // after it patience starts again
-	maxNotices     = 64               // others choose the keys
+	noticeGap      = 20 * time.Second // a longer gap restarts the patience
+	maxNotices     = 64               // the keys come from remote input
 )
 
 // due reports whether to log the message for key, and how often it was suppressed

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// joinLoop joins at once, and then again and again: without it a pair that lost
-// contact for a second stays apart for ever.
+// joinLoop joins immediately and then periodically. Without it, a pair that lost contact for a
+// second would never reconnect.
 func (g *Agent) joinLoop(ctx context.Context) {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
@@ -33,8 +33,8 @@ func (g *Agent) joinLoop(ctx context.Context) {
 	}
 }
 
-// pause returns how long to wait for the next join, 20 % more or less: two
-// nodes that join each other at the same instant must not do so for ever.
+// pause returns the delay before the next join. A jitter of 20 % keeps two nodes from always
+// joining each other at the same instant.
 func (g *Agent) pause() time.Duration {
 	g.mu.Lock()
 	d := refreshInterval
@@ -111,8 +111,8 @@ func resolve(ctx context.Context, addr string) ([]string, error) {
 	return hosts, nil
 }
 
-// Rejoin makes us join the peer now: its HTTP request reports that it does not
-// list us. It never blocks.
+// Rejoin triggers a join without blocking. Call it when the peer reports over HTTP that it does
+// not list this node.
 func (g *Agent) Rejoin() {
 	g.joinOften()
 	g.joinSoon()
@@ -128,7 +128,7 @@ func (g *Agent) joinOften() {
 func (g *Agent) joinSoon() {
 	select {
 	case g.join <- struct{}{}:
-	default: // it will anyway
+	default: // a join is already pending
 	}
 }
 

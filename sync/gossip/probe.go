@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// ProbeResult is the result of Probe: nil means that there was a response.
+// ProbeResult is the result of Probe. A nil error means that there was a response.
 type ProbeResult struct {
 	TCP, UDP error
 	Took     time.Duration // until the response by UDP
@@ -22,10 +22,9 @@ type ProbeResult struct {
 // lost.
 const probeTries = 3
 
-// Probe checks whether gossip responds at addr, host:port: whether it accepts a
-// connection by TCP, and answers a ping by UDP. It joins nobody, so the nodes
-// there do not record it. Only gossip of that cluster, with one of the keys if
-// there are any, answers a ping.
+// Probe checks whether gossip at addr, host:port, accepts a TCP connection and answers a UDP ping.
+// It does not join, so the probed nodes do not record it. A node answers the ping only if the
+// cluster and, with encryption, a key match.
 func Probe(ctx context.Context, addr, cluster string, keys [][]byte, timeout time.Duration) ProbeResult {
 	var p ProbeResult
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -67,7 +66,7 @@ func ping(addr, cluster string, keys [][]byte, timeout time.Duration) (time.Dura
 	if err != nil {
 		return 0, fmt.Errorf("open a local port for the probe: %w", err)
 	}
-	defer list.Shutdown() //nolint:errcheck // it has done its work
+	defer list.Shutdown() //nolint:errcheck // the probe is over
 	for range probeTries {
 		begin := time.Now()
 		if _, err = list.Ping("", to); err == nil {

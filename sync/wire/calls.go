@@ -19,30 +19,30 @@ import (
 // The parameters of GET /peer/changes. A number, flag or instant that is zero
 // is omitted; wait and now are microseconds, IDs 32 hexadecimal digits.
 const (
-	askNode        = "node"
-	askCluster     = "cluster"
-	askStore       = "store"
-	askMe          = "me"
-	askProto       = "proto" // "min-max"
-	askSchema      = "schema"
-	askMemberEpoch = "member_epoch"
-	askComplete    = "complete"
-	askNow         = "now"
-	askBoot        = "boot"
-	askAt          = "at"
-	askSeenHead    = "seen_head"
-	askBackAt      = "back_at"
-	askBackTo      = "back_to"
-	askUnlisted    = "unlisted"
-	askWait        = "wait"
-	askRows        = "max_rows"
-	askBytes       = "max_bytes"
-	askAhead       = "ahead"
-	askWordOf      = "word_of"
-	askWord        = "word"
-	askDone        = "done_" // begins the names of Durable
-	askEffects     = "effects"
-	askParkedFrom  = "parked_from"
+	paramNode        = "node"
+	paramCluster     = "cluster"
+	paramStore       = "store"
+	paramMe          = "me"
+	paramProto       = "proto" // "min-max"
+	paramSchema      = "schema"
+	paramMemberEpoch = "member_epoch"
+	paramComplete    = "complete"
+	paramNow         = "now"
+	paramBoot        = "boot"
+	paramAt          = "at"
+	paramSeenHead    = "seen_head"
+	paramBackAt      = "back_at"
+	paramBackTo      = "back_to"
+	paramUnlisted    = "unlisted"
+	paramWait        = "wait"
+	paramRows        = "max_rows"
+	paramBytes       = "max_bytes"
+	paramAhead       = "ahead"
+	paramWordOf      = "word_of"
+	paramWord        = "word"
+	paramDone        = "done_" // prefix of the parameters of Durable
+	paramEffects     = "effects"
+	paramParkedFrom  = "parked_from"
 )
 
 // EncodeRequest returns q as the query of GET /peer/changes.
@@ -58,88 +58,86 @@ func EncodeRequest(q Request) url.Values {
 			v.Set(name, "1")
 		}
 	}
-	v.Set(askNode, q.Node)
+	v.Set(paramNode, q.Node)
 	if q.Cluster != "" {
-		v.Set(askCluster, q.Cluster)
+		v.Set(paramCluster, q.Cluster)
 	}
-	v.Set(askStore, hex.EncodeToString(q.Store[:]))
-	v.Set(askMe, hex.EncodeToString(q.Boot[:]))
-	v.Set(askProto, strconv.Itoa(q.ProtoMin)+"-"+strconv.Itoa(q.ProtoMax))
-	number(askSchema, int64(q.Schema))
-	number(askMemberEpoch, q.MemberEpoch)
-	flag(askComplete, q.Complete)
-	number(askNow, max(Micros(q.Now), 0)) // a wrong clock is no reason for a rejection
+	v.Set(paramStore, hex.EncodeToString(q.Store[:]))
+	v.Set(paramMe, hex.EncodeToString(q.Boot[:]))
+	v.Set(paramProto, strconv.Itoa(q.ProtoMin)+"-"+strconv.Itoa(q.ProtoMax))
+	number(paramSchema, int64(q.Schema))
+	number(paramMemberEpoch, q.MemberEpoch)
+	flag(paramComplete, q.Complete)
+	number(paramNow, max(Micros(q.Now), 0)) // a wrong clock must not cause a rejection
 	if q.Cursor.Boot != (jobs.ID{}) {
-		v.Set(askBoot, hex.EncodeToString(q.Cursor.Boot[:]))
+		v.Set(paramBoot, hex.EncodeToString(q.Cursor.Boot[:]))
 	}
-	number(askAt, int64(q.Cursor.At))
-	number(askSeenHead, int64(q.Cursor.SeenHead))
-	number(askBackAt, int64(q.Cursor.BackAt))
-	number(askBackTo, int64(q.Cursor.BackTo))
+	number(paramAt, int64(q.Cursor.At))
+	number(paramSeenHead, int64(q.Cursor.SeenHead))
+	number(paramBackAt, int64(q.Cursor.BackAt))
+	number(paramBackTo, int64(q.Cursor.BackTo))
 	if q.Ahead {
-		flag(askAhead, true)
+		flag(paramAhead, true)
 		if q.Durable.Boot != (jobs.ID{}) {
-			v.Set(askDone+askBoot, hex.EncodeToString(q.Durable.Boot[:]))
+			v.Set(paramDone+paramBoot, hex.EncodeToString(q.Durable.Boot[:]))
 		}
-		number(askDone+askAt, int64(q.Durable.At))
-		number(askDone+askSeenHead, int64(q.Durable.SeenHead))
-		number(askDone+askBackAt, int64(q.Durable.BackAt))
-		number(askDone+askBackTo, int64(q.Durable.BackTo))
+		number(paramDone+paramAt, int64(q.Durable.At))
+		number(paramDone+paramSeenHead, int64(q.Durable.SeenHead))
+		number(paramDone+paramBackAt, int64(q.Durable.BackAt))
+		number(paramDone+paramBackTo, int64(q.Durable.BackTo))
 	}
-	if q.WordOf != (jobs.ID{}) {
-		v.Set(askWordOf, hex.EncodeToString(q.WordOf[:]))
-		number(askWord, int64(q.Word))
+	if q.AckTokenBoot != (jobs.ID{}) {
+		v.Set(paramWordOf, hex.EncodeToString(q.AckTokenBoot[:]))
+		number(paramWord, int64(q.AckToken))
 	}
 	if len(q.Effects) > 0 {
 		b := make([]byte, 0, len(q.Effects)*effectBytes)
 		for _, f := range q.Effects {
 			b = append(append(b, f.ID[:]...), byte(f.Rank))
 		}
-		v.Set(askEffects, base64.RawURLEncoding.EncodeToString(b))
+		v.Set(paramEffects, base64.RawURLEncoding.EncodeToString(b))
 	}
-	number(askParkedFrom, int64(q.ParkedFrom))
-	flag(askUnlisted, q.Unlisted)
-	number(askWait, max(q.Wait.Microseconds(), 0))
-	number(askRows, int64(q.Rows))
-	number(askBytes, int64(q.Bytes))
+	number(paramParkedFrom, int64(q.ParkedFrom))
+	flag(paramUnlisted, q.Unlisted)
+	number(paramWait, max(q.Wait.Microseconds(), 0))
+	number(paramRows, int64(q.Rows))
+	number(paramBytes, int64(q.Bytes))
 	return v
 }
 
-// DecodeRequest decodes the query of GET /peer/changes. The error names the
-// first parameter that is missing, repeated, malformed or negative, or says why
-// no cursor can be like this; unknown parameters are skipped. Wait, Rows and
-// Bytes are cut to MaxPark, MaxChunkRows and MaxChunkBytes; without Rows or
-// Bytes the request gets the maximum.
+// DecodeRequest decodes the query of GET /peer/changes. The error names the first missing,
+// repeated or invalid parameter; unknown parameters are skipped. Wait, Rows and Bytes are capped
+// at MaxPark, MaxChunkRows and MaxChunkBytes. Rows and Bytes default to their caps.
 func DecodeRequest(v url.Values) (Request, error) {
 	p := params{v: v}
 	var q Request
-	q.Node = p.text(askNode)
-	q.Cluster = p.text(askCluster)
-	q.Store = p.id(askStore)
-	q.Boot = p.id(askMe)
-	q.ProtoMin, q.ProtoMax = p.span(askProto)
-	q.Schema = int(p.number(askSchema, math.MaxInt32))
-	q.MemberEpoch = p.number(askMemberEpoch, math.MaxInt64)
-	q.Complete = p.flag(askComplete)
-	now := p.number(askNow, math.MaxInt64)
+	q.Node = p.text(paramNode)
+	q.Cluster = p.text(paramCluster)
+	q.Store = p.id(paramStore)
+	q.Boot = p.id(paramMe)
+	q.ProtoMin, q.ProtoMax = p.span(paramProto)
+	q.Schema = int(p.number(paramSchema, math.MaxInt32))
+	q.MemberEpoch = p.number(paramMemberEpoch, math.MaxInt64)
+	q.Complete = p.flag(paramComplete)
+	now := p.number(paramNow, math.MaxInt64)
 	q.Cursor = p.cursor("")
-	if q.Ahead = p.flag(askAhead); q.Ahead {
-		q.Durable = p.cursor(askDone)
+	if q.Ahead = p.flag(paramAhead); q.Ahead {
+		q.Durable = p.cursor(paramDone)
 	}
-	q.WordOf, q.Word = p.id(askWordOf), uint64(p.number(askWord, math.MaxInt64))
-	q.Effects = p.effects(askEffects)
-	q.ParkedFrom = jobs.LSeq(p.number(askParkedFrom, math.MaxInt64))
-	q.Unlisted = p.flag(askUnlisted)
-	wait := p.number(askWait, math.MaxInt64)
-	rows, size := p.number(askRows, math.MaxInt64), p.number(askBytes, math.MaxInt64)
+	q.AckTokenBoot, q.AckToken = p.id(paramWordOf), uint64(p.number(paramWord, math.MaxInt64))
+	q.Effects = p.effects(paramEffects)
+	q.ParkedFrom = jobs.LSeq(p.number(paramParkedFrom, math.MaxInt64))
+	q.Unlisted = p.flag(paramUnlisted)
+	wait := p.number(paramWait, math.MaxInt64)
+	rows, size := p.number(paramRows, math.MaxInt64), p.number(paramBytes, math.MaxInt64)
 	if p.err != nil {
 		return Request{}, p.err
 	}
 	var err error
 	if q.Now, err = FromMicros(now); err != nil {
-		return Request{}, fmt.Errorf("parameter %s: %w", askNow, err)
+		return Request{}, fmt.Errorf("parameter %s: %w", paramNow, err)
 	}
-	if err := q.Identity.check(askStore, askMe); err != nil {
+	if err := q.Identity.check(paramStore, paramMe); err != nil {
 		return Request{}, fmt.Errorf("parameter %w", err)
 	}
 	if p.err != nil {
@@ -162,20 +160,20 @@ type params struct {
 	err error
 }
 
-// cursor decodes a cursor, the names of whose parts begin with prefix.
+// cursor decodes the cursor whose parameter names begin with prefix.
 func (p *params) cursor(prefix string) jobs.Cursor {
 	c := jobs.Cursor{
-		Boot: p.id(prefix + askBoot),
-		At:   jobs.LSeq(p.number(prefix+askAt, math.MaxInt64)), SeenHead: jobs.LSeq(p.number(prefix+askSeenHead, math.MaxInt64)),
-		BackAt: jobs.LSeq(p.number(prefix+askBackAt, math.MaxInt64)), BackTo: jobs.LSeq(p.number(prefix+askBackTo, math.MaxInt64)),
+		Boot: p.id(prefix + paramBoot),
+		At:   jobs.LSeq(p.number(prefix+paramAt, math.MaxInt64)), SeenHead: jobs.LSeq(p.number(prefix+paramSeenHead, math.MaxInt64)),
+		BackAt: jobs.LSeq(p.number(prefix+paramBackAt, math.MaxInt64)), BackTo: jobs.LSeq(p.number(prefix+paramBackTo, math.MaxInt64)),
 	}
 	switch {
 	case c.At > c.SeenHead:
-		p.fail(prefix+askAt, "%d is above the head, %d", c.At, c.SeenHead)
+		p.fail(prefix+paramAt, "%d is above the head, %d", c.At, c.SeenHead)
 	case c.BackTo > c.SeenHead:
-		p.fail(prefix+askBackTo, "%d is above the head, %d", c.BackTo, c.SeenHead)
+		p.fail(prefix+paramBackTo, "%d is above the head, %d", c.BackTo, c.SeenHead)
 	case c.BackAt > c.BackTo:
-		p.fail(prefix+askBackAt, "%d is above %s, %d", c.BackAt, prefix+askBackTo, c.BackTo)
+		p.fail(prefix+paramBackAt, "%d is above %s, %d", c.BackAt, prefix+paramBackTo, c.BackTo)
 	}
 	return c
 }
@@ -307,7 +305,7 @@ func DecodeBody(r io.Reader, v any) error {
 	return nil
 }
 
-// EncodeBody encodes values that JSON can always hold.
+// EncodeBody returns v as JSON. It panics if v cannot be encoded.
 func EncodeBody(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -374,7 +372,7 @@ func DecodeFloorRequest(r io.Reader) (FloorRequest, error) {
 	return f, nil
 }
 
-// EncodeFloorReply returns f as the answer to POST /peer/gc.
+// EncodeFloorReply returns f as the response to POST /peer/gc.
 func EncodeFloorReply(f FloorReply) []byte {
 	return EncodeFloorRequest(FloorRequest(f))
 }
@@ -388,8 +386,8 @@ func DecodeFloorReply(r io.Reader) (FloorReply, error) {
 // EncodeRefusal returns r as the body of an error response.
 func EncodeRefusal(r *Refusal) []byte { return EncodeBody(r) }
 
-// DecodeRefusal decodes the result of EncodeRefusal. It returns an error if the
-// body did not come from a node: it has no code.
+// DecodeRefusal decodes the result of EncodeRefusal. A body without a code did not come from a
+// node, and is an error.
 func DecodeRefusal(r io.Reader) (*Refusal, error) {
 	var b Refusal
 	if err := DecodeBody(r, &b); err != nil {

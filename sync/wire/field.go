@@ -49,10 +49,9 @@ func appendBytes[T ~string | []byte](b []byte, key byte, v T) []byte {
 	return append(b, v...)
 }
 
-// eachField calls visit with the fields of a payload: the key, the bytes of its
-// value, and the bytes of the whole field. names holds the known keys. Of such
-// a key only the first field counts; seen has its bit. An error names the
-// message and the field.
+// eachField calls visit for each field of a payload with the key, the value and the raw field.
+// names lists the known keys. Only the first occurrence of a known key is visited, and sets the
+// key's bit in seen. An error names the message and the field.
 func eachField(message string, names []string, payload []byte, visit func(key uint64, val, raw []byte) error) (seen uint64, err error) {
 	for len(payload) > 0 {
 		key, val, rest, ok := cutField(payload)
@@ -78,7 +77,7 @@ func eachField(message string, names []string, payload []byte, visit func(key ui
 
 // cutField removes the first field from a payload; ok is false if it is incomplete.
 func cutField(payload []byte) (key uint64, val, rest []byte, ok bool) {
-	if len(payload) >= 2 && payload[0] < 0x80 && payload[1] < 0x80 { // like nearly all
+	if len(payload) >= 2 && payload[0] < 0x80 && payload[1] < 0x80 { // the common case
 		end := 2 + int(payload[1])
 		if end > len(payload) {
 			return 0, nil, nil, false
@@ -121,7 +120,7 @@ var (
 	lastMicro  = time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro() - 1
 )
 
-// readInstant decodes an instant. It equals, by ==, the one that jobs/store reads.
+// readInstant decodes a time. The result compares equal, by ==, to the time that jobs/store reads.
 func readInstant(val []byte) (time.Time, error) {
 	us, size := binary.Varint(val)
 	if size <= 0 || size != len(val) {
@@ -130,8 +129,7 @@ func readInstant(val []byte) (time.Time, error) {
 	return FromMicros(us)
 }
 
-// FromMicros returns the instant us microseconds after the Unix epoch, the
-// zero one for 0.
+// FromMicros returns the time us microseconds after the Unix epoch, or the zero time for 0.
 func FromMicros(us int64) (time.Time, error) {
 	switch {
 	case us == 0:

@@ -9,16 +9,15 @@
 //
 //	uvarint key | uvarint length | bytes
 //
-// A number is a uvarint and a flag the number 1. An instant is the microseconds
-// since the Unix epoch as a signed (zigzag) varint. IDs and values are their 16
-// and 64 bytes, Work is its low and then its high half, 8 bytes each. A field
-// that is zero is omitted, and a missing field is zero. A number has no signed
-// form: one that is negative by mistake is rejected by the receiver.
+// A number is a uvarint, and a flag is the number 1. A time is a signed (zigzag) varint of
+// microseconds since the Unix epoch. IDs and values are 16 and 64 raw bytes. Work is 16 bytes, low
+// half first. Zero fields are omitted, and a missing field is zero. Numbers are unsigned, so the
+// receiver rejects a mistaken negative number.
 //
-// Keys are only ever added. A reader skips unknown ones, but keeps those of a
-// row (Ext), which it sends again after the fields it knows. So of a repeated
-// key the first counts: a later release writes its own value before the one
-// that an older release had kept for it.
+// Keys are only ever added. A reader skips unknown keys, except in a row, where it keeps the
+// fields (Ext) and sends them again after the known fields. If a key is repeated the first
+// occurrence wins, so a later release's own value overrides the value that an older release had
+// kept.
 package wire
 
 import (
@@ -35,20 +34,20 @@ import (
 	"workmanager/jobs"
 )
 
-// Bounds of the data that one node accepts from the other.
+// Limits on the data that a node accepts from its peer.
 const (
 	maxFrame      = 1 << 20         // bytes of a payload
-	MaxChunkRows  = 1000            // rows of one answer
+	MaxChunkRows  = 1000            // rows of one reply
 	MaxEffects    = MaxChunkRows    // effects of one request; the next request has the rest
-	MaxChunkBytes = 1 << 20         // bytes of rows of one answer, about
-	MaxPark       = 2 * time.Second // how long a request waits for news
+	MaxChunkBytes = 1 << 20         // approximate bytes of rows in one reply
+	MaxPark       = 2 * time.Second // how long a request waits for new rows
 	MaxPacket     = 1300            // bytes of a gossip packet with copies
 	maxHint       = 64              // bytes of a hint
 	MaxNode       = 63              // bytes of a node's name
 	MaxCluster    = 252             // bytes of a cluster's name: memberlist allows 255 with our prefix
 	maxExt        = 4 << 10         // bytes of unknown fields of one row
 	maxFleet      = 8 << 10         // bytes of the scheduler's ledger
-	maxEpoch      = 1 << 53         // of a home: a larger one leaves no room to raise it
+	maxEpoch      = 1 << 53         // of a home; leaves room for increments
 )
 
 // The kinds of frames.
@@ -64,7 +63,7 @@ const headerBytes = 4 + 1 + 4
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// frameSum is the checksum of a frame or packet: of its kind, then of the rest.
+// frameSum returns the checksum of a frame or packet.
 func frameSum(kind, rest []byte) uint32 {
 	return crc32.Update(crc32.Update(0, castagnoli, kind), castagnoli, rest)
 }
@@ -83,19 +82,18 @@ func endFrame(b []byte, start int) []byte {
 	return b
 }
 
-// Why a stream of frames cannot be read further.
+// Errors that end a stream of frames.
 var (
 	errFrameLong  = errors.New("frame too long")
 	errFrameShort = errors.New("frame cut short")
 	errFrameSum   = errors.New("frame with a wrong checksum")
 )
 
-// FrameReader reads frames. It holds at most one of them, and is not safe for
-// concurrent use.
+// FrameReader reads frames, buffering at most one. It is not safe for concurrent use.
 type FrameReader struct {
 	r   *bufio.Reader
-	buf []byte // of a frame that r cannot hold
-	err error  // the first: after it nothing can be trusted
+	buf []byte // for a frame that exceeds r's buffer
+	err error  // the first error, returned by all later calls
 }
 
 // NewFrameReader returns a FrameReader over r, from which it reads ahead.
@@ -103,11 +101,10 @@ func NewFrameReader(r io.Reader) *FrameReader {
 	return &FrameReader{r: bufio.NewReaderSize(r, 64<<10)}
 }
 
-// Next returns the next frame; its payload is valid until the call after. The
-// error is io.EOF between two frames, wraps errFrameLong, errFrameShort or
-// errFrameSum if the frame is invalid, and is the error of the read otherwise.
-// One cut short wraps io.ErrUnexpectedEOF too: the connection broke, nobody
-// wrote garbage. The calls after an error return it again.
+// Next returns the next frame; the payload is valid until the following call. The error is io.EOF
+// at a frame boundary, wraps errFrameLong, errFrameShort or errFrameSum for an invalid frame, and
+// wraps the read error otherwise. For a truncated frame it also wraps io.ErrUnexpectedEOF, which
+// indicates a broken connection rather than corrupt data. Errors are sticky.
 func (f *FrameReader) Next() (kind byte, payload []byte, err error) {
 	if f.err == nil {
 		kind, payload, f.err = f.read()
@@ -168,7 +165,7 @@ func readError(err error, got, want int) error {
 	return fmt.Errorf("read frame: %w", err)
 }
 
-// The keys of HELLO. HEARTBEAT has some of them.
+// The keys of HELLO. HEARTBEAT uses a subset.
 const (
 	helloProtoMin = 1 + iota
 	helloProtoMax
@@ -233,8 +230,8 @@ func AppendHello(b []byte, h *Hello) []byte {
 	return endFrame(b, start)
 }
 
-// DecodeHello decodes the payload of a HELLO. It rejects an identity that no
-// node can have, but does not compare it with this node's.
+// DecodeHello decodes the payload of a HELLO. It rejects an invalid identity, but does not compare
+// the identity with this node's.
 func DecodeHello(payload []byte) (Hello, error) {
 	var h Hello
 	_, err := eachField("hello", helloNames, payload, func(key uint64, val, _ []byte) (err error) {
@@ -291,8 +288,8 @@ func DecodeHello(payload []byte) (Hello, error) {
 	return h, nil
 }
 
-// check returns an error naming the first field that no node can have. store
-// and boot are the names of these two in the message.
+// check returns an error naming the first invalid field. store and boot are the message's names
+// for Store and Boot.
 func (i *Identity) check(store, boot string) error {
 	switch {
 	case i.Node == "":
@@ -344,8 +341,8 @@ func DecodeHeartbeat(payload []byte) (Heartbeat, error) {
 	return h, nil
 }
 
-// appendLoad appends the fields of l. A count that is negative for a moment is
-// sent as 0. The caller must limit Fleet to maxFleet bytes.
+// appendLoad appends the fields of l. A transiently negative count is sent as 0. The caller must
+// limit Fleet to maxFleet bytes.
 func appendLoad(b []byte, l *Load) []byte {
 	b = appendUint(b, helloWaiting, uint64(max(l.Waiting, 0)))
 	if l.Remaining != (jobs.Work{}) {
@@ -356,7 +353,7 @@ func appendLoad(b []byte, l *Load) []byte {
 	b = appendUint(b, helloLeased, uint64(max(l.Leased, 0)))
 	b = appendUint(b, helloFreeLanes, uint64(max(l.FreeLanes, 0)))
 	b = appendUint(b, helloWorkers, uint64(max(l.Workers, 0)))
-	if l.Fleet != nil { // an empty ledger is not an unchanged one
+	if l.Fleet != nil { // empty differs from nil, which means unchanged
 		b = append(b, helloFleet)
 		b = binary.AppendUvarint(b, uint64(len(l.Fleet)))
 		b = append(b, l.Fleet...)
@@ -370,7 +367,7 @@ func appendLoad(b []byte, l *Load) []byte {
 	return b
 }
 
-// field decodes one field; it skips a key that is none of l's.
+// field decodes one field of a Load and skips other keys.
 func (l *Load) field(key uint64, val []byte) (err error) {
 	switch key {
 	case helloWaiting:
@@ -427,11 +424,11 @@ func AppendEnd(b []byte, e *End) []byte {
 	b = appendUint(b, endSeenHead, uint64(e.SeenHead))
 	b = appendUint(b, endBackAt, uint64(e.BackAt))
 	b = appendFlag(b, endMore, e.More)
-	if e.HasRCov { // 0 means that no result was sent, a missing field that it is not known
+	if e.HasRCov { // 0 means no result was sent; a missing field means unknown
 		b = append(b, endRCov, 0)
 		b = endUint(b, uint64(e.RCov))
 	}
-	b = appendUint(b, endWord, e.Word)
+	b = appendUint(b, endWord, e.AckToken)
 	return endFrame(b, start)
 }
 
@@ -453,7 +450,7 @@ func DecodeEnd(payload []byte) (End, error) {
 			e.RCov, err = readNumber[jobs.RSeq](val, math.MaxInt64)
 			e.HasRCov = true
 		case endWord:
-			e.Word, err = readNumber[uint64](val, math.MaxInt64)
+			e.AckToken, err = readNumber[uint64](val, math.MaxInt64)
 		}
 		return err
 	})

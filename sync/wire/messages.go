@@ -7,8 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// The protocol between two nodes. Fields are only ever added, each with its own
-// number (row.go and others) and a zero value that keeps the earlier meaning.
+// Protocol versions. Fields are only ever added, each with a new key and a zero value that
+// preserves the earlier meaning.
 const (
 	ProtoMin = 1
 	ProtoMax = ProtoPrograms
@@ -33,13 +33,13 @@ type Identity struct {
 // ahead, everything that Durable covers.
 type Request struct {
 	Identity
-	Cursor   jobs.Cursor
-	Complete bool      // see Whole in package sync
-	Now      time.Time // the sender's clock, for display only
-	Ahead    bool      // sent while the previous chunk is being written
-	Durable  jobs.Cursor
-	WordOf   jobs.ID // the boot that issued the ack token, zero for none
-	Word     uint64  // the newest ack token that the sender has received
+	Cursor       jobs.Cursor
+	Complete     bool      // see Whole in package sync
+	Now          time.Time // the sender's clock, for display only
+	Ahead        bool      // sent while the previous chunk is being written
+	Durable      jobs.Cursor
+	AckTokenBoot jobs.ID // the boot that issued the ack token, zero for none
+	AckToken     uint64  // the newest ack token that the sender has received
 	// Effects lists the rows with blobs that have taken effect at the sender since its last
 	// successful request. EffectsTo is the sequence number of the last entry.
 	Effects   []jobs.Effect
@@ -74,24 +74,24 @@ type Hello struct {
 	Load     Load
 }
 
-// Load is how busy a node is: a snapshot that replaces the last one.
+// Load is a snapshot of how busy a node is.
 type Load struct {
-	Waiting   int64     // waiting jobs of its home
-	Remaining jobs.Work // iterations left of the jobs of its home
+	Waiting   int64     // queued jobs whose home is the node
+	Remaining jobs.Work // iterations left in the jobs whose home is the node
 	Leased    int64
 	FreeLanes int64
-	Workers   int64  // cores of its live workers
-	Rate      int64  // their iterations a second
-	Done      int64  // jobs completed in 1,000 s
-	Arriving  int64  // jobs enqueued in 1,000 s
-	Incoming  int64  // iterations a second of the enqueued jobs
+	Workers   int64  // cores of live workers
+	Rate      int64  // iterations per second of those workers
+	Done      int64  // jobs completed per 1,000 s
+	Arriving  int64  // jobs enqueued per 1,000 s
+	Incoming  int64  // iterations enqueued per second
 	Fleet     []byte // the scheduler's shared data, nil if unchanged
 
 	Parked    int64         // jobs that are waiting for blobs
 	ParkedFor time.Duration // age of the oldest parked job
 }
 
-// Heartbeat is sent while a request is parked.
+// Heartbeat is sent periodically during a long poll.
 type Heartbeat struct {
 	Head jobs.LSeq
 	Now  time.Time
@@ -105,7 +105,7 @@ type End struct {
 	More         bool
 	RCov         jobs.RSeq
 	HasRCov      bool
-	Word         uint64 // ack token: a request that returns it was sent after this reply, so its cursor is current
+	AckToken     uint64 // ack token: a request that returns it was sent after this reply, so its cursor is current
 }
 
 // Reply is a whole reply, without heartbeats.
@@ -115,7 +115,7 @@ type Reply struct {
 	End   End
 }
 
-// Refusal is the reason why a node rejects another. It is an error.
+// Refusal is the error with which a node rejects another node's request.
 type Refusal struct {
 	Code   string `json:"code"`
 	Detail string `json:"detail"`
@@ -123,11 +123,11 @@ type Refusal struct {
 
 // The codes of a refusal.
 const (
-	RefusedCluster   = "cluster"    // of another cluster
+	RefusedCluster   = "cluster"    // a node of another cluster
 	RefusedSameStore = "same_store" // one database file on two nodes: a cloned disk
 	RefusedSameNode  = "same_node"  // two nodes with one name
 	RefusedTwin      = "twin"       // another node of its name is running, and is the peer
-	RefusedStranger  = "stranger"   // a third node: this one has its peer
+	RefusedStranger  = "stranger"   // a third node
 	RefusedProto     = "proto"      // no common version of the protocol
 	RefusedKinds     = "kinds"      // this node has program jobs, which the other node's release does not support
 	RefusedRound     = "round"      // a floor cannot be agreed now

@@ -31,7 +31,7 @@ func endPacket(b []byte, start int) []byte {
 	return b
 }
 
-// OpenPacket returns the boot and the content of a packet of the kind.
+// OpenPacket verifies a packet of the given kind and returns the sender's boot and the payload.
 func OpenPacket(packet []byte, kind byte) (boot jobs.ID, content []byte, err error) {
 	if len(packet) < packetBytes || packet[0] != kind {
 		return jobs.ID{}, nil, fmt.Errorf("%d bytes are not a packet of kind %#x", len(packet), kind)
@@ -46,10 +46,9 @@ func OpenPacket(packet []byte, kind byte) (boot jobs.ID, content []byte, err err
 	return boot, packet[packetBytes:], nil
 }
 
-// AppendCopies appends one packet of at most size bytes with copies of rows,
-// from the first on. taken is how many rows it has handled: those in the
-// packet, and those too large for any, which only the feed carries. If that
-// leaves none, out is b, and there is nothing to send.
+// AppendCopies appends one packet of at most size bytes with a prefix of rows. taken is the length
+// of that prefix, including rows that are skipped because they fit no packet; only the feed
+// carries those. If the packet would be empty, out is b.
 func AppendCopies(b []byte, boot jobs.ID, rows []jobs.Row, size int) (out []byte, taken int) {
 	b, start := beginPacket(b, PacketCopies, boot)
 	first := len(b)
@@ -96,8 +95,7 @@ func DecodeCopies(packet []byte) (boot jobs.ID, rows []jobs.Row, err error) {
 	return boot, rows, nil
 }
 
-// Hint notifies the peer that there may be something to fetch. It decides
-// nothing.
+// Hint notifies the peer that there may be rows to fetch. It is only advisory.
 type Hint struct {
 	Boot                 jobs.ID // of the sender
 	Head                 jobs.LSeq

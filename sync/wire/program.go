@@ -178,11 +178,11 @@ func checkProgramFields(r *jobs.Row) error {
 	case sha512.Sum512(b.Action) != j.V1:
 		return errors.New("row: action: SHA-512 does not match v1")
 	case j.Missing && j.Rank != jobs.Failed:
-		return fmt.Errorf("row: mark: the input is missing, but the job is %s", shown(j))
+		return fmt.Errorf("row: mark: the input is missing, but the job is %s", stateName(j))
 	case j.Expired && j.Rank != jobs.Completed:
-		return fmt.Errorf("row: mark: the output has expired, but the job is %s", shown(j))
+		return fmt.Errorf("row: mark: the output has expired, but the job is %s", stateName(j))
 	case (b.Output > 0 || b.OutputType != "") && j.Rank != jobs.Completed:
-		return fmt.Errorf("row: output: is set, but the job is %s", shown(j))
+		return fmt.Errorf("row: output: is set, but the job is %s", stateName(j))
 	}
 	if err := b.Read(); err != nil {
 		return fmt.Errorf("row: action: %w", err)

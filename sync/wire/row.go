@@ -41,16 +41,14 @@ const (
 	rowRetries // since SchemaRetries
 )
 
-// restartedBytes is the size of rowRestarted, the checkpoint of a job that was
-// rolled back: its position and its value. A release without rollbacks reads no
-// checkpoint in such a row, and newer ones ignore any that it has kept, or adds
-// later.
+// restartedBytes is the size of rowRestarted: the position and value of a rolled-back job's
+// checkpoint. A release without rollbacks sees no checkpoint in such a row, and newer releases
+// ignore any checkpoint that the older release keeps or adds.
 const restartedBytes = 8 + len(jobs.Value{})
 
-// SchemaRungs is the first schema that has kept checkpoints. An older peer
-// keeps them as unknown fields, of which it accepts maxExt bytes, so it is sent
-// the first FewRungs only. It gets the others when it has this release and the
-// two compare.
+// SchemaRungs is the first schema with kept checkpoints. An older peer stores them as unknown
+// fields, limited to maxExt bytes, so it is sent only the first FewRungs. After its upgrade, a
+// comparison delivers the rest.
 const (
 	SchemaRungs = 3
 	FewRungs    = 60
@@ -133,7 +131,7 @@ func AppendRowFields(b []byte, r *jobs.Row) []byte {
 	return append(b, r.Ext...)
 }
 
-// ForSchema returns the row in the form that a peer with the schema can keep.
+// ForSchema returns the row in a form that a peer with the given schema can store.
 func ForSchema(r jobs.Row, schema int) jobs.Row {
 	if schema < SchemaRungs {
 		r.Job.Rungs = r.Job.Rungs.First(FewRungs)
@@ -147,22 +145,20 @@ func DecodeRow(payload []byte) (jobs.Row, error) {
 	return d.Decode(payload)
 }
 
-// RowDecoder decodes rows. It caches the names of the last nodes, so that only
-// the reason of a failure and unknown fields are allocated. The zero value is
-// ready; it is not safe for concurrent use.
+// RowDecoder decodes rows. It caches recent node and owner names to avoid allocations. The zero
+// value is ready to use; it is not safe for concurrent use.
 type RowDecoder struct {
 	nodes, owners recent
 }
 
-// recent is the names that were last read.
+// recent is a cache of recently decoded names.
 type recent struct {
 	names [4]string
 	next  int
 }
 
-// Decode decodes the payload of a ROW. It rejects an impossible row with an
-// error naming the field: every row that it returns passes the CHECKs of the
-// store (jobs/store/migrations), and more. It keeps no part of payload.
+// Decode decodes the payload of a ROW without retaining it. The error names the invalid field.
+// Validation is stricter than the store's CHECK constraints (jobs/store/migrations).
 func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 	var r jobs.Row
 	j := &r.Job
@@ -275,9 +271,8 @@ func (c *recent) name(val []byte, limit int) (string, error) {
 	return s, err
 }
 
-// checkRow returns an error naming the first field that no job can have. seen
-// has the fields that were present. A failed job's reason may be empty: an
-// empty field is omitted.
+// checkRow returns an error naming the first invalid field. seen has a bit for each field that was
+// present. A failed job may lack a reason, because empty fields are omitted.
 func checkRow(j *jobs.Job, seen uint64) error {
 	has := func(key uint) bool { return seen>>key&1 == 1 }
 	completed := j.Rank == jobs.Completed && !j.Purged
@@ -301,21 +296,21 @@ func checkRow(j *jobs.Job, seen uint64) error {
 	case j.Iterations == 1 && !j.Ended() && j.Kind == "":
 		return errors.New("row: rank: open, but a job of one iteration is completed on creation")
 	case has(rowResult) && !completed:
-		return fmt.Errorf("row: result: is set, but the job is %s", shown(j))
+		return fmt.Errorf("row: result: is set, but the job is %s", stateName(j))
 	case !has(rowResult) && completed:
 		return errors.New("row: result: is missing")
 	case completed && j.Iterations == 1 && j.Result != j.V1 && j.Kind == "":
 		return errors.New("row: result: is not v1, the value of one iteration")
 	case j.Verified && !completed:
-		return fmt.Errorf("row: verified: is set, but the job is %s", shown(j))
+		return fmt.Errorf("row: verified: is set, but the job is %s", stateName(j))
 	case j.Err != "" && j.Rank != jobs.Failed:
-		return fmt.Errorf("row: err: is set, but the job is %s", shown(j))
+		return fmt.Errorf("row: err: is set, but the job is %s", stateName(j))
 	case j.DoneAt.IsZero() && j.Ended():
 		return errors.New("row: done_at: is missing")
 	case !j.DoneAt.IsZero() && !j.Ended():
 		return errors.New("row: done_at: is set, but the job is open")
 	case j.Checkpoint.Done > 0 && j.Ended():
-		return fmt.Errorf("row: ck_done: is set, but the job is %s", shown(j))
+		return fmt.Errorf("row: ck_done: is set, but the job is %s", stateName(j))
 	case j.Checkpoint.Done > 0 && j.Checkpoint.Done >= j.Iterations:
 		return fmt.Errorf("row: ck_done: %d is not below the iterations, %d", j.Checkpoint.Done, j.Iterations)
 	case has(rowCkValue) != (j.Checkpoint.Done > 0):
@@ -329,13 +324,13 @@ func checkRow(j *jobs.Job, seen uint64) error {
 	case j.ResumedFrom >= j.Iterations:
 		return fmt.Errorf("row: resumed_from: %d is not below the iterations, %d", j.ResumedFrom, j.Iterations)
 	case j.Lost > 0 && j.Ended():
-		return fmt.Errorf("row: lost: is set, but the job is %s", shown(j))
+		return fmt.Errorf("row: lost: is set, but the job is %s", stateName(j))
 	}
 	return nil
 }
 
-// takeRestarted sets the checkpoint of a job that was rolled back. Any other in
-// the row comes from a release without rollbacks.
+// takeRestarted sets the checkpoint of a rolled-back job. Any other checkpoint in the row comes
+// from a release without rollbacks.
 func takeRestarted(j *jobs.Job, p jobs.Progress, seen uint64) error {
 	has := seen>>rowRestarted&1 == 1
 	switch {
@@ -356,7 +351,7 @@ func takeRestarted(j *jobs.Job, p jobs.Progress, seen uint64) error {
 }
 
 // shown returns the state of a job for an error.
-func shown(j *jobs.Job) string {
+func stateName(j *jobs.Job) string {
 	if j.Purged {
 		return "purged"
 	}

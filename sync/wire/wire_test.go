@@ -359,24 +359,24 @@ func TestRequestRoundTrip(t *testing.T) {
 		t.Errorf("wait -1 s, a clock before 1970: wait %v, now %v, %v, want none", got.Wait, got.Now, err)
 	}
 	for name, values := range map[string][]string{
-		askNode:        {"", strings.Repeat("n", 64)},
-		askCluster:     {strings.Repeat("n", 253)},
-		askStore:       {"", "1234", strings.Repeat("g", 32), strings.Repeat("0", 32)},
-		askMe:          {"", "1234", strings.Repeat("g", 32), strings.Repeat("0", 32)},
-		askProto:       {"", "1", "-", "1-", "-1", "0-1", "2-1", "1-2-3", "1--2", "+1-2", "1-99999999999"},
-		askSchema:      {"", "-1", "x", "99999999999"},
-		askMemberEpoch: {"", "-1", "1.5", "9223372036854775808"},
-		askComplete:    {"", "true", "2", "-1"},
-		askNow:         {"", "-1", "9223372036854775807"},
-		askBoot:        {"", "zz"},
-		askAt:          {"", "-1", "+1", " 1", "0x1", "1e3", "31", "18446744073709551616"},
-		askSeenHead:    {"", "-1"},
-		askBackAt:      {"", "-1", "10"},
-		askBackTo:      {"", "-1", "31"},
-		askUnlisted:    {"", "yes"},
-		askWait:        {"", "-1", "1s"},
-		askRows:        {"", "-1"},
-		askBytes:       {"", "-1"},
+		paramNode:        {"", strings.Repeat("n", 64)},
+		paramCluster:     {strings.Repeat("n", 253)},
+		paramStore:       {"", "1234", strings.Repeat("g", 32), strings.Repeat("0", 32)},
+		paramMe:          {"", "1234", strings.Repeat("g", 32), strings.Repeat("0", 32)},
+		paramProto:       {"", "1", "-", "1-", "-1", "0-1", "2-1", "1-2-3", "1--2", "+1-2", "1-99999999999"},
+		paramSchema:      {"", "-1", "x", "99999999999"},
+		paramMemberEpoch: {"", "-1", "1.5", "9223372036854775808"},
+		paramComplete:    {"", "true", "2", "-1"},
+		paramNow:         {"", "-1", "9223372036854775807"},
+		paramBoot:        {"", "zz"},
+		paramAt:          {"", "-1", "+1", " 1", "0x1", "1e3", "31", "18446744073709551616"},
+		paramSeenHead:    {"", "-1"},
+		paramBackAt:      {"", "-1", "10"},
+		paramBackTo:      {"", "-1", "31"},
+		paramUnlisted:    {"", "yes"},
+		paramWait:        {"", "-1", "1s"},
+		paramRows:        {"", "-1"},
+		paramBytes:       {"", "-1"},
 	} {
 		bad := [][]string{{"1", "1"}}
 		for _, s := range values {
@@ -390,7 +390,7 @@ func TestRequestRoundTrip(t *testing.T) {
 			}
 		}
 	}
-	for _, name := range []string{askNode, askStore, askMe, askProto} {
+	for _, name := range []string{paramNode, paramStore, paramMe, paramProto} {
 		v := EncodeRequest(full)
 		v.Del(name)
 		if _, err := DecodeRequest(v); err == nil || !strings.HasPrefix(err.Error(), "parameter "+name+": ") {

@@ -111,13 +111,13 @@ type batchTry struct {
 	resp *http.Response // of the last request, if it was refused
 }
 
-// send makes one request with all that is not answered and what comes after
-// it. It reports whether the batch is over: all answered, or not wanted.
+// send makes one request with all unanswered and new lines. It reports whether the batch is over,
+// because every line was answered or the caller stopped.
 func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) (over bool, err error) {
 	b.resp = nil
 	body := b.w.open()
 	defer body.Close()
-	// A request's own context: what is left of it ends with this call.
+	// Cancel whatever remains of the request when this call returns.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, b.url("/v1/jobs/batch", ackQuery(b.ack)), body)
@@ -159,7 +159,7 @@ func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) 
 			return false, b.unreachable(fmt.Errorf("invalid line %d in batch response: %.100q", sent, line))
 		}
 		if e := l.Error; e != nil && (jobs.Code(e.Code) == jobs.CodeStopping || jobs.Code(e.Code) == jobs.CodeUnavailable) {
-			return false, fromProblem(*e) // no fault of the job's: send it to the other
+			return false, fromProblem(*e) // not the job's fault; resend to the other node
 		}
 		s, err := toSubmitted(l)
 		if err != nil {
@@ -219,9 +219,8 @@ func toSubmitted(l api.BatchLine) (Submitted, error) {
 	return Submitted{ID: id, State: jobs.State(l.State), Durability: durability(l.Durability, ""), Existed: l.Existed}, nil
 }
 
-// window holds the lines of a batch from when they are read from the caller
-// until they are answered. One goroutine fills it, the transport's reads it,
-// possibly over several requests, and the caller's takes off what is answered.
+// window holds the unanswered lines of a batch. One goroutine fills it, the transport reads it,
+// possibly over several requests, and the caller's goroutine removes answered lines.
 type window struct {
 	mu    sync.Mutex // guards all below
 	moved *sync.Cond // on any change
@@ -230,7 +229,7 @@ type window struct {
 	bytes  int
 	first  int64 // the number of lines[0], from 1
 	ended  bool  // the caller has no more lines
-	closed bool  // nobody wants answers any more
+	closed bool  // the caller has stopped reading
 	reader *windowReader
 }
 
@@ -277,8 +276,8 @@ func (w *window) put(line []byte) bool {
 	return true
 }
 
-// answered takes the oldest line off and returns its number. It reports false
-// if that line was not sent, so that no answer can be to it.
+// answered removes the oldest line and returns its number. It reports false if that line has not
+// been sent.
 func (w *window) answered() (int64, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -309,8 +308,8 @@ func (w *window) close() {
 	w.moved.Broadcast()
 }
 
-// open returns the body of the next request: all lines not answered, then the
-// new ones as they come. The body before it gives no more.
+// open returns the body of the next request: all unanswered lines, then new lines as they arrive.
+// The previous body ends.
 func (w *window) open() io.ReadCloser {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -345,7 +344,7 @@ func (r *windowReader) Read(p []byte) (int, error) {
 			r.rest = r.w.lines[r.sent]
 			r.sent++
 		case n > 0:
-			return n, nil // what there is, rather than wait for more
+			return n, nil // return a short read rather than wait
 		case r.w.ended:
 			return 0, io.EOF
 		default:

@@ -73,7 +73,7 @@ type Client struct {
 	once    sync.Once
 	bases   []*url.URL
 	baseErr error
-	quick   *http.Client // for answers that come at once
+	quick   *http.Client // for immediate responses
 	patient *http.Client // for long polls and streams
 	direct  *http.Client // patient without the hangDetector
 
@@ -96,7 +96,7 @@ const (
 	answerTimeout  = 15 * time.Second // from the end of a request to the head of its answer
 	tokenWait      = 2 * time.Second  // see awaitToken
 	tokenInterval  = 100 * time.Millisecond
-	maxBodyBytes   = 256 << 20 // of one JSON answer; a pull of the most results is about 20 MB
+	maxBodyBytes   = 256 << 20 // of one JSON response; the largest pull is about 20 MB
 )
 
 // ErrUnreachable means that no node could be reached, or that none returned a complete
@@ -174,7 +174,7 @@ func parseBase(s string, secure bool) (*url.URL, error) {
 		return nil, jobs.Invalid("flag", "node", "value_error.url", "%q is not the URL of a node; %s", s, why)
 	}
 	if u.Path == "" {
-		u.Path = "/" // JoinPath makes a relative path of none
+		u.Path = "/" // otherwise JoinPath returns a relative path
 	}
 	return u, nil
 }
@@ -242,7 +242,7 @@ func newHTTP(answer time.Duration, roots *x509.CertPool) *http.Client {
 	t.MaxIdleConnsPerHost = 64
 	t.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	t.ResponseHeaderTimeout = answer
-	t.DisableCompression = true // an answer is hex and JSON to a machine near by
+	t.DisableCompression = true // responses are hex and JSON from a nearby machine
 	return &http.Client{Transport: t}
 }
 
@@ -264,8 +264,8 @@ func (c *Client) waits() (least, most time.Duration) {
 	return least, max(least, most)
 }
 
-// newKey returns a fresh Idempotency-Key: a UUID of version 7, whose time lets
-// a node keep jobs that come together together on its disk.
+// newKey returns a new Idempotency-Key. It is a version 7 UUID, so that jobs submitted together
+// are stored close together.
 func (c *Client) newKey() (string, error) {
 	src := c.Rand
 	if src == nil {
@@ -282,7 +282,7 @@ func (c *Client) newKey() (string, error) {
 func get[T any](ctx context.Context, c *Client, r request) (T, http.Header, error) {
 	var out T
 	r.decode = func(body io.Reader) error {
-		var fresh T // nothing of a broken answer may stay
+		var fresh T // a broken response must leave nothing in out
 		if err := json.NewDecoder(body).Decode(&fresh); err != nil {
 			return fmt.Errorf("read the response to %s %s: %w", r.method, r.path, err)
 		}

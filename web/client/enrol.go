@@ -13,10 +13,9 @@ import (
 const (
 	enrolPath         = "/worker/enrol"
 	enrolInstancePath = "/worker/enrol/instance"
-	// enrolTime is what one node has to enrol a worker.
+	// enrolTime bounds an enrolment at one node.
 	enrolTime = 5 * time.Second
-	// enrolRetry is how long a credential that is good is used before it is
-	// exchanged again, if that failed.
+	// enrolRetry is the delay after a failed exchange while the old credential is still valid.
 	enrolRetry = 5 * time.Second
 	// refusedMost bounds the backoff of a rejected worker, which starts at a second:
 	// each attempt adds a line to the audit log. The bound for instances is lower,
@@ -27,11 +26,11 @@ const (
 	enrolPatience = 250 * time.Millisecond
 )
 
-// enrolment is a worker's credential. Either node takes it.
+// enrolment is a worker's credential, which is valid at both nodes.
 type enrolment struct {
 	mu         sync.Mutex // guards the rest
 	credential string
-	again      time.Time // when to exchange it anew: half-way to its end
+	again      time.Time // when to renew: half-way to its expiry
 	ends       time.Time
 	running    *exchange // in progress, or nil
 
@@ -49,7 +48,7 @@ type exchange struct {
 // enrols reports whether the client is a worker that authenticates by credentials.
 func (c *Client) enrols() bool { return c.Worker != "" && (c.Token != "" || c.Instance != nil) }
 
-// enrols reports whether a path is one that gives a credential, and takes none.
+// enrols reports whether a path is an enrolment route, which needs no credential.
 func enrols(path string) bool { return path == enrolPath || path == enrolInstancePath }
 
 // secret reports whether there is something that must not be sent in the clear.
@@ -103,7 +102,7 @@ func (c *Client) credential(ctx context.Context, path string) (string, error) {
 	switch {
 	case x.err == nil:
 		return e.credential, nil
-	case good: // the nodes may be busy, or EC2 not answer them
+	case good: // the nodes may be busy, or unable to reach EC2
 		return text, nil
 	}
 	return "", x.err
@@ -155,7 +154,7 @@ func (e *enrolment) close() {
 	}
 }
 
-// dropCredential makes the next call enrol anew: a node did not take the credential.
+// dropCredential discards a rejected credential, so that the next call enrols again.
 func (c *Client) dropCredential() {
 	c.enrolled.mu.Lock()
 	defer c.enrolled.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 	"workmanager/jobs"
 )
 
-// request is one call, whatever node it goes to and however often.
+// request describes one call, independent of nodes and retries.
 type request struct {
 	method, path string
 	query        url.Values
@@ -30,8 +30,8 @@ type request struct {
 	oldNodes     []url.URL         // nodes that lack the route
 }
 
-// do makes the call and gives a 2xx body to r.decode. Anything else comes
-// back as a *jobs.Error, as ErrUnreachable, or as the error of ctx.
+// do performs the call and passes a 2xx body to r.decode. Any other outcome is returned as a
+// *jobs.Error, ErrUnreachable or the cause of ctx.
 func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 	c.init()
 	if c.baseErr != nil {
@@ -133,7 +133,7 @@ type try struct {
 	refusal error
 
 	why      []error               // the last transport error of each base
-	localErr atomic.Pointer[error] // ours, such as a file that cannot be read: no node can help
+	localErr atomic.Pointer[error] // a local failure, such as an unreadable file; never retried
 }
 
 func (t *try) local() error {
@@ -174,7 +174,7 @@ func (t *try) roundOver() bool { return t.failed%len(t.bases) == 0 }
 // othersTried reports whether every node has failed at least once.
 func (t *try) othersTried() bool { return t.failed >= len(t.bases) }
 
-// again decides after each request whether there is another one.
+// again reports whether to retry after a request.
 func (t *try) again(ctx context.Context, resp *http.Response, err error) (bool, error) {
 	if ctx.Err() != nil {
 		return false, context.Cause(ctx)
@@ -212,7 +212,7 @@ func (t *try) again(ctx context.Context, resp *http.Response, err error) (bool, 
 	return false, nil
 }
 
-// backoff is nothing before a node that has not been asked in this round.
+// backoff returns the delay before a retry, which is 0 within a round.
 func (t *try) backoff(least, most time.Duration, _ int, resp *http.Response) time.Duration {
 	if !t.roundOver() {
 		return 0
@@ -220,7 +220,7 @@ func (t *try) backoff(least, most time.Duration, _ int, resp *http.Response) tim
 	return retryablehttp.DefaultBackoff(least, most, t.failed/len(t.bases)-1, resp)
 }
 
-// next turns the request to the next node.
+// next redirects the request to the next node.
 func (t *try) next(req *http.Request) error {
 	from := t.bases[t.at]
 	t.at = (t.at + 1) % len(t.bases)
@@ -236,7 +236,7 @@ func (t *try) next(req *http.Request) error {
 	return nil
 }
 
-// read is given every answer that is not to be tried again for its status.
+// read handles every response whose status does not cause a retry.
 func (t *try) read(resp *http.Response) error {
 	if resp.StatusCode/100 != 2 {
 		t.refusal = refusal(resp)
@@ -258,8 +258,8 @@ func (t *try) read(resp *http.Response) error {
 	return err
 }
 
-// open gives the library the body of each request, and keeps our own errors
-// apart from the network's.
+// open returns the function that opens each request's body. It records local errors separately
+// from network errors.
 func (t *try) open(data Data) func() (io.Reader, error) {
 	return func() (io.Reader, error) {
 		body, size, err := data()
@@ -275,8 +275,8 @@ func (t *try) open(data Data) func() (io.Reader, error) {
 	}
 }
 
-// sizedBody notes why the data could not be read. What a read says after the
-// transport has closed it, since the answer came early, means nothing.
+// sizedBody records errors of reading the data. It ignores errors after Close, which the transport
+// calls on an early response.
 type sizedBody struct {
 	io.ReadCloser
 	t      *try

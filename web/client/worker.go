@@ -26,11 +26,11 @@ const (
 
 // Bounds of the calls of a worker.
 const (
-	// maxLeaseWait is how long one Lease call waits at a node: one that froze in
-	// the middle holds a worker up for that, and a little.
+	// maxLeaseWait bounds a Lease call's long poll, and thus how long a frozen node can block a
+	// worker.
 	maxLeaseWait = 5 * time.Second
 	leaseSlack   = 2 * time.Second
-	// reportTime is what a Report call has if its context has no end.
+	// reportTime bounds a Report call whose context has no deadline.
 	reportTime = 5 * time.Second
 	// deferFailed is how long a failed node is tried last.
 	deferFailed = 1500 * time.Millisecond
@@ -109,8 +109,7 @@ func (c *Client) Lease(ctx context.Context, w jobs.Worker, capacity jobs.Capacit
 	return leases, nil
 }
 
-// otherNode returns another node than that one, if there is one that did not fail
-// of late, else that one.
+// otherNode returns a node other than from that has not failed recently, or else from.
 func (c *Client) otherNode(from string) string {
 	now := time.Now()
 	p := &c.pair
@@ -202,7 +201,7 @@ func (c *Client) setOrders(base string, o api.Orders) {
 	p.orders[base] = t
 }
 
-// maxIdle bounds what a node may say in seconds.
+// maxIdle bounds the idle timeout that a node may send.
 const maxIdle = 1000 * time.Hour
 
 // Orders returns whether a node has asked the worker to drain, and how long the worker may
@@ -251,10 +250,9 @@ func (c *Client) Quarantined() string {
 	return last.Quarantined
 }
 
-// ask makes one call, to each node in turn until one has answered it: first
-// first, if it is not "" and has not failed just now. The time, up to the end
-// of ctx, is shared among those that are left, so that a node that is silent
-// does not take all of it. It returns the base that answered.
+// ask tries each node in turn until one responds, and returns that node's base URL. It starts with
+// first, unless that is empty or has just failed. The time until ctx's deadline is divided among
+// the remaining nodes, so that a silent node cannot use all of it.
 func (c *Client) ask(ctx context.Context, path string, body []byte, first string, most time.Duration, read func(text []byte) error) (string, error) {
 	c.init()
 	if c.baseErr != nil {
@@ -328,12 +326,12 @@ func (c *Client) post(ctx context.Context, base *url.URL, path string, body []by
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusUnauthorized && !enrols(path) {
-		c.dropCredential() // the next try enrols anew
+		c.dropCredential() // the next attempt enrols again
 	}
 	if resp.StatusCode/100 != 2 {
 		return refusal(resp)
 	}
-	text, err := wire.ReadAll(io.LimitReader(resp.Body, maxBodyBytes), resp.ContentLength) // to the end, so that the connection can go on
+	text, err := wire.ReadAll(io.LimitReader(resp.Body, maxBodyBytes), resp.ContentLength) // read to the end, so that the connection is reused
 	if err == nil {
 		err = read(text)
 	}
@@ -343,8 +341,8 @@ func (c *Client) post(ctx context.Context, base *url.URL, path string, body []by
 	return nil
 }
 
-// order returns the nodes in the order to ask them: the first, the given ones,
-// those learned; and last the ones that failed just now.
+// order returns the nodes in the order to try: first, the configured nodes, the learned nodes, and
+// finally those that have just failed.
 func (c *Client) order(first string) []*url.URL {
 	now := time.Now()
 	p := &c.pair
@@ -365,7 +363,7 @@ func (c *Client) order(first string) []*url.URL {
 	return all
 }
 
-// answered notes whether a node did.
+// answered records whether a node responded.
 func (c *Client) answered(base *url.URL, did bool) {
 	p := &c.pair
 	p.mu.Lock()
