@@ -460,7 +460,7 @@ func TestServe_certificates(t *testing.T) {
 				x.Handler().ServeHTTP(rec, r.WithContext(ctx))
 			}()
 			cancel()
-			refused := strings.Contains(rec.Body.String(), "the certificate of node")
+			refused := strings.Contains(rec.Body.String(), "the certificate is for node")
 			if refused == (name == peerIdentity().Node) || refused && rec.Code != http.StatusConflict {
 				t.Errorf("%s with the certificate of %q: %d %s", target, name, rec.Code, rec.Body)
 			}
