@@ -149,7 +149,11 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		return nil, errors.Join(err, n.listener.Close(), st.Close())
 	}
 	n.pair, n.stepped = n.queue.Pair(), n.queue.SteppedAt
-	n.tasks = tasks.New(tasks.Config{Store: st, Queue: n.queue, Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, Now: parts.Now, Log: parts.Log})
+	committer, workers := n.queue.Shared()
+	n.tasks = tasks.New(tasks.Config{
+		Store: st, Commit: committer, Workers: workers, OnPause: n.queue.FollowPauses,
+		Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, Now: parts.Now, Log: parts.Log,
+	})
 	deps := fleet.Deps{
 		Node: cfg.Name, Cluster: cfg.Cluster, DataDir: cfg.DataDir, URL: n.ownURL(cfg.Advertise), Advertise: cfg.Advertise,
 		CAFile: cmp.Or(cfg.Keys.CA, filepath.Join(cfg.Keys.Dir, keys.CAFile)), Keys: n.keys, Programs: n.programs,

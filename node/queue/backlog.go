@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
+	"maps"
 	"strings"
 	"time"
 
@@ -13,13 +14,6 @@ import (
 // The fleet's scheduler reads the pair's backlog from the queue, and sends orders to
 // workers through it.
 var _ ec2.Backlog = (*Queue)(nil)
-
-// directive is an order of the scheduler, which a worker gets with the answer to its next
-// call.
-type directive struct {
-	jobs.Orders
-	delivered bool // the order to drain was sent, in an answer that may have been lost
-}
 
 // maxInstanceName bounds the names of workers that may belong to the fleet: the nodes
 // exchange them in heartbeats.
@@ -45,7 +39,8 @@ func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 	if !known {
 		return ec2.Demand{}, errSizing
 	}
-	d := ec2.Demand{Open: open, Arrived: arrived, Quarantined: q.quarantined()}
+	d := ec2.Demand{Open: open, Arrived: arrived, Quarantined: q.roster.Quarantined()}
+	maps.DeleteFunc(d.Quarantined, func(name, _ string) bool { return !fleetName(name) })
 	var leased int64
 	if p := q.pair.Peer(); p.LoadFresh {
 		leased = p.Load.Leased
@@ -77,18 +72,6 @@ func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 	return d, nil
 }
 
-// quarantined returns the instances whose worker is quarantined, with the reason.
-func (q *Queue) quarantined() map[string]string {
-	out := map[string]string{}
-	rows, _ := q.Quarantines()
-	for _, r := range rows {
-		if r.Barred && !r.Inside && fleetName(r.Worker) {
-			out[r.Worker] = r.Reason
-		}
-	}
-	return out
-}
-
 // mergeRestarted merges the entries of one instance whose worker was restarted: the
 // latest report counts, and leases add up.
 func mergeRestarted(a, b ec2.Worker) ec2.Worker {
@@ -105,102 +88,42 @@ func mergeRestarted(a, b ec2.Worker) ec2.Worker {
 // Order replaces the orders for workers. Workers that wait for a job get theirs at once.
 // See ec2.Backlog.
 func (q *Queue) Order(_ context.Context, o ec2.Orders) error {
-	fresh := make(map[string]directive, len(o.Drain)+len(o.Idle))
-	for id, ttl := range o.Idle {
+	orders := make(map[string]jobs.Orders, len(o.Drain)+len(o.Idle))
+	for name, ttl := range o.Idle {
 		if ttl <= 0 {
 			ttl = jobs.IdleForEver
 		}
-		fresh[id] = directive{Orders: jobs.Orders{Idle: ttl}}
+		orders[name] = jobs.Orders{Idle: ttl}
 	}
-	for _, id := range o.Drain {
-		fresh[id] = directive{Orders: jobs.Orders{Drain: true}}
+	for _, name := range o.Drain {
+		orders[name] = jobs.Orders{Drain: true}
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	added := 0
-	for id, t := range fresh {
-		switch was := q.directives[id]; {
-		case !t.Drain:
-		case was.Drain:
-			fresh[id] = was
-		default:
-			added++
-		}
-	}
-	q.directives = fresh
-	q.available(added)
+	q.available(q.roster.SetOrders(orders))
 	return nil
 }
 
-// Orders returns the orders to send with the answer to a worker's call. See web.Leaser.
-func (q *Queue) Orders(w jobs.Worker) jobs.Orders {
-	quarantine := q.verifier.QuarantineReason(w)
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	t, ok := q.directives[w.Name]
-	if !ok || w.Instance == "" {
-		return jobs.Orders{Quarantined: quarantine}
-	}
-	if t.Drain && !t.delivered {
-		t.delivered = true
-		q.directives[w.Name] = t
-	}
-	t.Quarantined = quarantine
-	return t.Orders
-}
+// Orders returns the orders to send in the response to a worker. See web.Leaser.
+func (q *Queue) Orders(w jobs.Worker) jobs.Orders { return q.roster.TakeOrders(w) }
 
-// Barred reports whether the remote worker of that name drains or is quarantined.
-func (q *Queue) Barred(name string) bool {
-	w := jobs.Worker{Name: name, Instance: "any"} // both go by the name
-	quarantined := q.verifier.QuarantineReason(w) != ""
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	draining, _ := q.draining(&w)
-	return draining || quarantined
-}
+// Barred reports whether a remote worker is draining or quarantined.
+func (q *Queue) Barred(name string) bool { return q.roster.IsBarred(name) }
 
-// Quarantined returns the names of the quarantined workers outside the nodes, with the reasons.
-func (q *Queue) Quarantined() map[string]string {
-	rows, _ := q.verifier.Quarantines()
-	var reasons map[string]string
-	for i := range rows {
-		if r := &rows[i]; r.Barred && !r.Inside {
-			if reasons == nil {
-				reasons = map[string]string{}
-			}
-			reasons[r.Worker] = r.Reason
-		}
-	}
-	return reasons
-}
+// IsQuarantined reports whether a remote worker is quarantined.
+func (q *Queue) IsQuarantined(name string) bool { return q.roster.IsQuarantined(name) }
 
-// IsQuarantined reports whether the worker of that name, outside the nodes, is quarantined.
-func (q *Queue) IsQuarantined(name string) bool {
-	return q.verifier.QuarantineReason(jobs.Worker{Name: name, Instance: "any"}) != ""
-}
-
-// draining reports whether the worker gets no more leases, and whether it was informed.
-// q.mu is held.
-func (q *Queue) draining(w *jobs.Worker) (draining, informed bool) {
-	if w.Instance == "" {
-		return false, false
-	}
-	t := q.directives[w.Name]
-	return t.Drain, t.delivered
-}
-
-// answerDraining answers a worker that must drain: at once the first time, so that it
-// learns of the order, and then only when its wait ends, since it may be one that ignores
-// the order. It reports whether the worker must drain.
+// answerDraining reports whether a worker is draining. It returns at once until the order has been
+// sent, and afterwards only when the long poll ends, because the worker may ignore the order.
 func (q *Queue) answerDraining(ctx context.Context, w jobs.Worker, timeout <-chan time.Time) bool {
-	q.mu.Lock()
-	draining, informed := q.draining(&w)
-	if draining {
+	isDraining, isSent := q.roster.Draining(w)
+	if isDraining {
+		q.mu.Lock()
 		q.noteWorker(q.now(), w)
+		q.mu.Unlock()
 	}
-	q.mu.Unlock()
-	if informed {
+	if isSent {
 		q.waitForRetry(ctx, timeout, nil)
 	}
-	return draining
+	return isDraining
 }

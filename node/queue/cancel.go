@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/commit"
 )
 
 // A completion wins over a cancel (jobs.Merge), and a node that has the cancel completes the job no
@@ -50,7 +51,7 @@ func (q *Queue) settleCancels(ctx context.Context, out []jobs.Outcome, ack jobs.
 			case err != nil && o.Durability.Both:
 				o.Durability = jobs.Durability{Reason: reasonUnsettled}
 			}
-			requireAck(o, ack)
+			commit.RequireAck(o, ack)
 		}
 	}
 }
@@ -61,7 +62,7 @@ func (q *Queue) answerCompleted(ctx, patient context.Context, o *jobs.Outcome) {
 	if r, ok := q.awaitRow(patient, o.Job.ID, func(r jobs.Row) bool { return r.Job.Rank == jobs.Completed }); ok {
 		o.Job, o.LSeq, o.Durability = r.Job, r.LSeq, jobs.Durability{Both: true}
 	} else if v, found, _ := q.pair.Find(ctx, o.Job.ID); found {
-		o.Job, o.Durability = jobs.Merge(o.Job, v.Job), jobs.Durability{Reason: reasonPeerOnly}
+		o.Job, o.Durability = jobs.Merge(o.Job, v.Job), jobs.Durability{Reason: commit.ReasonPeerOnly}
 	} else {
 		o.Err = jobs.Errorf(jobs.CodeUnavailable, "job %s was completed at the peer before the cancel: %s", o.Job.ID, q.pair.Unasked()).Retry(time.Second)
 	}

@@ -50,7 +50,7 @@ func (q *Queue) LeasedHere(ctx context.Context, of []jobs.ID, after jobs.ID, mos
 		}
 	}
 	views := q.views(page)
-	if err := q.addTasks(ctx, views); err != nil {
+	if err := q.commit.AttachTasks(ctx, views); err != nil {
 		return peersync.LeasedPage{}, err
 	}
 	p.Jobs = slices.DeleteFunc(views, func(v jobs.View) bool { return !v.Leased })
@@ -112,7 +112,7 @@ func (q *Queue) mergeOwnRows(ctx context.Context, theirs []jobs.View) error {
 			theirs[i] = mergeViews(q.views([]jobs.Row{row})[0], v)
 		}
 		if found && hasHeartbeats { // the peer may lack them
-			if err := q.addTasks(ctx, theirs[i:i+1]); err != nil {
+			if err := q.commit.AttachTasks(ctx, theirs[i:i+1]); err != nil {
 				return err
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"workmanager/jobs"
 	peersync "workmanager/sync"
@@ -58,7 +57,7 @@ func (q *Queue) Load() peersync.Load {
 	for key, s := range q.workers {
 		cores := int64(max(s.worker.Cores, 1))
 		l.Workers += cores
-		if drains, _ := q.draining(&s.worker); drains {
+		if drains, _ := q.roster.Draining(s.worker); drains {
 			continue
 		}
 		l.FreeLanes += max(cores-int64(q.table.LeasesOf(key)), 0)
@@ -121,63 +120,4 @@ func (q *Queue) GiveAway(ctx context.Context, to string, most int) ([]jobs.ID, e
 		return nil, fmt.Errorf("give jobs to node %s: %w", to, err)
 	}
 	return moved, nil
-}
-
-// Write makes a write to the jobs by commit, which returns one outcome each, and waits for the
-// peer as ack says.
-func (q *Queue) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
-	if err := q.mayWrite(ctx, ack); err != nil {
-		return nil, err
-	}
-	w := q.pair.Expect(ids) // before the commit: the peer may confirm before that returns
-	out, err := commit()
-	if err != nil {
-		q.pair.Cancel(w)
-		return nil, err
-	}
-	q.confirm(ctx, w, out, ack)
-	return out, nil
-}
-
-// mayWrite rejects a client's write before anything is written: at a node that the pair
-// excludes, and with an ack=both that cannot be met.
-func (q *Queue) mayWrite(ctx context.Context, ack jobs.Ack) error {
-	if err := q.pair.Takes(ctx); err != nil {
-		return err
-	}
-	if ack != jobs.AckBoth {
-		return nil
-	}
-	if why := q.pair.Unsynced(); why != "" {
-		return jobs.Errorf(jobs.CodeUnavailable, "ack=both cannot be kept: %s; nothing was written, leave ack out to accept one disk", why).Retry(time.Second)
-	}
-	return nil
-}
-
-// confirm waits for the peer and sets the durability of each outcome. With ack=both an
-// outcome that is not on both disks gets an error, although it is written here.
-func (q *Queue) confirm(ctx context.Context, w *peersync.Wait, out []jobs.Outcome, ack jobs.Ack) {
-	for i := range out {
-		switch o := &out[i]; {
-		case o.Err != nil:
-			q.pair.Drop(w, i)
-		default:
-			q.pair.Stands(w, i, o.LSeq)
-		}
-	}
-	got := q.pair.Await(ctx, w, ack)
-	for i := range out {
-		o := &out[i]
-		o.Durability = got[min(i, len(got)-1)]
-		requireAck(o, ack)
-	}
-}
-
-// requireAck gives an error to an outcome that is not on both disks although ack requires it.
-func requireAck(o *jobs.Outcome, ack jobs.Ack) {
-	if ack == jobs.AckBoth && o.Err == nil && !o.Durability.Both {
-		e := jobs.Errorf(jobs.CodeUnavailable, "ack=both was not reached in time: %s; it IS written on this node and will follow on the other. Try again with the same Idempotency-Key", o.Durability.Reason).Retry(time.Second)
-		e.Written = true
-		o.Err = e
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/lease"
 	"workmanager/jobs/store"
+	"workmanager/node/commit"
 	"workmanager/node/pull"
 	"workmanager/node/verify"
 	peersync "workmanager/sync"
@@ -43,6 +44,8 @@ type Queue struct {
 
 	store    *store.Store
 	pair     *peersync.Engine
+	commit   *commit.Committer
+	roster   *commit.Workers
 	verifier *verify.Verifier
 	pulls    pull.Node
 	cache    *cache
@@ -64,7 +67,6 @@ type Queue struct {
 	window         window
 	reads          map[*pageRead]struct{} // about to enter the table
 	workers        map[string]*workerInfo // by key
-	directives     map[string]directive   // for workers of the fleet, by name
 	rollbacks      []rollback             // not committed yet
 	paused         bool                   // by an operator
 	leasingBlocked bool                   // the peer's jobs have not been read yet
@@ -118,12 +120,21 @@ func New(cfg Config, s *store.Store, l *CommitListener) (*Queue, error) {
 	q.pulls = pull.Node{Store: s, Peer: q.pair, Now: q.now}
 	q.leasingBlocked = !q.pair.MayLease()
 	q.verifier = verify.New(verify.Config{Node: q.node, Rate: cfg.AuditRate, Now: q.now, Log: q.log}, s, q, q.pair)
+	q.commit, q.roster = &commit.Committer{Store: s, Pair: q.pair, Now: q.now}, &commit.Workers{QuarantineList: q.verifier}
 	l.queue = q
 	return q, errors.Join(q.verifier.Restore(context.Background()), q.FollowPauses(context.Background()))
 }
 
 // Pair returns the engine that replicates between the two nodes.
 func (q *Queue) Pair() *peersync.Engine { return q.pair }
+
+// Shared returns the parts that program jobs use too.
+func (q *Queue) Shared() (*commit.Committer, *commit.Workers) { return q.commit, q.roster }
+
+// Write calls commit.Committer.Write.
+func (q *Queue) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, write func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
+	return q.commit.Write(ctx, ids, ack, write)
+}
 
 // Enqueue makes the jobs durable. See web.Queue.
 func (q *Queue) Enqueue(ctx context.Context, batch []jobs.Job, ack jobs.Ack) ([]jobs.Outcome, error) {
@@ -255,7 +266,7 @@ func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan stru
 		return nil, nil
 	}
 	q.noteWorker(now, w)
-	if drains, _ := q.draining(&w); q.leasingBlocked || q.paused || drains {
+	if drains, _ := q.roster.Draining(w); q.leasingBlocked || q.paused || drains {
 		c.Jobs = 0
 	}
 	leases := q.table.Grant(now, w.Key(), c, ttlOf(w))
@@ -357,16 +368,13 @@ func (q *Queue) endStalledLeases(now time.Time) int {
 
 // Cancel withdraws jobs, and erases them with purge. See web.Queue.
 func (q *Queue) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.Ack) ([]jobs.Outcome, error) {
-	if err := q.mayWrite(ctx, ack); err != nil {
-		return nil, err
-	}
 	before, attempts := make([]jobs.Job, len(ids)), make([]uint32, len(ids))
 	q.mu.Lock()
 	for i, id := range ids {
 		attempts[i] = q.table.Attempts(id)
 	}
 	q.mu.Unlock()
-	out, err := q.change(ctx, ids, ack, func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
+	out, err := q.commit.Update(ctx, ids, ack, func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 		before[i] = j
 		j.Attempts = max(j.Attempts, attempts[i])
 		if purge {
@@ -383,38 +391,5 @@ func (q *Queue) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.
 		}
 	}
 	q.settleCancels(ctx, out, ack)
-	return out, nil
-}
-
-// change applies a change to each of the jobs that the client may see, and waits for
-// the acknowledgement. unchanged says why a job stays as it was, if that is an error.
-func (q *Queue) change(ctx context.Context, ids []jobs.ID, ack jobs.Ack, apply func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool), unchanged func(jobs.Job) error) ([]jobs.Outcome, error) {
-	facts, hidden := make([]store.Fact, len(ids)), make([]bool, len(ids))
-	for i, id := range ids {
-		facts[i] = store.Fact{ID: id, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
-			if hidden[i] = !jobs.Sees(ctx, j); hidden[i] {
-				return j, false
-			}
-			return apply(i, j, at)
-		}}
-	}
-	w := q.pair.Expect(ids)
-	effects, err := q.store.Record(ctx, facts)
-	if err != nil {
-		q.pair.Cancel(w)
-		return nil, err
-	}
-	out, lookup := make([]jobs.Outcome, len(ids)), peerLookup{q: q}
-	for i, e := range effects {
-		if !e.Found || hidden[i] {
-			out[i].Err = lookup.refuseChange(ctx, ids[i])
-			continue
-		}
-		out[i] = jobs.Outcome{Job: e.Job, Existed: true, LSeq: e.LSeq, Err: e.Err}
-		if unchanged != nil && e.Err == nil && !e.Changed {
-			out[i].Err = unchanged(e.Job)
-		}
-	}
-	q.confirm(ctx, w, out, ack)
 	return out, nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/commit"
 )
 
 // Job returns one job. If wait allows, it returns after the job has ended. See
@@ -68,41 +69,23 @@ func (q *Queue) JobReplicated(ctx context.Context, id jobs.ID, wait time.Duratio
 	}
 }
 
-// job returns the job as either node would show it: the home of an open job knows more
-// than its row says, and a job that is missing here may be on the peer.
+// job returns the job as either node would show it. The lease of a hash job is known only to the
+// job's home.
 func (q *Queue) job(ctx context.Context, id jobs.ID) (jobs.View, error) {
-	parked, _, err := q.store.ParkedVersion(ctx, id) // first: it may take effect meanwhile
-	if err != nil {
-		return jobs.View{}, err
+	stored, err := q.commit.Job(ctx, id)
+	if err != nil || stored.Kind != "" || stored.Durability.Reason == commit.ReasonPeerOnly {
+		return stored, err
 	}
-	row, found, err := q.store.Row(ctx, id)
-	if err != nil {
-		return jobs.View{}, err
-	}
-	if found && jobs.Sees(ctx, row.Job) { // a job that the client may not see is treated as missing
-		views := q.views([]jobs.Row{row})
-		if err := q.addTasks(ctx, views); err != nil {
-			return jobs.View{}, err
+	q.mu.Lock()
+	v := q.table.View(stored.Job)
+	q.mu.Unlock()
+	v.Durability = stored.Durability
+	if !v.Ended() && v.Home != q.node && q.pair.Connected() {
+		if there, ok, err := q.pair.Find(ctx, id); err == nil && ok {
+			return mergeViews(v, there), nil
 		}
-		v := views[0]
-		if v.Kind != "" {
-			return q.withPeersContents(ctx, v, row.LSeq), nil
-		}
-		if !v.Ended() && v.Home != q.node && q.pair.Connected() {
-			if there, ok, err := q.pair.Find(ctx, id); err == nil && ok {
-				return mergeViews(v, there), nil
-			}
-		}
-		return v, nil
 	}
-	if parked != nil && jobs.Sees(ctx, parked.Job) {
-		return q.arriving(parked.View(q.now())), nil
-	}
-	v, err := (&peerLookup{q: q}).find(ctx, id)
-	if err == nil && v.Kind != "" && mayNameContents(&v.Job) {
-		v = q.arriving(v)
-	}
-	return v, err
+	return v, nil
 }
 
 // mergeViews adds to this node's view what the job's home knows.
@@ -131,43 +114,9 @@ func (q *Queue) views(page []jobs.Row) []jobs.View {
 	}
 	q.mu.Unlock()
 	for i := range page {
-		if j := &page[i].Job; j.Kind != "" && mayNameContents(j) {
-			out[i].Durability = q.pair.InEffect(page[i].LSeq)
-		} else {
-			out[i].Durability = q.pair.Replicated(page[i].LSeq)
-		}
+		out[i].Durability = q.commit.Durability(&page[i])
 	}
 	return out
-}
-
-// addTasks adds what jobs of kinds have besides their rows.
-func (q *Queue) addTasks(ctx context.Context, page []jobs.View) error {
-	var ids []jobs.ID
-	for i := range page {
-		if page[i].Kind != "" && !page[i].Purged {
-			ids = append(ids, page[i].ID)
-		}
-	}
-	if len(ids) == 0 {
-		return nil
-	}
-	tasks, err := q.store.Tasks(ctx, ids)
-	if err != nil {
-		return err
-	}
-	invocations := q.store.Invocations()
-	for i := range page {
-		if t, ok := tasks[page[i].ID]; ok {
-			v := &page[i]
-			v.Task, v.Worker, v.Leased = &t, t.Worker, !v.Ended() && t.Phase == jobs.Leased
-			v.Attempts = max(v.Attempts, uint32(t.Attempt))
-			invocations.Show(v)
-			if q.store.Parked(v.ID) {
-				v.Arriving = q.store.Reading().Peer
-			}
-		}
-	}
-	return nil
 }
 
 // Jobs returns a page of jobs. See web.Reader.
@@ -187,7 +136,7 @@ func (q *Queue) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, erro
 		return jobs.List{}, err
 	}
 	views := q.views(slices.DeleteFunc(page, func(r jobs.Row) bool { return jobs.Reserved(r.Job.Kind) }))
-	if err := q.addTasks(ctx, views); err != nil {
+	if err := q.commit.AttachTasks(ctx, views); err != nil {
 		return jobs.List{}, err
 	}
 	q.mergePeerLeases(ctx, views)

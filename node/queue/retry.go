@@ -10,7 +10,7 @@ import (
 
 // Retry reopens failed jobs. See web.Queue.
 func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.Outcome, error) {
-	if err := q.mayWrite(ctx, ack); err != nil {
+	if err := q.commit.CheckWritable(ctx, ack); err != nil {
 		return nil, err
 	}
 	if !q.peerSupportsRetries() {
@@ -24,13 +24,26 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 		}
 	}
 	lastQuarantine := q.verifier.LastQuarantine()
-	return q.change(ctx, ids, ack, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
+	return q.commit.Update(ctx, ids, ack, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 		j, opened := j.Retry(at())
 		if opened && j.Checkpoint.Done > 0 && !j.CreatedAt.After(lastQuarantine) { // it may come from a worker that was wrong
 			j, _ = j.Distrust()
 		}
 		return j, opened
 	}, retryRefusal)
+}
+
+// fetchInputs copies the input and files of a failed program job from the peer, if they are missing.
+func (q *Queue) fetchInputs(ctx context.Context, id jobs.ID) error {
+	j, found, err := q.store.Job(ctx, id)
+	if err != nil || !found || j.Kind == "" || !jobs.Sees(ctx, j) {
+		return err
+	}
+	err = q.pair.FetchInputs(ctx, id)
+	if err != nil && jobs.CodeOf(err) == jobs.CodeInternal && ctx.Err() == nil {
+		return jobs.Errorf(jobs.CodeUnavailable, "cannot copy the input of job %s from the other node: %v; try again", id, err).Retry(time.Second)
+	}
+	return err
 }
 
 // peerSupportsRetries reports whether the peer's release supports retries, as last known:

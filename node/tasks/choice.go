@@ -88,7 +88,7 @@ func (t *Tasks) hasFailedAndMustWait(ctx context.Context, worker string, v *jobs
 func (c *chooser) bestRank(ctx context.Context, j *jobs.Job, task *jobs.Task, includeIdle bool) rank {
 	t, best := c.tasks, rankTried
 	for _, v := range t.cfg.Store.Invocations().All {
-		if v.Owner != j.Owner || v.Run != task.Tags.Run || v.Slots == 0 || !v.IsLive(c.now) || t.cfg.Queue.IsQuarantined(v.Worker) {
+		if v.Owner != j.Owner || v.Run != task.Tags.Run || v.Slots == 0 || !v.IsLive(c.now) || t.cfg.Workers.IsQuarantined(v.Worker) {
 			continue
 		}
 		r := t.rankOf(v.Worker, j, task)
@@ -111,7 +111,7 @@ func (c *chooser) bestRank(ctx context.Context, j *jobs.Job, task *jobs.Task, in
 	}
 	for a, o := range c.offers {
 		fits := o.has.Fits(needs.Class()) && (o.has.Memory == 0 || needs.Memory <= o.has.Memory)
-		if best > rankHealthy && fits && a.mayHave(j.Kind, j.Owner, program != nil) && (includeIdle || t.isActive(a.worker, c.now)) && !t.cfg.Queue.Barred(a.worker) {
+		if best > rankHealthy && fits && a.mayHave(j.Kind, j.Owner, program != nil) && (includeIdle || t.isActive(a.worker, c.now)) && !t.cfg.Workers.IsBarred(a.worker) {
 			best = min(best, t.rankOf(a.worker, j, task))
 		}
 	}
@@ -182,7 +182,7 @@ func (t *Tasks) Exclusions(j jobs.Job, task *jobs.Task, registered bool) []strin
 	var sentences []string
 	for _, worker := range t.Workers(j.Kind, j.Owner, registered) {
 		switch {
-		case t.cfg.Queue.IsQuarantined(worker):
+		case t.cfg.Workers.IsQuarantined(worker):
 			sentences = append(sentences, fmt.Sprintf("Worker %s is quarantined and gets no jobs; 'workmanager quarantine lift %[1]s' ends that.", worker))
 		case t.rankOf(worker, &j, task) == rankSetAside:
 			sentences = append(sentences, fmt.Sprintf("Worker %s is set aside: its failed %s jobs passed elsewhere, so it gets such jobs only if no other worker is active.", worker, j.Kind))

@@ -26,7 +26,7 @@ func (t *Tasks) Output(ctx context.Context, id jobs.ID) (jobs.File, error) {
 
 // Messages opens the end of what its program has said. See web.Tasks.
 func (t *Tasks) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
-	v, err := t.cfg.Queue.Job(ctx, id, 0)
+	v, err := t.cfg.Commit.Job(ctx, id)
 	if err != nil {
 		return jobs.File{}, err
 	}
@@ -39,7 +39,7 @@ func (t *Tasks) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
 
 // open opens a content of a job: here, or else at the peer, if there finds one in its view.
 func (t *Tasks) open(ctx context.Context, id jobs.ID, here func(context.Context, jobs.Job) (jobs.File, error), there func(*jobs.View) (jobs.File, bool)) (jobs.File, error) {
-	v, err := t.cfg.Queue.Job(ctx, id, 0) // which answers that there is no such job, and other clients' likewise
+	v, err := t.cfg.Commit.Job(ctx, id) // which answers that there is no such job, and other clients' likewise
 	if err != nil {
 		return jobs.File{}, err
 	}

@@ -81,7 +81,7 @@ func (t *Tasks) claimOwn(ctx context.Context, batch []jobs.Order) error {
 	var own []*jobs.Order
 	var ids []jobs.ID
 	for i := range batch {
-		if o := &batch[i]; o.TTL > 0 && t.cfg.Queue.IsQuarantined(o.Worker) {
+		if o := &batch[i]; o.TTL > 0 && t.cfg.Workers.IsQuarantined(o.Worker) {
 			o.TTL = 0
 		} else if o.TTL > 0 && t.pair.Paired() {
 			own, ids = append(own, o), append(ids, o.ID)

@@ -27,7 +27,7 @@ func (t *Tasks) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pause
 	if err == nil && len(over) > 0 {
 		_, err = t.withdraw(ctx, over)
 	}
-	if err = errors.Join(err, t.cfg.Queue.FollowPauses(ctx)); err != nil {
+	if err = errors.Join(err, t.cfg.OnPause(ctx)); err != nil {
 		return nil, err
 	}
 	return t.cfg.Store.Pauses(ctx)
@@ -39,7 +39,7 @@ func (t *Tasks) withdraw(ctx context.Context, ids []jobs.ID) (jobs.Durability, e
 	for _, id := range ids {
 		facts = append(facts, store.Fact{ID: id, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }})
 	}
-	out, err := t.cfg.Queue.Write(ctx, ids, jobs.AckDefault, func() (out []jobs.Outcome, err error) {
+	out, err := t.cfg.Commit.Write(ctx, ids, jobs.AckDefault, func() (out []jobs.Outcome, err error) {
 		effects, err := t.cfg.Store.Record(ctx, facts)
 		for _, e := range effects {
 			out = append(out, jobs.Outcome{Job: e.Job, LSeq: e.LSeq})

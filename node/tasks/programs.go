@@ -161,7 +161,7 @@ func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, err
 		return nil, err
 	}
 	kinds := []string{}
-	if enrolled && t.cfg.Queue.Barred(q.Worker) {
+	if enrolled && t.cfg.Workers.IsBarred(q.Worker) {
 		return kinds, nil
 	}
 	for _, k := range t.cfg.Store.Kinds() {

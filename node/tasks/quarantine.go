@@ -12,7 +12,7 @@ const revokeInterval = time.Second
 
 // OrderQuarantine adds or lifts a quarantine, and returns after the worker's leases have ended.
 func (t *Tasks) OrderQuarantine(ctx context.Context, do, worker, by, reason string) error {
-	if err := t.cfg.Queue.OrderQuarantine(ctx, do, worker, by, reason); err != nil {
+	if err := t.cfg.Workers.OrderQuarantine(ctx, do, worker, by, reason); err != nil {
 		return err
 	}
 	return t.enforceQuarantine(ctx)
@@ -20,14 +20,14 @@ func (t *Tasks) OrderQuarantine(ctx context.Context, do, worker, by, reason stri
 
 // enforceQuarantine ends the leases of quarantined workers.
 func (t *Tasks) enforceQuarantine(ctx context.Context) error {
-	quarantined, now := t.cfg.Queue.Quarantined(), t.cfg.Now()
+	quarantined, now := t.cfg.Workers.Quarantined(), t.cfg.Now()
 	t.mu.Lock()
 	isCurrent := maps.Equal(quarantined, t.enforced) && now.Sub(t.enforcedAt).Abs() < revokeInterval
 	t.mu.Unlock()
 	if isCurrent || len(quarantined) == 0 {
 		return nil
 	}
-	n, err := t.cfg.Store.RevokeLeases(ctx, t.cfg.Queue.IsQuarantined)
+	n, err := t.cfg.Store.RevokeLeases(ctx, t.cfg.Workers.IsQuarantined)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
-	"workmanager/node/queue"
+	"workmanager/node/commit"
 	peersync "workmanager/sync"
 )
 
@@ -32,9 +32,12 @@ const (
 
 // Config has what Tasks needs.
 type Config struct {
-	Store *store.Store
-	Queue *queue.Queue // over the same store
-	Max   int64        // bytes of one input or output
+	Store   *store.Store
+	Commit  *commit.Committer // over the same store
+	Workers *commit.Workers
+	// OnPause is called after a pause has begun or ended. Pauses apply to hash jobs too.
+	OnPause func(context.Context) error
+	Max     int64 // bytes of one input or output
 	// Inbox is a folder from which outputs are taken by name, "" for none: whoever reaches
 	// this node has to be its own user.
 	Inbox string
@@ -82,7 +85,7 @@ func New(cfg Config) *Tasks {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	t := &Tasks{cfg: cfg, pair: cfg.Queue.Pair(), stopping: make(chan struct{}), wake: map[wanted]chan struct{}{},
+	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, stopping: make(chan struct{}), wake: map[wanted]chan struct{}{},
 		workers: map[asker]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{},
 		records: map[recordKey]*record{}, holders: map[string]time.Time{}, newHeartbeat: make(chan struct{}, 1)}
 	// A private node is started by whichever run needs it, so no renewal waits for its restart.
@@ -189,7 +192,7 @@ func (t *Tasks) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([
 	if err := t.claimOwn(ctx, batch); err != nil {
 		return nil, err
 	}
-	return t.cfg.Queue.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Submit(ctx, batch) })
+	return t.cfg.Commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Submit(ctx, batch) })
 }
 
 // Lease hands out the next job of a kind, or of any. See web.Tasks.
@@ -214,7 +217,7 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 		if err := t.leaveOutPaused(ctx, &q); err != nil {
 			return nil, err
 		}
-		passed := t.cfg.Queue.IsQuarantined(q.Worker) // over a job that may come here all the same
+		passed := t.cfg.Workers.IsQuarantined(q.Worker) // over a job that may come here all the same
 		if passed {
 			q.Kinds = []string{}
 		}
@@ -246,7 +249,7 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 
 // LeaseJob gives one job to its submitter. See web.Tasks.
 func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
-	v, err := t.cfg.Queue.Job(ctx, id, 0) // which answers that there is no such job, and other clients' likewise
+	v, err := t.cfg.Commit.Job(ctx, id) // which answers that there is no such job, and other clients' likewise
 	if err == nil {
 		err = checkOwner(ctx, &v.Job)
 	}
@@ -296,7 +299,7 @@ func (t *Tasks) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 			k.Program = p.Kind()
 		}
 		for a := range offers {
-			if a.mayHave(k.Kind, a.owner, p != nil) && !t.cfg.Queue.IsQuarantined(a.worker) {
+			if a.mayHave(k.Kind, a.owner, p != nil) && !t.cfg.Workers.IsQuarantined(a.worker) {
 				k.Workers++
 			}
 		}
@@ -360,7 +363,7 @@ func (t *Tasks) ticketJob(ctx context.Context, ticket string) (jobs.ID, error) {
 	j, found, err := t.cfg.Store.Job(ctx, id)
 	if err == nil && !found {
 		var v jobs.View
-		v, err = t.cfg.Queue.Job(ctx, id, 0)
+		v, err = t.cfg.Commit.Job(ctx, id)
 		j = v.Job
 	}
 	if jobs.CodeOf(err) == jobs.CodeNotFound || err == nil && !jobs.Sees(ctx, j) {
@@ -389,7 +392,7 @@ func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 			ack = jobs.AckDefault
 		}
 	}
-	done, err := t.cfg.Queue.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Report(ctx, may) })
+	done, err := t.cfg.Commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return t.cfg.Store.Report(ctx, may) })
 	if err == nil {
 		t.recordOutcomes(done)
 	}
@@ -411,7 +414,7 @@ func (t *Tasks) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 func (t *Tasks) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
 	if jobs.ViewOf(ctx) != "" || len(ids) == 1 {
 		for _, id := range ids {
-			if _, err := t.cfg.Queue.Job(ctx, id, 0); err != nil { // there is none, or it is another client's
+			if _, err := t.cfg.Commit.Job(ctx, id); err != nil { // there is none, or it is another client's
 				return 0, err
 			}
 		}

@@ -68,7 +68,8 @@ func (f *fixture) open(inbox string) {
 		t.Fatal(err)
 	}
 	f.queue, f.store = q, s
-	f.Tasks = tasks.New(tasks.Config{Store: s, Queue: q, Max: 1 << 20, Inbox: inbox, Now: f.clock})
+	committer, workers := q.Shared()
+	f.Tasks = tasks.New(tasks.Config{Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Inbox: inbox, Now: f.clock})
 }
 
 func (f *fixture) submit(id byte, owner, kind string) jobs.Job {

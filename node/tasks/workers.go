@@ -61,7 +61,7 @@ func (t *Tasks) there(a asker, o offer, now time.Time) bool {
 // Offers returns what the workers have that would get a job, if they can do it.
 func (t *Tasks) Offers(j jobs.Job, registered bool) (all []jobs.Needs) {
 	for a, o := range t.allOffers() {
-		if a.mayHave(j.Kind, j.Owner, registered) && !t.cfg.Queue.IsQuarantined(a.worker) {
+		if a.mayHave(j.Kind, j.Owner, registered) && !t.cfg.Workers.IsQuarantined(a.worker) {
 			all = append(all, o.has)
 		}
 	}

@@ -1,0 +1,99 @@
+// Package commit has what hash jobs (node/queue) and program jobs (node/tasks) share. A Committer
+// commits a write and waits for the peer to acknowledge it, and reads a job from whichever node
+// has it. Workers tracks which workers may get leases.
+package commit
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	peersync "workmanager/sync"
+)
+
+// Committer writes and reads jobs on behalf of clients. It is safe for concurrent use.
+type Committer struct {
+	Store *store.Store
+	Pair  *peersync.Engine // replicates Store
+	Now   func() time.Time
+}
+
+// Write calls commit, which must return one outcome per ID, and then waits for the peer as ack
+// requires. With ack=both, an outcome that is on one disk only gets an error but stays committed.
+func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
+	if err := c.CheckWritable(ctx, ack); err != nil {
+		return nil, err
+	}
+	w := c.Pair.Expect(ids) // before the commit: the peer may confirm before commit returns
+	out, err := commit()
+	if err != nil {
+		c.Pair.Cancel(w)
+		return nil, err
+	}
+	for i := range out {
+		if out[i].Err != nil {
+			c.Pair.Drop(w, i)
+		} else {
+			c.Pair.Stands(w, i, out[i].LSeq)
+		}
+	}
+	got := c.Pair.Await(ctx, w, ack)
+	for i := range out {
+		out[i].Durability = got[min(i, len(got)-1)]
+		RequireAck(&out[i], ack)
+	}
+	return out, nil
+}
+
+// CheckWritable returns an error if the pair has excluded this node, or if ack=both cannot be met.
+func (c *Committer) CheckWritable(ctx context.Context, ack jobs.Ack) error {
+	if err := c.Pair.Takes(ctx); err != nil || ack != jobs.AckBoth {
+		return err
+	}
+	if why := c.Pair.Unsynced(); why != "" {
+		return jobs.Errorf(jobs.CodeUnavailable, "ack=both cannot be kept: %s; nothing was written, leave ack out to accept one disk", why).Retry(time.Second)
+	}
+	return nil
+}
+
+// RequireAck sets o.Err if ack requires both disks and the job is on one.
+func RequireAck(o *jobs.Outcome, ack jobs.Ack) {
+	if ack == jobs.AckBoth && o.Err == nil && !o.Durability.Both {
+		e := jobs.Errorf(jobs.CodeUnavailable, "ack=both was not reached in time: %s; it IS written on this node and will follow on the other. Try again with the same Idempotency-Key", o.Durability.Reason).Retry(time.Second)
+		e.Written = true
+		o.Err = e
+	}
+}
+
+// Update is Write for existing jobs: it calls apply for each job that is visible to the caller.
+// If unchanged is not nil, it supplies the error for a job that apply did not change.
+func (c *Committer) Update(ctx context.Context, ids []jobs.ID, ack jobs.Ack, apply func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool), unchanged func(jobs.Job) error) ([]jobs.Outcome, error) {
+	facts, hidden := make([]store.Fact, len(ids)), make([]bool, len(ids))
+	for i, id := range ids {
+		facts[i] = store.Fact{ID: id, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
+			if hidden[i] = !jobs.Sees(ctx, j); hidden[i] {
+				return j, false
+			}
+			return apply(i, j, at)
+		}}
+	}
+	return c.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) {
+		effects, err := c.Store.Record(ctx, facts)
+		if err != nil {
+			return nil, err
+		}
+		out, lookup := make([]jobs.Outcome, len(ids)), peerLookup{pair: c.Pair}
+		for i, e := range effects {
+			if !e.Found || hidden[i] {
+				out[i].Err = lookup.updateError(ctx, ids[i])
+				continue
+			}
+			out[i] = jobs.Outcome{Job: e.Job, Existed: true, LSeq: e.LSeq, Err: e.Err}
+			if unchanged != nil && e.Err == nil && !e.Changed {
+				out[i].Err = unchanged(e.Job)
+			}
+		}
+		return out, nil
+	})
+}

@@ -1,0 +1,47 @@
+package commit
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+	peersync "workmanager/sync"
+)
+
+// ReasonPeerOnly is the durability reason of a job that only the peer has.
+const ReasonPeerOnly = "on the peer only, so far"
+
+// peerLookup queries the peer for jobs that are missing here, during one request. Such a job may
+// have been submitted there a moment ago or during a partition, so the error is "not found" only
+// if the peer confirms it, and "unavailable" if the peer is unreachable.
+type peerLookup struct {
+	pair *peersync.Engine
+	err  error // the first failure; no query follows it
+}
+
+// find returns the peer's view of a job, or the error for the client.
+func (l *peerLookup) find(ctx context.Context, id jobs.ID) (jobs.View, error) {
+	if l.err == nil && l.pair.Paired() {
+		v, found, err := l.pair.Find(ctx, id)
+		switch {
+		case ctx.Err() != nil:
+			return jobs.View{}, ctx.Err()
+		case err == nil && found && jobs.Sees(ctx, v.Job):
+			v.Durability = jobs.Durability{Reason: ReasonPeerOnly}
+			return v, nil
+		}
+		l.err = err
+	}
+	if l.pair.Denies(l.err) {
+		return jobs.View{}, jobs.Errorf(jobs.CodeNotFound, "no job %s: it was never here, or retention has dropped it", id)
+	}
+	return jobs.View{}, jobs.Errorf(jobs.CodeUnavailable, "job %s is not on this node and may be on the other one: %s", id, l.pair.Unasked()).Retry(time.Second)
+}
+
+// updateError returns the error for updating a job that is missing here.
+func (l *peerLookup) updateError(ctx context.Context, id jobs.ID) error {
+	if _, err := l.find(ctx, id); err != nil {
+		return err
+	}
+	return jobs.Errorf(jobs.CodeUnavailable, "job %s is on the peer and not replicated here yet: retry, or call the peer", id).Retry(time.Second)
+}

@@ -1,0 +1,101 @@
+package commit
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// Job returns a job from this node or else from the peer. A job that is not visible to the caller
+// counts as missing. The view of a hash job lacks its lease, which only node/queue knows.
+func (c *Committer) Job(ctx context.Context, id jobs.ID) (jobs.View, error) {
+	parked, _, err := c.Store.ParkedVersion(ctx, id) // first: a parked row may take effect meanwhile
+	if err != nil {
+		return jobs.View{}, err
+	}
+	row, found, err := c.Store.Row(ctx, id)
+	switch {
+	case err != nil:
+		return jobs.View{}, err
+	case found && jobs.Sees(ctx, row.Job):
+		return c.localView(ctx, &row)
+	case parked != nil && jobs.Sees(ctx, parked.Job):
+		return c.arrivingView(parked.View(c.Now())), nil
+	}
+	v, err := (&peerLookup{pair: c.Pair}).find(ctx, id)
+	if err == nil && needsBlobs(&v.Job) {
+		v = c.arrivingView(v)
+	}
+	return v, err
+}
+
+func (c *Committer) localView(ctx context.Context, row *jobs.Row) (jobs.View, error) {
+	views := []jobs.View{{Job: row.Job, Done: row.Job.Start().Done, Durability: c.Durability(row)}}
+	if err := c.AttachTasks(ctx, views); err != nil {
+		return jobs.View{}, err
+	}
+	v := views[0]
+	if v.Rank == jobs.Completed {
+		v.Done = v.Iterations
+	}
+	// The peer reports only the first row whose blobs it lacks, so it may have those of this row.
+	if v.Kind != "" && !v.Durability.Both && c.Pair.Replicated(row.LSeq).Both && c.Pair.Connected() {
+		there, found, err := c.Pair.Find(ctx, v.ID)
+		if err == nil && found && there.V1 == v.V1 && there.Rank == v.Rank && there.Result == v.Result {
+			v.Durability = jobs.Durability{Both: true}
+		}
+	}
+	return v, nil
+}
+
+// arrivingView shows a program job as queued while its blobs are on the peer only. The peer's disk
+// may still fail, and a node must never retract a state that it has shown.
+func (c *Committer) arrivingView(v jobs.View) jobs.View {
+	v.Rank, v.Result, v.DoneAt, v.Leased, v.Worker = jobs.Open, jobs.Value{}, time.Time{}, false, ""
+	v.Arriving, v.Durability = c.Store.Reading().Peer, jobs.Durability{Reason: ReasonPeerOnly}
+	return v
+}
+
+// needsBlobs reports whether j is a program job whose state requires an input or an output.
+func needsBlobs(j *jobs.Job) bool {
+	return j.Kind != "" && !j.Purged && !j.Expired && (j.Rank == jobs.Open || j.Rank == jobs.Completed)
+}
+
+// Durability returns whether the peer has a row, and the blobs that the row requires.
+func (c *Committer) Durability(row *jobs.Row) jobs.Durability {
+	if needsBlobs(&row.Job) {
+		return c.Pair.InEffect(row.LSeq)
+	}
+	return c.Pair.Replicated(row.LSeq)
+}
+
+// AttachTasks adds the Task and the lease to each program job of a page.
+func (c *Committer) AttachTasks(ctx context.Context, page []jobs.View) error {
+	var ids []jobs.ID
+	for i := range page {
+		if page[i].Kind != "" && !page[i].Purged {
+			ids = append(ids, page[i].ID)
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	tasks, err := c.Store.Tasks(ctx, ids)
+	if err != nil {
+		return err
+	}
+	invocations := c.Store.Invocations()
+	for i := range page {
+		if t, ok := tasks[page[i].ID]; ok {
+			v := &page[i]
+			v.Task, v.Worker, v.Leased = &t, t.Worker, !v.Ended() && t.Phase == jobs.Leased
+			v.Attempts = max(v.Attempts, uint32(t.Attempt))
+			invocations.Show(v)
+			if c.Store.Parked(v.ID) {
+				v.Arriving = c.Store.Reading().Peer
+			}
+		}
+	}
+	return nil
+}

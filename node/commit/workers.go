@@ -1,0 +1,96 @@
+package commit
+
+import (
+	"context"
+	"sync"
+
+	"workmanager/jobs"
+)
+
+// QuarantineList is the replicated list of quarantined workers. *verify.Verifier implements it.
+type QuarantineList interface {
+	Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum)
+	QuarantineReason(w jobs.Worker) string
+	OrderQuarantine(ctx context.Context, do, worker, by, reason string) error
+}
+
+// Workers tracks which remote workers may get leases: none that is quarantined, or that the
+// scheduler is draining. It is safe for concurrent use.
+type Workers struct {
+	QuarantineList
+
+	mu     sync.Mutex       // guards orders
+	orders map[string]order // by worker name
+}
+
+// order is an instruction of the scheduler. A worker gets it in the response to its next request.
+type order struct {
+	jobs.Orders
+	isSent bool // Drain was in a response, which may have been lost
+}
+
+// SetOrders replaces all orders, and returns how many workers have begun to drain.
+func (ws *Workers) SetOrders(byName map[string]jobs.Orders) (newDrains int) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	orders := make(map[string]order, len(byName))
+	for name, o := range byName {
+		old := ws.orders[name]
+		orders[name] = order{o, o.Drain && old.isSent}
+		if o.Drain && !old.Drain {
+			newDrains++
+		}
+	}
+	ws.orders = orders
+	return newDrains
+}
+
+// TakeOrders returns the orders for a worker and marks them as sent.
+func (ws *Workers) TakeOrders(w jobs.Worker) jobs.Orders {
+	reason := ws.QuarantineReason(w)
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	var o order
+	if w.Instance != "" {
+		if o = ws.orders[w.Name]; o.Drain {
+			ws.orders[w.Name] = order{o.Orders, true}
+		}
+	}
+	o.Quarantined = reason
+	return o.Orders
+}
+
+// Draining reports whether a worker is draining, and whether that order was sent.
+func (ws *Workers) Draining(w jobs.Worker) (isDraining, isSent bool) {
+	if w.Instance == "" { // a node's own worker
+		return false, false
+	}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	o := ws.orders[w.Name]
+	return o.Drain, o.isSent
+}
+
+// remote returns a worker outside the nodes. Orders and quarantines ignore its instance.
+func remote(name string) jobs.Worker { return jobs.Worker{Name: name, Instance: "any"} }
+
+// IsBarred reports whether a remote worker is draining or quarantined.
+func (ws *Workers) IsBarred(name string) bool {
+	isDraining, _ := ws.Draining(remote(name))
+	return isDraining || ws.IsQuarantined(name)
+}
+
+// IsQuarantined reports whether a remote worker is quarantined.
+func (ws *Workers) IsQuarantined(name string) bool { return ws.QuarantineReason(remote(name)) != "" }
+
+// Quarantined maps the name of each quarantined remote worker to the reason.
+func (ws *Workers) Quarantined() map[string]string {
+	rows, _ := ws.Quarantines()
+	reasons := map[string]string{}
+	for i := range rows {
+		if r := &rows[i]; r.Barred && !r.Inside {
+			reasons[r.Worker] = r.Reason
+		}
+	}
+	return reasons
+}
