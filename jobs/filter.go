@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -17,11 +18,25 @@ type Tags struct {
 	Output string `json:"output,omitempty"` // the name of the file that the output is for
 }
 
+// TagNames are the names of the tags in requests.
+var TagNames = []string{"run", "label", "output_name"}
+
+func (t *Tags) fields() [3]*string { return [...]*string{&t.Run, &t.Label, &t.Output} }
+
+// Set sets the tag with one of TagNames. It returns an *Error if the value is too long.
+func (t *Tags) Set(where, name, value string) error {
+	*t.fields()[slices.Index(TagNames, name)] = value
+	if len(value) > MaxNameBytes {
+		return Invalid(where, name, "value_error.any_str.max_length", "has %d bytes, at most %d are allowed", len(value), MaxNameBytes)
+	}
+	return nil
+}
+
 // Check returns an *Error for a tag that is too long.
 func (t Tags) Check(where string) error {
-	for _, tag := range [][2]string{{"run", t.Run}, {"label", t.Label}, {"output_name", t.Output}} {
-		if len(tag[1]) > MaxNameBytes {
-			return Invalid(where, tag[0], "value_error.any_str.max_length", "has %d bytes, at most %d are allowed", len(tag[1]), MaxNameBytes)
+	for i, value := range t.fields() {
+		if err := t.Set(where, TagNames[i], *value); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -29,8 +30,8 @@ const (
 type group struct {
 	lines  []groupLine
 	jobs   []jobs.Job
-	orders []*order // the jobs of kinds
-	keyed  bool     // a line has a key of its own, which another line may have too
+	orders []jobs.Order // program jobs
+	keyed  bool         // a line has a key of its own, which another line may have too
 }
 
 // groupLine is one line: a job of the group, or an error.
@@ -293,18 +294,18 @@ func (b *batchRun) parseLine(g *group, reader *lineReader, line int64, text []by
 		if l.key == "" && b.key != "" {
 			l.key = b.key + "/" + strconv.FormatInt(line, 10)
 		}
-		if l.order != nil {
-			l.order.key, l.order.Worker, l.order.TTL = l.key, b.worker, b.ttl
-			if err = b.s.identify(b.ctx, l.order); err == nil {
-				g.orders = append(g.orders, l.order)
+		if l.isProgram {
+			l.Worker, l.TTL = b.worker, b.ttl
+			if err = b.s.prepareProgramJob(b.ctx, &l); err == nil {
+				g.orders = append(g.orders, l.Order)
 			} else {
-				l.order.release()
+				releaseUploads(&l.Order)
 			}
 			g.lines = append(g.lines, groupLine{line: line, err: err, kind: true})
 			return
 		}
 		var j jobs.Job
-		if j, err = b.s.newJob(b.ctx, l, b.owner); err == nil {
+		if j, err = b.s.newJob(b.ctx, &l, b.owner); err == nil {
 			g.jobs = append(g.jobs, j)
 		}
 	}
@@ -358,8 +359,8 @@ func (g *group) reset() {
 
 // release gives up the inputs of its orders.
 func (g *group) release() {
-	for _, o := range g.orders {
-		o.release()
+	for i := range g.orders {
+		releaseUploads(&g.orders[i])
 	}
 }
 
@@ -407,7 +408,7 @@ func (b *batchRun) submit() {
 // commit makes a group durable and appends its replies.
 func (b *batchRun) commit(g *group, out []byte) []byte {
 	outcomes, err := b.outcomes(len(g.jobs), func() ([]jobs.Outcome, error) { return b.s.cfg.Queue.Enqueue(b.ctx, g.jobs, b.ack) })
-	ordered, orderErr := b.outcomes(len(g.orders), func() ([]jobs.Outcome, error) { return b.submitOrders(g.orders) })
+	ordered, orderErr := b.outcomes(len(g.orders), func() ([]jobs.Outcome, error) { return b.s.cfg.Tasks.Submit(b.ctx, slices.Clone(g.orders), b.ack) }) // release changes g.orders
 	g.release()
 	for _, l := range g.lines {
 		of, failed := &outcomes, err
@@ -454,15 +455,6 @@ func (b *batchRun) outcomes(n int, submit func() ([]jobs.Outcome, error)) ([]job
 		err = jobs.Errorf(jobs.CodeInternal, "internal error")
 	}
 	return found, err
-}
-
-// submitOrders commits jobs of kinds.
-func (b *batchRun) submitOrders(orders []*order) ([]jobs.Outcome, error) {
-	batch := make([]jobs.Order, len(orders))
-	for i, o := range orders {
-		batch[i] = o.Order
-	}
-	return b.s.cfg.Tasks.Submit(b.ctx, batch, b.ack)
 }
 
 // send gives the client its replies, and pushes them out whenever there are no

@@ -38,22 +38,18 @@ func (p *lineReader) slow(line []byte) (l submission, err error) {
 		return l, explainLine(line, err)
 	}
 	var wrong problems
-	job := m.finish(&wrong)
-	if m.kind {
-		if err := wrong.err(); err != nil {
-			return l, err
-		}
-		l.key, l.order = job.Key, m.order("")
-		l.order.Input, err = p.receive(data.Held())
-		return l, err
-	}
-	if !m.found["iterations"] {
+	l = m.finish(&wrong)
+	if !l.isProgram && !m.found["iterations"] {
 		wrong.add(missing("body", "iterations", iterationsRange))
 	}
-	if err := wrong.err(); err != nil {
-		return l, err
+	switch err = wrong.err(); {
+	case err != nil:
+	case l.isProgram:
+		l.Input, err = p.receive(data.Held())
+	default:
+		l.v1 = data.V1()
 	}
-	return submission{v1: data.V1(), iterations: job.Iterations, priority: job.Priority, keep: job.Checkpoints, key: job.Key}, nil
+	return l, err
 }
 
 // fast reads a line of the usual shape; ok is false for any other, right or
@@ -119,7 +115,7 @@ func (p *lineReader) fast(b []byte) (l submission, ok bool) {
 				if v > jobs.MaxPriority {
 					return l, false
 				}
-				l.priority = int(v)
+				l.Priority = int(v)
 			case checkpoints:
 				if v > jobs.MaxKeep {
 					return l, false

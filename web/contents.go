@@ -118,8 +118,8 @@ func serveFile(w http.ResponseWriter, r *http.Request, f *jobs.File) {
 }
 
 // holdFiles holds the files of a job, which its submitter names by their hash.
-func (s *Server) holdFiles(ctx context.Context, o *order) error {
-	for _, f := range o.files {
+func (s *Server) holdFiles(ctx context.Context, o *submission) error {
+	for _, f := range o.fileRefs {
 		if err := jobs.CheckPath("body", f.Path); err != nil {
 			return err
 		}
@@ -136,7 +136,6 @@ func (s *Server) holdFiles(ctx context.Context, o *order) error {
 		}
 		o.Files = append(o.Files, jobs.OrderFile{Path: f.Path, Executable: f.Executable, Upload: held})
 	}
-	o.files = nil
 	return nil
 }
 

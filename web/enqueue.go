@@ -13,23 +13,15 @@ func (s *Server) enqueue(w http.ResponseWriter, r *http.Request) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
 	}
-	if kind, given := queryLast(r.URL.RawQuery, "kind"); given {
-		return s.enqueueTask(w, r, kind)
-	}
 	sub, err := s.dataOnly(w, r, "give it in the query, as in /enqueue?iterations=1000")
 	if err != nil {
 		return err
 	}
-	out, err := s.enqueueOne(r, sub)
+	defer releaseUploads(&sub.Order)
+	out, err := s.enqueueOne(r, &sub)
 	if err != nil {
 		return err
 	}
-	replyWorkID(w, &out)
-	return nil
-}
-
-// replyWorkID answers with nothing but the ID of a job.
-func replyWorkID(w http.ResponseWriter, out *jobs.Outcome) {
 	h := w.Header()
 	h["Content-Type"] = headerJSON
 	h["Content-Length"] = workIDLength
@@ -38,6 +30,7 @@ func replyWorkID(w http.ResponseWriter, out *jobs.Outcome) {
 	b := append(buf[:0], `{"Work ID":"`...)
 	b = appendID(b, out.Job.ID)
 	_, _ = w.Write(append(b, `"}`...)) // a client that has gone is no error
+	return nil
 }
 
 const workIDBytes = len(`{"Work ID":"`) + 36 + len(`"}`)

@@ -9,10 +9,9 @@ import (
 // Line is a batch line, read.
 type Line = submission
 
-// V1, Iterations, Priority and Key return what was read.
+// V1, Iterations and Key return what was read.
 func (l submission) V1() jobs.Value     { return l.v1 }
 func (l submission) Iterations() uint64 { return l.iterations }
-func (l submission) Priority() int      { return l.priority }
 func (l submission) Key() string        { return l.key }
 
 // FastLine reads a line of the usual shape, SlowLine any line.

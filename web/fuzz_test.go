@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"math/big"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -48,7 +49,7 @@ func FuzzBatchLine(f *testing.F) {
 			t.Skip()
 		}
 		slow, err := web.SlowLine(line, fuzzMax)
-		if fast, ok := web.FastLine(line, fuzzMax); ok && (err != nil || fast != slow) {
+		if fast, ok := web.FastLine(line, fuzzMax); ok && (err != nil || !reflect.DeepEqual(fast, slow)) {
 			t.Fatalf("%q: fast %+v, slow %+v, %v", line, fast, slow, err)
 		}
 		want, ok := wantLine(line)

@@ -1,8 +1,9 @@
 package web
 
 import (
+	"cmp"
 	"encoding/json"
-	"errors"
+	"slices"
 	"strings"
 
 	"workmanager/jobs"
@@ -10,225 +11,169 @@ import (
 	"workmanager/web/upload"
 )
 
-// members gathers a submitted job from a JSON object.
-type members struct {
-	object *upload.Object
-	data   *upload.Data
-	job    api.SubmitJob
-	args   []jobs.Arg
-	needs  jobs.Needs
-	tags   jobs.Tags
-	found  map[string]bool // members with a value that is not null
-	wrong  map[string]error
-	extra  []string // names that no job has
-
-	kind  bool                 // it is a job of a kind
-	store func() (bool, error) // stores the data of one from now on, and what has come of it; nil where data is kept in memory
-	err   error                // why that failed
-}
-
-// The members of a job, in the order in which errors name them.
+// The members of a job other than data, in the order in which their errors are reported.
 var (
-	memberNames = []string{"iterations", "key", "priority", "checkpoints", "kind", "name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch", "run", "label", "output_name"}
-	chainOnly   = []string{"iterations", "checkpoints"}
-	kindOnly    = []string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch", "run", "label", "output_name"}
+	hashOnly    = []string{"iterations", "checkpoints"}
+	programOnly = append([]string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}, jobs.TagNames...)
+	memberNames = append([]string{"iterations", "key", "priority", "checkpoints", "kind"}, programOnly...)
 )
 
-// maxMember bounds the text of a member other than data. Arguments of the most bytes that
-// an action has may be longer as JSON, with escapes.
+// maxMember bounds the JSON text of a member other than data. It leaves room for escapes in the
+// arguments of the largest action.
 const maxMember = 3 * jobs.MaxActionBytes
 
+// members decodes the JSON form of api.SubmitJob into a submission, one member at a time, so that
+// the data can be streamed.
+type members struct {
+	object  *upload.Object
+	data    *upload.Data
+	sub     submission
+	found   map[string]bool // members that are present and not null
+	invalid map[string]error
+	unknown []string
+
+	// store switches from hashing the data to storing it, and reports whether the data read so far
+	// was still buffered. It is nil if all data stays in memory.
+	store    func() (bool, error)
+	storeErr error
+}
+
 func newMembers(data *upload.Data) *members {
-	m := &members{data: data, found: map[string]bool{}, wrong: map[string]error{}}
-	m.object = upload.NewObject(data, m.want, m.got)
+	m := &members{data: data, found: map[string]bool{}, invalid: map[string]error{}}
+	m.object = upload.NewObject(data, m.isKnown, m.set)
 	m.object.Keep(maxMember)
 	return m
 }
 
-func (m *members) want(name []byte) bool {
-	for _, known := range memberNames {
-		if string(name) == known {
-			return true
-		}
+// isKnown reports whether a job has such a member, and records the first unknown names.
+func (m *members) isKnown(name []byte) bool {
+	known := slices.Contains(memberNames, string(name))
+	if !known && len(m.unknown) < 8 {
+		m.unknown = append(m.unknown, jobs.Clip(string(name)))
 	}
-	if len(m.extra) < 8 {
-		m.extra = append(m.extra, jobs.Clip(string(name)))
-	}
-	return false
+	return known
 }
 
-// got decodes one member; a repeated one counts as it stood last.
-func (m *members) got(name string, raw []byte) {
-	delete(m.wrong, name)
+// set decodes one member. If a member is repeated, the last one wins.
+func (m *members) set(name string, raw []byte) {
 	m.found[name] = string(raw) != "null"
-	if err := m.decode(name, raw); err != nil {
-		m.wrong[name] = err
-	}
+	m.invalid[name] = m.decode(name, raw)
 }
 
-func (m *members) decode(name string, raw []byte) (err error) {
-	if len(raw) > maxMember {
-		return jobs.Invalid("body", name, "value_error.any_str.max_length", "has more than %d bytes; send what is long as the data", maxMember)
+// decodeMember replaces *v with the JSON value raw and validates it, unless raw is null or validate is nil.
+func decodeMember[T any](name string, raw []byte, v *T, validate func(T) error) error {
+	*v = *new(T)
+	if err := decodeField("body", name, raw, v); err != nil || validate == nil || string(raw) == "null" {
+		return err
 	}
-	switch name {
+	return validate(*v)
+}
+
+func (m *members) decode(name string, raw []byte) error {
+	if len(raw) > maxMember {
+		return jobs.Invalid("body", name, "value_error.any_str.max_length", "has more than %d bytes; send large values in data", maxMember)
+	}
+	switch sub := &m.sub; name {
 	case "iterations":
-		m.job.Iterations = 0
-		err = decodeField("body", name, raw, &m.job.Iterations)
+		err := decodeMember(name, raw, &sub.iterations, func(n uint64) error { return checkIterations("body", n) })
 		if lit, ok := integerBeyond(raw); ok && err != nil {
 			_, err = parseIterations("body", lit)
 		}
+		return err
 	case "key":
-		m.job.Key = ""
-		if err = decodeField("body", name, raw, &m.job.Key); err == nil && m.job.Key != "" {
-			err = checkKey("body", name, m.job.Key)
-		}
-	case "priority":
-		m.job.Priority = 0
-		err = decodeField("body", name, raw, &m.job.Priority)
-	case "checkpoints":
-		m.job.Checkpoints = 0
-		err = decodeField("body", name, raw, &m.job.Checkpoints)
-	case "kind":
-		m.job.Kind = ""
-		m.kind = m.kind || m.found[name]
-		if err = decodeField("body", name, raw, &m.job.Kind); err == nil && m.found[name] {
-			if err = jobs.CheckKind("body", m.job.Kind); err == nil {
-				err = m.ofKind()
+		return decodeMember(name, raw, &sub.key, func(key string) error {
+			if key == "" {
+				return nil
 			}
-		}
+			return checkKey("body", name, key)
+		})
+	case "priority":
+		return decodeMember(name, raw, &sub.Priority, func(n int) error { return check("body", &api.SubmitJob{Iterations: 1, Priority: n}) })
+	case "checkpoints":
+		return decodeMember(name, raw, &sub.keep, func(n int) error { return check("body", &api.SubmitJob{Iterations: 1, Checkpoints: n}) })
+	case "kind":
+		m.sub.isProgram = m.sub.isProgram || m.found[name]
+		return decodeMember(name, raw, &sub.Action.Kind, func(kind string) error {
+			if err := jobs.CheckKind("body", kind); err != nil {
+				return err
+			}
+			return m.beginProgram()
+		})
 	case "name":
-		m.job.Name = ""
-		if err = decodeField("body", name, raw, &m.job.Name); err == nil {
-			err = jobs.CheckName("body", m.job.Name)
-		}
-	case "run", "label", "output_name":
-		var one jobs.Tags
-		if err = decodeField("body", name, raw, tagOf(&one, name)); err == nil {
-			err = one.Check("body")
-		}
-		*tagOf(&m.tags, name) = *tagOf(&one, name)
+		return decodeMember(name, raw, &sub.Name, func(s string) error { return jobs.CheckName("body", s) })
 	case "args":
-		m.args = nil
-		if err = json.Unmarshal(raw, &m.args); err != nil {
+		if sub.Action.Args = nil; json.Unmarshal(raw, &sub.Action.Args) != nil {
 			return jobs.Invalid("body", name, "type_error.list", `is not a list of strings; write an argument that is not UTF-8 as {"base64":"..."}`)
 		}
-		err = checkArgs("body", name, m.args)
+		return checkArgs("body", name, sub.Action.Args)
 	case "env":
-		m.job.Env = nil
-		if err = decodeField("body", name, raw, &m.job.Env); err == nil {
-			err = checkEnv(m.job.Env)
-		}
+		return decodeMember(name, raw, &sub.Action.Env, checkEnv)
 	case "retries":
-		m.job.Retries = nil
-		if err = decodeField("body", name, raw, &m.job.Retries); err == nil && m.job.Retries != nil && (*m.job.Retries < 0 || *m.job.Retries > jobs.MaxRetries) {
-			err = jobs.Invalid("body", name, "value_error.number", "%d is not from 0 to %d", *m.job.Retries, jobs.MaxRetries)
-		}
+		return decodeMember(name, raw, &sub.Retries, func(n int) error {
+			if n < 0 || n > jobs.MaxRetries {
+				return jobs.Invalid("body", name, "value_error.number", "%d is not from 0 to %d", n, jobs.MaxRetries)
+			}
+			return nil
+		})
 	case "program":
-		m.job.Program = ""
-		err = decodeField("body", name, raw, &m.job.Program)
+		return decodeMember(name, raw, &sub.Action.Program, nil)
 	case "files":
-		m.job.Files = nil
-		err = decodeField("body", name, raw, &m.job.Files)
-	case "cores", "memory", "timeout", "arch":
-		err = m.decodeNeed(name, raw)
-	}
-	return err
-}
-
-// decodeNeed decodes a member that says what a job needs of a machine.
-func (m *members) decodeNeed(name string, raw []byte) (err error) {
-	one := jobs.Needs{}
-	switch name {
+		return decodeMember(name, raw, &sub.fileRefs, nil)
 	case "cores":
-		m.needs.Cores = 0
-		err = decodeField("body", name, raw, &m.needs.Cores)
-		one.Cores = m.needs.Cores
+		return decodeMember(name, raw, &sub.Needs.Cores, func(n int) error { return jobs.Needs{Cores: n}.Check("body") })
 	case "memory":
-		m.needs.Memory = 0
-		err = decodeField("body", name, raw, &m.needs.Memory)
-		one.Memory = m.needs.Memory
+		return decodeMember(name, raw, &sub.Needs.Memory, func(n int64) error { return jobs.Needs{Memory: n}.Check("body") })
 	case "timeout":
-		secs := 0.0
-		err = decodeField("body", name, raw, &secs)
-		m.needs.Timeout = durationOf(secs)
-		one.Timeout = m.needs.Timeout
+		var secs float64
+		err := decodeField("body", name, raw, &secs)
+		sub.Needs.Timeout = durationOf(secs)
+		return cmp.Or(err, jobs.Needs{Timeout: sub.Needs.Timeout}.Check("body"))
 	case "arch":
-		m.needs.Arch = ""
-		err = decodeField("body", name, raw, &m.needs.Arch)
-		one.Arch = m.needs.Arch
+		return decodeMember(name, raw, &sub.Needs.Arch, func(arch string) error { return jobs.CheckArch("body", arch) })
 	}
-	if err == nil {
-		err = one.Check("body")
-	}
-	return err
+	var tag string
+	err := decodeField("body", name, raw, &tag)
+	return cmp.Or(err, m.sub.Tags.Set("body", name, tag))
 }
 
-// ofKind is called once it is known that the job has a kind: its data is kept.
-func (m *members) ofKind() error {
-	m.kind = true
+// beginProgram marks the job as a program job, whose data is stored as its input.
+func (m *members) beginProgram() error {
+	m.sub.isProgram = true
 	if m.store == nil {
 		return nil
 	}
-	whole, err := m.store()
+	isComplete, err := m.store()
 	if err != nil {
-		m.err = err
-	} else if !whole {
-		return jobs.Invalid("body", "kind", "value_error.order", "stands behind data of more than %d bytes, which was not kept: write kind before data, or into the query", upload.HeldBytes)
+		m.storeErr = err
+	} else if !isComplete {
+		return jobs.Invalid("body", "kind", "value_error.order", "follows more than %d bytes of data, which were not stored: write kind before data, or put it in the query", upload.HeldBytes)
 	}
 	return nil
 }
 
-// finish returns the job and adds all that is wrong with it to p.
-func (m *members) finish(p *problems) api.SubmitJob {
-	for _, name := range m.extra {
+// finish returns the submission and adds its errors to p.
+func (m *members) finish(p *problems) submission {
+	for _, name := range m.unknown {
 		p.add(jobs.Invalid("body", name, "value_error.extra",
-			"no such field; a job has data, iterations, key, priority and checkpoints, and one of a kind data, kind, key, priority, %s", strings.Join(kindOnly, ", ")))
+			"no such field; a hash job has data, iterations, key, priority and checkpoints; a program job has data, kind, key, priority, %s", strings.Join(programOnly, ", ")))
 	}
-	if m.kind {
+	if m.sub.isProgram {
 		p.add(m.data.CheckOptionalInput())
-		m.refuse(p, chainOnly, errNoChain)
+		if !m.found["retries"] {
+			m.sub.Retries = jobs.DefaultRetries
+		}
 	} else {
 		p.add(m.data.Check())
-		m.refuse(p, kindOnly, func(in, name string) error {
-			return jobs.Invalid(in, name, "value_error.extra", "only a job of a kind has it: give its kind too")
-		})
 	}
 	for _, name := range memberNames {
-		p.add(m.wrong[name])
-	}
-	if !m.kind && m.found["iterations"] && m.wrong["iterations"] == nil {
-		p.add(checkIterations("body", m.job.Iterations))
-	}
-	if e, ok := errors.AsType[*jobs.Error](check("body", &m.job)); ok {
-		for _, x := range e.Problems {
-			if name := x.Loc[1]; (name == "priority" || name == "checkpoints") && m.wrong[name] == nil {
-				p.list = append(p.list, x)
-			}
+		switch {
+		case m.found[name] && m.sub.isProgram && slices.Contains(hashOnly, name):
+			p.add(errHashOnly("body", name))
+		case m.found[name] && !m.sub.isProgram && slices.Contains(programOnly, name):
+			p.add(jobs.Invalid("body", name, "value_error.extra", "allowed for program jobs only; set kind too"))
+		default:
+			p.add(m.invalid[name])
 		}
 	}
-	return m.job
-}
-
-// refuse adds the error of each named member that was found.
-func (m *members) refuse(p *problems, names []string, why func(in, name string) error) {
-	for _, name := range names {
-		if m.found[name] {
-			m.wrong[name] = why("body", name)
-		}
-	}
-}
-
-// order returns the job of a kind. The kind is that of the query, if the body has none.
-func (m *members) order(kind string) *order {
-	o := &order{}
-	o.Action = jobs.Action{Kind: m.job.Kind, Program: m.job.Program, Args: m.args, Env: m.job.Env}
-	o.files, o.Needs, o.Tags = m.job.Files, m.needs, m.tags
-	if !m.found["kind"] {
-		o.Action.Kind = kind
-	}
-	o.Name, o.Priority, o.Retries = m.job.Name, m.job.Priority, jobs.DefaultRetries
-	if m.job.Retries != nil {
-		o.Retries = *m.job.Retries
-	}
-	return o
+	return m.sub
 }

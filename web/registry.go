@@ -99,8 +99,8 @@ func (s *Server) addProgram(w http.ResponseWriter, r *http.Request, p jobs.Progr
 	if err != nil {
 		return nil, d, err
 	}
-	o := &order{files: in.Files}
-	defer o.release()
+	o := &submission{fileRefs: in.Files}
+	defer releaseUploads(&o.Order)
 	if err := s.holdFiles(r.Context(), o); err != nil {
 		return nil, d, err
 	}

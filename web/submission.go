@@ -11,15 +11,30 @@ import (
 	"workmanager/web/upload"
 )
 
-// submission is one job to enqueue, and its required durability.
+// submission is one job of either type, as every route reads it. Its Order goes to the store unchanged.
 type submission struct {
-	iterations uint64
-	priority   int
-	keep       int // checkpoints
+	jobs.Order // a hash job uses only Priority
 	key        string
 	ack        jobs.Ack
+
+	isProgram bool
+	fileRefs  []api.JobFile // holdFiles resolves them to Order.Files
+
+	// For hash jobs only:
 	v1         jobs.Value
-	order      *order // of a job of a kind, which has nothing of the above; nil for a chain
+	iterations uint64
+	keep       int // checkpoints
+}
+
+// releaseUploads releases the input and the files of an order. A committed job has its own references.
+func releaseUploads(o *jobs.Order) {
+	for _, f := range o.Files {
+		f.Upload.Release()
+	}
+	if o.Input != nil {
+		o.Input.Release()
+	}
+	o.Input, o.Files = nil, nil
 }
 
 // acceptsUpload returns the error of a request whose body need not be read.
@@ -77,9 +92,12 @@ func warnIgnored(w http.ResponseWriter, r *http.Request, fields []upload.Field, 
 // dataOnly reads what PUT /enqueue takes: the parameters from the query and the header,
 // the data from the body in any of its forms. A form may supply iterations if the query
 // does not. A wrong parameter is rejected without waiting for a large body; with a small
-// one the answer includes errors of the data.
+// one the answer includes errors of the data. The caller must release the uploads.
 func (s *Server) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (sub submission, err error) {
 	p := params{r: r, limits: &s.cfg.Limits}
+	if kind, given := p.get("kind"); given {
+		return s.readProgramJob(w, r, kind)
+	}
 	f, formErr := upload.FormOf(r)
 	fromForm := ""
 	if _, given := p.get("iterations"); !given && f.HasFields() {
@@ -87,7 +105,7 @@ func (s *Server) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (
 	} else {
 		sub.iterations = p.iterations(hint)
 	}
-	sub.priority = p.number("priority", 0, 0, jobs.MaxPriority)
+	sub.Priority = p.number("priority", 0, 0, jobs.MaxPriority)
 	sub.keep = p.number("checkpoints", 0, 0, jobs.MaxKeep)
 	sub.ack = p.ack()
 	sub.key = p.key()
@@ -134,30 +152,35 @@ func (p *params) formIterations(fields []upload.Field, hint string) uint64 {
 }
 
 // enqueueOne commits one job and returns its outcome.
-func (s *Server) enqueueOne(r *http.Request, sub submission) (jobs.Outcome, error) {
+func (s *Server) enqueueOne(r *http.Request, sub *submission) (jobs.Outcome, error) {
 	if s.stopping() {
 		return jobs.Outcome{}, errStopping()
 	}
-	if err := s.recheck(r); err != nil {
-		return jobs.Outcome{}, err
-	}
-	j, err := s.newJob(r.Context(), sub, jobs.OwnerOf(r.Context()))
+	err := s.recheck(r)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	out, err := s.cfg.Queue.Enqueue(r.Context(), []jobs.Job{j}, sub.ack)
+	var out []jobs.Outcome
+	var j jobs.Job
+	if ctx := r.Context(); sub.isProgram {
+		if err = s.prepareProgramJob(ctx, sub); err == nil {
+			out, err = s.cfg.Tasks.Submit(ctx, []jobs.Order{sub.Order}, sub.ack)
+		}
+	} else if j, err = s.newJob(ctx, sub, jobs.OwnerOf(ctx)); err == nil {
+		out, err = s.cfg.Queue.Enqueue(ctx, []jobs.Job{j}, sub.ack)
+	}
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
 	return out[0], out[0].Err
 }
 
-func (s *Server) newJob(ctx context.Context, sub submission, owner string) (jobs.Job, error) {
+func (s *Server) newJob(ctx context.Context, sub *submission, owner string) (jobs.Job, error) {
 	id, err := s.cfg.NewID(ctx, sub.key)
 	if err != nil {
 		return jobs.Job{}, err
 	}
-	j, err := jobs.New(id, sub.v1, sub.iterations, sub.priority)
+	j, err := jobs.New(id, sub.v1, sub.iterations, sub.Priority)
 	if err != nil {
 		return jobs.Job{}, err
 	}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"strconv"
@@ -24,31 +25,28 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	var sub submission
 	if f.JSON() {
 		sub, err = s.jsonJob(w, r, f)
-	} else if kind, given := queryLast(r.URL.RawQuery, "kind"); given {
-		sub.order, err = s.dataOrder(w, r, kind)
 	} else {
 		sub, err = s.dataOnly(w, r, "give it in the query, or send the whole job as JSON with Content-Type: application/json")
 	}
 	if err != nil {
 		return err
 	}
-	var out jobs.Outcome
-	var job api.Job
-	if o := sub.order; o != nil {
-		defer o.release()
+	defer releaseUploads(&sub.Order)
+	if sub.isProgram {
 		p := params{r: r, limits: &s.cfg.Limits}
-		o.Worker, o.TTL = p.leaseTo()
-		if err = p.wrong.err(); err == nil {
-			out, err = s.submitOrder(r, o)
+		if sub.Worker, sub.TTL = p.leaseTo(); len(p.wrong.list) > 0 {
+			return p.wrong.err()
 		}
-		if err == nil {
-			job = s.ordered(r.Context(), o, out)
-		}
-	} else if out, err = s.enqueueOne(r, sub); err == nil {
-		job = wire.JobOf(viewOf(out.Job, out.Durability))
 	}
+	out, err := s.enqueueOne(r, &sub)
 	if err != nil {
 		return err
+	}
+	var job api.Job
+	if sub.isProgram {
+		job = s.submittedTask(r.Context(), &sub.Order, out)
+	} else {
+		job = wire.JobOf(viewOf(out.Job, out.Durability))
 	}
 	body, err := encode(job)
 	if err != nil {
@@ -74,11 +72,10 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 
 // jsonJob reads an api.SubmitJob, however large its data is, with the other members
 // before or behind it. The query and the header replace members that the body does not
-// have. The caller must release the order of a job of a kind.
+// have. The caller must release the uploads.
 func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) (sub submission, err error) {
 	p := params{r: r, limits: &s.cfg.Limits}
-	sub.ack = p.ack()
-	sub.key = p.key()
+	ack, key := p.ack(), p.key()
 	data := upload.NewData(s.cfg.Limits.DataBytes)
 	defer data.Release()
 	m := newMembers(data)
@@ -87,18 +84,14 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 		in := &input{ctx: r.Context(), tasks: s.cfg.Tasks}
 		m.store = func() (bool, error) { return data.StoreIn(in, s.cfg.Limits.InputBytes) }
 		defer func() {
-			var held jobs.Upload
-			if held, err = in.end(err); m.kind {
+			if sub.Input, err = in.end(err); m.sub.isProgram {
 				err = s.overInput(err)
-			}
-			if err == nil && sub.order != nil {
-				sub.order.Input = held
 			}
 		}()
 	}
 	if given {
 		p.wrong.add(jobs.CheckKind("query", kind))
-		m.ofKind()
+		_ = m.beginProgram() // no data has been read yet
 	} else {
 		data.Hold(upload.HeldBytes)
 	}
@@ -110,22 +103,22 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	if err := b.ReadObject(m.object); err != nil {
 		return sub, err
 	}
-	job := m.finish(&p.wrong)
-	if job.Key != "" && sub.key != "" && job.Key != sub.key {
+	sub = m.finish(&p.wrong)
+	if sub.key != "" && key != "" && sub.key != key {
 		p.wrong.add(jobs.Invalid("body", "key", "value_error.const", "differs from the header Idempotency-Key"))
 	}
-	if job.Key != "" {
-		sub.key = job.Key
+	sub.key, sub.ack = cmp.Or(sub.key, key), ack
+	if sub.isProgram {
+		sub.Action.Kind = cmp.Or(sub.Action.Kind, kind)
+		p.programJob(&sub.Order, m.found)
+		_, err := s.tasks()
+		return sub, cmp.Or(err, m.storeErr, p.wrong.err())
 	}
-	if m.kind {
-		return s.jsonOrder(&p, m, sub, kind)
-	}
-	sub.iterations, sub.priority, sub.keep = job.Iterations, job.Priority, job.Checkpoints
 	if !m.found["iterations"] {
 		sub.iterations = p.iterations("give it in the body or in the query")
 	}
 	if !m.found["priority"] {
-		sub.priority = p.number("priority", 0, 0, jobs.MaxPriority)
+		sub.Priority = p.number("priority", 0, 0, jobs.MaxPriority)
 	}
 	if !m.found["checkpoints"] {
 		sub.keep = p.number("checkpoints", 0, 0, jobs.MaxKeep)

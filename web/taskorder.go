@@ -12,69 +12,51 @@ import (
 	"workmanager/web/wire"
 )
 
-// order is a job of a kind to submit, and how.
-type order struct {
-	jobs.Order
-	key   string
-	ack   jobs.Ack
-	files []api.JobFile // that identify will hold
+func errHashOnly(in, name string) error {
+	return jobs.Invalid(in, name, "value_error.extra", "allowed for hash jobs only; remove it, or remove kind")
 }
 
-// release gives up the input and the files. The job keeps its own, once it is submitted.
-func (o *order) release() {
-	for _, f := range o.Files {
-		f.Upload.Release()
-	}
-	o.Files = nil
-	if o.Input != nil {
-		o.Input.Release()
-		o.Input = nil
-	}
-}
-
-// noChain adds the errors of parameters that only a chain of hashes has.
-func (p *params) noChain() {
-	for _, name := range []string{"iterations", "checkpoints"} {
+// programJob reads the fields of a program job from the query, except for those in inBody.
+func (p *params) programJob(o *jobs.Order, inBody map[string]bool) {
+	for _, name := range hashOnly {
 		if _, given := p.get(name); given {
-			p.wrong.add(errNoChain("query", name))
+			p.wrong.add(errHashOnly("query", name))
 		}
 	}
-}
-
-func errNoChain(in, name string) error {
-	return jobs.Invalid(in, name, "value_error.extra", "a job of a kind has none: only a chain of hashes does, which is a job without a kind")
-}
-
-// name reads the name of a job of a kind.
-func (p *params) name() string {
-	v, _ := p.get("name")
-	p.wrong.add(jobs.CheckName("query", v))
-	return v
-}
-
-// tagOf returns the tag that a parameter or a member sets.
-func tagOf(t *jobs.Tags, name string) *string {
-	switch name {
-	case "run":
-		return &t.Run
-	case "label":
-		return &t.Label
+	if !inBody["args"] {
+		o.Action.Args = p.args()
 	}
-	return &t.Output
-}
-
-// tags reads the tags of a job of a kind, but for those that its body has.
-func (p *params) tags(t *jobs.Tags, inBody map[string]bool) {
-	var read jobs.Tags
-	for _, name := range []string{"run", "label", "output_name"} {
+	if !inBody["name"] {
+		o.Name, _ = p.get("name")
+		p.wrong.add(jobs.CheckName("query", o.Name))
+	}
+	for _, name := range jobs.TagNames {
 		if v, given := p.get(name); given && !inBody[name] {
-			*tagOf(t, name), *tagOf(&read, name) = v, v
+			p.wrong.add(o.Tags.Set("query", name, v))
 		}
 	}
-	p.wrong.add(read.Check("query"))
+	if !inBody["priority"] {
+		o.Priority = p.number("priority", 0, 0, jobs.MaxPriority)
+	}
+	if !inBody["retries"] {
+		o.Retries = p.number("retries", jobs.DefaultRetries, 0, jobs.MaxRetries)
+	}
+	needs := p.needs()
+	if !inBody["cores"] {
+		o.Needs.Cores = needs.Cores
+	}
+	if !inBody["memory"] {
+		o.Needs.Memory = needs.Memory
+	}
+	if !inBody["timeout"] {
+		o.Needs.Timeout = needs.Timeout
+	}
+	if !inBody["arch"] {
+		o.Needs.Arch = needs.Arch
+	}
 }
 
-// needs reads what a job needs of a machine, or what that of a worker has.
+// needs reads the resources that a job requires or a worker offers.
 func (p *params) needs() jobs.Needs {
 	n := jobs.Needs{Cores: p.number("cores", 0, 1, jobs.MaxCores)}
 	if v, given := p.get("memory"); given {
@@ -94,7 +76,7 @@ func (p *params) needs() jobs.Needs {
 	return n
 }
 
-// args reads the arguments of a job of a kind, in their order.
+// args reads the arg parameters, in order.
 func (p *params) args() (args []jobs.Arg) {
 	for query := p.r.URL.RawQuery; query != ""; {
 		var pair string
@@ -107,8 +89,7 @@ func (p *params) args() (args []jobs.Arg) {
 	return args
 }
 
-// leaseTo reads whether the submitter does the jobs itself, and as which worker. ttl is 0
-// if not.
+// leaseTo reads the lease that a submitter requests for its own jobs. ttl is 0 if there is none.
 func (p *params) leaseTo() (worker string, ttl time.Duration) {
 	if _, given := p.get("lease"); given {
 		return p.worker(), p.lease()
@@ -116,157 +97,71 @@ func (p *params) leaseTo() (worker string, ttl time.Duration) {
 	return "", 0
 }
 
-// checkArgs returns an error if no program can be given the arguments.
+// checkArgs rejects arguments that exec cannot pass.
 func checkArgs(in, name string, args []jobs.Arg) error {
 	for i, a := range args {
 		if strings.Contains(string(a), "\x00") {
-			return jobs.Invalid(in, name, "value_error.str", "argument %d has a zero byte, which no program can be given; send such data as the input", i+1)
+			return jobs.Invalid(in, name, "value_error.str", "argument %d has a zero byte, which is not allowed; send binary data as the input", i+1)
 		}
 	}
 	return nil
 }
 
-// checkEnv returns an error if no program can be given the variables.
+// checkEnv rejects environment variables that exec cannot pass.
 func checkEnv(env map[string]string) error {
 	for name, value := range env {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(value, "\x00") {
-			return jobs.Invalid("body", "env", "value_error.str", "%q cannot be a variable: its name may not be empty or have a =, and neither it nor its value a zero byte", jobs.Clip(name))
+			return jobs.Invalid("body", "env", "value_error.str", "%q cannot be a variable: the name must not be empty or contain =, and zero bytes are not allowed", jobs.Clip(name))
 		}
 	}
 	return nil
 }
 
-// dataOrder reads a job of a kind as PUT /enqueue takes it: the parameters from the query
-// and the header, the input from the body in any of its forms. The caller must release it.
-func (s *Server) dataOrder(w http.ResponseWriter, r *http.Request, kind string) (*order, error) {
+// readProgramJob reads a program job whose fields are in the query and the header, and whose input
+// is the body, in any form. The caller must release the uploads.
+func (s *Server) readProgramJob(w http.ResponseWriter, r *http.Request, kind string) (sub submission, err error) {
 	if _, err := s.tasks(); err != nil {
-		return nil, err
+		return sub, err
 	}
 	p := params{r: r, limits: &s.cfg.Limits}
 	p.wrong.add(jobs.CheckKind("query", kind))
-	p.noChain()
-	o := &order{key: p.key(), ack: p.ack()}
-	o.Action = jobs.Action{Kind: kind, Args: p.args()}
-	o.Name = p.name()
-	p.tags(&o.Tags, nil)
-	o.Priority = p.number("priority", 0, 0, jobs.MaxPriority)
-	o.Retries = p.number("retries", jobs.DefaultRetries, 0, jobs.MaxRetries)
-	o.Needs = p.needs()
+	sub.isProgram, sub.Action.Kind, sub.key, sub.ack = true, kind, p.key(), p.ack()
+	p.programJob(&sub.Order, nil)
 	if err := p.wrong.err(); err != nil {
-		return nil, err
+		return sub, err
 	}
-	if _, err := o.Action.Encode(); err != nil { // before the input is stored
-		return nil, err
+	if _, err := sub.Action.Encode(); err != nil { // before the input is stored
+		return sub, err
 	}
 	f, err := upload.FormOf(r)
 	if err != nil {
-		return nil, err
+		return sub, err
 	}
-	held, file, err := s.receive(w, r, f)
-	if err != nil {
-		return nil, err
-	}
-	o.Input = held
+	input, file, err := s.receive(w, r, f)
 	if _, named := p.get("name"); !named {
-		o.Name = file
+		sub.Name = file
 	}
-	return o, nil
+	sub.Input = input
+	return sub, err
 }
 
-// jsonOrder completes a job of a kind that came as a JSON object.
-func (s *Server) jsonOrder(p *params, m *members, sub submission, kind string) (submission, error) {
-	if _, err := s.tasks(); err != nil {
-		return sub, err
-	}
-	if m.err != nil {
-		return sub, m.err
-	}
-	p.noChain()
-	o := m.order(kind)
-	o.key, o.ack = sub.key, sub.ack
-	if !m.found["name"] {
-		o.Name = p.name()
-	}
-	p.tags(&o.Tags, m.found)
-	if !m.found["args"] {
-		o.Action.Args = p.args()
-	}
-	if !m.found["priority"] {
-		o.Priority = p.number("priority", 0, 0, jobs.MaxPriority)
-	}
-	if !m.found["retries"] {
-		o.Retries = p.number("retries", jobs.DefaultRetries, 0, jobs.MaxRetries)
-	}
-	asked := p.needs()
-	if !m.found["cores"] {
-		o.Needs.Cores = asked.Cores
-	}
-	if !m.found["memory"] {
-		o.Needs.Memory = asked.Memory
-	}
-	if !m.found["timeout"] {
-		o.Needs.Timeout = asked.Timeout
-	}
-	if !m.found["arch"] {
-		o.Needs.Arch = asked.Arch
-	}
-	if err := p.wrong.err(); err != nil {
-		return sub, err
-	}
-	sub.order = o
-	return sub, nil
-}
-
-// submitOrder commits one job of a kind and returns its outcome.
-func (s *Server) submitOrder(r *http.Request, o *order) (jobs.Outcome, error) {
-	if s.stopping() {
-		return jobs.Outcome{}, errStopping()
-	}
-	if err := s.recheck(r); err != nil {
-		return jobs.Outcome{}, err
-	}
-	if err := s.identify(r.Context(), o); err != nil {
-		return jobs.Outcome{}, err
-	}
-	out, err := s.cfg.Tasks.Submit(r.Context(), []jobs.Order{o.Order}, o.ack)
-	if err != nil {
-		return jobs.Outcome{}, err
-	}
-	return out[0], out[0].Err
-}
-
-// identify gives the job its ID, its owner and its files, or returns why it can be no job.
-func (s *Server) identify(ctx context.Context, o *order) (err error) {
-	o.Owner = jobs.OwnerOf(ctx)
-	if o.ID, err = s.cfg.NewID(ctx, o.key); err == nil {
-		err = s.holdFiles(ctx, o)
+// prepareProgramJob sets the ID, the owner and the files of a program job, and validates the job.
+func (s *Server) prepareProgramJob(ctx context.Context, sub *submission) (err error) {
+	sub.Owner = jobs.OwnerOf(ctx)
+	if sub.ID, err = s.cfg.NewID(ctx, sub.key); err == nil {
+		err = s.holdFiles(ctx, sub)
 	}
 	if err == nil {
-		_, _, err = o.Job()
+		_, _, err = sub.Job()
 	}
 	if err == nil && s.cfg.Registry != nil {
-		err = s.cfg.Registry.Allows(ctx, &o.Order)
+		err = s.cfg.Registry.Allows(ctx, new(sub.Order)) // a copy, so that hash jobs stay on the stack
 	}
 	return err
 }
 
-// enqueueTask answers PUT /enqueue?kind=.
-func (s *Server) enqueueTask(w http.ResponseWriter, r *http.Request, kind string) error {
-	o, err := s.dataOrder(w, r, kind)
-	if err != nil {
-		return err
-	}
-	defer o.release()
-	out, err := s.submitOrder(r, o)
-	if err != nil {
-		return err
-	}
-	replyWorkID(w, &out)
-	return nil
-}
-
-// ordered returns a job that was submitted.
-func (s *Server) ordered(ctx context.Context, o *order, out jobs.Outcome) api.Job {
+// submittedTask returns the response for a program job that was just submitted.
+func (s *Server) submittedTask(ctx context.Context, o *jobs.Order, out jobs.Outcome) api.Job {
 	if out.Existed { // it may have ended
 		return s.taskOf(ctx, out)
 	}
@@ -278,7 +173,7 @@ func (s *Server) ordered(ctx context.Context, o *order, out jobs.Outcome) api.Jo
 	return wire.JobOf(v)
 }
 
-// taskOf returns a job of a kind after a change, with the durability of that.
+// taskOf returns the response for a program job after a write, with the durability of the write.
 func (s *Server) taskOf(ctx context.Context, out jobs.Outcome) api.Job {
 	if out.Task != nil {
 		v := viewOf(out.Job, out.Durability)
@@ -286,7 +181,7 @@ func (s *Server) taskOf(ctx context.Context, out jobs.Outcome) api.Job {
 		return wire.JobOf(v)
 	}
 	v, err := s.cfg.Reader.Job(ctx, out.Job.ID, 0)
-	if err != nil { // the change is committed all the same
+	if err != nil { // the write is committed anyway
 		return wire.JobOf(viewOf(out.Job, out.Durability))
 	}
 	v.Durability = out.Durability

@@ -28,12 +28,12 @@ func (s *Server) run(w http.ResponseWriter, r *http.Request) error {
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
-	o, err := s.dataOrder(w, r, r.PathValue("kind"))
+	sub, err := s.readProgramJob(w, r, r.PathValue("kind"))
 	if err != nil {
 		return err
 	}
-	defer o.release()
-	out, err := s.submitOrder(r, o)
+	defer releaseUploads(&sub.Order)
+	out, err := s.enqueueOne(r, &sub)
 	if err != nil {
 		return err
 	}

@@ -146,29 +146,15 @@ func (t *Task) retries() int {
 
 // jsonPrefix returns the job as a JSON object without the input and the closing brace.
 func (t *Task) jsonPrefix() string {
-	retries := t.retries()
 	o := struct {
-		Kind     string            `json:"kind"` // must precede the data, so that the node stores the data
-		Name     string            `json:"name,omitempty"`
-		Args     []jobs.Arg        `json:"args,omitempty"`
-		Env      map[string]string `json:"env,omitempty"`
-		Priority int               `json:"priority"`
-		Retries  *int              `json:"retries"`
-		Program  string            `json:"program,omitempty"`
-		Files    []api.JobFile     `json:"files,omitempty"`
-		Cores    int               `json:"cores,omitempty"`
-		Memory   int64             `json:"memory,omitempty"`
-		Timeout  float64           `json:"timeout,omitempty"`
-		Arch     string            `json:"arch,omitempty"`
-
-		Run        string `json:"run,omitempty"`
-		Label      string `json:"label,omitempty"`
-		OutputName string `json:"output_name,omitempty"`
-	}{
+		api.SubmitJob
+		Data       struct{} `json:"data,omitzero"` // these two hide the embedded fields
+		Iterations struct{} `json:"iterations,omitzero"`
+	}{SubmitJob: api.SubmitJob{
+		Kind: t.Kind, Name: t.Name, Env: t.Env, Priority: t.Priority, Retries: new(t.retries()), Program: t.Program,
+		Cores: nilIfZero(t.Needs.Cores), Memory: nilIfZero(t.Needs.Memory), Timeout: nilIfZero(t.Needs.Timeout.Seconds()), Arch: t.Needs.Arch,
 		Run: t.Run, Label: t.Label, OutputName: t.OutputName,
-		Kind: t.Kind, Name: t.Name, Env: t.Env, Priority: t.Priority, Retries: &retries, Program: t.Program,
-		Cores: t.Needs.Cores, Memory: t.Needs.Memory, Timeout: t.Needs.Timeout.Seconds(), Arch: t.Needs.Arch,
-	}
+	}}
 	for _, f := range t.Files {
 		o.Files = append(o.Files, api.JobFile{Path: f.Path, SHA512: f.Sum.String(), Executable: f.Executable})
 	}
@@ -177,6 +163,13 @@ func (t *Task) jsonPrefix() string {
 	}
 	b, _ := json.Marshal(o) // strings and numbers always encode
 	return string(b[:len(b)-1])
+}
+
+func nilIfZero[T int | int64 | float64](v T) *T {
+	if v == 0 {
+		return nil
+	}
+	return &v
 }
 
 // Run submits a program job, waits for it to end and writes its output to out. If the job

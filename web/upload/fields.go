@@ -13,10 +13,10 @@ import (
 
 // parameters are the parameters of the routes that submit a job. A urlencoded body with
 // data and only these is a form, in any order.
-var parameters = []string{
-	"ack", "arch", "arg", "checkpoints", "cores", "iterations", "key", "kind", "label", "lease",
-	"memory", "name", "output_name", "priority", "retries", "run", "timeout", "wait", "worker",
-}
+var parameters = append([]string{
+	"ack", "arch", "arg", "checkpoints", "cores", "iterations", "key", "kind", "lease",
+	"memory", "name", "priority", "retries", "timeout", "wait", "worker",
+}, jobs.TagNames...)
 
 // IsParameter reports whether name is a parameter of a route that submits a job.
 func IsParameter(name string) bool { return slices.Contains(parameters, name) }
