@@ -91,7 +91,7 @@ func (s *Store) TicketJob(ticket string) (jobs.ID, error) {
 }
 
 func errNoLease() error {
-	return jobs.Errorf(jobs.CodeNotFound, "there is no such lease; the header Workmanager-Lease of POST /v1/work/KIND has it")
+	return jobs.Errorf(jobs.CodeNotFound, "no such lease; use the Workmanager-Lease header from the response to POST /v1/work/KIND")
 }
 
 // errLeaseEnded tells a worker that its job is not its own any more.

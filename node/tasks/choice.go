@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// elsewhereFirst is how long a failed job is kept for a worker that may have gone. After that
-	// the worker must be active: it has asked for a job or held a lease within the same time.
-	elsewhereFirst = 10 * time.Second
+	// activeWindow is how long a worker counts as active after a request or a lease. A failed job
+	// is reserved for inactive workers no longer than this.
+	activeWindow = 10 * time.Second
 	// maxDeferral is how long a failed job is kept for an active worker that does not take it.
 	maxDeferral = 10 * time.Minute
 	// holdersInterval is how long the list of the workers that hold leases is cached.
@@ -26,9 +26,9 @@ type rank int
 const (
 	rankSubmitter rank = iota // the run that submitted the job, if this is the last attempt
 	rankHealthy
-	rankFailing  // its latest attempts at similar jobs have failed
-	rankSetAside // and those jobs have passed elsewhere
-	rankTried    // it has failed at this job
+	rankFailing  // the worker's latest attempts at similar jobs have failed
+	rankSetAside // and those jobs have succeeded on other workers
+	rankTried    // the worker has failed at this job
 )
 
 // chooser decides which ready jobs a worker leaves to others, during one search for a job.
@@ -38,8 +38,8 @@ type chooser struct {
 	now       time.Time
 	hasOthers bool // other workers ask for the same jobs
 
-	verdicts map[string]bool // for jobs without failures, by run
-	offers   map[asker]offer // nil until needed
+	verdicts map[string]bool     // for jobs without failures, by run
+	offers   map[workerKey]offer // nil until needed
 }
 
 // prefersOther reports whether a job is kept for a worker of a better rank. If the store cannot be
@@ -50,7 +50,7 @@ func (c *chooser) prefersOther(ctx context.Context, id jobs.ID, task *jobs.Task)
 	if len(tries) > 0 {
 		age = now.Sub(tries[len(tries)-1].End()).Abs()
 	}
-	if last := len(task.Tries) - 1; c.hasOthers && task.FailedAt(c.worker) && now.Sub(task.Tries[last].End()).Abs() < elsewhereFirst {
+	if last := len(task.Tries) - 1; c.hasOthers && task.FailedAt(c.worker) && now.Sub(task.Tries[last].End()).Abs() < activeWindow {
 		return true
 	}
 	isRetry := task.Failures > 0 && len(tries) > 0 && age < maxDeferral
@@ -66,7 +66,7 @@ func (c *chooser) prefersOther(ctx context.Context, id jobs.ID, task *jobs.Task)
 		return false
 	}
 	own := t.rankOf(c.worker, &j, task)
-	verdict = (isRetry || own == rankSetAside) && c.bestRank(ctx, &j, task, isRetry && age < elsewhereFirst) < own
+	verdict = (isRetry || own == rankSetAside) && c.bestRank(ctx, &j, task, isRetry && age < activeWindow) < own
 	if !isRetry && task.Tags.Run != "" { // the jobs of a run have one kind and owner
 		if c.verdicts == nil {
 			c.verdicts = map[string]bool{}
@@ -110,8 +110,7 @@ func (c *chooser) bestRank(ctx context.Context, j *jobs.Job, task *jobs.Task, in
 		t.refreshHolders(ctx, c.now)
 	}
 	for a, o := range c.offers {
-		fits := o.has.Fits(needs.Class()) && (o.has.Memory == 0 || needs.Memory <= o.has.Memory)
-		if best > rankHealthy && fits && a.mayHave(j.Kind, j.Owner, program != nil) && (includeIdle || t.isActive(a.worker, c.now)) && !t.cfg.Workers.IsBarred(a.worker) {
+		if best > rankHealthy && canRun(o.has, needs) && a.accepts(j.Kind, j.Owner, program != nil) && (includeIdle || t.isActive(a.worker, c.now)) && !t.cfg.Workers.IsBarred(a.worker) {
 			best = min(best, t.rankOf(a.worker, j, task))
 		}
 	}
@@ -148,7 +147,7 @@ func (t *Tasks) isSetAside(worker, run string) bool {
 func (t *Tasks) isActive(worker string, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return now.Sub(t.busy[worker]) < elsewhereFirst || now.Sub(t.holders[worker]) < elsewhereFirst
+	return now.Sub(t.busy[worker]) < activeWindow || now.Sub(t.holders[worker]) < activeWindow
 }
 
 // refreshHolders notes the workers that hold leases, unless that was done within holdersInterval.
@@ -166,7 +165,7 @@ func (t *Tasks) refreshHolders(ctx context.Context, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.holdersAt = now
-	maps.DeleteFunc(t.holders, func(_ string, at time.Time) bool { return now.Sub(at).Abs() >= elsewhereFirst })
+	maps.DeleteFunc(t.holders, func(_ string, at time.Time) bool { return now.Sub(at).Abs() >= activeWindow })
 	for _, ofKind := range running {
 		for _, r := range ofKind {
 			t.holders[r.Worker] = now
@@ -177,13 +176,13 @@ func (t *Tasks) refreshHolders(ctx context.Context, now time.Time) {
 // maxExclusions bounds the sentences of Exclusions.
 const maxExclusions = 5
 
-// Exclusions returns a sentence for each worker that asks for a job like this one and does not get it.
+// Exclusions explains, one sentence per worker, why workers that ask for such jobs do not get them.
 func (t *Tasks) Exclusions(j jobs.Job, task *jobs.Task, registered bool) []string {
 	var sentences []string
 	for _, worker := range t.Workers(j.Kind, j.Owner, registered) {
 		switch {
 		case t.cfg.Workers.IsQuarantined(worker):
-			sentences = append(sentences, fmt.Sprintf("Worker %s is quarantined and gets no jobs; 'workmanager quarantine lift %[1]s' ends that.", worker))
+			sentences = append(sentences, fmt.Sprintf("Worker %s is quarantined and gets no jobs; to undo that, run 'workmanager quarantine lift %[1]s'.", worker))
 		case t.rankOf(worker, &j, task) == rankSetAside:
 			sentences = append(sentences, fmt.Sprintf("Worker %s is set aside: its failed %s jobs passed elsewhere, so it gets such jobs only if no other worker is active.", worker, j.Kind))
 		}

@@ -12,19 +12,19 @@ import (
 
 // Input opens the input of a job. See web.Tasks.
 func (t *Tasks) Input(ctx context.Context, id jobs.ID) (jobs.File, error) {
-	return t.open(ctx, id, t.cfg.Store.Input, func(v *jobs.View) (jobs.File, bool) {
+	return t.openBlob(ctx, id, t.cfg.Store.Input, func(v *jobs.View) (jobs.File, bool) {
 		return jobs.File{Content: v.Task.Input, Name: v.Task.Name}, v.Rank <= jobs.Failed
 	})
 }
 
-// Output opens its output. See web.Tasks.
+// Output opens the output of a job. See web.Tasks.
 func (t *Tasks) Output(ctx context.Context, id jobs.ID) (jobs.File, error) {
-	return t.open(ctx, id, t.cfg.Store.Output, func(v *jobs.View) (jobs.File, bool) {
+	return t.openBlob(ctx, id, t.cfg.Store.Output, func(v *jobs.View) (jobs.File, bool) {
 		return jobs.File{Content: v.Task.Output, Name: v.Task.Name, Type: v.Task.OutputType}, v.Rank == jobs.Completed && !v.Expired
 	})
 }
 
-// Messages opens the end of what its program has said. See web.Tasks.
+// Messages opens the stored tail of a job's stderr. See web.Tasks.
 func (t *Tasks) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
 	v, err := t.cfg.Commit.Job(ctx, id)
 	if err != nil {
@@ -32,30 +32,31 @@ func (t *Tasks) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
 	}
 	f, err := t.cfg.Store.Stderr(ctx, v.Job)
 	if jobs.CodeOf(err) == jobs.CodeNotCompleted && v.Arriving != "" {
-		err = jobs.Errorf(jobs.CodeUnavailable, "job %s is still on its way from node %s: try again, or ask that", id, v.Arriving).Retry(time.Second)
+		err = jobs.Errorf(jobs.CodeUnavailable, "job %s is still being replicated from node %s: try again, or use that node", id, v.Arriving).Retry(time.Second)
 	}
 	return f, err
 }
 
-// open opens a content of a job: here, or else at the peer, if there finds one in its view.
-func (t *Tasks) open(ctx context.Context, id jobs.ID, here func(context.Context, jobs.Job) (jobs.File, error), there func(*jobs.View) (jobs.File, bool)) (jobs.File, error) {
-	v, err := t.cfg.Commit.Job(ctx, id) // which answers that there is no such job, and other clients' likewise
+// openBlob opens a blob of a job with openLocal, or else streams it from the peer. describe returns
+// the blob that a view refers to, and whether a job in that state has the blob.
+func (t *Tasks) openBlob(ctx context.Context, id jobs.ID, openLocal func(context.Context, jobs.Job) (jobs.File, error), describe func(*jobs.View) (jobs.File, bool)) (jobs.File, error) {
+	v, err := t.cfg.Commit.Job(ctx, id)
 	if err != nil {
 		return jobs.File{}, err
 	}
-	f, none := here(ctx, v.Job)
-	if jobs.CodeOf(none) != jobs.CodeNotCompleted || !t.pair.Paired() || v.Purged || v.Expired {
-		return f, none
+	f, localErr := openLocal(ctx, v.Job)
+	if jobs.CodeOf(localErr) != jobs.CodeNotCompleted || !t.pair.Paired() || v.Purged || v.Expired {
+		return f, localErr
 	}
 	theirs, found, err := t.pair.Find(ctx, id)
 	if err == nil {
 		if found = found && theirs.Task != nil && jobs.Sees(ctx, theirs.Job); found {
-			f, found = there(&theirs)
+			f, found = describe(&theirs)
 		}
 		err = fs.ErrNotExist
 		if found {
 			body := &peerFile{size: f.Size, open: func() (io.ReadCloser, error) { return t.pair.Content(ctx, id, f.Content) }}
-			if body.from, err = body.open(); err == nil {
+			if body.stream, err = body.open(); err == nil {
 				f.Body = body
 				return f, nil
 			}
@@ -63,23 +64,35 @@ func (t *Tasks) open(ctx context.Context, id jobs.ID, here func(context.Context,
 	}
 	isCacheEntry := false // the input of a failed job, which only the peer may have
 	if v.Rank == jobs.Failed && !v.Missing && v.Task != nil {
-		_, isCacheEntry = there(&v)
+		_, isCacheEntry = describe(&v)
 	}
-	switch gone := errors.Is(err, fs.ErrNotExist); {
-	case gone && v.Arriving != "":
-		return jobs.File{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s has no such file: it has its input until it has completed, and then its output", id)
-	case gone || v.Arriving == "" && !t.cfg.Store.Parked(id) && !isCacheEntry:
-		return jobs.File{}, none
+	switch peerLacksIt := errors.Is(err, fs.ErrNotExist); {
+	case peerLacksIt && v.Arriving != "":
+		return jobs.File{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s has no such file: only unfinished jobs have an input, and only completed jobs have an output", id)
+	case peerLacksIt || v.Arriving == "" && !t.cfg.Store.Parked(id) && !isCacheEntry:
+		return jobs.File{}, localErr
 	}
 	return jobs.File{}, jobs.Errorf(jobs.CodeUnavailable, "the file of job %s is not on this node and may be on the other one: %s", id, t.pair.Unasked()).Retry(time.Second)
 }
 
-// peerFile is a content that is read from the peer, without room on this disk.
+// DropOutputs deletes the outputs of completed jobs. See web.Tasks.
+func (t *Tasks) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
+	if jobs.ViewOf(ctx) != "" || len(ids) == 1 {
+		for _, id := range ids {
+			if _, err := t.cfg.Commit.Job(ctx, id); err != nil { // missing, or another client's
+				return 0, err
+			}
+		}
+	}
+	return t.cfg.Store.DropOutputs(ctx, ids)
+}
+
+// peerFile streams a blob from the peer without using local disk space. Seeking backwards reopens the stream.
 type peerFile struct {
 	open       func() (io.ReadCloser, error)
-	from       io.ReadCloser
+	stream     io.ReadCloser
 	size       int64
-	read, next int64 // the positions of from, and of the reader
+	read, next int64 // the offset of stream, and the offset of the next Read
 }
 
 func (p *peerFile) Seek(offset int64, whence int) (int64, error) {
@@ -95,21 +108,21 @@ func (p *peerFile) Seek(offset int64, whence int) (int64, error) {
 
 func (p *peerFile) Read(b []byte) (int, error) {
 	if p.next < p.read {
-		anew, err := p.open()
+		stream, err := p.open()
 		if err != nil {
 			return 0, err
 		}
-		_ = p.from.Close() // it was only read
-		p.from, p.read = anew, 0
+		_ = p.stream.Close() // read-only
+		p.stream, p.read = stream, 0
 	}
-	skipped, err := io.CopyN(io.Discard, p.from, p.next-p.read)
+	skipped, err := io.CopyN(io.Discard, p.stream, p.next-p.read)
 	if p.read += skipped; err != nil {
 		return 0, err
 	}
-	n, err := p.from.Read(b)
+	n, err := p.stream.Read(b)
 	p.read += int64(n)
 	p.next = p.read
 	return n, err
 }
 
-func (p *peerFile) Close() error { return p.from.Close() }
+func (p *peerFile) Close() error { return p.stream.Close() }

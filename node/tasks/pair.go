@@ -9,18 +9,19 @@ import (
 	peersync "workmanager/sync"
 )
 
-// Leases travel with their rows, which takes a moment. For that moment a node claims a lease
-// before it gives it: at itself, and at the peer if that has the say (see sync.Dispatcher).
+// A lease is replicated with its row, which takes time. To keep both nodes from leasing one job
+// meanwhile, a node first claims the attempt: locally, and at the peer if the peer is the arbiter
+// (see sync.Dispatcher).
 
 const (
-	// claimTTL is for how long a claim holds. If its node dies the job waits so long; if the
-	// row needs longer the job may run twice.
+	// claimTTL is how long a claim lasts. If the claiming node dies, the job waits this long. If
+	// replication takes longer, the job may be executed twice.
 	claimTTL = 5 * time.Second
-	// exchangeInterval is how often the nodes tell each other of their workers and room, and
-	// dispatchTTL for how long that counts.
+	// exchangeInterval is how often the nodes exchange their workers and free space, and
+	// dispatchTTL is how long such a report is valid.
 	exchangeInterval = time.Second
 	dispatchTTL      = 3 * exchangeInterval
-	// retryFull is when a client may try again for which there was no room.
+	// retryFull is the Retry-After when the peer's disk is full.
 	retryFull = 10 * time.Second
 )
 
@@ -50,8 +51,8 @@ func (t *Tasks) expireClaims() {
 	maps.DeleteFunc(t.claims, func(_ jobs.ID, c claim) bool { return now.Sub(c.at).Abs() > claimTTL })
 }
 
-// claim returns for each lease whether this node may give it.
-func (t *Tasks) claim(ctx context.Context, claims ...jobs.Claim) []bool {
+// acquireClaims reports for each claim whether both nodes have granted it.
+func (t *Tasks) acquireClaims(ctx context.Context, claims ...jobs.Claim) []bool {
 	first := t.Claim(claims)
 	var asked []jobs.Claim
 	var at []int
@@ -66,24 +67,27 @@ func (t *Tasks) claim(ctx context.Context, claims ...jobs.Claim) []bool {
 	return first
 }
 
-// mayLease reports whether a job that is ready here may not have ended at the peer, as far as
-// that is known.
+// mayLease reports whether a ready job may be leased. It may not while the peer could have
+// finished the job.
 func (t *Tasks) mayLease(id jobs.ID) bool {
 	return t.pair.MayLease() && !(t.cfg.Store.ParkedResult(id) && t.pair.MayTakeOver() == "")
 }
 
-// claimOwn takes the lease from those orders whose job is paused, whose worker is quarantined, or
-// whose job the peer gives to another worker.
-func (t *Tasks) claimOwn(ctx context.Context, batch []jobs.Order) error {
-	if err := t.holdPaused(ctx, batch); err != nil {
+// limitOwnLeases clears the TTL of each order whose submitter must not get the lease: the kind is
+// paused, the worker is quarantined, or another worker has or has claimed the job.
+func (t *Tasks) limitOwnLeases(ctx context.Context, batch []jobs.Order) error {
+	pauses, err := t.cfg.Store.Pauses(ctx)
+	if err != nil {
 		return err
 	}
 	var own []*jobs.Order
 	var ids []jobs.ID
 	for i := range batch {
-		if o := &batch[i]; o.TTL > 0 && t.cfg.Workers.IsQuarantined(o.Worker) {
+		switch o := &batch[i]; {
+		case o.TTL <= 0:
+		case pauses.Of(o.Action.Kind) != nil || t.cfg.Workers.IsQuarantined(o.Worker):
 			o.TTL = 0
-		} else if o.TTL > 0 && t.pair.Paired() {
+		case t.pair.Paired():
 			own, ids = append(own, o), append(ids, o.ID)
 		}
 	}
@@ -92,43 +96,42 @@ func (t *Tasks) claimOwn(ctx context.Context, batch []jobs.Order) error {
 		return err
 	}
 	var claims []jobs.Claim
-	var of []*jobs.Order
+	var claimants []*jobs.Order
 	for _, o := range own {
 		j, exists := known[o.ID]
 		switch {
 		case exists && !t.mayLease(o.ID), j.Phase == jobs.Leased && j.Worker != o.Worker:
 			o.TTL = 0
 		case j.Phase != jobs.Over:
-			claims, of = append(claims, jobs.Claim{ID: o.ID, Attempt: j.Attempt + 1, Holder: o.Worker}), append(of, o)
+			claims, claimants = append(claims, jobs.Claim{ID: o.ID, Attempt: j.Attempt + 1, Holder: o.Worker}), append(claimants, o)
 		}
 	}
-	for i, first := range t.claim(ctx, claims...) {
-		if !first {
-			of[i].TTL = 0
+	for i, isGranted := range t.acquireClaims(ctx, claims...) {
+		if !isGranted {
+			claimants[i].TTL = 0
 		}
 	}
 	return nil
 }
 
-// mayAccept returns an error unless the peer is known to keep jobs of kinds. A node that has
-// some refuses any other.
-func (t *Tasks) mayAccept() error {
+// checkPeerRelease returns an error unless the peer is known to support program jobs. A node that
+// already has program jobs accepts no other peer.
+func (t *Tasks) checkPeerRelease() error {
 	s := t.cfg.Store
-	keeps, said := t.pair.KeepsContents()
+	supports, isKnown := t.pair.KeepsContents()
 	switch {
-	case !t.pair.Paired(), keeps, !said && (s.PeerKeepsContents() || s.KeepsKinds()):
+	case !t.pair.Paired(), supports, !isKnown && (s.PeerKeepsContents() || s.KeepsKinds()):
 		return nil
 	case s.Reading().Peer == "":
-		return jobs.Errorf(jobs.CodeUnavailable, "jobs of kinds are accepted once the other node has said that its release keeps them: %s", t.pair.Unasked()).Retry(time.Second)
-	case !said: // as after a start with an empty disk: the peer's name is stored before its release
-		return jobs.Errorf(jobs.CodeUnavailable, "node %s has not said yet that its release keeps jobs of kinds: %s; if it has an earlier one, upgrade the peer first", s.Reading().Peer, t.pair.Unasked()).Retry(time.Second)
+		return jobs.Errorf(jobs.CodeUnavailable, "cannot accept program jobs until the peer has reported its release: %s", t.pair.Unasked()).Retry(time.Second)
+	case !isKnown: // as after a start with an empty disk: the peer's name is stored before its release
+		return jobs.Errorf(jobs.CodeUnavailable, "cannot accept program jobs until node %s has reported its release: %s; if that release lacks program jobs, upgrade the peer first", s.Reading().Peer, t.pair.Unasked()).Retry(time.Second)
 	}
-	return jobs.Errorf(jobs.CodeUnavailable, "node %s was last seen with a release that keeps no jobs of kinds: upgrade the peer first", s.Reading().Peer).Retry(time.Minute)
+	return jobs.Errorf(jobs.CodeUnavailable, "node %s was last seen with a release that lacks program jobs: upgrade the peer first", s.Reading().Peer).Retry(time.Minute)
 }
 
-// roomAtPeer returns an error if the peer has no room for the contents of the jobs. One that
-// is away has no say.
-func (t *Tasks) roomAtPeer(ctx context.Context, batch []jobs.Order) error {
+// checkPeerSpace returns an error if a connected peer lacks the space for the blobs of a batch.
+func (t *Tasks) checkPeerSpace(ctx context.Context, batch []jobs.Order) error {
 	if !t.pair.Connected() {
 		return nil
 	}
@@ -149,18 +152,18 @@ func (t *Tasks) roomAtPeer(ctx context.Context, batch []jobs.Order) error {
 			need += c.Size
 		}
 	}
-	if _, fits := t.takeRoom(need); fits || t.exchange(ctx) != nil { // jobs may have ended there since
+	if _, fits := t.reservePeerSpace(need); fits || t.exchange(ctx) != nil { // the peer may have freed space
 		return nil
 	}
-	if left, fits := t.takeRoom(need); !fits {
-		return jobs.Errorf(jobs.CodeDiskFull, "there is no room for %s bytes at node %s, which keeps a copy: %s are left there; free some space or raise its --max-content-bytes, or wait until jobs have ended",
+	if left, fits := t.reservePeerSpace(need); !fits {
+		return jobs.Errorf(jobs.CodeDiskFull, "there is no room for %s bytes at node %s, which stores a copy and has %s bytes left; free some space there, raise its --max-content-bytes, or wait for jobs to finish",
 			jobs.Commas(need), t.cfg.Store.Reading().Peer, jobs.Commas(left)).Retry(retryFull)
 	}
 	return nil
 }
 
-// takeRoom takes n bytes of the peer's room, if they fit.
-func (t *Tasks) takeRoom(n int64) (left int64, fits bool) {
+// reservePeerSpace subtracts n bytes from the peer's reported free space, if they fit.
+func (t *Tasks) reservePeerSpace(n int64) (left int64, fits bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if fits = n <= t.peer.Room; fits {
@@ -169,45 +172,35 @@ func (t *Tasks) takeRoom(n int64) (left int64, fits bool) {
 	return t.peer.Room, fits
 }
 
-// keepExchanging tells the peer of this node until ctx is done: at once when it is there, and
-// then every exchangeInterval.
-func (t *Tasks) keepExchanging(ctx context.Context) {
-	tick := time.NewTicker(stepInterval / 2)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		t.mu.Lock()
-		due := t.cfg.Now().Sub(t.peerAt).Abs() >= exchangeInterval
-		t.mu.Unlock()
-		if keeps, _ := t.pair.KeepsContents(); due && keeps && t.pair.Connected() {
-			_ = t.exchange(ctx) // the session tells of a peer that does not answer
-		}
+// exchangeIfDue exchanges reports with the peer if the last exchange is exchangeInterval old.
+func (t *Tasks) exchangeIfDue(ctx context.Context) {
+	t.mu.Lock()
+	isDue := t.cfg.Now().Sub(t.peerAt).Abs() >= exchangeInterval
+	t.mu.Unlock()
+	if supports, _ := t.pair.KeepsContents(); isDue && supports && t.pair.Connected() {
+		_ = t.exchange(ctx) // the replication session logs an unreachable peer
 	}
 }
 
 func (t *Tasks) exchange(ctx context.Context) error {
-	ours, err := t.dispatch()
+	ours, err := t.ownReport()
 	if err != nil {
 		return err
 	}
 	theirs, err := t.pair.Exchange(ctx, ours)
 	if err == nil {
-		t.learn(ctx, theirs)
+		t.storePeerReport(ctx, theirs)
 	}
 	return err
 }
 
 // Exchange implements sync.Dispatcher.
 func (t *Tasks) Exchange(ctx context.Context, theirs peersync.Dispatch) (peersync.Dispatch, error) {
-	t.learn(ctx, theirs)
-	return t.dispatch()
+	t.storePeerReport(ctx, theirs)
+	return t.ownReport()
 }
 
-func (t *Tasks) dispatch() (peersync.Dispatch, error) {
+func (t *Tasks) ownReport() (peersync.Dispatch, error) {
 	room, err := t.cfg.Store.Room()
 	d := peersync.Dispatch{TicketKeys: t.cfg.Store.TicketKeys(), Room: room, TakesRuns: true}
 	for a, o := range t.ownOffers() {
@@ -216,9 +209,9 @@ func (t *Tasks) dispatch() (peersync.Dispatch, error) {
 	return d, err
 }
 
-func (t *Tasks) learn(ctx context.Context, theirs peersync.Dispatch) {
+func (t *Tasks) storePeerReport(ctx context.Context, theirs peersync.Dispatch) {
 	if err := t.cfg.Store.TrustTicketKeys(ctx, theirs.TicketKeys); err != nil && ctx.Err() == nil {
-		t.cfg.Log.Warn("the key of the peer's leases is not stored: after a restart it has to be told again", "err", err)
+		t.cfg.Log.Warn("cannot store the peer's lease key; it must be fetched again after a restart", "err", err)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

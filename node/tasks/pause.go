@@ -9,16 +9,16 @@ import (
 	"workmanager/jobs/store"
 )
 
-// SetPause pauses a kind, or all, or ends that pause; without a kind it ends every pause. It
-// returns those in force, and is safe to repeat.
+// SetPause pauses or resumes a kind, or all kinds if p.Kind is empty. It returns the pauses in
+// effect, and is safe to repeat.
 func (t *Tasks) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error) {
-	t.registering.Lock()
-	defer t.registering.Unlock()
+	t.programsMu.Lock()
+	defer t.programsMu.Unlock()
 	all, err := t.cfg.Store.Pauses(ctx)
 	var over []jobs.ID
-	for _, was := range all {
-		if was.Kind == p.Kind || !on && p.Kind == "" {
-			over = append(over, was.ID)
+	for _, old := range all {
+		if old.Kind == p.Kind || !on && p.Kind == "" {
+			over = append(over, old.ID)
 		}
 	}
 	if err == nil && on {
@@ -33,7 +33,7 @@ func (t *Tasks) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pause
 	return t.cfg.Store.Pauses(ctx)
 }
 
-// withdraw ends rows that are no jobs.
+// withdraw cancels the rows of registered programs or pauses.
 func (t *Tasks) withdraw(ctx context.Context, ids []jobs.ID) (jobs.Durability, error) {
 	var facts []store.Fact
 	for _, id := range ids {
@@ -52,8 +52,8 @@ func (t *Tasks) withdraw(ctx context.Context, ids []jobs.ID) (jobs.Durability, e
 	return out[len(out)-1].Durability, nil
 }
 
-// leaveOutPaused narrows a query to the kinds that are not paused.
-func (t *Tasks) leaveOutPaused(ctx context.Context, q *jobs.LeaseQuery) error {
+// excludePaused removes the paused kinds from a query.
+func (t *Tasks) excludePaused(ctx context.Context, q *jobs.LeaseQuery) error {
 	pauses, err := t.cfg.Store.Pauses(ctx)
 	if len(pauses) == 0 {
 		return err
@@ -68,15 +68,4 @@ func (t *Tasks) leaveOutPaused(ctx context.Context, q *jobs.LeaseQuery) error {
 	}
 	q.Kinds = slices.DeleteFunc(q.Kinds, func(kind string) bool { return pauses.Of(kind) != nil })
 	return nil
-}
-
-// holdPaused takes the lease from orders of paused kinds.
-func (t *Tasks) holdPaused(ctx context.Context, batch []jobs.Order) error {
-	pauses, err := t.cfg.Store.Pauses(ctx)
-	for i := range batch {
-		if pauses.Of(batch[i].Action.Kind) != nil {
-			batch[i].TTL = 0
-		}
-	}
-	return err
 }

@@ -19,8 +19,8 @@ func (t *Tasks) Programs(ctx context.Context) (jobs.Programs, error) {
 
 // AddProgram registers a version. See web.Registry.
 func (t *Tasks) AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error) {
-	t.registering.Lock()
-	defer t.registering.Unlock()
+	t.programsMu.Lock()
+	defer t.programsMu.Unlock()
 	all, err := t.Programs(ctx)
 	if err != nil {
 		return p, jobs.Durability{}, err
@@ -40,8 +40,8 @@ func (t *Tasks) AddProgram(ctx context.Context, p jobs.Program, files []jobs.Ord
 	return p, out[0].Durability, out[0].Err
 }
 
-// withdrawLosers removes the registrations of NAME or NAME@VERSION that lost against another of
-// the same version. That ends their alarm.
+// withdrawLosers removes the registrations of NAME or NAME@VERSION that were superseded by a
+// conflicting registration of the same version. This clears the alarm for the conflict.
 func (t *Tasks) withdrawLosers(ctx context.Context, kind string) error {
 	losers, err := t.cfg.Store.ProgramLosers(ctx)
 	var ids []jobs.ID
@@ -56,10 +56,10 @@ func (t *Tasks) withdrawLosers(ctx context.Context, kind string) error {
 	return err
 }
 
-// registration gives p its version and its files, and returns its row: that of a registered
-// version, if p is the same.
+// registration sets the version and the files of p, and returns the order for its row. If p equals
+// a registered version, the order is for that version's row.
 func registration(all jobs.Programs, p *jobs.Program, files []jobs.OrderFile) (jobs.Order, error) {
-	was, versioned := all.Find(p.Kind()), p.Version != ""
+	existing, versioned := all.Find(p.Kind()), p.Version != ""
 	if !versioned {
 		last := 0
 		for _, other := range all {
@@ -67,7 +67,7 @@ func registration(all jobs.Programs, p *jobs.Program, files []jobs.OrderFile) (j
 				last = max(last, n)
 			}
 		}
-		was, p.Version = all.Find(p.Name), strconv.Itoa(last+1)
+		existing, p.Version = all.Find(p.Name), strconv.Itoa(last+1)
 	}
 	o, err := p.Order(files)
 	if err != nil {
@@ -81,12 +81,12 @@ func registration(all jobs.Programs, p *jobs.Program, files []jobs.OrderFile) (j
 	switch p.Command, p.Files = kept.Command, kept.Files; {
 	case err != nil:
 		return o, err
-	case was != nil && was.Same(p):
-		*p = *was
-	case was != nil && versioned:
-		return o, jobs.Errorf(jobs.CodeConflict, "%s is registered with other files or settings, and a version never changes: give another, or none for the next", p.Kind())
+	case existing != nil && existing.Same(p):
+		*p = *existing
+	case existing != nil && versioned:
+		return o, jobs.Errorf(jobs.CodeConflict, "%s is already registered with different files or settings, and a version never changes: choose another version, or omit it to get the next number", p.Kind())
 	case len(all) >= jobs.MaxPrograms:
-		return o, jobs.Errorf(jobs.CodeConflict, "%d versions of programs are registered, which is the limit: remove some", len(all))
+		return o, jobs.Errorf(jobs.CodeConflict, "the limit of %d registered program versions is reached: remove some", len(all))
 	}
 	return p.Order(files)
 }
@@ -106,19 +106,19 @@ func (t *Tasks) RemoveProgram(ctx context.Context, kind string) (gone jobs.Progr
 	if len(gone) == 0 {
 		return nil, d, jobs.Errorf(jobs.CodeNotFound, "no program %s is registered", kind)
 	}
-	if err = t.withdrawLosers(ctx, kind); err == nil { // first, or one of them would take effect
+	if err = t.withdrawLosers(ctx, kind); err == nil { // first, or a loser would take effect
 		d, err = t.withdraw(ctx, ids)
 	}
 	return gone, d, err
 }
 
-// Allows returns why a job may not be submitted as it is. See web.Registry.
+// Allows returns an error if a job conflicts with the registered programs. See web.Registry.
 func (t *Tasks) Allows(ctx context.Context, o *jobs.Order) error {
 	if jobs.Reserved(o.Action.Kind) {
 		return jobs.Errorf(jobs.CodeForbidden, "the kind %s is reserved: choose another", o.Action.Kind)
 	}
 	all, err := t.Programs(ctx)
-	if err != nil || o.Needs.Arch == jobs.NoArch { // its submitter alone does it
+	if err != nil || o.Needs.Arch == jobs.NoArch { // only its submitter executes the job
 		return err
 	}
 	p := all.Find(o.Action.Kind)
@@ -134,13 +134,13 @@ func (t *Tasks) Allows(ctx context.Context, o *jobs.Order) error {
 	}
 	_, action, err := o.Job()
 	if err == nil {
-		_, err = runOf(p, action)
+		_, err = resolveAction(p, action)
 	}
 	return err
 }
 
-// runOf is Program.Run for an action as it is stored and sent.
-func runOf(p *jobs.Program, action []byte) ([]byte, error) {
+// resolveAction is Program.Run for an encoded action.
+func resolveAction(p *jobs.Program, action []byte) ([]byte, error) {
 	a, err := jobs.DecodeAction(action)
 	if err == nil {
 		a, err = p.Run(a)
@@ -148,12 +148,12 @@ func runOf(p *jobs.Program, action []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(a) // both together may be larger than a job's
+	return json.Marshal(a) // not Encode: the combined action may exceed jobs.MaxActionBytes
 }
 
-// kindsFor returns the kinds from which a worker gets jobs now, nil for what it has asked for.
-// An enrolled one gets registered kinds only, and one that takes any job of its client none.
-// One that drains or is quarantined gets nothing.
+// kindsFor returns the kinds that a worker may lease now, or nil if its query needs no restriction.
+// An enrolled worker gets registered kinds only, and none while it is draining or quarantined. A
+// client's worker that asks for any kind gets unregistered kinds only.
 func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, error) {
 	enrolled := jobs.Enrolled(ctx)
 	all, err := t.Programs(ctx)
@@ -169,15 +169,20 @@ func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, err
 			continue
 		}
 		p := all.Find(k.Kind)
-		if p == nil && !enrolled || p != nil && enrolled && q.Has.Fits(p.Needs.Class()) && (q.Has.Memory == 0 || p.Needs.Memory <= q.Has.Memory) {
+		if p == nil && !enrolled || p != nil && enrolled && canRun(q.Has, p.Needs) {
 			kinds = append(kinds, k.Kind)
 		}
 	}
 	return kinds, nil
 }
 
-// withProgram puts the registered program into the lease of an enrolled worker.
-func (t *Tasks) withProgram(ctx context.Context, l *jobs.TaskLease) error {
+// canRun reports whether a worker with the given resources meets the needs of a job.
+func canRun(has, needs jobs.Needs) bool {
+	return has.Fits(needs.Class()) && (has.Memory == 0 || needs.Memory <= has.Memory)
+}
+
+// attachProgram adds the registered program to the lease of an enrolled worker.
+func (t *Tasks) attachProgram(ctx context.Context, l *jobs.TaskLease) error {
 	all, err := t.Programs(ctx)
 	if err != nil || !jobs.Enrolled(ctx) {
 		return err
@@ -187,20 +192,20 @@ func (t *Tasks) withProgram(ctx context.Context, l *jobs.TaskLease) error {
 		return errRemoved(l)
 	}
 	l.Task.Needs = p.NeedsOf(l.Task.Needs)
-	if l.Task.Action, err = runOf(p, l.Task.Action); jobs.CodeOf(err) != jobs.CodeForbidden {
+	if l.Task.Action, err = resolveAction(p, l.Task.Action); jobs.CodeOf(err) != jobs.CodeForbidden {
 		return err
 	}
-	// The name was registered after the job came in.
+	// The job was submitted before the program was registered, and breaks its rules.
 	_, failed := t.cfg.Store.Report(ctx, []jobs.TaskReport{{Ticket: l.Ticket, Error: err.Error(), Final: true}})
 	return cmp.Or(failed, error(jobs.Errorf(jobs.CodeLeaseEnded, "job %s has failed: %v", l.Job.ID, err)))
 }
 
 func errRemoved(l *jobs.TaskLease) error {
-	return jobs.Errorf(jobs.CodeLeaseEnded, "the program %s of job %s is not registered at this node any more: hand the job back", l.Job.Kind, l.Job.ID)
+	return jobs.Errorf(jobs.CodeLeaseEnded, "program %s of job %s is no longer registered at this node: release the job", l.Job.Kind, l.Job.ID)
 }
 
-// programFile opens a file of the program of a lease. It may be of any version: another may
-// have been added since.
+// programFile opens a file of a lease's program. It searches all versions, because a newer one may
+// have been added since the lease began.
 func (t *Tasks) programFile(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
 	l, err := t.cfg.Store.LeasedTask(ctx, ticket)
 	if err != nil {
@@ -241,7 +246,7 @@ func (t *Tasks) Backlog(ctx context.Context) (out []jobs.ProgramBacklog, err err
 			if b.Queued, err = t.cfg.Store.QueuedOf(ctx, k.Kind, k.Queued-int64(len(b.Running))); err != nil {
 				return nil, err
 			}
-		} else if p = cmp.Or(p, new(jobs.Program)); len(b.Running) == 0 { // those of one that is paused or removed run to their end
+		} else if p = cmp.Or(p, new(jobs.Program)); len(b.Running) == 0 { // leased jobs of a paused or removed program still count
 			continue
 		}
 		b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, jobs.DefaultExpect)

@@ -6,13 +6,13 @@ import (
 	"workmanager/jobs"
 )
 
-// RefuseOutput acts on an output that this node did not store. See web.Tasks.
+// RefuseOutput handles a failure to store an output. See web.Tasks.
 func (t *Tasks) RefuseOutput(ctx context.Context, ticket string, size int64, why error) error {
 	isTooLarge := jobs.CodeOf(why) == jobs.CodeTooLarge
 	if t.cfg.Inbox != "" || !isTooLarge && !jobs.IsNoRoom(why) { // a run stops if its private node is full
 		return why
 	}
-	if _, err := t.ticketJob(ctx, ticket); err != nil {
+	if _, err := t.checkTicket(ctx, ticket); err != nil {
 		return why
 	}
 	l, err := t.cfg.Store.LeasedTask(ctx, ticket)

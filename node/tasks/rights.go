@@ -3,6 +3,7 @@ package tasks
 import (
 	"context"
 	"slices"
+	"time"
 
 	"workmanager/jobs"
 )
@@ -10,6 +11,39 @@ import (
 // A lease reveals a job's variables and files, and its holder supplies the output. So a ticket
 // alone is not enough: the caller must be the job's owner, an operator, or the enrolled worker
 // that took the lease. Callers are compared by name, so a credential can be replaced meanwhile.
+
+// errNoLease must equal the store's error for a forged ticket, so that it does not reveal the job.
+var errNoLease = jobs.Errorf(jobs.CodeNotFound, "no such lease; use the Workmanager-Lease header from the response to POST /v1/work/KIND")
+
+// checkTicket returns the job of a ticket, or an error unless the caller may use its lease.
+func (t *Tasks) checkTicket(ctx context.Context, ticket string) (jobs.ID, error) {
+	id, err := t.cfg.Store.TicketJob(ticket)
+	if err != nil && t.pair.Paired() { // the peer may have a new key
+		if t.exchange(ctx) != nil && len(t.cfg.Store.TicketKeys()) == 1 {
+			return id, jobs.Errorf(jobs.CodeUnavailable, "cannot verify the lease, which the peer may have issued: %s", t.pair.Unasked()).Retry(time.Second)
+		}
+		id, err = t.cfg.Store.TicketJob(ticket)
+	}
+	if err == nil && jobs.WorkerOf(ctx) != "" {
+		return id, t.checkLeaseHolder(ctx, ticket)
+	}
+	if err != nil || jobs.ViewOf(ctx) == "" && jobs.OwnerOf(ctx) == "" {
+		return id, err
+	}
+	j, found, err := t.cfg.Store.Job(ctx, id)
+	if err == nil && !found {
+		var v jobs.View
+		v, err = t.cfg.Commit.Job(ctx, id)
+		j = v.Job
+	}
+	if jobs.CodeOf(err) == jobs.CodeNotFound || err == nil && !jobs.Sees(ctx, j) {
+		err = errNoLease
+	}
+	if err == nil {
+		err = checkOwner(ctx, &j)
+	}
+	return id, err
+}
 
 // checkOwner returns an error if the caller is a client and j is not its own. With --clients all
 // a client sees such jobs.

@@ -34,20 +34,6 @@ func (p *presence) takeAbsence() (wasAbsent bool) {
 	return wasAbsent
 }
 
-// watchPresence reads the clock until ctx is done, so that a slow Step does not look like an absence.
-func (t *Tasks) watchPresence(ctx context.Context) {
-	tick := time.NewTicker(stepInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			t.presence.observe(t.cfg.Now)
-		}
-	}
-}
-
 // Step expires leases, retry delays, blobs and the holds of uploads. After a start, or after more
 // than a second in which neither Run nor Step has read the clock, each lease gets a full period.
 func (t *Tasks) Step(ctx context.Context) error {

@@ -3,24 +3,57 @@ package tasks
 import (
 	"context"
 	"io"
+	"path/filepath"
+	"slices"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
 )
 
-// uploadTopic is the peer query for a blob that a client may name. Its argument is the hash.
+// uploadTopic is the peer query for a blob that the caller has uploaded. Its argument is the hash.
 const uploadTopic = "upload"
+
+// Receive stores a request body as a blob. See web.Tasks.
+func (t *Tasks) Receive(ctx context.Context, body io.Reader) (jobs.Upload, error) {
+	return asUpload(t.cfg.Store.Upload(ctx, body, t.cfg.Max))
+}
+
+// ReceiveOutput stores the output of a lease. See web.Tasks.
+func (t *Tasks) ReceiveOutput(ctx context.Context, ticket string, body io.Reader) (jobs.Upload, error) {
+	return asUpload(t.cfg.Store.UploadOutput(ctx, ticket, body, t.cfg.Max))
+}
+
+// asUpload keeps a nil pointer from becoming a non-nil interface.
+func asUpload(u *store.Upload, err error) (jobs.Upload, error) {
+	if err != nil {
+		return nil, err
+	}
+	return u, nil
+}
+
+// Adopt moves files from the inbox into the store. See web.Tasks.
+func (t *Tasks) Adopt(ctx context.Context, names []string) ([]jobs.Upload, []error) {
+	paths := make([]string, len(names))
+	for i, name := range names {
+		if t.cfg.Inbox == "" || name != filepath.Base(name) || !filepath.IsLocal(name) {
+			err := jobs.Invalid("body", "file", "value_error.const", "this node does not accept outputs by file name: send the output itself")
+			return make([]jobs.Upload, len(names)), slices.Repeat([]error{err}, len(names))
+		}
+		paths[i] = filepath.Join(t.cfg.Inbox, name)
+	}
+	return t.cfg.Store.AdoptFiles(ctx, paths, t.cfg.Max)
+}
 
 // Keep holds an upload for its sender. See web.Tasks.
 func (t *Tasks) Keep(ctx context.Context, u jobs.Upload) error {
-	if err := t.mayAccept(); err != nil {
+	if err := t.checkPeerRelease(); err != nil {
 		return err
 	}
 	return t.cfg.Store.KeepUpload(ctx, jobs.OwnerOf(ctx), u.(*store.Upload))
 }
 
-// Hold returns a blob that the caller may name. If the caller uploaded it to the peer, Hold
-// copies it first, so that the blob is durable here before any row names it. See web.Tasks.
+// Hold returns a blob that the caller may refer to. A blob that was uploaded to the peer is copied
+// first, so that it is durable here before a row refers to it. See web.Tasks.
 func (t *Tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
 	u, notHere := t.cfg.Store.HoldContent(ctx, jobs.OwnerOf(ctx), sum)
 	if notHere == nil {
@@ -33,7 +66,7 @@ func (t *Tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
 	if err != nil { // also if the peer is down: uploading again works
 		return nil, notHere
 	}
-	defer body.Close() //nolint:errcheck // it was only read
+	defer body.Close() //nolint:errcheck // read-only
 	u, err = t.cfg.Store.Upload(ctx, body, t.cfg.Max)
 	if jobs.CodeOf(err) == jobs.CodeInternal {
 		t.cfg.Log.Warn("cannot copy an upload from the peer", "err", err)
@@ -64,13 +97,4 @@ func (t *Tasks) openUpload(ctx context.Context, hash string) (io.ReadCloser, err
 	}
 	defer u.Release() // an open file stays readable
 	return t.cfg.Store.OpenUpload(u)
-}
-
-// ReceiveOutput stores the output of a lease. See web.Tasks.
-func (t *Tasks) ReceiveOutput(ctx context.Context, ticket string, body io.Reader) (jobs.Upload, error) {
-	u, err := t.cfg.Store.UploadOutput(ctx, ticket, body, t.cfg.Max)
-	if err != nil {
-		return nil, err
-	}
-	return u, nil
 }

@@ -8,28 +8,27 @@ import (
 	"workmanager/jobs"
 )
 
-// asker is a worker that asks for jobs: of a kind, or of any ("") of one owner, or with
-// neither of registered programs.
-type asker struct{ kind, owner, worker string }
+// workerKey identifies a worker and the jobs that it asks for. kind and owner are as in interest.
+type workerKey struct{ kind, owner, worker string }
 
-// offer is what a worker had when it last asked.
+// offer is the resources that a worker reported in its last lease request.
 type offer struct {
 	at         time.Time
 	has        jobs.Needs
 	unconfined string // see jobs.LeaseQuery
 }
 
-// mayHave reports whether the worker gets jobs of a kind and an owner.
-func (a asker) mayHave(kind, owner string, registered bool) bool {
+// accepts reports whether the worker asks for jobs of this kind and owner.
+func (a workerKey) accepts(kind, owner string, registered bool) bool {
 	return (a.kind == kind || a.kind == "" && registered == (a.owner == "")) && (a.owner == "" || a.owner == owner)
 }
 
-// note records that a worker asks, and reports whether others ask for the same.
-func (t *Tasks) note(a asker, o offer) (others bool) {
+// recordOffer records a lease request, and reports whether other workers ask for the same jobs.
+func (t *Tasks) recordOffer(a workerKey, o offer) (others bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for b, last := range t.workers {
-		if !t.there(b, last, o.at) {
+		if !t.isPresent(b, last, o.at) {
 			delete(t.workers, b)
 			delete(t.busy, b.worker)
 		} else if b.kind == a.kind && b.owner == a.owner && b.worker != a.worker {
@@ -37,15 +36,15 @@ func (t *Tasks) note(a asker, o offer) (others bool) {
 		}
 	}
 	if len(t.workers) < maxWorkers {
-		t.workers[a], t.busy[a.worker] = o, o.at // its other kinds wait their turn
+		t.workers[a], t.busy[a.worker] = o, o.at // busy keeps the worker's offers for other kinds alive
 	}
 	return others || slices.ContainsFunc(t.peersOffers(o.at), func(b jobs.WorkerOffer) bool {
 		return b.Kind == a.kind && b.Owner == a.owner && b.Worker != a.worker
 	})
 }
 
-// heard records that a worker is there, though it is too busy to ask.
-func (t *Tasks) heard(worker string) {
+// recordRenewal keeps a worker present while it is too busy to ask for jobs.
+func (t *Tasks) recordRenewal(worker string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.busy) < maxWorkers {
@@ -53,22 +52,22 @@ func (t *Tasks) heard(worker string) {
 	}
 }
 
-// there reports whether a worker that made an offer still counts. t.mu is locked.
-func (t *Tasks) there(a asker, o offer, now time.Time) bool {
+// isPresent reports whether an offer is still valid. t.mu is held.
+func (t *Tasks) isPresent(a workerKey, o offer, now time.Time) bool {
 	return now.Sub(o.at) <= workerTimeout || now.Sub(t.busy[a.worker]) <= workerTimeout
 }
 
-// Offers returns what the workers have that would get a job, if they can do it.
+// Offers returns the resources of the workers that ask for jobs like j.
 func (t *Tasks) Offers(j jobs.Job, registered bool) (all []jobs.Needs) {
 	for a, o := range t.allOffers() {
-		if a.mayHave(j.Kind, j.Owner, registered) && !t.cfg.Workers.IsQuarantined(a.worker) {
+		if a.accepts(j.Kind, j.Owner, registered) && !t.cfg.Workers.IsQuarantined(a.worker) {
 			all = append(all, o.has)
 		}
 	}
 	return all
 }
 
-// Enrolled returns what the workers have that ask either node for registered programs, by name.
+// Enrolled returns the resources of the enrolled workers of both nodes, by name.
 func (t *Tasks) Enrolled() map[string]jobs.Needs {
 	out := map[string]jobs.Needs{}
 	for a, o := range t.allOffers() {
@@ -90,13 +89,13 @@ func (t *Tasks) Unconfined() map[string]int {
 	return counts
 }
 
-// ownOffers returns what the workers have that ask at this node.
-func (t *Tasks) ownOffers() map[asker]offer {
-	now, all := t.cfg.Now(), map[asker]offer{}
+// ownOffers returns the offers of the workers that poll this node.
+func (t *Tasks) ownOffers() map[workerKey]offer {
+	now, all := t.cfg.Now(), map[workerKey]offer{}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for a, o := range t.workers {
-		if t.there(a, o, now) {
+		if t.isPresent(a, o, now) {
 			all[a] = o
 		}
 	}
@@ -104,17 +103,17 @@ func (t *Tasks) ownOffers() map[asker]offer {
 }
 
 // allOffers is ownOffers for both nodes.
-func (t *Tasks) allOffers() map[asker]offer {
+func (t *Tasks) allOffers() map[workerKey]offer {
 	all := t.ownOffers()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, o := range t.peersOffers(t.cfg.Now()) {
-		all[asker{o.Kind, o.Owner, o.Worker}] = offer{t.peerAt, o.Has, o.Unconfined}
+		all[workerKey{o.Kind, o.Owner, o.Worker}] = offer{t.peerAt, o.Has, o.Unconfined}
 	}
 	return all
 }
 
-// peersOffers returns the workers that ask at the peer. t.mu is locked.
+// peersOffers returns the offers of the workers that poll the peer. t.mu is held.
 func (t *Tasks) peersOffers(now time.Time) []jobs.WorkerOffer {
 	if now.Sub(t.peerAt).Abs() > dispatchTTL {
 		return nil
@@ -122,11 +121,11 @@ func (t *Tasks) peersOffers(now time.Time) []jobs.WorkerOffer {
 	return t.peer.Workers
 }
 
-// Workers returns the names of those that offer a kind to an owner, or to any for "".
+// Workers returns the names of the workers that ask for a kind. An empty owner matches all owners.
 func (t *Tasks) Workers(kind, owner string, registered bool) []string {
 	names := []string{}
 	for a := range t.allOffers() {
-		if a.mayHave(kind, cmp.Or(owner, a.owner), registered) {
+		if a.accepts(kind, cmp.Or(owner, a.owner), registered) {
 			names = append(names, a.worker)
 		}
 	}
