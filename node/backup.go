@@ -32,7 +32,7 @@ func BackupAndRotate(ctx context.Context, dir, out string, r Rotation, now time.
 		return store.BackupToFolder(ctx, dir, out, r, now)
 	}
 	if r != (Rotation{}) {
-		return "", info, fmt.Errorf("%s is not a folder: --keep and --max-bytes apply to a folder of backups", out)
+		return "", info, fmt.Errorf("%s is not a directory: --keep and --max-bytes apply to a backup directory", out)
 	}
 	info, err = store.Backup(ctx, dir, out, now)
 	if _, incomplete := errors.AsType[*store.Incomplete](err); err != nil && !incomplete {

@@ -60,7 +60,7 @@ type Config struct {
 	// DataDir holds the database; only one process at a time may use it.
 	DataDir string `flag:"data-dir" validate:"required"`
 	// Inbox is a folder, on the disk of DataDir, from which callers may hand over outputs by
-	// name; "" is none. Only for a node at a socket that nobody but its user can open.
+	// name; "" is none. Only for a node on a socket that only its user can open.
 	Inbox string
 	// Binaries is a folder with this program for other architectures, which instances
 	// download from the node: workmanager-linux-amd64, workmanager-linux-arm64.
@@ -70,7 +70,7 @@ type Config struct {
 	Workers int `flag:"workers" validate:"min=-1,max=4096"`
 	// Retention is how long a job is kept after its end.
 	Retention time.Duration `flag:"retention" validate:"min=1s"`
-	// KeepOutputs is how long the output of a job of a kind is kept, and the input of one
+	// KeepOutputs is how long the output of a program job is kept, and the input of one
 	// that has failed.
 	KeepOutputs time.Duration `flag:"keep-outputs" validate:"min=1s"`
 	// CacheEntries is how many results are cached in memory, about 250 bytes each, to
@@ -91,7 +91,7 @@ type Config struct {
 	Limits jobs.Limits
 }
 
-// Whose jobs a client sees: its own, or those of every client.
+// Values of Config.Clients: a client sees its own jobs, or all jobs.
 const (
 	ClientsOwn = "own"
 	ClientsAll = "all"
@@ -158,7 +158,7 @@ func (c Config) Validate() error {
 		}
 	}
 	if len(c.Join) > 0 && c.Gossip == "" {
-		errs = append(errs, errors.New("--join needs --gossip: an address of this node, HOST:PORT, for the peer to answer to"))
+		errs = append(errs, errors.New("--join needs --gossip: this node's HOST:PORT, which the peer connects to"))
 	}
 	for _, name := range c.AllowHosts {
 		if name != "" && !web.ValidHost(name) {
@@ -184,7 +184,7 @@ func (c Config) Validate() error {
 		}
 	}
 	if c.Limits.ListJobs < 1 || c.Limits.ResultsJobs < 1 {
-		errs = append(errs, fmt.Errorf("limits of pages must be at least 1; the defaults are %d and %d", def.ListJobs, def.ResultsJobs))
+		errs = append(errs, fmt.Errorf("page size limits must be at least 1; the defaults are %d and %d", def.ListJobs, def.ResultsJobs))
 	}
 	return errors.Join(errs...)
 }
@@ -222,26 +222,26 @@ func (c Config) checkExposure() error {
 	if len(open) == 0 || c.Insecure || c.Keys.Dir != "" {
 		return nil
 	}
-	return fmt.Errorf("%s can be reached from other machines, and without TLS and tokens everybody there could submit, read and cancel jobs and pose as the peer: "+
-		"run 'workmanager init --out DIR --node %s=HOST --node OTHER=HOST' and give --keys DIR/%s; listen on 127.0.0.1; or take the risk with --insecure", strings.Join(open, " and "), c.Name, c.Name)
+	return fmt.Errorf("%s can be reached from other machines, and without TLS and tokens anyone could submit, read and cancel jobs or impersonate the peer: "+
+		"run 'workmanager init --out DIR --node %s=HOST --node OTHER=HOST' and give --keys DIR/%s; listen on 127.0.0.1; or accept the risk with --insecure", strings.Join(open, " and "), c.Name, c.Name)
 }
 
 // checkLocal returns why a node cannot listen at a socket of this machine only.
 func (c Config) checkLocal() error {
 	if c.Gossip != "" || c.Fleet.On() || c.Keys.Given() {
-		return fmt.Errorf("--listen %s is for this machine only: a node there has no --gossip, no fleet and no keys", c.Listen)
+		return fmt.Errorf("--listen %s is a Unix socket, which cannot be combined with --gossip, a fleet or keys", c.Listen)
 	}
 	return nil
 }
 
-// checkAddr returns what is wrong with an address, whose port must be at least lowest.
+// checkAddr validates an address whose port must be at least lowest.
 func checkAddr(flag, addr string, lowest uint64) error {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return fmt.Errorf("--%s must be HOST:PORT: %q given", flag, addr)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n < lowest {
-		from := "0 (any free one)"
+		from := "0 (any free port)"
 		if lowest > 0 {
 			from = "1"
 		}

@@ -28,7 +28,7 @@ func (c Config) checkDebug() error {
 	}
 	host, _, _ := net.SplitHostPort(c.DebugListen) // checked above
 	if ip := net.ParseIP(host); ip == nil || !ip.IsLoopback() {
-		return fmt.Errorf("--debug-listen must be an address of loopback, such as 127.0.0.1:6060: %q given; from elsewhere use ssh -L", c.DebugListen)
+		return fmt.Errorf("--debug-listen must be a loopback address, such as 127.0.0.1:6060: %q given; for remote access use ssh -L", c.DebugListen)
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func loopbackHostOnly(h http.Handler) http.Handler {
 	loopback := web.NewHosts(false)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !loopback.Allow(r.Host) {
-			http.Error(w, "profiles are for loopback", http.StatusForbidden)
+			http.Error(w, "profiles are served on loopback only", http.StatusForbidden)
 			return
 		}
 		h.ServeHTTP(w, r)

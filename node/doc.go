@@ -1,6 +1,8 @@
 // Package node wires the packages below into one node of the pair.
 //
-//	node/queue   store, leases and peer as one queue
+//	node/commit  commits a write and waits for the peer
+//	node/queue   hash jobs
+//	node/tasks   program jobs
 //	node/verify  recomputes values, quarantines workers
 //	node/status  snapshot, forecast, history, why a job waits
 //	node/fleet   the scheduler of the EC2 workers

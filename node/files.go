@@ -21,7 +21,7 @@ func limitConns(asked int, log *slog.Logger) int {
 		return asked
 	}
 	if asked > 0 {
-		log.Warn("fewer connections than --max-connections: the limit of open files is too low (ulimit -n)", "connections", possible, "asked", asked, "files", l.Cur)
+		log.Warn("fewer connections than --max-connections: the open file limit is too low (ulimit -n)", "connections", possible, "asked", asked, "files", l.Cur)
 	}
 	return possible
 }

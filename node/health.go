@@ -20,18 +20,18 @@ const (
 )
 
 // checkAlive returns which part hangs, nil if none does. It takes no lock that the work
-// holds, except for that of the commit clock.
+// holds, except for the commit clock's.
 func (n *Node) checkAlive() error {
 	if err := n.store.Err(); err != nil {
 		return fmt.Errorf("the database has failed: %w", err)
 	}
 	if at := n.stepped(); !at.IsZero() {
 		if d := n.now().Sub(at); d > maxStepGap {
-			return fmt.Errorf("the loop of the queue has not run for %s", d.Round(time.Second))
+			return fmt.Errorf("the queue loop has not run for %s", d.Round(time.Second))
 		}
 	}
 	if d := n.store.Commits().Running; d > maxCommitTime {
-		return fmt.Errorf("a commit waits for the disk for %s", d.Round(time.Second))
+		return fmt.Errorf("a commit has been waiting for the disk for %s", d.Round(time.Second))
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func (n *Node) notify(ctx context.Context) error {
 			return nil
 		case err != nil:
 			state = "STATUS=" + err.Error()
-			n.log.Error("the watchdog is not reset, since the node does not work", "err", err)
+			n.log.Error("the node is unhealthy; not resetting the watchdog", "err", err)
 		default:
 			state, ready = ready+"WATCHDOG=1\n", ""
 			if s := statusLine(st); s != last {
@@ -77,7 +77,7 @@ func (n *Node) notify(ctx context.Context) error {
 		}
 		if err := n.notifier.send(state); err != nil && !failed {
 			failed = true
-			n.log.Warn("the node's state cannot be sent to the service manager", "err", err)
+			n.log.Warn("cannot notify the service manager", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -90,7 +90,7 @@ func (n *Node) notify(ctx context.Context) error {
 // notifyStopping informs the service manager that the node stops.
 func (n *Node) notifyStopping() {
 	if n.notifier.send != nil {
-		_ = n.notifier.send("STOPPING=1\nSTATUS=Stopping: leases are handed back, requests under way end.") // it notices the exit anyway
+		_ = n.notifier.send("STOPPING=1\nSTATUS=Stopping: releasing leases and finishing requests.") // it notices the exit anyway
 	}
 }
 

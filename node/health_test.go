@@ -52,7 +52,7 @@ func TestHealthz(t *testing.T) {
 		t.Errorf("%s after a step: %d %s", maxStepGap, code, text)
 	}
 	now = now.Add(time.Second)
-	if code, text := ask(); code != http.StatusServiceUnavailable || !strings.Contains(text, "the loop of the queue has not run for 46s") {
+	if code, text := ask(); code != http.StatusServiceUnavailable || !strings.Contains(text, "the queue loop has not run for 46s") {
 		t.Errorf("%s after a step: %d %s, want 503 and why", maxStepGap+time.Second, code, text)
 	}
 }
@@ -100,7 +100,7 @@ func TestNotify(t *testing.T) {
 			t.Errorf("with a job: %q", got)
 		}
 		look(maxStepGap) // the loop hangs
-		if got := look(10 * time.Second); strings.Contains(got, "WATCHDOG") || !strings.Contains(got, "STATUS=the loop of the queue has not run") {
+		if got := look(10 * time.Second); strings.Contains(got, "WATCHDOG") || !strings.Contains(got, "STATUS=the queue loop has not run") {
 			t.Errorf("with a loop that hangs: %q, want no watchdog signal", got)
 		}
 		stop()

@@ -37,8 +37,7 @@ type Parts struct {
 	// Reload makes the node read its keys again; if nil, it only watches the files.
 	Reload <-chan os.Signal
 	// Notify sends the node's state to the service manager, in the format of sd_notify;
-	// nil without one. Watchdog is how often at least the service manager must hear that
-	// the node works, 0 never.
+	// nil without one. Watchdog is the service manager's watchdog timeout, 0 for none.
 	Notify   func(state string) error
 	Watchdog time.Duration
 	// StoreDSN is appended to the database's data source name; tests put a
@@ -120,7 +119,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	n.store = st
 	spill := filepath.Join(cfg.DataDir, "tmp")
 	if err := errors.Join(os.RemoveAll(spill), os.MkdirAll(spill, 0o700)); err != nil {
-		return nil, errors.Join(fmt.Errorf("make folder for replies: %w", err), st.Close())
+		return nil, errors.Join(fmt.Errorf("create the directory for spooled responses: %w", err), st.Close())
 	}
 	signing, err := receiptKey(cmp.Or(cfg.Keys.Dir, cfg.DataDir)) // init creates one for both nodes
 	if err != nil {
@@ -169,7 +168,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		return nil, errors.Join(err, n.listener.Close(), st.Close())
 	}
 	statusConfig := status.Config{
-		Node: cfg.Name, Version: Version(), ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // as crypto/ed25519 says
+		Node: cfg.Name, Version: Version(), ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // documented by crypto/ed25519
 		StartedAt: parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
 		Now: parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
 		Unconfined: n.tasks.Unconfined, FleetUnconfined: parts.FleetUnconfined,
@@ -243,7 +242,7 @@ func listen(addr string) (net.Listener, error) {
 // without.
 func (n *Node) openKeys() error {
 	if open := n.cfg.exposed(); len(open) > 0 && n.cfg.Keys.Dir == "" {
-		n.log.Warn("insecure: whoever reaches this node can submit, read and cancel jobs, pose as the peer and read all that is sent", "at", strings.Join(open, " "))
+		n.log.Warn("insecure: anyone who can reach this node can submit, read and cancel jobs, impersonate the peer and read all traffic", "at", strings.Join(open, " "))
 	}
 	if !n.cfg.Keys.Given() {
 		return nil
@@ -253,7 +252,7 @@ func (n *Node) openKeys() error {
 		return err
 	}
 	if k.Name() != n.cfg.Name {
-		return fmt.Errorf("the certificate is of node %q, this is node %q: give --name %s, or the --keys of %s", k.Name(), n.cfg.Name, k.Name(), n.cfg.Name)
+		return fmt.Errorf("the certificate is for node %q, but this is node %q: give --name %s, or the --keys of %s", k.Name(), n.cfg.Name, k.Name(), n.cfg.Name)
 	}
 	n.keys = k
 	return nil
@@ -270,7 +269,7 @@ func (n *Node) checkCertificate(advertised string) {
 		return // only clients know its address
 	}
 	if err := n.keys.Covers(host); err != nil {
-		n.log.Warn("clients and workers refuse this node: its certificate does not include its address; 'workmanager init --renew --node "+n.cfg.Name+"="+host+"' makes one that does", "address", host, "err", err)
+		n.log.Warn("clients and workers will reject this node: its certificate does not include its address; 'workmanager init --renew --node "+n.cfg.Name+"="+host+"' issues a new certificate", "address", host, "err", err)
 	}
 }
 
@@ -282,8 +281,7 @@ func (n *Node) keeper() web.Keeper {
 	return guardedKeys{n.keys, n, n.fleet.Instances() != nil}
 }
 
-// guardedKeys are the node's keys, but reject a worker that enrols with the name of a
-// node, which belongs to the worker inside it, or with that of an instance.
+// guardedKeys wraps the node's keys to keep workers from enrolling under reserved names.
 type guardedKeys struct {
 	*keys.Keys
 	n            *Node
@@ -298,8 +296,8 @@ func (g guardedKeys) Enrol(token, worker string) (string, time.Time, bool) {
 	return g.Keys.Enrol(token, worker)
 }
 
-// mayEnrol reports whether a token may buy a worker's name: not that of a node, nor that
-// of an instance, which gets it by its identity.
+// mayEnrol reports whether a worker may enrol under a name with a token. A node's name belongs to
+// its built-in worker, and an instance's name requires the instance's identity.
 func (g guardedKeys) mayEnrol(worker string) bool {
 	for _, node := range []string{g.n.cfg.Name, g.n.pair.Peer().Node} {
 		if strings.EqualFold(worker, node) {

@@ -62,7 +62,7 @@ func TestInsecure_warns(t *testing.T) {
 	}
 	defer n.store.Close()
 	defer n.listener.Close()
-	if !strings.Contains(log.String(), "insecure: whoever reaches this node can submit") || !strings.Contains(log.String(), "--listen 0.0.0.0:0") {
+	if !strings.Contains(log.String(), "insecure: anyone who can reach this node can submit") || !strings.Contains(log.String(), "--listen 0.0.0.0:0") {
 		t.Errorf("the log says %q", log)
 	}
 }

@@ -16,7 +16,7 @@ func ProbeGossip(ctx context.Context, addr, cluster string, files keys.Files, ti
 	if files.Dir != "" {
 		var err error
 		if ring, err = keys.GossipKeys(files.Dir); err != nil {
-			return 0, nil, fmt.Errorf("read the key of gossip: %w", err)
+			return 0, nil, fmt.Errorf("read the gossip key: %w", err)
 		}
 	}
 	p := gossip.Probe(ctx, addr, cluster, ring, timeout)

@@ -28,19 +28,19 @@ func receiptKey(dir string) (ed25519.PrivateKey, error) {
 		return makeReceiptKey(name)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the key for receipts: %w", err)
+		return nil, fmt.Errorf("read the receipt key: %w", err)
 	}
 	block, _ := pem.Decode(jobs.Text(text))
 	if block == nil {
-		return nil, fmt.Errorf("read the key for receipts: %s is no PEM file; move it away and the next start makes another, with which older receipts cannot be checked", name)
+		return nil, fmt.Errorf("read the receipt key: %s is not a PEM file; move it away and the next start creates a new key, which cannot verify older receipts", name)
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("read the key for receipts in %s: %w", name, err)
+		return nil, fmt.Errorf("read the receipt key in %s: %w", name, err)
 	}
 	private, ok := key.(ed25519.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("read the key for receipts: %s holds a %T, want Ed25519", name, key)
+		return nil, fmt.Errorf("read the receipt key: %s holds a %T, want Ed25519", name, key)
 	}
 	return private, nil
 }
@@ -48,14 +48,14 @@ func receiptKey(dir string) (ed25519.PrivateKey, error) {
 func makeReceiptKey(name string) (ed25519.PrivateKey, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make a key for receipts: %w", err)
+		return nil, fmt.Errorf("create the receipt key: %w", err)
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return nil, fmt.Errorf("make a key for receipts: %w", err)
+		return nil, fmt.Errorf("create the receipt key: %w", err)
 	}
 	if err := keys.Replace(name, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})); err != nil {
-		return nil, fmt.Errorf("make a key for receipts: %w", err)
+		return nil, fmt.Errorf("create the receipt key: %w", err)
 	}
 	return key, nil
 }

@@ -115,7 +115,7 @@ func (n *Node) Run(ctx context.Context) error {
 	stopWork()
 	for _, p := range []*service{scheduler, actions, localWorker, verifying, queueLoop, taskLoop, retention, blobChecks, rebalancing, keyReload, history, notifier, profiles, pair} {
 		if !p.wait(drainTimeout) {
-			fail(errors.New("a part did not stop in time"))
+			fail(errors.New("a component did not stop in time"))
 		}
 		fail(p.err())
 	}
@@ -129,10 +129,10 @@ func (n *Node) Run(ctx context.Context) error {
 	start(n.queue.AwaitPulls).wait(drainTimeout)
 	stopWrite()
 	if !writer.wait(drainTimeout) {
-		return errors.Join(append(errs, errors.New("the disk did not take the last writes in time"))...)
+		return errors.Join(append(errs, errors.New("timed out committing the last writes"))...)
 	}
 	if err := writer.err(); err != nil {
-		fail(fmt.Errorf("node stopped, start it again when the disk is well: %v", err)) // without the code meant for clients
+		fail(fmt.Errorf("node stopped; restart it after fixing the disk: %v", err)) // without the code meant for clients
 	}
 	fail(n.store.Close())
 	if len(errs) == 0 {
@@ -186,7 +186,7 @@ func (n *Node) reloadKeys(ctx context.Context) error {
 	}
 	n.keys.OnGossip(func(ring [][]byte) {
 		if err := n.pair.SetGossipKeys(ring); err != nil {
-			n.log.Warn("new gossip key rejected, the former one stays in use", "err", err)
+			n.log.Warn("new gossip key rejected, the previous key stays in use", "err", err)
 		}
 	})
 	return n.keys.Run(ctx, n.reload)

@@ -11,7 +11,7 @@ import (
 func (n *Node) Shrink(budget time.Duration) {
 	warn := func(ctx context.Context, err error) {
 		if err != nil && ctx.Err() == nil {
-			n.log.Warn("clean-up at the start failed", "err", err)
+			n.log.Warn("clean-up at startup failed", "err", err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), budget)

@@ -26,7 +26,7 @@ const (
 var release string
 
 // Version returns the release, or a pseudo-version that names the commit, as the
-// build recorded it. Every command calls it, so it asks git only under 'go run'.
+// build recorded it. Every command calls it, so it runs git only under 'go run'.
 func Version() string { return version() }
 
 var version = sync.OnceValue(func() string {
@@ -45,7 +45,7 @@ var version = sync.OnceValue(func() string {
 // goRun matches where 'go run' puts a program: its work folder, or the build cache.
 var goRun = regexp.MustCompile(`/(go-build\d+/b\d+/exe|[0-9a-f]{64}-d)/[^/]+$`)
 
-// FindVersion is Version, and asks git whenever the build recorded none: go does
+// FindVersion is Version, and runs git whenever the build recorded none: go does
 // not in a git worktree, nor with -buildvcs=false.
 func FindVersion() string {
 	if v := Version(); v != noVersion {
@@ -72,14 +72,14 @@ func sourceVersion(builtAt time.Time) string {
 }
 
 // checkoutVersion returns the version that go records in a clone, or noVersion if
-// dir is no checkout or has changed since builtAt, and so is of another program.
+// dir is not a checkout or has changed since builtAt.
 func checkoutVersion(dir string, builtAt time.Time) string {
-	if _, err := os.Stat(filepath.Join(dir, ".git")); err != nil { // one further up is not ours
+	if _, err := os.Stat(filepath.Join(dir, ".git")); err != nil { // a parent directory's repository is unrelated
 		return noVersion
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), gitTimeout)
 	defer cancel()
-	// Inside a git hook, GIT_DIR and its like name another repository.
+	// Inside a git hook, GIT_DIR and similar variables name another repository.
 	env := slices.DeleteFunc(os.Environ(), func(s string) bool { return strings.HasPrefix(s, "GIT_") })
 	var failed error
 	git := func(args ...string) string {

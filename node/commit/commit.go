@@ -52,7 +52,7 @@ func (c *Committer) CheckWritable(ctx context.Context, ack jobs.Ack) error {
 		return err
 	}
 	if why := c.Pair.Unsynced(); why != "" {
-		return jobs.Errorf(jobs.CodeUnavailable, "ack=both cannot be kept: %s; nothing was written, leave ack out to accept one disk", why).Retry(time.Second)
+		return jobs.Errorf(jobs.CodeUnavailable, "ack=both cannot be met: %s; nothing was written; omit ack to accept one disk", why).Retry(time.Second)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (c *Committer) CheckWritable(ctx context.Context, ack jobs.Ack) error {
 // RequireAck sets o.Err if ack requires both disks and the job is on one.
 func RequireAck(o *jobs.Outcome, ack jobs.Ack) {
 	if ack == jobs.AckBoth && o.Err == nil && !o.Durability.Both {
-		e := jobs.Errorf(jobs.CodeUnavailable, "ack=both was not reached in time: %s; it IS written on this node and will follow on the other. Try again with the same Idempotency-Key", o.Durability.Reason).Retry(time.Second)
+		e := jobs.Errorf(jobs.CodeUnavailable, "ack=both was not reached in time: %s; the job IS written on this node and will be replicated later. Try again with the same Idempotency-Key", o.Durability.Reason).Retry(time.Second)
 		e.Written = true
 		o.Err = e
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // ReasonPeerOnly is the durability reason of a job that only the peer has.
-const ReasonPeerOnly = "on the peer only, so far"
+const ReasonPeerOnly = "not replicated from the peer yet"
 
 // peerLookup queries the peer for jobs that are missing here, during one request. Such a job may
 // have been submitted there a moment ago or during a partition, so the error is "not found" only
@@ -33,7 +33,7 @@ func (l *peerLookup) find(ctx context.Context, id jobs.ID) (jobs.View, error) {
 		l.err = err
 	}
 	if l.pair.Denies(l.err) {
-		return jobs.View{}, jobs.Errorf(jobs.CodeNotFound, "no job %s: it was never here, or retention has dropped it", id)
+		return jobs.View{}, jobs.Errorf(jobs.CodeNotFound, "no job %s: it never existed, or was deleted after the retention period", id)
 	}
 	return jobs.View{}, jobs.Errorf(jobs.CodeUnavailable, "job %s is not on this node and may be on the other one: %s", id, l.pair.Unasked()).Retry(time.Second)
 }
@@ -43,5 +43,5 @@ func (l *peerLookup) updateError(ctx context.Context, id jobs.ID) error {
 	if _, err := l.find(ctx, id); err != nil {
 		return err
 	}
-	return jobs.Errorf(jobs.CodeUnavailable, "job %s is on the peer and not replicated here yet: retry, or call the peer", id).Retry(time.Second)
+	return jobs.Errorf(jobs.CodeUnavailable, "job %s is on the peer and not replicated here yet: try again, or use the peer", id).Retry(time.Second)
 }

@@ -39,7 +39,7 @@ func (c *Committer) localView(ctx context.Context, row *jobs.Row) (jobs.View, er
 	if v.Rank == jobs.Completed {
 		v.Done = v.Iterations
 	}
-	// The peer reports only the first row whose blobs it lacks, so it may have those of this row.
+	// The peer reports only the first row whose blobs it lacks, so it may still have this job's blobs.
 	if v.Kind != "" && !v.Durability.Both && c.Pair.Replicated(row.LSeq).Both && c.Pair.Connected() {
 		there, found, err := c.Pair.Find(ctx, v.ID)
 		if err == nil && found && there.V1 == v.V1 && there.Rank == v.Rank && there.Result == v.Result {

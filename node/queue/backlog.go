@@ -19,28 +19,28 @@ var _ ec2.Backlog = (*Queue)(nil)
 // exchange them in heartbeats.
 const maxInstanceName = 32
 
-// ofFleet reports whether a worker may run on an instance of the fleet, going by its
+// isFleetWorker reports whether a worker may run on an instance of the fleet, going by its
 // name. The scheduler ignores all others, which an operator started.
-func ofFleet(w *jobs.Worker) bool {
-	return w.Instance != "" && fleetName(w.Name)
+func isFleetWorker(w *jobs.Worker) bool {
+	return w.Instance != "" && isFleetName(w.Name)
 }
 
-// fleetName reports whether an instance of a fleet may have this name.
-func fleetName(name string) bool {
+// isFleetName reports whether an instance of a fleet may have this name.
+func isFleetName(name string) bool {
 	return len(name) <= maxInstanceName && (strings.HasPrefix(name, "i-") || strings.HasPrefix(name, ec2.ProcessPrefix))
 }
 
-// errSizing is returned while the jobs found at the start are being counted.
-var errSizing = errors.New("the jobs of the database are being counted")
+// errCounting is returned while the jobs found at the start are being counted.
+var errCounting = errors.New("the stored jobs are still being counted")
 
 // Demand returns the backlog. It visits each worker but no job. See ec2.Backlog.
 func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 	open, arrived, known := q.store.Sizes()
 	if !known {
-		return ec2.Demand{}, errSizing
+		return ec2.Demand{}, errCounting
 	}
 	d := ec2.Demand{Open: open, Arrived: arrived, Quarantined: q.roster.Quarantined()}
-	maps.DeleteFunc(d.Quarantined, func(name, _ string) bool { return !fleetName(name) })
+	maps.DeleteFunc(d.Quarantined, func(name, _ string) bool { return !isFleetName(name) })
 	var leased int64
 	if p := q.pair.Peer(); p.LoadFresh {
 		leased = p.Load.Leased
@@ -48,12 +48,12 @@ func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d.Queued = max(open.Jobs()-leased-int64(q.table.Leased()), 0)
-	if q.paused { // no machine would get any of them
+	if q.paused { // a new instance would get no jobs
 		d.Open, d.Queued = new(jobs.Sizes), 0
 	}
 	at := map[string]int{} // index in d.Workers, by instance
 	for key, s := range q.workers {
-		if !ofFleet(&s.worker) {
+		if !isFleetWorker(&s.worker) {
 			continue
 		}
 		w := ec2.Worker{
@@ -100,7 +100,7 @@ func (q *Queue) Order(_ context.Context, o ec2.Orders) error {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.available(q.roster.SetOrders(orders))
+	q.wakeWorkers(q.roster.SetOrders(orders))
 	return nil
 }
 

@@ -27,8 +27,8 @@ func demand(t *testing.T, q *Queue) ec2.Demand {
 func TestBacklog_demand(t *testing.T) {
 	a := newQueueWithClock(t)
 	jobstest.Enqueue(t, a.Queue, 3, 0) // of 1000 iterations each
-	if _, err := a.Demand(t.Context()); !errors.Is(err, errSizing) {
-		t.Errorf("Demand() before the jobs were counted = %v, want %v", err, errSizing)
+	if _, err := a.Demand(t.Context()); !errors.Is(err, errCounting) {
+		t.Errorf("Demand() before the jobs were counted = %v, want %v", err, errCounting)
 	}
 	if err := a.store.Size(t.Context()); err != nil {
 		t.Fatal(err)

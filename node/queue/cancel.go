@@ -12,16 +12,16 @@ import (
 	"workmanager/node/commit"
 )
 
-// A completion wins over a cancel (jobs.Merge), and a node that has the cancel completes the job no
-// more. So a cancel is final once the peer has it and has not completed the job before.
+// A completion wins over a cancel (jobs.Merge), and a node that has the cancel no longer completes
+// the job. So a cancel is final once the peer has it and has not completed the job before.
 
 const (
 	// completedTopic is the peer query for which of some jobs are completed. The argument and the
 	// response are JSON arrays of at most maxCompletedIDs IDs.
 	completedTopic  = "completed"
 	maxCompletedIDs = 10_000
-	// cancelPatience bounds the wait for a slow peer to receive a cancel, and to send a completion.
-	cancelPatience = 2 * time.Second
+	// cancelTimeout bounds the wait for a slow peer to receive a cancel, and to send a completion.
+	cancelTimeout = 2 * time.Second
 
 	reasonUnsettled = "peer_timeout: the peer did not report whether it has completed the job"
 )
@@ -31,14 +31,14 @@ func (q *Queue) settleCancels(ctx context.Context, out []jobs.Outcome, ack jobs.
 	if ack == jobs.AckLocal || !q.pair.Paired() {
 		return
 	}
-	patient, stop := context.WithTimeout(ctx, cancelPatience)
+	bounded, stop := context.WithTimeout(ctx, cancelTimeout)
 	defer stop()
 	var cancelled []*jobs.Outcome
 	for i := range out {
 		if o := &out[i]; o.Err == nil && o.Job.Rank == jobs.Cancelled && !o.Job.Purged {
 			cancelled = append(cancelled, o)
 			if !o.Durability.Both {
-				q.awaitRow(patient, o.Job.ID, func(r jobs.Row) bool { return q.pair.Replicated(r.LSeq).Both })
+				q.awaitRow(bounded, o.Job.ID, func(r jobs.Row) bool { return q.pair.Replicated(r.LSeq).Both })
 			}
 		}
 	}
@@ -47,7 +47,7 @@ func (q *Queue) settleCancels(ctx context.Context, out []jobs.Outcome, ack jobs.
 		for _, o := range some {
 			switch {
 			case completed[o.Job.ID]:
-				q.answerCompleted(ctx, patient, o)
+				q.useCompletion(ctx, bounded, o)
 			case err != nil && o.Durability.Both:
 				o.Durability = jobs.Durability{Reason: reasonUnsettled}
 			}
@@ -56,10 +56,10 @@ func (q *Queue) settleCancels(ctx context.Context, out []jobs.Outcome, ack jobs.
 	}
 }
 
-// answerCompleted sets the outcome of a job that the peer has completed. It waits for the completion
-// to take effect here, until patient is done, so that the next read agrees.
-func (q *Queue) answerCompleted(ctx, patient context.Context, o *jobs.Outcome) {
-	if r, ok := q.awaitRow(patient, o.Job.ID, func(r jobs.Row) bool { return r.Job.Rank == jobs.Completed }); ok {
+// useCompletion sets the outcome of a job that the peer has completed. It waits for the completion
+// to take effect here, until bounded is done, so that the next read agrees.
+func (q *Queue) useCompletion(ctx, bounded context.Context, o *jobs.Outcome) {
+	if r, ok := q.awaitRow(bounded, o.Job.ID, func(r jobs.Row) bool { return r.Job.Rank == jobs.Completed }); ok {
 		o.Job, o.LSeq, o.Durability = r.Job, r.LSeq, jobs.Durability{Both: true}
 	} else if v, found, _ := q.pair.Find(ctx, o.Job.ID); found {
 		o.Job, o.Durability = jobs.Merge(o.Job, v.Job), jobs.Durability{Reason: commit.ReasonPeerOnly}

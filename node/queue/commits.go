@@ -6,8 +6,8 @@ import (
 )
 
 // The lease table follows the rows: the store's writer reports every commit, in order and
-// before it answers the callers. So whoever has changed a job finds the table updated.
-// Nothing else adds jobs to the table, except for those read from disk.
+// before the write returns. So the caller of a write finds the table updated. The only other
+// source of jobs for the table is a page read from disk.
 
 // CommitListener passes the store's commits to a queue that is created after the store.
 type CommitListener struct {
@@ -59,13 +59,13 @@ func (q *Queue) committed(changed []jobs.Changed) {
 		if waits {
 			added++
 		}
-		for r := range q.reads { // a job of a kind is in no read
+		for r := range q.reads {
 			r.note(j, left)
 		}
 	}
-	q.available(added)
+	q.wakeWorkers(added)
 	if open, here := q.store.CountsOf(q.node).Open, int64(q.table.Waiting()+q.table.Leased()); !q.window.moreOnDisk && !q.window.closingGap && open > here {
-		q.log.Warn("open jobs are missing from the lease table, all are read again", "open", open, "known", here) // no known cause
+		q.log.Warn("open jobs are missing from the lease table; reloading all", "open", open, "known", here) // no known cause
 		q.window.restart()
 		q.wantPage()
 	}
@@ -75,12 +75,12 @@ func (q *Queue) committed(changed []jobs.Changed) {
 // for a worker, or was left on disk for lack of room. q.mu is held.
 func (q *Queue) applyCommit(j *jobs.Job) (waits, left bool) {
 	switch {
-	case j.Kind != "": // package tasks leases it; a chain may have had its key
+	case j.Kind != "": // package tasks leases it; a hash job may have had the same ID
 		q.table.Remove(j.ID)
 	case j.Ended():
 		q.cache.put(*j)
 		q.table.Remove(j.ID)
-	case j.Home != q.node: // the peer computes it; finishing here what is more than half done wastes less
+	case j.Home != q.node: // the peer computes it; a lease that is more than half done continues here
 		if worker, done, of := q.table.Holder(j.ID); worker == "" || done < of/2 || !q.table.SameWork(*j) {
 			q.table.Remove(j.ID)
 		} else {
@@ -102,7 +102,7 @@ func (q *Queue) applyCommit(j *jobs.Job) (waits, left bool) {
 // pageRead is a read of open jobs that will enter the table. If a job was committed after
 // the read began, the table or changed has the newer row.
 type pageRead struct {
-	changed    map[jobs.ID]*jobs.Job // nil for those that the table has, or that are gone
+	changed    map[jobs.ID]*jobs.Job // nil for a job that is in the table or has ended
 	overflowed bool                  // more than maxChanged: read again
 }
 

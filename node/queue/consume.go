@@ -12,8 +12,8 @@ import (
 	"workmanager/web"
 )
 
-// HandOut returns results for one answer, each once: first those of this node's jobs,
-// then the peer's if more are needed. A key gets the same results again at either node.
+// HandOut returns results that no client has pulled: first this node's, then the peer's if more
+// are needed. Repeating a key returns the same results at either node.
 // See web.Queue, and package pull for why none is lost.
 func (q *Queue) HandOut(ctx context.Context, top int, key string) (web.HandOut, error) {
 	if err := q.pair.Takes(ctx); err != nil {
@@ -33,9 +33,9 @@ func (q *Queue) HandOut(ctx context.Context, top int, key string) (web.HandOut, 
 	return web.HandOut{Results: results, Durability: d, Settle: func(bool) {}}, err
 }
 
-// settleFunc returns the function that ends an answer, and holds its results until then.
+// settleFunc returns the function that finishes a response. The results stay reserved until it is called.
 func (q *Queue) settleFunc(ctx context.Context, a *pull.Answer) func(written bool) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a client that has disconnected may have its results all the same
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a client that has disconnected may still have received the results
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -59,12 +59,12 @@ func (q *Queue) settleFunc(ctx context.Context, a *pull.Answer) func(written boo
 		}
 		defer end() // marking many results may take longer than their hold
 		if err := a.Settle(context.WithoutCancel(ctx), written); err != nil {
-			q.log.Warn("results that a client received could not be marked as pulled: they will be handed out again", "results", len(a.Results), "err", err)
+			q.log.Warn("cannot mark delivered results as pulled; they will be delivered again", "results", len(a.Results), "err", err)
 		}
 	}
 }
 
-// AwaitPulls returns when the results of all written answers are marked as pulled.
+// AwaitPulls returns when the results of all written responses are marked as pulled.
 func (q *Queue) AwaitPulls() error {
 	q.markingPulls.Lock()
 	defer q.markingPulls.Unlock()
@@ -174,7 +174,7 @@ func (q *Queue) awaitPulled(ctx context.Context, out []jobs.Result) jobs.Durabil
 		row, marked := q.awaitMarked(ctx, id, deadline)
 		if !marked {
 			q.pair.Drop(w, i)
-			reached = jobs.Durability{Reason: "peer_timeout: what the peer handed out is not here yet"}
+			reached = jobs.Durability{Reason: "peer_timeout: the peer's record of the pull is not replicated yet"}
 			continue
 		}
 		q.pair.Stands(w, i, row.LSeq)

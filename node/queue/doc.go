@@ -1,5 +1,5 @@
-// Package queue joins the store, the leases and the peer into one queue: clients enqueue
-// jobs, workers lease them, and both ask for their state.
+// Package queue enqueues and leases hash jobs, and lists, cancels and retries jobs of both types.
+// Writes go through node/commit, which node/tasks uses for program jobs too.
 //
 //	client ─▶ web ─▶ Queue ─▶ jobs/store (SQLite, one writer)
 //	                  │  ▲

@@ -10,10 +10,10 @@ import (
 	peersync "workmanager/sync"
 )
 
-// maxScanned bounds the leases that one page examines to find those of one owner.
+// maxScanned bounds the leases that one page examines when it filters by owner.
 const maxScanned = 1024
 
-// maxLeasedTasks bounds the leased jobs of kinds in a list.
+// maxLeasedTasks bounds the leased program jobs in a list.
 const maxLeasedTasks = 10_000
 
 var _ peersync.Leaser = (*Queue)(nil)
@@ -23,11 +23,11 @@ func (q *Queue) LeasedHere(ctx context.Context, of []jobs.ID, after jobs.ID, mos
 	q.mu.Lock()
 	ids := q.table.LeasedIDs()
 	q.mu.Unlock()
-	ofKinds, err := q.store.LeasedTasks(ctx, maxLeasedTasks)
+	programJobs, err := q.store.LeasedTasks(ctx, maxLeasedTasks)
 	if err != nil {
 		return peersync.LeasedPage{}, err
 	}
-	ids = append(ids, ofKinds...)
+	ids = append(ids, programJobs...)
 	asked := make(map[jobs.ID]bool, len(of))
 	for _, id := range of {
 		asked[id] = true
@@ -63,7 +63,7 @@ func (q *Queue) leased(ctx context.Context, query jobs.ListQuery) (jobs.List, er
 	if query.After != "" {
 		text, err := base64.RawURLEncoding.DecodeString(query.After)
 		if err != nil || len(text) != len(after) {
-			return jobs.List{}, jobs.Invalid("query", "after", "value_error.cursor", "is no cursor of this list; leave it out to begin at the start")
+			return jobs.List{}, jobs.Invalid("query", "after", "value_error.cursor", "is not a cursor of this list; omit it to start from the beginning")
 		}
 		after = jobs.ID(text)
 	}

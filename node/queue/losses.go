@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// loss is a lease that ended because its worker fell silent.
+// loss is a lease that expired.
 type loss struct {
 	jobs.Lease // Start is the progress that the worker reported last
 	attempts   uint32
@@ -17,10 +17,10 @@ type loss struct {
 	blamed     bool // it counts against the job
 }
 
-// saveLosses commits the losses, with the progress reported before the worker fell
-// silent, so that only losses without progress between them count against the job, and
-// each machine once. Losses that cannot be written are retried later. Only Run calls it.
-// A hand-back, a drain and a restart of the node are no losses.
+// saveLosses commits the losses, with the last reported progress, so that a job is
+// charged only for consecutive losses without progress, and only once per
+// machine. Losses that cannot be written are retried later. Only Run calls it.
+// A release, a drain and a node restart do not count as losses.
 func (q *Queue) saveLosses(ctx context.Context) error {
 	if len(q.losses) == 0 {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
 	"workmanager/jobs"
 )
 
@@ -53,8 +54,7 @@ func (m *meter) lastFlow() Flow {
 	return m.flow
 }
 
-// tick takes a sample; call it once a second. open says whether this node has
-// open jobs.
+// tick takes a sample; call it once a second. open is true if this node has open jobs.
 func (m *meter) tick(now time.Time, open bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

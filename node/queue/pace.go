@@ -39,8 +39,7 @@ type Flow struct {
 	Over, Idle            time.Duration
 }
 
-// tick takes one sample; call it once a second. open says whether this node has
-// open jobs.
+// tick takes one sample; call it once a second. open is true if this node has open jobs.
 func (p *pace) tick(b sample, open bool) {
 	if n := len(p.samples); n > 0 {
 		last := p.samples[n-1]
@@ -108,10 +107,9 @@ func (p *pace) at(t time.Time) sample {
 	return p.samples[lo]
 }
 
-// steadyRate returns the mean arrivals per second since they began; came has the newest
-// step first. A batch is no steady stream: if two steps have more than half of all, they
-// are left out. Nor is a stream that has stopped: for a minute, or for clearly longer
-// than it ever paused.
+// steadyRate returns the mean arrivals per second since arrivals began; came has the newest step
+// first. It ignores a burst: two steps that hold more than half of all arrivals. It also ignores a
+// stream that has stopped for a minute, or for clearly longer than its longest earlier pause.
 func steadyRate(came *[arrivalSteps]float64) float64 {
 	sum, first, second := 0.0, 0.0, 0.0
 	for _, n := range came {

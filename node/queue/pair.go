@@ -41,7 +41,7 @@ func (q *Queue) OrderQuarantine(ctx context.Context, do, worker, by, reason stri
 	return q.verifier.OrderQuarantine(ctx, do, worker, by, reason)
 }
 
-// Load returns how busy this node is. See sync.Host.
+// Load returns the load of this node. See sync.Host.
 func (q *Queue) Load() peersync.Load {
 	mine, f := q.store.CountsOf(q.node), q.meter.lastFlow()
 	q.mu.Lock()

@@ -6,7 +6,7 @@ import (
 	"workmanager/jobs"
 )
 
-// FollowPauses makes the pauses in the store count for chains.
+// FollowPauses applies the stored pauses to hash jobs.
 func (q *Queue) FollowPauses(ctx context.Context) error {
 	pauses, err := q.store.Pauses(ctx)
 	if err != nil {
@@ -16,7 +16,7 @@ func (q *Queue) FollowPauses(ctx context.Context) error {
 	defer q.mu.Unlock()
 	was := q.paused
 	if q.paused = pauses.Of(jobs.ChainKind) != nil; was && !q.paused {
-		q.available(1)
+		q.wakeWorkers(1)
 	}
 	return nil
 }

@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// workerTimeout is how long a silent worker counts as connected.
+	// workerTimeout is how long a worker counts as connected after its last request.
 	workerTimeout = 15 * time.Second
-	// leaseTTL is how long a remote worker may be silent before its leases expire: a few
-	// of its heartbeats. Leases of a worker in this process do not expire.
+	// leaseTTL is how long a remote worker's lease lasts without renewal: a few
+	// heartbeats. Leases of a worker in this process do not expire.
 	leaseTTL = 7 * time.Second
 	// maxWorkers bounds the connected workers, about 300 bytes each.
 	maxWorkers = 10_000
-	// suspendedAfter is the time between two steps from which on this process counts as
-	// suspended, when it could not hear from its workers.
+	// suspendedAfter is the gap between two steps above which this process counts as having been
+	// suspended, and so unable to receive renewals.
 	suspendedAfter = 2 * time.Second
 )
 
@@ -70,7 +70,7 @@ type Queue struct {
 	rollbacks      []rollback             // not committed yet
 	paused         bool                   // by an operator
 	leasingBlocked bool                   // the peer's jobs have not been read yet
-	wake           chan struct{}          // closed when a job becomes available, nil if nobody waits
+	wake           chan struct{}          // closed when a job becomes available, nil without waiters
 	waiters        int                    // calls that wait for it
 	lastStep       time.Time
 	stalledAt      time.Time // when leases were last checked for progress
@@ -169,8 +169,8 @@ func (q *Queue) withCachedProgress(j jobs.Job) jobs.Job {
 	return j
 }
 
-// available wakes the waiting workers if n jobs became available. q.mu is held.
-func (q *Queue) available(n int) {
+// wakeWorkers wakes the waiting workers if n jobs became available. q.mu is held.
+func (q *Queue) wakeWorkers(n int) {
 	if n > 0 && q.wake != nil {
 		close(q.wake)
 		q.wake = nil
@@ -201,7 +201,7 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 		if len(leases) > 0 {
 			return q.deliverLeases(ctx, w, leases), nil
 		}
-		if more == nil { // it is quarantined, or was until just now
+		if more == nil { // the worker is quarantined, or was until just now
 			if lifted := q.verifier.Quarantined(w); lifted == nil || q.waitForRetry(ctx, timeout, lifted) {
 				continue
 			}
@@ -279,7 +279,7 @@ func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan stru
 		}
 		return leases, nil
 	}
-	if q.table.Searches(w.Key()) { // lets other callers take the lock before the search goes on
+	if q.table.Searches(w.Key()) { // lets other callers take the lock before the search continues
 		return nil, closedChannel
 	}
 	if q.wake == nil {
@@ -312,8 +312,7 @@ func (q *Queue) wantPage() {
 	}
 }
 
-// step expires the leases of silent workers, and saves that and whatever else has not
-// been committed yet.
+// step expires leases, and commits pending losses, rollbacks and quarantines.
 func (q *Queue) step(ctx context.Context, now time.Time) error {
 	open := q.store.CountsOf(q.node)
 	q.mu.Lock()
@@ -338,7 +337,7 @@ func (q *Queue) step(ctx context.Context, now time.Time) error {
 			q.table.WorkerLeft(key)
 		}
 	}
-	q.available(len(lost) + stalled)
+	q.wakeWorkers(len(lost) + stalled)
 	if q.window.moreOnDisk && q.table.Waiting() < q.window.size/2 { // also without a request here: the peer may steal
 		q.wantPage()
 	}

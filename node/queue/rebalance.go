@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// stealAfter is how long the peer's whole backlog must take before an idle node
-	// steals one of a few jobs: of a shorter one the peer soon starts them itself.
+	// stealAfter is the minimum duration of the peer's backlog for an idle node to steal
+	// from a short queue. With less work the peer soon starts those jobs itself.
 	stealAfter = 10 * time.Second
 	// shareInterval is how often a busy node takes over some of a dead peer's jobs.
 	shareInterval = 500 * time.Millisecond
@@ -26,9 +26,9 @@ type balance struct {
 	takenOverEarly   []jobs.ID // taken over while there was work here
 }
 
-// takeOver makes jobs of a dead peer ours, as many as the worker can hold, and returns
-// them. While another call does so, on a disk that may hang, it waits until by, or not at
-// all if that is zero; then it returns none.
+// takeOver moves as many jobs of a dead peer to this node as a worker can hold, and returns
+// them. If another takeover is in progress, possibly on a hung disk, takeOver waits until by
+// (not at all if by is zero) and then returns no jobs.
 func (q *Queue) takeOver(ctx context.Context, c jobs.Capacity, by time.Time) ([]jobs.Job, error) {
 	from := q.pair.MayTakeOver()
 	if from == "" || q.store.CountsOf(from).Open == 0 {
@@ -102,12 +102,12 @@ func (q *Queue) takeOverEarly(ctx context.Context, cores int) error {
 }
 
 // rebalance finds work for idle workers: it wakes them if a dead peer has jobs, or steals
-// from a living one.
+// from a live peer.
 func (q *Queue) rebalance(ctx context.Context) error {
 	q.mu.Lock()
 	if may := q.pair.MayLease(); may && q.leasingBlocked {
 		q.leasingBlocked = false
-		q.available(1)
+		q.wakeWorkers(1)
 	} else if !may {
 		q.leasingBlocked = true
 	}
@@ -125,7 +125,7 @@ func (q *Queue) rebalance(ctx context.Context) error {
 	if from := q.pair.MayTakeOver(); from != "" {
 		if q.store.CountsOf(from).Open > 0 {
 			q.mu.Lock()
-			q.available(1)
+			q.wakeWorkers(1)
 			q.mu.Unlock()
 		}
 		return nil

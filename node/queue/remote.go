@@ -9,11 +9,11 @@ import (
 	"workmanager/jobs/store"
 )
 
-// Remote workers may die silently, lose one node or both and return late, and they report
-// to whichever node answers.
+// A remote worker may crash, or lose contact with the nodes and reconnect after its leases have
+// expired. It reports to either node.
 
-// maxAsked bounds the jobs of one report that the living peer is asked about.
-const maxAsked = 64
+// maxPeerQueries bounds the peer queries for one report.
+const maxPeerQueries = 64
 
 // ttlOf returns how long a lease of the worker lasts; 0 is as long as this process.
 func ttlOf(w jobs.Worker) time.Duration {
@@ -56,22 +56,22 @@ func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (
 	if w.Instance == "" {
 		return nil, nil
 	}
-	var strays []int
+	var unknown []int
 	q.mu.Lock()
 	for i := range batch {
 		r := &batch[i]
 		if (r.Kind == jobs.ReportProgress || r.Kind == jobs.ReportHandBack) && !q.table.Holds(r.LeaseRef) {
-			strays = append(strays, i)
+			unknown = append(unknown, i)
 		}
 	}
 	q.mu.Unlock()
 
-	if len(strays) == 0 {
+	if len(unknown) == 0 {
 		return nil, nil
 	}
 
 	verdicts := map[int]jobs.Verdict{}
-	theirs, err := q.adoptLocal(ctx, w, batch, strays, verdicts)
+	theirs, err := q.adoptLocal(ctx, w, batch, unknown, verdicts)
 	if err != nil {
 		return nil, err
 	}
@@ -79,11 +79,11 @@ func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (
 	asked := 0
 	for i, j := range theirs {
 		r := &batch[i]
-		v := jobs.Kept // the peer is silent and not declared dead yet, which is soon known
-		if asked < maxAsked && q.pair.Connected() {
+		v := jobs.Kept // an unreachable peer soon reconnects or is declared dead
+		if asked < maxPeerQueries && q.pair.Connected() {
 			asked++
 			if v, err = q.peerVerdict(ctx, w, j); err != nil {
-				asked = maxAsked
+				asked = maxPeerQueries
 			}
 		}
 		verdicts[i] = v
@@ -98,15 +98,15 @@ func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (
 	}
 	if len(saved) > 0 {
 		if _, err := q.store.Record(ctx, saved); err != nil {
-			return nil, fmt.Errorf("store progress of the peer's jobs that worker %s reported: %w", w.Key(), err)
+			return nil, fmt.Errorf("store the progress of worker %s on the peer's jobs: %w", w.Key(), err)
 		}
 	}
 	return verdicts, nil
 }
 
 // adoptLocal is adopt for the jobs of this node or of a dead peer. It returns the jobs of
-// the living peer, and those that are not on this node, by index in the batch.
-func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Report, strays []int, verdicts map[int]jobs.Verdict) (map[int]jobs.Job, error) {
+// the live peer, and those that are not on this node, by index in the batch.
+func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Report, unknown []int, verdicts map[int]jobs.Verdict) (map[int]jobs.Job, error) {
 	index := map[jobs.ID]int{}
 	theirs := map[int]jobs.Job{}
 	var ours []jobs.Job
@@ -114,14 +114,14 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 	dead := q.pair.MayTakeOver()
 	r := q.beginRead()
 	defer q.cancelRead(r) // also after an error
-	for _, i := range strays {
+	for _, i := range unknown {
 		report := &batch[i]
 		j, found, err := q.store.Job(ctx, report.ID)
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("read job %s of worker %s: %w", report.ID, w.Key(), err)
 		case !found:
-			if q.pair.Paired() { // its row may be on its way
+			if q.pair.Paired() { // its row may not be replicated yet
 				theirs[i] = jobs.Job{ID: report.ID}
 			}
 		case j.Purged || j.Rank == jobs.Cancelled:
@@ -147,14 +147,14 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.available(q.finishRead(r, ours)) // they may wait on the disk
+	q.wakeWorkers(q.finishRead(r, ours)) // they may wait on the disk
 	for i := range ours {
 		q.table.Adopt(q.now(), batch[index[ours[i].ID]].LeaseRef, w.Key(), ttlOf(w))
 	}
 	return theirs, nil
 }
 
-// peerVerdict asks the living peer, the job's home, whether the worker may continue. A
+// peerVerdict asks the live peer, the job's home, whether the worker may continue. A
 // peer that does not answer will be asked again.
 func (q *Queue) peerVerdict(ctx context.Context, w jobs.Worker, j jobs.Job) (jobs.Verdict, error) {
 	there, found, err := q.pair.Find(ctx, j.ID)

@@ -41,11 +41,11 @@ func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) 
 		for _, i := range r.indexes {
 			q.table.NotSaved(batch[i].LeaseRef)
 		}
-		return nil, fmt.Errorf("store what worker %s reported: %w", w.Key(), err)
+		return nil, fmt.Errorf("store the report of worker %s: %w", w.Key(), err)
 	}
 	if q.resolveReports(r, effects) {
-		if err := q.verifier.Save(ctx); err != nil { // the worker reports again: a doubt must not be forgotten
-			return nil, fmt.Errorf("save that a value must be recomputed: %w", err)
+		if err := q.verifier.Save(ctx); err != nil { // the worker reports again: the mark must not be lost
+			return nil, fmt.Errorf("mark a value for recomputation: %w", err)
 		}
 	}
 	return r.verdicts, nil
@@ -78,9 +78,9 @@ func (q *Queue) applyReports(w jobs.Worker, batch []jobs.Report) *reportBatch {
 		q.meter.iterations.Add(a.Gained)
 		q.verifier.Sample(w.Key(), r, a.From, a.Keep)
 		if a.Waits {
-			q.available(1)
+			q.wakeWorkers(1)
 			if r.Kind == jobs.ReportFailure {
-				q.log.Debug("a worker could not compute a job, it will be retried", "worker", w.Key(), "job", r.ID, "err", r.Err)
+				q.log.Debug("attempt failed; the job will be retried", "worker", w.Key(), "job", r.ID, "err", r.Err)
 			}
 		}
 		if a.Save {
@@ -120,7 +120,7 @@ func (q *Queue) resolveReports(r *reportBatch, effects []store.Effect) (doubted 
 	for n, e := range effects {
 		report := &r.batch[r.indexes[n]]
 		if report.Kind == jobs.ReportValue && e.Found && !e.Changed && report.Of(e.Job) && e.Job.Rank == jobs.Completed && !e.Job.Purged && e.Job.Result != report.Progress.Value {
-			q.verifier.Alarm(e.Job.ID, "worker "+r.worker+" reported another value than the one that is kept")
+			q.verifier.Alarm(e.Job.ID, "worker "+r.worker+" reported a value that differs from the stored one")
 			q.log.Error("two different values for one job: the first is kept until it is recomputed", "job", e.Job.ID, "worker", r.worker)
 			q.verifier.Dispute(e.Job.ID, q.verifier.ValueClaims(r.worker, report, r.applied[n].Origin)...)
 			doubted = true
@@ -132,6 +132,6 @@ func (q *Queue) resolveReports(r *reportBatch, effects []store.Effect) (doubted 
 // handBack ends a lease early and requeues the job. q.mu is held.
 func (q *Queue) handBack(ref jobs.LeaseRef) {
 	if q.table.HandBack(ref) {
-		q.available(1)
+		q.wakeWorkers(1)
 	}
 }

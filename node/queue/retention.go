@@ -18,7 +18,7 @@ const (
 // jobs that ended longer ago than the retention.
 func (q *Queue) Retain(ctx context.Context) error {
 	if err := q.warm(ctx); err != nil && ctx.Err() == nil {
-		q.log.Warn("cache starts cold", "err", err)
+		q.log.Warn("cannot preload the result cache", "err", err)
 	}
 	tick := time.NewTicker(min(retentionInterval, max(q.retention/4, time.Second/4)))
 	defer tick.Stop()
@@ -29,10 +29,10 @@ func (q *Queue) Retain(ctx context.Context) error {
 		case <-tick.C:
 		}
 		if err := q.Expire(ctx); err != nil && ctx.Err() == nil && q.store.Err() == nil {
-			q.log.Warn("retention failed, will be tried again", "err", err)
+			q.log.Warn("cannot delete expired jobs; will retry", "err", err)
 		}
 		if err := q.store.Tidy(ctx); err != nil && ctx.Err() == nil && q.store.Err() == nil {
-			q.log.Warn("purged bytes not erased from unused pages, will be tried again", "err", err)
+			q.log.Warn("cannot erase purged data from free pages; will retry", "err", err)
 		}
 	}
 }

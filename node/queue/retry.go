@@ -14,7 +14,7 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 		return nil, err
 	}
 	if !q.peerSupportsRetries() {
-		return nil, jobs.Errorf(jobs.CodeUnavailable, "no job can be retried while node %s runs an older release without retries: upgrade it first", q.pair.Peer().Node).Retry(time.Minute)
+		return nil, jobs.Errorf(jobs.CodeUnavailable, "cannot retry jobs while node %s runs an older release without retries: upgrade it first", q.pair.Peer().Node).Retry(time.Minute)
 	}
 	if q.pair.Paired() {
 		for _, id := range ids {
@@ -30,7 +30,7 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 			j, _ = j.Distrust()
 		}
 		return j, opened
-	}, retryRefusal)
+	}, retryError)
 }
 
 // fetchInputs copies the input and files of a failed program job from the peer, if they are missing.
@@ -47,7 +47,7 @@ func (q *Queue) fetchInputs(ctx context.Context, id jobs.ID) error {
 }
 
 // peerSupportsRetries reports whether the peer's release supports retries, as last known:
-// a peer that is away may return unchanged.
+// a peer that is down may return unchanged.
 func (q *Queue) peerSupportsRetries() bool {
 	if supports, known := q.pair.KeepsRetries(); known {
 		return supports
@@ -55,7 +55,7 @@ func (q *Queue) peerSupportsRetries() bool {
 	return !q.store.PeerIsOlder()
 }
 
-// savePeerRelease commits for the next start whether the peer supports retries and contents.
+// savePeerRelease commits for the next start whether the peer supports retries and program jobs.
 func (q *Queue) savePeerRelease(ctx context.Context) error {
 	if keeps, known := q.pair.KeepsContents(); known && keeps != q.store.PeerKeepsContents() {
 		if err := q.store.NotePeerContents(ctx, keeps); err != nil {
@@ -68,14 +68,14 @@ func (q *Queue) savePeerRelease(ctx context.Context) error {
 	return nil
 }
 
-// retryRefusal returns why a job was not reopened, nil if it already was: then this call
-// repeats one whose answer was lost.
-func retryRefusal(j jobs.Job) error {
+// retryError returns why a job was not reopened, nil if it already was: then this call
+// repeats a request whose response was lost.
+func retryError(j jobs.Job) error {
 	switch {
 	case j.Purged:
 		return jobs.Errorf(jobs.CodeNotFailed, "job %s was erased by its owner: submit it again", j.ID)
 	case j.Missing:
-		return jobs.Errorf(jobs.CodeNotFailed, "job %s has lost its input with a disk: submit it again, with the same Idempotency-Key to keep its ID", j.ID)
+		return jobs.Errorf(jobs.CodeNotFailed, "the input of job %s was lost in a disk failure: submit it again, with the same Idempotency-Key to keep its ID", j.ID)
 	case j.Rank == jobs.Cancelled:
 		return jobs.Errorf(jobs.CodeNotFailed, "job %s was cancelled, and only a failed job can be retried: submit it again, with a new Idempotency-Key if it had one", j.ID)
 	case j.Retries > 0 && j.Rank != jobs.Failed:
@@ -83,7 +83,7 @@ func retryRefusal(j jobs.Job) error {
 	case j.Rank == jobs.Completed:
 		return jobs.Errorf(jobs.CodeNotFailed, "job %s is completed: there is nothing to retry", j.ID)
 	case j.Rank == jobs.Open:
-		return jobs.Errorf(jobs.CodeNotFailed, "job %s has not failed: it waits for a worker, or is being computed", j.ID)
+		return jobs.Errorf(jobs.CodeNotFailed, "job %s has not failed: it is queued or leased", j.ID)
 	}
 	return jobs.Errorf(jobs.CodeNotFailed, "job %s was retried %d times, which is the limit: submit it again", j.ID, j.Retries)
 }

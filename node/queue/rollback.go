@@ -43,13 +43,13 @@ func (q *Queue) Rollback(ctx context.Context, id jobs.ID) {
 	q.mu.Lock()
 	b, here := q.table.RollbackToStart(id)
 	if here {
-		q.available(1)
+		q.wakeWorkers(1)
 	}
 	b.ID = id
 	q.rollbacks = append(q.rollbacks, rollback{b, !here})
 	q.mu.Unlock()
 	if err := q.saveRollbacks(ctx); err != nil && ctx.Err() == nil {
-		q.log.Warn("a job is rolled back in memory only, will be written later", "job", id, "err", err)
+		q.log.Warn("cannot commit the rollback of a job; will retry", "job", id, "err", err)
 	}
 }
 
@@ -68,7 +68,7 @@ func (q *Queue) Revoke(match func(worker string) bool, locked func()) int {
 			q.table.WorkerLeft(key)
 		}
 	}
-	q.available(requeued)
+	q.wakeWorkers(requeued)
 	locked()
 	return requeued
 }

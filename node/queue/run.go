@@ -41,7 +41,7 @@ func (q *Queue) Run(ctx context.Context) error {
 			if q.store.Err() != nil {
 				return nil // the writer returns the reason
 			}
-			q.log.Warn("queue step failed, will be tried again", "err", err)
+			q.log.Warn("queue step failed; will retry", "err", err)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func (q *Queue) Rebalance(ctx context.Context) error {
 		case <-tick.C:
 		}
 		if err := q.rebalance(ctx); err != nil && ctx.Err() == nil && q.store.Err() == nil {
-			q.log.Warn("moving jobs from the peer failed, will be tried again", "err", err)
+			q.log.Warn("cannot move jobs from the peer; will retry", "err", err)
 		}
 	}
 }

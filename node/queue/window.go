@@ -100,7 +100,7 @@ func (q *Queue) fillWindow(ctx context.Context) error {
 		r := q.beginRead()
 		page, end, err := q.store.Open(ctx, q.node, place, w.page)
 		q.mu.Lock()
-		q.available(q.finishRead(r, page))
+		q.wakeWorkers(q.finishRead(r, page))
 		if err != nil || r.overflowed { // it is read again, later
 			w.moreOnDisk = true
 			if err != nil {

@@ -20,5 +20,5 @@ const (
 	FleetEC2     = fleet.EC2
 )
 
-// Nothing is the value of MaxWorkers, LaunchesPerHour and BudgetPerDay that allows none.
+// Nothing is the value of MaxWorkers, LaunchesPerHour and BudgetPerDay that sets the limit to zero.
 const Nothing = fleet.Nothing
