@@ -134,66 +134,16 @@ func TestKindsInput(t *testing.T) {
 	n.stop()
 }
 
-// TestKindsOutput gives outputs as a worker does that is slow, confused or unlucky.
+// TestKindsOutput covers an unknown lease, a kind without workers, and a lease that outlives a crash.
 func TestKindsOutput(t *testing.T) {
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0")
-	gone := func(what, lease, output, why string) {
-		t.Helper()
-		r := n.must(http.StatusGone, "PUT", lease, strings.NewReader(output))
-		if p := problem(t, r); !strings.Contains(p.Detail, why) {
-			t.Errorf("%s: got %v, want to read %q", what, r, why)
-		}
-	}
-
-	t.Run("nothing", func(t *testing.T) {
-		id := n.submit("x", "in")
-		lease, _ := n.take("x", "")
-		n.must(http.StatusOK, "PUT", lease, nil)
-		if j := n.given(id, ""); j.Value != emptyOnce {
-			t.Errorf("the value is %s, want that of no bytes", j.Value)
-		}
-	})
-	t.Run("twice", func(t *testing.T) {
-		id := n.submit("x", "in")
-		lease, _ := n.take("x", "")
-		for range 2 {
-			n.must(http.StatusOK, "PUT", lease, strings.NewReader(file("first")))
-		}
-		n.must(http.StatusOK, "PUT", lease, strings.NewReader(file("second")))
-		n.given(id, file("first"))
-		n.keeps(file("first"))
-	})
-	t.Run("late", func(t *testing.T) {
-		id := n.submit("x", "in")
-		late, _ := n.take("x", "lease=1s&worker=late")
-		second, r := n.take("x", "worker=second") // as soon as the lease has ended
-		if got := r.header.Get(api.HeaderAttempt); r.header.Get(api.HeaderJob) != id || got != "2" {
-			t.Errorf("the second worker has job %s, attempt %s; want %s, attempt 2", r.header.Get(api.HeaderJob), got, id)
-		}
-		if r := n.must(http.StatusGone, "POST", late+"?lease=1m", nil); !strings.Contains(problem(t, r).Detail, "stop working on it") {
-			t.Errorf("a renewal after another has the job: %v", r)
-		}
-		n.must(http.StatusOK, "PUT", late, strings.NewReader(file("late"))) // an output all the same
-		n.must(http.StatusOK, "PUT", second, strings.NewReader(file("of the second")))
-		n.given(id, file("late"))
-		n.keeps(file("first"), file("late"))
-	})
-	t.Run("after_a_cancel", func(t *testing.T) {
-		id := n.submit("x", file("in"))
-		lease, _ := n.take("x", "")
-		n.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
-		gone("an output after a cancel", lease, file("in vain"), "was cancelled")
-		n.must(http.StatusOK, "DELETE", "/v1/jobs/"+id+"?purge=true", nil)
-		gone("an output after a purge", lease, file("in vain"), "was erased")
-		n.keeps(file("first"), file("late"))
-	})
 	t.Run("of_no_lease", func(t *testing.T) {
 		r := n.must(http.StatusNotFound, "PUT", "/v1/leases/AAAA", strings.NewReader(file("in vain")))
 		if !strings.Contains(problem(t, r).Detail, api.HeaderLease) {
 			t.Errorf("an unknown lease: got %v, want to read where leases are from", r)
 		}
-		n.keeps(file("first"), file("late"))
+		n.keeps()
 	})
 	t.Run("of_a_kind_that_nobody_does", func(t *testing.T) {
 		r := n.must(http.StatusGatewayTimeout, "PUT", "/v1/run/nobody?wait=100ms", strings.NewReader("in"))

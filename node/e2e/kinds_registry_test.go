@@ -83,22 +83,6 @@ func TestKindsRegistry(t *testing.T) {
 	gets(worker, "tool.sh[first] 1"+one)
 	says(alice.Token, 0, "tool@1\ntool@2\n", "program", "ls", "-o", "id")
 
-	own, err := alice.Upload(ctx, client.Bytes([]byte("#!/bin/sh\n")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for want, task := range map[string]client.Task{
-		"variables":      {Kind: "tool", Env: map[string]string{"LD_PRELOAD": "x"}},
-		"another":        {Kind: "tool", Program: "sh"},
-		"in its place":   {Kind: "tool", Files: []client.TaskFile{{Path: "tool.sh", Sum: own.Sum, Executable: true}}},
-		"reserved":       {Kind: jobs.ProgramKind},
-		"newest version": {Kind: "tool@9"},
-	} {
-		if _, err := alice.Submit(ctx, task); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: %v, want a refusal with %q", task, err, want)
-		}
-	}
-
 	says(operator, 0, "tool@3", "program", "add", "tool", script(two), "--cores", "64")
 	id := submit(client.Task{Kind: "tool"})
 	gets(worker, "")

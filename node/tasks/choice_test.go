@@ -8,35 +8,6 @@ import (
 	"workmanager/jobs"
 )
 
-// end reports a failure, or an empty output if reason is "".
-func (f *fixture) end(l *jobs.TaskLease, reason string) error {
-	f.t.Helper()
-	if l == nil {
-		f.t.Fatal("the worker got no job")
-	}
-	report := jobs.TaskReport{Ticket: l.Ticket, Error: reason}
-	if reason == "" {
-		u, err := f.Receive(f.t.Context(), strings.NewReader(""))
-		if err != nil {
-			f.t.Fatal(err)
-		}
-		defer u.Release()
-		report.Output = u
-	}
-	out, err := f.Report(f.t.Context(), []jobs.TaskReport{report})
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return out[0].Err
-}
-
-func (f *fixture) mustEnd(l *jobs.TaskLease, reason string) {
-	f.t.Helper()
-	if err := f.end(l, reason); err != nil {
-		f.t.Fatal(err)
-	}
-}
-
 func TestLease_retryGoesToAnotherWorker(t *testing.T) {
 	f := start(t)
 	f.order(jobs.Order{ID: jobs.ID{1}})
@@ -102,9 +73,7 @@ func TestQuarantine_endsLeases(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	j := f.submit(1, "", "k")
 	l := f.ask("dead", jobs.MaxTaskLease)
-	if err := f.OrderQuarantine(ctx, "add", "dead", "ops", ""); err != nil {
-		t.Fatal(err)
-	}
+	f.must(f.OrderQuarantine(ctx, "add", "dead", "ops", ""))
 	if _, err := f.Renew(ctx, l.Ticket, time.Hour, -1); jobs.CodeOf(err) != jobs.CodeLeaseEnded || jobs.CodeOf(f.end(l, "")) != jobs.CodeLeaseEnded {
 		t.Errorf("the renewal (%v) or the output of a quarantined worker was accepted", err)
 	}
@@ -120,8 +89,6 @@ func TestQuarantine_endsLeases(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.advance(time.Millisecond)
-	if err := f.OrderQuarantine(ctx, "lift", "dead", "ops", ""); err != nil {
-		t.Fatal(err)
-	}
+	f.must(f.OrderQuarantine(ctx, "lift", "dead", "ops", ""))
 	f.mustEnd(f.ask("dead", time.Hour), "") // the job has no retries
 }

@@ -17,9 +17,7 @@ func TestPrograms_sameVersionAtBothNodes(t *testing.T) {
 			if err == nil {
 				_, err = f.Submit(ctx, []jobs.Order{o}, jobs.AckDefault)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			f.must(err)
 			f.pass(time.Second)
 		}
 		check := func(programs, conflicts []string) {
@@ -45,9 +43,57 @@ func TestPrograms_sameVersionAtBothNodes(t *testing.T) {
 		} else {
 			_, _, err = f.RemoveProgram(ctx, "v@1")
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		f.must(err)
 		check(want, nil)
 	}
+}
+
+func TestPrograms_clientCannotChangeWhatRuns(t *testing.T) {
+	f, ctx := start(t), t.Context()
+	script := f.upload("#!/bin/sh\n")
+	files := []jobs.OrderFile{{Path: "k.sh", Upload: script, Executable: true}}
+	p := jobs.Program{ID: jobs.ID{9}, Name: "k", Command: []string{"k.sh", "first"}, Needs: jobs.Needs{Cores: 2, Arch: "arm64"}}
+	f.order(jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Env: map[string]string{"A": "b"}}}) // before the registration
+	for range 2 {
+		added, _, err := f.AddProgram(ctx, p, files)
+		f.must(err)
+		f.want("version", added.Kind(), "k@1")
+	}
+	_, _, err := f.AddProgram(ctx, jobs.Program{ID: jobs.ID{8}, Name: "k", Version: "1", Command: []string{"cat"}}, nil)
+	f.want("changed version", code(err), jobs.CodeConflict)
+	for name, c := range map[string]struct {
+		order jobs.Order
+		want  jobs.Code
+	}{
+		"arguments":       {jobs.Order{Action: jobs.Action{Kind: "k", Args: []jobs.Arg{"x"}}}, ""},
+		"unregistered":    {jobs.Order{Action: jobs.Action{Kind: "other", Program: "sh"}}, ""},
+		"variables":       {jobs.Order{Action: jobs.Action{Kind: "k", Env: map[string]string{"LD_PRELOAD": "x"}}}, jobs.CodeForbidden},
+		"program":         {jobs.Order{Action: jobs.Action{Kind: "k", Program: "sh"}}, jobs.CodeForbidden},
+		"replaced file":   {jobs.Order{Action: jobs.Action{Kind: "k"}, Files: []jobs.OrderFile{{Path: "k.sh", Upload: f.upload("other")}}}, jobs.CodeForbidden},
+		"reserved kind":   {jobs.Order{Action: jobs.Action{Kind: jobs.ProgramKind}}, jobs.CodeForbidden},
+		"unknown version": {jobs.Order{Action: jobs.Action{Kind: "k@9"}}, jobs.CodeInvalid},
+		"architecture":    {jobs.Order{Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Arch: "amd64"}}, jobs.CodeInvalid},
+	} {
+		f.want(name, code(f.Allows(ctx, &c.order)), c.want)
+	}
+
+	worker := jobs.WithWorker(ctx, "w")
+	_, err = f.Leased(worker, f.ask("w", time.Hour).Ticket)
+	if code(err) != jobs.CodeLeaseEnded || f.view(jobs.ID{1}).Rank != jobs.Failed {
+		t.Errorf("a job with variables that predates the registration: %v", err)
+	}
+	f.order(jobs.Order{ID: jobs.ID{2}, Action: jobs.Action{Args: []jobs.Arg{"x"}}})
+	if l, err := f.Lease(worker, jobs.LeaseQuery{Worker: "w", Has: jobs.Needs{Cores: 1}}); l != nil || err != nil || f.Enrolled()["w"].Cores != 1 {
+		t.Fatalf("a worker with too few cores leases %v, %v", l, err)
+	}
+	ticket := f.ask("w", time.Hour).Ticket
+	l, err := f.Leased(worker, ticket)
+	f.must(err)
+	if a, _ := jobs.DecodeAction(l.Task.Action); a.Program != "k.sh" || !slices.Equal(a.Args, []jobs.Arg{"first", "x"}) || l.Task.Needs.Cores != 2 {
+		t.Errorf("the worker gets %+v with %+v", a, l.Task.Needs)
+	}
+	f.want("script", read(f.File(worker, ticket, script.Content().Sum)), "#!/bin/sh\n")
+	_, _, err = f.RemoveProgram(ctx, "k")
+	f.must(err)
+	f.want("script after removal", read(f.File(worker, ticket, script.Content().Sum)), "lease_ended")
 }

@@ -8,46 +8,6 @@ import (
 	"workmanager/jobs"
 )
 
-// ask returns the lease that a worker gets now for kind k, or nil.
-func (f *fixture) ask(worker string, ttl time.Duration) *jobs.TaskLease {
-	f.t.Helper()
-	l, err := f.Lease(f.t.Context(), jobs.LeaseQuery{Kind: "k", Worker: worker, TTL: ttl})
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return l
-}
-
-// advance moves the clock in steps of a second, as a running node sees it.
-func (f *fixture) advance(d time.Duration) {
-	f.t.Helper()
-	for ; d > 0; d -= time.Second {
-		f.pass(min(d, time.Second))
-		if err := f.Step(f.t.Context()); err != nil {
-			f.t.Fatal(err)
-		}
-	}
-}
-
-func (f *fixture) view(id jobs.ID) jobs.View {
-	f.t.Helper()
-	v, err := f.queue.Job(f.t.Context(), id, 0)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return v
-}
-
-func (f *fixture) order(o jobs.Order) jobs.Outcome {
-	f.t.Helper()
-	o.Action.Kind = "k"
-	out, err := f.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return out[0]
-}
-
 func TestRefuseOutput_tooLarge(t *testing.T) {
 	f := start(t)
 	tooLarge := jobs.Errorf(jobs.CodeTooLarge, "the limit is 7")

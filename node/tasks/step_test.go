@@ -9,13 +9,6 @@ import (
 
 const period = 3 * time.Second
 
-func (f *fixture) step() {
-	f.t.Helper()
-	if err := f.Step(f.t.Context()); err != nil {
-		f.t.Fatal(err)
-	}
-}
-
 // startLeased returns a running node with a job that is leased for period and may be retried.
 func startLeased(t *testing.T) (*fixture, *jobs.TaskLease) {
 	f := start(t)

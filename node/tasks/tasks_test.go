@@ -3,6 +3,7 @@ package tasks_test
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,7 +16,7 @@ import (
 	peersync "workmanager/sync"
 )
 
-// fixture is Tasks of a store, with a clock of its own.
+// fixture is a Tasks on a real store, with a fake clock.
 type fixture struct {
 	*tasks.Tasks
 	t     *testing.T
@@ -57,16 +58,12 @@ func (f *fixture) close() {
 func (f *fixture) open(inbox string) {
 	t := f.t
 	t.Helper()
-	opt := store.Options{Node: "a", Now: f.clock, OnReady: func(kind, owner string) { f.Ready(kind, owner) }}
+	opt := store.Options{Node: "a", Now: f.clock, DSN: "&_pragma=synchronous(OFF)", OnReady: func(kind, owner string) { f.Ready(kind, owner) }}
 	commits := queue.Listen(&opt)
 	s, err := store.Open(t.Context(), f.dir, opt)
-	if err != nil {
-		t.Fatal(err)
-	}
+	f.must(err)
 	q, err := queue.New(queue.Config{Peer: peersync.Config{Node: "a", Now: f.clock, Log: slog.New(slog.DiscardHandler)}}, s, commits)
-	if err != nil {
-		t.Fatal(err)
-	}
+	f.must(err)
 	f.queue, f.store = q, s
 	committer, workers := q.Shared()
 	f.Tasks = tasks.New(tasks.Config{Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Inbox: inbox, Now: f.clock})
@@ -75,15 +72,98 @@ func (f *fixture) open(inbox string) {
 func (f *fixture) submit(id byte, owner, kind string) jobs.Job {
 	f.t.Helper()
 	out, err := f.Submit(f.t.Context(), []jobs.Order{{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: kind}}}, jobs.AckDefault)
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	f.must(err)
 	return out[0].Job
 }
 
-// TestLease_waits: a job wakes those that wait for its kind, and those that wait for any of
-// its owner.
-func TestLease_waits(t *testing.T) {
+// ask returns the lease that a worker gets now for kind k, or nil.
+func (f *fixture) ask(worker string, ttl time.Duration) *jobs.TaskLease {
+	f.t.Helper()
+	l, err := f.Lease(f.t.Context(), jobs.LeaseQuery{Kind: "k", Worker: worker, TTL: ttl})
+	f.must(err)
+	return l
+}
+
+// advance moves the clock in steps of a second, as a running node sees it.
+func (f *fixture) advance(d time.Duration) {
+	f.t.Helper()
+	for ; d > 0; d -= time.Second {
+		f.pass(min(d, time.Second))
+		f.step()
+	}
+}
+
+func (f *fixture) view(id jobs.ID) jobs.View {
+	f.t.Helper()
+	v, err := f.queue.Job(f.t.Context(), id, 0)
+	f.must(err)
+	return v
+}
+
+func (f *fixture) order(o jobs.Order) jobs.Outcome {
+	f.t.Helper()
+	o.Action.Kind = "k"
+	out, err := f.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault)
+	f.must(err)
+	return out[0]
+}
+
+// end reports a failure, or an empty output if reason is "".
+func (f *fixture) end(l *jobs.TaskLease, reason string) error {
+	f.t.Helper()
+	if l == nil {
+		f.t.Fatal("the worker got no job")
+	}
+	report := jobs.TaskReport{Ticket: l.Ticket, Error: reason}
+	if reason == "" {
+		report.Output = f.upload("")
+	}
+	out, err := f.Report(f.t.Context(), []jobs.TaskReport{report})
+	f.must(err)
+	return out[0].Err
+}
+
+func (f *fixture) mustEnd(l *jobs.TaskLease, reason string) {
+	f.t.Helper()
+	f.must(f.end(l, reason))
+}
+
+func (f *fixture) step() {
+	f.t.Helper()
+	f.must(f.Step(f.t.Context()))
+}
+
+// upload stores a blob until the node is closed.
+func (f *fixture) upload(text string) jobs.Upload {
+	f.t.Helper()
+	u, err := f.Receive(f.t.Context(), strings.NewReader(text))
+	f.must(err)
+	return u
+}
+
+func (f *fixture) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fixture) want(what string, got, want any) {
+	f.t.Helper()
+	if got != want {
+		f.t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}
+
+// code returns the code of err, or "" for nil.
+func code(err error) jobs.Code {
+	if err == nil {
+		return ""
+	}
+	return jobs.CodeOf(err)
+}
+
+func TestLease_newJobWakesPollsForItsKindOrOwner(t *testing.T) {
 	f := start(t)
 	got := make(chan jobs.ID, 3)
 	wait := func(owner, kind string) {
@@ -109,19 +189,18 @@ func TestLease_waits(t *testing.T) {
 				t.Fatalf("job %v was taken, want %v", id, j.ID)
 			}
 		case <-time.After(time.Minute):
-			t.Fatalf("nobody has taken job %v", j.ID)
+			t.Fatalf("job %v was not leased", j.ID)
 		}
 	}
 	wait("anna", "")
 	wait("ben", "k")
 	take(1, "anna", "other")
 	take(2, "ben", "k")
-	wait("", "k") // sees the jobs of all, so not before ben has his
+	wait("", "k") // last, because this poll would take ben's job too
 	take(3, "cara", "k")
 }
 
-// TestOffers: a worker counts while it asks, and while it is at work, for whom it works.
-func TestOffers(t *testing.T) {
+func TestOffers_renewalsKeepAWorkerPresent(t *testing.T) {
 	f := start(t)
 	j := f.submit(1, "anna", "k")
 	has := jobs.Needs{Cores: 4}
@@ -140,36 +219,28 @@ func TestOffers(t *testing.T) {
 		}
 	}
 	if f.pass(10 * time.Minute); offers(j) != 0 {
-		t.Error("a worker counts of which nothing was heard for 10 minutes")
+		t.Error("a worker is still present 10 minutes after its last request")
 	}
 }
 
-// TestBacklog has the jobs that enrolled workers get, and those that drain or are quarantined
-// get none.
-func TestBacklog(t *testing.T) {
+func TestBacklog_countsRegisteredKindsOnly(t *testing.T) {
 	f, ctx := start(t), t.Context()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	_, _, err := f.AddProgram(ctx, jobs.Program{ID: jobs.ID{9}, Name: "k", Command: []string{"cat"}, Needs: jobs.Needs{Cores: 2}, Expect: time.Hour}, nil)
-	must(err)
+	f.must(err)
 	for id, kind := range []string{"k", "k", "k", "not-registered"} {
 		f.submit(byte(id+1), "anna", kind)
 	}
 	_, err = f.Submit(ctx, []jobs.Order{{ID: jobs.ID{8}, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Arch: jobs.NoArch}}}, jobs.AckDefault)
-	must(err)
-	must(f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
-	must(f.queue.OrderQuarantine(ctx, "add", "i-wrong", "ops", "a test"))
+	f.must(err)
+	f.must(f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
+	f.must(f.queue.OrderQuarantine(ctx, "add", "i-wrong", "ops", "a test"))
 	for name, want := range map[string]bool{"i-drains": false, "i-wrong": false, "i-good": true} {
 		if l, err := f.Lease(jobs.WithEnrolled(ctx), jobs.LeaseQuery{Worker: name, TTL: time.Hour}); err != nil || (l != nil) != want {
 			t.Errorf("%s gets %v (%v)", name, l, err)
 		}
 	}
 	all, err := f.Backlog(ctx)
-	must(err)
+	f.must(err)
 	if len(all) != 1 || all[0].Run != time.Hour || len(all[0].Running) != 1 || all[0].Running[0].Worker != "i-good" ||
 		len(all[0].Queued) != 1 || all[0].Queued[0] != (jobs.QueuedJobs{Needs: jobs.Needs{Cores: 2}, Count: 2}) {
 		t.Errorf("the backlog is %+v", all)

@@ -1,0 +1,152 @@
+package tasks_test
+
+import (
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	peersync "workmanager/sync"
+)
+
+// read returns the bytes of a file, or the error code.
+func read(f jobs.File, err error) string {
+	if err != nil {
+		return string(jobs.CodeOf(err))
+	}
+	defer f.Body.Close()
+	b, _ := io.ReadAll(f.Body)
+	return string(b)
+}
+
+func TestReport_firstOutputWins(t *testing.T) {
+	f, ctx := start(t), t.Context()
+	id := f.order(jobs.Order{ID: jobs.ID{1}, Retries: 1, Input: f.upload("in")}).Job.ID
+	late := f.ask("late", time.Second)
+	f.advance(3 * time.Second)
+	second := f.ask("second", time.Hour)
+	if _, err := f.Renew(ctx, late.Ticket, time.Hour, -1); jobs.CodeOf(err) != jobs.CodeLeaseEnded || second.Task.Attempt != 2 {
+		t.Errorf("renewal of a superseded lease: %v; attempt %d", err, second.Task.Attempt)
+	}
+	f.want("input", read(f.Input(ctx, id)), "in")
+	f.want("output before completion", read(f.Output(ctx, id)), "not_completed")
+	out, err := f.Report(ctx, []jobs.TaskReport{
+		{Ticket: "forged"},
+		{Ticket: second.Ticket, Output: jobs.Delivered{Size: 1}}, // valid at a private node only
+		{Ticket: late.Ticket, Output: f.upload("first"), Stderr: []byte("log")},
+		{Ticket: late.Ticket, Output: f.upload("repeated")},
+		{Ticket: second.Ticket, Output: f.upload("second")},
+	})
+	f.must(err)
+	for i, want := range []jobs.Code{jobs.CodeNotFound, jobs.CodeInvalid, "", "", ""} {
+		f.want("report", code(out[i].Err), want)
+	}
+	f.want("output", read(f.Output(ctx, id)), "first")
+	f.want("stderr", read(f.Messages(ctx, id)), "log")
+	n, err := f.DropOutputs(ctx, []jobs.ID{id})
+	if n != 1 || err != nil || !f.view(id).Expired {
+		t.Errorf("DropOutputs = %d, %v", n, err)
+	}
+}
+
+func TestReport_rejectsOutputOfCancelledJob(t *testing.T) {
+	for purge, want := range map[bool]string{false: "cancelled", true: "erased"} {
+		f := start(t)
+		f.order(jobs.Order{ID: jobs.ID{1}})
+		l := f.ask("w", time.Hour)
+		_, err := f.queue.Cancel(t.Context(), []jobs.ID{l.Job.ID}, purge, jobs.AckDefault)
+		f.must(err)
+		if err := f.end(l, ""); jobs.CodeOf(err) != jobs.CodeLeaseEnded || !strings.Contains(err.Error(), want) {
+			t.Errorf("purge = %v: %v", purge, err)
+		}
+	}
+}
+
+func TestRights_otherCallersCannotUseALease(t *testing.T) {
+	f, ctx := start(t), t.Context()
+	client := func(name string) context.Context { return jobs.WithView(jobs.WithOwner(ctx, name), name) }
+	anna, ben, file := client("anna"), client("ben"), f.upload("anna's file")
+	sum := file.Content().Sum
+	f.must(f.Keep(anna, file))
+	held, err := f.Hold(anna, sum)
+	f.must(err)
+	defer held.Release()
+	_, err = f.Hold(ben, sum)
+	f.want("Hold by another client", code(err), jobs.CodeNotUploaded)
+	id := f.order(jobs.Order{ID: jobs.ID{1}, Owner: "anna", Files: []jobs.OrderFile{{Path: "f", Upload: held}}}).Job.ID
+	if l, err := f.Lease(ben, jobs.LeaseQuery{Kind: "k"}); l != nil || err != nil {
+		t.Fatalf("another client leases %v, %v", l, err)
+	}
+	l := f.ask("w", time.Hour)
+	for name, c := range map[string]struct {
+		ctx  context.Context
+		want string
+	}{
+		"owner": {anna, "anna's file"}, "operator": {ctx, "anna's file"}, "holder": {jobs.WithWorker(ctx, "w"), "anna's file"},
+		"client": {ben, "not_found"}, "worker": {jobs.WithWorker(ctx, "x"), "not_found"}, "--clients all": {jobs.WithOwner(ctx, "ben"), "forbidden"},
+	} {
+		f.want(name, read(f.File(c.ctx, l.Ticket, sum)), c.want)
+	}
+	_, forged := f.Leased(ben, "forged")
+	_, foreign := f.Leased(ben, l.Ticket)
+	f.want("error for a foreign ticket", foreign.Error(), forged.Error())
+	f.want("input for another client", read(f.Input(ben, id)), "not_found")
+	_, err = f.DropOutputs(ben, []jobs.ID{id})
+	f.want("DropOutputs by another client", code(err), jobs.CodeNotFound)
+}
+
+func TestSetPause_stopsLeasesOfOneKind(t *testing.T) {
+	f, ctx := start(t), t.Context()
+	_, err := f.SetPause(ctx, jobs.Pause{ID: jobs.ID{9}, Kind: "k"}, true)
+	f.must(err)
+	if own := f.order(jobs.Order{ID: jobs.ID{1}, Worker: "w", TTL: time.Hour}); own.Ticket != "" || f.ask("w", time.Hour) != nil {
+		t.Error("a paused job was leased")
+	}
+	f.submit(2, "", "other")
+	if l, err := f.Lease(ctx, jobs.LeaseQuery{Kind: "other"}); l == nil {
+		t.Errorf("a job of another kind was not leased: %v", err)
+	}
+	if left, err := f.SetPause(ctx, jobs.Pause{}, false); len(left) > 0 || err != nil || f.ask("w", time.Hour) == nil {
+		t.Errorf("after resuming all kinds: %v, %v", left, err)
+	}
+}
+
+func TestExchange_peerClaimsAndWorkersCount(t *testing.T) {
+	f, ctx := start(t), t.Context()
+	j := f.submit(1, "", "k")
+	claim := jobs.Claim{ID: j.ID, Attempt: 1}
+	if granted := f.Claim([]jobs.Claim{claim, claim}); !granted[0] || granted[1] || f.ask("here", time.Hour) != nil {
+		t.Errorf("an attempt was granted twice: %v", granted)
+	}
+	ours, err := f.Exchange(ctx, peersync.Dispatch{Workers: []jobs.WorkerOffer{{Kind: "k", Worker: "there"}}})
+	f.must(err)
+	kinds, err := f.Kinds(ctx)
+	f.must(err)
+	if len(ours.Workers) != 1 || kinds[0].Workers != 2 || kinds[0].Queued != 1 || !f.AllWorkers()["there"] {
+		t.Errorf("sent %+v; kinds %+v", ours.Workers, kinds)
+	}
+	if f.advance(6 * time.Second); f.ask("here", time.Hour) == nil || f.AllWorkers()["there"] {
+		t.Error("the claim or the workers of a dead peer did not expire")
+	}
+}
+
+func TestAdopt_takesFilesFromTheInboxOnly(t *testing.T) {
+	f := start(t)
+	inbox := filepath.Join(f.dir, "inbox")
+	f.must(os.Mkdir(inbox, 0o700))
+	f.must(os.WriteFile(filepath.Join(inbox, "out"), []byte("abc"), 0o600))
+	_, errs := f.Adopt(t.Context(), []string{"out"})
+	f.want("without an inbox", code(errs[0]), jobs.CodeInvalid)
+	f.close()
+	f.open(inbox)
+	_, errs = f.Adopt(t.Context(), []string{"../inbox/out"})
+	f.want("a path", code(errs[0]), jobs.CodeInvalid)
+	uploads, errs := f.Adopt(t.Context(), []string{"out"})
+	f.must(errs[0])
+	defer uploads[0].Release()
+	f.want("size", uploads[0].Content().Size, int64(3))
+}
