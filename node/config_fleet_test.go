@@ -8,7 +8,7 @@ import (
 	"workmanager/node/fleet"
 )
 
-func TestFleet_settings_are_checked(t *testing.T) {
+func TestConfig_rejectsInvalidFleetSettings(t *testing.T) {
 	for name, c := range map[string]struct {
 		fleet   fleet.Config
 		cluster string

@@ -8,10 +8,9 @@ import (
 	"workmanager/jobs"
 )
 
-// TestPair_consume_key: both nodes know the results of a key before an answer says both.
-// So a repeat gets the same results even if the node that answered has died or never
-// finished its answer; and two nodes that are asked at once agree.
-func TestPair_consume_key(t *testing.T) {
+// Both nodes store the results of a key before the response reports durability "both". So a repeated
+// request gets the same results after the first node has died, and concurrent requests agree.
+func TestPull_repeatedKeyReturnsTheSameResults(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	fill := func() {
 		for _, s := range []*testNode{d.a, d.b} {

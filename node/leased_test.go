@@ -11,9 +11,9 @@ import (
 
 func byID(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
 
-// TestLeased_at_either_node: both nodes list the same jobs as leased, page by page,
+// Both nodes list the same jobs as leased, page by page,
 // wherever they are leased.
-func TestLeased_at_either_node(t *testing.T) {
+func TestList_showsTheSameLeasesAtBothNodes(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	var want []jobs.ID
 	for _, s := range []*testNode{d.a, d.b} {

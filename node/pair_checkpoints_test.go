@@ -155,9 +155,9 @@ func TestPair_checkpoints(t *testing.T) {
 	})
 }
 
-// TestPrefix: a longer job over the same data resumes where a shorter one ended, at
+// A longer job over the same data resumes where a shorter one ended, at
 // either node, but not from one that was purged.
-func TestPrefix(t *testing.T) {
+func TestCache_longerJobResumesFromAShorterOne(t *testing.T) {
 	d := newNodePair(t, true, nil)
 	const short, long = 20_000, 30_000
 	first := jobstest.Fresh(d.t, short, 0)

@@ -20,9 +20,9 @@ func (d *nodePair) fail(s *testNode, id jobs.ID) {
 	})
 }
 
-// TestRetry_over_the_pair: either node reopens a job of either home, and a call that
+// Either node reopens a job of either home, and a call that
 // waits for it returns its value.
-func TestRetry_over_the_pair(t *testing.T) {
+func TestRetry_worksAtEitherNode(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	for _, s := range []*testNode{d.a, d.b} {
 		other := d.a

@@ -17,8 +17,8 @@ import (
 // audit returns the verifier's status at a node.
 func (s *testNode) audit() api.AuditStatus { return s.queue.Stats(time.Now()).Audit }
 
-// TestAudit_runs: a node that recomputes everything finds no error.
-func TestAudit_runs(t *testing.T) {
+// A node that recomputes everything finds no error.
+func TestAudit_findsNoErrorInCorrectResults(t *testing.T) {
 	d := newNodePair(t, false, func(a, b *Config) { a.AuditRate, a.Workers = 1, 1 })
 	ids := d.enqueue(d.a, 60, 20_000, jobs.AckDefault)
 	d.until("all are completed and checked", func() bool {
@@ -35,9 +35,9 @@ func TestAudit_runs(t *testing.T) {
 	}
 }
 
-// TestAudit_over_the_pair: the nodes completed a job with different values while
+// The nodes completed a job with different values while
 // disconnected. Both get the true one, and then stop recomputing.
-func TestAudit_over_the_pair(t *testing.T) {
+func TestAudit_resolvesDifferentValuesAfterAPartition(t *testing.T) {
 	tier.Long(t)
 	for _, wrongAt := range []string{"a", "b"} {
 		for _, larger := range []bool{false, true} { // the merge keeps the smaller value
@@ -95,9 +95,9 @@ func TestAudit_over_the_pair(t *testing.T) {
 	}
 }
 
-// TestAudit_two_checkpoints: the nodes have different values at one iteration. The job is
+// The nodes have different values at one iteration. The job is
 // rolled back to v1, whatever the rows have, and gets the right result.
-func TestAudit_two_checkpoints(t *testing.T) {
+func TestAudit_conflictingCheckpointsRestartTheJob(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	var j jobs.Job
 	d.withLongAckTimeout(func() bool {
@@ -139,10 +139,10 @@ func TestAudit_two_checkpoints(t *testing.T) {
 	}
 }
 
-// TestQuarantine_over_the_pair: a worker that is wrong at one node gets no jobs at the
+// A worker that is wrong at one node gets no jobs at the
 // other either, even after restarts of both and after a disconnection; when the
 // quarantine is lifted at one node, it works at both.
-func TestQuarantine_over_the_pair(t *testing.T) {
+func TestQuarantine_appliesAtBothNodes(t *testing.T) {
 	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, nil)

@@ -16,10 +16,10 @@ import (
 	"workmanager/web/api"
 )
 
-// TestStatus_plain: if a fleet cannot launch, clients see its limit and what to do, in
+// If a fleet cannot launch, clients see its limit and what to do, in
 // the forecast and in the explanation of a waiting job, but no message of the scheduler
 // or the cloud. An operator sees those.
-func TestStatus_plain(t *testing.T) {
+func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 	tier.Long(t)
 	const said = "sir-secret-of-EC2"
 	for name, c := range map[string]struct {

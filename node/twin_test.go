@@ -11,10 +11,9 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// TestTwin starts a copy of b's data folder beside b. The copy accepts no jobs, says why,
-// and can be read. It does not disturb the pair, whichever node restarts. Once b has
-// stopped, the copy may be restarted in its place.
-func TestTwin(t *testing.T) {
+// A node starts on a copy of b's data directory. The copy rejects jobs with a reason, serves reads,
+// and does not disturb the pair. After b has stopped, the copy can replace b.
+func TestPair_copyOfANodeIsExcluded(t *testing.T) {
 	tier.Long(t) // the quick tier tests the rules in package sync
 	for _, empty := range []bool{false, true} {
 		t.Run(map[bool]string{false: "copy", true: "namesake"}[empty], func(t *testing.T) {

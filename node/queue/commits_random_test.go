@@ -13,9 +13,8 @@ import (
 	"workmanager/jobs/store"
 )
 
-// TestCommits_random runs concurrently all that brings a job into the table or ends it.
-// No job is leased after its end was answered; in the end the table has none of the
-// peer's jobs and all of ours.
+// TestCommits_random concurrently runs every operation that adds or ends a job. No job may be leased
+// after its end was acknowledged, and the table must end up with exactly this node's jobs.
 func TestCommits_random(t *testing.T) {
 	for seed := range uint64(tier.Of(6, 30)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -93,7 +93,7 @@ func (c queueWithPeer) peerHasValue(id jobs.ID) {
 	c.sends(j)
 }
 
-// hasValue reports the value late, by a worker that lost the job or has it from the peer.
+// hasValue reports the value late, from a worker whose lease expired or came from the peer.
 func (c queueWithPeer) hasValue(id jobs.ID) {
 	j := c.row(id)
 	_, err := c.Report(context.WithoutCancel(c.t.Context()), jobstest.Far("late"), []jobs.Report{{
@@ -145,7 +145,7 @@ func (c queueWithPeer) leases(id jobs.ID) int {
 	return n
 }
 
-// fates are events that may happen to a job, and how often it is leased afterwards.
+// fates lists events for a job, each with the number of leases expected afterwards.
 var fates = map[string]struct {
 	befalls func(c queueWithPeer, id jobs.ID)
 	want    int
@@ -219,8 +219,8 @@ func TestCommits_reach_the_table(t *testing.T) {
 	}
 }
 
-// TestAdopted_from_the_disk: a worker continues with a job that waits on disk.
-func TestAdopted_from_the_disk(t *testing.T) {
+// A worker continues with a job that waits on disk.
+func TestAdopt_loadsTheJobFromDisk(t *testing.T) {
 	c := newQueueWithPeer(t)
 	jobstest.Enqueue(t, c.Queue, 30, 9)
 	id := c.ours()
@@ -231,9 +231,9 @@ func TestAdopted_from_the_disk(t *testing.T) {
 	}
 }
 
-// TestCommits_given_away: a page enters the table while one of its jobs is moved to the
+// A page enters the table while one of its jobs is moved to the
 // peer.
-func TestCommits_given_away(t *testing.T) {
+func TestCommits_jobMovedToThePeerIsNotLeased(t *testing.T) {
 	c := newQueueWithPeer(t)
 	jobstest.Enqueue(t, c.Queue, 3, 1)
 	clear(c.workers) // short jobs are moved only without workers here
@@ -252,8 +252,8 @@ func TestCommits_given_away(t *testing.T) {
 	}
 }
 
-// TestGiveAway_refused: jobs stay queued here if the disk rejects their move.
-func TestGiveAway_refused(t *testing.T) {
+// Jobs stay queued here if the disk rejects their move.
+func TestGiveAway_failedCommitKeepsJobsQueued(t *testing.T) {
 	r := newRefusingQueue(t, time.Now)
 	take(t, r.Queue, 1)
 	ids := jobstest.Enqueue(t, r.Queue, 3, 1)
@@ -268,9 +268,9 @@ func TestGiveAway_refused(t *testing.T) {
 	}
 }
 
-// TestCommits_half_done: a worker continues with a job that the peer has taken over. If
+// A worker continues with a job that the peer has taken over. If
 // that worker is lost, the job is only the peer's, unless it has come back.
-func TestCommits_half_done(t *testing.T) {
+func TestCommits_halfDoneLeaseSurvivesTakeover(t *testing.T) {
 	for fate, f := range map[string]struct {
 		befalls func(c queueWithPeer, id jobs.ID)
 		want    int
@@ -307,9 +307,9 @@ func TestCommits_half_done(t *testing.T) {
 	}
 }
 
-// TestCommits_reused_key: a key was reused with other data, and the table learnt of it in
+// A key was reused with other data, and the table learnt of it in
 // the wrong order, or not at all. A report corrects the table.
-func TestCommits_reused_key(t *testing.T) {
+func TestCommits_reportCorrectsTheTableAfterKeyReuse(t *testing.T) {
 	c := newQueueWithPeer(t)
 	id := c.ours()
 	l, _ := jobstest.LeaseTo(t, c.Queue, jobstest.Far("w"))
@@ -329,9 +329,9 @@ func TestCommits_reused_key(t *testing.T) {
 	}
 }
 
-// TestCommits_value_being_written: a lease does not expire while a slow disk writes the
+// A lease does not expire while a slow disk writes the
 // value reported under it.
-func TestCommits_value_being_written(t *testing.T) {
+func TestCommits_leaseSurvivesASlowCommit(t *testing.T) {
 	c := newQueueWithPeer(t)
 	at := time.Now()
 	c.Queue.now = func() time.Time { return at }
@@ -369,8 +369,8 @@ func TestCommits_wrong_value_under_a_guessed_lease(t *testing.T) {
 	}
 }
 
-// TestCommits_wakes_others: a take-over may bring more jobs than one worker can hold.
-func TestCommits_wakes_others(t *testing.T) {
+// A take-over may bring more jobs than one worker can hold.
+func TestCommits_takeoverWakesOtherWorkers(t *testing.T) {
 	c := newQueueWithPeer(t)
 	c.theirs()
 	c.theirs()

@@ -134,10 +134,10 @@ func TestLost_five_workers_without_progress_fail_the_job(t *testing.T) {
 	}
 }
 
-// TestLost_to_one_machine: a worker that crashes after each start fails no job that
+// A worker that crashes after each start fails no job that
 // others could compute, and gets fewer jobs each time. A job that crashes the only worker
 // fails.
-func TestLost_to_one_machine(t *testing.T) {
+func TestLost_crashingWorkerFailsNoJobOthersCanRun(t *testing.T) {
 	r := newQueueWithJob(t)
 	jobstest.Enqueue(t, r.Queue, 39, 0)
 	var held []int
@@ -275,9 +275,8 @@ func TestStalled_job_goes_to_another_worker(t *testing.T) {
 	}
 }
 
-// A worker in another process may continue under an expired lease while nobody else has
-// the job, but that does not give it back a job that it stalled: the others are busy for
-// long, and lease it when its turn comes.
+// A remote worker may normally resume an expired lease while the job is free, but not after it has
+// stalled on that job.
 func TestStalled_job_is_not_adopted_again(t *testing.T) {
 	a := newQueueWithClock(t)
 	jobstest.Enqueue(t, a.Queue, 1, 0)
@@ -300,9 +299,9 @@ func TestStalled_job_is_not_adopted_again(t *testing.T) {
 	}
 }
 
-// TestLost_counts_over_take_over: a job that lost four workers at a dead node fails when
+// A job that lost four workers at a dead node fails when
 // it loses one more here.
-func TestLost_counts_over_take_over(t *testing.T) {
+func TestLost_countSurvivesTakeover(t *testing.T) {
 	r := newQueueWithJob(t)
 	if err := r.store.SetPeer(t.Context(), "b", "", ""); err != nil {
 		t.Fatal(err)

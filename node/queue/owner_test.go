@@ -6,9 +6,9 @@ import (
 	"workmanager/jobs"
 )
 
-// TestChange_of_another_client: a client cannot cancel, erase or retry a job that it may
+// A client cannot cancel, erase or retry a job that it may
 // not see, and does not learn that it exists.
-func TestChange_of_another_client(t *testing.T) {
+func TestUpdate_hidesJobsOfOtherClients(t *testing.T) {
 	r := newQueueWithJob(t)
 	r.fail()
 	before, other := r.job(), jobs.WithView(t.Context(), "other")

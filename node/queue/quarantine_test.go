@@ -291,9 +291,9 @@ func TestDisputes_outlive_a_restart(t *testing.T) {
 	}
 }
 
-// TestDisputes_more_than_fit: disputes that do not fit into memory are loaded from the
+// Disputes that do not fit into memory are loaded from the
 // store later, and none is lost.
-func TestDisputes_more_than_fit(t *testing.T) {
+func TestDisputes_overflowIsLoadedLater(t *testing.T) {
 	tier.Long(t)
 	a := newVerifiedQueue(t, 0)
 	const n = 1536 // half more than a verifier has room for

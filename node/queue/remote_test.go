@@ -49,7 +49,7 @@ func (a *queueWithClock) step(d time.Duration) {
 	}
 }
 
-func TestRemote_a_silent_workers_lease_ends(t *testing.T) {
+func TestRemote_leaseExpiresWithoutRenewal(t *testing.T) {
 	a := newQueueWithClock(t)
 	id := jobstest.Enqueue(t, a.Queue, 1, 0)[0]
 	l, _ := jobstest.LeaseTo(t, a.Queue, jobstest.Far("1"))
@@ -99,9 +99,9 @@ func TestRemote_a_silent_workers_lease_ends(t *testing.T) {
 	}
 }
 
-// TestRemote_a_silent_workers_lease_ends_where_the_loop_is_slow: each step is so late
+// Each step is so late
 // that the process might have been suspended.
-func TestRemote_a_silent_workers_lease_ends_where_the_loop_is_slow(t *testing.T) {
+func TestRemote_leaseExpiresDespiteSlowSteps(t *testing.T) {
 	a := newQueueWithClock(t)
 	jobstest.Enqueue(t, a.Queue, 2, 0)
 	silent, _ := jobstest.LeaseTo(t, a.Queue, jobstest.Far("1"))
@@ -120,7 +120,7 @@ func TestRemote_a_silent_workers_lease_ends_where_the_loop_is_slow(t *testing.T)
 	}
 }
 
-func TestRemote_the_nodes_own_worker_has_no_deadline(t *testing.T) {
+func TestRemote_builtInWorkerHasNoDeadline(t *testing.T) {
 	a := newQueueWithClock(t)
 	jobstest.Enqueue(t, a.Queue, 1, 0)
 	if l, _ := jobstest.LeaseTo(t, a.Queue, jobs.Worker{Name: "a"}); l.TTL != 0 {
@@ -132,7 +132,7 @@ func TestRemote_the_nodes_own_worker_has_no_deadline(t *testing.T) {
 	}
 }
 
-func TestRemote_free_jobs_stay_with_their_worker(t *testing.T) {
+func TestRemote_expiredLeaseOfAFreeJobIsAdopted(t *testing.T) {
 	a := newQueueWithClock(t)
 	id := jobstest.Enqueue(t, a.Queue, 1, 0)[0]
 	l, _ := jobstest.LeaseTo(t, a.Queue, jobstest.Far("1"))
@@ -201,7 +201,7 @@ func TestRemote_leases_outlive_a_restart(t *testing.T) {
 	}
 }
 
-// A node that was suspended has heard from nobody: no worker is at fault.
+// A suspended node could not receive renewals, so no lease expires.
 func TestRemote_a_suspended_node_waits_for_its_workers(t *testing.T) {
 	a := newQueueWithClock(t)
 	jobstest.Enqueue(t, a.Queue, 1, 0)

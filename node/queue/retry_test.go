@@ -56,8 +56,7 @@ func TestRetry(t *testing.T) {
 	}
 }
 
-// TestRetry_refuses jobs that have not failed, with the reason.
-func TestRetry_refuses(t *testing.T) {
+func TestRetry_rejectsJobsThatHaveNotFailed(t *testing.T) {
 	r := newQueueWithJob(t)
 	done, cancelled, purged := jobstest.Enqueue(t, r.Queue, 1, 0)[0], jobstest.Enqueue(t, r.Queue, 1, 0)[0], r.id
 	r.fail()
@@ -97,9 +96,9 @@ func TestRetry_peer_is_older(t *testing.T) {
 	}
 }
 
-// TestRetry_begins at the last kept checkpoint, but at v1 if that may come from a worker
-// that was wrong, whenever that is found out.
-func TestRetry_begins(t *testing.T) {
+// A retry resumes from the last kept checkpoint, or from v1 if a quarantined worker may have
+// reported that checkpoint.
+func TestRetry_resumesFromATrustedCheckpoint(t *testing.T) {
 	const iterations, keep = 10_000, 4
 	kept := jobs.RungAt(iterations, keep, 1)
 	for name, tc := range map[string]struct {

@@ -115,9 +115,9 @@ func (a *verifiedQueue) quarantinedNames() []string {
 	return names
 }
 
-// TestAudit_two_values: the true one is found by recomputing, the worker at fault is
+// The correct value is found by recomputing, the worker at fault is
 // quarantined, and its other results are recomputed.
-func TestAudit_two_values(t *testing.T) {
+func TestAudit_differentValuesQuarantineTheWrongWorker(t *testing.T) {
 	a := newVerifiedQueue(t, 0)
 	jobstest.Enqueue(t, a.Queue, 5, 0)
 	other := a.leaseTo("liar")
@@ -180,8 +180,8 @@ func TestAudit_two_values(t *testing.T) {
 	}
 }
 
-// TestAudit_blames_who_was_wrong and not the worker that resumed from a wrong checkpoint.
-func TestAudit_blames_who_was_wrong(t *testing.T) {
+// The worker that resumed from the wrong checkpoint is not blamed.
+func TestAudit_blamesTheSourceOfAWrongCheckpoint(t *testing.T) {
 	a := newVerifiedQueue(t, 0)
 	jobstest.Enqueue(t, a.Queue, 1, 0)
 	l := a.leaseTo("bad")
@@ -200,9 +200,9 @@ func TestAudit_blames_who_was_wrong(t *testing.T) {
 	}
 }
 
-// TestAudit_samples: the first reports of a worker are all checked, including progress,
+// The first reports of a worker are all checked, including progress,
 // and a wrong one rolls the job back to progress that another reported.
-func TestAudit_samples(t *testing.T) {
+func TestAudit_checksAllEarlyReportsOfAWorker(t *testing.T) {
 	a := newVerifiedQueue(t, 1e-9)
 	jobstest.Enqueue(t, a.Queue, 2, 0)
 	l := a.leaseTo("good")

@@ -14,8 +14,8 @@ import (
 	peersync "workmanager/sync"
 )
 
-// TestPair_peer_away: one node works without the other, and with it again.
-func TestPair_peer_away(t *testing.T) {
+// One node works without the other, and with it again.
+func TestPair_worksWhileThePeerIsDown(t *testing.T) {
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, nil)
 		theirs := d.enqueue(d.b, 30, 1<<40, jobs.AckDefault)
@@ -98,9 +98,9 @@ func TestPair_peer_away(t *testing.T) {
 	})
 }
 
-// TestPair_busy_node_and_a_dead_peer: a busy node takes over some of a dead peer's jobs
+// A busy node takes over some of a dead peer's jobs
 // too, but no more than a few for each core of its workers.
-func TestPair_busy_node_and_a_dead_peer(t *testing.T) {
+func TestPair_busyNodeTakesOverFewJobs(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	theirs := d.enqueue(d.b, 30, 1<<40, jobs.AckDefault)
 	d.until("all of the peer's rows here", func() bool {
@@ -139,9 +139,9 @@ func TestPair_busy_node_and_a_dead_peer(t *testing.T) {
 	})
 }
 
-// TestPair_barrier: a node that starts grants no lease before it has read its peer's
+// A node that starts grants no lease before it has read its peer's
 // jobs, and waits at most two seconds for a peer that is not there.
-func TestPair_barrier(t *testing.T) {
+func TestPair_startingNodeReadsThePeerBeforeLeasing(t *testing.T) {
 	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, nil)

@@ -8,9 +8,9 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// TestInStep_replaced_node: while an empty node copies the rows of the other, neither
+// While an empty node copies the rows of the other, neither
 // reports that the other may be stopped.
-func TestInStep_replaced_node(t *testing.T) {
+func TestStatus_notSafeToStopWhileAnEmptyNodeCatchesUp(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	const batch = 1000
 	many := int64(tier.Of(3, 20) * batch)

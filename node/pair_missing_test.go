@@ -10,9 +10,9 @@ import (
 	"workmanager/jobs/jobstest"
 )
 
-// TestAbsent: every call for a missing job returns "not found" only while the peer can be
+// Every call for a missing job returns "not found" only while the peer can be
 // asked. A node without a peer knows at once.
-func TestAbsent(t *testing.T) {
+func TestMissingJob_isNotFoundOnlyIfThePeerConfirms(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	routes := []string{"", "/explain", "/receipt", "/checkpoints"}
 	each := func(when string, s *testNode, want int, words ...string) {

@@ -8,9 +8,7 @@ import (
 	"workmanager/node/keys"
 )
 
-// TestEnrol_rejects_names_of_instances: with a fleet of instances, a worker cannot enrol with the name of
-// one.
-func TestEnrol_rejects_names_of_instances(t *testing.T) {
+func TestEnrol_rejectsInstanceNames(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "keys")
 	made, err := keys.Init(dir, []keys.Host{{Node: "a"}, {Node: "b"}}, keys.NodeTTL, time.Now(), func(keys.Made) string { return "" })
 	if err != nil {
