@@ -16,7 +16,7 @@ func (n *Node) Shrink(budget time.Duration) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), budget)
 	defer cancel()
-	// Jobs go first, since their outputs go with them. Outputs keep a share of the time.
+	// Deleting a job deletes its output, so jobs go first. Part of the budget is reserved for outputs.
 	jobsCtx, cancelJobs := context.WithTimeout(ctx, budget*3/4)
 	defer cancelJobs()
 	hasExpired, err := n.store.HasEndedBefore(jobsCtx, n.now().Add(-n.cfg.Retention))

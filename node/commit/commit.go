@@ -66,8 +66,8 @@ func RequireAck(o *jobs.Outcome, ack jobs.Ack) {
 	}
 }
 
-// Update is Write for existing jobs: it calls apply for each job that is visible to the caller.
-// If unchanged is not nil, it supplies the error for a job that apply did not change.
+// Update is Write for existing jobs, and calls apply for each job visible to the caller. The optional
+// function unchanged supplies the error for a job left unchanged by apply.
 func (c *Committer) Update(ctx context.Context, ids []jobs.ID, ack jobs.Ack, apply func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool), unchanged func(jobs.Job) error) ([]jobs.Outcome, error) {
 	facts, hidden := make([]store.Fact, len(ids)), make([]bool, len(ids))
 	for i, id := range ids {

@@ -39,7 +39,7 @@ func (c *Committer) localView(ctx context.Context, row *jobs.Row) (jobs.View, er
 	if v.Rank == jobs.Completed {
 		v.Done = v.Iterations
 	}
-	// The peer reports only the first row whose blobs it lacks, so it may still have this job's blobs.
+	// The peer reports only the first row with missing blobs, and may still have this job's blobs.
 	if v.Kind != "" && !v.Durability.Both && c.Pair.Replicated(row.LSeq).Both && c.Pair.Connected() {
 		there, found, err := c.Pair.Find(ctx, v.ID)
 		if err == nil && found && there.V1 == v.V1 && there.Rank == v.Rank && there.Result == v.Result {
@@ -49,8 +49,8 @@ func (c *Committer) localView(ctx context.Context, row *jobs.Row) (jobs.View, er
 	return v, nil
 }
 
-// arrivingView shows a program job as queued while its blobs are on the peer only. The peer's disk
-// may still fail, and a node must never retract a state that it has shown.
+// arrivingView shows a program job as queued while the blobs are on the peer only. The peer's disk
+// may still fail, and a node must never retract a state once shown.
 func (c *Committer) arrivingView(v jobs.View) jobs.View {
 	v.Rank, v.Result, v.DoneAt, v.Leased, v.Worker = jobs.Open, jobs.Value{}, time.Time{}, false, ""
 	v.Arriving, v.Durability = c.Store.Reading().Peer, jobs.Durability{Reason: ReasonPeerOnly}

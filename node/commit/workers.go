@@ -14,8 +14,8 @@ type QuarantineList interface {
 	OrderQuarantine(ctx context.Context, do, worker, by, reason string) error
 }
 
-// Workers tracks which remote workers may get leases: none that is quarantined, or that the
-// scheduler is draining. It is safe for concurrent use.
+// Workers tracks which remote workers are quarantined or draining, and so get no leases. It is safe
+// for concurrent use.
 type Workers struct {
 	QuarantineList
 
@@ -23,7 +23,7 @@ type Workers struct {
 	orders map[string]order // by worker name
 }
 
-// order is an instruction of the scheduler. A worker gets it in the response to its next request.
+// order is a scheduler instruction, sent in the response to the worker's next request.
 type order struct {
 	jobs.Orders
 	isSent bool // Drain was in a response, which may have been lost

@@ -9,11 +9,10 @@ import (
 	"workmanager/web/api"
 )
 
-// cache keeps the newest results by their work, so that repeated work is answered at
-// once. It is a map with a ring that evicts the oldest entry, in memory because an index
-// over random v1s would cost more than the rest of a completion. For long chains it also
-// knows the results over the same data, so that a longer chain resumes where a shorter
-// one ended. It is safe for concurrent use.
+// cache holds the newest results by data and iterations, so that a repeated job completes at once.
+// A ring evicts the oldest entry. The cache is in memory because a disk index over random v1 values
+// would cost more than the rest of a completion. Long chains are also indexed by data alone, so a
+// longer job can resume from a shorter job's result. The cache is safe for concurrent use.
 type cache struct {
 	mu         sync.Mutex // guards the fields up to max
 	index      map[work]int32
@@ -34,8 +33,8 @@ const (
 	// a few milliseconds, not worth an entry in a second index, and tiny jobs, the most
 	// numerous, do not pay for it.
 	minPrefix = 10_000
-	// maxPrefixes bounds the results indexed for one chain. Beyond it, the one closest
-	// behind another is removed.
+	// maxPrefixes bounds the indexed results per chain. At the limit, the result closest to its
+	// predecessor is removed.
 	maxPrefixes = 32
 )
 
@@ -96,8 +95,7 @@ func (c *cache) get(j jobs.Job) *jobs.Value {
 	return &v
 }
 
-// prefix returns the furthest cached result on a job's chain that lies before its end. It
-// reports false if there is none.
+// prefix returns the furthest cached result before the end of a job's chain, or false.
 func (c *cache) prefix(j jobs.Job) (jobs.Progress, bool) {
 	if c.max == 0 || j.Iterations <= minPrefix {
 		return jobs.Progress{}, false
@@ -160,7 +158,7 @@ func (c *cache) put(j jobs.Job) {
 		return
 	}
 	if i, ok := c.index[w]; ok {
-		c.ring[i].value = j.Result // it may have been corrected
+		c.ring[i].value = j.Result // the verifier may have corrected the value
 		return
 	}
 	if len(c.ring) < c.max {
@@ -195,8 +193,7 @@ func (c *cache) drop(j jobs.Job) {
 	}
 }
 
-// clear removes everything: a job was purged at the peer, and its row no longer shows
-// which work it was.
+// clear empties the cache. A row purged at the peer no longer identifies its cache entry.
 func (c *cache) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -205,8 +202,8 @@ func (c *cache) clear() {
 	c.allDropped = c.dropped != nil
 }
 
-// startWarming records removals from now on, so that an older snapshot of the disk does
-// not restore them; the function it returns ends that.
+// startWarming records removals until the returned function is called, so that warming from an
+// older disk snapshot does not restore the removed entries.
 func (c *cache) startWarming() func() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

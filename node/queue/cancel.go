@@ -56,8 +56,8 @@ func (q *Queue) settleCancels(ctx context.Context, out []jobs.Outcome, ack jobs.
 	}
 }
 
-// useCompletion sets the outcome of a job that the peer has completed. It waits for the completion
-// to take effect here, until bounded is done, so that the next read agrees.
+// useCompletion sets the outcome of a job completed at the peer. To keep the next read consistent,
+// useCompletion waits for the completion to replicate, until bounded is done.
 func (q *Queue) useCompletion(ctx, bounded context.Context, o *jobs.Outcome) {
 	if r, ok := q.awaitRow(bounded, o.Job.ID, func(r jobs.Row) bool { return r.Job.Rank == jobs.Completed }); ok {
 		o.Job, o.LSeq, o.Durability = r.Job, r.LSeq, jobs.Durability{Both: true}
@@ -68,7 +68,7 @@ func (q *Queue) useCompletion(ctx, bounded context.Context, o *jobs.Outcome) {
 	}
 }
 
-// awaitRow polls a job's row until it satisfies ok. It gives up when ctx is done or the peer is away.
+// awaitRow polls a job's row until ok returns true, ctx is done, or the peer disconnects.
 func (q *Queue) awaitRow(ctx context.Context, id jobs.ID, ok func(jobs.Row) bool) (jobs.Row, bool) {
 	for {
 		r, found, err := q.store.Row(context.WithoutCancel(ctx), id)
@@ -107,7 +107,7 @@ func (q *Queue) completedAtPeer(ctx context.Context, of []*jobs.Outcome) (map[jo
 	if err != nil {
 		return nil, err
 	}
-	defer body.Close() //nolint:errcheck // it was only read
+	defer body.Close() //nolint:errcheck // read-only
 	if err := json.NewDecoder(body).Decode(&ids); err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ func (q *Queue) applyCommit(j *jobs.Job) (waits, left bool) {
 	case j.Ended():
 		q.cache.put(*j)
 		q.table.Remove(j.ID)
-	case j.Home != q.node: // the peer computes it; a lease that is more than half done continues here
+	case j.Home != q.node: // the peer's job; a lease that is more than half done continues here
 		if worker, done, of := q.table.Holder(j.ID); worker == "" || done < of/2 || !q.table.SameWork(*j) {
 			q.table.Remove(j.ID)
 		} else {
@@ -88,7 +88,7 @@ func (q *Queue) applyCommit(j *jobs.Job) (waits, left bool) {
 		}
 	case q.table.SameWork(*j):
 		return q.table.Add(*j) || q.table.ApplyCheckpoint(*j), false
-	default: // it is new, or other work: an Idempotency-Key was reused with other data
+	default: // a new job, or an Idempotency-Key reused with other data
 		q.table.Remove(j.ID)
 		if !q.window.admits(int(j.Priority), q.table.Waiting()) && !q.table.OnCriticalPath(*j) {
 			q.window.skip(j)
@@ -122,8 +122,7 @@ func (r *pageRead) note(j *jobs.Job, left bool) {
 	r.changed[j.ID] = row
 }
 
-// newest returns the current row of a job that was read, false if it must not enter the
-// table.
+// newest returns the current row of a job from the page, or false if the job must not enter the table.
 func (r *pageRead) newest(j jobs.Job) (jobs.Job, bool) {
 	row, changed := r.changed[j.ID]
 	if row != nil {

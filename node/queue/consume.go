@@ -33,7 +33,7 @@ func (q *Queue) HandOut(ctx context.Context, top int, key string) (web.HandOut, 
 	return web.HandOut{Results: results, Durability: d, Settle: func(bool) {}}, err
 }
 
-// settleFunc returns the function that finishes a response. The results stay reserved until it is called.
+// settleFunc keeps the results of a response reserved until the returned function is called.
 func (q *Queue) settleFunc(ctx context.Context, a *pull.Answer) func(written bool) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a client that has disconnected may still have received the results
 	ended := make(chan struct{})
@@ -71,7 +71,7 @@ func (q *Queue) AwaitPulls() error {
 	return nil
 }
 
-// Consume is HandOut for callers that have the results as soon as it returns.
+// Consume is HandOut for in-process callers, where delivery cannot fail.
 func (q *Queue) Consume(ctx context.Context, top int, key string) ([]jobs.Result, jobs.Durability, error) {
 	h, err := q.HandOut(ctx, top, key)
 	if err != nil {
@@ -86,14 +86,12 @@ func (q *Queue) PullHere(ctx context.Context, c peersync.PullCall) (peersync.Pul
 	return q.pulls.Serve(ctx, c)
 }
 
-// consumePage bounds the results that one call requests from a peer of an earlier
-// release.
+// consumePage bounds the results per request to a peer of an earlier release.
 const consumePage = 1000
 
-// consumeSplit serves pulls while the peer runs an earlier release, and later the keys
-// from that time: each node marks results as it returns them, and knows a key only for
-// its own. If the peer's answer is lost, so are the results that it marked, until the key
-// is used again.
+// consumeSplit serves pulls while the peer runs an earlier release, and later for the keys from that
+// period. Each node marks its own results before responding and stores the key for these results
+// only. If the peer's response is lost, the marked results are unreachable until the key is reused.
 func (q *Queue) consumeSplit(ctx context.Context, top int, key string) ([]jobs.Result, jobs.Durability, error) {
 	var out []jobs.Result
 	asked := false

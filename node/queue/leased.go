@@ -10,7 +10,7 @@ import (
 	peersync "workmanager/sync"
 )
 
-// maxScanned bounds the leases that one page examines when it filters by owner.
+// maxScanned bounds the leases examined per page of a filtered list.
 const maxScanned = 1024
 
 // maxLeasedTasks bounds the leased program jobs in a list.
@@ -120,7 +120,7 @@ func (q *Queue) mergeOwnRows(ctx context.Context, theirs []jobs.View) error {
 	return nil
 }
 
-// mergePeerLeases merges the peer's view of the jobs that it leases into a page.
+// mergePeerLeases adds the peer's leases to a page.
 func (q *Queue) mergePeerLeases(ctx context.Context, page []jobs.View) {
 	var open []jobs.ID
 	at := map[jobs.ID]int{}

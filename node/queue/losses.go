@@ -14,7 +14,7 @@ type loss struct {
 	attempts   uint32
 	restarts   uint32
 	retries    uint32
-	blamed     bool // it counts against the job
+	blamed     bool // the loss counts against the job
 }
 
 // saveLosses commits the losses, with the last reported progress, so that a job is

@@ -30,8 +30,7 @@ const (
 	suspendedAfter = 2 * time.Second
 )
 
-// Queue joins the store, the leases and the peer: clients enqueue jobs, workers lease
-// them, and both ask for their state. It is safe for concurrent use.
+// Queue combines the store, the lease table and the peer. It is safe for concurrent use.
 type Queue struct {
 	node       string
 	advertise  string // address of the API, host:port; "" or without a host if unknown
@@ -71,16 +70,16 @@ type Queue struct {
 	paused         bool                   // by an operator
 	leasingBlocked bool                   // the peer's jobs have not been read yet
 	wake           chan struct{}          // closed when a job becomes available, nil without waiters
-	waiters        int                    // calls that wait for it
+	waiters        int                    // long polls waiting on wake
 	lastStep       time.Time
 	stalledAt      time.Time // when leases were last checked for progress
 }
 
-// workerInfo is a worker's last call and what it reported about itself.
+// workerInfo is a worker's self-description and the time of the last request.
 type workerInfo struct {
 	worker   jobs.Worker
 	at       time.Time
-	leasedAt time.Time // when it got its first lease here
+	leasedAt time.Time // time of the first lease at this node
 }
 
 // Config configures a queue.
@@ -154,9 +153,8 @@ func (q *Queue) Enqueue(ctx context.Context, batch []jobs.Job, ack jobs.Ack) ([]
 	})
 }
 
-// withCachedProgress returns a new job with its cached result, or resumed from the
-// furthest cached progress on the same data. A job that keeps checkpoints is computed
-// from its data, or they would be missing.
+// withCachedProgress completes a new job from the cache, or resumes the job from the furthest cached
+// progress on the same data. A job with kept checkpoints must start from v1 to produce all checkpoints.
 func (q *Queue) withCachedProgress(j jobs.Job) jobs.Job {
 	if j.Keep > 0 {
 		return j
@@ -194,7 +192,7 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 		if q.answerDraining(ctx, w, timeout) {
 			return nil, nil
 		}
-		if err := q.FollowPauses(ctx); err != nil { // one may just have come from the peer
+		if err := q.FollowPauses(ctx); err != nil { // a pause may just have come from the peer
 			return nil, err
 		}
 		leases, more := q.grant(w, c)
@@ -240,8 +238,8 @@ func (q *Queue) addWaiters(n int) {
 	q.waiters += n
 }
 
-// waitForRetry delays the answer to a worker that gets nothing, so that it does not retry
-// all the time. It reports whether a quarantine was lifted meanwhile.
+// waitForRetry delays an empty response, so that the worker does not poll in a tight loop. The result
+// is true if a quarantine was lifted meanwhile.
 func (q *Queue) waitForRetry(ctx context.Context, timeout <-chan time.Time, lifted <-chan struct{}) bool {
 	if timeout == nil {
 		return false
@@ -256,8 +254,8 @@ func (q *Queue) waitForRetry(ctx context.Context, timeout <-chan time.Time, lift
 	return false
 }
 
-// grant leases available jobs. It also returns the channel that is closed when there are
-// more, nil for a quarantined worker.
+// grant leases available jobs. Without any, grant returns a channel that is closed when more become
+// available, or nil for a quarantined worker.
 func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

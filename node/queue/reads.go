@@ -9,8 +9,7 @@ import (
 	"workmanager/node/commit"
 )
 
-// Job returns one job. If wait allows, it returns after the job has ended. See
-// web.Reader.
+// Job returns a job, waiting up to wait for the job to end. See web.Reader.
 func (q *Queue) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error) {
 	if wait <= 0 {
 		return q.job(ctx, id)
@@ -36,8 +35,8 @@ func (q *Queue) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.V
 // replicationPoll is how often a row is checked while its replication is awaited.
 const replicationPoll = 20 * time.Millisecond
 
-// JobReplicated returns one job as soon as it is on both disks, or as it is when the wait
-// is over. Without a peer it does not wait. See web.Reader.
+// JobReplicated returns a job, waiting up to wait for the job to be on both disks. A node without a
+// peer does not wait. See web.Reader.
 func (q *Queue) JobReplicated(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error) {
 	v, err := q.job(ctx, id)
 	if err != nil || v.Durability.Both || wait <= 0 || !q.pair.Paired() {
@@ -105,7 +104,7 @@ func mergeViews(here, there jobs.View) jobs.View {
 	return here
 }
 
-// views adds to the rows the state of their leases and of their replication.
+// views adds lease and replication state to rows.
 func (q *Queue) views(page []jobs.Row) []jobs.View {
 	out := make([]jobs.View, len(page))
 	q.mu.Lock()

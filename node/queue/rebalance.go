@@ -101,7 +101,7 @@ func (q *Queue) takeOverEarly(ctx context.Context, cores int) error {
 	return err
 }
 
-// rebalance finds work for idle workers: it wakes them if a dead peer has jobs, or steals
+// rebalance finds work for idle workers, by waking them to take over a dead peer's jobs or by stealing
 // from a live peer.
 func (q *Queue) rebalance(ctx context.Context) error {
 	q.mu.Lock()
@@ -152,9 +152,8 @@ func (q *Queue) rebalance(ctx context.Context) error {
 	return nil
 }
 
-// worthStealing reports whether the peer has jobs to spare for this node, which has none:
-// more than its workers start soon, or some that none of its workers is free for while
-// its backlog is long.
+// worthStealing reports whether an idle node should steal: the peer has more waiting jobs than its
+// workers will start soon, or has a long backlog and no free worker.
 func worthStealing(l *peersync.Load) bool {
 	return l.Waiting > 2*l.Workers || l.Waiting > 0 && l.FreeLanes == 0 && l.Remaining.Float() > float64(l.Rate)*stealAfter.Seconds()
 }

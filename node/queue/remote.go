@@ -47,11 +47,10 @@ func (q *Queue) deliverLeases(ctx context.Context, w jobs.Worker, leases []jobs.
 	return nil
 }
 
-// adopt handles reports under leases that this node does not have: the home of the jobs
-// died or restarted, the leases expired, or the peer granted them. A job that is free
-// here, or that a dead peer leaves, is leased to the worker under its old fence, so that
-// the work continues. adopt returns verdicts, by index in the batch, on jobs that this
-// node does not decide about.
+// adopt handles reports for leases unknown to this node: the job's home died or restarted, the lease
+// expired, or the peer granted the lease. If the job is free here or belongs to a dead peer, the
+// worker gets a new lease under the old fence and continues. For all other jobs adopt returns
+// verdicts, by index in the batch.
 func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (map[int]jobs.Verdict, error) {
 	if w.Instance == "" {
 		return nil, nil
@@ -147,7 +146,7 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.wakeWorkers(q.finishRead(r, ours)) // they may wait on the disk
+	q.wakeWorkers(q.finishRead(r, ours)) // the jobs may not be in the table yet
 	for i := range ours {
 		q.table.Adopt(q.now(), batch[index[ours[i].ID]].LeaseRef, w.Key(), ttlOf(w))
 	}

@@ -26,7 +26,7 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 	lastQuarantine := q.verifier.LastQuarantine()
 	return q.commit.Update(ctx, ids, ack, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 		j, opened := j.Retry(at())
-		if opened && j.Checkpoint.Done > 0 && !j.CreatedAt.After(lastQuarantine) { // it may come from a worker that was wrong
+		if opened && j.Checkpoint.Done > 0 && !j.CreatedAt.After(lastQuarantine) { // a quarantined worker may have reported the checkpoint
 			j, _ = j.Distrust()
 		}
 		return j, opened

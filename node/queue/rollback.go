@@ -37,8 +37,8 @@ func (q *Queue) Rollbacks(id jobs.ID) (uint32, bool) {
 	return q.table.Restarts(id)
 }
 
-// Rollback rolls a job back to v1: in the table, if this node leases it, and in its row
-// in any case, later if that cannot be written now.
+// Rollback resets a job to v1 in the lease table, if the job is there, and in the store. A failed
+// commit is retried later.
 func (q *Queue) Rollback(ctx context.Context, id jobs.ID) {
 	q.mu.Lock()
 	b, here := q.table.RollbackToStart(id)
@@ -73,8 +73,7 @@ func (q *Queue) Revoke(match func(worker string) bool, locked func()) int {
 	return requeued
 }
 
-// saveRollbacks commits the rollbacks of the table. If that fails, a later call retries
-// it.
+// saveRollbacks commits the pending rollbacks. After a failure the next call retries.
 func (q *Queue) saveRollbacks(ctx context.Context) error {
 	q.savingRollbacks.Lock()
 	defer q.savingRollbacks.Unlock()

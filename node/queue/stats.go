@@ -10,8 +10,7 @@ import (
 	"workmanager/web/api"
 )
 
-// Stats holds figures that the queue keeps up to date: reading them costs the same at ten
-// jobs and at ten million.
+// Stats holds counters and rates. The cost of reading Stats does not depend on the number of jobs.
 type Stats struct {
 	Leased  int
 	Unsaved jobs.Work          // iterations done under leases and not yet durable
@@ -79,7 +78,7 @@ type Place struct {
 	Work    float64 // iterations left of those ahead, 0 if unknown
 }
 
-// maxAhead bounds the count of jobs ahead of one that waits on disk.
+// maxAhead bounds Place.Ahead for a job outside the lease table.
 const maxAhead = 10_000
 
 // Place returns the position of a job that is open and not leased.

@@ -46,8 +46,8 @@ func (w *window) admits(priority, waiting int) bool {
 	return !w.moreOnDisk || priority > max(w.readTo.Priority(), w.skippedAbove)
 }
 
-// skip records that an open job is left on disk. One that sorts before readTo is found
-// only by a read from the top.
+// skip records an open job left on disk. If the job sorts before readTo, the next read must start
+// from the top.
 func (w *window) skip(j *jobs.Job) {
 	priority := int(j.Priority)
 	w.moreOnDisk = true
@@ -72,8 +72,8 @@ func (w *window) nextPlace() store.Place {
 	return w.readTo
 }
 
-// advance records that a page was read up to end. The page does not contain a job that
-// was skipped meanwhile, above the priority at which it ends.
+// advance records a page read up to end. The page lacks any job of a priority above end's that was
+// skipped during the read.
 func (w *window) advance(end store.Place) {
 	w.readTo = end
 	if w.skippedDuringRead > end.Priority() {
@@ -101,7 +101,7 @@ func (q *Queue) fillWindow(ctx context.Context) error {
 		page, end, err := q.store.Open(ctx, q.node, place, w.page)
 		q.mu.Lock()
 		q.wakeWorkers(q.finishRead(r, page))
-		if err != nil || r.overflowed { // it is read again, later
+		if err != nil || r.overflowed { // the page is read again later
 			w.moreOnDisk = true
 			if err != nil {
 				return fmt.Errorf("read waiting jobs: %w", err)

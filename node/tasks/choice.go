@@ -14,7 +14,7 @@ const (
 	// activeWindow is how long a worker counts as active after a request or a lease. A failed job
 	// is reserved for inactive workers no longer than this.
 	activeWindow = 10 * time.Second
-	// maxDeferral is how long a failed job is kept for an active worker that does not take it.
+	// maxDeferral is how long a failed job is reserved for a better-ranked active worker.
 	maxDeferral = 10 * time.Minute
 	// holdersInterval is how long the list of the workers that hold leases is cached.
 	holdersInterval = time.Second
@@ -76,8 +76,8 @@ func (c *chooser) prefersOther(ctx context.Context, id jobs.ID, task *jobs.Task)
 	return verdict
 }
 
-// hasFailedAndMustWait reports whether a submitter that asks for its own job has already failed
-// at that job, and another worker should try first.
+// hasFailedAndMustWait reports whether a submitter has already failed at a job and another worker
+// should try first.
 func (t *Tasks) hasFailedAndMustWait(ctx context.Context, worker string, v *jobs.View) bool {
 	c := chooser{tasks: t, worker: worker, now: t.cfg.Now()}
 	return v.Task != nil && !v.Leased && t.rankOf(worker, &v.Job, v.Task) == rankTried && c.prefersOther(ctx, v.ID, v.Task)
@@ -150,7 +150,7 @@ func (t *Tasks) isActive(worker string, now time.Time) bool {
 	return now.Sub(t.busy[worker]) < activeWindow || now.Sub(t.holders[worker]) < activeWindow
 }
 
-// refreshHolders notes the workers that hold leases, unless that was done within holdersInterval.
+// refreshHolders records the current lease holders, at most once per holdersInterval.
 func (t *Tasks) refreshHolders(ctx context.Context, now time.Time) {
 	t.mu.Lock()
 	isFresh := now.Sub(t.holdersAt).Abs() < holdersInterval
@@ -176,7 +176,7 @@ func (t *Tasks) refreshHolders(ctx context.Context, now time.Time) {
 // maxExclusions bounds the sentences of Exclusions.
 const maxExclusions = 5
 
-// Exclusions explains, one sentence per worker, why workers that ask for such jobs do not get them.
+// Exclusions returns a sentence for each matching worker that is quarantined or set aside.
 func (t *Tasks) Exclusions(j jobs.Job, task *jobs.Task, registered bool) []string {
 	var sentences []string
 	for _, worker := range t.Workers(j.Kind, j.Owner, registered) {

@@ -13,8 +13,7 @@ const (
 	maxStrikes = 3
 	// setAsideTime is how long a record counts after its last failure.
 	setAsideTime = 10 * time.Minute
-	// maxPending bounds the failed jobs of a record whose outcome is awaited, and reviewsPerStep
-	// the jobs that one Step reads.
+	// maxPending bounds record.pending, and reviewsPerStep bounds the jobs read per Step.
 	maxPending     = 8
 	reviewsPerStep = 32
 )
@@ -27,7 +26,7 @@ func keyOf(worker string, j *jobs.Job, task *jobs.Task) recordKey {
 	return recordKey{worker, j.Owner, j.Kind, task.Tags.Run}
 }
 
-// record has the failures that a worker has reported to this node since its last success.
+// record has a worker's failures at this node since the worker's last success.
 type record struct {
 	pending []jobs.ID // failed here, and may still pass elsewhere
 	strikes int       // failed here, and passed elsewhere

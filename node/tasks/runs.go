@@ -11,8 +11,7 @@ import (
 // forwardGap is the minimum time between two deliveries of heartbeats to the peer.
 const forwardGap = 25 * time.Millisecond
 
-// Heartbeat records the heartbeat of an invocation. It returns the state of the invocation and
-// the counters of its run.
+// Heartbeat records a heartbeat, and returns the state of the invocation and the totals of the run.
 func (t *Tasks) Heartbeat(ctx context.Context, v jobs.Invocation) (jobs.Invocation, jobs.Totals, error) {
 	rows, err := t.cfg.Store.RunTotals(ctx, v.Owner, v.Run)
 	if err != nil {
@@ -39,8 +38,8 @@ func (t *Tasks) saveLaunches(ctx context.Context) {
 	}
 }
 
-// CancelRuns marks the invocations that a filter covers as cancelled, at both nodes. A peer that is
-// unreachable gets the marks when it returns.
+// CancelRuns marks the matching invocations as cancelled at both nodes. An unreachable peer gets the
+// marks after reconnecting.
 func (t *Tasks) CancelRuns(ctx context.Context, f jobs.Filter) {
 	t.cfg.Store.Heartbeats().Cancel(&f)
 	t.SyncRuns(ctx)

@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs"
 )
 
-// workerKey identifies a worker and the jobs that it asks for. kind and owner are as in interest.
+// workerKey identifies a worker and the requested jobs. kind and owner are as in interest.
 type workerKey struct{ kind, owner, worker string }
 
 // offer is the resources that a worker reported in its last lease request.
@@ -133,8 +133,7 @@ func (t *Tasks) Workers(kind, owner string, registered bool) []string {
 	return slices.Compact(names)
 }
 
-// AllWorkers returns the names of the workers that ask either node for program jobs, and
-// of the runs that execute their own.
+// AllWorkers returns the names of the program workers of both nodes, including runs with local slots.
 func (t *Tasks) AllWorkers() map[string]bool {
 	names := map[string]bool{}
 	for a := range t.allOffers() {
