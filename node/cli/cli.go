@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs/command"
 	"workmanager/node"
+	"workmanager/node/cli/screen"
 	"workmanager/node/private"
 )
 
@@ -22,8 +23,8 @@ type program struct {
 	shown          *meter // at work; nil: none
 	hangup         *hangup
 	jobControl     jobControl
-	private        *private.Node             // nil until a command uses it
-	screen         atomic.Pointer[runScreen] // nil unless a run is shown
+	private        *private.Node              // nil until a command uses it
+	screen         atomic.Pointer[screen.Run] // nil unless a run is shown
 }
 
 // Main runs the command in args, of which the first is the program's name, and

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"mime"
 	"net/url"
 	"os"
-	"path"
 	"regexp"
 	"strings"
 	"time"
@@ -16,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/cli/screen"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
@@ -145,16 +144,16 @@ func attemptLines(tries []jobs.Try) (lines []string) {
 // whyFailed says what the input and the attempts of a failed job tell, if anything.
 func whyFailed(t *jobs.Task, d api.JobDetails) string {
 	looks := ""
-	if said := family(mime.TypeByExtension(path.Ext(t.Name))); said != "" && d.Input != nil {
-		if is := family(d.Input.Type); is != "" && is != said {
-			looks = "the input looks like " + is
+	if d.Input != nil {
+		if actual := screen.TypeMismatch(t.Name, d.Input.Type); actual != "" {
+			looks = "the input looks like " + actual
 		}
 	}
-	f := runFailure{Input: t.Name}
-	if f.tried(t.Tries, ""); f.where != "" && len(f.notes) == 0 {
-		f.where += ": a retry will not help"
+	where, isOneWorker := screen.FailedWhere(t.Tries, t.Name, "")
+	if where != "" && !isOneWorker {
+		where += ": a retry will not help"
 	}
-	return joinGiven("; ", looks, f.where)
+	return joinGiven("; ", looks, where)
 }
 
 func joinGiven(sep string, parts ...string) (s string) {

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
@@ -55,16 +54,6 @@ func what(v jobs.View) string {
 		return "again after " + printable(t.Tries[len(t.Tries)-1].Error)
 	}
 	return printable(v.Err)
-}
-
-// printable returns text of users for a terminal: one line, without control characters.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
-			return ' '
-		}
-		return r
-	}, s)
 }
 
 // contentCommand prints one of the contents of a job.

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"workmanager/jobs"
@@ -105,15 +104,6 @@ func note(v jobs.View) string {
 	return strings.Join(notes, ", ")
 }
 
-// number prints a count shortly: 12.9M.
-func number(f float64) string {
-	if f < 1000 {
-		return humanize.FtoaWithDigits(f, 1)
-	}
-	v, prefix := humanize.ComputeSI(f)
-	return humanize.FtoaWithDigits(v, 1) + strings.ToUpper(prefix)
-}
-
 // share prints a part in per cent, never 100 before it is all.
 func share(done, all uint64) string {
 	switch {
@@ -123,26 +113,4 @@ func share(done, all uint64) string {
 		return "100%"
 	}
 	return fmt.Sprintf("%d%%", int(math.Min(99, 100*float64(done)/float64(all))))
-}
-
-// roughly prints a duration with two units at most.
-func roughly(d time.Duration) string {
-	const day = 24 * time.Hour
-	switch {
-	case d < 0:
-		return "0s"
-	case d < 100*time.Millisecond:
-		return d.Round(time.Millisecond / 10).String()
-	case d < 10*time.Second:
-		return d.Round(100 * time.Millisecond).String()
-	case d < time.Minute:
-		return d.Round(time.Second).String()
-	case d < time.Hour:
-		return fmt.Sprintf("%dm%02ds", d/time.Minute, d%time.Minute/time.Second)
-	case d < 2*day:
-		return fmt.Sprintf("%dh%02dm", d/time.Hour, d%time.Hour/time.Minute)
-	case d < 2*365*day:
-		return fmt.Sprintf("%d days", d/day)
-	}
-	return fmt.Sprintf("%d years", d/(365*day))
 }

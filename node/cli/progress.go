@@ -245,8 +245,3 @@ func (m *meter) close() {
 		_, _ = m.held.WriteTo(m.p.stdout) // the next print meets the same error
 	}
 }
-
-func isTerminal(w any) bool {
-	f, ok := w.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
-}

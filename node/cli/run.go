@@ -100,8 +100,8 @@ func (p *program) run(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("dry-run") {
-		screen := p.runScreen(c, &cfg)
-		defer screen.stop()
+		view := p.runScreen(c, &cfg)
+		defer view.Stop() //nolint:errcheck // a dry run prints no names
 		return run.DryRun(c.Context, cfg, p.stdout)
 	}
 	if cfg.State, err = private.StateDir(); err != nil {
@@ -143,18 +143,18 @@ func (p *program) run(c *cli.Context) error {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
 	debug.SetGCPercent(runGCPercent)
 	debug.SetMemoryLimit(runMemory)
-	screen := p.runScreen(c, &cfg)
-	p.screen.Store(screen)
+	view := p.runScreen(c, &cfg)
+	p.screen.Store(view)
 	p.jobControl.add(c.Context, func() (resume func(context.Context)) {
 		cfg.Executor.Suspend()
-		screen.setSuspended(true)
+		view.SetSuspended(true)
 		return func(context.Context) {
-			screen.setSuspended(false)
+			view.SetSuspended(false)
 			cfg.Executor.Resume()
 		}
 	})
 	sum, err := run.Run(c.Context, cfg)
-	return screen.end(sum, err)
+	return p.endRun(c, view, sum, err)
 }
 
 // nodeAliases returns the other ways to name a pair by --node, given the address of the peer.

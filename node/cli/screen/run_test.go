@@ -1,9 +1,8 @@
-package cli
+package screen
 
 import (
 	"bytes"
 	"errors"
-	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,21 +13,19 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"workmanager/jobs"
+	"workmanager/node/display"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/web/client"
 )
 
-// TestRunLines draws runs at work for terminals of several widths.
-func TestRunLines(t *testing.T) {
+func TestRunProgress_barFitsWidth(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 11, 25, 14, 20, 40, 0, time.UTC)
-	// of has done jobs of 6 s each, four at once, and then others at work.
-	of := func(all, done, failed int, names ...string) *runCount {
-		r := &runCount{all: all, running: map[int]runProgram{}}
+	// of returns a run with finished jobs of 6 s each, four at a time, and the named jobs running.
+	of := func(all, done, failed int, names ...string) *runProgress {
+		r := &runProgress{all: all, running: map[int]runningJob{}}
 		for i := range done + failed {
 			in := input.Record{Fields: []string{"before"}, N: i + 1}
 			r.start(in, at.Add(time.Duration(i/4)*6*time.Second))
@@ -47,7 +44,7 @@ func TestRunLines(t *testing.T) {
 	wavs := []string{"episode-12-23.wav", "episode-12-24.wav", "episode-12-25.wav", "episode-12-26.wav"}
 	for _, tc := range []struct {
 		name  string
-		r     *runCount
+		r     *runProgress
 		width int
 		want  string
 	}{
@@ -73,24 +70,24 @@ func TestRunLines(t *testing.T) {
   5.1s a b [2J c  4.1s 東京の長い名前のフ…ファイル.wav  3.1s 😀 smile`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			lines := tc.r.lines(at.Add(35*time.Second+100*time.Millisecond), tc.width)
+			lines := tc.r.bar(at.Add(35*time.Second+100*time.Millisecond), tc.width)
 			if got := "\n" + strings.Join(lines, "\n"); got != tc.want {
 				t.Errorf("got%s\nwant%s", got, tc.want)
 			}
 			for _, line := range lines {
-				if columns(line) >= tc.width {
-					t.Errorf("%d columns of %d: %s", columns(line), tc.width, line)
+				if display.Columns(line) >= tc.width {
+					t.Errorf("%d columns of %d: %s", display.Columns(line), tc.width, line)
 				}
 			}
 		})
 	}
 }
 
-func TestRunLeft(t *testing.T) {
+func TestRunProgress_remaining(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 11, 25, 14, 20, 40, 0, time.UTC)
-	// Jobs of 6 s, four at once: whenever it is asked, the estimate is near.
-	r := &runCount{all: 40, running: map[int]runProgram{}}
+	// With jobs of 6 s, four at a time, the estimate is always within 10%.
+	r := &runProgress{all: 40, running: map[int]runningJob{}}
 	for n := range 40 {
 		now := at.Add(time.Duration(n/4) * 6 * time.Second)
 		if n >= 4 {
@@ -102,31 +99,31 @@ func TestRunLeft(t *testing.T) {
 			continue
 		}
 		for _, later := range []time.Duration{0, 3 * time.Second, 5 * time.Second} {
-			got, want := r.left(now.Add(later)), at.Add(time.Minute).Sub(now.Add(later))
+			got, want := r.remaining(now.Add(later)), at.Add(time.Minute).Sub(now.Add(later))
 			if got < want*9/10 || got > want*11/10 {
-				t.Errorf("%s after the begin %s are left, want %s", now.Add(later).Sub(at), got, want)
+				t.Errorf("after %s: remaining = %s, want %s", now.Add(later).Sub(at), got, want)
 			}
 		}
 	}
-	// What an earlier process did says nothing of the rest.
-	r = &runCount{all: 1000, running: map[int]runProgram{}}
+	// Jobs done by an earlier process do not affect the rate.
+	r = &runProgress{all: 1000, running: map[int]runningJob{}}
 	for n := range 900 {
 		r.end(run.Result{Input: input.Record{N: n}, Before: true})
 	}
 	r.start(input.Record{N: 900}, at)
 	r.stop(input.Record{N: 900}, at.Add(2*time.Second))
 	r.end(run.Result{Input: input.Record{N: 900}})
-	if got, want := r.left(at.Add(2*time.Second)), 198*time.Second; got != want {
-		t.Errorf("%s are left, want %s", got, want)
+	if got, want := r.remaining(at.Add(2*time.Second)), 198*time.Second; got != want {
+		t.Errorf("remaining = %s, want %s", got, want)
 	}
 }
 
-func TestRunHead(t *testing.T) {
+func TestFormatHeader(t *testing.T) {
 	t.Parallel()
 	for want, got := range map[string]string{
-		"run episode-12: 40 files, 4 slots for ffmpeg": runHead("episode-12", "ffmpeg", "40 files", 4),
-		"run ffmpeg: 1 file, 0 B, 1 slot":              runHead("", "ffmpeg", describeFiles([]string{"absent"}), 1),
-		"run du: 1 input, on workers only":             runHead("", "du", describeFiles([]string{"."}), 0),
+		"run episode-12: 40 files, 4 slots for ffmpeg": formatHeader("episode-12", "ffmpeg", "40 files", 4),
+		"run ffmpeg: 1 file, 0 B, 1 slot":              formatHeader("", "ffmpeg", describeFiles([]string{"absent"}), 1),
+		"run du: 1 input, on workers only":             formatHeader("", "du", describeFiles([]string{"."}), 0),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -134,13 +131,12 @@ func TestRunHead(t *testing.T) {
 	}
 }
 
-// TestRunEnd has the ends of runs, as people read them.
-func TestRunEnd(t *testing.T) {
+func TestSummary_text(t *testing.T) {
 	t.Parallel()
 	const id = "01a289dd-837c-8817-a93b-7e3634e478ed"
-	failed := func(name, why, stderr string) runFailure {
-		f := runFailure{Input: name, Error: why, ID: id, job: jobs.ID{1}}
-		f.said([]byte(stderr))
+	failed := func(name, why, stderr string) failure {
+		f := failure{Input: name, Error: why, ID: id, job: jobs.ID{1}}
+		f.setStderr([]byte(stderr))
 		return f
 	}
 	html := failed("episode-12-07.wav", "exit 1: Invalid data found", "[in#0] Error opening input\n  Error opening input file pipe:0.\r\n\nInvalid data found\n")
@@ -150,7 +146,7 @@ func TestRunEnd(t *testing.T) {
 	limit := failed("a\nb", "ended after its limit of 10m", "")
 	memory := failed("big", "it was beyond its limit of 200 MiB of memory (ask for more with --memory)", "")
 	memory.where = "the same on 2 workers"
-	var many []runFailure
+	var many []failure
 	for i := range 7 {
 		many = append(many, failed(fmt.Sprintf("disk-%d.wav", i), "exit 1: No space left on device", ""))
 	}
@@ -158,21 +154,21 @@ func TestRunEnd(t *testing.T) {
 		name := fmt.Sprintf("tape-%04da.wav", 388+i)
 		many = append(many, failed("in/"+name, fmt.Sprintf("exit 1: %s: invalid data at 0x%x", name, 0xabc0+i), ""))
 	}
-	var different []runFailure
+	var different []failure
 	for i := range 14 {
 		different = append(different, failed("x", "exit 1: "+strings.Repeat("y", i+1), ""))
 	}
 	for _, tc := range []struct {
 		name string
-		e    runEnd
+		e    summary
 		want string
 	}{
-		{"all_well", runEnd{sum: run.Summary{Done: 40, Bytes: 163 << 20}, took: 88 * time.Second, files: true},
+		{"all_well", summary{sum: run.Summary{Done: 40, Bytes: 163 << 20}, took: 88 * time.Second, hasFiles: true},
 			`40 of 40 done in 1m 28s: 40 files, 163 MiB.`},
-		{"to_stdout_after_an_earlier_run", runEnd{sum: run.Summary{Done: 1, Before: 1, Bytes: 7}, took: 12 * time.Millisecond},
+		{"to_stdout_after_an_earlier_run", summary{sum: run.Summary{Done: 1, Before: 1, Bytes: 7}, took: 12 * time.Millisecond},
 			`1 of 1 done in 12ms: 7 B, 1 from an earlier run.`},
-		{"a_few_failures", runEnd{sum: run.Summary{Done: 38, Failed: 3, Bytes: 155 << 20}, took: 88 * time.Second, files: true,
-			failures: []runFailure{html, full, limit}, page: "http://10.0.0.1:5000/", flag: " --node http://10.0.0.1:5000"}, `
+		{"a_few_failures", summary{sum: run.Summary{Done: 38, Failed: 3, Bytes: 155 << 20}, took: 88 * time.Second, hasFiles: true,
+			failures: []failure{html, full, limit}, dashboard: "http://10.0.0.1:5000/", nodeFlag: " --node http://10.0.0.1:5000"}, `
 38 of 41 done in 1m 28s: 38 files, 155 MiB. 3 failed:
 
   episode-12-07.wav  exit 1, the same on 2 workers. The file looks like HTML.
@@ -185,7 +181,7 @@ func TestRunEnd(t *testing.T) {
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get ` + id + ` --node http://10.0.0.1:5000
 Dashboard:  http://10.0.0.1:5000/`},
-		{"a_long_reason", runEnd{sum: run.Summary{Failed: 1}, took: time.Second, failures: []runFailure{memory}}, `
+		{"a_long_reason", summary{sum: run.Summary{Failed: 1}, took: time.Second, failures: []failure{memory}}, `
 0 of 1 done in 1s. 1 failed:
 
   big  it was beyond its limit of 200 MiB of memory (ask for more with
@@ -193,7 +189,7 @@ Dashboard:  http://10.0.0.1:5000/`},
 
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get ` + id},
-		{"many_failures", runEnd{sum: run.Summary{Failed: 29}, took: 3700 * time.Second, failures: many}, `
+		{"many_failures", summary{sum: run.Summary{Failed: 29}, took: 3700 * time.Second, failures: many}, `
 0 of 29 done in 1h 01m. 29 failed:
 
   22 x exit 1: tape-0388a.wav: invalid data at 0xabc0  in/tape-0388a.wav, ...
@@ -201,7 +197,7 @@ Details:  workmanager job get ` + id},
 
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get ` + id},
-		{"many_errors", runEnd{sum: run.Summary{Failed: 14}, took: time.Second, failures: different}, `
+		{"many_errors", summary{sum: run.Summary{Failed: 14}, took: time.Second, failures: different}, `
 0 of 14 done in 1s. 14 failed:
 
   1 x exit 1: y           x
@@ -226,9 +222,9 @@ Details:  workmanager job get ` + id},
 		})
 	}
 	for want, got := range map[string]string{
-		"stopped; 21 of 40 are done and kept. The same command resumes.":                                                                    stoppedText(21, 40, 0),
-		"stopped; 1 is done and kept. The same command resumes.":                                                                            stoppedText(1, 0, 0),
-		"stopped; 1 of 5 is done and kept. The same command resumes.\n3 jobs continue on workers. The same command collects their outputs.": stoppedText(1, 5, 3),
+		"stopped; 21 of 40 are done and kept. The same command resumes.":                                                                    interruptedText(21, 40, 0),
+		"stopped; 1 is done and kept. The same command resumes.":                                                                            interruptedText(1, 0, 0),
+		"stopped; 1 of 5 is done and kept. The same command resumes.\n3 jobs continue on workers. The same command collects their outputs.": interruptedText(1, 5, 3),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -236,7 +232,7 @@ Details:  workmanager job get ` + id},
 	}
 }
 
-func TestRunFailure_tried(t *testing.T) {
+func TestFailure_setAttempts(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name  string
@@ -250,15 +246,14 @@ func TestRunFailure_tried(t *testing.T) {
 		{"another_one", []jobs.Try{{Worker: "b", Error: "exit 1"}, {Worker: "here", Lost: true, Error: "lost"}}, "only on b", 1},
 		{"none", nil, "", 0},
 	} {
-		f := runFailure{Input: "x.wav"}
-		if f.tried(tc.tries, "here"); f.where != tc.where || len(f.notes) != tc.notes {
+		f := failure{Input: "x.wav"}
+		if f.setAttempts(tc.tries, "here"); f.where != tc.where || len(f.notes) != tc.notes {
 			t.Errorf("%s: %q and %q, want %q and %d notes", tc.name, f.where, f.notes, tc.where, tc.notes)
 		}
 	}
 }
 
-// TestRunScreen_explain: another worker had the job last, so the node has its reason.
-func TestRunScreen_explain(t *testing.T) {
+func TestDiagnose_fetchesStderrOfRemoteAttempt(t *testing.T) {
 	t.Parallel()
 	id := jobs.ID{6: 0x80, 8: 0x80, 15: 1}
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -272,19 +267,17 @@ func TestRunScreen_explain(t *testing.T) {
 		}
 	}))
 	defer node.Close()
-	c := cli.NewContext(nil, flag.NewFlagSet("", flag.ContinueOnError), nil)
-	c.Context = t.Context()
 	cl := &client.Client{URLs: []string{node.URL}}
 	defer cl.Close()
-	s := &runScreen{c: c, cfg: &run.Config{Client: cl, Worker: "here"}, failures: []runFailure{{Input: "a line", Error: "it was failed", line: true, job: id}}}
-	s.explain("here")
+	s := &Run{cfg: &run.Config{Client: cl, Worker: "here"}, failures: []failure{{Input: "a line", Error: "failed", isLine: true, job: id}}}
+	s.diagnose(t.Context(), "here")
 	f := s.failures[0]
 	if got, want := fmt.Sprintf("%s, %s: %q", f.reason, f.where, f.stderr), `exit 1, the same on 2 workers: ["first" "bad"]`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
-func TestLooksLike(t *testing.T) {
+func TestSniffMismatch(t *testing.T) {
 	t.Parallel()
 	const html, pdf, png = "<!DOCTYPE html><title>404", "%PDF-1.7", "\x89PNG\r\n\x1a\n"
 	dir := t.TempDir()
@@ -297,22 +290,22 @@ func TestLooksLike(t *testing.T) {
 		if err := os.WriteFile(name, []byte(tc.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := looksLike(name); got != tc.want {
+		if got := sniffMismatch(name); got != tc.want {
 			t.Errorf("%s with %q looks like %q, want %q", tc.name, tc.text, got, tc.want)
 		}
 	}
-	if got := looksLike(filepath.Join(dir, "missing.jpg")); got != "" {
+	if got := sniffMismatch(filepath.Join(dir, "missing.jpg")); got != "" {
 		t.Errorf("a missing file looks like %q", got)
 	}
 }
 
-// TestRunScreen_log has stderr and stdout in files: a job every 10 s of a bubble.
-func TestRunScreen_log(t *testing.T) {
+// Stdout and stderr are not terminals, and each job takes 10 s of virtual time.
+func TestRun_logOutput(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name       string
 		jobs, fail int
-		stderr     string // "+N" is a time
+		stderr     string // "+N" is the time N after the start
 		stdout     string
 	}{
 		{"a_short_run_is_silent", 2, 0, "", "1.out\n2.out\n"},
@@ -336,16 +329,11 @@ Run the same command again to retry the failed jobs.
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var stderr, stdout bytes.Buffer
-				p := &program{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
-				flags := flag.NewFlagSet("", flag.ContinueOnError)
-				flags.Var(&choice{value: formatTable}, "output", "")
-				c := cli.NewContext(nil, flags, nil)
-				c.Context = t.Context()
-				cfg := run.Config{Command: []string{"/bin/cat"}, Out: "{}.out", Jobs: 1, Stdout: &stdout}
+				cfg := run.Config{Command: []string{"/bin/cat"}, Out: "{}.out", Jobs: 1}
 				began := time.Now()
-				s := p.runScreen(c, &cfg)
+				s := StartRun(RunConfig{Config: Config{Stdout: &stdout, Stderr: &stderr, Interval: 30 * time.Second}}, &cfg)
 				s.Planned(1, -1)
-				time.Sleep(100 * time.Millisecond) // so that nothing ends at the moment of a line
+				time.Sleep(100 * time.Millisecond) // so that no job ends exactly when a line is due
 				var sum run.Summary
 				for n := range tc.jobs {
 					in := input.Record{Fields: []string{fmt.Sprint(n + 1)}, N: n + 1}
@@ -362,9 +350,10 @@ Run the same command again to retry the failed jobs.
 					s.Stopped(in)
 					s.Ended(r)
 				}
-				if err := s.end(sum, nil); (err != nil) != (tc.fail > 0) {
-					t.Errorf("the run ended with %v", err)
+				if err := s.Stop(); err != nil {
+					t.Error(err)
 				}
+				s.PrintSummary(t.Context(), sum)
 				want := strings.TrimPrefix(tc.stderr, "\n")
 				for _, after := range []time.Duration{0, 20 * time.Second, 30 * time.Second, time.Minute} {
 					want = strings.ReplaceAll(want, "+"+after.String()+" ", began.Add(after).Format(time.TimeOnly)+" ")
@@ -377,19 +366,18 @@ Run the same command again to retry the failed jobs.
 	}
 }
 
-// TestRunScreen_waits: a log has each reason once, whatever time it names.
-func TestRunScreen_waits(t *testing.T) {
-	s := &runScreen{cfg: &run.Config{}, isVerbose: true}
+func TestRun_logsEachWaitReasonOnce(t *testing.T) {
+	s := &Run{cfg: &run.Config{}, console: &console{}, isVerbose: true}
 	for _, why := range []string{"", "It has failed, and is tried again in 2.1 s.", "It has failed, and is tried again in 1 s.", "", "No node answers.", "No node answers."} {
 		s.Waiting(why)
 	}
-	if len(s.told) != 2 || !strings.Contains(s.told[0], "in 2.1 s") || !strings.Contains(s.told[1], "No node") {
-		t.Errorf("told %q", s.told)
+	if len(s.pendingLines) != 2 || !strings.Contains(s.pendingLines[0], "in 2.1 s") || !strings.Contains(s.pendingLines[1], "No node") {
+		t.Errorf("lines = %q", s.pendingLines)
 	}
 }
 
-func BenchmarkRunScreen(b *testing.B) {
-	s := &runScreen{count: runCount{running: map[int]runProgram{}}}
+func BenchmarkRun_events(b *testing.B) {
+	s := &Run{count: runProgress{running: map[int]runningJob{}}}
 	for n := range 64 {
 		s.Started(input.Record{Fields: []string{"other"}, N: -n})
 	}

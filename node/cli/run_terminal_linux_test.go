@@ -10,9 +10,8 @@ import (
 	"testing"
 )
 
-// TestRunScreen_terminal runs the program on a real terminal, whose stdout it is, too: when
-// the run is over, the outputs and the last words stand there, and nothing else.
-func TestRunScreen_terminal(t *testing.T) {
+// With stdout and stderr on one terminal, only the outputs and the summary remain after a run.
+func TestRun_terminalKeepsNoBar(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, name := range []string{"a", "b\nc", "東京", "fails"} {
@@ -29,16 +28,16 @@ func TestRunScreen_terminal(t *testing.T) {
 		t.Fatalf("%v, want exit code %d\n%s", err, exitJobFailed, out)
 	}
 	if !strings.Contains(string(out), "[------------------------]  0/4  2 running\n") {
-		t.Errorf("it never showed how far it was: %q", out)
+		t.Errorf("no progress bar in %q", out)
 	}
 	got := strings.Join(screenOf(string(out)), "\n")
 	got = regexp.MustCompile(`in \d+(\.\d+)?s|[0-9a-f-]{36}`).ReplaceAllString(got, "*")
-	// The outputs come in order, and the failure when it happens.
-	told := "FAILED  fails  exit 4: why\n"
-	if !strings.Contains(got, told) {
-		t.Errorf("no failure was told: %s", got)
+	// Outputs are in input order, but the failure line may be anywhere.
+	failure := "FAILED  fails  exit 4: why\n"
+	if !strings.Contains(got, failure) {
+		t.Errorf("no failure line in %s", got)
 	}
-	if got, want := strings.Replace(strings.Replace(got, told, "", 1), "\nwhy\n", "\n", 1), `run sh: 4 files, 27 B, 2 slots
+	if got, want := strings.Replace(strings.Replace(got, failure, "", 1), "\nwhy\n", "\n", 1), `run sh: 4 files, 27 B, 2 slots
 in a
 in b
 c
@@ -51,12 +50,12 @@ in 東京
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get * --node @own
 `; got != want {
-		t.Errorf("on the screen is\n%s\nwant\n%s", got, want)
+		t.Errorf("screen:\n%s\nwant\n%s", got, want)
 	}
 }
 
-// screenOf returns the lines of a terminal, wide enough, after a text with the few sequences
-// that a run writes.
+// screenOf returns the lines that text leaves on a terminal of unlimited width. It supports
+// only the escape sequences of package screen.
 func screenOf(text string) []string {
 	lines, row, col := [][]rune{nil}, 0, 0
 	for text != "" {

@@ -1,0 +1,229 @@
+// Package screen shows the progress of commands on stderr: bars on a terminal, periodic lines
+// elsewhere. Run shows 'workmanager run' and its summary; Meter shows uploads, waits and
+// verification. Both draw through one console.
+package screen
+
+import (
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"golang.org/x/term"
+)
+
+// Config says where and how progress is shown.
+type Config struct {
+	Stdout, Stderr io.Writer
+	NoBar          bool          // draw no bar, even on a terminal
+	Interval       time.Duration // between progress lines when there is no bar; 0 disables them
+}
+
+const (
+	redrawInterval = 250 * time.Millisecond
+
+	// eraseBar clears the screen from the cursor down. The cursor rests at the start of the
+	// bar, so this works even after a resized terminal has rewrapped the lines. Clearing starts
+	// in the second column, because tmux copies the screen to its history otherwise.
+	eraseBar = "\r\x1b[C\x1b[J\r\x1b[K"
+)
+
+// console writes permanent lines to stderr and keeps a bar of one or more lines below them.
+// It ignores write errors: a command continues if stderr is closed.
+type console struct {
+	Config
+	isLive bool // stderr is a terminal on which a bar may be drawn
+	done   chan struct{}
+	loop   sync.WaitGroup
+
+	// hasPiped is set once stdout, a pipe, has data. The pipe's reader may write to the terminal
+	// at any time after that, so no bar is drawn.
+	hasPiped atomic.Bool
+
+	mu          sync.Mutex // guards the fields below, and is held while the terminal is written to
+	isDrawn     bool       // the cursor is at the start of the bar
+	isMidLine   bool       // stdout has left the cursor in an unfinished line
+	isSuspended bool       // between Ctrl-Z and SIGCONT
+}
+
+func newConsole(cfg Config) *console {
+	isLive := !cfg.NoBar && IsTerminal(cfg.Stderr) && os.Getenv("CI") == "" && os.Getenv("TERM") != "dumb"
+	return &console{Config: cfg, isLive: isLive, done: make(chan struct{})}
+}
+
+// start calls redraw periodically until stop. isLineDue asks for a progress line.
+func (c *console) start(redraw func(now time.Time, isLineDue bool)) {
+	c.loop.Go(func() {
+		frames, lines := time.Tick(redrawInterval), time.Tick(c.Interval) // nil for 0
+		for {
+			select {
+			case <-c.done:
+				return
+			case now := <-frames:
+				redraw(now, false)
+			case now := <-lines:
+				redraw(now, !c.hasBar())
+			}
+		}
+	})
+}
+
+// stop ends the redrawing and erases the bar.
+func (c *console) stop() {
+	close(c.done)
+	c.loop.Wait()
+	c.print(nil, nil)
+}
+
+func (c *console) hasBar() bool { return c.isLive && !c.hasPiped.Load() }
+
+// setSuspended erases the bar for Ctrl-Z and keeps it off the terminal until the process continues.
+func (c *console) setSuspended(isSuspended bool) {
+	if !c.isLive { // c.mu may be held by a write to a pipe whose reader is already stopped
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.isSuspended = isSuspended
+	c.printLocked(nil, nil)
+}
+
+// print erases the previous bar, writes lines, and draws bar below them.
+func (c *console) print(lines, bar []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.printLocked(lines, bar)
+}
+
+// canDrawLocked reports whether a bar may be drawn now.
+func (c *console) canDrawLocked() bool {
+	return c.hasBar() && !c.isSuspended && isForeground(c.Stderr)
+}
+
+func (c *console) printLocked(lines, bar []string) {
+	var b strings.Builder
+	if c.isDrawn && isForeground(c.Stderr) {
+		b.WriteString(eraseBar)
+	}
+	if c.isMidLine && len(lines) > 0 {
+		b.WriteString("\n")
+		c.isMidLine = false
+	}
+	for _, line := range lines {
+		b.WriteString(line + "\n")
+	}
+	if c.isDrawn = len(bar) > 0 && !c.isMidLine && c.canDrawLocked(); c.isDrawn {
+		// Wrapping is off, because a terminal may draw a character wider than expected.
+		b.WriteString("\x1b[?7l" + strings.Join(bar, "\n") + "\r" + strings.Repeat("\x1b[A", len(bar)-1) + "\x1b[?7h")
+	}
+	if b.Len() > 0 {
+		_, _ = io.WriteString(c.Stderr, b.String())
+	}
+}
+
+// copyLocked copies r to stderr on lines of its own. The bar must be erased.
+func (c *console) copyLocked(r io.Reader) {
+	if c.isMidLine {
+		_, _ = io.WriteString(c.Stderr, "\n")
+		c.isMidLine = false
+	}
+	w := lastByteWriter{w: c.Stderr, last: '\n'}
+	_, _ = io.Copy(&w, r)
+	if w.last != '\n' {
+		_, _ = io.WriteString(c.Stderr, "\n")
+	}
+}
+
+type lastByteWriter struct {
+	w    io.Writer
+	last byte
+}
+
+func (l *lastByteWriter) Write(b []byte) (int, error) {
+	if len(b) > 0 {
+		l.last = b[len(b)-1]
+	}
+	return l.w.Write(b)
+}
+
+// stdout returns a writer to Stdout that does not collide with the bar.
+func (c *console) stdout() io.Writer {
+	switch {
+	case IsTerminal(c.Stdout) && IsTerminal(c.Stderr):
+		return terminalStdout{c}
+	case c.isLive && isPipe(c.Stdout):
+		return pipedStdout{c}
+	}
+	return c.Stdout
+}
+
+// terminalStdout is stdout on the terminal that shows the bar. Each write erases the bar.
+type terminalStdout struct{ *console }
+
+func (w terminalStdout) Write(b []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.printLocked(nil, nil)
+	if len(b) > 0 {
+		w.isMidLine = b[len(b)-1] != '\n'
+	}
+	return w.Stdout.Write(b)
+}
+
+// pipedStdout is stdout as a pipe. The first write removes the bar permanently.
+type pipedStdout struct{ *console }
+
+func (w pipedStdout) Write(b []byte) (int, error) {
+	if len(b) > 0 && !w.hasPiped.Swap(true) {
+		w.print(nil, nil)
+	}
+	return w.Stdout.Write(b)
+}
+
+// withBar puts a bar for done of total before text, if both fit in width columns.
+func withBar(text string, done, total float64, width int) string {
+	size := min(24, width-len(text)-4)
+	if total == 0 || size < 5 {
+		return text
+	}
+	full := min(int(float64(size)*done/total), size) // the total may still grow
+	return "[" + strings.Repeat("#", full) + strings.Repeat("-", size-full) + "]  " + text
+}
+
+// IsTerminal reports whether the reader or writer is a terminal.
+func IsTerminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// Width returns the number of columns of a terminal, or 100 if w is not a terminal.
+func Width(w io.Writer) int {
+	if f, ok := w.(*os.File); ok {
+		if width, _, err := term.GetSize(int(f.Fd())); err == nil && width > 0 {
+			return width
+		}
+	}
+	return 100
+}
+
+func isPipe(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
+}
+
+// isForeground reports false if w is a terminal and this process is a background job of it.
+func isForeground(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return true
+	}
+	group, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCGPGRP)
+	return err != nil || group == unix.Getpgrp()
+}
