@@ -20,7 +20,7 @@ import (
 type program struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	shown          *meter // at work; nil: none
+	shown          *screen.Meter // nil unless a meter is shown
 	hangup         *hangup
 	jobControl     jobControl
 	private        *private.Node              // nil until a command uses it

@@ -15,6 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
+	"workmanager/node/cli/screen"
 	"workmanager/web/api"
 	"workmanager/web/client"
 	"workmanager/web/wire"
@@ -169,8 +170,8 @@ func fileKey(run, name string, nth int) string {
 // their order. It stops at the first error, but outlives nodes that go away, and
 // returns how many were taken.
 func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, iterations uint64, o client.EnqueueOptions, done func(i int, v jobs.View) error) (made int64, err error) {
-	m := p.meter(c, "files", len(in))
-	defer m.close()
+	m, stopMeter := p.meter(c, "files", len(in))
+	defer stopMeter()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	type submitted struct {
@@ -190,14 +191,14 @@ func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Clie
 	for range min(uploads, len(in)) {
 		all.Go(func() {
 			for i := range next {
-				t := m.track(in[i].name, 0)
+				t := m.Add(in[i].name, 0)
 				o := o
 				o.Key = keys[i]
 				id, d, err := cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
 				for away.again(ctx, err) {
 					id, d, err = cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
 				}
-				t.end()
+				t.Finish()
 				if err == nil {
 					taken.Add(1)
 				}
@@ -245,8 +246,8 @@ func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Clie
 }
 
 func (p *program) awaitEnqueued(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, views []jobs.View) ([]jobs.View, error) {
-	m := p.meter(c, "jobs", len(in))
-	defer m.close()
+	m, stopMeter := p.meter(c, "jobs", len(in))
+	defer stopMeter()
 	f := format(c)
 	ids := make([]jobs.ID, len(views))
 	for i, v := range views {
@@ -268,11 +269,11 @@ func (p *program) awaitEnqueued(ctx context.Context, c *cli.Context, cl *client.
 
 // verifyEnqueued recomputes every completed job.
 func (p *program) verifyEnqueued(ctx context.Context, c *cli.Context, in []hashInput, views []jobs.View) error {
-	m := p.meter(c, "values", len(in))
-	defer m.close()
+	m, stopMeter := p.meter(c, "values", len(in))
+	defer stopMeter()
 	var chains []hashchain.Chain[int]
 	var of []int // the input of each chain
-	var tracks []*track
+	var tracks []*screen.Item
 	for i, v := range views {
 		if v.Rank != jobs.Completed || v.Purged {
 			continue
@@ -281,9 +282,9 @@ func (p *program) verifyEnqueued(ctx context.Context, c *cli.Context, in []hashI
 		if err != nil {
 			return err
 		}
-		chains, of, tracks = append(chains, chain), append(of, i), append(tracks, m.track("verify "+in[i].name, v.Iterations))
+		chains, of, tracks = append(chains, chain), append(of, i), append(tracks, m.Add("verify "+in[i].name, v.Iterations))
 	}
-	values, err := recompute(ctx, chains, func(i int, done uint64) { tracks[i].advance(done) })
+	values, err := recompute(ctx, chains, func(i int, done uint64) { tracks[i].SetIterations(done) })
 	if err != nil {
 		return err
 	}
@@ -315,26 +316,26 @@ func (p *program) printEnqueued(f string, in []hashInput, views []jobs.View) err
 }
 
 // counted shows how much of the data was read.
-func counted(data client.Data, t *track) client.Data {
+func counted(data client.Data, t *screen.Item) client.Data {
 	return func() (io.ReadCloser, int64, error) {
 		body, size, err := data()
 		if err != nil {
 			return nil, 0, err
 		}
-		t.resize(uint64(max(0, size)))
+		t.SetTotal(uint64(max(0, size)))
 		return &countedBody{ReadCloser: body, t: t}, size, nil
 	}
 }
 
 type countedBody struct {
 	io.ReadCloser
-	t *track
+	t *screen.Item
 	n uint64
 }
 
 func (b *countedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.n += uint64(n)
-	b.t.set(b.n, "sending")
+	b.t.Set(b.n, "sending")
 	return n, err
 }

@@ -145,8 +145,8 @@ func (p *program) report(ctx context.Context, err error, asJSON bool) int {
 // say prints one line on stderr, above the bars if there are any.
 func (p *program) say(format string, args ...any) {
 	line := "workmanager: " + fmt.Sprintf(format, args...)
-	if p.shown != nil && p.shown.bars != nil {
-		p.shown.bars.Log("%s", line)
+	if p.shown != nil {
+		p.shown.Println(line)
 		return
 	}
 	fmt.Fprintln(p.stderr, line)

@@ -208,13 +208,13 @@ func (p *program) jobWait(c *cli.Context) error {
 	defer cancel()
 	cl, done := p.anyClient(c)
 	defer done()
-	m := p.meter(c, "jobs", len(ids))
+	m, stopMeter := p.meter(c, "jobs", len(ids))
 	var list jobs.List
 	err = p.awaitAll(ctx, cl, ids, m, func(_ int, v jobs.View) error {
 		list.Jobs = append(list.Jobs, v)
 		return nil
 	})
-	m.close()
+	stopMeter()
 	if len(list.Jobs) > 0 || err == nil {
 		if perr := p.printJobs(format(c), list); perr != nil && err == nil {
 			err = perr

@@ -19,6 +19,17 @@ func (p *program) screenConfig(c *cli.Context) screen.Config {
 	return screen.Config{Stdout: p.stdout, Stderr: p.stderr, NoBar: c.Bool("no-progress"), Interval: c.Duration("progress")}
 }
 
+// meter starts showing the progress of count items. Call stopMeter before starting another.
+func (p *program) meter(c *cli.Context, noun string, count int) (m *screen.Meter, stopMeter func()) {
+	m = screen.StartMeter(p.screenConfig(c), noun, count)
+	stdout := p.stdout
+	p.shown, p.stdout = m, m.Stdout()
+	return m, func() {
+		m.Stop()
+		p.shown, p.stdout = nil, stdout
+	}
+}
+
 // runScreen starts the progress screen of a run and makes it the observer of cfg.
 func (p *program) runScreen(c *cli.Context, cfg *run.Config) *screen.Run {
 	opts := screen.RunConfig{Config: p.screenConfig(c), JSON: format(c) != formatTable, Quiet: c.Bool("quiet")}

@@ -289,8 +289,8 @@ func (p *program) recomputed(c *cli.Context, cl *claim, out verified) error {
 	if len(chains) > 1 {
 		serial = serialRate(c.Context)
 	}
-	m := p.meter(c, "values", 1)
-	t := m.track("verify "+cl.file, total)
+	m, stopMeter := p.meter(c, "values", 1)
+	t := m.Add("verify "+cl.file, total)
 	var mu sync.Mutex // guards done and sum
 	done, sum := make([]uint64, len(chains)), uint64(0)
 	began := time.Now()
@@ -300,9 +300,9 @@ func (p *program) recomputed(c *cli.Context, cl *claim, out verified) error {
 		at -= cl.ladder[cl.segments[k]].Done
 		sum += at - done[k]
 		done[k] = at
-		t.advance(sum)
+		t.SetIterations(sum)
 	})
-	m.close()
+	stopMeter()
 	if err != nil {
 		return err
 	}

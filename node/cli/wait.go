@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/cli/screen"
 	"workmanager/web/client"
 )
 
@@ -60,9 +61,9 @@ func (a *patience) again(ctx context.Context, err error) bool {
 }
 
 // await returns the job when it has ended.
-func (p *program) await(ctx context.Context, cl *client.Client, id jobs.ID, t *track, away *patience) (jobs.View, error) {
+func (p *program) await(ctx context.Context, cl *client.Client, id jobs.ID, t *screen.Item, away *patience) (jobs.View, error) {
 	wait := pollInterval
-	if t.bar != nil {
+	if t.HasBar() {
 		wait = pollInterval / 10 // soon something to show
 	}
 	for ; ; wait = pollInterval {
@@ -73,7 +74,7 @@ func (p *program) await(ctx context.Context, cl *client.Client, id jobs.ID, t *t
 		if err != nil {
 			return v, err
 		}
-		if t.show(v); v.Ended() {
+		if showJob(t, v); v.Ended() {
 			return v, nil
 		}
 	}
@@ -85,9 +86,9 @@ func isAway(err error) bool {
 	return errors.Is(err, client.ErrUnreachable) || code == jobs.CodeStopping || code == jobs.CodeLimited || code == jobs.CodeBusy || code == jobs.CodeUnavailable
 }
 
-// show brings the job's progress to the meter.
-func (t *track) show(v jobs.View) {
-	t.resize(v.Iterations)
+// showJob updates a job's item of the meter.
+func showJob(t *screen.Item, v jobs.View) {
+	t.SetTotal(v.Iterations)
 	text := string(v.State())
 	if v.Leased {
 		text = fmt.Sprintf("%s/%s", number(float64(v.Done)), number(float64(v.Iterations)))
@@ -95,16 +96,16 @@ func (t *track) show(v jobs.View) {
 			text += "  " + n
 		}
 	}
-	t.set(v.Done, text)
+	t.Set(v.Done, text)
 	if v.Ended() {
-		t.end()
+		t.Finish()
 	}
 }
 
 // awaitAll waits for all jobs, some at a time, and gives each to done in their
 // order, as soon as it and those before it have ended. It stops at the first
 // error, but lets a failed job be one of many.
-func (p *program) awaitAll(ctx context.Context, cl *client.Client, ids []jobs.ID, m *meter, done func(i int, v jobs.View) error) error {
+func (p *program) awaitAll(ctx context.Context, cl *client.Client, ids []jobs.ID, m *screen.Meter, done func(i int, v jobs.View) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	type ended struct {
@@ -112,10 +113,10 @@ func (p *program) awaitAll(ctx context.Context, cl *client.Client, ids []jobs.ID
 		err error
 	}
 	slots := make([]chan ended, len(ids))
-	tracks := make([]*track, len(ids))
+	tracks := make([]*screen.Item, len(ids))
 	for i, id := range ids {
 		slots[i] = make(chan ended, 1)
-		tracks[i] = m.track(id.String(), 0)
+		tracks[i] = m.Add(id.String(), 0)
 	}
 	next := make(chan int)
 	away := &patience{p: p}

@@ -1,0 +1,37 @@
+package screen
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestMeter_barsAndLogLine(t *testing.T) {
+	m := &Meter{noun: "files", count: 2}
+	m.Add("a\x1b[2J", 10).Set(5, "sending")
+	m.Add("b", 10).Finish()
+	now := m.began.Add(3 * time.Second)
+	check := func(got, want string) {
+		t.Helper()
+		if got != want {
+			t.Errorf("got\n%s\nwant\n%s", got, want)
+		}
+	}
+	check(m.logLine(now), "workmanager: 1 of 2 files done, 75%, ETA 1s")
+	check(strings.Join(m.bars(now, 61), "\n"), "[#####-----]   50%  a [2J  sending\n[##########]  100%  b  ")
+	check(m.bars(now, 16)[0], " 50%  a [2…ding")
+	m.count = 10
+	check(strings.Join(m.bars(now, 61), "\n"), "[#---------]   10%  1 of 10 files  ETA 27s")
+}
+
+func TestConsole_erasesBarBeforeOtherOutput(t *testing.T) {
+	var out strings.Builder
+	c := &console{Config: Config{Stdout: &out, Stderr: &out}, isLive: true}
+	c.print(nil, []string{"bar"})
+	_, _ = terminalStdout{c}.Write([]byte("half a line"))
+	c.print(nil, []string{"would overwrite the line"})
+	c.print([]string{"notice"}, nil)
+	if want := "\x1b[?7lbar\r\x1b[?7h" + eraseBar + "half a line\nnotice\n"; out.String() != want {
+		t.Errorf("got %q, want %q", &out, want)
+	}
+}
