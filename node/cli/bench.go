@@ -6,11 +6,13 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/worker"
+	"workmanager/node/bench"
 )
 
 func (p *program) benchCommand() *cli.Command {
@@ -42,7 +44,7 @@ func (p *program) benchHashCommand() *cli.Command {
 	}
 }
 
-// hashBench is bench hash in JSON.
+// hashBench is the JSON output of bench hash.
 type hashBench struct {
 	Machine machine       `json:"machine"`
 	Results []hashMeasure `json:"results"`
@@ -51,13 +53,13 @@ type hashBench struct {
 type machine struct {
 	OS   string `json:"os"`
 	Arch string `json:"arch"`
-	CPU  string `json:"cpu,omitempty"` // as it names itself; a hypervisor may mask it
-	// Features are those that kernels ask for.
+	CPU  string `json:"cpu,omitempty"` // model name; a hypervisor may mask it
+	// Features lists the CPU features that the kernels use.
 	Features []string `json:"features,omitempty"`
 	CPUs     int      `json:"cpus"`
 	Go       string   `json:"go"`
 	GOAMD64  string   `json:"goamd64,omitempty"`
-	// Revision is what the program was built from, if the build knows.
+	// Revision is the commit of this build, if known.
 	Revision string `json:"revision,omitempty"`
 }
 
@@ -143,7 +145,7 @@ func (p *program) benchHash(c *cli.Context) error {
 	return p.printTable([]string{"WHAT", "KERNEL", "CHAINS", "ITERATIONS", "NS/STEP", "NS/HASH", "LEAST", "P10-P90", "CYCLES", "HASH/S", "RATIO", ""}, rows)
 }
 
-// cpuModel returns what the system calls the processor, "" if it does not say.
+// cpuModel returns the processor's model name, or "" if it is unknown.
 func cpuModel() string {
 	b, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {
@@ -155,4 +157,72 @@ func cpuModel() string {
 		}
 	}
 	return ""
+}
+
+func (p *program) benchQueueCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "queue",
+		Usage: "measure a node on this machine, with real sockets and the real disk",
+		Description: "Starts nodes as separate processes in a temporary folder and loads them from this one,\n" +
+			"on the same cores. Each figure has a baseline of the same run: an empty HTTP handler,\n" +
+			"SQLite alone, SHA-512 alone, measured before and after each load. Values are medians of\n" +
+			"three. Takes about three minutes.",
+		Flags: []cli.Flag{
+			&cli.DurationFlag{Name: "lasting", Usage: "`DURATION` of each load", Value: 4 * time.Second},
+			&cli.IntFlag{Name: "connections", Usage: "`N` connections of the load", Value: 64},
+			&cli.IntFlag{Name: "jobs", Usage: "`N` jobs of each batch", Value: 200_000},
+			&cli.IntFlag{Name: "waiting", Usage: "`N` waiting jobs of the memory figures; 0 leaves them out", Value: 1_000_000},
+			&cli.GenericFlag{Name: "generator", Usage: "`NAME`: auto, wrk, go; auto is wrk if it is installed", Value: &choice{"auto", []string{"auto", "wrk", "go"}}},
+			&cli.StringSliceFlag{Name: "only", Usage: "measure only `PART`: enqueue, batch, tiny, remote, large, idle, waiting; repeatable"},
+			&cli.StringFlag{Name: "dir", Usage: "`FOLDER` for the databases: the disk to measure", Value: os.TempDir()},
+			reportFlag(),
+		},
+		Action: p.benchQueue,
+	}
+}
+
+// benchBareCommand is started by bench queue as the baseline process.
+func (p *program) benchBareCommand() *cli.Command {
+	return &cli.Command{
+		Name:   "bare",
+		Hidden: true,
+		Flags:  []cli.Flag{&cli.StringFlag{Name: "listen", Required: true}},
+		Action: func(c *cli.Context) error { return bench.ServeBare(c.Context, c.String("listen")) },
+	}
+}
+
+func (p *program) benchQueue(c *cli.Context) error {
+	if err := noArgs(c); err != nil {
+		return err
+	}
+	figures, err := bench.Queue(c.Context, bench.Config{
+		Dir: c.String("dir"), Duration: c.Duration("lasting"), Generator: c.Generic("generator").(*choice).value,
+		Connections: c.Int("connections"), Jobs: c.Int("jobs"), Waiting: c.Int("waiting"), Only: c.StringSlice("only"),
+		OnPart: func(name string) {
+			if isTerminal(p.stderr) {
+				p.say("measuring %s", name)
+			}
+		},
+	})
+	if err != nil {
+		return err
+	}
+	out := struct {
+		Machine machine        `json:"machine"`
+		Figures []bench.Figure `json:"figures"`
+	}{thisMachine(), figures}
+	if f := format(c); f != formatTable {
+		return p.printJSON(f, out)
+	}
+	m := out.Machine
+	fmt.Fprintf(p.stdout, "%s/%s, %d CPUs, %s; node and load on the same cores, synchronous=FULL\n", m.OS, m.Arch, m.CPUs, m.Go)
+	rows := make([][]any, len(figures))
+	for i, f := range figures {
+		ratio := ""
+		if f.Ratio > 0 {
+			ratio = fmt.Sprintf("%.2f of %s", f.Ratio, f.Baseline)
+		}
+		rows[i] = []any{f.Name, fmt.Sprintf("%.4g", f.Value), f.Unit, f.Note, ratio}
+	}
+	return p.printTable([]string{"WHAT", "VALUE", "UNIT", "HOW", "RATIO"}, rows)
 }

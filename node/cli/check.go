@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/agent"
+	"workmanager/node/doctor"
 	"workmanager/node/status"
 	"workmanager/web/api"
 )
@@ -71,7 +72,7 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 		if left < 7 {
 			list = &grave
 		}
-		note(list, left < warnDays, "a certificate ends in %s", jobs.Plural(max(left, 0), "day"))
+		note(list, left < doctor.WarnDays, "a certificate ends in %s", jobs.Plural(max(left, 0), "day"))
 	}
 	if at := s.AllKinds.UnservedSince; at != nil && oldest > 0 {
 		age := s.Now.Sub(*at)
@@ -84,11 +85,11 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 		note(&light, age > oldest, "the oldest job waits for %s", roughly(age))
 	}
 	light = append(light, status.Apart(&s, lag)...)
-	note(&light, inSeconds(s.Peer.SkewSeconds).Abs() >= failSkew, "the clocks of the two nodes differ by %s", roughly(inSeconds(s.Peer.SkewSeconds).Abs()))
+	note(&light, inSeconds(s.Peer.SkewSeconds).Abs() >= doctor.FailSkew, "the clocks of the two nodes differ by %s", roughly(inSeconds(s.Peer.SkewSeconds).Abs()))
 	note(&light, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
 	note(&light, s.Fleet.Leader && s.Fleet.Paused != "", "launches pause: %s", s.Fleet.Paused)
 	for _, u := range s.Unconfined {
-		light = append(light, fmt.Sprintf("%s (%s)", describeUnconfined(u), agent.SandboxHint(u.Cause)))
+		light = append(light, fmt.Sprintf("%s (%s)", doctor.DescribeUnconfined(u), agent.SandboxHint(u.Cause)))
 	}
 	code := checkOK
 	switch {

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node"
+	"workmanager/node/doctor"
 	"workmanager/node/keys"
 )
 
@@ -138,7 +139,7 @@ func (p *program) node(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if host, _, err := net.SplitHostPort(cfg.Listen); err == nil && loopbackName(host, n.Addr()) {
+	if host, _, err := net.SplitHostPort(cfg.Listen); err == nil && doctor.IsLoopbackName(host, n.Addr()) {
 		log.Warn("the name in --listen is of loopback on this machine: nobody else reaches the node there", "listen", cfg.Listen, "address", n.Addr())
 	}
 	switch f := format(c); {

@@ -66,7 +66,7 @@ func TestMain(m *testing.M) {
 // $OPEN the same one as other machines see it, and $DEAD another where nobody ever
 // will. The condition [race] is for what has no concurrency.
 func TestScript(t *testing.T) {
-	t.Parallel() // with the demo
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		UpdateScripts:       *update,

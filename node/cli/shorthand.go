@@ -11,6 +11,7 @@ var (
 	number     = display.Number
 	printable  = display.Printable
 	fit        = display.Fit
+	inSeconds  = display.Seconds
 	columns    = display.Columns
 	isTerminal = screen.IsTerminal
 	widthOf    = screen.Width

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/doctor"
 	"workmanager/node/status"
 	"workmanager/web/api"
 )
@@ -105,7 +106,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 	if n := s.Audit.Disputed + s.Audit.Doubted; n > 0 {
 		fmt.Fprintf(p.stdout, "%s to be recomputed.\n", jobs.Plural(n, "value"))
 	}
-	for _, line := range append(append(shareOf(s), peerTrouble(s)...), certTrouble(s)...) {
+	for _, line := range append(append(shareOf(s), doctor.PeerProblems(s)...), certTrouble(s)...) {
 		fmt.Fprintln(p.stdout, line)
 	}
 	state := "healthy"
@@ -175,7 +176,7 @@ func (p *program) printPeer(s api.Status) error {
 	case !peer.Complete:
 		copied = "not complete"
 	}
-	compared, clock := "not yet", skew(peer.SkewSeconds)
+	compared, clock := "not yet", doctor.DescribeSkew(peer.SkewSeconds)
 	if peer.Session == "down" {
 		clock = "not known"
 	}
@@ -218,33 +219,6 @@ func peerState(peer api.PeerStatus) string {
 	return "healthy"
 }
 
-// warnSkew is the clock difference from which status warns.
-const warnSkew = 500 * time.Millisecond
-
-// peerTrouble returns a sentence for each problem of the pair.
-func peerTrouble(s api.Status) []string {
-	peer := s.Peer
-	name := cmp.Or(peer.Node, "the peer")
-	var out []string
-	say := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	for _, why := range status.Apart(&s, status.InFlight) {
-		say("%s.", strings.ToUpper(why[:1])+why[1:])
-	}
-	if c := peer.Compare; c.Alarms > 0 {
-		say("ALARM: %s damaged, or different at the two nodes again after a repair; see the node's log.", jobs.Plural(c.Alarms, "job"))
-	}
-	if c := peer.Compare; c.Error != "" {
-		say("The last comparison of the two nodes failed: %s.", c.Error)
-	}
-	if d := inSeconds(peer.SkewSeconds); d.Abs() >= warnSkew && peer.Session != "down" {
-		say("The clock of %s is %s.", name, skew(peer.SkewSeconds))
-	}
-	return out
-}
-
-// warnDays is how long before a certificate expires the warnings begin.
-const warnDays = 30
-
 // certTrouble returns a sentence for each certificate that expires soon.
 func certTrouble(s api.Status) []string {
 	c := s.Certificate
@@ -252,28 +226,14 @@ func certTrouble(s api.Status) []string {
 		return nil
 	}
 	var out []string
-	if c.DaysLeft < warnDays {
+	if c.DaysLeft < doctor.WarnDays {
 		out = append(out, fmt.Sprintf("The certificate of %s expires in %s, on %s: workmanager init --renew.", s.Node, jobs.Plural(max(c.DaysLeft, 0), "day"), c.ExpiresAt.Format(time.DateOnly)))
 	}
-	if c.CADaysLeft < warnDays {
+	if c.CADaysLeft < doctor.WarnDays {
 		out = append(out, fmt.Sprintf("The certificate authority of the pair expires in %s, on %s: create new keys.", jobs.Plural(max(c.CADaysLeft, 0), "day"), c.CAExpiresAt.Format(time.DateOnly)))
 	}
 	return out
 }
-
-// skew is the difference of a clock from this node's, in words.
-func skew(seconds float64) string {
-	d := inSeconds(seconds)
-	switch {
-	case d.Abs() < 10*time.Millisecond:
-		return "in step"
-	case d > 0:
-		return roughly(d) + " ahead"
-	}
-	return roughly(-d) + " behind"
-}
-
-func inSeconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
 // forecast is the node's sentence on the queue, the one that its page shows,
 // with the clock of here.

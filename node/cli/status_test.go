@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/node/doctor"
 	"workmanager/web/api"
 )
 
@@ -66,7 +67,7 @@ func TestPeerTrouble(t *testing.T) {
 		"in step": {func(s *api.Status) { s.Peer.SkewSeconds = -0.4 }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := strings.Join(peerTrouble(pairStatus(row.change)), "\n"); got != row.want {
+			if got := strings.Join(doctor.PeerProblems(pairStatus(row.change)), "\n"); got != row.want {
 				t.Errorf("got  %q\nwant %q", got, row.want)
 			}
 		})

@@ -20,6 +20,9 @@ func Number(f float64) string {
 	return humanize.FtoaWithDigits(v, 1) + strings.ToUpper(prefix)
 }
 
+// Seconds converts the seconds of a JSON field to a duration.
+func Seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
 // Duration formats d with at most two units, as in 1m30s.
 func Duration(d time.Duration) string {
 	const day = 24 * time.Hour

@@ -1,4 +1,4 @@
-package cli
+package demo
 
 import (
 	"bytes"
@@ -14,8 +14,8 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// demoBinary builds the program: the demo starts itself, which a test binary
-// must not.
+// demoBinary builds workmanager. The demo starts its own executable, so it cannot run inside
+// the test binary.
 func demoBinary(t *testing.T) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "workmanager")
@@ -25,7 +25,7 @@ func demoBinary(t *testing.T) string {
 	return name
 }
 
-// startDemo starts the demo with a folder for temporary files of its own.
+// startDemo starts the demo with its own TMPDIR.
 func startDemo(t *testing.T, binary string) (cmd *exec.Cmd, stdout, stderr *jobstest.Buffer, dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -36,7 +36,7 @@ func startDemo(t *testing.T, binary string) (cmd *exec.Cmd, stdout, stderr *jobs
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Process.Kill() }) // it has ended
+	t.Cleanup(func() { _ = cmd.Process.Kill() })
 	return cmd, stdout, stderr, dir
 }
 
@@ -48,16 +48,14 @@ func running(t *testing.T, word string) (pids []string) {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		if b, err := os.ReadFile(name); err == nil && bytes.Contains(b, []byte(word)) { // err: it has ended
+		if b, err := os.ReadFile(name); err == nil && bytes.Contains(b, []byte(word)) { // the process may have exited
 			pids = append(pids, strings.Split(name, "/")[2])
 		}
 	}
 	return pids
 }
 
-// TestDemo runs the demo to its end: nothing is lost or wrong, and nothing is
-// left behind.
-func TestDemo(t *testing.T) {
+func TestDemo_losesNothingAndCleansUp(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	cmd, stdout, stderr, dir := startDemo(t, demoBinary(t))
@@ -68,7 +66,7 @@ func TestDemo(t *testing.T) {
 	t.Logf("%v\n%s\n%s", time.Since(begin), stderr, stdout)
 	for _, want := range []string{"on both disks", "taken over", "values checked", "longest stall"} {
 		if !strings.Contains(stdout.String(), want) {
-			t.Errorf("stdout does not tell of %q", want)
+			t.Errorf("stdout lacks %q", want)
 		}
 	}
 	if want := "200 of 200 outputs are right"; !strings.Contains(stderr.String(), want) {
@@ -81,11 +79,11 @@ func TestDemo(t *testing.T) {
 			}
 		}
 	}
-	demoIsGone(t, dir)
+	checkCleanedUp(t, dir)
 }
 
-// demoIsGone checks that neither a process nor a file of a demo is left.
-func demoIsGone(t *testing.T, dir string) {
+// checkCleanedUp checks that no process or file of the demo is left.
+func checkCleanedUp(t *testing.T, dir string) {
 	t.Helper()
 	if pids := running(t, dir); len(pids) > 0 {
 		t.Errorf("processes %v are left", pids)
@@ -96,8 +94,7 @@ func demoIsGone(t *testing.T, dir string) {
 	}
 }
 
-// TestDemoInterrupted interrupts the demo in the middle.
-func TestDemoInterrupted(t *testing.T) {
+func TestDemo_cleansUpAfterSignal(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	binary := demoBinary(t)
@@ -113,13 +110,13 @@ func TestDemoInterrupted(t *testing.T) {
 			}
 			err := cmd.Wait()
 			if sig == syscall.SIGKILL {
-				within(t, time.Minute, func() bool { return len(running(t, dir)) == 0 }) // by the system
+				within(t, time.Minute, func() bool { return len(running(t, dir)) == 0 }) // by Pdeathsig
 				return
 			}
-			if code := cmd.ProcessState.ExitCode(); code != exitInterrupted {
-				t.Errorf("exit code %d (%v), want %d\n%s%s", code, err, exitInterrupted, stdout, stderr)
+			if code := cmd.ProcessState.ExitCode(); code != 130 {
+				t.Errorf("exit code %d (%v), want 130\n%s%s", code, err, stdout, stderr)
 			}
-			demoIsGone(t, dir)
+			checkCleanedUp(t, dir)
 		})
 	}
 }

@@ -1,4 +1,4 @@
-package cli
+package demo
 
 import (
 	"errors"
@@ -16,31 +16,31 @@ import (
 	"workmanager/web/client"
 )
 
-// demoNode is a place for a node: its processes come and go.
-type demoNode struct {
-	*demoProcess
+// node is a node of the pair. Its address and data folder stay the same across restarts.
+type node struct {
+	*process
 	name, listen, dir string
 	client            *client.Client
 }
 
-// demoProcess is a command of this program, which may be started more than once.
-type demoProcess struct {
-	what      string // for people
+// process is a command of this binary that may be started more than once.
+type process struct {
+	title     string // name in messages
 	folder    string
 	args, env []string
-	log       string // a file
+	log       string // path of the file for stderr
 	cmd       *exec.Cmd
 	exited    chan struct{}
 }
 
-// process returns a command that ends with the demo.
-func (d *demo) process(what string, args ...string) *demoProcess {
-	p := &demoProcess{what: what, folder: d.dir, args: args, log: filepath.Join(d.dir, what+".log")}
+// newProcess returns a process that cleanUp will kill.
+func (d *demo) newProcess(what string, args ...string) *process {
+	p := &process{title: what, folder: d.dir, args: args, log: filepath.Join(d.dir, what+".log")}
 	d.processes = append(d.processes, p)
 	return p
 }
 
-// freeAddrs returns loopback addresses that nobody uses, by TCP or UDP.
+// freeAddrs returns n loopback addresses that are free for both TCP and UDP.
 func freeAddrs(n int) ([]string, error) {
 	var addrs []string
 	var held []io.Closer
@@ -49,8 +49,7 @@ func freeAddrs(n int) ([]string, error) {
 			_ = h.Close() // nothing was sent
 		}
 	}()
-	// They are below the range of those that outgoing connections get: a node that is
-	// started again finds its own free.
+	// These ports are below the ephemeral range, so a restarted node finds its ports still free.
 	const first, last, most = 20_000, 32_000, 1000
 	for tries := 0; len(addrs) < n; tries++ {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", first+(os.Getpid()*61+tries)%(last-first)))
@@ -71,25 +70,23 @@ func freeAddrs(n int) ([]string, error) {
 	return addrs, nil
 }
 
-// start runs the process. It dies with this one where the system can do
-// that.
-func (p *demoProcess) start() error {
+func (p *process) start() error {
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find this program: %w", err)
 	}
 	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return fmt.Errorf("open the log of %s: %w", p.what, err)
+		return fmt.Errorf("open the log of %s: %w", p.title, err)
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // the child has its own descriptor
 	p.cmd = exec.Command(self, p.args...)
 	p.cmd.Stderr, p.cmd.Dir = log, p.folder
 	p.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") })
 	p.cmd.Env = append(p.cmd.Env, p.env...)
-	p.cmd.SysProcAttr = dieWithUs()
+	p.cmd.SysProcAttr = dieWithParent()
 	if err := p.cmd.Start(); err != nil {
-		return fmt.Errorf("start %s: %w", p.what, err)
+		return fmt.Errorf("start %s: %w", p.title, err)
 	}
 	p.exited = make(chan struct{})
 	go func(cmd *exec.Cmd, exited chan struct{}) { // kill waits for it
@@ -99,9 +96,9 @@ func (p *demoProcess) start() error {
 	return nil
 }
 
-// dieWithUs lets a process end with this one on Linux, where the system can do
-// that; the field is on no other.
-func dieWithUs() *syscall.SysProcAttr {
+// dieWithParent returns attributes that kill a child when this process dies. Only Linux has
+// the field, hence the reflection.
+func dieWithParent() *syscall.SysProcAttr {
 	a := &syscall.SysProcAttr{}
 	if f := reflect.ValueOf(a).Elem().FieldByName("Pdeathsig"); f.IsValid() {
 		f.Set(reflect.ValueOf(syscall.SIGKILL))
@@ -109,19 +106,19 @@ func dieWithUs() *syscall.SysProcAttr {
 	return a
 }
 
-// kill ends the process as a power cut would, and waits for it.
-func (p *demoProcess) kill() error {
+// kill sends SIGKILL and waits for the process.
+func (p *process) kill() error {
 	if p.cmd == nil || p.cmd.Process == nil {
 		return nil
 	}
 	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return fmt.Errorf("kill %s: %w", p.what, err)
+		return fmt.Errorf("kill %s: %w", p.title, err)
 	}
 	<-p.exited
 	return nil
 }
 
-func (p *demoProcess) ended() bool {
+func (p *process) hasExited() bool {
 	select {
 	case <-p.exited:
 		return true
@@ -134,17 +131,17 @@ func (p *demoProcess) ended() bool {
 func (d *demo) loseMachine() error {
 	a := d.nodes[0]
 	err := a.kill()
-	for _, w := range d.workers[:demoWorkers/2] {
+	for _, w := range d.workers[:numWorkers/2] {
 		err = errors.Join(err, w.kill())
 	}
 	return errors.Join(err, os.RemoveAll(a.dir))
 }
 
-// end leaves nothing behind.
-func (d *demo) end() {
+// cleanUp kills all processes and removes the temporary folder.
+func (d *demo) cleanUp() {
 	for _, n := range d.processes {
 		if err := n.kill(); err != nil {
-			d.say("%v", err)
+			d.logf("%v", err)
 		}
 	}
 	for _, n := range d.nodes {
@@ -157,12 +154,12 @@ func (d *demo) end() {
 	}
 	if d.dir != "" {
 		if err := os.RemoveAll(d.dir); err != nil {
-			d.say("not removed: %v", err)
+			d.logf("not removed: %v", err)
 		}
 	}
 }
 
-// showLogs prints what the processes said last.
+// showLogs prints the end of each process's log.
 func (d *demo) showLogs() {
 	for _, n := range d.processes {
 		b, err := os.ReadFile(n.log)
@@ -170,9 +167,9 @@ func (d *demo) showLogs() {
 			continue // it never ran
 		}
 		lines := strings.Split(strings.TrimSpace(string(b)), "\n")
-		fmt.Fprintf(d.p.stderr, "%s said last:\n", n.what)
+		fmt.Fprintf(d.log, "%s said last:\n", n.title)
 		for _, l := range lines[max(0, len(lines)-8):] {
-			fmt.Fprintln(d.p.stderr, "  "+l)
+			fmt.Fprintln(d.log, "  "+l)
 		}
 	}
 }

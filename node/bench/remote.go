@@ -1,4 +1,4 @@
-package cli
+package bench
 
 import (
 	"context"
@@ -12,46 +12,44 @@ import (
 	"workmanager/web/api"
 )
 
-// The jobs of the remote figure: so short that calls, leases and commits cost as
-// much as the computing where they are not gathered.
+// The jobs for the remote worker are so short that requests, leases and commits would cost as
+// much as the hashing if they were not batched.
 const (
 	remoteJobs       = 100_000
 	remoteIterations = 1000
 )
 
-// remote measures what a worker on loopback makes of short jobs, on one core,
-// beside what that core computes when nothing else runs.
+// remote compares a one-core worker on loopback with the bare hash kernel.
 func (b *queueBench) remote(ctx context.Context) error {
-	base, got, err := b.beside(ctx,
-		func() (float64, error) { return kernelRate(ctx, b.lasting/2), ctx.Err() },
+	base, got, err := b.withBaseline(ctx,
+		func() (float64, error) { return kernelRate(ctx, b.Duration/2), ctx.Err() },
 		func() (load, error) { return b.remoteOnce(ctx) })
 	if err != nil {
 		return err
 	}
-	b.add(figure{Name: "kernel alone", Value: base / 1e6, Unit: "M hashes/s", Note: hashchain.Choice(hashchain.Lanes()) + ", all lanes full, one core"})
-	b.add(figure{Name: "one remote worker", Value: got.Rate / 1e6, Unit: "M hashes/s", Baseline: "kernel alone", Ratio: got.Rate / base,
+	b.add(Figure{Name: "kernel alone", Value: base / 1e6, Unit: "M hashes/s", Note: hashchain.Choice(hashchain.Lanes()) + ", all lanes full, one core"})
+	b.add(Figure{Name: "one remote worker", Value: got.Rate / 1e6, Unit: "M hashes/s", Baseline: "kernel alone", Ratio: got.Rate / base,
 		Note: fmt.Sprintf("%d jobs of %d iterations from a backlog, leased, computed on one core, kept", remoteJobs, remoteIterations)})
 	return nil
 }
 
-// kernelRate returns the hashes a second of one core with all lanes full.
-func kernelRate(ctx context.Context, lasting time.Duration) float64 {
+// kernelRate returns the hashes per second of one core with all lanes full.
+func kernelRate(ctx context.Context, duration time.Duration) float64 {
 	hashchain.Calibrate()
 	e := hashchain.NewExecutor[int](0)
 	for i := range e.Lanes() {
 		e.Add(hashchain.Chain[int]{Tag: i, Done: 1, Iterations: 1 << 50})
 	}
 	hashes, begin := uint64(0), time.Now()
-	for time.Since(begin) < lasting && ctx.Err() == nil {
+	for time.Since(begin) < duration && ctx.Err() == nil {
 		hashes += e.Advance(hashchain.Chunk)
 	}
 	return float64(hashes) / time.Since(begin).Seconds()
 }
 
-// remoteOnce returns the hashes a second from the start of the worker until the
-// node has the last value.
+// remoteOnce measures hashes per second, from the worker's start until the node has all values.
 func (b *queueBench) remoteOnce(ctx context.Context) (load, error) {
-	n, err := b.node(ctx, "remote", "--workers", "0")
+	n, err := b.startNode(ctx, "remote", "--workers", "0")
 	if err != nil {
 		return load{}, err
 	}
@@ -63,18 +61,18 @@ func (b *queueBench) remoteOnce(ctx context.Context) (load, error) {
 		return load{}, errors.Join(fmt.Errorf("find this binary: %w", err), n.stop())
 	}
 	w := &child{cmd: exec.CommandContext(ctx, self, "worker", "--name", "bench", "--cores", "1", "--node", n.url)}
-	w.cmd.Env = ownEnvironment()
+	w.cmd.Env = childEnv()
 	begin := time.Now()
 	if err := w.cmd.Start(); err != nil {
 		return load{}, errors.Join(fmt.Errorf("start a worker: %w", err), n.stop())
 	}
-	took, err := completed(ctx, n.url, remoteJobs, begin)
+	took, err := waitCompleted(ctx, n.url, remoteJobs, begin)
 	return load{Rate: remoteJobs * remoteIterations / took.Seconds()}, errors.Join(err, w.stop(), n.stop())
 }
 
-// completed waits until a node has so many values, and returns how long that took
-// from begin. It gives up when there is none more for 30 s.
-func completed(ctx context.Context, url string, n int64, begin time.Time) (time.Duration, error) {
+// waitCompleted waits until a node has completed n jobs, and returns the time since begin.
+// It gives up after 30 s without progress.
+func waitCompleted(ctx context.Context, url string, n int64, begin time.Time) (time.Duration, error) {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	seen, at := int64(-1), begin

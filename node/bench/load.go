@@ -1,4 +1,4 @@
-package cli
+package bench
 
 import (
 	"bufio"
@@ -21,7 +21,7 @@ import (
 	"workmanager/ec2/awscloud"
 )
 
-// load is what a generator measured.
+// load is the result of a load generator.
 type load struct {
 	Generator string        `json:"generator"`
 	Rate      float64       `json:"per_second"`
@@ -30,17 +30,16 @@ type load struct {
 	Errors    int           `json:"errors"`
 }
 
-// put loads one URL with PUTs of a body over a number of connections: by wrk
-// where it is, since it takes less of the cores it shares with the node, else
-// by connections of our own.
-func put(ctx context.Context, generator, url string, body []byte, connections int, lasting time.Duration) (load, error) {
+// put sends PUT requests to url over several connections. It prefers wrk, which takes less
+// CPU from the node than the built-in generator.
+func put(ctx context.Context, generator, url string, body []byte, connections int, duration time.Duration) (load, error) {
 	if _, err := exec.LookPath("wrk"); err == nil && generator != "go" {
-		return putWrk(ctx, url, body, connections, lasting)
+		return putWrk(ctx, url, body, connections, duration)
 	}
 	if generator == "wrk" {
 		return load{}, errors.New("wrk is not on this machine: install it, or use --generator go")
 	}
-	return putGo(ctx, url, body, connections, lasting)
+	return putGo(ctx, url, body, connections, duration)
 }
 
 var (
@@ -50,7 +49,7 @@ var (
 	wrkErrors = regexp.MustCompile(`Non-2xx or 3xx responses: ([0-9]+)`)
 )
 
-func putWrk(ctx context.Context, url string, body []byte, connections int, lasting time.Duration) (load, error) {
+func putWrk(ctx context.Context, url string, body []byte, connections int, duration time.Duration) (load, error) {
 	script, err := os.CreateTemp("", "workmanager-bench-*.lua")
 	if err != nil {
 		return load{}, fmt.Errorf("write the script of wrk: %w", err)
@@ -60,7 +59,7 @@ func putWrk(ctx context.Context, url string, body []byte, connections int, lasti
 	if err := errors.Join(err, script.Close()); err != nil {
 		return load{}, fmt.Errorf("write the script of wrk: %w", err)
 	}
-	out, err := exec.CommandContext(ctx, "wrk", "-t1", fmt.Sprint("-c", connections), fmt.Sprintf("-d%ds", max(int(lasting.Seconds()), 1)), "--latency", "-s", script.Name(), url).CombinedOutput()
+	out, err := exec.CommandContext(ctx, "wrk", "-t1", fmt.Sprint("-c", connections), fmt.Sprintf("-d%ds", max(int(duration.Seconds()), 1)), "--latency", "-s", script.Name(), url).CombinedOutput()
 	if err != nil {
 		return load{}, fmt.Errorf("wrk: %w: %s", err, out)
 	}
@@ -84,8 +83,8 @@ func putWrk(ctx context.Context, url string, body []byte, connections int, lasti
 	return l, nil
 }
 
-// putGo is a closed loop a connection: one request, its answer, the next.
-func putGo(ctx context.Context, url string, body []byte, connections int, lasting time.Duration) (load, error) {
+// putGo is the built-in generator. Each connection has one request in flight.
+func putGo(ctx context.Context, url string, body []byte, connections int, duration time.Duration) (load, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, url, bytes.NewReader(body))
 	if err != nil {
 		return load{}, err
@@ -95,8 +94,8 @@ func putGo(ctx context.Context, url string, body []byte, connections int, lastin
 	if err := req.Write(&raw); err != nil {
 		return load{}, err
 	}
-	end := time.Now().Add(lasting)
-	var mu sync.Mutex // guards the sums
+	end := time.Now().Add(duration)
+	var mu sync.Mutex // guards all, failed and first
 	var all []time.Duration
 	var failed int
 	var first error
@@ -157,8 +156,8 @@ type child struct {
 	url string
 }
 
-// spawn starts this binary with args and --listen on a free port, and waits
-// until it answers. It returns how long that took.
+// spawn starts this binary with args and --listen on a free port, and waits until it responds.
+// It also returns the start-up time.
 func spawn(ctx context.Context, args ...string) (*child, time.Duration, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -175,7 +174,7 @@ func spawn(ctx context.Context, args ...string) (*child, time.Duration, error) {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, self, append(args, "--listen", addr)...)
 	cmd.Stderr = &stderr
-	cmd.Env = ownEnvironment()
+	cmd.Env = childEnv()
 	begin := time.Now()
 	if err := cmd.Start(); err != nil {
 		return nil, 0, fmt.Errorf("start %s: %w", strings.Join(args, " "), err)
@@ -186,7 +185,7 @@ func spawn(ctx context.Context, args ...string) (*child, time.Duration, error) {
 	for time.Since(begin) < time.Minute {
 		res, err := http.Get(c.url + "/readyz")
 		if err == nil {
-			_ = res.Body.Close() // only the answer counts
+			_ = res.Body.Close()
 			return c, time.Since(begin), nil
 		}
 		select {
@@ -198,14 +197,13 @@ func spawn(ctx context.Context, args ...string) (*child, time.Duration, error) {
 	return nil, 0, errors.Join(fmt.Errorf("%s did not answer within a minute: %s", strings.Join(args, " "), stderr.Bytes()), c.stop())
 }
 
-// ownEnvironment is that of a process under measurement: no setting of this one
-// reaches it.
-func ownEnvironment() []string {
+// childEnv returns the environment for a child, without this process's WORKMANAGER_ settings.
+func childEnv() []string {
 	others := slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "WORKMANAGER_") })
 	return append(others, "WORKMANAGER_LOG_LEVEL=warn", awscloud.NoMetadata)
 }
 
-// stop ends the process as its operator would.
+// stop interrupts the process and waits for it.
 func (c *child) stop() error {
 	if err := c.cmd.Process.Signal(os.Interrupt); err != nil {
 		return fmt.Errorf("stop the process under measurement: %w", err)

@@ -1,4 +1,4 @@
-package cli
+package doctor
 
 import (
 	"path/filepath"
@@ -10,7 +10,7 @@ import (
 	"workmanager/node"
 )
 
-func TestDoctor_backups(t *testing.T) {
+func TestCheckBackups(t *testing.T) {
 	data, folder, now := t.TempDir(), t.TempDir(), time.Now()
 	s, err := store.Open(t.Context(), data, store.Options{Node: "a"})
 	if err != nil {
@@ -23,18 +23,18 @@ func TestDoctor_backups(t *testing.T) {
 	missing := filepath.Join(folder, "missing")
 	for _, tc := range []struct {
 		folder      string
-		asked       bool
+		isSet       bool
 		later       time.Duration
 		state, want string
 	}{
-		{folder, true, 26 * time.Hour, stateOK, "has 1 backup in"},
-		{folder, true, 31 * time.Hour, stateWarn, "old"},
-		{t.TempDir(), false, 0, stateWarn, "has no backups"},
-		{missing, false, 0, stateSkip, "does not exist"},
-		{missing, true, 0, stateFail, "no such file"},
+		{folder, true, 26 * time.Hour, OK, "has 1 backup in"},
+		{folder, true, 31 * time.Hour, Warn, "old"},
+		{t.TempDir(), false, 0, Warn, "has no backups"},
+		{missing, false, 0, Skip, "does not exist"},
+		{missing, true, 0, Fail, "no such file"},
 	} {
 		var d doctor
-		d.backups(t.Context(), tc.folder, tc.asked, now.Add(tc.later))
+		d.checkBackups(t.Context(), tc.folder, tc.isSet, now.Add(tc.later))
 		if len(d.found) != 1 || d.found[0].State != tc.state || !strings.Contains(d.found[0].What, tc.want) {
 			t.Errorf("%+v: got %+v", tc, d.found)
 		}

@@ -1,0 +1,233 @@
+// Package doctor implements the checks of 'workmanager doctor': keys, disk, backups, ports,
+// clocks, replication and AWS permissions. The checks change nothing.
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"workmanager/ec2"
+	"workmanager/ec2/awscloud"
+	"workmanager/jobs"
+	"workmanager/jobs/disk"
+	"workmanager/node/keys"
+	"workmanager/web/client"
+)
+
+// States of a Finding.
+const (
+	OK   = "ok"
+	Warn = "warn" // not urgent
+	Fail = "fail"
+	Skip = "skip" // could not be checked
+)
+
+// Finding is the result of one check.
+type Finding struct {
+	Check string `json:"check"`
+	State string `json:"state"`
+	What  string `json:"what"`
+	Next  string `json:"next,omitempty"` // the suggested fix
+}
+
+// Config says what to check. Most fields are the node's flags of the same name.
+type Config struct {
+	Timeout    time.Duration // for each response
+	EnvProblem string        // describes unknown WORKMANAGER_ variables, if there are any
+	Cluster    string
+	Keys       string // a node's key folder; optional
+	CA         string // a file; defaults to the one in Keys
+	CACopy     []byte // see client.Client.CACopy
+
+	// A missing folder is a failure only if the user named it.
+	DataDir, BackupDir           string
+	IsDataDirSet, IsBackupDirSet bool
+
+	Nodes   []string // API addresses
+	Token   string
+	Join    []string       // gossip addresses, besides those that the nodes report
+	Private *client.Client // if set, the private node is checked instead of Nodes
+	Fleet   Fleet
+}
+
+// Fleet holds the settings for a dry-run launch.
+type Fleet struct {
+	Kind, AMI, SecurityGroup string
+	Subnets, Types           []string
+	Spot                     bool
+}
+
+// Run runs all checks.
+func Run(ctx context.Context, cfg Config) []Finding {
+	if cfg.Keys != "" && cfg.CA == "" {
+		cfg.CA = filepath.Join(cfg.Keys, keys.CAFile)
+	}
+	d := newDoctor(cfg)
+	if cfg.EnvProblem == "" {
+		d.add("environment", OK, "", "every WORKMANAGER_ variable is known")
+	} else {
+		d.add("environment", Warn, "unset them, or correct the name: 'workmanager help environment' lists all", "%s", cfg.EnvProblem)
+	}
+	d.checkKeys()
+	d.checkDataDir(cfg.DataDir, cfg.IsDataDirSet)
+	d.checkBackups(ctx, cfg.BackupDir, cfg.IsBackupDirSet, time.Now())
+	if cfg.Private != nil {
+		d.checkPrivateNode(ctx, cfg.Private)
+	} else {
+		d.checkNodes(ctx, cfg.Nodes, cfg.Token, cfg.Join)
+	}
+	d.checkAWS(ctx, cfg.Fleet)
+	return d.found
+}
+
+type doctor struct {
+	Config
+	found  []Finding
+	silent map[string]bool // addresses that accept connections but do not respond
+}
+
+func newDoctor(cfg Config) *doctor { return &doctor{Config: cfg, silent: map[string]bool{}} }
+
+// add records a finding. fix is dropped if the state is OK.
+func (d *doctor) add(check, state, fix, format string, args ...any) {
+	if state == OK {
+		fix = ""
+	}
+	d.found = append(d.found, Finding{Check: check, State: state, What: fmt.Sprintf(format, args...), Next: fix})
+}
+
+// checkKeys checks a node's key folder for completeness, permissions and certificate expiry.
+func (d *doctor) checkKeys() {
+	if d.Keys == "" {
+		d.add("keys", Skip, "", "no --keys: a node on loopback needs none")
+		return
+	}
+	if _, err := os.Stat(filepath.Join(d.Keys, keys.CAKeyFile)); err == nil {
+		d.add("keys", Fail, "use one node's folder in it, and keep ca.key off the nodes: it can sign certificates for either",
+			"%s is the folder of the whole pair, and holds the key of its authority", d.Keys)
+		return
+	}
+	isOK := true
+	for name, secret := range map[string]bool{
+		keys.CAFile: false, keys.CertFile: false, keys.TokensFile: false,
+		keys.KeyFile: true, keys.GossipFile: true, keys.CredentialFile: true, keys.ReceiptFile: true,
+	} {
+		path := filepath.Join(d.Keys, name)
+		fi, err := os.Stat(path)
+		switch {
+		case err != nil:
+			isOK = false
+			d.add("keys", Fail, "copy the node's folder from the output of 'workmanager init' again", "%v", err)
+		case secret && fi.Mode().Perm()&0o077 != 0:
+			isOK = false
+			d.add("keys", Fail, "chmod 600 "+path, "other users can read %s: its mode is %04o", path, fi.Mode().Perm())
+		}
+	}
+	if fi, err := os.Stat(d.Keys); err == nil && fi.Mode().Perm()&0o022 != 0 {
+		isOK = false
+		d.add("keys", Fail, "chmod 700 "+d.Keys, "other users can change the files in %s: its mode is %04o", d.Keys, fi.Mode().Perm())
+	}
+	if isOK {
+		d.add("keys", OK, "", "%s is complete, and only its owner can read the secrets", d.Keys)
+	}
+	expiry, err := keys.Check(keys.Files{Dir: d.Keys}, time.Now())
+	if err != nil {
+		d.add("certificate", Fail, "where ca.key is: 'workmanager init --out DIR --renew', then copy the folder to the node; it loads it without a restart", "%v", err)
+		return
+	}
+	d.checkExpiry("certificate", "the certificate in "+d.Keys, expiry.Node, "where ca.key is: 'workmanager init --out DIR --renew', then copy node.crt and node.key to the node")
+	d.checkExpiry("authority", "the authority in "+d.Keys, expiry.CA, "make keys for both nodes with 'workmanager init', and start both with them")
+}
+
+func (d *doctor) checkExpiry(check, what string, at time.Time, next string) {
+	left := time.Until(at)
+	switch day := at.UTC().Format(time.DateOnly); {
+	case left <= 0:
+		d.add(check, Fail, next, "%s expired on %s", what, day)
+	case left < WarnDays*24*time.Hour:
+		d.add(check, Warn, next, "%s expires in %s, on %s", what, jobs.Plural(left/(24*time.Hour), "day"), day)
+	default:
+		d.add(check, OK, "", "%s is valid until %s", what, day)
+	}
+}
+
+// checkDataDir checks the permissions and the free space of the node's data folder.
+func (d *doctor) checkDataDir(dir string, isSet bool) {
+	fi, err := os.Stat(dir)
+	if err != nil {
+		if isSet {
+			d.add("data folder", Fail, "give the --data-dir of the node; it creates the folder at its first start", "%v", err)
+		} else {
+			d.add("data folder", Skip, "", "%s does not exist, and no --data-dir was given", dir)
+		}
+		return
+	}
+	if perm := fi.Mode().Perm(); perm&0o077 != 0 {
+		d.add("data folder", Fail, "chmod 700 "+dir, "other users can read %s: its mode is %04o, and values may be key material", dir, perm)
+	}
+	var bytes int64
+	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // unreadable files are not counted
+		if err == nil && !e.IsDir() {
+			if fi, err := e.Info(); err == nil {
+				bytes += fi.Size()
+			}
+		}
+		return nil
+	})
+	space, err := disk.Stat(dir)
+	if err != nil {
+		d.add("disk", Fail, "check the file system", "%v", err)
+		return
+	}
+	free, all := space.Free, space.Total
+	what := fmt.Sprintf("%s has %s of %s free; the database takes %s", dir, humanize.IBytes(uint64(free)), humanize.IBytes(uint64(all)), humanize.IBytes(uint64(bytes)))
+	next := "free disk space or enlarge the disk; a shorter --retention shrinks the database over time"
+	switch {
+	case free < space.Reserve():
+		d.add("disk", Fail, next, "%s: new jobs are refused", what)
+	case free < min(all/10, 1<<30):
+		d.add("disk", Warn, next, "%s", what)
+	default:
+		d.add("disk", OK, "", "%s", what)
+	}
+}
+
+// checkAWS checks the permissions that an EC2 fleet needs.
+func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
+	if f.Kind != "ec2" {
+		d.add("AWS", Skip, "", "--fleet is %s: no permissions are needed", f.Kind)
+		return
+	}
+	if f.AMI == "" || len(f.Subnets) == 0 || len(f.Types) == 0 || d.Cluster == "" {
+		d.add("AWS", Warn, "give --cluster, --ami, --subnets and --types as the node has them; the node logs those that it chose itself", "the permissions were not checked")
+		return
+	}
+	id, zone, _ := strings.Cut(f.Subnets[0], "=")
+	ctx, cancel := context.WithTimeout(ctx, 10*d.Timeout)
+	defer cancel()
+	a, err := awscloud.New(ctx, awscloud.Config{Cluster: d.Cluster, Image: f.AMI, SecurityGroup: f.SecurityGroup})
+	if err != nil {
+		d.add("AWS", Fail, "set AWS_REGION, and attach a role to the instance", "%v", err)
+		return
+	}
+	r := ec2.Request{Slot: ec2.Slot{Offer: ec2.Offer{Type: f.Types[0], Subnet: id, Zone: zone, Spot: f.Spot}}}
+	for _, right := range a.Permissions(ctx, r) {
+		switch {
+		case right.Err == nil:
+			d.add("AWS", OK, "", "may %s: %s", right.Action, right.Note)
+		case right.FreePlan:
+			d.add("AWS", Fail, ec2.FreePlanAdvice, "the account is on the Free plan, which excludes %s", r.Type)
+		case right.Denied:
+			d.add("AWS", Fail, "allow "+right.Action+" in the role of the nodes; 'scripts/setup.sh' creates such a role", "may not %s: %v", right.Action, right.Err)
+		default:
+			d.add("AWS", Fail, "correct the setting named in the error, or wait if EC2 does not answer", "%s failed: %v", right.Action, right.Err)
+		}
+	}
+}

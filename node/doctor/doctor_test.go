@@ -1,0 +1,145 @@
+package doctor
+
+import (
+	"encoding/json"
+	"encoding/pem"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/ec2"
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
+)
+
+// Encrypted gossip is skipped without keys, and a stopped process is not reported as a firewall.
+func TestCheckNodes_unresponsivePeer(t *testing.T) {
+	tier.Long(t)                                    // waits for timeouts
+	frozen, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never responds
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.Close()
+	for name, tc := range map[string]struct {
+		keys string
+		skip string
+	}{
+		"without_keys": {"", "encrypted gossip needs --keys"},
+		"with_keys":    {t.TempDir(), "that node does not answer"},
+	} {
+		s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			_ = json.NewEncoder(w).Encode(api.Status{Node: "a", Now: time.Now(), Writable: true, Version: "1",
+				Peer: api.PeerStatus{Session: "down", Node: "b", API: frozen.Addr().String(), Gossip: "127.0.0.1:1"}})
+		}))
+		ca := filepath.Join(t.TempDir(), "ca.crt")
+		if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		d := newDoctor(Config{Timeout: 2 * time.Second, CA: ca, Keys: tc.keys})
+		d.checkNodes(t.Context(), []string{s.URL}, "", nil)
+		s.Close()
+		var text strings.Builder
+		for _, f := range d.found {
+			text.WriteString(f.State + " " + f.Check + ": " + f.What + " | " + f.Next + "\n")
+		}
+		for _, want := range []string{
+			"ok port: the API at ", "fail port: b's API at " + frozen.Addr().String() + " accepts connections but does not answer within 2s | " + unresponsiveFix,
+			"| " + unresponsiveFix, "skip port: gossip at 127.0.0.1:1: skipped: " + tc.skip,
+		} {
+			if !strings.Contains(text.String(), want) {
+				t.Errorf("%s: findings lack %q:\n%s", name, want, &text)
+			}
+		}
+		if strings.Contains(text.String(), "UDP") || strings.Contains(text.String(), "security group") {
+			t.Errorf("%s: findings blame a firewall:\n%s", name, &text)
+		}
+	}
+}
+
+func TestCheckNodes_readsCAInAnyEncoding(t *testing.T) {
+	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(api.Status{Node: "a", Now: time.Now(), Writable: true})
+	}))
+	defer s.Close()
+	text := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}))
+	utf16 := "\xFF\xFE" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
+	for text, want := range map[string]string{"\uFEFF" + text: OK, utf16: OK, "none": Fail} {
+		ca := filepath.Join(t.TempDir(), "ca.crt")
+		if err := os.WriteFile(ca, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		d := newDoctor(Config{Timeout: 2 * time.Second, CA: ca})
+		d.checkNodes(t.Context(), []string{s.URL}, "", nil)
+		i := slices.IndexFunc(d.found, func(f Finding) bool { return f.Check == "certificate" })
+		if i < 0 || d.found[i].State != want || strings.Contains(d.found[i].What, "nil") {
+			t.Errorf("%.9q: %+v, want the certificate %s", text, d.found, want)
+		}
+	}
+}
+
+func TestCheckNodes_skipsGossipWithoutKey(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	d := newDoctor(Config{Timeout: time.Second, Keys: t.TempDir()})
+	d.checkNodes(t.Context(), nil, "", []string{ln.Addr().String()})
+	if len(d.found) != 1 || d.found[0].State != Skip || !strings.Contains(d.found[0].What, "has no gossip.key") {
+		t.Errorf("found %+v, want gossip skipped", d.found)
+	}
+}
+
+func TestCheckStatus_fixDependsOnWriteProblem(t *testing.T) {
+	for name, tc := range map[string]struct{ why, refused, next string }{
+		"disk":               {"1 MiB left on the disk", "", "make room"},
+		"disk_of_a_stranger": {"1 MiB left on the disk", "cluster: the nodes are of two pairs", "make room"},
+		"twin":               {"another node named b runs at h:1", "twin: another node named b runs at h:1", "stop one of the two"},
+	} {
+		d := &doctor{}
+		d.checkStatus(api.Status{Node: "b", WriteProblem: tc.why, Peer: api.PeerStatus{Session: "down", Refused: tc.refused}})
+		if got := d.found[0]; got.Check != "database" || got.State != Fail || !strings.HasPrefix(got.Next, tc.next) {
+			t.Errorf("%s: %+v, want the fix %q", name, got, tc.next)
+		}
+	}
+}
+
+func TestIsLoopbackName(t *testing.T) {
+	for _, tc := range []struct {
+		host, addr string
+		want       bool
+	}{
+		{"box", "127.0.1.1:5000", true}, {"box", "10.0.0.1:5000", false}, {"localhost", "127.0.0.1:5000", false},
+		{"127.0.0.1", "127.0.0.1:5000", false}, {"", "127.0.0.1:5000", false}, {"box", "[::1]:5000", true},
+	} {
+		if got := IsLoopbackName(tc.host, tc.addr); got != tc.want {
+			t.Errorf("IsLoopbackName(%s, %s) = %t", tc.host, tc.addr, got)
+		}
+	}
+}
+
+func TestCheckFleet_reportsPause(t *testing.T) {
+	for name, tc := range map[string]struct {
+		fleet api.FleetStatus
+		want  string
+	}{
+		"free plan, as a client": {api.FleetStatus{Paused: ec2.FreePlanAdvice, PausePublic: true}.Totals(), "--types c7i-flex.large"},
+		"rejected, as a client":  {api.FleetStatus{Paused: "UnauthorizedOperation"}.Totals(), "an operator's token"},
+		"rejected":               {api.FleetStatus{Paused: "UnauthorizedOperation"}, "UnauthorizedOperation"},
+		"by an operator":         {api.FleetStatus{Paused: ec2.OperatorPause, PauseAsked: true}, "fleet resume"},
+	} {
+		d := &doctor{}
+		d.checkFleet("node a", tc.fleet)
+		if len(d.found) != 1 || !strings.Contains(d.found[0].What+d.found[0].Next, tc.want) {
+			t.Errorf("%s: found %+v, want %q", name, d.found, tc.want)
+		}
+	}
+}
