@@ -37,7 +37,7 @@ func put(ctx context.Context, generator, url string, body []byte, connections in
 		return putWrk(ctx, url, body, connections, duration)
 	}
 	if generator == "wrk" {
-		return load{}, errors.New("wrk is not on this machine: install it, or use --generator go")
+		return load{}, errors.New("wrk not found: install it, or use --generator go")
 	}
 	return putGo(ctx, url, body, connections, duration)
 }
@@ -52,12 +52,12 @@ var (
 func putWrk(ctx context.Context, url string, body []byte, connections int, duration time.Duration) (load, error) {
 	script, err := os.CreateTemp("", "workmanager-bench-*.lua")
 	if err != nil {
-		return load{}, fmt.Errorf("write the script of wrk: %w", err)
+		return load{}, fmt.Errorf("write the wrk script: %w", err)
 	}
 	defer os.Remove(script.Name())
 	_, err = fmt.Fprintf(script, "wrk.method = 'PUT'\nwrk.body = string.rep('x', %d)\nwrk.headers['Content-Type'] = 'application/octet-stream'\n", len(body))
 	if err := errors.Join(err, script.Close()); err != nil {
-		return load{}, fmt.Errorf("write the script of wrk: %w", err)
+		return load{}, fmt.Errorf("write the wrk script: %w", err)
 	}
 	out, err := exec.CommandContext(ctx, "wrk", "-t1", fmt.Sprint("-c", connections), fmt.Sprintf("-d%ds", max(int(duration.Seconds()), 1)), "--latency", "-s", script.Name(), url).CombinedOutput()
 	if err != nil {
@@ -194,7 +194,7 @@ func spawn(ctx context.Context, args ...string) (*child, time.Duration, error) {
 		case <-tick.C:
 		}
 	}
-	return nil, 0, errors.Join(fmt.Errorf("%s did not answer within a minute: %s", strings.Join(args, " "), stderr.Bytes()), c.stop())
+	return nil, 0, errors.Join(fmt.Errorf("%s did not respond within a minute: %s", strings.Join(args, " "), stderr.Bytes()), c.stop())
 }
 
 // childEnv returns the environment for a child, without this process's WORKMANAGER_ settings.

@@ -59,7 +59,7 @@ type queueBench struct {
 // Queue starts nodes as processes of the running binary, loads them, and returns the figures.
 func Queue(ctx context.Context, cfg Config) (_ []Figure, err error) {
 	if cfg.Dir, err = os.MkdirTemp(cfg.Dir, "workmanager-bench-"); err != nil {
-		return nil, fmt.Errorf("make a folder for the databases: %w", err)
+		return nil, fmt.Errorf("create a folder for the databases: %w", err)
 	}
 	defer os.RemoveAll(cfg.Dir)
 	b := &queueBench{Config: cfg}
@@ -101,7 +101,7 @@ func (b *queueBench) add(f Figure) { b.figures = append(b.figures, f) }
 func (b *queueBench) startNode(ctx context.Context, name string, args ...string) (*child, error) {
 	dir, err := os.MkdirTemp(b.Dir, name+"-")
 	if err != nil {
-		return nil, fmt.Errorf("make a folder for a node: %w", err)
+		return nil, fmt.Errorf("create a folder for a node: %w", err)
 	}
 	c, _, err := spawn(ctx, append([]string{"node", "--data-dir", dir}, args...)...)
 	return c, err
@@ -245,7 +245,7 @@ func submit(ctx context.Context, url string, n int, iterations uint64) (time.Dur
 		}
 	}
 	if lines != n || failed > 0 {
-		return 0, fmt.Errorf("%d of %d jobs were answered, %d refused", lines, n, failed)
+		return 0, fmt.Errorf("got %d replies for %d jobs, %d of them errors", lines, n, failed)
 	}
 	return time.Since(begin), nil
 }
@@ -290,7 +290,7 @@ func followResults(ctx context.Context, url string, n int) error {
 			return err
 		}
 		if len(page.Results) == 0 {
-			return fmt.Errorf("only %d of %d results within 10 s of the last", got, n)
+			return fmt.Errorf("no progress for 10 s after %d of %d results", got, n)
 		}
 		got += len(page.Results)
 		cursor = page.Cursor
@@ -425,9 +425,9 @@ func (b *queueBench) backlog(ctx context.Context) error {
 		took = append(took, time.Since(begin))
 	}
 	slices.Sort(took)
-	b.add(Figure{Name: "resident memory", Value: float64(loaded) / 1e6, Unit: "MB", Note: how + " just taken in"})
+	b.add(Figure{Name: "resident memory", Value: float64(loaded) / 1e6, Unit: "MB", Note: how + ", right after submission"})
 	b.add(Figure{Name: "resident memory, restarted", Value: float64(n.resident()) / 1e6, Unit: "MB", Note: how})
-	b.add(Figure{Name: "start-up", Value: up.Seconds(), Unit: "s", Note: how + ", until /readyz answers"})
+	b.add(Figure{Name: "start-up", Value: up.Seconds(), Unit: "s", Note: how + ", until /readyz responds"})
 	b.add(Figure{Name: "GET /status, p50", Value: float64(took[len(took)/2].Microseconds()) / 1e3, Unit: "ms",
 		Note: fmt.Sprintf("%s, workers busy, p99 %s", how, took[len(took)*99/100].Round(time.Microsecond))})
 	return n.stop()

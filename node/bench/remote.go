@@ -29,7 +29,7 @@ func (b *queueBench) remote(ctx context.Context) error {
 	}
 	b.add(Figure{Name: "kernel alone", Value: base / 1e6, Unit: "M hashes/s", Note: hashchain.Choice(hashchain.Lanes()) + ", all lanes full, one core"})
 	b.add(Figure{Name: "one remote worker", Value: got.Rate / 1e6, Unit: "M hashes/s", Baseline: "kernel alone", Ratio: got.Rate / base,
-		Note: fmt.Sprintf("%d jobs of %d iterations from a backlog, leased, computed on one core, kept", remoteJobs, remoteIterations)})
+		Note: fmt.Sprintf("%d jobs of %d iterations from a backlog, leased, computed on one core, stored", remoteJobs, remoteIterations)})
 	return nil
 }
 
@@ -87,7 +87,7 @@ func waitCompleted(ctx context.Context, url string, n int64, begin time.Time) (t
 		case s.Completed > seen:
 			seen, at = s.Completed, time.Now()
 		case time.Since(at) > 30*time.Second:
-			return time.Since(begin), fmt.Errorf("only %d of %d values, and none for 30 s", seen, n)
+			return time.Since(begin), fmt.Errorf("no progress for 30 s after %d of %d jobs", seen, n)
 		}
 		select {
 		case <-ctx.Done():

@@ -33,11 +33,11 @@ func (p *program) benchHashCommand() *cli.Command {
 		Usage: "measure the hash kernels against Go's crypto/sha512, on one core",
 		Description: "Measures CPU time of one thread. Each repetition times every kernel in turn, so that\n" +
 			"changes of the clock rate affect all alike. RATIO compares with v = sha512.Sum512(v[:])\n" +
-			"in the same run. A step is one hash of every chain. NS/HASH is the median, then the\n" +
+			"in the same repetition. A step is one hash of every chain. NS/HASH is the median, then the\n" +
 			"minimum and the 10th and 90th percentiles.",
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "repetitions", Usage: "`N` repetitions of each measurement, about 10 ms each", Value: 200},
-			&cli.StringSliceFlag{Name: "kernels", Usage: "only these `KERNELS`", DefaultText: "all that this machine can run"},
+			&cli.StringSliceFlag{Name: "kernels", Usage: "measure only these `KERNELS`", DefaultText: "all supported kernels"},
 			reportFlag(),
 		},
 		Action: p.benchHash,
@@ -97,7 +97,7 @@ func (p *program) benchHash(c *cli.Context) error {
 		return usagef("--repetitions must be at least 1: 0 given")
 	}
 	if isTerminal(p.stderr) {
-		p.say("measuring; keep the machine idle meanwhile")
+		p.say("measuring; keep the machine idle")
 	}
 	only := c.StringSlice("kernels")
 	for _, name := range only {
@@ -136,13 +136,13 @@ func (p *program) benchHash(c *cli.Context) error {
 	mc := out.Machine
 	fmt.Fprintf(p.stdout, "%s/%s, %d CPUs, %s; workmanager bench hash --repetitions %d\n", mc.OS, mc.Arch, mc.CPUs, mc.Go, ms[0].Repetitions)
 	fmt.Fprintf(p.stdout, "GOAMD64=%s, built from %s\n", cmp.Or(mc.GOAMD64, "none"), cmp.Or(mc.Revision, "an unknown commit"))
-	fmt.Fprintf(p.stdout, "%s; features: %s\n", cmp.Or(mc.CPU, "CPU unknown"), cmp.Or(strings.Join(mc.Features, " "), "none that a kernel asks for"))
+	fmt.Fprintf(p.stdout, "%s; features: %s\n", cmp.Or(mc.CPU, "CPU unknown"), cmp.Or(strings.Join(mc.Features, " "), "none used by a kernel"))
 	for _, k := range hashchain.Kernels() {
 		if !k.Available {
-			fmt.Fprintf(p.stdout, "not measured: %s, %d lanes: this machine cannot run it\n", k.Name, k.Lanes)
+			fmt.Fprintf(p.stdout, "not measured: %s, %d lanes: not supported by this CPU\n", k.Name, k.Lanes)
 		}
 	}
-	return p.printTable([]string{"WHAT", "KERNEL", "CHAINS", "ITERATIONS", "NS/STEP", "NS/HASH", "LEAST", "P10-P90", "CYCLES", "HASH/S", "RATIO", ""}, rows)
+	return p.printTable([]string{"NAME", "KERNEL", "CHAINS", "ITERATIONS", "NS/STEP", "NS/HASH", "MIN", "P10-P90", "CYCLES", "HASH/S", "RATIO", ""}, rows)
 }
 
 // cpuModel returns the processor's model name, or "" if it is unknown.
@@ -163,15 +163,15 @@ func (p *program) benchQueueCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "queue",
 		Usage: "measure a node on this machine, with real sockets and the real disk",
-		Description: "Starts nodes as separate processes in a temporary folder and loads them from this one,\n" +
-			"on the same cores. Each figure has a baseline of the same run: an empty HTTP handler,\n" +
-			"SQLite alone, SHA-512 alone, measured before and after each load. Values are medians of\n" +
+		Description: "Starts nodes as separate processes in a temporary folder and generates load\n" +
+			"on the same cores. Each figure is compared with a baseline (an empty HTTP handler,\n" +
+			"SQLite alone or SHA-512 alone) taken before and after each load. Values are medians of\n" +
 			"three. Takes about three minutes.",
 		Flags: []cli.Flag{
 			&cli.DurationFlag{Name: "lasting", Usage: "`DURATION` of each load", Value: 4 * time.Second},
-			&cli.IntFlag{Name: "connections", Usage: "`N` connections of the load", Value: 64},
-			&cli.IntFlag{Name: "jobs", Usage: "`N` jobs of each batch", Value: 200_000},
-			&cli.IntFlag{Name: "waiting", Usage: "`N` waiting jobs of the memory figures; 0 leaves them out", Value: 1_000_000},
+			&cli.IntFlag{Name: "connections", Usage: "generate load over `N` connections", Value: 64},
+			&cli.IntFlag{Name: "jobs", Usage: "`N` jobs per batch", Value: 200_000},
+			&cli.IntFlag{Name: "waiting", Usage: "`N` waiting jobs for the memory figures; 0 skips them", Value: 1_000_000},
 			&cli.GenericFlag{Name: "generator", Usage: "`NAME`: auto, wrk, go; auto is wrk if it is installed", Value: &choice{"auto", []string{"auto", "wrk", "go"}}},
 			&cli.StringSliceFlag{Name: "only", Usage: "measure only `PART`: enqueue, batch, tiny, remote, large, idle, waiting; repeatable"},
 			&cli.StringFlag{Name: "dir", Usage: "`FOLDER` for the databases: the disk to measure", Value: os.TempDir()},
@@ -224,5 +224,5 @@ func (p *program) benchQueue(c *cli.Context) error {
 		}
 		rows[i] = []any{f.Name, fmt.Sprintf("%.4g", f.Value), f.Unit, f.Note, ratio}
 	}
-	return p.printTable([]string{"WHAT", "VALUE", "UNIT", "HOW", "RATIO"}, rows)
+	return p.printTable([]string{"NAME", "VALUE", "UNIT", "METHOD", "RATIO"}, rows)
 }

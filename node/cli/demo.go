@@ -12,14 +12,14 @@ import (
 func (p *program) demoCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "demo",
-		Usage: "run two nodes, lose one with its disk during a run, and check every output",
+		Usage: "start two nodes, destroy one during a run, and check every output",
 		Description: "Starts two nodes with keys and four workers on this machine, in a temporary folder, runs\n" +
-			"a program over 200 files and submits a batch of hash chains. In the middle one node and\n" +
+			"a program over 200 files and submits a batch of hash jobs. Midway, one node and\n" +
 			"two workers are killed and the node's disk is deleted, while clients keep submitting.\n" +
-			"Then every output and value is checked here. It takes about 15 seconds, exits with 0 if\n" +
-			"nothing was lost or is wrong, and leaves no files behind.",
+			"Then every output and value is checked. The demo takes about 15 seconds, exits with 0 if\n" +
+			"nothing is lost or wrong, and removes its files.",
 		Flags: []cli.Flag{
-			&cli.IntFlag{Name: "jobs", Usage: "`N` jobs in the batch", Value: 240},
+			&cli.IntFlag{Name: "jobs", Usage: "submit `N` hash jobs", Value: 240},
 			reportFlag(),
 		},
 		Action: p.demo,

@@ -16,22 +16,22 @@ func (p *program) doctorCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "doctor",
 		Usage: "check ports, clocks, disk, certificates, keys, replication and AWS permissions, and suggest fixes",
-		Description: "Run it on the machine of a node, with the settings of that node, to check its key files,\n" +
-			"its data folder, its backups and the ports of the other node as well. It changes nothing\n" +
-			"and exits with 1 if something needs fixing.",
+		Description: "Run doctor on a node's machine with the node's settings to also check its key files,\n" +
+			"its data folder, its backups and the peer's ports. The command changes nothing\n" +
+			"and exits with 1 if a check fails.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "keys", Usage: "`FOLDER` of a node's keys", Category: groupKeys},
 			&cli.StringFlag{Name: "data-dir", Usage: "`FOLDER` of the node's database", Value: node.Default().DataDir},
 			&cli.StringFlag{Name: "backup-dir", Usage: "`FOLDER` of the node's backups", Value: doctor.DefaultBackupDir},
 			&cli.StringSliceFlag{Name: "join", Usage: "gossip `HOST:PORT` to check, besides those that the nodes report", Category: groupPair},
 			&cli.StringFlag{Name: "cluster", Usage: "`NAME` of the pair", Category: groupPair},
-			&cli.DurationFlag{Name: "timeout", Usage: "wait `DURATION` for each answer", Value: 2 * time.Second},
+			&cli.DurationFlag{Name: "timeout", Usage: "wait `DURATION` for each response", Value: 2 * time.Second},
 			&cli.GenericFlag{Name: "fleet", Usage: "the node's `KIND` of fleet: none, process, ec2; with ec2 the AWS permissions are checked", Value: &choice{"none", []string{"none", "process", "ec2"}}, Category: groupAWS},
 			&cli.StringFlag{Name: "ami", Usage: "`ID` of the image", Category: groupAWS},
 			&cli.StringSliceFlag{Name: "subnets", Usage: "`ID` of a subnet, or ID=ZONE", Category: groupAWS},
 			&cli.StringSliceFlag{Name: "types", Usage: "instance `TYPE`", Category: groupAWS},
-			&cli.StringFlag{Name: "worker-sg", Usage: "`ID` of the security group of workers", Category: groupAWS},
-			&cli.BoolFlag{Name: "spot", Usage: "Spot instances are used", DisableDefaultText: true, Category: groupAWS},
+			&cli.StringFlag{Name: "worker-sg", Usage: "`ID` of the workers' security group", Category: groupAWS},
+			&cli.BoolFlag{Name: "spot", Usage: "check the permissions for Spot instances", DisableDefaultText: true, Category: groupAWS},
 			nodeFlag(),
 			reportFlag(),
 		},
@@ -110,7 +110,7 @@ func (p *program) printDiagnosis(f string, found []doctor.Finding) error {
 		}
 	}
 	if failed > 0 {
-		return &failure{exit: exitFailed, code: "doctor", err: fmt.Errorf("%s to be done", jobs.Plural(failed, "thing"))}
+		return &failure{exit: exitFailed, code: "doctor", err: fmt.Errorf("%s failed", jobs.Plural(failed, "check"))}
 	}
 	return nil
 }

@@ -120,7 +120,7 @@ func (d *demo) run(ctx context.Context, count int) error {
 		return err
 	}
 	a, b := d.nodes[0], d.nodes[1]
-	d.logf("keys are made; node a starts at https://%s, node b at https://%s", a.listen, b.listen)
+	d.logf("created keys; starting node a at https://%s and node b at https://%s", a.listen, b.listen)
 	for _, n := range d.nodes {
 		if err := n.start(); err != nil {
 			return err
@@ -131,7 +131,7 @@ func (d *demo) run(ctx context.Context, count int) error {
 			return err
 		}
 	}
-	d.logf("both are in step: acknowledged jobs are on the disks of both")
+	d.logf("the pair is in sync: new jobs are acknowledged once both nodes have them")
 
 	iterations := calibrate(ctx, count)
 	if err := d.startFiles(ctx); err != nil {
@@ -141,7 +141,7 @@ func (d *demo) run(ctx context.Context, count int) error {
 	if err != nil {
 		return err
 	}
-	d.logf("%d hash chains of %s iterations given to node a; %d of them on both disks", count, jobs.Commas(int64(iterations)), onBoth)
+	d.logf("submitted %d hash jobs of %s iterations to node a; %d are on both disks", count, jobs.Commas(int64(iterations)), onBoth)
 
 	stopClients := d.startClients(ctx)
 	defer stopClients()
@@ -160,24 +160,24 @@ func (d *demo) run(ctx context.Context, count int) error {
 	if err := d.loseMachine(); err != nil {
 		return err
 	}
-	d.logf("node a and two workers are killed (SIGKILL) and its disk is deleted, with %s and %s not done", jobs.Plural(numFiles-filesDone, "file"), jobs.Plural(len(orphans), "chain"))
+	d.logf("killed node a and two workers (SIGKILL) and deleted the node's disk; %s and %s are unfinished", jobs.Plural(numFiles-filesDone, "file"), jobs.Plural(len(orphans), "hash job"))
 	noticed, err := d.waitPeerGone(ctx, b, killed)
 	if err != nil {
 		return err
 	}
-	d.logf("node b noticed after %s and takes over the jobs of node a", display.Duration(noticed))
+	d.logf("node b noticed after %s and is taking over node a's jobs", display.Duration(noticed))
 	if err := until(ctx, func() (bool, error) { return time.Since(killed) > 2*time.Second, nil }); err != nil {
 		return err
 	}
 	during := stopClients()
-	d.logf("clients kept submitting: %s around the kill, the longest call took %s", jobs.Plural(during, "job"), display.Duration(d.result.LongestStall))
+	d.logf("clients kept submitting: %s around the kill, the slowest request took %s", jobs.Plural(during, "job"), display.Duration(d.result.LongestStall))
 	if err := d.resubmitLost(ctx, b); err != nil {
 		return err
 	}
 	if err := d.waitStatus(ctx, b, func(_, open int64) bool { return open == 0 }); err != nil {
 		return err
 	}
-	d.logf("all chains are done, by node b alone")
+	d.logf("node b has completed all hash jobs")
 
 	back := time.Now()
 	if err := a.start(); err != nil {
@@ -195,9 +195,9 @@ func (d *demo) run(ctx context.Context, count int) error {
 	}
 	r := &d.result
 	r.TakeOver, r.Resync = noticed, time.Since(back)
-	d.logf("node a was started with an empty disk, caught up, and holds the same %d chains", len(values))
+	d.logf("restarted node a with an empty disk; it has caught up and has the same %d hash jobs", len(values))
 
-	d.logf("every value is recomputed here")
+	d.logf("recomputing every value")
 	lost, wrong, err := d.checkValues(ctx, values)
 	if err != nil {
 		return err
@@ -225,7 +225,7 @@ func (d *demo) prepare() error {
 		return fmt.Errorf("find the folder for temporary files: %w", err)
 	}
 	if d.dir, err = os.MkdirTemp(temp, "workmanager-demo-"); err != nil {
-		return fmt.Errorf("make a folder: %w", err)
+		return fmt.Errorf("create a temporary folder: %w", err)
 	}
 	addrs, err := freeAddrs(4)
 	if err != nil {
@@ -235,7 +235,7 @@ func (d *demo) prepare() error {
 	hosts := []keys.Host{{Node: "a", Hosts: []string{"127.0.0.1"}}, {Node: "b", Hosts: []string{"127.0.0.1"}}}
 	made, err := keys.Init(folder, hosts, keys.NodeTTL, time.Now(), func(keys.Made) string { return "" })
 	if err != nil {
-		return fmt.Errorf("make the keys: %w", err)
+		return fmt.Errorf("create the keys: %w", err)
 	}
 	ca, operator := filepath.Join(folder, keys.CAFile), made.Tokens["operator"]
 	d.token = made.Tokens["client"]
@@ -294,7 +294,7 @@ func (d *demo) resubmitLost(ctx context.Context, n *node) error {
 		}
 	}
 	if count > 0 {
-		d.logf("submitted again: %s acknowledged as on the disk of node a only", jobs.Plural(count, "job"))
+		d.logf("resubmitted %s that only node a had stored", jobs.Plural(count, "job"))
 	}
 	return nil
 }
@@ -304,7 +304,7 @@ func (d *demo) waitInSync(ctx context.Context, n *node) error {
 	for try := 0; ; try++ {
 		select {
 		case <-n.exited:
-			return fmt.Errorf("node %s has ended", n.name)
+			return fmt.Errorf("node %s has exited", n.name)
 		case <-ctx.Done():
 			return ctx.Err()
 		default:
@@ -425,7 +425,7 @@ func (d *demo) waitStatus(ctx context.Context, n *node, isReached func(done, ope
 	return until(ctx, func() (bool, error) {
 		s, err := n.client.Status(ctx)
 		if err != nil {
-			return false, fmt.Errorf("ask node %s for its status: %w", n.name, err)
+			return false, fmt.Errorf("get the status of node %s: %w", n.name, err)
 		}
 		open := s.Queued + s.Leased
 		if isReached(s.Completed, open) {
@@ -454,7 +454,7 @@ func (d *demo) list(ctx context.Context, n *node) (map[jobs.ID]jobs.View, error)
 	for q, more := (jobs.ListQuery{Limit: 1000}), true; more; {
 		page, err := n.client.Jobs(ctx, q)
 		if err != nil {
-			return nil, fmt.Errorf("ask node %s for its jobs: %w", n.name, err)
+			return nil, fmt.Errorf("list the jobs of node %s: %w", n.name, err)
 		}
 		for _, v := range page.Jobs {
 			if v.Kind == "" {

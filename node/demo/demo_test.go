@@ -69,7 +69,7 @@ func TestDemo_losesNothingAndCleansUp(t *testing.T) {
 			t.Errorf("stdout lacks %q", want)
 		}
 	}
-	if want := "200 of 200 outputs are right"; !strings.Contains(stderr.String(), want) {
+	if want := "200 of 200 outputs are correct"; !strings.Contains(stderr.String(), want) {
 		t.Errorf("stderr does not say %q", want)
 	}
 	for line := range strings.Lines(stdout.String()) {
@@ -101,7 +101,7 @@ func TestDemo_cleansUpAfterSignal(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL} {
 		t.Run(sig.String(), func(t *testing.T) {
 			cmd, stdout, stderr, dir := startDemo(t, binary)
-			within(t, 2*time.Minute, func() bool { return strings.Contains(stderr.String(), "hash chains of") })
+			within(t, 2*time.Minute, func() bool { return strings.Contains(stderr.String(), "hash jobs of") })
 			if len(running(t, dir)) < 6 {
 				t.Fatalf("processes of the demo: %v, want nodes and workers", running(t, dir))
 			}

@@ -39,12 +39,12 @@ func (d *demo) startFiles(ctx context.Context) error {
 	for i := range numFiles {
 		name, text := inputFile(i)
 		if err := os.WriteFile(filepath.Join(d.dir, name), text, 0o600); err != nil {
-			return fmt.Errorf("make the files: %w", err)
+			return fmt.Errorf("create the input files: %w", err)
 		}
 		args = append(args, name)
 	}
 	d.files = d.userProcess("run", d.nodes[0], "run", append(args, "--", "sh", "-c", script)...)
-	d.logf("%d workers start, and get %d files through node a:", numWorkers, numFiles)
+	d.logf("started %d workers; submitting %d files to node a:", numWorkers, numFiles)
 	d.logf("  workmanager run *.txt --elsewhere --out 'out/{}' -- sh -c '%s'", script)
 	if err := d.files.start(); err != nil {
 		return err
@@ -74,7 +74,7 @@ func (d *demo) filesDone(ctx context.Context) (int64, error) {
 // checkFiles waits for the end of the run, and counts the outputs that are missing or wrong.
 func (d *demo) checkFiles(ctx context.Context) (lost, wrong int, err error) {
 	if !d.files.hasExited() {
-		d.logf("the run goes on; the files of the dead workers are free again %v after their last word", agent.LeaseDuration)
+		d.logf("waiting for the run; the leases of the dead workers expire after %v", agent.LeaseDuration)
 	}
 	if err := until(ctx, func() (bool, error) { return d.files.hasExited(), nil }); err != nil {
 		return 0, 0, err
@@ -90,6 +90,6 @@ func (d *demo) checkFiles(ctx context.Context) (lost, wrong int, err error) {
 			wrong++
 		}
 	}
-	d.logf("the run has ended with exit code 0: %d of %d outputs are right", numFiles-lost-wrong, numFiles)
+	d.logf("the run exited with 0: %d of %d outputs are correct", numFiles-lost-wrong, numFiles)
 	return lost, wrong, nil
 }

@@ -154,7 +154,7 @@ func (d *demo) cleanUp() {
 	}
 	if d.dir != "" {
 		if err := os.RemoveAll(d.dir); err != nil {
-			d.logf("not removed: %v", err)
+			d.logf("cannot remove the temporary folder: %v", err)
 		}
 	}
 }
@@ -167,7 +167,7 @@ func (d *demo) showLogs() {
 			continue // it never ran
 		}
 		lines := strings.Split(strings.TrimSpace(string(b)), "\n")
-		fmt.Fprintf(d.log, "%s said last:\n", n.title)
+		fmt.Fprintf(d.log, "last log lines of %s:\n", n.title)
 		for _, l := range lines[max(0, len(lines)-8):] {
 			fmt.Fprintln(d.log, "  "+l)
 		}

@@ -73,7 +73,7 @@ func Run(ctx context.Context, cfg Config) []Finding {
 	if cfg.EnvProblem == "" {
 		d.add("environment", OK, "", "every WORKMANAGER_ variable is known")
 	} else {
-		d.add("environment", Warn, "unset them, or correct the name: 'workmanager help environment' lists all", "%s", cfg.EnvProblem)
+		d.add("environment", Warn, "unset or rename the variables; 'workmanager help environment' lists the valid names", "%s", cfg.EnvProblem)
 	}
 	d.checkKeys()
 	d.checkDataDir(cfg.DataDir, cfg.IsDataDirSet)
@@ -110,8 +110,8 @@ func (d *doctor) checkKeys() {
 		return
 	}
 	if _, err := os.Stat(filepath.Join(d.Keys, keys.CAKeyFile)); err == nil {
-		d.add("keys", Fail, "use one node's folder in it, and keep ca.key off the nodes: it can sign certificates for either",
-			"%s is the folder of the whole pair, and holds the key of its authority", d.Keys)
+		d.add("keys", Fail, "use one node's folder inside it, and keep ca.key off the nodes: it can sign certificates for both",
+			"%s is the folder of the whole pair and contains the CA's private key", d.Keys)
 		return
 	}
 	isOK := true
@@ -139,11 +139,11 @@ func (d *doctor) checkKeys() {
 	}
 	expiry, err := keys.Check(keys.Files{Dir: d.Keys}, time.Now())
 	if err != nil {
-		d.add("certificate", Fail, "where ca.key is: 'workmanager init --out DIR --renew', then copy the folder to the node; it loads it without a restart", "%v", err)
+		d.add("certificate", Fail, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy the folder to the node; no restart is needed", "%v", err)
 		return
 	}
-	d.checkExpiry("certificate", "the certificate in "+d.Keys, expiry.Node, "where ca.key is: 'workmanager init --out DIR --renew', then copy node.crt and node.key to the node")
-	d.checkExpiry("authority", "the authority in "+d.Keys, expiry.CA, "make keys for both nodes with 'workmanager init', and start both with them")
+	d.checkExpiry("certificate", "the certificate in "+d.Keys, expiry.Node, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node")
+	d.checkExpiry("authority", "the CA certificate in "+d.Keys, expiry.CA, "create new keys with 'workmanager init' and restart both nodes with them")
 }
 
 func (d *doctor) checkExpiry(check, what string, at time.Time, next string) {
@@ -163,7 +163,7 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 	fi, err := os.Stat(dir)
 	if err != nil {
 		if isSet {
-			d.add("data folder", Fail, "give the --data-dir of the node; it creates the folder at its first start", "%v", err)
+			d.add("data folder", Fail, "set --data-dir to the node's folder; a node creates the folder at its first start", "%v", err)
 		} else {
 			d.add("data folder", Skip, "", "%s does not exist, and no --data-dir was given", dir)
 		}
@@ -206,7 +206,7 @@ func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
 		return
 	}
 	if f.AMI == "" || len(f.Subnets) == 0 || len(f.Types) == 0 || d.Cluster == "" {
-		d.add("AWS", Warn, "give --cluster, --ami, --subnets and --types as the node has them; the node logs those that it chose itself", "the permissions were not checked")
+		d.add("AWS", Warn, "pass the node's --cluster, --ami, --subnets and --types; the node logs the defaults that it chose", "the permissions were not checked")
 		return
 	}
 	id, zone, _ := strings.Cut(f.Subnets[0], "=")
@@ -225,9 +225,9 @@ func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
 		case right.FreePlan:
 			d.add("AWS", Fail, ec2.FreePlanAdvice, "the account is on the Free plan, which excludes %s", r.Type)
 		case right.Denied:
-			d.add("AWS", Fail, "allow "+right.Action+" in the role of the nodes; 'scripts/setup.sh' creates such a role", "may not %s: %v", right.Action, right.Err)
+			d.add("AWS", Fail, "allow "+right.Action+" in the nodes' IAM role; 'scripts/setup.sh' creates such a role", "may not %s: %v", right.Action, right.Err)
 		default:
-			d.add("AWS", Fail, "correct the setting named in the error, or wait if EC2 does not answer", "%s failed: %v", right.Action, right.Err)
+			d.add("AWS", Fail, "correct the setting named in the error, or retry later if EC2 is unavailable", "%s failed: %v", right.Action, right.Err)
 		}
 	}
 }

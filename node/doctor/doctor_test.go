@@ -31,7 +31,7 @@ func TestCheckNodes_unresponsivePeer(t *testing.T) {
 		skip string
 	}{
 		"without_keys": {"", "encrypted gossip needs --keys"},
-		"with_keys":    {t.TempDir(), "that node does not answer"},
+		"with_keys":    {t.TempDir(), "that node does not respond"},
 	} {
 		s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
@@ -50,7 +50,7 @@ func TestCheckNodes_unresponsivePeer(t *testing.T) {
 			text.WriteString(f.State + " " + f.Check + ": " + f.What + " | " + f.Next + "\n")
 		}
 		for _, want := range []string{
-			"ok port: the API at ", "fail port: b's API at " + frozen.Addr().String() + " accepts connections but does not answer within 2s | " + unresponsiveFix,
+			"ok port: the API at ", "fail port: b's API at " + frozen.Addr().String() + " accepts connections but does not respond within 2s | " + unresponsiveFix,
 			"| " + unresponsiveFix, "skip port: gossip at 127.0.0.1:1: skipped: " + tc.skip,
 		} {
 			if !strings.Contains(text.String(), want) {
@@ -100,8 +100,8 @@ func TestCheckNodes_skipsGossipWithoutKey(t *testing.T) {
 
 func TestCheckStatus_fixDependsOnWriteProblem(t *testing.T) {
 	for name, tc := range map[string]struct{ why, refused, next string }{
-		"disk":               {"1 MiB left on the disk", "", "make room"},
-		"disk_of_a_stranger": {"1 MiB left on the disk", "cluster: the nodes are of two pairs", "make room"},
+		"disk":               {"1 MiB left on the disk", "", "free disk space"},
+		"disk_of_a_stranger": {"1 MiB left on the disk", "cluster: the nodes are of two pairs", "free disk space"},
 		"twin":               {"another node named b runs at h:1", "twin: another node named b runs at h:1", "stop one of the two"},
 	} {
 		d := &doctor{}

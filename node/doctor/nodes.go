@@ -63,9 +63,9 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 	for _, g := range gossip {
 		switch {
 		case isEncrypted && d.Keys == "":
-			d.add("port", Skip, "", "gossip at %s: skipped: encrypted gossip needs --keys, the folder of a node", g)
+			d.add("port", Skip, "", "gossip at %s: skipped: encrypted gossip needs --keys with a node's key folder", g)
 		case isPeerSilent[g]:
-			d.add("port", Skip, "", "gossip at %s: skipped: that node does not answer", g)
+			d.add("port", Skip, "", "gossip at %s: skipped: that node does not respond", g)
 		case d.Keys != "" && noKey != nil:
 			d.add("port", Skip, "", "gossip at %s: skipped: %s has no %s", g, d.Keys, keys.GossipFile)
 		default:
@@ -78,7 +78,7 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 	}
 	switch {
 	case len(versions) > 1:
-		d.add("versions", Warn, "finish the upgrade: stop, replace and start the nodes one after the other", "the nodes run different ones: %s", listVersions(versions))
+		d.add("versions", Warn, "finish the upgrade: stop, replace and start the nodes one after the other", "the nodes run different versions: %s", listVersions(versions))
 	case len(versions) == 1:
 		d.add("versions", OK, "", "%s; this program is %s", listVersions(versions), node.Version())
 	}
@@ -128,9 +128,9 @@ func (d *doctor) checkPort(ctx context.Context, what, addr string) bool {
 	begin := time.Now()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
-		next := "let TCP to " + addr + " through between here and there: a security group, a firewall"
+		next := "allow TCP to " + addr + " in the security group or firewall"
 		if isRefused(err) {
-			next = "is the node running? Start it there with 'workmanager node', or 'systemctl status workmanager'"
+			next = "is the node running? Start it with 'workmanager node', or check 'systemctl status workmanager'"
 		}
 		d.add("port", Fail, next, "%s at %s, TCP: %v", what, addr, err)
 		return false
@@ -148,19 +148,19 @@ func (d *doctor) checkPort(ctx context.Context, what, addr string) bool {
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		d.silent[addr] = true
-		d.add("port", Fail, unresponsiveFix, "%s at %s accepts connections but does not answer within %s", what, addr, d.Timeout)
+		d.add("port", Fail, unresponsiveFix, "%s at %s accepts connections but does not respond within %s", what, addr, d.Timeout)
 		return false
 	}
-	d.add("port", OK, "", "%s at %s answers by TCP in %s", what, addr, display.Duration(took))
+	d.add("port", OK, "", "%s at %s responds over TCP in %s", what, addr, display.Duration(took))
 	if host, _, err := net.SplitHostPort(addr); err == nil && IsLoopbackName(host, conn.RemoteAddr().String()) {
-		d.add("address", Warn, "use an address that other machines can reach, in --listen and --gossip too; or remove the name from that line of /etc/hosts",
-			"%s is %s on this machine: nobody else reaches a node that listens there", host, conn.RemoteAddr())
+		d.add("address", Warn, "use an address that other machines can reach, also in --listen and --gossip, or remove the name from the loopback line of /etc/hosts",
+			"%s resolves to %s on this machine: other machines cannot reach a node that listens there", host, conn.RemoteAddr())
 	}
 	return true
 }
 
 // unresponsiveFix is the advice for a node that accepts connections but does not respond.
-const unresponsiveFix = "no firewall does that: look at the node's process there. It may be stopped, which 'kill -CONT PID' ends, or its machine or disk hangs"
+const unresponsiveFix = "check the node's process, not the firewall: it may be stopped ('kill -CONT PID' resumes it), or its machine or disk may hang"
 
 // IsLoopbackName reports whether host is a name other than localhost that resolved to the
 // loopback address addr. Debian maps a machine's own name to 127.0.1.1.
@@ -203,25 +203,25 @@ func (d *doctor) checkAPI(ctx context.Context, u, host string, secure bool) bool
 		}
 		opt.Roots = x509.NewCertPool()
 		if err != nil || !opt.Roots.AppendCertsFromPEM(jobs.Text(pem)) {
-			d.add("certificate", Fail, "use the ca.crt that 'workmanager init' created", "no authority to check %s by in %s: %v", u, d.CA, cmp.Or(err, errors.New("it has no certificate in it")))
+			d.add("certificate", Fail, "use the ca.crt that 'workmanager init' created", "cannot verify %s with the CA file %s: %v", u, d.CA, cmp.Or(err, errors.New("no certificate found")))
 			return false
 		}
 	}
-	renew := "where ca.key is: 'workmanager init --out DIR --renew', then copy node.crt and node.key to the node"
+	renew := "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node"
 	if _, err := leaf.Verify(opt); err != nil {
 		next := renew
 		var unknown x509.UnknownAuthorityError
 		var name x509.HostnameError
 		switch {
 		case errors.As(err, &unknown):
-			next = "give --ca the ca.crt of this pair"
+			next = "set --ca to this pair's ca.crt"
 		case errors.As(err, &name):
-			next = "take a name or an address that is in the certificate, or make one with it too: 'workmanager init --out DIR --renew --node NAME=HOST,HOST', with each HOST that it had before"
+			next = "use a name or address that the certificate lists, or add this one with 'workmanager init --out DIR --renew --node NAME=HOST,HOST', repeating the existing hosts"
 		}
-		d.add("certificate", Fail, next, "that of %s: %v", u, err)
+		d.add("certificate", Fail, next, "the certificate of %s: %v", u, err)
 		return false
 	}
-	d.checkExpiry("certificate", "that of "+u, leaf.NotAfter, renew)
+	d.checkExpiry("certificate", "the certificate of "+u, leaf.NotAfter, renew)
 	return true
 }
 
@@ -236,7 +236,7 @@ func (d *doctor) fetchStatus(ctx context.Context, u, token string) (api.Status, 
 	if err != nil {
 		next := "see the node's log"
 		if code := jobs.CodeOf(err); code == jobs.CodeAuth || code == jobs.CodeForbidden {
-			next = "show a client's or an operator's token with WORKMANAGER_TOKEN: the folder of 'workmanager init' has one in " + keys.EnvFile
+			next = "set WORKMANAGER_TOKEN to a client or operator token; 'workmanager init' writes one to " + keys.EnvFile
 		}
 		d.add("status", Fail, next, "%s: %v", u, err)
 		return st, false
@@ -244,12 +244,12 @@ func (d *doctor) fetchStatus(ctx context.Context, u, token string) (api.Status, 
 	took := time.Since(begin)
 	// The node read its clock at some time during the request.
 	skew := st.Now.Sub(begin.Add(took / 2))
-	d.checkClock("the clock of node "+st.Node+" and this machine's", skew, took/2)
+	d.checkClock("the clocks of node "+st.Node+" and this machine", skew, took/2)
 	return st, true
 }
 
 func (d *doctor) checkClock(what string, skew, margin time.Duration) {
-	next := "set the clock that is wrong: 'timedatectl' on each machine, and install chrony"
+	next := "check each machine's clock with 'timedatectl', and install chrony"
 	switch off := max(skew.Abs()-margin, 0); {
 	case off >= FailSkew:
 		d.add("clock", Fail, next, "%s differ by %s", what, display.Duration(skew.Abs()))
@@ -270,9 +270,9 @@ func (d *doctor) checkStatus(st api.Status) {
 	if st.Writable {
 		d.add("database", OK, "", "%s", size)
 	} else {
-		next := "make room on its disk, or raise --max-store-bytes"
+		next := "free disk space on the node, or raise --max-store-bytes"
 		if strings.HasSuffix(st.Peer.Refused, st.WriteProblem) { // the cause is a duplicate node name
-			next = "stop one of the two nodes of that name; if this one is to stay, start it again then"
+			next = "stop one of the two nodes with this name, then restart this node if you kept it"
 		}
 		d.add("database", Fail, next, "%s rejects new jobs: %s", name, st.WriteProblem)
 	}
@@ -280,21 +280,21 @@ func (d *doctor) checkStatus(st api.Status) {
 		d.add("programs", Fail, "'workmanager program ls' shows the version in effect", "%s: %s", name, jobs.DescribeConflict(kind))
 	}
 	if st.ValueAlarms() > 0 {
-		d.add("values", Fail, "see the node's log, and WorkmanagerValuesDisagree on its page /docs/alerts", "%s found %s of different values for one job", name, jobs.Plural(st.ValueAlarms(), "pair"))
+		d.add("values", Fail, "see the node's log, and WorkmanagerValuesDisagree in /docs/alerts", "%s found %s of different values for one job", name, jobs.Plural(st.ValueAlarms(), "pair"))
 	}
 	if alarm := status.BlobAlarm(&st); alarm != "" {
-		d.add("values", Fail, "see the node's log, and WorkmanagerBlobsLost on its page /docs/alerts", "at %s, %s", name, alarm)
+		d.add("values", Fail, "see the node's log, and WorkmanagerBlobsLost in /docs/alerts", "at %s, %s", name, alarm)
 	}
 	if n := len(st.Audit.Quarantined); n > 0 {
-		d.add("values", Fail, "stop that worker, or 'workmanager quarantine lift' it once its machine is repaired", "%s has quarantined %s, among them %s: %s", name, jobs.Plural(n, "worker"), st.Audit.Quarantined[0].Worker, st.Audit.Quarantined[0].Reason)
+		d.add("values", Fail, "stop that worker, or run 'workmanager quarantine lift' once its machine is repaired", "%s has quarantined %s, including %s: %s", name, jobs.Plural(n, "worker"), st.Audit.Quarantined[0].Worker, st.Audit.Quarantined[0].Reason)
 	}
 	if c := st.Certificate; c != nil {
 		if c.CADaysLeft < WarnDays {
-			d.checkExpiry("authority", "the authority at "+name, c.CAExpiresAt, "make keys for both nodes with 'workmanager init', and start both with them")
+			d.checkExpiry("authority", "the CA certificate of "+name, c.CAExpiresAt, "create new keys with 'workmanager init' and restart both nodes with them")
 		}
 	}
 	for _, u := range st.Unconfined {
-		d.add("sandbox", Warn, agent.SandboxHint(u.Cause)+"; then restart those workers, or the node of the fleet", "%s: %s", name, DescribeUnconfined(u))
+		d.add("sandbox", Warn, agent.SandboxHint(u.Cause)+"; then restart those workers, or the node that runs the fleet", "%s: %s", name, DescribeUnconfined(u))
 	}
 	d.checkFleet(name, st.Fleet)
 	d.checkPeer(name, st)
@@ -319,22 +319,22 @@ func (d *doctor) checkPeer(name string, st api.Status) {
 	trouble := strings.Join(PeerProblems(st), " ")
 	switch {
 	case peer.Session == api.SessionNone:
-		d.add("peer", Warn, "start a second node with --join HOST:PORT of this one's gossip", "%s has no peer: every job is on one disk", name)
+		d.add("peer", Warn, "start a second node with --join and this node's gossip address", "%s has no peer: every job is on one disk", name)
 		return
 	case peer.Refused != "":
 		d.add("peer", Fail, "both nodes need the same --cluster and keys, but different names and data folders", "%s and its peer do not replicate: %s", name, peer.Refused)
 	case d.silent[peer.API]:
 		d.add("peer", Fail, unresponsiveFix, "%s: %s", name, trouble)
 	case peer.Session == "down":
-		d.add("peer", Fail, "is the other node running? Are its ports open from here, the API by TCP and gossip by TCP and UDP?", "%s: %s", name, trouble)
+		d.add("peer", Fail, "is the other node running? Are its API port (TCP) and gossip port (TCP and UDP) reachable from here?", "%s: %s", name, trouble)
 	case peer.Session == "connected":
-		d.add("peer", Fail, "open the ports in both directions: the API by TCP, gossip by TCP and UDP", "%s: %s", name, trouble)
+		d.add("peer", Fail, "open the ports in both directions: API (TCP) and gossip (TCP and UDP)", "%s: %s", name, trouble)
 	case len(status.Apart(&st, status.InFlight)) > 0:
-		d.add("peer", Fail, "wait until it is done, and stop neither node before: 'workmanager status --watch' shows the progress", "%s: %s", name, trouble)
+		d.add("peer", Fail, "keep both nodes running until they are in sync; 'workmanager status --watch' shows the progress", "%s: %s", name, trouble)
 	case trouble != "":
 		d.add("peer", Warn, "'workmanager status' shows both nodes", "%s: %s", name, trouble)
 	default:
-		d.add("peer", OK, "", "%s and node %s are in step, %s behind", name, peer.Node, jobs.Plural(peer.UnderReplicated, "row"))
+		d.add("peer", OK, "", "%s and node %s are in sync, %s behind", name, peer.Node, jobs.Plural(peer.UnderReplicated, "row"))
 	}
 	if peer.Session != "down" {
 		d.checkClock(fmt.Sprintf("the clocks of %s and node %s", name, peer.Node), display.Seconds(peer.SkewSeconds), 0)
@@ -345,25 +345,25 @@ func (d *doctor) checkPeer(name string, st api.Status) {
 func (d *doctor) checkGossip(ctx context.Context, addr string) {
 	took, tcp, udp := node.ProbeGossip(ctx, addr, d.Cluster, keys.Files{Dir: d.Keys}, d.Timeout)
 	if tcp != nil {
-		next := "let TCP to " + addr + " through: a security group, a firewall"
+		next := "allow TCP to " + addr + " in the security group or firewall"
 		if isRefused(tcp) {
-			next = "is the node running there, with that --gossip?"
+			next = "is the node running, with this --gossip address?"
 		}
 		d.add("port", Fail, next, "gossip at %s, TCP: %v", addr, tcp)
 	} else {
-		d.add("port", OK, "", "gossip at %s answers by TCP", addr)
+		d.add("port", OK, "", "gossip at %s responds over TCP", addr)
 	}
 	switch {
 	case udp == nil:
-		d.add("port", OK, "", "gossip at %s answers by UDP in %s", addr, display.Duration(took))
+		d.add("port", OK, "", "gossip at %s responds over UDP in %s", addr, display.Duration(took))
 	case tcp != nil:
 		d.add("port", Fail, "fix TCP first", "gossip at %s, UDP: %v", addr, udp)
 	default:
-		next := "let UDP to " + addr + " through from here: a security group, a firewall. Failure detection is slower over TCP"
+		next := "allow UDP to " + addr + " in the security group or firewall, since failure detection is slower over TCP"
 		if d.Keys == "" {
-			next += "; or give --keys and --cluster as the node has them, else it does not answer"
+			next += "; or pass the node's --keys and --cluster, without which it ignores the probe"
 		} else if d.Cluster == "" {
-			next += "; or give --cluster as the node has it, else it does not answer"
+			next += "; or pass the node's --cluster, without which it ignores the probe"
 		}
 		d.add("port", Fail, next, "gossip at %s, UDP: %v", addr, udp)
 	}

@@ -93,9 +93,9 @@ func TestDoctorPair(t *testing.T) {
 		}
 		return ""
 	})
-	told(t, found, "port", "ok", "gossip at "+p.b.gossip+" answers by UDP", "")
-	told(t, found, "port", "ok", "gossip at "+p.b.gossip+" answers by TCP", "")
-	told(t, found, "peer", "ok", "node a and node b are in step", "")
+	told(t, found, "port", "ok", "gossip at "+p.b.gossip+" responds over UDP", "")
+	told(t, found, "port", "ok", "gossip at "+p.b.gossip+" responds over TCP", "")
+	told(t, found, "peer", "ok", "node a and node b are in sync", "")
 	told(t, found, "disk", "ok", p.a.dir, "")
 
 	p.net.Both(p.a.host, p.b.host, Rule{Cut: true, Match: udpOnly})
@@ -108,8 +108,8 @@ func TestDoctorPair(t *testing.T) {
 		}
 		return ""
 	})
-	told(t, found, "port", "fail", "gossip at "+p.b.gossip+", UDP: no answer in 1s", "let UDP to "+p.b.gossip)
-	told(t, found, "port", "ok", "gossip at "+p.b.gossip+" answers by TCP", "")
+	told(t, found, "port", "fail", "gossip at "+p.b.gossip+", UDP: no answer in 1s", "allow UDP to "+p.b.gossip)
+	told(t, found, "port", "ok", "gossip at "+p.b.gossip+" responds over TCP", "")
 	p.net.Heal()
 
 	p.b.kill()
@@ -139,7 +139,7 @@ func TestDoctorKeys(t *testing.T) {
 	found, _ := doctor(t, token, "--keys", a, "--node", url)
 	told(t, found, "keys", "ok", a, "")
 	told(t, found, "certificate", "ok", "the certificate in "+a, "")
-	told(t, found, "certificate", "ok", "that of "+url, "")
+	told(t, found, "certificate", "ok", "the certificate of "+url, "")
 	told(t, found, "peer", "warn", "has no peer", "--join")
 	told(t, found, "database", "ok", "node a keeps 0 jobs", "")
 
@@ -181,7 +181,7 @@ func TestDoctorKeys(t *testing.T) {
 	defer s.Close()
 	found, _ = doctor(t, nil, "--keys", oldA, "--node", s.URL)
 	told(t, found, "certificate", "fail", "certificate has expired", "init --out DIR --renew")
-	told(t, found, "certificate", "fail", "that of "+s.URL, "copy node.crt")
+	told(t, found, "certificate", "fail", "the certificate of "+s.URL, "copy node.crt")
 	if err := os.Remove(filepath.Join(oldA, "gossip.key")); err != nil {
 		t.Fatal(err)
 	}
@@ -229,8 +229,8 @@ func TestDoctorAlone(t *testing.T) {
 	}
 	defer l.Close()
 	found, _ = doctor(t, nil, "--node", dead, "--join", l.Addr().String(), "--timeout", "2s")
-	told(t, found, "port", "ok", "gossip at "+l.Addr().String()+" answers by TCP", "")
-	told(t, found, "port", "fail", "UDP: no answer in 2s", "let UDP to")
+	told(t, found, "port", "ok", "gossip at "+l.Addr().String()+" responds over TCP", "")
+	told(t, found, "port", "fail", "UDP: no answer in 2s", "allow UDP to")
 
 	denied := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
@@ -239,7 +239,7 @@ func TestDoctorAlone(t *testing.T) {
 	defer denied.Close()
 	found, _ = doctor(t, []string{"env", "AWS_ENDPOINT_URL_EC2=" + denied.URL, "AWS_REGION=eu-west-1", "AWS_ACCESS_KEY_ID=x", "AWS_SECRET_ACCESS_KEY=x"},
 		"--node", dead, "--fleet", "ec2", "--cluster", "x", "--ami", "ami-1", "--subnets", "subnet-1", "--types", "c7a.large")
-	told(t, found, "AWS", "fail", "may not ec2:RunInstances", "allow ec2:RunInstances in the role of the nodes")
+	told(t, found, "AWS", "fail", "may not ec2:RunInstances", "allow ec2:RunInstances in the nodes' IAM role")
 	told(t, found, "AWS", "fail", "may not ec2:DescribeInstances", "")
 }
 
