@@ -1,11 +1,11 @@
-# golangci-lint run -c .ci/golangci.yml: what scripts/check asks for, and dropped errors.
+# golangci-lint run -c .ci/golangci.yml: the linters of scripts/check, plus errcheck.
 version: "2"
 linters:
   default: none
   enable: [errcheck, govet, ineffassign, staticcheck, unused]
   settings:
     staticcheck:
-      checks: [all, -QF*, -ST*] # faults, not taste
+      checks: [all, -QF*, -ST*] # no style checks
   exclusions:
     presets: [std-error-handling] # Close, Remove and print
     rules:

@@ -89,14 +89,14 @@ free_plan_advice() {
 explain() {
 	case $(code) in
 	UnauthorizedOperation | AccessDenied | AccessDeniedException)
-		say "These credentials may not do that: ask whoever runs the account to allow the action that AWS names." ;;
+		say "These credentials lack a permission: ask the account's administrator to allow the action named above." ;;
 	AuthFailure | InvalidClientTokenId | SignatureDoesNotMatch | ExpiredToken | RequestExpired)
-		say "AWS does not take these credentials: sign in again, or see 'aws sts get-caller-identity'." ;;
+		say "AWS rejected these credentials: sign in again, or check 'aws sts get-caller-identity'." ;;
 	VcpuLimitExceeded | InstanceLimitExceeded)
-		say "The account's quota of vCPUs in this region is used up; a new account may have 1 to 32, and two nodes take 4: ask AWS for more ('Service Quotas', EC2), or end other instances." ;;
+		say "The account's quota of vCPUs in this region is used up; a new account may have 1 to 32, and two nodes take 4: ask AWS for more ('Service Quotas', EC2), or terminate other instances." ;;
 	InsufficientInstanceCapacity | Unsupported)
-		say "AWS has none of this type in that zone now: run this again later, or with another --node-type." ;;
-	RequestLimitExceeded | Throttling) say "Too many calls at once: run this again in a minute." ;;
+		say "AWS has no capacity for this type in that zone: try again later, or with another --node-type." ;;
+	RequestLimitExceeded | Throttling) say "AWS is throttling requests: try again in a minute." ;;
 	InvalidParameterCombination) ! grep -q 'instance type is not eligible for Free Tier' "$tmp/err" || free_plan_advice ;;
 	OptInRequired) say "The account is not active in this region." ;;
 	'')
@@ -107,7 +107,7 @@ explain() {
 				say "On an EC2 instance with a role, set AWS_EC2_METADATA_DISABLED=false instead: without it the role is not used." ;;
 			esac
 			;;
-		*'Could not connect to the endpoint'*) say "AWS is not reached: is there a region $region, and a way to the internet?" ;;
+		*'Could not connect to the endpoint'*) say "Cannot reach AWS: check the region $region and the internet connection." ;;
 		esac
 		;;
 	esac
@@ -131,29 +131,29 @@ find_region() {
 	given_region=$region
 	home_region=$(saved region)
 	[ -z "$(saved cluster)" ] || [ -z "$home_region" ] || [ "${region:-$home_region}" = "$home_region" ] ||
-		usage_error "--region $region: $state is the state of a deployment in $home_region; give another --state"
+		usage_error "--region $region: $state is the state of a deployment in $home_region; use another --state"
 	[ -n "$region" ] || region=$home_region
 	[ -n "$region" ] || region=${AWS_REGION:-${AWS_DEFAULT_REGION:-}}
 	[ -n "$region" ] || region=$(aws configure get region 2>/dev/null) || true
-	[ -n "$region" ] || usage_error "no region: give --region, such as eu-central-1"
-	case $region in *[!a-z0-9-]*) usage_error "--region $region: want a name such as eu-central-1" ;; esac
+	[ -n "$region" ] || usage_error "no region: pass --region, such as eu-central-1"
+	case $region in *[!a-z0-9-]*) usage_error "--region $region: expected a name such as eu-central-1" ;; esac
 }
 
 # find_account asks AWS whose credentials these are. Those of another account than the
 # deployment's would see nothing of it, too.
 find_account() {
-	call sts get-caller-identity --query '[Account,Arn]' >"$tmp/who" || failed 'AWS does not say who we are'
+	call sts get-caller-identity --query '[Account,Arn]' >"$tmp/who" || failed 'cannot get the AWS identity'
 	read -r account arn <"$tmp/who"
 	home_account=$(saved account)
 	[ -n "$home_account" ] || home_account=$(sed -n 's/.*:ec2:[a-z0-9-]*:\([0-9]\{12\}\):.*/\1/p' "$state/policy.json" 2>/dev/null | head -n 1)
 	[ "${home_account:-$account}" = "$account" ] && return
-	note "these credentials are of account $account, and $state is the state of a deployment in $home_account: set AWS_PROFILE, or give another --state"
+	note "these credentials belong to account $account, but $state is the state of a deployment in $home_account: set AWS_PROFILE, or use another --state"
 	exit 1
 }
 
 # nowhere ends where a deployment is named of which nothing is to be seen.
 nowhere() {
-	note "nothing of $cluster is in $region of account $account: give the --region that it is in, and set AWS_PROFILE if it is in another account"
+	note "deployment $cluster not found in $region of account $account: check --region, and set AWS_PROFILE if it is in another account"
 	exit 1
 }
 
@@ -161,7 +161,7 @@ nowhere() {
 check_cluster() {
 	case $cluster in
 	[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]) ;;
-	*) usage_error "--cluster $cluster: want the six hexadecimal digits of a deployment" ;;
+	*) usage_error "--cluster $cluster: expected a deployment ID of six hexadecimal digits" ;;
 	esac
 }
 

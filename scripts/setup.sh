@@ -1,5 +1,5 @@
 #!/bin/sh
-# usage: scripts/setup.sh [flags]      puts a pair of nodes on AWS; run again, it goes on or repairs
+# usage: scripts/setup.sh [flags]      deploys a pair of nodes on AWS; run it again to resume or repair
 #
 # Two nodes in two zones, EC2 workers as the backlog needs them. Shows what it
 # will make, what that costs and opens, asks, and then finds or makes one thing
@@ -14,37 +14,37 @@ usage() {
 	cat <<'USAGE'
 usage: scripts/setup.sh [flags]
 
-  --dry-run               show the plan and its price, make nothing
-  --yes                   do not ask
-  --region REGION         default: that of the environment or the AWS profile
+  --dry-run               show the plan and its price; create nothing
+  --yes                   do not ask for confirmation
+  --region REGION         default: from the environment or the AWS profile
   --state FOLDER          keys, settings and log of this deployment; default ~/.workmanager/prod
-  --cluster ID            go on with a deployment whose state folder is lost
-  --allow-cidr CIDR       open the API to it; may be given more than once. Default: nobody
-  --ssh-cidr A.B.C.D/32   this machine's public address, let in on port 22 while setup runs;
-                          default: an --allow-cidr of one address, else the address that this
-                          machine has itself. A private address (behind a NAT) is refused
-  --keep-ssh              leave port 22 open to it afterwards
-  --node-type TYPE        default t4g.small; of a node that runs it is not changed: the plan says how
-  --node-workers N        cores of each node that compute; default 0, the instances do
+  --cluster ID            resume a deployment whose state folder is lost
+  --allow-cidr CIDR       open the API to this range; may be repeated; default: closed
+  --ssh-cidr A.B.C.D/32   this machine's public address, allowed on port 22 while setup runs;
+                          default: a single-address --allow-cidr, or else this machine's own
+                          address. A private address (behind a NAT) is refused
+  --keep-ssh              leave port 22 open to that address afterwards
+  --node-type TYPE        default t4g.small; existing nodes keep their type (see the plan)
+  --node-workers N        cores per node for hash jobs; default 0: only workers compute
   --types TYPE,...        instance types of workers, in order; default c8a.large,m8a.large,c7a.large,c8i.large,
-                          c7i.large,c6i.large: those that compute most for a dollar; on AWS's Free plan
+                          c7i.large,c6i.large: the most throughput per dollar; on AWS's Free plan
                           c7i-flex.large,m7i-flex.large
   --ami ID                image of workers, for programs that need more than Debian 12 has; it must
                           have systemd, cloud-init and python3. Nodes always run Debian 12
   --max-input-bytes SIZE  limit of one input or output of a program job, such as 500MiB; default 64MiB
   --max-workers N         default 8
   --spot, --no-spot       Spot instances first, or none
-  --budget-per-day N      launch no more for that many dollars a day
-  --volume-gib N          of a node, encrypted; default 16; likewise for nodes that are launched
-  --kms-key ARN           the key of yours that encrypts volumes in this account: nodes may use it
-  --instance-profile NAME of the nodes, made by an administrator; nothing is made in IAM
-  --binaries FOLDER       with workmanager-linux-amd64 and -arm64, and workmanager for this
+  --budget-per-day N      stop launching workers at N dollars a day
+  --volume-gib N          size of a new node's encrypted volume; default 16
+  --kms-key ARN           the account's own key for volume encryption; nodes get permission to use it
+  --instance-profile NAME existing instance profile for the nodes; setup creates no role for them
+  --binaries FOLDER       prebuilt workmanager-linux-amd64 and -arm64, and workmanager for this
                           machine; default: built here with go
-  --smoke-worker          launch one worker, have it compute, and wait until it is gone; the default
+  --smoke-worker          test that one worker launches, computes a job and terminates; the default
                           for a new deployment, until it has succeeded once
   --no-smoke-worker       skip that test
 
-Settings are kept in the state folder: run again without them. "none" takes back --allow-cidr, --ami,
+Settings are saved in the state folder and need not be repeated. "none" clears --allow-cidr, --ami,
 --max-input-bytes, --budget-per-day, --kms-key and --instance-profile. Exit codes: 0 done, 1 failed,
 2 usage.
 USAGE
@@ -54,7 +54,7 @@ api=5000
 gossip=7946
 steps=10
 default_types=c8a.large,m8a.large,c7a.large,c8i.large,c7i.large,c6i.large
-public_address_hint="Give this machine's public address as --ssh-cidr A.B.C.D/32; 'curl https://checkip.amazonaws.com' prints it"
+public_address_hint="Pass this machine's public address as --ssh-cidr A.B.C.D/32; 'curl https://checkip.amazonaws.com' prints it"
 ssh_user='admin' # of Debian's images
 images=136693071363 # the account that Debian's images come from
 
@@ -79,7 +79,7 @@ main() {
 	keep_flags
 	number 1 image
 	find_images
-	number 2 'program'
+	number 2 'binaries'
 	find_programs
 	number 3 'key pair'
 	find_key_pair
@@ -91,9 +91,9 @@ main() {
 	find_nodes
 	number 7 'keys'
 	find_keys
-	number 8 'delivery'
+	number 8 'installation'
 	if [ -n "$smoke_worker" ]; then deliver 0; else deliver "$node_workers"; fi # a node must not take the test job
-	number 9 'proof'
+	number 9 'test job'
 	prove
 	if [ -n "$smoke_worker" ] && [ "$node_workers" != 0 ]; then
 		found "restarting the nodes with --node-workers $node_workers"
@@ -132,7 +132,7 @@ read_flags() {
 			exit 0
 			;;
 		--region | --state | --cluster | --allow-cidr | --ssh-cidr | --node-type | --node-workers | --types | --ami | --max-input-bytes | --max-workers | --budget-per-day | --volume-gib | --kms-key | --instance-profile | --binaries) ;;
-		*) usage_error "$flag is no flag of setup.sh" ;;
+		*) usage_error "unknown flag $flag" ;;
 		esac
 		[ $# -gt 0 ] || usage_error "$flag needs a value"
 		case $flag in
@@ -185,7 +185,7 @@ settle_flags() {
 	allow=${allow# }
 
 	for c in $allow; do
-		plain_cidr "$c" || usage_error "--allow-cidr $c: want a range such as 203.0.113.7/32"
+		plain_cidr "$c" || usage_error "--allow-cidr $c: expected a range such as 203.0.113.7/32"
 		case $c in */32) [ -n "$ssh_cidr" ] || is_private "$c" || ssh_cidr=$c ;; esac
 	done
 	allow=$(for c in $allow; do first_of "$c"; done | tr '\n' ' ')
@@ -193,11 +193,11 @@ settle_flags() {
 	case $ssh_cidr in
 	'')
 		own=$(own_address)
-		[ -n "$own" ] || usage_error "--ssh-cidr is missing: the public address of this machine as A.B.C.D/32. It is not looked up on the internet; 'curl https://checkip.amazonaws.com' would tell"
+		[ -n "$own" ] || usage_error "--ssh-cidr is missing: pass this machine's public address as A.B.C.D/32. It is not looked up automatically; 'curl https://checkip.amazonaws.com' prints it"
 		;;
-	0.0.0.0/32) usage_error "--ssh-cidr $ssh_cidr: want the one public address of this machine" ;;
-	*/32) plain_cidr "$ssh_cidr" || usage_error "--ssh-cidr $ssh_cidr: want one address, such as 203.0.113.7/32" ;;
-	*) usage_error "--ssh-cidr $ssh_cidr: want one address, such as 203.0.113.7/32; port 22 is opened to no range" ;;
+	0.0.0.0/32) usage_error "--ssh-cidr $ssh_cidr: expected this machine's public address" ;;
+	*/32) plain_cidr "$ssh_cidr" || usage_error "--ssh-cidr $ssh_cidr: expected one address, such as 203.0.113.7/32" ;;
+	*) usage_error "--ssh-cidr $ssh_cidr: expected one address, such as 203.0.113.7/32; port 22 is never opened to a range" ;;
 	esac
 	operator=${ssh_cidr:-$own/32}
 	# A dry run without an address still shows the plan, with this as a warning.
@@ -220,9 +220,9 @@ settle_flags() {
 	fi
 	for t in $node_type $types; do
 		case $t in
-		*[!a-z0-9.-]* | .* | *.) usage_error "$t is no instance type such as c7a.large" ;;
+		*[!a-z0-9.-]* | .* | *.) usage_error "invalid instance type $t; example: c7a.large" ;;
 		*.*) ;;
-		*) usage_error "$t is no instance type such as c7a.large" ;;
+		*) usage_error "invalid instance type $t; example: c7a.large" ;;
 		esac
 	done
 	node_arch=$(arch_of "$node_type")
@@ -328,7 +328,7 @@ list_of() { printf '%s' "$1" | tr ' ' ','; }
 find_cluster() {
 	was=$(saved cluster)
 	if [ -n "$was" ] && [ -n "$cluster" ] && [ "$was" != "$cluster" ]; then
-		usage_error "--cluster $cluster: $state is the state of $was; give another --state"
+		usage_error "--cluster $cluster: $state is the state of $was; use another --state"
 	fi
 	[ -z "$was" ] || [ -n "$cluster" ] || cluster=$was
 	if [ -z "$cluster" ]; then
@@ -345,24 +345,24 @@ find_cluster() {
 # --- plan -------------------------------------------------------------------
 
 preflight() {
-	step='looking at the account'
+	step='checking the account'
 	find_account
 	partition=$(printf '%s' "$arn" | cut -d : -f 2)
-	call ec2 describe-vpcs --filters Name=is-default,Values=true --query 'Vpcs[0].VpcId' >"$tmp/vpc" || failed 'the networks of the region cannot be seen'
+	call ec2 describe-vpcs --filters Name=is-default,Values=true --query 'Vpcs[0].VpcId' >"$tmp/vpc" || failed 'cannot list the VPCs'
 	read -r vpc <"$tmp/vpc"
-	[ "$vpc" != None ] || failed "region $region has no default VPC: 'aws ec2 create-default-vpc --region $region' makes one"
+	[ "$vpc" != None ] || failed "region $region has no default VPC: 'aws ec2 create-default-vpc --region $region' creates one"
 	call ec2 describe-subnets --filters "Name=vpc-id,Values=$vpc" Name=default-for-az,Values=true Name=state,Values=available \
-		--query 'sort_by(Subnets,&AvailabilityZone)[].[SubnetId,AvailabilityZone]' >"$tmp/subnets" || failed 'the subnets of the default VPC cannot be seen'
+		--query 'sort_by(Subnets,&AvailabilityZone)[].[SubnetId,AvailabilityZone]' >"$tmp/subnets" || failed 'cannot list the subnets of the default VPC'
 	check_free_plan
 	check_ami
 	choose_zones
 	call ec2 describe-security-groups --filters Name=tag-key,Values=workmanager:cluster Name=tag:workmanager:role,Values=node \
-		--query "SecurityGroups[].Tags[?Key=='workmanager:cluster'][].Value" >"$tmp/list" || failed 'the security groups of the region cannot be seen'
+		--query "SecurityGroups[].Tags[?Key=='workmanager:cluster'][].Value" >"$tmp/list" || failed 'cannot list the security groups'
 	tr '\t' '\n' <"$tmp/list" >"$tmp/others"
 	[ -z "$lost" ] || grep -qx "$cluster" "$tmp/others" || nowhere
 	look_at_running
 	[ -z "$new" ] || [ ! -s "$tmp/others" ] || [ -n "$(saved region)" ] ||
-		note "there are deployments in $region already: $(tr '\n' ' ' <"$tmp/others")- this makes another one; --cluster ID goes on with one of them"
+		note "$region already has deployments: $(tr '\n' ' ' <"$tmp/others")- creating another; --cluster ID resumes an existing one"
 }
 
 # check_free_plan refuses the types that an account on the Free plan cannot launch, and
@@ -412,12 +412,12 @@ look_at_running() {
 	: >"$tmp/nodes"
 	: >"$tmp/volumes"
 	[ -n "$cluster" ] && [ -z "$new" ] || return 0
-	look_at_nodes || failed 'the nodes cannot be seen'
+	look_at_nodes || failed 'cannot list the nodes'
 	call ec2 describe-volumes --filters "$(ours)" Name=tag:workmanager:role,Values=node \
-		--query "Volumes[].[Tags[?Key=='workmanager:node']|[0].Value,Size]" >"$tmp/volumes" || failed 'the volumes of the nodes cannot be seen'
+		--query "Volumes[].[Tags[?Key=='workmanager:node']|[0].Value,Size]" >"$tmp/volumes" || failed 'cannot list the volumes of the nodes'
 	for node in a b; do
 		[ "$(arch_of "$(type_of "$node")")" = "$node_arch" ] ||
-			usage_error "--node-type $node_type is for $node_arch, and node $node is a $(type_of "$node"), for $(arch_of "$(type_of "$node")"): a pair has one architecture; choose another type, or make a new deployment with another --state"
+			usage_error "--node-type $node_type is for $node_arch, and node $node is a $(type_of "$node"), for $(arch_of "$(type_of "$node")"): a pair has one architecture; choose another type, or create a new deployment with another --state"
 	done
 }
 
@@ -430,7 +430,7 @@ size_of() { awk -v n="$1" '$1 == n { print $2; exit }' "$tmp/volumes" | grep . |
 choose_zones() {
 	call ec2 describe-instance-type-offerings --location-type availability-zone \
 		--filters "Name=instance-type,Values=$(list_of "$node_type $types")" \
-		--query 'InstanceTypeOfferings[].[InstanceType,Location]' >"$tmp/list" || failed 'the instance types of the region cannot be seen'
+		--query 'InstanceTypeOfferings[].[InstanceType,Location]' >"$tmp/list" || failed 'cannot list the instance types'
 	tr '\t' ' ' <"$tmp/list" >"$tmp/offers"
 	while :; do
 		zones='' subnets=''
@@ -456,7 +456,7 @@ choose_zones() {
 		set -- $types
 		if [ -n "$asked_types" ] || [ $# -le 1 ]; then
 			: >"$tmp/err"
-			failed "no two zones of $region with a default subnet have all of $node_type $types; choose others with --node-type and --types. They have: $(sort "$tmp/offers" | tr '\n' ',' | sed 's/,$//; s/,/, /g')"
+			failed "no two zones of $region with a default subnet have all of $node_type $types; choose others with --node-type and --types. Available: $(sort "$tmp/offers" | tr '\n' ',' | sed 's/,$//; s/,/, /g')"
 		fi
 		rare='' # one that fewer than two zones have, else the last
 		for t in $types; do
@@ -486,7 +486,7 @@ smoke_cost() {
 money() {
 	awk -v a="$(price "$(type_of a)")" -v b="$(price "$(type_of b)")" -v address="$(price address)" -v gib="$(price gib)" -v volumes="$(($(size_of a) + $(size_of b)))" \
 		-v worker="$(worker_price)" -v size="$worker_gib" -v max="$max_workers" 'BEGIN {
-		if (a == "" || b == "") { print "n/a: the price of this --node-type is not known here"; exit }
+		if (a == "" || b == "") { print "n/a: the price of this --node-type is unknown"; exit }
 		now = a + b + 2 * address + volumes * gib
 		printf "$%.3f/h now", now
 		if (worker != "") printf ", at most $%.2f/h with %d workers on demand", now + max * (worker + size * gib), max
@@ -498,7 +498,7 @@ money() {
 # never slowed down, and what they compute beyond their credits is billed.
 surplus() {
 	awk -v a="$(price "credit.$(type_of a | cut -d . -f 1)")" -v b="$(price "credit.$(type_of b | cut -d . -f 1)")" 'BEGIN {
-		if (a + b > 0) printf "up to $%.2f/h more while the nodes themselves are busy for long: T types are billed beyond their credits\n", 2 * (a + b)
+		if (a + b > 0) printf "up to $%.2f/h more under sustained load on the nodes: T types are billed for CPU use beyond their credits\n", 2 * (a + b)
 	}'
 }
 
@@ -507,8 +507,8 @@ surplus() {
 not_changed() {
 	for node in a b; do
 		[ "$(type_of "$node") $(size_of "$node")" != "$node_type $volume" ] || continue
-		say "              node $node stays as it is, $(type_of "$node") with $(size_of "$node") GiB. To have it anew: aws ec2 terminate-instances" \
-			"--region $region --instance-ids $(of "$node" 2); then run this again, and wait until 'workmanager doctor' is content before the other one"
+		say "              node $node is unchanged, $(type_of "$node") with $(size_of "$node") GiB. To replace it: aws ec2 terminate-instances" \
+			"--region $region --instance-ids $(of "$node" 2); then run setup again, and wait until 'workmanager doctor' passes before replacing the other node"
 	done
 }
 
@@ -517,15 +517,15 @@ show_plan() {
 	[ -z "$spot" ] || market='Spot, then on demand'
 	say "Checking      $arn, $region"
 	say "Deployment    ${cluster:-(a new ID)}${new:+, new}; state in $state"
-	if [ -n "$given_profile" ]; then say "Will make     1 key pair, 2 security groups; instance profile $given_profile is there"; else
-		say "Will make     1 key pair, 2 security groups, 1 role with its instance profile"
+	if [ -n "$given_profile" ]; then say "Will create   1 key pair, 2 security groups; using instance profile $given_profile"; else
+		say "Will create   1 key pair, 2 security groups, 1 role with its instance profile"
 	fi
 	say "              2 nodes $node_type in ${zones% *} and ${zones#* }, encrypted volumes of $volume GiB"
 	not_changed
 	say "              workers as needed: $market, at most $max_workers, $(printf '%s' "$types" | sed 's/ /, /g')"
 	[ -z "$free_plan" ] || say "              (the account is on AWS's Free plan, which allows few other types)"
 	[ -z "$ami" ] || say "              workers boot from $ami"
-	[ -z "$max_input" ] || say "              an input or output of a program job may have $max_input"
+	[ -z "$max_input" ] || say "              an input or output of a program job is limited to $max_input"
 	say "Cost          $(money)"
 	surplus | sed 's/^/              /'
 	[ -z "$smoke_worker" ] || say "Tests         that one worker boots, computes and terminates: about 5 minutes and $(smoke_cost); --no-smoke-worker skips it"
@@ -533,23 +533,23 @@ show_plan() {
 		say "Opens         port $api (API, dashboard) to nobody; --allow-cidr A.B.C.D/32 opens it"
 	fi
 	for c in $allow; do
-		[ "$c" != 0.0.0.0/0 ] || say "              THAT IS EVERYBODY: tokens alone guard it"
+		[ "$c" != 0.0.0.0/0 ] || say "              WARNING: open to the whole internet, protected only by tokens"
 		! is_private "$c" || say "              $c is private: it admits clients inside the VPC, none from behind a NAT"
 	done
 	say "              ports $api and $gossip between the nodes, $api from workers to nodes; nothing to workers"
-	if [ -n "$keep_ssh" ]; then say "              port 22 to $operator, and it stays open"; else
-		say "              port 22 to $operator while this runs"
+	if [ -n "$keep_ssh" ]; then say "              port 22 to $operator, left open"; else
+		say "              port 22 to $operator while setup runs"
 	fi
 	! is_private "$operator" || say "              $own is a private address, behind a NAT, and setup will refuse it. $public_address_hint"
 }
 
 confirm() {
 	[ -z "$yes" ] || return 0
-	[ -t 0 ] || usage_error 'this is no terminal to ask at: give --yes, or look first with --dry-run'
+	[ -t 0 ] || usage_error 'cannot ask for confirmation without a terminal: pass --yes, or preview with --dry-run'
 	printf 'Continue? [y/N] '
 	read -r answer || answer=''
 	case $answer in y | Y | yes) ;; *)
-		say 'Nothing was made.'
+		say 'Nothing was created.'
 		exit 1
 		;;
 	esac
@@ -575,10 +575,10 @@ failed() {
 		fi
 		if [ -n "$cluster" ] && [ -f "$state/settings" ]; then
 			close_quietly
-			note 'what there is now:'
+			note 'existing resources:'
 			inventory | sed "s/^/$program:   /" || true
-			note "to go on:         scripts/setup.sh --state $state"
-			note "to take it away:  scripts/teardown.sh --state $state"
+			note "to resume:     scripts/setup.sh --state $state"
+			note "to tear down:  scripts/teardown.sh --state $state"
 		fi
 	} >&2
 	rm -rf "$tmp"
@@ -597,7 +597,7 @@ finish() {
 close_quietly() {
 	[ -n "$opened" ] && [ -z "$keep_ssh" ] || return 0
 	opened=''
-	set_rules '' >/dev/null 2>&1 || note "port 22 of the nodes may still be open to $operator: run this again, or scripts/teardown.sh"
+	set_rules '' >/dev/null 2>&1 || note "port 22 of the nodes may still be open to $operator: run setup again, or scripts/teardown.sh"
 }
 
 # find_images resolves each image once: the nodes must not resolve differently,
@@ -610,9 +610,9 @@ find_images() {
 		[ "$arch" = amd64 ] || their=arm64
 		call ec2 describe-images --owners "$images" --filters "Name=name,Values=debian-12-$arch-2*" "Name=architecture,Values=$their" \
 			Name=root-device-type,Values=ebs Name=virtualization-type,Values=hvm Name=state,Values=available \
-			--query 'sort_by(Images,&CreationDate)[-1].[ImageId,RootDeviceName]' >"$tmp/image" || failed "the images of Debian cannot be seen"
+			--query 'sort_by(Images,&CreationDate)[-1].[ImageId,RootDeviceName]' >"$tmp/image" || failed "cannot list the Debian images"
 		read -r image root <"$tmp/image"
-		[ "$image" != None ] || failed "there is no Debian 12 for $arch in $region"
+		[ "$image" != None ] || failed "no Debian 12 image for $arch in $region"
 		save "image_$arch" "$image $root"
 	done
 	read -r node_image node_root <<-IMAGE
@@ -635,8 +635,8 @@ dry() {
 	if call "$@" --dry-run >/dev/null; then return; fi
 	case $(code) in
 	DryRunOperation) ;;
-	InvalidParameterCombination) failed "AWS rejects a trial of $action" ;;
-	*) failed "$action is needed, and refused" ;;
+	InvalidParameterCombination) failed "AWS rejected a dry run of $action" ;;
+	*) failed "$action is required but was denied" ;;
 	esac
 }
 
@@ -654,63 +654,63 @@ find_programs() {
 		fi
 	done
 	if [ -n "$binaries" ]; then take "$binaries/workmanager" workmanager; else build workmanager ''; fi
-	found "$("$program_here" --version 2>/dev/null || say 'the program does not run on this machine') for $node_arch$([ "$node_arch" = "$worker_arch" ] || printf ' and %s' "$worker_arch")"
+	found "$("$program_here" --version 2>/dev/null || say 'the binary does not run on this machine') for $node_arch$([ "$node_arch" = "$worker_arch" ] || printf ' and %s' "$worker_arch")"
 }
 
 take() {
-	[ -f "$1" ] || failed "there is no $1"
+	[ -f "$1" ] || failed "$1: no such file"
 	cmp -s "$1" "$state/bin/$2" && return
-	cp "$1" "$state/bin/$2.new" || failed "$1 cannot be copied"
+	cp "$1" "$state/bin/$2.new" || failed "cannot copy $1"
 	chmod 755 "$state/bin/$2.new"
 	mv "$state/bin/$2.new" "$state/bin/$2"
 }
 
 build() {
-	command -v go >/dev/null 2>&1 || failed 'go is not installed: install Go, or give --binaries a folder with the programs'
+	command -v go >/dev/null 2>&1 || failed 'go is not installed: install Go, or pass --binaries with a folder of prebuilt binaries'
 	(
 		cd "$here/.."
 		[ -z "$2" ] || export GOOS=linux GOARCH="$2"
 		CGO_ENABLED=0 go build -trimpath -o "$state/bin/$1.new" .
-	) || failed "$1 does not build"
+	) || failed "cannot build $1"
 	mv "$state/bin/$1.new" "$state/bin/$1"
 }
 
 find_key_pair() {
 	[ -f "$state/ssh_key" ] || {
-		ssh-keygen -q -t ed25519 -N '' -C "workmanager $cluster" -f "$state/ssh_key.new" </dev/null || failed 'ssh-keygen made no key'
+		ssh-keygen -q -t ed25519 -N '' -C "workmanager $cluster" -f "$state/ssh_key.new" </dev/null || failed 'ssh-keygen failed'
 		mv "$state/ssh_key.new.pub" "$state/ssh_key.pub"
 		mv "$state/ssh_key.new" "$state/ssh_key"
 	}
 	mine=$(sha256 <"$state/ssh_key.pub")
-	call ec2 describe-key-pairs --filters "$(ours)" --query "KeyPairs[].[KeyName,Tags[?Key=='workmanager:sum']|[0].Value]" >"$tmp/pair" || failed 'the key pairs cannot be seen'
+	call ec2 describe-key-pairs --filters "$(ours)" --query "KeyPairs[].[KeyName,Tags[?Key=='workmanager:sum']|[0].Value]" >"$tmp/pair" || failed 'cannot list the key pairs'
 	read -r name sum <"$tmp/pair" || name=''
 	if [ -n "$name" ] && [ "$sum" = "$mine" ]; then
-		found "$name is there"
+		found "$name exists"
 		return
 	fi
 	if [ -n "$name" ]; then # its other half is lost, with a state folder
-		call ec2 delete-key-pair --key-name "$name" >/dev/null || failed "the key pair $name cannot be deleted"
-		note "the key pair was another one: nodes that started with it let nobody in on port 22"
+		call ec2 delete-key-pair --key-name "$name" >/dev/null || failed "cannot delete key pair $name"
+		note "replacing a key pair whose private key is lost: nodes launched with it cannot be reached by ssh"
 	fi
 	call ec2 import-key-pair --key-name "wm-$cluster" --public-key-material "fileb://$state/ssh_key.pub" \
-		--tag-specifications "ResourceType=key-pair,Tags=$(tags node workmanager:sum "$mine")" >/dev/null || failed 'the key pair cannot be made'
-	found "wm-$cluster made; its private half stays in $state"
+		--tag-specifications "ResourceType=key-pair,Tags=$(tags node workmanager:sum "$mine")" >/dev/null || failed 'cannot create the key pair'
+	found "created wm-$cluster; the private key stays in $state"
 }
 
 find_groups() {
-	call ec2 describe-security-groups --filters "$(ours)" Name=vpc-id,Values="$vpc" --query 'SecurityGroups[].[GroupId,GroupName]' >"$tmp/groups" || failed 'the security groups cannot be seen'
+	call ec2 describe-security-groups --filters "$(ours)" Name=vpc-id,Values="$vpc" --query 'SecurityGroups[].[GroupId,GroupName]' >"$tmp/groups" || failed 'cannot list the security groups'
 	for role in node worker; do
 		id=$(awk -v n="wm-$cluster-$role" '$2 == n { print $1 }' "$tmp/groups")
 		if [ -z "$id" ]; then
 			id=$(call ec2 create-security-group --group-name "wm-$cluster-$role" --description "workmanager $cluster, ${role}s" --vpc-id "$vpc" \
-				--tag-specifications "ResourceType=security-group,Tags=$(tags "$role")" --query GroupId) || made_before "wm-$cluster-$role" || failed "the security group of ${role}s cannot be made"
-			found "$role $id made"
+				--tag-specifications "ResourceType=security-group,Tags=$(tags "$role")" --query GroupId) || made_before "wm-$cluster-$role" || failed "cannot create the security group for ${role}s"
+			found "$role $id created"
 		else
-			found "$role $id is there"
+			found "$role $id exists"
 		fi
 		case $role in node) node_group=$id ;; worker) worker_group=$id ;; esac
 	done
-	set_rules yes || failed 'the rules of the security groups cannot be set'
+	set_rules yes || failed 'cannot set the security group rules'
 	opened=yes
 }
 
@@ -787,11 +787,11 @@ policy() {
 # for all; without it nodes launch on demand.
 find_spot_role() {
 	[ -n "$spot" ] || return 0
-	call iam create-service-linked-role --aws-service-name spot.amazonaws.com >/dev/null && found 'the role of Spot instances made, for the whole account' && return
+	call iam create-service-linked-role --aws-service-name spot.amazonaws.com >/dev/null && found 'created the Spot service-linked role for the whole account' && return
 	case $(code) in
 	InvalidInput) ;; # it is there
 	*)
-		note "AWS refuses to make the role of Spot instances ($(code)). Unless the account has it, workers run on demand until an administrator says: aws iam create-service-linked-role --aws-service-name spot.amazonaws.com" ;;
+		note "cannot create the Spot service-linked role ($(code)). If the account lacks it, workers run on demand until an administrator runs: aws iam create-service-linked-role --aws-service-name spot.amazonaws.com" ;;
 	esac
 	: >"$tmp/err"
 }
@@ -800,37 +800,37 @@ find_role() {
 	find_spot_role
 	if [ -n "$given_profile" ]; then
 		profile=$given_profile
-		found "instance profile $profile, as given"
+		found "using instance profile $profile"
 		return
 	fi
 	policy >"$state/policy.json"
 	name=wm-$cluster-node
 	iam_failed() {
 		case $(code) in AccessDenied | AccessDeniedException | UnauthorizedOperation)
-			note "an administrator can make the instance profile, with $state/policy.json and $parts/trust.json; then give --instance-profile NAME" ;;
+			note "an administrator can create the instance profile from $state/policy.json and $parts/trust.json; then pass --instance-profile NAME" ;;
 		esac
 		failed "$1"
 	}
-	profile_of || iam_failed 'the instance profile cannot be seen'
+	profile_of || iam_failed 'cannot get the instance profile'
 	if [ -z "$profile_role" ]; then
 		call iam create-role --role-name "$name" --assume-role-policy-document "file://$parts/trust.json" \
-			--description "workmanager $cluster: its nodes launch and end its workers" \
-			--tags "Key=workmanager:cluster,Value=$cluster" >/dev/null || [ "$(code)" = EntityAlreadyExists ] || iam_failed 'the role cannot be made'
+			--description "workmanager $cluster: lets the nodes launch and terminate workers" \
+			--tags "Key=workmanager:cluster,Value=$cluster" >/dev/null || [ "$(code)" = EntityAlreadyExists ] || iam_failed 'cannot create the role'
 	fi
-	soon iam put-role-policy --role-name "$name" --policy-name workers --policy-document "file://$state/policy.json" >/dev/null || iam_failed 'the role cannot be given its policy'
+	soon iam put-role-policy --role-name "$name" --policy-name workers --policy-document "file://$state/policy.json" >/dev/null || iam_failed 'cannot attach the policy to the role'
 	if [ -z "$profile" ]; then
 		call iam create-instance-profile --instance-profile-name "$name" --tags "Key=workmanager:cluster,Value=$cluster" >/dev/null ||
-			[ "$(code)" = EntityAlreadyExists ] || iam_failed 'the instance profile cannot be made'
+			[ "$(code)" = EntityAlreadyExists ] || iam_failed 'cannot create the instance profile'
 	fi
 	if [ -z "$profile_role" ]; then
 		soon iam add-role-to-instance-profile --instance-profile-name "$name" --role-name "$name" >/dev/null ||
-			[ "$(code)" = LimitExceeded ] || iam_failed 'the role cannot be put into the instance profile'
+			[ "$(code)" = LimitExceeded ] || iam_failed 'cannot add the role to the instance profile'
 	fi
 	profile=$name
 	save role "$name"
-	was=made
-	[ -z "$profile_role" ] || was='is there'
-	found "$profile $was: launches and ends workers of this deployment, nothing else"
+	was=created
+	[ -z "$profile_role" ] || was=exists
+	found "$profile $was: may only launch and terminate the workers of this deployment"
 }
 
 # look_at_nodes notes the nodes: name, ID, state, private and public address,
@@ -845,7 +845,7 @@ look_at_nodes() {
 of() { awk -v n="$1" -v f="$2" '$1 == n { print $f; exit }' "$tmp/nodes"; }
 
 find_nodes() {
-	look_at_nodes || failed 'the nodes cannot be seen'
+	look_at_nodes || failed 'cannot list the nodes'
 	n=0
 	for node in a b; do
 		n=$((n + 1))
@@ -853,16 +853,16 @@ find_nodes() {
 		case $(of "$node" 3) in
 		'') launch "$node" "${subnet%=*}" ;;
 		stopped)
-			call ec2 start-instances --instance-ids "$(of "$node" 2)" >/dev/null || failed "node $node cannot be started"
-			found "node $node $(of "$node" 2) was stopped, and starts"
+			call ec2 start-instances --instance-ids "$(of "$node" 2)" >/dev/null || failed "cannot start node $node"
+			found "node $node $(of "$node" 2) was stopped; starting it"
 			;;
-		*) found "node $node $(of "$node" 2) is there" ;;
+		*) found "node $node $(of "$node" 2) exists" ;;
 		esac
 	done
 	looks=0
 	while :; do
-		look_at_nodes || failed 'the nodes cannot be seen'
-		[ "$(awk '$1 == "a" || $1 == "b"' "$tmp/nodes" | wc -l)" -le 2 ] || failed "there are two instances of one node: $(cut -f 1,2 "$tmp/nodes" | tr '\t\n' ' ,'); terminate the one that is not wanted"
+		look_at_nodes || failed 'cannot list the nodes'
+		[ "$(awk '$1 == "a" || $1 == "b"' "$tmp/nodes" | wc -l)" -le 2 ] || failed "one node has two instances: $(cut -f 1,2 "$tmp/nodes" | tr '\t\n' ' ,'); terminate one of them"
 		ready=yes
 		for node in a b; do
 			[ "$(of "$node" 3)" = running ] && [ "$(of "$node" 4)" != None ] && [ "$(of "$node" 5)" != None ] || ready=''
@@ -870,10 +870,10 @@ find_nodes() {
 		[ -z "$ready" ] || break
 		looks=$((looks + 1))
 		: >"$tmp/err"
-		[ "$looks" -lt "$patience" ] || failed "the nodes do not run: $(tr '\t\n' ' ,' <"$tmp/nodes")"
+		[ "$looks" -lt "$patience" ] || failed "the nodes are not running: $(tr '\t\n' ' ,' <"$tmp/nodes")"
 		sleep "$pause"
 	done
-	for node in a b; do found "node $node $(of "$node" 2) runs, $(of "$node" 4), $(of "$node" 5)"; done
+	for node in a b; do found "node $node $(of "$node" 2) is running, $(of "$node" 4), $(of "$node" 5)"; done
 }
 
 # launch NODE SUBNET. The token makes one instance of any number of tries. It has
@@ -900,18 +900,18 @@ launch() {
 			if [ -z "$waited" ]; then # or for an instance that is not shown so far
 				waited=yes
 				sleep "$settle"
-				look_at_nodes || failed 'the nodes cannot be seen'
+				look_at_nodes || failed 'cannot list the nodes'
 				[ -z "$(of "$1" 3)" ] || return 0
 			fi
 			number=$((number + 1))
 			;;
 		InvalidGroup.NotFound:* | InvalidKeyPair.NotFound:* | InvalidParameterValue:*nstance?[pP]rofile* | InvalidParameterValue:*iamInstanceProfile* | NoSuchEntity:*) # a new one takes a while
-			[ "$tries" -lt 24 ] || failed "node $1 cannot be launched"
+			[ "$tries" -lt 24 ] || failed "cannot launch node $1"
 			sleep "$pause"
 			;;
-		*) failed "node $1 cannot be launched" ;;
+		*) failed "cannot launch node $1" ;;
 		esac
-		[ "$tries" -lt 50 ] || failed "node $1 cannot be launched"
+		[ "$tries" -lt 50 ] || failed "cannot launch node $1"
 	done
 	found "node $1 ${id%%[!a-z0-9-]*} launched"
 }
@@ -924,24 +924,24 @@ find_keys() {
 	set -- $hosts
 	if [ ! -d "$state/keys" ]; then
 		rm -rf "$state/keys.new"
-		"$program_here" init --out "$state/keys.new" --node "$1" --node "$2" -o json >"$tmp/made" 2>"$tmp/err" || failed 'the keys cannot be made'
+		"$program_here" init --out "$state/keys.new" --node "$1" --node "$2" -o json >"$tmp/made" 2>"$tmp/err" || failed 'cannot create the keys'
 		: >"$tmp/err"
 		for role in client operator worker; do
 			sed -n "s/^.*\"$role\": *\"\\([^\"]*\\)\".*/\\1/p" "$tmp/made" >"$state/keys.new/$role.token"
-			[ -s "$state/keys.new/$role.token" ] || failed "workmanager init made no token of a $role"
+			[ -s "$state/keys.new/$role.token" ] || failed "workmanager init created no $role token"
 		done
 		sed -n 's/^.*"fingerprint": *"\([^"]*\)".*/\1/p' "$tmp/made" >"$state/keys.new/fingerprint"
 		say "$hosts" >"$state/keys.new/hosts"
 		rm -f "$state/keys.new/client.env" # it names this folder
 		mv "$state/keys.new" "$state/keys"
-		found "made; the authority is $(cat "$state/keys/fingerprint")"
+		found "created; CA fingerprint $(cat "$state/keys/fingerprint")"
 	elif [ "$hosts" != "$(cat "$state/keys/hosts")" ]; then
-		"$program_here" init --renew --out "$state/keys" --node "$1" --node "$2" >/dev/null 2>"$tmp/err" || failed 'the certificates cannot be renewed'
+		"$program_here" init --renew --out "$state/keys" --node "$1" --node "$2" >/dev/null 2>"$tmp/err" || failed 'cannot renew the certificates'
 		: >"$tmp/err"
 		say "$hosts" >"$state/keys/hosts"
-		found 'certificates for the new addresses'
+		found 'renewed the certificates for the new addresses'
 	else
-		found "are there; the authority is $(cat "$state/keys/fingerprint")"
+		found "exist; CA fingerprint $(cat "$state/keys/fingerprint")"
 	fi
 	for role in client operator; do
 		printf "# set -a; . '%s/%s.env'; set +a\nWORKMANAGER_NODE=https://%s:%s,https://%s:%s\nWORKMANAGER_CA='%s/keys/ca.crt'\nWORKMANAGER_TOKEN=%s\nWORKMANAGER_CA_DATA=%s\n" \
@@ -1017,7 +1017,7 @@ deliver() {
 		looks=0
 		until remote "$node" 'sudo cat /etc/workmanager/manifest 2>/dev/null || true' </dev/null >"$tmp/there.$node" 2>"$tmp/err"; do
 			looks=$((looks + 1))
-			[ "$looks" -lt "$patience" ] || failed "node $node lets nobody in on port 22; is $operator the address that this machine is seen with? If not: --ssh-cidr"
+			[ "$looks" -lt "$patience" ] || failed "cannot connect to node $node by ssh; if $operator is not this machine's public address, pass --ssh-cidr"
 			sleep "$pause"
 		done
 		: >"$tmp/err"
@@ -1030,7 +1030,7 @@ deliver() {
 		ask a operator fleet pause </dev/null >/dev/null && paused=yes
 		break
 	done
-	# The second node of a pair that is in step stops when the first is back; one
+	# The second node of a pair that is in sync stops when the first is back; one
 	# that is not is put right in any order.
 	in_step=''
 	if [ -s "$tmp/there.a" ] && [ -s "$tmp/there.b" ] && restarts a && restarts b && in_session b; then
@@ -1044,7 +1044,7 @@ deliver() {
 	for node in a b; do wait_for_step "$node"; done
 	if [ -n "$paused" ]; then
 		sleep "$settle" # a launch under way shows itself
-		ask a operator fleet resume </dev/null >/dev/null || failed 'the fleet was paused and does not go on: workmanager fleet resume'
+		ask a operator fleet resume </dev/null >/dev/null || failed 'cannot resume the paused fleet: run "workmanager fleet resume"'
 	fi
 }
 
@@ -1082,11 +1082,11 @@ install_on() {
 	)
 	cp "$tmp/manifest.$1" "$dir/manifest"
 	cp "$parts/install.sh" "$dir/install.sh"
-	remote "$1" 'umask 077 && rm -rf wm-delivery && mkdir wm-delivery' </dev/null 2>"$tmp/err" || failed "node $1 takes no delivery"
+	remote "$1" 'umask 077 && rm -rf wm-delivery && mkdir wm-delivery' </dev/null 2>"$tmp/err" || failed "cannot create the upload folder on node $1"
 	scp -q -i "$state/ssh_key" -o BatchMode=yes -o IdentitiesOnly=yes -o ConnectTimeout=10 \
 		-o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=$state/known_hosts" -o "HostKeyAlias=$(of "$1" 2)" \
-		"$dir"/* "$ssh_user@$(of "$1" 5):wm-delivery/" 2>"$tmp/err" || failed "the delivery to node $1 did not come over"
-	remote "$1" 'sudo sh wm-delivery/install.sh wm-delivery' </dev/null >"$tmp/said" 2>"$tmp/err" || failed "node $1 cannot be installed"
+		"$dir"/* "$ssh_user@$(of "$1" 5):wm-delivery/" 2>"$tmp/err" || failed "cannot upload the files to node $1"
+	remote "$1" 'sudo sh wm-delivery/install.sh wm-delivery' </dev/null >"$tmp/said" 2>"$tmp/err" || failed "cannot install node $1"
 	: >"$tmp/err"
 	found "node $1: $(cat "$tmp/said"), $(printf '%s\n' "$to_send" | wc -w | tr -d ' ') files sent"
 }
@@ -1103,14 +1103,14 @@ until_step() {
 	looks=0
 	until in_step "$1"; do
 		looks=$((looks + 1))
-		[ "$looks" -lt "$patience" ] || failed "node $1 is not in step with its peer: $(grep -o '"not_in_step": *"[^"]*"' "$tmp/status"); 'journalctl -u workmanager' there tells more"
+		[ "$looks" -lt "$patience" ] || failed "node $1 is not in sync with its peer: $(grep -o '"not_in_step": *"[^"]*"' "$tmp/status"); see 'journalctl -u workmanager' on that node"
 		sleep "$pause"
 	done
 }
 
 wait_for_step() {
 	until_step "$1"
-	found "node $1 is in step with its peer"
+	found "node $1 is in sync with its peer"
 }
 
 # prove enqueues at one node, waits at the other, and computes again here.
@@ -1119,28 +1119,28 @@ prove() {
 	[ "$node_workers" = 0 ] || iterations=100000
 	[ -z "$smoke_worker" ] || iterations=1000000
 	head -c 4096 /dev/urandom >"$tmp/proof"
-	id=$(ask a client enqueue - -n "$iterations" -o id <"$tmp/proof") || failed 'node a takes no job'
+	id=$(ask a client enqueue - -n "$iterations" -o id <"$tmp/proof") || failed 'cannot submit a job to node a'
 	[ -z "$smoke_worker" ] || wait_for_worker
 	ask b client job wait "$id" --timeout 15m --no-progress -o json </dev/null >"$tmp/job" || failed "node b does not have the result of $id"
 	value=$(json_string value "$tmp/job")
-	"$program_here" verify "$tmp/proof" -n "$iterations" --value "$value" >/dev/null 2>"$tmp/err" || failed "the value of $id is not right"
+	"$program_here" verify "$tmp/proof" -n "$iterations" --value "$value" >/dev/null 2>"$tmp/err" || failed "the value of $id is wrong"
 	: >"$tmp/err"
-	found "job $id: enqueued on a, read on b, value right ($iterations iterations computed again here)"
+	found "job $id: enqueued on a, read on b, value correct ($iterations iterations recomputed locally)"
 	if [ -z "$smoke_worker" ]; then
-		found 'this run tested no worker; --smoke-worker does'
+		found 'no worker was tested; --smoke-worker tests one'
 		return
 	fi
-	found 'a worker booted and computed it; waiting until it terminates, after 90 s without work'
+	found 'a worker booted and computed the job; waiting for it to terminate after 90 s idle'
 	looks=0
 	while :; do
-		instances worker >"$tmp/living" || failed 'the workers cannot be seen'
+		instances worker >"$tmp/living" || failed 'cannot list the workers'
 		[ -s "$tmp/living" ] || break
 		looks=$((looks + 1))
-		[ "$looks" -lt $((patience * 4)) ] || failed "the worker does not terminate; 'workmanager fleet explain' says why"
+		[ "$looks" -lt $((patience * 4)) ] || failed "the worker did not terminate; see 'workmanager fleet explain'"
 		sleep "$pause"
 	done
 	save smoke_worker ''
-	found 'its worker is gone again'
+	found 'the worker has terminated'
 }
 
 # json_string NAME FILE prints the string of the first member with that name.
@@ -1149,7 +1149,7 @@ json_string() { sed -n "s/^.*\"$1\": *\"\\([^\"]*\\)\".*/\\1/p" "$2" | head -n 1
 # wait_for_worker waits until job $id is done. It gives up at once if AWS rejects the
 # launch for a reason that waiting does not cure. Node a leads the fleet.
 wait_for_worker() {
-	found "job $id waits for a worker to boot, which takes one or two minutes"
+	found "job $id is waiting for a worker to boot, which takes one or two minutes"
 	looks=0
 	until ask b client job wait "$id" --timeout "${pause}s" --no-progress -o json </dev/null >"$tmp/job"; do
 		ask a operator fleet ls -o json </dev/null >"$tmp/fleet" || true # the next round asks again
@@ -1158,11 +1158,11 @@ wait_for_worker() {
 		case $paused in
 		*RequestLimitExceeded* | *Throttling*) ;;
 		*'Free plan'*) no_worker "$(free_plan_advice) After an upgrade the fleet may take 15 minutes to try again." ;;
-		until*) no_worker "launches pause $paused" ;;
+		until*) no_worker "launches are paused $paused" ;;
 		'an operator'*) no_worker "launches are paused: run 'workmanager fleet resume'" ;;
 		esac
 		if grep -Eq '"have": *0' "$tmp/fleet" && grep -q VcpuLimitExceeded "$tmp/decision"; then
-			no_worker "the account's vCPU quota has no room for one beside the nodes (VcpuLimitExceeded): ask AWS for more ('Service Quotas', EC2)"
+			no_worker "the account's vCPU quota has no room for a worker beside the nodes (VcpuLimitExceeded): ask AWS for more ('Service Quotas', EC2)"
 		fi
 		looks=$((looks + 1))
 		[ "$looks" -lt $((patience * 2)) ] || no_worker "${paused:-$(json_string why "$tmp/decision")}; 'aws ec2 get-console-output' shows how an instance booted"
@@ -1174,24 +1174,24 @@ wait_for_worker() {
 no_worker() {
 	ask a client job cancel "$id" </dev/null >/dev/null || note "cannot cancel the test job: run 'workmanager job cancel $id'"
 	: >"$tmp/err"
-	failed "the nodes run, but no worker computed the test job (--no-smoke-worker skips it): $1"
+	failed "the nodes are running, but no worker computed the test job (--no-smoke-worker skips it): $1"
 }
 
 close_ssh() {
 	if [ -n "$keep_ssh" ]; then
-		set_rules yes || failed 'the rules of the security groups cannot be set' # of a new group not all were shown
+		set_rules yes || failed 'cannot set the security group rules' # of a new group not all were shown
 		found "stays open to $operator"
 		return
 	fi
-	set_rules '' || failed 'port 22 cannot be closed'
+	set_rules '' || failed 'cannot close port 22'
 	opened=''
 	found closed
 }
 
 done_in() {
 	say "Ready in $1 s"
-	say "  Dashboard  https://$(of a 5):$api/  https://$(of b 5):$api/   authority $(cat "$state/keys/fingerprint")"
-	[ -n "$allow" ] || say "             (open to nobody so far: scripts/setup.sh --state $state --allow-cidr A.B.C.D/32)"
+	say "  Dashboard  https://$(of a 5):$api/  https://$(of b 5):$api/   CA fingerprint $(cat "$state/keys/fingerprint")"
+	[ -n "$allow" ] || say "             (closed to all clients; open it with scripts/setup.sh --state $state --allow-cidr A.B.C.D/32)"
 	say "  Token      in $state/client.env (0600); for the fleet: $state/operator.env"
 	say "  Try        set -a; . $state/client.env; set +a; $program_here enqueue README.md -n 1000000 --wait"
 	say "  Backups    daily on each node in /var/backups/workmanager, seven kept"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# usage: scripts/teardown.sh [flags]      takes away what scripts/setup.sh has made, and proves it
+# usage: scripts/teardown.sh [flags]      deletes what scripts/setup.sh created, and checks that nothing is left
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=scripts/lib.sh
@@ -9,17 +9,17 @@ usage() {
 	cat <<'USAGE'
 usage: scripts/teardown.sh [flags]
 
-Ends workers and nodes with their disks, and deletes all else that has the tag of the
-deployment. JOBS AND RESULTS ARE GONE WITH THE NODES: fetch a backup first if they matter.
+Terminates the workers and nodes, and deletes their disks and all other resources of the
+deployment. ALL JOBS AND RESULTS ARE DELETED: fetch a backup first if you need them.
 
-  --state FOLDER     of the deployment; default ~/.workmanager/prod
-  --cluster ID       of a deployment whose state folder is lost; needs --region then
-  --region REGION    where it is, if its state folder is lost
-  --dry-run          show what would go
-  --yes              do not ask
+  --state FOLDER     the deployment's state folder; default ~/.workmanager/prod
+  --cluster ID       the deployment's ID, if its state folder is lost; requires --region
+  --region REGION    the deployment's region, if its state folder is lost
+  --dry-run          list the resources; delete nothing
+  --yes              do not ask for confirmation
 
-Prints what is left, and "0 left" if nothing is. Safe to run on half a deployment, and again.
-Exit codes: 0 nothing is left, 1 something is, 2 usage.
+Lists the remaining resources, or prints "0 left". Safe to repeat, and to run on a partial deployment.
+Exit codes: 0 nothing is left, 1 resources remain, 2 usage.
 USAGE
 }
 
@@ -31,22 +31,22 @@ main() {
 	trap 'exit 143' TERM HUP
 	was=$(saved cluster)
 	if [ -n "$was" ] && [ -n "$cluster" ] && [ "$was" != "$cluster" ]; then
-		usage_error "--cluster $cluster: $state is the state of $was; give another --state"
+		usage_error "--cluster $cluster: $state is the state of $was; use another --state"
 	fi
 	cluster=${cluster:-$was}
 	if [ -z "$cluster" ]; then
-		[ -z "$given_state" ] || [ -d "$state" ] || usage_error "--state $state: there is no such folder. A deployment whose state is lost goes with --cluster ID --region REGION"
-		say "0 left: there is no deployment in $state. One whose state is lost goes with --cluster ID --region REGION."
+		[ -z "$given_state" ] || [ -d "$state" ] || usage_error "--state $state: no such folder. If the state folder is lost, pass --cluster ID --region REGION"
+		say "0 left: there is no deployment in $state. If the state folder is lost, pass --cluster ID --region REGION."
 		exit 0
 	fi
 	check_cluster
 	find_region
 	[ -z "$was" ] || [ -n "$dry_run" ] || log=$state/log
-	step='looking at the account'
+	step='checking the account'
 	find_account
 
-	step='looking at what is there'
-	inventory >"$tmp/all" || failed 'what is there cannot be seen; nothing was done'
+	step='listing resources'
+	inventory >"$tmp/all" || failed 'cannot list the resources; nothing was deleted'
 	if [ ! -s "$tmp/all" ]; then
 		[ -n "$was$given_region" ] || nowhere # the environment's region says nothing of others
 		forget
@@ -62,7 +62,7 @@ main() {
 	errors=0
 	step='stopping the fleet'
 	stop_fleet
-	step='ending instances'
+	step='terminating instances'
 	end_instances
 	step='deleting security groups'
 	delete_groups
@@ -70,7 +70,7 @@ main() {
 	delete_key_pair
 	step='deleting the role'
 	delete_role
-	step='counting'
+	step='checking for remaining resources'
 	count
 }
 
@@ -94,7 +94,7 @@ read_flags() {
 			exit 0
 			;;
 		--state | --cluster | --region) [ $# -gt 0 ] || usage_error "$flag needs a value" ;;
-		*) usage_error "$flag is no flag of teardown.sh" ;;
+		*) usage_error "unknown flag $flag" ;;
 		esac
 		case $flag in
 		--state) state=$1 given_state=yes ;;
@@ -107,12 +107,12 @@ read_flags() {
 
 confirm() {
 	[ -z "$yes" ] || return 0
-	[ -t 0 ] || usage_error 'this is no terminal to ask at: give --yes, or look first with --dry-run'
-	say 'Jobs and results that nobody has fetched are gone with the nodes.'
-	printf 'Type %s to go on: ' "$cluster"
+	[ -t 0 ] || usage_error 'cannot ask for confirmation without a terminal: pass --yes, or preview with --dry-run'
+	say 'Jobs and results that were not fetched will be deleted with the nodes.'
+	printf 'Type %s to continue: ' "$cluster"
 	read -r answer || answer=''
 	[ "$answer" = "$cluster" ] || {
-		say 'Nothing was done.'
+		say 'Nothing was deleted.'
 		exit 1
 	}
 }
@@ -127,7 +127,7 @@ finish() {
 # failed ends; what can be gone on with is trouble's.
 failed() {
 	trouble "$1"
-	note "to go on: scripts/teardown.sh --cluster $cluster --region $region --state $state"
+	note "to resume: scripts/teardown.sh --cluster $cluster --region $region --state $state"
 	exit 1
 }
 
@@ -148,7 +148,7 @@ trouble() {
 # ended before its workers are, so that nothing is launched after the count.
 stop_fleet() {
 	silent=''
-	instances node >"$tmp/nodes" || failed 'the nodes cannot be seen'
+	instances node >"$tmp/nodes" || failed 'cannot list the nodes'
 	while read -r id _ name; do
 		url=$(sed -n 's/^WORKMANAGER_NODE=//p' "$state/operator.env" 2>/dev/null | tr ',' '\n' | sed -n "$([ "$name" = b ] && echo 2 || echo 1)p")
 		if [ -n "$url" ] && [ -x "$state/bin/workmanager" ] &&
@@ -164,7 +164,7 @@ stop_fleet() {
 		fi
 	done <"$tmp/nodes"
 	[ -n "$silent" ] || return 0
-	say "nodes that cannot be asked to stop launching end first:$silent"
+	say "cannot pause the fleet on these nodes, so they are terminated first:$silent"
 	# shellcheck disable=SC2086 # words
 	terminate $silent
 	# shellcheck disable=SC2086 # words
@@ -191,7 +191,7 @@ terminate() {
 	case $(code):$# in
 	InvalidInstanceID.*:1) ;; # it is gone, or will be listed again
 	InvalidInstanceID.*) for i in "$@"; do terminate "$i"; done ;;
-	*) trouble "not ended so far: $*" ;;
+	*) trouble "cannot terminate $*" ;;
 	esac
 }
 
@@ -207,7 +207,7 @@ until_gone() {
 		[ -n "$left" ] || return 0
 		looks=$((looks + 1))
 		[ "$looks" -lt "$patience" ] || {
-			trouble "still there:$left"
+			trouble "not terminated in time:$left"
 			return 0
 		}
 		sleep "$pause"
@@ -220,20 +220,20 @@ end_instances() {
 	rounds=0 clear=''
 	while [ "$clear" != twice ]; do
 		{ instances worker && instances node; } >"$tmp/living" || {
-			trouble 'the instances cannot be seen'
+			trouble 'cannot list the instances'
 			return 0
 		}
 		if [ -s "$tmp/living" ]; then
 			clear=''
 			rounds=$((rounds + 1))
 			[ "$rounds" -le 10 ] || {
-				trouble "instances do not end: $(cut -f 1 "$tmp/living" | tr '\n' ' ')"
+				trouble "instances did not terminate: $(cut -f 1 "$tmp/living" | tr '\n' ' ')"
 				return 0
 			}
 			ids=$(awk '$2 != "shutting-down" { print $1 }' "$tmp/living")
 			# shellcheck disable=SC2086 # words
 			terminate $ids
-			say "ending $(cut -f 1 "$tmp/living" | tr '\n' ' ')"
+			say "terminating $(cut -f 1 "$tmp/living" | tr '\n' ' ')"
 			# shellcheck disable=SC2046 # words
 			until_gone $(cut -f 1 "$tmp/living")
 			continue
@@ -251,11 +251,11 @@ end_instances() {
 # each other.
 delete_groups() {
 	call ec2 describe-security-groups --filters "$(ours)" --query 'SecurityGroups[].[GroupId]' >"$tmp/groups" || {
-		trouble 'the security groups cannot be seen'
+		trouble 'cannot list the security groups'
 		return 0
 	}
 	[ -s "$tmp/groups" ] || return 0
-	rules_of "$(tr '\n' ',' <"$tmp/groups" | sed 's/,$//')" >"$tmp/rules" || trouble 'the rules of the security groups cannot be seen'
+	rules_of "$(tr '\n' ',' <"$tmp/groups" | sed 's/,$//')" >"$tmp/rules" || trouble 'cannot list the security group rules'
 	groups=$(cat "$tmp/groups")
 	for group in $groups; do
 		for way in in out; do
@@ -263,7 +263,7 @@ delete_groups() {
 			[ "$way" = in ] || verb=egress
 			rules=$(awk -v g="$group" -v w="$way" '$2 == g && $3 == w { print $1 }' "$tmp/rules")
 			# shellcheck disable=SC2086 # words
-			[ -z "$rules" ] || call ec2 "revoke-security-group-$verb" --group-id "$group" --security-group-rule-ids $rules >/dev/null || trouble "the rules of $group stay"
+			[ -z "$rules" ] || call ec2 "revoke-security-group-$verb" --group-id "$group" --security-group-rule-ids $rules >/dev/null || trouble "cannot revoke the rules of $group"
 		done
 	done
 	for group in $groups; do
@@ -279,7 +279,7 @@ delete_groups() {
 				fi
 				;;
 			esac
-			trouble "$group stays"
+			trouble "cannot delete $group"
 			break
 		done
 	done
@@ -288,23 +288,23 @@ delete_groups() {
 
 delete_key_pair() {
 	call ec2 describe-key-pairs --filters "$(ours)" --query 'KeyPairs[].[KeyName]' >"$tmp/pairs" || {
-		trouble 'the key pair cannot be seen'
+		trouble 'cannot list the key pairs'
 		return 0
 	}
 	while read -r name; do
-		call ec2 delete-key-pair --key-name "$name" >/dev/null || trouble "key pair $name stays"
+		call ec2 delete-key-pair --key-name "$name" >/dev/null || trouble "cannot delete key pair $name"
 	done <"$tmp/pairs"
 }
 
 # gone ARGS... calls AWS, and takes "there is no such thing" for done.
 gone() {
-	call "$@" >/dev/null || [ "$(code)" = NoSuchEntity ] || trouble "$1 $2 did not work"
+	call "$@" >/dev/null || [ "$(code)" = NoSuchEntity ] || trouble "$1 $2 failed"
 }
 
 delete_role() {
 	own_role || return 0
 	name=wm-$cluster-node
-	profile_of || trouble 'the instance profile cannot be seen'
+	profile_of || trouble 'cannot get the instance profile'
 	[ -z "$profile_role" ] || gone iam remove-role-from-instance-profile --instance-profile-name "$name" --role-name "$profile_role"
 	[ -z "$profile" ] || gone iam delete-instance-profile --instance-profile-name "$name"
 	gone iam delete-role-policy --role-name "$name" --policy-name workers
@@ -312,7 +312,7 @@ delete_role() {
 }
 
 count() {
-	inventory >"$tmp/all" || failed 'what is left cannot be seen'
+	inventory >"$tmp/all" || failed 'cannot list the remaining resources'
 	left=$(wc -l <"$tmp/all" | tr -d ' ')
 	if [ "$left" = 0 ]; then
 		forget
@@ -321,7 +321,7 @@ count() {
 	fi
 	say "$left left of $cluster in $region:"
 	sed 's/^/  /' "$tmp/all"
-	note "run it again: scripts/teardown.sh --cluster $cluster --region $region --state $state"
+	note "to retry: scripts/teardown.sh --cluster $cluster --region $region --state $state"
 	exit 1
 }
 
@@ -329,7 +329,7 @@ count() {
 forget() {
 	[ -z "$dry_run" ] && [ "$(saved cluster)" = "$cluster" ] || return 0
 	[ -n "$home_account" ] || {
-		note "its keys and settings stay in $state: it is not known in which account it was made. If that is $account, delete the folder"
+		note "keeping the deployment's keys and settings in $state: its AWS account is unknown. If the account is $account, delete the folder"
 		return 0
 	}
 	rm -rf "${state:?}/keys" "$state/keys.new" "${state:?}/bin"

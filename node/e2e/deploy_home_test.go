@@ -35,7 +35,7 @@ func TestDeployHome(t *testing.T) {
 		{"setup in another region", "setup.sh", "--region=eu-west-1", here, "account=" + here, 2, true, "is the state of a deployment in us-east-1"},
 		{"another account", "teardown.sh", "", there, "account=" + here, 1, true, "a deployment in " + here + ": set AWS_PROFILE"},
 		{"setup in another account", "setup.sh", "--ssh-cidr 203.0.113.7/32", there, "account=" + here, 1, true, "a deployment in " + here + ": set AWS_PROFILE"},
-		{"an account that was not kept", "teardown.sh", "", there, "", 0, true, "it is not known in which account it was made"},
+		{"an account that was not kept", "teardown.sh", "", there, "", 0, true, "its AWS account is unknown"},
 		{"its own", "teardown.sh", "--region us-east-1", here, "account=" + here, 0, false, "0 left of abcdef in us-east-1, account " + here},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -103,7 +103,7 @@ esac
 		{plan + "--smoke-worker --max-workers 0", 2, "but --max-workers is 0"},
 		{plan + "--smoke-worker --budget-per-day 0.00", 2, "but --budget-per-day is 0"},
 		{plan + "--ami debian", 2, "--ami must be an ID"},
-		{plan + "--max-input-bytes 1.5gib", 0, "may have 1.5gib"},
+		{plan + "--max-input-bytes 1.5gib", 0, "is limited to 1.5gib"},
 		{plan + "--max-input-bytes 1,5GB", 2, "must be a size"},
 		{plan + "--max-input-bytes 0", 2, "must be a size above 0"},
 		{plan + "--max-input-bytes 16GiB", 2, "raise --volume-gib"},
@@ -119,7 +119,7 @@ esac
 		{"setup.sh --dry-run --allow-cidr 10.0.0.5/32 --allow-cidr 203.0.113.7/32", 0, "port 22 to 203.0.113.7/32 while"},
 		{plan + "--allow-cidr 10.0.0.0/8", 0, "10.0.0.0/8 is private"},
 		{plan + "--state=", 2, "--state must be a folder"},
-		{"teardown.sh --yes --state there", 2, home + "/there: there is no such folder"}, // its instances may run
+		{"teardown.sh --yes --state there", 2, home + "/there: no such folder"}, // its instances may run
 		{"teardown.sh --yes", 0, "0 left: there is no deployment in " + home + "/.workmanager/prod"},
 	} {
 		t.Run(row.command, func(t *testing.T) {

@@ -30,8 +30,8 @@ func testElsewhere(t *testing.T, d *deployer, p place) {
 		{"setup, another region", p, "setup.sh", []string{"--yes", "--region", "eu-west-1"}, "", 2, []string{"--region eu-west-1", "us-east-1"}},
 		{"teardown, another account", p, "teardown.sh", []string{"--yes"}, "210987654321", 1, []string{"210987654321", "123456789012", "AWS_PROFILE"}},
 		{"setup, another account", p, "setup.sh", []string{"--yes"}, "210987654321", 1, []string{"210987654321", "123456789012", "AWS_PROFILE"}},
-		{"teardown, no state and no region", lost, "teardown.sh", []string{"--yes", "--cluster", "abcdef"}, "", 1, []string{"nothing of abcdef is in us-east-1", "--region"}},
-		{"setup, no state and nothing there", lost, "setup.sh", []string{"--yes", "--ssh-cidr", "203.0.113.7/32", "--cluster", "abcdef"}, "", 1, []string{"nothing of abcdef is in us-east-1", "--region"}},
+		{"teardown, no state and no region", lost, "teardown.sh", []string{"--yes", "--cluster", "abcdef"}, "", 1, []string{"deployment abcdef not found in us-east-1", "--region"}},
+		{"setup, no state and nothing there", lost, "setup.sh", []string{"--yes", "--ssh-cidr", "203.0.113.7/32", "--cluster", "abcdef"}, "", 1, []string{"deployment abcdef not found in us-east-1", "--region"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if row.account != "" {
@@ -87,7 +87,7 @@ func TestDeployShortage(t *testing.T) {
 		}
 	}
 	says(d.run(t, p, "setup.sh", "--yes", "--ssh-cidr", "203.0.113.7/32"), 1, "InsufficientInstanceCapacity", "another --node-type")
-	says(d.run(t, p, "setup.sh", "--yes", "--node-type", "t3.medium", "--spot"), 0, "node a stays as it is, t3.small with 16 GiB", "the role of Spot instances made", "value right")
+	says(d.run(t, p, "setup.sh", "--yes", "--node-type", "t3.medium", "--spot"), 0, "node a is unchanged, t3.small with 16 GiB", "created the Spot service-linked role", "value correct")
 	cluster := p.setting(t, "cluster")
 	if n := len(d.living(t, cluster)); n != 2 {
 		t.Errorf("%d instances, want 2", n)
@@ -96,9 +96,9 @@ func TestDeployShortage(t *testing.T) {
 		t.Error("the account has no role for Spot instances")
 	}
 	r := d.run(t, p, "setup.sh", "--dry-run", "--node-type", "t3.medium", "--volume-gib", "64", "--no-spot", "--kms-key", "arn:aws:kms:us-east-1:123456789012:key/1")
-	says(r, 0, "node a stays as it is, t3.small with 16 GiB", "node b stays as it is, t3.medium with 16 GiB", "terminate-instances --region us-east-1 --instance-ids i-", "on demand, at most 8", "Cost          $0.076/h now", "up to $0.20/h more")
+	says(r, 0, "node a is unchanged, t3.small with 16 GiB", "node b is unchanged, t3.medium with 16 GiB", "terminate-instances --region us-east-1 --instance-ids i-", "on demand, at most 8", "Cost          $0.076/h now", "up to $0.20/h more")
 	says(d.run(t, p, "setup.sh", "--dry-run", "--node-type", "t4g.small"), 2, "a pair has one architecture")
-	says(d.run(t, p, "setup.sh", "--yes", "--node-type", "t3.medium", "--no-spot", "--kms-key", "arn:aws:kms:us-east-1:123456789012:key/1"), 0, "value right")
+	says(d.run(t, p, "setup.sh", "--yes", "--node-type", "t3.medium", "--no-spot", "--kms-key", "arn:aws:kms:us-east-1:123456789012:key/1"), 0, "value correct")
 	if spot := p.setting(t, "spot"); spot != "" {
 		t.Errorf("spot=%s is kept", spot)
 	}

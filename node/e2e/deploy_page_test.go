@@ -88,7 +88,7 @@ func TestDeployPage(t *testing.T) {
 	}
 	p := place{filepath.Join(dir, ".workmanager", "prod")}
 
-	says(run(blocks[0]), "Cost  ", "Cost  ", "value right", "Ready in", `"session": "sync"`)
+	says(run(blocks[0]), "Cost  ", "Cost  ", "value correct", "Ready in", `"session": "sync"`)
 	cluster := p.setting(t, "cluster")
 	if b, err := os.ReadFile(filepath.Join(p.state, "settings")); err != nil || !strings.Contains(string(b), "\nimage_amd64=") {
 		t.Errorf("the settings have no image_…, which the page names: %v", err)
@@ -101,7 +101,7 @@ func TestDeployPage(t *testing.T) {
 
 	before := d.pids(t)
 	said := run(blocks[2])
-	says(said, "at most 20", "node a: changed", "node a is in step", "node b: changed", "node b is in step", "no change, not restarted", "renewed: ", "node a: unchanged", "0 left of ")
+	says(said, "at most 20", "node a: changed", "node a is in sync", "node b: changed", "node b is in sync", "no change, not restarted", "renewed: ", "node a: unchanged", "0 left of ")
 	after := d.pids(t)
 	if len(before) != 2 || len(after) < 2 {
 		t.Errorf("processes %v, then %v, want two each", before, after)
@@ -127,7 +127,7 @@ func TestDeployPage(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(d.folder, host)); err != nil {
 		t.Fatal(err)
 	}
-	says(run("aws ec2 terminate-instances --instance-ids "+instance+"\nscripts/setup.sh"), "node b i-", "launched", "certificates for the new addresses", "node b is in step with its peer", "value right", "Ready in")
+	says(run("aws ec2 terminate-instances --instance-ids "+instance+"\nscripts/setup.sh"), "node b i-", "launched", "renewed the certificates for the new addresses", "node b is in sync with its peer", "value correct", "Ready in")
 	if again, _ := d.nodeOf(t, cluster, "b"); again == host {
 		t.Errorf("node b is at %s as before", again)
 	}

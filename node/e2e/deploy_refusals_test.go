@@ -54,20 +54,20 @@ func TestDeployRefusals(t *testing.T) {
 	}{
 		{"no_address", nil, nil, nil, 2, []string{"--ssh-cidr is missing", "not looked up"}},
 		{"its_own_address", []string{"--dry-run"}, nil, []string{"WORKMANAGER_OWN=10.9.8.7"}, 0, []string{"port 22 to 10.9.8.7/32 while", "behind a NAT", "to nobody"}},
-		{"a_range_for_ssh", []string{"--ssh-cidr", "10.0.0.0/8"}, nil, nil, 2, []string{"one address", "no range"}},
+		{"a_range_for_ssh", []string{"--ssh-cidr", "10.0.0.0/8"}, nil, nil, 2, []string{"one address", "never opened to a range"}},
 		{"no_range", []string{"--allow-cidr", "300.1.1.1/32"}, nil, nil, 2, []string{"--allow-cidr 300.1.1.1/32"}},
 		{"everybody_is_no_ssh", []string{"--allow-cidr", "0.0.0.0/0"}, nil, nil, 2, []string{"--ssh-cidr is missing"}},
 		{"two_architectures", []string{cidr, "--types", "c7a.large,c7g.large"}, nil, nil, 2, []string{"one image", "c7g.large", "arm64"}},
-		{"no_type", []string{cidr, "--types", "large"}, nil, nil, 2, []string{"large is no instance type"}},
-		{"no_flag", []string{"--allow"}, nil, nil, 2, []string{"--allow is no flag"}},
+		{"no_type", []string{cidr, "--types", "large"}, nil, nil, 2, []string{"invalid instance type large"}},
+		{"no_flag", []string{"--allow"}, nil, nil, 2, []string{"unknown flag --allow"}},
 		{"unknown_image", []string{cidr, "--yes", "--ami", "ami-0badbadbad"}, nil, nil, 1, []string{"--ami ami-0badbadbad", "us-east-1", "InvalidAMIID.NotFound"}},
 		{"image_of_another_architecture", []string{cidr, "--yes", "--ami", ownImage, "--types", "t4g.small"}, nil, nil, 2, []string{"is for amd64, but --types t4g.small is for arm64"}},
 		{"no_answer", []string{cidr}, nil, nil, 2, []string{"--yes"}},
 		{"a_type_that_no_zone_has", []string{cidr, "--yes", "--types", "c99.large"}, nil, nil, 1, []string{"no two zones", "c99.large"}},
 		{"no_credentials", []string{cidr, "--yes"}, map[string]string{"GetCallerIdentity": "InvalidClientTokenId"}, nil, 1, []string{"InvalidClientTokenId", "sign in"}},
 		{"not_allowed", []string{cidr, "--yes"}, map[string]string{"RunInstances": "UnauthorizedOperation"}, nil, 1, []string{"ec2:RunInstances", "UnauthorizedOperation", "scripts/teardown.sh --state"}},
-		{"no_iam", []string{cidr, "--yes"}, map[string]string{"CreateRole": "AccessDenied"}, nil, 1, []string{"policy.json", "--instance-profile", "to go on", "security-group sg-"}},
-		{"quota", []string{cidr, "--yes"}, map[string]string{"RunInstances/real": "VcpuLimitExceeded"}, nil, 1, []string{"quota", "VcpuLimitExceeded", "to go on"}},
+		{"no_iam", []string{cidr, "--yes"}, map[string]string{"CreateRole": "AccessDenied"}, nil, 1, []string{"policy.json", "--instance-profile", "to resume", "security-group sg-"}},
+		{"quota", []string{cidr, "--yes"}, map[string]string{"RunInstances/real": "VcpuLimitExceeded"}, nil, 1, []string{"quota", "VcpuLimitExceeded", "to resume"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			p := d.place(row.name)

@@ -36,7 +36,7 @@ func TestDeploy(t *testing.T) {
 	}
 
 	up := d.run(t, one, "setup.sh", "--yes", "--allow-cidr", "203.0.113.7/32", "--node-workers", "1")
-	if up.code != 0 || !strings.Contains(up.out, "value right") || !strings.Contains(up.out, "Ready in") {
+	if up.code != 0 || !strings.Contains(up.out, "value correct") || !strings.Contains(up.out, "Ready in") {
 		t.Fatalf("setup: exit code %d: %s", up.code, up)
 	}
 	cluster := one.setting(t, "cluster")
@@ -238,7 +238,7 @@ func TestDeploy(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := d.run(t, two, "teardown.sh", "--yes", "--cluster", other, "--region", "us-east-1")
-		if r.code != 0 || !strings.Contains(r.out, "0 left of "+other) || !strings.Contains(r.out, "end first") {
+		if r.code != 0 || !strings.Contains(r.out, "0 left of "+other) || !strings.Contains(r.out, "terminated first") {
 			t.Errorf("exit code %d: %s", r.code, r)
 		}
 		if left := d.inventory(t, other); len(left) > 0 {
@@ -283,7 +283,7 @@ func TestDeployInterrupted(t *testing.T) {
 			strings.HasPrefix(c.action, "Revoke") && seen[c.action] > 2
 	}
 	cuts, r := through("setup.sh", "--yes", "--ssh-cidr", "203.0.113.7/32", "--node-workers", "1")
-	if r.code != 0 || !strings.Contains(r.out, "value right") {
+	if r.code != 0 || !strings.Contains(r.out, "value correct") {
 		t.Fatalf("the last run: exit code %d: %s", r.code, r)
 	}
 	t.Logf("setup was killed after %v", cuts)

@@ -39,7 +39,7 @@ func TestDeployFirstWorker(t *testing.T) {
 	const advice = "--types c7i-flex.large,m7i-flex.large"
 
 	d.proxy.refuse(map[string]string{getPlan: "AccessDeniedException"})
-	setup(1, "--yes --ssh-cidr 203.0.113.7/32 --node-type t3.medium", "node a cannot be launched", "t3.small $0.0208/h", advice)
+	setup(1, "--yes --ssh-cidr 203.0.113.7/32 --node-type t3.medium", "cannot launch node a", "t3.small $0.0208/h", advice)
 	setup(1, "--yes --node-type t3.small --node-workers 1", "no worker computed the test job", "c7i-flex.large $0.08479/h", advice)
 	for command, role := range map[string]string{"fleet ls -o table": "operator", "doctor": "client", "status --check": "client"} {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", `set -a; . "$0/$1.env"; exec "$0/bin/workmanager" `+command, p.state, role)
@@ -50,7 +50,7 @@ func TestDeployFirstWorker(t *testing.T) {
 	}
 
 	d.proxy.refuse(nil)
-	r := setup(0, "--yes --ami "+ownImage+" --max-input-bytes 1.5GiB", "Tests  ", "a worker booted and computed it", "its worker is gone again", "Ready in")
+	r := setup(0, "--yes --ami "+ownImage+" --max-input-bytes 1.5GiB", "Tests  ", "a worker booted and computed the job", "the worker has terminated", "Ready in")
 	allowed(t, r.calls)
 	cluster := p.setting(t, "cluster")
 	if booted := guests.all(); len(booted) != 1 || len(d.living(t, cluster, "worker")) > 0 {
@@ -68,7 +68,7 @@ func TestDeployFirstWorker(t *testing.T) {
 			t.Errorf("node %s does not run with --node-workers and --max-input-bytes: %v\n%s", host, err, env)
 		}
 	}
-	if r := setup(0, "--dry-run", "workers boot from "+ownImage, "may have 1.5GiB"); strings.Contains(r.out, "Tests  ") {
+	if r := setup(0, "--dry-run", "workers boot from "+ownImage, "is limited to 1.5GiB"); strings.Contains(r.out, "Tests  ") {
 		t.Errorf("a later run tests a worker again: %s", r)
 	}
 	if r := d.run(t, p, "teardown.sh", "--yes"); r.code != 0 || !strings.Contains(r.out, "node b has stopped launching") || len(d.everything(t)) > 0 {

@@ -25,7 +25,7 @@ main() {
 	while read -r sum name; do
 		[ -e "$from/$name" ] || continue # it is in its place already
 		[ "$(sha256sum <"$from/$name")" = "$sum  -" ] || {
-			echo "install.sh: $name did not come over whole: its sum is not $sum" >&2
+			echo "install.sh: $name is damaged: its SHA-256 is not $sum" >&2
 			exit 1
 		}
 	done <"$from/manifest"
@@ -40,7 +40,7 @@ main() {
 		*.service | *.timer) put 0644 root root "$units/$name" '' ;;
 		*.key | *.crt | tokens.json) put 0600 workmanager workmanager "$etc/keys/$name" '' ;; # a running node sees it by itself
 		*)
-			echo "install.sh: $name has no place" >&2
+			echo "install.sh: unexpected file $name" >&2
 			exit 1
 			;;
 		esac

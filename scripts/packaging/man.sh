@@ -1,9 +1,9 @@
 #!/bin/sh
-# usage: scripts/packaging/man.sh PROGRAM VERSION      prints workmanager(1), made from the program's help
+# usage: scripts/packaging/man.sh PROGRAM VERSION      prints workmanager(1), generated from the program's help
 set -eu
 program=$1 version=$2
 
-# roff turns help into roff: options and commands as a list, the rest line by line.
+# roff converts help text to roff. Options and commands become tagged lists.
 roff() {
 	sed -e 's/\\/\\e/g; s/-/\\-/g' -e "s/'/\\\\(aq/g" | awk '
 		/^[A-Z][A-Z ]*:$/ { part = $0; if (part != "VERSION:") print ".PP"; next }
@@ -25,7 +25,7 @@ roff() {
 		{ print "\\&" $0 }'
 }
 
-# section HEADING [WORD...] prints the help on the words, then that of the commands below them.
+# section HEADING [WORD...] prints the output of "help WORD...", then a section for each subcommand.
 section() (
 	echo "$1"
 	shift
@@ -33,7 +33,7 @@ section() (
 	printf '%s\n' "$text" | roff
 	[ $# -gt 0 ] || echo '.SH COMMANDS'
 	for name in $(printf '%s\n' "$text" | sed -nE '/^COMMANDS:/,/OPTIONS:$/s/^ +([a-z][a-z-]*)(, [a-z-]+)*  .*/\1/p'); do
-		[ "$name" != help ] || continue # its help is that of the program
+		[ "$name" != help ] || continue # would repeat the top-level help
 		section ".SS workmanager ${*:+$* }$name" "$@" "$name"
 	done
 )
@@ -44,4 +44,4 @@ section '.SH DESCRIPTION'
 section '.SH EXIT STATUS' exit-codes
 section '.SH ENVIRONMENT' environment
 section '.SH EXAMPLES' examples
-printf '.SH SEE ALSO\nThe manual: share/doc/workmanager below /usr or /usr/local, and /docs of every node.\n'
+printf '.SH SEE ALSO\nThe manual: share/doc/workmanager under /usr or /usr/local, and /docs on every node.\n'

@@ -10,7 +10,7 @@ license: MIT
 description: |
   durable work queue that runs commands over files
   Runs a command over many files or lines, on this machine or on workers, and
-  goes on after a crash. The package starts a node on loopback and backs it up
+  resumes after a crash. The package starts a node on loopback and backs it up
   daily.
 depends:
   - systemd | systemd-standalone-sysusers | systemd-sysusers

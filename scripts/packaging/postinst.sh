@@ -1,13 +1,13 @@
 #!/bin/sh
-# usage: by dpkg, after unpacking; DPKG_ROOT is its --root
+# dpkg runs this after unpacking. DPKG_ROOT is the value of dpkg --root.
 set -eu
 case $1 in configure | abort-upgrade | abort-deconfigure | abort-remove) ;; *) exit 0 ;; esac
 
 systemd-sysusers ${DPKG_ROOT:+"--root=$DPKG_ROOT"} workmanager.conf
 systemd-tmpfiles ${DPKG_ROOT:+"--root=$DPKG_ROOT"} --create workmanager.conf
 
-# AppArmor before version 4 cannot parse the profile, and does not need it. A file
-# that the administrator has put in its place stays.
+# AppArmor before version 4 cannot parse the profile, and does not need it.
+# An existing profile is the administrator's and is kept.
 profile=${DPKG_ROOT:-}/etc/apparmor.d/workmanager
 if [ -e "${DPKG_ROOT:-}/etc/apparmor.d/abi/4.0" ]; then
 	[ -e "$profile" ] || [ -L "$profile" ] || ln -s /usr/share/workmanager/apparmor "$profile"
@@ -17,7 +17,7 @@ if [ -e "${DPKG_ROOT:-}/etc/apparmor.d/abi/4.0" ]; then
 	fi
 fi
 
-# A unit that the administrator has disabled stays so.
+# A unit that the administrator has disabled stays disabled.
 for unit in workmanager.service workmanager-backup.timer; do
 	if deb-systemd-helper --quiet was-enabled $unit; then
 		deb-systemd-helper enable $unit

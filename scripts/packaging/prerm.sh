@@ -1,5 +1,5 @@
 #!/bin/sh
-# usage: by dpkg, before removal; in an upgrade the node runs until postinst restarts it
+# dpkg runs this before removal. In an upgrade, the node keeps running until postinst restarts it.
 set -eu
 if [ "$1" = remove ] && [ -z "${DPKG_ROOT:-}" ] && [ -d /run/systemd/system ]; then
 	deb-systemd-invoke stop workmanager-backup.timer workmanager-backup.service workmanager.service ||
