@@ -340,3 +340,16 @@ func cycleTime() float64 {
 	}
 	return max(float64(spent), 1) / (multiplications * multiplyCycles)
 }
+
+// Rate hashes on one core for d and returns the hashes per second. lanes is as for NewExecutor.
+func Rate(ctx context.Context, lanes int, d time.Duration) float64 {
+	e := NewExecutor[int](lanes)
+	for e.Free() > 0 {
+		e.Add(Chain[int]{Done: 1, Iterations: 1 << 50})
+	}
+	hashes, begin := uint64(0), time.Now()
+	for time.Since(begin) < d && ctx.Err() == nil {
+		hashes += e.Advance(Chunk)
+	}
+	return float64(hashes) / time.Since(begin).Seconds()
+}

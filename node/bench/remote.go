@@ -21,8 +21,9 @@ const (
 
 // remote compares a one-core worker on loopback with the bare hash kernel.
 func (b *queueBench) remote(ctx context.Context) error {
+	hashchain.Calibrate()
 	base, got, err := b.withBaseline(ctx,
-		func() (float64, error) { return kernelRate(ctx, b.Duration/2), ctx.Err() },
+		func() (float64, error) { return hashchain.Rate(ctx, 0, b.Duration/2), ctx.Err() },
 		func() (load, error) { return b.remoteOnce(ctx) })
 	if err != nil {
 		return err
@@ -31,20 +32,6 @@ func (b *queueBench) remote(ctx context.Context) error {
 	b.add(Figure{Name: "one remote worker", Value: got.Rate / 1e6, Unit: "M hashes/s", Baseline: "kernel alone", Ratio: got.Rate / base,
 		Note: fmt.Sprintf("%d jobs of %d iterations from a backlog, leased, computed on one core, stored", remoteJobs, remoteIterations)})
 	return nil
-}
-
-// kernelRate returns the hashes per second of one core with all lanes full.
-func kernelRate(ctx context.Context, duration time.Duration) float64 {
-	hashchain.Calibrate()
-	e := hashchain.NewExecutor[int](0)
-	for i := range e.Lanes() {
-		e.Add(hashchain.Chain[int]{Tag: i, Done: 1, Iterations: 1 << 50})
-	}
-	hashes, begin := uint64(0), time.Now()
-	for time.Since(begin) < duration && ctx.Err() == nil {
-		hashes += e.Advance(hashchain.Chunk)
-	}
-	return float64(hashes) / time.Since(begin).Seconds()
 }
 
 // remoteOnce measures hashes per second, from the worker's start until the node has all values.

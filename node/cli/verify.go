@@ -342,14 +342,8 @@ func (p *program) recomputed(c *cli.Context, cl *claim, out verified) error {
 // serialRate measures how fast one chain is on one core here: the best of ten
 // windows of 10 ms, since whatever else runs can only slow one down.
 func serialRate(ctx context.Context) (best float64) {
-	e := hashchain.NewExecutor[int](1)
-	e.Add(hashchain.Chain[int]{Done: 1, Iterations: jobs.MaxIterations})
 	for range 10 {
-		began, hashes := time.Now(), uint64(0)
-		for time.Since(began) < 10*time.Millisecond && ctx.Err() == nil {
-			hashes += e.Advance(hashchain.Chunk)
-		}
-		best = max(best, float64(hashes)/time.Since(began).Seconds())
+		best = max(best, hashchain.Rate(ctx, 1, 10*time.Millisecond))
 	}
 	return best
 }

@@ -339,16 +339,7 @@ func pause(ctx context.Context, d time.Duration) error {
 
 // calibrate returns the iterations per job at which two cores need batchDuration for count jobs.
 func calibrate(ctx context.Context, count int) uint64 {
-	e := hashchain.NewExecutor[int](hashchain.Lanes())
-	for i := 0; e.Free() > 0; i++ {
-		e.Add(hashchain.Chain[int]{Tag: i, Done: 1, Iterations: jobs.MaxIterations})
-	}
-	var done uint64
-	begin := time.Now()
-	for time.Since(begin) < 150*time.Millisecond && ctx.Err() == nil {
-		done += e.Advance(hashchain.Chunk)
-	}
-	perCore := float64(done) / time.Since(begin).Seconds()
+	perCore := hashchain.Rate(ctx, 0, 150*time.Millisecond)
 	n := perCore * float64(min(2, worker.CPUs())) * batchDuration.Seconds() / float64(count)
 	return uint64(max(n/1000, 1)) * 1000
 }
@@ -378,17 +369,12 @@ func (d *demo) submitBatch(ctx context.Context, n *node, count int, iterations u
 // startClients starts clients that submit jobs to whichever node responds. The returned function
 // stops them and returns the number of submitted jobs.
 func (d *demo) startClients(ctx context.Context) (stop func() int) {
-	ending := make(chan struct{})
+	running, cancel := context.WithCancel(ctx) // requests use ctx, so stopping lets them finish
 	var all sync.WaitGroup
 	count := 0
 	for k := range numClients {
 		all.Go(func() {
-			for i := 0; ctx.Err() == nil; i++ {
-				select {
-				case <-ending:
-					return
-				default:
-				}
+			for i := 0; pause(running, clientInterval) == nil; i++ {
 				j := hashJob{data: fmt.Sprintf("demo %s: client %d, job %d", d.begin, k, i), iterations: clientIterations}
 				begin := time.Now()
 				id, got, err := j.enqueue(ctx, d.both)
@@ -404,15 +390,11 @@ func (d *demo) startClients(ctx context.Context) (stop func() int) {
 					count++
 				}
 				d.mu.Unlock()
-				if pause(ctx, clientInterval) != nil {
-					return
-				}
 			}
 		})
 	}
-	var once sync.Once
 	return func() int {
-		once.Do(func() { close(ending) })
+		cancel()
 		all.Wait()
 		return count
 	}

@@ -178,7 +178,7 @@ func (s *Run) Ended(r run.Result) {
 }
 
 func (s *Run) failureLine(f failure, now time.Time) string {
-	name, why := abbreviate(f.Input, 100), abbreviate(f.Error, 500)
+	name, why := display.Fit(f.Input, 100), display.Fit(f.Error, 500)
 	switch {
 	case s.opts.JSON:
 		return fmt.Sprintf("workmanager: FAILED  %s: %s", name, why)
@@ -343,13 +343,4 @@ type Report struct {
 // Report returns the summary of a stopped run.
 func (s *Run) Report(sum run.Summary) Report {
 	return Report{sum.Done, sum.Failed, sum.Before, sum.Bytes, s.took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles, sum.Warnings}
-}
-
-// abbreviate makes s printable and cuts out its middle if it has more than limit characters.
-func abbreviate(s string, limit int) string {
-	c := []rune(display.Printable(s))
-	if len(c) <= limit {
-		return string(c)
-	}
-	return string(c[:limit/2]) + "…" + string(c[len(c)-limit/2:])
 }
