@@ -55,8 +55,8 @@ call() {
 # code is that of the last call, if it failed and AWS gave one.
 code() { sed -n 's/.*An error occurred (\([A-Za-z0-9.]*\)).*/\1/p' "$tmp/err" | head -n 1; }
 
-# soon ARGS... is a call that needs what was made a moment ago, which AWS may not
-# know everywhere yet.
+# soon ARGS... is call with retries, for a resource that was just created. AWS is
+# eventually consistent.
 soon() {
 	calls=0
 	until call "$@"; do
@@ -125,8 +125,8 @@ save() {
 # saved NAME prints it.
 saved() { sed -n "s/^$1=//p" "$state/settings" 2>/dev/null || true; }
 
-# find_region is of --region, the last run, the environment or the profile. That of a
-# deployment does not change: in another one nothing of it would be seen.
+# find_region takes the region from --region, the saved settings, the environment or the
+# profile. A deployment's region is fixed, since its resources are invisible in other regions.
 find_region() {
 	given_region=$region
 	home_region=$(saved region)
@@ -139,8 +139,8 @@ find_region() {
 	case $region in *[!a-z0-9-]*) usage_error "--region $region: expected a name such as eu-central-1" ;; esac
 }
 
-# find_account asks AWS whose credentials these are. Those of another account than the
-# deployment's would see nothing of it, too.
+# find_account gets the account of the credentials, and exits if the deployment is in
+# another account.
 find_account() {
 	call sts get-caller-identity --query '[Account,Arn]' >"$tmp/who" || failed 'cannot get the AWS identity'
 	read -r account arn <"$tmp/who"
@@ -151,8 +151,8 @@ find_account() {
 	exit 1
 }
 
-# nowhere ends where a deployment is named of which nothing is to be seen.
-nowhere() {
+# exit_not_found reports that the named deployment has no resources here.
+exit_not_found() {
 	note "deployment $cluster not found in $region of account $account: check --region, and set AWS_PROFILE if it is in another account"
 	exit 1
 }

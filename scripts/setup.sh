@@ -283,7 +283,7 @@ plain_cidr() {
 		{ for (i = 1; i <= 4; i++) if ($i == "" || $i > 255) exit 1; if ($5 > 32) exit 1 }'
 }
 
-# first_of CIDR is the range as AWS keeps it: it begins at its first address.
+# first_of CIDR prints the range with its host bits cleared, as AWS stores it.
 first_of() {
 	printf '%s\n' "$1" | awk -F '[./]' '{
 		n = (($1 * 256 + $2) * 256 + $3) * 256 + $4
@@ -302,7 +302,7 @@ arch_of() {
 
 keep_flags() {
 	[ -f "$state/settings" ] || : >"$state/settings"
-	save region "$region" # before the cluster: without both nothing of it is found
+	save region "$region" # before the cluster ID, which is useless without region and account
 	save account "$account"
 	save smoke_worker "$smoke_worker" # until it has passed
 	[ "$(saved cluster)" = "$cluster" ] || save cluster "$cluster"
@@ -338,7 +338,7 @@ find_cluster() {
 		new=''
 		check_cluster
 	fi
-	lost='' # its state folder
+	lost='' # set if the state folder is lost
 	[ -n "$new$was" ] || lost=yes
 }
 
@@ -359,7 +359,7 @@ preflight() {
 	call ec2 describe-security-groups --filters Name=tag-key,Values=workmanager:cluster Name=tag:workmanager:role,Values=node \
 		--query "SecurityGroups[].Tags[?Key=='workmanager:cluster'][].Value" >"$tmp/list" || failed 'cannot list the security groups'
 	tr '\t' '\n' <"$tmp/list" >"$tmp/others"
-	[ -z "$lost" ] || grep -qx "$cluster" "$tmp/others" || nowhere
+	[ -z "$lost" ] || grep -qx "$cluster" "$tmp/others" || exit_not_found
 	look_at_running
 	[ -z "$new" ] || [ ! -s "$tmp/others" ] || [ -n "$(saved region)" ] ||
 		note "$region already has deployments: $(tr '\n' ' ' <"$tmp/others")- creating another; --cluster ID resumes an existing one"
@@ -406,8 +406,8 @@ check_ami() {
 	[ "$image_gib" = None ] || worker_gib=$image_gib
 }
 
-# look_at_running finds what the nodes are that run already: another --node-type or
-# --volume-gib is for those to come.
+# look_at_running reads the type and volume size of existing nodes. --node-type and
+# --volume-gib apply to new nodes only.
 look_at_running() {
 	: >"$tmp/nodes"
 	: >"$tmp/volumes"
@@ -421,12 +421,12 @@ look_at_running() {
 	done
 }
 
-# type_of NODE and size_of NODE are those of one that runs, or of one to be launched.
+# type_of NODE and size_of NODE print the values of the existing node, or else of the flags.
 type_of() { of "$1" 8 | grep . || say "$node_type"; }
 size_of() { awk -v n="$1" '$1 == n { print $2; exit }' "$tmp/volumes" | grep . || say "$volume"; }
 
 # choose_zones takes the first two zones that have the type of the nodes and all
-# types of workers. Default types that are missing here are left out, the dearest first.
+# types of workers. Default types are dropped one by one until two such zones exist.
 choose_zones() {
 	call ec2 describe-instance-type-offerings --location-type availability-zone \
 		--filters "Name=instance-type,Values=$(list_of "$node_type $types")" \
@@ -458,7 +458,7 @@ choose_zones() {
 			: >"$tmp/err"
 			failed "no two zones of $region with a default subnet have all of $node_type $types; choose others with --node-type and --types. Available: $(sort "$tmp/offers" | tr '\n' ',' | sed 's/,$//; s/,/, /g')"
 		fi
-		rare='' # one that fewer than two zones have, else the last
+		rare='' # a type offered in fewer than two zones, or else the last type
 		for t in $types; do
 			[ "$(grep -c "^$t " "$tmp/offers" || true)" -ge 2 ] || rare=${rare:-$t}
 		done
@@ -494,16 +494,16 @@ money() {
 	}'
 }
 
-# surplus says what nodes of a T type cost beyond their price: they have two vCPUs, are
-# never slowed down, and what they compute beyond their credits is billed.
+# surplus prints the highest extra cost of T-type nodes. They have two vCPUs, are never
+# throttled, and are billed for CPU use beyond their credits.
 surplus() {
 	awk -v a="$(price "credit.$(type_of a | cut -d . -f 1)")" -v b="$(price "credit.$(type_of b | cut -d . -f 1)")" 'BEGIN {
 		if (a + b > 0) printf "up to $%.2f/h more under sustained load on the nodes: T types are billed for CPU use beyond their credits\n", 2 * (a + b)
 	}'
 }
 
-# not_changed says of each node that runs what of the flags is not for it, and how it
-# would be.
+# not_changed lists the existing nodes that differ from --node-type or --volume-gib, and
+# explains how to replace them.
 not_changed() {
 	for node in a b; do
 		[ "$(type_of "$node") $(size_of "$node")" != "$node_type $volume" ] || continue
@@ -714,8 +714,8 @@ find_groups() {
 	opened=yes
 }
 
-# made_before NAME finds a security group that the last run made, and that AWS has not
-# shown so far.
+# made_before NAME waits for a security group that an interrupted setup created but AWS
+# does not list yet.
 made_before() {
 	looks=0
 	while [ "$(code)" = InvalidGroup.Duplicate ]; do
@@ -783,13 +783,13 @@ policy() {
 		if [ -n "$kms_key" ]; then sed "s|^  \"Statement\": \[\$|&$(sed "s|@KEY@|$kms_key|" "$parts/kms.json" | tr -d '\n'),|"; else cat; fi
 }
 
-# find_spot_role makes the role with which AWS launches Spot instances. An account has one,
-# for all; without it nodes launch on demand.
+# find_spot_role creates the account's service-linked role for Spot instances.
+# Without the role, workers are launched on demand.
 find_spot_role() {
 	[ -n "$spot" ] || return 0
 	call iam create-service-linked-role --aws-service-name spot.amazonaws.com >/dev/null && found 'created the Spot service-linked role for the whole account' && return
 	case $(code) in
-	InvalidInput) ;; # it is there
+	InvalidInput) ;; # the role exists
 	*)
 		note "cannot create the Spot service-linked role ($(code)). If the account lacks it, workers run on demand until an administrator runs: aws iam create-service-linked-role --aws-service-name spot.amazonaws.com" ;;
 	esac
@@ -834,7 +834,7 @@ find_role() {
 }
 
 # look_at_nodes notes the nodes: name, ID, state, private and public address,
-# subnet, number of the deployment, type. One that ends is there for its number only.
+# subnet, number of the deployment, type. Terminated instances are kept only for that number.
 look_at_nodes() {
 	call ec2 describe-instances --filters "$(ours)" Name=tag:workmanager:role,Values=node \
 		--query "Reservations[].Instances[].[Tags[?Key=='workmanager:node']|[0].Value,InstanceId,State.Name,PrivateIpAddress,PublicIpAddress,SubnetId,Tags[?Key=='workmanager:deployment']|[0].Value,InstanceType]" >"$tmp/all" || return 1
@@ -876,10 +876,10 @@ find_nodes() {
 	for node in a b; do found "node $node $(of "$node" 2) is running, $(of "$node" 4), $(of "$node" 5)"; done
 }
 
-# launch NODE SUBNET. The token makes one instance of any number of tries. It has
-# a number that rises when the former instance of the node is gone, since AWS
-# gives none for the token of one that has ended. It also rises when the token stands
-# for other flags: a launch that AWS had no capacity for has bound it to them.
+# launch NODE SUBNET launches a node. The client token makes retries idempotent. Its number
+# is incremented when the node's previous instance is gone, because AWS does not launch again
+# for a used token. It is also incremented when a launch that failed for lack of capacity
+# has bound the token to other parameters.
 launch() {
 	waited=''
 	number=$(awk -v n="$1" '$1 == n && $7 + 0 > max { max = $7 + 0 } END { print max + 1 }' "$tmp/all")
@@ -897,7 +897,7 @@ launch() {
 		case $(code):$(cat "$tmp/err") in
 		IdempotentInstanceTerminated:*) number=$((number + 1)) ;;
 		IdempotentParameterMismatch:*)
-			if [ -z "$waited" ]; then # or for an instance that is not shown so far
+			if [ -z "$waited" ]; then # the token may belong to an instance that is not listed yet
 				waited=yes
 				sleep "$settle"
 				look_at_nodes || failed 'cannot list the nodes'
@@ -1030,12 +1030,12 @@ deliver() {
 		ask a operator fleet pause </dev/null >/dev/null && paused=yes
 		break
 	done
-	# The second node of a pair that is in sync stops when the first is back; one
-	# that is not is put right in any order.
+	# If the pair is in sync, the second node restarts only after the first is back.
+	# Otherwise the order does not matter.
 	in_step=''
 	if [ -s "$tmp/there.a" ] && [ -s "$tmp/there.b" ] && restarts a && restarts b && in_session b; then
 		in_step=yes
-		until_step b # neither is touched while the other has rows that it alone has
+		until_step b # no node is restarted while rows are unreplicated
 	fi
 	: >"$tmp/err"
 	install_on a
@@ -1091,14 +1091,14 @@ install_on() {
 	found "node $1: $(cat "$tmp/said"), $(printf '%s\n' "$to_send" | wc -w | tr -d ' ') files sent"
 }
 
-# in_session NODE reports whether a node serves and hears its peer.
+# in_session NODE reports whether a node is up and replicates with its peer.
 in_session() { ask "$1" client status -o json </dev/null >"$tmp/status" && grep -q '"session": *"sync"' "$tmp/status"; }
 
 # in_step NODE reports whether every job is on the disks of both nodes. Releases
-# before this one do not say in_step.
+# before this one do not report in_step.
 in_step() { in_session "$1" && grep -q '"peer_complete": *true' "$tmp/status" && ! grep -q '"in_step": *false' "$tmp/status"; }
 
-# until_step waits until a node serves and the other one may be touched.
+# until_step waits until a node is in sync, so that its peer may be restarted.
 until_step() {
 	looks=0
 	until in_step "$1"; do
@@ -1179,7 +1179,7 @@ no_worker() {
 
 close_ssh() {
 	if [ -n "$keep_ssh" ]; then
-		set_rules yes || failed 'cannot set the security group rules' # of a new group not all were shown
+		set_rules yes || failed 'cannot set the security group rules' # a new group's rules may not all have been listed earlier
 		found "stays open to $operator"
 		return
 	fi

@@ -48,12 +48,12 @@ main() {
 	step='listing resources'
 	inventory >"$tmp/all" || failed 'cannot list the resources; nothing was deleted'
 	if [ ! -s "$tmp/all" ]; then
-		[ -n "$was$given_region" ] || nowhere # the environment's region says nothing of others
+		[ -n "$was$given_region" ] || exit_not_found # the deployment may be in another region than the default
 		forget
 		say "0 left of $cluster in $region, account $account."
 		exit 0
 	fi
-	home_account=$account # it is there
+	home_account=$account # the deployment was found in this account
 	say "Deployment $cluster in $region:"
 	sed 's/^/  /' "$tmp/all"
 	[ -z "$dry_run" ] || exit 0
@@ -199,7 +199,7 @@ terminate() {
 until_gone() {
 	looks=0
 	while [ $# -gt 0 ]; do
-		left=" $*" # as long as nobody says otherwise
+		left=" $*" # assumed if the instances cannot be listed
 		if { instances node && instances worker; } >"$tmp/living"; then
 			left=''
 			for i in "$@"; do grep -q "^$i	" "$tmp/living" && left="$left $i"; done

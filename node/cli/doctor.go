@@ -23,7 +23,7 @@ func (p *program) doctorCommand() *cli.Command {
 			&cli.StringFlag{Name: "keys", Usage: "`FOLDER` of a node's keys", Category: groupKeys},
 			&cli.StringFlag{Name: "data-dir", Usage: "`FOLDER` of the node's database", Value: node.Default().DataDir},
 			&cli.StringFlag{Name: "backup-dir", Usage: "`FOLDER` of the node's backups", Value: doctor.DefaultBackupDir},
-			&cli.StringSliceFlag{Name: "join", Usage: "gossip `HOST:PORT` to check, besides those that the nodes report", Category: groupPair},
+			&cli.StringSliceFlag{Name: "join", Usage: "gossip `HOST:PORT` to check, in addition to those that the nodes report", Category: groupPair},
 			&cli.StringFlag{Name: "cluster", Usage: "`NAME` of the pair", Category: groupPair},
 			&cli.DurationFlag{Name: "timeout", Usage: "wait `DURATION` for each response", Value: 2 * time.Second},
 			&cli.GenericFlag{Name: "fleet", Usage: "the node's `KIND` of fleet: none, process, ec2; with ec2 the AWS permissions are checked", Value: &choice{"none", []string{"none", "process", "ec2"}}, Category: groupAWS},

@@ -37,7 +37,7 @@ type Finding struct {
 	Next  string `json:"next,omitempty"` // the suggested fix
 }
 
-// Config says what to check. Most fields are the node's flags of the same name.
+// Config selects what to check. Most fields are the node's flags of the same name.
 type Config struct {
 	Timeout    time.Duration // for each response
 	EnvProblem string        // describes unknown WORKMANAGER_ variables, if there are any
@@ -52,7 +52,7 @@ type Config struct {
 
 	Nodes   []string // API addresses
 	Token   string
-	Join    []string       // gossip addresses, besides those that the nodes report
+	Join    []string       // gossip addresses, in addition to those that the nodes report
 	Private *client.Client // if set, the private node is checked instead of Nodes
 	Fleet   Fleet
 }

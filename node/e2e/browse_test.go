@@ -139,7 +139,7 @@ func TestBrowse_failures(t *testing.T) {
 
 	said := o.says("alice@b", 0, "the files\n", "job", "ls", "--by", "error")
 	said += o.says("alice@b", 0, "w2\n", "job", "ls", "--by", "error", "--error", "SPACE")
-	said += o.says(alice, 0, "the input looks like HTML; the same on 2 workers: a retry will not help", "job", "get", "page.jpg")
+	said += o.says(alice, 0, "the input looks like HTML; same error on 2 workers: a retry will not help", "job", "get", "page.jpg")
 	said += o.says("alice@b", 0, "out.png", "job", "get", "good.jpg")
 	t.Log("\n" + said + o.says(alice, 0, "ep~1", "job", "ls", "-o", "wide", "--label", "pod", "--since", "1h"))
 	o.says(alice, 0, "good.jpg", "job", "ls")

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/term"
 )
 
-// Config says where and how progress is shown.
+// Config selects where and how progress is shown.
 type Config struct {
 	Stdout, Stderr io.Writer
 	NoBar          bool          // draw no bar, even on a terminal

@@ -144,9 +144,9 @@ func (s *Run) Waiting(why string) {
 	}
 	if s.cfg.Elsewhere && !s.hasHinted && strings.Contains(why, "no worker offers") {
 		s.hasHinted = true
-		hint := "Offer it on a machine that has the program:  workmanager worker --kind " + s.cfg.Kind
+		hint := "Start a worker on a machine that has the program:  workmanager worker --kind " + s.cfg.Kind
 		if s.cfg.Kind == "" {
-			hint = "Offer it on another machine:  workmanager worker --programs"
+			hint = "Start a worker on another machine:  workmanager worker --programs"
 		}
 		s.pendingLines = append(s.pendingLines, hint)
 	}
@@ -236,7 +236,7 @@ func (s *Run) printNames(names []string) {
 		return
 	}
 	if _, err := io.WriteString(s.cfg.Stdout, strings.Join(names, "\n")+"\n"); err != nil {
-		s.namesErr = fmt.Errorf("print the names of the files: %w", err)
+		s.namesErr = fmt.Errorf("print the file names: %w", err)
 	}
 }
 

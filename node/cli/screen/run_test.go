@@ -140,12 +140,12 @@ func TestSummary_text(t *testing.T) {
 		return f
 	}
 	html := failed("episode-12-07.wav", "exit 1: Invalid data found", "[in#0] Error opening input\n  Error opening input file pipe:0.\r\n\nInvalid data found\n")
-	html.where, html.notes = "the same on 2 workers", []string{"The file looks like HTML"}
+	html.where, html.notes = "same error on 2 workers", []string{"The file looks like HTML"}
 	full := failed("episode-12-23.wav", "exit 1: No space left on device", "No space left on device")
-	full.where, full.notes = "only on i-0c3d9e21", []string{"A retry may pass"}
+	full.where, full.notes = "only on i-0c3d9e21", []string{"A retry may succeed"}
 	limit := failed("a\nb", "ended after its limit of 10m", "")
 	memory := failed("big", "it was beyond its limit of 200 MiB of memory (ask for more with --memory)", "")
-	memory.where = "the same on 2 workers"
+	memory.where = "same error on 2 workers"
 	var many []failure
 	for i := range 7 {
 		many = append(many, failed(fmt.Sprintf("disk-%d.wav", i), "exit 1: No space left on device", ""))
@@ -171,10 +171,10 @@ func TestSummary_text(t *testing.T) {
 			failures: []failure{html, full, limit}, dashboard: "http://10.0.0.1:5000/", nodeFlag: " --node http://10.0.0.1:5000"}, `
 38 of 41 done in 1m 28s: 38 files, 155 MiB. 3 failed:
 
-  episode-12-07.wav  exit 1, the same on 2 workers. The file looks like HTML.
+  episode-12-07.wav  exit 1, same error on 2 workers. The file looks like HTML.
       Error opening input file pipe:0.
       Invalid data found
-  episode-12-23.wav  exit 1, only on i-0c3d9e21. A retry may pass.
+  episode-12-23.wav  exit 1, only on i-0c3d9e21. A retry may succeed.
       No space left on device
   a b  ended after its limit of 10m
 
@@ -185,7 +185,7 @@ Dashboard:  http://10.0.0.1:5000/`},
 0 of 1 done in 1s. 1 failed:
 
   big  it was beyond its limit of 200 MiB of memory (ask for more with
-       --memory), the same on 2 workers
+       --memory), same error on 2 workers
 
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get ` + id},
@@ -241,7 +241,7 @@ func TestFailure_setAttempts(t *testing.T) {
 		notes int
 	}{
 		{"here_only", []jobs.Try{{Worker: "here", Error: "exit 1"}, {Worker: "here", Error: "exit 1"}}, "", 0},
-		{"the_same_on_two", []jobs.Try{{Worker: "here", Error: "x.wav: bad at 7"}, {Worker: "b", Error: "x.wav: bad at 8"}}, "the same on 2 workers", 0},
+		{"the_same_on_two", []jobs.Try{{Worker: "here", Error: "x.wav: bad at 7"}, {Worker: "b", Error: "x.wav: bad at 8"}}, "same error on 2 workers", 0},
 		{"different_on_two", []jobs.Try{{Worker: "here", Error: "no space"}, {Worker: "b", Error: "exit 1"}}, "", 0},
 		{"another_one", []jobs.Try{{Worker: "b", Error: "exit 1"}, {Worker: "here", Lost: true, Error: "lost"}}, "only on b", 1},
 		{"none", nil, "", 0},
@@ -272,7 +272,7 @@ func TestDiagnose_fetchesStderrOfRemoteAttempt(t *testing.T) {
 	s := &Run{cfg: &run.Config{Client: cl, Worker: "here"}, failures: []failure{{Input: "a line", Error: "failed", isLine: true, job: id}}}
 	s.diagnose(t.Context(), "here")
 	f := s.failures[0]
-	if got, want := fmt.Sprintf("%s, %s: %q", f.reason, f.where, f.stderr), `exit 1, the same on 2 workers: ["first" "bad"]`; got != want {
+	if got, want := fmt.Sprintf("%s, %s: %q", f.reason, f.where, f.stderr), `exit 1, same error on 2 workers: ["first" "bad"]`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -94,7 +94,7 @@ func (f *failure) setAttempts(attempts []jobs.Try, localWorker string) {
 	var isOneWorker bool
 	f.where, isOneWorker = FailedWhere(attempts, f.Input, localWorker)
 	if isOneWorker && agent.CauseOf(f.Error) == agent.Unknown {
-		f.notes = append(f.notes, "A retry may pass")
+		f.notes = append(f.notes, "A retry may succeed")
 	}
 }
 
@@ -111,7 +111,7 @@ func FailedWhere(attempts []jobs.Try, input, localWorker string) (where string, 
 	}
 	switch {
 	case len(workers) > 1 && len(patterns) == 1:
-		return fmt.Sprintf("the same on %d workers", len(workers)), false
+		return fmt.Sprintf("same error on %d workers", len(workers)), false
 	case len(workers) == 1 && last != localWorker:
 		return "only on " + display.Printable(last), true
 	}
@@ -195,7 +195,7 @@ func (e *summary) text(width int) string {
 		warnings += "\nWarning: " + display.Printable(run.OutdatedText(e.sum.Outdated, e.sum.Changed)) + "."
 	}
 	if lost := slices.Compact(slices.Sorted(slices.Values(e.sum.LostFiles))); len(lost) > 0 {
-		warnings += "\nWarning: only stdout comes back from workers, so these files are lost: " + display.Printable(run.ListText(lost))
+		warnings += "\nWarning: workers return only stdout, so these files are lost: " + display.Printable(run.ListText(lost))
 	}
 	for _, w := range e.sum.Warnings {
 		warnings += "\nWarning: " + display.Printable(w)
