@@ -46,7 +46,7 @@ func TestVerifySegments(t *testing.T) {
 		"sample, every one":    {ladder(func(l []api.Checkpoint) { l[2].Value = at(2000) }), "--sample 3", exitMismatch, "segment 2 of 3"},
 		"no way to its end":    {good[:3], "", exitMismatch, "do not lead"},
 		"no way from v1":       {good[1:], "", exitMismatch, "do not lead"},
-		"places that fall":     {[]api.Checkpoint{good[0], good[2], good[1], good[3]}, "", exitFailed, "is at 1001"},
+		"places that fall":     {[]api.Checkpoint{good[0], good[2], good[1], good[3]}, "", exitFailed, "invalid position 1001"},
 		"other data, a sample": {ladder(func(l []api.Checkpoint) { l[0].Value = at(2) }), "--sample 1", exitMismatch, "is not the data"},
 	} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
