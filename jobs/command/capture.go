@@ -16,33 +16,32 @@ import (
 	"unicode/utf8"
 )
 
-// Captured is what a program gave.
+// Captured is the result of running a program.
 type Captured struct {
 	Exit   Exit
 	Output *Output // the caller closes it
-	Stderr []byte  // the end of it
+	Stderr []byte  // the last Limits.Stderr bytes
 }
 
-// MemoryBytes is up to how large an output stays in memory, so that the next program need
-// not wait for the disk. It is also how much a program can write of a larger one before it
-// has to wait for us.
+// MemoryBytes is the size of the largest output kept in memory, so that the next program does
+// not wait for the disk. It is also the pipe buffer size for large outputs.
 const MemoryBytes = 1 << 20
 
-// firstBytes is up to how much of an output is read as a pipe gives it at first.
-const firstBytes = 64 << 10
+// smallOutputBytes is the size beyond which an output gets a pooled buffer and a larger pipe.
+const smallOutputBytes = 64 << 10
 
-// briefTime is for how long the pipes of a program are left unread if the one before was brief.
-// One that ends meanwhile needs no goroutines, which cost a tenth of its start.
+// briefTime delays the pipe readers if the previous program was brief. A program that exits
+// within this time needs no reader goroutines, which add a tenth to the cost of starting it.
 const briefTime = 10 * time.Millisecond
 
-// Output is what a program wrote: bytes to read, in memory or in a file without a name.
+// Output is a program's stdout, held in memory or in a file.
 type Output struct {
 	*io.SectionReader
-	Bytes      []byte // all of it, nil if it is in a file; not to be used after Close
+	Bytes      []byte // the whole output, or nil if it is in a file; invalid after Close
 	file       *os.File
-	isNamed    bool  // file is a user's file, which Link must not share
-	isBorrowed bool  // Close leaves file open
-	lent       *lent // has Bytes, if they are many
+	isNamed    bool          // file is a user's file, which Link must not share
+	isBorrowed bool          // Close leaves file open
+	pooled     *pooledBuffer // backs Bytes for outputs beyond smallOutputBytes
 }
 
 // BytesOutput returns an Output that reads b.
@@ -58,17 +57,17 @@ func FileOutput(f *os.File, size int64) *Output {
 	return &Output{SectionReader: io.NewSectionReader(f, 0, size), file: f, isNamed: true}
 }
 
-// buffers are for outputs of more than firstBytes: a new one each costs as much as filling it.
+// buffers holds buffers for outputs beyond smallOutputBytes. Allocating one costs as much as filling it.
 var buffers = sync.Pool{New: func() any { return new([MemoryBytes + 1]byte) }}
 
-// lent is one of the buffers. A request that was given up may read on after it was given back,
-// and must not get the output of another job.
-type lent struct {
+// pooledBuffer guards a buffer from the pool. A cancelled HTTP request may keep reading after
+// the buffer was released, and must not see another job's output.
+type pooledBuffer struct {
 	mu  sync.Mutex // guards buf
 	buf *[MemoryBytes + 1]byte
 }
 
-func (l *lent) ReadAt(p []byte, at int64) (int, error) {
+func (l *pooledBuffer) ReadAt(p []byte, at int64) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.buf == nil {
@@ -77,7 +76,7 @@ func (l *lent) ReadAt(p []byte, at int64) (int, error) {
 	return bytes.NewReader(l.buf[:]).ReadAt(p, at)
 }
 
-func (l *lent) giveBack() {
+func (l *pooledBuffer) release() {
 	if l == nil {
 		return
 	}
@@ -89,7 +88,7 @@ func (l *lent) giveBack() {
 	}
 }
 
-// WriteTo writes all of it, from one file to the other by the system alone.
+// WriteTo writes the whole output to w. A copy between two files stays in the kernel.
 func (o *Output) WriteTo(w io.Writer) (int64, error) {
 	if len(o.Bytes) > 0 {
 		n, err := w.Write(o.Bytes)
@@ -105,16 +104,16 @@ func (o *Output) WriteTo(w io.Writer) (int64, error) {
 	return to.ReadFrom(o.file)
 }
 
-// Close gives up the bytes.
+// Close releases the buffer or the file.
 func (o *Output) Close() error {
-	o.lent.giveBack()
+	o.pooled.release()
 	if o.file == nil || o.isBorrowed {
 		return nil
 	}
 	return o.file.Close()
 }
 
-// ErrTooLarge means that a program was ended because it wrote more than it may.
+// ErrTooLarge means that a program was stopped because its stdout exceeded Limits.Output.
 var ErrTooLarge = errors.New("the output is too large")
 
 // Limits bound one program.
@@ -123,9 +122,9 @@ type Limits struct {
 	Timeout time.Duration
 	// Output limits the size of stdout.
 	Output int64
-	// Stderr is how much of the end of stderr is kept.
+	// Stderr is the number of trailing stderr bytes to keep.
 	Stderr int
-	// TempDir holds an output that is too large for memory; "" is the system's.
+	// TempDir holds outputs that are too large for memory; "" means os.TempDir.
 	TempDir string
 }
 
@@ -143,10 +142,10 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	defer s.close()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	tail := ring{max: limits.Stderr}
+	tail := tailBuffer{max: limits.Stderr}
 	var outputErr error
 	s.readStdout = func() {
-		if got.Output, outputErr = keep(&s.stdout, c.Spill, limits.TempDir, limits.Output); outputErr != nil {
+		if got.Output, outputErr = readOutput(&s.stdout, c.Spill, limits.TempDir, limits.Output); outputErr != nil {
 			stop(outputErr)
 			_, _ = io.Copy(io.Discard, &s.stdout) // so that the program can end
 		}
@@ -181,27 +180,28 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	got.Stderr = tail.bytes()
 	got.Exit.TimedOut = got.Exit.Stopped && context.Cause(ctx) == errTimeout
 	got.Exit.HasSurvivor = s.stdout.isHeld || s.stderr.isHeld
-	r.isBrief.Store(got.Exit.Took < briefTime && got.Output != nil && got.Output.Size() < firstBytes)
+	r.isBrief.Store(got.Exit.Took < briefTime && got.Output != nil && got.Output.Size() < smallOutputBytes)
 	if err = cmp.Or(err, outputErr); err != nil && got.Output != nil {
-		_ = got.Output.Close() // the error that matters is err
+		_ = got.Output.Close() // err takes precedence
 		got.Output = nil
 	}
 	return got, err
 }
 
-// keep reads an output to its end, or until it has more than max bytes.
-func keep(from *pipe, spill func() (*os.File, error), dir string, max int64) (*Output, error) {
+// readOutput reads stdout until EOF, and returns ErrTooLarge after more than max bytes. An output
+// beyond MemoryBytes goes to the file from spill or, if spill is nil, to an unnamed file in dir.
+func readOutput(from *pipe, spill func() (*os.File, error), dir string, max int64) (*Output, error) {
 	head := make([]byte, 0, 512)
-	var large *lent
-	defer func() { large.giveBack() }()
+	var large *pooledBuffer
+	defer func() { large.release() }()
 	for len(head) <= MemoryBytes {
-		n, err := from.Read(head[len(head):min(cap(head), MemoryBytes+1)]) // it may have more room than was asked for
+		n, err := from.Read(head[len(head):min(cap(head), MemoryBytes+1)])
 		head = head[:len(head)+n]
 		if int64(len(head)) > max {
 			return nil, ErrTooLarge
 		}
 		if err == io.EOF && large != nil {
-			out := &Output{SectionReader: io.NewSectionReader(large, 0, int64(len(head))), Bytes: head, lent: large}
+			out := &Output{SectionReader: io.NewSectionReader(large, 0, int64(len(head))), Bytes: head, pooled: large}
 			large = nil
 			return out, nil
 		}
@@ -213,21 +213,21 @@ func keep(from *pipe, spill func() (*os.File, error), dir string, max int64) (*O
 		}
 		switch {
 		case len(head) < cap(head) || large != nil:
-		case len(head) >= firstBytes: // there is more to come than most programs write
-			widen(from.read)
-			large = &lent{buf: buffers.Get().(*[MemoryBytes + 1]byte)}
+		case len(head) >= smallOutputBytes:
+			growPipe(from.read)
+			large = &pooledBuffer{buf: buffers.Get().(*[MemoryBytes + 1]byte)}
 			head = append(large.buf[:0], head...)
 		default:
-			head = append(make([]byte, 0, min(16*len(head), firstBytes)), head...)
+			head = append(make([]byte, 0, min(16*len(head), smallOutputBytes)), head...)
 		}
 	}
 	isBorrowed := spill != nil
 	if !isBorrowed {
-		spill = func() (*os.File, error) { return unnamed(dir) }
+		spill = func() (*os.File, error) { return createUnnamed(dir) }
 	}
 	file, err := spill()
 	if err != nil {
-		return nil, fmt.Errorf("keep the output of a program: %w", err)
+		return nil, fmt.Errorf("save the program's output: %w", err)
 	}
 	_, err = file.Write(head)
 	size := int64(len(head))
@@ -246,38 +246,37 @@ func keep(from *pipe, spill func() (*os.File, error), dir string, max int64) (*O
 	}
 	if err != nil {
 		if !isBorrowed {
-			_ = file.Close() // the error that matters is err
+			_ = file.Close() // err takes precedence
 		}
-		if e, ok := errors.AsType[*fs.PathError](err); ok { // the file has no name any more
-			err = fmt.Errorf("keep the output of a program in %s: %w", filepath.Dir(e.Path), e.Err)
+		if e, ok := errors.AsType[*fs.PathError](err); ok { // the file is unlinked, so report its directory
+			err = fmt.Errorf("save the program's output in %s: %w", filepath.Dir(e.Path), e.Err)
 		}
 		return nil, err
 	}
 	return &Output{SectionReader: io.NewSectionReader(file, 0, size), file: file, isNamed: isBorrowed, isBorrowed: isBorrowed}, nil
 }
 
-// unnamedByHand is for file systems, and systems, that cannot make a file without a name.
-func unnamedByHand(dir string) (*os.File, error) {
+// createAndUnlink is the fallback of createUnnamed where O_TMPFILE is not supported.
+func createAndUnlink(dir string) (*os.File, error) {
 	file, err := os.CreateTemp(dir, "workmanager-output-*")
 	if err != nil {
 		return nil, err
 	}
 	if err := os.Remove(file.Name()); err != nil {
-		_ = file.Close() // the error that matters is err
+		_ = file.Close() // err takes precedence
 		return nil, err
 	}
 	return file, nil
 }
 
-// ring keeps the end of what is written to it.
-type ring struct {
+// tailBuffer keeps the last max bytes of a stream.
+type tailBuffer struct {
 	max int
 	b   []byte
 }
 
-// ReadFrom reads to the end of from: most programs say nothing, which needs no buffer of
-// io.Copy.
-func (r *ring) ReadFrom(from io.Reader) (n int64, err error) {
+// ReadFrom reads until EOF. It avoids io.Copy's large buffer, since stderr is usually empty.
+func (r *tailBuffer) ReadFrom(from io.Reader) (n int64, err error) {
 	for {
 		if len(r.b) == cap(r.b) {
 			r.b = slices.Grow(r.b, max(512, len(r.b)))
@@ -296,11 +295,11 @@ func (r *ring) ReadFrom(from io.Reader) (n int64, err error) {
 	}
 }
 
-func (r *ring) bytes() []byte { return r.b[max(0, len(r.b)-r.max):] }
+func (r *tailBuffer) bytes() []byte { return r.b[max(0, len(r.b)-r.max):] }
 
-// LastLine returns the last line of what a program said, for a reason of its failure.
+// LastLine returns up to 300 bytes of the last non-blank line of stderr, for a failure reason.
 func LastLine(stderr []byte) string {
-	const most = 300
+	const maxLen = 300
 	for end := len(stderr); end > 0; {
 		begin := end
 		for begin > 0 && stderr[begin-1] != '\n' && stderr[begin-1] != '\r' {
@@ -311,8 +310,8 @@ func LastLine(stderr []byte) string {
 			line = line[1:]
 		}
 		if len(line) > 0 {
-			if len(line) > most {
-				for line = line[:most]; len(line) > 0 && !utf8.Valid(line); {
+			if len(line) > maxLen {
+				for line = line[:maxLen]; len(line) > 0 && !utf8.Valid(line); {
 					line = line[:len(line)-1]
 				}
 			}

@@ -10,12 +10,12 @@ import (
 	"testing"
 )
 
-// capture runs a script of the shell.
+// capture runs a shell script and returns its stdout.
 func capture(t *testing.T, r *Runner, script string, max int64) (Captured, string, error) {
 	t.Helper()
 	shell, err := exec.LookPath("sh")
 	if err != nil {
-		t.Skip("there is no shell")
+		t.Skip("sh not found")
 	}
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -34,8 +34,7 @@ func capture(t *testing.T, r *Runner, script string, max int64) (Captured, strin
 	return got, string(out), nil
 }
 
-// TestCapture_closed: the memory of an output that was closed is another's, and cannot be read.
-func TestCapture_closed(t *testing.T) {
+func TestCapture_closedOutputCannotBeRead(t *testing.T) {
 	var r Runner
 	defer r.Close()
 	for _, word := range []string{"a", "b"} {
@@ -56,7 +55,6 @@ func TestCapture(t *testing.T) {
 	if err != nil || out != "out\n" || got.Exit.Failure() != "exit 3" || LastLine(got.Stderr) != "No space left" {
 		t.Errorf("got %+v, %q, %v", got, out, err)
 	}
-	// It writes for ever, to both.
 	if _, _, err := capture(t, &r, "yes >&2 & yes", 1000); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("an endless output: %v", err)
 	}
@@ -69,9 +67,8 @@ func TestCapture(t *testing.T) {
 	}
 }
 
-// TestKeep_fast: a program that writes faster than it is read fills whatever there is.
-func TestKeep_fast(t *testing.T) {
-	for _, size := range []int64{firstBytes, MemoryBytes, MemoryBytes + 1, 3 * MemoryBytes} {
+func TestReadOutput_fullReadsAtBufferBoundaries(t *testing.T) {
+	for _, size := range []int64{smallOutputBytes, MemoryBytes, MemoryBytes + 1, 3 * MemoryBytes} {
 		f, err := os.CreateTemp(t.TempDir(), "")
 		if err != nil {
 			t.Fatal(err)
@@ -80,7 +77,7 @@ func TestKeep_fast(t *testing.T) {
 		if err := f.Truncate(size); err != nil {
 			t.Fatal(err)
 		}
-		out, err := keep(&pipe{read: int(f.Fd()), file: f}, nil, t.TempDir(), size)
+		out, err := readOutput(&pipe{read: int(f.Fd()), file: f}, nil, t.TempDir(), size)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,8 +99,7 @@ func TestLastLine(t *testing.T) {
 	}
 }
 
-// TestCapture_after_a_brief_program: one that fills both pipes does not wait for ever.
-func TestCapture_after_a_brief_program(t *testing.T) {
+func TestCapture_delayedReadersDrainFullPipes(t *testing.T) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)

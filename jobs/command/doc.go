@@ -11,15 +11,15 @@
 // A program inherits no descriptors except stdin, stdout and stderr, and no variables except
 // Command.Env.
 //
-// Other people's work runs in a [Sandbox] instead: namespaces of its own for each program,
-// with this binary as their process 1, which builds the root, starts the program without
-// privileges and measures what it uses.
+// Untrusted programs run in a [Sandbox] instead. Each gets new namespaces with this binary as
+// PID 1, which builds the root file system, starts the program without privileges and enforces
+// the limits.
 //
-// Why not:
+// Rejected alternatives:
 //
 //   - A process group alone: a child that calls setsid stays alive, and so does every program
 //     after kill -9 of this process.
-//   - A cgroup for a sandbox: an ordinary user has none to divide, unless it was delegated.
-//   - A process namespace for all: it costs 2 to 5 ms a program, and is not allowed in containers.
-//   - A supervisor for each program: it needs 4 MB, and starts more slowly than most programs.
+//   - A cgroup per sandbox: an ordinary user cannot create cgroups without delegation.
+//   - A PID namespace for every program: it costs 2 to 5 ms, and containers forbid it.
+//   - A supervisor per program: it needs 4 MB and starts more slowly than most programs.
 package command

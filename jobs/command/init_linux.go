@@ -17,12 +17,12 @@ import (
 
 const (
 	programStdin, programStdout, programStderr = 3, 4, 5
-	// spareProcesses is how far the kernel's limit lies above a program's: it also counts the
-	// threads of process 1, and a program must get beyond its own for the reason to be known.
+	// spareProcesses is added to a program's process limit for RLIMIT_NPROC. The kernel also counts
+	// the threads of PID 1, and the meter can report the limit only if the program can exceed it.
 	spareProcesses = 32
 )
 
-// sandboxInit is process 1 of a sandbox. It does not return.
+// sandboxInit is the main function of a sandbox's PID 1. It does not return.
 func sandboxInit() {
 	var o initOrder
 	if os.Getpid() != 1 || gob.NewDecoder(os.Stdin).Decode(&o) != nil {
@@ -30,14 +30,14 @@ func sandboxInit() {
 		os.Exit(2)
 	}
 	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin) // until the worker is gone
+		_, _ = io.Copy(io.Discard, os.Stdin) // returns when the worker exits
 		os.Exit(1)
 	}()
 	r, err := o.run()
 	if err != nil {
 		r.Error = err.Error()
 	}
-	_ = gob.NewEncoder(os.Stdout).Encode(r) // or the worker is gone
+	_ = gob.NewEncoder(os.Stdout).Encode(r) // fails only if the worker has exited
 	os.Exit(0)
 }
 
@@ -60,13 +60,13 @@ func (o *initOrder) run() (r initReport, err error) {
 	started := make(chan struct{})
 	go func() {
 		defer close(started)
-		runtime.LockOSThread() // for good: it gives up what the program must not inherit
+		runtime.LockOSThread() // never unlocked: start drops this thread's privileges
 		pid, r.Errno, err = o.start()
 	}()
 	if <-started; err != nil || r.Errno != 0 {
 		return r, err
 	}
-	if r.Exit = watch(pid, m, stop); !r.Exit.Stopped && r.Exit.Limit == "" {
+	if r.Exit = watchProgram(pid, m, stop); !r.Exit.Stopped && r.Exit.Limit == "" {
 		o.watchChildren(&r.Exit, pid, m, stop)
 	}
 	return r, nil
@@ -95,9 +95,9 @@ func (o *initOrder) watchChildren(e *Exit, group int, m *meter, stop <-chan os.S
 	}
 }
 
-// start starts the program, or says why that refused. It is held at its first instruction to
-// be given the limits that are those of a whole process, and must not be this one's.
-func (o *initOrder) start() (pid int, refused syscall.Errno, err error) {
+// start starts the program, or returns the errno of the failed exec. Ptrace stops the program at
+// its first instruction to set the per-process limits, which must not apply to PID 1.
+func (o *initOrder) start() (pid int, errno syscall.Errno, err error) {
 	if err := confineThread(o.CPUs); err != nil {
 		return 0, 0, err
 	}
@@ -107,26 +107,26 @@ func (o *initOrder) start() (pid int, refused syscall.Errno, err error) {
 		for _, fd := range attr.Files {
 			var s unix.Stat_t
 			if unix.Fstat(int(fd), &s) == nil && (s.Nlink == 0 || s.Mode&unix.S_IFMT == unix.S_IFIFO) {
-				_ = unix.Fchown(int(fd), nobody, nobody) // or it cannot open /dev/stdout
+				_ = unix.Fchown(int(fd), nobody, nobody) // lets the program open /dev/stdout
 			}
 		}
 	}
 	if pid, err = syscall.ForkExec(o.Path, o.Args, attr); err != nil {
-		refused, _ = errors.AsType[syscall.Errno](err)
-		return 0, refused, err
+		errno, _ = errors.AsType[syscall.Errno](err)
+		return 0, errno, err
 	}
-	if reap(pid).Signaled() { // the kernel gave up on the file halfway
+	if reap(pid).Signaled() { // exec failed past the point of no return
 		return 0, syscall.ENOEXEC, nil
 	}
-	var most unix.Rlimit
-	err = unix.Getrlimit(unix.RLIMIT_NPROC, &most)
-	n := min(most.Max, uint64(o.Limits.Processes+spareProcesses))
+	var rlimit unix.Rlimit
+	err = unix.Getrlimit(unix.RLIMIT_NPROC, &rlimit)
+	n := min(rlimit.Max, uint64(o.Limits.Processes+spareProcesses))
 	if err = cmp.Or(err,
 		unix.Prlimit(pid, unix.RLIMIT_NPROC, &unix.Rlimit{Cur: n, Max: n}, nil),
 		unix.Prlimit(pid, unix.RLIMIT_CORE, &unix.Rlimit{}, nil),
 		os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), []byte("1000"), 0),
-		os.WriteFile("/proc/sys/user/max_user_namespaces", []byte("0"), 0), // it would have capabilities in one
-		readOnly("/proc", 0),
+		os.WriteFile("/proc/sys/user/max_user_namespaces", []byte("0"), 0), // a nested namespace would grant capabilities
+		makeReadOnly("/proc", 0),
 		unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0),
 	); err != nil {
 		return 0, 0, fmt.Errorf("set the limits of the program: %w", err)
@@ -134,7 +134,7 @@ func (o *initOrder) start() (pid int, refused syscall.Errno, err error) {
 	return pid, 0, unix.PtraceDetach(pid)
 }
 
-// reap waits for a child, and meanwhile for all that their parents have left.
+// reap waits for the child pid, and reaps orphans meanwhile.
 func reap(pid int) (status syscall.WaitStatus) {
 	for {
 		if got, err := syscall.Wait4(-1, &status, 0, nil); got == pid || err == syscall.ECHILD {
@@ -143,15 +143,15 @@ func reap(pid int) (status syscall.WaitStatus) {
 	}
 }
 
-// watch returns when the program has ended, or is beyond a limit.
-func watch(pid int, m *meter, stop <-chan os.Signal) (e Exit) {
+// watchProgram returns when the program exits or exceeds a limit.
+func watchProgram(pid int, m *meter, stop <-chan os.Signal) (e Exit) {
 	ended := make(chan syscall.WaitStatus, 1)
 	go func() { ended <- reap(pid) }()
 	for running := true; running && e.Limit == ""; {
 		select {
 		case <-stop:
 			e.Stopped = true
-			_ = syscall.Kill(-pid, syscall.SIGTERM) // it may have ended just now
+			_ = syscall.Kill(-pid, syscall.SIGTERM) // the program may have just exited
 		case status := <-ended:
 			running, e.Code = false, max(status.ExitStatus(), 0)
 			if status.Signaled() {
@@ -165,7 +165,7 @@ func watch(pid int, m *meter, stop <-chan os.Signal) (e Exit) {
 	return e
 }
 
-// makeLoopback lets the processes of a program talk to each other.
+// makeLoopback brings up the loopback interface and sets the host name.
 func makeLoopback() error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err == nil {
@@ -175,7 +175,7 @@ func makeLoopback() error {
 		err = cmp.Or(unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, lo), unix.Sethostname([]byte("localhost")))
 	}
 	if err != nil {
-		return fmt.Errorf("set up its loopback interface: %w", err)
+		return fmt.Errorf("set up the loopback interface: %w", err)
 	}
 	return nil
 }

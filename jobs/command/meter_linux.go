@@ -16,53 +16,54 @@ import (
 )
 
 const (
-	// meterInterval is how long a program can be beyond its memory. If the machine has none
-	// left meanwhile, the kernel kills a program before it kills a worker.
+	// meterInterval is the time between two limit checks. If the machine runs out of memory in
+	// between, oom_score_adj makes the kernel kill a program rather than the worker.
 	meterInterval = 50 * time.Millisecond
-	// maxFiles bounds the files and folders that a program makes.
+	// maxFiles limits the files and directories that a program creates.
 	maxFiles = 100_000
 )
 
-// meter compares what a sandbox uses with its limits, from inside.
+// meter checks a sandbox's resource usage against the limits. It runs in PID 1.
 type meter struct {
-	limits Sandbox
-	sent   int64 // bytes of files before the program began
-	peak   int64
+	limits   Sandbox
+	baseline int64 // bytes of files before the program started
+	peak     int64
 }
 
 func newMeter(limits Sandbox) (*meter, error) {
-	sent, _, err := fileUse()
-	return &meter{limits: limits, sent: sent}, err
+	baseline, _, err := fileUsage()
+	return &meter{limits: limits, baseline: baseline}, err
 }
 
-// exceeded names the limit that the program is beyond, "" if there is none.
+// exceeded returns a failure reason if the program is over a limit, or "". Package agent
+// recognizes these reasons by their prefix.
 func (m *meter) exceeded() string {
-	files, full, err1 := fileUse()
-	files = max(0, files-m.sent)
-	memory, threads, err2 := processUse(false)
+	files, full, err1 := fileUsage()
+	files = max(0, files-m.baseline)
+	memory, threads, err2 := processUsage(false)
 	if memory+files > m.limits.Memory && threads <= int64(m.limits.Processes) {
-		memory, threads, err2 = processUse(true)
+		memory, threads, err2 = processUsage(true)
 	}
 	m.peak = max(m.peak, memory+files)
 	over, mib := memory+files >= m.limits.Memory, float64(m.limits.Memory*10>>20)/10
 	switch err := cmp.Or(err1, err2); {
 	case err != nil:
-		return fmt.Sprintf("its use of memory cannot be measured: %v", err)
+		return fmt.Sprintf("cannot measure memory usage: %v", err)
 	case threads > int64(m.limits.Processes):
-		return fmt.Sprintf("it was beyond its limit of %d processes and threads (ask for more --cores)", m.limits.Processes)
+		return fmt.Sprintf("exceeded its limit of %d processes and threads (raise --cores)", m.limits.Processes)
 	case full:
-		return fmt.Sprintf("it reached its limit of %d files", maxFiles)
+		return fmt.Sprintf("exceeded its limit of %d files", maxFiles)
 	case over && files > memory:
-		return fmt.Sprintf("the files that it wrote filled its limit of %g MiB of memory (ask for more with --memory)", mib)
+		return fmt.Sprintf("exceeded its limit of %g MiB of memory by writing files (raise --memory)", mib)
 	case over:
-		return fmt.Sprintf("it was beyond its limit of %g MiB of memory (ask for more with --memory)", mib)
+		return fmt.Sprintf("exceeded its limit of %g MiB of memory (raise --memory)", mib)
 	}
 	return ""
 }
 
-// fileUse returns the bytes of all files that a program can write to, its input among them,
-// and whether it can make no more.
-func fileUse() (bytes int64, full bool, err error) {
+// fileUsage returns the size of all files that the program can write, including stdin, and
+// whether the file system is out of inodes.
+func fileUsage() (bytes int64, full bool, err error) {
 	var s unix.Statfs_t
 	var input unix.Stat_t
 	err = cmp.Or(unix.Statfs(SandboxDir, &s), unix.Fstat(programStdin, &input))
@@ -71,38 +72,38 @@ func fileUse() (bytes int64, full bool, err error) {
 
 func usedBytes(s *unix.Statfs_t) int64 { return int64(s.Blocks-s.Bfree) * int64(s.Frsize) }
 
-// processUse sums up all processes but this one. Pages that they share count for each, unless
-// it is exact, which takes milliseconds for a GiB.
-func processUse(exact bool) (bytes, threads int64, err error) {
+// processUsage sums the memory and threads of all processes except PID 1. Shared pages count once
+// per process unless exact is set, which takes milliseconds per GiB.
+func processUsage(exact bool) (bytes, threads int64, err error) {
 	all, err := os.ReadDir("/proc")
 	for _, p := range all {
-		if pid, _ := strconv.Atoi(p.Name()); pid <= 1 { // 0 is no process
+		if pid, _ := strconv.Atoi(p.Name()); pid <= 1 { // 0 if the name is not a PID
 			continue
 		}
 		dir, status, err := processStatus("/proc/" + p.Name())
 		if err != nil && !processEnded(err) {
 			return 0, 0, err
 		}
-		kib := sumOf(status, "RssAnon", "RssShmem", "VmSwap")
+		kib := sumFields(status, "RssAnon", "RssShmem", "VmSwap")
 		if exact {
 			if shares, err := os.ReadFile(dir + "/smaps_rollup"); err == nil || processEnded(err) {
-				kib = sumOf(shares, "Pss_Anon", "Pss_Shmem", "SwapPss")
+				kib = sumFields(shares, "Pss_Anon", "Pss_Shmem", "SwapPss")
 			}
 		}
-		bytes += (kib + sumOf(status, "VmPTE")) << 10
-		threads += sumOf(status, "Threads")
+		bytes += (kib + sumFields(status, "VmPTE")) << 10
+		threads += sumFields(status, "Threads")
 	}
 	return bytes, threads, err
 }
 
-// processStatus returns the status of a process and the folder that has it: that of another
-// thread if the first has ended, which then shows no memory.
+// processStatus returns a /proc directory of the process and its status file. If the main thread
+// has exited, its status shows no memory, so the directory of a live thread is used.
 func processStatus(dir string) (string, []byte, error) {
 	status, err := os.ReadFile(dir + "/status")
-	if sumOf(status, "Threads") > 1 && sumOf(status, "VmSize") == 0 {
-		threads, _ := filepath.Glob(dir + "/task/*") // the pattern is right
+	if sumFields(status, "Threads") > 1 && sumFields(status, "VmSize") == 0 {
+		threads, _ := filepath.Glob(dir + "/task/*") // the pattern is valid
 		for _, thread := range threads {
-			if other, err := os.ReadFile(thread + "/status"); err == nil && sumOf(other, "VmSize") > 0 {
+			if other, err := os.ReadFile(thread + "/status"); err == nil && sumFields(other, "VmSize") > 0 {
 				return thread, other, nil
 			}
 		}
@@ -114,8 +115,8 @@ func processEnded(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH)
 }
 
-// sumOf adds the numbers of the lines "NAME: NUMBER [kB]" that have one of the names.
-func sumOf(text []byte, names ...string) (sum int64) {
+// sumFields adds the values of the named "NAME: NUMBER [kB]" lines.
+func sumFields(text []byte, names ...string) (sum int64) {
 	for line := range strings.Lines(string(text)) {
 		if name, value, _ := strings.Cut(line, ":"); slices.Contains(names, name) {
 			n, _ := strconv.ParseInt(strings.Trim(value, " \t\nkB"), 10, 64) // the kernel wrote it

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Supervision names what ends the processes of a program that has no sandbox.
+// Supervision names the mechanism that cleans up after programs outside a sandbox.
 const Supervision = "a subreaper"
 
 const (

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// Supervision names what ends the processes of a program that has no sandbox.
+// Supervision names the mechanism that cleans up after programs outside a sandbox.
 const Supervision = "a process group"
 
 const (

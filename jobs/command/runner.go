@@ -25,15 +25,15 @@ const DefaultChildWait = 10 * time.Second
 
 // Command is a program to run.
 type Command struct {
-	Path string   // of the program, as exec.LookPath returns it
-	Args []string // the first is the program's name
-	Env  []string // NAME=value; all of them
-	Dir  string   // "" is that of this process
+	Path string   // as returned by exec.LookPath
+	Args []string // including the program's name
+	Env  []string // the whole environment, as NAME=value
+	Dir  string   // "" means the current directory
 
 	// Stdin is required. The caller closes it.
 	Stdin *os.File
 
-	// Grace is how long it may take to end after SIGTERM; 0 is DefaultGrace.
+	// Grace is the time from SIGTERM to SIGKILL; 0 means DefaultGrace.
 	Grace time.Duration
 
 	// WaitChildren lifts the limit on how long children may hold stdout or stderr after the
@@ -49,19 +49,19 @@ type Command struct {
 	// CopyStderr, unless nil, receives all of stderr from Capture. Its Write must not fail.
 	CopyStderr io.Writer
 
-	// Sandbox, unless nil, shuts the program in. Path is then one inside, and Dir is required.
+	// Sandbox, unless nil, confines the program. Path is then resolved in the sandbox, and Dir is required.
 	Sandbox *Sandbox
 }
 
-// Exit is how a program has ended.
+// Exit describes how a program ended.
 type Exit struct {
 	Code   int            // 0 to 255
-	Signal syscall.Signal // that ended it, 0 if none did
+	Signal syscall.Signal // the fatal signal, or 0
 	// Stopped means that the program was ended by its context or, with TimedOut, by its timeout.
 	Stopped, TimedOut bool
 	Start             time.Time
 	Took              time.Duration // includes the wait for children, and excludes suspension
-	Memory            int64         // the most that it had resident, in bytes; 0 unknown
+	Memory            int64         // peak resident bytes; 0 if unknown
 	Limit             string        // the sandbox limit that ended the program, or ""
 	// NeedsTerminal means that the program was killed because it waited for the terminal.
 	NeedsTerminal bool
@@ -76,7 +76,8 @@ type Exit struct {
 // TerminalFailure is the failure of a program that needs the terminal.
 const TerminalFailure = "the program tried to use the terminal (/dev/tty), which jobs cannot do; run it without prompts"
 
-// Failure returns why the program has failed, "" if it has not.
+// Failure returns the reason why the program failed, or "" if it succeeded. The reason is stored
+// with the job, and packages agent and wire parse its prefix.
 func (e Exit) Failure() string {
 	switch {
 	case e.Limit != "":
@@ -84,7 +85,7 @@ func (e Exit) Failure() string {
 	case e.NeedsTerminal:
 		return TerminalFailure
 	case e.Signal == syscall.SIGKILL && !e.Stopped:
-		return "killed; perhaps the memory was full"
+		return "killed; possibly out of memory"
 	case e.Signal != 0:
 		return "ended by signal " + e.Signal.String()
 	case e.Code != 0:
@@ -93,8 +94,8 @@ func (e Exit) Failure() string {
 	return ""
 }
 
-// ErrStart means that a program cannot be started, now or later: its file is no program, or
-// its arguments are too long.
+// ErrStart means that a program cannot be started and a retry will not help: the file is missing
+// or not executable, or the arguments are too long.
 var ErrStart = errors.New("the program cannot be started")
 
 // startError is the error for a program that was not started.

@@ -8,40 +8,40 @@ import (
 )
 
 const (
-	// initArgument is the only argument of process 1 of a sandbox. It reads an initOrder from
-	// its stdin and writes an initReport to its stdout; descriptors 3 to 5 are the program's.
+	// initArgument is the only argument of a sandbox's PID 1, which reads an initOrder from stdin
+	// and writes an initReport to stdout. Descriptors 3 to 5 are the program's standard streams.
 	initArgument = "sandbox-program"
-	// SandboxDir is where a program starts in a sandbox, among copies of the files of Command.Dir.
+	// SandboxDir is a sandboxed program's working directory, a copy of Command.Dir.
 	SandboxDir = "/job"
-	// SandboxPath is where a sandbox has the programs of the machine.
+	// SandboxPath is the PATH inside a sandbox.
 	SandboxPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 )
 
-// Sandbox has the limits of a program that does other people's work. All must be positive.
+// Sandbox holds the limits of an untrusted program. All must be positive.
 type Sandbox struct {
 	Cores     int
-	Memory    int64 // bytes, of all its processes and the files that they write
+	Memory    int64 // bytes, for all processes and the files they write
 	Processes int   // threads included
 }
 
-// ErrSandbox means that a program was not started, by no fault of its own.
-var ErrSandbox = errors.New("no sandbox can be made")
+// ErrSandbox means that a program did not start because sandbox setup failed.
+var ErrSandbox = errors.New("cannot create a sandbox")
 
-// CheckSandbox runs a program in a sandbox, and returns why that cannot be done here.
+// CheckSandbox runs a trivial program in a sandbox to test whether this machine supports them.
 func CheckSandbox(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "workmanager-check-*")
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrSandbox, err)
 	}
 	defer os.Remove(dir) //nolint:errcheck // it is empty
-	stdin, err := unnamed(dir)
+	stdin, err := createUnnamed(dir)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrSandbox, err)
 	}
 	defer stdin.Close()
 	c := Command{Path: "/bin/sh", Args: []string{"sh", "-c", ":"}, Dir: dir, Stdin: stdin, Sandbox: &Sandbox{Cores: 1, Memory: 64 << 20, Processes: 8}}
 	got, err := new(Runner).Capture(ctx, c, Limits{Output: 1 << 10, Stderr: 1 << 10, TempDir: dir})
-	if errors.Is(err, ErrStart) { // the machine has no shell: the sandbox was made
+	if errors.Is(err, ErrStart) { // the sandbox works, but the machine has no shell
 		return nil
 	}
 	if err != nil {
@@ -49,7 +49,7 @@ func CheckSandbox(ctx context.Context) error {
 	}
 	defer got.Output.Close()
 	if why := got.Exit.Failure(); why != "" {
-		return fmt.Errorf("%w: sh fails in it: %s: %s", ErrSandbox, why, LastLine(got.Stderr))
+		return fmt.Errorf("%w: sh failed: %s: %s", ErrSandbox, why, LastLine(got.Stderr))
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nobody is the user and the group of a program, as it sees them.
+// nobody is the UID and GID of a program inside its sandbox.
 const nobody = 65534
 
 type initOrder struct {
@@ -31,25 +31,25 @@ type initOrder struct {
 
 type initReport struct {
 	Exit  Exit
-	Errno syscall.Errno // why the program did not start
-	Error string        // why there is no sandbox
+	Errno syscall.Errno // set if the program did not start
+	Error string        // set if sandbox setup failed
 }
 
-// runSandboxed is the worker's side of a sandbox. The kernel ends every process in it with
-// its process 1, and that ends when its stdin is closed.
+// runSandboxed is the worker's side of a sandbox. PID 1 exits when its stdin is closed, and the
+// kernel then kills all other processes in the sandbox.
 func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Duration) (Exit, error) {
 	began := time.Now()
 	cpus, release, err := claimCPUs(c.Sandbox.Cores)
 	defer release()
 	if err != nil {
-		return Exit{}, fmt.Errorf("%w: choose its cores: %w", ErrSandbox, err)
+		return Exit{}, fmt.Errorf("%w: choose CPUs: %w", ErrSandbox, err)
 	}
 	stdout, stderr := s.stdout.takeWrite(), s.stderr.takeWrite()
 	defer stdout.Close()
 	defer stderr.Close()
-	var answer bytes.Buffer
+	var reply bytes.Buffer
 	p := exec.CommandContext(ctx, "/proc/self/exe", initArgument)
-	p.Args[0], p.Env, p.Stdout = "workmanager", []string{"GOMAXPROCS=2"}, &answer
+	p.Args[0], p.Env, p.Stdout = "workmanager", []string{"GOMAXPROCS=2"}, &reply
 	p.ExtraFiles, p.SysProcAttr = []*os.File{c.Stdin, stdout, stderr}, namespaces()
 	p.Cancel, p.WaitDelay = func() error { return p.Process.Signal(syscall.SIGTERM) }, c.Grace
 	orders, err := p.StdinPipe()
@@ -57,16 +57,16 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 		err = p.Start()
 	}
 	if err != nil && ctx.Err() == nil {
-		return Exit{}, fmt.Errorf("%w: make namespaces: %w", ErrSandbox, err)
+		return Exit{}, fmt.Errorf("%w: create namespaces: %w", ErrSandbox, err)
 	}
 	if err == nil {
 		err = errors.Join(gob.NewEncoder(orders).Encode(initOrder{c.Path, c.Dir, c.Args, c.Env, *c.Sandbox, cpus, childWait, c.ListChanges}), p.Wait())
 	}
 	var r initReport
-	switch silent := gob.NewDecoder(&answer).Decode(&r) != nil; {
-	case silent && ctx.Err() == nil:
-		return Exit{}, fmt.Errorf("the sandbox has ended before its program; perhaps the memory was full: %w", err)
-	case silent:
+	switch noReport := gob.NewDecoder(&reply).Decode(&r) != nil; {
+	case noReport && ctx.Err() == nil:
+		return Exit{}, fmt.Errorf("the sandbox exited before its program; possibly out of memory: %w", err)
+	case noReport:
 		r.Exit = Exit{Signal: syscall.SIGKILL, Stopped: true}
 	case r.Errno != 0:
 		return Exit{}, startError(r.Errno)
@@ -81,8 +81,8 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	return r.Exit, nil
 }
 
-// namespaces says how process 1 starts. To the machine a program is the worker's user, unless
-// that is root, for whom limits do not count.
+// namespaces returns the attributes of PID 1. On the host a program runs as the worker's user,
+// or as nobody if the worker is root, because root is exempt from limits.
 func namespaces() *syscall.SysProcAttr {
 	a := &syscall.SysProcAttr{
 		Setsid:      true, // without the worker's terminal
@@ -100,7 +100,7 @@ func namespaces() *syscall.SysProcAttr {
 	return a
 }
 
-// hasNobody reports whether that user exists in the worker's own user namespace.
+// hasNobody reports whether the UID nobody is mapped in the worker's user namespace.
 func hasNobody() bool {
 	text, _ := os.ReadFile("/proc/self/uid_map") // without it there are no namespaces
 	for line := range strings.Lines(string(text)) {
@@ -112,8 +112,8 @@ func hasNobody() bool {
 	return false
 }
 
-// claimCPUs returns the n CPUs with the fewest programs on them, of all workers of the machine.
-// A claim is the name of an abstract socket on which nothing listens: it ends with its process.
+// claimCPUs returns the n CPUs that run the fewest programs, across all workers on the machine.
+// A claim is a bound abstract socket, so the kernel releases it when the process dies.
 func claimCPUs(n int) (cpus []int, release func(), err error) {
 	var claims []int
 	release = func() {

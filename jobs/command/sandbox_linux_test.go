@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// sandboxed returns the command for a script of bash with small limits and the file "sent".
+// sandboxed returns the command for a bash script, with small limits and an attached file "sent".
 func sandboxed(t testing.TB, script string) Command {
 	t.Helper()
 	if out, err := exec.Command("unshare", "-Urpnmf", "--mount-proc", "/bin/bash", "-c", ":").CombinedOutput(); err != nil {
@@ -24,7 +24,7 @@ func sandboxed(t testing.TB, script string) Command {
 	if err := os.WriteFile(filepath.Join(dir, "sent"), []byte("along\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stdin, err := unnamed(dir)
+	stdin, err := createUnnamed(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,11 +51,11 @@ func TestSandbox(t *testing.T) {
 		{"cores", "taskset ffff nproc", "1\n"},
 		{"signal", "kill -SEGV $$", "ended by signal segmentation fault"},
 		{"a child stays", "setsid sleep 600 & echo left", "left\n"},
-		{"memory", "for i in 1 2 3 4; do dd if=/dev/zero bs=12M count=1 | sleep 600 & done; wait", "it was beyond its limit of 32 MiB of memory"},
+		{"memory", "for i in 1 2 3 4; do dd if=/dev/zero bs=12M count=1 | sleep 600 & done; wait", "exceeded its limit of 32 MiB of memory"},
 		{"shared pages", "printf -v x %6000000s; for i in {1..6}; do (sleep .3; :) & done; wait; echo fits", "fits\n"},
-		{"disk", "head -c 64M /dev/zero >/tmp/x", "the files that it wrote filled its limit of 32 MiB of memory"},
-		{"input", "head -c 40M /dev/zero >&0", "the files that it wrote filled its limit of 32 MiB of memory"},
-		{"forks", "for i in {1..100}; do sleep 600 & done; wait", "it was beyond its limit of 16 processes and threads"},
+		{"disk", "head -c 64M /dev/zero >/tmp/x", "exceeded its limit of 32 MiB of memory by writing files"},
+		{"input", "head -c 40M /dev/zero >&0", "exceeded its limit of 32 MiB of memory by writing files"},
+		{"forks", "for i in {1..100}; do sleep 600 & done; wait", "exceeded its limit of 16 processes and threads"},
 		{"the kernel's limits", "ulimit -Hu; cat /proc/self/oom_score_adj", "48\n1000\n"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -66,14 +66,14 @@ func TestSandbox(t *testing.T) {
 				t.Fatal(err)
 			}
 			why, _, _ := strings.Cut(got.Exit.Failure(), " (")
-			if said := string(got.Output.Bytes) + why; said != row.want {
-				t.Errorf("%q, want %q; stderr: %s", said, row.want, got.Stderr)
+			if out := string(got.Output.Bytes) + why; out != row.want {
+				t.Errorf("got %q, want %q; stderr: %s", out, row.want, got.Stderr)
 			}
 		})
 	}
 }
 
-func TestSandboxStops(t *testing.T) {
+func TestSandbox_cancelSendsTermThenKill(t *testing.T) {
 	for trap, grace := range map[string]time.Duration{"exit 7": time.Minute, "": time.Millisecond} {
 		c := sandboxed(t, "trap '"+trap+"' TERM; sleep 600 & echo >&2; wait")
 		ctx, stop := context.WithCancel(t.Context())
@@ -100,12 +100,12 @@ func TestSandbox_waitsForChildrenAndListsChanges(t *testing.T) {
 	}
 }
 
-// TestSandboxOfUser runs the tests above without root, for whom a sandbox is made in another way.
-func TestSandboxOfUser(t *testing.T) {
+// TestSandboxAsUser repeats the tests above as an ordinary user, whose ID mappings differ from root's.
+func TestSandboxAsUser(t *testing.T) {
 	if os.Geteuid() != 0 || !hasNobody() {
-		t.Skip("they have run so")
+		t.Skip("the other tests already ran without root")
 	}
-	p := exec.Command("/proc/self/exe", "-test.v", "-test.run=^TestSandbox(Stops|_.*)?$")
+	p := exec.Command("/proc/self/exe", "-test.v", "-test.run=^TestSandbox(_.*)?$")
 	p.Dir, p.Env = "/", []string{"PATH=" + SandboxPath}
 	p.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 61234, Gid: 61234}}
 	if out, err := p.CombinedOutput(); err != nil {
@@ -124,7 +124,7 @@ func TestClaimCPUs(t *testing.T) {
 		one, release, err := claimCPUs(1)
 		defer release()
 		if err != nil || tries > 2048 {
-			t.Fatalf("the CPUs %v are never given: %v", all, err)
+			t.Fatalf("CPUs %v were never claimed: %v", all, err)
 		}
 		all = slices.DeleteFunc(all, func(cpu int) bool { return cpu == one[0] })
 	}

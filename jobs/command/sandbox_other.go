@@ -9,7 +9,7 @@ import (
 )
 
 func runSandboxed(context.Context, Command, *streams, time.Duration) (Exit, error) {
-	return Exit{}, fmt.Errorf("%w: it needs Linux", ErrSandbox)
+	return Exit{}, fmt.Errorf("%w: Linux is required", ErrSandbox)
 }
 
 // sandboxInit does nothing: sandboxes need Linux.

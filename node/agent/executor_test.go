@@ -97,7 +97,7 @@ func TestCauseOf(t *testing.T) {
 		},
 		Permanent: {
 			command.TerminalFailure, "the output is too large: more than 5 bytes", "exit 126: sh: 1: x: Argument list too long",
-			"it was beyond its limit of 32 MiB of memory (ask for more with --memory)", "exit 153: File size limit exceeded",
+			"exceeded its limit of 32 MiB of memory (raise --memory)", "it was beyond its limit of 32 MiB of memory (ask for more with --memory)", "exit 153: File size limit exceeded",
 			"exit 1: cat: /dev/tty: No such device or address", "exit 2: sh: 1: cannot open /dev/tty: No such device or address",
 			"exit 1: OSError: [Errno 6] No such device or address: '/dev/tty'",
 		},

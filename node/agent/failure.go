@@ -122,7 +122,7 @@ var (
 		`|^there is no program |^worker \S+ has no program `)
 	permanentReason = lazyRegexp(`(?i)^(?:exit \d+: .*|ended by signal )(?:argument list too long|file ?size limit exceeded|file too large|cpu ?time limit exceeded)|` +
 		`^exit \d+: .*(?:/dev/tty.*(?:no such device|not configured)|(?:no such device|not configured).*/dev/tty|a terminal is required)|` +
-		`^(?:it was beyond|it reached|the files that it wrote filled) its limit of `)
+		`^(?:exceeded|it was beyond|it reached|the files that it wrote filled) its limit of `) // all but the first: older workers
 )
 
 // CauseOf classifies the reason of a failed attempt, as the node stores it.

@@ -209,7 +209,7 @@ func TestKindsSandboxForbidden(t *testing.T) {
 	t.Parallel()
 	s := newSandboxSite(t)
 	w := launch(t, "worker", s.as("worker", "unshare", "-Ur", "sh", "-c", `echo 0 >/proc/sys/user/max_user_namespaces && exec "$@"`, "sh", binary, "worker", "--registered")...)
-	s.logs(w, "no sandbox can be made")
+	s.logs(w, "cannot create a sandbox")
 	if strings.Contains(w.log.String(), "this instance takes no programs") {
 		t.Skip("this machine is an instance")
 	}

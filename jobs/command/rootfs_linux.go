@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// shown is what a program sees of the machine, read-only. Neither /etc nor /usr is there as a
-// whole: keys and data are kept in /etc/workmanager, /usr/local/var or /usr/src/app.
-var shown = []string{
+// hostPaths are mounted read-only in a sandbox. /etc and /usr are not mounted whole, because keys
+// and data live in places such as /etc/workmanager, /usr/local/var and /usr/src/app.
+var hostPaths = []string{
 	"/bin", "/sbin", "/lib", "/lib64",
 	"/usr/bin", "/usr/sbin", "/usr/lib*", "/usr/share", "/usr/include",
 	"/usr/local/bin", "/usr/local/sbin", "/usr/local/lib*", "/usr/local/share", "/usr/local/include",
@@ -21,15 +21,15 @@ var shown = []string{
 	"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/sys/devices/system/cpu",
 }
 
-// makeRoot gives this mount namespace a root of its own: one file system in memory, with room
-// for the files of dir and so many bytes. Nothing that a program writes reaches a disk.
+// makeRoot pivots this mount namespace to a new tmpfs with a copy of dir and room free bytes.
+// A program's writes therefore never reach a disk.
 func makeRoot(dir string, room int64) error {
 	defer unix.Umask(unix.Umask(0o022))
-	sent, err := os.OpenRoot(dir) // before the new root covers it
+	source, err := os.OpenRoot(dir) // before the new root covers it
 	if err != nil {
 		return err
 	}
-	defer sent.Close()
+	defer source.Close()
 	if err := mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func makeRoot(dir string, room int64) error {
 	if err := os.Chdir(dir); err != nil {
 		return err
 	}
-	if err := cmp.Or(showMachine(), makeSystemFiles(), os.CopyFS("."+SandboxDir, sent.FS()), writable("."+SandboxDir), writable("tmp"), writable("dev/shm")); err != nil {
+	if err := cmp.Or(mountHostPaths(), makeSystemFiles(), os.CopyFS("."+SandboxDir, source.FS()), mountWritable("."+SandboxDir), mountWritable("tmp"), mountWritable("dev/shm")); err != nil {
 		return err
 	}
 	var s unix.Statfs_t
@@ -54,23 +54,23 @@ func makeRoot(dir string, room int64) error {
 	if err := cmp.Or(unix.PivotRoot(".", "."), unix.Unmount(".", unix.MNT_DETACH), os.Chdir("/")); err != nil {
 		return fmt.Errorf("change the root: %w", err)
 	}
-	return readOnly("/", 0)
+	return makeReadOnly("/", 0)
 }
 
-func showMachine() error {
-	for _, pattern := range shown {
-		names, _ := filepath.Glob(pattern) // the patterns are right
+func mountHostPaths() error {
+	for _, pattern := range hostPaths {
+		names, _ := filepath.Glob(pattern) // the patterns are valid
 		for _, name := range names {
 			info, err := os.Stat(name)
 			switch {
-			case err != nil: // the worker has no way to it either
+			case err != nil: // inaccessible to the worker too
 				continue
 			case info.IsDir():
 				err = os.MkdirAll("."+name, 0o755)
 			default:
 				err = cmp.Or(os.MkdirAll("."+filepath.Dir(name), 0o755), os.WriteFile("."+name, nil, 0o644))
 			}
-			if err := cmp.Or(err, mount(name, "."+name, "", unix.MS_BIND|unix.MS_REC, ""), readOnly("."+name, unix.AT_RECURSIVE)); err != nil {
+			if err := cmp.Or(err, mount(name, "."+name, "", unix.MS_BIND|unix.MS_REC, ""), makeReadOnly("."+name, unix.AT_RECURSIVE)); err != nil {
 				return err
 			}
 		}
@@ -88,16 +88,17 @@ func makeSystemFiles() error {
 	)
 }
 
-// writable gives a folder to the program, as a mount that stays writable when the root is not.
-func writable(dir string) error {
-	give := func(name string, _ fs.DirEntry, err error) error { return cmp.Or(err, os.Lchown(name, nobody, nobody)) }
-	return cmp.Or(os.MkdirAll(dir, 0o755), filepath.WalkDir(dir, give), mount(dir, dir, "", unix.MS_BIND, ""))
+// mountWritable makes the program the owner of dir, and bind-mounts dir so that it stays writable
+// under the read-only root.
+func mountWritable(dir string) error {
+	chown := func(name string, _ fs.DirEntry, err error) error { return cmp.Or(err, os.Lchown(name, nobody, nobody)) }
+	return cmp.Or(os.MkdirAll(dir, 0o755), filepath.WalkDir(dir, chown), mount(dir, dir, "", unix.MS_BIND, ""))
 }
 
 func mount(from, at, kind string, flags uintptr, options string) error {
 	return os.NewSyscallError("mount "+at, unix.Mount(from, at, kind, flags, options))
 }
 
-func readOnly(at string, flags uint) error {
+func makeReadOnly(at string, flags uint) error {
 	return os.NewSyscallError("make "+at+" read-only", unix.MountSetattr(unix.AT_FDCWD, at, flags, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID}))
 }

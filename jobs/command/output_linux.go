@@ -8,23 +8,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unnamed makes a file without a name, below dir or where the system has such files.
-func unnamed(dir string) (*os.File, error) {
+// createUnnamed creates a file without a name in dir, or in os.TempDir if dir is "".
+func createUnnamed(dir string) (*os.File, error) {
 	if dir == "" {
 		dir = os.TempDir()
 	}
 	file, err := os.OpenFile(dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EISDIR) {
-		return unnamedByHand(dir)
+		return createAndUnlink(dir)
 	}
 	return file, err
 }
 
-// widen lets a pipe hold MemoryBytes, if this user may have such pipes.
-func widen(pipe int) { _, _ = unix.FcntlInt(uintptr(pipe), unix.F_SETPIPE_SZ, MemoryBytes) } // else it stays as it is
+// growPipe raises a pipe's buffer to MemoryBytes, if the user's limits allow that.
+func growPipe(pipe int) { _, _ = unix.FcntlInt(uintptr(pipe), unix.F_SETPIPE_SZ, MemoryBytes) }
 
-// Link makes the output a file of that name, in the file system of the folder that was given
-// for it. It fails where that cannot be done.
+// Link stores the output as the file name, which must be on the file system of Limits.TempDir.
+// If Link fails, the caller can copy the output instead.
 func (o *Output) Link(name string) error {
 	if o.file == nil {
 		return os.WriteFile(name, o.Bytes, 0o600)

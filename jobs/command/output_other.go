@@ -7,11 +7,11 @@ import (
 	"os"
 )
 
-func unnamed(dir string) (*os.File, error) { return unnamedByHand(dir) }
+func createUnnamed(dir string) (*os.File, error) { return createAndUnlink(dir) }
 
-func widen(int) {}
+func growPipe(int) {}
 
-// Link makes the output a file of that name. It fails where that cannot be done.
+// Link stores an in-memory output as the file name. Other outputs must be copied by the caller.
 func (o *Output) Link(name string) error {
 	if o.file == nil {
 		return os.WriteFile(name, o.Bytes, 0o600)
