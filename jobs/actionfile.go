@@ -8,35 +8,35 @@ import (
 	"unicode/utf8"
 )
 
-// ActionFile is a file that comes along with a job. Its program finds it under the path,
-// below the folder in which it starts.
+// ActionFile is a file attached to a job. The program finds it at Path, relative to its
+// working directory.
 type ActionFile struct {
-	Path       string `json:"path"`   // relative, with '/' between its parts
-	Sum        string `json:"sha512"` // of its bytes, in hexadecimal
+	Path       string `json:"path"`   // relative and slash-separated
+	Sum        string `json:"sha512"` // in hexadecimal
 	Size       int64  `json:"size"`
 	Executable bool   `json:"executable,omitempty"`
 }
 
-// OrderFile is a file of a job to submit.
+// OrderFile is a file attached to an Order.
 type OrderFile struct {
 	Path       string
 	Executable bool
 	Upload     Upload
 }
 
-// Content returns what is in the file.
+// Content returns the file's hash and size.
 func (f ActionFile) Content() (Content, error) {
 	sum, err := ParseValue(f.Sum)
 	return Content{Sum: sum, Size: f.Size}, err
 }
 
-// maxPathPart bounds each part of a path: no file system has longer names.
+// maxPathPart limits each element of a path, as file systems do.
 const maxPathPart = 255
 
-// CheckPath returns an *Error that says why a file of a job cannot have the path, nil if it
-// can: it must not lead out of the folder that the job gets.
+// CheckPath returns an *Error unless name is a valid path for an attached file. The path must
+// be clean and stay inside the job's directory.
 func CheckPath(where, name string) error {
-	wrong := func(format string, args ...any) error {
+	invalid := func(format string, args ...any) error {
 		return Invalid(where, "files", "value_error.path", "%q "+format, append([]any{Clip(name)}, args...)...)
 	}
 	long := func(part string) bool { return len(part) > maxPathPart }
@@ -44,64 +44,64 @@ func CheckPath(where, name string) error {
 	case name == "":
 		return Invalid(where, "files", "value_error.missing", "a file has no path; give one such as lib/model.bin")
 	case !utf8.ValidString(name) || strings.ContainsRune(name, 0):
-		return wrong("is not a path in UTF-8 without zero bytes; give the file another name")
+		return invalid("is not UTF-8 or contains a NUL byte; rename the file")
 	case path.IsAbs(name):
-		return wrong("is absolute; give a path below the folder in which the program starts")
+		return invalid("is absolute; use a path inside the program's working directory")
 	case !filepath.IsLocal(name) || clean == ".":
-		return wrong("does not name a file below the folder in which the program starts")
+		return invalid("does not name a file inside the program's working directory")
 	case clean != name:
-		return wrong("is not the shortest form of that path; write %q", Clip(clean))
+		return invalid("is not the shortest form of that path; write %q", Clip(clean))
 	case slices.ContainsFunc(strings.Split(name, "/"), long):
-		return wrong("has a part of more than %d bytes, which is the limit for the name of a file", maxPathPart)
+		return invalid("has an element longer than %d bytes, the limit for a file name", maxPathPart)
 	}
 	return nil
 }
 
-// checkFiles returns an *Error unless all files can be in one folder, and the program that
-// the action names is one of them if it has a path, of which it leaves the shortest form.
+// checkFiles returns an *Error unless the files fit into one directory tree. If a.Program is a
+// path, it must name one of the files, and is cleaned.
 func (a *Action) checkFiles() error {
 	if len(a.Files) == 0 && a.Program == "" {
 		return nil
 	}
-	there := map[string]bool{} // whether it is executable
+	paths := map[string]bool{} // path to executable flag
 	for _, f := range a.Files {
 		if err := CheckPath("body", f.Path); err != nil {
 			return err
 		}
-		if _, twice := there[f.Path]; twice {
-			return Invalid("body", "files", "value_error.path", "there are two files %q; give each a path of its own", Clip(f.Path))
+		if _, twice := paths[f.Path]; twice {
+			return Invalid("body", "files", "value_error.path", "duplicate path %q; give each file a different path", Clip(f.Path))
 		}
-		there[f.Path] = f.Executable
+		paths[f.Path] = f.Executable
 	}
 	for _, f := range a.Files {
 		for dir := path.Dir(f.Path); dir != "."; dir = path.Dir(dir) {
-			if _, file := there[dir]; file {
-				return Invalid("body", "files", "value_error.path", "%q is a file, and the folder of %q; rename one of them", Clip(dir), Clip(f.Path))
+			if _, file := paths[dir]; file {
+				return Invalid("body", "files", "value_error.path", "%q is both a file and a directory containing %q; rename one of them", Clip(dir), Clip(f.Path))
 			}
 		}
 	}
-	return a.checkProgram(there)
+	return a.checkProgram(paths)
 }
 
 func (a *Action) checkProgram(files map[string]bool) error {
-	wrong := func(format string, args ...any) error {
+	invalid := func(format string, args ...any) error {
 		return Invalid("body", "program", "value_error.path", "%q "+format, append([]any{Clip(a.Program)}, args...)...)
 	}
-	if strings.Contains(a.Program, "/") { // ./tool is a file, whatever the workers have
+	if strings.Contains(a.Program, "/") { // ./tool means the attached file, not an installed program
 		if clean := path.Clean(a.Program); clean == a.Program || files[clean] {
 			a.Program = clean
 		}
 	}
-	executable, came := files[a.Program]
+	executable, isAttached := files[a.Program]
 	switch name := a.Program; {
 	case name == "":
-	case !utf8.ValidString(name) || strings.ContainsRune(name, 0) || name == "." || name == ".." || len(name) > maxPathPart && !came:
-		return wrong("is not the name of a program, such as ffmpeg, nor the path of one of the files")
+	case !utf8.ValidString(name) || strings.ContainsRune(name, 0) || name == "." || name == ".." || len(name) > maxPathPart && !isAttached:
+		return invalid("is not the name of a program, such as ffmpeg, nor the path of one of the files")
 	case !strings.Contains(name, "/"):
-	case !came:
-		return wrong("is not the path of one of the files; send the program along as such, or give a name without a '/' for one that the workers have")
+	case !isAttached:
+		return invalid("is not the path of one of the files; attach the program, or use a name without '/' for a program installed on the workers")
 	case !executable:
-		return wrong(`is a file that is not executable; mark it with "executable":true`)
+		return invalid(`is a file that is not executable; mark it with "executable":true`)
 	}
 	if a.Program == a.Kind {
 		a.Program = ""
@@ -109,8 +109,7 @@ func (a *Action) checkProgram(files map[string]bool) error {
 	return nil
 }
 
-// ProgramName returns the name of the program: that of the kind, unless the action says
-// another.
+// ProgramName returns a.Program, or the kind by default.
 func (a *Action) ProgramName() string {
 	if a.Program != "" {
 		return a.Program

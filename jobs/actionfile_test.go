@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs"
 )
 
-// upload is a content that is only named.
+// upload is an Upload with a hash and size, but no stored bytes.
 type upload string
 
 func (u upload) Content() jobs.Content {
@@ -25,8 +25,7 @@ func withFiles(program string, paths ...string) *jobs.Order {
 	return o
 }
 
-// TestOrder_files: the files of a job stay in its folder, and each has a place.
-func TestOrder_files(t *testing.T) {
+func TestOrder_validatesFilePaths(t *testing.T) {
 	for _, c := range []struct {
 		program string
 		paths   []string
@@ -48,10 +47,10 @@ func TestOrder_files(t *testing.T) {
 		{strings.Repeat("x", 256), nil, "not the name of a program"},
 		{"", []string{""}, "no path"},
 		{"", []string{"/etc/passwd"}, "absolute"},
-		{"", []string{"../x"}, "below the folder"},
-		{"", []string{"a/../../x"}, "below the folder"},
-		{"", []string{"."}, "below the folder"},
-		{"", []string{".."}, "below the folder"},
+		{"", []string{"../x"}, "inside the program's working directory"},
+		{"", []string{"a/../../x"}, "inside the program's working directory"},
+		{"", []string{"."}, "inside the program's working directory"},
+		{"", []string{".."}, "inside the program's working directory"},
 		{"", []string{"a/../x"}, `write "x"`},
 		{"", []string{"./x"}, `write "x"`},
 		{"", []string{"a//x"}, `write "a/x"`},
@@ -59,16 +58,16 @@ func TestOrder_files(t *testing.T) {
 		{"", []string{"a\x00"}, "UTF-8"},
 		{"", []string{"a\xff"}, "UTF-8"},
 		{"", []string{"a/" + strings.Repeat("x", 256)}, "255 bytes"},
-		{"", []string{"a", "a"}, "two files"},
-		{"", []string{"a", "a-b", "a/b"}, `"a" is a file, and the folder of "a/b"`},
-		{"", []string{"a/b/c/d", "a/b"}, "the folder of"},
+		{"", []string{"a", "a"}, "duplicate path"},
+		{"", []string{"a", "a-b", "a/b"}, `"a" is both a file and a directory containing "a/b"`},
+		{"", []string{"a/b/c/d", "a/b"}, "a directory containing"},
 	} {
 		_, _, err := withFiles(c.program, c.paths...).Job()
 		switch {
 		case c.wrong == "" && err != nil:
 			t.Errorf("program %q, files %q: %v", c.program, c.paths, err)
 		case c.wrong != "" && (jobs.CodeOf(err) != jobs.CodeInvalid || !strings.Contains(err.Error(), c.wrong)):
-			t.Errorf("program %q, files %q: %v, want one that says %s", c.program, c.paths, err, c.wrong)
+			t.Errorf("program %q, files %q: %v, want an error containing %q", c.program, c.paths, err, c.wrong)
 		}
 	}
 	var many []string
@@ -80,9 +79,8 @@ func TestOrder_files(t *testing.T) {
 	}
 }
 
-// TestOrder_files_canonical: the order of the files does not matter, and a job without any
-// is the same as in earlier releases.
-func TestOrder_files_canonical(t *testing.T) {
+// The order of the files does not matter, and a job without files encodes as in earlier releases.
+func TestOrder_filesEncodeCanonically(t *testing.T) {
 	_, a, err := withFiles("", "b", "a*").Job()
 	_, b, err2 := withFiles("", "a*", "b").Job()
 	if err != nil || err2 != nil || string(a) != string(b) || !strings.Contains(string(a), `"files":[{"path":"a","sha512":"1f40fc92da`) {

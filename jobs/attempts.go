@@ -13,9 +13,12 @@ const MaxLostAttempts = 10
 // The errors of a lost Try. The error of the loss that failed the job ends in lossHint instead,
 // so that a retry of the job starts a new count.
 const (
-	lossExpired     = "nothing was heard of the worker any more"
+	lossExpired     = "the lease expired"
 	lossQuarantined = "the worker was quarantined"
 	lossHint        = "; the job may be killing its worker"
+
+	// oldLossExpired is lossExpired as earlier releases stored it.
+	oldLossExpired = "nothing was heard of the worker any more"
 )
 
 // RecentTries returns the attempts since the job was submitted or retried by hand.
@@ -46,7 +49,7 @@ func (t Task) Lose(now time.Time) Task {
 	t.Phase = Over
 	switch last := &t.Tries[len(t.Tries)-1]; {
 	case len(workers) >= MaxLost:
-		last.Error = fmt.Sprintf("%d workers were lost while they had it%s", len(workers), lossHint)
+		last.Error = fmt.Sprintf("%d workers were lost while running this job%s", len(workers), lossHint)
 	case losses >= MaxLostAttempts:
 		last.Error = fmt.Sprintf("%d attempts were lost, on %s%s", losses, Plural(len(workers), "worker"), lossHint)
 	default:
@@ -57,7 +60,7 @@ func (t Task) Lose(now time.Time) Task {
 
 // Revive undoes Lose for a worker that renews its expired lease before another worker has the job.
 func (t Task) Revive() Task {
-	if last := len(t.Tries) - 1; t.Phase == Ready && last >= 0 && t.Tries[last].Error == lossExpired {
+	if last := len(t.Tries) - 1; t.Phase == Ready && last >= 0 && (t.Tries[last].Error == lossExpired || t.Tries[last].Error == oldLossExpired) {
 		t.Worker, t.Since, t.Tries = t.Tries[last].Worker, t.Tries[last].At, t.Tries[:last]
 	}
 	return t

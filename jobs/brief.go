@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Brief is what travels with the row of a job of a kind: what the job is to do, and the
-// sizes of its contents. It is never changed, so rows share it.
+// Brief is the replicated description of a program job: its action, blob sizes and attempt
+// state. It is immutable, so rows can share it.
 type Brief struct {
 	Name    string
 	Tags    Tags
@@ -20,9 +20,9 @@ type Brief struct {
 	OutputType string
 
 	Run    RunState
-	Stderr []byte // of the latest run; left out while a worker has the job
+	Stderr []byte // of the latest attempt; omitted while the job is leased
 
-	needs []Content // the input first; see Read
+	inputs []Content // input first, then files; set by Read
 }
 
 // NewBrief returns the brief of an order.
@@ -34,29 +34,29 @@ func NewBrief(o *Order, action []byte) *Brief {
 	return b
 }
 
-// With returns the brief of the same job with an output.
+// With returns a copy of b with the given output size and type.
 func (b *Brief) With(size int64, mediaType string) *Brief {
 	c := *b
 	c.Output, c.OutputType = size, mediaType
 	return &c
 }
 
-// Read must be called once for a brief that was put together by hand. It returns an error for
-// an action that is none.
+// Read decodes the action and prepares Inputs. Call it once on a Brief built from its fields.
+// It returns an error if the action is malformed.
 func (b *Brief) Read() error {
 	a, err := DecodeAction(b.Action)
 	if err != nil {
 		return err
 	}
-	b.needs = nil
+	b.inputs = nil
 	add := func(c Content) {
-		for _, has := range b.needs {
+		for _, has := range b.inputs {
 			if has.Sum == c.Sum {
 				return
 			}
 		}
 		if c.Size > 0 {
-			b.needs = append(b.needs, c)
+			b.inputs = append(b.inputs, c)
 		}
 	}
 	if a.Input != "" {
@@ -76,8 +76,8 @@ func (b *Brief) Read() error {
 	return nil
 }
 
-// Sums returns the SHA-512 of the input, nil for an empty one, and those of the files that
-// come along, one after the other, each once.
+// Sums returns the SHA-512 of the input (nil if the input is empty), and the concatenated,
+// distinct hashes of the non-empty attached files.
 func (b *Brief) Sums() (input, files []byte, err error) {
 	a, err := DecodeAction(b.Action)
 	if err != nil {
@@ -104,10 +104,10 @@ func (b *Brief) Sums() (input, files []byte, err error) {
 	return input, files, nil
 }
 
-// Inputs returns the input and the files of the job, each once, but for empty ones.
-func (b *Brief) Inputs() []Content { return b.needs }
+// Inputs returns the distinct, non-empty blobs of the job's input and attached files.
+func (b *Brief) Inputs() []Content { return b.inputs }
 
-// ExtraBytes returns about how much larger the row is than that of a plain chain.
+// ExtraBytes estimates the row's size beyond that of a minimal hash job.
 func (r *Row) ExtraBytes() int {
 	n := len(r.Job.Rungs)
 	if b := r.Brief; b != nil {
@@ -122,23 +122,23 @@ func (r *Row) ExtraBytes() int {
 	return n
 }
 
-// Contents returns the contents that the row names: those without which it is not true. An
-// open job needs its input and files, a completed one its output, and others nothing.
+// Contents returns the blobs that the row references, and that a node must have before the row
+// takes effect: the input and files of an open job, or the output of a completed job.
 func (r *Row) Contents() []Content {
 	b, j := r.Brief, &r.Job
 	switch {
 	case b == nil || j.Purged || j.Missing || j.Expired && !broken(RuleExpiredNamesNone):
 		return nil
 	case j.Rank == Open:
-		return b.needs
+		return b.inputs
 	case j.Rank == Completed && b.Output > 0:
 		return []Content{{Sum: j.Result, Size: b.Output}}
 	}
 	return nil
 }
 
-// mergeBriefs returns the brief of the merge m of two rows. It is a join, as Merge is: of the
-// rows that have the work of m, and are missing their input only if it is, the greater, and its output from those with the result of m.
+// mergeBriefs returns the brief for m, the merge of a and b. Like Merge it is a join. Among the
+// rows with m's V1 and Missing, the greater brief wins; the output comes from the rows with m's result.
 func mergeBriefs(a, b *Row, m *Job) *Brief {
 	if m.Purged || m.Kind == "" {
 		return nil
@@ -173,8 +173,7 @@ func mergeBriefs(a, b *Row, m *Job) *Brief {
 	return &out
 }
 
-// cmpBriefs orders the briefs of one work by their runs, and then by what its submitter has
-// chosen besides it.
+// cmpBriefs orders two briefs of the same action by attempt state, then by submission options.
 func cmpBriefs(a, b *Brief) int {
 	run := a.Run.compare(&b.Run)
 	if broken(RuleRunTravels) {
@@ -185,7 +184,7 @@ func cmpBriefs(a, b *Brief) int {
 		strings.Compare(a.Tags.Run, b.Tags.Run), strings.Compare(a.Tags.Label, b.Tags.Label), strings.Compare(a.Tags.Output, b.Tags.Output))
 }
 
-// equal reports whether two briefs, nil for none, are the same.
+// equal reports whether two briefs are equal. Either may be nil.
 func (b *Brief) equal(o *Brief) bool {
 	if b == nil || o == nil || b == o {
 		return b == o

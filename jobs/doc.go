@@ -2,19 +2,20 @@
 // uses. It holds no state, starts no goroutine, reads no clock and does no I/O;
 // time and randomness are arguments.
 //
-// A job is (v1, iterations): v1 = SHA-512(data) is the first of the
+// A hash job is (v1, iterations): v1 = SHA-512(data) is the first of the
 // iterations, taken while the data arrived, and the data itself is never kept.
-// Its value is v(iterations), where v(k+1) = SHA-512(v(k)).
+// Its value is v(iterations), where v(k+1) = SHA-512(v(k)). A program job runs
+// a command instead; see [Action] and [Task].
 //
 // # Life of a job
 //
 //	enqueue ──▶ open ──▶ completed   a worker reported the value
-//	             │  ╲──▶ failed      it cannot be computed, and says why;
+//	             │  ╲──▶ failed      with a reason;
 //	             │       │           a retry opens it again
 //	             ╰─────▶ cancelled   its owner withdrew it
 //
-// Open is shown as queued, or as leased while a worker holds it; a lease lives
-// in the memory of the job's home node and is no part of the row.
+// Open is shown as queued, or as leased while a worker holds the job. The lease
+// of a hash job lives in the memory of its home node and is not part of the row.
 //
 // # Invariants
 //

@@ -33,7 +33,7 @@ const (
 	CodeMethod       Code = "method"        // the route does not support this method
 	CodeForbidden    Code = "forbidden"     // the caller may not do this
 	CodeAuth         Code = "unauthorized"  // the caller is not authenticated
-	CodeNotUploaded  Code = "not_uploaded"  // a job names a content that its client has not uploaded
+	CodeNotUploaded  Code = "not_uploaded"  // a job references a blob that its client has not uploaded
 	CodeLeaseEnded   Code = "lease_ended"   // a worker reports on a job that it has no more
 	CodeMisdirected  Code = "misdirected"   // the host that the request names is not known to be this node
 )

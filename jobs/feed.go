@@ -14,8 +14,8 @@ type Row struct {
 	Job   Job
 	LSeq  LSeq     // at the sender
 	Ext   []byte   // fields that this release does not know, kept verbatim
-	Brief *Brief   // of a job of a kind
-	Small [][]byte // small contents that it names: they need not be fetched
+	Brief *Brief   // of a program job
+	Small [][]byte // the row's small blobs, inline so that they need no fetch
 }
 
 // Cursor is how far a node has read its peer's feed: up to At and, during a

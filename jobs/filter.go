@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// Tags are what a submitter says of a job for people. They are no part of the work.
+// Tags are a submitter's metadata for a job. They do not affect the action or its hash.
 type Tags struct {
-	// Run is the same for the jobs of one command. Behind a '~' it may have what tells it from
-	// earlier ones of that name.
+	// Run names the run that submitted the job. An optional suffix after '~' distinguishes
+	// runs with the same name.
 	Run    string `json:"run,omitempty"`
 	Label  string `json:"label,omitempty"`
-	Output string `json:"output,omitempty"` // the name of the file that the output is for
+	Output string `json:"output,omitempty"` // name of the output file
 }
 
 // TagNames are the names of the tags in requests.
@@ -42,7 +42,7 @@ func (t Tags) Check(where string) error {
 	return nil
 }
 
-// ChainKind stands for chains of hashes where lists and pauses take a kind.
+// ChainKind stands for hash jobs wherever a filter or a pause takes a kind.
 const ChainKind = "sha512"
 
 // StateOpen, in a filter, is queued or leased.
@@ -52,21 +52,21 @@ const StateOpen State = "open"
 type Filter struct {
 	Owner     string
 	Kind      string
-	Run       string // with or without what follows its '~'
+	Run       string // with or without the '~' suffix
 	Label     string
-	Name      string    // in upper or lower case, of ASCII
-	Search    string    // the beginning of a name or an ID, likewise
-	Error     string    // a part of the ErrorKey of a failed job, likewise
-	ErrorKeys []string  // any of them
-	Since     time.Time // when it came in
+	Name      string    // ignoring ASCII case
+	Search    string    // a prefix of the name or ID, ignoring ASCII case
+	Error     string    // a substring of a failed job's ErrorKey, ignoring ASCII case
+	ErrorKeys []string  // any of these
+	Since     time.Time // Since and Until bound the creation time
 	Until     time.Time
 
-	Newest bool // first
-	// Exhaustive lifts the bound on the jobs that are looked at, whatever that costs.
+	Newest bool // list the newest jobs first
+	// Exhaustive lifts the limit on the number of rows scanned.
 	Exhaustive bool
 }
 
-// For returns the filter within what the caller of ctx may see; false if that is nothing.
+// For restricts the filter to the jobs that the caller in ctx may see. It returns false if no job can match.
 func (f Filter) For(ctx context.Context) (Filter, bool) {
 	asked, view := f.Owner, ViewOf(ctx)
 	f.Owner = cmp.Or(view, asked)
@@ -76,24 +76,24 @@ func (f Filter) For(ctx context.Context) (Filter, bool) {
 // ByError reports whether only failed jobs can match.
 func (f *Filter) ByError() bool { return f.Error != "" || len(f.ErrorKeys) > 0 }
 
-// Chains reports whether a chain can match.
+// Chains reports whether a hash job can match.
 func (f *Filter) Chains() bool {
 	return (f.Kind == "" || f.Kind == ChainKind) && f.Run == "" && f.Label == "" && f.Name == ""
 }
 
-// Plain reports whether the filter asks only for owners, times and chains.
+// Plain reports whether the filter can be evaluated by MatchesRow, without names, tags or errors.
 func (f *Filter) Plain() bool { return f.Chains() && !f.ByError() && f.Search == "" }
 
-// MatchesRow reports whether a job matches a plain filter, or nil.
+// MatchesRow reports whether a job matches a plain filter. A nil filter matches every job.
 func (f *Filter) MatchesRow(j *Job) bool {
 	return f == nil || (f.Owner == "" || f.Owner == j.Owner) && (f.Kind == "" || f.Kind == cmp.Or(j.Kind, ChainKind)) &&
 		!j.CreatedAt.Before(f.Since) && (f.Until.IsZero() || !j.CreatedAt.After(f.Until))
 }
 
-// Totals is how many jobs a filter has in each state.
+// Totals counts the jobs that match a filter, by state.
 type Totals struct {
 	Queued, Leased, Completed, Failed, Cancelled int64
-	AtLeast                                      bool // counting has stopped
+	AtLeast                                      bool // counting stopped early
 
 	Unsubmitted int64 // the part of Queued that live runs have yet to submit
 	Growing     bool  // a live run is still reading its inputs
@@ -104,18 +104,18 @@ func (t *Totals) AddUnsubmitted(r *LiveRun) {
 	t.Queued, t.Unsubmitted, t.Growing = t.Queued+r.Unsubmitted, t.Unsubmitted+r.Unsubmitted, t.Growing || r.Growing
 }
 
-// Add counts jobs; open ones as queued.
+// Add counts n jobs of rank r. Open jobs count as queued.
 func (t *Totals) Add(r Rank, n int64) {
 	*[...]*int64{&t.Queued, &t.Failed, &t.Cancelled, &t.Completed}[r] += n
 }
 
-// Lease counts queued jobs as leased.
+// Lease moves up to n jobs from Queued to Leased.
 func (t *Totals) Lease(n int64) {
 	n = min(n, t.Queued)
 	t.Queued, t.Leased = t.Queued-n, t.Leased+n
 }
 
-// Of returns the jobs of a state, all for "".
+// Of returns the count for a state, or the total for "".
 func (t Totals) Of(s State) int64 {
 	return map[State]int64{
 		"": t.Queued + t.Leased + t.Completed + t.Failed + t.Cancelled, StateOpen: t.Queued + t.Leased,
@@ -125,14 +125,14 @@ func (t Totals) Of(s State) int64 {
 
 const maxErrorKey = 200
 
-// accidents are addresses, and numbers as those of processes.
-var accidents = regexp.MustCompile(`0x[0-9a-fA-F]+|[0-9]{4,}`)
+// volatileText matches addresses and long numbers such as PIDs.
+var volatileText = regexp.MustCompile(`0x[0-9a-fA-F]+|[0-9]{4,}`)
 
-// ErrorKey returns an error without what differs between jobs that fail for one reason.
+// ErrorKey normalizes the error of the job name, so that jobs failing for the same reason have equal keys.
 func ErrorKey(err, name string) string {
 	if len(name) > 3 {
 		err = strings.ReplaceAll(err, name, "{}")
 	}
 	err = strings.ReplaceAll(strings.ToValidUTF8(err, "\uFFFD"), "\x00", "")
-	return clip(accidents.ReplaceAllString(err, "#"), maxErrorKey)
+	return clip(volatileText.ReplaceAllString(err, "#"), maxErrorKey)
 }

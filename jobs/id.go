@@ -20,7 +20,7 @@ type ID uuid.UUID
 func NewID(now time.Time, rand io.Reader) (ID, error) {
 	var id ID
 	if _, err := io.ReadFull(rand, id[8:]); err != nil {
-		return ID{}, fmt.Errorf("read chance for a job ID: %w", err)
+		return ID{}, fmt.Errorf("read random bytes for a job ID: %w", err)
 	}
 	ms := now.UnixMilli()
 	binary.BigEndian.PutUint64(id[:8], uint64(ms)<<16)

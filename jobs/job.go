@@ -51,9 +51,9 @@ type Job struct {
 	DoneAt   time.Time
 	Pulled   bool // handed out by a consuming pull
 	Purged   bool // erased by its owner
-	// Missing: it was accepted, and its input was only on a disk that is gone. Its rank is
-	// Failed, and any other row of the job wins over it. Expired: its output is not kept
-	// any more. Both are for jobs of kinds.
+	// Missing means that the job's input was lost with a disk. Its rank is Failed, and
+	// any other row of the job wins over it. Expired means that the output is no
+	// longer stored. Both apply only to program jobs.
 	Missing, Expired bool
 
 	Checkpoint Progress // if Open; Done is 0 if there is none
@@ -91,10 +91,10 @@ func CheckIterations(n uint64) error {
 	return nil
 }
 
-// Born sets the origin and home of a new job to the node that accepted it, and
-// its creation time to now; a job of a kind has no home, since no node computes it. A
-// job whose value is known already, because it has one iteration, comes completed, or
-// known is not nil, is completed at once.
+// Born sets a new job's origin and home to the node that accepted it, and its
+// creation time to now. A program job has no home, since no node computes it.
+// The job is completed at once if its value is already known: it has one
+// iteration, arrives completed, or known is not nil.
 func (j Job) Born(node string, now time.Time, known *Value) Job {
 	j.Origin, j.Home, j.CreatedAt = node, node, now
 	if j.Kind != "" {
@@ -154,7 +154,7 @@ type Outcome struct {
 	Ticket     string // of the lease that an Order asked for, "" if there is none
 	LSeq       LSeq   // of its row
 	Durability Durability
-	Task       *Task // of a job of a kind after a report of its worker
+	Task       *Task // of a program job, after a worker's report
 	Err        error // of this job only; the rest of the batch continues
 }
 
@@ -167,8 +167,8 @@ type View struct {
 	Rate       float64 // iterations a second, 0 if not known
 	Worker     string  // the holder of the lease
 	Durability Durability
-	Task       *Task  // of a job of a kind, nil for a chain
-	Arriving   string // the node from which a content of it is still on its way here
+	Task       *Task  // nil for a hash job
+	Arriving   string // the node from which a blob of the job is still being fetched
 }
 
 // State returns the state shown.

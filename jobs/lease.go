@@ -125,7 +125,7 @@ func (r *Report) Check() error {
 	case r.Progress.Done > r.Iterations:
 		return Invalid("body", "done", "value_error.number", "%d is more than the job's %d iterations", r.Progress.Done, r.Iterations)
 	case r.Kind == ReportValue && r.Progress.Done != r.Iterations:
-		return Invalid("body", "done", "value_error.number", "%d is not the job's %d iterations, after which it has its value", r.Progress.Done, r.Iterations)
+		return Invalid("body", "done", "value_error.number", "%d is not the job's %d iterations, as a final value requires", r.Progress.Done, r.Iterations)
 	case r.RungsFrom < 0 || r.RungsFrom > MaxKeep:
 		return Invalid("body", "rungs_from", "value_error.number", "%d is not from 0 to %d", r.RungsFrom, MaxKeep)
 	case !(r.Rate >= 0 && r.Rate <= MaxRate): // nor NaN
@@ -133,7 +133,7 @@ func (r *Report) Check() error {
 	case size > MaxErrBytes:
 		return Invalid("body", "error", "value_error.length", "has %d bytes, at most %d are allowed", size, MaxErrBytes)
 	case size == 0 && r.Kind == ReportFailure:
-		return Invalid("body", "error", "value_error.missing", "a failure must say why")
+		return Invalid("body", "error", "value_error.missing", "is required for a failure")
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ func TestReport_Check(t *testing.T) {
 	for _, row := range []struct {
 		name   string
 		change func(r *jobs.Report)
-		field  string // "" is a right report
+		field  string // "" if the report is valid
 	}{
 		{"progress", func(*jobs.Report) {}, ""},
 		{"value", func(r *jobs.Report) { r.Kind, r.Progress.Done = jobs.ReportValue, 10 }, ""},

@@ -31,8 +31,8 @@ type Limits struct {
 	// DataBytes bounds the data of one job. Data is hashed as it arrives, so
 	// the bound guards time and bandwidth, not memory.
 	DataBytes int64
-	// InputBytes bounds one input or output of a job of a kind. They are kept on the
-	// disk, at most ContentBytes of them; 0 is half of the room that there is.
+	// InputBytes bounds one input or output of a program job. ContentBytes bounds
+	// their total on disk; 0 means half of the available space.
 	InputBytes, ContentBytes int64
 	// Top bounds how many results one pull returns; a larger top is cut to it.
 	Top int
@@ -45,8 +45,8 @@ type Limits struct {
 	// OpenJobs bounds the jobs that have not ended. An enqueue beyond it is
 	// rejected as busy, before anything is written.
 	OpenJobs int64
-	// ClientJobs bounds those of one client. 0 is no bound but OpenJobs, a negative
-	// number the share of OpenJobs set by CallerShare. See ClientShare.
+	// ClientJobs bounds one client's open jobs. 0 means only OpenJobs applies; a negative
+	// number means the share of OpenJobs set by CallerShare. See ClientShare.
 	ClientJobs int64
 	// StoreBytes bounds the database file. 0 is no bound but the disk's.
 	StoreBytes int64

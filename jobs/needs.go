@@ -7,28 +7,27 @@ import (
 	"time"
 )
 
-// Needs is what a job takes of the machine that does it. It is no part of the work: the
-// same job may be submitted again with other needs.
+// Needs are a job's resource requirements. They are not part of the action, so the same job
+// may be resubmitted with different needs.
 type Needs struct {
-	Cores   int           `json:"cores,omitempty"`   // 0 is 1
-	Memory  int64         `json:"memory,omitempty"`  // bytes; 0 if nobody knows
-	Timeout time.Duration `json:"timeout,omitempty"` // of each try; 0 is none
-	Arch    string        `json:"arch,omitempty"`    // of the machine, as Go names it; "" any
+	Cores   int           `json:"cores,omitempty"`   // 0 means 1
+	Memory  int64         `json:"memory,omitempty"`  // bytes; 0 if unknown
+	Timeout time.Duration `json:"timeout,omitempty"` // per attempt; 0 means none
+	Arch    string        `json:"arch,omitempty"`    // a GOARCH value; "" means any
 }
 
 const (
-	// MaxCores bounds the cores, MaxMemory the bytes and MaxTimeout the time of a job.
+	// MaxCores, MaxMemory (in bytes) and MaxTimeout are the upper limits of Needs.
 	MaxCores   = 4096
 	MaxMemory  = 1 << 50
 	MaxTimeout = 30 * 24 * time.Hour
 )
 
-// NoArch is the architecture of a job that no worker fits, whatever it has. Such a job is
-// leased only by its ID or when it is submitted: only its submitter has what it takes.
+// NoArch is an architecture that no worker matches. It marks a job that only its submitter can
+// execute, and that is leased only by ID or on submission.
 const NoArch = "none"
 
-// archs are the architectures that a job may need. The place of each is part of Class, so
-// new ones come last.
+// archs lists the valid architectures. The index is part of Class, so only append.
 var archs = []string{"", "amd64", "arm64", "386", "arm", "riscv64", "ppc64le", "s390x", "loong64", "ppc64", "mips64le", "mips64", "mipsle", "mips", NoArch}
 
 // CheckArch returns an *Error unless arch is "", NoArch or the name of an architecture.
@@ -43,10 +42,10 @@ func CheckArch(where, arch string) error {
 	case "aarch64", "armv8":
 		hint = "; write arm64"
 	}
-	return Invalid(where, "arch", "value_error.const", "%q is none of %s%s", Clip(arch), strings.Join(archs[1:], ", "), hint)
+	return Invalid(where, "arch", "value_error.const", "%q is not one of %s%s", Clip(arch), strings.Join(archs[1:], ", "), hint)
 }
 
-// Check returns an *Error for a need that no job can have.
+// Check returns an *Error if a field is out of range.
 func (n Needs) Check(where string) error {
 	switch {
 	case n.Cores < 0 || n.Cores > MaxCores:
@@ -59,8 +58,8 @@ func (n Needs) Check(where string) error {
 	return CheckArch(where, n.Arch)
 }
 
-// Class sums up needs, for an index: there are few, however many jobs there are. Memory is
-// in it within an eighth.
+// Class is a compact form of Needs for an index. Memory is rounded down by at most an eighth,
+// so there are few classes however many jobs there are.
 type Class int64
 
 const (
@@ -68,13 +67,13 @@ const (
 	coreBits   = 12
 )
 
-// Class returns the class of valid needs. That of none is 0.
+// Class returns the class of valid needs. The zero Needs has class 0.
 func (n Needs) Class() Class {
 	arch := max(slices.Index(archs, n.Arch), 0)
 	return Class(arch<<(coreBits+memoryBits) | (max(n.Cores, 1)-1)<<memoryBits | memoryClass(n.Memory))
 }
 
-// memoryClass grows with n, by one at each eighth of a power of two above 1 MiB.
+// memoryClass is logarithmic in n: 0 below 1 MiB, then eight steps per power of two.
 func memoryClass(n int64) int {
 	const small = 20
 	e := bits.Len64(uint64(n)) - 1
@@ -84,8 +83,8 @@ func memoryClass(n int64) int {
 	return (e-small+1)*8 + int(n>>(e-3)&7)
 }
 
-// Fits reports whether a machine that has this may do jobs of the class, but for the exact
-// memory. What is 0 or "" has no limit.
+// Fits reports whether a machine with the resources n can run jobs of class c. The caller must
+// still compare the exact memory. A zero field of n means no limit.
 func (n Needs) Fits(c Class) bool {
 	arch, cores, memory := int(c>>(coreBits+memoryBits)), int(c>>memoryBits)&(1<<coreBits-1)+1, int(c)&(1<<memoryBits-1)
 	if arch < len(archs) && archs[arch] == NoArch {

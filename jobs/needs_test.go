@@ -9,8 +9,8 @@ import (
 	"workmanager/jobs"
 )
 
-// TestNeeds_Fits: a worker that has what a job needs may do its class, and one that lacks a
-// core, the architecture or an eighth of the memory may not.
+// A worker fits a job's class if it meets the needs, and does not if it lacks a core, the
+// architecture or an eighth of the memory.
 func TestNeeds_Fits(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 0))
 	archs := []string{"", "amd64", "arm64", "mips"}
@@ -50,7 +50,7 @@ func TestNeeds_Check(t *testing.T) {
 		{jobs.Needs{Arch: "pdp11"}, "arm64"},
 	} {
 		if err := c.n.Check("query"); (err == nil) != (c.wrong == "") || err != nil && !strings.Contains(err.Error(), c.wrong) {
-			t.Errorf("%+v: %v, want one that says %q", c.n, err, c.wrong)
+			t.Errorf("%+v: %v, want an error containing %q", c.n, err, c.wrong)
 		}
 	}
 }

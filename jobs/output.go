@@ -13,7 +13,7 @@ const MaxOutputWait = 10 * time.Minute
 // ErrOutputWait begins the reason of a job that has failed after MaxOutputWait.
 var ErrOutputWait = errors.New("the node had no room for the output for 10 minutes")
 
-// IsNoRoom reports whether an upload was refused for a limit that the same upload may meet later.
+// IsNoRoom reports whether an upload was refused for lack of space or quota, and may succeed later.
 func IsNoRoom(err error) bool {
 	code := CodeOf(err)
 	return code == CodeDiskFull || code == CodeLimited

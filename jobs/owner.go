@@ -2,9 +2,9 @@ package jobs
 
 import "context"
 
-// The owner of new jobs and the owner whose jobs a caller may see travel in the context
-// of a request, set where callers are authenticated. A context without them is an
-// operator's, or of a node without authentication: it owns nothing and sees everything.
+// A request's context carries the owner of new jobs and the owner whose jobs the caller
+// may see. Both are set on authentication. A context without them belongs to an operator,
+// or to a node without authentication: it owns nothing and sees everything.
 
 type (
 	ownerKey struct{}

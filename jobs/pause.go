@@ -7,41 +7,39 @@ import (
 	"time"
 )
 
-// PauseKind is the kind of the rows that are pauses. They are kept as registrations are: see
-// ProgramKind.
+// PauseKind is the kind of the rows that store pauses, in the way that ProgramKind stores programs.
 const PauseKind = "@pause"
 
-// Reserved reports whether rows of a kind are no jobs.
+// Reserved reports whether rows of this kind store pauses or programs instead of jobs.
 func Reserved(kind string) bool { return kind == ProgramKind || kind == PauseKind }
 
-// Pause is an operator's order that no worker gets jobs. Those that run go on.
+// Pause is an operator's order to stop leasing jobs. Running jobs continue.
 type Pause struct {
 	ID     ID
-	Kind   string // "" for all
+	Kind   string // "" means all kinds
 	By     string
 	Reason string
 	At     time.Time
 }
 
-// Order returns the row of the pause.
+// Order returns the order that stores the pause.
 func (p Pause) Order() Order {
 	return Order{ID: p.ID, Name: p.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: PauseKind, Args: []Arg{Arg(p.Kind), Arg(p.Reason)}}}
 }
 
-// PauseOf reads the action of what Order returned.
+// PauseOf decodes a pause from the action of its row.
 func PauseOf(action []byte) (Pause, error) {
 	a, err := DecodeAction(action)
 	if err != nil || len(a.Args) != 2 {
-		return Pause{}, fmt.Errorf("read a pause: it has no kind and reason (%v)", err)
+		return Pause{}, fmt.Errorf("decode a pause: missing kind and reason (%v)", err)
 	}
 	return Pause{Kind: string(a.Args[0]), Reason: string(a.Args[1])}, nil
 }
 
-// Pauses are those in force, the oldest first.
+// Pauses lists the active pauses, oldest first.
 type Pauses []Pause
 
-// Of returns the pause that holds for a kind, nil if none does. That of NAME holds for every
-// NAME@VERSION.
+// Of returns the pause that applies to a kind, or nil. Pausing NAME pauses all its versions.
 func (all Pauses) Of(kind string) *Pause {
 	name, _, _ := strings.Cut(kind, "@")
 	if i := slices.IndexFunc(all, func(p Pause) bool { return p.Kind == "" || p.Kind == kind || p.Kind == name }); i >= 0 {

@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-// An operator registers a program under a name. Enrolled workers, those of the fleet among
-// them, run it for the jobs of all clients whose kind is that name.
+// An operator registers a program under a name. Enrolled workers, including the fleet's, run
+// the program for any client's jobs whose kind is that name.
 //
-// A registration is kept as an open row of ProgramKind that no worker fits and no caller sees.
-// So it is on both disks with its files, in every backup, and back after a refill.
+// A registration is stored as an open row of ProgramKind, hidden from workers and callers. It is
+// therefore replicated, backed up and restored with its files like any job.
 
 const (
-	// ProgramKind is the kind of the rows that are registrations.
+	// ProgramKind is the kind of the rows that store registrations.
 	ProgramKind = "@program"
 	// MaxPrograms bounds the registered versions of all programs.
 	MaxPrograms = 1000
-	// DefaultExpect is how long a run counts whose kind has had none.
+	// DefaultExpect is the assumed duration of a job until one of its kind has been measured.
 	DefaultExpect = 10 * time.Second
 )
 
@@ -29,18 +29,18 @@ const (
 type Program struct {
 	Name    string        `json:"name"`
 	Version string        `json:"version"`
-	Command []string      `json:"command"` // the first word is one of Files, or a program that workers have
+	Command []string      `json:"command"` // the first word is one of Files, or a program installed on the workers
 	Needs   Needs         `json:"needs,omitzero"`
-	Expect  time.Duration `json:"expect,omitempty"` // of a run, until one has ended; 0 is DefaultExpect
+	Expect  time.Duration `json:"expect,omitempty"` // assumed duration of a job; 0 means DefaultExpect
 
-	// Of its row:
+	// From the registration's row:
 	ID      ID           `json:"-"`
 	Files   []ActionFile `json:"-"`
 	By      string       `json:"-"`
 	AddedAt time.Time    `json:"-"`
 }
 
-// Kind returns the kind of the jobs that are for this version and no other.
+// Kind returns NAME@VERSION, the kind that selects exactly this version.
 func (p *Program) Kind() string { return p.Name + "@" + p.Version }
 
 // SplitProgram returns the parts of NAME@VERSION, or of NAME.
@@ -55,13 +55,13 @@ func SplitProgram(where, kind string) (name, version string, err error) {
 	return name, version, nil
 }
 
-// Order returns the row that registers the program with its files.
+// Order returns the order that registers the program with its files.
 func (p Program) Order(files []OrderFile) (Order, error) {
 	switch {
 	case len(p.Command) == 0 || p.Command[0] == "":
-		return Order{}, Invalid("body", "command", "value_error.missing", "is empty; its first word is the path of one of the files, or a program that workers have")
+		return Order{}, Invalid("body", "command", "value_error.missing", "is empty; its first word must be one of the files, or a program installed on the workers")
 	case slices.ContainsFunc(p.Command, func(w string) bool { return strings.ContainsRune(w, 0) }):
-		return Order{}, Invalid("body", "command", "value_error.str", "has a zero byte, which no program can be given")
+		return Order{}, Invalid("body", "command", "value_error.str", "contains a zero byte, which arguments cannot contain")
 	case p.Expect < 0 || p.Expect > MaxTimeout:
 		return Order{}, Invalid("body", "expect", "value_error.duration", "%v is not from 0 to %v", p.Expect, MaxTimeout)
 	}
@@ -73,35 +73,35 @@ func (p Program) Order(files []OrderFile) (Order, error) {
 		Action: Action{Kind: ProgramKind, Program: p.Command[0], Args: []Arg{Arg(text)}}}, err
 }
 
-// ProgramOf reads the action of what Order returned.
+// ProgramOf decodes a program from the action of its row.
 func ProgramOf(action []byte) (p Program, err error) {
 	a, err := DecodeAction(action)
 	if err == nil && len(a.Args) == 1 {
 		err = json.Unmarshal([]byte(a.Args[0]), &p)
 	}
 	if err != nil || len(p.Command) == 0 {
-		return p, fmt.Errorf("read a registered program: it has no command (%v)", err)
+		return p, fmt.Errorf("decode a registered program: missing command (%v)", err)
 	}
 	p.Files, p.Command[0] = a.Files, a.ProgramName()
 	return p, nil
 }
 
-// Same reports whether two versions do the same.
+// Same reports whether two registrations have the same command, files, needs and expected duration.
 func (p *Program) Same(o *Program) bool {
 	return slices.Equal(p.Command, o.Command) && slices.Equal(p.Files, o.Files) && p.Needs == o.Needs && p.Expect == o.Expect
 }
 
-// Run returns what a worker does for a job of the program: the registered command with the
-// job's arguments behind it, among the files of both. The error says what a job may not choose.
+// Run returns the action that a worker executes for a job: the registered command followed by the
+// job's arguments, with the files of both. A job that tries to override the program gets an error.
 func (p *Program) Run(job Action) (Action, error) {
 	refuse := func(what string) (Action, error) {
-		return Action{}, Errorf(CodeForbidden, "%s is a registered program, and its jobs may not choose %s: leave that out, or give the job a kind of your own", p.Name, what)
+		return Action{}, Errorf(CodeForbidden, "%s is a registered program, and its jobs may not choose %s: leave that out, or use a kind of your own", p.Name, what)
 	}
 	switch {
 	case job.Program != "" && job.Program != p.Name:
-		return refuse(fmt.Sprintf("another, %q", Clip(job.Program)))
+		return refuse(fmt.Sprintf("another program (%q)", Clip(job.Program)))
 	case len(job.Env) > 0:
-		return refuse("variables")
+		return refuse("environment variables")
 	}
 	a := Action{Kind: job.Kind, Program: p.Command[0], Input: job.Input, Files: slices.Clone(p.Files), Steered: len(job.Args)+len(job.Files) > 0}
 	for _, f := range p.Files {
@@ -118,12 +118,12 @@ func (p *Program) Run(job Action) (Action, error) {
 			continue
 		}
 		if f.Path == a.Program || f.Path == job.Kind && f.Executable {
-			return refuse(fmt.Sprintf("a file %q in its place", Clip(f.Path)))
+			return refuse(fmt.Sprintf("a file %q that replaces the program", Clip(f.Path)))
 		}
 		a.Files = append(a.Files, f)
 	}
 	if err := a.checkFiles(); err != nil {
-		return refuse("files where it has its own (" + err.Error() + ")")
+		return refuse("files that conflict with the registered files (" + err.Error() + ")")
 	}
 	return a, nil
 }
@@ -134,7 +134,7 @@ func IsLibrary(path string) bool {
 	return strings.HasSuffix(name, ".so") || strings.Contains(name, ".so.")
 }
 
-// NeedsOf returns what a job of the program takes: it may ask for more, and for less time.
+// NeedsOf combines the program's needs with a job's. A job may raise cores and memory, and lower the timeout.
 func (p *Program) NeedsOf(job Needs) Needs {
 	n := Needs{Cores: max(p.Needs.Cores, job.Cores), Memory: max(p.Needs.Memory, job.Memory), Arch: cmp.Or(job.Arch, p.Needs.Arch), Timeout: p.Needs.Timeout}
 	if n.Timeout == 0 || job.Timeout > 0 && job.Timeout < n.Timeout {
@@ -146,8 +146,7 @@ func (p *Program) NeedsOf(job Needs) Needs {
 // Programs are the registered versions, the oldest first.
 type Programs []Program
 
-// Find returns the version for a kind, nil if there is none. For a name alone it is the one
-// that was added last.
+// Find returns the version for a kind, or nil. A name without a version selects the latest registration.
 func (all Programs) Find(kind string) *Program {
 	name, version, versioned := strings.Cut(kind, "@")
 	for i := len(all) - 1; i >= 0; i-- {
@@ -158,8 +157,8 @@ func (all Programs) Find(kind string) *Program {
 	return nil
 }
 
-// Resolve leaves one registration of each version. Nodes that are disconnected can both register
-// it: then the later one wins. conflicts names the versions whose registrations differ.
+// Resolve keeps one registration per version. Disconnected nodes can both register the same
+// version, and the later registration wins. conflicts lists the versions whose registrations differ.
 func (all Programs) Resolve() (winners, losers Programs, conflicts []string) {
 	for _, p := range all {
 		winner := all.Find(p.Kind())
@@ -180,23 +179,23 @@ func DescribeConflict(kind string) string {
 	return fmt.Sprintf("%s was registered as two different programs while the nodes were disconnected; the later one is in effect, and jobs may have run with either. Add the right one again with 'workmanager program add %s'", kind, name)
 }
 
-// ProgramBacklog is the work of a registered kind that is not done, at both nodes.
+// ProgramBacklog is the unfinished work of a registered kind, on both nodes.
 type ProgramBacklog struct {
 	Kind     string
-	Run      time.Duration // of one job: the mean of the latest, or else what is expected
+	Run      time.Duration // per job: the recent mean if Measured, otherwise the expected duration
 	Measured bool
-	Ended    int64 // jobs that are kept
+	Ended    int64 // ended jobs that are still stored
 	Queued   []QueuedJobs
 	Running  []RunningJob
 }
 
-// QueuedJobs wait for a worker, and need about the same.
+// QueuedJobs counts queued jobs with similar needs.
 type QueuedJobs struct {
 	Needs Needs
 	Count int64
 }
 
-// RunningJob is in the hands of a worker.
+// RunningJob is a leased job.
 type RunningJob struct {
 	Needs  Needs
 	Worker string
@@ -205,12 +204,12 @@ type RunningJob struct {
 
 type enrolledKey struct{}
 
-// WithEnrolled returns the context of an enrolled worker, which gets registered programs.
+// WithEnrolled marks ctx as belonging to an enrolled worker, which may run registered programs.
 func WithEnrolled(ctx context.Context) context.Context {
 	return context.WithValue(ctx, enrolledKey{}, true)
 }
 
-// WithWorker is WithEnrolled for the worker of that name.
+// WithWorker is like WithEnrolled, and also records the worker's name.
 func WithWorker(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, enrolledKey{}, name)
 }

@@ -25,7 +25,7 @@ const (
 	// MaxReasonBytes the reason for a quarantine.
 	MaxWorkerBytes = 252
 	MaxReasonBytes = 256
-	// maxChanges bounds the changes of one row. No row has so many: a larger
+	// maxChanges bounds the changes of one row. No real row comes close; a larger
 	// number could only make a row permanent.
 	maxChanges = 1 << 40
 )
@@ -120,7 +120,7 @@ func (q Quarantine) Check() error {
 		most       int
 	}{{"node", q.Node, MaxWorkerBytes}, {"by", q.By, MaxWorkerBytes}, {"reason", q.Reason, MaxReasonBytes}} {
 		if len(f.text) > f.most || !utf8.ValidString(f.text) {
-			return fmt.Errorf("quarantine of worker %q: %s is no text of at most %d bytes", q.Worker, f.name, f.most)
+			return fmt.Errorf("quarantine of worker %q: %s is not text of at most %d bytes", q.Worker, f.name, f.most)
 		}
 	}
 	if q.Turn < 1 || q.Turn > maxChanges || q.Done > MaxIterations {
@@ -135,7 +135,7 @@ func CheckWorker(in, name string) error {
 	case name == "" || len(name) > MaxWorkerBytes:
 		return Invalid(in, "worker", "value_error.any_str.length", "has %d bytes, the name of a worker has 1 to %d", len(name), MaxWorkerBytes)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) || r == '/' }):
-		return Invalid(in, "worker", "value_error.any_str", "is no name of a worker: %.100q", name)
+		return Invalid(in, "worker", "value_error.any_str", "is not a valid worker name: %.100q", name)
 	}
 	return nil
 }

@@ -1,7 +1,7 @@
 package jobs
 
-// The rules that the simulator breaks one at a time, to see that it would notice: each is
-// named by what holds. See node/sim. Only a build with the tag mutants breaks any.
+// Replication rules that the simulator breaks one at a time, to prove that it detects each
+// violation. Only a build with the tag mutants can break a rule. See node/sim.
 const (
 	RuleOpenBelowFloor      = "M1"         // open rows below the floor are refused
 	RuleReset               = "M2"         // a reader without a common boot starts over
@@ -31,4 +31,49 @@ const (
 	RuleRetryWins           = "M27"        // a later retry wins over a failure
 	RulePulledWhenWritten   = "pull-early" // a result is marked as pulled once its response was written
 	RuleKeyAtBoth           = "pull-key"   // both nodes know the results that a key has received
+)
+
+// Rules for blobs and claims. See also node/programs_mutants_test.go.
+const (
+	RuleFileThenRow        = "C1"   // a blob is durable before the row that references it
+	RuleHoldThenLook       = "C2"   // a writer holds a blob before checking that it exists
+	RuleRowThenUnlink      = "C3"   // a file is unlinked after the commit that removes its last reference
+	RuleUnlinkAtEnd        = "C3b"  // an unreferenced file is also unlinked when its last hold ends
+	RuleParkedFreesNone    = "C3c"  // parking a version frees no file
+	RuleCompareAtStart     = "C4"   // rows and files are compared at startup
+	RuleReadAnew           = "C4b"  // the feed is reread if a row's file was missing
+	RuleLostRowComesBack   = "C4c"  // a peer that lost a row it once sent gets the row back
+	RuleContentFirst       = "C5"   // a version takes effect only with its blobs
+	RuleParkedIsDurable    = "C5b"  // a version is parked in the transaction that moves the cursor
+	RuleLateParksNothing   = "C5c"  // a late chunk neither parks nor frees a version
+	RuleLastOneCounts      = "C6"   // parked versions are replaced, never merged
+	RuleLookAgain          = "C7"   // a parked version is rechecked when the row in effect changes
+	RuleOwnChange          = "C7b"  // a version applied by that recheck counts as a local change
+	RuleRowInAnswer        = "C8"   // a response without the blob carries the peer's row
+	RuleLateAnswer         = "C8b"  // a response without the blob applies only to the requested version
+	RuleGiveUp             = "C9"   // a version is dropped if neither node has its blob
+	RuleMissingIsKnown     = "C9b"  // a job with no other row is then recorded as missing its input
+	RuleMissingLoses       = "C9c"  // any row wins over a row that is missing its input
+	RuleOnlyWanted         = "C10"  // a blob that arrives late is kept only if still wanted
+	RuleEffectIsTold       = "C12"  // a row with blobs is confirmed by an Effect, not by the cursor
+	RuleOnlyEffectsAreTold = "C12b" // no Effect is sent for a parked version
+	RuleEffectAfterRow     = "C12c" // an Effect counts only once the peer has read the awaited version
+	RuleEffectStillTrue    = "C12d" // no Effect is sent once a later version is parked
+	RuleCopyParksNothing   = "C11"  // a copy by gossip leaves parked versions alone
+	RuleUnlinkThenConfirm  = "C13"  // purged blobs are unlinked before the purge is confirmed
+	RuleSharedStays        = "C13b" // a purge keeps blobs that another job references
+	RuleDroppedTogether    = "C14"  // parking a version raises the retention of the row in effect
+	RuleExpiredNamesNone   = "C14b" // a row whose output has expired references no blob
+	RuleWholeWithContents  = "C15"  // a node has caught up only when it also has the blobs
+	RuleParkedSince        = "C15b" // a replacement keeps the parking time of the replaced version
+	RuleResultsWait        = "C16"  // no results position is recorded while a result is parked
+	RuleOlderGetsNone      = "C17"  // a peer of an older release gets no program jobs
+	RuleOlderIsRefused     = "C17b" // an older peer is refused rather than sent a feed without them
+	RuleCheckFetched       = "C18"  // fetched blobs are verified against their hash
+	RuleCheckOffered       = "C18b" // blobs are verified before they leave a node
+	RuleRunTravels         = "C19"  // of two briefs, the one with the later attempt state wins
+	RuleParkedIsNotBoth    = "C20"  // a row is not shown as on both nodes while it may be parked
+	RuleSweepAtStart       = "C4d"  // unreferenced files are deleted at startup
+	RuleClaimOnce          = "L1"   // only the first claim of an attempt succeeds
+	RuleClaimAtPeer        = "L2"   // the node whose name sorts first decides the claims of both
 )

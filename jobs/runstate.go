@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// RunState is where a job of a kind stands with its workers. It travels with the row, so
-// either node shows it and takes a worker's word, and a lease outlives the node that gave it.
-// Of two the later counts, whole: see compare. A wrong choice costs a run, never a job.
+// RunState is the lease and attempt state of a program job. It is replicated with the row, so
+// either node can show it and accept reports, and a lease outlives the node that granted it.
+// A merge keeps the later state whole (see compare). A wrong choice costs an attempt, never a job.
 type RunState struct {
 	Attempt  int    `json:"attempt,omitempty"`
 	Returned bool   `json:"returned,omitempty"`
@@ -16,7 +16,7 @@ type RunState struct {
 	By       string `json:"by,omitempty"`
 
 	Phase    Phase         `json:"phase,omitempty"`
-	Left     time.Duration `json:"left,omitempty"` // of the lease or the pause: the clocks of two nodes differ
+	Left     time.Duration `json:"left,omitempty"` // of the lease or retry delay; relative because clocks differ
 	Worker   string        `json:"worker,omitempty"`
 	Since    time.Time     `json:"since,omitzero"`
 	Done     float64       `json:"done,omitempty"`
@@ -24,20 +24,19 @@ type RunState struct {
 	Tries    []Try         `json:"tries,omitempty"`
 }
 
-// peerGrace is how much longer a lease lasts at the node that has only heard of it: a renewal
-// needs time to come there.
+// peerGrace extends a replicated lease by the time that a renewal needs to replicate.
 const peerGrace = time.Second
 
-// Check returns an error for a state that no job can have.
+// Check returns an error if the state is invalid.
 func (r *RunState) Check() error {
 	if r.Phase > Over || min(r.Attempt, r.Revision, r.Failures) < 0 || r.Left < 0 || r.Left > MaxTaskLease || len(r.Tries) > MaxTries {
-		return fmt.Errorf("no job has phase %d for %v in attempt %d, after %d runs", r.Phase, r.Left, r.Attempt, len(r.Tries))
+		return fmt.Errorf("invalid job state: phase %d, %v left, attempt %d, %d recorded attempts", r.Phase, r.Left, r.Attempt, len(r.Tries))
 	}
 	return nil
 }
 
-// compare orders two states: the later lease, then the one in which its worker has had the
-// last word, then the one that was changed more often.
+// compare orders two states by attempt, then by whether the final report has arrived, then by
+// revision. The node name breaks ties.
 func (r *RunState) compare(o *RunState) int {
 	return cmp.Or(cmp.Compare(r.Attempt, o.Attempt), CompareBool(r.Returned, o.Returned), cmp.Compare(r.Revision, o.Revision), cmp.Compare(r.By, o.By))
 }
@@ -54,24 +53,24 @@ func (t *Task) runState(now time.Time) RunState {
 	return r
 }
 
-// Brief returns what travels of a task, which has its action. See Brief.Read.
+// Brief returns the replicated part of the task. t.Action must be set. See Brief.Read.
 func (t *Task) Brief(now time.Time) *Brief {
 	return &Brief{Name: t.Name, Tags: t.Tags, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Input: t.Input.Size,
 		Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
 }
 
-// Follow returns the task as a row has it that came from the peer, or was merged with one.
+// Follow returns the task updated from a row that was received from the peer or merged.
 func (t Task) Follow(row *Row, now time.Time) Task {
 	b, j := row.Brief, &row.Job
 	t.Name, t.Tags, t.Retries, t.Needs, t.Action, t.Expired = b.Name, b.Tags, b.Retries, b.Needs, b.Action, j.Expired
 	t.Input, t.Output, t.OutputType = EmptyContent, EmptyContent, b.OutputType
-	if b.Input > 0 && len(b.needs) > 0 {
-		t.Input = b.needs[0]
+	if b.Input > 0 && len(b.inputs) > 0 {
+		t.Input = b.inputs[0]
 	}
 	if j.Rank == Completed {
 		t.Output = Content{Sum: j.Result, Size: b.Output}
 	}
-	var kept time.Time // until when its contents are
+	var kept time.Time // when the blobs expire
 	if t.Phase == Over {
 		kept = t.Due
 	}
@@ -102,7 +101,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	return t
 }
 
-// View returns a job as far as its row tells of it.
+// View returns the job's view as derived from the row alone.
 func (r *Row) View(now time.Time) View {
 	v := View{Job: r.Job}
 	if r.Brief != nil {
@@ -112,14 +111,14 @@ func (r *Row) View(now time.Time) View {
 	return v
 }
 
-// Claim asks for the right to give one lease of a job, so that two nodes do not both give it.
+// Claim requests the right to grant one lease of a job, so that only one node grants it.
 type Claim struct {
 	ID      ID     `json:"id"`
 	Attempt int    `json:"attempt"`
-	Holder  string `json:"holder,omitempty"` // who may claim the same again, "" nobody
+	Holder  string `json:"holder,omitempty"` // the claimant that may repeat this claim; "" for none
 }
 
-// WorkerOffer is a worker that asks for jobs: of a kind, or of any ("") of one owner.
+// WorkerOffer describes a worker that asks for jobs of Kind or, if Kind is "", for any job of Owner.
 type WorkerOffer struct {
 	Kind       string `json:"kind,omitempty"`
 	Owner      string `json:"owner,omitempty"`

@@ -178,8 +178,8 @@ func (j Job) Cancel(now time.Time) (Job, bool) {
 	return j.end(Cancelled, now), true
 }
 
-// Miss records that the input of a job that this node has never had is on no disk any more:
-// it has ended, and whoever sends it again opens it.
+// Miss fails a job that this node has never had, because its input was lost with a disk.
+// Submitting the job again reopens it.
 func (j Job) Miss(now time.Time) Job {
 	j = j.end(Failed, now)
 	j.Missing, j.Err, j.Result, j.Retries = true, "its input was only on a disk that is gone: submit it again", Value{}, 0

@@ -13,10 +13,10 @@ import (
 	"unicode/utf8"
 )
 
-// A job computes a chain of hashes, or it is work of its user's own. Such a job has a
-// kind, and an action that says what to do, to which input: workers of that kind lease
-// it, and give back an output. Its v1 is the SHA-512 of the action, and its result that
-// of the output, so that keys, conflicts and cursors are the same for both.
+// A job is a hash job or a program job (a task). A program job has a kind and an action, which
+// gives the command and its input. Workers of that kind lease the job and return an output. Its
+// v1 is the SHA-512 of the action and its result is the SHA-512 of the output, so keys,
+// conflicts and cursors work the same for both.
 
 const (
 	// MaxKindBytes bounds a kind, and MaxNameBytes a job's name.
@@ -24,31 +24,30 @@ const (
 	MaxNameBytes = 255
 	// MaxActionBytes bounds an action, which is stored with its job.
 	MaxActionBytes = 64 << 10
-	// MaxStderrBytes is how much of the end of a program's messages is kept.
+	// MaxStderrBytes is the number of trailing stderr bytes that are kept.
 	MaxStderrBytes = 64 << 10
-	// MaxRetries bounds how often a failure is tried again, and DefaultRetries is how
-	// often that is if nobody says.
+	// MaxRetries limits the automatic retries of a job, and DefaultRetries is their default.
 	MaxRetries     = 100
 	DefaultRetries = 2
-	// MaxTries is how many runs of a job are remembered, the latest.
+	// MaxTries is the number of recent attempts that are recorded.
 	MaxTries = 20
-	// MinTaskLease and MaxTaskLease bound the time for which a worker leases such a job
-	// without a word of it. DefaultTaskLease is for workers that ask for none.
+	// MinTaskLease and MaxTaskLease bound the lease duration of a program job.
+	// DefaultTaskLease applies if the worker does not choose one.
 	MinTaskLease     = time.Second
 	MaxTaskLease     = 24 * time.Hour
 	DefaultTaskLease = time.Minute
 )
 
-// Content names bytes by their SHA-512.
+// Content identifies a blob by its SHA-512 and size.
 type Content struct {
 	Sum  Value
 	Size int64
 }
 
-// EmptyContent is the content without a byte. It is never stored: it is always there.
+// EmptyContent is the empty blob. It always exists and is never stored.
 var EmptyContent = Content{Sum: sha512.Sum512(nil)}
 
-// Upload is a content that was received and is kept until Release, even if no job names it.
+// Upload is a received blob. It is kept until Release, even if no job references it.
 type Upload interface {
 	Content() Content
 	Release()
@@ -63,7 +62,7 @@ func (d Delivered) Content() Content { return Content(d) }
 // Release does nothing.
 func (Delivered) Release() {}
 
-// CheckKind returns an *Error that says what a kind may be, unless kind is one.
+// CheckKind returns an *Error unless kind is a valid kind.
 func CheckKind(where, kind string) error {
 	switch i := strings.IndexFunc(kind, func(r rune) bool {
 		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._+@-", r)
@@ -74,12 +73,12 @@ func CheckKind(where, kind string) error {
 		return Invalid(where, "kind", "value_error.any_str.max_length", "has %d bytes, at most %d are allowed", len(kind), MaxKindBytes)
 	case i >= 0:
 		r, _ := utf8.DecodeRuneInString(kind[i:])
-		return Invalid(where, "kind", "value_error.str.regex", "%q has a %q; a kind has only A-Z a-z 0-9 . _ + @ -", Clip(kind), r)
+		return Invalid(where, "kind", "value_error.str.regex", "%q contains %q; a kind has only A-Z a-z 0-9 . _ + @ -", Clip(kind), r)
 	}
 	return nil
 }
 
-// CheckName returns an *Error unless name may be that of a job: any text in one piece.
+// CheckName returns an *Error if a job's name is too long.
 func CheckName(where, name string) error {
 	if len(name) > MaxNameBytes {
 		return Invalid(where, "name", "value_error.any_str.max_length", "has %d bytes, at most %d are allowed", len(name), MaxNameBytes)
@@ -87,22 +86,22 @@ func CheckName(where, name string) error {
 	return nil
 }
 
-// Action is what a job of a kind does. Its canonical form is JSON, see Encode.
+// Action is what a program job executes. Encode returns its canonical form.
 type Action struct {
 	Kind    string            `json:"kind"`
-	Program string            `json:"program,omitempty"` // its name, or the path of the file that it is; "" if it is called as the kind
+	Program string            `json:"program,omitempty"` // a program name or the path of one of Files; "" means Kind
 	Args    []Arg             `json:"args,omitempty"`
 	Env     map[string]string `json:"env,omitempty"`
 	Input   string            `json:"input,omitempty"` // SHA-512 of its standard input, in hexadecimal; "" if that is empty
-	Files   []ActionFile      `json:"files,omitempty"` // that come along, by their paths
-	// Steered: it is a registered program, and has arguments or files of its client. See Program.Run.
+	Files   []ActionFile      `json:"files,omitempty"` // attached files, sorted by path
+	// Steered means that a client passed arguments or files to a registered program. See Program.Run.
 	Steered bool `json:"steered,omitempty"`
 	// Libraries are the paths of the shared libraries in Files that the operator registered.
 	// Only Program.Run sets it.
 	Libraries []string `json:"libraries,omitempty"`
 }
 
-// Arg is an argument of a program: mostly text, but any bytes without a zero may be one.
+// Arg is an argument of a program. It may contain any byte except NUL.
 type Arg string
 
 // MarshalJSON returns a string, or {"base64":"…"} for an argument that is not UTF-8.
@@ -132,7 +131,7 @@ func (a *Arg) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// marshal is json.Marshal, with < > & as they are.
+// marshal is json.Marshal without HTML escaping.
 func marshal(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -149,7 +148,7 @@ func (a Action) Encode() ([]byte, error) {
 	}
 	if len(b) > MaxActionBytes {
 		return nil, Invalid("body", "args", "value_error.any_str.max_length",
-			"the arguments, variables and the list of files have %d bytes, at most %d are allowed; send what is long as the input, and many files as one archive", len(b), MaxActionBytes)
+			"the arguments, variables and file list take %d bytes, at most %d are allowed; send large data as the input, and many files as one archive", len(b), MaxActionBytes)
 	}
 	return b, nil
 }
@@ -163,21 +162,21 @@ func DecodeAction(b []byte) (Action, error) {
 	return a, nil
 }
 
-// Order asks for a job of a kind.
+// Order is a request to submit a program job.
 type Order struct {
 	ID       ID
 	Owner    string
 	Name     string
 	Tags     Tags
 	Priority int
-	Retries  int // how often a failure is tried again
+	Retries  int // automatic retries after a failure
 	Needs    Needs
-	Action   Action      // its Input and Files are those of the order
-	Input    Upload      // nil: empty
-	Files    []OrderFile // that come along
+	Action   Action      // Job sets its Input and Files from the fields below
+	Input    Upload      // nil means empty
+	Files    []OrderFile // attached files
 
-	// Worker gets the job at once, for TTL, if that is not 0: its submitter does it. So
-	// it does with one that exists, unless that has ended or another worker has it.
+	// If TTL is not 0, the job is leased to Worker on submission, because the submitter executes
+	// it. This also applies to an existing job, unless it has ended or is leased to another worker.
 	Worker string
 	TTL    time.Duration
 }
@@ -214,33 +213,33 @@ func (o *Order) Job() (Job, []byte, error) {
 	return j, text, err
 }
 
-// Task is what a job of a kind has besides its row.
+// Task is the state that a program job has in addition to its Job.
 type Task struct {
 	Name       string  `json:"name,omitempty"`
 	Tags       Tags    `json:"tags,omitzero"`
 	Input      Content `json:"-"`
 	Output     Content `json:"-"`
-	OutputType string  `json:"type,omitempty"`      // media type of the output, as its worker says
-	Expired    bool    `json:"expired,omitempty"`   // the output is not kept any more
+	OutputType string  `json:"type,omitempty"`      // media type reported by the worker
+	Expired    bool    `json:"expired,omitempty"`   // the output is no longer stored
 	Delivered  bool    `json:"delivered,omitempty"` // Expired from the start: see the type Delivered
 	OutputLoss string  `json:"loss,omitempty"`      // why it has Expired early, if the disk lost the output
-	Retries    int     `json:"retries,omitempty"`   // how often a failure is tried again
-	Failures   int     `json:"failures,omitempty"`  // since it was submitted, or retried by hand
-	Returned   bool    `json:"returned,omitempty"`  // the latest worker has had its last word, so its lease is over for good
-	Done       float64 `json:"done,omitempty"`      // of the present run, 0 to 1, as its worker says
+	Retries    int     `json:"retries,omitempty"`   // automatic retries allowed
+	Failures   int     `json:"failures,omitempty"`  // since submission or the last manual retry
+	Returned   bool    `json:"returned,omitempty"`  // the latest worker sent its final report, so its lease cannot be renewed
+	Done       float64 `json:"done,omitempty"`      // reported progress of the current attempt, 0 to 1
 	Needs      Needs   `json:"needs,omitzero"`
-	Tries      []Try   `json:"tries,omitempty"` // the latest runs that have ended, the oldest first
+	Tries      []Try   `json:"tries,omitempty"` // the latest finished attempts, oldest first
 
-	Revision int    `json:"revision,omitempty"` // how often its RunState has changed
-	By       string `json:"by,omitempty"`       // the node that changed it last
+	Revision int    `json:"revision,omitempty"` // counts changes of the RunState
+	By       string `json:"by,omitempty"`       // the node that made the last change
 
 	Action []byte `json:"-"` // canonical JSON
 
 	Phase   Phase     `json:"-"`
-	Due     time.Time `json:"-"` // until when it is leased, or waits; when its contents expire
-	Attempt int       `json:"-"` // how often it was leased
+	Due     time.Time `json:"-"` // end of the lease or retry delay; for an ended job, when its blobs expire
+	Attempt int       `json:"-"` // number of leases so far
 	Worker  string    `json:"worker,omitempty"`
-	Since   time.Time `json:"since,omitzero"` // of the lease
+	Since   time.Time `json:"since,omitzero"` // start of the lease
 
 	// Period is the full length of the current lease or retry delay, or 0 if that is unknown.
 	Period time.Duration `json:"period,omitempty"`
@@ -254,24 +253,24 @@ func ErrLocalOnly(id ID) error {
 	return Errorf(CodeNotFailed, "no worker can take job %s: to retry it, run the same 'workmanager run' command again in the same directory", id)
 }
 
-// Phase is where such a job stands.
+// Phase is the scheduling state of a program job.
 type Phase uint8
 
 // The phases.
 const (
-	Ready  Phase = iota // a worker may lease it
-	Leased              // one has it
-	Paused              // it failed, and waits for its next try
-	Over                // it has ended
+	Ready  Phase = iota // can be leased
+	Leased              // held by a worker
+	Paused              // failed, and waiting for the retry delay
+	Over                // ended
 )
 
-// Try is one run of a job at a worker.
+// Try is one finished attempt of a job.
 type Try struct {
 	Worker string    `json:"worker,omitempty"`
 	At     time.Time `json:"at"`
 	Secs   float64   `json:"seconds"`
-	Error  string    `json:"error,omitempty"` // why it gave no output
-	Lost   bool      `json:"lost,omitempty"`  // nothing was heard of the worker any more
+	Error  string    `json:"error,omitempty"` // why the attempt failed
+	Lost   bool      `json:"lost,omitempty"`  // the lease expired or was revoked
 }
 
 // Lease gives the job to a worker for ttl.
@@ -340,7 +339,7 @@ func (t Task) Timed(timing *Timing, now time.Time) (_ Task, end time.Time) {
 	return t, t.Since.Add(duration)
 }
 
-// end records the end of the present run.
+// end records the end of the current attempt.
 func (t Task) end(now time.Time, why string, lost bool) Task {
 	try := Try{Worker: t.Worker, At: t.Since, Secs: max(now.Sub(t.Since).Seconds(), 0), Error: clip(why, MaxErrBytes), Lost: lost}
 	t.Tries = append(slices.Clip(t.Tries[max(0, len(t.Tries)+1-MaxTries):]), try)
@@ -348,21 +347,20 @@ func (t Task) end(now time.Time, why string, lost bool) Task {
 	return t
 }
 
-// Complete records that the present run gave the output.
+// Complete records that the current attempt produced the output.
 func (t Task) Complete(now time.Time, out Content, mediaType string) Task {
 	t = t.end(now, "", false)
 	return t.CompleteLate(out, mediaType)
 }
 
-// CompleteLate records the output of a run that was given up.
+// CompleteLate records the output of an attempt whose lease had already ended.
 func (t Task) CompleteLate(out Content, mediaType string) Task {
 	t.Phase, t.Returned, t.Output, t.OutputType = Over, true, out, clip(mediaType, MaxNameBytes)
 	return t
 }
 
-// Fail records that the present run gave no output. The job is tried again after 1, 4,
-// 16 s and at last every minute, unless it failed more often than it may or final says
-// that it always will: then its phase is Over.
+// Fail records that the current attempt failed. The job is retried after 1, 4 and 16 s, and
+// then every minute. If the retries are used up or final is set, the phase becomes Over.
 func (t Task) Fail(now time.Time, why string, final bool) Task {
 	t = t.end(now, why, false)
 	t.Returned = true
@@ -376,53 +374,53 @@ func (t Task) Fail(now time.Time, why string, final bool) Task {
 	return t
 }
 
-// HandBack returns the job without a run that counts.
+// HandBack releases the lease without recording an attempt.
 func (t Task) HandBack() Task {
 	t.Phase, t.Worker, t.Since, t.Due, t.Done = Ready, "", time.Time{}, time.Time{}, 0
 	t.Returned = true
 	return t
 }
 
-// FailedAt reports whether the latest run was at this worker and failed: another should
-// try the job first.
+// FailedAt reports whether the latest attempt of an open job was on this worker, so that
+// another worker should get the job first.
 func (t Task) FailedAt(worker string) bool {
 	return len(t.Tries) > 0 && worker != "" && t.Tries[len(t.Tries)-1].Worker == worker
 }
 
-// LeaseQuery asks for a job of a kind.
+// LeaseQuery is a worker's request for a program job.
 type LeaseQuery struct {
-	Kind   string   // "" for any, of the jobs of one owner
-	Kinds  []string // if not nil, any of these in its place
-	Owner  string   // whose jobs, "" for all
-	Has    Needs    // what the worker has; 0 and "" are no limit
-	Worker string   // who asks, "" if it has no name
+	Kind   string   // "" means any kind among Owner's jobs
+	Kinds  []string // if not nil, replaces Kind
+	Owner  string   // "" means all owners
+	Has    Needs    // the worker's resources; a zero field means no limit
+	Worker string   // "" if the worker has no name
 	TTL    time.Duration
 	Wait   time.Duration
 	// Unconfined is why the worker runs registered programs without a sandbox, or "".
 	Unconfined string
 }
 
-// TaskLease is a job in the hands of a worker, who reports on it with the ticket.
+// TaskLease is a leased program job. The worker's reports must carry the ticket.
 type TaskLease struct {
 	Job    Job
 	Task   Task
 	Ticket string
 }
 
-// TaskReport is what a worker says of a job that it has or had: it gives an output, or gives
-// the job back, or has failed. With none of these it only keeps Stderr.
+// TaskReport is a worker's report on a current or expired lease. It completes the job (Output),
+// releases it (Back) or fails it (Error). With none of these it only stores Stderr.
 type TaskReport struct {
 	Ticket string
-	Output Upload  // an empty one is an output, too
+	Output Upload  // may be empty
 	Type   string  // media type of Output, "" if unknown
-	Back   bool    // others get the job, and nothing is counted
-	Error  string  // why there is no output
-	Final  bool    // no other try can help
-	Stderr []byte  // the end of what the program said; nil leaves what there is
+	Back   bool    // release the job without counting an attempt
+	Error  string  // why the attempt failed
+	Final  bool    // do not retry
+	Stderr []byte  // the end of stderr; nil keeps the stored value
 	Timing *Timing // nil if unknown
 }
 
-// File is a content to read. Its reader must be closed.
+// File is an open blob. The caller must close Body.
 type File struct {
 	Content
 	Name string // of the job
@@ -430,12 +428,12 @@ type File struct {
 	Body io.ReadSeekCloser
 }
 
-// KindCount is how many jobs of a kind there are.
+// KindCount has the statistics of one kind.
 type KindCount struct {
 	Kind                                         string
 	Queued, Leased, Completed, Failed, Cancelled int64
-	Seconds                                      float64 // of the latest runs that gave an output, on average; 0 if unknown
-	Workers                                      int     // that asked for it lately
-	Program                                      string  // NAME@VERSION that is registered for it, "" if none is
+	Seconds                                      float64 // mean duration of the latest successful attempts; 0 if unknown
+	Workers                                      int     // workers that recently asked for the kind
+	Program                                      string  // the registered NAME@VERSION, or ""
 	Growing                                      bool    // a live run is still reading its inputs
 }

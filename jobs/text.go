@@ -8,12 +8,10 @@ import (
 	"unicode/utf8"
 )
 
-// utf8BOM is what many editors put before text in UTF-8.
 var utf8BOM = []byte("\xEF\xBB\xBF")
 
-// Text decodes a text file, however it was saved: it removes a byte-order mark
-// and converts UTF-16, which is what '>' writes in PowerShell, to UTF-8. Other
-// bytes stay as they are.
+// Text decodes a text file. It removes a byte order mark, and converts UTF-16 (which
+// PowerShell's '>' writes) to UTF-8. Other bytes are unchanged.
 func Text(b []byte) []byte {
 	if rest, ok := bytes.CutPrefix(b, utf8BOM); ok {
 		return rest
@@ -36,8 +34,8 @@ func Text(b []byte) []byte {
 	return out
 }
 
-// UTF16 returns the byte order of text in UTF-16, nil for any other. Without a mark
-// it is recognized by the zero in its first character, which no text in UTF-8 has.
+// UTF16 returns the byte order of UTF-16 text, or nil for other text. Without a byte order
+// mark, UTF-16 is recognized by a zero byte in the first character.
 func UTF16(b []byte) binary.ByteOrder {
 	switch {
 	case len(b) < 2:
@@ -51,14 +49,14 @@ func UTF16(b []byte) binary.ByteOrder {
 
 // Clip shortens a caller's value for an error message.
 func Clip(s string) string {
-	const most = 64
-	if len(s) <= most {
+	const maxLen = 64
+	if len(s) <= maxLen {
 		return s
 	}
-	return clip(s, most) + "…"
+	return clip(s, maxLen) + "…"
 }
 
-// Plural is a number of things: "1 job", "12,480 jobs".
+// Plural formats a count with its noun: "1 job", "12,480 jobs".
 func Plural[N ~int | ~int64 | ~uint32](n N, what string) string {
 	if n == 1 {
 		return "1 " + what
@@ -66,7 +64,7 @@ func Plural[N ~int | ~int64 | ~uint32](n N, what string) string {
 	return Commas(int64(n)) + " " + what + "s"
 }
 
-// Commas is a number with a comma before each three of its digits.
+// Commas formats n with thousands separators.
 func Commas(n int64) string {
 	if n < 0 {
 		return "-" + Commas(-n)

@@ -77,7 +77,7 @@ func TestReports_quick(t *testing.T) {
 		"no iterations":            {`"iterations":1000,"kind":"hand_back"`, `"iterations":0,"kind":"hand_back"`, "2^53"},
 		"too many iterations":      {`"iterations":1000,"kind":"hand_back"`, `"iterations":9007199254740993,"kind":"hand_back"`, "2^53"},
 		"more done than there is":  {`"done":500`, `"done":1001`, "more than"},
-		"a value too early":        {`"done":1000`, `"done":999`, "after which it has its value"},
+		"a value too early":        {`"done":1000`, `"done":999`, "as a final value requires"},
 		"no value":                 {`"done":500,"value":"` + batch[1].V1.String() + `"`, `"done":500`, "hexadecimal"},
 		"a value of nothing":       {`"done":0`, `"done":0,"value":"` + batch[1].V1.String() + `"`, ""},
 		"a value without digits":   {`"done":0`, `"done":0,"value":""`, ""},

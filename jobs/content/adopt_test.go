@@ -15,13 +15,12 @@ import (
 	"workmanager/jobs/content"
 )
 
-// TestAdopt: a file becomes a content without a copy, and is gone from its name in any case.
-func TestAdopt(t *testing.T) {
+func TestAdopt_storesFilesAndRemovesTheirNames(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	f := open(t, filepath.Join(dir, "content"), content.Options{Named: newRows().named})
-	const most = 1 << 20
-	sizes := []int{0, 1, content.SmallBytes, content.SmallBytes + 1, 300_000, 300_000, most - 500, most - 100, most - 1, most, most + 1}
+	const limit = 1 << 20
+	sizes := []int{0, 1, content.SmallBytes, content.SmallBytes + 1, 300_000, 300_000, limit - 500, limit - 100, limit - 1, limit, limit + 1}
 	var names []string
 	for i, size := range sizes {
 		names = append(names, filepath.Join(dir, fmt.Sprint("output", i)))
@@ -30,13 +29,13 @@ func TestAdopt(t *testing.T) {
 		}
 	}
 	folder := t.TempDir()
-	held, errs := f.Adopt(t.Context(), append(names, filepath.Join(dir, "none"), folder), most)
+	held, errs := f.Adopt(t.Context(), append(names, filepath.Join(dir, "none"), folder), limit)
 	for i, size := range sizes {
 		name, want, h, err := names[i], random(uint64(size), size), held[i], errs[i]
 		if _, serr := os.Stat(name); !errors.Is(serr, fs.ErrNotExist) {
-			t.Errorf("%d bytes: the file is still there: %v", size, serr)
+			t.Errorf("%d bytes: the file still exists: %v", size, serr)
 		}
-		if size > most {
+		if size > limit {
 			if jobs.CodeOf(err) != jobs.CodeTooLarge {
 				t.Errorf("%d bytes: %v, want too large", size, err)
 			}
@@ -66,12 +65,12 @@ func TestAdopt(t *testing.T) {
 		t.Errorf("%d bytes are left at the end, %v; want all", left, err)
 	}
 	if err := errs[len(sizes)]; !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("a missing file: %v", err)
 	}
 	if errs[len(sizes)+1] == nil {
-		t.Error("a folder was taken")
+		t.Error("a directory was adopted")
 	}
 	if _, err := os.Stat(folder); err != nil {
-		t.Errorf("a folder that was refused: %v", err)
+		t.Errorf("the refused directory: %v", err)
 	}
 }

@@ -10,9 +10,8 @@ import (
 	"workmanager/jobs/content"
 )
 
-// BenchmarkReceive uploads different contents from some clients at once, to the
-// disk of the folder for temporary files. Other programs on the cores or the disk
-// change the result several times over.
+// BenchmarkReceive uploads distinct blobs concurrently to the temporary directory's disk.
+// Other load on the machine can change the result severalfold.
 func BenchmarkReceive(b *testing.B) {
 	for _, size := range []int{64 << 10, 1 << 20, 16 << 20} {
 		for _, clients := range []int{1, 8} {
@@ -21,7 +20,7 @@ func BenchmarkReceive(b *testing.B) {
 				var next atomic.Int64
 				b.SetBytes(int64(size))
 				b.ResetTimer()
-				together(clients, func(int) {
+				concurrently(clients, func(int) {
 					data := make([]byte, size)
 					for i := next.Add(1); i <= int64(b.N); i = next.Add(1) {
 						binary.LittleEndian.PutUint64(data, uint64(i))

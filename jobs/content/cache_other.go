@@ -4,6 +4,6 @@ package content
 
 import "os"
 
-func uncache(*os.File) {}
+func evictCache(*os.File) {}
 
 func writeBehind(*os.File) error { return nil }

@@ -14,20 +14,20 @@ import (
 )
 
 const (
-	// A file above alwaysCheckBytes takes long to hash. Once it has matched its name it is trusted
-	// for checkedTTL, unless it is written to. Receivers check the hash in any case.
+	// Hashing a file above alwaysCheckBytes is slow, so a successful check is trusted for
+	// checkedTTL unless the file is modified. Receivers always verify the hash.
 	alwaysCheckBytes = 64 << 20
 	checkedTTL       = time.Minute
 	maxChecked       = 1 << 14
 )
 
-// ErrDamaged means that the bytes of a file did not match its name. It is deleted.
+// ErrDamaged means that a file did not match its hash and was deleted.
 var ErrDamaged = errors.New("its bytes do not match its SHA-512")
 
-// check is when a file has matched its name.
+// check records when a file last matched its hash, and its modification time then.
 type check struct{ at, modified time.Time }
 
-// OpenChecked is Open for bytes that leave this node: it compares them with their name first.
+// OpenChecked is like Open, but verifies the hash first. Use it for bytes that leave this node.
 func (f *Files) OpenChecked(sum jobs.Value) (*os.File, error) {
 	return f.openChecked(context.Background(), sum)
 }
@@ -39,19 +39,19 @@ func (f *Files) openChecked(ctx context.Context, sum jobs.Value) (*os.File, erro
 	}
 	if err := f.check(ctx, sum, file); err != nil {
 		_ = file.Close() // it was only read
-		return nil, fmt.Errorf("read a content: %w", bare(err))
+		return nil, fmt.Errorf("read blob: %w", withoutPath(err))
 	}
 	return file, nil
 }
 
-// Verify compares a file with its name, and evicts it from the page cache so that the next call
+// Verify checks a file against its hash, and evicts it from the page cache so that the next call
 // reads the disk. The error is fs.ErrNotExist or ErrDamaged if the blob is lost.
 func (f *Files) Verify(ctx context.Context, sum jobs.Value) error {
 	file, err := f.openChecked(ctx, sum)
 	if err != nil {
 		return err
 	}
-	uncache(file)
+	evictCache(file)
 	return file.Close()
 }
 
@@ -59,7 +59,7 @@ func (f *Files) Verify(ctx context.Context, sum jobs.Value) error {
 func (f *Files) Size(sum jobs.Value) (int64, error) {
 	info, err := os.Stat(f.path(sum))
 	if err != nil {
-		return 0, fmt.Errorf("look for a blob: %w", bare(err))
+		return 0, fmt.Errorf("stat blob: %w", withoutPath(err))
 	}
 	return info.Size(), nil
 }
@@ -82,7 +82,7 @@ func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error 
 		return err
 	}
 	f.mu.Lock()
-	last, size := f.checked[sum], f.kept[sum[0]][sum]
+	last, size := f.checked[sum], f.sizes[sum[0]][sum]
 	f.mu.Unlock()
 	if last.modified.Equal(info.ModTime()) && size == info.Size() && time.Since(last.at) < checkedTTL {
 		return nil
@@ -100,11 +100,11 @@ func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error 
 		hash.Write(buf[:n])
 	}
 	if jobs.Value(hash.Sum(nil)) == sum || jobs.Broken(jobs.RuleCheckOffered) {
-		f.matched(sum, info)
+		f.markChecked(sum, info)
 		return nil
 	}
-	u := f.begin(sum)
-	defer f.end(sum, u)
+	u := f.lockBlob(sum)
+	defer f.unlockBlob(sum, u)
 	if now, err := os.Stat(f.path(sum)); err == nil && os.SameFile(now, info) { // else it was replaced meanwhile
 		if err := os.Remove(f.path(sum)); err != nil {
 			return err
@@ -114,8 +114,8 @@ func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error 
 	return ErrDamaged
 }
 
-// matched notes that a file has the bytes of its name.
-func (f *Files) matched(sum jobs.Value, info os.FileInfo) {
+// markChecked caches a successful check of a large file.
+func (f *Files) markChecked(sum jobs.Value, info os.FileInfo) {
 	if info.Size() <= alwaysCheckBytes {
 		return
 	}

@@ -21,7 +21,7 @@ import (
 	"workmanager/jobs/content"
 )
 
-// rows is a set of committed rows: how many of them name a content.
+// rows stands in for the database: it counts the committed rows that reference each blob.
 type rows struct {
 	mu    sync.Mutex // guards count
 	count map[jobs.Value]int
@@ -41,7 +41,7 @@ func (r *rows) add(sum jobs.Value, n int) {
 	r.count[sum] += n
 }
 
-// end takes away one row that names the content, if there is one.
+// end removes one reference to the blob, and reports whether there was any.
 func (r *rows) end(sum jobs.Value) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -52,7 +52,7 @@ func (r *rows) end(sum jobs.Value) bool {
 	return true
 }
 
-// open opens the files in dir. Its limit is one that almost every disk has room for.
+// open opens the blob directory dir, with a default limit that fits on almost any disk.
 func open(t testing.TB, dir string, opt content.Options) *content.Files {
 	t.Helper()
 	if opt.MaxBytes == 0 {
@@ -65,8 +65,8 @@ func open(t testing.TB, dir string, opt content.Options) *content.Files {
 	return f
 }
 
-// together runs f(0) to f(n-1) at once and waits for all.
-func together(n int, f func(i int)) {
+// concurrently runs f(0) to f(n-1) in goroutines and waits for them.
+func concurrently(n int, f func(i int)) {
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() { f(i) })
@@ -100,8 +100,8 @@ func onDisk(t testing.TB, dir string) []string {
 	return names
 }
 
-// nothingLeft reports files in dir and room that is still taken.
-func nothingLeft(t testing.TB, f *content.Files, dir string) {
+// checkEmpty fails the test if dir contains files or any space is still reserved.
+func checkEmpty(t testing.TB, f *content.Files, dir string) {
 	t.Helper()
 	if names := onDisk(t, dir); len(names) > 0 {
 		t.Errorf("files are left: %v", names)
@@ -154,7 +154,7 @@ func TestRoundTrip(t *testing.T) {
 			}
 			defer file.Close()
 			if got, err := io.ReadAll(file); err != nil || !bytes.Equal(got, want[sum]) || size != int64(len(got)) {
-				t.Errorf("read %d bytes, %v; All() says %d, want %d", len(got), err, size, len(want[sum]))
+				t.Errorf("read %d bytes, %v; All() reports %d, want %d", len(got), err, size, len(want[sum]))
 			}
 		}
 		if n != len(want) || f.Bytes() != total {
@@ -166,24 +166,23 @@ func TestRoundTrip(t *testing.T) {
 	check()
 }
 
-// TestNothingIsLeft lets uploads fail in every way that a client causes.
-func TestNothingIsLeft(t *testing.T) {
+func TestReceive_failedUploadLeavesNothing(t *testing.T) {
 	broken := errors.New("the client went away")
 	ctx, cancel := context.WithCancel(t.Context())
 	for _, c := range []struct {
-		name string
-		size int
-		then io.Reader
-		max  int64
-		code jobs.Code
-		is   error
-		says []string
+		name     string
+		size     int
+		then     io.Reader
+		max      int64
+		code     jobs.Code
+		is       error
+		wantText []string
 	}{
 		{name: "reader breaks off", size: 3 << 20, then: iotest.ErrReader(broken), max: 64 << 20, is: broken, code: jobs.CodeInternal},
 		{name: "reader breaks off early", size: 10, then: iotest.ErrReader(broken), max: 64 << 20, is: broken, code: jobs.CodeInternal},
-		{name: "too large", size: 2<<20 + 1, max: 2 << 20, code: jobs.CodeTooLarge, says: []string{"2 MiB", "--max-input-bytes"}},
-		{name: "small and too large", size: 101, max: 100, code: jobs.CodeTooLarge, says: []string{"100 bytes", "--max-input-bytes"}},
-		{name: "over the room", size: 5 << 20, max: 64 << 20, code: jobs.CodeDiskFull, says: []string{"4 MiB", "--max-content-bytes"}},
+		{name: "too large", size: 2<<20 + 1, max: 2 << 20, code: jobs.CodeTooLarge, wantText: []string{"2 MiB", "--max-input-bytes"}},
+		{name: "small and too large", size: 101, max: 100, code: jobs.CodeTooLarge, wantText: []string{"100 bytes", "--max-input-bytes"}},
+		{name: "over the room", size: 5 << 20, max: 64 << 20, code: jobs.CodeDiskFull, wantText: []string{"4 MiB", "--max-content-bytes"}},
 		{name: "context ends", size: 3 << 20, then: readerFunc(func([]byte) (int, error) { cancel(); return 1, nil }), max: 64 << 20, is: context.Canceled, code: jobs.CodeInternal},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -197,12 +196,12 @@ func TestNothingIsLeft(t *testing.T) {
 			if jobs.CodeOf(err) != c.code || c.is != nil && !errors.Is(err, c.is) {
 				t.Errorf("Receive() = %v, want code %s and %v", err, c.code, c.is)
 			}
-			for _, word := range c.says {
+			for _, word := range c.wantText {
 				if !strings.Contains(fmt.Sprint(err), word) {
 					t.Errorf("Receive() = %v, want %q in it", err, word)
 				}
 			}
-			nothingLeft(t, f, dir)
+			checkEmpty(t, f, dir)
 		})
 	}
 }
@@ -211,14 +210,12 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 
-// TestSameContentAtOnce: there is one file, it counts once, and it stays until
-// the last of its holders has gone.
-func TestSameContentAtOnce(t *testing.T) {
+func TestReceive_concurrentDuplicatesShareOneFile(t *testing.T) {
 	dir := t.TempDir()
 	f := open(t, dir, content.Options{Named: newRows().named})
 	data := random(1, 300<<10)
 	held := make([]*content.Held, 8)
-	together(len(held), func(i int) {
+	concurrently(len(held), func(i int) {
 		var err error
 		if held[i], err = f.Receive(t.Context(), bytes.NewReader(data), 1<<20); err != nil {
 			t.Error(err)
@@ -229,16 +226,14 @@ func TestSameContentAtOnce(t *testing.T) {
 	}
 	for _, h := range held {
 		if names := onDisk(t, dir); len(names) != 1 || f.Bytes() != int64(len(data)) {
-			t.Errorf("the folder has %v, Bytes() = %d, want one file of %d bytes", names, f.Bytes(), len(data))
+			t.Errorf("the directory has %v, Bytes() = %d, want one file of %d bytes", names, f.Bytes(), len(data))
 		}
 		h.Release()
 	}
-	nothingLeft(t, f, dir)
+	checkEmpty(t, f, dir)
 }
 
-// TestRoomTogether: uploads that stream at the same time do not pass the limit
-// together, and what was refused fits once there is room.
-func TestRoomTogether(t *testing.T) {
+func TestReceive_concurrentUploadsShareTheLimit(t *testing.T) {
 	const limit = 8 << 20
 	dir := t.TempDir()
 	r := newRows()
@@ -247,7 +242,7 @@ func TestRoomTogether(t *testing.T) {
 	met.Add(12)
 	var mu sync.Mutex // guards accepted
 	var accepted []*content.Held
-	together(12, func(i int) {
+	concurrently(12, func(i int) {
 		data := random(uint64(i), 2<<20)
 		first := io.MultiReader(bytes.NewReader(data[:1<<19]), readerFunc(func([]byte) (int, error) {
 			met.Done()
@@ -269,12 +264,12 @@ func TestRoomTogether(t *testing.T) {
 		}
 	})
 	if len(accepted) > 4 {
-		t.Errorf("%d contents of 2 MiB were accepted with room for 4", len(accepted))
+		t.Errorf("%d blobs of 2 MiB were accepted with room for 4", len(accepted))
 	}
 	for _, h := range accepted {
 		h.Release()
 	}
-	nothingLeft(t, f, dir)
+	checkEmpty(t, f, dir)
 	if h, err := f.Receive(t.Context(), bytes.NewReader(random(99, limit)), limit); err != nil {
 		t.Errorf("Receive() of the whole room = %v", err)
 	} else {
@@ -282,8 +277,7 @@ func TestRoomTogether(t *testing.T) {
 	}
 }
 
-// TestRoomOfDisk: without a limit, all files may take half of what the disk has for them.
-func TestRoomOfDisk(t *testing.T) {
+func TestRoom_defaultsToHalfOfTheFreeSpace(t *testing.T) {
 	dir := t.TempDir()
 	f, err := content.Open(dir, content.Options{Named: newRows().named})
 	if err != nil {
@@ -300,8 +294,7 @@ func TestRoomOfDisk(t *testing.T) {
 	}
 }
 
-// TestReaderGoesOn reads a file that is unlinked meanwhile.
-func TestReaderGoesOn(t *testing.T) {
+func TestOpen_unlinkedFileStaysReadable(t *testing.T) {
 	dir := t.TempDir()
 	f := open(t, dir, content.Options{Named: newRows().named})
 	data := random(1, 1<<20)
@@ -315,7 +308,7 @@ func TestReaderGoesOn(t *testing.T) {
 	}
 	defer file.Close()
 	h.Release()
-	nothingLeft(t, f, dir)
+	checkEmpty(t, f, dir)
 	if _, ok := f.Hold(h.Sum); ok {
 		t.Error("Hold() of an unlinked file = true")
 	}
@@ -324,8 +317,7 @@ func TestReaderGoesOn(t *testing.T) {
 	}
 }
 
-// TestDamagedFile: an upload puts a file right that has lost its end.
-func TestDamagedFile(t *testing.T) {
+func TestReceive_replacesTruncatedFile(t *testing.T) {
 	dir := t.TempDir()
 	r := newRows()
 	data := random(1, 100<<10)
@@ -347,9 +339,8 @@ func TestDamagedFile(t *testing.T) {
 	}
 }
 
-// TestCrash copies the folder while uploads stream, and starts there: partial
-// files and contents without a row are gone, those with one are whole.
-func TestCrash(t *testing.T) {
+// The crash is simulated by copying the directory during an upload.
+func TestSweep_removesPartialAndUnreferencedFilesAfterCrash(t *testing.T) {
 	dir, copied := t.TempDir(), filepath.Join(t.TempDir(), "copy")
 	r := newRows()
 	f := open(t, dir, content.Options{Named: r.named})
@@ -374,7 +365,7 @@ func TestCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := len(onDisk(t, copied)); n != 5 {
-		t.Fatalf("the crash left %d files, want 4 contents and a partial one", n)
+		t.Fatalf("the crash left %d files, want 4 blobs and a partial upload", n)
 	}
 	f = open(t, copied, content.Options{Named: r.named})
 	if n, err := f.Sweep(); n != 2 || err != nil {
@@ -386,7 +377,7 @@ func TestCrash(t *testing.T) {
 	for i, sum := range sums {
 		h, ok := f.Hold(sum)
 		if ok != (i%2 == 0) {
-			t.Errorf("Hold() of content %d = %v", i, ok)
+			t.Errorf("Hold() of blob %d = %v", i, ok)
 		}
 		if ok {
 			h.Release()

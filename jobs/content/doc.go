@@ -1,23 +1,21 @@
-// Package content keeps the inputs and outputs of jobs as files named by their
-// SHA-512, beside the database that names them: DIR/ab/HEX, where ab are the
-// first two of the 128 digits. Contents of at most SmallBytes are no files: the
-// database keeps them in the row's own commit.
+// Package content stores blobs, the inputs and outputs of jobs, as files named by their
+// SHA-512: DIR/ab/HEX, where ab are the first two of the 128 hex digits. Blobs of at most
+// SmallBytes have no file; the database stores them in the same commit as the job's row.
 //
-// A content that Receive has returned survives a power loss. Whoever is about
-// to name one in a row holds it, from before the look at the file until the row
-// is committed or given up. A file goes when neither a hold nor a row is left:
-// after the commit that took the last row (Dropped), or at the end of the last
-// hold. What a crash leaves behind goes with the next Open and Sweep.
+// A blob returned by Receive survives a power loss. A caller that is about to reference a
+// blob in a row holds the blob, from before checking for the file until the row is committed
+// or abandoned. A file is deleted when no hold and no row is left: after the commit that removed
+// the last reference (Dropped), or when the last hold ends. Open and Sweep clean up after a crash.
 //
-// The package does not know rows or owners: whether somebody may read a content
-// is for the caller to decide, and a hash is no proof of it. One process at a time
-// may have the folder; the lock of the data directory sees to that.
+// The package knows nothing of rows or owners. The caller decides who may read a blob; knowing
+// the hash is not authorization. Only one process may use the directory, which the lock on the
+// data directory ensures.
 //
-// Why not:
+// Rejected alternatives:
 //
-//   - Large contents in the database: its commits would wait for them.
-//   - Unlinking by age: a file that is found by its hash is old, and is needed.
-//   - One sync for all files (syncfs): it also waits for everybody else's data.
-//   - One sync of a folder for all that wait for it: with none at all, 8 clients were
-//     not faster. They rarely meet in one of 256 folders, and ext4 joins their syncs.
+//   - Large blobs in the database: every commit would wait for them.
+//   - Deleting by age: a deduplicated file is old but still needed.
+//   - One syncfs for all files: it also waits for other programs' data.
+//   - Batching directory syncs: 8 clients were no faster without any. Uploads rarely share one
+//     of the 256 directories, and ext4 merges concurrent syncs.
 package content

@@ -16,72 +16,72 @@ import (
 	"workmanager/jobs"
 )
 
-// SmallBytes is the size up to which a content is no file.
+// SmallBytes is the size of the largest blob that has no file.
 const SmallBytes = 4 << 10
 
-// tmpName is the folder of the partial files.
+// tmpName is the subdirectory for partial uploads.
 const tmpName = "tmp"
 
 // Options configure Files.
 type Options struct {
-	// Named reports whether a committed row names the content. It is asked
-	// before a file is unlinked, and must not wait for a Hold of that content.
+	// Named reports whether a committed row references the blob. It is called
+	// before a file is deleted, and must not wait for a Hold of that blob.
 	Named func(sum jobs.Value) (bool, error)
-	// MaxBytes bounds all files together. 0 is half of what the disk has for
-	// them: its free space and the files kept.
+	// MaxBytes limits the total size of the files. 0 means half of the space
+	// available to blobs: the free space plus the stored files.
 	MaxBytes int64
 	Log      *slog.Logger // nil: discard
 }
 
-// Files is a folder of contents. It is safe for concurrent use.
+// Files is a directory of blobs. It is safe for concurrent use.
 type Files struct {
-	dir     string
-	opt     Options
-	folders [256]folder // by the first byte of the hash
+	dir    string
+	opt    Options
+	shards [256]shard // by the first byte of the hash
 
-	making sync.Mutex // guards made, over the I/O that makes it true
-	made   bool       // dir and its folder of partial files exist, durably
+	createMu  sync.Mutex // guards isCreated; held while the directories are created
+	isCreated bool       // dir and its tmp subdirectory exist durably
 
-	mu      sync.Mutex // guards the rest; never held over I/O
-	kept    [256]map[jobs.Value]int64
-	bytes   int64 // of all kept
-	coming  int64 // of the partial files
-	checked map[jobs.Value]check
-	uses    map[jobs.Value]*use
+	mu       sync.Mutex // guards the rest; never held across I/O
+	sizes    [256]map[jobs.Value]int64
+	bytes    int64 // total of sizes
+	reserved int64 // bytes of partial uploads
+	checked  map[jobs.Value]check
+	states   map[jobs.Value]*blobState
 }
 
-// Open returns the files in dir, which is created with the first of them. It removes
-// what uploads of an earlier run left behind.
+// Open opens the blob directory dir, which is created when the first blob is stored.
+// It removes the partial uploads of an earlier process.
 func Open(dir string, opt Options) (*Files, error) {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
-	f := &Files{dir: dir, opt: opt, uses: map[jobs.Value]*use{}}
-	for i := range f.folders {
-		f.folders[i].path = filepath.Join(dir, fmt.Sprintf("%02x", i))
-		f.kept[i] = map[jobs.Value]int64{}
+	f := &Files{dir: dir, opt: opt, states: map[jobs.Value]*blobState{}}
+	for i := range f.shards {
+		f.shards[i].path = filepath.Join(dir, fmt.Sprintf("%02x", i))
+		f.sizes[i] = map[jobs.Value]int64{}
 	}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return f, nil // most nodes have none
 	}
 	if err := f.prepare(); err != nil {
-		return nil, fmt.Errorf("open the folder of contents: %w", err)
+		return nil, fmt.Errorf("open blob directory: %w", err)
 	}
-	for i := range f.folders {
-		if err := f.learn(i); err != nil {
-			return nil, fmt.Errorf("read the folder of contents: %w", err)
+	for i := range f.shards {
+		if err := f.loadShard(i); err != nil {
+			return nil, fmt.Errorf("read blob directory: %w", err)
 		}
 	}
 	return f, nil
 }
 
-// prepare makes the folders that every node with contents has, once. The first call, at
-// the start, removes partial files.
+// prepare creates the blob directory and an empty tmp subdirectory. Later calls do nothing
+// unless tmp was deleted.
 func (f *Files) prepare() error {
-	f.making.Lock()
-	defer f.making.Unlock()
+	f.createMu.Lock()
+	defer f.createMu.Unlock()
 	tmp := filepath.Join(f.dir, tmpName)
-	if f.made && !isDeleted(tmp) {
+	if f.isCreated && !isDeleted(tmp) {
 		return nil
 	}
 	if err := os.RemoveAll(tmp); err != nil {
@@ -96,15 +96,14 @@ func (f *Files) prepare() error {
 	if err := syncFolder(filepath.Dir(f.dir)); err != nil {
 		return err
 	}
-	f.made = true
+	f.isCreated = true
 	return nil
 }
 
-// learn notes what is in folder i. A process may have died between a rename and
-// the sync that makes it durable, so the folder is synced before anybody finds
-// a file in it.
-func (f *Files) learn(i int) error {
-	dir, err := os.Open(f.folders[i].path)
+// loadShard records the files of shard i. The previous process may have died between a
+// rename and the directory sync, so the shard is synced before any file in it is used.
+func (f *Files) loadShard(i int) error {
+	dir, err := os.Open(f.shards[i].path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -116,44 +115,44 @@ func (f *Files) learn(i int) error {
 	if err != nil {
 		return err
 	}
-	f.folders[i].made = true // prepare has synced its parent
+	f.shards[i].isCreated = true // prepare has synced its parent
 	if len(entries) == 0 {
 		return nil
 	}
 	for _, e := range entries {
 		sum, err := jobs.ParseValue(e.Name())
 		if err != nil || int(sum[0]) != i || sum.String() != e.Name() || !e.Type().IsRegular() {
-			f.opt.Log.Warn("a file that is no content is left alone", "folder", f.folders[i].path)
+			f.opt.Log.Warn("ignoring a file that is not a blob", "folder", f.shards[i].path)
 			continue
 		}
 		info, err := e.Info()
 		if err != nil {
-			return bare(err)
+			return withoutPath(err)
 		}
 		f.mu.Lock()
-		f.keep(sum, info.Size())
+		f.record(sum, info.Size())
 		f.mu.Unlock()
 	}
-	return f.folders[i].sync()
+	return f.shards[i].sync()
 }
 
-// Open opens a content to read it. The error is fs.ErrNotExist if it is not
-// there. Without a hold the file may be unlinked meanwhile; the reader goes on.
+// Open opens a blob for reading. The error is fs.ErrNotExist if there is no such file.
+// Without a hold the file may be unlinked meanwhile, but stays readable.
 func (f *Files) Open(sum jobs.Value) (*os.File, error) {
 	file, err := os.Open(f.path(sum))
 	if err != nil {
-		return nil, fmt.Errorf("open a content: %w", bare(err))
+		return nil, fmt.Errorf("open blob: %w", withoutPath(err))
 	}
 	return file, nil
 }
 
-// All returns what is there, with sizes, in the order of the hashes. Files that
-// come or go meanwhile may be missing or included.
+// All yields the hash and size of each file, ordered by hash. Files that are added
+// or removed meanwhile may or may not be included.
 func (f *Files) All() iter.Seq2[jobs.Value, int64] {
 	return func(yield func(jobs.Value, int64) bool) {
-		for i := range f.kept {
+		for i := range f.sizes {
 			f.mu.Lock()
-			part := maps.Clone(f.kept[i])
+			part := maps.Clone(f.sizes[i])
 			f.mu.Unlock()
 			for _, sum := range slices.SortedFunc(maps.Keys(part), compare) {
 				if !yield(sum, part[sum]) {
@@ -171,37 +170,35 @@ func (f *Files) Bytes() int64 {
 	return f.bytes
 }
 
-// has reports whether the file is there.
 func (f *Files) has(sum jobs.Value) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	_, ok := f.kept[sum[0]][sum]
+	_, ok := f.sizes[sum[0]][sum]
 	return ok
 }
 
-// keep notes that the file is there; f.mu is locked.
-func (f *Files) keep(sum jobs.Value, size int64) {
-	f.bytes += size - f.kept[sum[0]][sum]
-	f.kept[sum[0]][sum] = size
+// record notes that the file exists. f.mu is held.
+func (f *Files) record(sum jobs.Value, size int64) {
+	f.bytes += size - f.sizes[sum[0]][sum]
+	f.sizes[sum[0]][sum] = size
 }
 
-// forget notes that the file is not there.
+// forget notes that the file does not exist.
 func (f *Files) forget(sum jobs.Value) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.bytes -= f.kept[sum[0]][sum]
-	delete(f.kept[sum[0]], sum)
+	f.bytes -= f.sizes[sum[0]][sum]
+	delete(f.sizes[sum[0]], sum)
 }
 
 func (f *Files) path(sum jobs.Value) string {
-	return filepath.Join(f.folders[sum[0]].path, sum.String())
+	return filepath.Join(f.shards[sum[0]].path, sum.String())
 }
 
 func compare(a, b jobs.Value) int { return bytes.Compare(a[:], b[:]) }
 
-// bare returns err without the names of files: they are values of jobs, which
-// stand in no log.
-func bare(err error) error {
+// withoutPath removes file names from err: they are job values, which must not be logged.
+func withoutPath(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return fmt.Errorf("%s: %w", e.Op, e.Err)
 	}

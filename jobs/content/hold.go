@@ -12,37 +12,37 @@ import (
 	"workmanager/jobs"
 )
 
-// Held is a content that is kept until Release, whether or not a row names it.
+// Held is a blob that is kept until Release, whether or not a row references it.
 type Held struct {
 	Sum   jobs.Value
 	Size  int64
-	Small []byte // the content itself if it has at most SmallBytes: then there is no file
+	Small []byte // the bytes of a blob of at most SmallBytes, which has no file
 
 	files    *Files
-	use      *use // nil for a small one
+	state    *blobState // nil for a small blob
 	released atomic.Bool
 }
 
-// use is what is known of a hash while somebody holds it or works on its file.
-type use struct {
-	// mu makes one step of each of these: put the file there, durably; look
-	// whether it is there, and hold it; look for holds and rows, and unlink it.
-	// It is held over that I/O, which concerns this one hash.
-	mu    sync.Mutex
-	holds int
-	named bool // a row was committed under one of the holds
-	look  bool // a row has gone since they began: look again when they end
+// blobState exists while a blob is held or its file is being changed.
+type blobState struct {
+	// mu makes each of these atomic: storing the file durably; checking that it
+	// exists and holding it; checking for references and unlinking it. mu is held
+	// across that I/O, which blocks only this blob.
+	mu           sync.Mutex
+	holds        int
+	isReferenced bool // a row was committed under one of the holds
+	recheck      bool // a row was dropped during the holds, so query the rows when they end
 
-	users int // holds, and those at mu or waiting for it; guarded by Files.mu
+	users int // holds, plus goroutines that have or await mu; guarded by Files.mu
 }
 
-// begin returns the use of a hash, locked.
-func (f *Files) begin(sum jobs.Value) *use {
+// lockBlob returns the locked state of a blob, and creates the state if necessary.
+func (f *Files) lockBlob(sum jobs.Value) *blobState {
 	f.mu.Lock()
-	u := f.uses[sum]
+	u := f.states[sum]
 	if u == nil {
-		u = &use{}
-		f.uses[sum] = u
+		u = &blobState{}
+		f.states[sum] = u
 	}
 	u.users++
 	f.mu.Unlock()
@@ -50,34 +50,34 @@ func (f *Files) begin(sum jobs.Value) *use {
 	return u
 }
 
-// end unlocks u. With the last user it is forgotten.
-func (f *Files) end(sum jobs.Value, u *use) {
+// unlockBlob unlocks u, and deletes the state after its last user.
+func (f *Files) unlockBlob(sum jobs.Value, u *blobState) {
 	u.mu.Unlock()
-	f.leave(sum, u)
+	f.dropUser(sum, u)
 }
 
-func (f *Files) leave(sum jobs.Value, u *use) {
+func (f *Files) dropUser(sum jobs.Value, u *blobState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if u.users--; u.users == 0 {
-		delete(f.uses, sum)
+		delete(f.states, sum)
 	}
 }
 
 // hold adds a hold; u is locked.
-func (f *Files) hold(sum jobs.Value, size int64, u *use) *Held {
+func (f *Files) hold(sum jobs.Value, size int64, u *blobState) *Held {
 	u.holds++
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	u.users++
-	return &Held{Sum: sum, Size: size, files: f, use: u}
+	return &Held{Sum: sum, Size: size, files: f, state: u}
 }
 
-// Hold keeps the file of a content from being unlinked until Release. It
-// returns false, and nothing to release, if the file is not there.
+// Hold keeps a blob's file from being unlinked until Release. It returns false
+// if the file does not exist.
 func (f *Files) Hold(sum jobs.Value) (*Held, bool) {
-	u := f.begin(sum)
-	defer f.end(sum, u)
+	u := f.lockBlob(sum)
+	defer f.unlockBlob(sum, u)
 	info, err := os.Stat(f.path(sum))
 	if err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -88,62 +88,60 @@ func (f *Files) Hold(sum jobs.Value) (*Held, bool) {
 	return f.hold(sum, info.Size(), u), true
 }
 
-// Named notes that a row that names the content was committed. The rows are
-// then not asked at the end of the hold, unless Dropped came since it began.
+// Named notes that a row referencing the blob was committed. Release can then skip
+// querying the rows, unless Dropped was called during the hold.
 func (h *Held) Named() {
-	if h.use == nil || h.released.Load() {
+	if h.state == nil || h.released.Load() {
 		return
 	}
-	h.use.mu.Lock()
-	defer h.use.mu.Unlock()
-	h.use.named = true
+	h.state.mu.Lock()
+	defer h.state.mu.Unlock()
+	h.state.isReferenced = true
 }
 
-// Release ends the hold. The last one unlinks the file if no row names it.
+// Release ends the hold. The last hold unlinks the file if no row references the blob.
 func (h *Held) Release() {
-	if h.use == nil || h.released.Swap(true) {
+	if h.state == nil || h.released.Swap(true) {
 		return
 	}
-	u := h.use
+	u := h.state
 	u.mu.Lock()
-	defer h.files.leave(h.Sum, u)
+	defer h.files.dropUser(h.Sum, u)
 	defer u.mu.Unlock()
 	if u.holds--; u.holds > 0 {
 		return
 	}
-	look := u.look || !u.named
-	u.look, u.named = false, false
-	if look && !jobs.Broken(jobs.RuleUnlinkAtEnd) {
-		if _, err := h.files.unlinkUnnamed(h.Sum); err != nil {
-			h.files.stays(err)
+	recheck := u.recheck || !u.isReferenced
+	u.recheck, u.isReferenced = false, false
+	if recheck && !jobs.Broken(jobs.RuleUnlinkAtEnd) {
+		if _, err := h.files.unlinkUnreferenced(h.Sum); err != nil {
+			h.files.logUnlinkError(err)
 		}
 	}
 }
 
-// Dropped unlinks those of the contents that no row names any more. Call it
-// after the commit that took the row. One that is held is looked at again when
-// its last hold ends. The unlinking is not synced: what a power loss brings back
-// goes with the next Sweep.
+// Dropped unlinks the given blobs unless a row still references them. Call it after
+// the commit that removed a reference. A held blob is checked again when its last hold
+// ends. Unlinking is not synced: Sweep removes any file that a power loss brings back.
 func (f *Files) Dropped(sums ...jobs.Value) {
-	var all sync.WaitGroup
-	for some := range slices.Chunk(sums, len(sums)/unlinkers+1) {
-		all.Go(func() {
-			for _, sum := range some {
+	var wg sync.WaitGroup
+	for chunk := range slices.Chunk(sums, len(sums)/unlinkers+1) {
+		wg.Go(func() {
+			for _, sum := range chunk {
 				if _, err := f.drop(sum); err != nil {
-					f.stays(err)
+					f.logUnlinkError(err)
 				}
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 }
 
-// unlinkers is how many files are unlinked at once: each may wait for the disk to discard
-// its blocks.
+// unlinkers is the number of concurrent unlinks. Each may wait for the disk to discard blocks.
 const unlinkers = 16
 
-// Sweep unlinks every file that no row names and nothing holds, and returns
-// how many. After an error the rest stay for the next time.
+// Sweep unlinks all files that are neither referenced nor held, and returns their
+// number. It stops at the first error.
 func (f *Files) Sweep() (removed int, err error) {
 	for sum := range f.All() {
 		if jobs.Broken(jobs.RuleSweepAtStart) {
@@ -161,36 +159,35 @@ func (f *Files) Sweep() (removed int, err error) {
 }
 
 func (f *Files) drop(sum jobs.Value) (gone bool, err error) {
-	u := f.begin(sum)
-	defer f.end(sum, u)
+	u := f.lockBlob(sum)
+	defer f.unlockBlob(sum, u)
 	if u.holds > 0 && !jobs.Broken(jobs.RuleHoldThenLook) {
-		u.look = true
+		u.recheck = true
 		return false, nil
 	}
-	return f.unlinkUnnamed(sum)
+	return f.unlinkUnreferenced(sum)
 }
 
-// unlinkUnnamed unlinks the file if it is there and no row names it. The use of
-// the hash is locked, without a hold.
-func (f *Files) unlinkUnnamed(sum jobs.Value) (gone bool, err error) {
+// unlinkUnreferenced unlinks the file if it exists and no row references it. The
+// blob's state is locked and has no holds.
+func (f *Files) unlinkUnreferenced(sum jobs.Value) (gone bool, err error) {
 	if !f.has(sum) {
 		return false, nil
 	}
 	named, err := f.opt.Named(sum)
 	if err != nil {
-		return false, fmt.Errorf("ask whether a row names a content: %w", err)
+		return false, fmt.Errorf("look up blob references: %w", err)
 	}
 	if named {
 		return false, nil
 	}
 	if err := os.Remove(f.path(sum)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("unlink a content: %w", bare(err))
+		return false, fmt.Errorf("unlink blob: %w", withoutPath(err))
 	}
 	f.forget(sum)
 	return true, nil
 }
 
-// stays logs that a file could not be unlinked.
-func (f *Files) stays(err error) {
-	f.opt.Log.Warn("a content without a job may stay until the next start", "err", err)
+func (f *Files) logUnlinkError(err error) {
+	f.opt.Log.Warn("cannot delete an unused blob; it may remain until the next start", "err", err)
 }

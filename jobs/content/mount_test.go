@@ -20,12 +20,12 @@ import (
 	"workmanager/jobs/content"
 )
 
-// The tests of this file use the real kernel: small file systems in a mount
-// namespace of their own, which vanish with the process, however it ends.
+// These tests mount small real file systems in a private mount namespace, which
+// disappears with the process.
 
 const roleVar = "WORKMANAGER_CONTENT_TEST_ROLE"
 
-// roles are what this test binary does in such a namespace, in an empty folder.
+// roles are the functions that this test binary can run in such a namespace.
 var roles = map[string]func(dir string) error{"power": losePower, "full": fillDisk}
 
 func TestMain(m *testing.M) {
@@ -42,11 +42,11 @@ func TestMain(m *testing.M) {
 
 const errNoMount = "cannot mount here"
 
-// inNamespace runs a role, or skips the test where there can be no mounts.
+// inNamespace runs a role, or skips the test if mounting is not possible.
 func inNamespace(t *testing.T, role string, tools ...string) {
 	t.Helper()
 	if os.Getuid() != 0 {
-		t.Skip("needs root, for mounts of its own")
+		t.Skip("needs root to mount")
 	}
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -59,7 +59,7 @@ func inNamespace(t *testing.T, role string, tools ...string) {
 	out, err := cmd.CombinedOutput()
 	switch {
 	case errors.Is(err, syscall.EPERM):
-		t.Skipf("needs mounts of its own: %v", err)
+		t.Skipf("needs a mount namespace: %v", err)
 	case strings.Contains(string(out), errNoMount):
 		t.Skipf("%s", out)
 	case err != nil:
@@ -75,8 +75,8 @@ func run(argv ...string) error {
 	return nil
 }
 
-// TestPowerLoss takes what is on the device when Receive returns, without the
-// page cache: the content is there, whole and under its name.
+// TestPowerLoss copies the device, bypassing the file system's cache, when Receive
+// returns. The copy must contain the complete blob.
 func TestPowerLoss(t *testing.T) {
 	inNamespace(t, "power", "mount", "mkfs.ext4", "cp")
 }
@@ -95,7 +95,7 @@ func losePower(dir string) error {
 	if err != nil {
 		return err
 	}
-	for i := range 5 { // a sync also writes what was done before it, so the last one counts
+	for i := range 5 { // a sync also flushes earlier writes, so check after each upload
 		h, err := f.Receive(context.Background(), bytes.NewReader(random(uint64(i), 1<<20)), 1<<20)
 		if err != nil {
 			return err
@@ -115,11 +115,11 @@ func losePower(dir string) error {
 		}
 		file, err := f.Open(h.Sum)
 		if err != nil {
-			return fmt.Errorf("content %d after the power loss: %w", i, err)
+			return fmt.Errorf("blob %d after the power loss: %w", i, err)
 		}
 		hash := sha512.New()
 		if n, err := io.Copy(hash, file); err != nil || jobs.Value(hash.Sum(nil)) != h.Sum {
-			return fmt.Errorf("content %d after the power loss: %d bytes, %v, and another hash", i, n, err)
+			return fmt.Errorf("blob %d after the power loss: wrong hash of %d bytes, %v", i, n, err)
 		}
 		if err := file.Close(); err != nil {
 			return err
@@ -128,8 +128,8 @@ func losePower(dir string) error {
 	return nil
 }
 
-// TestFullDisk uploads to a small file system that others fill and clear: each
-// upload is either whole, or refused for want of room and gone.
+// TestFullDisk uploads while another writer repeatedly fills the file system. Each
+// upload must either succeed, or be refused as disk full and leave no file.
 func TestFullDisk(t *testing.T) {
 	inNamespace(t, "full", "mount")
 }
@@ -163,7 +163,7 @@ func fillDisk(mnt string) error {
 
 	end := make(chan struct{})
 	filled := make(chan error, 1)
-	go func() { // it takes all of the disk again and again
+	go func() { // fill the disk repeatedly
 		for {
 			select {
 			case <-end:
@@ -197,7 +197,7 @@ func fillDisk(mnt string) error {
 		}
 	}
 
-	var names int // files of others, until there is no room for a name
+	var names int // use up all inodes
 	for ; err == nil; names++ {
 		err = os.WriteFile(filepath.Join(mnt, fmt.Sprint("other", names)), nil, 0o600)
 	}

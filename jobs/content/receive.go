@@ -14,29 +14,28 @@ import (
 	"workmanager/jobs"
 )
 
-// bufferBytes is written at once. It is the memory that an upload takes.
+// bufferBytes is the size of each write, and the memory that an upload uses.
 const bufferBytes = 256 << 10
 
-// behindBytes is from where on a content goes to the disk as it streams in: else every commit
-// would wait behind the sync at its end.
+// behindBytes is the size beyond which an upload is flushed as it streams in. Otherwise
+// database commits would wait behind one large final sync.
 const behindBytes = 8 * bufferBytes
 
 var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
-// Receive reads a content of at most max bytes from r and returns it held. It
-// is durable then, except for a small one, which is in Small. A content over a
-// limit, or without room, gets a *jobs.Error; it needs the room while it streams,
-// even if the same is there already. After any error nothing is left. The end of
-// ctx is noticed between two reads.
+// Receive stores a blob of at most max bytes from r, and returns a hold on it. The blob
+// is durable on return, unless it is small and therefore in Held.Small. Exceeding a limit
+// or the free space gives a *jobs.Error; an upload needs space even if the blob already
+// exists. No file is left after an error. Cancellation is noticed between reads.
 func (f *Files) Receive(ctx context.Context, r io.Reader, max int64) (*Held, error) {
 	return f.receive(ctx, r, max, false)
 }
 
-// ReceiveCopy is Receive for a content that the peer has accepted. Only the disk limits it:
-// an output that had to wait for room would keep the input that takes the room.
+// ReceiveCopy is Receive for a blob that the peer has accepted. MaxBytes does not apply: an
+// output waiting for space would keep its job open, and so the input that occupies the space.
 func (f *Files) ReceiveCopy(ctx context.Context, r io.Reader, size int64) (*Held, error) {
 	if room, err := f.room(0, true); err == nil && size > SmallBytes && size > room.left {
-		return nil, f.noRoom(room) // before it is sent
+		return nil, f.noRoom(room) // fail before the transfer
 	}
 	return f.receive(ctx, r, size, true)
 }
@@ -66,18 +65,18 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, copied bool
 		if h.Size == p.size {
 			return h, nil
 		}
-		h.Release() // damaged: it is replaced
+		h.Release() // the file is damaged, so replace it
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("receive a content: %w", err)
+		return nil, fmt.Errorf("receive blob: %w", err)
 	}
 	if err := p.file.Sync(); err != nil {
-		return nil, explain("write a content", err)
+		return nil, wrapDiskError("write blob", err)
 	}
-	return p.place(sum)
+	return p.commit(sum)
 }
 
-// input is what a caller sends.
+// input reads an upload under a size limit and a context.
 type input struct {
 	ctx  context.Context
 	r    io.Reader
@@ -86,11 +85,11 @@ type input struct {
 	end  bool
 }
 
-// fill reads until b is full. The error is io.EOF if the content has ended.
+// fill reads until b is full. The error is io.EOF at the end of the upload.
 func (in *input) fill(b []byte) (n int, err error) {
 	for n < len(b) && !in.end {
 		if err := in.ctx.Err(); err != nil {
-			return n, fmt.Errorf("receive a content: %w", err)
+			return n, fmt.Errorf("receive blob: %w", err)
 		}
 		m, err := in.r.Read(b[n:])
 		n += m
@@ -98,7 +97,7 @@ func (in *input) fill(b []byte) (n int, err error) {
 			return n, tooLarge(in.max)
 		}
 		if in.end = err == io.EOF; err != nil && !in.end {
-			return n, fmt.Errorf("receive a content: %w", err)
+			return n, fmt.Errorf("receive blob: %w", err)
 		}
 	}
 	if in.end {
@@ -108,25 +107,25 @@ func (in *input) fill(b []byte) (n int, err error) {
 }
 
 func tooLarge(max int64) error {
-	return jobs.Errorf(jobs.CodeTooLarge, "the content is larger than %s: send less, or raise --max-input-bytes", words(max))
+	return jobs.Errorf(jobs.CodeTooLarge, "the upload is larger than %s: send less, or raise --max-input-bytes", formatSize(max))
 }
 
-// partial is a content on its way to the disk.
+// partial is an upload in a temporary file.
 type partial struct {
-	files  *Files
-	file   *os.File
-	size   int64 // written, and counted in Files.coming
-	copied bool  // see ReceiveCopy
-	named  bool  // it has got the name of its content
+	files       *Files
+	file        *os.File
+	size        int64 // bytes written, counted in Files.reserved
+	copied      bool  // see ReceiveCopy
+	isCommitted bool  // the file was renamed to its hash
 }
 
 func (f *Files) newPartial() (*partial, error) {
 	if err := f.prepare(); err != nil {
-		return nil, explain("make a folder for contents", err)
+		return nil, wrapDiskError("create blob directory", err)
 	}
 	file, err := os.CreateTemp(filepath.Join(f.dir, tmpName), "")
 	if err != nil {
-		return nil, explain("create a file for a content", err)
+		return nil, wrapDiskError("create blob file", err)
 	}
 	return &partial{files: f, file: file}, nil
 }
@@ -150,63 +149,63 @@ func (p *partial) copy(in *input, head []byte) (jobs.Value, error) {
 			err = writeBehind(p.file)
 		}
 		if err != nil {
-			return jobs.Value{}, explain("write a content", err)
+			return jobs.Value{}, wrapDiskError("write blob", err)
 		}
 		hash.Write(b)
 	}
 	return jobs.Value(hash.Sum(nil)), nil
 }
 
-// place gives the file the name of its content, durably, and holds it. If
-// another upload of the same content was faster, its file stays.
-func (p *partial) place(sum jobs.Value) (*Held, error) {
+// commit durably renames the file to its hash, and returns a hold. If a concurrent
+// upload of the same blob finished first, that file is used.
+func (p *partial) commit(sum jobs.Value) (*Held, error) {
 	f := p.files
-	u := f.begin(sum)
-	defer f.end(sum, u)
-	name, folder := f.path(sum), &f.folders[sum[0]]
+	u := f.lockBlob(sum)
+	defer f.unlockBlob(sum, u)
+	name, shard := f.path(sum), &f.shards[sum[0]]
 	if info, err := os.Stat(name); err == nil && info.Size() == p.size {
 		return f.hold(sum, p.size, u), nil
 	}
-	if err := folder.make(); err != nil {
-		return nil, explain("create a folder for contents", err)
+	if err := shard.create(); err != nil {
+		return nil, wrapDiskError("create blob directory", err)
 	}
 	if err := os.Rename(p.file.Name(), name); err != nil {
-		return nil, explain("name a content", err)
+		return nil, wrapDiskError("rename blob", err)
 	}
-	if err := folder.sync(); err != nil {
-		err = explain("name a content", err)
+	if err := shard.sync(); err != nil {
+		err = wrapDiskError("sync blob directory", err)
 		if rm := os.Remove(name); rm != nil {
-			err = errors.Join(err, bare(rm))
+			err = errors.Join(err, withoutPath(rm))
 		}
 		f.forget(sum)
 		return nil, err
 	}
-	p.settle(sum)
+	p.markStored(sum)
 	if info, err := p.file.Stat(); err == nil {
-		f.matched(sum, info)
+		f.markChecked(sum, info)
 	}
 	return f.hold(sum, p.size, u), nil
 }
 
-// settle turns the room of the partial file into that of a content.
-func (p *partial) settle(sum jobs.Value) {
-	p.named = true
+// markStored moves the file's bytes from reserved to stored.
+func (p *partial) markStored(sum jobs.Value) {
+	p.isCommitted = true
 	p.files.mu.Lock()
 	defer p.files.mu.Unlock()
-	p.files.coming -= p.size
-	p.files.keep(sum, p.size)
+	p.files.reserved -= p.size
+	p.files.record(sum, p.size)
 }
 
-// remove closes the file, and deletes it if it is still a partial one.
+// remove closes the file, and deletes it unless it was committed.
 func (p *partial) remove() {
 	_ = p.file.Close() // it was synced, or is not wanted
-	if p.named {
+	if p.isCommitted {
 		return
 	}
 	if err := os.Remove(p.file.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		p.files.opt.Log.Warn("a partial upload stays until the next start", "err", bare(err))
+		p.files.opt.Log.Warn("cannot delete a partial upload; it remains until the next start", "err", withoutPath(err))
 	}
 	p.files.mu.Lock()
 	defer p.files.mu.Unlock()
-	p.files.coming -= p.size
+	p.files.reserved -= p.size
 }

@@ -16,9 +16,8 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// TestFilesFollowRows runs jobs that share a few contents: they submit, give up,
-// and end, all at once. No row ever names a content that is not there, and after
-// each round the disk has the files that a row names or somebody holds, no others.
+// TestFilesFollowRows concurrently submits, abandons and ends jobs that share three blobs. No
+// row may reference a missing blob, and after each round exactly the referenced or held blobs exist.
 func TestFilesFollowRows(t *testing.T) {
 	for seed := range uint64(tier.Of(4, 40)) {
 		followRows(t, seed)
@@ -31,7 +30,7 @@ func followRows(t *testing.T, seed uint64) {
 	r := newRows()
 	f := open(t, dir, content.Options{Named: func(sum jobs.Value) (bool, error) {
 		named, err := r.named(sum)
-		runtime.Gosched() // a database takes its time
+		runtime.Gosched() // as a database query would
 		return named, err
 	}})
 	var data [3][]byte
@@ -40,9 +39,9 @@ func followRows(t *testing.T, seed uint64) {
 		data[i] = random(uint64(i), content.SmallBytes+1+i)
 		sums[i] = sha512.Sum512(data[i])
 	}
-	held := make([][]*content.Held, clients) // what each keeps beyond a round
+	held := make([][]*content.Held, clients) // holds that outlast a round
 	for round := range rounds {
-		together(clients, func(client int) {
+		concurrently(clients, func(client int) {
 			rng := rand.New(rand.NewPCG(seed, uint64(round*clients+client)))
 			for range steps {
 				i := rng.IntN(len(data))
@@ -69,7 +68,7 @@ func followRows(t *testing.T, seed uint64) {
 					if rng.IntN(4) > 0 {
 						r.add(h.Sum, 1)
 						if _, err := os.Stat(filepath.Join(dir, h.Sum.String()[:2], h.Sum.String())); err != nil {
-							t.Errorf("seed %d, round %d: a row names a content that is not there", seed, round)
+							t.Errorf("seed %d, round %d: a row references a missing blob", seed, round)
 						}
 						if rng.IntN(4) > 0 {
 							h.Named()
@@ -109,23 +108,21 @@ func followRows(t *testing.T, seed uint64) {
 		}
 	}
 	f.Dropped(sums[:]...)
-	nothingLeft(t, f, dir)
+	checkEmpty(t, f, dir)
 }
 
-// TestEndOfHold: a file without a row goes with the last hold, and the rows are
-// asked only if there is a reason.
-func TestEndOfHold(t *testing.T) {
+func TestRelease_unlinksUnreferencedFileAndQueriesOnlyIfNeeded(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		steps string // r: a row is committed, n: Named, d: the row is dropped
 		stays bool
 		asked int
 	}{
-		{name: "given up", steps: "", asked: 1},
-		{name: "named", steps: "rn", stays: true},
-		{name: "named and not said", steps: "r", stays: true, asked: 1},
+		{name: "abandoned", steps: "", asked: 1},
+		{name: "committed", steps: "rn", stays: true},
+		{name: "committed without Named", steps: "r", stays: true, asked: 1},
 		{name: "dropped while held", steps: "rnd", asked: 1},
-		{name: "dropped before it is said", steps: "rdn", asked: 1},
+		{name: "dropped before Named", steps: "rdn", asked: 1},
 		{name: "dropped, another row left", steps: "rrnd", stays: true, asked: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -161,8 +158,7 @@ func TestEndOfHold(t *testing.T) {
 	}
 }
 
-// TestRowsUnknown: while the rows cannot be read, no file goes.
-func TestRowsUnknown(t *testing.T) {
+func TestFiles_keepsFilesWhileRowsAreUnreadable(t *testing.T) {
 	dir := t.TempDir()
 	unknown := errors.New("the database is closed")
 	f := open(t, dir, content.Options{Named: func(jobs.Value) (bool, error) { return false, unknown }})

@@ -70,11 +70,10 @@ func (e *Executor[T]) Add(c Chain[T]) bool {
 	return true
 }
 
-// Advance takes the active chains on by the same number of steps: at most steps, and
-// no further than the end of the one that ends first. Where that is faster for all,
-// some of them wait, each in its turn. It returns the hashes computed over all
-// chains. If a kernel panics, every chain is at a right place, and those that were not
-// reached are where they were.
+// Advance advances the active chains by the same number of steps: at most steps, and
+// no further than the first chain's end. If it is faster overall, chains take turns to
+// wait. Advance returns the total number of hashes computed. If a kernel panics, every
+// chain is left at a valid position, and chains that were not reached are unchanged.
 func (e *Executor[T]) Advance(steps uint64) uint64 {
 	if e.active == 0 {
 		return 0

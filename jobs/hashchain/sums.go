@@ -10,19 +10,19 @@ import (
 	"sync"
 )
 
-// blocksFunc takes the hashes of four messages on by n blocks each.
+// blocksFunc advances four SHA-512 states by n blocks each.
 type blocksFunc func(st *[8][4]uint64, data *[4]*byte, n uint64)
 
-// initial is the state that SHA-512 begins with (FIPS 180-4, 5.3.5).
+// initial is the initial SHA-512 state (FIPS 180-4, 5.3.5).
 var initial = [8]uint64{
 	0x6a09e667f3bcc908, 0xbb67ae8584caa73b, 0x3c6ef372fe94f82b, 0xa54ff53a5f1d36f1,
 	0x510e527fade682d1, 0x9b05688c2b3e6c1f, 0x1f83d9abfb41bd6b, 0x5be0cd19137e2179,
 }
 
-// Message is bytes to hash, and what [Sums] has found.
+// Message is an input of [Sums], and receives the result.
 type Message struct {
 	Data io.Reader
-	Size int64 // so much of Data counts; less is io.ErrUnexpectedEOF
+	Size int64 // bytes to read from Data; fewer is io.ErrUnexpectedEOF
 
 	Sum [64]byte // SHA-512
 	Err error
@@ -30,8 +30,8 @@ type Message struct {
 
 var pieces = sync.Pool{New: func() any { return new([4][pieceBytes]byte) }}
 
-// Sums hashes messages, four at a time where the machine can and their sizes keep the lanes
-// filled.
+// Sums hashes the messages. It hashes four at a time if the CPU has a vector kernel and
+// the sizes are similar enough to keep the lanes busy.
 func Sums(messages []*Message) {
 	bufs := pieces.Get().(*[4][pieceBytes]byte)
 	defer pieces.Put(bufs)
@@ -41,7 +41,7 @@ func Sums(messages []*Message) {
 		total += m.Size
 	}
 	blocks := blocksKernel()
-	// A lane has less than half the speed of crypto/sha512: three must be busy for a gain.
+	// A lane is less than half as fast as crypto/sha512, so three must be busy for a gain.
 	for ; len(left) > 0 && (blocks == nil || 3*left[0].Size > total); left = left[1:] {
 		total -= left[0].Size
 		left[0].sumAlone(bufs[0][:])
@@ -72,7 +72,7 @@ func sumInLanes(blocks blocksFunc, left []*Message, bufs *[4][pieceBytes]byte) {
 					st[w][l] = v
 				}
 			}
-			data[l] = &bufs[l][0] // an idle lane hashes what lies there
+			data[l] = &bufs[l][0] // an idle lane hashes stale bytes
 			if len(s.piece) > 0 {
 				data[l], n, busy = &s.piece[0], min(n, len(s.piece)), true
 			}
@@ -84,7 +84,7 @@ func sumInLanes(blocks blocksFunc, left []*Message, bufs *[4][pieceBytes]byte) {
 		for l := range lanes {
 			if s := &lanes[l]; len(s.piece) > 0 {
 				s.piece = s.piece[n:]
-				for w := range st { // after the last block it is the hash
+				for w := range st { // the state after the last block is the hash
 					binary.BigEndian.PutUint64(s.message.Sum[8*w:], st[w][l])
 				}
 			}
@@ -101,14 +101,14 @@ type stream struct {
 }
 
 func newStream(m *Message) stream {
-	const least = 1 + 16 // the mark and the length
+	const least = 1 + 16 // the 0x80 byte and the length
 	padding := make([]byte, least+(-m.Size-least)&(sha512.BlockSize-1))
 	padding[0] = 0x80
 	binary.BigEndian.PutUint64(padding[len(padding)-8:], uint64(m.Size)*8)
 	return stream{message: m, padded: io.MultiReader(io.LimitReader(m.Data, m.Size), bytes.NewReader(padding)), unread: m.Size + int64(len(padding))}
 }
 
-// fill reports whether there are blocks to hash, and reads some if it has to.
+// fill reads the next piece if necessary, and reports whether there are blocks to hash.
 func (s *stream) fill(buf []byte) bool {
 	if len(s.piece) == 0 && s.unread > 0 {
 		s.piece = buf[:min(int64(len(buf)), s.unread)]

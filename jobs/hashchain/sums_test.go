@@ -11,7 +11,7 @@ import (
 	"testing/iotest"
 )
 
-// FuzzSums: each hash is that of crypto/sha512, whatever is in the other lanes or fails there.
+// FuzzSums compares with crypto/sha512, with read errors in some lanes.
 func FuzzSums(f *testing.F) {
 	for seed := range uint64(300) {
 		f.Add(seed)

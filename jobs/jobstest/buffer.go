@@ -6,8 +6,7 @@ import (
 	"sync"
 )
 
-// Buffer is a bytes.Buffer that is read while it is written: a log, or the output of
-// a process.
+// Buffer is a bytes.Buffer that is safe for concurrent use, for logs and process output.
 type Buffer struct {
 	mu sync.Mutex // guards b
 	b  bytes.Buffer
@@ -31,7 +30,7 @@ func (b *Buffer) Reset() {
 	b.b.Reset()
 }
 
-// Pieces reads as Text in pieces, each up to a byte longer than its cut, then the rest.
+// Pieces is a reader of Text. Read i returns at most Cuts[i]+1 bytes; later reads are unlimited.
 type Pieces struct{ Text, Cuts []byte }
 
 func (c *Pieces) Read(p []byte) (int, error) {

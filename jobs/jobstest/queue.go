@@ -18,7 +18,7 @@ type Queue interface {
 	Report(context.Context, jobs.Worker, []jobs.Report) ([]jobs.Verdict, error)
 }
 
-// Fresh is a job that is nowhere yet. Its data is its ID.
+// Fresh returns a new hash job whose data is its ID.
 func Fresh(t testing.TB, iterations uint64, priority int) jobs.Job {
 	t.Helper()
 	id, err := jobs.NewID(time.Now(), rand.Reader)
@@ -32,7 +32,7 @@ func Fresh(t testing.TB, iterations uint64, priority int) jobs.Job {
 	return j
 }
 
-// Far is a worker in another process.
+// Far returns the remote worker "far" with the given instance ID.
 func Far(instance string) jobs.Worker {
 	return jobs.Worker{Name: "far", Instance: instance, Cores: 1}
 }
@@ -50,7 +50,7 @@ func LeaseTo(t testing.TB, q Queue, w jobs.Worker) (jobs.Lease, bool) {
 	return got[0], true
 }
 
-// Says reports one thing and returns the verdict.
+// Says sends one report and returns the verdict.
 func Says(t testing.TB, q Queue, w jobs.Worker, l jobs.Lease, kind jobs.ReportKind, done uint64, v jobs.Value) jobs.Verdict {
 	t.Helper()
 	got, err := q.Report(t.Context(), w, []jobs.Report{{
@@ -77,7 +77,7 @@ func Enqueue(t testing.TB, q Queue, n, priority int) []jobs.ID {
 	return ids
 }
 
-// ValueAt returns the value of a chain after so many iterations, or a wrong one.
+// ValueAt returns a chain's value after done iterations. If right is false, one bit is flipped.
 func ValueAt(v1 jobs.Value, done uint64, right bool) jobs.Value {
 	v := ComputeOn(v1, 1, done)
 	if !right {
@@ -86,7 +86,7 @@ func ValueAt(v1 jobs.Value, done uint64, right bool) jobs.Value {
 	return v
 }
 
-// ComputeOn computes a chain on.
+// ComputeOn advances the chain value v from iteration from to iteration to.
 func ComputeOn(v jobs.Value, from, to uint64) jobs.Value {
 	e := hashchain.NewExecutor[int](1)
 	e.Add(hashchain.Chain[int]{Done: from, Iterations: to, Value: v})
@@ -98,13 +98,12 @@ func ComputeOn(v jobs.Value, from, to uint64) jobs.Value {
 	}
 }
 
-// Value computes the value of a job of these tests, whose data is its ID.
+// Value returns the value of a job created by Fresh.
 func Value(id jobs.ID, iterations uint64) jobs.Value {
 	return hashchain.Value(id[:], iterations)
 }
 
-// Checkpoints is the checkpoints of a job of these tests from the from-th to the
-// to-th, exclusive.
+// Checkpoints returns the checkpoints [from, to) of a job created by Fresh.
 func Checkpoints(id jobs.ID, iterations uint64, keep, from, to int) (r jobs.Rungs) {
 	for i := from; i < to; i++ {
 		r = r.Add(Value(id, jobs.RungAt(iterations, keep, i)))
@@ -112,5 +111,5 @@ func Checkpoints(id jobs.ID, iterations uint64, keep, from, to int) (r jobs.Rung
 	return r
 }
 
-// Elsewhere is a worker in another process.
+// Elsewhere returns a remote worker with the given name.
 func Elsewhere(name string) jobs.Worker { return jobs.Worker{Name: name, Instance: "1", Cores: 1} }

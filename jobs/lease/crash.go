@@ -8,31 +8,28 @@ import (
 	"workmanager/jobs"
 )
 
-// A worker that vanishes with many jobs is weak evidence against any one of
-// them: most often its machine is at fault, and one that crashes again and
-// again would make all of them fail. So a machine counts once against a job,
-// and gets fewer jobs each time.
+// A worker that crashes with many jobs is weak evidence against any single job.
+// Usually the machine is at fault, and repeated crashes would fail all its jobs.
+// So each machine counts only once against a job, and gets fewer jobs after each crash.
 
-// crash is the last time that a worker vanished.
+// crash is a worker's most recent crash.
 type crash struct {
 	at    time.Time
-	held  int // jobs that it held
-	times int // crashes in a row, each within recentCrash of the one before
+	held  int // leases at the time
+	times int // consecutive crashes, each within recentCrash of the previous
 }
 
-// recentCrash is how long a crash is remembered. A worker that lives longer is
-// treated like any other.
+// recentCrash is how long a crash is remembered.
 const recentCrash = time.Minute
 
-// aloneLosses is how often the same worker must vanish with a job, and with no
-// other, to count against the job once more. Otherwise a job that crashes the
-// only worker would never fail.
+// aloneLosses is how often a worker must crash while holding only one job to count
+// against the job again. Otherwise a job that crashes the only worker would never fail.
 const aloneLosses = 5
 
-// nameOf returns the name of a worker, which its processes have in common.
+// nameOf returns the part of a worker's identity that is the same across restarts.
 func nameOf(worker string) string { return jobs.SubjectOf(worker).Worker }
 
-// recordLoss records that the holder of a job vanished, and whether it held no other.
+// recordLoss records that the job's worker crashed. alone means that the worker held no other job.
 func (e *entry) recordLoss(worker string, alone bool) {
 	p, name := e.history(), nameOf(worker)
 	if e.progress.Done > e.start.Done {
@@ -53,7 +50,7 @@ func (t *Table) Blamed(id jobs.ID) bool {
 	return e != nil && e.past != nil && e.past.blamed
 }
 
-// recordCrash records that a worker vanished with so many jobs.
+// recordCrash records that a worker crashed while holding held leases.
 func (t *Table) recordCrash(now time.Time, worker string, held int) {
 	for name, c := range t.crashes {
 		if now.Sub(c.at) >= recentCrash {
@@ -64,8 +61,8 @@ func (t *Table) recordCrash(now time.Time, worker string, held int) {
 	t.crashes[nameOf(worker)] = crash{now, held, c.times + 1}
 }
 
-// maxNewLeases returns how many more jobs a worker may lease: any number, unless it
-// vanished more than once recently. Then it may hold half of what it held.
+// maxNewLeases returns how many more jobs a worker may lease. After two recent crashes a
+// worker may hold half as many as at its last crash; otherwise there is no limit.
 func (t *Table) maxNewLeases(now time.Time, worker string) int {
 	if len(t.crashes) == 0 {
 		return math.MaxInt

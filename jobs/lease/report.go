@@ -6,20 +6,20 @@ import (
 	"workmanager/jobs"
 )
 
-// Applied is the effect of a report on the table, and what must follow.
+// Applied is the effect of a report on the table, and the caller's next steps.
 type Applied struct {
-	Lost  bool // the lease is not valid: nothing has changed
+	Lost  bool // the lease is not valid, so nothing changed
 	Waits bool // the job is queued again, for another worker
-	Save  bool // the row has to be updated, with Fact
+	Save  bool // the caller must update the row with Fact
 
-	// Gained is the iterations since the last report under the lease. They were
-	// computed from From, whose Done is 0 if that is not known; Keep is how
-	// many checkpoints the job keeps.
+	// Gained is the number of iterations since the lease's last report, computed
+	// starting at From. From.Done is 0 if unknown. Keep is the number of
+	// checkpoints that the job keeps.
 	Gained uint64
 	From   jobs.Progress
 	Keep   uint16
 	Done   uint64  // of the job, before the report
-	Origin *Origin // of a value: how the job reached the start of its lease, nil if that was v1
+	Origin *Origin // for a value: how the job reached the start of the lease; nil if it started at v1
 
 	known                       bool // the table has the job
 	attempts, restarts, retries uint32
@@ -28,20 +28,20 @@ type Applied struct {
 	kept                        jobs.Rungs
 }
 
-// Origin is the claims of the leases before one, and where that one started:
-// Done is 0 if it is not known.
+// Origin has the claims of the earlier leases, and the point where the current lease
+// started. Start.Done is 0 if unknown.
 type Origin struct {
 	Trail []Claim
 	Start jobs.Progress
 }
 
 // Apply applies a worker's report to the table. Progress is saved at most once
-// an interval, and when the job is handed back.
+// per interval, and when the job is handed back.
 func (t *Table) Apply(now time.Time, worker string, r *jobs.Report, interval time.Duration) Applied {
 	var a Applied
 	e, held := t.entries[r.ID], t.held(r.LeaseRef)
 	if held != nil && held.holder != worker && r.Kind != jobs.ReportValue {
-		return Applied{Lost: true} // the number of a lease is easily guessed
+		return Applied{Lost: true} // lease numbers are easy to guess
 	}
 	if e != nil {
 		a = Applied{
@@ -87,10 +87,10 @@ func (t *Table) applyValue(now time.Time, worker string, r *jobs.Report, a *Appl
 		return
 	}
 	a.Save = true
-	if e := t.entries[r.ID]; e != nil && e.holder == worker { // its lease lasts while the value is written
+	if e := t.entries[r.ID]; e != nil && e.holder == worker { // keep the lease while the value is written
 		t.Renew(now, r.LeaseRef, reached, r.Rate)
 	}
-	if e := t.entries[r.ID]; stands && e.v1 == r.V1 && e.iterations == r.Iterations { // else it was reported for other work
+	if e := t.entries[r.ID]; stands && e.v1 == r.V1 && e.iterations == r.Iterations { // otherwise the report is for different work
 		a.From = reached
 	}
 	if trail, start := t.Trail(r.LeaseRef, worker); start.Done != 1 {
@@ -101,9 +101,9 @@ func (t *Table) applyValue(now time.Time, worker string, r *jobs.Report, a *Appl
 // Fact returns a job's row with the report applied, and whether that changes it.
 func (a *Applied) Fact(r *jobs.Report, j jobs.Job, now func() time.Time) (jobs.Job, bool) {
 	switch {
-	case r.Kind == jobs.ReportFailure && j.Retries != a.retries: // it has failed and was retried since
+	case r.Kind == jobs.ReportFailure && j.Retries != a.retries: // the job has since failed and been retried
 		return j, false
-	case r.Kind != jobs.ReportFailure && (!r.Of(j) || a.known && j.Restarts > a.restarts): // a row that was rolled back accepts nothing that started before
+	case r.Kind != jobs.ReportFailure && (!r.Of(j) || a.known && j.Restarts > a.restarts): // a rollback invalidates earlier leases
 		return j, false
 	}
 	j.Attempts = max(j.Attempts, a.attempts)

@@ -83,7 +83,7 @@ func Of(j jobs.Job, node string) (Receipt, error) {
 		return Receipt{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s was purged: its value is erased, and there is no receipt for it", j.ID)
 	}
 	if j.Rank != jobs.Completed {
-		return Receipt{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s is not completed: there is a receipt when it has a value", j.ID)
+		return Receipt{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s is not completed: only completed jobs have a receipt", j.ID)
 	}
 	ladder := j.Ladder()
 	kept := ladder[1 : 1+j.Rungs.Len()]
@@ -164,7 +164,7 @@ func (r Receipt) Sign(key ed25519.PrivateKey) (Signed, error) {
 
 // ErrSignature means that a receipt was not signed with the key that it names,
 // or was changed afterwards.
-var ErrSignature = errors.New("the signature is not that of this receipt by this key")
+var ErrSignature = errors.New("the signature does not match this receipt and key")
 
 // Check returns ErrSignature unless the owner of the receipt's public key
 // signed it as it is. The caller must know whose key that is.
@@ -217,7 +217,7 @@ func (s *Signed) UnmarshalJSON(text []byte) error {
 		return fmt.Errorf("receipt: %w", err)
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return errors.New("receipt: something follows it")
+		return errors.New("receipt: unexpected trailing data")
 	}
 	r, err := w.receipt()
 	if err == nil {
@@ -256,7 +256,7 @@ func (w *wire) receipt() (s Signed, err error) {
 	}{{"created_at", w.CreatedAt, &s.CreatedAt}, {"finished_at", w.FinishedAt, &s.FinishedAt}} {
 		at, err := time.Parse(layout, f.text)
 		if err != nil || at.Format(layout) != f.text {
-			return s, fmt.Errorf("%s: %s is no instant such as %s", f.name, strconv.Quote(f.text), layout)
+			return s, fmt.Errorf("%s: %s is not a time such as %s", f.name, strconv.Quote(f.text), layout)
 		}
 		*f.to = at
 	}

@@ -17,7 +17,7 @@ import (
 
 // A version of a job that the peer has sent takes effect when the contents that it names are
 // here. Until then it is parked, beside the row in effect. The rules, and why each of them is
-// needed: jobs/want.go and node/sim.
+// needed: jobs/rulenames.go and node/sim.
 
 // parking is what the writer knows of parked versions.
 type parking struct {

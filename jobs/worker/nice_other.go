@@ -6,5 +6,5 @@ import "errors"
 
 // lowerPriority returns an error: on this system a thread has no priority of its own.
 func lowerPriority() error {
-	return errors.New("threads have no priority of their own on this system")
+	return errors.New("this system has no per-thread priorities")
 }

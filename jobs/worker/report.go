@@ -57,7 +57,7 @@ func (w *worker) reportLoop(calls, drain context.Context) {
 		default:
 		}
 		if draining && drain.Err() != nil {
-			w.log.Warn("leases not handed back in time, they expire at their home", "count", len(ended))
+			w.log.Warn("leases not released in time, they will expire", "count", len(ended))
 			return
 		}
 		ended = w.collect(ended)
@@ -188,7 +188,7 @@ func (s *batchBisector) worked() { s.most, s.taken = min(maxReport, 2*s.most), t
 // refused drops a lease after a report on it was rejected by itself: the lease
 // ends at its home.
 func (w *worker) refused(e entry, err error) {
-	w.log.Error("report rejected and dropped, its lease ends at its home", "job", e.held.lease.ID, "iterations", e.held.lease.Iterations, "err", err)
+	w.log.Error("report rejected and dropped, its lease will expire", "job", e.held.lease.ID, "iterations", e.held.lease.Iterations, "err", err)
 	w.mu.Lock()
 	if e.kind == jobs.ReportProgress {
 		w.drop(e.held)

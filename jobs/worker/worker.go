@@ -42,14 +42,14 @@ type Config struct {
 	// HeartbeatInterval is how often every held lease is renewed, with its
 	// progress; 0: 3 s. It must be well below the TTL of a lease.
 	HeartbeatInterval time.Duration
-	// IdleTimeout ends Run after so long without a lease; 0: never. A Source
+	// IdleTimeout ends Run after this long without a lease; 0 means never. A Source
 	// that is a Director may lengthen or shorten it.
 	IdleTimeout time.Duration
 	// LastBusy, unless nil, returns when the process last had other work than
 	// chains: it has been idle since then at most.
 	LastBusy func() time.Time
 	// CutoffTimeout ends Run, with ErrCutOff, when every call to the Source has
-	// failed for so long; 0: never.
+	// failed for this long; 0 means never.
 	CutoffTimeout time.Duration
 	// Measure takes some 40 ms at the start to find out which kernels are fastest
 	// here and the rate of a core, so that the Source knows it from the first
@@ -351,7 +351,7 @@ func (w *worker) applyOrders() {
 		return
 	}
 	if drain, _ := w.director.Orders(w.cfg.IdleTimeout); drain && !w.draining.Swap(true) {
-		w.log.Info("ordered to drain: handing back all leases")
+		w.log.Info("ordered to drain: releasing all leases")
 		w.stopLeasing()
 	}
 }

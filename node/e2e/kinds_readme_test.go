@@ -66,7 +66,7 @@ func TestKindsReadme(t *testing.T) {
 	lost := 0
 	for _, j := range list.Jobs {
 		for _, try := range n.job(j.ID).Tries {
-			if strings.Contains(try.Error, "nothing was heard") {
+			if strings.Contains(try.Error, "the lease expired") {
 				lost++
 			}
 		}

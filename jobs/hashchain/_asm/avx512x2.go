@@ -8,19 +8,19 @@ import (
 	"github.com/mmcloughlin/avo/reg"
 )
 
-// The kernel of 16 chains, for cores with four vector ports whose instructions take
-// two cycles (Zen 5): one group of 8 lanes cannot keep those ports busy, since each
-// instruction waits for the one before it. Two groups can, half a step apart: while one
-// is in rounds 0 to 39 the other is in rounds 40 to 79, so light rounds meet heavy ones,
-// and the loop is half a step long. That matters: 17 KB of code fit the core's cache of
-// decoded instructions, twice as much does not and takes half as long again.
+// This is the 16-chain kernel, for cores with four vector ports and a latency of two
+// cycles (Zen 5). One group of 8 lanes cannot keep those ports busy, since each
+// instruction depends on the previous one. Two groups can, half a step apart: the early
+// group runs rounds 0 to 39 while the late group runs rounds 40 to 79. Light rounds then
+// overlap heavy rounds, and the loop is only half a step long. Its 17 KB fit the micro-op
+// cache; twice as much code does not, and runs 50% longer.
 //
-// Each group has 8 registers of state and 8 for what is between; its schedule is a ring
-// of 16 rows in the frame, read as memory operands.
+// Each group has 8 state registers and 8 temporary registers. Its message schedule is a
+// ring of 16 rows in the stack frame, read as memory operands.
 
 const ringRow = 64 // 8 lanes
 
-// unit is where a core runs an instruction.
+// unit is the set of ports that can execute an instruction.
 type unit int
 
 const (
@@ -30,8 +30,8 @@ const (
 	stores
 )
 
-// placed is an instruction with what it reads and writes: registers 0 to 31, and rows of
-// the two rings from ring on.
+// placed is an instruction with its inputs and outputs. Numbers 0 to 31 are registers;
+// ring and above are the rows of the two rings.
 type placed struct {
 	emit   func()
 	unit   unit
@@ -48,7 +48,7 @@ type group struct {
 	rows  reg.Register // of its ring
 	first int          // its ring's first row
 	state [8]int       // the registers of a to h
-	free  []int        // registers for what is between, in the order in which they came free
+	free  []int        // unused temporary registers, in the order they were freed
 	code  []placed
 }
 
@@ -60,7 +60,7 @@ func (g *group) take() int {
 
 func (g *group) release(r ...int) { g.free = append(g.free, r...) }
 
-// row is where word t of the schedule is.
+// row returns the ring row of schedule word t.
 func (g *group) row(t int) int { return g.first + t%16 }
 
 func (g *group) operand(at int) Op {
@@ -158,7 +158,7 @@ func (g *group) round(t int) {
 	g.state = [8]int{h, a, b, c, d, e, f, gg}
 }
 
-// round0 does round 0, of a state that is all constant: only the new a and e are not.
+// round0 emits round 0, whose input state is constant. Only the new a and e vary.
 func (g *group) round0() {
 	p := &program{}
 	s := [8]val{}
@@ -176,7 +176,7 @@ func (g *group) round0() {
 	}
 }
 
-// word computes word t of the schedule, from 16 on, keeps it in its row, and returns it.
+// word computes schedule word t >= 16, stores it in its row and returns its register.
 func (g *group) word(t int) int {
 	p := &program{}
 	known := func(t int) (uint64, bool) {
@@ -229,8 +229,8 @@ func (g *group) finish() {
 	}
 }
 
-// emitAVX512x2 writes the kernel. A call does 2n+1 halves of a step: in the first and the
-// last only one group computes what counts.
+// emitAVX512x2 emits the kernel. A call runs 2n+1 half steps; in the first and the last,
+// only one group does useful work.
 func emitAVX512x2() error {
 	TEXT("stepsAVX512x2", 0, "func(st *[8][16]uint64, n uint64)")
 	Pragma("noescape")
@@ -278,7 +278,7 @@ func emitAVX512x2() error {
 	for _, i := range orderForPorts(code) {
 		code[i].emit()
 	}
-	for i := range 8 { // who was early is late now
+	for i := range 8 { // swap the early and late groups
 		VMOVDQA64(zmm[early.state[i]], zmm[late.state[i]])
 	}
 	XCHGQ(early.rows, late.rows)
@@ -304,7 +304,7 @@ func emitAVX512x2() error {
 	return nil
 }
 
-// alternate takes the code of both groups, an instruction of each in turn.
+// alternate interleaves the instructions of both groups.
 func alternate(a, b *group) (code []placed) {
 	for i := range max(len(a.code), len(b.code)) {
 		for _, g := range []*group{a, b} {
@@ -317,16 +317,15 @@ func alternate(a, b *group) (code []placed) {
 	return code
 }
 
-// orderForPorts orders instructions for a core that starts four a cycle and has each
-// result two cycles later: those that the most is waiting for first, and rotates only at
-// every other place. Zen 5 assigns instructions to its ports in turn, before their
-// operands are ready, and loses up to a tenth where rotates meet. It returns their
-// indexes.
+// orderForPorts returns an instruction order, as indexes, for a core that issues four
+// instructions per cycle with a latency of two. The critical path comes first, and rotates
+// take only every other slot: Zen 5 assigns ports round-robin before operands are ready,
+// and loses up to 10% when rotates collide.
 func orderForPorts(code []placed) []int {
 	const (
-		window  = 200 // instructions that it looks ahead
-		latency = 8   // places from an instruction to one that reads its result
-		patient = 8   // places left empty before a rotate may take the wrong one
+		window  = 200 // lookahead, in instructions
+		latency = 8   // issue slots before a result can be read
+		patient = 8   // empty slots before a rotate may take a slot of the wrong parity
 	)
 	type dependency struct{ on, after int }
 	needs := make([][]dependency, len(code))
@@ -352,14 +351,14 @@ func orderForPorts(code []placed) []int {
 		}
 		writer[in.writes], readers[in.writes] = i, nil
 	}
-	height := make([]int, len(code)) // places from an instruction to the end of what waits for it
+	height := make([]int, len(code)) // length of the longest dependent path, in slots
 	for i := len(code) - 1; i >= 0; i-- {
 		for _, n := range needs[i] {
 			height[n.on] = max(height[n.on], height[i]+n.after)
 		}
 	}
 	const waits = -1
-	at := slices.Repeat([]int{waits}, len(code)) // the place of each
+	at := slices.Repeat([]int{waits}, len(code)) // the slot of each instruction
 	order := make([]int, 0, len(code))
 	oldest := 0
 	place := 0
@@ -385,7 +384,7 @@ func orderForPorts(code []placed) []int {
 	}
 	filled, empty := 0, 0
 	for ; len(order) < len(code); place++ {
-		for next(noPort) { // they take no place
+		for next(noPort) { // these need no slot
 		}
 		if filled%2 == 0 && next(rotatePorts) || next(anyPort, stores) || empty > patient && next(rotatePorts) {
 			filled, empty = filled+1, 0

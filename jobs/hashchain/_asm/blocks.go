@@ -6,8 +6,7 @@ import (
 	"github.com/mmcloughlin/avo/reg"
 )
 
-// emitBlocks writes the kernel for four messages of any content: the rounds of avx2, with
-// nothing constant.
+// emitBlocks emits the kernel for four arbitrary messages: the avx2 rounds without constant folding.
 func emitBlocks() {
 	x := newAVX2()
 	TEXT("blocksAVX2", 0, "func(st *[8][4]uint64, data *[4]*byte, n uint64)")

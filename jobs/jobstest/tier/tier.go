@@ -1,7 +1,7 @@
-// Package tier defines which tests run when. `go test ./...` is the quick tier: it
-// shows each promise once. WORKMANAGER_E2E_LONG=1 adds the long tier, which tries
-// the same promises against more seeds, kills and disks; scripts/check sets it
-// for the tests that use this package, which scripts/longtests finds.
+// Package tier defines which tests run when. `go test ./...` is the quick tier, which
+// tests each guarantee once. WORKMANAGER_E2E_LONG=1 adds the long tier, with more
+// seeds and faults. scripts/check sets the variable for the tests that use this
+// package, as listed by scripts/longtests.
 package tier
 
 import (
@@ -28,8 +28,7 @@ func Long(t testing.TB) {
 	}
 }
 
-// Of returns how much to do of something: quick in the quick tier, long in the
-// long one.
+// Of returns quick in the quick tier and long in the long tier.
 func Of(quick, long int) int {
 	if IsLong() {
 		return long

@@ -8,20 +8,19 @@ import (
 	"syscall"
 )
 
-// folder holds the contents whose hashes begin with one byte. It is made for
-// the first of them.
-type folder struct {
+// shard is the subdirectory for the blobs whose hashes share a first byte. It is created on demand.
+type shard struct {
 	path string
 
-	mu   sync.Mutex // guards made, over the I/O that makes it true
-	made bool       // it exists, durably
+	mu        sync.Mutex // guards isCreated; held while the directory is created
+	isCreated bool       // the directory exists durably
 }
 
-// make creates the folder unless that was done.
-func (d *folder) make() error {
+// create creates the directory if necessary.
+func (d *shard) create() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.made && !isDeleted(d.path) {
+	if d.isCreated && !isDeleted(d.path) {
 		return nil
 	}
 	if err := os.Mkdir(d.path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
@@ -30,18 +29,18 @@ func (d *folder) make() error {
 	if err := syncFolder(filepath.Dir(d.path)); err != nil {
 		return err
 	}
-	d.made = true
+	d.isCreated = true
 	return nil
 }
 
-// isDeleted reports whether a folder is gone: another program may delete it at any time.
+// isDeleted reports whether a directory is missing. Another program may delete it at any time.
 func isDeleted(path string) bool {
 	_, err := os.Stat(path)
 	return errors.Is(err, os.ErrNotExist)
 }
 
-// sync makes the names in the folder durable.
-func (d *folder) sync() error { return syncFolder(d.path) }
+// sync makes the shard's entries durable.
+func (d *shard) sync() error { return syncFolder(d.path) }
 
 // syncFolder makes the names in a folder durable, on file systems that know how.
 func syncFolder(path string) error {

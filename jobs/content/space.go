@@ -1,0 +1,105 @@
+package content
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/disk"
+)
+
+// retryFull is the retry delay when space runs out. Jobs that end free their files.
+const retryFull = 10 * time.Second
+
+// room is the space left for blobs.
+type room struct {
+	left        int64
+	max         int64 // limit on the total size
+	isDiskBound bool  // left is bounded by the disk, not by max
+}
+
+// Room returns the bytes left for blobs, and the limit on their total size.
+func (f *Files) Room() (left, max int64, err error) {
+	r, err := f.room(0, false)
+	return r.left, r.max, err
+}
+
+// room returns the space left after stored blobs and partial uploads, and reserves
+// n bytes if they fit. For copied, see ReceiveCopy.
+func (f *Files) room(n int64, copied bool) (room, error) {
+	space, err := disk.Stat(f.dir)
+	if errors.Is(err, syscall.ENOENT) { // no blob was stored yet
+		space, err = disk.Stat(filepath.Dir(f.dir))
+	}
+	if err != nil {
+		return room{}, fmt.Errorf("read free disk space: %w", withoutPath(err))
+	}
+	free, reserve := space.Free, space.Reserve()
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	used := f.bytes + f.reserved
+	r := room{max: f.opt.MaxBytes}
+	if r.max == 0 {
+		r.max = (free + used) / 2
+	}
+	r.left = max(r.max-used, 0)
+	if spare := max(free-reserve, 0); spare <= r.left || copied { // a higher limit would not help
+		r.left, r.isDiskBound = spare, true
+	}
+	if n <= r.left {
+		f.reserved += n
+	}
+	return r, nil
+}
+
+// reserve reserves n bytes for a partial upload.
+func (f *Files) reserve(n int64) error { return f.reserveFor(n, false) }
+
+func (f *Files) reserveFor(n int64, copied bool) error {
+	r, err := f.room(n, copied)
+	if err != nil || n <= r.left {
+		return err
+	}
+	return f.noRoom(r)
+}
+
+// noRoom returns the error for a blob that does not fit.
+func (f *Files) noRoom(r room) error {
+	if r.isDiskBound {
+		return jobs.Errorf(jobs.CodeDiskFull, "the disk has no room for this upload: %s left; free some space", formatSize(r.left)).Retry(retryFull)
+	}
+	help := "raise --max-content-bytes"
+	if f.opt.MaxBytes == 0 { // the limit depends on the free space
+		help = "free some space"
+	}
+	return jobs.Errorf(jobs.CodeDiskFull, "no room for this upload: inputs and outputs of all jobs may take %s, with %s left; %s, or wait until jobs have ended",
+		formatSize(r.max), formatSize(r.left), help).Retry(retryFull)
+}
+
+// wrapDiskError returns a CodeDiskFull error if the disk is full, and otherwise wraps err.
+func wrapDiskError(doing string, err error) error {
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return jobs.Errorf(jobs.CodeDiskFull, "the disk has no room for this upload: %v; free some space", withoutPath(err)).Retry(retryFull)
+	}
+	return fmt.Errorf("%s: %w", doing, withoutPath(err))
+}
+
+// formatSize formats a size in binary units. It rounds down, so that a limit is never overstated.
+func formatSize(n int64) string {
+	for _, unit := range []struct {
+		size int64
+		name string
+	}{{1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}} {
+		switch {
+		case n >= unit.size && n%unit.size == 0:
+			return fmt.Sprintf("%d %s", n/unit.size, unit.name)
+		case n >= 10*unit.size:
+			return fmt.Sprintf("%d.%d %s", n/unit.size, n%unit.size*10/unit.size, unit.name)
+		}
+	}
+	return fmt.Sprintf("%d bytes", n)
+}

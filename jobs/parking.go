@@ -1,0 +1,65 @@
+package jobs
+
+import (
+	"io"
+	"time"
+)
+
+// A node applies a version of a job from its peer only when it has the blobs that the version
+// references. Until then the version is parked beside the row in effect, and the node fetches
+// the missing blobs.
+
+// Want is a request to the peer for one blob of a parked version.
+type Want struct {
+	ID   ID
+	Sum  Value
+	Size int64
+	Boot ID   // the peer's boot when it sent the version
+	LSeq LSeq // the version's position in the peer's feed
+}
+
+// SizeClasses is the number of size classes that are fetched concurrently, so that large blobs
+// do not delay small blobs and small blobs do not starve large blobs.
+const SizeClasses = 3
+
+// SizeClass returns the blob's size class; 0 is the smallest.
+func (w Want) SizeClass() int {
+	switch {
+	case w.Size <= 256<<10:
+		return 0
+	case w.Size <= 8<<20:
+		return 1
+	}
+	return 2
+}
+
+// Parking summarizes a node's parked versions. A job gets a sequence number when first parked,
+// and keeps the number when a newer version replaces the parked version.
+type Parking struct {
+	Jobs  int
+	Bytes int64  // size of the missing blobs
+	Next  uint64 // the next sequence number
+
+	// The job that has been parked longest:
+	Oldest uint64
+	Since  time.Time
+	Boot   ID   // the peer's boot
+	From   LSeq // position of the job's first parked version in the peer's feed
+}
+
+// Any reports whether a version is parked.
+func (p Parking) Any() bool { return p.Jobs > 0 }
+
+// Offer is the peer's response to a Want: the blob, or else the job's current row. Both are nil
+// if the peer has neither.
+type Offer struct {
+	Body io.ReadCloser
+	Row  *Row
+}
+
+// Effect notifies the peer that a row of its feed, with its blobs, has taken effect on this
+// node at Rank or above.
+type Effect struct {
+	ID   ID
+	Rank Rank
+}
