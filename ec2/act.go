@@ -139,7 +139,7 @@ func (s *Scheduler) handleLaunch(now time.Time, x Slot, i Instance, err error) (
 			return at + i.ID + " has ended; the next generation is requested", false
 		} else if m != nil {
 			m.presumedUntil = now.Add(s.cfg.Scaled(describeLag))
-			return at + i.ID + " runs already", false
+			return at + i.ID + " is already running", false
 		}
 		s.countLaunch(now, x)
 		s.counts.launched++
@@ -150,8 +150,7 @@ func (s *Scheduler) handleLaunch(now time.Time, x Slot, i Instance, err error) (
 		return at + i.ID, false
 	case !errors.As(err, &no):
 		s.countLaunch(now, x)
-		// One zone may fail while another works. An EC2 that cannot be reached says
-		// nothing about any.
+		// One zone may fail while another works. A network error is not specific to a zone.
 		if errors.As(err, new(*ServiceError)) && (!s.view.failingSince.IsZero() || s.ledger.countServiceError(x) >= noAnswerLimit) {
 			s.ledger.cooldownZone(now, x.Offer, "EC2 returns server errors there")
 			return at + fmt.Sprintf("no answer (%v); the zone is in cooldown for %s", err, zoneTime), true

@@ -29,7 +29,7 @@ const ProcessPrefix = "p-"
 // is needed: only the instance itself receives what is sent to its address.
 func (s *Scheduler) Admit(id string, slot int, from netip.Addr) error {
 	if !InstanceName(id) {
-		return jobs.Errorf(jobs.CodeForbidden, "%.64q is no instance of EC2", id)
+		return jobs.Errorf(jobs.CodeForbidden, "%.64q is not an EC2 instance ID", id)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,7 +50,7 @@ func (s *Scheduler) Admit(id string, slot int, from netip.Addr) error {
 	case m.Address != from.Unmap().String():
 		return jobs.Errorf(jobs.CodeForbidden, "the request comes from %s, which is not the private address of instance %s", from.Unmap(), id)
 	case slot >= 0 && slot != m.Slot:
-		return jobs.Errorf(jobs.CodeForbidden, "instance %s is not in slot %d, by its tags", id, slot)
+		return jobs.Errorf(jobs.CodeForbidden, "instance %s is not in slot %d, according to its tags", id, slot)
 	}
 	return nil
 }

@@ -37,8 +37,8 @@ func TestScheduler_admit(t *testing.T) {
 		{"another slot", mine.ID, slot + 1, at, jobs.CodeForbidden, "slot"},
 		{"no address", mine.ID, slot, netip.Addr{}, jobs.CodeForbidden, "not the private address"},
 		{"unknown", "i-0123456789abcdef0", -1, at, jobs.CodeUnavailable, "does not list"},
-		{"no instance", "w1", -1, at, jobs.CodeForbidden, "no instance"},
-		{"nothing", "", -1, at, jobs.CodeForbidden, "no instance"},
+		{"not an EC2 instance", "w1", -1, at, jobs.CodeForbidden, "not an EC2 instance"},
+		{"nothing", "", -1, at, jobs.CodeForbidden, "not an EC2 instance"},
 	}
 	check := func(when string) {
 		t.Helper()

@@ -20,7 +20,7 @@ type bill struct {
 	billed   map[string]time.Time // instances in it, since when
 }
 
-// add enters an instance, once; unpriced says that its price is not known.
+// add bills an instance, once. unpriced means that its price is unknown.
 func (b *bill) add(now time.Time, id string, dollars float64, without bool) {
 	b.startDay(now)
 	if _, twice := b.billed[id]; twice {

@@ -17,10 +17,10 @@
 // A shortage affects only its own offers: a type in a zone, a quota of the account, or a
 // disrupted zone. Other slots are filled meanwhile.
 //
-// # Why not
+// # Rejected alternatives
 //
-//   - A worker for so many queued jobs, like autoscalers that follow the length of a
-//     queue: a count does not show how long jobs take. Over seven simulated workloads,
+//   - One worker per N queued jobs, like queue-length autoscalers: a count does not
+//     show how long jobs take. Over seven simulated workloads,
 //     cost times latency is 2.3 to 10 times the ideal, and 1.16 times with Plan
 //     ('workmanager simulate fleet --others').
 //   - A lock that elects one leader: tokens are needed anyway, since lists of instances
@@ -31,5 +31,5 @@
 //     100,000 short jobs costs $0.66. It costs $0.49 if workers beyond those needed end
 //     after 15 s.
 //   - A worker that is always ready: it saves a boot of about a minute, and costs $2.46 a
-//     day. --min-workers is there for those who want it.
+//     day. --min-workers provides this as an option.
 package ec2

@@ -150,7 +150,7 @@ type Config struct {
 	BudgetPerDay    float64       // dollars a UTC day; 0: no limit; -1: nothing
 
 	Types   []string
-	Shapes  Shapes // until a worker of the type has said it
+	Shapes  Shapes // used until a worker of the type reports its resources
 	Subnets []Subnet
 	Spot    bool               // Spot first, on demand where it has run out
 	Prices  map[string]float64 // dollars an hour on demand, by type
@@ -172,8 +172,8 @@ type Timing struct {
 	Hold      time.Duration // how long there are too many workers before one drains; 0: a minute
 	ShortIdle time.Duration // idle timeout of workers beyond those needed; 0: 15 s
 	LongIdle  time.Duration // of the others; 0: 90 s
-	// TimeScale speeds up tests: all other times of the policy are divided by it,
-	// including those of the safety nets. 0 is 1.
+	// TimeScale speeds up tests: all other times of the policy, including the safety
+	// nets, are divided by it. 0 means 1.
 	TimeScale float64
 	Lead      time.Duration // how long a node has been first before it leads; 0: 15 s
 }
@@ -201,7 +201,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// MaxWorkers bounds a fleet, since its ledger travels in the heartbeats of the pair.
+// MaxWorkers bounds a fleet, since its ledger is sent in the pair's heartbeats.
 const MaxWorkers = 200
 
 // clusterName matches names that fit a token beside two numbers.

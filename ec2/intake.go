@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// onsetSeconds is the period by which a stream of jobs is noticed before it has lasted for
-	// seven minutes. Programs start in their order, so all of them would wait behind its backlog.
+	// onsetSeconds is the period of the fast estimate, which detects a stream of jobs before the
+	// steady estimate does at seven minutes. Programs start in order, so a backlog delays them all.
 	onsetSeconds = 10
-	// usualLooks is over how many decisions the median of a kind's mean run time is taken: nine
-	// minutes. One very long run multiplies the mean for a while, and says little of the next.
-	usualLooks = 54
+	// medianWindow is the number of decisions (nine minutes) in the median of a kind's mean duration.
+	// A single very long job inflates the mean for a while, but does not predict later jobs.
+	medianWindow = 54
 )
 
-// Intake measures the work that keeps coming in for each kind.
+// Intake measures the arrival rate of each kind.
 type Intake struct{ kinds map[string]*intake }
 
 type intake struct {
@@ -26,8 +26,7 @@ type intake struct {
 	means         []time.Duration // the latest, oldest first
 }
 
-// Programs counts the jobs that are new since the last call, and returns the kinds with open
-// jobs.
+// Programs counts the jobs that arrived since the last call, and returns the kinds with open jobs.
 func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []Program) {
 	kinds := make(map[string]*intake, len(backlog))
 	for _, b := range backlog {
@@ -41,7 +40,7 @@ func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []
 		k.onset.Add(now, arrived)
 		usual := b.Run
 		if b.Measured {
-			k.means = append(k.means[max(0, len(k.means)+1-usualLooks):], b.Run)
+			k.means = append(k.means[max(0, len(k.means)+1-medianWindow):], b.Run)
 			usual = slices.Sorted(slices.Values(k.means))[len(k.means)/2]
 		}
 		if k.jobs, kinds[b.Kind] = all, k; all > b.Ended {

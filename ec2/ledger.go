@@ -226,11 +226,11 @@ func (l *ledger) excludeType(now time.Time, name string) (othersLeft bool) {
 	return othersLeft
 }
 
-// mismatch handles a token that is bound to other launch parameters, those of another
-// version of the settings. Either an instance holds it, which the cloud will list, or a
-// launch that failed for capacity bound it, and then none ever will. listed is when all
-// instances were listed last. mismatch returns how long the slot is blocked, 0 if its
-// next generation may be requested.
+// mismatch handles a token that is bound to the launch parameters of other settings.
+// Either an instance holds the token and the cloud will list it, or a launch that failed
+// for capacity bound the token and no instance ever will. listed is the time of the last
+// complete list. mismatch returns how long the slot is blocked, or 0 if its next
+// generation may be requested.
 func (l *ledger) mismatch(now, listed time.Time, x Slot) time.Duration {
 	s := &l.slots[x.Slot]
 	if s.mismatchSince.IsZero() {
@@ -244,7 +244,7 @@ func (l *ledger) mismatch(now, listed time.Time, x Slot) time.Duration {
 	return mismatchTime
 }
 
-// explain says which offers and slots are not requested, until when and why.
+// explain describes which offers and slots are blocked, until when and why.
 func (l *ledger) explain(now time.Time) []string {
 	var out []string
 	seen := map[Offer]bool{}

@@ -33,7 +33,7 @@ const (
 func Plan(now time.Time, cfg Config, in *Input) Decision {
 	p := planner{now: now, cfg: cfg, in: in, out: Decision{At: now, MaxNow: cfg.Max}}
 	p.sort()
-	p.findRuns()
+	p.findRunning()
 	p.safety()
 	p.count()
 	p.launch()
@@ -65,8 +65,8 @@ type Input struct {
 	// Until PausedUntil nothing is launched, for the reason Pause.
 	PausedUntil time.Time
 	Pause       string
-	// PeerAway says that the other node does not answer. Workers that registered only
-	// there are unknown here, so no machine is ended that may have one.
+	// PeerAway means that the peer is unreachable. Workers that registered only with
+	// the peer are unknown here, so no machine that may have such a worker is ended.
 	PeerAway bool
 
 	Programs        []Program // registered kinds with open jobs
@@ -82,12 +82,11 @@ type Machine struct {
 	Suspect time.Time // since when it seems lost
 	Ending  bool      // termination was requested and is not confirmed
 	Ordered Verb      // an operator's order: drain, terminate or none
-	// Quarantined is why its worker gets no jobs, "" if it gets some. Unproven says
-	// that it was launched after the last one that was quarantined, and has not
-	// worked for long.
+	// Quarantined is the reason why the worker gets no jobs, or "". Unproven means
+	// that the machine was launched after the last quarantine and has not worked for long.
 	Quarantined string
 	Unproven    bool
-	// WithoutPrograms says that its worker has not asked for programs that wait.
+	// WithoutPrograms means that the worker has not asked for queued programs.
 	WithoutPrograms bool
 }
 
@@ -248,7 +247,7 @@ func (p *planner) safety() {
 				continue // it does no work
 			}
 		}
-		longRun := p.longRun(m)
+		longRun := p.hasLongProgram(m)
 		if other, taken := holder[m.Slot]; taken && m.Slot >= 0 && !p.in.PeerAway && !longRun {
 			p.retire(m, "slot %d belongs to %s, which is older", m.Slot, other)
 			continue
@@ -293,13 +292,13 @@ func (p *planner) retire(m *Machine, format string, args ...any) {
 	p.add(Drain, m, format, args...)
 }
 
-// unusable says why a machine seems lost, "" if it does not.
+// unusable returns why a machine seems lost, or "".
 func (p *planner) unusable(m *Machine, age time.Duration) string {
 	switch {
-	case p.runs(m): // it renews a lease
+	case p.isRunningProgram(m): // it renews a lease
 	case m.Worker != nil:
 		if silent := p.now.Sub(m.Worker.SeenAt); silent >= p.cfg.Scaled(silenceLimit) {
-			return "it has said nothing for " + seconds(silent)
+			return "its worker has not reported for " + seconds(silent)
 		}
 	case m.Slot < 0 && age >= p.cfg.Scaled(strayLimit):
 		return "it is in no slot, and has not registered in " + seconds(age)
@@ -371,7 +370,7 @@ func (p *planner) launch() {
 		if budget < 0 {
 			limit(HeldBudget, 0, "--budget-per-day is 0")
 		} else if p.in.Price <= 0 {
-			limit(HeldPrice, 0, "what a launch costs is not known, so the budget cannot be kept: give --prices")
+			limit(HeldPrice, 0, "the price of a launch is unknown, so the budget cannot be enforced: set --prices")
 		} else {
 			each := p.in.Price * max(p.cfg.minAge(), t+p.in.Boot).Hours()
 			limit(HeldBudget, int(min((budget-p.in.Spent)/each, 1e9)), "$%.2f of the day's $%.2f are spent", p.in.Spent, budget)
@@ -438,7 +437,7 @@ func pick(slots []Slot, full map[int]bool, n int) []Slot {
 func (p *planner) keep() int {
 	busy := 0
 	for _, m := range p.active {
-		if p.longRun(m) {
+		if p.hasLongProgram(m) {
 			busy++
 		}
 	}
@@ -465,7 +464,7 @@ func (p *planner) shrink() {
 	var able []*Machine
 	for _, m := range p.active {
 		switch {
-		case p.longRun(m):
+		case p.hasLongProgram(m):
 		case m.Worker == nil && (p.running > 0 || p.programs.running > 0):
 			surplus-- // it can go once it has registered, rather than one that works
 		case p.now.Sub(m.LaunchedAt) >= p.cfg.minAge():
@@ -496,7 +495,7 @@ func (p *planner) idle() {
 	short := len(p.active) - max(p.out.Want, 1, p.cfg.Min)
 	for i := len(p.active) - 1; i >= 0; i-- {
 		m := p.active[i]
-		if m.Worker == nil || m.Worker.Leases > 0 || p.runs(m) {
+		if m.Worker == nil || m.Worker.Leases > 0 || p.isRunningProgram(m) {
 			continue
 		}
 		switch {

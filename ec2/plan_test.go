@@ -78,7 +78,7 @@ func TestPlan(t *testing.T) {
 			}, "", "hold at 2"},
 		"one that boots does no work": {
 			func(_ *Config, in *Input) { backlog(in, 1, 99); in.Machines = []Machine{booting(0, 30*time.Second)} }, "",
-			"hold at 1: 1 instance boots and will do the work of 99 lane-seconds within 5m0s"},
+			"hold at 1: 1 booting instance can do the 99 lane-seconds of work within 5m0s"},
 		"one that was never heard of": {
 			func(_ *Config, in *Input) { backlog(in, 1, 99); in.Machines = []Machine{booting(0, 4*time.Minute)} }, "",
 			"within 5m0s; one has not registered since its launch 4m0s ago, and is terminated after 10m0s"},
@@ -86,7 +86,7 @@ func TestPlan(t *testing.T) {
 			func(_ *Config, in *Input) {
 				backlog(in, 20, 99)
 				in.Machines = []Machine{worked(0, min2, 16), booting(1, 30*time.Second)}
-			}, "", "hold at 2: 1 worker and 1 instance on the way do the work"},
+			}, "", "hold at 2: 1 worker and 1 booting instance can do the"},
 		"those that have nearly booted count for more": {
 			func(_ *Config, in *Input) { backlog(in, 1000, 4.5); in.Machines = []Machine{booting(0, time.Minute)} }, "", "hold at 1"},
 		"those that drain do not": {
@@ -116,7 +116,7 @@ func TestPlan(t *testing.T) {
 			backlog(in, 9999, 99)
 			c.BudgetPerDay, in.Spent, in.Price = 2, 1.2, 3.6
 		}, "launch 0, launch 1", "$1.20 of the day's $2.00 are spent"},
-		"budget, price not known": {func(c *Config, in *Input) { backlog(in, 9999, 99); c.BudgetPerDay = 2 }, "", "what a launch costs is not known"},
+		"budget, price not known": {func(c *Config, in *Input) { backlog(in, 9999, 99); c.BudgetPerDay = 2 }, "", "the price of a launch is unknown"},
 		"budget spent": {func(c *Config, in *Input) {
 			backlog(in, 9999, 99)
 			c.BudgetPerDay, in.Spent, in.Price = 2, 2, 3.6

@@ -12,40 +12,40 @@ import (
 	"workmanager/jobs"
 )
 
-// This is the part of Plan for registered programs. A job takes a share of a machine, by its
-// cores or its memory, and counts as that share of the lanes. Unlike a chain it cannot move.
+// This file is the part of Plan for program jobs. A job occupies a share of a machine, by cores or
+// memory, and counts as that share of the lanes. Unlike a hash job it cannot move between machines.
 
 const (
-	// haste is the weight of queued programs: they start in their order, not the shortest first
-	// as chains do, so they are planned for half the drain time. spare is the capacity beyond
-	// steady arrivals, in standard deviations (square-root staffing). Both are from simulation.
-	haste, spare = 2, 0.3
-	// maxRuns is how many ended runs stand behind the mean of a kind, at most.
-	maxRuns = 100
-	// maxNoted bounds the kinds that the reason of a decision names.
+	// queuedWeight plans queued program jobs for half the drain time, because they start in order
+	// and not shortest first like hash jobs. headroom is the capacity beyond steady arrivals, in
+	// standard deviations (square-root staffing). Both values come from simulation.
+	queuedWeight, headroom = 2, 0.3
+	// maxSamples is the maximum number of durations behind a kind's mean.
+	maxSamples = 100
+	// maxNoted limits the kinds named in the reason for a decision.
 	maxNoted = 3
-	// noSandbox is why no more instances are launched for programs.
-	noSandbox = "its last instances never asked for programs: their log says why; 'workmanager fleet pause' and then 'fleet resume' tries again"
+	// noSandbox is the reason for not launching after several instances ran no programs.
+	noSandbox = "the latest instances never asked for programs: check their logs, then retry with 'workmanager fleet pause' and 'fleet resume'"
 )
 
-// Program is the backlog of a kind with the jobs that keep arriving.
+// Program is a kind's backlog and arrival rate.
 type Program struct {
 	jobs.ProgramBacklog
-	Rate  float64       // jobs a second
-	Usual time.Duration // that one of them will run
+	Rate  float64       // arriving jobs per second
+	Usual time.Duration // typical duration of an arriving job
 }
 
-// KindPlan is what a decision has counted for a kind with open jobs.
+// KindPlan is a decision's view of one kind with open jobs.
 type KindPlan struct {
 	Kind            string
 	Queued, Running int64
-	Run             time.Duration // of one job
-	Measured        bool          // Run is the mean of ended runs
-	Unfit           int64         // of Queued: nothing is launched for them,
-	Why             string        // for this reason
+	Run             time.Duration // duration of one job
+	Measured        bool          // Run is the mean of finished attempts
+	Unfit           int64         // queued jobs for which nothing is launched
+	Why             string        // the reason for Unfit
 }
 
-// Shapes is what a worker has on each type of machine. A type that is missing runs no programs.
+// Shapes maps an instance type to a worker's resources. A missing type runs no programs.
 type Shapes map[string]jobs.Needs
 
 // fitting returns the types that can run a job, sorted.
@@ -56,31 +56,31 @@ func (s Shapes) fitting(n jobs.Needs) []string {
 	})
 }
 
-// lack says why no type can run a job, "" if one can.
-func (s Shapes) lack(n jobs.Needs) string {
-	var most jobs.Needs
+// whyNoneFits returns why no type can run a job, or "" if a type can.
+func (s Shapes) whyNoneFits(n jobs.Needs) string {
+	var limit jobs.Needs
 	for _, has := range s {
-		most = jobs.Needs{Cores: max(most.Cores, has.Cores), Memory: max(most.Memory, has.Memory), Arch: has.Arch}
+		limit = jobs.Needs{Cores: max(limit.Cores, has.Cores), Memory: max(limit.Memory, has.Memory), Arch: has.Arch}
 	}
 	none := func(n jobs.Needs) bool { return len(s.fitting(n)) == 0 }
 	switch {
 	case !none(n):
 		return ""
 	case len(s) == 0:
-		return "its workers run programs only for a node with --keys"
+		return "workers run programs only if the node has --keys"
 	case n.Arch == jobs.NoArch:
-		return "only the submitter has what it takes"
+		return "only the submitter can run the job"
 	case none(jobs.Needs{Arch: n.Arch}):
-		return fmt.Sprintf("no type fits: %s is needed, and its machines are %s", n.Arch, most.Arch)
+		return fmt.Sprintf("no type fits: %s is needed, and the fleet's types are %s", n.Arch, limit.Arch)
 	case none(jobs.Needs{Cores: n.Cores}):
-		return fmt.Sprintf("no type fits: %d cores are needed, and the largest has %d", n.Cores, most.Cores)
+		return fmt.Sprintf("no type fits: %d cores are needed, and the largest has %d", n.Cores, limit.Cores)
 	case none(jobs.Needs{Memory: n.Memory}):
-		return fmt.Sprintf("no type fits: %s MiB of memory are needed, and the largest has %s", jobs.Commas(n.Memory>>20), jobs.Commas(most.Memory>>20))
+		return fmt.Sprintf("no type fits: %s MiB of memory are needed, and the largest has %s", jobs.Commas(n.Memory>>20), jobs.Commas(limit.Memory>>20))
 	}
 	return fmt.Sprintf("no type fits: none has both %d cores and %s MiB of memory", n.Cores, jobs.Commas(n.Memory>>20))
 }
 
-// share returns the part of a machine that a job takes.
+// share returns the fraction of a machine that a job occupies.
 func (s Shapes) share(machineType string, n jobs.Needs) float64 {
 	has := s[machineType]
 	atOnce := int64(has.Cores / max(n.Cores, 1))
@@ -90,35 +90,35 @@ func (s Shapes) share(machineType string, n jobs.Needs) float64 {
 	return 1 / float64(max(atOnce, 1))
 }
 
-// unfit says why nothing is launched for a job, "" if something is.
+// unfit returns why nothing is launched for a job, or "" if the fleet can run it.
 func (in *Input) unfit(n jobs.Needs) string {
-	why := in.Shapes.lack(n)
+	why := in.Shapes.whyNoneFits(n)
 	if why == "" && in.WithoutPrograms >= failLimit {
 		return noSandbox
 	}
 	return why
 }
 
-// load is work of programs, in machines.
+// load is the demand of program jobs that fit the same instance types.
 type load struct {
-	types    []string // that can do it
-	due      float64  // machine-seconds within the drain time
-	variance float64  // of the machines that arriving jobs keep busy
-	atOnce   float64  // machines that it can keep busy
+	types    []string
+	due      float64 // machine-seconds needed within the drain time
+	variance float64 // of the number of machines that arrivals keep busy
+	atOnce   float64 // machines that the jobs can keep busy
 }
 
-// programs is what a planner knows of programs.
+// programs is the planner's state for program jobs.
 type programs struct {
-	oldest  map[string]time.Duration // run of each worker that has one
-	common  load                     // that every type can do
-	special []*load                  // that only some can
-	running float64                  // machines that the runs would fill
-	queued  int64                    // jobs that the fleet can do
-	seconds float64                  // of machines, for all jobs
+	oldest  map[string]time.Duration // age of each busy worker's oldest job
+	common  load                     // jobs that fit every type
+	special []*load                  // jobs that fit only some types
+	running float64                  // machines that the running jobs would fill
+	queued  int64                    // queued jobs that the fleet can run
+	seconds float64                  // machine-seconds for all jobs
 }
 
-// findRuns notes which machines run programs.
-func (p *planner) findRuns() {
+// findRunning records which machines are running programs.
+func (p *planner) findRunning() {
 	p.programs.oldest = map[string]time.Duration{}
 	for _, k := range p.in.Programs {
 		for _, r := range k.Running {
@@ -127,35 +127,35 @@ func (p *planner) findRuns() {
 	}
 }
 
-// runs reports whether a machine runs a program.
-func (p *planner) runs(m *Machine) bool { return p.programs.oldest[m.ID] > 0 }
+// isRunningProgram reports whether a machine is running a program.
+func (p *planner) isRunningProgram(m *Machine) bool { return p.programs.oldest[m.ID] > 0 }
 
-// longRun reports whether too much would be lost if the machine drained: a program starts again.
-func (p *planner) longRun(m *Machine) bool { return p.programs.oldest[m.ID] > p.cfg.shortIdle() }
+// hasLongProgram reports whether draining the machine would waste too much work. Programs restart from scratch.
+func (p *planner) hasLongProgram(m *Machine) bool { return p.programs.oldest[m.ID] > p.cfg.shortIdle() }
 
-// runTime returns how long a queued job of a kind will run. The runs that end first are the
-// short ones, so those that are overdue count too, as if they were half done.
-func (p *planner) runTime(k *Program) time.Duration {
+// estimateDuration returns the expected duration of a queued job. Short jobs finish first and
+// bias the mean, so overdue running jobs count too, with their overrun doubled.
+func (p *planner) estimateDuration(k *Program) time.Duration {
 	var ended, overdue, sum float64
-	most := jobs.MaxTimeout
-	if k.Measured { // one run of a day says little about runs of a second
-		ended, most = float64(min(k.Ended, maxRuns)), k.Run+p.cfg.DrainTime(p.in.Boot)
+	limit := jobs.MaxTimeout
+	if k.Measured { // cap outliers: a day-long job does not predict one-second jobs
+		ended, limit = float64(min(k.Ended, maxSamples)), k.Run+p.cfg.DrainTime(p.in.Boot)
 	}
 	var ages []time.Duration
 	for _, r := range k.Running {
 		age := p.now.Sub(r.Since)
 		if ages = append(ages, age); age > k.Run {
-			overdue, sum = overdue+1, sum+float64(min(2*age-k.Run, most))
+			overdue, sum = overdue+1, sum+float64(min(2*age-k.Run, limit))
 		}
 	}
 	if overdue == 0 {
 		return k.Run
 	}
-	// If all are overdue the kind has changed.
+	// If all running jobs are overdue, the kind's duration has changed.
 	return max(time.Duration((ended*float64(k.Run)+sum)/(ended+overdue)), slices.Min(ages))
 }
 
-// countPrograms adds the programs to the work and to the workers needed.
+// countPrograms adds the program jobs to the decision's work.
 func (p *planner) countPrograms() {
 	own := map[string]*Machine{}
 	for _, m := range p.active {
@@ -163,7 +163,7 @@ func (p *planner) countPrograms() {
 			p.note("%s has never asked for programs", m.ID)
 		}
 	}
-	last := map[string]float64{} // seconds until the last run ends, by machine; "" is a new one
+	last := map[string]float64{} // seconds until the last job ends, by machine; "" is a new machine
 	noted := 0
 	for i := range p.in.Programs {
 		k := p.countKind(&p.in.Programs[i], own, last)
@@ -180,18 +180,18 @@ func (p *planner) countPrograms() {
 		held += last[m.ID]
 	}
 	p.programs.seconds = max(p.programs.seconds, held, last[""])
-	p.programs.common.due += spare * math.Sqrt(p.programs.common.variance) * p.cfg.DrainTime(p.in.Boot).Seconds()
+	p.programs.common.due += headroom * math.Sqrt(p.programs.common.variance) * p.cfg.DrainTime(p.in.Boot).Seconds()
 	p.out.Work += p.programs.common.due * p.lanes
 }
 
-// countKind adds the jobs of a kind that the fleet does or can do.
+// countKind adds the jobs of one kind that the fleet is running or can run.
 func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string]float64) KindPlan {
-	out := KindPlan{Kind: k.Kind, Running: int64(len(k.Running)), Run: p.runTime(k), Measured: k.Measured}
+	out := KindPlan{Kind: k.Kind, Running: int64(len(k.Running)), Run: p.estimateDuration(k), Measured: k.Measured}
 	for _, q := range k.Queued {
 		out.Queued += q.Count
 	}
 	t := p.cfg.DrainTime(p.in.Boot).Seconds()
-	coming := k.Rate * t / float64(max(out.Queued+out.Running, 1)) // for each open job, and like it
+	coming := k.Rate * t / float64(max(out.Queued+out.Running, 1)) // arrivals per open job, assumed to have the same needs
 	add := func(n jobs.Needs, count int64, left time.Duration, on Instance) {
 		l := p.loadOf(n)
 		machines := float64(count) * p.in.Shapes.share(cmp.Or(on.Type, p.firstOf(l.types)), n)
@@ -199,7 +199,7 @@ func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string
 		each := min(left, limit).Seconds()
 		due, steady := each, machines*coming*min(min(k.Usual, limit).Seconds(), t)
 		if on.ID == "" {
-			due *= haste
+			due *= queuedWeight
 		}
 		l.due += machines*min(due, t) + steady
 		l.variance += steady / t * machines / float64(count)
@@ -216,7 +216,7 @@ func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string
 		}
 	}
 	for _, r := range k.Running {
-		if m := own[r.Worker]; m != nil { // one that is overdue is expected to be so for as long again
+		if m := own[r.Worker]; m != nil { // an overdue job is expected to overrun by as much again
 			p.programs.running += p.in.Shapes.share(m.Type, r.Needs)
 			add(r.Needs, 1, max((k.Run-p.now.Sub(r.Since)).Abs(), time.Millisecond), m.Instance)
 		}
@@ -224,7 +224,7 @@ func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string
 	return out
 }
 
-// firstOf returns which of the types is launched first; none stands for all.
+// firstOf returns the first configured type among types. An empty list means all types.
 func (p *planner) firstOf(types []string) string {
 	for _, name := range p.cfg.Types {
 		if len(types) == 0 || slices.Contains(types, name) {
@@ -237,7 +237,7 @@ func (p *planner) firstOf(types []string) string {
 // loadOf returns the load that a job belongs to.
 func (p *planner) loadOf(n jobs.Needs) *load {
 	types := p.in.Shapes.fitting(n)
-	if len(types) == len(p.in.Shapes) || len(types) == 0 { // or it runs on a type of earlier settings
+	if len(types) == len(p.in.Shapes) || len(types) == 0 { // none fits if the job runs on a type that is no longer configured
 		return &p.programs.common
 	}
 	for _, l := range p.programs.special {
@@ -250,9 +250,9 @@ func (p *planner) loadOf(n jobs.Needs) *load {
 	return l
 }
 
-// specialSlots returns how many machines are missing for jobs that only some types can run, and
-// the slots that there are for them, which it occupies. The capacity that such jobs take is not
-// there for others; taken is that in machines.
+// specialSlots plans for jobs that fit only some types. It returns the number of machines missing
+// for them and the slots to launch into, which it marks as occupied. taken is the capacity, in
+// machines, that these jobs use and other jobs cannot.
 func (p *planner) specialSlots() (missing int, slots []Slot, taken float64) {
 	t := p.cfg.DrainTime(p.in.Boot).Seconds()
 	slices.SortStableFunc(p.programs.special, func(a, b *load) int { return cmp.Compare(len(a.types), len(b.types)) })
@@ -276,11 +276,10 @@ func (p *planner) specialSlots() (missing int, slots []Slot, taken float64) {
 	return missing, slots, taken
 }
 
-// rounding keeps a sum of shares that is one machine from counting as two.
+// rounding keeps shares that sum to one machine from rounding up to two.
 const rounding = 1e-9
 
-// estimate computes for how long machines will be paid until the programs are done and the
-// machines have ended.
+// estimate computes the billed machine-seconds until all program jobs and machines have ended.
 func (p *planner) estimate() {
 	if p.programs.seconds == 0 {
 		return
@@ -298,18 +297,18 @@ func (p *planner) estimate() {
 			ages, booting = append(ages, 0), booting+p.in.Boot
 		}
 	}
-	if len(ages) == 0 { // a limit holds it for now
+	if len(ages) == 0 { // a limit prevents launches for now
 		ages, booting = append(ages, 0), p.in.Boot
 	}
 	each := (p.programs.seconds + booting.Seconds()) / float64(len(ages))
-	idle := min(p.cfg.longIdle(), p.cfg.hold()) // of the last one
+	idle := min(p.cfg.longIdle(), p.cfg.hold()) // one machine idles for longer
 	for _, age := range ages {
 		p.out.MachineSeconds += max(each+(idle+p.cfg.interval()).Seconds(), (p.cfg.minAge() - age).Seconds())
 		idle = p.cfg.shortIdle()
 	}
 }
 
-// whyPrograms says what the work is if there are programs.
+// whyPrograms describes the work when it includes program jobs.
 func (p *planner) whyPrograms() string {
 	var open int64
 	for _, k := range p.out.Kinds {
@@ -317,11 +316,11 @@ func (p *planner) whyPrograms() string {
 	}
 	what := jobs.Plural(open, "job") + " of " + jobs.Plural(len(p.out.Kinds), "kind")
 	if p.in.Jobs > 0 {
-		what += " and " + jobs.Plural(p.in.Jobs, "chain")
+		what += " and " + jobs.Plural(p.in.Jobs, "hash job")
 	}
 	if p.out.Work == 0 {
 		return what
 	}
-	return fmt.Sprintf("%s: %.0f machine-seconds are wanted within %s, against %.0f of %s",
+	return fmt.Sprintf("%s: %.0f machine-seconds are needed within %s, against a capacity of %.0f on %s",
 		what, p.out.Work/p.lanes, seconds(p.cfg.DrainTime(p.in.Boot)), p.out.Capacity/p.lanes, jobs.Plural(p.out.Have, "worker"))
 }

@@ -14,11 +14,11 @@ import (
 	"workmanager/jobs"
 )
 
-// batch is jobs of one kind with the workers of a scheduler, second by second.
+// batch simulates jobs of one kind on a scheduler's workers, in steps of one second.
 type batch struct {
 	*world
 	s      *ec2.Scheduler
-	shapes ec2.Shapes // what workers offer; none: they ask for no programs
+	shapes ec2.Shapes // the workers' resources; if empty, they ask for no programs
 
 	needs         jobs.Needs
 	takes         time.Duration
@@ -104,10 +104,10 @@ func TestPrograms_launches(t *testing.T) {
 		needs    jobs.Needs
 		launches int
 	}{
-		"a few of a second":          {20, time.Second, jobs.Needs{}, 1},
-		"one of more than a day":     {1, 25 * time.Hour, jobs.Needs{Cores: 2}, 1},
-		"long ones before one ended": {10, time.Hour, jobs.Needs{}, 5},
-		"a machine each by cores":    {10, time.Hour, jobs.Needs{Cores: 2}, 10},
+		"a few short jobs":           {20, time.Second, jobs.Needs{}, 1},
+		"a job longer than a day":    {1, 25 * time.Hour, jobs.Needs{Cores: 2}, 1},
+		"long jobs not yet measured": {10, time.Hour, jobs.Needs{}, 5},
+		"one machine per job":        {10, time.Hour, jobs.Needs{Cores: 2}, 10},
 		"only the second type fits":  {3, time.Hour, jobs.Needs{Memory: 6 << 30}, 3},
 	} {
 		b := newBatch(t, c.count, c.takes, c.needs)
@@ -118,7 +118,7 @@ func TestPrograms_launches(t *testing.T) {
 	}
 }
 
-func TestPrograms_that_nothing_runs(t *testing.T) {
+func TestPrograms_unfitJobsStopLaunchesAndGiveTheReason(t *testing.T) {
 	small := jobs.Needs{Cores: 2, Memory: 1 << 30}
 	for why, c := range map[string]struct {
 		needs    jobs.Needs
@@ -135,9 +135,9 @@ func TestPrograms_that_nothing_runs(t *testing.T) {
 		b := newBatch(t, 5, time.Second, c.needs)
 		b.shapes = c.offered
 		b.pass(time.Hour)
-		said := b.s.Decisions(1)[0].Why
-		if len(b.cloud.All()) != c.launches || len(b.cloud.Alive()) > 0 || !strings.Contains(said, why) || !strings.Contains(b.s.Unfit(c.needs), why) {
-			t.Errorf("%d launches, want %d; %q, want %q in it", len(b.cloud.All()), c.launches, said, why)
+		got := b.s.Decisions(1)[0].Why
+		if len(b.cloud.All()) != c.launches || len(b.cloud.Alive()) > 0 || !strings.Contains(got, why) || !strings.Contains(b.s.Unfit(c.needs), why) {
+			t.Errorf("%d launches, want %d; %q, want %q in it", len(b.cloud.All()), c.launches, got, why)
 		}
 		b.s.Pause(true)
 		b.s.Pause(false)
@@ -148,25 +148,24 @@ func TestPrograms_that_nothing_runs(t *testing.T) {
 	}
 }
 
-// TestPrograms_bill: once a run has ended the forecast of the bill holds within a fifth.
-func TestPrograms_bill(t *testing.T) {
+func TestPrograms_costForecastIsWithinAFifth(t *testing.T) {
 	for _, takes := range []time.Duration{time.Second, 10 * time.Second, 5 * time.Minute} {
 		b := newBatch(t, 500, takes, jobs.Needs{})
 		b.pass(takes + 75*time.Second)
 		f := b.s.Fleet(b.now)
 		b.pass(3 * time.Hour)
-		said, bill := f.Spent+f.Cost, 0.0
+		got, bill := f.Spent+f.Cost, 0.0
 		for _, i := range b.cloud.All() {
 			bill += ec2test.Config().Prices[i.Type] * i.EndedAt.Sub(i.LaunchedAt).Hours()
 		}
-		t.Logf("500 runs of %v: $%.4f said, $%.4f billed", takes, said, bill)
-		if f.Cost == 0 || math.Abs(bill/said-1) > 0.2 {
-			t.Errorf("that is not within a fifth")
+		t.Logf("500 jobs of %v: $%.4f forecast, $%.4f billed", takes, got, bill)
+		if f.Cost == 0 || math.Abs(bill/got-1) > 0.2 {
+			t.Error("the forecast is off by more than a fifth")
 		}
 	}
 }
 
-func TestPrograms_add_to_chains(t *testing.T) {
+func TestPrograms_addToTheWorkOfHashJobs(t *testing.T) {
 	cfg := ec2test.Config()
 	in := ec2.Input{Jobs: 32, Queued: 32, Capped: 32 * 300, Lanes: 16, Boot: time.Minute, Shapes: ec2.Shapes{"c7a.large": {Cores: 2}},
 		Programs: []ec2.Program{{ProgramBacklog: jobs.ProgramBacklog{Kind: "tool", Run: time.Hour, Queued: []jobs.QueuedJobs{{Count: 6}}}}}}

@@ -9,21 +9,20 @@ import (
 // Refusal is an error with which a cloud rejects a launch: nothing was launched.
 type Refusal struct {
 	Kind Kind
-	Code string // of the cloud
+	Code string // the cloud's error code
 	Text string
 }
 
 func (r *Refusal) Error() string { return fmt.Sprintf("%s: %s", r.Code, r.Text) }
 
-// ServiceError is a server error of the cloud: the request may have been carried out or
-// not.
+// ServiceError is a server error of the cloud. The request may or may not have taken effect.
 type ServiceError struct{ Err error }
 
 func (t *ServiceError) Error() string { return t.Err.Error() }
 func (t *ServiceError) Unwrap() error { return t.Err }
 
-// IsServiceError reports whether an error of EC2 is a server error, by its code and
-// HTTP status, and no rejection.
+// IsServiceError reports whether an EC2 error code and HTTP status mean a server error
+// rather than a rejection.
 func IsServiceError(code string, status int) bool {
 	if KindOf(code) != Invalid || code == "UnauthorizedOperation" {
 		return false
@@ -31,13 +30,13 @@ func IsServiceError(code string, status int) bool {
 	return status >= 500 || slices.Contains([]string{"InternalError", "InternalFailure", "Unavailable", "ServiceUnavailable", "RequestTimeout"}, code)
 }
 
-// Kind is what a Refusal means for further launches.
+// Kind classifies a Refusal by its effect on further launches.
 type Kind int
 
 // The kinds.
 const (
-	Invalid   Kind = iota // the request is not allowed or not valid: another would fail too
-	Capacity              // this offer has run out
+	Invalid   Kind = iota // the request is forbidden or invalid, and a retry would fail too
+	Capacity              // no capacity for this offer
 	Quota                 // a quota of the account is used up
 	Throttled             // too many calls
 	Ended                 // the token's instance has ended

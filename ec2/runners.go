@@ -6,32 +6,32 @@ import (
 	"workmanager/jobs"
 )
 
-// offerLimit is how long after its registration a worker has asked for programs, if it runs any.
+// offerLimit is the time after registration by which a worker that runs programs has asked for one.
 const offerLimit = time.Minute
 
-// runners is what a scheduler has learned about programs on its machines.
+// runners is the scheduler's state for program jobs.
 type runners struct {
 	intake  Intake
 	backlog []Program
-	shapes  Shapes // as workers have offered them
+	shapes  Shapes // as reported by workers
 
-	without   int // instances in a row that never asked for programs that waited
+	without   int // consecutive instances that never asked for queued programs
 	withoutAt time.Time
-	toggles   uint64 // of the operator's pause, when without was last looked at
+	toggles   uint64 // the operator's pause toggles when without was last reset
 }
 
-// runner is that of one machine.
+// runner is one machine's state for program jobs.
 type runner struct {
 	running int
-	firstAt time.Time // of its first run
-	asked   bool      // for programs, ever
-	dueAt   time.Time // since when it is registered while programs wait
+	firstAt time.Time // start of its first program
+	asked   bool      // it has asked for programs
+	dueAt   time.Time // first time it was registered while programs were queued
 	counted bool      // in runners.without
 }
 
-// observeRunners notes which machines run programs, and which never ask for one. More of those
-// would not do better, so after some none is launched for programs: for a day, or until an
-// operator says so.
+// observeRunners records which machines run programs and which never ask for any. After
+// failLimit of the latter, launches for programs stop for a day, or until an operator
+// pauses and resumes the fleet.
 func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 	r := &s.runners
 	if r.toggles != s.paused.toggles || now.Sub(r.withoutAt) > maxAge {
@@ -73,7 +73,7 @@ func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 	}
 }
 
-// shapes returns what the types have that there is a slot for.
+// shapes returns the resources of the types that have a slot, preferring workers' reports.
 func (s *Scheduler) shapes() Shapes {
 	out := Shapes{}
 	for k := range max(s.cfg.Max, 1) {
@@ -87,22 +87,22 @@ func (s *Scheduler) shapes() Shapes {
 	return out
 }
 
-// Unfit says why nothing is launched for a job of a registered program, "" if something is.
+// Unfit returns why nothing is launched for a program job, or "" if the fleet can run it.
 func (s *Scheduler) Unfit(n jobs.Needs) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return (&Input{Shapes: s.shapes(), WithoutPrograms: s.runners.without}).unfit(n)
 }
 
-// programsCost returns the dollars of the last decision's machine-seconds, 0 if a price is
-// not known.
+// programsCost returns the cost in dollars of the last decision's machine-seconds, or 0 if
+// a price is unknown.
 func (s *Scheduler) programsCost(machines []FleetMachine) float64 {
 	price := s.price(s.cfg.Offer(0))
 	for i, m := range machines {
 		if m.Price <= 0 {
 			return 0
 		}
-		price += (m.Price - price) / float64(i+1) // their mean
+		price += (m.Price - price) / float64(i+1) // running mean
 	}
 	return price * s.last.MachineSeconds / time.Hour.Seconds()
 }

@@ -218,8 +218,8 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	}
 }
 
-// Wake says that a job arrived. Without a worker the next decision follows in a second.
-// It never blocks.
+// Wake signals that a job arrived. Without a worker, the next decision follows within
+// a second. Wake never blocks.
 func (s *Scheduler) Wake() {
 	if s.have.Load() == 0 {
 		s.wakeSoon()
@@ -247,7 +247,7 @@ func (s *Scheduler) Step(ctx context.Context, now time.Time) error {
 	s.runners.backlog = s.runners.intake.Programs(now, demand.Programs)
 	s.localWorkers = demand.Workers // also on a follower, which shares them with the leader
 	since := now.Sub(s.view.listedAt)
-	programs := len(s.runners.backlog)+len(s.last.Kinds) > 0 // a follower tells their cost too
+	programs := len(s.runners.backlog)+len(s.last.Kinds) > 0 // a follower reports their cost too
 	look := leads || since >= s.cfg.Scaled(followInterval) || (s.view.refreshSoon || programs) && since >= s.cfg.interval()
 	theirs := s.peer.orders
 	s.mu.Unlock()

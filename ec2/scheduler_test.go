@@ -448,7 +448,7 @@ func TestScheduler_never_shown(t *testing.T) {
 		t.Errorf("%d launches in the first minute, want 1", n)
 	}
 	w.steps(14, s)
-	said(t, s, "runs already")
+	said(t, s, "is already running")
 	w.live(1, "after three minutes")
 	if n := w.cloud.Calls("RunInstances"); n != 4 {
 		t.Errorf("%d launches in three minutes, want 4 of one token", n)
@@ -651,7 +651,7 @@ func TestScheduler_spot(t *testing.T) {
 	w.cloud.Reclaim(w.cloud.Alive()[0].ID)
 	w.steps(2, s)
 	w.live(2, "after one was taken back")
-	said(t, s, "a Spot instance of it was interrupted")
+	said(t, s, "a Spot instance was interrupted")
 	refuse = "InsufficientInstanceCapacity"
 	for _, i := range w.cloud.Alive() {
 		w.cloud.Reclaim(i.ID)

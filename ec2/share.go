@@ -64,7 +64,7 @@ func (s share) encode() []byte {
 		err = errors.Join(json.NewEncoder(w).Encode(s), w.Close())
 	}
 	if err != nil { // into memory, and of a type that is JSON
-		panic("ec2: a share is not JSON: " + err.Error())
+		panic("ec2: encode the shared state: " + err.Error())
 	}
 	return b.Bytes()
 }
@@ -214,7 +214,7 @@ func (s *Scheduler) Save() []byte {
 	}
 	b, err := json.Marshal(m)
 	if err != nil { // of a type that is JSON
-		panic("ec2: a memory is not JSON: " + err.Error())
+		panic("ec2: encode the saved state: " + err.Error())
 	}
 	return b
 }

@@ -9,11 +9,9 @@ import (
 	"workmanager/ec2/ec2test"
 )
 
-// One shortage never stops the others: each test has one thing run out, and holds
-// that workers come all the same.
+// Each test exhausts one resource, and checks that workers are still launched from the others.
 
-// vcpus refuses by the quotas of a new account: what is Spot, and what is of the
-// family G, may have none, and all else four vCPUs.
+// vcpus enforces the quotas of a new account: no Spot, no G family, and four vCPUs otherwise.
 func vcpus(i ec2test.Instance, alive []ec2test.Instance) string {
 	used := 2
 	for _, other := range alive {
@@ -34,12 +32,12 @@ func TestShortage_quota(t *testing.T) {
 	for name, c := range map[string]struct {
 		spot  bool
 		types []string
-		says  string
+		want  string
 	}{
-		"of Spot":         {true, []string{"c7a.large", "c7i.large"}, "MaxSpotInstanceCountExceeded"},
-		"of a family":     {false, []string{"g6.large", "c7a.large"}, "VcpuLimitExceeded"},
-		"of both":         {true, []string{"g6.large", "c7a.large"}, "VcpuLimitExceeded"},
-		"of all there is": {false, []string{"c7a.large", "c7i.large"}, "EC2 allows no more than 2 for now"},
+		"Spot":       {true, []string{"c7a.large", "c7i.large"}, "MaxSpotInstanceCountExceeded"},
+		"one family": {false, []string{"g6.large", "c7a.large"}, "VcpuLimitExceeded"},
+		"both":       {true, []string{"g6.large", "c7a.large"}, "VcpuLimitExceeded"},
+		"all types":  {false, []string{"c7a.large", "c7i.large"}, "EC2 allows no more than 2 for now"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := ec2test.Config()
@@ -48,8 +46,8 @@ func TestShortage_quota(t *testing.T) {
 			s := w.scheduler("a", cfg, ec2.Deps{})
 			w.wanted = 3
 			w.steps(12, s)
-			w.live(2, "of three that are wanted, of which the quota allows two,")
-			said(t, s, c.says)
+			w.live(2, "with three wanted and a quota of two,")
+			said(t, s, c.want)
 			calls := w.cloud.Calls("RunInstances")
 			w.steps(60, s)
 			if n := w.cloud.Calls("RunInstances") - calls; n > 2 {
@@ -62,8 +60,7 @@ func TestShortage_quota(t *testing.T) {
 	}
 }
 
-// TestShortage_then_upgrade: a launch that fails for capacity binds its token to its
-// parameters, and an upgrade changes these.
+// A launch that fails for capacity binds its token to its parameters, which an upgrade changes.
 func TestShortage_then_upgrade(t *testing.T) {
 	short := true
 	w := newWorld(t, 1, ec2test.Options{Boot: 20 * time.Second, Lag: 20 * time.Second, Fault: func(c ec2test.Call) *ec2test.Fault {
@@ -78,20 +75,20 @@ func TestShortage_then_upgrade(t *testing.T) {
 	w.wanted = 4
 	w.steps(12, old)
 	short = false
-	anew := w.scheduler("a", cfg, ec2.Deps{Cloud: w.cloud.Cloud("2")})
-	if err := anew.Restore(old.Save()); err != nil {
+	upgraded := w.scheduler("a", cfg, ec2.Deps{Cloud: w.cloud.Cloud("2")})
+	if err := upgraded.Restore(old.Save()); err != nil {
 		t.Fatal(err)
 	}
-	w.steps(6*6, anew)
+	w.steps(6*6, upgraded)
 	w.live(4, "six minutes after an upgrade that followed a shortage")
-	said(t, anew, "the next one is requested")
+	said(t, upgraded, "the next one is requested")
 }
 
-// TestShortage_at_launch: EC2 may say only after the launch that it has none.
+// EC2 may report a lack of capacity only after accepting the launch.
 func TestShortage_at_launch(t *testing.T) {
 	for reason, c := range map[string]struct {
 		subnet string
-		says   string
+		want   string
 	}{
 		"Server.InsufficientInstanceCapacity: There was insufficient capacity available to satisfy the launch request": {"subnet-a", "c7a.large in zone-a is in cooldown until"},
 		"Client.VolumeLimitExceeded: The limit on the number of EBS volumes or total storage was exceeded":             {"", "EC2 allows no more than 2 for now"},
@@ -110,7 +107,7 @@ func TestShortage_at_launch(t *testing.T) {
 			w.live(2, "two minutes later")
 			full, w.wanted = c.subnet == "", 4
 			w.steps(12, s)
-			said(t, s, c.says)
+			said(t, s, c.want)
 			if f := s.Fleet(w.now); f.Paused != "" {
 				t.Errorf("launches pause %s", f.Paused)
 			}
@@ -121,8 +118,7 @@ func TestShortage_at_launch(t *testing.T) {
 	}
 }
 
-// TestShortage_zone: while a zone is disrupted EC2 lists no instances at all, and shows
-// those of other zones by their IDs.
+// While a zone is disrupted EC2 lists no instances, but describes those of other zones by ID.
 func TestShortage_zone(t *testing.T) {
 	for name, before := range map[string]int{"none ran": 0, "two ran": 2, "four ran": 4} {
 		t.Run(name, func(t *testing.T) {

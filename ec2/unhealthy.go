@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// leaseReportTTL is how long the reported leases of a quarantined worker count. Neither
-// node accepts its reports any more, so older ones are from before the quarantine.
+// leaseReportTTL is how long a quarantined worker's reported leases still count. Both
+// nodes reject its reports, so an older report predates the quarantine.
 const leaseReportTTL = 5 * time.Second
 
-// updateQuarantined notes which workers are quarantined. Several in a row are treated
-// like launches that never register: more of the same would not do better, so launches
-// pause, and then one at a time is tried.
+// updateQuarantined records which workers are quarantined. Several in a row suggest a
+// systematic fault, so launches pause and then resume one at a time, as for instances
+// that never register.
 func (s *Scheduler) updateQuarantined(now time.Time, d Demand) {
 	for id, m := range s.machines {
 		why, quarantined := d.Quarantined[id]
@@ -28,7 +28,7 @@ func (s *Scheduler) updateQuarantined(now time.Time, d Demand) {
 				m.worker = &w
 			}
 			s.countUnhealthy(now, m)
-		case m.countedUnhealthy: // an operator has lifted it
+		case m.countedUnhealthy: // an operator lifted the quarantine
 			m.countedUnhealthy, s.failures.unhealthy = false, max(s.failures.unhealthy-1, 0)
 		case s.failures.unhealthy > 0 && s.proven(now, m):
 			s.failures.unhealthy = 0
@@ -51,13 +51,13 @@ func (s *Scheduler) countUnhealthy(now time.Time, m *machine) {
 	}
 }
 
-// proven reports whether an instance that was launched after the last unhealthy one has
-// worked long enough for a fault to show.
+// proven reports whether an instance launched after the last quarantine has worked
+// long enough for a fault to show.
 func (s *Scheduler) proven(now time.Time, m *machine) bool {
 	return s.unproven(m) && m.worker != nil && m.worker.Leased && now.Sub(m.worker.LeasedAt) >= s.cfg.Scaled(registerLimit)
 }
 
-// unproven reports whether an instance may be as unhealthy as the last ones.
+// unproven reports whether a live instance was launched during a series of quarantines.
 func (s *Scheduler) unproven(m *machine) bool {
 	return s.failures.unhealthy > 0 && !m.dead() && m.quarantined == "" && m.launchedAt.After(s.failures.unhealthyAt)
 }

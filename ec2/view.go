@@ -33,7 +33,7 @@ func (e *Entry) same(last *Entry) bool {
 	return quiet && undecided && e.Leader == last.Leader && e.Have == last.Have && e.Held == last.Held
 }
 
-// Decisions returns at most so many of the last decisions, the newest first.
+// Decisions returns a limited number of the latest decisions, newest first.
 func (s *Scheduler) Decisions(most int) []Entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -42,7 +42,7 @@ func (s *Scheduler) Decisions(most int) []Entry {
 	return out
 }
 
-// Fleet is a snapshot of the machines and of why there are so many.
+// Fleet is a snapshot of the machines and the reason for their number.
 type Fleet struct {
 	Kind       string
 	Leader     bool
@@ -61,7 +61,7 @@ type Fleet struct {
 	SeenAt     time.Time
 	Machines   []FleetMachine
 
-	// Kinds and MachineSeconds are those of the last decision, and Cost their dollars, 0 if unknown.
+	// Kinds and MachineSeconds come from the last decision. Cost is their price in dollars, 0 if unknown.
 	Kinds                []KindPlan
 	MachineSeconds, Cost float64
 }

@@ -26,7 +26,7 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 		code string
 		want string
 	}{
-		"no capacity": {"InsufficientInstanceCapacity", "is held at 0 workers by instance types that have run out. It tries again by itself; another of --types"},
+		"no capacity": {"InsufficientInstanceCapacity", "is held at 0 workers by instance types that have run out. The fleet retries automatically; add to --types"},
 		"not allowed": {"UnauthorizedOperation", "The fleet launches nothing: " + api.PausedForNow + "."},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -236,7 +236,7 @@ func TestProgram_other_architecture(t *testing.T) {
 		t.Errorf("New() with a script for a program = %v", err)
 	}
 	cfg.Binaries = file
-	if _, err := node.New(cfg, node.Parts{}); err == nil || !strings.Contains(err.Error(), "not a folder") {
+	if _, err := node.New(cfg, node.Parts{}); err == nil || !strings.Contains(err.Error(), "not a directory") {
 		t.Errorf("New() with a file for a folder = %v", err)
 	}
 	write(body)

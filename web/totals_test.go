@@ -24,7 +24,7 @@ func (*machines) Status(context.Context) (api.Status, error) {
 		Audit:    api.AuditStatus{Quarantined: []api.Quarantine{{Worker: "i-secret", Reason: "secret"}}},
 		Forecast: api.Forecast{Text: "growing", Reason: "The scheduler: launch 1: secret."}, Plain: api.Forecast{Text: "growing", Reason: "Held by the quota."},
 		Fleet: api.FleetStatus{
-			Kind: "ec2", Max: 10, Want: 9, Have: 3, Running: 2, Booting: 1, Held: "the quota of the account", Paused: "UnauthorizedOperation: secret", SpentToday: 7,
+			Kind: "ec2", Max: 10, Want: 9, Have: 3, Running: 2, Booting: 1, Held: "the account's quota", Paused: "UnauthorizedOperation: secret", SpentToday: 7,
 			Instances: []api.Instance{{ID: "i-secret", Address: "10.9.9.9", State: "working", PricePerHour: &dollars}},
 			Decisions: []api.FleetDecision{{At: at, LastAt: at, Times: 1, Why: "launch 1: secret", Actions: []api.FleetAction{{Do: "drain", Instance: "i-secret"}}, Outcome: []string{"secret"}}},
 		},
@@ -37,7 +37,7 @@ func (*machines) Status(context.Context) (api.Status, error) {
 // everybody at a node that asks for none.
 func TestStatus_totals(t *testing.T) {
 	secrets := []string{"secret", "10.9.9.9", "0.1234"}
-	totals := []string{`"Workers":5`, `"running":2`, `"booting":1`, `"held":"the quota of the account"`, `"spent_today":7`, `"want":9`}
+	totals := []string{`"Workers":5`, `"running":2`, `"booting":1`, `"held":"the account's quota"`, `"spent_today":7`, `"want":9`}
 	for name, c := range map[string]struct {
 		token        string
 		open, shared bool

@@ -29,12 +29,12 @@ func CheckTypes(names []string, programs map[string]string) error {
 		byArch[ArchOf(n)] = append(byArch[ArchOf(n)], n)
 	}
 	if len(byArch) > 1 {
-		return fmt.Errorf("--types has %s for arm64 and %s for amd64, and no image is for both: name types of one architecture",
+		return fmt.Errorf("--types has %s for arm64 and %s for amd64, but all share one image: use types of one architecture",
 			strings.Join(byArch["arm64"], ", "), strings.Join(byArch["amd64"], ", "))
 	}
 	for arch, of := range byArch {
 		if programs[arch] == "" {
-			return fmt.Errorf("--types %s is for %s, and this node has the program for %s only: give --binaries a folder with workmanager-linux-%s in it",
+			return fmt.Errorf("--types %s is for %s, and this node has binaries for %s only: set --binaries to a directory with workmanager-linux-%s in it",
 				strings.Join(of, ", "), arch, strings.Join(slices.Sorted(maps.Keys(programs)), ", "), arch)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// shortBody can be read until it is closed, as a body that net/http sends.
+// shortBody fails reads after Close, like a request body of the SDK.
 type shortBody struct {
 	io.Reader
 	closed bool
@@ -23,10 +23,10 @@ func (b *shortBody) Read(p []byte) (int, error) {
 	return b.Reader.Read(p)
 }
 
-// early closes the body before it has sent it, as the SDK has it.
-type early struct{ got string }
+// closingClient closes the request body before reading it, as can happen with the SDK.
+type closingClient struct{ got string }
 
-func (e *early) Do(r *http.Request) (*http.Response, error) {
+func (e *closingClient) Do(r *http.Request) (*http.Response, error) {
 	_ = r.Body.Close()
 	b, err := io.ReadAll(r.Body)
 	e.got = string(b)
@@ -36,14 +36,14 @@ func (e *early) Do(r *http.Request) (*http.Response, error) {
 	return nil, err
 }
 
-func TestWholeBody(t *testing.T) {
+func TestBufferedBody_survivesEarlyClose(t *testing.T) {
 	text := strings.Repeat("Action=DescribeInstances&", 1000)
 	body := &shortBody{Reader: bytes.NewReader([]byte(text))}
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://127.0.0.1/", body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var sent early
+	var sent closingClient
 	if _, err := (bufferedBody{&sent}).Do(r); err != nil || sent.got != text || !body.closed {
 		t.Errorf("a body that is closed early: %d of %d bytes, %v", len(sent.got), len(text), err)
 	}

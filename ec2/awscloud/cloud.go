@@ -23,8 +23,7 @@ import (
 	"workmanager/ec2"
 )
 
-// Tags of an instance. Those of one fleet share the cluster, so two fleets in one
-// account never see each other's machines.
+// Instance tags. The cluster tag keeps two fleets in one account apart.
 const (
 	tagCluster = "workmanager:cluster"
 	tagRole    = "workmanager:role"
@@ -41,15 +40,14 @@ type Config struct {
 	Image         string // AMI
 	SecurityGroup string
 	UserData      []byte // no secret: every process on the instance can read it
-	// Programs has the architectures, as keys, for which UserData has a program; nil:
-	// all. Types of others are not launched.
+	// Programs has a key for each architecture for which UserData has a binary; nil
+	// means all. Types of other architectures are not launched.
 	Programs   map[string]string
 	RootDevice string // "" leaves the image's volume as it is
 	RootGiB    int32
 }
 
-// Cloud is an ec2.Cloud of EC2 instances. It decides nothing. It is safe for concurrent
-// use.
+// Cloud is an ec2.Cloud of EC2 instances. It is safe for concurrent use.
 type Cloud struct {
 	cfg    Config
 	client calls
@@ -108,8 +106,8 @@ func (c *Cloud) ownTags() []types.Filter {
 	return []types.Filter{filter("tag:"+tagCluster, c.cfg.Cluster), filter("tag:"+tagRole, roleWorker)}
 }
 
-// InstancesByID returns those of the instances that are workers of the cluster. One
-// unknown ID makes EC2 reject the request, so then each ID is requested by itself.
+// InstancesByID returns the given instances if they are workers of the cluster. A single
+// unknown ID makes EC2 reject the request, in which case each ID is requested separately.
 func (c *Cloud) InstancesByID(ctx context.Context, ids []string) ([]ec2.Instance, error) {
 	out, err := c.describe(ctx, &awsec2.DescribeInstancesInput{InstanceIds: ids, Filters: c.ownTags()})
 	switch {
@@ -133,8 +131,8 @@ func (c *Cloud) describe(ctx context.Context, in *awsec2.DescribeInstancesInput)
 	var out []ec2.Instance
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
-		var no apiError
-		if errors.As(err, &no) && ec2.IsServiceError(no.ErrorCode(), statusOf(err)) {
+		var apiErr apiError
+		if errors.As(err, &apiErr) && ec2.IsServiceError(apiErr.ErrorCode(), statusOf(err)) {
 			return nil, &ec2.ServiceError{Err: fmt.Errorf("describe instances: %w", err)}
 		}
 		if err != nil {
@@ -198,7 +196,7 @@ func stateOf(s types.InstanceStateName) ec2.State {
 // Launch requests one instance. See ec2.Cloud.
 func (c *Cloud) Launch(ctx context.Context, r ec2.Request) (ec2.Instance, error) {
 	if arch := ArchOf(r.Type); c.cfg.Programs != nil && c.cfg.Programs[arch] == "" {
-		return ec2.Instance{}, &ec2.Refusal{Kind: ec2.Capacity, Code: "NoBinary", Text: r.Type + " is for " + arch + ", and the nodes have no program for that"}
+		return ec2.Instance{}, &ec2.Refusal{Kind: ec2.Capacity, Code: "NoBinary", Text: r.Type + " is " + arch + ", and the nodes have no binary for that architecture"}
 	}
 	out, err := c.client.RunInstances(ctx, c.input(r))
 	if err != nil {
@@ -234,7 +232,7 @@ func (c *Cloud) input(r ec2.Request) *awsec2.RunInstancesInput {
 		},
 		NetworkInterfaces: []types.InstanceNetworkInterfaceSpecification{{
 			DeviceIndex: aws.Int32(0), SubnetId: aws.String(r.Subnet), DeleteOnTermination: aws.Bool(true),
-			AssociatePublicIpAddress: aws.Bool(false), // costs money, and nodes are reached without
+			AssociatePublicIpAddress: aws.Bool(false), // costs money, and workers reach the nodes privately
 		}},
 		TagSpecifications: []types.TagSpecification{
 			{ResourceType: types.ResourceTypeInstance, Tags: tags},
@@ -272,14 +270,14 @@ type apiError interface {
 // refusalOf turns an error response into a Refusal or a ServiceError. After any other
 // error an instance may have been launched.
 func refusalOf(err error) error {
-	var no apiError
+	var apiErr apiError
 	switch {
-	case !errors.As(err, &no):
+	case !errors.As(err, &apiErr):
 		return fmt.Errorf("run an instance: %w", err)
-	case ec2.IsServiceError(no.ErrorCode(), statusOf(err)):
+	case ec2.IsServiceError(apiErr.ErrorCode(), statusOf(err)):
 		return &ec2.ServiceError{Err: fmt.Errorf("run an instance: %w", err)}
 	}
-	return ec2.NewRefusal(no.ErrorCode(), no.ErrorMessage())
+	return ec2.NewRefusal(apiErr.ErrorCode(), apiErr.ErrorMessage())
 }
 
 func statusOf(err error) int {
@@ -290,9 +288,9 @@ func statusOf(err error) int {
 	return 0
 }
 
-// Terminate ends instances. One unknown ID makes EC2 reject the request, so then each
-// ID is terminated by itself. The error then lists the unknown ones: EC2 may not know
-// them yet, and the scheduler retries.
+// Terminate terminates instances. A single unknown ID makes EC2 reject the request, in which
+// case each ID is terminated separately. The error then lists the unknown IDs: EC2 may not
+// know them yet, and the scheduler retries.
 func (c *Cloud) Terminate(ctx context.Context, ids []string) error {
 	err := c.terminate(ctx, ids)
 	if err == nil || len(ids) < 2 || !unknownInstance(err) {
@@ -314,8 +312,8 @@ func (c *Cloud) terminate(ctx context.Context, ids []string) error {
 }
 
 func unknownInstance(err error) bool {
-	var no apiError
-	return errors.As(err, &no) && strings.HasPrefix(no.ErrorCode(), "InvalidInstanceID")
+	var apiErr apiError
+	return errors.As(err, &apiErr) && strings.HasPrefix(apiErr.ErrorCode(), "InvalidInstanceID")
 }
 
 // SpotPrices returns the current price of each type in each zone, in dollars an hour.
@@ -366,22 +364,22 @@ func (c *Cloud) ShutdownTerminates(ctx context.Context, id string) (bool, error)
 type Permission struct {
 	Action   string
 	Err      error // nil: allowed
-	Denied   bool  // EC2 denied it; else it could not be tried
+	Denied   bool  // Err is a denial, not a failure to ask
 	FreePlan bool  // the account's Free plan excludes the instance type
 	Note     string
 }
 
-// Permissions tries the actions of a fleet without effect: it launches r and terminates
-// an instance as dry runs, and really reads. The launch includes the permission to tag.
+// Permissions tests a fleet's EC2 permissions without side effects. Launching r (with tags)
+// and terminating are dry runs; reads are real.
 func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 	var out []Permission
 	add := func(action string, err error, note string) {
-		var no apiError
-		if errors.As(err, &no) && no.ErrorCode() == "DryRunOperation" {
+		var apiErr apiError
+		if errors.As(err, &apiErr) && apiErr.ErrorCode() == "DryRunOperation" {
 			err = nil
 		}
-		denied := errors.As(err, &no) && slices.Contains(deniedCodes, no.ErrorCode())
-		freePlan := errors.As(err, &no) && ec2.NewRefusal(no.ErrorCode(), no.ErrorMessage()).Kind == ec2.FreePlan
+		denied := errors.As(err, &apiErr) && slices.Contains(deniedCodes, apiErr.ErrorCode())
+		freePlan := errors.As(err, &apiErr) && ec2.NewRefusal(apiErr.ErrorCode(), apiErr.ErrorMessage()).Kind == ec2.FreePlan
 		out = append(out, Permission{Action: action, Err: err, Denied: denied, FreePlan: freePlan, Note: note})
 	}
 	have, err := c.Instances(ctx)

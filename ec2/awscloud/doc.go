@@ -1,7 +1,6 @@
 // Package awscloud runs a fleet's workers on EC2 instances. [Cloud] launches, lists and
-// terminates them, [UserData] is the script that they boot from, and [Notices] is what an
-// instance learns of itself: its ID, its slot, and that a Spot instance will be
-// interrupted.
+// terminates them, [UserData] is their boot script, and [Notices] reads an instance's own
+// ID, slot and Spot interruption notice.
 //
 // It is the only package that imports the AWS SDK.
 package awscloud

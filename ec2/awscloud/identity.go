@@ -32,7 +32,7 @@ func (n *Notices) Identity(ctx context.Context) (id string, slot int, err error)
 		select {
 		case <-ctx.Done():
 			wait.Stop()
-			return "", -1, fmt.Errorf("ask the instance metadata service which instance this is: %w", err)
+			return "", -1, fmt.Errorf("get the instance ID from the instance metadata service: %w", err)
 		case <-wait.C:
 		}
 	}

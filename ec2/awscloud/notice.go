@@ -18,8 +18,8 @@ import (
 const (
 	// noticeInterval is how often the instance metadata service is polled.
 	noticeInterval = 5 * time.Second
-	// metadataTimeout bounds one request. The service runs on the instance's host;
-	// elsewhere nobody answers.
+	// metadataTimeout bounds one request. On EC2 the service is local to the host;
+	// elsewhere requests time out.
 	metadataTimeout = time.Second
 
 	actionPath   = "spot/instance-action"
@@ -42,11 +42,10 @@ const (
 	NoMetadata = disabledVariable + "=true"
 )
 
-// errMetadataDisabled says why no request is sent.
 var errMetadataDisabled = errors.New("the instance metadata service is disabled: " + disabledVariable + " is set")
 
-// OnInstance reports whether the firmware says that this machine is an EC2 instance. It
-// sends nothing: outside EC2 the address of the metadata service may belong to anybody.
+// OnInstance reports whether the firmware identifies this machine as an EC2 instance. It
+// sends no request, because outside EC2 the metadata address may belong to any host.
 func OnInstance() bool { return firmware(vendorFile) == ec2Vendor }
 
 // firmware reads a line that the firmware provides, "" if there is none.
@@ -75,8 +74,7 @@ type Notices struct {
 	disabled bool // by the environment
 }
 
-// NewNotices returns Notices that poll at the interval, 0 being noticeInterval. It
-// sends nothing yet.
+// NewNotices returns Notices that poll at the given interval; 0 means noticeInterval.
 func NewNotices(interval time.Duration) *Notices {
 	if interval <= 0 {
 		interval = noticeInterval
@@ -101,8 +99,8 @@ type Interruption struct {
 	Time   time.Time `json:"time"`
 }
 
-// Wait returns when there is a notice, or the error of ctx. If the service does not
-// answer it polls on; if the environment disables it that is an error.
+// Wait polls until there is a notice or ctx is done, ignoring failed requests. It returns
+// an error at once if the environment disables the service.
 func (n *Notices) Wait(ctx context.Context) (Interruption, error) {
 	if n.disabled {
 		return Interruption{}, errMetadataDisabled
@@ -122,7 +120,7 @@ func (n *Notices) Wait(ctx context.Context) (Interruption, error) {
 	}
 }
 
-// Notice returns the current notice, without an action if there is none.
+// Notice returns the current notice. Its Action is "" if there is none.
 func (n *Notices) Notice(ctx context.Context) (Interruption, error) {
 	text, err := n.read(ctx, actionPath)
 	var status interface{ HTTPStatusCode() int }

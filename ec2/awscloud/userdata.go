@@ -67,7 +67,7 @@ func (u UserData) Render() ([]byte, error) {
 		}
 	}
 	if len(u.SHA256) == 0 {
-		bad("user data: no SHA-256 of a program is given")
+		bad("user data: no SHA-256 of a binary is given")
 	}
 	for arch, sum := range u.SHA256 {
 		if arch != "amd64" && arch != "arm64" || !sha256Hex.MatchString(sum) {

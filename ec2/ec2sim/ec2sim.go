@@ -138,9 +138,9 @@ type Rule struct {
 	Name string
 	// Tick is the seconds between two decisions, the first of which is at First.
 	Tick, First float64
-	// Idle is the idle timeout of a worker in seconds, and ShortIdle that of one beyond
-	// those needed, 0 being Idle. Tail is what workers that are alive at the end still
-	// cost. Poll is how often an idle worker looks for work, 0 being at once.
+	// Idle is a worker's idle timeout in seconds. ShortIdle applies to surplus workers;
+	// 0 means Idle. Tail is the remaining cost of workers that are alive at the end.
+	// Poll is how often an idle worker looks for work; 0 means immediately.
 	Idle, ShortIdle, Tail, Poll float64
 	// Event adds a decision a second after an arrival while there is no worker.
 	Event bool
@@ -248,7 +248,7 @@ type world struct {
 
 	arrivals ec2.Arrivals
 	since    time.Time
-	kinds    [2]runs
+	kinds    [2]kindStats
 	intake   ec2.Intake
 	history  []past // of a rule that looks back
 

@@ -68,8 +68,8 @@ func (w *world) plan(cfg ec2.Config, slots []ec2.Slot) {
 	w.fill()
 }
 
-// OldRule is the rule of the program that this one replaces, on one node or both: every
-// five minutes, a worker for so many queued jobs.
+// OldRule is the rule of this program's predecessor, on one node or both: every five
+// minutes, one worker per fixed number of queued jobs.
 func OldRule(nodes int, each float64) Rule {
 	return Rule{
 		Name: fmt.Sprintf("old rule, %.0f jobs, nodes: %d", each, nodes), Tick: 300 / float64(nodes), First: 0.5, Idle: 450, Tail: 450, Poll: 45,
@@ -87,8 +87,7 @@ func OldRule(nodes int, each float64) Rule {
 	}
 }
 
-// QueueLength runs a worker for so many jobs, like autoscalers that follow the length
-// of a queue.
+// QueueLength runs one worker per fixed number of jobs, like queue-length autoscalers.
 func QueueLength(each int) Rule {
 	return Rule{
 		Name: fmt.Sprintf("queue length, %d jobs", each), Tick: 30, First: 0.5, Tail: 300,
@@ -125,7 +124,7 @@ type Row struct {
 	Product float64  `json:"product"`
 }
 
-// Seeds are those of the runs that are averaged.
+// Seeds are the seeds of the simulations that are averaged.
 var Seeds = []int64{100, 101, 102}
 
 // Table runs every rule on every workload, on so many threads.

@@ -19,8 +19,8 @@ func Config() ec2.Config {
 	return c
 }
 
-// Environment returns the variables with which the SDK sends its requests to url, and
-// none to AWS or to the instance metadata service.
+// Environment returns variables that direct the SDK to url, and never to AWS or the
+// instance metadata service.
 func Environment(url string) map[string]string {
 	return map[string]string{
 		"AWS_ENDPOINT_URL_EC2": url, "AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test",
@@ -37,7 +37,7 @@ type Backlog struct {
 	Drain   func(ids []string) error // ends workers
 }
 
-// Demand returns 16 endless chains for each worker that is to be busy.
+// Demand returns 16 endless hash jobs for each of b.Workers.
 func (b *Backlog) Demand(ctx context.Context) (ec2.Demand, error) {
 	d := ec2.Demand{Open: &jobs.Sizes{}, Queued: int64(16 * b.Workers)}
 	for range 16 * b.Workers {

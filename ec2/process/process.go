@@ -18,20 +18,20 @@ import (
 	"workmanager/ec2"
 )
 
-// shownTime is how long a process that has ended is shown.
+// shownTime is how long an exited process stays listed.
 const shownTime = time.Hour
 
-// Config says how a worker is started as a process.
+// Config configures how workers are started.
 type Config struct {
 	// Command is the program and its arguments. {name} becomes the instance's name,
 	// which the worker must use as its own.
 	Command []string
-	// Env returns the environment of a process by its name; nil: that of this process.
-	// Unlike arguments, other users cannot read it.
+	// Env returns the environment for the named process; nil means this process's.
+	// Unlike arguments, the environment is hidden from other users.
 	Env    func(name string) []string
 	Output io.Writer
-	// Save stores the running processes at every change, and Saved is its last
-	// argument: New then finds processes that survived the one that started them.
+	// Save is called with the running processes at every change. Pass its last argument
+	// as Saved, so that New adopts the processes that survived a crash.
 	Save  func([]byte) error
 	Saved []byte
 	// StopTime is how long a process may take to end before it is killed.
@@ -40,8 +40,8 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Cloud is an ec2.Cloud whose instances are processes of this machine. A token stands
-// for one process while it lives. It is safe for concurrent use.
+// Cloud is an ec2.Cloud whose instances are local processes. A token yields at most
+// one process. It is safe for concurrent use.
 type Cloud struct {
 	cfg Config
 
@@ -55,18 +55,18 @@ type Cloud struct {
 
 type process struct {
 	ec2.Instance
-	pid     int
-	token   string
-	found   bool // an earlier process started it
-	stopped bool // was ordered to end
-	endedAt time.Time
-	done    chan struct{} // closed when it has ended
+	pid       int
+	token     string
+	isAdopted bool // started before this node's restart
+	stopped   bool // signalled by stop
+	endedAt   time.Time
+	done      chan struct{} // closed on exit
 }
 
-// New returns a Cloud that has started nothing. Close ends its processes.
+// New returns a Cloud and starts no process. Close stops all processes.
 func New(cfg Config) (*Cloud, error) {
 	if len(cfg.Command) == 0 {
-		return nil, errors.New("a fleet of processes requires the command of a worker")
+		return nil, errors.New("a process fleet needs a worker command")
 	}
 	if cfg.StopTime <= 0 {
 		cfg.StopTime = 5 * time.Second
@@ -86,7 +86,7 @@ func (c *Cloud) Instances(ctx context.Context) ([]ec2.Instance, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.cfg.Now()
-	c.checkFound(now)
+	c.checkAdopted(now)
 	c.list = slices.DeleteFunc(c.list, func(x *process) bool {
 		return x.State == ec2.Terminated && now.Sub(x.endedAt) > shownTime
 	})
@@ -131,14 +131,13 @@ func (c *Cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
 		err := cmd.Wait()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.ended(x, err)
+		c.recordExit(x, err)
 		c.save()
 	})
 	return x.Instance, nil
 }
 
-// Terminate ends processes, and kills those that do not end in time. It does not wait.
-// See ec2.Cloud.
+// Terminate signals processes, and kills them after StopTime. It does not wait. See ec2.Cloud.
 func (c *Cloud) Terminate(_ context.Context, ids []string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,7 +145,7 @@ func (c *Cloud) Terminate(_ context.Context, ids []string) error {
 	for _, id := range ids {
 		i := slices.IndexFunc(c.list, func(x *process) bool { return x.ID == id })
 		if i < 0 {
-			errs = append(errs, fmt.Errorf("process %s is not known", id))
+			errs = append(errs, fmt.Errorf("unknown process %s", id))
 			continue
 		}
 		c.stop(c.list[i])
@@ -167,27 +166,26 @@ func (c *Cloud) stop(x *process) {
 	}
 	c.waiting.Go(func() {
 		if !c.waitEnd(x, c.cfg.StopTime) {
-			c.cfg.Log.Warn("process does not end, killing it", "instance", x.ID)
+			c.cfg.Log.Warn("process did not exit in time, killing it", "instance", x.ID)
 			kill(x.pid)
 			c.waitEnd(x, c.cfg.StopTime)
 		}
 	})
 }
 
-// ended records the end of a process. mu is held.
-func (c *Cloud) ended(x *process, err error) {
-	x.State, x.endedAt, x.Reason = ec2.Terminated, c.cfg.Now(), "it ended by itself"
+// recordExit records that a process has exited. mu is held.
+func (c *Cloud) recordExit(x *process, err error) {
+	x.State, x.endedAt, x.Reason = ec2.Terminated, c.cfg.Now(), "exited on its own"
 	switch {
 	case x.stopped:
-		x.Reason = "it was ordered to end"
+		x.Reason = "terminated by the node"
 	case err != nil:
 		x.Reason = err.Error()
 	}
 	close(x.done)
 }
 
-// Close ends all processes and waits for that, at most StopTime and the time that the
-// system takes to kill.
+// Close stops all processes and waits for them to exit, killing them after StopTime.
 func (c *Cloud) Close() error {
 	c.mu.Lock()
 	c.closing = true

@@ -161,7 +161,7 @@ func TestProcesses(t *testing.T) {
 		t.Error("Terminate() of a stranger = nil")
 	}
 	all := until(t, p, "ended", func(all []ec2.Instance) bool { return all[0].State == ec2.Terminated })
-	if all[0].Reason != "it was ordered to end" || isRunning(pid(t, one)) {
+	if all[0].Reason != "terminated by the node" || isRunning(pid(t, one)) {
 		t.Errorf("%+v, still there: %v", all[0], isRunning(pid(t, one)))
 	}
 	if dead, err := p.Launch(t.Context(), cfg.Request(2, 5)); err != nil || !dead.State.Dead() {

@@ -126,7 +126,7 @@ func TestHangup_of_a_node(t *testing.T) {
 		t.Fatal("it does not run")
 	}
 	hup()
-	if !said("read again") {
+	if !said("reloaded") {
 		t.Error("it does not read its keys again")
 	}
 	if err := far.Close(); err != nil {

@@ -161,7 +161,7 @@ func TestFleetEC2_to_the_end(t *testing.T) {
 
 	p.pulled(p.b, want)
 	all := p.guests.all()
-	for x, why := range map[*guest]string{killed: "it has said nothing for", all[1]: "it has not registered in"} {
+	for x, why := range map[*guest]string{killed: "its worker has not reported for", all[1]: "it has not registered in"} {
 		poll(t, 3*time.Minute, x.id+" is terminated because "+why, func() string {
 			if !p.said(x, why) {
 				return fmt.Sprintf("%+v", p.fleet(p.a))
@@ -181,7 +181,7 @@ func TestFleetEC2_to_the_end(t *testing.T) {
 		if !strings.HasPrefix(calls, "systemd-run --quiet --unit=workmanager-limit --on-active=10m systemctl poweroff\n") {
 			t.Errorf("%s does not begin with its end:\n%s", x.id, calls)
 		}
-		if strings.Contains(log, "worker runs") && !strings.Contains(log, "gave a binary of another sum") {
+		if strings.Contains(log, "worker runs") && !strings.Contains(log, "served a binary with the wrong SHA-256") {
 			t.Errorf("%s took the binary of the node that has another one:\n%s", x.id, tail(log, 2000))
 		}
 		for _, secret := range []string{p.made.Tokens["worker"], p.made.Tokens["client"], "wmc_"} {
@@ -233,7 +233,7 @@ func TestFleetEC2_wrong_binary(t *testing.T) {
 		return "none has"
 	})
 	x := p.guests.all()[0]
-	if log := x.read("log"); strings.Count(log, "another sum") != 3 || !strings.Contains(log, "all nodes have another binary") {
+	if log := x.read("log"); strings.Count(log, "wrong SHA-256") != 3 || !strings.Contains(log, "no node has the expected binary") {
 		t.Errorf("it says:\n%s", log)
 	}
 	if _, err := os.Stat(filepath.Join(x.dir, "root/opt/workmanager/workmanager")); err == nil {

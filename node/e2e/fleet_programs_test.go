@@ -100,7 +100,7 @@ func TestFleet_programs(t *testing.T) {
 }
 
 // TestFleet_programs_bill: instances come for 150 files and go. How near the forecast is to the
-// bill depends on the load of this machine: TestPrograms_bill in ec2 holds it in virtual time.
+// bill depends on the load of this machine: TestPrograms_costForecastIsWithinAFifth in ec2 holds it in virtual time.
 func TestFleet_programs_bill(t *testing.T) {
 	tier.Long(t)
 	needSandbox(t)

@@ -108,7 +108,7 @@ func TestRenewal(t *testing.T) {
 	fresh := []byte(base64.StdEncoding.EncodeToString(key[:]) + "\n")
 	for step, ring := range [][]byte{bytes.Join([][]byte{old, fresh}, nil), bytes.Join([][]byte{fresh, old}, nil), fresh} {
 		for name, n := range map[string]*node{"a": p.a, "b": p.b} {
-			before := said(n, "gossip key read again")
+			before := said(n, "gossip key reloaded")
 			file := filepath.Join(p.keys, name, "gossip.key")
 			if err := os.WriteFile(file+".new", ring, 0o600); err != nil {
 				t.Fatal(err)
@@ -117,7 +117,7 @@ func TestRenewal(t *testing.T) {
 				t.Fatal(err)
 			}
 			poll(t, upTimeout, fmt.Sprintf("%s has read the key of step %d", n.name, step), func() string {
-				if said(n, "gossip key read again") == before {
+				if said(n, "gossip key reloaded") == before {
 					return "it has not"
 				}
 				return ""

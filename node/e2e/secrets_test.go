@@ -367,7 +367,7 @@ func TestSecrets(t *testing.T) {
 		}
 	}
 	// The same eyes see what is there: a search that finds nothing may look nowhere.
-	for what, text := range map[string]string{"requests": "path=/enqueue", "a read of the tokens": "tokens read again"} {
+	for what, text := range map[string]string{"requests": "path=/enqueue", "a read of the tokens": "tokens reloaded"} {
 		if !strings.Contains(p.a.log.String(), text) {
 			t.Errorf("the log of node a has no %s", what)
 		}

@@ -70,7 +70,7 @@ func (a *admission) terminates(ctx context.Context, id string) error {
 	switch {
 	case err != nil:
 		a.log.Warn("instance rejected for now, its worker retries", "instance", id, "err", err)
-		return jobs.Errorf(jobs.CodeUnavailable, "EC2 did not say whether instance %s terminates when it powers off", id).Retry(admitRetry)
+		return jobs.Errorf(jobs.CodeUnavailable, "cannot determine whether instance %s terminates when it powers off", id).Retry(admitRetry)
 	case !yes:
 		a.log.Error("instance rejected: powering it off would only stop it, and a stopped instance still costs money; its shutdown behaviour was changed", "instance", id)
 		return jobs.Errorf(jobs.CodeForbidden, "instance %s would be stopped, not terminated, when it powers off: its shutdown behaviour must be terminate", id)

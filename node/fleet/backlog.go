@@ -7,14 +7,14 @@ import (
 	"workmanager/jobs"
 )
 
-// Tasks has the jobs of registered programs.
+// Tasks provides the jobs of registered programs.
 type Tasks interface {
 	Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error)
-	// Enrolled returns what the workers have that ask for them, by name.
+	// Enrolled returns the resources of the workers that ask for such jobs, by worker name.
 	Enrolled() map[string]jobs.Needs
 }
 
-// backlog is the chains and the programs.
+// backlog combines the demand of hash jobs and program jobs.
 type backlog struct {
 	ec2.Backlog
 	tasks Tasks
@@ -30,8 +30,8 @@ func (b backlog) Demand(ctx context.Context) (ec2.Demand, error) {
 	return d, err
 }
 
-// Unfit says why nothing is launched for a job of a registered program, "" if something is or
-// there is no fleet.
+// Unfit returns why nothing is launched for a program job. It returns "" if the fleet can
+// run the job, or if there is no fleet.
 func (m *Manager) Unfit(n jobs.Needs) string {
 	if m == nil || m.scheduler.Load() == nil {
 		return ""

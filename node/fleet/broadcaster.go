@@ -19,8 +19,8 @@ func (b *broadcaster) wait() <-chan struct{} {
 	return b.ch
 }
 
-// ring signals an event. It never blocks.
-func (b *broadcaster) ring() {
+// notify signals an event. It never blocks.
+func (b *broadcaster) notify() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ch != nil {

@@ -26,7 +26,7 @@ const (
 	findTimeout = 30 * time.Second
 )
 
-// defaultTypes are launched if no type is named: those that compute most for a dollar.
+// defaultTypes are used without --types. They compute the most hashes per dollar.
 var defaultTypes = []string{"c8a.large", "m8a.large", "c7a.large", "c8i.large", "c7i.large", "c6i.large"}
 
 // ec2Cloud is a fleet of EC2 instances.
@@ -36,8 +36,8 @@ type ec2Cloud struct {
 	aws atomic.Pointer[awscloud.Cloud] // nil until Begin
 }
 
-// Begin finds the settings that are missing, and renders the user data. Tokens are
-// bound to all of it, so it must be the same on both nodes.
+// Begin discovers the missing settings and renders the user data. Client tokens are
+// bound to these parameters, so they must be the same on both nodes.
 func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 	fail := func(err error) (ec2.Config, ec2.Deps, error) { return ec2.Config{}, ec2.Deps{}, err }
 	cfg, err := c.cfg.Plan(c.Cluster)
@@ -119,7 +119,7 @@ func (c *ec2Cloud) nodes() ([]string, error) {
 	if c.Pair.Paired() {
 		peer := c.Pair.Peer().API
 		if peer == "" {
-			return nil, errors.New("instances need the addresses of both nodes, and the other node was not seen yet: the fleet waits for it, or set --worker-node for each")
+			return nil, errors.New("instances need the addresses of both nodes, and the peer has not been seen yet: wait for the peer, or set --worker-node for each node")
 		}
 		nodes = append(nodes, "https://"+strings.TrimPrefix(peer, "https://"))
 	}
@@ -136,5 +136,5 @@ func (c *ec2Cloud) terminates(ctx context.Context, id string) (bool, error) {
 	return aws.ShutdownTerminates(ctx, id)
 }
 
-// End leaves the instances to the other node. Without one they end by themselves.
+// End leaves the instances to the peer. Without any node they terminate themselves.
 func (c *ec2Cloud) End() error { return nil }

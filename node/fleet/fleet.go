@@ -39,7 +39,7 @@ type Cloud interface {
 	// Begin returns the complete settings and the cloud for them. After an error it is
 	// retried.
 	Begin(ctx context.Context) (ec2.Config, ec2.Deps, error)
-	// End releases what must not outlive this process.
+	// End releases the resources that must not outlive this process.
 	End() error
 }
 
@@ -49,7 +49,7 @@ type Deps struct {
 	URL                    string     // of this node, for a worker on this machine
 	Advertise              string     // host:port for other machines
 	CAFile                 string     // CA certificate of the node
-	Keys                   *keys.Keys // nil: the pair is open
+	Keys                   *keys.Keys // nil without authentication
 	Programs               *Programs
 	Backlog                ec2.Backlog
 	Tasks                  Tasks
@@ -65,7 +65,7 @@ type Deps struct {
 type Manager struct {
 	Deps
 	cfg       Config
-	admission *admission // nil: its workers use tokens
+	admission *admission // nil if workers use tokens
 
 	scheduler atomic.Pointer[ec2.Scheduler] // nil until the fleet has started
 	next      broadcaster                   // signals each decision
@@ -80,7 +80,7 @@ type Manager struct {
 
 var _ web.Fleet = (*Manager)(nil)
 
-// New returns the fleet for the settings, nil for none. It starts nothing.
+// New returns a Manager, or nil if no fleet is configured. It starts nothing.
 func New(cfg Config, deps Deps) (*Manager, error) {
 	if !cfg.On() {
 		return nil, nil
@@ -101,7 +101,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	return f, err
 }
 
-// Instances authenticates workers on EC2 instances, nil if there are none.
+// Instances returns the authenticator for workers on EC2 instances, or nil for other fleets.
 func (m *Manager) Instances() web.Instances {
 	if m == nil || m.admission == nil {
 		return nil
@@ -168,7 +168,7 @@ func (m *Manager) try(ctx context.Context) (*ec2.Scheduler, error) {
 	case err != nil:
 		return nil, fmt.Errorf("read the saved state of the scheduler: %w", err)
 	default:
-		if err := s.Restore(b); err != nil { // it only has to learn it again
+		if err := s.Restore(b); err != nil { // the scheduler can relearn its state
 			m.Log.Warn("scheduler starts without its saved state", "file", m.file(), "err", err)
 		}
 	}
@@ -182,7 +182,7 @@ func (m *Manager) file() string { return filepath.Join(m.DataDir, fleetFile) }
 func (m *Manager) members() ec2.Members {
 	p := m.Pair.Peer()
 	pair := ec2.Members{Self: m.Node, Alive: []string{m.Node}, Pair: m.Pair.Paired()}
-	if m.Pair.Outcast() != "" { // another node has this name: that one leads, or the peer
+	if m.Pair.Outcast() != "" { // another node has this node's name, so this node must not lead
 		pair.Alive = []string{""}
 	} else if p.Node != "" && (p.Alive || p.LoadFresh) && !p.FleetAt.IsZero() {
 		pair.Alive = append(pair.Alive, p.Node)
@@ -195,7 +195,7 @@ func (m *Manager) decided(e ec2.Entry) {
 	if len(e.Actions)+len(e.Outcome) > 0 {
 		m.Log.Info("fleet decided", "why", e.Why, "have", e.Have, "want", e.Want, "outcome", e.Outcome)
 	}
-	m.next.ring()
+	m.next.notify()
 }
 
 // Decided returns a channel that is closed at the next decision. See web.Fleet.
@@ -248,7 +248,7 @@ func (m *Manager) save(s *ec2.Scheduler) {
 	m.saved = b
 }
 
-// JobsChanged wakes the scheduler if a commit of the store brought work.
+// JobsChanged wakes the scheduler if a commit changed an open job.
 func (m *Manager) JobsChanged(changed []jobs.Changed) {
 	if m == nil {
 		return
@@ -275,7 +275,7 @@ func (m *Manager) Fleet(context.Context) (api.FleetStatus, error) {
 	return m.Status(fleetDecisions), nil
 }
 
-// Status returns the fleet with so many of its last decisions; a nil Manager has none.
+// Status returns the fleet's state and its last decisions. A nil Manager reports no fleet.
 func (m *Manager) Status(decisions int) api.FleetStatus {
 	if m == nil {
 		return api.FleetStatus{Kind: None, Instances: []api.Instance{}}
@@ -298,7 +298,7 @@ func (m *Manager) Status(decisions int) api.FleetStatus {
 	return st
 }
 
-// Order takes an operator's order. See web.Fleet.
+// Order executes an operator's order. See web.Fleet.
 func (m *Manager) Order(_ context.Context, do, instance string) error {
 	s := m.scheduler.Load()
 	if s == nil {

@@ -2,22 +2,21 @@ package fleet
 
 import "workmanager/ec2"
 
-// limitHelp says of each limit what it is, and what an operator can do.
+// limitHelp has a description and a remedy for each limit.
 var limitHelp = map[ec2.Limit]struct{ is, do string }{
-	ec2.HeldMax:          {"its maximum", "Raise --max-workers at both nodes, or see under Machines why the present workers are idle."},
-	ec2.HeldQuota:        {"the quota of the account", "It tries again by itself; ask AWS for a higher quota to have more."},
-	ec2.HeldHour:         {"its launches of the last hour", "Wait, or raise --max-launches-per-hour at both nodes."},
-	ec2.HeldBudget:       {"the day's budget", "It goes on at 00:00 UTC; raise --budget-per-day at both nodes to go on now."},
-	ec2.HeldPrice:        {"a price that is not known", "Give both nodes --prices TYPE=DOLLARS, or no --budget-per-day."},
-	ec2.HeldOperator:     {"an operator", "Resume launches under Machines, or by: workmanager fleet resume."},
-	ec2.HeldRefused:      {"launches that were refused", "It tries again by itself; 'workmanager doctor' checks what the nodes may do."},
-	ec2.HeldUnregistered: {"launches that never registered", "Look at the console output of such an instance: it must reach a node's port and get this program from it."},
-	ec2.HeldUnhealthy:    {"workers that were quarantined", "'workmanager quarantine ls' says why; one at a time is tried. Look at its instance type, or at the version of the nodes and workers."},
-	ec2.HeldSlots:        {"instance types that have run out", "It tries again by itself; another of --types or --subnets gives it more to choose from."},
+	ec2.HeldMax:          {"its maximum", "Raise --max-workers at both nodes, or see under Machines why the current workers are idle."},
+	ec2.HeldQuota:        {"the account's quota", "The fleet retries automatically; ask AWS for a higher quota to get more workers."},
+	ec2.HeldHour:         {"the hourly launch limit", "Wait, or raise --max-launches-per-hour at both nodes."},
+	ec2.HeldBudget:       {"the day's budget", "Launches resume at 00:00 UTC; raise --budget-per-day at both nodes to resume now."},
+	ec2.HeldPrice:        {"an unknown price", "Set --prices TYPE=DOLLARS at both nodes, or remove --budget-per-day."},
+	ec2.HeldOperator:     {"an operator", "Resume launches under Machines, or with: workmanager fleet resume."},
+	ec2.HeldRefused:      {"launches that were refused", "The fleet retries automatically; 'workmanager doctor' checks the nodes' permissions."},
+	ec2.HeldUnregistered: {"launches that never registered", "Check the console output of such an instance: it must reach a node's port to download the binary."},
+	ec2.HeldUnhealthy:    {"workers that were quarantined", "'workmanager quarantine ls' shows why; instances are launched one at a time. Check the instance type, and the versions of nodes and workers."},
+	ec2.HeldSlots:        {"instance types that have run out", "The fleet retries automatically; add to --types or --subnets for more choice."},
 }
 
-// Limit describes the limit of a decision, by its name, and what to do; "" if there is
-// none.
+// Limit returns the description and remedy of the named limit, or "" if there is no such limit.
 func Limit(held string) (by, do string) {
 	l := limitHelp[ec2.Limit(held)]
 	return l.is, l.do

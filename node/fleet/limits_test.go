@@ -5,14 +5,13 @@ import (
 	"workmanager/ec2"
 )
 
-// TestLimit: whatever can hold a scheduler, there is something to do.
-func TestLimit(t *testing.T) {
+func TestLimit_eachHasDescriptionAndRemedy(t *testing.T) {
 	for _, l := range ec2.Limits {
 		if by, do := Limit(string(l)); by == "" || do == "" {
-			t.Errorf("nothing is said of a fleet that is held by %s", l)
+			t.Errorf("limit %s lacks a description or a remedy", l)
 		}
 	}
 	if len(limitHelp) != len(ec2.Limits) {
-		t.Errorf("%d limits are known, %d are said", len(ec2.Limits), len(limitHelp))
+		t.Errorf("%d limits exist, %d are described", len(ec2.Limits), len(limitHelp))
 	}
 }

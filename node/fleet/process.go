@@ -18,27 +18,26 @@ import (
 )
 
 const (
-	// processesFile has the workers that run as processes, so that a node that was
-	// killed finds them again.
+	// processesFile lists the worker processes, so that a node can adopt them after a crash.
 	processesFile = "processes.json"
-	// processLog has their warnings. At a start above maxProcessLog it is truncated.
+	// processLog receives the workers' warnings. It is truncated at startup if it exceeds maxProcessLog.
 	processLog    = "workers.log"
 	maxProcessLog = 16 << 20
-	// processStop is their time to hand back jobs: less than the node's own shutdown.
+	// processStop is a worker's time to release its jobs. It is shorter than the node's shutdown.
 	processStop = 2200 * time.Millisecond
-	// processIdle and processCutoff are their timeouts without work and without a node.
+	// processIdle and processCutoff are a worker's timeouts without work and without a node.
 	processIdle, processCutoff = "90s", "30s"
 )
 
 // processCloud runs workers as processes of this machine.
 type processCloud struct {
-	cfg  Config
-	deps *Deps
-	out  *os.File
-	runs *process.Cloud
+	cfg   Config
+	deps  *Deps
+	out   *os.File
+	cloud *process.Cloud
 }
 
-// newProcessCloud adopts the processes of an earlier run, and starts none.
+// newProcessCloud adopts the workers that survived a restart of the node, and starts none.
 func newProcessCloud(cfg Config, deps *Deps) (*processCloud, error) {
 	c := &processCloud{cfg: cfg, deps: deps}
 	program, err := os.Executable()
@@ -50,7 +49,7 @@ func newProcessCloud(cfg Config, deps *Deps) (*processCloud, error) {
 	if fi, err := os.Stat(name); err == nil && fi.Size() > maxProcessLog {
 		flags |= os.O_TRUNC
 	}
-	// Not the node's own output: writing to a closed pipe would end them.
+	// Not the node's stderr: writing to a closed pipe would kill the workers.
 	if c.out, err = os.OpenFile(name, flags, 0o600); err != nil {
 		return nil, fmt.Errorf("--fleet process: open the log of the workers: %w", err)
 	}
@@ -63,11 +62,11 @@ func newProcessCloud(cfg Config, deps *Deps) (*processCloud, error) {
 		Command: c.workerCommand(program), Env: c.workerEnv, Output: c.out, StopTime: processStop, Now: deps.Now, Log: deps.Log,
 		Save: func(b []byte) error { return keys.Replace(file, b) }, Saved: kept,
 	}
-	c.runs, err = process.New(config)
+	c.cloud, err = process.New(config)
 	if err != nil {
-		deps.Log.Warn("workers of an earlier run not adopted, they end by themselves", "file", file, "err", err)
+		deps.Log.Warn("cannot adopt the workers from before the restart; they exit on their own", "file", file, "err", err)
 		config.Saved = nil
-		c.runs, err = process.New(config)
+		c.cloud, err = process.New(config)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.out.Close())
@@ -80,10 +79,10 @@ func (c *processCloud) Begin(context.Context) (ec2.Config, ec2.Deps, error) {
 	if c.runsPrograms() {
 		cfg.Shapes = ec2.Shapes{Process: {Cores: 1, Arch: runtime.GOARCH}}
 	}
-	return cfg, ec2.Deps{Cloud: c.runs}, err
+	return cfg, ec2.Deps{Cloud: c.cloud}, err
 }
 
-func (c *processCloud) End() error { return errors.Join(c.runs.Close(), c.out.Close()) }
+func (c *processCloud) End() error { return errors.Join(c.cloud.Close(), c.out.Close()) }
 
 // workerCommand is the command of a worker.
 func (c *processCloud) workerCommand(program string) []string {
@@ -98,12 +97,12 @@ func (c *processCloud) workerCommand(program string) []string {
 	return argv
 }
 
-// runsPrograms reports whether workers run registered programs: not where anybody may register one.
+// runsPrograms reports whether workers run registered programs. They do not without tokens,
+// since any caller could then register a program.
 func (c *processCloud) runsPrograms() bool { return c.deps.Keys != nil && c.deps.Keys.Tokens() }
 
-// workerEnv is the environment of a worker: without the settings of this node, and with
-// a token if workers need one. All users of the machine can read arguments, so it is
-// not one.
+// workerEnv returns a worker's environment: this process's without the node's settings, plus a
+// token if needed. The token is not an argument, because all local users can read arguments.
 func (c *processCloud) workerEnv(name string) []string {
 	var env []string
 	for _, v := range os.Environ() {
@@ -111,7 +110,7 @@ func (c *processCloud) workerEnv(name string) []string {
 			env = append(env, v)
 		}
 	}
-	env = append(env, awscloud.NoMetadata) // the instance is the node's
+	env = append(env, awscloud.NoMetadata) // the instance metadata describes the node
 	if c.deps.Keys != nil && c.deps.Keys.Tokens() {
 		if pass, ok := c.deps.Keys.Pass(name); ok {
 			env = append(env, "WORKMANAGER_TOKEN="+pass)

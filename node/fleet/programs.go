@@ -55,7 +55,7 @@ func OpenPrograms(dir string) (*Programs, error) {
 		return p, nil
 	}
 	if fi, err := os.Stat(dir); err != nil || !fi.IsDir() {
-		return nil, errors.Join(fmt.Errorf("--binaries %s is not a folder", dir), p.Close())
+		return nil, errors.Join(fmt.Errorf("--binaries %s is not a directory", dir), p.Close())
 	}
 	for arch := range machines {
 		if p.list[arch] != nil {
@@ -140,7 +140,7 @@ func (p *Programs) hashes() (map[string]string, error) {
 // missing says that there is no program for an architecture, and how to add it.
 func (p *Programs) missing(arch string) string {
 	if p.dir == "" {
-		return fmt.Sprintf("this node has no program for %s: set --binaries to a folder with %s", arch, fileOf(arch))
+		return fmt.Sprintf("this node has no binary for %s: set --binaries to a directory with %s", arch, fileOf(arch))
 	}
-	return fmt.Sprintf("this node has no program for %s: put %s into %s and restart the node", arch, fileOf(arch), p.dir)
+	return fmt.Sprintf("this node has no binary for %s: put %s into %s and restart the node", arch, fileOf(arch), p.dir)
 }

@@ -11,21 +11,21 @@ import (
 	"workmanager/jobs"
 )
 
-// regularType matches the types whose name tells their size: family, multiple and size.
+// regularType matches the types whose size follows from the name: family, multiple and size.
 var regularType = regexp.MustCompile(`^([cmr])[5-9][a-z-]*\.(?:metal-)?([0-9]*)(medium|large|xlarge|xl)$`)
 
-// shapesOf returns the most that workers have on instance types. What a name does not tell has
-// no limit until a worker of that type has said it.
+// shapesOf returns upper bounds on a worker's resources for each instance type. Resources that
+// the name does not imply are unlimited until a worker of that type reports them.
 func shapesOf(types []string) ec2.Shapes {
 	out := ec2.Shapes{}
 	for _, name := range types {
 		has := jobs.Needs{Arch: awscloud.ArchOf(name)}
 		if m := regularType.FindStringSubmatch(name); m != nil {
-			times, _ := strconv.Atoi(m[2]) // none is once
+			times, _ := strconv.Atoi(m[2]) // 0 if absent
 			has.Cores = max(times, 1) * map[string]int{"medium": 1, "large": 2, "xlarge": 4, "xl": 4}[m[3]]
-			if name[:4] != "c5n." { // which has more than its family
+			if name[:4] != "c5n." { // c5n has more memory than its family
 				gib := map[string]int64{"c": 2, "m": 4, "r": 8}[m[1]] * int64(has.Cores)
-				has.Memory = gib << 30 / 64 * 63 // the kernel takes more than that
+				has.Memory = gib << 30 / 64 * 63 // the kernel keeps more than 1/64
 			}
 		}
 		out[name] = has
@@ -33,8 +33,8 @@ func shapesOf(types []string) ec2.Shapes {
 	return out
 }
 
-// CorePrice returns the dollars of a core for an hour, on average of the types that have a
-// price; 0 if none has, or there is no fleet.
+// CorePrice returns the mean price of a core-hour in dollars, over the types that have a price.
+// It returns 0 if none has, or if there is no fleet.
 func (m *Manager) CorePrice() float64 {
 	if m == nil {
 		return 0

@@ -30,9 +30,9 @@ func TestCredentials(t *testing.T) {
 		return ok && role == Enrolled && name == "w1"
 	}
 	if !good(k, cred) || !good(kb, cred) {
-		t.Error("the credential is not good at both nodes")
+		t.Error("the credential is not valid at both nodes")
 	}
-	t.Run("only_a_worker_s_token_buys_one", func(t *testing.T) {
+	t.Run("only a worker token enrols", func(t *testing.T) {
 		for what, token := range map[string]string{"client": made.Tokens[Client], "operator": made.Tokens[Operator], "none": "", "another pair's": other.Tokens[Worker], "a credential": cred} {
 			if _, _, ok := k.Enrol(token, "w1"); ok {
 				t.Errorf("%s: enrolled", what)
@@ -49,7 +49,7 @@ func TestCredentials(t *testing.T) {
 			b := []byte(cred)
 			b[i] ^= 1
 			if good(k, string(b)) {
-				t.Errorf("byte %d changed: %s is taken", i, b)
+				t.Errorf("byte %d changed: %s is accepted", i, b)
 			}
 		}
 		head, tail, _ := strings.Cut(strings.TrimPrefix(cred, "wmc_"), ".")
@@ -57,14 +57,14 @@ func TestCredentials(t *testing.T) {
 		forged := base64.RawURLEncoding.EncodeToString(bytes.Replace(payload, []byte(`"w1"`), []byte(`"w2"`), 1))
 		for _, text := range []string{"wmc_" + forged + "." + tail, "wmc_" + head + ".", "wmc_" + head, "wmc_" + head + "." + tail[:len(tail)-3], "wmc_" + head + "." + tail + "AA"} {
 			if _, name, ok := k.Identify(text); ok {
-				t.Errorf("%s is taken for worker %s", text, name)
+				t.Errorf("%s is accepted for worker %s", text, name)
 			}
 		}
 		if good(foreign, cred) {
-			t.Error("another pair takes it")
+			t.Error("another pair accepts the credential")
 		}
 	})
-	t.Run("it_is_no_session_and_a_session_is_none", func(t *testing.T) {
+	t.Run("credentials and sessions are distinct", func(t *testing.T) {
 		if _, _, ok := k.Session(cred); ok {
 			t.Error("a worker's credential is taken for a session")
 		}
@@ -79,7 +79,7 @@ func TestCredentials(t *testing.T) {
 			t.Error("a worker's token logs in")
 		}
 	})
-	t.Run("replayed_after_its_time", func(t *testing.T) {
+	t.Run("expiry", func(t *testing.T) {
 		now = testNow.Add(WorkerTTL - time.Second)
 		before := good(k, cred)
 		now = testNow.Add(WorkerTTL)
@@ -88,7 +88,7 @@ func TestCredentials(t *testing.T) {
 		}
 		now = testNow
 	})
-	t.Run("the_key_is_exchanged_without_a_gap", func(t *testing.T) {
+	t.Run("key rotation", func(t *testing.T) {
 		name := filepath.Join(dir, "a", CredentialFile)
 		old, err := os.ReadFile(name)
 		if err != nil {
@@ -100,7 +100,7 @@ func TestCredentials(t *testing.T) {
 		k.Reload(true)
 		fresh, _, _ := k.Enrol(made.Tokens[Worker], "w1")
 		if !good(k, cred) || !good(k, fresh) || good(kb, fresh) {
-			t.Error("with both keys: the old and the new must be good here, and the new not yet there")
+			t.Error("with both keys, node a must accept both credentials, and node b only the old")
 		}
 		if err := replace(name, old); err != nil {
 			t.Fatal(err)
@@ -127,7 +127,7 @@ func TestCredentials(t *testing.T) {
 			}
 		}
 	})
-	t.Run("it_ends_with_its_token", func(t *testing.T) {
+	t.Run("revoked with its token", func(t *testing.T) {
 		if err := RevokeToken(dir, strings.Split(made.Tokens[Worker], "_")[2]); err != nil {
 			t.Fatal(err)
 		}
@@ -138,7 +138,7 @@ func TestCredentials(t *testing.T) {
 	})
 }
 
-// FuzzIdentify: nothing but what was given out lets anybody in, and nothing panics.
+// FuzzIdentify checks that only issued tokens and credentials are accepted.
 func FuzzIdentify(f *testing.F) {
 	dir, made := cluster(f)
 	now := testNow
@@ -151,7 +151,7 @@ func FuzzIdentify(f *testing.F) {
 	f.Add("wmc_e30.e30")
 	f.Fuzz(func(t *testing.T, text string) {
 		if _, _, ok := k.Identify(text); ok && !slices.Contains(given, text) {
-			t.Errorf("%q lets somebody in", text)
+			t.Errorf("%q is accepted", text)
 		}
 		if _, _, ok := k.Session(text); ok {
 			t.Errorf("%q is a session", text)
@@ -162,8 +162,8 @@ func FuzzIdentify(f *testing.F) {
 	})
 }
 
-// What a node signs for workers of its fleet is good at both nodes, for the one
-// name, and for nothing but to work.
+// A pass that a node signs for a fleet worker is valid at both nodes, for one worker
+// name, and only for enrolling.
 func TestPass(t *testing.T) {
 	dir, made := cluster(t)
 	otherDir, _ := cluster(t)
@@ -177,20 +177,20 @@ func TestPass(t *testing.T) {
 		t.Fatal("no pass")
 	}
 	if role, name, ok := kb.Identify(pass); !ok || role != Worker || name != "p-1-0-1" {
-		t.Errorf("Identify() of a pass = %s, %s, %t, want what may enrol", role, name, ok)
+		t.Errorf("Identify() of a pass = %s, %s, %t, want the worker role", role, name, ok)
 	}
 	if _, _, ok := kb.Session(pass); ok {
 		t.Error("a pass is a login")
 	}
 	if _, _, ok := kb.Login(pass); ok {
-		t.Error("a pass buys a login")
+		t.Error("a pass can log in")
 	}
 	cred, ends, ok := kb.Enrol(pass, "p-1-0-1")
 	if !ok || !ends.Equal(now.Add(WorkerTTL)) {
 		t.Fatalf("Enrol() with a pass = %v, %t", ends, ok)
 	}
 	if role, name, ok := k.Identify(cred); !ok || role != Enrolled || name != "p-1-0-1" {
-		t.Errorf("Identify() of what it bought = %s, %s, %t", role, name, ok)
+		t.Errorf("Identify() of the credential = %s, %s, %t", role, name, ok)
 	}
 	altered := pass[:len(pass)-1] + "A" // the last character of 32 bytes is one of sixteen, four apart
 	if altered == pass {
@@ -205,21 +205,21 @@ func TestPass(t *testing.T) {
 		"a credential for no name": func() bool { _, _, ok := k.Admit(""); return ok },
 	} {
 		if try() {
-			t.Errorf("%s: let in", what)
+			t.Errorf("%s: accepted", what)
 		}
 	}
 	if _, _, ok := k.Enrol(made.Tokens[Worker], "w1"); !ok {
-		t.Error("a token enrols no more")
+		t.Error("the worker token no longer enrols")
 	}
 	now = now.Add(PassTTL - time.Minute)
 	if _, _, ok := k.Enrol(pass, "p-1-0-1"); !ok {
-		t.Error("it is not good for as long as a worker lives")
+		t.Error("the pass expired before PassTTL")
 	}
 	if _, _, ok := k.Identify(cred); ok {
-		t.Error("a credential is good for ever")
+		t.Error("the credential never expires")
 	}
 	now = now.Add(time.Minute)
 	if _, _, ok := k.Enrol(pass, "p-1-0-1"); ok {
-		t.Error("a pass is good for ever")
+		t.Error("the pass never expires")
 	}
 }

@@ -2,25 +2,23 @@ package keys
 
 import "time"
 
-// Workers that the pair's own scheduler starts have no token of an operator's:
-// the node that knows them as its own vouches for them. What it signs is as good
-// at the other node as a token's.
+// Workers that the pair's scheduler starts have no operator-issued token. The node
+// that recognizes such a worker signs for it, and both nodes accept the signature.
 
 const (
-	// PassTTL is how long a pass is good: as long as a worker lives, and a little.
+	// PassTTL is how long a pass is valid: slightly longer than a worker lives.
 	PassTTL = 25 * time.Hour
 
 	kindPass kind = "pass"
-	// fleetID stands in credentials where others have the id of a token.
+	// fleetID replaces the token ID in the credentials of fleet workers.
 	fleetID = "fleet"
 )
 
-// fleetToken is the token that no file has and nobody can show.
+// fleetToken is the implicit token of fleet workers. It is never stored or presented.
 var fleetToken = Token{ID: fleetID, Name: fleetID, Role: Worker}
 
-// Pass returns what a worker of this name, and no other, can show instead of a
-// token to enrol, again and again, for PassTTL. ok is false if nothing is signed
-// here or the name is none.
+// Pass returns a substitute for a token, with which only the named worker can enrol,
+// repeatedly, for PassTTL. ok is false if this node cannot sign or the name is invalid.
 func (k *Keys) Pass(worker string) (text string, ok bool) {
 	if !goodName(worker) {
 		return "", false
@@ -29,8 +27,7 @@ func (k *Keys) Pass(worker string) (text string, ok bool) {
 	return text, ok
 }
 
-// Admit returns a credential for a worker of the fleet, whose identity the caller
-// has seen to.
+// Admit returns a credential for a fleet worker that the caller has authenticated.
 func (k *Keys) Admit(worker string) (text string, ends time.Time, ok bool) {
 	if !goodName(worker) {
 		return "", time.Time{}, false

@@ -51,20 +51,20 @@ type Made struct {
 	CA          []byte            `json:"-"`           // the authority's certificate, as DER
 }
 
-// ErrExists says that there are keys already.
-var ErrExists = errors.New("there are keys already")
+// ErrExists says that keys already exist.
+var ErrExists = errors.New("keys already exist")
 
 // Init makes the keys of a cluster in dir, which must be empty or not there: a
 // folder for each node, ready to be copied, the authority's own key, and a file
 // with the environment of a client. env returns its text.
 func Init(dir string, nodes []Host, ttl time.Duration, now time.Time, env func(made Made) string) (made Made, err error) {
 	if len(nodes) == 0 {
-		return Made{}, errors.New("no node was named")
+		return Made{}, errors.New("no node name given")
 	}
 	seen := map[string]bool{}
 	for _, n := range nodes {
 		if !goodName(n.Node) || strings.Trim(n.Node, "._") != n.Node || strings.Contains(n.Node, "_") || seen[strings.ToLower(n.Node)] {
-			return Made{}, fmt.Errorf("node %q: want a name of its own, of letters, digits and hyphens", n.Node)
+			return Made{}, fmt.Errorf("node %q: want a unique name of letters, digits and hyphens", n.Node)
 		}
 		seen[strings.ToLower(n.Node)] = true
 	}
@@ -180,7 +180,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 	}
 	block, _ := pem.Decode(b)
 	if block == nil {
-		return nil, fmt.Errorf("%s: no key in it", CAKeyFile)
+		return nil, fmt.Errorf("%s: no key found", CAKeyFile)
 	}
 	k, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -188,7 +188,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 	}
 	caKey, ok := k.(crypto.Signer)
 	if !ok {
-		return nil, fmt.Errorf("%s: not a key that signs", CAKeyFile)
+		return nil, fmt.Errorf("%s: not a signing key", CAKeyFile)
 	}
 	in, err := folders(dir)
 	if err != nil {

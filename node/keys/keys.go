@@ -144,7 +144,7 @@ func Open(f Files, now func() time.Time, log *slog.Logger) (*Keys, error) {
 	}
 	for _, name := range []string{f.key(), k.inDir(GossipFile), k.inDir(CredentialFile), k.inDir(ReceiptFile)} {
 		if fi, err := os.Stat(name); name != "" && err == nil && fi.Mode().Perm()&0o077 != 0 {
-			log.Warn("others than its owner may open a key; make it 0600", "file", name, "mode", fi.Mode().Perm().String())
+			log.Warn("a key file is accessible to other users; make it 0600", "file", name, "mode", fi.Mode().Perm().String())
 		}
 	}
 	k.warn()
@@ -218,10 +218,10 @@ func (k *Keys) Reload(forced bool) {
 			continue
 		}
 		if err := p.load(); err != nil {
-			k.log.Warn("new "+p.name+" refused, the former goes on", "err", err)
+			k.log.Warn("new "+p.name+" refused, keeping the previous version", "err", err)
 			continue
 		}
-		k.log.Info(p.name + " read again")
+		k.log.Info(p.name + " reloaded")
 	}
 }
 
@@ -262,7 +262,7 @@ func (k *Keys) warn() {
 	for what, at := range map[string]time.Time{"the node's certificate": e.Node, "the pair's authority": e.CA} {
 		if left := at.Sub(now); left < warnBefore {
 			k.warned = now
-			k.log.Warn("a certificate ends soon; renew it with 'workmanager init --renew'", "which", what, "at", at, "days_left", DaysLeft(at, now))
+			k.log.Warn("a certificate expires soon; renew it with 'workmanager init --renew'", "which", what, "at", at, "days_left", DaysLeft(at, now))
 		}
 	}
 }
@@ -296,7 +296,7 @@ func (k *Keys) loadTLS() error {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(caPEM) {
-		return fmt.Errorf("%s: no certificate in it", files.ca())
+		return fmt.Errorf("%s: no certificate found", files.ca())
 	}
 	ca, err := firstCert(files.ca(), caPEM)
 	if err != nil {
@@ -305,14 +305,14 @@ func (k *Keys) loadTLS() error {
 	// A node whose certificate its peer will not take is better told here.
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if _, err := cert.Leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: k.now(), KeyUsages: []x509.ExtKeyUsage{usage}}); err != nil {
-			return fmt.Errorf("%s is not good by %s (renew it with 'workmanager init --renew'): %w", files.cert(), files.ca(), err)
+			return fmt.Errorf("%s cannot be verified with %s (renew it with 'workmanager init --renew'): %w", files.cert(), files.ca(), err)
 		}
 	}
 	if err := cert.Leaf.VerifyHostname(peerHost(cert.Leaf.Subject.CommonName)); err != nil {
-		return fmt.Errorf("%s is no node's certificate; 'workmanager init' makes them: %w", files.cert(), err)
+		return fmt.Errorf("%s is not a node certificate; 'workmanager init' creates one: %w", files.cert(), err)
 	}
 	if was := k.tls.Load(); was != nil && was.cert.Leaf.Subject.CommonName != cert.Leaf.Subject.CommonName {
-		return fmt.Errorf("%s is of node %s, this one is %s", files.cert(), cert.Leaf.Subject.CommonName, was.cert.Leaf.Subject.CommonName)
+		return fmt.Errorf("%s belongs to node %s, but this node is %s", files.cert(), cert.Leaf.Subject.CommonName, was.cert.Leaf.Subject.CommonName)
 	}
 	k.tls.Store(&identity{cert: &cert, roots: roots, expiry: Expiry{Node: cert.Leaf.NotAfter.UTC(), CA: ca.NotAfter.UTC()}})
 	return nil
@@ -431,7 +431,7 @@ func read(name string) ([]byte, error) {
 		return nil, err
 	}
 	if fi.Size() > maxFile {
-		return nil, fmt.Errorf("%s: %d bytes are too many", name, fi.Size())
+		return nil, fmt.Errorf("%s: file too large (%d bytes)", name, fi.Size())
 	}
 	b, err := os.ReadFile(name)
 	return jobs.Text(b), err
@@ -447,7 +447,7 @@ func firstCert(name string, b []byte) (*x509.Certificate, error) {
 			return c, nil
 		}
 	}
-	return nil, fmt.Errorf("%s: no certificate in it", name)
+	return nil, fmt.Errorf("%s: no certificate found", name)
 }
 
 // readRing reads keys of 32 bytes, base64, one a line. What is wrong is told
@@ -472,7 +472,7 @@ func readRing(name string) ([][]byte, error) {
 		ring = append(ring, key)
 	}
 	if len(ring) == 0 {
-		return nil, fmt.Errorf("%s: no key in it", name)
+		return nil, fmt.Errorf("%s: no key found", name)
 	}
 	return ring, nil
 }

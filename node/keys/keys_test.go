@@ -239,7 +239,7 @@ func TestReload(t *testing.T) {
 				k.Reload(false)
 				k.Reload(false)
 				said := log.String()[before:]
-				if strings.Count(said, "refused, the former goes on") != 1 || !strings.Contains(said, name) {
+				if strings.Count(said, "refused, keeping the previous version") != 1 || !strings.Contains(said, name) {
 					t.Errorf("%d bytes: the log says %q, want one refusal that names %s", len(bad), said, name)
 				}
 				if *k.tls.Load() != was || len(k.Gossip()) != 1 {
@@ -299,7 +299,7 @@ func TestReload(t *testing.T) {
 	t.Run("an_end_is_warned_of_in_time", func(t *testing.T) {
 		now = k.Expiry().Node.Add(-31 * 24 * time.Hour)
 		k.warn()
-		if strings.Contains(log.String(), "ends soon") {
+		if strings.Contains(log.String(), "expires soon") {
 			t.Error("warned too early")
 		}
 		for range 3 {
@@ -307,7 +307,7 @@ func TestReload(t *testing.T) {
 			k.warn()
 			k.warn()
 		}
-		if n := strings.Count(log.String(), "ends soon"); n != 3 {
+		if n := strings.Count(log.String(), "expires soon"); n != 3 {
 			t.Errorf("warned %d times in three looks, 25 hours apart and each twice, want 3", n)
 		}
 	})

@@ -8,17 +8,16 @@ import (
 	"syscall"
 )
 
-// lock keeps others from changing files of the folders until unlock is called: two
-// that read, change and write at once would lose each other's changes. It waits for
-// whoever has them. Who reads needs no lock, since each file changes in one step.
+// lock locks the directories against other writers until unlock is called, so that concurrent
+// updates are not lost. It blocks. Readers need no lock, since files are replaced atomically.
 func lock(folders ...string) (unlock func(), err error) {
 	var held []*os.File
 	unlock = func() {
 		for _, f := range held {
-			_ = f.Close() // which unlocks; nothing was written
+			_ = f.Close() // releases the lock
 		}
 	}
-	for _, name := range slices.Sorted(slices.Values(folders)) { // two that lock the same ones do it in one order
+	for _, name := range slices.Sorted(slices.Values(folders)) { // a fixed order avoids deadlock
 		f, err := os.Open(name)
 		if err != nil {
 			unlock()

@@ -58,7 +58,7 @@ const (
 func newToken(role, name string, ttl time.Duration, now time.Time) (Token, string, error) {
 	switch {
 	case !slices.Contains(Roles, role):
-		return Token{}, "", fmt.Errorf("role %q is none of %s", role, strings.Join(Roles, ", "))
+		return Token{}, "", fmt.Errorf("role %q is not one of %s", role, strings.Join(Roles, ", "))
 	case !goodName(name):
 		return Token{}, "", fmt.Errorf("name %q: want 1 to %d letters, digits, '.', '-' or '_'", name, maxName)
 	}
@@ -92,9 +92,9 @@ func ForWorker(name string) func(*Token) error {
 		switch {
 		case name == "":
 		case t.Role != Worker:
-			return fmt.Errorf("a %s's token enrols no worker: give role %s with worker %q", t.Role, Worker, name)
+			return fmt.Errorf("a token of role %s cannot enrol a worker: use role %s with worker %q", t.Role, Worker, name)
 		case !goodName(strings.TrimSuffix(name, "*")):
-			return fmt.Errorf("worker %q: want 1 to %d letters, digits, '.', '-' or '_', and perhaps a '*' behind them", name, maxName)
+			return fmt.Errorf("worker %q: want 1 to %d letters, digits, '.', '-' or '_', optionally followed by '*'", name, maxName)
 		}
 		t.Worker = name
 		return nil
@@ -149,13 +149,13 @@ func readTokens(name string) ([]Token, error) {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	if len(f.Tokens) > maxTokens {
-		return nil, fmt.Errorf("%s: %d tokens, %d are the most", name, len(f.Tokens), maxTokens)
+		return nil, fmt.Errorf("%s: %d tokens, the limit is %d", name, len(f.Tokens), maxTokens)
 	}
 	seen := map[string]bool{}
 	for i, t := range f.Tokens {
 		sum, err := hex.DecodeString(t.SHA256)
 		if err != nil || len(sum) != sha256.Size || t.ID == "" || seen[t.ID] || !slices.Contains(Roles, t.Role) {
-			return nil, fmt.Errorf("%s: token %d is not whole: an id of its own, a role of %s and a sha256", name, i+1, strings.Join(Roles, ", "))
+			return nil, fmt.Errorf("%s: token %d is invalid: it needs a unique id, a role (%s) and a sha256", name, i+1, strings.Join(Roles, ", "))
 		}
 		seen[t.ID] = true
 		f.Tokens[i].sum = [sha256.Size]byte(sum)
@@ -188,7 +188,7 @@ func folders(dir string) ([]string, error) {
 		}
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("%s: no %s in it, nor in a folder of it; give what 'workmanager init --out' made", dir, TokensFile)
+		return nil, fmt.Errorf("%s: no %s here or in a subdirectory; use the directory that 'workmanager init --out' created", dir, TokensFile)
 	}
 	return found, nil
 }
@@ -240,7 +240,7 @@ func CreateToken(dir, role, name string, ttl time.Duration, now time.Time, more 
 	}
 	return t, text, change(dir, func(list []Token) ([]Token, error) {
 		if len(list) >= maxTokens {
-			return nil, fmt.Errorf("%d tokens are the most; revoke some", maxTokens)
+			return nil, fmt.Errorf("the limit of %d tokens is reached; revoke some", maxTokens)
 		}
 		return append(list, t), nil
 	})

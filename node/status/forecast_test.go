@@ -58,15 +58,15 @@ func TestForecast(t *testing.T) {
 			s.Workers = 0
 		}), forecastInput{}, "stalled",
 			"12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. The fleet launches nothing: an operator asked for it. Resume launches under Machines, or by: workmanager fleet resume.", 0},
+			"The oldest has waited 4 min 0 s. The fleet launches nothing: an operator asked for it. Resume launches under Machines, or with: workmanager fleet resume.", 0},
 		"no worker, launches fail": {work(func(s *api.Status) { fleet(api.FleetStatus{Max: 8, Decisions: refused})(s); s.Workers = 0 }), forecastInput{}, "stalled",
 			"12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. The scheduler, 7 s ago: hold at 0: no slot is usable. launch into slot 0: InsufficientInstanceCapacity. It tries again by itself; another of --types", 0},
+			"The oldest has waited 4 min 0 s. The scheduler, 7 s ago: hold at 0: no slot is usable. launch into slot 0: InsufficientInstanceCapacity. The fleet retries automatically; add to --types", 0},
 		"no worker, budget spent": {work(func(s *api.Status) {
 			fleet(api.FleetStatus{Max: 8, Decisions: []api.FleetDecision{{LastAt: now, Why: "hold at 0: $5.00 of the day's $5.00 are spent", Held: "budget"}}})(s)
 			s.Workers = 0
 		}), forecastInput{}, "stalled", "12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. The scheduler, 0 s ago: hold at 0: $5.00 of the day's $5.00 are spent. It goes on at 00:00 UTC; raise --budget-per-day", 0},
+			"The oldest has waited 4 min 0 s. The scheduler, 0 s ago: hold at 0: $5.00 of the day's $5.00 are spent. Launches resume at 00:00 UTC; raise --budget-per-day", 0},
 		"work has just come in": {work(func(s *api.Status) {
 			at := now.Add(-2 * time.Second)
 			fleet(api.FleetStatus{Max: 8, Decisions: refused})(s)
@@ -77,7 +77,7 @@ func TestForecast(t *testing.T) {
 		"new, a fleet":           {&api.Status{Now: now, Fleet: api.FleetStatus{Kind: "ec2"}}, forecastInput{}, "idle", "Nothing queued", "Submit a file to see it work.", 0},
 		"idle, a fleet of none":  {&api.Status{Now: now, Completed: 1, Fleet: api.FleetStatus{Kind: "ec2"}}, forecastInput{}, "idle", "Nothing queued", "No instance runs: they come with the work.", 0},
 		"growing, budget spent": {work(fleet(api.FleetStatus{Max: 8, Have: 2, Decisions: []api.FleetDecision{{LastAt: now, Held: "budget"}}})), forecastInput{here: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",
-			"12,470 jobs queued and growing by 12/s", "The fleet is held at 2 workers by the day's budget. It goes on at 00:00 UTC; raise --budget-per-day at both nodes to go on now. 6/s done", 0},
+			"12,470 jobs queued and growing by 12/s", "The fleet is held at 2 workers by the day's budget. Launches resume at 00:00 UTC; raise --budget-per-day at both nodes to resume now. 6/s done", 0},
 		"starting": {work(func(s *api.Status) { fleet(api.FleetStatus{Instances: booting, BootSeconds: 90})(s); s.Workers = 0 }), forecastInput{}, "starting",
 			"12,470 jobs queued, 2 instances starting, ready in about 90 s", "No worker is connected yet.", 0},
 		"starting, half of it is over": {work(func(s *api.Status) { fleet(launched(90, 30, 50))(s); s.Workers = 0 }), forecastInput{}, "starting",

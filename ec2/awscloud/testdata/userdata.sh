@@ -16,7 +16,7 @@ dir=$prefix/opt/workmanager
 units=$prefix/etc/systemd/system
 
 end() {
-	echo "workmanager: $1: this instance ends" >&2
+	echo "workmanager: $1: terminating this instance" >&2
 	systemctl poweroff || shutdown -h now
 	exit 1
 }
@@ -74,12 +74,12 @@ while [ -z "$fetched" ]; do
 			fetched=yes
 			break
 		fi
-		echo "workmanager: $node gave a binary of another sum" >&2
+		echo "workmanager: $node served a binary with the wrong SHA-256" >&2
 	done
 	[ -z "$fetched" ] || break
 	[ -n "$away" ] || rounds=$((rounds + 1))
-	[ "$rounds" -lt 3 ] || end 'all nodes have another binary than the one to run'
-	[ "$(date +%s)" -lt "$deadline" ] || end 'no node gave the right binary'
+	[ "$rounds" -lt 3 ] || end 'no node has the expected binary'
+	[ "$(date +%s)" -lt "$deadline" ] || end 'could not download the expected binary from any node'
 	sleep "$pause"
 done
 chmod 755 "$dir/new" || end 'the binary cannot be installed'

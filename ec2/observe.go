@@ -10,27 +10,27 @@ import (
 	"time"
 )
 
-// listGrace is how long the cloud may fail to list the fleet before its instances are
-// requested by ID; maxUnlisted bounds those among them that only a worker has reported.
+// listGrace is how long listing may fail before instances are requested by ID.
+// maxUnlisted limits the requests for instances known only from a worker's report.
 const (
 	listGrace   = 30 * time.Second
 	maxUnlisted = 20
 )
 
-// byID is a Cloud that returns instances by ID, all of them or an error. While a zone
-// is disrupted EC2 lists nothing, but returns the instances of other zones by ID.
+// byID is a Cloud that can describe instances by ID. While a zone is disrupted, EC2
+// lists nothing, but still describes the instances of other zones by ID.
 type byID interface {
 	InstancesByID(ctx context.Context, ids []string) ([]Instance, error)
 }
 
-// listInstances returns the instances that the cloud shows, and whether these are all.
-// Launching with an incomplete list is safe: a token stands for one instance.
-func (s *Scheduler) listInstances(ctx context.Context, now time.Time, reported []Worker) (seen []Instance, whole bool, err error) {
+// listInstances returns the cloud's instances, and whether the list is complete. Launching
+// with an incomplete list is safe, because a token yields at most one instance.
+func (s *Scheduler) listInstances(ctx context.Context, now time.Time, reported []Worker) (seen []Instance, isComplete bool, err error) {
 	call, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	seen, err = s.deps.Cloud.Instances(call)
-	cloud, able := s.deps.Cloud.(byID)
-	failing := able && errors.As(err, new(*ServiceError))
+	cloud, canDescribe := s.deps.Cloud.(byID)
+	failing := canDescribe && errors.As(err, new(*ServiceError))
 	s.mu.Lock()
 	if !failing {
 		s.view.failingSince = time.Time{}
@@ -62,11 +62,11 @@ func (s *Scheduler) listInstances(ctx context.Context, now time.Time, reported [
 	return seen, false, nil
 }
 
-// observe updates the machines by what the cloud lists and workers report.
-func (s *Scheduler) observe(now time.Time, seen []Instance, whole bool, d Demand) {
+// observe updates the machines from the cloud's list and the workers' reports.
+func (s *Scheduler) observe(now time.Time, seen []Instance, isComplete bool, d Demand) {
 	before := s.view.completeAt
 	s.view.listedAt, s.view.refreshSoon = now, false
-	if whole {
+	if isComplete {
 		s.view.completeAt = now
 	}
 	for _, i := range seen {
@@ -74,17 +74,17 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, whole bool, d Demand
 		m, known := s.machines[i.ID]
 		if !known {
 			m = &machine{price: s.price(i.Offer), launchedAt: launchTime(i.LaunchedAt, before, now)}
-			m.bootMeasured = before.IsZero() // its first lease came before this process
+			m.bootMeasured = before.IsZero() // its first lease predates this process
 			s.machines[i.ID] = m
 			_, m.countedUnhealthy = d.Quarantined[i.ID]
 			m.countedUnhealthy = m.countedUnhealthy && i.State.Dead() // from before this process
 			if !i.State.Dead() {
-				s.deps.Log.Info("instance found that was not launched here", "instance", i.ID, "slot", i.Slot, "gen", i.Gen)
+				s.deps.Log.Info("found an instance that this process did not launch", "instance", i.ID, "slot", i.Slot, "gen", i.Gen)
 			}
 		}
 		was := m.dead()
 		if was && !i.State.Dead() {
-			continue // a stale answer: no instance comes back
+			continue // a stale response: a dead instance never revives
 		}
 		i.LaunchedAt = m.launchedAt
 		m.Instance, m.seenAt, m.presumedUntil = i, now, now.Add(s.cfg.Scaled(describeLag))
@@ -103,7 +103,7 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, whole bool, d Demand
 	}
 	reported := maps.Clone(s.peer.workers)
 	for _, w := range d.Workers {
-		if there, both := reported[w.Instance]; !both || w.SeenAt.After(there.SeenAt) {
+		if other, both := reported[w.Instance]; !both || w.SeenAt.After(other.SeenAt) {
 			reported[w.Instance] = w
 		}
 	}
@@ -113,7 +113,7 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, whole bool, d Demand
 		if m == nil {
 			continue
 		}
-		if !whole && !m.dead() && now.Sub(w.SeenAt) < peerReportTTL { // its worker proves that it runs
+		if !isComplete && !m.dead() && now.Sub(w.SeenAt) < peerReportTTL { // a recent report proves that the instance runs
 			m.seenAt, m.presumedUntil = now, now.Add(s.cfg.Scaled(describeLag))
 		}
 		if at := m.programs.firstAt; !at.IsZero() && (!w.Leased || at.Before(w.LeasedAt)) {
@@ -139,7 +139,7 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, whole bool, d Demand
 	s.observeRunners(now, d)
 	for id, m := range s.machines {
 		if now.Sub(m.seenAt) > forgetTime {
-			s.addToBill(now, m) // unless its end was seen
+			s.addToBill(now, m) // does nothing if already billed
 			delete(s.machines, id)
 		}
 	}
@@ -148,9 +148,8 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, whole bool, d Demand
 	s.counts.lastHour = slices.DeleteFunc(s.counts.lastHour, func(at time.Time) bool { return now.Sub(at) >= time.Hour })
 }
 
-// launchTime returns when an instance was launched, by the clock of this node, which
-// may be an hour off the cloud's: not after now, and not before the last list, which
-// did not have it. Only at the first list the cloud's own time is taken.
+// launchTime converts a launch time to this node's clock, which may be an hour off the
+// cloud's, by clamping it between the previous list and now. For the first list, before is zero.
 func launchTime(launched, before, now time.Time) time.Time {
 	if launched.Before(before) {
 		launched = before
@@ -161,17 +160,17 @@ func launchTime(launched, before, now time.Time) time.Time {
 	return launched
 }
 
-// handleEnd draws the conclusions from the end of an instance.
+// handleEnd updates cooldowns, quotas and failure counts after an instance has ended.
 func (s *Scheduler) handleEnd(now time.Time, m *machine) {
 	spot := m.Spot && strings.Contains(m.Reason, "SpotInstance")
 	if spot || s.endedItself(m) {
-		s.ledger.cooldown(now, s.offer(m), "a Spot instance of it was interrupted")
+		s.ledger.cooldown(now, s.offer(m), "a Spot instance was interrupted")
 	}
 	switch {
 	case m.registered, m.surplus, spot, !m.drainAt.IsZero():
 	case strings.HasPrefix(m.Reason, "Server.InsufficientInstanceCapacity"):
 		s.ledger.cooldown(now, s.offer(m), "Server.InsufficientInstanceCapacity")
-	case strings.HasPrefix(m.Reason, "Client.VolumeLimitExceeded"): // it limits all types
+	case strings.HasPrefix(m.Reason, "Client.VolumeLimitExceeded"): // applies to all types
 		have := s.aliveByQuota(now)
 		for k := range s.ledger.slots {
 			o := s.cfg.Offer(k)
@@ -182,7 +181,7 @@ func (s *Scheduler) handleEnd(now time.Time, m *machine) {
 	}
 }
 
-// offer returns the offer of an instance as the settings have it, zone included.
+// offer returns an instance's offer as configured, including the zone.
 func (s *Scheduler) offer(m *machine) Offer {
 	if s.ledger.has(m.Slot) {
 		return s.cfg.Offer(m.Slot)
@@ -190,9 +189,8 @@ func (s *Scheduler) offer(m *machine) Offer {
 	return m.Offer
 }
 
-// endedItself reports whether a Spot instance ended in the middle of its work without
-// an order. Workers do so when they hear that they will be interrupted, long before EC2
-// shows that as the reason.
+// endedItself reports whether a busy Spot instance shut down without an order. Workers do
+// that on an interruption notice, long before EC2 shows the interruption as the reason.
 func (s *Scheduler) endedItself(m *machine) bool {
 	_, idle := s.orders.Idle[m.ID]
 	return m.Spot && m.registered && !idle && m.drainAt.IsZero() && !m.ending && strings.Contains(m.Reason, "InstanceInitiatedShutdown")
@@ -210,8 +208,8 @@ func (s *Scheduler) countUnregistered(now time.Time, m *machine) {
 		if m.Reason != "" {
 			why += ", the last for " + m.Reason
 		}
-		if strings.HasPrefix(m.Reason, "Client.InternalError") { // EC2's reason for a missing right to the key
-			why += "; the nodes may lack the right to the key that encrypts volumes: setup.sh --kms-key"
+		if strings.HasPrefix(m.Reason, "Client.InternalError") { // EC2's reason for a missing KMS permission
+			why += "; the nodes may lack permission for the key that encrypts volumes: setup.sh --kms-key"
 		}
 		s.pause(now.Add(pauseTime), why)
 	}

@@ -9,26 +9,25 @@ import (
 	"workmanager/jobs"
 )
 
-// Programs is Recommended where each job is a run of a registered program.
-// Plan is told nothing of how long a job takes, jobs start in their order, and none can move.
-// Workers are billed until each has ended, and not for a fixed tail.
+// Programs is the Recommended rule for program jobs: Plan does not know durations in advance,
+// jobs start in order, and no job can move. Each worker is billed until it ends, not for a fixed tail.
 func Programs(drain time.Duration) Rule {
 	r := Recommended(drain)
 	r.Name, r.ByCost, r.Programs = "Plan, kinds of unknown length", false, true
 	return r
 }
 
-// Cores are those of the instances that have Lanes lanes, and cost Price.
+// Cores is the core count of the simulated instance type, which has Lanes lanes and costs Price.
 const Cores = 2
 
-// ProgramWorkloads returns the Workloads as runs of programs, on workers of so many cores. A
-// core does one at a time, so only every n-th job is kept, which is as much work for a worker.
+// ProgramWorkloads converts the Workloads to program jobs for workers with the given cores. A core
+// runs one job at a time, so jobs are thinned out to keep the work per worker the same.
 func ProgramWorkloads(cores int) []Workload { return forCores(Workloads(), cores) }
 
 func forCores(loads []Workload, cores int) (all []Workload) {
 	n := Lanes / cores
 	for _, w := range loads {
-		x := Workload{Name: strings.Replace(w.Name, "chain", "long run", 1), Second: w.Second / n, Cores: cores}
+		x := Workload{Name: strings.Replace(w.Name, "chain", "long job", 1), Second: w.Second / n, Cores: cores}
 		for i := 0; i < len(w.At); i += n {
 			x.At, x.Cost = append(x.At, w.At[i]), append(x.Cost, w.Cost[i])
 		}
@@ -37,22 +36,22 @@ func forCores(loads []Workload, cores int) (all []Workload) {
 	return all
 }
 
-// runs is what a node knows of a kind.
-type runs struct {
+// kindStats are a node's statistics for one kind.
+type kindStats struct {
 	queued, ended int64
 	recent        int
-	seconds       float64 // of the recent runs
+	seconds       float64 // total duration of the recent jobs
 }
 
-// add counts a run as a store does.
-func (r *runs) add(seconds float64) {
+// add records a finished job in the same way as the store.
+func (r *kindStats) add(seconds float64) {
 	if r.recent >= 100 {
 		r.recent, r.seconds = r.recent/2, r.seconds/2
 	}
 	r.ended, r.recent, r.seconds = r.ended+1, r.recent+1, r.seconds+seconds
 }
 
-// asPrograms replaces the chains of an input by programs.
+// asPrograms replaces the hash jobs of an input with program jobs.
 func (w *world) asPrograms(in *ec2.Input) {
 	in.Jobs, in.Queued, in.Capped, in.Rate, in.Shapes = 0, 0, 0, 0, ec2.Shapes{"sim": {Cores: w.places}}
 	backlog := make([]jobs.ProgramBacklog, len(w.kinds))

@@ -9,13 +9,13 @@ import (
 	"workmanager/ec2"
 )
 
-// Processes that survive the node that started them, because it was killed, keep
-// working for it when it is back. It adopts them, and ends them like its own.
+// Worker processes survive if their node is killed. The restarted node adopts them and
+// manages them like its own.
 
-// pollInterval is how often an adopted process is checked that has to end.
+// pollInterval is how often an adopted process is polled while it is being stopped.
 const pollInterval = 50 * time.Millisecond
 
-// savedProcess is a running process as it is stored.
+// savedProcess is the stored form of a running process.
 type savedProcess struct {
 	ec2.Instance
 	PID   int
@@ -38,7 +38,7 @@ func (c *Cloud) save() {
 		err = c.cfg.Save(b)
 	}
 	if err != nil {
-		c.cfg.Log.Warn("processes not saved: after a crash of this node they end by themselves", "err", err)
+		c.cfg.Log.Warn("cannot save the worker processes; if this node crashes, they exit on their own", "err", err)
 	}
 }
 
@@ -55,20 +55,20 @@ func (c *Cloud) restore() error {
 		if k.PID <= 1 || k.ID == "" || !isRunning(k.PID, k.ID) {
 			continue
 		}
-		x := &process{Instance: k.Instance, pid: k.PID, token: k.Token, found: true, done: make(chan struct{})}
+		x := &process{Instance: k.Instance, pid: k.PID, token: k.Token, isAdopted: true, done: make(chan struct{})}
 		x.State, x.Address = ec2.Running, "pid "+strconv.Itoa(k.PID)
 		c.list, c.tokens[k.Token] = append(c.list, x), x
-		c.cfg.Log.Info("process of an earlier run adopted", "instance", x.ID, "pid", x.pid)
+		c.cfg.Log.Info("adopted a worker process from before the restart", "instance", x.ID, "pid", x.pid)
 	}
 	return nil
 }
 
-// checkFound notes which of the adopted processes have ended. mu is held.
-func (c *Cloud) checkFound(now time.Time) {
+// checkAdopted records which adopted processes have exited. mu is held.
+func (c *Cloud) checkAdopted(now time.Time) {
 	ended := false
 	for _, x := range c.list {
-		if x.found && x.State != ec2.Terminated && !isRunning(x.pid, x.ID) {
-			c.ended(x, nil)
+		if x.isAdopted && x.State != ec2.Terminated && !isRunning(x.pid, x.ID) {
+			c.recordExit(x, nil)
 			ended = true
 		}
 	}
@@ -77,7 +77,7 @@ func (c *Cloud) checkFound(now time.Time) {
 	}
 }
 
-// waitEnd waits at most d for the end of a process, and reports whether it ended.
+// waitEnd waits up to d for a process to exit, and reports whether it did.
 func (c *Cloud) waitEnd(x *process, d time.Duration) bool {
 	late := time.NewTimer(d)
 	defer late.Stop()
@@ -90,9 +90,9 @@ func (c *Cloud) waitEnd(x *process, d time.Duration) bool {
 		case <-late.C:
 			return false
 		case <-tick.C:
-			if x.found {
+			if x.isAdopted {
 				c.mu.Lock()
-				c.checkFound(c.cfg.Now())
+				c.checkAdopted(c.cfg.Now())
 				c.mu.Unlock()
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs"
 )
 
-// explain puts the decision into a sentence.
+// explain sets the decision's reason.
 func (p *planner) explain() {
 	var parts []string
 	counts := map[Verb]int{}
@@ -38,7 +38,7 @@ func (p *planner) explain() {
 	p.out.Why = did + ": " + strings.Join(append([]string{why}, p.reasons...), "; ")
 }
 
-// whyHold says which workers do the work.
+// whyHold explains why the current workers suffice.
 func (p *planner) whyHold() string {
 	boot, since := 0, time.Duration(0)
 	for _, m := range p.active {
@@ -46,19 +46,14 @@ func (p *planner) whyHold() string {
 			boot, since = boot+1, max(since, p.now.Sub(m.LaunchedAt))
 		}
 	}
-	who, does := jobs.Plural(p.out.Have-boot, "worker"), "do"
+	who := jobs.Plural(p.out.Have-boot, "worker")
 	switch {
 	case boot == p.out.Have:
-		who, does = jobs.Plural(boot, "instance"), "boot and will do"
-		if boot == 1 {
-			does = "boots and will do"
-		}
+		who = jobs.Plural(boot, "booting instance")
 	case boot > 0:
-		who += " and " + jobs.Plural(boot, "instance") + " on the way"
-	case p.out.Have == 1:
-		does = "does"
+		who += " and " + jobs.Plural(boot, "booting instance")
 	}
-	why := fmt.Sprintf("%s %s the work of %.0f lane-seconds within %s", who, does, p.out.Work, seconds(p.cfg.DrainTime(p.in.Boot)))
+	why := fmt.Sprintf("%s can do the %.0f lane-seconds of work within %s", who, p.out.Work, seconds(p.cfg.DrainTime(p.in.Boot)))
 	if boot > 0 && since > p.in.Boot {
 		why += fmt.Sprintf("; one has not registered since its launch %s ago, and is terminated after %s", seconds(since), seconds(p.cfg.Scaled(registerLimit)))
 	}
@@ -68,7 +63,7 @@ func (p *planner) whyHold() string {
 // seconds formats d to the second.
 func seconds(d time.Duration) string { return d.Round(time.Second).String() }
 
-// whyLaunch says which work needs more workers.
+// whyLaunch explains why more workers are needed.
 func (p *planner) whyLaunch() string {
 	if p.programs.queued > 0 {
 		return p.whyPrograms()
