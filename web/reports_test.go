@@ -81,7 +81,7 @@ func TestReports_quick(t *testing.T) {
 		"no value":                 {`"done":500,"value":"` + batch[1].V1.String() + `"`, `"done":500`, "hexadecimal"},
 		"a value of nothing":       {`"done":0`, `"done":0,"value":"` + batch[1].V1.String() + `"`, ""},
 		"a value without digits":   {`"done":0`, `"done":0,"value":""`, ""},
-		"a failure without words":  {`"error":"on fire"`, `"error":""`, "why"},
+		"a failure without words":  {`"error":"on fire"`, `"error":""`, "is required"},
 		"a failure of many words":  {`"error":"on fire"`, `"error":"` + strings.Repeat("x", jobs.MaxErrBytes+1) + `"`, "at most"},
 		"a long ticket":            {`"ticket":"`, `"ticket":"` + strings.Repeat("A", 43), "at most 64"},
 		"a kind that is none":      {`"kind":"progress"`, `"kind":"over"`, "is not one of"},
