@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 
 	"workmanager/jobs"
-	"workmanager/node/keys"
+	"workmanager/jobs/durable"
 )
 
 // receiptKeyFile has the key that a node signs receipts with, PKCS #8 in PEM. It lies in
@@ -54,7 +54,7 @@ func makeReceiptKey(name string) (ed25519.PrivateKey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the receipt key: %w", err)
 	}
-	if err := keys.Replace(name, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})); err != nil {
+	if err := durable.WriteFile(name, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})); err != nil {
 		return nil, fmt.Errorf("create the receipt key: %w", err)
 	}
 	return key, nil

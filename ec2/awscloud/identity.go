@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/ec2"
+	"workmanager/jobs/ctxtime"
 )
 
 // slotPath is the metadata path of the slot's tag.
@@ -28,12 +29,8 @@ func (n *Notices) Identity(ctx context.Context) (id string, slot int, err error)
 		if id, slot, err = n.identity(ctx); err == nil {
 			return id, slot, nil
 		}
-		wait := time.NewTimer(identityRetry)
-		select {
-		case <-ctx.Done():
-			wait.Stop()
+		if ctxtime.Sleep(ctx, identityRetry) != nil {
 			return "", -1, fmt.Errorf("get the instance ID from the instance metadata service: %w", err)
-		case <-wait.C:
 		}
 	}
 }

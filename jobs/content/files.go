@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/jobs/durable"
 )
 
 // SmallBytes is the size of the largest blob that has no file.
@@ -90,10 +91,10 @@ func (f *Files) prepare() error {
 	if err := os.MkdirAll(tmp, 0o700); err != nil {
 		return err
 	}
-	if err := syncFolder(f.dir); err != nil {
+	if err := durable.SyncDir(f.dir); err != nil {
 		return err
 	}
-	if err := syncFolder(filepath.Dir(f.dir)); err != nil {
+	if err := durable.SyncDir(filepath.Dir(f.dir)); err != nil {
 		return err
 	}
 	f.isCreated = true

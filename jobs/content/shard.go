@@ -5,7 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
+
+	"workmanager/jobs/durable"
 )
 
 // shard is the subdirectory for the blobs whose hashes share a first byte. It is created on demand.
@@ -26,7 +27,7 @@ func (d *shard) create() error {
 	if err := os.Mkdir(d.path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	if err := syncFolder(filepath.Dir(d.path)); err != nil {
+	if err := durable.SyncDir(filepath.Dir(d.path)); err != nil {
 		return err
 	}
 	d.isCreated = true
@@ -40,17 +41,4 @@ func isDeleted(path string) bool {
 }
 
 // sync makes the shard's entries durable.
-func (d *shard) sync() error { return syncFolder(d.path) }
-
-// syncFolder makes the names in a folder durable, on file systems that know how.
-func syncFolder(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	if err := dir.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOTSUP) {
-		return err
-	}
-	return nil
-}
+func (d *shard) sync() error { return durable.SyncDir(d.path) }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"workmanager/jobs/content"
+	"workmanager/jobs/durable"
 )
 
 // A backup is one file: the database in SQLite's format, the contents of jobs that
@@ -112,7 +113,7 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 	if err := os.Rename(part.Name(), out); err != nil {
 		return BackupInfo{}, fmt.Errorf("back up: %w", err)
 	}
-	if err := syncDir(filepath.Dir(out)); err != nil {
+	if err := durable.TrySyncDir(filepath.Dir(out)); err != nil {
 		return BackupInfo{}, fmt.Errorf("back up: %w", err)
 	}
 	if len(lacks) > 0 {

@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"workmanager/jobs/durable"
 )
 
 // partName is the name of a restored database until all else is complete.
@@ -101,7 +103,7 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 	}
 	done = true
 	for _, d := range []string{dir, filepath.Dir(dir)} {
-		if err := syncDir(d); err != nil {
+		if err := durable.TrySyncDir(d); err != nil {
 			return BackupInfo{}, fmt.Errorf("restore: %w", err)
 		}
 	}

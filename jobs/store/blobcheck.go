@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/ctxtime"
 )
 
 // Damage to an unread blob would stay unnoticed until the other copy is gone too. So
@@ -81,10 +82,7 @@ func (s *Store) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) 
 		}
 		next, limit = b.Sum, limit-max(b.Size, content.SmallBytes)
 		err := s.verifyBlob(ctx, b.Content)
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Duration(float64(b.Size) / verifyRate * float64(time.Second))):
-		}
+		_ = ctxtime.Sleep(ctx, time.Duration(float64(b.Size)/verifyRate*float64(time.Second)))
 		return err
 	}
 	err = s.eachBlob(ctx, after, verify)

@@ -6,11 +6,11 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/durable"
 )
 
 // diskEvery is how long a reading of the disk is reused.
@@ -66,20 +66,6 @@ func (d *diskWatch) read() Disk {
 	return k
 }
 
-// syncDir makes the names in dir durable. If a directory cannot be opened or
-// synced, that is left to the file system.
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	if err := f.Sync(); errors.Is(err, syscall.EIO) {
-		return err
-	}
-	return nil
-}
-
 // size returns a file's size by its name; opening it would endanger SQLite's locks.
 func size(dir, name string) int64 {
 	st, err := os.Stat(filepath.Join(dir, name))
@@ -108,13 +94,13 @@ func lockDir(dir string, owner Owner) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
-	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	if err != nil && !errors.Is(err, syscall.EWOULDBLOCK) && owner != nil {
+	err = durable.TryLock(f, durable.Exclusive)
+	if err != nil && !errors.Is(err, durable.ErrLocked) && owner != nil {
 		err = owner.Lock()
 	}
 	if err != nil {
 		defer f.Close()
-		if errors.Is(err, syscall.EWOULDBLOCK) {
+		if errors.Is(err, durable.ErrLocked) {
 			var pid [20]byte
 			n, _ := f.ReadAt(pid[:], 0) // only for the message
 			return nil, fmt.Errorf("%w: %s is held by process %s: stop that node, or give another --data-dir", ErrInUse, dir, pid[:n])

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"workmanager/jobs/durable"
 )
 
 // evictChunk is how many bytes Evict copies between two calls of its check.
@@ -26,7 +28,7 @@ func Evict(dir string, check func() error) error {
 			return err
 		}
 	}
-	return syncDir(dir)
+	return durable.TrySyncDir(dir)
 }
 
 func replaceWithCopy(path string, check func() error) error {

@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/durable"
 )
 
 const (
@@ -208,7 +209,7 @@ func (s *Store) open(ctx context.Context) error {
 	// A new file, and a new directory, must survive a power loss; SQLite syncs
 	// the directory only for the WAL.
 	for _, d := range []string{s.dir, filepath.Dir(s.dir)} {
-		if err := syncDir(d); err != nil {
+		if err := durable.TrySyncDir(d); err != nil {
 			return fmt.Errorf("open database: %w", err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 )
 
 // maxEmptyCalls is how often in a row a Source may return nothing at once, as it
@@ -47,7 +48,7 @@ func (w *worker) leaseLoop(ctx context.Context) error {
 			if len(leases) > 0 || w.cfg.Now().Sub(asked) >= minRetry {
 				hasty = 0
 			} else if hasty++; hasty > maxEmptyCalls {
-				sleep(ctx.Done(), minRetry)
+				_ = ctxtime.Sleep(ctx, minRetry)
 			}
 		case ctx.Err() == nil:
 			w.recordCall(false)
@@ -57,7 +58,7 @@ func (w *worker) leaseLoop(ctx context.Context) error {
 			if retry.failed() {
 				w.log.Warn("leasing failed, trying again", "err", err)
 			}
-			sleep(ctx.Done(), retry.next())
+			_ = ctxtime.Sleep(ctx, retry.next())
 		}
 	}
 	return nil

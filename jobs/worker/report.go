@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 )
 
 // Reports that come close together are sent in one batch: a call and its commit
@@ -123,9 +124,12 @@ func (w *worker) reportLoop(calls, drain context.Context) {
 				due, beats = len(beats) > 0, beats[:0]
 			}
 			if draining {
-				sleep(drain.Done(), retry.next())
+				_ = ctxtime.Sleep(drain, retry.next())
 			} else {
-				sleep(w.computed, retry.next())
+				select {
+				case <-w.computed:
+				case <-time.After(retry.next()):
+				}
 			}
 			continue
 		}
@@ -354,14 +358,4 @@ func (b *backoff) worked() bool {
 func (b *backoff) next() time.Duration {
 	d := min(maxRetry, minRetry<<min(max(0, b.n-1), 10))
 	return d - time.Duration(b.rand.Int64N(int64(d/2)))
-}
-
-// sleep waits for d, or until done is closed.
-func sleep(done <-chan struct{}, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-done:
-	case <-t.C:
-	}
 }

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -58,13 +57,4 @@ func (a *activity) checkTimeouts(cfg worker.Config) error {
 		return fmt.Errorf("the worker ends after %s: %w", cfg.CutoffTimeout, a.requestErr)
 	}
 	return nil
-}
-
-// sleep waits for d, and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -1,13 +1,13 @@
 package agent
 
 import (
+	"cmp"
 	"debug/elf"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -22,13 +22,14 @@ const (
 // explainStart returns the reason for a program that did not start.
 func explainStart(c command.Command, err error) string {
 	head := readHead(programFile(c))
-	words, arch := shebang(head), elfArch(head)
+	words, machine := shebang(head), elfMachine(head)
+	arch := cmp.Or(goArchs[machine], strings.ToLower(strings.TrimPrefix(machine.String(), "EM_")))
 	isMissing := errors.Is(err, syscall.ENOENT)
 	var detail string
 	switch {
 	case errors.Is(err, syscall.E2BIG) || head == "":
 		return err.Error()
-	case arch != "" && arch != runtime.GOARCH:
+	case machine != elf.EM_NONE && arch != runtime.GOARCH:
 		detail = fmt.Sprintf("is built for %s, and this machine is %s", arch, runtime.GOARCH)
 	case strings.HasPrefix(head, utf8BOM+"#!"):
 		detail = "has a byte order mark (BOM) before its #! line; save it as UTF-8 without a BOM"
@@ -108,25 +109,21 @@ func isExecutable(file string) bool {
 	return err == nil && info.Mode()&0o111 != 0
 }
 
-// elfArch returns the architecture in an ELF header, in Go's spelling, or "".
-func elfArch(head string) string {
+// goArchs maps ELF machines to GOARCH values.
+var goArchs = map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64", elf.EM_386: "386", elf.EM_ARM: "arm", elf.EM_RISCV: "riscv64"}
+
+// Architecture returns the GOARCH of an executable, or "" for a script or an unknown format.
+func Architecture(file string) string { return goArchs[elfMachine(readHead(file))] }
+
+// elfMachine returns the machine in an ELF header, or EM_NONE for other files.
+func elfMachine(head string) elf.Machine {
 	if !strings.HasPrefix(head, elf.ELFMAG) || len(head) < 20 {
-		return ""
+		return elf.EM_NONE
 	}
-	field := []byte(head[18:20])
 	if elf.Data(head[elf.EI_DATA]) == elf.ELFDATA2MSB {
-		slices.Reverse(field)
+		return elf.Machine(head[18])<<8 | elf.Machine(head[19])
 	}
-	switch machine := elf.Machine(field[0]) | elf.Machine(field[1])<<8; machine {
-	case elf.EM_NONE:
-		return ""
-	case elf.EM_X86_64:
-		return "amd64"
-	case elf.EM_AARCH64:
-		return "arm64"
-	default:
-		return strings.ToLower(strings.TrimPrefix(machine.String(), "EM_"))
-	}
+	return elf.Machine(head[19])<<8 | elf.Machine(head[18])
 }
 
 // ReadShebang returns the words of a script's "#!" line, or nil.

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/worker"
 	"workmanager/web/client"
 )
@@ -44,7 +45,7 @@ func Work(ctx context.Context, cfg worker.Config, cl *client.Client, kinds []Kin
 	w.activity.lastJob, w.activity.lastResponse = time.Now(), time.Now()
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		for sleep(ctx, time.Second) {
+		for ctxtime.Sleep(ctx, time.Second) == nil {
 			if err := w.activity.checkTimeouts(cfg); err != nil {
 				stop(err)
 			}
@@ -122,7 +123,7 @@ func (w *programWorker) runSlot(ctx, leasing context.Context, next int) {
 		case err == nil || leasing.Err() != nil:
 			hasWarned = false
 		case w.isRegistered && (code == jobs.CodeNoRoute || code == jobs.CodeMethod):
-			sleep(leasing, oldNodeWait)
+			_ = ctxtime.Sleep(leasing, oldNodeWait)
 		case !w.isRegistered && code == jobs.CodeForbidden:
 			w.stop(err)
 		default:
@@ -130,7 +131,7 @@ func (w *programWorker) runSlot(ctx, leasing context.Context, next int) {
 				w.log.Warn("request to the nodes failed; retrying", "kind", kind.Name, "err", err)
 			}
 			hasWarned = true
-			sleep(leasing, time.Second)
+			_ = ctxtime.Sleep(leasing, time.Second)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/disk"
 	"workmanager/web/client"
 )
@@ -119,7 +120,7 @@ func (s *workspace) awaitUsable(ctx context.Context, onFault func(error, time.Du
 		}
 		resumeAt := s.resumeAt
 		s.mu.Unlock()
-		if resumeAt.IsZero() || !sleep(ctx, time.Until(resumeAt)) {
+		if resumeAt.IsZero() || ctxtime.Sleep(ctx, time.Until(resumeAt)) != nil {
 			return
 		}
 	}

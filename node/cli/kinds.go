@@ -16,6 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/jobs/durable"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -133,7 +134,7 @@ func (p *program) contentCommands() []*cli.Command {
 
 // writeWhole writes a file that has its name only when it is whole. Anything that is no
 // file, such as a pipe, is written as it is.
-func writeWhole(name string, write func(io.Writer) error) (err error) {
+func writeWhole(name string, write func(io.Writer) error) error {
 	mode := os.FileMode(0o666) // less what umask takes
 	if info, err := os.Stat(name); err == nil {
 		if !info.Mode().IsRegular() {
@@ -153,22 +154,7 @@ func writeWhole(name string, write func(io.Writer) error) (err error) {
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(part) // the error that matters is err
-		}
-	}()
-	if err := write(f); err != nil {
-		_ = f.Close() // likewise
-		return err
-	}
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	if err := os.Rename(part, name); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	return nil
+	return durable.Replace(name, f, write)
 }
 
 // kindRows are the rows of the table of kinds in a status.

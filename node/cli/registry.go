@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/agent"
 	"workmanager/node/run"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -76,7 +77,7 @@ func (p *program) programAdd(c *cli.Context) error {
 		if err := checkRunnable(name); err != nil {
 			return err
 		}
-		if in.Command[0], in.Arch = filepath.Clean(name), run.Architecture(name); !filepath.IsLocal(name) {
+		if in.Command[0], in.Arch = filepath.Clean(name), agent.Architecture(name); !filepath.IsLocal(name) {
 			in.Command[0] = filepath.Base(name)
 		}
 		if err := send(name, in.Command[0], true); err != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/worker"
 	"workmanager/node/display"
@@ -319,21 +320,9 @@ func (d *demo) waitInSync(ctx context.Context, n *node) error {
 		} else if ctx.Err() == nil && !errors.Is(err, client.ErrUnreachable) {
 			return err
 		}
-		if err := pause(ctx, 2*pollInterval); err != nil {
-			return err
+		if ctxtime.Sleep(ctx, 2*pollInterval) != nil {
+			return ctx.Err()
 		}
-	}
-}
-
-// pause sleeps for d or until ctx is done.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 
@@ -374,7 +363,7 @@ func (d *demo) startClients(ctx context.Context) (stop func() int) {
 	count := 0
 	for k := range numClients {
 		all.Go(func() {
-			for i := 0; pause(running, clientInterval) == nil; i++ {
+			for i := 0; ctxtime.Sleep(running, clientInterval) == nil; i++ {
 				j := hashJob{data: fmt.Sprintf("demo %s: client %d, job %d", d.begin, k, i), iterations: clientIterations}
 				begin := time.Now()
 				id, got, err := j.enqueue(ctx, d.both)

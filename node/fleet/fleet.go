@@ -16,6 +16,8 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/durable"
 	"workmanager/jobs/store"
 	"workmanager/node/keys"
 	peersync "workmanager/sync"
@@ -141,12 +143,7 @@ func (m *Manager) begin(ctx context.Context) *ec2.Scheduler {
 		if was := m.why.Swap(&why); was == nil || *was != why {
 			m.Log.Warn("fleet cannot start, will retry", "err", err)
 		}
-		t := time.NewTimer(fleetRetry)
-		select {
-		case <-ctx.Done():
-		case <-t.C:
-		}
-		t.Stop()
+		_ = ctxtime.Sleep(ctx, fleetRetry)
 	}
 }
 
@@ -241,7 +238,7 @@ func (m *Manager) save(s *ec2.Scheduler) {
 	if bytes.Equal(b, m.saved) {
 		return
 	}
-	if err := keys.Replace(m.file(), b); err != nil {
+	if err := durable.WriteFile(m.file(), b); err != nil {
 		m.Log.Warn("fleet state not saved, will retry", "err", err)
 		return
 	}

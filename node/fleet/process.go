@@ -14,7 +14,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/awscloud"
 	"workmanager/ec2/process"
-	"workmanager/node/keys"
+	"workmanager/jobs/durable"
 )
 
 const (
@@ -60,7 +60,7 @@ func newProcessCloud(cfg Config, deps *Deps) (*processCloud, error) {
 	}
 	config := process.Config{
 		Command: c.workerCommand(program), Env: c.workerEnv, Output: c.out, StopTime: processStop, Now: deps.Now, Log: deps.Log,
-		Save: func(b []byte) error { return keys.Replace(file, b) }, Saved: kept,
+		Save: func(b []byte) error { return durable.WriteFile(file, b) }, Saved: kept,
 	}
 	c.cloud, err = process.New(config)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/durable"
 )
 
 func TestCredentials(t *testing.T) {
@@ -94,7 +95,7 @@ func TestCredentials(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := replace(name, append(newRing(), old...)); err != nil {
+		if err := durable.WriteFile(name, append(newRing(), old...)); err != nil {
 			t.Fatal(err)
 		}
 		k.Reload(true)
@@ -102,7 +103,7 @@ func TestCredentials(t *testing.T) {
 		if !good(k, cred) || !good(k, fresh) || good(kb, fresh) {
 			t.Error("with both keys, node a must accept both credentials, and node b only the old")
 		}
-		if err := replace(name, old); err != nil {
+		if err := durable.WriteFile(name, old); err != nil {
 			t.Fatal(err)
 		}
 		k.Reload(true)

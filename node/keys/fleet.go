@@ -34,7 +34,3 @@ func (k *Keys) Admit(worker string) (text string, ends time.Time, ok bool) {
 	}
 	return k.sign(kindWorker, fleetToken, worker, WorkerTTL)
 }
-
-// Replace writes a file that only its owner can open, in one step for whoever
-// reads it; it is on the disk when Replace returns.
-func Replace(name string, b []byte) error { return replace(name, b) }

@@ -21,6 +21,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"workmanager/jobs/durable"
 )
 
 // The files beside the nodes' folders. The authority's key signs nodes: it
@@ -229,7 +231,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 			return renewed, err
 		}
 		// A node that looks in between finds two that do not fit, and waits.
-		if err := errors.Join(replace(filepath.Join(folder, KeyFile), key), replace(filepath.Join(folder, CertFile), certPEM)); err != nil {
+		if err := errors.Join(durable.WriteFile(filepath.Join(folder, KeyFile), key), durable.WriteFile(filepath.Join(folder, CertFile), certPEM)); err != nil {
 			return renewed, err
 		}
 		renewed = append(renewed, folder)
@@ -316,25 +318,4 @@ func create(name string, b []byte) error {
 	}
 	_, err = f.Write(b)
 	return errors.Join(err, f.Sync(), f.Close())
-}
-
-// replace writes a file anew, in one step for whoever reads it. It is on the disk
-// then.
-func replace(name string, b []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*") // 0600
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	d, err := os.Open(filepath.Dir(name)) // which has the new name
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"workmanager/jobs/durable"
 	"workmanager/jobs/jobstest"
 )
 
@@ -232,7 +233,7 @@ func TestReload(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, bad := range [][]byte{nil, []byte("nonsense\n"), good[:len(good)/2]} {
-				if err := replace(in(name), bad); err != nil {
+				if err := durable.WriteFile(in(name), bad); err != nil {
 					t.Fatal(err)
 				}
 				before, was := len(log.String()), *k.tls.Load()
@@ -253,7 +254,7 @@ func TestReload(t *testing.T) {
 				t.Fatal(err)
 			}
 			k.Reload(false)
-			if err := replace(in(name), good); err != nil {
+			if err := durable.WriteFile(in(name), good); err != nil {
 				t.Fatal(err)
 			}
 			k.Reload(false)
@@ -287,7 +288,7 @@ func TestReload(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := replace(in(name), b); err != nil {
+			if err := durable.WriteFile(in(name), b); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -406,7 +407,7 @@ func TestRun_reads_again_on_a_signal_and_by_itself(t *testing.T) {
 	if n := <-told; n != 1 {
 		t.Errorf("%d keys after the signal, want 1", n)
 	}
-	if err := replace(filepath.Join(dir, "a", GossipFile), append(append([]byte("# two\n\n"), newRing()...), newRing()...)); err != nil {
+	if err := durable.WriteFile(filepath.Join(dir, "a", GossipFile), append(append([]byte("# two\n\n"), newRing()...), newRing()...)); err != nil {
 		t.Fatal(err)
 	}
 	if n := <-told; n != 2 {

@@ -1,11 +1,11 @@
 package keys
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"syscall"
+
+	"workmanager/jobs/durable"
 )
 
 // lock locks the directories against other writers until unlock is called, so that concurrent
@@ -24,10 +24,7 @@ func lock(folders ...string) (unlock func(), err error) {
 			return nil, err
 		}
 		held = append(held, f)
-		for err = syscall.EINTR; errors.Is(err, syscall.EINTR); {
-			err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX)
-		}
-		if err != nil {
+		if err := durable.Lock(f); err != nil {
 			unlock()
 			return nil, fmt.Errorf("lock %s: %w", name, err)
 		}

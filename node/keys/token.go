@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"workmanager/jobs/durable"
 )
 
 // The roles that a token can have. A worker's is for enrolment: it buys a
@@ -168,7 +170,7 @@ func writeTokens(name string, list []Token) error {
 	if err != nil {
 		return err
 	}
-	return replace(name, append(b, '\n'))
+	return durable.WriteFile(name, append(b, '\n'))
 }
 
 // folders returns the nodes' folders below dir, which is what init made or one

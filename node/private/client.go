@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"workmanager/jobs/ctxtime"
 	"workmanager/web/client"
 )
 
@@ -49,7 +50,7 @@ func (t countingTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 
 // watchResponses names the hosting process when it does not respond, until the Node is closed.
 func (n *Node) watchResponses() {
-	for sleep(n.closing, probeInterval) == nil {
+	for ctxtime.Sleep(n.closing, probeInterval) == nil {
 		n.mu.Lock()
 		isClient := n.hosted == nil && !n.isSuspended
 		n.mu.Unlock()

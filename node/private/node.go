@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"workmanager/jobs/ctxtime"
 	"workmanager/node"
 )
 
@@ -127,8 +128,8 @@ func (n *Node) connect(ctx context.Context) (net.Conn, error) {
 		if poll == 0 { // this process is not waiting for another
 			since, poll = time.Now(), lockPoll
 		}
-		if err := sleep(ctx, poll/2+rand.N(poll)); err != nil { // two processes must not collide again
-			return nil, err
+		if ctxtime.Sleep(ctx, poll/2+rand.N(poll)) != nil { // two processes must not collide again
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -248,16 +249,5 @@ func (n *Node) notice(text string) {
 	if text != n.lastNotice {
 		n.lastNotice = text
 		n.cfg.Notice(text + "; to work independently, " + Hint)
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

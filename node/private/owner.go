@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/store"
 )
 
@@ -202,7 +203,7 @@ func (o *owner) tryAcquire() (holder *record, err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var heartbeats sync.WaitGroup
 	heartbeats.Go(func() {
-		for sleep(ctx, o.interval) == nil && o.beat() == nil {
+		for ctxtime.Sleep(ctx, o.interval) == nil && o.beat() == nil {
 		}
 	})
 	o.stop = func() {

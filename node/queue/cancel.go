@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/commit"
 )
 
@@ -78,10 +79,8 @@ func (q *Queue) awaitRow(ctx context.Context, id jobs.ID, ok func(jobs.Row) bool
 		if err != nil || !q.pair.Connected() {
 			return r, false
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, replicationPoll) != nil {
 			return r, false
-		case <-time.After(replicationPoll):
 		}
 	}
 }

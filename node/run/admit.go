@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -110,7 +111,7 @@ func (e *engine) lock(ctx context.Context, j *job) error {
 		}
 		e.turns.pass(j.N)
 		j.waitFor(fmt.Sprintf("Waiting for process %d, which is running the same command on %s.", holder, j.name))
-		if err := sleep(ctx, lockInterval); err != nil {
+		if err := ctxtime.Sleep(ctx, lockInterval); err != nil {
 			return err
 		}
 	}

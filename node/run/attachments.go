@@ -2,7 +2,6 @@ package run
 
 import (
 	"context"
-	"debug/elf"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,6 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"workmanager/node/agent"
 	"workmanager/node/run/output"
 	"workmanager/web/client"
 )
@@ -125,7 +125,7 @@ func (e *engine) findAttachments() (names []string, err error) {
 		}
 	}
 	if a.obstacle == "" && len(e.Command) > 0 && strings.Contains(e.Command[0], "/") {
-		a.arch = Architecture(e.Command[0])
+		a.arch = agent.Architecture(e.Command[0])
 	}
 	return names, nil
 }
@@ -182,14 +182,4 @@ func hashFile(name string) (client.TaskFile, error) {
 	content, err := output.Digest(file)
 	f.Sum, f.Size = content.Sum, content.Size
 	return f, err
-}
-
-// Architecture returns the GOARCH of an executable, or "" for a script or an unknown format.
-func Architecture(name string) string {
-	f, err := elf.Open(name)
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	return map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64", elf.EM_386: "386", elf.EM_ARM: "arm", elf.EM_RISCV: "riscv64"}[f.Machine]
 }

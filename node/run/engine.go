@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -325,7 +326,7 @@ func (e *engine) releaseSlot(j *job) {
 const journalSyncInterval = time.Second
 
 func (e *engine) syncJournal(ctx context.Context) {
-	for sleep(ctx, journalSyncInterval) == nil {
+	for ctxtime.Sleep(ctx, journalSyncInterval) == nil {
 		if !e.journal.IsDirty() {
 			continue
 		}

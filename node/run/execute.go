@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/agent"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -68,7 +69,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 	}
 	delay := time.Second << min(2*(j.failures-1), 6)
 	e.Observer.Notice(fmt.Sprintf("%s: %v; retry %d of %d in %s", j.name, failure, j.failures, e.Retries, delay))
-	return stateSubmit, sleep(ctx, delay)
+	return stateSubmit, ctxtime.Sleep(ctx, delay)
 }
 
 // onNoRoom returns the callback for an output that a shared node has no room for. It returns nil

@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/agent"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
@@ -95,7 +96,7 @@ func (q *fakeQueue) Status(ctx context.Context, id jobs.ID, wait time.Duration) 
 	if s, err := q.status("status", id, false); err != nil || s.Ended() || wait == 0 {
 		return s, err
 	}
-	if err := sleep(ctx, wait); err != nil {
+	if err := ctxtime.Sleep(ctx, wait); err != nil {
 		return Status{}, err
 	}
 	return q.status("status", id, false)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/agent"
 	"workmanager/node/run/journal"
 	"workmanager/web/client"
@@ -137,7 +138,7 @@ func (e *engine) backOff(ctx context.Context, j *job, err error) error {
 		return nil
 	}
 	j.waitFor("No node accepts the jobs yet: " + err.Error() + ".")
-	return sleep(ctx, resubmitDelay)
+	return ctxtime.Sleep(ctx, resubmitDelay)
 }
 
 // submit sends a job to the node. The node refuses a key that it knows with another action, so
@@ -323,16 +324,4 @@ func (e *engine) remoteFailure(ctx context.Context, j *job) error {
 		return err
 	}
 	return &client.Failed{Reason: j.status.Err, Stderr: stderr}
-}
-
-// sleep waits for d, and returns the cause of ctx if that is done first.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/agent"
 	"workmanager/node/run/input"
 	"workmanager/web/api"
@@ -238,7 +239,7 @@ func blockOn(input string, started func()) program {
 	return func(ctx context.Context, in string, attempt int) (string, error) {
 		if in == input && attempt == 1 {
 			started()
-			if err := sleep(ctx, time.Hour); err != nil {
+			if err := ctxtime.Sleep(ctx, time.Hour); err != nil {
 				return "", err
 			}
 		}
@@ -319,7 +320,7 @@ func TestHeartbeat_hasTheTotalAndOnlyRunningPrograms(t *testing.T) {
 		writeFile(t, name, "")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		f.t, f.program = t, func(ctx context.Context, _ string, _ int) (string, error) { return "", sleep(ctx, time.Second) }
+		f.t, f.program = t, func(ctx context.Context, _ string, _ int) (string, error) { return "", ctxtime.Sleep(ctx, time.Second) }
 		f.mustRun(Config{Inputs: names, Jobs: 2})
 		most := 0
 		for _, h := range f.queue.beats {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/web/api"
 )
 
@@ -109,7 +110,7 @@ func (m *monitor) run(ctx context.Context) {
 		m.sendIf(ctx, func(age time.Duration) bool { return age >= heartbeatInterval || m.hasNews && age >= m.burstAge() })
 		select {
 		case <-m.started: // the node shows the job as queued until the next heartbeat
-			_ = sleep(ctx, startDelay) // the loop checks ctx
+			_ = ctxtime.Sleep(ctx, startDelay) // the loop checks ctx
 		case <-time.After(heartbeatTick):
 		case <-ctx.Done():
 		}
@@ -188,7 +189,7 @@ func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, don
 	}
 	for m.isPaused && !m.cancelled[id] && ctx.Err() == nil {
 		m.mu.Unlock()
-		_ = sleep(ctx, heartbeatTick) // the loop checks ctx
+		_ = ctxtime.Sleep(ctx, heartbeatTick) // the loop checks ctx
 		m.mu.Lock()
 	}
 	switch {
@@ -221,7 +222,7 @@ func (e *engine) explainWaits(ctx context.Context) {
 	var reported string
 	var last *job
 	var since, asked time.Time
-	for sleep(ctx, heartbeatTick) == nil {
+	for ctxtime.Sleep(ctx, heartbeatTick) == nil {
 		reason := ""
 		j := e.front.Load()
 		if isBusy, _ := e.monitor.state(); j == nil || j != last || isBusy {

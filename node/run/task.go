@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/run/journal"
 	"workmanager/web/client"
 )
@@ -164,7 +165,7 @@ func (e *engine) send(ctx context.Context, t client.Task, f form) (status Status
 				reuploads++
 				err = e.reupload(ctx, t.Files)
 			case (code == jobs.CodeLimited || code == jobs.CodeDiskFull) && e.window.size() > maxConcurrentIO:
-				err = sleep(ctx, fullDelay)
+				err = ctxtime.Sleep(ctx, fullDelay)
 			default:
 				return err
 			}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	peersync "workmanager/sync"
 )
 
@@ -80,10 +81,7 @@ func (t *Tasks) forwardHeartbeats(ctx context.Context) {
 		case <-t.newHeartbeat:
 		}
 		t.SyncRuns(ctx)
-		select {
-		case <-ctx.Done():
-		case <-time.After(forwardGap):
-		}
+		_ = ctxtime.Sleep(ctx, forwardGap)
 	}
 }
 

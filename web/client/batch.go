@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/web/api"
 )
 
@@ -90,7 +91,7 @@ func (c *Client) Batch(ctx context.Context, batch iter.Seq[Submission], ack jobs
 			if jobs.CodeOf(err) == jobs.CodeAuth && c.awaitToken(ctx, b.token) {
 				continue
 			}
-			if wait, again := b.wait(ctx, err); again && sleep(ctx, wait) {
+			if wait, again := b.wait(ctx, err); again && ctxtime.Sleep(ctx, wait) == nil {
 				b.at = (b.at + 1) % len(bases)
 				continue
 			}
@@ -194,18 +195,6 @@ func (b *batchTry) wait(ctx context.Context, err error) (time.Duration, bool) {
 	code := jobs.CodeOf(err)
 	again := errors.Is(err, ErrUnreachable) || code == jobs.CodeStopping || code == jobs.CodeUnavailable
 	return b.backoff(least, most, 0, nil), again
-}
-
-// sleep waits, and reports whether ctx let it.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }
 
 func toSubmitted(l api.BatchLine) (Submitted, error) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/web/api"
 )
 
@@ -84,10 +85,8 @@ func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(a
 		if progress != nil {
 			progress(a)
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, actionInterval) != nil {
 			return a, context.Cause(ctx)
-		case <-time.After(actionInterval):
 		}
 		var now api.Action
 		if now, err = body[api.Action](ctx, c, request{method: http.MethodGet, path: "/v1/actions/" + url.PathEscape(a.ID)}); err == nil {

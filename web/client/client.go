@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/web/api"
 )
 
@@ -224,7 +225,7 @@ func (c *Client) renew(refused string) bool {
 // its token file, which may be rewritten just after the old token was revoked.
 func (c *Client) awaitToken(ctx context.Context, refused string) bool {
 	for waited := time.Duration(0); !c.renew(refused); waited += tokenInterval {
-		if c.RenewToken == nil || c.AwayRounds == 0 || waited >= tokenWait || !sleep(ctx, tokenInterval) {
+		if c.RenewToken == nil || c.AwayRounds == 0 || waited >= tokenWait || ctxtime.Sleep(ctx, tokenInterval) != nil {
 			return false
 		}
 	}

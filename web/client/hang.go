@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"workmanager/jobs/ctxtime"
 )
 
 // A hung node accepts connections but does not respond, just like a busy node or a long
@@ -111,7 +113,7 @@ func (w *hangDetector) probe(ctx context.Context, at *url.URL, cancel context.Ca
 			cancel(errHangs)
 			return
 		}
-		sleep(ctx, wait)
+		_ = ctxtime.Sleep(ctx, wait)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/web/api"
 )
 
@@ -35,7 +36,7 @@ func (c *Client) FindPeer(ctx context.Context) (stop func()) {
 	c.lookUpPeer(ctx)
 	var poller sync.WaitGroup
 	poller.Go(func() {
-		for wait := firstPeerInterval; sleep(ctx, wait); wait = min(2*wait, peerInterval) {
+		for wait := firstPeerInterval; ctxtime.Sleep(ctx, wait) == nil; wait = min(2*wait, peerInterval) {
 			c.lookUpPeer(ctx)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 )
 
 // maxResendDelay bounds the time between two uploads of a refused output.
@@ -26,7 +27,7 @@ func SendOutput(ctx context.Context, send func() error, onRefusal func(error)) e
 		if onRefusal != nil {
 			onRefusal(refusal)
 		}
-		if !sleep(ctx, delay) {
+		if ctxtime.Sleep(ctx, delay) != nil {
 			return context.Cause(ctx)
 		}
 		err = send()

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
@@ -555,7 +556,7 @@ var errLeaseLost = errors.New("lease lost")
 
 // keepAlive renews the lease until ctx ends.
 func (l *lease) keepAlive(ctx context.Context, lost context.CancelCauseFunc) {
-	for sleep(ctx, l.ttl/3) {
+	for ctxtime.Sleep(ctx, l.ttl/3) == nil {
 		r := request{method: http.MethodPost, path: l.path, query: url.Values{"lease": {l.ttl.String()}}}
 		if _, err := body[api.Job](ctx, l.c, r); isLeaseLost(err) {
 			lost(fmt.Errorf("%w: %w", errLeaseLost, err))

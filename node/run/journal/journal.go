@@ -27,6 +27,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"workmanager/jobs/durable"
 )
 
 const (
@@ -101,7 +103,7 @@ func (j *Journal) tryOpen(path string) (holder int, err error) {
 			_ = f.Close() // nothing is unsynced
 		}
 	}()
-	if name, _ := readName(f); name == "" && tryFlock(f, syscall.LOCK_EX) && isLinked(f) {
+	if name, _ := readName(f); name == "" && tryFlock(f, durable.Exclusive) && isLinked(f) {
 		if name, _ := readName(f); name == "" {
 			if err := create(f); err != nil {
 				return 0, err
@@ -109,7 +111,7 @@ func (j *Journal) tryOpen(path string) (holder int, err error) {
 			j.IsNew = true
 		}
 	}
-	locked := tryFlock(f, syscall.LOCK_SH)
+	locked := tryFlock(f, durable.Shared)
 	if j.Name, holder = readName(f); !locked || j.Name == "" || !isLinked(f) {
 		return holder, nil
 	}
@@ -144,7 +146,7 @@ func create(f *os.File) error {
 	if _, err := f.WriteAt(fmt.Appendf(nil, "%s %-10d\n", rand.Text(), os.Getpid()), 0); err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), syncDir(filepath.Dir(f.Name())))
+	return errors.Join(f.Sync(), durable.SyncDir(filepath.Dir(f.Name())))
 }
 
 // isLinked reports whether f is still the file at its path.
@@ -155,18 +157,6 @@ func isLinked(f *os.File) bool {
 	}
 	current, err := os.Stat(f.Name())
 	return err == nil && os.SameFile(opened, current)
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	if err := d.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOTSUP) {
-		return err
-	}
-	return nil
 }
 
 // catchUp reads the lines that were appended since the last call. j.mu is held.
@@ -385,8 +375,8 @@ func (j *Journal) claim(jobs []string) error {
 // isAlone takes the exclusive lock, and reports whether no other invocation has the run open or
 // has added jobs to it since the last catchUp.
 func (j *Journal) isAlone() bool {
-	if !tryFlock(j.nameFile, syscall.LOCK_EX) {
-		tryFlock(j.nameFile, syscall.LOCK_SH)
+	if !tryFlock(j.nameFile, durable.Exclusive) {
+		tryFlock(j.nameFile, durable.Shared)
 		return false
 	}
 	j.mu.Lock()
@@ -411,7 +401,7 @@ func (j *Journal) Close() error {
 // leave closes the journal. The last invocation to leave compacts or deletes the journal.
 func (j *Journal) leave(forgetMissing bool) (isDeleted bool, err error) {
 	defer j.release()
-	if !tryFlock(j.nameFile, syscall.LOCK_EX) || !isLinked(j.nameFile) {
+	if !tryFlock(j.nameFile, durable.Exclusive) || !isLinked(j.nameFile) {
 		return false, nil
 	}
 	h, err := load(j.log)
@@ -447,20 +437,17 @@ func compact(path string, h *history) error {
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(h.write(f), f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
+	if err := durable.Replace(path, f, h.write); err != nil {
+		return err
 	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return syncDir(filepath.Dir(path))
+	return durable.SyncDir(filepath.Dir(path))
 }
 
 // Delete forgets the whole run and closes the journal. It reports false, and leaves the journal
 // open, if another invocation is active.
 func (j *Journal) Delete() (bool, error) {
-	if !tryFlock(j.nameFile, syscall.LOCK_EX) {
-		tryFlock(j.nameFile, syscall.LOCK_SH)
+	if !tryFlock(j.nameFile, durable.Exclusive) {
+		tryFlock(j.nameFile, durable.Shared)
 		return false, nil
 	}
 	defer j.release()
@@ -479,7 +466,7 @@ func remove(path string) error {
 			err = rerr
 		}
 	}
-	if err = errors.Join(err, syncDir(filepath.Dir(path))); err != nil {
+	if err = errors.Join(err, durable.SyncDir(filepath.Dir(path))); err != nil {
 		return fmt.Errorf("forget the run: %w", err)
 	}
 	return nil

@@ -8,8 +8,9 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"syscall"
 	"time"
+
+	"workmanager/jobs/durable"
 )
 
 // Info describes an unfinished run.
@@ -107,7 +108,7 @@ func Remove(dir string, run Info) error {
 		return fmt.Errorf("forget the run: %w", err)
 	}
 	defer f.Close()
-	if !tryFlock(f, syscall.LOCK_EX) {
+	if !tryFlock(f, durable.Exclusive) {
 		pid := run.PID
 		if pid == 0 {
 			_, pid = readName(f)

@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"syscall"
+
+	"workmanager/jobs/durable"
 )
 
 // Named locks are POSIX record locks on single bytes of the journal. The kernel releases them
@@ -47,6 +49,6 @@ func invocationLock(id string) string { return "invocation " + id }
 
 // tryFlock takes or converts the lock on a run's name file. It reports false if another process
 // has a conflicting lock; a failed conversion loses the previous lock.
-func tryFlock(f *os.File, how int) bool {
-	return !errors.Is(syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB), syscall.EWOULDBLOCK)
+func tryFlock(f *os.File, mode durable.LockMode) bool {
+	return !errors.Is(durable.TryLock(f, mode), durable.ErrLocked)
 }

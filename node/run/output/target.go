@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"workmanager/jobs"
+	"workmanager/jobs/durable"
 )
 
 // Target is the output file of one job. An output is first written to a temporary file
@@ -99,7 +100,7 @@ func openExclusive(dir *os.Root, name string, mode fs.FileMode) (*os.File, error
 		if err != nil {
 			return nil, err
 		}
-		_ = syscall.Flock(int(f.Fd()), syscall.LOCK_EX) // some file systems have no locks
+		_ = durable.Lock(f) // some file systems have no locks
 		opened, err := f.Stat()
 		if err == nil {
 			var current fs.FileInfo
@@ -148,12 +149,7 @@ func (t *Target) Commit(syncName bool) error {
 	if !syncName {
 		return nil
 	}
-	d, err := t.dir.Open(".")
-	if err != nil {
-		return t.wrap(err)
-	}
-	defer d.Close()
-	if err := d.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOTSUP) {
+	if err := durable.SyncRoot(t.dir); err != nil {
 		return t.wrap(err)
 	}
 	return nil
@@ -182,7 +178,7 @@ func (t *Target) RemoveLeftovers(key string) {
 		if err != nil {
 			continue // usually there is none
 		}
-		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) { // a live run locks its file
+		if err := durable.TryLock(f, durable.Exclusive); !errors.Is(err, durable.ErrLocked) { // a live run locks its file
 			_ = os.Remove(f.Name()) // a leftover does no harm
 		}
 		_ = f.Close()

@@ -1,0 +1,74 @@
+// Package durable has the file operations that keep data intact across crashes and between
+// processes: directory syncs, atomic replacement and advisory locks.
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// SyncDir makes the entries of a directory durable. It succeeds on file systems that cannot
+// sync directories.
+func SyncDir(dir string) error { return syncDir(os.Open(dir)) }
+
+// SyncRoot is SyncDir for the directory of root.
+func SyncRoot(root *os.Root) error { return syncDir(root.Open(".")) }
+
+func syncDir(dir *os.File, err error) error {
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := dir.Sync(); !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOTSUP) {
+		return err
+	}
+	return nil
+}
+
+// TrySyncDir is SyncDir for a directory that may be unreadable, such as the parent of a
+// user's directory. It reports only I/O errors.
+func TrySyncDir(dir string) error {
+	if err := SyncDir(dir); errors.Is(err, syscall.EIO) {
+		return err
+	}
+	return nil
+}
+
+// Replace calls write to fill temp, syncs and closes temp, and renames it to name. After an
+// error temp is removed and name is unchanged. An error of write is returned as it is.
+// The rename is durable only after a SyncDir.
+func Replace(name string, temp *os.File, write func(io.Writer) error) (err error) {
+	defer func() {
+		if err != nil {
+			_ = temp.Close() // err takes precedence
+			_ = os.Remove(temp.Name())
+		}
+	}()
+	if err := write(temp); err != nil {
+		return err
+	}
+	if err = errors.Join(temp.Sync(), temp.Close()); err == nil {
+		err = os.Rename(temp.Name(), name)
+	}
+	if err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
+	}
+	return nil
+}
+
+// WriteFile atomically and durably replaces name with a file of mode 0600 that contains data.
+func WriteFile(name string, data []byte) error {
+	dir := filepath.Dir(name)
+	temp, err := os.CreateTemp(dir, "."+filepath.Base(name)+".*")
+	if err != nil {
+		return err
+	}
+	if err := Replace(name, temp, func(w io.Writer) error { _, err := w.Write(data); return err }); err != nil {
+		return err
+	}
+	return SyncDir(dir)
+}
