@@ -17,7 +17,7 @@ import (
 	"workmanager/jobs/worker"
 	"workmanager/node/fleet"
 	"workmanager/node/keys"
-	"workmanager/web"
+	"workmanager/web/auth"
 )
 
 // Config holds the settings of a node. The zero value is not usable; start from Default.
@@ -52,7 +52,7 @@ type Config struct {
 	Keys     keys.Files
 	Insecure bool
 	// AllowHosts are further host names of this node: without keys it rejects requests
-	// for any other name. See web.Hosts.
+	// for any other name. See auth.Hosts.
 	AllowHosts []string `flag:"allow-host"`
 	// Clients is whose jobs a client sees: ClientsOwn or ClientsAll. A client is
 	// identified by the name of its token. Both nodes should have the same.
@@ -161,7 +161,7 @@ func (c Config) Validate() error {
 		errs = append(errs, errors.New("--join needs --gossip: this node's HOST:PORT, which the peer connects to"))
 	}
 	for _, name := range c.AllowHosts {
-		if name != "" && !web.ValidHost(name) {
+		if name != "" && !auth.ValidHost(name) {
 			errs = append(errs, fmt.Errorf("--allow-host must be a host name or an IP address without scheme and port, such as queue.example.com, or *.example.com for all names below it: %q given", name))
 		}
 	}
@@ -191,14 +191,14 @@ func (c Config) Validate() error {
 
 // hosts returns the host names that a node without keys accepts: those in its settings
 // and, on a network, the name of its machine.
-func (c Config) hosts() *web.Hosts {
+func (c Config) hosts() *auth.Hosts {
 	names := append([]string{c.Listen, c.Advertise}, c.AllowHosts...)
 	listen := Config{Listen: c.Listen}
 	network := len(listen.exposed()) > 0
 	if name, err := os.Hostname(); err == nil && network {
 		names = append(names, name)
 	}
-	return web.NewHosts(network, names...)
+	return auth.NewHosts(network, names...)
 }
 
 // exposed returns the addresses that other machines can reach, each with its flag.

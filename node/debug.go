@@ -8,7 +8,7 @@ import (
 	"net/http/pprof"
 	"time"
 
-	"workmanager/web"
+	"workmanager/web/auth"
 )
 
 // debugServer serves profiles of this process. It has no authentication, so it listens on
@@ -54,7 +54,7 @@ func newDebug(addr string) (*debugServer, error) {
 // loopbackHostOnly rejects requests that a web page sends here under a host name of its
 // own.
 func loopbackHostOnly(h http.Handler) http.Handler {
-	loopback := web.NewHosts(false)
+	loopback := auth.NewHosts(false)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !loopback.Allow(r.Host) {
 			http.Error(w, "profiles are served on loopback only", http.StatusForbidden)

@@ -27,6 +27,7 @@ import (
 	"workmanager/node/tasks"
 	peersync "workmanager/sync"
 	"workmanager/web"
+	"workmanager/web/auth"
 )
 
 // Parts are a node's external dependencies. The zero value is a real clock and a silent
@@ -274,7 +275,7 @@ func (n *Node) checkCertificate(advertised string) {
 }
 
 // keeper returns what authenticates callers, nil for a node without keys.
-func (n *Node) keeper() web.Keeper {
+func (n *Node) keeper() auth.Keeper {
 	if n.keys == nil {
 		return nil
 	}
@@ -288,7 +289,7 @@ type guardedKeys struct {
 	hasInstances bool // instances authenticate by their identity at EC2
 }
 
-// Enrol exchanges a token for a worker's credential. See web.Keeper.
+// Enrol exchanges a token for a worker's credential. See auth.Keeper.
 func (g guardedKeys) Enrol(token, worker string) (string, time.Time, bool) {
 	if !g.mayEnrol(worker) {
 		return "", time.Time{}, false

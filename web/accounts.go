@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"workmanager/jobs"
+	"workmanager/web/auth"
 )
 
 // The limits of one caller. A caller has two accounts, one for its token and one for
@@ -63,7 +64,7 @@ type account struct {
 
 // accountKey names an account: a role and a name, or an address.
 type accountKey struct {
-	role Role
+	role auth.Role
 	name string
 	addr netip.Addr
 }
@@ -104,7 +105,7 @@ func (t *accounts) get(key accountKey, now time.Time) *account {
 				a.unknownTokens = rate.NewLimiter(rate.Limit(float64(t.limits.Tries)/60), t.limits.Tries)
 			}
 		} else {
-			a.who = fmt.Sprintf("%s %q", roleName(key.role), jobs.Clip(key.name))
+			a.who = fmt.Sprintf("%s %q", key.role.Name(), jobs.Clip(key.name))
 		}
 		t.of[key] = a
 	}
@@ -191,7 +192,7 @@ func (a *account) chargeUnknownToken(now time.Time) error {
 // that it is charged to.
 type admission struct {
 	context.Context //nolint:containedctx // it is one
-	caller          Caller
+	caller          auth.Caller
 	known           bool
 	addr            netip.Addr
 	accounts        [2]*account // nil where nobody is charged
@@ -201,12 +202,7 @@ type admissionKey struct{}
 
 // Value implements context.Context.
 func (a *admission) Value(key any) any {
-	switch key.(type) {
-	case callerKey:
-		if a.known {
-			return a.caller
-		}
-	case admissionKey:
+	if _, ok := key.(admissionKey); ok {
 		return a
 	}
 	return a.Context.Value(key)
@@ -320,20 +316,4 @@ func accountAddr(hostport string) netip.Addr {
 		}
 	}
 	return addr
-}
-
-// roleName returns the name of a role in logs and errors.
-func roleName(r Role) string {
-	switch r {
-	case Enrol:
-		return "worker's token"
-	case Worker:
-		return "worker"
-	}
-	for _, w := range roles {
-		if w.role == r {
-			return w.word
-		}
-	}
-	return "nobody"
 }

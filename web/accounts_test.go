@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 )
 
 // doorman knows tokens that say their role and name: client/ci.
@@ -251,7 +252,7 @@ func TestRate_of_bytes(t *testing.T) {
 		}
 		// Who owes more than a second's worth is not begun with: here another
 		// body of the token stands in for many at once.
-		s.accounts.get(accountKey{role: Client, name: "ci"}, time.Now()).bytes.ReserveN(time.Now(), 2<<20)
+		s.accounts.get(accountKey{role: auth.Client, name: "ci"}, time.Now()).bytes.ReserveN(time.Now(), 2<<20)
 		limited(t, callAs(s, there, "client/ci", "PUT", "/enqueue?iterations=1", "x"), "1", `client "ci"`, "1048576 bytes a second", "--rate-bytes")
 		if w := callAs(s, there, "client/other", "PUT", "/enqueue?iterations=1", "x"); w.Code != 200 {
 			t.Errorf("another token: %d, want 200", w.Code)
@@ -274,7 +275,7 @@ func TestTries(t *testing.T) {
 			if i%2 == 0 {
 				w = put(s, here, "guess-"+strconv.Itoa(i))
 			} else {
-				w = callAs(s, here, "", "GET", "/v1/status", "", "Cookie", secureCookie+"=guess; "+plainCookie+"=guess")
+				w = callAs(s, here, "", "GET", "/v1/status", "", "Cookie", "__Host-workmanager=guess; workmanager=guess")
 			}
 			if w.Code != 401 {
 				t.Fatalf("token %d: %d %s, want 401", i, w.Code, w.Body)

@@ -103,7 +103,7 @@ func (t *auditLog) refused(a *admission, route, code, why string) {
 func entryOf(a *admission, what, target, outcome, why string) api.AuditEntry {
 	e := api.AuditEntry{At: time.Now().UTC().Truncate(time.Microsecond), Action: what, Target: jobs.Clip(target), Outcome: outcome, Reason: why, Role: "nobody"}
 	if a != nil {
-		e.Who, e.Role = jobs.Clip(a.caller.Name), roleName(a.caller.Role)
+		e.Who, e.Role = jobs.Clip(a.caller.Name), a.caller.Role.Name()
 		if a.addr.IsValid() {
 			e.Address = a.addr.String()
 		}

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 	"workmanager/web/wire"
 )
 
@@ -138,7 +139,7 @@ func (s *Server) act(ctx context.Context, req api.ActionRequest) (a api.Action, 
 		}
 	}
 	a, err = s.cfg.Browser.Act(ctx, req, ids, q)
-	if c, known := CallerOf(ctx); known && c.Role == Operator && !req.DryRun {
+	if c, known := auth.CallerOf(ctx); known && c.Role == auth.Operator && !req.DryRun {
 		s.auditLog.action(ctx, req.Do, fmt.Sprint(a.Jobs, " jobs"), err)
 	}
 	return a, err
@@ -168,7 +169,7 @@ func (s *Server) orderQueue(ctx context.Context, req api.QueueOrder) (api.PauseL
 	if err = cmp.Or(err, jobs.CheckKind("body", cmp.Or(req.Kind, jobs.ChainKind)), jobs.CheckReason("body", req.Reason)); err != nil {
 		return api.PauseList{}, err
 	}
-	caller, _ := CallerOf(ctx) // nobody has a name without tokens
+	caller, _ := auth.CallerOf(ctx) // nobody has a name without tokens
 	all, err := s.cfg.Browser.SetPause(ctx, jobs.Pause{ID: id, Kind: req.Kind, By: caller.Name, Reason: req.Reason}, *req.Pause)
 	s.auditLog.action(ctx, map[bool]string{true: "pause", false: "resume"}[*req.Pause], strings.TrimSpace("queue "+req.Kind), err)
 	return api.PauseList{Pauses: wire.PausesOf(all)}, err

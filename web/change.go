@@ -6,6 +6,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 	"workmanager/web/wire"
 )
 
@@ -60,7 +61,7 @@ func (s *Server) changedJob(ctx context.Context, action string, id jobs.ID, out 
 	if err == nil {
 		err = out[0].Err
 	}
-	if c, known := CallerOf(ctx); known && c.Role == Operator { // the log would be full of those of clients
+	if c, known := auth.CallerOf(ctx); known && c.Role == auth.Operator { // the log would be full of those of clients
 		kind := ""
 		if err == nil {
 			kind = out[0].Job.Kind

@@ -21,10 +21,11 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/keys"
 	"workmanager/web"
+	"workmanager/web/auth"
 )
 
 // openDoor knows every token, as a client's of that name.
-type openDoor struct{ web.Keeper }
+type openDoor struct{ auth.Keeper }
 
 func (openDoor) Tokens() bool                                   { return true }
 func (openDoor) Identify(text string) (string, string, bool)    { return "client", text, true }
@@ -32,7 +33,7 @@ func (openDoor) Session(string) (role, name string, known bool) { return "", "",
 
 // bounded serves f's API on a socket, at most most connections at once. keeper
 // is nil where nobody is asked for a token.
-func bounded(t *testing.T, f *fake, keeper web.Keeper, most int) (addr string) {
+func bounded(t *testing.T, f *fake, keeper auth.Keeper, most int) (addr string) {
 	t.Helper()
 	limits := jobs.DefaultLimits()
 	limits.Conns = most

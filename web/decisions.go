@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/web/api"
+	"workmanager/web/auth"
 )
 
 // decisions is the position of one stream in the scheduler's decisions.
@@ -18,7 +19,7 @@ type decisions struct {
 // decisionsOf returns those of a stream, nil where there is no fleet or it is not
 // for the caller: decisions are an operator's, as GET /v1/fleet is.
 func decisionsOf(s *Server, r *http.Request) *decisions {
-	if c, asked := CallerOf(r.Context()); s.cfg.Fleet == nil || asked && c.Role != Operator {
+	if c, asked := auth.CallerOf(r.Context()); s.cfg.Fleet == nil || asked && c.Role != auth.Operator {
 		return nil
 	}
 	return &decisions{fleet: s.cfg.Fleet}

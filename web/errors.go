@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 	"workmanager/web/upload"
 )
 
@@ -110,7 +111,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	h.Set("Content-Type", api.MediaProblem)
 	h.Set("Cache-Control", "no-store")
 	if p.Status == http.StatusUnauthorized {
-		h.Set("WWW-Authenticate", challenge)
+		h.Set("WWW-Authenticate", auth.Challenge)
 	}
 	switch {
 	case p.Status == http.StatusRequestEntityTooLarge, p.Status == http.StatusRequestTimeout:

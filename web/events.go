@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 	"workmanager/web/wire"
 )
 
@@ -269,11 +270,11 @@ func (s *Server) eventStream(w http.ResponseWriter, r *http.Request) error {
 // you returns the caller, so that a page can hide the actions that its role may not
 // take.
 func (s *Server) you(r *http.Request) api.You {
-	c, asked := CallerOf(r.Context())
+	c, asked := auth.CallerOf(r.Context())
 	if !asked {
-		return api.You{Role: roleWord(Operator)}
+		return api.You{Role: auth.Operator.APIName()}
 	}
-	return api.You{Role: roleWord(c.Role), Name: c.Name, Tokens: true}
+	return api.You{Role: c.Role.APIName(), Name: c.Name, Tokens: true}
 }
 
 // changed returns the events of the jobs that differ from what was sent last.

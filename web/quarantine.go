@@ -5,6 +5,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 )
 
 // quarantine answers GET /v1/quarantine.
@@ -42,7 +43,7 @@ func (s *Server) orderQuarantine(ctx context.Context, req quarantineOrder) (api.
 		return api.QuarantineList{}, jobs.Errorf(jobs.CodeNotFound, "this node keeps no quarantines")
 	}
 	by := ""
-	if c, known := CallerOf(ctx); known {
+	if c, known := auth.CallerOf(ctx); known {
 		by = c.Name
 	}
 	what := "quarantine"

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 )
 
 // Registry keeps the programs that operators have registered for all clients.
@@ -55,7 +56,7 @@ func programsOf(ctx context.Context, some, all jobs.Programs) api.ProgramList {
 func (s *Server) changePrograms(action string, change func(w http.ResponseWriter, r *http.Request, p jobs.Program) (jobs.Programs, jobs.Durability, error)) http.Handler {
 	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
 		ctx, kind := r.Context(), r.PathValue("kind")
-		caller, known := CallerOf(ctx)
+		caller, known := auth.CallerOf(ctx)
 		if s.cfg.Registry == nil {
 			return s.noRoute(w, r)
 		}

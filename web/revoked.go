@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/web/auth"
 	"workmanager/web/upload"
 )
 
@@ -18,11 +19,11 @@ const recheckInterval = time.Second
 
 // stillAuthorized reports whether the credentials of a long request are still valid.
 func (s *Server) stillAuthorized(r *http.Request) bool {
-	was, asked := CallerOf(r.Context())
+	was, asked := auth.CallerOf(r.Context())
 	if !asked {
 		return true
 	}
-	now, _ := s.authenticate(r)
+	now, _ := auth.Authenticate(s.cfg.Keeper, r)
 	return now == was
 }
 
@@ -45,13 +46,13 @@ type authorizedKey struct{}
 // call.
 func call[Req, Resp any](s *Server, w http.ResponseWriter, r *http.Request, f func(context.Context, Req) (Resp, error), req Req) (Resp, error) {
 	ctx := r.Context()
-	if _, asked := CallerOf(ctx); !asked {
+	if _, asked := auth.CallerOf(ctx); !asked {
 		return f(ctx, req)
 	}
 	began := time.Now()
 	resp, err := f(context.WithValue(ctx, authorizedKey{}, func() bool { return s.stillAuthorized(r) }), req)
 	if time.Since(began) >= recheckInterval && !s.stillAuthorized(r) {
-		w.Header().Set("WWW-Authenticate", challenge)
+		w.Header().Set("WWW-Authenticate", auth.Challenge)
 		var none Resp
 		return none, errRevoked()
 	}

@@ -6,25 +6,26 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/web/auth"
 )
 
 // route is one line of the table: a pattern of http.ServeMux, the roles that may call
 // it where tokens are required, and its handler. A GET route also serves HEAD.
 type route struct {
 	pattern string
-	may     Role
+	may     auth.Role
 	handler http.Handler
 }
 
 // The roles that may call a route. A route without any rejects every caller.
 const (
-	anyone            = nobody | users | Enrol | Worker | Peer // pages and documents of the binary, and whether it is alive
-	users             = Client | Operator
-	operators         = Operator
-	enrolling         = Enrol
-	selfAuthenticated = nobody // the handler authenticates the caller
-	workers           = Worker
-	peers             = Peer
+	anyone            = auth.Anonymous | users | auth.Enrol | auth.Worker | auth.Peer // pages and documents of the binary, and whether it is alive
+	users             = auth.Client | auth.Operator
+	operators         = auth.Operator
+	enrolling         = auth.Enrol
+	selfAuthenticated = auth.Anonymous // the handler authenticates the caller
+	workers           = auth.Worker
+	peers             = auth.Peer
 )
 
 // table lists every route.
@@ -69,7 +70,7 @@ func (s *Server) table() []route {
 		// Work of users' own: its kinds, and the workers that do them.
 		{"PUT /v1/run/{kind}", users, s.serve(s.run)},
 		{"POST /v1/work/{kind}", users | workers, s.serve(s.leaseTask)},
-		{anyWork, Client | workers, s.serve(s.leaseAny)},
+		{anyWork, auth.Client | workers, s.serve(s.leaseAny)},
 		{"POST /v1/outputs/drop", users, handleJSON(s, maxDropBody, s.dropOutputs)},
 		{"POST /v1/leases", users | workers, s.serve(s.reportTasks)},
 		{"GET /v1/leases/{lease}", users | workers, handle(s, s.getLease)},
@@ -147,4 +148,12 @@ func (s *Server) methods(r *http.Request, path string) []string {
 	}
 	slices.Sort(found)
 	return found
+}
+
+// peer serves the routes of the other node.
+func (s *Server) peer() http.Handler {
+	if s.cfg.Peer != nil {
+		return s.cfg.Peer
+	}
+	return s.serve(s.noRoute)
 }

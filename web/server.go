@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/receipt"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 	"workmanager/web/upload"
 )
 
@@ -50,7 +51,7 @@ type Config struct {
 	Log      *slog.Logger
 	// Keeper authenticates callers; nil is for loopback, where every caller may call
 	// every route.
-	Keeper Keeper
+	Keeper auth.Keeper
 	// Instances authenticates the workers of an EC2 fleet; nil without one.
 	Instances Instances
 	// Programs has the binaries for instances; may be nil.
@@ -60,7 +61,7 @@ type Config struct {
 	Alive func() error
 	// Hosts are the accepted Host headers of a node without keys; nil accepts all, for
 	// tests.
-	Hosts *Hosts
+	Hosts *auth.Hosts
 	// Shared allows a client to read and cancel the jobs of all clients, not only its
 	// own.
 	Shared bool

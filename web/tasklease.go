@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 	"workmanager/web/upload"
 	"workmanager/web/wire"
 )
@@ -75,7 +76,7 @@ func (p *params) worker() string {
 	if v != "" && !jobs.Enrolled(p.r.Context()) { // which has the name of its credential
 		return v
 	}
-	if c, known := CallerOf(p.r.Context()); known && c.Name != "" {
+	if c, known := auth.CallerOf(p.r.Context()); known && c.Name != "" {
 		return c.Name
 	}
 	return addrOf(p.r).String()

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 )
 
 // shownMessages is how much of the end of a program's messages is part of an error.
@@ -77,7 +78,7 @@ func (s *Server) await(r *http.Request, id jobs.ID, wait time.Duration) (jobs.Vi
 // caller are not valid any more there is an error beside the answer, if there is one.
 func pollAs[T any](s *Server, r *http.Request, ask func(context.Context) (T, error)) (T, error) {
 	ctx := r.Context()
-	if _, asked := CallerOf(ctx); asked {
+	if _, asked := auth.CallerOf(ctx); asked {
 		ctx = context.WithValue(ctx, authorizedKey{}, func() bool { return s.stillAuthorized(r) })
 	}
 	began := time.Now()

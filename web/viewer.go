@@ -6,6 +6,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 )
 
 // viewer determines which parts of a status a caller gets.
@@ -17,8 +18,8 @@ type viewer struct {
 
 // viewerOf returns the viewer for the caller of ctx.
 func viewerOf(ctx context.Context) viewer {
-	c, asked := CallerOf(ctx)
-	return viewer{client: asked && c.Role != Operator, owner: jobs.OwnerOf(ctx), view: jobs.ViewOf(ctx)}
+	c, asked := auth.CallerOf(ctx)
+	return viewer{client: asked && c.Role != auth.Operator, owner: jobs.OwnerOf(ctx), view: jobs.ViewOf(ctx)}
 }
 
 // shown returns a status as v may see it.

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/auth"
 	"workmanager/web/wire"
 )
 
@@ -32,7 +33,7 @@ const (
 func (s *Server) lease(ctx context.Context, req api.LeaseRequest) (leaseReply, error) {
 	who, err := workerOf(&req.Worker)
 	if err == nil {
-		_, err = WorkerOf(ctx, who.Name)
+		err = auth.CheckWorker(ctx, who.Name)
 	}
 	if err != nil {
 		return leaseReply{}, err
@@ -108,7 +109,7 @@ type reportRequest struct {
 func (s *Server) report(ctx context.Context, req reportRequest) (reportReply, error) {
 	who, err := workerOf(&req.Worker)
 	if err == nil {
-		_, err = WorkerOf(ctx, who.Name)
+		err = auth.CheckWorker(ctx, who.Name)
 	}
 	if err != nil {
 		return reportReply{}, err
@@ -163,8 +164,8 @@ func (s *Server) orders(who jobs.Worker) api.Orders {
 
 // ticket returns the ticket for a lease of the caller, "" without authentication.
 func (s *Server) ticket(ctx context.Context, id jobs.ID) string {
-	c, known := CallerOf(ctx)
-	t, ok := s.cfg.Keeper.(Tickets)
+	c, known := auth.CallerOf(ctx)
+	t, ok := s.cfg.Keeper.(auth.Tickets)
 	if !known || !ok {
 		return ""
 	}
@@ -175,12 +176,12 @@ func (s *Server) ticket(ctx context.Context, id jobs.ID) string {
 // get the verdict lost rather than an error, since a ticket may be signed by a replaced
 // key while the rest of the batch is valid.
 func (s *Server) mayReport(ctx context.Context, r *jobs.Report) bool {
-	c, known := CallerOf(ctx)
+	c, known := auth.CallerOf(ctx)
 	if !known {
 		return true // on loopback workers have no credentials
 	}
-	t, ok := s.cfg.Keeper.(Tickets)
-	return ok && c.Role == Worker && t.Leased(c.Name, r.ID, r.Ticket)
+	t, ok := s.cfg.Keeper.(auth.Tickets)
+	return ok && c.Role == auth.Worker && t.Leased(c.Name, r.ID, r.Ticket)
 }
 
 // nodes returns the nodes of the Leaser, with a list that is never null.

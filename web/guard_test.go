@@ -11,18 +11,19 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/web/auth"
 )
 
 // tickets is a keeper that gives tickets out.
-type tickets struct{ Keeper }
+type tickets struct{ auth.Keeper }
 
 func (tickets) Ticket(worker string, id jobs.ID) string { return worker + id.String() }
 func (k tickets) Leased(worker string, id jobs.ID, ticket string) bool {
 	return ticket == k.Ticket(worker, id)
 }
 
-func as(role Role, name string) context.Context {
-	return context.WithValue(context.Background(), callerKey{}, Caller{role, name})
+func as(role auth.Role, name string) context.Context {
+	return auth.WithCaller(context.Background(), auth.Caller{Role: role, Name: name}, false)
 }
 
 // TestMayReport: a worker reports on what it has leased, now or before.
@@ -30,7 +31,7 @@ func TestMayReport(t *testing.T) {
 	one, two := jobs.ID{1}, jobs.ID{2}
 	ticket := tickets{}.Ticket("w1", one)
 	s := &Server{cfg: Config{Keeper: tickets{}}}
-	if got := s.ticket(as(Worker, "w1"), one); got != ticket {
+	if got := s.ticket(as(auth.Worker, "w1"), one); got != ticket {
 		t.Errorf("the ticket of a lease is %q, want %q", got, ticket)
 	}
 	for _, row := range []struct {
@@ -40,31 +41,16 @@ func TestMayReport(t *testing.T) {
 		ticket string
 		want   bool
 	}{
-		{"its own lease", as(Worker, "w1"), one, ticket, true},
-		{"another job", as(Worker, "w1"), two, ticket, false},
-		{"another worker's lease", as(Worker, "w2"), one, ticket, false},
-		{"no ticket", as(Worker, "w1"), one, "", false},
-		{"a client of that name", as(Client, "w1"), one, ticket, false},
-		{"the peer", as(Peer, "w1"), one, ticket, false},
+		{"its own lease", as(auth.Worker, "w1"), one, ticket, true},
+		{"another job", as(auth.Worker, "w1"), two, ticket, false},
+		{"another worker's lease", as(auth.Worker, "w2"), one, ticket, false},
+		{"no ticket", as(auth.Worker, "w1"), one, "", false},
+		{"a client of that name", as(auth.Client, "w1"), one, ticket, false},
+		{"the peer", as(auth.Peer, "w1"), one, ticket, false},
 		{"on loopback nobody is asked", context.Background(), two, "", true},
 	} {
 		if got := s.mayReport(row.ctx, &jobs.Report{LeaseRef: jobs.LeaseRef{ID: row.id}, Ticket: row.ticket}); got != row.want {
 			t.Errorf("%s: %v, want %v", row.what, got, row.want)
-		}
-	}
-}
-
-func TestWorkerOf(t *testing.T) {
-	for _, row := range []struct {
-		ctx           context.Context
-		claimed, name string
-		want          jobs.Code
-	}{
-		{as(Worker, "w1"), "", "w1", ""}, {as(Worker, "w1"), "w1", "w1", ""}, {as(Worker, "w1"), "w2", "", jobs.CodeForbidden},
-		{as(Operator, "w1"), "w1", "", jobs.CodeForbidden}, {context.Background(), "w9", "w9", ""},
-	} {
-		if name, err := WorkerOf(row.ctx, row.claimed); name != row.name || jobs.CodeOf(err) != row.want {
-			t.Errorf("WorkerOf(%q) = %q, %v, want %q, %q", row.claimed, name, err, row.name, row.want)
 		}
 	}
 }
@@ -93,7 +79,7 @@ func (keeper) Enrol(string, string) (string, time.Time, bool) { return "", time.
 func TestPeer_certificate_ends(t *testing.T) {
 	asked := ""
 	s := New(Config{Limits: jobs.DefaultLimits(), Keeper: keeper{}, Peer: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		c, _ := CallerOf(r.Context())
+		c, _ := auth.CallerOf(r.Context())
 		asked = c.Name
 	})})
 	call := func(ends time.Time) *httptest.ResponseRecorder {

@@ -1,0 +1,96 @@
+// Package auth identifies the caller of an HTTP request by bearer token, peer certificate
+// or session cookie, and validates the Host header for nodes that have no keys. Package web
+// decides which roles may call each route, and enforces rate limits.
+package auth
+
+import (
+	"net/http"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// Keeper verifies and issues credentials. It is safe for concurrent use.
+type Keeper interface {
+	// Tokens reports whether the public routes require a token.
+	Tokens() bool
+	// Identify returns the role and name of a token or credential. See ParseRole.
+	Identify(text string) (role, name string, ok bool)
+	// Session is like Identify for a session returned by Login.
+	Session(text string) (role, name string, ok bool)
+	// Login exchanges a token for a dashboard session.
+	Login(token string) (session string, expires time.Time, ok bool)
+	// Logout ends a session on this node.
+	Logout(session string)
+	// Enrol exchanges an enrolment token for the named worker's credential.
+	Enrol(token, worker string) (credential string, expires time.Time, ok bool)
+}
+
+// Tickets prove that a worker holds or once held a lease on a job, at either node. Each
+// lease includes a ticket, which the worker sends with every report.
+type Tickets interface {
+	Ticket(worker string, id jobs.ID) string
+	Leased(worker string, id jobs.ID, ticket string) bool
+}
+
+// Challenge is the WWW-Authenticate header of a 401 response.
+const Challenge = `Bearer realm="workmanager"`
+
+// Authenticate returns the caller of r. It uses the first credential present: Authorization
+// header, client certificate, session cookie. If that is invalid, the caller is Anonymous
+// and reason explains why; reason is empty if r has no credentials.
+func Authenticate(k Keeper, r *http.Request) (c Caller, reason string) {
+	anonymous := Caller{Role: Anonymous}
+	if h := r.Header["Authorization"]; len(h) > 0 {
+		scheme, text, _ := strings.Cut(h[0], " ")
+		if len(h) > 1 || !strings.EqualFold(scheme, "Bearer") {
+			return anonymous, "the Authorization header is not a Bearer token"
+		}
+		role, name, ok := k.Identify(strings.TrimSpace(text))
+		if !ok {
+			return anonymous, "the token is unknown or has expired"
+		}
+		return Caller{ParseRole(role), name}, ""
+	}
+	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+		leaf := r.TLS.VerifiedChains[0][0]
+		if time.Now().After(leaf.NotAfter) { // a connection can outlive its certificate
+			return anonymous, "the certificate has expired"
+		}
+		return Caller{Peer, leaf.Subject.CommonName}, ""
+	}
+	if text := Session(r); text != "" {
+		role, name, ok := k.Session(text)
+		if !ok {
+			return anonymous, "the login has expired"
+		}
+		return Caller{ParseRole(role), name}, ""
+	}
+	return anonymous, ""
+}
+
+// cookieName returns the name of the session cookie. The __Host- prefix binds the cookie to
+// this host, but browsers accept the prefix only over TLS.
+func cookieName(r *http.Request) string {
+	if r.TLS != nil {
+		return "__Host-workmanager"
+	}
+	return "workmanager"
+}
+
+// Session returns the value of r's session cookie, or "".
+func Session(r *http.Request) string {
+	if c, err := r.Cookie(cookieName(r)); err == nil {
+		return c.Value
+	}
+	return ""
+}
+
+// SetSession sets the session cookie. A negative maxAge deletes the cookie.
+func SetSession(w http.ResponseWriter, r *http.Request, value string, maxAge time.Duration) {
+	http.SetCookie(w, &http.Cookie{
+		Name: cookieName(r), Value: value, Path: "/", MaxAge: int(maxAge / time.Second),
+		HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
+	})
+}

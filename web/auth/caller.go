@@ -1,0 +1,119 @@
+package auth
+
+import (
+	"context"
+	"strings"
+
+	"workmanager/jobs"
+)
+
+// Role is a caller's role, or a set of roles.
+type Role uint8
+
+// The roles.
+const (
+	Anonymous Role = 1 << iota
+	Client         // submits, reads and cancels jobs
+	Operator       // may also manage the node
+	Enrol          // may only enrol as a worker
+	Worker         // an enrolled worker
+	Peer           // the other node, identified by its certificate
+)
+
+var roles = []struct {
+	role       Role
+	apiName    string
+	logName    string
+	credential string
+}{
+	{Client, "client", "client", "a client's token"},
+	{Operator, "operator", "operator", "an operator's token"},
+	{Enrol, "worker", "worker's token", "a worker's enrolment token"},
+	{Worker, "enrolled", "worker", "a worker's credential, from POST /worker/enrol"},
+	{Peer, "peer", "peer", "the certificate of a node of this pair"},
+}
+
+// ParseRole converts a Keeper's role name: client, operator, worker (an enrolment token) or
+// enrolled (a worker's credential). An unknown name is Anonymous.
+func ParseRole(name string) Role {
+	for _, x := range roles {
+		if x.apiName == name {
+			return x.role
+		}
+	}
+	return Anonymous
+}
+
+// APIName is the inverse of ParseRole.
+func (r Role) APIName() string {
+	for _, x := range roles {
+		if x.role == r {
+			return x.apiName
+		}
+	}
+	return ""
+}
+
+// Name returns the name of a single role in the audit log and in rate limit errors.
+func (r Role) Name() string {
+	for _, x := range roles {
+		if x.role == r {
+			return x.logName
+		}
+	}
+	return "nobody"
+}
+
+// String lists the credentials that grant the roles in r.
+func (r Role) String() string {
+	var list []string
+	for _, x := range roles {
+		if r&x.role != 0 {
+			list = append(list, x.credential)
+		}
+	}
+	return strings.Join(list, " or ")
+}
+
+// Caller is the sender of a request.
+type Caller struct {
+	Role Role
+	Name string // of the token, worker or node
+}
+
+type callerKey struct{}
+
+// WithCaller returns the context for a request from c. The context restricts a client to
+// its own jobs; if shared is set, the client may also read and cancel other clients' jobs.
+func WithCaller(ctx context.Context, c Caller, shared bool) context.Context {
+	ctx = context.WithValue(ctx, callerKey{}, c)
+	if c.Role == Worker {
+		return jobs.WithWorker(ctx, c.Name)
+	}
+	if c.Role != Client {
+		return ctx
+	}
+	ctx = jobs.WithOwner(ctx, c.Name)
+	if !shared {
+		ctx = jobs.WithView(ctx, c.Name)
+	}
+	return ctx
+}
+
+// CallerOf returns the caller stored in ctx. ok is false if the route required no credentials.
+func CallerOf(ctx context.Context) (c Caller, ok bool) {
+	c, ok = ctx.Value(callerKey{}).(Caller)
+	return c, ok
+}
+
+// CheckWorker returns an error unless the caller may act as the named worker: the name must
+// be empty or match the caller's credential. Without authentication any name is allowed.
+func CheckWorker(ctx context.Context, name string) error {
+	switch c, ok := CallerOf(ctx); {
+	case ok && c.Role != Worker:
+		return jobs.Errorf(jobs.CodeForbidden, "this route requires %s", Worker)
+	case ok && name != "" && name != c.Name:
+		return jobs.Errorf(jobs.CodeForbidden, "worker %q may not send for worker %q", jobs.Clip(c.Name), jobs.Clip(name))
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package auth
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"workmanager/jobs"
+)
+
+// Hosts lists the Host headers accepted by a node without keys, as a defence against DNS
+// rebinding: a web page can resolve its own name to the node's address and then call the API
+// as its own origin, but cannot change the Host header.
+type Hosts struct {
+	network bool
+	names   []string // normalized by hostOf; a leading "*" matches any prefix
+}
+
+// NewHosts accepts loopback (localhost and its subdomains, 127.0.0.0/8, ::1) and the given
+// names. "*.example.com" matches every subdomain of example.com.
+//
+// If network is set, it also accepts any IP address and any name that public DNS does not
+// resolve, as used by machines, containers and proxies on a private network. Only an attacker
+// inside that network could serve a page under such a name, and could reach the node anyway.
+func NewHosts(network bool, names ...string) *Hosts {
+	h := &Hosts{network: network}
+	for _, name := range names {
+		if host := hostOf(name); host != "" {
+			h.names = append(h.names, host)
+		}
+	}
+	return h
+}
+
+// privateDomains are not in public DNS (RFC 6762, RFC 8375, and an ICANN resolution).
+var privateDomains = []string{".local", ".home.arpa", ".internal"}
+
+// Allow reports whether a Host header is accepted, ignoring its port. An empty header is
+// accepted: HTTP/1.0 clients omit it, and browsers never do.
+func (h *Hosts) Allow(header string) bool {
+	host := hostOf(header)
+	has := func(suffix string) bool { return strings.HasSuffix(host, suffix) }
+	if host == "" || host == "localhost" || has(".localhost") {
+		return true
+	}
+	addr, err := netip.ParseAddr(host)
+	switch {
+	case err == nil && (h.network || addr.Unmap().IsLoopback()):
+		return true
+	case err != nil && h.network && (!strings.Contains(host, ".") || slices.ContainsFunc(privateDomains, has)):
+		return true
+	}
+	return slices.ContainsFunc(h.names, func(name string) bool {
+		suffix, wildcard := strings.CutPrefix(name, "*")
+		return host == name || wildcard && has(suffix)
+	})
+}
+
+// hostOf returns the host in a Host header, in lower case and without port, brackets or
+// trailing dot.
+func hostOf(header string) string {
+	host := header
+	if h, port, err := net.SplitHostPort(header); err == nil {
+		if _, err := strconv.ParseUint(port, 10, 16); err == nil || port == "" {
+			host = h
+		}
+	}
+	host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
+	return strings.ToLower(strings.TrimSuffix(host, "."))
+}
+
+// ValidHost reports whether name is a valid argument for NewHosts.
+func ValidHost(name string) bool {
+	if _, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(name, "["), "]")); err == nil {
+		return true
+	}
+	name = strings.TrimPrefix(name, "*.")
+	return name != "" && name[0] != '.' && !strings.ContainsFunc(name, func(c rune) bool {
+		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '-' && c != '.' && c != '_'
+	})
+}
+
+// Check is like Allow, but returns an error with a hint.
+func (h *Hosts) Check(header string) error {
+	if h.Allow(header) {
+		return nil
+	}
+	return jobs.Errorf(jobs.CodeMisdirected, "the request is for the host %q. A node without keys answers only under names that a web page from elsewhere cannot have, such as localhost and the address of --listen. "+
+		"If this is another name of the node, start it with --allow-host %s", jobs.Clip(header), jobs.Clip(hostOf(header)))
+}

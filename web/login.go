@@ -1,0 +1,103 @@
+package web
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/auth"
+)
+
+// maxForm bounds the body of a login or an enrolment.
+const maxForm = 4 << 10
+
+// login answers POST /login: the form of the login page has one token in it.
+func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
+	if s.cfg.Keeper == nil || !s.cfg.Keeper.Tokens() {
+		return seeOther(w, r, "/")
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	if err := r.ParseForm(); err != nil {
+		return jobs.Errorf(jobs.CodeMalformed, "the form cannot be read")
+	}
+	token := strings.TrimSpace(r.PostForm.Get("token"))
+	role, name, _ := s.cfg.Keeper.Identify(token)
+	a := &admission{addr: addrOf(r), caller: auth.Caller{Role: auth.ParseRole(role), Name: name}}
+	session, ends, ok := s.cfg.Keeper.Login(token)
+	if !ok {
+		if err := s.recordFailedAuth(a, "login", "the token cannot log in", time.Now()); err != nil {
+			return err
+		}
+		return seeOther(w, r, "/login?refused")
+	}
+	s.auditLog.event(a, "login", "dashboard", nil)
+	auth.SetSession(w, r, session, time.Until(ends))
+	return seeOther(w, r, "/")
+}
+
+// logout answers POST /logout.
+func (s *Server) logout(w http.ResponseWriter, r *http.Request) error {
+	if text := auth.Session(r); s.cfg.Keeper != nil && text != "" {
+		s.cfg.Keeper.Logout(text)
+	}
+	auth.SetSession(w, r, "", -time.Second)
+	return seeOther(w, r, "/login")
+}
+
+func seeOther(w http.ResponseWriter, r *http.Request, to string) error {
+	w.Header().Set("Location", to)
+	w.Header().Set("Cache-Control", "no-store")
+	shorten(w, r)
+	w.WriteHeader(http.StatusSeeOther)
+	return nil
+}
+
+// enrol answers POST /worker/enrol.
+func (s *Server) enrol(w http.ResponseWriter, r *http.Request) error {
+	if s.cfg.Keeper == nil || !s.cfg.Keeper.Tokens() {
+		return jobs.Errorf(jobs.CodeNoRoute, "%s: this node requires no credentials from workers", r.URL.Path)
+	}
+	var req api.EnrolRequest
+	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxForm))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(&req); err != nil {
+		return jobs.Errorf(jobs.CodeMalformed, `the body must be {"name": "<worker>"}`)
+	}
+	_, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	credential, ends, ok := s.cfg.Keeper.Enrol(strings.TrimSpace(token), req.Name)
+	defer func() { s.auditLog.enrolled(admissionOf(r.Context()), req.Name, ok) }()
+	if !ok {
+		return jobs.Invalid("body", "name", "value_error.name", "%q cannot be this worker's name: it has 1 to 63 letters, digits, '.', '-' or '_', is not the name of a node, and matches the token if that is for one worker", jobs.Clip(req.Name))
+	}
+	return s.replyCredential(w, r, req.Name, credential, ends)
+}
+
+func (s *Server) replyCredential(w http.ResponseWriter, r *http.Request, worker, credential string, ends time.Time) error {
+	return s.reply(w, r, &api.EnrolResponse{Name: worker, Credential: credential, ExpiresAt: ends, TTLSeconds: time.Until(ends).Seconds()})
+}
+
+// home answers GET /: the dashboard, or its login page. Both have the same path, the
+// only one that is known to work behind a proxy.
+func (s *Server) home(w http.ResponseWriter, r *http.Request) error {
+	query := r.URL.Query()
+	if query.Has("login") {
+		return page("login.html", w, r)
+	}
+	if k := s.cfg.Keeper; k != nil && k.Tokens() && !query.Has("asset") {
+		c, why := auth.Authenticate(s.cfg.Keeper, r)
+		if c.Role&users == 0 && why != "" {
+			return seeOther(w, r, "?login&revoked")
+		} else if c.Role&users == 0 {
+			return seeOther(w, r, "?login")
+		}
+	}
+	return page("index.html", w, r)
+}
+
+// loginPage answers GET /login.
+func (s *Server) loginPage(w http.ResponseWriter, r *http.Request) error {
+	return page("login.html", w, r)
+}
