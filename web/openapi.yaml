@@ -2,63 +2,60 @@ openapi: 3.1.0
 info:
   title: workmanager
   version: 1.0.0
-  summary: A work queue for programs of your own and for iterated SHA-512.
+  summary: A job queue for programs and for iterated SHA-512.
   license: {name: MIT, identifier: MIT}
   description: |
-    A job without a `kind` is some bytes (`data`) and a number of `iterations`. Its value is
-    `v(iterations)`, where `v1 = SHA-512(data)` and `v(k+1) = SHA-512(v(k))`:
-    64 bytes, shown as 128 lower-case hexadecimal digits.
+    A **hash job** has no `kind`. It consists of some bytes (`data`) and a number of `iterations`. Its
+    value is `v(iterations)`, where `v1 = SHA-512(data)` and `v(k+1) = SHA-512(v(k))`: 64 bytes, shown
+    as 128 lower-case hexadecimal digits.
 
-    **The data of such a job is never stored.** It is hashed as it arrives and only `v1`, its
-    64-byte SHA-512, is kept. It never reaches a worker, the other node, a log or a backup. A job of one
-    iteration is completed at once, since `v1` is its value.
+    **A hash job's data is never stored.** The node hashes the data on arrival and keeps only `v1`. The
+    data never reaches a worker, the peer, a log or a backup. A job with one iteration completes
+    immediately, since `v1` is its value.
 
-    **Acknowledged is kept.** A 2xx answer to a write is sent after the commit. Its header
-    `Workmanager-Durability` is `both`, on the disks of both nodes, or `local`, on the disk of
-    this node only, with the cause in `Workmanager-Durability-Reason`. A committed write never
-    returns an error, with one exception: a client that asked for `ack=both` gets a 503 if the
-    other node does not confirm. That 503 has the header `Workmanager-Durability: local` if the
-    write is committed here, and lacks it if nothing was written. A `local` write is replicated
-    later; `GET /v1/jobs/{id}?wait=replicated` waits for that.
+    **Durability.** A 2xx response to a write is sent after the commit. The header
+    `Workmanager-Durability` is `both` (on the disks of both nodes) or `local` (on this node's disk
+    only, with the cause in `Workmanager-Durability-Reason`). A committed write never returns an error,
+    with one exception: with `ack=both`, the response is 503 if the peer does not confirm. That 503 has
+    `Workmanager-Durability: local` if the write is committed here, and no such header if nothing was
+    written. A `local` write is replicated later; `GET /v1/jobs/{id}?wait=replicated` waits for
+    replication.
 
-    **Two nodes.** Either node serves every route, with the same answers once the two are in
-    sync. A node that does not have a job asks the other one: it returns 404 only if neither has
-    it, and 503 with `Retry-After` while the other node is unreachable. Both nodes accept a
-    cursor of `/v1/results` and an `Idempotency-Key`.
+    **Two nodes.** Either node serves every route, with the same responses once the two are in sync. A
+    node forwards the lookup of an unknown job to its peer, and returns 404 only if neither node has the
+    job, or 503 with `Retry-After` while the peer is unreachable. Cursors of `/v1/results` and
+    idempotency keys are valid at both nodes.
 
-    **Safe to send twice.** A write with an `Idempotency-Key` can be repeated, at either node:
-    the answer is the same job. Without a key a repeated submit creates a second job.
+    **Idempotency.** A write with an `Idempotency-Key` can be repeated at either node and returns the
+    same job. Without a key, a repeated submission creates a second job.
 
-    **Work of your own.** A job may name a `kind` instead of iterations. Then its data is an
-    input that is stored until the job has completed, a worker of yours leases it with
-    `POST /v1/work/{kind}` and gives an output, and `value` is the SHA-512 of that. Its program
-    and other files may come along: upload them by `PUT /v1/contents/{sha512}`. No node ever runs
-    a program.
+    A **program job** has a `kind` instead of iterations. Its data is an input, stored until the job
+    completes. One of your workers leases the job with `POST /v1/work/{kind}` and uploads an output;
+    `value` is the SHA-512 of the output. To attach the program or other files, upload them with `PUT
+    /v1/contents/{sha512}`. Nodes never execute programs.
 
     **Results.** A returned value never changes. `POST /pullCompleted` returns the newest ones,
     `GET /v1/results` returns all of them in order, after a cursor. Delivery is at least once:
     after the loss of a node a result may be delivered again, so compare ids.
 
-    **Retention.** An ended job and its value are kept for the retention time, 30 days unless
-    the operator chose otherwise, counted from the job's end; then both are deleted.
-    `GET /v1/status` returns the retention time. `DELETE /v1/jobs/{id}?purge=true` erases them
-    at once.
+    **Retention.** A finished job and its value are deleted after the retention time, by default 30 days
+    from the job's end. `GET /v1/status` returns the retention time. `DELETE /v1/jobs/{id}?purge=true`
+    erases a job immediately.
 
-    **Who may call.** Beyond loopback a node requires TLS and a token, `Authorization: Bearer`.
-    A client's token may submit, read and cancel jobs; an operator's may call every route.
-    Clients of one pair share its queue. On loopback, without keys, a node requires no token,
-    and the `Host` header must be a name of loopback or one that the node was given.
+    **Authentication.** Beyond loopback a node requires TLS and a token, `Authorization: Bearer`. A
+    client token may submit, read and cancel jobs; an operator token may call every route. All clients
+    of a pair share one queue. A node on loopback without keys requires no token, but the `Host` header
+    must be a loopback name or a name the node was configured with.
 
-    **Limits.** Requests and bytes per second, long polls, streams and connections are limited
-    for each token and each address, and open jobs for each client, which is the name of its
-    token. Above a limit the answer is 429 with `Retry-After`. A batch is one request; its lines
-    count by their bytes and as open jobs. The operator sets the limits. On loopback, without
-    keys, there are none.
+    **Limits.** Requests and bytes per second, long polls, streams and connections are limited per token
+    and per address. Open jobs are limited per client (the name of a token). Above a limit the response
+    is 429 with `Retry-After`. A batch is one request; its lines count as bytes and as open jobs. The
+    operator sets the limits. They do not apply on loopback without keys.
 
-    **Errors** are `application/problem+json` (RFC 9457) with a stable `code`. A
-    wrong value is a 422 whose `errors` list every problem of the request.
+    **Errors** are `application/problem+json` (RFC 9457) with a stable `code`. Invalid values return
+    422, with every problem listed in `errors`.
 servers:
-  - {url: /, description: This node. Every node answers every route.}
+  - {url: /, description: This node. Both nodes serve every route.}
 security:
   - token: []
   - {}
@@ -66,11 +63,11 @@ tags:
   - {name: basic, description: 'The basic API: submit a hash job, pull its result, see the backlog.'}
   - {name: jobs, description: 'Submit, read and cancel jobs.'}
   - {name: results, description: Read values.}
-  - {name: work, description: 'Work of your own: jobs of a kind, done by your workers.'}
-  - {name: status, description: 'The state of the queue, now and live.'}
+  - {name: work, description: Program jobs and their workers.}
+  - {name: status, description: Snapshots and live updates of the queue.}
   - {name: operate, description: For operators and their tools.}
   - {name: documents, description: Pages and documents.}
-  - {name: workers, description: 'Between our own programs; these routes may change with them.'}
+  - {name: workers, description: Internal routes for our own workers; they may change between releases.}
 paths:
   /enqueue:
     put:
@@ -91,11 +88,11 @@ paths:
         response has a `Workmanager-Warning` header. Parameters go in the query; a form may supply
         `iterations` if the query does not.
 
-        Empty data is accepted only as a file part; its value is the hash of nothing. The answer
-        is 200 and has nothing but the id; its headers have the durability.
+        Empty data is accepted only as a file part. The response is 200 with the job's id; the
+        durability is in the headers.
 
-        With `kind` the body is the input of a job that your workers do; see `POST
-        /v1/work/{kind}`. It may be empty, and the part of a form may be named `file` too.
+        With `kind`, the body is the input of a program job; see `POST /v1/work/{kind}`. The input may
+        be empty, and the form part may also be named `file`.
       parameters:
         - $ref: '#/components/parameters/Iterations'
         - $ref: '#/components/parameters/Kind'
@@ -166,38 +163,37 @@ paths:
       operationId: pullCompleted
       summary: Read the newest results, or consume the oldest.
       description: |
-        Without `consume` this only reads: it returns up to `top` results, the newest first, and
-        does not wait for more.
+        Without `consume`, returns up to `top` results, newest first, without waiting or changing
+        anything.
 
-        With `consume=true` it returns the oldest results, the oldest first, and no other client
-        gets them meanwhile. Once the answer is written they are marked as pulled. If the
-        connection breaks or a node is lost, they are delivered again: each result exactly once
-        while the nodes are connected, and at least once in every case, so compare ids. A
-        consumed result leaves this list; `GET /v1/jobs/{id}` and `GET /v1/results` still have
-        it until retention ends.
+        With `consume=true`, returns the oldest results first and withholds them from other clients.
+        Results are marked as pulled once the response is written, and are delivered again if the
+        connection breaks or a node is lost. Delivery is exactly once while the nodes are connected and
+        at least once in every case, so compare ids. A consumed result leaves this list but remains in
+        `GET /v1/jobs/{id}` and `GET /v1/results` until retention ends.
 
-        Send an `Idempotency-Key`: a repeat, at either node, returns the same results, so you
-        lose nothing if the answer does not reach you.
+        Send an `Idempotency-Key` to survive a lost response: a repeat at either node returns the same
+        results.
 
-        A node that has fewer results than `top` asks the other one for more. It answers with
-        its own if the other does not respond within 1.2 s, and with what arrives within a
-        second if the other is slow. Repeat until an answer is empty.
+        A node with fewer than `top` results requests more from its peer. It returns only its own if the
+        peer does not respond within 1.2 s, and waits at most a second for a slow transfer. Repeat until
+        a response is empty.
 
-        A consuming answer carries `Workmanager-Durability`. `both`: the nodes are in sync, so
-        no other client gets these results, and with a key both have stored which they are.
-        `local`: the other node may deliver them too, or not know the key;
-        `Workmanager-Durability-Reason` has the cause.
+        A consuming response has `Workmanager-Durability`. `both`: the nodes are in sync, so no other
+        client gets these results, and both nodes have recorded the key, if any. `local`: the peer may
+        also deliver the results, or may not know the key; `Workmanager-Durability-Reason` has the
+        cause.
 
-        Failed and cancelled jobs are not in the list and do not count, nor are jobs of a kind:
-        see `GET /v1/results?kind=`. A request body is ignored.
+        Failed and cancelled jobs are excluded. So are program jobs; see `GET /v1/results?kind=`. A
+        request body is ignored.
       parameters:
         - name: top
           in: query
           required: true
           description: >-
-            The most results to return. Zero or less returns an empty list; more than the limit,
-            100000 unless the operator changed it, is reduced to it, and the header
-            Workmanager-Top-Limit has the limit.
+            Maximum number of results. Zero or less returns an empty list. A value above the limit
+            (100000 by default) is reduced to the limit, which is returned in the header
+            Workmanager-Top-Limit.
           schema: {type: integer}
           example: 10
         - name: consume
@@ -231,12 +227,12 @@ paths:
     get:
       tags: [basic]
       operationId: oldStatus
-      summary: How many jobs wait and how many workers live.
+      summary: Count waiting jobs and live workers.
       description: |
         `Jobs` is the number of hash jobs waiting, `Workers` the number of live workers for them.
         Program jobs are counted separately, in `all_kinds`.
-        The other keys are those of `GET /v1/status`, from the same snapshot. It costs
-        the same at ten jobs and at ten million.
+        The other keys are the same as in `GET /v1/status`. The cost does not depend on the number of
+        jobs.
       responses:
         '200': {$ref: '#/components/responses/Status'}
         '401': {$ref: '#/components/responses/Unauthorized'}
@@ -250,17 +246,17 @@ paths:
       operationId: submitJob
       summary: Submit one job.
       description: |
-        As JSON, with the data as padded standard base64, or in any other form that
-        `PUT /enqueue` takes, with the iterations in the query. A key, in the body or
-        in the header, makes the call safe to repeat: the repeat is answered with the
-        same job and 200. The same key with other data or iterations is a 409.
+        Send JSON with the data in padded standard base64, or any other body that `PUT /enqueue` accepts
+        with the iterations in the query. A key, in the body or the header, makes the call safe to
+        repeat: a repeat returns 200 and the same job. The same key with different data or iterations
+        returns 409.
 
-        A job with a `kind`, in the body or in the query, is work of your own, and its data is
-        the input. In a body of more than 64 KiB of data write `kind` before `data`.
+        A `kind`, in the body or the query, makes this a program job whose input is the data. If the
+        data exceeds 64 KiB, put `kind` before `data`.
       parameters:
         - name: iterations
           in: query
-          description: Required unless the body has it, or there is a `kind`; the body's counts.
+          description: Required for a hash job unless given in the body, which takes precedence.
           schema: {$ref: '#/components/schemas/Iterations'}
         - $ref: '#/components/parameters/Kind'
         - $ref: '#/components/parameters/Name'
@@ -276,8 +272,9 @@ paths:
         - name: lease
           in: query
           description: >-
-            Lease the job, of a kind, to the caller at once, for so long: it does it itself. The answer
-            then has `Workmanager-Lease`, unless the job exists and has ended, or another worker has it.
+            Lease the program job to the caller immediately, for this duration. The response has
+            `Workmanager-Lease` unless the job already exists and has finished or is leased to another
+            worker.
           schema: {type: string, minLength: 1}
           example: 1m
         - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
@@ -292,17 +289,17 @@ paths:
             schema: {$ref: '#/components/schemas/SubmitJob'}
             example: {data: aGVsbG8=, iterations: 5, key: order-1}
           '*/*':
-            schema: {description: 'The data, in a form of `PUT /enqueue`.', contentMediaType: application/octet-stream}
+            schema: {description: 'The data, in any format accepted by `PUT /enqueue`.', contentMediaType: application/octet-stream}
       responses:
         '200':
-          description: This key named a job before; here it is.
+          description: A job with this key already exists.
           headers: &submitted
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
             Location: {$ref: '#/components/headers/Location'}
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
             Workmanager-Lease:
-              description: The lease that was asked for. Whoever has it may report on the job.
+              description: The lease ticket, which authorizes reports on the job.
               schema: {type: string, minLength: 1}
           content:
             application/json:
@@ -330,15 +327,15 @@ paths:
       operationId: listJobs
       summary: List jobs, a page at a time.
       description: |
-        Follow `cursor` while `more` is true. A page may have fewer jobs than `limit`, even
-        none, while there are more. Queued jobs are listed node by node, in the order in which
-        they will be leased. `apart` is set while the other node does not answer: jobs submitted
-        there may be missing, and jobs leased there are listed as queued.
+        Follow `cursor` while `more` is true. A page may be short or empty even if more jobs follow.
+        Queued jobs are listed node by node, in lease order. `apart` is set while the peer is down: jobs
+        submitted there may be missing, and jobs leased there are listed as queued.
 
-        With a filter or an `order` jobs are listed by age, and the first page has `totals` of all
-        states. Completed jobs may come in the order of their ends, and leased ones by ID. Names,
-        times and the chains of one client are counted up to 10,000 a state, a search with very many matches finds 1,000,
-        and errors of chains are looked for among the newest 2,000 failed jobs: then `at_least` is set.
+        With a filter or an `order`, jobs are listed by age and the first page has `totals` for all
+        states. Completed jobs may be ordered by completion time, and leased jobs by ID. `at_least` is
+        set when a count hits a bound: 10,000 per state when filtering by name, time or a client's hash
+        jobs; 1,000 for a search with very many matches; the newest 2,000 failures when filtering hash
+        jobs by error.
       parameters:
         - $ref: '#/components/parameters/ByKind'
         - $ref: '#/components/parameters/ByRun'
@@ -346,21 +343,21 @@ paths:
         - $ref: '#/components/parameters/ByOwner'
         - $ref: '#/components/parameters/ByError'
         - $ref: '#/components/parameters/ByErrorKey'
-        - {name: name, in: query, description: 'Only jobs of this name.', schema: {type: string, maxLength: 1024}}
-        - {name: q, in: query, description: 'The beginning of a name, or 4 and more digits of an ID.', schema: {type: string, maxLength: 1024}}
-        - {name: since, in: query, description: 'Only jobs that came in since: RFC 3339, a day, or a duration such as `2h` or `7d`.', schema: {type: string, maxLength: 1024}}
-        - {name: order, in: query, description: 'Which come first.', schema: {type: string, enum: [oldest, newest]}}
+        - {name: name, in: query, description: Only jobs with this name., schema: {type: string, maxLength: 1024}}
+        - {name: q, in: query, description: 'A name prefix, or at least 4 digits of an ID.', schema: {type: string, maxLength: 1024}}
+        - {name: since, in: query, description: 'Only jobs submitted since this time: RFC 3339, a date, or a duration such as `2h` or `7d`.', schema: {type: string, maxLength: 1024}}
+        - {name: order, in: query, description: Sort order., schema: {type: string, enum: [oldest, newest]}}
         - name: state
           in: query
           description: Only jobs in this state.
           schema: {$ref: '#/components/schemas/State'}
         - name: limit
           in: query
-          description: The most jobs of a page.
+          description: Maximum number of jobs per page.
           schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
         - name: after
           in: query
-          description: The `cursor` of the page before.
+          description: The `cursor` of the previous page.
           schema: {type: string, maxLength: 512}
       responses:
         '200':
@@ -378,18 +375,16 @@ paths:
     post:
       tags: [jobs]
       operationId: submitBatch
-      summary: Submit many jobs, one a line.
+      summary: Submit many jobs, one per line.
       description: |
-        The body is NDJSON: one `SubmitJob` a line, up to ten million lines of at most 1 MiB.
-        The answer is NDJSON too and streams while the body still arrives: one `BatchLine` for
-        each line, in the order of the lines; a blank line is counted and not answered. A line
-        is answered after its commit. An invalid line gets its own error and the others go on.
-        So does a line above the client's limit of open jobs (code `limited`). Lines with and
-        without a `kind` may mix.
+        The body is NDJSON: one `SubmitJob` per line, up to ten million lines of at most 1 MiB. The
+        response is NDJSON too and streams during the upload: one `BatchLine` per line, in order, sent
+        after the line is committed. Blank lines are counted but get no response. A line that is
+        invalid, or exceeds the client's limit on open jobs (code `limited`), gets its own error and the
+        batch continues. Hash jobs and program jobs may be mixed.
 
-        With an `Idempotency-Key` header, a line without a `key` gets one: the header, a slash,
-        and the number of the line. So you can resend a batch whose connection broke, with the
-        same header, and no job is created twice.
+        With an `Idempotency-Key` header, the default `key` of a line is the header, a slash and the
+        line number. Resending an interrupted batch with the same header creates no duplicates.
       parameters:
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
@@ -397,8 +392,8 @@ paths:
           name: lease
           in: query
           description: >-
-            Lease the jobs of kinds to the caller at once, for so long: it does them itself. The
-            answer then has a `lease`, unless the job exists and has ended, or another worker has it.
+            Lease the program jobs to the caller immediately, for this duration. Each response line has
+            a `lease` unless the job already exists and has finished or is leased to another worker.
           schema: {type: string, minLength: 1}
           example: 1m
         - &leaseAs {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
@@ -412,7 +407,7 @@ paths:
             schema: {$ref: '#/components/schemas/SubmitJob'}
       responses:
         '200':
-          description: One line for each line of the body. The schema is that of one line.
+          description: One line per request line. The schema describes a single line.
           content:
             application/x-ndjson:
               schema: {$ref: '#/components/schemas/BatchLine'}
@@ -434,15 +429,13 @@ paths:
     get:
       tags: [jobs]
       operationId: getJob
-      summary: One job, now or when it has ended.
+      summary: Get a job, optionally waiting until it finishes.
       description: |
-        With `wait` the answer comes as soon as the job has ended, or when the wait is over with
-        the job as it is then. Ask again to wait longer. With `wait=replicated` it comes as soon
-        as the job is on the disks of both nodes, or after 50 s with the job as it is then: see
-        `replicated`. Without a peer configured the answer comes at once.
+        With `wait`, returns when the job finishes or the wait expires; repeat the request to wait
+        longer. With `wait=replicated`, returns when the job is on the disks of both nodes, or after 50
+        s: check `replicated`. A node without a peer does not wait for replication.
 
-        The answer is 503, not 404, for a job that this node does not have while the other node
-        is unreachable.
+        An unknown job returns 503, not 404, while the peer is unreachable.
       parameters:
         - {name: details, in: query, description: 'Adds `command`, `env`, `files`, `input`, `output`, `stdin`, `dir`, `stderr_tail`, `error_key` and `cost`.', schema: {type: boolean}}
         - name: wait
@@ -488,7 +481,7 @@ paths:
         An open job becomes `cancelled` and its computation stops. A job that has ended does not
         change. Safe to repeat.
 
-        If the peer has completed the job first, the answer is `completed`. `cancelled` with
+        If the peer has completed the job first, the response is `completed`. `cancelled` with
         durability `both` is final; with `local` the peer may still complete the job.
 
         With `purge=true` the job's `v1`, checkpoints and value are erased as well, on both
@@ -498,12 +491,12 @@ paths:
       parameters:
         - name: purge
           in: query
-          description: Erase it too.
+          description: Also erase the job.
           schema: {type: string, enum: ['true', 'false', '1', '0'], default: 'false'}
         - $ref: '#/components/parameters/Ack'
       responses:
         '200':
-          description: The job as it is now.
+          description: The updated job.
           headers:
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
@@ -528,20 +521,19 @@ paths:
     post:
       tags: [jobs]
       operationId: retryJob
-      summary: Try a failed job again.
+      summary: Retry a failed job.
       description: |
-        The same job is `queued` again, with its id, its `Idempotency-Key` and its owner, and
-        clients that wait for it keep waiting. It continues from its last kept checkpoint, or
-        from `v1`. Safe to repeat: a job that was retried before and has not failed since does
-        not change.
+        The job is `queued` again with the same id, `Idempotency-Key` and owner, and clients waiting for
+        it keep waiting. A hash job resumes from its last checkpoint, or from `v1`. Safe to repeat: a
+        job that was already retried and has not failed since is unchanged.
 
-        The answer is 409 for any other job that has not failed, a cancelled one too: submit
-        that again. It is 503 while the other node runs a release without retries.
+        Any other job that has not failed returns 409; submit a cancelled job again instead. The
+        response is 503 while the peer runs a release without retries.
       parameters:
         - $ref: '#/components/parameters/Ack'
       responses:
         '200':
-          description: The job as it is now.
+          description: The updated job.
           headers:
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
@@ -587,7 +579,7 @@ paths:
     get:
       tags: [jobs]
       operationId: getCheckpoints
-      summary: The kept values of a job's chain.
+      summary: Get a hash job's checkpoints.
       description: |
         In the order of the chain: `v1`, with `done` 1, then the checkpoints reached so far of a
         job submitted with `checkpoints`, and the value of a completed job. The segments between
@@ -612,7 +604,7 @@ paths:
     get:
       tags: [jobs]
       operationId: getReceipt
-      summary: A signed statement of a completed job.
+      summary: Get a signed receipt for a completed job.
       description: |
         This node signs the statement with its Ed25519 key, whose public half is in the status
         too. `workmanager verify --receipt FILE` checks the signature offline and, given the
@@ -623,7 +615,7 @@ paths:
         name of the field: `workmanager receipt 1`, `job ID`, `v1 HEX`, `iterations N`,
         `value HEX`, `checkpoints N`, `checkpoints_digest HEX`, `created_at TIME`,
         `finished_at TIME`, `node NAME`, `worker NAME`, the last with nothing after the blank if
-        the worker is unknown. The values are spelled as in this answer.
+        the worker is unknown. The values are spelled as in this response.
       responses:
         '200':
           description: The receipt.
@@ -644,7 +636,7 @@ paths:
     get:
       tags: [jobs]
       operationId: explainJob
-      summary: Why a job has its state, and what delays it.
+      summary: Explain a job's state and any delay.
       description: |
         For a queued job: its position in the queue, and the jobs, limits or nodes that delay
         it. The position is an estimate: a long job may start before its turn, and lower
@@ -668,14 +660,14 @@ paths:
     get:
       tags: [work]
       operationId: getOutput
-      summary: What the worker gave back.
+      summary: Download a job's output.
       description: |
-        The bytes, as a file to save. The ETag is their SHA-512, which is also the `value` of the
-        job, so `sha512sum` checks them. One range of bytes may be asked for.
+        The output is sent as an attachment. The ETag is its SHA-512, which equals the job's `value` and
+        can be checked with `sha512sum`. A single byte range is supported.
 
-        The media type is the worker's only if no browser can run it: text/plain, text/csv, JSON,
-        archives, images but SVG, sound and film. Anything else is application/octet-stream.
-        `output_type` of the job has what the worker said.
+        The worker's media type is used only if browsers cannot execute it: text/plain, text/csv, JSON,
+        archives, audio, video, and images other than SVG. Anything else is sent as
+        application/octet-stream. The job's `output_type` has the original type.
       parameters:
         - $ref: '#/components/parameters/Range'
         - $ref: '#/components/parameters/IfNoneMatch'
@@ -697,12 +689,10 @@ paths:
       tags: [work]
       operationId: deleteOutput
       summary: Delete the output, and keep the job.
-      description: |
-        For an output that you have and that takes room. The job stays completed, and its `value`
-        says what the output was.
+      description: Frees space after a download. The job stays completed, and its `value` is still the output's SHA-512.
       responses:
         '200':
-          description: The job as it is now.
+          description: The updated job.
           content:
             application/json: {schema: {$ref: '#/components/schemas/Job'}}
         '401': {$ref: '#/components/responses/Unauthorized'}
@@ -723,9 +713,8 @@ paths:
     get:
       tags: [work]
       operationId: getStderr
-      summary: The end of what the program said.
-      description: |
-        At most the last 64 KiB of its standard error, of the latest run that sent any.
+      summary: Download a job's stderr.
+      description: The last 64 KiB of stderr from the latest attempt that reported any.
       parameters:
         - $ref: '#/components/parameters/Range'
         - $ref: '#/components/parameters/IfNoneMatch'
@@ -752,10 +741,8 @@ paths:
     get:
       tags: [work]
       operationId: getInput
-      summary: What was sent in.
-      description: |
-        It is kept until the job has completed, and that of a failed job for as long as outputs
-        are.
+      summary: Download a job's input.
+      description: The input is kept until the job completes. A failed job's input is kept as long as outputs are.
       parameters:
         - $ref: '#/components/parameters/Range'
         - $ref: '#/components/parameters/IfNoneMatch'
@@ -779,13 +766,13 @@ paths:
     put:
       tags: [work]
       operationId: runJob
-      summary: Submit a job of a kind and wait for its output.
+      summary: Submit a program job and wait for its output.
       description: |
-        The body is the input, in any form that `PUT /enqueue` takes. The answer is the output:
+        The body is the input, in any format accepted by `PUT /enqueue`. The response is the output:
 
         `curl --fail -T in.wav 'http://127.0.0.1:5000/v1/run/mp3?wait=50s' -o out.mp3`
 
-        Send an `Idempotency-Key`, and the same request again waits for the same job.
+        With an `Idempotency-Key`, repeating the request waits for the same job.
       parameters:
         - name: wait
           in: query
@@ -830,8 +817,8 @@ paths:
         '408': {$ref: '#/components/responses/Timeout'}
         '409':
           description: >-
-            The Idempotency-Key came with other work before (code `conflict`), or the output is not
-            kept any more (`not_completed`).
+            The Idempotency-Key was used for a different job (code `conflict`), or the output has
+            expired (`not_completed`).
           headers: &waited
             Workmanager-Job: {$ref: '#/components/headers/Job'}
             Workmanager-Durability: {$ref: '#/components/headers/DurabilityAsked'}
@@ -843,8 +830,8 @@ paths:
         '415': {$ref: '#/components/responses/Unsupported'}
         '422':
           description: >-
-            The job has failed or was cancelled: `detail` has the reason and the end of what the
-            program said (code `failed`). Or a value of the request is wrong (`invalid`).
+            The job failed or was cancelled, and `detail` has the reason and the end of stderr (code
+            `failed`); or the request has an invalid value (`invalid`).
           headers: *waited
           content:
             application/problem+json:
@@ -859,8 +846,8 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503':
           description: >-
-            As for any route; with `Workmanager-Job` the job is committed, and the same
-            Idempotency-Key waits for it.
+            Temporarily unavailable. If `Workmanager-Job` is set, the job is committed; repeat the
+            request with the same Idempotency-Key to wait for it.
           headers:
             Retry-After: {$ref: '#/components/headers/RetryAfter'}
             Workmanager-Job: {$ref: '#/components/headers/Job'}
@@ -868,9 +855,7 @@ paths:
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content: *problem
         '504':
-          description: >-
-            The job has not ended within the wait. It goes on; `Location` is its address. Code
-            `not_yet`.
+          description: The wait expired. The job continues, and `Location` is its URL. Code `not_yet`.
           headers:
             Location: {$ref: '#/components/headers/Location'}
             Workmanager-Job: {$ref: '#/components/headers/Job'}
@@ -884,16 +869,16 @@ paths:
     post:
       tags: [work]
       operationId: leaseWork
-      summary: Take the next job of a kind.
+      summary: Lease the next job of the given kind.
       description: |
-        For your workers, in any language. The body of the answer is the input, its headers name
-        the job and the lease:
+        For workers in any language. The response body is the input, and the headers identify the job
+        and the lease:
 
         `curl -f -X POST -D head -o in 'http://127.0.0.1:5000/v1/work/mp3?wait=50s&lease=10m'`
 
-        Then send the output to `PUT /v1/leases/{lease}`. A client gets its own jobs only. If the
-        connection breaks before the input was sent whole, the job is handed back at once; if the
-        lease ends without a word, another worker gets it.
+        Then send the output to `PUT /v1/leases/{lease}`. A client gets only its own jobs. If the
+        connection breaks during the download, the lease is released immediately. If the lease expires,
+        another worker gets the job.
       parameters:
         - $ref: '#/components/parameters/Wait'
         - $ref: '#/components/parameters/Lease'
@@ -904,8 +889,8 @@ paths:
           name: worker
           in: query
           description: >-
-            The worker's name, up to 100 visible ASCII characters, by default that of its token or
-            its address. A job that failed at a worker goes to another first, if there is one.
+            The worker's name, up to 100 visible ASCII characters; by default the token's name or the
+            address. A failed job is retried on a different worker if possible.
           schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}
           example: w1
       responses: &work
@@ -914,7 +899,7 @@ paths:
           headers:
             Workmanager-Job: {$ref: '#/components/headers/Job'}
             Workmanager-Lease:
-              description: The lease. Whoever has it may report on the job.
+              description: The lease ticket, which authorizes reports on the job.
               required: true
               schema: {type: string, minLength: 1}
             Workmanager-Lease-Seconds: {$ref: '#/components/headers/LeaseSeconds'}
@@ -922,12 +907,12 @@ paths:
               description: The job's name, percent-encoded (UTF-8) unless all of it is visible ASCII without `%`; absent if it has none.
               schema: {type: string, minLength: 1}
             Workmanager-Attempt:
-              description: 1 for the first worker that has the job, 2 for the next.
+              description: The attempt number, starting at 1.
               required: true
               schema: {type: integer, minimum: 1}
             ETag: {$ref: '#/components/headers/ETag'}
           content: *bytes
-        '204': {description: No such job waited or came within the wait.}
+        '204': {description: No job became available within the wait.}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '422': {$ref: '#/components/responses/Invalid'}
@@ -938,11 +923,11 @@ paths:
     post:
       tags: [work]
       operationId: leaseAnyWork
-      summary: Take your next job of any kind.
+      summary: Lease your next job of any kind.
       description: |
-        As `POST /v1/work/{kind}`, for a worker that runs the programs that its jobs name, as
-        `workmanager worker --programs` does. It gets the jobs of its own client only, by its token.
-        Where no tokens are required the answer is 403: anybody could choose what the worker runs.
+        Like `POST /v1/work/{kind}`, for a worker that executes the program named in each job, such as
+        `workmanager worker --programs`. The worker gets only jobs submitted by the same client. A node
+        that requires no tokens returns 403, since any caller could make the worker execute any program.
       parameters:
         - name: kind
           in: query
@@ -965,12 +950,12 @@ paths:
     head:
       tags: [work]
       operationId: hasContent
-      summary: Whether you have uploaded a file, to either node.
+      summary: Check whether you have uploaded a blob to either node.
       description: |
-        It is there if you have uploaded it, or if a job of yours names it, and is then kept for
-        another hour. Knowing a hash is no right to a content: one that only others have is not there.
+        Succeeds if you uploaded the blob or one of your jobs references it, and keeps the blob for
+        another hour. Knowing a hash grants no access: other clients' blobs return 404.
       responses:
-        '200': {description: It is there; `Content-Length` is its size.}
+        '200': {description: The blob exists; `Content-Length` is its size.}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
@@ -981,23 +966,22 @@ paths:
     put:
       tags: [work]
       operationId: putContent
-      summary: Upload a file for jobs.
+      summary: Upload a file to attach to jobs.
       description: |
-        A program or another file that is to come along with jobs. Upload it once, then name it in
-        the `files` of each job:
+        Upload a program or other file once, then list it in the `files` of each job:
 
         `curl --fail -T model.bin "http://127.0.0.1:5000/v1/contents/$(sha512sum < model.bin | cut -c-128)"`
 
-        It is kept for an hour, and then for as long as a job needs it. The job may be submitted
-        to either node. If the node that has the upload restarts or is down, the submit returns 422
-        `not_uploaded`: upload it again. Safe to repeat.
+        The blob is kept for an hour, or as long as a job needs it. The job may be submitted to either
+        node. If the node with the upload restarts or is down, the submission returns 422
+        `not_uploaded`; upload the file again. Safe to repeat.
       requestBody:
         description: The bytes, at most 64 MiB unless the operator changed the limit.
         content:
           '*/*':
             schema: {description: The raw bytes., contentMediaType: application/octet-stream}
       responses:
-        '204': {description: It is there.}
+        '204': {description: The blob is stored.}
         '400': {$ref: '#/components/responses/Malformed'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -1005,7 +989,7 @@ paths:
         '413': {$ref: '#/components/responses/TooLarge'}
         '415': {$ref: '#/components/responses/Unsupported'}
         '422':
-          description: The bytes have another SHA-512 than the path says. Code `invalid`.
+          description: The SHA-512 of the body does not match the path. Code `invalid`.
           content: *problem
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
@@ -1021,9 +1005,8 @@ paths:
     post:
       tags: [work]
       operationId: leaseJob
-      summary: Take one job of a kind, to do it yourself.
-      description: >-
-        The answer has `Workmanager-Lease`, unless the job has ended or another worker has it.
+      summary: Lease a specific program job.
+      description: The response has `Workmanager-Lease` unless the job has finished or is leased to another worker.
       parameters:
         - $ref: '#/components/parameters/Lease'
         - *leaseAs
@@ -1032,7 +1015,7 @@ paths:
           description: The job.
           headers:
             Workmanager-Lease:
-              description: The lease. Whoever has it may report on the job.
+              description: The lease ticket, which authorizes reports on the job.
               schema: {type: string, minLength: 1}
           content:
             application/json:
@@ -1041,7 +1024,7 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
         '409':
-          description: 'The job is a chain. Code `not_completed`.'
+          description: The job is a hash job. Code `not_completed`.
           content:
             application/problem+json:
               schema: {$ref: '#/components/schemas/Problem'}
@@ -1053,8 +1036,8 @@ paths:
     post:
       tags: [work]
       operationId: dropOutputs
-      summary: Delete the outputs of jobs that you have fetched.
-      description: As `DELETE /v1/jobs/{id}/output` does, for up to 1,000 jobs. Those without one stay as they are.
+      summary: Delete the outputs of many jobs.
+      description: Like `DELETE /v1/jobs/{id}/output`, for up to 1,000 jobs. Jobs without an output are skipped.
       requestBody:
         required: true
         content:
@@ -1068,7 +1051,7 @@ paths:
             example: {ids: [0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801]}
       responses:
         '200':
-          description: How many there were.
+          description: The number of outputs deleted.
           content:
             application/json:
               schema:
@@ -1094,9 +1077,9 @@ paths:
       operationId: reportWork
       summary: Report on many leased jobs at once.
       description: |
-        For many short jobs with small outputs. The body is NDJSON: one `WorkReport` a line, up to
-        1,000 lines and 16 MiB. The answer has one `BatchLine` for each, in their order; a blank line
-        is counted and not answered. A job whose lease is over gets an error of its own.
+        For many short jobs with small outputs. The body is NDJSON: one `WorkReport` per line, up to
+        1,000 lines and 16 MiB. The response has one `BatchLine` per line, in order; blank lines are
+        counted but get no response. A line whose lease has ended gets its own error.
       parameters:
         - $ref: '#/components/parameters/Timing'
       requestBody:
@@ -1109,7 +1092,7 @@ paths:
             schema: {$ref: '#/components/schemas/WorkReport'}
       responses:
         '200':
-          description: One line for each line of the body. The schema is that of one line.
+          description: One line per request line. The schema describes a single line.
           content:
             application/x-ndjson:
               schema: {$ref: '#/components/schemas/BatchLine'}
@@ -1130,8 +1113,8 @@ paths:
     get:
       tags: [work]
       operationId: getLease
-      summary: What a leased job is to do.
-      description: The arguments and variables of the job, and the job itself.
+      summary: Get a leased job and its action.
+      description: The action has the program, arguments, environment and files.
       responses:
         '200':
           description: The job and its action.
@@ -1148,16 +1131,16 @@ paths:
     put:
       tags: [work]
       operationId: completeWork
-      summary: Give the output of a leased job.
+      summary: Complete a leased job with its output.
       description: |
-        The body is the output as it is, of any size up to the limit, also empty:
+        The body is the raw output, which may be empty:
 
         `curl --fail -T out "http://127.0.0.1:5000/v1/leases/$LEASE"`
 
-        Its Content-Type is kept as the output's media type. Safe to repeat: the first output of a
-        job stays, and `value` says which that is. It is taken after the end of the lease too,
-        unless the job was cancelled.
-        A body may pause for 30 s at most, so write a slow program's output to a file first.
+        Content-Type is stored as the output's media type. Safe to repeat: the first output wins, and
+        `value` identifies it. An output is accepted even after the lease expires, unless the job was
+        cancelled. The upload may stall for at most 30 s, so write a slow program's output to a file
+        first.
       parameters:
         - $ref: '#/components/parameters/Timing'
       requestBody:
@@ -1167,7 +1150,7 @@ paths:
             schema: {description: The raw bytes., contentMediaType: application/octet-stream}
       responses: &reported
         '200':
-          description: The job as it is now.
+          description: The updated job.
           headers:
             Workmanager-Durability: {$ref: '#/components/headers/Durability'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
@@ -1211,8 +1194,8 @@ paths:
     post:
       tags: [work]
       operationId: renewWork
-      summary: Keep a lease, and say how far the job is.
-      description: The lease lasts for `lease` from now. The body may be missing.
+      summary: Renew a lease and report progress.
+      description: The lease then expires `lease` from now. The body is optional.
       parameters:
         - $ref: '#/components/parameters/Lease'
       requestBody:
@@ -1222,11 +1205,11 @@ paths:
               type: object
               additionalProperties: false
               properties:
-                done: {type: number, minimum: 0, maximum: 1, description: How much of the job is done.}
+                done: {type: number, minimum: 0, maximum: 1, description: The fraction of the job that is done.}
             example: {done: 0.4}
       responses:
         '200':
-          description: The job. Go on.
+          description: The lease is renewed.
           headers:
             Workmanager-Lease-Seconds: {$ref: '#/components/headers/LeaseSeconds'}
           content:
@@ -1246,27 +1229,26 @@ paths:
     delete:
       tags: [work]
       operationId: failWork
-      summary: Say that a leased job has no output.
+      summary: Report a failed attempt, or release a lease.
       description: |
-        It is tried again after 1, 4, 16 s and so on, at another worker if there is one, as often
-        as its `retries` say; then it has failed. The body, if there is one, is what the program
-        said; its last 64 KiB are kept:
+        The job is retried after 1, 4, 16 s and so on, on a different worker if possible, and fails when
+        its `retries` are used up. The optional body is the program's stderr; the last 64 KiB are kept:
 
         `curl -X DELETE --data-binary @stderr "http://127.0.0.1:5000/v1/leases/$LEASE?reason=exit+1"`
       parameters:
         - $ref: '#/components/parameters/Timing'
         - name: reason
           in: query
-          description: Why, for people; by default the last line of the body.
+          description: The error message; by default the last line of the body.
           schema: {type: string}
           example: 'exit 1: no such codec'
         - name: final
           in: query
-          description: No other try can help, so there is none.
+          description: Fail the job without retrying.
           schema: {type: string, enum: ['true', 'false', '1', '0'], default: 'false'}
         - name: back
           in: query
-          description: The job has not failed; give it to another worker at once, and count nothing.
+          description: Release the lease without counting a failure. Another worker can lease the job immediately.
           schema: {type: string, enum: ['true', 'false', '1', '0'], default: 'false'}
       responses: *reported
   /v1/leases/{lease}/stderr:
@@ -1275,14 +1257,14 @@ paths:
     put:
       tags: [work]
       operationId: keepStderr
-      summary: Keep what the program of a leased job said.
-      description: Send it before the output. The last 64 KiB are kept.
+      summary: Upload a leased job's stderr.
+      description: Send stderr before the output. The last 64 KiB are kept.
       requestBody:
         content:
           '*/*':
             schema: {description: The raw bytes., contentMediaType: application/octet-stream}
       responses:
-        '204': {description: It is kept.}
+        '204': {description: Stored.}
         '400': {$ref: '#/components/responses/Malformed'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -1303,8 +1285,8 @@ paths:
     get:
       tags: [work]
       operationId: getLeasedFile
-      summary: A file that came along with a leased job.
-      description: The action of the job has its path and its SHA-512; see `GET /v1/leases/{lease}`.
+      summary: Download a file attached to a leased job.
+      description: The job's action lists the path and SHA-512 of each file; see `GET /v1/leases/{lease}`.
       parameters:
         - $ref: '#/components/parameters/Range'
         - $ref: '#/components/parameters/IfNoneMatch'
@@ -1327,38 +1309,37 @@ paths:
     get:
       tags: [results]
       operationId: followResults
-      summary: Every result, the oldest first, after a cursor.
+      summary: List all results after a cursor, oldest first.
       description: |
-        Start without `after`; then send the `cursor` of each answer as the next `after`, and
+        Start without `after`; then send the `cursor` of each response as the next `after`, and
         store it durably. No result is skipped. Each is delivered exactly once while one node
         serves, and at least once when you change nodes. A cursor is valid at both nodes and
         after a restart.
 
-        At the other node some results may repeat, none is missing. A node may not know the
-        position of a cursor: after a restore from a backup, after the loss of its disk, or
-        because retention deleted results after it. Then the answer begins at the oldest result
-        and has `restarted: true`: some results may repeat, some may be gone. The answer is 422
-        for text that never was a cursor.
+        After a switch to the peer, results may repeat but none are missed. A node may be unable to
+        locate a cursor after a restore, a disk loss, or because retention deleted later results. The
+        response then starts at the oldest result and has `restarted: true`: some results may repeat and
+        some may be gone. A malformed cursor returns 422.
 
-        Reading changes nothing. Consumed results are included, purged ones are not. Results of
-        a `kind` have a list of their own, with its own cursors.
+        Reading changes nothing. Consumed results are included; purged results are not. Each `kind` has
+        a separate list with its own cursors.
       parameters:
         - name: kind
           in: query
-          description: Results of this kind of work; without it those of chains.
+          description: List results of this kind; by default, results of hash jobs.
           schema: {$ref: '#/components/schemas/Kind'}
         - name: after
           in: query
-          description: The `cursor` of the answer before. Opaque.
+          description: The opaque `cursor` of the previous response.
           schema: {type: string, maxLength: 512}
         - name: limit
           in: query
-          description: How many at most.
+          description: Maximum number to return.
           schema: {type: integer, minimum: 1, maximum: 10000, default: 1000}
         - $ref: '#/components/parameters/Wait'
       responses:
         '200':
-          description: A page of results. `cursor` is always there, also when there are none.
+          description: A page of results. `cursor` is set even if the page is empty.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/ResultList'}
@@ -1372,18 +1353,17 @@ paths:
     get:
       tags: [status]
       operationId: events
-      summary: "The status, some jobs and the scheduler's decisions, live."
+      summary: Stream the status, job changes and scheduler decisions.
       description: |
-        Server-sent events. `you` comes first, with the role and name of the caller. `status` is
-        a whole `Status`, as `GET /v1/status` returns it to the same token, at once and then
-        about once a second. `progress` comes with it: the progress of up to 64 jobs that this
-        node has leased. `job` is a whole `Job`, at once and after each change, for each job in
-        the query; `gone` replaces it for a job that this node does not have. Every event is a
-        whole snapshot, so a missed one does no harm. An operator of a node with a fleet also
-        gets each `decision` of the scheduler, a whole `FleetDecision`, beginning with the
-        stored ones, the oldest first; a decision with the `at` of an earlier event is that
-        decision, repeated. A comment line keeps an idle connection open. Open one stream per
-        page: browsers allow six connections.
+        Server-sent events. The first is `you`, with the caller's role and name. `status` is the
+        `Status` that `GET /v1/status` returns for the same token, sent immediately and then about once
+        a second, together with `progress` for up to 64 jobs leased by this node. `job` is a `Job`, sent
+        immediately and after each change, for each job in the query; `gone` is sent instead if this
+        node does not have the job. Every event is a complete snapshot, so missing one is harmless. On a
+        node with a fleet, an operator also gets each scheduler `decision` as a `FleetDecision`,
+        starting with the oldest stored; a decision with the same `at` as an earlier event is a repeat.
+        Comment lines keep an idle connection open. Open one stream per page: browsers allow six
+        connections.
       parameters:
         - name: job
           in: query
@@ -1435,18 +1415,18 @@ paths:
     get:
       tags: [status]
       operationId: history
-      summary: How the queue was, for a chart.
+      summary: Get recent queue statistics for a chart.
       description: |
-        Kept in memory since the start of the node that answers: a point each five
-        seconds for the last hour, or each minute for the last day.
+        Kept in memory since this node started: a point every five seconds for the last hour, or every
+        minute for the last day.
       parameters:
         - name: span
           in: query
-          description: How far back.
+          description: The period to return.
           schema: {type: string, enum: [1h, 24h], default: 1h}
       responses:
         '200':
-          description: Columns of one length, the oldest point first.
+          description: Columns of equal length, oldest point first.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/History'}
@@ -1460,16 +1440,15 @@ paths:
     get:
       tags: [operate]
       operationId: audit
-      summary: What operators did, who logged in or enrolled, and who was refused.
+      summary: List operator actions, logins, enrolments and rejected requests.
       description: |
-        The audit log of this node since its start, the newest entry first: the last 1000
-        actions of operators and the last 1000 other entries. All of it is in the node's log
-        too. No entry has data of a job, or a token. Cancels and purges are included if an
-        operator sent them.
+        This node's audit log since it started, newest first: the last 1000 operator actions and the
+        last 1000 other entries. Every entry is also written to the node's log. Entries contain no job
+        data or tokens. Cancels and purges are included if an operator sent them.
       parameters:
         - name: limit
           in: query
-          description: How many at most.
+          description: Maximum number to return.
           schema: {type: integer, minimum: 1, maximum: 2000, default: 100}
       responses:
         '200':
@@ -1506,18 +1485,18 @@ paths:
     post:
       tags: [status]
       operationId: orderFleet
-      summary: An operator's order to the scheduler.
+      summary: Drain or terminate an instance, or pause or resume launches.
       description: |
-        `drain`: the instance gets no more jobs, returns its jobs with their progress, and ends.
-        `terminate`: it ends at once, and other workers continue its jobs from their last
-        checkpoint. `pause` and `resume`: while paused, the scheduler launches nothing;
-        instances that are not needed still end. The leading node carries out the order within
-        ten seconds. Safe to repeat.
+        `drain`: the instance stops leasing, releases its jobs with their progress, and shuts down.
+        `terminate`: the instance shuts down immediately, and other workers resume its jobs from their
+        last checkpoints. `pause` and `resume`: while paused, the scheduler launches nothing but still
+        terminates unneeded instances. The leader applies the command within ten seconds. Safe to
+        repeat.
       parameters:
         - name: do
           in: query
           required: true
-          description: What is to be done.
+          description: The command.
           schema: {type: string, enum: [drain, terminate, pause, resume]}
         - name: instance
           in: query
@@ -1525,7 +1504,7 @@ paths:
           schema: {type: string, maxLength: 128}
       responses:
         '200':
-          description: The fleet as it is now.
+          description: The updated fleet.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/FleetStatus'}
@@ -1540,9 +1519,8 @@ paths:
     get:
       tags: [jobs]
       operationId: listRuns
-      summary: The jobs of each command.
-      description: |
-        Runs that go on come first, then the latest. A client gets its own.
+      summary: List runs.
+      description: Active runs come first, then the most recent. A client sees only its own.
       parameters:
         - $ref: '#/components/parameters/ByKind'
         - $ref: '#/components/parameters/ByRun'
@@ -1550,10 +1528,10 @@ paths:
         - $ref: '#/components/parameters/ByOwner'
         - $ref: '#/components/parameters/ByError'
         - $ref: '#/components/parameters/ByErrorKey'
-        - {name: limit, in: query, description: 'At most so many.', schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
+        - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
       responses:
         '200':
-          description: As it is now.
+          description: The runs.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/RunList'}
@@ -1569,9 +1547,10 @@ paths:
     get:
       tags: [jobs]
       operationId: listFailures
-      summary: Failed jobs by their errors.
+      summary: Group failed jobs by error.
       description: |
-        Workers and verdict are of the latest 50 jobs of each. Beyond 100 errors of one run the rest are `other errors`.
+        `workers` and `verdict` are based on the latest 50 jobs of each group. After 100 distinct errors
+        in a run, the rest are grouped as `other errors`.
       parameters:
         - $ref: '#/components/parameters/ByKind'
         - $ref: '#/components/parameters/ByRun'
@@ -1579,10 +1558,10 @@ paths:
         - $ref: '#/components/parameters/ByOwner'
         - $ref: '#/components/parameters/ByError'
         - $ref: '#/components/parameters/ByErrorKey'
-        - {name: limit, in: query, description: 'At most so many.', schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
+        - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
       responses:
         '200':
-          description: As it is now.
+          description: The groups.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/FailureList'}
@@ -1598,9 +1577,10 @@ paths:
     get:
       tags: [jobs]
       operationId: listKinds
-      summary: Jobs by their kinds.
+      summary: Group jobs by kind.
       description: |
-        With who offers each, and the run times of its latest 50 jobs. A client gets its own, without costs.
+        Includes each kind's workers and the durations of its latest 50 jobs. A client sees only its own
+        jobs, without costs.
       parameters:
         - $ref: '#/components/parameters/ByKind'
         - $ref: '#/components/parameters/ByRun'
@@ -1608,10 +1588,10 @@ paths:
         - $ref: '#/components/parameters/ByOwner'
         - $ref: '#/components/parameters/ByError'
         - $ref: '#/components/parameters/ByErrorKey'
-        - {name: limit, in: query, description: 'At most so many.', schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
+        - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
       responses:
         '200':
-          description: As it is now.
+          description: The kinds.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/KindList'}
@@ -1629,9 +1609,10 @@ paths:
       operationId: actOnJobs
       summary: Retry, cancel or purge many jobs.
       description: |
-        Takes up to 10,000 `ids`, or a `filter`. Without a state that is the failed jobs for `retry` and the
-        open ones for `cancel`. If there are more than `expect` nothing is changed (409); jobs that come in
-        later are left alone. What takes longer than a second goes on in the background, four actions a caller.
+        Takes up to 10,000 `ids`, or a `filter`. A filter without a state selects failed jobs for
+        `retry` and open jobs for `cancel`. If more than `expect` jobs match, nothing changes (409).
+        Jobs submitted later are not affected. An action that takes over a second continues in the
+        background; each caller may have four such actions.
       requestBody:
         required: true
         description: At most 1 MiB.
@@ -1641,7 +1622,7 @@ paths:
             example: {do: retry, filter: {error: No space left}, expect: 7}
       responses:
         '200':
-          description: As it is now.
+          description: The action's progress.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/BulkAction'}
@@ -1667,15 +1648,15 @@ paths:
     get:
       tags: [jobs]
       operationId: getAction
-      summary: How far an action on many jobs is.
+      summary: Get the progress of a bulk action.
       description: |
-        Either node answers, until the node that runs the action restarts; the response is 503 while
-        that node is unreachable. The changes of an action are durable.
+        Available at either node until the node executing the action restarts, and 503 while that node
+        is unreachable. The action's changes are durable.
       parameters:
-        - {name: action, in: path, required: true, description: Its id., schema: {type: string}}
+        - {name: action, in: path, required: true, description: The action's id., schema: {type: string}}
       responses:
         '200':
-          description: As it is now.
+          description: The action's progress.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/BulkAction'}
@@ -1704,7 +1685,7 @@ paths:
             example: {run: gzip~4f09c2, invocation: k3, kind: gzip, total: 25}
       responses:
         '200':
-          description: What the process must obey.
+          description: Instructions for the process.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/RunControl'}
@@ -1726,8 +1707,9 @@ paths:
       operationId: orderQueue
       summary: Pause or resume the queue, or one kind.
       description: |
-        For operators. No worker of either node gets a paused job, and the fleet does not count those that wait.
-        Jobs that run go on, and new ones are accepted. A pause survives restarts; to resume without a kind ends all.
+        For operators. Neither node leases paused jobs, and the fleet does not scale for them. Running
+        jobs continue, and new jobs are accepted. A pause survives restarts. Resuming without a kind
+        ends all pauses.
       requestBody:
         required: true
         description: At most 4 KiB.
@@ -1737,7 +1719,7 @@ paths:
             example: {pause: true, kind: ffmpeg, reason: a new codec}
       responses:
         '200':
-          description: As it is now.
+          description: The active pauses.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/PauseList'}
@@ -1758,12 +1740,12 @@ paths:
     get:
       tags: [work]
       operationId: listPrograms
-      summary: The programs that are registered for all clients.
+      summary: List the programs registered for all clients.
       description: |
-        A job whose kind is `NAME` runs the version that was added last when a worker takes it, and
-        one of `NAME@VERSION` that version. It may have an input, arguments and files, but no program
-        and no variables of its own (403). Workers with a credential get such jobs, and no others,
-        from `POST /v1/work`; the action of their lease has the program and its files.
+        A job with kind `NAME@VERSION` executes that version; `NAME` selects the newest version at lease
+        time. The job may have an input, arguments and files, but no program or environment variables
+        (403). Enrolled workers get only such jobs from `POST /v1/work`; the lease's action includes the
+        program and its files.
       responses:
         '200':
           description: Every version.
@@ -1782,9 +1764,9 @@ paths:
       operationId: addProgram
       summary: Register a version of a program.
       description: |
-        For operators of nodes that require tokens. Upload its files first, by `PUT /v1/contents/{sha512}`.
-        Without a version it gets the next number. A version never changes (409); the same again is
-        no change. At most 1,000 versions are registered.
+        For operators, on nodes that require tokens. Upload the files first with `PUT
+        /v1/contents/{sha512}`. The version defaults to the next number. Versions are immutable (409),
+        but repeating an identical registration succeeds. At most 1,000 versions can be registered.
       parameters:
         - {name: kind, in: path, required: true, description: 'NAME@VERSION, or NAME.', schema: {type: string, maxLength: 63}}
       requestBody:
@@ -1821,8 +1803,8 @@ paths:
     delete:
       tags: [work]
       operationId: removeProgram
-      summary: Remove a version of a program, or all.
-      description: Jobs that run go on. Those that wait get the version before if they named none, or wait until one is registered.
+      summary: Remove one or all versions of a program.
+      description: Running jobs continue. Queued jobs that named no version get the previous version; others wait for a new registration.
       parameters:
         - {name: kind, in: path, required: true, description: 'NAME@VERSION, or NAME.', schema: {type: string, maxLength: 63}}
       responses:
@@ -1844,17 +1826,17 @@ paths:
     get:
       tags: [status]
       operationId: quarantine
-      summary: The workers that the pair does not trust.
+      summary: List quarantined workers.
       description: |
-        The quarantined workers, the last one first, then those whose quarantine was lifted,
-        1024 in all. The node first syncs the list with its peer, for at most a second.
+        Quarantined workers, newest first, followed by lifted quarantines, up to 1024 in total. The node
+        first syncs the list with its peer, for at most a second.
       responses:
         '200':
           description: The list.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/QuarantineList'}
-              example: {quarantines: [{worker: w1, state: quarantined, reason: taken out for a look, at: '2026-11-26T12:00:00Z', node: a, by: ops}], replicated: true}
+              example: {quarantines: [{worker: w1, state: quarantined, reason: suspected bad memory, at: '2026-11-26T12:00:00Z', node: a, by: ops}], replicated: true}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/Limited'}
@@ -1865,30 +1847,29 @@ paths:
       operationId: orderQuarantine
       summary: Quarantine a worker, or lift its quarantine.
       description: |
-        `add`: no process of that name gets leases from either node. Its jobs are rolled back to
-        the last progress that does not depend on it, and its last values are recomputed.
-        `lift`: it gets jobs again, and its first reports are checked. The order is durable on
-        this node when the answer comes, and reaches the other node within a second, or once the
-        two are connected again. Safe to repeat, except that only an existing quarantine can be
-        lifted.
+        `add`: neither node leases jobs to a worker with this name. Its jobs are rolled back to the last
+        progress that does not depend on the worker, and its latest values are recomputed. `lift`: the
+        worker gets jobs again, and its first reports are verified. The change is durable on this node
+        before the response, and reaches the peer within a second or on reconnection. Safe to repeat,
+        except that only an existing quarantine can be lifted.
       parameters:
         - name: do
           in: query
           required: true
-          description: What is to be done.
+          description: The command.
           schema: {type: string, enum: [add, lift]}
         - name: worker
           in: query
           required: true
-          description: The name of the worker. That of a node means the worker inside it too.
+          description: The worker's name. A node's name includes its built-in worker.
           schema: {type: string, minLength: 1, maxLength: 252}
         - name: reason
           in: query
-          description: What is shown with it.
+          description: A note shown with the quarantine.
           schema: {type: string, maxLength: 256}
       responses:
         '200':
-          description: The list as it is now.
+          description: The updated list.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/QuarantineList'}
@@ -1904,7 +1885,7 @@ paths:
       tags: [workers]
       operationId: enrol
       x-internal: true
-      summary: A credential for an enrolment token.
+      summary: Exchange an enrolment token for a worker credential.
       description: |
         Send the token as `Authorization: Bearer`, and the credential in its place from then on.
         The credential is valid for this name only, at both nodes, for an hour or until its
@@ -1938,13 +1919,13 @@ paths:
       tags: [workers]
       operationId: enrolInstance
       x-internal: true
-      summary: A credential for an instance of the fleet, without a token.
+      summary: Get a credential for a fleet instance, without a token.
       description: |
         A worker on EC2 has no secret. It sends the ID of its instance, and the node
         authenticates it through EC2: the instance must be running, have the tags of the fleet
         and that slot, have the private address that the request comes from, and terminate on
         shutdown. The credential is valid for the name of the instance, at both nodes, for a
-        quarter of an hour. The answer is 503 for a cause that may pass, such as an instance
+        quarter of an hour. The response is 503 for a cause that may pass, such as an instance
         that EC2 does not list yet. Nodes without such a fleet, or that require no credentials,
         do not have this route.
       requestBody:
@@ -1956,8 +1937,8 @@ paths:
               type: object
               required: [instance]
               properties:
-                instance: {type: string, minLength: 1, maxLength: 63, description: 'Its id, by its metadata.'}
-                slot: {type: integer, minimum: 0, maximum: 100000, description: 'By the tag that it was launched with, if its metadata shows tags.'}
+                instance: {type: string, minLength: 1, maxLength: 63, description: The instance ID from the instance metadata.}
+                slot: {type: integer, minimum: 0, maximum: 100000, description: 'The slot tag from the instance metadata, if tags are available there.'}
       responses:
         '200':
           description: The credential.
@@ -1978,10 +1959,10 @@ paths:
       tags: [workers]
       operationId: workerBinary
       x-internal: true
-      summary: The program of this node, for an instance to run.
+      summary: Download the workmanager binary for an instance.
       description: |
-        For the node's own architecture this is the running program, for the other one a file of
-        the folder `--binaries`. The ETag is its SHA-256. A request may have one range. The node
+        Returns the running binary for the node's own architecture, and otherwise a file from the
+        `--binaries` directory. The ETag is its SHA-256. A single byte range is supported. The node
         serves at most 16 downloads at once.
       parameters:
         - {name: arch, in: path, required: true, description: amd64 or arm64., schema: {type: string, maxLength: 255}}
@@ -1989,7 +1970,7 @@ paths:
         - {name: Range, in: header, description: 'One range of bytes; others are ignored.', schema: {type: string}}
       responses:
         '200':
-          description: All of it.
+          description: The binary.
           headers: &program
             ETag: {$ref: '#/components/headers/ETag'}
             Cache-Control: {$ref: '#/components/headers/CacheControl'}
@@ -2009,11 +1990,11 @@ paths:
       tags: [workers]
       operationId: lease
       x-internal: true
-      summary: Leases for a worker in another process.
+      summary: Lease hash jobs.
       description: |
-        A lease is the right to compute one job. It expires `ttl` seconds after the last report
-        on it. The call waits while no job is queued. One job is always within the capacity,
-        however long it is.
+        A lease is the right to compute one job, and expires `ttl` seconds after the last report. The
+        call waits while no job is queued. A single job is leased even if it exceeds the requested
+        capacity.
       requestBody:
         required: true
         description: At most 64 KiB.
@@ -2022,7 +2003,7 @@ paths:
             schema: {$ref: '#/components/schemas/LeaseRequest'}
       responses:
         '200':
-          description: Leases, perhaps none.
+          description: The leases, possibly none.
           content:
             application/json:
               schema: {$ref: '#/components/schemas/LeaseReply'}
@@ -2041,11 +2022,11 @@ paths:
       tags: [workers]
       operationId: report
       x-internal: true
-      summary: Progress and results of a worker's leases.
+      summary: Report progress and results of hash jobs.
       description: |
-        Progress renews a lease; a value, a failure or a hand-back ends it. Either node accepts
-        every report: a value always, if it has the job, and progress under an expired lease if
-        no other worker has the job. Safe to repeat.
+        Progress renews a lease; a value, a failure or a release ends it. Either node accepts reports: a
+        value whenever the node has the job, and progress under an expired lease unless another worker
+        has the job. Safe to repeat.
       requestBody:
         required: true
         description: At most 10 MiB.
@@ -2073,8 +2054,8 @@ paths:
     get:
       tags: [operate]
       operationId: healthz
-      summary: Does the node do its work?
-      description: 503 if a part of it has stopped, with its name in `detail`. Restart the node then.
+      summary: Check liveness.
+      description: Returns 503 if a component has stopped, and names it in `detail`. Restart the node in that case.
       responses:
         '200': {$ref: '#/components/responses/Health'}
         '500': {$ref: '#/components/responses/Internal'}
@@ -2083,8 +2064,8 @@ paths:
     get:
       tags: [operate]
       operationId: readyz
-      summary: Does this node accept requests?
-      description: 200 once the API serves, peer or no peer; 503 while it starts or stops.
+      summary: Check readiness.
+      description: Returns 200 once the API is serving, even if the peer is down, and 503 during startup and shutdown.
       responses:
         '200': {$ref: '#/components/responses/Health'}
         '500': {$ref: '#/components/responses/Internal'}
@@ -2095,8 +2076,8 @@ paths:
       operationId: metrics
       summary: Metrics for Prometheus.
       description: |
-        Our names begin with `workmanager_`; `go_` and `process_` are the usual ones. The values
-        are those of `GET /v1/status` at the time of the request.
+        Metrics are named `workmanager_*`, plus the standard `go_*` and `process_*`. Values come from
+        the same snapshot as `GET /v1/status`.
       responses:
         '200':
           description: The text exposition format.
@@ -2156,7 +2137,7 @@ paths:
     get:
       tags: [documents]
       operationId: manualPage
-      summary: A page of the manual, or one of its pictures.
+      summary: A page or image of the manual.
       parameters:
         - {name: name, in: path, required: true, description: 'With or without `.md`.', schema: {type: string}, example: run}
         - $ref: '#/components/parameters/IfNoneMatch'
@@ -2209,7 +2190,7 @@ paths:
     get:
       tags: [documents]
       operationId: loginPage
-      summary: Where a browser logs in to the dashboard.
+      summary: The dashboard's login page.
       parameters:
         - *asset
         - $ref: '#/components/parameters/IfNoneMatch'
@@ -2262,7 +2243,7 @@ paths:
     get:
       tags: [documents]
       operationId: asset
-      summary: A script, style sheet or picture of the pages.
+      summary: A script, style sheet or image of the dashboard.
       parameters:
         - {name: name, in: path, required: true, description: The file's name., schema: {type: string, maxLength: 255}}
         - $ref: '#/components/parameters/IfNoneMatch'
@@ -2280,7 +2261,7 @@ paths:
     get:
       tags: [documents]
       operationId: library
-      summary: A library of the pages, its style sheet, or the licences.
+      summary: A third-party library, its style sheet, or the licences.
       parameters:
         - {name: name, in: path, required: true, description: The file's name., schema: {type: string, maxLength: 255}}
         - $ref: '#/components/parameters/IfNoneMatch'
@@ -2298,25 +2279,25 @@ components:
   securitySchemes:
     token: {type: http, scheme: bearer, description: 'Made by `workmanager init` and `workmanager token create`.'}
   parameters:
-    ByKind: {name: kind, in: query, description: 'Only jobs of this kind; `sha512` is chains.', schema: {type: string, maxLength: 1024}}
-    ByRun: {name: run, in: query, description: 'Only jobs of this run, with or without what follows its `~`.', schema: {type: string, maxLength: 1024}}
+    ByKind: {name: kind, in: query, description: Only jobs with this kind; `sha512` selects hash jobs., schema: {type: string, maxLength: 1024}}
+    ByRun: {name: run, in: query, description: Only jobs in this run. The suffix from `~` is optional., schema: {type: string, maxLength: 1024}}
     ByLabel: {name: label, in: query, description: 'Only jobs with this label.', schema: {type: string, maxLength: 1024}}
     ByOwner: {name: owner, in: query, description: 'Only jobs of this client.', schema: {type: string, maxLength: 1024}}
-    ByError: {name: error, in: query, description: 'Only failed jobs whose `error_key` has this text, in upper or lower case.', schema: {type: string, maxLength: 1024}}
+    ByError: {name: error, in: query, description: 'Only failed jobs whose `error_key` contains this text, ignoring case.', schema: {type: string, maxLength: 1024}}
     ByErrorKey: {name: error_key, in: query, description: 'Only failed jobs with exactly this key; may be repeated.', schema: {type: array, items: {type: string}}}
     Iterations:
       name: iterations
       in: query
       description: >-
-        Required unless there is a `kind`, and refused with one. How many times SHA-512 is applied, 1 to 9007199254740992 (2^53). A leading plus sign,
-        leading zeros, surrounding blanks and single underscores between digits are accepted. If
-        the parameter is repeated, the last one counts.
+        Required for a hash job, and rejected with `kind`. How many times SHA-512 is applied, 1 to
+        9007199254740992 (2^53). A leading plus sign, leading zeros, surrounding spaces and single
+        underscores between digits are accepted. If the parameter is repeated, the last value is used.
       schema: {type: integer, minimum: 1, maximum: 9007199254740992}
       example: 1000
     Priority:
       name: priority
       in: query
-      description: Higher goes first.
+      description: Higher priorities are leased first.
       schema: {type: integer, minimum: 0, maximum: 9, default: 0}
     Checkpoints:
       name: checkpoints
@@ -2330,22 +2311,20 @@ components:
     Kind:
       name: kind
       in: query
-      description: >-
-        What kind of work the job is: your workers of that kind do it. Without it the job is a
-        chain of hashes.
+      description: Makes this a program job, for workers that request this kind. Omit it for a hash job.
       schema: {$ref: '#/components/schemas/Kind'}
       example: mp3
     KindPath:
       name: kind
       in: path
       required: true
-      description: The kind of work.
+      description: The job's kind.
       schema: {$ref: '#/components/schemas/Kind'}
       example: mp3
     Name:
       name: name
       in: query
-      description: What a job of a kind is called, in lists and as a file; by default as the file that a form has in it.
+      description: A program job's name in lists and downloads; by default the file name in a multipart form.
       schema: {type: string, maxLength: 255}
       example: in.wav
     Timing:
@@ -2359,69 +2338,69 @@ components:
     Run:
       name: run
       in: query
-      description: The same for jobs of a kind that belong together. Lists show it up to its last `~`.
+      description: Groups program jobs into a run. Lists omit the suffix from the last `~`.
       schema: {type: string, maxLength: 255}
       example: episode-12~4f09c2
     Label:
       name: label
       in: query
-      description: A text to find a job of a kind by.
+      description: A label for filtering program jobs.
       schema: {type: string, maxLength: 255}
       example: podcast
     OutputName:
       name: output_name
       in: query
-      description: The name of the file that the output is for.
+      description: The output's file name.
       schema: {type: string, maxLength: 255}
       example: out.mp3
     Arg:
       name: arg
       in: query
-      description: An argument for the program that does a job of a kind. Repeat it for more, in their order.
+      description: An argument for the job's program. Repeat the parameter for each argument, in order.
       schema: {type: array, items: {type: string}}
       example: [-b, 128k]
     Retries:
       name: retries
       in: query
-      description: How often a job of a kind is tried again after a failure.
+      description: How many times a program job is retried after a failure.
       schema: {type: integer, minimum: 0, maximum: 100, default: 2}
     Cores:
       name: cores
       in: query
-      description: How many cores the program of a job of a kind uses. Only workers that have them get the job.
+      description: Cores the program needs. Workers with fewer do not get the job.
       schema: {type: integer, minimum: 1, maximum: 4096, default: 1}
     Memory:
       name: memory
       in: query
-      description: How many bytes of memory it needs. Only workers that have them get the job.
+      description: Bytes of memory the program needs. Workers with less do not get the job.
       schema: {type: integer, minimum: 0, maximum: 1125899906842624, default: 0}
     Timeout:
       name: timeout
       in: query
       description: >-
-        How long one try may take: seconds, or a duration such as `90s` or `10m`, up to 720h. Workers end the
-        program then, which counts as a failure. Without it there is no limit.
+        Time limit per attempt: seconds, or a duration such as `90s` or `10m`, up to 720h. At the limit
+        the worker kills the program and the attempt fails. By default there is no limit.
       schema: {type: string, maxLength: 32}
       example: 10m
     Arch:
       name: arch
       in: query
-      description: The architecture that its program is for, as Go names it. Only such workers get the job.
+      description: The GOARCH the program needs. Other workers do not get the job.
       schema: {$ref: '#/components/schemas/Arch'}
     HasCores:
       name: cores
       in: query
-      description: How many cores you have for the job. Jobs that need more go to others; without it you get them too.
+      description: Cores available. Jobs that need more are skipped. By default there is no limit.
       schema: {type: integer, minimum: 1, maximum: 4096}
     HasMemory:
       name: memory
       in: query
-      description: How many bytes of memory you have for it, likewise.
+      description: Bytes of memory available. Jobs that need more are skipped. By default there is no limit.
       schema: {type: integer, minimum: 0, maximum: 1125899906842624}
     HasArch:
       name: arch
       in: query
-      description: Your architecture, likewise.
+      description: The worker's architecture. Jobs that need another are skipped. By default none are.
       schema: {$ref: '#/components/schemas/Arch'}
     ContentPath:
       name: sha512
@@ -2432,42 +2411,39 @@ components:
     Lease:
       name: lease
       in: query
-      description: >-
-        For how long the job is yours without another word: seconds, or a duration such as `90s`
-        or `10m`, from 1s to 24h.
+      description: 'Lease duration: seconds, or a duration such as `90s` or `10m`, from 1s to 24h.'
       schema: {type: string, maxLength: 32, default: 1m}
       example: 10m
     LeasePath:
       name: lease
       in: path
       required: true
-      description: The header `Workmanager-Lease` of the answer that gave the job.
+      description: The ticket from the `Workmanager-Lease` response header.
       schema: {type: string, minLength: 1}
     Range:
       name: Range
       in: header
-      description: One range of bytes, to go on with a download.
+      description: A single byte range, to resume a download.
       schema: {type: string}
       example: bytes=1048576-
     Ack:
       name: ack
       in: query
       description: >-
-        How durable the write must be. By default the node waits up to 300 ms for the other node
-        to confirm, and answers with the durability reached. `local` does not wait. `both`
-        returns 503, and writes nothing, while the nodes are not in sync, and 503 with
-        `Workmanager-Durability: local` if the write is committed here and the other node has
-        not confirmed it within 5 s. Then repeat it with the same Idempotency-Key.
+        The required durability. By default the node waits up to 300 ms for the peer to confirm, and
+        reports the durability reached. `local` does not wait. `both` returns 503 without writing while
+        the nodes are not in sync, and 503 with `Workmanager-Durability: local` if the write is
+        committed here but the peer has not confirmed within 5 s. In either case, repeat the request
+        with the same Idempotency-Key.
       schema: {type: string, enum: [local, both]}
     IdempotencyKey:
       name: Idempotency-Key
       in: header
       description: >-
-        Your name for this request, 1 to 255 visible ASCII characters. A repeat with the same
-        key, at either node, returns the same job or results and changes nothing. The same key
-        with other data or iterations returns 409. While the nodes are disconnected each may
-        accept the same key: for the same work the result is one job, for different work one of
-        the two jobs is kept once they reconnect.
+        Identifies the request: 1 to 255 visible ASCII characters. A repeat with the same key, at either
+        node, returns the same job or results and changes nothing. The same key with different data or
+        iterations returns 409. While disconnected, both nodes may accept the same key. On reconnection
+        identical jobs merge; if the jobs differ, only one is kept.
       schema: {type: string, minLength: 1, maxLength: 255, pattern: '^[!-~]+$'}
       example: order-1
     Wait:
@@ -2489,7 +2465,7 @@ components:
       required: true
       schema: {type: string, const: Bearer realm="workmanager"}
     Warning:
-      description: The job was accepted, but the body was probably not read as intended. The text names the fix.
+      description: The job was accepted, but the body was probably not read as intended. The text explains how to fix the request.
       schema: {type: string}
     Durability:
       description: >-
@@ -2499,21 +2475,20 @@ components:
       schema: {$ref: '#/components/schemas/Durability'}
       example: both
     DurabilityAsked:
-      description: How durable the job is; absent if none was committed.
+      description: The job's durability; absent if no job was committed.
       schema: {$ref: '#/components/schemas/Durability'}
     Job:
       description: The id of the job; absent if there is none.
       schema: {$ref: '#/components/schemas/ID'}
     LeaseSeconds:
-      description: For how many seconds the job is yours without another word.
+      description: Lease duration in seconds.
       required: true
       schema: {type: string, pattern: '^[0-9.]+$'}
       example: '600'
     DurabilityPulled:
       description: >-
-        With `consume=true`: `both` if no other client gets these results and, with an
-        `Idempotency-Key`, both nodes have stored which they are; else `local`. Absent without
-        `consume`, as nothing was written.
+        With `consume=true`: `both` if no other client gets these results and both nodes have recorded
+        the `Idempotency-Key`, if any; otherwise `local`. Absent without `consume`.
       schema: {$ref: '#/components/schemas/Durability'}
       example: both
     DurabilityKept:
@@ -2521,19 +2496,19 @@ components:
       schema: {type: string, const: local}
     DurabilityReason:
       description: |
-        Why `local`; only with it. It begins with a stable code:
+        Why the durability is `local`. Starts with a stable code:
 
-        - `peer_down: …`, the other node does not answer;
-        - `catchup: …`, it is connected and still catching up;
-        - `peer_slow: …`, it confirmed too slowly, and writes do not wait for it now;
-        - `peer_timeout: …`, it did not confirm this write in time, or did not answer;
-        - `peer_conflict: …`, the key got other results there while the nodes were disconnected;
-        - `ack=local: …`, you asked not to wait;
+        - `peer_down: …`, the peer is unreachable;
+        - `catchup: …`, the peer is connected but still catching up;
+        - `peer_slow: …`, the peer confirmed too slowly, so writes no longer wait;
+        - `peer_timeout: …`, the peer did not confirm this write in time;
+        - `peer_conflict: …`, the key returned different results at the peer while the nodes were disconnected;
+        - `ack=local: …`, the request did not ask to wait;
         - `no peer configured`, this node runs alone.
       schema: {type: string, minLength: 1}
       example: 'peer_down: the peer does not answer'
     RequestID:
-      description: Names this request in the log.
+      description: Identifies this request in the node's log.
       schema: {type: string, minLength: 1}
     RetryAfter:
       description: Seconds to wait before a retry.
@@ -2543,7 +2518,7 @@ components:
       description: The limit that replaced `top`; absent if `top` was within it.
       schema: {type: integer, minimum: 0}
     Location:
-      description: Where it is.
+      description: The URL of the resource.
       schema: {type: string, minLength: 1}
     Allow:
       description: The methods this route allows.
@@ -2563,7 +2538,7 @@ components:
         application/json:
           schema: {$ref: '#/components/schemas/Status'}
     Health:
-      description: Yes.
+      description: The check passed.
       content:
         application/json:
           schema: {$ref: '#/components/schemas/Health'}
@@ -2579,14 +2554,14 @@ components:
         ETag: {$ref: '#/components/headers/ETag'}
       content: *bytes
     PartOfFile:
-      description: The range of bytes that was asked for.
+      description: The requested byte range.
       headers:
         ETag: {$ref: '#/components/headers/ETag'}
       content: *bytes
     LeaseEnded:
       description: >-
-        The job is not this worker's any more: it was cancelled, has ended, or went to another
-        worker when the lease was over. Stop, and take the next. Code `lease_ended`.
+        The job was cancelled, has finished, or was leased to another worker after this lease expired.
+        Stop and lease the next job. Code `lease_ended`.
       content: *problem
     Malformed:
       description: The request cannot be read, for example a form without a boundary. Code `malformed`.
@@ -2597,7 +2572,7 @@ components:
         `no_route`).
       content: *problem
     MethodNotAllowed:
-      description: The route does not allow this method; Allow lists those that it does. Code `method`. Any route may return it.
+      description: The route does not allow this method; see the Allow header. Code `method`. Any route may return this error.
       headers:
         Allow: {$ref: '#/components/headers/Allow'}
       content: *problem
@@ -2610,19 +2585,19 @@ components:
       description: The body arrived too slowly. Code `timeout`.
       content: *problem
     Conflict:
-      description: This Idempotency-Key came with other data or iterations before. Code `conflict`.
+      description: This Idempotency-Key was used with different data or iterations. Code `conflict`.
       content: *problem
     NotCompleted:
       description: The job has no value yet, ended without one, or was purged. Code `not_completed`.
       content: *problem
     TooLarge:
-      description: The body is over the limit; it is not read to its end. Code `too_large`.
+      description: The body exceeds the limit, and the node stopped reading. Code `too_large`.
       content: *problem
     Unsupported:
       description: The Content-Encoding or the media type is not supported. Code `unsupported`.
       content: *problem
     Invalid:
-      description: A value is wrong; `detail` names the parameter and its limits, `errors` lists all. Code `invalid`.
+      description: Invalid value; `detail` names the parameter and its limits, and `errors` lists every problem. Code `invalid`.
       content:
         application/problem+json:
           schema: {$ref: '#/components/schemas/Problem'}
@@ -2658,16 +2633,15 @@ components:
         Retry-After: {$ref: '#/components/headers/RetryAfter'}
       content: *problem
     Internal:
-      description: An error of the node; its log has the details, under the id of the request. Code `internal`.
+      description: Internal error. The node's log has the details under the request ID. Code `internal`.
       headers:
         Workmanager-Request-Id: {$ref: '#/components/headers/RequestID'}
       content: *problem
     Unavailable:
       description: >-
-        Temporarily unavailable: too many open jobs (code `busy`), the node is stopping
-        (`stopping`), the other node does not confirm a write with `ack=both`, or the job may
-        exist at the other node, which does not answer (both `unavailable`). Retry at the other
-        node, or here after Retry-After. With `Workmanager-Durability: local` the write IS
+        Temporarily unavailable: too many open jobs (code `busy`), the node is stopping (`stopping`), or
+        the peer is needed to confirm `ack=both` or look up a job and does not respond (`unavailable`).
+        Retry at the peer, or here after Retry-After. With `Workmanager-Durability: local` the write IS
         committed here.
       headers:
         Retry-After: {$ref: '#/components/headers/RetryAfter'}
@@ -2721,14 +2695,14 @@ components:
         Value: {$ref: '#/components/schemas/Value'}
     Kind:
       type: string
-      description: A kind of work, which its submitters and workers name alike.
+      description: The name that matches program jobs with workers.
       minLength: 1
       maxLength: 63
       pattern: '^[A-Za-z0-9._+@-]+$'
       example: mp3
     LeasedJob:
       type: object
-      description: A leased job and what it is to do.
+      description: A leased job and its action.
       required: [job, action, needs, lease_seconds]
       properties:
         job: {$ref: '#/components/schemas/Job'}
@@ -2737,33 +2711,33 @@ components:
           required: [kind]
           properties:
             kind: {$ref: '#/components/schemas/Kind'}
-            program: {type: string, minLength: 1, description: 'The name of the program, or the path of the file that it is; absent if it is called as the kind.'}
+            program: {type: string, minLength: 1, description: 'The program''s name, or its path among `files`; absent if equal to the kind.'}
             args: {type: array, items: {$ref: '#/components/schemas/Arg'}}
             env: {type: object, additionalProperties: {type: string}}
             libraries: {type: array, items: {type: string}, description: 'Paths of the shared libraries among the files of a registered program. Put these on the library path, and no others.'}
-            steered: {type: boolean, description: 'It is a registered program, with arguments or files of its client.'}
-            input: {type: string, pattern: '^[0-9a-f]{128}$', description: The SHA-512 of the input; absent if that is empty.}
+            steered: {type: boolean, description: 'The program is registered, and the client supplied arguments or files.'}
+            input: {type: string, pattern: '^[0-9a-f]{128}$', description: The SHA-512 of the input; absent for an empty input.}
             files:
               type: array
-              description: 'What came along, by `path`. `GET /v1/leases/{lease}/files/{sha512}` has the bytes.'
+              description: Attached files, sorted by `path`. Download each with `GET /v1/leases/{lease}/files/{sha512}`.
               items:
                 type: object
                 required: [path, sha512, size]
                 properties:
-                  path: {type: string, minLength: 1, description: Below the folder in which the program is to start.}
+                  path: {type: string, minLength: 1, description: Relative to the program's working directory.}
                   sha512: {type: string, pattern: '^[0-9a-f]{128}$'}
                   size: {type: integer, minimum: 0, description: Bytes.}
                   executable: {type: boolean}
         needs:
           type: object
-          description: What the job needs of a machine.
+          description: The job's resource requirements.
           required: [cores]
           properties:
             cores: {type: integer, minimum: 1}
             memory: {type: integer, minimum: 1, description: Bytes.}
-            timeout: {type: number, exclusiveMinimum: 0, description: Seconds that this try may take.}
+            timeout: {type: number, exclusiveMinimum: 0, description: 'Time limit for this attempt, in seconds.'}
             arch: {$ref: '#/components/schemas/Arch'}
-        lease_seconds: {type: number, minimum: 0, description: How long the lease still lasts.}
+        lease_seconds: {type: number, minimum: 0, description: Seconds until the lease expires.}
       example:
         job: *completedWork
         action: {kind: mp3, args: [-b, 128k]}
@@ -2771,29 +2745,29 @@ components:
         lease_seconds: 598.2
     WorkReport:
       type: object
-      description: How a leased job has ended. It has an `output`, an `error` or `back`.
+      description: The result of an attempt. Exactly one of `output`, `file`, `delivered`, `error` and `back` is set.
       required: [lease]
       additionalProperties: false
       properties:
-        lease: {type: string, minLength: 1, description: The lease.}
+        lease: {type: string, minLength: 1, description: The lease ticket.}
         output: {type: string, format: byte, description: The output in base64; it may be empty.}
-        file: {type: string, description: 'For `workmanager run` at a node of its own: the name of a file with the output.'}
+        file: {type: string, description: 'For `workmanager run` on a private node: the name of the file that contains the output.'}
         delivered:
           type: object
-          description: 'For `workmanager run`: an output that is already in its final place. The node keeps no copy. A shared node accepts this only above its limit on outputs.'
+          description: 'For `workmanager run`: an output already written to its destination. The node keeps no copy. A shared node accepts this only for outputs above its size limit.'
           required: [sha512, bytes]
           additionalProperties: false
           properties:
             sha512: {type: string, pattern: '^[0-9a-fA-F]{128}$', description: The SHA-512 of the output.}
             bytes: {type: integer, minimum: 0, description: The size of the output.}
         type: {type: string, description: Media type of the output.}
-        error: {type: string, description: Why there is no output.}
-        final: {type: boolean, description: 'No other try can help, so there is none.'}
-        back: {type: boolean, description: 'The job has not failed; give it to another worker at once, and count nothing.'}
-        stderr: {type: string, format: byte, description: 'The end of what the program said, in base64.'}
+        error: {type: string, description: Why the attempt failed.}
+        final: {type: boolean, description: Fail the job without retrying.}
+        back: {type: boolean, description: Release the lease without counting a failure. Another worker can lease the job immediately.}
+        stderr: {type: string, format: byte, description: 'The end of stderr, in base64.'}
     Arch:
       type: string
-      description: An architecture, as Go names it.
+      description: An architecture, as in GOARCH.
       enum: [amd64, arm64, '386', arm, riscv64, ppc64le, s390x, loong64, ppc64, mips64le, mips64, mipsle, mips, none]
       example: arm64
     Arg:
@@ -2808,40 +2782,40 @@ components:
     SubmitJob:
       type: object
       description: >-
-        One job. A chain requires `data` and `iterations`; `POST /v1/jobs` also accepts those in the
-        query. A job with a `kind` has neither iterations nor checkpoints, and may have no data.
-        Other fields are rejected.
+        A job to submit. A hash job requires `data` and `iterations`; `POST /v1/jobs` also accepts
+        `iterations` in the query. A program job has a `kind`, optional data, and no iterations or
+        checkpoints. Unknown fields are rejected.
       additionalProperties: false
       properties:
         data: {type: string, contentEncoding: base64, description: Padded standard base64.}
         iterations: {$ref: '#/components/schemas/Iterations'}
-        key: {type: string, maxLength: 255, description: 'As the header Idempotency-Key, for this job.'}
-        priority: {type: integer, minimum: 0, maximum: 9, default: 0, description: Higher goes first.}
-        checkpoints: {type: integer, minimum: 0, maximum: 1000, default: 0, description: 'As the parameter `checkpoints`.'}
+        key: {type: string, maxLength: 255, description: 'Same as the Idempotency-Key header, for this job.'}
+        priority: {type: integer, minimum: 0, maximum: 9, default: 0, description: Higher priorities are leased first.}
+        checkpoints: {type: integer, minimum: 0, maximum: 1000, default: 0, description: Same as the `checkpoints` parameter.}
         kind: {$ref: '#/components/schemas/Kind'}
-        name: {type: string, maxLength: 255, description: What a job of a kind is called.}
-        args: {type: array, items: {$ref: '#/components/schemas/Arg'}, description: Arguments for its program.}
-        env: {type: object, additionalProperties: {type: string}, description: Variables for its program.}
-        run: {type: string, maxLength: 255, description: 'The same for jobs of a kind that belong together. Lists show it up to its last `~`.'}
-        label: {type: string, maxLength: 255, description: 'A text to find a job of a kind by.'}
-        output_name: {type: string, maxLength: 255, description: 'The name of the file that the output is for.'}
-        retries: {type: integer, minimum: 0, maximum: 100, default: 2, description: How often a failure is tried again.}
-        program: {type: string, description: 'Its program, by name or by the path of one of the `files`; by default it is called as the kind.'}
+        name: {type: string, maxLength: 255, description: A program job's name.}
+        args: {type: array, items: {$ref: '#/components/schemas/Arg'}, description: The program's arguments.}
+        env: {type: object, additionalProperties: {type: string}, description: The program's environment variables.}
+        run: {type: string, maxLength: 255, description: Groups program jobs into a run. Lists omit the suffix from the last `~`.}
+        label: {type: string, maxLength: 255, description: A label for filtering program jobs.}
+        output_name: {type: string, maxLength: 255, description: The output's file name.}
+        retries: {type: integer, minimum: 0, maximum: 100, default: 2, description: How many times a program job is retried after a failure.}
+        program: {type: string, description: 'The program''s name, or its path among `files`; by default the kind.'}
         files:
           type: array
-          description: 'Files that come along. Upload each first, by `PUT /v1/contents/{sha512}`; else the answer is 422, code `not_uploaded`.'
+          description: Files to attach. Upload each first with `PUT /v1/contents/{sha512}`, or the response is 422 with code `not_uploaded`.
           items:
             type: object
             required: [path, sha512]
             additionalProperties: false
             properties:
-              path: {type: string, minLength: 1, description: 'Relative, below the folder in which the program starts.'}
+              path: {type: string, minLength: 1, description: Relative to the program's working directory.}
               sha512: {type: string, pattern: '^[0-9a-fA-F]{128}$'}
               executable: {type: boolean, default: false}
-        cores: {type: integer, minimum: 0, maximum: 4096, description: 'As the parameter `cores`.'}
-        memory: {type: integer, minimum: 0, maximum: 1125899906842624, description: 'As the parameter `memory`.'}
-        timeout: {type: number, minimum: 0, maximum: 2592000, description: 'Seconds that one try may take; 0 for ever.'}
-        arch: {type: string, description: 'As the parameter `arch`; empty for any.'}
+        cores: {type: integer, minimum: 0, maximum: 4096, description: Same as the `cores` parameter.}
+        memory: {type: integer, minimum: 0, maximum: 1125899906842624, description: Same as the `memory` parameter.}
+        timeout: {type: number, minimum: 0, maximum: 2592000, description: 'Time limit per attempt, in seconds; 0 for none.'}
+        arch: {type: string, description: Same as the `arch` parameter; empty for any.}
       example: {data: aGVsbG8=, iterations: 5}
     Job:
       type: object
@@ -2853,54 +2827,54 @@ components:
         iterations: {$ref: '#/components/schemas/Iterations'}
         done: {type: integer, minimum: 0, maximum: 9007199254740992, description: Iterations done; equal to iterations when completed.}
         priority: {type: integer, minimum: 0, maximum: 9}
-        rate: {type: number, exclusiveMinimum: 0, description: Iterations a second; while leased and known.}
-        eta: {type: number, exclusiveMinimum: 0, description: Seconds to go at that rate; while leased and known.}
+        rate: {type: number, exclusiveMinimum: 0, description: Iterations per second; while leased and known.}
+        eta: {type: number, exclusiveMinimum: 0, description: Estimated seconds remaining; while leased and known.}
         value: {$ref: '#/components/schemas/Value'}
-        error: {type: string, minLength: 1, maxLength: 1024, description: Why; when failed.}
+        error: {type: string, minLength: 1, maxLength: 1024, description: Why the job failed.}
         durability: {$ref: '#/components/schemas/Durability'}
         durability_reason: {type: string, minLength: 1}
         replicated: {type: boolean, description: 'Whether the job as shown is on the disks of both nodes; the same as `durability: both`.'}
-        owner: {type: string, minLength: 1, maxLength: 63, description: 'The client that submitted it, by the name of its token; absent for an operator''s job, and where no tokens are required.'}
-        attempts: {type: integer, minimum: 0, description: Leases it has had.}
-        worker: {type: string, minLength: 1, description: The worker that computes it; while leased.}
-        checkpoints: {type: integer, minimum: 1, maximum: 1000, description: How many checkpoints it keeps; absent where it keeps none.}
-        resumed_from: {type: integer, minimum: 1, description: 'The iterations taken from the result of another job with the same data; absent if it was computed from its data.'}
-        node: {type: string, description: 'Its home, the node that may lease it; of a job of a kind, the node that accepted it.'}
-        pulled: {type: boolean, description: Handed out by a consuming pull.}
+        owner: {type: string, minLength: 1, maxLength: 63, description: 'The name of the submitting client''s token; absent for an operator''s job, or if no tokens are required.'}
+        attempts: {type: integer, minimum: 0, description: Number of leases so far.}
+        worker: {type: string, minLength: 1, description: The worker that holds the lease.}
+        checkpoints: {type: integer, minimum: 1, maximum: 1000, description: Number of checkpoints to keep; absent if none.}
+        resumed_from: {type: integer, minimum: 1, description: Iterations reused from the result of another job with the same data; absent if none.}
+        node: {type: string, description: 'For a hash job, its home: the node that may lease it. For a program job, the node that accepted it.'}
+        pulled: {type: boolean, description: Returned by a consuming pull.}
         purged: {type: boolean, description: Erased by its owner.}
         created_at: {type: string, format: date-time}
         finished_at: {type: string, format: date-time}
         kind: {$ref: '#/components/schemas/Kind'}
-        name: {type: string, maxLength: 1024, description: Of a job of a kind.}
-        progress: {type: number, minimum: 0, maximum: 1, description: 'Of a job of a kind: how much of it is done, as its worker says. Its `iterations` are 1.'}
-        input_bytes: {type: integer, minimum: 0, description: Of a job of a kind.}
-        output_bytes: {type: integer, minimum: 0, description: 'Of a job of a kind, when completed. Its `value` is the SHA-512 of the output.'}
-        output_type: {type: string, minLength: 1, description: 'The media type of the output, as its worker says.'}
-        arriving: {type: boolean, description: 'Its input or output is still on its way to this node, which shows the job as it was before, or as queued.'}
-        arriving_from: {type: string, description: The node that has it.}
-        lost: {type: boolean, description: 'It has failed because no disk has its input or output any more: it was `local` and that disk is gone, or every copy is damaged. The same submit with the same Idempotency-Key opens it again.'}
-        run: {type: string, description: The same for the jobs of one command.}
+        name: {type: string, maxLength: 1024, description: A program job's name.}
+        progress: {type: number, minimum: 0, maximum: 1, description: 'The fraction done, as reported by a program job''s worker. A program job''s `iterations` is 1.'}
+        input_bytes: {type: integer, minimum: 0, description: Size of a program job's input.}
+        output_bytes: {type: integer, minimum: 0, description: Size of a completed program job's output. `value` is the output's SHA-512.}
+        output_type: {type: string, minLength: 1, description: 'The output''s media type, as reported by the worker.'}
+        arriving: {type: boolean, description: 'The input or output is still being replicated to this node. Until then the job shows its previous state, or queued.'}
+        arriving_from: {type: string, description: The node that has the blob.}
+        lost: {type: boolean, description: 'The job failed because its input or output is gone: the only disk with a copy was lost, or every copy is damaged. Resubmit with the same Idempotency-Key to reopen the job.'}
+        run: {type: string, description: The run the job belongs to.}
         labels: {type: array, items: {type: string}}
-        retries: {type: integer, description: How often a failure is tried again.}
-        run_seconds: {type: number, description: Of the present or the last run.}
-        exit_code: {type: integer, description: Of the last run.}
-        signal: {type: string, description: That has ended the last run.}
+        retries: {type: integer, description: How many times a program job is retried after a failure.}
+        run_seconds: {type: number, description: Duration of the current or last attempt.}
+        exit_code: {type: integer, description: Exit code of the last attempt.}
+        signal: {type: string, description: The signal that ended the last attempt.}
         command: {type: array, items: {type: string}, description: 'The program and its arguments.'}
-        env: {type: array, items: {type: string}, description: 'Names only.'}
-        files: {type: array, items: {type: string}, description: 'That came along.'}
+        env: {type: array, items: {type: string}, description: 'Names of the environment variables, without values.'}
+        files: {type: array, items: {type: string}, description: Paths of the attached files.}
         input: {$ref: '#/components/schemas/JobContent'}
         output: {$ref: '#/components/schemas/JobContent'}
         stderr_tail: {type: string, description: 'The last 4 KiB of stderr.'}
         stdin: {type: string, enum: [file, line, unknown], description: 'The source of stdin: the file `name`, or `name` as a line. Missing if there was none.'}
-        dir: {type: string, description: 'The directory of its run.'}
-        error_key: {type: string, description: 'The error without the name of the job and long numbers; failures are grouped by it.'}
-        cost: {type: number, description: 'Dollars of its runs, where the fleet''s price is known.'}
-        output_expired: {type: boolean, description: The output is not kept any more.}
+        dir: {type: string, description: The run's working directory.}
+        error_key: {type: string, description: 'The error without the job''s name and long numbers, used to group failures.'}
+        cost: {type: number, description: 'Cost of all attempts in dollars, if the fleet''s price is known.'}
+        output_expired: {type: boolean, description: The output has been deleted.}
         output_delivered: {type: boolean, description: 'The output went to its `--out` file, and the node kept no copy.'}
         local_only: {type: boolean, description: 'Only the `workmanager run` that submitted the job can execute it. To retry it, repeat that command.'}
         tries:
           type: array
-          description: The latest runs of a job of a kind that have ended, the oldest first.
+          description: A program job's latest finished attempts, oldest first.
           maxItems: 20
           items:
             type: object
@@ -2910,7 +2884,7 @@ components:
               seconds: {type: number, minimum: 0}
               worker: {type: string, minLength: 1}
               exit_code: {type: integer}
-              error: {type: string, minLength: 1, description: Why it gave no output.}
+              error: {type: string, minLength: 1, description: Why the attempt failed.}
     Checkpoints:
       type: object
       required: [checkpoints]
@@ -2926,7 +2900,7 @@ components:
               value: {$ref: '#/components/schemas/Value'}
     Progress:
       type: object
-      description: The event with the progress of the jobs that this node has leased.
+      description: An event with the progress of the jobs leased by this node.
       required: [jobs, more]
       properties:
         jobs:
@@ -2939,10 +2913,10 @@ components:
               id: {$ref: '#/components/schemas/ID'}
               iterations: {$ref: '#/components/schemas/Iterations'}
               done: {type: integer, minimum: 0, maximum: 9007199254740992}
-              rate: {type: number, exclusiveMinimum: 0, description: Iterations a second; once it is known.}
-              eta: {type: number, exclusiveMinimum: 0, description: Seconds to go at that rate.}
+              rate: {type: number, exclusiveMinimum: 0, description: Iterations per second; once it is known.}
+              eta: {type: number, exclusiveMinimum: 0, description: Estimated seconds remaining.}
               worker: {type: string, minLength: 1}
-        more: {type: boolean, description: Whether there are others.}
+        more: {type: boolean, description: More jobs are leased than listed.}
     Receipt:
       type: object
       required: [version, job, v1, iterations, value, checkpoints, checkpoints_digest, created_at, finished_at, node, public_key, signature]
@@ -2952,7 +2926,7 @@ components:
         v1: {$ref: '#/components/schemas/Value'}
         iterations: {$ref: '#/components/schemas/Iterations'}
         value: {$ref: '#/components/schemas/Value'}
-        checkpoints: {type: integer, minimum: 0, maximum: 1000, description: 'How many are kept, without v1 and the value.'}
+        checkpoints: {type: integer, minimum: 0, maximum: 1000, description: 'Number of checkpoints, excluding v1 and the value.'}
         checkpoints_digest:
           type: string
           pattern: '^[0-9a-f]{64}$'
@@ -2960,7 +2934,7 @@ components:
         created_at: {type: string, format: date-time, description: 'UTC, with microseconds.'}
         finished_at: {type: string, format: date-time}
         node: {type: string, minLength: 1, maxLength: 255, description: The node that signed.}
-        worker: {type: string, minLength: 1, maxLength: 255, description: 'Who reported the value, where that is known.'}
+        worker: {type: string, minLength: 1, maxLength: 255, description: 'The worker that reported the value, if known.'}
         public_key: {type: string, pattern: '^[0-9a-f]{64}$', description: The Ed25519 key that the signature belongs to.}
         signature: {type: string, pattern: '^[0-9a-f]{128}$'}
     Gone:
@@ -2975,22 +2949,22 @@ components:
       properties:
         totals: {$ref: '#/components/schemas/Totals'}
         jobs: {type: array, items: {$ref: '#/components/schemas/Job'}}
-        cursor: {type: string, description: 'Send it as `after` for the next page, to either node. The node that began the list serves it.'}
-        more: {type: boolean, description: Whether there was more when the page was made.}
-        apart: {type: string, minLength: 1, description: 'Why jobs of the other node may be missing; absent if none are.'}
+        cursor: {type: string, description: Send as `after` to either node for the next page. The node that started the list serves every page.}
+        more: {type: boolean, description: More pages follow.}
+        apart: {type: string, minLength: 1, description: Why the peer's jobs may be missing; absent if the list is complete.}
     BatchLine:
       type: object
       description: |
-        The answer to one line of a batch, an id or an error. It has both if the other node did
-        not confirm a job with `ack=both`: the job is on one disk.
+        The response to one line of a batch: an id or an error. Both are set if the job is committed on
+        this node but the peer did not confirm `ack=both`.
       required: [line]
       properties:
         line: {type: integer, minimum: 1, description: The number of the line in the body.}
         id: {$ref: '#/components/schemas/ID'}
         state: {$ref: '#/components/schemas/State'}
         durability: {$ref: '#/components/schemas/Durability'}
-        existed: {type: boolean, description: The key named this job before.}
-        lease: {type: string, minLength: 1, description: The lease that was asked for.}
+        existed: {type: boolean, description: A job with this key already existed.}
+        lease: {type: string, minLength: 1, description: 'The lease ticket, if a lease was requested.'}
         error: {$ref: '#/components/schemas/Problem'}
     Result:
       type: object
@@ -3006,7 +2980,7 @@ components:
       properties:
         results: {type: array, items: {$ref: '#/components/schemas/Result'}}
         cursor: {type: string, minLength: 1, description: Send it as `after`.}
-        more: {type: boolean, description: Whether there was more when the page was made.}
+        more: {type: boolean, description: More pages follow.}
         restarted: {type: boolean, description: The position of the cursor is unknown; some results may repeat or be gone.}
     Problem:
       type: object
@@ -3019,22 +2993,22 @@ components:
         detail: {type: string, minLength: 1}
         code:
           type: string
-          description: Stable; compare this.
+          description: A stable identifier for programs to compare.
           enum: [invalid, malformed, not_found, conflict, not_completed, not_failed, failed, not_yet, not_uploaded, lease_ended, too_large, unsupported, timeout, limited, busy, stopping, disk_full, unavailable, internal, no_route, method, forbidden, unauthorized, misdirected]
         errors:
           type: array
-          description: Every wrong value of the request.
+          description: Every invalid value in the request.
           items: {$ref: '#/components/schemas/FieldError'}
     FieldError:
       type: object
       required: [loc, msg, type]
       properties:
-        loc: {type: array, items: {type: string}, minItems: 1, description: 'Where: query, path, header or body, then the parameter.'}
+        loc: {type: array, items: {type: string}, minItems: 1, description: 'The location (query, path, header or body), followed by the parameter''s name.'}
         msg: {type: string, minLength: 1}
         type: {type: string, minLength: 1, description: A stable name for programs.}
     Status:
       type: object
-      description: A node's snapshot, the one that everything shows.
+      description: A snapshot of a node, shared by the dashboard, the command line and the metrics.
       required: [Jobs, Workers, node, version, boot, started_at, now, queued, leased, completed, failed, cancelled, pulled, remaining_iterations, rate_iterations, rate_completed, rate_enqueued, lane_rate, retention, retention_seconds, store_bytes, wal_bytes, disk_free_bytes, writable, alarms, cache, workers_list, audit, fleet, clients, forecast, failures, peer, since_start]
       properties:
         pauses: {type: array, items: {$ref: '#/components/schemas/Pause'}}
@@ -3042,33 +3016,33 @@ components:
         Workers: {type: integer, minimum: 0, description: 'Live workers for hash jobs at both nodes, one per core.'}
         node: {type: string, minLength: 1, description: This node's name.}
         version: {type: string, minLength: 1}
-        boot: {type: string, minLength: 1, description: Names this start of the node.}
-        receipt_key: {type: string, pattern: '^[0-9a-f]{64}$', description: The public half of the key that this node signs receipts with.}
+        boot: {type: string, minLength: 1, description: Identifies this start of the node.}
+        receipt_key: {type: string, pattern: '^[0-9a-f]{64}$', description: The public key for this node's receipts.}
         started_at: {type: string, format: date-time}
         now: {type: string, format: date-time, description: When the snapshot was taken.}
         queued: {type: integer, minimum: 0, description: 'Hash jobs of the whole pair, like the next four fields.'}
         leased: {type: integer, minimum: 0}
-        completed: {type: integer, minimum: 0, description: 'Kept, so at most as old as the retention.'}
+        completed: {type: integer, minimum: 0, description: Completed jobs within the retention time.}
         failed: {type: integer, minimum: 0}
         cancelled: {type: integer, minimum: 0}
-        pulled: {type: integer, minimum: 0, description: Of the completed.}
-        remaining_iterations: {type: number, minimum: 0, description: 'Of all open jobs, from their checkpoints.'}
+        pulled: {type: integer, minimum: 0, description: Completed jobs returned by a consuming pull.}
+        remaining_iterations: {type: number, minimum: 0, description: 'Iterations left in all open jobs, counted from their checkpoints.'}
         oldest_queued_at: {type: string, format: date-time, description: "When the oldest job that waits for a worker was submitted; program jobs count unless their kind is paused."}
-        rate_iterations: {type: number, minimum: 0, description: 'Iterations a second at this node, over the last 10 s; so are the other rates.'}
-        rate_completed: {type: number, minimum: 0, description: 'Jobs a second, over the last 10 s.'}
-        rate_enqueued: {type: number, minimum: 0, description: 'Jobs a second, over the last 10 s.'}
-        lane_rate: {type: number, minimum: 0, description: 'Iterations a second of one job, as measured by workers of this node; 0 if unknown.'}
+        rate_iterations: {type: number, minimum: 0, description: Iterations per second over the last 10 s. This and the other rates cover this node only.}
+        rate_completed: {type: number, minimum: 0, description: 'Jobs per second, over the last 10 s.'}
+        rate_enqueued: {type: number, minimum: 0, description: 'Jobs per second, over the last 10 s.'}
+        lane_rate: {type: number, minimum: 0, description: 'Iterations per second for a single job, as measured by this node''s workers; 0 if unknown.'}
         retention: {type: string, minLength: 1, description: 'How long a job is kept after its end, such as 720h0m0s.'}
         retention_seconds: {type: number, minimum: 0}
         store_bytes: {type: integer, minimum: 0}
         wal_bytes: {type: integer, minimum: 0}
         disk_free_bytes: {type: integer, minimum: 0}
         max_input_bytes: {type: integer, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
-        writable: {type: boolean, description: 'False: the disk is full or nearly so; submits get 507.'}
-        write_problem: {type: string, minLength: 1, description: Why not writable.}
+        writable: {type: boolean, description: False if the disk is full or nearly full; submissions then return 507.}
+        write_problem: {type: string, minLength: 1, description: Why the node is not writable.}
         alarms: {type: integer, minimum: 0, description: "Pairs of different values for one job, and `program_conflicts`; should be 0."}
         cache: {$ref: '#/components/schemas/CacheStatus'}
-        workers_list: {type: array, items: {$ref: '#/components/schemas/WorkerStatus'}, description: Of this node; empty for a client.}
+        workers_list: {type: array, items: {$ref: '#/components/schemas/WorkerStatus'}, description: This node's workers; empty for a client.}
         audit: {$ref: '#/components/schemas/AuditStatus'}
         fleet: {$ref: '#/components/schemas/FleetStatus'}
         clients: {$ref: '#/components/schemas/ClientsStatus'}
@@ -3077,7 +3051,7 @@ components:
         kinds:
           type: array
           items: {$ref: '#/components/schemas/KindStatus'}
-          description: 'Jobs of users'' own kinds, which the figures above do not count; absent if there are none, and for a client.'
+          description: Program jobs by kind, not included in the counts above; absent if there are none, and for a client.
         all_kinds: {$ref: '#/components/schemas/KindTotals'}
         program_conflicts: {type: array, items: {type: string}, description: "Each `NAME@VERSION` that the two nodes registered as different programs. The later one is in effect."}
         unconfined: {type: array, items: {$ref: '#/components/schemas/Unconfined'}, description: Absent if all registered programs run in a sandbox.}
@@ -3087,15 +3061,15 @@ components:
         since_start: {$ref: '#/components/schemas/SinceStart'}
     Totals:
       type: object
-      description: 'How many jobs there are in each state.'
+      description: Job counts by state.
       required: [queued, leased, completed, failed, cancelled]
       properties:
         queued: {type: integer}
-        leased: {type: integer, description: 'Running at a worker.'}
+        leased: {type: integer, description: Leased to a worker.}
         completed: {type: integer}
         failed: {type: integer}
         cancelled: {type: integer}
-        at_least: {type: boolean, description: 'Counting has stopped.'}
+        at_least: {type: boolean, description: 'Counting hit a bound, so the counts are lower bounds.'}
         unsubmitted: {type: integer, description: 'The part of `queued` that active runs have yet to submit. Lists do not show these.'}
         growing: {type: boolean, description: 'An active run is still reading its inputs.'}
     JobContent:
@@ -3105,26 +3079,26 @@ components:
       properties:
         name: {type: string}
         bytes: {type: integer}
-        type: {type: string, description: 'As its first bytes look.'}
-        kept_until: {type: string, format: date-time, description: 'When it is deleted.'}
+        type: {type: string, description: Media type detected from the first bytes.}
+        kept_until: {type: string, format: date-time, description: When the blob expires.}
     Run:
       type: object
-      description: 'The jobs of one command.'
+      description: The jobs of one `workmanager run` command.
       required: [run, name, kinds, totals, output_bytes, started_at]
       properties:
-        run: {type: string, description: 'As filters take it.'}
-        name: {type: string, description: 'Without what follows its ''~''.'}
+        run: {type: string, description: 'The full identifier, for use in filters.'}
+        name: {type: string, description: The identifier without its `~` suffix.}
         owner: {type: string}
         kinds: {type: array, items: {type: string}}
         totals: {$ref: '#/components/schemas/Totals'}
         output_bytes: {type: integer}
         started_at: {type: string, format: date-time}
         finished_at: {type: string, format: date-time, description: 'Set when no job is open.'}
-        left_seconds: {type: number, description: 'Estimated time until all are done.'}
-        local_only: {type: boolean, description: 'No worker could take its latest failed jobs.'}
+        left_seconds: {type: number, description: Estimated time until all jobs finish.}
+        local_only: {type: boolean, description: No worker could lease the run's latest failed jobs.}
         active:
           type: object
-          description: 'The progress of its processes, while they send heartbeats. Unlike `totals`, it excludes jobs that they have replaced.'
+          description: Progress from the heartbeats of the run's processes. Unlike `totals`, this excludes replaced jobs.
           required: [total, done, failed, slots]
           properties:
             total: {type: integer, description: 'The number of inputs.'}
@@ -3134,12 +3108,12 @@ components:
             slots: {type: integer, description: 'How many programs run at once.'}
     RunList:
       type: object
-      description: 'The answer of GET /v1/runs: those that go on, and then the latest.'
+      description: Active runs, then the most recent.
       required: [runs, more, owners]
       properties:
         runs: {type: array, items: {$ref: '#/components/schemas/Run'}}
         more: {type: boolean, description: 'There are more than `limit`.'}
-        owners: {type: array, items: {$ref: '#/components/schemas/OwnerJobs'}, description: 'Of the jobs of kinds that match, with or without a run.'}
+        owners: {type: array, items: {$ref: '#/components/schemas/OwnerJobs'}, description: 'Matching program jobs by client, including jobs outside any run.'}
     OwnerJobs:
       type: object
       description: 'The jobs of one client.'
@@ -3149,47 +3123,47 @@ components:
         totals: {$ref: '#/components/schemas/Totals'}
     Failure:
       type: object
-      description: 'The jobs that have failed with one error.'
+      description: Failed jobs with the same error.
       required: [error_key, jobs, kinds, workers, first_at, last_at]
       properties:
         error_key: {type: string, description: 'The error, with {} for the job''s name and # for long numbers.'}
-        jobs: {type: integer, description: 'How many have this error.'}
+        jobs: {type: integer, description: Number of jobs with this error.}
         kinds: {type: array, items: {type: string}}
-        workers: {type: array, items: {type: string}, description: 'Of the latest.'}
-        first_at: {type: string, format: date-time, description: 'When the first of them failed.'}
-        last_at: {type: string, format: date-time, description: 'When the latest failed.'}
-        verdict: {type: string, enum: [files, machine], description: 'files: most have failed alike at two workers. machine: all at one, while others succeed.'}
+        workers: {type: array, items: {type: string}, description: Workers of the latest jobs.}
+        first_at: {type: string, format: date-time, description: Time of the first failure.}
+        last_at: {type: string, format: date-time, description: Time of the latest failure.}
+        verdict: {type: string, enum: [files, machine], description: 'The likely cause. files: most jobs failed the same way on two workers. machine: all failed on one worker while others succeed.'}
         local_only: {type: boolean, description: 'No worker could take the latest of these jobs.'}
     FailureList:
       type: object
-      description: 'The answer of GET /v1/failures, the most frequent first.'
+      description: Failure groups, most frequent first.
       required: [failures, more]
       properties:
         failures: {type: array, items: {$ref: '#/components/schemas/Failure'}}
         more: {type: boolean, description: 'There are more than `limit`.'}
     KindJobs:
       type: object
-      description: 'The jobs of one kind that the caller sees.'
+      description: The jobs visible to the caller, for one kind.
       required: [kind, totals, workers, run_seconds]
       properties:
         kind: {type: string}
-        program: {type: string, description: 'NAME@VERSION that is registered for it.'}
+        program: {type: string, description: The NAME@VERSION registered for this kind.}
         totals: {$ref: '#/components/schemas/Totals'}
-        workers: {type: array, items: {type: string}, description: 'That offer it.'}
-        run_seconds: {type: array, items: {type: number}, description: 'Of the latest that have completed, ascending.'}
-        left_seconds: {type: number, description: 'Estimated time until all are done.'}
-        cost: {type: number, description: 'Dollars of a run, where the fleet''s price is known.'}
+        workers: {type: array, items: {type: string}, description: Workers that request this kind.}
+        run_seconds: {type: array, items: {type: number}, description: 'Durations of the latest completed jobs, ascending.'}
+        left_seconds: {type: number, description: Estimated time until all jobs finish.}
+        cost: {type: number, description: 'Cost per attempt in dollars, if the fleet''s price is known.'}
         paused: {type: boolean}
     KindList:
       type: object
-      description: 'The answer of GET /v1/kinds, the largest first and chains last.'
+      description: Kinds, largest first and hash jobs last.
       required: [kinds, more]
       properties:
         kinds: {type: array, items: {$ref: '#/components/schemas/KindJobs'}}
         more: {type: boolean, description: 'There are more than `limit`.'}
     JobFilter:
       type: object
-      description: 'The parameters of GET /v1/jobs that choose jobs.'
+      description: The filter parameters of GET /v1/jobs.
       properties:
         state: {type: string}
         kind: {type: string}
@@ -3200,32 +3174,32 @@ components:
         q: {type: string}
         error: {type: string}
         error_key: {type: array, items: {type: string}}
-        since: {type: string, description: 'An instant of RFC 3339, or a duration before now.'}
+        since: {type: string, description: 'An RFC 3339 time, or a duration before now.'}
     ActionRequest:
       type: object
-      description: 'The body of POST /v1/jobs/actions. It has IDs or a filter.'
+      description: A bulk action on either `ids` or a `filter`.
       required: [do]
       properties:
         do: {type: string, enum: [retry, cancel, purge]}
         ids: {type: array, items: {type: string}, description: 'The jobs, unless there is a `filter`.'}
         filter: {$ref: '#/components/schemas/JobFilter'}
-        expect: {type: integer, description: 'It is refused if there are more jobs.'}
-        dry_run: {type: boolean, description: 'Only count them.'}
+        expect: {type: integer, description: Reject the action if more jobs match.}
+        dry_run: {type: boolean, description: Only count the matching jobs.}
     BulkAction:
       type: object
-      description: 'How far a bulk action is.'
+      description: The progress of a bulk action.
       required: [do, jobs, changed, skipped, ended]
       properties:
         id: {type: string, description: 'For `GET /v1/actions/{action}`.'}
         do: {type: string, enum: [retry, cancel, purge]}
-        jobs: {type: integer, description: 'How many matched.'}
-        changed: {type: integer, description: 'Of those, so far.'}
-        skipped: {type: integer, description: 'Those whose state did not allow it.'}
+        jobs: {type: integer, description: Number of matching jobs.}
+        changed: {type: integer, description: Jobs changed so far.}
+        skipped: {type: integer, description: Jobs skipped because of their state.}
         why: {type: string, description: 'Why the first skipped job was skipped.'}
         ended: {type: boolean, description: 'No more jobs will be changed.'}
-        error: {type: string, description: 'The error that ended it early.'}
-        runs: {type: integer, description: 'Active runs that it stops: a cancel or purge without a state stops those that its filter covers whole.'}
-        unsubmitted: {type: integer, description: 'Their inputs that have no job.'}
+        error: {type: string, description: The error that stopped the action early.}
+        runs: {type: integer, description: Active runs stopped. A cancel or purge without a state stops each run that the filter covers completely.}
+        unsubmitted: {type: integer, description: Inputs of the stopped runs that were not submitted yet.}
     RunHeartbeat:
       type: object
       description: 'The progress of one process of a run.'
@@ -3237,7 +3211,7 @@ components:
         kind: {type: string, description: 'The kind of its jobs.'}
         label: {type: string, maxLength: 255, description: 'The label of its jobs.'}
         worker: {type: string, maxLength: 100, description: 'The name in its leases.'}
-        slots: {type: integer, minimum: 0, description: 'How many programs it runs at once.'}
+        slots: {type: integer, minimum: 0, description: Maximum number of concurrent programs.}
         program: {type: string, maxLength: 4096, description: 'The program as the user typed it.'}
         stdin: {type: string, enum: [file, line], description: 'The source of stdin, as in `Job`.'}
         dir: {type: string, maxLength: 4096, description: 'The directory of the run.'}
@@ -3271,19 +3245,19 @@ components:
       properties:
         pause: {type: boolean, description: 'False resumes.'}
         kind: {type: string, description: 'Only this kind.'}
-        reason: {type: string, description: 'Shown to those who wait.'}
+        reason: {type: string, description: Shown to users whose jobs are waiting.}
     Pause:
       type: object
-      description: 'An operator''s order that no worker gets jobs.'
+      description: A pause set by an operator. Paused jobs are not leased.
       required: [at]
       properties:
-        kind: {type: string, description: 'All if there is none.'}
+        kind: {type: string, description: Absent if the whole queue is paused.}
         by: {type: string, description: 'The name of the operator.'}
         reason: {type: string}
         at: {type: string, format: date-time}
     PauseList:
       type: object
-      description: 'The answer of POST /v1/queue: the pauses in force.'
+      description: The active pauses.
       required: [pauses]
       properties:
         pauses: {type: array, items: {$ref: '#/components/schemas/Pause'}}
@@ -3291,7 +3265,7 @@ components:
       type: object
       required: [command]
       properties:
-        command: {type: array, items: {type: string}, description: 'The first word is one of the files, or a program that workers have. The arguments of a job follow.'}
+        command: {type: array, items: {type: string}, description: 'The program (one of `files`, or installed on the workers) and its fixed arguments. The job''s arguments are appended.'}
         files:
           type: array
           items:
@@ -3301,11 +3275,11 @@ components:
               path: {type: string}
               sha512: {type: string}
               executable: {type: boolean}
-        cores: {type: integer, description: That a run needs at least.}
-        memory: {type: integer, description: 'Bytes, likewise.'}
-        timeout: {type: number, description: Seconds that a run may take at most.}
-        arch: {type: string, description: 'Of the machines that can run it, such as amd64; any if left out.'}
-        expect: {type: number, description: 'Seconds that a run counts for the fleet until one has ended; 10 if left out.'}
+        cores: {type: integer, description: Minimum cores per job.}
+        memory: {type: integer, description: Minimum bytes of memory per job.}
+        timeout: {type: number, description: 'Time limit per attempt, in seconds.'}
+        arch: {type: string, description: 'The required architecture, such as amd64; any if omitted.'}
+        expect: {type: number, description: 'Expected duration in seconds, used to size the fleet until an attempt has finished; 10 if omitted.'}
     Program:
       type: object
       description: One registered version. Clients do not see `command`, `files` and `added_by`.
@@ -3314,9 +3288,9 @@ components:
         kind: {type: string, description: NAME@VERSION.}
         name: {type: string}
         version: {type: string}
-        default: {type: boolean, description: Jobs get it that name no version.}
-        bytes: {type: integer, description: Of all files.}
-        command: {type: array, items: {type: string}, description: 'The first word is one of the files, or a program that workers have. The arguments of a job follow.'}
+        default: {type: boolean, description: Used by jobs that name no version.}
+        bytes: {type: integer, description: Total size of the files.}
+        command: {type: array, items: {type: string}, description: 'The program (one of `files`, or installed on the workers) and its fixed arguments. The job''s arguments are appended.'}
         files:
           type: array
           items:
@@ -3326,11 +3300,11 @@ components:
               path: {type: string}
               sha512: {type: string}
               executable: {type: boolean}
-        cores: {type: integer, description: That a run needs at least.}
-        memory: {type: integer, description: 'Bytes, likewise.'}
-        timeout: {type: number, description: Seconds that a run may take at most.}
-        arch: {type: string, description: 'Of the machines that can run it, such as amd64; any if left out.'}
-        expect: {type: number, description: 'Seconds that a run counts for the fleet until one has ended; 10 if left out.'}
+        cores: {type: integer, description: Minimum cores per job.}
+        memory: {type: integer, description: Minimum bytes of memory per job.}
+        timeout: {type: number, description: 'Time limit per attempt, in seconds.'}
+        arch: {type: string, description: 'The required architecture, such as amd64; any if omitted.'}
+        expect: {type: number, description: 'Expected duration in seconds, used to size the fleet until an attempt has finished; 10 if omitted.'}
         added_at: {type: string, format: date-time}
         added_by: {type: string}
     ProgramList:
@@ -3340,19 +3314,19 @@ components:
         programs: {type: array, items: {$ref: '#/components/schemas/Program'}}
     KindStatus:
       type: object
-      description: How many jobs of one kind there are, and who works on them.
+      description: Job and worker counts for one kind.
       required: [kind, queued, leased, completed, failed, cancelled, workers]
       properties:
-        program: {type: string, description: NAME@VERSION that is registered for it.}
+        program: {type: string, description: The NAME@VERSION registered for this kind.}
         kind: {$ref: '#/components/schemas/Kind'}
-        queued: {type: integer, minimum: 0, description: Those that wait for their next try among them.}
+        queued: {type: integer, minimum: 0, description: Includes jobs waiting for a retry.}
         leased: {type: integer, minimum: 0}
         completed: {type: integer, minimum: 0}
         failed: {type: integer, minimum: 0}
         cancelled: {type: integer, minimum: 0}
-        workers: {type: integer, minimum: 0, description: That have asked for the kind within the last minute.}
-        run_seconds: {type: number, minimum: 0, description: 'Of a run, on average of the latest.'}
-        left_seconds: {type: number, minimum: 0, description: 'Until all are done, where that is known.'}
+        workers: {type: integer, minimum: 0, description: Workers that requested this kind in the last minute.}
+        run_seconds: {type: number, minimum: 0, description: Mean duration of the latest attempts.}
+        left_seconds: {type: number, minimum: 0, description: 'Estimated time until all jobs finish, if known.'}
         growing: {type: boolean, description: 'An active run is still reading its inputs.'}
     Unconfined:
       type: object
@@ -3364,36 +3338,36 @@ components:
         fleet: {type: boolean, description: 'Applies to this node''s `--fleet process`, even while it has no workers.'}
     KindTotals:
       type: object
-      description: The jobs of all kinds but hash chains, of all clients; absent if there are none.
+      description: Totals of all clients' program jobs; absent if there are none.
       required: [jobs, unserved]
       properties:
         jobs: {$ref: '#/components/schemas/Totals'}
-        workers: {type: integer, minimum: 0, description: 'Workers of programs that `Workers` does not include.'}
+        workers: {type: integer, minimum: 0, description: Program workers not included in `Workers`.}
         rate_completed: {type: number, minimum: 0, description: 'Jobs per second, over about 5 s.'}
-        unserved: {type: integer, minimum: 0, description: Queued jobs of kinds that have no worker and are not paused.}
-        unserved_since: {type: string, format: date-time, description: 'Since when this node has seen any, without a break.'}
-        refused_outputs: {type: integer, minimum: 0, description: Open jobs whose output this node has refused for lack of room.}
-        set_aside: {type: integer, minimum: 0, description: Workers that this node avoids because their failed jobs pass elsewhere.}
+        unserved: {type: integer, minimum: 0, description: Queued program jobs whose kind has no worker and is not paused.}
+        unserved_since: {type: string, format: date-time, description: Since when `unserved` has been above 0 at this node.}
+        refused_outputs: {type: integer, minimum: 0, description: Open jobs whose output this node rejected for lack of space.}
+        set_aside: {type: integer, minimum: 0, description: Workers that this node avoids because jobs that fail on them succeed elsewhere.}
     ContentStatus:
       type: object
-      description: The room that inputs and outputs of jobs of kinds take as files.
+      description: 'Disk usage of blobs: program jobs'' inputs, outputs and files.'
       required: [bytes, max_bytes]
       properties:
         bytes: {type: integer, minimum: 0}
-        max_bytes: {type: integer, minimum: 0, description: 'The most that they may take, see --max-content-bytes.'}
+        max_bytes: {type: integer, minimum: 0, description: The limit set by --max-content-bytes.}
         damaged: {type: integer, minimum: 0, description: Inputs and outputs found damaged or missing on this disk since the node started.}
-        lost_jobs: {type: integer, minimum: 0, description: Jobs that lost one because no intact copy was left; should be 0.}
+        lost_jobs: {type: integer, minimum: 0, description: Jobs that lost an input or output because no intact copy was left; should be 0.}
         last_loss: {type: string, description: 'The latest of these jobs, and the reason.'}
     ClientsStatus:
       type: object
-      description: 'Open jobs of clients at both nodes, and their limit. It names no client.'
+      description: Clients' open jobs at both nodes, and the limit. No client is named.
       required: [max_open_jobs, most_open_jobs, with_open_jobs, refused_jobs]
       properties:
-        max_open_jobs: {type: integer, minimum: 0, description: 'Open jobs that one client may have, 0 for any number; above it submits get 429.'}
-        own_open_jobs: {type: integer, minimum: 0, description: Of the calling client; absent for an operator.}
-        most_open_jobs: {type: integer, minimum: 0, description: Of the client that has most of them.}
-        with_open_jobs: {type: integer, minimum: 0, description: How many clients have any.}
-        refused_jobs: {type: integer, minimum: 0, description: 'Over the limit, at this node since its start.'}
+        max_open_jobs: {type: integer, minimum: 0, description: 'The limit on open jobs per client, 0 for none. Submissions above the limit return 429.'}
+        own_open_jobs: {type: integer, minimum: 0, description: The calling client's open jobs; absent for an operator.}
+        most_open_jobs: {type: integer, minimum: 0, description: The highest number of open jobs of any client.}
+        with_open_jobs: {type: integer, minimum: 0, description: Number of clients with open jobs.}
+        refused_jobs: {type: integer, minimum: 0, description: Jobs rejected by the limit since this node started.}
     SinceStart:
       type: object
       description: Counted by this node since its start.
@@ -3406,23 +3380,23 @@ components:
         leases_stalled: {type: integer, minimum: 0, description: Leases that ended because their worker renewed them without progress.}
         refused:
           type: object
-          description: 'Requests answered with an error, by its code.'
+          description: Error responses, by code.
           additionalProperties: {type: integer, minimum: 1}
         commits: {$ref: '#/components/schemas/CommitStatus'}
     CommitStatus:
       type: object
-      description: 'How long the transactions of the store took, the wait for the disk among it.'
+      description: Durations of store transactions, including the wait for the disk.
       required: [count, rows, seconds, buckets]
       properties:
         count: {type: integer, minimum: 0}
-        rows: {type: integer, minimum: 0, description: That they changed.}
-        seconds: {type: number, minimum: 0, description: Of all of them.}
+        rows: {type: integer, minimum: 0, description: Rows changed.}
+        seconds: {type: number, minimum: 0, description: Total duration.}
         buckets:
           type: array
           maxItems: 32
           items:
             type: object
-            description: How many took no longer than so many seconds.
+            description: The number of transactions that took at most `seconds`.
             required: [seconds, count]
             properties:
               seconds: {type: number, exclusiveMinimum: 0}
@@ -3437,50 +3411,50 @@ components:
         ttl_seconds: {type: number}
     CertificateStatus:
       type: object
-      description: When the certificates expire; where there is TLS.
+      description: Certificate expiry times; absent without TLS.
       required: [expires_at, days_left, ca_expires_at, ca_days_left]
       properties:
         expires_at: {type: string, format: date-time, description: The node's certificate.}
         days_left: {type: integer, description: 'Whole days, negative after the expiry.'}
-        ca_expires_at: {type: string, format: date-time, description: The pair's own authority.}
+        ca_expires_at: {type: string, format: date-time, description: The pair's certificate authority.}
         ca_days_left: {type: integer}
     AuditStatus:
       type: object
       description: How this node verifies the reports of workers, counted since its start.
       required: [rate, checked, wrong, settled, skipped, disputed, doubted, samples, running, quarantined, alarms]
       properties:
-        rate: {type: number, minimum: 0, maximum: 1, description: 'The share of the iterations that is recomputed; 0 is off.'}
-        checked: {type: integer, minimum: 0, description: Reports and jobs.}
-        wrong: {type: integer, minimum: 0, description: Of these; should be 0.}
+        rate: {type: number, minimum: 0, maximum: 1, description: The fraction of iterations that is recomputed; 0 if disabled.}
+        checked: {type: integer, minimum: 0, description: Reports and jobs recomputed.}
+        wrong: {type: integer, minimum: 0, description: Checks that found a wrong value; should be 0.}
         settled: {type: integer, minimum: 0, description: 'Jobs with two values, decided by recomputing.'}
         skipped: {type: integer, minimum: 0, description: 'Selected but not checked, because too many were waiting.'}
         disputed: {type: integer, minimum: 0, description: Jobs with two values that wait to be recomputed.}
-        doubted: {type: integer, minimum: 0, description: 'Results of workers that were wrong elsewhere, waiting to be recomputed.'}
+        doubted: {type: integer, minimum: 0, description: Results waiting to be recomputed because their worker was wrong on another job.}
         samples: {type: integer, minimum: 0, description: Reports that wait to be checked.}
         running: {type: integer, minimum: 0}
         quarantined:
           type: array
           maxItems: 100
-          description: 'Workers that get no leases from either node until an operator lifts the quarantine, the last one first.'
+          description: Workers that get no leases from either node until an operator lifts the quarantine, newest first.
           items: {$ref: '#/components/schemas/Quarantine'}
         alarms:
           type: array
           maxItems: 16
-          description: Wrong values found, the last one first.
+          description: Wrong values found, newest first.
           items: {$ref: '#/components/schemas/Alarm'}
     Quarantine:
       type: object
       required: [worker, state, reason, at, node]
       properties:
         worker: {type: string, minLength: 1}
-        inside: {type: boolean, description: 'It is the worker inside the node of that name.'}
+        inside: {type: boolean, description: The worker is built into the node with this name.}
         state: {type: string, enum: [quarantined, lifted]}
         reason: {type: string, minLength: 1}
-        at: {type: string, format: date-time, description: Since when.}
-        node: {type: string, minLength: 1, description: 'The node that found it, or got the order.'}
-        by: {type: string, minLength: 1, description: The operator who ordered it; absent if the node found it.}
-        id: {type: string, minLength: 1, description: Of the job whose value was wrong.}
-        done: {type: integer, minimum: 1, description: At which of its iterations.}
+        at: {type: string, format: date-time, description: When the state last changed.}
+        node: {type: string, minLength: 1, description: The node that detected the fault or received the command.}
+        by: {type: string, minLength: 1, description: The operator; absent for an automatic quarantine.}
+        id: {type: string, minLength: 1, description: The job with the wrong value.}
+        done: {type: integer, minimum: 1, description: The iteration with the wrong value.}
         said: {type: string, minLength: 16, maxLength: 16, description: 'Fingerprint of the reported value: the first 8 bytes of its SHA-256.'}
         right: {type: string, minLength: 16, maxLength: 16, description: Fingerprint of the recomputed value.}
     QuarantineList:
@@ -3488,59 +3462,57 @@ components:
       required: [quarantines, replicated]
       properties:
         quarantines: {type: array, maxItems: 1024, items: {$ref: '#/components/schemas/Quarantine'}}
-        replicated: {type: boolean, description: 'The peer holds the same, or there is none.'}
+        replicated: {type: boolean, description: 'The peer has the same list, or no peer is configured.'}
     Alarm:
       type: object
       required: [id, what, at]
       properties:
-        id: {type: string, minLength: 1, description: Of the job.}
+        id: {type: string, minLength: 1, description: The job's id.}
         what: {type: string, minLength: 1}
         at: {type: string, format: date-time}
     PeerStatus:
       type: object
-      description: >-
-        The other node as this one sees it. For a node without a peer `session` is `none` and
-        the rest has no meaning.
+      description: This node's view of its peer. Without a peer, `session` is `none` and the other fields are meaningless.
       required: [session, alive, gone, heard, waiting, leased, workers, under_replicated, lag_seconds, behind, behind_seconds, refilling, complete, peer_complete, clock_skew_seconds, in_step, compare, counters]
       properties:
-        node: {type: string, minLength: 1, description: 'Its name, while known.'}
+        node: {type: string, minLength: 1, description: 'The peer''s name, if known.'}
         session:
           type: string
           enum: [none, down, connected, catchup, sync]
           description: >-
             `down`, not connected; `connected`, in one direction only; `catchup`, connected, and
             the peer is still reading our rows; `sync`, writes wait for the peer.
-        since: {type: string, format: date-time, description: Of the session.}
+        since: {type: string, format: date-time, description: When the session entered this state.}
         reason: {type: string, minLength: 1, description: 'Why writes are `local`, as in Workmanager-Durability-Reason; absent if they are not.'}
         refused: {type: string, minLength: 1, description: 'Why the nodes reject each other, such as another cluster.'}
-        api: {type: string, minLength: 1, description: Where its API is.}
+        api: {type: string, minLength: 1, description: The peer's API address.}
         gossip: {type: string, minLength: 1}
-        alive: {type: boolean, description: Whether gossip reaches it.}
-        gone: {type: boolean, description: 'It is considered dead, and this node takes over its jobs.'}
-        heard_at: {type: string, format: date-time, description: When its last message came.}
-        heard: {type: boolean, description: 'Whether `waiting`, `leased` and `workers` are its own current numbers. If not, they are counted in our copy, with all of its jobs as waiting.'}
-        waiting: {type: integer, minimum: 0, description: 'Jobs of its home that wait; part of `Jobs`.'}
+        alive: {type: boolean, description: Gossip reaches the peer.}
+        gone: {type: boolean, description: 'The peer is considered dead, and this node takes over its jobs.'}
+        heard_at: {type: string, format: date-time, description: When the peer's last message arrived.}
+        heard: {type: boolean, description: '`waiting`, `leased` and `workers` are current numbers reported by the peer. If false, they come from this node''s replica, with all the peer''s jobs counted as waiting.'}
+        waiting: {type: integer, minimum: 0, description: Waiting jobs whose home is the peer; part of `Jobs`.}
         leased: {type: integer, minimum: 0}
         workers: {type: integer, minimum: 0, description: 'Part of `Workers`.'}
-        under_replicated: {type: integer, minimum: 0, description: 'The most rows that this node has and the peer lacks.'}
-        lag_seconds: {type: number, minimum: 0, description: 'Age of the oldest of them; not counted beyond 20 s.'}
-        behind: {type: integer, minimum: 0, description: 'The most rows that the peer has and this node lacks.'}
-        behind_seconds: {type: number, minimum: 0, description: 'Age of the oldest of them; not counted beyond 20 s.'}
+        under_replicated: {type: integer, minimum: 0, description: Upper bound on the rows the peer is missing.}
+        lag_seconds: {type: number, minimum: 0, description: 'Age of the oldest such row, capped at 20 s.'}
+        behind: {type: integer, minimum: 0, description: Upper bound on the rows this node is missing.}
+        behind_seconds: {type: number, minimum: 0, description: 'Age of the oldest such row, capped at 20 s.'}
         refilling: {type: boolean, description: 'This node is reading all rows again, after the loss of its disk.'}
         complete: {type: boolean, description: This node has read all rows of the peer since its start.}
         peer_complete: {type: boolean, description: The peer has read all rows of this node since its start.}
-        arriving: {type: integer, description: Jobs whose input or output is at the peer and not here yet.}
-        arriving_seconds: {type: number, description: For how long the oldest of them has waited.}
-        arriving_error: {type: string, description: Why the last transfer has failed.}
-        peer_arriving: {type: integer, description: Jobs whose input or output is here and not at the peer yet.}
-        peer_arriving_seconds: {type: number, description: For how long the oldest of them has waited.}
-        clock_skew_seconds: {type: number, description: Its clock less ours. Nothing but display and retention depends on it.}
+        arriving: {type: integer, description: Jobs whose input or output has not been replicated from the peer yet.}
+        arriving_seconds: {type: number, description: How long the oldest such job has waited.}
+        arriving_error: {type: string, description: Why the last transfer failed.}
+        peer_arriving: {type: integer, description: Jobs whose input or output has not been replicated to the peer yet.}
+        peer_arriving_seconds: {type: number, description: How long the oldest such job has waited.}
+        clock_skew_seconds: {type: number, description: The peer's clock minus this node's. Skew affects only display and retention.}
         in_step:
           type: boolean
           description: >-
-            All rows but those of the last second are on both disks, so either node can be
-            stopped or replaced by an empty one.
-        not_in_step: {type: string, minLength: 1, description: Why not.}
+            All rows older than a second are on both disks, so either node can be stopped or replaced
+            with an empty node.
+        not_in_step: {type: string, minLength: 1, description: Why `in_step` is false.}
         floor: {type: string, format: date-time, description: 'Jobs that ended before this time are deleted on both nodes.'}
         compare: {$ref: '#/components/schemas/CompareStatus'}
         counters: {$ref: '#/components/schemas/PeerCounters'}
@@ -3550,37 +3522,37 @@ components:
         The comparison of both databases: its last round, and the counts since the start.
       required: [took_seconds, rows, running, ranges, differed, repaired, alarms]
       properties:
-        at: {type: string, format: date-time, description: When the last round ended; not there before the first.}
-        took_seconds: {type: number, minimum: 0, description: The last round.}
+        at: {type: string, format: date-time, description: When the last round ended; absent before the first.}
+        took_seconds: {type: number, minimum: 0, description: Duration of the last round.}
         rows: {type: integer, minimum: 0, description: Compared by the last round.}
         running: {type: boolean}
-        error: {type: string, minLength: 1, description: Why the last round did not end well.}
+        error: {type: string, minLength: 1, description: Why the last round failed.}
         ranges: {type: integer, minimum: 0, description: Compared since the start.}
-        differed: {type: integer, minimum: 0, description: Of these.}
-        repaired: {type: integer, minimum: 0, description: Rows.}
+        differed: {type: integer, minimum: 0, description: Ranges that differed.}
+        repaired: {type: integer, minimum: 0, description: Rows repaired.}
         alarms: {type: integer, minimum: 0, description: "Rows that were damaged, or differ again after their repair; should be 0."}
     PeerCounters:
       type: object
       description: Counted since the start.
       required: [rows_in, rows_out, copies_in, copies_out, copies_dropped, ack_timeouts, refusals, bad_frames, strangers, resets, floor_rounds, stolen, taken_over, conflicts]
       properties:
-        rows_in: {type: integer, minimum: 0, description: Rows by the feed.}
+        rows_in: {type: integer, minimum: 0, description: Rows received through the feed.}
         rows_out: {type: integer, minimum: 0}
-        copies_in: {type: integer, minimum: 0, description: 'Rows by gossip, best effort.'}
+        copies_in: {type: integer, minimum: 0, description: 'Rows received through gossip, best effort.'}
         copies_out: {type: integer, minimum: 0}
         copies_dropped: {type: integer, minimum: 0}
         ack_timeouts: {type: integer, minimum: 0, description: Writes that were `local` because the peer did not confirm in time.}
         refusals: {type: integer, minimum: 0, description: Times that one node rejected the other as its peer.}
         bad_frames: {type: integer, minimum: 0}
         strangers: {type: integer, minimum: 0, description: Nodes rejected by gossip.}
-        resets: {type: integer, minimum: 0, description: Times that its feed had to be read again.}
+        resets: {type: integer, minimum: 0, description: Times the peer's feed had to be read again.}
         floor_rounds: {type: integer, minimum: 0}
-        stolen: {type: integer, minimum: 0, description: Jobs that the living peer gave to this node.}
+        stolen: {type: integer, minimum: 0, description: Jobs transferred from the live peer to this node.}
         taken_over: {type: integer, minimum: 0, description: Jobs of a dead peer that this node took over.}
         conflicts: {type: integer, minimum: 0, description: Idempotency keys used for different work at the two nodes while they were disconnected.}
     CacheStatus:
       type: object
-      description: The result cache, which completes a job at once that was computed before.
+      description: The result cache, which immediately completes a hash job that was computed before.
       required: [enabled, entries, max, hits, misses]
       properties:
         enabled: {type: boolean}
@@ -3595,16 +3567,16 @@ components:
       properties:
         name: {type: string, minLength: 1}
         instance: {type: string, minLength: 1, description: 'Distinguishes processes of one name; absent for the worker inside the node.'}
-        cores: {type: integer, minimum: 1, description: How many of its cores compute.}
+        cores: {type: integer, minimum: 1, description: Cores in use.}
         lanes: {type: integer, minimum: 1, description: Chains that each core advances together.}
-        leases: {type: integer, minimum: 0, description: Jobs it has.}
-        rate: {type: number, minimum: 0, description: 'Iterations a second, as measured; 0 is not known.'}
-        kernel: {type: string, minLength: 1, description: What computes when all lanes are full.}
-        version: {type: string, minLength: 1, description: Of its program.}
+        leases: {type: integer, minimum: 0, description: Jobs leased.}
+        rate: {type: number, minimum: 0, description: 'Iterations per second, as measured; 0 if unknown.'}
+        kernel: {type: string, minLength: 1, description: The SHA-512 kernel used when all lanes are full.}
+        version: {type: string, minLength: 1, description: The worker's version.}
         seen_at: {type: string, format: date-time}
     Worker:
       type: object
-      description: A worker describes itself. Name and instance have letters, digits and hyphens, a name also dots.
+      description: A worker's identity and capacity. Name and instance consist of letters, digits and hyphens; the name may also have dots.
       required: [name, instance, cores]
       additionalProperties: false
       properties:
@@ -3612,7 +3584,7 @@ components:
         instance: {type: string, minLength: 1, maxLength: 64, description: 'A random ID of this process.'}
         cores: {type: integer, minimum: 1, maximum: 4096}
         lanes: {type: integer, minimum: 0, maximum: 1024}
-        rate: {type: number, minimum: 0, maximum: 1.0e+15, description: Iterations a second over all cores.}
+        rate: {type: number, minimum: 0, maximum: 1.0e+15, description: Iterations per second over all cores.}
         kernel: {type: string, maxLength: 64}
         version: {type: string, maxLength: 64}
     LeaseRequest:
@@ -3621,9 +3593,9 @@ components:
       additionalProperties: false
       properties:
         worker: {$ref: '#/components/schemas/Worker'}
-        jobs: {type: integer, minimum: 1, maximum: 16384, description: 'Leases, at most.'}
-        iterations: {type: integer, minimum: 1, description: 'The most iterations in total; one job may have more.'}
-        wait: {type: number, minimum: 0, maximum: 60, default: 0, description: 'Seconds to wait for the first.'}
+        jobs: {type: integer, minimum: 1, maximum: 16384, description: Maximum number of leases.}
+        iterations: {type: integer, minimum: 1, description: Maximum total iterations; a single job may exceed this.}
+        wait: {type: number, minimum: 0, maximum: 60, default: 0, description: Seconds to wait for the first lease.}
     LeaseReply:
       type: object
       required: [leases, ttl, nodes]
@@ -3631,10 +3603,10 @@ components:
         leases: {type: array, items: {$ref: '#/components/schemas/Lease'}}
         ttl: {type: number, minimum: 0, description: Seconds; 0 if there are no leases.}
         nodes: {$ref: '#/components/schemas/Nodes'}
-        apart: {type: boolean, description: 'The nodes are disconnected, so the other one may have jobs that this one does not know.'}
-        drain: {type: boolean, description: The worker must return its jobs and end.}
-        idle: {type: number, description: 'Seconds that it may be idle; 0: as configured, negative: without limit.'}
-        quarantined: {type: string, description: Why it is quarantined.}
+        apart: {type: boolean, description: 'The nodes are disconnected, so the peer may have jobs unknown to this node.'}
+        drain: {type: boolean, description: The worker must release its leases and exit.}
+        idle: {type: number, description: 'Idle timeout in seconds; 0 for the configured value, negative for none.'}
+        quarantined: {type: string, description: Why the worker is quarantined.}
     Nodes:
       type: array
       description: The known URLs of both nodes.
@@ -3648,10 +3620,10 @@ components:
         fence: {type: integer, minimum: 0, description: 'With `boot`, the number of the lease.'}
         v1: {$ref: '#/components/schemas/Value'}
         iterations: {$ref: '#/components/schemas/Iterations'}
-        done: {type: integer, minimum: 1, description: Where it starts.}
+        done: {type: integer, minimum: 1, description: The iteration to resume from.}
         value: {$ref: '#/components/schemas/Value'}
         keep: {type: integer, minimum: 0, maximum: 1000, description: Checkpoints that the job keeps.}
-        ticket: {type: string, description: 'Every report on the job must return it, where credentials are required.'}
+        ticket: {type: string, description: 'Must be sent with every report on the job, if credentials are required.'}
     ReportRequest:
       type: object
       required: [worker, reports]
@@ -3666,17 +3638,17 @@ components:
       properties:
         id: {$ref: '#/components/schemas/ID'}
         boot: {$ref: '#/components/schemas/ID'}
-        fence: {type: integer, minimum: 0, description: 'As the lease gave it.'}
+        fence: {type: integer, minimum: 0, description: Copied from the lease.}
         v1: {$ref: '#/components/schemas/Value'}
         iterations: {$ref: '#/components/schemas/Iterations'}
         kind: {type: string, enum: [progress, value, failure, hand_back]}
         done: {type: integer, minimum: 0, maximum: 9007199254740992, description: 'Iterations done, up to `iterations`.'}
         value: {$ref: '#/components/schemas/Value'}
-        rate: {type: number, minimum: 0, maximum: 1.0e+15, description: Iterations a second of this job.}
-        error: {type: string, minLength: 1, maxLength: 1024, description: Why it failed.}
-        rungs_from: {type: integer, minimum: 0, maximum: 1000, description: 'Which of the kept checkpoints `rungs` begins with, from 0.'}
+        rate: {type: number, minimum: 0, maximum: 1.0e+15, description: Iterations per second of this job.}
+        error: {type: string, minLength: 1, maxLength: 1024, description: Why the attempt failed.}
+        rungs_from: {type: integer, minimum: 0, maximum: 1000, description: 'Index of the first checkpoint in `rungs`, from 0.'}
         rungs: {type: string, contentEncoding: base64, description: 'Kept checkpoints, 64 bytes each.'}
-        ticket: {type: string, maxLength: 64, description: Of the lease.}
+        ticket: {type: string, maxLength: 64, description: The lease's ticket.}
     ReportReply:
       type: object
       required: [verdicts, nodes]
@@ -3688,25 +3660,25 @@ components:
             longer this worker's. `withdrawn`: the owner has cancelled the job.
           items: {type: string, enum: [kept, lost, withdrawn]}
         nodes: {$ref: '#/components/schemas/Nodes'}
-        drain: {type: boolean, description: The worker must return its jobs and end.}
-        idle: {type: number, description: 'Seconds that it may be idle; 0: as configured, negative: without limit.'}
-        quarantined: {type: string, description: Why it is quarantined.}
+        drain: {type: boolean, description: The worker must release its leases and exit.}
+        idle: {type: number, description: 'Idle timeout in seconds; 0 for the configured value, negative for none.'}
+        quarantined: {type: string, description: Why the worker is quarantined.}
     Forecast:
       type: object
-      description: When the queue will be empty, and why then, as text.
+      description: An estimate of when the queue will be empty, with an explanation.
       required: [state, text, reason, rate_completed, rate_arriving, rate_iterations]
       properties:
         state: {type: string, enum: [split, idle, starting, stalled, measuring, growing, holding, draining]}
         text: {type: string, minLength: 1, description: 'Without a full stop; append the time of `done_at`.'}
-        reason: {type: string, description: Sentences.}
+        reason: {type: string, description: 'The explanation, in full sentences.'}
         left_seconds: {type: number, minimum: 0, description: 'Until the queue is empty; absent if unknown.'}
         done_at: {type: string, format: date-time}
-        rate_completed: {type: number, minimum: 0, description: 'Jobs a second, of the pair, over the last minute.'}
-        rate_arriving: {type: number, minimum: 0, description: 'Jobs a second, of the pair, over the last five minutes; one batch is no rate.'}
-        rate_iterations: {type: number, minimum: 0, description: 'Iterations a second, of the pair, over the last minute.'}
+        rate_completed: {type: number, minimum: 0, description: 'Jobs per second for the pair, over the last minute.'}
+        rate_arriving: {type: number, minimum: 0, description: 'Jobs per second for the pair, over the last five minutes; a single batch does not count as a rate.'}
+        rate_iterations: {type: number, minimum: 0, description: 'Iterations per second for the pair, over the last minute.'}
     Failures:
       type: object
-      description: The newest failed jobs by their errors, the most frequent first.
+      description: The newest failed jobs grouped by error, most frequent first.
       required: [groups, looked]
       properties:
         groups: {type: array, maxItems: 20, items: {$ref: '#/components/schemas/FailureGroup'}}
@@ -3728,8 +3700,8 @@ components:
         queued: {type: array, items: {type: integer, minimum: 0}}
         leased: {type: array, items: {type: integer, minimum: 0}}
         workers: {type: array, items: {type: integer, minimum: 0}}
-        rate_completed: {type: array, items: {type: number, minimum: 0}, description: Jobs a second.}
-        rate_iterations: {type: array, items: {type: number, minimum: 0}, description: Iterations a second.}
+        rate_completed: {type: array, items: {type: number, minimum: 0}, description: Jobs per second.}
+        rate_iterations: {type: array, items: {type: number, minimum: 0}, description: Iterations per second.}
     Explanation:
       type: object
       required: [id, state, text, reasons]
@@ -3738,8 +3710,8 @@ components:
         state: {type: string, enum: [queued, leased, completed, failed, cancelled]}
         text: {type: string, minLength: 1, description: One sentence.}
         reasons: {type: array, items: {type: string}, description: One sentence each.}
-        position: {type: integer, minimum: 0, description: 'How many jobs are ahead of it, while it is queued.'}
-        at_least: {type: boolean, description: There may be more ahead.}
+        position: {type: integer, minimum: 0, description: 'Number of jobs ahead in the queue, while queued.'}
+        at_least: {type: boolean, description: '`position` is a lower bound.'}
         wait_seconds: {type: number, minimum: 0, description: 'Estimated time until a worker starts it; absent if unknown.'}
     You:
       type: object
@@ -3754,7 +3726,7 @@ components:
       required: [entries, left_out]
       properties:
         entries: {type: array, items: {$ref: '#/components/schemas/AuditEntry'}}
-        left_out: {type: integer, minimum: 0, description: Rejected requests that are missing because they came too fast.}
+        left_out: {type: integer, minimum: 0, description: Rejected requests omitted because of the log's rate limit.}
     AuditEntry:
       type: object
       required: [at, who, role, address, action, target, outcome]
@@ -3765,9 +3737,9 @@ components:
         address: {type: string, description: 'The address of the caller, for IPv6 its /64 network; empty on loopback without tokens.'}
         action: {type: string, enum: [cancel, purge, retry, drain, terminate, pause, resume, quarantine, lift, register, unregister, login, enrol, call]}
         target: {type: string, description: 'The job, instance, worker or route.'}
-        kind: {type: string, minLength: 1, description: 'Of the job, if it is no chain of hashes.'}
+        kind: {type: string, minLength: 1, description: A program job's kind.}
         outcome: {type: string, minLength: 1, description: '`done`, or the code of the error.'}
-        reason: {type: string, minLength: 1, description: Why it was refused.}
+        reason: {type: string, minLength: 1, description: Why the request was rejected.}
     FleetStatus:
       type: object
       required: [kind, instances, leader, min, max, want, have, running, booting, drain_seconds, boot_seconds, price_per_hour, spent_today, launched, refused]
@@ -3775,25 +3747,25 @@ components:
         kind: {type: string, enum: [none, process, ec2]}
         instances: {type: array, items: {$ref: '#/components/schemas/Instance'}, description: Empty in the status of a client.}
         leader: {type: boolean, description: Whether this node makes the decisions.}
-        min: {type: integer, minimum: 0, description: Workers at least.}
-        max: {type: integer, minimum: 0, description: Workers at most.}
+        min: {type: integer, minimum: 0, description: Minimum number of workers.}
+        max: {type: integer, minimum: 0, description: Maximum number of workers.}
         want: {type: integer, minimum: 0, description: 'Workers that the queue needs, before any limit.'}
         have: {type: integer, minimum: 0, description: 'Workers that are not draining, including those that boot.'}
         running: {type: integer, minimum: 0, description: 'Instances with a worker, including those that drain.'}
-        booting: {type: integer, minimum: 0, description: Instances whose worker has not called yet.}
+        booting: {type: integer, minimum: 0, description: Instances whose worker has not connected yet.}
         held: {type: string, minLength: 1, description: 'The limit that prevents further launches, as text; absent if there is none.'}
-        paused: {type: string, minLength: 1, description: Why nothing is launched.}
+        paused: {type: string, minLength: 1, description: Why launches are paused.}
         pause_asked: {type: boolean, description: An operator has paused launches; absent otherwise.}
         drain_seconds: {type: number, minimum: 0, description: The target time for the backlog.}
         boot_seconds: {type: number, minimum: 0, description: 'From launch to the first job, as measured.'}
         price_per_hour: {type: [number, 'null'], description: 'Dollars for all instances, list price without volumes; null if one is unknown.'}
-        price_per_iteration: {type: number, minimum: 0, description: 'Dollars, of the instances whose price and rate are known; absent if there are none.'}
-        spent_today: {type: number, minimum: 0, description: 'Dollars of this UTC day, as far as prices are known.'}
-        spent_unknown: {type: boolean, description: 'The price of an instance of today is unknown, so more was spent; absent otherwise.'}
+        price_per_iteration: {type: number, minimum: 0, description: 'Dollars, for instances with a known price and rate; absent if there are none.'}
+        spent_today: {type: number, minimum: 0, description: Dollars spent this UTC day on instances with a known price.}
+        spent_unknown: {type: boolean, description: 'Set if an instance''s price is unknown, so `spent_today` is too low.'}
         launched: {type: integer, minimum: 0, description: 'Instances that this node has launched since its start.'}
         refused: {type: integer, minimum: 0, description: 'Launches that the cloud rejected, since the start of this node.'}
         seen_at: {type: string, format: date-time, description: When the instances were last listed.}
-        decisions: {type: array, items: {$ref: '#/components/schemas/FleetDecision'}, description: 'The newest first, at most 50; in a status at most five, and none in that of a client.'}
+        decisions: {type: array, items: {$ref: '#/components/schemas/FleetDecision'}, description: 'Newest first, at most 50. A status has at most five, and none for a client.'}
         programs: {$ref: '#/components/schemas/FleetPrograms'}
     FleetPrograms:
       type: object
@@ -3801,8 +3773,8 @@ components:
       required: [kinds, machine_seconds, dollars]
       properties:
         kinds: {type: array, items: {$ref: '#/components/schemas/FleetKind'}}
-        machine_seconds: {type: number, minimum: 0, description: 'Still to be paid for them, with boots and idle time.'}
-        dollars: {type: [number, 'null'], description: The list price of that; null if it is unknown.}
+        machine_seconds: {type: number, minimum: 0, description: 'Instance time still needed for these jobs, including boot and idle time.'}
+        dollars: {type: [number, 'null'], description: The list price of `machine_seconds`; null if unknown.}
     FleetKind:
       type: object
       required: [kind, queued, running, run_seconds, measured]
@@ -3810,10 +3782,10 @@ components:
         kind: {type: string, minLength: 1}
         queued: {type: integer, minimum: 0}
         running: {type: integer, minimum: 0}
-        run_seconds: {type: number, minimum: 0, description: How long a queued job is expected to run.}
-        measured: {type: boolean, description: Whether a run of the kind has ended.}
-        unfit: {type: integer, minimum: 1, description: Queued jobs for which nothing is launched.}
-        why: {type: string, minLength: 1, description: Why not.}
+        run_seconds: {type: number, minimum: 0, description: Expected duration of a queued job.}
+        measured: {type: boolean, description: '`run_seconds` is based on a finished attempt.'}
+        unfit: {type: integer, minimum: 1, description: Queued jobs for which no instance is launched.}
+        why: {type: string, minLength: 1, description: The reason for `unfit`.}
     Instance:
       type: object
       required: [id, state, slot, generation, lanes, leases, rate, price_per_hour]
@@ -3823,14 +3795,14 @@ components:
         type: {type: string, minLength: 1}
         zone: {type: string, minLength: 1}
         spot: {type: boolean}
-        slot: {type: integer, minimum: -1, description: 'Its slot among the workers; -1 if its tags have none.'}
-        generation: {type: integer, minimum: -1, description: How many had the slot before it.}
+        slot: {type: integer, minimum: -1, description: The instance's position in the fleet; -1 if not tagged.}
+        generation: {type: integer, minimum: -1, description: Number of earlier instances in this slot.}
         address: {type: string, minLength: 1}
         launched_at: {type: string, format: date-time}
-        seen_at: {type: string, format: date-time, description: When its worker last called a node.}
+        seen_at: {type: string, format: date-time, description: When the instance's worker last contacted a node.}
         lanes: {type: integer, minimum: 0}
         leases: {type: integer, minimum: 0}
-        rate: {type: number, minimum: 0, description: 'Iterations a second; 0 unknown.'}
+        rate: {type: number, minimum: 0, description: 'Iterations per second; 0 unknown.'}
         price_per_hour: {type: [number, 'null'], description: 'Dollars, list price without volumes; null unknown.'}
     FleetDecision:
       type: object
@@ -3840,13 +3812,13 @@ components:
         at: {type: string, format: date-time}
         last_at: {type: string, format: date-time}
         times: {type: integer, minimum: 1}
-        leader: {type: boolean, description: 'False: this node did not act on it.'}
+        leader: {type: boolean, description: False if this node was not the leader and took no action.}
         want: {type: integer, minimum: 0, description: 'Workers needed, before any limit.'}
         have: {type: integer, minimum: 0, description: 'Workers that are not draining, booting ones included.'}
         why: {type: string, minLength: 1}
         actions: {type: array, items: {$ref: '#/components/schemas/FleetAction'}}
         outcome: {type: array, items: {type: string}, description: The results of the actions.}
-        held: {type: string, enum: [max_workers, quota, launches_hour, budget, price, paused, refused, lost, quarantined, slots], description: 'What prevented further launches: a configured limit, the quota of the account, an operator, or launches that were rejected, never registered or had their workers quarantined; absent if nothing did.'}
+        held: {type: string, enum: [max_workers, quota, launches_hour, budget, price, paused, refused, lost, quarantined, slots], description: 'The limit that prevented further launches: a configured limit, the account''s quota, an operator, or launches that were rejected, never registered or had their workers quarantined; absent if none.'}
     FleetAction:
       type: object
       required: [do, slot, why]
@@ -3863,8 +3835,7 @@ components:
         reasons:
           type: array
           description: >-
-            Of /readyz, for a node that serves with a problem. `read_only`: new jobs are
-            rejected because the disk is full; `peer_down`: new jobs are on this node's disk
-            only; `catching_up`: the nodes are not in sync yet; `refused`: the other node
-            rejects this one.
+            Problems reported by /readyz while the node is serving. `read_only`: new jobs are rejected
+            because the disk is full; `peer_down`: new jobs are on this node's disk only; `catching_up`:
+            the nodes are not in sync yet; `refused`: the peer rejects this node.
           items: {type: string, enum: [read_only, peer_down, catching_up, refused]}
