@@ -15,33 +15,34 @@ import (
 	"workmanager/web/wire"
 )
 
-// Browser answers what screens ask about many jobs, within what the caller may see.
+// Browser lists, groups and changes many jobs at once, limited to the jobs visible to the
+// caller.
 type Browser interface {
 	Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error)
-	// Runs, Failures and Kinds return at most so many groups of the jobs of a filter.
-	Runs(ctx context.Context, f jobs.Filter, most int) (api.RunList, error)
-	Failures(ctx context.Context, f jobs.Filter, most int) (api.FailureList, error)
-	Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindList, error)
+	// Runs, Failures and Kinds group the jobs that match f, and return at most limit groups.
+	Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunList, error)
+	Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error)
+	Kinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error)
 	Details(ctx context.Context, v *jobs.View) (api.JobDetails, error)
-	// Act begins to change the jobs of a query or, if it has no filter, those of ids. Action
-	// returns how far that is.
+	// Act starts a bulk action on the jobs that match q, or on ids if q has no filter. Action
+	// returns the progress.
 	Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error)
 	Action(ctx context.Context, id string) (api.Action, error)
 	// Heartbeat records the progress of an invocation of a run.
 	Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunControl, error)
-	// SetPause pauses or resumes, and returns the pauses in force.
+	// SetPause pauses or resumes, and returns the active pauses.
 	SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error)
 }
 
 const (
 	defaultGroups, maxGroups = 20, 200
-	maxFilterBytes           = 1 << 10 // of one value
+	maxFilterBytes           = 1 << 10 // per filter value
 	maxActionBody            = 1 << 20
 )
 
 var errNoBrowser = jobs.Errorf(jobs.CodeNoRoute, "this node has no runs, groups and actions")
 
-// filter reads the parameters that choose jobs, but for their state.
+// filter reads the filter parameters other than state. given is false if there are none.
 func (p *params) filter() (f jobs.Filter, given bool) {
 	in := api.JobFilter{ErrorKeys: p.r.URL.Query()["error_key"]}
 	for name, to := range filterFields(&in) {
@@ -76,7 +77,7 @@ func filterOf(where string, in *api.JobFilter) (jobs.Filter, error) {
 
 func parseSince(v string) (time.Time, bool) {
 	for _, layout := range []string{time.RFC3339, time.DateOnly} {
-		if at, err := time.Parse(layout, strings.ReplaceAll(v, " ", "+")); err == nil || v == "" { // a '+' in a URL is a blank
+		if at, err := time.Parse(layout, strings.ReplaceAll(v, " ", "+")); err == nil || v == "" { // a query decodes "+" as a space
 			return at, true
 		}
 	}
@@ -87,7 +88,7 @@ func parseSince(v string) (time.Time, bool) {
 	return time.Now().Add(-d), err == nil && d >= 0
 }
 
-// groupRequest asks for runs, failures or kinds.
+// groupRequest is a request for runs, failures or kinds.
 type groupRequest struct {
 	filter jobs.Filter
 	limit  int
@@ -104,8 +105,8 @@ func (q *groupRequest) read(p *params) error {
 	return nil
 }
 
-// grouped returns the handler of GET /v1/runs, /v1/failures or /v1/kinds.
-func grouped[List any](s *Server, of func(Browser, context.Context, jobs.Filter, int) (List, error)) func(context.Context, groupRequest) (List, error) {
+// groupHandler returns the handler of GET /v1/runs, /v1/failures or /v1/kinds.
+func groupHandler[List any](s *Server, of func(Browser, context.Context, jobs.Filter, int) (List, error)) func(context.Context, groupRequest) (List, error) {
 	return func(ctx context.Context, req groupRequest) (none List, _ error) {
 		if s.cfg.Browser == nil {
 			return none, errNoBrowser
@@ -114,8 +115,8 @@ func grouped[List any](s *Server, of func(Browser, context.Context, jobs.Filter,
 	}
 }
 
-// act answers POST /v1/jobs/actions.
-func (s *Server) act(ctx context.Context, req api.ActionRequest) (a api.Action, err error) {
+// bulkAction serves POST /v1/jobs/actions.
+func (s *Server) bulkAction(ctx context.Context, req api.ActionRequest) (a api.Action, err error) {
 	if s.cfg.Browser == nil {
 		return a, errNoBrowser
 	}
@@ -152,7 +153,7 @@ func (q *actionRequest) read(p *params) error {
 	return nil
 }
 
-// getAction answers GET /v1/actions/{action}.
+// getAction serves GET /v1/actions/{action}.
 func (s *Server) getAction(ctx context.Context, req actionRequest) (api.Action, error) {
 	if s.cfg.Browser == nil {
 		return api.Action{}, errNoBrowser
@@ -160,8 +161,8 @@ func (s *Server) getAction(ctx context.Context, req actionRequest) (api.Action, 
 	return s.cfg.Browser.Action(ctx, req.id)
 }
 
-// orderQueue answers POST /v1/queue.
-func (s *Server) orderQueue(ctx context.Context, req api.QueueOrder) (api.PauseList, error) {
+// pauseQueue serves POST /v1/queue, which pauses or resumes.
+func (s *Server) pauseQueue(ctx context.Context, req api.QueueOrder) (api.PauseList, error) {
 	if s.cfg.Browser == nil {
 		return api.PauseList{}, errNoBrowser
 	}
@@ -169,7 +170,7 @@ func (s *Server) orderQueue(ctx context.Context, req api.QueueOrder) (api.PauseL
 	if err = cmp.Or(err, jobs.CheckKind("body", cmp.Or(req.Kind, jobs.ChainKind)), jobs.CheckReason("body", req.Reason)); err != nil {
 		return api.PauseList{}, err
 	}
-	caller, _ := auth.CallerOf(ctx) // nobody has a name without tokens
+	caller, _ := auth.CallerOf(ctx) // unnamed on a node without tokens
 	all, err := s.cfg.Browser.SetPause(ctx, jobs.Pause{ID: id, Kind: req.Kind, By: caller.Name, Reason: req.Reason}, *req.Pause)
 	s.auditLog.action(ctx, map[bool]string{true: "pause", false: "resume"}[*req.Pause], strings.TrimSpace("queue "+req.Kind), err)
 	return api.PauseList{Pauses: wire.PausesOf(all)}, err

@@ -110,7 +110,7 @@ func (s *Server) leasedFile(w http.ResponseWriter, r *http.Request) error {
 
 // serveFile answers with a content, or the part of it that is asked for.
 func serveFile(w http.ResponseWriter, r *http.Request, f *jobs.File) {
-	describeFile(w.Header(), f)
+	setFileHeaders(w.Header(), f)
 	if !oneRange(r.Header.Values("Range"), f.Size) {
 		r.Header.Del("Range") // which may always be ignored
 	}

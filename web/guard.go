@@ -31,19 +31,19 @@ func (s *Server) checkHost(r *http.Request) error {
 // unlimited reports whether requests from addr have no limits.
 func (s *Server) unlimited(addr netip.Addr) bool { return s.open && addr.IsLoopback() }
 
-// guard calls h for the roles in may, and within the limits of each caller.
+// guard wraps h so that only the roles in may can call it, within each caller's rate limits.
 func (s *Server) guard(may auth.Role, h http.Handler) http.Handler {
 	keeper := s.cfg.Keeper
-	asks := keeper != nil && may != anyone && (may&^auth.Peer == 0 || keeper.Tokens())
+	needsAuth := keeper != nil && may != anyone && (may&^auth.Peer == 0 || keeper.Tokens())
 	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
 		addr := addrOf(r)
-		if !asks && s.unlimited(addr) {
+		if !needsAuth && s.unlimited(addr) {
 			h.ServeHTTP(w, r)
 			return nil
 		}
 		now := time.Now()
 		a := &admission{Context: r.Context(), addr: addr}
-		if !asks {
+		if !needsAuth {
 			if may != peers {
 				a.accounts[0] = s.account(addr, now)
 			}

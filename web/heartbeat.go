@@ -8,10 +8,10 @@ import (
 	"workmanager/web/api"
 )
 
-// maxHeartbeatBody has room for the running jobs that api.RunHeartbeat allows.
+// maxHeartbeatBody fits the longest api.RunHeartbeat.Running.
 const maxHeartbeatBody = 2 << 20
 
-// heartbeat answers POST /v1/runs/heartbeat. Like the jobs of the run, it belongs to the caller.
+// heartbeat serves POST /v1/runs/heartbeat. The caller owns the invocation.
 func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
 	if s.cfg.Browser == nil {
 		return api.RunControl{}, errNoBrowser

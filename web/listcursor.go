@@ -13,10 +13,10 @@ import (
 	"workmanager/web/api"
 )
 
-// A cursor of GET /v1/jobs is a position in one node's database; at the other node it would
-// skip and repeat jobs. So in a pair a cursor ends in ".NODE", and that node serves the page.
+// A cursor of GET /v1/jobs is a position in one node's database; the peer would skip and repeat
+// jobs. In a pair, a cursor therefore ends in ".NODE", and the named node serves the page.
 
-// Pair reads state that only the other node has. *sync.Engine implements it.
+// Pair reads state that only the peer has. *sync.Engine implements Pair.
 type Pair interface {
 	Paired() bool
 	Query(ctx context.Context, topic, arg string) (io.ReadCloser, error)
@@ -26,7 +26,7 @@ type Pair interface {
 // pageTopic is the peer query for a page of jobs. Its argument is the client's URL query.
 const pageTopic = "jobs"
 
-// listJobs answers GET /v1/jobs.
+// listJobs serves GET /v1/jobs.
 func (s *Server) listJobs(ctx context.Context, req listRequest) (list api.JobList, err error) {
 	_, node, _ := strings.Cut(req.after, ".")
 	if node == "" || node == s.cfg.Node || s.cfg.Pair == nil || !s.cfg.Pair.Paired() {
@@ -37,7 +37,7 @@ func (s *Server) listJobs(ctx context.Context, req listRequest) (list api.JobLis
 		return list, err
 	}
 	if err == nil {
-		defer body.Close() //nolint:errcheck // it was only read
+		defer body.Close() //nolint:errcheck // read-only
 		err = json.NewDecoder(body).Decode(&list)
 	}
 	if err != nil {

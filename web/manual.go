@@ -22,8 +22,8 @@ import (
 //go:embed docs/*.md docs/*.svg
 var manualFiles embed.FS
 
-// manualLayout takes a page's title, the list of pages and the page's body. Its links are
-// relative, so that they work behind a proxy.
+// manualLayout is a format string for the title, the navigation and the body of a page. Links
+// are relative so that they work behind a proxy.
 const manualLayout = `<!doctype html>
 <html lang="en">
 <head>
@@ -48,7 +48,7 @@ const manualLayout = `<!doctype html>
 </html>
 `
 
-// manualPage serves a page of the manual, or one of its pictures.
+// manualPage serves a page or image of the manual.
 func (s *Server) manualPage(w http.ResponseWriter, r *http.Request) error {
 	all, err := manual()
 	if err != nil {
@@ -63,7 +63,7 @@ func (s *Server) manualPage(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// manual returns the documents by name. It renders them on first use, not at every command's start.
+// manual returns the documents by name. Rendering is lazy to keep startup fast.
 var manual = sync.OnceValues(func() (map[string]document, error) {
 	files, err := manualFiles.ReadDir("docs")
 	if err != nil {
@@ -77,7 +77,7 @@ var manual = sync.OnceValues(func() (map[string]document, error) {
 		}
 		name, isPage := strings.CutSuffix(f.Name(), ".md")
 		if !isPage {
-			all[name] = picture(text)
+			all[name] = svgDocument(text)
 			continue
 		}
 		title, _, _ := strings.Cut(strings.TrimPrefix(string(text), "# "), "\n")
@@ -99,8 +99,8 @@ func manualLinks(files []fs.DirEntry, current string) string {
 	return b.String()
 }
 
-// renderMarkdown drops raw HTML. Headings get the anchors that GitHub gives them, so a link
-// works in both places.
+// renderMarkdown converts text to HTML, dropping raw HTML. Heading anchors match GitHub's, so
+// links work in both places.
 func renderMarkdown(text []byte) []byte {
 	notInAnchor := regexp.MustCompile(`[^a-z0-9 _-]`)
 	parser := blackfriday.New(blackfriday.WithExtensions(blackfriday.NoIntraEmphasis | blackfriday.Tables | blackfriday.FencedCode))
@@ -119,8 +119,8 @@ func renderMarkdown(text []byte) []byte {
 	return b.Bytes()
 }
 
-// picture returns an SVG file with a policy that allows only its own style element.
-func picture(svg []byte) document {
+// svgDocument returns an SVG with a content security policy that allows only its style element.
+func svgDocument(svg []byte) document {
 	_, style, _ := bytes.Cut(svg, []byte("<style>"))
 	style, _, _ = bytes.Cut(style, []byte("</style>"))
 	sum := sha256.Sum256(style)

@@ -42,8 +42,7 @@ func wholeDigits(s string) (string, bool) {
 	return sign + digits + strings.Repeat("0", zeros), true
 }
 
-// parseWhole parses an integer parameter: what parseInteger accepts, or a decimal number
-// whose value is whole.
+// parseWhole is like parseInteger, but also accepts a decimal number with a whole value.
 func parseWhole(s string) (int64, bool) {
 	if n, ok := parseInteger(s); ok {
 		return n, true

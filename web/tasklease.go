@@ -24,10 +24,10 @@ import (
 // anyWork is the route that leases jobs of any kind.
 const anyWork = "POST /v1/work"
 
-// leasePath is where the ticket of a lease stands.
+// leasePath is the prefix of URLs that contain a lease ticket.
 const leasePath = "/v1/leases/"
 
-// lease reads how long a worker may have a job without a word: a Go duration or seconds.
+// lease reads the lease duration: a Go duration or seconds.
 func (p *params) lease() time.Duration {
 	v, ok := p.get("lease")
 	if !ok {
@@ -43,8 +43,7 @@ func (p *params) lease() time.Duration {
 	return d
 }
 
-// parseDuration reads a Go duration or seconds. One that is longer than any that is allowed
-// is cut.
+// parseDuration parses a Go duration or a number of seconds.
 func parseDuration(v string) (time.Duration, bool) {
 	d, err := time.ParseDuration(v)
 	if err == nil {
@@ -54,7 +53,8 @@ func parseDuration(v string) (time.Duration, bool) {
 	return durationOf(secs), err == nil && !math.IsNaN(secs)
 }
 
-// durationOf returns so many seconds, cut to twice what any job may have.
+// durationOf converts seconds to a Duration. It clamps the value outside the valid range, so
+// that range checks still fail but the conversion cannot overflow.
 func durationOf(secs float64) time.Duration {
 	return time.Duration(min(max(secs, -1), 2*jobs.MaxTimeout.Seconds()) * float64(time.Second))
 }
@@ -63,17 +63,16 @@ func errDuration(name, v string) error {
 	return jobs.Invalid("query", name, "type_error.duration", "value is not a duration: %q; give seconds, or a number with a unit such as 90s or 10m", jobs.Clip(v))
 }
 
-// maxWorkerBytes bounds the name that a worker gives itself.
+// maxWorkerBytes is the maximum length of a worker's name.
 const maxWorkerBytes = 100
 
-// worker reads the name of the worker that asks: by default that of its token, or its
-// address.
+// worker reads the worker's name, which defaults to the token's name or the remote address.
 func (p *params) worker() string {
 	v, _ := p.get("worker")
 	if len(v) > maxWorkerBytes || strings.IndexFunc(v, func(r rune) bool { return r <= ' ' || r > '~' }) >= 0 {
 		p.wrong.add(jobs.Invalid("query", "worker", "value_error.str", "%q is not 1 to %d visible ASCII characters", jobs.Clip(v), maxWorkerBytes))
 	}
-	if v != "" && !jobs.Enrolled(p.r.Context()) { // which has the name of its credential
+	if v != "" && !jobs.Enrolled(p.r.Context()) { // an enrolled worker cannot choose its name
 		return v
 	}
 	if c, known := auth.CallerOf(p.r.Context()); known && c.Name != "" {
@@ -94,9 +93,9 @@ func (p *params) unconfined() string {
 	return v
 }
 
-// leaseAny answers POST /v1/work: the next job of any kind, or of that of the query. Who
-// takes such jobs runs programs that their submitters chose, so they are the caller's own, by
-// its token, or for an enrolled worker those of registered programs.
+// leaseAny serves POST /v1/work, where the kind is optional. Such a worker executes programs
+// chosen by the submitter, so the route requires tokens: a client gets only its own jobs, and an
+// enrolled worker only jobs of registered programs.
 func (s *Server) leaseAny(w http.ResponseWriter, r *http.Request) error {
 	if s.open {
 		return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so anybody who reaches it could choose what its workers run: start it with --keys, or take jobs of one kind (POST /v1/work/KIND) and run a command of your own for them")
@@ -104,16 +103,15 @@ func (s *Server) leaseAny(w http.ResponseWriter, r *http.Request) error {
 	return s.leaseTask(w, r)
 }
 
-// leaseTask answers POST /v1/work/{kind}: the next job of that kind, its input as the
-// body.
+// leaseTask serves POST /v1/work/{kind}. The response body is the job's input.
 func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	tasks, err := s.tasks()
 	if err != nil {
 		return err
 	}
 	p := params{r: r, limits: &s.cfg.Limits}
-	// A client gets its own jobs only, also where clients may read those of others: their
-	// arguments are not to reach its programs.
+	// A client leases only its own jobs, even with Config.Shared: other clients' arguments must not
+	// reach its programs.
 	owner := jobs.OwnerOf(r.Context())
 	if owner != "" {
 		r = r.WithContext(jobs.WithView(r.Context(), owner))
@@ -152,46 +150,46 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
-	taken := false
-	defer func() { // after a panic too
-		if !taken {
-			s.handBack(r.Context(), l)
+	delivered := false
+	defer func() { // also runs on panic
+		if !delivered {
+			s.releaseLease(r.Context(), l)
 		}
 	}()
 	if err != nil {
 		return err
 	}
 	f, err := tasks.Input(r.Context(), l.Job.ID)
-	if jobs.CodeOf(err) == jobs.CodeNotCompleted { // it has ended just now: an earlier worker was late, or it was cancelled
-		taken = true
+	if jobs.CodeOf(err) == jobs.CodeNotCompleted { // just cancelled, or completed by a previous worker's late report
+		delivered = true
 		return s.leaseTask(w, r)
 	}
 	if err != nil {
 		return err
 	}
-	defer f.Body.Close() //nolint:errcheck // it was only read
+	defer f.Body.Close() //nolint:errcheck // read-only
 	h := w.Header()
 	h.Set(api.HeaderJob, l.Job.ID.String())
 	h.Set(api.HeaderLease, l.Ticket)
 	h.Set(api.HeaderLeaseSeconds, seconds(q.TTL))
 	h.Set(api.HeaderAttempt, strconv.Itoa(l.Task.Attempt))
 	if l.Task.Name != "" {
-		h.Set(api.HeaderName, visible(l.Task.Name))
+		h.Set(api.HeaderName, headerValue(l.Task.Name))
 	}
-	taken = sendFile(w, r, &f)
+	delivered = sendFile(w, r, &f)
 	return nil
 }
 
 func seconds(d time.Duration) string { return strconv.FormatFloat(d.Seconds(), 'f', -1, 64) }
 
-// handBackTimeout bounds how long the job of a client that has gone is given back.
-const handBackTimeout = 5 * time.Second
+// releaseTimeout bounds releaseLease, which outlives the request.
+const releaseTimeout = 5 * time.Second
 
-// handBack gives a job to others whose worker did not get it whole.
-func (s *Server) handBack(ctx context.Context, l *jobs.TaskLease) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handBackTimeout)
+// releaseLease requeues a job whose worker did not receive the whole input.
+func (s *Server) releaseLease(ctx context.Context, l *jobs.TaskLease) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	if _, err := s.tell(ctx, jobs.TaskReport{Ticket: l.Ticket, Back: true}); err != nil {
+	if _, err := s.reportTask(ctx, jobs.TaskReport{Ticket: l.Ticket, Back: true}); err != nil {
 		s.log.Debug("a job was not handed back, its lease ends by itself", "job", l.Job.ID, "err", err)
 	}
 }
@@ -204,7 +202,7 @@ func (q *leaseRequest) read(p *params) error {
 	return nil
 }
 
-// getLease answers GET /v1/leases/{lease}.
+// getLease serves GET /v1/leases/{lease}.
 func (s *Server) getLease(ctx context.Context, req leaseRequest) (api.LeasedJob, error) {
 	tasks, err := s.tasks()
 	if err != nil {
@@ -218,12 +216,11 @@ func (s *Server) getLease(ctx context.Context, req leaseRequest) (api.LeasedJob,
 	return api.LeasedJob{Job: leasedJob(&l), Action: json.RawMessage(l.Task.Action), Needs: needsOf(l.Task.Needs), LeaseSeconds: left.Seconds()}, nil
 }
 
-// leasedJob is the job of a lease as the API shows it.
 func leasedJob(l *jobs.TaskLease) api.Job {
 	return wire.JobOf(jobs.View{Job: l.Job, Leased: true, Worker: l.Task.Worker, Task: &l.Task})
 }
 
-// completeTask answers PUT /v1/leases/{lease}: the body is the output.
+// completeTask serves PUT /v1/leases/{lease}. The request body is the output.
 func (s *Server) completeTask(w http.ResponseWriter, r *http.Request) error {
 	tasks, err := s.tasks()
 	if err != nil {
@@ -244,26 +241,26 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request) error {
 		return refuse(err)
 	}
 	defer b.Close()
-	held, err := tasks.ReceiveOutput(r.Context(), r.PathValue("lease"), b)
+	blob, err := tasks.ReceiveOutput(r.Context(), r.PathValue("lease"), b)
 	if err != nil {
 		return refuse(err)
 	}
-	defer held.Release()
+	defer blob.Release()
 	if err := s.recheck(r); err != nil {
 		return err
 	}
-	out, err := s.tell(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: held, Type: outputType(r), Timing: timings.At(0)})
+	out, err := s.reportTask(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: blob, Type: outputType(r), Timing: timings.At(0)})
 	if err != nil {
 		return refuse(err)
 	}
 	return s.replyTask(w, r, out, nil)
 }
 
-// maxMediaBytes bounds the media type of an output.
+// maxMediaBytes is the maximum length of an output's media type.
 const maxMediaBytes = 255
 
-// outputType returns the media type of the body, "" if there is none to rely on: curl
-// sends that of a form where it is not told another.
+// outputType returns the body's media type, or "" if it is invalid or is curl's default,
+// application/x-www-form-urlencoded.
 func outputType(r *http.Request) string {
 	v := r.Header.Get("Content-Type")
 	media, params, err := mime.ParseMediaType(v)
@@ -276,8 +273,8 @@ func outputType(r *http.Request) string {
 	return v
 }
 
-// tell passes on what a worker says of one job.
-func (s *Server) tell(ctx context.Context, report jobs.TaskReport) (jobs.Outcome, error) {
+// reportTask submits a single report.
+func (s *Server) reportTask(ctx context.Context, report jobs.TaskReport) (jobs.Outcome, error) {
 	out, err := s.cfg.Tasks.Report(ctx, []jobs.TaskReport{report})
 	if err != nil {
 		return jobs.Outcome{}, err
@@ -285,7 +282,7 @@ func (s *Server) tell(ctx context.Context, report jobs.TaskReport) (jobs.Outcome
 	return out[0], out[0].Err
 }
 
-// replyTask answers a report of a worker with the job as it is now.
+// replyTask responds to a report with the updated job.
 func (s *Server) replyTask(w http.ResponseWriter, r *http.Request, out jobs.Outcome, err error) error {
 	if err != nil {
 		return err
@@ -295,10 +292,10 @@ func (s *Server) replyTask(w http.ResponseWriter, r *http.Request, out jobs.Outc
 	return s.reply(w, r, &job)
 }
 
-// maxRenewal bounds the body that renews a lease.
+// maxRenewal is the maximum size of a renewal's body.
 const maxRenewal = 4 << 10
 
-// renewTask answers POST /v1/leases/{lease}. The body is empty or an api.Renewal.
+// renewTask serves POST /v1/leases/{lease}. The body is empty or an api.Renewal.
 func (s *Server) renewTask(w http.ResponseWriter, r *http.Request) error {
 	tasks, err := s.tasks()
 	if err != nil {
@@ -315,7 +312,7 @@ func (s *Server) renewTask(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	done := -1.0 // not known
+	done := -1.0 // unknown
 	if len(bytes.TrimSpace(text)) > 0 {
 		var req api.Renewal
 		if err := unmarshal(text, &req); err != nil && !p.wrong.add(err) {
@@ -339,8 +336,8 @@ func (s *Server) renewTask(w http.ResponseWriter, r *http.Request) error {
 	return s.reply(w, r, &job)
 }
 
-// endTask answers DELETE /v1/leases/{lease}: the job has no output, or is handed back. The
-// body is the end of what the program said.
+// endTask serves DELETE /v1/leases/{lease}, which reports a failed attempt or releases the
+// lease. The request body is the program's stderr.
 func (s *Server) endTask(w http.ResponseWriter, r *http.Request) error {
 	if _, err := s.tasks(); err != nil {
 		return err
@@ -358,7 +355,7 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	tail, err := s.messages(w, r)
+	tail, err := s.readStderr(w, r)
 	if err != nil {
 		return err
 	}
@@ -366,28 +363,28 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request) error {
 	if report.Error = reason; !back && strings.TrimSpace(reason) == "" {
 		report.Error = lastLine(tail)
 	}
-	out, err := s.tell(r.Context(), report)
+	out, err := s.reportTask(r.Context(), report)
 	return s.replyTask(w, r, out, err)
 }
 
-// putMessages answers PUT /v1/leases/{lease}/stderr.
-func (s *Server) putMessages(w http.ResponseWriter, r *http.Request) error {
+// putStderr serves PUT /v1/leases/{lease}/stderr.
+func (s *Server) putStderr(w http.ResponseWriter, r *http.Request) error {
 	if _, err := s.tasks(); err != nil {
 		return err
 	}
-	tail, err := s.messages(w, r)
+	tail, err := s.readStderr(w, r)
 	if err != nil {
 		return err
 	}
-	if _, err := s.tell(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Stderr: append([]byte{}, tail...)}); err != nil {
+	if _, err := s.reportTask(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Stderr: append([]byte{}, tail...)}); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
 
-// messages reads a body and returns its end.
-func (s *Server) messages(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+// readStderr returns the last jobs.MaxStderrBytes of the request body.
+func (s *Server) readStderr(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	if err := upload.CheckEncoding(r); err != nil {
 		return nil, err
 	}
@@ -397,10 +394,10 @@ func (s *Server) messages(w http.ResponseWriter, r *http.Request) ([]byte, error
 	}
 	defer b.Close()
 	var tail []byte
-	piece := make([]byte, 16<<10)
+	buf := make([]byte, 16<<10)
 	for {
-		n, err := b.Read(piece)
-		if tail = append(tail, piece[:n]...); len(tail) > 2*jobs.MaxStderrBytes {
+		n, err := b.Read(buf)
+		if tail = append(tail, buf[:n]...); len(tail) > 2*jobs.MaxStderrBytes {
 			tail = append(tail[:0], tail[len(tail)-jobs.MaxStderrBytes:]...)
 		}
 		if errors.Is(err, io.EOF) {
@@ -412,11 +409,11 @@ func (s *Server) messages(w http.ResponseWriter, r *http.Request) ([]byte, error
 	}
 }
 
-// lastLine is the reason of a failure whose worker gives none.
-func lastLine(said []byte) string {
-	said = bytes.TrimSpace(said)
-	if len(said) == 0 {
+// lastLine returns the last line of stderr, the default reason for a failure.
+func lastLine(stderr []byte) string {
+	stderr = bytes.TrimSpace(stderr)
+	if len(stderr) == 0 {
 		return "the worker gave no reason"
 	}
-	return string(bytes.ToValidUTF8(bytes.TrimSpace(said[bytes.LastIndexByte(said, '\n')+1:]), []byte("\uFFFD")))
+	return string(bytes.ToValidUTF8(bytes.TrimSpace(stderr[bytes.LastIndexByte(stderr, '\n')+1:]), []byte("\uFFFD")))
 }

@@ -12,13 +12,13 @@ import (
 	"workmanager/web/wire"
 )
 
+// Limits of POST /v1/leases.
 const (
-	// maxReports bounds the lines of POST /v1/leases, and maxReportsBytes all of them.
 	maxReports      = 1000
 	maxReportsBytes = 16 << 20
 )
 
-// leaseJob answers POST /v1/jobs/{id}/lease.
+// leaseJob serves POST /v1/jobs/{id}/lease.
 func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request) error {
 	tasks, err := s.tasks()
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request) error {
 	return s.reply(w, r, &job)
 }
 
-// reportTasks answers POST /v1/leases: what a worker says of many jobs at once.
+// reportTasks serves POST /v1/leases, a batch of reports in NDJSON.
 func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 	tasks, err := s.tasks()
 	if err != nil {
@@ -65,35 +65,35 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer body.Close()
-	var answers []reportLine
+	var parsed []reportLine
 	defer func() {
-		for _, t := range answers {
+		for _, t := range parsed {
 			if t.Output != nil {
 				t.Output.Release()
 			}
 		}
 	}()
 	lines := bufio.NewScanner(body)
-	lines.Buffer(make([]byte, 0, 64<<10), maxReportsBytes+1) // so that the body reaches its limit first
+	lines.Buffer(make([]byte, 0, 64<<10), maxReportsBytes+1) // +1 so that the body's limit applies first
 	for line := int64(1); lines.Scan(); line++ {
 		text := lines.Bytes()
-		if blanks(text, 0) == len(text) { // it counts but is not answered, as in any batch
+		if blanks(text, 0) == len(text) { // blank lines are counted but get no response
 			continue
 		}
-		if len(answers) == maxReports {
+		if len(parsed) == maxReports {
 			return upload.TooLarge("there are more than %d lines, which is the limit; send the rest in another request", maxReports)
 		}
 		l := reportLine{line: line}
 		l.err = s.readReport(r, text, &l)
-		l.Timing = timings.At(len(answers))
-		answers = append(answers, l)
+		l.Timing = timings.At(len(parsed))
+		parsed = append(parsed, l)
 	}
 	if err := lines.Err(); err != nil {
 		return err
 	}
-	s.adopt(r.Context(), answers)
+	s.adoptFiles(r.Context(), parsed)
 	var reports []jobs.TaskReport
-	for _, l := range answers {
+	for _, l := range parsed {
 		if l.err == nil {
 			reports = append(reports, l.TaskReport)
 		}
@@ -109,7 +109,7 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 	}
 	w.Header()["Content-Type"] = headerNDJSON
 	var out []byte
-	for _, l := range answers {
+	for _, l := range parsed {
 		if l.err != nil {
 			out = s.appendError(out, l.line, l.err)
 			continue
@@ -124,20 +124,21 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
 		}
 		done = done[1:]
 	}
-	_, _ = w.Write(out) // a client that has gone sends them again
+	_, _ = w.Write(out) // a disconnected client resends its reports
 	return nil
 }
 
 // reportLine is a line of POST /v1/leases.
 type reportLine struct {
 	jobs.TaskReport
-	file string // in the inbox, that has the output
+	file string // name of the output file in the node's inbox
 	line int64
 	err  error
 }
 
-// adopt takes the files that lines name, all at once: they are hashed side by side.
-func (s *Server) adopt(ctx context.Context, lines []reportLine) {
+// adoptFiles takes over the inbox files named in lines. A single call lets the store hash the
+// files in parallel.
+func (s *Server) adoptFiles(ctx context.Context, lines []reportLine) {
 	var named []*reportLine
 	var names []string
 	for i, l := range lines {
@@ -154,20 +155,20 @@ func (s *Server) adopt(ctx context.Context, lines []reportLine) {
 	}
 }
 
-// readReport reads one line into t, and stores an output that stands in it.
+// readReport parses a line into t and stores its inline output, if any.
 func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 	var in api.WorkReport
 	if err := unmarshal(line, &in); err != nil {
 		return explainLine(line, err)
 	}
 	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr}
-	says := 0
-	for _, said := range []bool{in.Output != nil, in.File != "", in.Delivered != nil, in.Back, in.Error != ""} {
-		if said {
-			says++
+	fields := 0
+	for _, isSet := range []bool{in.Output != nil, in.File != "", in.Delivered != nil, in.Back, in.Error != ""} {
+		if isSet {
+			fields++
 		}
 	}
-	if says != 1 {
+	if fields != 1 {
 		return jobs.Invalid("body", "output", "value_error.missing", "a report has either an output, which may be empty, or an error, or back")
 	}
 	var err error

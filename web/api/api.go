@@ -17,12 +17,12 @@ const (
 	HeaderWarning          = "Workmanager-Warning"   // the request succeeded, but probably not as intended
 	HeaderRequestID        = "Workmanager-Request-Id"
 
-	// Of a leased job, and of one that was waited for.
-	HeaderJob          = "Workmanager-Job"           // its ID
-	HeaderLease        = "Workmanager-Lease"         // the ticket: whoever has it may report on the job
-	HeaderLeaseSeconds = "Workmanager-Lease-Seconds" // how long the lease lasts without a word of the worker
+	// Headers of responses that lease or wait for a job.
+	HeaderJob          = "Workmanager-Job"           // the job's ID
+	HeaderLease        = "Workmanager-Lease"         // the ticket, which authorizes reports on the job
+	HeaderLeaseSeconds = "Workmanager-Lease-Seconds" // lease duration
 	HeaderName         = "Workmanager-Name"          // the job's name, percent-encoded
-	HeaderAttempt      = "Workmanager-Attempt"       // 1 for the first worker that tries it
+	HeaderAttempt      = "Workmanager-Attempt"       // attempt number, starting at 1
 
 	// HeaderTiming, in a report, is when the program started and how long it ran.
 	HeaderTiming = "Workmanager-Timing"
@@ -34,7 +34,7 @@ const (
 	MediaNDJSON  = "application/x-ndjson"
 )
 
-// Instant is t as a field that may be missing: nil for the zero time.
+// Instant converts t for an optional field: the zero time becomes nil.
 func Instant(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
@@ -64,19 +64,19 @@ type SubmitJob struct {
 	// keeps fewer.
 	Checkpoints int `json:"checkpoints,omitempty" validate:"min=0,max=1000"`
 
-	// Kind makes it a job of users' own work, whose input is Data. It has no iterations
-	// and no checkpoints, and alone has what follows.
+	// Kind makes this a program job, with Data as its input and no Iterations or Checkpoints. The
+	// fields below apply only to program jobs.
 	Kind    string            `json:"kind,omitempty"`
 	Name    string            `json:"name,omitempty"`
 	Args    []any             `json:"args,omitempty"` // strings, or {"base64":"..."} for bytes that are not UTF-8
 	Env     map[string]string `json:"env,omitempty"`
-	Retries *int              `json:"retries,omitempty"` // how often a failure is tried again
-	Program string            `json:"program,omitempty"` // its name, or the path of the file that it is; else that of the kind
+	Retries *int              `json:"retries,omitempty"` // retries after a failure
+	Program string            `json:"program,omitempty"` // a name, or a path in Files; defaults to Kind
 	Files   []JobFile         `json:"files,omitempty"`
-	Cores   *int              `json:"cores,omitempty"`   // that the program uses; 1 if nobody says
-	Memory  *int64            `json:"memory,omitempty"`  // bytes that it needs
-	Timeout *float64          `json:"timeout,omitempty"` // seconds that one try may take
-	Arch    string            `json:"arch,omitempty"`    // of the machine, as Go names it; "" any
+	Cores   *int              `json:"cores,omitempty"`   // defaults to 1
+	Memory  *int64            `json:"memory,omitempty"`  // bytes
+	Timeout *float64          `json:"timeout,omitempty"` // seconds per attempt
+	Arch    string            `json:"arch,omitempty"`    // a GOARCH; "" for any
 
 	// For lists and downloads; see jobs.Tags.
 	Run        string `json:"run,omitempty"`
@@ -84,19 +84,19 @@ type SubmitJob struct {
 	OutputName string `json:"output_name,omitempty"`
 }
 
-// JobFile is a file that comes along with a job, and was uploaded before it.
+// JobFile attaches a previously uploaded file to a job.
 type JobFile struct {
-	Path       string `json:"path"`   // below the folder in which the program starts
+	Path       string `json:"path"`   // relative to the program's working directory
 	SHA512     string `json:"sha512"` // 128 hexadecimal digits
 	Executable bool   `json:"executable,omitempty"`
 }
 
-// Needs is what a job needs of the machine that does it.
+// Needs holds a job's resource requirements.
 type Needs struct {
 	Cores   int     `json:"cores"`
-	Memory  int64   `json:"memory,omitempty"`  // bytes; 0 if nobody knows
-	Timeout float64 `json:"timeout,omitempty"` // seconds that one try may take; 0 for ever
-	Arch    string  `json:"arch,omitempty"`    // as Go names it; "" any
+	Memory  int64   `json:"memory,omitempty"`  // bytes; 0 if unknown
+	Timeout float64 `json:"timeout,omitempty"` // seconds per attempt; 0 for no limit
+	Arch    string  `json:"arch,omitempty"`    // a GOARCH; "" for any
 }
 
 // Job is a job as its owner sees it.
@@ -124,82 +124,82 @@ type Job struct {
 	CreatedAt        time.Time  `json:"created_at"`
 	FinishedAt       *time.Time `json:"finished_at,omitempty"`
 
-	// Of a job of a kind only. Its iterations are 1, and its value is the SHA-512 of its
-	// output.
+	// The fields below apply only to program jobs, whose Iterations is 1 and whose Value is the
+	// output's SHA-512.
 	Kind            string   `json:"kind,omitempty"`
 	Name            string   `json:"name,omitempty"`
-	Progress        float64  `json:"progress,omitempty"` // from 0 to 1, as its worker says; done is a whole number
+	Progress        float64  `json:"progress,omitempty"` // 0 to 1, as reported by the worker
 	InputBytes      *int64   `json:"input_bytes,omitempty"`
 	OutputBytes     *int64   `json:"output_bytes,omitempty"`     // when completed
-	OutputType      string   `json:"output_type,omitempty"`      // media type, as its worker says
-	OutputExpired   bool     `json:"output_expired,omitempty"`   // the output is not kept any more
-	OutputDelivered bool     `json:"output_delivered,omitempty"` // it went to its --out file, and was never kept
-	LocalOnly       bool     `json:"local_only,omitempty"`       // only the "workmanager run" that submitted it can execute it
+	OutputType      string   `json:"output_type,omitempty"`      // media type, as reported by the worker
+	OutputExpired   bool     `json:"output_expired,omitempty"`   // the output has been deleted
+	OutputDelivered bool     `json:"output_delivered,omitempty"` // written to the --out file; the node has no copy
+	LocalOnly       bool     `json:"local_only,omitempty"`       // only the submitting "workmanager run" can execute the job
 	Run             string   `json:"run,omitempty"`
 	Labels          []string `json:"labels,omitempty"`
-	Retries         int      `json:"retries,omitempty"`     // how often a failure is tried again
-	RunSeconds      float64  `json:"run_seconds,omitempty"` // of the present or the last run
-	ExitCode        *int     `json:"exit_code,omitempty"`   // of the last run
-	Signal          string   `json:"signal,omitempty"`      // that has ended it
+	Retries         int      `json:"retries,omitempty"`     // retries allowed after a failure
+	RunSeconds      float64  `json:"run_seconds,omitempty"` // duration of the current or last attempt
+	ExitCode        *int     `json:"exit_code,omitempty"`   // of the last attempt
+	Signal          string   `json:"signal,omitempty"`      // the signal that ended the last attempt
 	JobDetails
-	Arriving     bool   `json:"arriving,omitempty"`      // its input or output is still on its way to this node
-	ArrivingFrom string `json:"arriving_from,omitempty"` // from that one
-	Lost         bool   `json:"lost,omitempty"`          // it has failed since no disk has its input or output any more
-	Tries        []Try  `json:"tries,omitempty"`         // the latest runs that have ended, the oldest first
+	Arriving     bool   `json:"arriving,omitempty"`      // the input or output is still being replicated to this node
+	ArrivingFrom string `json:"arriving_from,omitempty"` // the node that has the blob
+	Lost         bool   `json:"lost,omitempty"`          // failed because no copy of the input or output is left
+	Tries        []Try  `json:"tries,omitempty"`         // the latest finished attempts, oldest first
 }
 
-// Try is one run of a job of a kind at a worker.
+// Try is an attempt to execute a program job.
 type Try struct {
 	ExitCode *int      `json:"exit_code,omitempty"`
 	At       time.Time `json:"at"`
 	Seconds  float64   `json:"seconds"`
 	Worker   string    `json:"worker,omitempty"`
-	Error    string    `json:"error,omitempty"` // why it gave no output
+	Error    string    `json:"error,omitempty"` // why the attempt failed
 }
 
-// Renewal is the body that renews the lease of a job of a kind. It may be missing.
+// Renewal is the optional body of POST /v1/leases/{lease}.
 type Renewal struct {
 	Done *float64 `json:"done,omitempty"` // from 0 to 1
 }
 
-// WorkReport is what a worker says of one of its jobs: a line of POST /v1/leases. It has
-// either an output, or an error, or back.
+// WorkReport is a line of POST /v1/leases: the result of an attempt. Exactly one of Output,
+// File, Delivered, Error and Back is set.
 type WorkReport struct {
 	Lease  string  `json:"lease"`
-	Output *[]byte `json:"output,omitempty"` // base64; "" is an empty one
-	File   string  `json:"file,omitempty"`   // or the name of a file with it, see Tasks.Adopt of package web
+	Output *[]byte `json:"output,omitempty"` // base64; "" is an empty output
+	File   string  `json:"file,omitempty"`   // name of the output file in the node's inbox; see web.Tasks.Adopt
 	Type   string  `json:"type,omitempty"`   // media type of the output
 	Error  string  `json:"error,omitempty"`
-	Final  bool    `json:"final,omitempty"`  // no other try can help
-	Back   bool    `json:"back,omitempty"`   // others get the job
-	Stderr []byte  `json:"stderr,omitempty"` // base64 of the end of what the program said
+	Final  bool    `json:"final,omitempty"`  // fail without retrying
+	Back   bool    `json:"back,omitempty"`   // release the lease without counting a failure
+	Stderr []byte  `json:"stderr,omitempty"` // the end of stderr, in base64
 
-	// Delivered, instead of an output, describes one that the worker has put in its final place.
+	// Delivered describes an output that the worker has already written to its destination.
 	Delivered *DeliveredOutput `json:"delivered,omitempty"`
 }
 
-// DeliveredOutput is an output of which the node keeps no copy.
+// DeliveredOutput identifies an output that the node does not store.
 type DeliveredOutput struct {
 	SHA512 string `json:"sha512"`
 	Bytes  int64  `json:"bytes"`
 }
 
-// Drop names completed jobs whose outputs are not needed any more.
+// Drop lists completed jobs whose outputs should be deleted.
 type Drop struct {
 	IDs []string `json:"ids"`
 }
 
-// Dropped says how many of them had one.
+// Dropped is the number of outputs deleted.
 type Dropped struct {
 	Dropped int `json:"dropped"`
 }
 
-// LeasedJob is a job in the hands of a worker, and what it is to do.
+// LeasedJob is a leased job and its action.
 type LeasedJob struct {
 	Job          Job             `json:"job"`
 	Action       json.RawMessage `json:"action"` // kind, program, args, env, and the SHA-512 of the input and of each file
 	Needs        Needs           `json:"needs"`
-	LeaseSeconds float64         `json:"lease_seconds"` // how long the lease still lasts
+	LeaseSeconds float64         `json:"lease_seconds"` // time until the lease expires
 }
 
 // Checkpoint is a place in a job's chain: the value after so many iterations.
@@ -222,7 +222,7 @@ type BatchLine struct {
 	State      string   `json:"state,omitempty"`
 	Durability string   `json:"durability,omitempty"`
 	Existed    bool     `json:"existed,omitempty"` // the key named this job before
-	Lease      string   `json:"lease,omitempty"`   // of a job that its submitter does
+	Lease      string   `json:"lease,omitempty"`   // the ticket, if the submitter requested a lease
 	Error      *Problem `json:"error,omitempty"`
 }
 
@@ -231,7 +231,7 @@ type JobList struct {
 	Jobs   []Job   `json:"jobs"`
 	Cursor string  `json:"cursor"`
 	More   bool    `json:"more"`
-	Apart  string  `json:"apart,omitempty"`  // why jobs of the other node may not be among them
+	Apart  string  `json:"apart,omitempty"`  // why the peer's jobs may be missing
 	Totals *Totals `json:"totals,omitempty"` // of the filter without its state, on the first page of a list with a filter or an order
 }
 
@@ -324,12 +324,12 @@ type Status struct {
 	Plain    Forecast `json:"-"`
 	Failures Failures `json:"failures"`
 
-	// Kinds has the jobs of users' own kinds, which the figures above do not count. A
-	// client gets none. Content is there once there is an input or output.
+	// Kinds counts program jobs, which the counts above exclude. Clients do not get Kinds. Content
+	// is set once a blob has been stored.
 	Kinds   []KindStatus   `json:"kinds,omitempty"`
 	Pauses  []Pause        `json:"pauses,omitempty"`
 	Content *ContentStatus `json:"content,omitempty"`
-	// AllKinds is the sum of Kinds. It names none, so clients get it too.
+	// AllKinds is the sum of Kinds. It names no kind, so clients get it too.
 	AllKinds KindTotals `json:"all_kinds,omitzero"`
 	// Unconfined lists why registered programs run without a sandbox. It is empty if none do.
 	Unconfined []Unconfined `json:"unconfined,omitempty"`
@@ -385,20 +385,20 @@ type PeerStatus struct {
 	UnderReplicated int64   `json:"under_replicated"`   // at most so many rows are here and not there
 	LagSeconds      float64 `json:"lag_seconds"`        // so old is the oldest of them; not counted beyond 20 s
 	Behind          int64   `json:"behind"`             // at most so many rows are there and not here
-	BehindSeconds   float64 `json:"behind_seconds"`     // so long ago the oldest of them was there; not counted beyond 20 s
+	BehindSeconds   float64 `json:"behind_seconds"`     // age of the oldest missing row, capped at 20 s
 	Refilling       bool    `json:"refilling"`          // all of its rows are being read anew
 	Complete        bool    `json:"complete"`           // all that it had was read since our start
 	PeerComplete    bool    `json:"peer_complete"`      // it has read all that we had
 	SkewSeconds     float64 `json:"clock_skew_seconds"` // its clock less ours
 
-	Arriving            int64   `json:"arriving,omitempty"`         // jobs whose input or output is there and not here
-	ArrivingSeconds     float64 `json:"arriving_seconds,omitempty"` // for so long the oldest of them waits
-	ArrivingError       string  `json:"arriving_error,omitempty"`   // why the last transfer has failed
-	PeerArriving        int64   `json:"peer_arriving,omitempty"`    // the same the other way
+	Arriving            int64   `json:"arriving,omitempty"`         // jobs whose input or output is not yet replicated from the peer
+	ArrivingSeconds     float64 `json:"arriving_seconds,omitempty"` // how long the oldest such job has waited
+	ArrivingError       string  `json:"arriving_error,omitempty"`   // why the last transfer failed
+	PeerArriving        int64   `json:"peer_arriving,omitempty"`    // like Arriving, but to the peer
 	PeerArrivingSeconds float64 `json:"peer_arriving_seconds,omitempty"`
 
-	InStep    bool   `json:"in_step"`               // every row of both nodes is on two disks: either may be touched
-	NotInStep string `json:"not_in_step,omitempty"` // why not
+	InStep    bool   `json:"in_step"`               // every row is on both disks, so either node may be stopped
+	NotInStep string `json:"not_in_step,omitempty"` // why InStep is false
 
 	Floor    *time.Time    `json:"floor,omitempty"` // below it no ended job is kept
 	Compare  CompareStatus `json:"compare"`
@@ -490,26 +490,26 @@ type FleetStatus struct {
 	Decisions      []FleetDecision `json:"decisions,omitempty"` // for operators, the newest first
 	Programs       *FleetPrograms  `json:"programs,omitempty"`  // for operators, while such jobs are open
 
-	// PausePublic makes Totals keep Paused, which quotes nothing of the cloud. It is not sent.
+	// PausePublic makes Totals keep Paused, because it does not quote the cloud provider.
 	PausePublic bool `json:"-"`
 }
 
-// FleetPrograms is the open jobs of registered programs at the last decision.
+// FleetPrograms describes the open jobs of registered programs at the last decision.
 type FleetPrograms struct {
 	Kinds          []FleetKind `json:"kinds"`
-	MachineSeconds float64     `json:"machine_seconds"` // still to be paid, with boots and idle time
-	Dollars        *float64    `json:"dollars"`         // for those; null unknown
+	MachineSeconds float64     `json:"machine_seconds"` // instance time still needed, including boot and idle time
+	Dollars        *float64    `json:"dollars"`         // price of MachineSeconds; null if unknown
 }
 
-// FleetKind is the open jobs of one kind.
+// FleetKind describes the open jobs of one kind.
 type FleetKind struct {
 	Kind       string  `json:"kind"`
 	Queued     int64   `json:"queued"`
 	Running    int64   `json:"running"`
-	RunSeconds float64 `json:"run_seconds"`     // that a queued job counts
-	Measured   bool    `json:"measured"`        // a run has ended
+	RunSeconds float64 `json:"run_seconds"`     // expected duration of a queued job
+	Measured   bool    `json:"measured"`        // RunSeconds is based on a finished attempt
 	Unfit      int64   `json:"unfit,omitempty"` // queued jobs for which nothing is launched
-	Why        string  `json:"why,omitempty"`   // not
+	Why        string  `json:"why,omitempty"`   // the reason for Unfit
 }
 
 // Instance is one machine of the fleet.
@@ -603,7 +603,7 @@ const (
 	ReasonReadOnly = "read_only"   // new jobs are refused for want of room
 	ReasonPeerDown = "peer_down"   // new jobs are on this node's disk only
 	ReasonCatchUp  = "catching_up" // not all that the peer has is here, or the other way round
-	ReasonRefused  = "refused"     // the peer does not talk to this node
+	ReasonRefused  = "refused"     // the peer rejects this node
 )
 
 // Names of the events of GET /v1/events. The first one, you, carries a You, a
@@ -618,7 +618,7 @@ const (
 	EventGone     = "gone"
 )
 
-// Progress is the progress of the leased jobs of a node. More says that it has others.
+// Progress is the progress of a node's leased jobs. More is set if the list is truncated.
 type Progress struct {
 	Jobs []JobProgress `json:"jobs"`
 	More bool          `json:"more"`

@@ -2,14 +2,14 @@ package api
 
 import "time"
 
-// AuditLog has the actions of operators, logins, enrolments and rejected requests of a
-// node since its start, the newest first.
+// AuditLog lists operator actions, logins, enrolments and rejected requests since the node
+// started, newest first.
 type AuditLog struct {
 	Entries []AuditEntry `json:"entries"`
-	LeftOut int64        `json:"left_out"` // rejected requests above the rate of the log
+	LeftOut int64        `json:"left_out"` // rejected requests omitted by the log's rate limit
 }
 
-// AuditEntry is one line of it. It never has data of a job, nor a token.
+// AuditEntry is an entry in the audit log. Entries never contain job data or tokens.
 type AuditEntry struct {
 	At      time.Time `json:"at"`
 	Who     string    `json:"who"`            // name of the token, the worker or the node; "" if not known
@@ -17,7 +17,7 @@ type AuditEntry struct {
 	Address string    `json:"address"`        // of the caller; "" on loopback without authentication
 	Action  string    `json:"action"`         // cancel, purge, retry, drain, terminate, pause, resume, quarantine, lift, register, unregister, login, enrol, call
 	Target  string    `json:"target"`         // the job, instance, worker or route
-	Kind    string    `json:"kind,omitempty"` // of the job, if it is no chain
+	Kind    string    `json:"kind,omitempty"` // set for a program job
 	Outcome string    `json:"outcome"`        // done, or the code of the error
 	Reason  string    `json:"reason,omitempty"`
 }

@@ -2,40 +2,40 @@ package api
 
 import "time"
 
-// Totals is how many jobs there are in each state.
+// Totals counts jobs by state.
 type Totals struct {
 	Queued    int64 `json:"queued"`
 	Leased    int64 `json:"leased"`
 	Completed int64 `json:"completed"`
 	Failed    int64 `json:"failed"`
 	Cancelled int64 `json:"cancelled"`
-	AtLeast   bool  `json:"at_least,omitempty"` // counting has stopped
+	AtLeast   bool  `json:"at_least,omitempty"` // the counts are lower bounds
 
 	Unsubmitted int64 `json:"unsubmitted,omitempty"` // the part of Queued that active runs have yet to submit
 	Growing     bool  `json:"growing,omitempty"`     // an active run is still reading its inputs
 }
 
-// JobContent is the input or the output of a job.
+// JobContent describes a job's input or output.
 type JobContent struct {
 	Name      string     `json:"name,omitempty"`
 	Bytes     int64      `json:"bytes"`
-	Type      string     `json:"type,omitempty"` // as its first bytes look
+	Type      string     `json:"type,omitempty"` // media type, detected from the first bytes
 	KeptUntil *time.Time `json:"kept_until,omitempty"`
 }
 
-// JobDetails is what GET /v1/jobs/{id}?details=true adds to a job of a kind.
+// JobDetails holds the fields that GET /v1/jobs/{id}?details=true adds to a program job.
 type JobDetails struct {
 	Command    []string    `json:"command,omitempty"`
 	Env        []string    `json:"env,omitempty"`   // names only
-	Files      []string    `json:"files,omitempty"` // that came along
+	Files      []string    `json:"files,omitempty"` // paths of the attached files
 	Input      *JobContent `json:"input,omitempty"`
 	Output     *JobContent `json:"output,omitempty"`
 	StderrTail string      `json:"stderr_tail,omitempty"`
 	ErrorKey   string      `json:"error_key,omitempty"`
-	Cost       float64     `json:"cost,omitempty"` // dollars of its runs, where the fleet's price is known
+	Cost       float64     `json:"cost,omitempty"` // dollars for all attempts, if the fleet's price is known
 
-	Stdin string `json:"stdin,omitempty"` // the source of the program's stdin; "" if it had none
-	Dir   string `json:"dir,omitempty"`   // the directory of the job's run
+	Stdin string `json:"stdin,omitempty"` // the source of the program's stdin; "" for none
+	Dir   string `json:"dir,omitempty"`   // the run's working directory
 }
 
 // The sources of a program's stdin.
@@ -45,10 +45,10 @@ const (
 	StdinUnknown = "unknown"
 )
 
-// Run is the jobs of one command.
+// Run summarizes the jobs of one "workmanager run" command.
 type Run struct {
-	Run         string     `json:"run"`  // as filters take it
-	Name        string     `json:"name"` // without what follows its '~'
+	Run         string     `json:"run"`  // the full identifier, for filters
+	Name        string     `json:"name"` // Run without its "~" suffix
 	Owner       string     `json:"owner,omitempty"`
 	Kinds       []string   `json:"kinds"`
 	Totals      Totals     `json:"totals"`
@@ -57,11 +57,11 @@ type Run struct {
 	FinishedAt  *time.Time `json:"finished_at,omitempty"`
 	LeftSeconds float64    `json:"left_seconds,omitempty"`
 	Active      *ActiveRun `json:"active,omitempty"`
-	LocalOnly   bool       `json:"local_only,omitempty"` // no worker could take its latest failed jobs
+	LocalOnly   bool       `json:"local_only,omitempty"` // no worker could lease the latest failed jobs
 }
 
-// ActiveRun is the progress of a run whose process sends heartbeats. Unlike Totals, it excludes
-// jobs of earlier invocations that the process does not need.
+// ActiveRun is the progress reported by a run's heartbeats. Unlike Totals, ActiveRun excludes
+// jobs left over from earlier invocations.
 type ActiveRun struct {
 	Total   int64 `json:"total"`
 	Growing bool  `json:"growing,omitempty"`
@@ -70,62 +70,62 @@ type ActiveRun struct {
 	Slots   int   `json:"slots"`
 }
 
-// RunList is the answer of GET /v1/runs: those that go on, and then the latest.
+// RunList is the response of GET /v1/runs: active runs, then the most recent.
 type RunList struct {
 	Runs   []Run       `json:"runs"`
 	More   bool        `json:"more"`
-	Owners []OwnerJobs `json:"owners"` // of the jobs of kinds that match, with or without a run
+	Owners []OwnerJobs `json:"owners"` // matching program jobs, including jobs outside any run
 }
 
-// OwnerJobs is the jobs of one client.
+// OwnerJobs counts a client's jobs.
 type OwnerJobs struct {
 	Owner  string `json:"owner"`
 	Totals Totals `json:"totals"`
 }
 
-// The verdicts on a Failure.
+// The likely causes of a Failure.
 const (
-	VerdictFiles   = "files"   // most have failed alike at two workers: a retry will not help
-	VerdictMachine = "machine" // all have failed at one worker, while others succeed
+	VerdictFiles   = "files"   // most jobs failed the same way on two workers, so a retry will not help
+	VerdictMachine = "machine" // all jobs failed on one worker, while other workers succeed
 )
 
-// Failure is the jobs that have failed with one error.
+// Failure is a group of jobs that failed with the same error.
 type Failure struct {
 	ErrorKey  string    `json:"error_key"` // the error, with {} for the job's name and # for long numbers
 	Jobs      int64     `json:"jobs"`
 	Kinds     []string  `json:"kinds"`
-	Workers   []string  `json:"workers"` // of the latest
+	Workers   []string  `json:"workers"` // workers of the latest jobs
 	FirstAt   time.Time `json:"first_at"`
 	LastAt    time.Time `json:"last_at"`
 	Verdict   string    `json:"verdict,omitempty"`
-	LocalOnly bool      `json:"local_only,omitempty"` // no worker could take the latest
+	LocalOnly bool      `json:"local_only,omitempty"` // no worker could lease the latest jobs
 }
 
-// FailureList is the answer of GET /v1/failures, the most frequent first.
+// FailureList is the response of GET /v1/failures, most frequent first.
 type FailureList struct {
 	Failures []Failure `json:"failures"`
 	More     bool      `json:"more"`
 }
 
-// Kind is the jobs of one kind that the caller sees.
+// Kind summarizes the jobs visible to the caller, for a single kind.
 type Kind struct {
 	Kind        string    `json:"kind"`
-	Program     string    `json:"program,omitempty"` // NAME@VERSION that is registered for it
+	Program     string    `json:"program,omitempty"` // the registered NAME@VERSION
 	Totals      Totals    `json:"totals"`
-	Workers     []string  `json:"workers"`     // that offer it
-	RunSeconds  []float64 `json:"run_seconds"` // of the latest that have completed, ascending
+	Workers     []string  `json:"workers"`     // workers that request this kind
+	RunSeconds  []float64 `json:"run_seconds"` // durations of the latest completed jobs, ascending
 	LeftSeconds float64   `json:"left_seconds,omitempty"`
-	Cost        float64   `json:"cost,omitempty"` // dollars of a run, where the fleet's price is known
+	Cost        float64   `json:"cost,omitempty"` // dollars per attempt, if the fleet's price is known
 	Paused      bool      `json:"paused,omitempty"`
 }
 
-// KindList is the answer of GET /v1/kinds, the largest first and chains last.
+// KindList is the response of GET /v1/kinds, largest first and hash jobs last.
 type KindList struct {
 	Kinds []Kind `json:"kinds"`
 	More  bool   `json:"more"`
 }
 
-// JobFilter is the parameters of GET /v1/jobs that choose jobs.
+// JobFilter holds the filter parameters of GET /v1/jobs.
 type JobFilter struct {
 	State     string   `json:"state,omitempty"`
 	Kind      string   `json:"kind,omitempty"`
@@ -136,38 +136,38 @@ type JobFilter struct {
 	Search    string   `json:"q,omitempty"`
 	Error     string   `json:"error,omitempty"`
 	ErrorKeys []string `json:"error_key,omitempty"`
-	Since     string   `json:"since,omitempty"` // an instant of RFC 3339, or a duration before now
+	Since     string   `json:"since,omitempty"` // an RFC 3339 time, or a duration before now
 }
 
-// What a bulk action does.
+// The values of ActionRequest.Do.
 const (
 	DoRetry  = "retry"
 	DoCancel = "cancel"
 	DoPurge  = "purge"
 )
 
-// ActionRequest is the body of POST /v1/jobs/actions. It has IDs or a filter.
+// ActionRequest is the body of POST /v1/jobs/actions. Set either IDs or Filter.
 type ActionRequest struct {
 	Do     string     `json:"do" validate:"oneof=retry cancel purge"`
 	IDs    []string   `json:"ids,omitempty" validate:"max=10000"`
 	Filter *JobFilter `json:"filter,omitempty"`
-	Expect *int64     `json:"expect,omitempty"`  // it is refused if there are more jobs
-	DryRun bool       `json:"dry_run,omitempty"` // only count them
+	Expect *int64     `json:"expect,omitempty"`  // reject the action if more jobs match
+	DryRun bool       `json:"dry_run,omitempty"` // only count the matching jobs
 }
 
-// Action is how far a bulk action is.
+// Action is the progress of a bulk action.
 type Action struct {
 	ID      string `json:"id,omitempty"`
 	Do      string `json:"do"`
 	Jobs    int64  `json:"jobs"`
 	Changed int64  `json:"changed"`
 	Skipped int64  `json:"skipped"`
-	Why     string `json:"why,omitempty"` // the first was skipped
+	Why     string `json:"why,omitempty"` // why the first skipped job was skipped
 	Ended   bool   `json:"ended"`
-	Error   string `json:"error,omitempty"` // that has ended it early
+	Error   string `json:"error,omitempty"` // the error that stopped the action early
 
-	Runs        int   `json:"runs,omitempty"`        // active runs that it stops
-	Unsubmitted int64 `json:"unsubmitted,omitempty"` // their inputs that have no job
+	Runs        int   `json:"runs,omitempty"`        // active runs stopped by the action
+	Unsubmitted int64 `json:"unsubmitted,omitempty"` // the stopped runs' inputs that have no job yet
 }
 
 // QueueOrder is the body of POST /v1/queue.
@@ -177,15 +177,15 @@ type QueueOrder struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// Pause is an operator's order that no worker gets jobs.
+// Pause is an operator's pause. Paused jobs are not leased.
 type Pause struct {
-	Kind   string    `json:"kind,omitempty"` // all if there is none
+	Kind   string    `json:"kind,omitempty"` // "" pauses the whole queue
 	By     string    `json:"by,omitempty"`
 	Reason string    `json:"reason,omitempty"`
 	At     time.Time `json:"at"`
 }
 
-// PauseList is the answer of POST /v1/queue: the pauses in force.
+// PauseList is the response of POST /v1/queue: the active pauses.
 type PauseList struct {
 	Pauses []Pause `json:"pauses"`
 }

@@ -4,32 +4,32 @@ import "time"
 
 // Registration is the body of PUT /v1/programs/{kind}.
 type Registration struct {
-	Command []string  `json:"command"`         // the first word is one of Files, or a program that workers have
-	Files   []JobFile `json:"files,omitempty"` // uploaded before
+	Command []string  `json:"command"`         // the program (in Files, or installed on the workers) and its fixed arguments
+	Files   []JobFile `json:"files,omitempty"` // must be uploaded first
 	Needs
-	Expect float64 `json:"expect,omitempty"` // seconds of a run, until one has ended
+	Expect float64 `json:"expect,omitempty"` // expected duration in seconds, until an attempt has finished
 }
 
-// Program is one registered version of a program. Clients do not see its command, its files
-// and who added it.
+// Program is a registered version of a program. Command, Files and AddedBy are hidden from
+// clients.
 type Program struct {
 	Kind    string    `json:"kind"` // NAME@VERSION
 	Name    string    `json:"name"`
 	Version string    `json:"version"`
-	Default bool      `json:"default"` // jobs get it that name no version
+	Default bool      `json:"default"` // used by jobs that name no version
 	Command []string  `json:"command,omitempty"`
 	Files   []JobFile `json:"files,omitempty"`
-	Bytes   int64     `json:"bytes"` // of all files
+	Bytes   int64     `json:"bytes"` // total size of Files
 	Needs
 	Expect  float64   `json:"expect,omitempty"`
 	AddedAt time.Time `json:"added_at"`
 	AddedBy string    `json:"added_by,omitempty"`
 }
 
-// ProgramList is registered versions, the oldest first.
+// ProgramList lists registered versions, oldest first.
 type ProgramList struct {
 	Programs []Program `json:"programs"`
 }
 
-// ValueAlarms returns the Alarms that are about the values of hash jobs.
+// ValueAlarms returns the number of Alarms caused by conflicting hash values.
 func (s *Status) ValueAlarms() int64 { return s.Alarms - int64(len(s.ProgramConflicts)) }

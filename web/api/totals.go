@@ -1,7 +1,7 @@
 package api
 
-// PausedForNow replaces the reason of a pause for clients, since it may quote the
-// cloud.
+// PausedForNow replaces the reason for a pause in a client's view, since the reason may quote
+// the cloud provider. "workmanager doctor" matches this text, so it must not change.
 const PausedForNow = "it cannot for now, and tries again by itself"
 
 // Totals returns the fleet for a client: the number of instances, their cost and what

@@ -6,46 +6,46 @@ import (
 	"workmanager/jobs"
 )
 
-// base64Decoder decodes padded standard base64 piece by piece into a Data. Data that is
-// not base64 is rejected only at the end, because a later member of the same name may
-// replace it. Line breaks are no base64 here.
+// base64Decoder incrementally decodes padded standard base64, without line breaks, into a Data.
+// Invalid input is reported only at the end of the request, because a later "data" member may
+// replace the value.
 type base64Decoder struct {
-	data  *Data
-	carry [4]byte // a group begun
-	nc    int
-	ended bool // padding was read
-	out   *[Small]byte
+	data     *Data
+	carry    [4]byte // an incomplete group
+	carryLen int
+	ended    bool // padding was read
+	out      *[Small]byte
 }
 
 func (d *base64Decoder) begin() {
-	d.nc, d.ended = 0, false
+	d.carryLen, d.ended = 0, false
 	d.data.begin(false)
 }
 
-// reject marks the data as not base64.
+// reject marks the data as invalid base64.
 func (d *base64Decoder) reject() {
 	d.data.bad = errBase64
-	d.nc = 0
+	d.carryLen = 0
 }
 
 var errBase64 = jobs.Invalid("body", "data", "value_error.base64",
 	"value is not a string of standard base64 with padding (RFC 4648, section 4)")
 
-// write takes a piece; ok is false if it is no base64. The error, for data
-// over the limit, ends the request.
+// write decodes the next chunk. ok is false for invalid base64. An error, such as exceeding the
+// size limit, ends the request.
 func (d *base64Decoder) write(p []byte) (ok bool, err error) {
 	if d.data.bad != nil {
 		return false, nil
 	}
-	for d.nc > 0 && len(p) > 0 {
+	for d.carryLen > 0 && len(p) > 0 {
 		if p[0] < 0x20 {
 			d.reject()
 			return false, nil
 		}
-		d.carry[d.nc] = p[0]
+		d.carry[d.carryLen] = p[0]
 		p = p[1:]
-		if d.nc++; d.nc == 4 {
-			d.nc = 0
+		if d.carryLen++; d.carryLen == 4 {
+			d.carryLen = 0
 			if ok, err := d.groups(d.carry[:]); !ok || err != nil {
 				return ok, err
 			}
@@ -54,7 +54,7 @@ func (d *base64Decoder) write(p []byte) (ok bool, err error) {
 	whole := len(p) &^ 3
 	rest := p[whole:]
 	for p = p[:whole]; len(p) > 0; {
-		n := min(len(p), Small) // decodes to 3/4 of it
+		n := min(len(p), Small) // decodes to at most 3/4 of d.out
 		if ok, err := d.groups(p[:n]); !ok || err != nil {
 			return ok, err
 		}
@@ -65,8 +65,8 @@ func (d *base64Decoder) write(p []byte) (ok bool, err error) {
 			d.reject()
 			return false, nil
 		}
-		d.carry[d.nc] = c
-		d.nc++
+		d.carry[d.carryLen] = c
+		d.carryLen++
 	}
 	return true, nil
 }
@@ -87,12 +87,12 @@ func (d *base64Decoder) groups(p []byte) (bool, error) {
 
 // finish is called at the end of the string.
 func (d *base64Decoder) finish() {
-	if d.nc != 0 && d.data.bad == nil {
+	if d.carryLen != 0 && d.data.bad == nil {
 		d.reject()
 	}
 }
 
-// release gives the decoder's memory back.
+// release returns the decoder's buffer to the pool.
 func (d *base64Decoder) release() {
 	if d.out != nil {
 		smallBuffers.Put(d.out)
@@ -100,8 +100,8 @@ func (d *base64Decoder) release() {
 	}
 }
 
-// DecodeBase64 decodes whole groups of four characters into dst. Unlike the standard
-// library it accepts no line breaks.
+// DecodeBase64 decodes whole groups of four characters into dst. Unlike encoding/base64, it
+// rejects line breaks.
 func DecodeBase64(dst, src []byte) (n int, ok bool) {
 	want := len(src) / 4 * 3
 	if src[len(src)-1] == '=' {
@@ -111,5 +111,5 @@ func DecodeBase64(dst, src []byte) (n int, ok bool) {
 		}
 	}
 	n, err := base64.StdEncoding.Decode(dst, src)
-	return n, err == nil && n == want // the library skips line breaks, so n is less
+	return n, err == nil && n == want // Decode skips line breaks, which makes n smaller
 }

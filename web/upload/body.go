@@ -1,7 +1,6 @@
-// Package upload reads the body of a request that brings data: of any size, in
-// any form that PUT /enqueue takes, through a small buffer. It keeps the length
-// and the SHA-512 of the data, never the data itself. Every error that it
-// returns is a *jobs.Error, for the sender.
+// Package upload streams request bodies of any size through small buffers, in every encoding
+// that PUT /enqueue accepts. A hash job's data is hashed and discarded; a program job's input is
+// passed to a Store. Errors are *jobs.Error values meant for the client.
 package upload
 
 import (
@@ -17,25 +16,25 @@ import (
 	"workmanager/jobs"
 )
 
-// Limits on the time and the memory of one body.
+// Time and memory limits per body.
 const (
-	// Idle is how long a body may pause. One that falls this far behind Rate ends
-	// as well, so a client that drips bytes cannot hold a connection for ever.
+	// Idle is the longest stall allowed. A body also times out when it falls this far behind Rate,
+	// so a very slow client cannot hold a connection forever.
 	Idle = 30 * time.Second
-	// Rate is the least mean rate of a body, in bytes a second.
+	// Rate is the minimum average rate, in bytes per second.
 	Rate = 1 << 10
-	// DrainTimeout is the time for the rest of a body that is not wanted.
+	// DrainTimeout limits the time spent discarding an unread body.
 	DrainTimeout = 500 * time.Millisecond
 	drainBytes   = 4 << 20
-	// AnswerTimeout is the time for the answer after a body that took long.
+	// AnswerTimeout is the write timeout for the response to a slow upload.
 	AnswerTimeout = 2 * time.Minute
 
-	// deadlineStep is how fine the deadline follows the bytes.
+	// deadlineStep is the minimum interval between updates of the read deadline.
 	deadlineStep = time.Second
 
-	Small     = 4 << 10  // a body up to this is read through a small buffer
-	largeRead = 64 << 10 // a larger one through one of this size
-	// maxLarge bounds the large buffers in use: 256 MiB of them.
+	Small     = 4 << 10  // buffer size for bodies that fit
+	largeRead = 64 << 10 // buffer size for all other bodies
+	// maxLarge limits the large buffers in use to 256 MiB.
 	maxLarge = 4096
 )
 
@@ -44,77 +43,74 @@ var (
 	largeBuffers = sync.Pool{New: func() any { return new([largeRead]byte) }}
 )
 
-// Pool bounds the memory that all bodies of a server take together.
+// Pool limits the total memory used by a server's request bodies.
 type Pool struct {
 	stopping context.Context //nolint:containedctx // of the server
 	large    atomic.Int64    // large buffers in use
 }
 
-// NewPool returns a Pool whose bodies end when stopping is done, with its cause as
-// their error.
+// NewPool returns a Pool. Once stopping is done, reads fail with the context's cause.
 func NewPool(stopping context.Context) *Pool { return &Pool{stopping: stopping} }
 
-// Meter charges the bytes of a body to its sender, and returns how long to wait
-// before more is read.
+// Meter charges body bytes to the sender's rate limit. Charge returns how long to wait before
+// the next read.
 type Meter interface {
 	Charge(n int) time.Duration
 }
 
-// Body reads a request's body under its limit and its deadlines. An error other
-// than io.EOF is returned by every later Read too.
+// Body reads a request body and enforces its size limit and deadlines. Errors are sticky.
 type Body struct {
 	pool   *Pool
 	r      io.Reader
 	rc     *http.ResponseController
-	length int64         // Content-Length, -1 if not known
-	max    int64         // more bytes than this are refused
-	idle   time.Duration // the longest time without a byte
-	rate   int64         // the least mean rate, 0 for none
-	// lined: idle bounds the time that a whole line takes, not that between bytes.
-	lined bool
-	meter Meter
-	gone  <-chan struct{} // closed when the client has gone
+	length int64         // Content-Length, or -1 if unknown
+	max    int64         // size limit
+	idle   time.Duration // longest stall allowed
+	rate   int64         // minimum average rate, or 0 for none
+	// perLine makes idle the time limit for a whole line rather than for a stall.
+	perLine      bool
+	meter        Meter
+	disconnected <-chan struct{} // closed when the client disconnects
 
 	head        [256]byte // the first bytes, for Warning
 	rawFallback bool      // a urlencoded body was not a form
 
-	n       int64
-	started time.Time
-	set     time.Time     // when the deadline was set last
-	waited  time.Duration // for bytes since a line ended or began, with lined
-	undo    func() bool
-	mu      sync.Mutex // guards what follows, and setting the deadline
-	done    bool       // the connection is no longer ours
-	cut     bool       // reading is to end now
-	err     error
+	n           int64
+	started     time.Time
+	deadlineSet time.Time     // when the deadline was last set
+	waited      time.Duration // time blocked in Read since LineMoved, if perLine
+	unregister   func() bool
+	mu          sync.Mutex // guards the fields below, and deadline updates
+	closed      bool       // after Close, the deadline must not be changed
+	interrupted bool       // Interrupt was called
+	err         error
 }
 
-// Open returns the body of r, of at most max bytes. A Content-Length over max is
-// refused before anything is read. rc controls the connection and may be used
-// until the body is closed.
+// Open returns r's body, limited to max bytes. A larger Content-Length is rejected before any
+// read. The Body uses rc to set deadlines until Close.
 func (p *Pool) Open(rc *http.ResponseController, r *http.Request, max int64, meter Meter) (*Body, error) {
-	b := &Body{pool: p, r: r.Body, rc: rc, length: r.ContentLength, max: max, idle: Idle, rate: Rate, meter: meter, gone: r.Context().Done()}
+	b := &Body{pool: p, r: r.Body, rc: rc, length: r.ContentLength, max: max, idle: Idle, rate: Rate, meter: meter, disconnected: r.Context().Done()}
 	if b.length > max {
 		return nil, b.tooLarge()
 	}
 	if b.length < 0 || b.length > Small {
-		b.undo = context.AfterFunc(p.stopping, b.Interrupt)
+		b.unregister = context.AfterFunc(p.stopping, b.Interrupt)
 	}
 	return b, nil
 }
 
-// OpenLines returns the body of r as a stream of lines, each of which may take idle.
-// Its length has no limit. The caller reports each line by LineMoved.
+// OpenLines returns r's body as a stream of unlimited length in which each line must arrive
+// within idle. The caller marks line boundaries with LineMoved.
 func (p *Pool) OpenLines(rc *http.ResponseController, r *http.Request, idle time.Duration, meter Meter) *Body {
-	b := &Body{pool: p, r: r.Body, rc: rc, length: -1, max: 1 << 62, idle: idle, lined: true, meter: meter, gone: r.Context().Done()}
+	b := &Body{pool: p, r: r.Body, rc: rc, length: -1, max: 1 << 62, idle: idle, perLine: true, meter: meter, disconnected: r.Context().Done()}
 	if r.ContentLength > 0 {
 		b.length = r.ContentLength
 	}
-	b.undo = context.AfterFunc(p.stopping, b.Interrupt)
+	b.unregister = context.AfterFunc(p.stopping, b.Interrupt)
 	return b
 }
 
-// SetIdle sets how long the body may pause. It is called before the first Read.
+// SetIdle sets the longest stall allowed. Call SetIdle before the first Read.
 func (b *Body) SetIdle(d time.Duration) { b.idle = d }
 
 // Read implements io.Reader.
@@ -123,18 +119,18 @@ func (b *Body) Read(p []byte) (int, error) {
 		return 0, b.err
 	}
 	now := time.Now()
-	b.arm(now)
+	b.updateDeadline(now)
 	n, err := b.r.Read(p)
 	if b.n < int64(len(b.head)) {
 		copy(b.head[b.n:], p[:n])
 	}
 	b.n += int64(n)
-	if b.lined {
+	if b.perLine {
 		b.waited += time.Since(now)
 	}
 	if b.meter != nil && n > 0 {
 		if wait := b.meter.Charge(n); wait > 0 && err == nil && b.n <= b.max {
-			b.pause(wait)
+			b.throttle(wait)
 		}
 	}
 	switch {
@@ -149,42 +145,43 @@ func (b *Body) Read(p []byte) (int, error) {
 		}
 		return 0, io.EOF
 	case err != nil:
-		b.err = b.explain(err)
+		b.err = b.clientError(err)
 		return n, b.err
 	}
 	return n, nil
 }
 
-// pause delays the sender, who sends more than its share. The time does not
-// count against it.
-func (b *Body) pause(d time.Duration) {
+// throttle delays a sender that exceeds its rate limit. The delay does not count towards the
+// body's deadlines.
+func (b *Body) throttle(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	began := time.Now()
 	select {
 	case <-t.C:
-	case <-b.gone:
+	case <-b.disconnected:
 	case <-b.pool.stopping.Done(): // the next Read returns the error
 	}
 	spent := time.Since(began)
 	b.started = b.started.Add(spent)
-	b.set = time.Time{}
+	b.deadlineSet = time.Time{}
 }
 
-// LineMoved restarts the time of a line: one has ended, or begun.
+// LineMoved resets the line timeout at the start or end of a line.
 func (b *Body) LineMoved() { b.waited = 0 }
 
-// arm sets the read deadline: idle from now, or when the mean rate is missed.
-func (b *Body) arm(now time.Time) {
+// updateDeadline sets the read deadline to idle from now, or earlier if the body would fall
+// below the minimum rate.
+func (b *Body) updateDeadline(now time.Time) {
 	if b.started.IsZero() {
 		b.started = now
-	} else if now.Sub(b.set) < deadlineStep {
+	} else if now.Sub(b.deadlineSet) < deadlineStep {
 		return
 	}
-	b.set = now
+	b.deadlineSet = now
 	end := now.Add(b.idle)
-	if b.lined {
-		end = now.Add(b.idle - b.waited) // time not spent on waiting does not count
+	if b.perLine {
+		end = now.Add(b.idle - b.waited) // only time blocked in Read counts
 	}
 	if b.rate > 0 {
 		if due := b.started.Add(b.idle + time.Duration(b.n/b.rate)*time.Second); due.Before(end) {
@@ -193,26 +190,26 @@ func (b *Body) arm(now time.Time) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.cut {
+	if b.interrupted {
 		end = past
 	}
 	_ = b.rc.SetReadDeadline(end) // not supported in tests without a connection
 }
 
-// Close lifts the deadline, so that the wait for the answer is not cut; where
-// the body has not been read to its end, its rest gets little time. It must be
-// called before the handler returns, and may be called again.
+// Close clears the read deadline, which would otherwise cancel a long poll. If the body was not
+// read to EOF, the remainder gets DrainTimeout instead. Close must be called before the handler
+// returns, and is idempotent.
 func (b *Body) Close() {
-	if b.undo != nil {
-		b.undo()
-		b.undo = nil
+	if b.unregister != nil {
+		b.unregister()
+		b.unregister = nil
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.done {
+	if b.closed {
 		return
 	}
-	b.done = true
+	b.closed = true
 	if b.started.IsZero() {
 		return
 	}
@@ -221,31 +218,30 @@ func (b *Body) Close() {
 		end = time.Now().Add(DrainTimeout)
 	}
 	if b.n > Small && time.Since(b.started) > Idle {
-		_ = b.rc.SetWriteDeadline(time.Now().Add(AnswerTimeout)) // the one set at the start may be near
+		_ = b.rc.SetWriteDeadline(time.Now().Add(AnswerTimeout)) // the original deadline may be about to pass
 	}
 	_ = b.rc.SetReadDeadline(end) // not supported in tests without a connection
 }
 
-// Drain reads a little more of a body that is not wanted, so that its
-// connection can go on, and reports whether that was all of it.
+// Drain discards up to drainBytes so that the connection can be reused, and reports whether it
+// reached EOF.
 func (b *Body) Drain() bool {
-	b.idle, b.set, b.lined = DrainTimeout, time.Time{}, false
+	b.idle, b.deadlineSet, b.perLine = DrainTimeout, time.Time{}, false
 	_, _ = io.CopyN(io.Discard, b, drainBytes) // the error stays in b
 	return b.err == io.EOF
 }
 
-// Interrupt ends a Read that waits, and all later ones. It may be called from
-// another goroutine.
+// Interrupt makes the current and all later reads fail. Any goroutine may call Interrupt.
 func (b *Body) Interrupt() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.cut = true
-	if !b.done {
+	b.interrupted = true
+	if !b.closed {
 		_ = b.rc.SetReadDeadline(past)
 	}
 }
 
-// past is a deadline that has passed.
+// past is an expired deadline.
 var past = time.Unix(1, 0)
 
 func (b *Body) tooLarge() error {
@@ -255,15 +251,15 @@ func (b *Body) tooLarge() error {
 	return TooLarge("the body has more than %d bytes, which is the limit", b.max)
 }
 
-// explain returns the error for the sender when reading ended with err.
-func (b *Body) explain(err error) error {
+// clientError converts a read error into a message for the client.
+func (b *Body) clientError(err error) error {
 	var timeout net.Error
 	switch {
 	case errors.As(err, &timeout) && timeout.Timeout():
 		if b.pool.stopping.Err() != nil {
 			return context.Cause(b.pool.stopping)
 		}
-		if b.lined {
+		if b.perLine {
 			return jobs.Errorf(jobs.CodeTimeout, "no line ended for %v: a batch may not pause for longer, nor may a line take longer", b.idle)
 		}
 		return jobs.Errorf(jobs.CodeTimeout, "the body arrived too slowly: %d bytes in %v; it may pause for %v and must average %d bytes a second",
@@ -274,8 +270,8 @@ func (b *Body) explain(err error) error {
 	return jobs.Errorf(jobs.CodeMalformed, "the connection broke after %d bytes of the body", b.n)
 }
 
-// through calls f with memory that fits the length of the body.
-func (b *Body) through(f func(buf []byte) error) error {
+// withBuffer calls f with a pooled buffer sized for the body.
+func (b *Body) withBuffer(f func(buf []byte) error) error {
 	if b.length >= 0 && b.length <= Small {
 		buf := smallBuffers.Get().(*[Small]byte)
 		defer smallBuffers.Put(buf)

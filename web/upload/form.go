@@ -17,7 +17,7 @@ import (
 // Form is how a body encodes its data.
 type Form struct {
 	kind     formKind
-	boundary string // of a multipart form
+	boundary string // multipart boundary
 	explicit bool   // the client declared raw bytes
 }
 
@@ -26,12 +26,11 @@ type formKind uint8
 const (
 	raw formKind = iota
 	formData
-	urlEncoded // by its type; by its first bytes it may still be raw
+	urlEncoded // may turn out to be raw; see readURL
 	jsonObject
 )
 
-// FormOf returns the form of r's body, by its media type alone: parameters, such as
-// a charset, do not count.
+// FormOf returns the encoding of r's body, based on its media type and ignoring any charset.
 func FormOf(r *http.Request) (Form, error) {
 	contentType := ""
 	if v := r.Header["Content-Type"]; len(v) > 0 { // Get would make the name canonical first
@@ -60,7 +59,7 @@ func FormOf(r *http.Request) (Form, error) {
 	return Form{}, nil
 }
 
-// Raw reports whether the body is the data as it is.
+// Raw reports whether the body is the data itself.
 func (f Form) Raw() bool { return f.kind == raw }
 
 // Multipart reports whether the body is multipart/form-data.
@@ -72,11 +71,10 @@ func (f Form) HasFields() bool { return f.kind == formData || f.kind == urlEncod
 // JSON reports whether the body is a JSON object.
 func (f Form) JSON() bool { return f.kind == jsonObject }
 
-// overhead is how much a form may add to its data beside the encoding:
-// boundaries, headers, other fields, blanks.
+// overhead is the allowance for boundaries, headers, other fields and white space.
 const overhead = 1 << 20
 
-// MaxBody returns the largest body whose data may be within max bytes.
+// MaxBody returns the body size limit for data of at most max bytes.
 func (f Form) MaxBody(max int64) int64 {
 	switch f.kind {
 	case formData:
@@ -84,12 +82,12 @@ func (f Form) MaxBody(max int64) int64 {
 	case urlEncoded:
 		return 3*max + overhead
 	case jsonObject:
-		return 2*max + overhead // base64 takes 4/3, and some characters an escape
+		return 2*max + overhead // base64 takes 4/3, plus JSON escapes
 	}
 	return max
 }
 
-// CheckEncoding refuses a body that is encoded in transfer.
+// CheckEncoding rejects any Content-Encoding other than identity.
 func CheckEncoding(r *http.Request) error {
 	for _, v := range r.Header["Content-Encoding"] {
 		if v != "" && !strings.EqualFold(v, "identity") {
@@ -99,10 +97,10 @@ func CheckEncoding(r *http.Request) error {
 	return nil
 }
 
-// ReadData reads the body, whose form is f, to its end and gives its data to d.
-// The error ends the request; d.Check returns the errors of the data alone.
+// ReadData decodes the whole body into d. An error ends the request; problems with the data
+// itself are reported by d.Check.
 func (b *Body) ReadData(f Form, d *Data) error {
-	return b.through(func(buf []byte) error {
+	return b.withBuffer(func(buf []byte) error {
 		switch f.kind {
 		case formData:
 			return b.readMultipart(f.boundary, d, buf)
@@ -122,19 +120,19 @@ func (b *Body) ReadData(f Form, d *Data) error {
 	})
 }
 
-// ReadObject reads the body to its end as one JSON object.
+// ReadObject parses the whole body as a JSON object.
 func (b *Body) ReadObject(o *Object) error {
 	defer o.data.release()
-	return b.through(func(buf []byte) error { return b.pump(buf, 0, o) })
+	return b.withBuffer(func(buf []byte) error { return b.pump(buf, 0, o) })
 }
 
-// decoder takes a body piece by piece. finish is called at its end.
+// decoder consumes a body in chunks, followed by a call to finish.
 type decoder interface {
 	write(p []byte) error
 	finish() error
 }
 
-// rawData is the body that is the data.
+// rawData is the decoder for an unencoded body.
 type rawData struct{ d *Data }
 
 func (f rawData) write(p []byte) error {
@@ -146,11 +144,11 @@ func (f rawData) write(p []byte) error {
 
 func (f rawData) finish() error { return f.write(nil) }
 
-// urlPrefix starts a body that is a form, whatever its other fields are.
+// A body that starts with urlPrefix is a form, regardless of its other fields.
 const urlPrefix = "data="
 
-// readURL reads a form, or raw bytes that curl sends under the same media type. It decides
-// by as much of the body as fits into buf.
+// readURL reads a urlencoded form, or raw bytes that curl sent with the same media type. The
+// first len(buf) bytes decide which.
 func (b *Body) readURL(d *Data, buf []byte) error {
 	n, complete := 0, false
 	for n < len(buf) && !complete {
@@ -163,7 +161,7 @@ func (b *Body) readURL(d *Data, buf []byte) error {
 			return b.pump(buf, n, &urlForm{d: d})
 		}
 		complete = err == io.EOF || int64(n) == b.length
-		if n > maxFieldBytes && !bytes.ContainsRune(buf[:maxFieldBytes], '=') { // no field name is so long
+		if n > maxFieldBytes && !bytes.ContainsRune(buf[:maxFieldBytes], '=') { // too long for a field name
 			break
 		}
 	}
@@ -174,7 +172,7 @@ func (b *Body) readURL(d *Data, buf []byte) error {
 	return b.pump(buf, n, rawData{d})
 }
 
-// pump gives b to dec through buf, of which n bytes have been read already.
+// pump copies the body to dec through buf, whose first n bytes were already read.
 func (b *Body) pump(buf []byte, n int, dec decoder) error {
 	for {
 		if n > 0 {
@@ -193,8 +191,8 @@ func (b *Body) pump(buf []byte, n int, dec decoder) error {
 
 var partReaders = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, largeRead) }}
 
-// readMultipart takes the last part named data. It reads parts raw: NextPart
-// would undo a quoted-printable encoding and so change bytes.
+// readMultipart reads the last part named "data". It uses NextRawPart because NextPart would
+// decode quoted-printable and so change the bytes.
 func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 	br := partReaders.Get().(*bufio.Reader)
 	br.Reset(b)
@@ -204,14 +202,14 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 		case b.err != nil && b.err != io.EOF:
 			return b.err
 		case b.n == 0:
-			return nil // no body at all: the data is missing
+			return nil // empty body; Data.Check reports the missing data
 		}
 		return jobs.Errorf(jobs.CodeMalformed, "multipart/form-data: the body is malformed after %d bytes: a part or the closing boundary is missing", b.n)
 	}
 	parts := multipart.NewReader(br, boundary)
 	for {
 		part, err := parts.NextRawPart()
-		if err == io.EOF { // exactly: a wrapped one is a body that ends too soon
+		if err == io.EOF { // not errors.Is: a wrapped EOF means a truncated body
 			break
 		}
 		if err != nil {
@@ -247,7 +245,7 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 			}
 		}
 	}
-	for { // what follows the closing boundary counts for nothing, but must be there
+	for { // discard the epilogue, but detect a truncated body
 		if _, err := br.Discard(largeRead); err == io.EOF {
 			return nil
 		} else if err != nil {

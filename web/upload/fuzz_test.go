@@ -17,7 +17,7 @@ import (
 
 const fuzzMax = 1 << 20
 
-// open returns a body of that type, cut into pieces.
+// open returns a body with the given content type, delivered in chunks.
 func open(t *testing.T, contentType string, body, cuts []byte) (*upload.Body, upload.Form) {
 	t.Helper()
 	r := httptest.NewRequest(http.MethodPut, "/", &jobstest.Pieces{Text: body, Cuts: cuts})
@@ -48,8 +48,8 @@ func read(t *testing.T, contentType string, body, cuts []byte) (jobs.Value, erro
 	return d.V1(), err
 }
 
-// wantForm is what PUT /enqueue must make of a body, by the standard library
-// and the contract's rule. ok is false if the data cannot be read.
+// wantForm is the reference decoder for PUT /enqueue, built on the standard library. ok is false
+// if the data is invalid.
 func wantForm(contentType string, body []byte) (data []byte, ok bool) {
 	media, _, _ := strings.Cut(contentType, ";")
 	switch strings.ToLower(strings.TrimSpace(media)) {
@@ -86,7 +86,7 @@ func onlyDataAndParameters(body string) (hasData bool) {
 	return hasData
 }
 
-// wantBase64 reads a JSON string of base64; line breaks are none.
+// wantBase64 decodes a JSON string of base64 without line breaks.
 func wantBase64(raw json.RawMessage) ([]byte, bool) {
 	var s string
 	if len(raw) == 0 || raw[0] != '"' || json.Unmarshal(raw, &s) != nil || strings.ContainsAny(s, "\r\n") {
@@ -96,7 +96,7 @@ func wantBase64(raw json.RawMessage) ([]byte, bool) {
 	return data, err == nil && len(data) > 0
 }
 
-// deep reports whether a text is nested deeper than we read.
+// deep reports whether b may exceed upload.MaxDepth.
 func deep(b []byte) bool {
 	return bytes.Count(b, []byte("["))+bytes.Count(b, []byte("{")) >= upload.MaxDepth
 }
@@ -137,8 +137,7 @@ func FuzzForms(f *testing.F) {
 	})
 }
 
-// FuzzMultipart holds that where a multipart body is cut cannot matter, and
-// that a file part's bytes arrive as they are.
+// FuzzMultipart checks that a file part's bytes are unchanged, however the body is chunked.
 func FuzzMultipart(f *testing.F) {
 	f.Add([]byte("hello"), []byte("--b\r\nContent-Disposition: form-data; name=\"x\"\r\n\r\n1\r\n"), []byte{1, 9, 30})
 	f.Add([]byte("a=3Db\r\n--b-\r\n"), []byte(""), []byte{200})
@@ -203,5 +202,5 @@ func FuzzObject(f *testing.F) {
 	})
 }
 
-// sameJSON compares raw texts but for blanks at the end of a nested value.
+// sameJSON compares raw JSON, ignoring surrounding white space.
 func sameJSON(a, b string) bool { return strings.TrimSpace(a) == strings.TrimSpace(b) }

@@ -7,42 +7,42 @@ import (
 	"workmanager/jobs"
 )
 
-// Object reads one JSON object piece by piece, in memory that does not grow
-// with it: the member named data is decoded from base64 into a Data as it
-// comes, members the caller wants are kept as raw text, and the rest is only
-// checked to be JSON. It accepts what encoding/json accepts, but for nesting
-// deeper than MaxDepth; names are compared exactly, and of a repeated name the
-// last counts. A byte-order mark before the object is skipped.
+// Object is a streaming parser for a JSON object, with bounded memory. The "data" member is
+// decoded from base64 into a Data, selected members are captured as raw JSON, and the rest is
+// only validated.
+//
+// The syntax is the same as in encoding/json, except that nesting is limited to MaxDepth and a
+// leading byte order mark is skipped. Names are case-sensitive, and the last duplicate wins.
 type Object struct {
-	data base64Decoder
-	want func(name []byte) bool
-	got  func(name string, raw []byte)
+	data     base64Decoder
+	selects  func(name []byte) bool
+	onMember func(name string, raw []byte)
 
-	state  jsonState
-	stack  []byte // what is open: { or [
-	inKey  bool   // the string being read is a member's name
-	rest   string // what is left of a literal
-	marked int    // bytes of a byte-order mark that were read
-	hex    uint32 // the \u escape being read
-	nhex   int
-	name   []byte // the member's name, decoded, as far as it can matter
-	member memberKind
-	raw    []byte // the wanted member's text, of at most most bytes
-	most   int
-	err    error
+	state    jsonState
+	stack    []byte // the open brackets: { or [
+	inKey    bool   // the string being read is a member's name
+	rest     string // the unread part of true, false or null
+	bomLen   int    // bytes of the byte order mark read so far
+	hex      uint32 // the \u escape being read
+	nhex     int
+	name     []byte // the member's decoded name, truncated after maxName
+	member   memberKind
+	raw      []byte // the captured member's text, truncated after rawLimit
+	rawLimit int
+	err      error
 }
 
-// NewObject returns an Object that gives the member named data to d, and the text of
-// each other member for which want returns true to got. Both are nil for none.
-func NewObject(d *Data, want func(name []byte) bool, got func(name string, raw []byte)) *Object {
-	return &Object{data: base64Decoder{data: d}, want: want, got: got, most: maxRaw}
+// NewObject returns an Object that decodes the "data" member into d. For any other member, if
+// selects returns true, onMember is called with the raw JSON. Both functions may be nil.
+func NewObject(d *Data, selects func(name []byte) bool, onMember func(name string, raw []byte)) *Object {
+	return &Object{data: base64Decoder{data: d}, selects: selects, onMember: onMember, rawLimit: maxRaw}
 }
 
-// Keep sets how many bytes of a wanted member's text are kept. Longer text is cut, and
-// then wrong.
-func (o *Object) Keep(n int) { o.most = n }
+// Keep sets the size limit for captured members. A longer value is truncated to n+1 bytes, so
+// that the caller can detect the overflow.
+func (o *Object) Keep(n int) { o.rawLimit = n }
 
-// Parse reads a whole object that is in memory.
+// Parse parses a complete object from memory.
 func (o *Object) Parse(text []byte) error {
 	defer o.data.release()
 	if err := o.write(text); err != nil {
@@ -59,23 +59,23 @@ const (
 	memberKeep
 )
 
-// Bounds of what a scan holds in memory.
+// Limits on the parser's memory.
 const (
 	MaxDepth = 1000
 	maxName  = 64
-	maxRaw   = 2 << 10 // of a wanted member's text, unless Keep allows more
+	maxRaw   = 2 << 10 // default for Keep
 )
 
 type jsonState uint8
 
 const (
 	stTop        jsonState = iota // before the object
-	stKeyOrEnd                    // behind {
-	stKey                         // behind a comma in an object
-	stColon                       // behind a name
-	stValue                       // behind a colon, or a comma in an array
-	stValueOrEnd                  // behind [
-	stAfter                       // behind a value
+	stKeyOrEnd                    // after {
+	stKey                         // after a comma in an object
+	stColon                       // after a name
+	stValue                       // after a colon, or a comma in an array
+	stValueOrEnd                  // after [
+	stAfter                       // after a value
 	stString
 	stEscape
 	stHex
@@ -88,7 +88,7 @@ const (
 	stESign
 	stExponent
 	stLiteral
-	stEnd // behind the object
+	stEnd // after the object
 )
 
 // syntaxError is the error for text that is not a JSON object.
@@ -97,10 +97,10 @@ type syntaxError struct{ e *jobs.Error }
 func (s *syntaxError) Error() string { return s.e.Msg }
 func (s *syntaxError) Unwrap() error { return s.e }
 
-// ByteOrderMark is what many editors put before text in UTF-8.
+// ByteOrderMark is the prefix that many editors add to UTF-8 text.
 const ByteOrderMark = "\xEF\xBB\xBF"
 
-// errUTF16 is for text with zeros in it, and for the marks that begin such text.
+// errUTF16 is the error for text with zero bytes or a UTF-16 byte order mark.
 func errUTF16() error { return errSyntax("it is in UTF-16; save it as UTF-8") }
 
 func errSyntax(what string) error {
@@ -115,15 +115,15 @@ func (o *Object) finish() error {
 	return o.err
 }
 
-// write takes the next piece. After an error every further call returns it.
+// write parses the next chunk. Errors are sticky.
 func (o *Object) write(c []byte) error {
 	for i := 0; i < len(c) && o.err == nil; {
 		if o.state == stString {
-			i += o.str(c[i:])
+			i += o.scanString(c[i:])
 			continue
 		}
 		b := c[i]
-		if o.number(b) {
+		if o.scanNumber(b) {
 			i++
 			continue
 		}
@@ -133,20 +133,20 @@ func (o *Object) write(c []byte) error {
 	return o.err
 }
 
-// keep adds to the raw text of a wanted member.
-func (o *Object) keep(b ...byte) {
-	if o.member == memberKeep && len(o.raw) <= o.most {
-		o.raw = append(o.raw, b[:min(len(b), o.most+1-len(o.raw))]...)
+// capture appends to the raw text of a selected member.
+func (o *Object) capture(b ...byte) {
+	if o.member == memberKeep && len(o.raw) <= o.rawLimit {
+		o.raw = append(o.raw, b[:min(len(b), o.rawLimit+1-len(o.raw))]...)
 	}
 }
 
-// str takes bytes of a string up to its end, an escape or the piece's end, and
-// returns how many.
-func (o *Object) str(c []byte) int {
+// scanString consumes string bytes through the next quote or backslash, or to the end of c, and
+// returns the count.
+func (o *Object) scanString(c []byte) int {
 	n := 0
 	if !o.inKey && o.member == memberData && len(o.stack) == 1 {
-		// The long one: find the end of the run at memory speed. base64
-		// decoding below refuses every byte that JSON refuses in a string.
+		// Fast path for "data", which can be large. The base64 decoder rejects every byte that is
+		// invalid in a JSON string, so only the delimiters need to be found here.
 		n = bytes.IndexByte(c, '"')
 		if n < 0 {
 			n = len(c)
@@ -169,17 +169,17 @@ func (o *Object) str(c []byte) int {
 		for n < len(c) && c[n] >= 0x20 && c[n] != '"' && c[n] != '\\' {
 			n++
 		}
-		o.text(c[:n])
+		o.appendText(c[:n])
 	}
 	if n == len(c) {
 		return n
 	}
 	switch b := c[n]; b {
 	case '"':
-		o.keep(b)
+		o.capture(b)
 		o.endString()
 	case '\\':
-		o.keep(b)
+		o.capture(b)
 		o.state = stEscape
 	default:
 		o.err = errSyntax("a string contains a control character")
@@ -187,22 +187,22 @@ func (o *Object) str(c []byte) int {
 	return n + 1
 }
 
-// text takes unescaped bytes of a string that is not data.
-func (o *Object) text(b []byte) {
-	if !o.naming() {
-		o.keep(b...)
+// appendText consumes unescaped bytes of any string other than "data".
+func (o *Object) appendText(b []byte) {
+	if !o.inMemberName() {
+		o.capture(b...)
 	} else if room := maxName + 1 - len(o.name); room > 0 {
 		o.name = append(o.name, b[:min(room, len(b))]...)
 	}
 }
 
-// naming reports whether the string being read names a member of the object.
-func (o *Object) naming() bool { return o.inKey && len(o.stack) == 1 }
+// inMemberName reports whether the current string is the name of a top-level member.
+func (o *Object) inMemberName() bool { return o.inKey && len(o.stack) == 1 }
 
-// char takes one character that an escape stood for.
-func (o *Object) char(r rune) {
+// appendEscaped consumes the character that an escape sequence stands for.
+func (o *Object) appendEscaped(r rune) {
 	switch {
-	case o.naming():
+	case o.inMemberName():
 		if len(o.name) <= maxName {
 			o.name = utf8.AppendRune(o.name, r)
 		}
@@ -232,20 +232,20 @@ func (o *Object) endString() {
 	o.endValue()
 }
 
-// chooseMember sets the handling of the member whose name has been read.
+// chooseMember decides how to handle the member whose name was just read.
 func (o *Object) chooseMember() {
 	o.raw = o.raw[:0]
 	switch {
 	case string(o.name) == "data":
 		o.member = memberData
-	case o.want != nil && o.want(o.name):
+	case o.selects != nil && o.selects(o.name):
 		o.member = memberKeep
 	default:
 		o.member = memberSkip
 	}
 }
 
-// step takes one byte outside strings and numbers.
+// step consumes a byte that is not plain string content or part of a number.
 func (o *Object) step(b byte) {
 	blank := b == ' ' || b == '\t' || b == '\r' || b == '\n'
 	if b == 0 && o.state != stTop {
@@ -254,13 +254,13 @@ func (o *Object) step(b byte) {
 	}
 	switch o.state {
 	case stEscape:
-		o.keep(b)
+		o.capture(b)
 		o.escape(b)
 	case stHex:
-		o.keep(b)
+		o.capture(b)
 		o.hexDigit(b)
 	case stLiteral:
-		o.keep(b)
+		o.capture(b)
 		if b != o.rest[0] {
 			o.err = errSyntax("a literal is not true, false or null")
 			return
@@ -270,9 +270,9 @@ func (o *Object) step(b byte) {
 		}
 	case stTop:
 		switch {
-		case o.marked < len(ByteOrderMark) && b == ByteOrderMark[o.marked]:
-			o.marked++
-		case o.marked > 0 && o.marked < len(ByteOrderMark):
+		case o.bomLen < len(ByteOrderMark) && b == ByteOrderMark[o.bomLen]:
+			o.bomLen++
+		case o.bomLen > 0 && o.bomLen < len(ByteOrderMark):
 			o.err = errSyntax("it does not begin with {")
 		case blank:
 		case b == '{':
@@ -291,17 +291,17 @@ func (o *Object) step(b byte) {
 	default:
 		if len(o.stack) > 1 || o.state == stValue || o.state == stValueOrEnd {
 			if o.member == memberKeep && !(blank && len(o.raw) == 0) {
-				o.keep(b)
+				o.capture(b)
 			}
 		}
 		if !blank {
-			o.structure(b)
+			o.scanStructure(b)
 		}
 	}
 }
 
-// structure takes a byte that opens, parts or closes values.
-func (o *Object) structure(b byte) {
+// scanStructure consumes a bracket, a separator, or the first byte of a name or value.
+func (o *Object) scanStructure(b byte) {
 	switch o.state {
 	case stKeyOrEnd, stKey:
 		switch {
@@ -326,9 +326,9 @@ func (o *Object) structure(b byte) {
 			o.pop()
 			return
 		}
-		o.value(b)
+		o.beginValue(b)
 	case stValue:
-		o.value(b)
+		o.beginValue(b)
 	case stAfter:
 		top := o.stack[len(o.stack)-1]
 		switch {
@@ -344,8 +344,8 @@ func (o *Object) structure(b byte) {
 	}
 }
 
-// value takes the first byte of a value.
-func (o *Object) value(b byte) {
+// beginValue consumes the first byte of a value.
+func (o *Object) beginValue(b byte) {
 	if o.member == memberData && len(o.stack) == 1 {
 		o.data.begin()
 		if b != '"' {
@@ -396,31 +396,31 @@ func (o *Object) pop() {
 	o.endValue()
 }
 
-// endValue is called behind every value; one of the object itself is handed on.
+// endValue is called after every value, and passes a captured top-level member to onMember.
 func (o *Object) endValue() {
 	o.state = stAfter
 	if len(o.stack) == 1 && o.member == memberKeep {
-		o.got(string(o.name), o.raw)
+		o.onMember(string(o.name), o.raw)
 		o.member = memberSkip
 	}
 }
 
-// escape takes the byte behind a backslash.
+// escape consumes the byte after a backslash.
 func (o *Object) escape(b byte) {
 	o.state = stString
 	switch b {
 	case '"', '\\', '/':
-		o.char(rune(b))
+		o.appendEscaped(rune(b))
 	case 'b':
-		o.char('\b')
+		o.appendEscaped('\b')
 	case 'f':
-		o.char('\f')
+		o.appendEscaped('\f')
 	case 'n':
-		o.char('\n')
+		o.appendEscaped('\n')
 	case 'r':
-		o.char('\r')
+		o.appendEscaped('\r')
 	case 't':
-		o.char('\t')
+		o.appendEscaped('\t')
 	case 'u':
 		o.state, o.hex, o.nhex = stHex, 0, 0
 	default:
@@ -437,13 +437,13 @@ func (o *Object) hexDigit(b byte) {
 	o.hex = o.hex<<4 | uint32(d)
 	if o.nhex++; o.nhex == 4 {
 		o.state = stString
-		o.char(rune(o.hex)) // half a pair becomes U+FFFD: no name of ours has any
+		o.appendEscaped(rune(o.hex)) // a surrogate becomes U+FFFD; no known name has one
 	}
 }
 
-// number takes b if a number is being read and goes on with it, or ends the
-// number and leaves b.
-func (o *Object) number(b byte) bool {
+// scanNumber reports whether it consumed b as part of a number. If b ends the number, the caller
+// must still process b.
+func (o *Object) scanNumber(b byte) bool {
 	digit := b >= '0' && b <= '9'
 	next := o.state
 	switch o.state {
@@ -497,7 +497,7 @@ func (o *Object) number(b byte) bool {
 	default:
 		return false
 	}
-	o.keep(b)
+	o.capture(b)
 	o.state = next
 	return true
 }

@@ -10,7 +10,7 @@ import (
 	"workmanager/web/api"
 )
 
-// JobOf turns a view into its wire form.
+// JobOf converts a view to its API form.
 func JobOf(v jobs.View) api.Job {
 	j := api.Job{
 		ID:               v.ID.String(),
@@ -29,7 +29,7 @@ func JobOf(v jobs.View) api.Job {
 		ResumedFrom:      v.ResumedFrom,
 		Attempts:         v.Attempts,
 		Worker:           v.Worker,
-		Node:             cmp.Or(v.Home, v.Origin), // a job of a kind has no home
+		Node:             cmp.Or(v.Home, v.Origin), // a program job has no home
 		Pulled:           v.Pulled,
 		Purged:           v.Purged,
 		CreatedAt:        v.CreatedAt.UTC(),
@@ -47,7 +47,7 @@ func JobOf(v jobs.View) api.Job {
 	return j
 }
 
-// addTask adds what a job of a kind has besides its row.
+// addTask fills in the fields specific to a program job.
 func addTask(j *api.Job, v jobs.View) {
 	j.Kind, j.Done, j.Lost = v.Kind, 0, v.Missing
 	j.Arriving, j.ArrivingFrom = v.Arriving != "", v.Arriving
@@ -60,12 +60,12 @@ func addTask(j *api.Job, v jobs.View) {
 	}
 	j.Name, j.Progress, j.OutputExpired = t.Name, t.Done, t.Expired
 	j.OutputDelivered, j.LocalOnly = t.Delivered, t.IsLocalOnly()
-	j.InputBytes, j.Attempts = &t.Input.Size, uint32(t.Attempt) // the row has them when it has ended
+	j.InputBytes, j.Attempts = &t.Input.Size, uint32(t.Attempt) // the row's count is set only when the job ends
 	if v.Rank == jobs.Completed {
 		j.Progress, j.OutputBytes, j.OutputType = 1, &t.Output.Size, t.OutputType
 	}
 	for _, try := range t.Tries {
-		j.ExitCode, j.Signal = exitOf(try.Error)
+		j.ExitCode, j.Signal = parseExit(try.Error)
 		j.RunSeconds = try.Secs
 		j.Tries = append(j.Tries, api.Try{ExitCode: j.ExitCode, At: try.At.UTC().Truncate(time.Microsecond), Seconds: try.Secs, Worker: try.Worker, Error: try.Error})
 	}
@@ -77,22 +77,22 @@ func addTask(j *api.Job, v jobs.View) {
 	}
 }
 
-// exitOf reads how a program has ended from the error of its run, as our workers word it.
-func exitOf(err string) (code *int, signal string) {
-	how, _, _ := strings.Cut(err, ":")
-	if n, nan := strconv.Atoi(strings.TrimPrefix(how, "exit ")); err == "" || nan == nil && strings.HasPrefix(how, "exit ") {
+// parseExit extracts the exit code or signal from an attempt's error, in our workers' format.
+func parseExit(err string) (code *int, signal string) {
+	prefix, _, _ := strings.Cut(err, ":")
+	if n, convErr := strconv.Atoi(strings.TrimPrefix(prefix, "exit ")); err == "" || convErr == nil && strings.HasPrefix(prefix, "exit ") {
 		return &n, ""
 	}
-	if signal, found := strings.CutPrefix(how, "ended by signal "); found {
+	if signal, found := strings.CutPrefix(prefix, "ended by signal "); found {
 		return nil, signal
 	}
-	if strings.HasPrefix(how, "killed") {
+	if strings.HasPrefix(prefix, "killed") {
 		signal = "killed"
 	}
 	return nil, signal
 }
 
-// PausesOf turns pauses into their wire form.
+// PausesOf converts pauses to their API form.
 func PausesOf(all jobs.Pauses) []api.Pause {
 	out := make([]api.Pause, len(all))
 	for i, p := range all {

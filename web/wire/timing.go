@@ -9,8 +9,8 @@ import (
 	"workmanager/web/api"
 )
 
-// Timings is the value of api.HeaderTiming: one element for each report of a request, nil where
-// the timing is unknown. It is a header because earlier releases refuse unknown JSON fields.
+// Timings is the value of api.HeaderTiming: an element per report, nil if unknown. Timings are
+// sent in a header because earlier releases reject unknown JSON fields.
 type Timings []*jobs.Timing
 
 // At returns the timing of the i-th report, or nil.
@@ -45,7 +45,7 @@ func ParseTimings(header string) (Timings, error) {
 			all = append(all, nil)
 			continue
 		}
-		const bits = 53 // of microseconds that fit a time.Duration
+		const bits = 53 // 2^53 microseconds still fit in a time.Duration
 		first, second, _ := strings.Cut(item, "+")
 		wait, waitErr := strconv.ParseUint(first, 10, bits)
 		duration, err := strconv.ParseUint(second, 10, bits)

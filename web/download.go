@@ -16,27 +16,25 @@ import (
 	"workmanager/web/wire"
 )
 
-// The bytes of jobs of kinds are their users', and a browser may be told to open them
-// under the origin of the dashboard, whose login it sends along. So it is to save them
-// and never to run them: they are attachments, of a media type that runs nowhere, in a
-// sandbox.
+// Inputs and outputs are untrusted, yet served from the dashboard's origin, where the browser
+// sends the session cookie. To prevent script execution, downloads are attachments with a safe
+// media type and a sandbox policy.
 
-// harmless are the media types that an answer may have. No browser takes one of them for a
-// page, a script or a style sheet, and with nosniff none guesses. All others, among them
-// HTML, SVG, XML, PDF and JavaScript, are sent as application/octet-stream.
-var harmless = map[string]bool{
+// safeMediaTypes are types that browsers never treat as a page, script or style sheet, given
+// nosniff. Other types, such as HTML, SVG, XML, PDF and JavaScript, are sent as octetStream.
+var safeMediaTypes = map[string]bool{
 	"text/plain": true, "text/csv": true, "application/json": true, "application/x-ndjson": true,
 	"application/zip": true, "application/gzip": true, "application/zstd": true, "application/x-tar": true,
 	"image/png": true, "image/jpeg": true, "image/gif": true, "image/webp": true, "image/avif": true, "image/bmp": true, "image/tiff": true,
 }
 
-const anyBytes = "application/octet-stream"
+const octetStream = "application/octet-stream"
 
-// shownType returns the media type under which a content is sent.
-func shownType(said string) string {
-	media, params, err := mime.ParseMediaType(said)
-	if err != nil || !harmless[media] && !strings.HasPrefix(media, "audio/") && !strings.HasPrefix(media, "video/") {
-		return anyBytes
+// safeMediaType returns the Content-Type for a blob with the declared type.
+func safeMediaType(declared string) string {
+	media, params, err := mime.ParseMediaType(declared)
+	if err != nil || !safeMediaTypes[media] && !strings.HasPrefix(media, "audio/") && !strings.HasPrefix(media, "video/") {
+		return octetStream
 	}
 	if strings.EqualFold(params["charset"], "utf-8") {
 		return media + "; charset=utf-8"
@@ -44,7 +42,7 @@ func shownType(said string) string {
 	return media
 }
 
-// disposition tells a browser to save a file, under the last part of its name (RFC 6266).
+// disposition returns an attachment Content-Disposition with the base of name (RFC 6266).
 func disposition(name string) string {
 	name = name[strings.LastIndexAny(name, `/\`)+1:]
 	name = strings.TrimSpace(strings.Map(func(r rune) rune {
@@ -56,7 +54,7 @@ func disposition(name string) string {
 	if strings.Trim(name, ".") == "" {
 		return "attachment"
 	}
-	plain := strings.Map(func(r rune) rune { // for what does not read filename*
+	plain := strings.Map(func(r rune) rune { // fallback for clients without filename* support
 		if r > 0x7E || strings.ContainsRune(`"%\`, r) {
 			return '_'
 		}
@@ -64,42 +62,38 @@ func disposition(name string) string {
 	}, name)
 	value := `attachment; filename="` + plain + `"`
 	if plain != name {
-		value += "; filename*=UTF-8''" + percent(name)
+		value += "; filename*=UTF-8''" + percentEncode(name)
 	}
 	return value
 }
 
-// percent encodes all but letters, digits and - . _ ~, so that any text can stand in a
-// header.
-func percent(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
+// percentEncode escapes everything except letters, digits and - . _ ~.
+func percentEncode(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
 
-// visible returns s as the value of a header: percent-encoded if a byte of it is not
-// visible ASCII, or a percent sign.
-func visible(s string) string {
+// headerValue returns s, percent-encoded if s contains "%" or anything but visible ASCII.
+func headerValue(s string) string {
 	if strings.IndexFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == '%' }) < 0 {
 		return s
 	}
-	return percent(s)
+	return percentEncode(s)
 }
 
-// describeFile sets the headers of an answer whose body is a content.
-func describeFile(h http.Header, f *jobs.File) {
-	h.Set("Content-Type", shownType(f.Type))
+func setFileHeaders(h http.Header, f *jobs.File) {
+	h.Set("Content-Type", safeMediaType(f.Type))
 	h.Set("Content-Disposition", disposition(f.Name))
 	h.Set("Content-Security-Policy", "sandbox; default-src 'none'")
-	h.Set("Cross-Origin-Resource-Policy", "same-origin") // nor does another site show them
+	h.Set("Cross-Origin-Resource-Policy", "same-origin") // other sites cannot embed the file
 	h.Set("Cache-Control", "private, no-cache")
 	h.Set("ETag", `"`+f.Sum.String()+`"`)
 }
 
-// sendFile answers with the whole of a content, and reports whether all of it went out to
-// a client that was still there.
+// sendFile writes all of f and reports whether the client was still connected at the end.
 func sendFile(w http.ResponseWriter, r *http.Request, f *jobs.File) bool {
-	describeFile(w.Header(), f)
+	setFileHeaders(w.Header(), f)
 	w.Header().Set("Content-Length", strconv.FormatInt(f.Size, 10))
 	out := &deadlineWriter{ResponseWriter: w, rc: controller(w)}
 	out.WriteHeader(http.StatusOK)
-	// The client is looked for before the last byte: with that one it may hang up at once.
+	// Check the connection before the last byte: a client may disconnect right after receiving it.
 	n, err := io.Copy(out, io.LimitReader(f.Body, f.Size-1))
 	if err != nil || r.Context().Err() != nil {
 		return false
@@ -108,14 +102,15 @@ func sendFile(w http.ResponseWriter, r *http.Request, f *jobs.File) bool {
 	if err != nil {
 		return false
 	}
-	if n+last < f.Size { // it was cut on the disk, and must not look whole
+	if n+last < f.Size { // truncated on disk; the response must not look complete
 		panic(http.ErrAbortHandler)
 	}
 	return flushed(out.rc)
 }
 
-// file returns the handler of a content of a job: what names it in errors.
-func (s *Server) file(what string, open func(Tasks, context.Context, jobs.ID) (jobs.File, error)) http.Handler {
+// jobFile returns a handler that downloads a job's input, output or stderr. Errors refer to the
+// file as name.
+func (s *Server) jobFile(name string, open func(Tasks, context.Context, jobs.ID) (jobs.File, error)) http.Handler {
 	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
 		p := params{r: r, limits: &s.cfg.Limits}
 		id, err := p.id()
@@ -127,7 +122,7 @@ func (s *Server) file(what string, open func(Tasks, context.Context, jobs.ID) (j
 			return err
 		}
 		if v.Kind == "" {
-			return jobs.Errorf(jobs.CodeNoRoute, "job %s is a chain of hashes, which has no %s; GET /v1/jobs/%s has its value", id, what, id)
+			return jobs.Errorf(jobs.CodeNoRoute, "job %s is a chain of hashes, which has no %s; GET /v1/jobs/%s has its value", id, name, id)
 		}
 		tasks, err := s.tasks()
 		if err != nil {
@@ -137,13 +132,13 @@ func (s *Server) file(what string, open func(Tasks, context.Context, jobs.ID) (j
 		if err != nil {
 			return err
 		}
-		defer f.Body.Close() //nolint:errcheck // it was only read
+		defer f.Body.Close() //nolint:errcheck // read-only
 		serveFile(w, r, &f)
 		return nil
 	})
 }
 
-// dropOutput answers DELETE /v1/jobs/{id}/output with the job, which stays.
+// dropOutput serves DELETE /v1/jobs/{id}/output and returns the updated job.
 func (s *Server) dropOutput(ctx context.Context, req oneJob) (api.Job, error) {
 	tasks, err := s.tasks()
 	if err != nil {
@@ -168,13 +163,13 @@ func (s *Server) dropOutput(ctx context.Context, req oneJob) (api.Job, error) {
 	return wire.JobOf(v), nil
 }
 
-// maxDrops bounds the jobs of POST /v1/outputs/drop.
+// Limits of POST /v1/outputs/drop.
 const (
 	maxDrops    = 1000
 	maxDropBody = 64 << 10
 )
 
-// dropOutputs answers POST /v1/outputs/drop.
+// dropOutputs serves POST /v1/outputs/drop.
 func (s *Server) dropOutputs(ctx context.Context, req api.Drop) (api.Dropped, error) {
 	tasks, err := s.tasks()
 	if err != nil {

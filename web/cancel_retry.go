@@ -10,7 +10,7 @@ import (
 	"workmanager/web/wire"
 )
 
-// changeRequest changes one job.
+// changeRequest identifies the job to cancel or retry.
 type changeRequest struct {
 	id  jobs.ID
 	ack jobs.Ack
@@ -22,7 +22,6 @@ func (q *changeRequest) read(p *params) (err error) {
 	return err
 }
 
-// cancelRequest cancels one job, and with purge erases it.
 type cancelRequest struct {
 	changeRequest
 	purge bool
@@ -33,7 +32,7 @@ func (q *cancelRequest) read(p *params) error {
 	return q.changeRequest.read(p)
 }
 
-// jobReply is a job as it is after a change, with its durability in the header.
+// jobReply is an updated job. Its durability goes in the response headers.
 type jobReply struct {
 	api.Job
 	d jobs.Durability
@@ -41,8 +40,7 @@ type jobReply struct {
 
 func (c *jobReply) setHeader(h http.Header) { setDurability(h, c.d) }
 
-// cancelJob answers DELETE /v1/jobs/{id}. A job that has ended does
-// not change, and the answer is 200 with that job.
+// cancelJob serves DELETE /v1/jobs/{id}. A finished job is returned unchanged, with 200.
 func (s *Server) cancelJob(ctx context.Context, req cancelRequest) (jobReply, error) {
 	if s.stopping() {
 		return jobReply{}, errStopping()
@@ -55,13 +53,12 @@ func (s *Server) cancelJob(ctx context.Context, req cancelRequest) (jobReply, er
 	return s.changedJob(ctx, action, req.id, out, err)
 }
 
-// changedJob answers a call that changes one job, and records it in the
-// audit log if an operator made it.
+// changedJob builds the response to a cancel or retry, and audits an operator's request.
 func (s *Server) changedJob(ctx context.Context, action string, id jobs.ID, out []jobs.Outcome, err error) (jobReply, error) {
 	if err == nil {
 		err = out[0].Err
 	}
-	if c, known := auth.CallerOf(ctx); known && c.Role == auth.Operator { // the log would be full of those of clients
+	if c, known := auth.CallerOf(ctx); known && c.Role == auth.Operator { // clients' requests would flood the log
 		kind := ""
 		if err == nil {
 			kind = out[0].Job.Kind
@@ -74,7 +71,7 @@ func (s *Server) changedJob(ctx context.Context, action string, id jobs.ID, out 
 	return jobReply{Job: wire.JobOf(viewOf(out[0].Job, out[0].Durability)), d: out[0].Durability}, nil
 }
 
-// retryJob answers POST /v1/jobs/{id}/retry, with the job as it is after.
+// retryJob serves POST /v1/jobs/{id}/retry.
 func (s *Server) retryJob(ctx context.Context, req changeRequest) (jobReply, error) {
 	if s.stopping() {
 		return jobReply{}, errStopping()
