@@ -29,7 +29,7 @@ const (
 	placeKinds
 )
 
-var placeNames = [placeKinds]string{"long polls and streams", "batches", "pieces of 16 KiB of reports"}
+var placeNames = [placeKinds]string{"long polls and streams", "batches", "report chunks of 16 KiB"}
 
 // maxBatches bounds the batches under way: some 4 MiB of memory each.
 const maxBatches = 256
@@ -170,11 +170,11 @@ func until(l *rate.Limiter, now time.Time, n float64) time.Duration {
 func (a *account) admit(now time.Time) (refusal, error) {
 	if l := a.bytes; l != nil {
 		if wait := until(l, now, -maxDebt*float64(l.Limit())); wait > 0 {
-			return refusedBytes, jobs.Errorf(jobs.CodeLimited, "%s: more than %d bytes a second, which is the limit of one caller (--rate-bytes)", a.who, int64(l.Limit())).Retry(wait)
+			return refusedBytes, jobs.Errorf(jobs.CodeLimited, "%s: more than %d bytes per second, the limit per caller (--rate-bytes)", a.who, int64(l.Limit())).Retry(wait)
 		}
 	}
 	if l := a.requests; l != nil && !l.AllowN(now, 1) {
-		return refusedRate, jobs.Errorf(jobs.CodeLimited, "%s: more than %d requests a second, which is the limit of one caller (--rate)", a.who, int64(l.Limit())).Retry(until(l, now, 1))
+		return refusedRate, jobs.Errorf(jobs.CodeLimited, "%s: more than %d requests per second, the limit per caller (--rate)", a.who, int64(l.Limit())).Retry(until(l, now, 1))
 	}
 	return 0, nil
 }
@@ -183,7 +183,7 @@ func (a *account) admit(now time.Time) (refusal, error) {
 // sent too many.
 func (a *account) chargeUnknownToken(now time.Time) error {
 	if l := a.unknownTokens; l != nil && !l.AllowN(now, 1) {
-		return jobs.Errorf(jobs.CodeLimited, "%s: more than %d unknown tokens a minute, which is the limit of one address (--max-tries)", a.who, l.Burst()).Retry(until(l, now, 1))
+		return jobs.Errorf(jobs.CodeLimited, "%s: more than %d unknown tokens per minute, the limit per address (--max-tries)", a.who, l.Burst()).Retry(until(l, now, 1))
 	}
 	return nil
 }
@@ -282,7 +282,7 @@ func (s *Server) acquire(ctx context.Context, kind, n int) (release func(), err 
 	case over != nil:
 		back()
 		s.refused.count(refusedPlaces)
-		return nil, jobs.Errorf(jobs.CodeLimited, "%s: more than %d %s at once, which is the limit of one caller", over.who, share, placeNames[kind]).Retry(busyRetry)
+		return nil, jobs.Errorf(jobs.CodeLimited, "%s: more than %d %s at once, the limit per caller", over.who, share, placeNames[kind]).Retry(busyRetry)
 	case full:
 		back()
 		return nil, jobs.Errorf(jobs.CodeBusy, "the node already serves %d %s, which is the limit", most, placeNames[kind]).Retry(busyRetry)

@@ -157,7 +157,7 @@ func TestRate_of_a_token(t *testing.T) {
 				t.Fatalf("request %d: %d %s, want two seconds' worth to pass", i, w.Code, w.Body)
 			}
 		}
-		limited(t, put(s, addr(30), "client/ci"), "1", `client "ci"`, "10 requests a second", "--rate")
+		limited(t, put(s, addr(30), "client/ci"), "1", `client "ci"`, "10 requests per second", "--rate")
 		if w := put(s, addr(31), "client/other"); w.Code != 200 {
 			t.Errorf("another token: %d, want 200", w.Code)
 		}
@@ -192,7 +192,7 @@ func TestRate_of_an_address(t *testing.T) {
 				t.Fatalf("request %d: %d %s", i, w.Code, w.Body)
 			}
 		}
-		limited(t, callAs(s, "10.0.0.1:2000", "client/new", "GET", "/v1/jobs", ""), "1", "address 10.0.0.1", "10 requests a second")
+		limited(t, callAs(s, "10.0.0.1:2000", "client/new", "GET", "/v1/jobs", ""), "1", "address 10.0.0.1", "10 requests per second")
 		limited(t, callAs(s, here, "", "GET", healthz, ""), "1", "address 10.0.0.1")
 		if w := callAs(s, there, "", "GET", healthz, ""); w.Code != 200 {
 			t.Errorf("from another address: %d, want 200", w.Code)
@@ -253,7 +253,7 @@ func TestRate_of_bytes(t *testing.T) {
 		// Who owes more than a second's worth is not begun with: here another
 		// body of the token stands in for many at once.
 		s.accounts.get(accountKey{role: auth.Client, name: "ci"}, time.Now()).bytes.ReserveN(time.Now(), 2<<20)
-		limited(t, callAs(s, there, "client/ci", "PUT", "/enqueue?iterations=1", "x"), "1", `client "ci"`, "1048576 bytes a second", "--rate-bytes")
+		limited(t, callAs(s, there, "client/ci", "PUT", "/enqueue?iterations=1", "x"), "1", `client "ci"`, "1048576 bytes per second", "--rate-bytes")
 		if w := callAs(s, there, "client/other", "PUT", "/enqueue?iterations=1", "x"); w.Code != 200 {
 			t.Errorf("another token: %d, want 200", w.Code)
 		}
@@ -281,7 +281,7 @@ func TestTries(t *testing.T) {
 				t.Fatalf("token %d: %d %s, want 401", i, w.Code, w.Body)
 			}
 		}
-		limited(t, put(s, here, "guess-7"), "10", "address 10.0.0.1", "6 unknown tokens a minute", "--max-tries")
+		limited(t, put(s, here, "guess-7"), "10", "address 10.0.0.1", "6 unknown tokens per minute", "--max-tries")
 		limited(t, callAs(s, here, "", "POST", "/login", "token=guess", "Content-Type", "application/x-www-form-urlencoded"), "10", "10.0.0.1")
 		if w := put(s, here, "client/ci"); w.Code != 200 {
 			t.Errorf("a known token from the same address: %d, want 200", w.Code)

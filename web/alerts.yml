@@ -1,6 +1,6 @@
 # Alerting rules for Prometheus, over the /metrics of both nodes. Give the scrape
-# the job name "workmanager". What each means and what to do is in
-# web/docs/alerts.md, where every alert has a line of its own.
+# the job name "workmanager". Each alert's meaning and remedy are in
+# web/docs/alerts.md.
 #
 #   scrape_configs:
 #     - job_name: workmanager
@@ -11,27 +11,27 @@
 groups:
   - name: workmanager
     rules:
-      # Somebody has to look now.
+      # Critical: investigate now.
       - alert: WorkmanagerNodeDown
         expr: up{job="workmanager"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} does not answer; the other one goes on alone.
+          summary: Node {{ $labels.instance }} is down; its peer continues alone.
           runbook: web/docs/alerts.md#workmanagernodedown
       - alert: WorkmanagerNotWritable
         expr: workmanager_writable == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} refuses new jobs for want of room on its disk.
+          summary: Node {{ $labels.instance }} is rejecting new jobs because its disk is full.
           runbook: web/docs/alerts.md#workmanagernotwritable
       - alert: WorkmanagerStalled
         expr: max by (job) (workmanager_jobs{state="queued"}) > 0 and sum by (job) (rate(workmanager_iterations_total[5m])) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Jobs wait and nothing is computed.
+          summary: Hash jobs are queued but none is making progress.
           runbook: web/docs/alerts.md#workmanagerstalled
       - alert: WorkmanagerValuesDisagree
         expr: workmanager_alarms_total > 0
@@ -55,23 +55,23 @@ groups:
         expr: increase(workmanager_requests_refused_total{code="internal"}[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} has answered with an error of its own.
+          summary: Node {{ $labels.instance }} has returned internal errors.
           runbook: web/docs/alerts.md#workmanagerinternalerrors
 
-      # Somebody has to look today.
+      # Warnings: investigate today.
       - alert: WorkmanagerPairNotInStep
         expr: workmanager_peer_session{session="sync"} == 0 and ignoring (session) workmanager_peer_session{session="none"} == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} is not in step with its peer; what it takes is on one disk.
+          summary: Node {{ $labels.instance }} is not in sync with its peer; new jobs are on one disk only.
           runbook: web/docs/alerts.md#workmanagerpairnotinstep
       - alert: WorkmanagerReplicationLags
         expr: workmanager_replication_lag_seconds > 5 and on (instance) workmanager_peer_session{session="sync"} == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Rows of {{ $labels.instance }} are {{ $value }} s old and not at its peer.
+          summary: Replication from {{ $labels.instance }} to its peer lags by {{ $value }} s.
           runbook: web/docs/alerts.md#workmanagerreplicationlags
       - alert: WorkmanagerClocksDiffer
         expr: abs(workmanager_peer_clock_skew_seconds) > 5
@@ -85,93 +85,93 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: The two nodes run different versions for an hour.
+          summary: The two nodes have been running different versions for an hour.
           runbook: web/docs/alerts.md#workmanagerversionsdiffer
       - alert: WorkmanagerDiskFillsUp
         expr: predict_linear(workmanager_disk_free_bytes[6h], 24 * 3600) < 256 * 1024 * 1024 and workmanager_writable == 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: The disk of {{ $labels.instance }} is full within a day at this pace.
+          summary: The disk of {{ $labels.instance }} will be full within a day at this rate.
           runbook: web/docs/alerts.md#workmanagerdiskfillsup
       - alert: WorkmanagerCommitsSlow
         expr: histogram_quantile(0.99, rate(workmanager_store_commit_duration_seconds_bucket[5m])) > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The slowest hundredth of the commits of {{ $labels.instance }} take {{ $value }} s.
+          summary: The 99th percentile of commit latency at {{ $labels.instance }} is {{ $value }} s.
           runbook: web/docs/alerts.md#workmanagercommitsslow
       - alert: WorkmanagerQueueOld
         expr: workmanager_oldest_queued_age_seconds > 3600
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The oldest queued job waits for {{ humanizeDuration $value }}.
+          summary: The oldest queued job has been waiting for {{ humanizeDuration $value }}.
           runbook: web/docs/alerts.md#workmanagerqueueold
       - alert: WorkmanagerKindUnserved
         expr: max by (job) (workmanager_unserved_jobs) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} jobs wait for a kind that no worker offers."
+          summary: "{{ $value }} program jobs are queued with no worker for their kind."
           runbook: web/docs/alerts.md#workmanagerkindunserved
       - alert: WorkmanagerJobsFail
         expr: delta(workmanager_jobs{state="failed"}[15m]) > 0 or delta(workmanager_all_kinds_jobs{state="failed"}[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: Jobs have failed in the last quarter of an hour.
+          summary: Jobs have failed in the last 15 minutes.
           runbook: web/docs/alerts.md#workmanagerjobsfail
       - alert: WorkmanagerLeasesLost
         expr: increase(workmanager_leases_lost_total[15m]) > 20
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} leases of {{ $labels.instance }} ended because their worker fell silent."
+          summary: "{{ $value }} leases at {{ $labels.instance }} expired because their worker stopped reporting."
           runbook: web/docs/alerts.md#workmanagerleaseslost
       - alert: WorkmanagerWorkerWrong
         expr: workmanager_workers_quarantined > 0 or workmanager_audit_wrong_total > 0
         labels: {severity: warning}
         annotations:
-          summary: A worker has computed wrongly and gets no more work from {{ $labels.instance }}.
+          summary: A worker is quarantined or has returned a wrong value, as seen by {{ $labels.instance }}.
           runbook: web/docs/alerts.md#workmanagerworkerwrong
       - alert: WorkmanagerOverloaded
         expr: sum by (job, instance) (rate(workmanager_requests_refused_total{code="busy"}[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} refuses {{ $value }} requests a second because it is busy.
+          summary: Node {{ $labels.instance }} is rejecting {{ $value }} requests per second because it is busy.
           runbook: web/docs/alerts.md#workmanageroverloaded
       - alert: WorkmanagerCertificateEnds
         expr: workmanager_certificate_expiry_timestamp_seconds - time() < 21 * 86400
         labels: {severity: warning}
         annotations:
-          summary: The certificate of the {{ $labels.certificate }} at {{ $labels.instance }} ends in {{ humanizeDuration $value }}.
+          summary: The certificate of the {{ $labels.certificate }} at {{ $labels.instance }} expires in {{ humanizeDuration $value }}.
           runbook: web/docs/alerts.md#workmanagercertificateends
 
-      # The fleet: what it costs, and why it does not grow.
+      # Fleet cost and scaling.
       - alert: WorkmanagerFleetPaused
         expr: workmanager_fleet_paused == 1 and workmanager_fleet_leader == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The scheduler launches nothing for a quarter of an hour.
+          summary: Launches have been paused for 15 minutes.
           runbook: web/docs/alerts.md#workmanagerfleetpaused
       - alert: WorkmanagerLaunchesRefused
         expr: increase(workmanager_fleet_launches_refused_total[30m]) > 10
         labels: {severity: warning}
         annotations:
-          summary: EC2 has said no to {{ $value }} launches in half an hour.
+          summary: EC2 has rejected {{ $value }} launches in 30 minutes.
           runbook: web/docs/alerts.md#workmanagerlaunchesrefused
       - alert: WorkmanagerFleetAtMax
         expr: workmanager_fleet_workers_wanted > workmanager_fleet_workers_max and workmanager_fleet_workers_max > 0 and workmanager_fleet_leader == 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: The work asks for more workers than --max-workers allows.
+          summary: The queue needs more workers than --max-workers allows.
           runbook: web/docs/alerts.md#workmanagerfleetatmax
       - alert: WorkmanagerFleetIdle
         expr: workmanager_fleet_cost_dollars_per_hour > 0 and on (instance) workmanager_jobs{state="queued"} == 0 and on (instance) workmanager_jobs{state="leased"} == 0 unless on (instance) workmanager_all_kinds_jobs{state="leased"} > 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Instances cost {{ $value }} dollars an hour and nothing is to be done.
+          summary: Instances cost {{ $value }} dollars per hour while the queue is empty.
           runbook: web/docs/alerts.md#workmanagerfleetidle

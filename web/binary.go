@@ -44,9 +44,9 @@ type programFigures struct {
 func newProgramFigures() programFigures {
 	return programFigures{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "workmanager_worker_binary_requests_total", Help: "Requests for the program of workers, by architecture and status."}, []string{"arch", "code"}),
+			Name: "workmanager_worker_binary_requests_total", Help: "Requests for the worker binary, by architecture and status."}, []string{"arch", "code"}),
 		bytes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "workmanager_worker_binary_bytes_total", Help: "Bytes of the program of workers that were sent, by architecture."}, []string{"arch"}),
+			Name: "workmanager_worker_binary_bytes_total", Help: "Bytes of the worker binary sent, by architecture."}, []string{"arch"}),
 	}
 }
 
@@ -55,13 +55,13 @@ func newProgramFigures() programFigures {
 func (s *Server) program(w http.ResponseWriter, r *http.Request) error {
 	arch := r.PathValue("arch")
 	if s.cfg.Programs == nil || arch != "amd64" && arch != "arm64" {
-		return jobs.Errorf(jobs.CodeNoRoute, "%s: no such program; there are amd64 and arm64", jobs.Clip(r.URL.Path))
+		return jobs.Errorf(jobs.CodeNoRoute, "%s: no such binary; use amd64 or arm64", jobs.Clip(r.URL.Path))
 	}
 	count := func(code int) { s.sent.requests.WithLabelValues(arch, strconv.Itoa(code)).Inc() }
 	if n := s.sending.Add(1); n > maxPrograms && r.Method != http.MethodHead {
 		s.sending.Add(-1)
 		count(http.StatusServiceUnavailable)
-		return jobs.Errorf(jobs.CodeBusy, "the program is being sent to %d others, which is the limit", maxPrograms).Retry(programsRetry)
+		return jobs.Errorf(jobs.CodeBusy, "%d downloads of the binary are in progress, which is the limit", maxPrograms).Retry(programsRetry)
 	}
 	defer s.sending.Add(-1)
 	p, err := s.cfg.Programs.Program(arch)

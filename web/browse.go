@@ -40,7 +40,7 @@ const (
 	maxActionBody            = 1 << 20
 )
 
-var errNoBrowser = jobs.Errorf(jobs.CodeNoRoute, "this node has no runs, groups and actions")
+var errNoBrowser = jobs.Errorf(jobs.CodeNoRoute, "this node does not support runs, groups or bulk actions")
 
 // filter reads the filter parameters other than state. given is false if there are none.
 func (p *params) filter() (f jobs.Filter, given bool) {
@@ -66,11 +66,11 @@ func filterOf(where string, in *api.JobFilter) (jobs.Filter, error) {
 		}
 	}
 	if len(f.ErrorKeys) > maxGroups {
-		return f, jobs.Invalid(where, "error_key", "value_error.list.max_items", "%d are given, at most %d are allowed", len(f.ErrorKeys), maxGroups)
+		return f, jobs.Invalid(where, "error_key", "value_error.list.max_items", "has %d items, at most %d are allowed", len(f.ErrorKeys), maxGroups)
 	}
 	var ok bool
 	if f.Since, ok = parseSince(in.Since); !ok {
-		return f, jobs.Invalid(where, "since", "value_error.datetime", "%q is no instant such as 2026-11-26T12:00:00Z, no day, and no duration such as 2h or 7d", jobs.Clip(in.Since))
+		return f, jobs.Invalid(where, "since", "value_error.datetime", "invalid time %q; give a time such as 2026-11-26T12:00:00Z, a date, or a duration such as 2h or 7d", jobs.Clip(in.Since))
 	}
 	return f, nil
 }
@@ -99,7 +99,7 @@ func (q *groupRequest) read(p *params) error {
 	q.limit = p.number("limit", defaultGroups, 1, maxGroups)
 	for _, name := range []string{"name", "q", "since"} {
 		if v, _ := p.get(name); v != "" {
-			p.wrong.add(jobs.Invalid("query", name, "value_error.extra", "groups are narrowed by kind, run, label, owner, error and error_key only; GET /v1/jobs takes it"))
+			p.wrong.add(jobs.Invalid("query", name, "value_error.extra", "supported only by GET /v1/jobs; filter groups by kind, run, label, owner, error or error_key"))
 		}
 	}
 	return nil
@@ -121,7 +121,7 @@ func (s *Server) bulkAction(ctx context.Context, req api.ActionRequest) (a api.A
 		return a, errNoBrowser
 	}
 	if (req.Filter == nil) == (len(req.IDs) == 0) {
-		return a, jobs.Invalid("body", "ids", "value_error.missing", "give either ids or a filter; {} is the filter of all jobs")
+		return a, jobs.Invalid("body", "ids", "value_error.missing", "give either ids or a filter; the filter {} matches all jobs")
 	}
 	ids := make([]jobs.ID, len(req.IDs))
 	for i, id := range req.IDs {

@@ -91,7 +91,7 @@ func (t *conns) take(c *conn) (victim *conn, err error) {
 	switch {
 	case t.max <= 0:
 	case t.from[c.addr] >= share && !t.s.unlimited(c.addr):
-		err = jobs.Errorf(jobs.CodeLimited, "address %s: more than %d connections, which is the limit of one address (--max-connections is %d)", c.addr, share, t.max)
+		err = jobs.Errorf(jobs.CodeLimited, "address %s: more than %d connections, the limit per address (--max-connections is %d)", c.addr, share, t.max)
 		t.logRefusal(refusedAddr, err)
 		return nil, err
 	case len(t.open) >= t.max:

@@ -355,7 +355,7 @@ func TestSlowBatch(t *testing.T) {
 	t.Run("a_line_that_drips_is_cut", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			replies, took := run(t, time.Minute, " ")
-			if !strings.Contains(replies, `"timeout"`) || !strings.Contains(replies, "no line ended for 5m0s") || took > 7*time.Minute {
+			if !strings.Contains(replies, `"timeout"`) || !strings.Contains(replies, "no complete line was received within 5m0s") || took > 7*time.Minute {
 				t.Errorf("after %v: %q, want it cut within 7 minutes, and why", took, replies)
 			}
 		})

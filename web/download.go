@@ -122,7 +122,7 @@ func (s *Server) jobFile(name string, open func(Tasks, context.Context, jobs.ID)
 			return err
 		}
 		if v.Kind == "" {
-			return jobs.Errorf(jobs.CodeNoRoute, "job %s is a chain of hashes, which has no %s; GET /v1/jobs/%s has its value", id, name, id)
+			return jobs.Errorf(jobs.CodeNoRoute, "job %s is a hash job and has no %s; GET /v1/jobs/%s returns its value", id, name, id)
 		}
 		tasks, err := s.tasks()
 		if err != nil {
@@ -152,7 +152,7 @@ func (s *Server) dropOutput(ctx context.Context, req oneJob) (api.Job, error) {
 		return api.Job{}, err
 	}
 	if v.Rank != jobs.Completed || v.Task == nil {
-		return api.Job{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s has no output: only a completed job of a kind has one", v.ID)
+		return api.Job{}, jobs.Errorf(jobs.CodeNotCompleted, "job %s has no output: it is not a completed program job", v.ID)
 	}
 	if _, err := tasks.DropOutputs(ctx, []jobs.ID{req.id}); err != nil {
 		return api.Job{}, err
@@ -179,7 +179,7 @@ func (s *Server) dropOutputs(ctx context.Context, req api.Drop) (api.Dropped, er
 		return api.Dropped{}, errStopping()
 	}
 	if len(req.IDs) > maxDrops {
-		return api.Dropped{}, jobs.Invalid("body", "ids", "value_error.list.max_items", "%d jobs are named, at most %d are allowed", len(req.IDs), maxDrops)
+		return api.Dropped{}, jobs.Invalid("body", "ids", "value_error.list.max_items", "has %d items, at most %d are allowed", len(req.IDs), maxDrops)
 	}
 	ids := make([]jobs.ID, len(req.IDs))
 	for i, id := range req.IDs {

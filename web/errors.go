@@ -33,14 +33,14 @@ var statuses = map[jobs.Code]struct {
 	title  string
 	retry  time.Duration
 }{
-	jobs.CodeInvalid:      {http.StatusUnprocessableEntity, "a value is wrong", 0},
+	jobs.CodeInvalid:      {http.StatusUnprocessableEntity, "invalid value", 0},
 	jobs.CodeMalformed:    {http.StatusBadRequest, "the request cannot be read", 0},
 	jobs.CodeNotFound:     {http.StatusNotFound, "no such job", 0},
 	jobs.CodeNotCompleted: {http.StatusConflict, "the job has no value", 0},
 	jobs.CodeNotFailed:    {http.StatusConflict, "the job has not failed", 0},
 	jobs.CodeFailed:       {http.StatusUnprocessableEntity, "the job has failed", 0},
 	jobs.CodeNotYet:       {http.StatusGatewayTimeout, "the job has not ended yet", 0},
-	jobs.CodeConflict:     {http.StatusConflict, "the Idempotency-Key was used for other work", 0},
+	jobs.CodeConflict:     {http.StatusConflict, "the request conflicts with the current state", 0},
 	jobs.CodeTooLarge:     {http.StatusRequestEntityTooLarge, "the data is too large", 0},
 	jobs.CodeUnsupported:  {http.StatusUnsupportedMediaType, "the encoding is not supported", 0},
 	jobs.CodeTimeout:      {http.StatusRequestTimeout, "the request arrived too slowly", 0},
@@ -48,13 +48,13 @@ var statuses = map[jobs.Code]struct {
 	jobs.CodeBusy:         {http.StatusServiceUnavailable, "the node is busy", busyRetry},
 	jobs.CodeStopping:     {http.StatusServiceUnavailable, "the node is stopping", stoppingRetry},
 	jobs.CodeDiskFull:     {http.StatusInsufficientStorage, "the disk is full", diskRetry},
-	jobs.CodeUnavailable:  {http.StatusServiceUnavailable, "the answer is not available now", busyRetry},
+	jobs.CodeUnavailable:  {http.StatusServiceUnavailable, "temporarily unavailable", busyRetry},
 	jobs.CodeAuth:         {http.StatusUnauthorized, "the caller is not authenticated", 0},
 	jobs.CodeForbidden:    {http.StatusForbidden, "the caller may not do this", 0},
 	jobs.CodeNoRoute:      {http.StatusNotFound, "no such route", 0},
 	jobs.CodeMisdirected:  {http.StatusMisdirectedRequest, "the request is for another host", 0},
 	jobs.CodeMethod:       {http.StatusMethodNotAllowed, "the route does not allow this method", 0},
-	jobs.CodeNotUploaded:  {http.StatusUnprocessableEntity, "a content is to be uploaded first", 0},
+	jobs.CodeNotUploaded:  {http.StatusUnprocessableEntity, "a file has not been uploaded", 0},
 	jobs.CodeLeaseEnded:   {http.StatusGone, "the lease has ended", 0},
 	jobs.CodeInternal:     {http.StatusInternalServerError, "internal error", 0},
 }
@@ -89,7 +89,7 @@ func problem(err error) (api.Problem, time.Duration) {
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	h := w.Header()
 	if r.Context().Err() != nil && errors.Is(err, context.Canceled) {
-		err = jobs.Errorf(jobs.CodeUnavailable, "the client gave up before the answer") // so nobody reads this
+		err = jobs.Errorf(jobs.CodeUnavailable, "the client disconnected") // so nobody reads this
 	}
 	h.Del(api.HeaderWarning) // it describes an accepted job
 	p, retry := problem(err)

@@ -114,7 +114,7 @@ func (h *hub) run() {
 func (h *hub) poll(views map[viewer][]byte) (events map[viewer][]byte) {
 	defer func() {
 		if p := recover(); p != nil {
-			h.s.log.Error("panic in the status", "panic", p, "stack", string(debug.Stack()))
+			h.s.log.Error("panic while reading the status", "panic", p, "stack", string(debug.Stack()))
 			events = nil
 		}
 	}()
@@ -122,7 +122,7 @@ func (h *hub) poll(views map[viewer][]byte) (events map[viewer][]byte) {
 	defer cancel()
 	st, err := h.s.snapshot(ctx)
 	if err != nil {
-		h.s.log.Warn("no status for the event streams", "err", err)
+		h.s.log.Warn("cannot read the status for event streams", "err", err)
 		return nil
 	}
 	progress := h.progress(ctx, views)
@@ -146,7 +146,7 @@ func (h *hub) progress(ctx context.Context, views map[viewer][]byte) map[viewer]
 	}
 	page, err := h.s.cfg.Reader.Jobs(ctx, jobs.ListQuery{State: jobs.StateLeased, Limit: limit})
 	if err != nil {
-		h.s.log.Warn("no progress for the event streams", "err", err)
+		h.s.log.Warn("cannot read job progress for event streams", "err", err)
 		return nil
 	}
 	events := map[viewer][]byte{}
@@ -314,7 +314,7 @@ func watchedJobs(r *http.Request) ([]watched, error) {
 		}
 	}
 	if len(list) > maxWatched {
-		return nil, jobs.Invalid("query", "job", "value_error.length", "%d jobs are asked for, a stream watches at most %d", len(list), maxWatched)
+		return nil, jobs.Invalid("query", "job", "value_error.length", "%d jobs requested; a stream can watch at most %d", len(list), maxWatched)
 	}
 	return list, nil
 }

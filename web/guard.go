@@ -23,7 +23,7 @@ func (s *Server) checkHost(r *http.Request) error {
 		return nil
 	}
 	if last, now := s.hostWarned.Load(), time.Now().UnixNano(); now-last >= int64(hostWarnEvery) && s.hostWarned.CompareAndSwap(last, now) {
-		s.log.Warn("request refused: its Host is not known to be a name of this node; --allow-host adds one", "host", jobs.Clip(r.Host), "from", r.RemoteAddr)
+		s.log.Warn("request rejected: unknown Host header; add the name with --allow-host", "host", jobs.Clip(r.Host), "from", r.RemoteAddr)
 	}
 	return err
 }

@@ -41,7 +41,7 @@ func (s *Server) listJobs(ctx context.Context, req listRequest) (list api.JobLis
 		err = json.NewDecoder(body).Decode(&list)
 	}
 	if err != nil {
-		return list, jobs.Errorf(jobs.CodeUnavailable, "this list began at the peer; leave out after to start it again at this node, or wait: %v", err)
+		return list, jobs.Errorf(jobs.CodeUnavailable, "the cursor belongs to the peer, which is unavailable; retry later, or omit after to restart the list at this node: %v", err)
 	}
 	return list, nil
 }

@@ -70,7 +70,7 @@ func (s *Server) enrol(w http.ResponseWriter, r *http.Request) error {
 	credential, ends, ok := s.cfg.Keeper.Enrol(strings.TrimSpace(token), req.Name)
 	defer func() { s.auditLog.enrolled(admissionOf(r.Context()), req.Name, ok) }()
 	if !ok {
-		return jobs.Invalid("body", "name", "value_error.name", "%q cannot be this worker's name: it has 1 to 63 letters, digits, '.', '-' or '_', is not the name of a node, and matches the token if that is for one worker", jobs.Clip(req.Name))
+		return jobs.Invalid("body", "name", "value_error.name", "invalid worker name %q: use 1 to 63 letters, digits, '.', '-' or '_'; the name must not be a node's, and must match the token if the token names a worker", jobs.Clip(req.Name))
 	}
 	return s.replyCredential(w, r, req.Name, credential, ends)
 }

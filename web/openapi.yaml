@@ -2603,7 +2603,7 @@ components:
           schema: {$ref: '#/components/schemas/Problem'}
           example:
             type: 'tag:workmanager,2026:invalid'
-            title: a value is wrong
+            title: invalid value
             status: 422
             detail: 'iterations: 0 is not from 1 to 9007199254740992 (2^53)'
             code: invalid

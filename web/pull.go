@@ -26,7 +26,7 @@ func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
 	}
 	consume := p.flag("consume")
 	if _, given := p.get("kind"); given {
-		p.wrong.add(jobs.Invalid("query", "kind", "value_error.extra", "this route has results of chains only; those of a kind are at GET /v1/results?kind="))
+		p.wrong.add(jobs.Invalid("query", "kind", "value_error.extra", "this route returns only hash jobs; for program jobs use GET /v1/results?kind="))
 	}
 	key := p.key()
 	if err := p.wrong.err(); err != nil {

@@ -40,7 +40,7 @@ func (q *quarantineOrder) read(p *params) error {
 // orderQuarantine answers POST /v1/quarantine, with the list as it is then.
 func (s *Server) orderQuarantine(ctx context.Context, req quarantineOrder) (api.QuarantineList, error) {
 	if s.cfg.Quarantine == nil {
-		return api.QuarantineList{}, jobs.Errorf(jobs.CodeNotFound, "this node keeps no quarantines")
+		return api.QuarantineList{}, jobs.Errorf(jobs.CodeNotFound, "this node does not support quarantines")
 	}
 	by := ""
 	if c, known := auth.CallerOf(ctx); known {

@@ -175,7 +175,7 @@ func (p *params) wait() time.Duration {
 		if secs, err = strconv.ParseFloat(v, 64); err == nil && !math.IsNaN(secs) {
 			d = time.Duration(min(max(secs, -1), jobs.MaxWait.Seconds()) * float64(time.Second))
 		} else {
-			p.wrong.add(jobs.Invalid("query", "wait", "type_error.duration", "value is not a duration: %q; give seconds, or a number with a unit such as 30s or 500ms; a longer one is cut to %v", jobs.Clip(v), jobs.MaxWait))
+			p.wrong.add(jobs.Invalid("query", "wait", "type_error.duration", "value is not a duration: %q; give seconds, or a number with a unit such as 30s or 500ms; the maximum is %v", jobs.Clip(v), jobs.MaxWait))
 			return 0
 		}
 	}
@@ -236,7 +236,7 @@ func (p *params) id() (jobs.ID, error) {
 	v := p.r.PathValue("id")
 	id, err := jobs.ParseID(v)
 	if err != nil {
-		return id, jobs.Errorf(jobs.CodeNotFound, "%q is not a job ID; one looks like 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801", jobs.Clip(v))
+		return id, jobs.Errorf(jobs.CodeNotFound, "%q is not a job ID; example: 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801", jobs.Clip(v))
 	}
 	return id, nil
 }

@@ -53,7 +53,7 @@ var (
 	refusedDesc = prometheus.NewDesc("workmanager_limit_refusals_total", "Rejected requests and connections, by reason.", []string{"reason"}, nil)
 	connsDesc   = prometheus.NewDesc("workmanager_connections", "Connections to the API.", nil, nil)
 	placesDesc  = prometheus.NewDesc("workmanager_waiting_requests", "Long polls, event streams, watched jobs and batches that are open.", []string{"kind"}, nil)
-	callersDesc = prometheus.NewDesc("workmanager_callers", "Tokens and addresses whose rates are held in memory.", nil, nil)
+	callersDesc = prometheus.NewDesc("workmanager_callers", "Tokens and addresses tracked by the rate limiter.", nil, nil)
 )
 
 // placeLabels are the kinds of places that are whole requests as labels.

@@ -61,7 +61,7 @@ func (s *Server) changePrograms(action string, change func(w http.ResponseWriter
 			return s.noRoute(w, r)
 		}
 		if !known {
-			return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so anybody who reaches it could choose what its workers run: start it with --keys")
+			return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so any caller could make a worker execute any program; start the node with --keys")
 		}
 		name, version, err := jobs.SplitProgram("path", kind)
 		if err != nil {

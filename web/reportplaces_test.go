@@ -37,7 +37,7 @@ func TestReports_are_bounded(t *testing.T) {
 		}
 		go send(here, "enrolled/w1", -1) // it may be as long
 		synctest.Wait()
-		limited(t, send(here, "enrolled/w1", full), "1", "pieces of 16 KiB of reports", "one caller")
+		limited(t, send(here, "enrolled/w1", full), "1", "report chunks of 16 KiB", "per caller")
 		limited(t, send(there, "enrolled/w1", full), "1", `"w1"`)
 		limited(t, send(here, "enrolled/w2", -1), "1", "address 10.0.0.1")
 		go send(here, "enrolled/w1", 1000) // small ones find room
@@ -53,7 +53,7 @@ func TestReports_are_bounded(t *testing.T) {
 		go send("10.1.0.20:1", "enrolled/w5", full)
 		synctest.Wait()
 		w := send("10.1.0.21:1", "enrolled/w6", full)
-		if w.Code != 503 || !strings.Contains(w.Body.String(), "pieces of 16 KiB of reports") || w.Header().Get("Retry-After") == "" {
+		if w.Code != 503 || !strings.Contains(w.Body.String(), "report chunks of 16 KiB") || w.Header().Get("Retry-After") == "" {
 			t.Errorf("when all is taken: %d %s, want a 503", w.Code, w.Body)
 		}
 		close(end)

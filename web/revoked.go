@@ -36,7 +36,7 @@ func (s *Server) recheck(r *http.Request) error {
 }
 
 func errRevoked() error {
-	return jobs.Errorf(jobs.CodeAuth, "the credentials were revoked or expired before the answer")
+	return jobs.Errorf(jobs.CodeAuth, "the credentials were revoked or expired during the request")
 }
 
 type authorizedKey struct{}

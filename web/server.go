@@ -133,7 +133,7 @@ func (s *Server) Stop() { s.end(errStopping()) }
 func (s *Server) stopping() bool { return s.ending.Err() != nil }
 
 func errStopping() error {
-	return jobs.Errorf(jobs.CodeStopping, "this node is shutting down; try again, or the other node").Retry(stoppingRetry)
+	return jobs.Errorf(jobs.CodeStopping, "this node is shutting down; retry later or at its peer").Retry(stoppingRetry)
 }
 
 // Timeouts that bound the cost of a client. They allow slow connections, not silent
@@ -225,7 +225,7 @@ func (s *Server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err := s.origin.Check(r); err != nil {
-		s.fail(w, r, jobs.Errorf(jobs.CodeForbidden, "a page at %s sent the request, but the Host header is %s. A proxy between them must pass on the Host header", jobs.Clip(r.Header.Get("Origin")), jobs.Clip(r.Host)))
+		s.fail(w, r, jobs.Errorf(jobs.CodeForbidden, "cross-origin request: Origin is %s but the Host header is %s. A proxy must pass on the Host header", jobs.Clip(r.Header.Get("Origin")), jobs.Clip(r.Host)))
 		return
 	}
 	s.mux.ServeHTTP(w, r)

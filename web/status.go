@@ -41,7 +41,7 @@ func (s *Server) snapshot(ctx context.Context) (api.Status, error) {
 func (s *Server) healthz(context.Context, none) (api.Health, error) {
 	if s.cfg.Alive != nil {
 		if err := s.cfg.Alive(); err != nil {
-			return api.Health{}, jobs.Errorf(jobs.CodeUnavailable, "a part of this node has stopped: %v", err)
+			return api.Health{}, jobs.Errorf(jobs.CodeUnavailable, "a component of this node has stopped: %v", err)
 		}
 	}
 	return api.Health{Status: "ok"}, nil

@@ -312,7 +312,7 @@ func TestTask_bad_requests(t *testing.T) {
 		{"PUT", "/enqueue?kind=k&timeout=soon", "x", "", 422, "timeout: value is not a duration"},
 		{"PUT", "/enqueue?kind=k&memory=4G", "x", "", 422, "memory: value is not a number of bytes"},
 		{"POST", "/v1/work/k?arch=pdp11", "", "", 422, "arch: "},
-		{"POST", "/v1/work", "", "", 403, "start it with --keys"},
+		{"POST", "/v1/work", "", "", 403, "start the node with --keys"},
 		{"PUT", "/v1/contents/12", "x", "", 422, "128 hexadecimal digits"},
 		{"PUT", "/v1/contents/" + valueOf("x"), "y", "", 422, "they are other bytes"},
 		{"PUT", "/v1/contents/" + valueOf("x"), strings.Repeat("x", 100_001), "", 413, "--max-input-bytes"},
@@ -630,7 +630,7 @@ func TestOutput_of_a_chain(t *testing.T) {
 			return jobs.View{Job: jobs.Job{ID: id, Iterations: 5}}, nil
 		}
 	})
-	s.do("GET", "/v1/jobs/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801/output", nil).refused(t, 404, jobs.CodeNoRoute, "chain of hashes", "has its value")
+	s.do("GET", "/v1/jobs/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801/output", nil).refused(t, 404, jobs.CodeNoRoute, "hash job", "returns its value")
 }
 
 // TestResults_of_a_kind are asked for by it.

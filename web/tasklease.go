@@ -98,7 +98,7 @@ func (p *params) unconfined() string {
 // enrolled worker only jobs of registered programs.
 func (s *Server) leaseAny(w http.ResponseWriter, r *http.Request) error {
 	if s.open {
-		return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so anybody who reaches it could choose what its workers run: start it with --keys, or take jobs of one kind (POST /v1/work/KIND) and run a command of your own for them")
+		return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so any caller could make a worker execute any program; start the node with --keys, or lease a single kind (POST /v1/work/KIND) and execute a fixed command")
 	}
 	return s.leaseTask(w, r)
 }
@@ -190,7 +190,7 @@ func (s *Server) releaseLease(ctx context.Context, l *jobs.TaskLease) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	if _, err := s.reportTask(ctx, jobs.TaskReport{Ticket: l.Ticket, Back: true}); err != nil {
-		s.log.Debug("a job was not handed back, its lease ends by itself", "job", l.Job.ID, "err", err)
+		s.log.Debug("cannot release a lease; it will expire", "job", l.Job.ID, "err", err)
 	}
 }
 
@@ -346,7 +346,7 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request) error {
 	reason, _ := p.get("reason")
 	final, back := p.flag("final"), p.flag("back")
 	if final && back {
-		p.wrong.add(jobs.Invalid("query", "final", "value_error.const", "a job that is handed back has not failed; give final or back, not both"))
+		p.wrong.add(jobs.Invalid("query", "final", "value_error.const", "releasing a lease is not a failure; give final or back, not both"))
 	}
 	if err := p.wrong.err(); err != nil {
 		return err

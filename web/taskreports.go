@@ -169,7 +169,7 @@ func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 		}
 	}
 	if fields != 1 {
-		return jobs.Invalid("body", "output", "value_error.missing", "a report has either an output, which may be empty, or an error, or back")
+		return jobs.Invalid("body", "output", "value_error.missing", "a report needs exactly one of output (may be empty), error or back")
 	}
 	var err error
 	if in.Delivered != nil {
@@ -186,7 +186,7 @@ func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 func deliveredOf(d *api.DeliveredOutput) (jobs.Upload, error) {
 	sum, err := jobs.ParseValue(d.SHA512)
 	if err != nil || d.Bytes < 0 || (d.Bytes == 0) != (sum == jobs.EmptyContent.Sum) {
-		return nil, jobs.Invalid("body", "delivered", "value_error", "no output has %d bytes and the SHA-512 %q; give its size and 128 hexadecimal digits", d.Bytes, jobs.Clip(d.SHA512))
+		return nil, jobs.Invalid("body", "delivered", "value_error", "invalid size %d or SHA-512 %q; give the output's size and 128 hexadecimal digits", d.Bytes, jobs.Clip(d.SHA512))
 	}
 	return jobs.Delivered{Sum: sum, Size: d.Bytes}, nil
 }

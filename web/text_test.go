@@ -41,6 +41,6 @@ func TestText(t *testing.T) {
 		t.Errorf("one job behind a mark: %d %s", a.status, a.body)
 	}
 	s.do("POST", "/v1/jobs", strings.NewReader("\xFF\xFE"+wide(job)), asJSON).refused(t, 400, jobs.CodeMalformed, "UTF-16")
-	s.do("POST", "/v1/jobs", strings.NewReader("["+job+"]"), asJSON).refused(t, 400, jobs.CodeMalformed, "one a line")
+	s.do("POST", "/v1/jobs", strings.NewReader("["+job+"]"), asJSON).refused(t, 400, jobs.CodeMalformed, "one object per line")
 	s.do("POST", "/v1/jobs", strings.NewReader("\xEF\xBB"+job), asJSON).refused(t, 400, jobs.CodeMalformed, "begin with {")
 }

@@ -77,7 +77,7 @@ func message(fe validator.FieldError) (kind, msg string) {
 			return "value_error.number", fmt.Sprintf("%v is more than %s", value, fe.Param())
 		}
 	}
-	return "value_error." + fe.Tag(), fmt.Sprintf("breaks the rule %s=%s", fe.Tag(), fe.Param())
+	return "value_error." + fe.Tag(), fmt.Sprintf("violates the rule %s=%s", fe.Tag(), fe.Param())
 }
 
 // decodeField reads one JSON value into v. Its errors have no Go types.

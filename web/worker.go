@@ -129,7 +129,7 @@ func (s *Server) report(ctx context.Context, req reportRequest) (reportReply, er
 		}
 	}
 	if n := len(batch) - len(mine); n > 0 {
-		s.log.Warn("reports on jobs that the worker never leased", "worker", who.Key(), "reports", n)
+		s.log.Warn("worker reported on jobs it never leased", "worker", who.Key(), "reports", n)
 	}
 	verdicts, err := s.cfg.Leaser.Report(ctx, who, mine)
 	if err != nil {

@@ -351,7 +351,7 @@ func TestScreens_bad_input(t *testing.T) {
 	}
 
 	for page, want := range map[string]string{
-		"jobs?kind=nobody": "No job matches", "jobs?colour=red": `no filter "colour"`, "jobs?state=asleep": "asleep", "jobs?since=soon": `"soon" is no instant`,
+		"jobs?kind=nobody": "No job matches", "jobs?colour=red": `no filter "colour"`, "jobs?state=asleep": "asleep", "jobs?since=soon": `invalid time "soon"`,
 		"run/100%": "No run is called 100%", "nothing": "no such page",
 	} {
 		m.open("#/" + page)

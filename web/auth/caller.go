@@ -113,7 +113,7 @@ func CheckWorker(ctx context.Context, name string) error {
 	case ok && c.Role != Worker:
 		return jobs.Errorf(jobs.CodeForbidden, "this route requires %s", Worker)
 	case ok && name != "" && name != c.Name:
-		return jobs.Errorf(jobs.CodeForbidden, "worker %q may not send for worker %q", jobs.Clip(c.Name), jobs.Clip(name))
+		return jobs.Errorf(jobs.CodeForbidden, "worker %q may not act as worker %q", jobs.Clip(c.Name), jobs.Clip(name))
 	}
 	return nil
 }

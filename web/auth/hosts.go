@@ -87,6 +87,6 @@ func (h *Hosts) Check(header string) error {
 	if h.Allow(header) {
 		return nil
 	}
-	return jobs.Errorf(jobs.CodeMisdirected, "the request is for the host %q. A node without keys answers only under names that a web page from elsewhere cannot have, such as localhost and the address of --listen. "+
-		"If this is another name of the node, start it with --allow-host %s", jobs.Clip(header), jobs.Clip(hostOf(header)))
+	return jobs.Errorf(jobs.CodeMisdirected, "unknown host %q. To prevent DNS rebinding, a node without keys accepts only names such as localhost and the --listen address. "+
+		"To accept this name, start the node with --allow-host %s", jobs.Clip(header), jobs.Clip(hostOf(header)))
 }

@@ -260,9 +260,9 @@ func (b *Body) clientError(err error) error {
 			return context.Cause(b.pool.stopping)
 		}
 		if b.perLine {
-			return jobs.Errorf(jobs.CodeTimeout, "no line ended for %v: a batch may not pause for longer, nor may a line take longer", b.idle)
+			return jobs.Errorf(jobs.CodeTimeout, "no complete line was received within %v, the limit for a batch", b.idle)
 		}
-		return jobs.Errorf(jobs.CodeTimeout, "the body arrived too slowly: %d bytes in %v; it may pause for %v and must average %d bytes a second",
+		return jobs.Errorf(jobs.CodeTimeout, "the body arrived too slowly: %d bytes in %v; it may pause for %v and must average %d bytes per second",
 			b.n, time.Since(b.started).Round(time.Millisecond), b.idle, b.rate)
 	case errors.Is(err, io.ErrUnexpectedEOF) && b.length >= 0:
 		return jobs.Errorf(jobs.CodeMalformed, "the body ended after %d of its %d bytes", b.n, b.length)

@@ -48,7 +48,7 @@ func FormOf(r *http.Request) (Form, error) {
 	case strings.EqualFold(media, "multipart/form-data"):
 		_, params, err := mime.ParseMediaType(contentType)
 		if err != nil {
-			return Form{}, jobs.Errorf(jobs.CodeMalformed, "Content-Type: %q cannot be read", jobs.Clip(contentType))
+			return Form{}, jobs.Errorf(jobs.CodeMalformed, "invalid Content-Type %q", jobs.Clip(contentType))
 		}
 		boundary := params["boundary"]
 		if boundary == "" {
@@ -91,7 +91,7 @@ func (f Form) MaxBody(max int64) int64 {
 func CheckEncoding(r *http.Request) error {
 	for _, v := range r.Header["Content-Encoding"] {
 		if v != "" && !strings.EqualFold(v, "identity") {
-			return jobs.Errorf(jobs.CodeUnsupported, "Content-Encoding: %s is not supported; send the bytes as they are", jobs.Clip(v))
+			return jobs.Errorf(jobs.CodeUnsupported, "Content-Encoding: %s is not supported; send the body uncompressed", jobs.Clip(v))
 		}
 	}
 	return nil

@@ -278,7 +278,7 @@ func (o *Object) step(b byte) {
 		case b == '{':
 			o.push(b)
 		case b == '[':
-			o.err = errSyntax("it is a list; send one object, and many to /v1/jobs/batch, one a line")
+			o.err = errSyntax("it is an array; send a single object, or one object per line to /v1/jobs/batch")
 		case b == 0 || b >= 0xFE:
 			o.err = errUTF16()
 		default:
