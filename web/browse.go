@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -135,9 +134,7 @@ func (s *Server) bulkAction(ctx context.Context, req api.ActionRequest) (a api.A
 		if err != nil {
 			return a, err
 		}
-		if q = (jobs.ListQuery{State: jobs.State(req.Filter.State), Filter: &f}); q.State != "" && !slices.Contains(jobs.States, q.State) {
-			return a, jobs.Invalid("body", "state", "value_error.const", "%q is none of %v", jobs.Clip(req.Filter.State), jobs.States)
-		}
+		q = jobs.ListQuery{State: jobs.State(req.Filter.State), Filter: &f}
 	}
 	a, err = s.cfg.Browser.Act(ctx, req, ids, q)
 	if c, known := auth.CallerOf(ctx); known && c.Role == auth.Operator && !req.DryRun {

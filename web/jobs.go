@@ -62,6 +62,7 @@ func (s *Server) awaitJob(ctx context.Context, req jobRequest) (jobs.View, error
 // listRequest asks for a page of jobs.
 type listRequest struct {
 	State  string `json:"state" validate:"omitempty,oneof=queued leased completed failed cancelled"`
+	Order  string `json:"order" validate:"omitempty,oneof=newest oldest"`
 	limit  int
 	after  string
 	filter *jobs.Filter
@@ -74,11 +75,8 @@ func (q *listRequest) read(p *params) error {
 	q.limit = p.number("limit", min(defaultPage, p.limits.ListJobs), 1, p.limits.ListJobs)
 	q.after, _ = p.get("after")
 	f, given := p.filter()
-	order, _ := p.get("order")
-	if order != "" && order != "newest" && order != "oldest" {
-		p.wrong.add(jobs.Invalid("query", "order", "value_error.const", "value is not newest or oldest: %q", jobs.Clip(order)))
-	}
-	if f.Newest = order == "newest"; given || order != "" {
+	q.Order, _ = p.get("order")
+	if f.Newest = q.Order == "newest"; given || q.Order != "" {
 		q.filter = &f
 	}
 	return nil

@@ -334,7 +334,7 @@ func TestTask_bad_requests(t *testing.T) {
 		{"PUT", lease, "x", "Content-Encoding: gzip", 415, "gzip"},
 		{"POST", lease, "", "", 410, "not leased"},
 		{"POST", lease + "?lease=0", "", "", 422, "not from 1s to 24h"},
-		{"POST", lease, `{"done":1.5}`, "", 422, "done: 1.5 is not from 0 to 1"},
+		{"POST", lease, `{"done":1.5}`, "", 422, "done: 1.5 is more than 1"},
 		{"POST", lease, `{"part":1}`, "", 422, "part: no such field"},
 		{"POST", lease, `40%`, "", 400, "not a JSON object"},
 		{"DELETE", lease + "?final=true&back=true", "", "", 422, "not both"},

@@ -319,9 +319,8 @@ func (s *Server) renewTask(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		if req.Done != nil {
-			if done = *req.Done; done < 0 || done > 1 {
-				p.wrong.add(jobs.Invalid("body", "done", "value_error.number", "%v is not from 0 to 1", done))
-			}
+			done = *req.Done
+			p.wrong.add(check("body", &req))
 		}
 	}
 	if err := p.wrong.err(); err != nil {

@@ -159,7 +159,7 @@ type Try struct {
 
 // Renewal is the optional body of POST /v1/leases/{lease}.
 type Renewal struct {
-	Done *float64 `json:"done,omitempty"` // from 0 to 1
+	Done *float64 `json:"done,omitempty" validate:"omitempty,min=0,max=1"` // the fraction of the job that is done
 }
 
 // WorkReport is a line of POST /v1/leases: the result of an attempt. Exactly one of Output,

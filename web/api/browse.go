@@ -127,7 +127,7 @@ type KindList struct {
 
 // JobFilter holds the filter parameters of GET /v1/jobs.
 type JobFilter struct {
-	State     string   `json:"state,omitempty"`
+	State     string   `json:"state,omitempty" validate:"omitempty,oneof=queued leased completed failed cancelled"`
 	Kind      string   `json:"kind,omitempty"`
 	Run       string   `json:"run,omitempty"`
 	Label     string   `json:"label,omitempty"`
