@@ -54,7 +54,7 @@ func fieldTable(s *openapi3.Schema) string {
 	return "\n| field | type | meaning |\n|---|---|---|\n" + fieldRows("", s)
 }
 
-// fieldRows includes the fields of nested objects that have no name of their own.
+// fieldRows returns a row per field, including the fields of anonymous nested objects.
 func fieldRows(prefix string, s *openapi3.Schema) string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {

@@ -10,11 +10,11 @@ import (
 	"workmanager/web/api"
 )
 
-// contentsPath is where a content stands by its hash.
+// contentsPath is the prefix of URLs that contain a blob's hash.
 const contentsPath = "/v1/contents/"
 
-// sum reads the SHA-512 of a content from the path.
-func (p *params) sum() jobs.Value {
+// blobHash reads a blob's SHA-512 from the path.
+func (p *params) blobHash() jobs.Value {
 	v := p.r.PathValue("sha512")
 	sum, err := jobs.ParseValue(v)
 	if err != nil {
@@ -23,7 +23,7 @@ func (p *params) sum() jobs.Value {
 	return sum
 }
 
-// putContent answers PUT /v1/contents/{sha512}: a file for jobs that will be submitted.
+// putContent serves PUT /v1/contents/{sha512}, which uploads a file for later jobs.
 func (s *Server) putContent(w http.ResponseWriter, r *http.Request) error {
 	tasks, err := s.tasks()
 	if err != nil {
@@ -33,7 +33,7 @@ func (s *Server) putContent(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	p := params{r: r, limits: &s.cfg.Limits}
-	sum := p.sum()
+	sum := p.blobHash()
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (s *Server) putContent(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer held.Release()
 	if got := held.Content(); got.Sum != sum {
-		return jobs.Invalid("body", "data", "value_error.const", "the SHA-512 of these %d bytes begins with %s, and that in the path with %s: they are other bytes, or were damaged on their way; send the file with curl -T or --data-binary (-d and -F change it)", got.Size, got.Sum.String()[:16], sum.String()[:16])
+		return jobs.Invalid("body", "data", "value_error.const", "SHA-512 mismatch: the body (%d bytes) hashes to %s..., but the path has %s...; send the file with curl -T or --data-binary (-d and -F change the bytes)", got.Size, got.Sum.String()[:16], sum.String()[:16])
 	}
 	if err := s.recheck(r); err != nil {
 		return err
@@ -60,15 +60,14 @@ func (s *Server) putContent(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// hasContent answers HEAD /v1/contents/{sha512}, and keeps the content for the caller as an
-// upload does.
+// hasContent serves HEAD /v1/contents/{sha512}. Like an upload, it extends the blob's lifetime.
 func (s *Server) hasContent(w http.ResponseWriter, r *http.Request) error {
 	tasks, err := s.tasks()
 	if err != nil {
 		return err
 	}
 	p := params{r: r, limits: &s.cfg.Limits}
-	sum := p.sum()
+	sum := p.blobHash()
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
@@ -88,14 +87,14 @@ func (s *Server) hasContent(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// leasedFile answers GET /v1/leases/{lease}/files/{sha512}: a file of the job.
+// leasedFile serves GET /v1/leases/{lease}/files/{sha512}.
 func (s *Server) leasedFile(w http.ResponseWriter, r *http.Request) error {
 	tasks, err := s.tasks()
 	if err != nil {
 		return err
 	}
 	p := params{r: r, limits: &s.cfg.Limits}
-	sum := p.sum()
+	sum := p.blobHash()
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
@@ -103,16 +102,16 @@ func (s *Server) leasedFile(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	defer f.Body.Close() //nolint:errcheck // it was only read
+	defer f.Body.Close() //nolint:errcheck // read-only
 	serveFile(w, r, &f)
 	return nil
 }
 
-// serveFile answers with a content, or the part of it that is asked for.
+// serveFile writes a blob, or the requested range of it.
 func serveFile(w http.ResponseWriter, r *http.Request, f *jobs.File) {
 	setFileHeaders(w.Header(), f)
 	if !oneRange(r.Header.Values("Range"), f.Size) {
-		r.Header.Del("Range") // which may always be ignored
+		r.Header.Del("Range") // servers may ignore Range
 	}
 	http.ServeContent(&deadlineWriter{ResponseWriter: w, rc: controller(w)}, r, "", time.Time{}, f.Body)
 }
@@ -139,7 +138,7 @@ func (s *Server) holdFiles(ctx context.Context, o *submission) error {
 	return nil
 }
 
-// needsOf is what the API shows of the needs of a job.
+// needsOf converts resource requirements to their API form.
 func needsOf(n jobs.Needs) api.Needs {
 	return api.Needs{Cores: max(n.Cores, 1), Memory: n.Memory, Timeout: n.Timeout.Seconds(), Arch: n.Arch}
 }

@@ -42,7 +42,7 @@ func TestOutputs_lastQuarterIsKeptForOthers(t *testing.T) {
 	if status, body := o.do("alice", "PUT", refused, output(6)+output(6)+output(6)); !strings.Contains(body, "last quarter") {
 		t.Errorf("an output that is refused while it streams: %d %s", status, body)
 	}
-	o.must("alice", "PUT", path, output(5)) // a repeat takes no room
+	o.must("alice", "PUT", path, output(5)) // a repeat needs no space
 	_, small := lease("alice")
 	o.must("alice", "PUT", small, "small")
 

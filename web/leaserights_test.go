@@ -18,7 +18,7 @@ import (
 	"workmanager/web/api"
 )
 
-// must calls as somebody, and fails the test unless the answer is a 2xx.
+// must sends a request as who, and fails the test unless the status is 2xx.
 func (o *owners) must(who, method, path, body string, header ...string) (http.Header, string) {
 	o.t.Helper()
 	status, head, text := o.ask(who, method, path, body, header...)
@@ -28,7 +28,7 @@ func (o *owners) must(who, method, path, body string, header ...string) (http.He
 	return head, text
 }
 
-// enrol stores a new credential of a worker under the name who.
+// enrol stores a new worker credential under the name who.
 func (o *owners) enrol(who, worker string) {
 	o.t.Helper()
 	o.tokens["enrol"] = o.made.Tokens[keys.Worker]
@@ -58,8 +58,8 @@ func startLeases(t *testing.T, clients string) *owners {
 	return o
 }
 
-// TestRights_onJobsAndLeases calls every route that names a job or a lease of alice's, as every
-// role and in both --clients modes. TestRights has the callers that a route rejects altogether.
+// TestRights_onJobsAndLeases calls every route that names one of alice's jobs or leases, as
+// every role and in both --clients modes. TestRights covers callers that a route always rejects.
 func TestRights_onJobsAndLeases(t *testing.T) {
 	const secret, file = "hunter2", "alice's file"
 	for _, clients := range []string{node.ClientsOwn, node.ClientsAll} {

@@ -9,12 +9,10 @@ import (
 	"workmanager/jobs"
 )
 
-// proxyTimeout is after how long without an answer nginx and the load balancers of
-// clouds, as they come, take a node for dead.
+// proxyTimeout is the default read timeout of nginx and cloud load balancers.
 const proxyTimeout = 60 * time.Second
 
-// TestWait_ends_before_a_proxy_gives_up: whatever is asked for, every long poll.
-func TestWait_ends_before_a_proxy_gives_up(t *testing.T) {
+func TestLongPolls_endBeforeProxyTimeout(t *testing.T) {
 	t.Parallel()
 	var waits []time.Duration
 	f := &fake{

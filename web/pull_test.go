@@ -10,11 +10,10 @@ import (
 	"workmanager/jobs"
 )
 
-// TestPull_settles: results count as handed out once their answer was written to
-// a client that is there, and not if it broke off or came too late.
-func TestPull_settles(t *testing.T) {
+// Results count as delivered only if the whole response was written to a connected client.
+func TestPull_interruptedResponseIsRedelivered(t *testing.T) {
 	t.Parallel()
-	const many = 90_000 // 17 MB, more than a connection takes unread
+	const many = 90_000 // 17 MB, more than the socket buffers hold
 	found := make([]jobs.Result, many)
 	settled := make(chan bool, 1)
 	called, answers := make(chan struct{}, 1), make(chan struct{}, 1)
@@ -32,11 +31,11 @@ func TestPull_settles(t *testing.T) {
 		}
 		<-called
 		if !<-settled {
-			t.Errorf("an answer of %s results that came whole counts as not written", top)
+			t.Errorf("a complete response with %s results counts as not written", top)
 		}
 	}
 
-	// A client that reads no more than the beginning.
+	// A client that reads only the start of the response.
 	conn, err := net.Dial("tcp", s.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -52,10 +51,10 @@ func TestPull_settles(t *testing.T) {
 	conn.Close()
 	<-called
 	if <-settled {
-		t.Error("an answer that broke off counts as written")
+		t.Error("an interrupted response counts as written")
 	}
 
-	// One that gives up before there is an answer. The server sees that soon.
+	// A client that disconnects before the response.
 	ctx, cancel := context.WithCancel(t.Context())
 	gone := make(chan struct{})
 	f.gone = func(ctx context.Context) { <-ctx.Done(); close(gone) }
@@ -66,9 +65,9 @@ func TestPull_settles(t *testing.T) {
 		answers <- struct{}{}
 	}()
 	if _, err := trySend(ctx, s, "POST", "/pullCompleted?consume=1&top=5", nil); err == nil {
-		t.Error("a call that was given up was answered")
+		t.Error("a cancelled request got a response")
 	}
 	if <-settled {
-		t.Error("an answer to nobody counts as written")
+		t.Error("a response to a disconnected client counts as written")
 	}
 }

@@ -92,54 +92,50 @@ type StatusReporter interface {
 	Status(ctx context.Context) (api.Status, error)
 }
 
-// Tasks keeps and hands out jobs of users' own kinds. Every write commits before it
-// returns. The context of a request limits a client to its own jobs: see jobs.WithView.
+// Tasks stores and leases program jobs. Every write commits before returning. The request's
+// context restricts a client to its own jobs; see jobs.WithView.
 type Tasks interface {
-	// Receive stores a body of at most Limits.InputBytes. The caller must release it.
+	// Receive stores a body of at most Limits.InputBytes. The caller must release the upload.
 	Receive(ctx context.Context, body io.Reader) (jobs.Upload, error)
 	// ReceiveOutput is Receive for the output of a lease, within the quota of the job's owner.
 	ReceiveOutput(ctx context.Context, ticket string, body io.Reader) (jobs.Upload, error)
-	// Keep holds an upload for its sender for an hour, so that it can be a file of a job;
-	// again if it was kept before.
+	// Keep retains an upload for an hour from now, so that the sender can attach it to jobs.
 	Keep(ctx context.Context, u jobs.Upload) error
-	// Hold returns a content that the caller has sent, or that a job of its names. The
-	// caller must release it. The error, of jobs.CodeNotUploaded, is the same for one that
-	// does not exist and one that is another's.
+	// Hold returns a reference, which the caller must release, to a blob that the caller uploaded or
+	// has attached to a job. Missing blobs and other clients' blobs both yield jobs.CodeNotUploaded.
 	Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error)
-	// Adopt takes files that a worker of the node's own user has put into its inbox, by
-	// their names there, without a copy. Most nodes have no inbox. It returns an error or an
-	// upload for each, which the caller must release.
+	// Adopt moves the named files from the node's inbox into the store without copying. Only a
+	// private node has an inbox. For each name, Adopt returns an error or an upload that the caller
+	// must release.
 	Adopt(ctx context.Context, names []string) ([]jobs.Upload, []error)
-	// Submit makes the jobs durable, and returns one outcome a job. It does not
-	// release their inputs.
+	// Submit commits the jobs and returns an outcome for each. It does not release the inputs.
 	Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error)
-	// Lease hands out the next job of a kind that the worker can do, or of any kind if
-	// there is none in the query; nil if there is none within the wait.
+	// Lease leases the next job that matches q, or returns nil when q.Wait expires. An empty q.Kind
+	// matches any kind.
 	Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error)
-	// LeaseJob gives one job to a worker. Outcome.Ticket is "" if it cannot be had: it has
-	// ended, or another worker has it.
+	// LeaseJob leases a specific job. Outcome.Ticket is "" if the job has finished or is leased to
+	// another worker.
 	LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error)
-	// Leased returns the job of a ticket, as long as its lease lasts.
+	// Leased returns the job for the ticket of a current lease.
 	Leased(ctx context.Context, ticket string) (jobs.TaskLease, error)
-	// File opens a file of the job of a ticket, as long as its lease lasts. The caller must
-	// close the body.
+	// File opens a file attached to the job of a current lease. The caller must close the body.
 	File(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error)
-	// Renew extends a lease to ttl from now; done is the progress from 0 to 1, or
-	// negative if unknown. It fails once the job is not this worker's any more.
+	// Renew extends a lease to ttl from now, and fails if the worker has lost the job. done is the
+	// progress from 0 to 1, or negative if unknown.
 	Renew(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error)
-	// Report takes what workers say of their jobs, and returns one outcome each. It does
-	// not release the outputs. All of it is safe to repeat.
+	// Report applies workers' reports and returns an outcome for each. It is idempotent and does not
+	// release the outputs.
 	Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error)
-	// RefuseOutput acts on the error of storing the output of a lease, and returns the error for
-	// the worker. An output that is too large fails its job. If there is no room, the job fails
-	// after jobs.MaxOutputWait. size is negative if it is unknown.
+	// RefuseOutput handles a failure to store a lease's output, and returns the error for the
+	// worker. An oversized output fails the job; lack of space fails the job after
+	// jobs.MaxOutputWait. size is negative if unknown.
 	RefuseOutput(ctx context.Context, ticket string, size int64, why error) error
-	// Input, Output and Messages open what was sent in, what was given back, and the
-	// end of what the program said. The caller must close the body.
+	// Input, Output and Messages open a job's input, output and stderr. The caller must close the
+	// body.
 	Input(ctx context.Context, id jobs.ID) (jobs.File, error)
 	Output(ctx context.Context, id jobs.ID) (jobs.File, error)
 	Messages(ctx context.Context, id jobs.ID) (jobs.File, error)
-	// DropOutputs deletes the outputs of completed jobs, which stay, and returns how many
-	// there were. It is safe to repeat.
+	// DropOutputs deletes the outputs of completed jobs and returns the number deleted. It is
+	// idempotent.
 	DropOutputs(ctx context.Context, ids []jobs.ID) (int, error)
 }

@@ -10,20 +10,20 @@ import (
 	"workmanager/web/auth"
 )
 
-// Registry keeps the programs that operators have registered for all clients.
+// Registry stores the programs that operators register for all clients.
 type Registry interface {
 	// Programs returns every version.
 	Programs(ctx context.Context) (jobs.Programs, error)
-	// AddProgram registers one, under the next number if it has no version. It is safe to
-	// repeat, and does not release the files.
+	// AddProgram registers p, by default with the next version number. It is idempotent and does not
+	// release the files.
 	AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error)
-	// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns them.
+	// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed versions.
 	RemoveProgram(ctx context.Context, kind string) (jobs.Programs, jobs.Durability, error)
-	// Allows returns why a job may not be submitted as it is, nil if it may.
+	// Allows returns an error if the registry forbids the submission.
 	Allows(ctx context.Context, o *jobs.Order) error
 }
 
-// listPrograms answers GET /v1/programs.
+// listPrograms serves GET /v1/programs.
 func (s *Server) listPrograms(ctx context.Context, _ none) (api.ProgramList, error) {
 	if s.cfg.Registry == nil {
 		return programsOf(ctx, nil, nil), nil
@@ -32,10 +32,11 @@ func (s *Server) listPrograms(ctx context.Context, _ none) (api.ProgramList, err
 	return programsOf(ctx, all, all), err
 }
 
-// programsOf returns some of all versions as the caller may see them.
-func programsOf(ctx context.Context, some, all jobs.Programs) api.ProgramList {
+// programsOf converts the selected versions to their API form, hiding details from clients. all
+// is needed to find each program's default version.
+func programsOf(ctx context.Context, selected, all jobs.Programs) api.ProgramList {
 	l := api.ProgramList{Programs: []api.Program{}}
-	for _, p := range some {
+	for _, p := range selected {
 		newest := all.Find(p.Name)
 		out := api.Program{Kind: p.Kind(), Name: p.Name, Version: p.Version, Default: newest != nil && newest.ID == p.ID,
 			Command: p.Command, Needs: needsOf(p.Needs), Expect: p.Expect.Seconds(), AddedAt: p.AddedAt, AddedBy: p.By}
@@ -51,8 +52,8 @@ func programsOf(ctx context.Context, some, all jobs.Programs) api.ProgramList {
 	return l
 }
 
-// changePrograms returns the handler of a change of the registry. It is audited, and answered
-// with the versions that it concerns.
+// changePrograms returns a handler that applies change to the registry, audits the result, and
+// responds with the affected versions.
 func (s *Server) changePrograms(action string, change func(w http.ResponseWriter, r *http.Request, p jobs.Program) (jobs.Programs, jobs.Durability, error)) http.Handler {
 	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
 		ctx, kind := r.Context(), r.PathValue("kind")
@@ -85,7 +86,7 @@ func (s *Server) changePrograms(action string, change func(w http.ResponseWriter
 	})
 }
 
-// addProgram is PUT /v1/programs/{kind}.
+// addProgram implements PUT /v1/programs/{kind}.
 func (s *Server) addProgram(w http.ResponseWriter, r *http.Request, p jobs.Program) (_ jobs.Programs, d jobs.Durability, err error) {
 	body, err := s.openBody(w, r, jobs.MaxActionBytes)
 	if err != nil {
@@ -114,7 +115,7 @@ func (s *Server) addProgram(w http.ResponseWriter, r *http.Request, p jobs.Progr
 	return jobs.Programs{p}, d, err
 }
 
-// removeProgram is DELETE /v1/programs/{kind}.
+// removeProgram implements DELETE /v1/programs/{kind}.
 func (s *Server) removeProgram(_ http.ResponseWriter, r *http.Request, _ jobs.Program) (jobs.Programs, jobs.Durability, error) {
 	return s.cfg.Registry.RemoveProgram(r.Context(), r.PathValue("kind"))
 }

@@ -67,7 +67,7 @@ func (s *Server) table() []route {
 		{"GET /v1/audit", operators, handle(s, s.readAuditLog)},
 		{"GET /v1/events", users, s.serve(s.eventStream)},
 
-		// Work of users' own: its kinds, and the workers that do them.
+		// Program jobs and their workers.
 		{"PUT /v1/run/{kind}", users, s.serve(s.run)},
 		{"POST /v1/work/{kind}", users | workers, s.serve(s.leaseTask)},
 		{anyWork, auth.Client | workers, s.serve(s.leaseAny)},

@@ -10,26 +10,26 @@ import (
 	"workmanager/jobs"
 )
 
-// hangingUp is a client that closes its connection when it has so many bytes.
-type hangingUp struct {
+// disconnectingWriter simulates a client that disconnects after a given number of bytes.
+type disconnectingWriter struct {
 	*httptest.ResponseRecorder
 	after int
 	close func()
 }
 
-func (h hangingUp) Write(b []byte) (int, error) {
+func (h disconnectingWriter) Write(b []byte) (int, error) {
 	defer h.Flush()
 	return h.ResponseRecorder.Write(b)
 }
 
-func (h hangingUp) Flush() {
+func (h disconnectingWriter) Flush() {
 	if h.Body.Len() >= h.after {
 		h.close()
 	}
 }
 
-// TestSendFile: a worker that hangs up as soon as it has its input, as curl does, keeps its job.
-func TestSendFile(t *testing.T) {
+// A worker that disconnects right after receiving its input, as curl does, keeps its lease.
+func TestSendFile_reportsCompleteDelivery(t *testing.T) {
 	for _, c := range [][2]int{{0, 0}, {1, 1}, {100_000, 100_000}, {100_000, 10}} {
 		size, after := c[0], c[1]
 		var f jobs.File
@@ -38,7 +38,7 @@ func TestSendFile(t *testing.T) {
 			io.Closer
 		}{ReadSeeker: strings.NewReader(strings.Repeat("x", size))}
 		ctx, cancel := context.WithCancel(t.Context())
-		got := sendFile(hangingUp{httptest.NewRecorder(), after, cancel}, httptest.NewRequestWithContext(ctx, "POST", "/", nil), &f)
+		got := sendFile(disconnectingWriter{httptest.NewRecorder(), after, cancel}, httptest.NewRequestWithContext(ctx, "POST", "/", nil), &f)
 		if want := after == size; got != want {
 			t.Errorf("the client left after %d of %d bytes: delivered = %v, want %v", after, size, got, want)
 		}

@@ -25,7 +25,7 @@ type Config struct {
 	Queue  Queue
 	Reader Reader
 	Leaser Leaser
-	// Tasks is nil where jobs of users' own kinds are not kept.
+	// Tasks is nil if the node does not support program jobs.
 	Tasks    Tasks
 	Registry Registry // nil: no programs are registered
 	Browser  Browser  // nil: no runs, groups and actions

@@ -81,10 +81,10 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	m := newMembers(data)
 	kind, given := p.get("kind")
 	if s.cfg.Tasks != nil {
-		in := &input{ctx: r.Context(), tasks: s.cfg.Tasks}
+		in := &inputWriter{ctx: r.Context(), tasks: s.cfg.Tasks}
 		m.store = func() (bool, error) { return data.StoreIn(in, s.cfg.Limits.InputBytes) }
 		defer func() {
-			if sub.Input, err = in.end(err); m.sub.isProgram {
+			if sub.Input, err = in.finish(err); m.sub.isProgram {
 				err = s.overInput(err)
 			}
 		}()

@@ -21,9 +21,7 @@ import (
 	"workmanager/web/api"
 )
 
-// TestWork_goes_round: a client sends an input, a worker takes it and gives an output,
-// and the client gets that.
-func TestWork_goes_round(t *testing.T) {
+func TestTask_submitLeaseCompleteDownload(t *testing.T) {
 	t.Parallel()
 	s, _ := startTasks(t)
 	id := s.do("PUT", "/enqueue?kind=upper&name=a.txt&arg=-x&arg=a+b", strings.NewReader("hello")).id(t)
@@ -52,9 +50,9 @@ func TestWork_goes_round(t *testing.T) {
 	}
 }
 
-// TestTask_files_and_needs: a file that was uploaded comes along with a job, whose worker
-// learns what the program needs; one that lacks that does not get the job.
-func TestTask_files_and_needs(t *testing.T) {
+// A worker gets the job's attached files and requirements. Workers that lack the resources do
+// not get the job.
+func TestTask_workerGetsFilesAndNeeds(t *testing.T) {
 	t.Parallel()
 	s, _ := startTasks(t)
 	const program = "#!/bin/sh\necho hello\n"
@@ -95,9 +93,8 @@ func TestTask_files_and_needs(t *testing.T) {
 	}
 }
 
-// leased makes a job of a kind and leases it; it returns the job's ID and the path of the
-// lease.
-func (s *service) leased(kind, query, input string) (id, lease string) {
+// submitAndLease submits and leases a program job, and returns its ID and the lease's path.
+func (s *service) submitAndLease(kind, query, input string) (id, lease string) {
 	s.t.Helper()
 	id = s.do("PUT", "/enqueue?kind="+kind+query, strings.NewReader(input)).id(s.t)
 	got := s.do("POST", "/v1/work/"+kind+"?lease=10m&worker=w1", nil)
@@ -107,9 +104,8 @@ func (s *service) leased(kind, query, input string) (id, lease string) {
 	return id, "/v1/leases/" + got.header.Get(api.HeaderLease)
 }
 
-// TestTask_reports_in_a_batch: a submitter leases its jobs as it submits them, and reports
-// on all of them at once; a line that is wrong concerns no other.
-func TestTask_reports_in_a_batch(t *testing.T) {
+// An invalid line does not affect the other reports.
+func TestTask_batchOfReportsIsAppliedPerLine(t *testing.T) {
 	t.Parallel()
 	s, _ := startTasks(t)
 	lines := func(method, path, body string) (out []api.BatchLine) {
@@ -155,7 +151,7 @@ func TestTask_reports_in_a_batch(t *testing.T) {
 	if got := s.do("GET", "/v1/jobs/"+jobs[2].ID+"/stderr", nil); got.body != "no" {
 		t.Errorf("stderr is %d %q", got.status, got.body)
 	}
-	// The one that was handed back can be had again, once.
+	// The released job can be leased again, once.
 	for i, leased := range []bool{true, false} {
 		got := s.do("POST", "/v1/jobs/"+jobs[3].ID+"/lease?worker=w2", nil)
 		if got.status != http.StatusOK || (got.header.Get(api.HeaderLease) != "") != leased {
@@ -167,8 +163,7 @@ func TestTask_reports_in_a_batch(t *testing.T) {
 	}
 }
 
-// TestTask_input_in_every_form: the input is what was sent, however that was done.
-func TestTask_input_in_every_form(t *testing.T) {
+func TestTask_inputIsIntactInEveryEncoding(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
 	for _, data := range []string{"", "x", "a&b=%41;+\r\n\x00\xff", strings.Repeat("\xa5\"&\n", 50_000)} {
@@ -199,7 +194,7 @@ func TestTask_input_in_every_form(t *testing.T) {
 			t.Errorf("%s%s: the job is called %q with input %q, want %q", c.disposition, c.query, got.Name, got.input, c.name)
 		}
 	}
-	// Of two files the last counts, and nothing of the first stays.
+	// With two files, the last wins and the first is discarded.
 	two := "--b\r\nContent-Disposition: form-data; name=file; filename=1\r\n\r\none\r\n--b\r\nContent-Disposition: form-data; name=file; filename=2\r\n\r\ntwo\r\n--b--\r\n"
 	id := s.do("PUT", "/enqueue?kind=k", strings.NewReader(two), "Content-Type: multipart/form-data; boundary=b").id(t)
 	if got := k.find(t, id); got.Name != "2" || string(got.input) != "two" {
@@ -207,8 +202,7 @@ func TestTask_input_in_every_form(t *testing.T) {
 	}
 }
 
-// TestTask_as_JSON: a whole job in one object, with its members in any order.
-func TestTask_as_JSON(t *testing.T) {
+func TestTask_acceptsJSONMembersInAnyOrder(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
 	long := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{'x'}, 200_000))
@@ -245,13 +239,13 @@ func TestTask_as_JSON(t *testing.T) {
 	}
 }
 
-// TestTask_bad_requests: each names what is wrong and stores nothing.
-func TestTask_bad_requests(t *testing.T) {
+// Each error names the problem, and nothing is stored.
+func TestTask_invalidRequestsAreRejected(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t, func(f *fake) {
 		f.limits = func(l *jobs.Limits) { l.InputBytes = 100_000 }
 	})
-	_, lease := s.leased("done", "", "x")
+	_, lease := s.submitAndLease("done", "", "x")
 	if a := s.do("PUT", lease, strings.NewReader("y")); a.status != http.StatusOK {
 		t.Fatal(a.status, a.body)
 	}
@@ -273,7 +267,7 @@ func TestTask_bad_requests(t *testing.T) {
 		{"PUT", "/enqueue?kind=k&name=" + strings.Repeat("n", 256), "x", "", 422, "at most 255"},
 		{"PUT", "/enqueue?kind=k", `{"data":"?"}`, asJSON, 422, "base64"},
 		{"PUT", "/enqueue?kind=k", `{"data":`, asJSON, 422, "not a JSON object"},
-		{"PUT", "/enqueue?kind=k", "--b\r\n", "Content-Type: multipart/form-data; boundary=b", 422, "nothing in the body is called data"},
+		{"PUT", "/enqueue?kind=k", "--b\r\n", "Content-Type: multipart/form-data; boundary=b", 422, "the body has no field named data"},
 		{"PUT", "/enqueue?kind=k", "--b\r\nContent-Disposition: form-data; name=file\r\n\r\nhello", "Content-Type: multipart/form-data; boundary=b", 400, "malformed"},
 		{"PUT", "/enqueue?kind=k", `{"a":1}`, asJSON, 422, "send it as application/octet-stream"},
 		{"PUT", "/enqueue?kind=k", "x", "Content-Encoding: gzip", 415, "gzip"},
@@ -314,7 +308,7 @@ func TestTask_bad_requests(t *testing.T) {
 		{"POST", "/v1/work/k?arch=pdp11", "", "", 422, "arch: "},
 		{"POST", "/v1/work", "", "", 403, "start the node with --keys"},
 		{"PUT", "/v1/contents/12", "x", "", 422, "128 hexadecimal digits"},
-		{"PUT", "/v1/contents/" + valueOf("x"), "y", "", 422, "they are other bytes"},
+		{"PUT", "/v1/contents/" + valueOf("x"), "y", "", 422, "SHA-512 mismatch"},
 		{"PUT", "/v1/contents/" + valueOf("x"), strings.Repeat("x", 100_001), "", 413, "--max-input-bytes"},
 		{"PUT", "/v1/contents/" + valueOf("x"), "x", "Content-Encoding: gzip", 415, "gzip"},
 		{"GET", "/v1/contents/" + valueOf("x"), "", "", 405, "takes HEAD, PUT"},
@@ -356,8 +350,7 @@ func TestTask_bad_requests(t *testing.T) {
 	}
 }
 
-// TestTask_no_store: a node without one says so on every route.
-func TestTask_no_store(t *testing.T) {
+func TestTask_routesFailWithoutTasks(t *testing.T) {
 	t.Parallel()
 	f := &fake{job: func(_ context.Context, id jobs.ID, _ time.Duration) (jobs.View, error) {
 		return jobs.View{Job: jobs.Job{ID: id, Iterations: 1, Kind: "k"}}, nil
@@ -369,9 +362,9 @@ func TestTask_no_store(t *testing.T) {
 		"PUT /v1/leases/x/stderr", "GET /v1/jobs/" + id + "/input", "GET /v1/jobs/" + id + "/output", "GET /v1/jobs/" + id + "/stderr",
 	} {
 		method, path, _ := strings.Cut(line, " ")
-		s.do(method, path, strings.NewReader("")).refused(t, http.StatusServiceUnavailable, jobs.CodeUnavailable, "this node keeps no jobs of kinds")
+		s.do(method, path, strings.NewReader("")).refused(t, http.StatusServiceUnavailable, jobs.CodeUnavailable, "this node does not support program jobs")
 	}
-	s.do("POST", "/v1/jobs", strings.NewReader(`{"kind":"k","data":"QQ=="}`), "Content-Type: application/json").refused(t, 503, jobs.CodeUnavailable, "keeps no jobs of kinds")
+	s.do("POST", "/v1/jobs", strings.NewReader(`{"kind":"k","data":"QQ=="}`), "Content-Type: application/json").refused(t, 503, jobs.CodeUnavailable, "does not support program jobs")
 	for _, r := range replies(t, s.do("POST", "/v1/jobs/batch", strings.NewReader(`{"kind":"k"}`)).body) {
 		if r.Error == nil || r.Error.Code != string(jobs.CodeUnavailable) {
 			t.Errorf("a line with a kind: %+v", r)
@@ -379,8 +372,7 @@ func TestTask_no_store(t *testing.T) {
 	}
 }
 
-// TestTask_batch: lines of both sorts mix, and their replies keep their order.
-func TestTask_batch(t *testing.T) {
+func TestTask_mixedBatchKeepsResponseOrder(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
 	var body strings.Builder
@@ -403,8 +395,7 @@ func TestTask_batch(t *testing.T) {
 	}
 }
 
-// TestRun: the answer is the output, or says what became of the job.
-func TestRun(t *testing.T) {
+func TestRunRoute_returnsOutputOrJobError(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
 	work := func(kind string) (lease string) {
@@ -446,8 +437,7 @@ func TestRun(t *testing.T) {
 	s.do("PUT", "/v1/run/gone?wait=0", strings.NewReader("in"), "Idempotency-Key: gone").refused(t, 422, jobs.CodeFailed, "was cancelled")
 }
 
-// TestLease: what a worker may say of its job, and when it is too late.
-func TestLease(t *testing.T) {
+func TestLease_acceptsReportsUntilJobEnds(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
 	if a := s.do("POST", "/v1/work/none?wait=1ms", nil); a.status != http.StatusNoContent || a.body != "" {
@@ -465,8 +455,9 @@ func TestLease(t *testing.T) {
 			t.Errorf("%q decodes to %q, %v, want %q", c.header, got, err, c.name)
 		}
 	}
-	// A failure is tried again later, a job handed back at once; only the former counts.
-	id, lease := s.leased("k", "", "in")
+	// A failed job is retried after a delay; a released job is requeued immediately and does not
+	// count as a failure.
+	id, lease := s.submitAndLease("k", "", "in")
 	var j api.Job
 	s.do("DELETE", lease+"?back=true", nil).into(t, &j)
 	if j.State != "queued" || len(j.Tries) != 0 {
@@ -490,8 +481,8 @@ func TestLease(t *testing.T) {
 	if got := string(k.find(t, id).message); got != stderr[len(stderr)-jobs.MaxStderrBytes:] {
 		t.Errorf("%d bytes of stderr are kept, want the last %d of %d", len(got), jobs.MaxStderrBytes, len(stderr))
 	}
-	// The first output stays, and after a cancel all is too late.
-	id, lease = s.leased("out", "", "in")
+	// The first output wins. After a cancel, every report is rejected.
+	id, lease = s.submitAndLease("out", "", "in")
 	if a := s.do("PUT", lease+"/stderr", strings.NewReader("a warning")); a.status != http.StatusNoContent {
 		t.Errorf("stderr: %d %s", a.status, a.body)
 	}
@@ -504,7 +495,7 @@ func TestLease(t *testing.T) {
 	if a := s.do("GET", "/v1/jobs/"+id+"/stderr", nil); a.body != "a warning" || a.header.Get("Content-Type") != "text/plain; charset=utf-8" {
 		t.Errorf("stderr: %d %q %v", a.status, a.body, a.header)
 	}
-	id, lease = s.leased("late", "", "in")
+	id, lease = s.submitAndLease("late", "", "in")
 	k.cancel(id)
 	for _, method := range []string{"GET", "PUT", "POST", "DELETE"} {
 		s.do(method, lease, strings.NewReader("")).refused(t, 410, jobs.CodeLeaseEnded, "not leased")
@@ -512,8 +503,7 @@ func TestLease(t *testing.T) {
 	s.do("GET", "/v1/jobs/"+id+"/output", nil).refused(t, 409, jobs.CodeNotCompleted, "cancelled")
 }
 
-// TestLease_of_a_client_that_hangs_up: the job goes to others at once.
-func TestLease_of_a_client_that_hangs_up(t *testing.T) {
+func TestLease_isReleasedWhenWorkerDisconnects(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
 	id := s.do("PUT", "/enqueue?kind=k", strings.NewReader(strings.Repeat("x", 20<<20))).id(t)
@@ -524,18 +514,18 @@ func TestLease_of_a_client_that_hangs_up(t *testing.T) {
 	if phase := k.find(t, id).Phase; phase != jobs.Leased {
 		t.Fatalf("phase %d while the input is sent, want leased", phase)
 	}
-	conn.Close() //nolint:errcheck // of a test
+	conn.Close() //nolint:errcheck // test code
 	eventually(t, func() jobs.Phase { return k.find(t, id).Phase }, func(p jobs.Phase) bool { return p == jobs.Ready })
 	if got := k.find(t, id); len(got.Tries) != 0 {
 		t.Errorf("the try counts: %+v", got.Tries)
 	}
 }
 
-// TestUpload_that_breaks_off leaves nothing behind: see startTasks.
-func TestUpload_that_breaks_off(t *testing.T) {
+// The cleanup in startTasks checks that no upload leaks.
+func TestUpload_interruptedBodyIsDiscarded(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
-	_, lease := s.leased("k", "", "in")
+	_, lease := s.submitAndLease("k", "", "in")
 	for _, head := range []string{
 		"PUT /enqueue?kind=k HTTP/1.1\r\nContent-Length: 100\r\n", "PUT /v1/run/k HTTP/1.1\r\nContent-Length: 100000\r\n", "PUT " + lease + " HTTP/1.1\r\nContent-Length: 100\r\n",
 		"PUT /enqueue?kind=k HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 1000\r\n", "PUT /enqueue?kind=k HTTP/1.1\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 1000\r\n",
@@ -559,8 +549,7 @@ func TestUpload_that_breaks_off(t *testing.T) {
 	}
 }
 
-// TestOutput: a browser saves the bytes and runs nothing, whatever they are called.
-func TestOutput(t *testing.T) {
+func TestOutput_isServedAsSafeAttachment(t *testing.T) {
 	t.Parallel()
 	s, _ := startTasks(t)
 	for _, c := range []struct{ name, said, media, disposition string }{
@@ -580,7 +569,7 @@ func TestOutput(t *testing.T) {
 		{"../..", "", "application/octet-stream", `attachment`},
 		{"", "", "application/octet-stream", `attachment`},
 	} {
-		id, lease := s.leased("k", "&name="+url.QueryEscape(c.name), "in")
+		id, lease := s.submitAndLease("k", "&name="+url.QueryEscape(c.name), "in")
 		s.do("PUT", lease, strings.NewReader("<script>"), "Content-Type: "+c.said)
 		a := s.do("GET", "/v1/jobs/"+id+"/output", nil)
 		h := a.header
@@ -591,7 +580,7 @@ func TestOutput(t *testing.T) {
 			t.Errorf("%q: headers %v", c.name, h)
 		}
 	}
-	id, lease := s.leased("k", "", "the input")
+	id, lease := s.submitAndLease("k", "", "the input")
 	s.do("PUT", lease, strings.NewReader("0123456789"))
 	path := "/v1/jobs/" + id + "/output"
 	for _, c := range []struct {
@@ -622,8 +611,7 @@ func TestOutput(t *testing.T) {
 	}
 }
 
-// TestOutput_of_a_chain names where its value is.
-func TestOutput_of_a_chain(t *testing.T) {
+func TestOutput_hashJobErrorPointsToValue(t *testing.T) {
 	t.Parallel()
 	s, _ := startTasks(t, func(f *fake) {
 		f.job = func(_ context.Context, id jobs.ID, _ time.Duration) (jobs.View, error) {
@@ -633,8 +621,7 @@ func TestOutput_of_a_chain(t *testing.T) {
 	s.do("GET", "/v1/jobs/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801/output", nil).refused(t, 404, jobs.CodeNoRoute, "hash job", "returns its value")
 }
 
-// TestResults_of_a_kind are asked for by it.
-func TestResults_of_a_kind(t *testing.T) {
+func TestResults_filterByKind(t *testing.T) {
 	t.Parallel()
 	var asked jobs.ResultsQuery
 	s, _ := startTasks(t, func(f *fake) {
@@ -654,9 +641,9 @@ func TestResults_of_a_kind(t *testing.T) {
 	}
 }
 
-// TestTask_slow_and_moving: neither an output on its way in nor one on its way out is cut
-// while it moves, however long that takes. One that stands still is.
-func TestTask_slow_and_moving(t *testing.T) {
+// A transfer in either direction may take any time while it makes progress. A stalled transfer
+// times out.
+func TestTask_onlyStalledTransfersTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newTasks()
 		dial := bubble(t, (&fake{tasks: k, job: k.view}).server(t))
@@ -664,10 +651,10 @@ func TestTask_slow_and_moving(t *testing.T) {
 		in := dial()
 		began := time.Now()
 		go func() {
-			fmt.Fprintf(in, "PUT /v1/run/k?wait=0 HTTP/1.1\r\nHost: localhost\r\nIdempotency-Key: k\r\nContent-Length: %d\r\n\r\n", seconds*piece) //nolint:errcheck // of a test
+			fmt.Fprintf(in, "PUT /v1/run/k?wait=0 HTTP/1.1\r\nHost: localhost\r\nIdempotency-Key: k\r\nContent-Length: %d\r\n\r\n", seconds*piece) //nolint:errcheck // test code
 			for range seconds {
 				time.Sleep(time.Second)
-				in.Write(make([]byte, piece)) //nolint:errcheck // of a test
+				in.Write(make([]byte, piece)) //nolint:errcheck // test code
 			}
 		}()
 		resp, err := http.ReadResponse(bufio.NewReader(in), nil)
@@ -676,7 +663,7 @@ func TestTask_slow_and_moving(t *testing.T) {
 		}
 		_ = in.Close()
 		out := dial()
-		go fmt.Fprint(out, "POST /v1/work/k HTTP/1.1\r\nHost: localhost\r\n\r\n") //nolint:errcheck // of a test
+		go fmt.Fprint(out, "POST /v1/work/k HTTP/1.1\r\nHost: localhost\r\n\r\n") //nolint:errcheck // test code
 		resp, err = http.ReadResponse(bufio.NewReaderSize(out, 4<<10), nil)
 		if err != nil || resp.ContentLength != seconds*piece {
 			t.Fatalf("%v, %v: want the input", resp, err)
@@ -694,10 +681,10 @@ func TestTask_slow_and_moving(t *testing.T) {
 		}
 		_ = out.Close()
 		silent := dial()
-		go fmt.Fprint(silent, "PUT /enqueue?kind=k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\nx") //nolint:errcheck // of a test
+		go fmt.Fprint(silent, "PUT /enqueue?kind=k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\nx") //nolint:errcheck // test code
 		resp, err = http.ReadResponse(bufio.NewReader(silent), nil)
 		if err != nil || resp.StatusCode != http.StatusRequestTimeout {
-			t.Errorf("a body that stands still: %v, %v, want 408", resp, err)
+			t.Errorf("a stalled body: %v, %v, want 408", resp, err)
 		}
 		_ = silent.Close()
 	})

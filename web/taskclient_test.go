@@ -104,7 +104,7 @@ func TestClient_Upload(t *testing.T) {
 		reads++
 		return client.Bytes(fmt.Append(nil, reads))()
 	}
-	if _, err := c.Upload(t.Context(), changes); jobs.CodeOf(err) != jobs.CodeInvalid || !strings.Contains(err.Error(), "they are other bytes") {
+	if _, err := c.Upload(t.Context(), changes); jobs.CodeOf(err) != jobs.CodeInvalid || !strings.Contains(err.Error(), "SHA-512 mismatch") {
 		t.Errorf("Upload() of a file that changes: %v", err)
 	}
 
@@ -217,7 +217,7 @@ func TestClient_Output_goes_on(t *testing.T) {
 		}
 		h.ServeHTTP(w, r)
 	}))}
-	id, lease := s.leased("k", "", "")
+	id, lease := s.submitAndLease("k", "", "")
 	want := bytes.Repeat([]byte("0123456"), 1<<19)
 	s.do("PUT", lease, bytes.NewReader(want))
 	c := &client.Client{URLs: []string{s.URL}, WaitMin: time.Millisecond}

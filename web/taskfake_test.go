@@ -16,26 +16,25 @@ import (
 	"workmanager/web"
 )
 
-// tasks is a web.Tasks in memory, with the jobs that its clients see.
-type tasks struct {
+// fakeTasks is an in-memory web.Tasks.
+type fakeTasks struct {
 	limits jobs.Limits
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	change  chan struct{}
 	jobs    map[jobs.ID]*task
 	order   []jobs.ID
 	tickets map[string]jobs.ID
-	held    int // uploads that were not released
+	held    int // unreleased uploads
 	sent    map[ownedBytes][]byte
 }
 
-// ownedBytes names a content of a client.
+// ownedBytes identifies a client's blob.
 type ownedBytes struct {
 	owner string
 	sum   jobs.Value
 }
 
-// task is one job of the fake.
 type task struct {
 	jobs.Job
 	jobs.Task
@@ -43,13 +42,13 @@ type task struct {
 	input, output, message []byte
 }
 
-func newTasks() *tasks {
-	return &tasks{limits: jobs.DefaultLimits(), change: make(chan struct{}), jobs: map[jobs.ID]*task{}, tickets: map[string]jobs.ID{}, sent: map[ownedBytes][]byte{}}
+func newTasks() *fakeTasks {
+	return &fakeTasks{limits: jobs.DefaultLimits(), change: make(chan struct{}), jobs: map[jobs.ID]*task{}, tickets: map[string]jobs.ID{}, sent: map[ownedBytes][]byte{}}
 }
 
-// startTasks serves a fake node that keeps jobs of kinds, with each answer checked against
+// startTasks serves a fake node with program jobs, and validates each response against
 // openapi.yaml.
-func startTasks(t testing.TB, change ...func(*fake)) (*service, *tasks) {
+func startTasks(t testing.TB, change ...func(*fake)) (*service, *fakeTasks) {
 	t.Helper()
 	k := newTasks()
 	f := &fake{tasks: k, job: k.view}
@@ -61,31 +60,31 @@ func startTasks(t testing.TB, change ...func(*fake)) (*service, *tasks) {
 	}
 	s := &service{t: t, Server: serve(t, validated(t, f.server(t)))}
 	t.Cleanup(func() {
-		eventually(t, k.holds, func(n int) bool { return n == 0 }) // nothing is kept that no job names
+		eventually(t, k.holds, func(n int) bool { return n == 0 }) // every upload must be released
 	})
 	return s, k
 }
 
-func (k *tasks) holds() int {
+func (k *fakeTasks) holds() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.held
 }
 
-// changed wakes those that wait. mu is held.
-func (k *tasks) changed() {
+// broadcast wakes all waiters. mu must be held.
+func (k *fakeTasks) broadcast() {
 	close(k.change)
 	k.change = make(chan struct{})
 }
 
-// input returns what a job was sent with, by the ID in an answer.
-func (k *tasks) input(t testing.TB, id string) string {
+// input returns the input of the job with the given ID.
+func (k *fakeTasks) input(t testing.TB, id string) string {
 	t.Helper()
 	return string(k.find(t, id).input)
 }
 
 // find returns a copy of a job.
-func (k *tasks) find(t testing.TB, id string) task {
+func (k *fakeTasks) find(t testing.TB, id string) task {
 	t.Helper()
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -98,8 +97,8 @@ func (k *tasks) find(t testing.TB, id string) task {
 	return task{}
 }
 
-// view is Reader.Job.
-func (k *tasks) view(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error) {
+// view implements Reader.Job.
+func (k *fakeTasks) view(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error) {
 	over := time.After(wait)
 	for {
 		k.mu.Lock()
@@ -127,18 +126,18 @@ func (k *tasks) view(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.
 	}
 }
 
-// upload is a content in memory.
-type stored struct {
-	k    *tasks
+// memoryUpload is an in-memory jobs.Upload.
+type memoryUpload struct {
+	k    *fakeTasks
 	b    []byte
 	once sync.Once
 }
 
-func (u *stored) Content() jobs.Content {
+func (u *memoryUpload) Content() jobs.Content {
 	return jobs.Content{Sum: sha512.Sum512(u.b), Size: int64(len(u.b))}
 }
 
-func (u *stored) Release() {
+func (u *memoryUpload) Release() {
 	released := false
 	u.once.Do(func() { released = true })
 	if !released {
@@ -149,7 +148,7 @@ func (u *stored) Release() {
 	u.k.held--
 }
 
-func (k *tasks) Receive(_ context.Context, body io.Reader) (jobs.Upload, error) {
+func (k *fakeTasks) Receive(_ context.Context, body io.Reader) (jobs.Upload, error) {
 	b, err := io.ReadAll(io.LimitReader(body, k.limits.InputBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("receive: %w", err)
@@ -160,21 +159,21 @@ func (k *tasks) Receive(_ context.Context, body io.Reader) (jobs.Upload, error) 
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.held++
-	return &stored{k: k, b: b}, nil
+	return &memoryUpload{k: k, b: b}, nil
 }
 
-func (k *tasks) ReceiveOutput(ctx context.Context, _ string, body io.Reader) (jobs.Upload, error) {
+func (k *fakeTasks) ReceiveOutput(ctx context.Context, _ string, body io.Reader) (jobs.Upload, error) {
 	return k.Receive(ctx, body)
 }
 
-func (k *tasks) Keep(ctx context.Context, u jobs.Upload) error {
+func (k *fakeTasks) Keep(ctx context.Context, u jobs.Upload) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.sent[ownedBytes{jobs.OwnerOf(ctx), u.Content().Sum}] = u.(*stored).b
+	k.sent[ownedBytes{jobs.OwnerOf(ctx), u.Content().Sum}] = u.(*memoryUpload).b
 	return nil
 }
 
-func (k *tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
+func (k *fakeTasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	b, there := k.sent[ownedBytes{jobs.OwnerOf(ctx), sum}]
@@ -182,11 +181,11 @@ func (k *tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
 		return nil, jobs.Errorf(jobs.CodeNotUploaded, "upload it first")
 	}
 	k.held++
-	return &stored{k: k, b: b}, nil
+	return &memoryUpload{k: k, b: b}, nil
 }
 
-func (k *tasks) File(ctx context.Context, ticket string, sum jobs.Value) (f jobs.File, err error) {
-	_, err = k.with(ticket, func(t *task) {
+func (k *fakeTasks) File(ctx context.Context, ticket string, sum jobs.Value) (f jobs.File, err error) {
+	_, err = k.withLease(ticket, func(t *task) {
 		f = jobs.File{Content: jobs.Content{Sum: sum}, Body: openFile{bytes.NewReader(nil)}}
 		if b := k.sent[ownedBytes{t.Owner, sum}]; bytes.Contains(t.Action, []byte(sum.String())) {
 			f.Size, f.Body = int64(len(b)), openFile{bytes.NewReader(b)}
@@ -195,12 +194,12 @@ func (k *tasks) File(ctx context.Context, ticket string, sum jobs.Value) (f jobs
 	return f, err
 }
 
-func (k *tasks) Adopt(_ context.Context, names []string) ([]jobs.Upload, []error) {
+func (k *fakeTasks) Adopt(_ context.Context, names []string) ([]jobs.Upload, []error) {
 	err := jobs.Invalid("body", "file", "value_error.const", "this node takes no files by name")
 	return make([]jobs.Upload, len(names)), slices.Repeat([]error{err}, len(names))
 }
 
-func (k *tasks) Submit(_ context.Context, batch []jobs.Order, _ jobs.Ack) ([]jobs.Outcome, error) {
+func (k *fakeTasks) Submit(_ context.Context, batch []jobs.Order, _ jobs.Ack) ([]jobs.Outcome, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	out := make([]jobs.Outcome, len(batch))
@@ -218,20 +217,20 @@ func (k *tasks) Submit(_ context.Context, batch []jobs.Order, _ jobs.Ack) ([]job
 		}
 		t := &task{Job: j.Born("a", time.UnixMicro(1), nil), Task: jobs.Task{Name: o.Name, Retries: o.Retries, Needs: o.Needs, Action: action, Input: jobs.EmptyContent}}
 		if o.Input != nil {
-			t.Input, t.input = o.Input.Content(), o.Input.(*stored).b
+			t.Input, t.input = o.Input.Content(), o.Input.(*memoryUpload).b
 		}
 		k.jobs[j.ID] = t
 		k.order = append(k.order, j.ID)
 		out[i] = jobs.Outcome{Job: t.Job, Durability: jobs.Durability{Both: true}}
 		if o.TTL > 0 {
-			out[i].Ticket = k.give(t, o.Worker, o.TTL)
+			out[i].Ticket = k.grantLease(t, o.Worker, o.TTL)
 		}
 	}
-	k.changed()
+	k.broadcast()
 	return out, nil
 }
 
-func (k *tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error) {
+func (k *fakeTasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error) {
 	over := time.After(q.Wait)
 	for {
 		k.mu.Lock()
@@ -240,7 +239,7 @@ func (k *tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 			if t.Ended() || t.Phase != jobs.Ready || q.Kind != "" && t.Kind != q.Kind || !q.Has.Fits(t.Needs.Class()) || q.Owner != "" && q.Owner != t.Owner {
 				continue
 			}
-			k.give(t, q.Worker, q.TTL)
+			k.grantLease(t, q.Worker, q.TTL)
 			l := t.lease()
 			k.mu.Unlock()
 			return &l, nil
@@ -257,7 +256,7 @@ func (k *tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 	}
 }
 
-func (k *tasks) LeaseJob(_ context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
+func (k *fakeTasks) LeaseJob(_ context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	t := k.jobs[id]
@@ -266,13 +265,13 @@ func (k *tasks) LeaseJob(_ context.Context, id jobs.ID, worker string, ttl time.
 	}
 	out := jobs.Outcome{Job: t.Job}
 	if t.Phase == jobs.Ready {
-		out.Ticket = k.give(t, worker, ttl)
+		out.Ticket = k.grantLease(t, worker, ttl)
 	}
 	return out, nil
 }
 
-// give leases a job. mu is held.
-func (k *tasks) give(t *task, worker string, ttl time.Duration) string {
+// grantLease leases a job and returns the ticket. mu must be held.
+func (k *fakeTasks) grantLease(t *task, worker string, ttl time.Duration) string {
 	t.Task = t.Task.Lease(worker, time.Now(), ttl)
 	sum := sha512.Sum512(fmt.Appendf(nil, "%s %d", t.ID, t.Attempt))
 	t.ticket = hex.EncodeToString(sum[:16])
@@ -284,8 +283,8 @@ func (t *task) lease() jobs.TaskLease {
 	return jobs.TaskLease{Job: t.Job, Task: t.Task, Ticket: t.ticket}
 }
 
-// leased returns the job of a ticket that still counts. mu is held.
-func (k *tasks) leased(ticket string) (*task, error) {
+// leased returns the job for a valid ticket. mu must be held.
+func (k *fakeTasks) leased(ticket string) (*task, error) {
 	id, known := k.tickets[ticket]
 	if !known {
 		return nil, jobs.Errorf(jobs.CodeNotFound, "no such lease")
@@ -296,8 +295,8 @@ func (k *tasks) leased(ticket string) (*task, error) {
 	return nil, jobs.Errorf(jobs.CodeLeaseEnded, "job %s is not leased to this worker any more", id)
 }
 
-// with calls f for the job of a ticket and returns its outcome.
-func (k *tasks) with(ticket string, f func(*task)) (jobs.Outcome, error) {
+// withLease calls f on a ticket's job and returns the outcome.
+func (k *fakeTasks) withLease(ticket string, f func(*task)) (jobs.Outcome, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	t, err := k.leased(ticket)
@@ -305,17 +304,17 @@ func (k *tasks) with(ticket string, f func(*task)) (jobs.Outcome, error) {
 		return jobs.Outcome{}, err
 	}
 	f(t)
-	k.changed()
+	k.broadcast()
 	return jobs.Outcome{Job: t.Job, Durability: jobs.Durability{Both: true}}, nil
 }
 
-func (k *tasks) Leased(_ context.Context, ticket string) (l jobs.TaskLease, err error) {
-	_, err = k.with(ticket, func(t *task) { l = t.lease() })
+func (k *fakeTasks) Leased(_ context.Context, ticket string) (l jobs.TaskLease, err error) {
+	_, err = k.withLease(ticket, func(t *task) { l = t.lease() })
 	return l, err
 }
 
-func (k *tasks) Renew(_ context.Context, ticket string, ttl time.Duration, done float64) (l jobs.TaskLease, err error) {
-	_, err = k.with(ticket, func(t *task) {
+func (k *fakeTasks) Renew(_ context.Context, ticket string, ttl time.Duration, done float64) (l jobs.TaskLease, err error) {
+	_, err = k.withLease(ticket, func(t *task) {
 		t.Due = time.Now().Add(ttl)
 		if done >= 0 {
 			t.Done = done
@@ -325,7 +324,7 @@ func (k *tasks) Renew(_ context.Context, ticket string, ttl time.Duration, done 
 	return l, err
 }
 
-func (k *tasks) Report(_ context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
+func (k *fakeTasks) Report(_ context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	var all []jobs.Outcome
 	for _, r := range reports {
 		out, err := k.report(r)
@@ -335,21 +334,21 @@ func (k *tasks) Report(_ context.Context, reports []jobs.TaskReport) ([]jobs.Out
 	return all, nil
 }
 
-func (k *tasks) report(r jobs.TaskReport) (jobs.Outcome, error) {
+func (k *fakeTasks) report(r jobs.TaskReport) (jobs.Outcome, error) {
 	k.mu.Lock()
-	if t := k.jobs[k.tickets[r.Ticket]]; r.Output != nil && t != nil && t.Rank == jobs.Completed { // the first output stays
+	if t := k.jobs[k.tickets[r.Ticket]]; r.Output != nil && t != nil && t.Rank == jobs.Completed { // the first output wins
 		defer k.mu.Unlock()
 		return jobs.Outcome{Job: t.Job, Existed: true, Durability: jobs.Durability{Both: true}}, nil
 	}
 	k.mu.Unlock()
-	return k.with(r.Ticket, func(t *task) {
+	return k.withLease(r.Ticket, func(t *task) {
 		if r.Stderr != nil {
 			t.message = slices.Clone(r.Stderr)
 		}
 		switch {
 		case r.Output != nil:
 			t.Task = t.Task.Complete(time.Now(), r.Output.Content(), r.Type)
-			t.output = r.Output.(*stored).b
+			t.output = r.Output.(*memoryUpload).b
 			t.Job, _ = t.Job.Complete(r.Output.Content().Sum, time.Now())
 		case r.Back:
 			t.Task = t.Task.HandBack()
@@ -362,7 +361,7 @@ func (k *tasks) report(r jobs.TaskReport) (jobs.Outcome, error) {
 }
 
 // cancel ends a job as DELETE /v1/jobs/{id} does.
-func (k *tasks) cancel(id string) {
+func (k *fakeTasks) cancel(id string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, t := range k.jobs {
@@ -370,14 +369,14 @@ func (k *tasks) cancel(id string) {
 			t.Rank, t.Phase, t.DoneAt = jobs.Cancelled, jobs.Over, time.Now()
 		}
 	}
-	k.changed()
+	k.broadcast()
 }
 
 type openFile struct{ *bytes.Reader }
 
 func (openFile) Close() error { return nil }
 
-func (k *tasks) open(id jobs.ID, of func(*task) ([]byte, string, error)) (jobs.File, error) {
+func (k *fakeTasks) open(id jobs.ID, of func(*task) ([]byte, string, error)) (jobs.File, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	t := k.jobs[id]
@@ -391,11 +390,11 @@ func (k *tasks) open(id jobs.ID, of func(*task) ([]byte, string, error)) (jobs.F
 	return jobs.File{Content: jobs.Content{Sum: sha512.Sum512(b), Size: int64(len(b))}, Name: t.Name, Type: media, Body: openFile{bytes.NewReader(b)}}, nil
 }
 
-func (k *tasks) Input(_ context.Context, id jobs.ID) (jobs.File, error) {
+func (k *fakeTasks) Input(_ context.Context, id jobs.ID) (jobs.File, error) {
 	return k.open(id, func(t *task) ([]byte, string, error) { return t.input, "", nil })
 }
 
-func (k *tasks) Output(_ context.Context, id jobs.ID) (jobs.File, error) {
+func (k *fakeTasks) Output(_ context.Context, id jobs.ID) (jobs.File, error) {
 	return k.open(id, func(t *task) ([]byte, string, error) {
 		if t.Rank != jobs.Completed {
 			return nil, "", jobs.Errorf(jobs.CodeNotCompleted, "job %s is %s and has no output", id, jobs.StateOf(t.Rank, false))
@@ -404,7 +403,7 @@ func (k *tasks) Output(_ context.Context, id jobs.ID) (jobs.File, error) {
 	})
 }
 
-func (k *tasks) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
+func (k *fakeTasks) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
 	n := 0
 	for _, id := range ids {
 		f, err := k.Output(ctx, id)
@@ -412,17 +411,17 @@ func (k *tasks) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
 			return n, err
 		}
 		if err == nil {
-			_ = f.Body.Close() // it is memory
+			_ = f.Body.Close() // cannot fail
 			n++
 		}
 	}
 	return n, nil
 }
 
-func (k *tasks) Messages(_ context.Context, id jobs.ID) (jobs.File, error) {
+func (k *fakeTasks) Messages(_ context.Context, id jobs.ID) (jobs.File, error) {
 	return k.open(id, func(t *task) ([]byte, string, error) { return t.message, "text/plain; charset=utf-8", nil })
 }
 
-var _ web.Tasks = (*tasks)(nil)
+var _ web.Tasks = (*fakeTasks)(nil)
 
-func (k *tasks) RefuseOutput(_ context.Context, _ string, _ int64, why error) error { return why }
+func (k *fakeTasks) RefuseOutput(_ context.Context, _ string, _ int64, why error) error { return why }

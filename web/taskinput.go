@@ -12,70 +12,70 @@ import (
 	"workmanager/web/upload"
 )
 
-// tasks returns what keeps the jobs of kinds, or why there are none.
+// tasks returns Config.Tasks, or an error if it is nil.
 func (s *Server) tasks() (Tasks, error) {
 	if s.cfg.Tasks == nil {
-		return nil, jobs.Errorf(jobs.CodeUnavailable, "this node keeps no jobs of kinds")
+		return nil, jobs.Errorf(jobs.CodeUnavailable, "this node does not support program jobs")
 	}
 	return s.cfg.Tasks, nil
 }
 
-// input stores the data of a body while the body is read. It implements upload.Store.
-// One goroutine at a time may use it, and must call end.
-type input struct {
-	ctx    context.Context //nolint:containedctx // of the one request
+// inputWriter implements upload.Store by piping decoded data to Tasks.Receive. It is not safe
+// for concurrent use, and the caller must call finish.
+type inputWriter struct {
+	ctx    context.Context //nolint:containedctx // scoped to one request
 	tasks  Tasks
-	body   *io.PipeWriter // nil before there is data
-	stored chan struct{}  // closed once what follows is set
-	held   jobs.Upload
+	body   *io.PipeWriter // nil until Begin
+	stored chan struct{}  // closed once blob and err are set
+	blob   jobs.Upload
 	err    error
 }
 
-var errReplaced = errors.New("other data came behind it")
+var errReplaced = errors.New("replaced by a later data field")
 
 // Begin implements upload.Store.
-func (in *input) Begin() {
-	in.end(errReplaced)
+func (in *inputWriter) Begin() {
+	in.finish(errReplaced)
 	out, body := io.Pipe()
-	in.body, in.stored, in.held, in.err = body, make(chan struct{}), nil, nil
+	in.body, in.stored, in.blob, in.err = body, make(chan struct{}), nil, nil
 	go func() {
 		defer close(in.stored)
 		defer func() {
 			if p := recover(); p != nil {
 				in.err = fmt.Errorf("store an input: panic: %v", p)
 			}
-			_ = out.CloseWithError(in.err) // it never fails; nil is io.ErrClosedPipe
+			_ = out.CloseWithError(in.err) // never fails; with nil, writes get io.ErrClosedPipe
 		}()
-		in.held, in.err = in.tasks.Receive(in.ctx, out)
+		in.blob, in.err = in.tasks.Receive(in.ctx, out)
 	}()
 }
 
 // Write implements upload.Store.
-func (in *input) Write(p []byte) (int, error) { return in.body.Write(p) }
+func (in *inputWriter) Write(p []byte) (int, error) { return in.body.Write(p) }
 
-// end returns what was stored, nil if no data came. With an error, for which the body is
-// not whole, nothing of it stays.
-func (in *input) end(broken error) (jobs.Upload, error) {
+// finish returns the stored blob, or nil if there was no data. If readErr is not nil, the body
+// is incomplete: finish discards the blob and returns readErr.
+func (in *inputWriter) finish(readErr error) (jobs.Upload, error) {
 	if in.body == nil {
-		return nil, broken
+		return nil, readErr
 	}
-	_ = in.body.CloseWithError(broken) // never fails
+	_ = in.body.CloseWithError(readErr) // never fails
 	<-in.stored
 	in.body = nil
-	if broken == nil {
-		return in.held, in.err
+	if readErr == nil {
+		return in.blob, in.err
 	}
-	if in.held != nil {
-		in.held.Release()
+	if in.blob != nil {
+		in.blob.Release()
 	}
-	return nil, broken
+	return nil, readErr
 }
 
-// receive stores the body of r, whatever its form, and returns the name of the file it
-// came in. The upload is nil if there was no data.
+// receive decodes r's body and stores it as a job's input. It also returns the file name from a
+// multipart form. The upload is nil if there was no data.
 func (s *Server) receive(w http.ResponseWriter, r *http.Request, f upload.Form) (jobs.Upload, string, error) {
-	most := s.cfg.Limits.InputBytes
-	b, err := s.openBody(w, r, f.MaxBody(most))
+	limit := s.cfg.Limits.InputBytes
+	b, err := s.openBody(w, r, f.MaxBody(limit))
 	if err != nil {
 		return nil, "", s.overInput(err)
 	}
@@ -88,34 +88,34 @@ func (s *Server) receive(w http.ResponseWriter, r *http.Request, f upload.Form) 
 		warn(w, b.Warning(f))
 		return held, "", s.overInput(err)
 	}
-	in := &input{ctx: r.Context(), tasks: s.cfg.Tasks}
-	data := upload.NewData(most)
+	in := &inputWriter{ctx: r.Context(), tasks: s.cfg.Tasks}
+	data := upload.NewData(limit)
 	defer data.Release()
-	_, _ = data.StoreIn(in, most) // no data has come
+	_, _ = data.StoreIn(in, limit) // cannot fail before any data is read
 	if err = b.ReadData(f, data); err == nil {
 		err = data.CheckInput()
 	}
-	held, err := in.end(err)
+	held, err := in.finish(err)
 	warn(w, b.Warning(f))
 	warnIgnored(w, r, data.Fields(), "")
 	return held, data.FileName(), s.overInput(err)
 }
 
-// receiveBytes stores an input that is in memory, nil for an empty one.
+// receiveBytes stores an input from memory. The upload is nil if b is empty.
 func (s *Server) receiveBytes(ctx context.Context, b []byte) (jobs.Upload, error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
-	if most := s.cfg.Limits.InputBytes; int64(len(b)) > most {
+	if limit := s.cfg.Limits.InputBytes; int64(len(b)) > limit {
 		return nil, s.overInput(upload.TooLarge(""))
 	}
 	return s.cfg.Tasks.Receive(ctx, bytes.NewReader(b))
 }
 
-// overInput names the limit in the error of a body that is too large.
+// overInput replaces a too-large error with a message that names --max-input-bytes.
 func (s *Server) overInput(err error) error {
 	if jobs.CodeOf(err) != jobs.CodeTooLarge {
 		return err
 	}
-	return upload.TooLarge("has more than %d bytes, which is the limit of one input or output at this node (--max-input-bytes)", s.cfg.Limits.InputBytes)
+	return upload.TooLarge("has more than %d bytes, this node's limit per input or output (--max-input-bytes)", s.cfg.Limits.InputBytes)
 }

@@ -136,7 +136,7 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	}
 	var l *jobs.TaskLease
 	if q.Wait > 0 {
-		l, err = pollAs(s, r, func(ctx context.Context) (*jobs.TaskLease, error) { return tasks.Lease(ctx, q) })
+		l, err = authorizedPoll(s, r, func(ctx context.Context) (*jobs.TaskLease, error) { return tasks.Lease(ctx, q) })
 	} else {
 		l, err = tasks.Lease(r.Context(), q)
 	}

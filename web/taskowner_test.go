@@ -9,8 +9,8 @@ import (
 	"workmanager/web/api"
 )
 
-// taskRules are the rules of TestOwners for jobs of kinds: bob does not get alice's jobs,
-// and a lease of hers answers him as one that is none.
+// taskRules are the TestOwners rules for program jobs: bob cannot lease alice's jobs, and to bob
+// her leases look like unknown leases.
 func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 	const kind, unknown = "secret", "0123456789abcdef0123456789abcdef"
 	leased := sync.OnceValue(func() string {
@@ -27,7 +27,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 		}
 		return head.Get(api.HeaderLease)
 	})
-	// Bob, who knows the hash of what alice has sent, gets and names nothing by it.
+	// Knowing the hash of alice's blob lets bob neither read nor attach it.
 	contents := func(t *testing.T, method, path string) {
 		for i, data := range []string{"alice's file", strings.Repeat("alice's large file", 1000)} {
 			path, name := "/v1/contents/"+valueOf(data), func(sum string) string {
@@ -36,21 +36,21 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			if status, body := o.do("alice", "PUT", path, data); status != http.StatusNoContent {
 				t.Fatalf("alice's upload: %d %s", status, body)
 			}
-			if i == 0 { // also one that a job names
+			if i == 0 { // also a blob attached to a job
 				if status, body := o.do("alice", "POST", "/v1/jobs", name(valueOf(data)), "Content-Type", "application/json"); status != http.StatusCreated {
 					t.Fatalf("alice's job: %d %s", status, body)
 				}
 			}
 			for who, want := range map[string]int{"alice": http.StatusOK, "bob": http.StatusNotFound, "operator": http.StatusNotFound} {
 				if status, _ := o.do(who, "HEAD", path, ""); status != want {
-					t.Errorf("HEAD of alice's content by %s: %d, want %d", who, status, want)
+					t.Errorf("HEAD of alice's blob by %s: %d, want %d", who, status, want)
 				}
 			}
 			none := valueOf("nobody's")
 			status, body := o.do("bob", "POST", "/v1/jobs", name(valueOf(data)), "Content-Type", "application/json")
 			_, nothing := o.do("bob", "POST", "/v1/jobs", name(none), "Content-Type", "application/json")
 			if status != http.StatusUnprocessableEntity || !strings.Contains(body, "not_uploaded") || strings.ReplaceAll(body, valueOf(data)[:16], none[:16]) != nothing {
-				t.Errorf("bob names alice's content: %d %s, one that is none: %s", status, body, nothing)
+				t.Errorf("bob names alice's blob: %d %s, unknown: %s", status, body, nothing)
 			}
 			if status, body := o.do("bob", "PUT", path, "a guess"); status != http.StatusUnprocessableEntity {
 				t.Errorf("bob sends other bytes: %d %s", status, body)
@@ -61,7 +61,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 		"POST /v1/work/{kind}": func(t *testing.T, method, path string) {
 			leased()
 		},
-		"POST /v1/work": func(t *testing.T, method, path string) { // also with the same content
+		"POST /v1/work": func(t *testing.T, method, path string) { // even with an identical input
 			leased()
 			o.do("alice", "PUT", "/enqueue?kind=another", "alice's input")
 			if status, body := o.do("bob", method, path, ""); status != http.StatusNoContent {
@@ -79,7 +79,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			status, body := o.do("bob", method, strings.Replace(path, "{lease}", ticket, 1), "")
 			none, nothing := o.do("bob", method, strings.Replace(path, "{lease}", unknown, 1), "")
 			if status != http.StatusNotFound || none != status || body != nothing {
-				t.Errorf("a file of alice's lease: %d %s, of none: %d %s", status, body, none, nothing)
+				t.Errorf("a file of alice's lease: %d %s, unknown lease: %d %s", status, body, none, nothing)
 			}
 		},
 		"POST /v1/leases": func(t *testing.T, method, path string) {
@@ -87,7 +87,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			_, body := o.do("bob", method, path, `{"lease":"`+ticket+`","output":"eA=="}`)
 			_, nothing := o.do("bob", method, path, `{"lease":"`+unknown+`","output":"eA=="}`)
 			if body != nothing || !strings.Contains(body, "not_found") {
-				t.Errorf("bob reports on alice's job: %s, on none: %s", body, nothing)
+				t.Errorf("bob reports on alice's job: %s, unknown lease: %s", body, nothing)
 			}
 		},
 		"POST /v1/jobs/{id}/lease": func(t *testing.T, method, path string) {
@@ -95,7 +95,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			id := o.id(o.do("alice", "POST", "/v1/jobs?kind=a-third", "x", "Content-Type", "application/octet-stream"))
 			status, body := o.do("bob", method, strings.Replace(path, "{id}", id, 1), "")
 			if _, nothing := o.do("bob", method, strings.Replace(path, "{id}", none, 1), ""); status != http.StatusNotFound || strings.ReplaceAll(body, id, none) != nothing {
-				t.Errorf("bob leases alice's job: %d %s, one that is none: %s", status, body, nothing)
+				t.Errorf("bob leases alice's job: %d %s, unknown: %s", status, body, nothing)
 			}
 		},
 		"POST /v1/outputs/drop": func(t *testing.T, method, path string) {
@@ -107,7 +107,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			}
 			status, body := o.do("bob", method, path, `{"ids":["`+id+`"]}`, "Content-Type", "application/json")
 			if missing, nothing := o.do("bob", method, path, `{"ids":["`+none+`"]}`, "Content-Type", "application/json"); status != http.StatusNotFound || status != missing || strings.ReplaceAll(body, id, none) != nothing {
-				t.Errorf("bob drops alice's output: %d %s, that of none: %d %s", status, body, missing, nothing)
+				t.Errorf("bob drops alice's output: %d %s, unknown job: %d %s", status, body, missing, nothing)
 			}
 			if _, body := o.do("alice", "GET", "/v1/jobs/"+id+"/output", ""); body != "alice's output" {
 				t.Errorf("alice's output, after bob: %s", body)
@@ -127,7 +127,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			status, body := o.do("bob", method, strings.Replace(path, "{lease}", ticket, 1), "")
 			none, nothing := o.do("bob", method, strings.Replace(path, "{lease}", unknown, 1), "")
 			if status < 400 || status != none || strings.ReplaceAll(body, ticket, "T") != strings.ReplaceAll(nothing, unknown, "T") {
-				t.Errorf("alice's lease: %d %s, none: %d %s", status, body, none, nothing)
+				t.Errorf("alice's lease: %d %s, unknown lease: %d %s", status, body, none, nothing)
 			}
 			if status, body := o.do("alice", "GET", "/v1/leases/"+ticket, ""); status != http.StatusOK {
 				t.Errorf("alice's lease, after bob: %d %s", status, body)

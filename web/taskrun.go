@@ -13,10 +13,10 @@ import (
 	"workmanager/web/auth"
 )
 
-// shownMessages is how much of the end of a program's messages is part of an error.
-const shownMessages = 2 << 10
+// stderrTailBytes is how much stderr the error of a failed job includes.
+const stderrTailBytes = 2 << 10
 
-// run answers PUT /v1/run/{kind}: it submits a job and waits for its output.
+// run serves PUT /v1/run/{kind}, which submits a job and waits for its output.
 func (s *Server) run(w http.ResponseWriter, r *http.Request) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
@@ -51,22 +51,21 @@ func (s *Server) run(w http.ResponseWriter, r *http.Request) error {
 		h.Set("Location", "/v1/jobs/"+id.String())
 		return jobs.Errorf(jobs.CodeNotYet, "job %s is %s after %v. Send the same request with the same Idempotency-Key to wait again, or see GET /v1/jobs/%s?wait=50s", id, v.State(), wait, id)
 	case v.Rank != jobs.Completed:
-		return s.failure(r.Context(), &v)
+		return s.jobError(r.Context(), &v)
 	}
 	f, err := s.cfg.Tasks.Output(r.Context(), id)
 	if err != nil {
 		return err
 	}
-	defer f.Body.Close() //nolint:errcheck // it was only read
+	defer f.Body.Close() //nolint:errcheck // read-only
 	sendFile(w, r, &f)
 	return nil
 }
 
-// await returns a job when it has ended or the wait is over. A node that stops answers at
-// once.
+// await returns the job when it finishes, the wait expires or the node stops.
 func (s *Server) await(r *http.Request, id jobs.ID, wait time.Duration) (jobs.View, error) {
 	if wait > 0 && !s.stopping() {
-		v, err := pollAs(s, r, func(ctx context.Context) (jobs.View, error) { return s.cfg.Reader.Job(ctx, id, wait) })
+		v, err := authorizedPoll(s, r, func(ctx context.Context) (jobs.View, error) { return s.cfg.Reader.Job(ctx, id, wait) })
 		if err == nil || !s.stopping() || jobs.CodeOf(err) == jobs.CodeAuth {
 			return v, err
 		}
@@ -74,9 +73,10 @@ func (s *Server) await(r *http.Request, id jobs.ID, wait time.Duration) (jobs.Vi
 	return s.cfg.Reader.Job(r.Context(), id, 0)
 }
 
-// pollAs is longPoll for a handler that writes its own answer. If the credentials of the
-// caller are not valid any more there is an error beside the answer, if there is one.
-func pollAs[T any](s *Server, r *http.Request, ask func(context.Context) (T, error)) (T, error) {
+// authorizedPoll is longPoll for handlers that write their own response. If the caller's
+// credentials were revoked meanwhile, it returns an error along with any result, so that the
+// handler can release the result.
+func authorizedPoll[T any](s *Server, r *http.Request, ask func(context.Context) (T, error)) (T, error) {
 	ctx := r.Context()
 	if _, asked := auth.CallerOf(ctx); asked {
 		ctx = context.WithValue(ctx, authorizedKey{}, func() bool { return s.stillAuthorized(r) })
@@ -89,34 +89,34 @@ func pollAs[T any](s *Server, r *http.Request, ask func(context.Context) (T, err
 	return v, err
 }
 
-// failure returns the error for a job that was waited for and has no output.
-func (s *Server) failure(ctx context.Context, v *jobs.View) error {
+// jobError returns the error for a failed or cancelled job.
+func (s *Server) jobError(ctx context.Context, v *jobs.View) error {
 	if v.Rank == jobs.Cancelled {
 		return jobs.Errorf(jobs.CodeFailed, "job %s was cancelled", v.ID)
 	}
 	why := fmt.Sprintf("job %s has failed: %s", v.ID, v.Err)
-	if said := s.lastMessages(ctx, v.ID); said != "" {
-		why += "\n" + said
+	if tail := s.stderrTail(ctx, v.ID); tail != "" {
+		why += "\n" + tail
 	}
 	return jobs.Errorf(jobs.CodeFailed, "%s", why)
 }
 
-// lastMessages returns the end of what the program of a job said, in whole lines if it
-// has any, "" if that is not known.
-func (s *Server) lastMessages(ctx context.Context, id jobs.ID) string {
+// stderrTail returns the end of a job's stderr, starting at a line boundary if possible, or ""
+// if stderr is unavailable.
+func (s *Server) stderrTail(ctx context.Context, id jobs.ID) string {
 	f, err := s.cfg.Tasks.Messages(ctx, id)
 	if err != nil {
 		return ""
 	}
-	defer f.Body.Close() //nolint:errcheck // it was only read
-	if _, err := f.Body.Seek(max(0, f.Size-shownMessages), io.SeekStart); err != nil {
+	defer f.Body.Close() //nolint:errcheck // read-only
+	if _, err := f.Body.Seek(max(0, f.Size-stderrTailBytes), io.SeekStart); err != nil {
 		return ""
 	}
-	b, err := io.ReadAll(io.LimitReader(f.Body, shownMessages))
+	b, err := io.ReadAll(io.LimitReader(f.Body, stderrTailBytes))
 	if err != nil {
 		return ""
 	}
-	if i := bytes.IndexByte(b, '\n'); f.Size > shownMessages && i >= 0 && i < len(b)-1 {
+	if i := bytes.IndexByte(b, '\n'); f.Size > stderrTailBytes && i >= 0 && i < len(b)-1 {
 		b = b[i+1:]
 	}
 	return string(bytes.ToValidUTF8(bytes.TrimSpace(b), []byte("\uFFFD")))

@@ -8,29 +8,28 @@ import (
 	"workmanager/jobs"
 )
 
-// Data takes the data of one job as it arrives and keeps only its length and
-// its SHA-512, which is the job's v1. Where data begins again, the last counts.
-// The data of a job of a kind goes to a Store instead: see StoreIn.
+// Data receives a job's data in chunks and keeps only the length and SHA-512, the job's v1. If a
+// body has several data fields, the last wins. See StoreIn for a program job's input.
 type Data struct {
 	h    hash.Hash
 	sum  jobs.Value
 	max  int64
 	n    int64
-	seen bool  // data was found
-	file bool  // it came as a file, which alone may be empty
-	bad  error // why what was found is not data
+	seen bool  // the body has a data field
+	file bool  // the data is a multipart file, the only form that may be empty
+	bad  error // why the data is invalid
 
 	fields []Field // the other fields of the body
 
-	name string // of the file, with a Store
-	to   Store  // nil: the data is hashed
-	room int    // how much of it Hold keeps
-	held []byte
+	name      string // multipart file name; set only with a Store
+	store     Store  // if nil, the data is hashed
+	holdLimit int    // set by Hold
+	held      []byte
 }
 
 var pool = sync.Pool{New: func() any { return &Data{h: sha512.New()} }}
 
-// NewData returns a Data of at most max bytes, to be released.
+// NewData returns a Data limited to max bytes. The caller must call Release.
 func NewData(max int64) *Data {
 	d := pool.Get().(*Data)
 	d.h.Reset()
@@ -38,24 +37,24 @@ func NewData(max int64) *Data {
 	return d
 }
 
-// Release returns its memory. d must not be used afterwards.
+// Release returns d to the pool. d must not be used afterwards.
 func (d *Data) Release() {
 	if cap(d.held) > largeRead {
 		d.held = nil
 	}
-	d.to = nil
+	d.store = nil
 	pool.Put(d)
 }
 
-// begin starts new data and forgets earlier data.
+// begin starts a data field, discarding any previous data.
 func (d *Data) begin(file bool) {
 	if d.n > 0 {
 		d.h.Reset()
 	}
 	d.n, d.seen, d.file, d.bad = 0, true, file, nil
 	d.held = d.held[:0]
-	if d.to != nil {
-		d.to.Begin()
+	if d.store != nil {
+		d.store.Begin()
 	}
 }
 
@@ -64,18 +63,18 @@ func (d *Data) write(p []byte) error {
 	if d.n > d.max {
 		return TooLarge("has more than %d bytes, which is the limit", d.max)
 	}
-	if d.to != nil {
-		_, err := d.to.Write(p)
+	if d.store != nil {
+		_, err := d.store.Write(p)
 		return err
 	}
-	if d.room > 0 && d.n <= int64(d.room) {
+	if d.holdLimit > 0 && d.n <= int64(d.holdLimit) {
 		d.held = append(d.held, p...)
 	}
 	_, _ = d.h.Write(p) // never fails
 	return nil
 }
 
-// Check returns the error of the data, nil if a job can have it.
+// Check returns an error unless the data is valid for a hash job.
 func (d *Data) Check() error {
 	switch {
 	case !d.seen:
@@ -97,10 +96,10 @@ func (d *Data) V1() jobs.Value {
 var (
 	errMissing = jobs.Invalid("body", "data", "value_error.missing", "field required")
 	errEmpty   = jobs.Invalid("body", "data", "value_error.empty",
-		"is empty; to hash nothing send an empty file: multipart/form-data with a part named data that has a filename")
+		"is empty; to hash zero bytes, send an empty file: multipart/form-data with a part named data that has a filename")
 )
 
-// TooLarge returns the error for a body, or a part of it, over a limit.
+// TooLarge returns the error for a body or field that exceeds a limit.
 func TooLarge(format string, args ...any) error {
 	e := jobs.Invalid("body", "data", "value_error.too_large", format, args...)
 	e.Code = jobs.CodeTooLarge

@@ -32,8 +32,8 @@ const (
 	maxUnknown    = 8  // recorded fields that are not parameters
 )
 
-// Fields returns the other fields of the body: all parameters, and the first few of the
-// rest. A repeated field has its last value.
+// Fields returns the body's other fields: all parameters, and the first few unknown fields. For
+// a repeated field, the last value wins.
 func (d *Data) Fields() []Field { return d.fields }
 
 func (d *Data) addField(name, value string) {
@@ -44,7 +44,7 @@ func (d *Data) addField(name, value string) {
 	}
 }
 
-// missing returns the error for a body without data, which names the fields that it has.
+// missing returns the error for a body without data, listing the fields found instead.
 func (d *Data) missing(otherwise error) error {
 	if len(d.fields) == 0 {
 		return otherwise
@@ -85,8 +85,8 @@ var (
 	formEnvelope = regexp.MustCompile(`^[\w.%+-]+=\S*&data=`)
 )
 
-// Warning returns a message if the body, in form f, was read as raw bytes although it looks
-// like an envelope around the data. Otherwise it returns "". Call it after reading the body.
+// Warning returns a message if the body was read as raw bytes but looks like JSON or a form with
+// a data field, and "" otherwise. Call Warning after reading the body.
 func (b *Body) Warning(f Form) string {
 	if f.explicit || f.kind != raw && !b.rawFallback {
 		return ""

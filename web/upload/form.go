@@ -219,7 +219,7 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 		if err != nil || disposition != "form-data" {
 			continue
 		}
-		if name := params["name"]; !d.takes(name) {
+		if name := params["name"]; !d.isDataPart(name) {
 			value, err := io.ReadAll(io.LimitReader(part, maxFieldBytes))
 			if err != nil {
 				return broken(err)
@@ -229,7 +229,7 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 		}
 		_, file := params["filename"]
 		d.begin(file)
-		if d.to != nil {
+		if d.store != nil {
 			d.name = part.FileName()
 		}
 		for {

@@ -2,27 +2,26 @@ package upload
 
 import "workmanager/jobs"
 
-// Store takes the data of a job of a kind piece by piece, as it arrives.
+// Store receives a program job's input in chunks.
 type Store interface {
-	// Begin starts new data and forgets earlier data.
+	// Begin starts a data field, discarding any previous data.
 	Begin()
 	Write(p []byte) (int, error)
 }
 
-// HeldBytes is how much data of a JSON object comes before the member that says what
-// to do with it.
+// HeldBytes is how much data is buffered in case "kind" follows "data" in a JSON object.
 const HeldBytes = largeRead
 
-// StoreIn gives the data to a Store instead of hashing it, at most max bytes. It returns
-// false if data has come that Hold has not kept.
+// StoreIn sends up to max bytes of data to a Store instead of hashing them. It returns false if
+// data was already read and not buffered by Hold.
 func (d *Data) StoreIn(to Store, max int64) (bool, error) {
 	switch {
-	case d.to != nil:
+	case d.store != nil:
 		return true, nil
 	case d.seen && d.n > int64(len(d.held)):
 		return false, nil
 	}
-	d.to, d.max = to, max
+	d.store, d.max = to, max
 	if !d.seen {
 		return true, nil
 	}
@@ -31,17 +30,17 @@ func (d *Data) StoreIn(to Store, max int64) (bool, error) {
 	return true, err
 }
 
-// Hold keeps the data in memory beside its hash if it has at most n bytes.
-func (d *Data) Hold(n int) { d.room = n }
+// Hold buffers up to n bytes of data in addition to hashing them.
+func (d *Data) Hold(n int) { d.holdLimit = n }
 
-// Held returns the data that Hold has kept. It is valid until Release.
+// Held returns the data buffered by Hold. The slice is valid until Release.
 func (d *Data) Held() []byte { return d.held }
 
-// FileName returns the name of the file that the data came in, "" if it has none.
+// FileName returns the data's multipart file name, or "".
 func (d *Data) FileName() string { return d.name }
 
-// CheckInput returns the error of data that is the input of a job of a kind, which may
-// be empty.
+// CheckInput returns an error unless the data is valid as a program job's input, which may be
+// empty.
 func (d *Data) CheckInput() error {
 	if !d.seen {
 		return d.missing(errNoInput)
@@ -53,10 +52,10 @@ func (d *Data) CheckInput() error {
 func (d *Data) CheckOptionalInput() error { return d.bad }
 
 var errNoInput = jobs.Invalid("body", "data", "value_error.missing",
-	"field required: nothing in the body is called data; if the body itself is the input, send it as application/octet-stream")
+	"field required: the body has no field named data; if the body itself is the input, send it as application/octet-stream")
 
-// takes reports whether the part of a form has the data. The input of a job of a kind
-// may be called file as well.
-func (d *Data) takes(part string) bool {
-	return part == "data" || d.to != nil && part == "file"
+// isDataPart reports whether the named multipart part holds the data. A program job's input may
+// also be named "file".
+func (d *Data) isDataPart(part string) bool {
+	return part == "data" || d.store != nil && part == "file"
 }

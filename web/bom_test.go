@@ -7,9 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// TestText: JSON is taken as editors save it, with a byte-order mark and CRLF, and
-// where it is streamed UTF-16 is named.
-func TestText(t *testing.T) {
+// JSON may have a byte order mark and CRLF line ends. The error for UTF-16 names the encoding.
+func TestJSON_acceptsBOMAndRejectsUTF16(t *testing.T) {
 	t.Parallel()
 	s := startNode(t)
 	const mark, job = "\xEF\xBB\xBF", `{"data":"aGVsbG8=","iterations":1}`
