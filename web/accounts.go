@@ -54,7 +54,7 @@ const (
 
 // account is the recent use of one token or one address.
 type account struct {
-	who           string        // as a refusal names it
+	who           string        // the caller's name in errors
 	requests      *rate.Limiter // nil: no bound
 	bytes         *rate.Limiter // nil: no bound
 	unknownTokens *rate.Limiter // of an address: tokens that are not known; nil: no bound
@@ -195,7 +195,7 @@ type admission struct {
 	caller          auth.Caller
 	known           bool
 	addr            netip.Addr
-	accounts        [2]*account // nil where nobody is charged
+	accounts        [2]*account // nil entries are not charged
 }
 
 type admissionKey struct{}
@@ -208,7 +208,7 @@ func (a *admission) Value(key any) any {
 	return a.Context.Value(key)
 }
 
-// admissionOf returns the admission of a request, nil where nobody is charged.
+// admissionOf returns the request's admission, or nil if no limits apply.
 func admissionOf(ctx context.Context) *admission {
 	a, _ := ctx.Value(admissionKey{}).(*admission)
 	return a
@@ -247,8 +247,8 @@ func (a *admission) Charge(n int) (wait time.Duration) {
 	return wait
 }
 
-// acquire takes n of the places of a kind, of the server's and of the caller's,
-// and returns how to give them back.
+// acquire reserves n units of a resource against the server's and the caller's limits, and
+// returns a function that releases them.
 func (s *Server) acquire(ctx context.Context, kind, n int) (release func(), err error) {
 	most := int64(s.cfg.Limits.Waiters)
 	switch kind {

@@ -62,8 +62,7 @@ func outcomeOf(err error) string {
 	return string(jobs.CodeOf(err))
 }
 
-// action records an operator's action. ctx is that of its request; without
-// authentication the entry has no name.
+// action records an operator's action. Without authentication the entry has no name.
 func (t *auditLog) action(ctx context.Context, what, target string, err error) {
 	t.jobAction(ctx, what, target, "", err)
 }

@@ -2,7 +2,7 @@
 // bytes on the wire to calls of [Queue], [Reader] and [StatusReporter], and
 // back. It knows no store, no lease and no peer.
 //
-// It promises that input is hashed while it arrives and never kept, that a request
+// It promises that hash data is hashed on arrival and never kept, that a request
 // costs bounded memory whatever its size, that a slow client cannot hold a connection
 // for ever, that a panic ends its request only, that every error is a problem document
 // that names the field and the limit, and that one caller, by its token or its address,

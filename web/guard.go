@@ -85,9 +85,9 @@ func (s *Server) guard(may auth.Role, h http.Handler) http.Handler {
 	})
 }
 
-// recordFailedAuth records a rejected caller; why is empty if it sent no credentials.
-// It returns another error to an address that sent too many unknown tokens. Valid
-// tokens still work from that address, so nobody can lock out others.
+// recordFailedAuth audits a rejected caller; why is empty if no credentials were sent. It
+// returns a rate limit error if the address has sent too many unknown tokens. Valid tokens still
+// work from that address, so an attacker cannot lock out other users.
 func (s *Server) recordFailedAuth(a *admission, route, why string, now time.Time) error {
 	switch {
 	case !a.known && why == "": // no credentials were sent

@@ -19,8 +19,8 @@ type Instances interface {
 	Admit(ctx context.Context, instance string, slot int, from netip.Addr) (credential string, ends time.Time, err error)
 }
 
-// enrolInstance answers POST /worker/enrol/instance. The address is that of the
-// connection, since a client can forge a header.
+// enrolInstance serves POST /worker/enrol/instance. It uses the connection's address, since a
+// client can forge a header.
 func (s *Server) enrolInstance(w http.ResponseWriter, r *http.Request) error {
 	if s.cfg.Instances == nil || s.cfg.Keeper == nil || !s.cfg.Keeper.Tokens() {
 		return jobs.Errorf(jobs.CodeNoRoute, "%s: this node has no EC2 fleet, or requires no credentials from workers", r.URL.Path)

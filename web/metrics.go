@@ -345,7 +345,7 @@ func (s *Server) metrics() http.Handler {
 			return err
 		}
 		if viewerOf(r.Context()).view != "" {
-			status.Kinds = nil // their names are those of other clients' work
+			status.Kinds = nil // the names would reveal other clients' work
 		}
 		node := prometheus.NewRegistry()
 		if err := errors.Join(node.Register(snapshot{status}), node.Register(pressure{s})); err != nil {

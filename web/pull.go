@@ -62,8 +62,7 @@ func (s *Server) pull(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// writePulled writes the answer and reports whether all of it went out to a client
-// that was still there.
+// writePulled writes the response and reports whether the client was still connected at the end.
 func writePulled(w http.ResponseWriter, r *http.Request, found []jobs.Result) bool {
 	h := w.Header()
 	h["Content-Type"] = headerJSON

@@ -12,8 +12,8 @@ import (
 	"workmanager/web/api"
 )
 
-// params reads the parameters of one request and collects all errors in them for one
-// answer. Names are case-sensitive, and of a repeated parameter the last counts.
+// params reads a request's parameters and collects all their errors for a single response. Names
+// are case-sensitive, and the last value of a repeated parameter wins.
 type params struct {
 	r      *http.Request
 	limits *jobs.Limits

@@ -18,17 +18,16 @@ type Queue interface {
 	Enqueue(ctx context.Context, batch []jobs.Job, ack jobs.Ack) ([]jobs.Outcome, error)
 	// Cancel withdraws jobs; with purge it erases v1, checkpoint and value too.
 	Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.Ack) ([]jobs.Outcome, error)
-	// Retry opens failed jobs again. One that was opened so before is answered as
-	// it is; the outcome of any other that has not failed is an error.
+	// Retry reopens failed jobs. A job that was already reopened is returned unchanged; any other
+	// job that has not failed gets an error outcome.
 	Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.Outcome, error)
-	// HandOut hands out the oldest results for one answer, each once, and says how
-	// durable that is. The same key, if not empty, gets the same results again.
+	// HandOut reserves the oldest results for a single response. Repeating a non-empty key returns
+	// the same results.
 	HandOut(ctx context.Context, top int, key string) (HandOut, error)
 }
 
-// HandOut is results on their way to one client. Nobody else gets them before
-// Settle is called, which must be done once: with true if the answer was written
-// whole, else they are handed out again.
+// HandOut holds results reserved for one client. The caller must call Settle exactly once: with
+// true if the whole response was written, or with false to make the results available again.
 type HandOut struct {
 	Results    []jobs.Result
 	Durability jobs.Durability
@@ -51,8 +50,8 @@ type Reader interface {
 	Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error)
 }
 
-// Leaser serves workers in other processes. The first two methods are those of
-// worker.Source; all are safe for concurrent use.
+// Leaser serves hash workers in other processes. Lease and Report implement worker.Source. All
+// methods are safe for concurrent use.
 type Leaser interface {
 	Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, error)
 	Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error)

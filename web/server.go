@@ -185,8 +185,8 @@ func (w *response) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// relative returns the path to as it is seen from another. A proxy may have put a prefix
-// before both, which is not known here.
+// relative returns to as a path relative to from, so that redirects work under a proxy's unknown
+// prefix.
 func relative(from, to string) string {
 	up := strings.Count(from, "/") - 1
 	if up < 1 {
@@ -255,8 +255,8 @@ func (s *Server) finish(w *response, r *http.Request) {
 	responses.Put(w)
 }
 
-// logged is a path as the log has it: without the ticket of a lease or the hash of a
-// content, and without a token that somebody put there by mistake. Queries are not logged.
+// logged redacts lease tickets, blob hashes and misplaced tokens from a path. Queries are never
+// logged.
 func logged(path string) string {
 	for _, secret := range []string{leasePath, contentsPath} {
 		if strings.HasPrefix(path, secret) {

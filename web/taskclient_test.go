@@ -17,13 +17,12 @@ import (
 	"workmanager/web/client"
 )
 
-// upper is a worker's work.
+// upper is a worker function that converts its input to upper case.
 func upper(_ context.Context, input io.Reader, _ client.Leased) (io.Reader, error) {
 	b, err := io.ReadAll(input)
 	return bytes.NewReader(bytes.ToUpper(b)), err
 }
 
-// TestClient_Run: the client of a job and that of a worker meet at a node.
 func TestClient_Run(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
@@ -69,8 +68,8 @@ func TestClient_Run(t *testing.T) {
 	}
 }
 
-// TestClient_Upload: a file is sent once, comes along with a job, and its worker reads it,
-// though the connection breaks.
+// A file is uploaded once and attached to a job, whose worker reads it despite a broken
+// connection.
 func TestClient_Upload(t *testing.T) {
 	t.Parallel()
 	k := newTasks()
@@ -82,7 +81,7 @@ func TestClient_Upload(t *testing.T) {
 			puts.Add(1)
 		}
 		if strings.Contains(r.URL.Path, "/files/") && gets.Add(1) == 1 {
-			w = &cut{w, 1 << 16}
+			w = &truncatingWriter{w, 1 << 16}
 		}
 		h.ServeHTTP(w, r)
 	}))
@@ -100,7 +99,7 @@ func TestClient_Upload(t *testing.T) {
 		t.Errorf("a file was sent %d times", puts.Load())
 	}
 	reads := 0
-	changes := func() (io.ReadCloser, int64, error) { // a file that somebody writes
+	changes := func() (io.ReadCloser, int64, error) { // a file that changes during the upload
 		reads++
 		return client.Bytes(fmt.Append(nil, reads))()
 	}
@@ -140,7 +139,7 @@ func TestClient_Upload(t *testing.T) {
 	}
 }
 
-// TestClient_Work_fails: what a worker's error, its end and a cancel mean for the job.
+// A worker's error, a worker's shutdown and a cancel each leave the job in the right state.
 func TestClient_Work_fails(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
@@ -204,8 +203,8 @@ func TestClient_Work_fails(t *testing.T) {
 	}
 }
 
-// TestClient_Output_goes_on where a connection broke, and says if it cannot write.
-func TestClient_Output_goes_on(t *testing.T) {
+// Output also reports errors from the destination writer.
+func TestClient_outputResumesAfterDisconnect(t *testing.T) {
 	t.Parallel()
 	k := newTasks()
 	f := &fake{tasks: k, job: k.view}
@@ -213,7 +212,7 @@ func TestClient_Output_goes_on(t *testing.T) {
 	var broken atomic.Int32
 	s := &service{t: t, Server: serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == "GET" && broken.Add(1) < 3 {
-			w = &cut{w, 1 << 20 * int(broken.Load())}
+			w = &truncatingWriter{w, 1 << 20 * int(broken.Load())}
 		}
 		h.ServeHTTP(w, r)
 	}))}
@@ -289,15 +288,15 @@ func (f bitFlipper) Write(p []byte) (int, error) {
 	return f.ResponseWriter.Write(p)
 }
 
-// cut breaks the connection after some bytes.
-type cut struct {
+// truncatingWriter breaks the connection after some bytes.
+type truncatingWriter struct {
 	http.ResponseWriter
 	left int
 }
 
-func (c *cut) Unwrap() http.ResponseWriter { return c.ResponseWriter }
+func (c *truncatingWriter) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
-func (c *cut) Write(p []byte) (int, error) {
+func (c *truncatingWriter) Write(p []byte) (int, error) {
 	if c.left -= len(p); c.left < 0 {
 		panic(http.ErrAbortHandler)
 	}
@@ -308,8 +307,7 @@ type failing struct{ err error }
 
 func (f failing) Write([]byte) (int, error) { return 0, f.err }
 
-// TestClient_Batch_of_kinds mixes both sorts of jobs.
-func TestClient_Batch_of_kinds(t *testing.T) {
+func TestClient_batchMixesHashAndProgramJobs(t *testing.T) {
 	t.Parallel()
 	s, k := startTasks(t)
 	c := &client.Client{URLs: []string{s.URL}}

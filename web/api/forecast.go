@@ -14,9 +14,8 @@ const (
 	ForecastDraining  = "draining"
 )
 
-// Forecast is the estimated time until the queue is empty, in one sentence, with the
-// reason. Its rates are those of the pair: of the last minute, and arrivals of the last
-// five.
+// Forecast estimates when the queue will be empty, and explains why. The rates cover both nodes
+// over the last minute, except arrivals, which cover five minutes.
 type Forecast struct {
 	State  string `json:"state"`
 	Text   string `json:"text"`   // without a full stop, so that a page can append the time of done_at
@@ -58,7 +57,7 @@ type History struct {
 	RateIterations []float64 `json:"rate_iterations"`
 }
 
-// Explanation is why a job has its state, and what delays it.
+// Explanation describes a job's state and any delay.
 type Explanation struct {
 	ID      string   `json:"id"`
 	State   string   `json:"state"`

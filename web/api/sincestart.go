@@ -1,7 +1,7 @@
 package api
 
-// SinceStart has the counters of a node since its start. The rates of a Status are
-// those of the last 10 s.
+// SinceStart holds a node's counters since it started. The rates in Status cover only the last
+// 10 s.
 type SinceStart struct {
 	Enqueued   int64   `json:"enqueued"`    // jobs that came in here
 	Completed  int64   `json:"completed"`   // jobs that completed here

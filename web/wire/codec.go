@@ -12,8 +12,8 @@ import (
 	"workmanager/jobs"
 )
 
-// codec writes values behind b, or reads them from b. It fails on text that it would
-// not write: then nothing is left to read, and the values read are invalid.
+// codec appends values to b, or reads them from b. Reading fails on any text that codec would
+// not write; the remaining input is then empty and the values read are invalid.
 type codec struct {
 	b       []byte
 	reading bool
@@ -48,8 +48,8 @@ func (c *codec) lit(text string) {
 	}
 }
 
-// has is optional text: is says whether to write it, and the result whether it was
-// read.
+// has handles optional text. When writing, it writes the text if is is true; when reading, it
+// reports whether the text was present.
 func (c *codec) has(text string, is bool) bool {
 	if c.reading {
 		return c.next(text)
