@@ -60,7 +60,7 @@ type batchRun struct {
 	ack        jobs.Ack
 	key        string // of the whole batch, "" for none
 	owner      string // of its jobs
-	worker     string // that gets the jobs of kinds at once, for ttl unless that is 0
+	worker     string // that gets the program jobs at once, for ttl unless that is 0
 	ttl        time.Duration
 	spool      *spool
 
@@ -312,7 +312,7 @@ func (b *batchRun) parseLine(g *group, reader *lineReader, line int64, text []by
 	g.lines = append(g.lines, groupLine{line: line, err: err})
 }
 
-// receive stores the input of a job of a kind.
+// receive stores the input of a program job.
 func (b *batchRun) receive(data []byte) (jobs.Upload, error) {
 	if _, err := b.s.tasks(); err != nil {
 		return nil, err

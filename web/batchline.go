@@ -16,7 +16,7 @@ import (
 // and every error, through the same reading as a single job, so both agree.
 type lineReader struct {
 	max int64 // bytes of data
-	// receive stores the input of a job of a kind, or returns why it cannot.
+	// receive stores the input of a program job, or returns why it cannot.
 	receive func(data []byte) (jobs.Upload, error)
 	out     []byte // decoded data
 }
