@@ -90,7 +90,10 @@ func (l *pooledBuffer) release() {
 
 // WriteTo writes the whole output to w. A copy between two files stays in the kernel.
 func (o *Output) WriteTo(w io.Writer) (int64, error) {
-	if len(o.Bytes) > 0 {
+	if o.Bytes != nil && len(o.Bytes) == 0 {
+		return 0, nil
+	}
+	if o.Bytes != nil {
 		n, err := w.Write(o.Bytes)
 		return int64(n), err
 	}

@@ -136,13 +136,13 @@ func (c *connection) deliver(r report) {
 	if call.isStarting {
 		call.isStarting = false
 		<-c.starting
+		if call.pid = r.PID; r.PID != 0 { // also after the exit, since a timeout covers the wait for children
+			call.onStart()
+		}
 	}
-	if r.PID == 0 {
+	if !r.IsRunning {
 		call.reports <- r // a call has one such report outstanding
-		return
 	}
-	call.pid = r.PID
-	call.onStart()
 }
 
 // killOrphans kills the programs that were running when the supervisor died.

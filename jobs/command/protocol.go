@@ -11,7 +11,8 @@ import (
 type operation int
 
 const (
-	// opStart is answered by one report with PID or Error, and after PID by one with the exit.
+	// opStart is answered by a report with Error or with the exit. A report with IsRunning
+	// precedes that, unless the program ends within startReportDelay.
 	opStart operation = iota
 	// opStop sends SIGTERM to a program's group, and SIGKILL after Grace. It has no answer.
 	opStop
@@ -37,9 +38,10 @@ type order struct {
 type report struct {
 	ID uint64
 
-	PID   int
-	Error string
-	Errno syscall.Errno // of Error, if it has one
+	PID       int
+	IsRunning bool
+	Error     string
+	Errno     syscall.Errno // of Error, if it has one
 
 	Code          int
 	Signal        syscall.Signal

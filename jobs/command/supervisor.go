@@ -20,6 +20,8 @@ const (
 	runnerFD = 3
 	// inspectInterval is how often the supervisor checks processes that are not its children.
 	inspectInterval = time.Second
+	// startReportDelay postpones the report of a start, so that a short program costs one message.
+	startReportDelay = 10 * time.Millisecond
 	// killTimeout bounds the wait for killed processes. One may be stuck in the kernel, or
 	// belong to another user.
 	killTimeout = 3 * time.Second
@@ -74,11 +76,15 @@ func keepDescriptors() {
 type supervisor struct {
 	hasChild chan struct{} // wakes reap
 
-	// mu guards the rest. It is held from a fork until the program is registered, and while a
-	// report is written, which keeps the reports of a program in order.
+	forking sync.Mutex // held from a fork until the program is registered; taken before mu
+	env     []string   // of the last start order; only serve uses it
+
+	// mu guards the rest. It is held while a report is written, which keeps the reports of a
+	// program in order.
 	mu          sync.Mutex
 	reports     *gob.Encoder
-	env         []string
+	unreported  []*program          // whose start is not reported yet
+	isReportDue bool                // a timer will call reportStarts
 	programs    map[uint64]*program // until the group is gone
 	groups      map[int]*program    // the same, by PID
 	isSuspended bool
@@ -100,14 +106,16 @@ func (s *supervisor) serve() {
 	for orders := gob.NewDecoder(socket); ; {
 		var o order
 		err := orders.Decode(&o)
+		if err == nil && o.Op == opStart {
+			n := min(3, len(socket.fds))
+			s.start(o, socket.fds[:n])
+			socket.fds = slices.Delete(socket.fds, 0, n)
+			continue
+		}
 		s.mu.Lock()
 		switch {
 		case err != nil:
 			s.exit()
-		case o.Op == opStart:
-			n := min(3, len(socket.fds))
-			s.start(o, socket.fds[:n])
-			socket.fds = slices.Delete(socket.fds, 0, n)
 		case o.Op == opStop:
 			s.stop(o)
 		case o.Op == opFinish:
@@ -164,7 +172,10 @@ func (s *supervisor) exit() {
 	os.Exit(0)
 }
 
+// start forks without s.mu, so that other programs are reaped meanwhile.
 func (s *supervisor) start(o order, fds []int) {
+	s.forking.Lock()
+	defer s.forking.Unlock()
 	if o.HasEnv {
 		s.env = (&exec.Cmd{Env: append([]string{}, o.Env...)}).Environ() // removes duplicates
 	}
@@ -179,6 +190,8 @@ func (s *supervisor) start(o order, fds []int) {
 	for _, fd := range fds {
 		_ = syscall.Close(fd) // the program has copies
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if err != nil {
 		errno, _ := errors.AsType[syscall.Errno](err)
 		s.send(report{ID: o.ID, Error: err.Error(), Errno: errno})
@@ -195,7 +208,24 @@ func (s *supervisor) start(o order, fds []int) {
 	case s.hasChild <- struct{}{}:
 	default:
 	}
-	s.send(report{ID: o.ID, PID: p.pid})
+	if s.unreported = append(s.unreported, p); len(s.unreported) >= maxStarting/2 {
+		s.reportStarts()
+	} else if !s.isReportDue {
+		s.isReportDue = true
+		time.AfterFunc(startReportDelay, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.isReportDue = false
+			s.reportStarts()
+		})
+	}
+}
+
+func (s *supervisor) reportStarts() {
+	for _, p := range s.unreported {
+		s.send(report{ID: p.id, PID: p.pid, IsRunning: true})
+	}
+	s.unreported = s.unreported[:0]
 }
 
 func (s *supervisor) forget(p *program) {
@@ -315,6 +345,12 @@ func (s *supervisor) reap() {
 			continue
 		}
 		s.mu.Lock()
+		if s.groups[pid] == nil { // an orphan, or a program that is not registered yet
+			s.mu.Unlock()
+			s.forking.Lock()
+			s.mu.Lock()
+			s.forking.Unlock()
+		}
 		switch p := s.groups[pid]; {
 		case status.Stopped():
 			// The terminal stops the whole group, whichever member used it.
@@ -330,8 +366,9 @@ func (s *supervisor) reap() {
 
 func (s *supervisor) reportExit(p *program, status syscall.WaitStatus, usage *syscall.Rusage) {
 	p.hasExited = true
+	s.unreported = slices.DeleteFunc(s.unreported, func(other *program) bool { return other == p })
 	r := report{
-		ID: p.id, Code: max(status.ExitStatus(), 0), Signal: max(status.Signal(), 0), Stopped: p.isStopped, NeedsTerminal: p.needsTerminal,
+		ID: p.id, PID: p.pid, Code: max(status.ExitStatus(), 0), Signal: max(status.Signal(), 0), Stopped: p.isStopped, NeedsTerminal: p.needsTerminal,
 		Start: p.start.UnixNano(), Took: time.Since(p.start), Memory: int64(usage.Maxrss) * maxRSSUnit, HasGroup: groupExists(p.pid),
 	}
 	if !r.HasGroup {
