@@ -8,9 +8,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"workmanager/jobs"
@@ -88,6 +90,28 @@ func TestFileCache(t *testing.T) {
 		outside.Path = path
 		if err := f.place(t.Context(), []client.TaskFile{outside}, read, t.TempDir()); err == nil {
 			t.Errorf("a file was written to %q", path)
+		}
+	}
+}
+
+func TestFileCache_evictsWhenTheDiskIsFull(t *testing.T) {
+	f := &fileCache{dir: t.TempDir(), max: 1 << 20, files: map[jobs.Value]*cachedFile{}}
+	// The disk has room for a download only while the cache has no finished file.
+	read := func(_ context.Context, file client.TaskFile, w io.Writer) error {
+		entries, _ := os.ReadDir(f.dir)
+		if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != file.Sum.String() }) {
+			return &os.PathError{Op: "write", Path: file.Path, Err: syscall.ENOSPC}
+		}
+		_, err := io.WriteString(w, file.Path)
+		return err
+	}
+	for _, name := range []string{"a", "b"} {
+		dir, file := t.TempDir(), client.TaskFile{Path: name, Sum: sha512.Sum512([]byte(name)), Size: 1}
+		if err := f.place(t.Context(), []client.TaskFile{file}, read, dir); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != name {
+			t.Errorf("%s has %q: %v", name, got, err)
 		}
 	}
 }
