@@ -94,7 +94,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 			break
 		}
 		if name, _, _ := strings.Cut(strings.TrimLeft(arg, longDashes), "="); !strings.HasPrefix(arg, name) && inner().kind(name) != unknownFlag {
-			return nil, usagef("%s begins with a long dash, which word processors make of two hyphens: write %s", arg, dashed(strings.TrimLeft(arg, longDashes)))
+			return nil, usagef("%s begins with a long dash instead of hyphens; use %s", arg, dashed(strings.TrimLeft(arg, longDashes)))
 		}
 		if arg == "-" || !strings.HasPrefix(arg, "-") {
 			c, below := find(inner().commands, arg), (*cli.Command)(nil)
@@ -219,7 +219,7 @@ func (l *level) checkAmbiguous(args []string, i int) error {
 	case l.kind(name) == valueFlag:
 		hint += "; for the flag write " + arg + "=VALUE"
 	}
-	return &failure{exit: exitUsage, code: "usage", err: fmt.Errorf("%s is ambiguous: it looks like a flag, and a file has that name", arg), hint: hint}
+	return &failure{exit: exitUsage, code: "usage", err: fmt.Errorf("%s is ambiguous: it looks like a flag but is also a file name", arg), hint: hint}
 }
 
 // refuseInfoFlag is the error for --version or --help on a line that asks for work. Obeying the
@@ -229,7 +229,7 @@ func (l *level) refuseInfoFlag(flag string, isVersion bool) error {
 	if isVersion {
 		prints, alone = "version", "--version"
 	}
-	hint := fmt.Sprintf("leave out %s; 'workmanager %s' prints the %s", flag, alone, prints)
+	hint := fmt.Sprintf("remove %s; 'workmanager %s' prints the %s", flag, alone, prints)
 	if l.takesFiles() {
 		hint += "; for a file of that name write ./" + flag
 	}
@@ -252,7 +252,7 @@ func arrangeCompletion(app *cli.App, args []string) ([]string, error) {
 		line = line[:len(line)-1] // the library completes the one in os.Args
 	}
 	if slices.Contains(line, "--") {
-		return nil, usagef("after -- there are only arguments")
+		return nil, usagef("no completions after --")
 	}
 	line, err := arrange(app, line)
 	return append(slices.Clip(line), ask), err

@@ -20,23 +20,23 @@ func dataDirFlag(usage string) cli.Flag {
 func (p *program) backupCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "backup",
-		Usage: "copy a node's database into one file, also while it is in use",
-		Description: "Run it where the data folder is. The copy holds the database as it was when the backup\n" +
-			"began, with the inputs and outputs of its jobs and a checksum; the node keeps running.\n" +
-			"It contains no keys and no tokens, so back up the folder of 'workmanager init' too. Jobs\n" +
+		Usage: "back up a node's database to a file, even while the node is running",
+		Description: "Run this command on the node's machine. The backup is a consistent snapshot of the\n" +
+			"database, with the inputs and outputs of its jobs and a checksum. It contains no keys\n" +
+			"or tokens, so also back up the directory created by 'workmanager init'. Jobs that are\n" +
 			"purged later remain in the backup.\n\n" +
-			"Inputs and outputs that the disk has lost are listed: the backup is made without them,\n" +
-			"complete backups are deleted only for space, and the exit code is 1.",
+			"If inputs or outputs are missing from the disk, the command lists them, writes the backup\n" +
+			"without them and exits with 1. Complete backups are then deleted only to free space.",
 		Flags: []cli.Flag{
-			dataDirFlag("`FOLDER` of the node's database"),
-			&cli.StringFlag{Name: "out", Usage: "`FILE` to create, or an existing folder, in which the file is named after node and time"},
-			&cli.IntFlag{Name: "keep", Usage: "in a folder, keep the newest `N` backups of this database; 0 keeps all"},
-			&cli.GenericFlag{Name: "max-bytes", Usage: "in a folder, delete the oldest backups of this database until all fit in `SIZE`", Value: &size{}, DefaultText: "with --keep, half of the node's free space"},
+			dataDirFlag("the node's data directory `DIR`"),
+			&cli.StringFlag{Name: "out", Usage: "write the backup to `FILE`; in an existing directory, the file is named after the node and the time"},
+			&cli.IntFlag{Name: "keep", Usage: "if --out is a directory, keep the newest `N` backups of this database; 0 keeps all"},
+			&cli.GenericFlag{Name: "max-bytes", Usage: "if --out is a directory, delete the oldest backups of this database until the rest fit in `SIZE`", Value: &size{}, DefaultText: "with --keep, half of the node's free space"},
 			reportFlag(),
 		},
 		Action: p.backup,
 		Subcommands: []*cli.Command{{
-			Name: "verify", Usage: "check a backup: its checksums, and the integrity of the database in it", ArgsUsage: "FILE",
+			Name: "verify", Usage: "verify a backup's checksums and database integrity", ArgsUsage: "FILE",
 			Flags: []cli.Flag{reportFlag()}, Action: p.backupVerify,
 		}},
 	}
@@ -45,12 +45,12 @@ func (p *program) backupCommand() *cli.Command {
 func (p *program) restoreCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "restore",
-		Usage: "restore a data folder from a backup",
-		Description: "The folder must be empty or missing. Start the node of the same name on it: it copies\n" +
-			"from its peer all changes since the backup.",
+		Usage: "restore a data directory from a backup",
+		Description: "The directory must be empty or not exist. Start the node on it under its original name;\n" +
+			"the node then copies all changes since the backup from its peer.",
 		ArgsUsage: "FILE",
 		Flags: []cli.Flag{
-			dataDirFlag("`FOLDER` to make"),
+			dataDirFlag("create the data directory `DIR`"),
 			reportFlag(),
 		},
 		Action: p.restore,
@@ -80,20 +80,20 @@ func keptOf(file, dir string, b node.BackupInfo) kept {
 }
 
 func (k kept) String() string {
-	s := fmt.Sprintf("node %s at %s: %s, %s of them open, %s, %s", k.Node, k.MadeAt.Format(time.RFC3339),
+	s := fmt.Sprintf("node %s at %s: %s (%s open), %s, %s", k.Node, k.MadeAt.Format(time.RFC3339),
 		jobs.Plural(k.Jobs, "job"), jobs.Commas(k.Open), jobs.Plural(k.Results, "result"), humanize.IBytes(uint64(k.Bytes)))
 	if k.Contents > 0 {
-		s += fmt.Sprintf(" with %s of inputs and outputs", jobs.Plural(k.Contents, "file"))
+		s += fmt.Sprintf(", including %s", jobs.Plural(k.Contents, "blob"))
 	}
 	if k.Lacking > 0 {
-		s += fmt.Sprintf(", without %s that the disk had lost", jobs.Plural(k.Lacking, "file"))
+		s += fmt.Sprintf(", without %s missing from the disk", jobs.Plural(k.Lacking, "blob"))
 	}
 	return s
 }
 
 func (p *program) backup(c *cli.Context) error {
 	if c.String("out") == "" {
-		return usagef("--out FILE is missing: the file to create")
+		return usagef("--out FILE is required")
 	}
 	rotation := node.Rotation{Keep: c.Int("keep"), MaxBytes: c.Generic("max-bytes").(*size).n}
 	file, info, err := node.BackupAndRotate(c.Context, c.String("data-dir"), c.String("out"), rotation, time.Now())
@@ -112,7 +112,7 @@ func (p *program) backupVerify(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return p.printKept(c, "whole: ", keptOf(file, "", info))
+	return p.printKept(c, "ok: ", keptOf(file, "", info))
 }
 
 func (p *program) restore(c *cli.Context) error {
@@ -127,14 +127,14 @@ func (p *program) restore(c *cli.Context) error {
 	}
 	err = p.printKept(c, "restored to "+dir+": ", keptOf(file, dir, info))
 	if err == nil {
-		p.say("start it as node %s with --data-dir %s", info.Node, dir)
+		p.say("start the node with --name %s --data-dir %s", info.Node, dir)
 	}
 	return err
 }
 
 func oneFile(c *cli.Context) (string, error) {
 	if c.NArg() != 1 {
-		return "", usagef("%s needs one FILE, a backup: %d given", strings.TrimPrefix(c.Command.HelpName, c.App.HelpName+" "), c.NArg())
+		return "", usagef("%s needs one backup FILE, got %d arguments", strings.TrimPrefix(c.Command.HelpName, c.App.HelpName+" "), c.NArg())
 	}
 	return c.Args().First(), nil
 }

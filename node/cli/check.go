@@ -27,14 +27,14 @@ var checkWords = []string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}
 
 func checkFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "check", Usage: "print the health in one line; exit 0 ok, 1 warning, 2 critical, 3 unknown", Category: groupCheck, DisableDefaultText: true},
-		&cli.DurationFlag{Name: "max-oldest", Usage: "warn if a job has waited, or a kind had no worker, for `DURATION`; 0 is never", Value: time.Hour, Category: groupCheck},
-		&cli.DurationFlag{Name: "max-lag", Usage: "warn if a change is still on one disk only after `DURATION`", Value: 5 * time.Second, Category: groupCheck},
-		&cli.IntFlag{Name: "min-nodes", Usage: "critical if fewer than `N` nodes answer, 1 or 2", Value: 1, Category: groupCheck},
+		&cli.BoolFlag{Name: "check", Usage: "print a one-line health summary; exit 0 ok, 1 warning, 2 critical, 3 unknown", Category: groupCheck, DisableDefaultText: true},
+		&cli.DurationFlag{Name: "max-oldest", Usage: "warn if a job has been queued, or a kind has had no worker, for `DURATION`; 0 disables the check", Value: time.Hour, Category: groupCheck},
+		&cli.DurationFlag{Name: "max-lag", Usage: "warn if a change is still unreplicated after `DURATION`", Value: 5 * time.Second, Category: groupCheck},
+		&cli.IntFlag{Name: "min-nodes", Usage: "report critical if fewer than `N` nodes (1 or 2) are up", Value: 1, Category: groupCheck},
 	}
 }
 
-const groupCheck = "FOR MONITORING"
+const groupCheck = "MONITORING"
 
 // checked is what status --check prints.
 type checked struct {
@@ -58,36 +58,36 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 	}
 	open := s.Queued + s.Leased
 	note(&grave, !s.Writable, "new jobs are refused: %s", s.WriteProblem)
-	note(&grave, s.ValueAlarms() > 0, "%s of different values for one job", jobs.Plural(s.ValueAlarms(), "pair"))
+	note(&grave, s.ValueAlarms() > 0, "%s detected", jobs.Plural(s.ValueAlarms(), "conflicting value"))
 	for _, kind := range s.ProgramConflicts {
 		grave = append(grave, "alarm: "+jobs.DescribeConflict(kind))
 	}
 	note(&grave, s.Peer.Compare.Alarms > 0, "%s damaged", jobs.Plural(s.Peer.Compare.Alarms, "row"))
 	note(&grave, status.BlobAlarm(&s) != "", "%s", status.BlobAlarm(&s))
 	note(&grave, open > 0 && s.Workers == 0, "%s and no worker", jobs.Plural(open, "job"))
-	note(&grave, answer < nodes, "%d of %d nodes answers", answer, nodes)
+	note(&grave, answer < nodes, "only %d of %d nodes is up", answer, nodes)
 	if c := s.Certificate; c != nil {
 		left := min(c.DaysLeft, c.CADaysLeft)
 		list := &light
 		if left < 7 {
 			list = &grave
 		}
-		note(list, left < doctor.WarnDays, "a certificate ends in %s", jobs.Plural(max(left, 0), "day"))
+		note(list, left < doctor.WarnDays, "a certificate expires in %s", jobs.Plural(max(left, 0), "day"))
 	}
 	if at := s.AllKinds.UnservedSince; at != nil && oldest > 0 {
 		age := s.Now.Sub(*at)
-		note(&light, age > oldest, "no worker for %s of programs, for %s", jobs.Plural(s.AllKinds.Unserved, "job"), roughly(age))
+		note(&light, age > oldest, "%s without a worker for %s", jobs.Plural(s.AllKinds.Unserved, "program job"), roughly(age))
 	}
-	note(&light, s.AllKinds.RefusedOutputs > 0, "no room for the output of %s: free some space or raise --max-content-bytes", jobs.Plural(s.AllKinds.RefusedOutputs, "job"))
-	note(&light, s.AllKinds.SetAside > 0, "%s set aside for failing jobs that pass elsewhere", jobs.Plural(s.AllKinds.SetAside, "worker"))
+	note(&light, s.AllKinds.RefusedOutputs > 0, "no space for the output of %s: free disk space or raise --max-content-bytes", jobs.Plural(s.AllKinds.RefusedOutputs, "job"))
+	note(&light, s.AllKinds.SetAside > 0, "%s set aside for failing jobs that succeed on other workers", jobs.Plural(s.AllKinds.SetAside, "worker"))
 	if at := s.OldestQueuedAt; at != nil && oldest > 0 {
 		age := s.Now.Sub(*at)
-		note(&light, age > oldest, "the oldest job waits for %s", roughly(age))
+		note(&light, age > oldest, "the oldest job has been queued for %s", roughly(age))
 	}
 	light = append(light, status.Apart(&s, lag)...)
 	note(&light, inSeconds(s.Peer.SkewSeconds).Abs() >= doctor.FailSkew, "the clocks of the two nodes differ by %s", roughly(inSeconds(s.Peer.SkewSeconds).Abs()))
 	note(&light, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
-	note(&light, s.Fleet.Leader && s.Fleet.Paused != "", "launches pause: %s", s.Fleet.Paused)
+	note(&light, s.Fleet.Leader && s.Fleet.Paused != "", "launches are paused: %s", s.Fleet.Paused)
 	for _, u := range s.Unconfined {
 		light = append(light, fmt.Sprintf("%s (%s)", doctor.DescribeUnconfined(u), agent.SandboxHint(u.Cause)))
 	}

@@ -51,7 +51,7 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	tidyEnvironment()
 	app := p.app()
 	if unknown := unknownTwins(os.Environ(), app.Commands); len(unknown) > 0 && !wantsJSON(args) && !completing(args) {
-		p.say("%s; 'workmanager help environment' lists all", unknownSaid(unknown))
+		p.say("%s; see 'workmanager help environment'", unknownSaid(unknown))
 	}
 	arranged, err := arrange(app, args)
 	if err == nil {
@@ -71,14 +71,14 @@ func (p *program) app() *cli.App {
 		Usage:    "run CPU-bound jobs so that they survive a crash",
 		Description: "Run a command over files with 'workmanager run *.txt -- wc -w'.\n\n" +
 			"'workmanager node' starts a shared queue and serves the manual at /docs. It also\n" +
-			"computes hash chains, the iterated SHA-512 of some bytes: submit one with\n" +
+			"computes hash jobs, the iterated SHA-512 of some data: submit one with\n" +
 			"'workmanager enqueue FILE -n 1000000 --wait'.\n\n" +
-			"The commands of 'job' also work without that word: 'workmanager list', wait ID,\n" +
-			"cancel ID, retry ID.\n\n" +
-			"Every flag can be set in the environment: WORKMANAGER_ and its name in capitals,\n" +
-			"with '_' for '-'. Flags may follow arguments; '--' ends them.\n\n" +
-			"Output is a table on a terminal, and IDs or JSON on a pipe; -o overrides that.\n\n" +
-			"Exit codes: 0 done, 1 failed, 2 usage, 3 the job failed, 4 not authorised,\n" +
+			"The subcommands of 'job' also work at the top level: 'workmanager wait ID' is\n" +
+			"short for 'workmanager job wait ID'.\n\n" +
+			"Flags can be set in the environment: --data-dir is WORKMANAGER_DATA_DIR. Flags may\n" +
+			"follow arguments; '--' ends the flags.\n\n" +
+			"Output is a table on a terminal, and IDs or JSON on a pipe; -o overrides this.\n\n" +
+			"Exit codes: 0 success, 1 error, 2 usage error, 3 job failed, 4 not authorised,\n" +
 			"5 no node reachable, 6 not found, 7 timeout, 8 verification mismatch,\n" +
 			"130 interrupted.",
 		Version: node.Version(),

@@ -14,7 +14,7 @@ var completionScripts embed.FS
 func (p *program) completionCommand() *cli.Command {
 	c := &cli.Command{
 		Name:  "completion",
-		Usage: "print the completion script of a shell",
+		Usage: "print a shell completion script",
 		Description: "bash:        source <(workmanager completion bash)\n" +
 			"zsh:         workmanager completion zsh > \"${fpath[1]}/_workmanager\"\n" +
 			"fish:        workmanager completion fish | source\n" +
@@ -22,7 +22,7 @@ func (p *program) completionCommand() *cli.Command {
 	}
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		c.Subcommands = append(c.Subcommands, &cli.Command{
-			Name: shell, Usage: "print the script for " + shell,
+			Name: shell, Usage: "print the completion script for " + shell,
 			Flags: []cli.Flag{reportFlag()},
 			Action: func(c *cli.Context) error {
 				if err := noArgs(c); err != nil {
@@ -55,10 +55,10 @@ func completionScript(app *cli.App, shell string) (string, error) {
 	if shell == "fish" {
 		text, err := app.ToFishCompletion()
 		if err != nil {
-			return "", fmt.Errorf("make the script for fish: %w", err)
+			return "", fmt.Errorf("generate the fish completion script: %w", err)
 		}
 		for _, sub := range find(app.Commands, "job").Subcommands { // they may stand alone
-			text += fmt.Sprintf("\ncomplete -r -c workmanager -n '__fish_workmanager_no_subcommand' -a '%s' -d '%s'", strings.Join(sub.Names(), " "), sub.Usage)
+			text += fmt.Sprintf("\ncomplete -r -c workmanager -n '__fish_workmanager_no_subcommand' -a '%s' -d '%s'", strings.Join(sub.Names(), " "), strings.ReplaceAll(sub.Usage, "'", `\'`))
 		}
 		return text + "\n" + fishIDs, nil
 	}

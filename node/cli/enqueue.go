@@ -28,22 +28,22 @@ func (p *program) enqueueCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "enqueue",
 		Aliases:   []string{"submit"},
-		Usage:     "submit files as jobs, one each; prints their IDs, or with --wait their values",
+		Usage:     "submit one hash job per file and print the IDs, or with --wait the values",
 		ArgsUsage: "FILE...|-",
-		Description: "The data is hashed as it arrives and never stored, neither here nor at the node. If a\n" +
-			"node is down or restarts, the submit is retried with the same key, at the other node if\n" +
-			"two were given, and creates no second job.\n\n" +
-			"Each run has a key, from which every file gets its own. Running the command again creates\n" +
-			"new jobs; with the same --key it creates only those that are missing. A run that is cut\n" +
-			"off prints its key.",
+		Description: "The node hashes the data as it arrives and never stores it. If a node is down or\n" +
+			"restarts, the request is retried, at the other node if two were given. A retry never\n" +
+			"creates a second job.\n\n" +
+			"Each invocation has an idempotency key, from which the key of each file is derived.\n" +
+			"Repeating the command creates new jobs; with the same --key it creates only the missing\n" +
+			"jobs. An interrupted command prints its key.",
 		Flags: append([]cli.Flag{
 			iterationsFlag(),
-			&cli.BoolFlag{Name: "wait", Usage: "wait for the jobs and print their values, one a line; exit 3 if one failed", DisableDefaultText: true},
-			&cli.BoolFlag{Name: "verify", Usage: "wait, recompute every value here and compare; exit 8 if one differs", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "wait", Usage: "wait for the jobs and print one value per line; exit 3 if a job fails", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "verify", Usage: "wait, then recompute every value locally; exit 8 on a mismatch", DisableDefaultText: true},
 			timeoutFlag(),
-			&cli.StringFlag{Name: "key", Usage: "`K` of this run: with the same key the same file is the same job, not a second one; of one file it is the Idempotency-Key itself", DefaultText: "random"},
-			&cli.IntFlag{Name: "priority", Usage: "0 to 9, higher goes first"},
-			&cli.IntFlag{Name: "checkpoints", Usage: "keep `K` values of the chain, 0 to 1000, so that it can be verified in parallel"},
+			&cli.StringFlag{Name: "key", Usage: "idempotency `KEY`: the same key and file name give the same job; with one file it is sent unchanged as Idempotency-Key", DefaultText: "random"},
+			&cli.IntFlag{Name: "priority", Usage: "priority `N` from 0 to 9; higher runs first"},
+			&cli.IntFlag{Name: "checkpoints", Usage: "keep `N` checkpoints (0 to 1000) so that the value can be verified in parallel"},
 			nodeFlag(),
 			outputFlag(formatID, formatTable, formatJSON, formatJSONL),
 		}, progressFlags()...),
@@ -68,18 +68,18 @@ func (p *program) enqueue(c *cli.Context) error {
 	o := client.EnqueueOptions{Key: c.String("key"), Priority: c.Int("priority"), Keep: c.Int("checkpoints")}
 	switch {
 	case len(o.Key) > jobs.MaxKeyBytes:
-		return usagef("--key has %d bytes, at most %d go", len(o.Key), jobs.MaxKeyBytes)
+		return usagef("--key must have at most %d bytes: %d given", jobs.MaxKeyBytes, len(o.Key))
 	case o.Priority < 0 || o.Priority > jobs.MaxPriority:
-		return usagef("--priority %d is not from 0 to %d", o.Priority, jobs.MaxPriority)
+		return usagef("--priority must be from 0 to %d: %d given", jobs.MaxPriority, o.Priority)
 	case o.Keep < 0 || o.Keep > jobs.MaxKeep:
-		return usagef("--checkpoints %d is not from 0 to %d", o.Keep, jobs.MaxKeep)
+		return usagef("--checkpoints must be from 0 to %d: %d given", jobs.MaxKeep, o.Keep)
 	}
 	in, cleanup, err := p.inputs(c.Args().Slice())
 	if err != nil {
 		return err
 	}
 	defer cleanup()
-	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "what was submitted goes on: 'workmanager job wait ID'")
+	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "the submitted jobs keep running; wait for them with 'workmanager job wait ID'")
 	defer cancel()
 	cl := p.client(c)
 	defer cl.Close()
@@ -95,7 +95,7 @@ func (p *program) enqueue(c *cli.Context) error {
 	if wait {
 		defer p.computeForOwnNode(c)()
 	} else if namesOwnNode(c) && format(c) != formatJSON && format(c) != formatJSONL {
-		p.say("the private node has no worker of its own: 'workmanager worker --node %s' computes the jobs", ownAddress)
+		p.say("the private node has no worker; run 'workmanager worker --node %s' to compute the jobs", ownAddress)
 	}
 	f := format(c)
 	var views []jobs.View
@@ -117,7 +117,7 @@ func (p *program) enqueue(c *cli.Context) error {
 	end()
 	if err != nil && made > 0 { // else all there is to say is why
 		broken := classify(c.Context, err)
-		broken.hint = fmt.Sprintf("%d of %s submitted. The same command with --key %s goes on, and submits none of them twice", made, jobs.Plural(len(in), "file"), o.Key)
+		broken.hint = fmt.Sprintf("%d of %s submitted. Repeat the command with --key %s to submit the rest without duplicates", made, jobs.Plural(len(in), "file"), o.Key)
 		err = broken
 	}
 	if err == nil && wait {

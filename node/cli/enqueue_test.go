@@ -60,7 +60,7 @@ func TestEnqueue_goes_on(t *testing.T) {
 		return code, strings.Fields(stdout.String()), stderr.String()
 	}
 	code, first, said := run()
-	hint := regexp.MustCompile(`hint: (\d) of 10 files submitted\. The same command with --key (\S+) goes on`).FindStringSubmatch(said)
+	hint := regexp.MustCompile(`hint: (\d) of 10 files submitted\. Repeat the command with --key (\S+) to submit`).FindStringSubmatch(said)
 	if code != exitFailed || hint == nil || hint[1] > "5" || len(first) > 5 {
 		t.Fatalf("exit code %d, %d jobs printed, stderr\n%s", code, len(first), said)
 	}
@@ -103,7 +103,7 @@ func TestEnqueue_closed_output(t *testing.T) {
 	var stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = w, &stderr
 	_ = cmd.Run() // the code tells
-	if code := cmd.ProcessState.ExitCode(); code != exitFailed || !strings.Contains(stderr.String(), "The same command with --key ") {
+	if code := cmd.ProcessState.ExitCode(); code != exitFailed || !strings.Contains(stderr.String(), "Repeat the command with --key ") {
 		t.Errorf("exit code %d, want %d and the key: %s", code, exitFailed, &stderr)
 	}
 }

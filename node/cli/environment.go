@@ -77,9 +77,9 @@ func unknownSaid(list []unknownTwin) string {
 		}
 		out = append(out, s)
 	}
-	what := "no setting has the name "
+	what := "unknown environment variable "
 	if len(out) > 1 {
-		what = "no settings have the names "
+		what = "unknown environment variables "
 	}
 	return what + strings.Join(out, ", ")
 }
@@ -87,10 +87,10 @@ func unknownSaid(list []unknownTwin) string {
 // environmentHelp is what 'help environment' prints.
 func environmentHelp(commands []*cli.Command) string {
 	var b strings.Builder
-	b.WriteString("Every flag can be set in the environment. A flag overrides its variable, and that the\n" +
-		"default; commas separate several values. NO_COLOR, CI and TERM=dumb are honoured.\n" +
-		"Unknown WORKMANAGER_ variables are reported. Flags that choose jobs, as --kind of\n" +
-		"'job ls', have no variable.\n\n")
+	b.WriteString("Flags can be set in the environment. A flag on the command line overrides its variable.\n" +
+		"Separate multiple values with commas. NO_COLOR, CI and TERM=dumb are honoured. Unknown\n" +
+		"WORKMANAGER_ variables cause a warning. Job filters, such as --kind of 'job ls', have\n" +
+		"no variables, and 'run' reads only those for --node, --token and --ca.\n\n")
 	names, usage, of := twins(commands)
 	for _, n := range names {
 		cmds := of[n]
@@ -99,9 +99,9 @@ func environmentHelp(commands []*cli.Command) string {
 		}
 		fmt.Fprintf(&b, "%s\n    %s (%s)\n", n, usage[n], cmds)
 	}
-	b.WriteString("\n" + caDataVariable + ", which client.env sets, is a copy of the certificate authority. It is\n" +
-		"used if the file that WORKMANAGER_CA names cannot be read.\n")
-	b.WriteString("\nAWS_REGION, AWS_PROFILE and the others of the AWS SDK are for a node with --fleet ec2.\n" +
-		"NOTIFY_SOCKET and WATCHDOG_USEC are systemd's. GOGC and GOMAXPROCS are Go's.\n")
+	b.WriteString("\n" + caDataVariable + ", set by client.env, is a copy of the CA certificate. It is\n" +
+		"used if the file in WORKMANAGER_CA cannot be read.\n")
+	b.WriteString("\nA node with --fleet ec2 reads AWS_REGION, AWS_PROFILE and the other AWS SDK variables.\n" +
+		"NOTIFY_SOCKET and WATCHDOG_USEC (systemd) and GOGC and GOMAXPROCS (Go) also apply.\n")
 	return b.String()
 }

@@ -47,7 +47,7 @@ func withTimeout(ctx context.Context, d time.Duration, hint string) (context.Con
 		return context.WithCancel(ctx)
 	}
 	return context.WithTimeoutCause(ctx, d, &failure{
-		exit: exitTimeout, code: "timeout", err: fmt.Errorf("the --timeout of %s passed", d), hint: hint})
+		exit: exitTimeout, code: "timeout", err: fmt.Errorf("timed out after %s (--timeout)", d), hint: hint})
 }
 
 // classify returns the exit code and the hint for an error.
@@ -91,7 +91,7 @@ func byKind(ctx context.Context, err error) *failure {
 		f.hint = "set WORKMANAGER_TOKEN or --token; 'workmanager token create' creates a token"
 	case jobs.CodeNotFound:
 		f.exit = exitNotFound
-		f.hint = "'workmanager job ls' lists the jobs; ended ones are deleted after the retention time"
+		f.hint = "'workmanager job ls' lists the jobs; finished jobs are deleted after the retention period"
 	case jobs.CodeLimited, jobs.CodeBusy, jobs.CodeStopping, jobs.CodeUnavailable:
 		f.exit = exitUnreachable
 		f.hint = "try again later"
@@ -107,7 +107,7 @@ func byKind(ctx context.Context, err error) *failure {
 	case jobs.CodeInternal:
 		f.hint = "see the node's log"
 	case jobs.CodeNoRoute, jobs.CodeMethod:
-		f.hint = "is that a workmanager node?"
+		f.hint = "check that --node names a workmanager node"
 	}
 	return f
 }

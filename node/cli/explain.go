@@ -8,9 +8,9 @@ import (
 
 func (p *program) explainCommand() *cli.Command {
 	return &cli.Command{
-		Name: "explain", Usage: "say why a job waits, or what became of it", ArgsUsage: "ID|NAME",
-		Description: "For a waiting job: how many jobs are ahead of it, about how long they take, and the\n" +
-			"reasons for the delay. 'workmanager fleet explain' shows why there are not more workers.",
+		Name: "explain", Usage: "explain why a job is waiting, or how it ended", ArgsUsage: "ID|NAME",
+		Description: "For a queued job, prints its position in the queue, the estimated wait and the reasons\n" +
+			"for the delay. 'workmanager fleet explain' shows why there are not more workers.",
 		Flags:        []cli.Flag{nodeFlag(), documentFlag()},
 		BashComplete: p.completeIDs,
 		Action:       p.jobExplain,

@@ -19,7 +19,7 @@ import (
 
 // groupFilter has the flags that choose jobs. They have no environment twins: the
 // WORKMANAGER_KIND of a worker would narrow a list, or cancel jobs.
-const groupFilter = "WHICH JOBS (never from the environment)"
+const groupFilter = "JOB FILTERS (not read from the environment)"
 
 func filterFlag(name, usage string) cli.Flag {
 	return &cli.StringFlag{Name: name, Usage: usage, Category: groupFilter}
@@ -27,21 +27,21 @@ func filterFlag(name, usage string) cli.Flag {
 
 func filterFlags() []cli.Flag {
 	return []cli.Flag{
-		filterFlag("kind", "jobs of the kind `NAME`; "+jobs.ChainKind+" is that of chains"),
-		filterFlag("run", "jobs of the runs called `NAME`; -o wide of 'job ls' shows what tells them apart"),
-		filterFlag("owner", "jobs of the client `NAME`"),
-		filterFlag("label", "jobs with the label `TEXT`"),
-		filterFlag("search", "jobs whose name or ID begins with `TEXT`"),
-		filterFlag("error", "failed jobs whose error contains `TEXT`, as 'job ls --by error' shows it"),
-		filterFlag("since", "jobs that came in since `TIME`: 2h, 7d, a day (UTC) or an instant of RFC 3339"),
+		filterFlag("kind", "select jobs whose kind is `NAME`; hash jobs have the kind "+jobs.ChainKind),
+		filterFlag("run", "select jobs of all runs named `NAME`; 'job ls -o wide' shows each run's unique name"),
+		filterFlag("owner", "select jobs of the client `NAME`"),
+		filterFlag("label", "select jobs with the label `TEXT`"),
+		filterFlag("search", "select jobs whose name or ID begins with `TEXT`"),
+		filterFlag("error", "select failed jobs whose error, as shown by 'job ls --by error', contains `TEXT`"),
+		filterFlag("since", "select jobs submitted since `TIME`: 2h, 7d, a UTC date or an RFC 3339 time"),
 	}
 }
 
 // actionFlags are those of commands that change the jobs of a filter.
 func actionFlags() []cli.Flag {
 	return append(filterFlags(),
-		filterFlag("state", "jobs in `STATE`: queued, leased, completed, failed, cancelled"),
-		&cli.BoolFlag{Name: "dry-run", Usage: "count the jobs of the filter, and change none", Category: groupFilter, DisableDefaultText: true})
+		filterFlag("state", "select jobs in `STATE`: queued, leased, completed, failed, cancelled"),
+		&cli.BoolFlag{Name: "dry-run", Usage: "count the selected jobs without changing them", Category: groupFilter, DisableDefaultText: true})
 }
 
 func choosesJobs(f cli.Flag) bool {
@@ -54,16 +54,12 @@ func filterOf(c *cli.Context) (f api.JobFilter, given bool, err error) {
 	for _, flag := range c.Command.Flags {
 		if s, ok := flag.(*cli.StringFlag); ok && choosesJobs(s) && c.IsSet(s.Name) {
 			if given = true; c.String(s.Name) == "" { // a variable that is not set must not mean all jobs
-				return f, true, usagef("--%s is empty: give it a value, or leave it out", s.Name)
+				return f, true, usagef("--%s is empty; give a value or omit the flag", s.Name)
 			}
 		}
 	}
 	state := jobs.State(c.String("state"))
-	for s, word := range stateWords {
-		if word == string(state) {
-			state = s
-		}
-	}
+	state = cmp.Or(stateAliases[state], state)
 	if state != "" && !slices.Contains(jobs.States, state) {
 		return f, given, usagef("--state must be one of %s: %q given", strings.ReplaceAll(strings.Trim(fmt.Sprint(jobs.States), "[]"), " ", ", "), state)
 	}
@@ -71,10 +67,8 @@ func filterOf(c *cli.Context) (f api.JobFilter, given bool, err error) {
 		Search: c.String("search"), Error: c.String("error"), Since: c.String("since")}, given, nil
 }
 
-// stateWords has the states that screens call otherwise than JSON does.
-var stateWords = map[jobs.State]string{jobs.StateLeased: "running", jobs.StateCompleted: "done"}
-
-func stateWord(s jobs.State) string { return cmp.Or(stateWords[s], string(s)) }
+// stateAliases has other names that --state accepts.
+var stateAliases = map[jobs.State]jobs.State{"running": jobs.StateLeased, "done": jobs.StateCompleted}
 
 // actionLineInterval is how often a long action says how far it is.
 const actionLineInterval = 5 * time.Second
@@ -88,13 +82,13 @@ func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error 
 	case err != nil:
 		return err
 	case !given && dry:
-		return usagef("--dry-run counts the jobs of a filter: give one, such as --run NAME")
+		return usagef("--dry-run needs a filter, such as --run NAME")
 	case !given:
 		return named(c)
 	case c.Args().Present():
-		return usagef("job %s takes jobs or a filter, not both", c.Command.Name)
+		return usagef("job %s takes job IDs or a filter, not both", c.Command.Name)
 	case format(c) == formatID:
-		return usagef("a filter prints a number, not IDs; for those: workmanager job ls FILTER | workmanager job %s - -o id", c.Command.Name)
+		return usagef("-o id cannot be used with a filter; use: workmanager job ls FILTER | workmanager job %s - -o id", c.Command.Name)
 	}
 	cl, done := p.anyClient(c)
 	defer done()
@@ -113,13 +107,13 @@ func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error 
 		}
 	})
 	if a.Skipped > 0 {
-		p.say("skipped %s; the first: %s", jobs.Plural(a.Skipped, "job"), printable(a.Why))
+		p.say("skipped %s; first reason: %s", jobs.Plural(a.Skipped, "job"), printable(a.Why))
 	}
 	switch {
 	case err != nil && c.Context.Err() != nil && !dry:
-		p.say("the node goes on with what it has begun")
+		p.say("the node continues the operation in the background")
 	case err != nil && a.Changed > 0:
-		err = fmt.Errorf("%w; %s %s before that: run the command again for the rest", err, jobs.Plural(a.Changed, "job"), verb)
+		err = fmt.Errorf("%w; %s %s before the error; run the command again for the rest", err, jobs.Plural(a.Changed, "job"), verb)
 	case err != nil:
 	case format(c) != formatTable:
 		counts := map[string]int64{"matched": a.Jobs, key: a.Changed, "skipped": a.Skipped}

@@ -31,7 +31,7 @@ func setTwin(f cli.Flag) {
 	case *cli.GenericFlag:
 		f.EnvVars = twin
 	default:
-		panic(fmt.Sprintf("cli: flag %s is of a kind that setTwin does not know", f.Names()[0]))
+		panic(fmt.Sprintf("cli: flag %s has unsupported type %T", f.Names()[0], f))
 	}
 }
 
@@ -42,7 +42,7 @@ const (
 	groupLimits   = "LIMITS"
 	groupPair     = "PAIR"
 	// groupElsewhere has the flags of run that are for workers of a node.
-	groupElsewhere = "WORKERS ELSEWHERE"
+	groupElsewhere = "REMOTE WORKERS"
 	groupKeys      = "KEYS"
 
 	// defaultGossip is where a node can be joined, if nothing else listens there.
@@ -54,7 +54,7 @@ const defaultNode = "http://127.0.0.1:5000"
 
 func nodeFlag() cli.Flag {
 	return &cli.StringSliceFlag{
-		Name: "node", Usage: "`URL` of a node; give those of both nodes of a pair to fail over", Category: groupClient,
+		Name: "node", Usage: "`URL` of a node; give both nodes of a pair for failover", Category: groupClient,
 		Value: cli.NewStringSlice(defaultNode),
 	}
 }
@@ -70,20 +70,20 @@ func asksNode(c *cli.Command) bool {
 // credentialFlags are for nodes that require authentication.
 func credentialFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.GenericFlag{Name: "token", Usage: "authenticate with `TOKEN`, or with the one in @FILE; other users cannot see it in the environment", Category: groupClient, Value: &secret{}, DefaultText: "none"},
-		&cli.StringFlag{Name: "ca", Usage: "`FILE` with the certificate authority of the pair, ca.crt, for https URLs", Category: groupClient},
+		&cli.GenericFlag{Name: "token", Usage: "authenticate with `TOKEN`, or read it from @FILE; the environment variable hides it from other users", Category: groupClient, Value: &secret{}, DefaultText: "none"},
+		&cli.StringFlag{Name: "ca", Usage: "verify https nodes with the CA certificate in `FILE` (ca.crt)", Category: groupClient},
 	}
 }
 
 func progressFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "no-progress", Usage: "show no progress bars, as with CI in the environment", Category: groupProgress, DisableDefaultText: true},
-		&cli.DurationFlag{Name: "progress", Usage: "`INTERVAL` of the progress lines where there are no bars", Value: 30 * time.Second, Category: groupProgress},
+		&cli.BoolFlag{Name: "no-progress", Usage: "disable progress bars; implied if CI is set", Category: groupProgress, DisableDefaultText: true},
+		&cli.DurationFlag{Name: "progress", Usage: "without progress bars, print a progress line every `INTERVAL`", Value: 30 * time.Second, Category: groupProgress},
 	}
 }
 
 func timeoutFlag() cli.Flag {
-	return &cli.DurationFlag{Name: "timeout", Usage: "give up after `DURATION` and exit 7; the node continues the job; 0 is never", DefaultText: "never"}
+	return &cli.DurationFlag{Name: "timeout", Usage: "exit with code 7 after `DURATION`; the jobs keep running; 0 disables the timeout", DefaultText: "none"}
 }
 
 func iterationsFlag() cli.Flag {
@@ -93,7 +93,7 @@ func iterationsFlag() cli.Flag {
 func iterationsOf(c *cli.Context) (uint64, error) {
 	n := c.Generic("iterations").(*count).n
 	if n == 0 {
-		return 0, usagef("--iterations N (or -n N) is missing: how many times to apply SHA-512, 1 to %d", uint64(jobs.MaxIterations))
+		return 0, usagef("--iterations N (or -n N) is required: the number of SHA-512 iterations, 1 to %d", uint64(jobs.MaxIterations))
 	}
 	return n, nil
 }

@@ -22,18 +22,18 @@ func (p *program) fleetCommand() *cli.Command {
 	}
 	return &cli.Command{
 		Name:  "fleet",
-		Usage: "list, explain, drain and terminate the instances of the scheduler",
+		Usage: "inspect and control the instances of the fleet",
 		Subcommands: []*cli.Command{
-			{Name: "ls", Usage: "list the instances, with what they do and cost", Flags: []cli.Flag{nodeFlag(), listFlag()}, Action: p.fleetList},
+			{Name: "ls", Usage: "list the instances with their load and price", Flags: []cli.Flag{nodeFlag(), listFlag()}, Action: p.fleetList},
 			{
-				Name: "explain", Usage: "explain the size of the fleet: the last decisions, newest first",
-				Flags:  []cli.Flag{&cli.IntFlag{Name: "limit", Usage: "the last `N` decisions", Value: 10}, nodeFlag(), linesFlag()},
+				Name: "explain", Usage: "show the latest scaling decisions, newest first",
+				Flags:  []cli.Flag{&cli.IntFlag{Name: "limit", Usage: "show the last `N` decisions", Value: 10}, nodeFlag(), linesFlag()},
 				Action: p.fleetExplain,
 			},
-			order(api.FleetDrain, "give instances no more jobs; they hand back what they have, and end", true),
-			order(api.FleetTerminate, "end instances at once; their jobs go on elsewhere from the last checkpoint", true),
-			order(api.FleetPause, "launch nothing until fleet resume; what is not needed still ends", false),
-			order(api.FleetResume, "launch again as needed", false),
+			order(api.FleetDrain, "stop leasing jobs to instances; they release their jobs and terminate", true),
+			order(api.FleetTerminate, "terminate instances now; their jobs resume on other workers from the last checkpoint", true),
+			order(api.FleetPause, "stop launching instances; unneeded instances are still terminated", false),
+			order(api.FleetResume, "resume launching instances", false),
 		},
 	}
 }
@@ -71,10 +71,10 @@ func (p *program) printFleet(f string, fleet api.FleetStatus) error {
 	}
 	fmt.Fprintln(p.stdout, fleetLine(fleet))
 	if fleet.Held != "" && fleet.Paused == "" {
-		fmt.Fprintf(p.stdout, "Held by %s.\n", fleet.Held)
+		fmt.Fprintf(p.stdout, "Limited by %s.\n", fleet.Held)
 	}
 	if fleet.Paused != "" {
-		fmt.Fprintf(p.stdout, "Launches pause: %s.\n", fleet.Paused)
+		fmt.Fprintf(p.stdout, "Launches are paused: %s.\n", fleet.Paused)
 	}
 	now := time.Now()
 	rows := make([][]any, len(fleet.Instances))
@@ -102,9 +102,9 @@ func fleetLine(f api.FleetStatus) string {
 	if f.Booting > 0 {
 		line = fmt.Sprintf("%d booting, ", f.Booting) + line
 	}
-	line += fmt.Sprintf("of at most %s; %d wanted.", jobs.Plural(f.Max, "worker"), f.Want)
+	line += fmt.Sprintf("%d wanted, limit %s.", f.Want, jobs.Plural(f.Max, "worker"))
 	if f.Kind == node.FleetProcess {
-		return line + " They are processes of this machine."
+		return line + " The workers are local processes."
 	}
 	price, spent := "Price unknown", fmt.Sprintf("$%.2f today", f.SpentToday)
 	if f.PricePerHour != nil {
@@ -116,7 +116,7 @@ func fleetLine(f api.FleetStatus) string {
 	case f.SpentUnknown && f.PricePerHour == nil:
 		return line + " Price unknown: give --prices TYPE=DOLLARS to both nodes."
 	case f.SpentUnknown:
-		spent = "unknown today"
+		spent = "today's cost is unknown"
 	}
 	return line + " " + price + "; " + spent + "."
 }
@@ -166,7 +166,7 @@ func (p *program) fleetExplain(c *cli.Context) error {
 	case f.Kind == "none":
 		fmt.Fprintln(p.stdout, "This node has no fleet.")
 	case len(f.Decisions) == 0:
-		fmt.Fprintln(p.stdout, "Nothing was decided so far.")
+		fmt.Fprintln(p.stdout, "No scaling decisions yet.")
 	case f.Programs != nil:
 		if err := p.explainPrograms(f); err != nil {
 			return err
@@ -188,26 +188,26 @@ func (p *program) explainPrograms(f api.FleetStatus) error {
 			run = span(k.RunSeconds)
 		}
 		if !k.Measured {
-			run += " (a guess: none has ended)"
+			run += " (estimate; no job has finished)"
 		}
 		rows = append(rows, []any{k.Kind, jobs.Commas(k.Queued), jobs.Commas(k.Running), run})
 	}
-	if err := p.printTable([]string{"KIND", "QUEUED", "RUNNING", "A RUN"}, rows); err != nil {
+	if err := p.printTable([]string{"KIND", "QUEUED", "LEASED", "DURATION"}, rows); err != nil {
 		return err
 	}
 	for _, k := range f.Programs.Kinds {
 		if k.Unfit > 0 {
-			fmt.Fprintf(p.stdout, "The fleet launches nothing for %s of kind %s: %s.\n", jobs.Plural(k.Unfit, "job"), k.Kind, k.Why)
+			fmt.Fprintf(p.stdout, "The fleet cannot run %s: %s.\n", jobs.Plural(k.Unfit, k.Kind+" job"), k.Why)
 		}
 	}
 	cost := ""
 	if d := f.Programs.Dollars; d != nil {
 		cost = fmt.Sprintf(": about $%.4f on top of today's $%.4f", *d, f.SpentToday)
 	} else if f.Kind == node.FleetEC2 {
-		cost = "; --prices TYPE=DOLLARS at both nodes tells the cost"
+		cost = "; give --prices TYPE=DOLLARS to both nodes to see the cost"
 	}
 	if s := f.Programs.MachineSeconds; s > 0 {
-		fmt.Fprintf(p.stdout, "These programs take %s of machine time, with boots and idle time%s.\n", span(s), cost)
+		fmt.Fprintf(p.stdout, "These jobs need %s of machine time, including boot and idle time%s.\n", span(s), cost)
 	}
 	_, err := fmt.Fprintln(p.stdout)
 	return err
@@ -233,7 +233,7 @@ func (p *program) fleetOrder(c *cli.Context, do string, each bool) error {
 	instances := []string{""}
 	if each {
 		if instances = listed(c); len(instances) == 0 {
-			return usagef("%s needs the IDs of instances; 'workmanager fleet ls' lists them", do)
+			return usagef("%s needs instance IDs; 'workmanager fleet ls' lists them", do)
 		}
 	} else if err := noArgs(c); err != nil {
 		return err

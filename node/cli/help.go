@@ -8,38 +8,42 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-const exitCodesHelp = `A command exits with
+const exitCodesHelp = `Exit codes:
 
-0    done
-1    failed
-2    usage: a flag, an argument or a value is wrong
-3    the job failed, was cancelled or purged: it has no value
-4    not authorised: no token, or one without the permission
-5    no node reachable, or none could take it; a retry may help
+0    success
+1    error
+2    usage error: invalid flag, argument or value
+3    a job failed, was cancelled or was purged
+4    not authorised: the token is missing or lacks the permission
+5    no node is reachable or able to accept the request; a retry may help
 6    not found
-7    the --timeout passed; the node continues its work
-8    verification mismatch: the value differs from the one computed here
+7    --timeout expired; the jobs keep running
+8    verification mismatch: the value differs from the recomputed value
 130  interrupted
 
-'status --check' uses those of monitoring systems instead: 0 ok, 1 warning,
-2 critical, 3 unknown, such as when no node answers. 'doctor' exits with 1 if
-something needs fixing.
+'status --check' uses the codes of monitoring systems instead: 0 ok, 1 warning,
+2 critical, 3 unknown (for example, no node is reachable). 'doctor' exits with 1
+if a check fails.
 
-With -o json an error is {"error":{"code","message","hint"}} on standard error.
+With -o json, errors are printed on stderr as {"error":{"code","message","hint"}}.
 `
 
-const examplesHelp = `One node on this machine, and a job:
+const examplesHelp = `Run a command over files, and resume it after an interruption:
+
+  workmanager run *.log --out '{}.gz' -- gzip -9
+
+Start a node on this machine and submit a hash job:
 
   workmanager node
   workmanager enqueue README.md -n 5000000 --wait --verify
 
-Many jobs, their ids on a pipe, and their values as they come:
+Submit many jobs, save their IDs, and stream the results:
 
   workmanager enqueue *.raw -n 1000000 > ids
   workmanager job wait - < ids -o jsonl
   workmanager results --follow
 
-Why is it not done?
+Find out why a job is waiting:
 
   workmanager status --watch
   workmanager job explain ID
@@ -50,12 +54,12 @@ Verify a value, on all cores if the job has checkpoints:
   workmanager verify ID FILE
   workmanager verify FILE -n 1000 --value HEX
 
-Scripts: values by jq, and a timeout:
+Use jq and a timeout in a script:
 
   workmanager job get ID -o json | jq -r '.jobs[0].value'
   workmanager job wait ID --timeout 10m || echo "exit code $?"
 
-For monitoring, and for the engineer on call:
+Monitor and diagnose a node:
 
   workmanager status --check --max-oldest 10m --max-lag 5s
   workmanager doctor
@@ -68,7 +72,7 @@ func (p *program) helpCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "help",
 		Aliases:   []string{"h"},
-		Usage:     "show help on a command, or on exit-codes, environment, examples",
+		Usage:     "show help for a command or topic (exit-codes, environment, examples)",
 		ArgsUsage: "[COMMAND... | exit-codes | environment | examples]",
 		Flags:     []cli.Flag{reportFlag()},
 		Action:    p.help,
@@ -115,15 +119,15 @@ func (p *program) help(c *cli.Context) error {
 				}
 			}
 			if sub == nil {
-				hint := "workmanager --help; 'workmanager help examples' shows examples"
+				hint := "workmanager --help"
 				like := likely(topic, helpTopics)
 				if like == "" {
 					like = likelyCommand(c.Args().Slice()[i:], commands)
 				}
 				if like != "" {
-					hint = fmt.Sprintf("did you mean %s? Else: %s", strings.Join(append(args[1:], like), " "), hint)
+					hint = fmt.Sprintf("did you mean %s? See '%s'", strings.Join(append(args[1:], like), " "), hint)
 				}
-				return &failure{exit: exitUsage, code: "usage", hint: hint, err: fmt.Errorf("no help on %q", topic)}
+				return &failure{exit: exitUsage, code: "usage", hint: hint, err: fmt.Errorf("unknown help topic %q", topic)}
 			}
 			commands, args = sub.Subcommands, append(args, name)
 		}

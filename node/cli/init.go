@@ -26,18 +26,18 @@ const (
 func (p *program) initCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "init",
-		Usage: "create the keys of a pair: certificate authority, certificates, gossip key, tokens",
-		Description: "Creates a folder for each node, to be copied to it, and client.env for the command line\n" +
-			"elsewhere. Tokens are printed once; only their hashes are stored. ca.key signs\n" +
-			"certificates: keep it off the nodes.\n\n" +
-			"--renew issues new certificates from the same authority, for all nodes or those\n" +
-			"named; a running node loads them within seconds.",
+		Usage: "create the certificates, gossip key and tokens for a pair of nodes",
+		Description: "Creates one directory per node, to be copied to that node, and client.env for clients.\n" +
+			"Tokens are printed once; only their hashes are stored. ca.key signs certificates, so\n" +
+			"keep it off the nodes.\n\n" +
+			"--renew issues new certificates from the same CA, for all nodes or those named with\n" +
+			"--node. A running node loads them within seconds.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "out", Usage: "`FOLDER` to create the keys in; it must be empty or missing"},
-			&cli.StringSliceFlag{Name: "node", Usage: "`NAME=HOST[,HOST]` of a node: the names or addresses that clients use; give it for both nodes",
+			&cli.StringFlag{Name: "out", Usage: "create the keys in `DIR`, which must be empty or not exist"},
+			&cli.StringSliceFlag{Name: "node", Usage: "a node's name and the addresses that clients use, as `NAME=HOST[,HOST]`; give once per node",
 				EnvVars: []string{"WORKMANAGER_INIT_NODE"}}, // the other one is of URLs, which client.env sets
-			&cli.BoolFlag{Name: "renew", Usage: "renew the certificates of the nodes in the folder", DisableDefaultText: true},
-			&cli.DurationFlag{Name: "valid", Usage: "the nodes' certificates expire after `DURATION`, the authority's after ten years", Value: keys.NodeTTL},
+			&cli.BoolFlag{Name: "renew", Usage: "renew the node certificates in --out", DisableDefaultText: true},
+			&cli.DurationFlag{Name: "valid", Usage: "node certificates expire after `DURATION`; the CA expires after ten years", Value: keys.NodeTTL},
 			reportFlag(),
 		},
 		Action: p.init,
@@ -50,10 +50,10 @@ func (p *program) init(c *cli.Context) error {
 	}
 	dir, ttl := c.String("out"), c.Duration("valid")
 	if dir == "" {
-		return usagef("--out FOLDER is missing: the folder for the keys")
+		return usagef("--out DIR is required: the directory for the keys")
 	}
 	if ttl <= 0 {
-		return usagef("--valid must be above 0: %s given", ttl)
+		return usagef("--valid must be positive: %s given", ttl)
 	}
 	hosts, err := hostsOf(c.StringSlice("node"))
 	if err != nil {
@@ -73,19 +73,19 @@ func (p *program) init(c *cli.Context) error {
 			return p.printJSON(f, map[string]any{"renewed": out})
 		}
 		for _, folder := range renewed {
-			fmt.Fprintf(p.stdout, "renewed: %s, good until %s\n", filepath.Join(folder, keys.CertFile), time.Now().Add(ttl).UTC().Format(time.DateOnly))
+			fmt.Fprintf(p.stdout, "renewed: %s, valid until %s\n", filepath.Join(folder, keys.CertFile), time.Now().Add(ttl).UTC().Format(time.DateOnly))
 		}
 		if err == nil {
-			p.say("copy node.crt and node.key of each folder to its node; it loads them within seconds, without a restart")
+			p.say("copy each node.crt and node.key to its node, which loads them within seconds; no restart is needed")
 		}
 		return err
 	}
 	if len(hosts) == 0 {
-		return usagef("--node NAME=HOST is missing: give it once for each of the two nodes")
+		return usagef("--node NAME=HOST is required, once for each node")
 	}
 	made, err := keys.Init(dir, hosts, ttl, time.Now(), func(made keys.Made) string { return clientEnv(dir, hosts, made) })
 	if errors.Is(err, keys.ErrExists) {
-		return &failure{exit: exitFailed, code: "exists", err: err, hint: "--renew gives its nodes new certificates; 'workmanager token' changes its tokens"}
+		return &failure{exit: exitFailed, code: "exists", err: err, hint: "use --renew to renew the certificates, or 'workmanager token' to manage the tokens"}
 	}
 	if err != nil {
 		return err
@@ -93,16 +93,16 @@ func (p *program) init(c *cli.Context) error {
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, made)
 	}
-	fmt.Fprintf(p.stdout, "The authority of this pair: %s, %s\n", filepath.Join(dir, keys.CAFile), made.Fingerprint)
-	fmt.Fprintf(p.stdout, "Its key signs new certificates, keep it off the nodes: %s\n\n", filepath.Join(dir, keys.CAKeyFile))
+	fmt.Fprintf(p.stdout, "CA certificate: %s, %s\n", filepath.Join(dir, keys.CAFile), made.Fingerprint)
+	fmt.Fprintf(p.stdout, "CA key (signs new certificates; keep it off the nodes): %s\n\n", filepath.Join(dir, keys.CAKeyFile))
 	for _, h := range hosts {
 		if addr := ownLoopback(h.Hosts[0], os.Hostname, net.LookupHost); addr != "" {
-			p.say("%s is %s on this machine, which no other machine can reach: use the address of node %s, or remove the name from that line of /etc/hosts", h.Hosts[0], addr, h.Node)
+			p.say("%s resolves to %s on this machine, which other machines cannot reach; use the address of node %s, or remove the name from that line of /etc/hosts", h.Hosts[0], addr, h.Node)
 		}
 		fmt.Fprintf(p.stdout, "Copy %s to node %s and start it there:\n  %s\n", made.Folders[h.Node], h.Node, startLine(h, hosts, made.Folders[h.Node]))
 	}
-	fmt.Fprintf(p.stdout, "\nThe command line, where this folder is:\n  set -a; . %s; set +a; workmanager status\n", filepath.Join(dir, keys.EnvFile))
-	fmt.Fprintf(p.stdout, "\nTokens, shown now and never again:\n")
+	fmt.Fprintf(p.stdout, "\nTo use the command line from this machine:\n  set -a; . %s; set +a; workmanager status\n", filepath.Join(dir, keys.EnvFile))
+	fmt.Fprintf(p.stdout, "\nTokens (shown only once):\n")
 	for _, role := range keys.Roles {
 		fmt.Fprintf(p.stdout, "  %-8s %s\n", role, made.Tokens[role])
 	}
@@ -126,10 +126,10 @@ func hostsOf(list []string) ([]keys.Host, error) {
 			return nil, usagef("--node %s: want NAME=HOST, such as a=10.0.0.1", s)
 		}
 		if h, _, err := net.SplitHostPort(host); err == nil {
-			return nil, usagef("--node %s: leave the port out: %s", s, h)
+			return nil, usagef("--node %s: omit the port: %s", s, h)
 		}
 		if name := strings.TrimSuffix(host, "."); net.ParseIP(host) == nil && strings.Trim(name[strings.LastIndexByte(name, '.')+1:], "0123456789") == "" { // no name ends so
-			return nil, usagef("--node %s: %s is no IP address; one looks like 10.0.0.1", s, host)
+			return nil, usagef("--node %s: invalid IP address %s; example: 10.0.0.1", s, host)
 		}
 		if named {
 			if slices.ContainsFunc(out, func(h keys.Host) bool { return h.Node == name }) {

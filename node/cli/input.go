@@ -68,7 +68,7 @@ func spool(r io.Reader) (client.Data, func(), error) {
 	}
 	f, err := os.CreateTemp("", "workmanager-stdin-*")
 	if err != nil {
-		return nil, nil, fmt.Errorf("keep stdin in a file: %w", err)
+		return nil, nil, fmt.Errorf("buffer stdin in a temporary file: %w", err)
 	}
 	unlinked := os.Remove(f.Name()) == nil
 	free := func() {
@@ -80,7 +80,7 @@ func spool(r io.Reader) (client.Data, func(), error) {
 	n, err := io.Copy(f, io.MultiReader(bytes.NewReader(head), r))
 	if err != nil {
 		free()
-		return nil, nil, fmt.Errorf("keep stdin in a file: %w", err)
+		return nil, nil, fmt.Errorf("buffer stdin in a temporary file: %w", err)
 	}
 	return func() (io.ReadCloser, int64, error) {
 		return io.NopCloser(io.NewSectionReader(f, 0, n)), n, nil

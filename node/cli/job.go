@@ -16,37 +16,38 @@ func (p *program) jobCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "job",
 		Usage: "show, wait for, cancel, retry and list jobs",
-		Description: "--node @own reaches the jobs of your own runs. That is the default while no node listens\n" +
-			"at " + defaultNode + ".",
+		Description: "--node @own selects the private node, which has the jobs of your local runs. It is the\n" +
+			"default when no node listens at " + defaultNode + ".",
 		Subcommands: append([]*cli.Command{
 			{
-				Name: "get", Usage: "print jobs as they are now", ArgsUsage: "ID|NAME...|-",
+				Name: "get", Usage: "show the current state of jobs", ArgsUsage: "ID|NAME...|-",
 				Flags:        formats(),
 				BashComplete: p.completeIDs,
 				Action:       p.jobGet,
 			},
 			{
-				Name: "wait", Usage: "wait until jobs have ended; exit 3 if one has no value", ArgsUsage: "ID...|-",
+				Name: "wait", Usage: "wait for jobs to finish; exit 3 if any failed, was cancelled or was purged", ArgsUsage: "ID...|-",
 				Flags:        append(append([]cli.Flag{timeoutFlag()}, formats()...), progressFlags()...),
 				BashComplete: p.completeIDs,
 				Action:       p.jobWait,
 			},
 			{
-				Name: "cancel", Usage: "cancel jobs; with --purge erase them", ArgsUsage: "ID...|-",
-				Description: "A job that has ended keeps its state. --purge erases all that is stored of a job, its\n" +
-					"value too, and cannot be undone.\n\n" +
-					"A filter instead of IDs cancels all its open jobs, and with --purge erases all its jobs:\n\n" +
+				Name: "cancel", Usage: "cancel jobs, or erase them with --purge", ArgsUsage: "ID...|-",
+				Description: "A finished job keeps its state. --purge erases a job's stored data, including its\n" +
+					"result, and cannot be undone.\n\n" +
+					"With a filter instead of IDs, cancels all matching unfinished jobs, or with --purge\n" +
+					"erases all matching jobs:\n\n" +
 					"   workmanager job cancel --run episode-12",
-				Flags: slices.Concat([]cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "erase v1, checkpoints and value too", DisableDefaultText: true}}, actionFlags(),
-					[]cli.Flag{&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "purge the jobs of the filter without asking; only a terminal is asked", Category: groupFilter, DisableDefaultText: true}}, formats()),
+				Flags: slices.Concat([]cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "also erase the stored data, checkpoints and result", DisableDefaultText: true}}, actionFlags(),
+					[]cli.Flag{&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "purge the selected jobs without the confirmation prompt on a terminal", Category: groupFilter, DisableDefaultText: true}}, formats()),
 				BashComplete: p.completeIDs,
 				Action:       p.jobCancel,
 			},
 			p.retryCommand(formats()),
 			p.explainCommand(),
 			{
-				Name: "receipt", Usage: "print a signed statement of a completed job", ArgsUsage: "ID",
-				Description:  "The node that answers signs it. 'workmanager verify --receipt FILE' checks it offline.",
+				Name: "receipt", Usage: "print a signed receipt for a completed hash job", ArgsUsage: "ID",
+				Description:  "The responding node signs the receipt. 'workmanager verify --receipt FILE' checks it offline.",
 				Flags:        []cli.Flag{nodeFlag(), outputFlag(formatJSON, formatJSONL, formatTable)},
 				BashComplete: p.completeIDs,
 				Action:       p.jobReceipt,
@@ -166,7 +167,7 @@ func (p *program) printJob(v jobs.View, d api.JobDetails, node string) error {
 	line("owner", j.Owner)
 	line("priority", j.Priority)
 	if j.ResumedFrom > 0 {
-		line("resumed", fmt.Sprintf("from %d, the value of another job over the same data", j.ResumedFrom))
+		line("resumed", fmt.Sprintf("from iteration %d, the result of another job with the same data", j.ResumedFrom))
 	}
 	if j.Checkpoints > 0 {
 		line("checkpoints", j.Checkpoints)
@@ -204,7 +205,7 @@ func (p *program) jobWait(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "the jobs go on: wait for them again")
+	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "the jobs keep running; repeat the command to wait again")
 	defer cancel()
 	cl, done := p.anyClient(c)
 	defer done()

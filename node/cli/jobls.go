@@ -25,13 +25,13 @@ const (
 
 func (p *program) listCommand() *cli.Command {
 	return &cli.Command{
-		Name: "ls", Usage: "list jobs: newest first on a terminal, else oldest first",
-		Description: "-o wide adds ID, owner and worker, and cuts nothing short.",
+		Name: "ls", Usage: "list jobs, newest first on a terminal and oldest first otherwise",
+		Description: "-o wide adds the ID, owner and worker, and does not truncate columns.",
 		Flags: append(filterFlags(),
 			filterFlag("by", "group failed jobs by `error`"),
-			&cli.StringFlag{Name: "state", Usage: "only jobs in `STATE`: queued, leased, completed, failed, cancelled", DefaultText: "any"},
-			&cli.IntFlag{Name: "limit", Usage: "at most `N` jobs", Value: 50},
-			&cli.StringFlag{Name: "after", Usage: "start after this `CURSOR`, which -o json prints"},
+			&cli.StringFlag{Name: "state", Usage: "list only jobs in `STATE`: queued, leased, completed, failed, cancelled", DefaultText: "any"},
+			&cli.IntFlag{Name: "limit", Usage: "list at most `N` jobs", Value: 50},
+			&cli.StringFlag{Name: "after", Usage: "start after `CURSOR`, as printed by -o json"},
 			nodeFlag(), listFlag(formatWide)),
 		Action: p.jobList,
 	}
@@ -45,7 +45,7 @@ func (p *program) jobList(c *cli.Context) error {
 	f := format(c)
 	s := client.Search{JobFilter: filter, Limit: c.Int("limit"), After: c.String("after")}
 	if s.Limit < 1 {
-		return usagef("--limit %d is below 1", s.Limit)
+		return usagef("--limit must be at least 1: %d given", s.Limit)
 	}
 	cl, done := p.anyClient(c)
 	defer done()
@@ -55,7 +55,7 @@ func (p *program) jobList(c *cli.Context) error {
 	s.Newest = isTerminal(p.stdout) && (f == formatTable || f == formatWide) && s.After == ""
 	all, totals, err := collectJobs(c, cl, s, given || s.Newest)
 	if errors.Is(err, client.ErrOldNode) && !given {
-		p.say("oldest first: the node is of an earlier release")
+		p.say("listing oldest first: the node runs an earlier release")
 		s.Newest = false
 		all, totals, err = collectJobs(c, cl, s, false)
 	}
@@ -72,7 +72,7 @@ func (p *program) jobList(c *cli.Context) error {
 	case s.Newest:
 		fmt.Fprintln(p.stderr, totalsLine(all, totals, jobs.State(s.State)))
 	case all.More && f != formatJSON: // which has it
-		p.say("there are more: --limit, or --after %s", all.Cursor)
+		p.say("more jobs match; raise --limit or continue with --after %s", all.Cursor)
 	}
 	if all.Apart != "" {
 		p.say("%s", all.Apart)
@@ -111,12 +111,12 @@ func totalsLine(l jobs.List, t jobs.Totals, state jobs.State) string {
 	if t.AtLeast || t.Growing {
 		all = "at least " + all
 	}
-	return fmt.Sprintf("%s of %s. Narrow with --state --kind --run --owner --search; more with --limit.", jobs.Commas(shown), all)
+	return fmt.Sprintf("%s of %s. Filter with --state, --kind, --run, --owner or --search, or raise --limit.", jobs.Commas(shown), all)
 }
 
 // printNamed prints jobs by their names; one without a name by its ID.
 func (p *program) printNamed(list []jobs.View, outlook []string, wide bool) error {
-	head := []string{"NAME", "KIND", "STATE", "WHAT", "RAN", "RUN"}
+	head := []string{"NAME", "KIND", "STATE", "DETAIL", "DURATION", "RUN"}
 	rows := make([][]any, len(list))
 	for i, v := range list {
 		j := wire.JobOf(v)
@@ -124,7 +124,7 @@ func (p *program) printNamed(list []jobs.View, outlook []string, wide bool) erro
 		if j.RunSeconds > 0 {
 			ran = roughly(inSeconds(j.RunSeconds))
 		}
-		rows[i] = []any{cell(j.Name), kind, stateWord(v.State()), cell(says), ran}
+		rows[i] = []any{cell(j.Name), kind, v.State(), cell(says), ran}
 		if wide {
 			rows[i] = append(rows[i], cell(j.Run), j.ID, cell(j.Owner), cell(j.Worker))
 		} else if rows[i] = append(rows[i], cell(runTitle(j.Run))); j.Name == "" {
@@ -143,9 +143,9 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 	case c.String("by") != "error":
 		return usagef("--by must be error: %q given", c.String("by"))
 	case s.Search != "" || s.Since != "" || s.After != "" || s.State != "" && s.State != string(jobs.StateFailed):
-		return usagef("--by error groups failed jobs, narrowed by --kind, --run, --owner, --label and --error only")
+		return usagef("--by error lists failed jobs and can be combined only with --kind, --run, --owner, --label and --error")
 	case f == formatID && c.IsSet("output"):
-		return usagef("errors have no IDs: give -o table, json or jsonl")
+		return usagef("-o id cannot be used with --by error; use -o table, json or jsonl")
 	}
 	s.State = ""
 	l, err := cl.Failures(c.Context, s.JobFilter, min(s.Limit, maxByError))
@@ -157,7 +157,7 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 	}
 	var rows [][]any
 	for _, g := range l.Failures {
-		with := map[string]string{api.VerdictFiles: "the files", api.VerdictMachine: strings.Join(g.Workers, ", ")}[g.Verdict]
+		with := map[string]string{api.VerdictFiles: "bad input", api.VerdictMachine: strings.Join(g.Workers, ", ")}[g.Verdict]
 		if f == formatTable || f == formatWide {
 			rows = append(rows, []any{g.Jobs, strings.Join(g.Kinds, ", "), cell(g.ErrorKey), clockTime(g.LastAt, "15:04"), cell(with)})
 		} else if err := p.printJSON(formatJSONL, g); err != nil {
@@ -168,8 +168,8 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 	if f == formatWide {
 		show = p.printTable
 	}
-	if err = show([]string{"JOBS", "KIND", "ERROR", "LAST", "FAILS WITH"}, rows); l.More {
-		p.say("there are more errors: narrow with --kind or --run, or give --limit, up to %d", maxByError)
+	if err = show([]string{"JOBS", "KIND", "ERROR", "LAST", "LIKELY CAUSE"}, rows); l.More {
+		p.say("more errors match; filter with --kind or --run, or raise --limit (at most %d)", maxByError)
 	} else if len(rows) == 0 && f == formatTable {
 		fmt.Fprintln(p.stderr, "No failed jobs.")
 	}

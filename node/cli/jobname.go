@@ -44,20 +44,20 @@ func (p *program) jobNamed(c *cli.Context, cl *client.Client, name string) (jobs
 	_, noID := jobs.ParseID(name)
 	switch {
 	case errors.Is(err, client.ErrOldNode):
-		return jobs.ID{}, usagef("%w; the node is of an earlier release, and finds no job by its name", noID)
+		return jobs.ID{}, usagef("%w; the node runs an earlier release that cannot find jobs by name", noID)
 	case err != nil && c.Context.Err() == nil && strings.Trim(strings.ToLower(name), "0123456789abcdef-") == "":
-		return jobs.ID{}, usagef("%w; as a name it could not be looked up: %v", noID, err)
+		return jobs.ID{}, usagef("%w; lookup by name failed: %v", noID, err)
 	case err != nil:
 		return jobs.ID{}, err
 	case len(l.Jobs) == 0:
-		return jobs.ID{}, usagef("%q is not a job ID, and no job has that name; 'workmanager job ls --search TEXT' finds names by their beginning%s", jobs.Clip(name), reason(l.Apart))
+		return jobs.ID{}, usagef("%q is not a job ID, and no job has that name; 'workmanager job ls --search TEXT' searches by prefix%s", jobs.Clip(name), reason(l.Apart))
 	}
 	n := totals.Of("")
 	if exact := slices.DeleteFunc(slices.Clone(l.Jobs), func(v jobs.View) bool { return v.Task == nil || v.Task.Name != name }); len(exact) > 0 {
 		n, l.Jobs = n-int64(len(l.Jobs)-len(exact)), exact
 	}
 	if n > 1 {
-		p.say("%s have this name; the newest:", jobs.Plural(n, "job"))
+		p.say("%s have this name; using the newest", jobs.Plural(n, "job"))
 	}
 	return l.Jobs[0].ID, nil
 }

@@ -48,9 +48,9 @@ func outlooks(ctx context.Context, cl *client.Client, list []jobs.View) []string
 		case k.Paused:
 			out[i] = "paused"
 		case v.Task != nil && v.Task.IsLocalOnly() && len(v.Task.Tries) == 0:
-			out[i] = "waits for its run"
+			out[i] = "waiting for its run"
 		case len(k.Workers) == 0 && k.Totals.Leased == 0 && v.Kind != "":
-			out[i] = "no worker offers " + k.Kind
+			out[i] = "no worker for " + k.Kind
 		case len(inLine) < maxPlaces && (v.Task == nil || len(v.Task.Tries) == 0):
 			inLine = append(inLine, i)
 		}
@@ -74,9 +74,9 @@ func placeInLine(e api.Explanation) string {
 	case e.Position == nil:
 		return ""
 	case e.AtLeast:
-		return "behind " + jobs.Commas(*e.Position) + " or more"
+		return jobs.Commas(*e.Position) + " or more ahead"
 	}
-	place := "place " + jobs.Commas(*e.Position+1)
+	place := "position " + jobs.Commas(*e.Position+1)
 	if e.WaitSeconds > 0 {
 		place += ", about " + clockTime(time.Now().Add(inSeconds(e.WaitSeconds)), "15:04")
 	}

@@ -34,7 +34,7 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 		}
 	}
 	j, t := wire.JobOf(v), v.Task
-	state := stateWord(v.State())
+	state := string(v.State())
 	switch {
 	case v.Purged:
 		state += ", purged"
@@ -47,16 +47,16 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 	field("name", j.Name)
 	field("state", state)
 	if v.Rank == jobs.Failed {
-		field("why", whyFailed(t, d))
+		field("cause", whyFailed(t, d))
 	}
 	field("command", shellLine(d.Command...))
 	if len(d.Command) == 0 || d.Command[0] != j.Kind {
 		field("kind", j.Kind)
 	}
-	field("with", shellLine(d.Files...))
+	field("files", shellLine(d.Files...))
 	field("env", shellLine(d.Env...))
 	if j.Run != "" {
-		field("run", joinGiven(", of ", runTitle(j.Run), j.Owner))
+		field("run", joinGiven(", by ", runTitle(j.Run), j.Owner))
 	} else {
 		field("owner", j.Owner)
 	}
@@ -67,17 +67,17 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 		field("priority", fmt.Sprint(j.Priority))
 	}
 	in, out := cmp.Or(d.Input, &api.JobContent{}), cmp.Or(d.Output, &api.JobContent{})
-	input, output := "none was sent", "none"
+	input, output := "none", "none"
 	if t.Input.Size > 0 {
 		input = joinGiven(", ", humanize.IBytes(uint64(t.Input.Size)), in.Type)
 	} else if t.Needs.Arch == jobs.NoArch {
-		input = "not stored: it stayed on the machine of the run"
+		input = "not uploaded; it is on the machine of the run"
 	}
 	if v.Rank == jobs.Completed {
 		if output = joinGiven(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name); t.Delivered {
-			output += ", written to that file only"
+			output += ", stored only in that file"
 		} else if t.Expired {
-			output += ", no longer kept"
+			output += ", expired"
 		}
 	}
 	field("input", input)
@@ -89,11 +89,11 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 	}
 	field("stderr", said...)
 	if in.Type != "" || j.Run != "" && len(d.Command) > 0 {
-		field("here", runHere(&j, &d, node)...)
+		field("reproduce", runHere(&j, &d, node)...)
 		if len(d.Command) == 1 && d.Command[0] == j.Kind && d.Dir == "" && !j.LocalOnly {
-			field("", "(or the command that your workers have for this kind)")
+			field("", "(or the command that your workers run for this kind)")
 		}
-		field("in", d.Dir)
+		field("directory", d.Dir)
 	}
 	if v.Rank == jobs.Failed && j.LocalOnly {
 		field("retry", "run the same 'workmanager run' command again; no worker can take this job")
@@ -116,7 +116,7 @@ func runHere(j *api.Job, d *api.JobDetails, node string) []string {
 	case d.Stdin == api.StdinFile:
 		return []string{command + " < " + shellLine(j.Name) + out}
 	case d.Stdin == api.StdinUnknown:
-		return []string{command + " < INPUT" + out, "(INPUT is a file with the job's input, which the node does not have)"}
+		return []string{command + " < INPUT" + out, "(replace INPUT with the job's input file; the node has no copy)"}
 	}
 	return []string{command + " < /dev/null" + out}
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
@@ -21,9 +22,6 @@ import (
 	"workmanager/web/client"
 )
 
-// chainKind is the kind that tables show for a chain of hashes.
-const chainKind = "sha512"
-
 // printKinds prints jobs of which some are of users' own kinds.
 func (p *program) printKinds(list []jobs.View) error {
 	rows := make([][]any, len(list))
@@ -32,9 +30,9 @@ func (p *program) printKinds(list []jobs.View) error {
 		if v.Task != nil {
 			name = printable(v.Task.Name)
 		}
-		rows[i] = []any{v.ID, name, cmp.Or(v.Kind, chainKind), v.State(), what(v), v.CreatedAt.Local().Format(time.DateTime)}
+		rows[i] = []any{v.ID, name, cmp.Or(v.Kind, jobs.ChainKind), v.State(), what(v), v.CreatedAt.Local().Format(time.DateTime)}
 	}
-	return p.printTable([]string{"ID", "NAME", "KIND", "STATE", "WHAT", "CREATED"}, rows)
+	return p.printTable([]string{"ID", "NAME", "KIND", "STATE", "DETAIL", "CREATED"}, rows)
 }
 
 // what says in a few words how a job is.
@@ -44,7 +42,7 @@ func what(v jobs.View) string {
 	case t == nil || v.Purged:
 		return strings.TrimSpace(share(v.Done, v.Iterations) + " " + printable(note(v)))
 	case v.Rank == jobs.Completed && t.Expired && !t.Delivered:
-		return "its output is no longer kept"
+		return "output expired"
 	case v.Rank == jobs.Completed:
 		return humanize.IBytes(uint64(max(t.Output.Size, 0)))
 	case v.Leased && t.Done > 0:
@@ -52,18 +50,18 @@ func what(v jobs.View) string {
 	case v.Leased:
 		return "on " + v.Worker
 	case v.Rank == jobs.Open && len(t.Tries) > 0:
-		return "again after " + printable(t.Tries[len(t.Tries)-1].Error)
+		return "retrying after " + printable(t.Tries[len(t.Tries)-1].Error)
 	}
 	return printable(v.Err)
 }
 
-// contentCommand prints one of the contents of a job.
-func (p *program) contentCommand(name, usage string, of func(*client.Client) func(*cli.Context, jobs.ID, io.Writer) error) *cli.Command {
+// blobCommand returns a command that prints the data that download fetches for a job.
+func (p *program) blobCommand(name, usage string, download func(*client.Client, context.Context, jobs.ID, io.Writer) error) *cli.Command {
 	return &cli.Command{
 		Name: name, Usage: usage, ArgsUsage: "ID|NAME",
 		Flags: []cli.Flag{
 			nodeFlag(), outputFlag(formatTable, formatJSON, formatJSONL),
-			&cli.StringFlag{Name: "out", Usage: "write to `FILE`, which gets its name once it is whole", DefaultText: "standard output"},
+			&cli.StringFlag{Name: "out", Usage: "write to `FILE` atomically", DefaultText: "stdout"},
 		},
 		BashComplete: p.completeIDs,
 		Action: func(c *cli.Context) error {
@@ -73,9 +71,10 @@ func (p *program) contentCommand(name, usage string, of func(*client.Client) fun
 			if err != nil {
 				return err
 			}
-			write := func(w io.Writer) error { return of(cl)(c, id, w) }
+			fetch := func(w io.Writer) error { return download(cl, c.Context, id, w) }
+			write := fetch
 			if format(c) != formatTable {
-				write = func(w io.Writer) error { return writeData(w, id, func(w io.Writer) error { return of(cl)(c, id, w) }) }
+				write = func(w io.Writer) error { return writeData(w, id, fetch) }
 			}
 			if c.String("out") == "" {
 				return write(p.stdout)
@@ -117,18 +116,11 @@ type writerFunc func([]byte) (int, error)
 // Write calls f.
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// contentCommands are those of 'job' for the contents of jobs of kinds.
 func (p *program) contentCommands() []*cli.Command {
 	return []*cli.Command{
-		p.contentCommand("output", "print the output of a job of a kind", func(cl *client.Client) func(*cli.Context, jobs.ID, io.Writer) error {
-			return func(c *cli.Context, id jobs.ID, w io.Writer) error { return cl.Output(c.Context, id, w) }
-		}),
-		p.contentCommand("input", "print its input, as long as it is kept", func(cl *client.Client) func(*cli.Context, jobs.ID, io.Writer) error {
-			return func(c *cli.Context, id jobs.ID, w io.Writer) error { return cl.Input(c.Context, id, w) }
-		}),
-		p.contentCommand("stderr", "print the end of what its program said", func(cl *client.Client) func(*cli.Context, jobs.ID, io.Writer) error {
-			return func(c *cli.Context, id jobs.ID, w io.Writer) error { return cl.Stderr(c.Context, id, w) }
-		}),
+		p.blobCommand("output", "print the output of a program job", (*client.Client).Output),
+		p.blobCommand("input", "print the input of a program job, if it is still stored", (*client.Client).Input),
+		p.blobCommand("stderr", "print the last 64 KiB of a job's stderr", (*client.Client).Stderr),
 	}
 }
 

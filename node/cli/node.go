@@ -21,50 +21,50 @@ func (p *program) nodeCommand() *cli.Command {
 	def := node.Default()
 	return &cli.Command{
 		Name:  "node",
-		Usage: "run a node: the queue, its API and dashboard, and workers in this process",
-		Description: "A data folder belongs to one process at a time. SIGTERM and Ctrl-C shut the node down\n" +
-			"cleanly; acknowledged jobs are on disk in any case.",
+		Usage: "run a node: the queue, its API and dashboard, and built-in workers",
+		Description: "Only one process can use a data directory at a time. SIGTERM and Ctrl-C shut the node\n" +
+			"down cleanly. Acknowledged jobs survive a crash.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "name", Usage: "`NAME` of the node; it cannot be changed later", Value: def.Name},
-			&cli.StringFlag{Name: "listen", Usage: "`HOST:PORT` of the API", Value: def.Listen},
-			&cli.StringFlag{Name: "data-dir", Usage: "`FOLDER` of the database; it is created if missing", Value: def.DataDir},
-			&cli.IntFlag{Name: "workers", Usage: "compute on `N` cores; 0 starts no workers", Value: def.Workers, DefaultText: "one per CPU, 0 with a fleet"},
-			&cli.StringFlag{Name: "binaries", Usage: "`FOLDER` with workmanager-linux-arm64 and -amd64, for instances of another architecture than this machine's"},
-			&cli.DurationFlag{Name: "retention", Usage: "keep jobs and their values for `DURATION` after their end", Value: def.Retention},
-			&cli.DurationFlag{Name: "keep-outputs", Usage: "keep outputs of jobs of kinds, and inputs of failed ones, for `DURATION`", Value: def.KeepOutputs},
-			&cli.StringFlag{Name: "gossip", Usage: "`HOST:PORT` that the peer joins, UDP and TCP", Value: defaultGossip, Category: groupPair},
-			&cli.BoolFlag{Name: "gossip-muted", Usage: "for tests: once the peer is found gossip tells nothing more", Hidden: true, Category: groupPair},
-			&cli.StringSliceFlag{Name: "join", Usage: "gossip `HOST:PORT` of the peer; may be given more than once", Category: groupPair},
-			&cli.StringFlag{Name: "advertise", Usage: "`HOST:PORT` where the peer reaches this node's API; by default where it listens", Category: groupPair},
+			&cli.StringFlag{Name: "listen", Usage: "serve the API at `HOST:PORT`", Value: def.Listen},
+			&cli.StringFlag{Name: "data-dir", Usage: "store the database in `DIR`, which is created if needed", Value: def.DataDir},
+			&cli.IntFlag{Name: "workers", Usage: "compute hash jobs on `N` cores; 0 disables the built-in workers", Value: def.Workers, DefaultText: "one per CPU, 0 with a fleet"},
+			&cli.StringFlag{Name: "binaries", Usage: "`DIR` with workmanager-linux-arm64 and -amd64, for instances whose architecture differs from this machine's"},
+			&cli.DurationFlag{Name: "retention", Usage: "keep finished jobs and their values for `DURATION`", Value: def.Retention},
+			&cli.DurationFlag{Name: "keep-outputs", Usage: "keep the outputs of program jobs, and the inputs of failed jobs, for `DURATION`", Value: def.KeepOutputs},
+			&cli.StringFlag{Name: "gossip", Usage: "listen for gossip at `HOST:PORT`, on UDP and TCP", Value: defaultGossip, Category: groupPair},
+			&cli.BoolFlag{Name: "gossip-muted", Usage: "for tests: mute gossip once the peer is found", Hidden: true, Category: groupPair},
+			&cli.StringSliceFlag{Name: "join", Usage: "join the peer at its gossip address `HOST:PORT`; may be repeated", Category: groupPair},
+			&cli.StringFlag{Name: "advertise", Usage: "`HOST:PORT` at which the peer reaches this node's API", DefaultText: "the --listen address", Category: groupPair},
 			&cli.StringFlag{Name: "cluster", Usage: "`NAME` of the pair; nodes of other pairs are rejected", Category: groupPair},
-			&cli.DurationFlag{Name: "compare-interval", Usage: "compare the two nodes, and check stored files, every `DURATION`", Value: def.CompareInterval, Category: groupPair},
-			&cli.StringFlag{Name: "keys", Usage: "`FOLDER` of this node from 'workmanager init': TLS, tokens, encrypted gossip", Category: groupKeys},
-			&cli.StringFlag{Name: "tls-cert", Usage: "`FILE` with the node's certificate, instead of node.crt in --keys", Category: groupKeys},
-			&cli.StringFlag{Name: "tls-key", Usage: "`FILE` with its key, instead of node.key", Category: groupKeys},
-			&cli.StringFlag{Name: "tls-ca", Usage: "`FILE` with the pair's authority, instead of ca.crt", Category: groupKeys},
-			&cli.BoolFlag{Name: "insecure", Usage: "listen to other machines without TLS and tokens: every caller has full access", Category: groupKeys, DisableDefaultText: true},
-			&cli.StringSliceFlag{Name: "allow-host", Usage: "without --keys, also accept requests for the host `NAME`; may be given more than once", DefaultText: "localhost and the address of --listen", Category: groupKeys},
-			&cli.GenericFlag{Name: "clients", Usage: "`WHOSE` jobs a client can see and cancel: own, which are those submitted with a token of the same name, or all", Value: &choice{def.Clients, []string{node.ClientsOwn, node.ClientsAll}}, Category: groupKeys},
-			&cli.IntFlag{Name: "cache", Usage: "cache `N` results to answer repeated work at once; 0 is off", Value: def.CacheEntries},
+			&cli.DurationFlag{Name: "compare-interval", Usage: "compare data with the peer and verify stored blobs every `DURATION`", Value: def.CompareInterval, Category: groupPair},
+			&cli.StringFlag{Name: "keys", Usage: "enable TLS, tokens and encrypted gossip with this node's `DIR` from 'workmanager init'", Category: groupKeys},
+			&cli.StringFlag{Name: "tls-cert", Usage: "read the node's certificate from `FILE` instead of node.crt in --keys", Category: groupKeys},
+			&cli.StringFlag{Name: "tls-key", Usage: "read the node's private key from `FILE` instead of node.key in --keys", Category: groupKeys},
+			&cli.StringFlag{Name: "tls-ca", Usage: "read the CA certificate from `FILE` instead of ca.crt in --keys", Category: groupKeys},
+			&cli.BoolFlag{Name: "insecure", Usage: "accept connections from other machines without TLS or tokens; every caller has full access", Category: groupKeys, DisableDefaultText: true},
+			&cli.StringSliceFlag{Name: "allow-host", Usage: "without --keys, also accept requests for the host `NAME`; may be repeated", DefaultText: "localhost and the --listen address", Category: groupKeys},
+			&cli.GenericFlag{Name: "clients", Usage: "`SCOPE` of the jobs that a client can see and cancel: own (submitted with a token of the same name) or all", Value: &choice{def.Clients, []string{node.ClientsOwn, node.ClientsAll}}, Category: groupKeys},
+			&cli.IntFlag{Name: "cache", Usage: "cache `N` results to complete repeated hash jobs immediately; 0 disables the cache", Value: def.CacheEntries},
 			&cli.DurationFlag{Name: "checkpoint-interval", Usage: "store a job's progress at most every `DURATION`", Value: def.CheckpointInterval},
-			&cli.Float64Flag{Name: "audit-rate", Usage: "recompute this `SHARE` of the work to verify the workers; 0 is off", Value: def.AuditRate},
-			&cli.GenericFlag{Name: "max-data-bytes", Usage: "`SIZE` of one job's data", Value: &size{def.Limits.DataBytes}, Category: groupLimits},
-			&cli.GenericFlag{Name: "max-input-bytes", Usage: "`SIZE` of one input or output of a job of a kind", Value: &size{def.Limits.InputBytes}, Category: groupLimits},
-			&cli.GenericFlag{Name: "max-content-bytes", Usage: "`SIZE` of all inputs and outputs, a quarter of it of one client; 0 is half of the room on the disk", Value: &size{def.Limits.ContentBytes}, Category: groupLimits},
-			&cli.IntFlag{Name: "max-top", Usage: "`N` results in one pull", Value: def.Limits.Top, Category: groupLimits},
-			&cli.IntFlag{Name: "max-batch-jobs", Usage: "`N` jobs in one batch", Value: def.Limits.BatchJobs, Category: groupLimits},
-			&cli.GenericFlag{Name: "max-line-bytes", Usage: "`SIZE` of one line of a batch", Value: &size{int64(def.Limits.BatchLineBytes)}, Category: groupLimits},
-			&cli.Int64Flag{Name: "max-open-jobs", Usage: "`N` jobs that have not ended; further submits are rejected", Value: def.Limits.OpenJobs, Category: groupLimits},
-			&cli.Int64Flag{Name: "max-client-jobs", Usage: "`N` open jobs of one client, which is the name of its token, at both nodes together; 0 is any number", Value: def.Limits.ClientJobs, DefaultText: "a quarter of --max-open-jobs", Category: groupLimits},
-			&cli.GenericFlag{Name: "max-store-bytes", Usage: "`SIZE` of the database; 0 is as much as the disk has", Value: &size{def.Limits.StoreBytes}, Category: groupLimits},
-			&cli.Int64Flag{Name: "rate", Usage: "`N` requests a second of one token, and of one address; 0 is any number; without --keys loopback has no such limit", Value: def.Limits.Rate, Category: groupLimits},
-			&cli.GenericFlag{Name: "rate-bytes", Usage: "`SIZE` of all bodies a second, likewise; faster senders are slowed down", Value: &size{def.Limits.RateBytes}, Category: groupLimits},
-			&cli.IntFlag{Name: "max-tries", Usage: "`N` unknown tokens a minute of one address; 0 is any number", Value: def.Limits.Tries, Category: groupLimits},
-			&cli.IntFlag{Name: "max-waiters", Usage: "`N` long polls and streams at once, a quarter of them of one token or address", Value: def.Limits.Waiters, Category: groupLimits},
-			&cli.IntFlag{Name: "max-connections", Usage: "`N` connections at once, a quarter of them of one address; 0 is any number", Value: def.Limits.Conns, Category: groupLimits},
-			&cli.StringFlag{Name: "debug-listen", Usage: "serve profiles (pprof) at `HOST:PORT` of loopback", DefaultText: "nowhere", Category: groupLog},
-			&cli.GenericFlag{Name: "log-format", Usage: "`FORMAT`: auto, text, json; auto is text on a terminal", Value: &choice{"auto", []string{"auto", "text", "json"}}, Category: groupLog},
-			&cli.GenericFlag{Name: "log-level", Usage: "`LEVEL`: debug, info, warn, error", Value: &choice{"info", []string{"debug", "info", "warn", "error"}}, Category: groupLog},
+			&cli.Float64Flag{Name: "audit-rate", Usage: "recompute this `FRACTION` of the work to verify workers; 0 disables audits", Value: def.AuditRate},
+			&cli.GenericFlag{Name: "max-data-bytes", Usage: "maximum `SIZE` of a hash job's data", Value: &size{def.Limits.DataBytes}, Category: groupLimits},
+			&cli.GenericFlag{Name: "max-input-bytes", Usage: "maximum `SIZE` of a program job's input or output", Value: &size{def.Limits.InputBytes}, Category: groupLimits},
+			&cli.GenericFlag{Name: "max-content-bytes", Usage: "maximum total `SIZE` of inputs and outputs; one client may use a quarter; 0 means half of the available disk space", Value: &size{def.Limits.ContentBytes}, Category: groupLimits},
+			&cli.IntFlag{Name: "max-top", Usage: "return at most `N` results per pull", Value: def.Limits.Top, Category: groupLimits},
+			&cli.IntFlag{Name: "max-batch-jobs", Usage: "accept at most `N` jobs per batch", Value: def.Limits.BatchJobs, Category: groupLimits},
+			&cli.GenericFlag{Name: "max-line-bytes", Usage: "maximum `SIZE` of a line in a batch", Value: &size{int64(def.Limits.BatchLineBytes)}, Category: groupLimits},
+			&cli.Int64Flag{Name: "max-open-jobs", Usage: "reject new jobs while `N` jobs are unfinished", Value: def.Limits.OpenJobs, Category: groupLimits},
+			&cli.Int64Flag{Name: "max-client-jobs", Usage: "allow `N` unfinished jobs per client (token name) across both nodes; 0 means no limit", Value: def.Limits.ClientJobs, DefaultText: "a quarter of --max-open-jobs", Category: groupLimits},
+			&cli.GenericFlag{Name: "max-store-bytes", Usage: "maximum `SIZE` of the database; 0 means no limit", Value: &size{def.Limits.StoreBytes}, Category: groupLimits},
+			&cli.Int64Flag{Name: "rate", Usage: "allow `N` requests per second per token and per address; 0 means no limit; loopback is exempt without --keys", Value: def.Limits.Rate, Category: groupLimits},
+			&cli.GenericFlag{Name: "rate-bytes", Usage: "throttle request bodies to `SIZE` per second per token and per address; 0 means no limit", Value: &size{def.Limits.RateBytes}, Category: groupLimits},
+			&cli.IntFlag{Name: "max-tries", Usage: "allow `N` invalid tokens per minute per address; 0 means no limit", Value: def.Limits.Tries, Category: groupLimits},
+			&cli.IntFlag{Name: "max-waiters", Usage: "allow `N` concurrent long polls and streams; one token or address may use a quarter", Value: def.Limits.Waiters, Category: groupLimits},
+			&cli.IntFlag{Name: "max-connections", Usage: "allow `N` concurrent connections; one address may use a quarter; 0 means no limit", Value: def.Limits.Conns, Category: groupLimits},
+			&cli.StringFlag{Name: "debug-listen", Usage: "serve pprof profiles at the loopback address `HOST:PORT`", DefaultText: "disabled", Category: groupLog},
+			logFormatFlag(),
+			logLevelFlag(),
 			reportFlag(),
 		}, fleetFlags()...),
 		Action: p.node,
@@ -129,7 +129,7 @@ func (p *program) node(c *cli.Context) error {
 		}
 		var err error
 		if parts.Watchdog, err = daemon.SdWatchdogEnabled(false); err != nil {
-			log.Warn("the watchdog of systemd is not told that the node works", "err", err)
+			log.Warn("cannot enable the systemd watchdog", "err", err)
 		}
 	}
 	if cfg.Keys.Given() || parts.Notify != nil { // systemctl reload must not stop a node without keys
@@ -140,7 +140,7 @@ func (p *program) node(c *cli.Context) error {
 		return err
 	}
 	if host, _, err := net.SplitHostPort(cfg.Listen); err == nil && doctor.IsLoopbackName(host, n.Addr()) {
-		log.Warn("the name in --listen is of loopback on this machine: nobody else reaches the node there", "listen", cfg.Listen, "address", n.Addr())
+		log.Warn("the --listen host resolves to loopback; other machines cannot reach this node", "listen", cfg.Listen, "address", n.Addr())
 	}
 	switch f := format(c); {
 	case f != formatTable: // for whoever started it, such as a script that asked for port 0
@@ -170,11 +170,19 @@ func scheme(cfg node.Config) string {
 	return "http://"
 }
 
+func logFormatFlag() cli.Flag {
+	return &cli.GenericFlag{Name: "log-format", Usage: "log `FORMAT`: auto, text, json; auto is text on a terminal", Value: &choice{"auto", []string{"auto", "text", "json"}}, Category: groupLog}
+}
+
+func logLevelFlag() cli.Flag {
+	return &cli.GenericFlag{Name: "log-level", Usage: "log `LEVEL`: debug, info, warn, error", Value: &choice{"info", []string{"debug", "info", "warn", "error"}}, Category: groupLog}
+}
+
 // logger returns the log that the flags ask for, and whether people read it.
 func (p *program) logger(c *cli.Context) (log *slog.Logger, text bool) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(c.Generic("log-level").(*choice).value)); err != nil {
-		panic("cli: a level of --log-level is none of slog's: " + err.Error())
+		panic("cli: slog rejects a --log-level choice: " + err.Error())
 	}
 	o := logOptions(level)
 	switch format := c.Generic("log-format").(*choice).value; {

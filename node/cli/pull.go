@@ -19,15 +19,15 @@ func (p *program) pullCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "pull",
 		Usage: "print the newest results, or consume the oldest",
-		Description: "Without --consume it prints the newest N results, newest first, and changes nothing.\n" +
-			"With --consume it hands out the oldest N, oldest first, each once. 'workmanager results'\n" +
-			"reads every result in order and can be resumed.\n\n" +
-			"If consumed results could not be printed, they are not lost: the error names the --key\n" +
-			"with which the same command prints them again.",
+		Description: "Without --consume, prints the newest N results, newest first, and changes nothing.\n" +
+			"With --consume, prints the oldest N unconsumed results and marks them as consumed.\n" +
+			"To read every result in order, with a resumable cursor, use 'workmanager results'.\n\n" +
+			"If consumed results cannot be printed, they are not lost: the error gives a --key with\n" +
+			"which the same command prints them again.",
 		Flags: []cli.Flag{
-			&cli.IntFlag{Name: "top", Usage: "print at most `N` results", DefaultText: "none, required"},
-			&cli.BoolFlag{Name: "consume", Usage: "hand each out once, oldest first", DisableDefaultText: true},
-			&cli.StringFlag{Name: "key", Usage: "Idempotency-Key `K` of --consume: the same key again prints the same results again", DefaultText: "random"},
+			&cli.IntFlag{Name: "top", Usage: "print at most `N` results (required)", DefaultText: "none"},
+			&cli.BoolFlag{Name: "consume", Usage: "return each result only once, oldest first", DisableDefaultText: true},
+			&cli.StringFlag{Name: "key", Usage: "idempotency `KEY` for --consume: the same key returns the same results", DefaultText: "random"},
 			nodeFlag(),
 			linesFlag(formatID),
 		},
@@ -42,7 +42,7 @@ func (p *program) pull(c *cli.Context) error {
 	top := c.Int("top")
 	switch {
 	case !c.IsSet("top"):
-		return usagef("--top N is missing: how many results, at least 1")
+		return usagef("--top N is required: the number of results, at least 1")
 	case top < 1:
 		return usagef("--top must be at least 1: %d given", top)
 	}
@@ -82,7 +82,7 @@ func (p *program) pull(c *cli.Context) error {
 	if f.hint != "" {
 		f.hint += "; "
 	}
-	f.hint += fmt.Sprintf("consumed results that were not printed are not lost: the same command with --key %s prints all of them again", key)
+	f.hint += fmt.Sprintf("no consumed result is lost: repeat the command with --key %s to print them all again", key)
 	return &f
 }
 

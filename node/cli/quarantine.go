@@ -13,19 +13,19 @@ import (
 
 func (p *program) quarantineCommand() *cli.Command {
 	reason := func() cli.Flag {
-		return &cli.StringFlag{Name: "reason", Usage: "`TEXT` to show with it"}
+		return &cli.StringFlag{Name: "reason", Usage: "record `TEXT` as the reason"}
 	}
 	return &cli.Command{
 		Name:  "quarantine",
 		Usage: "list quarantined workers, quarantine a worker, or lift its quarantine",
 		Subcommands: []*cli.Command{
-			{Name: "ls", Usage: "list the quarantined workers, and why", Flags: []cli.Flag{&cli.BoolFlag{Name: "all", Usage: "include lifted quarantines"}, nodeFlag(), listFlag()}, Action: p.quarantineList},
+			{Name: "ls", Usage: "list quarantined workers and the reasons", Flags: []cli.Flag{&cli.BoolFlag{Name: "all", Usage: "include lifted quarantines"}, nodeFlag(), listFlag()}, Action: p.quarantineList},
 			{
-				Name: "add", Usage: "lease no more jobs to these workers, at both nodes, end their leases, and recompute their last values", ArgsUsage: "WORKER...",
+				Name: "add", Usage: "quarantine workers at both nodes: revoke their leases and recompute their recent values", ArgsUsage: "WORKER...",
 				Flags: []cli.Flag{reason(), nodeFlag(), documentFlag()}, Action: func(c *cli.Context) error { return p.quarantineOrder(c, api.QuarantineAdd) },
 			},
 			{
-				Name: "lift", Usage: "lease jobs to these workers again, at both nodes; their first values are verified", ArgsUsage: "WORKER...",
+				Name: "lift", Usage: "lift the quarantine of workers at both nodes; their first values are verified", ArgsUsage: "WORKER...",
 				Flags: []cli.Flag{reason(), nodeFlag(), documentFlag()}, Action: func(c *cli.Context) error { return p.quarantineOrder(c, api.QuarantineLift) },
 			},
 		},
@@ -56,7 +56,7 @@ func (p *program) printQuarantines(c *cli.Context, l api.QuarantineList, all boo
 	}
 	l.Quarantines = shown
 	if !l.Replicated {
-		p.say("the other node does not know this yet; it will once the two are connected again")
+		p.say("not yet replicated; the peer is updated when the nodes reconnect")
 	}
 	switch f := format(c); {
 	case f == formatID:
@@ -83,7 +83,7 @@ func (p *program) printQuarantines(c *cli.Context, l api.QuarantineList, all boo
 	for i, q := range shown {
 		name, by := q.Worker, "node "+q.Node
 		if q.Inside {
-			name += " (inside the node)"
+			name += " (built-in)"
 		}
 		if q.By != "" {
 			by = q.By + " at " + by
@@ -96,7 +96,7 @@ func (p *program) printQuarantines(c *cli.Context, l api.QuarantineList, all boo
 func (p *program) quarantineOrder(c *cli.Context, do string) error {
 	workers := listed(c)
 	if len(workers) == 0 {
-		return usagef("%s needs the names of workers; 'workmanager status' lists them", do)
+		return usagef("%s needs worker names; 'workmanager status' lists them", do)
 	}
 	cl := p.client(c)
 	defer cl.Close()

@@ -13,18 +13,18 @@ import (
 
 func (p *program) queueCommand() *cli.Command {
 	flags := func(more ...cli.Flag) []cli.Flag {
-		return append(more, filterFlag("kind", "only the kind `NAME`; "+jobs.ChainKind+" is that of chains"), nodeFlag(), documentFlag())
+		return append(more, filterFlag("kind", "apply only to the kind `NAME`; hash jobs have the kind "+jobs.ChainKind), nodeFlag(), documentFlag())
 	}
 	return &cli.Command{
-		Name: "queue", Usage: "pause and resume the queue, or one kind",
+		Name: "queue", Usage: "pause or resume the whole queue or one kind",
 		Subcommands: []*cli.Command{
 			{
-				Name: "pause", Usage: "give workers no more jobs",
-				Description: "For operators. Jobs that run go on, and new ones are accepted. A pause holds at both\nnodes and over restarts.",
-				Flags:       flags(&cli.StringFlag{Name: "reason", Usage: "`TEXT` that tells others why"}),
+				Name: "pause", Usage: "stop leasing jobs to workers",
+				Description: "Requires the operator role. Leased jobs keep running, and new jobs are still accepted.\nA pause applies to both nodes and survives restarts.",
+				Flags:       flags(&cli.StringFlag{Name: "reason", Usage: "record `TEXT` as the reason"}),
 				Action:      p.orderQueue,
 			},
-			{Name: "resume", Usage: "end every pause, or that of one kind", Flags: flags(), Action: p.orderQueue},
+			{Name: "resume", Usage: "resume leasing jobs for all kinds, or for one kind", Flags: flags(), Action: p.orderQueue},
 		},
 	}
 }

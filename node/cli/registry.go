@@ -24,28 +24,28 @@ import (
 func (p *program) programCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "program",
-		Usage: "register programs that the fleet runs for all clients, list them, remove them",
+		Usage: "manage the registered programs that workers run for all clients",
 		Subcommands: []*cli.Command{
 			{
-				Name: "add", Usage: "register a version of a program; for operators", ArgsUsage: "NAME[@VERSION] PROGRAM [-- ARG...]",
-				Description: "PROGRAM is a file here, which is sent, or the name of one that workers have. It gets the\n" +
-					"input of a job on its standard input, and the job's arguments behind these. It has no\n" +
-					"network. Without a version it gets the next number; jobs that name none get the newest.\n\n" +
+				Name: "add", Usage: "register a version of a program (operators only)", ArgsUsage: "NAME[@VERSION] PROGRAM [-- ARG...]",
+				Description: "PROGRAM is a local file, which is uploaded, or a command on the workers' PATH. It reads\n" +
+					"the job's input from stdin and has no network access. The job's arguments are appended\n" +
+					"to ARG. VERSION defaults to the next number. Jobs without a version use the newest.\n\n" +
 					"  workmanager program add resize ./resize --with palette.icc --expect 3s\n" +
 					"  workmanager run *.jpg --out 'small/{}' -- resize",
 				Flags: []cli.Flag{
-					&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "send `FILE` along, under this relative name; may be given more than once"},
-					&cli.IntFlag{Name: "cores", Usage: "each run needs `N` cores", Value: 1},
-					&cli.GenericFlag{Name: "memory", Usage: "each run needs `SIZE` of memory, and gets no more", Value: &size{}, DefaultText: "the share of its cores"},
-					&cli.DurationFlag{Name: "job-timeout", Usage: "end a run after `DURATION`; 0 is never", DefaultText: "never"},
-					&cli.DurationFlag{Name: "expect", Usage: "a run takes about `DURATION`: the fleet counts so until one has ended", DefaultText: jobs.DefaultExpect.String()},
+					&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "also upload `FILE`, under the same relative path; may be repeated"},
+					&cli.IntFlag{Name: "cores", Usage: "reserve `N` cores for each job", Value: 1},
+					&cli.GenericFlag{Name: "memory", Usage: "reserve `SIZE` of memory for each job, which is also its limit", Value: &size{}, DefaultText: "in proportion to --cores"},
+					&cli.DurationFlag{Name: "job-timeout", Usage: "stop an attempt after `DURATION`; 0 disables the timeout", DefaultText: "none"},
+					&cli.DurationFlag{Name: "expect", Usage: "estimated `DURATION` of a job, used to size the fleet until a job has finished", DefaultText: jobs.DefaultExpect.String()},
 					nodeFlag(), documentFlag(),
 				},
 				Action: p.programAdd,
 			},
 			{Name: "ls", Usage: "list the registered programs", Flags: []cli.Flag{nodeFlag(), listFlag()}, Action: p.programList},
 			{
-				Name: "rm", Usage: "remove a version of a program, or all; its jobs wait until there is another", ArgsUsage: "NAME[@VERSION]...",
+				Name: "rm", Usage: "remove one or all versions of a program; its jobs stay queued until it is registered again", ArgsUsage: "NAME[@VERSION]...",
 				Flags: []cli.Flag{nodeFlag(), documentFlag()}, Action: p.programRemove,
 			},
 		},
@@ -84,13 +84,13 @@ func (p *program) programAdd(c *cli.Context) error {
 			return err
 		}
 	} else {
-		p.say("there is no file %s here: workers need a program of that name on their PATH", name)
+		p.say("%s is not a local file, so workers must have it on their PATH", name)
 	}
 	named := slices.DeleteFunc(slices.Clone(in.Command[1:]), func(word string) bool { return regular(word) == nil || !filepath.IsLocal(word) })
 	for _, name := range append(named, c.Generic("with").(*fileNames).list...) {
 		info := regular(name)
 		if info == nil || !filepath.IsLocal(name) {
-			return usagef("--with %s: that is no regular file below the current folder", name)
+			return usagef("--with %s: not a regular file under the current directory", name)
 		}
 		if err := send(name, filepath.Clean(name), info.Mode()&0o111 != 0); err != nil {
 			return err
@@ -117,7 +117,7 @@ func regular(name string) os.FileInfo {
 // checkRunnable finds out here what every job would fail of.
 func checkRunnable(name string) error {
 	if regular(name) == nil {
-		return usagef("there is no regular file %s", name)
+		return usagef("%s: not a regular file", name)
 	}
 	f, err := os.Open(name)
 	if err != nil {
@@ -130,11 +130,11 @@ func checkRunnable(name string) error {
 	case err != nil:
 		return fmt.Errorf("read the program: %w", err)
 	case script && bytes.Contains(first, []byte("\r")):
-		return usagef("%s has lines that end in CR, as Windows writes them, and would not start: save it with LF", name)
+		return usagef("%s has Windows line endings (CRLF) and would not start; save it with LF", name)
 	case bytes.HasPrefix(head, []byte("\xEF\xBB\xBF")) || !bytes.HasPrefix(head, []byte("\x7fELF")) && jobs.UTF16(head) != nil:
-		return usagef("%s has a byte order mark or is UTF-16, and would not start: save it as plain UTF-8", name)
+		return usagef("%s has a byte order mark or is UTF-16, and would not start; save it as plain UTF-8", name)
 	case !script && !bytes.HasPrefix(head, []byte("\x7fELF")):
-		return usagef("%s is no program for Linux, nor a script whose first line names one, such as #!/bin/sh", name)
+		return usagef("%s is neither a Linux executable nor a script with a shebang line such as #!/bin/sh", name)
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (p *program) programList(c *cli.Context) error {
 func (p *program) programRemove(c *cli.Context) error {
 	kinds := listed(c)
 	if len(kinds) == 0 {
-		return usagef("rm needs the names of programs; 'workmanager program ls' lists them")
+		return usagef("rm needs program names; 'workmanager program ls' lists them")
 	}
 	cl := p.client(c)
 	defer cl.Close()

@@ -24,13 +24,12 @@ const (
 func (p *program) resultsCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "results",
-		Usage: "print every result, oldest first; on a pipe one JSON object per line",
-		Description: "The last line of each page also has a \"cursor\": pass it to --after to continue from\n" +
-			"there, at either node and after a restart. Every result is printed at least once and\n" +
-			"none is skipped. --follow waits for more until it is interrupted, also while no node\n" +
-			"is reachable.",
+		Usage: "print all results, oldest first; on a pipe, one JSON object per line",
+		Description: "The last line of each page also has a \"cursor\". Pass it to --after to resume from there,\n" +
+			"at either node and after a restart. Every result is printed at least once. --follow\n" +
+			"waits for new results until interrupted, even while no node is reachable.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "after", Usage: "start after this `CURSOR`", DefaultText: "the oldest kept"},
+			&cli.StringFlag{Name: "after", Usage: "start after `CURSOR`", DefaultText: "the oldest stored result"},
 			&cli.BoolFlag{Name: "follow", Usage: "wait for new results", DisableDefaultText: true},
 			&cli.IntFlag{Name: "limit", Usage: "stop after `N` results", DefaultText: "all"},
 			nodeFlag(),
@@ -56,7 +55,7 @@ func (p *program) results(c *cli.Context) error {
 	case bounded && left == 0:
 		return usagef("--limit must be at least 1: 0 given")
 	case follow && f == formatJSON:
-		return usagef("-o json is one document and --follow has no end; take -o jsonl")
+		return usagef("-o json cannot be used with --follow; use -o jsonl")
 	}
 	cl := p.client(c)
 	defer cl.Close()
@@ -77,7 +76,7 @@ func (p *program) results(c *cli.Context) error {
 			return err
 		}
 		if page.Restarted {
-			p.say("the cursor is unknown, continuing at the oldest result: some may repeat, some may be missing")
+			p.say("unknown cursor; restarting at the oldest result, so results may be repeated or missing")
 			all.Restarted = true
 		}
 		if f == formatJSON {
@@ -107,14 +106,14 @@ func (p *program) page(ctx context.Context, cl *client.Client, q jobs.ResultsQue
 		switch {
 		case err == nil:
 			if *away {
-				p.say("a node answers again")
+				p.say("reconnected to a node")
 				*away = false
 			}
 			return page, nil
 		case ctx.Err() != nil || !patient || !isAway(err):
 			return page, err
 		case !*away:
-			p.say("no node answers, trying again: %v", err)
+			p.say("request failed, retrying: %v", err)
 			*away = true
 		}
 	}

@@ -23,14 +23,14 @@ const (
 
 func (p *program) retryCommand(formats []cli.Flag) *cli.Command {
 	return &cli.Command{
-		Name: "retry", Usage: "try failed jobs again", ArgsUsage: "ID|NAME...|-",
-		Description: "The job is queued again under its ID: clients that wait for it keep waiting, and it\n" +
-			"resumes from its last kept checkpoint, if it has any. Cancelled jobs cannot be retried:\n" +
-			"submit them again.\n\n" +
+		Name: "retry", Usage: "retry failed jobs", ArgsUsage: "ID|NAME...|-",
+		Description: "The job is queued again under the same ID, so clients that wait for it keep waiting. A\n" +
+			"hash job resumes from its last kept checkpoint. Cancelled jobs cannot be retried; submit\n" +
+			"them again.\n\n" +
 			"   workmanager job retry --failed\n" +
 			"   workmanager job retry --error 'workers lost'\n\n" +
-			"A filter retries all its failed jobs, and prints their number.",
-		Flags:        slices.Concat([]cli.Flag{&cli.BoolFlag{Name: failedFlag, Usage: "every failed job", Category: groupFilter, DisableDefaultText: true}}, actionFlags(), formats),
+			"With a filter, retries all matching failed jobs and prints their number.",
+		Flags:        slices.Concat([]cli.Flag{&cli.BoolFlag{Name: failedFlag, Usage: "select all failed jobs", Category: groupFilter, DisableDefaultText: true}}, actionFlags(), formats),
 		BashComplete: p.completeIDs,
 		Action:       func(c *cli.Context) error { return p.change(c, api.DoRetry, p.retryNamed) },
 	}
@@ -93,7 +93,7 @@ func (r *retrying) run(ctx context.Context, ids []jobs.ID) (err error) {
 		err = context.Cause(ctx)
 	}
 	if err != nil && r.done > 0 {
-		return fmt.Errorf("%w; %s queued again before that: run the command again for the rest", err, jobs.Plural(r.done, "job"))
+		return fmt.Errorf("%w; %s queued again before the error; run the command again for the rest", err, jobs.Plural(r.done, "job"))
 	}
 	return err
 }
@@ -159,7 +159,7 @@ func (r *retrying) print(f string) error {
 		}
 	}
 	if ended > 0 {
-		r.p.say("%s retried before, and completed since", jobs.Plural(ended, "job"))
+		r.p.say("%s already retried and completed", jobs.Plural(ended, "job"))
 	}
 	if ended == 0 || r.done > ended {
 		r.p.say("%s queued again", jobs.Plural(r.done-ended, "job"))

@@ -47,7 +47,7 @@ func TestJobRetry(t *testing.T) {
 		{id(1) + " --kind mp3", exitUsage, "", "not both", 0},
 		{id(1) + " " + id(2) + " -o id", exitDone, id(1) + "\n" + id(2) + "\n", "2 jobs queued again", 2},
 		{id(3) + " " + id(4) + " -o id", exitFailed, id(4) + "\n", "is completed", 2},
-		{id(5) + " -o id", exitDone, id(5) + "\n", "workmanager: 1 job retried before, and completed since\n", 1},
+		{id(5) + " -o id", exitDone, id(5) + "\n", "workmanager: 1 job already retried and completed\n", 1},
 		{id(4) + " " + id(5) + " -o id", exitDone, id(4) + "\n" + id(5) + "\n", "workmanager: 1 job queued again\n", 2},
 		{id(1) + " --failed", exitUsage, "", "not both", 0},
 		{"", exitUsage, "", "needs a job ID", 0},

@@ -27,7 +27,7 @@ func TestArguments_neverExitZeroWithoutRunning(t *testing.T) {
 		{"run -h f -- cat", "", 2, "./-h"},
 		{"--help run f -- cat", "", 2, "would only print the help"},
 		{"enqueue -v", "", 2, "./-v"},
-		{"node -v", "", 2, "leave out -v"},
+		{"node -v", "", 2, "remove -v"},
 		{"job cancel --version x", "", 2, "would only print the version"},
 		{"run -V f -- cat", "-V", 2, "./-V"},
 		{"run --help f -- cat", "--help", 2, "./--help"},

@@ -24,16 +24,16 @@ import (
 const shortRunID = 8
 
 func (p *program) runsCommand() *cli.Command {
-	list := &cli.Command{Name: "ls", Usage: "list the unfinished runs; the same as 'workmanager runs'", Flags: []cli.Flag{reportFlag()}, Action: p.listRuns}
+	list := &cli.Command{Name: "ls", Usage: "list unfinished runs (the default)", Flags: []cli.Flag{reportFlag()}, Action: p.listRuns}
 	return &cli.Command{
-		Name: "runs", Usage: "list the unfinished runs of this user, or forget one",
+		Name: "runs", Usage: "list or remove your unfinished runs",
 		Description: "A run is unfinished until all its jobs have succeeded. Repeat its command in its\n" +
 			"directory to resume it. DISK is the size of its journal and its stored outputs.",
 		Flags:  []cli.Flag{reportFlag()},
 		Action: p.listRuns,
 		Subcommands: []*cli.Command{list, {
-			Name: "rm", Usage: "forget unfinished runs and delete their stored outputs", ArgsUsage: "ID...",
-			Description: "The same command then starts over. Files that the jobs wrote stay.",
+			Name: "rm", Usage: "remove unfinished runs and their stored outputs", ArgsUsage: "ID...",
+			Description: "Repeating a removed run's command starts over. Files written by its jobs are kept.",
 			Flags:       []cli.Flag{reportFlag()},
 			Action:      p.removeRuns,
 		}},
@@ -125,7 +125,7 @@ func (p *program) listRuns(c *cli.Context) error {
 		}
 		return nil
 	case len(runs) == 0:
-		_, err = fmt.Fprintln(p.stdout, "No run is unfinished.")
+		_, err = fmt.Fprintln(p.stdout, "No unfinished runs.")
 		return err
 	}
 	var rows [][]any
@@ -147,7 +147,7 @@ func (p *program) listRuns(c *cli.Context) error {
 
 func (p *program) removeRuns(c *cli.Context) error {
 	if c.NArg() == 0 {
-		return usagef("rm needs the IDs of runs; 'workmanager runs' lists them")
+		return usagef("rm needs run IDs; 'workmanager runs' lists them")
 	}
 	dir, runs, err := p.unfinishedRuns(c)
 	if err != nil {
@@ -186,9 +186,9 @@ func (p *program) removeRun(c *cli.Context, dir string, r unfinishedRun) error {
 	}
 	switch {
 	case r.Key != "":
-		p.say("forgot the run %s; its jobs stay at the node, since no job runs twice under --key %s", r.ID, template.Quote(r.Key))
+		p.say("removed run %s; its jobs stay at the node, since no job runs twice under --key %s", r.ID, template.Quote(r.Key))
 	case r.Node != "":
-		p.say("forgot the run %s; to delete its jobs at the node: workmanager job cancel --purge --run %s --node %s", r.ID, template.Quote(r.Run), strings.Fields(r.Node)[0])
+		p.say("removed run %s; to delete its jobs at the node: workmanager job cancel --purge --run %s --node %s", r.ID, template.Quote(r.Run), strings.Fields(r.Node)[0])
 	case r.Run != "":
 		return p.withPrivateNode(c, dir, func(cl *client.Client) error { return run.DropJobs(c.Context, cl, r.Run, true) })
 	}

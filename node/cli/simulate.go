@@ -17,24 +17,24 @@ import (
 func (p *program) simulateCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "simulate",
-		Usage: "simulate pairs with crashes, lost disks and network faults, and check every promise",
+		Usage: "simulate a pair under crashes, disk loss and network faults, and check its invariants",
 		Flags: []cli.Flag{
-			&cli.Uint64Flag{Name: "seed", Usage: "begin with seed `N`", Value: 1},
-			&cli.Uint64Flag{Name: "runs", Usage: "`N` runs, one seed each", Value: 1000},
-			&cli.IntFlag{Name: "steps", Usage: "`N` steps a run", Value: 1500},
+			&cli.Uint64Flag{Name: "seed", Usage: "start with seed `N`", Value: 1},
+			&cli.Uint64Flag{Name: "runs", Usage: "run `N` simulations with consecutive seeds", Value: 1000},
+			&cli.IntFlag{Name: "steps", Usage: "run `N` steps per simulation", Value: 1500},
 			&cli.GenericFlag{Name: "store", Usage: "keep rows in `STORE`: memory, sqlite", Value: &choice{"memory", []string{"memory", "sqlite"}}},
-			&cli.BoolFlag{Name: "kinds", Usage: "jobs of kinds, with contents that travel beside them", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "kinds", Usage: "include program jobs and blob replication", DisableDefaultText: true},
 			reportFlag(),
 		},
 		Action: p.simulate,
 		Subcommands: []*cli.Command{{
 			Name:  "fleet",
 			Usage: "simulate the autoscaler on seven workloads, and print cost and latency",
-			Description: "Each cell shows dollars, then the mean and the 95th percentile of the seconds from a\n" +
-				"job's arrival to its end. Each line ends with geometric means relative to the bounds.",
+			Description: "Each cell shows the cost in dollars, then the mean and 95th percentile of job latency in\n" +
+				"seconds. Each line ends with geometric means relative to the lower bounds.",
 			Flags: []cli.Flag{
 				&cli.DurationFlag{Name: "drain-time", Usage: "finish the backlog in `DURATION`", Value: 300 * time.Second},
-				&cli.BoolFlag{Name: "others", Usage: "include other rules: that of the predecessor of this program, and queue lengths", DisableDefaultText: true},
+				&cli.BoolFlag{Name: "others", Usage: "compare with other scaling rules: the previous autoscaler's, and queue-length thresholds", DisableDefaultText: true},
 				reportFlag(),
 			},
 			Action: p.simulateFleet,
@@ -86,6 +86,19 @@ type simulated struct {
 	Violations []string       `json:"violations"`
 }
 
+// repeatCommand returns the command line that repeats one simulation.
+func repeatCommand(cfg sim.Config) string {
+	store := "memory"
+	if cfg.SQLite {
+		store = "sqlite"
+	}
+	line := fmt.Sprintf("workmanager simulate --seed %d --runs 1 --steps %d --store %s", cfg.Seed, cfg.Steps, store)
+	if cfg.Kinds {
+		line += " --kinds"
+	}
+	return line
+}
+
 func (p *program) simulate(c *cli.Context) error {
 	if err := noArgs(c); err != nil {
 		return err
@@ -123,8 +136,7 @@ func (p *program) simulate(c *cli.Context) error {
 				}
 				if out.Violation != nil {
 					bad++
-					said := fmt.Sprintf("VIOLATION %v\n  repeat: workmanager simulate --seed %d --runs 1 --steps %d --store %s",
-						out.Violation, one.Seed, one.Steps, c.Generic("store").(*choice).value)
+					said := fmt.Sprintf("VIOLATION %v\n  repeat: %s", out.Violation, repeatCommand(one))
 					if format(c) == formatTable {
 						fmt.Fprintln(p.stdout, said)
 					} else if len(violations) < 100 {
@@ -147,21 +159,21 @@ func (p *program) simulate(c *cli.Context) error {
 		}
 		err := p.printJSON(f, out)
 		if err == nil && bad > 0 {
-			err = fmt.Errorf("%d of %d runs broke a promise", bad, total.Runs)
+			err = fmt.Errorf("%d of %d simulations violated an invariant", bad, total.Runs)
 		}
 		return errors.Join(err, c.Context.Err())
 	}
-	fmt.Fprintf(p.stdout, "%d runs of %d steps in %s, %.0f a second\n", total.Runs, config.Steps, took.Round(100*time.Millisecond), float64(total.Runs)/took.Seconds())
-	fmt.Fprintf(p.stdout, "%d jobs enqueued, %d answered both, %d local; %d ended, %d dropped by retention, %d re-stamped\n",
+	fmt.Fprintf(p.stdout, "%d simulations of %d steps in %s, %.0f per second\n", total.Runs, config.Steps, took.Round(100*time.Millisecond), float64(total.Runs)/took.Seconds())
+	fmt.Fprintf(p.stdout, "%d jobs enqueued, %d acknowledged as both, %d as local; %d finished, %d dropped by retention, %d re-stamped\n",
 		total.Enqueued, total.Both, total.Local, total.Ended, total.Dropped, total.Restamped)
-	fmt.Fprintf(p.stdout, "%d taken over, %d stolen; %d rows sent in %d answers, %d resets, %d copies by gossip; %d results followed\n",
+	fmt.Fprintf(p.stdout, "%d taken over, %d stolen; %d rows sent in %d responses, %d resets, %d copies by gossip; %d results followed\n",
 		total.TakenOver, total.Stolen, total.Rows, total.Pulls, total.Resets, total.Copies, total.Results)
 	for i, n := range total.Faults {
 		fmt.Fprintf(p.stdout, "%8d x %s\n", n, sim.FaultNames[i])
 	}
 	if bad > 0 {
-		return fmt.Errorf("%d of %d runs broke a promise", bad, total.Runs)
+		return fmt.Errorf("%d of %d simulations violated an invariant", bad, total.Runs)
 	}
-	fmt.Fprintln(p.stdout, "no promise was broken")
+	fmt.Fprintln(p.stdout, "no invariant was violated")
 	return c.Context.Err()
 }

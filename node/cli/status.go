@@ -23,7 +23,7 @@ func (p *program) statusCommand() *cli.Command {
 		Name:  "status",
 		Usage: "print the state of the queue and the nodes",
 		Flags: append([]cli.Flag{
-			&cli.GenericFlag{Name: "watch", Usage: "repeat every `INTERVAL` until interrupted; without a value every 2s", Value: &every{}},
+			&cli.GenericFlag{Name: "watch", Usage: "refresh every `INTERVAL` (2s if omitted) until interrupted", Value: &every{}},
 			nodeFlag(),
 			documentFlag(),
 		}, checkFlags()...),
@@ -73,7 +73,7 @@ func (p *program) status(c *cli.Context) error {
 		case c.Context.Err() != nil || !met || !isAway(err):
 			return err
 		default:
-			p.say("%s: no node answers: %v", time.Now().Format(time.TimeOnly), err)
+			p.say("%s: request failed, retrying: %v", time.Now().Format(time.TimeOnly), err)
 		}
 		select {
 		case <-c.Context.Done():
@@ -95,7 +95,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 		fmt.Fprintf(p.stdout, "ALARM: %s.\n", jobs.DescribeConflict(kind))
 	}
 	if s.ValueAlarms() > 0 {
-		fmt.Fprintf(p.stdout, "ALARM: %s a value differed from another worker's or the recomputed one; see the node's log.\n", jobs.Plural(s.ValueAlarms(), "time"))
+		fmt.Fprintf(p.stdout, "ALARM: %s detected between workers or on recomputation; see the node's log.\n", jobs.Plural(s.ValueAlarms(), "conflicting value"))
 	}
 	if alarm := status.BlobAlarm(&s); alarm != "" {
 		fmt.Fprintf(p.stdout, "ALARM: %s; see the node's log.\n", printable(alarm))
@@ -135,7 +135,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 			return err
 		}
 	}
-	if err := p.printTable([]string{"KIND", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "A RUN"}, kindRows(s.Kinds)); err != nil {
+	if err := p.printTable([]string{"KIND", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "DURATION"}, kindRows(s.Kinds)); err != nil {
 		return err
 	}
 	if len(s.WorkerList) == 0 && here > 0 { // which they are is told to operators
@@ -157,9 +157,9 @@ func shareOf(s api.Status) []string {
 	case most == 0:
 		return []string{fmt.Sprintf("You have %s.", jobs.Plural(*own, "open job"))}
 	case *own >= most:
-		return []string{fmt.Sprintf("You have %s, the limit for one client: more are rejected until some have ended.", jobs.Plural(*own, "open job"))}
+		return []string{fmt.Sprintf("You have %s, the limit per client; new jobs are rejected until some finish.", jobs.Plural(*own, "open job"))}
 	}
-	return []string{fmt.Sprintf("You have %s of at most %s for one client.", jobs.Plural(*own, "open job"), jobs.Commas(most))}
+	return []string{fmt.Sprintf("You have %s; the limit per client is %s.", jobs.Plural(*own, "open job"), jobs.Commas(most))}
 }
 
 // printPeer prints how this node and its peer are in step.
@@ -174,11 +174,11 @@ func (p *program) printPeer(s api.Status) error {
 	case peer.Refilling:
 		copied = "refilling"
 	case !peer.Complete:
-		copied = "not complete"
+		copied = "incomplete"
 	}
 	compared, clock := "not yet", doctor.DescribeSkew(peer.SkewSeconds)
 	if peer.Session == "down" {
-		clock = "not known"
+		clock = "unknown"
 	}
 	switch c := peer.Compare; {
 	case c.Error != "":
@@ -189,7 +189,7 @@ func (p *program) printPeer(s api.Status) error {
 		compared = "running"
 	}
 	return p.printTable(
-		[]string{"PEER", "SESSION", "FOR", "UNDER-REPLICATED", "LAG", "BEHIND", "COPY HERE", "COMPARED", "CLOCK"},
+		[]string{"PEER", "SESSION", "FOR", "UNREPLICATED", "LAG", "BEHIND", "LOCAL COPY", "COMPARED", "CLOCK"},
 		[][]any{{cmp.Or(peer.Node, "?"), peer.Session, since, peer.UnderReplicated, lag(peer), peer.Behind, copied, compared, clock}})
 }
 
@@ -212,9 +212,9 @@ func peerState(peer api.PeerStatus) string {
 	case peer.Gone:
 		return "gone"
 	case peer.Session == "down":
-		return "silent"
+		return "down"
 	case !peer.Heard:
-		return "not heard"
+		return "no gossip"
 	}
 	return "healthy"
 }
@@ -240,7 +240,7 @@ func certTrouble(s api.Status) []string {
 func forecast(s api.Status, now time.Time) string {
 	prefix := ""
 	if !s.Writable {
-		prefix = "Submits are refused"
+		prefix = "New jobs are refused"
 		if s.WriteProblem != "" {
 			prefix += ": " + s.WriteProblem
 		}

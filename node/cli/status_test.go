@@ -93,7 +93,7 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
 		}, []string{"Node b has not answered for 12 s; up to 3 jobs", "b gone 10 1 0", "b down 12s 3 1.5s 0 complete not yet not known"}, "healthy 10"},
-		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b silent", "over 20s"}, ""},
+		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b down", "over 20s"}, ""},
 		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 complete"},
 		"compared": {func(s *api.Status) {
 			at := s.Now.Add(-3 * time.Minute)
@@ -121,8 +121,8 @@ func TestShareOf(t *testing.T) {
 	for want, c := range map[string]api.ClientsStatus{
 		"":                     {MaxOpenJobs: 5, MostOpenJobs: 5, WithOpenJobs: 1}, // an operator
 		"You have 1 open job.": {OwnOpenJobs: n(1)},
-		"You have 1,200 open jobs of at most 5,000,000 for one client.":                            {OwnOpenJobs: n(1200), MaxOpenJobs: 5_000_000},
-		"You have 5 open jobs, the limit for one client: more are rejected until some have ended.": {OwnOpenJobs: n(5), MaxOpenJobs: 5},
+		"You have 1,200 open jobs; the limit per client is 5,000,000.":                         {OwnOpenJobs: n(1200), MaxOpenJobs: 5_000_000},
+		"You have 5 open jobs, the limit per client; new jobs are rejected until some finish.": {OwnOpenJobs: n(5), MaxOpenJobs: 5},
 	} {
 		if got := strings.Join(shareOf(api.Status{Clients: c}), "\n"); got != want {
 			t.Errorf("shareOf(%+v) = %q, want %q", c, got, want)

@@ -60,17 +60,17 @@ func checkText(c *cli.Context) error {
 		switch f := f.(type) {
 		case *cli.StringFlag:
 			values = []string{c.String(f.Name)}
-			path = strings.Contains(f.Usage, "`FOLDER`") || strings.Contains(f.Usage, "`FILE`")
+			path = strings.Contains(f.Usage, "`DIR`") || strings.Contains(f.Usage, "`FOLDER`") || strings.Contains(f.Usage, "`FILE`")
 		case *cli.StringSliceFlag:
 			values = c.StringSlice(f.Name)
 		}
 		for _, v := range values {
 			if strings.ContainsFunc(v, unseen) {
-				return usagef("--%s: %q has a control character in it", f.Names()[0], v)
+				return usagef("--%s: %q contains a control character", f.Names()[0], v)
 			}
 			if path && strings.HasPrefix(v, "~/") {
 				if _, err := os.Stat("~"); err != nil { // else a folder has that name
-					return usagef("--%s: %q was not expanded by a shell: write the whole path, or $HOME%s", f.Names()[0], v, v[1:])
+					return usagef("--%s: %q was not expanded by a shell; use the full path or $HOME%s", f.Names()[0], v, v[1:])
 				}
 			}
 		}
@@ -142,26 +142,26 @@ type secret struct {
 }
 
 func (v *secret) Set(s string) error {
-	what := "this is no token"
+	what := "invalid token"
 	name, ok := strings.CutPrefix(unquoted(s), "@")
 	if ok {
 		b, err := os.ReadFile(name)
 		if err != nil {
 			return err
 		}
-		s, what = string(jobs.Text(b)), name+" holds no token"
+		s, what = string(jobs.Text(b)), name+" does not contain a token"
 		if strings.TrimSpace(s) == "" {
-			return fmt.Errorf("%s is empty, but a token is needed", name)
+			return fmt.Errorf("%s is empty; want a token", name)
 		}
 	}
 	s = unquoted(s)
 	if !ok && !strings.HasPrefix(s, "wm_") {
 		if _, err := os.Stat(s); err == nil && s != "" {
-			return fmt.Errorf("%s is a file: write @%s for the token in it", s, s)
+			return fmt.Errorf("%s is a file; use @%s to read the token from it", s, s)
 		}
 	}
 	if strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) { // it would not fit a header
-		return errors.New(what + ": one is a single word that begins with wm_")
+		return errors.New(what + "; want a single word that begins with wm_")
 	}
 	v.text, v.file = s, ""
 	if ok {
@@ -191,7 +191,7 @@ func publicKey(given string) (key [ed25519.PublicKeySize]byte, err error) {
 	if !isHex(text) {
 		b, err := os.ReadFile(strings.TrimPrefix(text, "@"))
 		if err != nil {
-			return key, usagef("--key: is neither %d hexadecimal digits nor a file with a public key: %w", 2*len(key), err)
+			return key, usagef("--key: want %d hexadecimal digits or a public key file: %w", 2*len(key), err)
 		}
 		text = strings.TrimSpace(string(jobs.Text(b)))
 	}
@@ -200,11 +200,11 @@ func publicKey(given string) (key [ed25519.PublicKeySize]byte, err error) {
 		if public, ok := k.(ed25519.PublicKey); ok {
 			return [ed25519.PublicKeySize]byte(public), nil
 		}
-		return key, usagef("--key: %s holds no public key of Ed25519, but a %s: %v", given, block.Type, err)
+		return key, usagef("--key: %s contains a %s, not an Ed25519 public key: %v", given, block.Type, err)
 	}
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != len(key) {
-		return key, usagef("--key: is not %d hexadecimal digits", 2*len(key))
+		return key, usagef("--key: want %d hexadecimal digits", 2*len(key))
 	}
 	return [ed25519.PublicKeySize]byte(b), nil
 }

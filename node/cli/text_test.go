@@ -72,9 +72,9 @@ func TestSecret(t *testing.T) {
 		"quotes":         {`"` + token + `"` + "\n", token, ""},
 		"mark":           {"\uFEFF" + token, token, ""},
 		"PowerShell":     {utf16(token + "\r\n"), token, ""},
-		"nothing":        {"\n", "", "is empty, but a token is needed"},
-		"settings":       {"WORKMANAGER_NODE=x\nWORKMANAGER_TOKEN=" + token, "", "holds no token: one is a single word that begins with wm_"},
-		"something_else": {"\x7fELF\x02\x01", "", "holds no token: one is a single word"},
+		"nothing":        {"\n", "", "is empty; want a token"},
+		"settings":       {"WORKMANAGER_NODE=x\nWORKMANAGER_TOKEN=" + token, "", "does not contain a token; want a single word that begins with wm_"},
+		"something_else": {"\x7fELF\x02\x01", "", "does not contain a token; want a single word"},
 	} {
 		file := filepath.Join(dir, name)
 		if err := os.WriteFile(file, []byte(tc.file), 0o600); err != nil {
@@ -91,7 +91,7 @@ func TestSecret(t *testing.T) {
 		t.Errorf("quotes around a token itself: %q, %v", v.text, err)
 	}
 	file := filepath.Join(dir, "plain")
-	if err := v.Set(file); err == nil || !strings.Contains(err.Error(), "write @"+file) {
+	if err := v.Set(file); err == nil || !strings.Contains(err.Error(), "use @"+file) {
 		t.Errorf("a file without @: %v", err)
 	}
 }
@@ -121,8 +121,8 @@ func TestEnvironment_tidy(t *testing.T) {
 func TestCheckText(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for dir, want := range map[string]string{
-		"x\r2": `--data-dir: "x\r2" has a control character in it`, "x\u200B": `--data-dir: "x\u200b" has a control character in it`,
-		"~/x": `--data-dir: "~/x" was not expanded by a shell: write the whole path, or $HOME/x`, "x~": "there is no database in x~",
+		"x\r2": `--data-dir: "x\r2" contains a control character`, "x\u200B": `--data-dir: "x\u200b" contains a control character`,
+		"~/x": `--data-dir: "~/x" was not expanded by a shell; use the full path or $HOME/x`, "x~": "there is no database in x~",
 	} {
 		var stderr strings.Builder
 		if code := Main(t.Context(), []string{"workmanager", "backup", "--data-dir", dir, "--out", "b"}, nil, io.Discard, &stderr); code == exitDone || !strings.Contains(stderr.String(), want) {
@@ -152,8 +152,8 @@ func TestPublicKey(t *testing.T) {
 		}
 	}
 	for given, want := range map[string]string{
-		"00": "is not 64 hexadecimal digits", "nofile": "neither 64 hexadecimal digits nor a file",
-		filepath.Join(dir, keys.CAFile): "holds no public key of Ed25519, but a CERTIFICATE",
+		"00": "want 64 hexadecimal digits", "nofile": "64 hexadecimal digits or a public key file",
+		filepath.Join(dir, keys.CAFile): "contains a CERTIFICATE, not an Ed25519 public key",
 	} {
 		if _, err := publicKey(given); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("publicKey(%q): %v, want %s", given, err, want)

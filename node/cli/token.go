@@ -15,7 +15,7 @@ import (
 
 func (p *program) tokenCommand() *cli.Command {
 	where := func() cli.Flag {
-		return &cli.StringFlag{Name: "keys", Usage: "`FOLDER` of 'workmanager init', or one node's folder in it"}
+		return &cli.StringFlag{Name: "keys", Usage: "the `DIR` created by 'workmanager init', or one node's subdirectory"}
 	}
 	return &cli.Command{
 		Name:  "token",
@@ -23,14 +23,14 @@ func (p *program) tokenCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name:  "create",
-				Usage: "create a token and print it, once",
-				Description: "The token is added to tokens.json of every node in the folder. A running node that uses\n" +
-					"the folder loads it within seconds; otherwise copy the file to the nodes.",
+				Usage: "create a token and print it; it cannot be shown again",
+				Description: "The token is added to tokens.json of every node in --keys. A running node that uses this\n" +
+					"directory loads it within seconds; otherwise copy the file to the nodes.",
 				Flags: []cli.Flag{
 					where(),
 					&cli.GenericFlag{Name: "role", Usage: "`ROLE`: " + strings.Join(keys.Roles, ", ") + "; a worker's token can only enrol workers", Value: &choice{keys.Client, keys.Roles}},
 					&cli.StringFlag{Name: "name", Usage: "`NAME` of the client, operator or worker"},
-					&cli.StringFlag{Name: "worker", Usage: "a worker's token enrols only `NAME`, or with a trailing '*' all names with that prefix", DefaultText: "any"},
+					&cli.StringFlag{Name: "worker", Usage: "restrict a worker token to the worker `NAME`; a trailing '*' matches any suffix", DefaultText: "any"},
 					&cli.DurationFlag{Name: "ttl", Usage: "expire after `DURATION`", DefaultText: "never"},
 					outputFlag(formatID, formatTable, formatJSON, formatJSONL),
 				},
@@ -44,7 +44,7 @@ func (p *program) tokenCommand() *cli.Command {
 			},
 			{
 				Name:      "revoke",
-				Usage:     "revoke tokens, and the credentials that workers got for them",
+				Usage:     "revoke tokens and the worker credentials issued for them",
 				ArgsUsage: "ID...",
 				Flags:     []cli.Flag{where(), listFlag()},
 				Action:    p.tokenRevoke,
@@ -57,14 +57,14 @@ func keysFolder(c *cli.Context) (string, error) {
 	if dir := c.String("keys"); dir != "" {
 		return dir, keysThere(dir)
 	}
-	return "", usagef("--keys FOLDER is missing: the one of 'workmanager init --out', or one node's folder in it")
+	return "", usagef("--keys DIR is required: the directory created by 'workmanager init', or one node's subdirectory")
 }
 
 // keysThere returns an error if the folder of keys does not exist.
 func keysThere(dir string) error {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return &failure{exit: exitFailed, code: "failed", err: fmt.Errorf("--keys %s: there is no such folder", dir),
-			hint: "'workmanager init --out FOLDER --node a=HOST --node b=HOST' makes the keys of a pair"}
+		return &failure{exit: exitFailed, code: "failed", err: fmt.Errorf("--keys %s: no such directory", dir),
+			hint: "'workmanager init --out DIR --node a=HOST --node b=HOST' creates the keys for a pair"}
 	}
 	return nil
 }
@@ -78,13 +78,13 @@ func (p *program) tokenCreate(c *cli.Context) error {
 		return err
 	}
 	if c.String("name") == "" {
-		return usagef("--name NAME is missing: the owner of the token")
+		return usagef("--name NAME is required: the owner of the token")
 	}
 	if c.IsSet("ttl") && c.Duration("ttl") == 0 {
-		return usagef("--ttl must be above 0; a token without it never expires")
+		return usagef("--ttl must be positive; omit it for a token that never expires")
 	}
 	if role := c.Generic("role").(*choice).value; c.String("worker") != "" && role != keys.Worker {
-		return usagef("--worker %s needs --role %s: a %s's token enrols no worker", c.String("worker"), keys.Worker, role)
+		return usagef("--worker %s needs --role %s: %s tokens cannot enrol workers", c.String("worker"), keys.Worker, role)
 	}
 	t, text, err := keys.CreateToken(dir, c.Generic("role").(*choice).value, c.String("name"), c.Duration("ttl"), time.Now(), keys.ForWorker(c.String("worker")))
 	if err != nil {
@@ -141,7 +141,7 @@ func (p *program) tokenList(c *cli.Context) error {
 		ends := "never"
 		if t.ExpiresAt != nil {
 			if ends = t.ExpiresAt.Local().Format(time.DateTime); time.Now().After(*t.ExpiresAt) {
-				ends = "ended"
+				ends = "expired"
 			}
 		}
 		name := t.Name
@@ -150,7 +150,7 @@ func (p *program) tokenList(c *cli.Context) error {
 		}
 		rows[i] = []any{t.ID, t.Role, name, t.CreatedAt.Local().Format(time.DateTime), ends}
 	}
-	return p.printTable([]string{"ID", "ROLE", "NAME", "CREATED", "ENDS"}, rows)
+	return p.printTable([]string{"ID", "ROLE", "NAME", "CREATED", "EXPIRES"}, rows)
 }
 
 func (p *program) tokenRevoke(c *cli.Context) error {
@@ -160,7 +160,7 @@ func (p *program) tokenRevoke(c *cli.Context) error {
 	}
 	ids := listed(c)
 	if len(ids) == 0 {
-		return usagef("the ID of a token is missing; 'workmanager token ls' lists them")
+		return usagef("revoke needs token IDs; 'workmanager token ls' lists them")
 	}
 	var errs []error
 	f, revoked := format(c), []string{}

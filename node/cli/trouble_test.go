@@ -59,7 +59,7 @@ func TestTrouble(t *testing.T) {
 		"a_login_between":   {"status --node " + basic.URL, "", exitAuth, []string{"nginx/1.22.1 answered 401", "hint: check that server"}},
 		"another_port":      {"status --node " + gossip.URL, "", exitUnreachable, []string{"EOF", "hint: check that a node is running there and that this is its --listen port"}},
 		"a_proxy_is_lost":   {"status --node " + strings.Replace(lost.URL, "127.0.0.1", "0.0.0.0", 1), "http_proxy=" + lost.URL, exitUnreachable, []string{"the proxy " + lost.URL + " of http_proxy answered 503 Service Unavailable instead of the node", "hint: set no_proxy=0.0.0.0"}},
-		"a_worker_ends":     {"worker --name w --cores 1 --cutoff-timeout 1ms --node " + secure.URL, "", exitUnreachable, []string{"the worker ends after 1ms: no node reachable: " + secure.URL, "unknown authority", "hint: pass --ca with the ca.crt"}},
+		"a_worker_ends":     {"worker --name w --cores 1 --cutoff-timeout 1ms --node " + secure.URL, "", exitUnreachable, []string{"giving up after 1ms: no node reachable: " + secure.URL, "unknown authority", "hint: pass --ca with the ca.crt"}},
 		"a_proxy_refuses":   {"status --node http://queue.example:5000", through, exitUnreachable, []string{"the proxy " + proxy.URL + " of http_proxy answered 403 Forbidden instead of the node", "hint: set no_proxy=queue.example"}},
 		"a_proxy_for_HTTPS": {"status --node https://queue.example:5000", strings.Replace(through, "http_proxy", "HTTPS_PROXY", 1), exitUnreachable, []string{"the proxy " + proxy.URL + " of HTTPS_PROXY: Forbidden", "hint: set no_proxy=queue.example"}},
 	} {

@@ -46,7 +46,7 @@ func usageOf(c *cli.Context, err error, _ bool) error {
 		f.err = fmt.Errorf("unknown flag %s", dashed(name))
 		name, _, _ = strings.Cut(name, "=")
 		if like := likelyFlag(c, name); like != "" {
-			f.hint = like + " Else: " + f.hint
+			f.hint = like + " See '" + f.hint + "'"
 		}
 		return f
 	}
@@ -112,7 +112,7 @@ func valueRefused(said string) string {
 			where = dashed(strings.TrimLeft(part("flag"), "-"))
 		}
 		if librarySays(why) {
-			why = fmt.Sprintf("%q is neither true nor false", part("value"))
+			why = fmt.Sprintf("invalid value %q; want true or false", part("value"))
 		}
 		return where + ": " + why
 	}
@@ -135,13 +135,13 @@ func dashed(name string) string {
 // unknownCommand is the error for words, of which the first is no command of the
 // group; an empty group is the program itself.
 func unknownCommand(group string, words []string, commands []*cli.Command) error {
-	f := &failure{exit: exitUsage, code: "usage", hint: "workmanager --help", err: fmt.Errorf("no command %q", words[0])}
+	f := &failure{exit: exitUsage, code: "usage", hint: "workmanager --help", err: fmt.Errorf("unknown command %q", words[0])}
 	if group != "" {
 		f.hint = "workmanager " + group + " --help"
-		f.err = fmt.Errorf("%s has no command %q", group, words[0])
+		f.err = fmt.Errorf("unknown %s command %q", group, words[0])
 	}
 	if like := likelyCommand(words, commands); like != "" {
-		f.hint = fmt.Sprintf("did you mean %s? Else: %s", like, f.hint)
+		f.hint = fmt.Sprintf("did you mean %s? See '%s'", like, f.hint)
 	}
 	return f
 }

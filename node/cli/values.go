@@ -68,11 +68,11 @@ func (v *whole) Set(s string) error {
 	n, like, ok := parseWhole(s)
 	switch {
 	case like != "":
-		return fmt.Errorf("%q is no whole number: write %s", s, like)
+		return fmt.Errorf("invalid integer %q; use %s", s, like)
 	case !ok && strings.HasPrefix(strings.TrimSpace(s), "-"):
-		return fmt.Errorf("%q is below 0", s)
+		return fmt.Errorf("%q is negative", s)
 	case !ok:
-		return fmt.Errorf("%q is no whole number such as 1000 or 1M", s)
+		return fmt.Errorf("invalid integer %q; examples: 1000, 1M", s)
 	case n > v.most:
 		return fmt.Errorf("%q is too large", s)
 	}
@@ -86,10 +86,10 @@ type count struct{ n uint64 }
 func (v *count) Set(s string) error {
 	n, like, ok := parseWhole(s)
 	if like != "" {
-		return fmt.Errorf("%q is no whole number: write %s", s, like)
+		return fmt.Errorf("invalid integer %q; use %s", s, like)
 	}
 	if !ok || jobs.CheckIterations(n) != nil {
-		return fmt.Errorf("%q is no whole number from 1 to %d (2^53)", s, uint64(jobs.MaxIterations))
+		return fmt.Errorf("%q is not an integer from 1 to %d (2^53)", s, uint64(jobs.MaxIterations))
 	}
 	v.n = n
 	return nil
@@ -144,20 +144,20 @@ func (v *fraction) Set(s string) error {
 	}
 	share, perr := strconv.ParseFloat(strings.TrimSpace(percent), 64)
 	if isPercent && perr == nil {
-		return fmt.Errorf("%q is no number: write %g", s, share/100)
+		return fmt.Errorf("invalid number %q; use %g", s, share/100)
 	}
 	if err != nil {
 		if like := likeForm(text, func(form string) error { return (&fraction{seconds: v.seconds}).Set(form) }); like != "" {
-			return fmt.Errorf("%q is no number: write %s", s, like)
+			return fmt.Errorf("invalid number %q; use %s", s, like)
 		}
 	}
 	switch {
 	case (err != nil || math.IsNaN(f) || math.IsInf(f, 0)) && v.seconds:
-		return fmt.Errorf("%q is no number of seconds such as 300, and no duration such as 5m", s)
+		return fmt.Errorf("invalid number of seconds %q; examples: 300, 5m", s)
 	case err != nil || math.IsNaN(f) || math.IsInf(f, 0):
-		return fmt.Errorf("%q is no number such as 0.5", s)
+		return fmt.Errorf("invalid number %q; example: 0.5", s)
 	case f < 0:
-		return fmt.Errorf("%q is below 0", s)
+		return fmt.Errorf("%q is negative", s)
 	}
 	v.f = f
 	return nil
@@ -192,7 +192,7 @@ func (v *every) Set(s string) error {
 	}
 	d, err := parseDuration(s)
 	if err != nil || d <= 0 {
-		return fmt.Errorf("%q is no interval such as 2s", s)
+		return fmt.Errorf("invalid interval %q; example: 2s", s)
 	}
 	v.on, v.interval = true, d
 	return nil
@@ -217,7 +217,7 @@ type choice struct {
 func (v *choice) Set(s string) error {
 	word := strings.ToLower(strings.TrimSpace(s))
 	if !slices.Contains(v.of, word) {
-		return fmt.Errorf("%q is none of %s", s, strings.Join(v.of, ", "))
+		return fmt.Errorf("invalid value %q; want one of %s", s, strings.Join(v.of, ", "))
 	}
 	v.value = word
 	return nil
@@ -340,9 +340,9 @@ func parseSize(s string) (int64, error) {
 		return 0, fmt.Errorf("%q is too large", s)
 	}
 	if like := likeForm(text, func(form string) error { _, err := parseSize(form); return err }); like != "" {
-		return 0, fmt.Errorf("%q is no size: write %s", s, like)
+		return 0, fmt.Errorf("invalid size %q; use %s", s, like)
 	}
-	return 0, fmt.Errorf("%q is no size such as 1000000 or 64MiB", s)
+	return 0, fmt.Errorf("invalid size %q; examples: 1000000, 64MiB", s)
 }
 
 var inDays = regexp.MustCompile(`^([0-9]+(?:\.[0-9]+)?)([dw])(.*)$`)
@@ -367,20 +367,20 @@ func parseDuration(s string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
 	if err != nil {
 		if like := likeForm(text, func(form string) error { _, err := parseDuration(form); return err }); like != "" {
-			return 0, fmt.Errorf("%q is no duration: write %s", s, like)
+			return 0, fmt.Errorf("invalid duration %q; use %s", s, like)
 		}
 		if forms := plainForms(text); forms != nil {
 			text = forms[0]
 		}
 		if _, rest, ok := leadingNumber(text); ok && rest == "" {
-			return 0, fmt.Errorf("%q has no unit: write %ss, %sm, %sh or %sd", s, text, text, text, text)
+			return 0, fmt.Errorf("%q has no unit; use %ss, %sm, %sh or %sd", s, text, text, text, text)
 		}
 	}
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("%q is no duration such as 500ms, 10m or 30d", s)
+		return 0, fmt.Errorf("invalid duration %q; examples: 500ms, 10m, 30d", s)
 	case d < 0:
-		return 0, fmt.Errorf("%q is below 0", s)
+		return 0, fmt.Errorf("%q is negative", s)
 	case d > math.MaxInt64-days:
 		return 0, fmt.Errorf("%q is too long", s)
 	}

@@ -22,20 +22,19 @@ import (
 func (p *program) verifyCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "verify",
-		Usage:     "recompute a value, or check a receipt; exit 8 if it is wrong",
+		Usage:     "recompute a value or check a receipt; exit 8 on a mismatch",
 		ArgsUsage: "FILE|- -n N --value HEX, or ID FILE|-, or --receipt FILE [[ID] FILE|-]",
-		Description: "With a job ID, iterations and value come from the node, and so do the checkpoints, if the\n" +
-			"job has any: the segments between them are recomputed in parallel, on all cores and\n" +
-			"lanes. Without checkpoints a chain is serial and takes as long as on one core.\n" +
-			"--sample recomputes only a few segments: it finds a broken machine, and one forged\n" +
-			"segment among m with a probability of K/m.\n\n" +
-			"A receipt is checked offline. Its signature proves who signed; with the data the\n" +
-			"value is recomputed as well. Without --key the key in the receipt itself is\n" +
-			"trusted: compare it with the node's, which 'workmanager status -o json' shows.",
+		Description: "With a job ID, the iterations, value and checkpoints are read from the node. The segments\n" +
+			"between checkpoints are recomputed in parallel on all cores; a chain without checkpoints\n" +
+			"can use only one core. --sample K recomputes only K segments. That detects a faulty\n" +
+			"machine, and one forged segment among m with probability K/m.\n\n" +
+			"A receipt is checked offline. The signature proves which key signed it; if the data is\n" +
+			"given, the value is recomputed too. Without --key, the key embedded in the receipt is\n" +
+			"trusted: compare it with the node's key in 'workmanager status -o json'.",
 		Flags: append([]cli.Flag{
 			iterationsFlag(),
-			&cli.StringFlag{Name: "value", Usage: "the value to compare with, 128 `HEX` digits"},
-			&cli.StringFlag{Name: "job", Usage: "the job's `ID`, the same as the argument"},
+			&cli.StringFlag{Name: "value", Usage: "the expected value, as 128 `HEX` digits"},
+			&cli.StringFlag{Name: "job", Usage: "the job `ID`, instead of the first argument"},
 			&cli.IntFlag{Name: "sample", Usage: "recompute only `K` random segments", DefaultText: "all"},
 			&cli.StringFlag{Name: "receipt", Usage: "check the receipt in `FILE`, - for stdin"},
 			&cli.StringFlag{Name: "key", Usage: "the public `KEY` that must have signed the receipt: 64 hexadecimal digits, or a file such as receipt.pub"},
@@ -112,8 +111,8 @@ func (p *program) verify(c *cli.Context) error {
 	v1 := jobs.Value(first.Value)
 	if cl.v1Known && v1 != cl.ladder[0].Value {
 		return &failure{exit: exitMismatch, code: "mismatch",
-			err:  fmt.Errorf("%s is not the data: its SHA-512 is %s, the job's v1 is %s", cl.file, v1, cl.ladder[0].Value),
-			hint: "is it the same file?"}
+			err:  fmt.Errorf("%s is not the job's data: its SHA-512 is %s, want %s", cl.file, v1, cl.ladder[0].Value),
+			hint: "check that this is the submitted file"}
 	}
 	cl.ladder[0].Value = v1
 	return p.recomputed(c, cl, out)
@@ -132,15 +131,15 @@ func (p *program) claimed(c *cli.Context) (*claim, error) {
 	case len(args) > 1:
 		return nil, usagef("verify needs FILE -n N --value HEX, or ID FILE; got %d arguments", c.NArg())
 	case len(args) == 0 && cl.id != "":
-		return nil, usagef("verify ID also needs the FILE: nodes store no data")
+		return nil, usagef("verify ID also needs the FILE, because nodes do not store the data")
 	case len(args) == 0 && !hasReceipt:
 		return nil, usagef("verify needs FILE -n N --value HEX, or ID FILE; got %d arguments", c.NArg())
 	case (cl.id != "" || hasReceipt) && (iterations != 0 || value != ""):
-		return nil, usagef("verify takes iterations and value from the node or the receipt, not from flags, if there is one")
+		return nil, usagef("--iterations and --value cannot be used with a job ID or a receipt")
 	case c.String("key") != "" && !hasReceipt:
 		return nil, usagef("--key needs --receipt")
 	case c.IsSet("sample") && (spot < 1 || cl.id == ""):
-		return nil, usagef("--sample K needs a job ID, whose checkpoints make the segments, and K of at least 1")
+		return nil, usagef("--sample K needs a job ID, and K must be at least 1")
 	}
 	if len(args) == 1 {
 		cl.file = args[0]
@@ -167,7 +166,7 @@ func (p *program) claimed(c *cli.Context) (*claim, error) {
 			return nil, err
 		}
 		if value == "" {
-			return nil, usagef("--value HEX is missing: the value to compare with")
+			return nil, usagef("--value HEX is required: the expected value")
 		}
 		v, err := jobs.ParseValue(value)
 		if err != nil {
@@ -227,11 +226,11 @@ func (p *program) claimedJob(c *cli.Context, cl *claim) error {
 	if r := cl.receipt; r != nil {
 		switch kept := ladder[1 : len(ladder)-1]; {
 		case r.Job != id:
-			return wrong("the receipt is of job %s", r.Job)
+			return wrong("the receipt is for job %s", r.Job)
 		case r.V1 != ladder[0].Value || r.Iterations != v.Iterations || r.Value != v.Result:
-			return wrong("the receipt states other work or another value than the node")
+			return wrong("the receipt and the node differ in data, iterations or value")
 		case r.Checkpoints != len(kept) || r.Digest != receipt.Digest(kept):
-			return wrong("the node's checkpoints are not those that the receipt was made over")
+			return wrong("the node's checkpoints do not match the receipt")
 		}
 	}
 	cl.ladder, cl.v1Known = ladder, true
@@ -269,7 +268,7 @@ func checkReceipt(given string, r *receipt.Signed) (*checkedReceipt, error) {
 		}
 	}
 	if err := r.Check(); err != nil {
-		return nil, &failure{exit: exitMismatch, code: "signature", err: fmt.Errorf("the receipt of job %s: %w", r.Job, err), hint: "was it changed?"}
+		return nil, &failure{exit: exitMismatch, code: "signature", err: fmt.Errorf("the receipt of job %s: %w", r.Job, err), hint: "the receipt may have been modified"}
 	}
 	return found, nil
 }
@@ -358,25 +357,25 @@ func (p *program) printVerified(c *cli.Context, out verified, took time.Duration
 	if r := out.Receipt; r != nil {
 		trusted := "the key given with --key"
 		if r.Trusted == "embedded" {
-			trusted = "the key in the receipt itself: is it the node's?"
+			trusted = "the key embedded in the receipt; check that it is the node's key"
 		}
 		if _, err := fmt.Fprintf(p.stdout, "ok: signed by node %s with %s, %s\n", r.Node, r.PublicKey, trusted); err != nil {
 			return err
 		}
 	}
 	if out.File == "" {
-		_, err := fmt.Fprintf(p.stdout, "not recomputed: give the data to check the value of %s iterations too\n", jobs.Commas(int64(out.Iterations)))
+		_, err := fmt.Fprintf(p.stdout, "not recomputed: pass the data FILE to verify the %s iterations too\n", jobs.Commas(int64(out.Iterations)))
 		return err
 	}
-	what, how := "the value is right", ""
+	what, how := "the value is correct", ""
 	if out.Checked < out.Segments {
-		what = fmt.Sprintf("%d of %d segments are right, the others were not checked", out.Checked, out.Segments)
+		what = fmt.Sprintf("%d of %d segments are correct; the others were not checked", out.Checked, out.Segments)
 	} else if out.Segments > 1 {
 		how = fmt.Sprintf(" in %d segments", out.Segments)
 	}
 	speed := ""
 	if out.Speedup > 0 {
-		speed = fmt.Sprintf(", %.1f times one chain", out.Speedup)
+		speed = fmt.Sprintf(", %.1f times the serial rate", out.Speedup)
 	}
 	_, err := fmt.Fprintf(p.stdout, "ok: %s (%s iterations%s in %s, %s it/s%s)\n", what, jobs.Commas(int64(out.work)), how, roughly(took), number(out.Rate), speed)
 	return err
@@ -385,7 +384,7 @@ func (p *program) printVerified(c *cli.Context, out verified, took time.Duration
 func mismatch(what string, computed, claimed jobs.Value) error {
 	return &failure{exit: exitMismatch, code: "mismatch",
 		err:  fmt.Errorf("%s: the value is wrong: computed %s, claimed %s", what, computed, claimed),
-		hint: "is it the same file, and the same number of iterations?"}
+		hint: "check that the file and the number of iterations are the same"}
 }
 
 // noValue is the error for a job that has no value, or none yet.

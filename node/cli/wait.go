@@ -43,7 +43,7 @@ func (a *patience) again(ctx context.Context, err error) bool {
 	waits := ctx.Err() == nil && a.met && isAway(err)
 	if waits && a.away.IsZero() {
 		a.away = time.Now()
-		a.p.say("no node answers, trying again: %v", err)
+		a.p.say("request failed, retrying: %v", err)
 	}
 	waits = waits && time.Since(a.away) <= awayPatience
 	a.mu.Unlock()
@@ -158,8 +158,8 @@ func (p *program) awaitAll(ctx context.Context, cl *client.Client, ids []jobs.ID
 	return nil
 }
 
-// anew is the hint for a job that cannot be retried.
-const anew = "submit the file again to have it computed, with another --key if it had one"
+// resubmitHint is the hint for a job that cannot be retried.
+const resubmitHint = "submit the file again; if you used --key, choose a new key"
 
 // jobFailure is the error for those of the jobs that ended without a value, nil if
 // there is none. The first is named.
@@ -176,14 +176,14 @@ func jobFailure(all []jobs.View) error {
 	f := &failure{exit: exitJobFailed, code: "job_failed"}
 	switch v := bad[0]; {
 	case v.Purged:
-		f.code, f.err, f.hint = "job_purged", fmt.Errorf("job %s was purged: its value is erased", v.ID), anew
+		f.code, f.err, f.hint = "job_purged", fmt.Errorf("job %s was purged: its value is erased", v.ID), resubmitHint
 	case v.Rank == jobs.Cancelled:
-		f.code, f.err, f.hint = "job_cancelled", fmt.Errorf("job %s was cancelled", v.ID), anew
+		f.code, f.err, f.hint = "job_cancelled", fmt.Errorf("job %s was cancelled", v.ID), resubmitHint
 	default:
-		f.err, f.hint = fmt.Errorf("job %s failed: %s", v.ID, v.Err), fmt.Sprintf("'workmanager job retry %s' tries it again", v.ID)
+		f.err, f.hint = fmt.Errorf("job %s failed: %s", v.ID, v.Err), fmt.Sprintf("retry it with 'workmanager job retry %s'", v.ID)
 	}
 	if len(bad) > 1 {
-		f.err = fmt.Errorf("%w; %d of %d jobs have no value", f.err, len(bad), len(all))
+		f.err = fmt.Errorf("%w; %d of %d jobs have no result", f.err, len(bad), len(all))
 	}
 	return f
 }

@@ -45,29 +45,30 @@ const (
 func (p *program) workerCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "worker",
-		Usage: "compute jobs of a node or a pair on this machine",
-		Description: "Name both nodes of a pair, or one: the worker learns from it where the other is.\n" +
-			"SIGTERM, Ctrl-C and a closed terminal hand back its jobs, with their progress, within\n" +
-			"2 s; a second signal ends it at once. Up to 16384 values that no node has accepted yet\n" +
-			"are kept in memory; beyond that the worker leases no more jobs.\n\n" +
-			"It computes chains of hashes, unless --programs asks for the jobs of 'workmanager run',\n" +
-			"or --kind for those of a kind. --registered adds the programs of 'workmanager program':\n\n" +
+		Usage: "run a worker that leases jobs from a node or a pair",
+		Description: "Give one node of a pair or both; the worker discovers the peer. On SIGTERM, Ctrl-C or a\n" +
+			"closed terminal, the worker releases its jobs with their progress within 2 s. A second\n" +
+			"signal exits immediately. Up to 16384 unreported values are buffered in memory; beyond\n" +
+			"that the worker stops leasing jobs.\n\n" +
+			"By default the worker computes hash jobs. With --programs it runs the jobs of 'workmanager\n" +
+			"run' instead, and with --kind only the named kinds. With --registered it runs hash jobs\n" +
+			"and the programs registered with 'workmanager program add'.\n\n" +
 			"  workmanager worker --programs --node https://10.0.0.1:5000 --ca ca.crt --token @FILE\n" +
 			"  workmanager worker --kind mp3='ffmpeg -i - -f mp3 -'",
 		Flags: []cli.Flag{
 			nodeFlag(),
-			&cli.StringFlag{Name: "name", Usage: "`NAME` of the worker; several workers may have the same", DefaultText: "the host's name"},
-			&cli.BoolFlag{Name: "ec2", Usage: "run as an instance of the fleet: the instance ID is the name, and the nodes authenticate it by its AWS identity", DisableDefaultText: true},
+			&cli.StringFlag{Name: "name", Usage: "`NAME` of the worker; it need not be unique", DefaultText: "the hostname"},
+			&cli.BoolFlag{Name: "ec2", Usage: "run as a fleet instance, named by its instance ID and authenticated by its AWS identity", DisableDefaultText: true},
 			kindFlag(),
-			&cli.BoolFlag{Name: "programs", Usage: "do your own jobs of any kind, by the programs that they name, which came along or are on this machine; only where tokens are required", DisableDefaultText: true},
-			&cli.BoolFlag{Name: "registered", Usage: "run registered programs for all clients, each in a sandbox, beside chains; needs a worker's token; on with --ec2", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "programs", Usage: "run your own program jobs, whatever their kind, with uploaded or locally installed programs; the node must require tokens", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "registered", Usage: "also run registered programs for all clients, each in a sandbox; needs a worker token; implied by --ec2", DisableDefaultText: true},
 			&cli.IntFlag{Name: "cores", Usage: "compute on `N` cores", DefaultText: "one per CPU"},
 			&cli.IntFlag{Name: "lanes", Usage: "compute `N` chains at once on each core", DefaultText: "chosen by the hash kernel"},
-			&cli.DurationFlag{Name: "idle-timeout", Usage: "exit after `DURATION` without a job; 0 is never", DefaultText: "never"},
-			&cli.DurationFlag{Name: "cutoff-timeout", Usage: "exit after `DURATION` without an answer of any node (exit code 5) or with rejections only (4); 0 is never", Value: 10 * time.Minute},
-			&cli.BoolFlag{Name: "spot-notice", Usage: "hand back jobs before AWS reclaims this Spot instance; on by default on Amazon EC2", DisableDefaultText: true},
-			&cli.GenericFlag{Name: "log-format", Usage: "`FORMAT`: auto, text, json; auto is text on a terminal", Value: &choice{"auto", []string{"auto", "text", "json"}}, Category: groupLog},
-			&cli.GenericFlag{Name: "log-level", Usage: "`LEVEL`: debug, info, warn, error", Value: &choice{"info", []string{"debug", "info", "warn", "error"}}, Category: groupLog},
+			&cli.DurationFlag{Name: "idle-timeout", Usage: "exit after `DURATION` without a job; 0 disables the timeout", DefaultText: "none"},
+			&cli.DurationFlag{Name: "cutoff-timeout", Usage: "exit after `DURATION` in which no node responds (exit code 5) or all reject the worker (4); 0 disables the timeout", Value: 10 * time.Minute},
+			&cli.BoolFlag{Name: "spot-notice", Usage: "release jobs before AWS reclaims this Spot instance; enabled by default on EC2", DisableDefaultText: true},
+			logFormatFlag(),
+			logLevelFlag(),
 			reportFlag(),
 		},
 		Action: p.worker,
@@ -103,14 +104,14 @@ func (p *program) worker(c *cli.Context) error {
 	}
 	programs := c.Bool("registered") || c.Bool("ec2")
 	if programs && cl.Token == "" && cl.Instance == nil {
-		return usagef("--registered needs --token, a worker's, and nodes with --keys: on others anybody could choose what runs here")
+		return usagef("--registered needs a worker token (--token) and nodes with --keys; otherwise any caller could run code on this machine")
 	}
 	if cfg.Cores == 0 {
 		cfg.Cores = worker.CPUs()
 	}
 	// A thread that computes holds its place for a chunk: others have their own.
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + talkThreads)
-	log.Info("worker runs", "worker", cfg.Name, "instance", cfg.Instance, "cores", cfg.Cores, "nodes", strings.Join(cl.URLs, " "))
+	log.Info("worker started", "worker", cfg.Name, "instance", cfg.Instance, "cores", cfg.Cores, "nodes", strings.Join(cl.URLs, " "))
 	if f := format(c); f != formatTable {
 		if err := p.printJSON(f, workerStarted{cfg.Name, cfg.Instance, cfg.Cores, cl.URLs, cfg.Version, os.Getpid()}); err != nil {
 			return err
@@ -155,7 +156,7 @@ func (p *program) worker(c *cli.Context) error {
 		if _, refused := cl.Enrol(ctx); refused != nil {
 			return err
 		}
-		log.Info("the token is a worker's, which has no jobs of its own: going on as with --registered")
+		log.Info("a worker token owns no jobs; continuing as with --registered")
 	}
 	chains := func(cfg worker.Config) error { return p.compute(ctx, cfg, src) }
 	if programs {
@@ -197,11 +198,11 @@ func watchTermination(ctx context.Context, log *slog.Logger, n notices, asked bo
 	i, err := n.Wait(ctx)
 	if err != nil {
 		if ctx.Err() == nil { // else the worker ends
-			log.Warn("no Spot notice will be seen", "err", err)
+			log.Warn("cannot watch for Spot notices", "err", err)
 		}
 		return
 	}
-	log.Info("Spot notice: the worker ends", "action", i.Action, "at", i.Time)
+	log.Info("Spot notice received; stopping", "action", i.Action, "at", i.Time)
 	drain(i.Time)
 }
 
@@ -212,7 +213,7 @@ func (p *program) compute(ctx context.Context, cfg worker.Config, src *refusable
 		if refusal := src.refusal(); refusal != nil {
 			return refusal
 		}
-		return fmt.Errorf("the worker ends after %s: %w", cfg.CutoffTimeout, cmp.Or(src.unreachable(), client.ErrUnreachable))
+		return fmt.Errorf("giving up after %s: %w", cfg.CutoffTimeout, cmp.Or(src.unreachable(), client.ErrUnreachable))
 	}
 	return err
 }

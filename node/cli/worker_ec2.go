@@ -32,7 +32,7 @@ const (
 // worker's name, and the nodes authenticate the instance.
 func onInstance(c *cli.Context, log *slog.Logger, cfg *worker.Config, cl *client.Client) error {
 	if cl.Token != "" || c.IsSet("name") {
-		return usagef("--ec2 excludes --name and --token: the nodes authenticate the instance itself")
+		return usagef("--ec2 cannot be used with --name or --token: the nodes authenticate the instance itself")
 	}
 	ctx, cancel := context.WithTimeout(c.Context, identityTimeout)
 	defer cancel()
@@ -44,7 +44,7 @@ func onInstance(c *cli.Context, log *slog.Logger, cfg *worker.Config, cl *client
 	if slot >= 0 {
 		cl.Instance.Slot = &slot
 	}
-	log.Info("this is an instance", "instance", id, "slot", slot)
+	log.Info("running on an EC2 instance", "instance", id, "slot", slot)
 	return nil
 }
 

@@ -20,13 +20,13 @@ type kindCommands struct{ list []agent.Kind }
 func (v *kindCommands) Set(s string) error {
 	kind, line, found := strings.Cut(s, "=")
 	if err := jobs.CheckKind("flag", kind); err != nil {
-		return fmt.Errorf("%q has no kind before the '=': %w", jobs.Clip(s), err)
+		return fmt.Errorf("invalid kind in %q: %w", jobs.Clip(s), err)
 	}
 	if strings.TrimSpace(line) == "" && found {
-		return fmt.Errorf("%q has no command: write %s='COMMAND', which gets the input on its standard input, or %s alone for the program of that name", jobs.Clip(s), kind, kind)
+		return fmt.Errorf("%q has no command; use %s='COMMAND', which reads the input from stdin, or just %s to run the program of that name", jobs.Clip(s), kind, kind)
 	}
 	if slices.ContainsFunc(v.list, func(k agent.Kind) bool { return k.Name == kind }) {
-		return fmt.Errorf("%s was given before", kind)
+		return fmt.Errorf("duplicate kind %s", kind)
 	}
 	v.list = append(v.list, agent.Kind{Name: kind, Command: line})
 	return nil
@@ -44,24 +44,24 @@ func (v *kindCommands) String() string {
 }
 
 func kindFlag() cli.Flag {
-	return &cli.GenericFlag{Name: "kind", Value: &kindCommands{}, DefaultText: "chains of hashes",
-		Usage: "do jobs of a kind, and no chains: `NAME=COMMAND` runs the command by the shell, with the input on its standard input; its output is the job's; NAME alone runs the program of that name with the arguments of your own jobs, where tokens are required; may be given more than once"}
+	return &cli.GenericFlag{Name: "kind", Value: &kindCommands{}, DefaultText: "hash jobs",
+		Usage: "run program jobs instead of hash jobs: `NAME=COMMAND` runs COMMAND in a shell for each NAME job, from stdin to stdout; NAME alone runs that program with the arguments of your own jobs, if the node requires tokens; may be repeated"}
 }
 
 // workedKinds returns what --kind and --programs ask for, nothing for chains of hashes.
 func workedKinds(c *cli.Context) ([]agent.Kind, error) {
 	kinds := c.Generic("kind").(*kindCommands).list
 	if c.Bool("registered") && (len(kinds) > 0 || c.Bool("programs")) {
-		return nil, usagef("--registered does chains and all registered programs: leave out --kind and --programs, or start another worker for them")
+		return nil, usagef("--registered cannot be used with --kind or --programs; start a separate worker for those jobs")
 	}
 	if c.Bool("programs") {
 		if len(kinds) > 0 {
-			return nil, usagef("--programs does jobs of any kind: leave out --kind, or start another worker for it")
+			return nil, usagef("--programs cannot be used with --kind: it already runs every kind")
 		}
 		kinds = []agent.Kind{{}}
 	}
 	if c.Bool("ec2") && len(kinds) > 0 {
-		return nil, usagef("with --ec2 a worker runs registered programs only, since others could act as its instance: leave out --kind and --programs")
+		return nil, usagef("--ec2 cannot be used with --kind or --programs: an instance runs registered programs only, since other programs could impersonate it")
 	}
 	return kinds, nil
 }
@@ -76,8 +76,8 @@ func requireTokens(ctx context.Context, cl *client.Client) error {
 		_, err := stranger.Status(ctx)
 		stranger.Close()
 		if err == nil {
-			return &failure{exit: exitUsage, code: "usage", hint: "start it with --keys, or fix the whole command here: --kind NAME='COMMAND'",
-				err: fmt.Errorf("node %s requires no tokens, so anybody who reaches it could choose what this worker runs", url)}
+			return &failure{exit: exitUsage, code: "usage", hint: "start the node with --keys, or give the worker a fixed command: --kind NAME='COMMAND'",
+				err: fmt.Errorf("node %s requires no tokens, so any caller could choose what this worker runs", url)}
 		}
 		if jobs.CodeOf(err) == jobs.CodeAuth {
 			refusal = err

@@ -137,7 +137,7 @@ func TestBrowse_failures(t *testing.T) {
 	o.works(alice, "conv", "w2", fmt.Errorf("exit 1: no space left%s", odd))
 	o.tallied("ep", jobs.Totals{Completed: 2, Failed: 2}, 8)
 
-	said := o.says("alice@b", 0, "the files\n", "job", "ls", "--by", "error")
+	said := o.says("alice@b", 0, "bad input\n", "job", "ls", "--by", "error")
 	said += o.says("alice@b", 0, "w2\n", "job", "ls", "--by", "error", "--error", "SPACE")
 	said += o.says(alice, 0, "the input looks like HTML; same error on 2 workers: a retry will not help", "job", "get", "page.jpg")
 	said += o.says("alice@b", 0, "out.png", "job", "get", "good.jpg")

@@ -142,7 +142,7 @@ serve() {
 	(eval "exec $*") >"log.$n" 2>&1 &
 	pids="$pids $!"
 	for _ in $(seq 1800); do
-		grep -qE 'node runs|worker runs' "log.$n" && return 0
+		grep -qE 'node runs|worker started' "log.$n" && return 0
 		kill -0 "$!" 2>/dev/null || break
 		sleep 0.05
 	done

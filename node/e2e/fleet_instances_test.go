@@ -181,7 +181,7 @@ func TestFleetEC2_to_the_end(t *testing.T) {
 		if !strings.HasPrefix(calls, "systemd-run --quiet --unit=workmanager-limit --on-active=10m systemctl poweroff\n") {
 			t.Errorf("%s does not begin with its end:\n%s", x.id, calls)
 		}
-		if strings.Contains(log, "worker runs") && !strings.Contains(log, "served a binary with the wrong SHA-256") {
+		if strings.Contains(log, "worker started") && !strings.Contains(log, "served a binary with the wrong SHA-256") {
 			t.Errorf("%s took the binary of the node that has another one:\n%s", x.id, tail(log, 2000))
 		}
 		for _, secret := range []string{p.made.Tokens["worker"], p.made.Tokens["client"], "wmc_"} {

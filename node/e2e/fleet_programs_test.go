@@ -92,7 +92,7 @@ func TestFleet_programs(t *testing.T) {
 		t.Errorf("a client's status names a kind: %s", st)
 	}
 	p.tells("client", "unserved_since", "status", "-o", "json")
-	t.Log(p.tells("operator", "launches nothing for 1 job of kind shout", "fleet", "explain", "-o", "table", "--limit", "1"))
+	t.Log(p.tells("operator", "cannot run 1 shout job", "fleet", "explain", "-o", "table", "--limit", "1"))
 	p.tells("operator", "", "fleet", "resume")
 	done()
 	p.tells("operator", "", "program", "rm", "shout")

@@ -43,7 +43,7 @@ func TestWorker_refusedOutputs(t *testing.T) {
 		}
 		return ""
 	})
-	if p := command(t, "status", "--check", "--node", n.url("")); p.code != 1 || !strings.Contains(p.out.String(), "no room for the output of 1 job") {
+	if p := command(t, "status", "--check", "--node", n.url("")); p.code != 1 || !strings.Contains(p.out.String(), "no space for the output of 1 job") {
 		t.Errorf("status --check: exit code %d: %s", p.code, p.out.String())
 	}
 	n.must(http.StatusOK, "DELETE", "/v1/jobs/"+first+"/output", nil)
