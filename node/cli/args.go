@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// kind is the form of a flag on the command line.
+// kind describes whether a flag takes a value.
 type kind int
 
 const (
@@ -85,7 +85,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 			return nil, err
 		}
 		hasTail = arg == "--" && i+1 < len(args)
-		if arg == "--" && inner().name == runName { // its files end here, and a command begins
+		if arg == "--" && inner().name == runName { // separates the input files from the command
 			rest = append(append([]string{"--"}, rest...), args[i:]...)
 			break
 		}
@@ -99,7 +99,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 		if arg == "-" || !strings.HasPrefix(arg, "-") {
 			c, below := find(inner().commands, arg), (*cli.Command)(nil)
 			if c == nil && len(path) == 1 {
-				c, below = named(app.Commands, arg)
+				c, below = findTopLevel(app.Commands, arg)
 			}
 			if c == nil || len(rest) > 0 {
 				rest = append(rest, arg)
@@ -236,7 +236,7 @@ func (l *level) refuseInfoFlag(flag string, isVersion bool) error {
 	return &failure{exit: exitUsage, code: "usage", err: fmt.Errorf("%s would only print the %s, and %s would do nothing", flag, prints, l.name), hint: hint}
 }
 
-// longDashes are taken for hyphens by people, and for a file's name by programs.
+// longDashes are the characters that word processors substitute for hyphens.
 const longDashes = "\u2013\u2014\u2212"
 
 // completing reports whether a shell asks for completions.
@@ -244,8 +244,8 @@ func completing(args []string) bool {
 	return len(args) > 0 && args[len(args)-1] == "--generate-bash-completion"
 }
 
-// arrangeCompletion is arrange for a line that a shell completes. The library would
-// run the command where there is a "--", so none is left in it.
+// arrangeCompletion is arrange for a shell's completion request. It rejects a line with "--",
+// for which urfave/cli would run the command.
 func arrangeCompletion(app *cli.App, args []string) ([]string, error) {
 	line, ask := args[:len(args)-1], args[len(args)-1]
 	if last := line[len(line)-1]; len(line) > 1 && strings.HasPrefix(last, "-") {

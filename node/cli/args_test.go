@@ -145,7 +145,7 @@ func TestFlags(t *testing.T) {
 				want = "WORKMANAGER_INIT_NODE" // WORKMANAGER_NODE has URLs
 			}
 			twins := []string{want}
-			if choosesJobs(f) || name == runName && !slices.Contains([]string{"node", "token", "ca"}, long) {
+			if isFilterFlag(f) || name == runName && !slices.Contains([]string{"node", "token", "ca"}, long) {
 				twins = nil // a setting for nodes is none for a run
 			}
 			if got := f.(cli.DocGenerationFlag).GetEnvVars(); !slices.Equal(got, twins) {

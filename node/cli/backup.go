@@ -69,7 +69,7 @@ type kept struct {
 	Results int64     `json:"results"`
 	Bytes   int64     `json:"bytes"`
 	SHA256  string    `json:"sha256"`
-	// Inputs and outputs that are files: those in the backup, and those that it lacks.
+	// The number and size of the blobs in the backup, and the number of missing blobs.
 	Contents     int64 `json:"contents"`
 	ContentBytes int64 `json:"content_bytes"`
 	Lacking      int64 `json:"lacking"`

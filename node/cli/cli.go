@@ -41,14 +41,13 @@ type program struct {
 //	8    verification mismatch
 //	130  interrupted
 //
-// It returns when the command is done, ctx is or SIGHUP comes, and starts nothing
-// that outlives it.
+// Main returns when the command finishes, ctx is done or SIGHUP arrives. No goroutine outlives it.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	command.Supervise() // if this process is the supervisor of a worker's programs
 	p := &program{stdin: stdin, stdout: stdout, stderr: withoutSIGPIPE(stderr), hangup: newHangup()}
 	ctx, done := p.hangup.watch(ctx)
 	defer done()
-	tidyEnvironment()
+	normalizeEnvironment()
 	app := p.app()
 	if unknown := unknownTwins(os.Environ(), app.Commands); len(unknown) > 0 && !wantsJSON(args) && !completing(args) {
 		p.say("%s; see 'workmanager help environment'", unknownSaid(unknown))
@@ -138,12 +137,12 @@ func finish(commands []*cli.Command) {
 			c.Flags = append(c.Flags, credentialFlags()...)
 		}
 		for i := range c.Flags {
-			c.Flags[i] = ours(c.Flags[i])
-			if choosesJobs(c.Flags[i]) {
+			c.Flags[i] = withStrictValue(c.Flags[i])
+			if isFilterFlag(c.Flags[i]) {
 				continue
 			}
 			if c.Name != runName || slices.Contains([]string{"node", "token", "ca"}, c.Flags[i].Names()[0]) {
-				setTwin(c.Flags[i]) // else a setting for a node would be one of a run
+				setTwin(c.Flags[i]) // a variable meant for a node must not affect run
 			}
 		}
 		if len(c.Subcommands) > 0 {

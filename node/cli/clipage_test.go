@@ -41,7 +41,7 @@ func cliPage() string {
 	b.WriteString("\nCommands that call a node also take these flags:\n" + flagTableHead)
 	common := map[string]bool{}
 	for _, f := range append([]cli.Flag{nodeFlag()}, credentialFlags()...) {
-		row := flagRow(ours(f))
+		row := flagRow(withStrictValue(f))
 		common[row] = true
 		b.WriteString(row)
 	}

@@ -18,11 +18,11 @@ const (
 	completeJobs    = 30
 )
 
-// completeCommands offers the commands, and those of 'job', which work without that word.
+// completeCommands lists the top-level commands, including the subcommands of 'job'.
 func completeCommands(c *cli.Context) {
 	cli.DefaultAppComplete(c)
 	if args := os.Args; len(args) > 2 && strings.HasPrefix(args[len(args)-2], "-") {
-		return // that was about flags
+		return // a flag is being completed
 	}
 	for _, sub := range find(c.App.Commands, "job").Subcommands {
 		fmt.Fprintln(c.App.Writer, strings.Join(sub.Names(), "\n"))

@@ -57,7 +57,7 @@ func completionScript(app *cli.App, shell string) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("generate the fish completion script: %w", err)
 		}
-		for _, sub := range find(app.Commands, "job").Subcommands { // they may stand alone
+		for _, sub := range find(app.Commands, "job").Subcommands { // also available at the top level
 			text += fmt.Sprintf("\ncomplete -r -c workmanager -n '__fish_workmanager_no_subcommand' -a '%s' -d '%s'", strings.Join(sub.Names(), " "), strings.ReplaceAll(sub.Usage, "'", `\'`))
 		}
 		return text + "\n" + fishIDs, nil

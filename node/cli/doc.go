@@ -1,8 +1,7 @@
-// Package cli is the command line. Each command is one file: flags become a
-// Config or one call of the client, and the answer is printed.
+// Package cli implements the workmanager command. Each subcommand turns its flags into a
+// Config or a client request, and prints the result.
 //
-// It promises that stdout holds only the answer, that JSON output only ever gains
-// fields, that flags may precede or follow the arguments, that every flag can be set
-// in the environment as WORKMANAGER_ and its name, and that the exit code gives the
-// kind of error (see [Main]).
+// Stdout holds only the result, and JSON output only ever gains fields. Flags may precede or
+// follow the arguments, and can be set in WORKMANAGER_ environment variables. The exit code
+// identifies the class of error (see [Main]).
 package cli

@@ -60,7 +60,7 @@ func (p *program) doctor(c *cli.Context) error {
 	if unknown := unknownTwins(os.Environ(), c.App.Commands); len(unknown) > 0 {
 		cfg.EnvProblem = unknownSaid(unknown)
 	}
-	if namesOwnNode(c) {
+	if isPrivateNodeSelected(c) {
 		cfg.Private = p.client(c)
 		defer cfg.Private.Close()
 	}

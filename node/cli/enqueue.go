@@ -93,13 +93,13 @@ func (p *program) enqueue(c *cli.Context) error {
 	}
 	wait := c.Bool("wait") || c.Bool("verify")
 	if wait {
-		defer p.computeForOwnNode(c)()
-	} else if namesOwnNode(c) && format(c) != formatJSON && format(c) != formatJSONL {
-		p.say("the private node has no worker; run 'workmanager worker --node %s' to compute the jobs", ownAddress)
+		defer p.startPrivateWorker(c)()
+	} else if isPrivateNodeSelected(c) && format(c) != formatJSON && format(c) != formatJSONL {
+		p.say("the private node has no worker; run 'workmanager worker --node %s' to compute the jobs", privateAddress)
 	}
 	f := format(c)
 	var views []jobs.View
-	end := outlivingReader()
+	end := catchSIGPIPE()
 	made, err := p.submitAll(ctx, c, cl, in, iterations, o, func(i int, v jobs.View) error {
 		views = append(views, v)
 		switch {
@@ -115,7 +115,7 @@ func (p *program) enqueue(c *cli.Context) error {
 		return nil
 	})
 	end()
-	if err != nil && made > 0 { // else all there is to say is why
+	if err != nil && made > 0 { // with no job submitted, there is nothing to resume
 		broken := classify(c.Context, err)
 		broken.hint = fmt.Sprintf("%d of %s submitted. Repeat the command with --key %s to submit the rest without duplicates", made, jobs.Plural(len(in), "file"), o.Key)
 		err = broken
@@ -132,14 +132,14 @@ func (p *program) enqueue(c *cli.Context) error {
 			err = perr
 		}
 	}
-	if err == nil { // without --wait too: a key may name a job that has ended
+	if err == nil { // even without --wait: a key may name a finished job
 		err = jobFailure(views)
 	}
 	return err
 }
 
-// fileKeys returns the key of each file of a run: that of the run for one alone, else
-// one made of it and the file's name, and how often that came before.
+// fileKeys returns the idempotency key of each file. A single file uses the invocation's key;
+// otherwise each key is derived from that key, the file name and its number of earlier repeats.
 func fileKeys(run string, in []hashInput) []string {
 	if len(in) == 1 {
 		return []string{run}
@@ -152,8 +152,8 @@ func fileKeys(run string, in []hashInput) []string {
 	return keys
 }
 
-// fileKey has the time of a run whose key has one, as our own have: so the jobs lie
-// together on the node's disk.
+// fileKey derives one file's key. If the invocation's key is a UUIDv7, as generated keys are, its
+// timestamp is kept so that the jobs are adjacent in the node's database.
 func fileKey(run, name string, nth int) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %q %q", nth, name, run))
 	id := jobs.ID(sum[:16])
@@ -166,9 +166,8 @@ func fileKey(run, name string, nth int) string {
 	return id.String()
 }
 
-// submitAll submits all inputs, some at a time, and gives each job to done in
-// their order. It stops at the first error, but outlives nodes that go away, and
-// returns how many were taken.
+// submitAll submits the inputs concurrently and passes each job to done in input order. It waits
+// for restarting nodes, stops at any other error, and returns the number of accepted jobs.
 func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, iterations uint64, o client.EnqueueOptions, done func(i int, v jobs.View) error) (made int64, err error) {
 	m, stopMeter := p.meter(c, "files", len(in))
 	defer stopMeter()
@@ -183,7 +182,7 @@ func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Clie
 		slots[i] = make(chan submitted, 1)
 	}
 	next, keys := make(chan int), fileKeys(o.Key, in)
-	away := &patience{p: p}
+	retry := &reconnector{p: p}
 	var taken atomic.Int64
 	defer func() { made = taken.Load() }()
 	var all sync.WaitGroup
@@ -195,7 +194,7 @@ func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Clie
 				o := o
 				o.Key = keys[i]
 				id, d, err := cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
-				for away.again(ctx, err) {
+				for retry.shouldRetry(ctx, err) {
 					id, d, err = cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
 				}
 				t.Finish()
@@ -208,7 +207,7 @@ func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Clie
 				v := jobs.View{Job: jobs.Job{ID: id}}
 				if err == nil && (format(c) != formatID || c.IsSet("key")) {
 					v, err = cl.Job(ctx, id, 0)
-					for away.again(ctx, err) {
+					for retry.shouldRetry(ctx, err) {
 						v, err = cl.Job(ctx, id, 0)
 					}
 				}

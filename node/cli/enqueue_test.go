@@ -22,10 +22,8 @@ import (
 	"workmanager/web/client"
 )
 
-// TestEnqueue_goes_on: a run that broke off says its key, and with it the same command
-// makes the jobs that are missing and no other.
-func TestEnqueue_goes_on(t *testing.T) {
-	var mu sync.Mutex // guards both
+func TestEnqueue_printedKeySubmitsOnlyMissingJobs(t *testing.T) {
+	var mu sync.Mutex // guards made and broken
 	made, broken := map[string]int{}, true
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -53,16 +51,16 @@ func TestEnqueue_goes_on(t *testing.T) {
 		}
 		line = append(line, name)
 	}
-	line = append(line, "f0") // twice is two jobs
+	line = append(line, "f0") // a repeated file is a second job
 	run := func(more ...string) (int, []string, string) {
 		var stdout, stderr bytes.Buffer
 		code := Main(t.Context(), append(line[:len(line):len(line)], more...), nil, &stdout, &stderr)
 		return code, strings.Fields(stdout.String()), stderr.String()
 	}
-	code, first, said := run()
-	hint := regexp.MustCompile(`hint: (\d) of 10 files submitted\. Repeat the command with --key (\S+) to submit`).FindStringSubmatch(said)
+	code, first, log := run()
+	hint := regexp.MustCompile(`hint: (\d) of 10 files submitted\. Repeat the command with --key (\S+) to submit`).FindStringSubmatch(log)
 	if code != exitFailed || hint == nil || hint[1] > "5" || len(first) > 5 {
-		t.Fatalf("exit code %d, %d jobs printed, stderr\n%s", code, len(first), said)
+		t.Fatalf("exit code %d, %d jobs printed, stderr\n%s", code, len(first), log)
 	}
 	count := func() int {
 		mu.Lock()
@@ -71,13 +69,13 @@ func TestEnqueue_goes_on(t *testing.T) {
 		return len(made)
 	}
 	count()
-	code, all, said := run("--key", hint[2])
+	code, all, log := run("--key", hint[2])
 	if made := count(); code != exitDone || len(all) != 10 || made != 10 {
-		t.Fatalf("the second run: exit code %d, %d jobs printed and %d made, stderr\n%s", code, len(all), made, said)
+		t.Fatalf("with the key: exit code %d, %d jobs printed and %d created, stderr\n%s", code, len(all), made, log)
 	}
 	for i, id := range first {
 		if all[i] != id {
-			t.Errorf("file %d is job %s, and in the second run %s", i, id, all[i])
+			t.Errorf("file %d is job %s, but %s with the key", i, id, all[i])
 		}
 	}
 	if _, other, _ := run(); len(other) != 10 || count() != 20 {
@@ -85,8 +83,7 @@ func TestEnqueue_goes_on(t *testing.T) {
 	}
 }
 
-// TestEnqueue_closed_output: the key is said too when the reader of the IDs has gone.
-func TestEnqueue_closed_output(t *testing.T) {
+func TestEnqueue_printsKeyWhenStdoutIsClosed(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		fmt.Fprintf(w, `{"Work ID":%q}`, jobs.KeyID("", "", r.Header.Get("Idempotency-Key")))
@@ -102,41 +99,40 @@ func TestEnqueue_closed_output(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "workmanager", "enqueue", "-n", "5", "--node", s.URL, file, file, file)
 	var stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = w, &stderr
-	_ = cmd.Run() // the code tells
+	_ = cmd.Run() // the exit code is checked below
 	if code := cmd.ProcessState.ExitCode(); code != exitFailed || !strings.Contains(stderr.String(), "Repeat the command with --key ") {
 		t.Errorf("exit code %d, want %d and the key: %s", code, exitFailed, &stderr)
 	}
 }
 
-// TestPatience: a node that restarts is waited for, one that was never there is not.
-func TestPatience(t *testing.T) {
+func TestReconnector_waitsOnlyForNodeThatHasResponded(t *testing.T) {
 	for name, tc := range map[string]struct {
-		met   bool
-		err   error
-		lasts time.Duration // at least; 0: not at all
+		hasResponded bool
+		err          error
+		retryFor     time.Duration // minimum retry time; 0 means no retry
 	}{
-		"restart":       {true, fmt.Errorf("%w: x", client.ErrUnreachable), awayPatience},
-		"stopping":      {true, jobs.Errorf(jobs.CodeStopping, "x"), awayPatience},
-		"never_there":   {false, client.ErrUnreachable, 0},
-		"another_error": {true, errors.New("x"), 0},
+		"restart":     {true, fmt.Errorf("%w: x", client.ErrUnreachable), reconnectTimeout},
+		"stopping":    {true, jobs.Errorf(jobs.CodeStopping, "x"), reconnectTimeout},
+		"never_up":    {false, client.ErrUnreachable, 0},
+		"other_error": {true, errors.New("x"), 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var said bytes.Buffer
-			a := &patience{p: &program{stderr: &said}}
-			if tc.met {
-				a.again(t.Context(), nil)
+			var log bytes.Buffer
+			a := &reconnector{p: &program{stderr: &log}}
+			if tc.hasResponded {
+				a.shouldRetry(t.Context(), nil)
 			}
 			begin, n := time.Now(), 0
-			for a.again(t.Context(), tc.err) {
+			for a.shouldRetry(t.Context(), tc.err) {
 				n++
 			}
-			if took := time.Since(begin); took < tc.lasts || took > tc.lasts+time.Second || (n > 0) != (tc.lasts > 0) || strings.Count(said.String(), "\n") != min(n, 1) {
-				t.Errorf("%s: tried again %d times in %s, want %s: %s", name, n, took, tc.lasts, &said)
+			if took := time.Since(begin); took < tc.retryFor || took > tc.retryFor+time.Second || (n > 0) != (tc.retryFor > 0) || strings.Count(log.String(), "\n") != min(n, 1) {
+				t.Errorf("%s: retried %d times in %s, want %s: %s", name, n, took, tc.retryFor, &log)
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
-			if a.again(ctx, tc.err) {
-				t.Errorf("%s: tried again though it was interrupted", name)
+			if a.shouldRetry(ctx, tc.err) {
+				t.Errorf("%s: retried after cancellation", name)
 			}
 		})
 	}

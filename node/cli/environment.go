@@ -62,7 +62,7 @@ func unknownTwins(env []string, commands []*cli.Command) []unknownTwin {
 			names, _, _ = twins(commands)
 		}
 		if !slices.Contains(names, name) {
-			out = append(out, unknownTwin{name, nearest(name, names)})
+			out = append(out, unknownTwin{name, closestMatch(name, names)})
 		}
 	}
 	return out

@@ -101,7 +101,7 @@ func byKind(ctx context.Context, err error) *failure {
 	case jobs.CodeDiskFull:
 		f.hint = "free space on the node's disk; reads still work"
 	case jobs.CodeTooLarge:
-		if !strings.Contains(e.Msg, "--max-") { // else it says so itself
+		if !strings.Contains(e.Msg, "--max-") { // unless the message already names the flag
 			f.hint = "'workmanager node --max-data-bytes' raises the limit"
 		}
 	case jobs.CodeInternal:

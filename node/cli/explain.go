@@ -18,9 +18,9 @@ func (p *program) explainCommand() *cli.Command {
 }
 
 func (p *program) jobExplain(c *cli.Context) error {
-	cl, done := p.anyClient(c)
+	cl, done := p.clientOrPrivate(c)
 	defer done()
-	id, err := p.oneJob(c, cl)
+	id, err := p.jobArg(c, cl)
 	if err != nil {
 		return err
 	}

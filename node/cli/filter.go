@@ -17,8 +17,8 @@ import (
 	"workmanager/web/client"
 )
 
-// groupFilter has the flags that choose jobs. They have no environment twins: the
-// WORKMANAGER_KIND of a worker would narrow a list, or cancel jobs.
+// groupFilter has the flags that select jobs. They have no environment variables, because a
+// WORKMANAGER_KIND set for a worker would otherwise narrow a list or cancel jobs.
 const groupFilter = "JOB FILTERS (not read from the environment)"
 
 func filterFlag(name, usage string) cli.Flag {
@@ -37,23 +37,24 @@ func filterFlags() []cli.Flag {
 	}
 }
 
-// actionFlags are those of commands that change the jobs of a filter.
+// actionFlags are the filter flags of commands that modify jobs.
 func actionFlags() []cli.Flag {
 	return append(filterFlags(),
 		filterFlag("state", "select jobs in `STATE`: queued, leased, completed, failed, cancelled"),
 		&cli.BoolFlag{Name: "dry-run", Usage: "count the selected jobs without changing them", Category: groupFilter, DisableDefaultText: true})
 }
 
-func choosesJobs(f cli.Flag) bool {
+func isFilterFlag(f cli.Flag) bool {
 	c, ok := f.(cli.CategorizableFlag)
 	return ok && c.GetCategory() == groupFilter
 }
 
-// filterOf reads the filter of a command. given reports whether a flag of groupFilter has a part in it.
-func filterOf(c *cli.Context) (f api.JobFilter, given bool, err error) {
+// parseFilter builds a filter from the command's flags. given reports whether any flag of
+// groupFilter is set.
+func parseFilter(c *cli.Context) (f api.JobFilter, given bool, err error) {
 	for _, flag := range c.Command.Flags {
-		if s, ok := flag.(*cli.StringFlag); ok && choosesJobs(s) && c.IsSet(s.Name) {
-			if given = true; c.String(s.Name) == "" { // a variable that is not set must not mean all jobs
+		if s, ok := flag.(*cli.StringFlag); ok && isFilterFlag(s) && c.IsSet(s.Name) {
+			if given = true; c.String(s.Name) == "" { // an unset shell variable must not select all jobs
 				return f, true, usagef("--%s is empty; give a value or omit the flag", s.Name)
 			}
 		}
@@ -70,12 +71,13 @@ func filterOf(c *cli.Context) (f api.JobFilter, given bool, err error) {
 // stateAliases has other names that --state accepts.
 var stateAliases = map[jobs.State]jobs.State{"running": jobs.StateLeased, "done": jobs.StateCompleted}
 
-// actionLineInterval is how often a long action says how far it is.
-const actionLineInterval = 5 * time.Second
+// actionProgressInterval is the time between progress lines of a bulk action.
+const actionProgressInterval = 5 * time.Second
 
-// change does something to the jobs of the command's filter or, without one, calls named.
-func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error {
-	f, given, err := filterOf(c)
+// applyAction applies the action do to the jobs that match the command's filter. Without a
+// filter it calls byID.
+func (p *program) applyAction(c *cli.Context, do string, byID cli.ActionFunc) error {
+	f, given, err := parseFilter(c)
 	given = given || c.Bool(failedFlag)
 	dry := c.Bool("dry-run")
 	switch {
@@ -84,16 +86,16 @@ func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error 
 	case !given && dry:
 		return usagef("--dry-run needs a filter, such as --run NAME")
 	case !given:
-		return named(c)
+		return byID(c)
 	case c.Args().Present():
 		return usagef("job %s takes job IDs or a filter, not both", c.Command.Name)
 	case format(c) == formatID:
 		return usagef("-o id cannot be used with a filter; use: workmanager job ls FILTER | workmanager job %s - -o id", c.Command.Name)
 	}
-	cl, done := p.anyClient(c)
+	cl, done := p.clientOrPrivate(c)
 	defer done()
 	key := map[string]string{api.DoRetry: "retried", api.DoCancel: "cancelled", api.DoPurge: "purged"}[do]
-	verb, told := strings.Replace(key, "retried", "queued again", 1), time.Now()
+	verb, lastProgress := strings.Replace(key, "retried", "queued again", 1), time.Now()
 	req := api.ActionRequest{Do: do, Filter: &f, DryRun: dry}
 	if do == api.DoPurge && !dry && !c.Bool("yes") && isTerminal(p.stdin) && isTerminal(p.stderr) {
 		if req.Expect, err = p.confirmPurge(c.Context, cl, &f); err != nil {
@@ -101,8 +103,8 @@ func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error 
 		}
 	}
 	a, err := cl.Act(c.Context, req, func(a api.Action) {
-		if time.Since(told) >= actionLineInterval {
-			told = time.Now()
+		if time.Since(lastProgress) >= actionProgressInterval {
+			lastProgress = time.Now()
 			p.say("%s of %s %s", jobs.Commas(a.Changed), jobs.Plural(a.Jobs, "job"), verb)
 		}
 	})
@@ -132,7 +134,7 @@ func (p *program) change(c *cli.Context, do string, named cli.ActionFunc) error 
 	return err
 }
 
-// confirmPurge asks before the jobs of a filter are erased, and returns how many the user agreed to.
+// confirmPurge prompts before a purge by filter and returns the number of jobs confirmed.
 func (p *program) confirmPurge(ctx context.Context, cl *client.Client, f *api.JobFilter) (*int64, error) {
 	a, err := cl.Act(ctx, api.ActionRequest{Do: api.DoPurge, Filter: f, DryRun: true}, nil)
 	if err != nil || a.Jobs == 0 && a.Runs == 0 {

@@ -41,7 +41,7 @@ const (
 	groupProgress = "PROGRESS"
 	groupLimits   = "LIMITS"
 	groupPair     = "PAIR"
-	// groupElsewhere has the flags of run that are for workers of a node.
+	// groupElsewhere has the flags of run that concern a node's workers.
 	groupElsewhere = "REMOTE WORKERS"
 	groupKeys      = "KEYS"
 
@@ -87,11 +87,11 @@ func timeoutFlag() cli.Flag {
 }
 
 func iterationsFlag() cli.Flag {
-	return &cli.GenericFlag{Name: "iterations", Aliases: []string{"n"}, Usage: "apply SHA-512 `N` times", Value: &count{}}
+	return &cli.GenericFlag{Name: "iterations", Aliases: []string{"n"}, Usage: "apply SHA-512 `N` times", Value: &iterationsValue{}}
 }
 
 func iterationsOf(c *cli.Context) (uint64, error) {
-	n := c.Generic("iterations").(*count).n
+	n := c.Generic("iterations").(*iterationsValue).n
 	if n == 0 {
 		return 0, usagef("--iterations N (or -n N) is required: the number of SHA-512 iterations, 1 to %d", uint64(jobs.MaxIterations))
 	}
@@ -100,8 +100,8 @@ func iterationsOf(c *cli.Context) (uint64, error) {
 
 // client returns the client for the nodes that --node names.
 func (p *program) client(c *cli.Context) *client.Client {
-	if namesOwnNode(c) {
-		dir, _ := private.StateDir() // checkOwnNode has reported the error
+	if isPrivateNodeSelected(c) {
+		dir, _ := private.StateDir() // checkNodeFlag has reported the error
 		return p.privateNode(c, dir).Client()
 	}
 	return clientOf(c, c.StringSlice("node"))

@@ -178,7 +178,7 @@ func (p *program) fleetExplain(c *cli.Context) error {
 	return nil
 }
 
-// explainPrograms prints the kinds that the fleet works for, and what they will cost.
+// explainPrograms prints the backlog of each kind and its estimated cost.
 func (p *program) explainPrograms(f api.FleetStatus) error {
 	span := func(seconds float64) string { return roughly(time.Duration(min(seconds, 9e9) * float64(time.Second))) }
 	var rows [][]any
@@ -232,7 +232,7 @@ func (p *program) explain(d api.FleetDecision) {
 func (p *program) fleetOrder(c *cli.Context, do string, each bool) error {
 	instances := []string{""}
 	if each {
-		if instances = listed(c); len(instances) == 0 {
+		if instances = listArgs(c); len(instances) == 0 {
 			return usagef("%s needs instance IDs; 'workmanager fleet ls' lists them", do)
 		}
 	} else if err := noArgs(c); err != nil {

@@ -31,7 +31,7 @@ func fleetFlags() []cli.Flag {
 }
 
 func fleetConfig(c *cli.Context) node.Fleet {
-	// most is what a flag allows: 0 is another thing than a flag that was not given.
+	// most distinguishes an explicit 0, which disables launches, from an unset flag.
 	most := func(name string) float64 {
 		if n := c.Float64(name); n != 0 || !c.IsSet(name) {
 			return n

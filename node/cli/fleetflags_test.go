@@ -8,8 +8,7 @@ import (
 	"workmanager/node"
 )
 
-// TestFleetFlags_zero: 0 is none, and something else than a flag not given.
-func TestFleetFlags_zero(t *testing.T) {
+func TestFleetFlags_zeroDiffersFromUnset(t *testing.T) {
 	t.Setenv("WORKMANAGER_MAX_LAUNCHES_PER_HOUR", "0")
 	for name, tc := range map[string]struct {
 		args []string

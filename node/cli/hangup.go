@@ -12,19 +12,19 @@ import (
 	"golang.org/x/term"
 )
 
-// hangup handles SIGHUP. It arrives when a terminal is closed, and ends a command as
-// Ctrl-C does: a worker hands back its jobs, a node closes its database. A node with
-// keys or under systemd reloads instead, as long as its terminal is open. Under nohup it
-// is ignored.
+// hangup handles SIGHUP, which arrives when a terminal is closed. By default the signal
+// stops a command as Ctrl-C does: a worker releases its jobs and a node closes its database.
+// A node with keys or under systemd reloads instead, unless its terminal was closed. Under
+// nohup the signal is ignored.
 type hangup struct {
-	came      chan os.Signal
-	terminals []int          // of standard input and output, at the start
-	reload    chan os.Signal // bound 1: one that waits is as good as two
-	reloads   atomic.Bool    // somebody reads it
+	signals   chan os.Signal
+	terminals []int          // standard file descriptors that were terminals at startup
+	reload    chan os.Signal // capacity 1: pending reloads are coalesced
+	canReload atomic.Bool    // reload has a receiver
 }
 
 func newHangup() *hangup {
-	h := &hangup{came: make(chan os.Signal, 1), reload: make(chan os.Signal, 1)}
+	h := &hangup{signals: make(chan os.Signal, 1), reload: make(chan os.Signal, 1)}
 	if signal.Ignored(syscall.SIGHUP) {
 		return h
 	}
@@ -33,24 +33,24 @@ func newHangup() *hangup {
 			h.terminals = append(h.terminals, fd)
 		}
 	}
-	signal.Notify(h.came, syscall.SIGHUP)
+	signal.Notify(h.signals, syscall.SIGHUP)
 	return h
 }
 
-// watch returns a context that SIGHUP ends, and what ends the watch. A second signal
-// kills.
+// watch returns a context that SIGHUP cancels, and a function that stops watching. A second
+// SIGHUP kills the process.
 func (h *hangup) watch(ctx context.Context) (context.Context, func()) {
-	ctx, end := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		defer signal.Stop(h.came)
+		defer signal.Stop(h.signals)
 		for {
 			select {
 			case <-ctx.Done():
 				return
-			case s := <-h.came:
-				if !h.reloads.Load() || h.closed() {
-					end()
+			case s := <-h.signals:
+				if !h.canReload.Load() || h.isTerminalClosed() {
+					cancel()
 					return
 				}
 				select {
@@ -61,20 +61,20 @@ func (h *hangup) watch(ctx context.Context) (context.Context, func()) {
 		}
 	})
 	return ctx, func() {
-		end()
+		cancel()
 		watching.Wait()
 	}
 }
 
-// reloading returns what is sent each SIGHUP from now on, but for that of a closed
-// terminal.
-func (h *hangup) reloading() <-chan os.Signal {
-	h.reloads.Store(true)
-	signal.Notify(h.came, syscall.SIGHUP) // under nohup, too
+// enableReload returns a channel that receives each later SIGHUP, unless a closed terminal
+// caused the signal.
+func (h *hangup) enableReload() <-chan os.Signal {
+	h.canReload.Store(true)
+	signal.Notify(h.signals, syscall.SIGHUP) // even under nohup
 	return h.reload
 }
 
-// closed reports whether a terminal that was there is gone.
-func (h *hangup) closed() bool {
+// isTerminalClosed reports whether a terminal has been closed since startup.
+func (h *hangup) isTerminalClosed() bool {
 	return slices.ContainsFunc(h.terminals, func(fd int) bool { return !term.IsTerminal(fd) })
 }

@@ -16,33 +16,32 @@ import (
 	"testing"
 )
 
-// TestHangup: a closed terminal ends what runs there as Ctrl-C does.
-func TestHangup(t *testing.T) {
+func TestHangup_stopsCommandUnlessIgnored(t *testing.T) {
 	receiveHangup(t)
 	for _, row := range []struct {
-		name string
-		argv []string
-		on   bool // after SIGHUP
-		code int
+		name     string
+		argv     []string
+		survives bool // keeps running after SIGHUP
+		code     int
 	}{
 		{"worker", []string{"workmanager", "worker", "--name", "w1", "--cores", "1"}, false, exitDone},
-		{"a follower", []string{"workmanager", "results", "--follow"}, false, exitInterrupted},
-		{"as nohup does it", []string{"sh", "-c", `trap "" HUP; exec workmanager worker --name w2 --cores 1 "$@"`, "sh"}, true, exitDone},
+		{"results", []string{"workmanager", "results", "--follow"}, false, exitInterrupted},
+		{"nohup", []string{"sh", "-c", `trap "" HUP; exec workmanager worker --name w2 --cores 1 "$@"`, "sh"}, true, exitDone},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			asked := make(chan struct{}) // for a lease, or a long poll for results
+			requests := make(chan struct{}) // receives for each lease request or long poll
 			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				_, _ = io.Copy(io.Discard, r.Body) // only then it is seen that the client has gone
+				_, _ = io.Copy(io.Discard, r.Body) // the server detects a disconnect only after reading the body
 				switch {
 				case r.URL.Path == "/worker/lease":
 					select {
-					case asked <- struct{}{}:
+					case requests <- struct{}{}:
 					case <-r.Context().Done():
 					}
 					_, _ = io.WriteString(w, `{"leases":[],"ttl":7}`)
 				case r.URL.Query().Has("wait"):
 					select {
-					case asked <- struct{}{}:
+					case requests <- struct{}{}:
 						<-r.Context().Done()
 					case <-r.Context().Done():
 					}
@@ -60,15 +59,15 @@ func TestHangup(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			<-asked
+			<-requests
 			send(syscall.SIGHUP)
-			if row.on {
-				for range 5 { // calls, of which one may have been under way
-					<-asked
+			if row.survives {
+				for range 5 { // more than could have been in flight
+					<-requests
 				}
 				send(syscall.SIGTERM)
 			}
-			_ = cmd.Wait() // the code tells
+			_ = cmd.Wait() // the exit code is checked below
 			if got := cmd.ProcessState.ExitCode(); got != row.code {
 				t.Errorf("exit code %d, want %d", got, row.code)
 			}
@@ -76,8 +75,8 @@ func TestHangup(t *testing.T) {
 	}
 }
 
-// receiveHangup lets the commands of a test receive SIGHUP though the test itself runs under
-// nohup: they would inherit that it is ignored, but for a signal that somebody waits for.
+// receiveHangup lets child processes receive SIGHUP even if the test runs under nohup. Children
+// inherit an ignored signal, but not a handled one.
 func receiveHangup(t *testing.T) {
 	t.Helper()
 	c := make(chan os.Signal, 1)
@@ -85,8 +84,7 @@ func receiveHangup(t *testing.T) {
 	t.Cleanup(func() { signal.Stop(c) })
 }
 
-// TestHangup_of_a_node: one with keys reads them again, until its terminal is gone.
-func TestHangup_of_a_node(t *testing.T) {
+func TestHangup_nodeReloadsKeysUntilTerminalCloses(t *testing.T) {
 	receiveHangup(t)
 	dir := t.TempDir()
 	keys := filepath.Join(dir, "keys")
@@ -109,7 +107,7 @@ func TestHangup_of_a_node(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := bufio.NewScanner(log)
-	said := func(text string) bool {
+	awaitLog := func(text string) bool {
 		for lines.Scan() {
 			if strings.Contains(lines.Text(), text) {
 				return true
@@ -122,20 +120,20 @@ func TestHangup_of_a_node(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if !said("node runs") {
-		t.Fatal("it does not run")
+	if !awaitLog("node runs") {
+		t.Fatal("the node did not start")
 	}
 	hup()
-	if !said("reloaded") {
-		t.Error("it does not read its keys again")
+	if !awaitLog("reloaded") {
+		t.Error("the node did not reload its keys")
 	}
 	if err := far.Close(); err != nil {
 		t.Error(err)
 	}
 	hup()
-	_, _ = io.Copy(io.Discard, log) // to its end
+	_, _ = io.Copy(io.Discard, log)
 	if err := cmd.Wait(); err != nil {
-		t.Errorf("it ends with %v", err)
+		t.Errorf("the node exited with %v", err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "data")); err != nil {
 		t.Error(err)

@@ -65,7 +65,7 @@ Monitor and diagnose a node:
   workmanager doctor
 `
 
-// helpTopics are what there is help on beside the commands.
+// helpTopics are the help pages that do not belong to a command.
 var helpTopics = []string{"exit-codes", "environment", "examples"}
 
 func (p *program) helpCommand() *cli.Command {
@@ -114,15 +114,15 @@ func (p *program) help(c *cli.Context) error {
 			sub := find(commands, name)
 			if i == 0 {
 				var below *cli.Command
-				if sub, below = named(commands, name); below != nil {
+				if sub, below = findTopLevel(commands, name); below != nil {
 					args = append(args, below.Name)
 				}
 			}
 			if sub == nil {
 				hint := "workmanager --help"
-				like := likely(topic, helpTopics)
+				like := suggestName(topic, helpTopics)
 				if like == "" {
-					like = likelyCommand(c.Args().Slice()[i:], commands)
+					like = suggestCommand(c.Args().Slice()[i:], commands)
 				}
 				if like != "" {
 					hint = fmt.Sprintf("did you mean %s? See '%s'", strings.Join(append(args[1:], like), " "), hint)

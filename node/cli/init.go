@@ -128,7 +128,7 @@ func hostsOf(list []string) ([]keys.Host, error) {
 		if h, _, err := net.SplitHostPort(host); err == nil {
 			return nil, usagef("--node %s: omit the port: %s", s, h)
 		}
-		if name := strings.TrimSuffix(host, "."); net.ParseIP(host) == nil && strings.Trim(name[strings.LastIndexByte(name, '.')+1:], "0123456789") == "" { // no name ends so
+		if name := strings.TrimSuffix(host, "."); net.ParseIP(host) == nil && strings.Trim(name[strings.LastIndexByte(name, '.')+1:], "0123456789") == "" { // a hostname never ends in a numeric label
 			return nil, usagef("--node %s: invalid IP address %s; example: 10.0.0.1", s, host)
 		}
 		if named {
@@ -142,7 +142,7 @@ func hostsOf(list []string) ([]keys.Host, error) {
 	return out, nil
 }
 
-// plainPath is a path that a shell takes as it is.
+// plainPath matches a path that needs no shell quoting.
 var plainPath = regexp.MustCompile(`^[A-Za-z0-9_./@%+=:,-]+$`)
 
 func clientEnv(dir string, hosts []keys.Host, made keys.Made) string {
@@ -154,20 +154,20 @@ func clientEnv(dir string, hosts []keys.Host, made keys.Made) string {
 	for _, h := range hosts {
 		urls = append(urls, "https://"+placeOf(h, hosts).api)
 	}
-	if !plainPath.MatchString(ca) { // docker's --env-file knows no quotes, so there are none but where a shell needs them
+	if !plainPath.MatchString(ca) { // quote only if needed: docker's --env-file keeps the quotes
 		ca = "'" + strings.ReplaceAll(ca, "'", `'\''`) + "'"
 	}
 	return fmt.Sprintf("# for the command line: set -a; . ./%s; set +a\nWORKMANAGER_NODE=%s\nWORKMANAGER_CA=%s\nWORKMANAGER_TOKEN=%s\n%s=%s\n",
 		keys.EnvFile, strings.Join(urls, ","), ca, made.Tokens[keys.Client], caDataVariable, base64.StdEncoding.EncodeToString(made.CA))
 }
 
-// place is where a node listens.
+// place holds the addresses of a node.
 type place struct {
 	api, gossip string
-	alone       bool // on its machine, as far as the names tell
+	alone       bool // no other node has the same host
 }
 
-// placeOf gives nodes of one address ports of their own.
+// placeOf returns the addresses of node h. Nodes on the same host get different ports.
 func placeOf(h keys.Host, all []keys.Host) place {
 	address := func(h keys.Host) string {
 		if strings.EqualFold(h.Hosts[0], "localhost") {
@@ -206,8 +206,8 @@ func startLine(h keys.Host, all []keys.Host, folder string) string {
 	return line
 }
 
-// ownLoopback returns the address that a machine's own name has there, if that is of
-// loopback: so it is on Debian. Other names are not looked up.
+// ownLoopback returns the address of host if host is this machine's name and resolves only to
+// loopback, as is the default on Debian. Other names are not looked up.
 func ownLoopback(host string, hostname func() (string, error), lookup func(string) ([]string, error)) string {
 	name, err := hostname()
 	short, _, _ := strings.Cut(host, ".")

@@ -8,9 +8,7 @@ import (
 	"workmanager/node/keys"
 )
 
-// TestStartLine: nodes of one address have ports and folders of their own, and each
-// joins the other.
-func TestStartLine(t *testing.T) {
+func TestStartLine_nodesOnOneHostGetSeparatePorts(t *testing.T) {
 	pair := func(a, b string) []keys.Host {
 		return []keys.Host{{Node: "a", Hosts: []string{a}}, {Node: "b", Hosts: []string{b}}}
 	}
@@ -37,8 +35,7 @@ func TestStartLine(t *testing.T) {
 	}
 }
 
-// TestOwnLoopback: only the machine's own name is looked up, and named if it is of loopback.
-func TestOwnLoopback(t *testing.T) {
+func TestOwnLoopback_looksUpOnlyOwnHostname(t *testing.T) {
 	hostname := func() (string, error) { return "box", nil }
 	for host, tc := range map[string]struct {
 		addrs []string
@@ -60,14 +57,13 @@ func TestOwnLoopback(t *testing.T) {
 	}
 }
 
-// TestHostsOf_addresses: a mistyped address is not taken for a name.
-func TestHostsOf_addresses(t *testing.T) {
+func TestHostsOf_rejectsMistypedIPAddress(t *testing.T) {
 	for host, ok := range map[string]bool{
 		"10.0.0.300": false, "10.0.1": false, "1000001": false, "10.0.0.1.": false,
 		"10.0.0.30": true, "::1": true, "[2001:db8::5]": true, "node1": true, "1.node": true, "box.example.org": true, "box.example.org.": true,
 	} {
 		if _, err := hostsOf([]string{"a=" + host}); (err == nil) != ok {
-			t.Errorf("a=%s: error %v, want it to be taken: %v", host, err, ok)
+			t.Errorf("a=%s: error %v, want valid = %v", host, err, ok)
 		}
 	}
 }

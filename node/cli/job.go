@@ -53,12 +53,12 @@ func (p *program) jobCommand() *cli.Command {
 				Action:       p.jobReceipt,
 			},
 			p.listCommand(),
-		}, p.contentCommands()...),
+		}, p.blobCommands()...),
 	}
 }
 
 func (p *program) jobGet(c *cli.Context) error {
-	cl, done := p.anyClient(c)
+	cl, done := p.clientOrPrivate(c)
 	defer done()
 	ids, err := p.readJobs(c, cl)
 	if err != nil {
@@ -71,7 +71,7 @@ func (p *program) jobGet(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return p.printJob(v, details, sameNode(c))
+	return p.printJob(v, details, nodeArg(c))
 }
 
 func (p *program) jobCancel(c *cli.Context) error {
@@ -79,12 +79,12 @@ func (p *program) jobCancel(c *cli.Context) error {
 	if c.Bool("purge") {
 		do = api.DoPurge
 	}
-	return p.change(c, do, func(c *cli.Context) error {
+	return p.applyAction(c, do, func(c *cli.Context) error {
 		ids, err := p.readIDs(c)
 		if err != nil {
 			return err
 		}
-		cl, done := p.anyClient(c)
+		cl, done := p.clientOrPrivate(c)
 		defer done()
 		return p.eachJob(c, ids, func(id jobs.ID) (jobs.View, error) {
 			return cl.Cancel(c.Context, id, do == api.DoPurge, jobs.AckDefault)
@@ -100,7 +100,7 @@ func (p *program) jobReceipt(c *cli.Context) error {
 	if err != nil {
 		return usagef("%w", err)
 	}
-	cl, done := p.anyClient(c)
+	cl, done := p.clientOrPrivate(c)
 	defer done()
 	r, err := cl.Receipt(c.Context, id)
 	if err != nil {
@@ -146,10 +146,10 @@ func (p *program) eachJob(c *cli.Context, ids []jobs.ID, call func(jobs.ID) (job
 	return err
 }
 
-// printJob prints one job with all that is known of it. Commands for its details end in node.
+// printJob prints one job in full. node is appended to suggested commands.
 func (p *program) printJob(v jobs.View, d api.JobDetails, node string) error {
 	if v.Task != nil {
-		return p.printTask(v, d, node)
+		return p.printProgramJob(v, d, node)
 	}
 	line := func(name string, value any) {
 		if s := fmt.Sprint(value); s != "" {
@@ -207,7 +207,7 @@ func (p *program) jobWait(c *cli.Context) error {
 	}
 	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "the jobs keep running; repeat the command to wait again")
 	defer cancel()
-	cl, done := p.anyClient(c)
+	cl, done := p.clientOrPrivate(c)
 	defer done()
 	m, stopMeter := p.meter(c, "jobs", len(ids))
 	var list jobs.List

@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	listPage    = 1000 // bounds one call of job ls
-	maxByError  = 200  // groups that a node gives
-	formatWide  = "wide"
-	leastColumn = 16 // to which a text of users is cut
+	listPageSize   = 1000 // jobs per request
+	maxErrorGroups = 200  // the node's limit for --by error
+	formatWide     = "wide"
+	minColumnWidth = 16 // columns are never truncated below this width
 )
 
 func (p *program) listCommand() *cli.Command {
@@ -38,7 +38,7 @@ func (p *program) listCommand() *cli.Command {
 }
 
 func (p *program) jobList(c *cli.Context) error {
-	filter, given, err := filterOf(c)
+	filter, given, err := parseFilter(c)
 	if err = cmp.Or(noArgs(c), err); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (p *program) jobList(c *cli.Context) error {
 	if s.Limit < 1 {
 		return usagef("--limit must be at least 1: %d given", s.Limit)
 	}
-	cl, done := p.anyClient(c)
+	cl, done := p.clientOrPrivate(c)
 	defer done()
 	if c.IsSet("by") {
 		return p.listByError(c, cl, s)
@@ -62,7 +62,7 @@ func (p *program) jobList(c *cli.Context) error {
 	switch {
 	case err != nil:
 	case f == formatWide || s.Newest && slices.ContainsFunc(all.Jobs, func(v jobs.View) bool { return v.Kind != "" }):
-		err = p.printNamed(all.Jobs, outlooks(c.Context, cl, all.Jobs), f == formatWide)
+		err = p.printJobsByName(all.Jobs, openJobDetails(c.Context, cl, all.Jobs), f == formatWide)
 	default:
 		err = p.printJobs(f, all)
 	}
@@ -71,7 +71,7 @@ func (p *program) jobList(c *cli.Context) error {
 		return err
 	case s.Newest:
 		fmt.Fprintln(p.stderr, totalsLine(all, totals, jobs.State(s.State)))
-	case all.More && f != formatJSON: // which has it
+	case all.More && f != formatJSON: // JSON output includes the cursor
 		p.say("more jobs match; raise --limit or continue with --after %s", all.Cursor)
 	}
 	if all.Apart != "" {
@@ -80,16 +80,17 @@ func (p *program) jobList(c *cli.Context) error {
 	return nil
 }
 
-// collectJobs reads up to s.Limit jobs, page by page. Without find it asks as every release understands it.
+// collectJobs reads up to s.Limit jobs, page by page. If find is false, it uses the plain list
+// request that every release supports.
 func collectJobs(c *cli.Context, cl *client.Client, s client.Search, find bool) (all jobs.List, totals jobs.Totals, err error) {
-	if find && s.After != "" { // only a first page shows whether the node knows filters
+	if find && s.After != "" { // only a first page reveals whether the node supports filters
 		_, _, err = cl.Find(c.Context, client.Search{JobFilter: s.JobFilter, Limit: 1})
 	}
 	all.More = true
-	for most := s.Limit; err == nil && all.More && len(all.Jobs) < most; s.After = all.Cursor {
+	for limit := s.Limit; err == nil && all.More && len(all.Jobs) < limit; s.After = all.Cursor {
 		before := all.Jobs
 		var t jobs.Totals
-		if s.Limit = min(most-len(before), listPage); find {
+		if s.Limit = min(limit-len(before), listPageSize); find {
 			all, t, err = cl.Find(c.Context, s)
 		} else {
 			all, err = cl.Jobs(c.Context, jobs.ListQuery{State: jobs.State(s.State), Limit: s.Limit, After: s.After})
@@ -114,17 +115,18 @@ func totalsLine(l jobs.List, t jobs.Totals, state jobs.State) string {
 	return fmt.Sprintf("%s of %s. Filter with --state, --kind, --run, --owner or --search, or raise --limit.", jobs.Commas(shown), all)
 }
 
-// printNamed prints jobs by their names; one without a name by its ID.
-func (p *program) printNamed(list []jobs.View, outlook []string, wide bool) error {
+// printJobsByName prints a table of jobs, identified by name or else by ID. A non-empty entry
+// of details replaces the default DETAIL text of the job at the same index.
+func (p *program) printJobsByName(list []jobs.View, details []string, wide bool) error {
 	head := []string{"NAME", "KIND", "STATE", "DETAIL", "DURATION", "RUN"}
 	rows := make([][]any, len(list))
 	for i, v := range list {
 		j := wire.JobOf(v)
-		kind, says, ran := cmp.Or(j.Kind, jobs.ChainKind), cmp.Or(outlook[i], what(v)), "-"
+		kind, detail, duration := cmp.Or(j.Kind, jobs.ChainKind), cmp.Or(details[i], jobDetail(v)), "-"
 		if j.RunSeconds > 0 {
-			ran = roughly(inSeconds(j.RunSeconds))
+			duration = roughly(inSeconds(j.RunSeconds))
 		}
-		rows[i] = []any{cell(j.Name), kind, v.State(), cell(says), ran}
+		rows[i] = []any{cell(j.Name), kind, v.State(), cell(detail), duration}
 		if wide {
 			rows[i] = append(rows[i], cell(j.Run), j.ID, cell(j.Owner), cell(j.Worker))
 		} else if rows[i] = append(rows[i], cell(runTitle(j.Run))); j.Name == "" {
@@ -148,7 +150,7 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 		return usagef("-o id cannot be used with --by error; use -o table, json or jsonl")
 	}
 	s.State = ""
-	l, err := cl.Failures(c.Context, s.JobFilter, min(s.Limit, maxByError))
+	l, err := cl.Failures(c.Context, s.JobFilter, min(s.Limit, maxErrorGroups))
 	if err != nil {
 		return err
 	}
@@ -157,9 +159,9 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 	}
 	var rows [][]any
 	for _, g := range l.Failures {
-		with := map[string]string{api.VerdictFiles: "bad input", api.VerdictMachine: strings.Join(g.Workers, ", ")}[g.Verdict]
+		cause := map[string]string{api.VerdictFiles: "bad input", api.VerdictMachine: strings.Join(g.Workers, ", ")}[g.Verdict]
 		if f == formatTable || f == formatWide {
-			rows = append(rows, []any{g.Jobs, strings.Join(g.Kinds, ", "), cell(g.ErrorKey), clockTime(g.LastAt, "15:04"), cell(with)})
+			rows = append(rows, []any{g.Jobs, strings.Join(g.Kinds, ", "), cell(g.ErrorKey), clockTime(g.LastAt, "15:04"), cell(cause)})
 		} else if err := p.printJSON(formatJSONL, g); err != nil {
 			return err
 		}
@@ -169,32 +171,32 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 		show = p.printTable
 	}
 	if err = show([]string{"JOBS", "KIND", "ERROR", "LAST", "LIKELY CAUSE"}, rows); l.More {
-		p.say("more errors match; filter with --kind or --run, or raise --limit (at most %d)", maxByError)
+		p.say("more errors match; filter with --kind or --run, or raise --limit (at most %d)", maxErrorGroups)
 	} else if len(rows) == 0 && f == formatTable {
 		fmt.Fprintln(p.stderr, "No failed jobs.")
 	}
 	return err
 }
 
-// printFitted prints a table whose widest strings are cut until it fits the terminal.
+// printFitted prints a table, truncating the widest string columns until it fits the terminal.
 func (p *program) printFitted(head []string, rows [][]any) error {
-	widths, least := make([]int, len(head)), make([]int, len(head))
-	over := -2 - widthOf(p.stdout)
+	widths, minWidths := make([]int, len(head)), make([]int, len(head))
+	excess := -2 - widthOf(p.stdout)
 	for i := range head {
-		widths[i], least[i] = len(head[i]), leastColumn
+		widths[i], minWidths[i] = len(head[i]), minColumnWidth
 		for _, row := range rows {
 			n := columns(fmt.Sprint(row[i]))
-			if _, cut := row[i].(string); !cut {
-				least[i] = max(least[i], n)
+			if _, isString := row[i].(string); !isString {
+				minWidths[i] = max(minWidths[i], n)
 			}
 			widths[i] = max(widths[i], n)
 		}
-		over += widths[i] + 2
+		excess += widths[i] + 2
 	}
-	for ; over > 0; over-- {
+	for ; excess > 0; excess-- {
 		widest := -1
 		for i, w := range widths {
-			if w > least[i] && (widest < 0 || w >= widths[widest]) {
+			if w > minWidths[i] && (widest < 0 || w >= widths[widest]) {
 				widest = i
 			}
 		}
@@ -205,7 +207,7 @@ func (p *program) printFitted(head []string, rows [][]any) error {
 	}
 	for _, row := range rows {
 		for i := range row {
-			if s, cut := row[i].(string); cut {
+			if s, isString := row[i].(string); isString {
 				row[i] = fit(s, widths[i])
 			}
 		}
@@ -215,7 +217,7 @@ func (p *program) printFitted(head []string, rows [][]any) error {
 
 func cell(s string) string { return cmp.Or(printable(s), "-") }
 
-// runTitle is a run without what tells it from others of its name.
+// runTitle strips the unique "~" suffix from a run's name.
 func runTitle(run string) string {
 	if at := strings.LastIndexByte(run, '~'); at > 0 {
 		return run[:at]
@@ -223,7 +225,7 @@ func runTitle(run string) string {
 	return run
 }
 
-// clockTime prints a time of day, and the day unless it is today.
+// clockTime formats a local time with layout, preceded by the date unless that is today.
 func clockTime(at time.Time, layout string) string {
 	if at = at.Local(); at.Format(time.DateOnly) != time.Now().Format(time.DateOnly) {
 		layout = time.DateOnly + " " + layout

@@ -13,22 +13,22 @@ import (
 	"workmanager/web/client"
 )
 
-// likeID matches an ID, also one that is cut short or has a slip near its end.
-var likeID = regexp.MustCompile(`^[[:xdigit:]]{8}-[[:xdigit:]]{4}-[[:alnum:]-]*$`)
+// idPattern matches a job ID, including a truncated ID or one with a typo near the end.
+var idPattern = regexp.MustCompile(`^[[:xdigit:]]{8}-[[:xdigit:]]{4}-[[:alnum:]-]*$`)
 
-// isName reports whether an argument is meant as the name of a job.
-func isName(arg string) bool {
-	all := words(arg)
-	return arg != "-" && len(all) > 0 && !slices.ContainsFunc(all, likeID.MatchString)
+// isJobName reports whether arg should be treated as a job name rather than as IDs.
+func isJobName(arg string) bool {
+	all := splitList(arg)
+	return arg != "-" && len(all) > 0 && !slices.ContainsFunc(all, idPattern.MatchString)
 }
 
-// oneJob returns the job that the only argument means.
-func (p *program) oneJob(c *cli.Context, cl *client.Client) (jobs.ID, error) {
+// jobArg resolves the command's only argument, an ID or a name, to a job ID.
+func (p *program) jobArg(c *cli.Context, cl *client.Client) (jobs.ID, error) {
 	if c.NArg() != 1 {
 		return jobs.ID{}, usagef("job %s needs one ID or name, got %d arguments", c.Command.Name, c.NArg())
 	}
-	if isName(c.Args().First()) {
-		return p.jobNamed(c, cl, c.Args().First())
+	if isJobName(c.Args().First()) {
+		return p.findJobByName(c, cl, c.Args().First())
 	}
 	id, err := jobs.ParseID(c.Args().First())
 	if err != nil {
@@ -37,16 +37,16 @@ func (p *program) oneJob(c *cli.Context, cl *client.Client) (jobs.ID, error) {
 	return id, nil
 }
 
-// jobNamed returns the newest job of a name; in another case only if none has it to the letter.
-// A name that no job has may be a mistyped ID, and has the exit code of one.
-func (p *program) jobNamed(c *cli.Context, cl *client.Client, name string) (jobs.ID, error) {
+// findJobByName returns the newest job with the given name, preferring a case-sensitive match.
+// An unknown name may be a mistyped ID, so it is a usage error.
+func (p *program) findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, error) {
 	l, totals, err := cl.Find(c.Context, client.Search{JobFilter: api.JobFilter{Name: name}, Newest: true})
-	_, noID := jobs.ParseID(name)
+	_, parseErr := jobs.ParseID(name)
 	switch {
 	case errors.Is(err, client.ErrOldNode):
-		return jobs.ID{}, usagef("%w; the node runs an earlier release that cannot find jobs by name", noID)
+		return jobs.ID{}, usagef("%w; the node runs an earlier release that cannot find jobs by name", parseErr)
 	case err != nil && c.Context.Err() == nil && strings.Trim(strings.ToLower(name), "0123456789abcdef-") == "":
-		return jobs.ID{}, usagef("%w; lookup by name failed: %v", noID, err)
+		return jobs.ID{}, usagef("%w; lookup by name failed: %v", parseErr, err)
 	case err != nil:
 		return jobs.ID{}, err
 	case len(l.Jobs) == 0:

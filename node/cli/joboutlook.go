@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	// The places of maxPlaces queued jobs of a list are asked for, placeAskers at a time.
-	maxPlaces, placeAskers = 50, 4
-	// outlookTimeout bounds all that a list asks for besides its jobs.
-	outlookTimeout = 5 * time.Second
+	// A list fetches the queue positions of at most maxPositions jobs, positionFetchers at a time.
+	maxPositions, positionFetchers = 50, 4
+	// detailTimeout bounds the total time spent fetching details.
+	detailTimeout = 5 * time.Second
 )
 
-// outlooks returns for each open job of a list what it waits for or how far it is; "" where the
-// job itself says more, or the node does not tell: the list is right without.
-func outlooks(ctx context.Context, cl *client.Client, list []jobs.View) []string {
+// openJobDetails returns, for each unfinished job in list, why it is waiting or how long it has
+// been running. An entry is "" if jobDetail is more informative or a request failed; the list is
+// still correct without it.
+func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []string {
 	out := make([]string, len(list))
 	if !slices.ContainsFunc(list, func(v jobs.View) bool { return !v.Ended() }) {
 		return out
 	}
-	ctx, cancel := context.WithTimeout(ctx, outlookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, detailTimeout)
 	defer cancel()
 	l, err := cl.Kinds(ctx, api.JobFilter{}, 0)
 	if err != nil {
@@ -37,13 +38,13 @@ func outlooks(ctx context.Context, cl *client.Client, list []jobs.View) []string
 	for _, k := range l.Kinds {
 		kinds[k.Kind] = k
 	}
-	var inLine []int
+	var queued []int
 	for i, v := range list {
 		switch k, known := kinds[cmp.Or(v.Kind, jobs.ChainKind)]; {
 		case v.Ended() || !known:
 		case v.Leased:
-			if took := k.RunSeconds; len(took) > 0 && v.Task != nil && v.Task.Done == 0 {
-				out[i] = roughly(inSeconds(wire.JobOf(v).RunSeconds)) + " of about " + roughly(inSeconds(took[len(took)/2]))
+			if durations := k.RunSeconds; len(durations) > 0 && v.Task != nil && v.Task.Done == 0 {
+				out[i] = roughly(inSeconds(wire.JobOf(v).RunSeconds)) + " of about " + roughly(inSeconds(durations[len(durations)/2]))
 			}
 		case k.Paused:
 			out[i] = "paused"
@@ -51,34 +52,34 @@ func outlooks(ctx context.Context, cl *client.Client, list []jobs.View) []string
 			out[i] = "waiting for its run"
 		case len(k.Workers) == 0 && k.Totals.Leased == 0 && v.Kind != "":
 			out[i] = "no worker for " + k.Kind
-		case len(inLine) < maxPlaces && (v.Task == nil || len(v.Task.Tries) == 0):
-			inLine = append(inLine, i)
+		case len(queued) < maxPositions && (v.Task == nil || len(v.Task.Tries) == 0):
+			queued = append(queued, i)
 		}
 	}
-	var asking sync.WaitGroup
-	for some := range slices.Chunk(inLine, len(inLine)/placeAskers+1) {
-		asking.Go(func() {
-			for _, i := range some {
+	var wg sync.WaitGroup
+	for chunk := range slices.Chunk(queued, len(queued)/positionFetchers+1) {
+		wg.Go(func() {
+			for _, i := range chunk {
 				if e, err := cl.Explain(ctx, list[i].ID); err == nil {
-					out[i] = placeInLine(e)
+					out[i] = describePosition(e)
 				}
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	return out
 }
 
-func placeInLine(e api.Explanation) string {
+func describePosition(e api.Explanation) string {
 	switch {
 	case e.Position == nil:
 		return ""
 	case e.AtLeast:
 		return jobs.Commas(*e.Position) + " or more ahead"
 	}
-	place := "position " + jobs.Commas(*e.Position+1)
+	text := "position " + jobs.Commas(*e.Position+1)
 	if e.WaitSeconds > 0 {
-		place += ", about " + clockTime(time.Now().Add(inSeconds(e.WaitSeconds)), "15:04")
+		text += ", about " + clockTime(time.Now().Add(inSeconds(e.WaitSeconds)), "15:04")
 	}
-	return place
+	return text
 }

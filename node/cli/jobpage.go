@@ -19,11 +19,11 @@ import (
 	"workmanager/web/wire"
 )
 
-// pageStderr is how many lines of its stderr the page of a job shows.
-const pageStderr = 3
+// stderrTailLines is the number of stderr lines that 'job get' shows.
+const stderrTailLines = 3
 
-// printTask prints one job of a kind, with as many details as d has.
-func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
+// printProgramJob prints a program job and the details in d. node is appended to suggested commands.
+func (p *program) printProgramJob(v jobs.View, d api.JobDetails, node string) error {
 	var b strings.Builder
 	field := func(name string, lines ...string) {
 		for _, line := range lines {
@@ -39,7 +39,7 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 	case v.Purged:
 		state += ", purged"
 	case v.Rank == jobs.Open || v.Rank == jobs.Failed:
-		state = joinGiven(", ", state, what(v))
+		state = joinNonEmpty(", ", state, jobDetail(v))
 	}
 	if j.FinishedAt != nil {
 		state += ", " + clockTime(*j.FinishedAt, time.TimeOnly)
@@ -47,7 +47,7 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 	field("name", j.Name)
 	field("state", state)
 	if v.Rank == jobs.Failed {
-		field("cause", whyFailed(t, d))
+		field("cause", failureCause(t, d))
 	}
 	field("command", shellLine(d.Command...))
 	if len(d.Command) == 0 || d.Command[0] != j.Kind {
@@ -56,7 +56,7 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 	field("files", shellLine(d.Files...))
 	field("env", shellLine(d.Env...))
 	if j.Run != "" {
-		field("run", joinGiven(", by ", runTitle(j.Run), j.Owner))
+		field("run", joinNonEmpty(", by ", runTitle(j.Run), j.Owner))
 	} else {
 		field("owner", j.Owner)
 	}
@@ -69,12 +69,12 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 	in, out := cmp.Or(d.Input, &api.JobContent{}), cmp.Or(d.Output, &api.JobContent{})
 	input, output := "none", "none"
 	if t.Input.Size > 0 {
-		input = joinGiven(", ", humanize.IBytes(uint64(t.Input.Size)), in.Type)
+		input = joinNonEmpty(", ", humanize.IBytes(uint64(t.Input.Size)), in.Type)
 	} else if t.Needs.Arch == jobs.NoArch {
 		input = "not uploaded; it is on the machine of the run"
 	}
 	if v.Rank == jobs.Completed {
-		if output = joinGiven(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name); t.Delivered {
+		if output = joinNonEmpty(", ", humanize.IBytes(uint64(max(t.Output.Size, 0))), cmp.Or(t.OutputType, out.Type), out.Name); t.Delivered {
 			output += ", stored only in that file"
 		} else if t.Expired {
 			output += ", expired"
@@ -83,13 +83,13 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 	field("input", input)
 	field("output", output)
 	field("attempts", attemptLines(t.Tries)...)
-	said := strings.FieldsFunc(d.StderrTail, func(r rune) bool { return r == '\n' || r == '\r' })
-	if len(said) > pageStderr {
-		said = append(said[len(said)-pageStderr:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", pageStderr, j.ID+node))
+	stderr := strings.FieldsFunc(d.StderrTail, func(r rune) bool { return r == '\n' || r == '\r' })
+	if len(stderr) > stderrTailLines {
+		stderr = append(stderr[len(stderr)-stderrTailLines:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", stderrTailLines, j.ID+node))
 	}
-	field("stderr", said...)
+	field("stderr", stderr...)
 	if in.Type != "" || j.Run != "" && len(d.Command) > 0 {
-		field("reproduce", runHere(&j, &d, node)...)
+		field("reproduce", reproduceCommand(&j, &d, node)...)
 		if len(d.Command) == 1 && d.Command[0] == j.Kind && d.Dir == "" && !j.LocalOnly {
 			field("", "(or the command that your workers run for this kind)")
 		}
@@ -104,9 +104,9 @@ func (p *program) printTask(v jobs.View, d api.JobDetails, node string) error {
 	return err
 }
 
-// runHere returns the lines of a shell command that reproduces a job. Its output gets a name that
-// no file has.
-func runHere(j *api.Job, d *api.JobDetails, node string) []string {
+// reproduceCommand returns the lines of a shell command that reproduces a job. The output file is
+// named after the job ID, so no existing file is overwritten.
+func reproduceCommand(j *api.Job, d *api.JobDetails, node string) []string {
 	command, out := shellLine(d.Command...), " > "+j.ID+".out"
 	switch {
 	case d.Input != nil && d.Input.Type != "": // the node still has the input
@@ -121,14 +121,14 @@ func runHere(j *api.Job, d *api.JobDetails, node string) []string {
 	return []string{command + " < /dev/null" + out}
 }
 
-// sameNode returns the flag by which another command asks the node that this one has asked, ""
+// nodeArg returns the --node argument that a suggested command needs to reach the same node, or ""
 // if it needs none.
-func sameNode(c *cli.Context) string {
+func nodeArg(c *cli.Context) string {
 	nodes := c.StringSlice("node")
 	if len(nodes) == 0 || nodes[0] == defaultNode || os.Getenv(twinPrefix+"NODE") == strings.Join(nodes, ",") {
 		return ""
 	}
-	if u, err := url.Parse(nodes[0]); err == nil && u.User != nil { // a password is not printed
+	if u, err := url.Parse(nodes[0]); err == nil && u.User != nil { // never print a password
 		return ""
 	}
 	return " --node " + shellLine(nodes[0])
@@ -141,8 +141,8 @@ func attemptLines(tries []jobs.Try) (lines []string) {
 	return lines
 }
 
-// whyFailed says what the input and the attempts of a failed job tell, if anything.
-func whyFailed(t *jobs.Task, d api.JobDetails) string {
+// failureCause returns a diagnosis of a failed job from its input type and attempts, or "".
+func failureCause(t *jobs.Task, d api.JobDetails) string {
 	looks := ""
 	if d.Input != nil {
 		if actual := screen.TypeMismatch(t.Name, d.Input.Type); actual != "" {
@@ -153,10 +153,10 @@ func whyFailed(t *jobs.Task, d api.JobDetails) string {
 	if where != "" && !isOneWorker {
 		where += ": a retry will not help"
 	}
-	return joinGiven("; ", looks, where)
+	return joinNonEmpty("; ", looks, where)
 }
 
-func joinGiven(sep string, parts ...string) (s string) {
+func joinNonEmpty(sep string, parts ...string) (s string) {
 	for _, part := range parts {
 		if s != "" && part != "" {
 			s += sep
@@ -168,7 +168,7 @@ func joinGiven(sep string, parts ...string) (s string) {
 
 var bareWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
 
-// shellLine returns words as a shell reads them back, in printable characters.
+// shellLine quotes words for a shell, using only printable characters.
 func shellLine(all ...string) string {
 	out := make([]string, len(all))
 	for i, word := range all {

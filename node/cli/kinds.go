@@ -22,21 +22,21 @@ import (
 	"workmanager/web/client"
 )
 
-// printKinds prints jobs of which some are of users' own kinds.
-func (p *program) printKinds(list []jobs.View) error {
+// printProgramJobs prints a table for a list that includes program jobs.
+func (p *program) printProgramJobs(list []jobs.View) error {
 	rows := make([][]any, len(list))
 	for i, v := range list {
 		name := ""
 		if v.Task != nil {
 			name = printable(v.Task.Name)
 		}
-		rows[i] = []any{v.ID, name, cmp.Or(v.Kind, jobs.ChainKind), v.State(), what(v), v.CreatedAt.Local().Format(time.DateTime)}
+		rows[i] = []any{v.ID, name, cmp.Or(v.Kind, jobs.ChainKind), v.State(), jobDetail(v), v.CreatedAt.Local().Format(time.DateTime)}
 	}
 	return p.printTable([]string{"ID", "NAME", "KIND", "STATE", "DETAIL", "CREATED"}, rows)
 }
 
-// what says in a few words how a job is.
-func what(v jobs.View) string {
+// jobDetail returns a job's progress, output size or error for the DETAIL column.
+func jobDetail(v jobs.View) string {
 	t := v.Task
 	switch {
 	case t == nil || v.Purged:
@@ -65,16 +65,16 @@ func (p *program) blobCommand(name, usage string, download func(*client.Client, 
 		},
 		BashComplete: p.completeIDs,
 		Action: func(c *cli.Context) error {
-			cl, done := p.anyClient(c)
+			cl, done := p.clientOrPrivate(c)
 			defer done()
-			id, err := p.oneJob(c, cl)
+			id, err := p.jobArg(c, cl)
 			if err != nil {
 				return err
 			}
 			fetch := func(w io.Writer) error { return download(cl, c.Context, id, w) }
 			write := fetch
 			if format(c) != formatTable {
-				write = func(w io.Writer) error { return writeData(w, id, fetch) }
+				write = func(w io.Writer) error { return writeBase64JSON(w, id, fetch) }
 			}
 			if c.String("out") == "" {
 				return write(p.stdout)
@@ -84,27 +84,28 @@ func (p *program) blobCommand(name, usage string, download func(*client.Client, 
 	}
 }
 
-// writeData writes a content as JSON, as an enqueue takes it.
-func writeData(w io.Writer, id jobs.ID, write func(io.Writer) error) error {
-	begun := false
+// writeBase64JSON writes {"id":...,"data":BASE64} with the bytes that write produces. If write
+// fails before its first byte, nothing is written.
+func writeBase64JSON(w io.Writer, id jobs.ID, write func(io.Writer) error) error {
+	started := false
 	begin := func() error {
-		if begun {
+		if started {
 			return nil
 		}
-		begun = true
+		started = true
 		_, err := fmt.Fprintf(w, `{"id":%q,"data":"`, id)
 		return err
 	}
-	coded := base64.NewEncoder(base64.StdEncoding, writerFunc(func(b []byte) (int, error) {
+	encoder := base64.NewEncoder(base64.StdEncoding, writerFunc(func(b []byte) (int, error) {
 		if err := begin(); err != nil {
 			return 0, err
 		}
 		return w.Write(b)
 	}))
-	if err := write(coded); err != nil {
+	if err := write(encoder); err != nil {
 		return err
 	}
-	if err := errors.Join(coded.Close(), begin()); err != nil {
+	if err := errors.Join(encoder.Close(), begin()); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintln(w, `"}`)
@@ -113,10 +114,9 @@ func writeData(w io.Writer, id jobs.ID, write func(io.Writer) error) error {
 
 type writerFunc func([]byte) (int, error)
 
-// Write calls f.
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-func (p *program) contentCommands() []*cli.Command {
+func (p *program) blobCommands() []*cli.Command {
 	return []*cli.Command{
 		p.blobCommand("output", "print the output of a program job", (*client.Client).Output),
 		p.blobCommand("input", "print the input of a program job, if it is still stored", (*client.Client).Input),
@@ -149,15 +149,15 @@ func writeWhole(name string, write func(io.Writer) error) error {
 	return durable.Replace(name, f, write)
 }
 
-// kindRows are the rows of the table of kinds in a status.
+// kindRows returns the rows of the KIND table of status.
 func kindRows(kinds []api.KindStatus) [][]any {
 	rows := make([][]any, len(kinds))
 	for i, k := range kinds {
-		run := "-"
+		duration := "-"
 		if k.RunSeconds > 0 {
-			run = roughly(inSeconds(k.RunSeconds))
+			duration = roughly(inSeconds(k.RunSeconds))
 		}
-		rows[i] = []any{k.Kind, k.Queued, k.Leased, k.Workers, k.Completed, k.Failed, run}
+		rows[i] = []any{k.Kind, k.Queued, k.Leased, k.Workers, k.Completed, k.Failed, duration}
 	}
 	return rows
 }

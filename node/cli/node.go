@@ -133,7 +133,7 @@ func (p *program) node(c *cli.Context) error {
 		}
 	}
 	if cfg.Keys.Given() || parts.Notify != nil { // systemctl reload must not stop a node without keys
-		parts.Reload = p.hangup.reloading()
+		parts.Reload = p.hangup.enableReload()
 	}
 	n, err := node.New(cfg, parts)
 	if err != nil {
@@ -187,13 +187,12 @@ func (p *program) logger(c *cli.Context) (log *slog.Logger, text bool) {
 	o := logOptions(level)
 	switch format := c.Generic("log-format").(*choice).value; {
 	case format == "text", format == "auto" && isTerminal(p.stderr):
-		return slog.New(slog.NewTextHandler(logTo(p.stderr), o)), true
+		return slog.New(slog.NewTextHandler(newLossyLog(p.stderr), o)), true
 	}
-	return slog.New(slog.NewJSONHandler(logTo(p.stderr), o)), false
+	return slog.New(slog.NewJSONHandler(newLossyLog(p.stderr), o)), false
 }
 
-// logOptions let a duration be written as people write it, such as 2s: in JSON it would
-// be a number of nanoseconds.
+// logOptions formats durations as strings such as 2s; JSON logs would otherwise use nanoseconds.
 func logOptions(level slog.Level) *slog.HandlerOptions {
 	return &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Value.Kind() == slog.KindDuration {

@@ -75,7 +75,7 @@ func (p *program) printJobs(format string, list jobs.List) error {
 		return w.Flush() // holds the first error of the writes above
 	}
 	if slices.ContainsFunc(list.Jobs, func(v jobs.View) bool { return v.Kind != "" }) {
-		return p.printKinds(list.Jobs)
+		return p.printProgramJobs(list.Jobs)
 	}
 	rows := make([][]any, len(list.Jobs))
 	for i, v := range list.Jobs {

@@ -22,24 +22,24 @@ import (
 	"workmanager/web/client"
 )
 
-// ownAddress, as --node, means the private node.
-const ownAddress = "@own"
+// privateAddress is the value of --node that selects the private node.
+const privateAddress = "@own"
 
-// dialDefault is how long the node at the default address may take to accept.
-const dialDefault = time.Second
+// defaultNodeDialTimeout bounds the probe for a node at the default address.
+const defaultNodeDialTimeout = time.Second
 
-func namesOwnNode(c *cli.Context) bool {
-	return slices.Equal(c.StringSlice("node"), []string{ownAddress})
+func isPrivateNodeSelected(c *cli.Context) bool {
+	return slices.Equal(c.StringSlice("node"), []string{privateAddress})
 }
 
-// checkOwnNode refuses a --node that begins with @ unless the private node can be used.
-func checkOwnNode(c *cli.Context) error {
+// checkNodeFlag rejects a --node that begins with @ unless the command can use the private node.
+func checkNodeFlag(c *cli.Context) error {
 	nodes := c.StringSlice("node")
 	switch {
 	case !asksNode(c.Command) || !slices.ContainsFunc(nodes, func(s string) bool { return strings.HasPrefix(s, "@") }):
 		return nil
-	case !namesOwnNode(c):
-		return usagef("invalid --node %s: give either %s alone, for the private node, or URLs", strings.Join(nodes, ","), ownAddress)
+	case !isPrivateNodeSelected(c):
+		return usagef("invalid --node %s: give either %s alone, for the private node, or URLs", strings.Join(nodes, ","), privateAddress)
 	case c.Command.Name == "worker" && (c.Bool("programs") || c.Bool("registered") || c.Bool("ec2")):
 		return usagef("--programs, --registered and --ec2 need a node with tokens, and the private node has none: give --node URL")
 	case strings.HasSuffix(c.Command.HelpName, " program add") || strings.HasSuffix(c.Command.HelpName, " program rm"):
@@ -49,7 +49,7 @@ func checkOwnNode(c *cli.Context) error {
 	return err
 }
 
-// privateNode returns this process's access to the private node in dir. Main closes it.
+// privateNode returns this process's handle to the private node in dir. Main closes the handle.
 func (p *program) privateNode(c *cli.Context, dir string) *private.Node {
 	if p.private != nil {
 		return p.private
@@ -77,7 +77,7 @@ func (p *program) privateNode(c *cli.Context, dir string) *private.Node {
 	return p.private
 }
 
-// startPrivateNode waits until the private node in dir can be used.
+// startPrivateNode waits until the private node in dir is ready and returns a client for it.
 func (p *program) startPrivateNode(c *cli.Context, dir string) (*client.Client, error) {
 	own := p.privateNode(c, dir)
 	if err := own.Start(c.Context); err != nil {
@@ -86,9 +86,9 @@ func (p *program) startPrivateNode(c *cli.Context, dir string) (*client.Client, 
 	return own.Client(), nil
 }
 
-// anyClient returns a client for commands that look at jobs, and a function that closes it. Without
-// --node, and if nothing listens at the default address, the client reaches the private node.
-func (p *program) anyClient(c *cli.Context) (*client.Client, func()) {
+// clientOrPrivate returns a client and a function that closes it. If --node is not set and nothing
+// listens at the default address, the client connects to the private node.
+func (p *program) clientOrPrivate(c *cli.Context) (*client.Client, func()) {
 	cl := p.client(c)
 	if dir, err := private.StateDir(); err == nil && !c.IsSet("node") && private.Exists(dir) && isDefaultNodeAbsent() {
 		cl = p.privateNode(c, dir).Client()
@@ -97,17 +97,17 @@ func (p *program) anyClient(c *cli.Context) (*client.Client, func()) {
 }
 
 func isDefaultNodeAbsent() bool {
-	conn, err := net.DialTimeout("tcp", strings.TrimPrefix(defaultNode, "http://"), dialDefault)
+	conn, err := net.DialTimeout("tcp", strings.TrimPrefix(defaultNode, "http://"), defaultNodeDialTimeout)
 	if err == nil {
 		_ = conn.Close() // nothing was sent
 	}
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// computeForOwnNode computes hash jobs until stop is called, if --node names the private node. That
-// node has no worker, so a wait for a hash job would never end.
-func (p *program) computeForOwnNode(c *cli.Context) (stop func()) {
-	if !namesOwnNode(c) {
+// startPrivateWorker computes hash jobs until stop is called, if --node selects the private node.
+// That node has no worker, so waiting for a hash job would otherwise never end.
+func (p *program) startPrivateWorker(c *cli.Context) (stop func()) {
+	if !isPrivateNodeSelected(c) {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(c.Context)

@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-func TestOwnNode_worksInEveryCommand(t *testing.T) {
+func TestPrivateNode_worksInEveryCommand(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	t.Setenv("WORKMANAGER_TOKEN", "of-another-node")
@@ -59,7 +59,7 @@ func TestOwnNode_worksInEveryCommand(t *testing.T) {
 		if o, ok := outcomes[name]; ok {
 			check(name+" --node @own", o)
 		} else if asksNode(c) {
-			t.Errorf("%s takes --node and is not tried here", name)
+			t.Errorf("%s takes --node but has no case in this test", name)
 		}
 	})
 	t.Setenv("WORKMANAGER_NODE", "@own")

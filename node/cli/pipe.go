@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// withoutSIGPIPE returns w so that the program survives when its reader exits, such as
-// head -1; later writes are lost. A write to standard error itself ends a Go program
-// with SIGPIPE, which systemd takes for a clean exit; a write to a copy only fails.
-// Standard output is left alone: without a reader there is nothing left to do.
+// withoutSIGPIPE duplicates the file w so that the process survives when the reader exits, as
+// head -1 does; later writes are lost. A write to a broken stderr kills a Go program with
+// SIGPIPE, which systemd treats as a clean exit, but a write to a duplicate only fails.
+// Stdout needs no such protection: without a reader, the command has nothing left to do.
 func withoutSIGPIPE(w io.Writer) io.Writer {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -26,40 +26,40 @@ func withoutSIGPIPE(w io.Writer) io.Writer {
 	return os.NewFile(uintptr(fd), f.Name())
 }
 
-// outlivingReader lets the program say what is left to do when the reader of its output
-// has gone, as head does, instead of ending without a word. It returns what ends that.
-func outlivingReader() (end func()) {
-	gone := make(chan os.Signal, 1)
-	signal.Notify(gone, syscall.SIGPIPE)
-	return func() { signal.Stop(gone) }
+// catchSIGPIPE makes writes to a broken stdout fail instead of killing the process, so that the
+// command can print how to resume. Calling end restores the default.
+func catchSIGPIPE() (end func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGPIPE)
+	return func() { signal.Stop(signals) }
 }
 
-// logStall is how long a line of the log waits for its reader.
-const logStall = 100 * time.Millisecond
+// logWriteTimeout is how long a log line waits for a slow reader.
+const logWriteTimeout = 100 * time.Millisecond
 
-// lossyLog drops lines while its reader hangs, such as a pager or a terminal stopped
-// by Ctrl-S, so that the program is not blocked. Each write must be one line.
+// lossyLog drops lines while the reader is blocked, such as a pager or a terminal stopped
+// by Ctrl-S, so that logging never blocks the process. Each write must be one line.
 type lossyLog struct {
-	f     *os.File
-	stuck bool // the last line was lost
+	f         *os.File
+	isBlocked bool // the previous line was dropped
 }
 
-// logTo returns where the log goes.
-func logTo(w io.Writer) io.Writer {
+// newLossyLog wraps w in a lossyLog if w is a file.
+func newLossyLog(w io.Writer) io.Writer {
 	if f, ok := w.(*os.File); ok {
 		return &lossyLog{f: f}
 	}
 	return w
 }
 
-// Write writes a line, or loses it without an error.
+// Write writes line or silently drops it.
 func (p *lossyLog) Write(line []byte) (int, error) {
-	wait := logStall
-	if p.stuck {
+	wait := logWriteTimeout
+	if p.isBlocked {
 		wait = 0
 	}
 	n, err := unix.Poll([]unix.PollFd{{Fd: int32(p.f.Fd()), Events: unix.POLLOUT}}, int(wait.Milliseconds()))
-	if p.stuck = n == 0 && err == nil; p.stuck {
+	if p.isBlocked = n == 0 && err == nil; p.isBlocked {
 		return len(line), nil
 	}
 	return p.f.Write(line)

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fill writes to a pipe until there is no more room in it.
+// fill writes to a pipe until its buffer is full.
 func fill(w *os.File) error {
 	fd := int(w.Fd())
 	if err := unix.SetNonblock(fd, true); err != nil {
@@ -29,14 +29,12 @@ func fill(w *os.File) error {
 	return unix.SetNonblock(fd, false)
 }
 
-// TestLog_nobody_reads: a node and a worker go on when the reader of their log has
-// gone, as with 2>&1 | head -1, or hangs.
-func TestLog_nobody_reads(t *testing.T) {
-	asked := make(chan struct{})
+func TestLog_closedOrBlockedReaderDoesNotStopProcess(t *testing.T) {
+	requests := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // else the server does not see that the client has gone
+		_, _ = io.Copy(io.Discard, r.Body) // the server detects a disconnect only after reading the body
 		select {
-		case asked <- struct{}{}:
+		case requests <- struct{}{}:
 		case <-r.Context().Done():
 		}
 		_, _ = io.WriteString(w, `{"leases":[],"ttl":7}`)
@@ -51,7 +49,7 @@ func TestLog_nobody_reads(t *testing.T) {
 			if err := json.NewDecoder(stdout).Decode(&at); err != nil {
 				t.Fatal(err)
 			}
-			resp, err := http.Get(at.URL + "/healthz") // its port is open before it says so
+			resp, err := http.Get(at.URL + "/healthz") // the port is open before the node prints it
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -65,9 +63,9 @@ func TestLog_nobody_reads(t *testing.T) {
 			}()
 			for range 5 {
 				select {
-				case <-asked:
+				case <-requests:
 				case <-ended:
-					t.Fatal("it ended")
+					t.Fatal("the worker exited")
 				}
 			}
 		}},
@@ -99,10 +97,10 @@ func TestLog_nobody_reads(t *testing.T) {
 			}
 			_, _ = io.Copy(io.Discard, stdout)
 			if err := cmd.Wait(); err != nil {
-				t.Errorf("it ended with %v", err)
+				t.Errorf("exited with %v", err)
 			}
 		}
-		t.Run(name+"/gone", func(t *testing.T) { run(t, false) })
-		t.Run(name+"/hangs", func(t *testing.T) { run(t, true) })
+		t.Run(name+"/closed", func(t *testing.T) { run(t, false) })
+		t.Run(name+"/blocked", func(t *testing.T) { run(t, true) })
 	}
 }

@@ -70,12 +70,12 @@ func (p *program) pull(c *cli.Context) error {
 		}
 		key = id.String()
 	}
-	defer outlivingReader()()
+	defer catchSIGPIPE()()
 	got, err := consume(c.Context, cl, top, key, &out)
 	if err == nil {
 		err = out.end()
 	}
-	if err == nil || got == 0 && jobs.CodeOf(err) != "" { // refused: nothing was handed out
+	if err == nil || got == 0 && jobs.CodeOf(err) != "" { // the request was rejected, so nothing was consumed
 		return err
 	}
 	f := *classify(c.Context, err)
@@ -86,11 +86,11 @@ func (p *program) pull(c *cli.Context) error {
 	return &f
 }
 
-// pullPage bounds the results that are handed out before they are printed.
+// pullPage is the maximum number of results that are consumed but not yet printed.
 const pullPage = 1000
 
-// consume prints results as they are handed out, each page under a key of its
-// own, and returns how many there were.
+// consume consumes and prints results page by page, each page under its own key, and returns
+// the number consumed.
 func consume(ctx context.Context, cl *client.Client, top int, key string, out *pulledOutput) (got int, err error) {
 	for i := 1; got < top; i++ {
 		want := min(top-got, pullPage)
@@ -115,8 +115,8 @@ type pulledResult struct {
 	Value string `json:"value"`
 }
 
-// pulledOutput prints pulled results: lines at once, a table or one JSON value in
-// the end.
+// pulledOutput prints pulled results. Line formats are streamed; a table or JSON document is
+// printed by end.
 type pulledOutput struct {
 	p      *program
 	format string

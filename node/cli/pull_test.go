@@ -17,7 +17,7 @@ import (
 	"workmanager/web/api"
 )
 
-// head takes a few lines and then is closed, as head does.
+// head accepts a number of lines and then fails, like a pipe to head(1).
 type head struct {
 	bytes.Buffer
 	lines int
@@ -31,9 +31,7 @@ func (h *head) Write(p []byte) (int, error) {
 	return h.Buffer.Write(p)
 }
 
-// TestPull_closed_output: of 2,500 results few are printed. No more than a page
-// is handed out, and the message says how to have it again.
-func TestPull_closed_output(t *testing.T) {
+func TestPull_closedStdoutLosesNoResults(t *testing.T) {
 	const all = 2500
 	var mu sync.Mutex
 	next, byKey := 0, map[string][]api.PulledResult{}
@@ -59,30 +57,30 @@ func TestPull_closed_output(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	run := func(out *head, more ...string) (code int, said string) {
+	run := func(out *head, more ...string) (code int, log string) {
 		var stderr bytes.Buffer
 		args := append([]string{"workmanager", "pull", "--consume", "--top", "2400", "-o", "id", "--node", srv.URL}, more...)
 		code = Main(t.Context(), args, strings.NewReader(""), out, &stderr)
 		return code, stderr.String()
 	}
 
-	code, said := run(&head{lines: 1})
-	key := regexp.MustCompile(`--key (\S+) `).FindStringSubmatch(said)
+	code, log := run(&head{lines: 1})
+	key := regexp.MustCompile(`--key (\S+) `).FindStringSubmatch(log)
 	if code != exitFailed || key == nil {
-		t.Fatalf("a closed output: exit code %d, %q, want %d and the key", code, said, exitFailed)
+		t.Fatalf("a closed output: exit code %d, %q, want %d and the key", code, log, exitFailed)
 	}
 	if next > 2*pullPage {
-		t.Errorf("%d results were handed out for one line", next)
+		t.Errorf("%d results were consumed to print one line", next)
 	}
 	again := &head{lines: all}
-	if code, said := run(again, "--key", key[1]); code != exitDone {
-		t.Fatalf("with the key: exit code %d, %s", code, said)
+	if code, log := run(again, "--key", key[1]); code != exitDone {
+		t.Fatalf("with the key: exit code %d, %s", code, log)
 	}
 	got := strings.Fields(again.String())
 	if len(got) != 2400 || !slices.IsSorted(got) || len(slices.Compact(got)) != 2400 || !strings.HasSuffix(got[0], "-000000000000") {
-		t.Errorf("with the key %d results came, want the same 2400 from the first on", len(got))
+		t.Errorf("with the key: got %d results, want the first 2400", len(got))
 	}
-	if code, said := run(&head{}, "--consume=false", "--key", "x"); code != exitUsage {
-		t.Errorf("--key without --consume: exit code %d, %s", code, said)
+	if code, log := run(&head{}, "--consume=false", "--key", "x"); code != exitUsage {
+		t.Errorf("--key without --consume: exit code %d, %s", code, log)
 	}
 }

@@ -94,7 +94,7 @@ func (p *program) printQuarantines(c *cli.Context, l api.QuarantineList, all boo
 }
 
 func (p *program) quarantineOrder(c *cli.Context, do string) error {
-	workers := listed(c)
+	workers := listArgs(c)
 	if len(workers) == 0 {
 		return usagef("%s needs worker names; 'workmanager status' lists them", do)
 	}

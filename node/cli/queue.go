@@ -22,19 +22,19 @@ func (p *program) queueCommand() *cli.Command {
 				Name: "pause", Usage: "stop leasing jobs to workers",
 				Description: "Requires the operator role. Leased jobs keep running, and new jobs are still accepted.\nA pause applies to both nodes and survives restarts.",
 				Flags:       flags(&cli.StringFlag{Name: "reason", Usage: "record `TEXT` as the reason"}),
-				Action:      p.orderQueue,
+				Action:      p.pauseOrResume,
 			},
-			{Name: "resume", Usage: "resume leasing jobs for all kinds, or for one kind", Flags: flags(), Action: p.orderQueue},
+			{Name: "resume", Usage: "resume leasing jobs for all kinds, or for one kind", Flags: flags(), Action: p.pauseOrResume},
 		},
 	}
 }
 
-func (p *program) orderQueue(c *cli.Context) error {
-	f, _, err := filterOf(c)
+func (p *program) pauseOrResume(c *cli.Context) error {
+	f, _, err := parseFilter(c)
 	if err = cmp.Or(noArgs(c), err); err != nil {
 		return err
 	}
-	cl := p.client(c) // only --node @own pauses the private node, since that holds up every run
+	cl := p.client(c) // no fallback to the private node: pausing it blocks every run, so that needs --node @own
 	defer cl.Close()
 	var l api.PauseList
 	if c.Command.Name == "pause" {
@@ -55,7 +55,7 @@ func (p *program) orderQueue(c *cli.Context) error {
 }
 
 func (p *program) printPauses(all []api.Pause) {
-	for _, one := range all {
-		fmt.Fprintf(p.stdout, "PAUSED: %s, since %s, by %s\n", cmp.Or(one.Kind, "the whole queue"), clockTime(one.At, time.TimeOnly), printable(cmp.Or(one.By, "an operator")+reason(one.Reason)))
+	for _, pause := range all {
+		fmt.Fprintf(p.stdout, "PAUSED: %s, since %s, by %s\n", cmp.Or(pause.Kind, "the whole queue"), clockTime(pause.At, time.TimeOnly), printable(cmp.Or(pause.By, "an operator")+reason(pause.Reason)))
 	}
 }

@@ -63,36 +63,36 @@ func (p *program) programAdd(c *cli.Context) error {
 	in.Needs = api.Needs{Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n, Timeout: c.Duration("job-timeout").Seconds()}
 	cl := p.client(c)
 	defer cl.Close()
-	var sent []string // local names
-	send := func(name, path string, executable bool) error {
+	var uploaded []string // local paths
+	upload := func(name, path string, executable bool) error {
 		if slices.ContainsFunc(in.Files, func(f api.JobFile) bool { return f.Path == path }) {
 			return nil
 		}
 		blob, err := cl.Upload(c.Context, client.File(name))
-		sent = append(sent, name)
+		uploaded = append(uploaded, name)
 		in.Files = append(in.Files, api.JobFile{Path: path, SHA512: blob.Sum.String(), Executable: executable})
 		return err
 	}
-	if name := in.Command[0]; regular(name) != nil || strings.Contains(name, "/") {
+	if name := in.Command[0]; statRegular(name) != nil || strings.Contains(name, "/") {
 		if err := checkRunnable(name); err != nil {
 			return err
 		}
 		if in.Command[0], in.Arch = filepath.Clean(name), agent.Architecture(name); !filepath.IsLocal(name) {
 			in.Command[0] = filepath.Base(name)
 		}
-		if err := send(name, in.Command[0], true); err != nil {
+		if err := upload(name, in.Command[0], true); err != nil {
 			return err
 		}
 	} else {
 		p.say("%s is not a local file, so workers must have it on their PATH", name)
 	}
-	named := slices.DeleteFunc(slices.Clone(in.Command[1:]), func(word string) bool { return regular(word) == nil || !filepath.IsLocal(word) })
-	for _, name := range append(named, c.Generic("with").(*fileNames).list...) {
-		info := regular(name)
+	argFiles := slices.DeleteFunc(slices.Clone(in.Command[1:]), func(word string) bool { return statRegular(word) == nil || !filepath.IsLocal(word) })
+	for _, name := range append(argFiles, c.Generic("with").(*fileNames).list...) {
+		info := statRegular(name)
 		if info == nil || !filepath.IsLocal(name) {
 			return usagef("--with %s: not a regular file under the current directory", name)
 		}
-		if err := send(name, filepath.Clean(name), info.Mode()&0o111 != 0); err != nil {
+		if err := upload(name, filepath.Clean(name), info.Mode()&0o111 != 0); err != nil {
 			return err
 		}
 	}
@@ -100,23 +100,23 @@ func (p *program) programAdd(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, warning := range imageWarnings(c.Args().Get(1), sent) {
+	for _, warning := range imageWarnings(c.Args().Get(1), uploaded) {
 		p.say("warning: %s", warning)
 	}
 	return p.printPrograms(c, added)
 }
 
-// regular returns what is known of a regular file, nil if name is none.
-func regular(name string) os.FileInfo {
+// statRegular returns the FileInfo of name, or nil if name is not a regular file.
+func statRegular(name string) os.FileInfo {
 	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
 		return info
 	}
 	return nil
 }
 
-// checkRunnable finds out here what every job would fail of.
+// checkRunnable rejects a file that no worker could execute.
 func checkRunnable(name string) error {
-	if regular(name) == nil {
+	if statRegular(name) == nil {
 		return usagef("%s: not a regular file", name)
 	}
 	f, err := os.Open(name)
@@ -153,7 +153,7 @@ func (p *program) programList(c *cli.Context) error {
 }
 
 func (p *program) programRemove(c *cli.Context) error {
-	kinds := listed(c)
+	kinds := listArgs(c)
 	if len(kinds) == 0 {
 		return usagef("rm needs program names; 'workmanager program ls' lists them")
 	}
@@ -161,13 +161,13 @@ func (p *program) programRemove(c *cli.Context) error {
 	defer cl.Close()
 	var all api.ProgramList
 	for _, kind := range kinds {
-		gone, err := cl.RemoveProgram(c.Context, kind)
+		removed, err := cl.RemoveProgram(c.Context, kind)
 		if jobs.CodeOf(err) == jobs.CodeNotFound {
 			return &failure{exit: exitNotFound, code: string(jobs.CodeNotFound), err: err, hint: "'workmanager program ls' lists the programs"}
 		} else if err != nil {
 			return err
 		}
-		all.Programs = append(all.Programs, gone.Programs...)
+		all.Programs = append(all.Programs, removed.Programs...)
 	}
 	return p.printPrograms(c, all)
 }
@@ -206,9 +206,9 @@ func (p *program) printPrograms(c *cli.Context, l api.ProgramList) (err error) {
 	return p.printTable([]string{"PROGRAM", "DEFAULT", "NEEDS", "ARCH", "SIZE", "ADDED", "BY"}, rows)
 }
 
-// runsRegistered reports whether a run is one of a registered program. That is done elsewhere,
-// whatever has the same name here, unless the command names a file or another program.
-func runsRegistered(c *cli.Context, cfg *run.Config) (bool, error) {
+// isRegisteredProgram reports whether the run's command names a registered program. Such jobs run
+// only on workers, even if a local program has the same name.
+func isRegisteredProgram(c *cli.Context, cfg *run.Config) (bool, error) {
 	kind := cfg.Kind
 	if len(cfg.Command) > 0 {
 		if kind = cmp.Or(kind, cfg.Command[0]); kind != cfg.Command[0] {

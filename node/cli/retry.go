@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	retriers   = 32 // jobs that are retried at once: they share commits
-	toldSkips  = 10 // jobs that are named with why they were skipped
-	failedFlag = "failed"
+	retryConcurrency = 32 // concurrent requests, which share group commits
+	maxSkipMessages  = 10 // skipped jobs that are reported individually
+	failedFlag       = "failed"
 )
 
 func (p *program) retryCommand(formats []cli.Flag) *cli.Command {
@@ -32,36 +32,36 @@ func (p *program) retryCommand(formats []cli.Flag) *cli.Command {
 			"With a filter, retries all matching failed jobs and prints their number.",
 		Flags:        slices.Concat([]cli.Flag{&cli.BoolFlag{Name: failedFlag, Usage: "select all failed jobs", Category: groupFilter, DisableDefaultText: true}}, actionFlags(), formats),
 		BashComplete: p.completeIDs,
-		Action:       func(c *cli.Context) error { return p.change(c, api.DoRetry, p.retryNamed) },
+		Action:       func(c *cli.Context) error { return p.applyAction(c, api.DoRetry, p.retryByID) },
 	}
 }
 
-func (p *program) retryNamed(c *cli.Context) error {
-	cl, done := p.anyClient(c)
+func (p *program) retryByID(c *cli.Context) error {
+	cl, done := p.clientOrPrivate(c)
 	defer done()
 	ids, err := p.readJobs(c, cl)
 	if err != nil {
 		return err
 	}
-	r := &retrying{p: p, cl: cl, views: map[int]jobs.View{}}
+	r := &retrier{p: p, cl: cl, views: map[int]jobs.View{}}
 	err = r.run(c.Context, ids)
-	return cmp.Or(err, r.skip, r.print(format(c)))
+	return cmp.Or(err, r.firstSkip, r.print(format(c)))
 }
 
-// retrying retries many jobs, some at a time.
-type retrying struct {
+// retrier retries many jobs concurrently and collects the results.
+type retrier struct {
 	p  *program
 	cl *client.Client
 
-	mu      sync.Mutex        // guards the rest
-	views   map[int]jobs.View // as they are after, by their places
-	done    int64
-	skipped int64
-	skip    error // why the first was
+	mu        sync.Mutex        // guards the rest
+	views     map[int]jobs.View // the retried jobs, by argument index
+	done      int64
+	skipped   int64
+	firstSkip error // why the first job was skipped
 }
 
-// run retries jobs. It stops at the first error that is not a job's own.
-func (r *retrying) run(ctx context.Context, ids []jobs.ID) (err error) {
+// run retries the jobs. It stops at the first error that is not specific to one job.
+func (r *retrier) run(ctx context.Context, ids []jobs.ID) (err error) {
 	type item struct {
 		i  int
 		id jobs.ID
@@ -69,12 +69,12 @@ func (r *retrying) run(ctx context.Context, ids []jobs.ID) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	next := make(chan item)
-	var all sync.WaitGroup
-	for range retriers {
-		all.Go(func() {
+	var wg sync.WaitGroup
+	for range retryConcurrency {
+		wg.Go(func() {
 			for it := range next {
 				v, err := r.retry(ctx, it.id)
-				if err = r.note(it.i, v, err); err != nil {
+				if err = r.record(it.i, v, err); err != nil {
 					cancel(err)
 					return
 				}
@@ -88,7 +88,7 @@ func (r *retrying) run(ctx context.Context, ids []jobs.ID) (err error) {
 		}
 	}
 	close(next)
-	all.Wait()
+	wg.Wait()
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -100,7 +100,7 @@ func (r *retrying) run(ctx context.Context, ids []jobs.ID) (err error) {
 
 // retry reopens a job, unless no worker could take it. The node would accept that, because a run
 // reopens its own jobs in the same way.
-func (r *retrying) retry(ctx context.Context, id jobs.ID) (jobs.View, error) {
+func (r *retrier) retry(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	v, err := r.cl.Job(ctx, id, 0)
 	if errors.Is(err, client.ErrUnreachable) { // Retry reports other errors
 		return v, err
@@ -111,8 +111,8 @@ func (r *retrying) retry(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	return r.cl.Retry(ctx, id, jobs.AckDefault)
 }
 
-// note records the outcome of one job, and returns an error that concerns all.
-func (r *retrying) note(i int, v jobs.View, err error) error {
+// record stores the outcome for one job. It returns err if all retries should stop.
+func (r *retrier) record(i int, v jobs.View, err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch code := jobs.CodeOf(err); {
@@ -122,9 +122,9 @@ func (r *retrying) note(i int, v jobs.View, err error) error {
 	case code == jobs.CodeNotFailed || code == jobs.CodeNotFound:
 		r.skipped++
 		switch {
-		case r.skip == nil: // the command ends with it
-			r.skip = err
-		case r.skipped <= toldSkips:
+		case r.firstSkip == nil: // reported as the command's error
+			r.firstSkip = err
+		case r.skipped <= maxSkipMessages:
 			r.p.say("skipped: %v", err)
 		}
 	default:
@@ -133,13 +133,13 @@ func (r *retrying) note(i int, v jobs.View, err error) error {
 	return nil
 }
 
-func (r *retrying) print(f string) error {
-	if r.skipped > toldSkips {
-		r.p.say("skipped: %s more", jobs.Plural(r.skipped-toldSkips, "job"))
+func (r *retrier) print(f string) error {
+	if r.skipped > maxSkipMessages {
+		r.p.say("skipped: %s more", jobs.Plural(r.skipped-maxSkipMessages, "job"))
 	}
 	list := jobs.List{}
 	for i := 0; len(list.Jobs) < len(r.views); i++ {
-		if v, there := r.views[i]; there {
+		if v, ok := r.views[i]; ok {
 			list.Jobs = append(list.Jobs, v)
 		}
 	}

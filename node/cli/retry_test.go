@@ -14,8 +14,7 @@ import (
 	"workmanager/web/api"
 )
 
-// TestJobRetry of jobs that are named one by one.
-func TestJobRetry(t *testing.T) {
+func TestJobRetry_byID(t *testing.T) {
 	id := func(i int) string { return jobs.ID{6: 0x70, 8: 0x80, 14: byte(i >> 8), 15: byte(i)}.String() }
 	var mu sync.Mutex
 	retried := map[string]int{}
@@ -24,14 +23,14 @@ func TestJobRetry(t *testing.T) {
 		mu.Lock()
 		retried[r.PathValue("id")]++
 		mu.Unlock()
-		if r.PathValue("id") == id(3) { // somebody was faster
+		if r.PathValue("id") == id(3) { // another client has already retried this job
 			w.Header().Set("Content-Type", api.MediaProblem)
 			w.WriteHeader(http.StatusConflict)
 			fmt.Fprintf(w, `{"status":409,"code":"not_failed","detail":"job %s is completed"}`, id(3))
 			return
 		}
 		state := "queued"
-		if r.PathValue("id") == id(5) { // its first retry is long over
+		if r.PathValue("id") == id(5) { // an earlier retry has completed
 			state = "completed"
 		}
 		_ = json.NewEncoder(w).Encode(api.Job{ID: r.PathValue("id"), State: state, Iterations: 5, Value: strings.Repeat("0", 128)})

@@ -125,7 +125,7 @@ func (p *program) run(c *cli.Context) error {
 		}
 		cfg.NodeLimit, cfg.NodeAliases = status.MaxInputBytes, nodeAliases(cfg.Node, status.Peer.API)
 		if cfg.Shared && !cfg.Elsewhere {
-			if cfg.Elsewhere, err = runsRegistered(c, &cfg); err != nil {
+			if cfg.Elsewhere, err = isRegisteredProgram(c, &cfg); err != nil {
 				return err
 			}
 		}
@@ -180,7 +180,7 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 		Worker: jobs.RunWorkerPrefix + nameOf(hostname()), Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n,
 		With: c.Generic("with").(*fileNames).list, Env: c.StringSlice("env"), Detach: c.Bool("detach"),
 	}
-	if nodes := c.StringSlice("node"); c.IsSet("node") && strings.Join(nodes, "") != "" && !namesOwnNode(c) {
+	if nodes := c.StringSlice("node"); c.IsSet("node") && strings.Join(nodes, "") != "" && !isPrivateNodeSelected(c) {
 		cfg.Node = strings.Join(slices.Sorted(slices.Values(nodes)), " ")
 	}
 	cfg.Elsewhere = c.Bool("elsewhere") || cfg.Detach || cfg.Node != "" && len(command) == 0 // the workers of the kind have the command

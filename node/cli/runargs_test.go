@@ -74,9 +74,9 @@ func TestArguments_neverExitZeroWithoutRunning(t *testing.T) {
 	}
 }
 
-func TestCounterparts_areNotFlagsOfRun(t *testing.T) {
+func TestParallelFlagHints_nameNoFlagOfRun(t *testing.T) {
 	flags := find(testApp().Commands, runName).Flags
-	for _, c := range counterparts {
+	for _, c := range parallelFlagHints {
 		for name := range strings.FieldsSeq(c.flags) {
 			if name != "j" && lookup(flags, name) != unknownFlag {
 				t.Errorf("run has the flag %s, so its hint is outdated", dashed(name))

@@ -40,7 +40,7 @@ func (p *program) runsCommand() *cli.Command {
 	}
 }
 
-// unfinishedRun is a line of "runs".
+// unfinishedRun is one row of the output of "runs".
 type unfinishedRun struct {
 	ID        string    `json:"id"`
 	Run       string    `json:"run,omitempty"` // the name at the node
@@ -79,7 +79,7 @@ func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedR
 	if err != nil || !slices.ContainsFunc(runs, func(r unfinishedRun) bool { return r.Run == "" }) {
 		return dir, runs, err
 	}
-	// A run of a release without journals is described only at the node.
+	// Runs started by a release without journals are described only at the node.
 	return dir, runs, p.withPrivateNode(c, dir, func(cl *client.Client) error {
 		list, err := cl.Runs(c.Context, api.JobFilter{}, maxRunsListed)
 		for i := range runs {
@@ -95,7 +95,7 @@ func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedR
 	})
 }
 
-// maxRunsListed is the number of runs that are read from the private node.
+// maxRunsListed is the maximum number of runs read from the private node.
 const maxRunsListed = 200
 
 func (p *program) withPrivateNode(c *cli.Context, dir string, f func(*client.Client) error) error {

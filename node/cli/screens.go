@@ -39,9 +39,9 @@ func (p *program) runScreen(c *cli.Context, cfg *run.Config) *screen.Run {
 		opts.NoBar = true // a bar would overwrite the typing
 	}
 	if nodes := c.StringSlice("node"); cfg.Node == "" {
-		opts.NodeFlag = " --node " + ownAddress
+		opts.NodeFlag = " --node " + privateAddress
 	} else if u, err := url.Parse(nodes[0]); err == nil && u.User == nil && (u.Scheme == "http" || u.Scheme == "https") {
-		opts.Dashboard, opts.NodeFlag = strings.TrimRight(nodes[0], "/")+"/", sameNode(c)
+		opts.Dashboard, opts.NodeFlag = strings.TrimRight(nodes[0], "/")+"/", nodeArg(c)
 	}
 	return screen.StartRun(opts, cfg)
 }

@@ -23,7 +23,7 @@ func (p *program) statusCommand() *cli.Command {
 		Name:  "status",
 		Usage: "print the state of the queue and the nodes",
 		Flags: append([]cli.Flag{
-			&cli.GenericFlag{Name: "watch", Usage: "refresh every `INTERVAL` (2s if omitted) until interrupted", Value: &every{}},
+			&cli.GenericFlag{Name: "watch", Usage: "refresh every `INTERVAL` (2s if omitted) until interrupted", Value: &optionalInterval{}},
 			nodeFlag(),
 			documentFlag(),
 		}, checkFlags()...),
@@ -32,7 +32,7 @@ func (p *program) statusCommand() *cli.Command {
 }
 
 func (p *program) status(c *cli.Context) error {
-	if c.Generic("watch").(*every).on && c.Args().Present() {
+	if c.Generic("watch").(*optionalInterval).on && c.Args().Present() {
 		return usagef("--watch takes an interval such as 5s: %q given", c.Args().First())
 	}
 	if err := noArgs(c); err != nil {
@@ -41,9 +41,9 @@ func (p *program) status(c *cli.Context) error {
 	if c.Bool("check") {
 		return p.statusCheck(c)
 	}
-	cl, done := p.anyClient(c)
+	cl, done := p.clientOrPrivate(c)
 	defer done()
-	watch, f := c.Generic("watch").(*every), format(c)
+	watch, f := c.Generic("watch").(*optionalInterval), format(c)
 	if !watch.on {
 		s, err := cl.Status(c.Context)
 		if err != nil {

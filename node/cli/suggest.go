@@ -7,12 +7,11 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// ending are the commands that end something, for all the words that others have for it.
-var ending = []string{"cancel", "terminate", "revoke", "lift"}
+// stopCommands are suggested for words such as "delete" and "kill".
+var stopCommands = []string{"cancel", "terminate", "revoke", "lift"}
 
-// meant are words of other programs and what they may be here, the likeliest first:
-// flags, and commands without the word workmanager.
-var meant = map[string][]string{
+// synonyms maps command and flag names of other tools to ours, most likely first.
+var synonyms = map[string][]string{
 	"port": {"listen"}, "host": {"listen"}, "addr": {"listen"}, "address": {"listen"}, "bind": {"listen"},
 	"url": {"node"}, "server": {"node"}, "endpoint": {"node"}, "peer": {"join"}, "dir": {"data-dir"}, "db": {"data-dir"},
 	"count": {"iterations", "top", "limit"}, "rounds": {"iterations"}, "n": {"top", "limit"}, "limit": {"top"}, "max": {"top", "limit"},
@@ -26,14 +25,14 @@ var meant = map[string][]string{
 	"push": {"enqueue"}, "put": {"enqueue"}, "send": {"enqueue"}, "publish": {"enqueue"},
 	"pop": {"pull"}, "receive": {"pull"}, "consume": {"pull"}, "dequeue": {"pull"}, "fetch": {"pull"}, "peek": {"pull"}, "output": {"results"},
 	"ps": {"list"}, "jobs": {"list"}, "tasks": {"list"}, "show": {"get"}, "describe": {"get"}, "inspect": {"get"},
-	"delete": ending, "rm": ending, "remove": ending, "kill": ending, "abort": ending, "stop": ending, "purge": ending,
+	"delete": stopCommands, "rm": stopCommands, "remove": stopCommands, "kill": stopCommands, "abort": stopCommands, "stop": stopCommands, "purge": stopCommands,
 	"requeue": {"retry"}, "redrive": {"retry"}, "rerun": {"retry"}, "resubmit": {"retry"}, "why": {"explain"},
 	"info": {"status", "get"}, "stats": {"status"}, "top": {"status"}, "nodes": {"status"}, "watch": {"follow", "status"},
 	"health": {"doctor"}, "check": {"doctor"}, "workers": {"fleet ls"}, "instances": {"fleet ls"}, "keys": {"init"}, "certs": {"init"},
 }
 
-// counterparts has, for flags of xargs and GNU parallel, how run does the same.
-var counterparts = []struct{ flags, hint string }{
+// parallelFlagHints gives run's equivalent for flags of xargs and GNU parallel.
+var parallelFlagHints = []struct{ flags, hint string }{
 	{"P max-procs", "use --jobs N (or -j N)."},
 	{"j", "--jobs (or -j) takes a whole number; the default is one per CPU."},
 	{"timeout", "use --job-timeout DURATION, as in --job-timeout 30s."},
@@ -48,7 +47,7 @@ var counterparts = []struct{ flags, hint string }{
 	{"bar eta", "omit it: a terminal shows a progress bar; otherwise --progress INTERVAL prints progress lines."},
 	{"resume", "omit it: the same command resumes, and --fresh starts over."},
 	{"resume-failed retry-failed", "omit it: the same command retries the failed jobs, and --retries N sets the retries per job."},
-	{"joblog", "omit it: the same command resumes, and 'workmanager job ls --node " + ownAddress + "' lists the jobs."},
+	{"joblog", "omit it: the same command resumes, and 'workmanager job ls --node " + privateAddress + "' lists the jobs."},
 	{"results res files", "use --out with a placeholder, as in --out '{}.out'."},
 	{"halt halt-on-error", "a failed job never stops the others; the exit code is then 3, and --retries 0 turns retries off."},
 	{"memfree", "use --memory SIZE, the memory that each program needs."},
@@ -61,13 +60,13 @@ var counterparts = []struct{ flags, hint string }{
 	{"will-cite no-notice", "omit it."},
 }
 
-// counterpart returns the hint for a flag of xargs or GNU parallel, or "". A number may be attached
-// to a short flag, as in -P4.
-func counterpart(name string) string {
+// parallelFlagHint returns the hint for a flag of xargs or GNU parallel, or "". A number may be
+// attached to a short flag, as in -P4.
+func parallelFlagHint(name string) string {
 	if len(name) > 1 && strings.Trim(name[1:], "0123456789+-%{}") == "" {
 		name = name[:1]
 	}
-	for _, c := range counterparts {
+	for _, c := range parallelFlagHints {
 		if slices.Contains(strings.Fields(c.flags), name) {
 			return c.hint
 		}
@@ -75,7 +74,7 @@ func counterpart(name string) string {
 	return ""
 }
 
-// argumentListHint returns a hint if a line of run has the ::: or :::: of GNU parallel, or "".
+// argumentListHint returns a hint if the arguments of run contain GNU parallel's ::: or ::::, or "".
 func argumentListHint(c *cli.Context) string {
 	switch args := c.Args().Slice(); {
 	case c.Command.Name != runName:
@@ -87,9 +86,9 @@ func argumentListHint(c *cli.Context) string {
 	return ""
 }
 
-// synonym returns which of names other programs call name; "" if none.
-func synonym(name string, names []string) string {
-	for _, n := range meant[strings.ToLower(name)] {
+// findSynonym returns the first synonym of name that is in names, or "".
+func findSynonym(name string, names []string) string {
+	for _, n := range synonyms[strings.ToLower(name)] {
 		if slices.Contains(names, n) {
 			return n
 		}
@@ -97,14 +96,14 @@ func synonym(name string, names []string) string {
 	return ""
 }
 
-// likely returns which of names was meant, in capitals or not: the same, what others
-// call so, one that begins so, or one that is a letter or two away; "" if none is.
-func likely(name string, names []string) string {
+// suggestName returns the element of names that best matches name, or "". It ignores case and
+// tries an exact match, a synonym, a prefix and a typo, in that order.
+func suggestName(name string, names []string) string {
 	name = strings.ToLower(name)
 	if slices.Contains(names, name) {
 		return name
 	}
-	if n := synonym(name, names); n != "" {
+	if n := findSynonym(name, names); n != "" {
 		return n
 	}
 	for _, n := range names {
@@ -112,35 +111,35 @@ func likely(name string, names []string) string {
 			return n
 		}
 	}
-	return nearest(name, names)
+	return closestMatch(name, names)
 }
 
-// likelyCommand returns the command that was meant by words, of which the first is
-// none of commands: one of them, or one of a group, as in "fleet pause".
-func likelyCommand(words []string, commands []*cli.Command) string {
-	var names, below []string
+// suggestCommand returns the command to suggest when words[0] is unknown, or "". The result may
+// be a subcommand, such as "fleet pause".
+func suggestCommand(words []string, commands []*cli.Command) string {
+	var names, nested []string
 	for _, c := range commands {
 		if c.Hidden {
 			continue
 		}
-		if len(words) > 1 && find(c.Subcommands, words[1]) != nil && likely(words[0], c.Names()) != "" {
+		if len(words) > 1 && find(c.Subcommands, words[1]) != nil && suggestName(words[0], c.Names()) != "" {
 			return c.Name + " " + words[1] // 'jobs get ID'
 		}
 		names = append(names, c.Names()...)
 		for _, sub := range c.Subcommands {
 			for _, n := range sub.Names() {
-				if c.Name == "job" { // its commands may stand alone
+				if c.Name == "job" { // also available at the top level
 					names = append(names, n)
 				} else {
-					below = append(below, c.Name+" "+n)
+					nested = append(nested, c.Name+" "+n)
 				}
 			}
 		}
 	}
-	if like := likely(words[0], slices.Concat(names, below)); like != "" {
-		return like
+	if match := suggestName(words[0], slices.Concat(names, nested)); match != "" {
+		return match
 	}
-	for _, n := range below {
+	for _, n := range nested {
 		if strings.HasSuffix(n, " "+strings.ToLower(words[0])) {
 			return n
 		}
@@ -148,8 +147,8 @@ func likelyCommand(words []string, commands []*cli.Command) string {
 	return ""
 }
 
-// commandsWith returns the commands that have a flag of this name, in full.
-func commandsWith(flag string, commands []*cli.Command, path string) (names []string) {
+// commandsWithFlag returns the full names of the commands that have the flag.
+func commandsWithFlag(flag string, commands []*cli.Command, path string) (names []string) {
 	for _, c := range commands {
 		if c.Hidden {
 			continue
@@ -157,28 +156,28 @@ func commandsWith(flag string, commands []*cli.Command, path string) (names []st
 		if lookup(c.Flags, flag) != unknownFlag {
 			names = append(names, path+c.Name)
 		}
-		names = append(names, commandsWith(flag, c.Subcommands, path+c.Name+" ")...)
+		names = append(names, commandsWithFlag(flag, c.Subcommands, path+c.Name+" ")...)
 	}
 	return names
 }
 
-// nearest returns which of names has at most two letters that are wrong, and one if
-// it is short: of four letters two are another word. It is "" if none is.
-func nearest(name string, names []string) string {
-	best, least := "", 3
+// closestMatch returns the element of names with the smallest edit distance from name, or "". The
+// distance may be at most 2, or 1 for names shorter than five letters.
+func closestMatch(name string, names []string) string {
+	best, bestDistance := "", 3
 	if len(name) < 5 {
-		least = 2
+		bestDistance = 2
 	}
 	for _, n := range names {
-		if d := distance(name, n); d < min(least, len(name)) { // not all of its letters
-			best, least = n, d
+		if d := editDistance(name, n); d < min(bestDistance, len(name)) { // at least one letter must match
+			best, bestDistance = n, d
 		}
 	}
 	return best
 }
 
-// distance is how many letters must be changed, added, left out or swapped with the next.
-func distance(a, b string) int {
+// editDistance counts the substitutions, insertions, deletions and adjacent swaps that turn a into b.
+func editDistance(a, b string) int {
 	rows := make([][]int, len(a)+1)
 	for i := range rows {
 		rows[i] = make([]int, len(b)+1)
@@ -202,9 +201,9 @@ func distance(a, b string) int {
 	return rows[len(a)][len(b)]
 }
 
-// named returns the top-level command of a name. The commands of 'job' also work
-// without that word, as 'workmanager wait ID'; for them below is 'job'.
-func named(commands []*cli.Command, name string) (c, below *cli.Command) {
+// findTopLevel returns the top-level command with the given name. Subcommands of 'job' also work
+// at the top level, as in 'workmanager wait ID'; for those, parent is the 'job' command.
+func findTopLevel(commands []*cli.Command, name string) (c, parent *cli.Command) {
 	if c := find(commands, name); c != nil {
 		return c, nil
 	}

@@ -18,11 +18,11 @@ import (
 	"workmanager/web/client"
 )
 
-// Text arrives in many forms: saved by a Windows editor, copied with its quotes,
-// several IDs on a line. Characters that can only be a mistake are removed.
+// This file normalizes text that was saved by a Windows editor, pasted with quotes, or has
+// several IDs on a line. Only characters that cannot be intended are removed.
 
-// unquoted is s without the blanks and the pair of quotes around it.
-func unquoted(s string) string {
+// unquote removes surrounding white space and one pair of quotes.
+func unquote(s string) string {
 	s = strings.TrimSpace(s)
 	if n := len(s); n > 1 && s[0] == s[n-1] && (s[0] == '"' || s[0] == '\'') {
 		return s[1 : n-1]
@@ -30,30 +30,30 @@ func unquoted(s string) string {
 	return s
 }
 
-// tidyEnvironment takes off our settings what a file of them may leave there: docker's
-// --env-file keeps quotes, and a file saved on Windows has a CR behind each value.
-func tidyEnvironment() {
+// normalizeEnvironment strips quotes, white space and byte order marks from WORKMANAGER_
+// variables. Docker's --env-file keeps quotes, and a file saved on Windows ends each value in CR.
+func normalizeEnvironment() {
 	for _, v := range os.Environ() {
 		name, value, _ := strings.Cut(v, "=")
-		ours, marked := strings.CutPrefix(name, "\uFEFF")
-		if !strings.HasPrefix(ours, twinPrefix) {
+		key, hasBOM := strings.CutPrefix(name, "\uFEFF")
+		if !strings.HasPrefix(key, twinPrefix) {
 			continue
 		}
-		if tidy := unquoted(value); tidy != value || marked {
-			_ = os.Setenv(ours, tidy) // it was there, so it can be
+		if clean := unquote(value); clean != value || hasBOM {
+			_ = os.Setenv(key, clean) // cannot fail: the name and value came from the environment
 		}
 	}
 }
 
-// unseen reports whether r is a character that nobody sees, nor means in a setting:
-// what is copied from a page or a dialogue may bring marks of its direction.
-func unseen(r rune) bool {
+// isInvisible reports whether r is a control, zero-width or text direction character. Text
+// copied from a web page or a dialog box may contain them.
+func isInvisible(r rune) bool {
 	return unicode.IsControl(r) || strings.ContainsRune("\u200B\u200E\u200F\u202A\u202B\u202C\u202D\u202E\u2060\uFEFF", r)
 }
 
-// checkText rejects paths that would create a misleading folder: with a CR at the end,
-// or with a ~ that no shell has expanded.
-func checkText(c *cli.Context) error {
+// checkStringFlags rejects values that would create a misleadingly named file or directory:
+// those with invisible characters, and paths with an unexpanded ~.
+func checkStringFlags(c *cli.Context) error {
 	for _, f := range c.Command.Flags {
 		var values []string
 		path := false
@@ -65,11 +65,11 @@ func checkText(c *cli.Context) error {
 			values = c.StringSlice(f.Name)
 		}
 		for _, v := range values {
-			if strings.ContainsFunc(v, unseen) {
+			if strings.ContainsFunc(v, isInvisible) {
 				return usagef("--%s: %q contains a control character", f.Names()[0], v)
 			}
 			if path && strings.HasPrefix(v, "~/") {
-				if _, err := os.Stat("~"); err != nil { // else a folder has that name
+				if _, err := os.Stat("~"); err != nil { // allowed if a directory is really named ~
 					return usagef("--%s: %q was not expanded by a shell; use the full path or $HOME%s", f.Names()[0], v, v[1:])
 				}
 			}
@@ -78,17 +78,17 @@ func checkText(c *cli.Context) error {
 	return nil
 }
 
-// readIDs reads the job IDs among the arguments; "-" stands for those on stdin.
-// White space and commas separate them. Invalid IDs are reported before any call.
+// readIDs parses the job IDs in the arguments; "-" reads IDs from stdin. White space and commas
+// separate IDs. Invalid IDs are reported before any request is sent.
 func (p *program) readIDs(c *cli.Context) ([]jobs.ID, error) { return p.readJobs(c, nil) }
 
-// readJobs is readIDs, but that an argument may be a name if there is a client to ask.
+// readJobs is like readIDs, but also resolves job names if cl is not nil.
 func (p *program) readJobs(c *cli.Context, cl *client.Client) ([]jobs.ID, error) {
 	var ids []jobs.ID
-	var wrong []error
+	var invalid []error
 	for _, arg := range c.Args().Slice() {
-		if cl != nil && isName(arg) {
-			id, err := p.jobNamed(c, cl, arg)
+		if cl != nil && isJobName(arg) {
+			id, err := p.findJobByName(c, cl, arg)
 			if err != nil {
 				return nil, err
 			}
@@ -104,64 +104,64 @@ func (p *program) readJobs(c *cli.Context, cl *client.Client) ([]jobs.ID, error)
 		} else if strings.TrimSpace(arg) == "" {
 			return nil, usagef("a job ID is empty")
 		}
-		for _, word := range words(arg) {
+		for _, word := range splitList(arg) {
 			id, err := jobs.ParseID(word)
 			if err != nil {
-				wrong = append(wrong, err)
+				invalid = append(invalid, err)
 				continue
 			}
 			ids = append(ids, id)
 		}
 	}
 	switch {
-	case len(wrong) == 1:
-		return nil, usagef("%w", wrong[0])
-	case len(wrong) > 1:
-		return nil, usagef("%w; %d of the %d given are invalid", wrong[0], len(wrong), len(ids)+len(wrong))
+	case len(invalid) == 1:
+		return nil, usagef("%w", invalid[0])
+	case len(invalid) > 1:
+		return nil, usagef("%w; %d of the %d given are invalid", invalid[0], len(invalid), len(ids)+len(invalid))
 	case len(ids) == 0 && !c.Args().Present():
 		return nil, usagef("%s needs a job ID, or - to read them from stdin", strings.TrimPrefix(c.Command.HelpName, c.App.HelpName+" "))
 	}
 	return ids, nil
 }
 
-// listed returns the IDs or names among the arguments, several of which may be one
-// argument: "$(workmanager fleet ls)".
-func listed(c *cli.Context) []string { return words(strings.Join(c.Args().Slice(), "\n")) }
+// listArgs returns the IDs or names in the arguments. One argument may hold several, as in
+// "$(workmanager fleet ls)".
+func listArgs(c *cli.Context) []string { return splitList(strings.Join(c.Args().Slice(), "\n")) }
 
-// words parts a list of IDs or names, each perhaps in quotes.
-func words(s string) []string {
+// splitList splits a list of optionally quoted IDs or names.
+func splitList(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool {
 		return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\uFEFF", r)
 	})
 }
 
-// secret is a token. It is never printed, not even as a default.
+// secret is a flag value that holds a token. The token is never printed, even as a default.
 type secret struct {
 	text string
-	file string // that it is from, if it is
+	file string // set if the token was read from a file
 }
 
 func (v *secret) Set(s string) error {
-	what := "invalid token"
-	name, ok := strings.CutPrefix(unquoted(s), "@")
+	problem := "invalid token"
+	name, ok := strings.CutPrefix(unquote(s), "@")
 	if ok {
 		b, err := os.ReadFile(name)
 		if err != nil {
 			return err
 		}
-		s, what = string(jobs.Text(b)), name+" does not contain a token"
+		s, problem = string(jobs.Text(b)), name+" does not contain a token"
 		if strings.TrimSpace(s) == "" {
 			return fmt.Errorf("%s is empty; want a token", name)
 		}
 	}
-	s = unquoted(s)
+	s = unquote(s)
 	if !ok && !strings.HasPrefix(s, "wm_") {
 		if _, err := os.Stat(s); err == nil && s != "" {
 			return fmt.Errorf("%s is a file; use @%s to read the token from it", s, s)
 		}
 	}
-	if strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) { // it would not fit a header
-		return errors.New(what + "; want a single word that begins with wm_")
+	if strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) { // not valid in an HTTP header
+		return errors.New(problem + "; want a single word that begins with wm_")
 	}
 	v.text, v.file = s, ""
 	if ok {
@@ -172,22 +172,22 @@ func (v *secret) Set(s string) error {
 
 func (v *secret) String() string { return "" }
 
-// renew returns a function that reads the token again, nil if it is not from a file.
+// renew returns a function that rereads the token file, or nil if there is no file.
 func (v *secret) renew() func() (string, error) {
 	if v.file == "" {
 		return nil
 	}
 	return func() (string, error) {
-		var again secret
-		err := again.Set("@" + v.file)
-		return again.text, err
+		var fresh secret
+		err := fresh.Set("@" + v.file)
+		return fresh.text, err
 	}
 }
 
-// publicKey reads a key of receipts: its hexadecimal digits, or a file with them or
-// with PEM, such as the receipt.pub of 'workmanager init'.
-func publicKey(given string) (key [ed25519.PublicKeySize]byte, err error) {
-	text := unquoted(given)
+// parsePublicKey parses a receipt key given as hex digits, or as the name of a hex or PEM file
+// such as the receipt.pub written by 'workmanager init'.
+func parsePublicKey(given string) (key [ed25519.PublicKeySize]byte, err error) {
+	text := unquote(given)
 	if !isHex(text) {
 		b, err := os.ReadFile(strings.TrimPrefix(text, "@"))
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 	"workmanager/node/keys"
 )
 
-// utf16 is s as PowerShell's '>' writes it.
+// utf16 encodes s as PowerShell's '>' does.
 func utf16(s string) string {
 	out := "\xFF\xFE"
 	for _, r := range s {
@@ -31,19 +31,19 @@ func TestReadIDs(t *testing.T) {
 		stdin string
 		want  string // the IDs, or the error
 	}{
-		"arguments":          {[]string{a, b}, "", a + " " + b},
-		"lines":              {[]string{"-"}, a + "\n" + b + "\n", a + " " + b},
-		"one_line":           {[]string{"-"}, a + " " + b, a + " " + b},
-		"one_argument":       {[]string{a + "\n" + b + " "}, "", a + " " + b},
-		"tabs_and_CRLF":      {[]string{"-"}, "\t" + a + "\t" + b + "\r\n\r\n", a + " " + b},
-		"commas_and_quotes":  {[]string{"-"}, `"` + a + `", '` + b + "'", a + " " + b},
-		"a_mark":             {[]string{"-"}, "\uFEFF" + a + "\r\n\uFEFF" + b, a + " " + b},
-		"UTF16":              {[]string{"-"}, utf16(a + "\r\n" + b + "\r\n"), a + " " + b},
-		"capitals":           {[]string{strings.ToUpper(a)}, "", a},
-		"nothing_on_stdin":   {[]string{"-"}, "\n", ""},
-		"one_that_is_none":   {[]string{"-"}, a + " photo.raw " + b, `id: "photo.raw" is not a job ID; one looks like ` + a},
-		"many_that_are_none": {[]string{"-"}, a + " x\ny z", `id: "x" is not a job ID; one looks like ` + a + `; 3 of the 4 given are invalid`},
-		"an_empty_argument":  {[]string{a, ""}, "", "a job ID is empty"},
+		"arguments":         {[]string{a, b}, "", a + " " + b},
+		"lines":             {[]string{"-"}, a + "\n" + b + "\n", a + " " + b},
+		"one_line":          {[]string{"-"}, a + " " + b, a + " " + b},
+		"one_argument":      {[]string{a + "\n" + b + " "}, "", a + " " + b},
+		"tabs_and_CRLF":     {[]string{"-"}, "\t" + a + "\t" + b + "\r\n\r\n", a + " " + b},
+		"commas_and_quotes": {[]string{"-"}, `"` + a + `", '` + b + "'", a + " " + b},
+		"byte_order_mark":   {[]string{"-"}, "\uFEFF" + a + "\r\n\uFEFF" + b, a + " " + b},
+		"UTF16":             {[]string{"-"}, utf16(a + "\r\n" + b + "\r\n"), a + " " + b},
+		"capitals":          {[]string{strings.ToUpper(a)}, "", a},
+		"nothing_on_stdin":  {[]string{"-"}, "\n", ""},
+		"one_invalid":       {[]string{"-"}, a + " photo.raw " + b, `id: "photo.raw" is not a job ID; one looks like ` + a},
+		"several_invalid":   {[]string{"-"}, a + " x\ny z", `id: "x" is not a job ID; one looks like ` + a + `; 3 of the 4 given are invalid`},
+		"empty_argument":    {[]string{a, ""}, "", "a job ID is empty"},
 	} {
 		var ids []jobs.ID
 		app := testApp()
@@ -66,7 +66,7 @@ func TestReadIDs(t *testing.T) {
 func TestSecret(t *testing.T) {
 	dir := t.TempDir()
 	const token = "wm_client_1_2"
-	for name, tc := range map[string]struct{ file, want, says string }{
+	for name, tc := range map[string]struct{ file, want, wantErr string }{
 		"plain":          {token, token, ""},
 		"lines":          {"\r\n" + token + "\r\n\r\n", token, ""},
 		"quotes":         {`"` + token + `"` + "\n", token, ""},
@@ -82,8 +82,8 @@ func TestSecret(t *testing.T) {
 		}
 		var v secret
 		err := v.Set("@" + file)
-		if v.text != tc.want || (err == nil) != (tc.says == "") || err != nil && (!strings.Contains(err.Error(), file+" "+tc.says) || strings.Contains(err.Error(), token)) {
-			t.Errorf("%s: %q, %v, want %q, %q", name, v.text, err, tc.want, tc.says)
+		if v.text != tc.want || (err == nil) != (tc.wantErr == "") || err != nil && (!strings.Contains(err.Error(), file+" "+tc.wantErr) || strings.Contains(err.Error(), token)) {
+			t.Errorf("%s: %q, %v, want %q, %q", name, v.text, err, tc.want, tc.wantErr)
 		}
 	}
 	var v secret
@@ -96,29 +96,25 @@ func TestSecret(t *testing.T) {
 	}
 }
 
-// TestEnvironment_tidy: what a file of settings leaves around a value is taken off,
-// and what is left of it in a value is refused.
-func TestEnvironment_tidy(t *testing.T) {
+func TestNormalizeEnvironment(t *testing.T) {
 	for in, want := range map[string]string{
 		"x2": "x2", "x2\r": "x2", ` "x 2" `: "x 2", "'x2'": "x2", `it's`: `it's`, `"`: `"`, `'x"`: `'x"`, "": "",
 	} {
 		t.Setenv("WORKMANAGER_DATA_DIR", in)
-		tidyEnvironment()
+		normalizeEnvironment()
 		if got := os.Getenv("WORKMANAGER_DATA_DIR"); got != want {
-			t.Errorf("%q is taken as %q, want %q", in, got, want)
+			t.Errorf("%q became %q, want %q", in, got, want)
 		}
 	}
-	t.Setenv("\uFEFFWORKMANAGER_NODE", "'http://a'\r") // the first line of a file with a mark
+	t.Setenv("\uFEFFWORKMANAGER_NODE", "'http://a'\r") // the first line of a file with a byte order mark
 	t.Setenv("WORKMANAGER_NODE", "")
-	tidyEnvironment()
+	normalizeEnvironment()
 	if got := os.Getenv("WORKMANAGER_NODE"); got != "http://a" {
-		t.Errorf("behind a byte-order mark WORKMANAGER_NODE is %q", got)
+		t.Errorf("after a byte order mark, WORKMANAGER_NODE is %q", got)
 	}
 }
 
-// TestCheckText: a path that would be of another folder than the one it looks like is
-// refused.
-func TestCheckText(t *testing.T) {
+func TestCheckStringFlags_rejectsMisleadingPaths(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for dir, want := range map[string]string{
 		"x\r2": `--data-dir: "x\r2" contains a control character`, "x\u200B": `--data-dir: "x\u200b" contains a control character`,
@@ -137,7 +133,7 @@ func TestPublicKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	pub := filepath.Join(dir, keys.ReceiptPubFile)
-	key, err := publicKey(pub)
+	key, err := parsePublicKey(pub)
 	if err != nil || key == [32]byte{} {
 		t.Fatalf("receipt.pub as 'workmanager init' writes it: %x, %v", key, err)
 	}
@@ -147,7 +143,7 @@ func TestPublicKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, given := range []string{digits, " " + strings.ToUpper(digits) + "\n", "@" + pub, file} {
-		if got, err := publicKey(given); err != nil || got != key {
+		if got, err := parsePublicKey(given); err != nil || got != key {
 			t.Errorf("publicKey(%q) = %x, %v, want %x", given, got, err, key)
 		}
 	}
@@ -155,7 +151,7 @@ func TestPublicKey(t *testing.T) {
 		"00": "want 64 hexadecimal digits", "nofile": "64 hexadecimal digits or a public key file",
 		filepath.Join(dir, keys.CAFile): "contains a CERTIFICATE, not an Ed25519 public key",
 	} {
-		if _, err := publicKey(given); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parsePublicKey(given); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("publicKey(%q): %v, want %s", given, err, want)
 		}
 	}

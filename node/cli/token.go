@@ -158,7 +158,7 @@ func (p *program) tokenRevoke(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	ids := listed(c)
+	ids := listArgs(c)
 	if len(ids) == 0 {
 		return usagef("revoke needs token IDs; 'workmanager token ls' lists them")
 	}

@@ -14,8 +14,7 @@ import (
 	"testing"
 )
 
-// TestTrouble: what stands between a command and its node is named, and what to do.
-func TestTrouble(t *testing.T) {
+func TestConnectionErrors_nameCauseAndFix(t *testing.T) {
 	answer := func(status int, server, media, body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
@@ -33,7 +32,7 @@ func TestTrouble(t *testing.T) {
 	nginx := httptest.NewServer(answer(413, "nginx/1.22.1", "text/html", "<html>"))
 	basic := httptest.NewServer(answer(401, "nginx/1.22.1", "text/html", "<html>"))
 	proxy := httptest.NewServer(answer(403, "squid", "text/html", "<html>"))
-	lost := httptest.NewServer(answer(503, "squid", "text/html", "<html>")) // it does not find the node
+	lost := httptest.NewServer(answer(503, "squid", "text/html", "<html>")) // a proxy that cannot reach the node
 	gossip := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	for _, s := range []*httptest.Server{secure, plain, login, nginx, basic, proxy, lost, gossip} {
 		t.Cleanup(s.Close)
@@ -49,7 +48,7 @@ func TestTrouble(t *testing.T) {
 	for name, tc := range map[string]struct {
 		args, env string
 		code      int
-		says      []string
+		want      []string
 	}{
 		"no_authority":      {"status --node " + secure.URL, "", exitUnreachable, []string{"no node reachable", "unknown authority", "hint: pass --ca with the ca.crt"}},
 		"another_name":      {"status --ca " + ca + " --node https://localhost:" + port, "", exitUnreachable, []string{"not localhost", "hint: use a host name from the node", "NAME=localhost"}},
@@ -69,17 +68,17 @@ func TestTrouble(t *testing.T) {
 			cmd.Env = append(os.Environ(), "http_proxy=", "HTTP_PROXY=", "https_proxy=", "HTTPS_PROXY=", "no_proxy=", "NO_PROXY=", tc.env)
 			var stderr bytes.Buffer
 			cmd.Stderr = &stderr
-			_ = cmd.Run() // the code tells
+			_ = cmd.Run() // the exit code is checked below
 			if got := cmd.ProcessState.ExitCode(); got != tc.code {
 				t.Errorf("exit code %d, want %d: %s", got, tc.code, &stderr)
 			}
-			for _, want := range tc.says {
+			for _, want := range tc.want {
 				if !strings.Contains(stderr.String(), want) {
-					t.Errorf("it does not say %q:\n%s", want, &stderr)
+					t.Errorf("stderr lacks %q:\n%s", want, &stderr)
 				}
 			}
 			if strings.Contains(stderr.String(), "secret") {
-				t.Errorf("it says the proxy's password:\n%s", &stderr)
+				t.Errorf("stderr contains the proxy password:\n%s", &stderr)
 			}
 		})
 	}

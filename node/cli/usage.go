@@ -21,7 +21,7 @@ func usagef(format string, args ...any) error {
 // a better hint.
 func helped(action cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		err := cmp.Or(checkText(c), checkOwnNode(c))
+		err := cmp.Or(checkStringFlags(c), checkNodeFlag(c))
 		if err == nil {
 			err = action(c)
 		}
@@ -56,18 +56,18 @@ func usageOf(c *cli.Context, err error, _ bool) error {
 	return f
 }
 
-// likelyFlag says which flag may have been meant by one that the command has not, or
-// which other commands have it; "" if neither is known.
+// likelyFlag returns a hint for an unknown flag: a similar flag, or the commands that have
+// this flag. It returns "" if there is neither.
 func likelyFlag(c *cli.Context, name string) string {
-	if hint := counterpart(name); hint != "" && c.Command.Name == runName {
+	if hint := parallelFlagHint(name); hint != "" && c.Command.Name == runName {
 		return hint
 	}
 	names := []string{"help", "h"}
 	for _, known := range c.Command.Flags {
 		names = append(names, known.Names()...)
 	}
-	like := synonym(name, names)
-	if having := commandsWith(name, c.App.Commands, ""); like == "" && len(having) > 0 {
+	like := findSynonym(name, names)
+	if having := commandsWithFlag(name, c.App.Commands, ""); like == "" && len(having) > 0 {
 		if len(having) > 4 {
 			having = append(having[:3], "others")
 		}
@@ -75,7 +75,7 @@ func likelyFlag(c *cli.Context, name string) string {
 		return dashed(name) + " is a flag of " + strings.TrimPrefix(strings.Join(having[:last], ", ")+" and ", " and ") + having[last] + "."
 	}
 	if like == "" {
-		like = likely(name, names)
+		like = suggestName(name, names)
 	}
 	if like == "" {
 		return ""
@@ -93,8 +93,8 @@ var refusals = []*regexp.Regexp{
 	regexp.MustCompile(`(?s)^could not parse "(?P<value>.*)" (?:as .+ value )?from environment variable "(?P<where>[A-Z0-9_]+)"(?: as value)? for flag (?P<flag>[^ :]+): (?P<why>.*)$`),
 }
 
-// valueRefused turns an error of the library on a value into one that names the flag or
-// variable and the valid form; "" if said is another error.
+// valueRefused rewrites a value error of urfave/cli to name the flag or variable and the valid
+// form. It returns "" for any other error.
 func valueRefused(said string) string {
 	for _, r := range refusals {
 		m := r.FindStringSubmatch(said)
@@ -119,8 +119,7 @@ func valueRefused(said string) string {
 	return ""
 }
 
-// librarySays reports whether an error text is the library's. Only those of switches
-// are; all other values have our own.
+// librarySays reports whether urfave/cli wrote the error text, which happens only for boolean flags.
 func librarySays(why string) bool {
 	return strings.HasPrefix(why, "parse error") || strings.HasPrefix(why, "strconv.")
 }
@@ -132,15 +131,15 @@ func dashed(name string) string {
 	return "--" + name
 }
 
-// unknownCommand is the error for words, of which the first is no command of the
-// group; an empty group is the program itself.
+// unknownCommand returns the error for words[0], which is not a subcommand of group. An empty
+// group means the top level.
 func unknownCommand(group string, words []string, commands []*cli.Command) error {
 	f := &failure{exit: exitUsage, code: "usage", hint: "workmanager --help", err: fmt.Errorf("unknown command %q", words[0])}
 	if group != "" {
 		f.hint = "workmanager " + group + " --help"
 		f.err = fmt.Errorf("unknown %s command %q", group, words[0])
 	}
-	if like := likelyCommand(words, commands); like != "" {
+	if like := suggestCommand(words, commands); like != "" {
 		f.hint = fmt.Sprintf("did you mean %s? See '%s'", like, f.hint)
 	}
 	return f

@@ -16,77 +16,76 @@ import (
 	"workmanager/jobs"
 )
 
-// The functions here parse the values of flags and their environment twins. They accept
-// a value as a whole or reject it, and suggest the valid form. The
-// library's own flags read 010 as 8 and 1,5KB as 15000.
+// This file parses the values of flags and environment variables. The parsers of urfave/cli
+// read 010 as 8 and 1,5KB as 15000; these reject ambiguous input and suggest a valid form.
 //
-// The String of a value gives back what Set takes: the library copies a flag to
-// its other names that way, and reads c.Int and the like from it.
+// Set must accept the result of String, because urfave/cli uses String to copy a flag to its
+// aliases and to implement c.Int and similar getters.
 
-// ours returns f with a value of ours.
-func ours(f cli.Flag) cli.Flag {
+// withStrictValue replaces the parser of a numeric or duration flag with ours.
+func withStrictValue(f cli.Flag) cli.Flag {
 	generic := func(name string, aliases []string, usage, category, text string, hidden bool, v cli.Generic) cli.Flag {
 		return &cli.GenericFlag{Name: name, Aliases: aliases, Usage: usage, Category: category, DefaultText: text, Hidden: hidden, Value: v}
 	}
 	switch f := f.(type) {
 	case *cli.IntFlag:
-		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, wholeOf(int64(f.Value)))
+		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, newIntValue(int64(f.Value)))
 	case *cli.Int64Flag:
-		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, wholeOf(f.Value))
+		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, newIntValue(f.Value))
 	case *cli.Uint64Flag:
-		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, &whole{text: strconv.FormatUint(f.Value, 10), most: math.MaxUint64})
+		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, &intValue{text: strconv.FormatUint(f.Value, 10), max: math.MaxUint64})
 	case *cli.Float64Flag:
-		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, &fraction{f.Value, strings.HasSuffix(f.Name, "-seconds")})
+		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, &floatValue{f.Value, strings.HasSuffix(f.Name, "-seconds")})
 	case *cli.DurationFlag:
-		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, &span{f.Value})
+		return generic(f.Name, f.Aliases, f.Usage, f.Category, f.DefaultText, f.Hidden, &durationValue{f.Value})
 	}
 	return f
 }
 
-// whole is a whole number.
-type whole struct {
-	text  string
-	below string // the one number below 0 that it may be, "" for none
-	most  uint64
+// intValue is a non-negative integer.
+type intValue struct {
+	text     string
+	negative string // the flag's default if negative, which is also accepted
+	max      uint64
 }
 
-func wholeOf(n int64) *whole {
-	v := &whole{text: strconv.FormatInt(n, 10), most: math.MaxInt64}
+func newIntValue(n int64) *intValue {
+	v := &intValue{text: strconv.FormatInt(n, 10), max: math.MaxInt64}
 	if n < 0 {
-		v.below = v.text
+		v.negative = v.text
 	}
 	return v
 }
 
-func (v *whole) String() string { return v.text }
+func (v *intValue) String() string { return v.text }
 
-func (v *whole) Set(s string) error {
-	if v.below != "" && strings.TrimSpace(s) == v.below {
-		v.text = v.below
+func (v *intValue) Set(s string) error {
+	if v.negative != "" && strings.TrimSpace(s) == v.negative {
+		v.text = v.negative
 		return nil
 	}
-	n, like, ok := parseWhole(s)
+	n, suggestion, ok := parseInt(s)
 	switch {
-	case like != "":
-		return fmt.Errorf("invalid integer %q; use %s", s, like)
+	case suggestion != "":
+		return fmt.Errorf("invalid integer %q; use %s", s, suggestion)
 	case !ok && strings.HasPrefix(strings.TrimSpace(s), "-"):
 		return fmt.Errorf("%q is negative", s)
 	case !ok:
 		return fmt.Errorf("invalid integer %q; examples: 1000, 1M", s)
-	case n > v.most:
+	case n > v.max:
 		return fmt.Errorf("%q is too large", s)
 	}
 	v.text = strconv.FormatUint(n, 10)
 	return nil
 }
 
-// count is a number of iterations.
-type count struct{ n uint64 }
+// iterationsValue is the number of iterations of a hash job.
+type iterationsValue struct{ n uint64 }
 
-func (v *count) Set(s string) error {
-	n, like, ok := parseWhole(s)
-	if like != "" {
-		return fmt.Errorf("invalid integer %q; use %s", s, like)
+func (v *iterationsValue) Set(s string) error {
+	n, suggestion, ok := parseInt(s)
+	if suggestion != "" {
+		return fmt.Errorf("invalid integer %q; use %s", s, suggestion)
 	}
 	if !ok || jobs.CheckIterations(n) != nil {
 		return fmt.Errorf("%q is not an integer from 1 to %d (2^53)", s, uint64(jobs.MaxIterations))
@@ -95,7 +94,7 @@ func (v *count) Set(s string) error {
 	return nil
 }
 
-func (v *count) String() string {
+func (v *iterationsValue) String() string {
 	if v.n == 0 {
 		return ""
 	}
@@ -123,15 +122,15 @@ func (v *size) String() string {
 	return strconv.FormatInt(v.n, 10)
 }
 
-// fraction is a number such as 0.5.
-type fraction struct {
+// floatValue is a non-negative number such as 0.5.
+type floatValue struct {
 	f       float64
-	seconds bool // so a duration will do too
+	seconds bool // also accept a duration, converted to seconds
 }
 
-func (v *fraction) String() string { return strconv.FormatFloat(v.f, 'g', -1, 64) }
+func (v *floatValue) String() string { return strconv.FormatFloat(v.f, 'g', -1, 64) }
 
-func (v *fraction) Set(s string) error {
+func (v *floatValue) Set(s string) error {
 	if d, err := parseDuration(s); err == nil && v.seconds {
 		v.f = d.Seconds()
 		return nil
@@ -139,7 +138,7 @@ func (v *fraction) Set(s string) error {
 	text := strings.TrimSpace(s)
 	f, err := strconv.ParseFloat(text, 64)
 	percent, isPercent := strings.CutSuffix(text, "%")
-	if forms := plainForms(percent); len(forms) == 1 {
+	if forms := canonicalForms(percent); len(forms) == 1 {
 		percent = forms[0]
 	}
 	share, perr := strconv.ParseFloat(strings.TrimSpace(percent), 64)
@@ -147,8 +146,8 @@ func (v *fraction) Set(s string) error {
 		return fmt.Errorf("invalid number %q; use %g", s, share/100)
 	}
 	if err != nil {
-		if like := likeForm(text, func(form string) error { return (&fraction{seconds: v.seconds}).Set(form) }); like != "" {
-			return fmt.Errorf("invalid number %q; use %s", s, like)
+		if suggestion := suggestForms(text, func(form string) error { return (&floatValue{seconds: v.seconds}).Set(form) }); suggestion != "" {
+			return fmt.Errorf("invalid number %q; use %s", s, suggestion)
 		}
 	}
 	switch {
@@ -163,12 +162,12 @@ func (v *fraction) Set(s string) error {
 	return nil
 }
 
-// span is a duration.
-type span struct{ d time.Duration }
+// durationValue is a non-negative duration.
+type durationValue struct{ d time.Duration }
 
-func (v *span) String() string { return v.d.String() }
+func (v *durationValue) String() string { return v.d.String() }
 
-func (v *span) Set(s string) error {
+func (v *durationValue) Set(s string) error {
 	d, err := parseDuration(s)
 	if err == nil {
 		v.d = d
@@ -176,16 +175,16 @@ func (v *span) Set(s string) error {
 	return err
 }
 
-// every is a flag that may have a duration: --watch, or --watch 5s.
-type every struct {
+// optionalInterval is a switch with an optional duration: --watch or --watch 5s.
+type optionalInterval struct {
 	on       bool
 	interval time.Duration
 }
 
 // IsBoolFlag makes the value optional for package flag.
-func (v *every) IsBoolFlag() bool { return true }
+func (v *optionalInterval) IsBoolFlag() bool { return true }
 
-func (v *every) Set(s string) error {
+func (v *optionalInterval) Set(s string) error {
 	if on, err := strconv.ParseBool(s); err == nil {
 		v.on = on
 		return nil
@@ -198,7 +197,7 @@ func (v *every) Set(s string) error {
 	return nil
 }
 
-func (v *every) String() string {
+func (v *optionalInterval) String() string {
 	switch {
 	case v == nil || !v.on:
 		return ""
@@ -208,7 +207,7 @@ func (v *every) String() string {
 	return "true"
 }
 
-// choice is one of some words.
+// choice is one word from a fixed list, in any letter case.
 type choice struct {
 	value string
 	of    []string
@@ -227,14 +226,13 @@ func (v *choice) String() string { return v.value }
 
 var (
 	plainNumber = regexp.MustCompile(`^[0-9]+(?:_[0-9]+)*(?:\.[0-9]+)?(?:[eE]\+?[0-9]{1,2})?`)
-	// localNumber is a number with its digits grouped or a comma before its fraction,
-	// as people and spreadsheets write it, and its unit.
+	// localNumber matches a number with digit grouping or a decimal comma, and its unit.
 	localNumber = regexp.MustCompile(`^([0-9]+(?:[,. '’\x{A0}\x{2009}\x{202F}][0-9]+)+)(\s*[A-Za-zµ%]*)$`)
-	grouped     = regexp.MustCompile(`^[0-9]{1,3}(?:[,. '’\x{A0}\x{2009}\x{202F}][0-9]{2,3})*[,. '’\x{A0}\x{2009}\x{202F}][0-9]{3}$`) // in India 10,00,000 too
+	grouped     = regexp.MustCompile(`^[0-9]{1,3}(?:[,. '’\x{A0}\x{2009}\x{202F}][0-9]{2,3})*[,. '’\x{A0}\x{2009}\x{202F}][0-9]{3}$`) // includes Indian grouping: 10,00,000
 	notDigits   = regexp.MustCompile(`[^0-9]`)
 )
 
-// leadingNumber returns the number that s begins with, exactly, and what follows it.
+// leadingNumber returns the exact value of the number at the start of s, and the rest of s.
 func leadingNumber(s string) (n *big.Rat, rest string, ok bool) {
 	text := plainNumber.FindString(s)
 	if text == "" {
@@ -249,9 +247,9 @@ func power(base, exp int64) *big.Rat {
 	return new(big.Rat).SetInt(new(big.Int).Exp(big.NewInt(base), big.NewInt(exp), nil))
 }
 
-// plainForms returns how we write what s may mean, if it is a local number: 1.234,5 is
-// 1234.5, and 1,234 is 1234 to some and 1.234 to others.
-func plainForms(s string) []string {
+// canonicalForms returns the possible meanings of a localized number in our syntax: 1.234,5 is
+// 1234.5, and 1,234 is either 1234 or 1.234.
+func canonicalForms(s string) []string {
 	m := localNumber.FindStringSubmatch(s)
 	if m == nil {
 		return nil
@@ -272,25 +270,25 @@ func plainForms(s string) []string {
 	return []string{plain + "." + fraction + unit}
 }
 
-// likeForm returns which plain forms of s, other than itself, are taken; "" if none is.
-func likeForm(s string, take func(string) error) string {
-	return strings.Join(slices.DeleteFunc(plainForms(s), func(form string) bool { return form == s || take(form) != nil }), " or ")
+// suggestForms joins the canonical forms of s that differ from s and that parse accepts.
+func suggestForms(s string, parse func(string) error) string {
+	return strings.Join(slices.DeleteFunc(canonicalForms(s), func(form string) bool { return form == s || parse(form) != nil }), " or ")
 }
 
-// parseWhole reads a whole number as people and this program write it: 1000000,
-// 1_000_000, 1M, 1.5M, 5e6. Where it is none, like is what may be meant, or "".
-func parseWhole(s string) (n uint64, like string, ok bool) {
+// parseInt parses a non-negative integer such as 1000000, 1_000_000, 1M, 1.5M or 5e6. If s is
+// invalid, suggestion may hold a valid spelling.
+func parseInt(s string) (n uint64, suggestion string, ok bool) {
 	text := strings.TrimSpace(s)
-	refused := func() (uint64, string, bool) {
-		return 0, likeForm(text, func(form string) error {
-			if _, _, ok := parseWhole(form); !ok {
+	reject := func() (uint64, string, bool) {
+		return 0, suggestForms(text, func(form string) error {
+			if _, _, ok := parseInt(form); !ok {
 				return strconv.ErrSyntax
 			}
 			return nil
 		}), false
 	}
-	if grouped.MatchString(text) { // 1.000 is 1000 to some and 1 to others
-		return refused()
+	if grouped.MatchString(text) { // 1.000 is 1000 or 1, depending on the locale
+		return reject()
 	}
 	if n, err := strconv.ParseUint(text, 0, 64); err == nil && len(text) > 2 && strings.ContainsRune("xXoObB", rune(text[1])) {
 		return n, "", true
@@ -303,7 +301,7 @@ func parseWhole(s string) (n uint64, like string, ok bool) {
 		}
 	}
 	if !ok || !r.IsInt() {
-		return refused()
+		return reject()
 	}
 	if !r.Num().IsUint64() {
 		return math.MaxUint64, "", true
@@ -311,7 +309,7 @@ func parseWhole(s string) (n uint64, like string, ok bool) {
 	return r.Num().Uint64(), "", true
 }
 
-// parseSize reads a number of bytes: 1000000, 1.5MB, 64MiB, 64 MiB, 1G.
+// parseSize parses a number of bytes such as 1000000, 1.5MB, 64MiB, 64 MiB or 1G.
 func parseSize(s string) (int64, error) {
 	text := strings.TrimSpace(s)
 	n, unit, ok := leadingNumber(text)
@@ -333,27 +331,26 @@ func parseSize(s string) (int64, error) {
 		}
 	}
 	if ok {
-		whole := new(big.Int).Quo(n.Num(), n.Denom()) // 1.3MiB has a part of a byte
+		whole := new(big.Int).Quo(n.Num(), n.Denom()) // round down: 1.3MiB is not a whole number of bytes
 		if whole.IsInt64() {
 			return whole.Int64(), nil
 		}
 		return 0, fmt.Errorf("%q is too large", s)
 	}
-	if like := likeForm(text, func(form string) error { _, err := parseSize(form); return err }); like != "" {
-		return 0, fmt.Errorf("invalid size %q; use %s", s, like)
+	if suggestion := suggestForms(text, func(form string) error { _, err := parseSize(form); return err }); suggestion != "" {
+		return 0, fmt.Errorf("invalid size %q; use %s", s, suggestion)
 	}
 	return 0, fmt.Errorf("invalid size %q; examples: 1000000, 64MiB", s)
 }
 
-var inDays = regexp.MustCompile(`^([0-9]+(?:\.[0-9]+)?)([dw])(.*)$`)
+var dayPrefix = regexp.MustCompile(`^([0-9]+(?:\.[0-9]+)?)([dw])(.*)$`)
 
-// parseDuration reads a duration: 500ms, 10 s, 1.5h, 1h30m, and what
-// time.ParseDuration does not know, 30d and 2w. 0 needs no unit.
+// parseDuration is like time.ParseDuration, but also accepts spaces, days (30d) and weeks (2w).
 func parseDuration(s string) (time.Duration, error) {
 	text := strings.Join(strings.Fields(s), "")
 	var days time.Duration
-	for m := inDays.FindStringSubmatch(text); m != nil; m = inDays.FindStringSubmatch(text) {
-		n, _ := strconv.ParseFloat(m[1], 64) // they are digits
+	for m := dayPrefix.FindStringSubmatch(text); m != nil; m = dayPrefix.FindStringSubmatch(text) {
+		n, _ := strconv.ParseFloat(m[1], 64) // the pattern guarantees a number
 		if m[2] == "w" {
 			n *= 7
 		}
@@ -366,10 +363,10 @@ func parseDuration(s string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		if like := likeForm(text, func(form string) error { _, err := parseDuration(form); return err }); like != "" {
-			return 0, fmt.Errorf("invalid duration %q; use %s", s, like)
+		if suggestion := suggestForms(text, func(form string) error { _, err := parseDuration(form); return err }); suggestion != "" {
+			return 0, fmt.Errorf("invalid duration %q; use %s", s, suggestion)
 		}
-		if forms := plainForms(text); forms != nil {
+		if forms := canonicalForms(text); forms != nil {
 			text = forms[0]
 		}
 		if _, rest, ok := leadingNumber(text); ok && rest == "" {
@@ -387,15 +384,12 @@ func parseDuration(s string) (time.Duration, error) {
 	return days + d, nil
 }
 
-// fileNames are the values of a flag that may be given more than once; the library's own list
-// would split them at commas.
+// fileNames collects the values of a repeated flag. StringSliceFlag would split them at commas.
 type fileNames struct{ list []string }
 
-// Set adds one.
 func (v *fileNames) Set(s string) error {
 	v.list = append(v.list, s)
 	return nil
 }
 
-// String returns them for people.
 func (v *fileNames) String() string { return strings.Join(v.list, " ") }

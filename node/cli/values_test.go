@@ -6,18 +6,17 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// TestValues: a value is taken whole or refused with the form that is right.
-func TestValues(t *testing.T) {
+func TestValues_parseOrSuggestValidForm(t *testing.T) {
 	kinds := map[string]func() cli.Generic{
-		"whole":      func() cli.Generic { return wholeOf(7) },
-		"minus":      func() cli.Generic { return wholeOf(-1) },
-		"iterations": func() cli.Generic { return &count{} },
+		"whole":      func() cli.Generic { return newIntValue(7) },
+		"minus":      func() cli.Generic { return newIntValue(-1) },
+		"iterations": func() cli.Generic { return &iterationsValue{} },
 		"size":       func() cli.Generic { return &size{} },
-		"fraction":   func() cli.Generic { return &fraction{} },
-		"seconds":    func() cli.Generic { return &fraction{seconds: true} },
-		"duration":   func() cli.Generic { return &span{} },
+		"fraction":   func() cli.Generic { return &floatValue{} },
+		"seconds":    func() cli.Generic { return &floatValue{seconds: true} },
+		"duration":   func() cli.Generic { return &durationValue{} },
 	}
-	for _, tc := range []struct{ kind, in, want, says string }{
+	for _, tc := range []struct{ kind, in, want, wantErr string }{
 		{"whole", "0", "0", ""},
 		{"whole", "010", "10", ""},
 		{"whole", "0x10", "16", ""},
@@ -102,12 +101,12 @@ func TestValues(t *testing.T) {
 		v := kinds[tc.kind]()
 		before := v.String()
 		err := v.Set(tc.in)
-		if tc.says != "" {
-			if err == nil || err.Error() != tc.says {
-				t.Errorf("%s %q: %s, %v, want the error %s", tc.kind, tc.in, v, err, tc.says)
+		if tc.wantErr != "" {
+			if err == nil || err.Error() != tc.wantErr {
+				t.Errorf("%s %q: %s, %v, want the error %s", tc.kind, tc.in, v, err, tc.wantErr)
 			}
 			if v.String() != before {
-				t.Errorf("%s %q was refused and changed %s to %s", tc.kind, tc.in, before, v)
+				t.Errorf("%s %q was rejected but changed %s to %s", tc.kind, tc.in, before, v)
 			}
 			continue
 		}
@@ -115,7 +114,7 @@ func TestValues(t *testing.T) {
 			t.Errorf("%s %q = %s, %v, want %s", tc.kind, tc.in, v, err, tc.want)
 		}
 		if err := v.Set(v.String()); err != nil {
-			t.Errorf("%s does not take %s, its own: %v", tc.kind, v, err)
+			t.Errorf("%s rejects its own String %s: %v", tc.kind, v, err)
 		}
 	}
 }

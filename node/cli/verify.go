@@ -122,7 +122,7 @@ func (p *program) verify(c *cli.Context) error {
 func (p *program) claimed(c *cli.Context) (*claim, error) {
 	cl := &claim{id: c.String("job")}
 	args := c.Args().Slice()
-	iterations, value, spot := c.Generic("iterations").(*count).n, c.String("value"), c.Int("sample")
+	iterations, value, spot := c.Generic("iterations").(*iterationsValue).n, c.String("value"), c.Int("sample")
 	hasReceipt := c.String("receipt") != ""
 	if cl.id == "" && (len(args) == 2 || len(args) == 1 && !hasReceipt && isID(args[0])) {
 		cl.id, args = args[0], args[1:]
@@ -259,7 +259,7 @@ func (p *program) readReceipt(name string) (*receipt.Signed, error) {
 func checkReceipt(given string, r *receipt.Signed) (*checkedReceipt, error) {
 	found := &checkedReceipt{Node: r.Node, PublicKey: hex.EncodeToString(r.PublicKey[:]), Trusted: "embedded"}
 	if given != "" {
-		key, err := publicKey(given)
+		key, err := parsePublicKey(given)
 		if err != nil {
 			return nil, err
 		}

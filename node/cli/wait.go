@@ -13,39 +13,38 @@ import (
 )
 
 const (
-	// awayPatience is how long a wait outlives all its nodes being away.
-	awayPatience = time.Minute
+	// reconnectTimeout is how long a command keeps retrying while no node responds.
+	reconnectTimeout = time.Minute
 	// pollInterval is how often a wait asks for progress, and waiters how many
 	// jobs are asked for at once.
 	pollInterval = 500 * time.Millisecond
 	waiters      = 8
 )
 
-// patience outlives nodes that go away, such as for a restart: up to awayPatience
-// without an answer to anybody who shares it. One that was never there is not waited
-// for.
-type patience struct {
-	p    *program
-	mu   sync.Mutex // guards the rest
-	met  bool
-	away time.Time // since when; zero: a node answers
+// reconnector retries requests while the nodes are down, such as during a restart. It gives up
+// after reconnectTimeout without a response, and never waits for a node that has not yet
+// responded. Concurrent requests may share a reconnector.
+type reconnector struct {
+	p            *program
+	mu           sync.Mutex // guards the rest
+	hasResponded bool
+	downSince    time.Time // zero while a node responds
 }
 
-// again reports whether a call that failed with err should be retried, after a short
-// wait.
-func (a *patience) again(ctx context.Context, err error) bool {
+// shouldRetry reports whether a request that returned err should be retried, and if so waits first.
+func (a *reconnector) shouldRetry(ctx context.Context, err error) bool {
 	a.mu.Lock()
 	if err == nil {
-		a.met, a.away = true, time.Time{}
+		a.hasResponded, a.downSince = true, time.Time{}
 		a.mu.Unlock()
 		return false
 	}
-	waits := ctx.Err() == nil && a.met && isAway(err)
-	if waits && a.away.IsZero() {
-		a.away = time.Now()
+	waits := ctx.Err() == nil && a.hasResponded && isAway(err)
+	if waits && a.downSince.IsZero() {
+		a.downSince = time.Now()
 		a.p.say("request failed, retrying: %v", err)
 	}
-	waits = waits && time.Since(a.away) <= awayPatience
+	waits = waits && time.Since(a.downSince) <= reconnectTimeout
 	a.mu.Unlock()
 	if !waits {
 		return false
@@ -61,14 +60,14 @@ func (a *patience) again(ctx context.Context, err error) bool {
 }
 
 // await returns the job when it has ended.
-func (p *program) await(ctx context.Context, cl *client.Client, id jobs.ID, t *screen.Item, away *patience) (jobs.View, error) {
+func (p *program) await(ctx context.Context, cl *client.Client, id jobs.ID, t *screen.Item, retry *reconnector) (jobs.View, error) {
 	wait := pollInterval
 	if t.HasBar() {
 		wait = pollInterval / 10 // soon something to show
 	}
 	for ; ; wait = pollInterval {
 		v, err := cl.Job(ctx, id, wait)
-		if away.again(ctx, err) {
+		if retry.shouldRetry(ctx, err) {
 			continue
 		}
 		if err != nil {
@@ -119,13 +118,13 @@ func (p *program) awaitAll(ctx context.Context, cl *client.Client, ids []jobs.ID
 		tracks[i] = m.Add(id.String(), 0)
 	}
 	next := make(chan int)
-	away := &patience{p: p}
+	retry := &reconnector{p: p}
 	var all sync.WaitGroup
 	defer all.Wait()
 	for range min(waiters, len(ids)) {
 		all.Go(func() {
 			for i := range next {
-				v, err := p.await(ctx, cl, ids[i], tracks[i], away)
+				v, err := p.await(ctx, cl, ids[i], tracks[i], retry)
 				slots[i] <- ended{v, err}
 			}
 		})
@@ -161,8 +160,7 @@ func (p *program) awaitAll(ctx context.Context, cl *client.Client, ids []jobs.ID
 // resubmitHint is the hint for a job that cannot be retried.
 const resubmitHint = "submit the file again; if you used --key, choose a new key"
 
-// jobFailure is the error for those of the jobs that ended without a value, nil if
-// there is none. The first is named.
+// jobFailure returns an error that names the first job that ended without a result, or nil.
 func jobFailure(all []jobs.View) error {
 	var bad []jobs.View
 	for _, v := range all {

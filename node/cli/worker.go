@@ -38,7 +38,7 @@ const (
 	// talkThreads is how many threads may talk beside those that compute.
 	talkThreads = 2
 	maxCores    = 4096
-	// spotMargin is how long before the end of a Spot instance its programs are handed back.
+	// spotMargin is how long before a Spot termination the running programs are released.
 	spotMargin = 20 * time.Second
 )
 
@@ -85,12 +85,12 @@ func (p *program) worker(c *cli.Context) error {
 	}
 	log, _ := p.logger(c)
 	cfg.Log = log
-	kinds, err := workedKinds(c)
+	kinds, err := workerKinds(c)
 	if err != nil {
 		return err
 	}
 	cl := p.client(c)
-	if len(kinds) == 0 { // others are clients
+	if len(kinds) == 0 { // program workers authenticate as clients
 		cl.Worker = cfg.Name
 	}
 	defer cl.Close()
@@ -118,7 +118,7 @@ func (p *program) worker(c *cli.Context) error {
 		}
 	}
 	ctx, end := context.WithCancelCause(c.Context)
-	running, handBack := context.WithCancel(c.Context) // of programs, which outlast a Spot notice
+	running, handBack := context.WithCancel(c.Context) // programs keep running after a Spot notice, until spotMargin
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer handBack()
@@ -139,7 +139,7 @@ func (p *program) worker(c *cli.Context) error {
 	switch {
 	case c.Bool("ec2"):
 		src.most = refusedTimeout
-	case cl.RenewToken == nil: // else it may get another
+	case cl.RenewToken == nil: // a token file may still be replaced
 		src.most, src.first = strangerTimeout, true
 	}
 	if len(kinds) > 0 {
@@ -245,8 +245,8 @@ func workerConfig(c *cli.Context) (worker.Config, error) {
 	return cfg, nil
 }
 
-// nameOf makes a worker's name of the host's, which may be any text: what no name may
-// have becomes a hyphen, and a sum of the host's name keeps two such hosts apart.
+// nameOf derives a valid worker name from any hostname. Invalid characters become hyphens, and
+// a hash of the hostname keeps such names distinct.
 func nameOf(host string) string {
 	if host == "" {
 		return "worker-" + strings.ToLower(rand.Text()[:8])

@@ -23,8 +23,8 @@ const (
 	// refusedTimeout is how long a rejected worker keeps trying: long enough for both
 	// nodes to have refreshed their list of instances.
 	refusedTimeout = 90 * time.Second
-	// strangerTimeout is how long a worker keeps trying that was never authenticated and
-	// whose token cannot change: long enough for the nodes to load a new token.
+	// strangerTimeout is how long a worker with a fixed token retries its first authentication:
+	// long enough for the nodes to load a new token.
 	strangerTimeout = 15 * time.Second
 )
 
@@ -65,14 +65,14 @@ type refusable struct {
 	directed
 	now   func() time.Time
 	end   func(error)
-	most  time.Duration // 0: it ends nothing
-	first bool          // most counts only until the worker was let in
+	most  time.Duration // 0 means no limit
+	first bool          // the limit applies only until the first successful request
 
 	mu    sync.Mutex // guards the rest
 	since time.Time  // of the first refusal in a row
-	last  error      // the last refusal of them
-	away  error      // why no node was reached at last
-	in    bool       // it was let in
+	last  error      // the latest refusal
+	away  error      // the latest connection error
+	in    bool       // a request has succeeded
 }
 
 // Lease passes on, and counts refusals. See worker.Source.

@@ -65,9 +65,9 @@ func TestRefusable(t *testing.T) {
 
 func (a *answers) Orders(time.Duration) (bool, time.Duration) { return true, time.Second }
 
-// TestRefusable_stranger: one that was never let in ends soon, and one that was does
-// not: its token may be good again, and it has values.
-func TestRefusable_stranger(t *testing.T) {
+// A worker that was once accepted keeps trying: its token may become valid again, and it may
+// hold unreported values.
+func TestRefusable_stopsOnlyIfNeverAccepted(t *testing.T) {
 	refusal := jobs.Errorf(jobs.CodeAuth, "not known")
 	for _, in := range []bool{false, true} {
 		a, now := &answers{}, time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
@@ -104,9 +104,8 @@ func TestRefusable_passes_orders_on(t *testing.T) {
 	}
 }
 
-// TestWorker_asks_no_metadata: the address of EC2's metadata service may be
-// anybody's elsewhere, so a worker asks there only on an instance, or when told to.
-func TestWorker_asks_no_metadata(t *testing.T) {
+// Outside EC2, the metadata address may belong to any host.
+func TestWorker_queriesMetadataOnlyOnEC2OrOnRequest(t *testing.T) {
 	if awscloud.OnInstance() {
 		t.Skip("this machine is an instance of EC2")
 	}
@@ -140,9 +139,7 @@ func TestWorker_asks_no_metadata(t *testing.T) {
 	}
 }
 
-// TestWorker_refused ends with the reason, and with what other commands exit with
-// when a token does not do.
-func TestWorker_refused(t *testing.T) {
+func TestWorker_rejectedTokenExitsWithAuthCode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	write := func(text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -191,9 +188,8 @@ func TestWorker_refused(t *testing.T) {
 	run(exitDone) // as the node tells it to
 }
 
-// TestWorker_default_cores are those that Go takes for its own threads, which knows
-// the quota of a container; GOMAXPROCS stands for one here.
-func TestWorker_default_cores(t *testing.T) {
+// GOMAXPROCS stands in for a container's CPU quota.
+func TestWorker_defaultCoresFollowGOMAXPROCS(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "workmanager", "worker", "--node", "127.0.0.1:1", "--name", "w1", "--cutoff-timeout", "100ms", "-o", "json")
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=3")
 	out, _ := cmd.Output() // it ends with 5: there is no node

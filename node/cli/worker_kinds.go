@@ -13,7 +13,7 @@ import (
 	"workmanager/web/client"
 )
 
-// kindCommands are the values of --kind.
+// kindCommands collects the values of --kind.
 type kindCommands struct{ list []agent.Kind }
 
 // Set adds NAME=COMMAND or NAME.
@@ -32,7 +32,7 @@ func (v *kindCommands) Set(s string) error {
 	return nil
 }
 
-// String gives back what Set takes, for one kind.
+// String returns the first kind in the form that Set accepts.
 func (v *kindCommands) String() string {
 	if len(v.list) == 0 {
 		return ""
@@ -48,8 +48,8 @@ func kindFlag() cli.Flag {
 		Usage: "run program jobs instead of hash jobs: `NAME=COMMAND` runs COMMAND in a shell for each NAME job, from stdin to stdout; NAME alone runs that program with the arguments of your own jobs, if the node requires tokens; may be repeated"}
 }
 
-// workedKinds returns what --kind and --programs ask for, nothing for chains of hashes.
-func workedKinds(c *cli.Context) ([]agent.Kind, error) {
+// workerKinds returns the kinds selected by --kind and --programs, or nil for a hash worker.
+func workerKinds(c *cli.Context) ([]agent.Kind, error) {
 	kinds := c.Generic("kind").(*kindCommands).list
 	if c.Bool("registered") && (len(kinds) > 0 || c.Bool("programs")) {
 		return nil, usagef("--registered cannot be used with --kind or --programs; start a separate worker for those jobs")
@@ -66,25 +66,25 @@ func workedKinds(c *cli.Context) ([]agent.Kind, error) {
 	return kinds, nil
 }
 
-// requireTokens returns an error if a node answers without a token: whoever reaches it could
-// choose what runs here. A node that is away gives no jobs now, and refuses them later if it
-// requires no tokens then.
+// requireTokens returns an error if a node accepts requests without a token, because any caller
+// could then choose what this worker runs. Unreachable nodes are skipped: a node without tokens
+// also refuses to lease such jobs.
 func requireTokens(ctx context.Context, cl *client.Client) error {
-	var refusal error
+	var authErr error
 	for _, url := range cl.URLs {
-		stranger := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, CACopy: cl.CACopy, Rounds: 1}
-		_, err := stranger.Status(ctx)
-		stranger.Close()
+		anonymous := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, CACopy: cl.CACopy, Rounds: 1}
+		_, err := anonymous.Status(ctx)
+		anonymous.Close()
 		if err == nil {
 			return &failure{exit: exitUsage, code: "usage", hint: "start the node with --keys, or give the worker a fixed command: --kind NAME='COMMAND'",
 				err: fmt.Errorf("node %s requires no tokens, so any caller could choose what this worker runs", url)}
 		}
 		if jobs.CodeOf(err) == jobs.CodeAuth {
-			refusal = err
+			authErr = err
 		}
 	}
 	if cl.Token == "" {
-		return refusal
+		return authErr
 	}
 	return nil
 }

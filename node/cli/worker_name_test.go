@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestNameOf: a host may be called anything, and its worker has a name that nodes take.
-func TestNameOf(t *testing.T) {
+func TestNameOf_anyHostnameGivesValidUniqueName(t *testing.T) {
 	seen := map[string]string{}
 	for _, host := range []string{
 		"pc", "my-host.example.org", "my_host", "my-host", "büro-pc", "baro-pc", "_", "...", "日本", "日木", "a b", "x\n",
