@@ -293,3 +293,20 @@ func TestExecutor_turns(t *testing.T) {
 		}
 	}
 }
+
+func TestComputeAll(t *testing.T) {
+	var chains []Chain[int]
+	for i := range 50 {
+		data := []byte{byte(i)}
+		chains = append(chains, Chain[int]{Done: 1, Iterations: uint64(1 + i*i*7), Value: Value(data, 1)})
+	}
+	values, err := ComputeAll(t.Context(), chains, func(int, uint64) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, got := range values {
+		if want := Value([]byte{byte(i)}, chains[i].Iterations); got != want {
+			t.Errorf("chain %d = %x, want %x", i, got, want)
+		}
+	}
+}

@@ -283,7 +283,7 @@ func (p *program) verifyEnqueued(ctx context.Context, c *cli.Context, in []hashI
 		}
 		chains, of, tracks = append(chains, chain), append(of, i), append(tracks, m.Add("verify "+in[i].name, v.Iterations))
 	}
-	values, err := recompute(ctx, chains, func(i int, done uint64) { tracks[i].SetIterations(done) })
+	values, err := hashchain.ComputeAll(ctx, chains, func(i int, done uint64) { tracks[i].SetIterations(done) })
 	if err != nil {
 		return err
 	}

@@ -16,8 +16,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
 	"workmanager/web/api"
 )
 
@@ -164,23 +162,6 @@ func TestSpool(t *testing.T) {
 			body.Close()
 		}
 		free()
-	}
-}
-
-func TestRecompute(t *testing.T) {
-	var chains []hashchain.Chain[int]
-	for i := range 50 {
-		data := []byte{byte(i)}
-		chains = append(chains, hashchain.Chain[int]{Done: 1, Iterations: uint64(1 + i*i*7), Value: hashchain.Value(data, 1)})
-	}
-	values, err := recompute(t.Context(), chains, func(int, uint64) {})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, got := range values {
-		if want := jobs.Value(hashchain.Value([]byte{byte(i)}, chains[i].Iterations)); got != want {
-			t.Errorf("chain %d = %s, want %s", i, got, want)
-		}
 	}
 }
 

@@ -100,7 +100,7 @@ func (p *program) programAdd(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, warning := range imageWarnings(c.Args().Get(1), uploaded) {
+	for _, warning := range agent.ImageWarnings(c.Args().Get(1), uploaded) {
 		p.say("warning: %s", warning)
 	}
 	return p.printPrograms(c, added)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/receipt"
+	"workmanager/web/client"
 )
 
 func (p *program) verifyCommand() *cli.Command {
@@ -286,14 +286,14 @@ func (p *program) recomputed(c *cli.Context, cl *claim, out verified) error {
 	parts := len(cl.ladder) - 1
 	serial := 0.0
 	if len(chains) > 1 {
-		serial = serialRate(c.Context)
+		serial = hashchain.SerialRate(c.Context)
 	}
 	m, stopMeter := p.meter(c, "values", 1)
 	t := m.Add("verify "+cl.file, total)
 	var mu sync.Mutex // guards done and sum
 	done, sum := make([]uint64, len(chains)), uint64(0)
 	began := time.Now()
-	values, err := recompute(c.Context, chains, func(k int, at uint64) {
+	values, err := hashchain.ComputeAll(c.Context, chains, func(k int, at uint64) {
 		mu.Lock()
 		defer mu.Unlock()
 		at -= cl.ladder[cl.segments[k]].Done
@@ -315,14 +315,14 @@ func (p *program) recomputed(c *cli.Context, cl *claim, out verified) error {
 		out.Segments, out.Checked = parts, len(chains)
 	}
 	if serial > 0 {
-		out.Speedup = out.Rate / max(serial, serialRate(c.Context))
+		out.Speedup = out.Rate / max(serial, hashchain.SerialRate(c.Context))
 	}
 	for k, i := range cl.segments {
 		to := cl.ladder[i+1]
 		if values[k] == to.Value {
 			continue
 		}
-		out.OK, out.Computed = false, values[k].String()
+		out.OK, out.Computed = false, jobs.Value(values[k]).String()
 		if err := p.printVerified(c, out, took); err != nil {
 			return err
 		}
@@ -336,15 +336,6 @@ func (p *program) recomputed(c *cli.Context, cl *claim, out verified) error {
 		out.Computed = out.Value
 	}
 	return p.printVerified(c, out, took)
-}
-
-// serialRate measures how fast one chain is on one core here: the best of ten
-// windows of 10 ms, since whatever else runs can only slow one down.
-func serialRate(ctx context.Context) (best float64) {
-	for range 10 {
-		best = max(best, hashchain.Rate(ctx, 1, 10*time.Millisecond))
-	}
-	return best
 }
 
 func (p *program) printVerified(c *cli.Context, out verified, took time.Duration) error {
@@ -397,4 +388,18 @@ func noValue(v jobs.View) error {
 	}
 	return &failure{exit: exitFailed, code: "not_completed", err: fmt.Errorf("job %s is %s and has no value yet", v.ID, v.State()),
 		hint: "workmanager job wait " + v.ID.String()}
+}
+
+// chainOf reads data and returns the chain to compute for it.
+func chainOf(data client.Data, iterations uint64) (hashchain.Chain[int], error) {
+	body, _, err := data()
+	if err != nil {
+		return hashchain.Chain[int]{}, err
+	}
+	defer body.Close()
+	v1, _, err := hashchain.First(body)
+	if err != nil {
+		return hashchain.Chain[int]{}, fmt.Errorf("read the data: %w", err)
+	}
+	return hashchain.Chain[int]{Done: 1, Iterations: iterations, Value: v1}, nil
 }

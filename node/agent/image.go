@@ -1,4 +1,4 @@
-package cli
+package agent
 
 import (
 	"debug/elf"
@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"workmanager/jobs"
-	"workmanager/node/agent"
 )
 
 // The default image of EC2 instances is plain Debian 12. These tables describe its required
@@ -36,13 +35,13 @@ var (
 	imageVersions = map[string]string{"GLIBC": "2.36", "GLIBCXX": "3.4.30", "CXXABI": "1.3.13", "GCC": "12.0.0"}
 )
 
-// imageWarnings returns the reasons why a program may not start on the default image. files
-// are the local names of all its registered files, and program is one of them or "".
-func imageWarnings(program string, files []string) (warnings []string) {
+// ImageWarnings returns the reasons why a program may not start on the default EC2 image. files
+// are the local paths of all its registered files, and program is one of them or "".
+func ImageWarnings(program string, files []string) (warnings []string) {
 	var sent []string
 	for _, name := range files {
 		if jobs.IsLibrary(name) {
-			sent = append(sent, agent.LibraryNames(name)...)
+			sent = append(sent, LibraryNames(name)...)
 		}
 	}
 	for _, name := range files {
@@ -59,7 +58,7 @@ func imageWarnings(program string, files []string) (warnings []string) {
 
 // interpreterName returns the base name of a script's interpreter, also behind env, or "".
 func interpreterName(script string) string {
-	for _, word := range agent.ReadShebang(script) {
+	for _, word := range ReadShebang(script) {
 		if name := path.Base(word); name != "env" && !strings.HasPrefix(word, "-") && !strings.Contains(word, "=") {
 			return name
 		}
@@ -101,7 +100,7 @@ func binaryProblems(name string, sent []string) (problems []string) {
 			has, known := imageVersions[family]
 			// glibc must match the image's loader, so a copy of it does not help.
 			replaced := family != "GLIBC" && slices.Contains(sent, need.Name)
-			if known && !replaced && dep.Flags&elf.VER_FLG_WEAK == 0 && isNewer(version, has) && isNewer(version, newest[family]) {
+			if known && !replaced && dep.Flags&elf.VER_FLG_WEAK == 0 && isNewerVersion(version, has) && isNewerVersion(version, newest[family]) {
 				newest[family] = version
 			}
 		}
@@ -121,8 +120,8 @@ func binaryProblems(name string, sent []string) (problems []string) {
 	return problems
 }
 
-// isNewer reports whether the dotted version a is greater than b. Parts that are not numbers count as 0.
-func isNewer(a, b string) bool {
+// isNewerVersion reports whether the dotted version a is greater than b. Parts that are not numbers count as 0.
+func isNewerVersion(a, b string) bool {
 	return slices.CompareFunc(strings.Split(a, "."), strings.Split(b, "."), func(x, y string) int {
 		m, _ := strconv.Atoi(x)
 		n, _ := strconv.Atoi(y)
