@@ -232,3 +232,16 @@ func clockTime(at time.Time, layout string) string {
 	}
 	return at.Format(layout)
 }
+
+// printProgramJobs prints a table for a list that includes program jobs.
+func (p *program) printProgramJobs(list []jobs.View) error {
+	rows := make([][]any, len(list))
+	for i, v := range list {
+		name := ""
+		if v.Task != nil {
+			name = printable(v.Task.Name)
+		}
+		rows[i] = []any{v.ID, name, cmp.Or(v.Kind, jobs.ChainKind), v.State(), jobDetail(v), v.CreatedAt.Local().Format(time.DateTime)}
+	}
+	return p.printTable([]string{"ID", "NAME", "KIND", "STATE", "DETAIL", "CREATED"}, rows)
+}

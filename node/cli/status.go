@@ -261,3 +261,16 @@ func clock(now, at time.Time) string {
 	}
 	return at.Format(time.DateOnly)
 }
+
+// kindRows returns the rows of the KIND table of status.
+func kindRows(kinds []api.KindStatus) [][]any {
+	rows := make([][]any, len(kinds))
+	for i, k := range kinds {
+		duration := "-"
+		if k.RunSeconds > 0 {
+			duration = roughly(inSeconds(k.RunSeconds))
+		}
+		rows[i] = []any{k.Kind, k.Queued, k.Leased, k.Workers, k.Completed, k.Failed, duration}
+	}
+	return rows
+}

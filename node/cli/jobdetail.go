@@ -3,9 +3,13 @@ package cli
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -82,4 +86,24 @@ func describePosition(e api.Explanation) string {
 		text += ", about " + clockTime(time.Now().Add(inSeconds(e.WaitSeconds)), "15:04")
 	}
 	return text
+}
+
+// jobDetail returns a job's progress, output size or error for the DETAIL column.
+func jobDetail(v jobs.View) string {
+	t := v.Task
+	switch {
+	case t == nil || v.Purged:
+		return strings.TrimSpace(share(v.Done, v.Iterations) + " " + printable(note(v)))
+	case v.Rank == jobs.Completed && t.Expired && !t.Delivered:
+		return "output expired"
+	case v.Rank == jobs.Completed:
+		return humanize.IBytes(uint64(max(t.Output.Size, 0)))
+	case v.Leased && t.Done > 0:
+		return fmt.Sprintf("%.0f%%, on %s", 100*t.Done, v.Worker)
+	case v.Leased:
+		return "on " + v.Worker
+	case v.Rank == jobs.Open && len(t.Tries) > 0:
+		return "retrying after " + printable(t.Tries[len(t.Tries)-1].Error)
+	}
+	return printable(v.Err)
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -11,49 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
 	"workmanager/jobs/durable"
-	"workmanager/web/api"
 	"workmanager/web/client"
 )
-
-// printProgramJobs prints a table for a list that includes program jobs.
-func (p *program) printProgramJobs(list []jobs.View) error {
-	rows := make([][]any, len(list))
-	for i, v := range list {
-		name := ""
-		if v.Task != nil {
-			name = printable(v.Task.Name)
-		}
-		rows[i] = []any{v.ID, name, cmp.Or(v.Kind, jobs.ChainKind), v.State(), jobDetail(v), v.CreatedAt.Local().Format(time.DateTime)}
-	}
-	return p.printTable([]string{"ID", "NAME", "KIND", "STATE", "DETAIL", "CREATED"}, rows)
-}
-
-// jobDetail returns a job's progress, output size or error for the DETAIL column.
-func jobDetail(v jobs.View) string {
-	t := v.Task
-	switch {
-	case t == nil || v.Purged:
-		return strings.TrimSpace(share(v.Done, v.Iterations) + " " + printable(note(v)))
-	case v.Rank == jobs.Completed && t.Expired && !t.Delivered:
-		return "output expired"
-	case v.Rank == jobs.Completed:
-		return humanize.IBytes(uint64(max(t.Output.Size, 0)))
-	case v.Leased && t.Done > 0:
-		return fmt.Sprintf("%.0f%%, on %s", 100*t.Done, v.Worker)
-	case v.Leased:
-		return "on " + v.Worker
-	case v.Rank == jobs.Open && len(t.Tries) > 0:
-		return "retrying after " + printable(t.Tries[len(t.Tries)-1].Error)
-	}
-	return printable(v.Err)
-}
 
 // blobCommand returns a command that prints the data that download fetches for a job.
 func (p *program) blobCommand(name, usage string, download func(*client.Client, context.Context, jobs.ID, io.Writer) error) *cli.Command {
@@ -147,17 +110,4 @@ func writeWhole(name string, write func(io.Writer) error) error {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
 	return durable.Replace(name, f, write)
-}
-
-// kindRows returns the rows of the KIND table of status.
-func kindRows(kinds []api.KindStatus) [][]any {
-	rows := make([][]any, len(kinds))
-	for i, k := range kinds {
-		duration := "-"
-		if k.RunSeconds > 0 {
-			duration = roughly(inSeconds(k.RunSeconds))
-		}
-		rows[i] = []any{k.Kind, k.Queued, k.Leased, k.Workers, k.Completed, k.Failed, duration}
-	}
-	return rows
 }
