@@ -86,6 +86,10 @@ type simulated struct {
 	Violations []string       `json:"violations"`
 }
 
+func simConfig(c *cli.Context) sim.Config {
+	return sim.Config{Seed: c.Uint64("seed"), Steps: c.Int("steps"), SQLite: c.Generic("store").(*choice).value == "sqlite", Kinds: c.Bool("kinds")}
+}
+
 // repeatCommand returns the command line that repeats one simulation.
 func repeatCommand(cfg sim.Config) string {
 	store := "memory"
@@ -103,14 +107,14 @@ func (p *program) simulate(c *cli.Context) error {
 	if err := noArgs(c); err != nil {
 		return err
 	}
-	first, runs := c.Uint64("seed"), c.Uint64("runs")
+	runs := c.Uint64("runs")
 	switch {
 	case runs < 1:
 		return usagef("--runs must be at least 1: 0 given")
 	case c.Int("steps") < 1:
 		return usagef("--steps must be at least 1: %d given", c.Int("steps"))
 	}
-	config := sim.Config{Steps: c.Int("steps"), SQLite: c.Generic("store").(*choice).value == "sqlite", Kinds: c.Bool("kinds")}
+	config := simConfig(c)
 	var next atomic.Uint64
 	var mu sync.Mutex // guards total, bad, failed, violations and what is printed
 	var total sim.Stats
@@ -127,7 +131,7 @@ func (p *program) simulate(c *cli.Context) error {
 					return
 				}
 				one := config
-				one.Seed = first + i
+				one.Seed += i
 				out, err := sim.Run(one)
 				mu.Lock()
 				total.Add(out.Stats)

@@ -1,0 +1,23 @@
+package cli
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/node/sim"
+)
+
+func TestRepeatCommand_givesTheSameConfig(t *testing.T) {
+	for _, want := range []sim.Config{{Seed: 7, Steps: 50}, {Seed: 9, Steps: 60, SQLite: true, Kinds: true}} {
+		var got sim.Config
+		app := testApp()
+		find(app.Commands, "simulate").Action = func(c *cli.Context) error { got = simConfig(c); return nil }
+		line := repeatCommand(want)
+		if err := app.Run(strings.Fields(line)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: config %+v, error %v; want %+v", line, got, err, want)
+		}
+	}
+}
