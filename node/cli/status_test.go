@@ -92,7 +92,7 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		"gone": {func(s *api.Status) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
-		}, []string{"Node b has not answered for 12 s; up to 3 jobs", "b gone 10 1 0", "b down 12s 3 1.5s 0 complete not yet not known"}, "healthy 10"},
+		}, []string{"Node b has not answered for 12 s; up to 3 jobs", "b gone 10 1 0", "b down 12s 3 1.5s 0 complete not yet unknown"}, "healthy 10"},
 		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b down", "over 20s"}, ""},
 		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 complete"},
 		"compared": {func(s *api.Status) {
