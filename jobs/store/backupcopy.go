@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"fmt"
 	"net/url"
+
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // snapshot is a database at one moment, while its node goes on, and the file that it is
@@ -52,23 +54,7 @@ func (s *snapshot) int(ctx context.Context, query string) (n int64, err error) {
 	return n, err
 }
 
-// each calls do for each row of a query.
-func (s *snapshot) each(ctx context.Context, do func(*sql.Rows) error, query string, args ...any) error {
-	rows, err := s.conn.QueryContext(ctx, query, args...)
-	if err != nil {
-		return fmt.Errorf("back up: %w", err)
-	}
-	defer rows.Close()
-	for rows.Next() {
-		if err := do(rows); err != nil {
-			return err
-		}
-	}
-	if err := rows.Err(); err != nil {
-		return fmt.Errorf("back up: %w", err)
-	}
-	return nil
-}
+const schemaSQL = `SELECT type, name, sql FROM src.sqlite_schema WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\' ORDER BY type <> 'table', rowid`
 
 // copy writes the copy. The tables of an empty database take their rows page by page,
 // without what was deleted.
@@ -79,18 +65,16 @@ func (s *snapshot) copy(ctx context.Context) error {
 	}
 	steps := []string{fmt.Sprintf("PRAGMA main.user_version = %d", version)}
 	var rows []string
-	err = s.each(ctx, func(r *sql.Rows) error {
+	err = sqlrows.Each(ctx, s.conn.QueryContext, schemaSQL, func(r sqlrows.Scanner) error {
 		var kind, name, create string
-		if err := r.Scan(&kind, &name, &create); err != nil {
-			return fmt.Errorf("back up: %w", err)
-		}
+		err := r.Scan(&kind, &name, &create)
 		if steps = append(steps, create); kind == "table" {
 			rows = append(rows, fmt.Sprintf("INSERT INTO main.%q SELECT * FROM src.%q", name, name))
 		}
-		return nil
-	}, "SELECT type, name, sql FROM src.sqlite_schema WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY type <> 'table', rowid")
-	if err != nil {
 		return err
+	})
+	if err != nil {
+		return fmt.Errorf("back up: read the schema: %w", err)
 	}
 	for _, step := range append(append(steps, rows...), "COMMIT") {
 		if _, err := s.conn.ExecContext(ctx, step); err != nil {

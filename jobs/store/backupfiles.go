@@ -20,6 +20,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // The contents that are files follow the database in a backup, by ascending hash. Each has
@@ -77,37 +78,30 @@ func (b *BackupInfo) addContents(ctx context.Context, to *sealed, l *links) ([]L
 		return nil, fmt.Errorf("back up: %w", err)
 	}
 	defer db.Close()
-	rows, err := db.QueryContext(ctx, "SELECT DISTINCT sum, size FROM names WHERE size > ? ORDER BY sum", content.SmallBytes)
-	if err != nil {
-		return nil, fmt.Errorf("back up: %w", err)
-	}
-	defer rows.Close()
 	var lacks []Lack
-	for rows.Next() {
+	err = sqlrows.Each(ctx, db.QueryContext, "SELECT DISTINCT sum, size FROM names WHERE size > ? ORDER BY sum", func(r sqlrows.Scanner) error {
 		var sum []byte
 		var c jobs.Content
-		if err := rows.Scan(&sum, &c.Size); err != nil {
-			return nil, fmt.Errorf("back up: %w", err)
+		if err := r.Scan(&sum, &c.Size); err != nil {
+			return err
 		}
 		c.Sum = jobs.Value(sum)
 		why, err := to.addContent(ctx, c, l)
 		if err != nil {
-			return nil, fmt.Errorf("back up an input or output: %w", unnamed(err))
+			return unnamed(err)
 		}
 		if why != "" {
 			of, err := lacksOf(ctx, db, c.Sum, why)
-			if err != nil {
-				return nil, err
-			}
 			lacks = append(lacks, of...)
-			continue
+			return err
 		}
 		b.Contents++
 		b.ContentBytes += c.Size
 		b.Lacking--
-	}
-	if err := rows.Err(); err != nil {
-		return nil, fmt.Errorf("back up: %w", err)
+		return nil
+	}, content.SmallBytes)
+	if err != nil {
+		return nil, fmt.Errorf("back up an input or output: %w", err)
 	}
 	return lacks, nil
 }
@@ -166,24 +160,14 @@ SELECT j.id, CASE WHEN a.role = ?1 THEN 'output' WHEN t.input = a.sum THEN 'inpu
 FROM names AS a JOIN jobs AS j ON j.n = a.n JOIN tasks AS t ON t.n = a.n WHERE a.sum = ?2`
 
 // lacksOf returns the jobs that need a content.
-func lacksOf(ctx context.Context, db *sql.DB, sum jobs.Value, why string) (lacks []Lack, err error) {
-	rows, err := db.QueryContext(ctx, lacksSQL, int(asOutput), sum[:])
-	if err != nil {
-		return nil, fmt.Errorf("back up: %w", err)
-	}
-	defer rows.Close()
-	for rows.Next() {
+func lacksOf(ctx context.Context, db *sql.DB, sum jobs.Value, why string) ([]Lack, error) {
+	return sqlrows.Collect(ctx, db.QueryContext, lacksSQL, func(r sqlrows.Scanner) (Lack, error) {
 		var id []byte
-		var what string
-		if err := rows.Scan(&id, &what); err != nil {
-			return nil, fmt.Errorf("back up: %w", err)
-		}
-		lacks = append(lacks, Lack{jobs.ID(id), what, why})
-	}
-	if err := rows.Err(); err != nil {
-		return nil, fmt.Errorf("back up: %w", err)
-	}
-	return lacks, nil
+		l := Lack{Why: why}
+		err := r.Scan(&id, &l.What)
+		copy(l.Job[:], id)
+		return l, err
+	}, int(asOutput), sum[:])
 }
 
 // openStill opens a database that nobody writes, also one that is the beginning of a

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // A node unlinks the file of a content as soon as no job names it. A backup that runs
@@ -96,7 +96,7 @@ func (l *links) take(ctx context.Context, s *snapshot) error {
 			return err
 		}
 		if look > 0 {
-			err := s.each(ctx, func(r *sql.Rows) error {
+			err := sqlrows.Each(ctx, s.conn.QueryContext, newFilesSQL, func(r sqlrows.Scanner) error {
 				var input, output, files []byte
 				if err := r.Scan(&input, &output, &files); err != nil {
 					return fmt.Errorf("back up: %w", err)
@@ -107,7 +107,7 @@ func (l *links) take(ctx context.Context, s *snapshot) error {
 					}
 				}
 				return nil
-			}, newFilesSQL, head, content.SmallBytes)
+			}, head, content.SmallBytes)
 			if err != nil {
 				return err
 			}
@@ -118,7 +118,7 @@ func (l *links) take(ctx context.Context, s *snapshot) error {
 		}
 		before, old := missing, false
 		missing = map[jobs.Value]int64{}
-		err = s.each(ctx, func(r *sql.Rows) error {
+		err = sqlrows.Each(ctx, s.conn.QueryContext, fileNamesSQL, func(r sqlrows.Scanner) error {
 			var sum []byte
 			var n int64
 			if err := r.Scan(&sum, &n); err != nil {
@@ -131,7 +131,7 @@ func (l *links) take(ctx context.Context, s *snapshot) error {
 				old = old || !known || was != n
 			}
 			return err
-		}, fileNamesSQL, content.SmallBytes)
+		}, content.SmallBytes)
 		if err != nil || !old {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // Damage to an unread blob would stay unnoticed until the other copy is gone too. So
@@ -78,7 +79,7 @@ func (s *Store) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) 
 	hasWrapped := false
 	verify := func(b namedBlob) error {
 		if limit <= 0 || hasWrapped && b.Sum.String() > after.String() {
-			return errEnough
+			return sqlrows.ErrStop
 		}
 		next, limit = b.Sum, limit-max(b.Size, content.SmallBytes)
 		err := s.verifyBlob(ctx, b.Content)
@@ -91,19 +92,16 @@ func (s *Store) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) 
 	return next, err
 }
 
-// eachBlob calls f for the named blobs after a hash, in order, until f returns errEnough. An
+// eachBlob calls f for the named blobs after a hash, in order, until f returns sqlrows.ErrStop. An
 // error for one blob does not stop it; the last one is returned. No read transaction is open
 // during f.
 func (s *Store) eachBlob(ctx context.Context, after jobs.Value, f func(namedBlob) error) (last error) {
 	for {
-		var page []namedBlob
-		err := s.eachRow(ctx, blobsSQL, func(r scanner) error {
-			var b namedBlob
+		page, err := sqlrows.Collect(ctx, s.query, blobsSQL, func(r scanner) (b namedBlob, err error) {
 			var sum []byte
-			err := r.Scan(&sum, &b.Size, &b.isRowMissing)
+			err = r.Scan(&sum, &b.Size, &b.isRowMissing)
 			copy(b.Sum[:], sum)
-			page = append(page, b)
-			return err
+			return b, err
 		}, after[:], blobPage, content.SmallBytes)
 		if err != nil {
 			return s.readError("list blobs", err)
@@ -112,7 +110,7 @@ func (s *Store) eachBlob(ctx context.Context, after jobs.Value, f func(namedBlob
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			if err := f(b); err == errEnough {
+			if err := f(b); err == sqlrows.ErrStop {
 				return last
 			} else if err != nil {
 				last = err

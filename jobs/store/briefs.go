@@ -20,9 +20,6 @@ const briefSQL = `SELECT ` + taskColumns + `, a.action, iif(t.phase = 1, NULL, a
 // maxSmallBytes bounds the small contents that travel with one row. More are fetched.
 const maxSmallBytes = 8 * content.SmallBytes
 
-// scanner is a row of a query.
-type scanner = interface{ Scan(...any) error }
-
 // addBrief completes the n-th row with what travels with it, if it is of a kind.
 func (s *Store) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner) error {
 	if r.Job.Kind == "" || r.Job.Purged {

@@ -2,9 +2,9 @@ package store
 
 import (
 	"context"
-	"database/sql"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // The store keeps what the node has learnt to distrust, so that a restart
@@ -128,46 +128,24 @@ func (s *Store) Quarantines(ctx context.Context) ([]jobs.Quarantine, error) {
 // Doubts returns the jobs whose values are to be recomputed, at most limit: the
 // disputed ones, and then the others, each the oldest doubt first.
 func (s *Store) Doubts(ctx context.Context, limit int) ([]Doubt, error) {
-	if err := s.Err(); err != nil {
-		return nil, err
-	}
-	rows, err := s.read.QueryContext(ctx, doubtsSQL, limit)
-	if err != nil {
-		return nil, s.readError("read doubts", err)
-	}
-	defer rows.Close()
-	var out []Doubt
-	for rows.Next() {
-		var d Doubt
+	out, err := sqlrows.Collect(ctx, s.query, doubtsSQL, func(r scanner) (d Doubt, err error) {
 		var id []byte
-		if err := rows.Scan(&id, &d.Disputed); err != nil {
-			return nil, s.readError("read doubts", err)
-		}
+		err = r.Scan(&id, &d.Disputed)
 		copy(d.ID[:], id)
-		out = append(out, d)
-	}
-	return out, s.readError("read doubts", rows.Err())
+		return d, err
+	}, limit)
+	return out, s.readError("read doubts", err)
 }
 
-func readQuarantines(ctx context.Context, query func(context.Context, string, ...any) (*sql.Rows, error)) ([]jobs.Quarantine, error) {
-	rows, err := query(ctx, quarantinesSQL)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []jobs.Quarantine
-	for rows.Next() {
-		var q jobs.Quarantine
+func readQuarantines(ctx context.Context, query sqlrows.QueryFunc) ([]jobs.Quarantine, error) {
+	return sqlrows.Collect(ctx, query, quarantinesSQL, func(r scanner) (q jobs.Quarantine, err error) {
 		var turn, since, done int64
 		var id, said, right []byte
-		if err := rows.Scan(&q.Worker, &q.Inside, &turn, &q.Barred, &since, &q.Node, &q.By, &q.Reason, &id, &done, &said, &right); err != nil {
-			return nil, err
-		}
+		err = r.Scan(&q.Worker, &q.Inside, &turn, &q.Barred, &since, &q.Node, &q.By, &q.Reason, &id, &done, &said, &right)
 		q.Turn, q.Since, q.Done = uint64(turn), instant(since), uint64(done)
 		copy(q.ID[:], id)
 		copy(q.Said[:], said)
 		copy(q.Right[:], right)
-		out = append(out, q)
-	}
-	return out, rows.Err()
+		return q, err
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // The column tasks.due holds the deadline of a lease or a retry delay, in LeaseTime. For a job that
@@ -131,19 +132,7 @@ func (s *Store) changeDue(ctx context.Context, change func(*writer, *taskRow) er
 }
 
 func (w *writer) queryTasks(query string, args ...any) (tasks []taskRow, _ error) {
-	rows, err := w.conn.QueryContext(context.Background(), query, args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		t, err := scanTask(rows)
-		if err != nil {
-			return nil, err
-		}
-		tasks = append(tasks, t)
-	}
-	return tasks, rows.Err()
+	return sqlrows.Collect(context.Background(), w.conn.QueryContext, query, scanTask, args...)
 }
 
 // AlignLeases moves LeaseTime and all deadlines by as much as the wall clock has jumped, and returns

@@ -45,19 +45,14 @@ func (s *Store) Expire(ctx context.Context) (int, error) {
 
 func (w *writer) expire(before time.Time) (int, error) {
 	ctx := context.Background()
-	rows, err := w.conn.QueryContext(ctx, expiredSQL, micros(before), expireSlice)
-	if err != nil {
-		return 0, err
-	}
-	defer rows.Close()
 	var gone, ofKinds []int64
 	var highest int64
-	for rows.Next() {
+	err := w.eachRow(expiredSQL, func(from scanner) error {
 		var r row
 		var rseq *int64
 		var kind sql.NullString
-		if err := rows.Scan(&r.n, &r.job.Rank, &r.job.Pulled, &r.job.Home, &rseq, &kind); err != nil {
-			return 0, err
+		if err := from.Scan(&r.n, &r.job.Rank, &r.job.Pulled, &r.job.Home, &rseq, &kind); err != nil {
+			return err
 		}
 		if rseq != nil {
 			highest = max(highest, *rseq)
@@ -66,15 +61,16 @@ func (w *writer) expire(before time.Time) (int, error) {
 		if r.job.Kind = kind.String; r.job.Kind != "" {
 			ofKinds = append(ofKinds, r.n)
 			w.countKind(&r.job, &jobs.Job{})
-			continue
+			return nil
 		}
 		c := w.countsOf(r.job.Home)
 		*c.of(r.job.Rank)--
 		if r.job.Pulled {
 			c.Pulled--
 		}
-	}
-	if err := rows.Err(); err != nil {
+		return nil
+	}, micros(before), expireSlice)
+	if err != nil {
 		return 0, err
 	}
 	if _, err := w.conn.ExecContext(ctx, "DELETE FROM pulls WHERE at < ?", micros(before)); err != nil || len(gone) == 0 {

@@ -25,18 +25,13 @@ func (s *Store) Failures(ctx context.Context, newest int) ([]FailureGroup, int64
 	if err := s.Err(); err != nil {
 		return nil, 0, err
 	}
-	rows, err := s.query(ctx, failuresSQL, newest)
-	if err != nil {
-		return nil, 0, s.readError("group failed jobs", err)
-	}
-	defer rows.Close()
 	by, looked := map[string]*FailureGroup{}, int64(0)
-	for rows.Next() {
+	err := s.eachRow(ctx, failuresSQL, func(r scanner) error {
 		var text string
 		var at int64
 		var id []byte
-		if err := rows.Scan(&text, &at, &id); err != nil {
-			return nil, 0, s.readError("group failed jobs", err)
+		if err := r.Scan(&text, &at, &id); err != nil {
+			return err
 		}
 		looked++
 		g := by[text]
@@ -49,8 +44,9 @@ func (s *Store) Failures(ctx context.Context, newest int) ([]FailureGroup, int64
 			g.LastAt = last
 			copy(g.Example[:], id)
 		}
-	}
-	if err := rows.Err(); err != nil {
+		return nil
+	}, newest)
+	if err != nil {
 		return nil, 0, s.readError("group failed jobs", err)
 	}
 	groups := make([]FailureGroup, 0, len(by))

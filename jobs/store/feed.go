@@ -3,10 +3,9 @@ package store
 import (
 	"context"
 	"database/sql"
-	"errors"
-	"fmt"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 const (
@@ -77,26 +76,22 @@ func (s *Store) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from, 
 	if from >= to {
 		return to, nil
 	}
-	rows, err := tx.QueryContext(ctx, feedSQL, int64(from), int64(to), me[:], limit)
+	n, first := 0, len(c.Rows)
+	var ns []int64
+	err := sqlrows.Each(ctx, tx.QueryContext, feedSQL, func(from scanner) error {
+		if *bytes <= 0 {
+			return sqlrows.ErrStop
+		}
+		r, err := scanRow(from)
+		c.Rows, ns, n = append(c.Rows, r.wire()), append(ns, r.n), n+1
+		*bytes -= rowBytes + len(r.job.Rungs)
+		return err
+	}, int64(from), int64(to), me[:], limit)
 	if err != nil {
 		return 0, err
 	}
-	defer rows.Close()
-	n, first := 0, len(c.Rows)
-	var ns []int64
-	for ; *bytes > 0 && rows.Next(); n++ {
-		r, err := scanRow(rows)
-		if err != nil {
-			return 0, err
-		}
-		c.Rows, ns = append(c.Rows, r.wire()), append(ns, r.n)
-		*bytes -= rowBytes + len(r.job.Rungs)
-	}
 	if n > 0 && (n == limit || *bytes <= 0) {
 		to = c.Rows[len(c.Rows)-1].LSeq
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
-		return 0, err
 	}
 	fit, err := s.addBriefs(ctx, tx, c.Rows[first:], ns, bytes)
 	if err == nil && fit < n {
@@ -118,20 +113,11 @@ func (s *Store) Schema() int { return len(migrations) }
 
 // readChain reads the boots.
 func (w *writer) readChain(ctx context.Context) (jobs.BootChain, error) {
-	rows, err := w.conn.QueryContext(ctx, "SELECT boot, start_lseq, start_rseq FROM boots ORDER BY n")
-	if err != nil {
-		return nil, fmt.Errorf("read the boot chain: %w", err)
-	}
-	defer rows.Close()
-	var chain jobs.BootChain
-	for rows.Next() {
-		var b jobs.Boot
+	chain, err := sqlrows.Collect(ctx, w.conn.QueryContext, "SELECT boot, start_lseq, start_rseq FROM boots ORDER BY n", func(r scanner) (b jobs.Boot, err error) {
 		var id []byte
-		if err := rows.Scan(&id, &b.StartLSeq, &b.StartRSeq); err != nil {
-			return nil, fmt.Errorf("read the boot chain: %w", err)
-		}
+		err = r.Scan(&id, &b.StartLSeq, &b.StartRSeq)
 		copy(b.ID[:], id)
-		chain = append(chain, b)
-	}
-	return chain, rows.Err()
+		return b, err
+	})
+	return chain, wrap("read the boot chain", err)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // The kinds of the cursors of filtered lists: at, n.
@@ -54,7 +55,7 @@ func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, ne
 				kept++
 			}
 			if most--; err == nil && (kept > q.Limit || most == 0) {
-				more, err = true, errEnough
+				more, err = true, sqlrows.ErrStop
 			}
 			return err
 		}, sel.args...)

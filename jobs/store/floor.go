@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // The floor is the instant below which no ended row is kept. It only rises, and
@@ -78,24 +79,15 @@ func (w *writer) openHomes() (homes []string) {
 
 // oldestOpen returns the key of the oldest open row, 0 if none is open.
 func (w *writer) oldestOpen() (int64, error) {
-	ctx := context.Background()
 	var oldest int64
 	note := func(query string, args ...any) error {
-		rows, err := w.conn.QueryContext(ctx, query, args...)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
-			var at int64
-			if err := rows.Scan(&at); err != nil {
-				return err
-			}
+		return w.eachRow(query, func(r scanner) error {
+			at, err := sqlrows.Column[int64](r)
 			if oldest == 0 || at < oldest {
 				oldest = at
 			}
-		}
-		return rows.Err()
+			return err
+		}, args...)
 	}
 	for _, home := range w.openHomes() {
 		for p := range jobs.MaxPriority + 1 {
@@ -162,20 +154,7 @@ func (w *writer) openBelow(home string, priority int, below int64, limit int) ([
 	if limit <= 0 {
 		return nil, nil
 	}
-	rows, err := w.conn.QueryContext(context.Background(), belowSQL, home, priority, below, limit)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var found []row
-	for rows.Next() {
-		r, err := scanRow(rows)
-		if err != nil {
-			return nil, err
-		}
-		found = append(found, r)
-	}
-	return found, rows.Err()
+	return sqlrows.Collect(context.Background(), w.conn.QueryContext, belowSQL, scanRow, home, priority, below, limit)
 }
 
 // Refresh restarts the retention of this home's open jobs, and of those of kinds, that were

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // TakeOver makes this node the home of open jobs of another home, the most
@@ -71,24 +72,11 @@ func (s *Store) TakeOverJobs(ctx context.Context, ids []jobs.ID, from string) ([
 func (w *writer) openOf(home string, limit int) ([]row, error) {
 	var found []row
 	for p := jobs.MaxPriority; p >= 0 && len(found) < limit; p-- {
-		rows, err := w.conn.QueryContext(context.Background(), openSQL, home, p, 0, 0, limit-len(found))
+		rows, err := sqlrows.Collect(context.Background(), w.conn.QueryContext, openSQL, scanRow, home, p, 0, 0, limit-len(found))
 		if err != nil {
 			return nil, err
 		}
-		for rows.Next() {
-			r, err := scanRow(rows)
-			if err != nil {
-				_ = rows.Close() // the error that matters is err
-				return nil, err
-			}
-			found = append(found, r)
-		}
-		if err := rows.Close(); err != nil {
-			return nil, err
-		}
-		if err := rows.Err(); err != nil {
-			return nil, err
-		}
+		found = append(found, rows...)
 	}
 	return found, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // A failed row names no blob, so it takes effect without its input. A retry needs that input, so
@@ -80,14 +81,8 @@ func (s *Store) findUncached(ctx context.Context) error {
 	if s.Reading().Peer == "" || !s.KeepsKinds() {
 		return nil
 	}
-	err := s.eachRow(ctx, uncachedSQL, func(r scanner) error {
-		var id []byte
-		err := r.Scan(&id)
-		if err == nil {
-			s.uncached.add(jobs.ID(id))
-		}
-		return err
-	}, micros(s.opt.Now().Add(-s.opt.KeepContents)))
+	ids, err := sqlrows.Collect(ctx, s.query, uncachedSQL, scanID, micros(s.opt.Now().Add(-s.opt.KeepContents)))
+	s.uncached.add(ids...)
 	return s.readError("list failed jobs without their inputs", err)
 }
 

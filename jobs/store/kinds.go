@@ -4,13 +4,13 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // kindCounts is how many jobs of a kind there are, and how long its runs took.
@@ -81,20 +81,13 @@ func (w *writer) loadKinds(ctx context.Context) error {
 	w.kinds, w.kindsOld = map[string]*kindCounts{}, map[string]kindCounts{}
 	w.tallies = tallying{map[tallyKey]int64{}, map[int64]tallyChange{}}
 	w.used, w.readyKinds = map[string]int64{}, map[readyKind]bool{}
-	rows, err := w.conn.QueryContext(ctx, "SELECT kind, open, failed, cancelled, completed, runs, seconds FROM kinds")
-	if err != nil {
-		return fmt.Errorf("read the counts of kinds: %w", err)
-	}
-	defer rows.Close()
-	for rows.Next() {
+	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds FROM kinds", func(r scanner) error {
 		var kind string
 		var c kindCounts
-		if err := rows.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.runs, &c.seconds); err != nil {
-			return fmt.Errorf("read the counts of kinds: %w", err)
-		}
+		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.runs, &c.seconds)
 		w.kinds[kind] = &c
-	}
-	return rows.Err()
+		return err
+	}))
 }
 
 // publishKinds makes the committed counts visible to readers.
@@ -139,84 +132,36 @@ func (s *Store) LeasedKinds(ctx context.Context) (map[string]int64, error) {
 	}
 	sel := &selection{started: started}
 	query := leasedKindsSQL(sel)
-	rows, err := s.query(ctx, query, sel.args...)
-	if err != nil {
-		return nil, s.readError("count leased jobs of kinds", err)
-	}
-	defer rows.Close()
-	out := map[string]int64{}
-	for rows.Next() {
-		var kind string
-		var n int64
-		if err := rows.Scan(&kind, &n); err != nil {
-			return nil, s.readError("count leased jobs of kinds", err)
-		}
-		out[kind] = n
-	}
-	return out, s.readError("count leased jobs of kinds", rows.Err())
+	out, err := countsByKey(ctx, s.query, query, sel.args...)
+	return out, s.readError("count leased program jobs", err)
 }
 
 // Tasks returns what some jobs of kinds have besides their rows, by ID. Chains have none.
 func (s *Store) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.Task, error) {
-	const most = 100
 	out := make(map[jobs.ID]jobs.Task, len(ids))
-	for len(ids) > 0 {
-		some := ids[:min(len(ids), most)]
-		ids = ids[len(some):]
+	for some := range slices.Chunk(ids, 100) {
 		args := make([]any, len(some))
 		for i := range some {
 			args[i] = some[i][:]
 		}
-		rows, err := s.query(ctx, `SELECT j.id, `+taskColumns+` FROM jobs AS j JOIN tasks AS t ON t.n = j.n WHERE j.id IN (?`+strings.Repeat(", ?", len(some)-1)+`)`, args...)
+		err := s.eachRow(ctx, `SELECT j.id, `+taskColumns+` FROM jobs AS j JOIN tasks AS t ON t.n = j.n WHERE j.id IN (?`+strings.Repeat(", ?", len(some)-1)+`)`, func(r scanner) error {
+			j, err := scanReadyJob(r)
+			out[j.id] = j.Task
+			return err
+		}, args...)
 		if err != nil {
-			return nil, s.readError("read jobs of kinds", err)
-		}
-		if err := scanTasks(rows, out); err != nil {
-			return nil, s.readError("read jobs of kinds", err)
+			return nil, s.readError("read program jobs", err)
 		}
 	}
 	return out, nil
 }
 
-func scanTasks(rows *sql.Rows, to map[jobs.ID]jobs.Task) error {
-	defer rows.Close()
-	for rows.Next() {
-		var id []byte
-		t, err := scanTask(scanFirst{rows, &id})
-		if err != nil {
-			return err
-		}
-		to[jobs.ID(id)] = t.Task
-	}
-	return rows.Err()
-}
-
-// scanFirst scans one column before those that its caller asks for.
-type scanFirst struct {
-	r     interface{ Scan(...any) error }
-	first any
-}
-
-func (s scanFirst) Scan(to ...any) error { return s.r.Scan(append([]any{s.first}, to...)...) }
-
 const leasedTasksSQL = `SELECT j.id FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE t.phase = 1 LIMIT ?`
 
 // LeasedTasks returns the jobs of kinds that workers have, at most so many.
 func (s *Store) LeasedTasks(ctx context.Context, most int) ([]jobs.ID, error) {
-	rows, err := s.query(ctx, leasedTasksSQL, most)
-	if err != nil {
-		return nil, s.readError("list leased jobs of kinds", err)
-	}
-	defer rows.Close()
-	var out []jobs.ID
-	for rows.Next() {
-		var id []byte
-		if err := rows.Scan(&id); err != nil {
-			return nil, s.readError("list leased jobs of kinds", err)
-		}
-		out = append(out, jobs.ID(id))
-	}
-	return out, s.readError("list leased jobs of kinds", rows.Err())
+	out, err := sqlrows.Collect(ctx, s.query, leasedTasksSQL, scanID, most)
+	return out, s.readError("list leased program jobs", err)
 }
 
 const (
@@ -279,18 +224,12 @@ func (s *Store) recountKinds(ctx context.Context) error {
 	if !s.KeepsKinds() {
 		return nil
 	}
-	var wrong []jobs.KindCount
-	var orphans []int64
-	err := errors.Join(s.eachRow(ctx, miscountedKindsSQL, func(r scanner) error {
-		var k jobs.KindCount
-		err := r.Scan(&k.Kind, &k.Queued, &k.Failed, &k.Cancelled, &k.Completed)
-		wrong = append(wrong, k)
-		return err
-	}), s.eachRow(ctx, orphansSQL, func(r scanner) error {
-		orphans = append(orphans, 0)
-		return r.Scan(&orphans[len(orphans)-1])
-	}))
-	if err != nil || len(wrong)+len(orphans) == 0 {
+	wrong, err := sqlrows.Collect(ctx, s.query, miscountedKindsSQL, func(r scanner) (k jobs.KindCount, err error) {
+		err = r.Scan(&k.Kind, &k.Queued, &k.Failed, &k.Cancelled, &k.Completed)
+		return k, err
+	})
+	orphans, orphansErr := sqlrows.Collect(ctx, s.query, orphansSQL, sqlrows.Column[int64])
+	if err = errors.Join(err, orphansErr); err != nil || len(wrong)+len(orphans) == 0 {
 		return err
 	}
 	return s.write(ctx, 1+len(orphans), func(w *writer) error {

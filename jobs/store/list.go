@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // One statement for each kind of list; each reads along an index and no further
@@ -90,23 +91,8 @@ func (s *Store) rows(ctx context.Context, q jobs.ListQuery, kind byte, query str
 	for _, f := range at {
 		args = append(args, f)
 	}
-	rows, err := s.query(ctx, query, append(append(args, q.Limit+1), more...)...)
-	if err != nil {
-		return nil, false, s.readError("list jobs", err)
-	}
-	defer rows.Close()
-	var page []row
-	for rows.Next() {
-		if len(page) == q.Limit {
-			return page, true, nil
-		}
-		r, err := scanRow(rows)
-		if err != nil {
-			return nil, false, s.readError("list jobs", err)
-		}
-		page = append(page, r)
-	}
-	return page, false, s.readError("list jobs", rows.Err())
+	page, err := sqlrows.Collect(ctx, s.query, query, scanRow, append(append(args, q.Limit+1), more...)...)
+	return page[:min(len(page), q.Limit)], len(page) > q.Limit, s.readError("list jobs", err)
 }
 
 // cursorHomes is the kind of a cursor of open jobs of all homes: priority,

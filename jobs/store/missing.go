@@ -5,12 +5,12 @@ import (
 	"context"
 	"crypto/sha512"
 	"database/sql"
-	"errors"
 	"fmt"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // missContents gives up jobs whose content is not on the disk.
@@ -19,24 +19,14 @@ func (s *Store) missContents(ctx context.Context) error {
 	for sum := range s.files.All() {
 		there[sum] = true
 	}
-	rows, err := s.w.conn.QueryContext(ctx, allNamesSQL, content.SmallBytes)
+	sums, err := sqlrows.Collect(ctx, s.w.conn.QueryContext, allNamesSQL, sqlrows.Column[[]byte], content.SmallBytes)
 	if err != nil {
-		return fmt.Errorf("compare contents with their names: %w", err)
+		return fmt.Errorf("list referenced blobs: %w", err)
 	}
-	var gone [][]byte
-	for rows.Next() {
-		var sum []byte
-		if err = rows.Scan(&sum); err != nil {
-			break
+	for _, sum := range sums {
+		if there[jobs.Value(sum)] || jobs.Broken(jobs.RuleCompareAtStart) {
+			continue
 		}
-		if !there[jobs.Value(sum)] && !jobs.Broken(jobs.RuleCompareAtStart) {
-			gone = append(gone, sum)
-		}
-	}
-	if err = errors.Join(err, rows.Err(), rows.Close()); err != nil {
-		return fmt.Errorf("compare contents with their names: %w", err)
-	}
-	for _, sum := range gone {
 		if err := s.miss(ctx, jobs.Value(sum), false); err != nil {
 			return err
 		}
@@ -65,19 +55,8 @@ func (s *Store) giveUp(ctx context.Context, sum []byte, isDamaged bool) (int, er
 		if there, err := w.intact(jobs.Value(sum)); there || err != nil { // it has come again
 			return err
 		}
-		rows, err := w.conn.QueryContext(context.Background(), "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sum)
+		of, err := sqlrows.Collect(context.Background(), w.conn.QueryContext, "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sqlrows.Column[int64], sum)
 		if err != nil {
-			return err
-		}
-		var of []int64
-		for rows.Next() {
-			var at int64
-			if err = rows.Scan(&at); err != nil {
-				break
-			}
-			of = append(of, at)
-		}
-		if err := errors.Join(err, rows.Err(), rows.Close()); err != nil {
 			return err
 		}
 		if len(of) > 0 {

@@ -278,22 +278,8 @@ func (s *Store) openContents(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.contentUse = map[string]int64{}
-	rows, err := s.w.conn.QueryContext(ctx, useSQL)
-	if err != nil {
-		return fmt.Errorf("read the sizes of contents: %w", err)
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var owner string
-		var size int64
-		if err := rows.Scan(&owner, &size); err != nil {
-			return fmt.Errorf("read the sizes of contents: %w", err)
-		}
-		s.contentUse[owner] = size
-	}
-	if err := rows.Err(); err != nil {
-		return fmt.Errorf("read the sizes of contents: %w", err)
+	if s.contentUse, err = countsByKey(ctx, s.w.conn.QueryContext, useSQL); err != nil {
+		return fmt.Errorf("read the blob usage of clients: %w", err)
 	}
 	if _, err := s.files.Sweep(); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // A version of a job that the peer has sent takes effect when the contents that it names are
@@ -191,7 +192,7 @@ func (w *writer) parkedVersion(id jobs.ID) (r jobs.Row, boot jobs.ID, err error)
 	return scanParked(s.QueryRowContext(context.Background(), id[:]))
 }
 
-func scanParked(s interface{ Scan(...any) error }) (r jobs.Row, boot jobs.ID, err error) {
+func scanParked(s scanner) (r jobs.Row, boot jobs.ID, err error) {
 	var b, text []byte
 	if err = s.Scan(&b, &text); err == nil {
 		copy(boot[:], b)
@@ -358,21 +359,16 @@ func (s *Store) lookParked(ctx context.Context) error {
 
 // loadParked reads which versions are parked.
 func (w *writer) loadParked(ctx context.Context) error {
-	rows, err := w.conn.QueryContext(ctx, "SELECT boot, row FROM parked")
-	if err != nil {
-		return fmt.Errorf("read the parked versions: %w", err)
-	}
-	defer rows.Close()
-	for rows.Next() && !jobs.Broken(jobs.RuleParkedIsDurable) {
-		r, boot, err := scanParked(rows)
-		if err != nil {
-			return err
+	err := sqlrows.Each(ctx, w.conn.QueryContext, "SELECT boot, row FROM parked", func(from scanner) error {
+		r, boot, err := scanParked(from)
+		if err == nil && !jobs.Broken(jobs.RuleParkedIsDurable) {
+			w.notePark(&r, boot, jobs.Content{})
 		}
-		w.notePark(&r, boot, jobs.Content{})
-	}
+		return err
+	})
 	w.s.parked.change(w.parked, w.s.opt.Now())
 	clear(w.parked)
-	return rows.Err()
+	return wrap("read parked versions", err)
 }
 
 // renumber gives a row that names contents a new number, where a write has not changed it: so

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // The cost of loading a long backlog is mostly that of reading its rows, with
@@ -19,7 +20,7 @@ rank = 0 AND origin = home AND gc_after = 0 AND ck_done = 0 AND attempts = 0 AND
 
 // scanPlain reads the current row of r, and reports whether it is plain: of any
 // other row only the position is valid.
-func scanPlain(r *sql.Rows) (w row, plain bool, err error) {
+func scanPlain(r scanner) (w row, plain bool, err error) {
 	j := &w.job
 	var id, v1 sql.RawBytes
 	var created int64
@@ -69,21 +70,16 @@ func (w *writer) lookAhead(facts []Fact) error {
 }
 
 func (w *writer) prefetch(ids []any) error {
-	rows, err := w.stmts.near.QueryContext(context.Background(), ids...)
-	if err != nil {
-		return err
+	query := func(ctx context.Context, _ string, args ...any) (*sql.Rows, error) {
+		return w.stmts.near.QueryContext(ctx, args...)
 	}
-	defer rows.Close()
-	for rows.Next() {
-		r, plain, err := scanPlain(rows)
-		if err != nil {
-			return err
-		}
-		if plain {
+	return sqlrows.Each(context.Background(), query, prefetchSQL, func(from scanner) error {
+		r, plain, err := scanPlain(from)
+		if plain && err == nil {
 			w.prefetched[r.job.ID] = r
 		}
-	}
-	return rows.Err()
+		return err
+	}, ids...)
 }
 
 // endRows is how many completions one UPDATE writes: they cost a fifth less

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // consumeSlice bounds the results that one transaction hands out.
@@ -27,13 +28,9 @@ func (s *Store) Newest(ctx context.Context, owner string, top int) ([]jobs.Resul
 	out := []jobs.Result{}
 	for _, home := range *s.homes.Load() { // one or two: each is read along its index
 		query, args := byOwner(owner, newestSQL, ownedNewestSQL, home, top)
-		rows, err := s.query(ctx, query, args...)
+		newest, err := sqlrows.Collect(ctx, s.query, query, new(resultScanner).scan, args...)
 		if err != nil {
 			return nil, s.readError("read newest results", err)
-		}
-		newest, err := scanResults(s, rows)
-		if err != nil {
-			return nil, err
 		}
 		out = append(out, newest...)
 	}
@@ -45,22 +42,27 @@ func (s *Store) Newest(ctx context.Context, owner string, top int) ([]jobs.Resul
 	return out[:min(len(out), top)], nil
 }
 
-func scanResults(s *Store, rows *sql.Rows) ([]jobs.Result, error) {
-	defer rows.Close()
-	out := []jobs.Result{}
-	var id, value sql.RawBytes
-	var done int64
-	for rows.Next() {
-		var r jobs.Result
-		if err := rows.Scan(&id, &value, &r.Iterations, &done); err != nil {
-			return nil, s.readError("read results", err)
-		}
-		copy(r.ID[:], id)
-		copy(r.Value[:], value)
-		r.DoneAt = instant(done)
-		out = append(out, r)
-	}
-	return out, s.readError("read results", rows.Err())
+// resultScanner reads the columns id, result, iterations and done_at. It reuses its buffers.
+type resultScanner struct {
+	id, value  sql.RawBytes
+	iterations uint64
+	done       int64
+}
+
+func (s *resultScanner) scan(r scanner) (jobs.Result, error) {
+	return s.result(r.Scan(&s.id, &s.value, &s.iterations, &s.done))
+}
+
+// withSeq also reads a fifth column, an lseq or rseq, into seq.
+func (s *resultScanner) withSeq(r scanner, seq any) (jobs.Result, error) {
+	return s.result(r.Scan(&s.id, &s.value, &s.iterations, &s.done, seq))
+}
+
+func (s *resultScanner) result(err error) (jobs.Result, error) {
+	r := jobs.Result{Iterations: s.iterations, DoneAt: instant(s.done)}
+	copy(r.ID[:], s.id)
+	copy(r.Value[:], s.value)
+	return r, err
 }
 
 const oldestSQL = `
@@ -99,28 +101,18 @@ func (w *writer) oldest(owner string, want int, homes []string, take func(jobs.I
 // them.
 func (w *writer) oldestOf(of homeOf, from int64, limit int, f func(jobs.Result, jobs.LSeq) bool) (seen int, at int64, err error) {
 	query, args := byOwner(of.owner, oldestSQL, ownedOldestSQL, of.home, from, limit)
-	rows, err := w.conn.QueryContext(context.Background(), query, args...)
-	if err != nil {
-		return 0, 0, err
-	}
-	defer rows.Close()
-	var id, value sql.RawBytes
-	var done int64
-	for at = from; rows.Next(); seen++ {
-		var r jobs.Result
-		var lseq jobs.LSeq
-		if err := rows.Scan(&id, &value, &r.Iterations, &done, &lseq); err != nil {
-			return 0, 0, err
+	var scan resultScanner
+	var lseq jobs.LSeq
+	at = from
+	err = w.eachRow(query, func(row scanner) error {
+		r, err := scan.withSeq(row, &lseq)
+		if err != nil || !f(r, lseq) {
+			return cmp.Or(err, sqlrows.ErrStop)
 		}
-		copy(r.ID[:], id)
-		copy(r.Value[:], value)
-		r.DoneAt = instant(done)
-		if !f(r, lseq) {
-			break
-		}
-		at = done
-	}
-	return seen, at, rows.Err()
+		at, seen = scan.done, seen+1
+		return nil
+	}, args...)
+	return seen, at, err
 }
 
 // Consume hands out up to top results of this home, the oldest first, each
@@ -252,23 +244,4 @@ func (s *Store) pulled(ctx context.Context, hash []byte) ([]jobs.Result, error) 
 
 func result(j jobs.Job) jobs.Result {
 	return jobs.Result{ID: j.ID, Value: j.Result, Iterations: j.Iterations, DoneAt: j.DoneAt}
-}
-
-// query runs a read on the pool.
-func (s *Store) query(ctx context.Context, q string, args ...any) (*sql.Rows, error) {
-	if err := s.Err(); err != nil {
-		return nil, err
-	}
-	return s.read.QueryContext(ctx, q, args...) //nolint:sqlclosecheck // the callers close it
-}
-
-// readError explains an error of a read, and stops the store if the file is damaged.
-func (s *Store) readError(doing string, err error) error {
-	if err == nil || err == sql.ErrNoRows {
-		return err
-	}
-	if fatal(err) {
-		s.fail(explain(doing, err))
-	}
-	return explain(doing, err)
 }

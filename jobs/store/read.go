@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // Job returns one job. The second result is false if there is none.
@@ -69,7 +70,7 @@ WHERE rank = 0 AND home = ?1 AND priority = ?2 AND created_at >= ?3 AND (created
 func (s *Store) Open(ctx context.Context, home string, after Place, limit int) ([]jobs.Job, Place, error) {
 	page := make([]jobs.Job, 0, min(limit, maxOpenPage))
 	plain := true
-	end, err := s.walkOpen(ctx, openPlainSQL, home, after, limit, func(rows *sql.Rows) (row, bool, error) {
+	end, err := s.walkOpen(ctx, openPlainSQL, home, after, limit, func(rows scanner) (row, bool, error) {
 		r, ok, err := scanPlain(rows)
 		page, plain = append(page, r.job), plain && ok
 		return r, plain, err
@@ -91,7 +92,7 @@ const maxOpenPage = 4096
 // openRows is Open with the whole rows.
 func (s *Store) openRows(ctx context.Context, home string, after Place, limit int) ([]jobs.Row, Place, error) {
 	var out []jobs.Row
-	end, err := s.walkOpen(ctx, openSQL, home, after, limit, func(rows *sql.Rows) (row, bool, error) {
+	end, err := s.walkOpen(ctx, openSQL, home, after, limit, func(rows scanner) (row, bool, error) {
 		r, err := scanRow(rows)
 		out = append(out, r.wire())
 		return r, true, err
@@ -104,31 +105,22 @@ func (s *Store) openRows(ctx context.Context, home string, after Place, limit in
 
 // walkOpen reads up to limit open rows with scan, until that returns false for
 // more, and returns the place after them.
-func (s *Store) walkOpen(ctx context.Context, query, home string, after Place, limit int, scan func(*sql.Rows) (r row, more bool, err error)) (Place, error) {
+func (s *Store) walkOpen(ctx context.Context, query, home string, after Place, limit int, scan func(scanner) (r row, more bool, err error)) (Place, error) {
 	at := after
 	if !at.started {
 		at = Place{started: true, priority: jobs.MaxPriority}
 	}
 	for n := 0; ; {
-		rows, err := s.query(ctx, query, home, at.priority, at.created, at.n, limit-n)
-		if err != nil {
-			return after, s.readError("read open jobs", err)
-		}
 		more := true
-		for more && rows.Next() {
+		err := s.eachRow(ctx, query, func(from scanner) (err error) {
 			var r row
-			if r, more, err = scan(rows); err != nil {
-				break
-			}
+			r, more, err = scan(from)
 			at.created, at.n = micros(r.job.CreatedAt), r.n
-			n++
-		}
-		if cerr := rows.Close(); err == nil {
-			err = cerr
-		}
-		if err == nil {
-			err = rows.Err()
-		}
+			if n++; err == nil && !more {
+				return sqlrows.ErrStop
+			}
+			return err
+		}, home, at.priority, at.created, at.n, limit-n)
 		if err != nil {
 			return after, s.readError("read open jobs", err)
 		}

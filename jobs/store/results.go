@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // resultsSQL returns the results of chains: jobs of kinds have no home. That column comes
@@ -54,30 +55,18 @@ func (s *Store) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results,
 		args = append(args, q.Kind)
 		query = strings.Replace(query, "home <> ''", fmt.Sprintf("kind = ?%d", len(args)), 1)
 	}
-	rows, err := tx.QueryContext(ctx, query, args...)
-	if err != nil {
-		return jobs.Results{}, s.readError("read results", err)
-	}
-	defer rows.Close()
 	out.Results = []jobs.Result{}
 	last := after
-	var id, value sql.RawBytes
-	for rows.Next() {
-		if len(out.Results) == q.Limit {
-			out.More = true
-			break
+	var scan resultScanner
+	err = sqlrows.Each(ctx, tx.QueryContext, query, func(from scanner) error {
+		if out.More = len(out.Results) == q.Limit; out.More {
+			return sqlrows.ErrStop
 		}
-		var r jobs.Result
-		var done int64
-		if err := rows.Scan(&id, &value, &r.Iterations, &done, &last); err != nil {
-			return jobs.Results{}, s.readError("read results", err)
-		}
-		copy(r.ID[:], id)
-		copy(r.Value[:], value)
-		r.DoneAt = instant(done)
+		r, err := scan.withSeq(from, &last)
 		out.Results = append(out.Results, r)
-	}
-	if err := rows.Err(); err != nil {
+		return err
+	}, args...)
+	if err != nil {
 		return jobs.Results{}, s.readError("read results", err)
 	}
 	if !out.More { // everything was returned, and the cursor also passes what retention dropped
@@ -101,21 +90,17 @@ SELECT v1, iterations, result, owner FROM jobs WHERE rseq IS NOT NULL AND rseq >
 // Recent calls f with up to limit of the newest results, the oldest of them
 // first: only the work, the value, the owner and the rank are set.
 func (s *Store) Recent(ctx context.Context, limit int, f func(jobs.Job)) error {
-	rows, err := s.query(ctx, recentSQL, int64(s.ResultsHead())-int64(limit))
-	if err != nil {
-		return s.readError("read recent results", err)
-	}
-	defer rows.Close()
 	var v1, value, owner sql.RawBytes
-	for rows.Next() {
+	err := s.eachRow(ctx, recentSQL, func(r scanner) error {
 		j := jobs.Job{Rank: jobs.Completed}
-		if err := rows.Scan(&v1, &j.Iterations, &value, &owner); err != nil {
-			return s.readError("read recent results", err)
+		if err := r.Scan(&v1, &j.Iterations, &value, &owner); err != nil {
+			return err
 		}
 		copy(j.V1[:], v1)
 		copy(j.Result[:], value)
 		j.Owner = string(owner)
 		f(j)
-	}
-	return s.readError("read recent results", rows.Err())
+		return nil
+	}, int64(s.ResultsHead())-int64(limit))
+	return s.readError("read recent results", err)
 }

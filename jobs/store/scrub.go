@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -83,26 +84,19 @@ func (s *Store) scrub() error {
 
 // stale returns the pages of a range that have data in unused space.
 func (s *Store) stale(ctx context.Context, first, last int64) ([]int64, error) {
-	rows, err := s.query(ctx, pagesSQL, first, last)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	var found []int64
-	for rows.Next() {
+	err := s.eachRow(ctx, pagesSQL, func(r scanner) error {
 		var n int64
 		var page sql.RawBytes
-		if err := rows.Scan(&n, &page); err != nil {
-			return nil, err
+		if err := r.Scan(&n, &page); err != nil {
+			return err
 		}
-		for _, b := range unused(page) {
-			if b != 0 {
-				found = append(found, n)
-				break
-			}
+		if slices.ContainsFunc(unused(page), func(b byte) bool { return b != 0 }) {
+			found = append(found, n)
 		}
-	}
-	return found, rows.Err()
+		return nil
+	}, first, last)
+	return found, err
 }
 
 // wipe zeroes the unused space of pages, as they are now.

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -41,30 +40,10 @@ const (
 )
 
 // load reads the counts that the last start stored.
-func (o *ownerCounts) load(ctx context.Context, conn *sql.Conn) error {
+func (o *ownerCounts) load(ctx context.Context, conn *sql.Conn) (err error) {
 	o.changes, o.pending = map[string]int64{}, map[string]int64{}
-	rows, err := conn.QueryContext(ctx, ownersSQL)
-	if err == nil {
-		o.open, err = scanOwners(rows)
-	}
-	if err != nil {
-		return fmt.Errorf("read the open jobs of owners: %w", err)
-	}
-	return nil
-}
-
-func scanOwners(rows *sql.Rows) (map[string]int64, error) {
-	defer rows.Close()
-	open := map[string]int64{}
-	for rows.Next() {
-		var owner string
-		var n int64
-		if err := rows.Scan(&owner, &n); err != nil {
-			return nil, err
-		}
-		open[owner] = n
-	}
-	return open, rows.Err()
+	o.open, err = countsByKey(ctx, conn.QueryContext, ownersSQL)
+	return wrap("read the open jobs of owners", err)
 }
 
 // count updates the counts for a change of a row.
@@ -225,11 +204,8 @@ func (s *Store) settleRejected(ctx context.Context, batch []jobs.Job, out []jobs
 func miscountedOwners(ctx context.Context, tx *sql.Tx) (map[string]int64, error) {
 	var have [2]map[string]int64
 	for i, query := range []string{recountOwnersSQL, ownersSQL} {
-		rows, err := tx.QueryContext(ctx, query)
-		if err != nil {
-			return nil, err
-		}
-		if have[i], err = scanOwners(rows); err != nil {
+		var err error
+		if have[i], err = countsByKey(ctx, tx.QueryContext, query); err != nil {
 			return nil, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // sizing tracks the open jobs of both homes by their remaining iterations, and
@@ -96,22 +97,15 @@ func (s *Store) Size(ctx context.Context) error {
 		return fail(err)
 	}
 	defer tx.Rollback() //nolint:errcheck // it only reads
-	rows, err := tx.QueryContext(ctx, sizesSQL)
-	if err != nil {
-		return fail(err)
-	}
-	defer rows.Close()
 	var read jobs.Sizes
-	for rows.Next() {
-		var left uint64
-		if err := rows.Scan(&left); err != nil {
-			return fail(err)
-		}
+	err = sqlrows.Each(ctx, tx.QueryContext, sizesSQL, func(r scanner) error {
+		left, err := sqlrows.Column[uint64](r)
 		if left > 0 {
 			read.Add(left)
 		}
-	}
-	if err := rows.Err(); err != nil {
+		return err
+	})
+	if err != nil {
 		return fail(err)
 	}
 	z.mu.Lock()

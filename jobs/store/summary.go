@@ -8,6 +8,7 @@ import (
 	"math/bits"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // Two nodes compare their data by digests of ranges of rows. A digest is
@@ -49,7 +50,7 @@ type checkedRow struct {
 }
 
 // scanChecked reads a row and the hash after it.
-func scanChecked(r interface{ Scan(...any) error }) (checkedRow, error) {
+func scanChecked(r scanner) (checkedRow, error) {
 	var stored int64
 	got, err := scanRow(scanMore{r, &stored})
 	if err != nil {
@@ -62,7 +63,7 @@ func scanChecked(r interface{ Scan(...any) error }) (checkedRow, error) {
 
 // scanMore scans one column more than its caller asks for.
 type scanMore struct {
-	r    interface{ Scan(...any) error }
+	r    scanner
 	more any
 }
 
@@ -102,20 +103,16 @@ func (s *Store) summarize(ctx context.Context, in jobs.Range, of jobs.Settled, l
 
 // slice reads rows in one snapshot and returns how many.
 func (s *Store) slice(ctx context.Context, from, to, n int64, size int, visit func(*checkedRow)) (int, error) {
-	rows, err := s.query(ctx, summarySQL, from, to, n, size)
-	if err != nil {
-		return 0, err
-	}
-	defer rows.Close()
 	got := 0
-	for ; rows.Next(); got++ {
-		r, err := scanChecked(rows)
-		if err != nil {
-			return 0, err
+	err := s.eachRow(ctx, summarySQL, func(from scanner) error {
+		r, err := scanChecked(from)
+		if err == nil {
+			visit(&r)
+			got++
 		}
-		visit(&r)
-	}
-	return got, rows.Err()
+		return err
+	}, from, to, n, size)
+	return got, err
 }
 
 // Digest returns the digest of a range. It reads at most limit rows, and
@@ -367,21 +364,13 @@ func (s *Store) miscounted(ctx context.Context) (homes map[string]jobs.Counts, o
 // miscountedHomes counts modulo 2^64 and 2^128.
 func miscountedHomes(ctx context.Context, tx *sql.Tx) (map[string]jobs.Counts, error) {
 	lack := map[string]jobs.Counts{}
-	rows, err := tx.QueryContext(ctx, recountSQL)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	err := sqlrows.Each(ctx, tx.QueryContext, recountSQL, func(r scanner) error {
 		var home string
 		var rank uint8
 		var n, pulled int64
 		var lo, hi uint64
-		if err := rows.Scan(&home, &rank, &n, &pulled, &lo, &hi); err != nil {
-			return nil, err
-		}
-		if home == "" { // see recountKinds
-			continue
+		if err := r.Scan(&home, &rank, &n, &pulled, &lo, &hi); err != nil || home == "" { // for no home, see recountKinds
+			return err
 		}
 		c := counts{Counts: lack[home]}
 		*c.of(jobs.Rank(rank)) += n
@@ -390,21 +379,17 @@ func miscountedHomes(ctx context.Context, tx *sql.Tx) (map[string]jobs.Counts, e
 			c.Remaining = c.Remaining.Plus(jobs.Work{Hi: hi >> 32, Lo: hi << 32}).Add(lo)
 		}
 		lack[home] = c.Counts
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	kept, err := tx.QueryContext(ctx, countsSQL)
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	defer kept.Close()
-	for kept.Next() {
+	err = sqlrows.Each(ctx, tx.QueryContext, countsSQL, func(r scanner) error {
 		var home string
 		var k jobs.Counts
 		var hi, lo int64
-		if err := kept.Scan(&home, &k.Open, &k.Failed, &k.Cancelled, &k.Completed, &k.Pulled, &hi, &lo); err != nil {
-			return nil, err
+		if err := r.Scan(&home, &k.Open, &k.Failed, &k.Cancelled, &k.Completed, &k.Pulled, &hi, &lo); err != nil {
+			return err
 		}
 		c := lack[home]
 		c.Open -= k.Open
@@ -420,6 +405,7 @@ func miscountedHomes(ctx context.Context, tx *sql.Tx) (map[string]jobs.Counts, e
 		} else {
 			lack[home] = c
 		}
-	}
-	return lack, kept.Err()
+		return nil
+	})
+	return lack, err
 }

@@ -56,7 +56,7 @@ VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?, ?, ?, ?, ?, ?, ?)`
 	rowByNSQL = `SELECT ` + rowColumns + ` FROM jobs WHERE n = ?`
 )
 
-func scanTask(r interface{ Scan(...any) error }) (taskRow, error) {
+func scanTask(r scanner) (taskRow, error) {
 	var t taskRow
 	var owner sql.NullString
 	var due sql.NullInt64

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // The jobs that are ready, of a kind, of a kind and an owner, or of any kind of an owner.
@@ -42,6 +43,14 @@ type readyJob struct {
 	taskRow
 }
 
+// scanReadyJob reads the column id followed by taskColumns.
+func scanReadyJob(r scanner) (j readyJob, err error) {
+	var id []byte
+	j.taskRow, err = scanTask(scanFirst{r, &id})
+	copy(j.id[:], id)
+	return j, err
+}
+
 // readyJobs returns the next jobs for a worker in their order, at most so many.
 func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, most int) (out []readyJob, err error) {
 	if q.Kinds == nil {
@@ -67,44 +76,15 @@ func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, most int) (out 
 	case q.Owner != "":
 		ready = readyOfOwner
 	}
-	var classes []jobs.Class
-	err = s.eachRow(ctx, classesSQL(ready), func(r scanner) error {
-		var c jobs.Class
-		err := r.Scan(&c)
-		if q.Has.Fits(c) {
-			classes = append(classes, c)
+	classes, err := sqlrows.Collect(ctx, s.query, classesSQL(ready), sqlrows.Column[jobs.Class], q.Kind, q.Owner)
+	for _, class := range classes {
+		if err == nil && q.Has.Fits(class) {
+			var some []readyJob
+			some, err = sqlrows.Collect(ctx, s.query, readySQL(ready), scanReadyJob, q.Kind, q.Owner, int64(class), cmp.Or(q.Has.Memory, math.MaxInt64), most)
+			out = append(out, some...)
 		}
-		return err
-	}, q.Kind, q.Owner)
-	for i := 0; i < len(classes) && err == nil; i++ {
-		err = s.eachRow(ctx, readySQL(ready), func(r scanner) error {
-			var id []byte
-			t, err := scanTask(scanFirst{r, &id})
-			if err == nil {
-				out = append(out, readyJob{jobs.ID(id), t})
-			}
-			return err
-		}, q.Kind, q.Owner, int64(classes[i]), cmp.Or(q.Has.Memory, math.MaxInt64), most)
 	}
 	return out, s.readError("look for a job to lease", err)
-}
-
-// errEnough ends eachRow without an error.
-var errEnough = errors.New("enough rows")
-
-// eachRow calls f for the rows of a query.
-func (s *Store) eachRow(ctx context.Context, query string, f func(scanner) error, args ...any) error {
-	rows, err := s.query(ctx, query, args...)
-	if err != nil {
-		return err
-	}
-	for err == nil && rows.Next() {
-		err = f(rows)
-	}
-	if err == errEnough {
-		err = nil
-	}
-	return errors.Join(err, rows.Close(), rows.Err())
 }
 
 // LeaseTask gives the next job of a kind to a worker, or of any kind of one owner, the most

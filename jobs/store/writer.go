@@ -611,23 +611,17 @@ SELECT max(coalesce((SELECT max(lseq) FROM jobs), 0), coalesce((SELECT v FROM me
 	}
 	w.lseq, w.rseq, w.last = jobs.LSeq(lseq), jobs.RSeq(rseq), newest
 	w.counts, w.countsOld = map[string]*counts{}, map[string]counts{}
-	rows, err := w.conn.QueryContext(ctx, "SELECT home, open, failed, cancelled, completed, pulled, hi, lo FROM counts")
-	if err != nil {
-		return fmt.Errorf("read counts: %w", err)
-	}
-	defer rows.Close()
-	for rows.Next() {
+	err = w.eachRow("SELECT home, open, failed, cancelled, completed, pulled, hi, lo FROM counts", func(r scanner) error {
 		var home string
 		var c counts
 		var hi, lo int64
-		if err := rows.Scan(&home, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.Pulled, &hi, &lo); err != nil {
-			return fmt.Errorf("read counts: %w", err)
-		}
+		err := r.Scan(&home, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.Pulled, &hi, &lo)
 		c.Remaining = jobs.Work{Hi: uint64(hi), Lo: uint64(lo)}
 		w.counts[home] = &c
-	}
-	if err := rows.Err(); err != nil {
 		return err
+	})
+	if err != nil {
+		return fmt.Errorf("read counts: %w", err)
 	}
 	var floor, promise int64
 	if err := w.conn.QueryRowContext(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'gc_floor'), 0), coalesce((SELECT v FROM meta WHERE k = 'gc_promise'), 0)").Scan(&floor, &promise); err != nil {

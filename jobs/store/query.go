@@ -1,0 +1,76 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
+)
+
+type scanner = sqlrows.Scanner
+
+// query runs a read on the pool.
+func (s *Store) query(ctx context.Context, q string, args ...any) (*sql.Rows, error) {
+	if err := s.Err(); err != nil {
+		return nil, err
+	}
+	return s.read.QueryContext(ctx, q, args...) //nolint:sqlclosecheck // sqlrows closes it
+}
+
+// eachRow calls f for each row of a query on the pool.
+func (s *Store) eachRow(ctx context.Context, query string, f func(scanner) error, args ...any) error {
+	return sqlrows.Each(ctx, s.query, query, f, args...)
+}
+
+// eachRow calls f for each row of a query in the open transaction.
+func (w *writer) eachRow(query string, f func(scanner) error, args ...any) error {
+	return sqlrows.Each(context.Background(), w.conn.QueryContext, query, f, args...)
+}
+
+// readError explains an error of a read, and stops the store if the file is damaged.
+func (s *Store) readError(doing string, err error) error {
+	if err == nil || err == sql.ErrNoRows {
+		return err
+	}
+	if fatal(err) {
+		s.fail(explain(doing, err))
+	}
+	return explain(doing, err)
+}
+
+// wrap adds the operation to an error that is not nil.
+func wrap(doing string, err error) error {
+	if err != nil {
+		err = fmt.Errorf("%s: %w", doing, err)
+	}
+	return err
+}
+
+// countsByKey reads rows of a key and a number into a map.
+func countsByKey(ctx context.Context, run sqlrows.QueryFunc, query string, args ...any) (map[string]int64, error) {
+	out := map[string]int64{}
+	err := sqlrows.Each(ctx, run, query, func(r scanner) error {
+		var key string
+		var n int64
+		err := r.Scan(&key, &n)
+		out[key] = n
+		return err
+	}, args...)
+	return out, err
+}
+
+func scanID(r scanner) (id jobs.ID, err error) {
+	b, err := sqlrows.Column[[]byte](r)
+	copy(id[:], b)
+	return id, err
+}
+
+// scanFirst scans one more column before the caller's columns.
+type scanFirst struct {
+	r     scanner
+	first any
+}
+
+func (s scanFirst) Scan(to ...any) error { return s.r.Scan(append([]any{s.first}, to...)...) }
