@@ -20,15 +20,13 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// A backup is one file: the database in SQLite's format, the contents of jobs that
-// are files beside it (see backupfiles.go), and one line with its description and
-// the SHA-256 of everything before that sum. So a file that was cut, extended or
-// changed anywhere is detected. Without such contents it is what every release
-// makes and restores.
+// A backup is one file with three parts: the SQLite database, the blob files (see blobs.go), and a
+// trailer line with a JSON description and the SHA-256 of all preceding bytes. Truncation, extension
+// and any other change are therefore detected. Without blobs, every release can restore the file.
 
 const (
 	backupMark = "workmanager backup 1 "
-	// backupLine bounds the line.
+	// maxTrailerBytes bounds the length of the trailer.
 	backupLine = 4096
 )
 
@@ -43,22 +41,19 @@ type BackupInfo struct {
 	Bytes   int64     `json:"bytes"` // of the database and the contents
 	SHA256  string    `json:"-"`
 
-	// Contents are those that are files: inputs and outputs over 4 KiB.
+	// Contents is the number of blobs stored as files: inputs and outputs over 4 KiB.
 	Contents     int64 `json:"contents,omitempty"`
 	ContentBytes int64 `json:"content_bytes,omitempty"`
-	Lacking      int64 `json:"-"` // that jobs need, and the backup has not
+	Lacking      int64 `json:"-"` // blobs that jobs reference and the backup lacks
 }
 
-// Backup writes a copy of the database in dir to out, which must not exist, with
-// the contents of its jobs, and returns its description. The node may run and
-// write meanwhile: the copy is the database at the moment at which it began. Until
-// the database is copied the WAL cannot shrink. Purged jobs that are not in the
-// database any more are not in the copy either; what is purged meanwhile leaves the
-// disk when Backup returns. Memory is bounded by SQLite's cache.
+// Create backs up the data directory dir to the file out, which must not exist. The node may keep
+// writing: the backup is a snapshot from its start. The WAL cannot shrink until the database is
+// copied. Jobs purged before the snapshot are not in the backup; the blobs of jobs purged meanwhile
+// leave the disk when Create returns. Memory is bounded by SQLite's cache.
 //
-// On the node's own disk, Backup fails rather than take the space that the node needs.
-// If this disk has lost contents, the backup is made without them and the error is
-// an *Incomplete.
+// On the node's own disk, Create fails rather than use the space that the node needs. If the disk
+// has lost blobs, the backup is written without them and the error is an *IncompleteError.
 func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, error) {
 	d, err := describeDataDir(ctx, dir)
 	if err != nil {
@@ -66,7 +61,7 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 	}
 	if _, err := os.Lstat(out); !errors.Is(err, fs.ErrNotExist) {
 		if err == nil {
-			err = errors.New("it is there already, and a backup is never written over")
+			err = errors.New("the file exists, and a backup is never overwritten")
 		}
 		return BackupInfo{}, fmt.Errorf("back up to %s: %w", out, err)
 	}
@@ -83,8 +78,8 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 		return BackupInfo{}, fmt.Errorf("back up: %w", err)
 	}
 	defer func() {
-		_ = part.Close()           // closed before, but for an error
-		_ = os.Remove(part.Name()) // renamed before, but for an error
+		_ = part.Close()           // already closed on success
+		_ = os.Remove(part.Name()) // already renamed on success
 	}()
 	info := BackupInfo{MadeAt: now.UTC().Truncate(time.Second)}
 	files, err := copyDatabase(ctx, dir, part.Name())
@@ -93,7 +88,7 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 	}
 	defer files.remove()
 	if err := info.read(ctx, part.Name(), "quick_check"); err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: the copy is not sound: %w", err)
+		return BackupInfo{}, fmt.Errorf("back up: the copy is damaged: %w", err)
 	}
 	to := &sealed{file: part, hash: sha256.New(), buf: make([]byte, copyBuffer), checkRoom: checkRoom}
 	if to.size, err = io.Copy(to.hash, contextReader{ctx, part}); err != nil {
@@ -122,8 +117,7 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 	return info, nil
 }
 
-// copyDatabase copies the database in dir, and returns links to the contents that the
-// copy names.
+// copyDatabase copies the database in dir, and returns links to the blobs that the copy references.
 func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 	s, err := openSnapshot(ctx, filepath.Join(dir, fileName), to)
 	if err != nil {
@@ -141,7 +135,7 @@ func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 	return files, nil
 }
 
-// read reads the description of a copy that has no writer, after SQLite's check of it.
+// readInfo runs an SQLite check on a database that nobody writes, and fills in b's counts.
 func (b *BackupInfo) read(ctx context.Context, path, check string) error {
 	db, err := openStill(path)
 	if err != nil {
@@ -168,7 +162,7 @@ func (b *BackupInfo) read(ctx context.Context, path, check string) error {
 	ask("SELECT coalesce(sum(completed), 0) FROM counts", &b.Results)
 	var contents, open, completed int64
 	ask("SELECT count(*) FROM sqlite_schema WHERE name = 'names'", &contents)
-	if contents > 0 { // else it is of an earlier release, which had no jobs of kinds
+	if contents > 0 { // earlier schemas have no program jobs
 		ask(fmt.Sprintf("SELECT count(DISTINCT sum) FROM names WHERE size > %d", content.SmallBytes), &contents)
 		ask("SELECT coalesce(sum(open), 0) FROM kinds", &open)
 		ask("SELECT coalesce(sum(completed), 0) FROM kinds", &completed)
@@ -177,11 +171,11 @@ func (b *BackupInfo) read(ctx context.Context, path, check string) error {
 	return err
 }
 
-// seal returns the last line; h has hashed everything before it.
+// trailer returns the last line of a backup, and sets b.SHA256. h has hashed all preceding bytes.
 func (b *BackupInfo) seal(h hash.Hash) []byte {
 	text, err := json.Marshal(b)
 	if err != nil {
-		panic("store: what is in a backup cannot be encoded: " + err.Error())
+		panic("backup: cannot encode the trailer: " + err.Error())
 	}
 	line := append([]byte("\n"+backupMark), text...)
 	h.Write(line)
@@ -191,20 +185,20 @@ func (b *BackupInfo) seal(h hash.Hash) []byte {
 
 var backupTail = regexp.MustCompile(`\n` + backupMark + `(\{[^\n]*\}) ([0-9a-f]{64})\n$`)
 
-// openBackup reads the last line of a backup.
+// openBackup opens a backup and parses its trailer. line is the part of the trailer that is hashed.
 func openBackup(file string) (f *os.File, info BackupInfo, line []byte, err error) {
 	bad := func(why string) (*os.File, BackupInfo, []byte, error) {
 		if f != nil {
 			_ = f.Close() // it was only read
 		}
-		return nil, BackupInfo{}, nil, fmt.Errorf("%s is no whole backup: %s", file, why)
+		return nil, BackupInfo{}, nil, fmt.Errorf("%s is not a complete backup: %s", file, why)
 	}
 	if f, err = os.Open(file); err != nil {
 		return nil, BackupInfo{}, nil, fmt.Errorf("open the backup: %w", err)
 	}
 	fi, err := f.Stat()
 	if err != nil || !fi.Mode().IsRegular() {
-		return bad("it is no file")
+		return bad("not a regular file")
 	}
 	tail := make([]byte, min(backupLine, fi.Size()))
 	if _, err := f.ReadAt(tail, fi.Size()-int64(len(tail))); err != nil {
@@ -212,19 +206,19 @@ func openBackup(file string) (f *os.File, info BackupInfo, line []byte, err erro
 	}
 	m := backupTail.FindSubmatchIndex(tail)
 	if m == nil {
-		return bad("its last line, which says what is in it, is missing: it was cut, or is something else")
+		return bad("the trailer is missing; the file is truncated or has another format")
 	}
 	d := json.NewDecoder(bytes.NewReader(tail[m[2]:m[3]]))
 	if err := d.Decode(&info); err != nil {
-		return bad("its last line cannot be read")
+		return bad("cannot parse the trailer")
 	}
 	info.SHA256 = string(tail[m[4]:m[5]])
 	line = tail[m[0]:m[3]]
 	if info.Contents < 0 || info.Contents > fi.Size() || info.ContentBytes < 0 || info.databaseBytes() < 0 {
-		return bad("its last line has sizes that cannot be")
+		return bad("the trailer has invalid sizes")
 	}
 	if want := info.Bytes + int64(len(line)) + int64(len(" \n")+len(info.SHA256)); fi.Size() != want {
-		return bad(fmt.Sprintf("it has %d bytes, and says it has %d", fi.Size(), want))
+		return bad(fmt.Sprintf("the file has %d bytes, but its trailer says %d", fi.Size(), want))
 	}
 	return f, info, line, nil
 }

@@ -113,16 +113,16 @@ func TestRestoreRefuses(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		{"empty", nil, "no whole backup"},
-		{"something_else", []byte("hello\n"), "no whole backup"},
-		{"the_first_half", whole[:len(whole)/2], "it was cut"},
-		{"all_but_the_last_byte", whole[:len(whole)-1], "it was cut"},
-		{"a_page_missing", slices.Concat(whole[:4096], whole[8192:]), "bytes, and says it has"},
+		{"empty", nil, "not a complete backup"},
+		{"something_else", []byte("hello\n"), "not a complete backup"},
+		{"the_first_half", whole[:len(whole)/2], "truncated"},
+		{"all_but_the_last_byte", whole[:len(whole)-1], "truncated"},
+		{"a_page_missing", slices.Concat(whole[:4096], whole[8192:]), "but its trailer says"},
 		{"a_bit_of_the_first_page", flip(200), "damaged"},
 		{"a_bit_in_the_middle", flip(line / 2), "damaged"},
 		{"another_node", []byte(strings.Replace(string(whole), `"node":"a"`, `"node":"b"`, 1)), "damaged"},
 		{"another_time", []byte(strings.Replace(string(whole), `"made_at":"2`, `"made_at":"3`, 1)), "damaged"},
-		{"more_behind_it", append(slices.Clone(whole), 'x'), "it was cut"},
+		{"more_behind_it", append(slices.Clone(whole), 'x'), "truncated"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			bad, to := filepath.Join(t.TempDir(), "copy"), filepath.Join(t.TempDir(), "data")

@@ -9,12 +9,11 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// snapshot is a database at one moment, while its node goes on, and the file that it is
-// copied to. VACUUM INTO would make the same copy in about half the time, but of a moment
-// that nobody knows before it ends; a backup must see to the contents of that moment first.
+// snapshot is a read transaction on a live database, and the file to copy it to. VACUUM INTO would
+// take half the time, but does not expose its snapshot, whose blobs must be linked before the copy.
 type snapshot struct {
 	db   *sql.DB
-	conn *sql.Conn // its main database is the copy, and src the source
+	conn *sql.Conn // the schema main is the copy, and src is the source
 }
 
 // openSnapshot prepares a copy of the database source in the empty file to.
@@ -37,13 +36,13 @@ func openSnapshot(ctx context.Context, source, to string) (*snapshot, error) {
 	return &snapshot{db, conn}, nil
 }
 
-// renew moves the snapshot to this moment.
+// renew starts a new read transaction.
 func (s *snapshot) renew(ctx context.Context) error {
-	_, _ = s.conn.ExecContext(ctx, "ROLLBACK") // it fails the first time
+	_, _ = s.conn.ExecContext(ctx, "ROLLBACK") // fails on the first call
 	if _, err := s.conn.ExecContext(ctx, "BEGIN"); err != nil {
 		return fmt.Errorf("back up: %w", err)
 	}
-	_, err := s.int(ctx, "SELECT count(*) FROM src.sqlite_schema") // the first read fixes the moment
+	_, err := s.int(ctx, "SELECT count(*) FROM src.sqlite_schema") // the first read takes the snapshot
 	return err
 }
 
@@ -56,8 +55,7 @@ func (s *snapshot) int(ctx context.Context, query string) (n int64, err error) {
 
 const schemaSQL = `SELECT type, name, sql FROM src.sqlite_schema WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\' ORDER BY type <> 'table', rowid`
 
-// copy writes the copy. The tables of an empty database take their rows page by page,
-// without what was deleted.
+// copy copies the schema and all rows. Deleted data in free pages is not copied.
 func (s *snapshot) copy(ctx context.Context) error {
 	version, err := s.int(ctx, "PRAGMA src.user_version")
 	if err != nil {
@@ -86,6 +84,6 @@ func (s *snapshot) copy(ctx context.Context) error {
 
 // close ends the snapshot. The node's WAL can shrink again.
 func (s *snapshot) close() {
-	_ = s.conn.Close() // what was not committed is of no use
+	_ = s.conn.Close() // an uncommitted copy is discarded
 	_ = s.db.Close()
 }

@@ -23,19 +23,17 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The contents that are files follow the database in a backup, by ascending hash. Each has
-// its hash and its size before it. Those that are missing or damaged on the disk are not
-// in the backup; a node that starts on it ends their jobs.
+// Blob files follow the database in ascending order of hash, each after a header with its SHA-512
+// and size. Missing and damaged blobs are left out; a restored node handles them as lost.
 
 const contentHead = len(jobs.Value{}) + 8
 
-// Incomplete is the error of a backup that was made, though this disk has lost contents
-// of jobs.
+// IncompleteError reports that a backup was written without the blobs that the disk has lost.
 type Incomplete struct {
 	Lacks []Lack
 }
 
-// Lack is a content that a job needs and a backup has not.
+// LostBlob is a blob that a job references and a backup lacks.
 type Lack struct {
 	Job  jobs.ID
 	What string // input, output or file
@@ -44,14 +42,14 @@ type Lack struct {
 
 func (e *Incomplete) Error() string {
 	var b strings.Builder
-	b.WriteString("the backup is made, without what this disk has lost:")
+	b.WriteString("the backup was written, but this disk has lost some files:")
 	for _, l := range e.Lacks {
 		fmt.Fprintf(&b, "\nthe %s of job %s %s", l.What, l.Job, l.Why)
 	}
 	return b.String()
 }
 
-// sealed is a backup that is being written, with the hash of what it has.
+// hashingWriter writes a backup file and hashes the bytes written.
 type sealed struct {
 	file *os.File
 	hash hash.Hash
@@ -68,9 +66,9 @@ func (s *sealed) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// addContents appends the contents that the database in the backup names.
+// appendBlobs appends the blobs that the copied database references, and counts them in b.
 func (b *BackupInfo) addContents(ctx context.Context, to *sealed, l *links) ([]Lack, error) {
-	if b.Lacking == 0 { // all are, so far
+	if b.Lacking == 0 { // no blob is written yet, so Lacking is the total
 		return nil, nil
 	}
 	db, err := openStill(to.file.Name())
@@ -106,7 +104,7 @@ func (b *BackupInfo) addContents(ctx context.Context, to *sealed, l *links) ([]L
 	return lacks, nil
 }
 
-// addContent appends a content, or returns why it cannot.
+// appendBlob appends a blob, or returns why the blob is lost.
 func (s *sealed) addContent(ctx context.Context, c jobs.Content, l *links) (why string, err error) {
 	if err := s.checkRoom(c.Size); err != nil { // the node keeps writing
 		return "", err
@@ -131,7 +129,7 @@ func (s *sealed) addContent(ctx context.Context, c jobs.Content, l *links) (why 
 	return why, nil
 }
 
-// addFile appends a content, unless the file is damaged: then nothing is appended.
+// appendFile appends a blob from in. If the hash or size is wrong, it undoes the write.
 func (s *sealed) addFile(ctx context.Context, c jobs.Content, in io.Reader) (whole bool, err error) {
 	before, err := s.hash.(hash.Cloner).Clone()
 	if err != nil {
@@ -159,7 +157,7 @@ const lacksSQL = `
 SELECT j.id, CASE WHEN a.role = ?1 THEN 'output' WHEN t.input = a.sum THEN 'input' ELSE 'file' END
 FROM names AS a JOIN jobs AS j ON j.n = a.n JOIN tasks AS t ON t.n = a.n WHERE a.sum = ?2`
 
-// lacksOf returns the jobs that need a content.
+// lostBlobs returns a LostBlob for each job that references a blob.
 func lacksOf(ctx context.Context, db *sql.DB, sum jobs.Value, why string) ([]Lack, error) {
 	return sqlrows.Collect(ctx, db.QueryContext, lacksSQL, func(r sqlrows.Scanner) (Lack, error) {
 		var id []byte
@@ -170,8 +168,8 @@ func lacksOf(ctx context.Context, db *sql.DB, sum jobs.Value, why string) ([]Lac
 	}, int(asOutput), sum[:])
 }
 
-// openStill opens a database that nobody writes, also one that is the beginning of a
-// backup: SQLite ignores the bytes beyond the size in its header.
+// openImmutable opens a database that nobody writes. The file may be a whole backup: SQLite
+// ignores the bytes beyond the size in its header.
 func openStill(file string) (*sql.DB, error) {
 	return sql.Open("sqlite", "file:"+(&url.URL{Path: file}).EscapedPath()+"?mode=ro&immutable=1&_pragma=cache_size(-8192)")
 }
@@ -181,11 +179,10 @@ func (b *BackupInfo) databaseBytes() int64 {
 	return b.Bytes - b.ContentBytes - b.Contents*int64(contentHead)
 }
 
-// A keeper does something with a content that it reads, and returns its hash. It is safe
-// for concurrent use.
+// A blobSink consumes a blob and returns its hash. It is safe for concurrent use.
 type keeper func(ctx context.Context, r io.Reader, size int64) (jobs.Value, error)
 
-// hashOnly is the keeper of a check.
+// hashOnly is the blobSink of Check.
 func hashOnly(_ context.Context, r io.Reader, _ int64) (jobs.Value, error) {
 	h := sha512.New()
 	_, err := io.Copy(h, r)
@@ -193,39 +190,39 @@ func hashOnly(_ context.Context, r io.Reader, _ int64) (jobs.Value, error) {
 }
 
 const (
-	// keptAtOnce is how many contents are kept at a time: each waits for the disk.
+	// sinkConcurrency is the number of blobs stored concurrently, since each waits for an fsync.
 	keptAtOnce = 16
-	// keptInMemory bounds the size of each; a larger one is kept alone.
+	// maxBufferedBlob is the largest blob buffered for a concurrent write. Larger blobs are streamed.
 	keptInMemory = 1 << 20
 )
 
-// unpackContents reads the contents of a backup.
+// unpackBlobs passes each blob of a backup to sink and verifies its hash.
 func (b *BackupInfo) unpackContents(ctx context.Context, r io.Reader, keep keeper) (err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	free := make(chan struct{}, keptAtOnce)
 	var keeping sync.WaitGroup
 	defer func() {
 		if keeping.Wait(); ctx.Err() != nil {
-			err = context.Cause(ctx) // the first
+			err = context.Cause(ctx) // the first error
 		}
 		fail(nil)
 	}()
 	var head [contentHead]byte
 	for i := range b.Contents {
 		if ctx.Err() != nil {
-			return nil // see above
+			return nil // the deferred function sets the error
 		}
 		if _, err := io.ReadFull(r, head[:]); err != nil {
 			return fmt.Errorf("read an input or output: %w", err)
 		}
 		sum, size := jobs.Value(head[:]), int64(binary.BigEndian.Uint64(head[len(jobs.Value{}):]))
 		if size <= content.SmallBytes || size > b.ContentBytes {
-			return fmt.Errorf("%w: number %d of its inputs and outputs has no size", errDamagedBackup, i+1)
+			return fmt.Errorf("%w: blob %d has an invalid size", errDamagedBackup, i+1)
 		}
 		one := func(r io.Reader) error {
 			got, err := keep(ctx, r, size)
 			if err == nil && got != sum {
-				err = fmt.Errorf("%w: number %d of its inputs and outputs has another SHA-512 than it should", errDamagedBackup, i+1)
+				err = fmt.Errorf("%w: blob %d does not match its SHA-512", errDamagedBackup, i+1)
 			}
 			return err
 		}
@@ -252,8 +249,7 @@ func (b *BackupInfo) unpackContents(ctx context.Context, r io.Reader, keep keepe
 
 var errDamagedBackup = errors.New("the backup is damaged")
 
-// contentsTo returns the keeper of a restore to dir: contents become files there, each
-// durable before it has its name.
+// dirSink returns the blobSink of Restore. Each blob is synced before it gets its final name in dir.
 func contentsTo(dir string) (keeper, error) {
 	named := func(jobs.Value) (bool, error) { return true, nil }
 	files, err := content.Open(filepath.Join(dir, contentDir), content.Options{Named: named, MaxBytes: math.MaxInt64})

@@ -18,42 +18,40 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A node unlinks the file of a content as soon as no job names it. A backup that runs
-// meanwhile has links of its own to the files that its snapshot names, in a folder beside
-// them. It is locked while the backup runs. One that was killed leaves its folder to the
-// next backup, and to the next start of the node.
+// A node deletes a blob file as soon as no job references it. So a backup hard-links the files of
+// its snapshot into a directory of its own, which stays locked while the backup runs. If the backup
+// is killed, the next backup or the next start of the node deletes the directory.
 
 const (
 	linksName = "backup-"
-	// maxLooks bounds how often a backup looks for a moment whose files are all there.
+	// maxSnapshots bounds the attempts to get a snapshot whose blob files all exist.
 	maxLooks = 1000
 
-	// fileNamesSQL lists the contents that are files, each with a job that names it.
+	// blobFilesSQL lists the blob files, each with one job that references it.
 	fileNamesSQL = `SELECT sum, min(n) FROM src.names WHERE size > ? GROUP BY sum`
-	// newFilesSQL lists those that jobs got lately: they are the first to go.
+	// newFilesSQL lists the blobs of recently changed jobs, which tend to be deleted soonest.
 	newFilesSQL = `
 SELECT CASE WHEN t.input_size > ?2 THEN t.input END, CASE WHEN t.output_size > ?2 THEN t.output END, t.files
 FROM src.jobs AS j JOIN src.tasks AS t ON t.n = j.n WHERE j.lseq > ?1`
 )
 
-// links are the files of the contents that a snapshot names.
+// links holds hard links to the blob files of a snapshot.
 type links struct {
-	contents string // the node's folder
-	folder   string // with the links; "" if the node has no folder
+	contents string // the node's blob directory
+	folder   string // the directory of the links; "" if blobDir does not exist
 	lock     *os.File
 }
 
-// linkContents moves the snapshot to a moment whose contents are all linked, but for those
-// that this disk has lost.
+// linkBlobs renews the snapshot until all its blobs are linked, except those the disk has lost.
 func linkContents(ctx context.Context, s *snapshot, dir string) (*links, error) {
 	l := &links{contents: filepath.Join(dir, contentDir)}
 	if err := s.renew(ctx); err != nil {
 		return nil, err
 	}
 	if has, err := s.int(ctx, "SELECT count(*) FROM src.sqlite_schema WHERE name = 'names'"); err != nil || has == 0 {
-		return l, err // a node of an earlier release has no contents
+		return l, err // earlier schemas have no blobs
 	}
-	clearLinks(dir, slog.New(slog.DiscardHandler)) // the node's next start will say what cannot be deleted
+	clearLinks(dir, slog.New(slog.DiscardHandler)) // the node logs any failure at its next start
 	if err := l.make(); err != nil {
 		return nil, err
 	}
@@ -67,7 +65,7 @@ func linkContents(ctx context.Context, s *snapshot, dir string) (*links, error) 
 func (l *links) make() error {
 	folder, err := os.MkdirTemp(l.contents, linksName+"*")
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // all contents are lost
+		return nil // all blobs are lost
 	}
 	if err != nil {
 		return fmt.Errorf("back up: %w", err)
@@ -77,18 +75,18 @@ func (l *links) make() error {
 		l.remove()
 		return fmt.Errorf("back up: %w", err)
 	}
-	// A node whose user is not that of the backup must be able to delete it.
+	// If root makes the backup, the node's user must still be able to delete the directory.
 	if fi, err := os.Stat(l.contents); err == nil && os.Getuid() == 0 {
 		if as, ok := fi.Sys().(*syscall.Stat_t); ok {
-			_ = errors.Join(l.lock.Chown(int(as.Uid), int(as.Gid)), os.Chown(folder, int(as.Uid), int(as.Gid))) // root may, but on odd file systems
+			_ = errors.Join(l.lock.Chown(int(as.Uid), int(as.Gid)), os.Chown(folder, int(as.Uid), int(as.Gid))) // some file systems have no owners
 		}
 	}
 	return nil
 }
 
-// take links the contents. The file of a content is there as long as a job names it. So
-// one that is missing while the same job names it, before and after the look, is lost;
-// any other has gone since the snapshot, which is then too old.
+// linkAll links the blobs of the snapshot. A blob file exists as long as a job references it, so a
+// file is lost if it is missing while the same job references it in two successive snapshots. Any
+// other missing file was deleted after the snapshot, which must then be renewed.
 func (l *links) take(ctx context.Context, s *snapshot) error {
 	missing, head := map[jobs.Value]int64{}, int64(0)
 	for look := range maxLooks {
@@ -136,10 +134,10 @@ func (l *links) take(ctx context.Context, s *snapshot) error {
 			return err
 		}
 	}
-	return errors.New("back up: inputs and outputs of jobs come and go faster than they can be linked: try again when the node has less to do")
+	return errors.New("back up: inputs and outputs are deleted faster than they can be linked; try again when the node is less busy")
 }
 
-// add links a content. It returns false if there is no such file.
+// add links a blob. It returns false if the file does not exist.
 func (l *links) add(sum jobs.Value) (bool, error) {
 	if l.folder == "" {
 		return false, nil
@@ -150,26 +148,26 @@ func (l *links) add(sum jobs.Value) (bool, error) {
 	case err == nil || errors.Is(err, fs.ErrExist):
 		return true, nil
 	case !errors.Is(err, fs.ErrNotExist):
-		return copyFile(from, to) // such as a file system without links
+		return copyFile(from, to) // for example, a file system without hard links
 	}
 	if _, err := os.Stat(l.folder); err != nil {
-		return false, fmt.Errorf("back up: the folder of its links was deleted meanwhile: try again: %w", err)
+		return false, fmt.Errorf("back up: the temporary link directory was deleted; try again: %w", err)
 	}
 	return false, nil
 }
 
-// paths returns where the content is, and where its link. See package content.
+// paths returns the paths of a blob file and of its link. See package content.
 func (l *links) paths(sum jobs.Value) (file, link string) {
 	name := sum.String()
 	return filepath.Join(l.contents, name[:2], name), filepath.Join(l.folder, name)
 }
 
-// copyFile copies a file as far as it can be read: the rest is damaged, as its hash will
-// tell. It returns false if there is none.
+// copyFile copies the readable part of a file; the hash check later detects a partial copy. It
+// returns false if the file cannot be opened.
 func copyFile(from, to string) (bool, error) {
 	in, err := os.Open(from)
 	if err != nil {
-		return false, nil // or it cannot be read, which is the same to a backup
+		return false, nil // an unreadable file counts as missing
 	}
 	defer in.Close()
 	out, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -181,14 +179,14 @@ func copyFile(from, to string) (bool, error) {
 		err = errors.Join(err, out.Close())
 	}
 	if err != nil {
-		return false, fmt.Errorf("back up: copy a content beside it: %w", unnamed(err))
+		return false, fmt.Errorf("back up: copy a blob: %w", unnamed(err))
 	}
 	return true, nil
 }
 
 const copyBuffer = 256 << 10
 
-// copyBytes copies until in ends or cannot be read. The error is that of a write.
+// copyBytes copies until EOF or a read error. It returns only write errors.
 func copyBytes(out io.Writer, in io.Reader, buf []byte) (n int64, err error) {
 	for {
 		m, rerr := in.Read(buf)
@@ -201,7 +199,7 @@ func copyBytes(out io.Writer, in io.Reader, buf []byte) (n int64, err error) {
 	}
 }
 
-// unnamed returns err without the names of files: those of contents are values of jobs.
+// withoutPath strips file names from err: a blob's name is a job's value, which is private.
 func unnamed(err error) error {
 	if e, ok := errors.AsType[syscall.Errno](err); ok {
 		return e
@@ -212,7 +210,7 @@ func unnamed(err error) error {
 // remove deletes the links.
 func (l *links) remove() {
 	if l.folder != "" {
-		_ = os.RemoveAll(l.folder) // what stays is left to clearLinks
+		_ = os.RemoveAll(l.folder) // datadir.ClearLinks deletes any remainder
 	}
 	if l.lock != nil {
 		_ = l.lock.Close() // it was only a lock
@@ -236,7 +234,7 @@ func clearLinks(dir string, log *slog.Logger) {
 			_ = lock.Close() // it was only a lock
 		}
 		if err != nil {
-			log.Warn("links of an interrupted backup stay, and inputs and outputs with them", "folder", folder, "err", err)
+			log.Warn("cannot delete the links of an interrupted backup; they keep inputs and outputs on the disk", "folder", folder, "err", err)
 		}
 	}
 }

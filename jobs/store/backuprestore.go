@@ -15,11 +15,11 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// partName is the name of a restored database until all else is complete.
+// partName is the name of the database until a restore is complete.
 const partName = "restore.part"
 
-// CheckBackup reads a whole backup, compares each content with its SHA-512, and runs
-// SQLite's check on the database in it. It needs room for a copy of that beside the file.
+// Check verifies the checksums of a backup and of each blob, and runs SQLite's integrity check. It
+// needs space for a copy of the database in the backup's directory.
 func CheckBackup(ctx context.Context, file string) (BackupInfo, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(file), ".workmanager-check-*")
 	if err != nil {
@@ -29,10 +29,9 @@ func CheckBackup(ctx context.Context, file string) (BackupInfo, error) {
 	return restore(ctx, file, filepath.Join(dir, "data"), func(string) (keeper, error) { return hashOnly, nil })
 }
 
-// Restore creates the data directory dir from a backup. dir must be empty or
-// not exist; when Restore returns without an error it holds a complete database
-// with its contents and nothing else. A node that starts there has a new boot, by
-// which its peer notices that it is behind: both read each other's feed again.
+// Restore creates the data directory dir from a backup. dir must be empty or not exist. On success
+// dir holds the complete database and its blobs, and nothing else. A node started there has a new
+// boot ID, from which its peer detects the rollback, and both nodes reread each other's feed.
 func Restore(ctx context.Context, file, dir string) (BackupInfo, error) {
 	return restore(ctx, file, dir, contentsTo)
 }
@@ -47,7 +46,7 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 	}
 	defer f.Close()
 	if info.Schema > len(migrations) {
-		return BackupInfo{}, fmt.Errorf("%s has schema %d, this release knows up to %d: take the release that made it, or a newer one", file, info.Schema, len(migrations))
+		return BackupInfo{}, fmt.Errorf("%s has schema %d, this release knows up to %d: use the release that made it, or a newer one", file, info.Schema, len(migrations))
 	}
 	if err := mayRestore(dir); err != nil {
 		return BackupInfo{}, err
@@ -60,7 +59,7 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 		return BackupInfo{}, err
 	}
 	defer lock.Close()
-	if err := mayRestore(dir); err != nil { // another may have done it just now
+	if err := mayRestore(dir); err != nil { // another restore may have finished before we got the lock
 		return BackupInfo{}, err
 	}
 	path := filepath.Join(dir, partName)
@@ -71,11 +70,11 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 	defer part.Close()
 	done := false
 	defer func() {
-		if !done { // the mark of an interrupted restore goes last
-			_ = errors.Join(os.RemoveAll(filepath.Join(dir, contentDir)), os.Remove(path)) // of no use
+		if !done { // partName marks an interrupted restore, so it is deleted last
+			_ = errors.Join(os.RemoveAll(filepath.Join(dir, contentDir)), os.Remove(path)) // the next restore tries again
 		}
 	}()
-	if err := os.RemoveAll(filepath.Join(dir, contentDir)); err != nil { // of the restore that was interrupted
+	if err := os.RemoveAll(filepath.Join(dir, contentDir)); err != nil { // left by an interrupted restore
 		return BackupInfo{}, fmt.Errorf("restore: %w", err)
 	}
 	keep := keeper(hashOnly)
@@ -92,11 +91,11 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 	}
 	has := info
 	if err := has.read(ctx, path, "integrity_check"); err != nil {
-		return BackupInfo{}, fmt.Errorf("the database in %s is not sound: %w", file, err)
+		return BackupInfo{}, fmt.Errorf("the database in %s is damaged: %w", file, err)
 	}
 	info.Lacking = has.Lacking
 	if has != info || has.Lacking < 0 {
-		return BackupInfo{}, fmt.Errorf("the database in %s is another one than it says: %+v, %+v", file, has, info)
+		return BackupInfo{}, fmt.Errorf("the database in %s does not match the trailer: found %+v, want %+v", file, has, info)
 	}
 	if err := os.Rename(path, filepath.Join(dir, fileName)); err != nil {
 		return BackupInfo{}, fmt.Errorf("restore: %w", err)
@@ -110,8 +109,7 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 	return info, nil
 }
 
-// mayRestore returns an error if there is anything in dir but the remains of a restore
-// that was interrupted.
+// checkEmpty returns an error if dir holds anything but the remains of an interrupted restore.
 func mayRestore(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -120,14 +118,14 @@ func mayRestore(dir string) error {
 	begun := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == partName })
 	for _, e := range entries {
 		if name := e.Name(); name != partName && name != lockName && !(begun && name == contentDir) {
-			return fmt.Errorf("restore into %s: it is not empty (%s): give a new folder, and move the old one away when the node runs", dir, name)
+			return fmt.Errorf("restore into %s: the directory is not empty (%s); restore into a new one, and remove the old one once the node is running", dir, name)
 		}
 	}
 	return nil
 }
 
-// unpack copies the database of a backup to w, gives the contents to keep, and verifies
-// the sum of the whole file.
+// unpack copies the database of a backup to w, passes the blobs to sink, and verifies the checksum
+// of the whole file.
 func unpack(ctx context.Context, f *os.File, info BackupInfo, line []byte, w io.Writer, keep keeper) error {
 	h := sha256.New()
 	in := io.TeeReader(io.LimitReader(contextReader{ctx, f}, info.Bytes), h)

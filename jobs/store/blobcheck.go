@@ -13,8 +13,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// Damage to an unread blob would stay unnoticed until the other copy is gone too. So
-// a node looks for its blobs regularly, and slowly reads them. missing.go handles what it finds.
+// Damage to an unread blob would go unnoticed until the other copy is lost too. So a node regularly
+// checks that its blobs exist, and slowly verifies them. lostblobs.go handles the losses.
 
 const (
 	// blobPage is how many blobs one query lists.
@@ -29,10 +29,10 @@ const blobsSQL = `
 SELECT sum, max(size), max(size) <= ?3 AND NOT EXISTS (SELECT 1 FROM contents WHERE contents.sum = names.sum)
 FROM names WHERE sum > ?1 GROUP BY sum ORDER BY sum LIMIT ?2`
 
-// namedBlob is a blob that a job needs.
+// referencedBlob is a blob that a job references.
 type namedBlob struct {
 	jobs.Content
-	isRowMissing bool // it belongs in the database, and is not there
+	isRowMissing bool // an inline blob that is not in the database
 }
 
 // WatchBlobs calls CheckBlobs and VerifyBlobs every interval until ctx is done.
@@ -56,8 +56,8 @@ func (s *Store) WatchBlobs(ctx context.Context, interval time.Duration) error {
 	}
 }
 
-// CheckBlobs checks that each blob that a job names exists with its size. It has missing ones
-// fetched from the peer, and the inputs of failed jobs too.
+// CheckBlobs checks that each referenced blob exists with the right size. It schedules fetches from
+// the peer for missing blobs, including the inputs of failed jobs.
 func (s *Store) CheckBlobs(ctx context.Context) error {
 	err := s.eachBlob(ctx, jobs.Value{}, func(b namedBlob) error {
 		if b.Size > content.SmallBytes {
@@ -92,9 +92,8 @@ func (s *Store) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) 
 	return next, err
 }
 
-// eachBlob calls f for the named blobs after a hash, in order, until f returns sqlrows.ErrStop. An
-// error for one blob does not stop it; the last one is returned. No read transaction is open
-// during f.
+// eachBlob calls f for the referenced blobs after a hash, in order, until f returns sqlrows.ErrStop.
+// It continues after other errors and returns the last. No read transaction is open during f.
 func (s *Store) eachBlob(ctx context.Context, after jobs.Value, f func(namedBlob) error) (last error) {
 	for {
 		page, err := sqlrows.Collect(ctx, s.query, blobsSQL, func(r scanner) (b namedBlob, err error) {

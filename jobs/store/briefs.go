@@ -13,14 +13,15 @@ import (
 	"workmanager/jobs/content"
 )
 
-// What travels with the row of a job of a kind, and how a row that came with it is stored.
+// The row of a program job is replicated together with a jobs.Brief: its action, its attempts and
+// its small blobs. This file attaches briefs to outgoing rows and stores those of incoming rows.
 
 const briefSQL = `SELECT ` + taskColumns + `, a.action, iif(t.phase = 1, NULL, a.stderr) FROM tasks AS t JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
-// maxSmallBytes bounds the small contents that travel with one row. More are fetched.
+// maxSmallBytes bounds the small blobs sent with one row. The peer fetches the rest.
 const maxSmallBytes = 8 * content.SmallBytes
 
-// addBrief completes the n-th row with what travels with it, if it is of a kind.
+// addBrief attaches the brief and the small blobs to row n, if it is a program job.
 func (s *Store) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner) error {
 	if r.Job.Kind == "" || r.Job.Purged {
 		return nil
@@ -43,22 +44,22 @@ func (s *Store) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanne
 		}
 		var b []byte
 		if err = query(smallSQL, c.Sum[:]).Scan(&b); err == sql.ErrNoRows {
-			err = nil // whoever asks for it finds that out
+			err = nil // the peer will request the blob, and the loss is handled then
 			continue
 		}
 		r.Small, left = append(r.Small, b), left-c.Size
 	}
 	if err != nil {
-		return fmt.Errorf("read the brief of a job: %w", err)
+		return fmt.Errorf("read a program job for replication: %w", err)
 	}
 	return nil
 }
 
-// paired reports whether there is a peer. Until there is, nothing is prepared for one: it
+// paired reports whether the node has a peer. Without a peer no briefs are prepared: a new peer
 // reads all rows from the disk.
 func (w *writer) paired() bool { return w.reading.Peer != "" }
 
-// withBrief returns the row as it travels.
+// withBrief returns a row in its replicated form.
 func (w *writer) withBrief(r *row) (jobs.Row, error) {
 	if r.job.Kind == "" || !w.paired() {
 		return r.wire(), nil
@@ -68,14 +69,14 @@ func (w *writer) withBrief(r *row) (jobs.Row, error) {
 	return out, err
 }
 
-// briefNew adds its brief to the row that was inserted last.
+// briefLastInsert attaches the brief to the last entry of w.changed.
 func (w *writer) briefNew(r *row) (err error) {
 	w.changed[len(w.changed)-1].Row, err = w.withBrief(r)
 	return err
 }
 
-// addBriefs completes rows that were read in one snapshot, until they have used up the bytes,
-// and returns how many. ns has their places.
+// addBriefs attaches briefs to rows read in tx until the byte budget is used up, and returns the
+// number of rows that fit. ns holds the row numbers.
 func (s *Store) addBriefs(ctx context.Context, tx *sql.Tx, rows []jobs.Row, ns []int64, bytes *int) (int, error) {
 	query := queryIn(ctx, tx)
 	for i := range rows {
@@ -96,7 +97,7 @@ func queryIn(ctx context.Context, tx *sql.Tx) func(string, ...any) scanner {
 	return func(q string, args ...any) scanner { return tx.QueryRowContext(ctx, q, args...) }
 }
 
-// Version returns the row of a job as it travels, nil if none is in effect.
+// Version returns a job's row in its replicated form, nil if there is none or it is only parked.
 func (s *Store) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
@@ -117,7 +118,7 @@ func (s *Store) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 	return &out, s.readError("read a job", err)
 }
 
-// saveRun is saveTask for a change that the peer is to hear of.
+// saveAndReplicate is saveTask for a change that the peer must receive.
 func (w *writer) saveRun(t *taskRow) error {
 	w.revise(t)
 	if w.paired() {
@@ -131,7 +132,7 @@ func (w *writer) saveRun(t *taskRow) error {
 
 func (w *writer) revise(t *taskRow) { t.Revision, t.By = t.Revision+1, w.s.opt.Node }
 
-// tellRuns gives new numbers to the rows of which only the run has changed.
+// replicateTasks assigns new lseqs to the rows whose task changed while the row did not.
 func (w *writer) tellRuns() error {
 	if len(w.untold) == 0 {
 		return nil
@@ -148,7 +149,7 @@ func (w *writer) tellRuns() error {
 	return nil
 }
 
-// take makes a merged row, whose contents are here, that of its job.
+// applyVersion stores the merged row of an arrival. All its blobs must be on this node.
 func (w *writer) take(old row, here *jobs.Row, in jobs.Row, a jobs.Arrival, via jobs.ID) error {
 	if here != nil && jobs.Conflict(here.Job, in.Job) {
 		if err := w.conflict(here.Job, in.Job, a.Row.Job); err != nil {
@@ -162,7 +163,7 @@ func (w *writer) take(old row, here *jobs.Row, in jobs.Row, a jobs.Arrival, via 
 	if here == nil {
 		return w.insertKind(r, &a.Row)
 	}
-	if r.job.Purged || r.job.Kind == "" { // put erases what it has besides its row
+	if r.job.Purged || r.job.Kind == "" { // put deletes the task
 		return w.put(old, &r, false)
 	}
 	t, found, err := w.taskOf(old.n)
@@ -186,14 +187,14 @@ func (w *writer) take(old row, here *jobs.Row, in jobs.Row, a jobs.Arrival, via 
 	return w.put(old, &r, false)
 }
 
-// goesOn reports whether a job comes from was to now as it could at one node. Else what it has
-// besides its row is made anew.
+// isSuccessor reports whether local changes could turn was into now. If not, the task is rebuilt
+// from the brief instead of updated.
 func goesOn(was, now *jobs.Job) bool {
 	return was.V1 == now.V1 && was.Missing == now.Missing && was.Owner == now.Owner && was.Priority == now.Priority &&
 		was.Rank <= now.Rank && (was.Rank != jobs.Completed || was.Result == now.Result)
 }
 
-// updateBrief takes the run and the output of a row. followJob sees to the rest.
+// updateBrief copies the attempts and the output of a replicated row. syncTask does the rest.
 func (w *writer) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
 	t.Task = t.Follow(r, w.s.LeaseTime())
 	if r.Job.Rank == jobs.Completed && was.Rank != jobs.Completed {
@@ -220,14 +221,14 @@ func (w *writer) keepStderr(n int64, b *jobs.Brief) error {
 	return w.once.exec(stderrSQL, b.Stderr, n)
 }
 
-// ranAtPeer counts the run that gave a job its output, if the row tells of it.
+// recordPeerDuration records the duration of a replicated job's last attempt, if it succeeded.
 func (w *writer) ranAtPeer(r *jobs.Row) {
 	if tries := r.Brief.Run.Tries; len(tries) > 0 && tries[len(tries)-1].Error == "" {
 		w.ran(r.Job.Kind, tries[len(tries)-1].Secs)
 	}
 }
 
-// unmakeTask is dropTask for a job that is not erased: its client may name its contents as before.
+// deleteTask is eraseTask for a job that was not purged: the client keeps its pending uploads.
 func (w *writer) unmakeTask(n int64) error {
 	erased := len(w.erased)
 	err := w.dropTask(n)
@@ -235,7 +236,7 @@ func (w *writer) unmakeTask(n int64) error {
 	return err
 }
 
-// insertKind inserts the row of a job of a kind, and what it has besides.
+// insertProgramJob inserts the row and the task of a replicated program job.
 func (w *writer) insertKind(r row, full *jobs.Row) error {
 	w.lseq++
 	r.lseq = w.lseq
@@ -251,15 +252,13 @@ func (w *writer) insertKind(r row, full *jobs.Row) error {
 		return err
 	}
 	w.inserted(r)
-	if err := w.unmakeTask(r.n); err != nil { // of a row that another program has deleted
+	if err := w.unmakeTask(r.n); err != nil { // left over if an external tool deleted a row with this number
 		return err
 	}
 	if r.job.Purged {
-		w.purging = true // a parked version may have had its bytes
-	} else {
-		if err := w.insertBrief(r.n, full, jobs.Task{}); err != nil {
-			return err
-		}
+		w.purging = true // a parked version may have contained the job's data
+	} else if err := w.insertBrief(r.n, full, jobs.Task{}); err != nil {
+		return err
 	}
 	if err := w.retally(jobs.Open, &r.job, r.n); err != nil {
 		return err
@@ -267,12 +266,12 @@ func (w *writer) insertKind(r row, full *jobs.Row) error {
 	return w.briefNew(&r)
 }
 
-// insertBrief inserts what a job has besides its row, with the names of the contents that it
-// needs. t is what was known of its runs.
+// insertBrief inserts the task of a replicated row with its blob references. t holds the attempts
+// already known on this node.
 func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	b, j := r.Brief, &r.Job
 	if b == nil {
-		return fmt.Errorf("job %s of kind %s came without what it is to do", j.ID, j.Kind)
+		return fmt.Errorf("job %s of kind %s was replicated without its action", j.ID, j.Kind)
 	}
 	completed := j.Rank == jobs.Completed && b.Output > 0
 	if t = t.Follow(r, w.s.LeaseTime()); j.Ended() {
@@ -284,7 +283,7 @@ func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	}
 	info, err := json.Marshal(t)
 	if err != nil {
-		return fmt.Errorf("save what a job of a kind has: %w", err)
+		return fmt.Errorf("encode a program job: %w", err)
 	}
 	input, files, err := b.Sums()
 	if err != nil {

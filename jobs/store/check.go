@@ -10,10 +10,9 @@ import (
 	"time"
 )
 
-// After an unclean stop a store checks its whole file once for corrupt pages.
-// That takes a second for some 400,000 jobs, so except for a small file it runs
-// alongside the first commits, and so does the rest of a purge. Damage stops the
-// store, and the next start begins with the check.
+// After an unclean stop the store checks the whole file for corrupt pages. The check takes a second
+// per 400,000 jobs, so for a large file it runs alongside the first commits, as does an unfinished
+// purge. Damage stops the store, and the next start runs the check before serving.
 
 const (
 	// checkedAtOnce is the largest file that is checked before it is served.
@@ -63,7 +62,7 @@ func (s *Store) finishStart(ctx context.Context) (end func()) {
 		case err == nil:
 			s.unchecked.Store(false)
 			s.opt.Log.Info("database checked after an unclean stop", "took", time.Since(began).Round(time.Millisecond))
-		case ctx.Err() != nil: // the next start begins again
+		case ctx.Err() != nil: // the next start repeats the check
 		case errors.Is(err, errCheck) || corrupt(err):
 			path := filepath.Join(s.dir, fileName)
 			if werr := os.WriteFile(filepath.Join(s.dir, suspectName), []byte(err.Error()+"\n"), 0o600); werr != nil {

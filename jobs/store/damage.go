@@ -7,10 +7,10 @@ import (
 	"workmanager/jobs"
 )
 
-// maxDamaged bounds the blobs whose kind of damage is remembered.
+// maxDamaged bounds the size of damageLog.causes.
 const maxDamaged = 1 << 16
 
-// Damage sums up what this disk has done to blobs since the start.
+// Damage summarizes the blobs that this disk has lost since the start.
 type Damage struct {
 	Blobs    int64  // found damaged or missing
 	LostJobs int64  // whose blob the peer could not replace
@@ -25,7 +25,7 @@ type damageLog struct {
 	total    Damage
 }
 
-// Damage returns what this disk has done to blobs since the start.
+// Damage returns the losses since the start.
 func (s *Store) Damage() Damage {
 	s.damage.mu.Lock()
 	defer s.damage.mu.Unlock()
@@ -55,8 +55,8 @@ func (d *damageLog) replaced(sum jobs.Value) {
 	delete(d.causes, sum)
 }
 
-// describeDamage returns what has happened to one of the blobs on this disk, as in "was damaged on
-// the disk of node a". It returns "" if nothing is known.
+// describeDamage describes the first known loss among blobs, as in "was damaged on the disk of
+// node a", or returns "".
 func (s *Store) describeDamage(blobs ...jobs.Content) string {
 	s.damage.mu.Lock()
 	defer s.damage.mu.Unlock()

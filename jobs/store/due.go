@@ -24,7 +24,7 @@ const (
 	// maxDrift is how far LeaseTime may differ from the wall clock without an alignment.
 	maxDrift = 250 * time.Millisecond
 	// maxRescan bounds the age of the expired blobs that a search for deadlines reads. They stay in
-	// the same index for as long as the peer is away.
+	// the same index for as long as the peer is down.
 	maxRescan = time.Minute
 )
 
@@ -80,8 +80,8 @@ func (s *Store) ExpireBlobs(ctx context.Context, now time.Time) error {
 // SetPeerClock records the peer's time, for the expiry of the blobs of jobs that end from now on.
 func (s *Store) SetPeerClock(t time.Time) { s.peerClock.Store(micros(t)) }
 
-// keepUntil returns when the blobs expire of a job that ended at doneAt. In a pair their age counts
-// from the later clock, since the clock that gave doneAt may have been behind.
+// keepUntil returns the expiry of the blobs of a job that ended at doneAt. In a pair their age counts
+// from the later clock, since the clock that set doneAt may have been behind.
 func (w *writer) keepUntil(doneAt time.Time) time.Time {
 	if w.paired() {
 		doneAt = instant(max(micros(doneAt), micros(w.s.opt.Now()), w.s.peerClock.Load()))
@@ -91,7 +91,7 @@ func (w *writer) keepUntil(doneAt time.Time) time.Time {
 
 func (w *writer) expireBlobs(t *taskRow) error {
 	if t.Phase == jobs.Over {
-		if t.output != nil && !t.Expired { // the row tells the peer
+		if t.output != nil && !t.Expired { // change the row, so that the expiry is replicated
 			r, err := scanRow(w.once.row(rowByNSQL, t.n))
 			if err != nil {
 				return err

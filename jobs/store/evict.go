@@ -13,9 +13,9 @@ import (
 // evictChunk is how many bytes Evict copies between two calls of its check.
 const evictChunk = 4 << 20
 
-// Evict takes dir from a frozen process that still has its store open. It replaces the database
-// with a copy and deletes the lock files. The process then holds no lock that matters, and a write
-// that it had begun goes to a deleted file. Evict gives up when check returns an error.
+// Evict takes over dir from a frozen process that still has the store open. It replaces the database
+// with a copy and deletes the lock files, so the old process's locks and writes affect only deleted
+// files. Evict stops when check returns an error.
 func Evict(dir string, check func() error) error {
 	// The WAL is copied last, since it repairs an interrupted checkpoint.
 	for _, name := range []string{fileName, fileName + "-wal"} {

@@ -11,11 +11,11 @@ import (
 	"workmanager/jobs"
 )
 
-// maxMatches bounds the jobs that one call looks at where no counter or index has the answer.
-// Those of a search lie scattered, and maxFound bounds them.
+// maxMatches bounds the jobs that a call examines when no counter or index has the answer.
+// maxFound is the lower bound for a search, whose matches are scattered over the file.
 const maxMatches, maxFound = 10_000, 1000
 
-// selection builds the SQL of a filter. All that users have typed is in args.
+// selection builds the SQL for a filter. All user input is passed in args.
 type selection struct {
 	jobs.Filter
 	state   jobs.State
@@ -24,8 +24,8 @@ type selection struct {
 	args    []any
 }
 
-// source is a query for jobs, with the columns at, n and keep. Its order is by at and n.
-// Those that it is not to keep are left in, since there may be any number of them in a row.
+// source is a query with the columns at, n and keep, ordered by at and n. Rows that do not match
+// are returned with keep false, so that a LIMIT bounds the work however many there are.
 type source struct {
 	sql    string
 	sieved bool // keep may be false
@@ -45,7 +45,7 @@ func (sel *selection) in(values []string) string {
 	return " IN (" + strings.Join(names, ", ") + ")"
 }
 
-// bound is the LIMIT on what is looked at.
+// bound returns the LIMIT clause for the rows examined.
 func (sel *selection) bound() string {
 	if sel.Exhaustive {
 		return ""
@@ -60,7 +60,7 @@ func (sel *selection) most() int64 {
 	return maxMatches
 }
 
-// ranks returns the condition on a column of ranks.
+// ranks returns the comparison for a rank column.
 func (sel *selection) ranks() string {
 	return cmp.Or(map[jobs.State]string{"": " IN (0, 1, 2, 3)", jobs.StateFailed: " = 1", jobs.StateCancelled: " = 2", jobs.StateCompleted: " = 3"}[sel.state], " = 0")
 }
@@ -75,7 +75,7 @@ func (sel *selection) equal(column, value string) string {
 
 func (sel *selection) errors(column string) (where string) {
 	if part := sel.Error; part != "" {
-		if column == "error" { // of a tally, which has no long numbers
+		if column == "error" { // tallies store errors normalized by jobs.ErrorKey
 			part = jobs.ErrorKey(part, "")
 		}
 		where = " AND instr(lower(" + column + "), lower(" + sel.arg(part) + "))"
@@ -105,7 +105,7 @@ func (sel *selection) tallies() string {
 	return where
 }
 
-// tasks returns the condition on the table of tasks, but for Search.
+// tasks returns the condition on the table tasks, ignoring Search.
 func (sel *selection) tasks() string {
 	if sel.rare {
 		return sel.eachTask()
@@ -113,12 +113,12 @@ func (sel *selection) tasks() string {
 	return "t.tally IN (SELECT id FROM tallies WHERE " + sel.tallies() + ")" + sel.ofTask()
 }
 
-// eachTask is the same for a few tasks that were found by another index.
+// eachTask is like tasks, for a few rows that were found through another index.
 func (sel *selection) eachTask() string {
 	return "EXISTS (SELECT 1 FROM tallies WHERE id = t.tally AND " + sel.tallies() + ")" + sel.ofTask()
 }
 
-// ofTask is the part of that which a tally does not tell.
+// ofTask returns the conditions that cannot be checked on a tally.
 func (sel *selection) ofTask() string {
 	where := sel.equal("t.name", sel.Name) + sel.times("t.created_at")
 	if sel.state == jobs.StateLeased {
@@ -131,11 +131,11 @@ func (sel *selection) namePrefix() string {
 	return fmt.Sprintf("t.name >= %[1]s AND t.name < %[1]s || char(1114111)", sel.arg(sel.Search))
 }
 
-// maxRare is from how many jobs on a name is not rare.
+// maxRare is the number of matching jobs at which a name stops being rare.
 const maxRare = 2500
 
-// rareName reports whether so few jobs have the name that a filter asks for that looking at
-// each is faster than looking for it in every tally.
+// isRareName reports whether so few jobs match a filter's name that examining each is faster than
+// searching every tally.
 func (s *Store) rareName(ctx context.Context, f jobs.Filter) bool {
 	sel := &selection{Filter: f}
 	where := sel.equal("t.name", f.Name)
@@ -147,10 +147,10 @@ func (s *Store) rareName(ctx context.Context, f jobs.Filter) bool {
 	}
 	var n int
 	query := fmt.Sprint("SELECT count(*) FROM (SELECT 1 FROM tasks AS t INDEXED BY tasks_rare_name WHERE 1", where, " LIMIT ", maxRare, ")")
-	return s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n) == nil && n < maxRare // either way is right
+	return s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n) == nil && n < maxRare // both plans give the same result
 }
 
-// ofChain returns the condition that a row j is a chain that matches, but for Search.
+// ofHashJob returns the condition that row j is a matching hash job, ignoring Search.
 func (sel *selection) ofChain() string {
 	return "j.kind IS NULL AND +j.rank" + sel.ranks() + sel.equal("+j.owner", sel.Owner) + sel.errors("j.err") + sel.times("+j.created_at")
 }
@@ -158,7 +158,7 @@ func (sel *selection) ofChain() string {
 // maxFailed bounds failedRows.
 const maxFailed = 2000
 
-// failedRows is the newest failed jobs: chains have no tallies, and rarely fail.
+// failedRows returns a subquery for the newest failed jobs. Hash jobs have no tallies, and rarely fail.
 func (sel *selection) failedRows() string {
 	bound := fmt.Sprint(" LIMIT ", maxFailed)
 	if sel.Exhaustive {
@@ -167,11 +167,10 @@ func (sel *selection) failedRows() string {
 	return "(SELECT n, id, created_at, done_at, rank, kind, owner, err FROM jobs WHERE rank IN (1, 2) AND rank = 1" + sel.equal("owner", sel.Owner) + " ORDER BY created_at DESC" + bound + ") AS j"
 }
 
-// minIDPrefix is from how many digits on a search may be for an ID.
+// minIDPrefix is the number of hex digits at which a search also matches job IDs.
 const minIDPrefix = 4
 
-// sources returns the queries that together have each job of a filter once. Those that it has
-// by their names are in the first.
+// sources returns disjoint queries that together cover a filter. The first has the matches by name.
 func (s *Store) sources(sel *selection) []source {
 	if sel.Plain() {
 		return []source{s.plainSource(sel)}
@@ -197,7 +196,7 @@ func (s *Store) sources(sel *selection) []source {
 	rest := max(2*len(jobs.ID{})-len(digits), 0)
 	from, err := hex.DecodeString(digits + strings.Repeat("0", rest))
 	to, _ := hex.DecodeString(digits + strings.Repeat("f", rest)) // it fails if from does
-	chains := sel.Chains() && sel.state != jobs.StateLeased       // the store does not know their leases
+	chains := sel.Chains() && sel.state != jobs.StateLeased       // leases of hash jobs are not in the store
 	switch {
 	case err == nil && len(digits) >= minIDPrefix:
 		where := "+j.rank" + sel.ranks() + " AND EXISTS (SELECT 1 FROM tasks AS t NOT INDEXED WHERE t.n = j.n AND " + sel.eachTask() + " AND NOT (" + sel.namePrefix() + "))"
@@ -211,8 +210,7 @@ func (s *Store) sources(sel *selection) []source {
 	return all
 }
 
-// plainSource reads along an index of the table of all jobs. Completed jobs of all owners are
-// in the order of their results.
+// plainSource scans an index of the table jobs. Without an owner, completed jobs are ordered by rseq.
 func (s *Store) plainSource(sel *selection) source {
 	at, keep, index, where := "created_at", "1", "jobs_created", "1"
 	switch {

@@ -13,14 +13,14 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The kinds of the cursors of filtered lists: at, n.
+// Cursor prefixes for filtered lists. The cursor's fields are at and n.
 const (
 	cursorOldest = 'F'
 	cursorNewest = 'N'
 )
 
-// Find is List for a query with a filter, by age. Its jobs of StateQueued include leased ones,
-// and of StateLeased it knows those of kinds only.
+// Find is List for a query with a filter, ordered by age. StateQueued includes leased jobs, and
+// StateLeased matches only program jobs.
 func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
 	type match struct {
 		at, n int64
@@ -83,7 +83,7 @@ func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, ne
 	return page, cursor(kind, last.at, last.n), more, s.readError("list jobs", err)
 }
 
-// Totals returns how many jobs a filter has. Leased chains count as queued.
+// Totals counts the jobs that match a filter. Leased hash jobs count as queued.
 func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err error) {
 	sel := &selection{Filter: f}
 	started, err := s.started(ctx)
@@ -149,10 +149,10 @@ func (s *Store) countRare(ctx context.Context, sel *selection, t *jobs.Totals) e
 	}, sel.args...)
 }
 
-// count counts jobs one by one, and notes in t if it has stopped.
+// count counts jobs row by row, and sets t.AtLeast if it stops at the bound.
 func (s *Store) count(ctx context.Context, sel *selection, t *jobs.Totals) (sum int64, err error) {
 	sources := s.sources(sel)
-	if sel.rare { // countRare has those
+	if sel.rare { // countRare counts the matches by name
 		sources = sources[1:]
 	}
 	for _, from := range sources {
@@ -166,7 +166,7 @@ func (s *Store) count(ctx context.Context, sel *selection, t *jobs.Totals) (sum 
 		}
 		sum, t.AtLeast = sum+n, t.AtLeast || seen == sel.most() && !sel.Exhaustive
 	}
-	if sel.Plain() && sel.Owner == "" && sel.Kind == "" { // rows that are no jobs were counted, too
+	if sel.Plain() && sel.Owner == "" && sel.Kind == "" { // subtract the rows without a tally, which are not jobs
 		var n int64
 		query := "SELECT count(*) FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.tally = 0 AND j.rank" + sel.ranks() + sel.times("j.created_at")
 		err = s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n)
@@ -175,20 +175,20 @@ func (s *Store) count(ctx context.Context, sel *selection, t *jobs.Totals) (sum 
 	return sum, err
 }
 
-// Group is the jobs of kinds that have one thing in common.
+// Group summarizes the jobs that share a run, kind, owner or error.
 type Group struct {
 	Key   string
 	Owner string // of a run
 	Kinds []string
 	jobs.Totals
 	Bytes                    int64     // of their outputs
-	BeganAt, FirstAt, LastAt time.Time // when the first came in; when the first and the last came to their state
+	BeganAt, FirstAt, LastAt time.Time // the first submission; the first and the last state change
 }
 
-// Grouping is what that is.
+// Grouping is the key and the order of groups.
 type Grouping struct{ key, by, order string }
 
-// The groupings: runs that go on first and then the latest, and the others by their size.
+// ByRun puts unfinished runs first, then the newest. The others put the largest group first.
 var (
 	ByRun   = Grouping{"run", "run, owner", "sum(rank = 0) > 0 DESC, min(began_at) DESC"}
 	ByKind  = Grouping{"kind", "kind", "sum(jobs) DESC, kind"}
@@ -196,8 +196,8 @@ var (
 	ByError = Grouping{"error", "error", "sum(jobs) DESC, error"}
 )
 
-// Groups returns at most so many groups of the jobs of a filter, which is taken without its
-// names and times. Only those by error have chains.
+// Groups returns up to limit groups of the jobs that match a filter, ignoring its names and times.
+// Only ByError includes hash jobs.
 func (s *Store) Groups(ctx context.Context, f jobs.Filter, g Grouping, most int) (out []Group, err error) {
 	sel := &selection{Filter: f}
 	if sel.started, err = s.started(ctx); err != nil {
@@ -227,7 +227,7 @@ GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(most)
 	return out, s.readError("group jobs", err)
 }
 
-// Latest returns the newest jobs of kinds that a filter has in a state, at most so many.
+// Latest returns the tasks of the newest program jobs that match a filter and a state, up to limit.
 func (s *Store) Latest(ctx context.Context, f jobs.Filter, state jobs.State, most int) (out []jobs.Task, err error) {
 	sel := &selection{Filter: f, state: state}
 	query := "SELECT " + taskColumns + " FROM tasks AS t WHERE n IN (SELECT n FROM tasks AS t INDEXED BY tasks_listed WHERE " + sel.tasks() + " ORDER BY created_at DESC LIMIT " + sel.arg(most) + ") ORDER BY created_at DESC"
@@ -239,19 +239,19 @@ func (s *Store) Latest(ctx context.Context, f jobs.Filter, state jobs.State, mos
 	return out, s.readError("list jobs", err)
 }
 
-// ContentHead returns the first bytes of a content, to tell its type by; nil if it is not here.
+// ContentHead returns the first bytes of a blob for type detection, or nil if the blob is missing.
 func (s *Store) ContentHead(ctx context.Context, c jobs.Content) (head []byte) {
 	if f, err := s.files.Open(c.Sum); err == nil {
 		defer f.Close()
 		head = make([]byte, 512)
-		n, _ := f.Read(head) // what cannot be read has no type
+		n, _ := f.Read(head) // an unreadable blob has no type
 		return head[:n]
 	}
 	_ = s.read.QueryRowContext(ctx, smallSQL, c.Sum[:]).Scan(&head) // likewise
 	return head
 }
 
-// NewestAt returns when the newest job came in.
+// NewestAt returns the submission time of the newest job.
 func (s *Store) NewestAt(ctx context.Context) (time.Time, error) {
 	var at int64
 	err := s.read.QueryRowContext(ctx, "SELECT coalesce(max(created_at), 0) FROM jobs").Scan(&at)

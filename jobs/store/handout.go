@@ -9,20 +9,19 @@ import (
 	"workmanager/jobs"
 )
 
-// A consuming pull holds results for its response, writes the response, and
-// then marks them as pulled. With a key it first commits the list of their IDs.
+// A consuming pull reserves results, writes the response, and then marks the results as pulled.
+// A pull with an idempotency key first commits the list of their IDs.
 
-// Held is results that are reserved for one response.
+// Held is a set of results reserved for one response.
 type Held struct {
 	N       uint64 // for Renew and Release
 	Results []jobs.Result
-	Last    jobs.LSeq // the newest of their rows
+	Last    jobs.LSeq // the highest lseq of their rows
 }
 
-// Hold reserves up to top results of this home for one response, the oldest
-// first, and if they are not enough those of the other homes given. It fails if
-// they could not be marked later. With an owner it reserves only results of the
-// owner's jobs.
+// Hold reserves up to top results for one response, oldest first: from this home, then from the
+// other homes given. With an owner it reserves only that owner's results. It fails on a full
+// disk, where the results could not be marked as pulled.
 func (s *Store) Hold(ctx context.Context, owner string, top int, others ...string) (Held, error) {
 	if err := s.Err(); err != nil {
 		return Held{}, err
@@ -31,7 +30,7 @@ func (s *Store) Hold(ctx context.Context, owner string, top int, others ...strin
 		return Held{}, d.Full
 	}
 	if s.holds.room(s.opt.Now()) <= 0 {
-		return Held{}, jobs.Errorf(jobs.CodeBusy, "%d results are on their way to clients, which is the limit: try again", maxHeld).Retry(retryBusy)
+		return Held{}, jobs.Errorf(jobs.CodeBusy, "%d results are being delivered to clients, which is the limit: try again", maxHeld).Retry(retryBusy)
 	}
 	homes := append([]string{s.opt.Node}, others...)
 	h := Held{N: s.holds.Begin(s.opt.Now(), binary.BigEndian.Uint64(s.boot[8:])), Results: []jobs.Result{}}
@@ -40,10 +39,10 @@ func (s *Store) Hold(ctx context.Context, owner string, top int, others ...strin
 		var last jobs.LSeq
 		want := min(top-len(h.Results), consumeSlice)
 		err := s.write(ctx, max(want, 1), func(w *writer) (err error) {
-			s.holds.trim(h.N, len(h.Results)) // from a first try
+			s.holds.trim(h.N, len(h.Results)) // the transaction may be a retry
 			some := 0
 			if s.Renew(h.N) {
-				some = min(want, s.holds.room(s.opt.Now())) // no more, or it would search all results for one that it may take
+				some = min(want, s.holds.room(s.opt.Now())) // asking for more than can be held would scan all results
 			}
 			got, last, err = w.oldest(owner, some, homes, func(id jobs.ID) bool { return s.holds.Take(h.N, id) })
 			return err
@@ -61,11 +60,11 @@ func (s *Store) Hold(ctx context.Context, owner string, top int, others ...strin
 // Renew extends a hold. It returns false if the hold has ended.
 func (s *Store) Renew(n uint64) bool { return s.holds.Renew(s.opt.Now(), n) }
 
-// Release ends a hold: results that were not marked are handed out again.
+// Release ends a hold. Results not marked as pulled become available again.
 func (s *Store) Release(n uint64) { s.holds.Release(n) }
 
-// MarkPulled commits that results have reached a client, whatever their home.
-// It returns those whose jobs are not on this node, or have no result yet.
+// MarkPulled commits that results were delivered, whatever their home. It returns the IDs
+// that have no result on this node yet.
 func (s *Store) MarkPulled(ctx context.Context, ids []jobs.ID) (missing []jobs.ID, err error) {
 	for slice := range slices.Chunk(ids, consumeSlice) {
 		var none []jobs.ID
@@ -96,15 +95,15 @@ INSERT INTO pulls (key, at, whole, ids, whole_list) VALUES (?1, ?2, 1, ?3, 1)
 ON CONFLICT (key) DO UPDATE SET ids = ?3 WHERE ?4 AND whole_list = 1`
 )
 
-// KeyList is the results that a key of a consuming pull has received. Whole is
-// false if this node alone handed them out, beside a peer of an earlier release.
+// KeyList lists the results delivered under one idempotency key. Whole is false if the peer
+// ran an earlier release, so that the list covers only this node.
 type KeyList struct {
 	IDs   []jobs.ID
 	Known bool
 	Whole bool
 }
 
-// PullList returns the results that a key has received.
+// PullList returns the results delivered under a key.
 func (s *Store) PullList(ctx context.Context, owner, key string) (KeyList, error) {
 	if err := s.Err(); err != nil {
 		return KeyList{}, err
@@ -113,8 +112,8 @@ func (s *Store) PullList(ctx context.Context, owner, key string) (KeyList, error
 	return l, s.readError("look for a pull", err)
 }
 
-// NotePull commits the results that a key has received. A list that is known
-// already stays, unless over is set. It returns the list that is stored then.
+// NotePull commits the results delivered under a key, and returns the stored list. It replaces
+// an existing list only if over is set.
 func (s *Store) NotePull(ctx context.Context, owner, key string, ids []jobs.ID, over bool) (l KeyList, err error) {
 	raw := make([]byte, 0, 16*len(ids))
 	for _, id := range ids {
@@ -145,8 +144,8 @@ func scanList(r *sql.Row) (KeyList, error) {
 	return l, err
 }
 
-// ResultsOf returns the results of jobs in the order given, the newest lseq of
-// their rows, and whether this node has all of them: purged ones do not count.
+// ResultsOf returns the results of the jobs in order, the highest lseq of their rows, and whether
+// this node has every result. Purged jobs are skipped.
 func (s *Store) ResultsOf(ctx context.Context, ids []jobs.ID) (out []jobs.Result, last jobs.LSeq, whole bool, err error) {
 	if err := s.Err(); err != nil {
 		return nil, 0, false, err

@@ -13,8 +13,8 @@ const (
 	// have its share of each.
 	maxInvocations = 1000
 	maxStarted     = 64_000
-	// A silent invocation is remembered for silentTTL, because it may only be suspended and must
-	// then learn of a cancel. An ended one is remembered until its leases have expired.
+	// A silent invocation is kept for silentTTL, because it may only be suspended and must still
+	// receive a cancellation. An ended invocation is kept until its leases have expired.
 	silentTTL = 24 * time.Hour
 	endedTTL  = 2 * time.Minute
 )

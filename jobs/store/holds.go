@@ -9,29 +9,26 @@ import (
 )
 
 const (
-	// HoldTTL is how long results are held for a response that is not renewed:
-	// its node renews it a few times in that time.
+	// HoldTTL is the lifetime of a hold without renewal. Nodes renew several times per HoldTTL.
 	HoldTTL = 6 * time.Second
-	// maxHeld bounds the results that are held at once, about 80 bytes each.
+	// maxHeld bounds the number of held results, which take about 80 bytes each.
 	maxHeld = 500_000
 )
 
-// Holds tracks which results are reserved for a response in progress: nobody
-// else gets them meanwhile. They are in memory only, so after a crash or a lost
-// response they are handed out again. Time is an argument; it is safe for
-// concurrent use. The zero Holds is empty.
+// Holds reserves results for responses in progress, so that no other pull gets them. Holds are in
+// memory only: after a crash or a lost response the results are delivered again. Time is an
+// argument. Holds is safe for concurrent use, and the zero value is empty.
 type Holds struct {
 	mu      sync.Mutex // guards the rest
 	last    uint64
 	holders map[jobs.ID]uint64
 	all     map[uint64]*hold
 
-	// positions is the position after which a scan of a home's results continues,
-	// oldest first: all before it are held or handed out. Without it each of
-	// many concurrent pulls would read again the results that the others hold.
+	// positions records where the next scan of a home's results starts: all older results are
+	// held or pulled. Otherwise each concurrent pull would reread the results of the others.
 	positions  map[homeOf]int64
-	generation int          // version of from: a scan that began before the last resetPositions must not set it
-	newest     atomic.Int64 // the latest of all positions: a job that completes is mostly after it
+	generation int          // incremented by resetPositions; scans that began earlier must not set a position
+	newest     atomic.Int64 // the maximum of positions, so that most completions need no lock
 }
 
 // hold is the results reserved for one response.
@@ -40,11 +37,11 @@ type hold struct {
 	until time.Time
 }
 
-// homeOf selects the results of a home, or those of them that belong to one owner.
+// homeOf selects the results of a home, optionally for one owner.
 type homeOf struct{ home, owner string }
 
-// Begin returns the number of a new hold. The first is above seed, so that
-// numbers from before a restart match none.
+// Begin returns the number of a new hold. Numbers start above seed, so that a number from before
+// a restart matches no hold.
 func (h *Holds) Begin(now time.Time, seed uint64) uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -57,8 +54,8 @@ func (h *Holds) Begin(now time.Time, seed uint64) uint64 {
 	return h.last
 }
 
-// Take adds a result to a hold. It returns false if another has it, or if there
-// are too many.
+// Take adds a result to a hold. It returns false if the result is already held, the hold has
+// ended, or maxHeld is reached.
 func (h *Holds) Take(n uint64, id jobs.ID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -79,7 +76,7 @@ func (h *Holds) Held(id jobs.ID) bool {
 	return held
 }
 
-// trim releases all but the first few results of a hold: their transaction was rolled back.
+// trim releases all but the first keep results of a hold, after a rollback.
 func (h *Holds) trim(n uint64, few int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -123,7 +120,7 @@ func (h *Holds) Renew(now time.Time, n uint64) bool {
 	return true
 }
 
-// Release ends a hold. Results that were not marked as pulled are handed out again.
+// Release ends a hold. Results not marked as pulled become available again.
 func (h *Holds) Release(n uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -150,7 +147,7 @@ func (h *Holds) resetPositions() {
 	h.generation++
 }
 
-// resetScans is resetPositions for the writer: its transaction was rolled back.
+// resetScans calls resetPositions after a rollback.
 func (h *Holds) resetScans() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -168,7 +165,7 @@ func (h *Holds) moveTo(of homeOf, at int64, generation int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if generation != h.generation {
-		return // something before it was released meanwhile
+		return // an older result was released during the scan
 	}
 	if _, ok := h.positions[of]; !ok && len(h.positions) >= maxPositions {
 		clear(h.positions)
@@ -180,11 +177,10 @@ func (h *Holds) moveTo(of homeOf, at int64, generation int) {
 	h.newest.Store(max(h.newest.Load(), at))
 }
 
-// maxPositions bounds the positions that are remembered.
+// maxPositions bounds the size of Holds.positions.
 const maxPositions = 64
 
-// completed records that a job has completed: its result may be older than the
-// position of its home.
+// completed discards the scan positions that would skip a result completed at the given time.
 func (h *Holds) completed(home string, at int64) {
 	if at > h.newest.Load() {
 		return

@@ -13,13 +13,13 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A failed row names no blob, so it takes effect without its input. A retry needs that input, so
-// each node keeps it as a cache entry, and fetches it from the peer if the row came first.
+// A failed row requires no blob, so it takes effect without its input. A retry needs the input, so
+// each node caches it, and fetches it from the peer if the row arrived first.
 
 // maxCacheTries is how often a fetch may fail before it waits for the next CheckBlobs.
 const maxCacheTries = 3
 
-// uncachedJobs is the failed jobs whose inputs are to be fetched. It is safe for concurrent use.
+// uncachedJobs is the set of failed jobs whose inputs must be fetched. It is safe for concurrent use.
 type uncachedJobs struct {
 	mu       sync.Mutex // guards failures
 	failures map[jobs.ID]int
@@ -65,7 +65,7 @@ func (s *Store) isRetained(j *jobs.Job) bool {
 	return s.opt.Now().Before(j.DoneAt.Add(s.opt.KeepContents))
 }
 
-// noteUncached has the inputs of a job fetched after the commit, if the job has failed.
+// noteUncached schedules a fetch of a failed job's inputs after the commit.
 func (w *writer) noteUncached(j *jobs.Job) {
 	if w.paired() && j.Rank == jobs.Failed && !j.Missing && w.s.isRetained(j) {
 		w.uncached = append(w.uncached, j.ID)
@@ -104,7 +104,7 @@ func (s *Store) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Con
 			if damage := s.describeDamage(c); damage != "" {
 				s.raiseAlarm(id, "its input "+damage+noOtherCopy)
 			}
-			return nil // a retry gives the reason
+			return nil // a retry of the job will report the loss
 		}
 		if err != nil {
 			return err
@@ -141,8 +141,8 @@ func (s *Store) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs
 	return held, err
 }
 
-// KeepInputs gives a failed job its input and all its files again, so that it can be retried
-// here. They must be held until it returns. No quota applies: the pair accepted them before.
+// KeepInputs restores the input and attached files of a failed job, so that this node can retry it.
+// The caller must hold inputs until KeepInputs returns. No quota applies: the pair accepted them before.
 func (s *Store) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error {
 	return s.write(ctx, 1, func(w *writer) error {
 		r, found, err := w.get(id)
@@ -153,8 +153,8 @@ func (s *Store) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload
 	})
 }
 
-// keepInputs names the inputs of a failed job that has none. Unless they are copies of the peer's,
-// they must fit the client's quota.
+// keepInputs adds references to the inputs of a failed job that has none. Unless the inputs are
+// copies from the peer, they must fit the client's quota.
 func (w *writer) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
 	if r.job.Rank != jobs.Failed || r.job.Missing {
 		return nil

@@ -13,17 +13,17 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// kindCounts is how many jobs of a kind there are, and how long its runs took.
+// kindCounts holds the job counts of one kind, and the total duration of its recent attempts.
 type kindCounts struct {
 	counts
 	runs    int64
 	seconds float64
 }
 
-// readyKind says whose jobs of which kind a worker may lease.
+// readyKind identifies a kind and an owner with jobs ready to lease.
 type readyKind struct{ kind, owner string }
 
-// recentRuns is of how many runs the average is kept, about.
+// recentAttempts is roughly the number of attempts in the average duration.
 const recentRuns = 100
 
 const saveKindSQL = `
@@ -42,17 +42,17 @@ func (w *writer) countKind(old, now *jobs.Job) {
 	}
 }
 
-// ran records that a run gave an output.
+// recordDuration adds a successful attempt to the average duration of its kind.
 func (w *writer) ran(kind string, seconds float64) {
 	c := w.kindOf(kind)
-	if c.runs >= recentRuns { // the older count less
+	if c.runs >= recentRuns { // halve the weight of older attempts
 		c.runs, c.seconds = c.runs/2, c.seconds/2
 	}
 	c.runs++
 	c.seconds += max(seconds, 0)
 }
 
-// kindOf returns the counts of a kind for a change, and saves their old values.
+// kindOf returns the counts of a kind for a change, and saves the old values for a rollback.
 func (w *writer) kindOf(kind string) *kindCounts {
 	c := w.kinds[kind]
 	if c == nil {
@@ -116,15 +116,15 @@ func (w *writer) publishKinds() {
 	w.s.kindCounts.Store(&out)
 }
 
-// Kinds returns how many jobs of each kind there are, as of the last commit. All open ones
-// are in Queued: see LeasedKinds.
+// Kinds returns the job counts of each kind as of the last commit. Queued includes leased jobs;
+// see LeasedKinds.
 func (s *Store) Kinds() []jobs.KindCount { return slices.Clone(*s.kindCounts.Load()) }
 
 func leasedKindsSQL(sel *selection) string {
 	return "SELECT kind, count(*) FROM tasks AS t INDEXED BY tasks_leased WHERE " + sel.isRunning() + " GROUP BY kind"
 }
 
-// LeasedKinds returns how many jobs of each kind are running.
+// LeasedKinds returns the number of running jobs of each kind.
 func (s *Store) LeasedKinds(ctx context.Context) (map[string]int64, error) {
 	started, err := s.started(ctx)
 	if err != nil {
@@ -136,7 +136,7 @@ func (s *Store) LeasedKinds(ctx context.Context) (map[string]int64, error) {
 	return out, s.readError("count leased program jobs", err)
 }
 
-// Tasks returns what some jobs of kinds have besides their rows, by ID. Chains have none.
+// Tasks returns the tasks of the program jobs among ids.
 func (s *Store) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.Task, error) {
 	out := make(map[jobs.ID]jobs.Task, len(ids))
 	for some := range slices.Chunk(ids, 100) {
@@ -158,7 +158,7 @@ func (s *Store) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.Task
 
 const leasedTasksSQL = `SELECT j.id FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE t.phase = 1 LIMIT ?`
 
-// LeasedTasks returns the jobs of kinds that workers have, at most so many.
+// LeasedTasks returns the IDs of up to limit leased program jobs.
 func (s *Store) LeasedTasks(ctx context.Context, most int) ([]jobs.ID, error) {
 	out, err := sqlrows.Collect(ctx, s.query, leasedTasksSQL, scanID, most)
 	return out, s.readError("list leased program jobs", err)
@@ -172,8 +172,8 @@ SELECT count(*) FROM (SELECT 1 FROM tasks INDEXED BY tasks_ready_owner
 WHERE phase = 0 AND owner IS NOT NULL AND owner = ?6 AND kind = ?1 AND class = ?5 AND (priority > ?2 OR priority = ?2 AND n < ?3) LIMIT ?4)`
 )
 
-// AheadOfTask returns how many jobs of its kind with the same needs a worker gets before j,
-// counting up to most. With an owner it counts only that owner's jobs.
+// AheadOfTask counts, up to limit, the jobs with j's kind and resource class that will be leased
+// before j. With an owner it counts only that owner's jobs.
 func (s *Store) AheadOfTask(ctx context.Context, j jobs.Job, owner string, most int) (n int, err error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil || !found {
@@ -181,7 +181,7 @@ func (s *Store) AheadOfTask(ctx context.Context, j jobs.Job, owner string, most 
 	}
 	query, args := byOwner(owner, aheadOfTaskSQL, ownedAheadOfTaskSQL, j.Kind, j.Priority, t.n, most, int64(t.Needs.Class()))
 	err = s.read.QueryRowContext(ctx, query, args...).Scan(&n)
-	return n, s.readError("count what is ahead of a job", err)
+	return n, s.readError("count the jobs ahead in the queue", err)
 }
 
 // oldestTaskSQL reads the first ready job of each priority.
@@ -189,8 +189,8 @@ const oldestTaskSQL = `
 WITH RECURSIVE priorities (p) AS (SELECT 0 UNION ALL SELECT p + 1 FROM priorities WHERE p < ?3)
 SELECT min((SELECT created_at FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?2 AND priority = p ORDER BY n LIMIT 1)) FROM priorities`
 
-// OldestTask returns when the oldest job of a kind that waits for a worker was submitted, the
-// zero time if there is none. Its cost does not depend on the number of jobs.
+// OldestTask returns the submission time of a kind's oldest ready job, or the zero time. The cost
+// does not depend on the number of jobs.
 func (s *Store) OldestTask(ctx context.Context, kind string) (oldest time.Time, err error) {
 	classes, err := s.readyOf(ctx, &jobs.LeaseQuery{Kind: kind}, 1)
 	for i := 0; i < len(classes) && err == nil; i++ {
@@ -203,14 +203,14 @@ func (s *Store) OldestTask(ctx context.Context, kind string) (oldest time.Time, 
 	return oldest, err
 }
 
-// Contents returns how many bytes the files of inputs and outputs have, and may have.
+// Contents returns the total size of the blob files and its limit, in bytes.
 func (s *Store) Contents() (used, most int64, err error) {
 	_, most, err = s.files.Room()
 	return s.files.Bytes(), most, err
 }
 
 const (
-	// miscountedKindsSQL returns by how much the counters of kinds are wrong.
+	// miscountedKindsSQL returns the difference between the rows and the counters of each kind.
 	miscountedKindsSQL = `
 SELECT kind, sum(o), sum(f), sum(x), sum(c) FROM (
   SELECT kind, rank = 0 AS o, rank = 1 AS f, rank = 2 AS x, rank = 3 AS c FROM jobs WHERE kind IS NOT NULL
@@ -219,7 +219,7 @@ SELECT kind, sum(o), sum(f), sum(x), sum(c) FROM (
 	orphansSQL = `SELECT n FROM tasks WHERE n NOT IN (SELECT n FROM jobs)`
 )
 
-// recountKinds is Recount for jobs of kinds. It also drops what is left of deleted rows.
+// recountKinds is Recount for program jobs. It also deletes tasks whose row is gone.
 func (s *Store) recountKinds(ctx context.Context) error {
 	if !s.KeepsKinds() {
 		return nil
@@ -239,7 +239,7 @@ func (s *Store) recountKinds(ctx context.Context) error {
 		}
 		for _, n := range orphans {
 			_, err := scanRow(w.once.row(rowByNSQL, n))
-			if err == sql.ErrNoRows { // else a new job has the number
+			if err == sql.ErrNoRows { // otherwise a new job has reused the row number
 				err = w.unmakeTask(n)
 			}
 			if err != nil {

@@ -43,7 +43,7 @@ func (s *Store) LiveRuns(ctx context.Context, f jobs.Filter) (runs []jobs.LiveRu
 	return runs, nil
 }
 
-// startedTasks has the tallies in which a lease may be idle, and their tasks that really run.
+// startedTasks lists the tallies in which a leased task may not have started, and the started tasks.
 type startedTasks struct{ tallies, tasks []int64 }
 
 const runLeasesSQL = `
@@ -98,8 +98,8 @@ func (sel *selection) isRunning() string {
 	return "(t.phase = 1 AND (t.tally NOT" + in(sel.started.tallies) + " OR +t.n" + in(sel.started.tasks) + "))"
 }
 
-// The Launch of a run is in the table meta, which earlier releases leave alone, for as long as the
-// run has jobs.
+// The Launch of a run is stored while the run has jobs, in the table meta, where earlier releases
+// ignore it.
 const (
 	launchKey     = `'launch ' || json_array(?1, ?2)`
 	runExists     = `EXISTS (SELECT 1 FROM tallies WHERE owner = ?1 AND run = ?2)`

@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// missContents gives up jobs whose content is not on the disk.
+// findMissingBlobs calls handleLostBlob for each referenced blob file that is not on the disk.
 func (s *Store) missContents(ctx context.Context) error {
 	there := map[jobs.Value]bool{}
 	for sum := range s.files.All() {
@@ -34,7 +34,7 @@ func (s *Store) missContents(ctx context.Context) error {
 	return nil
 }
 
-// miss sees to the jobs that name a content which is not here, if there are any.
+// handleLostBlob updates the jobs that reference a missing or damaged blob, and logs the loss.
 func (s *Store) miss(ctx context.Context, sum jobs.Value, isDamaged bool) error {
 	n, err := s.giveUp(ctx, sum[:], isDamaged)
 	switch {
@@ -46,13 +46,13 @@ func (s *Store) miss(ctx context.Context, sum jobs.Value, isDamaged bool) error 
 	return err
 }
 
-// giveUp parks the jobs that need a content which is gone, and returns how many. Without a
-// peer an open one fails, and a completed one has no output any more.
+// detachLostBlob parks the jobs that reference a lost blob, so that the blob is fetched from the
+// peer, and returns their number. Jobs that cannot be parked go to recordBlobLoss.
 func (s *Store) giveUp(ctx context.Context, sum []byte, isDamaged bool) (int, error) {
 	n := 0
 	err := s.write(ctx, 1, func(w *writer) error {
 		n = 0
-		if there, err := w.intact(jobs.Value(sum)); there || err != nil { // it has come again
+		if there, err := w.intact(jobs.Value(sum)); there || err != nil { // it was uploaded or fetched again
 			return err
 		}
 		of, err := sqlrows.Collect(context.Background(), w.conn.QueryContext, "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sqlrows.Column[int64], sum)
@@ -81,7 +81,7 @@ func (s *Store) giveUp(ctx context.Context, sum []byte, isDamaged bool) (int, er
 	return n, err
 }
 
-// intact reports whether a content is here. A small one with other bytes is deleted.
+// isIntact reports whether a blob is on this node. It deletes a damaged inline blob.
 func (w *writer) intact(sum jobs.Value) (bool, error) {
 	if h, there := w.s.files.Hold(sum); there {
 		w.holds = append(w.holds, h)
@@ -97,6 +97,7 @@ func (w *writer) intact(sum jobs.Value) (bool, error) {
 	return false, w.once.exec("DELETE FROM contents WHERE sum = ?", sum[:])
 }
 
+// recordBlobLoss handles a lost blob of row n: an open job fails, a completed job loses its output.
 func (w *writer) loseContent(n int64, sum []byte) error {
 	r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, n))
 	if err != nil {

@@ -12,29 +12,32 @@ import (
 	"workmanager/jobs/content"
 )
 
-// contentDir is the folder of the contents that are too large for the database.
+// Blobs are reference-counted. Each row of the table names is a reference from a job to a blob.
+// Blobs up to content.SmallBytes are stored inline in the table contents; larger blobs are files.
+
+// contentDir is the directory of the blob files.
 const contentDir = "content"
 
-// role is what a content is to a job that names it.
+// role says why a job references a blob. The values are stored in names.role.
 type role int
 
 const (
-	asInput  role = iota // or a file that comes along
-	asOutput             // of a completed job
-	asSpare              // input or file of a failed one, in case it is tried again
+	asInput  role = iota // input or attached file
+	asOutput             // output of a completed job
+	asSpare              // input or attached file of a failed job, kept for a retry
 )
 
-// Upload is a content that is on the disk, or small enough to go into the database with
-// the row that names it. See jobs.Upload.
+// Upload is a received blob: a file, or a small blob in memory that is committed together with
+// the first reference. See jobs.Upload.
 type Upload struct{ held *content.Held }
 
-// Content returns what was received.
+// Content returns the hash and size of the blob.
 func (u *Upload) Content() jobs.Content { return jobs.Content{Sum: u.held.Sum, Size: u.held.Size} }
 
-// Release ends the upload: it is deleted, unless a job names it.
+// Release deletes the blob, unless a job references it.
 func (u *Upload) Release() { u.held.Release() }
 
-// Upload receives a content of at most max bytes. The caller must release it.
+// Upload receives a blob of at most max bytes. The caller must release the result.
 func (s *Store) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
@@ -55,8 +58,8 @@ func (s *Store) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 	return &Upload{h}, nil
 }
 
-// AdoptFiles is Upload for files that may be taken as they are. It returns an upload or an
-// error for each.
+// AdoptFiles is Upload for local files that the store may take over without copying. It returns
+// an upload or an error for each name.
 func (s *Store) AdoptFiles(ctx context.Context, names []string, max int64) ([]jobs.Upload, []error) {
 	uploads := make([]jobs.Upload, len(names))
 	err := s.Err()
@@ -88,7 +91,7 @@ const (
 	allNamesSQL  = `SELECT DISTINCT sum FROM names WHERE size > ?`
 )
 
-// name records that a job needs a content, which is kept from now on.
+// addUploadRef calls addRef for an upload, and stores a small blob inline.
 func (w *writer) name(n int64, as role, owner string, u jobs.Upload) error {
 	if u == nil || u.Content().Size == 0 {
 		return nil
@@ -103,7 +106,7 @@ func (w *writer) name(n int64, as role, owner string, u jobs.Upload) error {
 	return nil
 }
 
-// nameContent is name for a content that is here.
+// addRef adds a reference from row n to a stored blob.
 func (w *writer) nameContent(n int64, as role, owner string, c jobs.Content) error {
 	had, err := w.owns(owner, c.Sum[:])
 	if err != nil {
@@ -118,7 +121,7 @@ func (w *writer) nameContent(n int64, as role, owner string, c jobs.Content) err
 	return nil
 }
 
-// owns reports whether a job of the owner names a content.
+// owns reports whether any job of the owner references a blob.
 func (w *writer) owns(owner string, sum []byte) (bool, error) {
 	var size int64
 	err := w.stmts.owns.QueryRowContext(context.Background(), sum, owner).Scan(&size)
@@ -128,8 +131,7 @@ func (w *writer) owns(owner string, sum []byte) (bool, error) {
 	return err == nil, err
 }
 
-// use counts a content that the jobs of an owner need from now on, or no more. However many
-// of them name it, it counts once.
+// chargeOwner updates an owner's usage for its first reference to a blob, or after its last.
 func (w *writer) use(owner string, c jobs.Content, needed bool) {
 	if needed {
 		w.used[owner] += c.Size
@@ -141,8 +143,8 @@ func (w *writer) use(owner string, c jobs.Content, needed bool) {
 	}
 }
 
-// unname records that a job needs a content no more. It is deleted if no other does: a
-// small one at the end of this transaction, a file after it.
+// dropRef removes a reference. A blob without references is deleted: an inline blob at the end of
+// the transaction, a file after the commit.
 func (w *writer) unname(t *taskRow, sum []byte, as role) error {
 	if sum == nil {
 		return nil
@@ -166,8 +168,7 @@ func (w *writer) unname(t *taskRow, sum []byte, as role) error {
 	return nil
 }
 
-// dropSmall deletes the contents in the database that have lost their last name in this
-// transaction.
+// deleteInlineBlobs deletes the inline blobs that lost their last reference in this transaction.
 func (w *writer) dropSmall() error {
 	for _, c := range w.unnamed {
 		if c.Size > content.SmallBytes {
@@ -180,7 +181,7 @@ func (w *writer) dropSmall() error {
 	return nil
 }
 
-// named reports whether a job needs a content. See content.Options.
+// isReferenced reports whether a job or a parked version references a blob. See content.Options.
 func (s *Store) named(sum jobs.Value) (bool, error) {
 	if s.parked.named(sum) {
 		return true, nil
@@ -190,13 +191,13 @@ func (s *Store) named(sum jobs.Value) (bool, error) {
 	if err == sql.ErrNoRows {
 		return false, nil
 	}
-	return err == nil, s.readError("look for a content's name", err)
+	return err == nil, s.readError("look up blob references", err)
 }
 
-// contentsOf is the share of all contents that those of one client may take.
+// One client may use 1/shareDivisor of the space for blobs.
 const contentsOf = jobs.CallerShare
 
-// overContents returns why a client may not have these contents too.
+// checkBlobQuota returns an error if more blobs would take a client over its share.
 func (w *writer) overContents(owner string, more ...jobs.Upload) error {
 	if owner == "" {
 		return nil
@@ -220,17 +221,17 @@ func (w *writer) overContents(owner string, more ...jobs.Upload) error {
 	}
 	_, most, err := w.s.files.Room()
 	if err != nil {
-		return nil // then the disk will say so
+		return nil // the write will report the disk error
 	}
 	if have := w.bytesOf(owner); have+size > most/contentsOf {
-		return jobs.Errorf(jobs.CodeLimited, "inputs, files and outputs of client %q have %d MiB, and one client may have %d MiB: fetch and erase some (DELETE /v1/jobs/ID?purge=true), or wait until they expire",
+		return jobs.Errorf(jobs.CodeLimited, "inputs, files and outputs of client %q use %d MiB, and the limit per client is %d MiB: download and purge some jobs (DELETE /v1/jobs/ID?purge=true), or wait until they expire",
 			owner, have>>20, (most/contentsOf)>>20).Retry(retryFull)
 	}
 	return nil
 }
 
-// commitContents makes the changes of a transaction final: files without a name are
-// deleted before anybody is answered.
+// commitBlobs applies a committed transaction to the state in memory. Unreferenced files are
+// deleted before any caller is answered.
 func (w *writer) commitContents() {
 	for owner, by := range w.used {
 		if w.s.contentUse[owner] += by; w.s.contentUse[owner] == 0 {
@@ -259,7 +260,7 @@ func (w *writer) commitContents() {
 	clear(w.readyKinds)
 }
 
-// rollbackContents forgets the changes of a transaction that was rolled back.
+// rollbackBlobs discards the pending blob changes after a rollback.
 func (w *writer) rollbackContents() {
 	w.endParking(false)
 	clear(w.used)
@@ -270,8 +271,8 @@ func (w *writer) rollbackContents() {
 	w.unnamed, w.erased, w.uploadsNamed = w.unnamed[:0], w.erased[:0], w.uploadsNamed[:0]
 }
 
-// openContents opens the files, deletes those that no job names, and marks the jobs whose
-// content is gone: the disk was damaged, or an old backup restored.
+// openBlobs opens the blob directory, deletes unreferenced files, and handles blobs that are
+// missing because the disk was damaged or an old backup was restored.
 func (s *Store) openContents(ctx context.Context) (err error) {
 	clearLinks(s.dir, s.opt.Log)
 	s.files, err = content.Open(filepath.Join(s.dir, contentDir), content.Options{Named: s.named, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log})

@@ -16,27 +16,27 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A version of a job that the peer has sent takes effect when the contents that it names are
-// here. Until then it is parked, beside the row in effect. The rules, and why each of them is
-// needed: jobs/rulenames.go and node/sim.
+// A version of a job received from the peer takes effect only when all blobs it references are on
+// this node. Until then the version is parked: stored in the table parked, while the current row
+// stays in effect. jobs/rulenames.go lists the rules, and node/sim shows why each is needed.
 
-// parking is what the writer knows of parked versions.
+// parking is the writer's state for parked versions. The collections cover the open transaction.
 type parking struct {
-	current bool                 // the chunk under way is not late
-	look    map[jobs.ID]bool     // parked versions to look at again in this transaction
-	untold  map[int64]bool       // rows whose run has changed in it, without a new number so far
-	holds   []*content.Held      // of contents that it names
-	parked  map[jobs.ID]*lacking // its changes; nil: parked no more
+	current bool                 // the chunk being applied is not a late duplicate
+	look    map[jobs.ID]bool     // parked versions to check again
+	untold  map[int64]bool       // rows whose task changed and that still need a new lseq
+	holds   []*content.Held      // blob files held until the transaction ends
+	parked  map[jobs.ID]*lacking // changes to the index; nil removes an entry
 
-	uncached []jobs.ID // jobs that it leaves failed and without their inputs
+	uncached []jobs.ID // failed jobs whose inputs must be fetched
 
-	// lostRow is set once this start has taken a row out of effect. The peer does not send back
-	// what it has from this start, so from then on it is shown every version that is taken here.
+	// lostRow is set once this boot has parked a row of its own. The peer does not send back rows
+	// received from this boot, so from then on every version applied here is sent to the peer.
 	lostRow bool
 }
 
-// receiveKind takes a version from the peer's feed: it becomes the row if all that the merged
-// row names is here. Else it is parked, and the row in effect stays.
+// receiveTask merges a version from the peer's feed. If a blob of the merged row is missing, the
+// version is parked and the current row stays.
 func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	old, here, err := w.here(in.Job.ID)
 	if err != nil || jobs.Broken(jobs.RuleLastOneCounts) && w.isParked(in.Job.ID) {
@@ -52,7 +52,7 @@ func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
 			return w.park(old, here, in, boot, *lacks)
 		}
 	}
-	if in.Job.Missing && here == nil && w.isParked(in.Job.ID) { // the peer gave up first
+	if in.Job.Missing && here == nil && w.isParked(in.Job.ID) { // the peer declared the blob lost first
 		p, parkedBoot, err := w.parkedVersion(in.Job.ID)
 		if err != nil {
 			return err
@@ -66,13 +66,13 @@ func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	if a.Echo && !w.lostRow {
 		via = boot
 	}
-	if !a.Changed && !a.Echo && old.via == boot && boot != (jobs.ID{}) { // the peer has less than it once sent
+	if !a.Changed && !a.Echo && old.via == boot && boot != (jobs.ID{}) { // the peer lost the row that it sent earlier
 		return w.put(old, &row{job: old.job, n: old.n, ext: old.ext}, false)
 	}
 	return w.take(old, here, in, a, via)
 }
 
-// here returns the row in effect, and as it travels; nil if there is none.
+// currentRow returns the row in effect and its replicated form, which is nil if there is no row.
 func (w *writer) here(id jobs.ID) (row, *jobs.Row, error) {
 	old, found, err := w.get(id)
 	if err != nil || !found {
@@ -82,8 +82,8 @@ func (w *writer) here(id jobs.ID) (row, *jobs.Row, error) {
 	return old, &full, err
 }
 
-// lacks returns the first content that a row names and that is not here. The others are held
-// until the transaction is over.
+// firstMissingBlob returns the first blob of a row that is not on this node, or nil. The blobs
+// before it are held until the transaction ends.
 func (w *writer) lacks(r *jobs.Row) (*jobs.Content, error) {
 	for _, c := range r.Contents() {
 		if c.Size > content.SmallBytes {
@@ -98,7 +98,7 @@ func (w *writer) lacks(r *jobs.Row) (*jobs.Content, error) {
 			if err := w.once.exec(keepSmallSQL, c.Sum[:], r.Small[i]); err != nil {
 				return nil, err
 			}
-			w.unnamed = append(w.unnamed, c) // it goes again unless the row takes effect
+			w.unnamed = append(w.unnamed, c) // deleted again unless the row takes effect
 			continue
 		}
 		var one int
@@ -111,7 +111,7 @@ func (w *writer) lacks(r *jobs.Row) (*jobs.Content, error) {
 	return nil, nil
 }
 
-// park keeps a version until its contents are here. The last one counts.
+// park stores a version until its blobs arrive, replacing any parked version of the same job.
 func (w *writer) park(old row, here *jobs.Row, in jobs.Row, boot jobs.ID, lacks jobs.Content) error {
 	text, err := json.Marshal(in)
 	if err != nil {
@@ -128,14 +128,14 @@ func (w *writer) park(old row, here *jobs.Row, in jobs.Row, boot jobs.ID, lacks 
 	if here == nil || !old.job.GCAfter.Before(in.Job.Key()) || jobs.Broken(jobs.RuleDroppedTogether) {
 		return nil
 	}
-	now := row{job: old.job, n: old.n, ext: old.ext} // both are dropped together
+	now := row{job: old.job, n: old.n, ext: old.ext} // retention must drop the row and the version together
 	now.job.GCAfter = in.Job.Key()
 	err = w.put(old, &now, false)
 	delete(w.look, id)
 	return err
 }
 
-// notePark records that a version is parked, and what it lacks.
+// indexParked records a parked version and the blob it waits for.
 func (w *writer) notePark(in *jobs.Row, boot jobs.ID, lacks jobs.Content) {
 	if was := w.parkedNow(in.Job.ID); was != nil && (was.Boot != boot || was.LSeq != in.LSeq) {
 		w.unnamed = append(w.unnamed, was.all...)
@@ -161,7 +161,7 @@ func (w *writer) unpark(id jobs.ID) error {
 	return w.once.exec("DELETE FROM parked WHERE id = ?", id[:])
 }
 
-// isParked reports whether there is a parked version, as the open transaction leaves it.
+// isParked reports whether a job has a parked version, as the open transaction sees it.
 func (w *writer) isParked(id jobs.ID) bool { return w.parkedNow(id) != nil }
 
 func (w *writer) parkedNow(id jobs.ID) *lacking {
@@ -171,7 +171,7 @@ func (w *writer) parkedNow(id jobs.ID) *lacking {
 	return w.s.parked.get(id)
 }
 
-// parksResults reports whether a completed version may be parked.
+// hasParkedResults reports whether a completed version may be parked.
 func (w *writer) parksResults() bool {
 	for _, l := range w.parked {
 		if l != nil && l.result {
@@ -206,7 +206,7 @@ func scanParked(s scanner) (r jobs.Row, boot jobs.ID, err error) {
 	return r, boot, err
 }
 
-// lookAt has the parked version of a job looked at again in this transaction, if it has one.
+// markForRecheck schedules a job's parked version, if any, for recheckParked.
 func (w *writer) lookAt(id jobs.ID) {
 	if w.isParked(id) {
 		if w.look == nil {
@@ -216,8 +216,8 @@ func (w *writer) lookAt(id jobs.ID) {
 	}
 }
 
-// lookAgain takes in parked versions that may be true now: their contents have come, or the
-// row in effect has changed. That is a change of this node's own.
+// recheckParked applies the marked versions that no longer miss a blob, because the blob has
+// arrived or the current row has changed. The result is replicated as a change of this node.
 func (w *writer) lookAgain() error {
 	for len(w.look) > 0 {
 		for _, id := range slices.SortedFunc(maps.Keys(w.look), compareIDs) {
@@ -261,8 +261,8 @@ func (w *writer) lookAgainAt(id jobs.ID) error {
 	return w.take(old, here, in, a, jobs.ID{})
 }
 
-// changeParked applies a fact to a job of which there is only a parked version. What ends
-// the job needs no content, and takes effect at once.
+// changeParked applies a fact to a job that has only a parked version. A fact that ends the job
+// takes effect at once, because the ended row needs no blob.
 func (w *writer) changeParked(f Fact) (Effect, error) {
 	p, _, err := w.parkedVersion(f.ID)
 	if err != nil {
@@ -273,7 +273,7 @@ func (w *writer) changeParked(f Fact) (Effect, error) {
 		if p.Job.Rank != jobs.Completed {
 			return Effect{}, nil
 		}
-		return Effect{Job: p.Job, Found: true, Err: jobs.Errorf(jobs.CodeConflict, "job %s was completed at node %s, and its output is on its way here", f.ID, w.reading.Peer)}, nil
+		return Effect{Job: p.Job, Found: true, Err: jobs.Errorf(jobs.CodeConflict, "job %s was completed on node %s, and its output is still being replicated", f.ID, w.reading.Peer)}, nil
 	}
 	if err := w.unpark(f.ID); err != nil {
 		return Effect{}, err
@@ -284,8 +284,8 @@ func (w *writer) changeParked(f Fact) (Effect, error) {
 
 func compareIDs(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
 
-// parkOwn parks a row whose content is gone from this disk, if it is not true without it: the
-// peer may have it still. It reports whether it did.
+// parkOwn parks row n if the row requires a blob that this disk has lost, since the peer may
+// still have a copy. It reports whether the row was parked.
 func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
 	r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, n))
 	if err != nil {
@@ -303,17 +303,17 @@ func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
 	}
 	w.lostRow = true
 	w.lookAt(r.job.ID)
-	if err := w.once.exec("DELETE FROM rcovs"); err != nil { // they may cover a result that is not here any more
+	if err := w.once.exec("DELETE FROM rcovs"); err != nil { // result cursors may cover the removed result
 		return false, err
 	}
-	reading := w.reading // what the peer has sent of it may be truer: it is read again
+	reading := w.reading // reread the peer's feed, which may have a newer version
 	if !jobs.Broken(jobs.RuleReadAnew) {
 		reading.Cursor = jobs.Cursor{}
 	}
 	return true, w.saveReading(reading)
 }
 
-// remove takes a row out of effect that is not true.
+// remove deletes a row and its task without replicating the deletion.
 func (w *writer) remove(r row) error {
 	if err := w.unmakeTask(r.n); err != nil {
 		return err
@@ -326,7 +326,7 @@ func (w *writer) remove(r row) error {
 	return w.once.exec(highsSQL, int64(w.lseq), int64(w.rseq), int64(r.rseq))
 }
 
-// endParking makes the changes of a transaction known, or forgets them.
+// endParking publishes the parking changes of a transaction, or discards them after a rollback.
 func (w *writer) endParking(committed bool) {
 	if committed && len(w.parked) > 0 {
 		w.s.parked.change(w.parked, w.s.opt.Now())
@@ -344,7 +344,7 @@ func (w *writer) endParking(committed bool) {
 	w.holds = w.holds[:0]
 }
 
-// lookParked takes in the parked versions whose contents are here.
+// recheckAllParked rechecks the versions that loadParked has read.
 func (s *Store) lookParked(ctx context.Context) error {
 	if !s.Parking().Any() {
 		return nil
@@ -357,7 +357,7 @@ func (s *Store) lookParked(ctx context.Context) error {
 	})
 }
 
-// loadParked reads which versions are parked.
+// loadParked builds the index of parked versions.
 func (w *writer) loadParked(ctx context.Context) error {
 	err := sqlrows.Each(ctx, w.conn.QueryContext, "SELECT boot, row FROM parked", func(from scanner) error {
 		r, boot, err := scanParked(from)
@@ -371,8 +371,8 @@ func (w *writer) loadParked(ctx context.Context) error {
 	return wrap("read parked versions", err)
 }
 
-// renumber gives a row that names contents a new number, where a write has not changed it: so
-// the peer gets it, and says again that it is in effect there.
+// renumber assigns a new lseq to an unchanged row that references blobs. The peer then receives
+// the row again, and acknowledges it once the blobs are there too.
 func (w *writer) renumber(r row) (row, error) {
 	if r.job.Kind == "" || !w.paired() {
 		return r, nil
@@ -386,8 +386,8 @@ func (w *writer) renumber(r row) (row, error) {
 	return next, err
 }
 
-// submitParked is submit for a job of which there is a parked version, or one that has lost
-// its input. done is false if it is submitted like others.
+// submitParked is submit for a job that has a parked version or has lost its input. If done is
+// false, the caller continues with a normal submission.
 func (w *writer) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row, found bool) (out jobs.Outcome, done bool, err error) {
 	if !found {
 		if !w.isParked(j.ID) {
@@ -408,7 +408,7 @@ func (w *writer) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row,
 	}
 	again, _ := old.job.Resend(w.stamp())
 	full := jobs.Row{Job: again, Ext: old.ext, Brief: brief}
-	for _, u := range uploadsOf(o) { // take names them
+	for _, u := range uploadsOf(o) { // applyVersion adds the references
 		if own, ok := u.(*Upload); ok && own.held.Small != nil {
 			if err := w.once.exec(keepSmallSQL, own.held.Sum[:], own.held.Small); err != nil {
 				return out, false, err

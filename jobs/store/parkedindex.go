@@ -11,30 +11,30 @@ import (
 	"workmanager/jobs"
 )
 
-// lacking is what is known of a parked version.
+// parkedInfo summarizes a parked version.
 type lacking struct {
-	jobs.Want                // the next content to ask for; its size is 0 before the first look
-	all       []jobs.Content // that it names
-	result    bool           // it is completed
+	jobs.Want                // the next blob to fetch; its size is 0 before the first check
+	all       []jobs.Content // every blob that the version references
+	result    bool           // the version is completed
 }
 
-// parked is the committed table of parked versions, as readers need it. Nothing that they ask
-// for often costs more with many versions than with few. It is safe for concurrent use.
+// parkedIndex mirrors the committed table parked in memory. Frequent queries cost the same however
+// many versions are parked. It is safe for concurrent use.
 type parked struct {
 	mu      sync.Mutex // guards the rest
 	of      map[jobs.ID]*parkedJob
-	order   list.List          // of *parkedJob, as they were parked
-	names   map[jobs.Value]int // versions that name each content
+	order   list.List          // of *parkedJob, oldest first
+	names   map[jobs.Value]int // reference count of each blob
 	wanted  map[jobs.Value]*wantedContent
-	classes [jobs.SizeClasses]list.List // of *wantedContent, as they came
+	classes [jobs.SizeClasses]list.List // of *wantedBlob by size class, oldest first
 	next    uint64
-	bytes   int64 // of wanted
+	bytes   int64 // total size of wanted
 	results int
 }
 
 type parkedJob struct {
 	*lacking
-	first             jobs.Parking // as if it were the oldest
+	first             jobs.Parking // the summary while this job is the oldest
 	inOrder, inWanted *list.Element
 }
 
@@ -54,7 +54,7 @@ func (p *parked) get(id jobs.ID) *lacking {
 	return nil
 }
 
-// change takes the changes of a commit; nil is parked no more.
+// change applies the changes of a commit. A nil entry removes a job.
 func (p *parked) change(by map[jobs.ID]*lacking, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -90,7 +90,7 @@ func (p *parked) change(by map[jobs.ID]*lacking, now time.Time) {
 	}
 }
 
-// enter counts the version of a job; p.mu is locked.
+// enter adds a job's version to the counters. p.mu is held.
 func (p *parked) enter(j *parkedJob) {
 	for _, c := range j.all {
 		p.names[c.Sum]++
@@ -125,7 +125,7 @@ func (p *parked) leave(j *parkedJob) {
 	}
 }
 
-// named reports whether a parked version names a content: what has come of it stays.
+// isReferenced reports whether a parked version references a blob, which must then be kept.
 func (p *parked) named(sum jobs.Value) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -144,7 +144,7 @@ func (p *parked) ids() []jobs.ID {
 	return slices.SortedFunc(maps.Keys(p.of), compareIDs)
 }
 
-// lacking returns the parked versions that lack a content.
+// waitingFor returns the jobs whose parked version waits for a blob.
 func (p *parked) lacking(sum jobs.Value) (ids []jobs.ID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -166,8 +166,8 @@ func (p *parked) summary() (s jobs.Parking) {
 	return s
 }
 
-// wants returns up to most contents of each class: the oldest and the newest in turns, since
-// during a refill the newest are those that clients wait for.
+// wants returns up to limit missing blobs of each size class. It alternates between the oldest and
+// the newest, because during a backfill clients are waiting for the newest.
 func (p *parked) wants(most int) (out []jobs.Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

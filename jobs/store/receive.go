@@ -75,7 +75,7 @@ func (s *Store) NotePeer(ctx context.Context, older bool) error {
 	return err
 }
 
-// PeerKeepsContents reports whether the peer's release, as last reported, keeps jobs of kinds.
+// PeerKeepsContents reports whether the peer's release, as last reported, supports program jobs.
 func (s *Store) PeerKeepsContents() bool { return s.peerContents.Load() }
 
 // NotePeerContents stores the value for PeerKeepsContents.
@@ -182,7 +182,7 @@ func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
 				return err
 			}
 			fresh = fresh[:0]
-			if !w.current && !jobs.Broken(jobs.RuleLateParksNothing) { // it is older than what is parked, and comes again if it matters
+			if !w.current && !jobs.Broken(jobs.RuleLateParksNothing) { // a late chunk must not replace a newer parked version
 				continue
 			}
 			if err := w.receiveKind(*in, boot, floor); err != nil {
@@ -422,7 +422,7 @@ func (s *Store) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row
 			if jobs.Broken(jobs.RuleCopyParksNothing) && in.Job.Kind != "" {
 				return w.receiveKind(in, boot, floor)
 			}
-			if in.Job.Kind != "" { // its contents do not come this way
+			if in.Job.Kind != "" { // gossip does not carry blobs
 				ignored++
 				continue
 			}

@@ -58,7 +58,7 @@ func (s *Store) RefusedOutputs() int {
 // RecordRefusal records that there was no room for the output of a lease. size is negative if it is
 // unknown. The job fails if its first refusal was jobs.MaxOutputWait ago.
 func (s *Store) RecordRefusal(ctx context.Context, ticket string, size int64, reason string) error {
-	id, attempt, err := s.parseTicket(ticket)
+	id, attempt, err := s.ParseTicket(ticket)
 	if err != nil {
 		return err
 	}

@@ -7,11 +7,12 @@ import (
 	"workmanager/jobs"
 )
 
-// Each job of a kind is in one tally. A filter picks tallies, whose counters are its totals and
-// whose jobs stand in an index by age: so lists cost as much as there are runs, not jobs.
+// A tally counts the program jobs that share an owner, run, label, kind, rank and error. A filter
+// selects tallies, sums their counters and reads their jobs from an index by age, so the cost of a
+// list depends on the number of runs, not jobs.
 
 const (
-	// maxErrors bounds the errors of one run that have a tally each. The rest share otherErrors.
+	// maxErrors bounds the distinct errors per run. Further errors share the tally otherErrors.
 	maxErrors   = 100
 	otherErrors = "other errors"
 
@@ -32,13 +33,13 @@ type tallyKey struct {
 
 type tallyChange struct{ jobs, bytes, began, last int64 }
 
-// tallying is what the open transaction knows of tallies.
+// txTallies holds the tally IDs and counter changes of the open transaction.
 type tallying struct {
 	ids     map[tallyKey]int64
 	changes map[int64]tallyChange
 }
 
-// enterTally counts a job, and returns its tally; 0 for a row that is no job.
+// enterTally counts a job and returns its tally ID, which is 0 for a registry row.
 func (w *writer) enterTally(j *jobs.Job, t *jobs.Task) (int64, error) {
 	if jobs.Reserved(j.Kind) {
 		return 0, nil
@@ -62,7 +63,7 @@ func (w *writer) enterTally(j *jobs.Job, t *jobs.Task) (int64, error) {
 	return id, nil
 }
 
-// asStored returns a text as it comes back from JSON.
+// asStored replaces invalid UTF-8 as a JSON round trip does.
 func asStored(s string) string { return strings.Map(func(r rune) rune { return r }, s) }
 
 func (w *writer) tallyOf(k tallyKey, began, at int64) (id int64, err error) {
@@ -85,7 +86,7 @@ func (w *writer) tallyOf(k tallyKey, began, at int64) (id int64, err error) {
 	return id, err
 }
 
-// leaveTally takes a job out of its tally, which has counted so many bytes of it.
+// leaveTally removes a job and the given output bytes from its tally.
 func (w *writer) leaveTally(t *taskRow, bytes int64) {
 	if t.tally != 0 {
 		c := w.tallies.changes[t.tally]
@@ -94,7 +95,7 @@ func (w *writer) leaveTally(t *taskRow, bytes int64) {
 	}
 }
 
-// retally moves the n-th job to the tally of its new row.
+// retally moves row n to the tally that matches its new state.
 func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
 	t, found, err := w.taskOf(n)
 	if err != nil || !found {
@@ -109,7 +110,7 @@ func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
 	if err != nil || id == t.tally {
 		return err
 	}
-	if t.tally != 0 && w.changing != nil { // by a report, which changes no name: that index stays as it is
+	if t.tally != 0 && w.changing != nil { // a report never changes the name, so skip the name index
 		return w.once.exec(moveTallySQL, id, n)
 	}
 	return w.once.exec(retallySQL, id, micros(now.CreatedAt), t.Name, n)

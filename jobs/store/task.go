@@ -12,11 +12,11 @@ import (
 	"workmanager/jobs"
 )
 
-// A job of a kind has its row in the table of all jobs, which makes keys, lists, owners
-// and retention the same for all. What only such a job has is in tables of its own: they
-// change with each lease, which no other row needs to know of.
+// A program job has a row in the table jobs like any other, so keys, lists, owners and retention
+// work the same for all jobs. Its other state, the task, is in the tables tasks and actions,
+// because that state changes with every lease.
 
-// taskRow is a job's row in the table tasks.
+// taskRow is a row of the table tasks.
 type taskRow struct {
 	jobs.Task
 	n        int64
@@ -24,12 +24,12 @@ type taskRow struct {
 	owner    string
 	priority int
 	tally    int64
-	input    []byte // sums of the contents, nil if they are empty
+	input    []byte // SHA-512 of the blob, nil if the blob is empty
 	output   []byte
-	files    []byte // one after the other, each once
+	files    []byte // concatenated hashes of the attached files, without duplicates
 }
 
-// needed returns the contents without which the job cannot run.
+// inputSums returns the hashes of the input and the attached files.
 func (t *taskRow) needed() [][]byte {
 	out := make([][]byte, 0, 1+len(t.files)/sumBytes)
 	if t.input != nil {
@@ -65,7 +65,7 @@ func scanTask(r scanner) (taskRow, error) {
 		return taskRow{}, err
 	}
 	if err := json.Unmarshal(info, &t.Task); err != nil {
-		return taskRow{}, fmt.Errorf("read what a job of a kind has: %w", err)
+		return taskRow{}, fmt.Errorf("decode a program job: %w", err)
 	}
 	t.owner, t.Due = owner.String, instant(due.Int64)
 	t.Input.Sum, t.Output.Sum = jobs.EmptyContent.Sum, jobs.EmptyContent.Sum
@@ -74,8 +74,8 @@ func scanTask(r scanner) (taskRow, error) {
 	return t, nil
 }
 
-// Task returns what a job of a kind has besides its row, without its action. The second
-// result is false if there is none: it is a chain, or was purged.
+// Task returns the task of a program job, without its action. The second result is false
+// for a hash job and for a purged job.
 func (s *Store) Task(ctx context.Context, id jobs.ID) (jobs.Task, bool, error) {
 	t, found, err := s.task(ctx, id)
 	return t.Task, found, err
@@ -91,12 +91,12 @@ func (s *Store) task(ctx context.Context, id jobs.ID) (taskRow, bool, error) {
 	if err == sql.ErrNoRows {
 		return taskRow{}, false, nil
 	}
-	return t, err == nil, s.readError("read a job of a kind", err)
+	return t, err == nil, s.readError("read a program job", err)
 }
 
-// Submit commits jobs of kinds and returns one outcome each, in their order; like Enqueue
-// it answers a job that exists already, and refuses those beyond a limit. Their inputs
-// must be held until it returns.
+// Submit commits program jobs and returns their outcomes in order. Like Enqueue, it returns
+// the stored job for a known ID and rejects jobs over a limit. The caller must hold the
+// uploads until Submit returns.
 func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
 	rows, actions := make([]jobs.Job, len(batch)), make([][]byte, len(batch))
 	out := make([]jobs.Outcome, len(batch))
@@ -128,7 +128,7 @@ func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome,
 		return nil, err
 	}
 	for i := range batch {
-		if out[i].Err != nil || out[i].Existed { // one that has ended needs them no more
+		if out[i].Err != nil || out[i].Existed { // an existing job may have ended and dropped its references
 			continue
 		}
 		for _, u := range uploadsOf(&batch[i]) {
@@ -143,8 +143,7 @@ func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome,
 	return out, nil
 }
 
-// uploadsOf returns the contents that a job is submitted with, the input first: nil if it
-// has none.
+// uploadsOf returns the input of an order, which may be nil, followed by its attached files.
 func uploadsOf(o *jobs.Order) []jobs.Upload {
 	out := make([]jobs.Upload, 1, 1+len(o.Files))
 	out[0] = o.Input
@@ -154,7 +153,7 @@ func uploadsOf(o *jobs.Order) []jobs.Upload {
 	return out
 }
 
-// submit inserts one job of a kind with its action and the names of its contents.
+// submit inserts a program job with its action and its blob references.
 func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
 	old, found, err := w.get(j.ID)
 	if err != nil {
@@ -210,7 +209,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 	}
 	info, err := json.Marshal(t)
 	if err != nil {
-		return jobs.Outcome{}, fmt.Errorf("submit a job of a kind: %w", err)
+		return jobs.Outcome{}, fmt.Errorf("submit a program job: %w", err)
 	}
 	tally, err := w.enterTally(&r.job, &t)
 	if err != nil {
@@ -233,8 +232,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.briefNew(&r)
 }
 
-// filesOf returns the sums of the files of a job that are not empty, each once; nil if
-// there are none.
+// fileSums returns the value of the column tasks.files, nil if no attached file has any bytes.
 func filesOf(o *jobs.Order) any {
 	var sums []byte
 	seen := map[jobs.Value]bool{}
@@ -247,8 +245,8 @@ func filesOf(o *jobs.Order) any {
 	return blobIf(len(sums) > 0, sums)
 }
 
-// changeNeeds gives a job that is submitted again what it needs now: it may have waited for a
-// machine that there is not.
+// updateNeeds applies the resource needs of a resubmitted job. The old needs may have fitted no
+// worker.
 func (w *writer) changeNeeds(o *jobs.Order, r row) error {
 	if r.job.Rank > jobs.Failed {
 		return nil
@@ -261,8 +259,7 @@ func (w *writer) changeNeeds(o *jobs.Order, r row) error {
 	return w.saveRun(&t)
 }
 
-// leaseTo leases a job to its submitter, if the order asks for that and the job can be
-// had.
+// leaseTo leases a job to its submitter, if the order has a TTL and no other worker holds the job.
 func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	if o.TTL <= 0 || r.job.Ended() {
 		return "", nil
@@ -275,7 +272,7 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	return w.s.ticket(r.job.ID, t.Attempt), w.saveRun(&t)
 }
 
-// taskOf returns what a job has besides its row, as the open transaction sees it.
+// taskOf returns the task of row n as the open transaction sees it.
 func (w *writer) taskOf(n int64) (taskRow, bool, error) {
 	if t := w.changing; t != nil && t.n == n {
 		return *t, true, nil
@@ -298,7 +295,7 @@ func (w *writer) saveTask(t *taskRow) error {
 	}
 	info, err := json.Marshal(t.Task)
 	if err != nil {
-		return fmt.Errorf("save what a job of a kind has: %w", err)
+		return fmt.Errorf("encode a program job: %w", err)
 	}
 	if t.Phase == jobs.Ready {
 		w.readyKinds[readyKind{t.kind, t.owner}] = true
@@ -306,10 +303,10 @@ func (w *writer) saveTask(t *taskRow) error {
 	return w.exec(w.stmts.updateTask, 1, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), t.Attempt, t.output, t.Output.Size, int64(t.Needs.Class()), t.Needs.Memory, string(info), t.n)
 }
 
-// followJob changes what a job of a kind has besides its row, after that row: contents
-// that the job needs no more lose their name.
+// syncTask updates the task of row n after the row has changed, and drops the references to blobs
+// that the job no longer needs.
 func (w *writer) followJob(was, now *jobs.Job, n int64) error {
-	if now.Purged || now.Kind == "" { // or a chain has won the conflict of a key
+	if now.Purged || now.Kind == "" { // a hash job can replace a program job that has the same key
 		return w.dropTask(n)
 	}
 	if was.Rank == now.Rank && was.Expired == now.Expired {
@@ -324,7 +321,7 @@ func (w *writer) followJob(was, now *jobs.Job, n int64) error {
 		return errors.Join(w.dropContents(&t), w.saveTask(&t))
 	}
 	switch now.Rank {
-	case jobs.Open: // it is tried again: inputKept has seen to its input
+	case jobs.Open: // a retry; checkRetryInputs has found the inputs
 		if err := w.rename(&t, asSpare, asInput); err != nil {
 			return err
 		}
@@ -345,7 +342,7 @@ func (w *writer) followJob(was, now *jobs.Job, n int64) error {
 	return w.saveTask(&t)
 }
 
-// rename gives the input and the files of a job another role.
+// changeRole changes the role of the references to a job's input and attached files.
 func (w *writer) rename(t *taskRow, from, to role) error {
 	for _, sum := range t.needed() {
 		if _, err := w.conn.ExecContext(context.Background(), renameSQL, sum, t.owner, t.n, int(from), int(to)); err != nil {
@@ -355,8 +352,7 @@ func (w *writer) rename(t *taskRow, from, to role) error {
 	return nil
 }
 
-// inputKept returns why a failed job of a kind cannot be tried again, nil if it can: its
-// input and its files are not kept for ever.
+// checkRetryInputs returns an error if a failed program job no longer has its input and files.
 func (w *writer) inputKept(j *jobs.Job) error {
 	if j.Kind == "" {
 		return nil
@@ -372,15 +368,15 @@ func (w *writer) inputKept(j *jobs.Job) error {
 	if !found || len(t.needed()) == 0 {
 		return nil
 	}
-	var one int // they go together
+	var one int // the references are dropped together, so checking the first is enough
 	err = w.conn.QueryRowContext(context.Background(), namesSQL, t.needed()[0], t.owner, t.n, int(asSpare)).Scan(&one)
 	if err == sql.ErrNoRows {
-		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be tried again: %s; submit it again with its input", j.ID, w.s.whyNoInput(j))
+		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be retried: %s; submit it again with its input", j.ID, w.s.whyNoInput(j))
 	}
 	return err
 }
 
-// dropTask erases what a job had besides its row.
+// eraseTask deletes the task of row n, and the client's pending uploads of its blobs.
 func (w *writer) dropTask(n int64) error {
 	t, found, err := w.taskOf(n)
 	if err != nil || !found {
@@ -404,7 +400,7 @@ func (w *writer) dropTask(n int64) error {
 	return nil
 }
 
-// dropContents takes every content from a job.
+// dropAllRefs drops a job's references to its input, attached files and output.
 func (w *writer) dropContents(t *taskRow) error {
 	if err := w.dropNeeded(t); err != nil {
 		return err
@@ -412,7 +408,7 @@ func (w *writer) dropContents(t *taskRow) error {
 	return w.unname(t, t.output, asOutput)
 }
 
-// dropNeeded takes its input and its files from a job.
+// dropInputRefs drops a job's references to its input and attached files.
 func (w *writer) dropNeeded(t *taskRow) error {
 	for _, sum := range t.needed() {
 		for _, r := range []role{asInput, asSpare} {

@@ -9,20 +9,19 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"os"
 	"strconv"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 )
 
-// errNoContent is returned where a job has no such content any more.
+// errNoBlob reports that a job has no input, output, stderr or lease, and why.
 func errNoContent(id jobs.ID, what, why string) error {
 	return jobs.Errorf(jobs.CodeNotCompleted, "job %s has no %s: %s", id, what, why)
 }
 
-// content opens one that a job names. It is fs.ErrNotExist if it is not there, or was
-// damaged: then the jobs that name it were seen to.
+// openBlob opens a referenced blob. If the blob is missing or damaged, openBlob calls
+// handleLostBlob and returns fs.ErrNotExist.
 func (s *Store) content(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
 	body, err := s.openChecked(ctx, c)
 	isDamaged := errors.Is(err, content.ErrDamaged)
@@ -51,21 +50,19 @@ func (s *Store) openChecked(ctx context.Context, c jobs.Content) (io.ReadSeekClo
 	if err == nil && sha512.Sum512(b) != c.Sum {
 		return nil, content.ErrDamaged
 	}
-	return nopCloser{bytes.NewReader(b)}, s.readError("read a content", err)
+	return nopCloser{bytes.NewReader(b)}, s.readError("read a blob", err)
 }
 
 type nopCloser struct{ io.ReadSeeker }
 
 func (nopCloser) Close() error { return nil }
 
-var _ io.ReadSeekCloser = (*os.File)(nil)
-
-// Input opens the input of a job of a kind.
+// Input opens the input of a program job.
 func (s *Store) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	return s.file(ctx, j, "input", func(t *taskRow) (jobs.Content, string, string) {
 		switch {
 		case j.Rank == jobs.Completed || j.Rank == jobs.Cancelled:
-			return t.Input, "", "inputs are kept until a job has completed or was cancelled"
+			return t.Input, "", "inputs are deleted when a job is completed or cancelled"
 		case j.Missing && t.input != nil:
 			return t.Input, "", j.Err
 		case j.Rank == jobs.Failed && t.Due.IsZero() && t.input != nil:
@@ -75,7 +72,7 @@ func (s *Store) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	})
 }
 
-// Output opens the output of a completed job of a kind.
+// Output opens the output of a completed program job.
 func (s *Store) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	return s.file(ctx, j, "output", func(t *taskRow) (jobs.Content, string, string) {
 		switch {
@@ -96,29 +93,30 @@ func (s *Store) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	})
 }
 
-// Stderr opens the end of what the program of a job has said.
+// Stderr opens the stored tail of a program job's stderr.
 func (s *Store) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil {
 		return jobs.File{}, err
 	}
 	if !found {
-		return jobs.File{}, errNoContent(j.ID, "messages", "it is a chain of hashes, or was erased")
+		return jobs.File{}, errNoContent(j.ID, "stderr", "it is a hash job, or was purged")
 	}
 	var b []byte
 	if err := s.read.QueryRowContext(ctx, "SELECT stderr FROM actions WHERE n = ?", t.n).Scan(&b); err != nil && err != sql.ErrNoRows {
-		return jobs.File{}, s.readError("read the messages of a program", err)
+		return jobs.File{}, s.readError("read stderr", err)
 	}
 	return jobs.File{Content: jobs.Content{Sum: sha512.Sum512(b), Size: int64(len(b))}, Name: t.Name, Type: "text/plain", Body: nopCloser{bytes.NewReader(b)}}, nil
 }
 
+// openJobBlob opens the blob chosen by of. If of returns a reason instead, the error includes it.
 func (s *Store) file(ctx context.Context, j jobs.Job, what string, of func(*taskRow) (c jobs.Content, mediaType, missing string)) (jobs.File, error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil {
 		return jobs.File{}, err
 	}
 	if !found {
-		return jobs.File{}, errNoContent(j.ID, what, "it is a chain of hashes, or was erased")
+		return jobs.File{}, errNoContent(j.ID, what, "it is a hash job, or was purged")
 	}
 	c, mediaType, missing := of(&t)
 	if missing != "" {

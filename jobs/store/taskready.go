@@ -11,19 +11,18 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The jobs that are ready, of a kind, of a kind and an owner, or of any kind of an owner.
-// Each index has them by the class of their needs, so that a worker finds those that it can
-// do however many there are of others.
+// These conditions select ready jobs by kind, by kind and owner, or by owner. Each index groups
+// jobs by resource class, so jobs that do not fit a worker cost its search nothing.
 const (
 	readyOfKind  = `t.phase = 0 AND t.kind = ?1`
 	readyOfOwner = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2 AND t.kind = ?1`
 	readyOfAny   = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2`
-	// firstReady jobs are read for a worker, and up to maxReady if it passes over all of them.
+	// LeaseTask reads firstReady jobs, and up to maxReady if all of them are skipped.
 	firstReady = 8
 	maxReady   = 512
 )
 
-// classesSQL lists the classes of ready jobs, by one look into the index for each.
+// classesSQL lists the classes of ready jobs, with one index lookup per class.
 func classesSQL(ready string) string {
 	return `
 WITH RECURSIVE classes (class) AS (
@@ -32,7 +31,7 @@ WITH RECURSIVE classes (class) AS (
 ) SELECT class FROM classes WHERE class IS NOT NULL`
 }
 
-// readySQL lists the next jobs of a class that need at most so much memory.
+// readySQL lists the next jobs of a class, up to a memory limit.
 func readySQL(ready string) string {
 	return `SELECT j.id, ` + taskColumns + ` FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n LIMIT ?5`
 }
@@ -51,7 +50,7 @@ func scanReadyJob(r scanner) (j readyJob, err error) {
 	return j, err
 }
 
-// readyJobs returns the next jobs for a worker in their order, at most so many.
+// readyJobs returns up to limit jobs that fit a worker, in lease order.
 func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, most int) (out []readyJob, err error) {
 	if q.Kinds == nil {
 		out, err = s.readyOf(ctx, q, most)
@@ -65,12 +64,12 @@ func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, most int) (ou
 	return out[:min(len(out), most)], err
 }
 
-// readyOf returns the next jobs of q.Kind, at most so many of each class.
+// readyOf returns the next jobs of q.Kind, up to limit per class.
 func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, most int) (out []readyJob, err error) {
 	ready := readyOfKind
 	switch {
 	case q.Kind == "" && q.Owner == "":
-		return nil, errors.New("lease a job of any kind: whose is not said")
+		return nil, errors.New("lease a program job: a kind or an owner is required")
 	case q.Kind == "":
 		ready = readyOfAny
 	case q.Owner != "":
@@ -87,9 +86,9 @@ func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, most int) (out 
 	return out, s.readError("look for a job to lease", err)
 }
 
-// LeaseTask gives the next job of a kind to a worker, or of any kind of one owner, the most
-// urgent first and then the oldest; nil if there is none. It passes over those that need more
-// than the worker has, and those that skip returns true for, which may take its time.
+// LeaseTask leases the next program job that matches q and fits the worker: highest priority
+// first, then oldest first. It returns nil if there is none. Jobs for which skip returns true are
+// left in the queue; skip runs outside the writer and may block.
 func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.ID, *jobs.Task) bool) (*jobs.TaskLease, error) {
 	for most := firstReady; most <= maxReady; most *= 8 {
 		ready, err := s.readyJobs(ctx, &q, most)
@@ -111,7 +110,7 @@ func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs
 	return nil, nil
 }
 
-// leaseReady leases a job, unless something has happened to it since it was read.
+// leaseReady leases a job, or returns nil if the job has changed since it was read.
 func (s *Store) leaseReady(ctx context.Context, was *readyJob, q *jobs.LeaseQuery) (out *jobs.TaskLease, err error) {
 	err = s.write(ctx, 1, func(w *writer) error {
 		out = nil

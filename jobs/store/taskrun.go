@@ -14,17 +14,17 @@ import (
 	"workmanager/jobs/content"
 )
 
-// LeaseJob gives one job to a worker. The ticket is "" if it cannot be had: it has ended,
-// or another worker has it.
+// LeaseJob leases a particular job to a worker. The ticket is "" if the job has ended or another
+// worker holds it.
 func (s *Store) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (out jobs.Outcome, err error) {
 	err = s.write(ctx, 1, func(w *writer) error {
 		r, found, err := w.get(id)
-		if err == nil && !found && w.paired() { // it cannot be had here yet
+		if err == nil && !found && w.paired() { // the row may not have been replicated yet
 			out = jobs.Outcome{Job: jobs.Job{ID: id}}
 			return nil
 		}
 		if err != nil || !found || r.job.Kind == "" {
-			out.Err = errNoContent(id, "lease", "only a job of a kind has one")
+			out.Err = errNoContent(id, "lease", "only program jobs can be leased by ID")
 			return err
 		}
 		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
@@ -37,19 +37,19 @@ func (s *Store) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl tim
 func (s *Store) readAction(ctx context.Context, l *jobs.TaskLease) error {
 	err := s.read.QueryRowContext(ctx, "SELECT a.action FROM jobs AS j JOIN actions AS a ON a.n = j.n WHERE j.id = ?", l.Job.ID[:]).Scan(&l.Task.Action)
 	if err == sql.ErrNoRows {
-		return errLeaseEnded(l.Job.ID, "it was erased")
+		return errLeaseEnded(l.Job.ID, "it was purged")
 	}
-	return s.readError("read what a job does", err)
+	return s.readError("read a job's action", err)
 }
 
-// leased is a job of which a worker has shown a ticket.
+// leasedJob is the job that a ticket refers to.
 type leased struct {
 	row
 	task    taskRow
-	current bool // the ticket is that of the latest lease, and its worker has not given the job back
+	current bool // the ticket belongs to the latest lease, which was not released
 }
 
-// leased returns the job of a ticket. It fails if the job was cancelled or erased.
+// jobOfTicket returns the job of a parsed ticket. It fails if the job was cancelled or purged.
 func (w *writer) leased(id jobs.ID, attempt int) (leased, error) {
 	r, found, err := w.get(id)
 	if err != nil {
@@ -63,22 +63,22 @@ func (w *writer) leased(id jobs.ID, attempt int) (leased, error) {
 		return leased{}, err
 	}
 	if !found {
-		return leased{}, errLeaseEnded(id, "it was erased")
+		return leased{}, errLeaseEnded(id, "it was purged")
 	}
 	if r.job.Rank == jobs.Cancelled {
 		return leased{}, errLeaseEnded(id, "it was cancelled")
 	}
-	if attempt > t.Attempt && !r.job.Ended() { // the peer gave the lease, and its worker is here before the news
+	if attempt > t.Attempt && !r.job.Ended() { // the peer granted the lease, which is not replicated yet
 		t.Task = t.Lease("", w.s.LeaseTime(), jobs.DefaultTaskLease)
 		t.Attempt = attempt
 	}
 	return leased{row: r, task: t, current: t.Attempt == attempt && !r.job.Ended() && !t.Returned}, nil
 }
 
-// onLease applies a change to the job of a ticket. An error with a code is for the worker
-// and leaves the transaction of the others alone.
+// onLease applies a change to the job of a ticket. An error with a code goes to the caller and
+// does not roll back the other writes of the transaction.
 func (s *Store) onLease(ctx context.Context, ticket string, apply func(*writer, *leased) error) error {
-	id, attempt, err := s.parseTicket(ticket)
+	id, attempt, err := s.ParseTicket(ticket)
 	if err != nil {
 		return err
 	}
@@ -100,19 +100,19 @@ func (s *Store) onLease(ctx context.Context, ticket string, apply func(*writer, 
 	return refused
 }
 
-// mine returns an error unless the worker still has the job.
+// checkCurrent returns an error unless the worker still holds the lease.
 func (l *leased) mine() error {
 	switch {
 	case l.current:
 		return nil
 	case l.job.Ended():
-		return errLeaseEnded(l.job.ID, "it has "+l.job.Rank.String()+" meanwhile")
+		return errLeaseEnded(l.job.ID, "the job is already "+l.job.Rank.String())
 	}
-	return errLeaseEnded(l.job.ID, "nothing was heard of its worker for too long, or the worker has given it back")
+	return errLeaseEnded(l.job.ID, "it expired or was released")
 }
 
-// RenewTask extends a lease to ttl from now. done is the progress, negative if unknown. A
-// lease that has expired begins again, unless another worker has the job.
+// RenewTask extends a lease to ttl from now. done is the progress from 0 to 1, negative if
+// unknown. An expired lease is revived, unless another worker holds the job.
 func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	var out jobs.TaskLease
 	err := s.onLease(ctx, ticket, func(w *writer, l *leased) error {
@@ -134,9 +134,9 @@ func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration,
 	return out, err
 }
 
-// LeasedTask returns the job of a ticket, with its action, as long as its worker has it.
+// LeasedTask returns the job of a ticket with its action, unless the lease was superseded.
 func (s *Store) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, error) {
-	id, attempt, err := s.parseTicket(ticket)
+	id, attempt, err := s.ParseTicket(ticket)
 	if err != nil {
 		return jobs.TaskLease{}, err
 	}
@@ -152,13 +152,13 @@ func (s *Store) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, 
 		return jobs.TaskLease{}, s.errNoRow(id)
 	}
 	if !there || j.Ended() || t.Attempt > attempt {
-		return jobs.TaskLease{}, errLeaseEnded(id, "it has ended, or another worker has it")
+		return jobs.TaskLease{}, errLeaseEnded(id, "the job has ended, or another worker holds it")
 	}
 	out := jobs.TaskLease{Job: j, Task: t, Ticket: ticket}
 	return out, s.readAction(ctx, &out)
 }
 
-// LeasedFile opens a file of the job of a ticket, as long as its worker has it.
+// LeasedFile opens an attached file of the job that LeasedTask returns.
 func (s *Store) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
 	l, err := s.LeasedTask(ctx, ticket)
 	if err != nil {
@@ -170,12 +170,12 @@ func (s *Store) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) (
 	}
 	i := slices.IndexFunc(action.Files, func(f jobs.ActionFile) bool { return f.Sum == sum.String() })
 	if i < 0 {
-		return jobs.File{}, jobs.Errorf(jobs.CodeNotFound, "job %s has no file with this content; its action has the SHA-512 of each", l.Job.ID)
+		return jobs.File{}, jobs.Errorf(jobs.CodeNotFound, "job %s has no file with this SHA-512; its action lists the hash of each file", l.Job.ID)
 	}
 	c := jobs.Content{Sum: sum, Size: action.Files[i].Size}
 	body, err := s.content(ctx, c)
 	if errors.Is(err, fs.ErrNotExist) {
-		return jobs.File{}, errLeaseEnded(l.Job.ID, "it has ended just now, or its file is missing on this disk")
+		return jobs.File{}, errLeaseEnded(l.Job.ID, "the job has just ended, or its file is missing on this disk")
 	}
 	if err != nil {
 		return jobs.File{}, err
@@ -183,10 +183,10 @@ func (s *Store) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) (
 	return jobs.File{Content: c, Name: action.Files[i].Path, Body: body}, nil
 }
 
-// Report takes what workers say of jobs that they have or had, and returns one outcome
-// each. A job whose lease is over gets an error of its own, but an output is taken from
-// whoever has or had it: Outcome.Existed says that there was one before, which stays.
-// Outputs must be held until it returns.
+// Report commits workers' reports and returns their outcomes in order. A report on an ended lease
+// gets an error in its outcome, but an output is accepted from any current or former lease.
+// Outcome.Existed means that the job keeps an earlier output. The caller must hold the outputs
+// until Report returns.
 func (s *Store) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(reports))
 	err := s.write(ctx, 2*len(reports), func(w *writer) error {
@@ -216,7 +216,7 @@ func (s *Store) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.O
 }
 
 func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
-	id, attempt, err := w.s.parseTicket(r.Ticket)
+	id, attempt, err := w.s.ParseTicket(r.Ticket)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -255,7 +255,7 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.saveRun(&l.task)
 }
 
-// complete gives a job its output.
+// complete stores the output of a job and marks the job completed.
 func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Outcome, error) {
 	if l.job.Rank == jobs.Completed {
 		var err error
@@ -272,7 +272,7 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 		timed, end := l.task.Timed(r.Timing, w.s.LeaseTime())
 		l.task.Task = timed.Complete(end, c, r.Type)
 		w.ran(l.job.Kind, end.Sub(timed.Since).Seconds())
-	} else { // late, but an output all the same
+	} else { // the lease has ended, but the output still counts
 		l.task.Task = l.task.CompleteLate(c, r.Type)
 	}
 	w.revise(&l.task)
@@ -284,7 +284,7 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 	} else if err := w.name(l.n, asOutput, l.job.Owner, r.Output); err != nil {
 		return jobs.Outcome{}, err
 	}
-	w.changing = &l.task // followJob saves it
+	w.changing = &l.task // syncTask saves it
 	defer func() { w.changing = nil }()
 	j := l.job
 	j.Attempts = uint32(l.task.Attempt)
@@ -296,7 +296,7 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 	return jobs.Outcome{Job: next.job, LSeq: next.lseq, Task: &l.task.Task}, err
 }
 
-// afterRun saves a job whose run gave no output, and ends it if that was the last.
+// endAttempt saves a task after an attempt without output, and fails the job if no retry is left.
 func (w *writer) afterRun(t *taskRow, r row, reason string, now time.Time) (jobs.Outcome, error) {
 	if err := w.saveRun(t); err != nil || t.Phase != jobs.Over {
 		return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
@@ -308,14 +308,13 @@ func (w *writer) afterRun(t *taskRow, r row, reason string, now time.Time) (jobs
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
 }
 
-// DropOutputs deletes the outputs of completed jobs, as if they had been kept long enough,
-// and returns how many there were. Other jobs stay as they are.
+// DropOutputs expires the outputs of completed jobs now, and returns the number deleted. It
+// ignores jobs in other states.
 func (s *Store) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err error) {
 	var unlinking sync.WaitGroup
 	defer unlinking.Wait()
 	for some := range slices.Chunk(ids, dropSlice) {
-		// Their files are held over the commit, so that not the writer waits for the disk to
-		// free them.
+		// Hold the files across the commit, so that the writer does not wait for the unlinks.
 		var held []*content.Held
 		dropped := 0
 		err := s.write(ctx, len(some), func(w *writer) error {
@@ -347,10 +346,10 @@ func (s *Store) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err erro
 	return n, nil
 }
 
-// dropSlice is how many outputs go in one commit, and are unlinked at once.
+// dropSlice is the number of outputs dropped per commit, and unlinked concurrently.
 const dropSlice = 64
 
-// dropOutput lets the output of a job expire and returns its hash, nil if it has none.
+// dropOutput expires the output of a job and returns its hash, nil if there is no output.
 func (w *writer) dropOutput(id jobs.ID) ([]byte, error) {
 	r, found, err := w.get(id)
 	if err != nil || !found || r.job.Kind == "" || r.job.Rank != jobs.Completed {

@@ -14,19 +14,18 @@ import (
 	"workmanager/jobs"
 )
 
-// A ticket says that a worker was given one lease of one job: the job's ID, the number of
-// the lease, and a signature of both. So a late output is known to come from somebody who
-// had the job, and nobody can guess a ticket. A lease is durable: it outlives a restart.
-// The nodes of a pair know each other's keys, so a ticket counts at either.
+// A ticket is the token of one lease: the job ID, the attempt number and an HMAC of both. It cannot
+// be guessed, and proves that a late output comes from a worker that once held the job. Tickets
+// survive a restart. The nodes of a pair exchange keys, so either node accepts a ticket.
 
 const (
 	ticketSum      = 12 // bytes of the signature
 	ticketKeyBytes = 32
-	// maxTicketKeys are kept: those of both nodes, and of the disks that they had before.
+	// maxTicketKeys bounds the trusted keys: both nodes' current keys and those of replaced disks.
 	maxTicketKeys = 16
 )
 
-// loadTicketKeys reads the key that signs tickets, which the first boot has made, and the others.
+// loadTicketKeys reads the signing key, which the first boot created, and the other trusted keys.
 func (s *Store) loadTicketKeys(ctx context.Context) error {
 	var all []byte
 	if err := s.w.conn.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'ticket_key'").Scan(&all); err != nil {
@@ -37,10 +36,10 @@ func (s *Store) loadTicketKeys(ctx context.Context) error {
 	return nil
 }
 
-// TicketKeys returns the keys whose tickets count here: its own, and then the newest first.
+// TicketKeys returns the trusted keys: this node's signing key, then the others, newest first.
 func (s *Store) TicketKeys() [][]byte { return *s.ticketKeys.Load() }
 
-// TrustTicketKeys makes the tickets count here that count at the peer.
+// TrustTicketKeys adds the keys that the peer trusts.
 func (s *Store) TrustTicketKeys(ctx context.Context, theirs [][]byte) error {
 	have := s.TicketKeys()
 	var keys [][]byte
@@ -52,7 +51,7 @@ func (s *Store) TrustTicketKeys(ctx context.Context, theirs [][]byte) error {
 	if slices.EqualFunc(keys, have, bytes.Equal) {
 		return nil
 	}
-	s.ticketKeys.Store(&keys) // also if the disk is full
+	s.ticketKeys.Store(&keys) // even if the write fails on a full disk
 	return s.write(ctx, 1, func(w *writer) error {
 		return w.once.exec(replaceMetaSQL, "ticket_key", bytes.Join(s.TicketKeys(), nil))
 	})
@@ -69,10 +68,8 @@ func signTicket(key []byte, id jobs.ID, attempt int) string {
 	return base64.RawURLEncoding.EncodeToString(h.Sum(b)[:len(b)+ticketSum])
 }
 
-// ParseTicket returns the job and the number of the lease of a ticket.
-func (s *Store) ParseTicket(ticket string) (jobs.ID, int, error) { return s.parseTicket(ticket) }
-
-func (s *Store) parseTicket(ticket string) (jobs.ID, int, error) {
+// ParseTicket verifies a ticket and returns its job ID and attempt number.
+func (s *Store) ParseTicket(ticket string) (jobs.ID, int, error) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(ticket)
 	if err != nil || len(b) != 16+4+ticketSum || strings.ContainsAny(ticket, "\r\n") {
 		return jobs.ID{}, 0, errNoLease()
@@ -84,9 +81,9 @@ func (s *Store) parseTicket(ticket string) (jobs.ID, int, error) {
 	return id, attempt, nil
 }
 
-// TicketJob returns the job of a ticket.
+// TicketJob verifies a ticket and returns its job ID.
 func (s *Store) TicketJob(ticket string) (jobs.ID, error) {
-	id, _, err := s.parseTicket(ticket)
+	id, _, err := s.ParseTicket(ticket)
 	return id, err
 }
 
@@ -94,15 +91,15 @@ func errNoLease() error {
 	return jobs.Errorf(jobs.CodeNotFound, "no such lease; use the Workmanager-Lease header from the response to POST /v1/work/KIND")
 }
 
-// errLeaseEnded tells a worker that its job is not its own any more.
+// errLeaseEnded is the error for a worker that no longer holds its job.
 func errLeaseEnded(id jobs.ID, why string) error {
 	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended: %s; stop working on it", id, why)
 }
 
-// errNoRow answers a ticket of a job that has no row here.
+// errNoRow is the error for a valid ticket whose job has no row on this node.
 func (s *Store) errNoRow(id jobs.ID) error {
 	if peer := s.Reading().Peer; peer != "" {
-		return jobs.Errorf(jobs.CodeUnavailable, "job %s has not come to this node yet: try again, or call node %s", id, peer).Retry(time.Second)
+		return jobs.Errorf(jobs.CodeUnavailable, "job %s is not replicated to this node yet: try again, or use node %s", id, peer).Retry(time.Second)
 	}
-	return errLeaseEnded(id, "it was erased")
+	return errLeaseEnded(id, "it was purged")
 }

@@ -16,20 +16,20 @@ import (
 	"workmanager/jobs/content"
 )
 
-// A client uploads the files of its jobs first, and names them by their hash when it
-// submits. Until then an upload is held for it, in memory: after a restart it is to be
-// uploaded again. A hash is published as the value of a job, so knowing one is no right to
-// the content: only who has uploaded it, or has a job that names it, may name it in another.
+// A client uploads files first, and refers to them by hash when it submits a job. Pending uploads
+// are tracked in memory, so the client must repeat them after a restart. Hashes are public, so
+// knowing a hash grants no access: a client may use only blobs that it has uploaded or that one of
+// its jobs references.
 
 const (
-	// UploadTTL is for how long an upload is held that no job needs.
+	// UploadTTL is how long an upload is kept without a job that references it.
 	UploadTTL = time.Hour
-	// maxUploads bounds the uploads that are held for one client: small ones are in
-	// memory. Beyond it the oldest go.
+	// maxUploads bounds the pending uploads of one client, since small blobs are in memory. The
+	// oldest upload is evicted first.
 	maxUploads = 4096
 )
 
-// uploads are the contents that are held for clients. It is safe for concurrent use.
+// uploads holds the pending uploads of all clients. It is safe for concurrent use.
 type uploads struct {
 	mu sync.Mutex // guards of; never held over I/O
 	of map[string]*clientUploads
@@ -37,29 +37,29 @@ type uploads struct {
 
 type clientUploads struct {
 	by    map[jobs.Value]*keptUpload
-	bytes int64 // of those that no job of the client names: the others count there
+	bytes int64 // of unreferenced uploads; referenced blobs count in blobUsage
 }
 
 type keptUpload struct {
 	held  *content.Held
 	until time.Time
-	named bool // a job of the client names it
+	named bool // by a job of the same client
 }
 
-// ownedContent is a content of a client.
+// ownedBlob identifies a client's blob.
 type ownedContent struct {
 	owner string
 	sum   jobs.Value
 }
 
-// namedUpload is a change in the open transaction: whether a job names an upload.
+// uploadRefChange records a call of setReferenced, so that a rollback can undo it.
 type namedUpload struct {
 	ownedContent
 	named bool
 }
 
-// keep holds an upload until then. It returns the hold that is to be released instead, nil if
-// there is none: another of the same content, or that of the oldest upload.
+// keep holds an upload until the given time. It returns a hold for the caller to release, or nil:
+// the new hold if the blob was already kept, or the hold of an evicted upload.
 func (u *uploads) keep(owner string, held *content.Held, named bool, until time.Time) (over *content.Held) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -93,7 +93,7 @@ func (u *uploads) keep(owner string, held *content.Held, named bool, until time.
 	return over
 }
 
-// name notes whether a job names the upload, and reports whether that is new.
+// setReferenced updates an upload and the byte count, and reports whether anything changed.
 func (c *clientUploads) name(k *keptUpload, named bool) bool {
 	if k.named == named {
 		return false
@@ -112,7 +112,7 @@ func (c *clientUploads) remove(k *keptUpload) {
 	delete(c.by, k.held.Sum)
 }
 
-// find returns an upload of a client, nil if there is none. u.mu is locked.
+// find returns a client's upload, or nil. u.mu is held.
 func (u *uploads) find(owner string, sum jobs.Value) (*clientUploads, *keptUpload) {
 	if c := u.of[owner]; c != nil {
 		return c, c.by[sum]
@@ -120,8 +120,8 @@ func (u *uploads) find(owner string, sum jobs.Value) (*clientUploads, *keptUploa
 	return nil, nil
 }
 
-// named notes that a job of the client names a content from now on, or that none does. It
-// reports whether that concerns an upload.
+// setReferenced records whether a job of the client references a blob, and reports whether a
+// pending upload changed.
 func (u *uploads) named(owner string, sum jobs.Value, named bool) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -129,7 +129,7 @@ func (u *uploads) named(owner string, sum jobs.Value, named bool) bool {
 	return k != nil && c.name(k, named)
 }
 
-// get returns what is held for a client.
+// get returns the hold on a client's upload.
 func (u *uploads) get(owner string, sum jobs.Value) (*content.Held, bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -140,7 +140,7 @@ func (u *uploads) get(owner string, sum jobs.Value) (*content.Held, bool) {
 	return k.held, true
 }
 
-// bytes returns the size of the uploads of a client that no job of its names.
+// bytes returns the total size of a client's unreferenced uploads.
 func (u *uploads) bytes(owner string) int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -150,7 +150,7 @@ func (u *uploads) bytes(owner string) int64 {
 	return 0
 }
 
-// drop ends the hold of an upload: a job was purged that had the content.
+// drop releases an upload after a job with the same blob was purged.
 func (u *uploads) drop(owner string, sum jobs.Value) {
 	if held, ok := u.get(owner, sum); ok {
 		u.forget(owner, held)
@@ -158,7 +158,7 @@ func (u *uploads) drop(owner string, sum jobs.Value) {
 	}
 }
 
-// forget removes a hold, if it is there.
+// forget removes a hold without releasing it.
 func (u *uploads) forget(owner string, held *content.Held) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -167,7 +167,7 @@ func (u *uploads) forget(owner string, held *content.Held) {
 	}
 }
 
-// ExpireUploads ends the holds of uploads whose time is over.
+// ExpireUploads releases the uploads that are older than UploadTTL.
 func (s *Store) ExpireUploads() {
 	now := s.opt.Now()
 	var over []*content.Held
@@ -189,8 +189,8 @@ func (s *Store) ExpireUploads() {
 	}
 }
 
-// KeepUpload holds an upload for a client for UploadTTL from now, so that it can name the content
-// in a job. It is safe to repeat.
+// KeepUpload keeps an upload for UploadTTL, so that the client can refer to it in a job. It is
+// idempotent.
 func (s *Store) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	if u.held.Size == 0 {
 		return nil
@@ -200,9 +200,9 @@ func (s *Store) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 		return err
 	}
 	var refused error
-	var over []*content.Held // to release, once the transaction is over
+	var over []*content.Held // to release after the transaction
 	err = s.write(ctx, 1, func(w *writer) error {
-		s.uploads.forget(owner, own) // it may run again
+		s.uploads.forget(owner, own) // the transaction may be a retry
 		if refused = w.overContents(owner, u); refused != nil {
 			return nil
 		}
@@ -227,7 +227,7 @@ func (s *Store) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	return errors.Join(err, refused)
 }
 
-// holdAgain returns a hold of its own on a content that is held.
+// duplicateHold returns an independent hold on the same blob.
 func (s *Store) holdAgain(h *content.Held) (*content.Held, error) {
 	if h.Small != nil {
 		return &content.Held{Sum: h.Sum, Size: h.Size, Small: h.Small}, nil
@@ -235,11 +235,11 @@ func (s *Store) holdAgain(h *content.Held) (*content.Held, error) {
 	if own, ok := s.files.Hold(h.Sum); ok {
 		return own, nil
 	}
-	return nil, fmt.Errorf("hold a content: %w", fs.ErrNotExist)
+	return nil, fmt.Errorf("hold a blob: %w", fs.ErrNotExist)
 }
 
-// HoldContent returns a content that a client has uploaded, or that a job of its names, for a job
-// that will name it. The error is the same for what is not here and what is another's.
+// HoldContent holds a blob for a new job. The client must have uploaded the blob or have a job that
+// references it. An unknown blob and another client's blob give the same error.
 func (s *Store) HoldContent(ctx context.Context, owner string, sum jobs.Value) (*Upload, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
@@ -258,7 +258,7 @@ func (s *Store) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		return nil, errNotUploaded(sum)
 	}
 	if err != nil {
-		return nil, s.readError("look for a content", err)
+		return nil, s.readError("look up a blob", err)
 	}
 	if size > content.SmallBytes {
 		if held, ok := s.files.Hold(sum); ok {
@@ -271,10 +271,10 @@ func (s *Store) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 	if err == sql.ErrNoRows || err == nil && sha512.Sum512(b) != sum { // an upload replaces damaged bytes
 		return nil, errNotUploaded(sum)
 	}
-	return &Upload{&content.Held{Sum: sum, Size: int64(len(b)), Small: b}}, s.readError("read a content", err)
+	return &Upload{&content.Held{Sum: sum, Size: int64(len(b)), Small: b}}, s.readError("read a blob", err)
 }
 
-// OpenUpload opens the bytes of an upload for a copy. The reader of the copy checks its hash.
+// OpenUpload opens an upload for copying. The receiver must verify the hash.
 func (s *Store) OpenUpload(u *Upload) (io.ReadCloser, error) {
 	if u.held.Small != nil {
 		return io.NopCloser(bytes.NewReader(u.held.Small)), nil
@@ -283,5 +283,5 @@ func (s *Store) OpenUpload(u *Upload) (io.ReadCloser, error) {
 }
 
 func errNotUploaded(sum jobs.Value) error {
-	return jobs.Errorf(jobs.CodeNotUploaded, "you have no content %s… here: upload it first, by PUT /v1/contents/{sha512}, and then submit the job", sum.String()[:16])
+	return jobs.Errorf(jobs.CodeNotUploaded, "blob %s… is not uploaded: upload it first with PUT /v1/contents/{sha512}, then submit the job", sum.String()[:16])
 }

@@ -16,14 +16,13 @@ import (
 // Parked implements sync.Contents.
 func (s *Store) Parked(id jobs.ID) bool { return s.parked.get(id) != nil }
 
-// ParkedResult reports whether the peer has completed a job whose output is not here yet.
+// ParkedResult reports whether the peer has completed a job whose output is not replicated yet.
 func (s *Store) ParkedResult(id jobs.ID) bool {
 	l := s.parked.get(id)
 	return l != nil && l.result
 }
 
-// ParkedVersion returns the parked version of a job, nil if there is none, and the content
-// that it waits for.
+// ParkedVersion returns the parked version of a job, or nil, and the blob it waits for.
 func (s *Store) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, jobs.Content, error) {
 	l := s.parked.get(id)
 	if l == nil {
@@ -49,14 +48,14 @@ func (s *Store) KeepsKinds() bool {
 	return len(*s.kindCounts.Load()) > 0 || s.registry.changes.Load() > 0 || s.Parking().Any()
 }
 
-// Room returns how many more bytes of contents fit, beside those that are on their way.
+// Room returns the free bytes for blobs, minus the blobs still to be fetched from the peer.
 func (s *Store) Room() (int64, error) {
 	left, _, err := s.files.Room()
 	return max(left-s.Parking().Bytes, 0), err
 }
 
-// TakesRoom reports whether a content would take more of that room: it is a file, and no
-// job names it yet.
+// TakesRoom reports whether storing a blob would reduce Room: the blob is not inline and not yet
+// referenced.
 func (s *Store) TakesRoom(c jobs.Content) (bool, error) {
 	if c.Size <= content.SmallBytes {
 		return false, nil
@@ -80,7 +79,7 @@ func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed 
 	var held *content.Held
 	if o.Body != nil {
 		defer o.Body.Close()                                                //nolint:errcheck // it was only read
-		if !s.parked.named(want.Sum) && !jobs.Broken(jobs.RuleOnlyWanted) { // it came late
+		if !s.parked.named(want.Sum) && !jobs.Broken(jobs.RuleOnlyWanted) { // no longer needed
 			return nil, nil
 		}
 		if held, err = s.files.ReceiveCopy(ctx, io.LimitReader(o.Body, want.Size), want.Size); err != nil {
@@ -91,7 +90,7 @@ func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed 
 			held.Named()
 		}
 		if held.Sum != want.Sum && !jobs.Broken(jobs.RuleCheckFetched) {
-			return nil, fmt.Errorf("take a content of the peer: %w", content.ErrDamaged)
+			return nil, fmt.Errorf("copy a blob from the peer: %w", content.ErrDamaged)
 		}
 	}
 	err = s.write(ctx, 2, func(w *writer) error {
@@ -113,7 +112,7 @@ func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed 
 	return changed, err
 }
 
-// arrived has the parked versions looked at again that lack a content: it is here.
+// blobArrived marks the parked versions that wait for a blob for a recheck.
 func (w *writer) arrived(h *content.Held) error {
 	if w.s.parked.named(h.Sum) && h.Small != nil {
 		if err := w.once.exec(keepSmallSQL, h.Sum[:], h.Small); err != nil {
@@ -127,13 +126,13 @@ func (w *writer) arrived(h *content.Held) error {
 	return nil
 }
 
-// answered takes an answer without bytes: the peer's row, or that it has none.
+// applyOfferedRow handles a blob request that the peer answered with its row, or nil, instead.
 func (w *writer) answered(want jobs.Want, in *jobs.Row) error {
 	if !w.isParked(want.ID) || jobs.Broken(jobs.RuleGiveUp) && in == nil {
 		return nil
 	}
 	p, boot, err := w.parkedVersion(want.ID)
-	if err != nil || (boot != want.Boot || p.LSeq != want.LSeq) && !jobs.Broken(jobs.RuleLateAnswer) { // another version was asked for
+	if err != nil || (boot != want.Boot || p.LSeq != want.LSeq) && !jobs.Broken(jobs.RuleLateAnswer) { // the request was for another version
 		return err
 	}
 	if in != nil && !jobs.Broken(jobs.RuleRowInAnswer) {
@@ -143,8 +142,8 @@ func (w *writer) answered(want jobs.Want, in *jobs.Row) error {
 	return w.giveUpVersion(&p, boot)
 }
 
-// giveUpVersion drops a parked version whose content nobody has. If there is a row in effect
-// the job is computed again, and else it waits for its client to submit it again.
+// abandonVersion drops a parked version whose blob neither node has. If the job has a current row,
+// it is executed again. Otherwise it is stored as missing until its client resubmits it.
 func (w *writer) giveUpVersion(p *jobs.Row, boot jobs.ID) error {
 	if err := w.unpark(p.Job.ID); err != nil {
 		return err
@@ -158,7 +157,7 @@ func (w *writer) giveUpVersion(p *jobs.Row, boot jobs.ID) error {
 	return w.insertKind(row{job: missing.Job}, &missing)
 }
 
-// giveUpParked gives up all parked versions: the peer that had their contents is no more.
+// abandonParked abandons all parked versions, because the peer was replaced.
 func (w *writer) giveUpParked() error {
 	for _, id := range w.s.parked.ids() {
 		if !w.isParked(id) {

@@ -67,18 +67,18 @@ type writer struct {
 	countsOld     map[string]counts
 	moves         []move // of the open transaction
 
-	// Of the open transaction, for jobs of kinds: see names.go and kinds.go.
+	// The state of the open transaction for program jobs: see blobrefs.go and kinds.go.
 	kinds        map[string]*kindCounts
 	kindsOld     map[string]kindCounts
-	used         map[string]int64 // bytes by which the contents of each client grow
-	unnamed      []jobs.Content   // that have lost a name
-	erased       []ownedContent   // those of jobs that were purged
+	used         map[string]int64 // change in each client's blob usage, in bytes
+	unnamed      []jobs.Content   // blobs that lost a reference
+	erased       []ownedContent   // blobs of purged jobs
 	uploadsNamed []namedUpload
 	readyKinds   map[readyKind]bool
 	tallies      tallying
 	parking
-	settled  bool     // what it has besides is as the row will be: followJob has nothing to do
-	changing *taskRow // what a job of a kind has, while its row changes: followJob saves it
+	settled  bool     // the task already matches the new row, so put skips syncTask
+	changing *taskRow // the modified task of the row being changed; syncTask saves it
 
 	checkpointAt     int // pages in the WAL from which on it is checkpointed
 	restartNext      time.Time
