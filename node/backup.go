@@ -35,7 +35,7 @@ func BackupAndRotate(ctx context.Context, dir, out string, r Rotation, now time.
 		return "", info, fmt.Errorf("%s is not a directory: --keep and --max-bytes apply to a backup directory", out)
 	}
 	info, err = store.Backup(ctx, dir, out, now)
-	if _, incomplete := errors.AsType[*store.Incomplete](err); err != nil && !incomplete {
+	if _, incomplete := errors.AsType[*store.IncompleteError](err); err != nil && !incomplete {
 		return "", info, err
 	}
 	return out, info, err

@@ -25,9 +25,9 @@ import (
 // and any other change are therefore detected. Without blobs, every release can restore the file.
 
 const (
-	backupMark = "workmanager backup 1 "
+	trailerMark = "workmanager backup 1 "
 	// maxTrailerBytes bounds the length of the trailer.
-	backupLine = 4096
+	maxTrailerBytes = 4096
 )
 
 // BackupInfo describes a backup.
@@ -38,7 +38,7 @@ type BackupInfo struct {
 	Jobs    int64     `json:"jobs"`
 	Open    int64     `json:"open"`
 	Results int64     `json:"results"`
-	Bytes   int64     `json:"bytes"` // of the database and the contents
+	Bytes   int64     `json:"bytes"` // of the database and the blobs
 	SHA256  string    `json:"-"`
 
 	// Contents is the number of blobs stored as files: inputs and outputs over 4 KiB.
@@ -90,16 +90,16 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 	if err := info.read(ctx, part.Name(), "quick_check"); err != nil {
 		return BackupInfo{}, fmt.Errorf("back up: the copy is damaged: %w", err)
 	}
-	to := &sealed{file: part, hash: sha256.New(), buf: make([]byte, copyBuffer), checkRoom: checkRoom}
+	to := &hashingWriter{file: part, hash: sha256.New(), buf: make([]byte, copyBuffer), checkRoom: checkRoom}
 	if to.size, err = io.Copy(to.hash, contextReader{ctx, part}); err != nil {
 		return BackupInfo{}, fmt.Errorf("back up: read the copy: %w", err)
 	}
-	lacks, err := info.addContents(ctx, to, files)
+	lost, err := info.appendBlobs(ctx, to, files)
 	if err != nil {
 		return BackupInfo{}, err
 	}
 	info.Bytes = to.size
-	if _, err := part.Write(info.seal(to.hash)); err != nil {
+	if _, err := part.Write(info.trailer(to.hash)); err != nil {
 		return BackupInfo{}, fmt.Errorf("back up: %w", err)
 	}
 	if err := errors.Join(part.Sync(), part.Close()); err != nil {
@@ -111,8 +111,8 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 	if err := durable.TrySyncDir(filepath.Dir(out)); err != nil {
 		return BackupInfo{}, fmt.Errorf("back up: %w", err)
 	}
-	if len(lacks) > 0 {
-		return info, &Incomplete{lacks}
+	if len(lost) > 0 {
+		return info, &IncompleteError{lost}
 	}
 	return info, nil
 }
@@ -124,7 +124,7 @@ func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 		return nil, err
 	}
 	defer s.close()
-	files, err := linkContents(ctx, s, dir)
+	files, err := linkBlobs(ctx, s, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -137,53 +137,53 @@ func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 
 // readInfo runs an SQLite check on a database that nobody writes, and fills in b's counts.
 func (b *BackupInfo) read(ctx context.Context, path, check string) error {
-	db, err := openStill(path)
+	db, err := openImmutable(path)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
 	db.SetMaxOpenConns(1)
-	ask := func(query string, to any) {
+	scan := func(query string, to any) {
 		if err == nil {
 			if err = db.QueryRowContext(ctx, query).Scan(to); err != nil {
 				err = fmt.Errorf("%s: %w", query, err)
 			}
 		}
 	}
-	var said string
-	ask("PRAGMA "+check+"(1)", &said)
-	if err == nil && said != "ok" {
-		err = fmt.Errorf("%s: %s", check, said)
+	var verdict string
+	scan("PRAGMA "+check+"(1)", &verdict)
+	if err == nil && verdict != "ok" {
+		err = fmt.Errorf("%s: %s", check, verdict)
 	}
-	ask("PRAGMA user_version", &b.Schema)
-	ask("SELECT v FROM meta WHERE k = 'node'", &b.Node)
-	ask("SELECT count(*) FROM jobs", &b.Jobs)
-	ask("SELECT coalesce(sum(open), 0) FROM counts", &b.Open)
-	ask("SELECT coalesce(sum(completed), 0) FROM counts", &b.Results)
+	scan("PRAGMA user_version", &b.Schema)
+	scan("SELECT v FROM meta WHERE k = 'node'", &b.Node)
+	scan("SELECT count(*) FROM jobs", &b.Jobs)
+	scan("SELECT coalesce(sum(open), 0) FROM counts", &b.Open)
+	scan("SELECT coalesce(sum(completed), 0) FROM counts", &b.Results)
 	var contents, open, completed int64
-	ask("SELECT count(*) FROM sqlite_schema WHERE name = 'names'", &contents)
+	scan("SELECT count(*) FROM sqlite_schema WHERE name = 'names'", &contents)
 	if contents > 0 { // earlier schemas have no program jobs
-		ask(fmt.Sprintf("SELECT count(DISTINCT sum) FROM names WHERE size > %d", content.SmallBytes), &contents)
-		ask("SELECT coalesce(sum(open), 0) FROM kinds", &open)
-		ask("SELECT coalesce(sum(completed), 0) FROM kinds", &completed)
+		scan(fmt.Sprintf("SELECT count(DISTINCT sum) FROM names WHERE size > %d", content.SmallBytes), &contents)
+		scan("SELECT coalesce(sum(open), 0) FROM kinds", &open)
+		scan("SELECT coalesce(sum(completed), 0) FROM kinds", &completed)
 	}
 	b.Open, b.Results, b.Lacking = b.Open+open, b.Results+completed, contents-b.Contents
 	return err
 }
 
 // trailer returns the last line of a backup, and sets b.SHA256. h has hashed all preceding bytes.
-func (b *BackupInfo) seal(h hash.Hash) []byte {
+func (b *BackupInfo) trailer(h hash.Hash) []byte {
 	text, err := json.Marshal(b)
 	if err != nil {
 		panic("backup: cannot encode the trailer: " + err.Error())
 	}
-	line := append([]byte("\n"+backupMark), text...)
+	line := append([]byte("\n"+trailerMark), text...)
 	h.Write(line)
 	b.SHA256 = hex.EncodeToString(h.Sum(nil))
 	return append(line, " "+b.SHA256+"\n"...)
 }
 
-var backupTail = regexp.MustCompile(`\n` + backupMark + `(\{[^\n]*\}) ([0-9a-f]{64})\n$`)
+var trailerPattern = regexp.MustCompile(`\n` + trailerMark + `(\{[^\n]*\}) ([0-9a-f]{64})\n$`)
 
 // openBackup opens a backup and parses its trailer. line is the part of the trailer that is hashed.
 func openBackup(file string) (f *os.File, info BackupInfo, line []byte, err error) {
@@ -200,11 +200,11 @@ func openBackup(file string) (f *os.File, info BackupInfo, line []byte, err erro
 	if err != nil || !fi.Mode().IsRegular() {
 		return bad("not a regular file")
 	}
-	tail := make([]byte, min(backupLine, fi.Size()))
+	tail := make([]byte, min(maxTrailerBytes, fi.Size()))
 	if _, err := f.ReadAt(tail, fi.Size()-int64(len(tail))); err != nil {
 		return bad(err.Error())
 	}
-	m := backupTail.FindSubmatchIndex(tail)
+	m := trailerPattern.FindSubmatchIndex(tail)
 	if m == nil {
 		return bad("the trailer is missing; the file is truncated or has another format")
 	}

@@ -3,7 +3,6 @@ package store_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -86,8 +85,7 @@ func TestBackup(t *testing.T) {
 	}
 }
 
-// TestRestoreRefuses: nothing is made of a file that is not whole, or where
-// something is.
+// TestRestoreRefuses covers damaged backups and target directories that are not empty.
 func TestRestoreRefuses(t *testing.T) {
 	dir := t.TempDir()
 	s := openIn(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
@@ -227,9 +225,9 @@ func filesIn(t *testing.T, dir string) (names []string) {
 	return names
 }
 
-// done returns a context that is.
+// done returns a cancelled context.
 func done() context.Context {
-	ctx, cancel := context.WithCancelCause(context.Background())
-	cancel(fmt.Errorf("interrupted"))
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
 	return ctx
 }

@@ -1,7 +1,6 @@
 package store_test
 
 import (
-	"bytes"
 	"encoding/binary"
 	"os"
 	"path/filepath"
@@ -9,12 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/jobs/store"
 )
 
-// BenchmarkBackup measures a backup of 10,000 inputs of 100 KiB on the disk of TMPDIR, its
-// check and its restore.
+// BenchmarkBackup times Create, Check and Restore for 10,000 inputs of 100 KiB in TMPDIR.
 func BenchmarkBackup(b *testing.B) {
 	const files, size, clients = 10_000, 100 << 10, 16
 	dir, out := b.TempDir(), b.TempDir()
@@ -25,14 +22,7 @@ func BenchmarkBackup(b *testing.B) {
 			input := make([]byte, size)
 			for i := client; i < files; i += clients {
 				binary.BigEndian.PutUint64(input, uint64(i))
-				u, err := s.Upload(b.Context(), bytes.NewReader(input), size)
-				if err != nil {
-					b.Error(err)
-					return
-				}
-				_, err = s.Submit(b.Context(), []jobs.Order{{ID: taskID(byte(client), i), Action: jobs.Action{Kind: "copy"}, Input: u}})
-				u.Release()
-				if err != nil {
+				if err := submitInput(s, taskID(byte(client), i), input); err != nil {
 					b.Error(err)
 					return
 				}

@@ -26,31 +26,31 @@ import (
 // Blob files follow the database in ascending order of hash, each after a header with its SHA-512
 // and size. Missing and damaged blobs are left out; a restored node handles them as lost.
 
-const contentHead = len(jobs.Value{}) + 8
+const blobHeaderBytes = len(jobs.Value{}) + 8
 
 // IncompleteError reports that a backup was written without the blobs that the disk has lost.
-type Incomplete struct {
-	Lacks []Lack
+type IncompleteError struct {
+	Lost []LostBlob
 }
 
 // LostBlob is a blob that a job references and a backup lacks.
-type Lack struct {
-	Job  jobs.ID
-	What string // input, output or file
-	Why  string
+type LostBlob struct {
+	Job    jobs.ID
+	Role   string // input, output or file
+	Reason string
 }
 
-func (e *Incomplete) Error() string {
+func (e *IncompleteError) Error() string {
 	var b strings.Builder
 	b.WriteString("the backup was written, but this disk has lost some files:")
-	for _, l := range e.Lacks {
-		fmt.Fprintf(&b, "\nthe %s of job %s %s", l.What, l.Job, l.Why)
+	for _, l := range e.Lost {
+		fmt.Fprintf(&b, "\nthe %s of job %s %s", l.Role, l.Job, l.Reason)
 	}
 	return b.String()
 }
 
 // hashingWriter writes a backup file and hashes the bytes written.
-type sealed struct {
+type hashingWriter struct {
 	file *os.File
 	hash hash.Hash
 	size int64
@@ -59,7 +59,7 @@ type sealed struct {
 	checkRoom func(n int64) error // see headroomCheck
 }
 
-func (s *sealed) Write(p []byte) (int, error) {
+func (s *hashingWriter) Write(p []byte) (int, error) {
 	s.hash.Write(p)
 	n, err := s.file.Write(p)
 	s.size += int64(n)
@@ -67,16 +67,16 @@ func (s *sealed) Write(p []byte) (int, error) {
 }
 
 // appendBlobs appends the blobs that the copied database references, and counts them in b.
-func (b *BackupInfo) addContents(ctx context.Context, to *sealed, l *links) ([]Lack, error) {
+func (b *BackupInfo) appendBlobs(ctx context.Context, to *hashingWriter, l *links) ([]LostBlob, error) {
 	if b.Lacking == 0 { // no blob is written yet, so Lacking is the total
 		return nil, nil
 	}
-	db, err := openStill(to.file.Name())
+	db, err := openImmutable(to.file.Name())
 	if err != nil {
 		return nil, fmt.Errorf("back up: %w", err)
 	}
 	defer db.Close()
-	var lacks []Lack
+	var lost []LostBlob
 	err = sqlrows.Each(ctx, db.QueryContext, "SELECT DISTINCT sum, size FROM names WHERE size > ? ORDER BY sum", func(r sqlrows.Scanner) error {
 		var sum []byte
 		var c jobs.Content
@@ -84,13 +84,13 @@ func (b *BackupInfo) addContents(ctx context.Context, to *sealed, l *links) ([]L
 			return err
 		}
 		c.Sum = jobs.Value(sum)
-		why, err := to.addContent(ctx, c, l)
+		why, err := to.appendBlob(ctx, c, l)
 		if err != nil {
-			return unnamed(err)
+			return withoutPath(err)
 		}
 		if why != "" {
-			of, err := lacksOf(ctx, db, c.Sum, why)
-			lacks = append(lacks, of...)
+			of, err := lostBlobs(ctx, db, c.Sum, why)
+			lost = append(lost, of...)
 			return err
 		}
 		b.Contents++
@@ -101,11 +101,11 @@ func (b *BackupInfo) addContents(ctx context.Context, to *sealed, l *links) ([]L
 	if err != nil {
 		return nil, fmt.Errorf("back up an input or output: %w", err)
 	}
-	return lacks, nil
+	return lost, nil
 }
 
 // appendBlob appends a blob, or returns why the blob is lost.
-func (s *sealed) addContent(ctx context.Context, c jobs.Content, l *links) (why string, err error) {
+func (s *hashingWriter) appendBlob(ctx context.Context, c jobs.Content, l *links) (why string, err error) {
 	if err := s.checkRoom(c.Size); err != nil { // the node keeps writing
 		return "", err
 	}
@@ -120,9 +120,9 @@ func (s *sealed) addContent(ctx context.Context, c jobs.Content, l *links) (why 
 		if err != nil {
 			continue
 		}
-		whole, err := s.addFile(ctx, c, in)
+		intact, err := s.appendFile(ctx, c, in)
 		_ = in.Close() // it was only read
-		if err != nil || whole {
+		if err != nil || intact {
 			return "", err
 		}
 	}
@@ -130,7 +130,7 @@ func (s *sealed) addContent(ctx context.Context, c jobs.Content, l *links) (why 
 }
 
 // appendFile appends a blob from in. If the hash or size is wrong, it undoes the write.
-func (s *sealed) addFile(ctx context.Context, c jobs.Content, in io.Reader) (whole bool, err error) {
+func (s *hashingWriter) appendFile(ctx context.Context, c jobs.Content, in io.Reader) (intact bool, err error) {
 	before, err := s.hash.(hash.Cloner).Clone()
 	if err != nil {
 		return false, err
@@ -153,16 +153,16 @@ func (s *sealed) addFile(ctx context.Context, c jobs.Content, in io.Reader) (who
 	return false, s.file.Truncate(at)
 }
 
-const lacksSQL = `
+const lostBlobsSQL = `
 SELECT j.id, CASE WHEN a.role = ?1 THEN 'output' WHEN t.input = a.sum THEN 'input' ELSE 'file' END
 FROM names AS a JOIN jobs AS j ON j.n = a.n JOIN tasks AS t ON t.n = a.n WHERE a.sum = ?2`
 
 // lostBlobs returns a LostBlob for each job that references a blob.
-func lacksOf(ctx context.Context, db *sql.DB, sum jobs.Value, why string) ([]Lack, error) {
-	return sqlrows.Collect(ctx, db.QueryContext, lacksSQL, func(r sqlrows.Scanner) (Lack, error) {
+func lostBlobs(ctx context.Context, db *sql.DB, sum jobs.Value, why string) ([]LostBlob, error) {
+	return sqlrows.Collect(ctx, db.QueryContext, lostBlobsSQL, func(r sqlrows.Scanner) (LostBlob, error) {
 		var id []byte
-		l := Lack{Why: why}
-		err := r.Scan(&id, &l.What)
+		l := LostBlob{Reason: why}
+		err := r.Scan(&id, &l.Role)
 		copy(l.Job[:], id)
 		return l, err
 	}, int(asOutput), sum[:])
@@ -170,17 +170,17 @@ func lacksOf(ctx context.Context, db *sql.DB, sum jobs.Value, why string) ([]Lac
 
 // openImmutable opens a database that nobody writes. The file may be a whole backup: SQLite
 // ignores the bytes beyond the size in its header.
-func openStill(file string) (*sql.DB, error) {
+func openImmutable(file string) (*sql.DB, error) {
 	return sql.Open("sqlite", "file:"+(&url.URL{Path: file}).EscapedPath()+"?mode=ro&immutable=1&_pragma=cache_size(-8192)")
 }
 
 // databaseBytes returns the size of the database in a backup.
 func (b *BackupInfo) databaseBytes() int64 {
-	return b.Bytes - b.ContentBytes - b.Contents*int64(contentHead)
+	return b.Bytes - b.ContentBytes - b.Contents*int64(blobHeaderBytes)
 }
 
 // A blobSink consumes a blob and returns its hash. It is safe for concurrent use.
-type keeper func(ctx context.Context, r io.Reader, size int64) (jobs.Value, error)
+type blobSink func(ctx context.Context, r io.Reader, size int64) (jobs.Value, error)
 
 // hashOnly is the blobSink of Check.
 func hashOnly(_ context.Context, r io.Reader, _ int64) (jobs.Value, error) {
@@ -191,23 +191,23 @@ func hashOnly(_ context.Context, r io.Reader, _ int64) (jobs.Value, error) {
 
 const (
 	// sinkConcurrency is the number of blobs stored concurrently, since each waits for an fsync.
-	keptAtOnce = 16
+	sinkConcurrency = 16
 	// maxBufferedBlob is the largest blob buffered for a concurrent write. Larger blobs are streamed.
-	keptInMemory = 1 << 20
+	maxBufferedBlob = 1 << 20
 )
 
 // unpackBlobs passes each blob of a backup to sink and verifies its hash.
-func (b *BackupInfo) unpackContents(ctx context.Context, r io.Reader, keep keeper) (err error) {
+func (b *BackupInfo) unpackBlobs(ctx context.Context, r io.Reader, sink blobSink) (err error) {
 	ctx, fail := context.WithCancelCause(ctx)
-	free := make(chan struct{}, keptAtOnce)
-	var keeping sync.WaitGroup
+	slots := make(chan struct{}, sinkConcurrency)
+	var pending sync.WaitGroup
 	defer func() {
-		if keeping.Wait(); ctx.Err() != nil {
+		if pending.Wait(); ctx.Err() != nil {
 			err = context.Cause(ctx) // the first error
 		}
 		fail(nil)
 	}()
-	var head [contentHead]byte
+	var head [blobHeaderBytes]byte
 	for i := range b.Contents {
 		if ctx.Err() != nil {
 			return nil // the deferred function sets the error
@@ -219,15 +219,15 @@ func (b *BackupInfo) unpackContents(ctx context.Context, r io.Reader, keep keepe
 		if size <= content.SmallBytes || size > b.ContentBytes {
 			return fmt.Errorf("%w: blob %d has an invalid size", errDamagedBackup, i+1)
 		}
-		one := func(r io.Reader) error {
-			got, err := keep(ctx, r, size)
+		consume := func(r io.Reader) error {
+			got, err := sink(ctx, r, size)
 			if err == nil && got != sum {
 				err = fmt.Errorf("%w: blob %d does not match its SHA-512", errDamagedBackup, i+1)
 			}
 			return err
 		}
-		if size > keptInMemory {
-			if err := one(io.LimitReader(r, size)); err != nil {
+		if size > maxBufferedBlob {
+			if err := consume(io.LimitReader(r, size)); err != nil {
 				return err
 			}
 			continue
@@ -236,12 +236,12 @@ func (b *BackupInfo) unpackContents(ctx context.Context, r io.Reader, keep keepe
 		if _, err := io.ReadFull(r, buf); err != nil {
 			return fmt.Errorf("read an input or output: %w", err)
 		}
-		free <- struct{}{}
-		keeping.Go(func() {
-			if err := one(bytes.NewReader(buf)); err != nil {
+		slots <- struct{}{}
+		pending.Go(func() {
+			if err := consume(bytes.NewReader(buf)); err != nil {
 				fail(err)
 			}
-			<-free
+			<-slots
 		})
 	}
 	return nil
@@ -250,7 +250,7 @@ func (b *BackupInfo) unpackContents(ctx context.Context, r io.Reader, keep keepe
 var errDamagedBackup = errors.New("the backup is damaged")
 
 // dirSink returns the blobSink of Restore. Each blob is synced before it gets its final name in dir.
-func contentsTo(dir string) (keeper, error) {
+func dirSink(dir string) (blobSink, error) {
 	named := func(jobs.Value) (bool, error) { return true, nil }
 	files, err := content.Open(filepath.Join(dir, contentDir), content.Options{Named: named, MaxBytes: math.MaxInt64})
 	if err != nil {

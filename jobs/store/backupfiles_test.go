@@ -30,19 +30,19 @@ func taskID(client byte, i int) (id jobs.ID) {
 	return id
 }
 
-// inputOf returns the input of a job of taskLoad. There are 256, from none to 25 KB, so
-// that many jobs share one and it comes and goes.
+// inputOf returns the input of a job of taskLoad. There are 256 inputs of up to 25 KB, so jobs
+// share them, and the same blob is deleted and created repeatedly.
 func inputOf(id jobs.ID) []byte {
 	n := sha512.Sum512(id[:])[0]
 	return bytes.Repeat([]byte{n}, 100*int(n))
 }
 
-// cameWith returns the file that comes along with a job.
-func cameWith(id jobs.ID) []byte { return append([]byte("a file for "), inputOf(id)...) }
+// attachedFile returns the file attached to a job of taskLoad.
+func attachedFile(id jobs.ID) []byte { return append([]byte("a file for "), inputOf(id)...) }
 
 func outputOf(id jobs.ID) []byte { return append([]byte("the output of "), inputOf(id)...) }
 
-// taskLoad submits jobs and brings them into all states until ctx ends. It returns how many.
+// taskLoad submits jobs and moves them through all states until ctx ends. It returns their number.
 func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err error) {
 	rng := rand.New(rand.NewPCG(uint64(client), 0))
 	on := context.WithoutCancel(ctx)
@@ -52,13 +52,13 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 		return u
 	}
 	expect := func(e error) {
-		if jobs.CodeOf(e) == jobs.CodeInternal { // the others are for a client that was too late
+		if jobs.CodeOf(e) == jobs.CodeInternal { // other codes are expected when clients race
 			err = errors.Join(err, e)
 		}
 	}
 	for ctx.Err() == nil && err == nil {
 		id := taskID(client, n)
-		u, file := upload(inputOf(id)), upload(cameWith(id))
+		u, file := upload(inputOf(id)), upload(attachedFile(id))
 		if err != nil {
 			break
 		}
@@ -101,10 +101,9 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 	return n, err
 }
 
-// holdsTasks opens a restored store and checks that each job of taskLoad has the contents
-// that its state asks for, and that there are no others. It returns how many jobs and
-// files there are.
-func holdsTasks(t *testing.T, dir string, clients, most int) (found, files int) {
+// checkRestored opens a restored store and checks that each job of taskLoad has the blobs that its
+// state requires, and that no others exist. It returns the numbers of jobs and blob files.
+func checkRestored(t *testing.T, dir string, clients, most int) (found, files int) {
 	t.Helper()
 	var log bytes.Buffer
 	s, err := store.Open(t.Context(), dir, store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Log: slog.New(slog.NewTextHandler(&log, nil))})
@@ -113,13 +112,13 @@ func holdsTasks(t *testing.T, dir string, clients, most int) (found, files int) 
 	}
 	defer s.Close()
 	if strings.Contains(log.String(), "missing on this disk") {
-		t.Errorf("the restored store lacks contents:\n%s", log.String())
+		t.Errorf("the restored store lacks blobs:\n%s", log.String())
 	}
 	needed := map[jobs.Value]bool{}
 	check := func(id jobs.ID, want []byte, f jobs.File, err error) {
 		t.Helper()
 		if got := read(t, f, err); !bytes.Equal(got, want) {
-			t.Fatalf("job %v has a content of %d bytes, want %d", id, len(got), len(want))
+			t.Fatalf("job %v has a blob of %d bytes, want %d", id, len(got), len(want))
 		}
 		if len(want) > content.SmallBytes {
 			needed[sha512.Sum512(want)] = true
@@ -141,10 +140,10 @@ func holdsTasks(t *testing.T, dir string, clients, most int) (found, files int) 
 			case j.Rank == jobs.Completed:
 				f, err := s.Output(t.Context(), j)
 				check(id, outputOf(id), f, err)
-			default: // a failed one may be tried again
+			default: // a failed job keeps its input for a retry
 				f, err := s.Input(t.Context(), j)
 				check(id, inputOf(id), f, err)
-				came := cameWith(id)
+				came := attachedFile(id)
 				held, err := s.HoldContent(t.Context(), "", sha512.Sum512(came))
 				if err != nil {
 					t.Fatalf("the file of job %v: %v", id, err)
@@ -162,7 +161,7 @@ func holdsTasks(t *testing.T, dir string, clients, most int) (found, files int) 
 	}
 	for _, name := range have {
 		if fi, err := os.Stat(name); err != nil || fi.Mode().Perm() != 0o600 {
-			t.Errorf("a restored content: %v, %v", fi.Mode(), err)
+			t.Errorf("a restored blob: %v, %v", fi.Mode(), err)
 		}
 	}
 	return found, len(have)
@@ -176,9 +175,7 @@ func noLinks(t *testing.T, dir string) {
 	}
 }
 
-// TestBackup_contents makes backups while jobs of kinds come, run, fail and are erased:
-// each restored store has the contents that its jobs need, of one moment.
-func TestBackup_contents(t *testing.T) {
+func TestCreate_underLoadHasConsistentBlobs(t *testing.T) {
 	const clients = 4
 	dir, out := fastDir(t), fastDir(t)
 	s := openIn(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
@@ -187,7 +184,7 @@ func TestBackup_contents(t *testing.T) {
 	for client := range clients {
 		load.Go(func() {
 			if _, err := taskLoad(ctx, s, byte(client)); err != nil {
-				t.Errorf("beside a backup: %v", err)
+				t.Errorf("during a backup: %v", err)
 			}
 		})
 	}
@@ -208,7 +205,7 @@ func TestBackup_contents(t *testing.T) {
 		if restored, err := store.Restore(t.Context(), file, to); err != nil || restored != info {
 			t.Fatalf("Restore() = %+v, %v; made was %+v", restored, err, info)
 		}
-		found, files := holdsTasks(t, to, clients, 1<<30)
+		found, files := checkRestored(t, to, clients, 1<<30)
 		if int64(found) != info.Jobs || int64(files) != info.Contents || files == 0 {
 			t.Errorf("%d jobs and %d files are restored, of %+v", found, files, info)
 		}
@@ -225,24 +222,26 @@ func TestBackup_contents(t *testing.T) {
 	}
 }
 
-// TestBackup_lacks: what the disk has lost is named, and all else is in the backup.
-func TestBackup_lacks(t *testing.T) {
-	k := newKindStore(t)
+func TestCreate_reportsLostBlobsAndKeepsTheRest(t *testing.T) {
+	dir := t.TempDir()
+	s := openIn(t, dir, store.Options{})
 	contents := make([][]byte, 6)
 	for i := range contents {
 		contents[i] = bytes.Repeat([]byte{byte(i)}, 5000+i)
+		submit(t, s, byte(i), contents[i%5]) // jobs 0 and 5 share an input
 	}
-	for i, b := range contents[:5] {
-		k.submit(byte(i), b)
-	}
-	k.submit(5, contents[0])
-	l := k.lease("w") // job 0
-	if _, err := k.complete(l.Ticket, contents[5]); err != nil {
+	leased, err := s.LeaseJob(t.Context(), jobs.ID{0}, "w", time.Hour)
+	output, uploadErr := s.Upload(t.Context(), bytes.NewReader(contents[5]), 1<<20)
+	if err := errors.Join(err, uploadErr); err != nil {
 		t.Fatal(err)
 	}
+	if _, err := reportTask(t.Context(), s, jobs.TaskReport{Ticket: leased.Ticket, Output: output}); err != nil {
+		t.Fatal(err)
+	}
+	output.Release()
 	path := func(i int) string {
 		name := jobs.Value(sha512.Sum512(contents[i])).String()
-		return filepath.Join(k.dir, "content", name[:2], name)
+		return filepath.Join(dir, "content", name[:2], name)
 	}
 	flipped := bytes.Clone(contents[2])
 	flipped[9] ^= 1
@@ -253,55 +252,88 @@ func TestBackup_lacks(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "copy")
-	info, err := store.Backup(t.Context(), k.dir, file, k.now)
-	lost, ok := errors.AsType[*store.Incomplete](err)
+	info, err := store.Backup(t.Context(), dir, file, time.Now())
+	lost, ok := errors.AsType[*store.IncompleteError](err)
 	if !ok {
 		t.Fatalf("Backup() = %+v, %v", info, err)
 	}
 	var got []string
-	for _, l := range lost.Lacks {
-		got = append(got, fmt.Sprint(l.Job[0], " ", l.What, " ", l.Why))
+	for _, l := range lost.Lost {
+		got = append(got, fmt.Sprint(l.Job[0], " ", l.Role, " ", l.Reason))
 	}
 	slices.Sort(got)
 	want := []string{"0 output is missing", "1 input is damaged", "2 input is damaged", "5 input is missing"}
 	if !slices.Equal(got, want) {
-		t.Errorf("it lacks %q, want %q", got, want)
+		t.Errorf("lost %q, want %q", got, want)
 	}
 	if info.Lacking != 4 || info.Contents != 2 || info.Open != 5 || info.Results != 1 {
 		t.Errorf("Backup() = %+v", info)
 	}
-	noLinks(t, k.dir)
+	noLinks(t, dir)
 	if checked, err := store.CheckBackup(t.Context(), file); err != nil || checked != info {
 		t.Errorf("CheckBackup() = %+v, %v; made was %+v", checked, err, info)
 	}
-	k.dir = filepath.Join(t.TempDir(), "data")
-	if restored, err := store.Restore(t.Context(), file, k.dir); err != nil || restored != info {
+	dir = filepath.Join(t.TempDir(), "data")
+	if restored, err := store.Restore(t.Context(), file, dir); err != nil || restored != info {
 		t.Fatalf("Restore() = %+v, %v; made was %+v", restored, err, info)
 	}
-	k.open()
-	k.compare()
-	for i := range byte(6) {
-		want := jobs.Failed
-		if i == 0 {
-			want = jobs.Completed
-		} else if i == 3 || i == 4 {
-			want = jobs.Open
+	s = openIn(t, dir, store.Options{})
+	for i, want := range []jobs.Rank{jobs.Completed, jobs.Failed, jobs.Failed, jobs.Open, jobs.Open, jobs.Failed} {
+		j, _, err := s.Job(t.Context(), jobs.ID{byte(i)})
+		if err != nil || j.Rank != want {
+			t.Errorf("job %d is %v (%v), want %v", i, j.Rank, err, want)
 		}
-		if j := k.job(jobs.ID{i}); j.Rank != want {
-			t.Errorf("job %d is %v, want %v", i, j.Rank, want)
+		if want == jobs.Open {
+			if f, err := s.Input(t.Context(), j); !bytes.Equal(read(t, f, err), contents[i]) {
+				t.Errorf("job %d has the wrong input", i)
+			}
 		}
+	}
+	if have, err := filepath.Glob(filepath.Join(dir, "content", "??", "*")); err != nil || len(have) != 2 {
+		t.Errorf("%d blob files are restored (%v), want 2", len(have), err)
 	}
 }
 
-// TestRestore_damagedContents: a bit that has changed in a content, or in what is said of
-// it, is found, and nothing is left of the restore.
-func TestRestore_damagedContents(t *testing.T) {
-	k := newKindStore(t)
+// submit submits a "copy" job with an input.
+func submit(t *testing.T, s *store.Store, id byte, input []byte) {
+	t.Helper()
+	if err := submitInput(s, jobs.ID{id}, input); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func submitInput(s *store.Store, id jobs.ID, input []byte) error {
+	u, err := s.Upload(context.Background(), bytes.NewReader(input), int64(len(input)))
+	if err != nil {
+		return err
+	}
+	defer u.Release()
+	_, err = s.Submit(context.Background(), []jobs.Order{{ID: id, Action: jobs.Action{Kind: "copy"}, Input: u}})
+	return err
+}
+
+// inputs submits n jobs with an input of size bytes each to a new store in dir.
+func inputs(dir string, n, size int) error {
+	s, err := store.Open(context.Background(), dir, store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+	if err != nil {
+		return err
+	}
+	for i := 0; i < n && err == nil; i++ {
+		err = submitInput(s, taskID(0, i), numbered(i, size))
+	}
+	return errors.Join(err, s.Close())
+}
+
+func numbered(i, size int) []byte { return bytes.Repeat([]byte{byte(i), byte(i >> 8)}, size/2) }
+
+func TestRestore_flippedBitInBlobOrHeaderLeavesNothing(t *testing.T) {
+	data := t.TempDir()
+	s := openIn(t, data, store.Options{})
 	input := bytes.Repeat([]byte("input "), 1000)
-	k.submit(1, input)
-	k.submit(2, bytes.Repeat([]byte("large"), 1<<20)) // restored by other means
+	submit(t, s, 1, input)
+	submit(t, s, 2, bytes.Repeat([]byte("large"), 1<<20)) // streamed instead of buffered
 	file := filepath.Join(t.TempDir(), "copy")
-	if _, err := store.Backup(t.Context(), k.dir, file, k.now); err != nil {
+	if _, err := store.Backup(t.Context(), data, file, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	whole, err := os.ReadFile(file)

@@ -25,10 +25,10 @@ import (
 const (
 	linksName = "backup-"
 	// maxSnapshots bounds the attempts to get a snapshot whose blob files all exist.
-	maxLooks = 1000
+	maxSnapshots = 1000
 
 	// blobFilesSQL lists the blob files, each with one job that references it.
-	fileNamesSQL = `SELECT sum, min(n) FROM src.names WHERE size > ? GROUP BY sum`
+	blobFilesSQL = `SELECT sum, min(n) FROM src.names WHERE size > ? GROUP BY sum`
 	// newFilesSQL lists the blobs of recently changed jobs, which tend to be deleted soonest.
 	newFilesSQL = `
 SELECT CASE WHEN t.input_size > ?2 THEN t.input END, CASE WHEN t.output_size > ?2 THEN t.output END, t.files
@@ -37,14 +37,14 @@ FROM src.jobs AS j JOIN src.tasks AS t ON t.n = j.n WHERE j.lseq > ?1`
 
 // links holds hard links to the blob files of a snapshot.
 type links struct {
-	contents string // the node's blob directory
-	folder   string // the directory of the links; "" if blobDir does not exist
-	lock     *os.File
+	blobDir string // the node's blob directory
+	dir     string // the directory of the links; "" if blobDir does not exist
+	lock    *os.File
 }
 
 // linkBlobs renews the snapshot until all its blobs are linked, except those the disk has lost.
-func linkContents(ctx context.Context, s *snapshot, dir string) (*links, error) {
-	l := &links{contents: filepath.Join(dir, contentDir)}
+func linkBlobs(ctx context.Context, s *snapshot, dir string) (*links, error) {
+	l := &links{blobDir: filepath.Join(dir, contentDir)}
 	if err := s.renew(ctx); err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func linkContents(ctx context.Context, s *snapshot, dir string) (*links, error) 
 	if err := l.make(); err != nil {
 		return nil, err
 	}
-	if err := l.take(ctx, s); err != nil {
+	if err := l.linkAll(ctx, s); err != nil {
 		l.remove()
 		return nil, err
 	}
@@ -63,22 +63,22 @@ func linkContents(ctx context.Context, s *snapshot, dir string) (*links, error) 
 }
 
 func (l *links) make() error {
-	folder, err := os.MkdirTemp(l.contents, linksName+"*")
+	linkDir, err := os.MkdirTemp(l.blobDir, linksName+"*")
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // all blobs are lost
 	}
 	if err != nil {
 		return fmt.Errorf("back up: %w", err)
 	}
-	l.folder = folder
-	if l.lock, err = lockDir(folder, nil); err != nil {
+	l.dir = linkDir
+	if l.lock, err = lockDir(linkDir, nil); err != nil {
 		l.remove()
 		return fmt.Errorf("back up: %w", err)
 	}
 	// If root makes the backup, the node's user must still be able to delete the directory.
-	if fi, err := os.Stat(l.contents); err == nil && os.Getuid() == 0 {
-		if as, ok := fi.Sys().(*syscall.Stat_t); ok {
-			_ = errors.Join(l.lock.Chown(int(as.Uid), int(as.Gid)), os.Chown(folder, int(as.Uid), int(as.Gid))) // some file systems have no owners
+	if fi, err := os.Stat(l.blobDir); err == nil && os.Getuid() == 0 {
+		if owner, ok := fi.Sys().(*syscall.Stat_t); ok {
+			_ = errors.Join(l.lock.Chown(int(owner.Uid), int(owner.Gid)), os.Chown(linkDir, int(owner.Uid), int(owner.Gid))) // some file systems have no owners
 		}
 	}
 	return nil
@@ -87,13 +87,13 @@ func (l *links) make() error {
 // linkAll links the blobs of the snapshot. A blob file exists as long as a job references it, so a
 // file is lost if it is missing while the same job references it in two successive snapshots. Any
 // other missing file was deleted after the snapshot, which must then be renewed.
-func (l *links) take(ctx context.Context, s *snapshot) error {
+func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 	missing, head := map[jobs.Value]int64{}, int64(0)
-	for look := range maxLooks {
+	for round := range maxSnapshots {
 		if err := s.renew(ctx); err != nil {
 			return err
 		}
-		if look > 0 {
+		if round > 0 {
 			err := sqlrows.Each(ctx, s.conn.QueryContext, newFilesSQL, func(r sqlrows.Scanner) error {
 				var input, output, files []byte
 				if err := r.Scan(&input, &output, &files); err != nil {
@@ -114,23 +114,23 @@ func (l *links) take(ctx context.Context, s *snapshot) error {
 		if head, err = s.int(ctx, "SELECT coalesce(max(lseq), 0) FROM src.jobs"); err != nil {
 			return err
 		}
-		before, old := missing, false
+		before, isStale := missing, false
 		missing = map[jobs.Value]int64{}
-		err = sqlrows.Each(ctx, s.conn.QueryContext, fileNamesSQL, func(r sqlrows.Scanner) error {
+		err = sqlrows.Each(ctx, s.conn.QueryContext, blobFilesSQL, func(r sqlrows.Scanner) error {
 			var sum []byte
 			var n int64
 			if err := r.Scan(&sum, &n); err != nil {
 				return fmt.Errorf("back up: %w", err)
 			}
-			there, err := l.add(jobs.Value(sum))
-			if err == nil && !there {
+			exists, err := l.add(jobs.Value(sum))
+			if err == nil && !exists {
 				missing[jobs.Value(sum)] = n
 				was, known := before[jobs.Value(sum)]
-				old = old || !known || was != n
+				isStale = isStale || !known || was != n
 			}
 			return err
 		}, content.SmallBytes)
-		if err != nil || !old {
+		if err != nil || !isStale {
 			return err
 		}
 	}
@@ -139,7 +139,7 @@ func (l *links) take(ctx context.Context, s *snapshot) error {
 
 // add links a blob. It returns false if the file does not exist.
 func (l *links) add(sum jobs.Value) (bool, error) {
-	if l.folder == "" {
+	if l.dir == "" {
 		return false, nil
 	}
 	from, to := l.paths(sum)
@@ -150,7 +150,7 @@ func (l *links) add(sum jobs.Value) (bool, error) {
 	case !errors.Is(err, fs.ErrNotExist):
 		return copyFile(from, to) // for example, a file system without hard links
 	}
-	if _, err := os.Stat(l.folder); err != nil {
+	if _, err := os.Stat(l.dir); err != nil {
 		return false, fmt.Errorf("back up: the temporary link directory was deleted; try again: %w", err)
 	}
 	return false, nil
@@ -159,7 +159,7 @@ func (l *links) add(sum jobs.Value) (bool, error) {
 // paths returns the paths of a blob file and of its link. See package content.
 func (l *links) paths(sum jobs.Value) (file, link string) {
 	name := sum.String()
-	return filepath.Join(l.contents, name[:2], name), filepath.Join(l.folder, name)
+	return filepath.Join(l.blobDir, name[:2], name), filepath.Join(l.dir, name)
 }
 
 // copyFile copies the readable part of a file; the hash check later detects a partial copy. It
@@ -179,7 +179,7 @@ func copyFile(from, to string) (bool, error) {
 		err = errors.Join(err, out.Close())
 	}
 	if err != nil {
-		return false, fmt.Errorf("back up: copy a blob: %w", unnamed(err))
+		return false, fmt.Errorf("back up: copy a blob: %w", withoutPath(err))
 	}
 	return true, nil
 }
@@ -200,7 +200,7 @@ func copyBytes(out io.Writer, in io.Reader, buf []byte) (n int64, err error) {
 }
 
 // withoutPath strips file names from err: a blob's name is a job's value, which is private.
-func unnamed(err error) error {
+func withoutPath(err error) error {
 	if e, ok := errors.AsType[syscall.Errno](err); ok {
 		return e
 	}
@@ -209,8 +209,8 @@ func unnamed(err error) error {
 
 // remove deletes the links.
 func (l *links) remove() {
-	if l.folder != "" {
-		_ = os.RemoveAll(l.folder) // datadir.ClearLinks deletes any remainder
+	if l.dir != "" {
+		_ = os.RemoveAll(l.dir) // datadir.ClearLinks deletes any remainder
 	}
 	if l.lock != nil {
 		_ = l.lock.Close() // it was only a lock
@@ -224,17 +224,17 @@ func clearLinks(dir string, log *slog.Logger) {
 		if !strings.HasPrefix(e.Name(), linksName) {
 			continue
 		}
-		folder := filepath.Join(dir, contentDir, e.Name())
-		lock, err := lockDir(folder, nil)
+		linkDir := filepath.Join(dir, contentDir, e.Name())
+		lock, err := lockDir(linkDir, nil)
 		if errors.Is(err, ErrInUse) {
 			continue
 		}
 		if err == nil {
-			err = os.RemoveAll(folder)
+			err = os.RemoveAll(linkDir)
 			_ = lock.Close() // it was only a lock
 		}
 		if err != nil {
-			log.Warn("cannot delete the links of an interrupted backup; they keep inputs and outputs on the disk", "folder", folder, "err", err)
+			log.Warn("cannot delete the links of an interrupted backup; they keep inputs and outputs on the disk", "folder", linkDir, "err", err)
 		}
 	}
 }

@@ -3,7 +3,6 @@
 package store_test
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha512"
 	"errors"
@@ -37,30 +36,8 @@ func restoreOnce() error {
 	return err
 }
 
-// inputs submits n jobs with an input of size bytes each to a new store in dir.
-func inputs(dir string, n, size int) error {
-	ctx := context.Background()
-	s, err := store.Open(ctx, dir, store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
-	if err != nil {
-		return err
-	}
-	for i := range n {
-		u, err := s.Upload(ctx, bytes.NewReader(numbered(i, size)), int64(size))
-		if err != nil {
-			return err
-		}
-		if _, err := s.Submit(ctx, []jobs.Order{{ID: taskID(0, i), Action: jobs.Action{Kind: "copy"}, Input: u}}); err != nil {
-			return err
-		}
-		u.Release()
-	}
-	return s.Close()
-}
-
-func numbered(i, size int) []byte { return bytes.Repeat([]byte{byte(i), byte(i >> 8)}, size/2) }
-
-// killWhen starts this test binary in a role and kills it when begun returns true, or
-// returns false if it ended before.
+// killWhen starts this test binary in a role and kills it once begun returns true. It returns
+// false if the process exited first.
 func killWhen(t *testing.T, begun func() bool, role string, args ...string) bool {
 	t.Helper()
 	cmd := self(t.Context(), role, args...)
@@ -80,21 +57,21 @@ func killWhen(t *testing.T, begun func() bool, role string, args ...string) bool
 		case <-time.After(100 * time.Microsecond):
 		}
 	}
-	_ = cmd.Process.Kill() // it may have ended just now
+	_ = cmd.Process.Kill() // the process may have just exited
 	var exit *exec.ExitError
 	return errors.As(<-ended, &exit)
 }
 
-// found returns a condition: there are n files of a pattern.
+// found returns a function that reports whether at least n files match a pattern.
 func found(n int, pattern ...string) func() bool {
 	return func() bool {
-		names, _ := filepath.Glob(filepath.Join(pattern...)) // the pattern is right
+		names, _ := filepath.Glob(filepath.Join(pattern...)) // the pattern is valid
 		return len(names) >= n
 	}
 }
 
-// TestBackupKilled kills backups and restores at several moments: nothing has a final
-// name that is not whole, and the next one, or the next start of the node, clears up.
+// TestBackupKilled kills backups and restores at several points. No partial file gets a final
+// name, and the next attempt or the next start of the node cleans up.
 func TestBackupKilled(t *testing.T) {
 	const files, size = 300, 100_000
 	dir, out := fastDir(t), fastDir(t)
@@ -104,7 +81,7 @@ func TestBackupKilled(t *testing.T) {
 	file, killed := filepath.Join(out, "copy"), 0
 	for i, begun := range []func() bool{
 		found(1, dir, "content", "backup-*"), found(100, dir, "content", "backup-*", "*"), found(files, dir, "content", "backup-*", "*"),
-		func() bool { // some contents are written
+		func() bool { // some blobs are written
 			parts, _ := filepath.Glob(file + ".part-*")
 			for _, name := range parts {
 				if fi, err := os.Stat(name); err == nil && fi.Size() > size*files/2 {
@@ -121,7 +98,7 @@ func TestBackupKilled(t *testing.T) {
 			continue
 		}
 		killed++
-		if _, err := os.Stat(file); err == nil { // it had its name already: so it is whole
+		if _, err := os.Stat(file); err == nil { // already renamed, so it must be complete
 			if _, err := store.CheckBackup(t.Context(), file); err != nil {
 				t.Fatalf("kill %d: %v", i, err)
 			}
@@ -152,7 +129,7 @@ func TestBackupKilled(t *testing.T) {
 			continue
 		}
 		killed++
-		if _, err := os.Stat(filepath.Join(to, "workmanager.db")); err == nil { // it had its name already: so all files are there
+		if _, err := os.Stat(filepath.Join(to, "workmanager.db")); err == nil { // already renamed, so all blobs must exist
 			if have, err := filepath.Glob(filepath.Join(to, "content", "??", "*")); err != nil || len(have) != files {
 				t.Fatalf("kill %d: a database with %d files, want %d (%v)", i, len(have), files, err)
 			}
@@ -171,13 +148,11 @@ func TestBackupKilled(t *testing.T) {
 		t.Errorf("%d files are restored, want %d (%v)", len(have), files, err)
 	}
 	if killed == 0 {
-		t.Errorf("all had ended before they were killed")
+		t.Errorf("every process exited before it was killed")
 	}
 }
 
-// TestBackupToFullDisk: neither a backup nor a restore leaves anything on a disk that is
-// too small for it.
-func TestBackupToFullDisk(t *testing.T) {
+func TestCreateAndRestore_leaveNothingOnFullDisk(t *testing.T) {
 	t.Log(inNamespace(t, "fullbackup", []string{"mount"}))
 }
 
@@ -213,8 +188,7 @@ func backupToFullDisk() error {
 	return nil
 }
 
-// TestBackupWithoutLinks: contents on another file system than their folder are copied.
-func TestBackupWithoutLinks(t *testing.T) {
+func TestCreate_copiesBlobsThatCannotBeLinked(t *testing.T) {
 	inNamespace(t, "nolinks", []string{"mount"})
 }
 
@@ -233,7 +207,7 @@ func backupWithoutLinks() error {
 		return err
 	}
 	if err := os.Link(filepath.Join(folder, name), filepath.Join(dir, "x")); !errors.Is(err, syscall.EXDEV) {
-		return fmt.Errorf("there can be links: %w", err)
+		return fmt.Errorf("want hard links to fail across mounts: %w", err)
 	}
 	for try := range 50 { // until the copy is seen before it is deleted
 		type result struct {
@@ -261,7 +235,7 @@ func backupWithoutLinks() error {
 			break
 		}
 	}
-	return errors.New("the content was never copied")
+	return errors.New("the blob was never copied")
 }
 
 func TestBackup_leavesTheNodeRoomOnItsDisk(t *testing.T) {

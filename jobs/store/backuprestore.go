@@ -26,17 +26,17 @@ func CheckBackup(ctx context.Context, file string) (BackupInfo, error) {
 		return BackupInfo{}, fmt.Errorf("check the backup: %w", err)
 	}
 	defer os.RemoveAll(dir)
-	return restore(ctx, file, filepath.Join(dir, "data"), func(string) (keeper, error) { return hashOnly, nil })
+	return restore(ctx, file, filepath.Join(dir, "data"), func(string) (blobSink, error) { return hashOnly, nil })
 }
 
 // Restore creates the data directory dir from a backup. dir must be empty or not exist. On success
 // dir holds the complete database and its blobs, and nothing else. A node started there has a new
 // boot ID, from which its peer detects the rollback, and both nodes reread each other's feed.
 func Restore(ctx context.Context, file, dir string) (BackupInfo, error) {
-	return restore(ctx, file, dir, contentsTo)
+	return restore(ctx, file, dir, dirSink)
 }
 
-func restore(ctx context.Context, file, dir string, contents func(dir string) (keeper, error)) (BackupInfo, error) {
+func restore(ctx context.Context, file, dir string, newSink func(dir string) (blobSink, error)) (BackupInfo, error) {
 	if err := processOnce(); err != nil {
 		return BackupInfo{}, err
 	}
@@ -48,7 +48,7 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 	if info.Schema > len(migrations) {
 		return BackupInfo{}, fmt.Errorf("%s has schema %d, this release knows up to %d: use the release that made it, or a newer one", file, info.Schema, len(migrations))
 	}
-	if err := mayRestore(dir); err != nil {
+	if err := checkEmpty(dir); err != nil {
 		return BackupInfo{}, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -59,7 +59,7 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 		return BackupInfo{}, err
 	}
 	defer lock.Close()
-	if err := mayRestore(dir); err != nil { // another restore may have finished before we got the lock
+	if err := checkEmpty(dir); err != nil { // another restore may have finished before we got the lock
 		return BackupInfo{}, err
 	}
 	path := filepath.Join(dir, partName)
@@ -77,25 +77,25 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 	if err := os.RemoveAll(filepath.Join(dir, contentDir)); err != nil { // left by an interrupted restore
 		return BackupInfo{}, fmt.Errorf("restore: %w", err)
 	}
-	keep := keeper(hashOnly)
+	sink := blobSink(hashOnly)
 	if info.Contents > 0 {
-		if keep, err = contents(dir); err != nil {
+		if sink, err = newSink(dir); err != nil {
 			return BackupInfo{}, fmt.Errorf("restore: %w", err)
 		}
 	}
-	if err := unpack(ctx, f, info, line, part, keep); err != nil {
+	if err := unpack(ctx, f, info, line, part, sink); err != nil {
 		return BackupInfo{}, err
 	}
 	if err := errors.Join(part.Sync(), part.Close()); err != nil {
 		return BackupInfo{}, fmt.Errorf("restore: %w", err)
 	}
-	has := info
-	if err := has.read(ctx, path, "integrity_check"); err != nil {
+	found := info
+	if err := found.read(ctx, path, "integrity_check"); err != nil {
 		return BackupInfo{}, fmt.Errorf("the database in %s is damaged: %w", file, err)
 	}
-	info.Lacking = has.Lacking
-	if has != info || has.Lacking < 0 {
-		return BackupInfo{}, fmt.Errorf("the database in %s does not match the trailer: found %+v, want %+v", file, has, info)
+	info.Lacking = found.Lacking
+	if found != info || found.Lacking < 0 {
+		return BackupInfo{}, fmt.Errorf("the database in %s does not match the trailer: found %+v, want %+v", file, found, info)
 	}
 	if err := os.Rename(path, filepath.Join(dir, fileName)); err != nil {
 		return BackupInfo{}, fmt.Errorf("restore: %w", err)
@@ -110,7 +110,7 @@ func restore(ctx context.Context, file, dir string, contents func(dir string) (k
 }
 
 // checkEmpty returns an error if dir holds anything but the remains of an interrupted restore.
-func mayRestore(dir string) error {
+func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("restore: %w", err)
@@ -126,13 +126,13 @@ func mayRestore(dir string) error {
 
 // unpack copies the database of a backup to w, passes the blobs to sink, and verifies the checksum
 // of the whole file.
-func unpack(ctx context.Context, f *os.File, info BackupInfo, line []byte, w io.Writer, keep keeper) error {
+func unpack(ctx context.Context, f *os.File, info BackupInfo, line []byte, w io.Writer, sink blobSink) error {
 	h := sha256.New()
 	in := io.TeeReader(io.LimitReader(contextReader{ctx, f}, info.Bytes), h)
 	if _, err := io.CopyN(w, in, info.databaseBytes()); err != nil {
 		return fmt.Errorf("copy the database out of %s: %w", f.Name(), err)
 	}
-	if err := info.unpackContents(ctx, in, keep); err != nil {
+	if err := info.unpackBlobs(ctx, in, sink); err != nil {
 		return fmt.Errorf("copy the inputs and outputs out of %s: %w", f.Name(), err)
 	}
 	n, err := io.Copy(io.Discard, in)

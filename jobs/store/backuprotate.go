@@ -68,7 +68,7 @@ func ListBackups(ctx context.Context, folder string) ([]BackupFile, error) {
 }
 
 func inspectBackup(ctx context.Context, file string) (BackupFile, error) {
-	db, err := openStill(file)
+	db, err := openImmutable(file)
 	if err != nil {
 		return BackupFile{}, err
 	}
@@ -138,7 +138,7 @@ func BackupToFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 	info, err = Backup(ctx, dir, file, now)
 	// The new backup goes last, even if another has a later time in its name.
 	made := BackupFile{Path: file, Bytes: info.Bytes, Complete: err == nil}
-	switch _, incomplete := errors.AsType[*Incomplete](err); {
+	switch _, incomplete := errors.AsType[*IncompleteError](err); {
 	case err == nil:
 		own = append(own, made)
 	case incomplete: // complete backups have what this one lacks
@@ -279,6 +279,6 @@ func describeDatabase(ctx context.Context, db *sql.DB) (d databaseInfo, err erro
 	}
 	var blobBytes int64
 	err = db.QueryRowContext(ctx, blobTotalsSQL, content.SmallBytes).Scan(&d.blobs, &blobBytes)
-	d.backupBytes += blobBytes + d.blobs*int64(contentHead)
+	d.backupBytes += blobBytes + d.blobs*int64(blobHeaderBytes)
 	return d, err
 }

@@ -89,7 +89,7 @@ func TestBackupToFolder_incompleteBackupsReplaceOnlyEachOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	for day := 2; day < 5; day++ {
-		if _, ok := errors.AsType[*store.Incomplete](f.backup(day, store.Rotation{Keep: 2})); !ok {
+		if _, ok := errors.AsType[*store.IncompleteError](f.backup(day, store.Rotation{Keep: 2})); !ok {
 			t.Fatal("the backup is not reported as incomplete")
 		}
 	}

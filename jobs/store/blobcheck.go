@@ -30,7 +30,7 @@ SELECT sum, max(size), max(size) <= ?3 AND NOT EXISTS (SELECT 1 FROM contents WH
 FROM names WHERE sum > ?1 GROUP BY sum ORDER BY sum LIMIT ?2`
 
 // referencedBlob is a blob that a job references.
-type namedBlob struct {
+type referencedBlob struct {
 	jobs.Content
 	isRowMissing bool // an inline blob that is not in the database
 }
@@ -59,7 +59,7 @@ func (s *Store) WatchBlobs(ctx context.Context, interval time.Duration) error {
 // CheckBlobs checks that each referenced blob exists with the right size. It schedules fetches from
 // the peer for missing blobs, including the inputs of failed jobs.
 func (s *Store) CheckBlobs(ctx context.Context) error {
-	err := s.eachBlob(ctx, jobs.Value{}, func(b namedBlob) error {
+	err := s.eachBlob(ctx, jobs.Value{}, func(b referencedBlob) error {
 		if b.Size > content.SmallBytes {
 			if size, err := s.files.Size(b.Sum); err == nil && size == b.Size {
 				return nil
@@ -77,7 +77,7 @@ func (s *Store) CheckBlobs(ctx context.Context) error {
 func (s *Store) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) (next jobs.Value, err error) {
 	next = after
 	hasWrapped := false
-	verify := func(b namedBlob) error {
+	verify := func(b referencedBlob) error {
 		if limit <= 0 || hasWrapped && b.Sum.String() > after.String() {
 			return sqlrows.ErrStop
 		}
@@ -94,9 +94,9 @@ func (s *Store) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) 
 
 // eachBlob calls f for the referenced blobs after a hash, in order, until f returns sqlrows.ErrStop.
 // It continues after other errors and returns the last. No read transaction is open during f.
-func (s *Store) eachBlob(ctx context.Context, after jobs.Value, f func(namedBlob) error) (last error) {
+func (s *Store) eachBlob(ctx context.Context, after jobs.Value, f func(referencedBlob) error) (last error) {
 	for {
-		page, err := sqlrows.Collect(ctx, s.query, blobsSQL, func(r scanner) (b namedBlob, err error) {
+		page, err := sqlrows.Collect(ctx, s.query, blobsSQL, func(r scanner) (b referencedBlob, err error) {
 			var sum []byte
 			err = r.Scan(&sum, &b.Size, &b.isRowMissing)
 			copy(b.Sum[:], sum)
@@ -130,7 +130,7 @@ func (s *Store) verifyBlob(ctx context.Context, c jobs.Content) (err error) {
 		_, err = s.openChecked(ctx, c) // it is in memory, so there is nothing to close
 	}
 	if errors.Is(err, content.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
-		return s.miss(ctx, c.Sum, errors.Is(err, content.ErrDamaged))
+		return s.handleLostBlob(ctx, c.Sum, errors.Is(err, content.ErrDamaged))
 	}
 	return err
 }

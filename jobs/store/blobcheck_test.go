@@ -12,13 +12,13 @@ import (
 	"workmanager/jobs"
 )
 
-func (k *kindStore) blobPath(blob []byte) string {
+func (k *taskStore) blobPath(blob []byte) string {
 	sum := jobs.Value(sha512.Sum512(blob)).String()
 	return filepath.Join(k.dir, "content", sum[:2], sum)
 }
 
 // flipBit damages the file of a blob as a disk would: its size and time stay.
-func (k *kindStore) flipBit(blob []byte) {
+func (k *taskStore) flipBit(blob []byte) {
 	k.t.Helper()
 	info, err := os.Stat(k.blobPath(blob))
 	if err != nil {
@@ -35,7 +35,7 @@ func (k *kindStore) flipBit(blob []byte) {
 }
 
 func TestOutput_damagedOnALoneNodeGivesTheReason(t *testing.T) {
-	k, output := newKindStore(t), bytes.Repeat([]byte("out"), 5000)
+	k, output := newTaskStore(t), bytes.Repeat([]byte("out"), 5000)
 	j := k.submit(1, nil)
 	if _, err := k.complete(k.lease("w").Ticket, output); err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestCheckBlobs_findsMissingAndTruncatedFiles(t *testing.T) {
 		"missing": os.Remove,
 		"damaged": func(name string) error { return os.Truncate(name, 5000) },
 	} {
-		k, input := newKindStore(t), bytes.Repeat([]byte("in"), 5000)
+		k, input := newTaskStore(t), bytes.Repeat([]byte("in"), 5000)
 		lost, intact := k.submit(1, input), k.submit(2, input[1:])
 		if err := damage(k.blobPath(input)); err != nil {
 			t.Fatal(err)
@@ -79,7 +79,7 @@ func TestCheckBlobs_findsMissingAndTruncatedFiles(t *testing.T) {
 
 func TestVerifyBlobs_continuesWhereItsLimitStoppedIt(t *testing.T) {
 	const count, size = 5, 5000
-	k := newKindStore(t)
+	k := newTaskStore(t)
 	for i := range byte(count) {
 		input := bytes.Repeat([]byte{i}, size)
 		k.submit(1+i, input)
@@ -95,7 +95,7 @@ func TestVerifyBlobs_continuesWhereItsLimitStoppedIt(t *testing.T) {
 }
 
 func TestUpload_replacesADamagedFile(t *testing.T) {
-	k, input := newKindStore(t), bytes.Repeat([]byte("in"), 5000)
+	k, input := newTaskStore(t), bytes.Repeat([]byte("in"), 5000)
 	first := k.submit(1, input)
 	k.flipBit(input)
 	k.submit(2, input)

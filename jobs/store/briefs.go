@@ -43,7 +43,7 @@ func (s *Store) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanne
 			continue
 		}
 		var b []byte
-		if err = query(smallSQL, c.Sum[:]).Scan(&b); err == sql.ErrNoRows {
+		if err = query(inlineBlobSQL, c.Sum[:]).Scan(&b); err == sql.ErrNoRows {
 			err = nil // the peer will request the blob, and the loss is handled then
 			continue
 		}
@@ -70,7 +70,7 @@ func (w *writer) withBrief(r *row) (jobs.Row, error) {
 }
 
 // briefLastInsert attaches the brief to the last entry of w.changed.
-func (w *writer) briefNew(r *row) (err error) {
+func (w *writer) briefLastInsert(r *row) (err error) {
 	w.changed[len(w.changed)-1].Row, err = w.withBrief(r)
 	return err
 }
@@ -119,13 +119,13 @@ func (s *Store) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 }
 
 // saveAndReplicate is saveTask for a change that the peer must receive.
-func (w *writer) saveRun(t *taskRow) error {
+func (w *writer) saveAndReplicate(t *taskRow) error {
 	w.revise(t)
 	if w.paired() {
-		if w.untold == nil {
-			w.untold = map[int64]bool{}
+		if w.unreplicated == nil {
+			w.unreplicated = map[int64]bool{}
 		}
-		w.untold[t.n] = true
+		w.unreplicated[t.n] = true
 	}
 	return w.saveTask(t)
 }
@@ -133,11 +133,11 @@ func (w *writer) saveRun(t *taskRow) error {
 func (w *writer) revise(t *taskRow) { t.Revision, t.By = t.Revision+1, w.s.opt.Node }
 
 // replicateTasks assigns new lseqs to the rows whose task changed while the row did not.
-func (w *writer) tellRuns() error {
-	if len(w.untold) == 0 {
+func (w *writer) replicateTasks() error {
+	if len(w.unreplicated) == 0 {
 		return nil
 	}
-	for _, n := range slices.Sorted(maps.Keys(w.untold)) {
+	for _, n := range slices.Sorted(maps.Keys(w.unreplicated)) {
 		r, err := scanRow(w.once.row(rowByNSQL, n))
 		if err == nil {
 			err = w.put(r, &row{job: r.job, n: r.n, ext: r.ext}, false)
@@ -150,9 +150,9 @@ func (w *writer) tellRuns() error {
 }
 
 // applyVersion stores the merged row of an arrival. All its blobs must be on this node.
-func (w *writer) take(old row, here *jobs.Row, in jobs.Row, a jobs.Arrival, via jobs.ID) error {
-	if here != nil && jobs.Conflict(here.Job, in.Job) {
-		if err := w.conflict(here.Job, in.Job, a.Row.Job); err != nil {
+func (w *writer) applyVersion(old row, current *jobs.Row, in jobs.Row, a jobs.Arrival, via jobs.ID) error {
+	if current != nil && jobs.Conflict(current.Job, in.Job) {
+		if err := w.conflict(current.Job, in.Job, a.Row.Job); err != nil {
 			return err
 		}
 	}
@@ -160,8 +160,8 @@ func (w *writer) take(old row, here *jobs.Row, in jobs.Row, a jobs.Arrival, via 
 		return nil
 	}
 	r := row{job: a.Row.Job, n: old.n, ext: a.Row.Ext, via: via}
-	if here == nil {
-		return w.insertKind(r, &a.Row)
+	if current == nil {
+		return w.insertProgramJob(r, &a.Row)
 	}
 	if r.job.Purged || r.job.Kind == "" { // put deletes the task
 		return w.put(old, &r, false)
@@ -170,26 +170,26 @@ func (w *writer) take(old row, here *jobs.Row, in jobs.Row, a jobs.Arrival, via 
 	if err != nil {
 		return err
 	}
-	if found && goesOn(&old.job, &r.job) {
+	if found && isSuccessor(&old.job, &r.job) {
 		if err := w.updateBrief(&t, &old.job, &a.Row); err != nil {
 			return err
 		}
 		return w.put(old, &r, false)
 	}
-	if err := w.unmakeTask(old.n); err != nil {
+	if err := w.deleteTask(old.n); err != nil {
 		return err
 	}
 	if err := w.insertBrief(old.n, &a.Row, t.Task); err != nil {
 		return err
 	}
-	w.settled = true
-	defer func() { w.settled = false }()
+	w.taskSynced = true
+	defer func() { w.taskSynced = false }()
 	return w.put(old, &r, false)
 }
 
 // isSuccessor reports whether local changes could turn was into now. If not, the task is rebuilt
 // from the brief instead of updated.
-func goesOn(was, now *jobs.Job) bool {
+func isSuccessor(was, now *jobs.Job) bool {
 	return was.V1 == now.V1 && was.Missing == now.Missing && was.Owner == now.Owner && was.Priority == now.Priority &&
 		was.Rank <= now.Rank && (was.Rank != jobs.Completed || was.Result == now.Result)
 }
@@ -198,23 +198,23 @@ func goesOn(was, now *jobs.Job) bool {
 func (w *writer) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
 	t.Task = t.Follow(r, w.s.LeaseTime())
 	if r.Job.Rank == jobs.Completed && was.Rank != jobs.Completed {
-		w.ranAtPeer(r)
+		w.recordPeerDuration(r)
 		if t.Output.Size > 0 {
 			t.output = r.Job.Result[:]
 		}
 		for _, c := range r.Contents() {
-			if err := w.nameContent(t.n, asOutput, t.owner, c); err != nil {
+			if err := w.addRef(t.n, asOutput, t.owner, c); err != nil {
 				return err
 			}
 		}
 	}
-	if err := w.keepStderr(t.n, r.Brief); err != nil {
+	if err := w.saveStderr(t.n, r.Brief); err != nil {
 		return err
 	}
 	return w.saveTask(t)
 }
 
-func (w *writer) keepStderr(n int64, b *jobs.Brief) error {
+func (w *writer) saveStderr(n int64, b *jobs.Brief) error {
 	if len(b.Stderr) == 0 {
 		return nil
 	}
@@ -222,22 +222,22 @@ func (w *writer) keepStderr(n int64, b *jobs.Brief) error {
 }
 
 // recordPeerDuration records the duration of a replicated job's last attempt, if it succeeded.
-func (w *writer) ranAtPeer(r *jobs.Row) {
+func (w *writer) recordPeerDuration(r *jobs.Row) {
 	if tries := r.Brief.Run.Tries; len(tries) > 0 && tries[len(tries)-1].Error == "" {
-		w.ran(r.Job.Kind, tries[len(tries)-1].Secs)
+		w.recordDuration(r.Job.Kind, tries[len(tries)-1].Secs)
 	}
 }
 
 // deleteTask is eraseTask for a job that was not purged: the client keeps its pending uploads.
-func (w *writer) unmakeTask(n int64) error {
+func (w *writer) deleteTask(n int64) error {
 	erased := len(w.erased)
-	err := w.dropTask(n)
+	err := w.eraseTask(n)
 	w.erased = w.erased[:erased]
 	return err
 }
 
 // insertProgramJob inserts the row and the task of a replicated program job.
-func (w *writer) insertKind(r row, full *jobs.Row) error {
+func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
 	w.lseq++
 	r.lseq = w.lseq
 	if r.job.Rank == jobs.Completed {
@@ -252,7 +252,7 @@ func (w *writer) insertKind(r row, full *jobs.Row) error {
 		return err
 	}
 	w.inserted(r)
-	if err := w.unmakeTask(r.n); err != nil { // left over if an external tool deleted a row with this number
+	if err := w.deleteTask(r.n); err != nil { // left over if an external tool deleted a row with this number
 		return err
 	}
 	if r.job.Purged {
@@ -263,7 +263,7 @@ func (w *writer) insertKind(r row, full *jobs.Row) error {
 	if err := w.retally(jobs.Open, &r.job, r.n); err != nil {
 		return err
 	}
-	return w.briefNew(&r)
+	return w.briefLastInsert(&r)
 }
 
 // insertBrief inserts the task of a replicated row with its blob references. t holds the attempts
@@ -276,7 +276,7 @@ func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	completed := j.Rank == jobs.Completed && b.Output > 0
 	if t = t.Follow(r, w.s.LeaseTime()); j.Ended() {
 		t.Due = time.Time{}
-		w.ranAtPeer(r)
+		w.recordPeerDuration(r)
 	}
 	if completed && !j.Expired {
 		t.Due = w.keepUntil(j.DoneAt)
@@ -310,12 +310,12 @@ VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`, n, j.Kind, textIf(j.Owner
 		as = asOutput
 	}
 	for _, c := range r.Contents() {
-		if err := w.nameContent(n, as, j.Owner, c); err != nil {
+		if err := w.addRef(n, as, j.Owner, c); err != nil {
 			return err
 		}
 	}
 	if t.Phase == jobs.Ready {
 		w.readyKinds[readyKind{j.Kind, j.Owner}] = true
 	}
-	return w.keepStderr(n, b)
+	return w.saveStderr(n, b)
 }

@@ -16,7 +16,7 @@ import (
 
 const (
 	// checkedAtOnce is the largest file that is checked before it is served.
-	checkedAtOnce = 16 << 20
+	maxBlockingCheck = 16 << 20
 	// suspectName is a file beside the database that marks it as damaged.
 	suspectName = "damaged"
 
@@ -29,7 +29,7 @@ var errCheck = errors.New("quick_check")
 // mustCheck reports whether a file must be checked before it is served.
 func (s *Store) mustCheck(version int) bool {
 	_, err := os.Stat(filepath.Join(s.dir, suspectName))
-	return err == nil || size(s.dir, fileName) <= checkedAtOnce || version < len(migrations)
+	return err == nil || size(s.dir, fileName) <= maxBlockingCheck || version < len(migrations)
 }
 
 // unmarkDamaged removes the mark of damage: the file passed its check, or is new.
@@ -83,12 +83,12 @@ func (s *Store) check(ctx context.Context) error {
 		return err
 	}
 	defer db.Close()
-	var said string
-	if err := db.QueryRowContext(ctx, checkSQL).Scan(&said); err != nil {
+	var verdict string
+	if err := db.QueryRowContext(ctx, checkSQL).Scan(&verdict); err != nil {
 		return err
 	}
-	if said != "ok" {
-		return fmt.Errorf("%w: %s", errCheck, said)
+	if verdict != "ok" {
+		return fmt.Errorf("%w: %s", errCheck, verdict)
 	}
 	return nil
 }

@@ -11,10 +11,9 @@ import (
 	"workmanager/jobs/store"
 )
 
-// TestLargeFileIsCheckedBeside: a large store after an unclean stop is served
-// at once and checked meanwhile. Damage stops it, and the next start rejects it
-// before it serves. One that passes is closed normally.
-func TestLargeFileIsCheckedBeside(t *testing.T) {
+// A large store is served while it is checked after an unclean stop. Damage stops the store, and
+// the next start rejects it. An intact store closes normally.
+func TestRun_checksLargeFileWhileServing(t *testing.T) {
 	live, killed := t.TempDir(), t.TempDir()
 	s := openIn(t, live, store.Options{})
 	churn(t, s, 300)
@@ -62,13 +61,13 @@ func TestLargeFileIsCheckedBeside(t *testing.T) {
 		return err
 	}
 
-	// Nobody waits for the check of a store that is well.
+	// An intact store accepts writes during the check.
 	if err := run(killed, func(x *store.Store) {
 		if _, err := x.Enqueue(t.Context(), work(t, 1, 2)); err != nil {
 			t.Error(err)
 		}
 	}); err != nil {
-		t.Fatalf("a store that is well: %v", err)
+		t.Fatalf("an intact store: %v", err)
 	}
 
 	found := 0
@@ -85,7 +84,7 @@ func TestLargeFileIsCheckedBeside(t *testing.T) {
 		if err != nil {
 			continue // the start needed that page
 		}
-		_ = x.Close() // not run: it stays unchecked
+		_ = x.Close() // without Run the file stays unchecked
 		if err := run(dir, nil); err == nil || !strings.Contains(err.Error(), "damaged") || !strings.Contains(err.Error(), "backup") {
 			t.Errorf("page %d: Run() = %v, want that it is damaged", page, err)
 		}
@@ -97,10 +96,10 @@ func TestLargeFileIsCheckedBeside(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := openNode(dir, "a"); err != nil {
-			t.Errorf("an empty one in its place: %v", err)
+			t.Errorf("Open() after deleting the database: %v", err)
 		}
 	}
 	if found == 0 {
-		t.Error("the start needs every page: this test finds nothing")
+		t.Error("Open reads every page, so no case reached the background check")
 	}
 }

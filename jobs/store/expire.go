@@ -81,8 +81,8 @@ func (w *writer) expire(before time.Time) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		w.lookAt(r.job.ID) // a parked version goes with it
-		if err := w.dropTask(n); err != nil {
+		w.markForRecheck(r.job.ID) // a parked version goes with it
+		if err := w.eraseTask(n); err != nil {
 			return 0, err
 		}
 	}

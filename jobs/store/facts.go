@@ -46,7 +46,7 @@ func (s *Store) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 				now, changed := f.Apply(j, w.stamp)
 				if changed && j.Ended() && !now.Ended() {
 					if full = w.full(now.Owner); full == nil {
-						full = w.inputKept(&j)
+						full = w.checkRetryInputs(&j)
 					}
 					if full != nil {
 						return j, false

@@ -27,8 +27,8 @@ type selection struct {
 // source is a query with the columns at, n and keep, ordered by at and n. Rows that do not match
 // are returned with keep false, so that a LIMIT bounds the work however many there are.
 type source struct {
-	sql    string
-	sieved bool // keep may be false
+	sql        string
+	isFiltered bool // keep may be false
 }
 
 func (sel *selection) arg(v any) string {
@@ -50,10 +50,10 @@ func (sel *selection) bound() string {
 	if sel.Exhaustive {
 		return ""
 	}
-	return fmt.Sprint(" LIMIT ", sel.most())
+	return fmt.Sprint(" LIMIT ", sel.maxRows())
 }
 
-func (sel *selection) most() int64 {
+func (sel *selection) maxRows() int64 {
 	if sel.Search != "" {
 		return maxFound
 	}
@@ -136,7 +136,7 @@ const maxRare = 2500
 
 // isRareName reports whether so few jobs match a filter's name that examining each is faster than
 // searching every tally.
-func (s *Store) rareName(ctx context.Context, f jobs.Filter) bool {
+func (s *Store) isRareName(ctx context.Context, f jobs.Filter) bool {
 	sel := &selection{Filter: f}
 	where := sel.equal("t.name", f.Name)
 	if f.Search != "" {
@@ -151,7 +151,7 @@ func (s *Store) rareName(ctx context.Context, f jobs.Filter) bool {
 }
 
 // ofHashJob returns the condition that row j is a matching hash job, ignoring Search.
-func (sel *selection) ofChain() string {
+func (sel *selection) ofHashJob() string {
 	return "j.kind IS NULL AND +j.rank" + sel.ranks() + sel.equal("+j.owner", sel.Owner) + sel.errors("j.err") + sel.times("+j.created_at")
 }
 
@@ -196,16 +196,16 @@ func (s *Store) sources(sel *selection) []source {
 	rest := max(2*len(jobs.ID{})-len(digits), 0)
 	from, err := hex.DecodeString(digits + strings.Repeat("0", rest))
 	to, _ := hex.DecodeString(digits + strings.Repeat("f", rest)) // it fails if from does
-	chains := sel.Chains() && sel.state != jobs.StateLeased       // leases of hash jobs are not in the store
+	hashJobs := sel.Chains() && sel.state != jobs.StateLeased     // leases of hash jobs are not in the store
 	switch {
 	case err == nil && len(digits) >= minIDPrefix:
 		where := "+j.rank" + sel.ranks() + " AND EXISTS (SELECT 1 FROM tasks AS t NOT INDEXED WHERE t.n = j.n AND " + sel.eachTask() + " AND NOT (" + sel.namePrefix() + "))"
-		if chains {
-			where += " OR " + sel.ofChain()
+		if hashJobs {
+			where += " OR " + sel.ofHashJob()
 		}
 		all = append(all, source{sql: fromRows + "(SELECT n FROM jobs WHERE id BETWEEN " + sel.arg(from) + " AND " + sel.arg(to) + " ORDER BY id DESC" + sel.bound() + ") AS i CROSS JOIN jobs AS j ON j.n = i.n WHERE " + where})
-	case sel.Search == "" && chains && s.Counts().Failed > 0 && (sel.state == "" || sel.state == jobs.StateFailed):
-		all = append(all, source{sql: fromRows + sel.failedRows() + " WHERE " + sel.ofChain()})
+	case sel.Search == "" && hashJobs && s.Counts().Failed > 0 && (sel.state == "" || sel.state == jobs.StateFailed):
+		all = append(all, source{sql: fromRows + sel.failedRows() + " WHERE " + sel.ofHashJob()})
 	}
 	return all
 }

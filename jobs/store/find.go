@@ -26,15 +26,15 @@ func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, ne
 		at, n int64
 		keep  bool
 	}
-	sel := &selection{Filter: *q.Filter, state: q.State, rare: s.rareName(ctx, *q.Filter)}
+	sel := &selection{Filter: *q.Filter, state: q.State, rare: s.isRareName(ctx, *q.Filter)}
 	if q.State == jobs.StateLeased {
 		if sel.started, err = s.started(ctx); err != nil {
 			return nil, "", false, err
 		}
 	}
-	kind, last, sign, behind, order := byte(cursorOldest), match{}, 1, ">", "at, n"
+	kind, last, sign, compare, order := byte(cursorOldest), match{}, 1, ">", "at, n"
 	if sel.Newest {
-		kind, last.at, sign, behind, order = cursorNewest, math.MaxInt64, -1, "<", "at DESC, n DESC"
+		kind, last.at, sign, compare, order = cursorNewest, math.MaxInt64, -1, "<", "at DESC, n DESC"
 	}
 	if q.After != "" {
 		if err := parseCursor(q.After, kind, &last.at, &last.n); err != nil {
@@ -43,18 +43,18 @@ func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, ne
 	}
 	var found []match
 	for _, from := range s.sources(sel) {
-		most, kept := q.Limit+1, 0
-		if from.sieved {
-			most += maxMatches
+		budget, kept := q.Limit+1, 0
+		if from.isFiltered {
+			budget += maxMatches
 		}
-		query := fmt.Sprintf("SELECT at, n, keep FROM (%s) WHERE at %[2]s= %[3]s AND (at %[2]s %[3]s OR n %[2]s %[4]s) ORDER BY %[5]s LIMIT %[6]d", from.sql, behind, sel.arg(last.at), sel.arg(last.n), order, most)
+		query := fmt.Sprintf("SELECT at, n, keep FROM (%s) WHERE at %[2]s= %[3]s AND (at %[2]s %[3]s OR n %[2]s %[4]s) ORDER BY %[5]s LIMIT %[6]d", from.sql, compare, sel.arg(last.at), sel.arg(last.n), order, budget)
 		err := s.eachRow(ctx, query, func(r scanner) error {
 			var m match
 			err := r.Scan(&m.at, &m.n, &m.keep)
 			if found = append(found, m); m.keep {
 				kept++
 			}
-			if most--; err == nil && (kept > q.Limit || most == 0) {
+			if budget--; err == nil && (kept > q.Limit || budget == 0) {
 				more, err = true, sqlrows.ErrStop
 			}
 			return err
@@ -90,12 +90,12 @@ func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err e
 	if err != nil {
 		return t, err
 	}
-	chains, rare := s.Counts(), s.rareName(ctx, f)
-	if !sel.Chains() || sel.ByError() && chains.Failed == 0 {
-		chains = jobs.Counts{}
+	hashJobs, rare := s.Counts(), s.isRareName(ctx, f)
+	if !sel.Chains() || sel.ByError() && hashJobs.Failed == 0 {
+		hashJobs = jobs.Counts{}
 	}
-	if f.Name == "" && f.Search == "" && f.Since.IsZero() && f.Until.IsZero() && (chains.Total() == 0 || f.Owner == "" && !sel.ByError()) {
-		t = jobs.Totals{Queued: chains.Open, Completed: chains.Completed, Failed: chains.Failed, Cancelled: chains.Cancelled}
+	if f.Name == "" && f.Search == "" && f.Since.IsZero() && f.Until.IsZero() && (hashJobs.Total() == 0 || f.Owner == "" && !sel.ByError()) {
+		t = jobs.Totals{Queued: hashJobs.Open, Completed: hashJobs.Completed, Failed: hashJobs.Failed, Cancelled: hashJobs.Cancelled}
 		query := "SELECT rank, sum(jobs) FROM tallies WHERE " + sel.tallies() + " GROUP BY rank"
 		err = s.eachRow(ctx, query, func(r scanner) error {
 			var rank jobs.Rank
@@ -111,7 +111,7 @@ func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err e
 			t.Add(rank, n)
 		}
 	}
-	if failed := chains.Failed; sel.ByError() && failed > 0 && !f.Exhaustive {
+	if failed := hashJobs.Failed; sel.ByError() && failed > 0 && !f.Exhaustive {
 		for _, k := range s.Kinds() {
 			failed += k.Failed
 		}
@@ -158,13 +158,13 @@ func (s *Store) count(ctx context.Context, sel *selection, t *jobs.Totals) (sum 
 	for _, from := range sources {
 		var seen, n int64
 		order := ""
-		if from.sieved {
+		if from.isFiltered {
 			order = " ORDER BY at DESC"
 		}
 		if err := s.read.QueryRowContext(ctx, "SELECT count(*), coalesce(sum(keep), 0) FROM (SELECT keep FROM ("+from.sql+")"+order+sel.bound()+")", sel.args...).Scan(&seen, &n); err != nil {
 			return 0, err
 		}
-		sum, t.AtLeast = sum+n, t.AtLeast || seen == sel.most() && !sel.Exhaustive
+		sum, t.AtLeast = sum+n, t.AtLeast || seen == sel.maxRows() && !sel.Exhaustive
 	}
 	if sel.Plain() && sel.Owner == "" && sel.Kind == "" { // subtract the rows without a tally, which are not jobs
 		var n int64
@@ -198,19 +198,19 @@ var (
 
 // Groups returns up to limit groups of the jobs that match a filter, ignoring its names and times.
 // Only ByError includes hash jobs.
-func (s *Store) Groups(ctx context.Context, f jobs.Filter, g Grouping, most int) (out []Group, err error) {
+func (s *Store) Groups(ctx context.Context, f jobs.Filter, g Grouping, limit int) (out []Group, err error) {
 	sel := &selection{Filter: f}
 	if sel.started, err = s.started(ctx); err != nil {
 		return nil, err
 	}
 	from := "SELECT id, owner, run, kind, rank, error, jobs, bytes, began_at, first_at, last_at FROM tallies WHERE " + g.key + " != '' AND " + sel.tallies()
 	if g == ByError && sel.Chains() && s.Counts().Failed > 0 {
-		from += " UNION ALL SELECT 0, '', '', '" + jobs.ChainKind + "', 1, err, 1, 0, created_at, done_at, done_at FROM " + sel.failedRows() + " WHERE " + sel.ofChain()
+		from += " UNION ALL SELECT 0, '', '', '" + jobs.ChainKind + "', 1, err, 1, 0, created_at, done_at, done_at FROM " + sel.failedRows() + " WHERE " + sel.ofHashJob()
 	}
 	query := `SELECT ` + g.key + `, max(owner), json_group_array(DISTINCT kind), sum(jobs * (rank = 0)), sum(jobs * (rank = 1)), sum(jobs * (rank = 2)), sum(jobs * (rank = 3)),
   coalesce(sum(leased), 0), sum(bytes), min(began_at), min(first_at), max(last_at)
 FROM (` + from + `) LEFT JOIN (SELECT tally, count(*) AS leased FROM tasks AS t INDEXED BY tasks_leased WHERE ` + sel.isRunning() + ` GROUP BY tally) ON tally = id
-GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(most)
+GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(limit)
 	err = s.eachRow(ctx, query, func(r scanner) error {
 		var g Group
 		var kinds []byte
@@ -228,9 +228,9 @@ GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(most)
 }
 
 // Latest returns the tasks of the newest program jobs that match a filter and a state, up to limit.
-func (s *Store) Latest(ctx context.Context, f jobs.Filter, state jobs.State, most int) (out []jobs.Task, err error) {
+func (s *Store) Latest(ctx context.Context, f jobs.Filter, state jobs.State, limit int) (out []jobs.Task, err error) {
 	sel := &selection{Filter: f, state: state}
-	query := "SELECT " + taskColumns + " FROM tasks AS t WHERE n IN (SELECT n FROM tasks AS t INDEXED BY tasks_listed WHERE " + sel.tasks() + " ORDER BY created_at DESC LIMIT " + sel.arg(most) + ") ORDER BY created_at DESC"
+	query := "SELECT " + taskColumns + " FROM tasks AS t WHERE n IN (SELECT n FROM tasks AS t INDEXED BY tasks_listed WHERE " + sel.tasks() + " ORDER BY created_at DESC LIMIT " + sel.arg(limit) + ") ORDER BY created_at DESC"
 	err = s.eachRow(ctx, query, func(r scanner) error {
 		t, err := scanTask(r)
 		out = append(out, t.Task)
@@ -247,7 +247,7 @@ func (s *Store) ContentHead(ctx context.Context, c jobs.Content) (head []byte) {
 		n, _ := f.Read(head) // an unreadable blob has no type
 		return head[:n]
 	}
-	_ = s.read.QueryRowContext(ctx, smallSQL, c.Sum[:]).Scan(&head) // likewise
+	_ = s.read.QueryRowContext(ctx, inlineBlobSQL, c.Sum[:]).Scan(&head) // likewise
 	return head
 }
 

@@ -12,15 +12,15 @@ import (
 	"workmanager/jobs/store"
 )
 
-// listed is a store with so many jobs of all sorts, in runs of a size.
-func listed(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
+// mixedStore returns a store with count jobs in all states, in runs of the given size.
+func mixedStore(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
 	t.Helper()
 	ctx, rng := t.Context(), rand.New(rand.NewPCG(20, 1))
 	s, err := store.Open(ctx, t.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = s.Close() }) // nothing of it is kept
+	t.Cleanup(func() { _ = s.Close() }) // the data is discarded
 	var ids []jobs.ID
 	for r := range count / run {
 		var orders []jobs.Order
@@ -64,11 +64,10 @@ func listed(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
 	return s, ids
 }
 
-// TestFind: for any filter the pages and the totals have what a look at every job gives.
-func TestFind(t *testing.T) {
+func TestFind_matchesFullScanForRandomFilters(t *testing.T) {
 	t.Parallel()
 	ctx, rng := t.Context(), rand.New(rand.NewPCG(20, 2))
-	s, ids := listed(t, 180, 15)
+	s, ids := mixedStore(t, 180, 15)
 	tasks, err := s.Tasks(ctx, ids)
 	if err != nil {
 		t.Fatal(err)
@@ -134,10 +133,9 @@ func TestFind(t *testing.T) {
 	}
 }
 
-// TestFind_commonName: a name that too many jobs have for its own index is found by the tallies.
-func TestFind_commonName(t *testing.T) {
+func TestFind_commonNameIsFoundThroughTallies(t *testing.T) {
 	t.Parallel()
-	s, _ := listed(t, 3200, 100)
+	s, _ := mixedStore(t, 3200, 100)
 	f := jobs.Filter{Search: "file", Run: "r1~2"}
 	page, _, _, err := s.Find(t.Context(), jobs.ListQuery{Limit: 100, Filter: &f})
 	if err != nil || len(page) != 80 {
@@ -154,7 +152,7 @@ func BenchmarkFind(b *testing.B) {
 	if testing.Short() {
 		count /= 10
 	}
-	s, ids := listed(b, count, 1000)
+	s, ids := mixedStore(b, count, 1000)
 	for name, f := range map[string]jobs.Filter{
 		"all": {}, "kind": {Kind: "k1"}, "chains": {Kind: jobs.ChainKind}, "run": {Run: "r7"}, "owner": {Owner: "ann"}, "error": {Error: "space"},
 		"name": {Search: "file-77"}, "no_name": {Search: "file-77x"}, "one_in_each_run": {Search: "file-777"}, "any_name": {Search: "f"}, "id": {Search: ids[5].String()[:8]}, "since": {Since: time.Unix(1, 0)},

@@ -62,7 +62,7 @@ func (s *Store) Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.LS
 	return instant(t), head, err
 }
 
-// openHomes returns the homes that may have open rows; that of jobs of kinds is "". They are
+// openHomes returns the homes that may have open rows; that of program jobs is "". They are
 // sorted, so that a simulator seed is reproducible.
 func (w *writer) openHomes() (homes []string) {
 	if len(w.kinds) > 0 {
@@ -157,7 +157,7 @@ func (w *writer) openBelow(home string, priority int, below int64, limit int) ([
 	return sqlrows.Collect(context.Background(), w.conn.QueryContext, belowSQL, scanRow, home, priority, below, limit)
 }
 
-// Refresh restarts the retention of this home's open jobs, and of those of kinds, that were
+// Refresh restarts the retention of this home's open jobs, and of program jobs, that were
 // created before an instant, at most limit of them, and returns how many: one old job
 // must not hold back the floor for ever.
 func (s *Store) Refresh(ctx context.Context, before time.Time, limit int) (int, error) {

@@ -15,7 +15,7 @@ func invocationAt(owner, id string, at time.Time) jobs.Invocation {
 	}
 }
 
-func TestHeartbeats_silentInvocationRunsNothingButLearnsOfCancel(t *testing.T) {
+func TestHeartbeats_silentInvocationRunsNothingButReceivesCancel(t *testing.T) {
 	var h Heartbeats
 	now := time.Unix(1e9, 0)
 	if _, err := h.Put(invocationAt("ann", "1", now)); err != nil {

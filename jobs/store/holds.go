@@ -77,17 +77,17 @@ func (h *Holds) Held(id jobs.ID) bool {
 }
 
 // trim releases all but the first keep results of a hold, after a rollback.
-func (h *Holds) trim(n uint64, few int) {
+func (h *Holds) trim(n uint64, keep int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	x := h.all[n]
-	if x == nil || len(x.ids) <= few {
+	if x == nil || len(x.ids) <= keep {
 		return
 	}
-	for _, id := range x.ids[few:] {
+	for _, id := range x.ids[keep:] {
 		delete(h.holders, id)
 	}
-	x.ids = x.ids[:few]
+	x.ids = x.ids[:keep]
 	h.resetPositions()
 }
 

@@ -11,9 +11,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// TestHold: held results are reserved until they are released or the hold
-// expires; marked ones are never handed out again.
-func TestHold(t *testing.T) {
+func TestHold_reservesResultsUntilReleaseOrExpiry(t *testing.T) {
 	var ahead atomic.Int64
 	s := open(t, store.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
 	if _, err := s.Enqueue(t.Context(), work(t, 3000, 1)); err != nil {
@@ -31,37 +29,35 @@ func TestHold(t *testing.T) {
 	rest := hold(1200, 600)
 	for _, id := range idsOf(second.Results) {
 		if slices.Contains(idsOf(first.Results[:5]), id) {
-			t.Fatalf("result %v is in two answers", id)
+			t.Fatalf("result %v is in two holds", id)
 		}
 	}
 	if got, err := s.Consume(t.Context(), "", 10, ""); err != nil || len(got) != 0 {
-		t.Errorf("Consume() beside answers that hold everything = %d, %v", len(got), err)
+		t.Errorf("Consume() while all results are held = %d, %v", len(got), err)
 	}
 	hold(10, 0)
 
 	if missing, err := s.MarkPulled(t.Context(), append(idsOf(first.Results), jobs.ID{1})); err != nil || !slices.Equal(missing, []jobs.ID{{1}}) {
-		t.Fatalf("MarkPulled() = %v, %v, want the one that is not here", missing, err)
+		t.Fatalf("MarkPulled() = %v, %v, want the unknown ID", missing, err)
 	}
 	s.Release(first.N)
 	hold(10, 0)
 	s.Release(second.N)
 	if again := hold(1300, 1200); !slices.Equal(idsOf(again.Results), idsOf(second.Results)) {
-		t.Error("what was released comes again in another order")
+		t.Error("released results come back in a different order")
 	}
 
 	ahead.Store(int64(store.HoldTTL - time.Second))
 	if !s.Renew(rest.N) || s.Renew(first.N) {
-		t.Error("Renew() of a hold that stands, and of one that was released, is wrong")
+		t.Error("Renew() must succeed for a live hold and fail for a released hold")
 	}
 	ahead.Store(int64(store.HoldTTL + time.Second))
 	if late := hold(3000, 1200); !slices.Equal(idsOf(late.Results), idsOf(second.Results)) {
-		t.Error("not what the hold that was not renewed leaves")
+		t.Error("the results of the expired hold were not delivered again")
 	}
 }
 
-// TestHold_at_once: many answers at one time, of which some are released, and new
-// results meanwhile: each is marked once, and none is left.
-func TestHold_at_once(t *testing.T) {
+func TestHold_concurrentPullsMarkEachResultOnce(t *testing.T) {
 	s := open(t, store.Options{DSN: "&_pragma=synchronous(OFF)"})
 	const rounds, each = 12, 100
 	var mu sync.Mutex
@@ -79,7 +75,7 @@ func TestHold_at_once(t *testing.T) {
 	for i := range 6 {
 		all.Go(func() {
 			for n := 0; ; n++ {
-				whole := made.Load() == rounds*each // before the look
+				whole := made.Load() == rounds*each // read before Hold
 				h, err := s.Hold(t.Context(), "", 7+i)
 				if err != nil {
 					t.Error(err)
@@ -105,7 +101,7 @@ func TestHold_at_once(t *testing.T) {
 	all.Wait()
 	for id, n := range times {
 		if n != 1 {
-			t.Errorf("result %v was marked for %d answers", id, n)
+			t.Errorf("result %v was marked %d times", id, n)
 		}
 	}
 	if len(times) != rounds*each {
@@ -113,9 +109,7 @@ func TestHold_at_once(t *testing.T) {
 	}
 }
 
-// TestPullList: the list of a key stays, unless it is to be replaced; a list
-// that one node made alone is marked as such.
-func TestPullList(t *testing.T) {
+func TestNotePull_keepsListUnlessReplaced(t *testing.T) {
 	s := open(t, store.Options{})
 	a, b := []jobs.ID{{1}, {2}}, []jobs.ID{{3}}
 	note := func(ids []jobs.ID, over bool, want []jobs.ID) {
@@ -131,12 +125,12 @@ func TestPullList(t *testing.T) {
 	note(b, false, a)
 	note(b, true, b)
 	if l, err := s.PullList(t.Context(), "other", "key"); err != nil || l.Known {
-		t.Errorf("PullList() of another's key = %+v, %v", l, err)
+		t.Errorf("PullList() of another client's key = %+v, %v", l, err)
 	}
 	if _, err := s.Consume(t.Context(), "", 5, "alone"); err != nil {
 		t.Fatal(err)
 	}
 	if l, err := s.NotePull(t.Context(), "", "alone", a, true); err != nil || !l.Known || l.Whole {
-		t.Errorf("NotePull() over what this node alone handed out = %+v, %v", l, err)
+		t.Errorf("NotePull() must not replace a list made by Consume: %+v, %v", l, err)
 	}
 }

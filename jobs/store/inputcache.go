@@ -90,7 +90,7 @@ func (s *Store) findUncached(ctx context.Context) error {
 func (s *Store) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) (err error) {
 	defer func() { s.uncached.finish(id, err) }()
 	t, found, err := s.task(ctx, id)
-	if err != nil || !found || t.Phase != jobs.Over || !t.Due.IsZero() || len(t.needed()) == 0 {
+	if err != nil || !found || t.Phase != jobs.Over || !t.Due.IsZero() || len(t.inputSums()) == 0 {
 		return err
 	}
 	row, err := s.Version(ctx, id)
@@ -160,11 +160,11 @@ func (w *writer) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
 		return nil
 	}
 	t, found, err := w.taskOf(r.n)
-	if err != nil || !found || len(t.needed()) == 0 || !t.Due.IsZero() || !isCopy && w.overContents(t.owner, inputs...) != nil {
+	if err != nil || !found || len(t.inputSums()) == 0 || !t.Due.IsZero() || !isCopy && w.checkBlobQuota(t.owner, inputs...) != nil {
 		return err
 	}
 	for _, u := range inputs {
-		if err := w.name(r.n, asSpare, t.owner, u); err != nil {
+		if err := w.addUploadRef(r.n, asRetryInput, t.owner, u); err != nil {
 			return err
 		}
 	}

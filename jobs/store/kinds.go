@@ -16,15 +16,15 @@ import (
 // kindCounts holds the job counts of one kind, and the total duration of its recent attempts.
 type kindCounts struct {
 	counts
-	runs    int64
-	seconds float64
+	attempts int64
+	seconds  float64
 }
 
 // readyKind identifies a kind and an owner with jobs ready to lease.
 type readyKind struct{ kind, owner string }
 
 // recentAttempts is roughly the number of attempts in the average duration.
-const recentRuns = 100
+const recentAttempts = 100
 
 const saveKindSQL = `
 INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
@@ -43,12 +43,12 @@ func (w *writer) countKind(old, now *jobs.Job) {
 }
 
 // recordDuration adds a successful attempt to the average duration of its kind.
-func (w *writer) ran(kind string, seconds float64) {
+func (w *writer) recordDuration(kind string, seconds float64) {
 	c := w.kindOf(kind)
-	if c.runs >= recentRuns { // halve the weight of older attempts
-		c.runs, c.seconds = c.runs/2, c.seconds/2
+	if c.attempts >= recentAttempts { // halve the weight of older attempts
+		c.attempts, c.seconds = c.attempts/2, c.seconds/2
 	}
-	c.runs++
+	c.attempts++
 	c.seconds += max(seconds, 0)
 }
 
@@ -70,7 +70,7 @@ func (w *writer) saveKinds() error {
 	for kind := range w.kindsOld {
 		c := w.kinds[kind]
 		c.dirty = false
-		if err := w.once.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.runs, c.seconds); err != nil {
+		if err := w.once.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.attempts, c.seconds); err != nil {
 			return err
 		}
 	}
@@ -79,12 +79,12 @@ func (w *writer) saveKinds() error {
 
 func (w *writer) loadKinds(ctx context.Context) error {
 	w.kinds, w.kindsOld = map[string]*kindCounts{}, map[string]kindCounts{}
-	w.tallies = tallying{map[tallyKey]int64{}, map[int64]tallyChange{}}
+	w.tallies = txTallies{map[tallyKey]int64{}, map[int64]tallyChange{}}
 	w.used, w.readyKinds = map[string]int64{}, map[readyKind]bool{}
 	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds FROM kinds", func(r scanner) error {
 		var kind string
 		var c kindCounts
-		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.runs, &c.seconds)
+		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.attempts, &c.seconds)
 		w.kinds[kind] = &c
 		return err
 	}))
@@ -106,8 +106,8 @@ func (w *writer) publishKinds() {
 			continue
 		}
 		k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
-		if c.runs > 0 {
-			k.Seconds = c.seconds / float64(c.runs)
+		if c.attempts > 0 {
+			k.Seconds = c.seconds / float64(c.attempts)
 		}
 		if c.Total() > 0 {
 			out = append(out, k)
@@ -159,8 +159,8 @@ func (s *Store) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.Task
 const leasedTasksSQL = `SELECT j.id FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE t.phase = 1 LIMIT ?`
 
 // LeasedTasks returns the IDs of up to limit leased program jobs.
-func (s *Store) LeasedTasks(ctx context.Context, most int) ([]jobs.ID, error) {
-	out, err := sqlrows.Collect(ctx, s.query, leasedTasksSQL, scanID, most)
+func (s *Store) LeasedTasks(ctx context.Context, limit int) ([]jobs.ID, error) {
+	out, err := sqlrows.Collect(ctx, s.query, leasedTasksSQL, scanID, limit)
 	return out, s.readError("list leased program jobs", err)
 }
 
@@ -174,12 +174,12 @@ WHERE phase = 0 AND owner IS NOT NULL AND owner = ?6 AND kind = ?1 AND class = ?
 
 // AheadOfTask counts, up to limit, the jobs with j's kind and resource class that will be leased
 // before j. With an owner it counts only that owner's jobs.
-func (s *Store) AheadOfTask(ctx context.Context, j jobs.Job, owner string, most int) (n int, err error) {
+func (s *Store) AheadOfTask(ctx context.Context, j jobs.Job, owner string, limit int) (n int, err error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil || !found {
 		return 0, err
 	}
-	query, args := byOwner(owner, aheadOfTaskSQL, ownedAheadOfTaskSQL, j.Kind, j.Priority, t.n, most, int64(t.Needs.Class()))
+	query, args := byOwner(owner, aheadOfTaskSQL, ownedAheadOfTaskSQL, j.Kind, j.Priority, t.n, limit, int64(t.Needs.Class()))
 	err = s.read.QueryRowContext(ctx, query, args...).Scan(&n)
 	return n, s.readError("count the jobs ahead in the queue", err)
 }
@@ -204,9 +204,9 @@ func (s *Store) OldestTask(ctx context.Context, kind string) (oldest time.Time, 
 }
 
 // Contents returns the total size of the blob files and its limit, in bytes.
-func (s *Store) Contents() (used, most int64, err error) {
-	_, most, err = s.files.Room()
-	return s.files.Bytes(), most, err
+func (s *Store) Contents() (used, maxBytes int64, err error) {
+	_, maxBytes, err = s.files.Room()
+	return s.files.Bytes(), maxBytes, err
 }
 
 const (
@@ -224,23 +224,23 @@ func (s *Store) recountKinds(ctx context.Context) error {
 	if !s.KeepsKinds() {
 		return nil
 	}
-	wrong, err := sqlrows.Collect(ctx, s.query, miscountedKindsSQL, func(r scanner) (k jobs.KindCount, err error) {
+	diffs, err := sqlrows.Collect(ctx, s.query, miscountedKindsSQL, func(r scanner) (k jobs.KindCount, err error) {
 		err = r.Scan(&k.Kind, &k.Queued, &k.Failed, &k.Cancelled, &k.Completed)
 		return k, err
 	})
 	orphans, orphansErr := sqlrows.Collect(ctx, s.query, orphansSQL, sqlrows.Column[int64])
-	if err = errors.Join(err, orphansErr); err != nil || len(wrong)+len(orphans) == 0 {
+	if err = errors.Join(err, orphansErr); err != nil || len(diffs)+len(orphans) == 0 {
 		return err
 	}
 	return s.write(ctx, 1+len(orphans), func(w *writer) error {
-		for _, by := range wrong {
+		for _, by := range diffs {
 			c := w.kindOf(by.Kind)
 			c.Open, c.Failed, c.Cancelled, c.Completed = c.Open+by.Queued, c.Failed+by.Failed, c.Cancelled+by.Cancelled, c.Completed+by.Completed
 		}
 		for _, n := range orphans {
 			_, err := scanRow(w.once.row(rowByNSQL, n))
 			if err == sql.ErrNoRows { // otherwise a new job has reused the row number
-				err = w.unmakeTask(n)
+				err = w.deleteTask(n)
 			}
 			if err != nil {
 				return err

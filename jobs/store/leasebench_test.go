@@ -10,8 +10,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// BenchmarkLeaseTask leases jobs of a store that has many, most of which the worker cannot
-// do.
+// BenchmarkLeaseTask leases from a long queue in which the most urgent jobs do not fit the worker.
 func BenchmarkLeaseTask(b *testing.B) {
 	for _, n := range []int{1000, 100_000} {
 		for kind, q := range map[string]jobs.LeaseQuery{"kind": {Kind: "copy"}, "any": {Owner: "anna"}} {

@@ -126,7 +126,7 @@ func (s *Store) listOpen(ctx context.Context, q jobs.ListQuery) ([]jobs.Row, str
 func (s *Store) openHomes(from string) []string {
 	var homes []string
 	if from == "" && slices.ContainsFunc(s.Kinds(), func(k jobs.KindCount) bool { return k.Queued > 0 }) {
-		homes = append(homes, "") // jobs of kinds have no home
+		homes = append(homes, "") // program jobs have no home
 	}
 	for _, home := range *s.homes.Load() {
 		if home >= from && s.CountsOf(home).Open > 0 {

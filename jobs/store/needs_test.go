@@ -9,7 +9,7 @@ import (
 )
 
 // order submits a job without an input and returns its ID.
-func (k *kindStore) order(n int, o jobs.Order) jobs.ID {
+func (k *taskStore) order(n int, o jobs.Order) jobs.ID {
 	k.t.Helper()
 	binary.BigEndian.PutUint32(o.ID[:], uint32(n)+1)
 	if _, err := k.Submit(k.t.Context(), []jobs.Order{o}); err != nil {
@@ -18,8 +18,8 @@ func (k *kindStore) order(n int, o jobs.Order) jobs.ID {
 	return o.ID
 }
 
-// next leases a job and returns its ID, the zero one if there is none.
-func (k *kindStore) next(q jobs.LeaseQuery) jobs.ID {
+// next leases a job and returns its ID, or the zero ID.
+func (k *taskStore) next(q jobs.LeaseQuery) jobs.ID {
 	k.t.Helper()
 	q.TTL = time.Hour
 	l, err := k.LeaseTask(k.t.Context(), q, func(jobs.ID, *jobs.Task) bool { return false })
@@ -32,13 +32,11 @@ func (k *kindStore) next(q jobs.LeaseQuery) jobs.ID {
 	return l.Job.ID
 }
 
-// TestLeaseTask_needs: a worker gets what it can do, in the order of priority and age, and
-// many jobs that it cannot do are in nobody's way.
-func TestLeaseTask_needs(t *testing.T) {
-	k := newKindStore(t)
+func TestLeaseTask_returnsFittingJobsByPriorityAndAge(t *testing.T) {
+	k := newTaskStore(t)
 	copying := jobs.Action{Kind: "copy"}
 	const gib = 1 << 30
-	for i := range 200 { // far more than are looked at for one
+	for i := range 200 { // far more than firstReady
 		k.order(i, jobs.Order{Action: copying, Priority: 9, Needs: jobs.Needs{Cores: 2 + i%3, Arch: "arm64"}})
 	}
 	exact := k.order(200, jobs.Order{Action: copying, Needs: jobs.Needs{Memory: gib}})
@@ -58,14 +56,12 @@ func TestLeaseTask_needs(t *testing.T) {
 		}
 	}
 	if got := k.next(jobs.LeaseQuery{Kind: "copy"}); got != (jobs.ID{0, 0, 0, 1}) {
-		t.Errorf("a worker that says nothing of itself gets %x, want the first", got[:4])
+		t.Errorf("a worker without stated resources got %x, want the first job", got[:4])
 	}
 }
 
-// TestSubmit_other_needs: a job that waits for a machine that there is not gets other needs
-// when it is submitted again.
-func TestSubmit_other_needs(t *testing.T) {
-	k := newKindStore(t)
+func TestSubmit_resubmissionUpdatesNeeds(t *testing.T) {
+	k := newTaskStore(t)
 	o := jobs.Order{Action: jobs.Action{Kind: "copy"}, Needs: jobs.Needs{Cores: 64}}
 	q := jobs.LeaseQuery{Kind: "copy", Has: jobs.Needs{Cores: 4}}
 	id := k.order(0, o)
@@ -79,9 +75,8 @@ func TestSubmit_other_needs(t *testing.T) {
 	}
 }
 
-// TestLeaseTask_any: without a kind a worker gets the jobs of its owner, and of no other.
-func TestLeaseTask_any(t *testing.T) {
-	k := newKindStore(t)
+func TestLeaseTask_withoutKindLeasesOnlyOwnersJobs(t *testing.T) {
+	k := newTaskStore(t)
 	var want []jobs.ID
 	for i, owner := range []string{"anna", "ben", "", "anna", "ben"} {
 		id := k.order(i, jobs.Order{Owner: owner, Action: jobs.Action{Kind: "k" + owner[:min(i, len(owner))]}, Needs: jobs.Needs{Cores: 1 + i%2}})
@@ -95,6 +90,6 @@ func TestLeaseTask_any(t *testing.T) {
 		}
 	}
 	if l, err := k.LeaseTask(t.Context(), jobs.LeaseQuery{TTL: time.Hour}, func(jobs.ID, *jobs.Task) bool { return false }); err == nil {
-		t.Errorf("any job of anybody: %+v, want an error", l)
+		t.Errorf("neither kind nor owner: %+v, want an error", l)
 	}
 }

@@ -30,7 +30,7 @@ const (
 	bootsKept = 1000
 	// retryFull is how long a client should wait after a full disk.
 	retryFull = 10 * time.Second
-	// DefaultKeep is how long the outputs of jobs of kinds are kept.
+	// DefaultKeep is how long the outputs of program jobs are kept.
 	DefaultKeep = 7 * 24 * time.Hour
 )
 
@@ -93,7 +93,7 @@ type Store struct {
 	get   *sql.Stmt // of getSQL; parsing it takes longer than answering
 	disk  diskWatch
 
-	parked     parked
+	parked     parkedIndex
 	registry   registry
 	heartbeats Heartbeats
 
@@ -135,7 +135,7 @@ type Store struct {
 
 	files      *content.Files
 	ticketKeys atomic.Pointer[[][]byte] // its own first
-	contentUse map[string]int64         // bytes of each client's contents; the writer's
+	blobUsage  map[string]int64         // bytes per client; only the writer uses it
 	uploads    uploads
 	refusals   refusals
 	uncached   uncachedJobs
@@ -241,7 +241,7 @@ func (s *Store) open(ctx context.Context) error {
 		return damaged(path, err)
 	}
 	s.publish()
-	if err := errors.Join(s.loadTicketKeys(ctx), s.w.loadParked(ctx), s.openContents(ctx), s.lookParked(ctx), s.findUncached(ctx)); err != nil {
+	if err := errors.Join(s.loadTicketKeys(ctx), s.w.loadParked(ctx), s.openBlobs(ctx), s.recheckAllParked(ctx), s.findUncached(ctx)); err != nil {
 		return damaged(path, err)
 	}
 	return damaged(path, s.startScrub(ctx))

@@ -22,11 +22,11 @@ import (
 
 // parking is the writer's state for parked versions. The collections cover the open transaction.
 type parking struct {
-	current bool                 // the chunk being applied is not a late duplicate
-	look    map[jobs.ID]bool     // parked versions to check again
-	untold  map[int64]bool       // rows whose task changed and that still need a new lseq
-	holds   []*content.Held      // blob files held until the transaction ends
-	parked  map[jobs.ID]*lacking // changes to the index; nil removes an entry
+	isCurrentChunk bool                    // the chunk being applied is not a late duplicate
+	recheck        map[jobs.ID]bool        // parked versions to check again
+	unreplicated   map[int64]bool          // rows whose task changed and that still need a new lseq
+	holds          []*content.Held         // blob files held until the transaction ends
+	parked         map[jobs.ID]*parkedInfo // changes to the index; nil removes an entry
 
 	uncached []jobs.ID // failed jobs whose inputs must be fetched
 
@@ -37,22 +37,22 @@ type parking struct {
 
 // receiveTask merges a version from the peer's feed. If a blob of the merged row is missing, the
 // version is parked and the current row stays.
-func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
-	old, here, err := w.here(in.Job.ID)
+func (w *writer) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
+	old, current, err := w.currentRow(in.Job.ID)
 	if err != nil || jobs.Broken(jobs.RuleLastOneCounts) && w.isParked(in.Job.ID) {
 		return err
 	}
-	a := jobs.Receive(here, in, floor)
+	a := jobs.Receive(current, in, floor)
 	if !a.Ignored {
-		lacks, err := w.lacks(&a.Row)
+		missing, err := w.firstMissingBlob(&a.Row)
 		if err != nil {
 			return err
 		}
-		if lacks != nil && !jobs.Broken(jobs.RuleContentFirst) {
-			return w.park(old, here, in, boot, *lacks)
+		if missing != nil && !jobs.Broken(jobs.RuleContentFirst) {
+			return w.park(old, current, in, boot, *missing)
 		}
 	}
-	if in.Job.Missing && here == nil && w.isParked(in.Job.ID) { // the peer declared the blob lost first
+	if in.Job.Missing && current == nil && w.isParked(in.Job.ID) { // the peer declared the blob lost first
 		p, parkedBoot, err := w.parkedVersion(in.Job.ID)
 		if err != nil {
 			return err
@@ -69,11 +69,11 @@ func (w *writer) receiveKind(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	if !a.Changed && !a.Echo && old.via == boot && boot != (jobs.ID{}) { // the peer lost the row that it sent earlier
 		return w.put(old, &row{job: old.job, n: old.n, ext: old.ext}, false)
 	}
-	return w.take(old, here, in, a, via)
+	return w.applyVersion(old, current, in, a, via)
 }
 
 // currentRow returns the row in effect and its replicated form, which is nil if there is no row.
-func (w *writer) here(id jobs.ID) (row, *jobs.Row, error) {
+func (w *writer) currentRow(id jobs.ID) (row, *jobs.Row, error) {
 	old, found, err := w.get(id)
 	if err != nil || !found {
 		return row{}, nil, err
@@ -84,21 +84,21 @@ func (w *writer) here(id jobs.ID) (row, *jobs.Row, error) {
 
 // firstMissingBlob returns the first blob of a row that is not on this node, or nil. The blobs
 // before it are held until the transaction ends.
-func (w *writer) lacks(r *jobs.Row) (*jobs.Content, error) {
+func (w *writer) firstMissingBlob(r *jobs.Row) (*jobs.Content, error) {
 	for _, c := range r.Contents() {
 		if c.Size > content.SmallBytes {
-			h, there := w.s.files.Hold(c.Sum)
-			if !there {
+			h, exists := w.s.files.Hold(c.Sum)
+			if !exists {
 				return &c, nil
 			}
 			w.holds = append(w.holds, h)
 			continue
 		}
 		if i := slices.IndexFunc(r.Small, func(b []byte) bool { return int64(len(b)) == c.Size && sha512.Sum512(b) == c.Sum }); i >= 0 {
-			if err := w.once.exec(keepSmallSQL, c.Sum[:], r.Small[i]); err != nil {
+			if err := w.once.exec(saveInlineSQL, c.Sum[:], r.Small[i]); err != nil {
 				return nil, err
 			}
-			w.unnamed = append(w.unnamed, c) // deleted again unless the row takes effect
+			w.unreferenced = append(w.unreferenced, c) // deleted again unless the row takes effect
 			continue
 		}
 		var one int
@@ -112,7 +112,7 @@ func (w *writer) lacks(r *jobs.Row) (*jobs.Content, error) {
 }
 
 // park stores a version until its blobs arrive, replacing any parked version of the same job.
-func (w *writer) park(old row, here *jobs.Row, in jobs.Row, boot jobs.ID, lacks jobs.Content) error {
+func (w *writer) park(old row, current *jobs.Row, in jobs.Row, boot jobs.ID, missing jobs.Content) error {
 	text, err := json.Marshal(in)
 	if err != nil {
 		return fmt.Errorf("park a version of a job: %w", err)
@@ -121,50 +121,50 @@ func (w *writer) park(old row, here *jobs.Row, in jobs.Row, boot jobs.ID, lacks 
 	if err := w.once.exec("INSERT INTO parked (id, boot, row) VALUES (?1, ?2, ?3) ON CONFLICT (id) DO UPDATE SET boot = ?2, row = ?3", id[:], boot[:], string(text)); err != nil {
 		return err
 	}
-	w.notePark(&in, boot, lacks)
-	if jobs.Broken(jobs.RuleParkedFreesNone) && here != nil {
-		w.unlinkEarly(here.Contents()...)
+	w.indexParked(&in, boot, missing)
+	if jobs.Broken(jobs.RuleParkedFreesNone) && current != nil {
+		w.unlinkEarly(current.Contents()...)
 	}
-	if here == nil || !old.job.GCAfter.Before(in.Job.Key()) || jobs.Broken(jobs.RuleDroppedTogether) {
+	if current == nil || !old.job.GCAfter.Before(in.Job.Key()) || jobs.Broken(jobs.RuleDroppedTogether) {
 		return nil
 	}
 	now := row{job: old.job, n: old.n, ext: old.ext} // retention must drop the row and the version together
 	now.job.GCAfter = in.Job.Key()
 	err = w.put(old, &now, false)
-	delete(w.look, id)
+	delete(w.recheck, id)
 	return err
 }
 
 // indexParked records a parked version and the blob it waits for.
-func (w *writer) notePark(in *jobs.Row, boot jobs.ID, lacks jobs.Content) {
-	if was := w.parkedNow(in.Job.ID); was != nil && (was.Boot != boot || was.LSeq != in.LSeq) {
-		w.unnamed = append(w.unnamed, was.all...)
+func (w *writer) indexParked(in *jobs.Row, boot jobs.ID, missing jobs.Content) {
+	if was := w.parkedInTx(in.Job.ID); was != nil && (was.Boot != boot || was.LSeq != in.LSeq) {
+		w.unreferenced = append(w.unreferenced, was.blobs...)
 	}
-	w.setParked(in.Job.ID, &lacking{jobs.Want{ID: in.Job.ID, Sum: lacks.Sum, Size: lacks.Size, Boot: boot, LSeq: in.LSeq}, in.Contents(), in.Job.Rank == jobs.Completed})
+	w.setParked(in.Job.ID, &parkedInfo{jobs.Want{ID: in.Job.ID, Sum: missing.Sum, Size: missing.Size, Boot: boot, LSeq: in.LSeq}, in.Contents(), in.Job.Rank == jobs.Completed})
 }
 
-func (w *writer) setParked(id jobs.ID, l *lacking) {
+func (w *writer) setParked(id jobs.ID, l *parkedInfo) {
 	if w.parked == nil {
-		w.parked = map[jobs.ID]*lacking{}
+		w.parked = map[jobs.ID]*parkedInfo{}
 	}
 	w.parked[id] = l
 }
 
 // unpark drops a parked version.
 func (w *writer) unpark(id jobs.ID) error {
-	was := w.parkedNow(id)
+	was := w.parkedInTx(id)
 	if was == nil {
 		return nil
 	}
-	w.unnamed = append(w.unnamed, was.all...)
+	w.unreferenced = append(w.unreferenced, was.blobs...)
 	w.setParked(id, nil)
 	return w.once.exec("DELETE FROM parked WHERE id = ?", id[:])
 }
 
 // isParked reports whether a job has a parked version, as the open transaction sees it.
-func (w *writer) isParked(id jobs.ID) bool { return w.parkedNow(id) != nil }
+func (w *writer) isParked(id jobs.ID) bool { return w.parkedInTx(id) != nil }
 
-func (w *writer) parkedNow(id jobs.ID) *lacking {
+func (w *writer) parkedInTx(id jobs.ID) *parkedInfo {
 	if l, changed := w.parked[id]; changed {
 		return l
 	}
@@ -172,9 +172,9 @@ func (w *writer) parkedNow(id jobs.ID) *lacking {
 }
 
 // hasParkedResults reports whether a completed version may be parked.
-func (w *writer) parksResults() bool {
+func (w *writer) hasParkedResults() bool {
 	for _, l := range w.parked {
-		if l != nil && l.result {
+		if l != nil && l.isCompleted {
 			return true
 		}
 	}
@@ -207,22 +207,22 @@ func scanParked(s scanner) (r jobs.Row, boot jobs.ID, err error) {
 }
 
 // markForRecheck schedules a job's parked version, if any, for recheckParked.
-func (w *writer) lookAt(id jobs.ID) {
+func (w *writer) markForRecheck(id jobs.ID) {
 	if w.isParked(id) {
-		if w.look == nil {
-			w.look = map[jobs.ID]bool{}
+		if w.recheck == nil {
+			w.recheck = map[jobs.ID]bool{}
 		}
-		w.look[id] = true
+		w.recheck[id] = true
 	}
 }
 
 // recheckParked applies the marked versions that no longer miss a blob, because the blob has
 // arrived or the current row has changed. The result is replicated as a change of this node.
-func (w *writer) lookAgain() error {
-	for len(w.look) > 0 {
-		for _, id := range slices.SortedFunc(maps.Keys(w.look), compareIDs) {
-			delete(w.look, id)
-			if err := w.lookAgainAt(id); err != nil {
+func (w *writer) recheckParked() error {
+	for len(w.recheck) > 0 {
+		for _, id := range slices.SortedFunc(maps.Keys(w.recheck), compareIDs) {
+			delete(w.recheck, id)
+			if err := w.recheckVersion(id); err != nil {
 				return err
 			}
 		}
@@ -230,7 +230,7 @@ func (w *writer) lookAgain() error {
 	return nil
 }
 
-func (w *writer) lookAgainAt(id jobs.ID) error {
+func (w *writer) recheckVersion(id jobs.ID) error {
 	if !w.isParked(id) {
 		return nil
 	}
@@ -238,27 +238,27 @@ func (w *writer) lookAgainAt(id jobs.ID) error {
 	if err != nil {
 		return err
 	}
-	old, here, err := w.here(id)
+	old, current, err := w.currentRow(id)
 	if err != nil {
 		return err
 	}
 	floor, _ := w.s.Floor()
-	a := jobs.Receive(here, in, floor)
+	a := jobs.Receive(current, in, floor)
 	if a.Ignored {
 		return w.unpark(id)
 	}
-	lacks, err := w.lacks(&a.Row)
+	missing, err := w.firstMissingBlob(&a.Row)
 	if err != nil {
 		return err
 	}
-	if lacks != nil {
-		w.notePark(&in, boot, *lacks)
+	if missing != nil {
+		w.indexParked(&in, boot, *missing)
 		return nil
 	}
 	if err := w.unpark(id); err != nil {
 		return err
 	}
-	return w.take(old, here, in, a, jobs.ID{})
+	return w.applyVersion(old, current, in, a, jobs.ID{})
 }
 
 // changeParked applies a fact to a job that has only a parked version. A fact that ends the job
@@ -278,7 +278,7 @@ func (w *writer) changeParked(f Fact) (Effect, error) {
 	if err := w.unpark(f.ID); err != nil {
 		return Effect{}, err
 	}
-	err = w.insertKind(row{job: p.Job}, &p)
+	err = w.insertProgramJob(row{job: p.Job}, &p)
 	return Effect{Job: p.Job, LSeq: w.lseq, Found: true, Changed: true}, err
 }
 
@@ -302,7 +302,7 @@ func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
 		return false, err
 	}
 	w.lostRow = true
-	w.lookAt(r.job.ID)
+	w.markForRecheck(r.job.ID)
 	if err := w.once.exec("DELETE FROM rcovs"); err != nil { // result cursors may cover the removed result
 		return false, err
 	}
@@ -315,7 +315,7 @@ func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
 
 // remove deletes a row and its task without replicating the deletion.
 func (w *writer) remove(r row) error {
-	if err := w.unmakeTask(r.n); err != nil {
+	if err := w.deleteTask(r.n); err != nil {
 		return err
 	}
 	w.count(r.job, jobs.Job{})
@@ -336,8 +336,8 @@ func (w *writer) endParking(committed bool) {
 	}
 	w.uncached = w.uncached[:0]
 	clear(w.parked)
-	clear(w.look)
-	clear(w.untold)
+	clear(w.recheck)
+	clear(w.unreplicated)
 	for _, h := range w.holds {
 		h.Release()
 	}
@@ -345,13 +345,13 @@ func (w *writer) endParking(committed bool) {
 }
 
 // recheckAllParked rechecks the versions that loadParked has read.
-func (s *Store) lookParked(ctx context.Context) error {
+func (s *Store) recheckAllParked(ctx context.Context) error {
 	if !s.Parking().Any() {
 		return nil
 	}
 	return s.write(ctx, 1, func(w *writer) error {
-		for _, id := range w.s.parked.lacking(jobs.Value{}) {
-			w.lookAt(id)
+		for _, id := range w.s.parked.waitingFor(jobs.Value{}) {
+			w.markForRecheck(id)
 		}
 		return nil
 	})
@@ -362,7 +362,7 @@ func (w *writer) loadParked(ctx context.Context) error {
 	err := sqlrows.Each(ctx, w.conn.QueryContext, "SELECT boot, row FROM parked", func(from scanner) error {
 		r, boot, err := scanParked(from)
 		if err == nil && !jobs.Broken(jobs.RuleParkedIsDurable) {
-			w.notePark(&r, boot, jobs.Content{})
+			w.indexParked(&r, boot, jobs.Content{})
 		}
 		return err
 	})
@@ -406,16 +406,16 @@ func (w *writer) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row,
 	if err := brief.Read(); err != nil {
 		return out, false, err
 	}
-	again, _ := old.job.Resend(w.stamp())
-	full := jobs.Row{Job: again, Ext: old.ext, Brief: brief}
+	resent, _ := old.job.Resend(w.stamp())
+	full := jobs.Row{Job: resent, Ext: old.ext, Brief: brief}
 	for _, u := range uploadsOf(o) { // applyVersion adds the references
 		if own, ok := u.(*Upload); ok && own.held.Small != nil {
-			if err := w.once.exec(keepSmallSQL, own.held.Sum[:], own.held.Small); err != nil {
+			if err := w.once.exec(saveInlineSQL, own.held.Sum[:], own.held.Small); err != nil {
 				return out, false, err
 			}
 		}
 	}
-	if err := w.take(old, &jobs.Row{Job: old.job}, full, jobs.Arrival{Row: full, Changed: true}, jobs.ID{}); err != nil {
+	if err := w.applyVersion(old, &jobs.Row{Job: old.job}, full, jobs.Arrival{Row: full, Changed: true}, jobs.ID{}); err != nil {
 		return out, false, err
 	}
 	r, _, err := w.get(j.ID)

@@ -12,20 +12,20 @@ import (
 )
 
 // parkedInfo summarizes a parked version.
-type lacking struct {
-	jobs.Want                // the next blob to fetch; its size is 0 before the first check
-	all       []jobs.Content // every blob that the version references
-	result    bool           // the version is completed
+type parkedInfo struct {
+	jobs.Want                  // the next blob to fetch; its size is 0 before the first check
+	blobs       []jobs.Content // every blob that the version references
+	isCompleted bool           // the version is completed
 }
 
 // parkedIndex mirrors the committed table parked in memory. Frequent queries cost the same however
 // many versions are parked. It is safe for concurrent use.
-type parked struct {
+type parkedIndex struct {
 	mu      sync.Mutex // guards the rest
 	of      map[jobs.ID]*parkedJob
 	order   list.List          // of *parkedJob, oldest first
-	names   map[jobs.Value]int // reference count of each blob
-	wanted  map[jobs.Value]*wantedContent
+	refs    map[jobs.Value]int // reference count of each blob
+	wanted  map[jobs.Value]*wantedBlob
 	classes [jobs.SizeClasses]list.List // of *wantedBlob by size class, oldest first
 	next    uint64
 	bytes   int64 // total size of wanted
@@ -33,35 +33,35 @@ type parked struct {
 }
 
 type parkedJob struct {
-	*lacking
+	*parkedInfo
 	first             jobs.Parking // the summary while this job is the oldest
 	inOrder, inWanted *list.Element
 }
 
-type wantedContent struct {
+type wantedBlob struct {
 	size    int64
 	by      list.List // of *parkedJob
 	class   *list.List
 	inClass *list.Element
 }
 
-func (p *parked) get(id jobs.ID) *lacking {
+func (p *parkedIndex) get(id jobs.ID) *parkedInfo {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if j := p.of[id]; j != nil {
-		return j.lacking
+		return j.parkedInfo
 	}
 	return nil
 }
 
 // change applies the changes of a commit. A nil entry removes a job.
-func (p *parked) change(by map[jobs.ID]*lacking, now time.Time) {
+func (p *parkedIndex) change(by map[jobs.ID]*parkedInfo, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.of == nil {
-		p.of, p.names, p.wanted = map[jobs.ID]*parkedJob{}, map[jobs.Value]int{}, map[jobs.Value]*wantedContent{}
+		p.of, p.refs, p.wanted = map[jobs.ID]*parkedJob{}, map[jobs.Value]int{}, map[jobs.Value]*wantedBlob{}
 	}
-	var fresh []*lacking
+	var fresh []*parkedInfo
 	for id, l := range by {
 		j := p.of[id]
 		if j != nil {
@@ -74,7 +74,7 @@ func (p *parked) change(by map[jobs.ID]*lacking, now time.Time) {
 			delete(p.of, id)
 		}
 	}
-	slices.SortFunc(fresh, func(a, b *lacking) int { return cmp.Or(cmp.Compare(a.LSeq, b.LSeq), compareIDs(a.ID, b.ID)) })
+	slices.SortFunc(fresh, func(a, b *parkedInfo) int { return cmp.Or(cmp.Compare(a.LSeq, b.LSeq), compareIDs(a.ID, b.ID)) })
 	for _, l := range fresh {
 		j := p.of[l.ID]
 		if j != nil && jobs.Broken(jobs.RuleParkedSince) {
@@ -85,22 +85,22 @@ func (p *parked) change(by map[jobs.ID]*lacking, now time.Time) {
 			p.next++
 			p.of[l.ID], j.inOrder = j, p.order.PushBack(j)
 		}
-		j.lacking = l
+		j.parkedInfo = l
 		p.enter(j)
 	}
 }
 
 // enter adds a job's version to the counters. p.mu is held.
-func (p *parked) enter(j *parkedJob) {
-	for _, c := range j.all {
-		p.names[c.Sum]++
+func (p *parkedIndex) enter(j *parkedJob) {
+	for _, c := range j.blobs {
+		p.refs[c.Sum]++
 	}
-	if j.result {
+	if j.isCompleted {
 		p.results++
 	}
 	c := p.wanted[j.Sum]
 	if c == nil {
-		c = &wantedContent{size: j.Size, class: &p.classes[j.SizeClass()]}
+		c = &wantedBlob{size: j.Size, class: &p.classes[j.SizeClass()]}
 		p.wanted[j.Sum], c.inClass = c, c.class.PushBack(c)
 		p.bytes += c.size
 	}
@@ -108,13 +108,13 @@ func (p *parked) enter(j *parkedJob) {
 }
 
 // leave undoes enter.
-func (p *parked) leave(j *parkedJob) {
-	for _, c := range j.all {
-		if p.names[c.Sum]--; p.names[c.Sum] == 0 {
-			delete(p.names, c.Sum)
+func (p *parkedIndex) leave(j *parkedJob) {
+	for _, c := range j.blobs {
+		if p.refs[c.Sum]--; p.refs[c.Sum] == 0 {
+			delete(p.refs, c.Sum)
 		}
 	}
-	if j.result {
+	if j.isCompleted {
 		p.results--
 	}
 	c := p.wanted[j.Sum]
@@ -126,26 +126,26 @@ func (p *parked) leave(j *parkedJob) {
 }
 
 // isReferenced reports whether a parked version references a blob, which must then be kept.
-func (p *parked) named(sum jobs.Value) bool {
+func (p *parkedIndex) isReferenced(sum jobs.Value) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.names[sum] > 0
+	return p.refs[sum] > 0
 }
 
-func (p *parked) hasResults() bool {
+func (p *parkedIndex) hasResults() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.results > 0
 }
 
-func (p *parked) ids() []jobs.ID {
+func (p *parkedIndex) ids() []jobs.ID {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.SortedFunc(maps.Keys(p.of), compareIDs)
 }
 
 // waitingFor returns the jobs whose parked version waits for a blob.
-func (p *parked) lacking(sum jobs.Value) (ids []jobs.ID) {
+func (p *parkedIndex) waitingFor(sum jobs.Value) (ids []jobs.ID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.wanted[sum]; c != nil {
@@ -156,7 +156,7 @@ func (p *parked) lacking(sum jobs.Value) (ids []jobs.ID) {
 	return ids
 }
 
-func (p *parked) summary() (s jobs.Parking) {
+func (p *parkedIndex) summary() (s jobs.Parking) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.order.Front(); e != nil {
@@ -168,20 +168,20 @@ func (p *parked) summary() (s jobs.Parking) {
 
 // wants returns up to limit missing blobs of each size class. It alternates between the oldest and
 // the newest, because during a backfill clients are waiting for the newest.
-func (p *parked) wants(most int) (out []jobs.Want) {
+func (p *parkedIndex) wants(limit int) (out []jobs.Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.classes {
 		class := &p.classes[c]
 		front, back := class.Front(), class.Back()
-		for i := range min(most, class.Len()) {
+		for i := range min(limit, class.Len()) {
 			e := front
 			if i%2 == 0 {
 				front = front.Next()
 			} else {
 				e, back = back, back.Prev()
 			}
-			if want := e.Value.(*wantedContent).by.Front().Value.(*parkedJob).Want; want.Size > 0 {
+			if want := e.Value.(*wantedBlob).by.Front().Value.(*parkedJob).Want; want.Size > 0 {
 				out = append(out, want)
 			}
 		}

@@ -101,7 +101,7 @@ func (s *Store) ProgramFile(ctx context.Context, f jobs.ActionFile) (jobs.File, 
 	if err != nil {
 		return jobs.File{}, err
 	}
-	body, err := s.content(ctx, c)
+	body, err := s.openBlob(ctx, c)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = jobs.Errorf(jobs.CodeUnavailable, "the file %q of the program was removed just now, or is missing on this disk", f.Path).Retry(retryBusy)
 	}

@@ -42,7 +42,7 @@ func (s *Store) SetPeer(ctx context.Context, node, api, gossip string) error {
 			if _, err := w.conn.ExecContext(context.Background(), "DELETE FROM peers"); err != nil { // only one peer is stored, or the next start might read the other
 				return err
 			}
-			if err := w.giveUpParked(); err != nil {
+			if err := w.abandonParked(); err != nil {
 				return err
 			}
 		}
@@ -127,7 +127,7 @@ func (s *Store) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, erro
 	var changed []jobs.Changed
 	err := s.write(ctx, len(c.Rows)+1, func(w *writer) error {
 		changed = nil
-		_, w.current = w.reading.Take(c)
+		_, w.isCurrentChunk = w.reading.Take(c)
 		if c.Peer != w.reading.Peer {
 			return fmt.Errorf("a chunk of node %q, the peer is %q", c.Peer, w.reading.Peer)
 		}
@@ -164,7 +164,7 @@ func (w *writer) advance(c jobs.Chunk) error {
 		w.reading = r
 		return nil
 	}
-	if err := w.saveReading(r); err != nil || !c.HasRCov || w.parksResults() && !jobs.Broken(jobs.RuleResultsWait) { // a client that changes nodes would skip those
+	if err := w.saveReading(r); err != nil || !c.HasRCov || w.hasParkedResults() && !jobs.Broken(jobs.RuleResultsWait) { // a client that changes nodes would skip those
 		return err
 	}
 	return w.recordPair(c.Boot, c.RCov)
@@ -182,10 +182,10 @@ func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
 				return err
 			}
 			fresh = fresh[:0]
-			if !w.current && !jobs.Broken(jobs.RuleLateParksNothing) { // a late chunk must not replace a newer parked version
+			if !w.isCurrentChunk && !jobs.Broken(jobs.RuleLateParksNothing) { // a late chunk must not replace a newer parked version
 				continue
 			}
-			if err := w.receiveKind(*in, boot, floor); err != nil {
+			if err := w.receiveTask(*in, boot, floor); err != nil {
 				return err
 			}
 			continue
@@ -345,7 +345,7 @@ func markOf(j *jobs.Job) int64 {
 // mergeRow merges a row from the peer into the local one.
 func (w *writer) mergeRow(old row, in jobs.Row, boot jobs.ID, floor time.Time) error {
 	if old.job.Kind != "" { // one key was used for both
-		return w.receiveKind(in, boot, floor)
+		return w.receiveTask(in, boot, floor)
 	}
 	here := old.wire()
 	a := jobs.Receive(&here, in, floor)
@@ -420,7 +420,7 @@ func (s *Store) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row
 		from := len(w.changed)
 		for _, in := range rows {
 			if jobs.Broken(jobs.RuleCopyParksNothing) && in.Job.Kind != "" {
-				return w.receiveKind(in, boot, floor)
+				return w.receiveTask(in, boot, floor)
 			}
 			if in.Job.Kind != "" { // gossip does not carry blobs
 				ignored++

@@ -143,7 +143,7 @@ func (s *Store) failIfOverdue(ctx context.Context, id jobs.ID, r Refusal) error 
 			t.Task = t.Fail(now, reason, true)
 		}
 		t.Phase, hasFailed = jobs.Over, true
-		_, err = w.afterRun(&t, row, reason, now)
+		_, err = w.endAttempt(&t, row, reason, now)
 		return err
 	})
 	if err == nil && hasFailed {

@@ -15,14 +15,14 @@ import (
 // isInReserve reports whether the files reach into the last quarter of their space, and returns
 // the share of one client.
 func (s *Store) isInReserve() (share int64, ok bool) {
-	left, most, err := s.files.Room()
-	share = most / contentsOf
+	left, maxBytes, err := s.files.Room()
+	share = maxBytes / shareDivisor
 	return share, err == nil && left < share // after an error, writing the file reports it
 }
 
 // bytesOf returns the size of the blobs that count against the share of a client.
 func (w *writer) bytesOf(owner string) int64 {
-	return w.s.contentUse[owner] + w.used[owner] + w.s.uploads.bytes(owner)
+	return w.s.blobUsage[owner] + w.used[owner] + w.s.uploads.bytes(owner)
 }
 
 func errReserve(owner string, have, share int64) error {

@@ -10,7 +10,7 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// resultsSQL returns the results of chains: jobs of kinds have no home. That column comes
+// resultsSQL returns the results of hash jobs: program jobs have no home. That column comes
 // before the others that are read, and kind after them, which costs more.
 const resultsSQL = `
 SELECT id, result, iterations, done_at, rseq FROM jobs

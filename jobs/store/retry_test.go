@@ -7,9 +7,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// TestRetry_is_bound by the limits on open jobs, like a submit, and counts as
-// open again, also after a restart.
-func TestRetry_is_bound(t *testing.T) {
+func TestRetry_countsAgainstOpenJobLimits(t *testing.T) {
 	one := jobs.DefaultLimits()
 	one.OpenJobs = 1
 	for name, row := range map[string]struct {

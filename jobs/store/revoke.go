@@ -27,7 +27,7 @@ func (s *Store) RevokeLeases(ctx context.Context, isQuarantined func(worker stri
 				t, found, err := w.taskOf(n)
 				if err == nil && found && t.Phase == jobs.Leased && isQuarantined(t.Worker) {
 					t.Task = t.Revoke(s.LeaseTime())
-					err = w.saveRun(&t)
+					err = w.saveAndReplicate(&t)
 				}
 				if err != nil {
 					return err

@@ -254,8 +254,8 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	if err != nil {
 		return err
 	}
-	if (now.Kind != "" || was.Kind != "") && !w.settled {
-		if err := w.followJob(was, now, r.n); err != nil {
+	if (now.Kind != "" || was.Kind != "") && !w.taskSynced {
+		if err := w.syncTask(was, now, r.n); err != nil {
 			return err
 		}
 	}
@@ -272,9 +272,9 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	}
 	w.changed = append(w.changed, jobs.Changed{Row: full, RSeq: r.rseq, Via: r.via, Copy: copied})
 	if r.via == (jobs.ID{}) {
-		delete(w.untold, r.n)
+		delete(w.unreplicated, r.n)
 		if !jobs.Broken(jobs.RuleLookAgain) {
-			w.lookAt(now.ID)
+			w.markForRecheck(now.ID)
 		}
 	}
 	return nil

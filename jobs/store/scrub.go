@@ -153,7 +153,7 @@ func (s *Store) startScrub(ctx context.Context) error {
 		return err
 	}
 	s.purged.Store(max(int64(s.w.lseq), 1))
-	if size(s.dir, fileName) > checkedAtOnce {
+	if size(s.dir, fileName) > maxBlockingCheck {
 		s.unscrubbed = true // Run finishes it
 		return nil
 	}

@@ -289,11 +289,11 @@ func (w *writer) adopt(boot jobs.ID, in jobs.Row) error {
 	if in.Job.Ended() && in.Job.Key().Before(floor) {
 		return nil
 	}
-	if in.Job.Kind != "" && !old.job.Purged && !in.Job.Purged { // it takes effect when its contents are here
+	if in.Job.Kind != "" && !old.job.Purged && !in.Job.Purged { // it takes effect when its blobs have arrived
 		if err := w.remove(old.row); err != nil {
 			return err
 		}
-		return w.receiveKind(in, boot, floor)
+		return w.receiveTask(in, boot, floor)
 	}
 	r := row{job: in.Job, n: old.n, ext: in.Ext, via: boot}
 	if old.job.Purged && !in.Job.Purged {

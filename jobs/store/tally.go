@@ -34,7 +34,7 @@ type tallyKey struct {
 type tallyChange struct{ jobs, bytes, began, last int64 }
 
 // txTallies holds the tally IDs and counter changes of the open transaction.
-type tallying struct {
+type txTallies struct {
 	ids     map[tallyKey]int64
 	changes map[int64]tallyChange
 }
@@ -110,7 +110,7 @@ func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
 	if err != nil || id == t.tally {
 		return err
 	}
-	if t.tally != 0 && w.changing != nil { // a report never changes the name, so skip the name index
+	if t.tally != 0 && w.changingTask != nil { // a report never changes the name, so skip the name index
 		return w.once.exec(moveTallySQL, id, n)
 	}
 	return w.once.exec(retallySQL, id, micros(now.CreatedAt), t.Name, n)

@@ -30,7 +30,7 @@ type taskRow struct {
 }
 
 // inputSums returns the hashes of the input and the attached files.
-func (t *taskRow) needed() [][]byte {
+func (t *taskRow) inputSums() [][]byte {
 	out := make([][]byte, 0, 1+len(t.files)/sumBytes)
 	if t.input != nil {
 		out = append(out, t.input)
@@ -108,13 +108,13 @@ func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome,
 	if full := s.disk.usage().Full; full != nil {
 		return s.answerKnown(ctx, rows, full)
 	}
-	wrong := make([]bool, len(batch))
+	invalid := make([]bool, len(batch))
 	for i := range out {
-		wrong[i] = out[i].Err != nil
+		invalid[i] = out[i].Err != nil
 	}
 	err := s.write(ctx, 3*len(batch), func(w *writer) error {
 		for i := range batch {
-			if wrong[i] {
+			if invalid[i] {
 				continue
 			}
 			var err error
@@ -168,7 +168,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		}
 		out := knownOutcome(old, &j)
 		if out.Err == nil {
-			err = errors.Join(w.changeNeeds(o, old), w.keepInputs(old, uploadsOf(o), false))
+			err = errors.Join(w.updateNeeds(o, old), w.keepInputs(old, uploadsOf(o), false))
 		}
 		if out.Err == nil && err == nil {
 			out.Ticket, err = w.leaseTo(o, old)
@@ -182,7 +182,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 	contents := uploadsOf(o)
 	why := w.full(j.Owner)
 	if why == nil {
-		why = w.overContents(j.Owner, contents...)
+		why = w.checkBlobQuota(j.Owner, contents...)
 	}
 	if why != nil {
 		return jobs.Outcome{Job: j, Err: why}, nil
@@ -217,23 +217,23 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 	}
 	if _, err := w.stmts.insertTask.ExecContext(ctx, r.n, j.Kind, textIf(j.Owner != "", j.Owner), o.Priority,
 		int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), t.Attempt, blobIf(input.Size > 0, input.Sum[:]), input.Size,
-		filesOf(o), int64(o.Needs.Class()), o.Needs.Memory, string(info), tally, micros(r.job.CreatedAt), asStored(o.Name)); err != nil {
+		fileSums(o), int64(o.Needs.Class()), o.Needs.Memory, string(info), tally, micros(r.job.CreatedAt), asStored(o.Name)); err != nil {
 		return jobs.Outcome{}, err
 	}
 	if _, err := w.stmts.insertAction.ExecContext(ctx, r.n, action); err != nil {
 		return jobs.Outcome{}, err
 	}
 	for _, u := range contents {
-		if err := w.name(r.n, asInput, j.Owner, u); err != nil {
+		if err := w.addUploadRef(r.n, asInput, j.Owner, u); err != nil {
 			return jobs.Outcome{}, err
 		}
 	}
-	w.lookAt(j.ID)
-	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.briefNew(&r)
+	w.markForRecheck(j.ID)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.briefLastInsert(&r)
 }
 
 // fileSums returns the value of the column tasks.files, nil if no attached file has any bytes.
-func filesOf(o *jobs.Order) any {
+func fileSums(o *jobs.Order) any {
 	var sums []byte
 	seen := map[jobs.Value]bool{}
 	for _, f := range o.Files {
@@ -247,7 +247,7 @@ func filesOf(o *jobs.Order) any {
 
 // updateNeeds applies the resource needs of a resubmitted job. The old needs may have fitted no
 // worker.
-func (w *writer) changeNeeds(o *jobs.Order, r row) error {
+func (w *writer) updateNeeds(o *jobs.Order, r row) error {
 	if r.job.Rank > jobs.Failed {
 		return nil
 	}
@@ -256,7 +256,7 @@ func (w *writer) changeNeeds(o *jobs.Order, r row) error {
 		return err
 	}
 	t.Needs = o.Needs
-	return w.saveRun(&t)
+	return w.saveAndReplicate(&t)
 }
 
 // leaseTo leases a job to its submitter, if the order has a TTL and no other worker holds the job.
@@ -269,12 +269,12 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 		return "", err
 	}
 	t.Task = t.Task.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
-	return w.s.ticket(r.job.ID, t.Attempt), w.saveRun(&t)
+	return w.s.ticket(r.job.ID, t.Attempt), w.saveAndReplicate(&t)
 }
 
 // taskOf returns the task of row n as the open transaction sees it.
 func (w *writer) taskOf(n int64) (taskRow, bool, error) {
-	if t := w.changing; t != nil && t.n == n {
+	if t := w.changingTask; t != nil && t.n == n {
 		return *t, true, nil
 	}
 	t, err := scanTask(w.stmts.task.QueryRowContext(context.Background(), n))
@@ -290,8 +290,8 @@ func (w *writer) saveTask(t *taskRow) error {
 			t.Due = now
 		}
 	}
-	if w.changing != nil && w.changing.n == t.n {
-		*w.changing = *t
+	if w.changingTask != nil && w.changingTask.n == t.n {
+		*w.changingTask = *t
 	}
 	info, err := json.Marshal(t.Task)
 	if err != nil {
@@ -305,9 +305,9 @@ func (w *writer) saveTask(t *taskRow) error {
 
 // syncTask updates the task of row n after the row has changed, and drops the references to blobs
 // that the job no longer needs.
-func (w *writer) followJob(was, now *jobs.Job, n int64) error {
+func (w *writer) syncTask(was, now *jobs.Job, n int64) error {
 	if now.Purged || now.Kind == "" { // a hash job can replace a program job that has the same key
-		return w.dropTask(n)
+		return w.eraseTask(n)
 	}
 	if was.Rank == now.Rank && was.Expired == now.Expired {
 		return nil
@@ -318,34 +318,34 @@ func (w *writer) followJob(was, now *jobs.Job, n int64) error {
 	}
 	if now.Expired {
 		t.Expired, t.Due = true, time.Time{}
-		return errors.Join(w.dropContents(&t), w.saveTask(&t))
+		return errors.Join(w.dropAllRefs(&t), w.saveTask(&t))
 	}
 	switch now.Rank {
 	case jobs.Open: // a retry; checkRetryInputs has found the inputs
-		if err := w.rename(&t, asSpare, asInput); err != nil {
+		if err := w.changeRole(&t, asRetryInput, asInput); err != nil {
 			return err
 		}
 		t.Phase, t.Due, t.Failures = jobs.Ready, time.Time{}, 0
 		return w.saveTask(&t)
 	case jobs.Failed:
-		err = w.rename(&t, asInput, asSpare)
+		err = w.changeRole(&t, asInput, asRetryInput)
 	default:
-		err = w.dropNeeded(&t)
+		err = w.dropInputRefs(&t)
 	}
 	if err != nil {
 		return err
 	}
 	t.Phase, t.Due, t.Worker, t.Since, t.Done = jobs.Over, time.Time{}, "", time.Time{}, 0
-	if now.Rank == jobs.Failed && len(t.needed()) > 0 || now.Rank == jobs.Completed && t.output != nil {
+	if now.Rank == jobs.Failed && len(t.inputSums()) > 0 || now.Rank == jobs.Completed && t.output != nil {
 		t.Due = w.keepUntil(now.DoneAt)
 	}
 	return w.saveTask(&t)
 }
 
 // changeRole changes the role of the references to a job's input and attached files.
-func (w *writer) rename(t *taskRow, from, to role) error {
-	for _, sum := range t.needed() {
-		if _, err := w.conn.ExecContext(context.Background(), renameSQL, sum, t.owner, t.n, int(from), int(to)); err != nil {
+func (w *writer) changeRole(t *taskRow, from, to role) error {
+	for _, sum := range t.inputSums() {
+		if _, err := w.conn.ExecContext(context.Background(), changeRoleSQL, sum, t.owner, t.n, int(from), int(to)); err != nil {
 			return err
 		}
 	}
@@ -353,7 +353,7 @@ func (w *writer) rename(t *taskRow, from, to role) error {
 }
 
 // checkRetryInputs returns an error if a failed program job no longer has its input and files.
-func (w *writer) inputKept(j *jobs.Job) error {
+func (w *writer) checkRetryInputs(j *jobs.Job) error {
 	if j.Kind == "" {
 		return nil
 	}
@@ -365,11 +365,11 @@ func (w *writer) inputKept(j *jobs.Job) error {
 	if err != nil {
 		return err
 	}
-	if !found || len(t.needed()) == 0 {
+	if !found || len(t.inputSums()) == 0 {
 		return nil
 	}
 	var one int // the references are dropped together, so checking the first is enough
-	err = w.conn.QueryRowContext(context.Background(), namesSQL, t.needed()[0], t.owner, t.n, int(asSpare)).Scan(&one)
+	err = w.conn.QueryRowContext(context.Background(), hasRefSQL, t.inputSums()[0], t.owner, t.n, int(asRetryInput)).Scan(&one)
 	if err == sql.ErrNoRows {
 		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be retried: %s; submit it again with its input", j.ID, w.s.whyNoInput(j))
 	}
@@ -377,18 +377,18 @@ func (w *writer) inputKept(j *jobs.Job) error {
 }
 
 // eraseTask deletes the task of row n, and the client's pending uploads of its blobs.
-func (w *writer) dropTask(n int64) error {
+func (w *writer) eraseTask(n int64) error {
 	t, found, err := w.taskOf(n)
 	if err != nil || !found {
 		return err
 	}
-	if err := w.dropContents(&t); err != nil {
+	if err := w.dropAllRefs(&t); err != nil {
 		return err
 	}
 	w.leaveTally(&t, t.Output.Size)
-	for _, sum := range append(t.needed(), t.output) {
+	for _, sum := range append(t.inputSums(), t.output) {
 		if sum != nil {
-			w.erased = append(w.erased, ownedContent{t.owner, jobs.Value(sum)})
+			w.erased = append(w.erased, ownedBlob{t.owner, jobs.Value(sum)})
 		}
 	}
 	ctx := context.Background()
@@ -401,18 +401,18 @@ func (w *writer) dropTask(n int64) error {
 }
 
 // dropAllRefs drops a job's references to its input, attached files and output.
-func (w *writer) dropContents(t *taskRow) error {
-	if err := w.dropNeeded(t); err != nil {
+func (w *writer) dropAllRefs(t *taskRow) error {
+	if err := w.dropInputRefs(t); err != nil {
 		return err
 	}
-	return w.unname(t, t.output, asOutput)
+	return w.dropRef(t, t.output, asOutput)
 }
 
 // dropInputRefs drops a job's references to its input and attached files.
-func (w *writer) dropNeeded(t *taskRow) error {
-	for _, sum := range t.needed() {
-		for _, r := range []role{asInput, asSpare} {
-			if err := w.unname(t, sum, r); err != nil {
+func (w *writer) dropInputRefs(t *taskRow) error {
+	for _, sum := range t.inputSums() {
+		for _, r := range []role{asInput, asRetryInput} {
+			if err := w.dropRef(t, sum, r); err != nil {
 				return err
 			}
 		}

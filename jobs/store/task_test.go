@@ -20,24 +20,24 @@ import (
 	"workmanager/jobs/store"
 )
 
-// kindStore is a store with a clock of its own.
-type kindStore struct {
+// taskStore is a store with a fake clock and helpers for program jobs.
+type taskStore struct {
 	*store.Store
 	t   *testing.T
 	now time.Time
 	dir string
 
-	limits jobs.Limits
-	came   map[jobs.ID][][]byte // files of jobs
+	limits   jobs.Limits
+	attached map[jobs.ID][][]byte // attached files
 }
 
-func newKindStore(t *testing.T) *kindStore {
-	k := &kindStore{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), dir: t.TempDir(), came: map[jobs.ID][][]byte{}}
+func newTaskStore(t *testing.T) *taskStore {
+	k := &taskStore{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), dir: t.TempDir(), attached: map[jobs.ID][][]byte{}}
 	k.open()
 	return k
 }
 
-func (k *kindStore) open() {
+func (k *taskStore) open() {
 	k.t.Helper()
 	s, err := store.Open(k.t.Context(), k.dir, store.Options{Node: "a", Now: func() time.Time { return k.now }, KeepContents: time.Hour, Limits: k.limits})
 	if err != nil {
@@ -48,12 +48,12 @@ func (k *kindStore) open() {
 }
 
 // expire ends the leases, retry delays and blobs that are due.
-func (k *kindStore) expire() error {
+func (k *taskStore) expire() error {
 	return errors.Join(k.ExpireLeases(k.t.Context(), k.LeaseTime()), k.ExpireBlobs(k.t.Context(), k.now))
 }
 
-// upload receives b, which is held until the test ends.
-func (k *kindStore) upload(b []byte) *store.Upload {
+// upload receives b. The caller must release the result.
+func (k *taskStore) upload(b []byte) *store.Upload {
 	k.t.Helper()
 	u, err := k.Upload(k.t.Context(), bytes.NewReader(b), 1<<30)
 	if err != nil {
@@ -62,8 +62,8 @@ func (k *kindStore) upload(b []byte) *store.Upload {
 	return u
 }
 
-// submit submits a job of the kind "copy" with an input, and files that come along.
-func (k *kindStore) submit(id byte, input []byte, files ...[]byte) jobs.Job {
+// submit submits a "copy" job with an input and attached files.
+func (k *taskStore) submit(id byte, input []byte, files ...[]byte) jobs.Job {
 	k.t.Helper()
 	u := k.upload(input)
 	defer u.Release()
@@ -73,7 +73,7 @@ func (k *kindStore) submit(id byte, input []byte, files ...[]byte) jobs.Job {
 		defer f.Release()
 		o.Files = append(o.Files, jobs.OrderFile{Path: fmt.Sprint("file", i), Upload: f})
 	}
-	k.came[o.ID] = files
+	k.attached[o.ID] = files
 	out, err := k.Submit(k.t.Context(), []jobs.Order{o})
 	if err != nil {
 		k.t.Fatal(err)
@@ -81,7 +81,7 @@ func (k *kindStore) submit(id byte, input []byte, files ...[]byte) jobs.Job {
 	return out[0].Job
 }
 
-func (k *kindStore) lease(worker string) *jobs.TaskLease {
+func (k *taskStore) lease(worker string) *jobs.TaskLease {
 	k.t.Helper()
 	l, err := k.LeaseTask(k.t.Context(), jobs.LeaseQuery{Kind: "copy", Worker: worker, TTL: 10 * time.Second}, func(jobs.ID, *jobs.Task) bool { return false })
 	if err != nil {
@@ -90,14 +90,14 @@ func (k *kindStore) lease(worker string) *jobs.TaskLease {
 	return l
 }
 
-func (k *kindStore) complete(ticket string, output []byte) (jobs.Outcome, error) {
+func (k *taskStore) complete(ticket string, output []byte) (jobs.Outcome, error) {
 	k.t.Helper()
 	u := k.upload(output)
 	defer u.Release()
 	return reportTask(k.t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Output: u, Type: "text/plain"})
 }
 
-func (k *kindStore) job(id jobs.ID) jobs.Job {
+func (k *taskStore) job(id jobs.ID) jobs.Job {
 	k.t.Helper()
 	j, found, err := k.Job(k.t.Context(), id)
 	if err != nil || !found {
@@ -106,8 +106,8 @@ func (k *kindStore) job(id jobs.ID) jobs.Job {
 	return j
 }
 
-// files returns how many contents are files.
-func (k *kindStore) files() int {
+// files returns the number of blob files.
+func (k *taskStore) files() int {
 	k.t.Helper()
 	found, err := filepath.Glob(filepath.Join(k.dir, "content", "??", "*"))
 	if err != nil {
@@ -129,11 +129,10 @@ func read(t *testing.T, f jobs.File, err error) []byte {
 	return b
 }
 
-// TestTask follows a job from its input to its output, with contents that are in the
-// database, that are files, and that are empty.
-func TestTask(t *testing.T) {
+// The sizes cover empty blobs, inline blobs and files.
+func TestTask_inputToOutputForAllBlobSizes(t *testing.T) {
 	for _, size := range []int{0, 1, content.SmallBytes, content.SmallBytes + 1, 1 << 20} {
-		k := newKindStore(t)
+		k := newTaskStore(t)
 		input := bytes.Repeat([]byte("x"), size)
 		j := k.submit(1, input)
 		if j.Rank != jobs.Open || j.Kind != "copy" || j.Home != "" {
@@ -156,7 +155,7 @@ func TestTask(t *testing.T) {
 			t.Fatalf("completed: %+v, %v", out, err)
 		}
 		if f, err = k.Output(t.Context(), out.Job); !bytes.Equal(read(t, f, err), output) || f.Type != "text/plain" {
-			t.Error("the output is another")
+			t.Error("wrong output")
 		}
 		if _, err := k.Input(t.Context(), out.Job); jobs.CodeOf(err) != jobs.CodeNotCompleted {
 			t.Errorf("the input of a completed job: %v", err)
@@ -164,7 +163,7 @@ func TestTask(t *testing.T) {
 		if again, err := k.complete(l.Ticket, []byte("another")); err != nil || !again.Existed || again.Job.Result != out.Job.Result {
 			t.Errorf("a second output: %+v, %v", again, err)
 		}
-		k.submit(1, input) // again: it needs no input now
+		k.submit(1, input) // a completed job must not keep the input again
 		if want := map[bool]int{true: 1}[len(output) > content.SmallBytes]; k.files() != want {
 			t.Errorf("size %d: %d files are left, want %d", size, k.files(), want)
 		}
@@ -179,10 +178,8 @@ func TestTask(t *testing.T) {
 	}
 }
 
-// TestTask_fails: a failure is tried again after a second, and the last one ends the job
-// with its reason.
-func TestTask_fails(t *testing.T) {
-	k := newKindStore(t)
+func TestTask_failureIsRetriedAfterDelayThenFinal(t *testing.T) {
+	k := newTaskStore(t)
 	j := k.submit(1, nil)
 	for try := range 2 {
 		l := k.lease("w")
@@ -207,13 +204,12 @@ func TestTask_fails(t *testing.T) {
 		t.Errorf("after two failures: %+v", j)
 	}
 	if task, _, err := k.Task(t.Context(), j.ID); err != nil || len(task.Tries) != 2 || task.Tries[0].Error != "exit 0" || task.Tries[0].Worker != "w" {
-		t.Errorf("its runs: %+v, %v", task.Tries, err)
+		t.Errorf("attempts: %+v, %v", task.Tries, err)
 	}
 }
 
-// TestTask_retry: a failed job keeps its input for a while, and is opened again with it.
-func TestTask_retry(t *testing.T) {
-	k := newKindStore(t)
+func TestTask_retryWorksUntilInputExpires(t *testing.T) {
+	k := newTaskStore(t)
 	input := make([]byte, 10_000)
 	j := k.submit(1, input)
 	fail := func() {
@@ -233,7 +229,7 @@ func TestTask_retry(t *testing.T) {
 	}
 	f, err := k.Input(t.Context(), k.job(j.ID))
 	if !bytes.Equal(read(t, f, err), input) {
-		t.Error("the input is another")
+		t.Error("wrong input")
 	}
 	fail()
 	k.now = k.now.Add(2 * time.Hour)
@@ -246,9 +242,8 @@ func TestTask_retry(t *testing.T) {
 	}
 }
 
-// TestTask_lost: a silent worker loses its job, which ends after the fifth.
-func TestTask_lost(t *testing.T) {
-	k := newKindStore(t)
+func TestTask_failsAfterMaxExpiredLeases(t *testing.T) {
+	k := newTaskStore(t)
 	j := k.submit(1, nil)
 	var first string
 	for i := range jobs.MaxLost {
@@ -283,24 +278,22 @@ func TestTask_lost(t *testing.T) {
 	}
 }
 
-// TestTask_returned: a worker that has given a job back, and is late to renew or fails it
-// again, does not keep it from others.
-func TestTask_returned(t *testing.T) {
-	for name, giveBack := range map[string]func(k *kindStore, ticket string) (jobs.Outcome, error){
-		"handed back": func(k *kindStore, ticket string) (jobs.Outcome, error) {
+func TestTask_releasedLeaseCannotBeRenewed(t *testing.T) {
+	for name, giveBack := range map[string]func(k *taskStore, ticket string) (jobs.Outcome, error){
+		"released": func(k *taskStore, ticket string) (jobs.Outcome, error) {
 			return reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Back: true})
 		},
-		"failed": func(k *kindStore, ticket string) (jobs.Outcome, error) {
+		"failed": func(k *taskStore, ticket string) (jobs.Outcome, error) {
 			return reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Error: "exit 1", Final: false})
 		},
 	} {
-		k := newKindStore(t)
+		k := newTaskStore(t)
 		k.submit(1, nil)
 		ticket := k.lease("w").Ticket
 		if _, err := giveBack(k, ticket); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		k.now = k.now.Add(time.Minute) // the next try is due
+		k.now = k.now.Add(time.Minute) // the retry is due
 		if err := k.expire(); err != nil {
 			t.Fatal(err)
 		}
@@ -316,9 +309,8 @@ func TestTask_returned(t *testing.T) {
 	}
 }
 
-// TestTask_refused: what a worker may not do, and what it learns.
-func TestTask_refused(t *testing.T) {
-	k := newKindStore(t)
+func TestTask_rejectsInvalidTicketAndCancelledLease(t *testing.T) {
+	k := newTaskStore(t)
 	j := k.submit(1, make([]byte, 5000))
 	l := k.lease("w")
 	for _, ticket := range []string{"", "x", l.Ticket + "A", "B" + l.Ticket[1:], strings.Repeat("A", len(l.Ticket))} {
@@ -341,11 +333,10 @@ func TestTask_refused(t *testing.T) {
 	}
 }
 
-// TestTasks_model does random things to a few jobs, kills the store at times, and compares
-// the files with the jobs that need them.
+// TestTasks_model applies random operations and simulated crashes, and checks the blobs after each.
 func TestTasks_model(t *testing.T) {
 	rng := rand.New(rand.NewPCG(16, 0))
-	k := newKindStore(t)
+	k := newTaskStore(t)
 	inputs := make([][]byte, 5) // some jobs share an input
 	for i := range inputs {
 		inputs[i] = bytes.Repeat([]byte{byte(i)}, 3000+1000*i)
@@ -382,7 +373,7 @@ func TestTasks_model(t *testing.T) {
 				}
 			}
 		}
-		if id%10 == 0 { // killed: its files as they are
+		if id%10 == 0 { // simulate a crash by copying the open store
 			dir := t.TempDir()
 			if err := os.CopyFS(dir, os.DirFS(k.dir)); err != nil {
 				t.Fatal(err)
@@ -397,9 +388,8 @@ func TestTasks_model(t *testing.T) {
 	}
 }
 
-// compare checks that each job has the contents that its state asks for, and that there
-// are no others.
-func (k *kindStore) compare() {
+// compare checks that each job has the blobs that its state requires, and that no others exist.
+func (k *taskStore) compare() {
 	k.t.Helper()
 	page, _, _, err := k.List(k.t.Context(), "a", jobs.ListQuery{Limit: 1000})
 	if err != nil {
@@ -412,7 +402,7 @@ func (k *kindStore) compare() {
 		}
 		b := read(k.t, f, nil)
 		if sha512.Sum512(b) != f.Sum {
-			k.t.Errorf("a content of %d bytes is not what its name says", len(b))
+			k.t.Errorf("a blob of %d bytes does not match its hash", len(b))
 		}
 		if f.Size > content.SmallBytes {
 			needed[f.Sum] = true
@@ -426,9 +416,9 @@ func (k *kindStore) compare() {
 			k.t.Errorf("an open job has no input: %v", err)
 		}
 		note(f, err)
-		for i, b := range k.came[j.ID] {
+		for i, b := range k.attached[j.ID] {
 			if err != nil || len(b) <= content.SmallBytes {
-				continue // they go with the input
+				continue // attached files are dropped with the input
 			}
 			needed[sha512.Sum512(b)] = true
 			if held, err := k.HoldContent(k.t.Context(), "", sha512.Sum512(b)); err != nil {
@@ -470,10 +460,8 @@ func (k *kindStore) compare() {
 	}
 }
 
-// TestTasks_listed: jobs of kinds are in the lists of all jobs, but results are asked for
-// by kind, and what pulls hand out is chains only.
-func TestTasks_listed(t *testing.T) {
-	k := newKindStore(t)
+func TestTasks_areListedButNotPulled(t *testing.T) {
+	k := newTaskStore(t)
 	chains := work(t, 3, 1)
 	if _, err := k.Enqueue(t.Context(), chains); err != nil {
 		t.Fatal(err)
@@ -505,10 +493,10 @@ func TestTasks_listed(t *testing.T) {
 		}
 	}
 	if got, err := k.Newest(t.Context(), "", 10); err != nil || len(got) != 3 {
-		t.Errorf("Newest() = %d results (%v), want the 3 chains", len(got), err)
+		t.Errorf("Newest() = %d results (%v), want the 3 hash jobs", len(got), err)
 	}
 	if got, err := k.Consume(t.Context(), "", 10, ""); err != nil || len(got) != 3 {
-		t.Errorf("Consume() = %d results (%v), want the 3 chains", len(got), err)
+		t.Errorf("Consume() = %d results (%v), want the 3 hash jobs", len(got), err)
 	}
 }
 

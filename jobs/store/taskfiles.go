@@ -16,19 +16,19 @@ import (
 )
 
 // errNoBlob reports that a job has no input, output, stderr or lease, and why.
-func errNoContent(id jobs.ID, what, why string) error {
+func errNoBlob(id jobs.ID, what, why string) error {
 	return jobs.Errorf(jobs.CodeNotCompleted, "job %s has no %s: %s", id, what, why)
 }
 
 // openBlob opens a referenced blob. If the blob is missing or damaged, openBlob calls
 // handleLostBlob and returns fs.ErrNotExist.
-func (s *Store) content(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
+func (s *Store) openBlob(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
 	body, err := s.openChecked(ctx, c)
 	isDamaged := errors.Is(err, content.ErrDamaged)
 	if !isDamaged && !errors.Is(err, fs.ErrNotExist) {
 		return body, err
 	}
-	return nil, cmp.Or(s.miss(context.WithoutCancel(ctx), c.Sum, isDamaged), fs.ErrNotExist)
+	return nil, cmp.Or(s.handleLostBlob(context.WithoutCancel(ctx), c.Sum, isDamaged), fs.ErrNotExist)
 }
 
 func (s *Store) openChecked(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
@@ -43,7 +43,7 @@ func (s *Store) openChecked(ctx context.Context, c jobs.Content) (io.ReadSeekClo
 		return f, nil
 	}
 	var b []byte
-	err := s.read.QueryRowContext(ctx, smallSQL, c.Sum[:]).Scan(&b)
+	err := s.read.QueryRowContext(ctx, inlineBlobSQL, c.Sum[:]).Scan(&b)
 	if err == sql.ErrNoRows {
 		return nil, fs.ErrNotExist
 	}
@@ -59,7 +59,7 @@ func (nopCloser) Close() error { return nil }
 
 // Input opens the input of a program job.
 func (s *Store) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
-	return s.file(ctx, j, "input", func(t *taskRow) (jobs.Content, string, string) {
+	return s.openJobBlob(ctx, j, "input", func(t *taskRow) (jobs.Content, string, string) {
 		switch {
 		case j.Rank == jobs.Completed || j.Rank == jobs.Cancelled:
 			return t.Input, "", "inputs are deleted when a job is completed or cancelled"
@@ -74,7 +74,7 @@ func (s *Store) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
 
 // Output opens the output of a completed program job.
 func (s *Store) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
-	return s.file(ctx, j, "output", func(t *taskRow) (jobs.Content, string, string) {
+	return s.openJobBlob(ctx, j, "output", func(t *taskRow) (jobs.Content, string, string) {
 		switch {
 		case j.Rank == jobs.Open:
 			return t.Output, "", "it has not ended yet"
@@ -100,7 +100,7 @@ func (s *Store) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
 		return jobs.File{}, err
 	}
 	if !found {
-		return jobs.File{}, errNoContent(j.ID, "stderr", "it is a hash job, or was purged")
+		return jobs.File{}, errNoBlob(j.ID, "stderr", "it is a hash job, or was purged")
 	}
 	var b []byte
 	if err := s.read.QueryRowContext(ctx, "SELECT stderr FROM actions WHERE n = ?", t.n).Scan(&b); err != nil && err != sql.ErrNoRows {
@@ -110,21 +110,21 @@ func (s *Store) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
 }
 
 // openJobBlob opens the blob chosen by of. If of returns a reason instead, the error includes it.
-func (s *Store) file(ctx context.Context, j jobs.Job, what string, of func(*taskRow) (c jobs.Content, mediaType, missing string)) (jobs.File, error) {
+func (s *Store) openJobBlob(ctx context.Context, j jobs.Job, what string, of func(*taskRow) (c jobs.Content, mediaType, missing string)) (jobs.File, error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil {
 		return jobs.File{}, err
 	}
 	if !found {
-		return jobs.File{}, errNoContent(j.ID, what, "it is a hash job, or was purged")
+		return jobs.File{}, errNoBlob(j.ID, what, "it is a hash job, or was purged")
 	}
 	c, mediaType, missing := of(&t)
 	if missing != "" {
-		return jobs.File{}, errNoContent(j.ID, what, missing)
+		return jobs.File{}, errNoBlob(j.ID, what, missing)
 	}
-	body, err := s.content(ctx, c)
+	body, err := s.openBlob(ctx, c)
 	if errors.Is(err, fs.ErrNotExist) {
-		return jobs.File{}, errNoContent(j.ID, what, "it "+cmp.Or(s.describeDamage(c), "was deleted just now"))
+		return jobs.File{}, errNoBlob(j.ID, what, "it "+cmp.Or(s.describeDamage(c), "was deleted just now"))
 	}
 	if err != nil {
 		return jobs.File{}, err

@@ -51,21 +51,21 @@ func scanReadyJob(r scanner) (j readyJob, err error) {
 }
 
 // readyJobs returns up to limit jobs that fit a worker, in lease order.
-func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, most int) (out []readyJob, err error) {
+func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, limit int) (out []readyJob, err error) {
 	if q.Kinds == nil {
-		out, err = s.readyOf(ctx, q, most)
+		out, err = s.readyOf(ctx, q, limit)
 	}
 	for i := 0; i < len(q.Kinds) && err == nil; i++ {
 		var some []readyJob
-		some, err = s.readyOf(ctx, &jobs.LeaseQuery{Kind: q.Kinds[i], Owner: q.Owner, Has: q.Has}, most)
+		some, err = s.readyOf(ctx, &jobs.LeaseQuery{Kind: q.Kinds[i], Owner: q.Owner, Has: q.Has}, limit)
 		out = append(out, some...)
 	}
 	slices.SortFunc(out, func(a, b readyJob) int { return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.n, b.n)) })
-	return out[:min(len(out), most)], err
+	return out[:min(len(out), limit)], err
 }
 
 // readyOf returns the next jobs of q.Kind, up to limit per class.
-func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, most int) (out []readyJob, err error) {
+func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, limit int) (out []readyJob, err error) {
 	ready := readyOfKind
 	switch {
 	case q.Kind == "" && q.Owner == "":
@@ -79,7 +79,7 @@ func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, most int) (out 
 	for _, class := range classes {
 		if err == nil && q.Has.Fits(class) {
 			var some []readyJob
-			some, err = sqlrows.Collect(ctx, s.query, readySQL(ready), scanReadyJob, q.Kind, q.Owner, int64(class), cmp.Or(q.Has.Memory, math.MaxInt64), most)
+			some, err = sqlrows.Collect(ctx, s.query, readySQL(ready), scanReadyJob, q.Kind, q.Owner, int64(class), cmp.Or(q.Has.Memory, math.MaxInt64), limit)
 			out = append(out, some...)
 		}
 	}
@@ -90,8 +90,8 @@ func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, most int) (out 
 // first, then oldest first. It returns nil if there is none. Jobs for which skip returns true are
 // left in the queue; skip runs outside the writer and may block.
 func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.ID, *jobs.Task) bool) (*jobs.TaskLease, error) {
-	for most := firstReady; most <= maxReady; most *= 8 {
-		ready, err := s.readyJobs(ctx, &q, most)
+	for limit := firstReady; limit <= maxReady; limit *= 8 {
+		ready, err := s.readyJobs(ctx, &q, limit)
 		if err != nil {
 			return nil, err
 		}
@@ -103,7 +103,7 @@ func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs
 				return l, err
 			}
 		}
-		if len(ready) < most {
+		if len(ready) < limit {
 			break
 		}
 	}
@@ -127,7 +127,7 @@ func (s *Store) leaseReady(ctx context.Context, was *readyJob, q *jobs.LeaseQuer
 		}
 		t.Task = t.Lease(q.Worker, s.LeaseTime(), q.TTL)
 		out = &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: s.ticket(r.job.ID, t.Attempt)}
-		return w.saveRun(&t)
+		return w.saveAndReplicate(&t)
 	})
 	if err != nil {
 		return nil, err

@@ -41,26 +41,26 @@ type clientUploads struct {
 }
 
 type keptUpload struct {
-	held  *content.Held
-	until time.Time
-	named bool // by a job of the same client
+	held       *content.Held
+	until      time.Time
+	referenced bool // by a job of the same client
 }
 
 // ownedBlob identifies a client's blob.
-type ownedContent struct {
+type ownedBlob struct {
 	owner string
 	sum   jobs.Value
 }
 
 // uploadRefChange records a call of setReferenced, so that a rollback can undo it.
-type namedUpload struct {
-	ownedContent
-	named bool
+type uploadRefChange struct {
+	ownedBlob
+	referenced bool
 }
 
 // keep holds an upload until the given time. It returns a hold for the caller to release, or nil:
 // the new hold if the blob was already kept, or the hold of an evicted upload.
-func (u *uploads) keep(owner string, held *content.Held, named bool, until time.Time) (over *content.Held) {
+func (u *uploads) keep(owner string, held *content.Held, referenced bool, until time.Time) (toRelease *content.Held) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	c := u.of[owner]
@@ -73,7 +73,7 @@ func (u *uploads) keep(owner string, held *content.Held, named bool, until time.
 	}
 	if k := c.by[held.Sum]; k != nil {
 		k.until = until
-		c.name(k, named)
+		c.setReferenced(k, referenced)
 		return held
 	}
 	if len(c.by) >= maxUploads {
@@ -84,21 +84,21 @@ func (u *uploads) keep(owner string, held *content.Held, named bool, until time.
 			}
 		}
 		c.remove(oldest)
-		over = oldest.held
+		toRelease = oldest.held
 	}
 	k := &keptUpload{held: held, until: until}
 	c.by[held.Sum] = k
 	c.bytes += held.Size
-	c.name(k, named)
-	return over
+	c.setReferenced(k, referenced)
+	return toRelease
 }
 
 // setReferenced updates an upload and the byte count, and reports whether anything changed.
-func (c *clientUploads) name(k *keptUpload, named bool) bool {
-	if k.named == named {
+func (c *clientUploads) setReferenced(k *keptUpload, referenced bool) bool {
+	if k.referenced == referenced {
 		return false
 	}
-	if k.named = named; named {
+	if k.referenced = referenced; referenced {
 		c.bytes -= k.held.Size
 	} else {
 		c.bytes += k.held.Size
@@ -107,7 +107,7 @@ func (c *clientUploads) name(k *keptUpload, named bool) bool {
 }
 
 func (c *clientUploads) remove(k *keptUpload) {
-	c.name(k, false)
+	c.setReferenced(k, false)
 	c.bytes -= k.held.Size
 	delete(c.by, k.held.Sum)
 }
@@ -122,11 +122,11 @@ func (u *uploads) find(owner string, sum jobs.Value) (*clientUploads, *keptUploa
 
 // setReferenced records whether a job of the client references a blob, and reports whether a
 // pending upload changed.
-func (u *uploads) named(owner string, sum jobs.Value, named bool) bool {
+func (u *uploads) setReferenced(owner string, sum jobs.Value, referenced bool) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	c, k := u.find(owner, sum)
-	return k != nil && c.name(k, named)
+	return k != nil && c.setReferenced(k, referenced)
 }
 
 // get returns the hold on a client's upload.
@@ -170,13 +170,13 @@ func (u *uploads) forget(owner string, held *content.Held) {
 // ExpireUploads releases the uploads that are older than UploadTTL.
 func (s *Store) ExpireUploads() {
 	now := s.opt.Now()
-	var over []*content.Held
+	var toRelease []*content.Held
 	s.uploads.mu.Lock()
 	for owner, c := range s.uploads.of {
 		for _, k := range c.by {
 			if !k.until.After(now) {
 				c.remove(k)
-				over = append(over, k.held)
+				toRelease = append(toRelease, k.held)
 			}
 		}
 		if len(c.by) == 0 {
@@ -184,7 +184,7 @@ func (s *Store) ExpireUploads() {
 		}
 	}
 	s.uploads.mu.Unlock()
-	for _, h := range over {
+	for _, h := range toRelease {
 		h.Release()
 	}
 }
@@ -195,23 +195,23 @@ func (s *Store) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	if u.held.Size == 0 {
 		return nil
 	}
-	own, err := s.holdAgain(u.held)
+	own, err := s.duplicateHold(u.held)
 	if err != nil {
 		return err
 	}
 	var refused error
-	var over []*content.Held // to release after the transaction
+	var toRelease []*content.Held // to release after the transaction
 	err = s.write(ctx, 1, func(w *writer) error {
 		s.uploads.forget(owner, own) // the transaction may be a retry
-		if refused = w.overContents(owner, u); refused != nil {
+		if refused = w.checkBlobQuota(owner, u); refused != nil {
 			return nil
 		}
-		named, err := w.owns(owner, own.Sum[:])
+		referenced, err := w.owns(owner, own.Sum[:])
 		if err != nil {
 			return err
 		}
-		if h := s.uploads.keep(owner, own, named, s.opt.Now().Add(UploadTTL)); h != nil {
-			over = append(over, h)
+		if h := s.uploads.keep(owner, own, referenced, s.opt.Now().Add(UploadTTL)); h != nil {
+			toRelease = append(toRelease, h)
 		}
 		return nil
 	})
@@ -219,16 +219,16 @@ func (s *Store) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 		s.uploads.forget(owner, own)
 	}
 	if held, ok := s.uploads.get(owner, own.Sum); !ok || held != own {
-		over = append(over, own) // a second release does nothing
+		toRelease = append(toRelease, own) // a second release does nothing
 	}
-	for _, h := range over {
+	for _, h := range toRelease {
 		h.Release()
 	}
 	return errors.Join(err, refused)
 }
 
 // duplicateHold returns an independent hold on the same blob.
-func (s *Store) holdAgain(h *content.Held) (*content.Held, error) {
+func (s *Store) duplicateHold(h *content.Held) (*content.Held, error) {
 	if h.Small != nil {
 		return &content.Held{Sum: h.Sum, Size: h.Size, Small: h.Small}, nil
 	}
@@ -248,7 +248,7 @@ func (s *Store) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		return &Upload{&content.Held{Sum: sum, Small: []byte{}}}, nil
 	}
 	if held, ok := s.uploads.get(owner, sum); ok {
-		if own, err := s.holdAgain(held); err == nil {
+		if own, err := s.duplicateHold(held); err == nil {
 			return &Upload{own}, nil
 		}
 	}
@@ -267,7 +267,7 @@ func (s *Store) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		return nil, errNotUploaded(sum)
 	}
 	var b []byte
-	err = s.read.QueryRowContext(ctx, smallSQL, sum[:]).Scan(&b)
+	err = s.read.QueryRowContext(ctx, inlineBlobSQL, sum[:]).Scan(&b)
 	if err == sql.ErrNoRows || err == nil && sha512.Sum512(b) != sum { // an upload replaces damaged bytes
 		return nil, errNotUploaded(sum)
 	}

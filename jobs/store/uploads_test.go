@@ -16,21 +16,20 @@ import (
 )
 
 // keep uploads b for a client, as PUT /v1/contents does.
-func (k *kindStore) keep(owner string, b []byte) error {
+func (k *taskStore) keep(owner string, b []byte) error {
 	k.t.Helper()
 	u := k.upload(b)
 	defer u.Release()
 	return k.KeepUpload(k.t.Context(), owner, u)
 }
 
-// hold returns a content that a client may name.
-func (k *kindStore) hold(owner string, b []byte) (*store.Upload, error) {
+// hold calls HoldContent for the hash of b.
+func (k *taskStore) hold(owner string, b []byte) (*store.Upload, error) {
 	return k.HoldContent(k.t.Context(), owner, sha512.Sum512(b))
 }
 
-// has reports whether a client may name a content. Any error is the one that says what to
-// do, and the same for what is not there.
-func (k *kindStore) has(owner string, b []byte) bool {
+// has reports whether a client may refer to a blob, and checks the error if not.
+func (k *taskStore) has(owner string, b []byte) bool {
 	k.t.Helper()
 	u, err := k.hold(owner, b)
 	if err == nil {
@@ -44,7 +43,7 @@ func (k *kindStore) has(owner string, b []byte) bool {
 }
 
 // submitOf submits a job of a client with files that it has uploaded.
-func (k *kindStore) submitOf(owner string, id byte, files ...[]byte) (jobs.Job, error) {
+func (k *taskStore) submitOf(owner string, id byte, files ...[]byte) (jobs.Job, error) {
 	k.t.Helper()
 	o := jobs.Order{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: "copy"}}
 	for i, b := range files {
@@ -64,14 +63,13 @@ func (k *kindStore) submitOf(owner string, id byte, files ...[]byte) (jobs.Job, 
 
 var sizes = []int{1, content.SmallBytes, content.SmallBytes + 1, 100_000}
 
-// TestHoldContent: a content may be named by who has uploaded it, for an hour, and by who
-// has a job that names it. To others it is as if it did not exist.
-func TestHoldContent(t *testing.T) {
+// A blob is available to its uploader for an hour, and to the owner of a job that references it.
+func TestHoldContent_onlyForUploaderOrReferencingOwner(t *testing.T) {
 	for _, size := range sizes {
-		k := newKindStore(t)
+		k := newTaskStore(t)
 		b := bytes.Repeat([]byte("x"), size)
 		if k.has("anna", b) {
-			t.Fatal("a content is there that nobody has sent")
+			t.Fatal("the blob is available before its upload")
 		}
 		if err := k.keep("anna", b); err != nil {
 			t.Fatal(err)
@@ -80,7 +78,7 @@ func TestHoldContent(t *testing.T) {
 			t.Errorf("%d bytes: anna has %v, ben %v, an operator %v; want it to be anna's", size, k.has("anna", b), k.has("ben", b), k.has("", b))
 		}
 		k.now = k.now.Add(50 * time.Minute)
-		if err := k.keep("anna", b); err != nil { // which renews it
+		if err := k.keep("anna", b); err != nil { // renews the upload
 			t.Fatal(err)
 		}
 		k.now = k.now.Add(50 * time.Minute)
@@ -93,14 +91,14 @@ func TestHoldContent(t *testing.T) {
 		}
 		k.now = k.now.Add(2 * time.Hour)
 		if k.ExpireUploads(); !k.has("anna", b) || k.has("ben", b) {
-			t.Errorf("%d bytes: anna, whose job names it, has %v, and ben %v", size, k.has("anna", b), k.has("ben", b))
+			t.Errorf("%d bytes: anna, whose job references the blob, has %v; ben has %v", size, k.has("anna", b), k.has("ben", b))
 		}
 		cancel := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 		if _, err := k.Record(t.Context(), []store.Fact{{ID: j.ID, Apply: cancel}}); err != nil {
 			t.Fatal(err)
 		}
 		if k.has("anna", b) || k.files() != 0 {
-			t.Errorf("%d bytes: it is there without a job, in %d files", size, k.files())
+			t.Errorf("%d bytes: the blob outlives its job; %d files", size, k.files())
 		}
 		if err := k.keep("anna", b); err != nil {
 			t.Fatal(err)
@@ -109,16 +107,14 @@ func TestHoldContent(t *testing.T) {
 			t.Fatal(err)
 		}
 		if k.open(); k.has("anna", b) || k.files() != 0 {
-			t.Errorf("%d bytes: an upload is there after a restart, in %d files", size, k.files())
+			t.Errorf("%d bytes: the upload survives a restart; %d files", size, k.files())
 		}
 	}
 }
 
-// TestKeepUpload_purge: a job that is purged takes its files with it, although they were
-// uploaded just now.
-func TestKeepUpload_purge(t *testing.T) {
+func TestKeepUpload_purgeDeletesRecentUploads(t *testing.T) {
 	for _, size := range sizes {
-		k := newKindStore(t)
+		k := newTaskStore(t)
 		b := bytes.Repeat([]byte("x"), size)
 		if err := k.keep("anna", b); err != nil {
 			t.Fatal(err)
@@ -132,15 +128,13 @@ func TestKeepUpload_purge(t *testing.T) {
 			t.Fatal(err)
 		}
 		if k.has("anna", b) || k.files() != 0 {
-			t.Errorf("%d bytes: a purged content is there, in %d files", size, k.files())
+			t.Errorf("%d bytes: the blob survives a purge; %d files", size, k.files())
 		}
 	}
 }
 
-// TestKeepUpload_quota: what a client has uploaded counts, once, whether jobs name it or
-// not; and it is free again when it is gone.
-func TestKeepUpload_quota(t *testing.T) {
-	k := newKindStore(t)
+func TestKeepUpload_quotaCountsEachBlobOnce(t *testing.T) {
+	k := newTaskStore(t)
 	if err := k.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -166,19 +160,19 @@ func TestKeepUpload_quota(t *testing.T) {
 	if err := k.keep("ben", b); err != nil {
 		t.Errorf("another client: %v", err)
 	}
-	for id := range byte(5) { // all name a, one of them twice
+	for id := range byte(5) { // each job references a twice
 		if _, err := k.submitOf("anna", id+1, a, a); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if !over() {
-		t.Error("a content that jobs name does not count")
+		t.Error("a referenced blob does not count")
 	}
 	k.now = k.now.Add(2 * time.Hour)
 	k.ExpireUploads()
 	for id := range byte(5) {
 		if !over() {
-			t.Errorf("%d jobs have a content that does not count", 5-id)
+			t.Errorf("a blob with %d references does not count", 5-id)
 		}
 		cancel := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 		if _, err := k.Record(t.Context(), []store.Fact{{ID: jobs.ID{id + 1}, Apply: cancel}}); err != nil {
@@ -186,37 +180,35 @@ func TestKeepUpload_quota(t *testing.T) {
 		}
 	}
 	if over() {
-		t.Error("a content counts that is gone")
+		t.Error("a deleted blob still counts")
 	}
 }
 
-// TestTask_files: what comes along with a job is there for its worker, after a failure too,
-// and goes with the job.
-func TestTask_files(t *testing.T) {
-	k := newKindStore(t)
+func TestTask_attachedFilesSurviveRetryAndEndWithJob(t *testing.T) {
+	k := newTaskStore(t)
 	big, small := make([]byte, 9000), []byte("small")
 	j := k.submit(1, make([]byte, 5000), big, small, nil, small)
-	read1 := func(ticket string, b []byte) error {
+	readFile := func(ticket string, b []byte) error {
 		f, err := k.LeasedFile(t.Context(), ticket, sha512.Sum512(b))
 		if err == nil && !bytes.Equal(read(t, f, nil), b) {
-			t.Errorf("a file of %d bytes is another", len(b))
+			t.Errorf("a file of %d bytes has the wrong content", len(b))
 		}
 		return err
 	}
 	for range 2 {
 		l := k.lease("w")
 		for _, b := range [][]byte{big, small, nil} {
-			if err := read1(l.Ticket, b); err != nil {
+			if err := readFile(l.Ticket, b); err != nil {
 				t.Errorf("a file of %d bytes: %v", len(b), err)
 			}
 		}
-		if err := read1(l.Ticket, []byte("no file of it")); jobs.CodeOf(err) != jobs.CodeNotFound {
-			t.Errorf("another content: %v", err)
+		if err := readFile(l.Ticket, []byte("unrelated")); jobs.CodeOf(err) != jobs.CodeNotFound {
+			t.Errorf("an unrelated blob: %v", err)
 		}
 		if _, err := reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 1", Final: true}); err != nil {
 			t.Fatal(err)
 		}
-		if err := read1(l.Ticket, big); jobs.CodeOf(err) != jobs.CodeLeaseEnded {
+		if err := readFile(l.Ticket, big); jobs.CodeOf(err) != jobs.CodeLeaseEnded {
 			t.Errorf("a file of a job that has ended: %v", err)
 		}
 		retry := []store.Fact{{ID: j.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Retry(at()) }}}
@@ -228,13 +220,12 @@ func TestTask_files(t *testing.T) {
 		t.Errorf("%d files are left (%v)", k.files(), err)
 	}
 	if !k.has("", small) {
-		t.Error("the output has gone with a file that was the same")
+		t.Error("the output was deleted with an identical attached file")
 	}
 }
 
-// TestTask_files_lost: a job whose file is gone from the disk fails, and says so.
-func TestTask_files_lost(t *testing.T) {
-	k := newKindStore(t)
+func TestTask_missingAttachedFileFailsJob(t *testing.T) {
+	k := newTaskStore(t)
 	j := k.submit(1, nil, make([]byte, 9000))
 	if err := k.Close(); err != nil {
 		t.Fatal(err)
@@ -246,17 +237,16 @@ func TestTask_files_lost(t *testing.T) {
 	}
 }
 
-// removeFiles deletes all contents that are files.
-func (k *kindStore) removeFiles() {
+// removeFiles deletes all blob files.
+func (k *taskStore) removeFiles() {
 	k.t.Helper()
 	if err := os.RemoveAll(filepath.Join(k.dir, "content")); err != nil {
 		k.t.Fatal(err)
 	}
 }
 
-// TestKeepUpload_many: of very many uploads the latest are held.
-func TestKeepUpload_many(t *testing.T) {
-	k := newKindStore(t)
+func TestKeepUpload_evictsOldestAtLimit(t *testing.T) {
+	k := newTaskStore(t)
 	for i := range 4097 {
 		k.now = k.now.Add(time.Millisecond)
 		if err := k.keep("anna", fmt.Append(nil, i)); err != nil {
@@ -264,6 +254,6 @@ func TestKeepUpload_many(t *testing.T) {
 		}
 	}
 	if k.has("anna", []byte("0")) || !k.has("anna", []byte("1")) || !k.has("anna", []byte("4096")) {
-		t.Error("the oldest upload is held, or another is not")
+		t.Error("want only the oldest upload evicted")
 	}
 }

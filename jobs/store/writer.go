@@ -68,17 +68,17 @@ type writer struct {
 	moves         []move // of the open transaction
 
 	// The state of the open transaction for program jobs: see blobrefs.go and kinds.go.
-	kinds        map[string]*kindCounts
-	kindsOld     map[string]kindCounts
-	used         map[string]int64 // change in each client's blob usage, in bytes
-	unnamed      []jobs.Content   // blobs that lost a reference
-	erased       []ownedContent   // blobs of purged jobs
-	uploadsNamed []namedUpload
-	readyKinds   map[readyKind]bool
-	tallies      tallying
+	kinds            map[string]*kindCounts
+	kindsOld         map[string]kindCounts
+	used             map[string]int64 // change in each client's blob usage, in bytes
+	unreferenced     []jobs.Content   // blobs that lost a reference
+	erased           []ownedBlob      // blobs of purged jobs
+	uploadRefChanges []uploadRefChange
+	readyKinds       map[readyKind]bool
+	tallies          txTallies
 	parking
-	settled  bool     // the task already matches the new row, so put skips syncTask
-	changing *taskRow // the modified task of the row being changed; syncTask saves it
+	taskSynced   bool     // the task already matches the new row, so put skips syncTask
+	changingTask *taskRow // the modified task of the row being changed; syncTask saves it
 
 	checkpointAt     int // pages in the WAL from which on it is checkpointed
 	restartNext      time.Time
@@ -325,7 +325,7 @@ func (w *writer) transact(batch []*op) error {
 			*w.kinds[kind] = c
 		}
 		clear(w.kindsOld)
-		w.rollbackContents()
+		w.rollbackBlobs()
 		clear(w.s.owned.changes)
 		w.s.holds.resetScans()
 		if fatal(err) {
@@ -346,7 +346,7 @@ func (w *writer) transact(batch []*op) error {
 	}
 	w.s.publish()
 	clear(w.kindsOld)
-	w.commitContents()
+	w.commitBlobs()
 	if f := w.s.opt.OnCommit; f != nil && len(w.changed) > 0 {
 		f(w.changed)
 	}
@@ -374,13 +374,13 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	if err := w.insertNew(); err != nil {
 		return err
 	}
-	if err := w.tellRuns(); err != nil {
+	if err := w.replicateTasks(); err != nil {
 		return err
 	}
-	if err := w.lookAgain(); err != nil {
+	if err := w.recheckParked(); err != nil {
 		return err
 	}
-	if err := w.dropSmall(); err != nil {
+	if err := w.deleteInlineBlobs(); err != nil {
 		return err
 	}
 	if err := w.saveCounts(ctx); err != nil {

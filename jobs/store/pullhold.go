@@ -34,17 +34,17 @@ func (s *Store) Hold(ctx context.Context, owner string, top int, others ...strin
 	}
 	homes := append([]string{s.opt.Node}, others...)
 	h := Held{N: s.holds.Begin(s.opt.Now(), binary.BigEndian.Uint64(s.boot[8:])), Results: []jobs.Result{}}
-	for whole := false; !whole; {
+	for done := false; !done; {
 		var got []jobs.Result
 		var last jobs.LSeq
 		want := min(top-len(h.Results), consumeSlice)
 		err := s.write(ctx, max(want, 1), func(w *writer) (err error) {
 			s.holds.trim(h.N, len(h.Results)) // the transaction may be a retry
-			some := 0
+			allowed := 0
 			if s.Renew(h.N) {
-				some = min(want, s.holds.room(s.opt.Now())) // asking for more than can be held would scan all results
+				allowed = min(want, s.holds.room(s.opt.Now())) // asking for more than can be held would scan all results
 			}
-			got, last, err = w.oldest(owner, some, homes, func(id jobs.ID) bool { return s.holds.Take(h.N, id) })
+			got, last, err = w.oldest(owner, allowed, homes, func(id jobs.ID) bool { return s.holds.Take(h.N, id) })
 			return err
 		})
 		if err != nil {
@@ -52,7 +52,7 @@ func (s *Store) Hold(ctx context.Context, owner string, top int, others ...strin
 			return Held{}, err
 		}
 		h.Results, h.Last = append(h.Results, got...), max(h.Last, last)
-		whole = len(got) < want || len(h.Results) >= top
+		done = len(got) < want || len(h.Results) >= top
 	}
 	return h, nil
 }
@@ -67,23 +67,23 @@ func (s *Store) Release(n uint64) { s.holds.Release(n) }
 // that have no result on this node yet.
 func (s *Store) MarkPulled(ctx context.Context, ids []jobs.ID) (missing []jobs.ID, err error) {
 	for slice := range slices.Chunk(ids, consumeSlice) {
-		var none []jobs.ID
+		var absent []jobs.ID
 		if err := s.write(ctx, len(slice), func(w *writer) error {
-			none = none[:0]
+			absent = absent[:0]
 			for _, id := range slice {
 				r, found, _, err := w.change(id, jobs.Job.Pull)
 				if err != nil {
 					return err
 				}
 				if !found || !r.job.Pulled && !r.job.Purged {
-					none = append(none, id)
+					absent = append(absent, id)
 				}
 			}
 			return nil
 		}); err != nil {
 			return missing, err
 		}
-		missing = append(missing, none...)
+		missing = append(missing, absent...)
 	}
 	return missing, nil
 }
@@ -113,15 +113,15 @@ func (s *Store) PullList(ctx context.Context, owner, key string) (KeyList, error
 }
 
 // NotePull commits the results delivered under a key, and returns the stored list. It replaces
-// an existing list only if over is set.
-func (s *Store) NotePull(ctx context.Context, owner, key string, ids []jobs.ID, over bool) (l KeyList, err error) {
+// an existing list only if replace is set.
+func (s *Store) NotePull(ctx context.Context, owner, key string, ids []jobs.ID, replace bool) (l KeyList, err error) {
 	raw := make([]byte, 0, 16*len(ids))
 	for _, id := range ids {
 		raw = append(raw, id[:]...)
 	}
 	hash := pullHash(owner, key)
 	err = s.write(ctx, 1, func(w *writer) (err error) {
-		if _, err := w.conn.ExecContext(context.Background(), noteListSQL, hash, micros(s.opt.Now()), raw, over); err != nil {
+		if _, err := w.conn.ExecContext(context.Background(), noteListSQL, hash, micros(s.opt.Now()), raw, replace); err != nil {
 			return err
 		}
 		l, err = scanList(w.conn.QueryRowContext(context.Background(), listSQL, hash))

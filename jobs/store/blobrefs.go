@@ -22,9 +22,9 @@ const contentDir = "content"
 type role int
 
 const (
-	asInput  role = iota // input or attached file
-	asOutput             // output of a completed job
-	asSpare              // input or attached file of a failed job, kept for a retry
+	asInput      role = iota // input or attached file
+	asOutput                 // output of a completed job
+	asRetryInput             // input or attached file of a failed job, kept for a retry
 )
 
 // Upload is a received blob: a file, or a small blob in memory that is committed together with
@@ -49,8 +49,8 @@ func (s *Store) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 	if err != nil {
 		return nil, err
 	}
-	if len(s.parked.lacking(h.Sum)) > 0 {
-		if err := s.write(ctx, 1, func(w *writer) error { return w.arrived(h) }); err != nil {
+	if len(s.parked.waitingFor(h.Sum)) > 0 {
+		if err := s.write(ctx, 1, func(w *writer) error { return w.blobArrived(h) }); err != nil {
 			h.Release()
 			return nil, err
 		}
@@ -79,44 +79,44 @@ func (s *Store) AdoptFiles(ctx context.Context, names []string, max int64) ([]jo
 }
 
 const (
-	nameSQL      = `INSERT INTO names (sum, owner, n, role, size) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`
-	unnameSQL    = `DELETE FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ? RETURNING size`
-	renameSQL    = `UPDATE names SET role = ?5 WHERE sum = ?1 AND owner = ?2 AND n = ?3 AND role = ?4`
-	namedSQL     = `SELECT 1 FROM names WHERE sum = ? LIMIT 1`
-	ownsSQL      = `SELECT size FROM names WHERE sum = ? AND owner = ? LIMIT 1`
-	namesSQL     = `SELECT 1 FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
-	smallSQL     = `SELECT bytes FROM contents WHERE sum = ?`
-	keepSmallSQL = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT (sum) DO UPDATE SET bytes = excluded.bytes WHERE bytes <> excluded.bytes`
-	useSQL       = `SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner) GROUP BY owner`
-	allNamesSQL  = `SELECT DISTINCT sum FROM names WHERE size > ?`
+	addRefSQL       = `INSERT INTO names (sum, owner, n, role, size) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`
+	dropRefSQL      = `DELETE FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ? RETURNING size`
+	changeRoleSQL   = `UPDATE names SET role = ?5 WHERE sum = ?1 AND owner = ?2 AND n = ?3 AND role = ?4`
+	isReferencedSQL = `SELECT 1 FROM names WHERE sum = ? LIMIT 1`
+	ownsSQL         = `SELECT size FROM names WHERE sum = ? AND owner = ? LIMIT 1`
+	hasRefSQL       = `SELECT 1 FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
+	inlineBlobSQL   = `SELECT bytes FROM contents WHERE sum = ?`
+	saveInlineSQL   = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT (sum) DO UPDATE SET bytes = excluded.bytes WHERE bytes <> excluded.bytes`
+	blobUsageSQL    = `SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner) GROUP BY owner`
+	fileSumsSQL     = `SELECT DISTINCT sum FROM names WHERE size > ?`
 )
 
 // addUploadRef calls addRef for an upload, and stores a small blob inline.
-func (w *writer) name(n int64, as role, owner string, u jobs.Upload) error {
+func (w *writer) addUploadRef(n int64, as role, owner string, u jobs.Upload) error {
 	if u == nil || u.Content().Size == 0 {
 		return nil
 	}
 	c := u.Content()
-	if err := w.nameContent(n, as, owner, c); err != nil {
+	if err := w.addRef(n, as, owner, c); err != nil {
 		return err
 	}
 	if own, ok := u.(*Upload); ok && own.held.Small != nil {
-		return w.once.exec(keepSmallSQL, c.Sum[:], own.held.Small)
+		return w.once.exec(saveInlineSQL, c.Sum[:], own.held.Small)
 	}
 	return nil
 }
 
 // addRef adds a reference from row n to a stored blob.
-func (w *writer) nameContent(n int64, as role, owner string, c jobs.Content) error {
+func (w *writer) addRef(n int64, as role, owner string, c jobs.Content) error {
 	had, err := w.owns(owner, c.Sum[:])
 	if err != nil {
 		return err
 	}
-	if err := w.once.exec(nameSQL, c.Sum[:], owner, n, int(as), c.Size); err != nil {
+	if err := w.once.exec(addRefSQL, c.Sum[:], owner, n, int(as), c.Size); err != nil {
 		return err
 	}
 	if !had {
-		w.use(owner, c, true)
+		w.chargeOwner(owner, c, true)
 	}
 	return nil
 }
@@ -132,25 +132,25 @@ func (w *writer) owns(owner string, sum []byte) (bool, error) {
 }
 
 // chargeOwner updates an owner's usage for its first reference to a blob, or after its last.
-func (w *writer) use(owner string, c jobs.Content, needed bool) {
+func (w *writer) chargeOwner(owner string, c jobs.Content, needed bool) {
 	if needed {
 		w.used[owner] += c.Size
 	} else {
 		w.used[owner] -= c.Size
 	}
-	if w.s.uploads.named(owner, c.Sum, needed) {
-		w.uploadsNamed = append(w.uploadsNamed, namedUpload{ownedContent{owner, c.Sum}, needed})
+	if w.s.uploads.setReferenced(owner, c.Sum, needed) {
+		w.uploadRefChanges = append(w.uploadRefChanges, uploadRefChange{ownedBlob{owner, c.Sum}, needed})
 	}
 }
 
 // dropRef removes a reference. A blob without references is deleted: an inline blob at the end of
 // the transaction, a file after the commit.
-func (w *writer) unname(t *taskRow, sum []byte, as role) error {
+func (w *writer) dropRef(t *taskRow, sum []byte, as role) error {
 	if sum == nil {
 		return nil
 	}
 	var size int64
-	err := w.once.scan(&size, unnameSQL, sum, t.owner, t.n, int(as))
+	err := w.once.scan(&size, dropRefSQL, sum, t.owner, t.n, int(as))
 	if err == sql.ErrNoRows {
 		return nil
 	}
@@ -163,14 +163,14 @@ func (w *writer) unname(t *taskRow, sum []byte, as role) error {
 	if has, err := w.owns(t.owner, sum); err != nil || has {
 		return err
 	}
-	w.use(t.owner, jobs.Content{Sum: jobs.Value(sum), Size: size}, false)
-	w.unnamed = append(w.unnamed, jobs.Content{Sum: jobs.Value(sum), Size: size})
+	w.chargeOwner(t.owner, jobs.Content{Sum: jobs.Value(sum), Size: size}, false)
+	w.unreferenced = append(w.unreferenced, jobs.Content{Sum: jobs.Value(sum), Size: size})
 	return nil
 }
 
 // deleteInlineBlobs deletes the inline blobs that lost their last reference in this transaction.
-func (w *writer) dropSmall() error {
-	for _, c := range w.unnamed {
+func (w *writer) deleteInlineBlobs() error {
+	for _, c := range w.unreferenced {
 		if c.Size > content.SmallBytes {
 			continue
 		}
@@ -182,12 +182,12 @@ func (w *writer) dropSmall() error {
 }
 
 // isReferenced reports whether a job or a parked version references a blob. See content.Options.
-func (s *Store) named(sum jobs.Value) (bool, error) {
-	if s.parked.named(sum) {
+func (s *Store) isReferenced(sum jobs.Value) (bool, error) {
+	if s.parked.isReferenced(sum) {
 		return true, nil
 	}
 	var one int
-	err := s.read.QueryRowContext(context.Background(), namedSQL, sum[:]).Scan(&one)
+	err := s.read.QueryRowContext(context.Background(), isReferencedSQL, sum[:]).Scan(&one)
 	if err == sql.ErrNoRows {
 		return false, nil
 	}
@@ -195,10 +195,10 @@ func (s *Store) named(sum jobs.Value) (bool, error) {
 }
 
 // One client may use 1/shareDivisor of the space for blobs.
-const contentsOf = jobs.CallerShare
+const shareDivisor = jobs.CallerShare
 
 // checkBlobQuota returns an error if more blobs would take a client over its share.
-func (w *writer) overContents(owner string, more ...jobs.Upload) error {
+func (w *writer) checkBlobQuota(owner string, more ...jobs.Upload) error {
 	if owner == "" {
 		return nil
 	}
@@ -219,23 +219,23 @@ func (w *writer) overContents(owner string, more ...jobs.Upload) error {
 	if size == 0 {
 		return nil
 	}
-	_, most, err := w.s.files.Room()
+	_, maxBytes, err := w.s.files.Room()
 	if err != nil {
 		return nil // the write will report the disk error
 	}
-	if have := w.bytesOf(owner); have+size > most/contentsOf {
+	if have := w.bytesOf(owner); have+size > maxBytes/shareDivisor {
 		return jobs.Errorf(jobs.CodeLimited, "inputs, files and outputs of client %q use %d MiB, and the limit per client is %d MiB: download and purge some jobs (DELETE /v1/jobs/ID?purge=true), or wait until they expire",
-			owner, have>>20, (most/contentsOf)>>20).Retry(retryFull)
+			owner, have>>20, (maxBytes/shareDivisor)>>20).Retry(retryFull)
 	}
 	return nil
 }
 
 // commitBlobs applies a committed transaction to the state in memory. Unreferenced files are
 // deleted before any caller is answered.
-func (w *writer) commitContents() {
+func (w *writer) commitBlobs() {
 	for owner, by := range w.used {
-		if w.s.contentUse[owner] += by; w.s.contentUse[owner] == 0 {
-			delete(w.s.contentUse, owner)
+		if w.s.blobUsage[owner] += by; w.s.blobUsage[owner] == 0 {
+			delete(w.s.blobUsage, owner)
 		}
 	}
 	clear(w.used)
@@ -243,15 +243,15 @@ func (w *writer) commitContents() {
 	for _, c := range w.erased {
 		w.s.uploads.drop(c.owner, c.sum)
 	}
-	w.erased, w.uploadsNamed = w.erased[:0], w.uploadsNamed[:0]
+	w.erased, w.uploadRefChanges = w.erased[:0], w.uploadRefChanges[:0]
 	var files []jobs.Value
-	for _, c := range w.unnamed {
+	for _, c := range w.unreferenced {
 		if c.Size > content.SmallBytes && !(jobs.Broken(jobs.RuleUnlinkThenConfirm) && w.purging) {
 			files = append(files, c.Sum)
 		}
 	}
 	w.s.files.Dropped(files...)
-	w.unnamed = w.unnamed[:0]
+	w.unreferenced = w.unreferenced[:0]
 	if f := w.s.opt.OnReady; f != nil {
 		for r := range w.readyKinds {
 			f(r.kind, r.owner)
@@ -261,29 +261,29 @@ func (w *writer) commitContents() {
 }
 
 // rollbackBlobs discards the pending blob changes after a rollback.
-func (w *writer) rollbackContents() {
+func (w *writer) rollbackBlobs() {
 	w.endParking(false)
 	clear(w.used)
 	clear(w.readyKinds)
-	for _, c := range slices.Backward(w.uploadsNamed) {
-		w.s.uploads.named(c.owner, c.sum, !c.named)
+	for _, c := range slices.Backward(w.uploadRefChanges) {
+		w.s.uploads.setReferenced(c.owner, c.sum, !c.referenced)
 	}
-	w.unnamed, w.erased, w.uploadsNamed = w.unnamed[:0], w.erased[:0], w.uploadsNamed[:0]
+	w.unreferenced, w.erased, w.uploadRefChanges = w.unreferenced[:0], w.erased[:0], w.uploadRefChanges[:0]
 }
 
 // openBlobs opens the blob directory, deletes unreferenced files, and handles blobs that are
 // missing because the disk was damaged or an old backup was restored.
-func (s *Store) openContents(ctx context.Context) (err error) {
+func (s *Store) openBlobs(ctx context.Context) (err error) {
 	clearLinks(s.dir, s.opt.Log)
-	s.files, err = content.Open(filepath.Join(s.dir, contentDir), content.Options{Named: s.named, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log})
+	s.files, err = content.Open(filepath.Join(s.dir, contentDir), content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log})
 	if err != nil {
 		return err
 	}
-	if s.contentUse, err = countsByKey(ctx, s.w.conn.QueryContext, useSQL); err != nil {
+	if s.blobUsage, err = countsByKey(ctx, s.w.conn.QueryContext, blobUsageSQL); err != nil {
 		return fmt.Errorf("read the blob usage of clients: %w", err)
 	}
 	if _, err := s.files.Sweep(); err != nil {
 		return err
 	}
-	return s.missContents(ctx)
+	return s.findMissingBlobs(ctx)
 }

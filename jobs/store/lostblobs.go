@@ -14,20 +14,20 @@ import (
 )
 
 // findMissingBlobs calls handleLostBlob for each referenced blob file that is not on the disk.
-func (s *Store) missContents(ctx context.Context) error {
-	there := map[jobs.Value]bool{}
+func (s *Store) findMissingBlobs(ctx context.Context) error {
+	onDisk := map[jobs.Value]bool{}
 	for sum := range s.files.All() {
-		there[sum] = true
+		onDisk[sum] = true
 	}
-	sums, err := sqlrows.Collect(ctx, s.w.conn.QueryContext, allNamesSQL, sqlrows.Column[[]byte], content.SmallBytes)
+	sums, err := sqlrows.Collect(ctx, s.w.conn.QueryContext, fileSumsSQL, sqlrows.Column[[]byte], content.SmallBytes)
 	if err != nil {
 		return fmt.Errorf("list referenced blobs: %w", err)
 	}
 	for _, sum := range sums {
-		if there[jobs.Value(sum)] || jobs.Broken(jobs.RuleCompareAtStart) {
+		if onDisk[jobs.Value(sum)] || jobs.Broken(jobs.RuleCompareAtStart) {
 			continue
 		}
-		if err := s.miss(ctx, jobs.Value(sum), false); err != nil {
+		if err := s.handleLostBlob(ctx, jobs.Value(sum), false); err != nil {
 			return err
 		}
 	}
@@ -35,8 +35,8 @@ func (s *Store) missContents(ctx context.Context) error {
 }
 
 // handleLostBlob updates the jobs that reference a missing or damaged blob, and logs the loss.
-func (s *Store) miss(ctx context.Context, sum jobs.Value, isDamaged bool) error {
-	n, err := s.giveUp(ctx, sum[:], isDamaged)
+func (s *Store) handleLostBlob(ctx context.Context, sum jobs.Value, isDamaged bool) error {
+	n, err := s.detachLostBlob(ctx, sum[:], isDamaged)
 	switch {
 	case isDamaged:
 		s.opt.Log.Error("an input or output was damaged on this disk, and is deleted", "sha512", sum.String()[:16], "jobs", n, "peer", s.Reading().Peer)
@@ -48,31 +48,31 @@ func (s *Store) miss(ctx context.Context, sum jobs.Value, isDamaged bool) error 
 
 // detachLostBlob parks the jobs that reference a lost blob, so that the blob is fetched from the
 // peer, and returns their number. Jobs that cannot be parked go to recordBlobLoss.
-func (s *Store) giveUp(ctx context.Context, sum []byte, isDamaged bool) (int, error) {
+func (s *Store) detachLostBlob(ctx context.Context, sum []byte, isDamaged bool) (int, error) {
 	n := 0
 	err := s.write(ctx, 1, func(w *writer) error {
 		n = 0
-		if there, err := w.intact(jobs.Value(sum)); there || err != nil { // it was uploaded or fetched again
+		if intact, err := w.isIntact(jobs.Value(sum)); intact || err != nil { // it was uploaded or fetched again
 			return err
 		}
-		of, err := sqlrows.Collect(context.Background(), w.conn.QueryContext, "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sqlrows.Column[int64], sum)
+		rows, err := sqlrows.Collect(context.Background(), w.conn.QueryContext, "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sqlrows.Column[int64], sum)
 		if err != nil {
 			return err
 		}
-		if len(of) > 0 {
+		if len(rows) > 0 {
 			s.damage.found(jobs.Value(sum), isDamaged)
 		}
-		for _, at := range of {
+		for _, rowN := range rows {
 			n++
 			if w.paired() {
-				if parked, err := w.parkOwn(at, jobs.Value(sum)); parked || err != nil {
+				if parked, err := w.parkOwn(rowN, jobs.Value(sum)); parked || err != nil {
 					if err != nil {
 						return err
 					}
 					continue
 				}
 			}
-			if err := w.loseContent(at, sum); err != nil {
+			if err := w.recordBlobLoss(rowN, sum); err != nil {
 				return err
 			}
 		}
@@ -82,13 +82,13 @@ func (s *Store) giveUp(ctx context.Context, sum []byte, isDamaged bool) (int, er
 }
 
 // isIntact reports whether a blob is on this node. It deletes a damaged inline blob.
-func (w *writer) intact(sum jobs.Value) (bool, error) {
-	if h, there := w.s.files.Hold(sum); there {
+func (w *writer) isIntact(sum jobs.Value) (bool, error) {
+	if h, exists := w.s.files.Hold(sum); exists {
 		w.holds = append(w.holds, h)
 		return true, nil
 	}
 	var b []byte
-	switch err := w.once.scan(&b, smallSQL, sum[:]); {
+	switch err := w.once.scan(&b, inlineBlobSQL, sum[:]); {
 	case err == sql.ErrNoRows:
 		return false, nil
 	case err != nil || sha512.Sum512(b) == sum:
@@ -98,7 +98,7 @@ func (w *writer) intact(sum jobs.Value) (bool, error) {
 }
 
 // recordBlobLoss handles a lost blob of row n: an open job fails, a completed job loses its output.
-func (w *writer) loseContent(n int64, sum []byte) error {
+func (w *writer) recordBlobLoss(n int64, sum []byte) error {
 	r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, n))
 	if err != nil {
 		return err
@@ -137,7 +137,7 @@ func (w *writer) loseContent(n int64, sum []byte) error {
 	}
 	t.Due = time.Time{}
 	w.noteUncached(&r.job)
-	if err := w.dropContents(&t); err != nil {
+	if err := w.dropAllRefs(&t); err != nil {
 		return err
 	}
 	return w.saveTask(&t)

@@ -19,7 +19,7 @@ func (s *Store) Parked(id jobs.ID) bool { return s.parked.get(id) != nil }
 // ParkedResult reports whether the peer has completed a job whose output is not replicated yet.
 func (s *Store) ParkedResult(id jobs.ID) bool {
 	l := s.parked.get(id)
-	return l != nil && l.result
+	return l != nil && l.isCompleted
 }
 
 // ParkedVersion returns the parked version of a job, or nil, and the blob it waits for.
@@ -39,8 +39,8 @@ func (s *Store) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, jobs.
 func (s *Store) Parking() jobs.Parking { return s.parked.summary() }
 
 // Wants implements sync.Contents.
-func (s *Store) Wants(_ context.Context, most int) ([]jobs.Want, error) {
-	return s.parked.wants(most), s.Err()
+func (s *Store) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
+	return s.parked.wants(limit), s.Err()
 }
 
 // KeepsKinds implements sync.Contents.
@@ -60,13 +60,13 @@ func (s *Store) TakesRoom(c jobs.Content) (bool, error) {
 	if c.Size <= content.SmallBytes {
 		return false, nil
 	}
-	named, err := s.named(c.Sum)
+	named, err := s.isReferenced(c.Sum)
 	return !named, err
 }
 
 // Offer implements sync.Contents.
 func (s *Store) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err error) {
-	if out.Body, err = s.content(ctx, jobs.Content{Sum: want.Sum, Size: want.Size}); err == nil || !errors.Is(err, fs.ErrNotExist) {
+	if out.Body, err = s.openBlob(ctx, jobs.Content{Sum: want.Sum, Size: want.Size}); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return out, err
 	}
 	out.Body = nil
@@ -78,8 +78,8 @@ func (s *Store) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err 
 func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
 	var held *content.Held
 	if o.Body != nil {
-		defer o.Body.Close()                                                //nolint:errcheck // it was only read
-		if !s.parked.named(want.Sum) && !jobs.Broken(jobs.RuleOnlyWanted) { // no longer needed
+		defer o.Body.Close()                                                       //nolint:errcheck // it was only read
+		if !s.parked.isReferenced(want.Sum) && !jobs.Broken(jobs.RuleOnlyWanted) { // no longer needed
 			return nil, nil
 		}
 		if held, err = s.files.ReceiveCopy(ctx, io.LimitReader(o.Body, want.Size), want.Size); err != nil {
@@ -96,14 +96,14 @@ func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed 
 	err = s.write(ctx, 2, func(w *writer) error {
 		from := len(w.changed)
 		if held == nil {
-			err = w.answered(want, o.Row)
+			err = w.applyOfferedRow(want, o.Row)
 		} else {
-			err = w.arrived(held)
+			err = w.blobArrived(held)
 		}
 		if err != nil {
 			return err
 		}
-		if err := w.lookAgain(); err != nil {
+		if err := w.recheckParked(); err != nil {
 			return err
 		}
 		changed = slices.Clone(w.changed[from:])
@@ -113,21 +113,21 @@ func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed 
 }
 
 // blobArrived marks the parked versions that wait for a blob for a recheck.
-func (w *writer) arrived(h *content.Held) error {
-	if w.s.parked.named(h.Sum) && h.Small != nil {
-		if err := w.once.exec(keepSmallSQL, h.Sum[:], h.Small); err != nil {
+func (w *writer) blobArrived(h *content.Held) error {
+	if w.s.parked.isReferenced(h.Sum) && h.Small != nil {
+		if err := w.once.exec(saveInlineSQL, h.Sum[:], h.Small); err != nil {
 			return err
 		}
 	}
 	w.s.damage.replaced(h.Sum)
-	for _, id := range w.s.parked.lacking(h.Sum) {
-		w.lookAt(id)
+	for _, id := range w.s.parked.waitingFor(h.Sum) {
+		w.markForRecheck(id)
 	}
 	return nil
 }
 
 // applyOfferedRow handles a blob request that the peer answered with its row, or nil, instead.
-func (w *writer) answered(want jobs.Want, in *jobs.Row) error {
+func (w *writer) applyOfferedRow(want jobs.Want, in *jobs.Row) error {
 	if !w.isParked(want.ID) || jobs.Broken(jobs.RuleGiveUp) && in == nil {
 		return nil
 	}
@@ -137,35 +137,35 @@ func (w *writer) answered(want jobs.Want, in *jobs.Row) error {
 	}
 	if in != nil && !jobs.Broken(jobs.RuleRowInAnswer) {
 		floor, _ := w.s.Floor()
-		return w.receiveKind(*in, boot, floor)
+		return w.receiveTask(*in, boot, floor)
 	}
-	return w.giveUpVersion(&p, boot)
+	return w.abandonVersion(&p, boot)
 }
 
 // abandonVersion drops a parked version whose blob neither node has. If the job has a current row,
 // it is executed again. Otherwise it is stored as missing until its client resubmits it.
-func (w *writer) giveUpVersion(p *jobs.Row, boot jobs.ID) error {
+func (w *writer) abandonVersion(p *jobs.Row, boot jobs.ID) error {
 	if err := w.unpark(p.Job.ID); err != nil {
 		return err
 	}
-	_, here, err := w.here(p.Job.ID)
-	if floor, _ := w.s.Floor(); err != nil || here != nil || p.Job.Ended() && p.Job.Key().Before(floor) || jobs.Broken(jobs.RuleMissingIsKnown) {
+	_, current, err := w.currentRow(p.Job.ID)
+	if floor, _ := w.s.Floor(); err != nil || current != nil || p.Job.Ended() && p.Job.Key().Before(floor) || jobs.Broken(jobs.RuleMissingIsKnown) {
 		return err
 	}
 	missing := jobs.Row{Job: p.Job.Miss(w.stamp()), Brief: p.Brief.With(0, "")}
 	missing.Job.Err = w.reportLoss(p, boot) + ": submit it again"
-	return w.insertKind(row{job: missing.Job}, &missing)
+	return w.insertProgramJob(row{job: missing.Job}, &missing)
 }
 
 // abandonParked abandons all parked versions, because the peer was replaced.
-func (w *writer) giveUpParked() error {
+func (w *writer) abandonParked() error {
 	for _, id := range w.s.parked.ids() {
 		if !w.isParked(id) {
 			continue
 		}
 		p, boot, err := w.parkedVersion(id)
 		if err == nil {
-			err = w.giveUpVersion(&p, boot)
+			err = w.abandonVersion(&p, boot)
 		}
 		if err != nil {
 			return err

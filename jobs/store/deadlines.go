@@ -57,10 +57,10 @@ func (w *writer) endDeadline(t *taskRow) error {
 	}
 	if refusal, ok := w.s.Refusal(r.job.ID); ok && refusal.Attempt == t.Attempt { // the worker gave up; it was not lost
 		t.Task = t.HandBack()
-		return w.saveRun(t)
+		return w.saveAndReplicate(t)
 	}
 	t.Task = t.Task.Lose(w.s.LeaseTime())
-	_, err = w.afterRun(t, r, t.Tries[len(t.Tries)-1].Error, w.stamp())
+	_, err = w.endAttempt(t, r, t.Tries[len(t.Tries)-1].Error, w.stamp())
 	return err
 }
 
@@ -99,7 +99,7 @@ func (w *writer) expireBlobs(t *taskRow) error {
 			_, _, _, err = w.change(r.job.ID, jobs.Job.Expire)
 			return err
 		}
-		if err := w.dropContents(t); err != nil {
+		if err := w.dropAllRefs(t); err != nil {
 			return err
 		}
 		t.Expired = t.output != nil

@@ -24,7 +24,7 @@ func (s *Store) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl tim
 			return nil
 		}
 		if err != nil || !found || r.job.Kind == "" {
-			out.Err = errNoContent(id, "lease", "only program jobs can be leased by ID")
+			out.Err = errNoBlob(id, "lease", "only program jobs can be leased by ID")
 			return err
 		}
 		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
@@ -43,41 +43,41 @@ func (s *Store) readAction(ctx context.Context, l *jobs.TaskLease) error {
 }
 
 // leasedJob is the job that a ticket refers to.
-type leased struct {
+type leasedJob struct {
 	row
 	task    taskRow
 	current bool // the ticket belongs to the latest lease, which was not released
 }
 
 // jobOfTicket returns the job of a parsed ticket. It fails if the job was cancelled or purged.
-func (w *writer) leased(id jobs.ID, attempt int) (leased, error) {
+func (w *writer) jobOfTicket(id jobs.ID, attempt int) (leasedJob, error) {
 	r, found, err := w.get(id)
 	if err != nil {
-		return leased{}, err
+		return leasedJob{}, err
 	}
 	if !found {
-		return leased{}, w.s.errNoRow(id)
+		return leasedJob{}, w.s.errNoRow(id)
 	}
 	t, found, err := w.taskOf(r.n)
 	if err != nil {
-		return leased{}, err
+		return leasedJob{}, err
 	}
 	if !found {
-		return leased{}, errLeaseEnded(id, "it was purged")
+		return leasedJob{}, errLeaseEnded(id, "it was purged")
 	}
 	if r.job.Rank == jobs.Cancelled {
-		return leased{}, errLeaseEnded(id, "it was cancelled")
+		return leasedJob{}, errLeaseEnded(id, "it was cancelled")
 	}
 	if attempt > t.Attempt && !r.job.Ended() { // the peer granted the lease, which is not replicated yet
 		t.Task = t.Lease("", w.s.LeaseTime(), jobs.DefaultTaskLease)
 		t.Attempt = attempt
 	}
-	return leased{row: r, task: t, current: t.Attempt == attempt && !r.job.Ended() && !t.Returned}, nil
+	return leasedJob{row: r, task: t, current: t.Attempt == attempt && !r.job.Ended() && !t.Returned}, nil
 }
 
 // onLease applies a change to the job of a ticket. An error with a code goes to the caller and
 // does not roll back the other writes of the transaction.
-func (s *Store) onLease(ctx context.Context, ticket string, apply func(*writer, *leased) error) error {
+func (s *Store) onLease(ctx context.Context, ticket string, apply func(*writer, *leasedJob) error) error {
 	id, attempt, err := s.ParseTicket(ticket)
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (s *Store) onLease(ctx context.Context, ticket string, apply func(*writer, 
 	var refused error
 	err = s.write(ctx, 2, func(w *writer) error {
 		refused = nil
-		l, err := w.leased(id, attempt)
+		l, err := w.jobOfTicket(id, attempt)
 		if err == nil {
 			err = apply(w, &l)
 		}
@@ -101,7 +101,7 @@ func (s *Store) onLease(ctx context.Context, ticket string, apply func(*writer, 
 }
 
 // checkCurrent returns an error unless the worker still holds the lease.
-func (l *leased) mine() error {
+func (l *leasedJob) checkCurrent() error {
 	switch {
 	case l.current:
 		return nil
@@ -115,8 +115,8 @@ func (l *leased) mine() error {
 // unknown. An expired lease is revived, unless another worker holds the job.
 func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	var out jobs.TaskLease
-	err := s.onLease(ctx, ticket, func(w *writer, l *leased) error {
-		if err := l.mine(); err != nil {
+	err := s.onLease(ctx, ticket, func(w *writer, l *leasedJob) error {
+		if err := l.checkCurrent(); err != nil {
 			return err
 		}
 		l.task.Task = l.task.Revive()
@@ -129,7 +129,7 @@ func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration,
 			l.task.Done = min(done, 1)
 		}
 		out = jobs.TaskLease{Job: l.job, Task: l.task.Task, Ticket: ticket}
-		return w.saveRun(&l.task)
+		return w.saveAndReplicate(&l.task)
 	})
 	return out, err
 }
@@ -144,14 +144,14 @@ func (s *Store) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, 
 	if err != nil {
 		return jobs.TaskLease{}, err
 	}
-	t, there, err := s.Task(ctx, id)
+	t, hasTask, err := s.Task(ctx, id)
 	if err != nil {
 		return jobs.TaskLease{}, err
 	}
 	if !found {
 		return jobs.TaskLease{}, s.errNoRow(id)
 	}
-	if !there || j.Ended() || t.Attempt > attempt {
+	if !hasTask || j.Ended() || t.Attempt > attempt {
 		return jobs.TaskLease{}, errLeaseEnded(id, "the job has ended, or another worker holds it")
 	}
 	out := jobs.TaskLease{Job: j, Task: t, Ticket: ticket}
@@ -173,7 +173,7 @@ func (s *Store) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) (
 		return jobs.File{}, jobs.Errorf(jobs.CodeNotFound, "job %s has no file with this SHA-512; its action lists the hash of each file", l.Job.ID)
 	}
 	c := jobs.Content{Sum: sum, Size: action.Files[i].Size}
-	body, err := s.content(ctx, c)
+	body, err := s.openBlob(ctx, c)
 	if errors.Is(err, fs.ErrNotExist) {
 		return jobs.File{}, errLeaseEnded(l.Job.ID, "the job has just ended, or its file is missing on this disk")
 	}
@@ -220,12 +220,12 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	l, err := w.leased(id, attempt)
+	l, err := w.jobOfTicket(id, attempt)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
 	if !l.current && !l.job.Ended() && r.Output == nil {
-		return jobs.Outcome{}, l.mine()
+		return jobs.Outcome{}, l.checkCurrent()
 	}
 	if !l.current && l.job.Rank != jobs.Completed && l.task.WasRevoked() {
 		return jobs.Outcome{}, errLeaseEnded(id, "a worker of the job was quarantined, so only the current lease counts")
@@ -241,7 +241,7 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	case r.Output != nil:
 		return w.complete(&l, r, now)
 	case r.Back || r.Error != "":
-		if err := l.mine(); err != nil {
+		if err := l.checkCurrent(); err != nil {
 			return jobs.Outcome{}, err
 		}
 		if r.Back {
@@ -250,13 +250,13 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 			timed, end := l.task.Timed(r.Timing, w.s.LeaseTime())
 			l.task.Task = timed.Fail(end, r.Error, r.Final)
 		}
-		return w.afterRun(&l.task, l.row, r.Error, now)
+		return w.endAttempt(&l.task, l.row, r.Error, now)
 	}
-	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.saveRun(&l.task)
+	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.saveAndReplicate(&l.task)
 }
 
 // complete stores the output of a job and marks the job completed.
-func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Outcome, error) {
+func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs.Outcome, error) {
 	if l.job.Rank == jobs.Completed {
 		var err error
 		if l.row, err = w.renumber(l.row); err != nil {
@@ -271,7 +271,7 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 	if l.current {
 		timed, end := l.task.Timed(r.Timing, w.s.LeaseTime())
 		l.task.Task = timed.Complete(end, c, r.Type)
-		w.ran(l.job.Kind, end.Sub(timed.Since).Seconds())
+		w.recordDuration(l.job.Kind, end.Sub(timed.Since).Seconds())
 	} else { // the lease has ended, but the output still counts
 		l.task.Task = l.task.CompleteLate(c, r.Type)
 	}
@@ -281,11 +281,11 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 	}
 	if _, ok := r.Output.(jobs.Delivered); ok && c.Size > 0 {
 		l.task.Delivered, l.task.Worker, l.task.Since = true, "", time.Time{}
-	} else if err := w.name(l.n, asOutput, l.job.Owner, r.Output); err != nil {
+	} else if err := w.addUploadRef(l.n, asOutput, l.job.Owner, r.Output); err != nil {
 		return jobs.Outcome{}, err
 	}
-	w.changing = &l.task // syncTask saves it
-	defer func() { w.changing = nil }()
+	w.changingTask = &l.task // syncTask saves it
+	defer func() { w.changingTask = nil }()
 	j := l.job
 	j.Attempts = uint32(l.task.Attempt)
 	if j, _ = j.Complete(c.Sum, now); l.task.Delivered {
@@ -297,8 +297,8 @@ func (w *writer) complete(l *leased, r *jobs.TaskReport, now time.Time) (jobs.Ou
 }
 
 // endAttempt saves a task after an attempt without output, and fails the job if no retry is left.
-func (w *writer) afterRun(t *taskRow, r row, reason string, now time.Time) (jobs.Outcome, error) {
-	if err := w.saveRun(t); err != nil || t.Phase != jobs.Over {
+func (w *writer) endAttempt(t *taskRow, r row, reason string, now time.Time) (jobs.Outcome, error) {
+	if err := w.saveAndReplicate(t); err != nil || t.Phase != jobs.Over {
 		return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
 	}
 	r, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
@@ -363,7 +363,7 @@ func (w *writer) dropOutput(id jobs.ID) ([]byte, error) {
 	if !changed {
 		return nil, nil
 	}
-	w.changing = &t
-	defer func() { w.changing = nil }()
+	w.changingTask = &t
+	defer func() { w.changingTask = nil }()
 	return t.output, w.put(r, &row{job: expired, n: r.n, ext: r.ext}, false)
 }

@@ -8,9 +8,8 @@ import (
 	"workmanager/jobs"
 )
 
-// TestHold_limit: at the limit of held results a pull takes as many as are left
-// and stops searching, the next is rejected, and both holds expire even if
-// nobody releases them.
+// Near maxHeld a pull takes the remaining room and stops scanning, and the next pull is rejected.
+// Both holds expire without a release.
 func TestHold_limit(t *testing.T) {
 	now := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", Now: func() time.Time { now = now.Add(time.Microsecond); return now }})
@@ -37,13 +36,13 @@ func TestHold_limit(t *testing.T) {
 		t.Fatalf("Hold(100) with room for 10 = %d results, %v", len(h.Results), err)
 	}
 	if at, _ := s.holds.position(homeOf{home: "a"}); at > micros(h.Results[9].DoneAt) {
-		t.Errorf("it has looked on to %v, the last that it may take is of %v", instant(at), h.Results[9].DoneAt)
+		t.Errorf("the scan reached %v, past the last held result at %v", instant(at), h.Results[9].DoneAt)
 	}
 	if _, err := s.Hold(t.Context(), "", 100); jobs.CodeOf(err) != jobs.CodeBusy {
 		t.Errorf("Hold() with no room = %v, want %v", err, jobs.CodeBusy)
 	}
 	now = now.Add(HoldTTL + time.Second)
 	if h, err := s.Hold(t.Context(), "", 100); err != nil || len(h.Results) != 100 {
-		t.Errorf("Hold(100) after those answers = %d results, %v", len(h.Results), err)
+		t.Errorf("Hold(100) after the holds expired = %d results, %v", len(h.Results), err)
 	}
 }
