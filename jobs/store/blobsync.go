@@ -45,7 +45,7 @@ func (s *Store) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
 
 // KeepsKinds implements sync.Contents.
 func (s *Store) KeepsKinds() bool {
-	return len(*s.kindCounts.Load()) > 0 || s.registry.changes.Load() > 0 || s.Parking().Any()
+	return len(*s.kindCounts.Load()) > 0 || s.registry.version.Load() > 0 || s.Parking().Any()
 }
 
 // Room returns the free bytes for blobs, minus the blobs still to be fetched from the peer.

@@ -98,11 +98,8 @@ func (w *writer) publishKinds() {
 	out := make([]jobs.KindCount, 0, len(w.kinds))
 	for _, kind := range slices.Sorted(maps.Keys(w.kinds)) {
 		c := w.kinds[kind]
-		if jobs.Reserved(kind) {
-			if _, changed := w.kindsOld[kind]; changed || w.s.kindCounts.Load() == nil && c.Total() > 0 {
-				w.s.registry.changes.Add(1)
-				w.readyKinds[readyKind{kind: kind}] = true // others may get jobs now
-			}
+		if isRegistryKind(kind) {
+			w.publishRegistry(kind)
 			continue
 		}
 		k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
@@ -248,4 +245,40 @@ func (s *Store) recountKinds(ctx context.Context) error {
 		}
 		return nil
 	})
+}
+
+const (
+	// maxCounted bounds the rows that QueuedOf counts per class.
+	maxCounted   = 10_000
+	countedSQL   = `SELECT count(*) FROM (SELECT 1 FROM tasks WHERE phase = 0 AND kind = ? AND class = ? LIMIT ?)`
+	allLeasedSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = 1`
+)
+
+// QueuedOf splits the waiting jobs of a kind, whose total the caller knows, by resource class.
+// Classes larger than maxCounted share the remainder equally.
+func (s *Store) QueuedOf(ctx context.Context, kind string, waiting int64) (out []jobs.QueuedJobs, err error) {
+	first, err := s.readyOf(ctx, &jobs.LeaseQuery{Kind: kind}, 1)
+	var large []int
+	for i := 0; i < len(first) && err == nil; i++ {
+		q := jobs.QueuedJobs{Needs: first[i].Needs}
+		err = s.readError("count queued program jobs", s.read.QueryRowContext(ctx, countedSQL, kind, int64(q.Needs.Class()), maxCounted).Scan(&q.Count))
+		if out, waiting = append(out, q), waiting-q.Count; q.Count == maxCounted {
+			large = append(large, i)
+		}
+	}
+	for _, i := range large {
+		out[i].Count += max(waiting, 0) / int64(len(large))
+	}
+	return out, err
+}
+
+// Running returns the leased program jobs by kind.
+func (s *Store) Running(ctx context.Context) (map[string][]jobs.RunningJob, error) {
+	out := map[string][]jobs.RunningJob{}
+	err := s.eachRow(ctx, allLeasedSQL, func(r scanner) error {
+		t, err := scanTask(r)
+		out[t.kind] = append(out[t.kind], jobs.RunningJob{Needs: t.Needs, Worker: t.Worker, Since: t.Since})
+		return err
+	})
+	return out, s.readError("list leased program jobs", err)
 }

@@ -31,6 +31,11 @@ WHERE rseq IS NOT NULL AND rseq > ?1 ORDER BY rseq LIMIT ?2`
 // With an owner it lists that owner's jobs only, those that have not completed
 // by age: see owner.go.
 func (s *Store) List(ctx context.Context, home string, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
+	page, next, more, err = s.listRows(ctx, q)
+	return slices.DeleteFunc(page, func(r jobs.Row) bool { return isRegistryKind(r.Job.Kind) }), next, more, err
+}
+
+func (s *Store) listRows(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
 	if q.Filter != nil {
 		return s.Find(ctx, q)
 	}

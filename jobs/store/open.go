@@ -47,7 +47,8 @@ type Options struct {
 	// DefaultKeep.
 	KeepContents time.Duration
 	// OnReady, if not nil, is called after a commit for each kind and owner that has jobs
-	// which a worker may lease. It runs in the writer and must not block.
+	// which a worker may lease. An empty kind stands for all kinds and owners. It runs in
+	// the writer and must not block.
 	OnReady func(kind, owner string)
 	// OnStamp, if not nil, is called before each commit with the rows that it
 	// will have changed. It runs in the writer, must not block, and must not

@@ -41,7 +41,7 @@ type txTallies struct {
 
 // enterTally counts a job and returns its tally ID, which is 0 for a registry row.
 func (w *writer) enterTally(j *jobs.Job, t *jobs.Task) (int64, error) {
-	if jobs.Reserved(j.Kind) {
+	if isRegistryKind(j.Kind) {
 		return 0, nil
 	}
 	key := tallyKey{j.Owner, asStored(t.Tags.Run), asStored(t.Tags.Label), j.Kind, j.Rank, ""}

@@ -134,7 +134,7 @@ func (q *Queue) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, erro
 	if err != nil {
 		return jobs.List{}, err
 	}
-	views := q.views(slices.DeleteFunc(page, func(r jobs.Row) bool { return jobs.Reserved(r.Job.Kind) }))
+	views := q.views(page)
 	if err := q.commit.AttachTasks(ctx, views); err != nil {
 		return jobs.List{}, err
 	}

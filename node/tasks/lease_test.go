@@ -54,7 +54,7 @@ func TestReport_firstOutputWins(t *testing.T) {
 }
 
 func TestReport_rejectsOutputOfCancelledJob(t *testing.T) {
-	for purge, want := range map[bool]string{false: "cancelled", true: "erased"} {
+	for purge, want := range map[bool]string{false: "cancelled", true: "purged"} {
 		f := start(t)
 		f.order(jobs.Order{ID: jobs.ID{1}})
 		l := f.ask("w", time.Hour)

@@ -96,7 +96,7 @@ func New(cfg Config) *Tasks {
 func (t *Tasks) Ready(kind, owner string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if jobs.Reserved(kind) { // a new program or the end of a pause may concern any worker
+	if kind == "" { // a new program or the end of a pause may concern any worker
 		for _, ch := range t.wake {
 			close(ch)
 		}

@@ -1,0 +1,129 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"workmanager/jobs"
+)
+
+// Registered programs and pauses are stored as open program jobs with the reserved kinds
+// jobs.ProgramKind and jobs.PauseKind, which no worker can lease. They are thus replicated, backed
+// up and restored like jobs. This file decodes those rows. Lists, counts and tallies leave them out.
+
+// isRegistryKind reports whether the rows of a kind are registry entries rather than jobs.
+func isRegistryKind(kind string) bool { return jobs.Reserved(kind) }
+
+// registry caches the decoded registry rows.
+type registry struct {
+	version atomic.Int64 // incremented by each commit that changes a row, and at the start if rows exist
+
+	mu     sync.Mutex // guards cached, and is held while it is read from the database
+	cached registrySnapshot
+}
+
+// registrySnapshot is the registry at one version. Its slices are shared and must not be modified.
+type registrySnapshot struct {
+	version          int64
+	programs, losers jobs.Programs // see jobs.Programs.Resolve
+	conflicts        []string
+	pauses           jobs.Pauses
+}
+
+// Programs returns the registered programs. The caller must not modify the result.
+func (s *Store) Programs(ctx context.Context) (jobs.Programs, error) {
+	r, err := s.readRegistry(ctx)
+	return r.programs, err
+}
+
+// ProgramLosers returns the registrations that a later one of the same version has superseded. The
+// caller must not modify the result.
+func (s *Store) ProgramLosers(ctx context.Context) (jobs.Programs, error) {
+	r, err := s.readRegistry(ctx)
+	return r.losers, err
+}
+
+// ProgramConflicts returns the versions that are registered as different programs. The caller must
+// not modify the result.
+func (s *Store) ProgramConflicts(ctx context.Context) ([]string, error) {
+	r, err := s.readRegistry(ctx)
+	return r.conflicts, err
+}
+
+// Pauses returns the active pauses. The caller must not modify the result.
+func (s *Store) Pauses(ctx context.Context) (jobs.Pauses, error) {
+	r, err := s.readRegistry(ctx)
+	return r.pauses, err
+}
+
+const registrySQL = `
+SELECT t.kind, j.id, j.created_at, coalesce(t.info ->> 'name', ''), a.action FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n CROSS JOIN actions AS a ON a.n = t.n
+WHERE t.phase = 0 AND t.kind IN (?, ?) ORDER BY j.created_at, j.id`
+
+// readRegistry returns the cached snapshot, and reads it again first if a commit has outdated it.
+func (s *Store) readRegistry(ctx context.Context) (registrySnapshot, error) {
+	reg := &s.registry
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	next := registrySnapshot{version: reg.version.Load()}
+	if next.version == reg.cached.version {
+		return reg.cached, nil
+	}
+	if err := s.eachRow(ctx, registrySQL, next.add, jobs.ProgramKind, jobs.PauseKind); err != nil {
+		return registrySnapshot{}, s.readError("read registered programs and pauses", err)
+	}
+	next.programs, next.losers, next.conflicts = next.programs.Resolve()
+	for _, kind := range next.conflicts {
+		if !slices.Contains(reg.cached.conflicts, kind) {
+			s.opt.Log.Error("alarm: a version was registered as two different programs, and the later one is in effect; add the right one again", "program", kind)
+		}
+	}
+	reg.cached = next
+	return next, nil
+}
+
+// add decodes a row of registrySQL.
+func (r *registrySnapshot) add(row scanner) error {
+	var id, action []byte
+	var at int64
+	var kind, by string
+	if err := row.Scan(&kind, &id, &at, &by, &action); err != nil {
+		return err
+	}
+	if kind == jobs.PauseKind {
+		p, err := jobs.PauseOf(action)
+		p.ID, p.At, p.By = jobs.ID(id), instant(at), by
+		r.pauses = append(r.pauses, p)
+		return err
+	}
+	p, err := jobs.ProgramOf(action)
+	p.ID, p.AddedAt, p.By = jobs.ID(id), instant(at), by
+	r.programs = append(r.programs, p)
+	return err
+}
+
+// publishRegistry outdates the cache if the commit changed rows of a registry kind, or if the start
+// found any. Such a change can make any job leasable, so OnReady is called without a kind.
+func (w *writer) publishRegistry(kind string) {
+	if _, changed := w.kindsOld[kind]; changed || w.s.kindCounts.Load() == nil && w.kinds[kind].Total() > 0 {
+		w.s.registry.version.Add(1)
+		w.readyKinds[readyKind{}] = true
+	}
+}
+
+// ProgramFile opens a file of a registered program.
+func (s *Store) ProgramFile(ctx context.Context, f jobs.ActionFile) (jobs.File, error) {
+	c, err := f.Content()
+	if err != nil {
+		return jobs.File{}, err
+	}
+	body, err := s.openBlob(ctx, c)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = jobs.Errorf(jobs.CodeUnavailable, "program file %q was just removed, or is missing on this disk", f.Path).Retry(retryBusy)
+	}
+	return jobs.File{Content: c, Name: f.Path, Body: body}, err
+}
