@@ -8,16 +8,17 @@ import (
 	"time"
 
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/backup"
 )
 
 // BackupInfo describes a backup.
 type BackupInfo = store.BackupInfo
 
 // BackupFile is a backup in a folder of backups.
-type BackupFile = store.BackupFile
+type BackupFile = backup.File
 
 // Rotation limits the number and total size of the backups in a folder.
-type Rotation = store.Rotation
+type Rotation = backup.Rotation
 
 // Backup is BackupAndRotate with the default size limit.
 func Backup(ctx context.Context, dir, out string, keep int, now time.Time) (file string, info BackupInfo, err error) {
@@ -29,13 +30,13 @@ func Backup(ctx context.Context, dir, out string, keep int, now time.Time) (file
 // as r requires. It returns the file whenever one was written, even with an error.
 func BackupAndRotate(ctx context.Context, dir, out string, r Rotation, now time.Time) (file string, info BackupInfo, err error) {
 	if fi, err := os.Stat(out); err == nil && fi.IsDir() {
-		return store.BackupToFolder(ctx, dir, out, r, now)
+		return backup.CreateInFolder(ctx, dir, out, r, now)
 	}
 	if r != (Rotation{}) {
 		return "", info, fmt.Errorf("%s is not a directory: --keep and --max-bytes apply to a backup directory", out)
 	}
-	info, err = store.Backup(ctx, dir, out, now)
-	if _, incomplete := errors.AsType[*store.IncompleteError](err); err != nil && !incomplete {
+	info, err = backup.Create(ctx, dir, out, now)
+	if _, incomplete := errors.AsType[*backup.IncompleteError](err); err != nil && !incomplete {
 		return "", info, err
 	}
 	return out, info, err
@@ -43,15 +44,15 @@ func BackupAndRotate(ctx context.Context, dir, out string, r Rotation, now time.
 
 // ListBackups returns the backups in a folder, oldest first.
 func ListBackups(ctx context.Context, folder string) ([]BackupFile, error) {
-	return store.ListBackups(ctx, folder)
+	return backup.List(ctx, folder)
 }
 
 // CheckBackup reads a whole backup and checks the database in it.
 func CheckBackup(ctx context.Context, file string) (BackupInfo, error) {
-	return store.CheckBackup(ctx, file)
+	return backup.Check(ctx, file)
 }
 
 // Restore creates the data directory dir, which must be empty or missing, from a backup.
 func Restore(ctx context.Context, file, dir string) (BackupInfo, error) {
-	return store.Restore(ctx, file, dir)
+	return backup.Restore(ctx, file, dir)
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // BareInsert measures SQLite alone on this machine, the baseline of the
@@ -15,7 +17,7 @@ import (
 // but the key, in transactions of batch rows, with the store's own pragmas. It
 // returns rows a second, each of them durable. It creates its file in dir.
 func BareInsert(ctx context.Context, dir string, batch int, lasting time.Duration) (float64, error) {
-	if err := processOnce(); err != nil {
+	if err := datadir.InitSQLite(); err != nil {
 		return 0, err
 	}
 	db, err := sql.Open("sqlite", (&Store{}).dsn(filepath.Join(dir, "bare.db"), "&_txlock=immediate"))

@@ -2,7 +2,6 @@ package store_test
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/sha512"
 	"fmt"
 	"testing"
@@ -10,52 +9,13 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // open opens a store in a new directory and runs its writer.
 func open(tb testing.TB, opt store.Options) *store.Store {
 	tb.Helper()
-	return openIn(tb, tb.TempDir(), opt)
-}
-
-func openIn(tb testing.TB, dir string, opt store.Options) *store.Store {
-	tb.Helper()
-	if opt.Node == "" {
-		opt.Node = "a"
-	}
-	s, err := store.Open(context.Background(), dir, opt)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	ran := make(chan error, 1)
-	go func() { ran <- s.Run(ctx) }()
-	tb.Cleanup(func() {
-		stop()
-		if err := <-ran; err != nil && s.Err() == nil {
-			tb.Errorf("Run() = %v", err)
-		}
-		_ = s.Close() // a test that breaks the disk breaks this too
-	})
-	return s
-}
-
-// work returns n new jobs over different data.
-func work(tb testing.TB, n int, iterations uint64) []jobs.Job {
-	tb.Helper()
-	batch := make([]jobs.Job, n)
-	for i := range batch {
-		id, err := jobs.NewID(time.Now(), rand.Reader)
-		if err != nil {
-			tb.Fatal(err)
-		}
-		j, err := jobs.New(id, sha512.Sum512(id[:]), iterations, 0)
-		if err != nil {
-			tb.Fatal(err)
-		}
-		batch[i] = j
-	}
-	return batch
+	return storetest.Open(tb, tb.TempDir(), opt)
 }
 
 // expire restarts the retention of this node's open jobs, raises the floor like
@@ -87,7 +47,7 @@ func BenchmarkEnqueue(b *testing.B) {
 			s := open(b, store.Options{})
 			for b.Loop() {
 				b.StopTimer()
-				batch := work(b, size, 2)
+				batch := storetest.HashJobs(b, size, 2)
 				b.StartTimer()
 				if _, err := s.Enqueue(b.Context(), batch); err != nil {
 					b.Fatal(err)
@@ -105,7 +65,7 @@ func BenchmarkComplete(b *testing.B) {
 			s := open(b, store.Options{})
 			for b.Loop() {
 				b.StopTimer()
-				batch := work(b, size, 2)
+				batch := storetest.HashJobs(b, size, 2)
 				if _, err := s.Enqueue(b.Context(), batch); err != nil {
 					b.Fatal(err)
 				}
@@ -139,7 +99,7 @@ func BenchmarkCompleteBacklog(b *testing.B) {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			s := open(b, store.Options{})
 			for range 33 { // the cached rows
-				if _, err := s.Enqueue(b.Context(), work(b, 1024, 2)); err != nil {
+				if _, err := s.Enqueue(b.Context(), storetest.HashJobs(b, 1024, 2)); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -148,7 +108,7 @@ func BenchmarkCompleteBacklog(b *testing.B) {
 				b.StopTimer()
 				if len(backlog) == 0 {
 					for range 8 {
-						more := work(b, 1024, 2)
+						more := storetest.HashJobs(b, 1024, 2)
 						if _, err := s.Enqueue(b.Context(), more); err != nil {
 							b.Fatal(err)
 						}
@@ -171,7 +131,7 @@ func BenchmarkCompleteBacklog(b *testing.B) {
 func BenchmarkOpen(b *testing.B) {
 	s := open(b, store.Options{})
 	for range 8 {
-		if _, err := s.Enqueue(b.Context(), work(b, 1024, 2)); err != nil {
+		if _, err := s.Enqueue(b.Context(), storetest.HashJobs(b, 1024, 2)); err != nil {
 			b.Fatal(err)
 		}
 	}

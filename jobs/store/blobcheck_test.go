@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 func (k *taskStore) blobPath(blob []byte) string {
@@ -100,7 +101,7 @@ func TestUpload_replacesADamagedFile(t *testing.T) {
 	k.flipBit(input)
 	k.submit(2, input)
 	f, err := k.Input(t.Context(), k.job(first.ID))
-	if !bytes.Equal(read(t, f, err), input) {
+	if !bytes.Equal(storetest.ReadFile(t, f, err), input) {
 		t.Error("the input is damaged")
 	}
 }

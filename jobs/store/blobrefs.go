@@ -10,13 +10,11 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // Blobs are reference-counted. Each row of the table names is a reference from a job to a blob.
 // Blobs up to content.SmallBytes are stored inline in the table contents; larger blobs are files.
-
-// contentDir is the directory of the blob files.
-const contentDir = "content"
 
 // role says why a job references a blob. The values are stored in names.role.
 type role int
@@ -274,8 +272,8 @@ func (w *writer) rollbackBlobs() {
 // openBlobs opens the blob directory, deletes unreferenced files, and handles blobs that are
 // missing because the disk was damaged or an old backup was restored.
 func (s *Store) openBlobs(ctx context.Context) (err error) {
-	clearLinks(s.dir, s.opt.Log)
-	s.files, err = content.Open(filepath.Join(s.dir, contentDir), content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log})
+	datadir.ClearLinks(s.dir, s.opt.Log)
+	s.files, err = content.Open(filepath.Join(s.dir, datadir.Blobs), content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log})
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // After an unclean stop the store checks the whole file for corrupt pages. The check takes a second
@@ -29,7 +31,7 @@ var errCheck = errors.New("quick_check")
 // mustCheck reports whether a file must be checked before it is served.
 func (s *Store) mustCheck(version int) bool {
 	_, err := os.Stat(filepath.Join(s.dir, suspectName))
-	return err == nil || size(s.dir, fileName) <= maxBlockingCheck || version < len(migrations)
+	return err == nil || datadir.FileSize(s.dir, datadir.Database) <= maxBlockingCheck || version < len(migrations)
 }
 
 // unmarkDamaged removes the mark of damage: the file passed its check, or is new.
@@ -64,7 +66,7 @@ func (s *Store) finishStart(ctx context.Context) (end func()) {
 			s.opt.Log.Info("database checked after an unclean stop", "took", time.Since(began).Round(time.Millisecond))
 		case ctx.Err() != nil: // the next start repeats the check
 		case errors.Is(err, errCheck) || corrupt(err):
-			path := filepath.Join(s.dir, fileName)
+			path := filepath.Join(s.dir, datadir.Database)
 			if werr := os.WriteFile(filepath.Join(s.dir, suspectName), []byte(err.Error()+"\n"), 0o600); werr != nil {
 				s.opt.Log.Warn("cannot mark the database as damaged", "err", werr)
 			}
@@ -78,7 +80,7 @@ func (s *Store) finishStart(ctx context.Context) (end func()) {
 
 // check runs SQLite's check on the file as it is now.
 func (s *Store) check(ctx context.Context) error {
-	db, err := sql.Open("sqlite", s.dsn(filepath.Join(s.dir, fileName), "&mode=ro&_pragma=query_only(1)&_pragma=cache_size(-8192)"))
+	db, err := sql.Open("sqlite", s.dsn(filepath.Join(s.dir, datadir.Database), "&mode=ro&_pragma=query_only(1)&_pragma=cache_size(-8192)"))
 	if err != nil {
 		return err
 	}

@@ -9,13 +9,14 @@ import (
 
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // A large store is served while it is checked after an unclean stop. Damage stops the store, and
 // the next start rejects it. An intact store closes normally.
 func TestRun_checksLargeFileWhileServing(t *testing.T) {
 	live, killed := t.TempDir(), t.TempDir()
-	s := openIn(t, live, store.Options{})
+	s := storetest.Open(t, live, store.Options{})
 	churn(t, s, 300)
 	if err := s.Tidy(t.Context()); err != nil {
 		t.Fatal(err)
@@ -63,7 +64,7 @@ func TestRun_checksLargeFileWhileServing(t *testing.T) {
 
 	// An intact store accepts writes during the check.
 	if err := run(killed, func(x *store.Store) {
-		if _, err := x.Enqueue(t.Context(), work(t, 1, 2)); err != nil {
+		if _, err := x.Enqueue(t.Context(), storetest.HashJobs(t, 1, 2)); err != nil {
 			t.Error(err)
 		}
 	}); err != nil {

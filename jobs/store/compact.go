@@ -1,6 +1,10 @@
 package store
 
-import "context"
+import (
+	"context"
+
+	"workmanager/jobs/store/internal/datadir"
+)
 
 const (
 	// minCompactGain is the least free space for which the file is rewritten.
@@ -15,7 +19,7 @@ func (s *Store) Compact(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	free := s.spare()
-	used := size(s.dir, fileName) + size(s.dir, fileName+"-wal") - free
+	used := datadir.FileSize(s.dir, datadir.Database) + datadir.FileSize(s.dir, datadir.Database+"-wal") - free
 	if free < max(minCompactGain, used/2) || used > maxCompactBytes || !s.isWritable() {
 		return s.Err()
 	}

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestConsumeFailsLate: the disk is full after the first slice of a large
@@ -18,7 +19,7 @@ import (
 func TestConsumeFailsLate(t *testing.T) {
 	for name, key := range map[string]string{"without_key": "", "with_key": "key"} {
 		t.Run(name, func(t *testing.T) {
-			dir := fastDir(t)
+			dir := storetest.FastDir(t)
 			var armed, full atomic.Bool
 			onDisk(t, dir, func(op diskOp) (int32, int) {
 				if op.kind == opWrite && full.Load() {
@@ -26,9 +27,9 @@ func TestConsumeFailsLate(t *testing.T) {
 				}
 				return 0, 0
 			})
-			s := openIn(t, dir, store.Options{DSN: onFault, OnCommit: func([]jobs.Changed) { full.Store(armed.Load()) }})
+			s := storetest.Open(t, dir, store.Options{DSN: onFault, OnCommit: func([]jobs.Changed) { full.Store(armed.Load()) }})
 			const slice, all = 1000, 1020
-			if _, err := s.Enqueue(t.Context(), work(t, all, 1)); err != nil {
+			if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, all, 1)); err != nil {
 				t.Fatal(err)
 			}
 			armed.Store(true)

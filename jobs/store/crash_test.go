@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // recording is a run as the disk saw it: every operation, and after how many of
@@ -29,7 +30,7 @@ type recording struct {
 // returns what reached the disk.
 func record(t *testing.T, dsn string, seed uint64, steps int) *recording {
 	t.Helper()
-	dir := fastDir(t)
+	dir := storetest.FastDir(t)
 	rec := &recording{rows: []map[jobs.ID]jobs.Job{{}}, seeds: seed}
 	onDisk(t, dir, func(op diskOp) (int32, int) {
 		if op.kind != opOpen {
@@ -157,7 +158,7 @@ func (r *recording) crashes(t *testing.T, stride int) (wrong []string, states in
 	rng := rand.New(rand.NewPCG(r.seeds, 1))
 	for n := 0; n <= len(r.ops); n += 1 + rng.IntN(2*stride-1) {
 		for _, lose := range []bool{true, false} {
-			dir, err := os.MkdirTemp(fastDirRoot(), "store-crash-")
+			dir, err := os.MkdirTemp(storetest.FastDirRoot(), "store-crash-")
 			if err != nil {
 				t.Fatal(err)
 			}

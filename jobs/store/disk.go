@@ -1,16 +1,12 @@
 package store
 
 import (
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"sync"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
-	"workmanager/jobs/durable"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // diskEvery is how long a reading of the disk is reused.
@@ -47,7 +43,7 @@ func (d *diskWatch) usage() Disk {
 }
 
 func (d *diskWatch) read() Disk {
-	k := Disk{StoreBytes: size(d.dir, fileName), WALBytes: size(d.dir, fileName+"-wal")}
+	k := Disk{StoreBytes: datadir.FileSize(d.dir, datadir.Database), WALBytes: datadir.FileSize(d.dir, datadir.Database+"-wal")}
 	space, err := disk.Stat(d.dir)
 	if err != nil {
 		return k // no reason to reject jobs: a write will fail if there is no room
@@ -66,15 +62,6 @@ func (d *diskWatch) read() Disk {
 	return k
 }
 
-// size returns a file's size by its name; opening it would endanger SQLite's locks.
-func size(dir, name string) int64 {
-	st, err := os.Stat(filepath.Join(dir, name))
-	if err != nil {
-		return 0
-	}
-	return st.Size()
-}
-
 // Disk returns the space that the store uses and the space that is left. It may be 0.2 s old.
 func (s *Store) Disk() Disk { return s.disk.usage() }
 
@@ -86,29 +73,4 @@ func (s *Store) spare() int64 {
 		return 0 // the limit then applies a little early
 	}
 	return n
-}
-
-// lockDir locks the directory for this process until the file is closed.
-func lockDir(dir string, owner Owner) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("lock data directory: %w", err)
-	}
-	err = durable.TryLock(f, durable.Exclusive)
-	if err != nil && !errors.Is(err, durable.ErrLocked) && owner != nil {
-		err = owner.Lock()
-	}
-	if err != nil {
-		defer f.Close()
-		if errors.Is(err, durable.ErrLocked) {
-			var pid [20]byte
-			n, _ := f.ReadAt(pid[:], 0) // only for the message
-			return nil, fmt.Errorf("%w: %s is held by process %s: stop that node, or give another --data-dir", ErrInUse, dir, pid[:n])
-		}
-		return nil, fmt.Errorf("lock data directory %s: %w", dir, err)
-	}
-	if err := f.Truncate(0); err == nil {
-		_, _ = fmt.Fprintf(f, "%d", os.Getpid()) // only for the message above
-	}
-	return f, nil
 }

@@ -10,21 +10,22 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestDistrust: rows are merged with the stored ones, bounded, and survive a
 // restart; so do the jobs whose values are in doubt.
 func TestDistrust(t *testing.T) {
-	dir := fastDir(t)
+	dir := storetest.FastDir(t)
 	now := time.UnixMicro(1e15).UTC()
 	opt := store.Options{Node: "a", Now: func() time.Time { now = now.Add(time.Second); return now }}
-	s := openIn(t, dir, opt)
+	s := storetest.Open(t, dir, opt)
 	reopen := func() {
 		t.Helper()
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		s = openIn(t, dir, opt)
+		s = storetest.Open(t, dir, opt)
 	}
 	rng := rand.New(rand.NewPCG(3, 4))
 	want := map[jobs.Subject]jobs.Quarantine{}
@@ -116,7 +117,7 @@ func TestDisagreement_is_noted(t *testing.T) {
 	if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
 		t.Fatal(err)
 	}
-	batch := work(t, 3, 2)
+	batch := storetest.HashJobs(t, 3, 2)
 	for i := range batch {
 		batch[i].Iterations = 1000
 	}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -16,6 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // driver makes random calls to a store and tracks what it must contain. It is
@@ -438,47 +438,11 @@ func peek(tb testing.TB, dir string) *sql.DB {
 	return db
 }
 
-// all returns every row of a store by its pages.
-func all(tb testing.TB, s *store.Store) map[jobs.ID]jobs.Job {
-	tb.Helper()
-	rows := map[jobs.ID]jobs.Job{}
-	for q := (jobs.ListQuery{Limit: 100}); ; {
-		page, next, more, err := s.List(context.Background(), "", q)
-		if err != nil {
-			tb.Fatalf("List(%+v) = %v", q, err)
-		}
-		for _, r := range page {
-			j := r.Job
-			if _, twice := rows[j.ID]; twice {
-				tb.Errorf("List(%+v): job %v twice", q, j.ID)
-			}
-			if j.Rungs != "" {
-				tb.Errorf("List(%+v): job %v brought %d kept checkpoints, a page leaves them on the disk", q, j.ID, j.Rungs.Len())
-			}
-			if j.Keep > 0 {
-				whole, found, err := s.Job(context.Background(), j.ID)
-				if err != nil || !found {
-					tb.Fatalf("Job(%v) = %v, %v", j.ID, found, err)
-				}
-				j.Rungs = whole.Rungs
-				if j != whole {
-					tb.Errorf("List(%+v): %+v, the row is %+v", q, j, whole)
-				}
-			}
-			rows[j.ID] = j
-		}
-		if !more {
-			return rows
-		}
-		q.After = next
-	}
-}
-
 // check compares the store with the expected content, and its numbers with a
 // recount by SQL.
 func (d *driver) check() {
 	d.tb.Helper()
-	if got := all(d.tb, d.s); !maps.Equal(got, d.rows) {
+	if got := storetest.AllJobs(d.tb, d.s); !maps.Equal(got, d.rows) {
 		d.tb.Fatalf("%d rows in the store, want %d; different: %v", len(got), len(d.rows), differing(got, d.rows))
 	}
 	db := peek(d.tb, d.dir)
@@ -603,28 +567,4 @@ func poke(tb testing.TB, dir string) *sql.DB {
 	}
 	tb.Cleanup(func() { _ = db.Close() }) // the store closes the file
 	return db
-}
-
-// fastDirRoot is where test directories are created: in memory if possible, since
-// faults come from the file system "fault", and no test needs a real disk.
-func fastDirRoot() string {
-	if dir, err := os.MkdirTemp("/dev/shm", "store-probe-"); err == nil && os.Remove(dir) == nil {
-		return "/dev/shm"
-	}
-	return os.TempDir()
-}
-
-// fastDir returns a new directory there.
-func fastDir(tb testing.TB) string {
-	tb.Helper()
-	dir, err := os.MkdirTemp(fastDirRoot(), "store-test-")
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(func() {
-		if err := os.RemoveAll(dir); err != nil {
-			tb.Error(err)
-		}
-	})
-	return dir
 }

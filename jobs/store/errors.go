@@ -7,6 +7,7 @@ import (
 	"modernc.org/sqlite"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // SQLite's primary result codes that the store handles, from sqlite3.h.
@@ -30,7 +31,7 @@ const (
 var errFailed = jobs.Errorf(jobs.CodeUnavailable, "the disk failed or the database is damaged: this node stops, use another").Retry(retryFull)
 
 // ErrInUse means that another process has locked the data directory.
-var ErrInUse = errors.New("data directory is in use")
+var ErrInUse = datadir.ErrInUse
 
 // sqliteCode returns the extended result code of err, 0 if it is none of SQLite's.
 func sqliteCode(err error) int {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"workmanager/jobs/durable"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // evictChunk is how many bytes Evict copies between two calls of its check.
@@ -18,17 +18,17 @@ const evictChunk = 4 << 20
 // files. Evict stops when check returns an error.
 func Evict(dir string, check func() error) error {
 	// The WAL is copied last, since it repairs an interrupted checkpoint.
-	for _, name := range []string{fileName, fileName + "-wal"} {
+	for _, name := range []string{datadir.Database, datadir.Database + "-wal"} {
 		if err := replaceWithCopy(filepath.Join(dir, name), check); err != nil {
 			return err
 		}
 	}
-	for _, name := range []string{fileName + "-shm", lockName} {
+	for _, name := range []string{datadir.Database + "-shm", datadir.LockFile} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return durable.TrySyncDir(dir)
+	return datadir.Sync(dir)
 }
 
 func replaceWithCopy(path string, check func() error) error {

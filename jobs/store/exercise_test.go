@@ -8,6 +8,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestExercise runs the tests that replication has for any store.
@@ -15,7 +16,7 @@ func TestExercise(t *testing.T) {
 	jobstest.Exercise(t, tier.Of(1, 6), newDisk)
 }
 
-func newDisk(t testing.TB) jobstest.Disk { return &disk{t, fastDir(t)} }
+func newDisk(t testing.TB) jobstest.Disk { return &disk{t, storetest.FastDir(t)} }
 
 // disk is a directory.
 type disk struct {
@@ -36,7 +37,7 @@ func (d *disk) Open(o jobstest.Options) jobstest.Store {
 
 func (d *disk) Copy() jobstest.Disk {
 	d.t.Helper()
-	dir := fastDir(d.t)
+	dir := storetest.FastDir(d.t)
 	copyStore(d.t, d.dir, dir)
 	return &disk{d.t, dir}
 }

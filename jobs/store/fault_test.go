@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // nth returns a hook that fails the n-th operation of a kind, and a flag that
@@ -71,7 +72,7 @@ func TestNthFailure(t *testing.T) {
 }
 
 func nthFailure(t *testing.T, n int, kind opKind, rc int32, half, full bool) bool {
-	dir := fastDir(t)
+	dir := storetest.FastDir(t)
 	hook, hit := nth(kind, n, rc, half)
 	onDisk(t, dir, hook)
 	d := newDriver(t, dir, onFault+"&_pragma=wal_autocheckpoint(20)", 7)
@@ -115,7 +116,7 @@ func nthFailure(t *testing.T, n int, kind opKind, rc int32, half, full bool) boo
 		t.Fatalf("Open() after the fault = %v", err)
 	}
 	defer d.s.Close()
-	got := all(t, d.s)
+	got := storetest.AllJobs(t, d.s)
 	for _, id := range differing(got, d.rows) {
 		if !slices.Contains(doubt, id) {
 			t.Errorf("job %v is %v, acknowledged was %v", id, got[id], d.rows[id])
@@ -133,8 +134,8 @@ func refusesAll(t *testing.T, s *store.Store) {
 	t.Helper()
 	ctx := context.Background()
 	for name, call := range map[string]func() error{
-		"Enqueue": func() error { _, err := s.Enqueue(ctx, work(t, 1, 2)); return err },
-		"Record":  func() error { _, err := s.Record(ctx, complete(work(t, 1, 2))); return err },
+		"Enqueue": func() error { _, err := s.Enqueue(ctx, storetest.HashJobs(t, 1, 2)); return err },
+		"Record":  func() error { _, err := s.Record(ctx, complete(storetest.HashJobs(t, 1, 2))); return err },
 		"Consume": func() error { _, err := s.Consume(ctx, "", 1, "key"); return err },
 		"Hold":    func() error { _, err := s.Hold(ctx, "", 1); return err },
 		"Mark":    func() error { _, err := s.MarkPulled(ctx, []jobs.ID{{1}}); return err },
@@ -169,7 +170,7 @@ func refusesAll(t *testing.T, s *store.Store) {
 // TestFailedSyncStopsRun: after a failed fsync Run returns the error, and a
 // caller that waits gets it too.
 func TestFailedSyncStopsRun(t *testing.T) {
-	dir := fastDir(t)
+	dir := storetest.FastDir(t)
 	var broken atomic.Bool
 	onDisk(t, dir, func(op diskOp) (int32, int) {
 		if op.kind == opSync && broken.Load() {
@@ -184,11 +185,11 @@ func TestFailedSyncStopsRun(t *testing.T) {
 	defer s.Close()
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run(t.Context()) }()
-	if _, err := s.Enqueue(t.Context(), work(t, 3, 2)); err != nil {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3, 2)); err != nil {
 		t.Fatal(err)
 	}
 	broken.Store(true)
-	if _, err := s.Enqueue(t.Context(), work(t, 3, 2)); jobs.CodeOf(err) != jobs.CodeUnavailable {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3, 2)); jobs.CodeOf(err) != jobs.CodeUnavailable {
 		t.Errorf("Enqueue() with a failing fsync = %v, want CodeUnavailable", err)
 	}
 	if err := <-ran; err == nil || !strings.Contains(err.Error(), "disk") {
@@ -201,7 +202,7 @@ func TestFailedSyncStopsRun(t *testing.T) {
 // TestDiskFullRecovers fills the disk permanently: every write is rejected,
 // reads continue, and writes work again with the same store when there is room.
 func TestDiskFullRecovers(t *testing.T) {
-	dir := fastDir(t)
+	dir := storetest.FastDir(t)
 	var full atomic.Bool
 	onDisk(t, dir, func(op diskOp) (int32, int) {
 		if op.kind == opWrite && full.Load() {
@@ -209,16 +210,16 @@ func TestDiskFullRecovers(t *testing.T) {
 		}
 		return 0, 0
 	})
-	s := openIn(t, dir, store.Options{DSN: onFault})
+	s := storetest.Open(t, dir, store.Options{DSN: onFault})
 	ctx := t.Context()
-	kept := work(t, 20, 2)
+	kept := storetest.HashJobs(t, 20, 2)
 	if _, err := s.Enqueue(ctx, kept); err != nil {
 		t.Fatal(err)
 	}
-	before, counts, head, rhead := all(t, s), s.Counts(), s.Head(), s.ResultsHead()
+	before, counts, head, rhead := storetest.AllJobs(t, s), s.Counts(), s.Head(), s.ResultsHead()
 	full.Store(true)
 	for name, call := range map[string]func() error{
-		"Enqueue": func() error { _, err := s.Enqueue(ctx, work(t, 9, 2)); return err },
+		"Enqueue": func() error { _, err := s.Enqueue(ctx, storetest.HashJobs(t, 9, 2)); return err },
 		"Record":  func() error { _, err := s.Record(ctx, complete(kept)); return err },
 		"Consume": func() error { _, err := s.Consume(ctx, "", 1, "key"); return err },
 	} {
@@ -228,11 +229,11 @@ func TestDiskFullRecovers(t *testing.T) {
 			}
 		}
 	}
-	if got := all(t, s); !maps.Equal(got, before) || s.Counts() != counts {
+	if got := storetest.AllJobs(t, s); !maps.Equal(got, before) || s.Counts() != counts {
 		t.Errorf("rows and counts %v changed on a full disk, were %v", s.Counts(), counts)
 	}
 	full.Store(false)
-	if _, err := s.Enqueue(ctx, work(t, 9, 2)); err != nil {
+	if _, err := s.Enqueue(ctx, storetest.HashJobs(t, 9, 2)); err != nil {
 		t.Errorf("Enqueue() with room again = %v", err)
 	}
 	if out, err := s.Record(ctx, complete(kept)); err != nil || !out[19].Changed {
@@ -247,7 +248,7 @@ func TestDiskFullRecovers(t *testing.T) {
 // TestOpenOnAFullDisk: a node started on a full disk reports the cause and the
 // remedy, and starts with all of its data when there is room.
 func TestOpenOnAFullDisk(t *testing.T) {
-	dir := fastDir(t)
+	dir := storetest.FastDir(t)
 	var full atomic.Bool
 	onDisk(t, dir, func(op diskOp) (int32, int) {
 		if op.kind == opWrite && full.Load() {
@@ -260,10 +261,10 @@ func TestOpenOnAFullDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Enqueue(t.Context(), work(t, 20, 2)); err != nil {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 20, 2)); err != nil {
 		t.Fatal(err)
 	}
-	before := all(t, s)
+	before := storetest.AllJobs(t, s)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -276,7 +277,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 		t.Fatalf("Open() with room again = %v", err)
 	}
 	defer s.Close()
-	if got := all(t, s); !maps.Equal(got, before) {
+	if got := storetest.AllJobs(t, s); !maps.Equal(got, before) {
 		t.Errorf("%d rows after the start, %d before", len(got), len(before))
 	}
 }
@@ -285,7 +286,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 // commit with others.
 func TestPoisonedFact(t *testing.T) {
 	s := open(t, store.Options{})
-	batch := work(t, 40, 2)
+	batch := storetest.HashJobs(t, 40, 2)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
@@ -323,7 +324,7 @@ func TestPoisonedFact(t *testing.T) {
 // CHECK are retried one by one; when the disk fails under one of them, the rest
 // are rejected, and nothing more is written.
 func TestNothingAfterAFailedSync(t *testing.T) {
-	dir := fastDir(t)
+	dir := storetest.FastDir(t)
 	var armed, failed, after atomic.Bool
 	onDisk(t, dir, func(op diskOp) (int32, int) {
 		switch {
@@ -335,14 +336,14 @@ func TestNothingAfterAFailedSync(t *testing.T) {
 		return 0, 0
 	})
 	hold, held := make(chan struct{}), make(chan struct{}, 1)
-	s := openIn(t, dir, store.Options{DSN: onFault, OnCommit: func([]jobs.Changed) {
+	s := storetest.Open(t, dir, store.Options{DSN: onFault, OnCommit: func([]jobs.Changed) {
 		select {
 		case held <- struct{}{}:
 			<-hold
 		default:
 		}
 	}})
-	batch := work(t, 1, 1000)
+	batch := storetest.HashJobs(t, 1, 1000)
 	first := make(chan error, 1)
 	go func() {
 		_, err := s.Enqueue(t.Context(), batch)
@@ -390,7 +391,7 @@ func TestNothingAfterAFailedSync(t *testing.T) {
 // TestPurgeKilledAtTheEnd: a kill when only the log is left to be emptied leaves
 // that to the next start.
 func TestPurgeKilledAtTheEnd(t *testing.T) {
-	dir, copied := fastDir(t), fastDir(t)
+	dir, copied := storetest.FastDir(t), storetest.FastDir(t)
 	var armed atomic.Bool
 	onDisk(t, dir, func(op diskOp) (int32, int) {
 		if op.kind == opTruncate && strings.HasSuffix(op.file, "-wal") && armed.Swap(false) {
@@ -398,21 +399,21 @@ func TestPurgeKilledAtTheEnd(t *testing.T) {
 		}
 		return 0, 0
 	})
-	s := openIn(t, dir, store.Options{DSN: onFault})
-	batch := work(t, 50, 9)
+	s := storetest.Open(t, dir, store.Options{DSN: onFault})
+	batch := storetest.HashJobs(t, 50, 9)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
 	gone := secrets{}
 	gone.add(batch[7].V1)
 	armed.Store(true)
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[7].ID, Apply: purge}}); err != nil {
+	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[7].ID, Apply: storetest.Purge}}); err != nil {
 		t.Fatal(err)
 	}
 	if found := gone.find(t, copied); len(found) == 0 {
 		t.Error("nothing was left at the moment of the kill: the test proves nothing")
 	}
-	openIn(t, copied, store.Options{})
+	storetest.Open(t, copied, store.Options{})
 	if found := gone.find(t, copied); len(found) > 0 {
 		t.Error("the purged value is still in the files after the next start")
 	}

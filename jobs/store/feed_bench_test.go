@@ -6,6 +6,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // BenchmarkReceive commits chunks of 1,000 new rows, of node b, and BenchmarkFeed
@@ -38,7 +39,7 @@ func BenchmarkReceive(b *testing.B) {
 // BenchmarkFeed is described with BenchmarkReceive.
 func BenchmarkFeed(b *testing.B) {
 	s := open(b, store.Options{})
-	if _, err := s.Enqueue(b.Context(), work(b, 20000, 9)); err != nil {
+	if _, err := s.Enqueue(b.Context(), storetest.HashJobs(b, 20000, 9)); err != nil {
 		b.Fatal(err)
 	}
 	for _, n := range []int{0, 1, 1000} {

@@ -9,12 +9,13 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 func TestHold_reservesResultsUntilReleaseOrExpiry(t *testing.T) {
 	var ahead atomic.Int64
 	s := open(t, store.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
-	if _, err := s.Enqueue(t.Context(), work(t, 3000, 1)); err != nil {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3000, 1)); err != nil {
 		t.Fatal(err)
 	}
 	hold := func(top, want int) store.Held {
@@ -66,7 +67,7 @@ func TestHold_concurrentPullsMarkEachResultOnce(t *testing.T) {
 	var all sync.WaitGroup
 	all.Go(func() {
 		for range rounds {
-			if _, err := s.Enqueue(t.Context(), work(t, each, 1)); err != nil {
+			if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, each, 1)); err != nil {
 				t.Error(err)
 			}
 			made.Add(each)

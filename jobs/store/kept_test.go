@@ -7,6 +7,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // ladder returns n values.
@@ -21,8 +22,8 @@ func ladder(n int) (r jobs.Rungs) {
 // and the cursor ends with the last of them.
 func TestFeedOfLongRows(t *testing.T) {
 	tier.Long(t)
-	s := openIn(t, fastDir(t), store.Options{})
-	batch := work(t, 60, 2_000_000)
+	s := storetest.Open(t, storetest.FastDir(t), store.Options{})
+	batch := storetest.HashJobs(t, 60, 2_000_000)
 	facts := make([]store.Fact, len(batch))
 	for i := range batch {
 		if i%2 == 0 {
@@ -71,13 +72,13 @@ func TestFeedOfLongRows(t *testing.T) {
 // TestKeptAfterRestart: kept checkpoints grow across restarts, whether the row
 // is cached or read again, and move with the row to another home.
 func TestKeptAfterRestart(t *testing.T) {
-	dir := fastDir(t)
+	dir := storetest.FastDir(t)
 	all := ladder(30)
 	var id jobs.ID
 	for have := 0; have < 30; have += 5 {
-		s := openIn(t, dir, store.Options{})
+		s := storetest.Open(t, dir, store.Options{})
 		if have == 0 {
-			batch := work(t, 1, 1_000_000)
+			batch := storetest.HashJobs(t, 1, 1_000_000)
 			batch[0].Keep = 30
 			id = batch[0].ID
 			if _, err := s.Enqueue(t.Context(), batch); err != nil {
@@ -99,7 +100,7 @@ func TestKeptAfterRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := openIn(t, dir, store.Options{})
+	s := storetest.Open(t, dir, store.Options{})
 	j, found, err := s.Job(t.Context(), id)
 	if err != nil || !found || j.Rungs != all || j.Keep != 30 {
 		t.Errorf("Job() = %d of %d kept checkpoints, %v, %v", j.Rungs.Len(), j.Keep, found, err)
@@ -111,11 +112,11 @@ func TestKeptAfterRestart(t *testing.T) {
 func BenchmarkCompleteKept(b *testing.B) {
 	for _, keep := range []int{0, 10, 100, 1000} {
 		b.Run(fmt.Sprint(keep), func(b *testing.B) {
-			s := openIn(b, fastDir(b), store.Options{})
+			s := storetest.Open(b, storetest.FastDir(b), store.Options{})
 			r := ladder(keep)
 			for range b.N {
 				b.StopTimer()
-				batch := work(b, 1, 2_000_000)
+				batch := storetest.HashJobs(b, 1, 2_000_000)
 				batch[0].Keep = uint16(keep)
 				if _, err := s.Enqueue(b.Context(), batch); err != nil {
 					b.Fatal(err)

@@ -6,13 +6,14 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestList_of_open_jobs_has_every_home: home by home in the order of their
 // names, each most urgent first, whatever the pages are.
 func TestList_of_open_jobs_has_every_home(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
+	s := storetest.Open(t, dir, store.Options{})
 	batch := prioritised(t, 60)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)

@@ -9,11 +9,12 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // prioritised returns new jobs of random priorities.
 func prioritised(tb testing.TB, n int) []jobs.Job {
-	batch := work(tb, n, 7)
+	batch := storetest.HashJobs(tb, n, 7)
 	for i := range batch {
 		batch[i].Priority = uint8(rand.IntN(10))
 	}
@@ -70,7 +71,7 @@ func TestOpenPages(t *testing.T) {
 		t.Errorf("Open() of another home = %v, %v, want none", page, err)
 	}
 	oldest, err := s.Oldest(t.Context(), "a")
-	first := all(t, s)[before[0].ID].CreatedAt
+	first := storetest.AllJobs(t, s)[before[0].ID].CreatedAt
 	if err != nil || !oldest.Equal(first) {
 		t.Errorf("Oldest() = %v, %v, want %v", oldest, err, first)
 	}
@@ -80,8 +81,8 @@ func TestOpenPages(t *testing.T) {
 // the rows of two nodes may be.
 func TestOpenPagesOfOneInstant(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
-	if _, err := s.Enqueue(t.Context(), work(t, 30, 7)); err != nil {
+	s := storetest.Open(t, dir, store.Options{})
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 30, 7)); err != nil {
 		t.Fatal(err)
 	}
 	db := poke(t, dir)
@@ -124,7 +125,7 @@ func TestList(t *testing.T) {
 	if _, err := s.Record(t.Context(), facts); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[3].ID, Apply: purge}, {ID: batch[45].ID, Apply: purge}}); err != nil {
+	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[3].ID, Apply: storetest.Purge}, {ID: batch[45].ID, Apply: storetest.Purge}}); err != nil {
 		t.Fatal(err)
 	}
 	byAge := func(a, b jobs.Job) int { return a.CreatedAt.Compare(b.CreatedAt) }
@@ -181,7 +182,7 @@ func TestList(t *testing.T) {
 // TestForeignCursors: a cursor of another list, or an invalid one, is rejected.
 func TestForeignCursors(t *testing.T) {
 	s := open(t, store.Options{})
-	batch := work(t, 5, 3)
+	batch := storetest.HashJobs(t, 5, 3)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
@@ -223,7 +224,7 @@ func TestForeignCursors(t *testing.T) {
 // TestNewest: the newest first, without consumed or purged results.
 func TestNewest(t *testing.T) {
 	s := open(t, store.Options{})
-	batch := work(t, 30, 3)
+	batch := storetest.HashJobs(t, 30, 3)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +237,7 @@ func TestNewest(t *testing.T) {
 	if _, err := s.Consume(t.Context(), "", 4, ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[order[29]].ID, Apply: purge}}); err != nil {
+	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[order[29]].ID, Apply: storetest.Purge}}); err != nil {
 		t.Fatal(err)
 	}
 	var want []jobs.ID
@@ -266,7 +267,7 @@ func idsOf(results []jobs.Result) []jobs.ID {
 // TestConsume: each result is handed out once, however many calls run at a time.
 func TestConsume(t *testing.T) {
 	s := open(t, store.Options{})
-	batch := work(t, 2500, 1)
+	batch := storetest.HashJobs(t, 2500, 1)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
@@ -304,8 +305,8 @@ func TestConsume(t *testing.T) {
 // the first call, and for one after a crash between the slices.
 func TestConsumeKey(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
-	batch := work(t, 3500, 1)
+	s := storetest.Open(t, dir, store.Options{})
+	batch := storetest.HashJobs(t, 3500, 1)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
@@ -344,7 +345,7 @@ func TestConsumeKey(t *testing.T) {
 	if err != nil || len(got) != 1500 || !slices.Equal(got[:1000], half) {
 		t.Errorf("Consume(1500) after a crash = %d results, %v, want 1500 that begin with the first 1000", len(got), err)
 	}
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: got[0].ID, Apply: purge}}); err != nil {
+	if _, err := s.Record(t.Context(), []store.Fact{{ID: got[0].ID, Apply: storetest.Purge}}); err != nil {
 		t.Fatal(err)
 	}
 	if again, err := s.Consume(t.Context(), "", 1500, "crashed"); err != nil || !slices.Equal(again, got[1:]) {

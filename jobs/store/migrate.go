@@ -46,3 +46,6 @@ func (w *writer) migrate(ctx context.Context, version int) error {
 	}
 	return nil
 }
+
+// LatestSchema returns the newest schema that this release can open.
+func LatestSchema() int { return len(migrations) }

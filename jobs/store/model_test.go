@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestModel drives stores at random over restarts and compares every answer,
 // every row and every number with a model in memory.
 func TestModel(t *testing.T) {
 	for seed := range uint64(tier.Of(2, 8)) {
-		d := newDriver(t, fastDir(t), "", seed)
+		d := newDriver(t, storetest.FastDir(t), "", seed)
 		d.expires = true
 		for range 4 {
 			if err := d.open(); err != nil {

@@ -21,69 +21,27 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // The tests of this file use the real kernel: small file systems in a mount
 // namespace of their own, which vanish with the process, however it ends.
 
 func init() {
-	roles["power"], roles["writer"], roles["full"] = losePower, writeOn, fillDisk
-}
-
-// inNamespace starts the test binary again as root of its own mounts and
-// returns its output, or skips the test if that is impossible.
-func inNamespace(t *testing.T, role string, tools []string, args ...string) string {
-	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("needs root, for mounts of its own")
-	}
-	for _, tool := range tools {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("needs %s: %v", tool, err)
-		}
-	}
-	dir := fastDir(t)
-	cmd := self(t.Context(), role, append([]string{dir}, args...)...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
-	out, err := cmd.CombinedOutput()
-	switch {
-	case errors.Is(err, syscall.EPERM):
-		t.Skipf("needs mounts of its own: %v", err)
-	case strings.Contains(string(out), errNoMount):
-		t.Skipf("%s", out)
-	case err != nil:
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return strings.TrimSpace(string(out))
-}
-
-// self returns the command that is this test binary in a role.
-func self(ctx context.Context, role string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, os.Args[0], args...)
-	cmd.Env = append(os.Environ(), roleVar+"="+role)
-	return cmd
-}
-
-const errNoMount = "cannot mount here"
-
-func mount(args ...string) error {
-	if out, err := exec.Command("mount", args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: mount %s: %w: %s", errNoMount, strings.Join(args, " "), err, out)
-	}
-	return nil
+	storetest.Roles["power"], storetest.Roles["writer"], storetest.Roles["full"] = losePower, writeOn, fillDisk
 }
 
 // TestPowerLossOnExt4 removes the disk under a node that writes: only the data
 // on the device at that moment, without the page cache, is left.
 func TestPowerLossOnExt4(t *testing.T) {
 	tools := []string{"mount", "umount", "mkfs.ext4", "cp"}
-	got := inNamespace(t, "power", tools, "")
+	got := storetest.InNamespace(t, "power", tools, "")
 	t.Logf("synchronous=FULL: %s", got)
 	if !strings.HasSuffix(got, " 0 lost") {
 		t.Errorf("with synchronous=FULL: %s", got)
 	}
 	for _, sync := range []string{"OFF", "NORMAL"} {
-		got = inNamespace(t, "power", tools, "&_pragma=synchronous("+sync+")")
+		got = storetest.InNamespace(t, "power", tools, "&_pragma=synchronous("+sync+")")
 		t.Logf("control, synchronous=%s: %s", sync, got)
 		if strings.HasSuffix(got, " 0 lost") {
 			t.Errorf("control with synchronous=%s: %s: the check finds too little", sync, got)
@@ -96,7 +54,7 @@ func TestPowerLossOnExt4(t *testing.T) {
 func TestKilled(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	for round := range 4 {
-		cmd := self(t.Context(), "writer", dir, "")
+		cmd := storetest.Self(t.Context(), "writer", dir, "")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		out, err := cmd.StdoutPipe()
 		if err != nil {
@@ -172,12 +130,12 @@ func losePower() error {
 		return err
 	}
 	if out, err := exec.Command("mkfs.ext4", "-q", "-F", image).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: mkfs.ext4: %w: %s", errNoMount, err, out)
+		return fmt.Errorf("%s: mkfs.ext4: %w: %s", storetest.CannotMount, err, out)
 	}
-	if err := mount("-o", "loop", image, mnt); err != nil {
+	if err := storetest.Mount("-o", "loop", image, mnt); err != nil {
 		return err
 	}
-	cmd := self(context.Background(), "writer", filepath.Join(mnt, "data"), dsn)
+	cmd := storetest.Self(context.Background(), "writer", filepath.Join(mnt, "data"), dsn)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
@@ -218,7 +176,7 @@ func losePower() error {
 	if out, err := exec.Command("umount", mnt).CombinedOutput(); err != nil {
 		return fmt.Errorf("umount: %w: %s", err, out)
 	}
-	if err := mount("-o", "loop", copied, mnt); err != nil {
+	if err := storetest.Mount("-o", "loop", copied, mnt); err != nil {
 		return err
 	}
 	lost, err := missing(filepath.Join(mnt, "data"), acks)
@@ -267,7 +225,7 @@ func missing(dir string, acks []string) (lost int, err error) {
 // works again when there is room.
 func TestFullDisk(t *testing.T) {
 	tier.Long(t)
-	if got := inNamespace(t, "full", []string{"mount"}); got != "" {
+	if got := storetest.InNamespace(t, "full", []string{"mount"}); got != "" {
 		t.Error(got)
 	}
 }
@@ -277,7 +235,7 @@ func fillDisk() error {
 	if err := os.Mkdir(mnt, 0o700); err != nil {
 		return err
 	}
-	if err := mount("-t", "tmpfs", "-o", "size=8m", "tmpfs", mnt); err != nil {
+	if err := storetest.Mount("-t", "tmpfs", "-o", "size=8m", "tmpfs", mnt); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(context.Background())
@@ -347,7 +305,7 @@ func fillDisk() error {
 	if s.Err() != nil {
 		return fmt.Errorf("a full disk is taken for a broken one: %w", s.Err())
 	}
-	if err := mount("-o", "remount,size=64m", mnt); err != nil {
+	if err := storetest.Mount("-o", "remount,size=64m", mnt); err != nil {
 		return err
 	}
 	if err := finish(); err != nil {

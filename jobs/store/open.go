@@ -14,17 +14,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"modernc.org/sqlite"
-
 	"workmanager/jobs"
 	"workmanager/jobs/content"
-	"workmanager/jobs/durable"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 const (
-	fileName = "workmanager.db"
-	lockName = "lock"
-
 	readers = 4
 	// bootsKept bounds the boot chain; a reader with a cursor of an older boot starts over.
 	bootsKept = 1000
@@ -145,17 +140,6 @@ type Store struct {
 	timing     timing
 }
 
-// processOnce sets SQLite's options for the whole process, before the first
-// file is opened: locks that survive a stray close of the file (OFD), and
-// fdatasync, which skips the file times that nothing here reads.
-var processOnce = sync.OnceValue(func() error {
-	if _, err := sqlite.OFDLocking(true); err != nil && !errors.Is(err, sqlite.ErrOFDLockingUnavailable) {
-		return fmt.Errorf("switch SQLite to OFD locks: %w", err)
-	}
-	_, _ = sqlite.Fdatasync(true) // if it is not available fsync stays, which guarantees no less
-	return nil
-})
-
 // Open opens the store in dir, creates it if there is none, migrates its schema and
 // commits the new boot. It fails, with an error that says how to resolve it, if the
 // directory is in use, of a newer release, of another node, or damaged.
@@ -175,13 +159,17 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
-	if err := processOnce(); err != nil {
+	if err := datadir.InitSQLite(); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make data directory: %w", err)
 	}
-	lock, err := lockDir(dir, opt.Owner)
+	var lockFallback func() error
+	if opt.Owner != nil {
+		lockFallback = opt.Owner.Lock
+	}
+	lock, err := datadir.Lock(dir, lockFallback)
 	if err != nil {
 		return nil, err
 	}
@@ -201,7 +189,7 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 }
 
 func (s *Store) open(ctx context.Context) error {
-	path := filepath.Join(s.dir, fileName)
+	path := filepath.Join(s.dir, datadir.Database)
 	if f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600); err != nil {
 		return fmt.Errorf("open database: %w", err)
 	} else if err := f.Close(); err != nil { // before SQLite opens it, so that none of its locks is dropped
@@ -210,7 +198,7 @@ func (s *Store) open(ctx context.Context) error {
 	// A new file, and a new directory, must survive a power loss; SQLite syncs
 	// the directory only for the WAL.
 	for _, d := range []string{s.dir, filepath.Dir(s.dir)} {
-		if err := durable.TrySyncDir(d); err != nil {
+		if err := datadir.Sync(d); err != nil {
 			return fmt.Errorf("open database: %w", err)
 		}
 	}
@@ -278,7 +266,7 @@ func damaged(path string, err error) error {
 // check, which for a large one is left to Run. It only reads: a connection that may
 // write would move the WAL into a database that is then rejected.
 func (s *Store) inspect(ctx context.Context, path string) (version int, err error) {
-	if size(s.dir, fileName) == 0 {
+	if datadir.FileSize(s.dir, datadir.Database) == 0 {
 		return 0, s.unmarkDamaged()
 	}
 	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?mode=ro&_pragma=busy_timeout(5000)"+s.opt.DSN)

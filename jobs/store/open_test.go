@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -40,7 +41,7 @@ func copyStore(tb testing.TB, from, to string) {
 // filled returns the directory of a closed store with some of everything in it.
 func filled(tb testing.TB) string {
 	tb.Helper()
-	dir := fastDir(tb)
+	dir := storetest.FastDir(tb)
 	d := newDriver(tb, dir, "", 5)
 	if err := d.open(); err != nil {
 		tb.Fatal(err)
@@ -192,7 +193,7 @@ func TestOpenTwice(t *testing.T) {
 			t.Errorf("second Open() = %v, want %q in it", err, w)
 		}
 	}
-	if _, err := s.Enqueue(t.Context(), work(t, 1, 2)); err != nil {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 1, 2)); err != nil {
 		t.Errorf("Enqueue() after another tried to open = %v", err)
 	}
 	if err := s.Close(); err != nil {
@@ -208,7 +209,7 @@ func TestOpenTwice(t *testing.T) {
 // since the check reads the whole file.
 func TestUncleanStopIsChecked(t *testing.T) {
 	live := t.TempDir()
-	s := openIn(t, live, store.Options{})
+	s := storetest.Open(t, live, store.Options{})
 	churn(t, s, 300)
 	if err := s.Tidy(t.Context()); err != nil {
 		t.Fatal(err)
@@ -286,7 +287,7 @@ func TestBoots(t *testing.T) {
 		if lseq != int64(s.Head())+1 || rseq != int64(s.ResultsHead())+1 {
 			t.Errorf("boot starts at %d and %d, heads are %d and %d", lseq, rseq, s.Head(), s.ResultsHead())
 		}
-		if _, err := s.Enqueue(t.Context(), work(t, 5, 1)); err != nil {
+		if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 5, 1)); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.Close(); err != nil {
@@ -301,8 +302,8 @@ func TestBoots(t *testing.T) {
 // TestTableRefuses: the table itself rejects rows that break an invariant.
 func TestTableRefuses(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
-	batch := work(t, 3, 9)
+	s := storetest.Open(t, dir, store.Options{})
+	batch := storetest.HashJobs(t, 3, 9)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
@@ -372,8 +373,8 @@ func TestMigrations(t *testing.T) {
 		if err := db.Close(); err != nil {
 			t.Fatal(err)
 		}
-		s := openIn(t, dir, store.Options{Node: "it's a"})
-		got := all(t, s)
+		s := storetest.Open(t, dir, store.Options{Node: "it's a"})
+		got := storetest.AllJobs(t, s)
 		var sum int64
 		for _, j := range got {
 			sum += j.Hash() % 1000003
@@ -420,7 +421,7 @@ func TestMigrations(t *testing.T) {
 		if d, err := s.Doubts(t.Context(), 9); err != nil || !slices.Equal(d, distrusted.Doubts) {
 			t.Errorf("%s: Doubts() = %+v, %v", golden, d, err)
 		}
-		if _, err := s.Enqueue(t.Context(), work(t, 9, 2)); err != nil {
+		if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 9, 2)); err != nil {
 			t.Errorf("%s: Enqueue() = %v", golden, err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestOwned: one owner is shown its own jobs, all of them and no others, in
@@ -16,7 +17,7 @@ import (
 func TestOwned(t *testing.T) {
 	s := open(t, store.Options{})
 	rng := rand.New(rand.NewPCG(1, 2))
-	batch := work(t, 400, 50)
+	batch := storetest.HashJobs(t, 400, 50)
 	for i := range batch {
 		batch[i].Owner = owners[rng.IntN(3)]
 		batch[i].Priority = uint8(rng.IntN(3))
@@ -47,7 +48,7 @@ func TestOwned(t *testing.T) {
 	if _, err := s.Record(t.Context(), facts); err != nil {
 		t.Fatal(err)
 	}
-	everything := all(t, s)
+	everything := storetest.AllJobs(t, s)
 	for _, owner := range []string{"alice", "bob", "nobody"} {
 		for _, state := range []jobs.State{"", jobs.StateQueued, jobs.StateCompleted, jobs.StateFailed, jobs.StateCancelled} {
 			var want []jobs.ID
@@ -128,7 +129,7 @@ func sorted(ids []jobs.ID) {
 // its owner's.
 func TestOwnedConsume(t *testing.T) {
 	s := open(t, store.Options{})
-	batch := work(t, 30, 1)
+	batch := storetest.HashJobs(t, 30, 1)
 	for i := range batch {
 		batch[i].Owner = owners[i%3]
 	}
@@ -160,7 +161,7 @@ func TestOwnedConsume(t *testing.T) {
 // anything of that job.
 func TestOwnedID(t *testing.T) {
 	s := open(t, store.Options{})
-	batch := work(t, 1, 5)
+	batch := storetest.HashJobs(t, 1, 5)
 	batch[0].Owner = "alice"
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
@@ -181,7 +182,7 @@ func BenchmarkOwned(b *testing.B) {
 			s := open(b, store.Options{})
 			for b.Loop() {
 				b.StopTimer()
-				batch := work(b, 1000, 50)
+				batch := storetest.HashJobs(b, 1000, 50)
 				for i := range batch {
 					batch[i].Owner = owner
 				}

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // mixed returns a store in dir with plain rows among others of every kind, of
@@ -65,7 +66,7 @@ func mixed(t *testing.T, dir string) (*store.Store, []jobs.ID) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return openIn(t, dir, opt), ids
+	return storetest.Open(t, dir, opt), ids
 }
 
 // Reading and writing many at once has the same result as one by one.

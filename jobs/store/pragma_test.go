@@ -4,13 +4,15 @@ import (
 	"database/sql"
 	"path/filepath"
 	"testing"
+
+	"workmanager/jobs/store/internal/datadir"
 )
 
 func TestDSN_requestsFullFsync(t *testing.T) {
-	if err := processOnce(); err != nil {
+	if err := datadir.InitSQLite(); err != nil {
 		t.Fatal(err)
 	}
-	db, err := sql.Open("sqlite", new(Store).dsn(filepath.Join(t.TempDir(), fileName), ""))
+	db, err := sql.Open("sqlite", new(Store).dsn(filepath.Join(t.TempDir(), datadir.Database), ""))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // secrets finds values in the files of a directory, wherever they may lie.
@@ -71,7 +72,7 @@ func churn(tb testing.TB, s *store.Store, n int) ([]jobs.ID, map[jobs.ID][]jobs.
 	had := map[jobs.ID][]jobs.Value{}
 	var ids []jobs.ID
 	for len(ids) < n {
-		batch := work(tb, 1+rng.IntN(60), 1000)
+		batch := storetest.HashJobs(tb, 1+rng.IntN(60), 1000)
 		for i := range batch {
 			sub := &batch[i]
 			if rng.IntN(20) == 0 {
@@ -143,13 +144,11 @@ func littered(tb testing.TB, dir string) int {
 	return n
 }
 
-func purge(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Purge(at()) }
-
 // TestPurgeErases: when a purge has returned, no file holds a value that the
 // job ever had, and the values of the others are all there.
 func TestPurgeErases(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
+	s := storetest.Open(t, dir, store.Options{})
 	ids, had := churn(t, s, 5000)
 	// Retention joins pages, and leaves copies by that too.
 	expire(t, s, time.Now().Add(time.Hour))
@@ -170,7 +169,7 @@ func TestPurgeErases(t *testing.T) {
 			switch {
 			case !found:
 			case i%7 == round || i%1000 < 40:
-				facts = append(facts, store.Fact{ID: id, Apply: purge})
+				facts = append(facts, store.Fact{ID: id, Apply: storetest.Purge})
 				fallthrough
 			case j.Purged:
 				for _, v := range had[id] {
@@ -204,7 +203,7 @@ func TestPurgeKilled(t *testing.T) {
 	tier.Long(t)
 	dir, copied := t.TempDir(), t.TempDir()
 	var purged bool
-	s := openIn(t, dir, store.Options{OnCommit: func(changed []jobs.Changed) {
+	s := storetest.Open(t, dir, store.Options{OnCommit: func(changed []jobs.Changed) {
 		if len(changed) > 0 && changed[0].Job.Purged && !purged {
 			purged = true
 			copyStore(t, dir, copied)
@@ -215,7 +214,7 @@ func TestPurgeKilled(t *testing.T) {
 	var facts []store.Fact
 	for i, id := range ids {
 		if i%3 == 0 {
-			facts = append(facts, store.Fact{ID: id, Apply: purge})
+			facts = append(facts, store.Fact{ID: id, Apply: storetest.Purge})
 			for _, v := range had[id] {
 				gone.add(v)
 			}
@@ -227,7 +226,7 @@ func TestPurgeKilled(t *testing.T) {
 	if found := gone.find(t, copied); len(found) == 0 {
 		t.Error("nothing was left at the moment of the kill: the test proves nothing")
 	}
-	openIn(t, copied, store.Options{})
+	storetest.Open(t, copied, store.Options{})
 	if found := gone.find(t, copied); len(found) > 0 {
 		t.Errorf("after the next start %d of %d values are still in the files", len(found), len(gone))
 	}
@@ -237,8 +236,8 @@ func TestPurgeKilled(t *testing.T) {
 // it the purged bytes, but not the writer; Tidy erases them once it is closed.
 func TestPurgeBesideReader(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
-	batch := work(t, 50, 9)
+	s := storetest.Open(t, dir, store.Options{})
+	batch := storetest.HashJobs(t, 50, 9)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
@@ -250,12 +249,12 @@ func TestPurgeBesideReader(t *testing.T) {
 	if err := tx.QueryRow("SELECT count(*) FROM jobs").Scan(&n); err != nil || n != 50 {
 		t.Fatal(n, err)
 	}
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[7].ID, Apply: purge}}); err != nil {
+	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[7].ID, Apply: storetest.Purge}}); err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
 	for range 5 {
-		if _, err := s.Enqueue(t.Context(), work(t, 1, 9)); err != nil {
+		if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 1, 9)); err != nil {
 			t.Fatal(err)
 		}
 	}

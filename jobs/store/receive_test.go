@@ -9,6 +9,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // foreign returns a chunk of node b that starts over, with rows of that node.
@@ -26,7 +27,7 @@ func foreignRows(tb testing.TB, n int, iterations uint64) []jobs.Row {
 	tb.Helper()
 	rows := make([]jobs.Row, n)
 	at := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
-	for i, sub := range work(tb, n, iterations) {
+	for i, sub := range storetest.HashJobs(tb, n, iterations) {
 		rows[i] = jobs.Row{Job: sub.Born("b", at.Add(time.Duration(i)*time.Microsecond), nil)}
 	}
 	return rows
@@ -38,7 +39,7 @@ func foreignRows(tb testing.TB, n int, iterations uint64) []jobs.Row {
 func TestPurgeByCopyErases(t *testing.T) {
 	tier.Long(t)
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
+	s := storetest.Open(t, dir, store.Options{})
 	_, _ = churn(t, s, 2000)
 	if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
 		t.Fatal(err)
@@ -85,7 +86,7 @@ func TestReceive_one_job_twice(t *testing.T) {
 	for name, there := range map[string]bool{"new": false, "known": true} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			s := openIn(t, dir, store.Options{})
+			s := storetest.Open(t, dir, store.Options{})
 			if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
 				t.Fatal(err)
 			}

@@ -6,6 +6,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 func TestPauses_wakeAllKindsAndAreNotJobs(t *testing.T) {
@@ -17,7 +18,7 @@ func TestPauses_wakeAllKindsAndAreNotJobs(t *testing.T) {
 	if got, err := s.Pauses(t.Context()); err != nil || got.Of("copy") == nil || !slices.Contains(ready, "") {
 		t.Errorf("Pauses() = %+v, %v; OnReady got %q, want an empty kind", got, err, ready)
 	}
-	if listed := all(t, s); len(listed) > 0 || len(s.Kinds()) > 0 {
+	if listed := storetest.AllJobs(t, s); len(listed) > 0 || len(s.Kinds()) > 0 {
 		t.Errorf("the pause is listed or counted as a job: %v, %v", listed, s.Kinds())
 	}
 }

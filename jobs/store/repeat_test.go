@@ -5,6 +5,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestRepeatWithoutRoom: a retry with its key writes nothing, so it succeeds
@@ -13,7 +14,7 @@ func TestRepeatWithoutRoom(t *testing.T) {
 	limits := jobs.DefaultLimits()
 	limits.OpenJobs = 1
 	s := open(t, store.Options{Limits: limits})
-	keyed := work(t, 2, 5)
+	keyed := storetest.HashJobs(t, 2, 5)
 	for i, key := range []string{"one", "two"} {
 		keyed[i].ID = jobs.KeyID("", "", key)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestLogBeginsAnewBesideReaders: one reader always begins before the last has
@@ -17,7 +18,7 @@ import (
 func TestLogBeginsAnewBesideReaders(t *testing.T) {
 	dir := t.TempDir()
 	const pages = 5 // from which on the log is moved; at 16 times that readers are waited for
-	s := openIn(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)&_pragma=wal_autocheckpoint(5)"})
+	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)&_pragma=wal_autocheckpoint(5)"})
 	db := peek(t, dir)
 	begin := func() *sql.Tx {
 		tx, err := db.BeginTx(t.Context(), nil)
@@ -39,7 +40,7 @@ func TestLogBeginsAnewBesideReaders(t *testing.T) {
 		patience.Reset(50 * time.Millisecond) // far more than a write takes that does not wait
 		wrote := make(chan error, 1)
 		go func() {
-			_, err := s.Enqueue(t.Context(), work(t, 1, 9))
+			_, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 1, 9))
 			wrote <- err
 		}()
 		for waits := true; waits; {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestResultsCursorAfterRetention: the cursor after the last page covers
@@ -14,11 +15,11 @@ func TestResultsCursorAfterRetention(t *testing.T) {
 	for name, dropFirst := range map[string]bool{"dropped_before": true, "purged_before_and_dropped_after": false} {
 		t.Run(name, func(t *testing.T) {
 			s := open(t, store.Options{})
-			batch := work(t, 5, 1)
+			batch := storetest.HashJobs(t, 5, 1)
 			if _, err := s.Enqueue(t.Context(), batch); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[4].ID, Apply: purge}}); err != nil {
+			if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[4].ID, Apply: storetest.Purge}}); err != nil {
 				t.Fatal(err)
 			}
 			want := 4
@@ -42,7 +43,7 @@ func TestResultsCursorAfterRetention(t *testing.T) {
 			if got, _, restarted := follow(t, s, cursor, 3); len(got) != 0 || restarted {
 				t.Errorf("behind all there was: %d results, restarted %v, want none and no word", len(got), restarted)
 			}
-			if _, err := s.Enqueue(t.Context(), work(t, 2, 1)); err != nil {
+			if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 2, 1)); err != nil {
 				t.Fatal(err)
 			}
 			if got, _, restarted := follow(t, s, cursor, 3); len(got) != 2 || restarted {

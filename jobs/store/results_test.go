@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // follow reads all results after a cursor, page by page.
@@ -40,12 +41,12 @@ func TestResults(t *testing.T) {
 			t.Fatal(err)
 		}
 		for size := range 20 {
-			batch := work(t, 1+size, 1)
+			batch := storetest.HashJobs(t, 1+size, 1)
 			if _, err := s.Enqueue(t.Context(), batch); err != nil {
 				t.Fatal(err)
 			}
 			if size%5 == 4 { // purged before it was read
-				if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[1].ID, Apply: purge}}); err != nil {
+				if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[1].ID, Apply: storetest.Purge}}); err != nil {
 					t.Fatal(err)
 				}
 				batch = slices.Delete(batch, 1, 2)
@@ -65,12 +66,12 @@ func TestResults(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := openIn(t, dir, store.Options{})
+	s := storetest.Open(t, dir, store.Options{})
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
 			for range 20 {
-				if _, err := s.Enqueue(t.Context(), work(t, 3, 1)); err != nil {
+				if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3, 1)); err != nil {
 					t.Errorf("Enqueue() = %v", err)
 				}
 			}
@@ -117,7 +118,7 @@ func TestResultsOfAnOlderCopy(t *testing.T) {
 			dir, copied, back := t.TempDir(), t.TempDir(), t.TempDir()
 			put := func(s *store.Store, n int) {
 				t.Helper()
-				if _, err := s.Enqueue(t.Context(), work(t, n, 1)); err != nil {
+				if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, n, 1)); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -143,7 +144,7 @@ func TestResultsOfAnOlderCopy(t *testing.T) {
 			}
 
 			copyStore(t, copied, back)
-			s = openIn(t, back, store.Options{})
+			s = storetest.Open(t, back, store.Options{})
 			put(s, 8)
 			if got, _, restarted := follow(t, s, late, 100); !restarted || len(got) != 18 || !slices.Equal(got[:10], kept) {
 				t.Errorf("after a cursor of the lost time: %d results, restarted %v, want all 18 again", len(got), restarted)
@@ -174,7 +175,7 @@ func TestExpire(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	batch := work(t, 1500, 3)
+	batch := storetest.HashJobs(t, 1500, 3)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
@@ -238,7 +239,7 @@ func TestExpire(t *testing.T) {
 	if s.Head() != lseq || s.ResultsHead() != rseq || s.Counts() != (jobs.Counts{}) {
 		t.Errorf("after the restart of an empty store: heads %d and %d, %+v, want %d and %d", s.Head(), s.ResultsHead(), s.Counts(), lseq, rseq)
 	}
-	if _, err := s.Enqueue(t.Context(), work(t, 2, 1)); err != nil {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 2, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if got, _, restarted := follow(t, s, cursor, 1000); !restarted || len(got) != 2 {

@@ -5,6 +5,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 func TestRetry_countsAgainstOpenJobLimits(t *testing.T) {
@@ -19,7 +20,7 @@ func TestRetry_countsAgainstOpenJobLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			s := openIn(t, dir, store.Options{Limits: row.limits})
+			s := storetest.Open(t, dir, store.Options{Limits: row.limits})
 			record := func(b jobs.Job, apply func(j jobs.Job, at store.Clock) (jobs.Job, bool)) store.Effect {
 				t.Helper()
 				e, err := s.Record(t.Context(), []store.Fact{{ID: b.ID, Apply: apply}})
@@ -43,7 +44,7 @@ func TestRetry_countsAgainstOpenJobLimits(t *testing.T) {
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
-			s = openIn(t, dir, store.Options{Limits: row.limits})
+			s = storetest.Open(t, dir, store.Options{Limits: row.limits})
 			if j, _, err := s.Job(t.Context(), first[0].ID); err != nil || j.Retries != 1 || s.OpenOf("alice") != 1 || s.Counts().Open != 1 {
 				t.Errorf("after a restart: %d retries, %d open of alice, %+v, %v", j.Retries, s.OpenOf("alice"), s.Counts(), err)
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // SQLite overwrites deleted data (secure_delete), but when it moves rows
@@ -153,7 +154,7 @@ func (s *Store) startScrub(ctx context.Context) error {
 		return err
 	}
 	s.purged.Store(max(int64(s.w.lseq), 1))
-	if size(s.dir, fileName) > maxBlockingCheck {
+	if datadir.FileSize(s.dir, datadir.Database) > maxBlockingCheck {
 		s.unscrubbed = true // Run finishes it
 		return nil
 	}

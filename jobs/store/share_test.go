@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // sharedBy returns limits with a share of n open jobs for one client.
@@ -22,7 +23,7 @@ func sharedBy(n int64) jobs.Limits {
 // workOf is work of one owner.
 func workOf(tb testing.TB, owner string, n int, iterations uint64) []jobs.Job {
 	tb.Helper()
-	batch := work(tb, n, iterations)
+	batch := storetest.HashJobs(tb, n, iterations)
 	for i := range batch {
 		batch[i].Owner = owner
 	}
@@ -124,7 +125,7 @@ func TestShare_default(t *testing.T) {
 // no other change does.
 func TestShare_freed(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{Limits: sharedBy(8)})
+	s := storetest.Open(t, dir, store.Options{Limits: sharedBy(8)})
 	batch := workOf(t, "alice", 8, 5)
 	if n := taken(t, s, batch); n != 8 {
 		t.Fatalf("%d of 8 taken", n)
@@ -200,7 +201,7 @@ func TestShare_restart(t *testing.T) {
 // arrive, until the peer reports that they have ended.
 func TestShare_peer(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{Limits: sharedBy(10)})
+	s := storetest.Open(t, dir, store.Options{Limits: sharedBy(10)})
 	if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
 		t.Fatal(err)
 	}
@@ -308,7 +309,7 @@ func TestShare_together(t *testing.T) {
 // after the next recount, and no wrong count prevents a commit.
 func TestShare_recount(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{Limits: sharedBy(10)})
+	s := storetest.Open(t, dir, store.Options{Limits: sharedBy(10)})
 	batch := workOf(t, "alice", 6, 5)
 	if n := taken(t, s, batch); n != 6 {
 		t.Fatalf("%d of 6 taken", n)
@@ -351,7 +352,7 @@ func TestShare_below(t *testing.T) {
 	if _, err := poke(t, dir).Exec("UPDATE jobs SET owner = 'erin' WHERE n = 1"); err != nil {
 		t.Fatal(err)
 	}
-	s = openIn(t, dir, store.Options{Limits: sharedBy(2)})
+	s = storetest.Open(t, dir, store.Options{Limits: sharedBy(2)})
 	if _, err := s.Record(t.Context(), complete(batch[:1])); err != nil {
 		t.Fatal(err)
 	}

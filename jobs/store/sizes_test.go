@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // sizesNow recomputes the sizes from the rows.
@@ -33,7 +34,7 @@ func TestSizes(t *testing.T) {
 	var ids []jobs.ID
 	var all jobs.Work
 	enqueue := func(n int) {
-		batch := work(t, n, 5)
+		batch := storetest.HashJobs(t, n, 5)
 		for i := range batch {
 			batch[i].Iterations = 1 + r.Uint64N(1<<(1+r.Uint64N(40)))
 			if batch[i].Iterations > 1 {

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestEnqueue enqueues batches of every small size, so that one row and eight
@@ -22,7 +23,7 @@ func TestEnqueue(t *testing.T) {
 		s := open(t, store.Options{})
 		for size := 1; size <= 20; size++ {
 			had := s.Counts()
-			batch := work(t, size, 5)
+			batch := storetest.HashJobs(t, size, 5)
 			for i := range batch {
 				if kind(i) && i%2 == 0 {
 					batch[i].Iterations = 1
@@ -59,7 +60,7 @@ func TestEnqueue(t *testing.T) {
 			// Again, with one other job in the middle and one of other work.
 			head := s.Head()
 			again := slices.Clone(batch)
-			again[size/2] = work(t, 1, 5)[0]
+			again[size/2] = storetest.HashJobs(t, 1, 5)[0]
 			again[size-1].V1[0]++
 			out, err := s.Enqueue(t.Context(), again)
 			if err != nil {
@@ -89,7 +90,7 @@ func TestEnqueue(t *testing.T) {
 // TestEnqueueTwiceInOneBatch: the first of a kind is new, the rest existed.
 func TestEnqueueTwiceInOneBatch(t *testing.T) {
 	s := open(t, store.Options{})
-	batch := work(t, 8, 3)
+	batch := storetest.HashJobs(t, 8, 3)
 	batch[5], batch[7] = batch[2], batch[2]
 	batch[7].Iterations++
 	out, err := s.Enqueue(t.Context(), batch)
@@ -109,17 +110,17 @@ func TestOpenJobsLimit(t *testing.T) {
 	limits := jobs.DefaultLimits()
 	limits.OpenJobs = 10
 	s := open(t, store.Options{Limits: limits})
-	first := work(t, 8, 3)
+	first := storetest.HashJobs(t, 8, 3)
 	if _, err := s.Enqueue(t.Context(), first); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Enqueue(t.Context(), work(t, 3, 3)); jobs.CodeOf(err) != jobs.CodeBusy {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3, 3)); jobs.CodeOf(err) != jobs.CodeBusy {
 		t.Errorf("Enqueue() over the limit = %v, want %s", err, jobs.CodeBusy)
 	}
 	if _, err := s.Record(t.Context(), complete(first[:2])); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Enqueue(t.Context(), work(t, 3, 3)); err != nil {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3, 3)); err != nil {
 		t.Errorf("Enqueue() after two have ended = %v", err)
 	}
 	if c := s.Counts(); c.Total() != 11 {
@@ -134,7 +135,7 @@ func TestStoreBytesLimit(t *testing.T) {
 	limits.StoreBytes = 10 << 20 // the WAL takes 4 of it
 	s := open(t, store.Options{Limits: limits})
 	enqueue := func() error {
-		_, err := s.Enqueue(t.Context(), work(t, 1000, 1))
+		_, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 1000, 1))
 		return err
 	}
 	// A look at the disk counts for 0.2 s, so each state is waited for.
@@ -178,7 +179,7 @@ func TestGroupCommit(t *testing.T) {
 	for c := range callers {
 		wg.Go(func() {
 			for r := range rounds {
-				batch := work(t, 1+(c+r)%3, 2)
+				batch := storetest.HashJobs(t, 1+(c+r)%3, 2)
 				out, err := s.Enqueue(t.Context(), batch)
 				if err != nil {
 					t.Errorf("Enqueue() = %v", err)
@@ -229,7 +230,7 @@ func TestRunEnds(t *testing.T) {
 	for range 32 {
 		wg.Go(func() {
 			for {
-				batch := work(t, 2, 2)
+				batch := storetest.HashJobs(t, 2, 2)
 				_, err := s.Enqueue(context.Background(), batch)
 				if jobs.CodeOf(err) == jobs.CodeStopping {
 					return
@@ -256,10 +257,10 @@ func TestRunEnds(t *testing.T) {
 		t.Errorf("Run() = %v", err)
 	}
 	wg.Wait()
-	if _, err := s.Record(t.Context(), complete(work(t, 1, 2))); jobs.CodeOf(err) != jobs.CodeStopping {
+	if _, err := s.Record(t.Context(), complete(storetest.HashJobs(t, 1, 2))); jobs.CodeOf(err) != jobs.CodeStopping {
 		t.Errorf("Record() after Run = %v, want %s", err, jobs.CodeStopping)
 	}
-	got := all(t, s)
+	got := storetest.AllJobs(t, s)
 	for id := range acked {
 		if got[id].ID != id {
 			t.Errorf("job %v was acknowledged and is not there", id)
@@ -285,7 +286,7 @@ func TestFullQueue(t *testing.T) {
 		}
 		<-hold
 	}})
-	batch := work(t, 5000, 2) // more than the queue holds
+	batch := storetest.HashJobs(t, 5000, 2) // more than the queue holds
 	ctx, cancel := context.WithCancel(t.Context())
 	errs := make(chan error, len(batch))
 	put := func(sub jobs.Job) {
@@ -322,7 +323,7 @@ func TestFullQueue(t *testing.T) {
 // TestFacts: late or repeated facts change nothing and take no lseq.
 func TestFacts(t *testing.T) {
 	s := open(t, store.Options{})
-	batch := work(t, 1, 100)
+	batch := storetest.HashJobs(t, 1, 100)
 	id := batch[0].ID
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
@@ -353,8 +354,8 @@ func TestFacts(t *testing.T) {
 			func(j jobs.Job) bool { return j.Result == v }},
 		{"cancel a completed", func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }, false,
 			func(j jobs.Job) bool { return j.Rank == jobs.Completed }},
-		{"purge", purge, true, func(j jobs.Job) bool { return j.Purged && j.V1 == jobs.Value{} && j.Result == jobs.Value{} }},
-		{"purge again", purge, false, func(j jobs.Job) bool { return j.Purged && j.Rank == jobs.Completed }},
+		{"purge", storetest.Purge, true, func(j jobs.Job) bool { return j.Purged && j.V1 == jobs.Value{} && j.Result == jobs.Value{} }},
+		{"purge again", storetest.Purge, false, func(j jobs.Job) bool { return j.Purged && j.Rank == jobs.Completed }},
 	} {
 		head := s.Head()
 		out, err := s.Record(t.Context(), []store.Fact{{ID: id, Apply: c.fact}})

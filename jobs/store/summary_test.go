@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // whole is every row of a store.
@@ -26,7 +27,7 @@ func whole(s *store.Store) (jobs.Range, jobs.Settled) {
 // columns. One that does not would be taken for damaged.
 func TestEveryRowIsSealed(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
+	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
 	ids, _ := churn(t, s, 2000)
 	if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
 		t.Fatal(err)
@@ -48,7 +49,7 @@ func TestEveryRowIsSealed(t *testing.T) {
 	if _, err := s.Receive(t.Context(), foreign(rows...)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Enqueue(t.Context(), work(t, 50, 1)); err != nil {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 50, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.TakeOver(t.Context(), "b", jobs.Capacity{Jobs: 10, Iterations: 1 << 40}); err != nil {
@@ -83,8 +84,8 @@ func TestEveryRowIsSealed(t *testing.T) {
 // cut, of exactly the rows that have settled above the floor.
 func TestDigest(t *testing.T) {
 	now := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
-	s := openIn(t, t.TempDir(), store.Options{Now: func() time.Time { now = now.Add(time.Millisecond); return now }})
-	if _, err := s.Enqueue(t.Context(), work(t, 3000, 5)); err != nil {
+	s := storetest.Open(t, t.TempDir(), store.Options{Now: func() time.Time { now = now.Add(time.Millisecond); return now }})
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3000, 5)); err != nil {
 		t.Fatal(err)
 	}
 	all, of := whole(s)
@@ -143,8 +144,8 @@ func TestDigest(t *testing.T) {
 // TestCutsOfOneInstant: rows created within one microsecond are not split.
 func TestCutsOfOneInstant(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
-	if _, err := s.Enqueue(t.Context(), work(t, 100, 5)); err != nil {
+	s := storetest.Open(t, dir, store.Options{})
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 100, 5)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := poke(t, dir).Exec("UPDATE jobs SET created_at = CASE WHEN n <= 90 THEN 7 ELSE 9 END"); err != nil {
@@ -169,8 +170,8 @@ func TestCutsOfOneInstant(t *testing.T) {
 // numbers, and a purge is never undone.
 func TestAdopt(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
-	out, err := s.Enqueue(t.Context(), work(t, 4, 5))
+	s := storetest.Open(t, dir, store.Options{})
+	out, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 4, 5))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,8 +220,8 @@ func TestAdopt(t *testing.T) {
 // have moved since are left alone.
 func TestResend(t *testing.T) {
 	var told []jobs.Changed
-	s := openIn(t, t.TempDir(), store.Options{OnCommit: func(c []jobs.Changed) { told = append(told, c...) }})
-	out, err := s.Enqueue(t.Context(), work(t, 600, 5))
+	s := storetest.Open(t, t.TempDir(), store.Options{OnCommit: func(c []jobs.Changed) { told = append(told, c...) }})
+	out, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 600, 5))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -249,9 +250,9 @@ func BenchmarkDigest(b *testing.B) {
 	rows, _ := strconv.Atoi(os.Getenv("WM_ROWS"))
 	rows = max(rows, 20_000)
 	dir := b.TempDir()
-	s := openIn(b, dir, store.Options{})
+	s := storetest.Open(b, dir, store.Options{})
 	for made := 0; made < rows; made += 2000 {
-		batch := work(b, 2000, 5)
+		batch := storetest.HashJobs(b, 2000, 5)
 		if _, err := s.Enqueue(b.Context(), batch); err != nil {
 			b.Fatal(err)
 		}
@@ -293,7 +294,7 @@ func BenchmarkDigest(b *testing.B) {
 			}()
 			var took []time.Duration
 			for end := time.Now().Add(3 * time.Second); time.Now().Before(end); {
-				batch, at := work(b, 1, 5), time.Now()
+				batch, at := storetest.HashJobs(b, 1, 5), time.Now()
 				if _, err := s.Enqueue(b.Context(), batch); err != nil {
 					b.Fatal(err)
 				}

@@ -2,11 +2,9 @@ package store_test
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha512"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -18,6 +16,7 @@ import (
 	"workmanager/jobs/content"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // taskStore is a store with a fake clock and helpers for program jobs.
@@ -94,7 +93,7 @@ func (k *taskStore) complete(ticket string, output []byte) (jobs.Outcome, error)
 	k.t.Helper()
 	u := k.upload(output)
 	defer u.Release()
-	return reportTask(k.t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Output: u, Type: "text/plain"})
+	return storetest.Report(k.t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Output: u, Type: "text/plain"})
 }
 
 func (k *taskStore) job(id jobs.ID) jobs.Job {
@@ -116,19 +115,6 @@ func (k *taskStore) files() int {
 	return len(found)
 }
 
-func read(t *testing.T, f jobs.File, err error) []byte {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Body.Close()
-	b, err := io.ReadAll(f.Body)
-	if err != nil || int64(len(b)) != f.Size {
-		t.Fatalf("%d bytes, want %d (%v)", len(b), f.Size, err)
-	}
-	return b
-}
-
 // The sizes cover empty blobs, inline blobs and files.
 func TestTask_inputToOutputForAllBlobSizes(t *testing.T) {
 	for _, size := range []int{0, 1, content.SmallBytes, content.SmallBytes + 1, 1 << 20} {
@@ -146,7 +132,7 @@ func TestTask_inputToOutputForAllBlobSizes(t *testing.T) {
 			t.Error("one job was leased twice")
 		}
 		f, err := k.Input(t.Context(), l.Job)
-		if got := read(t, f, err); !bytes.Equal(got, input) {
+		if got := storetest.ReadFile(t, f, err); !bytes.Equal(got, input) {
 			t.Errorf("an input of %d bytes has %d", size, len(got))
 		}
 		output := append([]byte("the output of "), input...)
@@ -154,7 +140,7 @@ func TestTask_inputToOutputForAllBlobSizes(t *testing.T) {
 		if err != nil || out.Job.Rank != jobs.Completed || out.Job.Result != sha512.Sum512(output) {
 			t.Fatalf("completed: %+v, %v", out, err)
 		}
-		if f, err = k.Output(t.Context(), out.Job); !bytes.Equal(read(t, f, err), output) || f.Type != "text/plain" {
+		if f, err = k.Output(t.Context(), out.Job); !bytes.Equal(storetest.ReadFile(t, f, err), output) || f.Type != "text/plain" {
 			t.Error("wrong output")
 		}
 		if _, err := k.Input(t.Context(), out.Job); jobs.CodeOf(err) != jobs.CodeNotCompleted {
@@ -186,13 +172,13 @@ func TestTask_failureIsRetriedAfterDelayThenFinal(t *testing.T) {
 		if l == nil {
 			t.Fatalf("try %d: nothing to lease", try)
 		}
-		if _, err := reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: fmt.Sprint("exit ", try), Final: false}); err != nil {
+		if _, err := storetest.Report(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: fmt.Sprint("exit ", try), Final: false}); err != nil {
 			t.Fatal(err)
 		}
 		if k.lease("w") != nil {
 			t.Error("it was leased again at once")
 		}
-		if _, err := reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "again", Final: false}); jobs.CodeOf(err) != jobs.CodeLeaseEnded {
+		if _, err := storetest.Report(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "again", Final: false}); jobs.CodeOf(err) != jobs.CodeLeaseEnded {
 			t.Errorf("it failed twice: %v", err)
 		}
 		k.now = k.now.Add(1100 * time.Millisecond)
@@ -215,7 +201,7 @@ func TestTask_retryWorksUntilInputExpires(t *testing.T) {
 	fail := func() {
 		t.Helper()
 		l := k.lease("w")
-		if _, err := reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 3: no space", Final: true}); err != nil {
+		if _, err := storetest.Report(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 3: no space", Final: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -228,7 +214,7 @@ func TestTask_retryWorksUntilInputExpires(t *testing.T) {
 		t.Fatalf("retry: %+v, %v", out, err)
 	}
 	f, err := k.Input(t.Context(), k.job(j.ID))
-	if !bytes.Equal(read(t, f, err), input) {
+	if !bytes.Equal(storetest.ReadFile(t, f, err), input) {
 		t.Error("wrong input")
 	}
 	fail()
@@ -281,10 +267,10 @@ func TestTask_failsAfterMaxExpiredLeases(t *testing.T) {
 func TestTask_releasedLeaseCannotBeRenewed(t *testing.T) {
 	for name, giveBack := range map[string]func(k *taskStore, ticket string) (jobs.Outcome, error){
 		"released": func(k *taskStore, ticket string) (jobs.Outcome, error) {
-			return reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Back: true})
+			return storetest.Report(t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Back: true})
 		},
 		"failed": func(k *taskStore, ticket string) (jobs.Outcome, error) {
-			return reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Error: "exit 1", Final: false})
+			return storetest.Report(t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Error: "exit 1", Final: false})
 		},
 	} {
 		k := newTaskStore(t)
@@ -356,7 +342,7 @@ func TestTasks_model(t *testing.T) {
 				}
 			case 4:
 				if len(tickets) > 0 {
-					_, _ = reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: tickets[rng.IntN(len(tickets))], Error: "exit 1", Final: rng.IntN(2) == 0}) // likewise
+					_, _ = storetest.Report(t.Context(), k.Store, jobs.TaskReport{Ticket: tickets[rng.IntN(len(tickets))], Error: "exit 1", Final: rng.IntN(2) == 0}) // likewise
 				}
 			case 5:
 				change := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
@@ -400,7 +386,7 @@ func (k *taskStore) compare() {
 		if err != nil {
 			return
 		}
-		b := read(k.t, f, nil)
+		b := storetest.ReadFile(k.t, f, nil)
 		if sha512.Sum512(b) != f.Sum {
 			k.t.Errorf("a blob of %d bytes does not match its hash", len(b))
 		}
@@ -462,7 +448,7 @@ func (k *taskStore) compare() {
 
 func TestTasks_areListedButNotPulled(t *testing.T) {
 	k := newTaskStore(t)
-	chains := work(t, 3, 1)
+	chains := storetest.HashJobs(t, 3, 1)
 	if _, err := k.Enqueue(t.Context(), chains); err != nil {
 		t.Fatal(err)
 	}
@@ -498,13 +484,4 @@ func TestTasks_areListedButNotPulled(t *testing.T) {
 	if got, err := k.Consume(t.Context(), "", 10, ""); err != nil || len(got) != 3 {
 		t.Errorf("Consume() = %d results (%v), want the 3 hash jobs", len(got), err)
 	}
-}
-
-// reportTask is Store.Report for one job.
-func reportTask(ctx context.Context, s *store.Store, r jobs.TaskReport) (jobs.Outcome, error) {
-	out, err := s.Report(ctx, []jobs.TaskReport{r})
-	if err != nil {
-		return jobs.Outcome{}, err
-	}
-	return out[0], out[0].Err
 }

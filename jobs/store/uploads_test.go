@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // keep uploads b for a client, as PUT /v1/contents does.
@@ -190,7 +191,7 @@ func TestTask_attachedFilesSurviveRetryAndEndWithJob(t *testing.T) {
 	j := k.submit(1, make([]byte, 5000), big, small, nil, small)
 	readFile := func(ticket string, b []byte) error {
 		f, err := k.LeasedFile(t.Context(), ticket, sha512.Sum512(b))
-		if err == nil && !bytes.Equal(read(t, f, nil), b) {
+		if err == nil && !bytes.Equal(storetest.ReadFile(t, f, nil), b) {
 			t.Errorf("a file of %d bytes has the wrong content", len(b))
 		}
 		return err
@@ -205,7 +206,7 @@ func TestTask_attachedFilesSurviveRetryAndEndWithJob(t *testing.T) {
 		if err := readFile(l.Ticket, []byte("unrelated")); jobs.CodeOf(err) != jobs.CodeNotFound {
 			t.Errorf("an unrelated blob: %v", err)
 		}
-		if _, err := reportTask(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 1", Final: true}); err != nil {
+		if _, err := storetest.Report(t.Context(), k.Store, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 1", Final: true}); err != nil {
 			t.Fatal(err)
 		}
 		if err := readFile(l.Ticket, big); jobs.CodeOf(err) != jobs.CodeLeaseEnded {

@@ -1,4 +1,4 @@
-package store_test
+package backup_test
 
 import (
 	"context"
@@ -12,23 +12,25 @@ import (
 	"time"
 
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/backup"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // TestBackup copies a database during writes: jobs acknowledged before are in
 // the copy, unchanged, and the copy is sound.
 func TestBackup(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
-	if _, err := s.Enqueue(t.Context(), work(t, 20_000, 9)); err != nil {
+	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 20_000, 9)); err != nil {
 		t.Fatal(err)
 	}
-	before := all(t, s)
+	before := storetest.AllJobs(t, s)
 
 	ctx, stop := context.WithCancel(t.Context())
 	var load sync.WaitGroup
 	load.Go(func() {
 		for ctx.Err() == nil {
-			if _, err := s.Enqueue(context.WithoutCancel(ctx), work(t, 50, 9)); err != nil {
+			if _, err := s.Enqueue(context.WithoutCancel(ctx), storetest.HashJobs(t, 50, 9)); err != nil {
 				t.Errorf("a write beside the backup: %v", err)
 				return
 			}
@@ -36,7 +38,7 @@ func TestBackup(t *testing.T) {
 	})
 	file := filepath.Join(t.TempDir(), "copy")
 	now := time.Date(2026, 11, 26, 5, 0, 0, 0, time.UTC)
-	info, err := store.Backup(t.Context(), dir, file, now)
+	info, err := backup.Create(t.Context(), dir, file, now)
 	stop()
 	load.Wait()
 	if err != nil {
@@ -51,24 +53,24 @@ func TestBackup(t *testing.T) {
 	if info.Node != "a" || !info.MadeAt.Equal(now) || info.Jobs < 20_000 || info.Open != info.Jobs || info.Results != 0 {
 		t.Errorf("it says %+v", info)
 	}
-	if after := all(t, s); int64(len(after)) < info.Jobs {
+	if after := storetest.AllJobs(t, s); int64(len(after)) < info.Jobs {
 		t.Errorf("%d jobs in the copy, %d afterwards", info.Jobs, len(after))
 	}
-	checked, err := store.CheckBackup(t.Context(), file)
+	checked, err := backup.Check(t.Context(), file)
 	if err != nil || checked != info {
-		t.Errorf("CheckBackup() = %+v, %v; made was %+v", checked, err, info)
+		t.Errorf("Check() = %+v, %v; made was %+v", checked, err, info)
 	}
 	if got := filesIn(t, filepath.Dir(file)); !slices.Equal(got, []string{"copy"}) {
 		t.Errorf("after the check there is %v", got)
 	}
 
 	to := filepath.Join(t.TempDir(), "data")
-	restored, err := store.Restore(t.Context(), file, to)
+	restored, err := backup.Restore(t.Context(), file, to)
 	if err != nil || restored != info {
 		t.Fatalf("Restore() = %+v, %v; made was %+v", restored, err, info)
 	}
-	r := openIn(t, to, store.Options{DSN: "&_pragma=synchronous(OFF)"})
-	have := all(t, r)
+	r := storetest.Open(t, to, store.Options{DSN: "&_pragma=synchronous(OFF)"})
+	have := storetest.AllJobs(t, r)
 	if int64(len(have)) != info.Jobs {
 		t.Errorf("%d jobs restored, %d in the backup", len(have), info.Jobs)
 	}
@@ -80,7 +82,7 @@ func TestBackup(t *testing.T) {
 	if r.Boot() == s.Boot() {
 		t.Error("the restored node has the boot of the former")
 	}
-	if _, err := r.Enqueue(t.Context(), work(t, 10, 9)); err != nil {
+	if _, err := r.Enqueue(t.Context(), storetest.HashJobs(t, 10, 9)); err != nil {
 		t.Error(err)
 	}
 }
@@ -88,12 +90,12 @@ func TestBackup(t *testing.T) {
 // TestRestoreRefuses covers damaged backups and target directories that are not empty.
 func TestRestoreRefuses(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
-	if _, err := s.Enqueue(t.Context(), work(t, 100, 9)); err != nil {
+	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 100, 9)); err != nil {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "copy")
-	if _, err := store.Backup(t.Context(), dir, file, time.Now()); err != nil {
+	if _, err := backup.Create(t.Context(), dir, file, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	whole, err := os.ReadFile(file)
@@ -127,16 +129,16 @@ func TestRestoreRefuses(t *testing.T) {
 			if err := os.WriteFile(bad, row.b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := store.Restore(t.Context(), bad, to); err == nil || !strings.Contains(err.Error(), row.want) {
+			if _, err := backup.Restore(t.Context(), bad, to); err == nil || !strings.Contains(err.Error(), row.want) {
 				t.Errorf("Restore() = %v, want %q", err, row.want)
 			}
 			if _, err := os.Stat(filepath.Join(to, "workmanager.db")); err == nil {
 				t.Error("there is a database")
 			}
-			if _, err := store.CheckBackup(t.Context(), bad); err == nil {
-				t.Error("CheckBackup() finds nothing wrong")
+			if _, err := backup.Check(t.Context(), bad); err == nil {
+				t.Error("Check() finds nothing wrong")
 			}
-			if _, err := store.Restore(t.Context(), file, to); err != nil { // the folder is as good as new
+			if _, err := backup.Restore(t.Context(), file, to); err != nil { // the folder is as good as new
 				t.Errorf("a whole one afterwards: %v", err)
 			}
 		})
@@ -144,7 +146,7 @@ func TestRestoreRefuses(t *testing.T) {
 	for name, to := range map[string]string{"in_use": dir, "not_empty": filepath.Dir(file)} {
 		t.Run(name, func(t *testing.T) {
 			was := filesIn(t, to)
-			if _, err := store.Restore(t.Context(), file, to); err == nil || !strings.Contains(err.Error(), "not empty") {
+			if _, err := backup.Restore(t.Context(), file, to); err == nil || !strings.Contains(err.Error(), "not empty") {
 				t.Errorf("Restore() = %v", err)
 			}
 			if got := filesIn(t, to); !slices.Equal(got, was) {
@@ -152,15 +154,21 @@ func TestRestoreRefuses(t *testing.T) {
 			}
 		})
 	}
-	if len(all(t, s)) != 100 {
+	if len(storetest.AllJobs(t, s)) != 100 {
 		t.Error("the database in use has changed")
 	}
 	for name, run := range map[string]func() error{
-		"over_a_file":  func() error { _, err := store.Backup(t.Context(), dir, file, time.Now()); return err },
-		"of_nothing":   func() error { _, err := store.Backup(t.Context(), t.TempDir(), file+"2", time.Now()); return err },
-		"interrupted":  func() error { _, err := store.Backup(done(), dir, file+"3", time.Now()); return err },
-		"cut_restore":  func() error { _, err := store.Restore(done(), file, filepath.Join(t.TempDir(), "x")); return err },
-		"no_such_file": func() error { _, err := store.Restore(t.Context(), file+"4", t.TempDir()); return err },
+		"over_a_file": func() error { _, err := backup.Create(t.Context(), dir, file, time.Now()); return err },
+		"of_nothing": func() error {
+			_, err := backup.Create(t.Context(), t.TempDir(), file+"2", time.Now())
+			return err
+		},
+		"interrupted": func() error { _, err := backup.Create(done(), dir, file+"3", time.Now()); return err },
+		"cut_restore": func() error {
+			_, err := backup.Restore(done(), file, filepath.Join(t.TempDir(), "x"))
+			return err
+		},
+		"no_such_file": func() error { _, err := backup.Restore(t.Context(), file+"4", t.TempDir()); return err },
 	} {
 		if err := run(); err == nil {
 			t.Errorf("%s: no error", name)
@@ -177,20 +185,20 @@ func TestRestoreRefuses(t *testing.T) {
 // TestBackupForgetsThePurged: data purged before is not in the copy.
 func TestBackupForgetsThePurged(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
-	batch := work(t, 50, 9)
+	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
+	batch := storetest.HashJobs(t, 50, 9)
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
 	var facts []store.Fact
 	for _, sub := range batch[:25] {
-		facts = append(facts, store.Fact{ID: sub.ID, Apply: purge})
+		facts = append(facts, store.Fact{ID: sub.ID, Apply: storetest.Purge})
 	}
 	if _, err := s.Record(t.Context(), facts); err != nil {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "copy")
-	if _, err := store.Backup(t.Context(), dir, file, time.Now()); err != nil {
+	if _, err := backup.Create(t.Context(), dir, file, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	b, err := os.ReadFile(file)

@@ -1,4 +1,4 @@
-package store_test
+package backup_test
 
 import (
 	"encoding/binary"
@@ -9,13 +9,15 @@ import (
 	"time"
 
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/backup"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // BenchmarkBackup times Create, Check and Restore for 10,000 inputs of 100 KiB in TMPDIR.
 func BenchmarkBackup(b *testing.B) {
 	const files, size, clients = 10_000, 100 << 10, 16
 	dir, out := b.TempDir(), b.TempDir()
-	s := openIn(b, dir, store.Options{})
+	s := storetest.Open(b, dir, store.Options{})
 	var load sync.WaitGroup
 	for client := range clients {
 		load.Go(func() {
@@ -34,11 +36,11 @@ func BenchmarkBackup(b *testing.B) {
 	for b.Loop() {
 		steps := []struct {
 			name string
-			run  func() (store.BackupInfo, error)
+			run  func() (backup.Info, error)
 		}{
-			{"backup-s", func() (store.BackupInfo, error) { return store.Backup(b.Context(), dir, file, time.Now()) }},
-			{"check-s", func() (store.BackupInfo, error) { return store.CheckBackup(b.Context(), file) }},
-			{"restore-s", func() (store.BackupInfo, error) { return store.Restore(b.Context(), file, to) }},
+			{"backup-s", func() (backup.Info, error) { return backup.Create(b.Context(), dir, file, time.Now()) }},
+			{"check-s", func() (backup.Info, error) { return backup.Check(b.Context(), file) }},
+			{"restore-s", func() (backup.Info, error) { return backup.Restore(b.Context(), file, to) }},
 		}
 		for _, step := range steps {
 			begin := time.Now()

@@ -1,4 +1,4 @@
-package store
+package backup
 
 import (
 	"bytes"
@@ -18,13 +18,14 @@ import (
 
 	"workmanager/jobs/content"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 const backupStamp = "20060102T150405Z"
 
-// BackupName returns the file name of a backup in a folder of backups. The names of one
+// Name returns the file name of a backup in a folder of backups. The names of one
 // node sort by age.
-func BackupName(node string, now time.Time) string {
+func Name(node string, now time.Time) string {
 	return "workmanager-" + node + "-" + now.UTC().Format(backupStamp) + ".backup"
 }
 
@@ -33,8 +34,8 @@ var (
 	backupParts = regexp.MustCompile(`^workmanager-.*-\d{8}T\d{6}Z\.backup\.part-\d+$`)
 )
 
-// BackupFile is a backup in a folder of backups.
-type BackupFile struct {
+// File is a backup in a folder of backups.
+type File struct {
 	Path     string
 	Bytes    int64
 	MadeAt   time.Time // zero if the file is truncated
@@ -43,17 +44,17 @@ type BackupFile struct {
 	storeID []byte
 }
 
-// ListBackups returns the backups in a folder, in the order of the times in their names. It
+// List returns the backups in a folder, in the order of the times in their names. It
 // skips files whose database cannot be read.
-func ListBackups(ctx context.Context, folder string) ([]BackupFile, error) {
-	if err := processOnce(); err != nil {
+func List(ctx context.Context, folder string) ([]File, error) {
+	if err := datadir.InitSQLite(); err != nil {
 		return nil, err
 	}
 	entries, err := os.ReadDir(folder)
 	if err != nil {
 		return nil, fmt.Errorf("list backups: %w", err)
 	}
-	var list []BackupFile
+	var list []File
 	for _, e := range entries {
 		if !backupNames.MatchString(e.Name()) {
 			continue
@@ -62,22 +63,22 @@ func ListBackups(ctx context.Context, folder string) ([]BackupFile, error) {
 			list = append(list, b)
 		}
 	}
-	stamp := func(b BackupFile) string { return b.Path[len(b.Path)-len(backupStamp+".backup"):] }
-	slices.SortFunc(list, func(a, b BackupFile) int { return strings.Compare(stamp(a), stamp(b)) })
+	stamp := func(b File) string { return b.Path[len(b.Path)-len(backupStamp+".backup"):] }
+	slices.SortFunc(list, func(a, b File) int { return strings.Compare(stamp(a), stamp(b)) })
 	return list, ctx.Err()
 }
 
-func inspectBackup(ctx context.Context, file string) (BackupFile, error) {
+func inspectBackup(ctx context.Context, file string) (File, error) {
 	db, err := openImmutable(file)
 	if err != nil {
-		return BackupFile{}, err
+		return File{}, err
 	}
 	defer db.Close()
 	d, err := describeDatabase(ctx, db)
 	if err != nil {
-		return BackupFile{}, err
+		return File{}, err
 	}
-	b := BackupFile{Path: file, Bytes: size(filepath.Split(file)), storeID: d.storeID}
+	b := File{Path: file, Bytes: datadir.FileSize(filepath.Split(file)), storeID: d.storeID}
 	if f, info, _, err := openBackup(file); err == nil {
 		_ = f.Close() // only read
 		b.MadeAt, b.Complete = info.MadeAt, info.Contents == d.blobs
@@ -93,31 +94,31 @@ type Rotation struct {
 	MaxBytes int64
 }
 
-// BackupToFolder writes a backup of the database in dir to a new file in folder. It deletes
+// CreateInFolder writes a backup of the database in dir to a new file in folder. It deletes
 // the oldest backups of that database beyond r's limits, even if the new one fails, and makes
 // room for the new one first. The newest backup and the newest complete one are never deleted,
 // and r.Keep does not let an incomplete backup replace a complete one. Backups of other
 // databases stay and do not count.
 //
 // file is set whenever a backup was written, even if err is not nil.
-func BackupToFolder(ctx context.Context, dir, folder string, r Rotation, now time.Time) (file string, info BackupInfo, err error) {
+func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now time.Time) (file string, info Info, err error) {
 	d, err := describeDataDir(ctx, dir)
 	if err != nil {
 		return "", info, err
 	}
 	for at := now; ; at = at.Add(time.Second) { // another node of that name may have written one just now
-		file = filepath.Join(folder, BackupName(d.node, at))
+		file = filepath.Join(folder, Name(d.node, at))
 		if _, err := os.Lstat(file); err != nil {
 			break
 		}
 	}
-	var own []BackupFile
+	var own []File
 	keep, budget := cmp.Or(r.Keep, math.MaxInt), cmp.Or(r.MaxBytes, math.MaxInt64)
 	if r != (Rotation{}) {
-		if own, err = ListBackups(ctx, folder); err != nil {
+		if own, err = List(ctx, folder); err != nil {
 			return "", info, err
 		}
-		own = slices.DeleteFunc(own, func(b BackupFile) bool { return !bytes.Equal(b.storeID, d.storeID) })
+		own = slices.DeleteFunc(own, func(b File) bool { return !bytes.Equal(b.storeID, d.storeID) })
 		if err := removeParts(folder, now); err != nil {
 			return "", info, err
 		}
@@ -135,14 +136,14 @@ func BackupToFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 	if own, err = pruneBackups(own, math.MaxInt, budget-d.backupBytes); err != nil {
 		return "", info, err
 	}
-	info, err = Backup(ctx, dir, file, now)
+	info, err = Create(ctx, dir, file, now)
 	// The new backup goes last, even if another has a later time in its name.
-	made := BackupFile{Path: file, Bytes: info.Bytes, Complete: err == nil}
+	made := File{Path: file, Bytes: info.Bytes, Complete: err == nil}
 	switch _, incomplete := errors.AsType[*IncompleteError](err); {
 	case err == nil:
 		own = append(own, made)
 	case incomplete: // complete backups have what this one lacks
-		own = append(slices.DeleteFunc(own, func(b BackupFile) bool { return b.Complete }), made)
+		own = append(slices.DeleteFunc(own, func(b File) bool { return b.Complete }), made)
 	default:
 		file = ""
 	}
@@ -189,7 +190,7 @@ func headroomCheck(dir, folder string) func(n int64) error {
 
 // pruneBackups deletes backups from the front of list until at most keep files and maxBytes
 // are left, and returns the rest. It spares the last backup and the last complete one.
-func pruneBackups(list []BackupFile, keep int, maxBytes int64) (left []BackupFile, err error) {
+func pruneBackups(list []File, keep int, maxBytes int64) (left []File, err error) {
 	complete := -1
 	for i, b := range list {
 		if b.Complete {
@@ -228,7 +229,7 @@ func removeParts(folder string, now time.Time) error {
 	return nil
 }
 
-func totalBytes(list []BackupFile) (n int64) {
+func totalBytes(list []File) (n int64) {
 	for _, b := range list {
 		n += b.Bytes
 	}
@@ -247,13 +248,13 @@ type databaseInfo struct {
 
 // describeDataDir describes the database in dir, whose node may be running.
 func describeDataDir(ctx context.Context, dir string) (d databaseInfo, err error) {
-	if err := processOnce(); err != nil { // before the first file is opened
+	if err := datadir.InitSQLite(); err != nil { // before the first file is opened
 		return d, err
 	}
-	if size(dir, fileName) == 0 {
+	if datadir.FileSize(dir, datadir.Database) == 0 {
 		return d, fmt.Errorf("back up: there is no database in %s; is it the --data-dir of a node?", dir)
 	}
-	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: filepath.Join(dir, fileName)}).EscapedPath()+"?mode=ro&_pragma=busy_timeout(5000)")
+	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: filepath.Join(dir, datadir.Database)}).EscapedPath()+"?mode=ro&_pragma=busy_timeout(5000)")
 	if err == nil {
 		defer db.Close()
 		d, err = describeDatabase(ctx, db)

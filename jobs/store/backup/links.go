@@ -1,4 +1,4 @@
-package store
+package backup
 
 import (
 	"context"
@@ -10,11 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/store/internal/datadir"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -23,7 +23,6 @@ import (
 // is killed, the next backup or the next start of the node deletes the directory.
 
 const (
-	linksName = "backup-"
 	// maxSnapshots bounds the attempts to get a snapshot whose blob files all exist.
 	maxSnapshots = 1000
 
@@ -44,14 +43,14 @@ type links struct {
 
 // linkBlobs renews the snapshot until all its blobs are linked, except those the disk has lost.
 func linkBlobs(ctx context.Context, s *snapshot, dir string) (*links, error) {
-	l := &links{blobDir: filepath.Join(dir, contentDir)}
+	l := &links{blobDir: filepath.Join(dir, datadir.Blobs)}
 	if err := s.renew(ctx); err != nil {
 		return nil, err
 	}
 	if has, err := s.int(ctx, "SELECT count(*) FROM src.sqlite_schema WHERE name = 'names'"); err != nil || has == 0 {
 		return l, err // earlier schemas have no blobs
 	}
-	clearLinks(dir, slog.New(slog.DiscardHandler)) // the node logs any failure at its next start
+	datadir.ClearLinks(dir, slog.New(slog.DiscardHandler)) // the node logs any failure at its next start
 	if err := l.make(); err != nil {
 		return nil, err
 	}
@@ -63,7 +62,7 @@ func linkBlobs(ctx context.Context, s *snapshot, dir string) (*links, error) {
 }
 
 func (l *links) make() error {
-	linkDir, err := os.MkdirTemp(l.blobDir, linksName+"*")
+	linkDir, err := os.MkdirTemp(l.blobDir, datadir.LinksPrefix+"*")
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // all blobs are lost
 	}
@@ -71,7 +70,7 @@ func (l *links) make() error {
 		return fmt.Errorf("back up: %w", err)
 	}
 	l.dir = linkDir
-	if l.lock, err = lockDir(linkDir, nil); err != nil {
+	if l.lock, err = datadir.Lock(linkDir, nil); err != nil {
 		l.remove()
 		return fmt.Errorf("back up: %w", err)
 	}
@@ -99,7 +98,7 @@ func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 				if err := r.Scan(&input, &output, &files); err != nil {
 					return fmt.Errorf("back up: %w", err)
 				}
-				for sum := range slices.Chunk(slices.Concat(input, output, files), sumBytes) {
+				for sum := range slices.Chunk(slices.Concat(input, output, files), len(jobs.Value{})) {
 					if _, err := l.add(jobs.Value(sum)); err != nil {
 						return err
 					}
@@ -214,27 +213,5 @@ func (l *links) remove() {
 	}
 	if l.lock != nil {
 		_ = l.lock.Close() // it was only a lock
-	}
-}
-
-// clearLinks deletes the links of backups that were killed.
-func clearLinks(dir string, log *slog.Logger) {
-	entries, _ := os.ReadDir(filepath.Join(dir, contentDir)) // without it there are none
-	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), linksName) {
-			continue
-		}
-		linkDir := filepath.Join(dir, contentDir, e.Name())
-		lock, err := lockDir(linkDir, nil)
-		if errors.Is(err, ErrInUse) {
-			continue
-		}
-		if err == nil {
-			err = os.RemoveAll(linkDir)
-			_ = lock.Close() // it was only a lock
-		}
-		if err != nil {
-			log.Warn("cannot delete the links of an interrupted backup; they keep inputs and outputs on the disk", "folder", linkDir, "err", err)
-		}
 	}
 }

@@ -1,6 +1,6 @@
 //go:build linux
 
-package store_test
+package backup_test
 
 import (
 	"context"
@@ -18,21 +18,23 @@ import (
 	"workmanager/jobs"
 	diskspace "workmanager/jobs/disk"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/backup"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 func init() {
-	roles["backup"], roles["restore"] = backupOnce, restoreOnce
-	roles["dailybackups"] = dailyBackupsOnNodeDisk
-	roles["fullbackup"], roles["nolinks"] = backupToFullDisk, backupWithoutLinks
+	storetest.Roles["backup"], storetest.Roles["restore"] = backupOnce, restoreOnce
+	storetest.Roles["dailybackups"] = dailyBackupsOnNodeDisk
+	storetest.Roles["fullbackup"], storetest.Roles["nolinks"] = backupToFullDisk, backupWithoutLinks
 }
 
 func backupOnce() error {
-	_, err := store.Backup(context.Background(), os.Args[1], os.Args[2], time.Now())
+	_, err := backup.Create(context.Background(), os.Args[1], os.Args[2], time.Now())
 	return err
 }
 
 func restoreOnce() error {
-	_, err := store.Restore(context.Background(), os.Args[1], os.Args[2])
+	_, err := backup.Restore(context.Background(), os.Args[1], os.Args[2])
 	return err
 }
 
@@ -40,7 +42,7 @@ func restoreOnce() error {
 // false if the process exited first.
 func killWhen(t *testing.T, begun func() bool, role string, args ...string) bool {
 	t.Helper()
-	cmd := self(t.Context(), role, args...)
+	cmd := storetest.Self(t.Context(), role, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -74,7 +76,7 @@ func found(n int, pattern ...string) func() bool {
 // name, and the next attempt or the next start of the node cleans up.
 func TestBackupKilled(t *testing.T) {
 	const files, size = 300, 100_000
-	dir, out := fastDir(t), fastDir(t)
+	dir, out := storetest.FastDir(t), storetest.FastDir(t)
 	if err := inputs(dir, files, size); err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +101,7 @@ func TestBackupKilled(t *testing.T) {
 		}
 		killed++
 		if _, err := os.Stat(file); err == nil { // already renamed, so it must be complete
-			if _, err := store.CheckBackup(t.Context(), file); err != nil {
+			if _, err := backup.Check(t.Context(), file); err != nil {
 				t.Fatalf("kill %d: %v", i, err)
 			}
 			if err := os.Remove(file); err != nil {
@@ -107,16 +109,16 @@ func TestBackupKilled(t *testing.T) {
 			}
 		}
 		if i == 1 {
-			s := openIn(t, dir, store.Options{})
+			s := storetest.Open(t, dir, store.Options{})
 			noLinks(t, dir)
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	info, err := store.Backup(t.Context(), dir, file, time.Now())
+	info, err := backup.Create(t.Context(), dir, file, time.Now())
 	if err != nil || info.Contents != files {
-		t.Fatalf("Backup() = %+v, %v", info, err)
+		t.Fatalf("Create() = %+v, %v", info, err)
 	}
 	noLinks(t, dir)
 
@@ -138,7 +140,7 @@ func TestBackupKilled(t *testing.T) {
 			}
 		}
 	}
-	if restored, err := store.Restore(t.Context(), file, to); err != nil || restored != info {
+	if restored, err := backup.Restore(t.Context(), file, to); err != nil || restored != info {
 		t.Fatalf("Restore() = %+v, %v; made was %+v", restored, err, info)
 	}
 	if got := filesIn(t, to); strings.Join(got, " ") != "content workmanager.db" {
@@ -153,7 +155,7 @@ func TestBackupKilled(t *testing.T) {
 }
 
 func TestCreateAndRestore_leaveNothingOnFullDisk(t *testing.T) {
-	t.Log(inNamespace(t, "fullbackup", []string{"mount"}))
+	t.Log(storetest.InNamespace(t, "fullbackup", []string{"mount"}))
 }
 
 func backupToFullDisk() error {
@@ -161,21 +163,21 @@ func backupToFullDisk() error {
 	if err := os.Mkdir(mnt, 0o700); err != nil {
 		return err
 	}
-	if err := mount("-t", "tmpfs", "-o", "size=16m", "tmpfs", mnt); err != nil {
+	if err := storetest.Mount("-t", "tmpfs", "-o", "size=16m", "tmpfs", mnt); err != nil {
 		return err
 	}
 	dir, file, to := filepath.Join(os.Args[1], "data"), filepath.Join(os.Args[1], "copy"), filepath.Join(mnt, "data")
 	if err := inputs(dir, 200, 100_000); err != nil {
 		return err
 	}
-	_, err := store.Backup(ctx, dir, filepath.Join(mnt, "copy"), time.Now())
+	_, err := backup.Create(ctx, dir, filepath.Join(mnt, "copy"), time.Now())
 	if !errors.Is(err, syscall.ENOSPC) {
-		return fmt.Errorf("Backup() to a full disk = %w", err)
+		return fmt.Errorf("Create() to a full disk = %w", err)
 	}
-	if _, err := store.Backup(ctx, dir, file, time.Now()); err != nil {
+	if _, err := backup.Create(ctx, dir, file, time.Now()); err != nil {
 		return err
 	}
-	_, rerr := store.Restore(ctx, file, to)
+	_, rerr := backup.Restore(ctx, file, to)
 	if jobs.CodeOf(rerr) != jobs.CodeDiskFull {
 		return fmt.Errorf("Restore() to a full disk = %w", rerr)
 	}
@@ -189,7 +191,7 @@ func backupToFullDisk() error {
 }
 
 func TestCreate_copiesBlobsThatCannotBeLinked(t *testing.T) {
-	inNamespace(t, "nolinks", []string{"mount"})
+	storetest.InNamespace(t, "nolinks", []string{"mount"})
 }
 
 func backupWithoutLinks() error {
@@ -200,7 +202,7 @@ func backupWithoutLinks() error {
 	}
 	name := jobs.Value(sha512.Sum512(numbered(7, size))).String()
 	folder := filepath.Join(dir, "content", name[:2])
-	if err := mount("-t", "tmpfs", "tmpfs", folder); err != nil {
+	if err := storetest.Mount("-t", "tmpfs", "tmpfs", folder); err != nil {
 		return err
 	}
 	if err := os.WriteFile(filepath.Join(folder, name), numbered(7, size), 0o600); err != nil {
@@ -211,12 +213,12 @@ func backupWithoutLinks() error {
 	}
 	for try := range 50 { // until the copy is seen before it is deleted
 		type result struct {
-			info store.BackupInfo
+			info backup.Info
 			err  error
 		}
 		made := make(chan result, 1)
 		go func() {
-			info, err := store.Backup(ctx, dir, filepath.Join(os.Args[1], fmt.Sprint("copy", try)), time.Now())
+			info, err := backup.Create(ctx, dir, filepath.Join(os.Args[1], fmt.Sprint("copy", try)), time.Now())
 			made <- result{info, err}
 		}()
 		copied := found(1, dir, "content", "backup-*", name)
@@ -224,7 +226,7 @@ func backupWithoutLinks() error {
 			select {
 			case r := <-made:
 				if r.err != nil || r.info.Contents != files {
-					return fmt.Errorf("Backup() = %+v, %w", r.info, r.err)
+					return fmt.Errorf("Create() = %+v, %w", r.info, r.err)
 				}
 				if seen {
 					return nil
@@ -239,7 +241,7 @@ func backupWithoutLinks() error {
 }
 
 func TestBackup_leavesTheNodeRoomOnItsDisk(t *testing.T) {
-	t.Log(inNamespace(t, "dailybackups", []string{"mount"}))
+	t.Log(storetest.InNamespace(t, "dailybackups", []string{"mount"}))
 }
 
 // dailyBackupsOnNodeDisk is a default AWS node at a scale of 1:512: a 16 GiB volume, 2 GiB
@@ -250,18 +252,18 @@ func dailyBackupsOnNodeDisk() error {
 	if err := os.Mkdir(mnt, 0o700); err != nil {
 		return err
 	}
-	if err := mount("-t", "tmpfs", "-o", "size=32m", "tmpfs", mnt); err != nil {
+	if err := storetest.Mount("-t", "tmpfs", "-o", "size=32m", "tmpfs", mnt); err != nil {
 		return err
 	}
 	if err := errors.Join(os.Mkdir(folder, 0o700), inputs(dir, 4, 1<<20)); err != nil {
 		return err
 	}
 	for day := range 9 {
-		if _, _, err := store.BackupToFolder(ctx, dir, folder, store.Rotation{Keep: 7}, time.Now().AddDate(0, 0, day)); err != nil {
+		if _, _, err := backup.CreateInFolder(ctx, dir, folder, backup.Rotation{Keep: 7}, time.Now().AddDate(0, 0, day)); err != nil {
 			return fmt.Errorf("day %d: %w", day, err)
 		}
 	}
-	if list, err := store.ListBackups(ctx, folder); err != nil || len(list) < 2 {
+	if list, err := backup.List(ctx, folder); err != nil || len(list) < 2 {
 		return fmt.Errorf("%d backups are left, want at least 2 (%v)", len(list), err)
 	}
 	if err := inputs(dir, 7, 1<<20); err != nil {
@@ -276,7 +278,7 @@ func dailyBackupsOnNodeDisk() error {
 	if err := os.WriteFile(filepath.Join(mnt, "filler"), make([]byte, space.Free-7<<20-space.Reserve()), 0o600); err != nil {
 		return err
 	}
-	if _, err = store.Backup(ctx, dir, filepath.Join(mnt, "one"), time.Now()); err == nil || !strings.Contains(err.Error(), "kept for the node") {
+	if _, err = backup.Create(ctx, dir, filepath.Join(mnt, "one"), time.Now()); err == nil || !strings.Contains(err.Error(), "kept for the node") {
 		return fmt.Errorf("a backup into the reserve: error %v", err)
 	}
 	fmt.Println(err)

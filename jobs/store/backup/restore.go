@@ -1,4 +1,4 @@
-package store
+package backup
 
 import (
 	"context"
@@ -12,7 +12,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"workmanager/jobs/durable"
+	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // partName is the name of the database until a restore is complete.
@@ -20,10 +21,10 @@ const partName = "restore.part"
 
 // Check verifies the checksums of a backup and of each blob, and runs SQLite's integrity check. It
 // needs space for a copy of the database in the backup's directory.
-func CheckBackup(ctx context.Context, file string) (BackupInfo, error) {
+func Check(ctx context.Context, file string) (Info, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(file), ".workmanager-check-*")
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("check the backup: %w", err)
+		return Info{}, fmt.Errorf("check the backup: %w", err)
 	}
 	defer os.RemoveAll(dir)
 	return restore(ctx, file, filepath.Join(dir, "data"), func(string) (blobSink, error) { return hashOnly, nil })
@@ -32,78 +33,78 @@ func CheckBackup(ctx context.Context, file string) (BackupInfo, error) {
 // Restore creates the data directory dir from a backup. dir must be empty or not exist. On success
 // dir holds the complete database and its blobs, and nothing else. A node started there has a new
 // boot ID, from which its peer detects the rollback, and both nodes reread each other's feed.
-func Restore(ctx context.Context, file, dir string) (BackupInfo, error) {
+func Restore(ctx context.Context, file, dir string) (Info, error) {
 	return restore(ctx, file, dir, dirSink)
 }
 
-func restore(ctx context.Context, file, dir string, newSink func(dir string) (blobSink, error)) (BackupInfo, error) {
-	if err := processOnce(); err != nil {
-		return BackupInfo{}, err
+func restore(ctx context.Context, file, dir string, newSink func(dir string) (blobSink, error)) (Info, error) {
+	if err := datadir.InitSQLite(); err != nil {
+		return Info{}, err
 	}
 	f, info, line, err := openBackup(file)
 	if err != nil {
-		return BackupInfo{}, err
+		return Info{}, err
 	}
 	defer f.Close()
-	if info.Schema > len(migrations) {
-		return BackupInfo{}, fmt.Errorf("%s has schema %d, this release knows up to %d: use the release that made it, or a newer one", file, info.Schema, len(migrations))
+	if info.Schema > store.LatestSchema() {
+		return Info{}, fmt.Errorf("%s has schema %d, this release knows up to %d: use the release that made it, or a newer one", file, info.Schema, store.LatestSchema())
 	}
 	if err := checkEmpty(dir); err != nil {
-		return BackupInfo{}, err
+		return Info{}, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return BackupInfo{}, fmt.Errorf("restore: %w", err)
+		return Info{}, fmt.Errorf("restore: %w", err)
 	}
-	lock, err := lockDir(dir, nil)
+	lock, err := datadir.Lock(dir, nil)
 	if err != nil {
-		return BackupInfo{}, err
+		return Info{}, err
 	}
 	defer lock.Close()
 	if err := checkEmpty(dir); err != nil { // another restore may have finished before we got the lock
-		return BackupInfo{}, err
+		return Info{}, err
 	}
 	path := filepath.Join(dir, partName)
 	part, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("restore: %w", err)
+		return Info{}, fmt.Errorf("restore: %w", err)
 	}
 	defer part.Close()
 	done := false
 	defer func() {
 		if !done { // partName marks an interrupted restore, so it is deleted last
-			_ = errors.Join(os.RemoveAll(filepath.Join(dir, contentDir)), os.Remove(path)) // the next restore tries again
+			_ = errors.Join(os.RemoveAll(filepath.Join(dir, datadir.Blobs)), os.Remove(path)) // the next restore tries again
 		}
 	}()
-	if err := os.RemoveAll(filepath.Join(dir, contentDir)); err != nil { // left by an interrupted restore
-		return BackupInfo{}, fmt.Errorf("restore: %w", err)
+	if err := os.RemoveAll(filepath.Join(dir, datadir.Blobs)); err != nil { // left by an interrupted restore
+		return Info{}, fmt.Errorf("restore: %w", err)
 	}
 	sink := blobSink(hashOnly)
 	if info.Contents > 0 {
 		if sink, err = newSink(dir); err != nil {
-			return BackupInfo{}, fmt.Errorf("restore: %w", err)
+			return Info{}, fmt.Errorf("restore: %w", err)
 		}
 	}
 	if err := unpack(ctx, f, info, line, part, sink); err != nil {
-		return BackupInfo{}, err
+		return Info{}, err
 	}
 	if err := errors.Join(part.Sync(), part.Close()); err != nil {
-		return BackupInfo{}, fmt.Errorf("restore: %w", err)
+		return Info{}, fmt.Errorf("restore: %w", err)
 	}
 	found := info
-	if err := found.read(ctx, path, "integrity_check"); err != nil {
-		return BackupInfo{}, fmt.Errorf("the database in %s is damaged: %w", file, err)
+	if err := readInfo(ctx, &found, path, "integrity_check"); err != nil {
+		return Info{}, fmt.Errorf("the database in %s is damaged: %w", file, err)
 	}
 	info.Lacking = found.Lacking
 	if found != info || found.Lacking < 0 {
-		return BackupInfo{}, fmt.Errorf("the database in %s does not match the trailer: found %+v, want %+v", file, found, info)
+		return Info{}, fmt.Errorf("the database in %s does not match the trailer: found %+v, want %+v", file, found, info)
 	}
-	if err := os.Rename(path, filepath.Join(dir, fileName)); err != nil {
-		return BackupInfo{}, fmt.Errorf("restore: %w", err)
+	if err := os.Rename(path, filepath.Join(dir, datadir.Database)); err != nil {
+		return Info{}, fmt.Errorf("restore: %w", err)
 	}
 	done = true
 	for _, d := range []string{dir, filepath.Dir(dir)} {
-		if err := durable.TrySyncDir(d); err != nil {
-			return BackupInfo{}, fmt.Errorf("restore: %w", err)
+		if err := datadir.Sync(d); err != nil {
+			return Info{}, fmt.Errorf("restore: %w", err)
 		}
 	}
 	return info, nil
@@ -117,7 +118,7 @@ func checkEmpty(dir string) error {
 	}
 	begun := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == partName })
 	for _, e := range entries {
-		if name := e.Name(); name != partName && name != lockName && !(begun && name == contentDir) {
+		if name := e.Name(); name != partName && name != datadir.LockFile && !(begun && name == datadir.Blobs) {
 			return fmt.Errorf("restore into %s: the directory is not empty (%s); restore into a new one, and remove the old one once the node is running", dir, name)
 		}
 	}
@@ -126,13 +127,13 @@ func checkEmpty(dir string) error {
 
 // unpack copies the database of a backup to w, passes the blobs to sink, and verifies the checksum
 // of the whole file.
-func unpack(ctx context.Context, f *os.File, info BackupInfo, line []byte, w io.Writer, sink blobSink) error {
+func unpack(ctx context.Context, f *os.File, info Info, line []byte, w io.Writer, sink blobSink) error {
 	h := sha256.New()
 	in := io.TeeReader(io.LimitReader(contextReader{ctx, f}, info.Bytes), h)
-	if _, err := io.CopyN(w, in, info.databaseBytes()); err != nil {
+	if _, err := io.CopyN(w, in, databaseBytes(&info)); err != nil {
 		return fmt.Errorf("copy the database out of %s: %w", f.Name(), err)
 	}
-	if err := info.unpackBlobs(ctx, in, sink); err != nil {
+	if err := unpackBlobs(ctx, &info, in, sink); err != nil {
 		return fmt.Errorf("copy the inputs and outputs out of %s: %w", f.Name(), err)
 	}
 	n, err := io.Copy(io.Discard, in)

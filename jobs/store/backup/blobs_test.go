@@ -1,4 +1,4 @@
-package store_test
+package backup_test
 
 import (
 	"bytes"
@@ -21,6 +21,8 @@ import (
 	"workmanager/jobs/content"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/backup"
+	"workmanager/jobs/store/internal/storetest"
 )
 
 // taskID returns the i-th job of a client of taskLoad.
@@ -75,7 +77,7 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 		case 0:
 			change(func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) })
 		case 1, 2:
-			change(purge)
+			change(storetest.Purge)
 		case 3:
 			change(func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Retry(at()) })
 		case 4, 5, 6:
@@ -85,7 +87,7 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 				continue
 			}
 			if rng.IntN(3) == 0 {
-				_, ferr := reportTask(on, s, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 1", Final: rng.IntN(2) == 0})
+				_, ferr := storetest.Report(on, s, jobs.TaskReport{Ticket: l.Ticket, Error: "exit 1", Final: rng.IntN(2) == 0})
 				expect(ferr)
 				continue
 			}
@@ -93,7 +95,7 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 			if err != nil {
 				break
 			}
-			_, cerr := reportTask(on, s, jobs.TaskReport{Ticket: l.Ticket, Output: u, Type: "text/plain"})
+			_, cerr := storetest.Report(on, s, jobs.TaskReport{Ticket: l.Ticket, Output: u, Type: "text/plain"})
 			expect(cerr)
 			u.Release()
 		}
@@ -117,7 +119,7 @@ func checkRestored(t *testing.T, dir string, clients, most int) (found, files in
 	needed := map[jobs.Value]bool{}
 	check := func(id jobs.ID, want []byte, f jobs.File, err error) {
 		t.Helper()
-		if got := read(t, f, err); !bytes.Equal(got, want) {
+		if got := storetest.ReadFile(t, f, err); !bytes.Equal(got, want) {
 			t.Fatalf("job %v has a blob of %d bytes, want %d", id, len(got), len(want))
 		}
 		if len(want) > content.SmallBytes {
@@ -177,8 +179,8 @@ func noLinks(t *testing.T, dir string) {
 
 func TestCreate_underLoadHasConsistentBlobs(t *testing.T) {
 	const clients = 4
-	dir, out := fastDir(t), fastDir(t)
-	s := openIn(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
+	dir, out := storetest.FastDir(t), storetest.FastDir(t)
+	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
 	ctx, stop := context.WithCancel(t.Context())
 	var load sync.WaitGroup
 	for client := range clients {
@@ -194,15 +196,15 @@ func TestCreate_underLoadHasConsistentBlobs(t *testing.T) {
 	for i := range tier.Of(4, 12) {
 		file, to := filepath.Join(out, fmt.Sprint(i)), filepath.Join(out, fmt.Sprint(i, " restored"))
 		begin := time.Now()
-		info, err := store.Backup(t.Context(), dir, file, time.Now())
+		info, err := backup.Create(t.Context(), dir, file, time.Now())
 		if err != nil || info.Lacking != 0 {
-			t.Fatalf("Backup() = %+v, %v", info, err)
+			t.Fatalf("Create() = %+v, %v", info, err)
 		}
 		took := time.Since(begin)
-		if checked, err := store.CheckBackup(t.Context(), file); err != nil || checked != info {
-			t.Fatalf("CheckBackup() = %+v, %v; made was %+v", checked, err, info)
+		if checked, err := backup.Check(t.Context(), file); err != nil || checked != info {
+			t.Fatalf("Check() = %+v, %v; made was %+v", checked, err, info)
 		}
-		if restored, err := store.Restore(t.Context(), file, to); err != nil || restored != info {
+		if restored, err := backup.Restore(t.Context(), file, to); err != nil || restored != info {
 			t.Fatalf("Restore() = %+v, %v; made was %+v", restored, err, info)
 		}
 		found, files := checkRestored(t, to, clients, 1<<30)
@@ -224,7 +226,7 @@ func TestCreate_underLoadHasConsistentBlobs(t *testing.T) {
 
 func TestCreate_reportsLostBlobsAndKeepsTheRest(t *testing.T) {
 	dir := t.TempDir()
-	s := openIn(t, dir, store.Options{})
+	s := storetest.Open(t, dir, store.Options{})
 	contents := make([][]byte, 6)
 	for i := range contents {
 		contents[i] = bytes.Repeat([]byte{byte(i)}, 5000+i)
@@ -235,7 +237,7 @@ func TestCreate_reportsLostBlobsAndKeepsTheRest(t *testing.T) {
 	if err := errors.Join(err, uploadErr); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := reportTask(t.Context(), s, jobs.TaskReport{Ticket: leased.Ticket, Output: output}); err != nil {
+	if _, err := storetest.Report(t.Context(), s, jobs.TaskReport{Ticket: leased.Ticket, Output: output}); err != nil {
 		t.Fatal(err)
 	}
 	output.Release()
@@ -252,10 +254,10 @@ func TestCreate_reportsLostBlobsAndKeepsTheRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "copy")
-	info, err := store.Backup(t.Context(), dir, file, time.Now())
-	lost, ok := errors.AsType[*store.IncompleteError](err)
+	info, err := backup.Create(t.Context(), dir, file, time.Now())
+	lost, ok := errors.AsType[*backup.IncompleteError](err)
 	if !ok {
-		t.Fatalf("Backup() = %+v, %v", info, err)
+		t.Fatalf("Create() = %+v, %v", info, err)
 	}
 	var got []string
 	for _, l := range lost.Lost {
@@ -267,24 +269,24 @@ func TestCreate_reportsLostBlobsAndKeepsTheRest(t *testing.T) {
 		t.Errorf("lost %q, want %q", got, want)
 	}
 	if info.Lacking != 4 || info.Contents != 2 || info.Open != 5 || info.Results != 1 {
-		t.Errorf("Backup() = %+v", info)
+		t.Errorf("Create() = %+v", info)
 	}
 	noLinks(t, dir)
-	if checked, err := store.CheckBackup(t.Context(), file); err != nil || checked != info {
-		t.Errorf("CheckBackup() = %+v, %v; made was %+v", checked, err, info)
+	if checked, err := backup.Check(t.Context(), file); err != nil || checked != info {
+		t.Errorf("Check() = %+v, %v; made was %+v", checked, err, info)
 	}
 	dir = filepath.Join(t.TempDir(), "data")
-	if restored, err := store.Restore(t.Context(), file, dir); err != nil || restored != info {
+	if restored, err := backup.Restore(t.Context(), file, dir); err != nil || restored != info {
 		t.Fatalf("Restore() = %+v, %v; made was %+v", restored, err, info)
 	}
-	s = openIn(t, dir, store.Options{})
+	s = storetest.Open(t, dir, store.Options{})
 	for i, want := range []jobs.Rank{jobs.Completed, jobs.Failed, jobs.Failed, jobs.Open, jobs.Open, jobs.Failed} {
 		j, _, err := s.Job(t.Context(), jobs.ID{byte(i)})
 		if err != nil || j.Rank != want {
 			t.Errorf("job %d is %v (%v), want %v", i, j.Rank, err, want)
 		}
 		if want == jobs.Open {
-			if f, err := s.Input(t.Context(), j); !bytes.Equal(read(t, f, err), contents[i]) {
+			if f, err := s.Input(t.Context(), j); !bytes.Equal(storetest.ReadFile(t, f, err), contents[i]) {
 				t.Errorf("job %d has the wrong input", i)
 			}
 		}
@@ -328,12 +330,12 @@ func numbered(i, size int) []byte { return bytes.Repeat([]byte{byte(i), byte(i >
 
 func TestRestore_flippedBitInBlobOrHeaderLeavesNothing(t *testing.T) {
 	data := t.TempDir()
-	s := openIn(t, data, store.Options{})
+	s := storetest.Open(t, data, store.Options{})
 	input := bytes.Repeat([]byte("input "), 1000)
 	submit(t, s, 1, input)
 	submit(t, s, 2, bytes.Repeat([]byte("large"), 1<<20)) // streamed instead of buffered
 	file := filepath.Join(t.TempDir(), "copy")
-	if _, err := store.Backup(t.Context(), data, file, time.Now()); err != nil {
+	if _, err := backup.Create(t.Context(), data, file, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	whole, err := os.ReadFile(file)
@@ -350,10 +352,10 @@ func TestRestore_flippedBitInBlobOrHeaderLeavesNothing(t *testing.T) {
 			if err := os.WriteFile(bad, b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := store.CheckBackup(t.Context(), bad); err == nil || !strings.Contains(err.Error(), "damaged") {
-				t.Errorf("CheckBackup() = %v", err)
+			if _, err := backup.Check(t.Context(), bad); err == nil || !strings.Contains(err.Error(), "damaged") {
+				t.Errorf("Check() = %v", err)
 			}
-			if _, err := store.Restore(t.Context(), bad, to); err == nil || !strings.Contains(err.Error(), "damaged") {
+			if _, err := backup.Restore(t.Context(), bad, to); err == nil || !strings.Contains(err.Error(), "damaged") {
 				t.Errorf("Restore() = %v", err)
 			}
 			if left := append(filesIn(t, to), filesIn(t, dir)...); !slices.Equal(left, []string{"copy", "data"}) {

@@ -1,4 +1,4 @@
-package store
+package backup
 
 import (
 	"bytes"
@@ -20,6 +20,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/store/internal/datadir"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -67,7 +68,7 @@ func (s *hashingWriter) Write(p []byte) (int, error) {
 }
 
 // appendBlobs appends the blobs that the copied database references, and counts them in b.
-func (b *BackupInfo) appendBlobs(ctx context.Context, to *hashingWriter, l *links) ([]LostBlob, error) {
+func appendBlobs(ctx context.Context, b *Info, to *hashingWriter, l *links) ([]LostBlob, error) {
 	if b.Lacking == 0 { // no blob is written yet, so Lacking is the total
 		return nil, nil
 	}
@@ -153,6 +154,9 @@ func (s *hashingWriter) appendFile(ctx context.Context, c jobs.Content, in io.Re
 	return false, s.file.Truncate(at)
 }
 
+// roleOutput is the value of names.role for an output.
+const roleOutput = 1
+
 const lostBlobsSQL = `
 SELECT j.id, CASE WHEN a.role = ?1 THEN 'output' WHEN t.input = a.sum THEN 'input' ELSE 'file' END
 FROM names AS a JOIN jobs AS j ON j.n = a.n JOIN tasks AS t ON t.n = a.n WHERE a.sum = ?2`
@@ -165,7 +169,7 @@ func lostBlobs(ctx context.Context, db *sql.DB, sum jobs.Value, why string) ([]L
 		err := r.Scan(&id, &l.Role)
 		copy(l.Job[:], id)
 		return l, err
-	}, int(asOutput), sum[:])
+	}, roleOutput, sum[:])
 }
 
 // openImmutable opens a database that nobody writes. The file may be a whole backup: SQLite
@@ -175,7 +179,7 @@ func openImmutable(file string) (*sql.DB, error) {
 }
 
 // databaseBytes returns the size of the database in a backup.
-func (b *BackupInfo) databaseBytes() int64 {
+func databaseBytes(b *Info) int64 {
 	return b.Bytes - b.ContentBytes - b.Contents*int64(blobHeaderBytes)
 }
 
@@ -197,7 +201,7 @@ const (
 )
 
 // unpackBlobs passes each blob of a backup to sink and verifies its hash.
-func (b *BackupInfo) unpackBlobs(ctx context.Context, r io.Reader, sink blobSink) (err error) {
+func unpackBlobs(ctx context.Context, b *Info, r io.Reader, sink blobSink) (err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	slots := make(chan struct{}, sinkConcurrency)
 	var pending sync.WaitGroup
@@ -252,7 +256,7 @@ var errDamagedBackup = errors.New("the backup is damaged")
 // dirSink returns the blobSink of Restore. Each blob is synced before it gets its final name in dir.
 func dirSink(dir string) (blobSink, error) {
 	named := func(jobs.Value) (bool, error) { return true, nil }
-	files, err := content.Open(filepath.Join(dir, contentDir), content.Options{Named: named, MaxBytes: math.MaxInt64})
+	files, err := content.Open(filepath.Join(dir, datadir.Blobs), content.Options{Named: named, MaxBytes: math.MaxInt64})
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,9 @@
-package store
+// Package backup creates, checks, rotates and restores backups of a data directory.
+//
+// A backup is one file with three parts: the SQLite database, the blob files (see blobs.go), and a
+// trailer line with a JSON description and the SHA-256 of all preceding bytes. Truncation, extension
+// and any other change are therefore detected. Without blobs, every release can restore the file.
+package backup
 
 import (
 	"bytes"
@@ -17,35 +22,18 @@ import (
 	"time"
 
 	"workmanager/jobs/content"
-	"workmanager/jobs/durable"
+	"workmanager/jobs/store"
+	"workmanager/jobs/store/internal/datadir"
 )
 
-// A backup is one file with three parts: the SQLite database, the blob files (see blobs.go), and a
-// trailer line with a JSON description and the SHA-256 of all preceding bytes. Truncation, extension
-// and any other change are therefore detected. Without blobs, every release can restore the file.
+// Info describes a backup.
+type Info = store.BackupInfo
 
 const (
 	trailerMark = "workmanager backup 1 "
 	// maxTrailerBytes bounds the length of the trailer.
 	maxTrailerBytes = 4096
 )
-
-// BackupInfo describes a backup.
-type BackupInfo struct {
-	Node    string    `json:"node"`
-	MadeAt  time.Time `json:"made_at"`
-	Schema  int       `json:"schema"`
-	Jobs    int64     `json:"jobs"`
-	Open    int64     `json:"open"`
-	Results int64     `json:"results"`
-	Bytes   int64     `json:"bytes"` // of the database and the blobs
-	SHA256  string    `json:"-"`
-
-	// Contents is the number of blobs stored as files: inputs and outputs over 4 KiB.
-	Contents     int64 `json:"contents,omitempty"`
-	ContentBytes int64 `json:"content_bytes,omitempty"`
-	Lacking      int64 `json:"-"` // blobs that jobs reference and the backup lacks
-}
 
 // Create backs up the data directory dir to the file out, which must not exist. The node may keep
 // writing: the backup is a snapshot from its start. The WAL cannot shrink until the database is
@@ -54,62 +42,62 @@ type BackupInfo struct {
 //
 // On the node's own disk, Create fails rather than use the space that the node needs. If the disk
 // has lost blobs, the backup is written without them and the error is an *IncompleteError.
-func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, error) {
+func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 	d, err := describeDataDir(ctx, dir)
 	if err != nil {
-		return BackupInfo{}, err
+		return Info{}, err
 	}
 	if _, err := os.Lstat(out); !errors.Is(err, fs.ErrNotExist) {
 		if err == nil {
 			err = errors.New("the file exists, and a backup is never overwritten")
 		}
-		return BackupInfo{}, fmt.Errorf("back up to %s: %w", out, err)
+		return Info{}, fmt.Errorf("back up to %s: %w", out, err)
 	}
 	out, err = filepath.Abs(out)
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: %w", err)
+		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	checkRoom := headroomCheck(dir, filepath.Dir(out))
 	if err := checkRoom(d.backupBytes); err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: %w", err)
+		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	part, err := os.CreateTemp(filepath.Dir(out), filepath.Base(out)+".part-*") // 0600
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: %w", err)
+		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	defer func() {
 		_ = part.Close()           // already closed on success
 		_ = os.Remove(part.Name()) // already renamed on success
 	}()
-	info := BackupInfo{MadeAt: now.UTC().Truncate(time.Second)}
+	info := Info{MadeAt: now.UTC().Truncate(time.Second)}
 	files, err := copyDatabase(ctx, dir, part.Name())
 	if err != nil {
-		return BackupInfo{}, err
+		return Info{}, err
 	}
 	defer files.remove()
-	if err := info.read(ctx, part.Name(), "quick_check"); err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: the copy is damaged: %w", err)
+	if err := readInfo(ctx, &info, part.Name(), "quick_check"); err != nil {
+		return Info{}, fmt.Errorf("back up: the copy is damaged: %w", err)
 	}
 	to := &hashingWriter{file: part, hash: sha256.New(), buf: make([]byte, copyBuffer), checkRoom: checkRoom}
 	if to.size, err = io.Copy(to.hash, contextReader{ctx, part}); err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: read the copy: %w", err)
+		return Info{}, fmt.Errorf("back up: read the copy: %w", err)
 	}
-	lost, err := info.appendBlobs(ctx, to, files)
+	lost, err := appendBlobs(ctx, &info, to, files)
 	if err != nil {
-		return BackupInfo{}, err
+		return Info{}, err
 	}
 	info.Bytes = to.size
-	if _, err := part.Write(info.trailer(to.hash)); err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: %w", err)
+	if _, err := part.Write(trailer(&info, to.hash)); err != nil {
+		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	if err := errors.Join(part.Sync(), part.Close()); err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: %w", err)
+		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	if err := os.Rename(part.Name(), out); err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: %w", err)
+		return Info{}, fmt.Errorf("back up: %w", err)
 	}
-	if err := durable.TrySyncDir(filepath.Dir(out)); err != nil {
-		return BackupInfo{}, fmt.Errorf("back up: %w", err)
+	if err := datadir.Sync(filepath.Dir(out)); err != nil {
+		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	if len(lost) > 0 {
 		return info, &IncompleteError{lost}
@@ -119,7 +107,7 @@ func Backup(ctx context.Context, dir, out string, now time.Time) (BackupInfo, er
 
 // copyDatabase copies the database in dir, and returns links to the blobs that the copy references.
 func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
-	s, err := openSnapshot(ctx, filepath.Join(dir, fileName), to)
+	s, err := openSnapshot(ctx, filepath.Join(dir, datadir.Database), to)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +124,7 @@ func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 }
 
 // readInfo runs an SQLite check on a database that nobody writes, and fills in b's counts.
-func (b *BackupInfo) read(ctx context.Context, path, check string) error {
+func readInfo(ctx context.Context, b *Info, path, check string) error {
 	db, err := openImmutable(path)
 	if err != nil {
 		return err
@@ -172,7 +160,7 @@ func (b *BackupInfo) read(ctx context.Context, path, check string) error {
 }
 
 // trailer returns the last line of a backup, and sets b.SHA256. h has hashed all preceding bytes.
-func (b *BackupInfo) trailer(h hash.Hash) []byte {
+func trailer(b *Info, h hash.Hash) []byte {
 	text, err := json.Marshal(b)
 	if err != nil {
 		panic("backup: cannot encode the trailer: " + err.Error())
@@ -186,15 +174,15 @@ func (b *BackupInfo) trailer(h hash.Hash) []byte {
 var trailerPattern = regexp.MustCompile(`\n` + trailerMark + `(\{[^\n]*\}) ([0-9a-f]{64})\n$`)
 
 // openBackup opens a backup and parses its trailer. line is the part of the trailer that is hashed.
-func openBackup(file string) (f *os.File, info BackupInfo, line []byte, err error) {
-	bad := func(why string) (*os.File, BackupInfo, []byte, error) {
+func openBackup(file string) (f *os.File, info Info, line []byte, err error) {
+	bad := func(why string) (*os.File, Info, []byte, error) {
 		if f != nil {
 			_ = f.Close() // it was only read
 		}
-		return nil, BackupInfo{}, nil, fmt.Errorf("%s is not a complete backup: %s", file, why)
+		return nil, Info{}, nil, fmt.Errorf("%s is not a complete backup: %s", file, why)
 	}
 	if f, err = os.Open(file); err != nil {
-		return nil, BackupInfo{}, nil, fmt.Errorf("open the backup: %w", err)
+		return nil, Info{}, nil, fmt.Errorf("open the backup: %w", err)
 	}
 	fi, err := f.Stat()
 	if err != nil || !fi.Mode().IsRegular() {
@@ -214,7 +202,7 @@ func openBackup(file string) (f *os.File, info BackupInfo, line []byte, err erro
 	}
 	info.SHA256 = string(tail[m[4]:m[5]])
 	line = tail[m[0]:m[3]]
-	if info.Contents < 0 || info.Contents > fi.Size() || info.ContentBytes < 0 || info.databaseBytes() < 0 {
+	if info.Contents < 0 || info.Contents > fi.Size() || info.ContentBytes < 0 || databaseBytes(&info) < 0 {
 		return bad("the trailer has invalid sizes")
 	}
 	if want := info.Bytes + int64(len(line)) + int64(len(" \n")+len(info.SHA256)); fi.Size() != want {

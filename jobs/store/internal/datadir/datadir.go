@@ -1,0 +1,108 @@
+// Package datadir defines the layout and the lock of a data directory, for packages store and backup.
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+
+	"modernc.org/sqlite"
+)
+
+// The names in a data directory.
+const (
+	Database    = "workmanager.db"
+	LockFile    = "lock"
+	Blobs       = "content" // the directory of the blob files
+	LinksPrefix = "backup-" // of a directory in Blobs with the hard links of a running backup
+)
+
+// ErrInUse means that another process has locked the directory.
+var ErrInUse = errors.New("data directory is in use")
+
+// InitSQLite sets SQLite's options for the whole process, before the first
+// file is opened: locks that survive a stray close of the file (OFD), and
+// fdatasync, which skips the file times that nothing here reads.
+var InitSQLite = sync.OnceValue(func() error {
+	if _, err := sqlite.OFDLocking(true); err != nil && !errors.Is(err, sqlite.ErrOFDLockingUnavailable) {
+		return fmt.Errorf("switch SQLite to OFD locks: %w", err)
+	}
+	_, _ = sqlite.Fdatasync(true) // if it is not available fsync stays, which guarantees no less
+	return nil
+})
+
+// Sync makes the names in dir durable. If a directory cannot be opened or
+// synced, that is left to the file system.
+func Sync(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	if err := f.Sync(); errors.Is(err, syscall.EIO) {
+		return err
+	}
+	return nil
+}
+
+// FileSize returns a file's size by its name; opening it would endanger SQLite's locks.
+func FileSize(dir, name string) int64 {
+	st, err := os.Stat(filepath.Join(dir, name))
+	if err != nil {
+		return 0
+	}
+	return st.Size()
+}
+
+// Lock locks the directory for this process until the file is closed. If the file system has no
+// flock, it calls fallback instead, unless that is nil.
+func Lock(dir string, fallback func() error) (*os.File, error) {
+	f, err := os.OpenFile(filepath.Join(dir, LockFile), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("lock data directory: %w", err)
+	}
+	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if err != nil && !errors.Is(err, syscall.EWOULDBLOCK) && fallback != nil {
+		err = fallback()
+	}
+	if err != nil {
+		defer f.Close()
+		if errors.Is(err, syscall.EWOULDBLOCK) {
+			var pid [20]byte
+			n, _ := f.ReadAt(pid[:], 0) // only for the message
+			return nil, fmt.Errorf("%w: %s is held by process %s: stop that node, or give another --data-dir", ErrInUse, dir, pid[:n])
+		}
+		return nil, fmt.Errorf("lock data directory %s: %w", dir, err)
+	}
+	if err := f.Truncate(0); err == nil {
+		_, _ = fmt.Fprintf(f, "%d", os.Getpid()) // only for the message above
+	}
+	return f, nil
+}
+
+// ClearLinks deletes the links of backups that were killed.
+func ClearLinks(dir string, log *slog.Logger) {
+	entries, _ := os.ReadDir(filepath.Join(dir, Blobs)) // without it there are none
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), LinksPrefix) {
+			continue
+		}
+		linkDir := filepath.Join(dir, Blobs, e.Name())
+		lock, err := Lock(linkDir, nil)
+		if errors.Is(err, ErrInUse) {
+			continue
+		}
+		if err == nil {
+			err = os.RemoveAll(linkDir)
+			_ = lock.Close() // it was only a lock
+		}
+		if err != nil {
+			log.Warn("cannot delete the links of an interrupted backup; they keep inputs and outputs on the disk", "folder", linkDir, "err", err)
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package storetest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"testing"
+)
+
+// Roles are the programs that a test binary can run instead of its tests, in a process of its
+// own that may be stopped or killed, or have its own mounts. See Self.
+var Roles = map[string]func() error{}
+
+const roleVar = "WORKMANAGER_STORE_TEST_ROLE"
+
+// Main runs the role that Self has chosen, or else the tests.
+func Main(m *testing.M) {
+	role, ok := os.LookupEnv(roleVar)
+	if !ok {
+		os.Exit(m.Run())
+	}
+	if err := Roles[role](); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(0)
+}
+
+// Self returns the command that is this test binary in a role.
+func Self(ctx context.Context, role string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, os.Args[0], args...)
+	cmd.Env = append(os.Environ(), roleVar+"="+role)
+	return cmd
+}

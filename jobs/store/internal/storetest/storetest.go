@@ -1,0 +1,142 @@
+// Package storetest has the helpers that the tests of packages store and backup share.
+package storetest
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha512"
+	"io"
+	"os"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// Open opens a store in dir and runs its writer until the test ends.
+func Open(tb testing.TB, dir string, opt store.Options) *store.Store {
+	tb.Helper()
+	if opt.Node == "" {
+		opt.Node = "a"
+	}
+	s, err := store.Open(context.Background(), dir, opt)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	ran := make(chan error, 1)
+	go func() { ran <- s.Run(ctx) }()
+	tb.Cleanup(func() {
+		stop()
+		if err := <-ran; err != nil && s.Err() == nil {
+			tb.Errorf("Run() = %v", err)
+		}
+		_ = s.Close() // a test that breaks the disk breaks this too
+	})
+	return s
+}
+
+// HashJobs returns n new jobs over different data.
+func HashJobs(tb testing.TB, n int, iterations uint64) []jobs.Job {
+	tb.Helper()
+	batch := make([]jobs.Job, n)
+	for i := range batch {
+		id, err := jobs.NewID(time.Now(), rand.Reader)
+		if err != nil {
+			tb.Fatal(err)
+		}
+		j, err := jobs.New(id, sha512.Sum512(id[:]), iterations, 0)
+		if err != nil {
+			tb.Fatal(err)
+		}
+		batch[i] = j
+	}
+	return batch
+}
+
+// AllJobs returns every row of a store by its pages.
+func AllJobs(tb testing.TB, s *store.Store) map[jobs.ID]jobs.Job {
+	tb.Helper()
+	rows := map[jobs.ID]jobs.Job{}
+	for q := (jobs.ListQuery{Limit: 100}); ; {
+		page, next, more, err := s.List(context.Background(), "", q)
+		if err != nil {
+			tb.Fatalf("List(%+v) = %v", q, err)
+		}
+		for _, r := range page {
+			j := r.Job
+			if _, twice := rows[j.ID]; twice {
+				tb.Errorf("List(%+v): job %v twice", q, j.ID)
+			}
+			if j.Rungs != "" {
+				tb.Errorf("List(%+v): job %v brought %d kept checkpoints, a page leaves them on the disk", q, j.ID, j.Rungs.Len())
+			}
+			if j.Keep > 0 {
+				whole, found, err := s.Job(context.Background(), j.ID)
+				if err != nil || !found {
+					tb.Fatalf("Job(%v) = %v, %v", j.ID, found, err)
+				}
+				j.Rungs = whole.Rungs
+				if j != whole {
+					tb.Errorf("List(%+v): %+v, the row is %+v", q, j, whole)
+				}
+			}
+			rows[j.ID] = j
+		}
+		if !more {
+			return rows
+		}
+		q.After = next
+	}
+}
+
+// FastDirRoot is where test directories are created: in memory if possible, since
+// faults come from the file system "fault", and no test needs a real disk.
+func FastDirRoot() string {
+	if dir, err := os.MkdirTemp("/dev/shm", "store-probe-"); err == nil && os.Remove(dir) == nil {
+		return "/dev/shm"
+	}
+	return os.TempDir()
+}
+
+// FastDir returns a new directory in FastDirRoot.
+func FastDir(tb testing.TB) string {
+	tb.Helper()
+	dir, err := os.MkdirTemp(FastDirRoot(), "store-test-")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			tb.Error(err)
+		}
+	})
+	return dir
+}
+
+// Report is Store.Report for one job.
+func Report(ctx context.Context, s *store.Store, r jobs.TaskReport) (jobs.Outcome, error) {
+	out, err := s.Report(ctx, []jobs.TaskReport{r})
+	if err != nil {
+		return jobs.Outcome{}, err
+	}
+	return out[0], out[0].Err
+}
+
+// Purge is the Apply function of a fact that purges a job.
+func Purge(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Purge(at()) }
+
+// ReadFile returns the body of a file that was opened with the given error.
+func ReadFile(t *testing.T, f jobs.File, err error) []byte {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Body.Close()
+	b, err := io.ReadAll(f.Body)
+	if err != nil || int64(len(b)) != f.Size {
+		t.Fatalf("%d bytes, want %d (%v)", len(b), f.Size, err)
+	}
+	return b
+}
