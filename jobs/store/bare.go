@@ -20,7 +20,7 @@ func BareInsert(ctx context.Context, dir string, batch int, lasting time.Duratio
 	if err := datadir.InitSQLite(); err != nil {
 		return 0, err
 	}
-	db, err := sql.Open("sqlite", (&Store{}).dsn(filepath.Join(dir, "bare.db"), "&_txlock=immediate"))
+	db, err := sql.Open("sqlite", new(core).dsn(filepath.Join(dir, "bare.db"), "&_txlock=immediate"))
 	if err != nil {
 		return 0, fmt.Errorf("open bare database: %w", err)
 	}

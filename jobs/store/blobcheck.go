@@ -36,7 +36,7 @@ type referencedBlob struct {
 }
 
 // WatchBlobs calls CheckBlobs and VerifyBlobs every interval until ctx is done.
-func (s *Store) WatchBlobs(ctx context.Context, interval time.Duration) error {
+func (s *Blobs) WatchBlobs(ctx context.Context, interval time.Duration) error {
 	var next jobs.Value
 	_, _ = rand.Read(next[:]) // so that a node that restarts often reaches every blob; it never fails
 	tick := time.NewTicker(interval)
@@ -58,7 +58,7 @@ func (s *Store) WatchBlobs(ctx context.Context, interval time.Duration) error {
 
 // CheckBlobs checks that each referenced blob exists with the right size. It schedules fetches from
 // the peer for missing blobs, including the inputs of failed jobs.
-func (s *Store) CheckBlobs(ctx context.Context) error {
+func (s *Blobs) CheckBlobs(ctx context.Context) error {
 	err := s.eachBlob(ctx, jobs.Value{}, func(b referencedBlob) error {
 		if b.Size > content.SmallBytes {
 			if size, err := s.files.Size(b.Sum); err == nil && size == b.Size {
@@ -74,7 +74,7 @@ func (s *Store) CheckBlobs(ctx context.Context) error {
 
 // VerifyBlobs compares about limit bytes of blobs with their hashes, each blob at most once. It
 // begins after the given hash, wraps around, and returns where to continue.
-func (s *Store) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) (next jobs.Value, err error) {
+func (s *Blobs) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) (next jobs.Value, err error) {
 	next = after
 	hasWrapped := false
 	verify := func(b referencedBlob) error {
@@ -94,7 +94,7 @@ func (s *Store) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) 
 
 // eachBlob calls f for the referenced blobs after a hash, in order, until f returns sqlrows.ErrStop.
 // It continues after other errors and returns the last. No read transaction is open during f.
-func (s *Store) eachBlob(ctx context.Context, after jobs.Value, f func(referencedBlob) error) (last error) {
+func (s *Blobs) eachBlob(ctx context.Context, after jobs.Value, f func(referencedBlob) error) (last error) {
 	for {
 		page, err := sqlrows.Collect(ctx, s.query, blobsSQL, func(r scanner) (b referencedBlob, err error) {
 			var sum []byte
@@ -123,7 +123,7 @@ func (s *Store) eachBlob(ctx context.Context, after jobs.Value, f func(reference
 }
 
 // verifyBlob compares a blob with its hash, and handles its loss.
-func (s *Store) verifyBlob(ctx context.Context, c jobs.Content) (err error) {
+func (s *Blobs) verifyBlob(ctx context.Context, c jobs.Content) (err error) {
 	if c.Size > content.SmallBytes {
 		err = s.files.Verify(ctx, c.Sum)
 	} else {

@@ -36,7 +36,7 @@ func (u *Upload) Content() jobs.Content { return jobs.Content{Sum: u.held.Sum, S
 func (u *Upload) Release() { u.held.Release() }
 
 // Upload receives a blob of at most max bytes. The caller must release the result.
-func (s *Store) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, error) {
+func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (s *Store) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 
 // AdoptFiles is Upload for local files that the store may take over without copying. It returns
 // an upload or an error for each name.
-func (s *Store) AdoptFiles(ctx context.Context, names []string, max int64) ([]jobs.Upload, []error) {
+func (s *Blobs) AdoptFiles(ctx context.Context, names []string, max int64) ([]jobs.Upload, []error) {
 	uploads := make([]jobs.Upload, len(names))
 	err := s.Err()
 	if full := s.disk.usage().Full; err == nil && full != nil {
@@ -180,7 +180,7 @@ func (w *writer) deleteInlineBlobs() error {
 }
 
 // isReferenced reports whether a job or a parked version references a blob. See content.Options.
-func (s *Store) isReferenced(sum jobs.Value) (bool, error) {
+func (s *Blobs) isReferenced(sum jobs.Value) (bool, error) {
 	if s.parked.isReferenced(sum) {
 		return true, nil
 	}
@@ -271,7 +271,7 @@ func (w *writer) rollbackBlobs() {
 
 // openBlobs opens the blob directory, deletes unreferenced files, and handles blobs that are
 // missing because the disk was damaged or an old backup was restored.
-func (s *Store) openBlobs(ctx context.Context) (err error) {
+func (s *Blobs) openBlobs(ctx context.Context) (err error) {
 	datadir.ClearLinks(s.dir, s.opt.Log)
 	s.files, err = content.Open(filepath.Join(s.dir, datadir.Blobs), content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log})
 	if err != nil {

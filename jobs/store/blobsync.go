@@ -14,16 +14,16 @@ import (
 )
 
 // Parked implements sync.Contents.
-func (s *Store) Parked(id jobs.ID) bool { return s.parked.get(id) != nil }
+func (s *Replica) Parked(id jobs.ID) bool { return s.parked.get(id) != nil }
 
 // ParkedResult reports whether the peer has completed a job whose output is not replicated yet.
-func (s *Store) ParkedResult(id jobs.ID) bool {
+func (s *Replica) ParkedResult(id jobs.ID) bool {
 	l := s.parked.get(id)
 	return l != nil && l.isCompleted
 }
 
 // ParkedVersion returns the parked version of a job, or nil, and the blob it waits for.
-func (s *Store) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, jobs.Content, error) {
+func (s *Replica) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, jobs.Content, error) {
 	l := s.parked.get(id)
 	if l == nil {
 		return nil, jobs.Content{}, nil
@@ -36,27 +36,27 @@ func (s *Store) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, jobs.
 }
 
 // Parking implements sync.Contents.
-func (s *Store) Parking() jobs.Parking { return s.parked.summary() }
+func (s *core) Parking() jobs.Parking { return s.parked.summary() }
 
 // Wants implements sync.Contents.
-func (s *Store) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
+func (s *Replica) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
 	return s.parked.wants(limit), s.Err()
 }
 
 // KeepsKinds implements sync.Contents.
-func (s *Store) KeepsKinds() bool {
-	return len(*s.kindCounts.Load()) > 0 || s.registry.version.Load() > 0 || s.Parking().Any()
+func (s *core) KeepsKinds() bool {
+	return len(*s.kindCounts.Load()) > 0 || s.registryVersion.Load() > 0 || s.Parking().Any()
 }
 
 // Room returns the free bytes for blobs, minus the blobs still to be fetched from the peer.
-func (s *Store) Room() (int64, error) {
+func (s *Blobs) Room() (int64, error) {
 	left, _, err := s.files.Room()
 	return max(left-s.Parking().Bytes, 0), err
 }
 
 // TakesRoom reports whether storing a blob would reduce Room: the blob is not inline and not yet
 // referenced.
-func (s *Store) TakesRoom(c jobs.Content) (bool, error) {
+func (s *Blobs) TakesRoom(c jobs.Content) (bool, error) {
 	if c.Size <= content.SmallBytes {
 		return false, nil
 	}
@@ -65,8 +65,8 @@ func (s *Store) TakesRoom(c jobs.Content) (bool, error) {
 }
 
 // Offer implements sync.Contents.
-func (s *Store) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err error) {
-	if out.Body, err = s.openBlob(ctx, jobs.Content{Sum: want.Sum, Size: want.Size}); err == nil || !errors.Is(err, fs.ErrNotExist) {
+func (s *Replica) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err error) {
+	if out.Body, err = s.blobs.openBlob(ctx, jobs.Content{Sum: want.Sum, Size: want.Size}); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return out, err
 	}
 	out.Body = nil
@@ -75,14 +75,14 @@ func (s *Store) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err 
 }
 
 // Got implements sync.Contents.
-func (s *Store) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
+func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
 	var held *content.Held
 	if o.Body != nil {
 		defer o.Body.Close()                                                       //nolint:errcheck // it was only read
 		if !s.parked.isReferenced(want.Sum) && !jobs.Broken(jobs.RuleOnlyWanted) { // no longer needed
 			return nil, nil
 		}
-		if held, err = s.files.ReceiveCopy(ctx, io.LimitReader(o.Body, want.Size), want.Size); err != nil {
+		if held, err = s.blobs.files.ReceiveCopy(ctx, io.LimitReader(o.Body, want.Size), want.Size); err != nil {
 			return nil, err
 		}
 		defer held.Release()

@@ -22,7 +22,7 @@ const briefSQL = `SELECT ` + taskColumns + `, a.action, iif(t.phase = 1, NULL, a
 const maxSmallBytes = 8 * content.SmallBytes
 
 // addBrief attaches the brief and the small blobs to row n, if it is a program job.
-func (s *Store) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner) error {
+func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner) error {
 	if r.Job.Kind == "" || r.Job.Purged {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (w *writer) briefLastInsert(r *row) (err error) {
 
 // addBriefs attaches briefs to rows read in tx until the byte budget is used up, and returns the
 // number of rows that fit. ns holds the row numbers.
-func (s *Store) addBriefs(ctx context.Context, tx *sql.Tx, rows []jobs.Row, ns []int64, bytes *int) (int, error) {
+func (s *Replica) addBriefs(ctx context.Context, tx *sql.Tx, rows []jobs.Row, ns []int64, bytes *int) (int, error) {
 	query := queryIn(ctx, tx)
 	for i := range rows {
 		if rows[i].Job.Kind == "" {
@@ -98,7 +98,7 @@ func queryIn(ctx context.Context, tx *sql.Tx) func(string, ...any) scanner {
 }
 
 // Version returns a job's row in its replicated form, nil if there is none or it is only parked.
-func (s *Store) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
+func (s *core) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}

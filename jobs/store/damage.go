@@ -26,7 +26,7 @@ type damageLog struct {
 }
 
 // Damage returns the losses since the start.
-func (s *Store) Damage() Damage {
+func (s *Blobs) Damage() Damage {
 	s.damage.mu.Lock()
 	defer s.damage.mu.Unlock()
 	return s.damage.total
@@ -57,7 +57,7 @@ func (d *damageLog) replaced(sum jobs.Value) {
 
 // describeDamage describes the first known loss among blobs, as in "was damaged on the disk of
 // node a", or returns "".
-func (s *Store) describeDamage(blobs ...jobs.Content) string {
+func (s *Blobs) describeDamage(blobs ...jobs.Content) string {
 	s.damage.mu.Lock()
 	defer s.damage.mu.Unlock()
 	for _, c := range blobs {
@@ -69,7 +69,7 @@ func (s *Store) describeDamage(blobs ...jobs.Content) string {
 }
 
 // raiseAlarm records that a job has permanently lost a blob. It is safe to repeat.
-func (s *Store) raiseAlarm(id jobs.ID, reason string) {
+func (s *Blobs) raiseAlarm(id jobs.ID, reason string) {
 	d := &s.damage
 	d.mu.Lock()
 	isNew := !d.lostJobs[id]

@@ -30,7 +30,7 @@ const (
 
 // ExpireLeases ends the leases and retry delays whose deadline is at or before now, which is a
 // LeaseTime. With nothing to do it only reads.
-func (s *Store) ExpireLeases(ctx context.Context, now time.Time) error {
+func (s *Leases) ExpireLeases(ctx context.Context, now time.Time) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (w *writer) endDeadline(t *taskRow) error {
 
 // ExpireBlobs deletes the outputs, and the inputs of failed jobs, that are older than
 // Options.KeepContents at now. With nothing to do it only reads.
-func (s *Store) ExpireBlobs(ctx context.Context, now time.Time) error {
+func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (s *Store) ExpireBlobs(ctx context.Context, now time.Time) error {
 }
 
 // SetPeerClock records the peer's time, for the expiry of the blobs of jobs that end from now on.
-func (s *Store) SetPeerClock(t time.Time) { s.peerClock.Store(micros(t)) }
+func (s *Leases) SetPeerClock(t time.Time) { s.peerClock.Store(micros(t)) }
 
 // keepUntil returns the expiry of the blobs of a job that ended at doneAt. In a pair their age counts
 // from the later clock, since the clock that set doneAt may have been behind.
@@ -110,7 +110,7 @@ func (w *writer) expireBlobs(t *taskRow) error {
 
 // changeDue applies change to the tasks of a query until none is left. The last parameter of the
 // query is its limit, which changeDue adds to args.
-func (s *Store) changeDue(ctx context.Context, change func(*writer, *taskRow) error, query string, args ...any) error {
+func (s *Leases) changeDue(ctx context.Context, change func(*writer, *taskRow) error, query string, args ...any) error {
 	args = append(args, dueSlice)
 	for more := true; more; {
 		if err := ctx.Err(); err != nil {
@@ -137,7 +137,7 @@ func (w *writer) queryTasks(query string, args ...any) (tasks []taskRow, _ error
 
 // AlignLeases moves LeaseTime and all deadlines by as much as the wall clock has jumped, and returns
 // that distance. It must not run at the same time as ExpireLeases.
-func (s *Store) AlignLeases(ctx context.Context) (time.Duration, error) {
+func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
 	now, jump := s.clock.read()
 	if jump.Abs() <= maxDrift {
 		return 0, nil
@@ -161,7 +161,7 @@ func (s *Store) AlignLeases(ctx context.Context) (time.Duration, error) {
 // ResumeLeases corrects the deadlines after this node was stopped or frozen: see jobs.Task.Resume.
 // The change is not replicated, so that the peer's renewals and expiries take precedence. With
 // nothing to do it only reads.
-func (s *Store) ResumeLeases(ctx context.Context, extend bool) error {
+func (s *Leases) ResumeLeases(ctx context.Context, extend bool) error {
 	var changed []int64
 	now := s.LeaseTime()
 	err := s.eachRow(ctx, timedTasksSQL, func(r scanner) error {

@@ -63,11 +63,11 @@ func (d *diskWatch) read() Disk {
 }
 
 // Disk returns the space that the store uses and the space that is left. It may be 0.2 s old.
-func (s *Store) Disk() Disk { return s.disk.usage() }
+func (s *core) Disk() Disk { return s.disk.usage() }
 
 // spare returns the free bytes inside the database file: retention leaves room
 // in the file, which does not shrink.
-func (s *Store) spare() int64 {
+func (s *core) spare() int64 {
 	var n int64
 	if err := s.read.QueryRow("SELECT f.freelist_count * p.page_size FROM pragma_freelist_count AS f, pragma_page_size AS p").Scan(&n); err != nil {
 		return 0 // the limit then applies a little early

@@ -46,7 +46,7 @@ ON CONFLICT (worker, inside) DO UPDATE SET turn = ?3, barred = ?4, since = ?5, n
 
 // Distrust commits the changes. Beyond jobs.MaxQuarantines rows it drops those
 // that jobs.BoundQuarantines selects.
-func (s *Store) Distrust(ctx context.Context, d Distrust) error {
+func (s *Replica) Distrust(ctx context.Context, d Distrust) error {
 	if d.Empty() {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (w *writer) quarantine(rows []jobs.Quarantine) error {
 }
 
 // Quarantines returns all rows, including lifted quarantines.
-func (s *Store) Quarantines(ctx context.Context) ([]jobs.Quarantine, error) {
+func (s *Replica) Quarantines(ctx context.Context) ([]jobs.Quarantine, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -127,7 +127,7 @@ func (s *Store) Quarantines(ctx context.Context) ([]jobs.Quarantine, error) {
 
 // Doubts returns the jobs whose values are to be recomputed, at most limit: the
 // disputed ones, and then the others, each the oldest doubt first.
-func (s *Store) Doubts(ctx context.Context, limit int) ([]Doubt, error) {
+func (s *Replica) Doubts(ctx context.Context, limit int) ([]Doubt, error) {
 	out, err := sqlrows.Collect(ctx, s.query, doubtsSQL, func(r scanner) (d Doubt, err error) {
 		var id []byte
 		err = r.Scan(&id, &d.Disputed)

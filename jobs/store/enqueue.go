@@ -41,7 +41,7 @@ func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'
 // work, and CodeConflict if it is not; a job beyond its owner's share of open
 // jobs gets CodeLimited, and those before it are accepted. The error is for the
 // whole batch: the node has too many open jobs, no room, or no disk.
-func (s *Store) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcome, error) {
+func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcome, error) {
 	if full := s.disk.usage().Full; full != nil {
 		return s.answerKnown(ctx, batch, full)
 	}
@@ -81,7 +81,7 @@ func (s *Store) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcome, 
 // already, under its Idempotency-Key, gets its normal outcome, since that
 // writes nothing; the others get the reason of the rejection as their error. If
 // all are rejected it is the error of the batch.
-func (s *Store) answerKnown(ctx context.Context, batch []jobs.Job, refused error) ([]jobs.Outcome, error) {
+func (s *core) answerKnown(ctx context.Context, batch []jobs.Job, refused error) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(batch))
 	known := false
 	for i := range batch {

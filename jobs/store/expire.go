@@ -22,7 +22,7 @@ ON CONFLICT (k) DO UPDATE SET v = max(v, excluded.v)`
 )
 
 // HasEndedBefore reports whether Expire would delete a job if the floor were at t.
-func (s *Store) HasEndedBefore(ctx context.Context, t time.Time) (found bool, err error) {
+func (s *JobTable) HasEndedBefore(ctx context.Context, t time.Time) (found bool, err error) {
 	err = s.read.QueryRowContext(ctx, "SELECT EXISTS ("+expiredSQL+")", micros(t), 1).Scan(&found)
 	return found, s.readError("look for expired jobs", err)
 }
@@ -30,7 +30,7 @@ func (s *Store) HasEndedBefore(ctx context.Context, t time.Time) (found bool, er
 // Expire deletes ended jobs below the floor, at most expireSlice of them, and
 // returns how many. An open job is never deleted. The highest numbers are
 // recorded in the same commit, so that none is ever assigned again.
-func (s *Store) Expire(ctx context.Context) (int, error) {
+func (s *JobTable) Expire(ctx context.Context) (int, error) {
 	floor, _ := s.Floor()
 	if floor.IsZero() {
 		return 0, s.Err()
@@ -97,7 +97,7 @@ func (w *writer) expire(before time.Time) (int, error) {
 
 // Tidy does the work for a quiet moment: it erases the remains of purges that a
 // reader or a full disk delayed.
-func (s *Store) Tidy(ctx context.Context) error {
+func (s *JobTable) Tidy(ctx context.Context) error {
 	if err := s.scrub(); err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type Effect struct {
 // waits for the writer rather than fail: a result must not be lost because many
 // clients submit. Only a fact that reopens a job is subject to the limits on
 // open jobs, like a new job.
-func (s *Store) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
+func (s *JobTable) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 	out := make([]Effect, len(facts))
 	err := s.write(ctx, len(facts), func(w *writer) error {
 		w.defersEnds = true

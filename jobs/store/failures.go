@@ -21,7 +21,7 @@ const failuresSQL = `SELECT err, done_at, id FROM jobs WHERE rank IN (1, 2) AND 
 
 // Failures groups the latest failed jobs, up to newest of them, by their
 // errors: the most frequent first. It returns how many jobs it read.
-func (s *Store) Failures(ctx context.Context, newest int) ([]FailureGroup, int64, error) {
+func (s *JobTable) Failures(ctx context.Context, newest int) ([]FailureGroup, int64, error) {
 	if err := s.Err(); err != nil {
 		return nil, 0, err
 	}
@@ -63,7 +63,7 @@ const aheadSQL = `SELECT count(*) FROM (SELECT 1 FROM jobs WHERE rank = 0 AND ho
 
 // Ahead returns how many open jobs of j's home are more urgent than j, or as
 // urgent and older, counting up to most.
-func (s *Store) Ahead(ctx context.Context, j jobs.Job, most int) (int, error) {
+func (s *JobTable) Ahead(ctx context.Context, j jobs.Job, most int) (int, error) {
 	sum := 0
 	for p := jobs.MaxPriority; p >= int(j.Priority) && sum < most; p-- {
 		before := j.CreatedAt

@@ -26,7 +26,7 @@ const rowBytes = 250
 // Feed returns the rows after a cursor, new ones before the backfill, and the
 // cursor after them. It reads them in one snapshot of the database, which it
 // closes before it returns.
-func (s *Store) Feed(ctx context.Context, q jobs.FeedQuery) (jobs.Chunk, error) {
+func (s *Replica) Feed(ctx context.Context, q jobs.FeedQuery) (jobs.Chunk, error) {
 	if err := s.Err(); err != nil {
 		return jobs.Chunk{}, err
 	}
@@ -39,7 +39,7 @@ func (s *Store) Feed(ctx context.Context, q jobs.FeedQuery) (jobs.Chunk, error) 
 	return c, s.readError("read the feed", err)
 }
 
-func (s *Store) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.Chunk, error) {
+func (s *Replica) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.Chunk, error) {
 	var head jobs.LSeq
 	var rhead jobs.RSeq
 	if err := tx.QueryRowContext(ctx, headsSQL).Scan(&head, &rhead); err != nil {
@@ -72,7 +72,7 @@ func (s *Store) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.Ch
 // readRange appends the rows of (from, to] and returns the lseq that it reached:
 // to, or that of the last row if the limit ended it, or if rows with kept
 // checkpoints used up the bytes.
-func (s *Store) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from, to jobs.LSeq, me jobs.ID, limit int, bytes *int) (jobs.LSeq, error) {
+func (s *Replica) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from, to jobs.LSeq, me jobs.ID, limit int, bytes *int) (jobs.LSeq, error) {
 	if from >= to {
 		return to, nil
 	}
@@ -103,13 +103,13 @@ func (s *Store) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from, 
 
 // Chain returns the boots of this store, oldest first. It does not change while
 // the store is open.
-func (s *Store) Chain() jobs.BootChain { return s.chain }
+func (s *Replica) Chain() jobs.BootChain { return s.chain }
 
 // ID returns the random ID of this database file.
-func (s *Store) ID() jobs.ID { return s.id }
+func (s *Replica) ID() jobs.ID { return s.id }
 
 // Schema returns the version of the database's schema.
-func (s *Store) Schema() int { return len(migrations) }
+func (s *Replica) Schema() int { return len(migrations) }
 
 // readChain reads the boots.
 func (w *writer) readChain(ctx context.Context) (jobs.BootChain, error) {

@@ -136,7 +136,7 @@ const maxRare = 2500
 
 // isRareName reports whether so few jobs match a filter's name that examining each is faster than
 // searching every tally.
-func (s *Store) isRareName(ctx context.Context, f jobs.Filter) bool {
+func (s *Browser) isRareName(ctx context.Context, f jobs.Filter) bool {
 	sel := &selection{Filter: f}
 	where := sel.equal("t.name", f.Name)
 	if f.Search != "" {
@@ -171,7 +171,7 @@ func (sel *selection) failedRows() string {
 const minIDPrefix = 4
 
 // sources returns disjoint queries that together cover a filter. The first has the matches by name.
-func (s *Store) sources(sel *selection) []source {
+func (s *Browser) sources(sel *selection) []source {
 	if sel.Plain() {
 		return []source{s.plainSource(sel)}
 	}
@@ -211,7 +211,7 @@ func (s *Store) sources(sel *selection) []source {
 }
 
 // plainSource scans an index of the table jobs. Without an owner, completed jobs are ordered by rseq.
-func (s *Store) plainSource(sel *selection) source {
+func (s *Browser) plainSource(sel *selection) source {
 	at, keep, index, where := "created_at", "1", "jobs_created", "1"
 	switch {
 	case sel.Owner != "":

@@ -21,7 +21,7 @@ const (
 
 // Find is List for a query with a filter, ordered by age. StateQueued includes leased jobs, and
 // StateLeased matches only program jobs.
-func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
+func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
 	type match struct {
 		at, n int64
 		keep  bool
@@ -84,7 +84,7 @@ func (s *Store) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, ne
 }
 
 // Totals counts the jobs that match a filter. Leased hash jobs count as queued.
-func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err error) {
+func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err error) {
 	sel := &selection{Filter: f}
 	started, err := s.started(ctx)
 	if err != nil {
@@ -134,7 +134,7 @@ func (s *Store) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err e
 }
 
 // countRare adds the jobs with a rare name to t, all states in one pass.
-func (s *Store) countRare(ctx context.Context, sel *selection, t *jobs.Totals) error {
+func (s *Browser) countRare(ctx context.Context, sel *selection, t *jobs.Totals) error {
 	query := "SELECT y.rank, count(*), sum(" + sel.isRunning() + ") FROM tasks AS t INDEXED BY tasks_rare_name CROSS JOIN (SELECT id, rank FROM tallies WHERE " + sel.tallies() + ") AS y WHERE y.id = t.tally" + sel.ofTask()
 	if sel.Search != "" {
 		query += " AND " + sel.namePrefix()
@@ -150,7 +150,7 @@ func (s *Store) countRare(ctx context.Context, sel *selection, t *jobs.Totals) e
 }
 
 // count counts jobs row by row, and sets t.AtLeast if it stops at the bound.
-func (s *Store) count(ctx context.Context, sel *selection, t *jobs.Totals) (sum int64, err error) {
+func (s *Browser) count(ctx context.Context, sel *selection, t *jobs.Totals) (sum int64, err error) {
 	sources := s.sources(sel)
 	if sel.rare { // countRare counts the matches by name
 		sources = sources[1:]
@@ -198,7 +198,7 @@ var (
 
 // Groups returns up to limit groups of the jobs that match a filter, ignoring its names and times.
 // Only ByError includes hash jobs.
-func (s *Store) Groups(ctx context.Context, f jobs.Filter, g Grouping, limit int) (out []Group, err error) {
+func (s *Browser) Groups(ctx context.Context, f jobs.Filter, g Grouping, limit int) (out []Group, err error) {
 	sel := &selection{Filter: f}
 	if sel.started, err = s.started(ctx); err != nil {
 		return nil, err
@@ -228,7 +228,7 @@ GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(limit)
 }
 
 // Latest returns the tasks of the newest program jobs that match a filter and a state, up to limit.
-func (s *Store) Latest(ctx context.Context, f jobs.Filter, state jobs.State, limit int) (out []jobs.Task, err error) {
+func (s *Browser) Latest(ctx context.Context, f jobs.Filter, state jobs.State, limit int) (out []jobs.Task, err error) {
 	sel := &selection{Filter: f, state: state}
 	query := "SELECT " + taskColumns + " FROM tasks AS t WHERE n IN (SELECT n FROM tasks AS t INDEXED BY tasks_listed WHERE " + sel.tasks() + " ORDER BY created_at DESC LIMIT " + sel.arg(limit) + ") ORDER BY created_at DESC"
 	err = s.eachRow(ctx, query, func(r scanner) error {
@@ -240,7 +240,7 @@ func (s *Store) Latest(ctx context.Context, f jobs.Filter, state jobs.State, lim
 }
 
 // ContentHead returns the first bytes of a blob for type detection, or nil if the blob is missing.
-func (s *Store) ContentHead(ctx context.Context, c jobs.Content) (head []byte) {
+func (s *Blobs) ContentHead(ctx context.Context, c jobs.Content) (head []byte) {
 	if f, err := s.files.Open(c.Sum); err == nil {
 		defer f.Close()
 		head = make([]byte, 512)
@@ -252,7 +252,7 @@ func (s *Store) ContentHead(ctx context.Context, c jobs.Content) (head []byte) {
 }
 
 // NewestAt returns the submission time of the newest job.
-func (s *Store) NewestAt(ctx context.Context) (time.Time, error) {
+func (s *Browser) NewestAt(ctx context.Context) (time.Time, error) {
 	var at int64
 	err := s.read.QueryRowContext(ctx, "SELECT coalesce(max(created_at), 0) FROM jobs").Scan(&at)
 	return instant(at), s.readError("read the newest job", err)

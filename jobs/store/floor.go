@@ -16,7 +16,7 @@ import (
 
 // Floor returns the floor and the promise. The key of a row created on this
 // node is never below either.
-func (s *Store) Floor() (floor, promise time.Time) {
+func (s *core) Floor() (floor, promise time.Time) {
 	return instant(s.floor.Load()), instant(s.promise.Load())
 }
 
@@ -37,7 +37,7 @@ WHERE rank = 0 AND home = ?1 AND priority = ?2 AND created_at < ?3 AND gc_after 
 // upTo or, if that is older, the key of the oldest open row. It also returns
 // the head after it. An instant at or below the floor means that there is
 // nothing to gain, and promises nothing.
-func (s *Store) Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.LSeq, error) {
+func (s *Replica) Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.LSeq, error) {
 	var t int64
 	var head jobs.LSeq
 	err := s.write(ctx, 1, func(w *writer) error {
@@ -101,7 +101,7 @@ func (w *writer) oldestOpen() (int64, error) {
 
 // Raise commits the floor if it is above the present one, and restarts the
 // retention of open rows below it there: an open row is never dropped.
-func (s *Store) Raise(ctx context.Context, floor time.Time) error {
+func (s *Replica) Raise(ctx context.Context, floor time.Time) error {
 	return s.write(ctx, 1, func(w *writer) error { return w.raise(floor) })
 }
 
@@ -160,7 +160,7 @@ func (w *writer) openBelow(home string, priority int, below int64, limit int) ([
 // Refresh restarts the retention of this home's open jobs, and of program jobs, that were
 // created before an instant, at most limit of them, and returns how many: one old job
 // must not hold back the floor for ever.
-func (s *Store) Refresh(ctx context.Context, before time.Time, limit int) (int, error) {
+func (s *Replica) Refresh(ctx context.Context, before time.Time, limit int) (int, error) {
 	var n int
 	err := s.write(ctx, limit, func(w *writer) error {
 		n = 0

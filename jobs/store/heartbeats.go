@@ -34,7 +34,7 @@ type heartbeat struct {
 }
 
 // Heartbeats returns the heartbeats by which the store counts and lists running jobs.
-func (s *Store) Heartbeats() *Heartbeats { return &s.heartbeats }
+func (s *Browser) Heartbeats() *Heartbeats { return &s.heartbeats }
 
 // AbandonBefore sets jobs.Invocations.AbandonedBefore.
 func (h *Heartbeats) AbandonBefore(t time.Time) {

@@ -10,7 +10,7 @@ import (
 // TakeOver makes this node the home of open jobs of another home, the most
 // urgent first and of one priority the oldest: at most c.Jobs of them, and
 // after the first no more than c.Iterations in all. They are never given back.
-func (s *Store) TakeOver(ctx context.Context, from string, c jobs.Capacity) ([]jobs.Job, error) {
+func (s *JobTable) TakeOver(ctx context.Context, from string, c jobs.Capacity) ([]jobs.Job, error) {
 	var taken []jobs.Job
 	err := s.write(ctx, min(max(c.Jobs, 1), maxBatchRows), func(w *writer) error {
 		taken = nil
@@ -42,7 +42,7 @@ func (s *Store) TakeOver(ctx context.Context, from string, c jobs.Capacity) ([]j
 
 // TakeOverJobs makes this node the home of those of the jobs that are open and
 // have the home from, and returns their new state.
-func (s *Store) TakeOverJobs(ctx context.Context, ids []jobs.ID, from string) ([]jobs.Job, error) {
+func (s *JobTable) TakeOverJobs(ctx context.Context, ids []jobs.ID, from string) ([]jobs.Job, error) {
 	var taken []jobs.Job
 	err := s.write(ctx, len(ids), func(w *writer) error {
 		taken = nil
@@ -82,7 +82,7 @@ func (w *writer) openOf(home string, limit int) ([]row, error) {
 }
 
 // GiveAway moves open jobs of this home to another and returns the moved ones.
-func (s *Store) GiveAway(ctx context.Context, ids []jobs.ID, to string) ([]jobs.ID, error) {
+func (s *JobTable) GiveAway(ctx context.Context, ids []jobs.ID, to string) ([]jobs.ID, error) {
 	var moved []jobs.ID
 	err := s.write(ctx, len(ids), func(w *writer) error {
 		moved = nil

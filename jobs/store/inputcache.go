@@ -48,7 +48,7 @@ func (u *uncachedJobs) finish(id jobs.ID, err error) {
 }
 
 // UncachedJobs implements sync.InputCache.
-func (s *Store) UncachedJobs(limit int) (ids []jobs.ID, total int) {
+func (s *Blobs) UncachedJobs(limit int) (ids []jobs.ID, total int) {
 	s.uncached.mu.Lock()
 	defer s.uncached.mu.Unlock()
 	for id := range s.uncached.failures {
@@ -61,7 +61,7 @@ func (s *Store) UncachedJobs(limit int) (ids []jobs.ID, total int) {
 }
 
 // isRetained reports whether the inputs of a failed job are still to be kept.
-func (s *Store) isRetained(j *jobs.Job) bool {
+func (s *Blobs) isRetained(j *jobs.Job) bool {
 	return s.opt.Now().Before(j.DoneAt.Add(s.opt.KeepContents))
 }
 
@@ -77,7 +77,7 @@ SELECT j.id FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
 WHERE j.rank IN (1, 2) AND j.rank = 1 AND j.mark = 0 AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`
 
 // findUncached lists the failed jobs whose inputs are to be fetched.
-func (s *Store) findUncached(ctx context.Context) error {
+func (s *Blobs) findUncached(ctx context.Context) error {
 	if s.Reading().Peer == "" || !s.KeepsKinds() {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (s *Store) findUncached(ctx context.Context) error {
 }
 
 // CacheInputs implements sync.InputCache.
-func (s *Store) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) (err error) {
+func (s *Blobs) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) (err error) {
 	defer func() { s.uncached.finish(id, err) }()
 	t, found, err := s.task(ctx, id)
 	if err != nil || !found || t.Phase != jobs.Over || !t.Due.IsZero() || len(t.inputSums()) == 0 {
@@ -117,7 +117,7 @@ func (s *Store) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Con
 }
 
 // holdOrFetch holds a blob, and fetches it first unless another job has it here.
-func (s *Store) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs.Content) (io.ReadCloser, error)) (*content.Held, error) {
+func (s *Blobs) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs.Content) (io.ReadCloser, error)) (*content.Held, error) {
 	if held, ok := s.files.Hold(c.Sum); ok {
 		return held, nil
 	}
@@ -143,7 +143,7 @@ func (s *Store) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs
 
 // KeepInputs restores the input and attached files of a failed job, so that this node can retry it.
 // The caller must hold inputs until KeepInputs returns. No quota applies: the pair accepted them before.
-func (s *Store) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error {
+func (s *Blobs) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error {
 	return s.write(ctx, 1, func(w *writer) error {
 		r, found, err := w.get(id)
 		if err != nil || !found {
@@ -173,7 +173,7 @@ func (w *writer) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
 }
 
 // whyNoInput returns why a failed job has no input here, once the peer was asked.
-func (s *Store) whyNoInput(j *jobs.Job) string {
+func (s *Blobs) whyNoInput(j *jobs.Job) string {
 	switch peer := s.Reading().Peer; {
 	case !s.isRetained(j):
 		return fmt.Sprintf("its input is no longer kept, %s after it failed (--keep-outputs)", s.opt.KeepContents)

@@ -115,15 +115,15 @@ func (w *writer) publishKinds() {
 
 // Kinds returns the job counts of each kind as of the last commit. Queued includes leased jobs;
 // see LeasedKinds.
-func (s *Store) Kinds() []jobs.KindCount { return slices.Clone(*s.kindCounts.Load()) }
+func (s *core) Kinds() []jobs.KindCount { return slices.Clone(*s.kindCounts.Load()) }
 
 func leasedKindsSQL(sel *selection) string {
 	return "SELECT kind, count(*) FROM tasks AS t INDEXED BY tasks_leased WHERE " + sel.isRunning() + " GROUP BY kind"
 }
 
 // LeasedKinds returns the number of running jobs of each kind.
-func (s *Store) LeasedKinds(ctx context.Context) (map[string]int64, error) {
-	started, err := s.started(ctx)
+func (s *TaskTable) LeasedKinds(ctx context.Context) (map[string]int64, error) {
+	started, err := s.browser.started(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (s *Store) LeasedKinds(ctx context.Context) (map[string]int64, error) {
 }
 
 // Tasks returns the tasks of the program jobs among ids.
-func (s *Store) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.Task, error) {
+func (s *TaskTable) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.Task, error) {
 	out := make(map[jobs.ID]jobs.Task, len(ids))
 	for some := range slices.Chunk(ids, 100) {
 		args := make([]any, len(some))
@@ -156,7 +156,7 @@ func (s *Store) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.Task
 const leasedTasksSQL = `SELECT j.id FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE t.phase = 1 LIMIT ?`
 
 // LeasedTasks returns the IDs of up to limit leased program jobs.
-func (s *Store) LeasedTasks(ctx context.Context, limit int) ([]jobs.ID, error) {
+func (s *TaskTable) LeasedTasks(ctx context.Context, limit int) ([]jobs.ID, error) {
 	out, err := sqlrows.Collect(ctx, s.query, leasedTasksSQL, scanID, limit)
 	return out, s.readError("list leased program jobs", err)
 }
@@ -171,7 +171,7 @@ WHERE phase = 0 AND owner IS NOT NULL AND owner = ?6 AND kind = ?1 AND class = ?
 
 // AheadOfTask counts, up to limit, the jobs with j's kind and resource class that will be leased
 // before j. With an owner it counts only that owner's jobs.
-func (s *Store) AheadOfTask(ctx context.Context, j jobs.Job, owner string, limit int) (n int, err error) {
+func (s *TaskTable) AheadOfTask(ctx context.Context, j jobs.Job, owner string, limit int) (n int, err error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil || !found {
 		return 0, err
@@ -188,7 +188,7 @@ SELECT min((SELECT created_at FROM tasks WHERE phase = 0 AND kind = ?1 AND class
 
 // OldestTask returns the submission time of a kind's oldest ready job, or the zero time. The cost
 // does not depend on the number of jobs.
-func (s *Store) OldestTask(ctx context.Context, kind string) (oldest time.Time, err error) {
+func (s *TaskTable) OldestTask(ctx context.Context, kind string) (oldest time.Time, err error) {
 	classes, err := s.readyOf(ctx, &jobs.LeaseQuery{Kind: kind}, 1)
 	for i := 0; i < len(classes) && err == nil; i++ {
 		var us sql.NullInt64
@@ -201,7 +201,7 @@ func (s *Store) OldestTask(ctx context.Context, kind string) (oldest time.Time, 
 }
 
 // Contents returns the total size of the blob files and its limit, in bytes.
-func (s *Store) Contents() (used, maxBytes int64, err error) {
+func (s *Blobs) Contents() (used, maxBytes int64, err error) {
 	_, maxBytes, err = s.files.Room()
 	return s.files.Bytes(), maxBytes, err
 }
@@ -256,7 +256,7 @@ const (
 
 // QueuedOf splits the waiting jobs of a kind, whose total the caller knows, by resource class.
 // Classes larger than maxCounted share the remainder equally.
-func (s *Store) QueuedOf(ctx context.Context, kind string, waiting int64) (out []jobs.QueuedJobs, err error) {
+func (s *TaskTable) QueuedOf(ctx context.Context, kind string, waiting int64) (out []jobs.QueuedJobs, err error) {
 	first, err := s.readyOf(ctx, &jobs.LeaseQuery{Kind: kind}, 1)
 	var large []int
 	for i := 0; i < len(first) && err == nil; i++ {
@@ -273,7 +273,7 @@ func (s *Store) QueuedOf(ctx context.Context, kind string, waiting int64) (out [
 }
 
 // Running returns the leased program jobs by kind.
-func (s *Store) Running(ctx context.Context) (map[string][]jobs.RunningJob, error) {
+func (s *TaskTable) Running(ctx context.Context) (map[string][]jobs.RunningJob, error) {
 	out := map[string][]jobs.RunningJob{}
 	err := s.eachRow(ctx, allLeasedSQL, func(r scanner) error {
 		t, err := scanTask(r)

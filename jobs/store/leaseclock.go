@@ -7,7 +7,7 @@ import (
 )
 
 // leaseClock measures leases and retry delays. It advances by elapsed time only, so it does not
-// jump with the wall clock. Store.AlignLeases moves it, together with all deadlines, to the wall
+// jump with the wall clock. Leases.AlignLeases moves it, together with all deadlines, to the wall
 // clock. It is safe for concurrent use.
 type leaseClock struct {
 	source func() time.Time
@@ -33,7 +33,7 @@ func (c *leaseClock) read() (now time.Time, drift time.Duration) {
 
 // LeaseTime returns the time that the deadlines of leases and retry delays refer to. It equals the
 // wall clock, except between a jump of that clock and the next AlignLeases.
-func (s *Store) LeaseTime() time.Time {
+func (s *core) LeaseTime() time.Time {
 	now, _ := s.clock.read()
 	return now
 }

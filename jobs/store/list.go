@@ -30,14 +30,14 @@ WHERE rseq IS NOT NULL AND rseq > ?1 ORDER BY rseq LIMIT ?2`
 //
 // With an owner it lists that owner's jobs only, those that have not completed
 // by age: see owner.go.
-func (s *Store) List(ctx context.Context, home string, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
+func (s *JobTable) List(ctx context.Context, home string, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
 	page, next, more, err = s.listRows(ctx, q)
 	return slices.DeleteFunc(page, func(r jobs.Row) bool { return isRegistryKind(r.Job.Kind) }), next, more, err
 }
 
-func (s *Store) listRows(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
+func (s *JobTable) listRows(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
 	if q.Filter != nil {
-		return s.Find(ctx, q)
+		return s.browser.Find(ctx, q)
 	}
 	if q.Owner != "" {
 		return s.listOwned(ctx, q)
@@ -60,7 +60,7 @@ func (s *Store) listRows(ctx context.Context, q jobs.ListQuery) (page []jobs.Row
 func age(r row) []int64 { return []int64{micros(r.job.CreatedAt), r.n} }
 
 // list runs one of the statements above. place returns the cursor fields of a row.
-func (s *Store) list(ctx context.Context, q jobs.ListQuery, kind byte, place func(row) []int64, query string, fields int, more ...any) ([]jobs.Row, string, bool, error) {
+func (s *JobTable) list(ctx context.Context, q jobs.ListQuery, kind byte, place func(row) []int64, query string, fields int, more ...any) ([]jobs.Row, string, bool, error) {
 	rows, some, err := s.rows(ctx, q, kind, query, fields, more...)
 	if err != nil {
 		return nil, "", false, err
@@ -81,7 +81,7 @@ func (s *Store) list(ctx context.Context, q jobs.ListQuery, kind byte, place fun
 // rows returns a page of rows: the arguments of the statement are first the
 // fields of the cursor, then the limit, then more. It reports whether more rows
 // follow.
-func (s *Store) rows(ctx context.Context, q jobs.ListQuery, kind byte, query string, fields int, more ...any) ([]row, bool, error) {
+func (s *JobTable) rows(ctx context.Context, q jobs.ListQuery, kind byte, query string, fields int, more ...any) ([]row, bool, error) {
 	at := make([]int64, fields)
 	if q.After != "" {
 		to := make([]*int64, fields)
@@ -105,7 +105,7 @@ func (s *Store) rows(ctx context.Context, q jobs.ListQuery, kind byte, query str
 // another home is added.
 const cursorHomes = 'H'
 
-func (s *Store) listOpen(ctx context.Context, q jobs.ListQuery) ([]jobs.Row, string, bool, error) {
+func (s *JobTable) listOpen(ctx context.Context, q jobs.ListQuery) ([]jobs.Row, string, bool, error) {
 	home, at, err := parseHomesCursor(q.After)
 	if err != nil {
 		return nil, "", false, err
@@ -128,7 +128,7 @@ func (s *Store) listOpen(ctx context.Context, q jobs.ListQuery) ([]jobs.Row, str
 }
 
 // openHomes returns the homes that may have open jobs, in order, beginning at from.
-func (s *Store) openHomes(from string) []string {
+func (s *JobTable) openHomes(from string) []string {
 	var homes []string
 	if from == "" && slices.ContainsFunc(s.Kinds(), func(k jobs.KindCount) bool { return k.Queued > 0 }) {
 		homes = append(homes, "") // program jobs have no home

@@ -11,12 +11,12 @@ import (
 )
 
 // Invocations returns the current snapshot of Heartbeats.
-func (s *Store) Invocations() jobs.Invocations { return s.heartbeats.Snapshot(s.opt.Now()) }
+func (s *Browser) Invocations() jobs.Invocations { return s.heartbeats.Snapshot(s.opt.Now()) }
 
 const runTotalsSQL = `SELECT rank, jobs FROM tallies WHERE owner = ? AND run = ?`
 
 // RunTotals returns the counters of one run. All open jobs are in Queued.
-func (s *Store) RunTotals(ctx context.Context, owner, run string) (t jobs.Totals, err error) {
+func (s *Browser) RunTotals(ctx context.Context, owner, run string) (t jobs.Totals, err error) {
 	err = s.eachRow(ctx, runTotalsSQL, func(r scanner) error {
 		var rank jobs.Rank
 		var n int64
@@ -28,7 +28,7 @@ func (s *Store) RunTotals(ctx context.Context, owner, run string) (t jobs.Totals
 }
 
 // LiveRuns returns the runs that a filter covers and that have a live invocation.
-func (s *Store) LiveRuns(ctx context.Context, f jobs.Filter) (runs []jobs.LiveRun, _ error) {
+func (s *Browser) LiveRuns(ctx context.Context, f jobs.Filter) (runs []jobs.LiveRun, _ error) {
 	invocations := s.Invocations()
 	for _, all := range invocations.Live() {
 		if !f.Covers(&all[0]) {
@@ -52,7 +52,7 @@ FROM tasks AS t INDEXED BY tasks_leased CROSS JOIN tallies AS y ON y.id = t.tall
 WHERE t.phase = 1 AND y.run != '' AND (?1 OR y.run IN (SELECT value FROM json_each(?2)))`
 
 // started applies jobs.Invocations.Started to the leases of runs.
-func (s *Store) started(ctx context.Context) (out startedTasks, err error) {
+func (s *Browser) started(ctx context.Context) (out startedTasks, err error) {
 	invocations := s.Invocations()
 	allRuns := !invocations.AbandonedBefore.IsZero()
 	if len(invocations.All) == 0 && !allRuns {
@@ -109,7 +109,7 @@ const (
 )
 
 // Launch returns how the programs of a run were started, or the zero Launch if that is unknown.
-func (s *Store) Launch(ctx context.Context, owner, run string) (l jobs.Launch, err error) {
+func (s *Browser) Launch(ctx context.Context, owner, run string) (l jobs.Launch, err error) {
 	for _, v := range slices.Backward(s.Invocations().All) {
 		if v.Owner == owner && v.Run == run && v.Launch != l {
 			return v.Launch, nil
@@ -125,7 +125,7 @@ func (s *Store) Launch(ctx context.Context, owner, run string) (l jobs.Launch, e
 }
 
 // SaveLaunches stores the Launch of each invocation whose run has jobs, once.
-func (s *Store) SaveLaunches(ctx context.Context) error {
+func (s *Browser) SaveLaunches(ctx context.Context) error {
 	for _, v := range s.heartbeats.unsaved(s.opt.Now()) {
 		rows, err := s.RunTotals(ctx, v.Owner, v.Run)
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 // findMissingBlobs calls handleLostBlob for each referenced blob file that is not on the disk.
-func (s *Store) findMissingBlobs(ctx context.Context) error {
+func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 	onDisk := map[jobs.Value]bool{}
 	for sum := range s.files.All() {
 		onDisk[sum] = true
@@ -35,7 +35,7 @@ func (s *Store) findMissingBlobs(ctx context.Context) error {
 }
 
 // handleLostBlob updates the jobs that reference a missing or damaged blob, and logs the loss.
-func (s *Store) handleLostBlob(ctx context.Context, sum jobs.Value, isDamaged bool) error {
+func (s *Blobs) handleLostBlob(ctx context.Context, sum jobs.Value, isDamaged bool) error {
 	n, err := s.detachLostBlob(ctx, sum[:], isDamaged)
 	switch {
 	case isDamaged:
@@ -48,7 +48,7 @@ func (s *Store) handleLostBlob(ctx context.Context, sum jobs.Value, isDamaged bo
 
 // detachLostBlob parks the jobs that reference a lost blob, so that the blob is fetched from the
 // peer, and returns their number. Jobs that cannot be parked go to recordBlobLoss.
-func (s *Store) detachLostBlob(ctx context.Context, sum []byte, isDamaged bool) (int, error) {
+func (s *Blobs) detachLostBlob(ctx context.Context, sum []byte, isDamaged bool) (int, error) {
 	n := 0
 	err := s.write(ctx, 1, func(w *writer) error {
 		n = 0

@@ -10,12 +10,9 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -77,69 +74,6 @@ type Owner interface {
 	Lock() error
 }
 
-// Store is the rows of one node. It is safe for concurrent use.
-type Store struct {
-	opt   Options
-	dir   string
-	boot  jobs.ID
-	id    jobs.ID // of the file
-	chain jobs.BootChain
-	lock  *os.File
-	read  *sql.DB
-	get   *sql.Stmt // of getSQL; parsing it takes longer than answering
-	disk  diskWatch
-
-	parked     parkedIndex
-	registry   registry
-	heartbeats Heartbeats
-
-	clock         leaseClock
-	deadlinesFrom atomic.Int64 // no lease or retry delay ends before this LeaseTime, in microseconds
-	peerClock     atomic.Int64 // see SetPeerClock, in microseconds
-
-	ops     chan *op
-	running atomic.Bool
-	// Work that a start leaves to Run: to check the whole file after an unclean
-	// stop, and to finish a purge.
-	unchecked  atomic.Bool
-	unscrubbed bool
-	stop       chan struct{} // closed when Run no longer accepts writes
-
-	failOnce sync.Once
-	failed   chan struct{} // closed on the first fatal error
-	failure  error         // set before failed is closed
-
-	mu sync.Mutex // guards w: held for the whole of a commit
-	w  writer
-
-	purged    atomic.Int64 // lseq of the newest commit with a purge
-	scrubbing sync.Mutex   // guards scrubbed: held for the whole of a scan
-	scrubbed  int64        // purges up to this lseq have left nothing
-
-	counts                   atomic.Pointer[jobs.Counts]
-	byHome                   atomic.Pointer[map[string]jobs.Counts]
-	homes                    atomic.Pointer[[]string] // of all rows, sorted
-	committed                atomic.Int64             // head lseq
-	results                  atomic.Int64             // head rseq
-	reading                  atomic.Pointer[jobs.Reading]
-	floor, promise           atomic.Int64 // microseconds; changed by the writer alone
-	olderPeer, peerContents  atomic.Bool
-	conflicts, disagreements atomic.Int64
-	sizing                   sizing
-	owned                    ownerCounts
-	holds                    Holds
-
-	files      *content.Files
-	ticketKeys atomic.Pointer[[][]byte] // its own first
-	blobUsage  map[string]int64         // bytes per client; only the writer uses it
-	uploads    uploads
-	refusals   refusals
-	uncached   uncachedJobs
-	damage     damageLog
-	kindCounts atomic.Pointer[[]jobs.KindCount]
-	timing     timing
-}
-
 // Open opens the store in dir, creates it if there is none, migrates its schema and
 // commits the new boot. It fails, with an error that says how to resolve it, if the
 // directory is in use, of a newer release, of another node, or damaged.
@@ -173,14 +107,7 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{
-		opt: opt, dir: dir, lock: lock,
-		disk:   diskWatch{dir: dir, limit: opt.Limits.StoreBytes},
-		ops:    make(chan *op, maxQueuedOps),
-		stop:   make(chan struct{}),
-		failed: make(chan struct{}),
-	}
-	s.disk.spare, s.clock.source = s.spare, opt.Now
+	s := newStore(dir, lock, opt)
 	if err := s.open(ctx); err != nil {
 		_ = s.closeFiles() // the error that matters is err
 		return nil, err
@@ -238,7 +165,7 @@ func (s *Store) open(ctx context.Context) error {
 
 // dsn returns the data source name of path. It includes the pragmas because an
 // Exec would reach only one connection of a pool.
-func (s *Store) dsn(path, more string) string {
+func (s *core) dsn(path, more string) string {
 	return "file:" + (&url.URL{Path: path}).EscapedPath() +
 		"?_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)" +
 		"&_pragma=fullfsync(1)&_pragma=checkpoint_fullfsync(1)" + // on macOS, fsync alone leaves data in the drive's cache
@@ -397,7 +324,7 @@ func (w *writer) newBoot(ctx context.Context) error {
 }
 
 // Boot returns the random ID of this start of the node.
-func (s *Store) Boot() jobs.ID { return s.boot }
+func (s *core) Boot() jobs.ID { return s.boot }
 
 // Close closes the files. It must not be called while Run runs. After a clean
 // close the next start skips the check of the file.
@@ -440,7 +367,7 @@ func (s *Store) closeFiles() error {
 }
 
 // Err returns the store's fatal error, nil if there was none.
-func (s *Store) Err() error {
+func (s *core) Err() error {
 	select {
 	case <-s.failed:
 		return s.failure
@@ -450,7 +377,7 @@ func (s *Store) Err() error {
 }
 
 // checkOwner fails the store if its directory now belongs to another host.
-func (s *Store) checkOwner() error {
+func (s *core) checkOwner() error {
 	if s.opt.Owner == nil {
 		return nil
 	}
@@ -462,10 +389,10 @@ func (s *Store) checkOwner() error {
 }
 
 // isWritable reports whether the store has not failed and still owns its directory.
-func (s *Store) isWritable() bool { return s.checkOwner() == nil && s.Err() == nil }
+func (s *core) isWritable() bool { return s.checkOwner() == nil && s.Err() == nil }
 
 // fail records the first fatal error, so that Run returns it.
-func (s *Store) fail(err error) {
+func (s *core) fail(err error) {
 	s.failOnce.Do(func() {
 		s.failure = err
 		close(s.failed)

@@ -44,7 +44,7 @@ func byOwner(owner, all, owned string, args ...any) (string, []any) {
 const cursorOwned = 'W'
 
 // listOwned returns a page of one owner's jobs.
-func (s *Store) listOwned(ctx context.Context, q jobs.ListQuery) ([]jobs.Row, string, bool, error) {
+func (s *JobTable) listOwned(ctx context.Context, q jobs.ListQuery) ([]jobs.Row, string, bool, error) {
 	switch q.State {
 	case jobs.StateCompleted:
 		return s.list(ctx, q, cursorResults, func(r row) []int64 { return []int64{int64(r.rseq)} }, listOwnedCompletedSQL, 1, q.Owner)

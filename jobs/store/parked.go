@@ -345,7 +345,7 @@ func (w *writer) endParking(committed bool) {
 }
 
 // recheckAllParked rechecks the versions that loadParked has read.
-func (s *Store) recheckAllParked(ctx context.Context) error {
+func (s *Replica) recheckAllParked(ctx context.Context) error {
 	if !s.Parking().Any() {
 		return nil
 	}

@@ -12,7 +12,7 @@ func TestDSN_requestsFullFsync(t *testing.T) {
 	if err := datadir.InitSQLite(); err != nil {
 		t.Fatal(err)
 	}
-	db, err := sql.Open("sqlite", new(Store).dsn(filepath.Join(t.TempDir(), datadir.Database), ""))
+	db, err := sql.Open("sqlite", new(core).dsn(filepath.Join(t.TempDir(), datadir.Database), ""))
 	if err != nil {
 		t.Fatal(err)
 	}

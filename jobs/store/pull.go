@@ -21,7 +21,7 @@ WHERE rank = 3 AND pulled = 0 AND purged = 0 AND home = ? ORDER BY done_at DESC,
 
 // Newest returns up to top results of every home, the newest first, without those that
 // were consumed or purged. With an owner it returns only those of the owner's jobs.
-func (s *Store) Newest(ctx context.Context, owner string, top int) ([]jobs.Result, error) {
+func (s *ResultQueue) Newest(ctx context.Context, owner string, top int) ([]jobs.Result, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func (w *writer) oldestOf(of homeOf, from int64, limit int, f func(jobs.Result, 
 // except those that were purged or dropped since; so do two concurrent calls
 // with one key. With an owner only results of its jobs are handed out, and a
 // key is the owner's.
-func (s *Store) Consume(ctx context.Context, owner string, top int, key string, others ...string) ([]jobs.Result, error) {
+func (s *ResultQueue) Consume(ctx context.Context, owner string, top int, key string, others ...string) ([]jobs.Result, error) {
 	homes := append([]string{s.opt.Node}, others...)
 	out := []jobs.Result{}
 	hash := pullHash(owner, key)
@@ -170,7 +170,7 @@ func pullHash(owner, key string) []byte {
 }
 
 // PullKnown reports whether there was a consuming pull with this key before.
-func (s *Store) PullKnown(ctx context.Context, owner, key string) (bool, error) {
+func (s *ResultQueue) PullKnown(ctx context.Context, owner, key string) (bool, error) {
 	if err := s.Err(); err != nil {
 		return false, err
 	}
@@ -222,7 +222,7 @@ func (w *writer) consume(owner string, left int, hash []byte, homes []string) (g
 }
 
 // pulled returns the results that consuming pulls with a key have handed out.
-func (s *Store) pulled(ctx context.Context, hash []byte) ([]jobs.Result, error) {
+func (s *ResultQueue) pulled(ctx context.Context, hash []byte) ([]jobs.Result, error) {
 	var ids []byte
 	err := s.read.QueryRowContext(ctx, "SELECT ids FROM pulls WHERE key = ?", hash).Scan(&ids)
 	if err != nil && err != sql.ErrNoRows { // none: retention deleted it in between

@@ -22,7 +22,7 @@ type Held struct {
 // Hold reserves up to top results for one response, oldest first: from this home, then from the
 // other homes given. With an owner it reserves only that owner's results. It fails on a full
 // disk, where the results could not be marked as pulled.
-func (s *Store) Hold(ctx context.Context, owner string, top int, others ...string) (Held, error) {
+func (s *ResultQueue) Hold(ctx context.Context, owner string, top int, others ...string) (Held, error) {
 	if err := s.Err(); err != nil {
 		return Held{}, err
 	}
@@ -58,14 +58,14 @@ func (s *Store) Hold(ctx context.Context, owner string, top int, others ...strin
 }
 
 // Renew extends a hold. It returns false if the hold has ended.
-func (s *Store) Renew(n uint64) bool { return s.holds.Renew(s.opt.Now(), n) }
+func (s *ResultQueue) Renew(n uint64) bool { return s.holds.Renew(s.opt.Now(), n) }
 
 // Release ends a hold. Results not marked as pulled become available again.
-func (s *Store) Release(n uint64) { s.holds.Release(n) }
+func (s *ResultQueue) Release(n uint64) { s.holds.Release(n) }
 
 // MarkPulled commits that results were delivered, whatever their home. It returns the IDs
 // that have no result on this node yet.
-func (s *Store) MarkPulled(ctx context.Context, ids []jobs.ID) (missing []jobs.ID, err error) {
+func (s *ResultQueue) MarkPulled(ctx context.Context, ids []jobs.ID) (missing []jobs.ID, err error) {
 	for slice := range slices.Chunk(ids, consumeSlice) {
 		var absent []jobs.ID
 		if err := s.write(ctx, len(slice), func(w *writer) error {
@@ -104,7 +104,7 @@ type KeyList struct {
 }
 
 // PullList returns the results delivered under a key.
-func (s *Store) PullList(ctx context.Context, owner, key string) (KeyList, error) {
+func (s *ResultQueue) PullList(ctx context.Context, owner, key string) (KeyList, error) {
 	if err := s.Err(); err != nil {
 		return KeyList{}, err
 	}
@@ -114,7 +114,7 @@ func (s *Store) PullList(ctx context.Context, owner, key string) (KeyList, error
 
 // NotePull commits the results delivered under a key, and returns the stored list. It replaces
 // an existing list only if replace is set.
-func (s *Store) NotePull(ctx context.Context, owner, key string, ids []jobs.ID, replace bool) (l KeyList, err error) {
+func (s *ResultQueue) NotePull(ctx context.Context, owner, key string, ids []jobs.ID, replace bool) (l KeyList, err error) {
 	raw := make([]byte, 0, 16*len(ids))
 	for _, id := range ids {
 		raw = append(raw, id[:]...)
@@ -146,7 +146,7 @@ func scanList(r *sql.Row) (KeyList, error) {
 
 // ResultsOf returns the results of the jobs in order, the highest lseq of their rows, and whether
 // this node has every result. Purged jobs are skipped.
-func (s *Store) ResultsOf(ctx context.Context, ids []jobs.ID) (out []jobs.Result, last jobs.LSeq, whole bool, err error) {
+func (s *ResultQueue) ResultsOf(ctx context.Context, ids []jobs.ID) (out []jobs.Result, last jobs.LSeq, whole bool, err error) {
 	if err := s.Err(); err != nil {
 		return nil, 0, false, err
 	}

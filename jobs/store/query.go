@@ -12,7 +12,7 @@ import (
 type scanner = sqlrows.Scanner
 
 // query runs a read on the pool.
-func (s *Store) query(ctx context.Context, q string, args ...any) (*sql.Rows, error) {
+func (s *core) query(ctx context.Context, q string, args ...any) (*sql.Rows, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -20,7 +20,7 @@ func (s *Store) query(ctx context.Context, q string, args ...any) (*sql.Rows, er
 }
 
 // eachRow calls f for each row of a query on the pool.
-func (s *Store) eachRow(ctx context.Context, query string, f func(scanner) error, args ...any) error {
+func (s *core) eachRow(ctx context.Context, query string, f func(scanner) error, args ...any) error {
 	return sqlrows.Each(ctx, s.query, query, f, args...)
 }
 
@@ -30,7 +30,7 @@ func (w *writer) eachRow(query string, f func(scanner) error, args ...any) error
 }
 
 // readError explains an error of a read, and stops the store if the file is damaged.
-func (s *Store) readError(doing string, err error) error {
+func (s *core) readError(doing string, err error) error {
 	if err == nil || err == sql.ErrNoRows {
 		return err
 	}

@@ -10,18 +10,18 @@ import (
 )
 
 // Job returns one job. The second result is false if there is none.
-func (s *Store) Job(ctx context.Context, id jobs.ID) (jobs.Job, bool, error) {
+func (s *core) Job(ctx context.Context, id jobs.ID) (jobs.Job, bool, error) {
 	r, found, err := s.row(ctx, id)
 	return r.job, found, err
 }
 
 // Row returns one job's row. The second result is false if there is none.
-func (s *Store) Row(ctx context.Context, id jobs.ID) (jobs.Row, bool, error) {
+func (s *core) Row(ctx context.Context, id jobs.ID) (jobs.Row, bool, error) {
 	r, found, err := s.row(ctx, id)
 	return r.wire(), found, err
 }
 
-func (s *Store) row(ctx context.Context, id jobs.ID) (row, bool, error) {
+func (s *core) row(ctx context.Context, id jobs.ID) (row, bool, error) {
 	if err := s.Err(); err != nil {
 		return row{}, false, err
 	}
@@ -67,7 +67,7 @@ WHERE rank = 0 AND home = ?1 AND priority = ?2 AND created_at >= ?3 AND (created
 // Open returns up to limit open jobs of a home after a place, the most urgent
 // first and of one priority the oldest first, and the place after them. Fewer
 // than limit means that there were no more when it was read.
-func (s *Store) Open(ctx context.Context, home string, after Place, limit int) ([]jobs.Job, Place, error) {
+func (s *JobTable) Open(ctx context.Context, home string, after Place, limit int) ([]jobs.Job, Place, error) {
 	page := make([]jobs.Job, 0, min(limit, maxOpenPage))
 	plain := true
 	end, err := s.walkOpen(ctx, openPlainSQL, home, after, limit, func(rows scanner) (row, bool, error) {
@@ -90,7 +90,7 @@ func (s *Store) Open(ctx context.Context, home string, after Place, limit int) (
 const maxOpenPage = 4096
 
 // openRows is Open with the whole rows.
-func (s *Store) openRows(ctx context.Context, home string, after Place, limit int) ([]jobs.Row, Place, error) {
+func (s *JobTable) openRows(ctx context.Context, home string, after Place, limit int) ([]jobs.Row, Place, error) {
 	var out []jobs.Row
 	end, err := s.walkOpen(ctx, openSQL, home, after, limit, func(rows scanner) (row, bool, error) {
 		r, err := scanRow(rows)
@@ -105,7 +105,7 @@ func (s *Store) openRows(ctx context.Context, home string, after Place, limit in
 
 // walkOpen reads up to limit open rows with scan, until that returns false for
 // more, and returns the place after them.
-func (s *Store) walkOpen(ctx context.Context, query, home string, after Place, limit int, scan func(scanner) (r row, more bool, err error)) (Place, error) {
+func (s *JobTable) walkOpen(ctx context.Context, query, home string, after Place, limit int, scan func(scanner) (r row, more bool, err error)) (Place, error) {
 	at := after
 	if !at.started {
 		at = Place{started: true, priority: jobs.MaxPriority}
@@ -135,7 +135,7 @@ const oldestOpenSQL = `SELECT created_at FROM jobs WHERE rank = 0 AND home = ?1 
 
 // Oldest returns when the oldest open job of a home was enqueued, the zero time if
 // none is open. It costs one lookup for each priority, however many jobs there are.
-func (s *Store) Oldest(ctx context.Context, home string) (time.Time, error) {
+func (s *JobTable) Oldest(ctx context.Context, home string) (time.Time, error) {
 	if err := s.Err(); err != nil {
 		return time.Time{}, err
 	}

@@ -30,11 +30,11 @@ func receivePlainSQL(rows int) string {
 }
 
 // Reading returns this node's knowledge of its peer and of the peer's feed.
-func (s *Store) Reading() jobs.Reading { return *s.reading.Load() }
+func (s *core) Reading() jobs.Reading { return *s.reading.Load() }
 
 // SetPeer stores the peer's name and, where they are not empty, its addresses.
 // The cursor stays.
-func (s *Store) SetPeer(ctx context.Context, node, api, gossip string) error {
+func (s *Replica) SetPeer(ctx context.Context, node, api, gossip string) error {
 	return s.write(ctx, 1, func(w *writer) error {
 		r := w.reading
 		if r.Peer != node {
@@ -61,10 +61,10 @@ func (s *Store) SetPeer(ctx context.Context, node, api, gossip string) error {
 
 // PeerIsOlder reports whether the peer's release, as last reported, does not
 // support retries.
-func (s *Store) PeerIsOlder() bool { return s.olderPeer.Load() }
+func (s *Replica) PeerIsOlder() bool { return s.olderPeer.Load() }
 
 // NotePeer stores the value for PeerIsOlder.
-func (s *Store) NotePeer(ctx context.Context, older bool) error {
+func (s *Replica) NotePeer(ctx context.Context, older bool) error {
 	err := s.write(ctx, 1, func(w *writer) error {
 		_, err := w.conn.ExecContext(context.Background(), "INSERT INTO meta (k, v) VALUES ('older_peer', ?1) ON CONFLICT (k) DO UPDATE SET v = ?1", older)
 		return err
@@ -76,10 +76,10 @@ func (s *Store) NotePeer(ctx context.Context, older bool) error {
 }
 
 // PeerKeepsContents reports whether the peer's release, as last reported, supports program jobs.
-func (s *Store) PeerKeepsContents() bool { return s.peerContents.Load() }
+func (s *Replica) PeerKeepsContents() bool { return s.peerContents.Load() }
 
 // NotePeerContents stores the value for PeerKeepsContents.
-func (s *Store) NotePeerContents(ctx context.Context, keeps bool) error {
+func (s *Replica) NotePeerContents(ctx context.Context, keeps bool) error {
 	err := s.write(ctx, 1, func(w *writer) error { return w.once.exec(replaceMetaSQL, "peer_contents", keeps) })
 	if err == nil {
 		s.peerContents.Store(keeps)
@@ -120,7 +120,7 @@ func (w *writer) loadReading(ctx context.Context) error {
 // Receive commits a chunk of the peer's feed: the floor, the rows and the
 // cursor in one transaction. It returns the rows that it changed. A chunk
 // that is not from the known peer changes nothing.
-func (s *Store) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, error) {
+func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, error) {
 	if d := s.disk.usage(); d.Full != nil && d.Short && len(c.Rows) > 0 { // the size limit is for clients: the peer's rows have no other place to go
 		return nil, d.Full
 	}
@@ -406,7 +406,7 @@ func (w *writer) conflict(a, b, kept jobs.Job) error {
 // cursor, and those that may have been dropped since they were sent are
 // ignored; so are all rows that do not come from the boot whose feed is being
 // read. It returns the rows that it changed and how many were ignored.
-func (s *Store) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row) (changed []jobs.Changed, ignored int, err error) {
+func (s *Replica) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row) (changed []jobs.Changed, ignored int, err error) {
 	if s.disk.usage().Full != nil {
 		return nil, len(rows), nil
 	}
@@ -462,8 +462,8 @@ func (s *Store) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row
 
 // Conflicts returns how many keys were used for different work on the two
 // nodes, and Disagreements how many jobs had two values, since the start.
-func (s *Store) Conflicts() int64 { return s.conflicts.Load() }
+func (s *Replica) Conflicts() int64 { return s.conflicts.Load() }
 
 // Disagreements returns how many rows arrived with a value that differs from
 // the local one, at their end or at the same checkpoint.
-func (s *Store) Disagreements() int64 { return s.disagreements.Load() }
+func (s *Replica) Disagreements() int64 { return s.disagreements.Load() }

@@ -41,7 +41,7 @@ func (r *refusals) remove(id jobs.ID) {
 }
 
 // Refusal returns the latest refusal of a job's output.
-func (s *Store) Refusal(id jobs.ID) (Refusal, bool) {
+func (s *Leases) Refusal(id jobs.ID) (Refusal, bool) {
 	s.refusals.mu.Lock()
 	defer s.refusals.mu.Unlock()
 	r, ok := s.refusals.of[id]
@@ -49,7 +49,7 @@ func (s *Store) Refusal(id jobs.ID) (Refusal, bool) {
 }
 
 // RefusedOutputs returns how many jobs have a Refusal.
-func (s *Store) RefusedOutputs() int {
+func (s *Leases) RefusedOutputs() int {
 	s.refusals.mu.Lock()
 	defer s.refusals.mu.Unlock()
 	return len(s.refusals.of)
@@ -57,7 +57,7 @@ func (s *Store) RefusedOutputs() int {
 
 // RecordRefusal records that there was no room for the output of a lease. size is negative if it is
 // unknown. The job fails if its first refusal was jobs.MaxOutputWait ago.
-func (s *Store) RecordRefusal(ctx context.Context, ticket string, size int64, reason string) error {
+func (s *Leases) RecordRefusal(ctx context.Context, ticket string, size int64, reason string) error {
 	id, attempt, err := s.ParseTicket(ticket)
 	if err != nil {
 		return err
@@ -82,13 +82,13 @@ func (s *Store) RecordRefusal(ctx context.Context, ticket string, size int64, re
 	return s.failIfOverdue(ctx, id, r)
 }
 
-func (s *Store) hasRoom(size int64) bool {
-	room, err := s.Room()
+func (s *Leases) hasRoom(size int64) bool {
+	room, err := s.blobs.Room()
 	return err != nil || size <= room
 }
 
 // AwaitsRoom reports whether another attempt of a job would probably have its output refused too.
-func (s *Store) AwaitsRoom(id jobs.ID) bool {
+func (s *Leases) AwaitsRoom(id jobs.ID) bool {
 	r, ok := s.Refusal(id)
 	if r.need > 0 {
 		return !s.hasRoom(r.need)
@@ -98,7 +98,7 @@ func (s *Store) AwaitsRoom(id jobs.ID) bool {
 
 // CheckRefusals forgets the refusals of jobs that have ended, and fails the jobs that have waited
 // for room for jobs.MaxOutputWait.
-func (s *Store) CheckRefusals(ctx context.Context) error {
+func (s *Leases) CheckRefusals(ctx context.Context) error {
 	sample := map[jobs.ID]Refusal{}
 	s.refusals.mu.Lock()
 	for id, r := range s.refusals.of { // in random order
@@ -123,7 +123,7 @@ func (s *Store) CheckRefusals(ctx context.Context) error {
 }
 
 // failIfOverdue fails a job that has waited too long for room, unless a later attempt is running.
-func (s *Store) failIfOverdue(ctx context.Context, id jobs.ID, r Refusal) error {
+func (s *Leases) failIfOverdue(ctx context.Context, id jobs.ID, r Refusal) error {
 	if s.opt.Now().Sub(r.First) < jobs.MaxOutputWait {
 		return nil
 	}

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
-	"sync"
-	"sync/atomic"
 
 	"workmanager/jobs"
 )
@@ -18,14 +16,6 @@ import (
 // isRegistryKind reports whether the rows of a kind are registry entries rather than jobs.
 func isRegistryKind(kind string) bool { return jobs.Reserved(kind) }
 
-// registry caches the decoded registry rows.
-type registry struct {
-	version atomic.Int64 // incremented by each commit that changes a row, and at the start if rows exist
-
-	mu     sync.Mutex // guards cached, and is held while it is read from the database
-	cached registrySnapshot
-}
-
 // registrySnapshot is the registry at one version. Its slices are shared and must not be modified.
 type registrySnapshot struct {
 	version          int64
@@ -35,27 +25,27 @@ type registrySnapshot struct {
 }
 
 // Programs returns the registered programs. The caller must not modify the result.
-func (s *Store) Programs(ctx context.Context) (jobs.Programs, error) {
+func (s *Registry) Programs(ctx context.Context) (jobs.Programs, error) {
 	r, err := s.readRegistry(ctx)
 	return r.programs, err
 }
 
 // ProgramLosers returns the registrations that a later one of the same version has superseded. The
 // caller must not modify the result.
-func (s *Store) ProgramLosers(ctx context.Context) (jobs.Programs, error) {
+func (s *Registry) ProgramLosers(ctx context.Context) (jobs.Programs, error) {
 	r, err := s.readRegistry(ctx)
 	return r.losers, err
 }
 
 // ProgramConflicts returns the versions that are registered as different programs. The caller must
 // not modify the result.
-func (s *Store) ProgramConflicts(ctx context.Context) ([]string, error) {
+func (s *Registry) ProgramConflicts(ctx context.Context) ([]string, error) {
 	r, err := s.readRegistry(ctx)
 	return r.conflicts, err
 }
 
 // Pauses returns the active pauses. The caller must not modify the result.
-func (s *Store) Pauses(ctx context.Context) (jobs.Pauses, error) {
+func (s *Registry) Pauses(ctx context.Context) (jobs.Pauses, error) {
 	r, err := s.readRegistry(ctx)
 	return r.pauses, err
 }
@@ -65,24 +55,23 @@ SELECT t.kind, j.id, j.created_at, coalesce(t.info ->> 'name', ''), a.action FRO
 WHERE t.phase = 0 AND t.kind IN (?, ?) ORDER BY j.created_at, j.id`
 
 // readRegistry returns the cached snapshot, and reads it again first if a commit has outdated it.
-func (s *Store) readRegistry(ctx context.Context) (registrySnapshot, error) {
-	reg := &s.registry
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	next := registrySnapshot{version: reg.version.Load()}
-	if next.version == reg.cached.version {
-		return reg.cached, nil
+func (s *Registry) readRegistry(ctx context.Context) (registrySnapshot, error) {
+	s.cacheMu.Lock()
+	defer s.cacheMu.Unlock()
+	next := registrySnapshot{version: s.registryVersion.Load()}
+	if next.version == s.cache.version {
+		return s.cache, nil
 	}
 	if err := s.eachRow(ctx, registrySQL, next.add, jobs.ProgramKind, jobs.PauseKind); err != nil {
 		return registrySnapshot{}, s.readError("read registered programs and pauses", err)
 	}
 	next.programs, next.losers, next.conflicts = next.programs.Resolve()
 	for _, kind := range next.conflicts {
-		if !slices.Contains(reg.cached.conflicts, kind) {
+		if !slices.Contains(s.cache.conflicts, kind) {
 			s.opt.Log.Error("alarm: a version was registered as two different programs, and the later one is in effect; add the right one again", "program", kind)
 		}
 	}
-	reg.cached = next
+	s.cache = next
 	return next, nil
 }
 
@@ -110,18 +99,18 @@ func (r *registrySnapshot) add(row scanner) error {
 // found any. Such a change can make any job leasable, so OnReady is called without a kind.
 func (w *writer) publishRegistry(kind string) {
 	if _, changed := w.kindsOld[kind]; changed || w.s.kindCounts.Load() == nil && w.kinds[kind].Total() > 0 {
-		w.s.registry.version.Add(1)
+		w.s.registryVersion.Add(1)
 		w.readyKinds[readyKind{}] = true
 	}
 }
 
 // ProgramFile opens a file of a registered program.
-func (s *Store) ProgramFile(ctx context.Context, f jobs.ActionFile) (jobs.File, error) {
+func (s *Registry) ProgramFile(ctx context.Context, f jobs.ActionFile) (jobs.File, error) {
 	c, err := f.Content()
 	if err != nil {
 		return jobs.File{}, err
 	}
-	body, err := s.openBlob(ctx, c)
+	body, err := s.blobs.openBlob(ctx, c)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = jobs.Errorf(jobs.CodeUnavailable, "program file %q was just removed, or is missing on this disk", f.Path).Retry(retryBusy)
 	}

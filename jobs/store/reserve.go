@@ -14,7 +14,7 @@ import (
 
 // isInReserve reports whether the files reach into the last quarter of their space, and returns
 // the share of one client.
-func (s *Store) isInReserve() (share int64, ok bool) {
+func (s *Blobs) isInReserve() (share int64, ok bool) {
 	left, maxBytes, err := s.files.Room()
 	share = maxBytes / shareDivisor
 	return share, err == nil && left < share // after an error, writing the file reports it
@@ -48,15 +48,15 @@ func (w *writer) checkReserve(owner string, output jobs.Content) error {
 
 // UploadOutput is Upload for the output of a lease. It stops as soon as checkReserve would refuse
 // the output: workers send refused outputs again, and those would fill the reserve meanwhile.
-func (s *Store) UploadOutput(ctx context.Context, ticket string, r io.Reader, max int64) (*Upload, error) {
+func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, max int64) (*Upload, error) {
 	var read, have int64
 	var job *jobs.Job // read once the reserve is reached
-	return s.Upload(ctx, readerFunc(func(p []byte) (int, error) {
+	return s.blobs.Upload(ctx, readerFunc(func(p []byte) (int, error) {
 		n, readErr := r.Read(p)
 		if read += int64(n); read <= content.SmallBytes {
 			return n, readErr
 		}
-		share, ok := s.isInReserve()
+		share, ok := s.blobs.isInReserve()
 		if !ok {
 			return n, readErr
 		}

@@ -21,7 +21,7 @@ WHERE rseq IS NOT NULL AND rseq > ?1 AND purged = 0 AND home <> '' ORDER BY rseq
 // that comes from the peer sees some again and misses none. A cursor whose boot
 // the chain does not cover, because the disk was lost or restored, restarts at
 // the oldest result, and Restarted is set.
-func (s *Store) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error) {
+func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error) {
 	if err := s.Err(); err != nil {
 		return jobs.Results{}, err
 	}
@@ -89,7 +89,7 @@ SELECT v1, iterations, result, owner FROM jobs WHERE rseq IS NOT NULL AND rseq >
 
 // Recent calls f with up to limit of the newest results, the oldest of them
 // first: only the work, the value, the owner and the rank are set.
-func (s *Store) Recent(ctx context.Context, limit int, f func(jobs.Job)) error {
+func (s *ResultQueue) Recent(ctx context.Context, limit int, f func(jobs.Job)) error {
 	var v1, value, owner sql.RawBytes
 	err := s.eachRow(ctx, recentSQL, func(r scanner) error {
 		j := jobs.Job{Rank: jobs.Completed}

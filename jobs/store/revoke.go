@@ -9,7 +9,7 @@ import (
 
 // RevokeLeases ends the leases of the quarantined workers, and returns how many there were.
 // isQuarantined must not block.
-func (s *Store) RevokeLeases(ctx context.Context, isQuarantined func(worker string) bool) (int, error) {
+func (s *Leases) RevokeLeases(ctx context.Context, isQuarantined func(worker string) bool) (int, error) {
 	var leased []int64
 	err := s.eachRow(ctx, allLeasedSQL, func(r scanner) error {
 		t, err := scanTask(r)

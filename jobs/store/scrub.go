@@ -36,7 +36,7 @@ const (
 
 // scrub erases the remains of purges in unused space, from the database and
 // from the WAL. It does nothing if there was no purge since the last time.
-func (s *Store) scrub() error {
+func (s *core) scrub() error {
 	s.scrubbing.Lock()
 	defer s.scrubbing.Unlock()
 	upto := s.purged.Load()
@@ -84,7 +84,7 @@ func (s *Store) scrub() error {
 }
 
 // stale returns the pages of a range that have data in unused space.
-func (s *Store) stale(ctx context.Context, first, last int64) ([]int64, error) {
+func (s *core) stale(ctx context.Context, first, last int64) ([]int64, error) {
 	var found []int64
 	err := s.eachRow(ctx, pagesSQL, func(r scanner) error {
 		var n int64
@@ -148,7 +148,7 @@ func purgedAny(effects []Effect) bool {
 }
 
 // startScrub resumes a scan that the last start did not finish.
-func (s *Store) startScrub(ctx context.Context) error {
+func (s *core) startScrub(ctx context.Context) error {
 	marked, err := s.w.int(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'scrub'), 0)")
 	if err != nil || marked == 0 {
 		return err
@@ -163,7 +163,7 @@ func (s *Store) startScrub(ctx context.Context) error {
 }
 
 // tryScrub scrubs, and leaves it to Tidy if that fails.
-func (s *Store) tryScrub() {
+func (s *core) tryScrub() {
 	if err := s.scrub(); err != nil && s.Err() == nil && jobs.CodeOf(err) != jobs.CodeStopping {
 		s.opt.Log.Warn("purged bytes not erased from unused pages, will be tried again", "err", err)
 	}

@@ -113,7 +113,7 @@ func (o *ownerCounts) commit() {
 
 // OpenOf returns how many open jobs an owner has, of both homes, as of the last
 // commit.
-func (s *Store) OpenOf(owner string) int64 {
+func (s *JobTable) OpenOf(owner string) int64 {
 	s.owned.mu.Lock()
 	defer s.owned.mu.Unlock()
 	return max(s.owned.open[owner], 0)
@@ -122,7 +122,7 @@ func (s *Store) OpenOf(owner string) int64 {
 // Shares returns how many owners have open jobs, the most that one of them has,
 // and how many jobs were rejected since the start because their owner had
 // reached its share.
-func (s *Store) Shares() (owners int, most, refused int64) {
+func (s *JobTable) Shares() (owners int, most, refused int64) {
 	s.owned.mu.Lock()
 	defer s.owned.mu.Unlock()
 	for _, n := range s.owned.open {
@@ -166,7 +166,7 @@ func (w *writer) shareSpent(owner string, share int64) error {
 // Idempotency-Key, gets its normal outcome. If accepted jobs turn out to exist
 // already, they leave room, and the rest is tried again. A job whose lookup
 // fails stays rejected: others of its batch are committed.
-func (s *Store) settleRejected(ctx context.Context, batch []jobs.Job, out []jobs.Outcome, over []int) {
+func (s *JobTable) settleRejected(ctx context.Context, batch []jobs.Job, out []jobs.Outcome, over []int) {
 	room := false
 	for i, next := 0, over; i < len(out); i++ {
 		if len(next) > 0 && next[0] == i {

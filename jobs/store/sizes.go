@@ -14,7 +14,7 @@ import (
 // the total ever enqueued, for callers that need the amount of work. It starts
 // with the first call of Size.
 type sizing struct {
-	on atomic.Bool // changes are tracked; set with Store.mu held
+	on atomic.Bool // changes are tracked; set with core.mu held
 
 	reading sync.Mutex // one scan at a time
 
@@ -77,7 +77,7 @@ const sizesSQL = "SELECT iterations - max(ck_done, 1) FROM jobs WHERE rank = 0 A
 // Size reads the remaining iterations of every open job, of both homes, and
 // updates them from then on with each commit: Sizes then costs the same however
 // many there are. Only its caller waits for it.
-func (s *Store) Size(ctx context.Context) error {
+func (s *JobTable) Size(ctx context.Context) error {
 	z := &s.sizing
 	z.reading.Lock()
 	defer z.reading.Unlock()
@@ -117,7 +117,7 @@ func (s *Store) Size(ctx context.Context) error {
 
 // snapshot begins a transaction that reads everything committed so far, and
 // tracks later commits separately.
-func (s *Store) snapshot(ctx context.Context, conn *sql.Conn) (*sql.Tx, error) {
+func (s *JobTable) snapshot(ctx context.Context, conn *sql.Conn) (*sql.Tx, error) {
 	s.mu.Lock() // no commit meanwhile
 	defer s.mu.Unlock()
 	tx, err := conn.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
@@ -140,7 +140,7 @@ func (s *Store) snapshot(ctx context.Context, conn *sql.Conn) (*sql.Tx, error) {
 // far as progress is durable, and the iterations of all jobs enqueued since the
 // first Size, of which only the growth is meaningful. known is false until Size
 // has completed.
-func (s *Store) Sizes() (open *jobs.Sizes, arrived jobs.Work, known bool) {
+func (s *JobTable) Sizes() (open *jobs.Sizes, arrived jobs.Work, known bool) {
 	z := &s.sizing
 	z.mu.Lock()
 	defer z.mu.Unlock()

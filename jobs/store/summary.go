@@ -70,7 +70,7 @@ type scanMore struct {
 func (s scanMore) Scan(to ...any) error { return s.r.Scan(append(to, s.more)...) }
 
 // sum returns the contribution of a row to a digest.
-func (s *Store) sum(r *checkedRow) uint64 {
+func (s *Replica) sum(r *checkedRow) uint64 {
 	if !r.damaged {
 		return uint64(r.hash)
 	}
@@ -81,7 +81,7 @@ func (s *Store) sum(r *checkedRow) uint64 {
 
 // summarize passes the compared rows of a range to visit. It returns false if
 // it has read limit rows and there are more.
-func (s *Store) summarize(ctx context.Context, in jobs.Range, of jobs.Settled, limit int, visit func(*checkedRow)) (bool, error) {
+func (s *Replica) summarize(ctx context.Context, in jobs.Range, of jobs.Settled, limit int, visit func(*checkedRow)) (bool, error) {
 	from, n, read := in.From, int64(-1), 0
 	for read < limit {
 		size := min(summarySlice, limit-read)
@@ -102,7 +102,7 @@ func (s *Store) summarize(ctx context.Context, in jobs.Range, of jobs.Settled, l
 }
 
 // slice reads rows in one snapshot and returns how many.
-func (s *Store) slice(ctx context.Context, from, to, n int64, size int, visit func(*checkedRow)) (int, error) {
+func (s *Replica) slice(ctx context.Context, from, to, n int64, size int, visit func(*checkedRow)) (int, error) {
 	got := 0
 	err := s.eachRow(ctx, summarySQL, func(from scanner) error {
 		r, err := scanChecked(from)
@@ -117,7 +117,7 @@ func (s *Store) slice(ctx context.Context, from, to, n int64, size int, visit fu
 
 // Digest returns the digest of a range. It reads at most limit rows, and
 // returns false if there are more.
-func (s *Store) Digest(ctx context.Context, in jobs.Range, of jobs.Settled, limit int) (jobs.Digest, bool, error) {
+func (s *Replica) Digest(ctx context.Context, in jobs.Range, of jobs.Settled, limit int) (jobs.Digest, bool, error) {
 	var d jobs.Digest
 	whole, err := s.summarize(ctx, in, of, limit, func(r *checkedRow) {
 		d.Rows++
@@ -128,7 +128,7 @@ func (s *Store) Digest(ctx context.Context, in jobs.Range, of jobs.Settled, limi
 
 // Sums returns the contribution of each row of a range to its digest. It reads
 // at most limit rows, and returns false if there are more.
-func (s *Store) Sums(ctx context.Context, in jobs.Range, of jobs.Settled, limit int) ([]jobs.RowSum, bool, error) {
+func (s *Replica) Sums(ctx context.Context, in jobs.Range, of jobs.Settled, limit int) ([]jobs.RowSum, bool, error) {
 	var sums []jobs.RowSum
 	whole, err := s.summarize(ctx, in, of, limit, func(r *checkedRow) {
 		sums = append(sums, jobs.RowSum{ID: r.job.ID, Sum: s.sum(r)})
@@ -139,7 +139,7 @@ func (s *Store) Sums(ctx context.Context, in jobs.Range, of jobs.Settled, limit 
 // Cuts returns at most limit instants inside a range, ascending, with about
 // every rows between two of them; with every 0 they split it into equal parts.
 // It reads only an index.
-func (s *Store) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]int64, error) {
+func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]int64, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -170,7 +170,7 @@ func (s *Store) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]in
 
 // Standings returns the state of rows, in the order of their IDs. A damaged one
 // is settled whatever its own columns say.
-func (s *Store) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled) ([]jobs.Standing, error) {
+func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled) ([]jobs.Standing, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -215,7 +215,7 @@ func (w *writer) readChecked(id jobs.ID) (checkedRow, bool, error) {
 
 // Resend gives the rows at or below upto the next lseqs, so that the peer reads
 // them once more, and returns how many there were.
-func (s *Store) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (int, error) {
+func (s *Replica) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (int, error) {
 	n := 0
 	for len(ids) > 0 {
 		some := ids[:min(len(ids), repairSlice)]
@@ -250,7 +250,7 @@ func (s *Store) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (int,
 // Adopt replaces rows that are damaged here by those of the peer's boot, as
 // they are there; it leaves all others unchanged. A purged row stays purged. It
 // returns the rows that it changed.
-func (s *Store) Adopt(ctx context.Context, boot jobs.ID, rows []jobs.Row) ([]jobs.Changed, error) {
+func (s *Replica) Adopt(ctx context.Context, boot jobs.ID, rows []jobs.Row) ([]jobs.Changed, error) {
 	var changed []jobs.Changed
 	for len(rows) > 0 {
 		some := rows[:min(len(rows), repairSlice)]

@@ -76,14 +76,14 @@ func scanTask(r scanner) (taskRow, error) {
 
 // Task returns the task of a program job, without its action. The second result is false
 // for a hash job and for a purged job.
-func (s *Store) Task(ctx context.Context, id jobs.ID) (jobs.Task, bool, error) {
+func (s *TaskTable) Task(ctx context.Context, id jobs.ID) (jobs.Task, bool, error) {
 	t, found, err := s.task(ctx, id)
 	return t.Task, found, err
 }
 
 const taskByIDSQL = `SELECT ` + taskColumns + ` FROM jobs AS j JOIN tasks AS t ON t.n = j.n WHERE j.id = ?`
 
-func (s *Store) task(ctx context.Context, id jobs.ID) (taskRow, bool, error) {
+func (s *core) task(ctx context.Context, id jobs.ID) (taskRow, bool, error) {
 	if err := s.Err(); err != nil {
 		return taskRow{}, false, err
 	}
@@ -97,7 +97,7 @@ func (s *Store) task(ctx context.Context, id jobs.ID) (taskRow, bool, error) {
 // Submit commits program jobs and returns their outcomes in order. Like Enqueue, it returns
 // the stored job for a known ID and rejects jobs over a limit. The caller must hold the
 // uploads until Submit returns.
-func (s *Store) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
+func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
 	rows, actions := make([]jobs.Job, len(batch)), make([][]byte, len(batch))
 	out := make([]jobs.Outcome, len(batch))
 	for i := range batch {
@@ -286,7 +286,7 @@ func (w *writer) taskOf(n int64) (taskRow, bool, error) {
 
 func (w *writer) saveTask(t *taskRow) error {
 	if t.Phase == jobs.Leased || t.Phase == jobs.Paused {
-		if now := w.s.LeaseTime(); t.Due.Before(now) { // see Store.deadlinesFrom
+		if now := w.s.LeaseTime(); t.Due.Before(now) { // see Leases.deadlinesFrom
 			t.Due = now
 		}
 	}

@@ -22,7 +22,7 @@ func errNoBlob(id jobs.ID, what, why string) error {
 
 // openBlob opens a referenced blob. If the blob is missing or damaged, openBlob calls
 // handleLostBlob and returns fs.ErrNotExist.
-func (s *Store) openBlob(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
+func (s *Blobs) openBlob(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
 	body, err := s.openChecked(ctx, c)
 	isDamaged := errors.Is(err, content.ErrDamaged)
 	if !isDamaged && !errors.Is(err, fs.ErrNotExist) {
@@ -31,7 +31,7 @@ func (s *Store) openBlob(ctx context.Context, c jobs.Content) (io.ReadSeekCloser
 	return nil, cmp.Or(s.handleLostBlob(context.WithoutCancel(ctx), c.Sum, isDamaged), fs.ErrNotExist)
 }
 
-func (s *Store) openChecked(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
+func (s *Blobs) openChecked(ctx context.Context, c jobs.Content) (io.ReadSeekCloser, error) {
 	switch {
 	case c.Size == 0:
 		return nopCloser{bytes.NewReader(nil)}, nil
@@ -58,7 +58,7 @@ type nopCloser struct{ io.ReadSeeker }
 func (nopCloser) Close() error { return nil }
 
 // Input opens the input of a program job.
-func (s *Store) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
+func (s *Blobs) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	return s.openJobBlob(ctx, j, "input", func(t *taskRow) (jobs.Content, string, string) {
 		switch {
 		case j.Rank == jobs.Completed || j.Rank == jobs.Cancelled:
@@ -73,7 +73,7 @@ func (s *Store) Input(ctx context.Context, j jobs.Job) (jobs.File, error) {
 }
 
 // Output opens the output of a completed program job.
-func (s *Store) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
+func (s *Blobs) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	return s.openJobBlob(ctx, j, "output", func(t *taskRow) (jobs.Content, string, string) {
 		switch {
 		case j.Rank == jobs.Open:
@@ -94,7 +94,7 @@ func (s *Store) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
 }
 
 // Stderr opens the stored tail of a program job's stderr.
-func (s *Store) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
+func (s *Blobs) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil {
 		return jobs.File{}, err
@@ -110,7 +110,7 @@ func (s *Store) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
 }
 
 // openJobBlob opens the blob chosen by of. If of returns a reason instead, the error includes it.
-func (s *Store) openJobBlob(ctx context.Context, j jobs.Job, what string, of func(*taskRow) (c jobs.Content, mediaType, missing string)) (jobs.File, error) {
+func (s *Blobs) openJobBlob(ctx context.Context, j jobs.Job, what string, of func(*taskRow) (c jobs.Content, mediaType, missing string)) (jobs.File, error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil {
 		return jobs.File{}, err

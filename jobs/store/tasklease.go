@@ -16,7 +16,7 @@ import (
 
 // LeaseJob leases a particular job to a worker. The ticket is "" if the job has ended or another
 // worker holds it.
-func (s *Store) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (out jobs.Outcome, err error) {
+func (s *Leases) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (out jobs.Outcome, err error) {
 	err = s.write(ctx, 1, func(w *writer) error {
 		r, found, err := w.get(id)
 		if err == nil && !found && w.paired() { // the row may not have been replicated yet
@@ -34,7 +34,7 @@ func (s *Store) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl tim
 	return out, cmp.Or(err, out.Err)
 }
 
-func (s *Store) readAction(ctx context.Context, l *jobs.TaskLease) error {
+func (s *Leases) readAction(ctx context.Context, l *jobs.TaskLease) error {
 	err := s.read.QueryRowContext(ctx, "SELECT a.action FROM jobs AS j JOIN actions AS a ON a.n = j.n WHERE j.id = ?", l.Job.ID[:]).Scan(&l.Task.Action)
 	if err == sql.ErrNoRows {
 		return errLeaseEnded(l.Job.ID, "it was purged")
@@ -77,7 +77,7 @@ func (w *writer) jobOfTicket(id jobs.ID, attempt int) (leasedJob, error) {
 
 // onLease applies a change to the job of a ticket. An error with a code goes to the caller and
 // does not roll back the other writes of the transaction.
-func (s *Store) onLease(ctx context.Context, ticket string, apply func(*writer, *leasedJob) error) error {
+func (s *Leases) onLease(ctx context.Context, ticket string, apply func(*writer, *leasedJob) error) error {
 	id, attempt, err := s.ParseTicket(ticket)
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (l *leasedJob) checkCurrent() error {
 
 // RenewTask extends a lease to ttl from now. done is the progress from 0 to 1, negative if
 // unknown. An expired lease is revived, unless another worker holds the job.
-func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
+func (s *Leases) RenewTask(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	var out jobs.TaskLease
 	err := s.onLease(ctx, ticket, func(w *writer, l *leasedJob) error {
 		if err := l.checkCurrent(); err != nil {
@@ -135,7 +135,7 @@ func (s *Store) RenewTask(ctx context.Context, ticket string, ttl time.Duration,
 }
 
 // LeasedTask returns the job of a ticket with its action, unless the lease was superseded.
-func (s *Store) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, error) {
+func (s *Leases) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, error) {
 	id, attempt, err := s.ParseTicket(ticket)
 	if err != nil {
 		return jobs.TaskLease{}, err
@@ -144,7 +144,7 @@ func (s *Store) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, 
 	if err != nil {
 		return jobs.TaskLease{}, err
 	}
-	t, hasTask, err := s.Task(ctx, id)
+	t, hasTask, err := s.tasks.Task(ctx, id)
 	if err != nil {
 		return jobs.TaskLease{}, err
 	}
@@ -159,7 +159,7 @@ func (s *Store) LeasedTask(ctx context.Context, ticket string) (jobs.TaskLease, 
 }
 
 // LeasedFile opens an attached file of the job that LeasedTask returns.
-func (s *Store) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
+func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
 	l, err := s.LeasedTask(ctx, ticket)
 	if err != nil {
 		return jobs.File{}, err
@@ -173,7 +173,7 @@ func (s *Store) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) (
 		return jobs.File{}, jobs.Errorf(jobs.CodeNotFound, "job %s has no file with this SHA-512; its action lists the hash of each file", l.Job.ID)
 	}
 	c := jobs.Content{Sum: sum, Size: action.Files[i].Size}
-	body, err := s.openBlob(ctx, c)
+	body, err := s.blobs.openBlob(ctx, c)
 	if errors.Is(err, fs.ErrNotExist) {
 		return jobs.File{}, errLeaseEnded(l.Job.ID, "the job has just ended, or its file is missing on this disk")
 	}
@@ -187,7 +187,7 @@ func (s *Store) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) (
 // gets an error in its outcome, but an output is accepted from any current or former lease.
 // Outcome.Existed means that the job keeps an earlier output. The caller must hold the outputs
 // until Report returns.
-func (s *Store) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
+func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(reports))
 	err := s.write(ctx, 2*len(reports), func(w *writer) error {
 		for i := range reports {
@@ -310,7 +310,7 @@ func (w *writer) endAttempt(t *taskRow, r row, reason string, now time.Time) (jo
 
 // DropOutputs expires the outputs of completed jobs now, and returns the number deleted. It
 // ignores jobs in other states.
-func (s *Store) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err error) {
+func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err error) {
 	var unlinking sync.WaitGroup
 	defer unlinking.Wait()
 	for some := range slices.Chunk(ids, dropSlice) {
@@ -328,7 +328,7 @@ func (s *Store) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err erro
 					continue
 				}
 				dropped++
-				if h, ok := s.files.Hold(jobs.Value(output)); ok {
+				if h, ok := s.blobs.files.Hold(jobs.Value(output)); ok {
 					held = append(held, h)
 				}
 			}

@@ -51,7 +51,7 @@ func scanReadyJob(r scanner) (j readyJob, err error) {
 }
 
 // readyJobs returns up to limit jobs that fit a worker, in lease order.
-func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, limit int) (out []readyJob, err error) {
+func (s *TaskTable) readyJobs(ctx context.Context, q *jobs.LeaseQuery, limit int) (out []readyJob, err error) {
 	if q.Kinds == nil {
 		out, err = s.readyOf(ctx, q, limit)
 	}
@@ -65,7 +65,7 @@ func (s *Store) readyJobs(ctx context.Context, q *jobs.LeaseQuery, limit int) (o
 }
 
 // readyOf returns the next jobs of q.Kind, up to limit per class.
-func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, limit int) (out []readyJob, err error) {
+func (s *TaskTable) readyOf(ctx context.Context, q *jobs.LeaseQuery, limit int) (out []readyJob, err error) {
 	ready := readyOfKind
 	switch {
 	case q.Kind == "" && q.Owner == "":
@@ -89,9 +89,9 @@ func (s *Store) readyOf(ctx context.Context, q *jobs.LeaseQuery, limit int) (out
 // LeaseTask leases the next program job that matches q and fits the worker: highest priority
 // first, then oldest first. It returns nil if there is none. Jobs for which skip returns true are
 // left in the queue; skip runs outside the writer and may block.
-func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.ID, *jobs.Task) bool) (*jobs.TaskLease, error) {
+func (s *Leases) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.ID, *jobs.Task) bool) (*jobs.TaskLease, error) {
 	for limit := firstReady; limit <= maxReady; limit *= 8 {
-		ready, err := s.readyJobs(ctx, &q, limit)
+		ready, err := s.tasks.readyJobs(ctx, &q, limit)
 		if err != nil {
 			return nil, err
 		}
@@ -111,7 +111,7 @@ func (s *Store) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs
 }
 
 // leaseReady leases a job, or returns nil if the job has changed since it was read.
-func (s *Store) leaseReady(ctx context.Context, was *readyJob, q *jobs.LeaseQuery) (out *jobs.TaskLease, err error) {
+func (s *Leases) leaseReady(ctx context.Context, was *readyJob, q *jobs.LeaseQuery) (out *jobs.TaskLease, err error) {
 	err = s.write(ctx, 1, func(w *writer) error {
 		out = nil
 		r, found, err := w.get(was.id)

@@ -26,7 +26,7 @@ const (
 )
 
 // loadTicketKeys reads the signing key, which the first boot created, and the other trusted keys.
-func (s *Store) loadTicketKeys(ctx context.Context) error {
+func (s *Leases) loadTicketKeys(ctx context.Context) error {
 	var all []byte
 	if err := s.w.conn.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'ticket_key'").Scan(&all); err != nil {
 		return err
@@ -37,10 +37,10 @@ func (s *Store) loadTicketKeys(ctx context.Context) error {
 }
 
 // TicketKeys returns the trusted keys: this node's signing key, then the others, newest first.
-func (s *Store) TicketKeys() [][]byte { return *s.ticketKeys.Load() }
+func (s *Leases) TicketKeys() [][]byte { return *s.ticketKeys.Load() }
 
 // TrustTicketKeys adds the keys that the peer trusts.
-func (s *Store) TrustTicketKeys(ctx context.Context, theirs [][]byte) error {
+func (s *Leases) TrustTicketKeys(ctx context.Context, theirs [][]byte) error {
 	have := s.TicketKeys()
 	var keys [][]byte
 	for _, key := range slices.Concat(have[:1], theirs[:min(len(theirs), 1)], have, theirs) {
@@ -57,7 +57,7 @@ func (s *Store) TrustTicketKeys(ctx context.Context, theirs [][]byte) error {
 	})
 }
 
-func (s *Store) ticket(id jobs.ID, attempt int) string {
+func (s *Leases) ticket(id jobs.ID, attempt int) string {
 	return signTicket(s.TicketKeys()[0], id, attempt)
 }
 
@@ -69,7 +69,7 @@ func signTicket(key []byte, id jobs.ID, attempt int) string {
 }
 
 // ParseTicket verifies a ticket and returns its job ID and attempt number.
-func (s *Store) ParseTicket(ticket string) (jobs.ID, int, error) {
+func (s *Leases) ParseTicket(ticket string) (jobs.ID, int, error) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(ticket)
 	if err != nil || len(b) != 16+4+ticketSum || strings.ContainsAny(ticket, "\r\n") {
 		return jobs.ID{}, 0, errNoLease()
@@ -82,7 +82,7 @@ func (s *Store) ParseTicket(ticket string) (jobs.ID, int, error) {
 }
 
 // TicketJob verifies a ticket and returns its job ID.
-func (s *Store) TicketJob(ticket string) (jobs.ID, error) {
+func (s *Leases) TicketJob(ticket string) (jobs.ID, error) {
 	id, _, err := s.ParseTicket(ticket)
 	return id, err
 }
@@ -97,7 +97,7 @@ func errLeaseEnded(id jobs.ID, why string) error {
 }
 
 // errNoRow is the error for a valid ticket whose job has no row on this node.
-func (s *Store) errNoRow(id jobs.ID) error {
+func (s *Leases) errNoRow(id jobs.ID) error {
 	if peer := s.Reading().Peer; peer != "" {
 		return jobs.Errorf(jobs.CodeUnavailable, "job %s is not replicated to this node yet: try again, or use node %s", id, peer).Retry(time.Second)
 	}

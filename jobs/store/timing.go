@@ -57,7 +57,7 @@ func (t *timing) end(rows int) {
 }
 
 // Commits returns how long the transactions took.
-func (s *Store) Commits() Commits {
+func (s *core) Commits() Commits {
 	t := &s.timing
 	t.mu.Lock()
 	defer t.mu.Unlock()

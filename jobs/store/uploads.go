@@ -168,7 +168,7 @@ func (u *uploads) forget(owner string, held *content.Held) {
 }
 
 // ExpireUploads releases the uploads that are older than UploadTTL.
-func (s *Store) ExpireUploads() {
+func (s *Blobs) ExpireUploads() {
 	now := s.opt.Now()
 	var toRelease []*content.Held
 	s.uploads.mu.Lock()
@@ -191,7 +191,7 @@ func (s *Store) ExpireUploads() {
 
 // KeepUpload keeps an upload for UploadTTL, so that the client can refer to it in a job. It is
 // idempotent.
-func (s *Store) KeepUpload(ctx context.Context, owner string, u *Upload) error {
+func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	if u.held.Size == 0 {
 		return nil
 	}
@@ -228,7 +228,7 @@ func (s *Store) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 }
 
 // duplicateHold returns an independent hold on the same blob.
-func (s *Store) duplicateHold(h *content.Held) (*content.Held, error) {
+func (s *Blobs) duplicateHold(h *content.Held) (*content.Held, error) {
 	if h.Small != nil {
 		return &content.Held{Sum: h.Sum, Size: h.Size, Small: h.Small}, nil
 	}
@@ -240,7 +240,7 @@ func (s *Store) duplicateHold(h *content.Held) (*content.Held, error) {
 
 // HoldContent holds a blob for a new job. The client must have uploaded the blob or have a job that
 // references it. An unknown blob and another client's blob give the same error.
-func (s *Store) HoldContent(ctx context.Context, owner string, sum jobs.Value) (*Upload, error) {
+func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (*Upload, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -275,7 +275,7 @@ func (s *Store) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 }
 
 // OpenUpload opens an upload for copying. The receiver must verify the hash.
-func (s *Store) OpenUpload(u *Upload) (io.ReadCloser, error) {
+func (s *Blobs) OpenUpload(u *Upload) (io.ReadCloser, error) {
 	if u.held.Small != nil {
 		return io.NopCloser(bytes.NewReader(u.held.Small)), nil
 	}

@@ -42,7 +42,7 @@ type op struct {
 	done     chan error // capacity 1
 }
 
-// writer is the state of the one connection that writes. Store.mu guards it.
+// writer is the state of the one connection that writes. core.mu guards it.
 type writer struct {
 	s    *Store
 	db   *sql.DB
@@ -177,7 +177,7 @@ func (s *Store) Run(ctx context.Context) error {
 
 // fill adds the waiting writes to batch, within the bounds of a transaction. It
 // adds no delay: the next batch gathers during a commit.
-func (s *Store) fill(batch []*op) []*op {
+func (s *core) fill(batch []*op) []*op {
 	rows := batch[0].rows
 	for len(batch) < maxBatchOps && rows < maxBatchRows {
 		select {
@@ -192,7 +192,7 @@ func (s *Store) fill(batch []*op) []*op {
 }
 
 // rejectWaiting rejects the waiting writes after a fatal error.
-func (s *Store) rejectWaiting() {
+func (s *core) rejectWaiting() {
 	for {
 		select {
 		case o := <-s.ops:
@@ -205,7 +205,7 @@ func (s *Store) rejectWaiting() {
 
 // write commits the changes that apply makes, to about so many rows. It waits
 // for the writer for as long as ctx allows.
-func (s *Store) write(ctx context.Context, rows int, apply func(*writer) error) error {
+func (s *core) write(ctx context.Context, rows int, apply func(*writer) error) error {
 	return s.do(ctx, &op{rows: rows, apply: apply})
 }
 
@@ -213,7 +213,7 @@ func (s *Store) write(ctx context.Context, rows int, apply func(*writer) error) 
 // An accepted write is not abandoned when ctx ends: do waits for its outcome,
 // which takes one commit. New jobs are rejected as busy if the queue is full;
 // everything else waits.
-func (s *Store) do(ctx context.Context, o *op) error {
+func (s *core) do(ctx context.Context, o *op) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
@@ -258,7 +258,7 @@ func (s *Store) do(ctx context.Context, o *op) error {
 }
 
 // stoppedError returns why no write is accepted after Run has returned.
-func (s *Store) stoppedError() error {
+func (s *core) stoppedError() error {
 	if err := s.Err(); err != nil {
 		return err
 	}
@@ -270,7 +270,7 @@ var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping: use the
 // commitBatch commits the ops in one transaction and answers them. An op that
 // fails rolls back the transaction: its batch is then retried one by one, so
 // that the others do not fail with it.
-func (s *Store) commitBatch(batch []*op) {
+func (s *core) commitBatch(batch []*op) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.Err()
@@ -478,7 +478,7 @@ func (w *writer) truncateWAL(ctx context.Context) {
 }
 
 // publish makes the committed heads and counts visible to readers.
-func (s *Store) publish() {
+func (s *core) publish() {
 	var sum jobs.Counts
 	if homes := s.homes.Load(); homes == nil || len(*homes) != len(s.w.counts) {
 		fresh := slices.Sorted(maps.Keys(s.w.counts))
@@ -507,16 +507,16 @@ func (s *Store) publish() {
 
 // Counts returns how many jobs there are as of the last commit. It costs the
 // same however many there are; OldestOpen is left to Oldest.
-func (s *Store) Counts() jobs.Counts { return *s.counts.Load() }
+func (s *core) Counts() jobs.Counts { return *s.counts.Load() }
 
 // CountsOf is Counts for the jobs of one home.
-func (s *Store) CountsOf(home string) jobs.Counts { return (*s.byHome.Load())[home] }
+func (s *core) CountsOf(home string) jobs.Counts { return (*s.byHome.Load())[home] }
 
 // Head returns the newest lseq committed.
-func (s *Store) Head() jobs.LSeq { return jobs.LSeq(s.committed.Load()) }
+func (s *core) Head() jobs.LSeq { return jobs.LSeq(s.committed.Load()) }
 
 // ResultsHead returns the newest rseq committed.
-func (s *Store) ResultsHead() jobs.RSeq { return jobs.RSeq(s.results.Load()) }
+func (s *core) ResultsHead() jobs.RSeq { return jobs.RSeq(s.results.Load()) }
 
 // stamp returns an instant at which no job of this node was enqueued or
 // completed: the clock's, or the next microsecond if the clock has not advanced

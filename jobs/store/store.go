@@ -1,0 +1,161 @@
+package store
+
+import (
+	"database/sql"
+	"os"
+	"sync"
+	"sync/atomic"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+)
+
+// Store holds the jobs of one node. It is safe for concurrent use.
+//
+// Store itself only opens, runs, checks and closes the database. Each embedded part has the methods
+// and the state of one concern, and names the other parts that it calls. All parts share one core,
+// and so one writer, whose transactions may touch any part.
+type Store struct {
+	*core
+	JobTable
+	ResultQueue
+	TaskTable
+	Leases
+	Blobs
+	Replica
+	Browser
+	Registry
+
+	lock      *os.File
+	unchecked atomic.Bool // the start has left the check after an unclean stop to Run
+}
+
+func newStore(dir string, lock *os.File, opt Options) *Store {
+	c := &core{
+		opt: opt, dir: dir,
+		disk:   diskWatch{dir: dir, limit: opt.Limits.StoreBytes},
+		ops:    make(chan *op, maxQueuedOps),
+		stop:   make(chan struct{}),
+		failed: make(chan struct{}),
+	}
+	c.disk.spare, c.clock.source = c.spare, opt.Now
+	s := &Store{core: c, lock: lock}
+	s.Blobs = Blobs{core: c}
+	s.Browser = Browser{core: c}
+	s.ResultQueue = ResultQueue{core: c}
+	s.JobTable = JobTable{core: c, browser: &s.Browser}
+	s.TaskTable = TaskTable{core: c, browser: &s.Browser}
+	s.Leases = Leases{core: c, tasks: &s.TaskTable, blobs: &s.Blobs}
+	s.Replica = Replica{core: c, blobs: &s.Blobs}
+	s.Registry = Registry{core: c, blobs: &s.Blobs}
+	return s
+}
+
+// core is what all parts share: the connections, the writer, and the state that it publishes.
+type core struct {
+	opt    Options
+	dir    string
+	boot   jobs.ID
+	chain  jobs.BootChain
+	read   *sql.DB
+	get    *sql.Stmt // of getSQL; parsing it takes longer than answering
+	disk   diskWatch
+	clock  leaseClock
+	timing timing
+
+	ops     chan *op
+	running atomic.Bool
+	stop    chan struct{} // closed when Run no longer accepts writes
+
+	failOnce sync.Once
+	failed   chan struct{} // closed on the first fatal error
+	failure  error         // set before failed is closed
+
+	mu sync.Mutex // guards w: held for the whole of a commit
+	w  writer
+
+	purged     atomic.Int64 // lseq of the newest commit with a purge
+	scrubbing  sync.Mutex   // guards scrubbed: held for the whole of a scan
+	scrubbed   int64        // purges up to this lseq have left nothing
+	unscrubbed bool         // the start has left a purge for Run to finish
+
+	// As of the last commit. Only the writer changes these.
+	counts          atomic.Pointer[jobs.Counts]
+	byHome          atomic.Pointer[map[string]jobs.Counts]
+	kindCounts      atomic.Pointer[[]jobs.KindCount]
+	homes           atomic.Pointer[[]string] // of all rows, sorted
+	committed       atomic.Int64             // head lseq
+	results         atomic.Int64             // head rseq
+	reading         atomic.Pointer[jobs.Reading]
+	floor, promise  atomic.Int64 // microseconds
+	registryVersion atomic.Int64 // incremented when registry rows change, and at the start if any exist
+	parked          parkedIndex
+}
+
+// JobTable inserts, changes, lists and expires the rows of jobs.
+type JobTable struct {
+	*core
+	browser *Browser
+
+	sizing sizing
+	owned  ownerCounts
+}
+
+// ResultQueue delivers the results of completed jobs to clients.
+type ResultQueue struct {
+	*core
+	holds Holds
+}
+
+// TaskTable submits, reads and counts program jobs.
+type TaskTable struct {
+	*core
+	browser *Browser
+}
+
+// Leases leases program jobs to workers, accepts their reports, and enforces deadlines.
+type Leases struct {
+	*core
+	tasks *TaskTable
+	blobs *Blobs
+
+	ticketKeys    atomic.Pointer[[][]byte] // this node's signing key first
+	deadlinesFrom atomic.Int64             // no lease or retry delay ends before this LeaseTime, in microseconds
+	peerClock     atomic.Int64             // see SetPeerClock, in microseconds
+	refusals      refusals
+}
+
+// Blobs stores, opens and verifies the inputs, attached files and outputs of program jobs.
+type Blobs struct {
+	*core
+	files     *content.Files
+	blobUsage map[string]int64 // bytes per client; only the writer uses it
+	uploads   uploads
+	uncached  uncachedJobs
+	damage    damageLog
+}
+
+// Replica serves this node's feed to the peer, applies the peer's feed, and compares the two.
+type Replica struct {
+	*core
+	blobs *Blobs
+
+	id                       jobs.ID // of the file
+	olderPeer, peerContents  atomic.Bool
+	conflicts, disagreements atomic.Int64
+}
+
+// Browser filters, counts and groups jobs, and tracks the runs that are in progress.
+type Browser struct {
+	*core
+	heartbeats Heartbeats
+}
+
+// Registry reads the registered programs and the pauses.
+type Registry struct {
+	*core
+	blobs *Blobs
+
+	cacheMu sync.Mutex // guards cache, and is held while it is read from the database
+	cache   registrySnapshot
+}
