@@ -16,7 +16,7 @@ import (
 // Blobs are reference-counted. Each row of the table names is a reference from a job to a blob.
 // Blobs up to content.SmallBytes are stored inline in the table contents; larger blobs are files.
 
-// role says why a job references a blob. The values are stored in names.role.
+// role is the reason why a job references a blob. The values are stored in names.role.
 type role int
 
 const (

@@ -78,7 +78,7 @@ func (s *Replica) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, er
 func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
 	var held *content.Held
 	if o.Body != nil {
-		defer o.Body.Close()                                                       //nolint:errcheck // it was only read
+		defer o.Body.Close()                                                       //nolint:errcheck // read-only
 		if !s.parked.isReferenced(want.Sum) && !jobs.Broken(jobs.RuleOnlyWanted) { // no longer needed
 			return nil, nil
 		}

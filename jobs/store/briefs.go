@@ -14,7 +14,7 @@ import (
 )
 
 // The row of a program job is replicated together with a jobs.Brief: its action, its attempts and
-// its small blobs. This file attaches briefs to outgoing rows and stores those of incoming rows.
+// its small blobs. This file attaches briefs to outgoing rows and stores incoming briefs.
 
 const briefSQL = `SELECT ` + taskColumns + `, a.action, iif(t.phase = 1, NULL, a.stderr) FROM tasks AS t JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
@@ -106,7 +106,7 @@ func (s *core) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 	if err != nil {
 		return nil, s.readError("read a job", err)
 	}
-	defer tx.Rollback() //nolint:errcheck // it only reads
+	defer tx.Rollback() //nolint:errcheck // read-only
 	r, err := scanRow(tx.QueryRowContext(ctx, getSQL, id[:]))
 	if err == sql.ErrNoRows {
 		return nil, nil

@@ -17,7 +17,7 @@ import (
 // purge. Damage stops the store, and the next start runs the check before serving.
 
 const (
-	// checkedAtOnce is the largest file that is checked before it is served.
+	// maxBlockingCheck is the size of the largest file that is checked before serving.
 	maxBlockingCheck = 16 << 20
 	// suspectName is a file beside the database that marks it as damaged.
 	suspectName = "damaged"
@@ -70,7 +70,7 @@ func (s *Store) finishStart(ctx context.Context) (end func()) {
 			if werr := os.WriteFile(filepath.Join(s.dir, suspectName), []byte(err.Error()+"\n"), 0o600); werr != nil {
 				s.opt.Log.Warn("cannot mark the database as damaged", "err", werr)
 			}
-			s.fail(fmt.Errorf("database %s is damaged (%w): restore it from a backup, or move it away to begin empty", path, err))
+			s.fail(fmt.Errorf("database %s is damaged (%w): restore it from a backup, or move it away to start with an empty database", path, err))
 		default:
 			s.opt.Log.Warn("database check after an unclean stop failed, the next start repeats it", "err", err)
 		}

@@ -39,7 +39,7 @@ func cursorBytes(s string) ([]byte, error) {
 func parseCursor(s string, kind byte, fields ...*int64) error {
 	b, err := cursorBytes(s)
 	if err != nil || len(b) != 1+8*len(fields) || b[0] != kind {
-		return jobs.Invalid("query", "after", "value_error.cursor", "is no cursor of this list; leave it out to begin at the start")
+		return jobs.Invalid("query", "after", "value_error.cursor", "is not a cursor of this list; omit it to start at the beginning")
 	}
 	for i, f := range fields {
 		*f = int64(binary.BigEndian.Uint64(b[1+8*i:]))
@@ -86,4 +86,4 @@ func parseResultsCursor(s string) ([]place, error) {
 	return places, nil
 }
 
-var errResultsCursor = jobs.Invalid("query", "after", "value_error.cursor", "is no cursor of the results; leave it out to begin at the oldest")
+var errResultsCursor = jobs.Invalid("query", "after", "value_error.cursor", "is not a results cursor; omit it to start at the oldest result")

@@ -32,7 +32,7 @@ func (s *Blobs) Damage() Damage {
 	return s.damage.total
 }
 
-// found records that a blob is gone. It is safe to repeat.
+// found records that a blob is gone. It is idempotent.
 func (d *damageLog) found(sum jobs.Value, isDamaged bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -68,7 +68,7 @@ func (s *Blobs) describeDamage(blobs ...jobs.Content) string {
 	return ""
 }
 
-// raiseAlarm records that a job has permanently lost a blob. It is safe to repeat.
+// raiseAlarm records that a job has permanently lost a blob. It is idempotent.
 func (s *Blobs) raiseAlarm(id jobs.ID, reason string) {
 	d := &s.damage
 	d.mu.Lock()

@@ -53,7 +53,7 @@ func (d *diskWatch) read() Disk {
 	switch {
 	case k.FreeBytes < reserve:
 		k.Short = true
-		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: %d MiB are free and %d MiB are kept for results; free some space, reads go on meanwhile",
+		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: %d MiB are free and %d MiB are kept for results; free some space; reads still work",
 			k.FreeBytes>>20, (reserve+1<<20-1)>>20).Retry(retryFull)
 	case d.limit > 0 && k.StoreBytes+k.WALBytes > d.limit && k.StoreBytes+k.WALBytes-d.spare() > d.limit:
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the database has reached its limit: it takes %d bytes, the limit is %d; raise --max-store-bytes, or wait for retention",

@@ -28,5 +28,6 @@
 //   - A table of events, or one for results: a row changes in place, so the feed has each
 //     job once and retention deletes one row.
 //
-// Leases are in the memory of package lease, and the store knows nothing of HTTP.
+// The leases of program jobs are stored here; hash jobs keep theirs in memory, in
+// package lease. The store knows nothing of HTTP. See [Store] for its parts.
 package store

@@ -434,7 +434,7 @@ func peek(tb testing.TB, dir string) *sql.DB {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(func() { _ = db.Close() }) // it only reads
+	tb.Cleanup(func() { _ = db.Close() }) // read-only
 	return db
 }
 

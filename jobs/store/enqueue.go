@@ -108,11 +108,11 @@ func (s *core) answerKnown(ctx context.Context, batch []jobs.Job, refused error)
 func knownOutcome(r row, sub *jobs.Job) jobs.Outcome {
 	there := r.job
 	if there.Owner != sub.Owner { // keys include their owner, so this reveals nothing of another client's jobs
-		return jobs.Outcome{Job: *sub, Err: jobs.Errorf(jobs.CodeConflict, "job %s cannot be made: its ID is taken; use a new Idempotency-Key", sub.ID)}
+		return jobs.Outcome{Job: *sub, Err: jobs.Errorf(jobs.CodeConflict, "job %s cannot be created: its ID is taken; use a new Idempotency-Key", sub.ID)}
 	}
 	if there.Iterations != sub.Iterations || there.Kind != sub.Kind || !there.Purged && there.V1 != sub.V1 {
 		return jobs.Outcome{Job: there, LSeq: r.lseq, Err: jobs.Errorf(jobs.CodeConflict,
-			"this Idempotency-Key came before, for job %s, with other data or iterations; use a new key for new work", there.ID)}
+			"this Idempotency-Key was already used for job %s, with other data or iterations; use a new key for new work", there.ID)}
 	}
 	return jobs.Outcome{Job: there, Existed: true, LSeq: r.lseq}
 }

@@ -28,7 +28,7 @@ const (
 
 // errFailed is the error that callers get after a fatal error; its cause is
 // wrapped behind it, for the log.
-var errFailed = jobs.Errorf(jobs.CodeUnavailable, "the disk failed or the database is damaged: this node stops, use another").Retry(retryFull)
+var errFailed = jobs.Errorf(jobs.CodeUnavailable, "the disk failed or the database is damaged: this node is stopping; use the other node").Retry(retryFull)
 
 // ErrInUse means that another process has locked the data directory.
 var ErrInUse = datadir.ErrInUse
@@ -67,7 +67,7 @@ func explain(doing string, err error) error {
 	}
 	switch {
 	case full(err):
-		return jobs.Errorf(jobs.CodeDiskFull, "the disk is full: nothing was written; free some space, reads go on meanwhile").Retry(retryFull)
+		return jobs.Errorf(jobs.CodeDiskFull, "the disk is full: nothing was written; free some space; reads still work").Retry(retryFull)
 	case fatal(err):
 		return fmt.Errorf("%s: %w: %w", doing, errFailed, err)
 	}

@@ -72,7 +72,7 @@ func (s *JobTable) Ahead(ctx context.Context, j jobs.Job, most int) (int, error)
 		}
 		var n int
 		if err := s.read.QueryRowContext(ctx, aheadSQL, j.Home, p, micros(before), most-sum).Scan(&n); err != nil {
-			return 0, s.readError("count what is ahead of a job", err)
+			return 0, s.readError("count the jobs ahead in the queue", err)
 		}
 		sum += n
 	}

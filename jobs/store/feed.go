@@ -34,7 +34,7 @@ func (s *Replica) Feed(ctx context.Context, q jobs.FeedQuery) (jobs.Chunk, error
 	if err != nil {
 		return jobs.Chunk{}, s.readError("read the feed", err)
 	}
-	defer tx.Rollback() //nolint:errcheck // it only reads
+	defer tx.Rollback() //nolint:errcheck // read-only
 	c, err := s.feed(ctx, tx, q)
 	return c, s.readError("read the feed", err)
 }

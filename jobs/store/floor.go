@@ -62,7 +62,7 @@ func (s *Replica) Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.
 	return instant(t), head, err
 }
 
-// openHomes returns the homes that may have open rows; that of program jobs is "". They are
+// openHomes returns the homes that may have open rows; program jobs have the home "". They are
 // sorted, so that a simulator seed is reproducible.
 func (w *writer) openHomes() (homes []string) {
 	if len(w.kinds) > 0 {

@@ -132,7 +132,7 @@ func (s *Blobs) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs
 	if err != nil {
 		return nil, err
 	}
-	defer body.Close() //nolint:errcheck // it was only read
+	defer body.Close() //nolint:errcheck // read-only
 	held, err := s.files.Receive(ctx, io.LimitReader(body, c.Size), c.Size)
 	if err == nil && held.Sum != c.Sum {
 		held.Release()

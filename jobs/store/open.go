@@ -79,7 +79,7 @@ type Owner interface {
 // directory is in use, of a newer release, of another node, or damaged.
 func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if opt.Node == "" {
-		return nil, errors.New("open store: the name of the node is missing")
+		return nil, errors.New("open store: the node name is missing")
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now
@@ -179,7 +179,7 @@ func damaged(path string, err error) error {
 	case err == nil:
 		return nil
 	case corrupt(err) || errors.Is(err, errCheck):
-		return fmt.Errorf("database %s is damaged (%w): restore it from a backup, or move it away to begin empty; nothing was changed", path, err)
+		return fmt.Errorf("database %s is damaged (%w): restore it from a backup, or move it away to start with an empty database; nothing was changed", path, err)
 	case lacksLocks(err):
 		return fmt.Errorf("open database %s: cannot lock or map it (%w): SQLite needs a file system with fcntl locks and shared mappings", path, err)
 	case full(err):
@@ -277,7 +277,7 @@ func (w *writer) newBoot(ctx context.Context) error {
 	}
 	var ticketKey [32]byte
 	if _, err := rand.Read(ticketKey[:]); err != nil {
-		return fmt.Errorf("make the key of leases: %w", err)
+		return fmt.Errorf("generate the ticket key: %w", err)
 	}
 	tx, err := w.conn.BeginTx(ctx, nil)
 	if err != nil {

@@ -129,7 +129,7 @@ func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, er
 		changed = nil
 		_, w.isCurrentChunk = w.reading.Take(c)
 		if c.Peer != w.reading.Peer {
-			return fmt.Errorf("a chunk of node %q, the peer is %q", c.Peer, w.reading.Peer)
+			return fmt.Errorf("received a chunk from node %q, but the peer is %q", c.Peer, w.reading.Peer)
 		}
 		if err := w.raise(c.Floor); err != nil {
 			return err
@@ -164,7 +164,7 @@ func (w *writer) advance(c jobs.Chunk) error {
 		w.reading = r
 		return nil
 	}
-	if err := w.saveReading(r); err != nil || !c.HasRCov || w.hasParkedResults() && !jobs.Broken(jobs.RuleResultsWait) { // a client that changes nodes would skip those
+	if err := w.saveReading(r); err != nil || !c.HasRCov || w.hasParkedResults() && !jobs.Broken(jobs.RuleResultsWait) { // a client that switches nodes would skip parked results
 		return err
 	}
 	return w.recordPair(c.Boot, c.RCov)
@@ -344,7 +344,7 @@ func markOf(j *jobs.Job) int64 {
 
 // mergeRow merges a row from the peer into the local one.
 func (w *writer) mergeRow(old row, in jobs.Row, boot jobs.ID, floor time.Time) error {
-	if old.job.Kind != "" { // one key was used for both
+	if old.job.Kind != "" { // a hash job and a program job share a key
 		return w.receiveTask(in, boot, floor)
 	}
 	here := old.wire()

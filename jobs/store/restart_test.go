@@ -32,7 +32,7 @@ func TestLogBeginsAnewBesideReaders(t *testing.T) {
 		return tx
 	}
 	reader := begin()
-	defer func() { _ = reader.Rollback() }() // it only reads
+	defer func() { _ = reader.Rollback() }() // read-only
 	patience := time.NewTicker(time.Hour)
 	defer patience.Stop()
 	var first uint32

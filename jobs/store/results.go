@@ -29,7 +29,7 @@ func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Re
 	if err != nil {
 		return jobs.Results{}, s.readError("read results", err)
 	}
-	defer tx.Rollback() //nolint:errcheck // it only reads
+	defer tx.Rollback() //nolint:errcheck // read-only
 	var out jobs.Results
 	var after jobs.RSeq
 	if q.After != "" {
@@ -46,7 +46,7 @@ func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Re
 		}
 		var gone int64
 		if err := tx.QueryRowContext(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'rseq_gone'), 0)").Scan(&gone); err != nil {
-			return jobs.Results{}, s.readError("place the cursor", err)
+			return jobs.Results{}, s.readError("resolve the results cursor", err)
 		}
 		out.Restarted = !covered || jobs.RSeq(gone) > after
 	}

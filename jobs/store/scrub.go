@@ -49,7 +49,7 @@ func (s *core) scrub() error {
 		return s.readError("count pages", err)
 	}
 	if pages >= tableLeaf<<24 {
-		return fmt.Errorf("%d pages: the first byte no longer tells a page's kind", pages)
+		return fmt.Errorf("%d pages: too many to detect the page type from its first byte", pages)
 	}
 	for first := int64(1); first <= pages; first += scrubPages { // pages added after the purge hold nothing of it
 		select {

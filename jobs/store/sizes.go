@@ -96,7 +96,7 @@ func (s *JobTable) Size(ctx context.Context) error {
 	if err != nil {
 		return fail(err)
 	}
-	defer tx.Rollback() //nolint:errcheck // it only reads
+	defer tx.Rollback() //nolint:errcheck // read-only
 	var read jobs.Sizes
 	err = sqlrows.Each(ctx, tx.QueryContext, sizesSQL, func(r scanner) error {
 		left, err := sqlrows.Column[uint64](r)
@@ -126,7 +126,7 @@ func (s *JobTable) snapshot(ctx context.Context, conn *sql.Conn) (*sql.Tx, error
 	}
 	var one int
 	if err := tx.QueryRowContext(ctx, "SELECT count(*) FROM meta").Scan(&one); err != nil { // the snapshot begins here
-		_ = tx.Rollback() // it only reads
+		_ = tx.Rollback() // read-only
 		return nil, err
 	}
 	s.sizing.mu.Lock()

@@ -161,7 +161,7 @@ func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]
 			break
 		}
 		if err != nil {
-			return nil, s.readError("cut a range", err)
+			return nil, s.readError("split a range", err)
 		}
 		cuts, at = append(cuts, next), next
 	}
@@ -312,7 +312,7 @@ func (w *writer) adopt(boot jobs.ID, in jobs.Row) error {
 // the same whatever is committed meanwhile.
 func (s *Store) Recount(ctx context.Context) error {
 	if err := s.recountKinds(ctx); err != nil {
-		return s.readError("count jobs of kinds", err)
+		return s.readError("count program jobs", err)
 	}
 	wrong, shares, err := s.miscounted(ctx)
 	if err != nil || len(wrong)+len(shares) == 0 {
@@ -353,7 +353,7 @@ func (s *Store) miscounted(ctx context.Context) (homes map[string]jobs.Counts, o
 	if err != nil {
 		return nil, nil, err
 	}
-	defer tx.Rollback() //nolint:errcheck // it only reads
+	defer tx.Rollback() //nolint:errcheck // read-only
 	if homes, err = miscountedHomes(ctx, tx); err != nil {
 		return nil, nil, err
 	}

@@ -427,7 +427,7 @@ func (w *writer) checkpoint(ctx context.Context) {
 	}
 	switch {
 	case err != nil && fatal(err):
-		w.s.fail(explain("move the log into the database", err))
+		w.s.fail(explain("checkpoint the WAL", err))
 	case err != nil && !w.checkpointFailed:
 		w.s.opt.Log.Warn("WAL not moved into the database, will be retried", "err", err)
 	}
@@ -468,7 +468,7 @@ func (w *writer) truncateWAL(ctx context.Context) {
 	}
 	switch {
 	case err != nil && fatal(err):
-		w.s.fail(explain("empty the log", err))
+		w.s.fail(explain("truncate the WAL", err))
 	case err != nil || busy != 0:
 		w.truncateAfter = time.Now().Add(truncateInterval)
 		w.s.opt.Log.Warn("WAL not truncated after a purge, will be retried", "busy", busy, "err", err)

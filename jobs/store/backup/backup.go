@@ -123,7 +123,7 @@ func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 	return files, nil
 }
 
-// readInfo runs an SQLite check on a database that nobody writes, and fills in b's counts.
+// readInfo runs an SQLite check on a database without a writer, and fills in b's counts.
 func readInfo(ctx context.Context, b *Info, path, check string) error {
 	db, err := openImmutable(path)
 	if err != nil {
@@ -177,7 +177,7 @@ var trailerPattern = regexp.MustCompile(`\n` + trailerMark + `(\{[^\n]*\}) ([0-9
 func openBackup(file string) (f *os.File, info Info, line []byte, err error) {
 	bad := func(why string) (*os.File, Info, []byte, error) {
 		if f != nil {
-			_ = f.Close() // it was only read
+			_ = f.Close() // read-only
 		}
 		return nil, Info{}, nil, fmt.Errorf("%s is not a complete backup: %s", file, why)
 	}
@@ -206,7 +206,7 @@ func openBackup(file string) (f *os.File, info Info, line []byte, err error) {
 		return bad("the trailer has invalid sizes")
 	}
 	if want := info.Bytes + int64(len(line)) + int64(len(" \n")+len(info.SHA256)); fi.Size() != want {
-		return bad(fmt.Sprintf("the file has %d bytes, but its trailer says %d", fi.Size(), want))
+		return bad(fmt.Sprintf("the file has %d bytes, but its trailer implies %d", fi.Size(), want))
 	}
 	return f, info, line, nil
 }

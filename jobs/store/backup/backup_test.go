@@ -117,7 +117,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{"something_else", []byte("hello\n"), "not a complete backup"},
 		{"the_first_half", whole[:len(whole)/2], "truncated"},
 		{"all_but_the_last_byte", whole[:len(whole)-1], "truncated"},
-		{"a_page_missing", slices.Concat(whole[:4096], whole[8192:]), "but its trailer says"},
+		{"a_page_missing", slices.Concat(whole[:4096], whole[8192:]), "but its trailer implies"},
 		{"a_bit_of_the_first_page", flip(200), "damaged"},
 		{"a_bit_in_the_middle", flip(line / 2), "damaged"},
 		{"another_node", []byte(strings.Replace(string(whole), `"node":"a"`, `"node":"b"`, 1)), "damaged"},

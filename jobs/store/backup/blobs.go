@@ -122,7 +122,7 @@ func (s *hashingWriter) appendBlob(ctx context.Context, c jobs.Content, l *links
 			continue
 		}
 		intact, err := s.appendFile(ctx, c, in)
-		_ = in.Close() // it was only read
+		_ = in.Close() // read-only
 		if err != nil || intact {
 			return "", err
 		}
@@ -172,7 +172,7 @@ func lostBlobs(ctx context.Context, db *sql.DB, sum jobs.Value, why string) ([]L
 	}, roleOutput, sum[:])
 }
 
-// openImmutable opens a database that nobody writes. The file may be a whole backup: SQLite
+// openImmutable opens a database that has no writer. The file may be a whole backup: SQLite
 // ignores the bytes beyond the size in its header.
 func openImmutable(file string) (*sql.DB, error) {
 	return sql.Open("sqlite", "file:"+(&url.URL{Path: file}).EscapedPath()+"?mode=ro&immutable=1&_pragma=cache_size(-8192)")

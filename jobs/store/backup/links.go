@@ -212,6 +212,6 @@ func (l *links) remove() {
 		_ = os.RemoveAll(l.dir) // datadir.ClearLinks deletes any remainder
 	}
 	if l.lock != nil {
-		_ = l.lock.Close() // it was only a lock
+		_ = l.lock.Close() // nothing was written
 	}
 }

@@ -87,7 +87,7 @@ func Lock(dir string, fallback func() error) (*os.File, error) {
 
 // ClearLinks deletes the links of backups that were killed.
 func ClearLinks(dir string, log *slog.Logger) {
-	entries, _ := os.ReadDir(filepath.Join(dir, Blobs)) // without it there are none
+	entries, _ := os.ReadDir(filepath.Join(dir, Blobs)) // no directory, no links
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), LinksPrefix) {
 			continue
@@ -99,7 +99,7 @@ func ClearLinks(dir string, log *slog.Logger) {
 		}
 		if err == nil {
 			err = os.RemoveAll(linkDir)
-			_ = lock.Close() // it was only a lock
+			_ = lock.Close() // nothing was written
 		}
 		if err != nil {
 			log.Warn("cannot delete the links of an interrupted backup; they keep inputs and outputs on the disk", "folder", linkDir, "err", err)
