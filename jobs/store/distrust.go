@@ -7,9 +7,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The store keeps what the node has learnt to distrust, so that a restart
-// forgets none of it: workers, with one row each in the pair, and values that
-// are still to be recomputed.
+// Quarantined workers, with one row each for the pair, and values that must still be
+// recomputed are stored, so that they survive a restart.
 
 // Doubt is a job whose value is to be recomputed: two were reported or, if it
 // is not disputed, the only one came from a worker that was wrong elsewhere.

@@ -135,8 +135,8 @@ func (w *writer) open() int64 {
 	return n
 }
 
-// insertNew inserts the jobs gathered from the ops so far: those of many
-// requests share a statement, like those of one batch.
+// insertNew inserts the jobs gathered from the ops so far. Jobs of different
+// requests share an INSERT statement.
 func (w *writer) insertNew() error {
 	todo := w.newJobs
 	defer func() {

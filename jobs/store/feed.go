@@ -69,9 +69,8 @@ func (s *Replica) feed(ctx context.Context, tx *sql.Tx, q jobs.FeedQuery) (jobs.
 	return c, nil
 }
 
-// readRange appends the rows of (from, to] and returns the lseq that it reached:
-// to, or that of the last row if the limit ended it, or if rows with kept
-// checkpoints used up the bytes.
+// readRange appends the rows of (from, to] and returns the lseq reached: to, or the
+// last row's lseq if the row limit or the byte budget ran out first.
 func (s *Replica) readRange(ctx context.Context, tx *sql.Tx, c *jobs.Chunk, from, to jobs.LSeq, me jobs.ID, limit int, bytes *int) (jobs.LSeq, error) {
 	if from >= to {
 		return to, nil

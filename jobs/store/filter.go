@@ -19,7 +19,7 @@ const maxMatches, maxFound = 10_000, 1000
 type selection struct {
 	jobs.Filter
 	state   jobs.State
-	rare    bool         // see rareName
+	rare    bool         // see isRareName
 	started startedTasks // needed for isRunning only
 	args    []any
 }

@@ -9,10 +9,10 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The floor is the instant below which no ended row is kept. It only rises, and
-// both nodes agree on it: a node that was away too long could not distinguish a
-// row that the other has dropped from one that it never had. A promise precedes
-// it: no more rows are created below that. See package sync.
+// The floor is the instant below which no ended row is kept. The floor only rises, and both
+// nodes agree on it; otherwise a node back from a long outage could not distinguish a row
+// that its peer has dropped from a row that the peer never had. A promise to create no
+// more rows below an instant precedes each rise. See package sync.
 
 // Floor returns the floor and the promise. The key of a row created on this
 // node is never below either.

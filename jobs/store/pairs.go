@@ -7,10 +7,9 @@ import (
 	"workmanager/jobs"
 )
 
-// A results cursor is a position in the results of the node that issued it. For the
-// other node it carries a second position, from the newest pair that the first had:
-// all results that the other numbers up to there were among those that the first
-// had returned. A position in the feed would not do, since rows move in it.
+// A results cursor is a position in the issuing node's results. It also carries a position
+// for the peer, from the issuer's newest pair: the issuer has returned every result that the
+// peer numbers up to that position. A feed position would not work, since rows move in the feed.
 
 const (
 	// maxPairs bounds the pairs kept; the newestPairs latest are never thinned out.

@@ -8,10 +8,9 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The cost of loading a long backlog is mostly that of reading its rows, with
-// one call of SQLite for each column. Nearly all open rows are plain: unchanged
-// since they were inserted, so that a few columns define them. Those are read
-// by these columns, the others by all.
+// Loading a long backlog mostly costs one SQLite call per column read. Nearly all open rows
+// are plain: unchanged since their insertion, so a few columns define them. Only the
+// remaining rows are read in full.
 
 // plainColumns are the columns that scanPlain reads, in its order.
 const plainColumns = `n, id, v1, iterations, priority, created_at, lseq, home, owner,

@@ -19,8 +19,8 @@ const newestSQL = `
 SELECT id, result, iterations, done_at FROM jobs
 WHERE rank = 3 AND pulled = 0 AND purged = 0 AND home = ? ORDER BY done_at DESC, id DESC LIMIT ?`
 
-// Newest returns up to top results of every home, the newest first, without those that
-// were consumed or purged. With an owner it returns only those of the owner's jobs.
+// Newest returns up to top results of all homes, newest first, except consumed and purged
+// results. With an owner it returns only that owner's results.
 func (s *ResultQueue) Newest(ctx context.Context, owner string, top int) ([]jobs.Result, error) {
 	if err := s.Err(); err != nil {
 		return nil, err

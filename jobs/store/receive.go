@@ -233,8 +233,8 @@ func (w *writer) receive(rows []jobs.Row, boot jobs.ID) error {
 	return w.insertReceived(fresh, rows, boot, floor)
 }
 
-// insertReceived inserts rows that are probably new, and merges those that
-// exist. came has them as they were received, among others.
+// insertReceived inserts rows that are probably new, and merges any that already
+// exist. came contains the same rows as received.
 func (w *writer) insertReceived(fresh []row, came []jobs.Row, boot jobs.ID, floor time.Time) error {
 	for len(fresh) > 0 {
 		n := 1
@@ -402,10 +402,9 @@ func (w *writer) conflict(a, b, kept jobs.Job) error {
 	return nil
 }
 
-// ReceiveCopies merges rows that came by gossip. They do not advance the
-// cursor, and those that may have been dropped since they were sent are
-// ignored; so are all rows that do not come from the boot whose feed is being
-// read. It returns the rows that it changed and how many were ignored.
+// ReceiveCopies merges gossiped rows without advancing the cursor. It ignores rows that
+// retention may have dropped since they were sent, and all rows from a boot other than the
+// feed's. It returns the changed rows and the number ignored.
 func (s *Replica) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row) (changed []jobs.Changed, ignored int, err error) {
 	if s.disk.usage().Full != nil {
 		return nil, len(rows), nil

@@ -131,9 +131,8 @@ func (s *JobTable) Shares() (owners int, most, refused int64) {
 	return len(s.owned.open), most, s.owned.refused.Load()
 }
 
-// overShare returns why a new job is beyond its owner's share, nil if it is
-// not: it then counts towards it until it is inserted. A job that is completed
-// at once is not open.
+// overShare returns an error if a new job exceeds its owner's share. Otherwise it reserves
+// room for the job until the insert. A job that is completed at once does not count.
 func (w *writer) overShare(sub *jobs.Job, share int64) error {
 	owner, o := sub.Owner, &w.s.owned
 	if share <= 0 || owner == "" || sub.Ended() || sub.Iterations == 1 {

@@ -247,9 +247,8 @@ func (s *Replica) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (in
 	return n, nil
 }
 
-// Adopt replaces rows that are damaged here by those of the peer's boot, as
-// they are there; it leaves all others unchanged. A purged row stays purged. It
-// returns the rows that it changed.
+// Adopt replaces locally damaged rows with exact copies from the peer's boot, and returns
+// the changed rows. Intact rows are unchanged, and a purged row stays purged.
 func (s *Replica) Adopt(ctx context.Context, boot jobs.ID, rows []jobs.Row) ([]jobs.Changed, error) {
 	var changed []jobs.Changed
 	for len(rows) > 0 {

@@ -32,9 +32,9 @@ const (
 	truncateInterval = time.Second
 )
 
-// op is one write. apply runs in the writer's transaction, and once more if
-// that is retried. An error caused by its caller it keeps for the caller; one
-// that it returns rolls back the transaction for all.
+// op is one write. apply runs in the writer's transaction, and again if the transaction
+// is retried. apply must pass a caller's mistake back by other means: a returned error
+// rolls back the transaction for all ops.
 type op struct {
 	rows     int
 	enqueues bool // apply only gathers new jobs; rejected rather than made to wait
