@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"workmanager/jobs/durable"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -28,7 +29,7 @@ func Evict(dir string, check func() error) error {
 			return err
 		}
 	}
-	return datadir.Sync(dir)
+	return durable.TrySyncDir(dir)
 }
 
 func replaceWithCopy(path string, check func() error) error {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/durable"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -125,7 +126,7 @@ func (s *Store) open(ctx context.Context) error {
 	// A new file, and a new directory, must survive a power loss; SQLite syncs
 	// the directory only for the WAL.
 	for _, d := range []string{s.dir, filepath.Dir(s.dir)} {
-		if err := datadir.Sync(d); err != nil {
+		if err := durable.TrySyncDir(d); err != nil {
 			return fmt.Errorf("open database: %w", err)
 		}
 	}

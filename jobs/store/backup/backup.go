@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"workmanager/jobs/content"
+	"workmanager/jobs/durable"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -96,7 +97,7 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 	if err := os.Rename(part.Name(), out); err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
-	if err := datadir.Sync(filepath.Dir(out)); err != nil {
+	if err := durable.TrySyncDir(filepath.Dir(out)); err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	if len(lost) > 0 {

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"workmanager/jobs/durable"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -103,7 +104,7 @@ func restore(ctx context.Context, file, dir string, newSink func(dir string) (bl
 	}
 	done = true
 	for _, d := range []string{dir, filepath.Dir(dir)} {
-		if err := datadir.Sync(d); err != nil {
+		if err := durable.TrySyncDir(d); err != nil {
 			return Info{}, fmt.Errorf("restore: %w", err)
 		}
 	}

@@ -9,9 +9,10 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 
 	"modernc.org/sqlite"
+
+	"workmanager/jobs/durable"
 )
 
 // The names in a data directory.
@@ -36,20 +37,6 @@ var InitSQLite = sync.OnceValue(func() error {
 	return nil
 })
 
-// Sync makes the names in dir durable. If a directory cannot be opened or
-// synced, that is left to the file system.
-func Sync(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	if err := f.Sync(); errors.Is(err, syscall.EIO) {
-		return err
-	}
-	return nil
-}
-
 // FileSize returns a file's size by its name; opening it would endanger SQLite's locks.
 func FileSize(dir, name string) int64 {
 	st, err := os.Stat(filepath.Join(dir, name))
@@ -66,13 +53,13 @@ func Lock(dir string, fallback func() error) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
-	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	if err != nil && !errors.Is(err, syscall.EWOULDBLOCK) && fallback != nil {
+	err = durable.TryLock(f, durable.Exclusive)
+	if err != nil && !errors.Is(err, durable.ErrLocked) && fallback != nil {
 		err = fallback()
 	}
 	if err != nil {
 		defer f.Close()
-		if errors.Is(err, syscall.EWOULDBLOCK) {
+		if errors.Is(err, durable.ErrLocked) {
 			var pid [20]byte
 			n, _ := f.ReadAt(pid[:], 0) // only for the message
 			return nil, fmt.Errorf("%w: %s is held by process %s: stop that node, or give another --data-dir", ErrInUse, dir, pid[:n])
