@@ -1,20 +1,18 @@
-// Package pull hands out results: it is what a consuming pull does at the two
-// nodes. Each result goes to one client while the nodes are connected, and to at
-// least one whatever fails.
+// Package pull implements the consuming pull across both nodes. Each result is delivered exactly
+// once while the nodes are connected, and at least once after any failure.
 //
-// A result is marked as pulled once the answer that carries it was written, not
-// before. Until then its home holds it for that answer, in memory, so that nobody
-// else gets it. An answer that breaks off, a node that dies, a call whose outcome
-// is not known: the hold runs out and the result is handed out again.
+// A result is marked as pulled only after the response has been written. Until then, the result's
+// home node holds it in memory, which hides it from other pulls. If the response is interrupted, a
+// node dies or a call has an unknown outcome, the hold expires and the result is delivered again.
 //
-// The marks are made on the answering node's own copies and reach the other node
-// as every change does, so nothing need be asked of it after the answer.
+// The responding node marks its own copies of the rows. The marks replicate like any other change,
+// so normally no call to the peer follows the response.
 //
-// What a key has got is on both disks before an answer says so. Of two lists that
-// the nodes make for one key at one time that stands which is first at the node
-// with the smaller name.
+// A pull with an idempotency key stores its list of job IDs on both disks before reporting
+// durability "both". If both nodes build a list for the same key concurrently, the first list
+// stored at the node with the smaller name wins.
 //
-// It has no clock and starts nothing: the node and the simulator drive the same.
+// The package has no clock and starts no goroutines, so the simulator can run the same code.
 package pull
 
 import (
@@ -30,75 +28,74 @@ import (
 )
 
 const (
-	// page bounds the results that the peer is asked for at once.
-	page = 1000
-	// askTime is how long it is asked for more. What it holds for the answer it does
-	// not hold for long, and the client waits.
-	askTime = time.Second
+	// pageSize is the maximum number of results per call to the peer.
+	pageSize = 1000
+	// fetchTimeout limits the time spent fetching pages, because the client is waiting and the
+	// peer's holds expire.
+	fetchTimeout = time.Second
 )
 
-// Store is what a node keeps of results. *store.Store fits.
+// Store is implemented by *store.Store.
 type Store interface {
 	Hold(ctx context.Context, owner string, top int, others ...string) (store.Held, error)
 	Renew(n uint64) bool
 	Release(n uint64)
 	MarkPulled(ctx context.Context, ids []jobs.ID) (missing []jobs.ID, err error)
 	PullList(ctx context.Context, owner, key string) (store.KeyList, error)
-	NotePull(ctx context.Context, owner, key string, ids []jobs.ID, over bool) (store.KeyList, error)
+	NotePull(ctx context.Context, owner, key string, ids []jobs.ID, overwrite bool) (store.KeyList, error)
 	ResultsOf(ctx context.Context, ids []jobs.ID) (out []jobs.Result, last jobs.LSeq, whole bool, err error)
 }
 
-// Peer is the other node. *peersync.Engine fits.
+// Peer is the other node. It is implemented by *peersync.Engine.
 type Peer interface {
-	// Unsynced says why the peer is not waited for, "" if it is.
+	// Unsynced returns why writes do not wait for the peer, or "".
 	Unsynced() string
-	// Connected reports whether it can be asked.
 	Connected() bool
-	// MayTakeOver returns its name if it is dead.
+	// MayTakeOver returns the peer's name if the peer is dead, or "".
 	MayTakeOver() string
-	// First reports whether this node's name is the smaller.
+	// First reports whether this node has the smaller name.
 	First() bool
 	Pull(ctx context.Context, c peersync.PullCall) (peersync.PullReply, error)
-	// HasRow waits a moment for the peer to have a row that stands here at l,
-	// ReadTo for this node to have what the peer numbers up to l.
+	// HasRow waits briefly for the peer to store the row at position l of this node's feed.
 	HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durability
+	// ReadTo waits briefly for this node to read the peer's feed up to l.
 	ReadTo(ctx context.Context, l jobs.LSeq) bool
 }
 
-// ErrSplit says that a key has got its results from each node for itself, beside
-// a peer of an earlier release.
-var ErrSplit = errors.New("the key has got results from each node")
+// ErrSplit means that each node has stored a separate list for the key, as pairs with an
+// earlier release do.
+var ErrSplit = errors.New("each node has stored separate results for the key")
 
-// The reasons of an answer that is local. They begin with a word for programs.
+// Reasons for durability "local". The prefix is machine-readable.
 const (
-	reasonSilent = "peer_timeout: the peer did not answer; results that it has to hand out may be missing"
-	reasonOther  = "peer_conflict: while the nodes were apart the key has got other results at the other node"
-	reasonBehind = "peer_timeout: not all of these results are on both disks yet"
+	reasonTimeout  = "peer_timeout: the peer did not answer; its results may be missing"
+	reasonConflict = "peer_conflict: the peer returned other results for this key during a partition"
+	reasonBehind   = "peer_timeout: not all of these results are on both disks yet"
 )
 
-// Node hands out results at one node.
+// Node serves pulls at one node.
 type Node struct {
 	Store Store
 	Peer  Peer
-	Now   func() time.Time // nil: a slow peer is asked however long it takes
+	Now   func() time.Time // nil disables fetchTimeout
 }
 
-// Answer is results on their way to one client. Settle must be called once.
+// Answer is the response to one pull. Settle must be called exactly once.
 type Answer struct {
 	Results    []jobs.Result
 	Durability jobs.Durability
 
-	n      *Node
-	keyed  bool
-	here   uint64   // the hold at this node, 0: none
-	there  []uint64 // those at the peer
-	theirs int      // the results from there on are the peer's
-	last   jobs.LSeq
-	silent bool // the peer has not answered: it is not waited for again
+	n          *Node
+	keyed      bool
+	localHold  uint64    // 0 if there is none
+	peerHolds  []uint64  // one per page
+	peerStart  int       // Results[peerStart:] came from the peer
+	peerSeq    jobs.LSeq // latest position of those results in the peer's feed
+	peerFailed bool      // a call has failed, so the peer is not called again
 }
 
-// Begin returns up to top results for one client, the oldest first. With a key
-// they are those that the key got before, if it did.
+// Begin holds and returns up to top results, oldest first. A key that was used before
+// gets the same results again.
 func (n *Node) Begin(ctx context.Context, top int, key string) (*Answer, error) {
 	owner := jobs.ViewOf(ctx)
 	a := &Answer{n: n, keyed: key != ""}
@@ -121,14 +118,14 @@ func (n *Node) Begin(ctx context.Context, top int, key string) (*Answer, error) 
 	if err != nil {
 		return nil, err
 	}
-	a.Results, a.here, a.theirs = held.Results, held.N, len(held.Results)
-	a.say(n.Peer.Unsynced())
-	a.borrow(ctx, owner, top)
+	a.Results, a.localHold, a.peerStart = held.Results, held.N, len(held.Results)
+	a.degrade(n.Peer.Unsynced())
+	a.fetchFromPeer(ctx, owner, top)
 	if jobs.Broken(jobs.RulePulledWhenWritten) {
 		_, _ = n.Store.MarkPulled(ctx, idsOf(a.Results))
 	}
 	if key != "" {
-		if err := a.agree(ctx, owner, key, held.Last); err != nil {
+		if err := a.commitKey(ctx, owner, key, held.Last); err != nil {
 			a.release(ctx)
 			return nil, err
 		}
@@ -136,42 +133,40 @@ func (n *Node) Begin(ctx context.Context, top int, key string) (*Answer, error) 
 	return a, nil
 }
 
-// say makes the answer local, for the first reason given, or both where there is
-// none.
-func (a *Answer) say(reason string) {
+// degrade sets the durability to local with the first non-empty reason given, and to both until then.
+func (a *Answer) degrade(reason string) {
 	if a.Durability.Reason == "" {
 		a.Durability = jobs.Durability{Both: reason == "", Reason: reason}
 	}
 }
 
-// ask asks the peer. One that fails makes the answer local, and no error of it:
-// what is here can be answered.
-func (a *Answer) ask(ctx context.Context, c peersync.PullCall) (peersync.PullReply, bool) {
-	if a.silent || !a.n.Peer.Connected() {
+// callPeer reports whether the call succeeded. A failure only degrades the durability,
+// because the local results can still be delivered.
+func (a *Answer) callPeer(ctx context.Context, c peersync.PullCall) (peersync.PullReply, bool) {
+	if a.peerFailed || !a.n.Peer.Connected() {
 		return peersync.PullReply{}, false
 	}
 	r, err := a.n.Peer.Pull(ctx, c)
 	if err != nil {
-		a.silent = true
-		a.say(reasonSilent)
+		a.peerFailed = true
+		a.degrade(reasonTimeout)
 	}
 	return r, err == nil
 }
 
-// borrow fills the answer up with results that the peer holds for it. What a peer
-// that fails would have had is left out, and what a slow one has not given in time.
-func (a *Answer) borrow(ctx context.Context, owner string, top int) {
+// fetchFromPeer adds the peer's results until there are top results, a call fails or fetchTimeout passes.
+func (a *Answer) fetchFromPeer(ctx context.Context, owner string, top int) {
 	now := a.n.Now
 	if now == nil {
 		now = func() time.Time { return time.Time{} }
 	}
-	for begin := now(); len(a.Results) < top && now().Sub(begin) < askTime; {
-		want := min(top-len(a.Results), page)
-		r, ok := a.ask(ctx, peersync.PullCall{Do: peersync.PullHold, Owner: owner, Top: want})
+	for begin := now(); len(a.Results) < top && now().Sub(begin) < fetchTimeout; {
+		want := min(top-len(a.Results), pageSize)
+		r, ok := a.callPeer(ctx, peersync.PullCall{Do: peersync.PullHold, Owner: owner, Top: want})
 		if !ok {
 			return
 		}
-		a.there, a.last = append(a.there, r.Hold), max(a.last, r.Last)
+		a.peerHolds, a.peerSeq = append(a.peerHolds, r.Hold), max(a.peerSeq, r.Last)
 		a.Results = append(a.Results, r.Results[:min(len(r.Results), want)]...)
 		if len(r.Results) < want {
 			return
@@ -179,110 +174,108 @@ func (a *Answer) borrow(ctx context.Context, owner string, top int) {
 	}
 }
 
-// agree commits at both nodes what the key has got. The answer then has what
-// stands, which may be what another call got with the key.
-func (a *Answer) agree(ctx context.Context, owner, key string, last jobs.LSeq) error {
-	mine := idsOf(a.Results)
-	ids := mine
+// commitKey stores the key's list on both nodes. If a concurrent pull with the same key wins,
+// the answer takes the winner's results.
+func (a *Answer) commitKey(ctx context.Context, owner, key string, last jobs.LSeq) error {
+	proposed := idsOf(a.Results)
+	ids := proposed
 	first := a.n.Peer.First()
 	var err error
 	if first {
-		if ids, err = a.note(ctx, owner, key, ids, false); err != nil {
+		if ids, err = a.storeKey(ctx, owner, key, ids, false); err != nil {
 			return err
 		}
 	}
-	r := a.tell(ctx, owner, key, ids, false)
+	r := a.sendKey(ctx, owner, key, ids, false)
 	if r.Split {
 		return ErrSplit
 	}
-	if r.Other { // it has answered with these
+	if r.Other { // the peer has already delivered another list
 		ids = r.IDs
 	}
 	if !first || r.Other {
-		if ids, err = a.note(ctx, owner, key, ids, first); err != nil {
+		if ids, err = a.storeKey(ctx, owner, key, ids, first); err != nil {
 			return err
 		}
 	}
-	if !slices.Equal(ids, mine) {
+	if !slices.Equal(ids, proposed) {
 		a.release(ctx)
 		return a.fill(ctx, ids, func(bool) []jobs.Result { return r.Results })
 	}
-	if a.Durability.Both && a.theirs > 0 {
-		a.say(a.n.Peer.HasRow(ctx, ids[a.theirs-1], last).Reason)
+	if a.Durability.Both && a.peerStart > 0 {
+		a.degrade(a.n.Peer.HasRow(ctx, ids[a.peerStart-1], last).Reason)
 	}
-	if a.Durability.Both && len(a.there) > 0 && !a.n.Peer.ReadTo(ctx, a.last) {
-		a.say(reasonBehind)
+	if a.Durability.Both && len(a.peerHolds) > 0 && !a.n.Peer.ReadTo(ctx, a.peerSeq) {
+		a.degrade(reasonBehind)
 	}
 	return nil
 }
 
-// note commits here what the key has got, and returns what stands.
-func (a *Answer) note(ctx context.Context, owner, key string, ids []jobs.ID, over bool) ([]jobs.ID, error) {
-	known, err := a.n.Store.NotePull(ctx, owner, key, ids, over)
+// storeKey stores the key's list locally and returns the winning list. overwrite replaces an existing list.
+func (a *Answer) storeKey(ctx context.Context, owner, key string, ids []jobs.ID, overwrite bool) ([]jobs.ID, error) {
+	known, err := a.n.Store.NotePull(ctx, owner, key, ids, overwrite)
 	if err == nil && !known.Whole {
 		err = ErrSplit
 	}
 	return known.IDs, err
 }
 
-// tell tells the peer what the key has got.
-func (a *Answer) tell(ctx context.Context, owner, key string, ids []jobs.ID, want bool) peersync.PullReply {
+// sendKey sends the key's list to the peer. want requests the results as well.
+func (a *Answer) sendKey(ctx context.Context, owner, key string, ids []jobs.ID, want bool) peersync.PullReply {
 	if jobs.Broken(jobs.RuleKeyAtBoth) {
 		return peersync.PullReply{}
 	}
-	r, _ := a.ask(ctx, peersync.PullCall{Do: peersync.PullNote, Owner: owner, Key: key, IDs: ids, Want: want})
+	r, _ := a.callPeer(ctx, peersync.PullCall{Do: peersync.PullNote, Owner: owner, Key: key, IDs: ids, Want: want})
 	return r
 }
 
-// repeat answers a key again with what it has got, here or at the other node.
+// repeat fills the answer with the results that either node stored for the key.
 func (a *Answer) repeat(ctx context.Context, owner, key string, ids []jobs.ID) error {
-	a.say(a.n.Peer.Unsynced())
+	a.degrade(a.n.Peer.Unsynced())
 	return a.fill(ctx, ids, func(whole bool) []jobs.Result {
-		r := a.tell(ctx, owner, key, ids, !whole)
+		r := a.sendKey(ctx, owner, key, ids, !whole)
 		if r.Other {
-			a.say(reasonOther)
+			a.degrade(reasonConflict)
 			return nil
 		}
 		return r.Results
 	})
 }
 
-// fill puts the results of jobs into the answer: those that are here, or what the
-// peer has where some are not here yet.
-func (a *Answer) fill(ctx context.Context, ids []jobs.ID, theirs func(whole bool) []jobs.Result) error {
+// fill sets Results to the results of ids. The peer's copies are used if the peer has more of them.
+func (a *Answer) fill(ctx context.Context, ids []jobs.ID, fromPeer func(whole bool) []jobs.Result) error {
 	results, last, whole, err := a.n.Store.ResultsOf(ctx, ids)
 	if err != nil {
 		return err
 	}
-	a.Results, a.theirs = results, 0
-	if more := theirs(whole); len(more) > len(results) {
+	a.Results, a.peerStart = results, 0
+	if more := fromPeer(whole); len(more) > len(results) {
 		a.Results = more
 	}
 	switch {
 	case !a.Durability.Both:
 	case !whole:
-		a.say(reasonBehind)
+		a.degrade(reasonBehind)
 	case len(results) > 0:
-		a.say(a.n.Peer.HasRow(ctx, results[len(results)-1].ID, last).Reason)
+		a.degrade(a.n.Peer.HasRow(ctx, results[len(results)-1].ID, last).Reason)
 	}
 	return nil
 }
 
-// Renew lets the answer keep its results while it is being written, and marked.
+// Renew extends the holds while the response is being written and marked.
 func (a *Answer) Renew(ctx context.Context) {
-	if a.here != 0 {
-		a.n.Store.Renew(a.here)
+	if a.localHold != 0 {
+		a.n.Store.Renew(a.localHold)
 	}
-	for _, n := range a.there {
+	for _, n := range a.peerHolds {
 		if _, err := a.n.Peer.Pull(ctx, peersync.PullCall{Do: peersync.PullRenew, Hold: n}); err != nil {
-			return // it runs out
+			return // the holds will expire
 		}
 	}
 }
 
-// Settle ends the answer. If it was written its results are marked as pulled.
-// Else they are handed out again, but for those of a key: its client may ask
-// again, and has them to itself until the hold runs out.
+// Settle marks the results as pulled if the response was written, and releases them otherwise.
+// With a key, unwritten results stay held until the hold expires, so that the client can retry.
 func (a *Answer) Settle(ctx context.Context, written bool) error {
 	if !written {
 		if !a.keyed {
@@ -291,44 +284,44 @@ func (a *Answer) Settle(ctx context.Context, written bool) error {
 		return nil
 	}
 	missing, err := a.n.Store.MarkPulled(ctx, idsOf(a.Results))
-	if err != nil { // they are handed out again, and not at once
+	if err != nil { // the results are delivered again once the holds expire
 		return err
 	}
-	if a.here != 0 {
-		a.n.Store.Release(a.here)
+	if a.localHold != 0 {
+		a.n.Store.Release(a.localHold)
 	}
-	if theirs := idsOf(a.Results[a.theirs:]); len(theirs) > 0 && !a.hasMark(ctx, theirs[len(theirs)-1]) { // the marks may take longer than the hold
-		missing = theirs
+	if fromPeer := idsOf(a.Results[a.peerStart:]); len(fromPeer) > 0 && !a.peerHasMark(ctx, fromPeer[len(fromPeer)-1]) { // replication may outlast the peer's hold
+		missing = fromPeer
 	}
-	for some := range slices.Chunk(missing, page) {
-		if _, ok := a.ask(ctx, peersync.PullCall{Do: peersync.PullMark, IDs: some}); !ok {
-			break // its hold runs out
+	for chunk := range slices.Chunk(missing, pageSize) {
+		if _, ok := a.callPeer(ctx, peersync.PullCall{Do: peersync.PullMark, IDs: chunk}); !ok {
+			break // the holds will expire
 		}
 	}
 	return nil
 }
 
-// hasMark reports whether the peer has the mark of a result, which the others of
-// the answer were marked before. It waits for that as a write does.
-func (a *Answer) hasMark(ctx context.Context, id jobs.ID) bool {
+// peerHasMark waits, as a write does, for a result's mark to replicate. Marks replicate in order,
+// so checking the last result of an answer covers the others.
+func (a *Answer) peerHasMark(ctx context.Context, id jobs.ID) bool {
 	_, at, _, err := a.n.Store.ResultsOf(ctx, []jobs.ID{id})
 	return err == nil && at > 0 && a.n.Peer.HasRow(ctx, id, at).Both
 }
 
 // release ends the holds of the answer.
 func (a *Answer) release(ctx context.Context) {
-	if a.here != 0 {
-		a.n.Store.Release(a.here)
+	if a.localHold != 0 {
+		a.n.Store.Release(a.localHold)
 	}
-	for _, n := range a.there {
-		if _, ok := a.ask(ctx, peersync.PullCall{Do: peersync.PullRelease, Hold: n}); !ok {
-			break // they run out
+	for _, n := range a.peerHolds {
+		if _, ok := a.callPeer(ctx, peersync.PullCall{Do: peersync.PullRelease, Hold: n}); !ok {
+			break // the holds will expire
 		}
 	}
-	a.here, a.there = 0, nil
+	a.localHold, a.peerHolds = 0, nil
 }
 
-// Serve does this node's part of a pull at the peer.
+// Serve handles a call that the peer makes during a pull.
 func (n *Node) Serve(ctx context.Context, c peersync.PullCall) (peersync.PullReply, error) {
 	switch c.Do {
 	case peersync.PullHold:
@@ -355,7 +348,7 @@ func (n *Node) Serve(ctx context.Context, c peersync.PullCall) (peersync.PullRep
 		}
 		return r, err
 	default:
-		return peersync.PullReply{}, &wire.Refusal{Code: wire.RefusedMalformed, Detail: "a pull cannot " + c.Do}
+		return peersync.PullReply{}, &wire.Refusal{Code: wire.RefusedMalformed, Detail: "unknown pull operation " + c.Do}
 	}
 	return peersync.PullReply{}, nil
 }

@@ -11,28 +11,26 @@ import (
 	peersync "workmanager/sync"
 )
 
-// other is a peer that answers at once, and reads the feed of this node only when
-// it is told to.
-type other struct {
+// fakePeer answers immediately. If behind is set, it has not read this node's feed.
+type fakePeer struct {
 	*Node
 	behind bool
 }
 
-func (o *other) Unsynced() string    { return "" }
-func (o *other) Connected() bool     { return true }
-func (o *other) MayTakeOver() string { return "" }
-func (o *other) First() bool         { return true }
-func (o *other) Pull(ctx context.Context, c peersync.PullCall) (peersync.PullReply, error) {
+func (o *fakePeer) Unsynced() string    { return "" }
+func (o *fakePeer) Connected() bool     { return true }
+func (o *fakePeer) MayTakeOver() string { return "" }
+func (o *fakePeer) First() bool         { return true }
+func (o *fakePeer) Pull(ctx context.Context, c peersync.PullCall) (peersync.PullReply, error) {
 	return o.Serve(ctx, c)
 }
-func (o *other) HasRow(context.Context, jobs.ID, jobs.LSeq) jobs.Durability {
+func (o *fakePeer) HasRow(context.Context, jobs.ID, jobs.LSeq) jobs.Durability {
 	return jobs.Durability{Both: !o.behind}
 }
-func (o *other) ReadTo(context.Context, jobs.LSeq) bool { return true }
+func (o *fakePeer) ReadTo(context.Context, jobs.LSeq) bool { return true }
 
-// TestSettle_peer_is_behind: the peer holds its results for an answer for a while
-// only, and reads late that they were marked. It hands them out to nobody else.
-func TestSettle_peer_is_behind(t *testing.T) {
+// A result must not be delivered twice if the peer's hold expires before the mark replicates.
+func TestSettle_marksResultsAtLaggingPeer(t *testing.T) {
 	now := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 	open := func(name, peer string) *store.Store {
 		s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: name, Now: func() time.Time { return now }})
@@ -65,7 +63,7 @@ func TestSettle_peer_is_behind(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	n := Node{Store: here, Peer: &other{Node: &Node{Store: there}, behind: true}}
+	n := Node{Store: here, Peer: &fakePeer{Node: &Node{Store: there}, behind: true}}
 	a, err := n.Begin(t.Context(), 10, "")
 	if err != nil || len(a.Results) != 3 {
 		t.Fatalf("Begin() = %d results, %v, want the 3 of the other node", len(a.Results), err)
@@ -75,31 +73,30 @@ func TestSettle_peer_is_behind(t *testing.T) {
 	}
 	now = now.Add(2 * store.HoldTTL)
 	if again, err := there.Hold(t.Context(), "", 10); err != nil || len(again.Results) != 0 {
-		t.Errorf("the other node hands out %d results that a client has got, %v", len(again.Results), err)
+		t.Errorf("the peer offers %d results that were already delivered, %v", len(again.Results), err)
 	}
 }
 
-// full has no results, and its peer has as many as it is asked for.
-type full struct {
+// slowPeer is an empty store, and a peer with unlimited results.
+type slowPeer struct {
 	Store
-	other
-	took time.Duration // a call
+	fakePeer
+	took time.Duration // per call
 	now  time.Time
 }
 
-func (f *full) Hold(context.Context, string, int, ...string) (store.Held, error) {
+func (f *slowPeer) Hold(context.Context, string, int, ...string) (store.Held, error) {
 	return store.Held{}, nil
 }
 
-func (f *full) Pull(_ context.Context, c peersync.PullCall) (peersync.PullReply, error) {
+func (f *slowPeer) Pull(_ context.Context, c peersync.PullCall) (peersync.PullReply, error) {
 	f.now = f.now.Add(f.took)
 	return peersync.PullReply{Results: make([]jobs.Result, c.Top)}, nil
 }
 
-// TestBegin_peer_is_slow: a client does not wait for all that a slow peer has.
-func TestBegin_peer_is_slow(t *testing.T) {
+func TestBegin_stopsFetchingFromSlowPeer(t *testing.T) {
 	for took, want := range map[time.Duration]int{time.Millisecond: 100_000, 300 * time.Millisecond: 4000} {
-		f := &full{took: took}
+		f := &slowPeer{took: took}
 		n := Node{Store: f, Peer: f, Now: func() time.Time { return f.now }}
 		a, err := n.Begin(t.Context(), 100_000, "")
 		if err != nil || len(a.Results) != want || !a.Durability.Both {
@@ -108,15 +105,13 @@ func TestBegin_peer_is_slow(t *testing.T) {
 	}
 }
 
-// broken is a peer that cannot do its part.
-type broken struct{ other }
+type failingPeer struct{ fakePeer }
 
-func (broken) Pull(context.Context, peersync.PullCall) (peersync.PullReply, error) {
+func (failingPeer) Pull(context.Context, peersync.PullCall) (peersync.PullReply, error) {
 	return peersync.PullReply{}, errors.New("500")
 }
 
-// TestBegin_peer_fails: a peer that fails costs its own results and no error.
-func TestBegin_peer_fails(t *testing.T) {
+func TestBegin_returnsLocalResultsIfPeerFails(t *testing.T) {
 	s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: "a"})
 	if err != nil {
 		t.Fatal(err)
@@ -129,7 +124,7 @@ func TestBegin_peer_fails(t *testing.T) {
 	if _, err := s.Enqueue(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
-	n := Node{Store: s, Peer: &broken{}}
+	n := Node{Store: s, Peer: &failingPeer{}}
 	for _, c := range []struct {
 		key       string
 		top, want int
@@ -143,7 +138,7 @@ func TestBegin_peer_fails(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(a.Results) != c.want || a.Durability.Both != c.both {
-			t.Errorf("Begin(%d, %q) beside a peer that fails = %d, %+v, want %d, both %v", c.top, c.key, len(a.Results), a.Durability, c.want, c.both)
+			t.Errorf("Begin(%d, %q) = %d, %+v, want %d, both %v", c.top, c.key, len(a.Results), a.Durability, c.want, c.both)
 		}
 	}
 }

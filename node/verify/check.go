@@ -13,27 +13,26 @@ import (
 	"workmanager/jobs/worker"
 )
 
-// check is one chain to recompute. Only Check uses it, except for claims, which
-// Verifier.mu guards.
+// check is a chain to recompute. Verifier.mu guards claims; only Check uses the other fields.
 type check struct {
 	reason       reason
 	id           jobs.ID
-	from         jobs.Progress // the start, taken as correct
+	from         jobs.Progress // the start, assumed correct
 	v1           jobs.Value
 	iterations   uint64
 	claims       []claim
-	claimsLoaded bool // claims has the earlier reports of workers
+	claimsLoaded bool // claims includes the workers' earlier reports
 
-	stops       []uint64      // where values are compared, ascending; the last is the end
+	stops       []uint64      // iterations at which values are compared, ascending; the last is the end
 	values      []jobs.Value  // computed by the kernels at stops
-	reference   []jobs.Value  // computed by the standard library at stops
-	referenceAt jobs.Progress // how far the standard library is
+	reference   []jobs.Value  // computed by crypto/sha512 at stops
+	referenceAt jobs.Progress // progress of the reference computation
 }
 
-// next takes the next check: jobs to recompute come before samples.
+// next returns the next check, loading more from the store if needed.
 func (v *Verifier) next(ctx context.Context) (*check, error) {
 	v.mu.Lock()
-	load := v.moreInStore && len(v.disputes)+len(v.suspects) == 0 && len(v.byJob) < maxDisputes/2 // so that a page brings jobs that are not in memory
+	load := v.moreInStore && len(v.disputes)+len(v.suspects) == 0 && len(v.byJob) < maxDisputes/2 // otherwise a page might contain only known jobs
 	v.mu.Unlock()
 	if load {
 		if err := v.load(ctx); err != nil {
@@ -43,7 +42,7 @@ func (v *Verifier) next(ctx context.Context) (*check, error) {
 	return v.pop(), nil
 }
 
-// pop takes the next check from memory, nil if there is none.
+// pop removes and returns the next check in memory, or nil: disputes, then suspects, then samples.
 func (v *Verifier) pop() *check {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -57,7 +56,7 @@ func (v *Verifier) pop() *check {
 			n := len(v.suspects) - 1
 			c := v.suspects[n]
 			v.suspects = v.suspects[:n]
-			if v.byJob[c.id] == c { // else it has been disputed since
+			if v.byJob[c.id] == c { // otherwise a dispute has replaced the check
 				return c
 			}
 		case len(v.samples) > 0:
@@ -72,13 +71,13 @@ func (v *Verifier) pop() *check {
 
 // Run recomputes pending values until ctx is done.
 func (v *Verifier) Run(ctx context.Context) error {
-	runtime.LockOSThread() // never unlocked: the thread ends with its priority
+	runtime.LockOSThread() // never unlocked, so no other goroutine inherits the low priority
 	if err := worker.LowerPriority(); err != nil {
 		v.log.Debug("cannot lower the priority of the verifier", "err", err)
 	}
 	for {
 		if err := v.Check(ctx); err != nil && ctx.Err() == nil && v.store.Err() == nil {
-			v.log.Warn("a value could not be checked, will be tried again", "err", err)
+			v.log.Warn("cannot verify a value, will retry", "err", err)
 			t := time.NewTimer(retryAfter)
 			select {
 			case <-t.C:
@@ -95,25 +94,24 @@ func (v *Verifier) Run(ctx context.Context) error {
 	}
 }
 
-// Check recomputes everything that is pending. One goroutine at a time may call it.
+// Check runs all pending checks. It must not be called concurrently.
 func (v *Verifier) Check(ctx context.Context) error {
 	for ctx.Err() == nil {
 		busy, err := v.step(ctx)
-		if err != nil || !busy && !v.pending() {
+		if err != nil || !busy && !v.hasPending() {
 			return err
 		}
 	}
 	return nil
 }
 
-// pending reports whether any check waits.
-func (v *Verifier) pending() bool {
+func (v *Verifier) hasPending() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return len(v.disputes)+len(v.suspects)+len(v.samples) > 0
 }
 
-// step advances each running chain by a chunk. It returns false if there is none.
+// step advances each running check by a chunk and reports whether any check was running.
 func (v *Verifier) step(ctx context.Context) (bool, error) {
 	for v.exec.Free() > 0 {
 		c, err := v.next(ctx)
@@ -125,7 +123,7 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 		}
 		ok, err := v.prepare(ctx, c)
 		if err != nil {
-			v.putBack(c)
+			v.requeue(c)
 			return true, err
 		}
 		if ok {
@@ -154,7 +152,7 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 			v.toConfirm = v.toConfirm[1:]
 			v.running.Add(-1)
 			if err := v.finish(ctx, c); err != nil {
-				v.putBack(c)
+				v.requeue(c)
 				return true, err
 			}
 		}
@@ -162,16 +160,15 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 	return v.exec.Active() > 0 || len(ended) > 0 || len(v.toConfirm) > 0, nil
 }
 
-// putBack requeues a check, which begins again.
-func (v *Verifier) putBack(c *check) {
+// requeue resets a check and queues it again.
+func (v *Verifier) requeue(c *check) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	c.stops, c.values, c.reference = nil, nil, nil
 	v.disputes = append(v.disputes, c)
 }
 
-// advanceReference advances the standard library by a chunk, and reports whether it is
-// done.
+// advanceReference advances the reference computation by a chunk and reports whether it has finished.
 func (c *check) advanceReference() bool {
 	for range hashchain.Chunk {
 		if c.referenceAt.Done == c.stops[len(c.reference)] {
@@ -187,8 +184,7 @@ func (c *check) advanceReference() bool {
 	return false
 }
 
-// prepare determines where to compute values. It returns false if there is nothing to
-// compute: the job is gone, or decided.
+// prepare sets c.stops. It returns false if the job is gone or already verified.
 func (v *Verifier) prepare(ctx context.Context, c *check) (bool, error) {
 	var end uint64
 	var stops []uint64
@@ -242,11 +238,11 @@ func (v *Verifier) forget(c *check) {
 	}
 }
 
-// clearDoubt records that a check of a job is done, so that a restart does not repeat it.
+// clearDoubt records a finished check, so that a restart does not repeat it.
 func (v *Verifier) clearDoubt(c *check) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if c.reason != sampled && v.byJob[c.id] == nil { // else it is disputed again
+	if c.reason != sampled && v.byJob[c.id] == nil { // otherwise the job is disputed again
 		v.unmark(c.id)
 	}
 }
@@ -262,8 +258,8 @@ func (v *Verifier) fingerprintAt(c *check, values []jobs.Value, done uint64) (ui
 	return 0, false
 }
 
-// mismatches returns the wrong claims, except for those that started from a value that
-// was wrong already, or was not recomputed.
+// mismatches returns the wrong claims, except for claims whose start value was already wrong
+// or was not recomputed.
 func (v *Verifier) mismatches(c *check, values []jobs.Value) []claim {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -281,12 +277,12 @@ func (v *Verifier) mismatches(c *check, values []jobs.Value) []claim {
 	return out
 }
 
-// finish acts on a chain that was computed twice.
+// finish compares the kernel and reference values of a check, corrects the job and blames workers.
 func (v *Verifier) finish(ctx context.Context, c *check) error {
 	v.checked.Add(1)
 	if !slices.Equal(c.values, c.reference) {
 		v.Alarm(c.id, "this machine computed two different values")
-		v.log.Error("this machine computed two different values for one job: its processor or memory is broken", "job", c.id)
+		v.log.Error("this machine computed two different values for one job: its processor or memory is faulty", "job", c.id)
 		v.forget(c)
 		v.selfCheck(c.id)
 		return nil
@@ -298,7 +294,8 @@ func (v *Verifier) finish(ctx context.Context, c *check) error {
 		v.log.Error("a worker reported a wrong value", "job", c.id, "worker", s.worker, "done", s.at)
 		if s.at == c.iterations {
 			v.Dispute(c.id, s)
-		} else if _, here := v.host.Rollbacks(c.id); s.worker == v.node || !here { // the worker keeps its leases, or the job has moved to the peer: only this job is rolled back
+		} else if _, here := v.host.Rollbacks(c.id); s.worker == v.node || !here {
+			// A quarantine will not roll the job back: the built-in worker keeps its leases, or the job has moved to the peer.
 			v.host.Rollback(ctx, c.id)
 		}
 	} else if err := v.correctJob(ctx, c); err != nil {
@@ -310,13 +307,12 @@ func (v *Verifier) finish(ctx context.Context, c *check) error {
 	}
 	v.clearDoubt(c)
 	if err := v.Save(ctx); err != nil && ctx.Err() == nil && v.store.Err() == nil {
-		v.log.Warn("quarantines and doubts are in memory only, will be written later", "err", err)
+		v.log.Warn("cannot save quarantines and pending checks, will retry", "err", err)
 	}
 	return nil
 }
 
-// keptCheckpoints returns the recomputed values of a job's kept checkpoints, "" if one
-// was not recomputed.
+// keptCheckpoints returns the recomputed values of a job's kept checkpoints, or "" if any is missing.
 func (c *check) keptCheckpoints(j jobs.Job) (r jobs.Rungs) {
 	for i := range j.Rungs.Len() {
 		at, ok := slices.BinarySearch(c.stops, jobs.RungAt(j.Iterations, int(j.Keep), i))
@@ -349,23 +345,23 @@ func (v *Verifier) correctJob(ctx context.Context, c *check) error {
 	case !e.Found || e.Job.Purged || e.Job.Rank != jobs.Completed || e.Job.V1 != c.v1 || e.Job.Iterations != c.iterations:
 		return nil
 	case e.Job.Result != right:
-		v.Alarm(c.id, "the two nodes recomputed it to different values")
-		v.log.Error("the two nodes recomputed one job to different values: one of the machines is broken", "job", c.id)
+		v.Alarm(c.id, "the nodes recomputed different values")
+		v.log.Error("the nodes recomputed different values for one job: one of the machines is faulty", "job", c.id)
 		return nil
 	case before.Rank == jobs.Completed && before.Result != right:
 		v.settled.Add(1)
 		v.wrong.Add(1)
 		if c.reason == suspected {
-			v.Alarm(c.id, "its value was wrong")
+			v.Alarm(c.id, "the value was wrong")
 		}
-		v.log.Error("a job's value was wrong and is replaced by the recomputed one", "job", c.id)
+		v.log.Error("replaced a job's wrong value with the recomputed value", "job", c.id)
 	case c.reason == disputed:
 		v.settled.Add(1)
 	}
 	if before.Rungs != e.Job.Rungs {
 		v.wrong.Add(1)
-		v.Alarm(c.id, "its kept checkpoints were wrong")
-		v.log.Error("kept checkpoints of a job were wrong and are replaced by the recomputed ones", "job", c.id)
+		v.Alarm(c.id, "the kept checkpoints were wrong")
+		v.log.Error("replaced a job's wrong checkpoints with the recomputed values", "job", c.id)
 	}
 	return nil
 }

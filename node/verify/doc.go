@@ -1,25 +1,20 @@
-// Package verify recomputes what workers report: where there are two values for one
-// job, the results of a worker that was wrong, and a sample of everything. It decides
-// which workers are trusted.
+// Package verify recomputes the values that workers report and quarantines faulty workers. It
+// checks jobs with conflicting values, the results of quarantined workers, and random samples.
 //
-// A sample is a segment of a chain: from where a lease began, or from the last report
-// under it, to this report. Each segment is drawn with the configured rate, whatever
-// its length, so that share of all iterations is recomputed however long jobs are. Samples
-// beyond the rate are skipped and counted. A wrong segment shows which worker is at fault,
-// whatever came before it.
+// A sample is the segment of a chain between a report and the previous report, or the start of the
+// lease. Segments are drawn at the configured rate regardless of length, so the same fraction of
+// iterations is recomputed for short and long jobs. Samples over budget are skipped and counted.
+// A wrong segment identifies the faulty worker even if earlier segments were wrong too.
 //
-// The vector kernels compute everything first, at the priority of a computing thread.
-// A result that proves a worker wrong is recomputed by the standard library. Only if both
-// agree is a worker quarantined and a value replaced.
+// Each check first runs on the vector kernels, at worker priority. A mismatch is then confirmed
+// with crypto/sha512. A worker is quarantined or a value replaced only if both agree.
 //
-// A restart forgets the samples and what each worker has reported. It keeps the
-// quarantines and the list of jobs to recompute: a dispute is on disk before the report
-// that raised it is answered, and the jobs of a quarantined worker are committed with its
-// quarantine. So no job that ever had two values stays unchecked. Which worker reported
-// the wrong one is lost if that was before the restart; its next wrong value shows it.
+// Samples and per-worker records are lost on restart; quarantines and the list of jobs to recompute
+// are durable. A dispute is committed before the conflicting report is acknowledged, and a worker's
+// jobs are committed together with the quarantine, so every job with conflicting values gets
+// checked. After a restart the faulty worker may be unknown until it reports another wrong value.
 //
-// A quarantine belongs to the pair. It is in the store of each node, survives a restart,
-// and reaches the other node within a second, or when the two connect again. Only an
-// operator lifts it. It covers all processes of a worker's name, since the machine is at
-// fault; the worker inside a node is separate from a remote one with the node's name.
+// A quarantine applies to the pair: it reaches the peer within a second, or on reconnection, and
+// only an operator can lift it. It covers all worker processes with the same name, since the fault
+// is in the machine. A node's built-in worker is distinct from a remote worker with the node's name.
 package verify

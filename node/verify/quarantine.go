@@ -16,24 +16,23 @@ import (
 const (
 	// maxShown bounds the quarantined workers in the status.
 	maxShown = 100
-	// maxMarks bounds the marks that wait while the disk cannot be written.
+	// maxMarks bounds the unsaved marks, which accumulate while the disk is not writable.
 	maxMarks = 16384
 	// shareTimeout bounds how long an operator's command waits for the peer.
 	shareTimeout = time.Second
 )
 
-// durable is the state that survives a restart, and the part of it that the store does
-// not have yet. Verifier.mu guards it.
+// durable is the state that survives a restart, plus the changes not yet saved. Verifier.mu guards it.
 type durable struct {
-	rows    map[jobs.Subject]jobs.Quarantine // merged; quarantines that were lifted are included
-	list    []jobs.Quarantine                // the rows sorted, nil if they changed
+	rows    map[jobs.Subject]jobs.Quarantine // includes lifted quarantines
+	list    []jobs.Quarantine                // sorted copy of rows; nil if out of date
 	sum     jobs.QuarantineSum
 	lifted  chan struct{}             // closed when a quarantine is lifted
 	unsaved map[jobs.Subject]struct{} // keys of rows to write
 	marks   map[jobs.ID]mark
 }
 
-// mark is the change to write for a job.
+// mark is an unsaved change to the stored list of jobs to recompute.
 type mark uint8
 
 const (
@@ -48,28 +47,27 @@ func (d *durable) init() {
 	d.sum = jobs.SumQuarantines(nil)
 }
 
-// mark has the store remember that a job must be recomputed. mu is held.
+// mark adds a job to the stored list on the next Save. The caller holds mu.
 func (v *Verifier) mark(d store.Doubt) {
 	n := markSuspected
 	if d.Disputed {
 		n = markDisputed
 	}
-	if _, there := v.marks[d.ID]; !there && len(v.marks) >= maxMarks {
+	if _, ok := v.marks[d.ID]; !ok && len(v.marks) >= maxMarks {
 		v.skipped.Add(1)
 		return
 	}
 	v.marks[d.ID] = max(v.marks[d.ID], n)
 }
 
-// unmark has the store forget that. mu is held.
+// unmark removes a job from the stored list on the next Save. The caller holds mu.
 func (v *Verifier) unmark(id jobs.ID) {
-	if _, there := v.marks[id]; there || len(v.marks) < maxMarks { // || else it is recomputed again after a restart
+	if _, ok := v.marks[id]; ok || len(v.marks) < maxMarks { // otherwise a restart repeats the check
 		v.marks[id] = markClear
 	}
 }
 
-// Save commits the changes that the store does not have. Those that fail are retried by
-// the next call.
+// Save commits the unsaved changes. After an error, the next call retries them.
 func (v *Verifier) Save(ctx context.Context) error {
 	v.saving.Lock()
 	defer v.saving.Unlock()
@@ -100,14 +98,14 @@ func (v *Verifier) Save(ctx context.Context) error {
 	defer v.mu.Unlock()
 	maps.Copy(v.unsaved, unsaved)
 	for id, n := range marks {
-		if _, since := v.marks[id]; !since {
+		if _, changed := v.marks[id]; !changed {
 			v.marks[id] = n
 		}
 	}
-	return fmt.Errorf("save quarantines and doubts: %w", err)
+	return fmt.Errorf("save quarantines and pending checks: %w", err)
 }
 
-// Restore loads the state that the last start left. Call it before serving.
+// Restore loads the saved state. Call it before serving.
 func (v *Verifier) Restore(ctx context.Context) error {
 	rows, err := v.store.Quarantines(ctx)
 	if err != nil {
@@ -126,7 +124,7 @@ func (v *Verifier) Restore(ctx context.Context) error {
 	return nil
 }
 
-// load reads jobs to recompute from the store, except for those already in memory.
+// load queues a page of the stored jobs to recompute, skipping jobs already in memory.
 func (v *Verifier) load(ctx context.Context) error {
 	if err := v.Save(ctx); err != nil {
 		return err
@@ -138,7 +136,7 @@ func (v *Verifier) load(ctx context.Context) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, d := range slices.Backward(page) { // the last suspect is taken first
-		if _, since := v.marks[d.ID]; since || v.byJob[d.ID] != nil {
+		if _, changed := v.marks[d.ID]; changed || v.byJob[d.ID] != nil {
 			continue
 		}
 		c := &check{reason: suspected, id: d.ID}
@@ -154,8 +152,8 @@ func (v *Verifier) load(ctx context.Context) error {
 	return nil
 }
 
-// Quarantined returns nil if a worker may lease jobs, and else the channel that is closed
-// when a quarantine is lifted.
+// Quarantined returns nil if w may lease jobs. Otherwise the returned channel is closed when
+// any quarantine is lifted.
 func (v *Verifier) Quarantined(w jobs.Worker) <-chan struct{} {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -165,7 +163,7 @@ func (v *Verifier) Quarantined(w jobs.Worker) <-chan struct{} {
 	return nil
 }
 
-// QuarantineReason returns why a worker may not lease jobs, "" if it may.
+// QuarantineReason returns why w is quarantined, or "".
 func (v *Verifier) QuarantineReason(w jobs.Worker) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -176,8 +174,7 @@ func (v *Verifier) QuarantineReason(w jobs.Worker) string {
 	return cmp.Or(q.Reason, "quarantined by "+q.By)
 }
 
-// LastQuarantine returns when a worker was last quarantined or a quarantine lifted, the
-// zero time if never.
+// LastQuarantine returns when a quarantine was last added or lifted, or the zero time.
 func (v *Verifier) LastQuarantine() (last time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -189,8 +186,8 @@ func (v *Verifier) LastQuarantine() (last time.Time) {
 	return last
 }
 
-// quarantine ends a worker's leases, rolls its jobs back to progress that others
-// reported, and has its last results recomputed. change has the reason.
+// quarantine revokes a worker's leases, rolls its jobs back to progress reported by other workers,
+// and queues its recent results for recomputation. change holds the reason.
 func (v *Verifier) quarantine(key string, change jobs.Quarantine) {
 	s := jobs.SubjectOf(key)
 	v.mu.Lock()
@@ -202,11 +199,10 @@ func (v *Verifier) quarantine(key string, change jobs.Quarantine) {
 	q := v.rows[s].Next(change)
 	v.mu.Unlock()
 	_, requeued := v.Merge(q)
-	v.log.Error("worker quarantined: it gets no more leases from either node until an operator lifts it", "worker", s.Worker, "inside", s.Inside, "reason", q.Reason, "job", q.ID, "jobs", requeued)
+	v.log.Error("worker quarantined: neither node leases to it until an operator lifts the quarantine", "worker", s.Worker, "inside", s.Inside, "reason", q.Reason, "job", q.ID, "jobs", requeued)
 }
 
-// Merge merges rows into those of this node and acts on the changes. It returns the
-// changed rows, and how many jobs were requeued.
+// Merge merges and enforces quarantine rows. It returns the changed rows and the number of requeued jobs.
 func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, requeued int) {
 	var quarantined []jobs.Subject
 	v.mu.Lock()
@@ -221,7 +217,7 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 		switch {
 		case now.Barred && !was.Barred:
 			quarantined = append(quarantined, q.Subject)
-		case was.Barred && !now.Barred: // its record is dropped, and its first reports are checked again
+		case was.Barred && !now.Barred: // treat the worker as new, so that its first reports are checked
 			maps.DeleteFunc(v.workers, func(key string, _ *workerRecord) bool { return jobs.SubjectOf(key) == q.Subject })
 			close(v.lifted)
 			v.lifted = make(chan struct{})
@@ -242,14 +238,14 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for _, q := range changed { // in one commit with the jobs to recompute
+	for _, q := range changed { // after revoke, so that Save commits the rows together with the marks
 		v.unsaved[q.Subject] = struct{}{}
 	}
 	return changed, requeued
 }
 
-// revoke ends the leases of workers and has their results recomputed. It returns how many
-// jobs were requeued.
+// revoke ends the workers' leases, queues their results for recomputation and returns the
+// number of requeued jobs.
 func (v *Verifier) revoke(subjects []jobs.Subject) int {
 	match := func(key string) bool { return slices.Contains(subjects, jobs.SubjectOf(key)) }
 	return v.host.Revoke(match, func() {
@@ -271,8 +267,7 @@ func (v *Verifier) Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum) {
 	return v.list, v.sum
 }
 
-// TakeQuarantines merges rows of the peer. They take effect at once and are durable when
-// it returns. See sync.Quarantiner.
+// TakeQuarantines merges the peer's rows, enforces them and commits them. See sync.Quarantiner.
 func (v *Verifier) TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) error {
 	changed, requeued := v.Merge(rows...)
 	for _, c := range changed {
@@ -285,8 +280,8 @@ func (v *Verifier) TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) 
 	return v.Save(ctx)
 }
 
-// QuarantineList returns every row, quarantined workers first, and whether the peer has
-// the same. See web.Quarantine.
+// QuarantineList returns all rows, active quarantines first, and whether the peer has the same
+// rows. See web.Quarantine.
 func (v *Verifier) QuarantineList(ctx context.Context) (api.QuarantineList, error) {
 	rows, _ := v.Quarantines()
 	rows = slices.Clone(rows)
@@ -312,8 +307,8 @@ func (v *Verifier) QuarantineList(ctx context.Context) (api.QuarantineList, erro
 	return out, nil
 }
 
-// OrderQuarantine adds or lifts a quarantine: of every remote worker of that name, and of
-// the one inside the node of that name. See web.Quarantine.
+// OrderQuarantine adds or lifts the quarantine of all remote workers with the given name, and of
+// the built-in worker of the node with that name. See web.Quarantine.
 func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason string) error {
 	if err := jobs.CheckWorker("query", worker); err != nil {
 		return err
@@ -340,7 +335,7 @@ func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason s
 	case len(rows) == 0:
 		return jobs.Errorf(jobs.CodeNotFound, "worker %s is not quarantined", worker)
 	}
-	if err := v.store.Distrust(ctx, store.Distrust{Quarantines: rows}); err != nil { // before it takes effect: after an error nothing has changed
+	if err := v.store.Distrust(ctx, store.Distrust{Quarantines: rows}); err != nil { // commit first, so that an error changes nothing
 		return err
 	}
 	_, requeued := v.Merge(rows...)
@@ -366,7 +361,7 @@ func quarantineStatus(q jobs.Quarantine) api.Quarantine {
 	return s
 }
 
-// Status returns the figures and the quarantines for operators.
+// Status returns the counters, quarantines and alarms for operators.
 func (v *Verifier) Status() api.AuditStatus {
 	rows, _ := v.Quarantines()
 	v.mu.Lock()
@@ -384,7 +379,7 @@ func (v *Verifier) Status() api.AuditStatus {
 	slices.SortStableFunc(st.Quarantined, func(a, b api.Quarantine) int { return b.At.Compare(a.At) })
 	st.Quarantined = st.Quarantined[:min(len(st.Quarantined), maxShown)]
 	for _, b := range slices.Backward(v.alarms) {
-		st.Alarms = append(st.Alarms, api.Alarm{ID: b.job.String(), What: b.what, At: b.at.UTC()})
+		st.Alarms = append(st.Alarms, api.Alarm{ID: b.job.String(), What: b.text, At: b.at.UTC()})
 	}
 	return st
 }

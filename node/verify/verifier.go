@@ -18,18 +18,16 @@ import (
 	peersync "workmanager/sync"
 )
 
-// Bounds of a verifier.
 const (
-	// newcomerChecks is how many reports of a new worker are always checked, each of at
-	// most newcomerIterations: some ten seconds.
+	// The first newcomerChecks reports of a worker are always checked, if they cover at most
+	// newcomerIterations (about ten seconds of work).
 	newcomerChecks     = 10
 	newcomerIterations = 1 << 25
-	// maxCredit bounds the iterations that the rate allows to save up for samples: what a
-	// core computes in some minutes.
+	// maxCredit caps the unused sampling budget, in iterations: a few minutes of a core.
 	maxCredit = 1 << 30
 
-	maxSamples, maxSuspects, maxDisputes = 256, 4096, 1024 // that wait
-	maxAlarms                            = 16              // that status lists
+	maxSamples, maxSuspects, maxDisputes = 256, 4096, 1024 // queue lengths
+	maxAlarms                            = 16              // listed in the status
 	retryAfter                           = time.Second
 )
 
@@ -39,13 +37,12 @@ type reason uint8
 const (
 	sampled   reason = iota // a report drawn at random
 	suspected               // a worker that contributed to the result was wrong elsewhere
-	disputed                // there are two values
+	disputed                // the job has conflicting values
 )
 
-// Verifier recomputes values. It is safe for concurrent use. Its mutex may be taken
-// under the queue's, never the other way.
+// Verifier recomputes values. It is safe for concurrent use. Lock order: the queue's mutex, then mu.
 type Verifier struct {
-	node  string // the name of its own worker too
+	node  string // also the name of the built-in worker
 	store *store.Store
 	host  Host
 	peer  Peer
@@ -54,23 +51,23 @@ type Verifier struct {
 
 	rate     float64
 	seed     maphash.Seed
-	wake     chan struct{} // capacity 1: there is something to check
+	wake     chan struct{} // capacity 1; signals a new check
 	selfTest func() bool   // reports whether this machine's kernels are correct
 
-	exec      *hashchain.Executor[*check] // only Check uses it and toConfirm
-	toConfirm []*check                    // to be computed by the standard library, the first is
+	exec      *hashchain.Executor[*check] // used by Check only
+	toConfirm []*check                    // waiting for the reference computation; used by Check only
 
-	saving sync.Mutex // one Save at a time
+	saving sync.Mutex // serializes Save
 
 	mu          sync.Mutex // guards the rest
 	rand        *rand.Rand
 	disputes    []*check                 // oldest first
 	suspects    []*check                 // newest last, and taken first
 	samples     []*check                 // oldest first
-	byJob       map[jobs.ID]*check       // disputes and suspects that wait or are computed
-	credit      float64                  // iterations that samples may use
-	workers     map[string]*workerRecord // by key
-	alarms      []alarm                  // the last ones
+	byJob       map[jobs.ID]*check       // queued or running disputes and suspects
+	credit      float64                  // sampling budget, in iterations
+	workers     map[string]*workerRecord // by jobs.Worker.Key
+	alarms      []alarm                  // the most recent
 	moreInStore bool                     // the store has jobs to recompute that are not in memory
 	durable
 
@@ -78,37 +75,35 @@ type Verifier struct {
 	running, alarmed                 atomic.Int64
 }
 
-// alarm is one error that was found.
 type alarm struct {
 	job  jobs.ID
 	at   time.Time
-	what string
+	text string
 }
 
-// claim is a value that a worker reported for a chain, and the value that it started
-// from. Both are kept as keyed fingerprints, to save memory. start is 1 for v1 and 0 if
-// unknown.
+// claim records that a worker computed a chain from iteration start to iteration at. The two values
+// are kept as keyed fingerprints to save memory. start is 1 for v1 and 0 if unknown.
 type claim struct {
 	worker             string
 	start, at          uint64
 	startPrint, result uint64
-	shown              jobs.Print
-	uncertain          bool // wrong, but perhaps not by the worker's fault
+	shown              jobs.Print // the result as shown to operators
+	uncertain          bool       // the result is wrong, but the start value may have been wrong too
 }
 
 // Host is the queue, which leases the jobs.
 type Host interface {
-	// Rollbacks returns how often a job that is leased here was rolled back.
+	// Rollbacks returns a job's rollback count and whether the job is leased here.
 	Rollbacks(jobs.ID) (uint32, bool)
 	// Rollback rolls a job back to v1.
 	Rollback(context.Context, jobs.ID)
-	// Revoke ends the leases of the matching workers and rolls back their progress; it
-	// returns how many jobs were requeued. locked runs under the lock of the queue,
-	// before any of them can be leased.
+	// Revoke ends the leases of the matching workers, rolls back their progress and returns
+	// the number of requeued jobs. It calls locked under the queue's mutex, before any of
+	// the jobs can be leased again.
 	Revoke(match func(worker string) bool, locked func()) int
 }
 
-// Peer is the other node. *peersync.Engine fits.
+// Peer is the other node. It is implemented by *peersync.Engine.
 type Peer interface {
 	Paired() bool
 	Peer() peersync.Peer
@@ -119,7 +114,7 @@ type Peer interface {
 // Config configures a verifier.
 type Config struct {
 	Node string
-	Rate float64 // share of the workers' computation that is recomputed
+	Rate float64 // fraction of the workers' iterations to recompute
 	Now  func() time.Time
 	Log  *slog.Logger
 }
@@ -142,13 +137,13 @@ func (v *Verifier) fingerprint(value jobs.Value) uint64 { return maphash.Bytes(v
 
 func (v *Verifier) claimOf(c lease.Claim) claim {
 	if c.Adopted {
-		c.Start = jobs.Progress{} // its start is unknown
+		c.Start = jobs.Progress{} // unknown
 	}
 	return claim{worker: c.Worker, start: c.Start.Done, at: c.At.Done, startPrint: v.fingerprint(c.Start.Value), result: v.fingerprint(c.At.Value), shown: jobs.PrintOf(c.At.Value)}
 }
 
-// Sample decides at random whether to recompute a report under a valid lease: what the
-// worker computed since its last report, and the checkpoints in it that the job keeps.
+// Sample randomly selects a report for checking. The check covers the segment since the previous
+// report, including kept checkpoints. The report's lease must be valid.
 func (v *Verifier) Sample(worker string, r *jobs.Report, from jobs.Progress, keep uint16) {
 	to := r.Progress
 	if r.Kind == jobs.ReportValue {
@@ -194,25 +189,25 @@ func (v *Verifier) signal() {
 }
 
 // Alarm counts an error and shows it in the status. The caller logs it.
-func (v *Verifier) Alarm(id jobs.ID, what string) {
+func (v *Verifier) Alarm(id jobs.ID, text string) {
 	v.alarmed.Add(1)
-	v.addAlarm(id, what)
+	v.addAlarm(id, text)
 }
 
 // Alarms returns the number of alarms since the start.
 func (v *Verifier) Alarms() int64 { return v.alarmed.Load() }
 
-// addAlarm shows an error that is already counted, here or by the store.
-func (v *Verifier) addAlarm(id jobs.ID, what string) {
+// addAlarm lists an error in the status without counting it.
+func (v *Verifier) addAlarm(id jobs.ID, text string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if len(v.alarms) == maxAlarms {
 		v.alarms = slices.Delete(v.alarms, 0, 1)
 	}
-	v.alarms = append(v.alarms, alarm{id, v.now(), what})
+	v.alarms = append(v.alarms, alarm{id, v.now(), text})
 }
 
-// Dispute has a job with two values recomputed from v1, and records the claims.
+// Dispute queues a job with conflicting values for recomputation from v1, and records the claims.
 func (v *Verifier) Dispute(id jobs.ID, claims ...claim) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -222,7 +217,7 @@ func (v *Verifier) Dispute(id jobs.ID, claims ...claim) {
 	}
 	v.mark(store.Doubt{ID: id, Disputed: true})
 	if len(v.disputes) >= maxDisputes {
-		v.moreInStore = true // it is taken from the store when there is room
+		v.moreInStore = true // loaded later, when the queue has room
 		return
 	}
 	c := &check{reason: disputed, id: id, claims: claims}
@@ -233,16 +228,16 @@ func (v *Verifier) Dispute(id jobs.ID, claims ...claim) {
 // maxClaims bounds the claims recorded for one dispute.
 const maxClaims = 64
 
-// Disagreed is called by the store's writer for a row that arrived with another value
-// than the one here. It does not block.
-func (v *Verifier) Disagreed(here, came, merged jobs.Job) {
+// Disagreed is called by the store's writer when a replicated row's value differs from the
+// local value. It does not block.
+func (v *Verifier) Disagreed(local, remote, merged jobs.Job) {
 	id := merged.ID
-	if !merged.Ended() { // its row is rolled back, and that commit updates the table
+	if !merged.Ended() { // the merge rolls the row back, and the commit updates the lease table
 		v.addAlarm(id, "two values at one checkpoint: the job is rolled back to v1")
 		return
 	}
 	v.addAlarm(id, "the two nodes had different values")
-	if here.Verified != came.Verified && here.Rungs == came.Rungs && !v.reportedHere(id) { // decided, and no worker here is at fault
+	if local.Verified != remote.Verified && local.Rungs == remote.Rungs && !v.wasReportedHere(id) { // already verified, and no local worker to blame
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		if v.byJob[id] == nil {

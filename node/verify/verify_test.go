@@ -14,20 +14,20 @@ import (
 	peersync "workmanager/sync"
 )
 
-// host is a queue that records its calls.
-type host struct {
+// fakeHost is a Host and Peer that records its calls.
+type fakeHost struct {
 	rolledBack []jobs.ID
 	revoked    []string // among the workers of these tests
 }
 
-func (h *host) Rollbacks(jobs.ID) (uint32, bool)               { return 0, true }
-func (h *host) Rollback(_ context.Context, id jobs.ID)         { h.rolledBack = append(h.rolledBack, id) }
-func (h *host) Paired() bool                                   { return false }
-func (h *host) Peer() peersync.Peer                            { return peersync.Peer{} }
-func (h *host) ShareQuarantines(context.Context) (bool, error) { return true, nil }
-func (h *host) Revoke(means func(worker string) bool, locked func()) int {
+func (h *fakeHost) Rollbacks(jobs.ID) (uint32, bool)               { return 0, true }
+func (h *fakeHost) Rollback(_ context.Context, id jobs.ID)         { h.rolledBack = append(h.rolledBack, id) }
+func (h *fakeHost) Paired() bool                                   { return false }
+func (h *fakeHost) Peer() peersync.Peer                            { return peersync.Peer{} }
+func (h *fakeHost) ShareQuarantines(context.Context) (bool, error) { return true, nil }
+func (h *fakeHost) Revoke(match func(worker string) bool, locked func()) int {
 	for _, w := range []string{"a", "w/1"} {
-		if means(w) {
+		if match(w) {
 			h.revoked = append(h.revoked, w)
 		}
 	}
@@ -35,22 +35,20 @@ func (h *host) Revoke(means func(worker string) bool, locked func()) int {
 	return 0
 }
 
-// newVerifier returns node a's verifier, without records of workers, its host and its
-// log.
-func newVerifier(t *testing.T, rate float64) (*Verifier, *host, *strings.Builder) {
+// newVerifier returns a verifier for node a, its host and its log.
+func newVerifier(t *testing.T, rate float64) (*Verifier, *fakeHost, *strings.Builder) {
 	t.Helper()
 	s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
-	h, logs := &host{}, &strings.Builder{}
+	h, logs := &fakeHost{}, &strings.Builder{}
 	return New(Config{Node: "a", Rate: rate, Now: time.Now, Log: slog.New(slog.NewTextHandler(logs, nil))}, s, h, h), h, logs
 }
 
-// TestSample_costs_its_rate: the samples are the configured share of the computation, for
-// jobs of all lengths, and never exceed it by more than the bound.
-func TestSample_costs_its_rate(t *testing.T) {
+// For any job length, the sampled fraction matches the rate and stays within the budget.
+func TestSample_followsConfiguredRate(t *testing.T) {
 	for name, n := range map[string]uint64{"short jobs": 1000, "long ones": 5e6, "beyond the bound": 1 << 40} {
 		v, _, _ := newVerifier(t, 0.01)
 		v.worker("w").checks = newcomerChecks
@@ -63,19 +61,17 @@ func TestSample_costs_its_rate(t *testing.T) {
 			}
 		}
 		share := drawn / all
-		t.Logf("%s: %.5f, %d passed over", name, share, v.skipped.Load())
+		t.Logf("%s: %.5f, %d skipped", name, share, v.skipped.Load())
 		if drawn > 0.01*all+maxCredit || n < maxCredit && (share < 0.007 || share > 0.013) {
 			t.Errorf("%s: %v of %v iterations were drawn, want a hundredth", name, drawn, all)
 		}
 		if n > maxCredit && (drawn != 0 || v.skipped.Load() == 0) {
-			t.Errorf("%s: drawn %v, passed over %d", name, drawn, v.skipped.Load())
+			t.Errorf("%s: drawn %v, skipped %d", name, drawn, v.skipped.Load())
 		}
 	}
 }
 
-// TestCheck_own_worker: a node does not quarantine its own worker for one wrong value,
-// unless its kernels are still wrong.
-func TestCheck_own_worker(t *testing.T) {
+func TestCheck_quarantinesBuiltInWorkerOnlyIfSelfTestFails(t *testing.T) {
 	for _, right := range []bool{true, false} {
 		v, h, logs := newVerifier(t, 1e-9)
 		v.selfTest = func() bool { return right }
@@ -101,8 +97,7 @@ func TestCheck_own_worker(t *testing.T) {
 	}
 }
 
-// TestCheck_on_a_faulty_machine: it blames no worker and changes no value.
-func TestCheck_on_a_faulty_machine(t *testing.T) {
+func TestCheck_faultyVerifierBlamesNoWorker(t *testing.T) {
 	v, h, logs := newVerifier(t, 0)
 	j := jobstest.Fresh(t, 1000, 0)
 	if _, err := v.store.Enqueue(t.Context(), []jobs.Job{j}); err != nil {
@@ -128,8 +123,7 @@ func TestCheck_on_a_faulty_machine(t *testing.T) {
 	}
 }
 
-// TestVerifier_bounds: the verifier's memory is bounded.
-func TestVerifier_bounds(t *testing.T) {
+func TestVerifier_memoryIsBounded(t *testing.T) {
 	v, _, _ := newVerifier(t, 1e-9)
 	for n := range 3 * maxSuspects {
 		id := jobs.ID{0: byte(n), 1: byte(n >> 8), 2: byte(n >> 16)}
@@ -149,6 +143,6 @@ func TestVerifier_bounds(t *testing.T) {
 		t.Errorf("suspects %d, disputes %d, known %d, workers %d", len(v.suspects), st.Disputed, len(v.byJob), len(v.workers))
 	}
 	if st.Skipped == 0 {
-		t.Error("nothing was counted as left out")
+		t.Error("no check was counted as skipped")
 	}
 }

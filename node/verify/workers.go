@@ -11,21 +11,20 @@ import (
 	"workmanager/jobs/store"
 )
 
-// Bounds of the records about workers.
 const (
-	maxRecords = 512  // workers with a record; beyond it the longest silent are forgotten
-	maxReports = 1024 // results of each, 40 bytes each
-	// maxStrikes is how many wrong values quarantine a worker if another may be at fault,
-	// because it is unknown from which value they were computed.
+	maxRecords = 512  // beyond this, the least recently seen worker's record is dropped
+	maxReports = 1024 // results per worker, 40 bytes each
+	// maxStrikes is the number of wrong results with an unknown start value that quarantine
+	// a worker. A single such result may be another worker's fault.
 	maxStrikes = 3
 )
 
-// workerRecord is what this node has recorded about a worker since the node's start.
+// workerRecord is a worker's history since this node started.
 type workerRecord struct {
-	checks  int // how many of its first reports were checked
+	checks  int // initial reports checked, up to newcomerChecks
 	strikes int
 	at      time.Time
-	results []result // a ring: the last ones that this node accepted
+	results []result // ring buffer of the latest accepted results
 	next    int
 }
 
@@ -34,10 +33,10 @@ type result struct {
 	id    jobs.ID
 	print uint64
 	shown jobs.Print
-	from  *lease.Origin // nil: its lease began at v1
+	from  *lease.Origin // nil if the lease began at v1
 }
 
-// worker returns the record of a worker. mu is held.
+// worker returns a worker's record, creating it if needed. The caller holds mu.
 func (v *Verifier) worker(worker string) *workerRecord {
 	r := v.workers[worker]
 	if r == nil {
@@ -57,9 +56,9 @@ func (v *Verifier) worker(worker string) *workerRecord {
 	return r
 }
 
-// Completed records that a worker's value became a job's. It returns true if the value
-// must be recomputed, because the worker, or one before it, was quarantined while the
-// value was being written: the caller must save that.
+// Completed records that a worker's value was accepted as a job's result. It returns true if a
+// contributing worker was quarantined during the commit. The job is then queued for recomputation,
+// and the caller must call Save.
 func (v *Verifier) Completed(worker string, id jobs.ID, value jobs.Value, from *lease.Origin) (doubted bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -68,21 +67,20 @@ func (v *Verifier) Completed(worker string, id jobs.ID, value jobs.Value, from *
 		doubted = true
 	}
 	r := v.worker(worker)
-	it := result{id, v.fingerprint(value), jobs.PrintOf(value), from}
+	res := result{id, v.fingerprint(value), jobs.PrintOf(value), from}
 	if len(r.results) < maxReports {
-		r.results = append(r.results, it)
+		r.results = append(r.results, res)
 	} else {
-		r.results[r.next] = it
+		r.results[r.next] = res
 		r.next = (r.next + 1) % maxReports
 	}
-	if from != nil && from.Start.Done == 0 && v.rand.Float64() < v.rate { // its segment is unknown
+	if from != nil && from.Start.Done == 0 && v.rand.Float64() < v.rate { // the start is unknown, so sample the whole chain
 		v.suspect(id, false)
 	}
 	return doubted
 }
 
-// contributed reports whether a matching worker reported the value, or progress that the
-// last lease started from.
+// contributed reports whether a matching worker reported the value or the progress it builds on.
 func contributed(worker string, from *lease.Origin, match func(worker string) bool) bool {
 	return match(worker) || from != nil && slices.ContainsFunc(from.Trail, func(c lease.Claim) bool { return c.Worker != "" && match(c.Worker) })
 }
@@ -93,7 +91,7 @@ func (v *Verifier) ValueClaims(worker string, r *jobs.Report, from *lease.Origin
 	return v.claimsFrom(s, from)
 }
 
-// claimsFrom adds to a claim those that led to its start.
+// claimsFrom returns the claims that led to the start of s, followed by s.
 func (v *Verifier) claimsFrom(s claim, from *lease.Origin) []claim {
 	if from == nil {
 		return []claim{s}
@@ -106,13 +104,13 @@ func (v *Verifier) claimsFrom(s claim, from *lease.Origin) []claim {
 	return append(out, s)
 }
 
-// suspect has a job recomputed after all disputes. If kept, this survives a restart;
-// random draws do not. mu is held.
-func (v *Verifier) suspect(id jobs.ID, kept bool) {
+// suspect queues a job for recomputation after all disputes. With persist set, the entry survives
+// a restart. The caller holds mu.
+func (v *Verifier) suspect(id jobs.ID, persist bool) {
 	if v.byJob[id] != nil {
 		return
 	}
-	if kept {
+	if persist {
 		v.mark(store.Doubt{ID: id})
 	}
 	if len(v.suspects) >= maxSuspects {
@@ -122,36 +120,35 @@ func (v *Verifier) suspect(id jobs.ID, kept bool) {
 			delete(v.byJob, oldest.id)
 		}
 		v.skipped.Add(1)
-		v.moreInStore = true // it is in the store, if kept
+		v.moreInStore = true // a persisted entry is loaded again later
 	}
 	c := &check{reason: suspected, id: id}
 	v.suspects, v.byJob[id] = append(v.suspects, c), c
 	v.signal()
 }
 
-// claimsOn returns the claims of this node's workers about a job's value and the progress
-// that led to it. mu is held.
+// claimsOn returns the local workers' claims about a job's value and progress. The caller holds mu.
 func (v *Verifier) claimsOn(id jobs.ID, iterations uint64) []claim {
 	var out []claim
 	for name, r := range v.workers {
-		for _, it := range r.results {
-			if it.id != id {
+		for _, res := range r.results {
+			if res.id != id {
 				continue
 			}
-			out = append(out, v.claimsFrom(claim{worker: name, start: 1, at: iterations, result: it.print, shown: it.shown}, it.from)...)
+			out = append(out, v.claimsFrom(claim{worker: name, start: 1, at: iterations, result: res.print, shown: res.shown}, res.from)...)
 		}
 	}
 	return out
 }
 
-// reportedHere reports whether a worker of this node reported the job's value.
-func (v *Verifier) reportedHere(id jobs.ID) bool {
+// wasReportedHere reports whether a worker of this node reported the job's value.
+func (v *Verifier) wasReportedHere(id jobs.ID) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return len(v.claimsOn(id, 0)) > 0
 }
 
-// blame acts on a worker whose claim is wrong.
+// blame handles a wrong claim, usually by quarantining the worker.
 func (v *Verifier) blame(c *check, s claim) {
 	id := c.id
 	switch {
@@ -181,13 +178,13 @@ func (v *Verifier) blame(c *check, s claim) {
 	v.quarantine(s.worker, q)
 }
 
-// suspectAll has the last results recomputed to which matching workers contributed, for
-// each worker the newest first. mu is held.
+// suspectAll queues the recent results to which matching workers contributed. Each worker's
+// newest result is checked first. The caller holds mu.
 func (v *Verifier) suspectAll(match func(worker string) bool) {
 	for key, r := range v.workers {
 		for i := range r.results { // oldest first: suspects are taken from the end
-			if it := &r.results[(r.next+i)%len(r.results)]; contributed(key, it.from, match) {
-				v.suspect(it.id, true)
+			if res := &r.results[(r.next+i)%len(r.results)]; contributed(key, res.from, match) {
+				v.suspect(res.id, true)
 			}
 		}
 		if match(key) {
@@ -196,9 +193,8 @@ func (v *Verifier) suspectAll(match func(worker string) bool) {
 	}
 }
 
-// selfCheck tests the kernels of this machine after its own worker, or the verifier, was
-// wrong. One wrong value may have been a bit flip, so a node quarantines its own worker
-// only if the kernels are still wrong.
+// selfCheck tests the kernels after the built-in worker or the verifier computed a wrong value.
+// A single error may be a bit flip, so the built-in worker is quarantined only if the test fails.
 func (v *Verifier) selfCheck(id jobs.ID) {
 	if v.selfTest() {
 		v.log.Error("this node's own worker was wrong, but its kernels compute correctly now: watch this machine", "worker", v.node, "job", id)
@@ -207,7 +203,7 @@ func (v *Verifier) selfCheck(id jobs.ID) {
 	v.quarantine(v.node, jobs.Quarantine{ID: id, Reason: "the kernels of this machine compute wrong values"})
 }
 
-// selfCheckIterations is how far the self-check computes each lane.
+// selfCheckIterations is the length of each test chain.
 const selfCheckIterations = 4096
 
 // kernelsCorrect compares the kernels with the standard library, all lanes full.
