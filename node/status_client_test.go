@@ -26,8 +26,8 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 		code string
 		want string
 	}{
-		"no capacity": {"InsufficientInstanceCapacity", "is held at 0 workers by instance types that have run out. The fleet retries automatically; add to --types"},
-		"not allowed": {"UnauthorizedOperation", "The fleet launches nothing: " + api.PausedForNow + "."},
+		"no capacity": {"InsufficientInstanceCapacity", "is limited to 0 workers by instance types that have run out. The fleet retries automatically; add to --types"},
+		"not allowed": {"UnauthorizedOperation", "Launches are paused: " + api.PausedForNow + "."},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newNodePair(t, false, func(a, b *Config) { a.Workers, b.Workers = 0, 0 })

@@ -15,16 +15,15 @@ import (
 	"workmanager/web/api"
 )
 
-// A bulk action runs in the background, a page of jobs a commit. Its progress is in the memory of
-// one node, which the peer queries. Its changes are durable, and repeating it does the rest.
+// A bulk action runs in the background and commits one page of jobs at a time. Progress is kept
+// in the memory of the executing node, where the peer can query it. The changes are durable, so
+// repeating an interrupted action finishes the work.
 
 const (
-	actionPage = 500
-	// maxActing bounds the actions of one caller that run, and maxActions all that are remembered.
-	maxActing  = 4
-	maxActions = 1000
-	// actionWait is for how long the answer waits for the end: most need no second call.
-	actionWait = time.Second
+	actionPage        = 500         // jobs per commit
+	maxRunningActions = 4           // concurrent actions per caller
+	maxActions        = 1000        // actions whose progress is remembered
+	actionWait        = time.Second // how long Act waits, so that short actions need no polling
 )
 
 type action struct {
@@ -32,13 +31,13 @@ type action struct {
 	owner string
 }
 
-// Act begins to change the jobs of a query or, if it has no filter, those of ids.
+// Act starts a bulk action on the jobs that match q or, if q has no filter, on ids.
 func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error) {
 	a := &action{api.Action{Do: req.Do, Jobs: int64(len(ids))}, jobs.OwnerOf(ctx)}
 	var stopped []jobs.LiveRun
 	stopsRuns := q.Filter != nil && q.State == "" && req.Do != api.DoRetry
 	if stopsRuns {
-		b.Tasks.SyncRuns(ctx) // an invocation may have begun at the peer just now
+		b.Tasks.SyncRuns(ctx) // a run may just have started at the peer
 		var err error
 		if stopped, err = b.liveRuns(ctx, *q.Filter); err != nil {
 			return api.Action{}, err
@@ -52,16 +51,16 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 			return api.Action{}, err
 		}
 		a.Jobs = t.Of(q.State)
-		if f.Until, err = b.Store.NewestAt(ctx); err != nil { // what comes in from now on was not meant
+		if f.Until, err = b.Store.NewestAt(ctx); err != nil { // exclude jobs submitted from now on
 			return api.Action{}, err
 		}
 	}
-	steady := a.Jobs // without the jobs of live runs, whose number changes all the time
+	stable := a.Jobs // excludes the jobs of live runs, whose number keeps changing
 	for _, r := range stopped {
-		a.Runs, a.Unsubmitted, steady = a.Runs+1, a.Unsubmitted+r.Unsubmitted, steady-r.Rows.Of(q.State)
+		a.Runs, a.Unsubmitted, stable = a.Runs+1, a.Unsubmitted+r.Unsubmitted, stable-r.Rows.Of(q.State)
 	}
-	if req.Expect != nil && steady > *req.Expect {
-		return api.Action{}, jobs.Errorf(jobs.CodeConflict, "there are %s now, and %s were expected: nothing was changed; look at them again", jobs.Plural(a.Jobs, "job"), jobs.Commas(*req.Expect))
+	if req.Expect != nil && stable > *req.Expect {
+		return api.Action{}, jobs.Errorf(jobs.CodeConflict, "the selection has %s now, expected %s: nothing was changed; review the jobs and try again", jobs.Plural(a.Jobs, "job"), jobs.Commas(*req.Expect))
 	}
 	if stopsRuns && !req.DryRun {
 		if own, visible := q.Filter.For(ctx); visible {
@@ -73,15 +72,15 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	}
 	a.ID = rand.Text()
 	ended := make(chan struct{})
-	err := b.begin(a, func() {
+	err := b.start(a, func() {
 		defer close(ended)
-		err := b.act(context.WithoutCancel(ctx), a, ids, q)
+		err := b.apply(context.WithoutCancel(ctx), a, ids, q)
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if a.Ended = true; err != nil {
 			a.Error = err.Error()
 		} else if rest := a.Jobs - a.Changed - a.Skipped; rest > 0 {
-			a.Skipped, a.Why = a.Skipped+rest, cmp.Or(a.Why, "it was purged before, or has left the filter meanwhile")
+			a.Skipped, a.Why = a.Skipped+rest, cmp.Or(a.Why, "already purged, or no longer matching the filter")
 		}
 	})
 	if err != nil {
@@ -94,9 +93,9 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	return b.localAction(ctx, a.ID)
 }
 
-var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping: the same action at the other does the rest")
+var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping; repeat the action at the peer to finish it")
 
-func (b *Browser) stopped() bool {
+func (b *Browser) isStopping() bool {
 	select {
 	case <-b.stopping:
 		return true
@@ -105,8 +104,8 @@ func (b *Browser) stopped() bool {
 	}
 }
 
-// begin starts an action, if there is room for it.
-func (b *Browser) begin(a *action, run func()) error {
+// start runs an action in the background, unless the caller has reached maxRunningActions.
+func (b *Browser) start(a *action, run func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	running := 0
@@ -115,23 +114,23 @@ func (b *Browser) begin(a *action, run func()) error {
 			running++
 		}
 	}
-	if b.stopped() {
+	if b.isStopping() {
 		return errStopping
 	}
-	if running >= maxActing {
-		return jobs.Errorf(jobs.CodeLimited, "%d actions of yours are running, which is the limit: wait for one", running).Retry(actionWait)
+	if running >= maxRunningActions {
+		return jobs.Errorf(jobs.CodeLimited, "you have reached the limit of %d concurrent actions; wait until an action has finished", running).Retry(actionWait)
 	}
 	if i := slices.IndexFunc(b.actions, func(a *action) bool { return a.Ended }); i >= 0 && len(b.actions) >= maxActions {
 		b.actions = slices.Delete(b.actions, i, i+1)
 	}
 	b.actions = append(b.actions, a)
-	b.acting.Go(run)
+	b.running.Go(run)
 	return nil
 }
 
-func (b *Browser) act(ctx context.Context, a *action, ids []jobs.ID, q jobs.ListQuery) error {
-	for some := range slices.Chunk(ids, actionPage) {
-		if err := b.change(ctx, a, some); err != nil {
+func (b *Browser) apply(ctx context.Context, a *action, ids []jobs.ID, q jobs.ListQuery) error {
+	for page := range slices.Chunk(ids, actionPage) {
+		if err := b.applyPage(ctx, a, page); err != nil {
 			return err
 		}
 	}
@@ -146,17 +145,17 @@ func (b *Browser) act(ctx context.Context, a *action, ids []jobs.ID, q jobs.List
 				ids = append(ids, v.ID)
 			}
 		}
-		if err := b.change(ctx, a, ids); err != nil {
+		if err := b.applyPage(ctx, a, ids); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *Browser) change(ctx context.Context, a *action, ids []jobs.ID) (err error) {
+func (b *Browser) applyPage(ctx context.Context, a *action, ids []jobs.ID) (err error) {
 	var out []jobs.Outcome
 	switch {
-	case b.stopped():
+	case b.isStopping():
 		return errStopping
 	case a.Do == api.DoRetry:
 		out, err = b.retry(ctx, ids)
@@ -167,7 +166,7 @@ func (b *Browser) change(ctx context.Context, a *action, ids []jobs.ID) (err err
 	defer b.mu.Unlock()
 	for _, o := range out {
 		if o.Err == nil && a.Do == api.DoCancel && o.Job.Rank != jobs.Cancelled {
-			o.Err = errors.New("job " + o.Job.ID.String() + " has " + o.Job.Rank.String() + " before")
+			o.Err = errors.New("job " + o.Job.ID.String() + " has already " + o.Job.Rank.String())
 		}
 		if o.Err == nil {
 			a.Changed++
@@ -178,7 +177,7 @@ func (b *Browser) change(ctx context.Context, a *action, ids []jobs.ID) (err err
 	return err
 }
 
-// retry reopens failed jobs, except those that no worker could take.
+// retry requeues failed jobs. Local-only jobs are refused, because no worker could lease them.
 func (b *Browser) retry(ctx context.Context, ids []jobs.ID) ([]jobs.Outcome, error) {
 	tasks, err := b.Store.Tasks(ctx, ids)
 	if err != nil {
@@ -189,7 +188,7 @@ func (b *Browser) retry(ctx context.Context, ids []jobs.ID) ([]jobs.Outcome, err
 		if !tasks[id].IsLocalOnly() {
 			return false
 		}
-		v, err := b.Queue.Job(ctx, id, 0) // which hides the jobs of other clients
+		v, err := b.Queue.Job(ctx, id, 0) // unlike the store, hides the jobs of other clients
 		if err != nil || v.Rank != jobs.Failed {
 			return false
 		}
@@ -203,12 +202,12 @@ func (b *Browser) retry(ctx context.Context, ids []jobs.ID) ([]jobs.Outcome, err
 	return append(out, refused...), err
 }
 
-// actionTopic is the peer query for the progress of an action. Its argument is the ID.
+// actionTopic is the peer query for an action's progress. The argument is the action ID.
 const actionTopic = "action"
 
-var errNoAction = jobs.Errorf(jobs.CodeNotFound, "no such action; a node forgets its actions when it restarts, and repeating the action does the rest")
+var errNoAction = jobs.Errorf(jobs.CodeNotFound, "no such action; progress is lost when a node restarts, so repeat the action to finish it")
 
-// Action returns the progress of one of the caller's actions, at either node.
+// Action returns the progress of an action that the caller started at either node.
 func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 	a, err := b.localAction(ctx, id)
 	if err == nil {
@@ -219,7 +218,7 @@ func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 		return a, errNoAction
 	}
 	if err == nil {
-		defer body.Close() //nolint:errcheck // it was only read
+		defer body.Close() //nolint:errcheck // read-only
 		err = json.NewDecoder(body).Decode(&a)
 	}
 	if err != nil {
@@ -228,7 +227,7 @@ func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 	return a, nil
 }
 
-// serveAction serves actionTopic.
+// serveAction answers the peer's actionTopic query.
 func (b *Browser) serveAction(ctx context.Context, id string) (io.ReadCloser, error) {
 	a, err := b.localAction(ctx, id)
 	if err != nil {
@@ -249,13 +248,13 @@ func (b *Browser) localAction(ctx context.Context, id string) (api.Action, error
 	return api.Action{}, errNoAction
 }
 
-// Run ends the actions when ctx is done, and waits for them.
+// Run blocks until ctx is done, then stops the running actions and waits for them.
 func (b *Browser) Run(ctx context.Context) error {
 	<-ctx.Done()
 	b.mu.Lock()
 	close(b.stopping)
 	b.mu.Unlock()
-	b.acting.Wait()
+	b.running.Wait()
 	return nil
 }
 

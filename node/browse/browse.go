@@ -1,5 +1,5 @@
-// Package browse answers what screens ask about many jobs: totals, runs, failures and kinds,
-// and it changes many at once. Each caller gets only its own jobs: see jobs.Filter.For.
+// Package browse counts jobs, groups them by run, error or kind, and applies bulk actions.
+// A client sees and changes only its own jobs: see jobs.Filter.For.
 package browse
 
 import (
@@ -16,15 +16,15 @@ import (
 	"workmanager/web/api"
 )
 
-// samples is from how many of the latest jobs run times and verdicts are taken.
+// samples is the number of recent jobs from which durations and verdicts are derived.
 const samples = 50
 
-// Config has what a Browser reads.
+// Config holds the dependencies of a Browser.
 type Config struct {
 	Store *store.Store
 	Queue *queue.Queue
 	Tasks *tasks.Tasks
-	// CorePrice returns the dollars of one core of the fleet for an hour, 0 if not known.
+	// CorePrice returns the fleet's price in dollars per core-hour, or 0 if unknown.
 	CorePrice func() float64
 }
 
@@ -32,10 +32,10 @@ type Config struct {
 type Browser struct {
 	Config
 	stopping chan struct{}
-	acting   sync.WaitGroup
+	running  sync.WaitGroup
 
-	mu      sync.Mutex // guards actions, and what they have
-	actions []*action  // the oldest first
+	mu      sync.Mutex // guards actions and their fields
+	actions []*action  // oldest first
 }
 
 // New returns a Browser.
@@ -45,7 +45,7 @@ func New(cfg Config) *Browser {
 	return b
 }
 
-// Totals returns how many jobs a filter has, including those that live runs have yet to submit.
+// Totals counts the jobs that match f, including inputs that live runs have yet to submit.
 func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
 	t, err := b.rowTotals(ctx, f)
 	if err != nil {
@@ -58,7 +58,7 @@ func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error
 	return t, err
 }
 
-// rowTotals returns how many submitted jobs a filter has.
+// rowTotals counts the submitted jobs that match f.
 func (b *Browser) rowTotals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
 	f, visible := f.For(ctx)
 	if !visible {
@@ -76,26 +76,26 @@ func (b *Browser) rowTotals(ctx context.Context, f jobs.Filter) (jobs.Totals, er
 	for q := (jobs.ListQuery{State: jobs.StateLeased, Limit: actionPage, Filter: &f}); ; {
 		page, err := b.Queue.Jobs(ctx, q)
 		t.Lease(int64(len(page.Jobs)))
-		if q.After = page.Cursor; err != nil || !page.More || !f.Exhaustive { // an action ends at its count
+		if q.After = page.Cursor; err != nil || !page.More || !f.Exhaustive { // actions need an exact count
 			return t, err
 		}
 	}
 }
 
-// groups returns the groups that the caller sees, and whether there are more.
-func (b *Browser) groups(ctx context.Context, f *jobs.Filter, by store.Grouping, most int) ([]store.Group, bool, error) {
+// groups returns the groups visible to the caller and whether there are more. It restricts f to the caller.
+func (b *Browser) groups(ctx context.Context, f *jobs.Filter, by store.Grouping, limit int) ([]store.Group, bool, error) {
 	own, visible := f.For(ctx)
 	if !visible {
 		return nil, false, nil
 	}
 	*f = own
-	all, err := b.Store.Groups(ctx, own, by, most+1)
-	return all[:min(len(all), most)], len(all) > most, err
+	all, err := b.Store.Groups(ctx, own, by, limit+1)
+	return all[:min(len(all), limit)], len(all) > limit, err
 }
 
-// Runs returns the runs of a filter.
-func (b *Browser) Runs(ctx context.Context, f jobs.Filter, most int) (api.RunList, error) {
-	runs, more, err := b.groups(ctx, &f, store.ByRun, most)
+// Runs groups the jobs that match f by run.
+func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunList, error) {
+	runs, more, err := b.groups(ctx, &f, store.ByRun, limit)
 	if err != nil {
 		return api.RunList{}, err
 	}
@@ -106,8 +106,8 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, most int) (api.RunLis
 	if err != nil {
 		return api.RunList{}, err
 	}
-	l := api.RunList{Runs: []api.Run{}, More: more || len(runs) > most, Owners: []api.OwnerJobs{}}
-	for _, g := range runs[:min(len(runs), most)] {
+	l := api.RunList{Runs: []api.Run{}, More: more || len(runs) > limit, Owners: []api.OwnerJobs{}}
+	for _, g := range runs[:min(len(runs), limit)] {
 		r := api.Run{Run: g.Key, Name: g.Key, Owner: g.Owner, Kinds: g.Kinds, Totals: api.Totals(g.Totals), OutputBytes: g.Bytes, StartedAt: g.BeganAt}
 		if at := strings.LastIndexByte(g.Key, '~'); at > 0 {
 			r.Name = g.Key[:at]
@@ -122,11 +122,11 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, most int) (api.RunLis
 		if r.Active = activeRun(&g, live); r.Active == nil && g.Of(jobs.StateOpen) == 0 {
 			r.FinishedAt = &g.LastAt
 		} else if g.Leased > 0 {
-			took, workers, err := b.completed(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key})
+			durations, workers, err := b.recentSuccesses(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key})
 			if err != nil {
 				return l, err
 			}
-			r.LeftSeconds = left(g.Totals, took, workers)
+			r.LeftSeconds = secondsLeft(g.Totals, durations, workers)
 		}
 		l.Runs = append(l.Runs, r)
 	}
@@ -138,17 +138,18 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, most int) (api.RunLis
 	return l, err
 }
 
-// completed returns the seconds, ascending, and the workers of the latest runs with an output.
-func (b *Browser) completed(ctx context.Context, f jobs.Filter) (took []float64, workers []string, err error) {
+// recentSuccesses samples completed jobs. It returns their sorted durations in seconds, and their
+// workers, newest first.
+func (b *Browser) recentSuccesses(ctx context.Context, f jobs.Filter) (durations []float64, workers []string, err error) {
 	latest, err := b.Store.Latest(ctx, f, jobs.StateCompleted, samples)
-	took = []float64{}
+	durations = []float64{}
 	for _, t := range latest {
 		if n := len(t.Tries); n > 0 && t.Tries[n-1].Error == "" {
-			took, workers = append(took, t.Tries[n-1].Secs), append(workers, t.Tries[n-1].Worker)
+			durations, workers = append(durations, t.Tries[n-1].Secs), append(workers, t.Tries[n-1].Worker)
 		}
 	}
-	slices.Sort(took)
-	return took, workers, err
+	slices.Sort(durations)
+	return durations, workers, err
 }
 
 func mean(all []float64) (m float64) {
@@ -158,54 +159,55 @@ func mean(all []float64) (m float64) {
 	return m
 }
 
-// left returns the seconds until all jobs are done, 0 if none runs or their number is unknown.
-// Of the workers that did the latest, some may be between two jobs just now.
-func left(t jobs.Totals, took []float64, latest []string) float64 {
+// secondsLeft estimates the time until all jobs finish, or returns 0 if no job is leased or the total
+// is unknown. Recent workers count as well as leases, since a worker may be between two jobs.
+func secondsLeft(t jobs.Totals, durations []float64, latest []string) float64 {
 	if t.Leased == 0 || t.Growing {
 		return 0
 	}
 	workers := slices.Compact(slices.Sorted(slices.Values(latest[:min(len(latest), 4*int(t.Leased))])))
-	return mean(took) * (0.5 + float64(t.Queued)/float64(max(t.Leased, int64(len(workers)))))
+	return mean(durations) * (0.5 + float64(t.Queued)/float64(max(t.Leased, int64(len(workers)))))
 }
 
-// Failures returns the failed jobs of a filter by their errors.
-func (b *Browser) Failures(ctx context.Context, f jobs.Filter, most int) (api.FailureList, error) {
-	groups, more, err := b.groups(ctx, &f, store.ByError, most)
+// Failures groups the failed jobs that match f by error.
+func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error) {
+	groups, more, err := b.groups(ctx, &f, store.ByError, limit)
 	l := api.FailureList{Failures: make([]api.Failure, len(groups)), More: more}
 	for i := 0; i < len(groups) && err == nil; i++ {
 		g := &groups[i]
 		l.Failures[i] = api.Failure{ErrorKey: g.Key, Jobs: g.Failed, Kinds: g.Kinds, Workers: []string{}, FirstAt: g.FirstAt, LastAt: g.LastAt}
-		err = b.judge(ctx, f, &l.Failures[i])
+		err = b.addVerdict(ctx, f, &l.Failures[i])
 	}
 	return l, err
 }
 
-// judge finds out where the jobs have failed, and what that says.
-func (b *Browser) judge(ctx context.Context, f jobs.Filter, of *api.Failure) error {
-	f.ErrorKeys = []string{of.ErrorKey}
+// addVerdict lists the workers on which an error occurred, and guesses the cause: the inputs if most
+// jobs failed on several workers, a machine if all failed on the same worker while others succeed.
+func (b *Browser) addVerdict(ctx context.Context, f jobs.Filter, failure *api.Failure) error {
+	f.ErrorKeys = []string{failure.ErrorKey}
 	latest, err := b.Store.Latest(ctx, f, jobs.StateFailed, samples)
-	of.LocalOnly = areLocalOnly(latest)
-	twice := 0
+	failure.LocalOnly = areLocalOnly(latest)
+	onSeveral := 0
 	for _, t := range latest {
 		var at []string
 		for _, try := range t.Tries {
-			if jobs.ErrorKey(try.Error, t.Name) == of.ErrorKey && try.Worker != "" && !slices.Contains(at, try.Worker) {
+			if jobs.ErrorKey(try.Error, t.Name) == failure.ErrorKey && try.Worker != "" && !slices.Contains(at, try.Worker) {
 				at = append(at, try.Worker)
 			}
 		}
-		if of.Workers = append(of.Workers, at...); len(at) > 1 {
-			twice++
+		if failure.Workers = append(failure.Workers, at...); len(at) > 1 {
+			onSeveral++
 		}
 	}
-	slices.Sort(of.Workers)
-	switch of.Workers = slices.Compact(of.Workers); {
-	case 2*twice > len(latest):
-		of.Verdict = api.VerdictFiles
-	case err == nil && len(of.Workers) == 1:
+	slices.Sort(failure.Workers)
+	switch failure.Workers = slices.Compact(failure.Workers); {
+	case 2*onSeveral > len(latest):
+		failure.Verdict = api.VerdictFiles
+	case err == nil && len(failure.Workers) == 1:
 		var good []string
-		_, good, err = b.completed(ctx, jobs.Filter{Owner: f.Owner, Kind: of.Kinds[0]})
-		if slices.ContainsFunc(good, func(w string) bool { return w != of.Workers[0] }) {
-			of.Verdict = api.VerdictMachine
+		_, good, err = b.recentSuccesses(ctx, jobs.Filter{Owner: f.Owner, Kind: failure.Kinds[0]})
+		if slices.ContainsFunc(good, func(w string) bool { return w != failure.Workers[0] }) {
+			failure.Verdict = api.VerdictMachine
 		}
 	}
 	return err
@@ -215,9 +217,9 @@ func areLocalOnly(all []jobs.Task) bool {
 	return len(all) > 0 && !slices.ContainsFunc(all, func(t jobs.Task) bool { return !t.IsLocalOnly() })
 }
 
-// Kinds returns the jobs of a filter by their kinds.
-func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindList, error) {
-	groups, more, err := b.groups(ctx, &f, store.ByKind, most)
+// Kinds groups the jobs that match f by kind.
+func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error) {
+	groups, more, err := b.groups(ctx, &f, store.ByKind, limit)
 	l := api.KindList{Kinds: []api.Kind{}, More: more}
 	if err != nil {
 		return l, err
@@ -240,14 +242,14 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindL
 		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}
 		f.Kind = g.Key
 		var workers []string
-		if k.RunSeconds, workers, err = b.completed(ctx, f); err != nil {
+		if k.RunSeconds, workers, err = b.recentSuccesses(ctx, f); err != nil {
 			return l, err
 		}
 		p := programs.Find(g.Key)
 		if p != nil {
 			k.Program, k.Cost = p.Kind(), b.cost(ctx, mean(k.RunSeconds), p.Needs)
 		}
-		k.Workers, k.LeftSeconds = b.Tasks.Workers(g.Key, f.Owner, p != nil), left(g.Totals, k.RunSeconds, workers)
+		k.Workers, k.LeftSeconds = b.Tasks.Workers(g.Key, f.Owner, p != nil), secondsLeft(g.Totals, k.RunSeconds, workers)
 		for _, r := range live {
 			if r.Kind == g.Key {
 				k.Workers = append(k.Workers, r.Workers...)
@@ -266,7 +268,7 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, most int) (api.KindL
 	return l, err
 }
 
-// cost returns the dollars of so many seconds on the fleet. Prices concern operators.
+// cost returns the fleet's price in dollars for a job of the given duration. Only operators see prices.
 func (b *Browser) cost(ctx context.Context, seconds float64, n jobs.Needs) float64 {
 	if jobs.OwnerOf(ctx) != "" {
 		return 0

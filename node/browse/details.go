@@ -14,10 +14,10 @@ import (
 	"workmanager/web/api"
 )
 
-// stderrTail is how much of the end of a program's messages is part of a job's details.
+// stderrTail is the number of trailing stderr bytes in a job's details.
 const stderrTail = 4 << 10
 
-// Details returns what the page of a job shows besides the job, which the caller may see.
+// Details returns the additional fields for a job's page. The caller must have checked access to v.
 func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, err error) {
 	row, err := b.Store.Version(ctx, v.ID)
 	if err != nil || row == nil || row.Brief == nil || v.Task == nil {
@@ -27,7 +27,7 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	if err != nil {
 		return d, err
 	}
-	t, said := v.Task, row.Brief.Stderr
+	t, stderr := v.Task, row.Brief.Stderr
 	d.Command, d.Env, d.ErrorKey = []string{action.ProgramName()}, slices.Sorted(maps.Keys(action.Env)), jobs.ErrorKey(v.Err, t.Name)
 	for _, arg := range action.Args {
 		d.Command = append(d.Command, string(arg))
@@ -44,13 +44,13 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 		}
 	}
 	d.Command[0], d.Dir, d.Stdin = cmp.Or(launch.Program, d.Command[0]), launch.Dir, stdinOf(t, launch, d.Command[1:])
-	d.StderrTail = strings.ToValidUTF8(string(said[max(0, len(said)-stderrTail):]), "\uFFFD")
-	d.Input = b.content(ctx, t.Name, t.Input, v.Rank == jobs.Open || v.Rank == jobs.Failed && !t.Due.IsZero())
+	d.StderrTail = strings.ToValidUTF8(string(stderr[max(0, len(stderr)-stderrTail):]), "\uFFFD")
+	d.Input = b.describeBlob(ctx, t.Name, t.Input, v.Rank == jobs.Open || v.Rank == jobs.Failed && !t.Due.IsZero())
 	switch v.Rank {
 	case jobs.Failed:
 		d.Input.KeptUntil = api.Instant(t.Due)
 	case jobs.Completed:
-		d.Output = b.content(ctx, t.Tags.Output, t.Output, !t.Expired)
+		d.Output = b.describeBlob(ctx, t.Tags.Output, t.Output, !t.Expired)
 		d.Output.KeptUntil = api.Instant(t.Due)
 	}
 	programs, err := b.Store.Programs(ctx)
@@ -62,7 +62,7 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	return d, err
 }
 
-// stdinOf returns where the stdin of a job came from. See api.JobDetails.
+// stdinOf returns the source of a job's stdin. See api.JobDetails.
 func stdinOf(t *jobs.Task, launch jobs.Launch, args []string) string {
 	stdin := launch.Stdin
 	switch {
@@ -80,9 +80,9 @@ func stdinOf(t *jobs.Task, launch jobs.Launch, args []string) string {
 	return stdin
 }
 
-// content describes one. It is looked at only while the job keeps it: else its type would tell
-// that somebody else has the same.
-func (b *Browser) content(ctx context.Context, name string, c jobs.Content, kept bool) *api.JobContent {
+// describeBlob detects the media type only while the job retains the blob. Otherwise a type would
+// reveal that another client has stored the same bytes.
+func (b *Browser) describeBlob(ctx context.Context, name string, c jobs.Content, kept bool) *api.JobContent {
 	out := &api.JobContent{Name: name, Bytes: c.Size}
 	if kept {
 		if head := b.Store.ContentHead(ctx, c); len(head) > 0 {

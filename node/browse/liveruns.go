@@ -10,7 +10,7 @@ import (
 	"workmanager/web/api"
 )
 
-// Heartbeat records the heartbeat of an invocation, and returns what the invocation must obey.
+// Heartbeat records a run's heartbeat and returns whether the run is paused or cancelled.
 func (b *Browser) Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunControl, error) {
 	v, rows, err := b.Tasks.Heartbeat(ctx, v)
 	if err != nil {
@@ -25,8 +25,8 @@ func (b *Browser) Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunCont
 	return api.RunControl{Cancelled: v.Cancelled, Paused: pauses.Of(v.Kind) != nil, CancelledJobs: rows.Cancelled}, err
 }
 
-// cancelRest cancels the jobs that a cancelled invocation submitted before it learned of the
-// cancel, unless a later invocation continues the run.
+// cancelRest cancels the jobs that an invocation submitted before noticing its own cancellation,
+// unless a later invocation has resumed the run.
 func (b *Browser) cancelRest(ctx context.Context, v *jobs.Invocation) error {
 	f := jobs.Filter{Owner: v.Owner, Run: v.Run, Exhaustive: true}
 	if live, err := b.Store.LiveRuns(ctx, f); err != nil || len(live) > 0 {
@@ -51,7 +51,7 @@ func (b *Browser) cancelRest(ctx context.Context, v *jobs.Invocation) error {
 	return nil
 }
 
-// liveRuns returns the live runs that a filter covers and that the caller sees.
+// liveRuns returns the live runs that match f and are visible to the caller.
 func (b *Browser) liveRuns(ctx context.Context, f jobs.Filter) ([]jobs.LiveRun, error) {
 	f, visible := f.For(ctx)
 	if !visible {
@@ -60,8 +60,7 @@ func (b *Browser) liveRuns(ctx context.Context, f jobs.Filter) ([]jobs.LiveRun, 
 	return b.Store.LiveRuns(ctx, f)
 }
 
-// addUnsubmitted adds the inputs of live runs that have no job yet to the groups. isIn reports
-// whether a run belongs to a group.
+// addUnsubmitted adds each live run's unsubmitted inputs to the groups for which isIn is true.
 func addUnsubmitted(groups []store.Group, live []jobs.LiveRun, isIn func(*jobs.LiveRun, *store.Group) bool) {
 	for i := range groups {
 		for k := range live {
@@ -74,8 +73,7 @@ func addUnsubmitted(groups []store.Group, live []jobs.LiveRun, isIn func(*jobs.L
 
 func isRun(r *jobs.LiveRun, g *store.Group) bool { return r.Run == g.Key && r.Owner == g.Owner }
 
-// withLiveRuns puts the live runs first among the groups of runs, including those that have no
-// open job at the moment.
+// withLiveRuns adds a group for each live run that has none, and sorts active runs first.
 func (b *Browser) withLiveRuns(ctx context.Context, groups []store.Group, live []jobs.LiveRun) ([]store.Group, error) {
 	for i := range live {
 		r := &live[i]
@@ -100,7 +98,7 @@ func (b *Browser) withLiveRuns(ctx context.Context, groups []store.Group, live [
 	return groups, nil
 }
 
-// activeRun returns the progress of the run of a group, or nil if the run is not live.
+// activeRun returns the progress of the run g, or nil if the run is not live.
 func activeRun(g *store.Group, live []jobs.LiveRun) *api.ActiveRun {
 	for i := range live {
 		if r := &live[i]; isRun(r, g) {

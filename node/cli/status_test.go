@@ -36,26 +36,26 @@ func TestPeerTrouble(t *testing.T) {
 		"sync":  {nil, ""},
 		"alone": {func(s *api.Status) { s.Peer = api.PeerStatus{Session: api.SessionNone} }, ""},
 		"down": {func(s *api.Status) { s.Peer.Session, s.Peer.UnderReplicated = "down", 34 },
-			"Node b has not answered for 12 s; up to 34 jobs may be on this node's disk only."},
+			"Node b has been down for 12 s; up to 34 jobs may be on this node's disk only."},
 		"down, all is there": {func(s *api.Status) { s.Peer.Session = "down" },
-			"Node b has not answered for 12 s; all jobs of this node are on both disks."},
+			"Node b has been down for 12 s; all jobs of this node are on both disks."},
 		"never met": {func(s *api.Status) {
 			s.Peer = api.PeerStatus{Session: "down", Complete: true, UnderReplicated: 1}
-		}, "No other node has ever answered: every job is on this node's disk only."},
+		}, "No peer has ever connected: every job is on this node's disk only."},
 		"connected": {func(s *api.Status) { s.Peer.Session, s.Peer.UnderReplicated = "connected", 2 },
-			"Only one of the two directions between node b and this node works; up to 2 jobs may be on this node's disk only."},
+			"Replication with node b works in one direction only; up to 2 jobs may be on this node's disk only."},
 		"catchup": {func(s *api.Status) { s.Peer.Session, s.Peer.UnderReplicated = "catchup", 1234 },
 			"Node b is catching up; up to 1,234 jobs may be on this node's disk only."},
 		"refused": {func(s *api.Status) { s.Peer.Session, s.Peer.Refused = "down", `node b is of cluster "x"` },
-			`Node b and this node do not talk: node b is of cluster "x"; all jobs of this node are on both disks.`},
+			`Replication with node b is refused: node b is of cluster "x"; all jobs of this node are on both disks.`},
 		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 70000 },
-			"The copy of node b's jobs on this node is not complete: up to 70,000 rows to go."},
+			"This node is still copying jobs from node b: up to 70,000 rows left."},
 		"the other refills": {func(s *api.Status) { s.Peer.PeerComplete, s.Peer.UnderReplicated = false, 98_000 },
 			"Node b is still reading the jobs of this node; up to 98,000 jobs may be on this node's disk only."},
 		"incomplete": {func(s *api.Status) { s.Peer.Complete = false },
-			"Not all jobs of node b may be on this node: they were not read to their end since it started."},
+			"This node has not caught up with node b since starting, so some jobs may be missing here."},
 		"behind after a start": {func(s *api.Status) { s.Peer.Complete, s.Peer.Behind = false, 1 },
-			"The copy of node b's jobs on this node is not complete: up to 1 row to go."},
+			"This node is still copying jobs from node b: up to 1 row left."},
 		"alarm": {func(s *api.Status) { s.Peer.Compare.Alarms = 2 },
 			"ALARM: 2 jobs damaged, or different at the two nodes again after a repair; see the node's log."},
 		"compare failed": {func(s *api.Status) { s.Peer.Compare.Error = "b stopped" },
@@ -63,7 +63,7 @@ func TestPeerTrouble(t *testing.T) {
 		"ahead":  {func(s *api.Status) { s.Peer.SkewSeconds = 1.25 }, "The clock of b is 1.3s ahead."},
 		"behind": {func(s *api.Status) { s.Peer.SkewSeconds = -0.5 }, "The clock of b is 500ms behind."},
 		"ahead, when last heard": {func(s *api.Status) { s.Peer.Session, s.Peer.SkewSeconds = "down", 9 },
-			"Node b has not answered for 12 s; all jobs of this node are on both disks."},
+			"Node b has been down for 12 s; all jobs of this node are on both disks."},
 		"in step": {func(s *api.Status) { s.Peer.SkewSeconds = -0.4 }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -88,11 +88,11 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		want   []string
 		not    string
 	}{
-		"sync": {nil, []string{"a healthy 20 4 2 9", "b healthy 10 1 1", "b sync 12s 0 0s 0 complete not yet in step"}, "does not answer"},
+		"sync": {nil, []string{"a healthy 20 4 2 9", "b healthy 10 1 1", "b sync 12s 0 0s 0 complete not yet in step"}, "down"},
 		"gone": {func(s *api.Status) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
-		}, []string{"Node b has not answered for 12 s; up to 3 jobs", "b gone 10 1 0", "b down 12s 3 1.5s 0 complete not yet unknown"}, "healthy 10"},
+		}, []string{"Node b has been down for 12 s; up to 3 jobs", "b gone 10 1 0", "b down 12s 3 1.5s 0 complete not yet unknown"}, "healthy 10"},
 		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b down", "over 20s"}, ""},
 		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 complete"},
 		"compared": {func(s *api.Status) {

@@ -233,7 +233,7 @@ func (b *tab) fill(selector, text string) {
 // submit sends a file by the file chooser and returns the job's ID.
 func (b *tab) submit(path, iterations string) string {
 	b.t.Helper()
-	b.click("Hash chain")
+	b.click("Hash job")
 	before := b.text("#submit-sent")
 	b.do(chromedp.SetUploadFiles("#file", []string{path}))
 	b.until(10*time.Second, "#file-name", filepath.Base(path))

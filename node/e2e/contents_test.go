@@ -162,7 +162,7 @@ func TestContents_peerFull(t *testing.T) {
 	open, cancelled := p.a.submit("y", large("in")), p.a.submit("y", large("in"))
 	p.b.up()
 	p.inStep()
-	for id, what := range map[string]string{done: "Its output of 17,825,795 bytes", open: "Its input of", cancelled: "Its input of"} {
+	for id, what := range map[string]string{done: "the output (17,825,795 bytes)", open: "the input (", cancelled: "the input ("} {
 		poll(t, syncTimeout, "explain names the content", func() string {
 			if r := p.b.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/explain", nil); !strings.Contains(string(r.body), what) || !strings.Contains(string(r.body), "no room") {
 				return r.String()

@@ -28,7 +28,7 @@ func TestDashboard(t *testing.T) {
 	b := browse(t, p.a.url("/"))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")
 	b.says("#runs", "None yet")
-	b.click("Hash chain")
+	b.click("Hash job")
 	b.paints(t)
 	run := func(name string, f func(t *testing.T)) {
 		t.Run(name, func(t *testing.T) {
@@ -45,12 +45,12 @@ func TestDashboard(t *testing.T) {
 	more("submit by the file chooser, watch it to its end, verify it", func(t *testing.T) {
 		text := "a block header"
 		id := b.submit(inputFile(t, "header.bin", text), "150_000")
-		b.until(time.Minute, row(id), "done", chain(text, 150_000)[:20])
+		b.until(time.Minute, row(id), "completed", chain(text, 150_000)[:20])
 		b.press("Verify job " + id)
 		b.press("Verify here the value of job " + id)
-		b.until(time.Minute, row(id), "Right: 150,000 iterations")
-		b.press("Why is job " + id + " where it is?")
-		b.until(10*time.Second, row(id), "It was completed")
+		b.until(time.Minute, row(id), "Verified: 150,000 iterations")
+		b.press("Explain job " + id)
+		b.until(10*time.Second, row(id), "after submission")
 	})
 
 	run("submit by drop", func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestDashboard(t *testing.T) {
 		b.fill("#iterations", "1000")
 		b.do(chromedp.Click("#enqueue"))
 		id := b.accepted(before)
-		b.until(30*time.Second, row(id), "done", chain("dropped", 1000)[:20])
+		b.until(30*time.Second, row(id), "completed", chain("dropped", 1000)[:20])
 	})
 
 	more("submit by paste", func(t *testing.T) {
@@ -70,7 +70,7 @@ func TestDashboard(t *testing.T) {
 		b.until(10*time.Second, "#file-name", "pasted.txt", "12 B")
 		b.do(chromedp.Click("#enqueue"))
 		id := b.accepted(before)
-		b.until(30*time.Second, row(id), "done", chain("pasted words", 1000)[:20])
+		b.until(30*time.Second, row(id), "completed", chain("pasted words", 1000)[:20])
 	})
 
 	run("what is refused is said, with the value and the limit", func(t *testing.T) {
@@ -94,8 +94,8 @@ func TestDashboard(t *testing.T) {
 	run("progress, explain, and cancel with a question", func(t *testing.T) {
 		id := b.submit(inputFile(t, "late.bin", "late"), "900_000_000_000_000")
 		b.until(30*time.Second, row(id), "queued", "ahead")
-		b.press("Why is job " + id + " where it is?")
-		b.until(30*time.Second, row(id), "ahead of it", "workers connected")
+		b.press("Explain job " + id)
+		b.until(30*time.Second, row(id), "Queued behind", "workers connected")
 		b.press("Cancel job " + id)
 		if q := b.until(10*time.Second, "dialog[open]", "Cancel job "+id); !strings.Contains(q, "900,000,000,000,000") {
 			t.Errorf("the question does not say what would be lost: %s", q)
@@ -173,17 +173,17 @@ func TestDashboard(t *testing.T) {
 		b.until(10*time.Second, "#list", "No job matches")
 		b.fill("#search", sent.ID)
 		b.do(chromedp.KeyEvent(kb.Enter))
-		b.until(time.Minute, "#job", sent.ID, "done", chain(text, 100000))
-		b.until(20*time.Second, "#checkpoints", "11 places", "50,000")
+		b.until(time.Minute, "#job", sent.ID, "completed", chain(text, 100000))
+		b.until(20*time.Second, "#checkpoints", "11 checkpoints", "50,000")
 		b.until(20*time.Second, "#receipt", "node a")
 		b.do(chromedp.SetUploadFiles("#verify-file", []string{inputFile(t, "other.bin", "other")}))
 		b.press("Verify here the value of job " + sent.ID)
 		b.until(20*time.Second, "#verify .verdict", "other.bin is not the data of this job")
 		b.do(chromedp.SetUploadFiles("#verify-file", []string{inputFile(t, "right.bin", text)}))
 		b.press("Verify here the value of job " + sent.ID)
-		b.until(time.Minute, "#verify .verdict", "Right: 100,000 iterations from right.bin")
+		b.until(time.Minute, "#verify .verdict", "Verified: 100,000 iterations from right.bin")
 		b.do(chromedp.Navigate(p.a.url("/") + "#/job/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"))
-		b.until(20*time.Second, "#main", "Not known here")
+		b.until(20*time.Second, "#main", "Job not found")
 		b.do(chromedp.Navigate(p.a.url("/") + "#/"))
 		b.until(20*time.Second, "#machines", "in sync")
 	})
@@ -217,9 +217,9 @@ func TestDashboard(t *testing.T) {
 		before := b.text("#submit-sent")
 		b.do(chromedp.KeyEvent(kb.Enter))
 		id := b.accepted(before)
-		b.tabTo(t, `button[aria-label^="Why is job `+id+`"]`)
+		b.tabTo(t, `button[aria-label="Explain job `+id+`"]`)
 		b.do(chromedp.KeyEvent(kb.Enter))
-		b.until(20*time.Second, row(id)+" .more", "It")
+		b.until(20*time.Second, row(id)+" .more strong", ".")
 	})
 
 	more("no sideways scrolling, on a desk or a phone", func(t *testing.T) {
@@ -241,13 +241,13 @@ func TestDashboard(t *testing.T) {
 		p.b.kill()
 		b.until(30*time.Second, "#forecast-text", "b unreachable for", "still accepted here")
 		b.open("#/machines")
-		b.until(10*time.Second, "#nodes-table", "does not answer", "not known")
+		b.until(10*time.Second, "#nodes-table", "down", "unknown")
 		b.open("#/")
 		id := b.submit(inputFile(t, "alone.bin", "alone"), "1")
-		b.until(20*time.Second, row(id), "done")
+		b.until(20*time.Second, row(id), "completed")
 		p.b.up()
 		b.open("#/machines")
-		b.until(time.Minute, "#nodes-table", "in sync", "has all our rows")
+		b.until(time.Minute, "#nodes-table", "in sync", "up to date")
 		b.holds(30*time.Second, `!document.querySelector("#forecast-text").innerText.includes("unreachable")`)
 	})
 

@@ -120,7 +120,7 @@ func TestDoctorPair(t *testing.T) {
 		return ""
 	})
 	found = look()
-	told(t, found, "peer", "fail", "node a: Node b has not answered for", "is the other node running?")
+	told(t, found, "peer", "fail", "node a: Node b has been down for", "is the other node running?")
 	told(t, found, "port", "fail", "the API at "+p.b.addr+", TCP: ", "")
 }
 

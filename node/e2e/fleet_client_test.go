@@ -53,12 +53,12 @@ func TestFleet_page_of_a_client(t *testing.T) {
 		b.leave(chromedp.SendKeys("#token", token), chromedp.KeyEvent(kb.Enter))
 	}
 	login(made.Tokens["client"])
-	b.click("Hash chain")
+	b.click("Hash job")
 	b.until(30*time.Second, "#submit", "of computing: one chain") // by what workers of the node have measured
 	b.click("Machines")
 	b.until(20*time.Second, "#fleet", "1 running, of at most 2")
 	b.until(20*time.Second, "#workers", "connected here")
-	if text := b.all(); strings.Contains(text, id) || strings.Contains(text, "What the scheduler did") || strings.Contains(text, "Pause launches") {
+	if text := b.all(); strings.Contains(text, id) || strings.Contains(text, "Scheduler decisions") || strings.Contains(text, "Pause launches") {
 		t.Errorf("a client's page names %s, or has what is an operator's:\n%s", id, text)
 	}
 	b.leave(chromedp.Click("#logout"))
@@ -66,5 +66,5 @@ func TestFleet_page_of_a_client(t *testing.T) {
 	b.click("Machines")
 	b.until(20*time.Second, "#fleet", "1 running, of at most 2", id, "Pause launches")
 	b.until(20*time.Second, "#workers", id)
-	b.until(20*time.Second, "#decisions", "What the scheduler did", "launch")
+	b.until(20*time.Second, "#decisions", "Scheduler decisions", "launch")
 }

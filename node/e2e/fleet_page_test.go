@@ -20,7 +20,7 @@ func TestFleet_page(t *testing.T) {
 	tier.Long(t)
 	f := newFleetNode(t, "--max-workers", "2", "--drain-seconds", "2")
 	b := browse(t, f.url("/#/machines"))
-	b.until(20*time.Second, "#fleet", "0 running, of at most 2", "No instance runs", "The first is launched when jobs wait")
+	b.until(20*time.Second, "#fleet", "0 running, of at most 2", "No instance is running", "The first is launched when jobs are queued")
 	b.until(20*time.Second, "#decisions", "hold at 0", "nothing is queued or running")
 
 	var long []string
@@ -38,7 +38,7 @@ func TestFleet_page(t *testing.T) {
 
 	// One is drained, behind a question; what came of it is said as it happens.
 	b.press("Drain " + is[0].ID)
-	b.until(10*time.Second, "dialog[open]", "Drain "+is[0].ID, "hands back")
+	b.until(10*time.Second, "dialog[open]", "Drain "+is[0].ID, "releases")
 	b.do(chromedp.Click("dialog[open] .danger"))
 	b.until(20*time.Second, "#decisions", "drain "+is[0].ID+": an operator asked for it")
 	b.holds(40*time.Second, `![...document.querySelectorAll("#fleet code")].some((c) => c.textContent === `+quoted(is[0].ID)+`)`)
@@ -50,8 +50,8 @@ func TestFleet_page(t *testing.T) {
 	b.press("Stop all")
 	b.until(10*time.Second, "dialog[open]", "Stop all 2", "Nothing is launched until")
 	b.do(chromedp.Click("dialog[open] .danger"))
-	b.until(20*time.Second, "#fleet", "Nothing is launched: an operator asked for it")
-	b.until(40*time.Second, "#fleet", "0 running, of at most 2", "No instance runs")
+	b.until(20*time.Second, "#fleet", "Launches are paused: an operator asked for it")
+	b.until(40*time.Second, "#fleet", "0 running, of at most 2", "No instance is running")
 	b.until(20*time.Second, "#forecast-text", "30 jobs queued, and no worker is connected")
 	b.until(10*time.Second, "#forecast-reason", "an operator asked for it", "Resume launches under Machines")
 	if left := f.alive(); len(left) > 0 {
@@ -88,5 +88,5 @@ func TestFleet_page(t *testing.T) {
 	}
 	b.until(30*time.Second, "#forecast-text", "Nothing queued")
 	poll(t, 60*time.Second, "all workers are gone", func() string { return strings.Join(f.alive(), " ") })
-	b.until(20*time.Second, "#fleet", "No instance runs")
+	b.until(20*time.Second, "#fleet", "No instance is running")
 }

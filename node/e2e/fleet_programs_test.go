@@ -88,7 +88,7 @@ func TestFleet_programs(t *testing.T) {
 	p.tells("client", "workmanager fleet resume", "job", "explain", submit(""))
 	large := submit("&cores=3")
 	p.tells("client", "no type fits: 3 cores", "job", "explain", large)
-	if st := p.tells("client", "7 jobs of programs queued", "status", "-o", "json"); strings.Contains(st, "shout") {
+	if st := p.tells("client", "7 program jobs queued", "status", "-o", "json"); strings.Contains(st, "shout") {
 		t.Errorf("a client's status names a kind: %s", st)
 	}
 	p.tells("client", "unserved_since", "status", "-o", "json")

@@ -126,8 +126,8 @@ func TestPrograms(t *testing.T) {
 		needs client.Needs
 		why   string
 	}{
-		{client.Needs{Arch: other}, "it needs a machine of the architecture " + other + ", and no worker has one"},
-		{client.Needs{Cores: 3}, "it needs 3 cores, and the largest worker has 2"},
+		{client.Needs{Arch: other}, "needs the " + other + " architecture, which no worker has"},
+		{client.Needs{Cores: 3}, "needs 3 cores, and the largest worker has 2"},
 	} {
 		v, err := alice.Submit(t.Context(), client.Task{Kind: "echo", Needs: c.needs})
 		if err != nil {

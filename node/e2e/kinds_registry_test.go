@@ -86,7 +86,7 @@ func TestKindsRegistry(t *testing.T) {
 	says(operator, 0, "tool@3", "program", "add", "tool", script(two), "--cores", "64")
 	id := submit(client.Task{Kind: "tool"})
 	gets(worker, "")
-	says(alice.Token, 0, "it needs 64 cores", "job", "explain", id)
+	says(alice.Token, 0, "needs 64 cores", "job", "explain", id)
 	says(operator, 0, "tool@2", "program", "rm", "tool")
 	says(operator, 6, "no program tool", "program", "rm", "tool")
 	gets(worker, "")

@@ -30,9 +30,9 @@ func TestDashboard_login(t *testing.T) {
 		b.leave(chromedp.SendKeys("#token", token), chromedp.KeyEvent(kb.Enter))
 	}
 	login("wm_nothing")
-	b.until(20*time.Second, "#login-error", "not known here")
+	b.until(20*time.Second, "#login-error", "Invalid token")
 	login(made.Tokens["worker"])
-	b.until(20*time.Second, "#login-error", "is a worker's")
+	b.until(20*time.Second, "#login-error", "a worker token")
 
 	login(made.Tokens["client"])
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")
@@ -41,10 +41,10 @@ func TestDashboard_login(t *testing.T) {
 		t.Errorf("the page can read its session: %s", secret)
 	}
 	id := b.submit(inputFile(t, "closed.bin", "closed"), "20000")
-	b.until(30*time.Second, row(id), "done", chain("closed", 20000)[:20])
+	b.until(30*time.Second, row(id), "completed", chain("closed", 20000)[:20])
 	b.press("Verify job " + id)
 	b.press("Verify here the value of job " + id)
-	b.until(time.Minute, row(id), "Right: 20,000 iterations")
+	b.until(time.Minute, row(id), "Verified: 20,000 iterations")
 	b.until(10*time.Second, ".same", "workmanager enqueue closed.bin -n 20000 --wait --node https://"+addr)
 
 	b.leave(chromedp.Click("#logout"))

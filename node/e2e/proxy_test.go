@@ -78,23 +78,23 @@ func TestDashboard_behind_a_proxy(t *testing.T) {
 		b.leave(chromedp.SendKeys("#token", token), chromedp.KeyEvent(kb.Enter))
 	}
 	login("wm_nothing")
-	b.until(20*time.Second, "#login-error", "not known here")
+	b.until(20*time.Second, "#login-error", "Invalid token")
 	login(made.Tokens["client"])
-	b.until(20*time.Second, "#main", "Not known here", "0193a2c4")
+	b.until(20*time.Second, "#main", "Job not found", "0193a2c4")
 	if at := ask[string](b, `location.href`); at != p.URL+"/queue/"+job {
 		t.Errorf("after the login the page is at %s", at)
 	}
 	b.do(chromedp.Navigate(p.URL + "/queue/#/"))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")
 	id := b.submit(inputFile(t, "prefix.bin", "prefix"), "20000")
-	b.until(30*time.Second, row(id), "done", chain("prefix", 20000)[:20])
+	b.until(30*time.Second, row(id), "completed", chain("prefix", 20000)[:20])
 	b.press("Verify job " + id)
 	b.press("Verify here the value of job " + id)
-	b.until(time.Minute, row(id), "Right: 20,000 iterations")
+	b.until(time.Minute, row(id), "Verified: 20,000 iterations")
 	b.until(10*time.Second, ".same", "--node "+p.URL+"/queue")
 
 	b.leave(chromedp.Click(`nav a[href="docs"]`))
-	b.until(20*time.Second, "#routes", "The API in short")
+	b.until(20*time.Second, "#routes", "API overview")
 	b.leave(chromedp.Click(`nav a[href="./"]`))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")
 
@@ -102,7 +102,7 @@ func TestDashboard_behind_a_proxy(t *testing.T) {
 	b.do(chromedp.Evaluate[chromedp.Void](`location.hash = "#/job/` + id + `"; void fetch("logout", { method: "POST" })`))
 	b.until(30*time.Second, "#login-over", "12 hours", "another tab")
 	login(made.Tokens["operator"])
-	b.until(20*time.Second, "#job", id, "done")
+	b.until(20*time.Second, "#job", id, "completed")
 	b.leave(chromedp.Click("#logout"))
 	b.until(20*time.Second, "#main", "Log in")
 }

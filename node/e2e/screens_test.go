@@ -168,13 +168,13 @@ func TestScreens(t *testing.T) {
 	m.fill("#command", "tr | wc"+kb.Enter)
 	m.says("#submit-error", "sh -c")
 	m.fill("#command", `tr 'a-z ' "A-Z_"`+kb.Enter)
-	m.says("#runs", "tr 'a-z ' A-Z_", "0 of 2 done", "no worker offers tr")
-	m.click("Offer it")
+	m.says("#runs", "tr 'a-z ' A-Z_", "0 of 2 completed", "no worker offers tr")
+	m.click("Start a worker")
 	m.says("#kinds", "workmanager worker --kind tr")
 	launch(t, "worker", append(append([]string{"env"}, m.shellEnv("mara")...), "bash", "-c", "exec "+m.text(".alone .line"))...)
 	m.open("#/run/tr")
-	m.says("#run", "2 of 2 done")
-	if got, want := m.saved("Get 2 files"), map[string]string{"tr/one.txt.out": "A_B", "tr/two.txt.out": "C_D"}; !maps.Equal(got, want) {
+	m.says("#run", "2 of 2 completed")
+	if got, want := m.saved("Download 2 files"), map[string]string{"tr/one.txt.out": "A_B", "tr/two.txt.out": "C_D"}; !maps.Equal(got, want) {
 		t.Errorf("the archive has %v, want %v", got, want)
 	}
 	m.click("two.txt")
@@ -195,13 +195,13 @@ func TestScreens(t *testing.T) {
 		m.call("operator", "DELETE", m.lease("mp3", "full")+"?reason=No+space", "")
 	}
 	m.open("#/jobs?state=failed")
-	m.says("#failures", "A retry will not help", "The machine: all on full")
-	m.click("Retry the 2 that may pass")
+	m.says("#failures", "A retry will not help", "it fails only on full")
+	m.click("Retry the 2 that may succeed")
 	m.says("#notice", "2 jobs queued again")
 	m.has("kind=mp3", api.Totals{Queued: 2, Completed: 1, Failed: 1})
 	m.click("broken.wav")
 	m.says("#job", "looks like HTML", "will not help")
-	m.says("#attempts", "full", "good", "the same way")
+	m.says("#attempts", "full", "good", "same error")
 
 	// Another client sees none of that, and cancels by keyboard.
 	for i := range 55 {
@@ -213,7 +213,7 @@ func TestScreens(t *testing.T) {
 		t.Errorf("jonas sees what is mara's or an operator's:\n%s", all)
 	}
 	m.open("#/job/" + broken)
-	m.says("#main", "Not known here")
+	m.says("#main", "Job not found")
 	m.do(chromedp.KeyEvent("/"))
 	m.holds(time.Minute, `document.activeElement.id === "search"`)
 	m.fill("#search", "invoice-5"+kb.Enter)
@@ -265,7 +265,7 @@ func TestScreens(t *testing.T) {
 	m.click("Cancel 54 jobs")
 	m.says("dialog[open]", "55 jobs now", "nothing was changed")
 	m.sound(t, "a question")
-	m.click("Leave it")
+	m.click("Go back")
 
 	// So is one whose login has ended; the next login leads back to the list.
 	m.click("Cancel 54…")
@@ -335,7 +335,7 @@ func TestScreens_bad_input(t *testing.T) {
 		m.open("#/job/" + id)
 	}
 	const script = `<script>console.error("an output has run")</script>`
-	for output, want := range map[string]string{"<html>" + script: "No preview of text/html", "GIF89a" + script: "cannot be shown", "<svg>" + script: script, strings.Repeat("a", 1<<20): "The first 16 KiB", "": "It is empty"} {
+	for output, want := range map[string]string{"<html>" + script: "No preview of text/html", "GIF89a" + script: "cannot be displayed", "<svg>" + script: script, strings.Repeat("a", 1<<20): "The first 16 KiB", "": "The output is empty"} {
 		show(output, "image/png")
 		m.says("#output", want)
 	}
@@ -343,7 +343,7 @@ func TestScreens_bad_input(t *testing.T) {
 	m.holds(time.Minute, `document.querySelector("#output img")?.naturalWidth === 7`)
 	m.sound(t, "a picture")
 	m.click("..")
-	files := m.saved("Get 6 files")
+	files := m.saved("Download 6 files")
 	for name := range files {
 		if !filepath.IsLocal(name) || len(files) != 6 {
 			t.Errorf("the archive has %q among %d files, want 6 in its folder", name, len(files))
@@ -351,8 +351,8 @@ func TestScreens_bad_input(t *testing.T) {
 	}
 
 	for page, want := range map[string]string{
-		"jobs?kind=nobody": "No job matches", "jobs?colour=red": `no filter "colour"`, "jobs?state=asleep": "asleep", "jobs?since=soon": `invalid time "soon"`,
-		"run/100%": "No run is called 100%", "nothing": "no such page",
+		"jobs?kind=nobody": "No job matches", "jobs?colour=red": `Unknown filter "colour"`, "jobs?state=asleep": "asleep", "jobs?since=soon": `invalid time "soon"`,
+		"run/100%": "Run 100% not found", "nothing": "no such page",
 	} {
 		m.open("#/" + page)
 		m.says("#main", want)

@@ -84,7 +84,7 @@ func (m *monitor) raiseTotal(n int) {
 	m.update(func() { m.beat.Total = max(m.beat.Total, int64(n)) })
 }
 
-// setLaunch describes the command of the run by one of its jobs, for "Run it here".
+// setLaunch describes the command of the run by one of its jobs, for "Reproduce locally".
 func (m *monitor) setLaunch(p *plan, j *job) {
 	m.update(func() {
 		if len(p.Command) > 0 {

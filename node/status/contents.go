@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -9,8 +8,8 @@ import (
 	"workmanager/web/api"
 )
 
-// allJobs returns how many chains and jobs of kinds there are.
-func (r *Reader) allJobs() int64 {
+// jobCount returns the number of hash jobs and program jobs in the store.
+func (r *Reader) jobCount() int64 {
 	n := r.store.Counts().Total()
 	for _, k := range r.store.Kinds() {
 		n += k.Queued + k.Completed + k.Failed + k.Cancelled
@@ -18,11 +17,12 @@ func (r *Reader) allJobs() int64 {
 	return n
 }
 
-// onItsWay says which content of a job is at one node of a pair only, "" if none is.
-func (r *Reader) onItsWay(ctx context.Context, v *jobs.View, peer *api.PeerStatus) (string, error) {
-	away := ""
+// explainTransfer describes a blob of the job that only one node of the pair has. It returns ""
+// if there is no such blob.
+func (r *Reader) explainTransfer(ctx context.Context, v *jobs.View, peer *api.PeerStatus) (string, error) {
+	obstacle := ""
 	if peer.Session == "down" {
-		away = ", which does not answer"
+		obstacle = ", which is down"
 	}
 	if v.Arriving == "" {
 		if v.Durability.Both || peer.Node == "" {
@@ -32,42 +32,42 @@ func (r *Reader) onItsWay(ctx context.Context, v *jobs.View, peer *api.PeerStatu
 		if err != nil || row == nil || len(row.Contents()) == 0 {
 			return "", err
 		}
-		what := contentName(row, row.Contents()[0])
+		blobs := describeBlob(row, row.Contents()[0])
 		if more := len(row.Contents()) - 1; more > 0 {
-			what += ", like " + jobs.Plural(more, "more file") + ","
+			blobs += " and " + jobs.Plural(more, "more file")
 		}
-		return fmt.Sprintf("%s may still be on its way to node %s%s.", what, peer.Node, away), nil
+		return fmt.Sprintf("The %s may not be replicated yet to node %s%s.", blobs, peer.Node, obstacle), nil
 	}
 	parked, c, err := r.store.ParkedVersion(ctx, v.ID)
 	if err != nil {
 		return "", err
 	}
-	what, why := "It", ""
+	missing := "job"
 	if parked != nil {
-		what = contentName(parked, c)
+		missing = describeBlob(parked, c)
 	}
-	if peer.ArrivingError != "" {
-		why = ": " + peer.ArrivingError
+	if obstacle == "" && peer.ArrivingError != "" {
+		obstacle = ": " + peer.ArrivingError
 	}
-	return fmt.Sprintf("%s is still on its way from node %s%s.", what, v.Arriving, cmp.Or(away, why)), nil
+	return fmt.Sprintf("Waiting for the %s to be replicated from node %s%s.", missing, v.Arriving, obstacle), nil
 }
 
-// contentName says what a content is to the job that names it.
-func contentName(row *jobs.Row, c jobs.Content) string {
-	what := "input"
+// describeBlob returns the role of a blob in a job, and its size: "input (512 bytes)".
+func describeBlob(row *jobs.Row, c jobs.Content) string {
+	role := "input"
 	if row.Job.Rank == jobs.Completed {
-		what = "output"
+		role = "output"
 	} else if action, err := jobs.DecodeAction(row.Brief.Action); err == nil && action.Input != c.Sum.String() {
 		for _, f := range action.Files {
 			if f.Sum == c.Sum.String() {
-				what = fmt.Sprintf("file %q", f.Path)
+				role = fmt.Sprintf("file %q", f.Path)
 			}
 		}
 	}
-	return fmt.Sprintf("Its %s of %s bytes", what, jobs.Commas(c.Size))
+	return fmt.Sprintf("%s (%s)", role, jobs.Plural(c.Size, "byte"))
 }
 
-// BlobAlarm describes the jobs that have lost an input or output to a node's disk, "" if none has.
+// BlobAlarm reports how many jobs lost an input or output to disk damage. It returns "" for none.
 func BlobAlarm(s *api.Status) string {
 	if s.Content == nil || s.Content.LostJobs == 0 {
 		return ""

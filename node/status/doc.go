@@ -1,4 +1,3 @@
-// Package status builds what people see of a node: the snapshot behind the dashboard, the
-// command line, /v1/status and the metrics, the forecast, the history, and the reason why
-// a job waits. It reads figures and changes nothing.
+// Package status builds the snapshot behind the dashboard, the CLI, /v1/status and the metrics.
+// It also provides the forecast, the history and the explanation of a job's state. It is read-only.
 package status

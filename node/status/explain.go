@@ -11,7 +11,7 @@ import (
 	"workmanager/web/api"
 )
 
-// Explain returns why a job is in its state and what it waits for. See web.Insight.
+// Explain returns the reasons for a job's current state. See web.Insight.
 func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, error) {
 	v, err := r.queue.Job(ctx, id, 0)
 	if err != nil {
@@ -36,7 +36,7 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 		return e, nil
 	}
 	if v.ResumedFrom > 0 {
-		addReason(&e, "It resumed after iteration %s, which another job over the same data had reached.", jobs.Commas(int64(v.ResumedFrom)))
+		addReason(&e, "Resumed after iteration %s, from a checkpoint of another job with the same data.", jobs.Commas(int64(v.ResumedFrom)))
 	}
 	if v.Leased {
 		explainLease(&e, v)
@@ -56,40 +56,39 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 	return e, nil
 }
 
-// addReason adds a reason.
 func addReason(e *api.Explanation, format string, args ...any) {
 	e.Reasons = append(e.Reasons, fmt.Sprintf(format, args...))
 }
 
-// explainEnd explains a job that has ended.
+// explainEnd explains a completed, failed or cancelled job.
 func explainEnd(e *api.Explanation, v jobs.View) {
 	took := v.DoneAt.Sub(v.CreatedAt)
 	switch v.Rank {
 	case jobs.Failed:
-		e.Text = "It failed: " + strings.TrimSuffix(v.Err, ".") + "."
-		addReason(e, "It had %s. Retry it once the cause is fixed: it keeps its ID, and calls that wait for it keep waiting.", jobs.Plural(v.Attempts, "attempt"))
+		e.Text = "Failed: " + strings.TrimSuffix(v.Err, ".") + "."
+		addReason(e, "%s made. Retry the job once the cause is fixed: the ID stays valid, and pending waits continue.", jobs.Plural(v.Attempts, "attempt"))
 	case jobs.Cancelled:
-		e.Text = fmt.Sprintf("Its owner cancelled it %s after it came in.", formatAge(took))
+		e.Text = fmt.Sprintf("Cancelled %s after submission.", formatAge(took))
 	default:
-		e.Text = fmt.Sprintf("It was completed %s after it came in.", formatDuration(took))
+		e.Text = fmt.Sprintf("Completed %s after submission.", formatDuration(took))
 		switch {
 		case v.Iterations == 1:
-			addReason(e, "One iteration is computed as the data arrives: no worker is needed.")
+			addReason(e, "A single iteration is computed during the upload: no worker is needed.")
 		case v.Attempts == 0:
-			addReason(e, "No worker was needed: the result of the same work was cached.")
+			addReason(e, "No worker was needed: the result was cached.")
 		case v.Attempts > 1:
-			addReason(e, "It had %s: a worker was lost or handed it back, and the next resumed from its last checkpoint.", jobs.Plural(v.Attempts, "attempt"))
+			addReason(e, "%s made: a worker was lost or released the job, and the next worker resumed from the last checkpoint.", jobs.Plural(v.Attempts, "attempt"))
 		}
 		if v.Verified {
-			addReason(e, "A node recomputed its value, because it was in doubt.")
+			addReason(e, "A node recomputed the value to verify it.")
 		}
 	}
 	if v.Purged {
-		addReason(e, "Its value and its checkpoints were erased by its owner.")
+		addReason(e, "The value and the checkpoints were purged.")
 	}
 }
 
-// formatDuration formats a time that may be shorter than a second.
+// formatDuration is formatAge with milliseconds below one second.
 func formatDuration(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%d ms", max(d.Milliseconds(), 0))
@@ -97,77 +96,78 @@ func formatDuration(d time.Duration) string {
 	return formatAge(d)
 }
 
-// explainLease explains a job that is being computed.
+// explainLease explains a leased hash job.
 func explainLease(e *api.Explanation, v jobs.View) {
-	e.Text = fmt.Sprintf("Worker %s computes it, %d %% done.", v.Worker, 100*(v.Done/1024)/max(v.Iterations/1024, 1))
+	percent := 100 * (v.Done / 1024) / max(v.Iterations/1024, 1) // scaled down to avoid overflow
 	if v.Iterations < 1<<20 {
-		e.Text = fmt.Sprintf("Worker %s computes it, %d %% done.", v.Worker, 100*v.Done/v.Iterations)
+		percent = 100 * v.Done / v.Iterations
 	}
+	e.Text = fmt.Sprintf("Leased to worker %s, %d %% done.", v.Worker, percent)
 	if eta := v.ETA(); eta > 0 {
-		addReason(e, "About %s to go at %s iterations/s. It is one chain: more workers do not shorten it.", formatEstimate(eta.Seconds()), formatSI(v.Rate))
+		addReason(e, "About %s left at %s iterations/s. A chain is serial, so more workers would not help.", formatEstimate(eta.Seconds()), formatSI(v.Rate))
 	} else {
 		addReason(e, "The worker has not reported its speed yet.")
 	}
 	explainPast(e, v)
 }
 
-// explainPast adds what happened to an open job before.
+// explainPast adds the earlier attempts of an open hash job.
 func explainPast(e *api.Explanation, v jobs.View) {
 	tries := v.Attempts
 	if v.Leased && tries > 0 {
 		tries--
 	}
 	if tries > 0 {
-		addReason(e, "%s before: a worker was lost, failed to compute it or handed it back.", jobs.Plural(tries, "attempt"))
+		addReason(e, "%s: a worker was lost, failed or released the job.", jobs.Plural(tries, "earlier attempt"))
 	}
 	if v.Lost > 0 {
 		addReason(e, "%s lost without progress in between; at %d the job fails.", jobs.Plural(v.Lost, "worker"), jobs.MaxLost)
 	}
 	if c := v.Checkpoint.Done; c > 0 && !v.Leased {
-		addReason(e, "Its next worker resumes after iteration %s.", jobs.Commas(int64(c)))
+		addReason(e, "The next attempt resumes after iteration %s.", jobs.Commas(int64(c)))
 	}
 }
 
-// waiting is the position of a job that waits, and the state of its home.
+// waiting is the position of a queued hash job and the state of the job's home node.
 type waiting struct {
 	queue.Place
-	isHome   bool // this node is its home
-	homeDead bool // the home is dead, and this node may take over its jobs
+	isHome   bool
+	homeDead bool // this node may take over the jobs of the home node
 }
 
-// explainWait explains a job that waits: the worst obstacle first, and then its position.
+// explainWait explains a queued hash job: the main obstacle first, then the position.
 func explainWait(e *api.Explanation, v jobs.View, st *api.Status, w waiting) {
 	f := &st.Fleet
 	switch {
 	case w.Blocked && w.isHome:
-		e.Text = "It waits because this node does not lease jobs yet: it has not read all of its peer's jobs since its start."
+		e.Text = "Waiting: this node leases no jobs until it has caught up with the peer after starting."
 	case !w.isHome && w.homeDead:
-		e.Text = fmt.Sprintf("It waits at node %s, which does not answer: this node takes it over as soon as one of its workers is free.", v.Home)
+		e.Text = fmt.Sprintf("Queued at node %s, which is down. This node takes the job over as soon as a worker is free.", v.Home)
 	case !w.isHome && st.Peer.Session == "down":
-		e.Text = fmt.Sprintf("It waits at node %s, which does not answer.", v.Home)
-	case st.Workers == 0 && booting(st) > 0:
-		e.Text = fmt.Sprintf("It waits for a worker: %s starting%s.", jobs.Plural(booting(st), "instance"), readyIn(st))
+		e.Text = fmt.Sprintf("Queued at node %s, which is down.", v.Home)
+	case st.Workers == 0 && countBooting(st) > 0:
+		e.Text = "Waiting for a worker: " + describeBooting(st) + "."
 	case st.Workers == 0:
-		e.Text = "It waits because no worker is connected."
-		addReason(e, "%s", noWorker(st))
+		e.Text = "Waiting: no worker is connected."
+		addReason(e, "%s", noWorkerReason(st))
 	case w.Ahead == 0:
-		e.Text = "It is next: it waits for a worker to come free."
+		e.Text = "Next in the queue, waiting for a free worker."
 	case w.AtLeast:
-		e.Text = fmt.Sprintf("It waits its turn: at least %s are ahead of it.", jobs.Plural(w.Ahead, "job"))
+		e.Text = fmt.Sprintf("Queued behind at least %s.", jobs.Plural(w.Ahead, "job"))
 	default:
-		e.Text = fmt.Sprintf("It waits its turn: %s ahead of it.", jobsAre(w.Ahead))
+		e.Text = fmt.Sprintf("Queued behind %s.", jobs.Plural(w.Ahead, "job"))
 	}
 	n := int64(w.Ahead)
 	e.Position, e.AtLeast = &n, w.AtLeast
 	if st.Workers > 0 && w.Work > 0 && st.Forecast.RateIterations > 0 {
 		e.WaitSeconds = w.Work / st.Forecast.RateIterations
-		addReason(e, "Those ahead have %s iterations to go, about %s at %s/s.", formatSI(w.Work), formatEstimate(e.WaitSeconds), formatSI(st.Forecast.RateIterations))
+		addReason(e, "The jobs ahead have %s iterations left, about %s at %s/s.", formatSI(w.Work), formatEstimate(e.WaitSeconds), formatSI(st.Forecast.RateIterations))
 	}
 	if f := &st.Forecast; st.Workers > 0 && (f.State == api.ForecastGrowing || f.State == api.ForecastHolding) {
 		addReason(e, "%s.", f.Text)
 	}
 	if st.Workers > 0 {
-		addReason(e, "%s connected. Higher priorities go first; within one (this job's is %d) short jobs go before long ones, and none waits forever.", jobs.Plural(st.Workers, "worker"), v.Priority)
+		addReason(e, "%s connected. Higher priorities go first (this job has %d), then shorter jobs; no job waits forever.", jobs.Plural(st.Workers, "worker"), v.Priority)
 	}
 	if f.Paused != "" && st.Workers > 0 {
 		addReason(e, "%s", pausedReason(f))
@@ -182,11 +182,4 @@ func explainWait(e *api.Explanation, v jobs.View, st *api.Status, w waiting) {
 		addReason(e, "Worker %s is quarantined and gets no jobs: %s.", q.Worker, q.Reason)
 	}
 	explainPast(e, v)
-}
-
-func jobsAre(n int) string {
-	if n == 1 {
-		return "1 job is"
-	}
-	return jobs.Plural(n, "job") + " are"
 }

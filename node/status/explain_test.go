@@ -21,25 +21,25 @@ func TestExplain_wait(t *testing.T) {
 		want []string
 		wait float64
 	}{
-		"next":      {alive, waiting{isHome: true}, v, []string{"It is next: it waits for a worker to come free.", "4 workers connected. Higher priorities go first; within one (this job's is 3)"}, 0},
-		"one ahead": {alive, waiting{isHome: true, Place: queue.Place{Ahead: 1, Work: 2e6}}, v, []string{"It waits its turn: 1 job is ahead of it.", "Those ahead have 2.00 M iterations to go, about 2 s at 1.00 M/s."}, 2},
+		"next":      {alive, waiting{isHome: true}, v, []string{"Next in the queue, waiting for a free worker.", "4 workers connected. Higher priorities go first (this job has 3)"}, 0},
+		"one ahead": {alive, waiting{isHome: true, Place: queue.Place{Ahead: 1, Work: 2e6}}, v, []string{"Queued behind 1 job.", "The jobs ahead have 2.00 M iterations left, about 2 s at 1.00 M/s."}, 2},
 		"growing": {api.Status{Workers: 4, Forecast: api.Forecast{State: "growing", Text: "9 jobs queued and growing by 2/s", RateIterations: 1e6}}, waiting{isHome: true, Place: queue.Place{Ahead: 1, Work: 2e6}}, v,
 			[]string{"about 2 s at 1.00 M/s.", "9 jobs queued and growing by 2/s."}, 2},
-		"on the disk": {alive, waiting{isHome: true, Place: queue.Place{Ahead: 10_000, AtLeast: true}}, v, []string{"It waits its turn: at least 10,000 jobs are ahead of it."}, 0},
-		"no worker":   {api.Status{Fleet: api.FleetStatus{Kind: "none"}}, waiting{isHome: true, Place: queue.Place{Ahead: 7}}, v, []string{"It waits because no worker is connected.", "Start one: workmanager worker"}, 0},
+		"on the disk": {alive, waiting{isHome: true, Place: queue.Place{Ahead: 10_000, AtLeast: true}}, v, []string{"Queued behind at least 10,000 jobs."}, 0},
+		"no worker":   {api.Status{Fleet: api.FleetStatus{Kind: "none"}}, waiting{isHome: true, Place: queue.Place{Ahead: 7}}, v, []string{"Waiting: no worker is connected.", "Start a worker with"}, 0},
 		"the fleet refuses": {api.Status{Fleet: api.FleetStatus{Kind: "ec2", Paused: "the budget of today is spent"}}, waiting{isHome: true}, v,
-			[]string{"no worker is connected", "The fleet launches nothing: the budget of today is spent."}, 0},
+			[]string{"no worker is connected", "Launches are paused: the budget of today is spent."}, 0},
 		"instances boot": {api.Status{Fleet: api.FleetStatus{Kind: "ec2", BootSeconds: 80, Instances: []api.Instance{{State: "booting"}}}}, waiting{isHome: true}, v,
-			[]string{"It waits for a worker: 1 instance starting, ready in about 80 s."}, 0},
+			[]string{"Waiting for a worker: 1 instance starting, ready in about 80 s."}, 0},
 		"at the maximum": {api.Status{Workers: 1, Fleet: api.FleetStatus{Kind: "ec2", Max: 2, Have: 2, Want: 9}}, waiting{isHome: true, Place: queue.Place{Ahead: 2}}, v,
-			[]string{"2 jobs are ahead", "The fleet is at its maximum of 2 and wants 9."}, 0},
+			[]string{"behind 2 jobs", "The fleet is at its maximum of 2 and wants 9."}, 0},
 		"quarantine": {api.Status{Workers: 1, Audit: api.AuditStatus{Quarantined: []api.Quarantine{{Worker: "w9", Reason: "a wrong value"}}}}, waiting{isHome: true}, v,
 			[]string{"Worker w9 is quarantined and gets no jobs: a wrong value."}, 0},
-		"barred":      {alive, waiting{isHome: true, Place: queue.Place{Blocked: true}}, v, []string{"It waits because this node does not lease jobs yet"}, 0},
-		"dead home":   {alive, waiting{homeDead: true}, v, []string{"It waits at node a, which does not answer: this node takes it over"}, 0},
-		"silent home": {api.Status{Workers: 1, Peer: api.PeerStatus{Session: "down"}}, waiting{}, v, []string{"It waits at node a, which does not answer."}, 0},
+		"barred":      {alive, waiting{isHome: true, Place: queue.Place{Blocked: true}}, v, []string{"Waiting: this node leases no jobs until"}, 0},
+		"dead home":   {alive, waiting{homeDead: true}, v, []string{"Queued at node a, which is down. This node takes the job over"}, 0},
+		"silent home": {api.Status{Workers: 1, Peer: api.PeerStatus{Session: "down"}}, waiting{}, v, []string{"Queued at node a, which is down."}, 0},
 		"lost before": {alive, waiting{isHome: true}, jobs.View{Job: jobs.Job{Iterations: 9, Home: "a", Attempts: 2, Lost: 2, Checkpoint: jobs.Progress{Done: 4}}},
-			[]string{"2 attempts before", "2 workers lost without progress in between; at 5 the job fails.", "Its next worker resumes after iteration 4."}, 0},
+			[]string{"2 earlier attempts", "2 workers lost without progress in between; at 5 the job fails.", "The next attempt resumes after iteration 4."}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := api.Explanation{}
@@ -69,13 +69,13 @@ func TestExplain_others(t *testing.T) {
 		v       jobs.View
 		want    string
 	}{
-		"completed":   {explainEnd, job(func(v *jobs.View) { v.Rank = jobs.Completed }), "It was completed 1 min 30 s after it came in."},
-		"known":       {explainEnd, job(func(v *jobs.View) { v.Rank, v.Attempts = jobs.Completed, 0 }), "the result of the same work was cached"},
-		"at once":     {explainEnd, job(func(v *jobs.View) { v.Rank, v.Iterations = jobs.Completed, 1 }), "One iteration is computed as the data arrives"},
-		"failed":      {explainEnd, job(func(v *jobs.View) { v.Rank, v.Err, v.Attempts = jobs.Failed, "5 workers lost", 5 }), "It failed: 5 workers lost.\nIt had 5 attempts."},
-		"cancelled":   {explainEnd, job(func(v *jobs.View) { v.Rank = jobs.Cancelled }), "Its owner cancelled it 1 min 30 s after it came in."},
-		"leased":      {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker, v.Done, v.Rate = true, "w1", 500, 50 }), "Worker w1 computes it, 50 % done.\nAbout 10 s to go at 50 iterations/s."},
-		"just leased": {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker = true, "w1" }), "Worker w1 computes it, 0 % done.\nThe worker has not reported"},
+		"completed":   {explainEnd, job(func(v *jobs.View) { v.Rank = jobs.Completed }), "Completed 1 min 30 s after submission."},
+		"known":       {explainEnd, job(func(v *jobs.View) { v.Rank, v.Attempts = jobs.Completed, 0 }), "the result was cached"},
+		"at once":     {explainEnd, job(func(v *jobs.View) { v.Rank, v.Iterations = jobs.Completed, 1 }), "A single iteration is computed during the upload"},
+		"failed":      {explainEnd, job(func(v *jobs.View) { v.Rank, v.Err, v.Attempts = jobs.Failed, "5 workers lost", 5 }), "Failed: 5 workers lost.\n5 attempts made."},
+		"cancelled":   {explainEnd, job(func(v *jobs.View) { v.Rank = jobs.Cancelled }), "Cancelled 1 min 30 s after submission."},
+		"leased":      {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker, v.Done, v.Rate = true, "w1", 500, 50 }), "Leased to worker w1, 50 % done.\nAbout 10 s left at 50 iterations/s."},
+		"just leased": {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker = true, "w1" }), "Leased to worker w1, 0 % done.\nThe worker has not reported"},
 		"long":        {explainLease, job(func(v *jobs.View) { v.Leased, v.Worker, v.Iterations, v.Done = true, "w1", 1<<53, 1<<52 }), "50 % done."},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,10 +13,8 @@ import (
 	"workmanager/web/api"
 )
 
-// ---- the fleet in forecasts and explanations ---------------------------------
-
-// booting returns how many instances are starting.
-func booting(s *api.Status) (n int) {
+// countBooting returns the number of instances that are starting.
+func countBooting(s *api.Status) (n int) {
 	for _, i := range s.Fleet.Instances {
 		if i.State == "pending" || i.State == "booting" {
 			n++
@@ -24,14 +23,15 @@ func booting(s *api.Status) (n int) {
 	return n
 }
 
-// readyIn says when the first starting instance should be ready, or how long all of them
-// have been silent if that is overdue.
-func readyIn(s *api.Status) string {
+// describeBooting reports the number of starting instances and when the first should be ready.
+// If all are overdue, it reports the age of the oldest instead.
+func describeBooting(s *api.Status) string {
+	text := jobs.Plural(countBooting(s), "instance") + " starting"
 	boot := time.Duration(s.Fleet.BootSeconds * float64(time.Second))
 	if boot <= 0 {
-		return ""
+		return text
 	}
-	var left, silent time.Duration
+	var left, oldest time.Duration
 	for _, i := range s.Fleet.Instances {
 		if i.State != "pending" && i.State != "booting" {
 			continue
@@ -43,44 +43,44 @@ func readyIn(s *api.Status) string {
 		if since < boot && (left == 0 || boot-since < left) {
 			left = boot - since
 		}
-		silent = max(silent, since)
+		oldest = max(oldest, since)
 	}
 	if left > 0 {
-		return ", ready in about " + formatEstimate(left.Seconds())
+		return text + ", ready in about " + formatEstimate(left.Seconds())
 	}
-	return ", nothing heard since the launch " + formatAge(silent) + " ago"
+	return text + ", not connected " + formatAge(oldest) + " after launch"
 }
 
-// noFleet reports whether this node launches no instances.
-func noFleet(f *api.FleetStatus) bool { return f.Kind == fleet.None || f.Kind == "" }
+// hasNoFleet reports whether this node launches no instances.
+func hasNoFleet(f *api.FleetStatus) bool { return f.Kind == fleet.None || f.Kind == "" }
 
-// undecided reports whether the scheduler has yet to see the queued work.
-func undecided(s *api.Status) bool {
+// isUndecided reports whether the scheduler has yet to see the queued work.
+func isUndecided(s *api.Status) bool {
 	f := &s.Fleet
-	if noFleet(f) || f.Paused != "" || s.OldestQueuedAt == nil || s.Now.Sub(*s.OldestQueuedAt) > stalledAfter {
+	if hasNoFleet(f) || f.Paused != "" || s.OldestQueuedAt == nil || s.Now.Sub(*s.OldestQueuedAt) > stalledAfter {
 		return false
 	}
 	return len(f.Decisions) == 0 || f.Decisions[0].LastAt.Before(*s.OldestQueuedAt)
 }
 
-// noWorker says why no worker comes, and what to do.
-func noWorker(s *api.Status) string {
+// noWorkerReason explains why no worker is connected and suggests a fix.
+func noWorkerReason(s *api.Status) string {
 	f := &s.Fleet
 	switch {
-	case noFleet(f):
-		return "Start one: workmanager worker --node URL on any machine, or this node with --workers 1."
+	case hasNoFleet(f):
+		return "Start a worker with 'workmanager worker --node URL' on any machine, or start this node with --workers 1."
 	case f.Paused != "":
 		return pausedReason(f)
 	case f.Max == 0:
-		return "The fleet may have no instance: raise its maximum."
+		return "The fleet's maximum is 0: raise --max-workers."
 	case len(f.Decisions) == 0:
 		return "The scheduler has not decided yet."
 	}
 	d := f.Decisions[0]
 	if d.Why == "" { // redacted for clients
-		return noLaunchReason(f)
+		return cmp.Or(strings.TrimSpace(limitReason(f)), "The scheduler has not launched an instance yet.")
 	}
-	reason := fmt.Sprintf("The scheduler, %s ago: %s.", formatAge(s.Now.Sub(d.LastAt)), d.Why)
+	reason := fmt.Sprintf("Last scheduler decision, %s ago: %s.", formatAge(s.Now.Sub(d.LastAt)), d.Why)
 	if n := len(d.Outcome); n > 0 {
 		reason += " " + d.Outcome[n-1] + "."
 	}
@@ -90,22 +90,22 @@ func noWorker(s *api.Status) string {
 	return reason
 }
 
-// pausedReason says why the fleet launches nothing, and what to do.
+// pausedReason explains why launches are paused and, if an operator paused them, how to resume.
 func pausedReason(f *api.FleetStatus) string {
+	reason := "Launches are paused: " + f.Paused + "."
 	if f.PauseAsked {
-		return "The fleet launches nothing: " + f.Paused + ". " + advice(string(ec2.HeldOperator))
+		reason += " " + advice(string(ec2.HeldOperator))
 	}
-	return "The fleet launches nothing: " + f.Paused + "."
+	return reason
 }
 
-// advice says what to do about a limit, "" if there is none.
+// advice returns the suggested fix for a fleet limit, or "".
 func advice(held string) string {
 	_, do := fleet.Limit(held)
 	return do
 }
 
-// redactFleet returns the fleet for clients: its size and its limit, without the messages
-// of its scheduler and cloud.
+// redactFleet returns a client's view of the fleet: size and limit, but no scheduler or cloud messages.
 func redactFleet(f api.FleetStatus) api.FleetStatus {
 	t := f.Totals()
 	t.Instances, t.Decisions = f.Instances, slices.Clone(f.Decisions) // only counted
@@ -116,16 +116,7 @@ func redactFleet(f api.FleetStatus) api.FleetStatus {
 	return t
 }
 
-// noLaunchReason says why no worker comes, without the scheduler's messages.
-func noLaunchReason(f *api.FleetStatus) string {
-	if why := limitReason(f); why != "" {
-		return strings.TrimSpace(why)
-	}
-	return "The scheduler has not launched any yet."
-}
-
-// limitReason says which limit keeps the fleet from growing, and what to do, "" if none
-// does.
+// limitReason names the limit on the fleet's growth and suggests a fix. It returns "" if no limit applies.
 func limitReason(f *api.FleetStatus) string {
 	if len(f.Decisions) == 0 {
 		return ""
@@ -134,16 +125,17 @@ func limitReason(f *api.FleetStatus) string {
 	if by == "" {
 		return ""
 	}
-	return "The fleet is held at " + jobs.Plural(f.Have, "worker") + " by " + by + ". " + do + " "
+	return "The fleet is limited to " + jobs.Plural(f.Have, "worker") + " by " + by + ". " + do + " "
 }
 
+// growingReason explains the fleet's response to a backlog that is not shrinking.
 func growingReason(s *api.Status) string {
 	f := &s.Fleet
-	switch n := booting(s); {
-	case noFleet(f):
+	switch {
+	case hasNoFleet(f):
 		return "More workers are needed. "
-	case n > 0:
-		return jobs.Plural(n, "instance") + " starting" + readyIn(s) + ". "
+	case countBooting(s) > 0:
+		return describeBooting(s) + ". "
 	case f.Paused != "":
 		return pausedReason(f) + " "
 	case f.Max > 0 && f.Have >= f.Max:
@@ -152,37 +144,38 @@ func growingReason(s *api.Status) string {
 	return limitReason(f)
 }
 
+// drainReason explains the fleet's response to a backlog with left seconds of work.
 func drainReason(s *api.Status, left float64) string {
 	f := &s.Fleet
-	switch n := booting(s); {
-	case noFleet(f):
+	switch {
+	case hasNoFleet(f):
 		return ""
-	case n > 0:
-		return " " + jobs.Plural(n, "instance") + " starting" + readyIn(s) + "."
+	case countBooting(s) > 0:
+		return " " + describeBooting(s) + "."
 	case f.Paused != "":
 		return " " + pausedReason(f)
 	case f.DrainSeconds > 0 && left <= f.DrainSeconds:
-		return " The target is under " + formatEstimate(f.DrainSeconds) + ", so no more workers."
+		return " This meets the target of " + formatEstimate(f.DrainSeconds) + ", so no more workers are launched."
 	case f.Max > 0 && f.Have >= f.Max:
 		return fmt.Sprintf(" The fleet is at its maximum of %d.", f.Max)
 	}
 	return ""
 }
 
-// fleetReason says what the fleet does about a queued job of a registered program, "" if there
-// is nothing to say. With served, a worker that can do it is there.
+// fleetReason explains the fleet's response to a queued job of a registered program, or returns "".
+// unfit is the result of Config.Unfit; served means that a suitable worker is connected.
 func fleetReason(s *api.Status, unfit string, served bool) string {
-	const start = "start 'workmanager worker --registered' with a worker's token on a machine that can run it."
+	const start = "start 'workmanager worker --registered' with a worker token on a suitable machine."
 	f := &s.Fleet
 	switch {
-	case served && (noFleet(f) || unfit != ""):
+	case served && (hasNoFleet(f) || unfit != ""):
 		return ""
-	case noFleet(f):
+	case hasNoFleet(f):
 		return "This node has no fleet: " + start
 	case unfit != "":
-		return "The fleet launches nothing for it: " + unfit + ". An operator can change the fleet's settings, or " + start
-	case served || booting(s) > 0:
+		return "The fleet cannot run this job: " + unfit + ". An operator can change the fleet's settings, or " + start
+	case served || countBooting(s) > 0:
 		return strings.TrimSpace(growingReason(s))
 	}
-	return noWorker(s)
+	return noWorkerReason(s)
 }

@@ -12,25 +12,25 @@ import (
 	"workmanager/web/api"
 )
 
-// forecastInput is what a forecast needs in addition to the status.
+// forecastInput holds the inputs of a forecast that are not part of the status.
 type forecastInput struct {
 	hasPrograms bool       // the store has program jobs, in any state
-	here, there queue.Flow // of this node, and as reported by the peer
-	longestLeft float64
-	jobRate     float64 // iterations per second of one job, 0 if unknown
-	reported    float64 // iterations per second that the busy workers report
+	local, peer queue.Flow // measured by this node, and reported by the peer
+	longestLeft float64    // remaining iterations of the longest job
+	jobRate     float64    // iterations per second of a single job, 0 if unknown
+	reported    float64    // iterations per second, as reported by the busy workers
 	unreachable time.Duration
 }
 
-// Thresholds of the states.
+// Thresholds for the forecast states.
 const (
 	splitAfter   = 5 * time.Second
 	stalledAfter = time.Minute
-	holdingShare = 0.02 // of the rate: arrivals and completions count as equal
+	holdingShare = 0.02 // arrivals within this fraction of the completion rate count as equal
 )
 
-// forecast estimates when the work of the pair will be done, and explains it. It is pure,
-// and all views show its texts, so that they cannot disagree.
+// forecast estimates when the pair's hash jobs will finish. The CLI and the dashboard both show
+// the text returned here, so they cannot disagree.
 func forecast(s *api.Status, o forecastInput) api.Forecast {
 	f := queueForecast(s, o)
 	p := &s.Peer
@@ -40,13 +40,10 @@ func forecast(s *api.Status, o forecastInput) api.Forecast {
 	wait := "all jobs of this node are on both disks"
 	if p.UnderReplicated > 0 {
 		wait = jobs.Plural(p.UnderReplicated, "job") + " may be on this disk only"
-		if p.UnderReplicated == 1 {
-			wait = "1 job may be on this disk only"
-		}
 	}
 	queue := f.Text + ". " + f.Reason
 	f.State = api.ForecastSplit
-	f.Text = fmt.Sprintf("%s unreachable for %s: submits are still accepted here, %s", p.Node, formatAge(o.unreachable), wait)
+	f.Text = fmt.Sprintf("%s unreachable for %s: new jobs are still accepted here, %s", p.Node, formatAge(o.unreachable), wait)
 	f.Reason = strings.TrimSpace(queue)
 	return f
 }
@@ -56,39 +53,39 @@ const nothingQueued = "Nothing queued"
 // queueForecast is the forecast without the state of the peer.
 func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	f := api.Forecast{
-		RateCompleted: finiteRate(o.here.Completed + o.there.Completed), RateArriving: finiteRate(o.here.Arriving + o.there.Arriving),
+		RateCompleted: finiteRate(o.local.Completed + o.peer.Completed), RateArriving: finiteRate(o.local.Arriving + o.peer.Arriving),
 	}
-	speed := o.here.Iterations + o.there.Iterations
-	over := max(o.here.Over, o.there.Over)
-	if over < queue.MinMeasured && o.reported+o.there.Iterations > 0 {
-		speed = o.reported + o.there.Iterations // too little is measured yet
+	speed := o.local.Iterations + o.peer.Iterations
+	over := max(o.local.Over, o.peer.Over)
+	if over < queue.MinMeasured && o.reported+o.peer.Iterations > 0 {
+		speed = o.reported + o.peer.Iterations // the measurement is too short yet
 	}
 	f.RateIterations = finiteRate(speed)
-	coming := o.here.Incoming + o.there.Incoming
+	incoming := o.local.Incoming + o.peer.Incoming
 	open := s.Queued + s.Leased
 	queued := jobs.Plural(s.Queued, "job") + " queued"
 	if s.Queued == 0 {
-		queued = jobs.Plural(s.Leased, "job") + " running"
+		queued = jobs.Plural(s.Leased, "job") + " leased"
 	}
-	rates := fmt.Sprintf("%s/s done, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, "worker"))
+	rates := fmt.Sprintf("%s/s completed, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, "worker"))
 	switch {
 	case open == 0:
 		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s, o.hasPrograms)
 		return f
-	case s.Workers == 0 && undecided(s):
+	case s.Workers == 0 && isUndecided(s):
 		f.State, f.Text, f.Reason = api.ForecastStarting, queued+", the scheduler is about to decide", "No worker is connected yet."
 		return f
-	case s.Workers == 0 && booting(s) > 0:
+	case s.Workers == 0 && countBooting(s) > 0:
 		f.State = api.ForecastStarting
-		f.Text = queued + ", " + jobs.Plural(booting(s), "instance") + " starting" + readyIn(s)
+		f.Text = queued + ", " + describeBooting(s)
 		f.Reason = "No worker is connected yet."
 		return f
-	case s.Workers == 0 || o.here.Idle >= stalledAfter && o.there.Iterations == 0:
+	case s.Workers == 0 || o.local.Idle >= stalledAfter && o.peer.Iterations == 0:
 		f.State = api.ForecastStalled
 		if s.Workers == 0 {
-			f.Text, f.Reason = queued+", and no worker is connected", noWorker(s)
+			f.Text, f.Reason = queued+", and no worker is connected", noWorkerReason(s)
 		} else {
-			f.Text = fmt.Sprintf("%s, and no progress for %s", queued, formatAge(o.here.Idle))
+			f.Text = fmt.Sprintf("%s, and no progress for %s", queued, formatAge(o.local.Idle))
 			f.Reason = jobs.Plural(s.Workers, "worker") + " connected. " + stalledReason(s)
 		}
 		if s.OldestQueuedAt != nil {
@@ -104,7 +101,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 		serial = o.longestLeft / o.jobRate
 	}
 	backlogSeconds := max(s.RemainingIterations/speed, serial) // without new arrivals
-	net := speed - coming
+	net := speed - incoming
 	grow := f.RateArriving - f.RateCompleted
 	switch {
 	case s.Queued > 0 && net < -holdingShare*speed:
@@ -114,22 +111,22 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 		} else {
 			f.Text = fmt.Sprintf("%s and growing by %s iterations/s", queued, formatSI(-net))
 		}
-		f.Reason = growingReason(s) + rates + " What is here now takes about " + formatEstimate(backlogSeconds) + "."
+		f.Reason = growingReason(s) + rates + " The current backlog takes about " + formatEstimate(backlogSeconds) + "."
 		return f
 	case s.Queued > 0 && net <= holdingShare*speed:
 		f.State = api.ForecastHolding
-		f.Text = fmt.Sprintf("%s, not shrinking: as much comes in as is done", queued)
-		f.Reason = growingReason(s) + rates + " What is here now takes about " + formatEstimate(backlogSeconds) + "."
+		f.Text = queued + ", not shrinking: jobs arrive as fast as they complete"
+		f.Reason = growingReason(s) + rates + " The current backlog takes about " + formatEstimate(backlogSeconds) + "."
 		return f
 	}
 	f.State = api.ForecastDraining
 	left := s.RemainingIterations / speed
-	if s.Queued > 0 { // else new jobs start at once
+	if s.Queued > 0 { // with an empty queue, new jobs delay nothing
 		left = s.RemainingIterations / net
 	}
-	reason := rates + " " + formatSI(s.RemainingIterations) + " iterations to go at " + formatSI(speed) + "/s."
+	reason := rates + " " + formatSI(s.RemainingIterations) + " iterations left at " + formatSI(speed) + "/s."
 	if serial > 1.2*left && serial > 10 {
-		reason += " The longest job alone takes " + formatEstimate(serial) + ": a chain is serial, more workers do not shorten it."
+		reason += " The longest job alone takes " + formatEstimate(serial) + ": a chain is serial, so more workers would not help."
 	}
 	left = max(left, serial)
 	f.LeftSeconds = left
@@ -137,15 +134,9 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 		at := s.Now.Add(time.Duration(left * float64(time.Second))).UTC().Truncate(time.Second)
 		f.DoneAt = &at
 	}
-	verb := "clear"
-	if open == 1 {
-		verb = "clears"
-	}
-	what := jobs.Plural(open, "job")
+	f.Text = jobs.Plural(open, "job") + " left, about " + formatEstimate(left)
 	if left < 1 {
-		f.Text = fmt.Sprintf("%s %s within a second", what, verb)
-	} else {
-		f.Text = fmt.Sprintf("%s %s in about %s", what, verb, formatEstimate(left))
+		f.Text = jobs.Plural(open, "job") + " left, under 1 s"
 	}
 	f.Reason = reason + drainReason(s, left)
 	return f
@@ -153,33 +144,31 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 
 func idleReason(s *api.Status, hasPrograms bool) string {
 	if n := len(s.Fleet.Instances); n > 0 {
-		return jobs.Plural(n, "instance") + " still there; the scheduler ends those that stay idle."
+		return jobs.Plural(n, "instance") + " still running; the scheduler terminates idle instances."
 	}
-	if s.Workers == 0 && noFleet(&s.Fleet) && hasPrograms {
+	if s.Workers == 0 && hasNoFleet(&s.Fleet) && hasPrograms {
 		return "No worker for hash jobs is connected."
 	}
-	if s.Workers == 0 && noFleet(&s.Fleet) {
-		return "No worker is connected: a new job would wait. " + noWorker(s)
+	if s.Workers == 0 && hasNoFleet(&s.Fleet) {
+		return "No worker is connected: a new job would wait. " + noWorkerReason(s)
 	}
 	if s.Completed+s.Failed+s.Cancelled == 0 && !hasPrograms {
-		return "Submit a file to see it work."
+		return "Submit a file to get started."
 	}
 	if s.Workers == 0 {
-		return "No instance runs: they come with the work."
+		return "No instance is running; instances are launched when jobs are queued."
 	}
 	return ""
 }
 
 func stalledReason(s *api.Status) string {
 	if n := len(s.Audit.Quarantined); n > 0 {
-		return jobs.Plural(n, "worker") + " quarantined: 'workmanager quarantine ls' says why."
+		return jobs.Plural(n, "worker") + " quarantined; see 'workmanager quarantine ls'."
 	}
-	return "A running job reports no progress, or no worker leases one: see Workers and the node's log."
+	return "Either a leased job reports no progress or no worker requests jobs. Check the workers and the node's log."
 }
 
-// ---- formats -------------------------------------------------------------
-
-// finiteRate returns x for display and JSON: 0 if it is negative or not finite.
+// finiteRate returns x, or 0 if x is negative or not finite, which JSON cannot encode.
 func finiteRate(x float64) float64 {
 	if math.IsNaN(x) || math.IsInf(x, 0) || x < 0 {
 		return 0
@@ -198,7 +187,7 @@ func formatRate(x float64) string {
 	return strconv.FormatFloat(math.Round(x*10)/10, 'f', -1, 64)
 }
 
-// formatSI formats three significant digits, with a prefix from ten thousand on: 3.21 M.
+// formatSI formats x with three significant digits and, from 10,000 up, an SI prefix: 3.21 M.
 func formatSI(x float64) string {
 	for _, p := range []struct {
 		size float64
@@ -221,10 +210,10 @@ func formatSI(x float64) string {
 	return strconv.FormatFloat(x, 'f', 1, 64)
 }
 
-// formatEstimate formats seconds to come in two significant digits: 35 min.
+// formatEstimate formats s seconds with two significant digits: 35 min.
 func formatEstimate(s float64) string {
 	two := func(v float64) string {
-		if v >= 100 { // of years only
+		if v >= 100 { // only days and years get this large
 			e := math.Pow(10, math.Floor(math.Log10(v))-1)
 			v = math.Round(v/e) * e
 			if v > 1e15 {
@@ -243,15 +232,13 @@ func formatEstimate(s float64) string {
 		return two(s/60) + " min"
 	case s < 48*3600:
 		return two(s/3600) + " h"
-	case s < 99.5*86400:
-		return two(s/86400) + " days"
 	case s < 2*365*86400:
 		return two(s/86400) + " days"
 	}
 	return two(s/(365*86400)) + " years"
 }
 
-// formatAge formats a time that has passed: 2 min 14 s.
+// formatAge formats an elapsed time: 2 min 14 s.
 func formatAge(d time.Duration) string {
 	s := max(int64(d/time.Second), 0)
 	switch {

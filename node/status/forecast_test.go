@@ -36,48 +36,48 @@ func TestForecast(t *testing.T) {
 	}
 	booting := []api.Instance{{State: "booting"}, {State: "pending"}, {State: "working"}}
 	refused := []api.FleetDecision{{LastAt: now.Add(-7 * time.Second), Why: "hold at 0: no slot is usable", Outcome: []string{"launch into slot 0: InsufficientInstanceCapacity"}, Held: "slots"}}
-	steady := forecastInput{here: queue.Flow{Iterations: 6.3e6, Completed: 6.3, Arriving: 0.4, Incoming: 0.4e6, Over: time.Minute}}
+	steady := forecastInput{local: queue.Flow{Iterations: 6.3e6, Completed: 6.3, Arriving: 0.4, Incoming: 0.4e6, Over: time.Minute}}
 	for name, c := range map[string]struct {
 		s      *api.Status
 		o      forecastInput
 		state  string
 		text   string
-		reason string // begins so
+		reason string // prefix
 		left   float64
 	}{
 		"idle": {&api.Status{Now: now, Workers: 2, Completed: 3}, forecastInput{}, "idle", "Nothing queued", "", 0},
-		"new":  {&api.Status{Now: now, Workers: 2}, forecastInput{}, "idle", "Nothing queued", "Submit a file to see it work.", 0},
-		"idle, instances there": {&api.Status{Now: now, Completed: 1, Fleet: api.FleetStatus{Kind: "ec2", Instances: booting}}, forecastInput{}, "idle", "Nothing queued",
-			"3 instances still there; the scheduler ends those that stay idle.", 0},
+		"new":  {&api.Status{Now: now, Workers: 2}, forecastInput{}, "idle", "Nothing queued", "Submit a file to get started.", 0},
+		"idle, instances running": {&api.Status{Now: now, Completed: 1, Fleet: api.FleetStatus{Kind: "ec2", Instances: booting}}, forecastInput{}, "idle", "Nothing queued",
+			"3 instances still running; the scheduler terminates idle instances.", 0},
 		"no worker": {work(func(s *api.Status) { s.Workers = 0 }), forecastInput{}, "stalled", "12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. Start one: workmanager worker --node URL", 0},
+			"The oldest has waited 4 min 0 s. Start a worker with 'workmanager worker --node URL'", 0},
 		"no worker, fleet paused": {work(func(s *api.Status) { fleet(api.FleetStatus{Paused: "an operator paused it"})(s); s.Workers = 0 }), forecastInput{}, "stalled",
-			"12,470 jobs queued, and no worker is connected", "The oldest has waited 4 min 0 s. The fleet launches nothing: an operator paused it.", 0},
+			"12,470 jobs queued, and no worker is connected", "The oldest has waited 4 min 0 s. Launches are paused: an operator paused it.", 0},
 		"no worker, an operator paused": {work(func(s *api.Status) {
 			fleet(api.FleetStatus{Paused: ec2.OperatorPause, PauseAsked: true})(s)
 			s.Workers = 0
 		}), forecastInput{}, "stalled",
 			"12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. The fleet launches nothing: an operator asked for it. Resume launches under Machines, or with: workmanager fleet resume.", 0},
+			"The oldest has waited 4 min 0 s. Launches are paused: an operator asked for it. Resume launches under Machines, or with: workmanager fleet resume.", 0},
 		"no worker, launches fail": {work(func(s *api.Status) { fleet(api.FleetStatus{Max: 8, Decisions: refused})(s); s.Workers = 0 }), forecastInput{}, "stalled",
 			"12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. The scheduler, 7 s ago: hold at 0: no slot is usable. launch into slot 0: InsufficientInstanceCapacity. The fleet retries automatically; add to --types", 0},
+			"The oldest has waited 4 min 0 s. Last scheduler decision, 7 s ago: hold at 0: no slot is usable. launch into slot 0: InsufficientInstanceCapacity. The fleet retries automatically; add to --types", 0},
 		"no worker, budget spent": {work(func(s *api.Status) {
 			fleet(api.FleetStatus{Max: 8, Decisions: []api.FleetDecision{{LastAt: now, Why: "hold at 0: $5.00 of the day's $5.00 are spent", Held: "budget"}}})(s)
 			s.Workers = 0
 		}), forecastInput{}, "stalled", "12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. The scheduler, 0 s ago: hold at 0: $5.00 of the day's $5.00 are spent. Launches resume at 00:00 UTC; raise --budget-per-day", 0},
-		"work has just come in": {work(func(s *api.Status) {
+			"The oldest has waited 4 min 0 s. Last scheduler decision, 0 s ago: hold at 0: $5.00 of the day's $5.00 are spent. Launches resume at 00:00 UTC; raise --budget-per-day", 0},
+		"jobs just submitted": {work(func(s *api.Status) {
 			at := now.Add(-2 * time.Second)
 			fleet(api.FleetStatus{Max: 8, Decisions: refused})(s)
 			s.Workers, s.OldestQueuedAt = 0, &at
 		}), forecastInput{}, "starting", "12,470 jobs queued, the scheduler is about to decide", "No worker is connected yet.", 0},
-		"new, no worker":         {&api.Status{Now: now}, forecastInput{}, "idle", "Nothing queued", "No worker is connected: a new job would wait. Start one: workmanager worker --node URL", 0},
+		"new, no worker":         {&api.Status{Now: now}, forecastInput{}, "idle", "Nothing queued", "No worker is connected: a new job would wait. Start a worker with 'workmanager worker --node URL'", 0},
 		"only programs have run": {&api.Status{Now: now, Workers: 2}, forecastInput{hasPrograms: true}, "idle", "Nothing queued", "", 0},
-		"new, a fleet":           {&api.Status{Now: now, Fleet: api.FleetStatus{Kind: "ec2"}}, forecastInput{}, "idle", "Nothing queued", "Submit a file to see it work.", 0},
-		"idle, a fleet of none":  {&api.Status{Now: now, Completed: 1, Fleet: api.FleetStatus{Kind: "ec2"}}, forecastInput{}, "idle", "Nothing queued", "No instance runs: they come with the work.", 0},
-		"growing, budget spent": {work(fleet(api.FleetStatus{Max: 8, Have: 2, Decisions: []api.FleetDecision{{LastAt: now, Held: "budget"}}})), forecastInput{here: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",
-			"12,470 jobs queued and growing by 12/s", "The fleet is held at 2 workers by the day's budget. Launches resume at 00:00 UTC; raise --budget-per-day at both nodes to resume now. 6/s done", 0},
+		"new, a fleet":           {&api.Status{Now: now, Fleet: api.FleetStatus{Kind: "ec2"}}, forecastInput{}, "idle", "Nothing queued", "Submit a file to get started.", 0},
+		"idle, empty fleet":      {&api.Status{Now: now, Completed: 1, Fleet: api.FleetStatus{Kind: "ec2"}}, forecastInput{}, "idle", "Nothing queued", "No instance is running;", 0},
+		"growing, budget spent": {work(fleet(api.FleetStatus{Max: 8, Have: 2, Decisions: []api.FleetDecision{{LastAt: now, Held: "budget"}}})), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",
+			"12,470 jobs queued and growing by 12/s", "The fleet is limited to 2 workers by the day's budget. Launches resume at 00:00 UTC; raise --budget-per-day at both nodes to resume now. 6/s completed", 0},
 		"starting": {work(func(s *api.Status) { fleet(api.FleetStatus{Instances: booting, BootSeconds: 90})(s); s.Workers = 0 }), forecastInput{}, "starting",
 			"12,470 jobs queued, 2 instances starting, ready in about 90 s", "No worker is connected yet.", 0},
 		"starting, half of it is over": {work(func(s *api.Status) { fleet(launched(90, 30, 50))(s); s.Workers = 0 }), forecastInput{}, "starting",
@@ -85,39 +85,39 @@ func TestForecast(t *testing.T) {
 		"starting, one of them is late": {work(func(s *api.Status) { fleet(launched(90, 300, 50))(s); s.Workers = 0 }), forecastInput{}, "starting",
 			"12,470 jobs queued, 2 instances starting, ready in about 40 s", "", 0},
 		"starting, too late": {work(func(s *api.Status) { fleet(launched(90, 100, 240))(s); s.Workers = 0 }), forecastInput{}, "starting",
-			"12,470 jobs queued, 2 instances starting, nothing heard since the launch 4 min 0 s ago", "", 0},
-		"stalled": {work(nil), forecastInput{here: queue.Flow{Idle: 4 * time.Minute, Over: time.Minute}}, "stalled", "12,470 jobs queued, and no progress for 4 min 0 s",
+			"12,470 jobs queued, 2 instances starting, not connected 4 min 0 s after launch", "", 0},
+		"stalled": {work(nil), forecastInput{local: queue.Flow{Idle: 4 * time.Minute, Over: time.Minute}}, "stalled", "12,470 jobs queued, and no progress for 4 min 0 s",
 			"The oldest has waited 4 min 0 s. 5 workers connected.", 0},
-		"this node stands, the peer works": {work(nil), forecastInput{here: queue.Flow{Idle: 4 * time.Minute}, there: queue.Flow{Iterations: 1e6, Over: time.Minute}}, "draining",
-			"12,480 jobs clear in about 3.5 h", "", 12480},
+		"only the peer makes progress": {work(nil), forecastInput{local: queue.Flow{Idle: 4 * time.Minute}, peer: queue.Flow{Iterations: 1e6, Over: time.Minute}}, "draining",
+			"12,480 jobs left, about 3.5 h", "", 12480},
 		"measuring": {work(nil), forecastInput{}, "measuring", "12,470 jobs queued, measuring", "No rate is known yet.", 0},
-		"measured too short, workers say": {work(nil), forecastInput{here: queue.Flow{Iterations: 1e6, Over: 2 * time.Second}, reported: 12.48e6}, "draining",
-			"12,480 jobs clear in about 17 min", "", 1000},
-		"draining": {work(nil), steady, "draining", "12,480 jobs clear in about 35 min", "6.3/s done, 0.4/s arriving, 5 workers. 12.5 G iterations to go at 6.30 M/s.", 12480e6 / 5.9e6},
-		"draining, target met": {work(fleet(api.FleetStatus{DrainSeconds: 2400, Max: 8, Have: 5})), steady, "draining", "12,480 jobs clear in about 35 min",
-			"6.3/s done, 0.4/s arriving, 5 workers. 12.5 G iterations to go at 6.30 M/s. The target is under 40 min, so no more workers.", 12480e6 / 5.9e6},
-		"the pair": {work(nil), forecastInput{here: steady.here, there: steady.here}, "draining", "12,480 jobs clear in about 18 min", "12.6/s done, 0.8/s arriving", 12480e6 / 11.8e6},
+		"short measurement uses reported rates": {work(nil), forecastInput{local: queue.Flow{Iterations: 1e6, Over: 2 * time.Second}, reported: 12.48e6}, "draining",
+			"12,480 jobs left, about 17 min", "", 1000},
+		"draining": {work(nil), steady, "draining", "12,480 jobs left, about 35 min", "6.3/s completed, 0.4/s arriving, 5 workers. 12.5 G iterations left at 6.30 M/s.", 12480e6 / 5.9e6},
+		"draining, target met": {work(fleet(api.FleetStatus{DrainSeconds: 2400, Max: 8, Have: 5})), steady, "draining", "12,480 jobs left, about 35 min",
+			"6.3/s completed, 0.4/s arriving, 5 workers. 12.5 G iterations left at 6.30 M/s. This meets the target of 40 min, so no more workers are launched.", 12480e6 / 5.9e6},
+		"the pair": {work(nil), forecastInput{local: steady.local, peer: steady.local}, "draining", "12,480 jobs left, about 18 min", "12.6/s completed, 0.8/s arriving", 12480e6 / 11.8e6},
 		"one long chain": {work(func(s *api.Status) { s.Queued, s.Leased, s.RemainingIterations = 0, 3, 6e8 }),
-			forecastInput{here: queue.Flow{Iterations: 3e6, Completed: 0.1, Over: time.Minute}, longestLeft: 5e8, jobRate: 1e6}, "draining", "3 jobs clear in about 8.3 min",
-			"0.1/s done, 0/s arriving, 5 workers. 600 M iterations to go at 3.00 M/s. The longest job alone takes 8.3 min: a chain is serial", 500},
-		"holding": {work(nil), forecastInput{here: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 6, Incoming: 6e6, Over: time.Minute}}, "holding",
-			"12,470 jobs queued, not shrinking: as much comes in as is done", "More workers are needed. 6/s done, 6/s arriving", 0},
-		"growing": {work(nil), forecastInput{here: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",
-			"12,470 jobs queued and growing by 12/s", "More workers are needed. 6/s done, 18/s arriving, 5 workers. What is here now takes about 35 min.", 0},
-		"growing at the maximum": {work(fleet(api.FleetStatus{Max: 8, Have: 8})), forecastInput{here: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",
+			forecastInput{local: queue.Flow{Iterations: 3e6, Completed: 0.1, Over: time.Minute}, longestLeft: 5e8, jobRate: 1e6}, "draining", "3 jobs left, about 8.3 min",
+			"0.1/s completed, 0/s arriving, 5 workers. 600 M iterations left at 3.00 M/s. The longest job alone takes 8.3 min: a chain is serial", 500},
+		"holding": {work(nil), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 6, Incoming: 6e6, Over: time.Minute}}, "holding",
+			"12,470 jobs queued, not shrinking: jobs arrive as fast as they complete", "More workers are needed. 6/s completed, 6/s arriving", 0},
+		"growing": {work(nil), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",
+			"12,470 jobs queued and growing by 12/s", "More workers are needed. 6/s completed, 18/s arriving, 5 workers. The current backlog takes about 35 min.", 0},
+		"growing at the maximum": {work(fleet(api.FleetStatus{Max: 8, Have: 8})), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",
 			"12,470 jobs queued and growing by 12/s", "The fleet is at its maximum of 8: raise it or wait. ", 0},
-		"growing, more on their way": {work(fleet(api.FleetStatus{Max: 8, Have: 5, Instances: booting, BootSeconds: 90})), forecastInput{here: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}},
+		"growing, instances starting": {work(fleet(api.FleetStatus{Max: 8, Have: 5, Instances: booting, BootSeconds: 90})), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}},
 			"growing", "12,470 jobs queued and growing by 12/s", "2 instances starting, ready in about 90 s. ", 0},
-		"few jobs but larger ones arrive": {work(nil), forecastInput{here: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 1, Incoming: 18e6, Over: time.Minute}}, "growing",
+		"few jobs but larger ones arrive": {work(nil), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 1, Incoming: 18e6, Over: time.Minute}}, "growing",
 			"12,470 jobs queued and growing by 12.0 M iterations/s", "", 0},
 		"split": {work(func(s *api.Status) { s.Peer = api.PeerStatus{Node: "b", Session: "down", UnderReplicated: 118} }), with(steady, 20*time.Minute), "split",
-			"b unreachable for 20 min 0 s: submits are still accepted here, 118 jobs may be on this disk only", "12,480 jobs clear in about 35 min. 6.3/s done", 12480e6 / 5.9e6},
+			"b unreachable for 20 min 0 s: new jobs are still accepted here, 118 jobs may be on this disk only", "12,480 jobs left, about 35 min. 6.3/s completed", 12480e6 / 5.9e6},
 		"split, idle": {&api.Status{Now: now, Workers: 1, Completed: 1, Peer: api.PeerStatus{Node: "b", Session: "down"}}, with(forecastInput{}, time.Minute), "split",
-			"b unreachable for 1 min 0 s: submits are still accepted here, all jobs of this node are on both disks", "Nothing queued.", 0},
-		"not split before five seconds":   {work(func(s *api.Status) { s.Peer = api.PeerStatus{Node: "b", Session: "down"} }), with(steady, 4*time.Second), "draining", "12,480 jobs clear in about 35 min", "", 12480e6 / 5.9e6},
-		"not split before a peer was met": {work(func(s *api.Status) { s.Peer = api.PeerStatus{Session: "down"} }), with(steady, time.Hour), "draining", "12,480 jobs clear in about 35 min", "", 12480e6 / 5.9e6},
-		"almost done":                     {work(func(s *api.Status) { s.Queued, s.Leased, s.RemainingIterations = 0, 1, 100 }), steady, "draining", "1 job clears within a second", "", 100 / 6.3e6},
-		"for ever":                        {work(func(s *api.Status) { s.RemainingIterations = 1e26 }), steady, "draining", "12,480 jobs clear in about 540,000,000,000 years", "", 1e26 / 5.9e6},
+			"b unreachable for 1 min 0 s: new jobs are still accepted here, all jobs of this node are on both disks", "Nothing queued.", 0},
+		"not split before five seconds":   {work(func(s *api.Status) { s.Peer = api.PeerStatus{Node: "b", Session: "down"} }), with(steady, 4*time.Second), "draining", "12,480 jobs left, about 35 min", "", 12480e6 / 5.9e6},
+		"not split before a peer was met": {work(func(s *api.Status) { s.Peer = api.PeerStatus{Session: "down"} }), with(steady, time.Hour), "draining", "12,480 jobs left, about 35 min", "", 12480e6 / 5.9e6},
+		"almost done":                     {work(func(s *api.Status) { s.Queued, s.Leased, s.RemainingIterations = 0, 1, 100 }), steady, "draining", "1 job left, under 1 s", "", 100 / 6.3e6},
+		"for ever":                        {work(func(s *api.Status) { s.RemainingIterations = 1e26 }), steady, "draining", "12,480 jobs left, about 540,000,000,000 years", "", 1e26 / 5.9e6},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := forecast(c.s, c.o)
@@ -139,7 +139,7 @@ func with(o forecastInput, unreachable time.Duration) forecastInput {
 	return o
 }
 
-func TestForecast_words(t *testing.T) {
+func TestFormat_estimatesCountsAndAges(t *testing.T) {
 	for s, want := range map[float64]string{0.2: "1 s", 1.04: "1 s", 12.3: "12 s", 99.4: "99 s", 99.6: "1.7 min", 2100: "35 min", 5960: "99 min", 5980: "1.7 h",
 		86400: "24 h", 172801: "2 days", 20 * 86400: "20 days", 729 * 86400: "730 days", 3 * 365 * 86400: "3 years"} {
 		if got := formatEstimate(s); got != want {
@@ -190,8 +190,8 @@ func TestHistory(t *testing.T) {
 	}
 }
 
-// TestStatus_lane_rate checks the rate that estimates the time of one job.
-func TestStatus_lane_rate(t *testing.T) {
+// TestLaneRate_averagesOverLanes checks the rate that estimates the time of one job.
+func TestLaneRate_averagesOverLanes(t *testing.T) {
 	for want, list := range map[float64][]api.WorkerStatus{
 		0:   {{Cores: 4, Lanes: 8}},
 		1e6: {{Cores: 4, Lanes: 8, Rate: 32e6}, {Cores: 4, Lanes: 8}},

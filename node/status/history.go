@@ -100,15 +100,15 @@ func round3(x float64) float64 {
 	return float64(int64(x*1000+0.5)) / 1000
 }
 
-// rateMeter derives a rate per second from samples of a count.
+// rateMeter derives a rate per second from samples of a counter.
 type rateMeter struct {
 	at    time.Time
 	count int64
 	rate  float64
 }
 
-// add records a sample and returns the rate since the previous one. The rate is 0 if the
-// count fell, or if it grew because old rows are being copied.
+// add records a sample and returns the rate since the previous sample. The rate is 0 if the
+// counter fell, or if old rows are being copied from the peer.
 func (m *rateMeter) add(now time.Time, count int64, copying bool) float64 {
 	rate := 0.0
 	if !m.at.IsZero() && now.After(m.at) && !copying {

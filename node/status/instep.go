@@ -8,26 +8,24 @@ import (
 	"workmanager/web/api"
 )
 
-// InFlight is how long a row of a pair in step may be on one disk only: while jobs
-// arrive, some are always being replicated.
+// InFlight is how long a row may be unreplicated while the pair still counts as in sync.
+// On a busy pair, some rows are always in transit.
 const InFlight = time.Second
 
-// Apart returns why the peer of a node must not be stopped now, a reason each: some rows
-// are, or may be, on one disk only. An empty list means that every row of both nodes is
-// on two disks, except for those younger than inFlight. Everything that reports whether a
-// pair is in step uses it: status --check, doctor, the dashboard, scripts/setup.sh and
-// /readyz.
+// Apart lists the reasons why some rows may be on a single disk, which makes stopping a node
+// unsafe. An empty list means that both nodes have every row older than inFlight.
+// status --check, doctor, the dashboard, scripts/setup.sh and /readyz all rely on this function.
 func Apart(s *api.Status, inFlight time.Duration) []string {
 	p := &s.Peer
 	if p.Session == api.SessionNone {
-		return nil // it runs alone by choice
+		return nil // configured as a single node
 	}
 	if p.Session == "down" && p.Node == "" && p.Refused == "" {
-		return []string{"no other node has ever answered: every job is on this node's disk only"}
+		return []string{"no peer has ever connected: every job is on this node's disk only"}
 	}
 	var out []string
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	name := "the other node"
+	name := "the peer"
 	if p.Node != "" {
 		name = "node " + p.Node
 	}
@@ -40,13 +38,13 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 	}
 	switch {
 	case p.Refused != "":
-		add("%s and this node do not talk: %s; %s", name, p.Refused, copies)
+		add("replication with %s is refused: %s; %s", name, p.Refused, copies)
 	case p.Session == "down" && p.Since != nil:
-		add("%s has not answered for %s; %s", name, formatAge(s.Now.Sub(*p.Since)), copies)
+		add("%s has been down for %s; %s", name, formatAge(s.Now.Sub(*p.Since)), copies)
 	case p.Session == "down":
-		add("%s does not answer; %s", name, copies)
+		add("%s is down; %s", name, copies)
 	case p.Session == "connected":
-		add("only one of the two directions between %s and this node works; %s", name, copies)
+		add("replication with %s works in one direction only; %s", name, copies)
 	case lagging(p.PeerArriving, p.PeerComplete, p.PeerArrivingSeconds):
 		add("%s is still fetching inputs and outputs from this node; %s", name, copies)
 	case !p.PeerComplete || lagging(p.UnderReplicated, p.PeerComplete, p.LagSeconds):
@@ -60,11 +58,11 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 		if p.ArrivingError != "" {
 			why = " (" + p.ArrivingError + ")"
 		}
-		add("the inputs or outputs of %s are on the disk of %s only, and still on their way here%s", jobs.Plural(p.Arriving, "job"), name, why)
+		add("this node is still fetching the inputs or outputs of %s from %s%s", jobs.Plural(p.Arriving, "job"), name, why)
 	case !p.Complete && !p.Refilling && p.Behind == 0:
-		add("not all jobs of %s may be on this node: they were not read to their end since it started", name)
+		add("this node has not caught up with %s since starting, so some jobs may be missing here", name)
 	case !p.Complete || p.Refilling || lagging(p.Behind, p.Complete, p.BehindSeconds):
-		add("the copy of %s's jobs on this node is not complete: up to %s to go", name, jobs.Plural(p.Behind, "row"))
+		add("this node is still copying jobs from %s: up to %s left", name, jobs.Plural(p.Behind, "row"))
 	}
 	return out
 }

@@ -10,7 +10,7 @@ import (
 	"workmanager/web/wire"
 )
 
-// addPauses adds the pauses to a status. One that holds all open jobs is the forecast.
+// addPauses adds the pauses to a status. A pause that covers all open jobs becomes the forecast.
 func (r *Reader) addPauses(ctx context.Context, st *api.Status) error {
 	pauses, err := r.store.Pauses(ctx)
 	if len(pauses) == 0 {
@@ -26,8 +26,8 @@ func (r *Reader) addPauses(ctx context.Context, st *api.Status) error {
 	}
 	for _, f := range []*api.Forecast{&st.Forecast, &st.Plain} {
 		if p != nil && f.State != api.ForecastSplit {
-			f.State, f.Text, f.LeftSeconds, f.DoneAt = api.ForecastStalled, "Paused"+byWhom(p), 0, nil
-			f.Reason = "Jobs that run go on, and new ones are accepted. 'workmanager queue resume' ends the pause."
+			f.State, f.Text, f.LeftSeconds, f.DoneAt = api.ForecastStalled, "Paused"+pauseDetails(p), 0, nil
+			f.Reason = "Leased jobs continue and new jobs are accepted. Resume with 'workmanager queue resume'."
 		}
 	}
 	return nil
@@ -45,17 +45,18 @@ func (r *Reader) openKinds() (kinds []string) {
 	return kinds
 }
 
-func byWhom(p *jobs.Pause) string {
+// pauseDetails formats the author and the reason of a pause: " by alice: new disks".
+func pauseDetails(p *jobs.Pause) string {
 	return strings.TrimSuffix(" by "+cmp.Or(p.By, "an operator")+": "+strings.TrimSuffix(p.Reason, "."), ": ")
 }
 
-// explainPause explains a job that waits for the end of a pause, if it does.
+// explainPause reports whether a pause is holding the job, and if so fills in e.
 func (r *Reader) explainPause(ctx context.Context, e *api.Explanation, v *jobs.View) (bool, error) {
 	pauses, err := r.store.Pauses(ctx)
 	p := pauses.Of(cmp.Or(v.Kind, jobs.ChainKind))
 	if p == nil || v.State() != jobs.StateQueued {
 		return false, err
 	}
-	e.Text = "It waits because " + cmp.Or(p.Kind, "the queue") + " is paused" + byWhom(p) + "."
+	e.Text = "Waiting: " + cmp.Or(p.Kind, "the queue") + " is paused" + pauseDetails(p) + "."
 	return true, nil
 }

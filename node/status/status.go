@@ -17,14 +17,13 @@ import (
 	"workmanager/web/api"
 )
 
-// oldestInterval is how long the oldest waiting job is cached: it is the only part of the
-// status that must be searched for.
+// oldestInterval is how long the oldest queued job is cached, since finding it takes a query.
 const oldestInterval = time.Second
 
-// shownDecisions is how many of the fleet's latest decisions the status includes.
+// shownDecisions is the number of recent scheduler decisions in a status.
 const shownDecisions = 5
 
-// Config configures the status of a node.
+// Config holds the sources of a Reader.
 type Config struct {
 	Node, Version string
 	ReceiptKey    ed25519.PublicKey
@@ -35,24 +34,25 @@ type Config struct {
 	Queue         *queue.Queue
 	Store         *store.Store
 	Pair          *peersync.Engine
-	Expiry        func() keys.Expiry                  // of the certificate; nil without one
-	Fleet         func(decisions int) api.FleetStatus // with its last decisions
-	// Unfit says why the fleet launches nothing for a job of a registered program, or "".
+	// Expiry returns the expiry dates of the node's certificates. It is nil without TLS.
+	Expiry func() keys.Expiry
+	// Fleet returns the fleet status with the given number of recent decisions.
+	Fleet func(decisions int) api.FleetStatus
+	// Unfit returns why the fleet cannot run a job with the given needs, or "".
 	Unfit func(jobs.Needs) string
-	// Kinds returns how many jobs each kind has.
+	// Kinds returns the job counts per kind.
 	Kinds func(context.Context) ([]jobs.KindCount, error)
-	// Offers returns what those workers have that would get a job of a kind, if they can
-	// do it.
+	// Offers returns the resources of each worker that requests jobs of j's kind and owner.
 	Offers func(j jobs.Job, registered bool) []jobs.Needs
-	// Exclusions says which workers ask for a job like this one and do not get it. It may be nil.
+	// Exclusions explains why some of those workers will not get j. It may be nil.
 	Exclusions func(j jobs.Job, t *jobs.Task, registered bool) []string
-	// SetAside counts the workers whose failed jobs pass elsewhere. It may be nil.
+	// SetAside counts the workers whose failed jobs succeed elsewhere. It may be nil.
 	SetAside func() int
 	// Unconfined counts the workers without a sandbox, by cause. It may be nil.
 	Unconfined func() map[string]int
 	// FleetUnconfined is why the workers of this node's process fleet have no sandbox, or "".
 	FleetUnconfined string
-	// ProgramWorkers returns the names of the workers that ask for program jobs.
+	// ProgramWorkers returns the names of the workers that request program jobs.
 	ProgramWorkers func() map[string]bool
 }
 
@@ -80,7 +80,7 @@ func New(cfg Config) *Reader {
 	return &Reader{cfg: cfg, queue: cfg.Queue, store: cfg.Store, pair: cfg.Pair, history: newHistory()}
 }
 
-// Status returns the snapshot. It costs the same at ten jobs and at ten million.
+// Status returns the snapshot. The cost does not depend on the number of jobs.
 func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	now := r.cfg.Now()
 	c, disk := r.store.Counts(), r.store.Disk()
@@ -98,8 +98,8 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	if err != nil {
 		return api.Status{}, err
 	}
-	// Both nodes have all rows, and each reports how many of its own are leased: so both
-	// show the same figures once they are in step.
+	// Both nodes have all rows and each reports its own lease count, so a pair in sync shows
+	// the same figures at either node.
 	here := max(c.Open-r.store.CountsOf(peer.Node).Open, 0)
 	mine := min(int64(q.Leased), here)
 	st := api.Status{
@@ -140,9 +140,11 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 		st.Writable, st.WriteProblem = false, reason
 	}
 	st.Unconfined = r.unconfined()
-	kinds, err := r.kindCounts(ctx)
-	if err != nil {
-		return api.Status{}, err
+	var kinds []jobs.KindCount
+	if r.cfg.Kinds != nil {
+		if kinds, err = r.cfg.Kinds(ctx); err != nil {
+			return api.Status{}, err
+		}
 	}
 	o := r.forecastInput(now, &q, &st)
 	o.hasPrograms = len(kinds) > 0
@@ -164,7 +166,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	return st, err
 }
 
-// laneRate returns the iterations per second of one job, as the workers measured them.
+// laneRate returns the average iterations per second of a single job, as measured by the workers.
 func laneRate(workers []api.WorkerStatus) float64 {
 	lanes, sum := 0, 0.0
 	for _, w := range workers {
@@ -175,8 +177,7 @@ func laneRate(workers []api.WorkerStatus) float64 {
 	return sum / float64(max(lanes, 1))
 }
 
-// sinceStart returns what this node has done since its start. Package web adds the
-// rejected requests.
+// sinceStart returns this node's counters since startup. Package web adds the rejected requests.
 func (r *Reader) sinceStart(q *queue.Stats) api.SinceStart {
 	c := r.store.Commits()
 	since := api.SinceStart{
@@ -190,14 +191,14 @@ func (r *Reader) sinceStart(q *queue.Stats) api.SinceStart {
 	return since
 }
 
-// clients returns the open jobs of clients. Package web adds those of the caller.
+// clients returns the open job counts of clients. Package web adds the caller's own count.
 func (r *Reader) clients() api.ClientsStatus {
 	c := api.ClientsStatus{MaxOpenJobs: r.cfg.MaxClientJobs}
 	c.WithOpenJobs, c.MostOpenJobs, c.RefusedJobs = r.store.Shares()
 	return c
 }
 
-// peer returns the state of the other node as seen from this one.
+// peer returns this node's view of the peer.
 func (r *Reader) peer(takenOver int64) api.PeerStatus {
 	if !r.pair.Paired() {
 		return api.PeerStatus{Session: api.SessionNone}
@@ -207,8 +208,8 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 	st := api.PeerStatus{
 		Node: p.Node, Session: p.Session.String(), Since: api.Instant(p.Since), Reason: p.Reason, Refused: p.Refused,
 		API: p.API, Gossip: p.Gossip, Alive: p.Alive, Gone: p.Gone, HeardAt: api.Instant(p.HeardAt), Heard: p.LoadFresh,
-		// A row is in the feed once, however often it has changed.
-		UnderReplicated: min(max(p.UnderReplicated, 0), r.allJobs()), LagSeconds: p.Lag.Seconds(),
+		// The feed has at most one entry per job.
+		UnderReplicated: min(max(p.UnderReplicated, 0), r.jobCount()), LagSeconds: p.Lag.Seconds(),
 		Behind: max(p.Behind, 0), BehindSeconds: p.BehindFor.Seconds(),
 		Refilling: p.Refilling, Complete: p.Complete, PeerComplete: p.PeerComplete, SkewSeconds: p.Skew.Seconds(),
 		Arriving: p.Parked, ArrivingSeconds: p.ParkedFor.Seconds(), ArrivingError: p.ParkedWhy,
@@ -227,7 +228,7 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 	}
 	open := r.store.CountsOf(p.Node).Open
 	if p.LoadFresh {
-		if p.Refilling || !p.Complete { // !p.Complete || the peer knows of jobs that are not here yet
+		if p.Refilling || !p.Complete { // the peer has jobs that are not replicated here yet
 			open = p.Load.Waiting + p.Load.Leased
 		}
 		st.Leased, st.Workers = min(p.Load.Leased, open), int(p.Load.Workers)
@@ -236,11 +237,11 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 	return st
 }
 
-// forecastInput returns what the forecast needs in addition to the status.
+// forecastInput collects the forecast's inputs that are not part of the status.
 func (r *Reader) forecastInput(now time.Time, q *queue.Stats, st *api.Status) forecastInput {
-	o := forecastInput{here: q.Flow, longestLeft: float64(q.LongestLeft), jobRate: q.JobRate}
+	o := forecastInput{local: q.Flow, longestLeft: float64(q.LongestLeft), jobRate: q.JobRate}
 	if p := r.pair.Peer(); st.Peer.Heard {
-		o.there = queue.Flow{
+		o.peer = queue.Flow{
 			Iterations: float64(p.Load.Rate), Completed: float64(p.Load.Done) / 1000,
 			Arriving: float64(p.Load.Arriving) / 1000, Incoming: float64(p.Load.Incoming),
 		}
@@ -274,7 +275,7 @@ func (r *Reader) Run(ctx context.Context) error {
 
 func (r *Reader) sample(ctx context.Context, now time.Time) {
 	st, err := r.Status(ctx)
-	if err != nil { // the store reports it
+	if err != nil { // the store logs its own errors
 		return
 	}
 	r.mu.Lock()
@@ -291,8 +292,8 @@ func (r *Reader) sample(ctx context.Context, now time.Time) {
 func (r *Reader) History(day bool) api.History { return r.history.columns(day) }
 
 const (
-	// maxFailures bounds the failed jobs that are grouped, which takes a few
-	// milliseconds, and failuresInterval how often that is done while there are new ones.
+	// Grouping maxFailures jobs takes a few milliseconds, so the result is cached: for
+	// failuresInterval if the failure count has changed, for failuresMaxAge otherwise.
 	maxFailures      = 1000
 	failuresInterval = 2 * time.Second
 	failuresMaxAge   = time.Minute
@@ -323,8 +324,8 @@ func (r *Reader) recentFailures(ctx context.Context, now time.Time, count int64)
 	return f, nil
 }
 
-// oldestQueued returns when the oldest waiting job was submitted, nil if none waits. It
-// includes the peer's jobs only while none of them is leased.
+// oldestQueued returns the submission time of the oldest queued hash job, or nil. The peer's
+// jobs count only while the peer has no leases, because leases are not replicated.
 func (r *Reader) oldestQueued(ctx context.Context, now time.Time, c jobs.Counts, peer api.PeerStatus) (*time.Time, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -2,13 +2,13 @@
 import { html, render, useEffect, useMemo, useState } from "./lib/preact-htm.js";
 import { age, clock } from "./format.js";
 import { connect, dataAge, idPattern, keep, load, oldAfter, onChange, state, turnTo } from "./store.js";
-import { jobsAt } from "./data.js";
-import { ask, Dialogs, tell } from "./actions.js";
+import { jobsURL } from "./data.js";
+import { Dialogs, notify, showDialog } from "./actions.js";
 import { JobPage } from "./jobs.js";
 import { Kinds } from "./kinds.js";
 import { Jobs } from "./list.js";
 import { Machines } from "./machines.js";
-import { Forecast, Overview, paused, Trouble } from "./overview.js";
+import { Forecast, isPaused, Overview, Trouble } from "./overview.js";
 
 const themes = ["auto", "light", "dark"];
 
@@ -31,7 +31,7 @@ function Age() {
   }, []);
   const old = dataAge(), stale = old > oldAfter;
   useEffect(() => { document.body.toggleAttribute("data-stale", stale); }, [stale]);
-  let text = state.tries > 1 ? "no answer from this node, trying again" : "connecting";
+  let text = state.tries > 1 ? "node unreachable, retrying" : "connecting";
   if (state.status) text = stale ? `data ${age(old)} old, reconnecting` : "live " + clock(new Date(state.status.now), true);
   return html`<p class="age" id="age" data-state=${!state.status ? "none" : stale ? "old" : "live"} title=${"Time zone: " + Intl.DateTimeFormat().resolvedOptions().timeZone}>
     <span aria-hidden="true">${!state.status ? "○" : stale ? "▲" : "●"}</span> <span id="age-text">${text}</span></p>`;
@@ -42,7 +42,7 @@ function Search() {
     e.preventDefault();
     const q = e.target.search.value.trim(), id = q.toLowerCase();
     e.target.reset();
-    location.hash = idPattern.test(id) ? "#/job/" + id : jobsAt({ q });
+    location.hash = idPattern.test(id) ? "#/job/" + id : jobsURL({ q });
   };
   return html`<form class="search" role="search" onSubmit=${go}>
     <input type="search" id="search" aria-label="Find jobs by name or ID" aria-keyshortcuts="/" placeholder="Find jobs by name or ID" autocomplete="off" spellcheck=${false} />
@@ -70,7 +70,7 @@ function Page({ s }) {
   if (state.page) return html`<${JobPage} key=${state.page} id=${state.page} />`;
   switch (page) {
     case "": return html`<${Overview} s=${s} />`;
-    case "jobs": case "run": return html`${paused(s) && html`<${Forecast} s=${s} />`}${list}`;
+    case "jobs": case "run": return html`${isPaused(s) && html`<${Forecast} s=${s} />`}${list}`;
     case "kinds": return html`<${Kinds} />`;
     case "machines": return html`<${Forecast} s=${s} /><${Trouble} s=${s} /><${Machines} s=${s} />`;
   }
@@ -105,10 +105,10 @@ function route() {
   if (page !== place.page || name !== place.name) {
     focusMain();
     scrollTo(0, 0);
-    tell("");
+    notify("");
   }
   place = { page, name, params: new URLSearchParams(params) };
-  ask(null);
+  showDialog(null);
   turnTo(page === "job" && idPattern.test(name) ? name : "");
 }
 

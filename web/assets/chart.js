@@ -34,6 +34,6 @@ export function Chart() {
   const [span, setSpan] = useState("1h");
   const [h, error] = useData("v1/history?span=" + span, span === "1h" ? 5 : 60);
   return html`<${Card} id="chart" title="Open jobs and workers" aside=${html`<${Choice} label="Time shown" value=${span} set=${setSpan} of=${[["1h", "1 h"], ["24h", "24 h"]]} />`}>
-    ${h?.at.length > 1 ? html`<${Plot} h=${h} />` : html`<p class="empty plot-empty">${error ?? (h && "The chart begins when this node has run for a while.")}</p>`}
+    ${h?.at.length > 1 ? html`<${Plot} h=${h} />` : html`<p class="empty plot-empty">${error ?? (h && "Not enough history yet.")}</p>`}
   <//>`;
 }

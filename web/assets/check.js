@@ -24,10 +24,10 @@ export function Verify({ j, file = false }) {
   const worker = useRef(null);
   const chosen = useRef(null);
   useEffect(() => () => worker.current?.terminate(), []);
-  const line = html`<${Line} text=${`workmanager verify ${j.id} FILE${nodeFlag()}`} what="how to verify from a shell" />`;
-  if (j.state !== "completed" || !j.value) return html`<p class="empty">A value can be checked when the job is completed${j.purged ? ", and this one was erased" : ""}.</p>`;
+  const line = html`<${Line} text=${`workmanager verify ${j.id} FILE${nodeFlag()}`} what="the verify command" />`;
+  if (j.state !== "completed" || !j.value) return html`<p class="empty">${j.purged ? "The value was purged." : "The value can be verified once the job has completed."}</p>`;
   if (j.iterations > most || !crypto.subtle) {
-    return html`<p>${crypto.subtle ? `${count(j.iterations)} iterations are many for a browser; the command line checks them with all cores, and needs the data:`
+    return html`<p>${crypto.subtle ? `${count(j.iterations)} iterations are too many for a browser. The command line uses all cores, and needs the data:`
       : "A browser computes hashes over HTTPS and on localhost only. From a shell, with the data:"}</p>${line}`;
   }
   const run = async () => {
@@ -41,25 +41,25 @@ export function Verify({ j, file = false }) {
         const v1 = hex(new Uint8Array(await crypto.subtle.digest("SHA-512", await data.arrayBuffer())));
         if (v1 !== first.value) {
           setPart(-1);
-          return setVerdict({ ok: false, text: `${data.name} is not the data of this job: its SHA-512 is another.` });
+          return setVerdict({ ok: false, text: `${data.name} is not the data of this job: the SHA-512 differs.` });
         }
       }
       const w = new Worker(policy ? policy.createScriptURL("assets/verify.js") : "assets/verify.js");
       worker.current = w;
       w.onmessage = (e) => {
-        if (e.data.error) setVerdict({ ok: false, text: "It could not be computed: " + e.data.error });
+        if (e.data.error) setVerdict({ ok: false, text: "Verification failed: " + e.data.error });
         else if (!e.data.value) return setPart(e.data.done / j.iterations);
         else {
           const ok = hex(e.data.value) === j.value;
           const took = about((performance.now() - started) / 1000);
-          setVerdict({ ok, text: ok ? `Right: ${count(j.iterations)} iterations from ${data ? data.name : "SHA-512 of the data"}, computed here in ${took}.`
-            : "WRONG: this browser computes another value. Keep this page and tell the operator." });
+          setVerdict({ ok, text: ok ? `Verified: ${count(j.iterations)} iterations from ${data ? data.name : "SHA-512 of the data"}, computed here in ${took}.`
+            : "WRONG: this browser computed a different value. Keep this page and tell the operator." });
         }
         setPart(-1);
         w.terminate();
       };
       w.onerror = () => {
-        setVerdict({ ok: false, text: "The script that computes did not start." });
+        setVerdict({ ok: false, text: "The verification script did not start." });
         setPart(-1);
       };
       w.postMessage({ start: unhex(first.value), steps: j.iterations - first.done });
@@ -68,8 +68,8 @@ export function Verify({ j, file = false }) {
       setVerdict({ ok: false, text: e instanceof Error ? e.message : String(e) });
     }
   };
-  return html`<p>This browser computes the ${count(j.iterations)} iterations again and compares.</p>
-    ${file ? html`<p class="field"><label for="verify-file">The data, to check that too</label><input type="file" id="verify-file" ref=${chosen} /></p>` : null}
+  return html`<p>Recompute the ${count(j.iterations)} iterations in this browser and compare the result.</p>
+    ${file ? html`<p class="field"><label for="verify-file">Input file (optional)</label><input type="file" id="verify-file" ref=${chosen} /></p>` : null}
     <div class="row"><button type="button" class="primary" disabled=${part >= 0} onClick=${run} aria-label=${"Verify here the value of job " + j.id}>Verify here</button>
       ${part >= 0 ? html`<progress max="1" value=${part} aria-label="Verifying" />` : null}</div>
     <p class=${"verdict " + (verdict ? verdict.ok ? "good" : "bad" : "")} role="status">${verdict && (verdict.ok ? "● " : "■ ") + verdict.text}</p>

@@ -1,46 +1,46 @@
-// What the event stream does not tell is asked for, while somebody looks.
+// Polling for data that the event stream does not carry, and URL helpers.
 import { useEffect, useState } from "./lib/preact-htm.js";
 import { call } from "./store.js";
 
-/** Makes all that is shown be asked for again. */
+/** Reloads all data on the page. */
 export const refresh = () => document.dispatchEvent(new Event("refresh"));
 
-/** Returns the answer to a GET, null until there is one, and the error of the last try. It asks
- * again after so many seconds, one request at a time; with 0 it keeps what it has. */
-export function useData(path, every = 2) {
-  const [got, set] = useState({});
+/** Returns [data, error] for a GET of path. Polls at the given interval in seconds while the tab is
+ * visible, without overlapping requests. An interval of 0 disables polling. */
+export function useData(path, interval = 2) {
+  const [result, setResult] = useState({});
   useEffect(() => {
-    if (!path || !every && got.path === path) return;
-    let timer, turn = 0, last;
-    const look = async () => {
+    if (!path || !interval && result.path === path) return;
+    let timer, latest = 0, last;
+    const poll = async () => {
       clearTimeout(timer);
       if (document.hidden) return;
-      const mine = ++turn, began = performance.now();
+      const seq = ++latest, began = performance.now();
       const now = await call("GET", path).then((data) => ({ data }), (e) => ({ error: e.message }));
-      if (mine !== turn) return;
-      if (last !== (last = JSON.stringify(now))) set((was) => ({ path, data: was.path === path ? was.data : null, ...now }));
-      if (every) timer = setTimeout(look, Math.max(every * 1000, 3 * (performance.now() - began)));
+      if (seq !== latest) return;
+      if (last !== (last = JSON.stringify(now))) setResult((old) => ({ path, data: old.path === path ? old.data : null, ...now }));
+      if (interval) timer = setTimeout(poll, Math.max(interval * 1000, 3 * (performance.now() - began)));
     };
     const stop = new AbortController();
-    for (const name of ["refresh", "visibilitychange"]) document.addEventListener(name, look, { signal: stop.signal });
-    look();
-    return () => { turn++; clearTimeout(timer); stop.abort(); };
-  }, [path, every]);
-  return got.path === path ? [got.data, got.error] : [];
+    for (const name of ["refresh", "visibilitychange"]) document.addEventListener(name, poll, { signal: stop.signal });
+    poll();
+    return () => { latest++; clearTimeout(timer); stop.abort(); };
+  }, [path, interval]);
+  return result.path === path ? [result.data, result.error] : [];
 }
 
-/** The query of an address, without what is empty. */
-export function query(of) {
-  const text = String(new URLSearchParams(Object.entries(of).flatMap(([k, v]) => [v].flat().filter(Boolean).map((x) => [k, x]))));
+/** Builds a query string, omitting empty values. */
+export function query(params) {
+  const text = String(new URLSearchParams(Object.entries(params).flatMap(([k, v]) => [v].flat().filter(Boolean).map((x) => [k, x]))));
   return text && "?" + text;
 }
 
-export const jobsAt = (filter) => "#/jobs" + query(filter);
-export const runAt = (run) => "#/run/" + encodeURIComponent(run);
+export const jobsURL = (filter) => "#/jobs" + query(filter);
+export const runURL = (run) => "#/run/" + encodeURIComponent(run);
 export const runName = (run) => run.replace(/(.)~[^~]*$/s, "$1");
 
-/** How many jobs totals have in a state, or in all. */
+/** Returns the number of jobs in a state, or in all states. */
 export const total = (t, state) => state ? t[state] : t.queued + t.leased + t.completed + t.failed + t.cancelled;
 
-/** The part of a filter that runs, failures and kinds take; null if they would not match its jobs. */
-export const grouping = ({ state, q, name, since, ...rest }) => q || name || since ? null : rest;
+/** Reduces a job filter to the fields that /v1/runs, /v1/failures and /v1/kinds accept. Returns null if the result would match other jobs. */
+export const groupFilter = ({ state, q, name, since, ...rest }) => q || name || since ? null : rest;

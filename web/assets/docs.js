@@ -97,7 +97,7 @@ function route(method, path, op, shared) {
       if (c.example !== undefined && mt.includes("json")) parts.push(sample(mt.includes("ndjson") ? JSON.stringify(c.example) : c.example));
     }
   }
-  parts.push(make("h3", {}, ["Answers"]), table("Answers of " + title, ["Status", "Meaning", "Content", "Headers"], Object.entries(op.responses).map(([status, ref]) => {
+  parts.push(make("h3", {}, ["Responses"]), table("Responses of " + title, ["Status", "Meaning", "Content", "Headers"], Object.entries(op.responses).map(([status, ref]) => {
     const r = at(ref);
     const content = Object.entries(r.content ?? {}).flatMap(([mt, c], n) => [n ? ", " : "", make("code", {}, [mt]), c.schema && at(c.schema).type !== "string" ? " " : "", ...(c.schema && at(c.schema).type !== "string" ? type(c.schema) : [])]);
     const headers = Object.keys(r.headers ?? {}).flatMap((h, n) => [n ? ", " : "", make("code", {}, [h])]);
@@ -133,7 +133,7 @@ async function show() {
   doc = await answer.json();
   const main = /** @type {HTMLElement} */ (document.getElementById("routes"));
   const nav = /** @type {HTMLElement} */ (document.getElementById("contents"));
-  main.replaceChildren(make("section", { class: "card", "aria-label": "About" }, [make("h2", {}, ["The API in short"]), prose(doc.info.description)]));
+  main.replaceChildren(make("section", { class: "card", "aria-label": "About" }, [make("h2", {}, ["API overview"]), prose(doc.info.description)]));
   for (const tag of doc.tags) {
     /** @type {[string, string][]} */
     const links = [];

@@ -1,7 +1,7 @@
-// Failed jobs by their error, and whether a retry may help.
+// Failed jobs grouped by error, with the probable cause.
 import { html } from "./lib/preact-htm.js";
 import { count, plain, when } from "./format.js";
-import { jobsAt, query, useData } from "./data.js";
+import { jobsURL, query, useData } from "./data.js";
 import { retry } from "./actions.js";
 import { Card, Problem, text } from "./parts.js";
 
@@ -9,29 +9,29 @@ export const sameCommand = "To retry, run the same workmanager run command again
 
 export function Verdict({ g }) {
   if (g.local_only) return sameCommand;
-  if (g.verdict === "files") return "The files: the same on several workers. A retry will not help.";
-  return g.verdict === "machine" && html`<span class="warn">The machine: all on ${text(g.workers[0])}, while others succeed.</span>`;
+  if (g.verdict === "files") return "Probably bad input: it fails on several workers. A retry will not help.";
+  return g.verdict === "machine" && html`<span class="warn">Probably a bad machine: it fails only on ${text(g.workers[0])}.</span>`;
 }
 
 const exit = /^(exit \d+): /;
 const sum = (groups) => groups.reduce((n, g) => n + g.jobs, 0);
 
-/** failed is how many jobs of the filter have failed; brief is for the overview. */
+/** failed is the number of failed jobs that match filter. brief selects the overview's short form. */
 export function Failures({ filter, failed, brief }) {
   const [list, error] = useData(failed && "v1/failures" + query({ ...filter, limit: brief ? 5 : 20 }), 3);
-  const groups = list?.failures ?? [], offered = groups.filter((g) => !g.local_only), hopeful = offered.filter((g) => g.verdict !== "files"), all = { ...filter, state: "failed" };
-  const only = (some) => ({ ...all, error_key: some.map((g) => g.error_key) });
-  const again = (some) => retry({ filter: only(some) }, sum(some));
-  const aside = brief ? html`<a href=${jobsAt(all)}>all ${count(failed)}</a>` : offered.length > 0 && (offered.length > 1 || !hopeful.length) && html`<span class="group">
-    ${hopeful.length > 0 && hopeful.length < offered.length && html`<button class="primary" onClick=${() => again(hopeful)}>Retry the ${count(sum(hopeful))} that may pass</button>`}
-    ${offered.length < groups.length ? html`<button onClick=${() => again(offered)}>Retry ${count(sum(offered))}</button>`
+  const groups = list?.failures ?? [], retryable = groups.filter((g) => !g.local_only), promising = retryable.filter((g) => g.verdict !== "files"), all = { ...filter, state: "failed" };
+  const filterFor = (subset) => ({ ...all, error_key: subset.map((g) => g.error_key) });
+  const retryGroups = (subset) => retry({ filter: filterFor(subset) }, sum(subset));
+  const aside = brief ? html`<a href=${jobsURL(all)}>all ${count(failed)}</a>` : retryable.length > 0 && (retryable.length > 1 || !promising.length) && html`<span class="group">
+    ${promising.length > 0 && promising.length < retryable.length && html`<button class="primary" onClick=${() => retryGroups(promising)}>Retry the ${count(sum(promising))} that may succeed</button>`}
+    ${retryable.length < groups.length ? html`<button onClick=${() => retryGroups(retryable)}>Retry ${count(sum(retryable))}</button>`
       : html`<button onClick=${() => retry({ filter: all }, failed)}>Retry all ${count(failed)}</button>`}</span>`;
-  return html`<${Card} id="failures" title=${brief ? "What fails" : "By error"} aside=${failed > 0 && aside}>
+  return html`<${Card} id="failures" title=${brief ? "Failures" : "By error"} aside=${failed > 0 && aside}>
     <${Problem} error=${error} />
     <ul class="rows groups live">${groups.map((g) => html`<li key=${g.error_key}><span class="n">${count(g.jobs)}</span>
       <div><p class="name clamp">${text(g.error_key.replace(exit, ""))}</p><p class="sub">${g.kinds.concat(exit.exec(g.error_key)?.[1] ?? []).join(", ")} · last ${when(g.last_at)}. <${Verdict} g=${g} /></p></div>
-      <div class="acts"><a class="button small" href=${jobsAt(only([g]))} aria-label=${"Show: " + plain(g.error_key)}>Show</a>
-        ${hopeful.includes(g) && html`<button class="small" aria-label=${`Retry ${count(g.jobs)}: ${plain(g.error_key)}`} onClick=${() => again([g])}>Retry ${count(g.jobs)}</button>`}</div></li>`)}</ul>
+      <div class="acts"><a class="button small" href=${jobsURL(filterFor([g]))} aria-label=${"Show: " + plain(g.error_key)}>Show</a>
+        ${promising.includes(g) && html`<button class="small" aria-label=${`Retry ${count(g.jobs)}: ${plain(g.error_key)}`} onClick=${() => retryGroups([g])}>Retry ${count(g.jobs)}</button>`}</div></li>`)}</ul>
     ${failed === 0 && html`<p class="empty">No job has failed.</p>`}
     ${list?.more && html`<p class="hint">These are the most frequent errors.</p>`}
   <//>`;

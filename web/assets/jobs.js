@@ -15,7 +15,7 @@ export function percent(j) {
 /** What it is waiting for or how long it has to go, in a few words,
  * where the node's own explanation does not stand beside it. */
 function left(j, why) {
-  if (j.state === "leased") return why ? "" : j.eta ? about(j.eta) + " left" : "just begun";
+  if (j.state === "leased") return why ? "" : j.eta ? about(j.eta) + " left" : "just started";
   if (j.state === "queued") return !why ? "" : why.position === 0 ? "next" : (why.at_least ? "over " : "") + plural(why.position, "job") + " ahead";
   return j.finished_at ? "after " + lasted(seconds(j.finished_at) - seconds(j.created_at)) : "";
 }
@@ -27,10 +27,10 @@ function Bar({ j }) {
 /** The question before a cancel. */
 function cancelling(j, purge) {
   return {
-    title: `${purge ? "Erase" : "Cancel"} job ${j.id}?`,
-    text: purge ? "Its value, its checkpoints and the hash of its data are erased on both nodes. There is no way back."
-      : `${percent(j)} of ${count(j.iterations)} iterations are done. A worker that computes it stops; there is no way back.`,
-    yes: purge ? "Erase it" : "Cancel it",
+    title: `${purge ? "Purge" : "Cancel"} job ${j.id}?`,
+    text: purge ? "The value, the checkpoints and the hash of the data are erased on both nodes. This cannot be undone."
+      : `${percent(j)} of ${count(j.iterations)} iterations are done. The computation is stopped. This cannot be undone.`,
+    yes: purge ? "Purge job" : "Cancel job",
     run: () => call("DELETE", "v1/jobs/" + j.id + (purge ? "?purge=true" : "")).then(take),
   };
 }
@@ -39,8 +39,8 @@ function cancelling(j, purge) {
 function Retry({ j, ask }) {
   return j.state === "failed" && !j.purged && !j.local_only && html`<button type="button" class="small" aria-label=${"Retry job " + j.id} onClick=${() => ask({
     title: `Retry job ${j.id}?`,
-    text: "It is queued again, with its id.",
-    yes: "Retry it",
+    text: "The job is queued again with the same ID.",
+    yes: "Retry job",
     run: () => call("POST", `v1/jobs/${j.id}/retry`).then(take),
   })}>Retry</button>`;
 }
@@ -60,7 +60,7 @@ function useWhy(id, on, j) {
 }
 
 function Why({ why }) {
-  if (!why) return html`<p class="soft">Asking.</p>`;
+  if (!why) return html`<p class="soft">Loading.</p>`;
   return html`<p><strong>${plain(why.text)}</strong></p>${why.reasons.map((r) => html`<p key=${r} class="soft">${plain(r)}</p>`)}`;
 }
 
@@ -70,7 +70,7 @@ function Mine({ id, place, ask }) {
   const why = useWhy(id, open === "why" || place && j?.state === "queued", j);
   const link = html`<a href=${"#/job/" + id}><code class="id">${id}</code></a>`;
   if (j === null || j === undefined) {
-    return html`<li><div class="what">${link}<span class="soft">${j === null ? "○ not known here" : "○ asking"}</span></div>
+    return html`<li><div class="what">${link}<span class="soft">${j === null ? "○ not found" : "○ loading"}</span></div>
       <div class="acts">${j === null ? html`<button type="button" class="small" aria-label=${"Forget job " + id} onClick=${() => forget(id)}>Forget</button>` : null}</div></li>`;
   }
   const flip = (what) => setOpen(open === what ? "" : what);
@@ -78,12 +78,12 @@ function Mine({ id, place, ask }) {
     <div class="what">${link}<span class="state"><${State} state=${j.state} /> <span class="soft">${left(j, why)}</span></span></div>
     <div class="how">${j.state === "failed" ? html`<span class="bad clip" title=${plain(j.error)}>${plain(j.error)}</span>`
       : j.value ? html`<code class="clip" title="The value">${j.value}</code>`
-      : j.state === "cancelled" ? html`<span class="soft">withdrawn at ${percent(j)}</span>`
+      : j.state === "cancelled" ? html`<span class="soft">cancelled at ${percent(j)}</span>`
       : html`<${Bar} j=${j} />`}</div>
     <div class="acts">
       ${j.value ? html`<${Copy} text=${j.value} what=${"the value of job " + id} />` : null}
       ${j.value ? html`<button type="button" class="small" aria-expanded=${open === "verify"} aria-label=${"Verify job " + id} onClick=${() => flip("verify")}>Verify</button>` : null}
-      <button type="button" class="small" aria-expanded=${open === "why"} aria-label=${"Why is job " + id + " where it is?"} onClick=${() => flip("why")}>Why</button>
+      <button type="button" class="small" aria-expanded=${open === "why"} aria-label=${"Explain job " + id} onClick=${() => flip("why")}>Explain</button>
       <${Retry} j=${j} ask=${ask} />
       ${ended(j) ? html`<button type="button" class="small" aria-label=${"Forget job " + id} onClick=${() => forget(id)}>Forget</button>`
       : html`<button type="button" class="small" aria-label=${"Cancel job " + id} onClick=${() => ask(cancelling(j, false))}>Cancel</button>`}
@@ -97,7 +97,7 @@ export function MyJobs() {
   let places = 5; // so many are asked for their place in the queue
   const known = state.mine.filter((id) => state.jobs.get(id));
   const open = known.filter((id) => !ended(state.jobs.get(id))).length;
-  return state.mine.length > 0 && html`<${Card} id="mine" title="Hash chains from this browser" wide aside=${known.length ? html`<span class="soft">${open ? count(open) + " open of " : ""}${count(known.length)}, newest first</span>` : null}>
+  return state.mine.length > 0 && html`<${Card} id="mine" title="Hash jobs from this browser" wide aside=${known.length ? html`<span class="soft">${open ? count(open) + " open of " : ""}${count(known.length)}, newest first</span>` : null}>
     <ul class="jobs live" aria-label="Jobs submitted from this browser, newest first">
       ${state.mine.map((id) => html`<${Mine} key=${id} id=${id} ask=${setAsk} place=${state.jobs.get(id)?.state === "queued" && places-- > 0} />`)}
     </ul>
@@ -122,15 +122,15 @@ function useDocument(id, what, on) {
 
 function Checkpoints({ j }) {
   const [doc, error] = useDocument(j.id, "checkpoints", !j.purged && j.state + Math.floor(j.done / Math.max(j.iterations / 20, 1)));
-  return html`<${Card} id="checkpoints" title="Checkpoints" aside=${doc ? html`<span class="soft">${plural(doc.checkpoints.length, "place")} of the chain</span>` : null}>
-    ${error ? html`<p class="error">■ ${error}</p>` : j.purged ? html`<p class="empty">They were erased.</p>`
-    : !doc ? html`<p class="empty">Asking.</p>`
+  return html`<${Card} id="checkpoints" title="Checkpoints" aside=${doc ? html`<span class="soft">${plural(doc.checkpoints.length, "checkpoint")}</span>` : null}>
+    ${error ? html`<p class="error">■ ${error}</p>` : j.purged ? html`<p class="empty">The checkpoints were purged.</p>`
+    : !doc ? html`<p class="empty">Loading.</p>`
     : html`<${Scroll} label="Table of checkpoints" tall><table>
-        <caption class="hidden">The values that are kept of the chain</caption>
+        <caption class="hidden">Stored checkpoints of the chain</caption>
         <thead><tr><th scope="col" class="num">Iterations</th><th scope="col">Value</th></tr></thead>
         <tbody>${doc.checkpoints.map((c) => html`<tr key=${c.done}><td class="num">${count(c.done)}</td><td><code title=${c.value}>${c.value.slice(0, 32)}…</code> <${Copy} text=${c.value} what=${"the value after " + c.done} /></td></tr>`)}</tbody>
       </table><//>
-      <p class="hint">The first is SHA-512 of the data. Submit with <code>--checkpoints N</code> to keep more: each part can then be checked by itself.</p>`}
+      <p class="hint">The first is SHA-512 of the data. Submit with <code>--checkpoints N</code> to keep more: each segment can then be verified separately.</p>`}
   <//>`;
 }
 
@@ -139,10 +139,10 @@ function Receipt({ j }) {
   const text = doc ? JSON.stringify(doc, null, 2) : "";
   return html`<${Card} id="receipt" title="Receipt" aside=${doc ? html`<${Copy} text=${text} what="the receipt" label="Copy JSON" />` : null}>
     ${error ? html`<p class="error">■ ${error}</p>`
-    : j.state !== "completed" || j.purged ? html`<p class="empty">There is one when the job is completed: a statement of its value that this node signs.</p>`
-    : !doc ? html`<p class="empty">Asking.</p>`
+    : j.state !== "completed" || j.purged ? html`<p class="empty">A receipt is a signed statement of the value. It is available once the job has completed.</p>`
+    : !doc ? html`<p class="empty">Loading.</p>`
     : html`<dl class="facts"><dt>Signed by</dt><dd>node ${doc.node}</dd><dt>Key</dt><dd><code>${doc.public_key}</code></dd><dt>Signature</dt><dd><code>${doc.signature}</code></dd></dl>
-      <p class="hint">Save it and check it anywhere, without a node:</p><${Line} text="workmanager verify --receipt receipt.json" what="how to check the receipt" />`}
+      <p class="hint">Save the receipt to verify it offline:</p><${Line} text="workmanager verify --receipt receipt.json" what="the command to verify the receipt" />`}
   <//>`;
 }
 
@@ -157,7 +157,7 @@ export function JobPage({ id }) {
   if (j?.kind) return html`${head}<${Task} job=${j} why=${html`<${Why} why=${why} />`} />`;
   if (!j) {
     return html`${head}<section class="card" aria-labelledby="job-title"><h2 id="job-title">Job <code class="id">${id}</code></h2>
-      <p class="empty">${j === null ? "Not known here: it never was, or retention has dropped it. Look at the ID once more." : "Asking the node."}</p></section>`;
+      <p class="empty">${j === null ? "Job not found. Check the ID; the job may also have expired." : "Loading."}</p></section>`;
   }
   const at = (t) => html`<time datetime=${t} title=${t}>${new Date(t).toLocaleDateString("en-CA")} ${clock(new Date(t), true)}</time>`;
   const facts = [
@@ -165,25 +165,25 @@ export function JobPage({ id }) {
     ["Progress", html`<${Bar} j=${j} /> <span class="soft">${count(j.done)} of ${count(j.iterations)} iterations${j.rate && j.state === "leased" ? `, ${short(j.rate)}/s` : ""}</span>`],
     j.value && ["Value", html`<code class="whole" id="job-value">${j.value}</code> <${Copy} text=${j.value} what="the value" />`],
     j.error && ["Error", html`<span class="bad">■ ${plain(j.error)}</span>`],
-    ["On disk at", j.replicated ? "both nodes" : html`this node only${j.durability_reason ? html`<span class="soft">: ${j.durability_reason}</span>` : ""}`],
+    ["Stored on", j.replicated ? "both nodes" : html`this node only${j.durability_reason ? html`<span class="soft">: ${j.durability_reason}</span>` : ""}`],
     ["Node", html`${j.node}${j.worker ? html`, worker <code>${j.worker}</code>` : ""}`],
     ["Attempts", count(j.attempts)],
     j.priority > 0 && ["Priority", j.priority],
-    j.resumed_from && ["Began at", count(j.resumed_from) + " iterations, reached before by another job over the same data"],
-    ["Came in", at(j.created_at)],
-    j.finished_at && ["Ended", html`${at(j.finished_at)} <span class="soft">after ${lasted(seconds(j.finished_at) - seconds(j.created_at))}</span>`],
+    j.resumed_from && ["Resumed at", count(j.resumed_from) + " iterations, from another job with the same data"],
+    ["Submitted", at(j.created_at)],
+    j.finished_at && ["Finished", html`${at(j.finished_at)} <span class="soft">after ${lasted(seconds(j.finished_at) - seconds(j.created_at))}</span>`],
   ].filter(Boolean);
   return html`${head}
     <section class="card live" id="job" aria-labelledby="job-title">
       <div class="head"><h2 id="job-title">Job <code class="id">${id}</code></h2>
         <span class="row"><${Copy} text=${id} what="the ID" label="Copy ID" /><${Retry} j=${j} ask=${setAsk} />
-        ${ended(j) ? j.purged ? null : html`<button type="button" class="small" onClick=${() => setAsk(cancelling(j, true))}>Erase</button>`
+        ${ended(j) ? j.purged ? null : html`<button type="button" class="small" onClick=${() => setAsk(cancelling(j, true))}>Purge</button>`
         : html`<button type="button" class="small" onClick=${() => setAsk(cancelling(j, false))}>Cancel</button>`}</span></div>
       <dl class="facts">${facts.map((f) => html`<dt key=${f[0]}>${f[0]}</dt><dd key=${f[0] + "-is"}>${f[1]}</dd>`)}</dl>
     </section>
     <div class="grid">
-      <${Card} id="why" title="Why"><div id="why-text"><${Why} why=${why} /></div>
-        <${Line} text=${`workmanager job explain ${id}${nodeFlag()}`} what="how to ask from a shell" /><//>
+      <${Card} id="why" title="Explanation"><div id="why-text"><${Why} why=${why} /></div>
+        <${Line} text=${`workmanager job explain ${id}${nodeFlag()}`} what="the explain command" /><//>
       <${Card} id="verify" title="Verify"><${Verify} j=${j} file /><//>
       <${Checkpoints} j=${j} />
       <${Receipt} j=${j} />

@@ -18,7 +18,7 @@ export function session(p) {
     case "sync": return ["●", "good", "in sync"];
     case "catchup": return ["▲", "warn", "catching up"];
     case "connected": return ["▲", "warn", "one way only"];
-    case "down": return ["■", "bad", p.node ? "does not answer" : "never answered"];
+    case "down": return ["■", "bad", p.node ? "down" : "never connected"];
   }
   return ["○", "soft", p.session];
 }
@@ -26,16 +26,16 @@ export function session(p) {
 /** How the peer sees this node, as far as it can be told from here: by its
  * reading of our rows. */
 function seen(p) {
-  if (p.session === "down") return ["○", "soft", "not known"];
-  if (p.session === "connected") return ["■", "bad", "it does not read our rows"];
-  return p.in_step ? ["●", "good", "has all our rows"] : ["▲", "warn", "reads, behind"];
+  if (p.session === "down") return ["○", "soft", "unknown"];
+  if (p.session === "connected") return ["■", "bad", "not replicating"];
+  return p.in_step ? ["●", "good", "up to date"] : ["▲", "warn", "lagging"];
 }
 
 /** Whether either node may be touched: the node's own sentence. */
 function pairNote(s) {
   const why = s.peer.not_in_step;
   if (why) return why[0].toUpperCase() + why.slice(1) + ".";
-  return "Every job is on both disks. An enqueue at either node is answered when it is, too.";
+  return "Every job is on both disks. New jobs are acknowledged once both nodes have them.";
 }
 
 export function Nodes({ s }) {
@@ -48,12 +48,12 @@ export function Nodes({ s }) {
   const skew = Math.abs(p.clock_skew_seconds);
   const lag = p.lag_seconds >= 20 ? "over 20 s" : p.lag_seconds > 0 ? about(p.lag_seconds) + " old" : "";
   const rows = [
-    ["Sees the other", html`${mark(session(p))}<span class="soft">${p.session === "down" || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`, mark(seen(p))],
-    ["Not at the other", plural(p.under_replicated, "row") + (lag && ", " + lag), plural(p.behind, "row")],
-    ...(programs ? [["Program jobs queued, running", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
-    ["Hash jobs queued, running", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
-    ["Their workers", count(here), p.heard ? count(p.workers) : "not known"],
-    ["Clock", "–", p.session === "down" ? "–" : skew < 0.05 ? "in step" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
+    ["Peer", html`${mark(session(p))}<span class="soft">${p.session === "down" || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`, mark(seen(p))],
+    ["Unreplicated", plural(p.under_replicated, "row") + (lag && ", " + lag), plural(p.behind, "row")],
+    ...(programs ? [["Program jobs queued, leased", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
+    ["Hash jobs queued, leased", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
+    ["Workers for hash jobs", count(here), p.heard ? count(p.workers) : "unknown"],
+    ["Clock", "–", p.session === "down" ? "–" : skew < 0.05 ? "in sync" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
   ];
   const other = p.node && p.api ? html`<a href=${`http${s.certificate ? "s" : ""}://${p.api}/`}>${p.node}</a>` : p.node ?? "peer";
   return html`<${Card} id="nodes" title="Nodes">
@@ -66,8 +66,8 @@ export function Nodes({ s }) {
     <//>
     <p class="hint" id="nodes-note">${pairNote(s)}</p>`
     : html`<p class="live"><strong>${s.node}</strong> runs alone: jobs are on its disk only.</p>
-      <p class="empty">Start a second node with <code>--join</code> and this one's gossip address, and each job is kept on both disks.</p>`}
-    <p class="hint live">${s.node}: store ${bytes(s.store_bytes + s.wal_bytes)}${s.disk_free_bytes > 0 ? `, ${bytes(s.disk_free_bytes)} free` : ""}, up ${age(seconds(s.now) - seconds(s.started_at))}${s.certificate ? `, certificate good for ${plural(s.certificate.days_left, "day")}` : ""}.</p>
+      <p class="empty">To keep each job on two disks, start a second node with <code>--join</code> and this node's gossip address.</p>`}
+    <p class="hint live">${s.node}: store ${bytes(s.store_bytes + s.wal_bytes)}${s.disk_free_bytes > 0 ? `, ${bytes(s.disk_free_bytes)} free` : ""}, up ${age(seconds(s.now) - seconds(s.started_at))}${s.certificate ? `, certificate expires in ${plural(s.certificate.days_left, "day")}` : ""}.</p>
   <//>`;
 }
 
@@ -75,11 +75,11 @@ export function Nodes({ s }) {
 
 export function Workers({ s }) {
   const list = s?.workers_list ?? [], here = s ? s.Workers - s.peer.workers : 0;
-  return html`<${Card} id="workers" title="Workers for hash chains">
+  return html`<${Card} id="workers" title="Workers for hash jobs">
     ${list.length ? html`<${Scroll} label="Table of workers">
       <table class="live">
-        <caption class="hidden">Live workers with the jobs they have and their rate</caption>
-        <thead><tr><th scope="col">Worker</th><th scope="col" class="num">Cores</th><th scope="col" class="num">Jobs held</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Last seen</th></tr></thead>
+        <caption class="hidden">Connected workers with their leases and rates</caption>
+        <thead><tr><th scope="col">Worker</th><th scope="col" class="num">Cores</th><th scope="col" class="num">Leases</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Last seen</th></tr></thead>
         <tbody>${list.slice(0, 50).map((w) => {
           const quiet = seconds(s.now) - seconds(w.seen_at);
           return html`<tr key=${w.name + "/" + w.instance}><th scope="row"><code>${text(w.name)}</code>${w.kernel ? html` <span class="soft">${w.kernel}</span>` : ""}</th>
@@ -89,7 +89,7 @@ export function Workers({ s }) {
       </table>
     <//>${list.length > 50 ? html`<p class="hint">Showing 50 of ${count(list.length)}.</p>` : null}`
     : here ? html`<p class="live">${plural(here, "worker")} connected here.</p>`
-    : html`<p class="empty">None is connected here. ${s && s.fleet.kind !== "none" ? "They come with the work." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
+    : html`<p class="empty">No worker is connected to this node. ${s && s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
   <//>`;
 }
 
@@ -102,14 +102,14 @@ const order = (what, id) => call("POST", "v1/fleet?do=" + what + (id ? "&instanc
 
 /** The questions before an order. */
 function orders(f) {
-  const has = (i) => `the ${plural(i.leases, "job")} it has`;
+  const has = (i) => `its ${plural(i.leases, "job")}`;
   return {
-    pause: () => ({ title: "Pause launches?", text: "Nothing is launched until launches are resumed, also after a restart. What runs goes on, and ends when it has no work.", yes: "Pause launches", run: () => order("pause") }),
-    resume: () => ({ title: "Resume launches?", text: `Up to ${plural(f.max, "worker")} are launched as the work needs them.`, yes: "Resume launches", run: () => order("resume") }),
-    stop: () => ({ title: `Stop all ${count(f.instances.length)}?`, text: "They hand back their jobs with the progress, and end. Nothing is launched until launches are resumed: the jobs wait.", yes: "Stop all",
+    pause: () => ({ title: "Pause launches?", text: "Nothing is launched until launches are resumed, even after a restart. Running instances continue until they are idle.", yes: "Pause launches", run: () => order("pause") }),
+    resume: () => ({ title: "Resume launches?", text: `Up to ${plural(f.max, "worker")} are launched as needed.`, yes: "Resume launches", run: () => order("resume") }),
+    stop: () => ({ title: `Stop all ${count(f.instances.length)}?`, text: "The instances checkpoint and release their jobs, then terminate. Nothing is launched until launches are resumed, so the jobs stay queued.", yes: "Stop all",
       run: () => order("pause").then(() => Promise.all(f.instances.map((i) => order("drain", i.id)))) }),
-    drain: (i) => ({ title: `Drain ${i.id}?`, text: `It gets no more jobs, hands back ${has(i)} with their progress, and ends.`, yes: "Drain", run: () => order("drain", i.id) }),
-    end: (i) => ({ title: `Terminate ${i.id}?`, text: `It is ended at once: ${has(i)} go on elsewhere from their last checkpoint.`, yes: "Terminate", run: () => order("terminate", i.id) }),
+    drain: (i) => ({ title: `Drain ${i.id}?`, text: `The instance gets no new jobs. It checkpoints and releases ${has(i)}, then terminates.`, yes: "Drain", run: () => order("drain", i.id) }),
+    end: (i) => ({ title: `Terminate ${i.id}?`, text: `The instance is terminated immediately. Other workers resume ${has(i)} from the last checkpoint.`, yes: "Terminate", run: () => order("terminate", i.id) }),
   };
 }
 
@@ -117,7 +117,7 @@ export function Fleet({ s }) {
   const [ask, setAsk] = useState(null);
   if (!s || s.fleet.kind === "none") {
     return html`<${Card} id="fleet" title="Fleet" wide>
-      <p class="empty">This node starts no machines: workers are what people connect. With <code>--fleet ec2</code> instances come with the backlog and go with it; <code>--fleet process</code> tries that here.</p>
+      <p class="empty">This node has no fleet, so you start the workers yourself. <code>--fleet ec2</code> scales instances with the backlog; <code>--fleet process</code> does the same with local processes.</p>
     <//>`;
   }
   const f = s.fleet, n = there(f), operator = state.you.role === "operator", pays = f.kind === "ec2", asks = orders(f);
@@ -125,12 +125,12 @@ export function Fleet({ s }) {
   const head = html`<span class="group"><span class="soft">${f.booting ? count(f.booting) + " booting, " : ""}${count(f.running)} running, of at most ${count(f.max)}${pays && n ? `, ${perHour(f.price_per_hour)}` : ""}</span>
     ${operator ? [f.pause_asked ? button("Resume launches", asks.resume) : button("Pause launches", asks.pause), n ? button("Stop all", asks.stop) : null] : null}</span>`;
   return html`<${Card} id="fleet" title="Fleet" aside=${head} wide=${!operator}>
-    ${f.paused || f.held ? html`<p class="warn">▲ ${f.paused ? "Nothing is launched: " + f.paused : "Held by " + f.held}.</p>` : null}
-    ${n && !operator ? html`<p class="empty">Operators see which they are, and why so many.</p>`
+    ${f.paused || f.held ? html`<p class="warn">▲ ${f.paused ? "Launches are paused: " + f.paused : "Limited by " + f.held}.</p>` : null}
+    ${n && !operator ? html`<p class="empty">Only operators can see the instances and the scheduler's decisions.</p>`
     : n ? html`<${Scroll} label="Table of instances" tall>
       <table class="live">
         <caption class="hidden">Instances with their state, rate and price</caption>
-        <thead><tr><th scope="col">Instance</th><th scope="col">State</th><th scope="col" class="num">Jobs</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>${operator ? html`<th scope="col">Orders</th>` : null}</tr></thead>
+        <thead><tr><th scope="col">Instance</th><th scope="col">State</th><th scope="col" class="num">Leases</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>${operator ? html`<th scope="col">Actions</th>` : null}</tr></thead>
         <tbody>${f.instances.slice(0, 100).map((i) => {
           const [m, level] = phases[i.state] ?? ["○", "soft"];
           return html`<tr key=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address}</span></th>
@@ -142,8 +142,8 @@ export function Fleet({ s }) {
         })}</tbody>
       </table>
     <//>${n > 100 ? html`<p class="hint">Showing 100 of ${count(n)}.</p>` : null}`
-    : html`<p class="empty">No instance runs${pays ? ", so no worker is paid for" : ""}.${f.paused ? "" : ` The first is launched when jobs wait, ready in about ${about(f.boot_seconds)}.`}</p>`}
-    <p class="hint" id="stop-paying">${pays ? html`List prices, EC2 only, volumes not counted. <strong>To stop paying:</strong> ` : ""}${n && operator ? html`<em>Stop all</em> ends the workers; without work they end by themselves. ` : ""}${pays ? html`<code>scripts/teardown.sh</code> ends the nodes too.` : ""}</p>
+    : html`<p class="empty">No instance is running${pays ? ", so workers cost nothing" : ""}.${f.paused ? "" : ` The first is launched when jobs are queued, ready in about ${about(f.boot_seconds)}.`}</p>`}
+    <p class="hint" id="stop-paying">${pays ? html`List prices, EC2 only, volumes not counted. <strong>To stop paying:</strong> ` : ""}${n && operator ? html`<em>Stop all</em> terminates the workers; idle workers terminate automatically. ` : ""}${pays ? html`<code>scripts/teardown.sh</code> terminates the nodes too.` : ""}</p>
     <${Ask} ask=${ask} close=${() => setAsk(null)} />
   <//>`;
 }
@@ -160,15 +160,15 @@ function decided(d) {
 
 export function Decisions({ s }) {
   const list = state.decisions.length ? state.decisions : s.fleet.decisions ?? [];
-  return html`<${Card} id="decisions" title="What the scheduler did, and why">
+  return html`<${Card} id="decisions" title="Scheduler decisions">
     ${list.length ? html`<${Scroll} label="Table of decisions" tall><table class="wrap">
         <caption class="hidden">Decisions, the newest first</caption>
-        <thead><tr><th scope="col">Time</th><th scope="col">Did, and why</th></tr></thead>
+        <thead><tr><th scope="col">Time</th><th scope="col">Decision</th></tr></thead>
         <tbody>${list.slice(0, 20).map((d) => {
           const [did, why, came] = decided(d);
           return html`<tr key=${d.at}>
           <td class="nowrap">${clock(new Date(d.last_at), true)}${d.times > 1 ? html`<br /><span class="soft">${count(d.times)} times</span>` : null}</td>
-          <td><strong>${did}</strong>${d.held ? html` <span class="warn">▲ held</span>` : ""}<br />${why}${came.map((o) => html`<br /><span class="soft">${o}</span>`)}</td></tr>`;
+          <td><strong>${did}</strong>${d.held ? html` <span class="warn">▲ limited</span>` : ""}<br />${why}${came.map((o) => html`<br /><span class="soft">${o}</span>`)}</td></tr>`;
         })}</tbody>
       </table><//>`
     : html`<p class="empty">No decision yet. The first comes within ten seconds of the start.</p>`}

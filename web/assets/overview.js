@@ -1,87 +1,87 @@
-// The overview: when all is done, and whether somebody has to act.
+// The overview page: forecast, problems, job counts and recent runs.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, age, clock, count, money, plain, plural, rate, seconds, when } from "./format.js";
 import { state } from "./store.js";
-import { jobsAt, useData } from "./data.js";
+import { jobsURL, useData } from "./data.js";
 import { Pause } from "./actions.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { MyJobs } from "./jobs.js";
-import { unoffered } from "./kinds.js";
+import { hasNoWorker } from "./kinds.js";
 import { perHour, session, there } from "./machines.js";
 import { Card, Problem, text } from "./parts.js";
 import { Runs } from "./runs.js";
 import { Submit } from "./submit.js";
 
-/** Shape and colour of each state of the forecast. */
-const looks = {
+/** The symbol and colour of each forecast state. */
+const styles = {
   idle: ["●", "good"], draining: ["●", "good"], measuring: ["○", "soft"], starting: ["○", "soft"],
   holding: ["▲", "warn"], growing: ["▲", "warn"], stalled: ["■", "bad"], split: ["■", "bad"],
 };
 
-/** The node's sentence, with the clock of here. */
-export function sentence(f) {
+/** Returns the forecast's text, plus the finish time in the browser's time zone. */
+export function headline(f) {
   const at = f.state === "draining" && f.done_at && f.left_seconds >= 60 && f.left_seconds < 20 * 3600 ? ` (${clock(new Date(f.done_at))})` : "";
   return plain(f.text) + at + ".";
 }
 
-/** Is said aloud only when the state changes, not with every snapshot. */
-function Spoken({ f }) {
-  const [text, say] = useState("");
-  useEffect(() => { if (f) say(sentence(f)); }, [f?.state]);
+/** Announces the forecast to screen readers, but only when its state changes. */
+function Announcement({ f }) {
+  const [text, setText] = useState("");
+  useEffect(() => { if (f) setText(headline(f)); }, [f?.state]);
   return html`<p class="hidden" id="forecast-live" aria-live="polite">${text}</p>`;
 }
 
-/** Whether a pause is the headline. Its state is "stalled". */
-export const paused = (s) => s?.pauses && s.forecast.text.startsWith("Paused");
+/** Reports whether the forecast is about a pause. The API has no separate state for pauses. */
+export const isPaused = (s) => s?.pauses && s.forecast.text.startsWith("Paused");
 
 export function Forecast({ s, kinds = [] }) {
-  const f = s?.forecast, lacking = kinds.filter(unoffered).map((k) => k.kind).join(", ");
-  const [mark, level] = looks[paused(s) ? "holding" : f?.state] ?? ["○", "soft"];
+  const f = s?.forecast, unserved = kinds.filter(hasNoWorker).map((k) => k.kind).join(", ");
+  const [mark, level] = styles[isPaused(s) ? "holding" : f?.state] ?? ["○", "soft"];
   return html`<section class=${"card forecast split live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
-    <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${f ? sentence(f) : "Connecting."}</strong></p>
+    <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${f ? headline(f) : "Connecting."}</strong></p>
     <p class="reason" id="forecast-reason">${plain(f?.reason)}</p>
-    ${!paused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href="#/kinds">${p.kind}</a>` : "The queue"} is paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
-    ${lacking && html`<p class="warn say">▲ No worker offers <strong>${lacking}</strong>. <a href="#/kinds">Offer it</a></p>`}
-    <${Spoken} f=${f} /></div><${Pause} />
+    ${!isPaused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href="#/kinds">${p.kind}</a>` : "The queue"} has been paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
+    ${unserved && html`<p class="warn say">▲ No worker offers <strong>${unserved}</strong>. <a href="#/kinds">Start a worker</a></p>`}
+    <${Announcement} f=${f} /></div><${Pause} />
   </section>`;
 }
 
-/** What needs a person, a line each. */
-export function troubles(s) {
+/** Lists the problems that need an operator's attention. */
+export function listProblems(s) {
   const list = [];
-  if (!s.writable) list.push("Submits are refused: " + (s.write_problem || "the store cannot be written") + ". Reads go on.");
+  if (!s.writable) list.push("New jobs are refused: " + (s.write_problem || "the store cannot be written") + ". Reads still work.");
   const conflicts = s.program_conflicts ?? [];
-  for (const kind of conflicts) list.push(kind + " was registered as two different programs. The later one is in effect: add the right one again.");
-  if (s.alarms > conflicts.length) list.push(plural(s.alarms - conflicts.length, "alarm") + ": different values for one job. See this node's log.");
+  for (const kind of conflicts) list.push(kind + " was registered as two different programs. The later registration is in effect; add the correct program again.");
+  if (s.alarms > conflicts.length) list.push(plural(s.alarms - conflicts.length, "alarm") + ": conflicting values for a job. See this node's log.");
   for (const q of s.audit.quarantined.slice(0, 3)) list.push("Worker " + q.worker + " is quarantined: " + q.reason + ".");
   if (s.audit.disputed + s.audit.doubted > 0) list.push(plural(s.audit.disputed + s.audit.doubted, "value") + " to be recomputed.");
   if (s.content?.lost_jobs > 0) list.push(plural(s.content.lost_jobs, "job") + " lost an input or output (" + s.content.last_loss + "). See this node's log.");
-  if (s.peer.compare.alarms > 0) list.push(plural(s.peer.compare.alarms, "job") + " damaged, or different at the two nodes again after a repair. See this node's log.");
-  if (s.peer.refused) list.push((s.peer.node ?? "The peer") + " and this node do not talk: " + s.peer.refused + ".");
+  if (s.peer.compare.alarms > 0) list.push(plural(s.peer.compare.alarms, "job") + " damaged, or still different between the nodes after a repair. See this node's log.");
+  if (s.peer.refused) list.push("Replication with " + (s.peer.node ?? "the peer") + " is refused: " + s.peer.refused + ".");
   const c = s.certificate;
-  if (c && c.days_left < 30) list.push(`The certificate of ${s.node} is good for ${plural(Math.max(c.days_left, 0), "day")} more: workmanager init --renew.`);
+  if (c && c.days_left < 30) list.push(`The certificate of ${s.node} expires in ${plural(Math.max(c.days_left, 0), "day")}. Renew with workmanager init --renew.`);
   return list;
 }
 
 export function Trouble({ s }) {
-  const list = s ? troubles(s) : [];
+  const list = s ? listProblems(s) : [];
   if (!list.length) return null;
-  return html`<section class="card bad" id="trouble" aria-label="Trouble">${list.map((t) => html`<p key=${t}><span aria-hidden="true">■</span> ${plain(t)}</p>`)}</section>`;
+  return html`<section class="card bad" id="trouble" aria-label="Problems">${list.map((t) => html`<p key=${t}><span aria-hidden="true">■</span> ${plain(t)}</p>`)}</section>`;
 }
 
-/** An operator's tiles come from the same snapshot as the headline. A client's count its own jobs. */
-const totalsOf = (s) => Object.fromEntries(["queued", "leased", "completed", "failed", "cancelled"].map((of) => [of, (s.kinds ?? []).reduce((n, k) => n + k[of], s[of])]));
+/** Sums hash jobs and program jobs. Operators get tiles from the same snapshot as the forecast; clients count their own jobs. */
+const totalsOf = (s) => Object.fromEntries(["queued", "leased", "completed", "failed", "cancelled"].map((key) => [key, (s.kinds ?? []).reduce((n, k) => n + k[key], s[key])]));
 
 function Tiles({ s, t, oldest, workers }) {
   const tile = (name, href, value, sub, warn) => html`<a href=${href}><span class="sub">${name}</span> <strong>${value}</strong> <span class=${warn ? "sub warn" : "sub"}>${sub}</span></a>`;
-  const jobs = (name, state, sub, warn) => tile(name, jobsAt({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
+  const jobs = (name, state, sub, warn) => tile(name, jobsURL({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
   const f = s?.fleet, done = s && s.forecast.rate_completed + (s.all_kinds?.rate_completed ?? 0);
   return html`<nav class="card tiles live" aria-label="Jobs by state">
-    ${jobs("Queued", "queued", () => t.queued ? oldest && "oldest " + age(seconds(s.now) - seconds(oldest.created_at)) : "none waits")}
-    ${jobs("Running", "leased", () => plural(workers, "worker"))}
+    ${jobs("Queued", "queued", () => t.queued ? oldest && "oldest " + age(seconds(s.now) - seconds(oldest.created_at)) : "none")}
+    ${jobs("Leased", "leased", () => plural(workers, "worker"))}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
-    ${jobs("Done", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
+    ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
     ${f?.kind === "ec2" && (!there(f) || f.price_per_hour != null) && tile("Cost now", "#/machines", there(f) ? perHour(f.price_per_hour) : "$0", `today ${f.spent_unknown ? "over " : ""}${money(f.spent_today ?? 0)}, list price`)}
   </nav>`;
 }
@@ -89,10 +89,10 @@ function Tiles({ s, t, oldest, workers }) {
 function Summary({ s, workers }) {
   const [mark, level, word] = session(s.peer), f = s.fleet;
   return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">all</a>`}><p class="live">
-    ${s.peer.session === "none" ? `Node ${s.node} runs alone.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : "The other node:"} ${word}.</span>`} ${plural(workers, "worker")}${f.kind !== "none" && `, ${count(f.running)} of at most ${count(f.max)} from the fleet`}.</p><//>`;
+    ${s.peer.session === "none" ? `Node ${s.node} runs alone.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : "Peer:"} ${word}.</span>`} ${plural(workers, "worker")}${f.kind !== "none" && `, ${count(f.running)} of at most ${count(f.max)} from the fleet`}.</p><//>`;
 }
 
-const chart = html`<${Chart} />`; // one element, so that no snapshot draws it again
+const chart = html`<${Chart} />`; // reusing the element stops each snapshot from re-rendering the chart
 
 export function Overview({ s }) {
   const [queued, error] = useData("v1/jobs?state=queued&order=oldest&limit=1");

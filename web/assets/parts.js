@@ -18,14 +18,14 @@ export function Track({ of, parts }) {
   return html`<svg class="track" aria-hidden="true">${parts.map(([look, from, n]) => html`<rect class=${look} x=${Math.min(share(from), 99.2) + "%"} width=${Math.max(share(n), 0.8) + "%"} height="100%" />`)}</svg>`;
 }
 
-/** The shape, the word and the colour of each state: never one alone. */
+/** The symbol and colour of each state. The name is always shown too. */
 const states = {
-  queued: ["○", "soft"], leased: ["▶", "good", "running"], completed: ["●", "good", "done"], failed: ["■", "bad"], cancelled: ["▲", "warn"],
+  queued: ["○", "soft"], leased: ["▶", "good"], completed: ["●", "good"], failed: ["■", "bad"], cancelled: ["▲", "warn"],
 };
 
 export function State({ state }) {
-  const [mark, level, says] = states[state] ?? ["○", "soft"];
-  return html`<span class=${level}><span aria-hidden="true">${mark}</span> ${says ?? state}</span>`;
+  const [mark, level] = states[state] ?? ["○", "soft"];
+  return html`<span class=${level}><span aria-hidden="true">${mark}</span> ${state}</span>`;
 }
 
 /** A section with its heading. */
@@ -51,7 +51,7 @@ export function Copy({ text, what, label = "Copy" }) {
       await navigator.clipboard.writeText(text);
       say("Copied");
     } catch {
-      say("Select it");
+      say("Copy failed");
     }
     setTimeout(() => say(""), 1500);
   };
@@ -92,7 +92,7 @@ export function Ask({ ask, close }) {
     ${ask.field && html`<label for="ask-field" class="say">${ask.field}</label><input type="text" id="ask-field" onKeyDown=${(e) => e.key === "Enter" && run()} />`}
     <p class="error" role="alert">${error && "■ " + error}</p>
     <div class="row end">
-      <button type="button" onClick=${() => dialog.current?.close()}>Leave it</button>
+      <button type="button" onClick=${() => dialog.current?.close()}>Go back</button>
       <button type="button" class="danger" disabled=${busy} onClick=${run}>${ask.yes}</button>
     </div>
   </dialog>`;

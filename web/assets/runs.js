@@ -1,41 +1,41 @@
-// Runs: the jobs of one command, as one row.
+// The list of runs, and the header of a run's page.
 import { html, useState } from "./lib/preact-htm.js";
 import { about, count, lasted, plain, plural, seconds, when } from "./format.js";
 import { state } from "./store.js";
-import { jobsAt, query, runAt, total, useData } from "./data.js";
-import { complain, retry, withdraw } from "./actions.js";
+import { jobsURL, query, runURL, total, useData } from "./data.js";
+import { confirmAction, notifyError, retry } from "./actions.js";
 import { saveOutputs } from "./archive.js";
 import { Card, Choice, commandLine, Problem, text, Track } from "./parts.js";
 
-function outlook(r, kinds) {
+function remaining(r, kinds) {
   if (r.finished_at) return "took " + lasted(seconds(r.finished_at) - seconds(r.started_at));
   const k = kinds?.find((k) => r.kinds.includes(k.kind));
   if (k?.paused) return html`<span class="warn">▲ paused</span>`;
   if (r.totals.leased || r.active?.slots) return r.left_seconds ? about(r.left_seconds) + " left" : "running";
-  return k && !k.workers.length ? html`<a class="warn" href="#/kinds">▲ no worker offers ${k.kind}</a>` : "waits";
+  return k && !k.workers.length ? html`<a class="warn" href="#/kinds">▲ no worker offers ${k.kind}</a>` : "waiting";
 }
 
-/** The totals of a run. An active run leaves out the jobs of earlier invocations that it has replaced. */
+/** Returns a run's totals. An active run excludes the jobs of earlier invocations that it has replaced. */
 function progress({ totals: t, active }) {
   if (!active || total(t) <= active.total) return t;
   const ended = Math.max(active.total - t.queued - t.leased, 0), failed = Math.min(t.failed, active.failed, ended), cancelled = Math.min(active.failed, ended) - failed;
   return { ...t, failed, cancelled, completed: ended - failed - cancelled };
 }
 
-/** whole is for the page of the run. */
-function Run({ r, kinds, whole }) {
+/** isHeader selects the larger form for the run's own page. */
+function Run({ r, kinds, isHeader }) {
   const filter = { run: r.run, owner: r.owner }, t = progress(r), all = total(t);
   const first = useData("v1/jobs" + query({ ...filter, limit: 1 }), 0)[0]?.jobs[0];
   const command = useData(first && `v1/jobs/${first.id}?details=true`, 0)[0]?.command;
-  const button = (word, press) => html`<button class=${whole ? "" : "small"} aria-label=${word + " of " + plain(r.name)} onClick=${press}>${word}</button>`;
+  const button = (word, onClick) => html`<button class=${isHeader ? "" : "small"} aria-label=${word + " of " + plain(r.name)} onClick=${onClick}>${word}</button>`;
   return html`<li><div>
-      <div class="clamp">${whole ? html`<h2 class="title">${text(r.name)}</h2>` : html`<a class="name" href=${runAt(r.run)}>${text(r.name)}</a>`} <code class="soft">${commandLine(command ?? r.kinds)}</code></div>
-      <p class="sub">${r.owner && [text(r.owner), ", "]}${when(r.started_at)} · ${count(t.completed)} of ${t.growing && "at least "}${count(all)} done${t.failed > 0 && html`, <a class="bad nowrap" href=${jobsAt({ ...filter, state: "failed" })}>■ ${count(t.failed)} failed</a>`}
-        ${[[t.leased, "running"], [t.queued, "queued"], [t.cancelled, "cancelled"]].map(([n, word]) => n > 0 && `, ${count(n)} ${word}`)}</p></div>
+      <div class="clamp">${isHeader ? html`<h2 class="title">${text(r.name)}</h2>` : html`<a class="name" href=${runURL(r.run)}>${text(r.name)}</a>`} <code class="soft">${commandLine(command ?? r.kinds)}</code></div>
+      <p class="sub">${r.owner && [text(r.owner), ", "]}${when(r.started_at)} · ${count(t.completed)} of ${t.growing && "at least "}${count(all)} completed${t.failed > 0 && html`, <a class="bad nowrap" href=${jobsURL({ ...filter, state: "failed" })}>■ ${count(t.failed)} failed</a>`}
+        ${[[t.leased, "leased"], [t.queued, "queued"], [t.cancelled, "cancelled"]].map(([n, word]) => n > 0 && `, ${count(n)} ${word}`)}</p></div>
     <div class="acts">${t.failed > 0 && !r.local_only && button("Retry " + count(t.failed), () => retry({ filter }, t.failed))}
-      ${r.output_bytes > 0 && (whole || r.finished_at) && button("Get " + plural(t.completed, "file"), () => saveOutputs(r).catch(complain))}
-      ${whole && !r.finished_at && button("Cancel the rest", () => withdraw("cancel", { filter }, []))}</div>
-    <div class="way"><${Track} of=${all} parts=${[["done", 0, t.completed], ["running", t.completed + t.failed, t.leased], ["failed", t.completed, t.failed]].filter((p) => p[2])} /><span class="sub">${outlook(r, kinds)}</span></div></li>`;
+      ${r.output_bytes > 0 && (isHeader || r.finished_at) && button("Download " + plural(t.completed, "file"), () => saveOutputs(r).catch(notifyError))}
+      ${isHeader && !r.finished_at && button("Cancel the rest", () => confirmAction("cancel", { filter }, []))}</div>
+    <div class="way"><${Track} of=${all} parts=${[["done", 0, t.completed], ["running", t.completed + t.failed, t.leased], ["failed", t.completed, t.failed]].filter((p) => p[2])} /><span class="sub">${remaining(r, kinds)}</span></div></li>`;
 }
 
 const rows = (runs, props) => html`<ul class="rows runs live">${runs?.map((r) => html`<${Run} key=${r.owner + "/" + r.run} r=${r} ...${props} />`)}</ul>`;
@@ -45,17 +45,17 @@ export function Runs({ kinds }) {
   const [limit, setLimit] = useState(5);
   const [list, error] = useData("v1/runs" + query({ owner, limit }));
   const { you } = state;
-  return html`<${Card} id="runs" title="Runs" aside=${you.tokens && you.role === "operator" && html`<${Choice} label="Whose runs" value=${owner} set=${setOwner} of=${[["", "All"], [you.name, "Mine"]]} />`}>
+  return html`<${Card} id="runs" title="Runs" aside=${you.tokens && you.role === "operator" && html`<${Choice} label="Owner" value=${owner} set=${setOwner} of=${[["", "All"], [you.name, "Mine"]]} />`}>
     <${Problem} error=${error} />${rows(list?.runs, { kinds })}
-    ${list?.runs.length === 0 && html`<p class="empty">None yet. Run a command over files, below or with <code>workmanager run</code>, and it appears here.</p>`}
+    ${list?.runs.length === 0 && html`<p class="empty">None yet. Start a run with the form below or with <code>workmanager run</code>.</p>`}
     ${list?.more && (limit < 50 ? html`<button class="link hint" onClick=${() => setLimit(50)}>More runs</button>` : html`<a href="#/jobs">All jobs</a>`)}
   <//>`;
 }
 
-/** The head of a run's page. A name without its ~ may stand for several. */
+/** The header of a run's page. A name without the ~ID suffix may match several runs. */
 export function RunHead({ run }) {
   const [list, error] = useData("v1/runs" + query({ run }));
   const [kinds] = useData("v1/kinds" + query({ run }), 5);
-  return html`<section class="card" id="run" aria-label="The run"><${Problem} error=${error} />${rows(list?.runs, { kinds: kinds?.kinds, whole: true })}
-    ${list?.runs.length === 0 && html`<p class="empty">No run is called ${text(run)}: it is another client's, or retention has dropped it.</p>`}</section>`;
+  return html`<section class="card" id="run" aria-label="The run"><${Problem} error=${error} />${rows(list?.runs, { kinds: kinds?.kinds, isHeader: true })}
+    ${list?.runs.length === 0 && html`<p class="empty">Run ${text(run)} not found. It may belong to another client or have expired.</p>`}</section>`;
 }

@@ -1,4 +1,4 @@
-// A proxy may show this page at /queue, and all else is below /queue/.
+// Behind a proxy the page may be served at /queue. Relative URLs need /queue/, so add the slash first.
 const path = location.pathname.replace(/\/?$/, "/");
 history.replaceState(null, "", path + location.search + location.hash);
 import(path + "assets/app.js");

@@ -3,7 +3,7 @@
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, bytes, money, plain, plural } from "./format.js";
 import { keep, load, remember, state } from "./store.js";
-import { query, refresh, runAt } from "./data.js";
+import { query, refresh, runURL } from "./data.js";
 import { base, Card, Choice, commandLine, Line, nodeFlag, quote } from "./parts.js";
 
 /** A whole number as the API takes it, NaN if it is none. */
@@ -16,16 +16,16 @@ export function iterations(text) {
 /** What so many iterations take, in words. */
 export function estimate(s, n) {
   if (!s || !(n >= 1)) return "How many times SHA-512 is applied, 1 to 2^53.";
-  if (n === 1) return "Done at once: the node hashes the data as it comes in.";
+  if (n === 1) return "Completes immediately: the node hashes the data during the upload.";
   const f = s.fleet, speed = s.lane_rate;
-  if (!speed && !s.Workers) return f.kind === "none" || f.paused ? "No worker is connected: the job would wait." : `No worker runs: one is launched for it, ready in about ${about(f.boot_seconds)}.`;
+  if (!speed && !s.Workers) return f.kind === "none" || f.paused ? "No worker is connected: the job would wait." : `No worker is running. An instance will be launched, ready in about ${about(f.boot_seconds)}.`;
   const words = [];
-  words.push(speed ? sentence(about(n / speed) + " of computing: one chain, one lane") : "Time not known: no worker has computed yet.");
-  if (s.queued > 0 && s.forecast.left_seconds) words.push(`${plural(s.queued, "job")} queued before it, clear in ${roughly(s.forecast.left_seconds)}.`);
+  words.push(speed ? sentence(about(n / speed) + " of computing: one chain, one lane") : "Duration unknown: no worker has reported a rate yet.");
+  if (s.queued > 0 && s.forecast.left_seconds) words.push(`${plural(s.queued, "job")} queued ahead, finishing in ${roughly(s.forecast.left_seconds)}.`);
   if (f.kind === "ec2") {
     words.push(f.price_per_iteration ? `Cost ${money(n * f.price_per_iteration)} at list prices.` : "Cost unknown: no price is known yet.");
   } else {
-    words.push("No cost: no instance of EC2.");
+    words.push("No cost: EC2 is not used.");
   }
   return words.join(" ");
 }
@@ -125,8 +125,8 @@ export function Submit({ s, offered }) {
     e.preventDefault();
     if (!files.length) return setError("Choose a file first: drop it, paste it, or use the button.");
     if (!chain && !words) return setError("Give a program and its arguments, with all quotes closed. For pipes and variables: sh -c '…'");
-    if (!chain && /\{[./#]*\}/.test(command)) return setError("Only workmanager run fills in {}. Here the program reads each file on its standard input.");
-    if (chain && !(n >= 1)) return setError(`${JSON.stringify(text)} is no whole number from 1 to 9007199254740992 (2^53).`);
+    if (!chain && /\{[./#]*\}/.test(command)) return setError("Only workmanager run expands {}. Here the program reads each file from stdin.");
+    if (chain && !(n >= 1)) return setError(`${JSON.stringify(text)} is not a whole number from 1 to 9007199254740992 (2^53).`);
     setError("");
     setSent("");
     setPart(0);
@@ -134,7 +134,7 @@ export function Submit({ s, offered }) {
     for (const [i, file] of files.entries()) {
       try {
         const id = await send(file, chain ? "?iterations=" + n : kindQuery(words, { run, name: file.name }), (p) => setPart((i + p) / files.length));
-        setSent(chain ? html`<a href=${"#/job/" + id}><code>${id}</code></a>` : html`<a href=${runAt(run)}>${plural(i + 1, "job")}</a>`);
+        setSent(chain ? html`<a href=${"#/job/" + id}><code>${id}</code></a>` : html`<a href=${runURL(run)}>${plural(i + 1, "job")}</a>`);
         if (chain) remember(id);
       } catch (err) {
         setError(plain(file.name + ": " + err.message));
@@ -153,7 +153,7 @@ export function Submit({ s, offered }) {
     e.preventDefault();
     choose(e.dataTransfer?.files);
   };
-  return html`<${Card} id="submit" title="Submit jobs" aside=${html`<${Choice} label="What to do" value=${chain} set=${(on) => { setChain(on); keep("workmanager.chain", on); }} of=${[[false, "Command"], [true, "Hash chain"]]} />`}>
+  return html`<${Card} id="submit" title="Submit jobs" aside=${html`<${Choice} label="Job type" value=${chain} set=${(on) => { setChain(on); keep("workmanager.chain", on); }} of=${[[false, "Command"], [true, "Hash job"]]} />`}>
     <form onSubmit=${submit} onInput=${() => setChain(chain)} novalidate>
       <div class=${"drop" + (over ? " over" : "")} id="drop" onDragEnter=${drag} onDragOver=${drag} onDragLeave=${() => setOver(false)} onDrop=${drop}>
         <input type="file" id="file" class="hidden" multiple onChange=${(e) => choose(e.target.files)} />
@@ -167,15 +167,15 @@ export function Submit({ s, offered }) {
           : html`<input type="text" id="command" placeholder=${offered ?? "gzip"} autocapitalize="off" spellcheck=${false} value=${command} aria-describedby="estimate" onInput=${(e) => setCommand(e.target.value)} />`}
           <button type="submit" class="primary" id="enqueue" disabled=${part >= 0}>${chain ? "Enqueue" : "Run"}</button>
         </div>
-        <p class="hint" id="estimate">${chain ? estimate(s, n) : "A worker that offers the program gives it each file as its input, and its output is kept." + (state.you.tokens ? "" : " Without tokens, workmanager worker takes no arguments from a job.")}</p>
+        <p class="hint" id="estimate">${chain ? estimate(s, n) : "A worker runs the program once per file, with the file as stdin. Stdout is kept as the output." + (state.you.tokens ? "" : " Without tokens, workmanager worker does not accept arguments from jobs.")}</p>
       </div>
       ${part >= 0 && size > 1 << 20 ? html`<progress max="1" value=${part} aria-label="Upload" />` : null}
       <p class="error" id="submit-error" role="alert">${error && "■ " + error}</p>
       <p class="good" id="submit-sent" role="status">${sent && html`● Accepted: ${sent}`}</p>
     </form>
     <div class="same">
-      <${Choice} label="The same from a shell" value=${how} set=${setHow} of=${[["cli", "Command line"], ["curl", "curl"]]} />
-      <${Line} text=${shell(how, files, !chain && (words ?? [offered ?? "gzip"]), n)} what="the same from a shell" />
+      <${Choice} label="Equivalent command" value=${how} set=${setHow} of=${[["cli", "Command line"], ["curl", "curl"]]} />
+      <${Line} text=${shell(how, files, !chain && (words ?? [offered ?? "gzip"]), n)} what="the equivalent command" />
     </div>
   <//>`;
 }

@@ -1,76 +1,76 @@
-// The page of a job of a kind: its output, its messages, its attempts, and how to run it here.
+// The page of a program job: output, stderr, attempts, and a command to reproduce the job.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { bytes, count, lasted, money, plain, seconds, when } from "./format.js";
 import { ended, request } from "./store.js";
-import { jobsAt, query, refresh, runAt, runName, useData } from "./data.js";
-import { retry, withdraw } from "./actions.js";
+import { jobsURL, query, refresh, runURL, runName, useData } from "./data.js";
+import { confirmAction, retry } from "./actions.js";
 import { sameCommand, Verdict } from "./failures.js";
 import { Card, commandLine, Copy, nodeFlag, Problem, quote, State, text, Track } from "./parts.js";
 
 const maxText = 16 << 10, maxPicture = 20 << 20;
 
-/** A program's lines, without the colours of a terminal. */
-const lines = (s) => s.replace(/\x1b\[[\d;]*[mK]/g, "").replace(/\r\n?/g, "\n").replace(/[^\n\t]+/g, plain).trimEnd();
+/** Strips terminal colours and escapes control characters. */
+const sanitize = (s) => s.replace(/\x1b\[[\d;]*[mK]/g, "").replace(/\r\n?/g, "\n").replace(/[^\n\t]+/g, plain).trimEnd();
 const block = (label, s) => html`<pre class="out" tabindex="0" role="region" aria-label=${label}>${s}</pre>`;
 
-/** Goes by what the node found in the first bytes, never by what a worker or a name says. */
-function Preview({ url, of }) {
+/** Previews an output by the media type that the node detected. A worker's claim or a file name is never trusted. */
+function Preview({ url, blob }) {
   const [head, setHead] = useState("");
   const [error, setError] = useState("");
-  const isText = of.type === "text/plain";
+  const isText = blob.type === "text/plain";
   useEffect(() => {
     if (isText) request(url, { headers: { Range: "bytes=0-" + (maxText - 1) } }).then((r) => r.text()).then(setHead, (e) => setError(e.message));
   }, [url, isText]);
   if (error) return html`<${Problem} error=${error} />`;
-  if (isText) return html`${block("The output", lines(head))}${of.bytes > maxText && html`<p class="hint">The first ${bytes(maxText)}.</p>`}`;
-  if (/^image\/(png|jpeg|gif|webp)$/.test(of.type) && of.bytes <= maxPicture) return html`<img class="picture" src=${url} alt="The output" onError=${() => setError("It begins like a picture, but cannot be shown as one.")} />`;
-  return html`<p class="empty">${of.bytes ? `No preview of ${of.type ?? "this"}: only plain text and pictures up to ${bytes(maxPicture)} are shown.` : "It is empty."}</p>`;
+  if (isText) return html`${block("The output", sanitize(head))}${blob.bytes > maxText && html`<p class="hint">The first ${bytes(maxText)}.</p>`}`;
+  if (/^image\/(png|jpeg|gif|webp)$/.test(blob.type) && blob.bytes <= maxPicture) return html`<img class="picture" src=${url} alt="The output" onError=${() => setError("The output has an image header but cannot be displayed.")} />`;
+  return html`<p class="empty">${blob.bytes ? `No preview of ${blob.type ?? "this type"}: only plain text and images up to ${bytes(maxPicture)} are shown.` : "The output is empty."}</p>`;
 }
 
 function Attempts({ j }) {
   const tries = j.tries, from = Math.min(seconds(j.created_at), seconds(tries[0].at)), to = Math.max(...tries.map((t) => seconds(t.at) + t.seconds));
-  return html`<${Card} id="attempts" title="Attempts" wide aside=${html`<span class="soft">came in ${when(j.created_at, true)}${j.finished_at && ", ended " + when(j.finished_at, true)}</span>`}>
+  return html`<${Card} id="attempts" title="Attempts" wide aside=${html`<span class="soft">submitted ${when(j.created_at, true)}${j.finished_at && ", finished " + when(j.finished_at, true)}</span>`}>
     <ol class="rows tries">${tries.map((t, i) => html`<li><span class="soft">${i + 1}</span>
-      <div><p class="clamp"><${State} state=${t.error ? "failed" : "completed"} /> ${t.error && t.error === tries[i - 1]?.error ? "the same way" : text(t.error)}</p><p class="sub">${t.worker && [text(t.worker), ", "]}${when(t.at, true)}</p></div>
+      <div><p class="clamp"><${State} state=${t.error ? "failed" : "completed"} /> ${t.error && t.error === tries[i - 1]?.error ? "same error" : text(t.error)}</p><p class="sub">${t.worker && [text(t.worker), ", "]}${when(t.at, true)}</p></div>
       <${Track} of=${to - from} parts=${[[t.error ? "failed" : "done", seconds(t.at) - from, t.seconds]]} /><span class="num">${lasted(t.seconds)}</span></li>`)}</ol><//>`;
 }
 
-/** The output gets a name that no file has, and an input that is not kept is the user's own file. */
-function runHere(j) {
+/** Returns a shell command that reproduces the job. The output name comes from the job ID, to avoid overwriting a file. */
+function reproduceCommand(j) {
   const run = commandLine(j.command), out = ` > ${j.id.slice(-12)}.out`;
   if (j.input?.type) return `workmanager job input \\\n  ${j.id}${nodeFlag().replace(" ", " \\\n  ")} \\\n  | ${run}${out}`;
   if (j.stdin === "line") return `printf '%s\\n' ${quote(j.name ?? "")} | ${run}${out}`;
   return `${run} < ${{ file: quote(j.name ?? ""), unknown: "INPUT" }[j.stdin] ?? "/dev/null"}${out}`;
 }
 
-/** job is as the stream has it; why is the node's explanation. */
+/** job comes from the event stream; why is the rendered explanation. */
 export function Task({ job, why }) {
   const url = "v1/jobs/" + job.id, [details, error] = useData(url + "?details=true", 10);
   useEffect(() => { if (details) refresh(); }, [job.state, job.attempts, job.purged, !details]);
-  const j = details?.state === job.state ? { ...details, ...job } : job, failed = j.state === "failed" && !j.purged, which = { ids: [j.id] };
-  const alike = { error_key: j.error_key }, group = useData(failed && j.error_key && "v1/failures" + query(alike), 10)[0]?.failures[0];
+  const j = details?.state === job.state ? { ...details, ...job } : job, failed = j.state === "failed" && !j.purged, target = { ids: [j.id] };
+  const sameError = { error_key: j.error_key }, group = useData(failed && j.error_key && "v1/failures" + query(sameError), 10)[0]?.failures[0];
   const kept = j.output && !j.output_expired && !j.purged;
-  const content = (c, part) => html`${c.name && part === "output" && [text(c.name), ", "]}${bytes(c.bytes)}${c.type ? html`, ${c.type}, <a href=${url + "/" + part} download="">download</a>${c.kept_until && " until " + when(c.kept_until)}` : c.bytes > 0 && ", not kept here"}`;
+  const content = (c, part) => html`${c.name && part === "output" && [text(c.name), ", "]}${bytes(c.bytes)}${c.type ? html`, ${c.type}, <a href=${url + "/" + part} download="">download</a>${c.kept_until && " until " + when(c.kept_until)}` : c.bytes > 0 && ", not stored"}`;
   const facts = [
     ["Directory", j.dir && text(j.dir)], ["INPUT", j.stdin === "unknown" && !j.input?.type && "a file with the job's input, which the node does not have"],
-    ["Needs the files", j.files && text(j.files.join(", "))], ["Needs the variables", j.env && text(j.env.join(", "))],
+    ["Required files", j.files && text(j.files.join(", "))], ["Required variables", j.env && text(j.env.join(", "))],
     ["ID", html`<code>${j.id}</code> <${Copy} text=${j.id} what="the ID" />`],
-    ["Input", j.input && (j.local_only && !j.input.bytes ? "stayed on the machine of the run" : content(j.input, "input"))], ["Output", j.output ? content(j.output, "output") : "none"],
-    ["Labels", j.labels?.map((label) => html`<a href=${jobsAt({ label })}>${text(label)}</a> `)], ["Priority", j.priority],
-    ["Cost", j.cost && money(j.cost)], ["On disk at", j.replicated ? "both nodes" : "this node only"],
+    ["Input", j.input && (j.local_only && !j.input.bytes ? "not uploaded" : content(j.input, "input"))], ["Output", j.output ? content(j.output, "output") : "none"],
+    ["Labels", j.labels?.map((label) => html`<a href=${jobsURL({ label })}>${text(label)}</a> `)], ["Priority", j.priority],
+    ["Cost", j.cost && money(j.cost)], ["Stored on", j.replicated ? "both nodes" : "this node only"],
   ];
   return html`<section class=${"card split live" + (failed ? " forecast bad" : "")} id="job" aria-label="The job"><div><h2 class="title">${text(j.name || j.id)}</h2>
-      <p><${State} state=${j.state} /> <span class="soft">${j.purged && "and erased, "}${j.kind}${j.run && html`, run <a href=${runAt(j.run)}>${text(runName(j.run))}</a>`}${j.owner && [", ", text(j.owner)]}, ${when(j.finished_at ?? j.created_at)}</span></p>
+      <p><${State} state=${j.state} /> <span class="soft">${j.purged && "and purged, "}${j.kind}${j.run && html`, run <a href=${runURL(j.run)}>${text(runName(j.run))}</a>`}${j.owner && [", ", text(j.owner)]}, ${when(j.finished_at ?? j.created_at)}</span></p>
       <div class="say">${!ended(j) && why}${j.state === "leased" && j.progress && html`<progress value=${j.progress} aria-label="Progress" />`}
         ${failed && html`<p class="name">${text(j.error)}</p><p>${j.input?.type === "text/html" && !/\.x?html?$/i.test(j.name) && html`<strong class="warn">▲ The input looks like HTML. </strong>`}
-          ${group && html`<${Verdict} g=${group} /> ${group.jobs > 1 && html`<a href=${jobsAt({ ...alike, state: "failed" })}>${count(group.jobs - 1)} more with this error</a>`}`}</p>`}${failed && j.local_only && !group?.local_only && html`<p>${sameCommand}</p>`}</div><${Problem} error=${error} /></div>
-      <span class="group">${kept && html`<a class="button primary" href=${url + "/output"} download="">Download, ${bytes(j.output.bytes)}</a>`}${failed && !j.local_only && html`<button onClick=${() => retry(which)}>Retry</button>`}
-        ${!j.purged && html`<button onClick=${() => withdraw(ended(j) ? "purge" : "cancel", which, [j])}>${ended(j) ? "Erase…" : "Cancel…"}</button>`}</span></section>
+          ${group && html`<${Verdict} g=${group} /> ${group.jobs > 1 && html`<a href=${jobsURL({ ...sameError, state: "failed" })}>${count(group.jobs - 1)} more with this error</a>`}`}</p>`}${failed && j.local_only && !group?.local_only && html`<p>${sameCommand}</p>`}</div><${Problem} error=${error} /></div>
+      <span class="group">${kept && html`<a class="button primary" href=${url + "/output"} download="">Download, ${bytes(j.output.bytes)}</a>`}${failed && !j.local_only && html`<button onClick=${() => retry(target)}>Retry</button>`}
+        ${!j.purged && html`<button onClick=${() => confirmAction(ended(j) ? "purge" : "cancel", target, [j])}>${ended(j) ? "Purge…" : "Cancel…"}</button>`}</span></section>
     <div class="grid"><div class="column">
-      ${j.output && html`<${Card} id="output" title="Output">${kept ? html`<${Preview} url=${url + "/output"} of=${j.output} />` : html`<p class="empty">${j.output_delivered ? ["It was written to ", text(j.output.name), "; the node kept no copy."] : "It is not kept here any more: fetched already, or expired."}</p>`}<//>`}
-      ${(j.stderr_tail || !j.output) && html`<${Card} id="stderr" title="Error output" aside=${j.stderr_tail && html`<span class="group"><a class="button small" href=${url + "/stderr"} download="">Download all</a><${Copy} text=${lines(j.stderr_tail)} what="the error output" /></span>`}>
-        ${j.stderr_tail ? block("End of the error output", lines(j.stderr_tail).replace(/^\n+/, "").split("\n").slice(-14).join("\n")) : html`<p class="empty">${ended(j) ? "None." : "It is shown when an attempt has ended."}</p>`}<//>`}</div>
-      <${Card} id="here" title="Run it here" aside=${j.command && html`<${Copy} text=${runHere(j)} what="the command" />`}>${j.command && block("The command", runHere(j))}
-        <dl class="facts say">${facts.filter(([, is]) => is).map(([name, is]) => html`<dt>${name}</dt><dd>${is}</dd>`)}</dl><//>
+      ${j.output && html`<${Card} id="output" title="Output">${kept ? html`<${Preview} url=${url + "/output"} blob=${j.output} />` : html`<p class="empty">${j.output_delivered ? ["Written to ", text(j.output.name), "; the node kept no copy."] : "No longer stored: already fetched or expired."}</p>`}<//>`}
+      ${(j.stderr_tail || !j.output) && html`<${Card} id="stderr" title="Stderr" aside=${j.stderr_tail && html`<span class="group"><a class="button small" href=${url + "/stderr"} download="">Download all</a><${Copy} text=${sanitize(j.stderr_tail)} what="stderr" /></span>`}>
+        ${j.stderr_tail ? block("End of stderr", sanitize(j.stderr_tail).replace(/^\n+/, "").split("\n").slice(-14).join("\n")) : html`<p class="empty">${ended(j) ? "None." : "Available after an attempt has ended."}</p>`}<//>`}</div>
+      <${Card} id="here" title="Reproduce locally" aside=${j.command && html`<${Copy} text=${reproduceCommand(j)} what="the command" />`}>${j.command && block("The command", reproduceCommand(j))}
+        <dl class="facts say">${facts.filter(([, value]) => value).map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl><//>
       ${j.tries && html`<${Attempts} j=${j} />`}</div>`;
 }
