@@ -237,6 +237,15 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 	return st
 }
 
+// jobCount returns the number of hash jobs and program jobs in the store.
+func (r *Reader) jobCount() int64 {
+	n := r.store.Counts().Total()
+	for _, k := range r.store.Kinds() {
+		n += k.Queued + k.Completed + k.Failed + k.Cancelled
+	}
+	return n
+}
+
 // forecastInput collects the forecast's inputs that are not part of the status.
 func (r *Reader) forecastInput(now time.Time, q *queue.Stats, st *api.Status) forecastInput {
 	o := forecastInput{local: q.Flow, longestLeft: float64(q.LongestLeft), jobRate: q.JobRate}

@@ -8,15 +8,6 @@ import (
 	"workmanager/web/api"
 )
 
-// jobCount returns the number of hash jobs and program jobs in the store.
-func (r *Reader) jobCount() int64 {
-	n := r.store.Counts().Total()
-	for _, k := range r.store.Kinds() {
-		n += k.Queued + k.Completed + k.Failed + k.Cancelled
-	}
-	return n
-}
-
 // explainTransfer describes a blob of the job that only one node of the pair has. It returns ""
 // if there is no such blob.
 func (r *Reader) explainTransfer(ctx context.Context, v *jobs.View, peer *api.PeerStatus) (string, error) {

@@ -1,0 +1,195 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// addKinds adds the program jobs to a status and its forecast.
+func (r *Reader) addKinds(st *api.Status, counts []jobs.KindCount) {
+	damage := r.store.Damage()
+	if len(counts) > 0 || damage.Blobs+damage.LostJobs > 0 {
+		st.Content = &api.ContentStatus{Damaged: damage.Blobs, LostJobs: damage.LostJobs, LastLoss: damage.LastLoss}
+		if used, largest, err := r.store.Contents(); err == nil {
+			st.Content.Bytes, st.Content.MaxBytes = used, largest
+		}
+	}
+	if len(counts) == 0 {
+		return
+	}
+	for _, c := range counts {
+		k := api.KindStatus{
+			Kind: c.Kind, Queued: c.Queued, Leased: c.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled,
+			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program, Growing: c.Growing,
+		}
+		if at := max(int64(c.Workers), c.Leased); at > 0 && c.Seconds > 0 && !c.Growing {
+			k.LeftSecs = c.Seconds * float64(c.Queued+c.Leased) / float64(at)
+		}
+		st.Kinds = append(st.Kinds, k)
+	}
+	st.Forecast = forecastKinds(st.Forecast, st.Kinds, st)
+	st.Plain = forecastKinds(st.Plain, []api.KindStatus{mergeKinds(st.Kinds)}, st)
+}
+
+// kindTotals sums the program jobs of all kinds, for monitoring.
+func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
+	var pauses jobs.Pauses
+	for _, p := range st.Pauses {
+		pauses = append(pauses, jobs.Pause{Kind: p.Kind})
+	}
+	for _, k := range st.Kinds {
+		all.Jobs.Queued += k.Queued
+		all.Jobs.Leased += k.Leased
+		all.Jobs.Completed += k.Completed
+		all.Jobs.Failed += k.Failed
+		all.Jobs.Cancelled += k.Cancelled
+		if isUnserved(&k) && pauses.Of(k.Kind) == nil {
+			all.Unserved += k.Queued
+		}
+	}
+	if r.cfg.ProgramWorkers != nil {
+		names := r.cfg.ProgramWorkers()
+		for _, w := range st.WorkerList {
+			delete(names, w.Name)
+		}
+		all.Workers = len(names)
+	}
+	all.RefusedOutputs = r.store.RefusedOutputs()
+	if r.cfg.SetAside != nil {
+		all.SetAside = r.cfg.SetAside()
+	}
+	r.mu.Lock()
+	all.RateCompleted = r.programRate.rate
+	r.mu.Unlock()
+	if all.Unserved == 0 {
+		r.unservedSince.Store(nil)
+		return all
+	}
+	r.unservedSince.CompareAndSwap(nil, new(st.Now))
+	all.UnservedSince = r.unservedSince.Load()
+	return all
+}
+
+// mergeKinds sums the kinds with open jobs into a single unnamed kind, so that a client cannot
+// see which programs other clients use.
+func mergeKinds(kinds []api.KindStatus) (all api.KindStatus) {
+	known := true
+	for _, k := range kinds {
+		if k.Queued+k.Leased > 0 {
+			all.Queued, all.Leased, all.Workers = all.Queued+k.Queued, all.Leased+k.Leased, max(all.Workers, k.Workers)
+			all.LeftSecs, all.Program, known = max(all.LeftSecs, k.LeftSecs), cmp.Or(all.Program, k.Program), known && k.LeftSecs > 0
+		}
+	}
+	if !known {
+		all.LeftSecs = 0
+	}
+	return all
+}
+
+// maxForecastKinds is the number of kinds that a forecast names.
+const maxForecastKinds = 3
+
+// forecastKinds adds the open program jobs to the forecast of the hash jobs, unserved kinds
+// first. If no hash job is open, the first kind becomes the headline.
+func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.Forecast {
+	open := slices.DeleteFunc(slices.Clone(kinds), func(k api.KindStatus) bool { return k.Queued+k.Leased == 0 })
+	slices.SortStableFunc(open, func(a, b api.KindStatus) int {
+		return cmp.Or(jobs.CompareBool(isUnserved(&b), isUnserved(&a)), cmp.Compare(b.Queued+b.Leased, a.Queued+a.Leased))
+	})
+	if len(open) == 0 {
+		return f
+	}
+	var sentences []string
+	for i := range open[:min(len(open), maxForecastKinds)] {
+		sentences = append(sentences, describeKind(&open[i]))
+	}
+	if more := len(open) - len(sentences); more > 0 {
+		sentences = append(sentences, jobs.Plural(more, "more kind")+" with open jobs")
+	}
+	if f.State == api.ForecastSplit && strings.HasPrefix(f.Reason, nothingQueued) { // true of hash jobs only
+		f.Reason = ""
+	}
+	if f.State == api.ForecastIdle {
+		f.State = api.ForecastDraining
+		if isUnserved(&open[0]) {
+			f.State = api.ForecastStalled
+			if countBooting(st) > 0 && open[0].Program != "" {
+				f.State = api.ForecastStarting
+				sentences[0] = formatJobs(open[0].Queued, open[0].Kind) + " queued, " + describeBooting(st)
+			}
+		}
+		f.Text, f.Reason, sentences = sentences[0], "", sentences[1:]
+		f.LeftSeconds = open[0].LeftSecs
+	}
+	for _, s := range sentences {
+		f.Reason = strings.TrimSpace(f.Reason + " " + s + ".")
+	}
+	return f
+}
+
+// isUnserved reports whether a kind has queued jobs but no worker.
+func isUnserved(k *api.KindStatus) bool { return k.Workers == 0 && k.Leased == 0 && k.Queued > 0 }
+
+// formatJobs formats a job count: "3 gzip jobs", or "3 program jobs" if kind is empty.
+func formatJobs(n int64, kind string) string { return jobs.Plural(n, cmp.Or(kind, "program")+" job") }
+
+func describeKind(k *api.KindStatus) string {
+	switch {
+	case isUnserved(k):
+		return formatJobs(k.Queued, k.Kind) + " queued, and no worker is available"
+	case k.Growing:
+		return fmt.Sprintf("%s queued so far, %d leased", formatJobs(k.Queued, k.Kind), k.Leased)
+	case k.LeftSecs > 0:
+		return fmt.Sprintf("%s left, about %s", formatJobs(k.Queued+k.Leased, k.Kind), formatEstimate(k.LeftSecs))
+	case k.Queued == 0:
+		return formatJobs(k.Leased, k.Kind) + " leased"
+	}
+	return fmt.Sprintf("%s queued, %d leased", formatJobs(k.Queued, k.Kind), k.Leased)
+}
+
+// addOldestTask makes OldestQueuedAt include queued program jobs, except for paused kinds.
+func (r *Reader) addOldestTask(ctx context.Context, st *api.Status) error {
+	pauses, err := r.store.Pauses(ctx)
+	if err != nil {
+		return err
+	}
+	var kinds []string
+	for _, k := range st.Kinds {
+		if k.Queued > 0 && pauses.Of(k.Kind) == nil {
+			kinds = append(kinds, k.Kind)
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := &r.oldestTask
+	if st.Now.Sub(c.readAt).Abs() >= oldestInterval || !slices.Equal(kinds, c.kinds) {
+		var oldest time.Time
+		for _, kind := range kinds {
+			at, err := r.store.OldestTask(ctx, kind)
+			if err != nil {
+				return err
+			}
+			if oldest.IsZero() || !at.IsZero() && at.Before(oldest) {
+				oldest = at
+			}
+		}
+		*c = oldestTask{kinds: kinds, at: oldest, readAt: st.Now}
+	}
+	if !c.at.IsZero() && (st.OldestQueuedAt == nil || c.at.Before(*st.OldestQueuedAt)) {
+		st.OldestQueuedAt = new(c.at)
+	}
+	return nil
+}
+
+// oldestTask caches the submission time of the oldest queued job among kinds.
+type oldestTask struct {
+	kinds      []string
+	at, readAt time.Time
+}
