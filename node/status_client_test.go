@@ -16,12 +16,11 @@ import (
 	"workmanager/web/api"
 )
 
-// If a fleet cannot launch, clients see its limit and what to do, in
-// the forecast and in the explanation of a waiting job, but no message of the scheduler
-// or the cloud. An operator sees those.
+// If the fleet cannot launch, the forecast and the explanation show clients the limit and a fix.
+// Only operators see the messages of the scheduler and of EC2.
 func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 	tier.Long(t)
-	const said = "sir-secret-of-EC2"
+	const secret = "sir-secret-of-EC2"
 	for name, c := range map[string]struct {
 		code string
 		want string
@@ -35,7 +34,7 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 				if call.Action != "RunInstances" {
 					return nil
 				}
-				return &ec2test.Fault{Code: c.code, Text: said, Status: 500}
+				return &ec2test.Fault{Code: c.code, Text: secret, Status: 500}
 			}})
 			id := d.enqueue(d.a, 1, 1<<50, jobs.AckDefault)[0]
 			cfg := Config{Cluster: "test", Fleet: Fleet{Kind: FleetEC2, MaxWorkers: 3, Types: []string{"c7a.large"}}}
@@ -55,19 +54,19 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 				}
 			}()
 			d.until("the scheduler names its limit", func() bool { st := f.Status(1); return len(st.Decisions) > 0 && st.Held+st.Paused != "" })
-			seen := status.New(status.Config{Node: "a", Now: time.Now, Queue: d.a.queue, Store: d.a.store, Pair: d.a.pair, Fleet: f.Status})
-			st, err := seen.Status(t.Context())
+			reader := status.New(status.Config{Node: "a", Now: time.Now, Queue: d.a.queue, Store: d.a.store, Pair: d.a.pair, Fleet: f.Status})
+			st, err := reader.Status(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			if !strings.Contains(st.Forecast.Reason+st.Fleet.Paused, c.code) {
 				t.Errorf("an operator does not see the message of EC2: %q, %q", st.Forecast.Reason, st.Fleet.Paused)
 			}
-			client, err := seen.Explain(jobs.WithOwner(t.Context(), "ci"), id)
+			client, err := reader.Explain(jobs.WithOwner(t.Context(), "ci"), id)
 			if err != nil {
 				t.Fatal(err)
 			}
-			operator, err := seen.Explain(t.Context(), id)
+			operator, err := reader.Explain(t.Context(), id)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -75,7 +74,7 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 				t.Errorf("an operator does not see why the job waits: %q", text)
 			}
 			st.Fleet = st.Fleet.Totals()
-			told, err := json.Marshal(st.Fleet)
+			fleetJSON, err := json.Marshal(st.Fleet)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -84,8 +83,8 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 					t.Errorf("a client sees %q, want %q", text, c.want)
 				}
 			}
-			for _, text := range []string{st.Plain.Text, st.Plain.Reason, client.Text, strings.Join(client.Reasons, " "), string(told)} {
-				if strings.Contains(text, said) || strings.Contains(text, "slot") || strings.Contains(text, c.code) {
+			for _, text := range []string{st.Plain.Text, st.Plain.Reason, client.Text, strings.Join(client.Reasons, " "), string(fleetJSON)} {
+				if strings.Contains(text, secret) || strings.Contains(text, "slot") || strings.Contains(text, c.code) {
 					t.Errorf("a client sees a message of the scheduler or EC2: %q", text)
 				}
 			}

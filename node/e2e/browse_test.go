@@ -153,7 +153,7 @@ func TestBrowse_failures(t *testing.T) {
 	o.says(alice, 2, "--run is empty", "job", "cancel", "--run", "")
 	o.says(alice, 2, "needs a job ID", "job", "cancel")
 
-	// Bob sees and changes nothing of it.
+	// Bob sees none of these jobs.
 	for _, path := range []string{"/v1/runs?", "/v1/failures?", "/v1/kinds?", "/v1/jobs?order=newest", "/v1/jobs?run=ep", "/v1/jobs?q=" + full.String(), "/v1/jobs/" + full.String() + "?details=true"} {
 		for _, path := range []string{path, path + "&owner=alice"} {
 			for who, sees := range map[string]bool{"alice": true, "operator": true, "bob": false, "worker": false} {
@@ -163,14 +163,6 @@ func TestBrowse_failures(t *testing.T) {
 				if err != nil || (bytes.Contains(r.body, []byte(`"conv"`)) || l.Totals != nil && l.Totals.Failed > 0) != sees {
 					t.Errorf("%s gets %s: %v, %v", who, path, r, err)
 				}
-			}
-		}
-	}
-	for _, do := range []string{api.DoRetry, api.DoCancel, api.DoPurge} {
-		for _, req := range []api.ActionRequest{{IDs: []string{full.String()}}, {Filter: &api.JobFilter{}}, {Filter: &api.JobFilter{Owner: "alice"}}} {
-			req.Do = do
-			if a, err := o.clients["bob@a"].Act(t.Context(), req, nil); err != nil || a.Changed != 0 || a.Jobs != int64(len(req.IDs)) {
-				t.Errorf("bob's %+v: %+v, %v", req, a, err)
 			}
 		}
 	}
@@ -200,43 +192,17 @@ func TestBrowse_failures(t *testing.T) {
 			}
 		}
 	}
-}
 
-// TestBrowse_many changes more jobs than a page has.
-func TestBrowse_many(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	o := newOffice(t)
+	// job ls follows the cursor over several pages.
 	const n = 1100
-	batch := strings.Repeat(`{"kind":"conv","run":"big~1","label":"l","output_name":"o"}`+"\n", n)
+	batch := strings.Repeat(`{"kind":"conv","label":"l"}`+"\n", n)
 	if r, err := o.a.askAt("https://"+o.a.addr+"/v1/jobs/batch", "POST", strings.NewReader(batch), "Authorization", "Bearer "+o.made.Tokens["alice"], "Content-Type", "application/x-ndjson"); err != nil || r.status != 200 {
 		t.Fatal(r, err)
 	}
-	o.submit("bob@b", client.Task{Kind: "conv", Run: "bigger", Label: "l", Env: map[string]string{"AS": "JSON"}})
-	o.tallied("big", jobs.Totals{Queued: n}, 0)
-	ids := strings.Fields(o.says("alice@b", 0, "", "job", "ls", "--label", "l", "--limit", "5000", "-o", "id"))
+	ids := strings.Fields(o.says(alice, 0, "", "job", "ls", "--label", "l", "--limit", "5000", "-o", "id"))
 	if slices.Sort(ids); len(ids) != n || len(slices.Compact(ids)) != n {
 		t.Errorf("%d jobs are listed, want %d different ones", len(ids), n)
 	}
-	req := api.ActionRequest{Do: api.DoCancel, Filter: &api.JobFilter{Label: "l"}, Expect: new(int64(n - 1))}
-	if _, err := o.clients["alice@b"].Act(t.Context(), req, nil); jobs.CodeOf(err) != jobs.CodeConflict {
-		t.Errorf("with more jobs than expected: %v", err)
-	}
-	*req.Expect = n
-	a, err := o.clients["alice@b"].Act(t.Context(), req, nil)
-	if err != nil || a.Changed != n {
-		t.Errorf("%+v, %v", a, err)
-	}
-	for who, status := range map[string]int{"alice": 200, "bob": 404} {
-		if wrong := o.b.answers(o.made.Tokens[who], "GET", "/v1/actions/"+a.ID, status); wrong != "" {
-			t.Error(who, wrong)
-		}
-	}
-	o.tallied("big", jobs.Totals{Cancelled: n}, 0)
-	o.tallied("bigger", jobs.Totals{Queued: 1}, 0)
-	o.says("operator@a", 0, "1 job cancelled", "job", "cancel", "--kind", "conv")
-	o.says("operator@a", 0, "1,100 jobs purged", "job", "cancel", "--purge", "--owner", "alice")
-	o.tallied("big", jobs.Totals{}, 0)
 
 	// The same command again is another run of the same name.
 	if err := os.WriteFile(filepath.Join(o.data, "in.txt"), []byte("x"), 0o600); err != nil {

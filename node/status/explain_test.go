@@ -10,8 +10,7 @@ import (
 	"workmanager/web/api"
 )
 
-// TestExplain_wait checks that the explanation of a waiting job names its obstacle.
-func TestExplain_wait(t *testing.T) {
+func TestExplainWait_namesMainObstacle(t *testing.T) {
 	v := jobs.View{Job: jobs.Job{Iterations: 5_000_000, Home: "a", Priority: 3}}
 	alive := api.Status{Workers: 4, Forecast: api.Forecast{RateIterations: 1e6}, Fleet: api.FleetStatus{Kind: "none"}}
 	for name, c := range map[string]struct {
@@ -57,7 +56,7 @@ func TestExplain_wait(t *testing.T) {
 	}
 }
 
-func TestExplain_others(t *testing.T) {
+func TestExplain_describesLeasedAndEndedHashJobs(t *testing.T) {
 	born := time.Date(2026, 11, 25, 14, 0, 0, 0, time.UTC)
 	job := func(change func(*jobs.View)) jobs.View {
 		v := jobs.View{Job: jobs.Job{Iterations: 1000, CreatedAt: born, DoneAt: born.Add(90 * time.Second), Attempts: 1}}

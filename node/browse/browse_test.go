@@ -1,0 +1,189 @@
+package browse
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/node/queue"
+	"workmanager/node/tasks"
+	peersync "workmanager/sync"
+	"workmanager/web/api"
+)
+
+// fixture is a Browser over a real single node with a manual clock.
+type fixture struct {
+	*Browser
+	t          *testing.T
+	alice, bob context.Context
+	now        time.Time
+	submitted  int
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func newFixture(t *testing.T) *fixture {
+	client := func(name string) context.Context { return jobs.WithView(jobs.WithOwner(t.Context(), name), name) }
+	f := &fixture{t: t, alice: client("alice"), bob: client("bob"), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+	now := func() time.Time { return f.now }
+	opt := store.Options{Node: "a", Now: now, DSN: "&_pragma=synchronous(OFF)"}
+	commits := queue.Listen(&opt)
+	s := must(store.Open(t.Context(), t.TempDir(), opt))
+	t.Cleanup(func() { _ = s.Close() })
+	q := must(queue.New(queue.Config{Peer: peersync.Config{Node: "a", Now: now, Log: slog.New(slog.DiscardHandler)}}, s, commits))
+	committer, workers := q.Shared()
+	f.Browser = New(Config{Store: s, Queue: q, Tasks: tasks.New(tasks.Config{Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Now: now})})
+	return f
+}
+
+// submit adds n gzip jobs to alice's run "logs~1" and returns the ID of the first.
+func (f *fixture) submit(n, retries int) jobs.ID {
+	batch := make([]jobs.Order, n)
+	for i := range batch {
+		f.submitted++
+		batch[i] = jobs.Order{
+			ID: jobs.ID{byte(f.submitted >> 8), byte(f.submitted)}, Owner: "alice", Retries: retries,
+			Tags: jobs.Tags{Run: "logs~1"}, Action: jobs.Action{Kind: "gzip", Args: []jobs.Arg{"-9"}},
+		}
+	}
+	return must(f.Tasks.Submit(f.alice, batch, jobs.AckDefault))[0].Job.ID
+}
+
+// work executes the next job in 4 s and lets any retry delay pass. An empty failure means success.
+func (f *fixture) work(worker, failure string) {
+	l := must(f.Tasks.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: worker, TTL: time.Minute}))
+	r := jobs.TaskReport{Ticket: l.Ticket, Error: failure, Stderr: []byte(failure)}
+	if failure == "" {
+		r.Output = must(f.Tasks.Receive(f.alice, strings.NewReader("out")))
+	}
+	f.now = f.now.Add(4 * time.Second)
+	must(0, must(f.Tasks.Report(f.alice, []jobs.TaskReport{r}))[0].Err)
+	f.now = f.now.Add(time.Minute)
+	must(0, f.Tasks.Step(f.t.Context()))
+}
+
+// act applies an action to the jobs that match filter and returns the final progress.
+func (f *fixture) act(ctx context.Context, req api.ActionRequest, filter jobs.Filter) (api.Action, error) {
+	a, err := f.Act(ctx, req, nil, jobs.ListQuery{Filter: &filter})
+	if f.running.Wait(); err != nil || a.ID == "" {
+		return a, err
+	}
+	return f.Action(ctx, a.ID)
+}
+
+func (f *fixture) wantTotals(want jobs.Totals) {
+	f.t.Helper()
+	if got := must(f.Totals(f.alice, jobs.Filter{})); got != want {
+		f.t.Errorf("totals = %+v, want %+v", got, want)
+	}
+}
+
+func TestFailures_blamesInputOrMachineAndRetriesOneGroup(t *testing.T) {
+	f := newFixture(t)
+	f.submit(1, 0)
+	f.work("w1", "")
+	id := f.submit(1, 1)
+	f.work("w1", "bad header")
+	f.work("w2", "bad header")
+	f.submit(2, 0)
+	f.work("w2", "disk full")
+	f.work("w2", "disk full")
+
+	l := must(f.Failures(f.alice, jobs.Filter{}, 10)).Failures
+	if len(l) != 2 || l[0].Jobs != 2 || l[0].Verdict != api.VerdictMachine || l[1].Verdict != api.VerdictFiles {
+		t.Fatalf("failures = %+v, want 2 jobs on a bad machine and 1 bad input", l)
+	}
+	k := must(f.Kinds(f.alice, jobs.Filter{}, 10)).Kinds
+	if len(k) != 1 || k[0].Totals.Failed != 3 || !slices.Equal(k[0].RunSeconds, []float64{4}) {
+		t.Errorf("kinds = %+v, want 3 failures and a duration of 4 s", k)
+	}
+	d := must(f.Details(f.alice, new(must(f.Queue.Job(f.alice, id, 0)))))
+	if !slices.Equal(d.Command, []string{"gzip", "-9"}) || d.StderrTail != "bad header" || d.ErrorKey != l[1].ErrorKey {
+		t.Errorf("details = %+v", d)
+	}
+	must(f.act(f.alice, api.ActionRequest{Do: api.DoRetry}, jobs.Filter{ErrorKeys: []string{l[0].ErrorKey}}))
+	f.wantTotals(jobs.Totals{Queued: 2, Completed: 1, Failed: 1})
+}
+
+func TestAct_changesAllPagesUnlessMoreJobsMatchThanExpected(t *testing.T) {
+	f := newFixture(t)
+	const n = actionPage + 10
+	f.submit(n, 0)
+	req := api.ActionRequest{Do: api.DoCancel, Expect: new(int64(n - 1))}
+	if _, err := f.act(f.alice, req, jobs.Filter{}); jobs.CodeOf(err) != jobs.CodeConflict {
+		t.Errorf("with more jobs than expected: %v, want a conflict", err)
+	}
+	must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel, DryRun: true}, jobs.Filter{}))
+	f.wantTotals(jobs.Totals{Queued: n})
+	*req.Expect = n
+	for _, req.Do = range []string{api.DoCancel, api.DoPurge} {
+		a := must(f.act(f.alice, req, jobs.Filter{}))
+		if _, err := f.localAction(f.bob, a.ID); a.Changed != n || !a.Ended || err == nil {
+			t.Errorf("%+v, want %d changed; another client gets error %v, want not found", a, n, err)
+		}
+	}
+}
+
+func TestAct_leavesJobsOfOtherClientsAlone(t *testing.T) {
+	f := newFixture(t)
+	ids := []jobs.ID{f.submit(1, 0), f.submit(1, 0)}
+	f.work("w", "bad header")
+	for _, do := range []string{api.DoRetry, api.DoCancel, api.DoPurge} {
+		must(f.Act(f.bob, api.ActionRequest{Do: do}, ids, jobs.ListQuery{}))
+		for _, filter := range []jobs.Filter{{}, {Owner: "alice"}} {
+			if a := must(f.act(f.bob, api.ActionRequest{Do: do}, filter)); a.Jobs != 0 {
+				t.Errorf("bob's %s of %+v matches %d jobs", do, filter, a.Jobs)
+			}
+		}
+		f.wantTotals(jobs.Totals{Queued: 1, Failed: 1})
+	}
+}
+
+func TestRuns_liveRunCountsUnsubmittedInputsUntilCancelled(t *testing.T) {
+	f := newFixture(t)
+	beat := jobs.Invocation{InvocationKey: jobs.InvocationKey{Owner: "alice", Run: "logs~1", ID: "i"}, Kind: "gzip", Total: 10}
+	must(f.Heartbeat(f.alice, beat))
+	f.submit(3, 0)
+	if l := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs; len(l) != 1 || l[0].Name != "logs" || l[0].Active == nil || l[0].Totals.Queued != 10 {
+		t.Errorf("runs = %+v, want an active run with 10 queued", l)
+	}
+	if a := must(f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{Run: "logs"})); a.Changed != 3 || a.Unsubmitted != 7 {
+		t.Errorf("cancel = %+v, want 3 jobs and 7 unsubmitted inputs", a)
+	}
+	f.submit(1, 0) // before the run has noticed
+	if beat.Ended = true; !must(f.Heartbeat(f.alice, beat)).Cancelled {
+		t.Error("the run is not told to stop")
+	}
+	f.wantTotals(jobs.Totals{Cancelled: 4})
+}
+
+func TestAct_isRefusedAfterShutdown(t *testing.T) {
+	f := newFixture(t)
+	f.submit(1, 0)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	must(0, f.Run(ctx))
+	if _, err := f.act(f.alice, api.ActionRequest{Do: api.DoCancel}, jobs.Filter{}); jobs.CodeOf(err) != jobs.CodeStopping {
+		t.Errorf("got %v, want %s", err, jobs.CodeStopping)
+	}
+}
+
+func TestRuns_estimatesTimeLeftFromRecentDurations(t *testing.T) {
+	f := newFixture(t)
+	f.submit(5, 0)
+	f.work("w", "")
+	must(f.Tasks.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
+	if got := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0].LeftSeconds; got != 14 {
+		t.Errorf("%v s left, want 14: three queued jobs and half a leased job of 4 s each", got)
+	}
+}

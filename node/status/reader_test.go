@@ -1,0 +1,160 @@
+package status
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/node/queue"
+	"workmanager/node/tasks"
+	peersync "workmanager/sync"
+	"workmanager/web/api"
+)
+
+// fixture is a Reader over a real single node with a manual clock.
+type fixture struct {
+	*Reader
+	t      *testing.T
+	tasks  *tasks.Tasks
+	now    time.Time
+	fleet  api.FleetStatus
+	lastID byte
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func newFixture(t *testing.T) *fixture {
+	f := &fixture{t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+	now := func() time.Time { return f.now }
+	opt := store.Options{Node: "a", Now: now, DSN: "&_pragma=synchronous(OFF)"}
+	commits := queue.Listen(&opt)
+	s := must(store.Open(t.Context(), t.TempDir(), opt))
+	t.Cleanup(func() { _ = s.Close() })
+	q := must(queue.New(queue.Config{Peer: peersync.Config{Node: "a", Now: now, Log: slog.New(slog.DiscardHandler)}}, s, commits))
+	committer, workers := q.Shared()
+	f.tasks = tasks.New(tasks.Config{Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Now: now})
+	f.Reader = New(Config{
+		Node: "a", Now: now, Queue: q, Store: s, Pair: q.Pair(), Kinds: f.tasks.Kinds, Offers: f.tasks.Offers,
+		Fleet: func(int) api.FleetStatus { return f.fleet }, Unfit: func(jobs.Needs) string { return "" },
+	})
+	return f
+}
+
+func (f *fixture) submit(kind string, needs jobs.Needs) jobs.ID {
+	f.lastID++
+	o := jobs.Order{ID: jobs.ID{f.lastID}, Action: jobs.Action{Kind: kind}, Needs: needs, Retries: 1}
+	return must(f.tasks.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault))[0].Job.ID
+}
+
+// lease requests a gzip job for a worker with 2 cores and 1 GiB.
+func (f *fixture) lease(worker string) *jobs.TaskLease {
+	has := jobs.Needs{Cores: 2, Memory: 1 << 30, Arch: "amd64"}
+	return must(f.tasks.Lease(f.t.Context(), jobs.LeaseQuery{Kind: "gzip", Worker: worker, Has: has, TTL: 30 * time.Second}))
+}
+
+// finish reports the result of a lease after 4 s. An empty failure means success.
+func (f *fixture) finish(l *jobs.TaskLease, failure string) {
+	f.now = f.now.Add(4 * time.Second)
+	r := jobs.TaskReport{Ticket: l.Ticket, Error: failure}
+	if failure == "" {
+		r.Output = must(f.tasks.Receive(f.t.Context(), strings.NewReader("out")))
+	}
+	must(0, must(f.tasks.Report(f.t.Context(), []jobs.TaskReport{r}))[0].Err)
+}
+
+func (f *fixture) explain(ctx context.Context, id jobs.ID) string {
+	e := must(f.Explain(ctx, id))
+	return e.Text + "\n" + strings.Join(e.Reasons, "\n")
+}
+
+func (f *fixture) expect(id jobs.ID, want ...string) {
+	f.t.Helper()
+	wantText(f.t, f.explain(f.t.Context(), id), want...)
+}
+
+func wantText(t *testing.T, got string, want ...string) {
+	t.Helper()
+	for _, w := range want {
+		if !strings.Contains(got, w) {
+			t.Errorf("no %q in\n%s", w, got)
+		}
+	}
+}
+
+func TestExplain_followsProgramJobThroughItsStates(t *testing.T) {
+	f := newFixture(t)
+	good, bad, last := f.submit("gzip", jobs.Needs{}), f.submit("gzip", jobs.Needs{}), f.submit("gzip", jobs.Needs{})
+	f.expect(good, "Waiting: no worker offers gzip.", "worker --kind gzip=COMMAND")
+	l := f.lease("w1")
+	f.expect(good, "Leased to worker w1", "the lease expires in 30 s")
+	f.finish(l, "")
+	f.expect(good, "Completed 4 s after submission.")
+	f.expect(bad, "Next in the queue")
+	f.expect(last, "Queued behind 1 gzip job.", "Each job takes about 4 s")
+	must(f.queue.Cancel(t.Context(), []jobs.ID{last}, false, jobs.AckDefault))
+	f.expect(last, "Cancelled", "after submission.")
+
+	f.finish(f.lease("w1"), "bad header")
+	f.expect(bad, "retrying in", "Attempt 2 of 2", "Attempt 1 on worker w1 failed after 4 s: bad header")
+	f.now = f.now.Add(time.Minute)
+	must(0, f.tasks.Step(t.Context()))
+	f.finish(f.lease("w2"), "bad header")
+	f.expect(bad, "Failed: bad header", "Probably bad input: the job failed on 2 workers.")
+	if groups := must(f.Status(t.Context())).Failures.Groups; len(groups) != 1 || groups[0].Example != bad.String() {
+		t.Errorf("failures = %+v, want job %v", groups, bad)
+	}
+}
+
+func TestExplain_namesUnmetNeed(t *testing.T) {
+	f := newFixture(t)
+	f.lease("w")
+	for needs, want := range map[jobs.Needs]string{
+		{Cores: 3}:          "needs 3 cores, and the largest worker has 2",
+		{Memory: 2 << 30}:   "needs 2,048 MiB of memory, and the largest worker has 1,024 MiB",
+		{Arch: "arm64"}:     "needs the arm64 architecture",
+		{Arch: jobs.NoArch}: "Waiting for the 'workmanager run' that submitted the job",
+	} {
+		f.expect(f.submit("gzip", needs), want)
+	}
+}
+
+func TestStatus_hidesKindsAndSchedulerMessagesFromClients(t *testing.T) {
+	f := newFixture(t)
+	_, _, err := f.tasks.AddProgram(t.Context(), jobs.Program{ID: jobs.ID{99}, Name: "secret", Command: []string{"cat"}}, nil)
+	must(0, err)
+	id := f.submit("secret", jobs.Needs{})
+	f.fleet = api.FleetStatus{Kind: "ec2", Max: 3, Decisions: []api.FleetDecision{{LastAt: f.now, Why: "account 1234", Held: "quota"}}}
+	st := must(f.Status(t.Context()))
+	wantText(t, st.Forecast.Text, "1 secret job queued")
+	wantText(t, st.Plain.Text, "1 program job queued")
+	f.expect(id, "account 1234")
+	if got := f.explain(jobs.WithOwner(t.Context(), "ci"), id); strings.Contains(got, "1234") || !strings.Contains(got, "limited to 0 workers") {
+		t.Errorf("a client sees %q, want the limit without the scheduler's message", got)
+	}
+}
+
+func TestStatus_pauseBecomesForecastOnlyIfAllJobsAreHeld(t *testing.T) {
+	f := newFixture(t)
+	id := f.submit("gzip", jobs.Needs{})
+	must(f.tasks.SetPause(t.Context(), jobs.Pause{ID: jobs.ID{99}, Kind: "gzip", By: "ops", Reason: "new disks"}, true))
+	f.expect(id, "Waiting: gzip is paused by ops: new disks.")
+	wantText(t, must(f.Status(t.Context())).Forecast.Text, "Paused by ops: new disks")
+
+	hash := jobs.Job{ID: jobs.ID{50}, V1: jobs.Value{1}, Iterations: 1000}
+	must(f.queue.Enqueue(t.Context(), []jobs.Job{hash}, jobs.AckDefault))
+	f.expect(hash.ID, "Waiting: no worker is connected.")
+	wantText(t, must(f.Status(t.Context())).Forecast.Text, "1 job queued, and no worker is connected")
+	f.sample(t.Context(), f.now)
+	if got := f.History(false).Queued; len(got) != 1 || got[0] != 2 {
+		t.Errorf("history has %v queued, want the hash job and the program job", got)
+	}
+}
