@@ -212,7 +212,7 @@ func unmetNeed(has []jobs.Needs, n jobs.Needs) string {
 
 func formatMiB(n int64) string { return jobs.Commas((n+1<<20-1)>>20) + " MiB" }
 
-// retryAdvice guesses whether the input or a machine caused a failure, and tells the user how to retry.
+// retryAdvice guesses whether the input or a machine caused a failure, and explains how to retry.
 func retryAdvice(t *jobs.Task) string {
 	workers := map[string]bool{}
 	for _, try := range t.Tries {

@@ -50,7 +50,7 @@ function Search() {
 }
 
 const sections = new Map([["", "Overview"], ["jobs", "Jobs"], ["job", "Jobs"], ["run", "Jobs"], ["kinds", "Kinds"], ["machines", "Machines"]]);
-let place = {}; // of the address #/page/name?params
+let place = {}; // parsed from the URL: #/page/name?params
 
 function Top() {
   const links = [["#/", "Overview"], ["#/jobs", "Jobs"], ["#/kinds", "Kinds"], ["#/machines", "Machines"], ["docs", "API"]];
@@ -66,7 +66,7 @@ function Top() {
 
 function Page({ s }) {
   const { page, name, params } = place;
-  const list = useMemo(() => html`<${Jobs} params=${params} run=${name} />`, [place, state.you]); // which no snapshot changes
+  const list = useMemo(() => html`<${Jobs} params=${params} run=${name} />`, [place, state.you]); // snapshots must not re-render the list
   if (state.page) return html`<${JobPage} key=${state.page} id=${state.page} />`;
   switch (page) {
     case "": return html`<${Overview} s=${s} />`;
@@ -93,14 +93,14 @@ const root = document.getElementById("app");
 root.replaceChildren();
 const draw = () => render(html`<${App} />`, root);
 
-/** Shows the page that the address names. */
+/** Shows the page for the current URL. */
 function route() {
   const hash = { "#fleet": "#/machines", "#failures": "#/jobs?state=failed" }[location.hash] ?? location.hash; // old bookmarks
   let [, page = "", name = "", params] = /^#\/([^/?]*)\/?([^?]*)(.*)/.exec(hash) ?? [];
   try {
     name = decodeURIComponent(name);
   } catch {
-    // A percent sign that stands for itself.
+    // The name has a literal percent sign.
   }
   if (page !== place.page || name !== place.name) {
     focusMain();

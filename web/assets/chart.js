@@ -1,10 +1,10 @@
-// Open jobs and workers over time, from the rings that the node keeps.
+// Open jobs and workers over time, from the node's history.
 import { html, useState } from "./lib/preact-htm.js";
 import { clock, count, short } from "./format.js";
 import { useData } from "./data.js";
 import { Card, Choice } from "./parts.js";
 
-/** The top of an axis from zero whose quarters are round numbers. */
+/** Returns an axis maximum whose quarters are round numbers. */
 function ceiling(values) {
   const quarter = Math.max(...values, 3) * 1.05 / 4, unit = 10 ** Math.max(Math.floor(Math.log10(quarter)), 0);
   return Math.ceil(quarter / unit) * unit * 4;

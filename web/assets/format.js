@@ -58,7 +58,7 @@ export function clock(at, seconds) {
   return at.toTimeString().slice(0, seconds ? 8 : 5);
 }
 
-/** Dollars: whole micro-dollars, rounded once. */
+/** Formats dollars, after rounding to whole micro-dollars. */
 export function money(dollars) {
   const micro = Math.round(dollars * 1e6);
   if (micro === 0) return "$0";
@@ -72,31 +72,31 @@ export function rate(n) {
   return short(n >= 100 ? Math.round(n) : Math.round(n * 10) / 10) + "/s";
 }
 
-/** Of an instant of the API. */
+/** Converts an API timestamp to Unix seconds. */
 export function seconds(at) {
   return Date.parse(at) / 1000;
 }
 
-/** The time of an instant, with its day unless that is today. */
+/** Formats a timestamp, omitting the date if it is today. */
 export function when(instant, exact) {
   const at = new Date(instant), day = at.toDateString();
   return day === new Date().toDateString() ? clock(at, exact) : day.slice(4, 11) + clock(at);
 }
 
-/** How long something took. Of seconds. */
+/** Formats a duration given in seconds. */
 export function lasted(s) {
   return s < 1 ? Math.max(Math.round(s * 1000), 0) + " ms" : s < 10 ? s.toFixed(1) + " s" : age(s);
 }
 
-/** Characters that cannot be seen, or that reorder what is around them. */
+/** Invisible and bidirectional control characters. */
 export const unseen = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu;
 
-/** A user's text with those spelled out. */
+/** Escapes invisible characters in user text. */
 export function plain(s = "") {
   return s.replace(unseen, (c) => c === "\n" ? "\\n" : "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
 }
 
-/** A user's name for a file, such that it is neither hidden nor in another folder. */
+/** Sanitizes a file name: no directory, no leading dot. */
 export function fileName(s) {
   return [...s.split(/[/\\]/).pop().replace(unseen, "_")].slice(-60).join("").replace(/^\.|^$/, "_");
 }

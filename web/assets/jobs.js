@@ -1,4 +1,4 @@
-// Jobs: those of this browser, and the page of one.
+// The hash jobs submitted from this browser, and the page of a single job.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, clock, count, lasted, plain, plural, seconds, short } from "./format.js";
 import { call, ended, forget, state, take } from "./store.js";
@@ -12,8 +12,7 @@ export function percent(j) {
   return Math.min(99, Math.floor(100 * j.done / j.iterations)) + " %";
 }
 
-/** What it is waiting for or how long it has to go, in a few words,
- * where the node's own explanation does not stand beside it. */
+/** A job's queue position, time left or duration, in a few words. */
 function left(j, why) {
   if (j.state === "leased") return why ? "" : j.eta ? about(j.eta) + " left" : "just started";
   if (j.state === "queued") return !why ? "" : why.position === 0 ? "next" : (why.at_least ? "over " : "") + plural(why.position, "job") + " ahead";
@@ -35,7 +34,7 @@ function cancelling(j, purge) {
   };
 }
 
-/** Opens a failed job again. */
+/** The retry button of a failed job. */
 function Retry({ j, ask }) {
   return j.state === "failed" && !j.purged && !j.local_only && html`<button type="button" class="small" aria-label=${"Retry job " + j.id} onClick=${() => ask({
     title: `Retry job ${j.id}?`,
@@ -94,7 +93,7 @@ function Mine({ id, place, ask }) {
 
 export function MyJobs() {
   const [ask, setAsk] = useState(null);
-  let places = 5; // so many are asked for their place in the queue
+  let places = 5; // only this many jobs poll their queue position
   const known = state.mine.filter((id) => state.jobs.get(id));
   const open = known.filter((id) => !ended(state.jobs.get(id))).length;
   return state.mine.length > 0 && html`<${Card} id="mine" title="Hash jobs from this browser" wide aside=${known.length ? html`<span class="soft">${open ? count(open) + " open of " : ""}${count(known.length)}, newest first</span>` : null}>

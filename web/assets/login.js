@@ -1,8 +1,7 @@
 // @ts-check
-// The login page works without this; it only says why one is there, and leads back to
-// the place that was asked for.
+// Optional for the login page: shows why the user was logged out, and returns to the requested page.
 const form = document.forms[0], asked = new URLSearchParams(location.search);
-if (asked.has("login")) { // the page at /queue or /queue/ was asked for: what is relative is right below the second only
+if (asked.has("login")) { // served at /queue or /queue/; relative URLs need the slash
   asked.delete("login");
   history.replaceState(null, "", location.pathname.replace(/\/?$/, "/login") + (asked.size ? "?" + asked : "") + location.hash);
 }

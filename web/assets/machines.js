@@ -1,4 +1,4 @@
-// The page of the machines: nodes, workers, the fleet and its decisions.
+// The Machines page: nodes, workers, the fleet and its decisions.
 import { html, useState } from "./lib/preact-htm.js";
 import { about, age, bytes, clock, count, money, plural, seconds, short } from "./format.js";
 import { call, state } from "./store.js";
@@ -6,8 +6,8 @@ import { Ask, base, Card, Scroll, text } from "./parts.js";
 import { useData } from "./data.js";
 import { Offers } from "./kinds.js";
 
-/** How many: all that a client is told. */
-export const there = (f) => f.instances.length || f.running + f.booting;
+/** The number of instances. Clients get counts but no list. */
+export const instanceCount = (f) => f.instances.length || f.running + f.booting;
 
 // ---- the two nodes ---------------------------------------------------------
 
@@ -23,15 +23,14 @@ export function session(p) {
   return ["○", "soft", p.session];
 }
 
-/** How the peer sees this node, as far as it can be told from here: by its
- * reading of our rows. */
+/** The peer's view of this node, inferred from how far the peer has read this node's feed. */
 function seen(p) {
   if (p.session === "down") return ["○", "soft", "unknown"];
   if (p.session === "connected") return ["■", "bad", "not replicating"];
   return p.in_step ? ["●", "good", "up to date"] : ["▲", "warn", "lagging"];
 }
 
-/** Whether either node may be touched: the node's own sentence. */
+/** States whether either node can be stopped safely. */
 function pairNote(s) {
   const why = s.peer.not_in_step;
   if (why) return why[0].toUpperCase() + why.slice(1) + ".";
@@ -97,10 +96,10 @@ const phases = {
   working: ["●", "good"], idle: ["●", "soft"], pending: ["○", "soft"], booting: ["○", "warn"], silent: ["■", "bad"], draining: ["▲", "warn"], ending: ["▲", "soft"], stopped: ["■", "soft"],
 };
 
-/** Gives an order to the scheduler. */
+/** Sends a command to the scheduler. */
 const order = (what, id) => call("POST", "v1/fleet?do=" + what + (id ? "&instance=" + encodeURIComponent(id) : ""));
 
-/** The questions before an order. */
+/** The confirmation dialog for each command. */
 function orders(f) {
   const has = (i) => `its ${plural(i.leases, "job")}`;
   return {
@@ -120,7 +119,7 @@ export function Fleet({ s }) {
       <p class="empty">This node has no fleet, so you start the workers yourself. <code>--fleet ec2</code> scales instances with the backlog; <code>--fleet process</code> does the same with local processes.</p>
     <//>`;
   }
-  const f = s.fleet, n = there(f), operator = state.you.role === "operator", pays = f.kind === "ec2", asks = orders(f);
+  const f = s.fleet, n = instanceCount(f), operator = state.you.role === "operator", pays = f.kind === "ec2", asks = orders(f);
   const button = (word, question, of = "") => html`<button type="button" class="small" aria-label=${word + (of && " " + of)} onClick=${() => setAsk(question())}>${word}</button>`;
   const head = html`<span class="group"><span class="soft">${f.booting ? count(f.booting) + " booting, " : ""}${count(f.running)} running, of at most ${count(f.max)}${pays && n ? `, ${perHour(f.price_per_hour)}` : ""}</span>
     ${operator ? [f.pause_asked ? button("Resume launches", asks.resume) : button("Pause launches", asks.pause), n ? button("Stop all", asks.stop) : null] : null}</span>`;
@@ -152,7 +151,7 @@ export function perHour(dollars) {
   return dollars == null ? "price unknown" : money(dollars) + "/h";
 }
 
-/** What was decided, why, and what came of it. */
+/** Splits a decision into action, reason and outcomes. */
 function decided(d) {
   const [, did = "nothing", why = d.why] = /^((?:hold|launch|drain|terminate) [^:]*): (.*)$/s.exec(d.why) ?? [];
   return [did, why, [...d.actions.filter((a) => a.do !== "launch").map((a) => `${a.do} ${a.instance}: ${a.why}`), ...d.outcome]];

@@ -8,7 +8,7 @@ import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { MyJobs } from "./jobs.js";
 import { hasNoWorker } from "./kinds.js";
-import { perHour, session, there } from "./machines.js";
+import { perHour, session, instanceCount } from "./machines.js";
 import { Card, Problem, text } from "./parts.js";
 import { Runs } from "./runs.js";
 import { Submit } from "./submit.js";
@@ -82,7 +82,7 @@ function Tiles({ s, t, oldest, workers }) {
     ${jobs("Leased", "leased", () => plural(workers, "worker"))}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
     ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
-    ${f?.kind === "ec2" && (!there(f) || f.price_per_hour != null) && tile("Cost now", "#/machines", there(f) ? perHour(f.price_per_hour) : "$0", `today ${f.spent_unknown ? "over " : ""}${money(f.spent_today ?? 0)}, list price`)}
+    ${f?.kind === "ec2" && (!instanceCount(f) || f.price_per_hour != null) && tile("Cost now", "#/machines", instanceCount(f) ? perHour(f.price_per_hour) : "$0", `today ${f.spent_unknown ? "over " : ""}${money(f.spent_today ?? 0)}, list price`)}
   </nav>`;
 }
 

@@ -2,17 +2,17 @@
 import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
 import { plain, unseen } from "./format.js";
 
-/** A user's text: all of it can be seen, and its direction ends with it. */
+/** Renders user text with invisible characters escaped and its direction isolated. */
 export const text = (s) => html`<bdi>${plain(s)}</bdi>`;
 
 export const Problem = ({ error }) => error && html`<p class="error" role="alert">■ ${text(error)}</p>`;
 
-/** Buttons of which one is pressed. of has a value and a word for each. */
+/** A group of toggle buttons. of is a list of [value, label]. */
 export function Choice({ label, of, value, set }) {
   return html`<div class="group" role="group" aria-label=${label}>${of.map(([v, word]) => html`<button type="button" class="small" aria-pressed=${v === value} onClick=${() => set(v)}>${word}</button>`)}</div>`;
 }
 
-/** A bar. Each part is a class, a start and a length; the shortest can still be seen. */
+/** A segmented bar. Each part is [class, start, length] and has a minimum width. */
 export function Track({ of, parts }) {
   const share = (n) => 100 * n / of || 0;
   return html`<svg class="track" aria-hidden="true">${parts.map(([look, from, n]) => html`<rect class=${look} x=${Math.min(share(from), 99.2) + "%"} width=${Math.max(share(n), 0.8) + "%"} height="100%" />`)}</svg>`;
@@ -63,8 +63,8 @@ export function Line({ text, what }) {
   return html`<div class="row tight"><code class="line" tabindex="0" role="region" aria-label=${what}>${text}</code><${Copy} text=${text} what=${what} /></div>`;
 }
 
-/** Asks before harm. The question names the object; the answer that does
- * nothing has the focus. ask is {title, text, yes, run} or null; with a field, run gets its text. */
+/** A confirmation dialog, with the focus on the harmless button.
+ * ask is {title, text, yes, run} or null; with a field, run receives the field's text. */
 export function Ask({ ask, close }) {
   const dialog = useRef(null);
   const [error, setError] = useState("");
@@ -98,7 +98,7 @@ export function Ask({ ask, close }) {
   </dialog>`;
 }
 
-/** Quotes for a POSIX shell. What cannot be seen is written as its bytes. */
+/** Quotes for a POSIX shell. Invisible characters become octal escapes. */
 export function quote(s) {
   const octal = (c) => Array.from(new TextEncoder().encode(c), (b) => "\\" + b.toString(8).padStart(3, "0")).join("");
   if (s.match(unseen)) return "$'" + s.replace(/['\\]/g, octal).replace(unseen, octal) + "'";
@@ -107,10 +107,10 @@ export function quote(s) {
 
 export const commandLine = (words) => words.map(quote).join(" ");
 
-/** Where this node is, without a last slash. */
+/** This node's URL, without a trailing slash. */
 export const base = location.origin + location.pathname.slice(0, -1);
 
-/** The same as the command line wants it. */
+/** Returns the --node flag for this node, or "" for the default address. */
 export function nodeFlag() {
   return location.protocol === "http:" && base.endsWith("//127.0.0.1:5000") ? "" : " --node " + base;
 }

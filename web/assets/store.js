@@ -1,5 +1,4 @@
-// What the page knows, and the one event stream that tells it. Nothing here
-// touches the page: whoever draws it subscribes.
+// The dashboard's state and the event stream that updates it. Views subscribe with onChange.
 
 export const maxMine = 30; // jobs of this browser that are kept and watched
 export const oldAfter = 5; // seconds after which figures are dimmed
@@ -28,12 +27,12 @@ export const state = {
   status: null, // the newest Status
   seenAt: 0, // when it came, milliseconds of performance.now
   you: { role: "client", tokens: false },
-  jobs: new Map(), // the newest Job of each id that is watched; null: not known here
+  jobs: new Map(), // the latest Job for each watched id; null if not found
   mine: Array.isArray(kept) ? kept.filter((id) => typeof id === "string" && idPattern.test(id)).slice(0, maxMine) : [],
-  page: "", // the id of the job that is shown, "" on other pages
-  list: null, // the list that was shown last: its address, title and ids
+  page: "", // the id of the displayed job, "" on other pages
+  list: null, // URL, title and ids of the last displayed list
   tries: 0, // of connecting, since the last success
-  decisions: [], // of the scheduler, the newest first, as operators are told them
+  decisions: [], // scheduler decisions, newest first; operators only
   done: 0, // jobs of mine that ended while nobody looked
 };
 
@@ -131,7 +130,7 @@ export function connect() {
     // A broken connection is opened again by the browser, a refused one is not.
     if (es.readyState !== EventSource.CLOSED || es !== stream) return;
     retry = setTimeout(connect, 3000);
-    call("GET", "v1/status").catch(() => {}); // which knows what to do without a login
+    call("GET", "v1/status").catch(() => {}); // redirects to the login page on a 401
   });
 }
 
@@ -141,8 +140,7 @@ function disconnect() {
   stream = null;
 }
 
-// A browser has six connections for all its tabs: one that nobody looks at takes none,
-// and gives its own back soon.
+// All tabs share six connections, so a hidden tab opens no stream and closes its stream after 20 s.
 document.addEventListener("visibilitychange", () => {
   clearTimeout(hide);
   if (document.hidden) {
@@ -162,12 +160,12 @@ export async function call(method, path, body) {
   return (await request(path, { method, headers, body: JSON.stringify(body), signal: AbortSignal.timeout(30_000) })).json();
 }
 
-/** Is fetch, with an error in the node's own words. */
+/** Like fetch, but throws the node's error message unless the status is 2xx. */
 export async function request(path, options) {
   const r = await fetch(path, options).catch(() => { throw new Error("The node did not answer."); });
   if (r.ok) return r;
   const answer = await r.json().catch(() => null);
-  // The login page says why one is there, and leads back to this place.
+  // The login page shows the reason and then returns to this page.
   if (r.status === 401) location.assign((/^the login/.test(answer?.detail) ? "login?revoked" : "login?over") + location.hash);
   throw new Error(answer?.detail ?? `The node answered ${r.status}.`);
 }

@@ -34,7 +34,7 @@ function roughly(s) {
   return (s < 1 ? "" : "about ") + about(s);
 }
 
-/** Of words that may begin with "under". */
+/** Turns a duration such as "5 s" or "under 1 s" into a sentence. */
 function sentence(words) {
   return (words.startsWith("under") ? "U" + words.slice(1) : "About " + words) + ".";
 }
@@ -44,7 +44,7 @@ function newKey() {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
 }
 
-/** Sends the file and tells of its progress; fetch tells nothing of that. Gives the job's ID. */
+/** Uploads a file and resolves to the job ID. Uses XMLHttpRequest because fetch reports no upload progress. */
 function send(file, params, progress) {
   return new Promise((done, failed) => {
     const form = new FormData();
@@ -67,7 +67,7 @@ function send(file, params, progress) {
   });
 }
 
-/** The words of a command as a shell splits them; null if it would do more than that. */
+/** Splits a command into words as a shell would. Returns null for any other shell syntax. */
 function split(command) {
   const piece = /'([^']*)'|"((?:[^"\\]|\\.)*)"|\\(.)|([^\s'"\\|&;<>$`])/g, word = new RegExp(`(?:${piece.source})+`, "g");
   if (command.replace(word, "").trim()) return null;
@@ -76,7 +76,7 @@ function split(command) {
 
 const kindQuery = ([kind, ...args], more) => query({ kind, ...more }) + args.map((a) => "&arg=" + encodeURIComponent(a)).join("");
 
-/** The same request for a shell: of a command's words, or else of n iterations. */
+/** Returns the equivalent shell command: for a program job if words is set, else for n iterations. */
 function shell(how, files, words, n) {
   const names = files.length ? files.map((f) => f.name.replace(/^-/, "./-")) : ["FILE"], count = n >= 1 ? n : 1000000;
   if (how === "curl") {
@@ -86,7 +86,7 @@ function shell(how, files, words, n) {
   return words ? `workmanager run ${commandLine(names)} --node ${base} -- ${commandLine(words)}` : `workmanager enqueue ${commandLine(names)} -n ${count} --wait${nodeFlag()}`;
 }
 
-/** offered is a kind that has a worker. Without one, the form begins with what every node can do. */
+/** offered is a kind that has a worker. Without such a kind, the form defaults to a hash job. */
 export function Submit({ s, offered }) {
   const [chosen, setChain] = useState(() => load("workmanager.chain", null)), chain = Boolean(chosen ?? !offered);
   const [command, setCommand] = useState("");
@@ -138,7 +138,7 @@ export function Submit({ s, offered }) {
         if (chain) remember(id);
       } catch (err) {
         setError(plain(file.name + ": " + err.message));
-        setFiles(files.slice(i)); // the next press sends the rest
+        setFiles(files.slice(i)); // submitting again sends the remaining files
         break;
       }
     }
