@@ -74,7 +74,7 @@ func TestLoadBalancer(t *testing.T) {
 		t.Fatalf("two requests in a row reached node %s", first.Node)
 	}
 
-	// useQueue uploads a file, submits a job that names it, and cancels that job.
+	// useQueue uploads a file, submits a job that refers to the file, and cancels the job.
 	useQueue := func(blob string) {
 		sum := fmt.Sprintf("%x", sha512.Sum512([]byte(blob)))
 		do(204, "PUT", "/v1/contents/"+sum, blob)

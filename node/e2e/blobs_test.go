@@ -17,18 +17,18 @@ func TestBlobs_failedJobSurvivesBothDisks(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
 	inputs := map[string]string{}
-	for _, input := range []string{"small", file("large")} {
+	for _, input := range []string{"small", fileSized("large")} {
 		inputs[p.a.submit("x", input)] = input
 		lease, _ := p.a.take("x", "")
 		p.a.must(http.StatusOK, "DELETE", lease+"?final=true", nil)
 	}
 	for _, n := range p.nodes() {
-		p.safe()
+		p.awaitRedundant()
 		n.kill()
 		n.wipe()
 		n.up()
 	}
-	p.safe()
+	p.awaitRedundant()
 	p.a.stop()
 	for id, input := range inputs {
 		p.b.must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil)
@@ -38,21 +38,21 @@ func TestBlobs_failedJobSurvivesBothDisks(t *testing.T) {
 	}
 }
 
-// TestBlobs_unreadDamage damages an output that nobody reads: at each node, and then at both.
+// The test damages an output that no client reads: at each node in turn, and then at both.
 func TestBlobs_unreadDamage(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "0", "--compare-interval", "1s")
-	output := file("out")
+	output := fileSized("out")
 	sum := chain(output, 1)
 	path := func(n *pairNode) string { return filepath.Join(n.dir, "content", sum[:2], sum) }
 	damage := func(n *pairNode) error { return os.WriteFile(path(n), []byte("?"+output[1:]), 0o600) }
 	remove := func(n *pairNode) error { return os.Remove(path(n)) }
-	id := p.a.onBoth("in")
+	id := p.a.submitBoth("in")
 	lease, _ := p.a.take("x", "")
 	p.a.must(http.StatusOK, "PUT", lease, strings.NewReader(output))
 	for n, fault := range map[*pairNode]func(*pairNode) error{p.a: remove, p.b: damage} {
-		p.safe()
+		p.awaitRedundant()
 		if err := fault(n); err != nil {
 			t.Fatal(err)
 		}
@@ -66,8 +66,8 @@ func TestBlobs_unreadDamage(t *testing.T) {
 			t.Errorf("node %s after the repair: %+v", n.label, c)
 		}
 	}
-	p.safe()
-	p.b.stop() // so that it repairs nothing in between
+	p.awaitRedundant()
+	p.b.stop() // so that node b repairs nothing in between
 	for _, n := range p.nodes() {
 		if err := damage(n); err != nil {
 			t.Fatal(err)
@@ -76,7 +76,7 @@ func TestBlobs_unreadDamage(t *testing.T) {
 	p.b.up()
 	const reason = "its output was damaged on the disk of node"
 	for _, n := range p.nodes() {
-		n.shows(id, "lost", func(j api.Job) bool { return j.Lost && strings.Contains(j.Error, reason) })
+		n.awaitJob(id, "lost", func(j api.Job) bool { return j.Lost && strings.Contains(j.Error, reason) })
 		if c := command(t, "status", "--check", "--node", n.url("")); c.code != 2 || !strings.Contains(c.out.String(), reason) {
 			t.Errorf("status --check at node %s: exit code %d, %s", n.label, c.code, c.out.String())
 		}
@@ -100,36 +100,36 @@ func TestBlobs_pairWithTheFirstRelease(t *testing.T) {
 			p.b.up()
 			outputs := map[string]string{}
 			for _, from := range p.nodes() {
-				p.safe()
+				p.awaitRedundant()
 				to := from.other()
-				for _, input := range []string{"small " + from.label, file(from.label)} {
-					id := from.onBoth(input)
+				for _, input := range []string{"small " + from.label, fileSized(from.label)} {
+					id := from.submitBoth(input)
 					lease, _ := to.take("x", "worker=one")
-					from.shows(id, "leased", func(j api.Job) bool { return j.Worker == "one" })
+					from.awaitJob(id, "leased", func(j api.Job) bool { return j.Worker == "one" })
 					from.must(http.StatusOK, "DELETE", lease+"?final=true", nil)
-					to.shows(id, "failed", func(j api.Job) bool { return j.State == "failed" })
+					to.awaitJob(id, "failed", func(j api.Job) bool { return j.State == "failed" })
 					to.must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil)
 					lease, r := from.take("x", "worker=two")
 					if string(r.body) != input {
 						t.Errorf("input at node %s: %v", from.label, r)
 					}
-					to.shows(id, "leased", func(j api.Job) bool { return j.Worker == "two" })
+					to.awaitJob(id, "leased", func(j api.Job) bool { return j.Worker == "two" })
 					to.must(http.StatusOK, "POST", lease, nil)
 					outputs[id] = strings.ToUpper(input)
 					to.must(http.StatusOK, "PUT", lease, strings.NewReader(outputs[id]))
 				}
-				id := from.onBoth(file("cancelled"))
+				id := from.submitBoth(fileSized("cancelled"))
 				to.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
-				from.shows(id, "cancelled", func(j api.Job) bool { return j.State == "cancelled" })
+				from.awaitJob(id, "cancelled", func(j api.Job) bool { return j.State == "cancelled" })
 			}
 
 			// The worker and the client of each build work with the node of the other.
 			for _, n := range p.nodes() {
 				program, kind := map[*pairNode]string{older: binary, newer: released}[n], "upper-"+n.label
-				id := n.other().submit(kind, file(kind))
+				id := n.other().submit(kind, fileSized(kind))
 				launch(t, "worker", program, "worker", "--node", n.url(""), "--cores", "1", "--kind", kind+"=tr a-z A-Z")
-				outputs[id] = strings.ToUpper(file(kind))
-				n.given(id, outputs[id])
+				outputs[id] = strings.ToUpper(fileSized(kind))
+				n.awaitOutput(id, outputs[id])
 				c := launch(t, "job output", program, "job", "output", "--node", n.url(""), id)
 				if c.wait(downTimeout) != 0 || c.out.String() != outputs[id] {
 					t.Errorf("job output at node %s: %s", n.label, c.log.String())
@@ -137,23 +137,23 @@ func TestBlobs_pairWithTheFirstRelease(t *testing.T) {
 			}
 
 			// This build refills a new disk from the older node, with the input of a failed job.
-			failed := older.submit("y", file("failed"))
+			failed := older.submit("y", fileSized("failed"))
 			lease, _ := older.take("y", "")
 			older.must(http.StatusOK, "DELETE", lease+"?final=true", nil)
 			for _, n := range []*pairNode{newer, older} {
-				p.safe()
+				p.awaitRedundant()
 				n.kill()
 				n.wipe()
 				n.up()
 			}
-			p.safe()
+			p.awaitRedundant()
 			older.must(http.StatusOK, "POST", "/v1/jobs/"+failed+"/retry", nil)
-			if _, r := newer.take("y", ""); string(r.body) != file("failed") {
+			if _, r := newer.take("y", ""); string(r.body) != fileSized("failed") {
 				t.Errorf("input after both disks were replaced: %v", r)
 			}
 			for _, n := range p.nodes() {
 				for id, output := range outputs {
-					n.given(id, output)
+					n.awaitOutput(id, output)
 				}
 				if s := n.status(); s.Alarms+s.Peer.Compare.Alarms > 0 {
 					t.Errorf("alarms at node %s: %+v", n.label, s.Peer.Compare)

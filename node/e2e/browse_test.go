@@ -20,15 +20,15 @@ import (
 	"workmanager/web/client"
 )
 
-// office is a closed pair with the clients alice and bob, and an operator.
-type office struct {
+// tenantPair is a pair that requires tokens, with the clients alice and bob and an operator.
+type tenantPair struct {
 	*closedPair
 	clients map[string]*client.Client // by name@node
 }
 
-func newOffice(t *testing.T, flags ...string) *office {
+func newTenantPair(t *testing.T, flags ...string) *tenantPair {
 	t.Helper()
-	o := &office{clients: map[string]*client.Client{}}
+	o := &tenantPair{clients: map[string]*client.Client{}}
 	o.closedPair = newClosedPairBy(t, func(p *closedPair) {
 		p.flags = append(flags, "--workers", "1")
 		for _, name := range []string{"alice", "bob"} {
@@ -45,8 +45,9 @@ func newOffice(t *testing.T, flags ...string) *office {
 	return o
 }
 
-// says runs a command with the settings of a worker around it. What it prints must be harmless.
-func (o *office) says(who string, code int, want string, args ...string) string {
+// expect runs a command in a worker's environment and checks its exit code and output, which must
+// be safe to print.
+func (o *tenantPair) expect(who string, code int, want string, args ...string) string {
 	o.t.Helper()
 	c := o.clients[who]
 	p := launchBy(o.t, func(cmd *exec.Cmd) error {
@@ -63,7 +64,7 @@ func (o *office) says(who string, code int, want string, args ...string) string 
 	return said
 }
 
-func (o *office) submit(who string, task client.Task) jobs.ID {
+func (o *tenantPair) submit(who string, task client.Task) jobs.ID {
 	o.t.Helper()
 	v, err := o.clients[who].Submit(o.t.Context(), task)
 	if err != nil {
@@ -72,23 +73,23 @@ func (o *office) submit(who string, task client.Task) jobs.ID {
 	return v.ID
 }
 
-// work does a job, if there is one at once; it fails with why unless that is nil.
-func (o *office) work(who, kind, worker string, why error) bool {
+// tryWork runs a job if one is ready. The job fails with why, unless why is nil.
+func (o *tenantPair) tryWork(who, kind, worker string, why error) bool {
 	done, _ := o.clients[who].Work(o.t.Context(), kind, client.WorkOptions{Worker: worker}, func(context.Context, io.Reader, client.Leased) (io.Reader, error) {
 		return strings.NewReader("made"), why
 	})
 	return done
 }
 
-func (o *office) works(who, kind, worker string, why error) {
+func (o *tenantPair) mustWork(who, kind, worker string, why error) {
 	o.t.Helper()
 	poll(o.t, convergeTimeout, worker+" gets a job of "+kind, func() string {
-		return map[bool]string{false: "none"}[o.work(who, kind, worker, why)]
+		return map[bool]string{false: "none"}[o.tryWork(who, kind, worker, why)]
 	})
 }
 
-// tallied waits until both nodes count, list and group the jobs of a run alike, and as wanted.
-func (o *office) tallied(run string, want jobs.Totals, outputs int64) {
+// awaitTotals waits until the counts, lists and groups of a run match want at both nodes.
+func (o *tenantPair) awaitTotals(run string, want jobs.Totals, outputs int64) {
 	o.t.Helper()
 	ctx, f := o.t.Context(), api.JobFilter{Run: run}
 	poll(o.t, convergeTimeout, "the tallies of "+run, func() string {
@@ -114,44 +115,44 @@ func (o *office) tallied(run string, want jobs.Totals, outputs int64) {
 	})
 }
 
-// TestBrowse_failures follows a run through verdicts, retry, purge and the loss of a disk.
-func TestBrowse_failures(t *testing.T) {
+// The test follows a run through diagnosis, retry, purge and the loss of a disk.
+func TestBrowse_failuresAreGroupedRetriedAndPurged(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	o := newOffice(t)
+	o := newTenantPair(t)
 	const alice, odd = "alice@a", "\x1b[2J\u202e\u061c"
 	add := func(name string, retries int) jobs.ID {
 		return o.submit(alice, client.Task{Kind: "conv", Name: name, Run: "ep~1", Label: "pod", OutputName: "out.png", Retries: retries,
 			Args: []string{"-", "it's", odd}, Input: client.Bytes([]byte("<html>" + name))})
 	}
 	add("good.jpg", -1)
-	o.works(alice, "conv", "w1", nil)
+	o.mustWork(alice, "conv", "w1", nil)
 	gone := add("gone.jpg", -1)
-	o.works(alice, "conv", "w1", nil)
+	o.mustWork(alice, "conv", "w1", nil)
 	add("page.jpg", 1)
 	for _, w := range []string{"w1", "w2"} {
-		o.works(alice, "conv", w, fmt.Errorf("exit 1: page.jpg is invalid%s", odd))
+		o.mustWork(alice, "conv", w, fmt.Errorf("exit 1: page.jpg is invalid%s", odd))
 	}
 	strange := odd + strings.Repeat("🎧", 60)
 	full := add(strange, -1)
-	o.works(alice, "conv", "w2", fmt.Errorf("exit 1: no space left%s", odd))
-	o.tallied("ep", jobs.Totals{Completed: 2, Failed: 2}, 8)
+	o.mustWork(alice, "conv", "w2", fmt.Errorf("exit 1: no space left%s", odd))
+	o.awaitTotals("ep", jobs.Totals{Completed: 2, Failed: 2}, 8)
 
-	said := o.says("alice@b", 0, "bad input\n", "job", "ls", "--by", "error")
-	said += o.says("alice@b", 0, "w2\n", "job", "ls", "--by", "error", "--error", "SPACE")
-	said += o.says(alice, 0, "the input looks like HTML; same error on 2 workers: a retry will not help", "job", "get", "page.jpg")
-	said += o.says("alice@b", 0, "out.png", "job", "get", "good.jpg")
-	t.Log("\n" + said + o.says(alice, 0, "ep~1", "job", "ls", "-o", "wide", "--label", "pod", "--since", "1h"))
-	o.says(alice, 0, "good.jpg", "job", "ls")
-	o.says(alice, 0, `conv - 'it'\''s' $'\033[2J`, "job", "get", strange)
-	o.says(alice, 0, "no space", "job", "explain", strange)
-	o.says(alice, 1, "no output", "job", "output", strange)
-	o.says(alice, 0, "made", "job", "output", "good.jpg")
-	o.says(alice, 0, "<html>page.jpg", "job", "input", "page.jpg")
-	o.says(alice, 2, "is not a job ID", "job", "get", full.String()[1:])
-	o.says(alice, 2, "no job has that name", "job", "get", strings.Repeat("🎧", 255))
-	o.says(alice, 2, "--run is empty", "job", "cancel", "--run", "")
-	o.says(alice, 2, "needs a job ID", "job", "cancel")
+	said := o.expect("alice@b", 0, "bad input\n", "job", "ls", "--by", "error")
+	said += o.expect("alice@b", 0, "w2\n", "job", "ls", "--by", "error", "--error", "SPACE")
+	said += o.expect(alice, 0, "the input looks like HTML; same error on 2 workers: a retry will not help", "job", "get", "page.jpg")
+	said += o.expect("alice@b", 0, "out.png", "job", "get", "good.jpg")
+	t.Log("\n" + said + o.expect(alice, 0, "ep~1", "job", "ls", "-o", "wide", "--label", "pod", "--since", "1h"))
+	o.expect(alice, 0, "good.jpg", "job", "ls")
+	o.expect(alice, 0, `conv - 'it'\''s' $'\033[2J`, "job", "get", strange)
+	o.expect(alice, 0, "no space", "job", "explain", strange)
+	o.expect(alice, 1, "no output", "job", "output", strange)
+	o.expect(alice, 0, "made", "job", "output", "good.jpg")
+	o.expect(alice, 0, "<html>page.jpg", "job", "input", "page.jpg")
+	o.expect(alice, 2, "is not a job ID", "job", "get", full.String()[1:])
+	o.expect(alice, 2, "no job has that name", "job", "get", strings.Repeat("🎧", 255))
+	o.expect(alice, 2, "--run is empty", "job", "cancel", "--run", "")
+	o.expect(alice, 2, "needs a job ID", "job", "cancel")
 
 	// Bob sees none of these jobs.
 	for _, path := range []string{"/v1/runs?", "/v1/failures?", "/v1/kinds?", "/v1/jobs?order=newest", "/v1/jobs?run=ep", "/v1/jobs?q=" + full.String(), "/v1/jobs/" + full.String() + "?details=true"} {
@@ -167,24 +168,24 @@ func TestBrowse_failures(t *testing.T) {
 		}
 	}
 
-	o.says("alice@b", 0, "2 jobs would be queued again", "job", "retry", "--failed", "--dry-run")
-	o.says("alice@b", 0, "1 job queued again", "job", "retry", "--error", "No space")
-	o.tallied("ep", jobs.Totals{Completed: 2, Failed: 1, Queued: 1}, 8)
-	o.says(alice, 0, "", "job", "cancel", "--purge", gone.String())
+	o.expect("alice@b", 0, "2 jobs would be queued again", "job", "retry", "--failed", "--dry-run")
+	o.expect("alice@b", 0, "1 job queued again", "job", "retry", "--error", "No space")
+	o.awaitTotals("ep", jobs.Totals{Completed: 2, Failed: 1, Queued: 1}, 8)
+	o.expect(alice, 0, "", "job", "cancel", "--purge", gone.String())
 	left := jobs.Totals{Completed: 1, Failed: 1, Queued: 1}
-	o.tallied("ep", left, 4)
-	o.says("alice@b", 2, "no job has that name", "job", "get", "gone.jpg")
+	o.awaitTotals("ep", left, 4)
+	o.expect("alice@b", 2, "no job has that name", "job", "get", "gone.jpg")
 
 	o.b.kill()
 	if err := os.RemoveAll(o.b.dir); err != nil {
 		t.Fatal(err)
 	}
 	o.b = o.up("b")
-	o.tallied("ep", left, 4)
-	o.says(alice, 0, "queued", "job", "retry", "page.jpg")
-	o.says(alice, 0, "3 jobs purged", "job", "cancel", "--purge", "--owner", "alice")
-	o.says(alice, 0, "0 jobs purged\nworkmanager: skipped 4 jobs", "job", "cancel", "--purge", "--owner", "alice")
-	o.tallied("ep", jobs.Totals{}, 0)
+	o.awaitTotals("ep", left, 4)
+	o.expect(alice, 0, "queued", "job", "retry", "page.jpg")
+	o.expect(alice, 0, "3 jobs purged", "job", "cancel", "--purge", "--owner", "alice")
+	o.expect(alice, 0, "0 jobs purged\nworkmanager: skipped 4 jobs", "job", "cancel", "--purge", "--owner", "alice")
+	o.awaitTotals("ep", jobs.Totals{}, 0)
 	for _, who := range []string{alice, "alice@b"} { // purged jobs stay in lists, and so in their totals
 		for _, f := range []api.JobFilter{{}, {Kind: "conv"}} {
 			if l, totals, err := o.clients[who].Find(t.Context(), client.Search{JobFilter: f}); err != nil || int64(len(l.Jobs)) != totals.Of("") {
@@ -199,33 +200,34 @@ func TestBrowse_failures(t *testing.T) {
 	if r, err := o.a.askAt("https://"+o.a.addr+"/v1/jobs/batch", "POST", strings.NewReader(batch), "Authorization", "Bearer "+o.made.Tokens["alice"], "Content-Type", "application/x-ndjson"); err != nil || r.status != 200 {
 		t.Fatal(r, err)
 	}
-	ids := strings.Fields(o.says(alice, 0, "", "job", "ls", "--label", "l", "--limit", "5000", "-o", "id"))
+	ids := strings.Fields(o.expect(alice, 0, "", "job", "ls", "--label", "l", "--limit", "5000", "-o", "id"))
 	if slices.Sort(ids); len(ids) != n || len(slices.Compact(ids)) != n {
 		t.Errorf("%d jobs are listed, want %d different ones", len(ids), n)
 	}
 
-	// The same command again is another run of the same name.
+	// Repeating the command creates a second run with the same name.
 	if err := os.WriteFile(filepath.Join(o.data, "in.txt"), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		o.says("alice@a", 0, "", "run", "in.txt", "--out", "{.}.copy", "--", "cat")
+		o.expect("alice@a", 0, "", "run", "in.txt", "--out", "{.}.copy", "--", "cat")
 	}
 	if l, err := o.clients["alice@a"].Runs(t.Context(), api.JobFilter{Run: "cat"}, 0); err != nil || len(l.Runs) != 2 {
 		t.Errorf("%+v, %v", l, err)
 	}
-	if said := o.says("alice@a", 0, "2 jobs have this name", "job", "get", "in.txt"); !strings.Contains(said, "in.copy") {
+	if said := o.expect("alice@a", 0, "2 jobs have this name", "job", "get", "in.txt"); !strings.Contains(said, "in.copy") {
 		t.Errorf("the output has no name: %s", said)
 	}
 }
 
-// TestBrowse_pause: a pause holds chains and kinds at both nodes, over restarts and past the retention.
-func TestBrowse_pause(t *testing.T) {
+// A pause applies to hash jobs and program jobs at both nodes, and outlasts restarts and
+// retention.
+func TestBrowse_pauseSurvivesRestartAndRetention(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	o := newOffice(t, "--retention", "2s")
-	o.says("alice@a", 4, "operator", "queue", "pause")
-	o.says("operator@a", 0, "PAUSED: the whole queue", "queue", "pause", "--reason", "new disks")
+	o := newTenantPair(t, "--retention", "2s")
+	o.expect("alice@a", 4, "operator", "queue", "pause")
+	o.expect("operator@a", 0, "PAUSED: the whole queue", "queue", "pause", "--reason", "new disks")
 	id := o.submit("alice@a", client.Task{Kind: "conv", Name: "held", Run: "r"})
 	for _, n := range []*node{o.b, o.a} {
 		if r, err := n.tlsAsk("PUT", "/enqueue?iterations=1000", n.name, o.made.Tokens["bob"]); err != nil || r.status != 200 {
@@ -243,7 +245,7 @@ func TestBrowse_pause(t *testing.T) {
 		t.Helper()
 		for _, at := range []string{"a", "b"} {
 			_, lease, err := o.clients["alice@"+at].LeaseOwn(t.Context(), id, "w", time.Minute)
-			if o.work("alice@"+at, "conv", "w", nil) || o.work("alice@"+at, "", "w", nil) || lease != nil || err != nil {
+			if o.tryWork("alice@"+at, "conv", "w", nil) || o.tryWork("alice@"+at, "", "w", nil) || lease != nil || err != nil {
 				t.Fatalf("%s %s hands out a paused job (%v, %v)", when, at, lease, err)
 			}
 			if l := chains(at); want > 0 && len(l) != want {
@@ -251,9 +253,9 @@ func TestBrowse_pause(t *testing.T) {
 			}
 		}
 	}
-	o.says("alice@b", 4, "operator", "queue", "resume")
-	o.says("alice@b", 0, "PAUSED: the whole queue", "status")
-	o.says("alice@b", 0, "new disks", "job", "explain", "held")
+	o.expect("alice@b", 4, "operator", "queue", "resume")
+	o.expect("alice@b", 0, "PAUSED: the whole queue", "status")
+	o.expect("alice@b", 0, "new disks", "job", "explain", "held")
 	holds("at first", 2)
 	o.a.kill()
 	o.b.kill()
@@ -262,18 +264,18 @@ func TestBrowse_pause(t *testing.T) {
 	holds("after a restart", 2)
 
 	o.submit("alice@a", client.Task{Kind: "conv", Run: "old"})
-	o.says("alice@a", 0, "1 job cancelled", "job", "cancel", "--run", "old")
-	o.tallied("old", jobs.Totals{}, 0)
+	o.expect("alice@a", 0, "1 job cancelled", "job", "cancel", "--run", "old")
+	o.awaitTotals("old", jobs.Totals{}, 0)
 	holds("past the retention", 2)
-	o.says("operator@a", 0, "1 job would be", "job", "cancel", "--kind", "conv", "--dry-run")
+	o.expect("operator@a", 0, "1 job would be", "job", "cancel", "--kind", "conv", "--dry-run")
 
-	o.says("operator@b", 0, "Nothing is paused", "queue", "resume")
-	o.says("operator@b", 0, "PAUSED: conv", "queue", "pause", "--kind", "conv")
+	o.expect("operator@b", 0, "Nothing is paused", "queue", "resume")
+	o.expect("operator@b", 0, "PAUSED: conv", "queue", "pause", "--kind", "conv")
 	poll(t, convergeTimeout, "the chains go on", func() string { return strings.Repeat("queued ", len(chains("a"))+len(chains("b"))) })
-	o.submit("alice@a", client.Task{Kind: "conv@1"}) // a version of it
+	o.submit("alice@a", client.Task{Kind: "conv@1"}) // a version of the paused kind
 	holds("with one kind paused", 0)
 	o.submit("alice@a", client.Task{Kind: "free"})
-	o.works("alice@a", "free", "w", nil)
+	o.mustWork("alice@a", "free", "w", nil)
 	woken := make(chan string, 1)
 	go func() {
 		done, err := o.clients["alice@b"].Work(t.Context(), "conv", client.WorkOptions{Worker: "waits", Wait: jobs.MaxWait},
@@ -284,17 +286,17 @@ func TestBrowse_pause(t *testing.T) {
 		l, err := o.clients["alice@b"].Kinds(t.Context(), api.JobFilter{Kind: "conv"}, 0)
 		return map[bool]string{false: fmt.Sprint(l, err)}[len(l.Kinds) == 1 && l.Kinds[0].Paused && slices.Contains(l.Kinds[0].Workers, "waits")]
 	})
-	o.says("operator@a", 0, "Nothing is paused", "queue", "resume", "--kind", "conv")
+	o.expect("operator@a", 0, "Nothing is paused", "queue", "resume", "--kind", "conv")
 	if got := <-woken; got != "true <nil>" {
 		t.Errorf("the worker that waits at the other node: %s", got)
 	}
-	o.says("operator@a", 0, "", "queue", "pause")
-	o.says("operator@a", 0, "", "job", "cancel", "--purge", "--since", "1h")
-	o.says("operator@b", 0, "PAUSED", "status") // a pause is no job
+	o.expect("operator@a", 0, "", "queue", "pause")
+	o.expect("operator@a", 0, "", "job", "cancel", "--purge", "--since", "1h")
+	o.expect("operator@b", 0, "PAUSED", "status") // a pause does not count as a job
 }
 
-// TestBrowse_former_node, which would ignore a filter, is not asked to.
-func TestBrowse_former_node(t *testing.T) {
+// An old node would ignore the filter, so the command must fail instead.
+func TestBrowse_filterIsRejectedForOldNode(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	addr := freeAddr(t)

@@ -14,34 +14,34 @@ import (
 	"workmanager/ec2/ec2test"
 )
 
-// account is an account of AWS in one region, as far as the scripts and the nodes use
-// one. Its instances are those of the fake EC2. What was just made cannot be used at
-// once, and what is used cannot be deleted, as with AWS.
+// account simulates an AWS account in one region, as far as the scripts and nodes use it. Its
+// instances come from the fake EC2. As in AWS, a new resource is not usable immediately, and a
+// resource in use cannot be deleted.
 type account struct {
 	id, region string
 	ec2        *ec2test.EC2
-	lag        int    // calls that do not know yet what was just made
+	lag        int    // number of calls for which a new resource stays invisible
 	plan       string // FREE or PAID
 
 	mu       sync.Mutex // guards the rest
 	next     int
 	groups   map[string]*accountGroup // by ID
-	pairs    map[string]*thing        // by name
-	roles    map[string]*thing        // with their policy
-	profiles map[string]*thing        // with their role
+	pairs    map[string]*resource     // by name
+	roles    map[string]*resource     // with their policy
+	profiles map[string]*resource     // with their role
 	spotRole bool
-	fault    func(ec2test.Call) *ec2test.Fault // of the EC2
+	fault    func(ec2test.Call) *ec2test.Fault // injected into the fake EC2
 }
 
-// thing is what has a name, tags, and something in it.
-type thing struct {
+// resource is a tagged key pair, role or instance profile.
+type resource struct {
 	tags   map[string]string
 	has    string
-	unseen int // calls that do not know it yet
+	unseen int // remaining calls for which the resource is invisible
 }
 
 type accountGroup struct {
-	thing
+	resource
 	name  string
 	rules map[string]groupRule // by ID
 }
@@ -53,7 +53,7 @@ type groupRule struct {
 
 func newAccount(id, region, plan string) *account {
 	a := &account{
-		id: id, region: region, plan: plan, groups: map[string]*accountGroup{}, pairs: map[string]*thing{}, roles: map[string]*thing{}, profiles: map[string]*thing{},
+		id: id, region: region, plan: plan, groups: map[string]*accountGroup{}, pairs: map[string]*resource{}, roles: map[string]*resource{}, profiles: map[string]*resource{},
 	}
 	launchesNode := false // guarded by the lock of a.ec2
 	a.ec2 = ec2test.New(ec2test.Options{
@@ -76,25 +76,26 @@ func newAccount(id, region, plan string) *account {
 	return a
 }
 
-// getPlan is the action that reads an account's plan. Unlike the others it speaks JSON.
+// getPlan is the action that reads an account's plan. Unlike the others it uses JSON.
 const getPlan = "GetAccountPlanState"
 
 // ownImage is an image that the account's owner has built, for amd64.
 const ownImage = "ami-0123456789abcdef0"
 
-// awsNo is an error of AWS.
-type awsNo struct{ code, text string }
+type awsError struct{ code, text string }
 
-func no(code, format string, args ...any) *awsNo { return &awsNo{code, fmt.Sprintf(format, args...)} }
+func awsErrorf(code, format string, args ...any) *awsError {
+	return &awsError{code, fmt.Sprintf(format, args...)}
+}
 
-// el is an element of XML with what is in it.
+// el returns an XML element with the given children.
 func el(name string, in ...string) string {
 	return "<" + name + ">" + strings.Join(in, "") + "</" + name + ">"
 }
 
 func text(name, value string) string {
 	var b strings.Builder
-	_ = xml.EscapeText(&b, []byte(value)) // into memory
+	_ = xml.EscapeText(&b, []byte(value)) // writing to memory cannot fail
 	return el(name, b.String())
 }
 
@@ -110,12 +111,12 @@ func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	f := r.PostForm
 	action := f.Get("Action")
-	if by := r.Header.Get("Authorization"); strings.Contains(by, "/ec2/") && !strings.Contains(by, "/"+a.region+"/") { // where nothing is
+	if by := r.Header.Get("Authorization"); strings.Contains(by, "/ec2/") && !strings.Contains(by, "/"+a.region+"/") { // other regions are empty
 		fmt.Fprint(w, el(action+"Response", el("reservationSet"), el("volumeSet"), el("securityGroupInfo"), el("keySet"), el("vpcSet")))
 		return
 	}
 	a.mu.Lock()
-	missing := a.notYet(f)
+	missing := a.rejectIfNew(f)
 	a.mu.Unlock()
 	switch {
 	case action == "RunInstances" && missing != nil:
@@ -132,7 +133,7 @@ func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil:
 	case f.Get("DryRun") == "true":
-		err = no("DryRunOperation", "Request would have succeeded, but DryRun flag is set.")
+		err = awsErrorf("DryRunOperation", "Request would have succeeded, but DryRun flag is set.")
 	case iam:
 		out, err = a.identity(action, f)
 		out = el(action+"Result", out)
@@ -146,7 +147,7 @@ func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, el(action+"Response", out, text("requestId", "fake")))
 }
 
-func refuseAWS(w http.ResponseWriter, err *awsNo, iam bool) {
+func refuseAWS(w http.ResponseWriter, err *awsError, iam bool) {
 	w.WriteHeader(http.StatusBadRequest)
 	said := el("Error", text("Code", err.code), text("Message", err.text))
 	if iam {
@@ -156,8 +157,8 @@ func refuseAWS(w http.ResponseWriter, err *awsNo, iam bool) {
 	fmt.Fprint(w, el("Response", el("Errors", said)))
 }
 
-// notYet refuses a call that names what was made a moment ago.
-func (a *account) notYet(f url.Values) *awsNo {
+// rejectIfNew rejects a call that refers to a resource that is not visible yet.
+func (a *account) rejectIfNew(f url.Values) *awsError {
 	if strings.HasPrefix(f.Get("Action"), "Describe") || strings.HasPrefix(f.Get("Action"), "Delete") {
 		return nil
 	}
@@ -165,22 +166,22 @@ func (a *account) notYet(f url.Values) *awsNo {
 		for _, v := range values {
 			if g := a.groups[v]; g != nil && strings.Contains(key, "GroupId") && g.unseen > 0 {
 				g.unseen--
-				return no("InvalidGroup.NotFound", "The security group '%s' does not exist", v)
+				return awsErrorf("InvalidGroup.NotFound", "The security group '%s' does not exist", v)
 			}
 			if k := a.pairs[v]; k != nil && key == "KeyName" && k.unseen > 0 {
 				k.unseen--
-				return no("InvalidKeyPair.NotFound", "The key pair '%s' does not exist", v)
+				return awsErrorf("InvalidKeyPair.NotFound", "The key pair '%s' does not exist", v)
 			}
 			if p := a.profiles[v]; p != nil && key == "IamInstanceProfile.Name" && p.unseen > 0 {
 				p.unseen--
-				return no("InvalidParameterValue", "Value (%s) for parameter iamInstanceProfile.name is invalid. Invalid IAM Instance Profile name", v)
+				return awsErrorf("InvalidParameterValue", "Value (%s) for parameter iamInstanceProfile.name is invalid. Invalid IAM Instance Profile name", v)
 			}
 		}
 	}
 	return nil
 }
 
-// tagsIn are those of a call that makes one thing.
+// tagsIn returns the tags of a call that creates one resource.
 func tagsIn(f url.Values, at string) map[string]string {
 	out := map[string]string{}
 	for i := 1; f.Has(fmt.Sprintf("%sTag.%d.Key", at, i)); i++ {
@@ -197,8 +198,8 @@ func tagSet(tags map[string]string) string {
 	return el("tagSet", out...)
 }
 
-// fits reports whether a thing passes the filters of tags and IDs of a call.
-func fits(f url.Values, id string, tags map[string]string) bool {
+// matchesFilters reports whether a resource passes a call's tag and ID filters.
+func matchesFilters(f url.Values, id string, tags map[string]string) bool {
 	for i := 1; f.Has(fmt.Sprintf("Filter.%d.Name", i)); i++ {
 		name, got := f.Get(fmt.Sprintf("Filter.%d.Name", i)), id
 		switch key, isTag := strings.CutPrefix(name, "tag:"); {
@@ -223,11 +224,11 @@ func fits(f url.Values, id string, tags map[string]string) bool {
 	return true
 }
 
-// typesHere are the instance types, and those that one zone only has.
-var typesHere = []string{"t3.small", "t3.medium", "t4g.small", "c8a.large", "m8a.large", "c7a.large", "c6a.large", "c8i.large", "c7i.large", "c6i.large", "m5.large", "c5.large", "c7i-flex.large", "m7i-flex.large"}
+// offeredTypes lists the instance types, including those offered in one zone only.
+var offeredTypes = []string{"t3.small", "t3.medium", "t4g.small", "c8a.large", "m8a.large", "c7a.large", "c6a.large", "c8i.large", "c7i.large", "c6i.large", "m5.large", "c5.large", "c7i-flex.large", "m7i-flex.large"}
 
-// network answers what the scripts ask of EC2 beside its instances.
-func (a *account) network(action string, f url.Values) (string, *awsNo) {
+// network serves the EC2 actions of the scripts that do not concern instances.
+func (a *account) network(action string, f url.Values) (string, *awsError) {
 	var items []string
 	item := func(in ...string) { items = append(items, el("item", in...)) }
 	switch action {
@@ -240,7 +241,7 @@ func (a *account) network(action string, f url.Values) (string, *awsNo) {
 		}
 		return el("subnetSet", items...), nil
 	case "DescribeInstanceTypeOfferings":
-		for _, t := range typesHere {
+		for _, t := range offeredTypes {
 			for _, z := range []string{"a", "b", "c"} {
 				if slices.Contains(strings.Split(f.Get("Filter.1.Value.1"), ","), t) || slices.ContainsFunc(slices.Collect(maps.Values(f)), func(v []string) bool { return v[0] == t }) {
 					item(text("instanceType", t), text("locationType", "availability-zone"), text("location", a.region+z))
@@ -259,7 +260,7 @@ func (a *account) network(action string, f url.Values) (string, *awsNo) {
 				el("blockDeviceMapping", el("item", text("deviceName", "/dev/sda1"), el("ebs", text("volumeSize", "30")))))
 			return el("imagesSet", items...), nil
 		} else if id != "" && !strings.HasPrefix(id, "ami-0d") {
-			return "", no("InvalidAMIID.NotFound", "The image id '[%s]' does not exist", id)
+			return "", awsErrorf("InvalidAMIID.NotFound", "The image id '[%s]' does not exist", id)
 		}
 		arch := "a"
 		if strings.Contains(f.Encode(), "arm64") {
@@ -269,7 +270,7 @@ func (a *account) network(action string, f url.Values) (string, *awsNo) {
 		return el("imagesSet", items...), nil
 	case "DescribeVolumes":
 		for _, i := range a.ec2.Alive() {
-			if id := "vol-" + i.ID[2:]; fits(f, id, i.Tags) {
+			if id := "vol-" + i.ID[2:]; matchesFilters(f, id, i.Tags) {
 				item(text("volumeId", id), text("status", "in-use"), text("size", fmt.Sprint(i.GiB)), tagSet(i.Tags))
 			}
 		}
@@ -279,13 +280,13 @@ func (a *account) network(action string, f url.Values) (string, *awsNo) {
 	case "ImportKeyPair":
 		name := f.Get("KeyName")
 		if a.pairs[name] != nil {
-			return "", no("InvalidKeyPair.Duplicate", "The keypair '%s' already exists.", name)
+			return "", awsErrorf("InvalidKeyPair.Duplicate", "The keypair '%s' already exists.", name)
 		}
-		a.pairs[name] = &thing{tags: tagsIn(f, "TagSpecification.1."), unseen: a.lag}
+		a.pairs[name] = &resource{tags: tagsIn(f, "TagSpecification.1."), unseen: a.lag}
 		return text("keyName", name), nil
 	case "DescribeKeyPairs":
 		for _, name := range slices.Sorted(maps.Keys(a.pairs)) {
-			if fits(f, name, a.pairs[name].tags) {
+			if matchesFilters(f, name, a.pairs[name].tags) {
 				item(text("keyName", name), tagSet(a.pairs[name].tags))
 			}
 		}
@@ -297,31 +298,31 @@ func (a *account) network(action string, f url.Values) (string, *awsNo) {
 	return a.security(action, f)
 }
 
-// security is what EC2 says of security groups.
-func (a *account) security(action string, f url.Values) (string, *awsNo) {
+// security serves the EC2 actions for security groups.
+func (a *account) security(action string, f url.Values) (string, *awsError) {
 	var items []string
 	item := func(in ...string) { items = append(items, el("item", in...)) }
 	g := a.groups[f.Get("GroupId")]
 	if g == nil && f.Has("GroupId") {
-		return "", no("InvalidGroup.NotFound", "The security group '%s' does not exist", f.Get("GroupId"))
+		return "", awsErrorf("InvalidGroup.NotFound", "The security group '%s' does not exist", f.Get("GroupId"))
 	}
 	switch action {
 	case "CreateSecurityGroup":
 		for _, g := range a.groups {
 			if g.name == f.Get("GroupName") {
-				return "", no("InvalidGroup.Duplicate", "The security group '%s' already exists", g.name)
+				return "", awsErrorf("InvalidGroup.Duplicate", "The security group '%s' already exists", g.name)
 			}
 		}
 		a.next++
 		id := fmt.Sprintf("sg-%08x", a.next)
 		a.groups[id] = &accountGroup{
-			thing: thing{tags: tagsIn(f, "TagSpecification.1."), unseen: a.lag}, name: f.Get("GroupName"),
+			resource: resource{tags: tagsIn(f, "TagSpecification.1."), unseen: a.lag}, name: f.Get("GroupName"),
 			rules: map[string]groupRule{"sgr-all" + id[3:]: {egress: true, protocol: "-1", port: "-1", cidr: "0.0.0.0/0"}},
 		}
 		return text("groupId", id), nil
 	case "DescribeSecurityGroups":
 		for _, id := range slices.Sorted(maps.Keys(a.groups)) {
-			if g := a.groups[id]; fits(f, id, g.tags) {
+			if g := a.groups[id]; matchesFilters(f, id, g.tags) {
 				item(text("groupId", id), text("groupName", g.name), tagSet(g.tags))
 			}
 		}
@@ -334,7 +335,7 @@ func (a *account) security(action string, f url.Values) (string, *awsNo) {
 				if r.with != "" {
 					with = el("referencedGroupInfo", text("groupId", r.with))
 				}
-				if fits(f, id, nil) {
+				if matchesFilters(f, id, nil) {
 					item(text("securityGroupRuleId", rule), text("groupId", id), text("isEgress", fmt.Sprint(r.egress)), text("ipProtocol", r.protocol),
 						text("fromPort", r.port), text("toPort", r.port), with)
 				}
@@ -367,17 +368,17 @@ func (a *account) security(action string, f url.Values) (string, *awsNo) {
 			}
 		}
 		if used {
-			return "", no("DependencyViolation", "resource %s has a dependent object", f.Get("GroupId"))
+			return "", awsErrorf("DependencyViolation", "resource %s has a dependent object", f.Get("GroupId"))
 		}
 		delete(a.groups, f.Get("GroupId"))
 	default:
-		return "", no("InvalidAction", "The action %s is not valid for this web service.", action)
+		return "", awsErrorf("InvalidAction", "The action %s is not valid for this web service.", action)
 	}
 	return text("return", "true"), nil
 }
 
-// identity is what IAM and STS answer.
-func (a *account) identity(action string, f url.Values) (string, *awsNo) {
+// identity serves the IAM and STS actions.
+func (a *account) identity(action string, f url.Values) (string, *awsError) {
 	role, profile := f.Get("RoleName"), f.Get("InstanceProfileName")
 	roleOf := func(name string) string {
 		return text("Path", "/") + text("RoleName", name) + text("RoleId", "AROA") + text("Arn", "arn:aws:iam::"+a.id+":role/"+name) + text("CreateDate", "2026-01-01T00:00:00Z")
@@ -389,7 +390,7 @@ func (a *account) identity(action string, f url.Values) (string, *awsNo) {
 		}
 		return text("InstanceProfileName", name) + el("Roles", roles)
 	}
-	list := func(name string, of map[string]*thing, show func(string) string) string {
+	list := func(name string, of map[string]*resource, show func(string) string) string {
 		var out []string
 		for _, k := range slices.Sorted(maps.Keys(of)) {
 			out = append(out, el("member", show(k)))
@@ -401,7 +402,7 @@ func (a *account) identity(action string, f url.Values) (string, *awsNo) {
 		return text("Arn", "arn:aws:iam::"+a.id+":user/operator") + text("UserId", "AIDA") + text("Account", a.id), nil
 	case "CreateServiceLinkedRole":
 		if a.spotRole {
-			return "", no("InvalidInput", "Service role name AWSServiceRoleForEC2Spot has been taken in this account, please try a different suffix.")
+			return "", awsErrorf("InvalidInput", "Service role name AWSServiceRoleForEC2Spot has been taken in this account, please try a different suffix.")
 		}
 		a.spotRole = true
 		return el("Role", roleOf("AWSServiceRoleForEC2Spot")), nil
@@ -417,16 +418,16 @@ func (a *account) identity(action string, f url.Values) (string, *awsNo) {
 			of, name = a.profiles, profile
 		}
 		if of[name] != nil {
-			return "", no("EntityAlreadyExists", "%s already exists.", name)
+			return "", awsErrorf("EntityAlreadyExists", "%s already exists.", name)
 		}
-		of[name] = &thing{unseen: a.lag}
+		of[name] = &resource{unseen: a.lag}
 		if action == "CreateRole" {
 			return el("Role", roleOf(name)), nil
 		}
 		return el("InstanceProfile", profileOf(name)), nil
 	}
 	if f.Has("RoleName") && a.roles[role] == nil || f.Has("InstanceProfileName") && a.profiles[profile] == nil {
-		return "", no("NoSuchEntity", "%s%s cannot be found.", role, profile)
+		return "", awsErrorf("NoSuchEntity", "%s%s cannot be found.", role, profile)
 	}
 	switch action {
 	case "GetRole":
@@ -439,23 +440,23 @@ func (a *account) identity(action string, f url.Values) (string, *awsNo) {
 		a.roles[role].has = ""
 	case "AddRoleToInstanceProfile":
 		if a.profiles[profile].has != "" {
-			return "", no("LimitExceeded", "Cannot exceed quota for InstanceSessionsPerInstanceProfile: 1")
+			return "", awsErrorf("LimitExceeded", "Cannot exceed quota for InstanceSessionsPerInstanceProfile: 1")
 		}
 		a.profiles[profile].has = role
 	case "RemoveRoleFromInstanceProfile":
 		a.profiles[profile].has = ""
 	case "DeleteInstanceProfile":
 		if a.profiles[profile].has != "" {
-			return "", no("DeleteConflict", "Cannot delete entity, must remove roles from instance profile first.")
+			return "", awsErrorf("DeleteConflict", "Cannot delete entity, must remove roles from instance profile first.")
 		}
 		delete(a.profiles, profile)
 	case "DeleteRole":
 		if a.roles[role].has != "" {
-			return "", no("DeleteConflict", "Cannot delete entity, must delete policies first.")
+			return "", awsErrorf("DeleteConflict", "Cannot delete entity, must delete policies first.")
 		}
 		delete(a.roles, role)
 	default:
-		return "", no("InvalidAction", "Could not find operation %s", action)
+		return "", awsErrorf("InvalidAction", "Could not find operation %s", action)
 	}
 	return "", nil
 }

@@ -235,14 +235,14 @@ func (d *deployer) runBare(t *testing.T, p place, script string, args ...string)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 5 * time.Second
-	from := d.proxy.heard()
+	from := d.proxy.callCount()
 	begin := time.Now()
 	if err := startHere(cmd); err != nil {
 		t.Fatal(err)
 	}
-	d.proxy.aim(cmd.Process.Pid)
+	d.proxy.setKillGroup(cmd.Process.Pid)
 	_ = cmd.Wait() // the code tells
-	d.proxy.aim(0)
+	d.proxy.setKillGroup(0)
 	if ctx.Err() != nil {
 		t.Fatalf("%s does not end: %s", script, out.String())
 	}

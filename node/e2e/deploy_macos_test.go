@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// macTools is as much of macOS as this machine can offer to a script.
+// macTools approximates the macOS shell environment on this machine.
 type macTools struct {
 	sh   string // bash as sh; WORKMANAGER_E2E_BASH names another one, such as 3.2
 	path string // only commands that macOS has, with its awk if original-awk is installed

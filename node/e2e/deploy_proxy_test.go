@@ -16,16 +16,16 @@ import (
 	"testing"
 )
 
-// awsCall is one call of AWS.
+// awsCall is a recorded AWS API call.
 type awsCall struct {
 	action        string
 	form          url.Values
 	body          string
 	authorization string
-	script        bool // of the AWS CLI, not of a node
+	script        bool // made by the AWS CLI rather than a node
 }
 
-// tags are those that a launch gives to one kind of thing.
+// tags returns the tags that a launch assigns to one resource type.
 func (c awsCall) tags(kind string) map[string]string {
 	out := map[string]string{}
 	for i := 1; c.form.Has(fmt.Sprintf("TagSpecification.%d.ResourceType", i)); i++ {
@@ -40,14 +40,14 @@ func (c awsCall) tags(kind string) map[string]string {
 	return out
 }
 
-// changes reports whether the call changes anything.
-func (c awsCall) changes() bool {
+// isWrite reports whether the call changes anything.
+func (c awsCall) isWrite() bool {
 	return c.form.Get("DryRun") != "true" && !strings.HasPrefix(c.action, "Describe") && !strings.HasPrefix(c.action, "Get") && !strings.HasPrefix(c.action, "List")
 }
 
 func writes(calls []awsCall) (out []string) {
 	for _, c := range calls {
-		if c.changes() {
+		if c.isWrite() {
 			out = append(out, c.action)
 		}
 	}
@@ -70,32 +70,32 @@ func callsOf(calls []awsCall, action string) (out []awsCall) {
 	return out
 }
 
-// awsProxy stands before the account. It hears each call, can refuse one, and can kill
-// the script that made one before it hears the answer. Addresses of instances become ones of loopback, inside and
-// outside the same, so that nodes can listen and be reached there.
+// awsProxy sits in front of the account. It records each call, can reject a call, and can kill the
+// calling script before the response arrives. It rewrites the public and private addresses of an
+// instance to the same loopback address, so that nodes can listen there.
 type awsProxy struct {
-	aws     string // its address
+	aws     string // the account's address
 	server  *httptest.Server
-	network string // of the addresses of instances
+	network string // prefix of the instances' addresses
 
-	mu       sync.Mutex // guards the rest
-	calls    []awsCall
-	refused  map[string]string // action: code
-	group    int               // of the script that runs
-	countTo  int               // calls that change something, until the cut; 0: none
-	cut      string
-	cuts     map[string]int
-	passOver func(cuts map[string]int, c awsCall) bool // not to be cut at
+	mu      sync.Mutex // guards the rest
+	calls   []awsCall
+	refused map[string]string // action: code
+	group   int               // process group of the running script
+	countTo int               // writes left until the script is killed; 0 means never
+	cut     string
+	cuts    map[string]int
+	skipCut func(cuts map[string]int, c awsCall) bool // reports whether to skip this kill point
 }
 
-// publicAddress is that of an instance, behind its private one.
+// publicAddress matches an instance's private address and the public address after it.
 var publicAddress = regexp.MustCompile(`(?s)(<privateIpAddress>)([0-9.]+)(</privateIpAddress>.*?<ipAddress>)[0-9.]+`)
 
-// networks counts those that were given out.
+// networks counts the assigned address prefixes.
 var networks atomic.Int64
 
 func newAWSProxy(t *testing.T, aws string) *awsProxy {
-	network := 1 + (int64(os.Getpid())*7+networks.Add(1))%250 // other tests have other ones
+	network := 1 + (int64(os.Getpid())*7+networks.Add(1))%250 // distinct from concurrent tests
 	p := &awsProxy{aws: aws, network: fmt.Sprintf(">127.%d.", network), cuts: map[string]int{}}
 	p.server = httptest.NewServer(http.HandlerFunc(p.serve))
 	t.Cleanup(p.server.Close)
@@ -107,7 +107,7 @@ func (p *awsProxy) serve(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return // the script was killed
 	}
-	form, _ := url.ParseQuery(string(body)) // the account tells what is wrong
+	form, _ := url.ParseQuery(string(body)) // the account rejects a malformed request
 	c := awsCall{action: form.Get("Action"), form: form, body: string(body), authorization: r.Header.Get("Authorization"), script: strings.Contains(r.UserAgent(), "aws-cli")}
 	if _, action, ok := strings.Cut(r.Header.Get("X-Amz-Target"), "."); ok {
 		c.action = action
@@ -115,7 +115,7 @@ func (p *awsProxy) serve(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	p.calls = append(p.calls, c)
 	code := p.refused[c.action]
-	if code == "" && c.changes() {
+	if code == "" && c.isWrite() {
 		code = p.refused[c.action+"/real"]
 	}
 	p.mu.Unlock()
@@ -143,14 +143,14 @@ func (p *awsProxy) serve(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		answer, err = io.ReadAll(res.Body)
-		_ = res.Body.Close() // it was read to its end
+		_ = res.Body.Close()
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadGateway)
 			return
 		}
 		status = res.StatusCode
 		answer = bytes.ReplaceAll(answer, []byte(">172.31."), []byte(p.network))
-		instances := bytes.SplitAfter(answer, []byte("<instanceId>")) // one that has ended has no public address
+		instances := bytes.SplitAfter(answer, []byte("<instanceId>")) // a terminated instance has no public address
 		for i := range instances {
 			instances[i] = publicAddress.ReplaceAll(instances[i], []byte("$1$2$3$2"))
 		}
@@ -159,11 +159,11 @@ func (p *awsProxy) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	p.mu.Lock()
 	killed := false
-	if p.countTo > 0 && c.script && c.changes() && status == http.StatusOK && p.group > 0 && (p.passOver == nil || !p.passOver(p.cuts, c)) {
+	if p.countTo > 0 && c.script && c.isWrite() && status == http.StatusOK && p.group > 0 && (p.skipCut == nil || !p.skipCut(p.cuts, c)) {
 		if p.countTo--; p.countTo == 0 {
 			killed, p.cut = true, c.action
 			p.cuts[c.action]++
-			_ = syscall.Kill(-p.group, syscall.SIGKILL) // it has not heard the answer
+			_ = syscall.Kill(-p.group, syscall.SIGKILL) // before the script receives the response
 		}
 	}
 	p.mu.Unlock()
@@ -171,24 +171,24 @@ func (p *awsProxy) serve(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	w.WriteHeader(status)
-	_, _ = w.Write(answer) // a client that has gone does not want it
+	_, _ = w.Write(answer) // the client may have disconnected
 }
 
-// aim tells which group of processes a cut kills.
-func (p *awsProxy) aim(group int) {
+// setKillGroup sets the process group to kill.
+func (p *awsProxy) setKillGroup(group int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.group = group
 }
 
-// cutAt kills the script at its n-th call that changes something.
+// cutAt kills the script at its n-th write.
 func (p *awsProxy) cutAt(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.countTo, p.cut = n, ""
 }
 
-// wasCut returns the call that the script was killed at, "" if it was not.
+// wasCut returns the call at which the script was killed, or "".
 func (p *awsProxy) wasCut() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -202,13 +202,13 @@ func (p *awsProxy) refuse(codes map[string]string) {
 	p.refused = codes
 }
 
-func (p *awsProxy) heard() int {
+func (p *awsProxy) callCount() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.calls)
 }
 
-// since returns the calls of scripts since so many were heard.
+// since returns the scripts' calls after the first n recorded calls.
 func (p *awsProxy) since(n int) (out []awsCall) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,8 +11,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// TestDeployPlans are what the operator sees before anything is made, in two
-// regions.
+// TestDeployPlans checks the plan that is printed before anything is created, in two regions.
 func TestDeployPlans(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -28,7 +27,7 @@ func TestDeployPlans(t *testing.T) {
 				t.Fatalf("exit code %d, calls %v: %s", r.code, actions(r.calls), r)
 			}
 			for _, c := range r.calls {
-				if c.action != getPlan && !strings.Contains(c.authorization, "/"+row.region+"/") { // the former has one global endpoint
+				if c.action != getPlan && !strings.Contains(c.authorization, "/"+row.region+"/") { // getPlan has one global endpoint
 					t.Errorf("%s goes to another region: %s", c.action, c.authorization)
 				}
 			}
@@ -37,8 +36,8 @@ func TestDeployPlans(t *testing.T) {
 	}
 }
 
-// TestDeployRefusals: what cannot work is told before anything is made, in words,
-// with AWS's code and a way on.
+// A setup that cannot work is rejected before anything is created, with an explanation, the AWS
+// error code and a hint.
 func TestDeployRefusals(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -102,7 +101,7 @@ func TestDeployRefusals(t *testing.T) {
 	}
 }
 
-// TestDeployRules: what the scripts open and allow, as it stands in their files.
+// TestDeployRules checks the ports and permissions that the scripts' files grant.
 func TestDeployRules(t *testing.T) {
 	t.Parallel()
 	rules, err := os.ReadFile("../../scripts/deploy/rules")

@@ -278,7 +278,7 @@ func TestDeployInterrupted(t *testing.T) {
 	}
 	// The rules of port 22 and the policy are made anew by each run; they come
 	// first only once.
-	d.proxy.passOver = func(seen map[string]int, c awsCall) bool {
+	d.proxy.skipCut = func(seen map[string]int, c awsCall) bool {
 		return c.action == "PutRolePolicy" && seen[c.action] > 0 || strings.Contains(c.body, "203.0.113.7") && seen[c.action] > 2 ||
 			strings.HasPrefix(c.action, "Revoke") && seen[c.action] > 2
 	}
@@ -308,7 +308,7 @@ func TestDeployInterrupted(t *testing.T) {
 		t.Errorf("rules %v, want %v", d.rules(t, cluster), want)
 	}
 
-	d.proxy.passOver = nil
+	d.proxy.skipCut = nil
 	cuts, r = through("teardown.sh", "--yes")
 	if r.code != 0 || !strings.Contains(r.out, "0 left") {
 		t.Fatalf("the last run: exit code %d: %s", r.code, r)

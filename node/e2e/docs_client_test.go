@@ -14,8 +14,8 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// TestDocs_go_client builds the program of go-client.md as a module of its own, and runs it.
-func TestDocs_go_client(t *testing.T) {
+// The test builds the program in go-client.md as a separate module and runs it.
+func TestDocs_goClientExampleRuns(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	need(t, false, "go", "gzip")

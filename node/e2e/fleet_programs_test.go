@@ -14,14 +14,14 @@ import (
 	"workmanager/web/api"
 )
 
-// as returns a command line at node b with the token of a role.
+// as returns a command line that calls node b with a role's token.
 func (p *ec2Pair) as(role string, args ...string) []string {
 	return append([]string{"env", "HOME=" + p.t.TempDir(), "WORKMANAGER_NODE=https://" + p.b.addr, "WORKMANAGER_CA=" + filepath.Join(p.keys, "ca.crt"),
 		"WORKMANAGER_TOKEN=" + p.made.Tokens[role], binary}, args...)
 }
 
-// tells repeats a command until it prints a text, and returns all that it printed.
-func (p *ec2Pair) tells(role, want string, args ...string) (out string) {
+// awaitOutput repeats a command until it prints want, and returns its output.
+func (p *ec2Pair) awaitOutput(role, want string, args ...string) (out string) {
 	p.t.Helper()
 	poll(p.t, 2*time.Minute, fmt.Sprintf("%q says %q", args, want), func() string {
 		c := launch(p.t, args[0], p.as(role, args...)...)
@@ -37,9 +37,9 @@ func (p *ec2Pair) tells(role, want string, args ...string) (out string) {
 	return out
 }
 
-// shout registers a script that takes so many seconds, and lets a client run it over files.
-// The function waits for the end, and checks every output.
-func (p *ec2Pair) shout(files int, seconds string) (done func()) {
+// startUpperRun registers a script that sleeps for the given seconds, and starts a client's run
+// over files. The returned function waits for the run and checks every output.
+func (p *ec2Pair) startUpperRun(files int, seconds string) (done func()) {
 	p.t.Helper()
 	dir := p.t.TempDir()
 	write := func(name, text string) string {
@@ -49,7 +49,7 @@ func (p *ec2Pair) shout(files int, seconds string) (done func()) {
 		}
 		return name
 	}
-	p.tells("operator", "shout@1", "program", "add", "shout", write("shout.sh", "#!/bin/sh\nsleep "+seconds+"\nexec tr a-z A-Z\n"))
+	p.awaitOutput("operator", "shout@1", "program", "add", "shout", write("shout.sh", "#!/bin/sh\nsleep "+seconds+"\nexec tr a-z A-Z\n"))
 	args, want := []string{"run"}, ""
 	for i := range files {
 		args, want = append(args, write(fmt.Sprint(i, ".txt"), fmt.Sprintln("file", i))), want+fmt.Sprintln("FILE", i)
@@ -63,16 +63,16 @@ func (p *ec2Pair) shout(files int, seconds string) (done func()) {
 	}
 }
 
-// TestFleet_programs: processes come for a client's jobs of a registered program, and for each
-// job that waits it is said why.
+// Worker processes are launched for the jobs of a registered program, and each waiting job has an
+// explanation.
 func TestFleet_programs(t *testing.T) {
 	t.Parallel()
 	needSandbox(t)
 	keys, addr := filepath.Join(t.TempDir(), "keys"), freeAddr(t)
-	p := &ec2Pair{closedPair: &closedPair{t: t, keys: keys, made: initKeys(t, keys), b: &node{addr: addr, http: secure(t, keys)}}} // one node, which leads at once
+	p := &ec2Pair{closedPair: &closedPair{t: t, keys: keys, made: initKeys(t, keys), b: &node{addr: addr, http: secure(t, keys)}}} // a single node leads immediately
 	p.b.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "", "--data-dir", t.TempDir(),
 		"--fleet", "process", "--max-workers", "1")
-	defer p.b.stop() // which ends its workers
+	defer p.b.stop() // also stops its workers
 	poll(t, upTimeout, "the node serves", func() string { return p.b.answers("", "GET", "/readyz", 200) })
 	submit := func(query string) string {
 		r, err := p.b.tlsAsk("PUT", "/enqueue?kind=shout"+query, "x", p.made.Tokens["client"])
@@ -83,30 +83,30 @@ func TestFleet_programs(t *testing.T) {
 		decode(t, r, &w)
 		return w.ID
 	}
-	p.tells("operator", "", "fleet", "pause")
-	done := p.shout(5, "0")
-	p.tells("client", "workmanager fleet resume", "job", "explain", submit(""))
+	p.awaitOutput("operator", "", "fleet", "pause")
+	done := p.startUpperRun(5, "0")
+	p.awaitOutput("client", "workmanager fleet resume", "job", "explain", submit(""))
 	large := submit("&cores=3")
-	p.tells("client", "no type fits: 3 cores", "job", "explain", large)
-	if st := p.tells("client", "7 program jobs queued", "status", "-o", "json"); strings.Contains(st, "shout") {
+	p.awaitOutput("client", "no type fits: 3 cores", "job", "explain", large)
+	if st := p.awaitOutput("client", "7 program jobs queued", "status", "-o", "json"); strings.Contains(st, "shout") {
 		t.Errorf("a client's status names a kind: %s", st)
 	}
-	p.tells("client", "unserved_since", "status", "-o", "json")
-	t.Log(p.tells("operator", "cannot run 1 shout job", "fleet", "explain", "-o", "table", "--limit", "1"))
-	p.tells("operator", "", "fleet", "resume")
+	p.awaitOutput("client", "unserved_since", "status", "-o", "json")
+	t.Log(p.awaitOutput("operator", "cannot run 1 shout job", "fleet", "explain", "-o", "table", "--limit", "1"))
+	p.awaitOutput("operator", "", "fleet", "resume")
 	done()
-	p.tells("operator", "", "program", "rm", "shout")
-	p.tells("client", "no worker offers shout", "job", "explain", large)
+	p.awaitOutput("operator", "", "program", "rm", "shout")
+	p.awaitOutput("client", "no worker offers shout", "job", "explain", large)
 }
 
-// TestFleet_programs_bill: instances come for 150 files and go. How near the forecast is to the
+// TestFleet_programsAreBilled: instances come for 150 files and go. How near the forecast is to the
 // bill depends on the load of this machine: TestPrograms_costForecastIsWithinAFifth in ec2 holds it in virtual time.
-func TestFleet_programs_bill(t *testing.T) {
+func TestFleet_programsAreBilled(t *testing.T) {
 	tier.Long(t)
 	needSandbox(t)
 	const price = 0.10264
 	p, fake := newEC2Pair(t, nil, "--max-workers", "4", "--prices", fmt.Sprint("c7a.large=", price))
-	done := p.shout(150, "1.5")
+	done := p.startUpperRun(150, "1.5")
 	var said, bill float64
 	poll(t, 3*time.Minute, "runs have ended, and the cost is said", func() string {
 		f := p.fleet(p.a)
@@ -131,7 +131,7 @@ func TestFleet_programs_bill(t *testing.T) {
 			return ""
 		})
 	}
-	t.Log(p.tells("operator", "on top of today's", "fleet", "explain", "-o", "table", "--limit", "1"))
+	t.Log(p.awaitOutput("operator", "on top of today's", "fleet", "explain", "-o", "table", "--limit", "1"))
 	done()
 	p.left()
 	for _, i := range fake.All() {
@@ -140,13 +140,13 @@ func TestFleet_programs_bill(t *testing.T) {
 	t.Logf("%d instances: $%.5f said, $%.5f billed, %.2f of it", len(fake.All()), said, bill, bill/said)
 }
 
-// TestFleet_programs_faults: of the instances for 300 programs one dies, one hangs and one is
-// taken back. Every output is right, and nothing is left.
-func TestFleet_programs_faults(t *testing.T) {
+// While 300 jobs run, one instance dies, one hangs and one is reclaimed. Every output is correct
+// and no instance remains.
+func TestFleet_programsSurviveInstanceFaults(t *testing.T) {
 	tier.Long(t)
 	needSandbox(t)
 	p, fake := newEC2Pair(t, nil, "--max-workers", "5", "--max-launches-per-hour", "100")
-	done := p.shout(300, "0.6")
+	done := p.startUpperRun(300, "0.6")
 	killed := p.busy()
 	killed.kill()
 	hung := p.busy(killed)

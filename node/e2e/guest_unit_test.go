@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// TestWorkerUnit has the worker of an instance end in each way, and holds what the
-// unit that the instance boots with then does.
+// TestWorkerUnit makes an instance's worker exit in each possible way, and checks how the
+// instance's systemd unit reacts.
 func TestWorkerUnit(t *testing.T) {
 	t.Parallel()
 	need(t, false, "awk", "sed")
@@ -31,8 +31,8 @@ func TestWorkerUnit(t *testing.T) {
 	}
 	for _, row := range []struct {
 		name  string
-		codes string // of its runs; the last one holds for all that follow
-		runs  int    // before the instance ends
+		codes string // exit codes in order; the last repeats
+		runs  int    // worker starts before the instance shuts down
 	}{
 		{"idle", "0", 1},
 		{"a crash, then idle", "1 0", 2},
@@ -71,10 +71,10 @@ func TestWorkerUnit(t *testing.T) {
 				t.Fatal(err)
 			}
 			group := cmd.Process.Pid
-			t.Cleanup(func() { _ = syscall.Kill(-group, syscall.SIGKILL) }) // it has powered itself off
-			_ = cmd.Wait()                                                  // what it starts goes on
+			t.Cleanup(func() { _ = syscall.Kill(-group, syscall.SIGKILL) }) // normally already powered off
+			_ = cmd.Wait()                                                  // its children keep running
 			poll(t, time.Minute, "the instance ends", func() string {
-				calls, _ := os.ReadFile(filepath.Join(dir, "calls")) // it comes with the first call
+				calls, _ := os.ReadFile(filepath.Join(dir, "calls")) // created by the first call
 				if !strings.Contains(string(calls), "\npoweroff\n") {
 					return string(calls)
 				}

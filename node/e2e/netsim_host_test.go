@@ -16,9 +16,8 @@ import (
 	"unsafe"
 )
 
-// Host is a machine of the network: a thread of this process in namespaces of
-// its own, network and mounts. Its loopback and its own IP never cross the
-// switch, so what runs on it is reached from it whatever the rules are.
+// Host is a simulated machine: a thread of this process with its own network and mount namespaces.
+// Traffic to its loopback and its own IP never crosses the switch, so no rule affects it.
 type Host struct {
 	IP   string
 	net  *Net
@@ -26,7 +25,7 @@ type Host struct {
 	do   chan func()
 	gone chan struct{} // closed when its goroutine has ended
 
-	started []*os.Process // only for the host's goroutine
+	started []*os.Process // accessed only by the host's goroutine
 }
 
 // Host adds a host to the network. All are in one /24.
@@ -61,14 +60,14 @@ func (n *Net) Host(ip string) *Host {
 	}
 	n.mu.Unlock()
 	if taken {
-		_ = h.tun.Close() // nobody has used it
+		_ = h.tun.Close() // unused
 		n.t.Fatalf("host %s: there is one already", ip)
 	}
 	n.running.Go(h.read)
 	return h
 }
 
-// up makes the host of the calling thread. The order matters.
+// up turns the calling thread into the host. The order of the steps matters.
 func (h *Host) up() error {
 	err := unshare()
 	if err != nil {
@@ -80,13 +79,13 @@ func (h *Host) up() error {
 	ip := exec.Command("ip", "-batch", "-")
 	ip.Stdin = strings.NewReader("link set lo up\naddr add " + h.IP + "/24 dev eth0\nlink set eth0 up txqueuelen 2000\n")
 	if out, err := ip.CombinedOutput(); err != nil {
-		_ = h.tun.Close() // the other error counts
+		_ = h.tun.Close() // the earlier error is returned
 		return fmt.Errorf("set up eth0: %w: %s", err, out)
 	}
 	return nil
 }
 
-// read takes the host's packets until its device is closed.
+// read forwards the host's packets until its device is closed.
 func (h *Host) read() {
 	buf := make([]byte, 64<<10)
 	for {
@@ -102,22 +101,20 @@ func (h *Host) read() {
 	}
 }
 
-// write hands the host a packet. One that it does not take is lost, as on a wire.
+// write delivers a packet to the host. A rejected packet is lost, as on a real network.
 func (h *Host) write(p []byte) { _, _ = h.tun.Write(p) }
 
-// Do runs f in the host's namespaces and waits for it; it panics if the network
-// is closed. A socket that f opens (net.Listen, net.ListenPacket) stays in the
-// host wherever it is used afterwards, and keeps the namespace alive until it is
-// closed. f must not dial, which the net package may do on another thread: that
-// is what Dial is for. Nor may it end the test; and a mount that it makes is
-// gone with the host.
+// Do runs f in the host's namespaces and waits for it; it panics if the network is closed. A
+// socket that f opens (net.Listen, net.ListenPacket) stays in the host wherever it is used, and
+// keeps the namespace alive until it is closed. f must not dial, because package net may dial on
+// another thread; use Dial. f must not end the test. Mounts that f makes disappear with the host.
 func (h *Host) Do(f func()) {
 	if !h.try(f) {
 		panic("netsim: host " + h.IP + " is closed")
 	}
 }
 
-// try is Do that says whether f was run.
+// try is like Do, but reports whether f ran.
 func (h *Host) try(f func()) bool {
 	done := make(chan struct{})
 	select {
@@ -129,11 +126,10 @@ func (h *Host) try(f func()) bool {
 	}
 }
 
-// Start starts a command in the host; the caller waits for it. It dies with this
-// process, however that ends, and at Close, and all its children with it: it is
-// the first process of a PID namespace. So it is deaf to signals that it does
-// not catch, but for SIGKILL and SIGSTOP, and its PID to itself is 1, while
-// cmd.Process and /proc have the one seen from here.
+// Start starts a command in the host; the caller must wait for it. The command is the first
+// process of a PID namespace, so it and all its children die at Close or when this process ends.
+// It therefore ignores signals that it does not catch, except SIGKILL and SIGSTOP. It sees itself
+// as PID 1, while cmd.Process and /proc have its outer PID.
 func (h *Host) Start(cmd *exec.Cmd) error {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
@@ -151,8 +147,7 @@ func (h *Host) Start(cmd *exec.Cmd) error {
 	return err
 }
 
-// Run runs a command in the host to its end and returns its stdout; an error
-// tells its stderr.
+// Run runs a command in the host and returns its stdout. An error includes its stderr.
 func (h *Host) Run(name string, args ...string) (out []byte, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), runTimeout)
 	defer cancel()
@@ -169,8 +164,8 @@ func (h *Host) Run(name string, args ...string) (out []byte, err error) {
 	return stdout.Bytes(), err
 }
 
-// Dial connects this process from the host to a TCP address of literal numbers.
-// It is the DialContext of an http.Transport.
+// Dial connects from the host to a numeric TCP address. It can be used as the DialContext of an
+// http.Transport.
 func (h *Host) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil || !to.Addr().Is4() {
@@ -185,9 +180,9 @@ func (h *Host) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	}
 	err = syscall.Connect(fd, &syscall.SockaddrInet4{Port: int(to.Port()), Addr: to.Addr().As4()})
 	f := os.NewFile(uintptr(fd), addr)
-	defer f.Close() // FileConn has one of its own
+	defer f.Close() // FileConn duplicates the descriptor
 	if err == nil || errors.Is(err, syscall.EINPROGRESS) {
-		err = connected(ctx, f)
+		err = awaitConnect(ctx, f)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("dial %s from host %s: %w", addr, h.IP, err)
@@ -199,13 +194,13 @@ func (h *Host) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	return conn, err
 }
 
-// connected waits until a socket is connected.
-func connected(ctx context.Context, f *os.File) error {
+// awaitConnect waits until a socket is connected.
+func awaitConnect(ctx context.Context, f *os.File) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { _ = f.SetWriteDeadline(time.Unix(1, 0)) })() // closed already: nobody waits
+	defer context.AfterFunc(ctx, func() { _ = f.SetWriteDeadline(time.Unix(1, 0)) })() // fails only if f is already closed
 	var failed error
 	err = raw.Write(func(fd uintptr) bool {
 		code, err := syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_ERROR)
@@ -218,21 +213,21 @@ func connected(ctx context.Context, f *os.File) error {
 	return errors.Join(ctx.Err(), err, failed)
 }
 
-// killAll ends what was started and waits for it. Who waits as well learns
-// either that it was killed or that it is gone.
+// killAll kills the started processes and waits for them. A concurrent Wait reports either the
+// kill or that the process is gone.
 func (h *Host) killAll() {
 	var started []*os.Process
 	h.try(func() { started = h.started })
 	for _, p := range started {
-		_ = p.Kill() // most have ended
+		_ = p.Kill() // most have already exited
 	}
 	for _, p := range started {
 		_, _ = p.Wait() // likewise
 	}
 }
 
-// onThread runs f on a thread that ends with f, and its namespaces with it:
-// the goroutine stays locked to it to its end.
+// onThread runs f on a locked thread that exits when f returns, which also destroys the thread's
+// namespaces.
 func onThread(f func()) {
 	go func() {
 		runtime.LockOSThread()
@@ -240,8 +235,8 @@ func onThread(f func()) {
 			f()
 			return
 		}
-		// The main thread never ends, and /proc/self shows its namespaces: f gets
-		// another one while this one is held.
+		// The main thread never exits, and /proc/self shows its namespaces. Hold the main thread
+		// so that f gets another.
 		elsewhere := make(chan struct{})
 		go func() {
 			runtime.LockOSThread()
@@ -253,7 +248,7 @@ func onThread(f func()) {
 	}()
 }
 
-// unshare gives the calling thread a network and mounts of its own.
+// unshare gives the calling thread its own network and mount namespaces.
 func unshare() error {
 	if err := syscall.Unshare(syscall.CLONE_NEWNET | syscall.CLONE_NEWNS); err != nil {
 		return os.NewSyscallError("unshare", err)
@@ -261,8 +256,8 @@ func unshare() error {
 	return os.NewSyscallError("mount", syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
 }
 
-// openTUN makes eth0 in the namespace of the calling thread. It is a file only
-// when it is a device: the poller takes it then, and Close ends a Read.
+// openTUN creates eth0 in the calling thread's namespace. The descriptor is wrapped in a File only
+// once it is a device, so that the poller accepts it and Close interrupts a Read.
 func openTUN() (*os.File, error) {
 	const name = "/dev/net/tun"
 	fd, err := syscall.Open(name, syscall.O_RDWR|syscall.O_CLOEXEC|syscall.O_NONBLOCK, 0)
@@ -276,7 +271,7 @@ func openTUN() (*os.File, error) {
 	}{flags: syscall.IFF_TUN | syscall.IFF_NO_PI}
 	copy(req.name[:], "eth0")
 	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, uintptr(fd), syscall.TUNSETIFF, uintptr(unsafe.Pointer(&req))); errno != 0 {
-		_ = syscall.Close(fd) // the other error counts
+		_ = syscall.Close(fd) // the earlier error is returned
 		return nil, os.NewSyscallError("TUNSETIFF", errno)
 	}
 	return os.NewFile(uintptr(fd), name), nil

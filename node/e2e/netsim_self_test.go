@@ -268,7 +268,7 @@ func TestNetsimClose(t *testing.T) {
 	before := devices(t)
 	mark := fmt.Sprintf("100000.%d1", os.Getpid())
 	n, a, b := twoHosts(t, 1)
-	unawaited, awaited := family(mark), family(mark)
+	unawaited, awaited := processTree(mark), processTree(mark)
 	for h, cmd := range map[*Host]*exec.Cmd{a: unawaited, b: awaited} {
 		if err := h.Start(cmd); err != nil {
 			t.Fatal(err)
@@ -277,7 +277,7 @@ func TestNetsimClose(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- awaited.Wait() }()
 	poll(t, 10*time.Second, "two families run", func() string {
-		if k := len(living(t, mark)); k < 6 {
+		if k := len(markedPIDs(t, mark)); k < 6 {
 			return fmt.Sprintf("%d of 6 processes", k)
 		}
 		return ""
@@ -308,7 +308,7 @@ func TestNetsimClose(t *testing.T) {
 	n.Close()
 	t.Logf("closed in %v", time.Since(begin))
 	n.Close() // once more does no harm
-	if pids := living(t, mark); len(pids) > 0 {
+	if pids := markedPIDs(t, mark); len(pids) > 0 {
 		t.Errorf("after Close run %v", pids)
 	}
 	if err := <-ended; err == nil {
@@ -338,12 +338,12 @@ func TestNetsimKilled(t *testing.T) {
 	mark := fmt.Sprintf("100000.%d2", os.Getpid())
 	victim := launch(t, "victim", side(t, "victim", mark)...)
 	poll(t, 20*time.Second, "the victim's family runs", func() string {
-		if k := len(living(t, mark)); k < 3 || victim.out.String() == "" {
+		if k := len(markedPIDs(t, mark)); k < 3 || victim.out.String() == "" {
 			return fmt.Sprintf("%d of 3 processes; %s", k, victim.log.String())
 		}
 		return ""
 	})
 	victim.signal(syscall.SIGKILL)
 	victim.wait(downTimeout)
-	poll(t, 10*time.Second, "its family ends", func() string { return strings.Join(living(t, mark), " ") })
+	poll(t, 10*time.Second, "its family ends", func() string { return strings.Join(markedPIDs(t, mark), " ") })
 }

@@ -29,7 +29,7 @@ func outputIn(t *testing.T, dir, script string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// TestPackage uses what scripts/package makes for this machine, inside a folder.
+// TestPackage installs and uses the output of scripts/package inside a directory.
 func TestPackage(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

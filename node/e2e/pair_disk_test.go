@@ -25,13 +25,13 @@ func TestPairDiskFull(t *testing.T) {
 	p.a.up()
 	p.b.up()
 	p.inStep()
-	b := newBook()
+	b := newPairLedger()
 	rate := func(l *load, begin time.Time) float64 {
 		_, n := l.longest(begin, time.Now())
 		return float64(n) / time.Since(begin).Seconds()
 	}
 	l := b.paced(p.a, rng, 4, true, 10*time.Millisecond)
-	b.more(t, 300)
+	b.awaitAcks(t, 300)
 	begin := time.Now()
 	pause(2 * time.Second)
 	well := rate(l, begin)
@@ -53,7 +53,7 @@ func TestPairDiskFull(t *testing.T) {
 	if s := p.b.status(); s.Writable {
 		t.Errorf("the full node's status: writable %v, %q", s.Writable, s.WriteProblem)
 	}
-	b.faultless(t)
+	b.checkNoFaults(t)
 
 	if err := ns.run("mount", "-o", "remount,size=512m", mnt); err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func TestPairDiskFull(t *testing.T) {
 		t.Errorf("%.0f calls/s with the peer's disk full, %.0f before and %.0f after", full, well, mended)
 	}
 	l.stop()
-	b.faultless(t)
+	b.checkNoFaults(t)
 	t.Logf("both %v after there was room", again)
 	p.audit(b)
 }

@@ -20,7 +20,7 @@ func TestPairDiskLoss(t *testing.T) {
 	t.Parallel()
 	rng := random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "200ms")
-	b := newBook()
+	b := newPairLedger()
 	forgiven, wiped := 0, 0
 	rounds := number(t, "WORKMANAGER_E2E_PAIR_ROUNDS", 3)
 	for round := range rounds {
@@ -28,25 +28,25 @@ func TestPairDiskLoss(t *testing.T) {
 		victim := p.nodes()[rng.IntN(2)]
 		survivor := victim.other()
 		lives, dies := b.paced(survivor, rng, 3, true, 20*time.Millisecond), b.paced(victim, rng, 3, false, 20*time.Millisecond)
-		b.more(t, 300)
+		b.awaitAcks(t, 300)
 		pause(time.Duration(rng.IntN(300)) * time.Millisecond)
 		victim.kill()
 		dies.stop()
-		b.keeps(t, survivor)
+		b.checkKept(t, survivor)
 		disk := rng.IntN(3) > 0
 		if disk {
 			wiped++
 			victim.wipe()
-			forgiven += b.forgive(t, victim)
+			forgiven += b.forgetLost(t, victim)
 		}
 		pause(time.Duration(rng.IntN(1000)) * time.Millisecond) // some rounds with a take-over, some without
 		victim.up()
 		took := survivor.node.both(syncTimeout)
-		b.keeps(t, survivor)
+		b.checkKept(t, survivor)
 		lives.stop()
 		p.equal() // the next loss is covered from here on
-		b.keeps(t, victim)
-		b.faultless(t)
+		b.checkKept(t, victim)
+		b.checkNoFaults(t)
 		t.Logf("round %d: %s killed, disk lost %v; both again %v after its start; %v", round, victim.label, disk, took.Round(time.Millisecond), b)
 		if t.Failed() {
 			t.FailNow()
@@ -63,12 +63,12 @@ func TestPairPeerKilled(t *testing.T) {
 	tier.Long(t)
 	rng := random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "200ms")
-	b := newBook()
+	b := newPairLedger()
 	for round := range 4 {
 		victim := p.nodes()[round%2]
 		survivor := victim.other()
 		l := b.clients(survivor, rng, 16, true)
-		b.more(t, 500)
+		b.awaitAcks(t, 500)
 		before, n := l.longest(time.Time{}, time.Now())
 		killed := time.Now()
 		victim.kill()
@@ -77,15 +77,15 @@ func TestPairPeerKilled(t *testing.T) {
 		if !strings.HasPrefix(reason, "peer_") {
 			t.Errorf("reason: got %q, want one that begins with peer_", reason)
 		}
-		b.more(t, 500)
+		b.awaitAcks(t, 500)
 		stall, _ := l.longest(killed, time.Now())
 		begin := time.Now()
 		victim.up()
 		again := survivor.node.both(syncTimeout)
-		b.more(t, 200)
+		b.awaitAcks(t, 200)
 		back, _ := l.longest(begin, time.Now())
 		l.stop()
-		b.faultless(t)
+		b.checkNoFaults(t)
 		t.Logf("round %d: %d calls before, longest %v; local after %v (%s); longest call around the kill %v, around the return %v; both %v after it serves",
 			round, n, before, turned, reason, stall, back, again)
 		for what, got := range map[string]time.Duration{"kill": stall, "return": back} {
@@ -178,7 +178,7 @@ func TestPairPaused(t *testing.T) {
 	tier.Long(t)
 	rng := random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "100ms")
-	b := newBook()
+	b := newPairLedger()
 	iterations := lasting(20 * time.Second)
 	for round, d := range []time.Duration{300 * time.Millisecond, 900 * time.Millisecond, 4 * time.Second, 4 * time.Second} {
 		p.inStep()
@@ -189,7 +189,7 @@ func TestPairPaused(t *testing.T) {
 		for i := range 3 {
 			ids = append(ids, sleeper.underWay(fmt.Sprintf("long %d %d", round, i), iterations))
 		}
-		b.more(t, 200)
+		b.awaitAcks(t, 200)
 		before, _ := l.longest(time.Time{}, time.Now())
 		begin := time.Now()
 		sleeper.pauseProcess()
@@ -217,9 +217,9 @@ func TestPairPaused(t *testing.T) {
 		stall, n := l.longest(begin, time.Now())
 		sleeper.resume()
 		again := awake.node.both(syncTimeout)
-		b.more(t, 200)
+		b.awaitAcks(t, 200)
 		l.stop()
-		b.faultless(t)
+		b.checkNoFaults(t)
 		p.equal()
 		t.Logf("round %d: %s stopped for %v: local after %v (%s), %d calls meanwhile, longest %v; first job taken over after %v; both %v after it went on",
 			round, sleeper.label, d, turned, reason, n, stall, moved, again)
@@ -368,7 +368,7 @@ func TestPairResults(t *testing.T) {
 	t.Parallel()
 	rng := random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "200ms")
-	b := newBook()
+	b := newPairLedger()
 	f := &hopper{seen: map[string]string{}}
 	upto := func(d time.Duration) func() bool {
 		end := time.Now().Add(d)
@@ -380,7 +380,7 @@ func TestPairResults(t *testing.T) {
 		victim := p.nodes()[rng.IntN(2)]
 		survivor := victim.other()
 		lives, dies := b.paced(survivor, rng, 2, true, 20*time.Millisecond), b.paced(victim, rng, 2, false, 20*time.Millisecond)
-		b.more(t, 200)
+		b.awaitAcks(t, 200)
 		for range 6 {
 			f.follow(p.nodes()[rng.IntN(2)].node, upto(time.Duration(rng.IntN(200))*time.Millisecond))
 		}
@@ -399,7 +399,7 @@ func TestPairResults(t *testing.T) {
 			f.follow(p.nodes()[rng.IntN(2)].node, upto(time.Duration(rng.IntN(200))*time.Millisecond))
 		}
 		lives.stop()
-		b.faultless(t)
+		b.checkNoFaults(t)
 		if len(f.faults) > 0 {
 			t.Fatalf("round %d: %v", round, f.faults[:min(len(f.faults), 5)])
 		}

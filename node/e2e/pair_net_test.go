@@ -17,7 +17,7 @@ import (
 type netPair struct {
 	*pair
 	net  *Net
-	book *book
+	book *pairLedger
 	rng  *rand.Rand
 }
 
@@ -30,7 +30,7 @@ func newNetPair(t *testing.T, flags ...string) *netPair {
 	p.a.up()
 	p.b.up()
 	p.inStep()
-	return &netPair{pair: p, net: n, book: newBook(), rng: rng}
+	return &netPair{pair: p, net: n, book: newPairLedger(), rng: rng}
 }
 
 // gossipOnly matches what gossip sends, udp and tcp; httpOnly all the rest.
@@ -46,7 +46,7 @@ func (p *netPair) under(d time.Duration, set func()) (before, stall, again time.
 	for _, s := range p.nodes() {
 		loads = append(loads, p.book.paced(s, p.rng, 3, true, 20*time.Millisecond))
 	}
-	p.book.more(p.t, 100)
+	p.book.awaitAcks(p.t, 100)
 	for _, l := range loads {
 		longest, _ := l.longest(time.Time{}, time.Now())
 		before = max(before, longest)
@@ -65,7 +65,7 @@ func (p *netPair) under(d time.Duration, set func()) (before, stall, again time.
 		stall = max(stall, longest)
 		l.stop()
 	}
-	p.book.faultless(p.t)
+	p.book.checkNoFaults(p.t)
 	return before, stall, again
 }
 

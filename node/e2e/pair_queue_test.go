@@ -355,7 +355,7 @@ func TestPairRefusals(t *testing.T) {
 			t.Parallel()
 			p := newPair(t, "--workers", "1")
 			p.a.completed(p.a.enqueue("before", 20), chain("before", 20))
-			before := p.late(2 * time.Second)
+			before := p.localShare(2 * time.Second)
 			odd := p.node("c")
 			if c.setup != nil {
 				c.setup(t, p, odd)
@@ -403,7 +403,7 @@ func TestPairRefusals(t *testing.T) {
 				}
 				strange = o.enqueue("strange", 20)
 			}
-			late := p.late(4 * time.Second) // longer than any of gossip's rounds
+			late := p.localShare(4 * time.Second) // longer than any of gossip's rounds
 			t.Logf("not on both disks in time: %.1f %% before, %.1f %% beside it", 100*before, 100*late)
 			if late > .1+2*before { // a busy machine is late at times, without anybody's help
 				t.Errorf("beside %s %.1f %% of jobs are not on both disks in time, %.1f %% before", c.name, 100*late, 100*before)

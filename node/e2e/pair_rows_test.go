@@ -14,9 +14,9 @@ import (
 	"workmanager/web/api"
 )
 
-// late writes at both nodes for d, and returns the share that is answered as local
-// because the peer was late or lost for a moment. That there is none is never said.
-func (p *pair) late(d time.Duration) float64 {
+// localShare writes at both nodes for d, and returns the share of writes acknowledged as local
+// because the peer was briefly slow or unreachable. No response may claim that there is no peer.
+func (p *pair) localShare(d time.Duration) float64 {
 	p.t.Helper()
 	n, late := 0, 0
 	for begin := time.Now(); time.Since(begin) < d; {
@@ -34,8 +34,8 @@ func (p *pair) late(d time.Duration) float64 {
 	return float64(late) / float64(n)
 }
 
-// TestPairRetention shows that ended jobs go at both nodes and do not come back
-// with one that was away for longer than they are kept.
+// Ended jobs are dropped at both nodes, and are not brought back by a node that was down for
+// longer than the retention.
 func TestPairRetention(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -66,7 +66,7 @@ func TestPairRetention(t *testing.T) {
 	gone("in step", ids...)
 	t.Logf("40 ended jobs went at both nodes within %v, retention is 2s", time.Since(begin))
 
-	// b goes with jobs that have ended; they end and go only when it is back.
+	// Node b stops while it has ended jobs. They are dropped only after it returns.
 	var later []string
 	for i := range 40 {
 		later = append(later, p.nodes()[i%2].enqueue(fmt.Sprint("later ", i), 10))
@@ -84,11 +84,11 @@ func TestPairRetention(t *testing.T) {
 		})
 	}
 	p.b.kill()
-	pause(6 * time.Second) // three times what they are kept
+	pause(6 * time.Second) // three times the retention
 	p.b.up()
 	p.inStep()
 	gone("after one was away", later...)
-	for range 20 { // and stay so
+	for range 20 { // the jobs must not reappear
 		for _, s := range p.nodes() {
 			h, err := s.holds()
 			if err != nil {
@@ -108,8 +108,8 @@ func TestPairRetention(t *testing.T) {
 	p.equal()
 }
 
-// TestPairCompare alters rows behind a node's back. The two compare what they
-// hold, find it, and both hold the same again, with the right values.
+// TestPairCompare alters rows directly in a node's database. The comparison must find and repair
+// them.
 func TestPairCompare(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -129,7 +129,7 @@ func TestPairCompare(t *testing.T) {
 	execute(t, p.b.dir, "UPDATE counts SET open = open + 1, completed = completed - 1 WHERE home = '"+home+"'")
 	execute(t, p.b.dir, "DELETE FROM jobs WHERE "+row(ids[1]))
 	execute(t, p.b.dir, "UPDATE counts SET completed = completed - 1 WHERE home = '"+p.a.job(ids[1]).Node+"'")
-	// Looked at in the file: a node that runs may have been mended before it is asked.
+	// Read the file directly, because a running node may already have repaired the row.
 	db := open(t, p.b.dir)
 	var opened, kept int
 	err := db.QueryRow("SELECT count(*) FILTER (WHERE rank = 0 AND "+row(ids[0])+"), count(*) FROM jobs").Scan(&opened, &kept)
@@ -169,7 +169,7 @@ func TestPairCompare(t *testing.T) {
 	}
 }
 
-// TestPairSteal shows that an idle node computes what waits at the other.
+// TestPairSteal shows that an idle node computes jobs that are queued at its peer.
 func TestPairSteal(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -179,9 +179,9 @@ func TestPairSteal(t *testing.T) {
 		p.a.up()
 		p.b.up()
 		p.inStep()
-		b := newBook()
+		b := newPairLedger()
 		l := b.paced(p.a, random(t), 2, true, 50*time.Millisecond)
-		b.more(t, 1000)
+		b.awaitAcks(t, 1000)
 		l.stop()
 		begin := time.Now()
 		p.audit(b)
@@ -193,7 +193,7 @@ func TestPairSteal(t *testing.T) {
 	})
 	t.Run("both_compute", func(t *testing.T) {
 		p := newPair(t, "--workers", "1")
-		iterations := lasting(500 * time.Millisecond) // of one chain alone: a worker leases some seconds of work ahead, which cannot be taken from it
+		iterations := lasting(500 * time.Millisecond) // for a single chain: a worker leases a few seconds of work ahead, which cannot be stolen
 		var lines strings.Builder
 		const many = 60
 		for i := range many {
@@ -207,7 +207,7 @@ func TestPairSteal(t *testing.T) {
 		}
 		t.Logf("computed by %v", homes)
 	})
-	t.Run("few_but_long", func(t *testing.T) { // two more than the lanes there, and the first lane is free in a century
+	t.Run("few_but_long", func(t *testing.T) { // two more jobs than lanes, and no lane is free for a century
 		p := newPair(t, "--workers", "1")
 		many := hashchain.Lanes() + 2
 		var lines strings.Builder

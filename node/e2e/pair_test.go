@@ -332,7 +332,7 @@ func (n *node) local(d time.Duration) (reason string) {
 
 // audit ends a test: nothing is open, both nodes hold the same, and each holds
 // all that was promised with the right value.
-func (p *pair) audit(b *book) {
+func (p *pair) audit(b *pairLedger) {
 	p.t.Helper()
 	b.settle(p.t, p.a.node)
 	h := p.settled()

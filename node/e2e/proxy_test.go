@@ -19,11 +19,10 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// proxied is a reverse proxy that shows a node at /queue, with other people's pages
-// beside it.
+// proxied is a reverse proxy that serves a node at /queue, next to unrelated pages.
 type proxied struct {
 	*httptest.Server
-	streams atomic.Int64 // of events that are open
+	streams atomic.Int64 // open event streams
 }
 
 func proxy(t *testing.T, node string, transport http.RoundTripper) *proxied {
@@ -56,10 +55,9 @@ func proxy(t *testing.T, node string, transport http.RoundTripper) *proxied {
 	return p
 }
 
-// TestDashboard_behind_a_proxy: a proxy may show the node below a path, with or
-// without a last slash. Who follows a link to a job comes to it through the login, and
-// is told why a login is over.
-func TestDashboard_behind_a_proxy(t *testing.T) {
+// A proxy may serve the node below a path, with or without a trailing slash. A link to a job leads
+// there through the login, and the page explains why a session has ended.
+func TestDashboard_worksBehindProxy(t *testing.T) {
 	tier.Long(t)
 	chromium(t)
 	dir := filepath.Join(t.TempDir(), "keys")
@@ -107,9 +105,9 @@ func TestDashboard_behind_a_proxy(t *testing.T) {
 	b.until(20*time.Second, "#main", "Log in")
 }
 
-// TestDashboard_in_the_background: a browser has six connections to a node for all
-// its tabs, so one that nobody has looked at takes none.
-func TestDashboard_in_the_background(t *testing.T) {
+// A browser shares six connections per node among its tabs, so a tab that was never visible must
+// not open a stream.
+func TestDashboard_backgroundTabOpensNoStream(t *testing.T) {
 	tier.Long(t)
 	n := start(t, t.TempDir(), nil, "--workers", "0")
 	p := proxy(t, "http://"+n.addr, nil)
@@ -127,7 +125,7 @@ func TestDashboard_in_the_background(t *testing.T) {
 	}
 	b.do(chromedp.Evaluate[chromedp.Void](`look(true)`))
 	b.until(20*time.Second, "#age-text", "live")
-	// The proxy has TLS and the nodes do not: so has the link to the other one none.
+	// The proxy has TLS and the nodes do not, so the link to the peer must not use TLS.
 	b.do(chromedp.Evaluate[chromedp.Void](`void Promise.all([fetch("v1/status").then((r) => r.json()), import("./assets/machines.js"), import("./assets/lib/preact-htm.js")]).then(([s, p, l]) => {
 		const at = document.createElement("div");
 		at.id = "told";

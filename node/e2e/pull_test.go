@@ -13,16 +13,16 @@ import (
 	"workmanager/web/api"
 )
 
-// pulls is a client of consuming pulls, and what it knows of results.
+// pulls is a client of consuming pulls that tracks the results it expects.
 type pulls struct {
 	*pair
 	rng  *rand.Rand
 	made int
-	owed map[string]bool // results that were never in an answer that came whole
+	owed map[string]bool // results not yet received in a complete response
 	slow time.Duration   // the longest call
 }
 
-// fill makes results at a node: a job of one iteration has ended when it is taken.
+// fill creates n results at a node. A job of one iteration is completed on submission.
 func (c *pulls) fill(s *pairNode, n int) {
 	c.t.Helper()
 	var lines strings.Builder
@@ -42,7 +42,7 @@ func (c *pulls) fill(s *pairNode, n int) {
 	}
 }
 
-// pull consumes at a node. It reports false if no whole answer came.
+// pull consumes results at a node and reports whether the response was complete.
 func (c *pulls) pull(s *pairNode, top int, headers ...string) bool {
 	begin := time.Now()
 	r, err := s.ask("POST", fmt.Sprintf("/pullCompleted?consume=true&top=%d", top), nil, headers...)
@@ -62,8 +62,8 @@ func (c *pulls) pull(s *pairNode, top int, headers ...string) bool {
 	return true
 }
 
-// rest pulls until every result has come. A lost one never does.
-func (c *pulls) rest() {
+// drain pulls until every result has arrived, so a lost result fails the test.
+func (c *pulls) drain() {
 	c.t.Helper()
 	poll(c.t, syncTimeout, "every result is handed out", func() string {
 		for _, s := range c.nodes() {
@@ -76,10 +76,8 @@ func (c *pulls) rest() {
 	})
 }
 
-// TestPairPull: nothing that happens to the other node, or to the answering one,
-// in the middle of a consuming pull loses a result: it is frozen, killed or cut
-// off, and each result is in some answer that a client has got whole.
-// WORKMANAGER_E2E_PULLS makes more of them.
+// No result is lost when either node is frozen, killed or partitioned during a consuming pull:
+// each result appears in some complete response. WORKMANAGER_E2E_PULLS sets the number of pulls.
 func TestPairPull(t *testing.T) {
 	t.Parallel()
 	rng := random(t)
@@ -132,7 +130,7 @@ func TestPairPull(t *testing.T) {
 		if !got && fault != "answering" {
 			t.Errorf("round %d: no answer at %s with the other node %s", round, at.label, fault)
 		}
-		if !got && key != nil { // the other node knows the key, or gives others: none is lost
+		if !got && key != nil { // the peer repeats the key's results or returns others; none is lost
 			c.pull(at.other(), 2000, key...)
 		}
 		switch fault {
@@ -148,10 +146,10 @@ func TestPairPull(t *testing.T) {
 			return
 		}
 		if round%10 == 9 {
-			c.rest()
+			c.drain()
 		}
 	}
-	c.rest()
+	c.drain()
 	if c.slow > 2*time.Second*slack() {
 		t.Errorf("the longest call took %v, promised are 2s", c.slow)
 	}

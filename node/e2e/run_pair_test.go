@@ -16,7 +16,7 @@ func TestRun_detachedAtOneNodeIsCollectedAtTheOther(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	s := newSite(t)
-	w := s.shout(2, "")
+	w := s.newWorkload(2, "")
 	ids := func(nodes ...*pairNode) string {
 		run := s.run(w, "--detach -- ./shout", nodes...)
 		run.wait(downTimeout)

@@ -13,8 +13,8 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// TestRun_powerLoss takes the disk from under a run, without what the kernel still held in
-// memory. What has its name there is whole, and the same line does only the rest.
+// The test simulates a power loss during a run, discarding the page cache. Every output that
+// exists afterwards is complete, and the same command runs only the remaining jobs.
 func TestRun_powerLoss(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -40,7 +40,7 @@ func runPowerLoss(t *testing.T) {
 	}
 	const count = 40
 	must("sh", "-c", `seq $0 >"$1"`, strconv.Itoa(count), list)
-	// Outputs have each size that is kept in another way. The last waits for the outage.
+	// The outputs cover each storage size class. The last job waits for the outage.
 	sizes := []int{100, 20_000, 200_000, 1_200_000}
 	script := fmt.Sprintf(`n=$0; echo $n >>%s; test $n != %d || test -e %s || sleep 600; shift $((n %% 4)); yes $n | head -c $1`, ran, count, after)
 	line := []string{"env", "-C", mnt, "XDG_STATE_HOME=" + mnt, binary, "run", "--lines", list, "--jobs", "2", "--out", "out/{}", "--", "sh", "-c", script, "{}"}
@@ -70,7 +70,7 @@ func runPowerLoss(t *testing.T) {
 		return ""
 	})
 	p.signal(syscall.SIGKILL)
-	p.wait(downTimeout) // the disk is still only when its last sync has ended
+	p.wait(downTimeout) // the disk is quiescent only after the last sync
 	must("cp", "--sparse=always", img, after)
 	must("umount", "--lazy", mnt)
 	must("mount", "-o", "loop", after, mnt)

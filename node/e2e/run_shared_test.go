@@ -16,9 +16,9 @@ import (
 	"workmanager/web/client"
 )
 
-// TestRun_shared: cron starts the same run on two machines, which name one node. Each job is
-// done once, both get every output, and it does not matter that one machine dies.
-func TestRun_shared(t *testing.T) {
+// Two machines start the same run on one node, as cron would. Each job runs once and both machines
+// get every output, even if one machine dies.
+func TestRun_twoMachinesShareOneRun(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	keys := filepath.Join(t.TempDir(), "keys")
@@ -29,7 +29,7 @@ func TestRun_shared(t *testing.T) {
 		"--data-dir", n.dir, "--workers", "0", "--log-format", "text")
 	poll(t, upTimeout, "the node serves", func() string { return n.answers("", "GET", "/readyz", 200) })
 
-	dir, log := t.TempDir(), filepath.Join(t.TempDir(), "log") // one folder, as of a network disk
+	dir, log := t.TempDir(), filepath.Join(t.TempDir(), "log") // one directory, as on a network file system
 	const files = 24
 	var names []string
 	want := ""
@@ -51,7 +51,7 @@ func TestRun_shared(t *testing.T) {
 			}, func() (string, string, error) {
 				err := cmd.Wait()
 				return out.String(), said.String(), err
-			}, func() { _ = cmd.Process.Kill() } // it may be done
+			}, func() { _ = cmd.Process.Kill() } // may have exited
 	}
 	script := "read name; echo $name >>" + log + "; sleep 0.1; echo $name | tr a-z A-Z"
 	line := append([]string{"--key", "report-2026-12-24"}, append(names, "--", "sh", "-c", script)...)
@@ -60,18 +60,18 @@ func TestRun_shared(t *testing.T) {
 	dies, died, kill := machine(line...)
 	begin()
 	dies()
-	pause(500 * time.Millisecond) // in the middle, on most machines; right at any moment
+	pause(500 * time.Millisecond) // usually mid-run; any timing must pass
 	kill()
-	_, _, _ = died() // it was killed, or is done
+	_, _, _ = died() // killed or finished
 	if out, said, err := end(); err != nil || out != want {
 		t.Errorf("the machine that lives: %v, %q\n%s", err, out, said)
 	}
-	// Again, on a third machine and much later: all outputs, and no program.
+	// Much later, a third machine gets all outputs without running a program.
 	did, err := os.ReadFile(log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if runs := strings.Count(string(did), "\n"); runs < files || runs > files+4 { // two ran at the dead one, and two outputs were on their way
+	if runs := strings.Count(string(did), "\n"); runs < files || runs > files+4 { // two jobs were running on the dead machine, and two outputs were in transit
 		t.Errorf("%d programs ran for %d jobs", runs, files)
 	}
 	begin, end, _ = machine(line...)
@@ -83,7 +83,7 @@ func TestRun_shared(t *testing.T) {
 		t.Errorf("the run again did something: %v", err)
 	}
 
-	// Submitted by one process, which ends at once; the same line does and collects them.
+	// One process submits and exits; the same command then runs and collects the jobs.
 	line = append(names, "--", "sed", "s/f/F/")
 	begin, end, _ = machine(append([]string{"--detach"}, line...)...)
 	begin()
@@ -93,9 +93,9 @@ func TestRun_shared(t *testing.T) {
 	n.stop()
 }
 
-// TestRun_elsewhere: what cannot be done by other workers is told, and when their node is
-// away for longer than a call is tried, a run waits for it and goes on.
-func TestRun_elsewhere(t *testing.T) {
+// A run reports jobs that remote workers cannot execute. If the node is down for longer than the
+// client retries, the run waits and resumes.
+func TestRun_remoteWorkersAndNodeOutage(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n, keys, clients := closedNode(t, "alice")
@@ -103,7 +103,7 @@ func TestRun_elsewhere(t *testing.T) {
 	line := func(args ...string) (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {
 		return r.command(append([]string{"--node", "https://" + n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--token", clients["alice"].Token}, args...)...)
 	}
-	// What cannot travel is told, and never sent as something else.
+	// Anything that cannot be uploaded is reported, never silently replaced.
 	for _, name := range []string{"tool", "\xff", "a,b"} {
 		if err := os.WriteFile(filepath.Join(r.dir, name), []byte("#!/bin/sh\n"), 0o600); err != nil {
 			t.Fatal(err)
@@ -117,7 +117,7 @@ func TestRun_elsewhere(t *testing.T) {
 			t.Errorf("%q: no %q in %s", args, why, log)
 		}
 	}
-	// A folder that the command names is there if files of it were sent.
+	// A directory named in the command exists on the worker if files in it were uploaded.
 	if err := os.Mkdir(filepath.Join(r.dir, "lib"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +167,7 @@ func TestRun_elsewhere(t *testing.T) {
 		return ""
 	})
 	n.kill()
-	pause(5 * time.Second) // that long it is away
+	pause(5 * time.Second) // the length of the outage
 	n.process = launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", n.addr, "--gossip", "",
 		"--data-dir", n.dir, "--workers", "0", "--log-format", "text")
 	if err := cmd.Wait(); err != nil || out.String() != lines.String() {

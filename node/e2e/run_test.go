@@ -17,7 +17,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// runner runs 'workmanager run' in a folder, with a state of its own.
+// runner runs 'workmanager run' in a directory, with its own state directory.
 type runner struct{ dir, state string }
 
 func (r *runner) command(args ...string) (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {
@@ -29,9 +29,9 @@ func (r *runner) command(args ...string) (*exec.Cmd, *bytes.Buffer, *bytes.Buffe
 	return cmd, &out, &log
 }
 
-// TestRun_killed kills runs with their node at any moment, and gives the same line again:
-// at its end every output is right, none is missing, and nothing half-written stays.
-func TestRun_killed(t *testing.T) {
+// The test kills runs and their node at random moments and repeats the command. In the end every
+// output exists and is correct, and no partial file remains.
+func TestRun_resumesAfterKill(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(17, uint64(os.Getpid())))
 	const files = 30
@@ -52,7 +52,7 @@ func TestRun_killed(t *testing.T) {
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
-			timer := time.AfterFunc(time.Duration(20+rng.IntN(400))*time.Millisecond, func() { _ = cmd.Process.Signal(syscall.SIGKILL) }) // it may be done
+			timer := time.AfterFunc(time.Duration(20+rng.IntN(400))*time.Millisecond, func() { _ = cmd.Process.Signal(syscall.SIGKILL) }) // may have exited
 			err := cmd.Wait()
 			timer.Stop()
 			if err == nil {
@@ -79,9 +79,9 @@ func TestRun_killed(t *testing.T) {
 	}
 }
 
-// TestRun_killedKey: the jobs that a killed run with a key had at work are free a few seconds
-// later, and then the same line takes them at once.
-func TestRun_killedKey(t *testing.T) {
+// The leases of a killed run with a key expire within seconds, and the same command then takes the
+// jobs immediately.
+func TestRun_leasesOfKilledRunExpire(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
@@ -103,7 +103,7 @@ func TestRun_killedKey(t *testing.T) {
 	if err := errors.Join(first.Process.Kill(), os.WriteFile(filepath.Join(r.dir, "free"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	_ = first.Wait() // it was killed
+	_ = first.Wait() // killed
 	again, out, log := line()
 	began := time.Now()
 	if err := again.Run(); err != nil || out.String() != "1\n2\n3\n" || time.Since(began) > 30*time.Second {
@@ -111,9 +111,9 @@ func TestRun_killedKey(t *testing.T) {
 	}
 }
 
-// TestRun_together: two runs share a node, which is in the process of the first. When that
-// is killed, the other takes over and gives every output.
-func TestRun_together(t *testing.T) {
+// Two runs share a node that the first run hosts. When the first is killed, the second takes over
+// and produces every output.
+func TestRun_secondRunTakesOverNode(t *testing.T) {
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	line := func(n int) []string {
@@ -140,11 +140,11 @@ func TestRun_together(t *testing.T) {
 	if err := second.Start(); err != nil {
 		t.Fatal(err)
 	}
-	pause(300 * time.Millisecond) // in the middle, on most machines; right at any moment
+	pause(300 * time.Millisecond) // usually mid-run; any timing must pass
 	if err := first.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	_ = first.Wait() // it was killed
+	_ = first.Wait() // killed
 	if err := second.Wait(); err != nil || out.String() != want.String() {
 		t.Errorf("the other run: %v, %q\n%s\n%s", err, out, secondLog, firstLog)
 	}
@@ -155,9 +155,9 @@ func TestRun_together(t *testing.T) {
 	}
 }
 
-// TestRun_shown: where nobody listens at the default address, 'job' and 'status' show what
-// runs have done. It has a network of its own, where that is so.
-func TestRun_shown(t *testing.T) {
+// If nothing listens at the default address, 'job' and 'status' show the private node. The test
+// uses a network namespace to guarantee that the address is free.
+func TestRun_jobAndStatusFindPrivateNode(t *testing.T) {
 	t.Parallel()
 	need(t, true, "unshare", "ip", "bash")
 	if out, err := exec.CommandContext(t.Context(), "unshare", "-n", "true").CombinedOutput(); err != nil {
@@ -178,8 +178,8 @@ func TestRun_shown(t *testing.T) {
 	}
 }
 
-// TestRun_diskFull fills the disk of the run's own node in the middle. The run ends and says
-// why; with room again the same line goes on.
+// The private node's disk fills up during a run. The run exits with the reason, and the same
+// command resumes once there is space.
 func TestRun_diskFull(t *testing.T) {
 	t.Parallel()
 	canMount(t)
@@ -198,13 +198,13 @@ func TestRun_diskFull(t *testing.T) {
 		}
 		cmd.Path, cmd.Args = path, append(enter, append([]string{"env", "-C", r.dir, binary}, cmd.Args[1:]...)...)
 		cmd.Stdin = strings.NewReader(lines)
-		timer := time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }) // it may be done
+		timer := time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }) // may have exited
 		defer timer.Stop()
 		err = cmd.Run()
 		return out.String(), log.String(), err
 	}
 	out, log, err := run()
-	inOrder := slices.IsSorted(strings.Fields(out)) && !strings.Contains(out, "4") // some may have failed, and others not
+	inOrder := slices.IsSorted(strings.Fields(out)) && !strings.Contains(out, "4") // any subset of the jobs may have failed
 	if err == nil || !inOrder || !strings.Contains(log, "the disk is full") {
 		t.Errorf("with a full disk: %v, %q\n%s", err, out, log)
 	}
@@ -216,8 +216,7 @@ func TestRun_diskFull(t *testing.T) {
 	}
 }
 
-// TestRun_interruptedInput interrupts a run that waits for its next line.
-func TestRun_interruptedInput(t *testing.T) {
+func TestRun_interruptWhileReadingInput(t *testing.T) {
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	cmd, _, log := r.command("--lines", "--", "touch", "{}")
@@ -228,7 +227,7 @@ func TestRun_interruptedInput(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	timer := time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }) // it may be done
+	timer := time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }) // may have exited
 	defer timer.Stop()
 	if _, err := fmt.Fprintln(lines, "1"); err != nil { // shorter than a byte order mark
 		t.Fatal(err)
@@ -242,7 +241,7 @@ func TestRun_interruptedInput(t *testing.T) {
 	if err := cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
-	_ = cmd.Wait() // the exit code says it
+	_ = cmd.Wait() // the exit code is checked below
 	if code := cmd.ProcessState.ExitCode(); code != 130 {
 		t.Errorf("exit code %d, want 130\n%s", code, log)
 	}

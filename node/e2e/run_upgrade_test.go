@@ -9,8 +9,8 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// TestRun_resumesARunOfTheFirstRelease lets a job fail under commit fdbaff2, and finishes the run
-// with this build: first the failed job alone, and then all.
+// A job fails under commit fdbaff2, and this build finishes the run: first the failed job alone,
+// and then all jobs.
 func TestRun_resumesARunOfTheFirstRelease(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -58,13 +58,13 @@ func (m *team) login(who string) {
 	m.says("#age-text", "live")
 }
 
-// shellEnv is what the command line needs to be somebody.
+// shellEnv returns the environment that authenticates the command line as who.
 func (m *team) shellEnv(who string) []string {
 	return []string{"WORKMANAGER_CA=" + filepath.Join(m.keys, "ca.crt"), "WORKMANAGER_TOKEN=" + m.tokens[who], "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
 }
 
-// pasted runs the text of an element in a shell and returns what it has printed or written.
-func (m *team) pasted(who, selector string) string {
+// runSnippet runs an element's text in a shell and returns what it printed or wrote.
+func (m *team) runSnippet(who, selector string) string {
 	m.t.Helper()
 	sh := exec.CommandContext(m.ctx, "bash", "-eo", "pipefail", "-O", "nullglob", "-c", m.text(selector)+"\ncat /dev/null *.out")
 	var said bytes.Buffer
@@ -92,13 +92,13 @@ func (m *team) enqueue(who, query, input string) string {
 	return w.ID
 }
 
-// lease takes the next job of a kind as a worker, and returns the path of the lease.
+// lease leases the next job of the given kind as a worker, and returns the lease's path.
 func (m *team) lease(kind, worker string) string {
 	m.t.Helper()
 	return "v1/leases/" + m.call("operator", "POST", "v1/work/"+kind+"?wait=25s&worker="+worker, "").header.Get(api.HeaderLease)
 }
 
-func (m *team) has(query string, want api.Totals) {
+func (m *team) awaitTotals(query string, want api.Totals) {
 	m.t.Helper()
 	var list api.JobList
 	if decode(m.t, m.call("operator", "GET", "v1/jobs?"+query, ""), &list); *list.Totals != want {
@@ -106,8 +106,8 @@ func (m *team) has(query string, want api.Totals) {
 	}
 }
 
-// sound checks the page as it is: it fits every width, and axe finds nothing in either theme.
-func (m *team) sound(t *testing.T, what string) {
+// checkPage checks that the page fits every width, and that axe finds no problem in either theme.
+func (m *team) checkPage(t *testing.T, what string) {
 	t.Helper()
 	for _, width := range []int64{390, 730, 1010, 1600} {
 		m.do(chromedp.EmulateViewport(width, 900))
@@ -125,8 +125,8 @@ func (m *team) sound(t *testing.T, what string) {
 	m.phone(false)
 }
 
-// saved clicks a button and returns the files of the archive that the browser saves.
-func (m *team) saved(button string) map[string]string {
+// download clicks a button and returns the files of the downloaded archive.
+func (m *team) download(button string) map[string]string {
 	m.t.Helper()
 	dir := m.t.TempDir()
 	if _, err := chromedp.CallBrowser(m.ctx, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: dir}); err != nil {
@@ -137,7 +137,7 @@ func (m *team) saved(button string) map[string]string {
 	poll(m.t, time.Minute, "the archive is saved", func() string {
 		names, _ := filepath.Glob(filepath.Join(dir, "*.tar")) // the pattern is well formed
 		for _, name := range names {
-			if archive, _ = os.ReadFile(name); len(archive) > 0 { // else it is read again
+			if archive, _ = os.ReadFile(name); len(archive) > 0 { // otherwise poll again
 				return ""
 			}
 		}
@@ -157,11 +157,11 @@ func (m *team) saved(button string) map[string]string {
 	}
 }
 
-// TestScreens has two clients and an operator submit, watch, retry what may pass, cancel a
-// selection, pause, resume and log out.
+// Two clients and an operator submit, watch, retry transient failures, cancel a selection, pause,
+// resume and log out.
 func TestScreens(t *testing.T) {
 	m := newTeam(t)
-	m.sound(t, "the login")
+	m.checkPage(t, "the login")
 	m.login("mara")
 	m.click("Command")
 	m.do(chromedp.SetUploadFiles("#file", []string{inputFile(t, "one.txt", "a b"), inputFile(t, "two.txt", "c d")}))
@@ -174,7 +174,7 @@ func TestScreens(t *testing.T) {
 	launch(t, "worker", append(append([]string{"env"}, m.shellEnv("mara")...), "bash", "-c", "exec "+m.text(".alone .line"))...)
 	m.open("#/run/tr")
 	m.says("#run", "2 of 2 completed")
-	if got, want := m.saved("Download 2 files"), map[string]string{"tr/one.txt.out": "A_B", "tr/two.txt.out": "C_D"}; !maps.Equal(got, want) {
+	if got, want := m.download("Download 2 files"), map[string]string{"tr/one.txt.out": "A_B", "tr/two.txt.out": "C_D"}; !maps.Equal(got, want) {
 		t.Errorf("the archive has %v, want %v", got, want)
 	}
 	m.click("two.txt")
@@ -198,12 +198,12 @@ func TestScreens(t *testing.T) {
 	m.says("#failures", "A retry will not help", "it fails only on full")
 	m.click("Retry the 2 that may succeed")
 	m.says("#notice", "2 jobs queued again")
-	m.has("kind=mp3", api.Totals{Queued: 2, Completed: 1, Failed: 1})
+	m.awaitTotals("kind=mp3", api.Totals{Queued: 2, Completed: 1, Failed: 1})
 	m.click("broken.wav")
 	m.says("#job", "looks like HTML", "will not help")
 	m.says("#attempts", "full", "good", "same error")
 
-	// Another client sees none of that, and cancels by keyboard.
+	// Another client sees none of these jobs, and cancels by keyboard.
 	for i := range 55 {
 		m.enqueue("jonas", fmt.Sprint("kind=ocr&run=invoices&name=invoice-", i), fmt.Sprint(i))
 	}
@@ -225,7 +225,7 @@ func TestScreens(t *testing.T) {
 	m.says("dialog[open]", "Cancel 2 jobs?")
 	m.do(chromedp.KeyEvent(kb.Tab + kb.Enter))
 	m.says("#notice", "2 jobs cancelled")
-	m.has("q=invoice-5", api.Totals{Queued: 4, Cancelled: 2})
+	m.awaitTotals("q=invoice-5", api.Totals{Queued: 4, Cancelled: 2})
 
 	m.login("operator")
 	m.click("Pause the queue")
@@ -236,7 +236,7 @@ func TestScreens(t *testing.T) {
 		t.Errorf("a worker gets %v during the pause, want nothing", r)
 	}
 	m.says("#chart", "open jobs 55")
-	m.sound(t, "the paused overview")
+	m.checkPage(t, "the paused overview")
 	m.click("Resume the queue")
 	m.says("#forecast", "Pause the queue")
 	m.call("operator", "PUT", m.lease("ocr", "good"), "text")
@@ -244,10 +244,10 @@ func TestScreens(t *testing.T) {
 	m.press("Pause ocr")
 	m.do(chromedp.Click("dialog[open] .danger"))
 	m.says("#kinds", "paused")
-	m.sound(t, "kinds")
+	m.checkPage(t, "kinds")
 	m.press("Resume ocr")
 
-	// A selection that grows while it is confirmed is refused.
+	// A selection that grows during confirmation is rejected.
 	m.open("#/jobs?state=queued")
 	m.click("Next page")
 	m.says("#list", "54 queued jobs", "tape2")
@@ -264,10 +264,10 @@ func TestScreens(t *testing.T) {
 	}
 	m.click("Cancel 54 jobs")
 	m.says("dialog[open]", "55 jobs now", "nothing was changed")
-	m.sound(t, "a question")
+	m.checkPage(t, "a question")
 	m.click("Go back")
 
-	// So is one whose login has ended; the next login leads back to the list.
+	// So is a selection whose session has ended; the next login returns to the list.
 	m.click("Cancel 54…")
 	m.says("dialog[open]", "Cancel 55 jobs?")
 	m.do(chromedp.Evaluate[chromedp.Void](`void fetch("logout", { method: "POST" }).then(() => document.querySelector("dialog .danger").click())`))
@@ -278,12 +278,12 @@ func TestScreens(t *testing.T) {
 	m.click("Cancel the rest")
 	m.click("Cancel 52 jobs")
 	m.says("#notice", "52 jobs cancelled")
-	m.has("order=newest", api.Totals{Queued: 3, Completed: 4, Failed: 1, Cancelled: 54})
+	m.awaitTotals("order=newest", api.Totals{Queued: 3, Completed: 4, Failed: 1, Cancelled: 54})
 }
 
-// TestScreens_bad_input: users' text stays text, on every page and in a shell, and their bytes
-// are shown only as what they are.
-func TestScreens_bad_input(t *testing.T) {
+// User-supplied text is never interpreted, on any page or in a shell, and binary data is shown
+// only as its real type.
+func TestScreens_userInputIsNotInterpreted(t *testing.T) {
 	m := newTeam(t)
 	const markup = `<img src=x id=made>'"%/?#`
 	odd, q := markup+"\u202egnp.exe\x1b[2J\a\n", url.QueryEscape
@@ -312,16 +312,16 @@ func TestScreens_bad_input(t *testing.T) {
 		m.says(page[1], page[2:]...)
 		if page[1] == "#list" {
 			m.do(chromedp.Click("tbody input"))
-			if got := m.pasted("mara", ".same .line"); !strings.Contains(got, failed[1]) {
+			if got := m.runSnippet("mara", ".same .line"); !strings.Contains(got, failed[1]) {
 				t.Errorf("the same list from a shell lacks job %s: %s", failed[1], got)
 			}
 		}
 		if all := m.all(); strings.ContainsAny(all, "\u202e\x1b\a") || ask[bool](m.tab, `!!document.getElementById("made")`) {
 			t.Errorf("%s obeys a user's text: %q", page[0], all)
 		}
-		m.sound(t, page[1])
+		m.checkPage(t, page[1])
 	}
-	if got, want := m.pasted("mara", "#here pre"), "input "+strings.Join(args, "|")+"|"; got != want {
+	if got, want := m.runSnippet("mara", "#here pre"), "input "+strings.Join(args, "|")+"|"; got != want {
 		t.Errorf("the command to run it here prints %q, want %q", got, want)
 	}
 
@@ -341,9 +341,9 @@ func TestScreens_bad_input(t *testing.T) {
 	}
 	show(picture.String(), "text/html")
 	m.holds(time.Minute, `document.querySelector("#output img")?.naturalWidth === 7`)
-	m.sound(t, "a picture")
+	m.checkPage(t, "a picture")
 	m.click("..")
-	files := m.saved("Download 6 files")
+	files := m.download("Download 6 files")
 	for name := range files {
 		if !filepath.IsLocal(name) || len(files) != 6 {
 			t.Errorf("the archive has %q among %d files, want 6 in its folder", name, len(files))

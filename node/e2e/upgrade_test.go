@@ -83,7 +83,7 @@ func TestUpgrade(t *testing.T) {
 	}
 	old := former(t)
 	rng := random(t)
-	p, b := idlePair(t, "--workers", "1"), newBook()
+	p, b := idlePair(t, "--workers", "1"), newPairLedger()
 	p.a.binary, p.b.binary = old, old
 	p.a.up()
 	p.b.up()
@@ -92,12 +92,12 @@ func TestUpgrade(t *testing.T) {
 	was := p.a.status().Version
 
 	clients := b.paced(p.b, rng, 2, true, rest)
-	b.more(t, 20)
+	b.awaitAcks(t, 20)
 	p.a.stop()
 	p.a.binary = ""
 	p.a.up()
 	p.inStep()
-	b.more(t, 20)
+	b.awaitAcks(t, 20)
 	for _, s := range p.nodes() { // the two builds confirm each other's jobs
 		s.both(syncTimeout)
 	}
@@ -108,17 +108,17 @@ func TestUpgrade(t *testing.T) {
 	clients.stop()
 
 	clients = b.paced(p.a, rng, 2, true, rest)
-	b.more(t, 20)
+	b.awaitAcks(t, 20)
 	p.b.stop()
 	p.b.binary = ""
 	p.b.up()
 	p.inStep()
-	b.more(t, 20)
+	b.awaitAcks(t, 20)
 	clients.stop()
-	b.faultless(t)
+	b.checkNoFaults(t)
 	p.audit(b)
 
-	p.a.onBoth(file("in"))
+	p.a.submitBoth(fileSized("in"))
 	p.a.stop()
 	p.a.binary = old
 	back := launch(t, "the former build", p.a.argv()...)

@@ -32,10 +32,10 @@ func TestWorker_refusedOutputs(t *testing.T) {
 	t.Parallel()
 	n, runs := start(t, t.TempDir(), nil, "--workers", "0", "--max-input-bytes", "2000000", "--max-content-bytes", "2500000"), filepath.Join(t.TempDir(), "runs")
 	n.kindWorker("w", "x=read size; echo $size >>"+runs+"; yes $size | head -c $size")
-	n.shows(n.submit("x", "3000000\n"), "failed at the limit", func(j api.Job) bool { return j.State == "failed" && strings.Contains(j.Error, "--max-input-bytes") })
+	n.awaitJob(n.submit("x", "3000000\n"), "failed at the limit", func(j api.Job) bool { return j.State == "failed" && strings.Contains(j.Error, "--max-input-bytes") })
 
 	first := n.submit("x", "1500000\n")
-	n.given(first, strings.Repeat("1500000\n", 1500000/8))
+	n.awaitOutput(first, strings.Repeat("1500000\n", 1500000/8))
 	second := n.submit("x", "1600000\n")
 	poll(t, syncTimeout, "explain says why", func() string {
 		if r := n.must(http.StatusOK, "GET", "/v1/jobs/"+second+"/explain", nil); !strings.Contains(string(r.body), "no room") {
@@ -47,7 +47,7 @@ func TestWorker_refusedOutputs(t *testing.T) {
 		t.Errorf("status --check: exit code %d: %s", p.code, p.out.String())
 	}
 	n.must(http.StatusOK, "DELETE", "/v1/jobs/"+first+"/output", nil)
-	n.given(second, strings.Repeat("1600000\n", 1600000/8))
+	n.awaitOutput(second, strings.Repeat("1600000\n", 1600000/8))
 	if got, err := os.ReadFile(runs); err != nil || string(got) != "3000000\n1500000\n1600000\n" {
 		t.Errorf("want one attempt of each job, got %q (%v)", got, err)
 	}
@@ -71,7 +71,7 @@ func TestWorker_fullTempDir(t *testing.T) {
 		id := n.submit(kind, test.input)
 		n.kindWorker("full", kind+"="+test.command, append(ns.enter(), "env", "TMPDIR="+temp)...).awaitLog("pace left on device")
 		n.kindWorker("healthy", kind+"="+test.command, "env", "TMPDIR="+t.TempDir())
-		if j := n.given(id, "ok\n"); len(j.Tries) != 1 {
+		if j := n.awaitOutput(id, "ok\n"); len(j.Tries) != 1 {
 			t.Errorf("%s: the attempts are %+v", test.command, j.Tries)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestRun_stays: a job whose input only its run has goes to no worker when it is handed back.
-func TestRun_stays(t *testing.T) {
+// Only the run has the job's input, so no worker may lease the job after it is released.
+func TestRun_localOnlyJobIsNotLeasedToWorkers(t *testing.T) {
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
@@ -20,7 +20,7 @@ func TestRun_stays(t *testing.T) {
 	if err := first.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = first.Process.Kill() }) // it may be done
+	t.Cleanup(func() { _ = first.Process.Kill() }) // may have exited
 	poll(t, 20*time.Second, "the program runs", func() string {
 		if _, err := os.Stat(filepath.Join(r.dir, "begun")); err != nil {
 			return err.Error()
@@ -30,7 +30,7 @@ func TestRun_stays(t *testing.T) {
 	if err := first.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
-	_ = first.Wait() // it was interrupted
+	_ = first.Wait() // interrupted
 	for _, has := range []string{"", "&arch=amd64", "&arch=none"} {
 		n.must(http.StatusNoContent, "POST", "/v1/work/sh?wait=0s"+has, nil)
 	}
@@ -47,8 +47,8 @@ func TestRun_stays(t *testing.T) {
 	n.stop()
 }
 
-// TestRun_collects: at a node without tokens, too, the line without --detach takes the outputs.
-func TestRun_collects(t *testing.T) {
+// On a node without tokens too, repeating the command without --detach collects the outputs.
+func TestRun_collectsDetachedOutputs(t *testing.T) {
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}

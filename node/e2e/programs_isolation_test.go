@@ -14,8 +14,8 @@ import (
 	"workmanager/web/client"
 )
 
-// closedNode runs a node that requires tokens, and returns it with its keys and clients of
-// these names.
+// closedNode starts a node that requires tokens, and returns it with its keys and the named
+// clients.
 func closedNode(t *testing.T, names ...string) (n *node, keys string, clients map[string]*client.Client) {
 	t.Helper()
 	keys = filepath.Join(t.TempDir(), "keys")
@@ -38,9 +38,9 @@ func closedNode(t *testing.T, names ...string) (n *node, keys string, clients ma
 	return n, keys, clients
 }
 
-// TestPrograms has two clients, each with a worker for any kind of job: the jobs of each run
-// with the programs that it has sent along, and neither reaches anything of the other.
-func TestPrograms(t *testing.T) {
+// Two clients each have a worker that accepts any kind. Each client's jobs run with the programs
+// that it attached, and neither client can access the other's data.
+func TestProgramJobs_clientsAreIsolated(t *testing.T) {
 	t.Parallel()
 	need(t, false, "sh")
 	n, keys, clients := closedNode(t, "alice", "bob")
@@ -63,14 +63,14 @@ func TestPrograms(t *testing.T) {
 		return out.String(), err
 	}
 
-	// Each has a program of the same name, which tells what it sees.
+	// Both have a program with the same name, which prints what it can see.
 	var tools []client.TaskFile
 	for name, c := range clients {
 		script := "#!/bin/sh\necho of " + name + " \"$@\" $GIVEN; cat - data/words; env | grep -c -e SECRET -e TOKEN; ls | tr '\\n' ' '\n" +
 			"echo changed >> data/words; echo '#' >> bin/tool; exit 0\n"
 		tool, words := upload(c, "bin/tool", script), upload(c, "data/words", strings.Repeat("x", 5000)+"\n")
 		tools = append(tools, tool)
-		for try := range 2 { // what the first has changed is its own
+		for try := range 2 { // the first attempt's changes must not leak
 			got, err := run(c, client.Task{
 				Kind: "tell", Program: "bin/tool", Args: []string{"a b", fmt.Sprint(try)}, Env: map[string]string{"GIVEN": "given"},
 				Files: []client.TaskFile{tool, words}, Input: client.Bytes([]byte("input\n")), Retries: -1,
@@ -150,9 +150,8 @@ func TestPrograms(t *testing.T) {
 	n.stop()
 }
 
-// TestProgramOfKind: a worker of one kind runs the program of that name, with the arguments
-// of the job, and no other.
-func TestProgramOfKind(t *testing.T) {
+// A worker for one kind runs only the program of that name, with the job's arguments.
+func TestProgramJobs_workerRunsOnlyItsKind(t *testing.T) {
 	t.Parallel()
 	need(t, false, "printf")
 	_, keys, clients := closedNode(t, "alice")

@@ -9,10 +9,9 @@ import (
 	"time"
 )
 
-// TestKindsDiskFull fills the disk while an input and an output are on their way. Both are
-// refused with the reason and leave nothing, the job keeps its worker, and with room again
-// the same requests succeed.
-func TestKindsDiskFull(t *testing.T) {
+// The disk fills up during the upload of an input and an output. Both are rejected with the reason
+// and leave no files, the job keeps its lease, and the same requests succeed once there is space.
+func TestProgramJobs_fullDiskRejectsUploads(t *testing.T) {
 	t.Parallel()
 	canMount(t)
 	ns := newNamespace(t)
@@ -21,8 +20,8 @@ func TestKindsDiskFull(t *testing.T) {
 		skip(t, "%v", err)
 	}
 	n := start(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "0")
-	n.dir = ns.path(n.dir) // as it is seen from here
-	id := n.submit("x", file("in"))
+	n.dir = ns.path(n.dir) // the path from outside the namespace
+	id := n.submit("x", fileSized("in"))
 	lease, _ := n.take("x", "")
 
 	const head = " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4000000\r\n\r\n"
@@ -34,7 +33,7 @@ func TestKindsDiskFull(t *testing.T) {
 		under = append(under, c)
 	}
 	poll(t, 20*time.Second, "both are on their way", func() string {
-		if _, partial := contents(t, n.dir); len(partial) != len(ways) {
+		if _, partial := listBlobs(t, n.dir); len(partial) != len(ways) {
 			return strings.Join(partial, " ")
 		}
 		return ""
@@ -48,21 +47,21 @@ func TestKindsDiskFull(t *testing.T) {
 			t.Errorf("%s on a full disk: got %v, want 507, what to do and when to try again", ways[i], r)
 		}
 	}
-	n.keeps(file("in"))
+	n.awaitBlobs(fileSized("in"))
 	n.must(http.StatusOK, "GET", "/v1/jobs/"+id, nil)
 
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
 	poll(t, 20*time.Second, "the output is taken", func() string {
-		r, err := n.ask("PUT", lease, strings.NewReader(file("out")))
+		r, err := n.ask("PUT", lease, strings.NewReader(fileSized("out")))
 		if err != nil || r.status != http.StatusOK {
 			return r.String()
 		}
 		return ""
 	})
-	n.given(id, file("out"))
-	n.submit("x", file("in again"))
-	n.keeps(file("out"), file("in again"))
+	n.awaitOutput(id, fileSized("out"))
+	n.submit("x", fileSized("in again"))
+	n.awaitBlobs(fileSized("out"), fileSized("in again"))
 	n.stop()
 }

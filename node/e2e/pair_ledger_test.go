@@ -18,9 +18,9 @@ import (
 	"workmanager/web/api"
 )
 
-// book is a ledger that knows at which node each promise was made, and what it
-// promised.
-type book struct {
+// pairLedger is a ledger that also records which node acknowledged each job, and with what
+// durability.
+type pairLedger struct {
 	*ledger
 	mu      sync.Mutex // guards the rest
 	both    map[string]bool
@@ -28,12 +28,12 @@ type book struct {
 	reasons map[string]int
 }
 
-func newBook() *book {
-	return &book{ledger: newLedger(), both: map[string]bool{}, local: map[string]string{}, reasons: map[string]int{}}
+func newPairLedger() *pairLedger {
+	return &pairLedger{ledger: newLedger(), both: map[string]bool{}, local: map[string]string{}, reasons: map[string]int{}}
 }
 
-// promised notes a 2xx of the node named at.
-func (b *book) promised(o order, id, at, durability, reason string) {
+// recordAck records a 2xx response from the node named at.
+func (b *pairLedger) recordAck(o order, id, at, durability, reason string) {
 	b.answered(o, id)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -52,26 +52,26 @@ func (b *book) promised(o order, id, at, durability, reason string) {
 	}
 }
 
-// count returns how many promises of each kind there are.
-func (b *book) count() (both, local int) {
+// count returns the number of acknowledgments of each durability.
+func (b *pairLedger) count() (both, local int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.both), len(b.local)
 }
 
-func (b *book) String() string {
+func (b *pairLedger) String() string {
 	both, local := b.count()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return fmt.Sprintf("%d both, %d local, reasons %v", both, local, b.reasons)
 }
 
-// keeps checks that a node has what was promised as both, and as local by
-// itself.
-func (b *book) keeps(t testing.TB, s *pairNode) {
+// checkKept checks that a node has every job acknowledged as both, and every job that the node
+// itself acknowledged as local.
+func (b *pairLedger) checkKept(t testing.TB, s *pairNode) {
 	t.Helper()
 	b.mu.Lock()
-	both, local := maps.Clone(b.both), maps.Clone(b.local) // before the look: clients are at work
+	both, local := maps.Clone(b.both), maps.Clone(b.local) // snapshot first; clients are still submitting
 	b.mu.Unlock()
 	h, err := s.holds()
 	if err != nil {
@@ -98,9 +98,9 @@ func (b *book) keeps(t testing.TB, s *pairNode) {
 	}
 }
 
-// forgive takes out the promises that went with the disk of a node: those that
-// were local to it and are not at its peer.
-func (b *book) forgive(t testing.TB, gone *pairNode) (n int) {
+// forgetLost removes the jobs that were lost with a node's disk: those that were local to the node
+// and are not at its peer.
+func (b *pairLedger) forgetLost(t testing.TB, gone *pairNode) (n int) {
 	t.Helper()
 	h, err := gone.other().holds()
 	if err != nil {
@@ -122,9 +122,9 @@ func (b *book) forgive(t testing.TB, gone *pairNode) (n int) {
 	return n
 }
 
-// submit sends one request of a random kind to a node. What is not a promise
+// submit sends a submission in a random form to a node. Any response other than an acknowledgment
 // is an error.
-func (b *book) submit(ctx context.Context, s *pairNode, n *node, rng *rand.Rand) error {
+func (b *pairLedger) submit(ctx context.Context, s *pairNode, n *node, rng *rand.Rand) error {
 	kind := rng.IntN(3)
 	var orders []order
 	for k := 1 + kind/2*rng.IntN(60); k > 0; k-- {
@@ -150,7 +150,7 @@ func (b *book) submit(ctx context.Context, s *pairNode, n *node, rng *rand.Rand)
 			return fmt.Errorf("%v: %w", r, err)
 		}
 		answered = 1
-		b.promised(o, w.ID, s.label, r.header.Get(api.HeaderDurability), r.header.Get(api.HeaderDurabilityReason))
+		b.recordAck(o, w.ID, s.label, r.header.Get(api.HeaderDurability), r.header.Get(api.HeaderDurabilityReason))
 	case 1:
 		r, err := n.send(ctx, "POST", "/v1/jobs", fmt.Sprintf(`{"data":"%s","iterations":%d}`, encoded(o), o.iterations),
 			"Content-Type", "application/json", api.HeaderIdempotencyKey, o.name)
@@ -165,7 +165,7 @@ func (b *book) submit(ctx context.Context, s *pairNode, n *node, rng *rand.Rand)
 			b.fault("POST /v1/jobs: %q in the body, %q in the header", j.Durability, r.header.Get(api.HeaderDurability))
 		}
 		answered = 1
-		b.promised(o, j.ID, s.label, j.Durability, r.header.Get(api.HeaderDurabilityReason))
+		b.recordAck(o, j.ID, s.label, j.Durability, r.header.Get(api.HeaderDurabilityReason))
 	case 2:
 		var body bytes.Buffer
 		for _, o := range orders {
@@ -176,7 +176,7 @@ func (b *book) submit(ctx context.Context, s *pairNode, n *node, rng *rand.Rand)
 			fmt.Fprintf(&body, `{"data":"%s","iterations":%d%s}`+"\n", encoded(o), o.iterations, key)
 		}
 		r, err := n.send(ctx, "POST", "/v1/jobs/batch", body.String(), "Content-Type", api.MediaNDJSON)
-		lines := bufio.NewReader(bytes.NewReader(r.body)) // what came before an error is a promise as well
+		lines := bufio.NewReader(bytes.NewReader(r.body)) // lines before an error are acknowledgments too
 		for answered < len(orders) {
 			text, cut := lines.ReadBytes('\n')
 			if cut != nil {
@@ -189,7 +189,7 @@ func (b *book) submit(ctx context.Context, s *pairNode, n *node, rng *rand.Rand)
 			if a.Error != nil {
 				return fmt.Errorf("batch: %s", text)
 			}
-			b.promised(orders[answered], a.ID, s.label, a.Durability, "batch")
+			b.recordAck(orders[answered], a.ID, s.label, a.Durability, "batch")
 			answered++
 		}
 		return err
@@ -197,8 +197,8 @@ func (b *book) submit(ctx context.Context, s *pairNode, n *node, rng *rand.Rand)
 	return nil
 }
 
-// send is ask with a context, and an answer but 2xx is an error. What came of
-// a body that broke off is returned too.
+// send is like ask with a context, but a non-2xx response is an error. It also returns the
+// received part of an interrupted body.
 func (n *node) send(ctx context.Context, method, path, body string, headers ...string) (reply, error) {
 	r, err := n.do(ctx, n.url(path), method, strings.NewReader(body), headers...)
 	if err == nil && r.status/100 != 2 {
@@ -207,11 +207,11 @@ func (n *node) send(ctx context.Context, method, path, body string, headers ...s
 	return r, err
 }
 
-// load is clients at work on one node.
+// load is a set of clients that submit to one node.
 type load struct {
-	b       *book
+	b       *pairLedger
 	half    *pairNode
-	node    *node // the process they began with
+	node    *node // the node's process when the clients started
 	ending  chan struct{}
 	rest    time.Duration
 	clients sync.WaitGroup
@@ -222,20 +222,19 @@ type load struct {
 	refused int
 }
 
-// call is a request that was answered.
+// call is a request that got a response.
 type call struct {
 	at   time.Time
 	took time.Duration
 }
 
-// clients starts k clients of a node. With strict an error is a fault: the node
-// is one that lives.
-func (b *book) clients(s *pairNode, rng *rand.Rand, k int, strict bool) *load {
+// clients starts k clients of a node. Set strict if the node stays up: any error is then a fault.
+func (b *pairLedger) clients(s *pairNode, rng *rand.Rand, k int, strict bool) *load {
 	return b.paced(s, rng, k, strict, 0)
 }
 
-// paced is clients that rest between their calls, so that the workers keep up.
-func (b *book) paced(s *pairNode, rng *rand.Rand, k int, strict bool, rest time.Duration) *load {
+// paced is like clients, but pauses between calls so that the workers keep up.
+func (b *pairLedger) paced(s *pairNode, rng *rand.Rand, k int, strict bool, rest time.Duration) *load {
 	l := &load{b: b, half: s, node: s.node, ending: make(chan struct{}), strict: strict, rest: rest}
 	for range k {
 		own := rand.New(rand.NewPCG(rng.Uint64(), 0))
@@ -275,13 +274,13 @@ func (l *load) work(rng *rand.Rand) {
 	}
 }
 
-// stop lets the clients finish what they are at.
+// stop waits for the clients' current calls.
 func (l *load) stop() {
 	close(l.ending)
 	l.clients.Wait()
 }
 
-// longest returns the longest call that was under way at some time in [from, to].
+// longest returns the longest call that overlaps [from, to].
 func (l *load) longest(from, to time.Time) (longest time.Duration, n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -294,8 +293,8 @@ func (l *load) longest(from, to time.Time) (longest time.Duration, n int) {
 	return longest, n
 }
 
-// more waits until n more promises are made.
-func (b *book) more(t testing.TB, n int) {
+// awaitAcks waits for n more acknowledgments.
+func (b *pairLedger) awaitAcks(t testing.TB, n int) {
 	t.Helper()
 	before := b.len()
 	poll(t, convergeTimeout, fmt.Sprintf("%d more jobs are acknowledged", n), func() string {
@@ -306,8 +305,8 @@ func (b *book) more(t testing.TB, n int) {
 	})
 }
 
-// faultless reports what clients have seen that must not be.
-func (b *book) faultless(t testing.TB) {
+// checkNoFaults reports the faults that clients have recorded.
+func (b *pairLedger) checkNoFaults(t testing.TB) {
 	t.Helper()
 	b.ledger.mu.Lock()
 	defer b.ledger.mu.Unlock()

@@ -40,7 +40,7 @@ func newSandboxSite(t *testing.T) *sandboxSite {
 		s.tokens[role] = strings.TrimSpace(command(t, "token", "create", "--keys", keys, "--role", role, "--name", "a-"+role).out.String())
 	}
 	poll(t, upTimeout, "the node knows the tokens", func() string {
-		pause(time.Second / 2) // unknown tokens are limited
+		pause(time.Second / 2) // unknown tokens are rate-limited
 		return n.answers(s.tokens["operator"], "GET", "/v1/audit", 200)
 	})
 	s.register("script", "#!/bin/sh\neval \"$1\"\n")
@@ -62,8 +62,8 @@ func (s *sandboxSite) register(name, text string) {
 	}
 }
 
-// gives runs a job once, and looks for want in its output or the reason of its failure.
-func (s *sandboxSite) gives(kind, script, want string) {
+// expectResult runs a job once and looks for want in its output or failure reason.
+func (s *sandboxSite) expectResult(kind, script, want string) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), upTimeout)
 	defer cancel()
@@ -76,8 +76,8 @@ func (s *sandboxSite) gives(kind, script, want string) {
 	}
 }
 
-// TestKindsSandbox: an enrolled worker runs a client's jobs shut in, and says why one fails.
-func TestKindsSandbox(t *testing.T) {
+// An enrolled worker runs a client's jobs in the sandbox, and reports why a job fails.
+func TestSandbox_confinesClientJobs(t *testing.T) {
 	t.Parallel()
 	for _, flag := range []string{"--registered", "--programs"} {
 		t.Run(flag, func(t *testing.T) {
@@ -85,16 +85,16 @@ func TestKindsSandbox(t *testing.T) {
 			s := newSandboxSite(t)
 			s.register("odd", "#!/usr/bin/no-such-shell\n")
 			launch(t, "worker", s.as("worker", binary, "worker", flag)...)
-			if s.gives("script", "cat /dev/stdin; pwd; nproc; test -e "+s.keys+" || echo no keys", "input/job\n1\nno keys\n"); t.Failed() {
+			if s.expectResult("script", "cat /dev/stdin; pwd; nproc; test -e "+s.keys+" || echo no keys", "input/job\n1\nno keys\n"); t.Failed() {
 				return
 			}
-			s.gives("script", "head -c 64M /dev/zero >big", "limit of 32 MiB")
-			s.gives("odd", "", `"/usr/bin/no-such-shell", which is not on this machine`)
+			s.expectResult("script", "head -c 64M /dev/zero >big", "limit of 32 MiB")
+			s.expectResult("odd", "", `"/usr/bin/no-such-shell", which is not on this machine`)
 		})
 	}
 }
 
-// submit returns a job that fails for good at the first try that counts.
+// submit submits a job without retries.
 func (s *sandboxSite) submit(script string) jobs.ID {
 	s.t.Helper()
 	v, err := s.alice.Submit(s.t.Context(), client.Task{Kind: "script", Args: []string{script}, Retries: -1})
@@ -104,7 +104,7 @@ func (s *sandboxSite) submit(script string) jobs.ID {
 	return v.ID
 }
 
-func (s *sandboxSite) within(d time.Duration, id jobs.ID, state jobs.State) {
+func (s *sandboxSite) awaitState(d time.Duration, id jobs.ID, state jobs.State) {
 	s.t.Helper()
 	poll(s.t, d, fmt.Sprint("the job is ", state), func() string {
 		if v, err := s.alice.Job(s.t.Context(), id, 0); err != nil || v.State() != state {
@@ -114,8 +114,8 @@ func (s *sandboxSite) within(d time.Duration, id jobs.ID, state jobs.State) {
 	})
 }
 
-// begin returns a job whose program runs, and a way to let it complete.
-func (s *sandboxSite) begin() (id jobs.ID, finish func()) {
+// startBlocked returns a job whose program is running, and a function that lets it complete.
+func (s *sandboxSite) startBlocked() (id jobs.ID, finish func()) {
 	s.t.Helper()
 	mark := "trap 'exit 0' USR1; : >ready; sleep 600 & wait # " + s.t.TempDir()
 	id = s.submit(mark)
@@ -145,8 +145,7 @@ func (s *sandboxSite) logs(p *process, want string) {
 	})
 }
 
-// TestKindsSandboxEnds: what becomes of a program whose worker has a reason to end.
-func TestKindsSandboxEnds(t *testing.T) {
+func TestSandbox_workerExitsDuringProgram(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for name, left := range map[string]time.Duration{"SIGTERM": 0, "Spot, no time": 21 * time.Second, "Spot, in time": time.Hour} {
@@ -168,44 +167,43 @@ func TestKindsSandboxEnds(t *testing.T) {
 			defer metadata.Close()
 			w := launch(t, "worker", s.as("worker", "env", "AWS_EC2_METADATA_DISABLED=false", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+metadata.URL,
 				binary, "worker", "--registered", "--spot-notice", "--cores", "1")...)
-			id, finish := s.begin()
+			id, finish := s.startBlocked()
 			next := s.submit("true")
 			chain, _, err := s.alice.Enqueue(t.Context(), client.Bytes([]byte("x")), 100_000, client.EnqueueOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.within(upTimeout, chain, jobs.StateCompleted)
+			s.awaitState(upTimeout, chain, jobs.StateCompleted)
 			want := jobs.StateQueued
 			if noticed.Store(left > 0); left == 0 {
 				w.signal(syscall.SIGTERM)
 			} else if s.logs(w, "Spot notice"); left == time.Hour {
-				pause(time.Second) // in which it must not be ended
+				pause(time.Second) // the program must survive this long
 				finish()
 				want = jobs.StateCompleted
 			}
 			if code := w.wait(upTimeout); code != 0 {
 				t.Errorf("exit code %d", code)
 			}
-			s.within(0, id, want)
-			s.within(0, next, jobs.StateQueued)
+			s.awaitState(0, id, want)
+			s.awaitState(0, next, jobs.StateQueued)
 		})
 	}
 }
 
-// TestKindsSandboxIdle: the idle timeout counts from the end of a program.
-func TestKindsSandboxIdle(t *testing.T) {
+func TestSandbox_idleTimeoutStartsAfterProgram(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	s := newSandboxSite(t)
 	first, second := s.submit("sleep 6"), s.submit("true")
 	launch(t, "worker", s.as("worker", binary, "worker", "--registered", "--cores", "1", "--idle-timeout", "4s")...).wait(time.Minute)
-	s.within(0, first, jobs.StateCompleted)
-	s.within(0, second, jobs.StateCompleted)
+	s.awaitState(0, first, jobs.StateCompleted)
+	s.awaitState(0, second, jobs.StateCompleted)
 }
 
-// TestKindsSandboxForbidden: without namespaces a worker that is no instance warns, and does
-// the jobs in which a client has no say.
-func TestKindsSandboxForbidden(t *testing.T) {
+// Without namespaces, a worker that is not an EC2 instance warns, and runs only the jobs that have
+// no arguments or files from the client.
+func TestSandbox_withoutNamespaces(t *testing.T) {
 	t.Parallel()
 	s := newSandboxSite(t)
 	w := launch(t, "worker", s.as("worker", "unshare", "-Ur", "sh", "-c", `echo 0 >/proc/sys/user/max_user_namespaces && exec "$@"`, "sh", binary, "worker", "--registered")...)
@@ -214,7 +212,7 @@ func TestKindsSandboxForbidden(t *testing.T) {
 		t.Skip("this machine is an instance")
 	}
 	s.logs(w, "WITHOUT a sandbox")
-	s.gives("script", "cat", "has no sandbox")
+	s.expectResult("script", "cat", "has no sandbox")
 	for _, args := range [][]string{{"status", "--check"}, {"doctor"}} {
 		p := command(t, s.as("operator", args...)...)
 		if want := "without a sandbox on 1 worker: sysctl user.max_user_namespaces"; !strings.Contains(p.out.String(), want) {
@@ -228,8 +226,8 @@ func TestKindsSandboxForbidden(t *testing.T) {
 	}
 }
 
-// TestKindsSandboxRemoved: a job whose program is removed between lease and fetch waits again.
-func TestKindsSandboxRemoved(t *testing.T) {
+// The program is removed between the lease and the download.
+func TestSandbox_removedProgramRequeuesJob(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	s := newSandboxSite(t)
@@ -243,5 +241,5 @@ func TestKindsSandboxRemoved(t *testing.T) {
 	if !did {
 		t.Fatalf("no job: %v", err)
 	}
-	s.within(0, id, jobs.StateQueued)
+	s.awaitState(0, id, jobs.StateQueued)
 }

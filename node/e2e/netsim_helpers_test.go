@@ -26,7 +26,7 @@ func side(t testing.TB, name string, args ...string) []string {
 	return append([]string{"env", sideEnv + "=" + name, self}, args...)
 }
 
-// sideGet prints what a URL answers.
+// sideGet prints the response from a URL.
 func sideGet(args []string) error {
 	client := http.Client{Timeout: 10 * time.Second}
 	res, err := client.Get(args[0])
@@ -38,41 +38,41 @@ func sideGet(args []string) error {
 	return err
 }
 
-// sideVictim makes a network with a process and its child, whose argument is
-// given, says so and waits to be killed.
+// sideVictim creates a network and a process tree marked with its argument, reports that it is
+// ready, and waits to be killed.
 func sideVictim(args []string) error {
-	n := startNet(alone{}, 1)
-	if err := n.Host("10.9.0.1").Start(family(args[0])); err != nil {
+	n := startNet(standaloneTB{}, 1)
+	if err := n.Host("10.9.0.1").Start(processTree(args[0])); err != nil {
 		return err
 	}
 	fmt.Println("ready")
 	select {}
 }
 
-// alone is the part of a testing.TB that a Net needs, in a program without tests.
-type alone struct{ testing.TB }
+// standaloneTB implements the part of testing.TB that a Net needs outside a test.
+type standaloneTB struct{ testing.TB }
 
-func (alone) Helper() {}
+func (standaloneTB) Helper() {}
 
-func (alone) Cleanup(func()) {}
+func (standaloneTB) Cleanup(func()) {}
 
-func (alone) Log(...any) {}
+func (standaloneTB) Log(...any) {}
 
-func (alone) Logf(string, ...any) {}
+func (standaloneTB) Logf(string, ...any) {}
 
-func (alone) Fatalf(format string, args ...any) {
+func (standaloneTB) Fatalf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, format+"\n", args...)
 	os.Exit(1)
 }
 
-// family is a shell with a child in the background and one that it awaits; the
-// arguments of all three hold the mark.
-func family(mark string) *exec.Cmd {
+// processTree returns a shell with one background child and one foreground child. The arguments of
+// all three contain mark.
+func processTree(mark string) *exec.Cmd {
 	return exec.Command("sh", "-c", "sleep "+mark+" & sleep "+mark+"; true")
 }
 
-// living returns the processes in whose arguments the mark is. A zombie has none.
-func living(t testing.TB, mark string) (pids []string) {
+// markedPIDs returns the processes whose arguments contain mark. Zombies have no arguments.
+func markedPIDs(t testing.TB, mark string) (pids []string) {
 	t.Helper()
 	names, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {
@@ -80,28 +80,26 @@ func living(t testing.TB, mark string) (pids []string) {
 	}
 	for _, name := range names {
 		b, err := os.ReadFile(name)
-		if err == nil && bytes.Contains(b, []byte(mark)) && !bytes.Contains(b, []byte(os.Args[0])) { // the victim itself has it too
+		if err == nil && bytes.Contains(b, []byte(mark)) && !bytes.Contains(b, []byte(os.Args[0])) { // the victim's arguments contain the mark too
 			pids = append(pids, strings.Split(name, "/")[2])
 		}
 	}
 	return pids
 }
 
-// twoHosts returns a network of two.
+// twoHosts returns a network with two hosts.
 func twoHosts(t *testing.T, seed uint64) (n *Net, a, b *Host) {
 	t.Helper()
 	n = newNet(t, seed)
 	return n, n.Host("10.9.0.1"), n.Host("10.9.0.2")
 }
 
-// pings are the answers to pings: their numbers in the order they came, and the
-// time each took.
+// pings holds the sequence numbers of echo replies in arrival order, and their round-trip times.
 type pings struct {
 	seq  []int
 	took []time.Duration
 }
 
-// median returns the time in the middle.
 func (p pings) median() time.Duration {
 	took := slices.Sorted(slices.Values(p.took))
 	if len(took) == 0 {
@@ -110,9 +108,8 @@ func (p pings) median() time.Duration {
 	return took[len(took)/2]
 }
 
-// ping sends count pings from a to b, one every 2 ms, and returns when most
-// answers have come, or none for two seconds after the last was sent, and for ten
-// while there are fewer than least. The kernel of b answers.
+// ping sends count pings from a to b's kernel, one every 2 ms. It returns after most replies, or
+// when no reply has arrived for 2 s after the last ping (10 s while there are fewer than least).
 func ping(t *testing.T, a, b *Host, count, least, most int) (got pings) {
 	t.Helper()
 	c := listenPacket(t, a, "ip4:icmp", a.IP)
@@ -124,7 +121,7 @@ func ping(t *testing.T, a, b *Host, count, least, most int) (got pings) {
 	patience := func() {
 		d := 10 * time.Second
 		if sent.Load() && answers.Load() >= int64(least) {
-			d = 2 * time.Second // without an answer: then no other comes
+			d = 2 * time.Second // of silence; no more replies are expected
 		}
 		if err := c.SetReadDeadline(time.Now().Add(d)); err != nil {
 			t.Error(err)
@@ -136,7 +133,7 @@ func ping(t *testing.T, a, b *Host, count, least, most int) (got pings) {
 			patience()
 			k, _, err := c.ReadFrom(buf)
 			if err != nil {
-				return // nothing more has come in time
+				return // timed out
 			}
 			if m := buf[:k]; k == len(echo(0, 0)) && m[0] == 0 { // an echo reply
 				got.seq = append(got.seq, int(m[6])<<8|int(m[7]))
@@ -163,7 +160,7 @@ func ping(t *testing.T, a, b *Host, count, least, most int) (got pings) {
 	return got
 }
 
-// echo is an ICMP echo request with the instant at which it was sent.
+// echo returns an ICMP echo request that carries its send time.
 func echo(seq int, at time.Duration) []byte {
 	m := []byte{8, 0, 0, 0, 'w', 'm', byte(seq >> 8), byte(seq)}
 	for shift := 56; shift >= 0; shift -= 8 {
@@ -179,7 +176,7 @@ func echo(seq int, at time.Duration) []byte {
 	return m
 }
 
-// listenPacket opens a socket in a host that is closed at the end.
+// listenPacket opens a socket in a host and closes it when the test ends.
 func listenPacket(t *testing.T, h *Host, network, addr string) net.PacketConn {
 	t.Helper()
 	var c net.PacketConn
@@ -188,11 +185,11 @@ func listenPacket(t *testing.T, h *Host, network, addr string) net.PacketConn {
 	if err != nil {
 		t.Fatalf("host %s: %v", h.IP, err)
 	}
-	t.Cleanup(func() { _ = c.Close() }) // ping has closed it
+	t.Cleanup(func() { _ = c.Close() }) // ping may have closed it
 	return c
 }
 
-// serve runs an HTTP server in a host that sends size bytes to everybody.
+// serve runs an HTTP server in a host that responds with size bytes.
 func serve(t *testing.T, h *Host, port string, size int) {
 	t.Helper()
 	var l net.Listener
@@ -202,20 +199,20 @@ func serve(t *testing.T, h *Host, port string, size int) {
 		t.Fatalf("host %s: %v", h.IP, err)
 	}
 	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = w.Write(make([]byte, size)) // the client may have gone
+		_, _ = w.Write(make([]byte, size)) // the client may have disconnected
 	})}
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		_ = srv.Serve(l) // ends by Close
+		_ = srv.Serve(l) // returns on Close
 	}()
 	t.Cleanup(func() {
-		_ = srv.Close() // the test is over
+		_ = srv.Close()
 		<-served
 	})
 }
 
-// get asks a URL from a host on a new connection and returns the size of the answer.
+// get fetches a URL from a host on a new connection and returns the size of the response.
 func get(t *testing.T, h *Host, url string, timeout time.Duration) (int, error) {
 	t.Helper()
 	c := &http.Client{Timeout: timeout, Transport: &http.Transport{DialContext: h.Dial, DisableKeepAlives: true}}
@@ -228,8 +225,8 @@ func get(t *testing.T, h *Host, url string, timeout time.Duration) (int, error) 
 	return len(b), err
 }
 
-// arrives tells whether any of several datagrams from a reaches b. Where one is
-// to, there is time for it; where none is, the wait is short.
+// arrives reports whether any of several datagrams from a reaches b. It waits longer if a datagram
+// is expected.
 func arrives(t *testing.T, a, b *Host, expected bool) bool {
 	t.Helper()
 	from, to := listenPacket(t, a, "udp4", a.IP+":0"), listenPacket(t, b, "udp4", b.IP+":7946")
@@ -266,7 +263,7 @@ func devices(t testing.TB) (k int) {
 	return k
 }
 
-// namespaces returns the namespaces, of network and mounts, of all threads.
+// namespaces returns the network and mount namespaces of all threads.
 func namespaces(t testing.TB) (all []string) {
 	t.Helper()
 	names, err := filepath.Glob("/proc/self/task/*/ns/[nm][en]t")

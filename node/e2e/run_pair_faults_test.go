@@ -13,9 +13,9 @@ import (
 	"workmanager/web/api"
 )
 
-// TestKindsPairMachineLost loses one of two machines in the middle of a run: its node, its disk
-// and its two workers. Everybody was told of that node only.
-func TestKindsPairMachineLost(t *testing.T) {
+// One of two machines is lost during a run, with its node, disk and two workers. Clients and
+// workers were given only that node's address.
+func TestRunOnPair_survivesMachineLoss(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	var workers []*process
@@ -23,10 +23,10 @@ func TestKindsPairMachineLost(t *testing.T) {
 		workers = append(workers, s.worker(s.nodes()[i/2].host, fmt.Sprint("w", i), s.a))
 	}
 	files := tier.Of(100, 500)
-	w := s.shout(files, "")
+	w := s.newWorkload(files, "")
 	run := s.run(w, "--elsewhere --out out/{} -- ./shout", s.a)
-	s.reaches(s.a, "four workers are in the middle", func(k api.KindStatus) bool { return k.Workers >= 4 && int(k.Completed) >= files*2/5 })
-	s.net.Both(s.a.host, s.b.host, Rule{Cut: true}) // a dead machine refuses no connection
+	s.awaitStatus(s.a, "four workers are in the middle", func(k api.KindStatus) bool { return k.Workers >= 4 && int(k.Completed) >= files*2/5 })
+	s.net.Both(s.a.host, s.b.host, Rule{Cut: true}) // a dead machine drops packets instead of refusing connections
 	s.net.Both(s.a.host, s.desk, Rule{Cut: true})
 	workers[0].signal(syscall.SIGKILL)
 	workers[1].signal(syscall.SIGKILL)
@@ -35,12 +35,12 @@ func TestKindsPairMachineLost(t *testing.T) {
 	w.check(run)
 	s.net.Heal()
 	s.start(s.a)
-	s.tidy()
+	s.awaitClean()
 }
 
-// TestKindsPairOnOneDisk loses the only disk that has the jobs of a run, and the outputs that wait
-// for the first one.
-func TestKindsPairOnOneDisk(t *testing.T) {
+// The only disk with a run's jobs is lost, together with the outputs that were waiting for the
+// first job.
+func TestRunOnPair_survivesLossOfOnlyCopy(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, line string
@@ -48,7 +48,7 @@ func TestKindsPairOnOneDisk(t *testing.T) {
 	}{
 		{"replaced", "--elsewhere -- ./shout {}", true},
 		{"gone", "--elsewhere -- ./shout {}", false},
-		{"here", "--jobs 2 -- ./shout {} .", false}, // a folder does not travel
+		{"here", "--jobs 2 -- ./shout {} .", false}, // a directory is not uploaded
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if !c.replaced {
@@ -57,13 +57,13 @@ func TestKindsPairOnOneDisk(t *testing.T) {
 			t.Parallel()
 			s := newSite(t)
 			gate := filepath.Join(t.TempDir(), "gate")
-			w := s.shout(4, "while [ $1 = f0 -a ! -e "+gate+" ]; do sleep 0.05; done")
+			w := s.newWorkload(4, "while [ $1 = f0 -a ! -e "+gate+" ]; do sleep 0.05; done")
 			s.worker(s.desk, "w0", s.a)
 			s.worker(s.desk, "w1", s.a)
 			s.net.Both(s.a.host, s.b.host, Rule{Cut: true})
 			run := s.run(w, c.line, s.a)
-			s.reaches(s.a, "all but the first are done", func(k api.KindStatus) bool { return k.Completed == 3 && k.Leased == 1 })
-			pause(500 * time.Millisecond) // the run has seen that, on most machines; right at any moment
+			s.awaitStatus(s.a, "all but the first are done", func(k api.KindStatus) bool { return k.Completed == 3 && k.Leased == 1 })
+			pause(500 * time.Millisecond) // usually enough for the run to notice; any timing must pass
 			s.a.kill()
 			s.a.wipe()
 			s.net.Heal()
@@ -77,17 +77,16 @@ func TestKindsPairOnOneDisk(t *testing.T) {
 			if !c.replaced {
 				s.start(s.a)
 			}
-			s.tidy()
+			s.awaitClean()
 		})
 	}
 }
 
-// TestKindsPairOrderOfNodes: a run is the same whichever node is named first.
-func TestKindsPairOrderOfNodes(t *testing.T) {
+func TestRunOnPair_nodeOrderDoesNotMatter(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	s := newSite(t)
-	w := s.shout(2, "")
+	w := s.newWorkload(2, "")
 	ids := func(nodes ...*pairNode) string {
 		run := s.run(w, "--detach -- ./shout", nodes...)
 		run.wait(downTimeout)
@@ -98,9 +97,9 @@ func TestKindsPairOrderOfNodes(t *testing.T) {
 	}
 }
 
-// TestKindsPairFaults kills, freezes and cuts off nodes, takes their disks and kills workers while
-// runs of every form are at work. WORKMANAGER_E2E_FAULTS says how often.
-func TestKindsPairFaults(t *testing.T) {
+// The test kills, freezes and partitions nodes, wipes their disks and kills workers during runs of
+// every form. WORKMANAGER_E2E_FAULTS sets the number of faults.
+func TestRunOnPair_survivesRandomFaults(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	s := newSite(t)
@@ -120,7 +119,7 @@ func TestKindsPairFaults(t *testing.T) {
 	faults := []func(n *pairNode){
 		func(n *pairNode) { n.kill(); moment(500); s.start(n) },
 		func(n *pairNode) { cut(n.host, n.other().host) },
-		func(n *pairNode) { s.safe(); n.kill(); n.wipe(); s.start(n) },
+		func(n *pairNode) { s.awaitRedundant(); n.kill(); n.wipe(); s.start(n) },
 		func(n *pairNode) { n.pauseProcess(); moment(1500); n.resume() },
 		func(n *pairNode) { cut(n.host, s.desk) },
 		func(n *pairNode) { workers[n].signal(syscall.SIGKILL); n.kill(); s.start(n); hire(n) },
@@ -129,7 +128,7 @@ func TestKindsPairFaults(t *testing.T) {
 	// Without retries: no fault may count as a failure of the program.
 	lines := []string{"--elsewhere -- ./shout", "--out out/{} -- ./shout {}", "--elsewhere --out out/{} -- ./shout", "-- ./shout {} ."}
 	const files = 20
-	works, runs, outputs := make([]*shout, len(lines)), make([]*process, len(lines)), 0
+	works, runs, outputs := make([]*upperWorkload, len(lines)), make([]*process, len(lines)), 0
 	count := number(t, "WORKMANAGER_E2E_FAULTS", 40)
 	for i := range count {
 		for k, line := range lines {
@@ -139,10 +138,10 @@ func TestKindsPairFaults(t *testing.T) {
 				}
 				works[k].check(runs[k])
 			}
-			works[k] = s.shout(files, "sleep 0.05")
+			works[k] = s.newWorkload(files, "sleep 0.05")
 			runs[k] = s.run(works[k], "--retries 0 --jobs 1 "+line, s.nodes()[k%2], s.nodes()[1-k%2])
 			outputs += files
-			poll(t, upTimeout, "the run has begun", func() string { // it ends at once if it finds no node
+			poll(t, upTimeout, "the run has begun", func() string { // a run exits immediately if it finds no node
 				if runs[k].running() && runs[k].log.String() == "" {
 					return "it says nothing"
 				}
@@ -160,6 +159,6 @@ func TestKindsPairFaults(t *testing.T) {
 	for k := range runs {
 		works[k].check(runs[k])
 	}
-	s.tidy()
+	s.awaitClean()
 	t.Logf("%d faults, %d right outputs", count, outputs)
 }

@@ -15,9 +15,9 @@ import (
 	"workmanager/web/client"
 )
 
-// TestKindsRegistry: what an operator registers, in which version, is what an enrolled worker
-// gets for a client's job, and the client has no say in it.
-func TestKindsRegistry(t *testing.T) {
+// An enrolled worker gets the program version that the operator registered, and the client cannot
+// override it.
+func TestRegistry_workerGetsRegisteredVersion(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	n, keys, clients := closedNode(t, "alice")
@@ -29,7 +29,7 @@ func TestKindsRegistry(t *testing.T) {
 	defer worker.Close()
 	operator := token("operator")
 	poll(t, upTimeout, "the node knows the tokens", func() string {
-		pause(time.Second / 2) // unknown tokens are limited
+		pause(time.Second / 2) // unknown tokens are rate-limited
 		return n.answers(operator, "GET", "/v1/audit", 200)
 	})
 	says := func(token string, code int, want string, args ...string) {

@@ -13,8 +13,8 @@ import (
 	"workmanager/web/api"
 )
 
-// safe waits until either disk of the pair may be lost.
-func (p *pair) safe() {
+// awaitRedundant waits until the pair would survive the loss of either disk.
+func (p *pair) awaitRedundant() {
 	p.t.Helper()
 	p.inStep()
 	poll(p.t, convergeTimeout, "all is on two disks", func() string {
@@ -27,20 +27,20 @@ func (p *pair) safe() {
 	})
 }
 
-// onBoth submits a job of the kind x, and waits until it is on both disks.
-func (n *node) onBoth(input string) string {
+// submitBoth submits an "x" job and waits until it is on both disks.
+func (n *node) submitBoth(input string) string {
 	n.t.Helper()
 	id := n.submit("x", input)
-	n.replicated(id)
+	n.awaitReplicated(id)
 	return id
 }
 
-func (n *node) replicated(id string) {
+func (n *node) awaitReplicated(id string) {
 	n.t.Helper()
-	n.shows(id, "on both disks", func(j api.Job) bool { return j.Replicated })
+	n.awaitJob(id, "on both disks", func(j api.Job) bool { return j.Replicated })
 }
 
-func (n *node) shows(id, what string, is func(api.Job) bool) {
+func (n *node) awaitJob(id, what string, is func(api.Job) bool) {
 	n.t.Helper()
 	poll(n.t, syncTimeout, "the job is "+what, func() string {
 		if j := n.job(id); !is(j) {
@@ -50,57 +50,57 @@ func (n *node) shows(id, what string, is func(api.Job) bool) {
 	})
 }
 
-// TestContents_lease: a lease, its messages and its tries count at either node, also when the
-// one that gave it is gone with its disk; the empty one gets all of it back.
-func TestContents_lease(t *testing.T) {
+// A lease, its reports and its attempts are valid at either node, even after the granting node has
+// lost its disk. The empty node then receives all of them again.
+func TestBlobs_leaseSurvivesDiskLoss(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
-	id := p.a.onBoth(file("in"))
+	id := p.a.submitBoth(fileSized("in"))
 	first, _ := p.a.take("x", "worker=one")
 	p.b.must(http.StatusNoContent, "POST", "/v1/work/x", nil)
-	p.b.shows(id, "leased", func(j api.Job) bool { return j.Worker == "one" })
+	p.b.awaitJob(id, "leased", func(j api.Job) bool { return j.Worker == "one" })
 	p.b.must(http.StatusOK, "DELETE", first+"?final=true", strings.NewReader("out of luck"))
-	p.a.shows(id, "failed", func(j api.Job) bool { return j.State == "failed" && len(j.Tries) == 1 })
+	p.a.awaitJob(id, "failed", func(j api.Job) bool { return j.State == "failed" && len(j.Tries) == 1 })
 	if r := p.a.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/stderr", nil); string(r.body) != "out of luck" {
 		t.Errorf("stderr at the other node: %v", r)
 	}
-	p.safe()
+	p.awaitRedundant()
 	p.a.kill()
 	p.a.wipe()
 	p.a.up()
-	p.safe()
-	p.a.must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil) // it has to fetch the input
+	p.awaitRedundant()
+	p.a.must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil) // node a has to fetch the input
 	second, r := p.a.take("x", "worker=two")
-	if string(r.body) != file("in") {
+	if string(r.body) != fileSized("in") {
 		t.Errorf("the input after the retry: %v", r)
 	}
-	p.b.shows(id, "leased", func(j api.Job) bool { return j.Worker == "two" })
+	p.b.awaitJob(id, "leased", func(j api.Job) bool { return j.Worker == "two" })
 	p.b.must(http.StatusOK, "POST", second, nil)
 	p.a.kill()
 	p.a.wipe()
-	p.b.must(http.StatusOK, "PUT", second, strings.NewReader(file("out")))
+	p.b.must(http.StatusOK, "PUT", second, strings.NewReader(fileSized("out")))
 	p.a.up()
-	p.safe()
+	p.awaitRedundant()
 	for _, n := range p.nodes() {
-		if j := n.given(id, file("out")); len(j.Tries) != 2 {
+		if j := n.awaitOutput(id, fileSized("out")); len(j.Tries) != 2 {
 			t.Errorf("node %s knows the tries %+v, want 2", n.label, j.Tries)
 		}
-		n.keeps(file("out"))
+		n.awaitBlobs(fileSized("out"))
 	}
 	p.a.must(http.StatusOK, "DELETE", "/v1/jobs/"+id+"?purge=true", nil)
-	p.a.keeps()
-	p.b.keeps()
+	p.a.awaitBlobs()
+	p.b.awaitBlobs()
 }
 
-// TestContents_once: workers at both nodes of a pair in step get each job once.
-func TestContents_once(t *testing.T) {
+// Workers at both nodes of a synchronized pair lease each job once.
+func TestBlobs_pairLeasesEachJobOnce(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
 	const count = 40
 	for i := range count {
 		p.nodes()[i%2].submit("x", fmt.Sprint(i))
 	}
-	p.safe()
+	p.awaitRedundant()
 	since := func() string { return fmt.Sprint(p.a.status().Peer.Since, p.b.status().Peer.Since) }
 	before := since()
 	got := make(chan string, 2*count)
@@ -133,9 +133,9 @@ func TestContents_once(t *testing.T) {
 	}
 }
 
-// TestContents_peerFull: what clients and operators see while contents cannot come to a node,
-// and that they come when there is room.
-func TestContents_peerFull(t *testing.T) {
+// Clients and operators are told when a node has no space for blobs, and the blobs arrive once it
+// has.
+func TestBlobs_fullPeerCatchesUp(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	canMount(t)
@@ -147,17 +147,17 @@ func TestContents_peerFull(t *testing.T) {
 	p.b.dir, p.b.prefix = filepath.Join(mnt, "b"), ns.enter()
 	p.a.up()
 	p.b.up()
-	p.safe()
+	p.awaitRedundant()
 	large := func(name string) string { return name + strings.Repeat("x", 17<<20) }
 	if r := p.a.must(http.StatusInsufficientStorage, "PUT", "/v1/run/x?wait=0", strings.NewReader(large("in"))); !strings.Contains(string(r.body), "at node b") {
 		t.Errorf("the refusal does not name the fuller node: %v", r)
 	}
-	done := p.a.onBoth(file("in"))
+	done := p.a.submitBoth(fileSized("in"))
 	lease, _ := p.a.take("x", "")
 	if r := p.a.must(http.StatusOK, "PUT", lease, strings.NewReader(large("out"))); r.header.Get(api.HeaderDurability) != "local" {
 		t.Errorf("an output that is on one disk is answered %v", r.header)
 	}
-	p.b.stop() // a peer that is away has no say
+	p.b.stop() // a peer that is down imposes no limit
 	poll(t, syncTimeout, "node b is missed", func() string { return strings.TrimPrefix(p.a.session(), "down") })
 	open, cancelled := p.a.submit("y", large("in")), p.a.submit("y", large("in"))
 	p.b.up()
@@ -181,9 +181,9 @@ func TestContents_peerFull(t *testing.T) {
 		t.Errorf("a range of it: %v", r)
 	}
 	p.b.must(http.StatusOK, "DELETE", "/v1/jobs/"+cancelled, nil)
-	p.a.shows(cancelled, "cancelled", func(j api.Job) bool { return j.State == "cancelled" })
-	p.a.both(syncTimeout) // chains go on
-	p.a.onBoth("no file")
+	p.a.awaitJob(cancelled, "cancelled", func(j api.Job) bool { return j.State == "cancelled" })
+	p.a.both(syncTimeout) // hash jobs are not affected
+	p.a.submitBoth("no file")
 	for _, n := range p.nodes() {
 		if c := command(t, "status", "--check", "--node", n.url("")); c.code == 0 || n.status().Peer.InStep {
 			t.Errorf("node %s is content with outputs on one disk: %s", n.label, c.log.String())
@@ -195,17 +195,17 @@ func TestContents_peerFull(t *testing.T) {
 	if err := ns.run("mount", "-o", "remount,size=200m", mnt); err != nil {
 		t.Fatal(err)
 	}
-	p.safe()
+	p.awaitRedundant()
 	p.a.kill()
-	p.b.given(done, large("out"))
+	p.b.awaitOutput(done, large("out"))
 	if _, r := p.b.take("y", ""); string(r.body) != large("in") {
 		t.Errorf("the input has %d bytes", len(r.body))
 	}
 }
 
-// TestContents_damaged: a file with other bytes than its name says reaches no client, and the
-// peer's copy takes its place. Without one the job is lost, until it is submitted again.
-func TestContents_damaged(t *testing.T) {
+// A file that does not match its hash is never served, and is replaced by the peer's copy. Without
+// a copy the job is lost until it is submitted again.
+func TestBlobs_damagedFileIsNeverServed(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
 	damage := func(n *pairNode, content string) {
@@ -214,61 +214,61 @@ func TestContents_damaged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	id := p.a.onBoth("in")
+	id := p.a.submitBoth("in")
 	lease, _ := p.a.take("x", "")
-	p.a.must(http.StatusOK, "PUT", lease, strings.NewReader(file("out")))
-	p.safe()
-	damage(p.a, file("out"))
-	p.a.given(id, file("out"))
-	p.safe()
+	p.a.must(http.StatusOK, "PUT", lease, strings.NewReader(fileSized("out")))
+	p.awaitRedundant()
+	damage(p.a, fileSized("out"))
+	p.a.awaitOutput(id, fileSized("out"))
+	p.awaitRedundant()
 	p.b.stop()
-	p.a.given(id, file("out"))
+	p.a.awaitOutput(id, fileSized("out"))
 
-	id = p.a.submit("x", file("alone"), api.HeaderIdempotencyKey, "k")
+	id = p.a.submit("x", fileSized("alone"), api.HeaderIdempotencyKey, "k")
 	p.a.stop()
-	damage(p.a, file("alone"))
+	damage(p.a, fileSized("alone"))
 	p.a.up()
 	p.b.up()
 	p.inStep()
 	for _, n := range p.nodes() {
-		n.shows(id, "lost", func(j api.Job) bool { return j.Lost && j.State == "failed" })
+		n.awaitJob(id, "lost", func(j api.Job) bool { return j.Lost && j.State == "failed" })
 	}
-	p.b.replicated(p.b.submit("x", file("alone"), api.HeaderIdempotencyKey, "k"))
-	if _, r := p.a.take("x", ""); string(r.body) != file("alone") {
+	p.b.awaitReplicated(p.b.submit("x", fileSized("alone"), api.HeaderIdempotencyKey, "k"))
+	if _, r := p.a.take("x", ""); string(r.body) != fileSized("alone") {
 		t.Errorf("the input: %v", r)
 	}
 }
 
-// TestContents_restored: a node that had jobs of kinds alone gets a peer; restored from an
-// older backup, it gets what came since and drops what has ended.
-func TestContents_restored(t *testing.T) {
+// A single node with program jobs gains a peer. After a restore from an older backup, it fetches
+// the newer blobs and deletes the blobs of ended jobs.
+func TestBlobs_restoredNodeCatchesUp(t *testing.T) {
 	t.Parallel()
 	p := idlePair(t, "--workers", "0")
 	alone := start(t, p.a.dir, nil, "--name", "a", "--workers", "0")
-	old := alone.submit("x", file("old"))
+	old := alone.submit("x", fileSized("old"))
 	lease, _ := alone.take("x", "lease=1h")
 	alone.stop()
 	p.a.up()
 	p.b.up()
-	p.safe()
+	p.awaitRedundant()
 	backup := filepath.Join(t.TempDir(), "copy")
 	if c := command(t, "backup", "--data-dir", p.a.dir, "--out", backup); c.code != 0 {
 		t.Fatalf("backup: %s", c.log.String())
 	}
-	p.b.must(http.StatusOK, "PUT", lease, strings.NewReader(file("out")))
-	p.a.onBoth(file("new"))
+	p.b.must(http.StatusOK, "PUT", lease, strings.NewReader(fileSized("out")))
+	p.a.submitBoth(fileSized("new"))
 	p.a.kill()
 	p.a.wipe()
 	if c := command(t, "restore", backup, "--data-dir", p.a.dir); c.code != 0 {
 		t.Fatalf("restore: %s", c.log.String())
 	}
 	// Checked before the node starts, because the peer would replace a missing blob.
-	if blobs, _ := contents(t, p.a.dir); len(blobs) != 1 || blobs[0] != chain(file("old"), 1) {
+	if blobs, _ := listBlobs(t, p.a.dir); len(blobs) != 1 || blobs[0] != chain(fileSized("old"), 1) {
 		t.Errorf("restored blobs: %v, want only the input of the open job", blobs)
 	}
 	p.a.up()
-	p.safe()
+	p.awaitRedundant()
 	p.b.kill()
-	p.a.given(old, file("out"))
-	p.a.keeps(file("out"), file("new"))
+	p.a.awaitOutput(old, fileSized("out"))
+	p.a.awaitBlobs(fileSized("out"), fileSized("new"))
 }

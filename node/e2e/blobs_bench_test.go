@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// Figures of contents on a pair: go test -run '^$' -bench Contents -benchtime 1x ./node/e2e
+// Benchmarks of blobs on a pair: go test -run '^$' -bench Blobs -benchtime 1x ./node/e2e
 
 var inputsSent atomic.Int64
 
-// sendInputs submits so many different inputs with ack=both, by 8 clients.
+// sendInputs submits count distinct inputs with ack=both from 8 clients.
 func (n *node) sendInputs(count, size int) {
 	filler := strings.Repeat("x", size-10)
 	var next atomic.Int64
@@ -34,7 +34,7 @@ func (n *node) sendInputs(count, size int) {
 	clients.Wait()
 }
 
-func BenchmarkContents_submit(b *testing.B) {
+func BenchmarkBlobs_submit(b *testing.B) {
 	p := newPair(b, "--workers", "0")
 	b.SetBytes(500 << 20)
 	for b.Loop() {
@@ -42,8 +42,8 @@ func BenchmarkContents_submit(b *testing.B) {
 	}
 }
 
-// BenchmarkContents_behind times jobs of 20 KiB while one of 64 MiB is on its way to the peer.
-func BenchmarkContents_behind(b *testing.B) {
+// The benchmark times jobs of 20 KiB while a 64 MiB input is being replicated.
+func BenchmarkBlobs_behindLargeTransfer(b *testing.B) {
 	p := newPair(b, "--workers", "0")
 	var took []time.Duration
 	for b.Loop() {
@@ -61,7 +61,7 @@ func BenchmarkContents_behind(b *testing.B) {
 	}
 }
 
-func BenchmarkContents_refill(b *testing.B) {
+func BenchmarkBlobs_refill(b *testing.B) {
 	p := newPair(b, "--workers", "0")
 	p.a.sendInputs(10_000, 100<<10)
 	for b.Loop() {
@@ -70,9 +70,9 @@ func BenchmarkContents_refill(b *testing.B) {
 		p.b.wipe()
 		b.StartTimer()
 		p.b.up()
-		p.safe()
+		p.awaitRedundant()
 	}
-	if whole, _ := contents(b, p.b.dir); len(whole) != 10_000 {
+	if whole, _ := listBlobs(b, p.b.dir); len(whole) != 10_000 {
 		b.Errorf("%d contents have come", len(whole))
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// testElsewhere checks that the scripts refuse another region or account than that of
-// the running deployment p, and keep its state.
+// testElsewhere checks that the scripts reject a region or account that differs from the running
+// deployment p, and keep its state.
 func testElsewhere(t *testing.T, d *deployer, p place) {
 	cluster := p.setting(t, "cluster")
 	nodes := len(d.living(t, cluster))
@@ -60,9 +60,9 @@ func testElsewhere(t *testing.T, d *deployer, p place) {
 	}
 }
 
-// TestDeployShortage: AWS has none of a type, and another is chosen, as setup.sh
-// advises; what it has just made cannot be used at once; and of a pair that runs it
-// says what other flags do not change.
+// When AWS has no capacity for an instance type, setup.sh suggests another. It copes with
+// resources that are not usable immediately, and reports which flags have no effect on a running
+// pair.
 func TestDeployShortage(t *testing.T) {
 	t.Parallel()
 	tier.Long(t)

@@ -18,46 +18,46 @@ import (
 	"workmanager/web/api"
 )
 
-// contentSizes are some that the database keeps itself, and some that are files.
-var contentSizes = []int{0, 10, 4096, 4097, 20_000}
+// blobSizes includes sizes that are stored in the database and sizes that are stored as files.
+var blobSizes = []int{0, 10, 4096, 4097, 20_000}
 
-// inputOf returns the input of a job by its name, which is a number; outputOf what its
-// workers make of it. Sizes of both vary.
+// inputOf and outputOf return the input and output of the job with the given numeric name. Their
+// sizes vary.
 func inputOf(name string) string { return sized("input of "+name+"\n", name, 1) }
 
-func outputOf(name string) string { return sized("output of "+name+"\n", name, len(contentSizes)) }
+func outputOf(name string) string { return sized("output of "+name+"\n", name, len(blobSizes)) }
 
 func sized(line, name string, by int) string {
 	number, err := strconv.Atoi(name)
 	if err != nil {
 		return "not the name of a job: " + name
 	}
-	size := contentSizes[number/by%len(contentSizes)]
+	size := blobSizes[number/by%len(blobSizes)]
 	return strings.Repeat(line, size/len(line)+1)[:size]
 }
 
-// kindsLedger is what clients and workers of jobs of kinds were promised.
-type kindsLedger struct {
+// programLedger records what the node acknowledged to clients and workers of program jobs.
+type programLedger struct {
 	mu        sync.Mutex // guards the rest
 	next      int
-	pending   []string          // names of jobs that were sent and not answered
+	pending   []string          // names of unacknowledged submissions
 	acked     map[string]string // by ID: the name
 	ids       []string
-	completed map[string]bool // by ID: the node took the output
-	cancelled map[string]bool // by ID: the node said so
-	asked     map[string]bool // by ID: somebody has asked for a cancel
+	completed map[string]bool // by ID: the output was acknowledged
+	cancelled map[string]bool // by ID: the cancellation was acknowledged
+	asked     map[string]bool // by ID: a cancellation was requested
 	faults    []string
 }
 
-func (l *kindsLedger) fault(format string, args ...any) {
+func (l *programLedger) fault(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.faults = append(l.faults, fmt.Sprintf(format, args...))
 }
 
-// run keeps doing step beside others until ctx is done or the node has gone. An answer
-// that no fault of the node's process explains is a fault.
-func (l *kindsLedger) ask(ctx context.Context, n *node, method, path, body string, ok []int, headers ...string) (reply, bool) {
+// ask sends a request and reports whether it got a response. A response that a killed node cannot
+// explain is recorded as a fault.
+func (l *programLedger) ask(ctx context.Context, n *node, method, path, body string, ok []int, headers ...string) (reply, bool) {
 	r, err := n.do(ctx, n.url(path), method, strings.NewReader(body), headers...)
 	if err != nil || r.status == http.StatusServiceUnavailable {
 		pause(2 * time.Millisecond) // the node is gone; do not spin
@@ -69,8 +69,8 @@ func (l *kindsLedger) ask(ctx context.Context, n *node, method, path, body strin
 	return r, r.status == ok[0]
 }
 
-// submit sends a new job, or one again whose answer was lost.
-func (l *kindsLedger) submit(ctx context.Context, n *node) {
+// submit submits a new job, or repeats a submission whose response was lost.
+func (l *programLedger) submit(ctx context.Context, n *node) {
 	l.mu.Lock()
 	name := strconv.Itoa(l.next)
 	if last := len(l.pending) - 1; last >= 0 {
@@ -96,9 +96,8 @@ func (l *kindsLedger) submit(ctx context.Context, n *node) {
 	l.ids = append(l.ids, w.ID)
 }
 
-// work does a job as a worker does: mostly it gives the output, sometimes it fails, or is
-// never heard of again.
-func (l *kindsLedger) work(ctx context.Context, n *node, rng *rand.Rand) {
+// work acts as a worker. It usually uploads the output, but sometimes fails or abandons the job.
+func (l *programLedger) work(ctx context.Context, n *node, rng *rand.Rand) {
 	r, ok := l.ask(ctx, n, "POST", "/v1/work/x?lease=1s&wait=100ms&worker=w"+strconv.Itoa(rng.IntN(1000)), "", []int{200, 204})
 	if !ok {
 		return
@@ -125,12 +124,12 @@ func (l *kindsLedger) work(ctx context.Context, n *node, rng *rand.Rand) {
 	}
 }
 
-// cancel withdraws some job.
-func (l *kindsLedger) cancel(ctx context.Context, n *node, rng *rand.Rand) {
+// cancel cancels a random job.
+func (l *programLedger) cancel(ctx context.Context, n *node, rng *rand.Rand) {
 	l.mu.Lock()
 	id := ""
 	if len(l.ids) > 0 {
-		id = l.ids[max(0, len(l.ids)-1-rng.IntN(20))] // a young one, which may be under way
+		id = l.ids[max(0, len(l.ids)-1-rng.IntN(20))] // a recent job, which may be running
 		l.asked[id] = true
 	}
 	l.mu.Unlock()
@@ -147,7 +146,7 @@ func (l *kindsLedger) cancel(ctx context.Context, n *node, rng *rand.Rand) {
 }
 
 // load runs clients and workers until end is called.
-func (l *kindsLedger) load(n *node, rng *rand.Rand) (end func()) {
+func (l *programLedger) load(n *node, rng *rand.Rand) (end func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, step := range []func(*rand.Rand){
@@ -165,9 +164,9 @@ func (l *kindsLedger) load(n *node, rng *rand.Rand) (end func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// check compares what the node has with what was promised, while nobody changes it. It
-// returns how many jobs are open.
-func (l *kindsLedger) check(t testing.TB, n *node) (open int) {
+// check compares an idle node's state with the acknowledgments, and returns the number of open
+// jobs.
+func (l *programLedger) check(t testing.TB, n *node) (open int) {
 	t.Helper()
 	got := map[string]api.Job{}
 	var files []string
@@ -198,7 +197,7 @@ func (l *kindsLedger) check(t testing.TB, n *node) (open int) {
 	}
 	slices.Sort(files)
 	poll(t, 20*time.Second, "the folder has the files that jobs need, and no other", func() string {
-		whole, partial := contents(t, n.dir)
+		whole, partial := listBlobs(t, n.dir)
 		if slices.Sort(whole); len(partial) > 0 || !slices.Equal(whole, files) {
 			return fmt.Sprintf("%d files and the parts %q, want %d", len(whole), partial, len(files))
 		}
@@ -222,14 +221,14 @@ func (l *kindsLedger) check(t testing.TB, n *node) (open int) {
 	return open
 }
 
-// TestKindsKill9 kills a node again and again while jobs of kinds are submitted, done and
-// cancelled. After each start every job that was acknowledged has its input or its output,
-// and no file is left that no job needs; in the end every output is right.
-func TestKindsKill9(t *testing.T) {
+// The node is killed repeatedly while program jobs are submitted, run and cancelled. After each
+// start, every acknowledged job has its input or output and no orphaned file remains. In the end
+// every output is correct.
+func TestProgramJobs_surviveKill9(t *testing.T) {
 	t.Parallel()
 	rng := random(t)
 	dir := t.TempDir()
-	l := &kindsLedger{acked: map[string]string{}, completed: map[string]bool{}, cancelled: map[string]bool{}, asked: map[string]bool{}}
+	l := &programLedger{acked: map[string]string{}, completed: map[string]bool{}, cancelled: map[string]bool{}, asked: map[string]bool{}}
 	for round := range number(t, "WORKMANAGER_E2E_ROUNDS", tier.Of(3, 40)) {
 		n := start(t, dir, nil, "--workers", "0")
 		l.check(t, n)
@@ -252,7 +251,7 @@ func TestKindsKill9(t *testing.T) {
 	}
 
 	n := start(t, dir, nil, "--workers", "0")
-	for len(l.pending) > 0 { // as their clients would: each is one job
+	for len(l.pending) > 0 { // resubmit as clients would; no duplicates may result
 		l.submit(t.Context(), n)
 	}
 	poll(t, 60*time.Second, "all jobs end", func() string {

@@ -16,13 +16,13 @@ import (
 	"workmanager/web/api"
 )
 
-// contents returns the names of the files that a data folder has for inputs and outputs:
-// whole ones by their hash, partial ones by their path.
-func contents(t testing.TB, dir string) (whole, partial []string) {
+// listBlobs returns the blob files of a data directory: complete files by hash, partial files by
+// path.
+func listBlobs(t testing.TB, dir string) (whole, partial []string) {
 	t.Helper()
 	root := filepath.Join(dir, "content")
 	err := filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) { // the folder is made for the first file
+		if errors.Is(err, fs.ErrNotExist) { // the directory is created with the first file
 			return nil
 		}
 		if err != nil || e.IsDir() {
@@ -41,8 +41,8 @@ func contents(t testing.TB, dir string) (whole, partial []string) {
 	return whole, partial
 }
 
-// keeps waits until the node's folder has the contents given and nothing else.
-func (n *node) keeps(want ...string) {
+// awaitBlobs waits until the node stores exactly the given blobs.
+func (n *node) awaitBlobs(want ...string) {
 	n.t.Helper()
 	var sums []string
 	for _, c := range want {
@@ -50,7 +50,7 @@ func (n *node) keeps(want ...string) {
 	}
 	slices.Sort(sums)
 	poll(n.t, 20*time.Second, "the folder has no more than it should", func() string {
-		whole, partial := contents(n.t, n.dir)
+		whole, partial := listBlobs(n.t, n.dir)
 		slices.Sort(whole)
 		if len(partial) > 0 || !slices.Equal(whole, sums) {
 			return fmt.Sprintf("%d contents %.16q and the parts %q, want %d: %.16q", len(whole), whole, partial, len(sums), sums)
@@ -59,12 +59,12 @@ func (n *node) keeps(want ...string) {
 	})
 }
 
-// file is a content of its own that is large enough for a file.
-func file(name string) string { return strings.Repeat(name+"\n", 20<<10/len(name)) }
+// fileSized returns a distinct blob that is too large to be stored in the database.
+func fileSized(name string) string { return strings.Repeat(name+"\n", 20<<10/len(name)) }
 
-// TestKindsInput sends what no job can come of: too much, half of it, nothing for a long
-// time. Each gets a clear answer, leaves nothing in the folder, and holds up nobody.
-func TestKindsInput(t *testing.T) {
+// Oversized, truncated and stalled inputs each get a clear error, leave no files and block no
+// other request.
+func TestProgramJobs_badInputLeavesNothing(t *testing.T) {
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0", "--max-input-bytes", "1MiB")
 	large := strings.Repeat("x", mib+1)
@@ -81,14 +81,14 @@ func TestKindsInput(t *testing.T) {
 		}
 		tooLarge("an input as "+f.name, r)
 	}
-	n.keeps()
+	n.awaitBlobs()
 
 	broken := dial(t, n.addr)
-	broken.write("PUT /v1/run/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 900000\r\n\r\n" + file("half an input"))
+	broken.write("PUT /v1/run/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 900000\r\n\r\n" + fileSized("half an input"))
 	stalled := dial(t, n.addr)
-	stalled.write("PUT /enqueue?kind=x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 900000\r\n\r\n" + file("half of another"))
+	stalled.write("PUT /enqueue?kind=x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 900000\r\n\r\n" + fileSized("half of another"))
 	poll(t, 20*time.Second, "both are on their way", func() string {
-		if _, partial := contents(t, n.dir); len(partial) != 2 {
+		if _, partial := listBlobs(t, n.dir); len(partial) != 2 {
 			return fmt.Sprint(partial)
 		}
 		return ""
@@ -97,10 +97,10 @@ func TestKindsInput(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// Others go on beside the one that stands still.
-	id := n.submit("x", file("in"))
+	// A stalled upload does not block other requests.
+	id := n.submit("x", fileSized("in"))
 	lease, r := n.take("x", "")
-	if string(r.body) != file("in") || r.header.Get(api.HeaderJob) != id {
+	if string(r.body) != fileSized("in") || r.header.Get(api.HeaderJob) != id {
 		t.Errorf("the job taken is %s with %d bytes, want %s", r.header.Get(api.HeaderJob), len(r.body), id)
 	}
 	r, err := n.ask("PUT", lease, strings.NewReader(large))
@@ -109,15 +109,15 @@ func TestKindsInput(t *testing.T) {
 	}
 	tooLarge("an output", r)
 	half := dial(t, n.addr)
-	half.write("PUT " + lease + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 900000\r\n\r\n" + file("half an output"))
+	half.write("PUT " + lease + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 900000\r\n\r\n" + fileSized("half an output"))
 	if err := half.conn.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
 	if r := half.answer(); r.status != http.StatusBadRequest || problem(t, r).Code != "malformed" {
 		t.Errorf("half an output: got %v, want 400", r)
 	}
-	n.must(http.StatusOK, "PUT", lease, strings.NewReader(file("out"))) // the lease has outlived both
-	n.given(id, file("out"))
+	n.must(http.StatusOK, "PUT", lease, strings.NewReader(fileSized("out"))) // the lease is still valid
+	n.awaitOutput(id, fileSized("out"))
 
 	if tier.IsLong() {
 		if r := stalled.answer(); r.status != http.StatusRequestTimeout || !strings.Contains(problem(t, r).Detail, "30") {
@@ -126,7 +126,7 @@ func TestKindsInput(t *testing.T) {
 	} else if err := stalled.conn.Close(); err != nil {
 		t.Fatal(err)
 	}
-	n.keeps(file("out"))
+	n.awaitBlobs(fileSized("out"))
 	var list api.JobList
 	if decode(t, n.must(http.StatusOK, "GET", "/v1/jobs", nil), &list); len(list.Jobs) != 1 {
 		t.Errorf("%d jobs, want only the one whose input was whole: %+v", len(list.Jobs), list.Jobs)
@@ -134,16 +134,16 @@ func TestKindsInput(t *testing.T) {
 	n.stop()
 }
 
-// TestKindsOutput covers an unknown lease, a kind without workers, and a lease that outlives a crash.
-func TestKindsOutput(t *testing.T) {
+// TestProgramJobs_faultyOutputUploads covers an unknown lease, a kind without workers, and a lease that outlives a crash.
+func TestProgramJobs_faultyOutputUploads(t *testing.T) {
 	t.Parallel()
 	n := start(t, t.TempDir(), nil, "--workers", "0")
 	t.Run("of_no_lease", func(t *testing.T) {
-		r := n.must(http.StatusNotFound, "PUT", "/v1/leases/AAAA", strings.NewReader(file("in vain")))
+		r := n.must(http.StatusNotFound, "PUT", "/v1/leases/AAAA", strings.NewReader(fileSized("in vain")))
 		if !strings.Contains(problem(t, r).Detail, api.HeaderLease) {
 			t.Errorf("an unknown lease: got %v, want to read where leases are from", r)
 		}
-		n.keeps()
+		n.awaitBlobs()
 	})
 	t.Run("of_a_kind_that_nobody_does", func(t *testing.T) {
 		r := n.must(http.StatusGatewayTimeout, "PUT", "/v1/run/nobody?wait=100ms", strings.NewReader("in"))
@@ -158,11 +158,11 @@ func TestKindsOutput(t *testing.T) {
 		n.must(http.StatusNoContent, "POST", "/v1/work/other", nil)
 	})
 
-	id := n.submit("x", file("in")) // a lease outlives its node
+	id := n.submit("x", fileSized("in")) // a lease survives a restart of the node
 	lease, _ := n.take("x", "")
 	n.kill()
 	n = start(t, n.dir, nil, "--workers", "0")
-	n.must(http.StatusOK, "PUT", lease, strings.NewReader(file("after a crash")))
-	n.given(id, file("after a crash"))
+	n.must(http.StatusOK, "PUT", lease, strings.NewReader(fileSized("after a crash")))
+	n.awaitOutput(id, fileSized("after a crash"))
 	n.stop()
 }

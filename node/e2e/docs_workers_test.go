@@ -13,10 +13,9 @@ import (
 	"workmanager/web/api"
 )
 
-// TestKindsReadme runs the lines of the manual's section on workers over HTTP, as they are
-// but for the port. Whoever types them is slower than a script, so before a worker is
-// killed it gets its job.
-func TestKindsReadme(t *testing.T) {
+// The test runs the manual's commands for workers over HTTP, changing only the port. A person
+// types more slowly than a script, so the test lets a worker lease its job before killing it.
+func TestDocs_httpWorkerCommands(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	need(t, false, "bash", "curl", "gzip", "python3")
@@ -56,7 +55,7 @@ func TestKindsReadme(t *testing.T) {
 		cmd.Dir, cmd.SysProcAttr.Setpgid = dir, true
 		return startHere(cmd)
 	}, "README", "bash", "lines.sh")
-	t.Cleanup(func() { _ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) }) // what the killed worker has left behind, if anything
+	t.Cleanup(func() { _ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) }) // any children of the killed worker
 	code := p.wait(downTimeout)
 	if ok := strings.Count(p.out.String(), "as it should be\n"); code != 0 || ok != 2 {
 		t.Fatalf("exit code %d, %d files made smaller, want 0 and 2:\n%s\n%s", code, ok, p.out.String(), p.log.String())

@@ -20,7 +20,7 @@ import (
 	"workmanager/web/api"
 )
 
-// site is two machines with a node each, with keys, and the machine of a user.
+// site simulates two machines that each run a node with keys, and a user's machine.
 type site struct {
 	*pair
 	net    *Net
@@ -28,7 +28,7 @@ type site struct {
 	rng    *rand.Rand
 	keys   string
 	tokens map[string]string
-	held   map[string]bool // uploads, by hash: the node that got one keeps it for an hour
+	held   map[string]bool // uploads by hash; the receiving node keeps them for an hour
 }
 
 func newSite(t *testing.T) *site {
@@ -45,7 +45,7 @@ func newSite(t *testing.T) *site {
 	s.tokens = made.Tokens
 	s.start(s.a)
 	s.start(s.b)
-	s.safe()
+	s.awaitRedundant()
 	return s
 }
 
@@ -59,7 +59,7 @@ func (s *site) start(n *pairNode) {
 	poll(s.t, upTimeout, n.name+" serves", func() string { return n.answers("", "GET", "/healthz", http.StatusOK) })
 }
 
-// client starts a command of the user in dir, which is told of the nodes.
+// client starts a user's command in dir, with the addresses of nodes.
 func (s *site) client(h *Host, dir, name string, nodes []*pairNode, args ...string) *process {
 	s.t.Helper()
 	argv := []string{binary, name, "--ca", filepath.Join(s.keys, "ca.crt")}
@@ -72,7 +72,7 @@ func (s *site) client(h *Host, dir, name string, nodes []*pairNode, args ...stri
 	}, name, append(argv, args...)...)
 }
 
-// worker starts one that is told of one node only.
+// worker starts a worker that is given only one node's address.
 func (s *site) worker(h *Host, name string, n *pairNode) *process {
 	return s.client(h, s.t.TempDir(), "worker", []*pairNode{n}, "--programs", "--name", name, "--cores", "1", "--log-format", "text", "--log-level", "warn")
 }
@@ -89,8 +89,8 @@ func (s *site) read(n *pairNode, path string, out any) {
 	})
 }
 
-// safe waits until both nodes say that either disk may go.
-func (s *site) safe() {
+// awaitRedundant waits until both nodes report that either disk may be lost.
+func (s *site) awaitRedundant() {
 	s.t.Helper()
 	poll(s.t, convergeTimeout, "the nodes are in step", func() string {
 		for _, n := range s.nodes() {
@@ -103,8 +103,8 @@ func (s *site) safe() {
 	})
 }
 
-// reaches waits until the jobs at a node are as ok wants them.
-func (s *site) reaches(n *pairNode, what string, ok func(api.KindStatus) bool) {
+// awaitStatus waits until ok accepts the job counts of a node.
+func (s *site) awaitStatus(n *pairNode, what string, ok func(api.KindStatus) bool) {
 	s.t.Helper()
 	poll(s.t, convergeTimeout, what, func() string {
 		var st api.Status
@@ -115,11 +115,11 @@ func (s *site) reaches(n *pairNode, what string, ok func(api.KindStatus) bool) {
 	})
 }
 
-// tidy waits until all jobs are completed, alike at both nodes, and each has the files that they
-// name and no others.
-func (s *site) tidy() {
+// awaitClean waits until all jobs are completed and equal at both nodes, and each node has exactly
+// the blobs that the jobs refer to.
+func (s *site) awaitClean() {
 	s.t.Helper()
-	s.safe()
+	s.awaitRedundant()
 	poll(s.t, convergeTimeout, "both nodes have the files that their jobs name", func() string {
 		var values [2]map[string]string
 		for i, n := range s.nodes() {
@@ -142,7 +142,7 @@ func (s *site) tidy() {
 				}
 				after, more = page.Cursor, page.More
 			}
-			files, _ := filepath.Glob(filepath.Join(n.dir, "content", "*", "*")) // the pattern is right
+			files, _ := filepath.Glob(filepath.Join(n.dir, "content", "*", "*")) // the pattern is valid
 			for _, f := range files {
 				sum := filepath.Base(f)
 				if !named[sum] && !s.held[sum] {
@@ -164,17 +164,17 @@ func (s *site) tidy() {
 	})
 }
 
-// shout is a folder with files, and a program that writes them in capitals.
-type shout struct {
+// upperWorkload is a directory of files and a program that converts them to upper case.
+type upperWorkload struct {
 	dir   string
 	names []string
 	texts [][]byte
 }
 
-// shout makes count files, of sizes that ride with their rows and that do not. The program runs
-// first before it reads.
-func (s *site) shout(count int, first string) *shout {
-	w := &shout{dir: s.t.TempDir()}
+// newWorkload creates count files, some small enough to be inlined in rows and some larger. The
+// program runs the shell command first before it reads its input.
+func (s *site) newWorkload(count int, first string) *upperWorkload {
+	w := &upperWorkload{dir: s.t.TempDir()}
 	write := func(name string, b []byte) {
 		if err := os.WriteFile(filepath.Join(w.dir, name), b, 0o700); err != nil {
 			s.t.Fatal(err)
@@ -193,8 +193,8 @@ func (s *site) shout(count int, first string) *shout {
 	return w
 }
 
-// run starts 'workmanager run FILES line' at the user's machine.
-func (s *site) run(w *shout, line string, nodes ...*pairNode) *process {
+// run starts 'workmanager run FILES line' on the user's machine.
+func (s *site) run(w *upperWorkload, line string, nodes ...*pairNode) *process {
 	if strings.HasSuffix(line, "{}") {
 		for _, text := range w.texts {
 			s.held[fmt.Sprintf("%x", sha512.Sum512(text))] = true
@@ -204,7 +204,7 @@ func (s *site) run(w *shout, line string, nodes ...*pairNode) *process {
 }
 
 // check waits for the end of a run, and compares every output.
-func (w *shout) check(run *process) {
+func (w *upperWorkload) check(run *process) {
 	t := run.t
 	t.Helper()
 	if code := run.wait(3 * time.Minute); code != 0 {

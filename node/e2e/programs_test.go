@@ -19,7 +19,7 @@ import (
 	"workmanager/web/api"
 )
 
-// submit submits a job of a kind and returns its ID.
+// submit submits a program job and returns its ID.
 func (n *node) submit(kind, input string, headers ...string) string {
 	n.t.Helper()
 	var w api.WorkID
@@ -27,14 +27,14 @@ func (n *node) submit(kind, input string, headers ...string) string {
 	return w.ID
 }
 
-// take leases the next job of a kind, which must be there, and returns the path of its lease.
+// take leases the next job of the given kind, which must exist, and returns the lease's path.
 func (n *node) take(kind, query string) (lease string, r reply) {
 	n.t.Helper()
 	r = n.must(http.StatusOK, "POST", "/v1/work/"+kind+"?wait=20s&"+query, nil)
 	return "/v1/leases/" + r.header.Get(api.HeaderLease), r
 }
 
-// exampleWorkers are the commands that run the workers of web/client/examples.
+// exampleWorkers returns the commands that run the workers in web/client/examples.
 func exampleWorkers(t *testing.T) map[string][]string {
 	t.Helper()
 	need(t, false, "python3", "sh")
@@ -49,9 +49,9 @@ func exampleWorkers(t *testing.T) map[string][]string {
 	return map[string][]string{"python": {"python3", script}, "go": {program}}
 }
 
-// TestKindsExamples runs the two workers that the documentation shows: each gives
-// outputs and reasons, keeps a long job, and hands it back when it is stopped.
-func TestKindsExamples(t *testing.T) {
+// Each of the two documented example workers uploads outputs, reports failures, renews the lease
+// of a long job, and releases the lease when stopped.
+func TestExampleWorkers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for name, worker := range exampleWorkers(t) {
@@ -64,7 +64,7 @@ func TestKindsExamples(t *testing.T) {
 			}
 			var renewed atomic.Int64
 			proxy := httputil.NewSingleHostReverseProxy(to)
-			proxy.ErrorLog = log.New(io.Discard, "", 0) // a worker that is stopped hangs up
+			proxy.ErrorLog = log.New(io.Discard, "", 0) // a stopped worker drops its connection
 			front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, "/v1/leases/") {
 					renewed.Add(1)
@@ -110,7 +110,7 @@ func TestKindsExamples(t *testing.T) {
 				t.Fatal(err)
 			}
 			w = up()
-			n.given(id, "LONG\n")
+			n.awaitOutput(id, "LONG\n")
 			w.signal(syscall.SIGTERM) // while it waits for a job
 			if code := w.wait(downTimeout); code != 0 {
 				t.Errorf("exit code %d after SIGTERM, want 0", code)
@@ -120,8 +120,8 @@ func TestKindsExamples(t *testing.T) {
 	}
 }
 
-// given waits for the end of a job and checks its output.
-func (n *node) given(id, want string) api.Job {
+// awaitOutput waits for a job to end and checks its output.
+func (n *node) awaitOutput(id, want string) api.Job {
 	n.t.Helper()
 	j := n.completed(id, chain(want, 1))
 	if r := n.must(http.StatusOK, "GET", "/v1/jobs/"+id+"/output", nil); string(r.body) != want {

@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// TestDeployHome: in another region, or with credentials of another account, AWS shows
-// nothing of a deployment. That is no proof that it is gone: its keys and settings stay.
-// TestDeploy/elsewhere has the same with a deployment that runs.
-func TestDeployHome(t *testing.T) {
+// In another region, or with another account's credentials, AWS lists nothing of a deployment.
+// That does not prove the deployment is gone, so its keys and settings must be kept.
+// TestDeploy/elsewhere checks the same with a running deployment.
+func TestDeployWrongRegionOrAccountKeepsState(t *testing.T) {
 	t.Parallel()
 	need(t, false, "awk", "ssh-keygen", "tar")
 	stands, err := filepath.Abs("testdata/deploy")
@@ -19,7 +19,7 @@ func TestDeployHome(t *testing.T) {
 		t.Fatal(err)
 	}
 	bin := t.TempDir()
-	aws := "#!/bin/sh\ncase \"$*\" in *get-caller-identity*) printf '%s\\tarn:aws:iam::1:user/x\\n' \"$ACCOUNT\" ;; esac\n" // sees nothing
+	aws := "#!/bin/sh\ncase \"$*\" in *get-caller-identity*) printf '%s\\tarn:aws:iam::1:user/x\\n' \"$ACCOUNT\" ;; esac\n" // lists no resources
 	if err := os.WriteFile(filepath.Join(bin, "aws"), []byte(aws), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestDeployHome(t *testing.T) {
 			}
 			cmd := exec.CommandContext(t.Context(), "../../scripts/"+row.script, append([]string{"--yes", "--state", state}, strings.Fields(row.args)...)...)
 			cmd.Env = []string{"PATH=" + bin + ":" + stands + ":" + os.Getenv("PATH"), "HOME=" + state, "ACCOUNT=" + row.account}
-			out, _ := cmd.CombinedOutput() // the code tells
+			out, _ := cmd.CombinedOutput() // the exit code is checked below
 			if code := cmd.ProcessState.ExitCode(); code != row.code || !strings.Contains(string(out), row.says) {
 				t.Errorf("exit code %d, want %d and %q: %s", code, row.code, row.says, out)
 			}
@@ -58,8 +58,8 @@ func TestDeployHome(t *testing.T) {
 	}
 }
 
-// TestDeployFlags: what a node would refuse, and a folder that is not there, are refused
-// before anything is touched; the plan shows the rest as it will be.
+// Flags that a node would reject, and a missing directory, are rejected before anything changes.
+// The plan shows other values as they will be applied.
 func TestDeployFlags(t *testing.T) {
 	t.Parallel()
 	need(t, false, "awk", "ssh-keygen", "tar")
@@ -95,9 +95,9 @@ esac
 		{plan + "--budget-per-day 1,5", 2, "must be dollars"},
 		{plan + "--max-workers 201", 2, "from 0 to 200: 201 given"},
 		{plan + "--node-workers 5000", 2, "from 0 to 4096: 5000 given"},
-		{plan + "--allow-cidr 198.51.100.7/24", 0, "to 198.51.100.0/24\n"}, // as AWS keeps it
+		{plan + "--allow-cidr 198.51.100.7/24", 0, "to 198.51.100.0/24\n"}, // normalized as AWS does
 		{plan + "--allow-cidr 0.0.0.0/0 --allow-cidr 198.51.100.255/32", 0, "to 0.0.0.0/0, 198.51.100.255/32\n"},
-		{plan + "--state=~/there", 0, "state in " + home + "/there\n"}, // which a shell leaves as it is
+		{plan + "--state=~/there", 0, "state in " + home + "/there\n"}, // the shell does not expand this ~
 		{plan + "--state there", 0, "state in " + home + "/there\n"},
 		{plan, 0, "terminates: about 5 minutes and $0.02; --no-smoke-worker"},
 		{plan + "--smoke-worker --max-workers 0", 2, "but --max-workers is 0"},
@@ -119,7 +119,7 @@ esac
 		{"setup.sh --dry-run --allow-cidr 10.0.0.5/32 --allow-cidr 203.0.113.7/32", 0, "port 22 to 203.0.113.7/32 while"},
 		{plan + "--allow-cidr 10.0.0.0/8", 0, "10.0.0.0/8 is private"},
 		{plan + "--state=", 2, "--state must be a folder"},
-		{"teardown.sh --yes --state there", 2, home + "/there: no such folder"}, // its instances may run
+		{"teardown.sh --yes --state there", 2, home + "/there: no such folder"}, // instances may still be running
 		{"teardown.sh --yes", 0, "0 left: there is no deployment in " + home + "/.workmanager/prod"},
 	} {
 		t.Run(row.command, func(t *testing.T) {
@@ -128,7 +128,7 @@ esac
 			cmd := exec.CommandContext(t.Context(), mac.sh, append([]string{filepath.Join(scripts, args[0])}, args[1:]...)...)
 			cmd.Dir = home
 			cmd.Env = []string{"PATH=" + home + ":" + mac.path, "HOME=" + home, "PWD=" + home, "AWS_REGION=us-east-1"}
-			out, _ := cmd.CombinedOutput() // the code tells
+			out, _ := cmd.CombinedOutput() // the exit code is checked below
 			if code := cmd.ProcessState.ExitCode(); code != row.code || !strings.Contains(string(out), row.says) {
 				t.Errorf("exit code %d, want %d and %q: %s", code, row.code, row.says, out)
 			}
