@@ -147,18 +147,20 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	defer stop(nil)
 	tail := tailBuffer{max: limits.Stderr}
 	var outputErr error
+	s.stdout.copyTo, s.stderr.copyTo = c.CopyStdout, c.CopyStderr
 	s.readStdout = func() {
+		if c.IsStreamed {
+			got.Output = BytesOutput(nil)
+			_, _ = io.Copy(io.Discard, &s.stdout) // a pipe has no read errors
+			return
+		}
 		if got.Output, outputErr = readOutput(&s.stdout, c.Spill, limits.TempDir, limits.Output); outputErr != nil {
 			stop(outputErr)
 			_, _ = io.Copy(io.Discard, &s.stdout) // so that the program can end
 		}
 	}
 	s.readStderr = func() {
-		var from io.Reader = &s.stderr
-		if c.CopyStderr != nil {
-			from = io.TeeReader(from, c.CopyStderr)
-		}
-		_, _ = tail.ReadFrom(from) // a shorter tail will do
+		_, _ = tail.ReadFrom(&s.stderr) // a shorter tail will do
 	}
 	if r.isBrief.Load() {
 		s.delayed = time.AfterFunc(briefTime, s.start)
@@ -182,7 +184,12 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	s.finish(isClosed)
 	got.Stderr = tail.bytes()
 	got.Exit.TimedOut = got.Exit.Stopped && context.Cause(ctx) == errTimeout
-	got.Exit.HasSurvivor = s.stdout.isHeld || s.stderr.isHeld
+	if c.KeepChildren {
+		s.stdout.discardRest()
+		s.stderr.discardRest()
+	} else {
+		got.Exit.HasSurvivor = s.stdout.isHeld || s.stderr.isHeld
+	}
 	r.isBrief.Store(got.Exit.Took < briefTime && got.Output != nil && got.Output.Size() < smallOutputBytes)
 	if err = cmp.Or(err, outputErr); err != nil && got.Output != nil {
 		_ = got.Output.Close() // err takes precedence

@@ -6,6 +6,7 @@ import (
 	"encoding/gob"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -211,9 +212,17 @@ func (c *connection) start(ctx context.Context, call *call, cmd Command) error {
 	case <-c.done:
 		return errGone
 	}
-	o := order{Op: opStart, ID: call.id, Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Env}
-	c.send(o, int(cmd.Stdin.Fd()), call.streams.stdout.write, call.streams.stderr.write)
+	o := order{Op: opStart, ID: call.id, Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Env, ExtraEnv: cmd.ExtraEnv, KeepChildren: cmd.KeepChildren}
+	c.send(o, int(cmd.Stdin.Fd()), cmd.descriptor(cmd.CopyStdout, &call.streams.stdout), cmd.descriptor(cmd.CopyStderr, &call.streams.stderr))
 	return nil
+}
+
+// descriptor returns the descriptor to which a program writes one of its streams.
+func (c *Command) descriptor(copyTo io.Writer, p *pipe) int {
+	if f, ok := copyTo.(*os.File); ok && c.IsStreamed {
+		return int(f.Fd())
+	}
+	return p.write
 }
 
 // send writes an order. After an error the stream is unusable, so send closes the socket, and

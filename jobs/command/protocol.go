@@ -30,6 +30,9 @@ type order struct {
 	Args      []string
 	Env       []string // for this and all later programs, if HasEnv is set
 	HasEnv    bool
+	ExtraEnv  []string
+	// KeepChildren applies to this program, and to all orphans when the supervisor exits.
+	KeepChildren bool
 
 	Grace   time.Duration
 	KillAll bool // opFinish kills all descendants of the supervisor

@@ -29,6 +29,8 @@ type Command struct {
 	Args []string // including the program's name
 	Env  []string // the whole environment, as NAME=value
 	Dir  string   // "" means the current directory
+	// ExtraEnv has the variables that differ from one program to the next. Env must not have them.
+	ExtraEnv []string
 
 	// Stdin is required. The caller closes it.
 	Stdin *os.File
@@ -39,6 +41,9 @@ type Command struct {
 	// WaitChildren lifts the limit on how long children may hold stdout or stderr after the
 	// program has exited.
 	WaitChildren bool
+	// KeepChildren lets the children of a program that has exited by itself outlive the program
+	// and the Runner. Their later output is discarded.
+	KeepChildren bool
 
 	// ListChanges sets Exit.Changed. Dir must be a private directory of this program.
 	ListChanges bool
@@ -46,8 +51,12 @@ type Command struct {
 	// Spill, unless nil, returns the file to which Capture writes an output that is too large for
 	// memory. The caller closes the file after the output.
 	Spill func() (*os.File, error)
-	// CopyStderr, unless nil, receives all of stderr from Capture. Its Write must not fail.
-	CopyStderr io.Writer
+	// CopyStdout and CopyStderr, unless nil, receive the streams as the program writes them. Their
+	// Write must not fail.
+	CopyStdout, CopyStderr io.Writer
+	// IsStreamed sends stdout only to CopyStdout, and leaves the output empty. If CopyStdout and
+	// CopyStderr are files, the program then writes to those files itself.
+	IsStreamed bool
 
 	// Sandbox, unless nil, confines the program. Path is then resolved in the sandbox, and Dir is required.
 	Sandbox *Sandbox
@@ -219,6 +228,9 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		Start: time.Unix(0, end.Start), Took: max(0, end.Took-(r.clock.pausedTime()-paused)),
 	}
 	isClosed = !s.hasWriters()
+	if c.KeepChildren && !exit.Stopped && !exit.NeedsTerminal {
+		return exit, isClosed || s.waitFor(lateOutputTime), nil
+	}
 	if !isClosed && !exit.Stopped && !exit.NeedsTerminal {
 		if isClosed = r.waitForChildren(ctx, c, conn, s, &exit); !isClosed {
 			exit.Killed = names(conn.killHolders(call))
@@ -245,6 +257,9 @@ const (
 	holderKills = 10
 	// holderExitTime is how long killed processes may take to close a pipe.
 	holderExitTime = 100 * time.Millisecond
+	// lateOutputTime is how long Command.KeepChildren waits for a child that ends with the
+	// program, as in "cmd > >(filter)".
+	lateOutputTime = 50 * time.Millisecond
 )
 
 // waitForChildren waits until the children of an exited program have closed its stdout and

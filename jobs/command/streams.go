@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -21,16 +22,33 @@ func Pipe() (read, write *os.File, err error) {
 	return os.NewFile(uintptr(fds[0]), "|0"), os.NewFile(uintptr(fds[1]), "|1"), nil
 }
 
+// LargePipe is os.Pipe with a buffer of MemoryBytes, where the system allows that.
+func LargePipe() (read, write *os.File, err error) {
+	if read, write, err = os.Pipe(); err == nil {
+		growPipe(int(read.Fd()))
+	}
+	return read, write, err
+}
+
 // pipe carries a program's stdout or stderr.
 type pipe struct {
 	read, write int
-	file        *os.File // owns read once the runtime polls it
-	drained     int      // bytes read after the deadline
-	isHeld      bool     // reading ended although a process still had the pipe open
+	file        *os.File  // owns read once the runtime polls it
+	drained     int       // bytes read after the deadline
+	isHeld      bool      // reading ended although a process still had the pipe open
+	copyTo      io.Writer // receives all bytes that are read; may be nil
 }
 
 // Read reads until EOF. After the deadline of p.file, it reads only buffered bytes.
 func (p *pipe) Read(b []byte) (int, error) {
+	n, err := p.receive(b)
+	if n > 0 && p.copyTo != nil {
+		_, _ = p.copyTo.Write(b[:n]) // see Command.CopyStdout
+	}
+	return n, err
+}
+
+func (p *pipe) receive(b []byte) (int, error) {
 	if p.file != nil {
 		if n, err := p.file.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
@@ -39,7 +57,7 @@ func (p *pipe) Read(b []byte) (int, error) {
 	n, err := syscall.Read(p.read, b)
 	switch {
 	case err == syscall.EINTR:
-		return p.Read(b)
+		return p.receive(b)
 	case err == syscall.EAGAIN || n > 0 && p.drained > MemoryBytes: // no pipe buffers more
 		p.isHeld = true
 		return 0, io.EOF
@@ -50,6 +68,19 @@ func (p *pipe) Read(b []byte) (int, error) {
 	}
 	p.drained += n
 	return n, nil
+}
+
+// discardRest hands a held pipe to a process that reads it to the end. A writer without a reader
+// would be killed by SIGPIPE.
+func (p *pipe) discardRest() {
+	if !p.isHeld || syscall.SetNonblock(p.read, false) != nil {
+		return
+	}
+	cat := exec.Command("cat")
+	cat.Stdin, cat.Dir, cat.SysProcAttr = p.file, "/", &syscall.SysProcAttr{Setsid: true}
+	if cat.Start() == nil {
+		go cat.Wait() //nolint:errcheck // only reaps a process that may outlive this one
+	}
 }
 
 func (p *pipe) closeWrite() {

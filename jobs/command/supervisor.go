@@ -81,13 +81,14 @@ type supervisor struct {
 
 	// mu guards the rest. It is held while a report is written, which keeps the reports of a
 	// program in order.
-	mu          sync.Mutex
-	reports     *gob.Encoder
-	unreported  []*program          // whose start is not reported yet
-	isReportDue bool                // a timer will call reportStarts
-	programs    map[uint64]*program // until the group is gone
-	groups      map[int]*program    // the same, by PID
-	isSuspended bool
+	mu           sync.Mutex
+	reports      *gob.Encoder
+	unreported   []*program          // whose start is not reported yet
+	isReportDue  bool                // a timer will call reportStarts
+	programs     map[uint64]*program // until the group is gone
+	groups       map[int]*program    // the same, by PID
+	isSuspended  bool
+	keepsOrphans bool // see Command.KeepChildren
 }
 
 // program is a process group, and its leader unless that has exited.
@@ -98,6 +99,7 @@ type program struct {
 	hasExited     bool
 	isStopped     bool
 	needsTerminal bool
+	keepsChildren bool
 }
 
 // serve executes orders until the Runner is gone.
@@ -166,10 +168,28 @@ func (s *supervisor) send(r report) {
 	}
 }
 
-// exit ends the supervisor and all its descendants.
+// exit ends the supervisor and its descendants.
 func (s *supervisor) exit() {
-	s.killAll()
+	if s.keepsOrphans {
+		s.killRunning()
+	} else {
+		s.killAll()
+	}
 	os.Exit(0)
+}
+
+// killRunning kills the programs that have not ended, with their descendants.
+func (s *supervisor) killRunning() {
+	if len(s.groups) == 0 {
+		return
+	}
+	tree := newProcessTree(listProcesses())
+	for group := range s.groups {
+		sendSignal(-group, syscall.SIGKILL)
+		for _, p := range tree.descendants(group) {
+			sendSignal(p.pid, syscall.SIGKILL)
+		}
+	}
 }
 
 // start forks without s.mu, so that other programs are reaped meanwhile.
@@ -179,11 +199,11 @@ func (s *supervisor) start(o order, fds []int) {
 	if o.HasEnv {
 		s.env = (&exec.Cmd{Env: append([]string{}, o.Env...)}).Environ() // removes duplicates
 	}
-	p := &program{id: o.ID, start: time.Now()}
+	p := &program{id: o.ID, start: time.Now(), keepsChildren: o.KeepChildren}
 	var err error = syscall.EMFILE // the kernel drops descriptors beyond the limit
 	if len(fds) == 3 {
 		p.pid, err = syscall.ForkExec(o.Path, o.Args, &syscall.ProcAttr{
-			Dir: o.Dir, Env: s.env, Files: []uintptr{uintptr(fds[0]), uintptr(fds[1]), uintptr(fds[2])},
+			Dir: o.Dir, Env: append(s.env, o.ExtraEnv...), Files: []uintptr{uintptr(fds[0]), uintptr(fds[1]), uintptr(fds[2])},
 			Sys: &syscall.SysProcAttr{Setpgid: true},
 		})
 	}
@@ -192,6 +212,7 @@ func (s *supervisor) start(o order, fds []int) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.keepsOrphans = s.keepsOrphans || o.KeepChildren
 	if err != nil {
 		errno, _ := errors.AsType[syscall.Errno](err)
 		s.send(report{ID: o.ID, Error: err.Error(), Errno: errno})
@@ -369,8 +390,9 @@ func (s *supervisor) reportExit(p *program, status syscall.WaitStatus, usage *sy
 	s.unreported = slices.DeleteFunc(s.unreported, func(other *program) bool { return other == p })
 	r := report{
 		ID: p.id, PID: p.pid, Code: max(status.ExitStatus(), 0), Signal: max(status.Signal(), 0), Stopped: p.isStopped, NeedsTerminal: p.needsTerminal,
-		Start: p.start.UnixNano(), Took: time.Since(p.start), Memory: int64(usage.Maxrss) * maxRSSUnit, HasGroup: groupExists(p.pid),
+		Start: p.start.UnixNano(), Took: time.Since(p.start), Memory: int64(usage.Maxrss) * maxRSSUnit,
 	}
+	r.HasGroup = (!p.keepsChildren || p.isStopped || p.needsTerminal) && groupExists(p.pid)
 	if !r.HasGroup {
 		s.forget(p)
 	}

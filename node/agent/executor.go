@@ -24,16 +24,22 @@ type Spec struct {
 	MaxOutput int64
 	// TempDir holds an output that is too large for memory, unless Command.Spill is set.
 	TempDir string
+	// KeepFailedOutput leaves Result.Output set after a Failure.
+	KeepFailedOutput bool
 }
 
 // Result describes a program that has ended.
 type Result struct {
-	// Output is the program's stdout. It is nil if the attempt failed.
+	// Output is the program's stdout. It is nil if the attempt failed, but see Spec.KeepFailedOutput.
 	Output *command.Output
 	// Stderr is the end of the program's stderr.
 	Stderr   []byte
 	Start    time.Time
 	Duration time.Duration
+	// Code is the exit code, and Signal the fatal signal or 0.
+	Code     int
+	Signal   syscall.Signal
+	TimedOut bool
 	// Killed names the child processes that were killed after the program had exited.
 	Killed []string
 	// HasSurvivor means that a process that could not be killed still holds stdout or stderr.
@@ -81,7 +87,7 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 	got, err := e.capture(ctx, s)
 	exit := got.Exit
 	r := &Result{
-		Output: got.Output, Stderr: got.Stderr, Start: cmp.Or(exit.Start, start), Duration: exit.Took,
+		Output: got.Output, Stderr: got.Stderr, Start: cmp.Or(exit.Start, start), Duration: exit.Took, Code: exit.Code, Signal: exit.Signal, TimedOut: exit.TimedOut,
 		Killed: exit.Killed, HasSurvivor: exit.HasSurvivor, Changed: exit.Changed,
 	}
 	var reason string
@@ -102,7 +108,9 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 	default:
 		reason = explainExit(s.Command, exit, got.Stderr)
 	}
-	defer r.Close()
+	if !s.KeepFailedOutput {
+		defer r.Close()
+	}
 	return r, newFailure(reason, r, err)
 }
 

@@ -66,7 +66,7 @@ func (l *level) kind(name string) kind {
 // innermost command that has it; an unknown one goes to the innermost command,
 // which reports it. Arguments after "--" keep their order.
 func arrange(app *cli.App, args []string) ([]string, error) {
-	if len(args) < 2 {
+	if len(args) < 2 || args[1] == parallelName && !completing(args) {
 		return args, nil
 	}
 	if completing(args) {

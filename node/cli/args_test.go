@@ -175,7 +175,7 @@ func TestFlags(t *testing.T) {
 				}
 			}
 		}
-		if c.Action != nil && len(c.Subcommands) == 0 && !hasOutput {
+		if c.Action != nil && len(c.Subcommands) == 0 && !hasOutput && !c.SkipFlagParsing {
 			t.Errorf("%s has no -o", name)
 		}
 		if c.Usage == "" {

@@ -48,6 +48,7 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	ctx, done := p.hangup.watch(ctx)
 	defer done()
 	normalizeEnvironment()
+	args = withLinkName(args)
 	app := p.app()
 	if unknown := unknownTwins(os.Environ(), app.Commands); len(unknown) > 0 && !wantsJSON(args) && !completing(args) {
 		p.say("%s; see 'workmanager help environment'", unknownSaid(unknown))
@@ -88,6 +89,7 @@ func (p *program) app() *cli.App {
 			p.tokenCommand(),
 			p.runCommand(),
 			p.runsCommand(),
+			p.parallelCommand(),
 			p.enqueueCommand(),
 			p.pullCommand(),
 			p.resultsCommand(),
@@ -153,7 +155,9 @@ func finish(commands []*cli.Command) {
 			}
 			finish(subs)
 		}
-		c.Action = helped(c.Action)
+		if !c.SkipFlagParsing {
+			c.Action = helped(c.Action)
+		}
 	}
 }
 

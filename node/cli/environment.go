@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/run"
 )
 
 const (
@@ -55,7 +57,7 @@ func unknownTwins(env []string, commands []*cli.Command) []unknownTwin {
 	var names []string
 	for _, v := range env {
 		name, _, _ := strings.Cut(v, "=")
-		if !strings.HasPrefix(name, twinPrefix) || strings.HasPrefix(name, testPrefix) || name == caDataVariable {
+		if !strings.HasPrefix(name, twinPrefix) || strings.HasPrefix(name, testPrefix) || name == caDataVariable || name == run.SlotVariable {
 			continue
 		}
 		if names == nil {

@@ -130,7 +130,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 	}
 	order := []string{"init"} // makes what others need
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {
-		if c.Hidden || name == "init" {
+		if c.Hidden || c.SkipFlagParsing || name == "init" {
 			return
 		}
 		if _, known := lines[name]; !known {

@@ -1,16 +1,21 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
+	"golang.org/x/sys/unix"
 
 	"workmanager/jobs"
 	"workmanager/jobs/worker"
@@ -18,6 +23,8 @@ import (
 	"workmanager/node/private"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
+	"workmanager/node/run/joblog"
+	"workmanager/node/run/template"
 )
 
 // runGCPercent lets the heap of a run, a few MB, grow fivefold: with thousands of short
@@ -41,7 +48,7 @@ func (p *program) runCommand() *cli.Command {
 		Description: "Runs the command once for each file or line, which is its stdin, and prints the outputs in\n" +
 			"the order of the inputs. With a placeholder in the command, the program gets the name\n" +
 			"instead: {} the input, {.} without its extension, {/} without its directory, {//} its\n" +
-			"directory, {/.} without both, {#} its number.\n\n" +
+			"directory, {/.} without both, {#} its number. $" + run.SlotVariable + " is its slot, from 1.\n\n" +
 			"  workmanager run *.log --out '{}.gz' -- gzip -9\n" +
 			"  workmanager run *.wav -- ffmpeg -y -i {} {.}.mp3\n" +
 			"  seq 1000 | workmanager run --lines -- ./simulate.py --seed {}\n" +
@@ -63,9 +70,17 @@ func (p *program) runCommand() *cli.Command {
 			&cli.StringFlag{Name: "files-from", Usage: "read the names of the input files from `FILE`, one per line; - is stdin"},
 			&cli.BoolFlag{Name: "null", Aliases: []string{"0"}, Usage: "lines end in a NUL byte, as from find -print0", DisableDefaultText: true},
 			&cli.StringFlag{Name: "placeholder", Aliases: []string{"I"}, Usage: "`STRING` stands for the input, and {} is ordinary text", DefaultText: "{}"},
+			&cli.BoolFlag{Name: "csv", Usage: "run a job for each row of CSV in stdin or the files; {2} or {name} is a column", DisableDefaultText: true},
+			&cli.StringFlag{Name: "colsep", Usage: "like --lines, with columns split at `SEP`, a character or a regular expression"},
+			&cli.BoolFlag{Name: "header", Usage: "the first row names the columns; implied by a placeholder such as {name}", DisableDefaultText: true},
 			&cli.IntFlag{Name: "jobs", Aliases: []string{"j"}, Usage: "run `N` programs at once", DefaultText: "one per CPU"},
 			&cli.IntFlag{Name: "retries", Usage: "retry a failed job `N` times, after 1, 4, 16 s and so on", Value: jobs.DefaultRetries},
 			&cli.DurationFlag{Name: "job-timeout", Usage: "stop a program after `DURATION`; 0 is never", DefaultText: "never"},
+			&cli.DurationFlag{Name: "delay", Usage: "wait `DURATION` between two starts; no job runs on a worker", DefaultText: "none"},
+			&cli.StringFlag{Name: "halt", Usage: "end the run early `WHEN` jobs fail or succeed, as in soon,fail=1 or now,success=1; no job runs on a worker", DefaultText: "never"},
+			&cli.BoolFlag{Name: "tag", Usage: "begin each printed line with the job's input and a tab", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "line-buffer", Aliases: []string{"lb"}, Usage: "print lines as the programs write them, instead of whole outputs in order", DisableDefaultText: true},
+			&cli.StringFlag{Name: "joblog", Usage: "append a line for each job to `FILE`, in the format of GNU parallel"},
 			&cli.BoolFlag{Name: "wait-children", Usage: "wait without a limit, instead of 10 s, for children that hold a job's stdout or stderr", DisableDefaultText: true},
 			&cli.GenericFlag{Name: "max-output", Usage: "maximum `SIZE` of one output", Value: &size{1 << 30}, DefaultText: "1GiB; none for --out on this machine"},
 			&cli.BoolFlag{Name: "fresh", Usage: "start over instead of resuming", DisableDefaultText: true},
@@ -104,11 +119,8 @@ func (p *program) run(c *cli.Context) error {
 		defer view.Stop() //nolint:errcheck // a dry run prints no names
 		return run.DryRun(c.Context, cfg, p.stdout)
 	}
-	if cfg.State, err = private.StateDir(); err != nil {
+	if cfg.State, err = makeStateDir(); err != nil {
 		return err
-	}
-	if err := os.MkdirAll(cfg.State, 0o700); err != nil {
-		return fmt.Errorf("create the state directory: %w", err)
 	}
 	cfg.Executor = new(agent.Executor)
 	defer cfg.Executor.Close()
@@ -117,7 +129,7 @@ func (p *program) run(c *cli.Context) error {
 			return err
 		}
 		// A node that is open to everybody has no workers that run programs.
-		cfg.Shared = cfg.Elsewhere || cfg.Client.Token != ""
+		cfg.Shared = cfg.Elsewhere || cfg.Client.Token != "" && !controlsStarts(&cfg)
 		defer cfg.Client.Close()
 		status, err := cfg.Client.Status(c.Context)
 		if err != nil { // a wrong address fails at once
@@ -132,29 +144,68 @@ func (p *program) run(c *cli.Context) error {
 		cfg.Client.AwayRounds = runAwayRounds
 		defer cfg.Client.FindPeer(c.Context)()
 	} else {
-		cfg.Executor.Prepare()
-		if cfg.Client, err = p.startPrivateNode(c, cfg.State); err != nil {
+		if err := p.usePrivateNode(c, &cfg); err != nil {
 			return err
 		}
-		cfg.Inbox = private.Inbox(cfg.State)
 		defer cfg.Client.Close()
 	}
 
+	if c.IsSet("joblog") {
+		if cfg.JobLog, err = joblog.Open(c.String("joblog"), true, p.stdout); err != nil {
+			return err
+		}
+		defer cfg.JobLog.Close()
+	}
+	view := p.runScreen(c, &cfg)
+	p.screen.Store(view)
+	p.prepareRun(c.Context, cfg.Executor, view.SetSuspended)
+	sum, err := run.Run(c.Context, cfg)
+	if sum.IsHalted {
+		view.Notice("--halt " + c.String("halt") + " ended the run; the remaining jobs did not run")
+	}
+	err = p.endRun(c, view, sum, err)
+	if f, ok := errors.AsType[*failure](err); ok && f.exit == exitJobFailed && sum.IsHalted && cfg.Halt.On == run.OnSuccess {
+		return nil // the user has asked for one success, not for all
+	}
+	return err
+}
+
+// controlsStarts reports whether a run decides when each job starts, which it cannot on workers.
+func controlsStarts(cfg *run.Config) bool { return cfg.Delay > 0 || cfg.Halt != run.Halt{} }
+
+// makeStateDir returns the state directory, which it creates if necessary.
+func makeStateDir() (string, error) {
+	dir, err := private.StateDir()
+	if err != nil {
+		return "", err
+	}
+	if err := cmp.Or(os.MkdirAll(dir, 0o700), unix.Access(dir, unix.W_OK)); err != nil {
+		return "", fmt.Errorf("create the state directory %s: %w", dir, err)
+	}
+	return dir, nil
+}
+
+// usePrivateNode starts the private node and the supervisor for a run.
+func (p *program) usePrivateNode(c *cli.Context, cfg *run.Config) (err error) {
+	cfg.Executor.Prepare()
+	cfg.Inbox = private.Inbox(cfg.State)
+	cfg.Client, err = p.startPrivateNode(c, cfg.State)
+	return err
+}
+
+// prepareRun tunes the runtime for many short programs, and passes Ctrl-Z on to them.
+func (p *program) prepareRun(ctx context.Context, executor *agent.Executor, setSuspended func(bool)) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
 	debug.SetGCPercent(runGCPercent)
 	debug.SetMemoryLimit(runMemory)
-	view := p.runScreen(c, &cfg)
-	p.screen.Store(view)
-	p.jobControl.add(c.Context, func() (resume func(context.Context)) {
-		cfg.Executor.Suspend()
-		view.SetSuspended(true)
+	p.jobControl.add(ctx, func() (resume func(context.Context)) {
+		executor.Suspend()
+		setSuspended(true)
 		return func(context.Context) {
-			view.SetSuspended(false)
-			cfg.Executor.Resume()
+			setSuspended(false)
+			executor.Resume()
 		}
 	})
-	sum, err := run.Run(c.Context, cfg)
-	return p.endRun(c, view, sum, err)
 }
 
 // nodeAliases returns the other ways to name a pair by --node, given the address of the peer.
@@ -179,6 +230,7 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 		Retries: c.Int("retries"), Timeout: c.Duration("job-timeout"), WaitChildren: c.Bool("wait-children"), Priority: c.Int("priority"),
 		Worker: jobs.RunWorkerPrefix + nameOf(hostname()), Cores: c.Int("cores"), Memory: c.Generic("memory").(*size).n,
 		With: c.Generic("with").(*fileNames).list, Env: c.StringSlice("env"), Detach: c.Bool("detach"),
+		Tag: c.Bool("tag"), LineBuffer: c.Bool("line-buffer"), Delay: c.Duration("delay"),
 	}
 	if nodes := c.StringSlice("node"); c.IsSet("node") && strings.Join(nodes, "") != "" && !isPrivateNodeSelected(c) {
 		cfg.Node = strings.Join(slices.Sorted(slices.Values(nodes)), " ")
@@ -186,7 +238,12 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 	cfg.Elsewhere = c.Bool("elsewhere") || cfg.Detach || cfg.Node != "" && len(command) == 0 // the workers of the kind have the command
 	cfg.LiftOutLimit = !c.IsSet("max-output")
 	var err error
+	if cfg.Halt, err = run.ParseHalt(cmp.Or(c.String("halt"), "never")); err != nil {
+		return cfg, usagef("%v", err)
+	}
 	switch {
+	case cfg.Elsewhere && controlsStarts(&cfg):
+		err = usagef("--halt and --delay apply to jobs on this machine: leave out --elsewhere and --detach")
 	case len(command) == 0 && (!cfg.Elsewhere || cfg.Kind == ""):
 		err = usagef("run needs a command behind --: workmanager run *.txt -- wc -w")
 	case cfg.Node == "" && (cfg.Elsewhere || len(cfg.Env) > 0):
@@ -206,7 +263,13 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 	case cfg.Fresh && cfg.Key != "":
 		err = usagef("--fresh conflicts with --key, under which no job runs twice: use another --key")
 	}
-	if err == nil {
+	switch {
+	case err != nil:
+	case c.Bool("csv") || c.IsSet("colsep"):
+		err = p.readTable(c, files, &cfg)
+	case c.Bool("header"):
+		err = usagef("--header applies to columns: add --csv or --colsep")
+	default:
 		cfg.Inputs, cfg.Lists, err = p.runInputs(c, files)
 	}
 	if err == nil {
@@ -235,6 +298,38 @@ func (p *program) runInputs(c *cli.Context, args []string) (_ input.Source, list
 		list.Paths = []string{input.Stdin}
 	}
 	return list, list.Paths, nil
+}
+
+// readTable sets the inputs and the columns of a run with --csv or --colsep.
+func (p *program) readTable(c *cli.Context, paths []string, cfg *run.Config) (err error) {
+	if _, statErr := os.Lstat(":"); c.Bool("header") && statErr != nil { // "--header :" of GNU parallel
+		paths = slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return path == ":" })
+	}
+	if len(paths) == 0 {
+		paths = []string{input.Stdin}
+	}
+	table := &input.Table{List: input.List{Paths: paths, Stdin: p.stdin, NUL: c.Bool("null")}}
+	separator := strings.ReplaceAll(c.String("colsep"), `\t`, "\t")
+	isCharacter := utf8.RuneCountInString(separator) == 1
+	switch {
+	case c.IsSet("files-from"):
+		return usagef("--files-from has file names, not columns: leave out --csv and --colsep")
+	case c.IsSet("colsep") && (separator == "" || c.Bool("csv") && !isCharacter):
+		return usagef("invalid --colsep %q: give one character, or without --csv a regular expression", separator)
+	case c.Bool("csv") && isCharacter:
+		table.Comma, _ = utf8.DecodeRuneInString(separator)
+	case isCharacter:
+		table.Separator = regexp.MustCompile(regexp.QuoteMeta(separator))
+	case !c.Bool("csv"):
+		if table.Separator, err = regexp.Compile(separator); err != nil {
+			return usagef("invalid --colsep %q: %v", separator, err)
+		}
+	}
+	first, err := table.FirstRow(c.Context)
+	cfg.Columns = template.NewColumns(first, c.Bool("header"), append([]string{cfg.Out}, cfg.Command...))
+	table.HasHeader = cfg.Columns.HasHeader
+	cfg.Inputs, cfg.Lists = table, paths
+	return err
 }
 
 // splitRun returns what is before and behind the "--" that arrange has put there.

@@ -38,7 +38,7 @@ var parallelFlagHints = []struct{ flags, hint string }{
 	{"timeout", "use --job-timeout DURATION, as in --job-timeout 30s."},
 	{"a arg-file", "use --lines FILE, or --files-from FILE if the lines name files."},
 	{"k keep-order group", "omit it: outputs are always printed whole, in the order of the inputs."},
-	{"u ungroup line-buffer lb", "outputs are always printed whole; --out '{}.out' writes each one as soon as its job ends."},
+	{"u ungroup", "use --line-buffer, which prints lines as the programs write them."},
 	{"n N L l X m max-args max-lines max-replace-args xargs", "omit it: each job gets one input, which replaces {} in the command."},
 	{"i replace", "use -I STRING; the default is {}."},
 	{"d delimiter", "lines end in a newline, or with -0 in a NUL byte; convert other separators with tr."},
@@ -47,15 +47,14 @@ var parallelFlagHints = []struct{ flags, hint string }{
 	{"bar eta", "omit it: a terminal shows a progress bar; otherwise --progress INTERVAL prints progress lines."},
 	{"resume", "omit it: the same command resumes, and --fresh starts over."},
 	{"resume-failed retry-failed", "omit it: the same command retries the failed jobs, and --retries N sets the retries per job."},
-	{"joblog", "omit it: the same command resumes, and 'workmanager job ls --node " + privateAddress + "' lists the jobs."},
 	{"results res files", "use --out with a placeholder, as in --out '{}.out'."},
-	{"halt halt-on-error", "a failed job never stops the others; the exit code is then 3, and --retries 0 turns retries off."},
+	{"halt-on-error", "use --halt, as in --halt soon,fail=1."},
 	{"memfree", "use --memory SIZE, the memory that each program needs."},
 	{"S sshlogin sshloginfile slf", "use --node URL, with 'workmanager worker --programs' on the other machines."},
 	{"basefile bf transferfile tf", "use --with FILE."},
-	{"pipe pipepart block", "split the input into files first, as with split -l; each file is the stdin of one job."},
-	{"C colsep", "a line is one input; split it in the command, as in sh -c 'read a b; ...'."},
-	{"tag tagstring", "use --out '{}.out' to keep the outputs apart."},
+	{"pipe pipepart block", "use 'workmanager parallel', which has this option."},
+	{"tagstring", "use --tag, or 'workmanager parallel'."},
+	{"C", "use --colsep."},
 	{"wd workdir", "change the directory in the command, as in sh -c 'cd {} && make'."},
 	{"will-cite no-notice", "omit it."},
 }
@@ -79,7 +78,7 @@ func argumentListHint(c *cli.Context) string {
 	switch args := c.Args().Slice(); {
 	case c.Command.Name != runName:
 	case slices.Contains(args, ":::"):
-		return `run has no ':::'. Put files before the command, as in: workmanager run a b -- COMMAND {}; or pipe other values: printf '%s\n' a b | workmanager run --lines -- COMMAND {}`
+		return `run has no ':::'. Put files before the command, as in: workmanager run a b -- COMMAND {}; or pipe other values: printf '%s\n' a b | workmanager run --lines -- COMMAND {}; 'workmanager parallel' accepts :::`
 	case slices.Contains(args, "::::"):
 		return "run has no '::::'. Write: workmanager run --lines FILE -- COMMAND {}"
 	}

@@ -57,18 +57,27 @@ func socketPath(dir string, isLocal bool) (string, error) {
 	if len(path) < len(syscall.RawSockaddrUnix{}.Path) && (isLocal || supportsSockets(dir)) {
 		return path, nil
 	}
-	// TMPDIR may differ between two processes that must find each other.
-	parent := fmt.Sprintf("/tmp/workmanager-%d", os.Geteuid())
-	if err := os.MkdirAll(parent, 0o700); err != nil {
-		return "", err
-	}
-	var st syscall.Stat_t
-	if err := syscall.Lstat(parent, &st); err != nil || st.Mode&(syscall.S_IFMT|0o077) != syscall.S_IFDIR || int(st.Uid) != os.Geteuid() {
-		return "", fmt.Errorf("%s cannot hold a socket, and %s is not a private directory of this user", dir, parent)
+	parent, err := TempDir()
+	if err != nil {
+		return "", fmt.Errorf("%s cannot hold a socket: %w", dir, err)
 	}
 	resolved, err := filepath.EvalSymlinks(dir)
 	sum := sha256.Sum256([]byte(resolved))
 	return fmt.Sprintf("%s/%x", parent, sum[:12]), err
+}
+
+// TempDir returns a private directory of this user in /tmp, which it creates if necessary. It
+// ignores TMPDIR, which may differ between two processes that must find each other.
+func TempDir() (string, error) {
+	dir := fmt.Sprintf("/tmp/workmanager-%d", os.Geteuid())
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", err
+	}
+	var st syscall.Stat_t
+	if err := syscall.Lstat(dir, &st); err != nil || st.Mode&(syscall.S_IFMT|0o077) != syscall.S_IFDIR || int(st.Uid) != os.Geteuid() {
+		return "", fmt.Errorf("%s is not a private directory of this user", dir)
+	}
+	return dir, nil
 }
 
 func supportsSockets(dir string) bool {

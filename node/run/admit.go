@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -49,6 +50,11 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	}
 	recipe := e.recipe(j)
 	isCurrent := !j.mustRedo && previous != nil && previous.State != journal.Forgotten && previous.Recipe == recipe && e.isSameInput(j, previous.Input, now)
+	isRerun := e.Frontend != nil && !e.Frontend.Resume && previous != nil && previous.State != journal.Forgotten
+	if isRerun {
+		e.rerunNotice.Do(e.Frontend.OnUnfinished)
+		isCurrent, j.keepsEntry = false, previous.State == journal.Done
+	}
 	j.isReused, j.hasHistory = isCurrent && previous.State == journal.Done, isCurrent
 	j.hasSeen, j.isBefore, j.isPlaced, j.status = false, false, false, Status{}
 	if j.isReused {
@@ -66,6 +72,8 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	generation := 0
 	switch {
 	case previous == nil:
+	case isRerun: // the journal does not know the generations of reruns that were interrupted
+		generation = 1 + rand.IntN(1<<30)
 	case isCurrent:
 		generation = previous.Generation
 	case e.Key == "" || j.mustRedo:
@@ -93,7 +101,7 @@ func (e *engine) inherit(j *job, previous *journal.Entry) (err error) {
 		j.wroteTarget = previous.State != journal.Done && journal.Stat(j.target.Name) != previous.Target
 	}
 	j.wroteTarget = j.wroteTarget || previous.WroteTarget
-	if previous.IsFile && !j.isQuoted && e.command.HasInputInScript() { // the job has removed the file that its line names
+	if previous.IsFile && !j.isQuoted && e.quotesInput { // the job has removed the file that its line names
 		j.isQuoted = true
 		j.args, err = e.command.QuotedWords(j.Record)
 	}
@@ -170,6 +178,7 @@ func (e *engine) stampInput(ctx context.Context, j *job, known *journal.Entry) (
 
 // statInput returns the state of the file that a job's input names. It ignores files that the
 // run itself changes: the job's target, and directories around the working or state directory.
+// The values of a Frontend are mere text, which does not justify walking a directory.
 func (e *engine) statInput(j *job) journal.Stamp {
 	if j.target != nil && j.target.Name == j.name {
 		return journal.Stamp{}
@@ -178,7 +187,7 @@ func (e *engine) statInput(j *job) journal.Stamp {
 	if !s.IsDir {
 		return s
 	}
-	if dir, err := filepath.Abs(j.name); err != nil || output.IsInside(dir, e.workDir) || output.IsInside(dir, e.State) {
+	if dir, err := filepath.Abs(j.name); err != nil || e.Frontend != nil || output.IsInside(dir, e.workDir) || output.IsInside(dir, e.State) {
 		return journal.Stamp{Size: -1, IsDir: true}
 	}
 	return journal.StatTree(j.name)
@@ -196,6 +205,9 @@ func (e *engine) isSameInput(j *job, was, now journal.Stamp) bool {
 // record writes the state of a job to the journal. A run that cannot do so must stop.
 func (e *engine) record(j *job, s journal.State) error {
 	j.entry.State, j.entry.ID = s, j.status.ID
+	if j.keepsEntry && s != journal.Done {
+		return nil
+	}
 	if err := e.journal.Write(j.entry); err != nil {
 		return e.abort(err)
 	}

@@ -17,6 +17,12 @@ type advisor struct {
 }
 
 func (a *advisor) checkCommand() {
+	if a.Frontend != nil {
+		return
+	}
+	if text := a.Columns.Unknown(append([]string{a.Out}, a.Command...)); text != "" {
+		a.Observer.Notice(fmt.Sprintf("warning: %s is not a column and is passed to the program as text; the first row has: %s", text, ListText(a.Columns.FirstRow)))
+	}
 	switch text := a.command.Unsupported(); text {
 	case "":
 	case ":::", "::::":
@@ -30,11 +36,11 @@ func (a *advisor) checkJob(j *job) {
 	if j.IsFile {
 		return
 	}
-	if !a.warnedOfSyntax && !j.isQuoted && a.command.HasInputInScript() && template.HasShellSyntax(j.name) {
+	if !a.warnedOfSyntax && !j.isQuoted && a.quotesInput && template.HasShellSyntax(j.name) {
 		a.warnedOfSyntax = true
 		a.Observer.Notice(fmt.Sprintf(`warning: the line %q contains shell syntax and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.name))
 	}
-	if !a.warnedOfFiles && j.N <= maxLinesChecked && !a.command.NamesInput() && (j.target == nil || j.target.Name != j.name) {
+	if !a.warnedOfFiles && j.N <= maxLinesChecked && !a.namesInput && (j.target == nil || j.target.Name != j.name) {
 		if info, err := os.Stat(j.name); err == nil && info.Mode().IsRegular() {
 			a.warnedOfFiles = true
 			a.Observer.Notice(fmt.Sprintf("warning: the line %q names a file, but the program gets the line itself on stdin; use --files-from to pass the file's content, or {} to pass its name", j.name))

@@ -119,7 +119,7 @@ func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 	stderr, lost := agent.CutLostFiles(stored)
 	if len(lost) == 0 {
 		if !j.isBefore || j.hasHistory {
-			e.log(stderr)
+			e.log(j, stderr)
 		}
 		return stateCollect, nil
 	}
@@ -132,7 +132,7 @@ func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 			return e.redo(j)
 		}
 	}
-	e.log(stderr)
+	e.log(j, stderr)
 	e.tally(func(sum *Summary) { sum.LostFiles = append(sum.LostFiles, lost...) })
 	if j.target != nil && slices.Contains(lost, filepath.Clean(j.target.Name)) {
 		return 0, fmt.Errorf("the program wrote %s on a worker, where the file was deleted; let the program write to stdout, or run it on this machine", j.target.Name)
@@ -195,6 +195,9 @@ func (e *engine) prefetch(ctx context.Context, j *job) error {
 
 // print writes a job's output to stdout. It writes nothing unless it has the whole output.
 func (e *engine) print(ctx context.Context, j *job) (state, error) {
+	if j.isPrinted {
+		return stateDone, nil
+	}
 	var from io.Reader = j.held
 	if j.held == nil {
 		spool := output.Spool{Dir: e.State}
@@ -204,7 +207,12 @@ func (e *engine) print(ctx context.Context, j *job) (state, error) {
 		}
 		from = spool.Reader()
 	}
-	if _, err := io.Copy(e.Stdout, from); err != nil { // no later output could be written either
+	if e.sink != nil {
+		j.isPrinted = true
+		if err := e.sink.End(&Execution{Input: j.Record, IsStored: true, Stdout: from}); err != nil {
+			return 0, e.abort(err)
+		}
+	} else if _, err := io.Copy(e.Stdout, output.TagLines(from, e.tagOf(j.Record))); err != nil { // no later output could be written either
 		return 0, e.abort(errors.New("write the output: " + err.Error()))
 	}
 	return stateDone, nil

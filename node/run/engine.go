@@ -32,10 +32,12 @@ const (
 type engine struct {
 	*plan
 	queue   Queue
-	slots   chan Slot // the free slots
+	slots   chan *numberedSlot // the free slots
 	journal *journal.Journal
 	past    journal.Past
 	monitor *monitor
+	sink    Sink // nil if outputs are printed in the order of the inputs
+	starts  *startGate
 	stop    context.CancelCauseFunc
 	ttl     time.Duration // of leases
 
@@ -61,7 +63,9 @@ type engine struct {
 	localOnly     chan struct{} // closed once workers must not get the jobs
 	localOnlyOnce sync.Once
 
-	changedInputNotice, redoNotice, notPortableNotice, noRoomNotice, withNotice sync.Once
+	changedInputNotice, redoNotice, notPortableNotice, noRoomNotice, withNotice, rerunNotice sync.Once
+
+	storedBytes atomic.Int64 // see Frontend.mayStore
 
 	inspected atomic.Int64 // failures on workers; see suggestWith
 
@@ -72,12 +76,12 @@ type engine struct {
 
 func newEngine(p *plan) *engine {
 	slots, ahead, limit := fitOpenFiles(p.Jobs)
-	if slots < p.Jobs && !p.Elsewhere {
+	if slots < p.Jobs && !p.Elsewhere && (p.Frontend == nil || !p.Frontend.FitsJobs) {
 		p.Observer.Notice(fmt.Sprintf("the limit on open files (ulimit -n) is %d, so --jobs is lowered from %d to %d", limit, p.Jobs, slots))
 	}
 	p.Jobs = slots
 	e := &engine{
-		plan: p, slots: make(chan Slot, slots), ttl: privateTTL, total: -1, targets: p.newTargets(),
+		plan: p, slots: make(chan *numberedSlot, slots), ttl: privateTTL, total: -1, targets: p.newTargets(),
 		window: newWindow(slots, ahead, p.Shared), backlog: backlog{maxFiles: min(maxHeldFiles, ahead)},
 		io: make(chan struct{}, maxConcurrentIO), localOnly: make(chan struct{}),
 	}
@@ -85,8 +89,25 @@ func newEngine(p *plan) *engine {
 		e.ttl = sharedTTL
 		p.Worker += "-" + strings.ToLower(rand.Text()[:6])
 	}
+	if p.Frontend != nil {
+		e.sink = p.Frontend.Sink
+	} else if p.LineBuffer {
+		e.sink = newLineSink(p)
+	}
 	e.summary.Worker = p.Worker
 	return e
+}
+
+// numberedSlot is a Slot with the number that its programs see, from 1.
+type numberedSlot struct {
+	Slot
+	number int
+}
+
+func (e *engine) addSlots(s Slot, n int) {
+	for i := range n {
+		e.slots <- &numberedSlot{s, i + 1}
+	}
 }
 
 // abort ends the run because of err, and returns err.
@@ -133,6 +154,9 @@ func (e *engine) process(ctx context.Context) error {
 
 // runJobs drives all jobs, and delivers their outputs in the order of the inputs.
 func (e *engine) runJobs(ctx context.Context) error {
+	feeding, endFeeding := context.WithCancelCause(ctx)
+	defer endFeeding(nil)
+	e.starts = newStartGate(e, feeding.Done(), endFeeding)
 	background, endBackground := context.WithCancel(ctx)
 	var watchers sync.WaitGroup
 	if !e.Detach {
@@ -145,7 +169,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 	var feeder sync.WaitGroup
 	feeder.Go(func() {
 		defer close(order)
-		if err := e.feed(ctx, order); err != nil {
+		if err := e.feed(ctx, feeding, order); err != nil && !errors.Is(err, errHalted) {
 			e.stop(err)
 		}
 	})
@@ -156,6 +180,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 		e.deliver(ctx, j)
 	}
 	feeder.Wait()
+	e.summary.IsHalted = context.Cause(feeding) == errHalted
 	endBackground()
 	watchers.Wait()
 	if !e.Detach {
@@ -164,8 +189,9 @@ func (e *engine) runJobs(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// feed hands each job to a goroutine as the window allows, and sends the jobs to order.
-func (e *engine) feed(ctx context.Context, order chan<- *job) error {
+// feed hands each job to a goroutine as the window allows, and sends the jobs to order. It ends
+// when feeding is done.
+func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
 	a := advisor{plan: e.plan}
 	ended := func(total int) {
 		e.monitor.setTotal(total)
@@ -177,7 +203,7 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 	idle := make(chan *job)
 	defer close(idle)
 	n := 0
-	for j, err := range e.jobs(ctx, e.targets) {
+	for j, err := range e.jobs(feeding, e.targets) {
 		if n++; err == nil && n == 1 && e.total < 0 {
 			err = e.lockInputs(j.entry.Job)
 		}
@@ -190,7 +216,7 @@ func (e *engine) feed(ctx context.Context, order chan<- *job) error {
 			}
 		}
 		e.monitor.raiseTotal(n)
-		if !e.window.enter(ctx) {
+		if !e.window.enter(feeding) {
 			return nil
 		}
 		select {
@@ -271,9 +297,11 @@ func (e *engine) add(sum *Summary, o outcome, sign int) {
 // count adds a job that has ended to the summary. A job that the end of the run interrupted has
 // not ended: the next invocation continues it.
 func (e *engine) count(ctx context.Context, j *job, retracts bool) {
-	if j.err != nil && ctx.Err() != nil {
+	if j.err != nil && ctx.Err() != nil || errors.Is(j.err, errHalted) {
 		return
 	}
+	e.starts.judge(j, j.err == nil)
+	e.reportWithoutAttempt(j)
 	if j.err != nil && j.hasSeen && j.entry.State == "" { // keeps the run, and with it the reason
 		j.err = errors.Join(j.err, e.record(j, journal.Failed))
 	}

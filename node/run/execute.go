@@ -1,18 +1,16 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/jobs/ctxtime"
 	"workmanager/node/agent"
 	"workmanager/node/run/journal"
-	"workmanager/node/run/output"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -31,7 +29,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 			return result, err
 		}
 		j.failures++
-		if failure = err; !j.isOffered && !e.mayRetry(j, err) {
+		if failure = err; !j.isOffered && !e.mayRetry(j, j.failures, err) {
 			err = finalError{err}
 		}
 		return result, err
@@ -55,7 +53,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 		return 0, ErrJobCancelled
 	case failure == nil || isRecoverable(err):
 		return 0, err
-	case !e.mayRetry(j, failure):
+	case !e.mayRetry(j, j.failures, failure):
 		return 0, failure
 	}
 	j.failure = failure
@@ -69,7 +67,8 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 	}
 	delay := time.Second << min(2*(j.failures-1), 6)
 	e.Observer.Notice(fmt.Sprintf("%s: %v; retry %d of %d in %s", j.name, failure, j.failures, e.Retries, delay))
-	return stateSubmit, ctxtime.Sleep(ctx, delay)
+	e.starts.sleep(ctx, delay)
+	return stateSubmit, context.Cause(ctx)
 }
 
 // onNoRoom returns the callback for an output that a shared node has no room for. It returns nil
@@ -86,13 +85,13 @@ func (e *engine) onNoRoom(j *job) func(error) {
 	}
 }
 
-// mayRetry reports whether another attempt may follow a failure on this machine.
-func (e *engine) mayRetry(j *job, err error) bool {
+// mayRetry reports whether another attempt may follow the nth failure on this machine.
+func (e *engine) mayRetry(j *job, n int, err error) bool {
 	if errors.Is(err, client.ErrFinal) {
 		return false
 	}
 	f, ok := errors.AsType[*agent.Failure](err)
-	return j.isOffered || j.failures <= e.Retries && (!ok || f.Cause == agent.Unknown)
+	return j.isOffered || n <= e.Retries && (!ok || f.Cause == agent.Unknown)
 }
 
 // finalError tells the node that no attempt follows.
@@ -117,7 +116,7 @@ func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 			return nil, finalError{fmt.Errorf("the stored output is lost, and the job cannot run again: %w", err)}
 		}
 	}
-	if isDone {
+	if isDone && e.Frontend == nil {
 		e.noteRedo(j, "the node no longer has the output")
 	}
 	j.isReused, j.isBefore = false, false
@@ -154,6 +153,7 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 		return nil, err
 	}
 	defer e.releaseSlot(j)
+	e.starts.wait(ctx)
 	ctx, done, err := e.monitor.start(ctx, j.status.ID)
 	e.turns.pass(j.N)
 	if err != nil {
@@ -178,34 +178,67 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	if err := e.record(j, journal.Started); err != nil {
 		return nil, err
 	}
-	stderr := logSpool{spool: output.Spool{Dir: e.State}}
-	defer stderr.spool.Close()
-	e.Observer.Started(j.Record)
-	result, err := j.slot.Execute(ctx, e.describeAttempt(j, &stderr))
-	e.Observer.Stopped(j.Record)
-	defer func() { e.logAttempt(j, &stderr, result, err) }()
-
-	switch {
-	case err != nil && ctx.Err() != nil:
+	x := e.launch(ctx, j)
+	defer x.stderr.spool.Close()
+	result, err := x.result, x.err
+	if err != nil && ctx.Err() != nil {
+		if e.Frontend == nil {
+			e.logAttempt(j, &x.stderr, result, err)
+		}
 		e.tally(func(sum *Summary) { sum.CutOff = append(sum.CutOff, j.name) })
 		return result, cutOffError{fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))}
-	case errors.Is(err, command.ErrTooLarge):
-		return result, finalError{e.tooLarge()}
-	case err != nil:
-		return result, err
 	}
-	e.window.observe(result.Duration)
-	if err := e.stampResult(context.WithoutCancel(ctx), j, result); err != nil || j.target != nil {
-		return result, err
+	if errors.Is(err, command.ErrTooLarge) {
+		err = finalError{e.tooLarge()}
 	}
-	return result, e.recordResult(j)
+	e.window.observe(x.Duration)
+	if err != nil {
+		isLast := !e.mayRetry(j, j.failures+1, err)
+		if isLast {
+			e.starts.judge(j, false)
+		}
+		return result, cmp.Or(e.report(j, x, isLast), err)
+	}
+	if j.target == nil {
+		e.starts.judge(j, true)
+	}
+	return result, e.acceptResult(context.WithoutCancel(ctx), j, x)
+}
+
+// acceptResult records and reports a successful attempt. A stored output is recorded first, since
+// a resumed run prints it again. Any other output must be printed before its job counts as done.
+func (e *engine) acceptResult(ctx context.Context, j *job, x *execution) error {
+	isStored := e.Frontend == nil || e.mayStore(x.StdoutSize)
+	if !isStored {
+		if err := e.report(j, x, true); err != nil {
+			return err
+		}
+		x.result.Close()
+		if x.result.Output = command.BytesOutput(nil); e.Frontend.StoresOutputs {
+			j.entry.Recipe = "" // a resumed run needs the output, so the job runs again
+		}
+	}
+	err := e.stampResult(ctx, j, x.result)
+	if err == nil && j.target == nil {
+		err = e.recordResult(j)
+	}
+	if err == nil && isStored {
+		err = e.report(j, x, true)
+	}
+	return err
 }
 
 // describeAttempt returns the attempt for a slot.
-func (e *engine) describeAttempt(j *job, stderr io.Writer) Attempt {
-	a := Attempt{Args: j.args, Stderr: stderr, MaxOutput: e.MaxOutput}
+func (e *engine) describeAttempt(j *job, x *execution) Attempt {
+	a := Attempt{Launch: x.Launch, StdinBlock: j.Stdin, Stderr: &x.stderr, MaxOutput: e.MaxOutput}
+	if e.sink != nil {
+		stdout, stderr := e.sink.Start(&x.Execution)
+		if a.Stdout, a.IsStreamed = stdout, stdout != nil && e.Frontend != nil; stderr != nil {
+			a.Stderr = stderr
+		}
+	}
 	switch {
-	case e.command.NamesInput():
+	case e.namesInput:
 	case j.IsFile:
 		a.StdinFile = j.name
 	default:

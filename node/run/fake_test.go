@@ -262,9 +262,7 @@ func (f *fixture) run(cfg Config) (Summary, error) {
 		f.runName = e.journal.Name
 	}
 	e.name, e.queue, e.stop, f.stop = p.runName(f.runName), f.queue, stop, stop
-	for range e.Jobs {
-		e.slots <- f
-	}
+	e.addSlots(f, e.Jobs)
 	err = e.process(ctx)
 	return e.summary, err
 }

@@ -40,7 +40,7 @@ type job struct {
 	isBefore        bool           // the job had completed when this invocation first saw it
 	hasSeen         bool           // status comes from this invocation and the present key
 	mayReopen       bool           // a failure at the node comes from an earlier invocation
-	slot            Slot           // held by the job, or nil
+	slot            *numberedSlot  // held by the job, or nil
 	result          *agent.Result  // a success that the node has not accepted yet
 	failure         error          // of the latest attempt on this machine
 	failures        int            // attempts that failed on this machine
@@ -55,6 +55,10 @@ type job struct {
 	wroteTarget     bool           // the program wrote the target in an earlier invocation
 	hasChangedInput bool           // the program changed or removed its input
 	isPlaced        bool           // the target has the output
+	isPrinted       bool           // the sink has the output
+	isReported      bool           // the sink and the job log know that the job has ended
+	isJudged        bool           // the outcome has counted towards Config.Halt
+	keepsEntry      bool           // the journal keeps an earlier result until this job has a new one
 	placeError      error          // why the target could not be written
 
 	// The explainer reads these while the job is driven.

@@ -34,6 +34,9 @@ func (p *plan) runIDAt(node string) string {
 	if p.Placeholder != "" && p.Placeholder != "{}" {
 		parts = append(parts, "\x00placeholder", p.Placeholder)
 	}
+	if p.Frontend != nil {
+		parts = append(parts, "\x00frontend", p.Frontend.Variant, strconv.Itoa(p.instance))
+	}
 	if p.Key != "" {
 		host, _ := os.Hostname() // hosts that share a home directory must not share this journal
 		parts = append(parts, "\x00key", p.Key, host)

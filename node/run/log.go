@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/run/input"
 	"workmanager/node/run/output"
 )
 
@@ -32,24 +33,37 @@ func (l *logSpool) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// reader returns the collected stderr. result, which may be nil, has the end of a truncated one.
+func (l *logSpool) reader(result *agent.Result) io.Reader {
+	if !l.isTruncated || result == nil {
+		return l.spool.Reader()
+	}
+	return io.MultiReader(l.spool.Reader(), strings.NewReader("\n[stderr truncated; its end follows]\n"), bytes.NewReader(result.Stderr))
+}
+
 // logAttempt passes on the stderr of an attempt, after its stdout if the attempt failed.
 func (e *engine) logAttempt(j *job, stderr *logSpool, result *agent.Result, err error) {
 	var parts []io.Reader
-	if f, ok := errors.AsType[*agent.Failure](err); ok && !errors.Is(err, command.ErrTooLarge) {
+	if f, ok := errors.AsType[*agent.Failure](err); ok && (e.sink == nil || j.target != nil) && !errors.Is(err, command.ErrTooLarge) {
 		parts = append(parts, stdoutExcerpt(j, f.Stdout, f.StdoutSize)...)
 	}
 	if stderr.spool.Size() > 0 {
-		parts = append(parts, stderr.spool.Reader())
-	}
-	if stderr.isTruncated && result != nil {
-		parts = append(parts, strings.NewReader("\n[stderr truncated; its end follows]\n"), bytes.NewReader(result.Stderr))
+		parts = append(parts, stderr.reader(result))
 	}
 	if len(parts) > 0 {
-		e.Observer.Log(io.MultiReader(parts...))
+		e.Observer.Log(output.TagLines(io.MultiReader(parts...), e.tagOf(j.Record)))
 	}
 	if warning := result.Warning(); warning != "" {
 		e.Observer.Notice(fmt.Sprintf("warning: %s: %s; --wait-children waits without a limit", j.name, warning))
 	}
+}
+
+// tagOf returns the text that begins each printed line of a job.
+func (p *plan) tagOf(r input.Record) string {
+	if !p.Tag {
+		return ""
+	}
+	return r.Name() + "\t"
 }
 
 // logStdout passes on the end of an output that is discarded.
@@ -81,8 +95,8 @@ func stdoutExcerpt(j *job, tail []byte, size int64) []io.Reader {
 }
 
 // log passes on the stderr of a worker's attempt.
-func (e *engine) log(stderr []byte) {
+func (e *engine) log(j *job, stderr []byte) {
 	if len(stderr) > 0 {
-		e.Observer.Log(bytes.NewReader(stderr))
+		e.Observer.Log(output.TagLines(bytes.NewReader(stderr), e.tagOf(j.Record)))
 	}
 }

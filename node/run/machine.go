@@ -319,7 +319,7 @@ func (e *engine) remoteFailure(ctx context.Context, j *job) error {
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
-	e.log(stderr)
+	e.log(j, stderr)
 	if err := e.record(j, journal.Failed); err != nil {
 		return err
 	}

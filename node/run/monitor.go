@@ -46,6 +46,7 @@ type monitor struct {
 	running   map[jobs.ID]runningJob
 	cancelled map[jobs.ID]bool
 	isPaused  bool
+	isHalted  bool
 	hasNews   bool          // the state differs from the last heartbeat
 	lastSent  time.Time     // when the last heartbeat began
 	lastStart time.Time     // when a job last asked to start
@@ -91,7 +92,7 @@ func (m *monitor) setLaunch(p *plan, j *job) {
 			m.beat.Program = p.Command[0]
 		}
 		switch m.beat.Dir = p.workDir; {
-		case p.command.NamesInput():
+		case p.namesInput:
 		case j.IsFile:
 			m.beat.Stdin = api.StdinFile
 		default:
@@ -197,6 +198,8 @@ func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, don
 		return ctx, nil, context.Cause(ctx)
 	case m.cancelled[id]:
 		return ctx, nil, ErrJobCancelled
+	case m.isHalted:
+		return ctx, nil, errHalted
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	m.running[id], m.hasNews = runningJob{time.Now(), cancel}, true
@@ -208,6 +211,18 @@ func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, don
 		m.update(func() { delete(m.running, id) })
 		cancel(nil)
 	}, nil
+}
+
+// halt lets no more jobs start. With now it also stops the running ones, except the job spared.
+func (m *monitor) halt(now bool, spared jobs.ID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.isHalted = true
+	for id, r := range m.running {
+		if now && id != spared {
+			r.cancel(errHalted)
+		}
+	}
 }
 
 // state reports whether a program is running on this machine, and whether the queue is paused.

@@ -21,17 +21,31 @@ import (
 // plan is a validated Config. It turns records into jobs without contacting a node.
 type plan struct {
 	Config
+	syntax  template.Syntax
 	command *template.Command
-	path    string   // of the program; "" if nothing runs on this machine
-	workDir string   // the current directory without symbolic links
-	environ []string // of the programs
+	// namesInput means that the program gets the input as an argument and not on stdin.
+	// quotesInput means that the input becomes part of a shell script.
+	namesInput, quotesInput bool
+	path                    string   // of the program; "" if nothing runs on this machine
+	workDir                 string   // the current directory without symbolic links
+	environ                 []string // of the programs
+	instance                int      // distinguishes concurrent invocations of a Frontend
 }
 
 func newPlan(cfg Config) (*plan, error) {
-	p := &plan{Config: cfg, command: template.Parse(cfg.Command, cmp.Or(cfg.Placeholder, template.Default))}
-	p.environ = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") })
-	if err := p.findProgram(); err != nil {
-		return nil, err
+	p := &plan{Config: cfg, syntax: template.Syntax{Markers: []string{cmp.Or(cfg.Placeholder, template.Default)}, Columns: cfg.Columns}}
+	p.command = p.syntax.Parse(cfg.Command)
+	if cfg.Frontend != nil {
+		p.namesInput, p.environ = true, cfg.Frontend.Environ
+	} else {
+		p.namesInput, p.quotesInput = p.command.NamesInput(), p.command.HasInputInScript()
+		p.environ = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") })
+		if err := p.findProgram(); err != nil {
+			return nil, err
+		}
+	}
+	if cfg.Halt.Percent > 0 && !cfg.Inputs.IsRepeatable() {
+		return nil, errors.New("--halt with a percentage needs the number of inputs, which a stream does not have; save the list to a file, or give a number of jobs")
 	}
 	if err := jobs.CheckKind("flag", p.Kind); err != nil {
 		return nil, err
@@ -97,7 +111,7 @@ func (p *plan) newTargets() *output.Targets {
 	if p.Out == "" {
 		return nil
 	}
-	return output.NewTargets(p.Out, cmp.Or(p.Placeholder, template.Default), p.workDir, slices.Concat(p.Lists, p.With))
+	return output.NewTargets(p.Out, p.syntax, p.workDir, slices.Concat(p.Lists, p.With))
 }
 
 // jobs yields a job for each input. A job that cannot run has its err set. An error of the
@@ -131,6 +145,14 @@ func (p *plan) jobs(ctx context.Context, targets *output.Targets) iter.Seq2[*job
 
 // expand sets the command and the target of a job.
 func (p *plan) expand(j *job, targets *output.Targets) (err error) {
+	if p.Frontend != nil {
+		j.words = p.Frontend.Launcher.Words(j.Record)
+		j.args = j.words
+		return nil
+	}
+	if err := p.command.Check(j.Record); err != nil {
+		return err
+	}
 	j.words = p.command.Words(j.Record)
 	j.args = j.words
 	if targets != nil {
@@ -138,7 +160,7 @@ func (p *plan) expand(j *job, targets *output.Targets) (err error) {
 			return err
 		}
 	}
-	if p.command.HasInputInScript() && (j.IsFile || exists(j.name)) {
+	if p.quotesInput && (j.IsFile || p.Columns != nil || exists(j.name)) {
 		j.isQuoted = true
 		j.args, err = p.command.QuotedWords(j.Record)
 	}
@@ -156,7 +178,7 @@ func (p *plan) checkInput(j *job) (os.FileInfo, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read the input: %w", err)
-	case info.IsDir() && !p.command.NamesInput():
+	case info.IsDir() && !p.namesInput:
 		return nil, fmt.Errorf("%s is a directory, which cannot be stdin; pass its name with {}, or list the files in it", j.name)
 	case info.Mode().Type() == os.ModeNamedPipe: // readable only once, and it may never have a writer
 		return nil, fmt.Errorf("%s is a pipe; save its data to a file first", j.name)
@@ -194,7 +216,7 @@ func DryRun(ctx context.Context, cfg Config, w io.Writer) error {
 func (p *plan) shellLine(j *job) string {
 	line := cmp.Or(template.Join(j.args), template.Quote(p.Kind))
 	switch {
-	case p.command.NamesInput():
+	case p.namesInput:
 	case j.IsFile:
 		line += " < " + template.Quote(j.name)
 	default:

@@ -22,7 +22,7 @@ const maxJournalOutput = 4 << 10
 func (e *engine) stampResult(ctx context.Context, j *job, result *agent.Result) error {
 	before, size := j.entry.Input, result.Output.Size()
 	j.bytes, j.entry.Size, j.entry.IsStored = size, size, true
-	if j.IsFile && !e.command.NamesInput() {
+	if j.IsFile && !e.namesInput {
 		return nil // the slot has checked that the program read the file as it was
 	}
 	after, err := e.stampInput(ctx, j, &j.entry)
@@ -31,10 +31,10 @@ func (e *engine) stampResult(ctx context.Context, j *job, result *agent.Result) 
 	}
 	j.entry.Input = after
 	j.hasChangedInput = before.Exists() && !after.HasSameMetadata(before)
-	if j.hasChangedInput && size <= maxJournalOutput {
+	if (j.hasChangedInput || e.Frontend != nil) && size <= maxJournalOutput {
 		j.entry.Output = bytes.Clone(result.Output.Bytes)
 	}
-	if j.hasChangedInput && size > 0 && after.Exists() && !after.IsDir && after.Mtime != before.Mtime {
+	if j.hasChangedInput && e.Frontend == nil && size > 0 && after.Exists() && !after.IsDir && after.Mtime != before.Mtime {
 		e.changedInputNotice.Do(func() {
 			e.Observer.Notice(fmt.Sprintf("note: %s changed while its job ran; the job is assumed to have changed it", j.name))
 		})
@@ -43,9 +43,9 @@ func (e *engine) stampResult(ctx context.Context, j *job, result *agent.Result) 
 }
 
 // recordResult records a job as done. A job that changed its input must not run again even after
-// a power cut.
+// a power cut, unless a Frontend resumes only on request.
 func (e *engine) recordResult(j *job) error {
-	if err := e.record(j, journal.Done); err != nil || !j.hasChangedInput {
+	if err := e.record(j, journal.Done); err != nil || !j.hasChangedInput || e.Frontend != nil {
 		return err
 	}
 	if err := e.journal.Sync(); err != nil {
@@ -183,6 +183,8 @@ func (e *engine) keepOutput(j *job) (state, error) {
 	j.result, j.failure = nil, nil
 	defer result.Close()
 	switch {
+	case j.isPrinted && j.target == nil:
+		return stateDone, nil
 	case j.target == nil:
 		if e.backlog.hold(j, result.Output) {
 			result.Output = nil

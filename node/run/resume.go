@@ -20,8 +20,17 @@ import (
 // openJournal opens the run, and applies --fresh.
 func (e *engine) openJournal(ctx context.Context) (err error) {
 	journal.Sweep(e.State, time.Now())
-	if e.journal, err = journal.Open(ctx, e.State, e.findRun(ctx)); err != nil {
-		return err
+	for ; ; e.instance++ {
+		if e.journal, err = journal.Open(ctx, e.State, e.findRun(ctx)); err != nil {
+			return err
+		}
+		if e.Frontend == nil {
+			break
+		}
+		if _, ok := e.journal.TryLock("instance"); ok { // concurrent invocations share no jobs
+			break
+		}
+		e.closeJournal()
 	}
 	e.name = e.runName(e.journal.Name)
 	e.tag = e.runTag(e.name)
@@ -189,7 +198,9 @@ func (e *engine) prepare(ctx context.Context) error {
 		return err
 	}
 	e.Observer.Planned(e.localSlots(), e.total)
-	e.announceResume(resumed)
+	if e.Frontend == nil {
+		e.announceResume(resumed)
+	}
 	e.monitor = newMonitor(e)
 	return nil
 }
@@ -303,14 +314,15 @@ func ListText(names []string) string {
 }
 
 // finish ends an invocation whose outputs are all delivered. The outputs become durable, then
-// the journal forgets the jobs, and only then may the node delete its copies.
-func (e *engine) finish(ctx context.Context) error {
+// the journal forgets the jobs, and only then may the node delete its copies. isEarly means that
+// some jobs have not run.
+func (e *engine) finish(ctx context.Context, isEarly bool) error {
 	if e.targets != nil {
 		if err := e.targets.Sync(); err != nil {
 			return err
 		}
 	}
-	mayHaveOpenJobs := !e.journal.IsNew || e.Node != "" // a node of a pair may have lost a completion with its disk
+	mayHaveOpenJobs := isEarly || !e.journal.IsNew || e.Node != "" // a node of a pair may have lost a completion with its disk
 	isDeleted, err := e.journal.Finish(e.Key != "")
 	if err != nil || e.Key != "" {
 		return err
@@ -320,7 +332,7 @@ func (e *engine) finish(ctx context.Context) error {
 		return nil
 	}
 	_ = e.Client.DropOutputs(ctx, e.disposable) // otherwise the outputs expire
-	if isDeleted && mayHaveOpenJobs {
+	if (isDeleted || e.Frontend != nil) && mayHaveOpenJobs {
 		e.dropRun(ctx, false)
 	}
 	return nil

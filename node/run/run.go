@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"io"
+	"syscall"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/node/agent"
 	"workmanager/node/run/input"
+	"workmanager/node/run/joblog"
+	"workmanager/node/run/template"
 	"workmanager/web/client"
 )
 
@@ -17,8 +20,9 @@ type Config struct {
 	Command     []string // the program and its arguments, with placeholders
 	Placeholder string   // stands for the whole input; "" means {}
 	Inputs      input.Source
-	Lists       []string // the files from which Inputs reads, which no output may replace
-	Kind        string   // "" means the name of the program
+	Columns     *template.Columns // nil unless the inputs have columns
+	Lists       []string          // the files from which Inputs reads, which no output may replace
+	Kind        string            // "" means the name of the program
 	Label       string
 	Key         string // if set, no job runs twice, even after the run has finished
 	Fresh       bool   // discard the progress of earlier invocations
@@ -28,13 +32,19 @@ type Config struct {
 	MaxOutput int64 // bytes of one output
 	// LiftOutLimit exempts output files from MaxOutput where the node needs no copy of them.
 	LiftOutLimit bool
+	Tag          bool        // begin each printed line with the job's input and a tab
+	LineBuffer   bool        // print the lines of local programs at once, in any order
+	JobLog       *joblog.Log // may be nil
 
 	Jobs         int // the maximum number of concurrent programs on this machine
 	Retries      int
 	Timeout      time.Duration // of one attempt; 0 is no limit
 	WaitChildren bool          // see command.Command
 	Priority     int
-	Executor     *agent.Executor
+	// Delay is the shortest time between two starts. Delay and Halt need Shared to be false.
+	Delay    time.Duration
+	Halt     Halt
+	Executor *agent.Executor
 
 	Client *client.Client
 	Node   string // the URLs of the node, as part of the run's identity; "" for the private node
@@ -58,6 +68,7 @@ type Config struct {
 	Memory    int64    // bytes per program; 0 is unknown
 
 	Observer Observer
+	Frontend *Frontend // nil for the rules of "workmanager run"
 }
 
 // Observer receives the events of a run. Its methods are called concurrently, and only Log may
@@ -104,6 +115,7 @@ type Summary struct {
 	CutOff       []string // inputs whose programs were stopped
 	Warnings     []string // about the clean-up after the last job
 	LostFiles    []string // files that jobs left on workers
+	IsHalted     bool     // the condition of Config.Halt was met
 }
 
 // ErrCancelled means that a user cancelled the run at the node.
@@ -131,15 +143,27 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(finalReportTimeout, endReports) })()
 	e.stop = stop
 	e.queue = newNodeQueue(ctx, reportCtx, e)
-	for range e.Jobs {
-		e.slots <- &localSlot{p}
-	}
+	e.addSlots(&localSlot{p}, e.Jobs)
 
 	err = e.process(ctx)
-	if err == nil && e.summary.Failed == 0 && !e.Detach {
-		err = e.finish(ctx)
+	switch {
+	case e.Frontend != nil && errors.Is(err, syscall.EPIPE): // the reader wants no more, as after "| head"
+		err = errors.Join(err, e.finish(context.WithoutCancel(ctx), true))
+	case err == nil && e.isFinished():
+		err = e.finish(ctx, e.summary.IsHalted)
 	}
 	return e.summary, err
+}
+
+// isFinished reports whether an invocation that ended without an error leaves nothing to resume.
+func (e *engine) isFinished() bool {
+	switch {
+	case e.Detach:
+		return false
+	case e.summary.IsHalted && e.Halt.On != OnDone:
+		return e.Halt.On == OnSuccess
+	}
+	return e.summary.Failed == 0 || e.Frontend != nil
 }
 
 // finalReportTimeout is how long reports may take after an interruption.

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"syscall"
 
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/run/input"
 )
 
 // Slot executes one program at a time.
@@ -21,12 +23,15 @@ type Slot interface {
 
 // Attempt is one execution of a job's command.
 type Attempt struct {
-	Args []string
-	// Stdin is the file StdinFile if that is set, and otherwise StdinText.
+	Launch
+	// Stdin is StdinBlock or the file StdinFile if one of them is set, and otherwise StdinText.
+	StdinBlock           input.Block
 	StdinFile, StdinText string
-	// Stderr receives all of the program's stderr.
-	Stderr    io.Writer
-	MaxOutput int64
+	// Stderr receives all of the program's stderr, and Stdout, unless nil, all of its stdout.
+	Stdout, Stderr io.Writer
+	// IsStreamed means that only Stdout gets the output; see command.Command.
+	IsStreamed bool
+	MaxOutput  int64
 	// Spill, unless nil, returns the file for an output that is too large for memory.
 	Spill func() (*os.File, error)
 }
@@ -34,24 +39,34 @@ type Attempt struct {
 // localSlot executes programs on this machine.
 type localSlot struct{ *plan }
 
-func (s *localSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error) {
-	stdin, err := openStdin(a)
+func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Result, err error) {
+	stdin, closeStdin, err := openStdin(a)
 	if err != nil {
 		return nil, explainOpenFiles(fmt.Errorf("read the input: %w", err))
 	}
-	if a.StdinFile != "" || a.StdinText != "" {
-		defer stdin.Close()
-	}
+	defer func() {
+		if readErr := closeStdin(); readErr != nil && err == nil {
+			result.Close()
+			err = fmt.Errorf("read the input: %w", readErr)
+		}
+	}()
 	var before os.FileInfo
 	if a.StdinFile != "" {
 		if before, err = stdin.Stat(); err != nil {
 			return nil, fmt.Errorf("read the input: %w", err)
 		}
 	}
-	result, err := s.Executor.Execute(ctx, agent.Spec{
-		Command: command.Command{Path: s.path, Args: a.Args, Env: s.environ, Stdin: stdin, WaitChildren: s.WaitChildren, Spill: a.Spill, CopyStderr: a.Stderr},
+	spec := agent.Spec{
+		Command: command.Command{
+			Path: a.Path, Args: a.Args, Env: s.environ, ExtraEnv: a.Env, Dir: a.Dir, Stdin: stdin, WaitChildren: s.WaitChildren,
+			Spill: a.Spill, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed,
+		},
 		Timeout: s.Timeout, MaxOutput: a.MaxOutput, TempDir: s.State,
-	})
+	}
+	if f := s.Frontend; f != nil {
+		spec.KeepChildren, spec.KeepFailedOutput, spec.Grace = true, true, f.Grace
+	}
+	result, err = s.Executor.Execute(ctx, spec)
 	if err == nil && before != nil && before.Mode().IsRegular() {
 		if after, err := stdin.Stat(); err != nil || after.Size() != before.Size() || !after.ModTime().Equal(before.ModTime()) {
 			result.Close()
@@ -74,26 +89,47 @@ var devNull = sync.OnceValues(func() (*os.File, error) { return os.Open(os.DevNu
 // minPipeBuffer is the number of bytes that every pipe accepts without a reader.
 const minPipeBuffer = 512
 
-// openStdin returns the stdin of an attempt. Closing a pipe ends its writer.
-func openStdin(a Attempt) (*os.File, error) {
+// openStdin returns the stdin of an attempt, and a function that closes it. That function returns
+// the error in reading a block.
+func openStdin(a Attempt) (*os.File, func() error, error) {
 	switch {
+	case a.StdinBlock != nil:
+		return feedPipe(a.StdinBlock)
 	case a.StdinFile != "":
-		return os.Open(a.StdinFile)
+		f, err := os.Open(a.StdinFile)
+		return f, f.Close, err
 	case a.StdinText == "":
-		return devNull()
+		f, err := devNull()
+		return f, func() error { return nil }, err
+	case len(a.StdinText) > minPipeBuffer:
+		return feedPipe(strings.NewReader(a.StdinText))
 	}
 	r, w, err := command.Pipe()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	fill := func() {
-		_, _ = w.WriteString(a.StdinText) // a program need not read its input
-		_ = w.Close()
+	_, _ = w.WriteString(a.StdinText) // an empty pipe has room
+	return r, r.Close, w.Close()
+}
+
+// feedPipe returns a pipe to which a goroutine writes data, and a function that ends both.
+func feedPipe(data io.WriterTo) (*os.File, func() error, error) {
+	r, w, err := command.LargePipe()
+	if err != nil {
+		return nil, nil, err
 	}
-	if len(a.StdinText) <= minPipeBuffer {
-		fill()
-	} else {
-		go fill()
-	}
-	return r, nil
+	written := make(chan error, 1)
+	go func() {
+		_, err := data.WriteTo(w)
+		_ = w.Close() // a pipe has nothing to flush
+		written <- err
+	}()
+	return r, func() error {
+		_ = w.Close() // a program need not read its input
+		err := <-written
+		if errors.Is(err, os.ErrClosed) {
+			err = nil
+		}
+		return errors.Join(err, r.Close())
+	}, nil
 }

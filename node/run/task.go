@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -79,6 +80,9 @@ func (e *engine) task(ctx context.Context, j *job, f form) (client.Task, error) 
 	if len(words) > 0 {
 		t.Args = words[1:]
 	}
+	if e.Frontend != nil {
+		t.Args = clipArgs(t.Args)
+	}
 	t.Needs.Arch = jobs.NoArch
 	if !f.isAttached {
 		return t, nil
@@ -101,9 +105,9 @@ func (e *engine) task(ctx context.Context, j *job, f form) (client.Task, error) 
 		t.Program = words[0]
 	}
 	switch {
-	case !e.command.NamesInput() && j.IsFile:
+	case !e.namesInput && j.IsFile:
 		t.Input = client.File(j.name)
-	case !e.command.NamesInput():
+	case !e.namesInput:
 		t.Input = client.Bytes([]byte(j.name + "\n"))
 	case j.IsFile:
 		err := e.limitIO(ctx, func() error {
@@ -120,6 +124,18 @@ func (e *engine) task(ctx context.Context, j *job, f form) (client.Task, error) 
 	return t, nil
 }
 
+// clipArgs shortens arguments that the node stores only for display.
+func clipArgs(args []string) []string {
+	const limit = 4 << 10
+	args = slices.Clone(args)
+	for i, arg := range args {
+		if len(arg) > limit {
+			args[i] = strings.ToValidUTF8(arg[:limit], "") + fmt.Sprintf(" [%d more bytes]", len(arg)-limit)
+		}
+	}
+	return args
+}
+
 // obstacle returns why no worker can run a job, or "".
 func (e *engine) obstacle(j *job) string {
 	if e.attachments.obstacle != "" || !j.IsFile {
@@ -132,7 +148,7 @@ func (e *engine) obstacle(j *job) string {
 	case j.isTooLarge || e.exceedsNodeLimit(s.Size):
 		return e.describeExcess(strconv.Quote(j.name), s.Size)
 	}
-	if err := checkPortable(j.name); err != nil && e.command.NamesInput() {
+	if err := checkPortable(j.name); err != nil && e.namesInput {
 		return err.Error()
 	}
 	return ""

@@ -79,7 +79,7 @@ type Body struct {
 	started     time.Time
 	deadlineSet time.Time     // when the deadline was last set
 	waited      time.Duration // time blocked in Read since LineMoved, if perLine
-	unregister   func() bool
+	unregister  func() bool
 	mu          sync.Mutex // guards the fields below, and deadline updates
 	closed      bool       // after Close, the deadline must not be changed
 	interrupted bool       // Interrupt was called

@@ -153,24 +153,27 @@ func (l *lastByteWriter) Write(b []byte) (int, error) {
 func (c *console) stdout() io.Writer {
 	switch {
 	case IsTerminal(c.Stdout) && IsTerminal(c.Stderr):
-		return terminalStdout{c}
+		return terminalWriter{c, c.Stdout}
 	case c.isLive && isPipe(c.Stdout):
 		return pipedStdout{c}
 	}
 	return c.Stdout
 }
 
-// terminalStdout is stdout on the terminal that shows the bar. Each write erases the bar.
-type terminalStdout struct{ *console }
+// terminalWriter writes to the terminal that shows the bar. Each write erases the bar.
+type terminalWriter struct {
+	*console
+	to io.Writer
+}
 
-func (w terminalStdout) Write(b []byte) (int, error) {
+func (w terminalWriter) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.printLocked(nil, nil)
 	if len(b) > 0 {
 		w.isMidLine = b[len(b)-1] != '\n'
 	}
-	return w.Stdout.Write(b)
+	return w.to.Write(b)
 }
 
 // pipedStdout is stdout as a pipe. The first write removes the bar permanently.

@@ -28,7 +28,7 @@ func TestConsole_erasesBarBeforeOtherOutput(t *testing.T) {
 	var out strings.Builder
 	c := &console{Config: Config{Stdout: &out, Stderr: &out}, isLive: true}
 	c.print(nil, []string{"bar"})
-	_, _ = terminalStdout{c}.Write([]byte("half a line"))
+	_, _ = terminalWriter{c, c.Stdout}.Write([]byte("half a line"))
 	c.print(nil, []string{"would overwrite the line"})
 	c.print([]string{"notice"}, nil)
 	if want := "\x1b[?7lbar\r\x1b[?7h" + eraseBar + "half a line\nnotice\n"; out.String() != want {

@@ -252,6 +252,10 @@ func (s *Run) header() string {
 	switch source := s.cfg.Inputs.(type) {
 	case input.Files:
 		inputs = describeFiles(source)
+	case *input.Table:
+		if source.IsRepeatable() {
+			inputs = jobs.Plural(total, "row")
+		}
 	case *input.List:
 		if source.IsRepeatable() {
 			inputs = jobs.Plural(total, map[bool]string{true: "file", false: "line"}[source.Files])

@@ -3,7 +3,9 @@
 package input
 
 import (
+	"cmp"
 	"context"
+	"io"
 	"iter"
 	"strings"
 )
@@ -16,10 +18,30 @@ type Record struct {
 	Fields []string
 	// IsFile reports whether the record names an input file. Other records are text.
 	IsFile bool
+	// Text, if set, is the name of the record: the row from which the fields were split, for example.
+	Text string
+	// Seq is the number that users see, if the source has left out records. 0 means N.
+	Seq int
+	// Stdin, unless nil, is the program's input.
+	Stdin Block
 }
 
-// Name returns the fields, separated by spaces.
-func (r Record) Name() string { return strings.Join(r.Fields, " ") }
+// Block is a part of a stream or a file. Each call of WriteTo writes all of it.
+type Block interface {
+	io.WriterTo
+	Size() int64
+}
+
+// Name returns Text, or else the fields separated by spaces.
+func (r Record) Name() string {
+	if r.Text != "" {
+		return r.Text
+	}
+	return strings.Join(r.Fields, " ")
+}
+
+// Number returns the number that users see.
+func (r Record) Number() int { return cmp.Or(r.Seq, r.N) }
 
 // Source is a sequence of records.
 type Source interface {

@@ -66,11 +66,8 @@ func (l *List) Records(ctx context.Context) iter.Seq2[Record, error] {
 				return nil
 			})
 			if err != nil {
-				if path == Stdin {
-					path = "standard input"
-				}
 				if err != errStopped {
-					yield(Record{}, fmt.Errorf("read the list from %s: %w", path, err))
+					yield(Record{}, fmt.Errorf("read the list from %s: %w", Describe(path), err))
 				}
 				return
 			}
@@ -80,8 +77,31 @@ func (l *List) Records(ctx context.Context) iter.Seq2[Record, error] {
 
 var errStopped = errors.New("the consumer stopped")
 
+// Describe returns a path for a message.
+func Describe(path string) string {
+	if path == Stdin {
+		return "standard input"
+	}
+	return path
+}
+
 // scan calls emit for each entry of one list.
 func (l *List) scan(ctx context.Context, path string, emit func(string) error) error {
+	return Read(ctx, path, l.Stdin, func(in *bufio.Reader) error {
+		if l.NUL {
+			return scanNUL(in, emit)
+		}
+		in, err := decode(in)
+		if err != nil {
+			return err
+		}
+		return scanLines(in, emit)
+	})
+}
+
+// Read calls consume with the content of a file, or with stdin for the path Stdin. Reading ends
+// when ctx is done.
+func Read(ctx context.Context, path string, stdin io.Reader, consume func(*bufio.Reader) error) error {
 	var r io.Reader
 	if path != Stdin {
 		f, err := os.Open(path)
@@ -89,25 +109,17 @@ func (l *List) scan(ctx context.Context, path string, emit func(string) error) e
 			return errors.Unwrap(err)
 		}
 		defer f.Close()
-		r = &contextReader{ctx, f}
-	} else if f := regularFile(l.Stdin); f != nil {
+		r = &contextReader{ctx: ctx, r: f}
+	} else if f := regularFile(stdin); f != nil {
 		offset, err := f.Seek(0, io.SeekCurrent)
 		if err != nil {
 			return err
 		}
 		r = io.NewSectionReader(f, offset, math.MaxInt64-offset) // leaves the offset for the next pass
 	} else {
-		r = &contextReader{ctx, l.Stdin}
+		r = &contextReader{ctx: ctx, r: stdin}
 	}
-	in := bufio.NewReaderSize(r, 64<<10)
-	if l.NUL {
-		return scanNUL(in, emit)
-	}
-	in, err := decode(in)
-	if err != nil {
-		return err
-	}
-	return scanLines(in, emit)
+	return consume(bufio.NewReaderSize(r, 64<<10))
 }
 
 func scanNUL(in *bufio.Reader, emit func(string) error) error {
@@ -184,6 +196,7 @@ func decode(in *bufio.Reader) (*bufio.Reader, error) {
 type contextReader struct {
 	ctx context.Context //nolint:containedctx // io.Reader has no context argument
 	r   io.Reader
+	buf []byte // an abandoned read must not write to the caller's buffer
 }
 
 func (c *contextReader) Read(p []byte) (int, error) {
@@ -191,12 +204,16 @@ func (c *contextReader) Read(p []byte) (int, error) {
 		data []byte
 		err  error
 	}
+	if c.ctx.Err() != nil {
+		return 0, context.Cause(c.ctx)
+	}
+	size := min(len(p), 1<<20)
+	c.buf = slices.Grow(c.buf[:0], size)[:size]
 	done := make(chan result, 1)
-	go func() {
-		data := make([]byte, len(p))
+	go func(data []byte) {
 		n, err := c.r.Read(data)
 		done <- result{data[:n], err}
-	}()
+	}(c.buf)
 	select {
 	case r := <-done:
 		return copy(p, r.data), r.err

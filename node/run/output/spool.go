@@ -2,6 +2,7 @@ package output
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"os"
 )
@@ -22,10 +23,7 @@ type Spool struct {
 // Write implements io.Writer.
 func (s *Spool) Write(p []byte) (n int, err error) {
 	if s.file == nil && s.memory.Len()+len(p) > spoolMemory {
-		if s.file, err = os.CreateTemp(s.Dir, "output-*"); err != nil {
-			return 0, err
-		}
-		if err := os.Remove(s.file.Name()); err != nil {
+		if s.file, err = createUnnamed(s.Dir); err != nil {
 			return 0, err
 		}
 	}
@@ -36,6 +34,17 @@ func (s *Spool) Write(p []byte) (n int, err error) {
 	}
 	s.size += int64(n)
 	return n, err
+}
+
+func createUnnamed(dir string) (*os.File, error) {
+	f, err := os.CreateTemp(dir, "output-*")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // Size returns the number of bytes written.

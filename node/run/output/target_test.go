@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"workmanager/node/run/input"
+	"workmanager/node/run/template"
 )
 
 func workDir(t *testing.T) string {
@@ -51,7 +52,7 @@ func TestAssign_refusesUnsafeTargets(t *testing.T) {
 		{"../{}", "a", true, ""},
 		{"{}.gz", dir + "/new/a", false, ""},
 	} {
-		targets := NewTargets(tc.pattern, "{}", dir, []string{"list"})
+		targets := NewTargets(tc.pattern, template.Syntax{}, dir, []string{"list"})
 		var err error
 		for name := range strings.FieldsSeq(tc.names) {
 			_, err = targets.Assign(input.Record{Fields: []string{name}, IsFile: tc.isFile})

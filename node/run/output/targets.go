@@ -1,4 +1,4 @@
-// Package output writes the outputs of a run to files. A file gets its name only when it is
+// Package output prints the outputs of a run, or writes them to files. A file gets its name only when it is
 // complete and on disk, and never replaces an input or another job's output.
 package output
 
@@ -23,11 +23,12 @@ type Targets struct {
 	taken   map[string]string // resolved paths of outputs, with the name of their record
 }
 
-// NewTargets returns the Targets of a pattern in which marker, or {}, stands for the input.
+// NewTargets returns the Targets of a pattern in which {} always stands for the input.
 // workDir is the current directory without symbolic links. No output may replace a file in
 // protected.
-func NewTargets(pattern, marker, workDir string, protected []string) *Targets {
-	t := &Targets{text: pattern, pattern: template.ParsePattern(pattern, marker, template.Default), workDir: workDir,
+func NewTargets(pattern string, syntax template.Syntax, workDir string, protected []string) *Targets {
+	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
+	t := &Targets{text: pattern, pattern: syntax.ParsePattern(pattern), workDir: workDir,
 		inputs: map[string]bool{}, taken: map[string]string{}}
 	for _, name := range protected {
 		t.inputs[resolve(workDir, name)] = true
@@ -41,6 +42,9 @@ func (t *Targets) HasPlaceholder() bool { return t.pattern.HasPlaceholder() }
 // Assign returns the target of a record. A line is untrusted text, so its target must be
 // inside the current directory.
 func (t *Targets) Assign(r input.Record) (*Target, error) {
+	if err := t.pattern.Check(r); err != nil {
+		return nil, fmt.Errorf("--out %s: %w", t.text, err)
+	}
 	in, name := r.Name(), t.pattern.Expand(r)
 	if strings.HasSuffix(name, "/") || name == "" || strings.Contains(name, "\x00") {
 		return nil, fmt.Errorf("--out %s gives %q for %q, which is not a file name", t.text, name, in)

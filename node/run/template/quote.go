@@ -27,6 +27,22 @@ func Quote(s string) string {
 	return "'" + escapeSingle[posix].Replace(s) + "'"
 }
 
+// QuoteFor returns s in single quotes if the shell has other rules than a POSIX shell, and reports
+// whether it has.
+func QuoteFor(shell, s string) (string, bool) {
+	d := shells[base(shell)]
+	if d == posix {
+		return "", false
+	}
+	return "'" + escapeSingle[d].Replace(s) + "'", true
+}
+
+// IsShell reports whether a program is a shell.
+func IsShell(program string) bool {
+	_, ok := shells[base(program)]
+	return ok
+}
+
 // Join returns words as a command line for a POSIX shell.
 func Join(words []string) string {
 	quoted := make([]string, len(words))

@@ -9,6 +9,8 @@
 //	{/.}  the last element without its extension
 //	{#}   the number of the input, from 1
 //
+// A record with columns also has {2}, {name}, and forms such as {2.} and {name/}.
+//
 // In the script of "sh -c", a file name is quoted so that the shell reads it as data.
 package template
 
@@ -27,13 +29,23 @@ const Default = "{}"
 
 const number = "{#}"
 
-var placeholders = map[string]func(input.Record) string{
-	Default: input.Record.Name,
-	"{.}":   func(r input.Record) string { return trimExtension(r.Name()) },
-	"{/}":   func(r input.Record) string { return base(r.Name()) },
-	"{//}":  func(r input.Record) string { return dir(r.Name()) },
-	"{/.}":  func(r input.Record) string { return base(trimExtension(r.Name())) },
-	number:  func(r input.Record) string { return strconv.Itoa(r.N) },
+// modifiers has the function for the end of each placeholder. The longest suffixes come first.
+var modifiers = []struct {
+	suffix string
+	apply  func(string) string
+}{
+	{"/.", func(name string) string { return base(trimExtension(name)) }},
+	{"//", dir},
+	{"/", base},
+	{".", trimExtension},
+	{"", func(name string) string { return name }},
+}
+
+// Syntax selects the placeholders.
+type Syntax struct {
+	Markers []string // each stands for the whole input
+	// Columns is nil unless the records have columns. It has their names, if they have any.
+	Columns *Columns
 }
 
 // base returns the text after the last slash.
@@ -62,7 +74,8 @@ func trimExtension(name string) string {
 
 // segment is literal text or a placeholder.
 type segment struct {
-	text     string // the literal text, or a key of placeholders
+	text     string // the literal text, or the placeholder
+	column   int    // from 1; 0 unless the placeholder names a column
 	value    func(input.Record) string
 	position position // of a placeholder in a shell script
 }
@@ -70,21 +83,21 @@ type segment struct {
 // Pattern is a parsed word.
 type Pattern []segment
 
-// ParsePattern parses a word in which each of markers stands for the whole input.
-func ParsePattern(word string, markers ...string) Pattern {
+// ParsePattern parses a word.
+func (syntax Syntax) ParsePattern(word string) Pattern {
 	var p Pattern
 	start := 0
 	for i := 0; i < len(word); {
-		key, width := match(word[i:], markers)
-		if width == 0 {
+		s := syntax.match(word[i:])
+		if s.value == nil || s.column > 0 && strings.HasSuffix(word[:i], "$") { // ${1} belongs to a shell
 			i++
 			continue
 		}
 		if start < i {
 			p = append(p, segment{text: word[start:i]})
 		}
-		p = append(p, segment{text: key, value: placeholders[key]})
-		i += width
+		p = append(p, s)
+		i += len(s.text)
 		start = i
 	}
 	if start < len(word) {
@@ -93,21 +106,48 @@ func ParsePattern(word string, markers ...string) Pattern {
 	return p
 }
 
-// match returns the longest placeholder at the start of s, and its length in s.
-func match(s string, markers []string) (key string, width int) {
-	for _, m := range markers {
-		if len(m) > width && strings.HasPrefix(s, m) {
-			key, width = Default, len(m)
+// match returns the longest placeholder at the start of s. Its value is nil if there is none.
+func (syntax Syntax) match(s string) (longest segment) {
+	for _, m := range syntax.Markers {
+		if len(m) > len(longest.text) && strings.HasPrefix(s, m) {
+			longest = segment{text: m, value: input.Record.Name}
 		}
 	}
-	if s[0] == '{' {
-		for p := range placeholders {
-			if p != Default && len(p) > width && strings.HasPrefix(s, p) {
-				key, width = p, len(p)
-			}
+	if s[0] != '{' {
+		return longest
+	}
+	text := s[:strings.IndexByte(s, '}')+1]
+	if len(text) <= max(len(longest.text), len(Default)) {
+		return longest
+	}
+	if text == number {
+		return segment{text: text, value: func(r input.Record) string { return strconv.Itoa(r.Number()) }}
+	}
+	for _, m := range modifiers {
+		name, ok := strings.CutSuffix(text[1:len(text)-1], m.suffix)
+		if ok && name == "" {
+			return segment{text: text, value: func(r input.Record) string { return m.apply(r.Name()) }}
+		}
+		if column := syntax.Columns.find(name); ok && column > 0 {
+			return segment{text: text, column: column, value: func(r input.Record) string {
+				if column > len(r.Fields) { // see Pattern.Check
+					return ""
+				}
+				return m.apply(r.Fields[column-1])
+			}}
 		}
 	}
-	return key, width
+	return longest
+}
+
+// Check returns an error if a record lacks a column that the word names.
+func (p Pattern) Check(r input.Record) error {
+	for _, s := range p {
+		if s.column > len(r.Fields) {
+			return fmt.Errorf("%s needs column %d, but the row has only %d", s.text, s.column, len(r.Fields))
+		}
+	}
+	return nil
 }
 
 // Expand returns the word for a record.
@@ -143,16 +183,26 @@ type Command struct {
 	dialect dialect
 }
 
-// Parse parses a command in which marker stands for the whole input.
-func Parse(words []string, marker string) *Command {
+// Parse parses a command.
+func (syntax Syntax) Parse(words []string) *Command {
 	c := &Command{}
 	for _, word := range words {
-		c.words = append(c.words, ParsePattern(word, marker))
+		c.words = append(c.words, syntax.ParsePattern(word))
 	}
 	if c.script, c.dialect = findScript(words); c.script >= 0 {
 		locate(c.words[c.script], c.dialect)
 	}
 	return c
+}
+
+// Check returns an error if a record lacks a column that the command names.
+func (c *Command) Check(r input.Record) error {
+	for _, p := range c.words {
+		if err := p.Check(r); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // HasPlaceholder reports whether word i depends on the record.
@@ -189,7 +239,7 @@ func (c *Command) QuotedWords(r input.Record) ([]string, error) {
 		if s.value == nil {
 			q.script.WriteString(s.text)
 		} else if value := s.value(r); !q.insert(value, s.position, c.dialect) {
-			return nil, fmt.Errorf(`the file name %q cannot be quoted safely at its place in the script; pass it as an argument: sh -c '... "$1" ...' sh {}`, value)
+			return nil, fmt.Errorf(`%q cannot be quoted safely at its place in the script; pass it as an argument: sh -c '... "$1" ...' sh {}`, value)
 		}
 	}
 	words[c.script] = q.assignments.String() + q.script.String()

@@ -24,7 +24,7 @@ func TestWords(t *testing.T) {
 		{"{#}", "{}", Default, "{#}"},
 		{"a.go", "s/interface{}/any/ %% {.}", "%%", "s/interface{}/any/ a.go a"},
 	} {
-		if got := Parse([]string{tc.word}, tc.marker).Words(file(tc.name)); got[0] != tc.want {
+		if got := parse([]string{tc.word}, tc.marker).Words(file(tc.name)); got[0] != tc.want {
 			t.Errorf("%q for %q: got %q, want %q", tc.word, tc.name, got[0], tc.want)
 		}
 	}
@@ -35,7 +35,7 @@ func TestUnsupported(t *testing.T) {
 		"{1}": "{1}", "out/{2/.}.txt": "{2/.}", "slot{%}": "{%}", "{}-{1}": "{1}", ":::": ":::",
 		"${1}": "", "[0-9]{3}": "", "{}": "", "{print $1}": "",
 	} {
-		if got := Parse([]string{"echo", word}, Default).Unsupported(); got != want {
+		if got := parse([]string{"echo", word}, Default).Unsupported(); got != want {
 			t.Errorf("%q: got %q, want %q", word, got, want)
 		}
 	}
@@ -70,7 +70,7 @@ func TestQuotedWords(t *testing.T) {
 		{"echo $(({} + 1))", "a[$(x)]", ""},
 		{"cat <<'E'\n{}\nE", "\nE\nx", ""},
 	} {
-		got, err := Parse([]string{"sh", "-c", tc.script}, Default).QuotedWords(file(tc.name))
+		got, err := parse([]string{"sh", "-c", tc.script}, Default).QuotedWords(file(tc.name))
 		if (err != nil) != (tc.want == "") || err == nil && got[2] != tc.want {
 			t.Errorf("%q for %q: got %q and %v, want %q", tc.script, tc.name, got, err, tc.want)
 		}
@@ -96,7 +96,7 @@ func checkName(t *testing.T, name string) {
 			if _, err := exec.LookPath(shell); err != nil || strings.Contains(script, "sed") && strings.Contains(name, "<") {
 				continue
 			}
-			words, err := Parse([]string{shell, "-c", script}, Default).QuotedWords(file(name))
+			words, err := parse([]string{shell, "-c", script}, Default).QuotedWords(file(name))
 			if err != nil {
 				t.Fatalf("%q for %q: %v", script, name, err)
 			}
@@ -131,10 +131,14 @@ func FuzzParse(f *testing.F) {
 		f.Add(script)
 	}
 	f.Fuzz(func(t *testing.T, script string) {
-		c := Parse([]string{"sh", "-c", script}, Default)
+		c := parse([]string{"sh", "-c", script}, Default)
 		if got, err := c.QuotedWords(file("a.txt")); err != nil || !slices.Equal(got, c.Words(file("a.txt"))) {
 			t.Errorf("got %q and %v", got, err)
 		}
 		_, _ = c.QuotedWords(file("a 'b")) // it may be refused
 	})
+}
+
+func parse(words []string, marker string) *Command {
+	return Syntax{Markers: []string{marker}}.Parse(words)
 }

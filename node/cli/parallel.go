@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/jobs/worker"
+	"workmanager/node"
+	"workmanager/node/agent"
+	"workmanager/node/cli/screen"
+	"workmanager/node/parallel"
+	"workmanager/node/private"
+	"workmanager/node/run"
+)
+
+// parallelName is the command that parses its own arguments.
+const parallelName = "parallel"
+
+// exitBrokenPipe is the status that a shell reports for a command that SIGPIPE has killed.
+const exitBrokenPipe = 128 + int(syscall.SIGPIPE)
+
+func (p *program) parallelCommand() *cli.Command {
+	return &cli.Command{
+		Name: parallelName, Usage: "run a command line of GNU parallel as it is, and resume after a crash",
+		UsageText: "workmanager parallel [OPTION...] [COMMAND] [::: VALUE... | :::: FILE...]...",
+		Description: "Runs COMMAND, a line for your shell, once for each value from stdin or after :::. The\n" +
+			"value is appended unless the command has a placeholder: {} the value, {.} without its\n" +
+			"extension, {/} without its directory, {//} its directory, {/.} without both, {#} the job's\n" +
+			"number, {%} its slot, {1} the value of the first source or column.\n\n" +
+			"  workmanager parallel gzip -9 ::: *.log\n" +
+			"  workmanager parallel -k 'convert {1} -resize {2} {1.}-{2}.png' ::: *.jpg ::: 200 800\n" +
+			"  cat huge.log | workmanager parallel --pipe --block 10M grep ERROR\n\n" +
+			"After a crash or Ctrl-C, the same command with --resume skips the finished jobs and prints\n" +
+			"their outputs again. An option that is not supported is refused before anything runs.\n" +
+			"The manual page parallel.md lists all options and the differences from GNU parallel.\n\n" +
+			parallel.Help() + "\n" +
+			"Exit code: the number of failed jobs, 101 for more than 100, and 255 for any other error.",
+		SkipFlagParsing: true,
+		Action:          p.parallel,
+	}
+}
+
+// withLinkName inserts the command into the arguments of a binary that is linked as "parallel".
+func withLinkName(args []string) []string {
+	if len(args) > 0 && filepath.Base(args[0]) == parallelName {
+		return slices.Insert(slices.Clone(args), 1, parallelName)
+	}
+	return args
+}
+
+func (p *program) parallel(c *cli.Context) error {
+	code, err := p.runParallel(c)
+	switch {
+	case errors.Is(err, syscall.EPIPE):
+		code = exitBrokenPipe
+	case err != nil && c.Context.Err() != nil:
+		code = exitInterrupted
+		fmt.Fprintln(p.stderr, parallel.Prefix+"interrupted; add --resume to the same command to continue")
+	case err != nil:
+		code = parallel.ExitError
+		if hint := classify(c.Context, err).hint; hint != "" {
+			err = fmt.Errorf("%w; %s", err, hint)
+		}
+		fmt.Fprintln(p.stderr, parallel.Prefix+printable(err.Error()))
+	}
+	if code == exitDone {
+		return nil
+	}
+	return &failure{exit: code, code: "failed", said: true, err: errors.New("parallel failed")}
+}
+
+func (p *program) runParallel(c *cli.Context) (code int, _ error) {
+	opts, err := parallel.Parse(c.Args().Slice())
+	if err != nil {
+		return 0, err
+	}
+	switch opts.Info {
+	case "help":
+		return 0, cli.ShowCommandHelp(c.Lineage()[1], parallelName)
+	case "version":
+		_, err = fmt.Fprintf(p.stdout, "workmanager parallel %s, which accepts the command lines of GNU parallel\n", node.Version())
+	case "cpus":
+		_, err = fmt.Fprintln(p.stdout, worker.CPUs())
+	}
+	if opts.Info != "" {
+		return 0, err
+	}
+
+	view := screen.StartParallel(screen.Config{Stdout: withoutSIGPIPE(p.stdout), Stderr: p.stderr}, parallel.Prefix, opts.Progress && !opts.DryRun)
+	defer view.Stop()
+	stdout, stderr := view.Streams()
+	if opts.ReadsStdin() && screen.IsTerminal(p.stdin) {
+		view.Notice("reading the input from the terminal; end it with Ctrl-D, or give the values after :::")
+	}
+	inv, err := parallel.New(c.Context, opts, parallel.Config{Stdin: p.stdin, Stdout: stdout, Stderr: stderr, CPUs: worker.CPUs()})
+	if err != nil {
+		return 0, err
+	}
+	if opts.DryRun {
+		return 0, inv.DryRun(c.Context)
+	}
+
+	cfg := run.Config{Executor: new(agent.Executor), Observer: view, Worker: jobs.RunWorkerPrefix + nameOf(hostname())}
+	defer cfg.Executor.Close()
+	if cfg.State, err = makeStateDir(); err != nil { // GNU parallel needs no home
+		if cfg.State, _ = private.TempDir(); cfg.State == "" { // the first error says more
+			return 0, err
+		}
+	}
+	if err := p.usePrivateNode(c, &cfg); err != nil {
+		return 0, err
+	}
+	defer cfg.Client.Close()
+	p.prepareRun(c.Context, cfg.Executor, view.SetSuspended)
+	code, sum, err := inv.Run(c.Context, cfg)
+	if c.Context.Err() != nil && len(sum.CutOff) > 0 {
+		slices.Sort(sum.CutOff)
+		view.Notice(run.CutOffText(sum.CutOff))
+	}
+	view.Notice(inv.SkippedNotice(sum))
+	return code, err
+}

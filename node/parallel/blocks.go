@@ -1,0 +1,264 @@
+package parallel
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"iter"
+	"regexp"
+	"strconv"
+	"sync"
+
+	"workmanager/node/run/input"
+)
+
+// recordFormat says where the records of a stream end.
+type recordFormat struct {
+	end, start string // a boundary lies between the two
+	header     string // see Options.header
+}
+
+func (o *Options) recordFormat() recordFormat {
+	f := recordFormat{end: o.delimiter, header: o.header}
+	if o.recStart != nil {
+		f.end, f.start = "", *o.recStart
+	}
+	if o.recEnd != nil {
+		f.end = *o.recEnd
+	}
+	return f
+}
+
+// next returns the first boundary after the start of data, or -1.
+func (f recordFormat) next(data []byte) int {
+	from := 0
+	if f.end == "" {
+		from = min(1, len(data))
+	}
+	if i := bytes.Index(data[from:], []byte(f.end+f.start)); i >= 0 && len(data) > 0 {
+		return from + i + len(f.end)
+	}
+	return -1
+}
+
+// last returns the last boundary in data, or a number below 1.
+func (f recordFormat) last(data []byte) int {
+	if i := bytes.LastIndex(data, []byte(f.end+f.start)); i >= 0 {
+		return i + len(f.end)
+	}
+	return -1
+}
+
+// skip returns the end of the first n records of data, or -1 if there are fewer.
+func (f recordFormat) skip(data []byte, n int) (end int) {
+	for range n {
+		size := f.next(data[end:])
+		if size < 0 {
+			return -1
+		}
+		end += size
+	}
+	return end
+}
+
+// readHeader consumes the header that each block repeats: a number of lines, or the match of a
+// regular expression in the first 64 KiB.
+func (f recordFormat) readHeader(in *bufio.Reader) (header []byte, _ error) {
+	lines, err := strconv.Atoi(f.header)
+	if f.header == ":" {
+		lines = 1
+	} else if err != nil && f.header != "" {
+		re, err := regexp.Compile("^(?:" + f.header + ")")
+		if err != nil {
+			return nil, fmt.Errorf("invalid --header: %w", err)
+		}
+		head, _ := in.Peek(in.Size()) // a read error recurs at the next read
+		header = bytes.Clone(re.Find(head))
+		_, err = in.Discard(len(header))
+		return header, err
+	}
+	for range lines {
+		line, err := in.ReadBytes('\n')
+		if header = append(header, line...); err == io.EOF {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return header, nil
+}
+
+// memoryBlock is a part of a stream.
+type memoryBlock struct {
+	header, data []byte
+	budget       *blockBudget
+}
+
+func (b *memoryBlock) Size() int64 { return int64(len(b.header) + len(b.data)) }
+
+func (b *memoryBlock) WriteTo(w io.Writer) (int64, error) {
+	return io.Copy(w, io.MultiReader(bytes.NewReader(b.header), bytes.NewReader(b.data)))
+}
+
+// release returns the memory of a block whose job has ended.
+func (b *memoryBlock) release() {
+	b.budget.put(b.data)
+	b.data = nil
+}
+
+// maxBytesAhead is the size of the blocks that may wait for a slot, beyond the first of them.
+const maxBytesAhead = 16 << 20
+
+// blockBudget bounds the blocks in memory, and recycles their buffers.
+type blockBudget struct {
+	slots int
+	freed chan struct{} // has a token if there may be room
+
+	mu     sync.Mutex // guards the rest
+	blocks int
+	bytes  int
+	spare  [][]byte
+}
+
+// get returns an empty buffer with room for size bytes, once the budget allows another block.
+func (b *blockBudget) get(ctx context.Context, size int) ([]byte, error) {
+	for {
+		b.mu.Lock()
+		if b.blocks <= b.slots || b.bytes+size <= maxBytesAhead {
+			var buf []byte
+			for len(b.spare) > 0 && cap(buf) < size {
+				buf, b.spare = b.spare[len(b.spare)-1], b.spare[:len(b.spare)-1]
+			}
+			if cap(buf) < size {
+				buf = make([]byte, 0, size+size/8) // so that a slightly larger block can reuse it
+			}
+			b.blocks, b.bytes = b.blocks+1, b.bytes+cap(buf)
+			b.mu.Unlock()
+			return buf[:0], nil
+		}
+		b.mu.Unlock()
+		select {
+		case <-b.freed:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+func (b *blockBudget) put(buf []byte) {
+	if buf == nil {
+		return
+	}
+	b.mu.Lock()
+	b.blocks, b.bytes, b.spare = b.blocks-1, b.bytes-cap(buf), append(b.spare, buf)
+	b.mu.Unlock()
+	select {
+	case b.freed <- struct{}{}:
+	default:
+	}
+}
+
+// splitter cuts a stream into blocks at the boundaries of records.
+type splitter struct {
+	recordFormat
+	in      io.Reader
+	size    int // of a block; grows if a record is larger
+	records int // per block, or 0 for as many as fit
+	lines   int // the records of a block are a multiple of this
+
+	buf, data []byte // data is the part of buf that is read and not yet cut
+	isAtEOF   bool
+}
+
+// cut returns the next block, which is valid until the next call, or nil at the end.
+func (s *splitter) cut() ([]byte, error) {
+	for {
+		end := s.findEnd()
+		if end < 1 && s.isAtEOF {
+			end = len(s.data)
+		}
+		if end > 0 {
+			block := s.data[:end]
+			s.data = s.data[end:]
+			return block, nil
+		}
+		if s.isAtEOF {
+			return nil, nil
+		}
+		if len(s.data) >= s.size {
+			s.size = (s.size*13+9)/10 + 1
+		}
+		if err := s.fill(); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// findEnd returns the end of the first block in s.data, or a number below 1.
+func (s *splitter) findEnd() int {
+	switch {
+	case s.records > 0:
+		return s.skip(s.data, s.records*s.lines)
+	case len(s.data) < s.size:
+		return -1
+	case s.lines == 1:
+		return s.last(s.data)
+	}
+	end := 0
+	for size := 0; size >= 0; size = s.skip(s.data[end:], s.lines) {
+		end += size
+	}
+	return end
+}
+
+// fill reads until s.data has s.size bytes or the stream ends. The buffer grows with the data, so
+// that a large --block costs nothing for a short stream.
+func (s *splitter) fill() error {
+	s.buf = append(s.buf[:0], s.data...)
+	for len(s.buf) < s.size && !s.isAtEOF {
+		if len(s.buf) == cap(s.buf) {
+			s.buf = append(make([]byte, 0, min(max(4*len(s.buf), 1<<20), s.size)), s.buf...)
+		}
+		n, err := s.in.Read(s.buf[len(s.buf):min(cap(s.buf), s.size)])
+		s.buf = s.buf[:len(s.buf)+n]
+		if s.isAtEOF = err == io.EOF; err != nil && !s.isAtEOF {
+			return err
+		}
+	}
+	s.data = s.buf
+	return nil
+}
+
+// streamBlocks yields the jobs of --pipe.
+func (inv *Invocation) streamBlocks(ctx context.Context) iter.Seq2[input.Record, error] {
+	return func(yield func(input.Record, error) bool) {
+		o, path := inv.opts, inv.opts.sources[0].path
+		budget := &blockBudget{slots: inv.slots, freed: make(chan struct{}, 1)}
+		checksums := crc32.MakeTable(crc32.Castagnoli)
+		err := input.Read(ctx, path, inv.Stdin, func(in *bufio.Reader) error {
+			s := splitter{recordFormat: o.recordFormat(), in: in, size: int(o.block), records: max(o.maxArgs, 0), lines: max(o.maxLines, 1)}
+			header, err := s.readHeader(in)
+			for n := 1; err == nil; n++ {
+				var data, buf []byte
+				if data, err = s.cut(); err != nil || data == nil {
+					break
+				}
+				if buf, err = budget.get(ctx, len(data)); err != nil {
+					break
+				}
+				// The checksum keeps --resume from skipping a block of other data.
+				name := fmt.Sprintf("block %d (%d bytes, CRC %08x)", n, len(data), crc32.Update(crc32.Checksum(header, checksums), checksums, data))
+				if !yield(input.Record{Fields: []string{""}, Text: name, Stdin: &memoryBlock{header, append(buf, data...), budget}}, nil) {
+					break
+				}
+			}
+			return err
+		})
+		if err != nil {
+			yield(input.Record{}, fmt.Errorf("read %s: %w", input.Describe(path), err))
+		}
+	}
+}

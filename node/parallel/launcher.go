@@ -1,0 +1,85 @@
+package parallel
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"workmanager/node/run"
+	"workmanager/node/run/input"
+)
+
+// values returns what the placeholders stand for in a job.
+func (inv *Invocation) values(r input.Record, slot int) *jobValues {
+	return &jobValues{values: r.Fields, seq: r.Number(), slot: slot, total: inv.total, slotCount: inv.slots}
+}
+
+// line returns the command of a job as a line for the shell.
+func (inv *Invocation) line(r input.Record, slot int) string {
+	return inv.command.line(inv.values(r, slot), inv.shell.quote)
+}
+
+// slotOf returns the slot that a job without an attempt shows.
+func (inv *Invocation) slotOf(r input.Record) int { return (r.N-1)%inv.slots + 1 }
+
+// Words implements run.Launcher.
+func (inv *Invocation) Words(r input.Record) []string {
+	words := []string{"sh", "-c", inv.line(r, 1)}
+	if inv.opts.workDir != "" {
+		words[2] = "cd " + inv.shell.quote(inv.workDir.expand(inv.values(r, 1), verbatim)) + "; " + words[2]
+	}
+	return words
+}
+
+// Launch implements run.Launcher.
+func (inv *Invocation) Launch(r input.Record, slot int) (run.Launch, error) {
+	l := run.Launch{Line: inv.line(r, slot), Env: []string{"PARALLEL_SEQ=" + strconv.Itoa(r.Number()), "PARALLEL_JOBSLOT=" + strconv.Itoa(slot)}}
+	if name := inv.opts.slotVariable; name != "" {
+		l.Env = append(l.Env, name+"="+strconv.Itoa(slot-1))
+	}
+	if l.Dir = inv.workDir.expand(inv.values(r, slot), verbatim); l.Dir == "..." {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return l, fmt.Errorf("--wd ...: %w", err)
+		}
+		host, _ := os.Hostname() // the process ID is enough
+		l.Dir = filepath.Join(home, ".parallel", "tmp", fmt.Sprintf("%s-%d-%d", host, os.Getpid(), r.Number()))
+	}
+	if l.Dir != "" {
+		if err := os.MkdirAll(l.Dir, 0o777); err != nil {
+			return l, fmt.Errorf("--wd: %w", err)
+		}
+	}
+	l.Path, l.Args = inv.shell.command(l.Line, l.Dir == "")
+	if inv.nice != nil {
+		l.Path, l.Args = inv.nice[0], slices.Concat(inv.nice, l.Args)
+	}
+	return l, nil
+}
+
+// niceCommand returns the words that run a program at the given niceness.
+func niceCommand(niceness int) ([]string, error) {
+	path, err := exec.LookPath("nice")
+	if err != nil {
+		return nil, fmt.Errorf("--nice: %w", err)
+	}
+	out, _ := exec.Command(path).Output() // only some versions print the present niceness
+	current, _ := strconv.Atoi(strings.TrimSpace(string(out)))
+	return []string{path, "-n", strconv.Itoa(niceness - current)}, nil
+}
+
+// environ returns the variables that all jobs get.
+func (inv *Invocation) environ() []string {
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		return name == "PARALLEL_SEQ" || name == "PARALLEL_JOBSLOT" || name == inv.opts.slotVariable
+	})
+	if inv.opts.tempDir != "" {
+		env = append(env, "TMPDIR="+inv.opts.tempDir)
+	}
+	return append(env, "PARALLEL_PID="+strconv.Itoa(os.Getpid()), "PARALLEL_SSHHOST=:", "PARALLEL_SSHLOGIN=:")
+}

@@ -1,0 +1,335 @@
+package parallel
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"workmanager/node/run"
+	"workmanager/node/run/input"
+)
+
+// Options is a parsed command line.
+type Options struct {
+	// Info names the option that only asks for information, such as "help", or is "".
+	Info     string
+	DryRun   bool
+	Progress bool
+
+	command []string
+	quote   bool
+	sources []source
+
+	// Input.
+	argSep, argFileSep string
+	delimiter          string
+	eof                *string
+	link, shuffle      bool
+	skipEmpty          bool
+	skipLines          int
+	header             string
+	colsep             *regexp.Regexp
+	csv                bool
+	trim               string
+	maxArgs            int // -1 is not set
+	maxLines           int
+	maxChars           int
+	fillsLine          bool // -m, -X, --xargs
+	spreads            bool // -m, -X
+	repeatsContext     bool // -X, -N, -L
+
+	// Placeholders.
+	markers map[string]string // replacements of "{}", "{.}" and so on
+	plus    bool
+
+	// Slots.
+	jobs           string
+	delay, timeout time.Duration
+	nice           *int
+	workDir        string
+	tempDir        string
+	slotVariable   string
+	attempts       int
+	halt           run.Halt
+
+	// Output and records.
+	keepOrder      bool
+	buffering      buffering
+	tag            *string
+	verbose, trace bool
+	joblog         string
+	results        string
+	resume         resumeMode
+
+	// Streams.
+	pipe, pipePart   bool
+	block            int64 // negative: blocks per slot
+	recStart, recEnd *string
+
+	plain    bool
+	profiles []string
+}
+
+type buffering int
+
+const (
+	grouped buffering = iota
+	lineBuffered
+	ungrouped
+)
+
+type resumeMode int
+
+const (
+	noResume resumeMode = iota
+	resumeUnfinished
+	resumeFailed // and the unfinished jobs
+	retryFailed  // with the commands in the job log
+)
+
+func defaultOptions() *Options {
+	return &Options{argSep: ":::", argFileSep: "::::", delimiter: "\n", maxArgs: -1, jobs: "100%", block: 1 << 20, markers: map[string]string{}}
+}
+
+// option is a flag. The first of its names is the one in messages and in the help.
+type option struct {
+	names string // separated by spaces
+	value string // the name of its value; "" if it has none, and in brackets if it is optional
+	help  string // "" hides the option from the help
+	set   func(o *Options, value string) error
+}
+
+func (opt *option) isOptional() bool { return strings.HasPrefix(opt.value, "[") }
+
+// flag returns the setter of an option without a value.
+func flag(set func(*Options)) func(*Options, string) error {
+	return func(o *Options, _ string) error { set(o); return nil }
+}
+
+// text returns the setter of an option that accepts any value.
+func text(set func(*Options, string)) func(*Options, string) error {
+	return func(o *Options, v string) error { set(o, v); return nil }
+}
+
+// count returns the setter of an option whose value is a whole number.
+func count(set func(*Options, int)) func(*Options, string) error {
+	return func(o *Options, v string) error {
+		n, err := parseSize(v)
+		if err != nil || n < 0 || n > math.MaxInt32 {
+			return errors.New("want a whole number")
+		}
+		set(o, int(n))
+		return nil
+	}
+}
+
+func marker(standard string) func(*Options, string) error {
+	return text(func(o *Options, v string) {
+		if v != "" {
+			o.markers[standard] = v
+		}
+	})
+}
+
+func info(name string) func(*Options, string) error {
+	return flag(func(o *Options) { o.Info = name })
+}
+
+var noEffect = flag(func(*Options) {})
+
+var optionTable = []option{
+	{"j jobs P max-procs", "N", "run N jobs at once; also 0 (as many as possible), +N, -N and N% of the CPUs", text(func(o *Options, v string) { o.jobs = v })},
+	{"k keep-order keeporder", "", "print the outputs in the order of the inputs", flag(func(o *Options) { o.keepOrder = true })},
+	{"no-keep-order nokeeporder nok", "", "", flag(func(o *Options) { o.keepOrder = false })},
+	{"q quote", "", "quote the command, so that the shell does not interpret it", flag(func(o *Options) { o.quote = true })},
+	{"dry-run dryrun dr", "", "print the commands and run nothing", flag(func(o *Options) { o.DryRun = true })},
+
+	{"a arg-file argfile", "FILE", "read values from FILE", text(func(o *Options, v string) { o.sources = append(o.sources, source{path: v}) })},
+	{"link xapply", "", "take one value from each source, instead of all combinations", flag(func(o *Options) { o.link = true })},
+	{"0 null", "", "values end in a NUL byte", flag(func(o *Options) { o.delimiter = "\x00" })},
+	{"d delimiter", "TEXT", "values end in TEXT", func(o *Options, v string) error {
+		if o.delimiter = unescape(v); v == "" {
+			return errors.New("the delimiter is empty")
+		}
+		return nil
+	}},
+	{"r no-run-if-empty norunifempty", "", "skip blank values", flag(func(o *Options) { o.skipEmpty = true })},
+	{"C colsep col-sep", "REGEXP", "split values into the columns {1}, {2} and so on", func(o *Options, v string) (err error) {
+		o.colsep, err = regexp.Compile(v)
+		return err
+	}},
+	{"csv", "", "split values as CSV", flag(func(o *Options) { o.csv = true })},
+	{"header", ":", "the first value names the columns; with --pipe, repeat the first line in each block", text(func(o *Options, v string) { o.header = v })},
+	{"skip-first-line skipfirstline", "", "", flag(func(o *Options) { o.skipLines = 1 })},
+	{"trim", "SIDES", "", func(o *Options, v string) error {
+		if o.trim = v; !strings.Contains(" n l r lr rl ", " "+v+" ") {
+			return errors.New("want n, l, r or lr")
+		}
+		return nil
+	}},
+	{"E", "TEXT", "", text(func(o *Options, v string) { o.eof = &v })},
+	{"e eof", "[TEXT]", "", text(func(o *Options, v string) {
+		if o.eof = &v; v == "" {
+			o.eof = nil
+		}
+	})},
+	{"shuf", "", "", flag(func(o *Options) { o.shuffle = true })},
+	{"arg-sep argsep", "TEXT", "", text(func(o *Options, v string) { o.argSep = v })},
+	{"arg-file-sep argfilesep", "TEXT", "", text(func(o *Options, v string) { o.argFileSep = v })},
+	{"n max-args maxargs", "N", "pass N values to each job", count(func(o *Options, n int) { o.maxArgs = n })},
+	{"N max-replace-args maxreplaceargs", "N", "like -n, and repeat the word around {} for each value", count(func(o *Options, n int) { o.maxArgs, o.repeatsContext = n, true })},
+	{"L", "N", "", count(setMaxLines)},
+	{"l max-lines maxlines", "[N]", "", func(o *Options, v string) error {
+		if v == "" {
+			v = "1"
+		}
+		return count(setMaxLines)(o, v)
+	}},
+	{"m", "", "pass as many values as fit, spread over the slots", flag(func(o *Options) { o.fillsLine, o.spreads = true, true })},
+	{"X", "", "like -m, and repeat the word around {} for each value", flag(func(o *Options) { o.fillsLine, o.spreads, o.repeatsContext = true, true, true })},
+	{"xargs", "", "", flag(func(o *Options) { o.fillsLine = true })},
+	{"s max-chars maxchars", "N", "", count(func(o *Options, n int) { o.maxChars = n })},
+
+	{"I", "TEXT", "TEXT stands for the value instead of {}", marker("{}")},
+	{"i replace", "[TEXT]", "", marker("{}")},
+	{"extensionreplace er", "TEXT", "", marker("{.}")},
+	{"basenamereplace bnr", "TEXT", "", marker("{/}")},
+	{"dirnamereplace dnr", "TEXT", "", marker("{//}")},
+	{"basenameextensionreplace bner", "TEXT", "", marker("{/.}")},
+	{"seqreplace", "TEXT", "", marker("{#}")},
+	{"slotreplace", "TEXT", "", marker("{%}")},
+	{"plus", "", "more placeholders, such as {..}, {+.}, {##} and {%suffix}", flag(func(o *Options) { o.plus = true })},
+
+	{"delay", "TIME", "wait TIME between two starts", func(o *Options, v string) (err error) { o.delay, err = parseDuration(v); return err }},
+	{"timeout", "TIME", "kill a job after TIME", func(o *Options, v string) (err error) { o.timeout, err = parseDuration(v); return err }},
+	{"retries", "N", "make up to N attempts at each job", count(func(o *Options, n int) { o.attempts = n })},
+	{"halt halt-on-error haltonerror", "WHEN", "end early, as in soon,fail=1 or now,success=1", func(o *Options, v string) (err error) {
+		if o.halt, err = run.ParseHalt(v); err != nil {
+			return &completeError{err}
+		}
+		return nil
+	}},
+	{"nice", "N", "run the jobs at niceness N", func(o *Options, v string) error {
+		n, err := strconv.Atoi(v)
+		if o.nice = &n; err != nil {
+			return errors.New("want a whole number")
+		}
+		return nil
+	}},
+	{"wd workdir work-dir", "DIR", "run the jobs in DIR, which is created", text(func(o *Options, v string) { o.workDir = v })},
+	{"tmpdir tempdir", "DIR", "", text(func(o *Options, v string) { o.tempDir = v })},
+	{"process-slot-var processslotvar", "NAME", "", text(func(o *Options, v string) { o.slotVariable = v })},
+	{"env", "NAME", "", text(func(*Options, string) {})}, // local jobs inherit all variables
+
+	{"tag", "", "begin each line of output with the job's values", flag(func(o *Options) {
+		if o.tag == nil {
+			o.tag = new(valuesTag)
+		}
+	})},
+	{"tagstring tag-string", "TEXT", "begin each line of output with TEXT, which may have placeholders", text(func(o *Options, v string) { o.tag = new(unescape(v)) })},
+	{"lb line-buffer linebuffer line-buffered linebuffered", "", "print whole lines as the jobs write them", flag(func(o *Options) { o.buffering = lineBuffered })},
+	{"u ungroup", "", "let the jobs write to stdout and stderr directly", flag(func(o *Options) { o.buffering = ungrouped })},
+	{"group", "", "", flag(func(o *Options) { o.buffering = grouped })},
+	{"v", "", "print each command before its output", flag(func(o *Options) { o.verbose = true })},
+	{"silent", "", "", flag(func(o *Options) { o.verbose = false })},
+	{"t verbose", "", "print each command on stderr when it starts", flag(func(o *Options) { o.trace = true })},
+	{"bar eta progress", "", "show progress on stderr", flag(func(o *Options) { o.Progress = true })},
+
+	{"joblog jl", "FILE", "log each job that has ended; +FILE appends", text(func(o *Options, v string) { o.joblog = v })},
+	{"results result res", "NAME", "write the outputs to a directory, to files with placeholders, or to NAME.csv", text(func(o *Options, v string) { o.results = v })},
+	{"resume", "", "skip the jobs that have ended, by --joblog, --results or the record of an interrupted run", flag(func(o *Options) { o.resume = max(o.resume, resumeUnfinished) })},
+	{"resume-failed resumefailed", "", "like --resume, but run the failed jobs again", flag(func(o *Options) { o.resume = max(o.resume, resumeFailed) })},
+	{"retry-failed retryfailed", "", "", flag(func(o *Options) { o.resume = retryFailed })},
+
+	{"pipe spreadstdin", "", "split stdin into blocks, each the stdin of a job", flag(func(o *Options) { o.pipe = true })},
+	{"pipepart pipe-part", "", "like --pipe, for the files of -a", flag(func(o *Options) { o.pipePart = true })},
+	{"block block-size blocksize", "SIZE", "size of a block; default 1M", func(o *Options, v string) (err error) {
+		if o.block, err = parseSize(v); err == nil && o.block == 0 {
+			return errors.New("a block cannot be empty")
+		}
+		return err
+	}},
+	{"recstart", "TEXT", "", text(func(o *Options, v string) { o.recStart = new(unescape(v)) })},
+	{"recend", "TEXT", "", text(func(o *Options, v string) { o.recEnd = new(unescape(v)) })},
+
+	{"plain", "", "", flag(func(o *Options) { o.plain = true })},
+	{"J profile", "NAME", "", text(func(o *Options, v string) { o.profiles = append(o.profiles, v) })},
+	{"will-cite willcite no-notice nonotice nn gnu", "", "", noEffect},
+	{"citation bibtex", "", "", info("citation")},
+	{"number-of-cores number-of-threads number-of-cpus", "", "", info("cpus")},
+	{"V version", "", "", info("version")},
+	{"h help", "", "", info("help")},
+}
+
+func setMaxLines(o *Options, n int) {
+	if o.maxLines, o.repeatsContext = n, true; n == 0 {
+		o.maxArgs = 0
+	}
+}
+
+// completeError is an error that already names its option and value.
+type completeError struct{ error }
+
+// Help returns a line for each common option.
+func Help() string {
+	var b strings.Builder
+	for _, opt := range optionTable {
+		if opt.help == "" {
+			continue
+		}
+		names := strings.Fields(opt.names)
+		usage := dashed(names[0])
+		if len(names[0]) == 1 && len(names) > 1 {
+			usage += ", " + dashed(names[1])
+		}
+		fmt.Fprintf(&b, "  %-26s %s\n", strings.TrimSpace(usage+" "+opt.value), opt.help)
+	}
+	return b.String()
+}
+
+func dashed(name string) string {
+	if len(name) == 1 {
+		return "-" + name
+	}
+	return "--" + name
+}
+
+// ReadsStdin reports whether stdin is a source of values or blocks.
+func (o *Options) ReadsStdin() bool {
+	return o.resume != retryFailed && slices.ContainsFunc(o.sources, func(s source) bool { return s.path == input.Stdin })
+}
+
+// validate refuses combinations of options that have no meaning, and completes the sources.
+func (o *Options) validate() error {
+	isStream := o.pipe || o.pipePart
+	switch {
+	case o.pipe && !o.pipePart && len(o.sources) > 0 && (len(o.sources) > 1 || o.sources[0].path == ""):
+		return errors.New("--pipe reads stdin or one file; values after ::: are not supported with it")
+	case isStream && len(o.command) == 0:
+		return errors.New("--pipe and --pipepart need a command")
+	case o.pipePart && len(o.sources) == 0:
+		return errors.New("--pipepart needs a file: add -a FILE")
+	case o.pipePart && (o.maxArgs >= 0 || o.maxLines > 0):
+		return errors.New("--pipepart cannot count records, so -N, -n and -L are not supported with it; use --pipe")
+	case o.block < 0 && !o.pipePart:
+		return errors.New("a negative --block needs --pipepart")
+	case o.resume == retryFailed && o.joblog == "":
+		return errors.New("--retry-failed needs --joblog")
+	case o.resume != noResume && o.joblog == "" && isTable(o.results):
+		return fmt.Errorf("--resume cannot read %s; add --joblog", o.results)
+	case o.resume != noResume && o.shuffle && o.joblog != "":
+		return errors.New("--resume with --joblog needs the same order of jobs, which --shuf changes")
+	}
+	if _, err := strconv.Atoi(o.header); o.header != "" && o.header != ":" && err != nil && !isStream {
+		return fmt.Errorf("--header %q is not supported without --pipe; give : or a number of lines", o.header)
+	}
+	if len(o.sources) == 0 {
+		o.sources = []source{{path: input.Stdin}}
+	}
+	return nil
+}

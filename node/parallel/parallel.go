@@ -1,0 +1,274 @@
+// Package parallel runs command lines of GNU parallel on the engine of package run.
+//
+// Parse reads the options. An Invocation turns the sources into records (sources.go, groups.go,
+// blocks.go, parts.go), builds the command of each record (template.go, shell.go, launcher.go) and
+// prints the outputs (sink.go, results.go). Package run schedules, records and executes the jobs.
+//
+// The behavior follows the manual of GNU parallel and its observed results; no code is shared.
+package parallel
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/node/run"
+	"workmanager/node/run/input"
+	"workmanager/node/run/joblog"
+	"workmanager/node/run/output"
+)
+
+const (
+	// Prefix begins the messages of this command.
+	Prefix = "workmanager parallel: "
+	// ExitError is the exit code for an error that is not a job's.
+	ExitError = 255
+	// maxFailedCode is the exit code for more than 100 failed jobs.
+	maxFailedCode = 101
+	// killGrace is the time from SIGTERM to SIGKILL.
+	killGrace = 350 * time.Millisecond
+)
+
+// Config is the environment of an Invocation.
+type Config struct {
+	Stdin io.Reader
+	// Stdout and Stderr must be files, or safe for concurrent use.
+	Stdout, Stderr io.Writer
+	CPUs           int
+}
+
+// Invocation is one execution of a command line. It implements input.Source and run.Launcher.
+type Invocation struct {
+	Config
+	opts   *Options
+	slots  int
+	shell  *shell
+	nice   []string             // the words that precede each command, or nil
+	logged map[int]joblog.Entry // the job log that is resumed
+
+	// These are final before the first record.
+	names                 []string // of the columns
+	width                 int      // the number of columns
+	command               command
+	tag, workDir, results pattern
+	needsTotal            bool
+
+	counted []input.Record // all records, if their number is needed in advance
+	total   int            // including skipped jobs; 0 unless counted is set
+}
+
+// New checks an invocation. It reads all inputs if the options need their number.
+func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err error) {
+	inv = &Invocation{Config: cfg, opts: opts, width: 1}
+	if opts.resume == retryFailed {
+		opts.command, opts.quote, opts.pipe, opts.pipePart = nil, false, false, false
+	}
+	if inv.slots, err = parseSlots(opts.jobs, cfg.CPUs); err != nil {
+		return nil, err
+	}
+	if inv.shell, err = findShell(); err != nil {
+		return nil, err
+	}
+	if opts.nice != nil {
+		if inv.nice, err = niceCommand(*opts.nice); err != nil {
+			return nil, err
+		}
+	}
+	if err := cmp.Or(inv.parseTemplates(), inv.readJobLog()); err != nil {
+		return nil, err
+	}
+	needsTotal := inv.needsTotal || opts.halt.Percent > 0
+	if needsTotal && opts.pipe && !opts.pipePart {
+		return nil, errors.New("--pipe does not know the number of jobs, which {##}, {0#} and a percentage in --halt need")
+	}
+	if needsTotal || opts.Progress && !opts.pipe {
+		counted := []input.Record{}
+		for r, err := range inv.scan(ctx, &inv.total) {
+			if err != nil {
+				return nil, err
+			}
+			counted = append(counted, r)
+		}
+		inv.counted = counted
+	}
+	return inv, nil
+}
+
+// parseTemplates parses all options that may have placeholders.
+func (inv *Invocation) parseTemplates() error {
+	o := inv.opts
+	x := &syntax{markers: o.markers, names: inv.names, plus: o.plus}
+	var errs [4]error
+	inv.command, errs[0] = x.parseCommand(o)
+	inv.workDir, errs[1] = x.parseText(o.workDir, false)
+	inv.results, errs[2] = x.parseText(o.results, false)
+	if inv.tag = (pattern{words: []word{allValues}}); o.tag != nil && *o.tag != valuesTag {
+		inv.tag, errs[3] = x.parseText(*o.tag, o.repeatsContext)
+	}
+	inv.needsTotal = x.needsTotal
+	return cmp.Or(errs[:]...)
+}
+
+// scan reads the records of the jobs that must run, and counts all jobs in total.
+func (inv *Invocation) scan(ctx context.Context, total *int) iter.Seq2[input.Record, error] {
+	all := inv.records
+	switch o := inv.opts; {
+	case o.resume == retryFailed:
+		all = inv.failedCommands
+	case o.pipePart:
+		all = inv.fileParts
+	case o.pipe:
+		all = inv.streamBlocks
+	}
+	return func(yield func(input.Record, error) bool) {
+		n, seq := 0, 0
+		for r, err := range all(ctx) {
+			if err != nil {
+				yield(r, err)
+				return
+			}
+			seq++
+			if r.Seq = cmp.Or(r.Seq, seq); inv.isSkipped(r) {
+				release(r)
+				continue
+			}
+			n++
+			if r.N = n; !yield(r, nil) {
+				return
+			}
+		}
+		*total = seq
+	}
+}
+
+// Records implements input.Source.
+func (inv *Invocation) Records(ctx context.Context) iter.Seq2[input.Record, error] {
+	if inv.counted == nil {
+		return inv.scan(ctx, new(int))
+	}
+	return func(yield func(input.Record, error) bool) {
+		for _, r := range inv.counted {
+			if !yield(r, nil) {
+				return
+			}
+		}
+	}
+}
+
+// IsRepeatable implements input.Source.
+func (inv *Invocation) IsRepeatable() bool { return inv.counted != nil }
+
+// DryRun prints the command of each job.
+func (inv *Invocation) DryRun(ctx context.Context) error {
+	w := bufio.NewWriter(inv.Stdout)
+	for r, err := range inv.Records(ctx) {
+		if err != nil {
+			return errors.Join(err, w.Flush())
+		}
+		release(r)
+		slot := inv.slotOf(r)
+		if _, err := io.Copy(w, output.TagLines(strings.NewReader(inv.line(r, slot)+"\n"), inv.tagOf(r, slot))); err != nil {
+			return fmt.Errorf("write the output: %w", err)
+		}
+	}
+	return w.Flush()
+}
+
+// Run runs all jobs and returns the exit code. cfg has the node, the executor and the observer;
+// Run sets the rest.
+func (inv *Invocation) Run(ctx context.Context, cfg run.Config) (code int, sum run.Summary, err error) {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	o := inv.opts
+	s := &sink{Invocation: inv, printer: &output.Printer{
+		Stdout: inv.Stdout, Stderr: ignoreErrors{inv.Stderr}, KeepOrder: o.keepOrder, Dir: cmp.Or(o.tempDir, cfg.State), OnError: stop,
+	}}
+	if o.joblog != "" {
+		if s.log, err = joblog.Open(o.joblog, o.resume != noResume, inv.Stdout); err != nil {
+			return ExitError, sum, err
+		}
+	}
+	if isTable(o.results) {
+		s.table, err = openResultTable(o.results, o.resume != noResume, inv.Stdout)
+	}
+	if err == nil {
+		inv.configure(&cfg, s)
+		sum, err = run.Run(ctx, cfg)
+	}
+	if err = cmp.Or(err, s.printer.Close(), s.log.Close(), s.table.close()); err != nil {
+		return ExitError, sum, err
+	}
+	return s.exitCode(sum), sum, nil
+}
+
+// ignoreErrors keeps a closed stderr from ending the run.
+type ignoreErrors struct{ w io.Writer }
+
+func (i ignoreErrors) Write(p []byte) (int, error) {
+	_, _ = i.w.Write(p)
+	return len(p), nil
+}
+
+func (inv *Invocation) configure(cfg *run.Config, s *sink) {
+	o := inv.opts
+	line := strings.Join(o.command, " ")
+	cfg.Command, cfg.Kind, cfg.Label = []string{"sh", "-c", cmp.Or(line, "{}")}, "sh", "parallel"
+	if words := strings.Fields(line); len(words) > 0 {
+		cfg.Label += " " + filepath.Base(words[0])
+	}
+	cfg.Inputs, cfg.Jobs, cfg.Timeout, cfg.Delay, cfg.Halt, cfg.MaxOutput = inv, inv.slots, o.timeout, o.delay, o.halt, math.MaxInt64-1
+	f := &run.Frontend{
+		Launcher: inv, Sink: s, Environ: inv.environ(), Attempts: o.attempts, Grace: killGrace, FitsJobs: inv.slots == maxSlots,
+		StoresOutputs: o.buffering == grouped && !o.pipe && !o.pipePart && !o.hasOwnRecord(),
+		OnUnfinished:  func() {},
+	}
+	// Outputs that waited for their turn are lost with the process, unless the node stores them.
+	canResume := !o.hasOwnRecord() && (f.StoresOutputs || !o.keepOrder)
+	f.Variant, f.Resume = fmt.Sprint(f.StoresOutputs, canResume), o.resume != noResume && canResume
+	switch {
+	case canResume:
+		f.OnUnfinished = func() {
+			cfg.Observer.Notice("an earlier run of this command is unfinished; all jobs run again, and --resume would skip its finished jobs")
+		}
+	case o.resume == noResume:
+		f.OnUnfinished = func() {
+			cfg.Observer.Notice("an earlier run of this command is unfinished; all jobs run again, since --resume is not given")
+		}
+	case !o.hasOwnRecord():
+		f.OnUnfinished = func() {
+			cfg.Observer.Notice("all jobs run again: with -k and --pipe, --lb or -u, --resume needs --joblog from the first run on")
+		}
+	}
+	cfg.Frontend = f
+}
+
+// exitCode returns the number of failed jobs, unless --halt asks for another figure.
+func (s *sink) exitCode(sum run.Summary) int {
+	halt := s.opts.halt
+	switch {
+	case sum.IsHalted && halt.On == run.OnSuccess:
+		return 0
+	case sum.IsHalted && halt.Threshold(len(s.counted)) == 1 && s.trigger != nil:
+		return *s.trigger
+	case halt.Percent > 0 && sum.Failed > 0:
+		return (100*sum.Failed + len(s.counted) - 1) / len(s.counted)
+	}
+	return min(sum.Failed, maxFailedCode)
+}
+
+// SkippedNotice returns a note on the finished jobs whose outputs a resumed run did not print, or "".
+func (inv *Invocation) SkippedNotice(sum run.Summary) string {
+	if o := inv.opts; sum.Before == 0 || o.buffering == grouped && !o.pipe && !o.pipePart {
+		return ""
+	}
+	return jobs.Plural(sum.Before, "finished job") + " skipped; --pipe, --lb and -u store no outputs, so these were not printed again"
+}

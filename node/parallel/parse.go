@@ -1,0 +1,222 @@
+package parallel
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Parse parses the arguments of a command line, after the options of the configuration files and
+// of $PARALLEL.
+func Parse(args []string) (*Options, error) {
+	own := defaultOptions()
+	if _, err := own.parseOptions(args); err != nil {
+		return nil, err
+	}
+	presets, err := own.readPresets()
+	if err != nil {
+		return nil, err
+	}
+	o := defaultOptions()
+	var words []string // a preset may begin the command
+	for _, p := range presets {
+		rest, err := o.parseOptions(p.words)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", p.origin, err)
+		}
+		words = append(words, rest...)
+	}
+	rest, err := o.parseOptions(args)
+	if err != nil || o.Info != "" {
+		return o, err
+	}
+	o.parseOperands(append(words, rest...))
+	return o, o.validate()
+}
+
+// preset is a list of options from the environment or a file.
+type preset struct {
+	origin string
+	words  []string
+}
+
+// readPresets returns the options that precede those of the command line, the weakest first.
+func (o *Options) readPresets() (presets []preset, _ error) {
+	if o.plain {
+		return nil, nil
+	}
+	home, _ := os.UserHomeDir() // without a home there are no files
+	dirs := []string{filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(home, ".config")), "parallel"), filepath.Join(home, ".parallel"), os.Getenv("PARALLEL_HOME")}
+	dirs = slices.DeleteFunc(slices.Compact(dirs), func(dir string) bool { return !filepath.IsAbs(dir) })
+	paths := []string{"/etc/parallel/config"}
+	for _, dir := range dirs {
+		paths = append(paths, filepath.Join(dir, "config"))
+	}
+	if home != "" {
+		paths = append(paths, filepath.Join(home, ".parallelrc"))
+	}
+	if len(o.profiles) > 0 {
+		paths = nil
+	}
+	for _, name := range o.profiles {
+		for _, dir := range slices.Backward(dirs) {
+			if _, err := os.Stat(filepath.Join(dir, name)); err == nil && !strings.HasPrefix(name, "./") && !filepath.IsAbs(name) {
+				name = filepath.Join(dir, name)
+			}
+		}
+		paths = append(paths, name)
+	}
+	for _, path := range paths {
+		content, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) && len(o.profiles) == 0 {
+			continue
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read the options: %w", err)
+		}
+		presets = append(presets, preset{path, splitWords(strings.TrimPrefix(string(content), "\uFEFF"))})
+	}
+	return append(presets, preset{"$PARALLEL", splitWords(os.Getenv("PARALLEL"))}), nil
+}
+
+// splitWords splits text as a shell would, with quotes, backslashes and comments.
+func splitWords(text string) (words []string) {
+	var word []byte // nil between words
+	var quote byte
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case quote != 0 && c == quote:
+			quote = 0
+		case c == '\\' && quote != '\'' && i+1 < len(text):
+			i++
+			word = append(word, text[i])
+		case quote != 0:
+			word = append(word, c)
+		case c == '\'' || c == '"':
+			quote, word = c, append([]byte{}, word...)
+		case c == '#' && word == nil:
+			i += strings.IndexByte(text[i:]+"\n", '\n')
+		case !strings.ContainsRune(" \t\r\n", rune(c)):
+			word = append(word, c)
+		case word != nil:
+			words, word = append(words, string(word)), nil
+		}
+	}
+	if word != nil {
+		words = append(words, string(word))
+	}
+	return words
+}
+
+// parseOptions applies the options at the start of args, and returns the other arguments. Short
+// options may be bundled, and a long one may be abbreviated.
+func (o *Options) parseOptions(args []string) ([]string, error) {
+	for len(args) > 0 && len(args[0]) > 1 && args[0][0] == '-' {
+		arg := args[0]
+		if args = args[1:]; arg == "--" {
+			break
+		}
+		var err error
+		if long, isLong := strings.CutPrefix(arg, "--"); isLong {
+			name, value, hasValue := strings.Cut(long, "=")
+			if args, err = o.apply("--"+name, value, hasValue, args); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		for bundle := arg[1:]; bundle != ""; {
+			name, value := "-"+bundle[:1], ""
+			bundle = bundle[1:]
+			if opt, _ := findOption(name); opt != nil && opt.value != "" {
+				value, bundle = bundle, ""
+			}
+			if args, err = o.apply(name, value, value != "", args); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return args, nil
+}
+
+// apply sets one option, and returns the arguments after its value.
+func (o *Options) apply(name, value string, hasValue bool, args []string) ([]string, error) {
+	opt, err := findOption(name)
+	switch {
+	case err != nil:
+		return nil, err
+	case hasValue && opt.value == "":
+		return nil, fmt.Errorf("%s takes no value", name)
+	case hasValue || opt.value == "":
+	case len(args) == 0 && !opt.isOptional():
+		return nil, fmt.Errorf("%s needs a value: %s %s", name, name, opt.value)
+	case len(args) > 0 && (!opt.isOptional() || isOptionalValue(opt, args[0])):
+		value, args = args[0], args[1:]
+	}
+	err = opt.set(o, value)
+	if _, isComplete := errors.AsType[*completeError](err); err != nil && !isComplete {
+		err = fmt.Errorf("invalid %s %q: %w", name, value, err)
+	}
+	return args, err
+}
+
+func isOptionalValue(opt *option, arg string) bool {
+	if opt.value == "[N]" {
+		_, err := strconv.Atoi(arg)
+		return err == nil
+	}
+	return !strings.HasPrefix(arg, "-")
+}
+
+// findOption returns the option with a name such as "-k" or "--keep".
+func findOption(dashedName string) (*option, error) {
+	name := strings.TrimLeft(dashedName, "-")
+	if len(name) > 1 {
+		name = strings.ToLower(name)
+	}
+	var candidates []*option
+	var fullNames []string
+	for i := range optionTable {
+		opt := &optionTable[i]
+		names := strings.Fields(opt.names)
+		if slices.Contains(names, name) {
+			return opt, nil
+		}
+		if at := slices.IndexFunc(names, func(n string) bool { return strings.HasPrefix(n, name) }); at >= 0 && len(name) > 1 {
+			candidates, fullNames = append(candidates, opt), append(fullNames, dashed(names[at]))
+		}
+	}
+	switch len(candidates) {
+	case 0:
+		return nil, fmt.Errorf("the option %s is not supported; 'workmanager parallel --help' lists the options", dashedName)
+	case 1:
+		return candidates[0], nil
+	}
+	return nil, fmt.Errorf("%s is ambiguous: %s", dashedName, strings.Join(fullNames, ", "))
+}
+
+// parseOperands splits the words after the options into the command and the sources.
+func (o *Options) parseOperands(words []string) {
+	separator := ""
+	for _, word := range words {
+		switch isLinked := strings.HasSuffix(separator, "+") && separator != o.argFileSep; {
+		case word == o.argSep || word == o.argSep+"+":
+			separator = word
+			o.sources = append(o.sources, source{isLinked: word != o.argSep})
+		case word == o.argFileSep || word == o.argFileSep+"+":
+			separator = word
+		case separator == "":
+			o.command = append(o.command, word)
+		case separator == o.argSep || separator == o.argSep+"+":
+			last := &o.sources[len(o.sources)-1]
+			last.values = append(last.values, word)
+		default:
+			o.sources = append(o.sources, source{path: word, isLinked: isLinked})
+		}
+	}
+}

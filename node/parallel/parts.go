@@ -1,0 +1,108 @@
+package parallel
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"os"
+
+	"workmanager/node/run/input"
+)
+
+// filePart is a part of a file. It is read only when its job runs.
+type filePart struct {
+	header       []byte
+	path         string
+	offset, size int64
+}
+
+func (p *filePart) Size() int64 { return int64(len(p.header)) + p.size }
+
+func (p *filePart) WriteTo(w io.Writer) (int64, error) {
+	f, err := os.Open(p.path)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	part := io.MultiReader(bytes.NewReader(p.header), io.NewSectionReader(f, p.offset, p.size))
+	n, err := io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{part}, make([]byte, min(p.Size(), 256<<10)))
+	if err == nil && n < p.Size() {
+		err = fmt.Errorf("%s has become shorter", p.path)
+	}
+	return n, err
+}
+
+// fileParts yields the jobs of --pipepart.
+func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error] {
+	return func(yield func(input.Record, error) bool) {
+		block, total := inv.opts.block, int64(0)
+		for _, s := range inv.opts.sources {
+			info, err := os.Stat(s.path)
+			if s.path == "" || s.path == input.Stdin || err == nil && !info.Mode().IsRegular() {
+				err = fmt.Errorf("%q is not a regular file; name files with -a or ::::, or use --pipe", s.path)
+			}
+			if err != nil {
+				yield(input.Record{}, fmt.Errorf("--pipepart: %w", err))
+				return
+			}
+			total += info.Size()
+		}
+		if block < 0 {
+			block = total/(-block*int64(inv.slots)) + 1
+		}
+		for _, s := range inv.opts.sources {
+			if err := splitFile(s.path, block, inv.opts.recordFormat(), yield); err == errStop {
+				return
+			} else if err != nil {
+				yield(input.Record{}, fmt.Errorf("--pipepart: %w", err))
+				return
+			}
+		}
+	}
+}
+
+// splitFile yields the parts of a file. Each ends with the record that crosses the block size.
+func splitFile(path string, block int64, format recordFormat, yield func(input.Record, error) bool) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	header, err := format.readHeader(bufio.NewReaderSize(f, 64<<10))
+	for offset := int64(len(header)); err == nil && offset < info.Size(); {
+		var end int64
+		if end, err = findBoundary(f, offset+block, info.Size(), format); err != nil {
+			break
+		}
+		name := fmt.Sprintf("%s bytes %d-%d (modified %d)", path, offset, end, info.ModTime().UnixNano())
+		if !yield(input.Record{Fields: []string{""}, Text: name, Stdin: &filePart{header, path, offset, end - offset}}, nil) {
+			return errStop
+		}
+		offset = end
+	}
+	return err
+}
+
+// findBoundary returns the first boundary whose separator begins at or after from, or else size.
+func findBoundary(f io.ReaderAt, from, size int64, format recordFormat) (int64, error) {
+	const step = 16 << 10
+	separator := []byte(format.end + format.start)
+	buf := make([]byte, step+len(separator))
+	for ; from < size; from += step {
+		n, err := f.ReadAt(buf, from)
+		if err != nil && err != io.EOF {
+			return 0, err
+		}
+		if i := bytes.Index(buf[:n], separator); i >= 0 {
+			return min(from+int64(i+len(format.end)), size), nil
+		}
+	}
+	return size, nil
+}

@@ -1,0 +1,204 @@
+package parallel
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// placeholder is a part of a template that depends on the job.
+type placeholder struct {
+	// number is set for a placeholder that does not depend on the values, such as {#}.
+	number func(j *jobValues) string
+	// position selects one value, from 1, or from the end if it is negative. 0 means all values.
+	position int
+	modify   func(string) string
+}
+
+// jobValues is what the placeholders of one job stand for.
+type jobValues struct {
+	values           []string
+	seq, slot        int
+	total, slotCount int
+}
+
+// syntax recognizes placeholders.
+type syntax struct {
+	markers    map[string]string // see Options.markers
+	names      []string          // of the columns
+	plus       bool
+	needsTotal bool // set once a placeholder needs the number of jobs
+}
+
+var standardPlaceholders = []string{"{}", "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"}
+
+// match returns the placeholder at the start of s and its length, or a length of 0.
+func (x *syntax) match(s string) (p placeholder, length int, err error) {
+	for _, standard := range standardPlaceholders {
+		if marker := cmp.Or(x.markers[standard], standard); len(marker) > length && strings.HasPrefix(s, marker) {
+			p, _, _ = x.parse(standard[1 : len(standard)-1])
+			length = len(marker)
+		}
+	}
+	if length > 0 || s[0] != '{' {
+		return p, length, nil
+	}
+	if m := perlExpression.FindString(s); m != "" {
+		return p, 0, fmt.Errorf("%s: Perl expressions are not supported; --plus has placeholders such as {%%suffix} and {/old/new}", m)
+	}
+	end := strings.IndexByte(s, '}')
+	if end < 0 || slices.Contains(standardPlaceholders, s[:end+1]) { // another marker has replaced it
+		return p, 0, nil
+	}
+	p, ok, err := x.parse(s[1:end])
+	if !ok {
+		return p, 0, err
+	}
+	return p, end + 1, nil
+}
+
+var (
+	perlExpression = regexp.MustCompile(`(?s)^\{=.*?=\}`)
+	positionPrefix = regexp.MustCompile(`^(-?\d{1,9})\s*`)
+)
+
+// parse parses the text between the braces of a placeholder.
+func (x *syntax) parse(text string) (p placeholder, ok bool, err error) {
+	if p.number = x.parseNumber(text); p.number != nil {
+		return p, true, nil
+	}
+	for i, name := range x.names {
+		if suffix, isName := strings.CutPrefix(text, name); isName && name != "" && modifiers[suffix] != nil {
+			return placeholder{position: i + 1, modify: modifiers[suffix]}, true, nil
+		}
+	}
+	suffix := text
+	if m := positionPrefix.FindStringSubmatch(text); m != nil {
+		p.position, _ = strconv.Atoi(m[1]) // the pattern matched
+		suffix = text[len(m[0]):]
+	}
+	if p.modify = modifiers[suffix]; p.modify == nil && x.plus {
+		if p.modify, err = plusModifier(suffix); err != nil {
+			return p, false, fmt.Errorf("{%s}: %w", text, err)
+		}
+	}
+	return p, p.modify != nil, nil
+}
+
+func (x *syntax) parseNumber(text string) func(*jobValues) string {
+	padded := func(n, largest int) string { return fmt.Sprintf("%0*d", len(strconv.Itoa(largest)), n) }
+	switch {
+	case text == "#":
+		return func(j *jobValues) string { return strconv.Itoa(j.seq) }
+	case text == "%", x.plus && text == "slot":
+		return func(j *jobValues) string { return strconv.Itoa(j.slot) }
+	case x.plus && text == "0%":
+		return func(j *jobValues) string { return padded(j.slot, j.slotCount) }
+	case x.plus && text == "0#":
+		x.needsTotal = true
+		return func(j *jobValues) string { return padded(j.seq, j.total) }
+	case x.plus && text == "##":
+		x.needsTotal = true
+		return func(j *jobValues) string { return strconv.Itoa(j.total) }
+	}
+	return nil
+}
+
+// modifiers has the function for each standard suffix of a placeholder.
+var modifiers = map[string]func(string) string{
+	"":   func(v string) string { return v },
+	".":  func(v string) string { return trimExtensions(v, 1) },
+	"/":  basename,
+	"//": dirname,
+	"/.": func(v string) string { return trimExtensions(basename(v), 1) },
+}
+
+func basename(v string) string { return v[strings.LastIndexByte(v, '/')+1:] }
+
+// dirname is dirname(1).
+func dirname(v string) string {
+	trimmed := strings.TrimRight(v, "/")
+	dir := strings.TrimRight(trimmed[:len(trimmed)-len(basename(trimmed))], "/")
+	switch {
+	case dir != "":
+		return dir
+	case strings.HasPrefix(v, "/"):
+		return "/"
+	}
+	return "."
+}
+
+// trimExtensions removes n extensions. A value with fewer stays as it is.
+func trimExtensions(v string, n int) string {
+	rest := v
+	for range n {
+		i := strings.LastIndexAny(rest, "./")
+		if i < 0 || rest[i] == '/' {
+			return v
+		}
+		rest = rest[:i]
+	}
+	return rest
+}
+
+// plusModifier returns the function for a suffix of --plus, or nil if there is none.
+func plusModifier(suffix string) (func(string) string, error) {
+	dots := len(strings.TrimLeft(suffix, "+/"))
+	switch suffix {
+	case "..", "...":
+		return func(v string) string { return trimExtensions(v, dots) }, nil
+	case "/..", "/...":
+		return func(v string) string { return trimExtensions(basename(v), dots) }, nil
+	case "+.", "+..", "+...":
+		return func(v string) string { return strings.TrimPrefix(v[len(trimExtensions(v, dots)):], ".") }, nil
+	case "+/":
+		return func(v string) string { return v[:max(strings.LastIndexByte(v, '/'), 0)] }, nil
+	case "choose_k", "uniq", "host", "sshlogin", "agrp", "hgrp":
+		return nil, errUnsupported
+	}
+	if fallback, ok := strings.CutPrefix(suffix, ":-"); ok {
+		return func(v string) string { return cmp.Or(v, fallback) }, nil
+	}
+	if m := regexp.MustCompile(`^:(\d{1,9})(?::(\d{1,9}))?$`).FindStringSubmatch(suffix); m != nil {
+		start, _ := strconv.Atoi(m[1])                      // the pattern matched
+		length, _ := strconv.Atoi(cmp.Or(m[2], "99999999")) // likewise
+		return func(v string) string { return v[min(start, len(v)):min(start+length, len(v))] }, nil
+	}
+	return regexpModifier(suffix)
+}
+
+// regexpModifier returns the function for a suffix that resembles a parameter expansion of bash,
+// with a regular expression in place of the pattern.
+func regexpModifier(suffix string) (func(string) string, error) {
+	m := regexp.MustCompile(`(?s)^(?:(##?|%%?|\^\^?|,,?)(.+)|(//|/#|/%|/)(.+?)/(.*))$`).FindStringSubmatch(suffix)
+	if m == nil {
+		return nil, nil
+	}
+	operator, pattern, replacement := m[1]+m[3], m[2]+m[4], m[5]
+	// Group 1 is the text to replace. The single forms of # and % remove as little as possible.
+	format := map[string]string{
+		"#": `^((?U:%s))`, "##": `^(%s)`, "%": `^.*(%s)$`, "%%": `(%s)$`, "/#": `^(%s)`, "/%": `(%s)$`, "^": `^(%s)`, ",": `^(%s)`,
+	}[operator]
+	re, err := regexp.Compile(fmt.Sprintf("(?s)"+cmp.Or(format, `(%s)`), pattern))
+	if err != nil {
+		return nil, err
+	}
+	replace := func(string) string { return replacement }
+	if operator[0] == '^' {
+		replace = strings.ToUpper
+	} else if operator[0] == ',' {
+		replace = strings.ToLower
+	}
+	if operator == "//" || operator == "^^" || operator == ",," {
+		return func(v string) string { return re.ReplaceAllStringFunc(v, replace) }, nil
+	}
+	return func(v string) string {
+		if at := re.FindStringSubmatchIndex(v); at != nil {
+			return v[:at[2]] + replace(v[at[2]:at[3]]) + v[at[3]:]
+		}
+		return v
+	}, nil
+}

@@ -1,0 +1,184 @@
+package parallel
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"workmanager/node/run/template"
+)
+
+// shell runs command lines.
+type shell struct {
+	path string
+	// isSkippable means that the shell does nothing for a simple line but execute its program.
+	isSkippable bool
+	programs    sync.Map // paths by name
+}
+
+// findShell returns $PARALLEL_SHELL, else the nearest shell among the ancestors of this process,
+// else $SHELL, else sh.
+func findShell() (*shell, error) {
+	name := os.Getenv("PARALLEL_SHELL")
+	if name == "" {
+		name = cmp.Or(callingShell(), os.Getenv("SHELL"), "/bin/sh")
+	}
+	path, err := exec.LookPath(name)
+	if err == nil {
+		path, err = filepath.Abs(path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot run the shell: %w; set PARALLEL_SHELL", err)
+	}
+	// Other shells read startup files, which may define functions or change PATH.
+	isSkippable := slices.Contains([]string{"sh", "ash", "bash", "dash"}, filepath.Base(path)) && os.Getenv("BASH_ENV")+os.Getenv("SHELLOPTS")+os.Getenv("BASHOPTS") == ""
+	return &shell{path: path, isSkippable: isSkippable}, nil
+}
+
+func callingShell() string {
+	for pid := os.Getppid(); pid > 0; {
+		name, parent := describeProcess(pid)
+		if name = strings.TrimPrefix(name, "-"); template.IsShell(name) { // a login shell has the hyphen
+			if _, err := exec.LookPath(name); err == nil {
+				return name
+			}
+		}
+		pid = parent
+	}
+	return ""
+}
+
+// describeProcess returns the first argument of a process and the ID of its parent, or zero values.
+func describeProcess(pid int) (name string, parent int) {
+	if _, err := os.Stat("/proc/self/stat"); err != nil {
+		out, _ := exec.Command("ps", "-o", "ppid=", "-o", "args=", "-p", strconv.Itoa(pid)).Output() // the search ends here
+		_, _ = fmt.Sscan(string(out), &parent, &name)
+		return name, parent
+	}
+	args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // the process may be hidden or gone
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	name, _, _ = strings.Cut(string(args), "\x00")
+	_, _ = fmt.Sscan(string(stat)[strings.LastIndexByte(string(stat), ')')+1:], new(string), &parent)
+	return name, parent
+}
+
+// quote returns a value as one word for the shell. For a POSIX shell the form is that of GNU
+// parallel, since scripts read it from --dry-run and --joblog.
+func (s *shell) quote(value string) string {
+	if value == "" {
+		return "''"
+	}
+	if !strings.ContainsFunc(value, func(c rune) bool { return !isAlphanumeric(c) && !strings.ContainsRune("-_.+/", c) }) {
+		return value
+	}
+	if quoted, ok := template.QuoteFor(s.path, value); ok {
+		return quoted
+	}
+	quoted := "'" + strings.ReplaceAll(value, "'", `'"'"'`) + "'"
+	return strings.TrimSuffix(strings.TrimPrefix(quoted, "''"), "''")
+}
+
+func isAlphanumeric(c rune) bool {
+	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
+}
+
+// command returns the program and the arguments that run a line. mayBeDirect allows running the
+// line's program without the shell.
+func (s *shell) command(line string, mayBeDirect bool) (path string, args []string) {
+	if s.isSkippable && mayBeDirect {
+		if words := simpleWords(line); len(words) > 0 && !needsShell(words) {
+			if path := s.findProgram(words[0]); path != "" {
+				return path, words
+			}
+		}
+	}
+	if strings.HasPrefix(line, "-") || strings.HasPrefix(line, "+") { // not an option of the shell
+		line = " " + line
+	}
+	return s.path, []string{s.path, "-c", line}
+}
+
+// simpleWords returns the words of a line that has no syntax but blanks and quotes, or nil.
+func simpleWords(line string) (words []string) {
+	var word []byte // nil between words
+	for i := 0; i < len(line); i++ {
+		switch c := line[i]; {
+		case c == '\'' || c == '"':
+			quoted, _, isClosed := strings.Cut(line[i+1:], string(c))
+			if !isClosed || c == '"' && strings.ContainsAny(quoted, "$`\\") {
+				return nil
+			}
+			if word == nil {
+				word = []byte{}
+			}
+			word = append(word, quoted...)
+			i += len(quoted) + 1
+		case isAlphanumeric(rune(c)) || strings.IndexByte("-_.+/,:@%=", c) >= 0:
+			word = append(word, c)
+		case c != ' ':
+			return nil
+		case word != nil:
+			words, word = append(words, string(word)), nil
+		}
+	}
+	if word != nil {
+		words = append(words, string(word))
+	}
+	return words
+}
+
+// shellCommands are builtins and keywords for which a program of the same name may exist, and
+// programs that show the variables that a shell sets.
+var shellCommands = strings.Fields(`. : [ alias bg bind break builtin caller case cd chdir command compgen complete compopt continue coproc declare
+	dirs disown do done elif else enable env esac eval exec exit export fc fg fi for function getopts hash help history if in jobs kill let
+	local logout mapfile popd printenv printf pushd pwd read readarray readonly return select set shift shopt source suspend test then time
+	times trap type typeset ulimit umask unalias unset until wait while`)
+
+// needsShell reports whether a shell would do more with simple words than execute a program, or
+// whether its builtin differs from the program.
+func needsShell(words []string) bool {
+	name := words[0]
+	if name == "echo" || name == "true" || name == "false" {
+		if slices.ContainsFunc(words[1:], func(arg string) bool { return strings.HasPrefix(arg, "-") || strings.Contains(arg, `\`) }) {
+			return true
+		}
+	}
+	return slices.Contains(shellCommands, name) || strings.ContainsAny(name, "=%") || os.Getenv("BASH_FUNC_"+name+"%%")+os.Getenv("BASH_FUNC_"+name+"()") != ""
+}
+
+// findProgram returns the path of a program that the kernel can execute, or "". The shell handles
+// all other cases, with its own messages and exit codes.
+func (s *shell) findProgram(name string) string {
+	if path, ok := s.programs.Load(name); ok {
+		return path.(string)
+	}
+	path, err := exec.LookPath(name)
+	if err != nil {
+		return ""
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	buf := make([]byte, 128)
+	n, _ := f.Read(buf) // a short file matches no case
+	if head, isScript := strings.CutPrefix(string(buf[:n]), "#!"); isScript {
+		interpreter := strings.TrimLeft(head, " ")
+		if _, err := exec.LookPath(interpreter[:strings.IndexAny(interpreter+"\n", blanks)]); err != nil || !filepath.IsAbs(interpreter) {
+			return ""
+		}
+	} else if !strings.HasPrefix(head, "\x7fELF") && !strings.HasPrefix(head, "\xcf\xfa\xed\xfe") {
+		return ""
+	}
+	if !strings.Contains(name, "/") {
+		s.programs.Store(name, path)
+	}
+	return path
+}

@@ -1,0 +1,174 @@
+package parallel
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"workmanager/jobs"
+	jobcommand "workmanager/jobs/command"
+	"workmanager/node/run"
+	"workmanager/node/run/input"
+	"workmanager/node/run/joblog"
+	"workmanager/node/run/output"
+)
+
+// valuesTag is the Options.tag of --tag, which shows the values. No argument can contain it.
+const valuesTag = "\x00"
+
+// sink implements run.Sink. It prints the outputs, and writes the job log and the results.
+type sink struct {
+	*Invocation
+	printer *output.Printer
+	log     *joblog.Log  // may be nil
+	table   *resultTable // may be nil
+
+	streamed sync.Map // of *countingWriter by job; the stdout of running jobs with --lb
+
+	mu      sync.Mutex // guards the rest
+	trigger *int       // the exit code of the first job that counts towards --halt
+}
+
+// buffering returns how outputs are printed. --results needs them whole.
+func (s *sink) buffering() buffering {
+	if s.opts.results != "" {
+		return grouped
+	}
+	return s.opts.buffering
+}
+
+// tagOf returns the text that begins each line of a job's output.
+func (inv *Invocation) tagOf(r input.Record, slot int) string {
+	if inv.opts.tag == nil || *inv.opts.tag == "" {
+		return ""
+	}
+	return inv.tag.expand(inv.values(r, slot), verbatim) + "\t"
+}
+
+func (s *sink) Start(x *run.Execution) (stdout, stderr io.Writer) {
+	if s.opts.trace {
+		fmt.Fprintln(s.Stderr, x.Line)
+	}
+	switch s.buffering() {
+	case grouped:
+		return nil, nil
+	case ungrouped:
+		stdout, stderr = s.Stdout, s.Stderr
+	case lineBuffered:
+		stdout, stderr = s.printer.Stream(x.Input.N, s.tagOf(x.Input, x.Slot))
+	}
+	if s.opts.verbose {
+		fmt.Fprintln(stdout, x.Line)
+	}
+	if s.buffering() == lineBuffered && s.log != nil {
+		counter := &countingWriter{w: stdout}
+		s.streamed.Store(x.Input.N, counter)
+		stdout = counter
+	}
+	return stdout, stderr
+}
+
+type countingWriter struct {
+	w io.Writer
+	n atomic.Int64
+}
+
+func (c *countingWriter) Write(p []byte) (int, error) {
+	c.n.Add(int64(len(p)))
+	return c.w.Write(p)
+}
+
+func (s *sink) End(x *run.Execution) error {
+	if x.Line == "" { // the job has no attempt
+		x.Slot = s.slotOf(x.Input)
+		x.Line = s.line(x.Input, x.Slot)
+	}
+	if counter, ok := s.streamed.LoadAndDelete(x.Input.N); ok {
+		x.StdoutSize = counter.(*countingWriter).n.Load()
+	}
+	entry := x.LogEntry()
+	release(x.Input)
+	s.noteOutcome(x)
+
+	stdout, stderr := orEmpty(x.Stdout), orEmpty(x.Stderr)
+	if s.opts.verbose && s.buffering() == grouped {
+		stdout = io.MultiReader(strings.NewReader(x.Line+"\n"), stdout)
+	}
+	job := output.Job{N: x.Input.N}
+	var err error
+	switch {
+	case s.table != nil:
+		var names []string
+		for i := range x.Input.Fields {
+			names = append(names, s.columnName(i, "V"))
+		}
+		err = s.table.write(entry, names, x.Input.Fields, stdout, stderr)
+	case s.opts.results != "":
+		err = s.writeResultFiles(x, stdout, stderr)
+	case s.buffering() == grouped:
+		job.Tag, job.Stdout, job.Stderr = s.tagOf(x.Input, x.Slot), stdout, stderr
+	}
+	if err != nil {
+		return err
+	}
+	if text := s.describeFailure(x); text != "" {
+		job.Stderr = io.MultiReader(orEmpty(job.Stderr), strings.NewReader(Prefix+text+"\n"))
+	}
+	if s.log != nil { // after the output, or --resume would skip a job that was never printed
+		job.Then = func() error { return s.log.Write(entry) }
+	}
+	return s.printer.Print(job)
+}
+
+func orEmpty(r io.Reader) io.Reader {
+	if r == nil {
+		return strings.NewReader("")
+	}
+	return r
+}
+
+// release frees the block of a job that has ended or is skipped.
+func release(r input.Record) {
+	if b, ok := r.Stdin.(*memoryBlock); ok {
+		b.release()
+	}
+}
+
+// describeFailure returns a message for a failure that the job's own output does not explain, or
+// that halts the run.
+func (s *sink) describeFailure(x *run.Execution) string {
+	line := jobs.Clip(x.Line)
+	switch {
+	case x.Err == nil:
+	case x.TimedOut:
+		return fmt.Sprintf("killed after the --timeout of %s: %s", s.opts.timeout, line)
+	case x.Code == 0 && x.Signal == 0, strings.Contains(x.Err.Error(), jobcommand.TerminalFailure):
+		return fmt.Sprintf("%s: %v", line, x.Err)
+	case s.opts.halt.On == run.OnFail:
+		return fmt.Sprintf("this job failed with exit code %d: %s", exitCode(x), line)
+	}
+	return ""
+}
+
+// exitCode returns the status of a job as a shell would report it.
+func exitCode(x *run.Execution) int {
+	switch {
+	case x.Err == nil:
+		return 0
+	case x.TimedOut || x.Code == 0 && x.Signal == 0:
+		return ExitError
+	case x.Signal != 0:
+		return 128 + int(x.Signal)
+	}
+	return x.Code
+}
+
+func (s *sink) noteOutcome(x *run.Execution) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if on := s.opts.halt.On; s.trigger == nil && (on == run.OnDone || on == run.OnFail && x.Err != nil) {
+		s.trigger = new(exitCode(x))
+	}
+}

@@ -1,0 +1,178 @@
+package parallel
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+var errUnsupported = errors.New("this placeholder is not supported")
+
+// segment is literal text or a placeholder.
+type segment struct {
+	text string
+	*placeholder
+}
+
+// word is a part of a template without white space, or white space alone. With -q it is an argument.
+type word []segment
+
+// pattern is a parsed command, tag or file name.
+type pattern struct {
+	words []word
+	// repeatsContext repeats a word for each value, instead of listing the values inside the word.
+	repeatsContext bool
+}
+
+// parseText parses text in which white space separates the words.
+func (x *syntax) parseText(text string, repeatsContext bool) (pattern, error) {
+	whole, err := x.parseWord(text)
+	p := pattern{repeatsContext: repeatsContext, words: []word{nil}}
+	for _, s := range whole {
+		for s.placeholder == nil && strings.ContainsAny(s.text, blanks) {
+			i := strings.IndexAny(s.text, blanks)
+			last := &p.words[len(p.words)-1]
+			*last = append(*last, segment{text: s.text[:i]})
+			p.words, s.text = append(p.words, word{{text: s.text[i : i+1]}}, nil), s.text[i+1:]
+		}
+		p.words[len(p.words)-1] = append(p.words[len(p.words)-1], s)
+	}
+	return p, err
+}
+
+const blanks = " \t\n"
+
+func (x *syntax) parseWord(text string) (w word, _ error) {
+	start := 0
+	for i := 0; i < len(text); {
+		p, length, err := x.match(text[i:])
+		if err != nil {
+			return nil, err
+		}
+		if length == 0 {
+			i++
+			continue
+		}
+		w = append(w, segment{text: text[start:i]}, segment{placeholder: &p})
+		i += length
+		start = i
+	}
+	return append(w, segment{text: text[start:]}), nil
+}
+
+func (w word) hasPlaceholder() bool {
+	return slices.ContainsFunc(w, func(s segment) bool { return s.placeholder != nil })
+}
+
+func (p pattern) hasPlaceholder() bool { return slices.ContainsFunc(p.words, word.hasPlaceholder) }
+
+// beginsWithPlaceholder reports whether the name of the program has a placeholder. A first word
+// that assigns a variable does not count.
+func (p pattern) beginsWithPlaceholder() bool {
+	for _, s := range p.words[0] {
+		if s.placeholder != nil || strings.Contains(s.text, "=") {
+			return s.placeholder != nil
+		}
+	}
+	return false
+}
+
+// isList reports whether the segment stands for all values of the job.
+func (s segment) isList() bool { return s.placeholder != nil && s.number == nil && s.position == 0 }
+
+// expand returns the text for a job. Each value passes through quote.
+func (p pattern) expand(j *jobValues, quote func(string) string) string {
+	var b strings.Builder
+	for _, w := range p.words {
+		b.WriteString(strings.Join(p.expandWord(w, j, quote), " "))
+	}
+	return b.String()
+}
+
+// expandWord returns the words that w becomes: more than one if it lists several values.
+func (p pattern) expandWord(w word, j *jobValues, quote func(string) string) (words []string) {
+	lists := [][]string{j.values}
+	if p.repeatsContext && len(j.values) > 1 && slices.ContainsFunc(w, segment.isList) {
+		lists = slices.Collect(slices.Chunk(j.values, 1))
+	}
+	for _, list := range lists {
+		current := ""
+		for _, s := range w {
+			switch {
+			case s.placeholder == nil:
+				current += s.text
+			case s.number != nil:
+				current += s.number(j)
+			case s.isList():
+				for i, v := range list {
+					if i > 0 {
+						words, current = append(words, current), ""
+					}
+					current += quote(s.modify(v))
+				}
+			case s.position > 0 && s.position <= len(j.values):
+				current += quote(s.modify(j.values[s.position-1]))
+			case s.position < 0 && -s.position <= len(j.values):
+				current += quote(s.modify(j.values[len(j.values)+s.position]))
+			}
+		}
+		words = append(words, current)
+	}
+	return words
+}
+
+func verbatim(v string) string { return v }
+
+// command is the parsed command of an invocation.
+type command struct {
+	pattern
+	// Values are quoted, unless they are the command. With -q whole words are quoted instead.
+	quotesValues, quotesWords bool
+}
+
+// parseCommand parses the command. If it has no placeholder, the values are appended.
+func (x *syntax) parseCommand(o *Options) (c command, err error) {
+	if c.quotesWords = o.quote; o.quote {
+		c.repeatsContext = o.repeatsContext
+		for _, arg := range o.command {
+			w, err := x.parseWord(arg)
+			if err != nil {
+				return c, err
+			}
+			c.words = append(c.words, w)
+		}
+	} else if c.pattern, err = x.parseText(strings.Join(o.command, " "), o.repeatsContext); err != nil {
+		return c, err
+	}
+	if !c.hasPlaceholder() && !o.pipe && !o.pipePart {
+		if len(o.command) == 0 {
+			c.words = nil
+		} else if !o.quote {
+			c.words = append(c.words, word{{text: " "}})
+		}
+		c.words = append(c.words, allValues)
+	}
+	c.quotesValues = !c.beginsWithPlaceholder()
+	return c, nil
+}
+
+var allValues = word{{placeholder: &placeholder{modify: verbatim}}}
+
+// line returns the command of a job as a line for a shell.
+func (c command) line(j *jobValues, quote func(string) string) string {
+	switch {
+	case c.quotesWords:
+		var words []string
+		for _, w := range c.words {
+			for _, text := range c.expandWord(w, j, verbatim) {
+				if text != "" || len(j.values) > 0 || !w.hasPlaceholder() {
+					words = append(words, quote(text))
+				}
+			}
+		}
+		return strings.Join(words, " ")
+	case c.quotesValues:
+		return c.expand(j, quote)
+	}
+	return c.expand(j, verbatim)
+}

@@ -1,0 +1,152 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"syscall"
+	"time"
+
+	"workmanager/node/agent"
+	"workmanager/node/run/input"
+	"workmanager/node/run/joblog"
+	"workmanager/node/run/output"
+)
+
+// SlotVariable is the environment variable that has the number of a program's slot, from 1.
+const SlotVariable = "WORKMANAGER_SLOT"
+
+// Execution describes an attempt.
+type Execution struct {
+	Input input.Record
+	Slot  int
+	Launch
+
+	// The rest is set for Sink.End.
+	Start    time.Time
+	Duration time.Duration
+	Code     int
+	Signal   syscall.Signal
+	TimedOut bool
+	// Err is nil if the program succeeded. If Code, Signal and TimedOut do not give the reason,
+	// the program was not started or its output was lost.
+	Err error
+	// Stdout and Stderr have the output that was not streamed. They may be nil.
+	Stdout, Stderr io.Reader
+	StdoutSize     int64
+	// IsStored means that the job was done earlier or elsewhere. Only Input and Stdout are set.
+	IsStored bool
+}
+
+// LogEntry returns the attempt as a line of a job log.
+func (x *Execution) LogEntry() joblog.Entry {
+	entry := joblog.Entry{Seq: x.Input.Number(), Start: x.Start, Duration: x.Duration, Received: x.StdoutSize, Code: x.Code, Signal: int(x.Signal), Command: x.Line}
+	if x.Input.Stdin != nil {
+		entry.Sent = x.Input.Stdin.Size()
+	}
+	if x.TimedOut || x.Err != nil && x.Code == 0 && x.Signal == 0 {
+		entry.Code = joblog.Killed
+	}
+	return entry
+}
+
+// execution is an attempt on this machine.
+type execution struct {
+	Execution
+	stderr logSpool
+	result *agent.Result // may be nil after an error
+	err    error
+}
+
+// launch executes a job in its slot. With Frontend.Attempts it returns the last attempt.
+func (e *engine) launch(ctx context.Context, j *job) *execution {
+	e.Observer.Started(j.Record)
+	defer e.Observer.Stopped(j.Record)
+	for n := 1; ; n++ {
+		x := &execution{Execution: Execution{Input: j.Record, Slot: j.slot.number, Start: time.Now()}, stderr: logSpool{spool: output.Spool{Dir: e.State}}}
+		if x.Launch, x.err = e.describeLaunch(j); x.err == nil {
+			x.result, x.err = j.slot.Execute(ctx, e.describeAttempt(j, x))
+		}
+		x.describeResult()
+		if x.err == nil || e.Frontend == nil || n >= e.Frontend.Attempts || ctx.Err() != nil || e.starts.isClosed() {
+			return x
+		}
+		x.result.Close()
+		_ = x.stderr.spool.Close() // the attempt is discarded
+		e.starts.wait(ctx)
+	}
+}
+
+func (e *engine) describeLaunch(j *job) (Launch, error) {
+	if e.Frontend != nil {
+		return e.Frontend.Launcher.Launch(j.Record, j.slot.number)
+	}
+	l := Launch{Path: e.path, Args: j.args, Env: []string{SlotVariable + "=" + strconv.Itoa(j.slot.number)}}
+	if e.JobLog != nil {
+		l.Line = e.shellLine(j)
+	}
+	return l, nil
+}
+
+func (x *execution) describeResult() {
+	x.Err = x.err
+	if x.stderr.spool.Size() > 0 {
+		x.Stderr = x.stderr.reader(x.result)
+	}
+	if r := x.result; r != nil {
+		x.Start, x.Duration, x.Code, x.Signal, x.TimedOut = r.Start, r.Duration, r.Code, r.Signal, r.TimedOut
+		if r.Output != nil {
+			x.StdoutSize = r.Output.Size()
+			x.Stdout = io.NewSectionReader(r.Output, 0, x.StdoutSize)
+		}
+	}
+}
+
+// report passes on an attempt before another program can start in its slot, so that one slot
+// prints in the order of the inputs. isLast means that no retry follows.
+func (e *engine) report(j *job, x *execution, isLast bool) error {
+	j.isReported = isLast
+	if e.Frontend == nil {
+		e.logAttempt(j, &x.stderr, x.result, x.err)
+	}
+	var err error
+	if e.sink != nil {
+		j.isPrinted = x.err == nil
+		err = e.sink.End(&x.Execution)
+	}
+	if e.JobLog != nil && isLast {
+		err = errors.Join(err, e.JobLog.Write(x.LogEntry()))
+	}
+	if err != nil {
+		return e.abort(err)
+	}
+	return nil
+}
+
+// reportWithoutAttempt passes on the end of a job whose last attempt was not on this machine.
+func (e *engine) reportWithoutAttempt(j *job) {
+	if j.isReported || j.isBefore && j.err == nil || e.Detach {
+		return
+	}
+	j.isReported = true
+	x := Execution{Input: j.Record, Start: time.Now(), Err: j.err}
+	var err error
+	if e.sink != nil && j.err != nil {
+		err = e.sink.End(&x)
+	}
+	if e.JobLog != nil {
+		entry := x.LogEntry()
+		entry.Command, entry.Received = e.shellLine(j), j.bytes
+		if t := j.status.Task; t != nil && len(t.Tries) > 0 {
+			try := t.Tries[len(t.Tries)-1]
+			entry.Host, entry.Start, entry.Duration = try.Worker, try.At, try.End().Sub(try.At)
+			_, _ = fmt.Sscanf(try.Error, "exit %d", &entry.Code) // other reasons have no code
+		}
+		err = errors.Join(err, e.JobLog.Write(entry))
+	}
+	if err != nil {
+		e.stop(err)
+	}
+}

@@ -1,0 +1,53 @@
+package run
+
+import (
+	"bytes"
+	"io"
+
+	"workmanager/node/run/output"
+)
+
+// Sink prints the outputs of jobs as they end, instead of in the order of the inputs. Its methods
+// are called concurrently.
+type Sink interface {
+	// Start is called before each attempt on this machine. A writer that is not nil receives its
+	// stream while the program runs.
+	Start(*Execution) (stdout, stderr io.Writer)
+	// End is called once for each job that is not interrupted, and after each attempt that
+	// Config.Retries repeats. An error ends the run.
+	End(*Execution) error
+}
+
+// lineSink implements Config.LineBuffer.
+type lineSink struct {
+	*plan
+	printer *output.Printer
+}
+
+func newLineSink(p *plan) *lineSink {
+	return &lineSink{p, &output.Printer{Stdout: p.Stdout, Stderr: observerLog{p.Observer}}}
+}
+
+func (s *lineSink) Start(x *Execution) (stdout, stderr io.Writer) {
+	stdout, stderr = s.printer.Stream(x.Input.N, s.tagOf(x.Input))
+	if s.Out != "" {
+		return nil, stderr
+	}
+	return stdout, stderr
+}
+
+func (s *lineSink) End(x *Execution) error {
+	job := output.Job{N: x.Input.N, Tag: s.tagOf(x.Input)}
+	if x.IsStored { // any other output was streamed
+		job.Stdout = x.Stdout
+	}
+	return s.printer.Print(job)
+}
+
+// observerLog writes to Observer.Log.
+type observerLog struct{ Observer }
+
+func (l observerLog) Write(p []byte) (int, error) {
+	l.Log(bytes.NewReader(p))
+	return len(p), nil
+}
