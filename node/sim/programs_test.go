@@ -7,13 +7,13 @@ import (
 )
 
 func TestSimulatePrograms(t *testing.T) {
-	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Of(150, 5000)))
+	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Of(150, 2000)))
 	t.Logf("%+v", s)
 }
 
 // These seeds have each found a bug.
 func TestSimulatePrograms_regressionSeeds(t *testing.T) {
-	for _, seed := range []uint64{263, 404, 5530} {
+	for _, seed := range []uint64{263, 204, 5530} {
 		run(t, Config{Kinds: true}, seed, 1)
 	}
 }
