@@ -13,6 +13,8 @@ import (
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/worker"
 	"workmanager/node/bench"
+	"workmanager/node/cli/screen"
+	"workmanager/node/display"
 )
 
 func (p *program) benchCommand() *cli.Command {
@@ -96,7 +98,7 @@ func (p *program) benchHash(c *cli.Context) error {
 	if c.Int("repetitions") == 0 {
 		return usagef("--repetitions must be at least 1: 0 given")
 	}
-	if isTerminal(p.stderr) {
+	if screen.IsTerminal(p.stderr) {
 		p.say("measuring; keep the machine idle")
 	}
 	only := c.StringSlice("kernels")
@@ -128,7 +130,7 @@ func (p *program) benchHash(c *cli.Context) error {
 			iterations = fmt.Sprint(m.Iterations)
 		}
 		rows[i] = []any{m.Name, m.Kernel, m.Chains, iterations, fmt.Sprintf("%.0f", h.Step), fmt.Sprintf("%.1f", m.Median),
-			fmt.Sprintf("%.1f", m.Least), fmt.Sprintf("%.1f-%.1f", m.P10, m.P90), fmt.Sprintf("%.0f", m.Cycles), number(h.Rate), fmt.Sprintf("%.2fx", m.Ratio), of}
+			fmt.Sprintf("%.1f", m.Least), fmt.Sprintf("%.1f-%.1f", m.P10, m.P90), fmt.Sprintf("%.0f", m.Cycles), display.Number(h.Rate), fmt.Sprintf("%.2fx", m.Ratio), of}
 	}
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, out)
@@ -199,7 +201,7 @@ func (p *program) benchQueue(c *cli.Context) error {
 		Dir: c.String("dir"), Duration: c.Duration("lasting"), Generator: c.Generic("generator").(*choice).value,
 		Connections: c.Int("connections"), Jobs: c.Int("jobs"), Waiting: c.Int("waiting"), Only: c.StringSlice("only"),
 		OnPart: func(name string) {
-			if isTerminal(p.stderr) {
+			if screen.IsTerminal(p.stderr) {
 				p.say("measuring %s", name)
 			}
 		},

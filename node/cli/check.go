@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/agent"
+	"workmanager/node/display"
 	"workmanager/node/doctor"
 	"workmanager/node/status"
 	"workmanager/web/api"
@@ -76,16 +77,16 @@ func check(s api.Status, oldest, lag time.Duration, nodes int) checked {
 	}
 	if at := s.AllKinds.UnservedSince; at != nil && oldest > 0 {
 		age := s.Now.Sub(*at)
-		note(&light, age > oldest, "%s without a worker for %s", jobs.Plural(s.AllKinds.Unserved, "program job"), roughly(age))
+		note(&light, age > oldest, "%s without a worker for %s", jobs.Plural(s.AllKinds.Unserved, "program job"), display.Duration(age))
 	}
 	note(&light, s.AllKinds.RefusedOutputs > 0, "no space for the output of %s: free disk space or raise --max-content-bytes", jobs.Plural(s.AllKinds.RefusedOutputs, "job"))
 	note(&light, s.AllKinds.SetAside > 0, "%s set aside for failing jobs that succeed on other workers", jobs.Plural(s.AllKinds.SetAside, "worker"))
 	if at := s.OldestQueuedAt; at != nil && oldest > 0 {
 		age := s.Now.Sub(*at)
-		note(&light, age > oldest, "the oldest job has been queued for %s", roughly(age))
+		note(&light, age > oldest, "the oldest job has been queued for %s", display.Duration(age))
 	}
 	light = append(light, status.Apart(&s, lag)...)
-	note(&light, inSeconds(s.Peer.SkewSeconds).Abs() >= doctor.FailSkew, "the clocks of the two nodes differ by %s", roughly(inSeconds(s.Peer.SkewSeconds).Abs()))
+	note(&light, display.Seconds(s.Peer.SkewSeconds).Abs() >= doctor.FailSkew, "the clocks of the two nodes differ by %s", display.Duration(display.Seconds(s.Peer.SkewSeconds).Abs()))
 	note(&light, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
 	note(&light, s.Fleet.Leader && s.Fleet.Paused != "", "launches are paused: %s", s.Fleet.Paused)
 	for _, u := range s.Unconfined {

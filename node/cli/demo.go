@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node/demo"
+	"workmanager/node/display"
 )
 
 func (p *program) demoCommand() *cli.Command {
@@ -60,10 +61,10 @@ func (p *program) printDemo(format string, r demo.Result) error {
 		{"on both disks", r.Jobs - r.Local, "when acknowledged"},
 		{"on one disk", r.Local, "acknowledged while the peer was down, replicated later"},
 		{"client errors", len(r.ClientErrors), ""},
-		{"longest stall", roughly(r.LongestStall), "slowest client request around the kill"},
+		{"longest stall", display.Duration(r.LongestStall), "slowest client request around the kill"},
 		{"taken over", r.TakenOver, "jobs of the dead node"},
-		{"time to take over", roughly(r.TakeOver), "from the kill until those jobs could be leased"},
-		{"time to resync", roughly(r.Resync), "from the restart until both nodes had the same jobs"},
+		{"time to take over", display.Duration(r.TakeOver), "from the kill until those jobs could be leased"},
+		{"time to resync", display.Duration(r.Resync), "from the restart until both nodes had the same jobs"},
 		{"values checked", r.ValuesChecked, "hash jobs"},
 		{"outputs checked", r.OutputsChecked, "program jobs"},
 		{"wrong", r.Wrong, ""},

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/display"
 	"workmanager/web/client"
 )
 
@@ -134,7 +135,7 @@ func (p *program) report(ctx context.Context, err error, asJSON bool) int {
 		}
 	}
 	for line := range strings.SplitSeq(f.err.Error(), "\n") { // of errors that were joined
-		p.say("%s", printable(line)) // it may quote the error of a job
+		p.say("%s", display.Printable(line)) // it may quote the error of a job
 	}
 	if f.hint != "" {
 		p.say("hint: %s", f.hint)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/display"
 )
 
 func (p *program) explainCommand() *cli.Command {
@@ -31,9 +33,9 @@ func (p *program) jobExplain(c *cli.Context) error {
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, e)
 	}
-	fmt.Fprintln(p.stdout, printable(e.Text))
+	fmt.Fprintln(p.stdout, display.Printable(e.Text))
 	for _, reason := range e.Reasons {
-		fmt.Fprintln(p.stdout, printable(reason))
+		fmt.Fprintln(p.stdout, display.Printable(reason))
 	}
 	return nil
 }

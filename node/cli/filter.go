@@ -13,6 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/cli/screen"
+	"workmanager/node/display"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -97,7 +99,7 @@ func (p *program) applyAction(c *cli.Context, do string, byID cli.ActionFunc) er
 	key := map[string]string{api.DoRetry: "retried", api.DoCancel: "cancelled", api.DoPurge: "purged"}[do]
 	verb, lastProgress := strings.Replace(key, "retried", "queued again", 1), time.Now()
 	req := api.ActionRequest{Do: do, Filter: &f, DryRun: dry}
-	if do == api.DoPurge && !dry && !c.Bool("yes") && isTerminal(p.stdin) && isTerminal(p.stderr) {
+	if do == api.DoPurge && !dry && !c.Bool("yes") && screen.IsTerminal(p.stdin) && screen.IsTerminal(p.stderr) {
 		if req.Expect, err = p.confirmPurge(c.Context, cl, &f); err != nil {
 			return err
 		}
@@ -109,7 +111,7 @@ func (p *program) applyAction(c *cli.Context, do string, byID cli.ActionFunc) er
 		}
 	})
 	if a.Skipped > 0 {
-		p.say("skipped %s; first reason: %s", jobs.Plural(a.Skipped, "job"), printable(a.Why))
+		p.say("skipped %s; first reason: %s", jobs.Plural(a.Skipped, "job"), display.Printable(a.Why))
 	}
 	switch {
 	case err != nil && c.Context.Err() != nil && !dry:

@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node"
+	"workmanager/node/display"
 	"workmanager/web/api"
 )
 
@@ -85,12 +86,12 @@ func (p *program) printFleet(f string, fleet api.FleetStatus) error {
 		}
 		age, seen := "", ""
 		if i.LaunchedAt != nil {
-			age = roughly(now.Sub(*i.LaunchedAt))
+			age = display.Duration(now.Sub(*i.LaunchedAt))
 		}
 		if i.SeenAt != nil {
-			seen = roughly(now.Sub(*i.SeenAt)) + " ago"
+			seen = display.Duration(now.Sub(*i.SeenAt)) + " ago"
 		}
-		rows[n] = []any{i.ID, i.State, i.Slot, i.Type, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), number(i.Rate) + " it/s", age, seen, perHour(i.PricePerHour)}
+		rows[n] = []any{i.ID, i.State, i.Slot, i.Type, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), display.Number(i.Rate) + " it/s", age, seen, perHour(i.PricePerHour)}
 	}
 	return p.printTable([]string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "LEASES/LANES", "RATE", "AGE", "SEEN", "PRICE"}, rows)
 }
@@ -180,7 +181,9 @@ func (p *program) fleetExplain(c *cli.Context) error {
 
 // explainPrograms prints the backlog of each kind and its estimated cost.
 func (p *program) explainPrograms(f api.FleetStatus) error {
-	span := func(seconds float64) string { return roughly(time.Duration(min(seconds, 9e9) * float64(time.Second))) }
+	span := func(seconds float64) string {
+		return display.Duration(time.Duration(min(seconds, 9e9) * float64(time.Second)))
+	}
 	var rows [][]any
 	for _, k := range f.Programs.Kinds {
 		run := fmt.Sprintf("%.3g s", k.RunSeconds)

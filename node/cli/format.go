@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/cli/screen"
 )
 
 // The formats of -o. The fields of json and jsonl are the same: one document
@@ -74,7 +76,7 @@ func format(c *cli.Context) string {
 		return c.Generic("output").(*choice).value
 	case v.value != "":
 		return v.value
-	case isTerminal(c.App.Writer):
+	case screen.IsTerminal(c.App.Writer):
 		return formatTable
 	}
 	return v.pipe

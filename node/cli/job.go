@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/display"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
@@ -153,7 +154,7 @@ func (p *program) printJob(v jobs.View, d api.JobDetails, node string) error {
 	}
 	line := func(name string, value any) {
 		if s := fmt.Sprint(value); s != "" {
-			fmt.Fprintf(p.stdout, "%-12s%s\n", name, printable(s))
+			fmt.Fprintf(p.stdout, "%-12s%s\n", name, display.Printable(s))
 		}
 	}
 	j := wire.JobOf(v)
@@ -162,7 +163,7 @@ func (p *program) printJob(v jobs.View, d api.JobDetails, node string) error {
 	line("iterations", j.Iterations)
 	line("done", fmt.Sprintf("%d (%s)", j.Done, share(j.Done, j.Iterations)))
 	if v.Rate > 0 {
-		line("rate", number(v.Rate)+" it/s, ETA "+roughly(v.ETA()))
+		line("rate", display.Number(v.Rate)+" it/s, ETA "+display.Duration(v.ETA()))
 	}
 	line("owner", j.Owner)
 	line("priority", j.Priority)
@@ -186,7 +187,7 @@ func (p *program) printJob(v jobs.View, d api.JobDetails, node string) error {
 	}
 	line("created", j.CreatedAt.Local().Format(timeLayout))
 	if j.FinishedAt != nil {
-		line("finished", fmt.Sprintf("%s, after %s", j.FinishedAt.Local().Format(timeLayout), roughly(j.FinishedAt.Sub(j.CreatedAt))))
+		line("finished", fmt.Sprintf("%s, after %s", j.FinishedAt.Local().Format(timeLayout), display.Duration(j.FinishedAt.Sub(j.CreatedAt))))
 	}
 	return nil
 }

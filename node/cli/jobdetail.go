@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
+	"workmanager/node/display"
 	"workmanager/web/api"
 	"workmanager/web/client"
 	"workmanager/web/wire"
@@ -48,7 +49,7 @@ func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []
 		case v.Ended() || !known:
 		case v.Leased:
 			if durations := k.RunSeconds; len(durations) > 0 && v.Task != nil && v.Task.Done == 0 {
-				out[i] = roughly(inSeconds(wire.JobOf(v).RunSeconds)) + " of about " + roughly(inSeconds(durations[len(durations)/2]))
+				out[i] = display.Duration(display.Seconds(wire.JobOf(v).RunSeconds)) + " of about " + display.Duration(display.Seconds(durations[len(durations)/2]))
 			}
 		case k.Paused:
 			out[i] = "paused"
@@ -83,7 +84,7 @@ func describePosition(e api.Explanation) string {
 	}
 	text := "position " + jobs.Commas(*e.Position+1)
 	if e.WaitSeconds > 0 {
-		text += ", about " + clockTime(time.Now().Add(inSeconds(e.WaitSeconds)), "15:04")
+		text += ", about " + clockTime(time.Now().Add(display.Seconds(e.WaitSeconds)), "15:04")
 	}
 	return text
 }
@@ -93,7 +94,7 @@ func jobDetail(v jobs.View) string {
 	t := v.Task
 	switch {
 	case t == nil || v.Purged:
-		return strings.TrimSpace(share(v.Done, v.Iterations) + " " + printable(note(v)))
+		return strings.TrimSpace(share(v.Done, v.Iterations) + " " + display.Printable(note(v)))
 	case v.Rank == jobs.Completed && t.Expired && !t.Delivered:
 		return "output expired"
 	case v.Rank == jobs.Completed:
@@ -103,7 +104,7 @@ func jobDetail(v jobs.View) string {
 	case v.Leased:
 		return "on " + v.Worker
 	case v.Rank == jobs.Open && len(t.Tries) > 0:
-		return "retrying after " + printable(t.Tries[len(t.Tries)-1].Error)
+		return "retrying after " + display.Printable(t.Tries[len(t.Tries)-1].Error)
 	}
-	return printable(v.Err)
+	return display.Printable(v.Err)
 }

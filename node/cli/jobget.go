@@ -15,6 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/cli/screen"
+	"workmanager/node/display"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
@@ -28,7 +29,7 @@ func (p *program) printProgramJob(v jobs.View, d api.JobDetails, node string) er
 	field := func(name string, lines ...string) {
 		for _, line := range lines {
 			if line != "" {
-				fmt.Fprintf(&b, "%-10s%s\n", name, printable(line))
+				fmt.Fprintf(&b, "%-10s%s\n", name, display.Printable(line))
 				name = ""
 			}
 		}
@@ -136,7 +137,7 @@ func nodeArg(c *cli.Context) string {
 
 func attemptLines(tries []jobs.Try) (lines []string) {
 	for i, try := range tries {
-		lines = append(lines, fmt.Sprintf("%d  %s  %s  %s  %s", i+1, clockTime(try.At, time.TimeOnly), roughly(inSeconds(try.Secs)), cmp.Or(try.Worker, "?"), fit(cmp.Or(try.Error, "ok"), 60)))
+		lines = append(lines, fmt.Sprintf("%d  %s  %s  %s  %s", i+1, clockTime(try.At, time.TimeOnly), display.Duration(display.Seconds(try.Secs)), cmp.Or(try.Worker, "?"), display.Fit(cmp.Or(try.Error, "ok"), 60)))
 	}
 	return lines
 }
@@ -175,7 +176,7 @@ func shellLine(all ...string) string {
 		switch {
 		case bareWord.MatchString(word):
 			out[i] = word
-		case printable(word) == word:
+		case display.Printable(word) == word:
 			out[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 		default:
 			b := []byte("$'")

@@ -11,6 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/cli/screen"
+	"workmanager/node/display"
 	"workmanager/web/api"
 	"workmanager/web/client"
 	"workmanager/web/wire"
@@ -52,7 +54,7 @@ func (p *program) jobList(c *cli.Context) error {
 	if c.IsSet("by") {
 		return p.listByError(c, cl, s)
 	}
-	s.Newest = isTerminal(p.stdout) && (f == formatTable || f == formatWide) && s.After == ""
+	s.Newest = screen.IsTerminal(p.stdout) && (f == formatTable || f == formatWide) && s.After == ""
 	all, totals, err := collectJobs(c, cl, s, given || s.Newest)
 	if errors.Is(err, client.ErrOldNode) && !given {
 		p.say("listing oldest first: the node runs an earlier release")
@@ -124,7 +126,7 @@ func (p *program) printJobsByName(list []jobs.View, details []string, wide bool)
 		j := wire.JobOf(v)
 		kind, detail, duration := cmp.Or(j.Kind, jobs.ChainKind), cmp.Or(details[i], jobDetail(v)), "-"
 		if j.RunSeconds > 0 {
-			duration = roughly(inSeconds(j.RunSeconds))
+			duration = display.Duration(display.Seconds(j.RunSeconds))
 		}
 		rows[i] = []any{cell(j.Name), kind, v.State(), cell(detail), duration}
 		if wide {
@@ -181,11 +183,11 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 // printFitted prints a table, truncating the widest string columns until it fits the terminal.
 func (p *program) printFitted(head []string, rows [][]any) error {
 	widths, minWidths := make([]int, len(head)), make([]int, len(head))
-	excess := -2 - widthOf(p.stdout)
+	excess := -2 - screen.Width(p.stdout)
 	for i := range head {
 		widths[i], minWidths[i] = len(head[i]), minColumnWidth
 		for _, row := range rows {
-			n := columns(fmt.Sprint(row[i]))
+			n := display.Columns(fmt.Sprint(row[i]))
 			if _, isString := row[i].(string); !isString {
 				minWidths[i] = max(minWidths[i], n)
 			}
@@ -208,14 +210,14 @@ func (p *program) printFitted(head []string, rows [][]any) error {
 	for _, row := range rows {
 		for i := range row {
 			if s, isString := row[i].(string); isString {
-				row[i] = fit(s, widths[i])
+				row[i] = display.Fit(s, widths[i])
 			}
 		}
 	}
 	return p.printTable(head, rows)
 }
 
-func cell(s string) string { return cmp.Or(printable(s), "-") }
+func cell(s string) string { return cmp.Or(display.Printable(s), "-") }
 
 // runTitle strips the unique "~" suffix from a run's name.
 func runTitle(run string) string {
@@ -239,7 +241,7 @@ func (p *program) printProgramJobs(list []jobs.View) error {
 	for i, v := range list {
 		name := ""
 		if v.Task != nil {
-			name = printable(v.Task.Name)
+			name = display.Printable(v.Task.Name)
 		}
 		rows[i] = []any{v.ID, name, cmp.Or(v.Kind, jobs.ChainKind), v.State(), jobDetail(v), v.CreatedAt.Local().Format(time.DateTime)}
 	}

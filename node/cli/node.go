@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node"
+	"workmanager/node/cli/screen"
 	"workmanager/node/doctor"
 	"workmanager/node/keys"
 )
@@ -186,7 +187,7 @@ func (p *program) logger(c *cli.Context) (log *slog.Logger, text bool) {
 	}
 	o := logOptions(level)
 	switch format := c.Generic("log-format").(*choice).value; {
-	case format == "text", format == "auto" && isTerminal(p.stderr):
+	case format == "text", format == "auto" && screen.IsTerminal(p.stderr):
 		return slog.New(slog.NewTextHandler(newLossyLog(p.stderr), o)), true
 	}
 	return slog.New(slog.NewJSONHandler(newLossyLog(p.stderr), o)), false

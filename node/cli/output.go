@@ -12,6 +12,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"workmanager/jobs"
+	"workmanager/node/display"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )
@@ -91,9 +92,9 @@ func note(v jobs.View) string {
 	case v.Purged:
 		notes = append(notes, "purged")
 	case v.Err != "":
-		notes = append(notes, printable(v.Err))
+		notes = append(notes, display.Printable(v.Err))
 	case v.Leased && v.Rate > 0:
-		notes = append(notes, number(v.Rate)+" it/s", "ETA "+roughly(v.ETA()))
+		notes = append(notes, display.Number(v.Rate)+" it/s", "ETA "+display.Duration(v.ETA()))
 	}
 	if v.Worker != "" {
 		notes = append(notes, "on "+v.Worker)

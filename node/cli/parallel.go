@@ -14,6 +14,7 @@ import (
 	"workmanager/node"
 	"workmanager/node/agent"
 	"workmanager/node/cli/screen"
+	"workmanager/node/display"
 	"workmanager/node/parallel"
 	"workmanager/node/private"
 	"workmanager/node/run"
@@ -67,7 +68,7 @@ func (p *program) parallel(c *cli.Context) error {
 		if hint := classify(c.Context, err).hint; hint != "" {
 			err = fmt.Errorf("%w; %s", err, hint)
 		}
-		fmt.Fprintln(p.stderr, parallel.Prefix+printable(err.Error()))
+		fmt.Fprintln(p.stderr, parallel.Prefix+display.Printable(err.Error()))
 	}
 	if code == exitDone {
 		return nil

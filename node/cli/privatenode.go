@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs/worker"
 	"workmanager/node"
 	"workmanager/node/agent"
+	"workmanager/node/display"
 	"workmanager/node/private"
 	"workmanager/web/client"
 )
@@ -61,7 +62,7 @@ func (p *program) privateNode(c *cli.Context, dir string) *private.Node {
 			if screen := p.screen.Load(); screen != nil {
 				screen.Notice(text)
 			} else if c.Command.Name != runName || format(c) == formatTable && !c.Bool("quiet") {
-				p.say("%s", printable(text))
+				p.say("%s", display.Printable(text))
 			}
 		},
 		// An orderly shutdown would write to files that now belong to the other host.

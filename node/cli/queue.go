@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/display"
 	"workmanager/web/api"
 )
 
@@ -56,6 +57,6 @@ func (p *program) pauseOrResume(c *cli.Context) error {
 
 func (p *program) printPauses(all []api.Pause) {
 	for _, pause := range all {
-		fmt.Fprintf(p.stdout, "PAUSED: %s, since %s, by %s\n", cmp.Or(pause.Kind, "the whole queue"), clockTime(pause.At, time.TimeOnly), printable(cmp.Or(pause.By, "an operator")+reason(pause.Reason)))
+		fmt.Fprintf(p.stdout, "PAUSED: %s, since %s, by %s\n", cmp.Or(pause.Kind, "the whole queue"), clockTime(pause.At, time.TimeOnly), display.Printable(cmp.Or(pause.By, "an operator")+reason(pause.Reason)))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/display"
 	"workmanager/node/private"
 	"workmanager/node/run"
 	"workmanager/node/run/journal"
@@ -138,8 +139,8 @@ func (p *program) listRuns(c *cli.Context) error {
 			dir = "~" + dir[len(home):]
 		}
 		rows = append(rows, []any{
-			r.ID, roughly(max(time.Since(r.StartedAt), time.Second).Round(time.Second)), state, jobs.Commas(int64(r.Done)), jobs.Commas(int64(r.Failed)),
-			humanize.IBytes(uint64(r.DiskBytes)), printable(dir), printable(cmp.Or(template.Join(r.Command), r.Run, "-")),
+			r.ID, display.Duration(max(time.Since(r.StartedAt), time.Second).Round(time.Second)), state, jobs.Commas(int64(r.Done)), jobs.Commas(int64(r.Failed)),
+			humanize.IBytes(uint64(r.DiskBytes)), display.Printable(dir), display.Printable(cmp.Or(template.Join(r.Command), r.Run, "-")),
 		})
 	}
 	return p.printTable([]string{"ID", "AGE", "STATE", "DONE", "FAILED", "DISK", "DIRECTORY", "COMMAND"}, rows)

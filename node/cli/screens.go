@@ -35,7 +35,7 @@ func (p *program) runScreen(c *cli.Context, cfg *run.Config) *screen.Run {
 	opts := screen.RunConfig{Config: p.screenConfig(c), JSON: format(c) != formatTable, Quiet: c.Bool("quiet")}
 	if c.Bool("dry-run") {
 		opts.NoBar, opts.Interval = true, 0
-	} else if slices.Contains(cfg.Lists, input.Stdin) && isTerminal(p.stdin) {
+	} else if slices.Contains(cfg.Lists, input.Stdin) && screen.IsTerminal(p.stdin) {
 		opts.NoBar = true // a bar would overwrite the typing
 	}
 	if nodes := c.StringSlice("node"); cfg.Node == "" {

@@ -11,6 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/cli/screen"
+	"workmanager/node/display"
 	"workmanager/node/doctor"
 	"workmanager/node/status"
 	"workmanager/web/api"
@@ -64,7 +66,7 @@ func (p *program) status(c *cli.Context) error {
 		s, err := cl.Status(c.Context)
 		switch {
 		case err == nil:
-			if f == formatTable && isTerminal(p.stdout) {
+			if f == formatTable && screen.IsTerminal(p.stdout) {
 				fmt.Fprint(p.stdout, "\x1b[H\x1b[2J")
 			}
 			if err := p.printStatus(f, s); err != nil {
@@ -88,7 +90,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 		return p.printJSON(f, s)
 	}
 	for line := range strings.SplitSeq(forecast(s, time.Now()), "\n") {
-		fmt.Fprintln(p.stdout, printable(line)) // it may quote an error, or the reason of a pause
+		fmt.Fprintln(p.stdout, display.Printable(line)) // it may quote an error, or the reason of a pause
 	}
 	p.printPauses(s.Pauses)
 	for _, kind := range s.ProgramConflicts {
@@ -98,7 +100,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 		fmt.Fprintf(p.stdout, "ALARM: %s detected between workers or on recomputation; see the node's log.\n", jobs.Plural(s.ValueAlarms(), "conflicting value"))
 	}
 	if alarm := status.BlobAlarm(&s); alarm != "" {
-		fmt.Fprintf(p.stdout, "ALARM: %s; see the node's log.\n", printable(alarm))
+		fmt.Fprintf(p.stdout, "ALARM: %s; see the node's log.\n", display.Printable(alarm))
 	}
 	for _, b := range s.Audit.Quarantined[:min(len(s.Audit.Quarantined), 5)] {
 		fmt.Fprintf(p.stdout, "QUARANTINED: worker %s, since %s: %s\n", b.Worker, b.At.Local().Format(time.DateTime), b.Reason)
@@ -115,13 +117,13 @@ func (p *program) printStatus(f string, s api.Status) error {
 	}
 	cache := "off"
 	if s.Cache.Enabled {
-		cache = fmt.Sprintf("%s/%s", number(float64(s.Cache.Entries)), number(float64(s.Cache.Max)))
+		cache = fmt.Sprintf("%s/%s", display.Number(float64(s.Cache.Entries)), display.Number(float64(s.Cache.Max)))
 	}
 	peer := s.Peer
 	here := s.Workers - peer.Workers
 	all := s.AllJobs() // program jobs belong to neither node, so this node's row counts them
 	nodes := [][]any{{s.Node, state, all.Queued - peer.Waiting, all.Leased - peer.Leased, s.AllWorkers() - peer.Workers, all.Completed, all.Failed, humanize.IBytes(uint64(max(0, s.StoreBytes+s.WALBytes))),
-		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), cache, roughly(s.Now.Sub(s.StartedAt)), s.Version}}
+		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), cache, display.Duration(s.Now.Sub(s.StartedAt)), s.Version}}
 	if peer.Session != api.SessionNone {
 		nodes = append(nodes, []any{cmp.Or(peer.Node, "?"), peerState(peer), peer.Waiting, peer.Leased, peer.Workers})
 	}
@@ -143,7 +145,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 	}
 	rows := make([][]any, len(s.WorkerList))
 	for i, w := range s.WorkerList {
-		rows[i] = []any{w.Name, w.Instance, w.Cores, w.Lanes, w.Leases, number(w.Rate) + " it/s", w.Kernel, w.Version, roughly(s.Now.Sub(w.SeenAt)) + " ago"}
+		rows[i] = []any{w.Name, w.Instance, w.Cores, w.Lanes, w.Leases, display.Number(w.Rate) + " it/s", w.Kernel, w.Version, display.Duration(s.Now.Sub(w.SeenAt)) + " ago"}
 	}
 	return p.printTable([]string{"WORKER", "INSTANCE", "CORES", "LANES", "LEASES", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
 }
@@ -167,7 +169,7 @@ func (p *program) printPeer(s api.Status) error {
 	peer := s.Peer
 	since := ""
 	if peer.Since != nil {
-		since = roughly(s.Now.Sub(*peer.Since))
+		since = display.Duration(s.Now.Sub(*peer.Since))
 	}
 	copied := "complete"
 	switch {
@@ -184,7 +186,7 @@ func (p *program) printPeer(s api.Status) error {
 	case c.Error != "":
 		compared = "failed"
 	case c.At != nil:
-		compared = roughly(s.Now.Sub(*c.At)) + " ago"
+		compared = display.Duration(s.Now.Sub(*c.At)) + " ago"
 	case c.Running:
 		compared = "running"
 	}
@@ -201,7 +203,7 @@ func lag(peer api.PeerStatus) string {
 	if peer.LagSeconds >= maxLag {
 		return "over 20s"
 	}
-	return roughly(inSeconds(peer.LagSeconds))
+	return display.Duration(display.Seconds(peer.LagSeconds))
 }
 
 // peerState says in a word how the peer is, as seen from here.
@@ -268,7 +270,7 @@ func kindRows(kinds []api.KindStatus) [][]any {
 	for i, k := range kinds {
 		duration := "-"
 		if k.RunSeconds > 0 {
-			duration = roughly(inSeconds(k.RunSeconds))
+			duration = display.Duration(display.Seconds(k.RunSeconds))
 		}
 		rows[i] = []any{k.Kind, k.Queued, k.Leased, k.Workers, k.Completed, k.Failed, duration}
 	}

@@ -16,6 +16,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/receipt"
+	"workmanager/node/display"
 	"workmanager/web/client"
 )
 
@@ -368,7 +369,7 @@ func (p *program) printVerified(c *cli.Context, out verified, took time.Duration
 	if out.Speedup > 0 {
 		speed = fmt.Sprintf(", %.1f times the serial rate", out.Speedup)
 	}
-	_, err := fmt.Fprintf(p.stdout, "ok: %s (%s iterations%s in %s, %s it/s%s)\n", what, jobs.Commas(int64(out.work)), how, roughly(took), number(out.Rate), speed)
+	_, err := fmt.Fprintf(p.stdout, "ok: %s (%s iterations%s in %s, %s it/s%s)\n", what, jobs.Commas(int64(out.work)), how, display.Duration(took), display.Number(out.Rate), speed)
 	return err
 }
 

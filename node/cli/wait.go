@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/cli/screen"
+	"workmanager/node/display"
 	"workmanager/web/client"
 )
 
@@ -90,7 +91,7 @@ func showJob(t *screen.Item, v jobs.View) {
 	t.SetTotal(v.Iterations)
 	text := string(v.State())
 	if v.Leased {
-		text = fmt.Sprintf("%s/%s", number(float64(v.Done)), number(float64(v.Iterations)))
+		text = fmt.Sprintf("%s/%s", display.Number(float64(v.Done)), display.Number(float64(v.Iterations)))
 		if n := note(v); n != "" {
 			text += "  " + n
 		}
