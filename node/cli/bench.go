@@ -42,7 +42,7 @@ func (p *program) benchHashCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "kernels", Usage: "measure only these `KERNELS`", DefaultText: "all supported kernels"},
 			reportFlag(),
 		},
-		Action: p.benchHash,
+		Action: withoutArgs(p.benchHash),
 	}
 }
 
@@ -92,9 +92,6 @@ type hashMeasure struct {
 }
 
 func (p *program) benchHash(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	if c.Int("repetitions") == 0 {
 		return usagef("--repetitions must be at least 1: 0 given")
 	}
@@ -179,7 +176,7 @@ func (p *program) benchQueueCommand() *cli.Command {
 			&cli.StringFlag{Name: "dir", Usage: "`FOLDER` for the databases: the disk to measure", Value: os.TempDir()},
 			reportFlag(),
 		},
-		Action: p.benchQueue,
+		Action: withoutArgs(p.benchQueue),
 	}
 }
 
@@ -194,9 +191,6 @@ func (p *program) benchBareCommand() *cli.Command {
 }
 
 func (p *program) benchQueue(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	figures, err := bench.Queue(c.Context, bench.Config{
 		Dir: c.String("dir"), Duration: c.Duration("lasting"), Generator: c.Generic("generator").(*choice).value,
 		Connections: c.Int("connections"), Jobs: c.Int("jobs"), Waiting: c.Int("waiting"), Only: c.StringSlice("only"),

@@ -23,13 +23,8 @@ func (p *program) completionCommand() *cli.Command {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		c.Subcommands = append(c.Subcommands, &cli.Command{
 			Name: shell, Usage: "print the completion script for " + shell,
-			Flags: []cli.Flag{reportFlag()},
-			Action: func(c *cli.Context) error {
-				if err := noArgs(c); err != nil {
-					return err
-				}
-				return p.completion(c, shell)
-			},
+			Flags:  []cli.Flag{reportFlag()},
+			Action: withoutArgs(func(c *cli.Context) error { return p.completion(c, shell) }),
 		})
 	}
 	return c

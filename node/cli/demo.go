@@ -23,14 +23,11 @@ func (p *program) demoCommand() *cli.Command {
 			&cli.IntFlag{Name: "jobs", Usage: "submit `N` hash jobs", Value: 240},
 			reportFlag(),
 		},
-		Action: p.demo,
+		Action: withoutArgs(p.demo),
 	}
 }
 
 func (p *program) demo(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	if n := c.Int("jobs"); n < 20 || n > 100_000 {
 		return usagef("--jobs must be from 20 to 100000: %d given", n)
 	}

@@ -35,16 +35,13 @@ func (p *program) doctorCommand() *cli.Command {
 			nodeFlag(),
 			reportFlag(),
 		},
-		Action: p.doctor,
+		Action: withoutArgs(p.doctor),
 	}
 }
 
 const groupAWS = "FLEET"
 
 func (p *program) doctor(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	if c.Duration("timeout") <= 0 {
 		return usagef("--timeout must be above 0: %s given", c.Duration("timeout"))
 	}

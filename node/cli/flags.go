@@ -130,6 +130,16 @@ func caCopy(c *cli.Context) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
+// withoutArgs returns an action that rejects arguments and otherwise calls action.
+func withoutArgs(action cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		if err := noArgs(c); err != nil {
+			return err
+		}
+		return action(c)
+	}
+}
+
 // noArgs rejects arguments of commands that take none.
 func noArgs(c *cli.Context) error {
 	if c.Args().Present() {

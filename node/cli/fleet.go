@@ -25,11 +25,11 @@ func (p *program) fleetCommand() *cli.Command {
 		Name:  "fleet",
 		Usage: "inspect and control the instances of the fleet",
 		Subcommands: []*cli.Command{
-			{Name: "ls", Usage: "list the instances with their load and price", Flags: []cli.Flag{nodeFlag(), listFlag()}, Action: p.fleetList},
+			{Name: "ls", Usage: "list the instances with their load and price", Flags: []cli.Flag{nodeFlag(), listFlag()}, Action: withoutArgs(p.fleetList)},
 			{
 				Name: "explain", Usage: "show the latest scaling decisions, newest first",
 				Flags:  []cli.Flag{&cli.IntFlag{Name: "limit", Usage: "show the last `N` decisions", Value: 10}, nodeFlag(), linesFlag()},
-				Action: p.fleetExplain,
+				Action: withoutArgs(p.fleetExplain),
 			},
 			order(api.FleetDrain, "stop leasing jobs to instances; they release their jobs and terminate", true),
 			order(api.FleetTerminate, "terminate instances now; their jobs resume on other workers from the last checkpoint", true),
@@ -40,9 +40,6 @@ func (p *program) fleetCommand() *cli.Command {
 }
 
 func (p *program) fleetList(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	cl := p.client(c)
 	defer cl.Close()
 	f, err := cl.Fleet(c.Context)
@@ -131,9 +128,6 @@ func perHour(price *float64) string {
 }
 
 func (p *program) fleetExplain(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	limit := c.Int("limit")
 	if limit < 1 {
 		return usagef("--limit must be at least 1: %d given", limit)

@@ -40,14 +40,11 @@ func (p *program) initCommand() *cli.Command {
 			&cli.DurationFlag{Name: "valid", Usage: "node certificates expire after `DURATION`; the CA expires after ten years", Value: keys.NodeTTL},
 			reportFlag(),
 		},
-		Action: p.init,
+		Action: withoutArgs(p.init),
 	}
 }
 
 func (p *program) init(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	dir, ttl := c.String("out"), c.Duration("valid")
 	if dir == "" {
 		return usagef("--out DIR is required: the directory for the keys")

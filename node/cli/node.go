@@ -68,7 +68,7 @@ func (p *program) nodeCommand() *cli.Command {
 			logLevelFlag(),
 			reportFlag(),
 		}, fleetFlags()...),
-		Action: p.node,
+		Action: withoutArgs(p.node),
 	}
 }
 
@@ -105,9 +105,6 @@ func nodeConfig(c *cli.Context) node.Config {
 }
 
 func (p *program) node(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	if c.IsSet("drain-seconds") && c.Float64("drain-seconds") == 0 {
 		return usagef("--drain-seconds must be from 1 to 86400: 0 given")
 	}

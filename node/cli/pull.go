@@ -31,14 +31,11 @@ func (p *program) pullCommand() *cli.Command {
 			nodeFlag(),
 			linesFlag(formatID),
 		},
-		Action: p.pull,
+		Action: withoutArgs(p.pull),
 	}
 }
 
 func (p *program) pull(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	top := c.Int("top")
 	switch {
 	case !c.IsSet("top"):

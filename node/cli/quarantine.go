@@ -19,7 +19,7 @@ func (p *program) quarantineCommand() *cli.Command {
 		Name:  "quarantine",
 		Usage: "list quarantined workers, quarantine a worker, or lift its quarantine",
 		Subcommands: []*cli.Command{
-			{Name: "ls", Usage: "list quarantined workers and the reasons", Flags: []cli.Flag{&cli.BoolFlag{Name: "all", Usage: "include lifted quarantines"}, nodeFlag(), listFlag()}, Action: p.quarantineList},
+			{Name: "ls", Usage: "list quarantined workers and the reasons", Flags: []cli.Flag{&cli.BoolFlag{Name: "all", Usage: "include lifted quarantines"}, nodeFlag(), listFlag()}, Action: withoutArgs(p.quarantineList)},
 			{
 				Name: "add", Usage: "quarantine workers at both nodes: revoke their leases and recompute their recent values", ArgsUsage: "WORKER...",
 				Flags: []cli.Flag{reason(), nodeFlag(), documentFlag()}, Action: func(c *cli.Context) error { return p.quarantineOrder(c, api.QuarantineAdd) },
@@ -33,9 +33,6 @@ func (p *program) quarantineCommand() *cli.Command {
 }
 
 func (p *program) quarantineList(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	cl := p.client(c)
 	defer cl.Close()
 	l, err := cl.Quarantines(c.Context)

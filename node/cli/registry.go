@@ -43,7 +43,7 @@ func (p *program) programCommand() *cli.Command {
 				},
 				Action: p.programAdd,
 			},
-			{Name: "ls", Usage: "list the registered programs", Flags: []cli.Flag{nodeFlag(), listFlag()}, Action: p.programList},
+			{Name: "ls", Usage: "list the registered programs", Flags: []cli.Flag{nodeFlag(), listFlag()}, Action: withoutArgs(p.programList)},
 			{
 				Name: "rm", Usage: "remove one or all versions of a program; its jobs stay queued until it is registered again", ArgsUsage: "NAME[@VERSION]...",
 				Flags: []cli.Flag{nodeFlag(), documentFlag()}, Action: p.programRemove,
@@ -140,9 +140,6 @@ func checkRunnable(name string) error {
 }
 
 func (p *program) programList(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	cl := p.client(c)
 	defer cl.Close()
 	all, err := cl.Programs(c.Context)

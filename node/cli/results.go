@@ -35,7 +35,7 @@ func (p *program) resultsCommand() *cli.Command {
 			nodeFlag(),
 			linesFlag(formatID),
 		},
-		Action: p.results,
+		Action: withoutArgs(p.results),
 	}
 }
 
@@ -46,9 +46,6 @@ type resultLine struct {
 }
 
 func (p *program) results(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	f, follow, left := format(c), c.Bool("follow"), c.Int("limit")
 	bounded := c.IsSet("limit")
 	switch {

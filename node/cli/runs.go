@@ -25,13 +25,13 @@ import (
 const shortRunID = 8
 
 func (p *program) runsCommand() *cli.Command {
-	list := &cli.Command{Name: "ls", Usage: "list unfinished runs (the default)", Flags: []cli.Flag{reportFlag()}, Action: p.listRuns}
+	list := &cli.Command{Name: "ls", Usage: "list unfinished runs (the default)", Flags: []cli.Flag{reportFlag()}, Action: withoutArgs(p.listRuns)}
 	return &cli.Command{
 		Name: "runs", Usage: "list or remove your unfinished runs",
 		Description: "A run is unfinished until all its jobs have succeeded. Repeat its command in its\n" +
 			"directory to resume it. DISK is the size of its journal and its stored outputs.",
 		Flags:  []cli.Flag{reportFlag()},
-		Action: p.listRuns,
+		Action: withoutArgs(p.listRuns),
 		Subcommands: []*cli.Command{list, {
 			Name: "rm", Usage: "remove unfinished runs and their stored outputs", ArgsUsage: "ID...",
 			Description: "Repeating a removed run's command starts over. Files written by its jobs are kept.",
@@ -109,9 +109,6 @@ func (p *program) withPrivateNode(c *cli.Context, dir string, f func(*client.Cli
 }
 
 func (p *program) listRuns(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	_, runs, err := p.unfinishedRuns(c)
 	switch f := format(c); {
 	case err != nil:

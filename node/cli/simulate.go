@@ -26,7 +26,7 @@ func (p *program) simulateCommand() *cli.Command {
 			&cli.BoolFlag{Name: "kinds", Usage: "include program jobs and blob replication", DisableDefaultText: true},
 			reportFlag(),
 		},
-		Action: p.simulate,
+		Action: withoutArgs(p.simulate),
 		Subcommands: []*cli.Command{{
 			Name:  "fleet",
 			Usage: "simulate the autoscaler on seven workloads, and print cost and latency",
@@ -37,15 +37,12 @@ func (p *program) simulateCommand() *cli.Command {
 				&cli.BoolFlag{Name: "others", Usage: "compare with other scaling rules: the previous autoscaler's, and queue-length thresholds", DisableDefaultText: true},
 				reportFlag(),
 			},
-			Action: p.simulateFleet,
+			Action: withoutArgs(p.simulateFleet),
 		}},
 	}
 }
 
 func (p *program) simulateFleet(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	drain := c.Duration("drain-time")
 	if drain < time.Second {
 		return usagef("--drain-time must be at least 1s: %s given", drain)
@@ -104,9 +101,6 @@ func repeatCommand(cfg sim.Config) string {
 }
 
 func (p *program) simulate(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	runs := c.Uint64("runs")
 	switch {
 	case runs < 1:

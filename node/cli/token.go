@@ -34,13 +34,13 @@ func (p *program) tokenCommand() *cli.Command {
 					&cli.DurationFlag{Name: "ttl", Usage: "expire after `DURATION`", DefaultText: "never"},
 					outputFlag(formatID, formatTable, formatJSON, formatJSONL),
 				},
-				Action: p.tokenCreate,
+				Action: withoutArgs(p.tokenCreate),
 			},
 			{
 				Name:   "ls",
 				Usage:  "list the tokens, without their secrets",
 				Flags:  []cli.Flag{where(), listFlag()},
-				Action: p.tokenList,
+				Action: withoutArgs(p.tokenList),
 			},
 			{
 				Name:      "revoke",
@@ -70,9 +70,6 @@ func keysThere(dir string) error {
 }
 
 func (p *program) tokenCreate(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	dir, err := keysFolder(c)
 	if err != nil {
 		return err
@@ -104,9 +101,6 @@ func (p *program) tokenCreate(c *cli.Context) error {
 }
 
 func (p *program) tokenList(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	dir, err := keysFolder(c)
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ func (p *program) versionCommand() *cli.Command {
 		Name:   "version",
 		Usage:  "print the version of this program",
 		Flags:  []cli.Flag{reportFlag()},
-		Action: p.version,
+		Action: withoutArgs(p.version),
 	}
 }
 
@@ -69,9 +69,6 @@ func readBuild() build {
 }
 
 func (p *program) version(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	b := readBuild()
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, b)

@@ -71,14 +71,11 @@ func (p *program) workerCommand() *cli.Command {
 			logLevelFlag(),
 			reportFlag(),
 		},
-		Action: p.worker,
+		Action: withoutArgs(p.worker),
 	}
 }
 
 func (p *program) worker(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	cfg, err := workerConfig(c)
 	if err != nil {
 		return err
