@@ -24,10 +24,7 @@ var (
 // alerts returns the rules of alerts.yml by their names, in the file's order.
 func alerts(t *testing.T) (names []string, rules map[string]string) {
 	t.Helper()
-	b, err := os.ReadFile("alerts.yml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := readFile(t, "alerts.yml")
 	_, text, _ := strings.Cut(string(b), "\ngroups:")
 	rules = map[string]string{}
 	at := alertName.FindAllStringSubmatchIndex(text, -1)
@@ -48,10 +45,7 @@ func TestAlerts(t *testing.T) {
 	st, price := busyStatus(), 0.1
 	st.Fleet.PricePerHour = &price
 	served := body(t, get(pageServer(t, fixedStatus{status: st}), "GET", "/metrics"))
-	book, err := os.ReadFile("docs/alerts.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	book := readFile(t, "docs/alerts.md")
 	names, rules := alerts(t)
 	if len(names) < 20 || len(rules) != len(names) {
 		t.Fatalf("%d alerts of %d names", len(names), len(rules))

@@ -29,10 +29,7 @@ func TestAPIPage(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile("docs/api.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	got := readFile(t, "docs/api.md")
 	if string(got) != want {
 		t.Errorf("docs/api.md is not what openapi.yaml says; run go test ./web -run APIPage -update")
 	}

@@ -133,10 +133,7 @@ func TestBatch_interactive(t *testing.T) {
 		defer close(first)
 		fmt.Fprintln(w, `{"data":"QQ==","iterations":3}`) //nolint:errcheck // of a test
 	}()
-	r, err := http.NewRequestWithContext(t.Context(), "POST", s.URL+"/v1/jobs/batch", body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := newRequest(t.Context(), t, "POST", s.URL+"/v1/jobs/batch", body)
 	resp, err := s.Client().Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -178,10 +175,7 @@ func TestBatch_simple_client(t *testing.T) {
 		}
 	}
 	fmt.Fprint(c, "0\r\n\r\n") //nolint:errcheck // the answer tells
-	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	resp := readResponse(t, c)
 	next := 0
 	for in := bufio.NewScanner(resp.Body); in.Scan(); {
 		next++
@@ -362,10 +356,7 @@ func TestBatch_truncated(t *testing.T) {
 	if err := c.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	resp := readResponse(t, c)
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
@@ -404,10 +395,7 @@ func TestBatch_silent_client(t *testing.T) {
 			c := bubble(t, (&fake{}).server(t))()
 			go fmt.Fprint(c, "POST /v1/jobs/batch HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n") //nolint:errcheck // of a test
 			began := time.Now()
-			resp, err := http.ReadResponse(bufio.NewReader(c), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			resp := readResponse(t, c)
 			body, _ := io.ReadAll(resp.Body)
 			if got := replies(t, string(body)); len(got) != 1 || got[0].Error.Status != 408 || time.Since(began) > web.BatchIdle+2*time.Second {
 				t.Errorf("after %v: %s", time.Since(began), body)
@@ -458,10 +446,7 @@ func TestBatch_silent_client(t *testing.T) {
 				}
 				fmt.Fprint(c, "0\r\n\r\n") //nolint:errcheck // of a test
 			}()
-			resp, err := http.ReadResponse(bufio.NewReader(c), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			resp := readResponse(t, c)
 			body, err := io.ReadAll(resp.Body)
 			if got := replies(t, string(body)); err != nil || len(got) != 20 {
 				t.Errorf("%d replies, %v, want 20", len(got), err)
@@ -478,10 +463,7 @@ func TestBatch_stop(t *testing.T) {
 	body, w := io.Pipe()
 	defer w.Close()                                      //nolint:errcheck // never fails
 	go fmt.Fprintln(w, `{"data":"QQ==","iterations":3}`) //nolint:errcheck // of a test
-	r, err := http.NewRequestWithContext(t.Context(), "POST", s.URL+"/v1/jobs/batch", body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := newRequest(t.Context(), t, "POST", s.URL+"/v1/jobs/batch", body)
 	resp, err := s.Client().Do(r)
 	if err != nil {
 		t.Fatal(err)

@@ -33,10 +33,7 @@ func TestProgram(t *testing.T) {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" && runtime.GOARCH != "arm64" {
 		t.Skipf("SKIPPED: a node on %s/%s has no program for instances", runtime.GOOS, runtime.GOARCH)
 	}
-	self, err := os.ReadFile("/proc/self/exe")
-	if err != nil {
-		t.Fatal(err)
-	}
+	self := readFile(t, "/proc/self/exe")
 	sum := sha256.Sum256(self)
 	tag := `"` + hex.EncodeToString(sum[:]) + `"`
 	s := startBare(t, func(h http.Handler) http.Handler { return h }) // its answers are too long to be checked by the document

@@ -183,10 +183,7 @@ func TestDocuments(t *testing.T) {
 func TestDocuments_are_the_files(t *testing.T) {
 	h := pageServer(t, fixedStatus{})
 	for target, file := range map[string]string{"/": "assets/index.html", "/docs": "assets/docs.html", "/v1/openapi.yaml": "openapi.yaml", "/openapi.json": "openapi.json", "/assets/app.js": "assets/app.js"} {
-		want, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		want := readFile(t, file)
 		if got := body(t, get(h, "GET", target)); got != string(want) {
 			t.Errorf("GET %s is not %s", target, file)
 		}
@@ -230,10 +227,7 @@ func TestAssets_keep_to_the_policy(t *testing.T) {
 		if strings.HasPrefix(name, "lib/") { // whose bytes TestLibraries pins; a browser test has them under the policy
 			continue
 		}
-		raw, err := os.ReadFile("assets/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		raw := readFile(t, "assets/"+name)
 		text := strings.ReplaceAll(string(raw), ` xmlns="http://www.w3.org/2000/svg"`, "")
 		for what, bad := range map[string]*regexp.Regexp{"a foreign origin": foreign, "inline script or style": inline, "markup made from a string": markup, "a path that a proxy's prefix breaks": absolute} {
 			if what == "inline script or style" && !strings.HasSuffix(name, ".html") {
@@ -254,10 +248,7 @@ func TestAssets_keep_to_the_policy(t *testing.T) {
 // TestLibraries holds the libraries to the sums that web/lib-build wrote with
 // them, and to their licences: nobody edits them here.
 func TestLibraries(t *testing.T) {
-	sums, err := os.ReadFile("assets/lib/SHA256SUMS")
-	if err != nil {
-		t.Fatal(err)
-	}
+	sums := readFile(t, "assets/lib/SHA256SUMS")
 	listed := map[string]string{"lib/SHA256SUMS": ""}
 	for line := range strings.Lines(string(sums)) {
 		sum, name, _ := strings.Cut(strings.TrimSpace(line), "  ")
@@ -267,10 +258,7 @@ func TestLibraries(t *testing.T) {
 		if !strings.HasPrefix(name, "lib/") {
 			continue
 		}
-		text, err := os.ReadFile("assets/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := readFile(t, "assets/"+name)
 		want, ok := listed[name]
 		if got := fmt.Sprintf("%x", sha256.Sum256(text)); !ok || want != "" && got != want {
 			t.Errorf("assets/%s has the sum %s, SHA256SUMS says %q: run npm ci && npm run build in web/lib-build", name, got, want)
@@ -280,14 +268,8 @@ func TestLibraries(t *testing.T) {
 	for name := range listed {
 		t.Errorf("assets/%s is in SHA256SUMS and not there", name)
 	}
-	licences, err := os.ReadFile("assets/lib/LICENSES.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	versions, err := os.ReadFile("lib-build/package.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	licences := readFile(t, "assets/lib/LICENSES.txt")
+	versions := readFile(t, "lib-build/package.json")
 	for _, m := range regexp.MustCompile(`"(htm|preact)": "([^"]+)"`).FindAllStringSubmatch(string(versions), -1) {
 		if !strings.Contains(string(licences), m[1]+" "+m[2]+"\n") {
 			t.Errorf("LICENSES.txt does not have %s %s", m[1], m[2])
@@ -305,10 +287,7 @@ func TestDashboard_is_small(t *testing.T) {
 		case "docs.html", "docs.js", "docs.css", "login.html", "login.js", "LICENSES.txt", "SHA256SUMS":
 			continue // other pages
 		}
-		text, err := os.ReadFile("assets/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := readFile(t, "assets/"+name)
 		var b bytes.Buffer
 		z := gzip.NewWriter(&b)
 		if _, err := z.Write(text); err != nil {
@@ -333,10 +312,7 @@ func TestDashboard_hangs_together(t *testing.T) {
 		if path.Ext(name) != ".js" || strings.HasPrefix(name, "lib/") || name == "docs.js" || name == "login.js" {
 			continue
 		}
-		text, err := os.ReadFile("assets/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := readFile(t, "assets/"+name)
 		all.Write(text)
 	}
 	page := all.String()

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -23,10 +22,7 @@ func stream(t *testing.T, c net.Conn, query string) <-chan string {
 	t.Helper()
 	events := make(chan string, 1000)
 	go fmt.Fprintf(c, "GET /v1/events%s HTTP/1.1\r\nHost: localhost\r\n\r\n", query) //nolint:errcheck // of a test
-	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	resp := readResponse(t, c)
 	if resp.StatusCode != 200 || resp.Header.Get("Content-Type") != "text/event-stream" || resp.Header.Get("Cache-Control") != "no-store" || resp.Header.Get("X-Accel-Buffering") != "no" {
 		t.Fatalf("stream answers %d %v", resp.StatusCode, resp.Header)
 	}
@@ -171,10 +167,7 @@ func TestEvents_over_a_socket(t *testing.T) {
 	id := s.do("PUT", "/enqueue?iterations=300000", strings.NewReader("x")).id(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, "GET", s.URL+"/v1/events?job="+id, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := newRequest(ctx, t, "GET", s.URL+"/v1/events?job="+id, nil)
 	resp, err := s.Client().Do(r)
 	if err != nil {
 		t.Fatal(err)

@@ -27,7 +27,6 @@ const (
 	StreamTimeout = streamTimeout
 	BatchIdle     = batchIdle
 	MaxWatched    = maxWatched
-	SpoolMemory   = spoolMemory
 )
 
 // QuickReports reads the body of POST /worker/report if it is what our worker

@@ -229,10 +229,7 @@ func TestTruncatedBody(t *testing.T) {
 			if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 				t.Fatal(err)
 			}
-			resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			resp := readResponse(t, conn)
 			body, _ := io.ReadAll(resp.Body)
 			answer{resp.StatusCode, resp.Header, string(body)}.refused(t, 400, jobs.CodeMalformed, c.words)
 		})
@@ -313,10 +310,7 @@ func TestSlowBody(t *testing.T) {
 						}
 					}
 				}()
-				resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
-				if err != nil {
-					t.Fatal(err)
-				}
+				resp := readResponse(t, conn)
 				body, _ := io.ReadAll(resp.Body)
 				close(stop)
 				answer{resp.StatusCode, resp.Header, string(body)}.refused(t, 408, jobs.CodeTimeout, "too slowly", "30s")
@@ -400,10 +394,7 @@ func TestSlowBody_deadline_does_not_cut_the_commit(t *testing.T) {
 		}}
 		conn := bubble(t, f.server(t))()
 		go fmt.Fprint(conn, "PUT /enqueue?iterations=1 HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\nhello") //nolint:errcheck // of a test
-		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		resp := readResponse(t, conn)
 		body, _ := io.ReadAll(resp.Body)
 		answer{resp.StatusCode, resp.Header, string(body)}.id(t)
 		conn.Close() //nolint:errcheck // of a test

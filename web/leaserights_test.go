@@ -165,10 +165,7 @@ func TestReportTasks_longLineIs413(t *testing.T) {
 	t.Parallel()
 	o := startOwners(t, node.ClientsOwn)
 	line := `{"lease":"x","output":"` + strings.Repeat("A", 17<<20) + `"}`
-	r, err := http.NewRequestWithContext(t.Context(), "POST", "https://"+o.addr+"/v1/leases", io.MultiReader(strings.NewReader(line))) // no Content-Length
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := newRequest(t.Context(), t, "POST", "https://"+o.addr+"/v1/leases", io.MultiReader(strings.NewReader(line))) // no Content-Length
 	r.Header.Set("Authorization", "Bearer "+o.tokens["alice"])
 	resp, err := o.client.Do(r)
 	if err != nil {

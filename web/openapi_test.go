@@ -393,10 +393,7 @@ func TestOpenAPI_json_is_fresh(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile("openapi.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	got := readFile(t, "openapi.json")
 	if !bytes.Equal(got, want.Bytes()) {
 		t.Errorf("openapi.json, %d bytes, is not what openapi.yaml makes, %d bytes; run go test ./web -run OpenAPI -update", len(got), want.Len())
 	}

@@ -40,10 +40,7 @@ func (c *closed) browser(t testing.TB) *http.Client {
 
 func (c *closed) request(ctx context.Context, t testing.TB, method, path string, body io.Reader, header ...string) *http.Request {
 	t.Helper()
-	r, err := http.NewRequestWithContext(ctx, method, "https://"+c.addr+path, body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := newRequest(ctx, t, method, "https://"+c.addr+path, body)
 	for i := 0; i+1 < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}

@@ -463,10 +463,7 @@ func TestLogin(t *testing.T) {
 	defer h.CloseIdleConnections()
 	do := func(method, path, body string, header ...string) *http.Response {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), method, "https://"+c.addr+path, strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
+		r := newRequest(t.Context(), t, method, "https://"+c.addr+path, strings.NewReader(body))
 		if body != "" {
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		}

@@ -22,10 +22,7 @@ func TestShare(t *testing.T) {
 	o := startOwners(t, node.ClientsOwn, func(cfg *node.Config) { cfg.Workers, cfg.Limits.ClientJobs = 0, share })
 	put := func(who, data string, header ...string) (int, http.Header, string) {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), "PUT", "https://"+o.addr+"/enqueue?iterations=1000", strings.NewReader(data))
-		if err != nil {
-			t.Fatal(err)
-		}
+		r := newRequest(t.Context(), t, "PUT", "https://"+o.addr+"/enqueue?iterations=1000", strings.NewReader(data))
 		r.Header.Set("Authorization", "Bearer "+o.tokens[who])
 		r.Header.Set("Content-Type", "application/octet-stream")
 		for i := 0; i+1 < len(header); i += 2 {

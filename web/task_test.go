@@ -537,10 +537,7 @@ func TestUpload_interruptedBodyIsDiscarded(t *testing.T) {
 		if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
-		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		resp := readResponse(t, conn)
 		body, _ := io.ReadAll(resp.Body)
 		answer{resp.StatusCode, resp.Header, string(body)}.refused(t, 400, jobs.CodeMalformed, "bytes")
 	}

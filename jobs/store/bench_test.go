@@ -49,9 +49,7 @@ func BenchmarkEnqueue(b *testing.B) {
 				b.StopTimer()
 				batch := storetest.HashJobs(b, size, 2)
 				b.StartTimer()
-				if _, err := s.Enqueue(b.Context(), batch); err != nil {
-					b.Fatal(err)
-				}
+				mustEnqueue(b, s, batch)
 			}
 			b.ReportMetric(float64(b.N*size)/b.Elapsed().Seconds(), "jobs/s")
 		})
@@ -66,13 +64,9 @@ func BenchmarkComplete(b *testing.B) {
 			for b.Loop() {
 				b.StopTimer()
 				batch := storetest.HashJobs(b, size, 2)
-				if _, err := s.Enqueue(b.Context(), batch); err != nil {
-					b.Fatal(err)
-				}
+				mustEnqueue(b, s, batch)
 				b.StartTimer()
-				if _, err := s.Record(b.Context(), complete(batch)); err != nil {
-					b.Fatal(err)
-				}
+				mustRecord(b, s, complete(batch))
 			}
 			b.ReportMetric(float64(b.N*size)/b.Elapsed().Seconds(), "jobs/s")
 		})
@@ -99,9 +93,7 @@ func BenchmarkCompleteBacklog(b *testing.B) {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			s := open(b, store.Options{})
 			for range 33 { // the cached rows
-				if _, err := s.Enqueue(b.Context(), storetest.HashJobs(b, 1024, 2)); err != nil {
-					b.Fatal(err)
-				}
+				mustEnqueue(b, s, storetest.HashJobs(b, 1024, 2))
 			}
 			var backlog []jobs.Job
 			for b.Loop() {
@@ -109,18 +101,14 @@ func BenchmarkCompleteBacklog(b *testing.B) {
 				if len(backlog) == 0 {
 					for range 8 {
 						more := storetest.HashJobs(b, 1024, 2)
-						if _, err := s.Enqueue(b.Context(), more); err != nil {
-							b.Fatal(err)
-						}
+						mustEnqueue(b, s, more)
 						backlog = append(backlog, more...)
 					}
 				}
 				facts := complete(backlog[:size])
 				backlog = backlog[size:]
 				b.StartTimer()
-				if _, err := s.Record(b.Context(), facts); err != nil {
-					b.Fatal(err)
-				}
+				mustRecord(b, s, facts)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*size), "ns/job")
 		})
@@ -131,9 +119,7 @@ func BenchmarkCompleteBacklog(b *testing.B) {
 func BenchmarkOpen(b *testing.B) {
 	s := open(b, store.Options{})
 	for range 8 {
-		if _, err := s.Enqueue(b.Context(), storetest.HashJobs(b, 1024, 2)); err != nil {
-			b.Fatal(err)
-		}
+		mustEnqueue(b, s, storetest.HashJobs(b, 1024, 2))
 	}
 	for b.Loop() {
 		if page, _, err := s.Open(b.Context(), "a", store.Place{}, 4096); err != nil || len(page) != 4096 {

@@ -48,9 +48,7 @@ func TestOutput_damagedOnALoneNodeGivesTheReason(t *testing.T) {
 			if d := k.Damage(); d.Blobs != 1 || d.LostJobs != 1 || !strings.Contains(d.LastLoss, j.ID.String()+": its output "+reason) {
 				t.Errorf("Damage() = %+v", d)
 			}
-			if err := k.Close(); err != nil {
-				t.Fatal(err)
-			}
+			mustClose(t, k)
 			k.open()
 		}
 		if _, err := k.Output(t.Context(), k.job(j.ID)); err == nil || !strings.Contains(err.Error(), reason) {

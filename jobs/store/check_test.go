@@ -21,9 +21,7 @@ func TestRun_checksLargeFileWhileServing(t *testing.T) {
 	if err := s.Tidy(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := poke(t, live).Exec("PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
-		t.Fatal(err)
-	}
+	execSQL(t, live, "PRAGMA wal_checkpoint(TRUNCATE)")
 	copyStore(t, live, killed)
 	name := filepath.Join(killed, "workmanager.db")
 	small, err := os.Stat(name)
@@ -36,9 +34,7 @@ func TestRun_checksLargeFileWhileServing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, db)
 	b, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)

@@ -29,9 +29,7 @@ func TestConsumeFailsLate(t *testing.T) {
 			})
 			s := storetest.Open(t, dir, store.Options{DSN: onFault, OnCommit: func([]jobs.Changed) { full.Store(armed.Load()) }})
 			const slice, all = 1000, 1020
-			if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, all, 1)); err != nil {
-				t.Fatal(err)
-			}
+			mustEnqueue(t, s, storetest.HashJobs(t, all, 1))
 			armed.Store(true)
 			got, err := s.Consume(t.Context(), "", all, key)
 			if c := s.Counts(); c.Pulled != slice {

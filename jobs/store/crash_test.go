@@ -52,9 +52,7 @@ func record(t *testing.T, dsn string, seed uint64, steps int) *recording {
 		rec.rows = append(rec.rows, maps.Clone(d.rows))
 	}
 	crashed := *rec // Close continues to write, to rec
-	if err := d.s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, d.s)
 	return &crashed
 }
 

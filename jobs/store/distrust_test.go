@@ -22,9 +22,7 @@ func TestDistrust(t *testing.T) {
 	s := storetest.Open(t, dir, opt)
 	reopen := func() {
 		t.Helper()
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		mustClose(t, s)
 		s = storetest.Open(t, dir, opt)
 	}
 	rng := rand.New(rand.NewPCG(3, 4))
@@ -114,9 +112,7 @@ func TestDistrust(t *testing.T) {
 // job has ended; one that restarts from v1 needs nothing more.
 func TestDisagreement_is_noted(t *testing.T) {
 	s := open(t, store.Options{})
-	if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
-		t.Fatal(err)
-	}
+	pairWithB(t, s)
 	batch := storetest.HashJobs(t, 3, 2)
 	for i := range batch {
 		batch[i].Iterations = 1000
@@ -138,16 +134,12 @@ func TestDisagreement_is_noted(t *testing.T) {
 			}
 		}
 		theirs, _ := apply(jobs.Value{byte(1 + i%2)})(out[i].Job, func() time.Time { return time.UnixMicro(1e15).UTC() })
-		if _, err := s.Record(t.Context(), []store.Fact{{ID: id, Apply: apply(jobs.Value{9})}}); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, s, []store.Fact{{ID: id, Apply: apply(jobs.Value{9})}})
 		if i < 2 {
 			rows = append(rows, jobs.Row{Job: theirs, LSeq: jobs.LSeq(i + 1)})
 		}
 	}
-	if _, err := s.Receive(t.Context(), jobs.Chunk{Peer: "b", Boot: boot, Reset: true, Rows: rows, Next: jobs.Cursor{Boot: boot, At: 3, SeenHead: 3}}); err != nil {
-		t.Fatal(err)
-	}
+	mustReceive(t, s, jobs.Chunk{Peer: "b", Boot: boot, Reset: true, Rows: rows, Next: jobs.Cursor{Boot: boot, At: 3, SeenHead: 3}})
 	d, err := s.Doubts(t.Context(), 10)
 	if err != nil || len(d) != 1 || d[0] != (store.Doubt{ID: out[0].Job.ID, Disputed: true}) || s.Disagreements() != 2 {
 		t.Errorf("doubts %v, %v, %d disagreements; want the first job, which has two values", d, err, s.Disagreements())

@@ -178,16 +178,11 @@ func TestFailedSyncStopsRun(t *testing.T) {
 		}
 		return 0, 0
 	})
-	s, err := store.Open(t.Context(), dir, store.Options{Node: "a", DSN: onFault})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, dir, store.Options{Node: "a", DSN: onFault})
 	defer s.Close()
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run(t.Context()) }()
-	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3, 2)); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, storetest.HashJobs(t, 3, 2))
 	broken.Store(true)
 	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3, 2)); jobs.CodeOf(err) != jobs.CodeUnavailable {
 		t.Errorf("Enqueue() with a failing fsync = %v, want CodeUnavailable", err)
@@ -257,23 +252,17 @@ func TestOpenOnAFullDisk(t *testing.T) {
 		return 0, 0
 	})
 	opt := store.Options{Node: "a", DSN: onFault}
-	s, err := store.Open(t.Context(), dir, opt)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 20, 2)); err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, dir, opt)
+	mustEnqueue(t, s, storetest.HashJobs(t, 20, 2))
 	before := storetest.AllJobs(t, s)
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, s)
 	full.Store(true)
 	if s, err := store.Open(t.Context(), dir, opt); err == nil || !strings.Contains(err.Error(), "the disk is full") || !strings.Contains(err.Error(), "free some space") {
 		t.Errorf("Open() on a full disk = %v, %v", s, err)
 	}
 	full.Store(false)
-	if s, err = store.Open(t.Context(), dir, opt); err != nil {
+	s, err := store.Open(t.Context(), dir, opt)
+	if err != nil {
 		t.Fatalf("Open() with room again = %v", err)
 	}
 	defer s.Close()
@@ -287,9 +276,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 func TestPoisonedFact(t *testing.T) {
 	s := open(t, store.Options{})
 	batch := storetest.HashJobs(t, 40, 2)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	facts := complete(batch)
 	facts[13].Apply = func(j jobs.Job, _ store.Clock) (jobs.Job, bool) {
 		j.Checkpoint = jobs.Progress{Done: j.Iterations + 1}
@@ -401,15 +388,11 @@ func TestPurgeKilledAtTheEnd(t *testing.T) {
 	})
 	s := storetest.Open(t, dir, store.Options{DSN: onFault})
 	batch := storetest.HashJobs(t, 50, 9)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	gone := secrets{}
 	gone.add(batch[7].V1)
 	armed.Store(true)
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[7].ID, Apply: storetest.Purge}}); err != nil {
-		t.Fatal(err)
-	}
+	mustPurge(t, s, batch[7].ID)
 	if found := gone.find(t, copied); len(found) == 0 {
 		t.Error("nothing was left at the moment of the kill: the test proves nothing")
 	}

@@ -15,9 +15,7 @@ func BenchmarkReceive(b *testing.B) {
 	for name, iterations := range map[string]uint64{"open": 9, "completed": 1} {
 		b.Run(name, func(b *testing.B) {
 			s := open(b, store.Options{})
-			if err := s.SetPeer(b.Context(), "b", "", ""); err != nil {
-				b.Fatal(err)
-			}
+			pairWithB(b, s)
 			for b.Loop() {
 				b.StopTimer()
 				rows, at := foreignRows(b, 1000, iterations), time.Now().Truncate(time.Microsecond)
@@ -27,9 +25,7 @@ func BenchmarkReceive(b *testing.B) {
 				c := foreign(rows...)
 				c.From = s.Reading().Cursor
 				b.StartTimer()
-				if _, err := s.Receive(b.Context(), c); err != nil {
-					b.Fatal(err)
-				}
+				mustReceive(b, s, c)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/1000, "ns/row")
 		})
@@ -39,9 +35,7 @@ func BenchmarkReceive(b *testing.B) {
 // BenchmarkFeed is described with BenchmarkReceive.
 func BenchmarkFeed(b *testing.B) {
 	s := open(b, store.Options{})
-	if _, err := s.Enqueue(b.Context(), storetest.HashJobs(b, 20000, 9)); err != nil {
-		b.Fatal(err)
-	}
+	mustEnqueue(b, s, storetest.HashJobs(b, 20000, 9))
 	for _, n := range []int{0, 1, 1000} {
 		b.Run(map[int]string{0: "nothing", 1: "1", 1000: "1000"}[n], func(b *testing.B) {
 			q := jobs.FeedQuery{Cursor: jobs.Cursor{Boot: s.Boot(), At: s.Head() - jobs.LSeq(n), SeenHead: s.Head()}, Rows: 1000, Bytes: 1 << 20}

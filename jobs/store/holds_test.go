@@ -15,9 +15,7 @@ import (
 func TestHold_reservesResultsUntilReleaseOrExpiry(t *testing.T) {
 	var ahead atomic.Int64
 	s := open(t, store.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
-	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3000, 1)); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, storetest.HashJobs(t, 3000, 1))
 	hold := func(top, want int) store.Held {
 		t.Helper()
 		h, err := s.Hold(t.Context(), "", top)

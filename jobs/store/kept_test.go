@@ -31,12 +31,8 @@ func TestFeedOfLongRows(t *testing.T) {
 		}
 		facts[i] = store.Fact{ID: batch[i].ID, Apply: func(j jobs.Job, _ store.Clock) (jobs.Job, bool) { return j.AddRungs(0, ladder(jobs.MaxKeep)) }}
 	}
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Record(t.Context(), facts); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
+	mustRecord(t, s, facts)
 	for _, size := range []int{1, 1 << 16, 1 << 20, 1 << 30} {
 		q := jobs.FeedQuery{Rows: 1000, Bytes: size}
 		read, chunks := map[jobs.ID]int{}, 0
@@ -81,9 +77,7 @@ func TestKeptAfterRestart(t *testing.T) {
 			batch := storetest.HashJobs(t, 1, 1_000_000)
 			batch[0].Keep = 30
 			id = batch[0].ID
-			if _, err := s.Enqueue(t.Context(), batch); err != nil {
-				t.Fatal(err)
-			}
+			mustEnqueue(t, s, batch)
 		}
 		for _, n := range []int{have + 2, have + 5} {
 			apply := func(j jobs.Job, _ store.Clock) (jobs.Job, bool) { return j.AddRungs(have, all.First(n).From(have)) }
@@ -96,9 +90,7 @@ func TestKeptAfterRestart(t *testing.T) {
 				t.Fatalf("GiveAway() = %v, %v", moved, err)
 			}
 		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		mustClose(t, s)
 	}
 	s := storetest.Open(t, dir, store.Options{})
 	j, found, err := s.Job(t.Context(), id)
@@ -118,18 +110,14 @@ func BenchmarkCompleteKept(b *testing.B) {
 				b.StopTimer()
 				batch := storetest.HashJobs(b, 1, 2_000_000)
 				batch[0].Keep = uint16(keep)
-				if _, err := s.Enqueue(b.Context(), batch); err != nil {
-					b.Fatal(err)
-				}
+				mustEnqueue(b, s, batch)
 				b.StartTimer()
 				apply := func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
 					j, _ = j.Complete(jobs.Value{1}, at())
 					j, _ = j.AddRungs(0, r)
 					return j, true
 				}
-				if _, err := s.Record(b.Context(), []store.Fact{{ID: batch[0].ID, Apply: apply}}); err != nil {
-					b.Fatal(err)
-				}
+				mustRecord(b, s, []store.Fact{{ID: batch[0].ID, Apply: apply}})
 			}
 		})
 	}

@@ -15,10 +15,7 @@ func BenchmarkLeaseTask(b *testing.B) {
 	for _, n := range []int{1000, 100_000} {
 		for kind, q := range map[string]jobs.LeaseQuery{"kind": {Kind: "copy"}, "any": {Owner: "anna"}} {
 			b.Run(fmt.Sprintf("%s/%d", kind, n), func(b *testing.B) {
-				s, err := store.Open(b.Context(), b.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(off)"})
-				if err != nil {
-					b.Fatal(err)
-				}
+				s := mustOpen(b, b.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(off)"})
 				defer s.Close()
 				batch := make([]jobs.Order, 1000)
 				for at := 0; at < n; at += len(batch) {

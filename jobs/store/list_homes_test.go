@@ -15,9 +15,7 @@ func TestList_of_open_jobs_has_every_home(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
 	batch := prioritised(t, 60)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	give := func(to string, part []jobs.Job) {
 		t.Helper()
 		ids := make([]jobs.ID, len(part))

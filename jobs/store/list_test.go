@@ -26,9 +26,7 @@ func prioritised(tb testing.TB, n int) []jobs.Job {
 func TestOpenPages(t *testing.T) {
 	s := open(t, store.Options{})
 	before := prioritised(t, 200)
-	if _, err := s.Enqueue(t.Context(), before); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, before)
 	for _, limit := range []int{1, 7, 100, 200, 201} {
 		seen := map[jobs.ID]bool{}
 		var last jobs.Job
@@ -52,9 +50,7 @@ func TestOpenPages(t *testing.T) {
 				break
 			}
 			if limit > 1 { // meanwhile, others are enqueued
-				if _, err := s.Enqueue(t.Context(), prioritised(t, 2)); err != nil {
-					t.Fatal(err)
-				}
+				mustEnqueue(t, s, prioritised(t, 2))
 			}
 		}
 		for _, sub := range before {
@@ -62,9 +58,7 @@ func TestOpenPages(t *testing.T) {
 				t.Errorf("limit %d: job %v was not seen", limit, sub.ID)
 			}
 		}
-		if _, err := s.Record(t.Context(), complete(before[:20])); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, s, complete(before[:20]))
 		before = before[20:]
 	}
 	if page, _, err := s.Open(t.Context(), "b", store.Place{}, 10); err != nil || len(page) != 0 {
@@ -82,9 +76,7 @@ func TestOpenPages(t *testing.T) {
 func TestOpenPagesOfOneInstant(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
-	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 30, 7)); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, storetest.HashJobs(t, 30, 7))
 	db := poke(t, dir)
 	if _, err := db.Exec("UPDATE jobs SET created_at = 1000000"); err != nil {
 		t.Fatal(err)
@@ -111,9 +103,7 @@ func TestOpenPagesOfOneInstant(t *testing.T) {
 func TestList(t *testing.T) {
 	s := open(t, store.Options{})
 	batch := prioritised(t, 90)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	facts := complete(batch[:60])
 	for i := 20; i < 40; i++ {
 		facts[i].Apply = func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Fail("no", at()) }
@@ -122,12 +112,8 @@ func TestList(t *testing.T) {
 		facts[i].Apply = func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 	}
 	rand.Shuffle(len(facts), func(i, k int) { facts[i], facts[k] = facts[k], facts[i] })
-	if _, err := s.Record(t.Context(), facts); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[3].ID, Apply: storetest.Purge}, {ID: batch[45].ID, Apply: storetest.Purge}}); err != nil {
-		t.Fatal(err)
-	}
+	mustRecord(t, s, facts)
+	mustRecord(t, s, []store.Fact{{ID: batch[3].ID, Apply: storetest.Purge}, {ID: batch[45].ID, Apply: storetest.Purge}})
 	byAge := func(a, b jobs.Job) int { return a.CreatedAt.Compare(b.CreatedAt) }
 	for state, want := range map[jobs.State]struct {
 		n     int
@@ -183,12 +169,8 @@ func TestList(t *testing.T) {
 func TestForeignCursors(t *testing.T) {
 	s := open(t, store.Options{})
 	batch := storetest.HashJobs(t, 5, 3)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Record(t.Context(), complete(batch[:3])); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
+	mustRecord(t, s, complete(batch[:3]))
 	cursors := map[string]string{"garbage": "no cursor", "empty base64": "AA", "long": string(make([]byte, 5000)), "unicode": "ü≈ç"}
 	for _, st := range append([]jobs.State{""}, jobs.States...) {
 		if st != jobs.StateLeased && st != jobs.StateCancelled {
@@ -225,21 +207,15 @@ func TestForeignCursors(t *testing.T) {
 func TestNewest(t *testing.T) {
 	s := open(t, store.Options{})
 	batch := storetest.HashJobs(t, 30, 3)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	order := rand.Perm(30)
 	for _, i := range order {
-		if _, err := s.Record(t.Context(), complete(batch[i:i+1])); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, s, complete(batch[i:i+1]))
 	}
 	if _, err := s.Consume(t.Context(), "", 4, ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[order[29]].ID, Apply: storetest.Purge}}); err != nil {
-		t.Fatal(err)
-	}
+	mustPurge(t, s, batch[order[29]].ID)
 	var want []jobs.ID
 	for _, i := range order[4:29] {
 		want = append(want, batch[i].ID)
@@ -268,9 +244,7 @@ func idsOf(results []jobs.Result) []jobs.ID {
 func TestConsume(t *testing.T) {
 	s := open(t, store.Options{})
 	batch := storetest.HashJobs(t, 2500, 1)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	var mu sync.Mutex
 	times := map[jobs.ID]int{}
 	var wg sync.WaitGroup
@@ -307,9 +281,7 @@ func TestConsumeKey(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
 	batch := storetest.HashJobs(t, 3500, 1)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	answers := make(chan []jobs.Result, 4)
 	for range cap(answers) {
 		go func() {
@@ -338,16 +310,12 @@ func TestConsumeKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := poke(t, dir).Exec("UPDATE pulls SET whole = 0 WHERE length(ids) = 16000"); err != nil {
-		t.Fatal(err)
-	}
+	execSQL(t, dir, "UPDATE pulls SET whole = 0 WHERE length(ids) = 16000")
 	got, err := s.Consume(t.Context(), "", 1500, "crashed")
 	if err != nil || len(got) != 1500 || !slices.Equal(got[:1000], half) {
 		t.Errorf("Consume(1500) after a crash = %d results, %v, want 1500 that begin with the first 1000", len(got), err)
 	}
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: got[0].ID, Apply: storetest.Purge}}); err != nil {
-		t.Fatal(err)
-	}
+	mustPurge(t, s, got[0].ID)
 	if again, err := s.Consume(t.Context(), "", 1500, "crashed"); err != nil || !slices.Equal(again, got[1:]) {
 		t.Errorf("Consume() after a purge = %d results, %v, want the %d others", len(again), err, len(got)-1)
 	}

@@ -54,9 +54,7 @@ func filled(tb testing.TB) string {
 	if err := met(d.s); err != nil {
 		tb.Fatal(err)
 	}
-	if err := d.s.Close(); err != nil {
-		tb.Fatal(err)
-	}
+	mustClose(tb, d.s)
 	return dir
 }
 
@@ -107,9 +105,7 @@ func TestOpenRefuses(t *testing.T) {
 	const node = "it's a"
 	pragma := func(q string) func(t *testing.T, dir string) {
 		return func(t *testing.T, dir string) {
-			if _, err := poke(t, dir).Exec(q); err != nil {
-				t.Fatal(err)
-			}
+			execSQL(t, dir, q)
 		}
 	}
 	garble := func(from, n int) func(t *testing.T, dir string) {
@@ -180,11 +176,8 @@ func TestOpenRefuses(t *testing.T) {
 // TestOpenTwice: one directory, one store.
 func TestOpenTwice(t *testing.T) {
 	dir := t.TempDir()
-	s, err := store.Open(t.Context(), dir, store.Options{Node: "a"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = openNode(dir, "a")
+	s := mustOpen(t, dir, store.Options{Node: "a"})
+	err := openNode(dir, "a")
 	if !errors.Is(err, store.ErrInUse) {
 		t.Errorf("second Open() = %v, want %v", err, store.ErrInUse)
 	}
@@ -196,9 +189,7 @@ func TestOpenTwice(t *testing.T) {
 	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 1, 2)); err != nil {
 		t.Errorf("Enqueue() after another tried to open = %v", err)
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, s)
 	if err := openNode(dir, "a"); err != nil {
 		t.Errorf("Open() after Close = %v", err)
 	}
@@ -214,9 +205,7 @@ func TestUncleanStopIsChecked(t *testing.T) {
 	if err := s.Tidy(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := poke(t, live).Exec("PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
-		t.Fatal(err)
-	}
+	execSQL(t, live, "PRAGMA wal_checkpoint(TRUNCATE)")
 	killed := t.TempDir()
 	copyStore(t, live, killed)
 	if err := openNode(killed, "a"); err != nil {
@@ -260,9 +249,7 @@ func TestFirstStartKilled(t *testing.T) {
 	if _, err := db.Exec("DELETE FROM meta; DELETE FROM boots"); err != nil {
 		t.Fatal(err)
 	}
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, db)
 	if err := openNode(dir, "a"); err != nil {
 		t.Errorf("Open() = %v", err)
 	}
@@ -274,10 +261,7 @@ func TestBoots(t *testing.T) {
 	dir := t.TempDir()
 	boots := map[jobs.ID]bool{}
 	for range 3 {
-		s, err := store.Open(t.Context(), dir, store.Options{Node: "a"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		s := mustOpen(t, dir, store.Options{Node: "a"})
 		boots[s.Boot()] = true
 		var lseq, rseq int64
 		boot := s.Boot()
@@ -287,12 +271,8 @@ func TestBoots(t *testing.T) {
 		if lseq != int64(s.Head())+1 || rseq != int64(s.ResultsHead())+1 {
 			t.Errorf("boot starts at %d and %d, heads are %d and %d", lseq, rseq, s.Head(), s.ResultsHead())
 		}
-		if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 5, 1)); err != nil {
-			t.Fatal(err)
-		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		mustEnqueue(t, s, storetest.HashJobs(t, 5, 1))
+		mustClose(t, s)
 	}
 	if len(boots) != 3 {
 		t.Errorf("%d boots in 3 starts", len(boots))
@@ -304,12 +284,8 @@ func TestTableRefuses(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
 	batch := storetest.HashJobs(t, 3, 9)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Record(t.Context(), complete(batch[:1])); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
+	mustRecord(t, s, complete(batch[:1]))
 	db := poke(t, dir)
 	if _, err := db.Exec("UPDATE jobs SET attempts = 1 WHERE n = 1"); err != nil {
 		t.Fatalf("a good row is refused: %v", err)
@@ -370,9 +346,7 @@ func TestMigrations(t *testing.T) {
 		if err := db.QueryRow("SELECT count(*), sum(rhash % 1000003) FROM jobs").Scan(&rows, &hashes); err != nil {
 			t.Fatal(err)
 		}
-		if err := db.Close(); err != nil {
-			t.Fatal(err)
-		}
+		mustClose(t, db)
 		s := storetest.Open(t, dir, store.Options{Node: "it's a"})
 		got := storetest.AllJobs(t, s)
 		var sum int64

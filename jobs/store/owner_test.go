@@ -28,9 +28,7 @@ func TestOwned(t *testing.T) {
 			batch[i], _ = batch[i].Keeping(3)
 		}
 	}
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	var facts []store.Fact
 	for i := range batch {
 		switch id := batch[i].ID; rng.IntN(8) {
@@ -45,9 +43,7 @@ func TestOwned(t *testing.T) {
 		}
 	}
 	rng.Shuffle(len(facts), func(i, j int) { facts[i], facts[j] = facts[j], facts[i] })
-	if _, err := s.Record(t.Context(), facts); err != nil {
-		t.Fatal(err)
-	}
+	mustRecord(t, s, facts)
 	everything := storetest.AllJobs(t, s)
 	for _, owner := range []string{"alice", "bob", "nobody"} {
 		for _, state := range []jobs.State{"", jobs.StateQueued, jobs.StateCompleted, jobs.StateFailed, jobs.StateCancelled} {
@@ -133,9 +129,7 @@ func TestOwnedConsume(t *testing.T) {
 	for i := range batch {
 		batch[i].Owner = owners[i%3]
 	}
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	for _, owner := range owners[1:] {
 		first, err := s.Consume(t.Context(), owner, 4, "key")
 		again, err2 := s.Consume(t.Context(), owner, 4, "key")
@@ -163,9 +157,7 @@ func TestOwnedID(t *testing.T) {
 	s := open(t, store.Options{})
 	batch := storetest.HashJobs(t, 1, 5)
 	batch[0].Owner = "alice"
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	other := batch[0]
 	other.Owner = "bob"
 	out, err := s.Enqueue(t.Context(), []jobs.Job{other})
@@ -187,9 +179,7 @@ func BenchmarkOwned(b *testing.B) {
 					batch[i].Owner = owner
 				}
 				b.StartTimer()
-				if _, err := s.Enqueue(b.Context(), batch); err != nil {
-					b.Fatal(err)
-				}
+				mustEnqueue(b, s, batch)
 			}
 		})
 	}

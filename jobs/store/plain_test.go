@@ -21,10 +21,7 @@ func mixed(t *testing.T, dir string) (*store.Store, []jobs.ID) {
 	const count = 45 // not a multiple of the rows read at once
 	at := time.UnixMicro(1e15).UTC()
 	opt := store.Options{Node: "a", Now: func() time.Time { return at }}
-	s, err := store.Open(t.Context(), dir, opt)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, dir, opt)
 	subs, ids := make([]jobs.Job, count), make([]jobs.ID, count)
 	for i := range subs {
 		ids[i] = jobs.ID{6: 0x70, 8: 0x80, 15: byte(i + 1)}
@@ -40,9 +37,7 @@ func mixed(t *testing.T, dir string) (*store.Store, []jobs.ID) {
 		}
 		subs[i] = j
 	}
-	if _, err := s.Enqueue(t.Context(), subs); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, subs)
 	var facts []store.Fact
 	for i, id := range ids {
 		switch i % 9 {
@@ -59,13 +54,9 @@ func mixed(t *testing.T, dir string) (*store.Store, []jobs.ID) {
 		}
 	}
 	for _, f := range facts {
-		if _, err := s.Record(t.Context(), []store.Fact{f}); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, s, []store.Fact{f})
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, s)
 	return storetest.Open(t, dir, opt), ids
 }
 

@@ -81,9 +81,7 @@ func churn(tb testing.TB, s *store.Store, n int) ([]jobs.ID, map[jobs.ID][]jobs.
 			ids = append(ids, sub.ID)
 			had[sub.ID] = []jobs.Value{sub.V1}
 		}
-		if _, err := s.Enqueue(tb.Context(), batch); err != nil {
-			tb.Fatal(err)
-		}
+		mustEnqueue(tb, s, batch)
 		facts := make([]store.Fact, 1+rng.IntN(100))
 		for i := range facts {
 			v, kind := value(), rng.IntN(10)
@@ -152,9 +150,7 @@ func TestPurgeErases(t *testing.T) {
 	ids, had := churn(t, s, 5000)
 	// Retention joins pages, and leaves copies by that too.
 	expire(t, s, time.Now().Add(time.Hour))
-	if _, err := poke(t, dir).Exec("PRAGMA wal_checkpoint"); err != nil {
-		t.Fatal(err)
-	}
+	execSQL(t, dir, "PRAGMA wal_checkpoint")
 	if littered(t, dir) == 0 {
 		t.Error("no page holds anything in unused room before the first purge: the test proves nothing")
 	}
@@ -182,9 +178,7 @@ func TestPurgeErases(t *testing.T) {
 				}
 			}
 		}
-		if _, err := s.Record(t.Context(), facts); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, s, facts)
 		if n := littered(t, dir); n > 0 {
 			t.Errorf("round %d: %d pages hold something in unused room", round, n)
 		}
@@ -220,9 +214,7 @@ func TestPurgeKilled(t *testing.T) {
 			}
 		}
 	}
-	if _, err := s.Record(t.Context(), facts); err != nil {
-		t.Fatal(err)
-	}
+	mustRecord(t, s, facts)
 	if found := gone.find(t, copied); len(found) == 0 {
 		t.Error("nothing was left at the moment of the kill: the test proves nothing")
 	}
@@ -238,9 +230,7 @@ func TestPurgeBesideReader(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
 	batch := storetest.HashJobs(t, 50, 9)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	tx, err := peek(t, dir).Begin()
 	if err != nil {
 		t.Fatal(err)
@@ -249,14 +239,10 @@ func TestPurgeBesideReader(t *testing.T) {
 	if err := tx.QueryRow("SELECT count(*) FROM jobs").Scan(&n); err != nil || n != 50 {
 		t.Fatal(n, err)
 	}
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[7].ID, Apply: storetest.Purge}}); err != nil {
-		t.Fatal(err)
-	}
+	mustPurge(t, s, batch[7].ID)
 	began := time.Now()
 	for range 5 {
-		if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 1, 9)); err != nil {
-			t.Fatal(err)
-		}
+		mustEnqueue(t, s, storetest.HashJobs(t, 1, 9))
 	}
 	if took := time.Since(began); took > 5*time.Second {
 		t.Errorf("5 writes beside the reader took %v", took)

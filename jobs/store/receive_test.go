@@ -41,23 +41,17 @@ func TestPurgeByCopyErases(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
 	_, _ = churn(t, s, 2000)
-	if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
-		t.Fatal(err)
-	}
+	pairWithB(t, s)
 	rows := foreignRows(t, 200, 1)
 	c := foreign(rows...)
-	if _, err := s.Receive(t.Context(), c); err != nil {
-		t.Fatal(err)
-	}
+	mustReceive(t, s, c)
 	for i := range rows { // each row is rewritten a few times, which leaves copies of it
 		rows[i].Job.Attempts++
 	}
 	if _, _, err := s.ReceiveCopies(t.Context(), c.Boot, rows); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := poke(t, dir).Exec("PRAGMA wal_checkpoint"); err != nil {
-		t.Fatal(err)
-	}
+	execSQL(t, dir, "PRAGMA wal_checkpoint")
 	gone := secrets{}
 	var purged []jobs.Row
 	for _, r := range rows[:100] {
@@ -87,20 +81,14 @@ func TestReceive_one_job_twice(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			s := storetest.Open(t, dir, store.Options{})
-			if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
-				t.Fatal(err)
-			}
+			pairWithB(t, s)
 			rows := foreignRows(t, 20, 9)
 			if there {
-				if _, err := s.Receive(t.Context(), foreign(slices.Clone(rows)...)); err != nil {
-					t.Fatal(err)
-				}
+				mustReceive(t, s, foreign(slices.Clone(rows)...))
 				for i := range rows { // ended rows are not cached
 					rows[i].Job, _ = rows[i].Job.Fail("no", time.Date(2026, 5, 2, 0, 0, 0, 0, time.UTC))
 				}
-				if _, err := s.Receive(t.Context(), foreign(slices.Clone(rows)...)); err != nil {
-					t.Fatal(err)
-				}
+				mustReceive(t, s, foreign(slices.Clone(rows)...))
 			}
 			twice := slices.Clone(rows)
 			for i := range rows {
@@ -127,20 +115,13 @@ func TestReceive_one_job_twice(t *testing.T) {
 func TestRaiseIsRepeatable(t *testing.T) {
 	var want []jobs.LSeq
 	for try := range 6 {
-		s, err := store.Open(t.Context(), t.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
-			t.Fatal(err)
-		}
+		s := mustOpen(t, t.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+		pairWithB(t, s)
 		rows := foreignRows(t, 24, 9)
 		for i := range rows {
 			rows[i].Job.Home = fmt.Sprint("home ", i%6)
 		}
-		if _, err := s.Receive(t.Context(), foreign(slices.Clone(rows)...)); err != nil {
-			t.Fatal(err)
-		}
+		mustReceive(t, s, foreign(slices.Clone(rows)...))
 		if err := s.Raise(t.Context(), time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC)); err != nil {
 			t.Fatal(err)
 		}
@@ -157,8 +138,6 @@ func TestRaiseIsRepeatable(t *testing.T) {
 		} else if !slices.Equal(got, want) {
 			t.Errorf("try %d: the rows stand at %v, before at %v", try, got, want)
 		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		mustClose(t, s)
 	}
 }

@@ -16,12 +16,8 @@ func TestResultsCursorAfterRetention(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := open(t, store.Options{})
 			batch := storetest.HashJobs(t, 5, 1)
-			if _, err := s.Enqueue(t.Context(), batch); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[4].ID, Apply: storetest.Purge}}); err != nil {
-				t.Fatal(err)
-			}
+			mustEnqueue(t, s, batch)
+			mustPurge(t, s, batch[4].ID)
 			want := 4
 			drop := func() {
 				t.Helper()
@@ -43,9 +39,7 @@ func TestResultsCursorAfterRetention(t *testing.T) {
 			if got, _, restarted := follow(t, s, cursor, 3); len(got) != 0 || restarted {
 				t.Errorf("behind all there was: %d results, restarted %v, want none and no word", len(got), restarted)
 			}
-			if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 2, 1)); err != nil {
-				t.Fatal(err)
-			}
+			mustEnqueue(t, s, storetest.HashJobs(t, 2, 1))
 			if got, _, restarted := follow(t, s, cursor, 3); len(got) != 2 || restarted {
 				t.Errorf("after two more: %d results, restarted %v, want the two", len(got), restarted)
 			}

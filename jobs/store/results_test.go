@@ -36,19 +36,12 @@ func TestResults(t *testing.T) {
 	var want, got []jobs.ID
 	cursor := ""
 	for start := range 3 {
-		s, err := store.Open(t.Context(), dir, store.Options{Node: "a"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		s := mustOpen(t, dir, store.Options{Node: "a"})
 		for size := range 20 {
 			batch := storetest.HashJobs(t, 1+size, 1)
-			if _, err := s.Enqueue(t.Context(), batch); err != nil {
-				t.Fatal(err)
-			}
+			mustEnqueue(t, s, batch)
 			if size%5 == 4 { // purged before it was read
-				if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[1].ID, Apply: storetest.Purge}}); err != nil {
-					t.Fatal(err)
-				}
+				mustPurge(t, s, batch[1].ID)
 				batch = slices.Delete(batch, 1, 2)
 			}
 			for _, sub := range batch {
@@ -62,9 +55,7 @@ func TestResults(t *testing.T) {
 				got, cursor = append(got, more...), next
 			}
 		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		mustClose(t, s)
 	}
 	s := storetest.Open(t, dir, store.Options{})
 	var wg sync.WaitGroup
@@ -118,30 +109,19 @@ func TestResultsOfAnOlderCopy(t *testing.T) {
 			dir, copied, back := t.TempDir(), t.TempDir(), t.TempDir()
 			put := func(s *store.Store, n int) {
 				t.Helper()
-				if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, n, 1)); err != nil {
-					t.Fatal(err)
-				}
+				mustEnqueue(t, s, storetest.HashJobs(t, n, 1))
 			}
-			s, err := store.Open(t.Context(), dir, store.Options{Node: "a"})
-			if err != nil {
-				t.Fatal(err)
-			}
+			s := mustOpen(t, dir, store.Options{Node: "a"})
 			put(s, 10)
 			kept, early, _ := follow(t, s, "", 100)
 			copyStore(t, dir, copied)
 			if restart {
-				if err := s.Close(); err != nil {
-					t.Fatal(err)
-				}
-				if s, err = store.Open(t.Context(), dir, store.Options{Node: "a"}); err != nil {
-					t.Fatal(err)
-				}
+				mustClose(t, s)
+				s = mustOpen(t, dir, store.Options{Node: "a"})
 			}
 			put(s, 5)
 			_, late, _ := follow(t, s, early, 100)
-			if err := s.Close(); err != nil {
-				t.Fatal(err)
-			}
+			mustClose(t, s)
 
 			copyStore(t, copied, back)
 			s = storetest.Open(t, back, store.Options{})
@@ -171,14 +151,9 @@ func TestExpire(t *testing.T) {
 	dir := t.TempDir()
 	now := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
 	opt := store.Options{Node: "a", Now: func() time.Time { return now }}
-	s, err := store.Open(t.Context(), dir, opt)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, dir, opt)
 	batch := storetest.HashJobs(t, 1500, 3)
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	facts := complete(batch)
 	for i := range facts {
 		switch {
@@ -188,9 +163,7 @@ func TestExpire(t *testing.T) {
 			facts[i].Apply = func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 		}
 	}
-	if _, err := s.Record(t.Context(), facts[:1400]); err != nil {
-		t.Fatal(err)
-	}
+	mustRecord(t, s, facts[:1400])
 	_, cursor, _ := follow(t, s, "", 10)
 	now = now.Add(time.Hour)
 	if _, err := s.Record(t.Context(), facts[1400:1450]); err != nil { // ended later
@@ -217,9 +190,7 @@ func TestExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	now = now.Add(time.Hour)
-	if _, err := s.Record(t.Context(), facts[1450:]); err != nil {
-		t.Fatal(err)
-	}
+	mustRecord(t, s, facts[1450:])
 	now = now.Add(time.Hour)
 	if n := expire(t, s, now); n != 100 {
 		t.Errorf("Expire() = %d, want 100", n)
@@ -229,19 +200,13 @@ func TestExpire(t *testing.T) {
 	}
 
 	lseq, rseq := s.Head(), s.ResultsHead()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if s, err = store.Open(t.Context(), dir, opt); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, s)
+	s = mustOpen(t, dir, opt)
 	t.Cleanup(func() { _ = s.Close() })
 	if s.Head() != lseq || s.ResultsHead() != rseq || s.Counts() != (jobs.Counts{}) {
 		t.Errorf("after the restart of an empty store: heads %d and %d, %+v, want %d and %d", s.Head(), s.ResultsHead(), s.Counts(), lseq, rseq)
 	}
-	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 2, 1)); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, storetest.HashJobs(t, 2, 1))
 	if got, _, restarted := follow(t, s, cursor, 1000); !restarted || len(got) != 2 {
 		t.Errorf("after the restart: %d results, restarted %v, want the 2 new ones and a word", len(got), restarted)
 	}

@@ -41,9 +41,7 @@ func TestRetry_countsAgainstOpenJobLimits(t *testing.T) {
 			if e := record(first[0], retry); e.Err != nil || e.Job.Rank != jobs.Open || e.Job.Retries != 1 {
 				t.Errorf("a retry with room: %+v", e)
 			}
-			if err := s.Close(); err != nil {
-				t.Fatal(err)
-			}
+			mustClose(t, s)
 			s = storetest.Open(t, dir, store.Options{Limits: row.limits})
 			if j, _, err := s.Job(t.Context(), first[0].ID); err != nil || j.Retries != 1 || s.OpenOf("alice") != 1 || s.Counts().Open != 1 {
 				t.Errorf("after a restart: %d retries, %d open of alice, %+v, %v", j.Retries, s.OpenOf("alice"), s.Counts(), err)

@@ -132,9 +132,7 @@ func TestShare_freed(t *testing.T) {
 	}
 	record := func(i int, f func(jobs.Job, store.Clock) (jobs.Job, bool)) {
 		t.Helper()
-		if _, err := s.Record(t.Context(), []store.Fact{{ID: batch[i].ID, Apply: f}}); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, s, []store.Fact{{ID: batch[i].ID, Apply: f}})
 	}
 	for i, c := range []struct {
 		name  string
@@ -169,10 +167,7 @@ func TestShare_restart(t *testing.T) {
 	dir := t.TempDir()
 	opt := store.Options{Node: "a", Limits: sharedBy(10)}
 	for round := range 3 {
-		s, err := store.Open(t.Context(), dir, opt)
-		if err != nil {
-			t.Fatal(err)
-		}
+		s := mustOpen(t, dir, opt)
 		if round == 0 {
 			if n := taken(t, s, workOf(t, "alice", 9, 5)); n != 9 {
 				t.Fatalf("%d of 9 taken", n)
@@ -188,12 +183,8 @@ func TestShare_restart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Record(t.Context(), []store.Fact{{ID: page[0].Job.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }}}); err != nil {
-			t.Fatal(err)
-		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, s, []store.Fact{{ID: page[0].Job.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }}})
+		mustClose(t, s)
 	}
 }
 
@@ -202,18 +193,14 @@ func TestShare_restart(t *testing.T) {
 func TestShare_peer(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{Limits: sharedBy(10)})
-	if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
-		t.Fatal(err)
-	}
+	pairWithB(t, s)
 	rows := foreignRows(t, 9, 5)
 	for i := range rows {
 		rows[i].Job.Owner = "alice"
 	}
 	rows[8].Job.Owner = "bob"
 	c := foreign(rows[:8]...)
-	if _, err := s.Receive(t.Context(), c); err != nil {
-		t.Fatal(err)
-	}
+	mustReceive(t, s, c)
 	if _, _, err := s.ReceiveCopies(t.Context(), c.Boot, rows[8:]); err != nil {
 		t.Fatal(err)
 	}
@@ -231,9 +218,7 @@ func TestShare_peer(t *testing.T) {
 	for i := range ended {
 		ended[i].Job, _ = ended[i].Job.Complete(jobs.Value{3}, at)
 	}
-	if _, err := s.Receive(t.Context(), jobs.Chunk{Peer: "b", From: c.Next, Boot: c.Boot, Rows: ended, Next: c.Next}); err != nil {
-		t.Fatal(err)
-	}
+	mustReceive(t, s, jobs.Chunk{Peer: "b", From: c.Next, Boot: c.Boot, Rows: ended, Next: c.Next})
 	if n := taken(t, s, workOf(t, "alice", 5, 5)); n != 2 {
 		t.Errorf("%d of 5 taken after the peer has completed 2, want 2", n)
 	}
@@ -318,9 +303,7 @@ func TestShare_recount(t *testing.T) {
 		t.Fatalf("%d of 2 taken", n)
 	}
 	for _, q := range []string{"UPDATE jobs SET owner = 'carol' WHERE n <= 5", "UPDATE jobs SET owner = 'bob' WHERE n = 6"} {
-		if _, err := poke(t, dir).Exec(q); err != nil {
-			t.Fatal(err)
-		}
+		execSQL(t, dir, q)
 	}
 	if err := s.Recount(t.Context()); err != nil {
 		t.Fatal(err)
@@ -338,24 +321,15 @@ func TestShare_recount(t *testing.T) {
 // than it was counted for, keeps no commit out.
 func TestShare_below(t *testing.T) {
 	dir := t.TempDir()
-	s, err := store.Open(t.Context(), dir, store.Options{Node: "a"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, dir, store.Options{Node: "a"})
 	batch := workOf(t, "bob", 2, 5)
 	if n := taken(t, s, batch); n != 2 {
 		t.Fatalf("%d of 2 taken", n)
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := poke(t, dir).Exec("UPDATE jobs SET owner = 'erin' WHERE n = 1"); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, s)
+	execSQL(t, dir, "UPDATE jobs SET owner = 'erin' WHERE n = 1")
 	s = storetest.Open(t, dir, store.Options{Limits: sharedBy(2)})
-	if _, err := s.Record(t.Context(), complete(batch[:1])); err != nil {
-		t.Fatal(err)
-	}
+	mustRecord(t, s, complete(batch[:1]))
 	if got := s.OpenOf("erin"); got != 0 {
 		t.Errorf("%d of erin's open", got)
 	}

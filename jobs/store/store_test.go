@@ -111,15 +111,11 @@ func TestOpenJobsLimit(t *testing.T) {
 	limits.OpenJobs = 10
 	s := open(t, store.Options{Limits: limits})
 	first := storetest.HashJobs(t, 8, 3)
-	if _, err := s.Enqueue(t.Context(), first); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, first)
 	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3, 3)); jobs.CodeOf(err) != jobs.CodeBusy {
 		t.Errorf("Enqueue() over the limit = %v, want %s", err, jobs.CodeBusy)
 	}
-	if _, err := s.Record(t.Context(), complete(first[:2])); err != nil {
-		t.Fatal(err)
-	}
+	mustRecord(t, s, complete(first[:2]))
 	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3, 3)); err != nil {
 		t.Errorf("Enqueue() after two have ended = %v", err)
 	}
@@ -216,10 +212,7 @@ func TestGroupCommit(t *testing.T) {
 // and Run ends though others continue to write.
 func TestRunEnds(t *testing.T) {
 	dir := t.TempDir()
-	s, err := store.Open(t.Context(), dir, store.Options{Node: "a"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := mustOpen(t, dir, store.Options{Node: "a"})
 	ctx, stop := context.WithCancel(t.Context())
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run(ctx) }()
@@ -325,9 +318,7 @@ func TestFacts(t *testing.T) {
 	s := open(t, store.Options{})
 	batch := storetest.HashJobs(t, 1, 100)
 	id := batch[0].ID
-	if _, err := s.Enqueue(t.Context(), batch); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, batch)
 	v := jobs.Value{1, 2, 3}
 	step := func(done uint64) func(jobs.Job, store.Clock) (jobs.Job, bool) {
 		return func(j jobs.Job, _ store.Clock) (jobs.Job, bool) {

@@ -29,9 +29,7 @@ func TestEveryRowIsSealed(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
 	ids, _ := churn(t, s, 2000)
-	if err := s.SetPeer(t.Context(), "b", "", ""); err != nil {
-		t.Fatal(err)
-	}
+	pairWithB(t, s)
 	rows := foreignRows(t, 100, 3)
 	for i := range rows {
 		switch i % 5 {
@@ -46,12 +44,8 @@ func TestEveryRowIsSealed(t *testing.T) {
 		}
 		ids = append(ids, rows[i].Job.ID)
 	}
-	if _, err := s.Receive(t.Context(), foreign(rows...)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 50, 1)); err != nil {
-		t.Fatal(err)
-	}
+	mustReceive(t, s, foreign(rows...))
+	mustEnqueue(t, s, storetest.HashJobs(t, 50, 1))
 	if _, err := s.TakeOver(t.Context(), "b", jobs.Capacity{Jobs: 10, Iterations: 1 << 40}); err != nil {
 		t.Fatal(err)
 	}
@@ -85,9 +79,7 @@ func TestEveryRowIsSealed(t *testing.T) {
 func TestDigest(t *testing.T) {
 	now := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
 	s := storetest.Open(t, t.TempDir(), store.Options{Now: func() time.Time { now = now.Add(time.Millisecond); return now }})
-	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 3000, 5)); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, storetest.HashJobs(t, 3000, 5))
 	all, of := whole(s)
 	want, ok, err := s.Digest(t.Context(), all, of, math.MaxInt)
 	if err != nil || !ok || want.Rows != 3000 {
@@ -145,12 +137,8 @@ func TestDigest(t *testing.T) {
 func TestCutsOfOneInstant(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
-	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 100, 5)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := poke(t, dir).Exec("UPDATE jobs SET created_at = CASE WHEN n <= 90 THEN 7 ELSE 9 END"); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, s, storetest.HashJobs(t, 100, 5))
+	execSQL(t, dir, "UPDATE jobs SET created_at = CASE WHEN n <= 90 THEN 7 ELSE 9 END")
 	for _, c := range []struct {
 		in   jobs.Range
 		want []int64
@@ -176,12 +164,8 @@ func TestAdopt(t *testing.T) {
 		t.Fatal(err)
 	}
 	good, altered, purged := out[0].Job, out[1].Job, out[2].Job
-	if _, err := s.Record(t.Context(), []store.Fact{{ID: purged.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Purge(at()) }}}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := poke(t, dir).Exec("UPDATE jobs SET attempts = 9, rank = iif(n = 2, 3, rank), result = iif(n = 2, zeroblob(64), result), rseq = iif(n = 2, 1, rseq), done_at = iif(n = 2, 5, done_at) WHERE n IN (2, 3)"); err != nil {
-		t.Fatal(err)
-	}
+	mustRecord(t, s, []store.Fact{{ID: purged.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Purge(at()) }}})
+	execSQL(t, dir, "UPDATE jobs SET attempts = 9, rank = iif(n = 2, 3, rank), result = iif(n = 2, zeroblob(64), result), rseq = iif(n = 2, 1, rseq), done_at = iif(n = 2, 5, done_at) WHERE n IN (2, 3)")
 	if err := s.Recount(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -253,18 +237,14 @@ func BenchmarkDigest(b *testing.B) {
 	s := storetest.Open(b, dir, store.Options{})
 	for made := 0; made < rows; made += 2000 {
 		batch := storetest.HashJobs(b, 2000, 5)
-		if _, err := s.Enqueue(b.Context(), batch); err != nil {
-			b.Fatal(err)
-		}
+		mustEnqueue(b, s, batch)
 		facts := make([]store.Fact, 1000)
 		for i := range facts {
 			facts[i] = store.Fact{ID: batch[2*i].ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
 				return j.Complete(sha512.Sum512(j.V1[:]), at())
 			}}
 		}
-		if _, err := s.Record(b.Context(), facts); err != nil {
-			b.Fatal(err)
-		}
+		mustRecord(b, s, facts)
 	}
 	all, of := whole(s)
 	b.Run(fmt.Sprint("digest/", rows), func(b *testing.B) {
@@ -295,9 +275,7 @@ func BenchmarkDigest(b *testing.B) {
 			var took []time.Duration
 			for end := time.Now().Add(3 * time.Second); time.Now().Before(end); {
 				batch, at := storetest.HashJobs(b, 1, 5), time.Now()
-				if _, err := s.Enqueue(b.Context(), batch); err != nil {
-					b.Fatal(err)
-				}
+				mustEnqueue(b, s, batch)
 				took = append(took, time.Since(at))
 			}
 			stop()

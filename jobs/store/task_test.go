@@ -38,10 +38,7 @@ func newTaskStore(t *testing.T) *taskStore {
 
 func (k *taskStore) open() {
 	k.t.Helper()
-	s, err := store.Open(k.t.Context(), k.dir, store.Options{Node: "a", Now: func() time.Time { return k.now }, KeepContents: time.Hour, Limits: k.limits})
-	if err != nil {
-		k.t.Fatal(err)
-	}
+	s := mustOpen(k.t, k.dir, store.Options{Node: "a", Now: func() time.Time { return k.now }, KeepContents: time.Hour, Limits: k.limits})
 	k.Store = s
 	k.t.Cleanup(func() { _ = s.Close() }) // some tests have closed it
 }
@@ -305,9 +302,7 @@ func TestTask_rejectsInvalidTicketAndCancelledLease(t *testing.T) {
 		}
 	}
 	cancel := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
-	if _, err := k.Record(t.Context(), []store.Fact{{ID: j.ID, Apply: cancel}}); err != nil {
-		t.Fatal(err)
-	}
+	mustRecord(t, k.Store, []store.Fact{{ID: j.ID, Apply: cancel}})
 	if _, err := k.complete(l.Ticket, make([]byte, 9000)); jobs.CodeOf(err) != jobs.CodeLeaseEnded || !strings.Contains(err.Error(), "cancelled") {
 		t.Errorf("an output after a cancel: %v", err)
 	}
@@ -349,9 +344,7 @@ func TestTasks_model(t *testing.T) {
 				if rng.IntN(2) == 0 {
 					change = func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Purge(at()) }
 				}
-				if _, err := k.Record(t.Context(), []store.Fact{{ID: jobs.ID{byte(rng.IntN(int(id))) + 1}, Apply: change}}); err != nil {
-					t.Fatal(err)
-				}
+				mustRecord(t, k.Store, []store.Fact{{ID: jobs.ID{byte(rng.IntN(int(id))) + 1}, Apply: change}})
 			case 6:
 				k.now = k.now.Add(time.Duration(rng.IntN(20)) * time.Minute)
 				if err := k.expire(); err != nil {
@@ -364,9 +357,7 @@ func TestTasks_model(t *testing.T) {
 			if err := os.CopyFS(dir, os.DirFS(k.dir)); err != nil {
 				t.Fatal(err)
 			}
-			if err := k.Close(); err != nil {
-				t.Fatal(err)
-			}
+			mustClose(t, k)
 			k.dir = dir
 			k.open()
 		}
@@ -449,9 +440,7 @@ func (k *taskStore) compare() {
 func TestTasks_areListedButNotPulled(t *testing.T) {
 	k := newTaskStore(t)
 	chains := storetest.HashJobs(t, 3, 1)
-	if _, err := k.Enqueue(t.Context(), chains); err != nil {
-		t.Fatal(err)
-	}
+	mustEnqueue(t, k.Store, chains)
 	for id := range byte(5) {
 		k.submit(200+id, nil)
 	}

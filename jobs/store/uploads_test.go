@@ -95,18 +95,14 @@ func TestHoldContent_onlyForUploaderOrReferencingOwner(t *testing.T) {
 			t.Errorf("%d bytes: anna, whose job references the blob, has %v; ben has %v", size, k.has("anna", b), k.has("ben", b))
 		}
 		cancel := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
-		if _, err := k.Record(t.Context(), []store.Fact{{ID: j.ID, Apply: cancel}}); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, k.Store, []store.Fact{{ID: j.ID, Apply: cancel}})
 		if k.has("anna", b) || k.files() != 0 {
 			t.Errorf("%d bytes: the blob outlives its job; %d files", size, k.files())
 		}
 		if err := k.keep("anna", b); err != nil {
 			t.Fatal(err)
 		}
-		if err := k.Close(); err != nil {
-			t.Fatal(err)
-		}
+		mustClose(t, k)
 		if k.open(); k.has("anna", b) || k.files() != 0 {
 			t.Errorf("%d bytes: the upload survives a restart; %d files", size, k.files())
 		}
@@ -125,9 +121,7 @@ func TestKeepUpload_purgeDeletesRecentUploads(t *testing.T) {
 			t.Fatal(err)
 		}
 		purge := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Purge(at()) }
-		if _, err := k.Record(t.Context(), []store.Fact{{ID: j.ID, Apply: purge}}); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, k.Store, []store.Fact{{ID: j.ID, Apply: purge}})
 		if k.has("anna", b) || k.files() != 0 {
 			t.Errorf("%d bytes: the blob survives a purge; %d files", size, k.files())
 		}
@@ -136,9 +130,7 @@ func TestKeepUpload_purgeDeletesRecentUploads(t *testing.T) {
 
 func TestKeepUpload_quotaCountsEachBlobOnce(t *testing.T) {
 	k := newTaskStore(t)
-	if err := k.Close(); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, k)
 	const most = 100_000 // for one client
 	k.limits = jobs.DefaultLimits()
 	k.limits.ContentBytes = most * jobs.CallerShare
@@ -176,9 +168,7 @@ func TestKeepUpload_quotaCountsEachBlobOnce(t *testing.T) {
 			t.Errorf("a blob with %d references does not count", 5-id)
 		}
 		cancel := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
-		if _, err := k.Record(t.Context(), []store.Fact{{ID: jobs.ID{id + 1}, Apply: cancel}}); err != nil {
-			t.Fatal(err)
-		}
+		mustRecord(t, k.Store, []store.Fact{{ID: jobs.ID{id + 1}, Apply: cancel}})
 	}
 	if over() {
 		t.Error("a deleted blob still counts")
@@ -228,9 +218,7 @@ func TestTask_attachedFilesSurviveRetryAndEndWithJob(t *testing.T) {
 func TestTask_missingAttachedFileFailsJob(t *testing.T) {
 	k := newTaskStore(t)
 	j := k.submit(1, nil, make([]byte, 9000))
-	if err := k.Close(); err != nil {
-		t.Fatal(err)
-	}
+	mustClose(t, k)
 	k.removeFiles()
 	k.open()
 	if j := k.job(j.ID); j.Rank != jobs.Failed || !strings.Contains(j.Err, "an attached file was missing") {
