@@ -150,7 +150,6 @@ func (a *account) idle(now time.Time) bool {
 	return (a.bytes == nil || a.bytes.TokensAt(now) >= 0) && (a.unknownTokens == nil || a.unknownTokens.TokensAt(now) >= float64(a.unknownTokens.Burst())-1)
 }
 
-// len returns how many accounts there are.
 func (t *accounts) len() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()

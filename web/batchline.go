@@ -179,7 +179,6 @@ func blanks(b []byte, i int) int {
 	return i
 }
 
-// appendReply appends the reply to a line.
 func appendReply(b []byte, line int64, out *jobs.Outcome) []byte {
 	b = append(b, `{"line":`...)
 	b = strconv.AppendInt(b, line, 10)
@@ -199,7 +198,6 @@ func appendReply(b []byte, line int64, out *jobs.Outcome) []byte {
 	return append(b, "\"}\n"...)
 }
 
-// appendError appends the error of a line.
 func (s *Server) appendError(b []byte, line int64, err error) []byte {
 	p, _ := problem(err)
 	if _, told := errors.AsType[*jobs.Error](err); !told {

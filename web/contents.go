@@ -24,11 +24,7 @@ func (p *params) blobHash() jobs.Value {
 }
 
 // putContent serves PUT /v1/contents/{sha512}, which uploads a file for later jobs.
-func (s *Server) putContent(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
-		return err
-	}
+func (s *Server) putContent(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
 	}
@@ -61,11 +57,7 @@ func (s *Server) putContent(w http.ResponseWriter, r *http.Request) error {
 }
 
 // hasContent serves HEAD /v1/contents/{sha512}. Like an upload, it extends the blob's lifetime.
-func (s *Server) hasContent(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
-		return err
-	}
+func (s *Server) hasContent(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	sum := p.blobHash()
 	if err := p.wrong.err(); err != nil {
@@ -88,11 +80,7 @@ func (s *Server) hasContent(w http.ResponseWriter, r *http.Request) error {
 }
 
 // leasedFile serves GET /v1/leases/{lease}/files/{sha512}.
-func (s *Server) leasedFile(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
-		return err
-	}
+func (s *Server) leasedFile(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	sum := p.blobHash()
 	if err := p.wrong.err(); err != nil {

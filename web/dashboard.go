@@ -46,7 +46,6 @@ type document struct {
 	policy    string
 }
 
-// newDocument returns the document of body.
 func newDocument(mediaType string, body []byte) document {
 	sum := sha256.Sum256(body)
 	return document{body: body, mediaType: mediaType, etag: `"` + hex.EncodeToString(sum[:16]) + `"`, length: strconv.Itoa(len(body)), policy: pagePolicy}

@@ -20,6 +20,17 @@ func (s *Server) tasks() (Tasks, error) {
 	return s.cfg.Tasks, nil
 }
 
+// serveTasks is serve for a handler that needs Config.Tasks.
+func (s *Server) serveTasks(h func(http.ResponseWriter, *http.Request, Tasks) error) http.Handler {
+	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
+		tasks, err := s.tasks()
+		if err != nil {
+			return err
+		}
+		return h(w, r, tasks)
+	})
+}
+
 // inputWriter implements upload.Store by piping decoded data to Tasks.Receive. It is not safe
 // for concurrent use, and the caller must call finish.
 type inputWriter struct {

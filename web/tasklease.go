@@ -221,11 +221,7 @@ func leasedJob(l *jobs.TaskLease) api.Job {
 }
 
 // completeTask serves PUT /v1/leases/{lease}. The request body is the output.
-func (s *Server) completeTask(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
-		return err
-	}
+func (s *Server) completeTask(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
 	}
@@ -296,11 +292,7 @@ func (s *Server) replyTask(w http.ResponseWriter, r *http.Request, out jobs.Outc
 const maxRenewal = 4 << 10
 
 // renewTask serves POST /v1/leases/{lease}. The body is empty or an api.Renewal.
-func (s *Server) renewTask(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
-		return err
-	}
+func (s *Server) renewTask(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	ttl := p.lease()
 	b, err := s.openBody(w, r, maxRenewal)
@@ -337,10 +329,7 @@ func (s *Server) renewTask(w http.ResponseWriter, r *http.Request) error {
 
 // endTask serves DELETE /v1/leases/{lease}, which reports a failed attempt or releases the
 // lease. The request body is the program's stderr.
-func (s *Server) endTask(w http.ResponseWriter, r *http.Request) error {
-	if _, err := s.tasks(); err != nil {
-		return err
-	}
+func (s *Server) endTask(w http.ResponseWriter, r *http.Request, _ Tasks) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	reason, _ := p.get("reason")
 	final, back := p.flag("final"), p.flag("back")
@@ -367,10 +356,7 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request) error {
 }
 
 // putStderr serves PUT /v1/leases/{lease}/stderr.
-func (s *Server) putStderr(w http.ResponseWriter, r *http.Request) error {
-	if _, err := s.tasks(); err != nil {
-		return err
-	}
+func (s *Server) putStderr(w http.ResponseWriter, r *http.Request, _ Tasks) error {
 	tail, err := s.readStderr(w, r)
 	if err != nil {
 		return err

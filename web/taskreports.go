@@ -19,11 +19,7 @@ const (
 )
 
 // leaseJob serves POST /v1/jobs/{id}/lease.
-func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
-		return err
-	}
+func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	id, err := jobs.ParseID(r.PathValue("id"))
 	if err != nil {
@@ -45,11 +41,7 @@ func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request) error {
 }
 
 // reportTasks serves POST /v1/leases, a batch of reports in NDJSON.
-func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request) error {
-	tasks, err := s.tasks()
-	if err != nil {
-		return err
-	}
+func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
 	}

@@ -16,7 +16,6 @@ type viewer struct {
 	view   string // the only owner whose jobs it sees, "" for all
 }
 
-// viewerOf returns the viewer for the caller of ctx.
 func viewerOf(ctx context.Context) viewer {
 	c, asked := auth.CallerOf(ctx)
 	return viewer{client: asked && c.Role != auth.Operator, owner: jobs.OwnerOf(ctx), view: jobs.ViewOf(ctx)}

@@ -152,7 +152,6 @@ func (r *reportReply) appendJSON(b []byte) []byte {
 	return wire.AppendReportReply(b, r.verdicts, r.ReportReply)
 }
 
-// orders returns the orders for a worker.
 func (s *Server) orders(who jobs.Worker) api.Orders {
 	o := s.cfg.Leaser.Orders(who)
 	out := api.Orders{Drain: o.Drain, Idle: o.Idle.Seconds(), Quarantined: o.Quarantined}

@@ -32,7 +32,6 @@ type diskWatch struct {
 	last Disk
 }
 
-// usage returns the disk usage.
 func (d *diskWatch) usage() Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -52,7 +52,6 @@ const (
 const firstColumns = `n, id, v1, iterations, priority, origin, created_at, gc_after, rank, result, err,
 verified, done_at, pulled, purged, ck_done, ck_value, attempts, lost, own_epoch, home, lseq, rseq, ext, owner, restarts, retries, kind, mark, `
 
-// scanRow reads the current row of r.
 func scanRow(r scanner) (row, error) {
 	var (
 		w                        row
