@@ -10,10 +10,10 @@ import (
 	"workmanager/sync/wire"
 )
 
-// A cursor confirms that rows are on the peer's disk, but not that their blobs are. So each
-// request also lists effects: the rows with blobs that have taken effect at the sender, because
-// all their blobs are stored. A lost list is sent again. If a crash loses the list, the write
-// that waits for it is acknowledged as local.
+// A row from the peer is "parked" (stored, but not applied) until its input and output files, the
+// blobs, have arrived. Then the row "takes effect". A cursor confirms only that rows were read, so
+// each request also lists the sender's new effects. A lost list is sent again. If a crash loses the
+// list, the write that waits for it is acknowledged as stored on one disk.
 
 // effectQueue holds the effects to send to the peer, numbered from first. Engine.mu guards it.
 type effectQueue struct {
@@ -79,7 +79,7 @@ func (e *Engine) isWhole() bool {
 	if !p.Any() || jobs.Broken(jobs.RuleWholeWithContents) {
 		return e.state.complete
 	}
-	lostFile := e.store.Reading().Cursor == jobs.Cursor{} // the feed is read again from the start
+	lostFile := e.store.Reading().Cursor == jobs.Cursor{} // a lost blob file has reset the cursor
 	return e.state.complete && !lostFile && p.Oldest >= e.refillEnd
 }
 
@@ -149,7 +149,7 @@ func (e *Engine) serveWake(w http.ResponseWriter, r *http.Request) {
 
 // releaseEffects confirms the writes whose rows have taken effect at the peer, which has read up
 // to c. An effect that precedes the peer's read of a version belongs to an earlier version: a
-// retried job is open twice. mu is held.
+// job has the same state before its failure and after its retry. mu is held.
 func (e *Engine) releaseEffects(list []jobs.Effect, c jobs.Cursor) {
 	for _, f := range list {
 		for it := e.waiters.byID[f.ID]; it != nil; {

@@ -72,6 +72,7 @@ func (w *writer) noteUncached(j *jobs.Job) {
 	}
 }
 
+// Rank 1 is jobs.Failed. The redundant IN lets SQLite use the partial index of ended jobs.
 const uncachedSQL = `
 SELECT j.id FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
 WHERE j.rank IN (1, 2) AND j.rank = 1 AND j.mark = 0 AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`

@@ -56,7 +56,7 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 		isCurrent, j.keepsEntry = false, previous.State == journal.Done
 	}
 	j.isReused, j.hasHistory = isCurrent && previous.State == journal.Done, isCurrent
-	j.hasSeen, j.isBefore, j.isPlaced, j.status = false, false, false, Status{}
+	j.hasSeen, j.wasDoneBefore, j.isPlaced, j.status = false, false, false, Status{}
 	if j.isReused {
 		j.entry = *previous
 		return stateSubmit, nil

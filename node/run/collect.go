@@ -95,7 +95,7 @@ func (e *engine) collect(ctx context.Context, j *job) (state, error) {
 // the result is valid.
 func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 	s := &j.status
-	if j.isBefore && !j.hasHistory {
+	if j.wasDoneBefore && !j.hasHistory {
 		// The job is from an earlier release or another machine, or a power cut lost its entry.
 		now, err := e.stampInput(ctx, j, &j.entry)
 		if err != nil {
@@ -118,7 +118,7 @@ func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 	}
 	stderr, lost := agent.CutLostFiles(stored)
 	if len(lost) == 0 {
-		if !j.isBefore || j.hasHistory {
+		if !j.wasDoneBefore || j.hasHistory {
 			e.log(j, stderr)
 		}
 		return stateCollect, nil

@@ -275,20 +275,20 @@ func (e *engine) deliver(ctx context.Context, j *job) {
 
 // outcome is what a successful job contributes to the summary.
 type outcome struct {
-	bytes    int64
-	isBefore bool
-	version  string
+	bytes         int64
+	wasDoneBefore bool
+	version       string
 }
 
-func (j *job) outcome() outcome { return outcome{j.bytes, j.isBefore, j.entry.Version} }
+func (j *job) outcome() outcome { return outcome{j.bytes, j.wasDoneBefore, j.entry.Version} }
 
 func (e *engine) add(sum *Summary, o outcome, sign int) {
 	sum.Done += sign
 	sum.Bytes += int64(sign) * o.bytes
-	if o.isBefore {
+	if o.wasDoneBefore {
 		sum.Before += sign
 	}
-	if o.isBefore && o.version != e.version {
+	if o.wasDoneBefore && o.version != e.version {
 		sum.Outdated += sign
 		sum.Changed = e.changedPrograms(sum.Changed, o.version)
 	}
@@ -300,12 +300,12 @@ func (e *engine) count(ctx context.Context, j *job, retracts bool) {
 	if j.err != nil && ctx.Err() != nil || errors.Is(j.err, errHalted) {
 		return
 	}
-	e.starts.judge(j, j.err == nil)
+	e.starts.countOutcome(j, j.err == nil)
 	e.reportWithoutAttempt(j)
 	if j.err != nil && j.hasSeen && j.entry.State == "" { // keeps the run, and with it the reason
 		j.err = errors.Join(j.err, e.record(j, journal.Failed))
 	}
-	r := Result{Input: j.Record, ID: j.status.ID, Bytes: j.bytes, Before: j.isBefore, Err: j.err, Retracts: retracts}
+	r := Result{Input: j.Record, ID: j.status.ID, Bytes: j.bytes, Before: j.wasDoneBefore, Err: j.err, Retracts: retracts}
 	if j.target != nil {
 		r.Target = j.target.Name
 	}

@@ -29,7 +29,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 			return result, err
 		}
 		j.failures++
-		if failure = err; !j.isOffered && !e.mayRetry(j, j.failures, err) {
+		if failure = err; !j.isOffered && !e.mayRetry(j, j.failures, err) { // no worker can retry it either
 			err = finalError{err}
 		}
 		return result, err
@@ -119,7 +119,7 @@ func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 	if isDone && e.Frontend == nil {
 		e.noteRedo(j, "the node no longer has the output")
 	}
-	j.isReused, j.isBefore = false, false
+	j.isReused, j.wasDoneBefore = false, false
 
 	result, err := e.runProgram(ctx, j)
 	if err == nil && j.target != nil {
@@ -195,12 +195,12 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	if err != nil {
 		isLast := !e.mayRetry(j, j.failures+1, err)
 		if isLast {
-			e.starts.judge(j, false)
+			e.starts.countOutcome(j, false)
 		}
 		return result, cmp.Or(e.report(j, x, isLast), err)
 	}
 	if j.target == nil {
-		e.starts.judge(j, true)
+		e.starts.countOutcome(j, true)
 	}
 	return result, e.acceptResult(context.WithoutCancel(ctx), j, x)
 }

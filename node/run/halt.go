@@ -110,12 +110,12 @@ func (g *startGate) isClosed() bool {
 	}
 }
 
-// judge counts the outcome of a job once, and halts the run at the threshold.
-func (g *startGate) judge(j *job, hasSucceeded bool) {
-	if g.threshold == 0 || j.isJudged {
+// countOutcome counts the outcome of a job once, and halts the run at the threshold.
+func (g *startGate) countOutcome(j *job, hasSucceeded bool) {
+	if g.threshold == 0 || j.isCounted {
 		return
 	}
-	j.isJudged = true
+	j.isCounted = true
 	if g.Halt.On != OnDone && hasSucceeded != (g.Halt.On == OnSuccess) {
 		return
 	}

@@ -37,7 +37,7 @@ type job struct {
 	status          Status
 	isOffered       bool           // workers may lease the job
 	isAttached      bool           // the job at the node has its files, so a worker may have run it
-	isBefore        bool           // the job had completed when this invocation first saw it
+	wasDoneBefore   bool           // the job had completed when this invocation first saw it
 	hasSeen         bool           // status comes from this invocation and the present key
 	mayReopen       bool           // a failure at the node comes from an earlier invocation
 	slot            *numberedSlot  // held by the job, or nil
@@ -57,7 +57,7 @@ type job struct {
 	isPlaced        bool           // the target has the output
 	isPrinted       bool           // the sink has the output
 	isReported      bool           // the sink and the job log know that the job has ended
-	isJudged        bool           // the outcome has counted towards Config.Halt
+	isCounted       bool           // the outcome has counted towards Config.Halt
 	keepsEntry      bool           // the journal keeps an earlier result until this job has a new one
 	placeError      error          // why the target could not be written
 

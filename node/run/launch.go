@@ -127,7 +127,7 @@ func (e *engine) report(j *job, x *execution, isLast bool) error {
 
 // reportWithoutAttempt passes on the end of a job whose last attempt was not on this machine.
 func (e *engine) reportWithoutAttempt(j *job) {
-	if j.isReported || j.isBefore && j.err == nil || e.Detach {
+	if j.isReported || j.wasDoneBefore && j.err == nil || e.Detach {
 		return
 	}
 	j.isReported = true

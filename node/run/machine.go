@@ -200,7 +200,7 @@ func (e *engine) observe(j *job, s Status) {
 	}
 	if !j.hasSeen {
 		j.hasSeen, j.mayReopen = true, true
-		j.isBefore = j.isReused || s.Rank == jobs.Completed
+		j.wasDoneBefore = j.isReused || s.Rank == jobs.Completed
 		if s.Task != nil {
 			j.seenTries = len(s.Task.Tries)
 		}

@@ -112,7 +112,7 @@ func (n *programNode) ackWrites() {
 			kept = append(kept, p)
 			continue
 		}
-		if said := n.eng.GiveUp(p.w, jobs.AckDefault); !said[0].Both {
+		if durability := n.eng.GiveUp(p.w, jobs.AckDefault); !durability[0].Both { // ends the wait
 			w.stats.Local++
 			continue
 		}
