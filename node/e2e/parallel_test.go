@@ -167,6 +167,9 @@ func TestParallel_resumesAfterACrash(t *testing.T) {
 	s.expect(t, quiet("b", ""), "out a\n1\na b\n", 0, "")
 	s.expect(t, quiet("none", "-k --tag --resume"), "a\tout a\nb\tout b\nc\tout c\nd\tout d\n0\nd\n", 0, "")
 	s.expect(t, quiet("none", "--resume"), "out a\nout b\nout c\nout d\n0\na b c d\n", 0, "")
+	// A resume by the job log also ends the record.
+	s.expect(t, quiet("c", "--joblog l"), "out a\nout b\n0\na b c\n", 0, "")
+	s.expect(t, quiet("none", "--joblog l --resume")+"; workmanager runs", "out c\nout d\n0\nc d\nNo unfinished runs.\n", 0, "")
 }
 
 func TestParallel_beyondTheRecordedLines(t *testing.T) {

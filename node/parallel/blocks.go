@@ -202,7 +202,7 @@ func (s *splitter) findEnd() int {
 	switch {
 	case s.records > 0:
 		return s.skip(s.data, s.records*s.lines)
-	case len(s.data) < s.size:
+	case len(s.data) < s.size && (s.lines == 1 || !s.isAtEOF): // with -L, an incomplete last record gets its own job
 		return -1
 	case s.lines == 1:
 		return s.last(s.data)

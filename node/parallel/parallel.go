@@ -229,7 +229,7 @@ func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 	f := &run.Frontend{
 		Launcher: inv, Sink: s, Environ: inv.environ(), Attempts: o.attempts, Grace: killGrace, FitsJobs: inv.slots == maxSlots,
 		StoresOutputs: o.buffering == grouped && !o.pipe && !o.pipePart && !o.hasOwnRecord(),
-		OnUnfinished:  func() {},
+		SkipsJobs:     o.hasOwnRecord() && o.resume != noResume, OnUnfinished: func() {},
 	}
 	// Outputs that waited for their turn are lost with the process, unless the node stores them.
 	canResume := !o.hasOwnRecord() && (f.StoresOutputs || !o.keepOrder)

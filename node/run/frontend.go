@@ -26,6 +26,9 @@ type Frontend struct {
 	OnUnfinished func()
 	// StoresOutputs lets Resume pass the outputs of skipped jobs to the Sink again.
 	StoresOutputs bool
+	// SkipsJobs means that Config.Inputs leaves out finished jobs. A run that ends then also
+	// forgets the jobs that it has not seen.
+	SkipsJobs bool
 
 	Attempts int           // of one job, without a delay between them; 0 means 1
 	Grace    time.Duration // see command.Command

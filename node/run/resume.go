@@ -323,7 +323,14 @@ func (e *engine) finish(ctx context.Context, isEarly bool) error {
 		}
 	}
 	mayHaveOpenJobs := isEarly || !e.journal.IsNew || e.Node != "" // a node of a pair may have lost a completion with its disk
-	isDeleted, err := e.journal.Finish(e.Key != "")
+	var isDeleted bool
+	var err error
+	if e.Frontend != nil && e.Frontend.SkipsJobs {
+		isDeleted, err = e.journal.Delete()
+	}
+	if !isDeleted && err == nil {
+		isDeleted, err = e.journal.Finish(e.Key != "")
+	}
 	if err != nil || e.Key != "" {
 		return err
 	}

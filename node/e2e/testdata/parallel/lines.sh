@@ -137,3 +137,4 @@ parallel --will-cite --no-notice --gnu --KEEP --dry -- echo ::: a
 parallel '(sleep 0.3; echo late; touch alive) & echo' ::: a; until test -e alive; do sleep 0.05; done
 parallel --no-such-option echo ::: a >/dev/null
 parallel -a missing echo
+seq 5 | parallel -k --pipe -L2 wc -l
