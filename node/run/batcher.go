@@ -8,7 +8,7 @@ import (
 const (
 	// maxBatchDelay is how long a batch may wait to fill up after the previous batch. A lone
 	// request never waits.
-	maxBatchDelay  = 50 * time.Millisecond
+	maxBatchDelay  = 100 * time.Millisecond
 	batchDelayStep = 5 * time.Millisecond
 )
 

@@ -335,7 +335,7 @@ func TestHeartbeat_hasTheTotalAndOnlyRunningPrograms(t *testing.T) {
 }
 
 func TestWindow_growsOnlyAfterManyQuickPrograms(t *testing.T) {
-	for quick, want := range map[int]int{0: 10, 1: 14, 500: 402} {
+	for quick, want := range map[int]int{0: 10, 1: 14, 500: 802} {
 		w := newWindow(2, maxAhead, false)
 		for range quick {
 			w.observe(time.Millisecond)

@@ -10,7 +10,7 @@ import (
 const (
 	// aheadTime is how long the submitted jobs should keep the slots busy, so that no slot waits
 	// for the node's disk.
-	aheadTime = 200 * time.Millisecond
+	aheadTime = 400 * time.Millisecond
 	maxAhead  = 1000
 	// sharedWindow is the number of open jobs in a shared run, for whichever worker is free first.
 	sharedWindow = 1000
