@@ -15,9 +15,9 @@ import (
 // hashBatch is the number of files that one goroutine hashes, one per lane of hashchain.Sums.
 const hashBatch = 4
 
-// Adopt is like Receive, but renames files on the same file system instead of copying them. It
-// returns a hold or an error for each name. The names are removed even after an error, and the
-// files must not be written again.
+// Adopt is like Receive, but renames files on the same file system instead of copying. Adopt returns a
+// hold or an error for each name. The names are removed even after an error, and the files must not be
+// written again.
 func (f *Files) Adopt(ctx context.Context, names []string, max int64) ([]*Held, []error) {
 	held, errs := make([]*Held, len(names)), make([]error, len(names))
 	var wg sync.WaitGroup
@@ -34,7 +34,6 @@ func (f *Files) Adopt(ctx context.Context, names []string, max int64) ([]*Held, 
 	return held, errs
 }
 
-// adoptBatch sets held[i] or errs[i] for each of names.
 func (f *Files) adoptBatch(ctx context.Context, names []string, max int64, held []*Held, errs []error) {
 	var large []adoption
 	var messages []*hashchain.Message
@@ -76,7 +75,7 @@ func openRegular(name string) (file *os.File, size int64, err error) {
 	}
 	info, err := file.Stat()
 	if err != nil || !info.Mode().IsRegular() {
-		_ = file.Close() // it was not read
+		_ = file.Close() // read-only
 		return nil, 0, errors.New("open blob: not a regular file")
 	}
 	return file, info.Size(), nil

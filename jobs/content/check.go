@@ -27,7 +27,7 @@ var ErrDamaged = errors.New("its bytes do not match its SHA-512")
 // check records when a file last matched its hash, and its modification time then.
 type check struct{ at, modified time.Time }
 
-// OpenChecked is like Open, but verifies the hash first. Use it for bytes that leave this node.
+// OpenChecked is like Open, but verifies the hash first, as needed before bytes leave this node.
 func (f *Files) OpenChecked(sum jobs.Value) (*os.File, error) {
 	return f.openChecked(context.Background(), sum)
 }
@@ -38,13 +38,13 @@ func (f *Files) openChecked(ctx context.Context, sum jobs.Value) (*os.File, erro
 		return nil, err
 	}
 	if err := f.check(ctx, sum, file); err != nil {
-		_ = file.Close() // it was only read
+		_ = file.Close() // read-only
 		return nil, fmt.Errorf("read blob: %w", withoutPath(err))
 	}
 	return file, nil
 }
 
-// Verify checks a file against its hash, and evicts it from the page cache so that the next call
+// Verify checks a file against its hash, and evicts the file from the page cache so that the next call
 // reads the disk. The error is fs.ErrNotExist or ErrDamaged if the blob is lost.
 func (f *Files) Verify(ctx context.Context, sum jobs.Value) error {
 	file, err := f.openChecked(ctx, sum)
@@ -64,13 +64,13 @@ func (f *Files) Size(sum jobs.Value) (int64, error) {
 	return info.Size(), nil
 }
 
-// dropIfDamaged deletes the file of a blob if it is damaged, so that a new copy replaces it.
+// dropIfDamaged deletes a damaged blob file, so that a new copy can be stored.
 func (f *Files) dropIfDamaged(sum jobs.Value) {
 	if !f.has(sum) {
 		return
 	}
 	if file, err := f.OpenChecked(sum); err == nil {
-		_ = file.Close() // it was only read
+		_ = file.Close() // read-only
 	} else if errors.Is(err, ErrDamaged) {
 		f.opt.Log.Error("a blob was damaged on this disk; an upload replaces it", "sha512", sum.String()[:16])
 	}
@@ -105,7 +105,7 @@ func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error 
 	}
 	u := f.lockBlob(sum)
 	defer f.unlockBlob(sum, u)
-	if now, err := os.Stat(f.path(sum)); err == nil && os.SameFile(now, info) { // else it was replaced meanwhile
+	if now, err := os.Stat(f.path(sum)); err == nil && os.SameFile(now, info) { // otherwise the file was replaced meanwhile
 		if err := os.Remove(f.path(sum)); err != nil {
 			return err
 		}

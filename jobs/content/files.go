@@ -17,16 +17,15 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// SmallBytes is the size of the largest blob that has no file.
+// SmallBytes is the size of the largest blob that is stored in the database instead of a file.
 const SmallBytes = 4 << 10
 
 // tmpName is the subdirectory for partial uploads.
 const tmpName = "tmp"
 
-// Options configure Files.
 type Options struct {
-	// Named reports whether a committed row references the blob. It is called
-	// before a file is deleted, and must not wait for a Hold of that blob.
+	// Named reports whether a committed row references the blob. Named is called before a file is
+	// deleted, and must not wait for a Hold of the same blob.
 	Named func(sum jobs.Value) (bool, error)
 	// MaxBytes limits the total size of the files. 0 means half of the space
 	// available to blobs: the free space plus the stored files.
@@ -34,7 +33,7 @@ type Options struct {
 	Log      *slog.Logger // nil: discard
 }
 
-// Files is a directory of blobs. It is safe for concurrent use.
+// Files is a directory of blobs, safe for concurrent use.
 type Files struct {
 	dir    string
 	opt    Options
@@ -51,8 +50,8 @@ type Files struct {
 	states   map[jobs.Value]*blobState
 }
 
-// Open opens the blob directory dir, which is created when the first blob is stored.
-// It removes the partial uploads of an earlier process.
+// Open opens the blob directory dir and removes the partial uploads of an earlier process. The
+// directory is created when the first blob is stored.
 func Open(dir string, opt Options) (*Files, error) {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
@@ -63,7 +62,7 @@ func Open(dir string, opt Options) (*Files, error) {
 		f.sizes[i] = map[jobs.Value]int64{}
 	}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return f, nil // most nodes have none
+		return f, nil // most nodes store no blob files
 	}
 	if err := f.prepare(); err != nil {
 		return nil, fmt.Errorf("open blob directory: %w", err)
@@ -101,8 +100,8 @@ func (f *Files) prepare() error {
 	return nil
 }
 
-// loadShard records the files of shard i. The previous process may have died between a
-// rename and the directory sync, so the shard is synced before any file in it is used.
+// loadShard indexes the files of shard i. The previous process may have died between a rename and the
+// directory sync, so the shard is synced before its files are used.
 func (f *Files) loadShard(i int) error {
 	dir, err := os.Open(f.shards[i].path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -147,8 +146,7 @@ func (f *Files) Open(sum jobs.Value) (*os.File, error) {
 	return file, nil
 }
 
-// All yields the hash and size of each file, ordered by hash. Files that are added
-// or removed meanwhile may or may not be included.
+// All yields the hash and size of each file, ordered by hash. Concurrent changes may be missed.
 func (f *Files) All() iter.Seq2[jobs.Value, int64] {
 	return func(yield func(jobs.Value, int64) bool) {
 		for i := range f.sizes {
@@ -178,13 +176,13 @@ func (f *Files) has(sum jobs.Value) bool {
 	return ok
 }
 
-// record notes that the file exists. f.mu is held.
+// record adds a file to the index. f.mu is held.
 func (f *Files) record(sum jobs.Value, size int64) {
 	f.bytes += size - f.sizes[sum[0]][sum]
 	f.sizes[sum[0]][sum] = size
 }
 
-// forget notes that the file does not exist.
+// forget removes a file from the index.
 func (f *Files) forget(sum jobs.Value) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -198,7 +196,7 @@ func (f *Files) path(sum jobs.Value) string {
 
 func compare(a, b jobs.Value) int { return bytes.Compare(a[:], b[:]) }
 
-// withoutPath removes file names from err: they are job values, which must not be logged.
+// withoutPath removes file names from err, because the hashes of job data must not be logged.
 func withoutPath(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return fmt.Errorf("%s: %w", e.Op, e.Err)

@@ -12,7 +12,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Held is a blob that is kept until Release, whether or not a row references it.
+// Held pins a blob: the blob is kept until Release, even if no database row references the blob.
 type Held struct {
 	Sum   jobs.Value
 	Size  int64
@@ -25,9 +25,8 @@ type Held struct {
 
 // blobState exists while a blob is held or its file is being changed.
 type blobState struct {
-	// mu makes each of these atomic: storing the file durably; checking that it
-	// exists and holding it; checking for references and unlinking it. mu is held
-	// across that I/O, which blocks only this blob.
+	// mu makes three operations atomic: storing the file durably; finding and holding the file;
+	// checking for references and unlinking. mu is held across the I/O, which blocks only this blob.
 	mu           sync.Mutex
 	holds        int
 	isReferenced bool // a row was committed under one of the holds
@@ -73,8 +72,7 @@ func (f *Files) hold(sum jobs.Value, size int64, u *blobState) *Held {
 	return &Held{Sum: sum, Size: size, files: f, state: u}
 }
 
-// Hold keeps a blob's file from being unlinked until Release. It returns false
-// if the file does not exist.
+// Hold keeps a blob's file until Release. The result is false if the file does not exist.
 func (f *Files) Hold(sum jobs.Value) (*Held, bool) {
 	u := f.lockBlob(sum)
 	defer f.unlockBlob(sum, u)
@@ -120,9 +118,9 @@ func (h *Held) Release() {
 	}
 }
 
-// Dropped unlinks the given blobs unless a row still references them. Call it after
-// the commit that removed a reference. A held blob is checked again when its last hold
-// ends. Unlinking is not synced: Sweep removes any file that a power loss brings back.
+// Dropped unlinks the given blobs, unless still referenced, after a commit has removed a reference. A
+// held blob is checked again when the last hold ends. Unlinking is not synced: Sweep removes any file
+// that a power loss brings back.
 func (f *Files) Dropped(sums ...jobs.Value) {
 	var wg sync.WaitGroup
 	for chunk := range slices.Chunk(sums, len(sums)/unlinkers+1) {
@@ -140,8 +138,7 @@ func (f *Files) Dropped(sums ...jobs.Value) {
 // unlinkers is the number of concurrent unlinks. Each may wait for the disk to discard blocks.
 const unlinkers = 16
 
-// Sweep unlinks all files that are neither referenced nor held, and returns their
-// number. It stops at the first error.
+// Sweep unlinks and counts the files that are neither referenced nor held, up to the first error.
 func (f *Files) Sweep() (removed int, err error) {
 	for sum := range f.All() {
 		if jobs.Broken(jobs.RuleSweepAtStart) {
@@ -168,8 +165,7 @@ func (f *Files) drop(sum jobs.Value) (gone bool, err error) {
 	return f.unlinkUnreferenced(sum)
 }
 
-// unlinkUnreferenced unlinks the file if it exists and no row references it. The
-// blob's state is locked and has no holds.
+// unlinkUnreferenced unlinks an unreferenced file. The blob's state is locked and has no holds.
 func (f *Files) unlinkUnreferenced(sum jobs.Value) (gone bool, err error) {
 	if !f.has(sum) {
 		return false, nil

@@ -17,22 +17,22 @@ import (
 // bufferBytes is the size of each write, and the memory that an upload uses.
 const bufferBytes = 256 << 10
 
-// behindBytes is the size beyond which an upload is flushed as it streams in. Otherwise
-// database commits would wait behind one large final sync.
+// behindBytes is the size beyond which an upload is flushed while streaming. Otherwise database
+// commits would wait behind a large final sync.
 const behindBytes = 8 * bufferBytes
 
 var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
-// Receive stores a blob of at most max bytes from r, and returns a hold on it. The blob
-// is durable on return, unless it is small and therefore in Held.Small. Exceeding a limit
-// or the free space gives a *jobs.Error; an upload needs space even if the blob already
-// exists. No file is left after an error. Cancellation is noticed between reads.
+// Receive stores and holds a blob of at most max bytes from r. The blob is durable on return, unless
+// small enough for Held.Small. Exceeding a limit or the free space gives a *jobs.Error; an upload
+// needs space even if the blob already exists. No file is left after an error. Cancellation is noticed
+// between reads.
 func (f *Files) Receive(ctx context.Context, r io.Reader, max int64) (*Held, error) {
 	return f.receive(ctx, r, max, false)
 }
 
-// ReceiveCopy is Receive for a blob that the peer has accepted. MaxBytes does not apply: an
-// output waiting for space would keep its job open, and so the input that occupies the space.
+// ReceiveCopy is Receive for a blob that the peer has accepted. MaxBytes does not apply: an output
+// waiting for space would keep the job open, and the job's input would keep occupying the space.
 func (f *Files) ReceiveCopy(ctx context.Context, r io.Reader, size int64) (*Held, error) {
 	if room, err := f.room(0, true); err == nil && size > SmallBytes && size > room.left {
 		return nil, f.noRoom(room) // fail before the transfer
@@ -65,7 +65,7 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, copied bool
 		if h.Size == p.size {
 			return h, nil
 		}
-		h.Release() // the file is damaged, so replace it
+		h.Release() // replace the damaged file
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("receive blob: %w", err)
@@ -80,7 +80,7 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, copied bool
 type input struct {
 	ctx  context.Context
 	r    io.Reader
-	left int64 // of max
+	left int64 // bytes left before max is exceeded
 	max  int64
 	end  bool
 }
@@ -115,7 +115,7 @@ type partial struct {
 	files       *Files
 	file        *os.File
 	size        int64 // bytes written, counted in Files.reserved
-	copied      bool  // see ReceiveCopy
+	copied      bool  // the blob comes from the peer and is exempt from MaxBytes
 	isCommitted bool  // the file was renamed to its hash
 }
 
@@ -196,9 +196,9 @@ func (p *partial) markStored(sum jobs.Value) {
 	p.files.record(sum, p.size)
 }
 
-// remove closes the file, and deletes it unless it was committed.
+// remove closes the file, and deletes an uncommitted file.
 func (p *partial) remove() {
-	_ = p.file.Close() // it was synced, or is not wanted
+	_ = p.file.Close() // already synced, or about to be deleted
 	if p.isCommitted {
 		return
 	}

@@ -9,7 +9,7 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// shard is the subdirectory for the blobs whose hashes share a first byte. It is created on demand.
+// shard is the subdirectory, created on demand, for the blobs whose hashes share a first byte.
 type shard struct {
 	path string
 
@@ -17,7 +17,6 @@ type shard struct {
 	isCreated bool       // the directory exists durably
 }
 
-// create creates the directory if necessary.
 func (d *shard) create() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -34,7 +33,7 @@ func (d *shard) create() error {
 	return nil
 }
 
-// isDeleted reports whether a directory is missing. Another program may delete it at any time.
+// isDeleted reports whether a directory is missing, as after a cleanup by another program.
 func isDeleted(path string) bool {
 	_, err := os.Stat(path)
 	return errors.Is(err, os.ErrNotExist)

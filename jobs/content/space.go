@@ -27,8 +27,8 @@ func (f *Files) Room() (left, max int64, err error) {
 	return r.left, r.max, err
 }
 
-// room returns the space left after stored blobs and partial uploads, and reserves
-// n bytes if they fit. For copied, see ReceiveCopy.
+// room returns the space left after stored blobs and partial uploads, and reserves n bytes if
+// possible. copied means that the blob comes from the peer and is exempt from MaxBytes.
 func (f *Files) room(n int64, copied bool) (room, error) {
 	space, err := disk.Stat(f.dir)
 	if errors.Is(err, syscall.ENOENT) { // no blob was stored yet
@@ -56,7 +56,6 @@ func (f *Files) room(n int64, copied bool) (room, error) {
 	return r, nil
 }
 
-// reserve reserves n bytes for a partial upload.
 func (f *Files) reserve(n int64) error { return f.reserveFor(n, false) }
 
 func (f *Files) reserveFor(n int64, copied bool) error {
@@ -88,7 +87,7 @@ func wrapDiskError(doing string, err error) error {
 	return fmt.Errorf("%s: %w", doing, withoutPath(err))
 }
 
-// formatSize formats a size in binary units. It rounds down, so that a limit is never overstated.
+// formatSize formats a size in binary units, rounding down so that a limit is never overstated.
 func formatSize(n int64) string {
 	for _, unit := range []struct {
 		size int64

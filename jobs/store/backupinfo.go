@@ -2,8 +2,8 @@ package store
 
 import "time"
 
-// BackupInfo describes a backup. It is declared here rather than in package backup because the
-// released API of package node names it.
+// BackupInfo describes a backup. The released API of package node requires the type to be in this
+// package.
 type BackupInfo struct {
 	Node    string    `json:"node"`
 	MadeAt  time.Time `json:"made_at"`

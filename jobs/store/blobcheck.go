@@ -13,14 +13,13 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// Damage to an unread blob would go unnoticed until the other copy is lost too. So a node regularly
-// checks that its blobs exist, and slowly verifies them. lostblobs.go handles the losses.
+// Damage to an unread blob would go unnoticed until the peer's copy is lost too. So a node regularly
+// checks that its blobs exist, and slowly verifies the hashes. lostblobs.go handles the losses.
 
 const (
 	// blobPage is how many blobs one query lists.
 	blobPage = 1000
-	// verifyBytes is how much WatchBlobs reads each interval, and verifyRate how fast, in bytes
-	// a second.
+	// WatchBlobs reads verifyBytes per interval, at verifyRate bytes per second.
 	verifyBytes = 256 << 20
 	verifyRate  = 32 << 20
 )
@@ -29,7 +28,6 @@ const blobsSQL = `
 SELECT sum, max(size), max(size) <= ?3 AND NOT EXISTS (SELECT 1 FROM contents WHERE contents.sum = names.sum)
 FROM names WHERE sum > ?1 GROUP BY sum ORDER BY sum LIMIT ?2`
 
-// referencedBlob is a blob that a job references.
 type referencedBlob struct {
 	jobs.Content
 	isRowMissing bool // an inline blob that is not in the database
@@ -38,7 +36,7 @@ type referencedBlob struct {
 // WatchBlobs calls CheckBlobs and VerifyBlobs every interval until ctx is done.
 func (s *Blobs) WatchBlobs(ctx context.Context, interval time.Duration) error {
 	var next jobs.Value
-	_, _ = rand.Read(next[:]) // so that a node that restarts often reaches every blob; it never fails
+	_, _ = rand.Read(next[:]) // a random start reaches every blob despite frequent restarts; Read never fails
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
@@ -56,7 +54,7 @@ func (s *Blobs) WatchBlobs(ctx context.Context, interval time.Duration) error {
 	}
 }
 
-// CheckBlobs checks that each referenced blob exists with the right size. It schedules fetches from
+// CheckBlobs checks that each referenced blob exists with the right size, and schedules fetches from
 // the peer for missing blobs, including the inputs of failed jobs.
 func (s *Blobs) CheckBlobs(ctx context.Context) error {
 	err := s.eachBlob(ctx, jobs.Value{}, func(b referencedBlob) error {
@@ -72,8 +70,8 @@ func (s *Blobs) CheckBlobs(ctx context.Context) error {
 	return errors.Join(err, s.findUncached(ctx))
 }
 
-// VerifyBlobs compares about limit bytes of blobs with their hashes, each blob at most once. It
-// begins after the given hash, wraps around, and returns where to continue.
+// VerifyBlobs checks the hashes of about limit bytes of blobs, each blob at most once. The scan begins
+// after the given hash and wraps around; next is where to continue.
 func (s *Blobs) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) (next jobs.Value, err error) {
 	next = after
 	hasWrapped := false
@@ -93,7 +91,7 @@ func (s *Blobs) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) 
 }
 
 // eachBlob calls f for the referenced blobs after a hash, in order, until f returns sqlrows.ErrStop.
-// It continues after other errors and returns the last. No read transaction is open during f.
+// Other errors do not stop the scan; the last is returned. No read transaction is open during f.
 func (s *Blobs) eachBlob(ctx context.Context, after jobs.Value, f func(referencedBlob) error) (last error) {
 	for {
 		page, err := sqlrows.Collect(ctx, s.query, blobsSQL, func(r scanner) (b referencedBlob, err error) {
@@ -127,7 +125,7 @@ func (s *Blobs) verifyBlob(ctx context.Context, c jobs.Content) (err error) {
 	if c.Size > content.SmallBytes {
 		err = s.files.Verify(ctx, c.Sum)
 	} else {
-		_, err = s.openChecked(ctx, c) // it is in memory, so there is nothing to close
+		_, err = s.openChecked(ctx, c) // an inline blob needs no Close
 	}
 	if errors.Is(err, content.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
 		return s.handleLostBlob(ctx, c.Sum, errors.Is(err, content.ErrDamaged))

@@ -13,8 +13,9 @@ import (
 	"workmanager/jobs/store/internal/datadir"
 )
 
-// Blobs are reference-counted. Each row of the table names is a reference from a job to a blob.
-// Blobs up to content.SmallBytes are stored inline in the table contents; larger blobs are files.
+// Blobs (inputs, attached files and outputs) are reference-counted. Each row of the SQL table "names"
+// is a reference from a job to a blob. Blobs up to content.SmallBytes are stored inline in the table
+// "contents"; larger blobs are files. jobs.Broken is true only in mutation tests.
 
 // role is the reason why a job references a blob. The values are stored in names.role.
 type role int
@@ -29,10 +30,9 @@ const (
 // the first reference. See jobs.Upload.
 type Upload struct{ held *content.Held }
 
-// Content returns the hash and size of the blob.
 func (u *Upload) Content() jobs.Content { return jobs.Content{Sum: u.held.Sum, Size: u.held.Size} }
 
-// Release deletes the blob, unless a job references it.
+// Release deletes the blob, unless referenced by a job.
 func (u *Upload) Release() { u.held.Release() }
 
 // Upload receives a blob of at most max bytes. The caller must release the result.
@@ -129,7 +129,8 @@ func (w *writer) owns(owner string, sum []byte) (bool, error) {
 	return err == nil, err
 }
 
-// chargeOwner updates an owner's usage for its first reference to a blob, or after its last.
+// chargeOwner updates an owner's usage when the first reference to a blob is added or the last is
+// dropped.
 func (w *writer) chargeOwner(owner string, c jobs.Content, needed bool) {
 	if needed {
 		w.used[owner] += c.Size
@@ -179,7 +180,7 @@ func (w *writer) deleteInlineBlobs() error {
 	return nil
 }
 
-// isReferenced reports whether a job or a parked version references a blob. See content.Options.
+// isReferenced reports whether a job or a parked version (see parked.go) references a blob.
 func (s *Blobs) isReferenced(sum jobs.Value) (bool, error) {
 	if s.parked.isReferenced(sum) {
 		return true, nil
@@ -228,8 +229,8 @@ func (w *writer) checkBlobQuota(owner string, more ...jobs.Upload) error {
 	return nil
 }
 
-// commitBlobs applies a committed transaction to the state in memory. Unreferenced files are
-// deleted before any caller is answered.
+// commitBlobs applies a committed transaction to the state in memory. Unreferenced files are deleted
+// before any write returns.
 func (w *writer) commitBlobs() {
 	for owner, by := range w.used {
 		if w.s.blobUsage[owner] += by; w.s.blobUsage[owner] == 0 {

@@ -13,7 +13,11 @@ import (
 	"workmanager/jobs/content"
 )
 
-// Parked implements sync.Contents.
+// This file fetches and serves the blobs of parked versions. A version of a job from the peer is
+// parked (stored, but not yet applied) until all its blobs are on this node; see parked.go.
+// jobs.Broken is true only in mutation tests.
+
+// Parked reports whether a job has a parked version.
 func (s *Replica) Parked(id jobs.ID) bool { return s.parked.get(id) != nil }
 
 // ParkedResult reports whether the peer has completed a job whose output is not replicated yet.
@@ -22,7 +26,7 @@ func (s *Replica) ParkedResult(id jobs.ID) bool {
 	return l != nil && l.isCompleted
 }
 
-// ParkedVersion returns the parked version of a job, or nil, and the blob it waits for.
+// ParkedVersion returns the parked version of a job, or nil, and the next missing blob.
 func (s *Replica) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, jobs.Content, error) {
 	l := s.parked.get(id)
 	if l == nil {
@@ -35,15 +39,15 @@ func (s *Replica) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, job
 	return &r, jobs.Content{Sum: l.Sum, Size: l.Size}, s.readError("read a job", err)
 }
 
-// Parking implements sync.Contents.
+// Parking summarizes the parked versions.
 func (s *core) Parking() jobs.Parking { return s.parked.summary() }
 
-// Wants implements sync.Contents.
+// Wants returns requests for up to limit missing blobs of each size class.
 func (s *Replica) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
 	return s.parked.wants(limit), s.Err()
 }
 
-// KeepsKinds implements sync.Contents.
+// KeepsKinds reports whether the store has any program job, applied or parked.
 func (s *core) KeepsKinds() bool {
 	return len(*s.kindCounts.Load()) > 0 || s.registryVersion.Load() > 0 || s.Parking().Any()
 }
@@ -54,7 +58,7 @@ func (s *Blobs) Room() (int64, error) {
 	return max(left-s.Parking().Bytes, 0), err
 }
 
-// TakesRoom reports whether storing a blob would reduce Room: the blob is not inline and not yet
+// TakesRoom reports whether storing a blob would reduce Room: the blob is neither inline nor
 // referenced.
 func (s *Blobs) TakesRoom(c jobs.Content) (bool, error) {
 	if c.Size <= content.SmallBytes {
@@ -64,7 +68,7 @@ func (s *Blobs) TakesRoom(c jobs.Content) (bool, error) {
 	return !named, err
 }
 
-// Offer implements sync.Contents.
+// Offer answers the peer's request with the blob, or else with the job's current row.
 func (s *Replica) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err error) {
 	if out.Body, err = s.blobs.openBlob(ctx, jobs.Content{Sum: want.Sum, Size: want.Size}); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return out, err
@@ -74,7 +78,7 @@ func (s *Replica) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, er
 	return out, err
 }
 
-// Got implements sync.Contents.
+// Got stores the peer's response to a blob request, and returns the rows that changed as a result.
 func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
 	var held *content.Held
 	if o.Body != nil {
@@ -112,7 +116,7 @@ func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (change
 	return changed, err
 }
 
-// blobArrived marks the parked versions that wait for a blob for a recheck.
+// blobArrived schedules a recheck of the parked versions waiting for a blob.
 func (w *writer) blobArrived(h *content.Held) error {
 	if w.s.parked.isReferenced(h.Sum) && h.Small != nil {
 		if err := w.once.exec(saveInlineSQL, h.Sum[:], h.Small); err != nil {
@@ -126,7 +130,8 @@ func (w *writer) blobArrived(h *content.Held) error {
 	return nil
 }
 
-// applyOfferedRow handles a blob request that the peer answered with its row, or nil, instead.
+// applyOfferedRow handles a response to a blob request that carries the peer's row, or nil, instead of
+// the blob.
 func (w *writer) applyOfferedRow(want jobs.Want, in *jobs.Row) error {
 	if !w.isParked(want.ID) || jobs.Broken(jobs.RuleGiveUp) && in == nil {
 		return nil
@@ -142,8 +147,8 @@ func (w *writer) applyOfferedRow(want jobs.Want, in *jobs.Row) error {
 	return w.abandonVersion(&p, boot)
 }
 
-// abandonVersion drops a parked version whose blob neither node has. If the job has a current row,
-// it is executed again. Otherwise it is stored as missing until its client resubmits it.
+// abandonVersion drops a parked version whose blob neither node has. A job with a current row is
+// executed again. Any other job is stored as Missing (input lost) until resubmitted.
 func (w *writer) abandonVersion(p *jobs.Row, boot jobs.ID) error {
 	if err := w.unpark(p.Job.ID); err != nil {
 		return err

@@ -13,15 +13,16 @@ import (
 	"workmanager/jobs/content"
 )
 
-// The row of a program job is replicated together with a jobs.Brief: its action, its attempts and
-// its small blobs. This file attaches briefs to outgoing rows and stores incoming briefs.
+// The row of a program job is replicated together with a jobs.Brief, which holds the job's action (the
+// command and input hashes) and attempts, and together with the job's small blobs. This file attaches
+// briefs to outgoing rows and stores incoming briefs in the table tasks.
 
 const briefSQL = `SELECT ` + taskColumns + `, a.action, iif(t.phase = 1, NULL, a.stderr) FROM tasks AS t JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
 // maxSmallBytes bounds the small blobs sent with one row. The peer fetches the rest.
 const maxSmallBytes = 8 * content.SmallBytes
 
-// addBrief attaches the brief and the small blobs to row n, if it is a program job.
+// addBrief attaches the brief and the small blobs to row n. Hash jobs have neither.
 func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner) error {
 	if r.Job.Kind == "" || r.Job.Purged {
 		return nil
@@ -55,11 +56,11 @@ func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner
 	return nil
 }
 
-// paired reports whether the node has a peer. Without a peer no briefs are prepared: a new peer
-// reads all rows from the disk.
+// paired reports whether the node has a peer. Only then are briefs prepared; a new peer reads from the
+// disk.
 func (w *writer) paired() bool { return w.reading.Peer != "" }
 
-// withBrief returns a row in its replicated form.
+// withBrief returns a row with the brief attached.
 func (w *writer) withBrief(r *row) (jobs.Row, error) {
 	if r.job.Kind == "" || !w.paired() {
 		return r.wire(), nil
@@ -69,7 +70,6 @@ func (w *writer) withBrief(r *row) (jobs.Row, error) {
 	return out, err
 }
 
-// briefLastInsert attaches the brief to the last entry of w.changed.
 func (w *writer) briefLastInsert(r *row) (err error) {
 	w.changed[len(w.changed)-1].Row, err = w.withBrief(r)
 	return err
@@ -97,7 +97,8 @@ func queryIn(ctx context.Context, tx *sql.Tx) func(string, ...any) scanner {
 	return func(q string, args ...any) scanner { return tx.QueryRowContext(ctx, q, args...) }
 }
 
-// Version returns a job's row in its replicated form, nil if there is none or it is only parked.
+// Version returns a job's row with the brief attached, or nil if no row is applied yet (see
+// parked.go).
 func (s *core) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
@@ -132,7 +133,8 @@ func (w *writer) saveAndReplicate(t *taskRow) error {
 
 func (w *writer) revise(t *taskRow) { t.Revision, t.By = t.Revision+1, w.s.opt.Node }
 
-// replicateTasks assigns new lseqs to the rows whose task changed while the row did not.
+// replicateTasks assigns new feed positions (lseqs) to the rows whose task changed while the row did
+// not.
 func (w *writer) replicateTasks() error {
 	if len(w.unreplicated) == 0 {
 		return nil
@@ -149,7 +151,8 @@ func (w *writer) replicateTasks() error {
 	return nil
 }
 
-// applyVersion stores the merged row of an arrival. All its blobs must be on this node.
+// applyVersion stores the merge of the local row and a row from the peer. All its blobs must be on
+// this node.
 func (w *writer) applyVersion(old row, current *jobs.Row, in jobs.Row, a jobs.Arrival, via jobs.ID) error {
 	if current != nil && jobs.Conflict(current.Job, in.Job) {
 		if err := w.conflict(current.Job, in.Job, a.Row.Job); err != nil {
@@ -228,7 +231,7 @@ func (w *writer) recordPeerDuration(r *jobs.Row) {
 	}
 }
 
-// deleteTask is eraseTask for a job that was not purged: the client keeps its pending uploads.
+// deleteTask is eraseTask for a job that was not purged: the client's pending uploads are kept.
 func (w *writer) deleteTask(n int64) error {
 	erased := len(w.erased)
 	err := w.eraseTask(n)
@@ -266,8 +269,8 @@ func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
 	return w.briefLastInsert(&r)
 }
 
-// insertBrief inserts the task of a replicated row with its blob references. t holds the attempts
-// already known on this node.
+// insertBrief inserts the task and blob references of a replicated row. t holds the locally known
+// attempts.
 func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	b, j := r.Brief, &r.Job
 	if b == nil {

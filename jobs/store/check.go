@@ -34,7 +34,7 @@ func (s *Store) mustCheck(version int) bool {
 	return err == nil || datadir.FileSize(s.dir, datadir.Database) <= maxBlockingCheck || version < len(migrations)
 }
 
-// unmarkDamaged removes the mark of damage: the file passed its check, or is new.
+// unmarkDamaged removes the damage marker after a successful check, or for a new database.
 func (s *Store) unmarkDamaged() error {
 	if err := os.Remove(filepath.Join(s.dir, suspectName)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("open database: %w", err)
@@ -42,8 +42,7 @@ func (s *Store) unmarkDamaged() error {
 	return nil
 }
 
-// finishStart completes, while the store serves, the work that its start has
-// deferred. The returned function stops it.
+// finishStart runs the deferred check and purge in the background, until end is called.
 func (s *Store) finishStart(ctx context.Context) (end func()) {
 	if !s.unchecked.Load() && !s.unscrubbed {
 		return func() {}
@@ -78,7 +77,7 @@ func (s *Store) finishStart(ctx context.Context) (end func()) {
 	return func() { cancel(); <-done }
 }
 
-// check runs SQLite's check on the file as it is now.
+// check runs SQLite's quick_check.
 func (s *Store) check(ctx context.Context) error {
 	db, err := sql.Open("sqlite", s.dsn(filepath.Join(s.dir, datadir.Database), "&mode=ro&_pragma=query_only(1)&_pragma=cache_size(-8192)"))
 	if err != nil {

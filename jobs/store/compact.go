@@ -13,8 +13,7 @@ const (
 	maxCompactBytes = 128 << 20
 )
 
-// Compact rewrites the database without its free pages, if they are at least a third of the file
-// and the rest is small.
+// Compact rewrites the database if at least a third of the pages are free and the rest is small.
 func (s *Store) Compact(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

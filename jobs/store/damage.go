@@ -14,10 +14,10 @@ const maxDamaged = 1 << 16
 type Damage struct {
 	Blobs    int64  // found damaged or missing
 	LostJobs int64  // whose blob the peer could not replace
-	LastLoss string // the latest of these jobs, and the reason
+	LastLoss string // the latest lost job, and the reason
 }
 
-// damageLog records damage. It is safe for concurrent use.
+// damageLog records lost blobs and the affected jobs, and is safe for concurrent use.
 type damageLog struct {
 	mu       sync.Mutex            // guards the rest
 	causes   map[jobs.Value]string // of the blobs that were not replaced: "damaged" or "missing"
@@ -25,14 +25,13 @@ type damageLog struct {
 	total    Damage
 }
 
-// Damage returns the losses since the start.
 func (s *Blobs) Damage() Damage {
 	s.damage.mu.Lock()
 	defer s.damage.mu.Unlock()
 	return s.damage.total
 }
 
-// found records that a blob is gone. It is idempotent.
+// found records that a blob is damaged or missing. Repeated calls count once.
 func (d *damageLog) found(sum jobs.Value, isDamaged bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -68,7 +67,7 @@ func (s *Blobs) describeDamage(blobs ...jobs.Content) string {
 	return ""
 }
 
-// raiseAlarm records that a job has permanently lost a blob. It is idempotent.
+// raiseAlarm records that a job has permanently lost a blob. Repeated calls count once.
 func (s *Blobs) raiseAlarm(id jobs.ID, reason string) {
 	d := &s.damage
 	d.mu.Lock()
@@ -90,8 +89,9 @@ func (s *Blobs) raiseAlarm(id jobs.ID, reason string) {
 // noOtherCopy ends the reason of a loss in a pair.
 const noOtherCopy = ", and the other node has no intact copy"
 
-// reportLoss returns why the blobs of a parked version are on neither node, and raises the alarm
-// if this disk has lost one. boot is zero for a row of this node.
+// reportLoss returns why neither node has the blobs of a row that is waiting for blobs, and raises the
+// alarm if this disk lost a blob. boot identifies the peer process that sent the row, and is zero for
+// a local row.
 func (w *writer) reportLoss(p *jobs.Row, boot jobs.ID) string {
 	what := "its input "
 	if p.Job.Rank == jobs.Completed {

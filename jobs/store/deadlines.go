@@ -9,8 +9,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The column tasks.due holds the deadline of a lease or a retry delay, in LeaseTime. For a job that
-// has ended it holds the expiry of its blobs, by the wall clock.
+// The column tasks.due holds the deadline of a lease or a retry delay, in LeaseTime (a clock that does
+// not jump). For an ended job the column holds the expiry of the blobs, by the wall clock.
 
 const (
 	deadlinesSQL   = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.due >= ?1 AND t.due <= ?2 AND t.phase IN (1, 2) ORDER BY t.due LIMIT ?3`
@@ -23,13 +23,12 @@ const (
 	dueSlice = 256
 	// maxDrift is how far LeaseTime may differ from the wall clock without an alignment.
 	maxDrift = 250 * time.Millisecond
-	// maxRescan bounds the age of the expired blobs that a search for deadlines reads. They stay in
-	// the same index for as long as the peer is down.
+	// maxRescan bounds the age of the expired blobs that a search for deadlines reads. Expired blobs
+	// stay in the same index for as long as the peer is down.
 	maxRescan = time.Minute
 )
 
-// ExpireLeases ends the leases and retry delays whose deadline is at or before now, which is a
-// LeaseTime. With nothing to do it only reads.
+// ExpireLeases ends the leases and retry delays due by now, a LeaseTime. An idle call only reads.
 func (s *Leases) ExpireLeases(ctx context.Context, now time.Time) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -55,7 +54,7 @@ func (w *writer) endDeadline(t *taskRow) error {
 	if err != nil {
 		return err
 	}
-	if refusal, ok := w.s.Refusal(r.job.ID); ok && refusal.Attempt == t.Attempt { // the worker gave up; it was not lost
+	if refusal, ok := w.s.Refusal(r.job.ID); ok && refusal.Attempt == t.Attempt { // the worker gave up after a refused output, and did not crash
 		t.Task = t.HandBack()
 		return w.saveAndReplicate(t)
 	}
@@ -65,7 +64,7 @@ func (w *writer) endDeadline(t *taskRow) error {
 }
 
 // ExpireBlobs deletes the outputs, and the inputs of failed jobs, that are older than
-// Options.KeepContents at now. With nothing to do it only reads.
+// Options.KeepContents at now. An idle call only reads.
 func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -80,7 +79,7 @@ func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
 // SetPeerClock records the peer's time, for the expiry of the blobs of jobs that end from now on.
 func (s *Leases) SetPeerClock(t time.Time) { s.peerClock.Store(micros(t)) }
 
-// keepUntil returns the expiry of the blobs of a job that ended at doneAt. In a pair their age counts
+// keepUntil returns the expiry of the blobs of a job that ended at doneAt. In a pair the age counts
 // from the later clock, since the clock that set doneAt may have been behind.
 func (w *writer) keepUntil(doneAt time.Time) time.Time {
 	if w.paired() {
@@ -136,7 +135,7 @@ func (w *writer) queryTasks(query string, args ...any) (tasks []taskRow, _ error
 }
 
 // AlignLeases moves LeaseTime and all deadlines by as much as the wall clock has jumped, and returns
-// that distance. It must not run at the same time as ExpireLeases.
+// the distance. AlignLeases must not run concurrently with ExpireLeases.
 func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
 	now, jump := s.clock.read()
 	if jump.Abs() <= maxDrift {
@@ -158,9 +157,8 @@ func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
 	})
 }
 
-// ResumeLeases corrects the deadlines after this node was stopped or frozen: see jobs.Task.Resume.
-// The change is not replicated, so that the peer's renewals and expiries take precedence. With
-// nothing to do it only reads.
+// ResumeLeases corrects the deadlines after this node was stopped or frozen: see jobs.Task.Resume. The
+// change is not replicated, so that the peer's renewals and expiries win. An idle call only reads.
 func (s *Leases) ResumeLeases(ctx context.Context, extend bool) error {
 	var changed []int64
 	now := s.LeaseTime()

@@ -11,14 +11,14 @@ import (
 	"workmanager/jobs/store/internal/datadir"
 )
 
-// evictChunk is how many bytes Evict copies between two calls of its check.
+// evictChunk is how many bytes Evict copies between two calls of check.
 const evictChunk = 4 << 20
 
-// Evict takes over dir from a frozen process that still has the store open. It replaces the database
-// with a copy and deletes the lock files, so the old process's locks and writes affect only deleted
-// files. Evict stops when check returns an error.
+// Evict takes over dir from a frozen process that still has the store open. Evict replaces the
+// database with a copy and deletes the lock files, so the old process's locks and writes affect only
+// deleted files. Evict stops when check returns an error.
 func Evict(dir string, check func() error) error {
-	// The WAL is copied last, since it repairs an interrupted checkpoint.
+	// The WAL is copied last, to repair an interrupted checkpoint.
 	for _, name := range []string{datadir.Database, datadir.Database + "-wal"} {
 		if err := replaceWithCopy(filepath.Join(dir, name), check); err != nil {
 			return err
@@ -41,7 +41,7 @@ func replaceWithCopy(path string, check func() error) error {
 		return err
 	}
 	defer from.Close()
-	_ = os.Remove(path + ".copy") // of an eviction that was interrupted
+	_ = os.Remove(path + ".copy") // left by an interrupted eviction
 	to, err := os.OpenFile(path+".copy", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err

@@ -15,7 +15,8 @@ import (
 // maxFound is the lower bound for a search, whose matches are scattered over the file.
 const maxMatches, maxFound = 10_000, 1000
 
-// selection builds the SQL for a filter. All user input is passed in args.
+// selection builds the SQL for a jobs.Filter. All user input is passed in args. Queries use tallies,
+// the counters of similar program jobs (see tally.go), where possible.
 type selection struct {
 	jobs.Filter
 	state   jobs.State
@@ -24,8 +25,8 @@ type selection struct {
 	args    []any
 }
 
-// source is a query with the columns at, n and keep, ordered by at and n. Rows that do not match
-// are returned with keep false, so that a LIMIT bounds the work however many there are.
+// source is a query with the columns at (a time), n (the row number) and keep, ordered by at and n.
+// Rows that do not match are returned with keep false, so that a LIMIT bounds the rows examined.
 type source struct {
 	sql        string
 	isFiltered bool // keep may be false
@@ -45,7 +46,6 @@ func (sel *selection) in(values []string) string {
 	return " IN (" + strings.Join(names, ", ") + ")"
 }
 
-// bound returns the LIMIT clause for the rows examined.
 func (sel *selection) bound() string {
 	if sel.Exhaustive {
 		return ""
@@ -60,12 +60,13 @@ func (sel *selection) maxRows() int64 {
 	return maxMatches
 }
 
-// ranks returns the comparison for a rank column.
+// ranks returns the comparison for the column rank, the stored state: open, failed, cancelled or
+// completed.
 func (sel *selection) ranks() string {
 	return cmp.Or(map[jobs.State]string{"": " IN (0, 1, 2, 3)", jobs.StateFailed: " = 1", jobs.StateCancelled: " = 2", jobs.StateCompleted: " = 3"}[sel.state], " = 0")
 }
 
-// equal returns the condition that a column has a value, if one is given.
+// equal returns the condition column = value, unless value is empty.
 func (sel *selection) equal(column, value string) string {
 	if value == "" {
 		return ""
@@ -96,7 +97,6 @@ func (sel *selection) times(column string) (where string) {
 	return where
 }
 
-// tallies returns the condition on the table of tallies.
 func (sel *selection) tallies() string {
 	where := "rank" + sel.ranks() + sel.equal("owner", sel.Owner) + sel.equal("kind", sel.Kind) + sel.equal("label", sel.Label) + sel.errors("error")
 	if sel.Run != "" {
@@ -195,7 +195,7 @@ func (s *Browser) sources(sel *selection) []source {
 	digits := strings.ReplaceAll(sel.Search, "-", "")
 	rest := max(2*len(jobs.ID{})-len(digits), 0)
 	from, err := hex.DecodeString(digits + strings.Repeat("0", rest))
-	to, _ := hex.DecodeString(digits + strings.Repeat("f", rest)) // it fails if from does
+	to, _ := hex.DecodeString(digits + strings.Repeat("f", rest)) // fails only if from does
 	hashJobs := sel.Chains() && sel.state != jobs.StateLeased     // leases of hash jobs are not in the store
 	switch {
 	case err == nil && len(digits) >= minIDPrefix:
@@ -210,7 +210,8 @@ func (s *Browser) sources(sel *selection) []source {
 	return all
 }
 
-// plainSource scans an index of the table jobs. Without an owner, completed jobs are ordered by rseq.
+// plainSource scans an index of the table jobs. Without an owner, completed jobs are in completion
+// order (rseq).
 func (s *Browser) plainSource(sel *selection) source {
 	at, keep, index, where := "created_at", "1", "jobs_created", "1"
 	switch {

@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// Cursor prefixes for filtered lists. The cursor's fields are at and n.
+// Cursor prefixes for filtered lists. A cursor holds a time and a row number.
 const (
 	cursorOldest = 'F'
 	cursorNewest = 'N'
@@ -166,7 +166,7 @@ func (s *Browser) count(ctx context.Context, sel *selection, t *jobs.Totals) (su
 		}
 		sum, t.AtLeast = sum+n, t.AtLeast || seen == sel.maxRows() && !sel.Exhaustive
 	}
-	if sel.Plain() && sel.Owner == "" && sel.Kind == "" { // subtract the rows without a tally, which are not jobs
+	if sel.Plain() && sel.Owner == "" && sel.Kind == "" { // subtract the registry rows (programs and pauses), which are not jobs
 		var n int64
 		query := "SELECT count(*) FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.tally = 0 AND j.rank" + sel.ranks() + sel.times("j.created_at")
 		err = s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n)
@@ -181,7 +181,7 @@ type Group struct {
 	Owner string // of a run
 	Kinds []string
 	jobs.Totals
-	Bytes                    int64     // of their outputs
+	Bytes                    int64     // total size of the outputs
 	BeganAt, FirstAt, LastAt time.Time // the first submission; the first and the last state change
 }
 
@@ -196,8 +196,8 @@ var (
 	ByError = Grouping{"error", "error", "sum(jobs) DESC, error"}
 )
 
-// Groups returns up to limit groups of the jobs that match a filter, ignoring its names and times.
-// Only ByError includes hash jobs.
+// Groups returns up to limit groups of the jobs that match a filter, ignoring the filter's names and
+// times. Only ByError includes hash jobs.
 func (s *Browser) Groups(ctx context.Context, f jobs.Filter, g Grouping, limit int) (out []Group, err error) {
 	sel := &selection{Filter: f}
 	if sel.started, err = s.started(ctx); err != nil {

@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	// maxInvocations and maxStarted bound the invocations and their running jobs. One client may
-	// have its share of each.
+	// maxInvocations and maxStarted bound the invocations and running jobs. A client may use a share
+	// of each.
 	maxInvocations = 1000
 	maxStarted     = 64_000
-	// A silent invocation is kept for silentTTL, because it may only be suspended and must still
-	// receive a cancellation. An ended invocation is kept until its leases have expired.
+	// An invocation without heartbeats is kept for silentTTL: the process may only be suspended, and
+	// must still receive a cancellation. An ended invocation is kept until its leases have expired.
 	silentTTL = 24 * time.Hour
 	endedTTL  = 2 * time.Minute
 )
 
-// Heartbeats keeps the latest heartbeat of each invocation of a run, in memory only. Time is an
-// argument. It is safe for concurrent use, and the zero value is empty.
+// Heartbeats keeps the latest heartbeat of each invocation (a "workmanager run" process), in memory
+// only. Time is an argument. Heartbeats is safe for concurrent use, and the zero value is empty.
 type Heartbeats struct {
 	mu              sync.Mutex  // guards the rest
 	all             []heartbeat // the oldest first
@@ -60,7 +60,7 @@ func (h *Heartbeats) put(b heartbeat, now time.Time) (jobs.Invocation, error) {
 			return old.Invocation, nil
 		}
 		b.FirstAt, b.saved, b.Cancelled = old.FirstAt, old.saved, b.Cancelled || old.Cancelled
-		// A job ends before its process counts it, so the minimum is the true value, unless
+		// A job ends before the process counts the job, so the minimum is the true value, unless
 		// another process has ended jobs meanwhile.
 		if !slices.ContainsFunc(h.all, func(o heartbeat) bool {
 			return o.ID != b.ID && o.SameRun(b.InvocationKey) && o.LastAt.After(old.LastAt)
@@ -113,7 +113,6 @@ func (h *Heartbeats) checkRoom(b *heartbeat, now time.Time) error {
 	return nil
 }
 
-// Snapshot returns all invocations.
 func (h *Heartbeats) Snapshot(now time.Time) jobs.Invocations {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -125,7 +124,7 @@ func (h *Heartbeats) Snapshot(now time.Time) jobs.Invocations {
 	return s
 }
 
-// Cancel marks the invocations that a filter covers, including silent ones.
+// Cancel marks the invocations that a filter covers as cancelled, even without a recent heartbeat.
 func (h *Heartbeats) Cancel(f *jobs.Filter) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -136,8 +135,7 @@ func (h *Heartbeats) Cancel(f *jobs.Filter) {
 	}
 }
 
-// Export returns what the peer needs: the recent heartbeats that this node received itself, and
-// the cancelled invocations.
+// Export returns, for the peer, the recent heartbeats received directly and the cancelled invocations.
 func (h *Heartbeats) Export(now time.Time) (recent []jobs.Invocation, cancelled []jobs.InvocationKey) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -15,9 +15,9 @@ const (
 	maxHeld = 500_000
 )
 
-// Holds reserves results for responses in progress, so that no other pull gets them. Holds are in
-// memory only: after a crash or a lost response the results are delivered again. Time is an
-// argument. Holds is safe for concurrent use, and the zero value is empty.
+// Holds reserves results for responses in progress, so that concurrent pulls get different results.
+// Holds are in memory only: after a crash or a lost response the results are delivered again. Time is
+// an argument. Holds is safe for concurrent use, and the zero value is empty.
 type Holds struct {
 	mu      sync.Mutex // guards the rest
 	last    uint64
@@ -37,7 +37,7 @@ type hold struct {
 	until time.Time
 }
 
-// homeOf selects the results of a home, optionally for one owner.
+// homeOf selects the results of a home (the node responsible for a job), optionally for one owner.
 type homeOf struct{ home, owner string }
 
 // Begin returns the number of a new hold. Numbers start above seed, so that a number from before
@@ -54,8 +54,8 @@ func (h *Holds) Begin(now time.Time, seed uint64) uint64 {
 	return h.last
 }
 
-// Take adds a result to a hold. It returns false if the result is already held, the hold has
-// ended, or maxHeld is reached.
+// Take adds a result to a hold, unless the result is already held, the hold has ended, or maxHeld is
+// reached.
 func (h *Holds) Take(n uint64, id jobs.ID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -108,7 +108,7 @@ func (h *Holds) expire(now time.Time) {
 	}
 }
 
-// Renew extends a hold. It returns false if the hold has ended.
+// Renew extends a hold, and returns false if the hold has ended.
 func (h *Holds) Renew(now time.Time, n uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

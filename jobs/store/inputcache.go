@@ -13,13 +13,13 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A failed row requires no blob, so it takes effect without its input. A retry needs the input, so
-// each node caches it, and fetches it from the peer if the row arrived first.
+// The row of a failed job is replicated without waiting for the job's input. A retry needs the input,
+// so each node caches the input, fetching from the peer if the row arrived first.
 
-// maxCacheTries is how often a fetch may fail before it waits for the next CheckBlobs.
+// maxCacheTries is the number of failures after which a fetch waits for the next CheckBlobs.
 const maxCacheTries = 3
 
-// uncachedJobs is the set of failed jobs whose inputs must be fetched. It is safe for concurrent use.
+// uncachedJobs is the set of failed jobs whose inputs must be fetched, safe for concurrent use.
 type uncachedJobs struct {
 	mu       sync.Mutex // guards failures
 	failures map[jobs.ID]int
@@ -47,7 +47,7 @@ func (u *uncachedJobs) finish(id jobs.ID, err error) {
 	}
 }
 
-// UncachedJobs implements sync.InputCache.
+// UncachedJobs returns up to limit failed jobs whose inputs must be fetched, and the total number.
 func (s *Blobs) UncachedJobs(limit int) (ids []jobs.ID, total int) {
 	s.uncached.mu.Lock()
 	defer s.uncached.mu.Unlock()
@@ -72,7 +72,7 @@ func (w *writer) noteUncached(j *jobs.Job) {
 	}
 }
 
-// Rank 1 is jobs.Failed. The redundant IN lets SQLite use the partial index of ended jobs.
+// rank = 1 selects failed jobs. The redundant IN lets SQLite use the partial index of ended jobs.
 const uncachedSQL = `
 SELECT j.id FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
 WHERE j.rank IN (1, 2) AND j.rank = 1 AND j.mark = 0 AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`
@@ -87,7 +87,7 @@ func (s *Blobs) findUncached(ctx context.Context) error {
 	return s.readError("list failed jobs without their inputs", err)
 }
 
-// CacheInputs implements sync.InputCache.
+// CacheInputs fetches and keeps the input and attached files of a failed job.
 func (s *Blobs) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) (err error) {
 	defer func() { s.uncached.finish(id, err) }()
 	t, found, err := s.task(ctx, id)
@@ -117,7 +117,7 @@ func (s *Blobs) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Con
 	return s.KeepInputs(ctx, id, inputs)
 }
 
-// holdOrFetch holds a blob, and fetches it first unless another job has it here.
+// holdOrFetch pins a blob, after fetching the blob if necessary.
 func (s *Blobs) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs.Content) (io.ReadCloser, error)) (*content.Held, error) {
 	if held, ok := s.files.Hold(c.Sum); ok {
 		return held, nil
@@ -142,8 +142,9 @@ func (s *Blobs) holdOrFetch(ctx context.Context, c jobs.Content, fetch func(jobs
 	return held, err
 }
 
-// KeepInputs restores the input and attached files of a failed job, so that this node can retry it.
-// The caller must hold inputs until KeepInputs returns. No quota applies: the pair accepted them before.
+// KeepInputs restores the input and attached files of a failed job, for a retry on this node. The
+// caller must hold inputs until KeepInputs returns. No quota applies: the pair accepted the inputs
+// before.
 func (s *Blobs) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error {
 	return s.write(ctx, 1, func(w *writer) error {
 		r, found, err := w.get(id)
@@ -154,8 +155,8 @@ func (s *Blobs) KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload
 	})
 }
 
-// keepInputs adds references to the inputs of a failed job that has none. Unless the inputs are
-// copies from the peer, they must fit the client's quota.
+// keepInputs adds references to the inputs of a failed job that has none. The client's quota applies,
+// except to copies from the peer.
 func (w *writer) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
 	if r.job.Rank != jobs.Failed || r.job.Missing {
 		return nil

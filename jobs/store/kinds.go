@@ -13,7 +13,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// kindCounts holds the job counts of one kind, and the total duration of its recent attempts.
+// kindCounts holds the job counts and the total duration of recent attempts for a kind, the name by
+// which workers request program jobs.
 type kindCounts struct {
 	counts
 	attempts int64
@@ -30,7 +31,7 @@ const saveKindSQL = `
 INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
 ON CONFLICT (kind) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, runs = ?6, seconds = ?7`
 
-// countKind updates the counts of a kind for a change of a row.
+// countKind updates the per-kind counts when a row changes.
 func (w *writer) countKind(old, now *jobs.Job) {
 	if old.Kind != "" {
 		c := w.kindOf(old.Kind)
@@ -52,7 +53,7 @@ func (w *writer) recordDuration(kind string, seconds float64) {
 	c.seconds += max(seconds, 0)
 }
 
-// kindOf returns the counts of a kind for a change, and saves the old values for a rollback.
+// kindOf returns a kind's counts for modification, and saves the old values for a rollback.
 func (w *writer) kindOf(kind string) *kindCounts {
 	c := w.kinds[kind]
 	if c == nil {
@@ -113,8 +114,7 @@ func (w *writer) publishKinds() {
 	w.s.kindCounts.Store(&out)
 }
 
-// Kinds returns the job counts of each kind as of the last commit. Queued includes leased jobs;
-// see LeasedKinds.
+// Kinds returns the job counts per kind as of the last commit. Queued includes leased jobs.
 func (s *core) Kinds() []jobs.KindCount { return slices.Clone(*s.kindCounts.Load()) }
 
 func leasedKindsSQL(sel *selection) string {
@@ -170,7 +170,7 @@ WHERE phase = 0 AND owner IS NOT NULL AND owner = ?6 AND kind = ?1 AND class = ?
 )
 
 // AheadOfTask counts, up to limit, the jobs with j's kind and resource class that will be leased
-// before j. With an owner it counts only that owner's jobs.
+// before j. With an owner, only the owner's jobs count.
 func (s *TaskTable) AheadOfTask(ctx context.Context, j jobs.Job, owner string, limit int) (n int, err error) {
 	t, found, err := s.task(ctx, j.ID)
 	if err != nil || !found {
@@ -186,8 +186,8 @@ const oldestTaskSQL = `
 WITH RECURSIVE priorities (p) AS (SELECT 0 UNION ALL SELECT p + 1 FROM priorities WHERE p < ?3)
 SELECT min((SELECT created_at FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?2 AND priority = p ORDER BY n LIMIT 1)) FROM priorities`
 
-// OldestTask returns the submission time of a kind's oldest ready job, or the zero time. The cost
-// does not depend on the number of jobs.
+// OldestTask returns when the kind's oldest ready job was submitted, or the zero time. The cost does
+// not depend on the number of jobs.
 func (s *TaskTable) OldestTask(ctx context.Context, kind string) (oldest time.Time, err error) {
 	classes, err := s.readyOf(ctx, &jobs.LeaseQuery{Kind: kind}, 1)
 	for i := 0; i < len(classes) && err == nil; i++ {
@@ -216,7 +216,7 @@ SELECT kind, sum(o), sum(f), sum(x), sum(c) FROM (
 	orphansSQL = `SELECT n FROM tasks WHERE n NOT IN (SELECT n FROM jobs)`
 )
 
-// recountKinds is Recount for program jobs. It also deletes tasks whose row is gone.
+// recountKinds is Recount for program jobs, and also deletes tasks whose row is gone.
 func (s *Store) recountKinds(ctx context.Context) error {
 	if !s.KeepsKinds() {
 		return nil
@@ -254,8 +254,8 @@ const (
 	allLeasedSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = 1`
 )
 
-// QueuedOf splits the waiting jobs of a kind, whose total the caller knows, by resource class.
-// Classes larger than maxCounted share the remainder equally.
+// QueuedOf splits the kind's waiting jobs, whose total the caller knows, by resource class. Classes
+// larger than maxCounted share the remainder equally.
 func (s *TaskTable) QueuedOf(ctx context.Context, kind string, waiting int64) (out []jobs.QueuedJobs, err error) {
 	first, err := s.readyOf(ctx, &jobs.LeaseQuery{Kind: kind}, 1)
 	var large []int

@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// leaseClock measures leases and retry delays. It advances by elapsed time only, so it does not
-// jump with the wall clock. Leases.AlignLeases moves it, together with all deadlines, to the wall
-// clock. It is safe for concurrent use.
+// leaseClock measures leases and retry delays. The clock advances by elapsed time only, and so does
+// not jump with the wall clock. Leases.AlignLeases moves the clock and all deadlines to the wall time.
+// leaseClock is safe for concurrent use.
 type leaseClock struct {
 	source func() time.Time
-	offset atomic.Int64 // the sum of all alignments; the writer changes it, and undoes that in a rollback
+	offset atomic.Int64 // the sum of all alignments; changed by the writer, and restored in a rollback
 
 	mu     sync.Mutex // guards the rest
 	last   time.Time  // the latest reading of source
 	steady time.Time  // the first reading plus the time elapsed since
 }
 
-// read returns the lease time, and how far the wall clock is ahead of it.
+// read returns the lease time, and how far the wall clock is ahead.
 func (c *leaseClock) read() (now time.Time, drift time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -31,8 +31,8 @@ func (c *leaseClock) read() (now time.Time, drift time.Duration) {
 	return now, wall.Sub(now) // now has no monotonic reading
 }
 
-// LeaseTime returns the time that the deadlines of leases and retry delays refer to. It equals the
-// wall clock, except between a jump of that clock and the next AlignLeases.
+// LeaseTime returns the time by which leases and retry delays expire. LeaseTime equals the wall time,
+// except between a jump of the wall clock and the next AlignLeases.
 func (s *core) LeaseTime() time.Time {
 	now, _ := s.clock.read()
 	return now

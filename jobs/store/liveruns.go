@@ -10,7 +10,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Invocations returns the current snapshot of Heartbeats.
+// Invocations returns the "workmanager run" processes known from heartbeats.
 func (s *Browser) Invocations() jobs.Invocations { return s.heartbeats.Snapshot(s.opt.Now()) }
 
 const runTotalsSQL = `SELECT rank, jobs FROM tallies WHERE owner = ? AND run = ?`
@@ -51,7 +51,7 @@ SELECT t.tally, t.n, j.id, y.owner, y.run, coalesce(t.info ->> 'worker', ''), co
 FROM tasks AS t INDEXED BY tasks_leased CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
 WHERE t.phase = 1 AND y.run != '' AND (?1 OR y.run IN (SELECT value FROM json_each(?2)))`
 
-// started applies jobs.Invocations.Started to the leases of runs.
+// started finds the leased jobs of runs whose programs have started, according to the heartbeats.
 func (s *Browser) started(ctx context.Context) (out startedTasks, err error) {
 	invocations := s.Invocations()
 	allRuns := !invocations.AbandonedBefore.IsZero()
@@ -98,8 +98,8 @@ func (sel *selection) isRunning() string {
 	return "(t.phase = 1 AND (t.tally NOT" + in(sel.started.tallies) + " OR +t.n" + in(sel.started.tasks) + "))"
 }
 
-// The Launch of a run is stored while the run has jobs, in the table meta, where earlier releases
-// ignore it.
+// The Launch of a run is stored while the run has jobs, in the table meta, which earlier releases can
+// read.
 const (
 	launchKey     = `'launch ' || json_array(?1, ?2)`
 	runExists     = `EXISTS (SELECT 1 FROM tallies WHERE owner = ?1 AND run = ?2)`

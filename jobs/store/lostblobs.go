@@ -46,13 +46,13 @@ func (s *Blobs) handleLostBlob(ctx context.Context, sum jobs.Value, isDamaged bo
 	return err
 }
 
-// detachLostBlob parks the jobs that reference a lost blob, so that the blob is fetched from the
-// peer, and returns their number. Jobs that cannot be parked go to recordBlobLoss.
+// detachLostBlob parks and counts the jobs that reference a lost blob: their rows are set aside until
+// the blob is fetched from the peer (see parked.go). Jobs that cannot be parked go to recordBlobLoss.
 func (s *Blobs) detachLostBlob(ctx context.Context, sum []byte, isDamaged bool) (int, error) {
 	n := 0
 	err := s.write(ctx, 1, func(w *writer) error {
 		n = 0
-		if intact, err := w.isIntact(jobs.Value(sum)); intact || err != nil { // it was uploaded or fetched again
+		if intact, err := w.isIntact(jobs.Value(sum)); intact || err != nil { // uploaded or fetched again meanwhile
 			return err
 		}
 		rows, err := sqlrows.Collect(context.Background(), w.conn.QueryContext, "SELECT DISTINCT n FROM names WHERE sum = ? AND n IN (SELECT n FROM jobs)", sqlrows.Column[int64], sum)
@@ -81,7 +81,7 @@ func (s *Blobs) detachLostBlob(ctx context.Context, sum []byte, isDamaged bool) 
 	return n, err
 }
 
-// isIntact reports whether a blob is on this node. It deletes a damaged inline blob.
+// isIntact reports whether a blob is on this node, and deletes a damaged inline blob.
 func (w *writer) isIntact(sum jobs.Value) (bool, error) {
 	if h, exists := w.s.files.Hold(sum); exists {
 		w.holds = append(w.holds, h)

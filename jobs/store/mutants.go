@@ -6,8 +6,8 @@ import (
 	"workmanager/jobs"
 )
 
-// unlinkEarly deletes blob files before the commit, even if rows still name them. Only mutants
-// call it: see jobs.Broken.
+// unlinkEarly deletes blob files before the commit, even if still referenced. This is a deliberate bug
+// for mutation tests, the only builds in which jobs.Broken can be true.
 func (w *writer) unlinkEarly(blobs ...jobs.Content) {
 	for _, c := range blobs {
 		if f, err := w.s.files.Open(c.Sum); err == nil {

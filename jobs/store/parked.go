@@ -16,9 +16,11 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A version of a job received from the peer takes effect only when all blobs it references are on
-// this node. Until then the version is parked: stored in the table parked, while the current row
-// stays in effect. jobs/rulenames.go lists the rules, and node/sim shows why each is needed.
+// A version of a job received from the peer is applied only when all its blobs are on this node. Until
+// then the version is parked: stored in the table parked, while readers keep seeing the current row. A
+// boot is one lifetime of a node process, and an lseq is a position in a node's replication feed.
+//
+// jobs.Broken is true only in mutation tests, where node/sim shows why each rule is needed.
 
 // parking is the writer's state for parked versions. The collections cover the open transaction.
 type parking struct {
@@ -30,8 +32,8 @@ type parking struct {
 
 	uncached []jobs.ID // failed jobs whose inputs must be fetched
 
-	// lostRow is set once this boot has parked a row of its own. The peer does not send back rows
-	// received from this boot, so from then on every version applied here is sent to the peer.
+	// lostRow is set once this boot has parked a local row. The peer does not send back rows received
+	// from this boot, so from then on every version applied here is sent to the peer.
 	lostRow bool
 }
 
@@ -66,13 +68,13 @@ func (w *writer) receiveTask(in jobs.Row, boot jobs.ID, floor time.Time) error {
 	if a.Echo && !w.lostRow {
 		via = boot
 	}
-	if !a.Changed && !a.Echo && old.via == boot && boot != (jobs.ID{}) { // the peer lost the row that it sent earlier
+	if !a.Changed && !a.Echo && old.via == boot && boot != (jobs.ID{}) { // the peer sent this row earlier, and has since lost the row
 		return w.put(old, &row{job: old.job, n: old.n, ext: old.ext}, false)
 	}
 	return w.applyVersion(old, current, in, a, via)
 }
 
-// currentRow returns the row in effect and its replicated form, which is nil if there is no row.
+// currentRow returns the applied row and its replicated form, which is nil for an unknown job.
 func (w *writer) currentRow(id jobs.ID) (row, *jobs.Row, error) {
 	old, found, err := w.get(id)
 	if err != nil || !found {
@@ -82,8 +84,8 @@ func (w *writer) currentRow(id jobs.ID) (row, *jobs.Row, error) {
 	return old, &full, err
 }
 
-// firstMissingBlob returns the first blob of a row that is not on this node, or nil. The blobs
-// before it are held until the transaction ends.
+// firstMissingBlob returns the first blob of a row that is not on this node, or nil. Earlier blobs are
+// held until the transaction ends.
 func (w *writer) firstMissingBlob(r *jobs.Row) (*jobs.Content, error) {
 	for _, c := range r.Contents() {
 		if c.Size > content.SmallBytes {
@@ -98,7 +100,7 @@ func (w *writer) firstMissingBlob(r *jobs.Row) (*jobs.Content, error) {
 			if err := w.once.exec(saveInlineSQL, c.Sum[:], r.Small[i]); err != nil {
 				return nil, err
 			}
-			w.unreferenced = append(w.unreferenced, c) // deleted again unless the row takes effect
+			w.unreferenced = append(w.unreferenced, c) // deleted again unless the row is applied
 			continue
 		}
 		var one int
@@ -135,7 +137,7 @@ func (w *writer) park(old row, current *jobs.Row, in jobs.Row, boot jobs.ID, mis
 	return err
 }
 
-// indexParked records a parked version and the blob it waits for.
+// indexParked records a parked version and the next missing blob.
 func (w *writer) indexParked(in *jobs.Row, boot jobs.ID, missing jobs.Content) {
 	if was := w.parkedInTx(in.Job.ID); was != nil && (was.Boot != boot || was.LSeq != in.LSeq) {
 		w.unreferenced = append(w.unreferenced, was.blobs...)
@@ -150,7 +152,6 @@ func (w *writer) setParked(id jobs.ID, l *parkedInfo) {
 	w.parked[id] = l
 }
 
-// unpark drops a parked version.
 func (w *writer) unpark(id jobs.ID) error {
 	was := w.parkedInTx(id)
 	if was == nil {
@@ -161,7 +162,7 @@ func (w *writer) unpark(id jobs.ID) error {
 	return w.once.exec("DELETE FROM parked WHERE id = ?", id[:])
 }
 
-// isParked reports whether a job has a parked version, as the open transaction sees it.
+// isParked reports whether a job has a parked version in the open transaction.
 func (w *writer) isParked(id jobs.ID) bool { return w.parkedInTx(id) != nil }
 
 func (w *writer) parkedInTx(id jobs.ID) *parkedInfo {
@@ -183,7 +184,6 @@ func (w *writer) hasParkedResults() bool {
 
 const parkedSQL = `SELECT boot, row FROM parked WHERE id = ?`
 
-// parkedVersion returns the parked version of a job.
 func (w *writer) parkedVersion(id jobs.ID) (r jobs.Row, boot jobs.ID, err error) {
 	s, err := w.once.stmt(context.Background(), parkedSQL)
 	if err != nil {
@@ -261,8 +261,8 @@ func (w *writer) recheckVersion(id jobs.ID) error {
 	return w.applyVersion(old, current, in, a, jobs.ID{})
 }
 
-// changeParked applies a fact to a job that has only a parked version. A fact that ends the job
-// takes effect at once, because the ended row needs no blob.
+// changeParked applies a state change to a job that has only a parked version. A change that ends the
+// job is applied at once, because the ended row needs no blob.
 func (w *writer) changeParked(f Fact) (Effect, error) {
 	p, _, err := w.parkedVersion(f.ID)
 	if err != nil {
@@ -284,8 +284,8 @@ func (w *writer) changeParked(f Fact) (Effect, error) {
 
 func compareIDs(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
 
-// parkOwn parks row n if the row requires a blob that this disk has lost, since the peer may
-// still have a copy. It reports whether the row was parked.
+// parkOwn parks row n if the row requires a blob that this disk has lost, since the peer may still
+// have a copy. The result reports whether the row was parked.
 func (w *writer) parkOwn(n int64, sum jobs.Value) (bool, error) {
 	r, err := scanRow(w.conn.QueryRowContext(context.Background(), rowByNSQL, n))
 	if err != nil {
@@ -371,8 +371,8 @@ func (w *writer) loadParked(ctx context.Context) error {
 	return wrap("read parked versions", err)
 }
 
-// renumber assigns a new lseq to an unchanged row that references blobs. The peer then receives
-// the row again, and acknowledges it once the blobs are there too.
+// renumber assigns a new lseq to an unchanged row that references blobs. The peer then receives the
+// row again, and acknowledges the row after fetching the blobs.
 func (w *writer) renumber(r row) (row, error) {
 	if r.job.Kind == "" || !w.paired() {
 		return r, nil

@@ -11,15 +11,16 @@ import (
 	"workmanager/jobs"
 )
 
-// parkedInfo summarizes a parked version.
+// parkedInfo summarizes a parked version: a job's row that is not applied until its blobs arrive from
+// the peer.
 type parkedInfo struct {
 	jobs.Want                  // the next blob to fetch; its size is 0 before the first check
 	blobs       []jobs.Content // every blob that the version references
-	isCompleted bool           // the version is completed
+	isCompleted bool
 }
 
-// parkedIndex mirrors the committed table parked in memory. Frequent queries cost the same however
-// many versions are parked. It is safe for concurrent use.
+// parkedIndex mirrors the committed table parked in memory, so that frequent queries cost the same
+// however many versions are parked. parkedIndex is safe for concurrent use.
 type parkedIndex struct {
 	mu      sync.Mutex // guards the rest
 	of      map[jobs.ID]*parkedJob
@@ -166,8 +167,8 @@ func (p *parkedIndex) summary() (s jobs.Parking) {
 	return s
 }
 
-// wants returns up to limit missing blobs of each size class. It alternates between the oldest and
-// the newest, because during a backfill clients are waiting for the newest.
+// wants returns up to limit missing blobs of each size class, alternating between the oldest and the
+// newest, because during a backfill clients are waiting for the newest.
 func (p *parkedIndex) wants(limit int) (out []jobs.Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

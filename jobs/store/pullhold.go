@@ -9,18 +9,18 @@ import (
 	"workmanager/jobs"
 )
 
-// A consuming pull reserves results, writes the response, and then marks the results as pulled.
-// A pull with an idempotency key first commits the list of their IDs.
+// A pull delivers each result once: the pull reserves (holds) results, writes the response, and then
+// marks the results as pulled. A pull with an idempotency key first commits the list of job IDs.
 
 // Held is a set of results reserved for one response.
 type Held struct {
 	N       uint64 // for Renew and Release
 	Results []jobs.Result
-	Last    jobs.LSeq // the highest lseq of their rows
+	Last    jobs.LSeq // the highest feed position of the results' rows
 }
 
-// Hold reserves up to top results for one response, oldest first: from this home, then from the
-// other homes given. With an owner it reserves only that owner's results. It fails on a full
+// Hold reserves up to top results for a response, oldest first: results of this node's jobs, then of
+// the nodes in others. With an owner, only the owner's results are reserved. Hold fails on a full
 // disk, where the results could not be marked as pulled.
 func (s *ResultQueue) Hold(ctx context.Context, owner string, top int, others ...string) (Held, error) {
 	if err := s.Err(); err != nil {
@@ -57,14 +57,13 @@ func (s *ResultQueue) Hold(ctx context.Context, owner string, top int, others ..
 	return h, nil
 }
 
-// Renew extends a hold. It returns false if the hold has ended.
+// Renew extends a hold, and returns false if the hold has ended.
 func (s *ResultQueue) Renew(n uint64) bool { return s.holds.Renew(s.opt.Now(), n) }
 
 // Release ends a hold. Results not marked as pulled become available again.
 func (s *ResultQueue) Release(n uint64) { s.holds.Release(n) }
 
-// MarkPulled commits that results were delivered, whatever their home. It returns the IDs
-// that have no result on this node yet.
+// MarkPulled commits the delivery of results, and returns the IDs without a result on this node yet.
 func (s *ResultQueue) MarkPulled(ctx context.Context, ids []jobs.ID) (missing []jobs.ID, err error) {
 	for slice := range slices.Chunk(ids, consumeSlice) {
 		var absent []jobs.ID
@@ -112,8 +111,8 @@ func (s *ResultQueue) PullList(ctx context.Context, owner, key string) (KeyList,
 	return l, s.readError("look for a pull", err)
 }
 
-// NotePull commits the results delivered under a key, and returns the stored list. It replaces
-// an existing list only if replace is set.
+// NotePull commits the results delivered under a key, and returns the stored list. An existing list is
+// replaced only if replace is set.
 func (s *ResultQueue) NotePull(ctx context.Context, owner, key string, ids []jobs.ID, replace bool) (l KeyList, err error) {
 	raw := make([]byte, 0, 16*len(ids))
 	for _, id := range ids {
@@ -144,8 +143,8 @@ func scanList(r *sql.Row) (KeyList, error) {
 	return l, err
 }
 
-// ResultsOf returns the results of the jobs in order, the highest lseq of their rows, and whether
-// this node has every result. Purged jobs are skipped.
+// ResultsOf returns the results of the jobs in order, the highest feed position of the rows, and
+// whether this node has every result. Purged jobs are skipped.
 func (s *ResultQueue) ResultsOf(ctx context.Context, ids []jobs.ID) (out []jobs.Result, last jobs.LSeq, whole bool, err error) {
 	if err := s.Err(); err != nil {
 		return nil, 0, false, err

@@ -40,7 +40,7 @@ func (s *core) readError(doing string, err error) error {
 	return explain(doing, err)
 }
 
-// wrap adds the operation to an error that is not nil.
+// wrap adds the operation to a non-nil error.
 func wrap(doing string, err error) error {
 	if err != nil {
 		err = fmt.Errorf("%s: %w", doing, err)

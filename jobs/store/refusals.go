@@ -11,11 +11,10 @@ import (
 )
 
 const (
-	// maxRefusals bounds the refusals in memory, and refusalsPerCheck those that one call of
-	// CheckRefusals compares with their jobs.
+	// maxRefusals bounds the refusals in memory; a call of CheckRefusals examines refusalsPerCheck.
 	maxRefusals      = 10_000
 	refusalsPerCheck = 64
-	// refusalDelay is how long a job is not run again if the room that its output needs is unknown.
+	// refusalDelay is how long a job waits for the next attempt if the size of the output is unknown.
 	refusalDelay = 30 * time.Second
 )
 
@@ -23,9 +22,9 @@ const (
 type Refusal struct {
 	Reason      string
 	First, Last time.Time
-	Attempt     int // whose output was refused last
+	Attempt     int // the latest attempt with a refused output
 
-	need int64 // the room that would be enough, 0 if unknown
+	need int64 // bytes needed, 0 if unknown
 }
 
 // refusals are kept in memory, because the disk may be full.
@@ -48,7 +47,6 @@ func (s *Leases) Refusal(id jobs.ID) (Refusal, bool) {
 	return r, ok
 }
 
-// RefusedOutputs returns how many jobs have a Refusal.
 func (s *Leases) RefusedOutputs() int {
 	s.refusals.mu.Lock()
 	defer s.refusals.mu.Unlock()
@@ -122,7 +120,7 @@ func (s *Leases) CheckRefusals(ctx context.Context) error {
 	return errs
 }
 
-// failIfOverdue fails a job that has waited too long for room, unless a later attempt is running.
+// failIfOverdue fails a job that has waited too long for space, unless a later attempt is running.
 func (s *Leases) failIfOverdue(ctx context.Context, id jobs.ID, r Refusal) error {
 	if s.opt.Now().Sub(r.First) < jobs.MaxOutputWait {
 		return nil

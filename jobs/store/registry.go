@@ -10,13 +10,14 @@ import (
 )
 
 // Registered programs and pauses are stored as open program jobs with the reserved kinds
-// jobs.ProgramKind and jobs.PauseKind, which no worker can lease. They are thus replicated, backed
-// up and restored like jobs. This file decodes those rows. Lists, counts and tallies leave them out.
+// jobs.ProgramKind and jobs.PauseKind, which no worker can lease. The entries are thus replicated,
+// backed up and restored like jobs. This file decodes the rows. Lists and counts omit the entries.
 
-// isRegistryKind reports whether the rows of a kind are registry entries rather than jobs.
+// isRegistryKind reports whether rows with this kind are registry entries rather than jobs.
 func isRegistryKind(kind string) bool { return jobs.Reserved(kind) }
 
-// registrySnapshot is the registry at one version. Its slices are shared and must not be modified.
+// registrySnapshot is the decoded registry. The slices are shared, so callers of the methods below
+// must not modify the results.
 type registrySnapshot struct {
 	version          int64
 	programs, losers jobs.Programs // see jobs.Programs.Resolve
@@ -24,27 +25,25 @@ type registrySnapshot struct {
 	pauses           jobs.Pauses
 }
 
-// Programs returns the registered programs. The caller must not modify the result.
+// Programs returns the registered programs.
 func (s *Registry) Programs(ctx context.Context) (jobs.Programs, error) {
 	r, err := s.readRegistry(ctx)
 	return r.programs, err
 }
 
-// ProgramLosers returns the registrations that a later one of the same version has superseded. The
-// caller must not modify the result.
+// ProgramLosers returns the registrations superseded by a later registration of the same version.
 func (s *Registry) ProgramLosers(ctx context.Context) (jobs.Programs, error) {
 	r, err := s.readRegistry(ctx)
 	return r.losers, err
 }
 
-// ProgramConflicts returns the versions that are registered as different programs. The caller must
-// not modify the result.
+// ProgramConflicts returns the versions that are registered as different programs.
 func (s *Registry) ProgramConflicts(ctx context.Context) ([]string, error) {
 	r, err := s.readRegistry(ctx)
 	return r.conflicts, err
 }
 
-// Pauses returns the active pauses. The caller must not modify the result.
+// Pauses returns the active pauses.
 func (s *Registry) Pauses(ctx context.Context) (jobs.Pauses, error) {
 	r, err := s.readRegistry(ctx)
 	return r.pauses, err
@@ -54,7 +53,8 @@ const registrySQL = `
 SELECT t.kind, j.id, j.created_at, coalesce(t.info ->> 'name', ''), a.action FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n CROSS JOIN actions AS a ON a.n = t.n
 WHERE t.phase = 0 AND t.kind IN (?, ?) ORDER BY j.created_at, j.id`
 
-// readRegistry returns the cached snapshot, and reads it again first if a commit has outdated it.
+// readRegistry returns the cached snapshot, after rereading the registry if a commit has changed an
+// entry.
 func (s *Registry) readRegistry(ctx context.Context) (registrySnapshot, error) {
 	s.cacheMu.Lock()
 	defer s.cacheMu.Unlock()
@@ -95,8 +95,8 @@ func (r *registrySnapshot) add(row scanner) error {
 	return err
 }
 
-// publishRegistry outdates the cache if the commit changed rows of a registry kind, or if the start
-// found any. Such a change can make any job leasable, so OnReady is called without a kind.
+// publishRegistry invalidates the cache if the commit changed registry rows, or if the start found
+// any. Such a change can make any job leasable, so OnReady is called without a kind.
 func (w *writer) publishRegistry(kind string) {
 	if _, changed := w.kindsOld[kind]; changed || w.s.kindCounts.Load() == nil && w.kinds[kind].Total() > 0 {
 		w.s.registryVersion.Add(1)

@@ -8,16 +8,15 @@ import (
 	"workmanager/jobs/content"
 )
 
-// A client's inputs are limited to its share of the space for blobs. Its outputs may exceed the
-// share, since their size is not known in advance and computing them was the expensive part. But
-// above its share a client cannot use the last quarter of the space, which stays free for others.
+// A client's inputs are limited to a share of the space for blobs. Outputs may exceed the share, since
+// their size is not known in advance and the computation was the expensive part. But a client above
+// the share cannot use the last quarter of the space, the reserve, which stays free for others.
 
-// isInReserve reports whether the files reach into the last quarter of their space, and returns
-// the share of one client.
+// isInReserve reports whether the files reach into the reserve, and returns the share of a client.
 func (s *Blobs) isInReserve() (share int64, ok bool) {
 	left, maxBytes, err := s.files.Room()
 	share = maxBytes / shareDivisor
-	return share, err == nil && left < share // after an error, writing the file reports it
+	return share, err == nil && left < share // writing the file will report any error
 }
 
 // bytesOf returns the size of the blobs that count against the share of a client.
@@ -46,8 +45,8 @@ func (w *writer) checkReserve(owner string, output jobs.Content) error {
 	return errReserve(owner, have, share)
 }
 
-// UploadOutput is Upload for the output of a lease. It stops as soon as checkReserve would refuse
-// the output: workers send refused outputs again, and those would fill the reserve meanwhile.
+// UploadOutput is Upload for the output of a lease, but stops as soon as checkReserve would refuse the
+// output: workers resend refused outputs, which would fill the reserve meanwhile.
 func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, max int64) (*Upload, error) {
 	var read, have int64
 	var job *jobs.Job // read once the reserve is reached

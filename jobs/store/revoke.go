@@ -7,8 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// RevokeLeases ends the leases of the quarantined workers, and returns how many there were.
-// isQuarantined must not block.
+// RevokeLeases ends and counts the leases of quarantined (distrusted) workers. isQuarantined must not
+// block.
 func (s *Leases) RevokeLeases(ctx context.Context, isQuarantined func(worker string) bool) (int, error) {
 	var leased []int64
 	err := s.eachRow(ctx, allLeasedSQL, func(r scanner) error {

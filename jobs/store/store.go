@@ -13,8 +13,8 @@ import (
 // Store holds the jobs of one node. It is safe for concurrent use.
 //
 // Store itself only opens, runs, checks and closes the database. Each embedded part has the methods
-// and the state of one concern, and names the other parts that it calls. All parts share one core,
-// and so one writer, whose transactions may touch any part.
+// and state of a single concern, and has fields for the parts it calls. All parts share the core and
+// its single writer, whose transactions may touch any part.
 type Store struct {
 	*core
 	JobTable
@@ -51,14 +51,14 @@ func newStore(dir string, lock *os.File, opt Options) *Store {
 	return s
 }
 
-// core is what all parts share: the connections, the writer, and the state that it publishes.
+// core holds the state shared by all parts: the connections, the writer, and the committed counters.
 type core struct {
 	opt    Options
 	dir    string
 	boot   jobs.ID
 	chain  jobs.BootChain
 	read   *sql.DB
-	get    *sql.Stmt // of getSQL; parsing it takes longer than answering
+	get    *sql.Stmt // getSQL, prepared because parsing takes longer than executing
 	disk   diskWatch
 	clock  leaseClock
 	timing timing
@@ -74,18 +74,18 @@ type core struct {
 	mu sync.Mutex // guards w: held for the whole of a commit
 	w  writer
 
-	purged     atomic.Int64 // lseq of the newest commit with a purge
+	purged     atomic.Int64 // feed position (lseq) of the newest commit with a purge
 	scrubbing  sync.Mutex   // guards scrubbed: held for the whole of a scan
-	scrubbed   int64        // purges up to this lseq have left nothing
+	scrubbed   int64        // purges up to this lseq have left no data in the files
 	unscrubbed bool         // the start has left a purge for Run to finish
 
 	// As of the last commit. Only the writer changes these.
 	counts          atomic.Pointer[jobs.Counts]
 	byHome          atomic.Pointer[map[string]jobs.Counts]
 	kindCounts      atomic.Pointer[[]jobs.KindCount]
-	homes           atomic.Pointer[[]string] // of all rows, sorted
-	committed       atomic.Int64             // head lseq
-	results         atomic.Int64             // head rseq
+	homes           atomic.Pointer[[]string] // the nodes responsible for any row, sorted
+	committed       atomic.Int64             // latest position in the replication feed (lseq)
+	results         atomic.Int64             // latest position in the completion order of results (rseq)
 	reading         atomic.Pointer[jobs.Reading]
 	floor, promise  atomic.Int64 // microseconds
 	registryVersion atomic.Int64 // incremented when registry rows change, and at the start if any exist
@@ -156,6 +156,6 @@ type Registry struct {
 	*core
 	blobs *Blobs
 
-	cacheMu sync.Mutex // guards cache, and is held while it is read from the database
+	cacheMu sync.Mutex // guards cache, also while the database is read
 	cache   registrySnapshot
 }

@@ -7,9 +7,9 @@ import (
 	"workmanager/jobs"
 )
 
-// A tally counts the program jobs that share an owner, run, label, kind, rank and error. A filter
-// selects tallies, sums their counters and reads their jobs from an index by age, so the cost of a
-// list depends on the number of runs, not jobs.
+// A tally counts the program jobs that share an owner, run, label, kind, rank (the stored state: open,
+// failed, cancelled or completed) and error. A filter selects tallies, sums the counters and reads the
+// jobs from an index by age, so the cost of a list depends on the number of runs, not jobs.
 
 const (
 	// maxErrors bounds the distinct errors per run. Further errors share the tally otherErrors.
@@ -95,7 +95,7 @@ func (w *writer) leaveTally(t *taskRow, bytes int64) {
 	}
 }
 
-// retally moves row n to the tally that matches its new state.
+// retally moves row n to the tally for the job's new state.
 func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
 	t, found, err := w.taskOf(n)
 	if err != nil || !found {

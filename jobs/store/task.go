@@ -12,11 +12,10 @@ import (
 	"workmanager/jobs"
 )
 
-// A program job has a row in the table jobs like any other, so keys, lists, owners and retention
-// work the same for all jobs. Its other state, the task, is in the tables tasks and actions,
-// because that state changes with every lease.
+// A program job has a row in the table jobs like a hash job, so keys, lists, owners and retention work
+// the same for all jobs. The rest is called the task, and is kept apart because attempts change with
+// every lease: the table tasks has the attempts and blob hashes, and actions has the command.
 
-// taskRow is a row of the table tasks.
 type taskRow struct {
 	jobs.Task
 	n        int64
@@ -74,8 +73,7 @@ func scanTask(r scanner) (taskRow, error) {
 	return t, nil
 }
 
-// Task returns the task of a program job, without its action. The second result is false
-// for a hash job and for a purged job.
+// Task returns a program job's task, without the action, or false for a hash job or a purged job.
 func (s *TaskTable) Task(ctx context.Context, id jobs.ID) (jobs.Task, bool, error) {
 	t, found, err := s.task(ctx, id)
 	return t.Task, found, err
@@ -94,9 +92,9 @@ func (s *core) task(ctx context.Context, id jobs.ID) (taskRow, bool, error) {
 	return t, err == nil, s.readError("read a program job", err)
 }
 
-// Submit commits program jobs and returns their outcomes in order. Like Enqueue, it returns
-// the stored job for a known ID and rejects jobs over a limit. The caller must hold the
-// uploads until Submit returns.
+// Submit commits program jobs and returns the outcomes in order. Like Enqueue, Submit returns the
+// stored job for a known ID and rejects jobs over a limit. The caller must hold the uploads until
+// Submit returns.
 func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
 	rows, actions := make([]jobs.Job, len(batch)), make([][]byte, len(batch))
 	out := make([]jobs.Outcome, len(batch))
@@ -143,7 +141,7 @@ func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outc
 	return out, nil
 }
 
-// uploadsOf returns the input of an order, which may be nil, followed by its attached files.
+// uploadsOf returns the input of a submission, which may be nil, followed by the attached files.
 func uploadsOf(o *jobs.Order) []jobs.Upload {
 	out := make([]jobs.Upload, 1, 1+len(o.Files))
 	out[0] = o.Input
@@ -153,7 +151,7 @@ func uploadsOf(o *jobs.Order) []jobs.Upload {
 	return out
 }
 
-// submit inserts a program job with its action and its blob references.
+// submit inserts a program job with the action and blob references.
 func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
 	old, found, err := w.get(j.ID)
 	if err != nil {
@@ -245,7 +243,7 @@ func fileSums(o *jobs.Order) any {
 	return blobIf(len(sums) > 0, sums)
 }
 
-// updateNeeds applies the resource needs of a resubmitted job. The old needs may have fitted no
+// updateNeeds applies the resource needs of a resubmitted job, since the old needs may have fitted no
 // worker.
 func (w *writer) updateNeeds(o *jobs.Order, r row) error {
 	if r.job.Rank > jobs.Failed {
@@ -259,7 +257,8 @@ func (w *writer) updateNeeds(o *jobs.Order, r row) error {
 	return w.saveAndReplicate(&t)
 }
 
-// leaseTo leases a job to its submitter, if the order has a TTL and no other worker holds the job.
+// leaseTo leases a job to the submitter, if the submission has a TTL and no other worker holds the
+// job.
 func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	if o.TTL <= 0 || r.job.Ended() {
 		return "", nil
@@ -272,7 +271,7 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	return w.s.ticket(r.job.ID, t.Attempt), w.saveAndReplicate(&t)
 }
 
-// taskOf returns the task of row n as the open transaction sees it.
+// taskOf returns the task of row n in the open transaction.
 func (w *writer) taskOf(n int64) (taskRow, bool, error) {
 	if t := w.changingTask; t != nil && t.n == n {
 		return *t, true, nil
@@ -303,8 +302,7 @@ func (w *writer) saveTask(t *taskRow) error {
 	return w.exec(w.stmts.updateTask, 1, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), t.Attempt, t.output, t.Output.Size, int64(t.Needs.Class()), t.Needs.Memory, string(info), t.n)
 }
 
-// syncTask updates the task of row n after the row has changed, and drops the references to blobs
-// that the job no longer needs.
+// syncTask updates the task after row n has changed, and drops the blob references no longer needed.
 func (w *writer) syncTask(was, now *jobs.Job, n int64) error {
 	if now.Purged || now.Kind == "" { // a hash job can replace a program job that has the same key
 		return w.eraseTask(n)

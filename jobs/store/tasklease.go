@@ -14,8 +14,8 @@ import (
 	"workmanager/jobs/content"
 )
 
-// LeaseJob leases a particular job to a worker. The ticket is "" if the job has ended or another
-// worker holds it.
+// LeaseJob leases a particular job to a worker. The ticket (the lease's signed token) is "" if the job
+// has ended or is leased to another worker.
 func (s *Leases) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (out jobs.Outcome, err error) {
 	err = s.write(ctx, 1, func(w *writer) error {
 		r, found, err := w.get(id)
@@ -49,7 +49,7 @@ type leasedJob struct {
 	current bool // the ticket belongs to the latest lease, which was not released
 }
 
-// jobOfTicket returns the job of a parsed ticket. It fails if the job was cancelled or purged.
+// jobOfTicket returns the job of a parsed ticket, or an error if the job was cancelled or purged.
 func (w *writer) jobOfTicket(id jobs.ID, attempt int) (leasedJob, error) {
 	r, found, err := w.get(id)
 	if err != nil {
@@ -183,10 +183,9 @@ func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) 
 	return jobs.File{Content: c, Name: action.Files[i].Path, Body: body}, nil
 }
 
-// Report commits workers' reports and returns their outcomes in order. A report on an ended lease
-// gets an error in its outcome, but an output is accepted from any current or former lease.
-// Outcome.Existed means that the job keeps an earlier output. The caller must hold the outputs
-// until Report returns.
+// Report commits workers' reports and returns the outcomes in order. A report on an ended lease has an
+// error as outcome, but an output is accepted from any current or former lease. Outcome.Existed means
+// that the job keeps an earlier output. The caller must hold the outputs until Report returns.
 func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(reports))
 	err := s.write(ctx, 2*len(reports), func(w *writer) error {
@@ -284,7 +283,7 @@ func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs
 	} else if err := w.addUploadRef(l.n, asOutput, l.job.Owner, r.Output); err != nil {
 		return jobs.Outcome{}, err
 	}
-	w.changingTask = &l.task // syncTask saves it
+	w.changingTask = &l.task // saved by syncTask
 	defer func() { w.changingTask = nil }()
 	j := l.job
 	j.Attempts = uint32(l.task.Attempt)
@@ -308,8 +307,8 @@ func (w *writer) endAttempt(t *taskRow, r row, reason string, now time.Time) (jo
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
 }
 
-// DropOutputs expires the outputs of completed jobs now, and returns the number deleted. It
-// ignores jobs in other states.
+// DropOutputs expires the outputs of completed jobs now, and returns the number deleted. Other jobs
+// are ignored.
 func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err error) {
 	var unlinking sync.WaitGroup
 	defer unlinking.Wait()
@@ -349,7 +348,7 @@ func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err err
 // dropSlice is the number of outputs dropped per commit, and unlinked concurrently.
 const dropSlice = 64
 
-// dropOutput expires the output of a job and returns its hash, nil if there is no output.
+// dropOutput expires the output of a job and returns the hash, or nil for a job without output.
 func (w *writer) dropOutput(id jobs.ID) ([]byte, error) {
 	r, found, err := w.get(id)
 	if err != nil || !found || r.job.Kind == "" || r.job.Rank != jobs.Completed {

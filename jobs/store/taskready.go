@@ -11,13 +11,13 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// These conditions select ready jobs by kind, by kind and owner, or by owner. Each index groups
-// jobs by resource class, so jobs that do not fit a worker cost its search nothing.
+// These conditions select ready (leasable) jobs by kind, by kind and owner, or by owner. Each index
+// groups jobs by resource class, so a search never reads jobs that do not fit the worker.
 const (
 	readyOfKind  = `t.phase = 0 AND t.kind = ?1`
 	readyOfOwner = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2 AND t.kind = ?1`
 	readyOfAny   = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2`
-	// LeaseTask reads firstReady jobs, and up to maxReady if all of them are skipped.
+	// LeaseTask reads firstReady jobs, and up to maxReady if all are skipped.
 	firstReady = 8
 	maxReady   = 512
 )
@@ -86,9 +86,9 @@ func (s *TaskTable) readyOf(ctx context.Context, q *jobs.LeaseQuery, limit int) 
 	return out, s.readError("look for a job to lease", err)
 }
 
-// LeaseTask leases the next program job that matches q and fits the worker: highest priority
-// first, then oldest first. It returns nil if there is none. Jobs for which skip returns true are
-// left in the queue; skip runs outside the writer and may block.
+// LeaseTask leases the next program job that matches q and fits the worker: highest priority first,
+// then oldest first. The lease is nil if no job matches. Jobs for which skip returns true stay queued;
+// skip runs outside the writer and may block.
 func (s *Leases) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.ID, *jobs.Task) bool) (*jobs.TaskLease, error) {
 	for limit := firstReady; limit <= maxReady; limit *= 8 {
 		ready, err := s.tasks.readyJobs(ctx, &q, limit)
@@ -110,7 +110,7 @@ func (s *Leases) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(job
 	return nil, nil
 }
 
-// leaseReady leases a job, or returns nil if the job has changed since it was read.
+// leaseReady leases a job, or returns nil if the job has changed since readyJobs.
 func (s *Leases) leaseReady(ctx context.Context, was *readyJob, q *jobs.LeaseQuery) (out *jobs.TaskLease, err error) {
 	err = s.write(ctx, 1, func(w *writer) error {
 		out = nil

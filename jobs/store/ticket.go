@@ -14,14 +14,14 @@ import (
 	"workmanager/jobs"
 )
 
-// A ticket is the token of one lease: the job ID, the attempt number and an HMAC of both. It cannot
-// be guessed, and proves that a late output comes from a worker that once held the job. Tickets
+// A ticket is the token of a lease: the job ID, the attempt number and an HMAC of both. A ticket
+// cannot be guessed, and proves that a late output comes from a worker that once held the job. Tickets
 // survive a restart. The nodes of a pair exchange keys, so either node accepts a ticket.
 
 const (
 	ticketSum      = 12 // bytes of the signature
 	ticketKeyBytes = 32
-	// maxTicketKeys bounds the trusted keys: both nodes' current keys and those of replaced disks.
+	// maxTicketKeys bounds the trusted keys: both nodes' current keys and the keys of replaced disks.
 	maxTicketKeys = 16
 )
 
@@ -68,7 +68,7 @@ func signTicket(key []byte, id jobs.ID, attempt int) string {
 	return base64.RawURLEncoding.EncodeToString(h.Sum(b)[:len(b)+ticketSum])
 }
 
-// ParseTicket verifies a ticket and returns its job ID and attempt number.
+// ParseTicket verifies a ticket and returns the job ID and attempt number.
 func (s *Leases) ParseTicket(ticket string) (jobs.ID, int, error) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(ticket)
 	if err != nil || len(b) != 16+4+ticketSum || strings.ContainsAny(ticket, "\r\n") {
@@ -81,7 +81,7 @@ func (s *Leases) ParseTicket(ticket string) (jobs.ID, int, error) {
 	return id, attempt, nil
 }
 
-// TicketJob verifies a ticket and returns its job ID.
+// TicketJob verifies a ticket and returns the job ID.
 func (s *Leases) TicketJob(ticket string) (jobs.ID, error) {
 	id, _, err := s.ParseTicket(ticket)
 	return id, err

@@ -16,20 +16,19 @@ import (
 	"workmanager/jobs/content"
 )
 
-// A client uploads files first, and refers to them by hash when it submits a job. Pending uploads
-// are tracked in memory, so the client must repeat them after a restart. Hashes are public, so
-// knowing a hash grants no access: a client may use only blobs that it has uploaded or that one of
-// its jobs references.
+// A client uploads files first, and then submits a job that refers to the files by hash. Pending
+// uploads are tracked in memory, so the client must upload again after a restart. Hashes are public,
+// so knowing a hash grants no access: a client may use only its own uploads and the blobs of its jobs.
 
 const (
-	// UploadTTL is how long an upload is kept without a job that references it.
+	// UploadTTL is how long an unreferenced upload is kept.
 	UploadTTL = time.Hour
 	// maxUploads bounds the pending uploads of one client, since small blobs are in memory. The
 	// oldest upload is evicted first.
 	maxUploads = 4096
 )
 
-// uploads holds the pending uploads of all clients. It is safe for concurrent use.
+// uploads holds the pending uploads of all clients, and is safe for concurrent use.
 type uploads struct {
 	mu sync.Mutex // guards of; never held over I/O
 	of map[string]*clientUploads
@@ -52,13 +51,13 @@ type ownedBlob struct {
 	sum   jobs.Value
 }
 
-// uploadRefChange records a call of setReferenced, so that a rollback can undo it.
+// uploadRefChange is an undo record for setReferenced, used in a rollback.
 type uploadRefChange struct {
 	ownedBlob
 	referenced bool
 }
 
-// keep holds an upload until the given time. It returns a hold for the caller to release, or nil:
+// keep holds an upload until the given time. The result is a hold for the caller to release, or nil:
 // the new hold if the blob was already kept, or the hold of an evicted upload.
 func (u *uploads) keep(owner string, held *content.Held, referenced bool, until time.Time) (toRelease *content.Held) {
 	u.mu.Lock()
@@ -129,7 +128,6 @@ func (u *uploads) setReferenced(owner string, sum jobs.Value, referenced bool) b
 	return k != nil && c.setReferenced(k, referenced)
 }
 
-// get returns the hold on a client's upload.
 func (u *uploads) get(owner string, sum jobs.Value) (*content.Held, bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -158,7 +156,7 @@ func (u *uploads) drop(owner string, sum jobs.Value) {
 	}
 }
 
-// forget removes a hold without releasing it.
+// forget removes a hold from the table, but does not call Release.
 func (u *uploads) forget(owner string, held *content.Held) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -189,8 +187,7 @@ func (s *Blobs) ExpireUploads() {
 	}
 }
 
-// KeepUpload keeps an upload for UploadTTL, so that the client can refer to it in a job. It is
-// idempotent.
+// KeepUpload keeps an upload for UploadTTL, for use in the client's jobs. KeepUpload is idempotent.
 func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	if u.held.Size == 0 {
 		return nil
@@ -238,8 +235,8 @@ func (s *Blobs) duplicateHold(h *content.Held) (*content.Held, error) {
 	return nil, fmt.Errorf("hold a blob: %w", fs.ErrNotExist)
 }
 
-// HoldContent holds a blob for a new job. The client must have uploaded the blob or have a job that
-// references it. An unknown blob and another client's blob give the same error.
+// HoldContent pins a blob for a new job. The blob must be among the client's uploads or referenced by
+// one of the client's jobs. An unknown blob and another client's blob give the same error.
 func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (*Upload, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
