@@ -35,7 +35,6 @@ func (a *activity) addRunning(n int) {
 	a.lastJob = time.Now()
 }
 
-// lastBusy returns the last time at which a job was running.
 func (a *activity) lastBusy() time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()

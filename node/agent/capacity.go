@@ -7,7 +7,7 @@ import (
 	"workmanager/web/client"
 )
 
-// capacity accounts for the cores and memory of a worker. While a job waits for its share, the
+// capacity accounts for the cores and memory of a worker. While a job waits for resources, the
 // worker requests no other jobs, so that a large job cannot starve. It is safe for concurrent use.
 type capacity struct {
 	has client.Needs
@@ -17,7 +17,7 @@ type capacity struct {
 	memory   int64
 	requests int           // open requests for a job
 	waiting  int           // jobs that wait for cores or memory
-	change   chan struct{} // closed when one of these numbers falls
+	change   chan struct{} // closed when a count above decreases
 }
 
 func newCapacity(has client.Needs) *capacity { return &capacity{has: has, change: make(chan struct{})} }
@@ -33,7 +33,7 @@ func (c *capacity) beginRequest(ctx context.Context) bool {
 	})
 }
 
-// endRequest ends a request that returned no job.
+// endRequest ends a lease request without a job.
 func (c *capacity) endRequest() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -41,7 +41,7 @@ func (c *capacity) endRequest() {
 	c.broadcast()
 }
 
-// reserve ends a request that returned a job, and waits for the cores and memory that the job needs.
+// reserve ends a successful lease request, and waits for the job's cores and memory.
 func (c *capacity) reserve(ctx context.Context, n client.Needs) (free func(), err error) {
 	cores, memory := min(max(n.Cores, 1), c.has.Cores), n.Memory
 	if c.has.Memory > 0 {

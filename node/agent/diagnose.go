@@ -19,7 +19,7 @@ const (
 	crlfHint = "has CRLF line endings, so its #! line ends in a carriage return; convert it with dos2unix"
 )
 
-// explainStart returns the reason for a program that did not start.
+// explainStart returns the reason why a program did not start.
 func explainStart(c command.Command, err error) string {
 	head := readHead(programFile(c))
 	words, machine := shebang(head), elfMachine(head)
@@ -53,7 +53,7 @@ func startReason(c command.Command, detail string) string {
 	return fmt.Sprintf("%v: %s %s", command.ErrStart, c.Args[0], detail)
 }
 
-// explainExit returns the reason for a program that started and failed.
+// explainExit returns the reason why a started program failed.
 func explainExit(c command.Command, exit command.Exit, stderr []byte) string {
 	const notFound, searched = 127, 4 << 10
 	line := command.LastLine(stderr)
@@ -86,7 +86,7 @@ func withLine(reason, line string) string {
 	return reason + ": " + line
 }
 
-// programFile returns the path of a program as this process sees it.
+// programFile returns the path of a program outside any sandbox.
 func programFile(c command.Command) string {
 	if name, ok := strings.CutPrefix(c.Path, command.SandboxDir+"/"); ok && c.Sandbox != nil {
 		return filepath.Join(c.Dir, name)
@@ -94,7 +94,7 @@ func programFile(c command.Command) string {
 	return c.Path
 }
 
-// isPlainScript reports whether a file is text without a "#!" line that names an interpreter.
+// isPlainScript reports whether a file is text with no interpreter in a "#!" line.
 func isPlainScript(file string) bool {
 	head := readHead(file)
 	if head == "" {
@@ -129,7 +129,7 @@ func elfMachine(head string) elf.Machine {
 // ReadShebang returns the words of a script's "#!" line, or nil.
 func ReadShebang(file string) []string { return shebang(readHead(file)) }
 
-// readHead returns the first bytes of a file, or "" if it cannot be read.
+// readHead returns the first bytes of a file, or "" after an error.
 func readHead(name string) string {
 	f, err := os.Open(name)
 	if err != nil {
@@ -141,8 +141,8 @@ func readHead(name string) string {
 	return string(b[:n])
 }
 
-// shebang returns the words of the "#!" line with which a script begins, or nil. Like the
-// kernel, it treats a carriage return as part of a word.
+// shebang returns the words of the "#!" line with which a script begins, or nil. Like the kernel,
+// shebang treats a carriage return as part of a word.
 func shebang(head string) []string {
 	line, ok := strings.CutPrefix(head, "#!")
 	if !ok {

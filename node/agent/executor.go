@@ -1,4 +1,4 @@
-// Package agent executes program jobs. Its [Executor] and its lease driver, [Drive], serve both
+// Package agent executes program jobs. [Executor] and the lease driver [Drive] serve both
 // "workmanager run" and the program workers, [Work] and [Registered].
 package agent
 
@@ -22,15 +22,15 @@ type Spec struct {
 	Timeout time.Duration
 	// MaxOutput limits the size of stdout.
 	MaxOutput int64
-	// TempDir holds an output that is too large for memory, unless Command.Spill is set.
+	// TempDir holds an output too large for memory, unless Command.Spill is set.
 	TempDir string
 	// KeepFailedOutput leaves Result.Output set after a Failure.
 	KeepFailedOutput bool
 }
 
-// Result describes a program that has ended.
+// Result describes a finished program.
 type Result struct {
-	// Output is the program's stdout. It is nil if the attempt failed, but see Spec.KeepFailedOutput.
+	// Output is the program's stdout, or nil if the attempt failed; but see Spec.KeepFailedOutput.
 	Output *command.Output
 	// Stderr is the end of the program's stderr.
 	Stderr   []byte
@@ -40,13 +40,13 @@ type Result struct {
 	Code     int
 	Signal   syscall.Signal
 	TimedOut bool
-	// Killed names the child processes that were killed after the program had exited.
+	// Killed names the child processes killed after the program had exited.
 	Killed []string
-	// HasSurvivor means that a process that could not be killed still holds stdout or stderr.
+	// HasSurvivor is set if an unkillable process still holds stdout or stderr.
 	HasSurvivor bool
-	// Changed lists the files that the program created, changed or removed; see Command.ListChanges.
+	// Changed lists the files created, changed or removed by the program; see Command.ListChanges.
 	Changed []string
-	// Delivered is set if the output is already in its final place, so the node needs no copy.
+	// Delivered is set if the output is already in the user's output file, so the node needs no copy.
 	Delivered *jobs.Content
 }
 
@@ -76,12 +76,12 @@ func (r *Result) Close() {
 	}
 }
 
-// Executor runs programs under one supervisor process. It is safe for concurrent use, and its
-// zero value is ready. See command.Runner for Prepare, Suspend, Resume and Close.
+// Executor runs programs under one supervisor process, and is safe for concurrent use. The zero
+// value is ready. See command.Runner for Prepare, Suspend, Resume and Close.
 type Executor struct{ command.Runner }
 
-// Execute runs a program to its end. If the program fails or cannot be started, the error is
-// a *Failure. If ctx ends the program, the error is the cause of ctx. The result is never nil.
+// Execute runs a program and waits. If the program fails or cannot be started, the error is a
+// *Failure. If ctx ends the program, the error is the cause of ctx. The result is never nil.
 func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 	start := time.Now()
 	got, err := e.capture(ctx, s)
@@ -115,12 +115,12 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 }
 
 const (
-	// A program that was just written is busy while a concurrent fork has the file open.
+	// A newly written executable gives ETXTBSY while a concurrent fork has the file open.
 	busyTries = 20
 	busyDelay = 10 * time.Millisecond
 )
 
-// capture runs a program. Like a shell, it runs a text file without a "#!" line by sh.
+// capture runs a program. As in a shell, a text file without a "#!" line is run by sh.
 func (e *Executor) capture(ctx context.Context, s Spec) (command.Captured, error) {
 	limits := command.Limits{Timeout: s.Timeout, Output: s.MaxOutput, Stderr: jobs.MaxStderrBytes, TempDir: s.TempDir}
 	for tries := 1; ; tries++ {

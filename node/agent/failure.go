@@ -21,26 +21,25 @@ type Cause int
 const (
 	// Unknown failures may be transient.
 	Unknown Cause = iota
-	// Missing means that this machine lacks a program, an interpreter or a library.
+	// Missing failures come from a program, an interpreter or a library absent from this machine.
 	Missing
 	// Permanent failures recur on every machine: a limit was exceeded, for example.
 	Permanent
 )
 
-// Failure is the error of a program that did not succeed.
+// Failure is the error of an unsuccessful program.
 type Failure struct {
-	// Failed has the reason and the log that the node stores: the end of stdout, if that is
-	// text, followed by the end of stderr.
+	// Failed has the reason and the log for the node: the end of stdout, unless binary, followed by the
+	// end of stderr.
 	client.Failed
 	Cause Cause
 	// Stdout is the end of the program's stdout, which had StdoutSize bytes.
 	Stdout     []byte
 	StdoutSize int64
-	// Err is the underlying error, such as command.ErrTooLarge. It may be nil.
+	// Err is the underlying error, such as command.ErrTooLarge, or nil.
 	Err error
 }
 
-// Unwrap returns the errors that clients and callers test for.
 func (f *Failure) Unwrap() []error {
 	errs := []error{&f.Failed}
 	if f.Cause == Permanent {
@@ -65,7 +64,7 @@ func newFailure(reason string, r *Result, err error) *Failure {
 	return f
 }
 
-// joinLog returns the end of stdout, if that is text, and the end of stderr, in at most
+// joinLog returns the end of stdout, unless binary, and the end of stderr, in at most
 // jobs.MaxStderrBytes. If both are long, each gets half.
 func joinLog(stdout, stderr []byte) []byte {
 	if len(stdout) == 0 || !IsText(tail(stdout, jobs.MaxStderrBytes)) {
@@ -90,7 +89,7 @@ func tail(b []byte, n int) []byte {
 	return b
 }
 
-// IsText reports whether b looks like text, in any encoding that is a superset of ASCII.
+// IsText reports whether b looks like text, in any ASCII-compatible encoding.
 func IsText(b []byte) bool {
 	controls := 0
 	for _, c := range b {
@@ -107,7 +106,7 @@ func IsText(b []byte) bool {
 const timeoutReason = "ended after its limit of"
 
 // missingModule matches the start of the line with which Perl, Node.js, Ruby, R, Lua, Java and
-// macOS report a missing library. Other lines follow that line.
+// macOS report a missing library. That line is not the last of stderr.
 const missingModule = `Can't locate \S+ in @INC|Error(?: \[\w+\])?: Cannot find (?:module|package) |.*cannot load such file -- .*\(LoadError\)|` +
 	`(?:Error.*)?there is no package called|lua[\d.]*: .*module '.*' not found|Error: Could not find or load main class|dyld.*Library not loaded`
 
@@ -125,7 +124,7 @@ var (
 		`^(?:exceeded|it was beyond|it reached|the files that it wrote filled) its limit of `) // all but the first: older workers
 )
 
-// CauseOf classifies the reason of a failed attempt, as the node stores it.
+// CauseOf classifies the stored reason of a failed attempt.
 func CauseOf(reason string) Cause {
 	isExit := strings.HasPrefix(reason, "exit ")
 	isStart := !isExit && strings.Contains(reason, command.ErrStart.Error())

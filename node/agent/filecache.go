@@ -18,14 +18,14 @@ import (
 	"workmanager/web/client"
 )
 
-// maxCacheBytes bounds the files that a worker keeps for later jobs.
+// maxCacheBytes bounds the size of a worker's fileCache.
 const maxCacheBytes = 4 << 30
 
-// fileCache downloads each file attached to jobs once. Every job gets its own copies, so a
-// program cannot affect the next job. It is safe for concurrent use.
+// fileCache downloads each file attached to jobs once. Every job gets private copies, so a program
+// cannot affect the next job. It is safe for concurrent use.
 type fileCache struct {
 	dir string
-	max int64 // bytes; the latest file is kept even if it is larger, as long as it fits the disk
+	max int64 // bytes; a larger latest file is kept if the disk has room
 
 	mu    sync.Mutex // guards the rest
 	files map[jobs.Value]*cachedFile
@@ -47,7 +47,7 @@ type cachedFile struct {
 // fileReader writes a file of a job to w, as client.Leased.ReadFile does.
 type fileReader func(ctx context.Context, f client.TaskFile, w io.Writer) error
 
-// place copies the files of a job into its directory.
+// place copies the files of a job into dir.
 func (f *fileCache) place(ctx context.Context, files []client.TaskFile, read fileReader, dir string) error {
 	if len(files) == 0 {
 		return nil
@@ -67,7 +67,7 @@ func (f *fileCache) place(ctx context.Context, files []client.TaskFile, read fil
 		}
 		if isStorageError(err) { // the cache fills the disk, or its files were deleted
 			f.evictUnused()
-			_ = root.Remove(file.Path) // it may not exist
+			_ = root.Remove(file.Path) // the file may not exist
 			err = downloadTo(ctx, file, read, root)
 		}
 		if isNoSpace(err) {
@@ -80,7 +80,6 @@ func (f *fileCache) place(ctx context.Context, files []client.TaskFile, read fil
 	return nil
 }
 
-// copy writes one file into the job's directory.
 func (f *fileCache) copy(ctx context.Context, file client.TaskFile, read fileReader, to *os.Root) error {
 	kept := f.acquire(file)
 	defer f.release(file.Sum, kept)
@@ -100,7 +99,7 @@ func (f *fileCache) copy(ctx context.Context, file client.TaskFile, read fileRea
 	return errors.Join(err, out.Close())
 }
 
-// downloadTo writes one file into the job's directory without the cache.
+// downloadTo writes a file into the job's directory, bypassing the cache.
 func downloadTo(ctx context.Context, file client.TaskFile, read fileReader, to *os.Root) error {
 	out, err := createJobFile(file, to)
 	if err != nil {
@@ -117,7 +116,7 @@ func createJobFile(file client.TaskFile, in *os.Root) (*os.File, error) {
 	return in.OpenFile(file.Path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
 }
 
-// evictUnused removes the files that no job is copying.
+// evictUnused removes all files not being copied for a job.
 func (f *fileCache) evictUnused() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -143,7 +142,7 @@ func (f *fileCache) acquire(file client.TaskFile) *cachedFile {
 }
 
 // release evicts the least recently used files while the cache is too large, or takes more than
-// half of the space that the disk would have without the cache.
+// half of the available space (free space plus the cache).
 func (f *fileCache) release(sum jobs.Value, kept *cachedFile) {
 	space, err := disk.Stat(f.dir)
 	f.mu.Lock()
@@ -178,14 +177,14 @@ func (f *fileCache) remove(sum jobs.Value, kept *cachedFile) {
 	_ = os.Remove(kept.name) // the directory is removed when the worker ends
 }
 
-// fetch downloads the file unless it is cached.
+// fetch downloads the file on first use.
 func (k *cachedFile) fetch(ctx context.Context, file client.TaskFile, read fileReader) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.isFetched {
 		return nil
 	}
-	_ = os.Mkdir(filepath.Dir(k.name), 0o700) // it usually exists
+	_ = os.Mkdir(filepath.Dir(k.name), 0o700) // usually exists already
 	out, err := os.OpenFile(k.name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err == nil {
 		err = download(ctx, file, read, out)

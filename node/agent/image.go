@@ -12,7 +12,7 @@ import (
 	"workmanager/jobs"
 )
 
-// The default image of EC2 instances is plain Debian 12. These tables describe its required
+// The default image of EC2 instances is plain Debian 12. These tables describe Debian's required
 // packages, apt, systemd, OpenSSH, cloud-init and their dependencies.
 var (
 	imageLoaders = []string{"/lib64/ld-linux-x86-64.so.2", "/lib/ld-linux-aarch64.so.1"}
@@ -35,8 +35,8 @@ var (
 	imageVersions = map[string]string{"GLIBC": "2.36", "GLIBCXX": "3.4.30", "CXXABI": "1.3.13", "GCC": "12.0.0"}
 )
 
-// ImageWarnings returns the reasons why a program may not start on the default EC2 image. files
-// are the local paths of all its registered files, and program is one of them or "".
+// ImageWarnings returns the reasons why a program may not start on the default EC2 image. files has
+// the local paths of all registered files, and program is an element of files or "".
 func ImageWarnings(program string, files []string) (warnings []string) {
 	var sent []string
 	for _, name := range files {
@@ -66,8 +66,8 @@ func interpreterName(script string) string {
 	return ""
 }
 
-// binaryProblems returns what an ELF file needs beyond the default image and the libraries in
-// sent. It returns nil for other files.
+// binaryProblems returns an ELF file's dependencies beyond the default image and the libraries in
+// sent, or nil for other files.
 func binaryProblems(name string, sent []string) (problems []string) {
 	f, err := elf.Open(name)
 	if err != nil {
@@ -98,7 +98,7 @@ func binaryProblems(name string, sent []string) (problems []string) {
 		for _, dep := range need.Needs {
 			family, version, _ := strings.Cut(dep.Dep, "_")
 			has, known := imageVersions[family]
-			// glibc must match the image's loader, so a copy of it does not help.
+			// glibc must match the image's loader, so an attached copy does not help.
 			replaced := family != "GLIBC" && slices.Contains(sent, need.Name)
 			if known && !replaced && dep.Flags&elf.VER_FLG_WEAK == 0 && isNewerVersion(version, has) && isNewerVersion(version, newest[family]) {
 				newest[family] = version
@@ -120,7 +120,7 @@ func binaryProblems(name string, sent []string) (problems []string) {
 	return problems
 }
 
-// isNewerVersion reports whether the dotted version a is greater than b. Parts that are not numbers count as 0.
+// isNewerVersion reports whether the dotted version a is greater than b. Non-numeric parts count as 0.
 func isNewerVersion(a, b string) bool {
 	return slices.CompareFunc(strings.Split(a, "."), strings.Split(b, "."), func(x, y string) int {
 		m, _ := strconv.Atoi(x)

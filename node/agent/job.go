@@ -18,7 +18,7 @@ import (
 	"workmanager/web/client"
 )
 
-// runJob executes a leased job and reports the outcome. A job that still waits for capacity when
+// runJob executes a leased job and reports the outcome. A job still waiting for capacity when
 // leasing ends is released. The error concerns the nodes: a failed job is not an error.
 func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor, kind Kind, job *client.Taken) error {
 	defer job.Close()
@@ -101,7 +101,7 @@ func (w *programWorker) attempt(ctx context.Context, executor *Executor, kind Ki
 	return result, err
 }
 
-// inputFile returns a job's input as a file without a name.
+// inputFile returns a job's input as an unlinked file.
 func inputFile(job *client.Taken, dir string) (*os.File, error) {
 	input, err := job.Input()
 	if err != nil {
@@ -122,7 +122,7 @@ func inputFile(job *client.Taken, dir string) (*os.File, error) {
 	return f, nil
 }
 
-// command returns what to run for a job, and copies the job's files into dir.
+// command returns the command of a job, and copies the job's files into dir.
 func (w *programWorker) command(ctx context.Context, kind Kind, job *client.Leased, dir string) (command.Command, error) {
 	env := programEnv(os.Environ())
 	if !kind.RunsClientCommand() {
@@ -190,7 +190,7 @@ func hasAttachedProgram(job *client.Leased) bool {
 	return slices.ContainsFunc(job.Files, func(f client.TaskFile) bool { return f.Path == job.Program && f.Executable })
 }
 
-// programEnv returns the variables that a program inherits from a worker. The others could hold
+// programEnv returns the worker's variables for a program to inherit. Other variables could hold
 // the worker's token or the machine's credentials.
 func programEnv(all []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(v string) bool {

@@ -11,7 +11,7 @@ import (
 
 // Lease is a worker's right to execute one job.
 type Lease interface {
-	// Keep renews the lease until ctx is done. It calls lost if the lease has ended.
+	// Keep renews the lease until ctx is done, and calls lost if the lease has ended.
 	Keep(ctx context.Context, lost func())
 	// Complete reports the output of a successful attempt.
 	Complete(ctx context.Context, r *Result) error
@@ -22,33 +22,32 @@ type Lease interface {
 }
 
 var (
-	// ErrLeaseLost means that the job was cancelled, or that its lease expired and another
-	// worker has the job.
+	// ErrLeaseLost is returned if the job was cancelled, or the lease expired and another worker has
+	// the job.
 	ErrLeaseLost = errors.New("the job was cancelled or its lease expired")
 	// ErrRelease, wrapped in the error of an attempt, makes Drive release the job instead of
 	// reporting a failure.
 	ErrRelease = errors.New("the job was not attempted")
 )
 
-// renewalDelay postpones the goroutine that renews a lease, so that a short job needs none.
+// renewalDelay postpones the renewal goroutine, so a short job needs none.
 const renewalDelay = 500 * time.Millisecond
 
-// ReportError means that the node did not accept the outcome of an attempt.
+// ReportError is the node's refusal of an attempt's outcome.
 type ReportError struct{ Err error }
 
 func (e *ReportError) Error() string { return e.Err.Error() }
 func (e *ReportError) Unwrap() error { return e.Err }
 
-// Drive calls attempt while it renews the lease, and reports the outcome. The context of
-// attempt ends when the lease is lost. A result is reported even if ctx ends meanwhile: the
-// work is done.
+// Drive calls attempt while renewing the lease, and reports the outcome. The context of attempt
+// ends when the lease is lost. A result is reported even if ctx ends meanwhile: the work is done.
 //
 // If the node has no room for the output, Drive calls onNoRoom with the refusal, keeps the lease
-// and sends the output again, and fails the job after jobs.MaxOutputWait. With a nil onNoRoom it
+// and sends the output again, and fails the job after jobs.MaxOutputWait. If onNoRoom is nil, Drive
 // returns the refusal at once.
 //
-// Drive returns nil if the job is complete. Otherwise it returns the error of attempt,
-// ErrLeaseLost, jobs.ErrOutputWait, the cause of ctx, or a *ReportError. The caller closes the result.
+// Drive returns nil if the job is complete. Otherwise Drive returns the error of attempt, ErrLeaseLost,
+// jobs.ErrOutputWait, the cause of ctx, or a *ReportError. The caller closes the result.
 func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*Result, error), onNoRoom func(error)) error {
 	leased, lose := context.WithCancelCause(ctx)
 	stopped := make(chan struct{})

@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// linkLibraries creates a directory for LD_LIBRARY_PATH inside dir, with links to the given
-// libraries of a registered program, and returns its name. The job's own directory cannot be
-// on that path because it also holds the client's files. Call it after those are in place:
-// the new directory then contains none of them.
+// linkLibraries creates a directory for LD_LIBRARY_PATH inside dir, with links to the libraries of
+// a registered program, and returns the directory's name. dir itself must not be searched, because
+// dir also holds the client's files. Call linkLibraries after copying the client's files, so none
+// can land in the new directory.
 func linkLibraries(dir string, libraries []string) (string, error) {
 	links, err := os.MkdirTemp(dir, ".lib-")
 	if err != nil {
@@ -31,8 +31,8 @@ func linkLibraries(dir string, libraries []string) (string, error) {
 	return filepath.Base(links), nil
 }
 
-// LibraryNames returns the names by which programs may ask for a library: its file name and
-// its SONAME.
+// LibraryNames returns the names by which programs may ask for a library: the file name and the
+// SONAME.
 func LibraryNames(file string) []string {
 	names := []string{filepath.Base(file)}
 	f, err := elf.Open(file)

@@ -9,9 +9,9 @@ import (
 	"workmanager/jobs"
 )
 
-// lostFilesPrefix starts the last line of a job's stored stderr if the job left files in its
+// lostFilesPrefix starts the last line of a job's stored stderr if the job left files in the
 // temporary directory on a worker. A JSON array of their names follows. The names are part of
-// stderr because every released node stores and replicates that.
+// stderr because every released node stores and replicates stderr.
 const lostFilesPrefix = "\nworkmanager: files left on the worker and deleted: "
 
 // The list of lost files has at most this many names and bytes. A last entry counts the others.
@@ -36,8 +36,8 @@ func appendLostFiles(stderr []byte, names []string) []byte {
 	}
 }
 
-// CutLostFiles splits the stored stderr of a job into the program's own stderr and the names
-// of the files that the job created, changed or removed on its worker.
+// CutLostFiles splits the stored stderr of a job into the program's own stderr and the names of the
+// files the job created, changed or removed on the worker.
 func CutLostFiles(stored []byte) (stderr []byte, names []string) {
 	i := bytes.LastIndex(stored, []byte(lostFilesPrefix))
 	if i < 0 || json.Unmarshal(stored[i+len(lostFilesPrefix):], &names) != nil {

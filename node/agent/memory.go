@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// MachineMemory returns the bytes of memory that this process and its programs can use: the
-// smallest of the physical memory and the limits of its cgroups. It returns 0 if that is unknown.
+// MachineMemory returns the bytes of memory available to this process and its children: the minimum
+// of the physical memory and the cgroup limits, or 0 if unknown.
 func MachineMemory() int64 { return machineMemory(os.DirFS("/")) }
 
 func machineMemory(root fs.FS) int64 {
@@ -31,7 +31,7 @@ func machineMemory(root fs.FS) int64 {
 	for _, dir := range memoryCgroups(read("/proc/self/cgroup"), read("/proc/self/mountinfo")) {
 		limit(read(dir+"/memory.max"), 1)
 		limit(read(dir+"/memory.limit_in_bytes"), 1)
-		// Version 1 also reveals the limits of ancestors that a container cannot see.
+		// Version 1 also reveals the limits of ancestors hidden from a container.
 		_, rest, _ := strings.Cut(read(dir+"/memory.stat"), "hierarchical_memory_limit ")
 		value, _, _ := strings.Cut(rest, "\n")
 		limit(value, 1)
@@ -39,7 +39,7 @@ func machineMemory(root fs.FS) int64 {
 	return smallest
 }
 
-// memoryCgroups returns the directories of the process's memory cgroups and of their visible
+// memoryCgroups returns the directories of the process's memory cgroups and of all visible
 // ancestors. The arguments are the texts of /proc/self/cgroup and /proc/self/mountinfo.
 func memoryCgroups(cgroups, mounts string) (dirs []string) {
 	hasMemory := func(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }

@@ -22,18 +22,19 @@ const (
 	drainTime = 90 * time.Second
 	// processesPerCore bounds the processes and threads of a program.
 	processesPerCore = 256
-	// oldNodeWait is the delay after a request to a node that has no registered programs API.
+	// oldNodeWait is the delay after a request to a node without the registered programs API.
 	oldNodeWait = 15 * time.Second
 )
 
-// Registered runs registered programs on a worker that also computes hash chains.
+// Registered runs registered programs (programs stored at the node by an operator) on a worker that
+// also computes hash chains.
 type Registered struct {
 	Config     worker.Config
 	Client     *client.Client
 	IsInstance bool // programs could act as this machine if they had its network
 }
 
-// Run leases program jobs until chains returns, which it does when leasing ends, on an order to
+// Run leases program jobs until chains returns, which happens when leasing ends, on an order to
 // drain, or after a timeout. Running programs then get drainTime to finish, unless ctx is done.
 func (r Registered) Run(ctx, leasing context.Context, chains func(worker.Config) error) error {
 	log := r.Config.Log
@@ -75,8 +76,8 @@ func (r Registered) Run(ctx, leasing context.Context, chains func(worker.Config)
 	return err
 }
 
-// grant returns the limits of a job's sandbox. By default a job gets its cores' share of seven
-// eighths of the memory; the rest is for the system and the worker.
+// grant returns the limits of a job's sandbox. By default a job gets a share, proportional to
+// cores, of seven eighths of the memory; the rest is for the system and the worker.
 func grant(n, has client.Needs) client.Needs {
 	n.Cores = max(n.Cores, 1)
 	share := has.Memory / 8 * 7 / int64(max(has.Cores, worker.CPUs()))
@@ -84,8 +85,8 @@ func grant(n, has client.Needs) client.Needs {
 	return n
 }
 
-// sandboxCommand returns what to run for a job whose needs were granted. libraries is the
-// result of linkLibraries, or "".
+// sandboxCommand returns the command of a job with the limits from grant. libraries is the result
+// of linkLibraries, or "".
 func (w *programWorker) sandboxCommand(job *client.Leased, libraries string) (command.Command, error) {
 	c := command.Command{
 		Path: filepath.Join(command.SandboxDir, job.Program), Args: append([]string{job.Program}, job.Args...),
@@ -110,7 +111,7 @@ func (w *programWorker) sandboxCommand(job *client.Leased, libraries string) (co
 // UnconfinedCause returns the api.Unconfined cause for this machine, whose sandbox check has failed.
 func UnconfinedCause() string { return cmp.Or(command.BlockingSysctl(), api.CauseOther) }
 
-// SandboxHint returns the fix for a sandbox that fails for the given cause.
+// SandboxHint returns the fix for the given cause of a sandbox failure.
 func SandboxHint(cause string) string {
 	switch cause {
 	case command.SysctlAppArmor:

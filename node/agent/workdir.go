@@ -12,11 +12,11 @@ import (
 
 const workDirPrefix = "workmanager-worker-"
 
-// makeWorkDir creates a temporary directory for jobs, which is locked until remove is called.
-// It first deletes the directories of workers that were killed.
+// makeWorkDir deletes the directories of killed workers, and creates a temporary directory for
+// jobs. The directory is locked until remove is called.
 func makeWorkDir() (dir string, remove func(), err error) {
 	removeUnlocked(filepath.Join(os.TempDir(), workDirPrefix+"*"))
-	made, err := os.MkdirTemp("", "workmanager-new-*") // renamed once it is locked
+	made, err := os.MkdirTemp("", "workmanager-new-*") // renamed after locking
 	if err != nil {
 		return "", nil, fmt.Errorf("create a directory for jobs: %w", err)
 	}
@@ -34,7 +34,7 @@ func makeWorkDir() (dir string, remove func(), err error) {
 	}, nil
 }
 
-// removeUnlocked deletes the matching directories that are not locked. It leaves other users' directories.
+// removeUnlocked deletes the matching unlocked directories, except other users'.
 func removeUnlocked(pattern string) {
 	found, _ := filepath.Glob(pattern) // the pattern is right
 	for _, dir := range found {

@@ -27,13 +27,13 @@ const (
 	nodeWait = 5 * time.Second
 )
 
-// Kind selects jobs, and what a worker runs for them. Command is a line for the shell. Without
-// it the worker runs the program called Name. The zero Kind selects jobs of every kind, and
-// runs the program that each job names.
+// Kind selects jobs and their command. Command is a line for the shell; if Command is empty, the
+// worker runs the program called Name. The zero Kind selects jobs of every kind, and runs the
+// program named by each job.
 type Kind struct{ Name, Command string }
 
-// RunsClientCommand reports whether the submitter of a job chooses what runs. A worker takes
-// only its client's own jobs of such a kind, and only from nodes that require tokens.
+// RunsClientCommand reports whether the submitter of a job chooses the command. For such a kind a
+// worker takes only the jobs of the worker's own client, and only from nodes that require tokens.
 func (k Kind) RunsClientCommand() bool { return k.Command == "" }
 
 // Work runs jobs of the given kinds, in one slot per core, until ctx is done or a timeout of cfg
@@ -60,7 +60,7 @@ func Work(ctx context.Context, cfg worker.Config, cl *client.Client, kinds []Kin
 	return nil
 }
 
-// programWorker is the state that the slots of a worker share.
+// programWorker is the shared state of a worker's slots.
 type programWorker struct {
 	log    *slog.Logger
 	client *client.Client
@@ -68,7 +68,7 @@ type programWorker struct {
 	kinds  []Kind
 	stop   context.CancelCauseFunc // nil if isRegistered: the hash worker decides when to stop
 
-	isRegistered bool // it runs registered programs
+	isRegistered bool // runs registered programs; see Registered
 	isSandboxed  bool
 	unconfined   string        // why registered programs run without a sandbox; see api.Unconfined
 	childWait    time.Duration // see command.Runner
@@ -78,7 +78,7 @@ type programWorker struct {
 	space    workspace
 }
 
-// runSlots runs n slots. They lease jobs until leasing is done, and release running jobs when ctx is done.
+// runSlots runs n slots, which lease jobs until leasing is done, and release running jobs when ctx is done.
 func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	if err := w.space.create(); err != nil {
 		return err
@@ -93,12 +93,12 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	return nil
 }
 
-// runSlot runs one job after the other. It starts with the kind at index next.
+// runSlot runs jobs sequentially, starting with the kind at index next.
 func (w *programWorker) runSlot(ctx, leasing context.Context, next int) {
 	executor := &Executor{command.Runner{Exclusive: true, ChildWait: w.childWait}}
 	defer executor.Close()
 	hasWarned := false
-	// The kind also changes after a job, so that the backlog of one kind cannot starve the others.
+	// The kind also changes after a job, so that no kind's backlog starves the other kinds.
 	for misses := 0; w.capacity.beginRequest(leasing); next++ {
 		w.space.awaitUsable(leasing, w.logFault)
 		kind := w.kinds[next%len(w.kinds)]

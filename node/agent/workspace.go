@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	// A worker pauses after a fault of its own, twice as long each time.
+	// A worker pauses after a local fault, twice as long each time.
 	minFaultDelay = time.Second
 	maxFaultDelay = 30 * time.Second
-	// probeBytes is what a worker must be able to write before it asks for jobs again.
+	// probeBytes is the size of the test write before a paused worker asks for jobs again.
 	probeBytes = 64 << 10
-	// ampleSpace is the free space from which a job that fills the disk is itself at fault.
+	// A job that fills a disk with ampleSpace free bytes is at fault, and the worker is not.
 	ampleSpace = 64 << 20
 )
 
-// errWorkerFault marks an error of this machine. The job is released, and keeps its retries.
+// errWorkerFault marks an error of this machine. The job is released without using up a retry.
 var errWorkerFault = fmt.Errorf("%w because of a fault of this worker", ErrRelease)
 
 func workerFault(err error) error { return fmt.Errorf("%w: %w", errWorkerFault, err) }
@@ -45,14 +45,14 @@ func isMachineError(err error) bool {
 
 // isStorageError reports whether writing a job's files has failed for a reason other than their names.
 func isStorageError(err error) bool {
-	_, isFileError := errors.AsType[*os.PathError](err) // and not one of the network
+	_, isFileError := errors.AsType[*os.PathError](err) // and not a network error
 	return isFileError && (isNoSpace(err) || isMachineError(err) || isAny(err, os.ErrNotExist, os.ErrPermission))
 }
 
 var noSpaceText = lazyRegexp(`(?i)no space left|ENOSPC|quota exceeded|disk (?:is )?full`)
 
-// workspace is a worker's temporary directory, with its file cache and the pause after a fault.
-// It is safe for concurrent use.
+// workspace is a worker's temporary directory, with the file cache and the pause after a fault. It
+// is safe for concurrent use.
 type workspace struct {
 	mu       sync.Mutex // guards the rest, and is held while the directory is repaired
 	dir      string     // holds the directories of jobs
@@ -62,7 +62,7 @@ type workspace struct {
 	resumeAt time.Time     // zero unless the worker is paused
 }
 
-// create replaces the directory by a new one. Unless s is new, s.mu is held.
+// create replaces the directory with an empty directory. Unless s is new, s.mu is held.
 func (s *workspace) create() error {
 	dir, remove, err := makeWorkDir()
 	if err != nil {
@@ -106,7 +106,7 @@ func (s *workspace) resetDelay() {
 }
 
 // awaitUsable waits until a pause is over and the directory is writable, or until ctx is done.
-// It calls onFault for each probe that fails.
+// onFault is called for each failed probe.
 func (s *workspace) awaitUsable(ctx context.Context, onFault func(error, time.Duration)) {
 	for {
 		s.mu.Lock()
@@ -126,7 +126,7 @@ func (s *workspace) awaitUsable(ctx context.Context, onFault func(error, time.Du
 	}
 }
 
-// repair empties the cache, recreates a deleted directory, and checks that it can be written.
+// repair empties the cache, recreates a deleted directory, and writes a test file.
 func (s *workspace) repair() error {
 	s.files.evictUnused()
 	if isDeleted(s.dir) {
@@ -135,7 +135,7 @@ func (s *workspace) repair() error {
 		}
 	}
 	probe := filepath.Join(s.dir, "probe")
-	defer os.Remove(probe) //nolint:errcheck // the next probe overwrites it
+	defer os.Remove(probe) //nolint:errcheck // the next probe overwrites the file
 	return os.WriteFile(probe, make([]byte, probeBytes), 0o600)
 }
 
@@ -150,8 +150,8 @@ func hasSpace(dir string, n int64) bool {
 	return err != nil || space.Total == 0 || space.Free >= n
 }
 
-// blameMachine returns the error of a program as a worker's fault if the machine has caused it.
-// It removes jobDir, to see how much space the job had.
+// blameMachine wraps the error of a program in errWorkerFault if the machine is the cause. jobDir
+// is removed first, to measure how much space the job had.
 func blameMachine(err error, workDir, jobDir string) error {
 	if errors.Is(err, client.ErrFinal) {
 		return err

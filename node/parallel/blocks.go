@@ -15,7 +15,7 @@ import (
 	"workmanager/node/run/input"
 )
 
-// recordFormat says where the records of a stream end.
+// recordFormat describes where the records of a stream end, for --pipe and --pipepart.
 type recordFormat struct {
 	end, start string // a boundary lies between the two
 	header     string // see Options.header
@@ -64,7 +64,7 @@ func (f recordFormat) skip(data []byte, n int) (end int) {
 	return end
 }
 
-// readHeader consumes the header that each block repeats: a number of lines, or the match of a
+// readHeader consumes the header to repeat in each block: a number of lines, or the match of a
 // regular expression in the first 64 KiB.
 func (f recordFormat) readHeader(in *bufio.Reader) (header []byte, _ error) {
 	lines, err := strconv.Atoi(f.header)
@@ -109,7 +109,7 @@ func (b *memoryBlock) release() {
 	b.data = nil
 }
 
-// maxBytesAhead is the size of the blocks that may wait for a slot, beyond the first of them.
+// maxBytesAhead is the size of the blocks waiting for a slot, not counting the first.
 const maxBytesAhead = 16 << 20
 
 // blockBudget bounds the blocks in memory, and recycles their buffers.
@@ -133,7 +133,7 @@ func (b *blockBudget) get(ctx context.Context, size int) ([]byte, error) {
 				buf, b.spare = b.spare[len(b.spare)-1], b.spare[:len(b.spare)-1]
 			}
 			if cap(buf) < size {
-				buf = make([]byte, 0, size+size/8) // so that a slightly larger block can reuse it
+				buf = make([]byte, 0, size+size/8) // spare room lets a slightly larger block reuse the buffer
 			}
 			b.blocks, b.bytes = b.blocks+1, b.bytes+cap(buf)
 			b.mu.Unlock()
@@ -214,8 +214,8 @@ func (s *splitter) findEnd() int {
 	return end
 }
 
-// fill reads until s.data has s.size bytes or the stream ends. The buffer grows with the data, so
-// that a large --block costs nothing for a short stream.
+// fill reads until s.data has s.size bytes or the stream ends. The buffer grows with the data, so a
+// large --block costs nothing for a short stream.
 func (s *splitter) fill() error {
 	s.buf = append(s.buf[:0], s.data...)
 	for len(s.buf) < s.size && !s.isAtEOF {

@@ -10,12 +10,12 @@ import (
 	"workmanager/node/run/input"
 )
 
-// defaultMaxChars is the length to which -m, -X and --xargs fill a line. It is half of Linux's
-// limit for one argument, so that the command can pass the line to another shell.
+// defaultMaxChars is the length to which -m, -X and --xargs fill a line. The value is half of
+// Linux's limit for one argument, so that the command can pass the line to another shell.
 const defaultMaxChars = 64_000
 
-// records yields the values of each job: one row, or as many as -n, -N, -L, -m and -X ask for. It
-// parses the command before the first record, when the header is known.
+// records yields the values of each job: one row, or as many as -n, -N, -L, -m and -X ask for. The
+// command is parsed before the first record, when the header is known.
 func (inv *Invocation) records(ctx context.Context) iter.Seq2[input.Record, error] {
 	return func(yield func(input.Record, error) bool) {
 		r := &reader{Options: inv.opts, stdin: inv.Stdin}

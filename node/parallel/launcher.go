@@ -13,7 +13,7 @@ import (
 	"workmanager/node/run/input"
 )
 
-// values returns what the placeholders stand for in a job.
+// values returns the placeholder values of a job.
 func (inv *Invocation) values(r input.Record, slot int) *jobValues {
 	return &jobValues{values: r.Fields, seq: r.Number(), slot: slot, total: inv.total, slotCount: inv.slots}
 }
@@ -23,7 +23,7 @@ func (inv *Invocation) line(r input.Record, slot int) string {
 	return inv.command.line(inv.values(r, slot), inv.shell.quote)
 }
 
-// slotOf returns the slot that a job without an attempt shows.
+// slotOf returns the slot number shown for a job without an attempt.
 func (inv *Invocation) slotOf(r input.Record) int { return (r.N-1)%inv.slots + 1 }
 
 // Words implements run.Launcher.
@@ -72,7 +72,7 @@ func niceCommand(niceness int) ([]string, error) {
 	return []string{path, "-n", strconv.Itoa(niceness - current)}, nil
 }
 
-// environ returns the variables that all jobs get.
+// environ returns the variables common to all jobs.
 func (inv *Invocation) environ() []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")

@@ -16,7 +16,7 @@ import (
 
 // Options is a parsed command line.
 type Options struct {
-	// Info names the option that only asks for information, such as "help", or is "".
+	// Info names a purely informational option, such as "help", or is "".
 	Info     string
 	DryRun   bool
 	Progress bool
@@ -96,10 +96,10 @@ func defaultOptions() *Options {
 	return &Options{argSep: ":::", argFileSep: "::::", delimiter: "\n", maxArgs: -1, jobs: "100%", block: 1 << 20, markers: map[string]string{}}
 }
 
-// option is a flag. The first of its names is the one in messages and in the help.
+// option is a flag. Messages and the help use the first name.
 type option struct {
 	names string // separated by spaces
-	value string // the name of its value; "" if it has none, and in brackets if it is optional
+	value string // the value's name; "" for no value, in brackets if optional
 	help  string // "" hides the option from the help
 	set   func(o *Options, value string) error
 }
@@ -272,7 +272,7 @@ func setMaxLines(o *Options, n int) {
 	}
 }
 
-// completeError is an error that already names its option and value.
+// completeError is an error whose message already names the option and value.
 type completeError struct{ error }
 
 // Help returns a line for each common option.
@@ -304,7 +304,7 @@ func (o *Options) ReadsStdin() bool {
 	return o.resume != retryFailed && slices.ContainsFunc(o.sources, func(s source) bool { return s.path == input.Stdin })
 }
 
-// validate refuses combinations of options that have no meaning, and completes the sources.
+// validate refuses meaningless combinations of options, and completes the sources.
 func (o *Options) validate() error {
 	isStream := o.pipe || o.pipePart
 	switch {

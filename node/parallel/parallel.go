@@ -46,7 +46,7 @@ type Config struct {
 	CPUs           int
 }
 
-// Invocation is one execution of a command line. It implements input.Source and run.Launcher.
+// Invocation is one execution of a command line. Invocation implements input.Source and run.Launcher.
 type Invocation struct {
 	Config
 	opts   *Options
@@ -66,7 +66,7 @@ type Invocation struct {
 	total   int            // including skipped jobs; 0 unless counted is set
 }
 
-// New checks an invocation. It reads all inputs if the options need their number.
+// New checks an invocation, and reads all inputs if the options need the number of jobs.
 func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err error) {
 	inv = &Invocation{Config: cfg, opts: opts, width: 1}
 	if opts.resume == retryFailed {
@@ -103,7 +103,7 @@ func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err e
 	return inv, nil
 }
 
-// parseTemplates parses all options that may have placeholders.
+// parseTemplates parses all options with placeholders.
 func (inv *Invocation) parseTemplates() error {
 	o := inv.opts
 	x := &syntax{markers: o.markers, names: inv.names, plus: o.plus}
@@ -231,7 +231,7 @@ func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 		StoresOutputs: o.buffering == grouped && !o.pipe && !o.pipePart && !o.hasOwnRecord(),
 		SkipsJobs:     o.hasOwnRecord() && o.resume != noResume, OnUnfinished: func() {},
 	}
-	// Outputs that waited for their turn are lost with the process, unless the node stores them.
+	// Outputs buffered for -k are lost with the process, unless stored at the node.
 	canResume := !o.hasOwnRecord() && (f.StoresOutputs || !o.keepOrder)
 	f.Variant, f.Resume = fmt.Sprint(f.StoresOutputs, canResume), o.resume != noResume && canResume
 	switch {

@@ -46,7 +46,7 @@ type preset struct {
 	words  []string
 }
 
-// readPresets returns the options that precede those of the command line, the weakest first.
+// readPresets returns the options to apply before the command line, the weakest first.
 func (o *Options) readPresets() (presets []preset, _ error) {
 	if o.plain {
 		return nil, nil

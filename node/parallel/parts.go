@@ -12,7 +12,7 @@ import (
 	"workmanager/node/run/input"
 )
 
-// filePart is a part of a file. It is read only when its job runs.
+// filePart is a byte range of a file for --pipepart, read only when the job runs.
 type filePart struct {
 	header       []byte
 	path         string

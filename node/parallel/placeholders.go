@@ -11,14 +11,14 @@ import (
 
 // placeholder is a part of a template that depends on the job.
 type placeholder struct {
-	// number is set for a placeholder that does not depend on the values, such as {#}.
+	// number is set for a placeholder independent of the values, such as {#}.
 	number func(j *jobValues) string
-	// position selects one value, from 1, or from the end if it is negative. 0 means all values.
+	// position selects a value, from 1; a negative position counts from the end. 0 means all values.
 	position int
 	modify   func(string) string
 }
 
-// jobValues is what the placeholders of one job stand for.
+// jobValues has the placeholder values of a job.
 type jobValues struct {
 	values           []string
 	seq, slot        int

@@ -36,8 +36,8 @@ func (inv *Invocation) resultFiles(r input.Record, slot int) (stdout, stderr, se
 	return name, name + ".err", name + ".seq"
 }
 
-// resultDir returns the directory of a job below that of --results: the name or number of each
-// column, followed by its value.
+// resultDir returns the directory of a job below the --results directory: the name or number of
+// each column, followed by the value.
 func (inv *Invocation) resultDir(r input.Record) string {
 	if r.Stdin != nil {
 		return strconv.Itoa(r.Number())
@@ -63,7 +63,7 @@ func (inv *Invocation) columnName(i int, prefix string) string {
 	return prefix + strconv.Itoa(i+1)
 }
 
-// pathElement escapes a value so that it is one element of a path, and stays below its parent.
+// pathElement escapes a value as a single path element, never "." or "..".
 func pathElement(value string) string {
 	const maxName = 255
 	if value == "." || value == ".." {
@@ -73,8 +73,8 @@ func pathElement(value string) string {
 	return name[:min(len(name), maxName)]
 }
 
-// writeResultFiles writes the files of a job. --resume looks for stdout, so that file comes last
-// and gets its name when it is complete.
+// writeResultFiles writes the files of a job. --resume looks for stdout, so stdout is written last,
+// and atomically.
 func (inv *Invocation) writeResultFiles(x *run.Execution, stdout, stderr io.Reader) error {
 	stdoutFile, stderrFile, seqFile := inv.resultFiles(x.Input, x.Slot)
 	partial := filepath.Join(filepath.Dir(stdoutFile), fmt.Sprintf(".partial-%d-%d", os.Getpid(), x.Input.N))
@@ -86,7 +86,7 @@ func (inv *Invocation) writeResultFiles(x *run.Execution, stdout, stderr io.Read
 		err = os.Rename(partial, stdoutFile)
 	}
 	if err != nil {
-		_ = os.Remove(partial) // it may not exist
+		_ = os.Remove(partial) // the file may not exist
 		return fmt.Errorf("--results: %w", err)
 	}
 	return nil
@@ -111,7 +111,7 @@ type resultTable struct {
 	hasHeader bool
 }
 
-// openResultTable opens the file of --results. With keep it appends.
+// openResultTable opens the file of --results. With keep, rows are appended.
 func openResultTable(name string, keep bool, stdout io.Writer) (*resultTable, error) {
 	t := &resultTable{format: strings.ToLower(filepath.Ext(name)), w: stdout}
 	if name == "-"+filepath.Ext(name) {

@@ -11,11 +11,11 @@ import (
 	"workmanager/node/run/joblog"
 )
 
-// hasOwnRecord reports whether the user's job log or results decide what --resume skips. Otherwise
-// the journal of the run does.
+// hasOwnRecord reports whether --resume relies on the user's job log or results, instead of the
+// run's journal.
 func (o *Options) hasOwnRecord() bool { return o.joblog != "" || o.results != "" }
 
-// readJobLog reads the job log if it is resumed.
+// readJobLog reads the job log for resuming.
 func (inv *Invocation) readJobLog() (err error) {
 	if inv.opts.resume != noResume && inv.opts.joblog != "" {
 		inv.logged, err = joblog.Read(inv.opts.joblog)

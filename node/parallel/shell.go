@@ -17,7 +17,7 @@ import (
 // shell runs command lines.
 type shell struct {
 	path string
-	// isSkippable means that the shell does nothing for a simple line but execute its program.
+	// isSkippable is set if, for a simple line, the shell only executes the program.
 	isSkippable bool
 	programs    sync.Map // paths by name
 }
@@ -68,8 +68,8 @@ func describeProcess(pid int) (name string, parent int) {
 	return name, parent
 }
 
-// quote returns a value as one word for the shell. For a POSIX shell the form is that of GNU
-// parallel, since scripts read it from --dry-run and --joblog.
+// quote returns a value as one word for the shell. For a POSIX shell the form matches GNU
+// parallel's, since scripts read the commands from --dry-run and --joblog.
 func (s *shell) quote(value string) string {
 	if value == "" {
 		return "''"
@@ -104,7 +104,7 @@ func (s *shell) command(line string, mayBeDirect bool) (path string, args []stri
 	return s.path, []string{s.path, "-c", line}
 }
 
-// simpleWords returns the words of a line that has no syntax but blanks and quotes, or nil.
+// simpleWords returns the words of a line with no syntax but blanks and quotes, or nil.
 func simpleWords(line string) (words []string) {
 	var word []byte // nil between words
 	for i := 0; i < len(line); i++ {
@@ -134,7 +134,7 @@ func simpleWords(line string) (words []string) {
 }
 
 // shellCommands are builtins and keywords for which a program of the same name may exist, and
-// programs that show the variables that a shell sets.
+// programs that print the shell's variables.
 var shellCommands = strings.Fields(`. : [ alias bg bind break builtin caller case cd chdir command compgen complete compopt continue coproc declare
 	dirs disown do done elif else enable env esac eval exec exit export fc fg fi for function getopts hash help history if in jobs kill let
 	local logout mapfile popd printenv printf pushd pwd read readarray readonly return select set shift shopt source suspend test then time

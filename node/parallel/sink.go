@@ -15,10 +15,10 @@ import (
 	"workmanager/node/run/output"
 )
 
-// valuesTag is the Options.tag of --tag, which shows the values. No argument can contain it.
+// valuesTag is the Options.tag of --tag, which shows the values. No argument can contain a NUL byte.
 const valuesTag = "\x00"
 
-// sink implements run.Sink. It prints the outputs, and writes the job log and the results.
+// sink implements run.Sink: printing the outputs, and writing the job log and the results.
 type sink struct {
 	*Invocation
 	printer *output.Printer
@@ -31,7 +31,7 @@ type sink struct {
 	trigger *int       // the exit code of the first job that counts towards --halt
 }
 
-// buffering returns how outputs are printed. --results needs them whole.
+// buffering returns how outputs are printed. --results needs whole outputs.
 func (s *sink) buffering() buffering {
 	if s.opts.results != "" {
 		return grouped
@@ -129,7 +129,7 @@ func orEmpty(r io.Reader) io.Reader {
 	return r
 }
 
-// release frees the block of a job that has ended or is skipped.
+// release frees the block of a finished or skipped job.
 func release(r input.Record) {
 	if b, ok := r.Stdin.(*memoryBlock); ok {
 		b.release()

@@ -15,11 +15,11 @@ import (
 	"workmanager/node/run/input"
 )
 
-// source is one list of values: those after :::, or the content of a file.
+// source is a list of values: the words after :::, or the content of a file.
 type source struct {
 	path     string // "" if the values are on the command line
 	values   []string
-	isLinked bool // the values pair with those of the previous source
+	isLinked bool // pair the values with the previous source's
 }
 
 // errStop ends the reading of a source without an error.

@@ -14,7 +14,7 @@ type segment struct {
 	*placeholder
 }
 
-// word is a part of a template without white space, or white space alone. With -q it is an argument.
+// word is a part of a template without white space, or white space alone. With -q a word is an argument.
 type word []segment
 
 // pattern is a parsed command, tag or file name.
@@ -66,8 +66,8 @@ func (w word) hasPlaceholder() bool {
 
 func (p pattern) hasPlaceholder() bool { return slices.ContainsFunc(p.words, word.hasPlaceholder) }
 
-// beginsWithPlaceholder reports whether the name of the program has a placeholder. A first word
-// that assigns a variable does not count.
+// beginsWithPlaceholder reports whether the name of the program has a placeholder. A leading
+// variable assignment does not count.
 func (p pattern) beginsWithPlaceholder() bool {
 	for _, s := range p.words[0] {
 		if s.placeholder != nil || strings.Contains(s.text, "=") {
@@ -89,7 +89,7 @@ func (p pattern) expand(j *jobValues, quote func(string) string) string {
 	return b.String()
 }
 
-// expandWord returns the words that w becomes: more than one if it lists several values.
+// expandWord returns the expansion of w: several words if w lists several values.
 func (p pattern) expandWord(w word, j *jobValues, quote func(string) string) (words []string) {
 	lists := [][]string{j.values}
 	if p.repeatsContext && len(j.values) > 1 && slices.ContainsFunc(w, segment.isList) {
@@ -130,7 +130,7 @@ type command struct {
 	quotesValues, quotesWords bool
 }
 
-// parseCommand parses the command. If it has no placeholder, the values are appended.
+// parseCommand parses the command. Without a placeholder, the values are appended.
 func (x *syntax) parseCommand(o *Options) (c command, err error) {
 	if c.quotesWords = o.quote; o.quote {
 		c.repeatsContext = o.repeatsContext

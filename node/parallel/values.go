@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// parseSize parses a number such as 500, 10k or 1.5M. A capital suffix, or one that ends in i, is
-// a power of 1024.
+// parseSize parses a number such as 500, 10k or 1.5M. A suffix in upper case or ending in i is a
+// power of 1024.
 func parseSize(text string) (int64, error) {
 	m := regexp.MustCompile(`^(-?\d+\.?\d*)(?:([kmgtKMGT])(i?)[bB]?)?$`).FindStringSubmatch(strings.TrimSpace(text))
 	if m == nil {
@@ -76,7 +76,7 @@ func parseSlots(text string, cpus int) (int, error) {
 	return int(min(max(math.Ceil(n), 1), maxSlots)), nil
 }
 
-// unescape replaces escapes such as \t, \0, \033 and \x1b. It keeps any other backslash.
+// unescape replaces escapes such as \t, \0, \033 and \x1b. Other backslashes are kept.
 func unescape(text string) string {
 	return regexp.MustCompile(`\\(?:[0-7]{1,3}|x[[:xdigit:]]{1,2}|[abefnrtv\\])`).ReplaceAllStringFunc(text, func(escape string) string {
 		digits, base := escape[1:], 8

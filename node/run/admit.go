@@ -15,12 +15,12 @@ import (
 	"workmanager/node/run/output"
 )
 
-// lockInterval is how often a job checks whether another invocation has released it.
+// lockInterval is how often a job checks whether another invocation has released the job's lock.
 const lockInterval = 50 * time.Millisecond
 
-// admit locks a job and chooses its key. It reuses the key of an earlier result if the input is
-// as that job left it. Otherwise the key derives from the input's present state, with a new
-// generation if the journal knows the job: the same key may name an outdated result.
+// admit locks a job and chooses the idempotency key. The key of an earlier result is reused if the input is
+// unchanged since the earlier job ended. Otherwise the key derives from the input's present state, with a new
+// generation (a counter in the key) if the journal knows the job: the same key may name an outdated result.
 func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	if err := e.lock(ctx, j); err != nil {
 		return 0, err
@@ -72,7 +72,7 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	generation := 0
 	switch {
 	case previous == nil:
-	case isRerun: // the journal does not know the generations of reruns that were interrupted
+	case isRerun: // the journal lacks the generations of interrupted reruns
 		generation = 1 + rand.IntN(1<<30)
 	case isCurrent:
 		generation = previous.Generation
@@ -94,14 +94,14 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	return stateSubmit, nil
 }
 
-// inherit applies what an earlier invocation knew about a job's files.
+// inherit applies an earlier invocation's record of a job's files.
 func (e *engine) inherit(j *job, previous *journal.Entry) (err error) {
 	if j.target != nil && previous.HasRun {
 		j.target.RemoveLeftovers(previous.Key)
 		j.wroteTarget = previous.State != journal.Done && journal.Stat(j.target.Name) != previous.Target
 	}
 	j.wroteTarget = j.wroteTarget || previous.WroteTarget
-	if previous.IsFile && !j.isQuoted && e.quotesInput { // the job has removed the file that its line names
+	if previous.IsFile && !j.isQuoted && e.quotesInput { // the job has removed the file named by the line
 		j.isQuoted = true
 		j.args, err = e.command.QuotedWords(j.Record)
 	}
@@ -109,7 +109,7 @@ func (e *engine) inherit(j *job, previous *journal.Entry) (err error) {
 }
 
 // lock waits until no other invocation works on a job. Runs with a key rely on leases instead,
-// since they may be on different machines.
+// since the invocations may be on different machines.
 func (e *engine) lock(ctx context.Context, j *job) error {
 	defer j.waitFor("")
 	for e.Key == "" {
@@ -126,14 +126,14 @@ func (e *engine) lock(ctx context.Context, j *job) error {
 	return nil
 }
 
-// recipe returns a hash of everything besides the input that decides a job's result. A new
-// version of a script does not count: finished results are kept, with a notice.
+// recipe returns a hash of everything but the input that determines a job's result. A new version
+// of a script does not count: finished results are kept, with a notice.
 func (e *engine) recipe(j *job) string {
 	parts := append([]string{strconv.FormatBool(j.IsFile)}, j.words...)
 	return identity(append(parts, e.recipeMarks...)...)[:16]
 }
 
-// keyVersion returns the part of a job's key that describes its input file.
+// keyVersion returns the input file's part of a job's key.
 func (e *engine) keyVersion(j *job, now journal.Stamp) ([]string, error) {
 	if !j.IsFile {
 		return nil, nil
@@ -147,14 +147,14 @@ func (e *engine) keyVersion(j *job, now journal.Stamp) ([]string, error) {
 		return []string{strconv.FormatInt(size, 10), strconv.FormatInt(info.ModTime().UnixNano(), 10)}, nil
 	}
 	if info.IsDir() {
-		size = 0 // it depends on the file system
+		size = 0 // a directory's size depends on the file system
 	}
 	sum, err := hex.DecodeString(now.Sum)
 	return []string{strconv.FormatInt(size, 10), string(sum)}, err
 }
 
-// stampInput returns the state of the file that a job's input names. With --key it adds the hash
-// of the content, which it takes from known if the file is unchanged.
+// stampInput returns the state of the file named by a job's input. With --key the state includes
+// the content hash, taken from known if the file is unchanged.
 func (e *engine) stampInput(ctx context.Context, j *job, known *journal.Entry) (journal.Stamp, error) {
 	now := e.statInput(j)
 	if e.Key == "" || !now.Exists() || now.Size < 0 || now.IsDir && !j.IsFile {
@@ -176,9 +176,9 @@ func (e *engine) stampInput(ctx context.Context, j *job, known *journal.Entry) (
 	return journal.Stamp{}, nil // a line may name an unreadable file by chance
 }
 
-// statInput returns the state of the file that a job's input names. It ignores files that the
-// run itself changes: the job's target, and directories around the working or state directory.
-// The values of a Frontend are mere text, which does not justify walking a directory.
+// statInput returns the state of the file named by a job's input, ignoring files changed by the run
+// itself: the job's target (output file), and directories containing the working or state
+// directory. The values of a Frontend are mere text, which does not justify walking a directory.
 func (e *engine) statInput(j *job) journal.Stamp {
 	if j.target != nil && j.target.Name == j.name {
 		return journal.Stamp{}
@@ -202,7 +202,7 @@ func (e *engine) isSameInput(j *job, was, now journal.Stamp) bool {
 	return was.Sum == now.Sum || !j.IsFile && (was.Sum == "" || now.Sum == "")
 }
 
-// record writes the state of a job to the journal. A run that cannot do so must stop.
+// record writes the state of a job to the journal. An error stops the run.
 func (e *engine) record(j *job, s journal.State) error {
 	j.entry.State, j.entry.ID = s, j.status.ID
 	if j.keepsEntry && s != journal.Done {

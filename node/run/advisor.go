@@ -10,7 +10,7 @@ import (
 // maxLinesChecked is how many lines an advisor compares with the file system.
 const maxLinesChecked = 100
 
-// advisor warns of commands that probably do not do what the user means, once for each mistake.
+// advisor warns of probable mistakes in a command, once for each mistake.
 type advisor struct {
 	*plan
 	warnedOfSyntax, warnedOfFiles bool

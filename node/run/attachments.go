@@ -18,8 +18,8 @@ import (
 	"workmanager/web/client"
 )
 
-// attachments is what every job of a run needs on a worker, besides its input and the programs
-// that the worker's machine has.
+// attachments has the files and variables needed by every job of a run on a worker, apart from the
+// input and the installed programs.
 type attachments struct {
 	files []client.TaskFile
 	env   map[string]string
@@ -28,8 +28,8 @@ type attachments struct {
 	obstacle string
 }
 
-// marks describes the attachments, without the files for which skip is true. A job with other
-// attachments is another job.
+// marks describes the attachments for a job's key, omitting the files for which skip is true. A job
+// with other attachments is another job.
 func (a *attachments) marks(skip func(path string) bool) (marks []string) {
 	for _, f := range a.files {
 		if skip == nil || !skip(f.Path) {
@@ -88,7 +88,7 @@ func (e *engine) prepareAttachments(ctx context.Context) error {
 	return nil
 }
 
-// findAttachments reads the variables of --env, and returns the files that the command names.
+// findAttachments reads the variables of --env, and returns the files named by the command.
 func (e *engine) findAttachments() (names []string, err error) {
 	a := &e.attachments
 	a.env = map[string]string{}
@@ -108,7 +108,7 @@ func (e *engine) findAttachments() (names []string, err error) {
 		case i == 0 && (err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0):
 			return nil, fmt.Errorf("cannot upload the program %s: not an executable file", word)
 		case err != nil || !info.IsDir() && !info.Mode().IsRegular():
-			// Not a file, or a device that every machine has.
+			// Not a file, or a device present on every machine.
 		case info.IsDir() && slices.ContainsFunc(e.With, func(name string) bool { return output.IsInside(word, name) }):
 			// The directory exists on the worker, with the files of --with.
 		case info.IsDir():
@@ -143,7 +143,7 @@ func checkPortable(name string) error {
 
 func attachedPath(name string) string { return filepath.ToSlash(filepath.Clean(name)) }
 
-// statAttachment describes a file without its hash.
+// statAttachment describes a file without hashing.
 func statAttachment(name string) (client.TaskFile, error) {
 	info, err := os.Stat(name)
 	if err != nil {
@@ -155,7 +155,7 @@ func statAttachment(name string) (client.TaskFile, error) {
 	return client.TaskFile{Path: attachedPath(name), Executable: info.Mode()&0o111 != 0}, nil
 }
 
-// upload sends a file to the node, which keeps the file for the jobs that name it.
+// upload stores a file at the node for later jobs to refer to.
 func (e *engine) upload(ctx context.Context, name string) (client.TaskFile, error) {
 	f, err := statAttachment(name)
 	if err == nil {

@@ -19,10 +19,10 @@ import (
 	"workmanager/web/client"
 )
 
-// maxFetches is how often a completed job's output may be unavailable before it counts as lost.
+// maxFetches is how often a completed job's output may be unavailable before counting as lost.
 const maxFetches = 3
 
-// collect delivers the output of a job that an earlier invocation or a worker has completed.
+// collect delivers the output of a job completed by an earlier invocation or a worker.
 func (e *engine) collect(ctx context.Context, j *job) (state, error) {
 	if j.isReused {
 		j.bytes = j.entry.Size
@@ -63,7 +63,7 @@ func (e *engine) collect(ctx context.Context, j *job) (state, error) {
 	case j.target != nil && (j.entry.WroteTarget || j.target.Has(content)):
 	case j.status.Task.Expired && content.Size > 0 || j.fetchErrors >= maxFetches:
 		return e.replaceOutput(j, "the stored output has expired or is damaged")
-	case content.Size > e.MaxOutput && !(j.target != nil && e.LiftOutLimit): // a worker accepts any size that the node accepts
+	case content.Size > e.MaxOutput && !(j.target != nil && e.LiftOutLimit): // a worker accepts any size up to the node's limit
 		return 0, e.tooLarge()
 	case j.target != nil:
 		err := e.limitIO(ctx, func() error {
@@ -91,12 +91,12 @@ func (e *engine) collect(ctx context.Context, j *job) (state, error) {
 	return next, e.record(j, journal.Done)
 }
 
-// reviewResult checks a result that the journal does not describe. It returns stateCollect if
-// the result is valid.
+// reviewResult checks a result missing from the journal, and returns stateCollect if the result is
+// valid.
 func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 	s := &j.status
 	if j.wasDoneBefore && !j.hasHistory {
-		// The job is from an earlier release or another machine, or a power cut lost its entry.
+		// The job is from an earlier release or another machine, or a power cut lost the journal entry.
 		now, err := e.stampInput(ctx, j, &j.entry)
 		if err != nil {
 			return 0, err
@@ -105,7 +105,7 @@ func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 			return e.redo(j)
 		}
 	}
-	if j.target != nil && j.bytes == 0 { // a worker that shares the file system may have written the target
+	if j.target != nil && j.bytes == 0 { // a worker on the same file system may have written the target
 		now := journal.Stat(j.target.Name)
 		j.entry.WroteTarget = now.Size > 0 && (now.Ctime > s.CreatedAt.UnixNano() || j.namesTarget())
 	}
@@ -152,7 +152,7 @@ func (e *engine) switchToLocal(j *job, lost []string) (err error) {
 	return err
 }
 
-// replaceOutput runs a completed job again because its output is unavailable.
+// replaceOutput runs a completed job again because the output is unavailable.
 func (e *engine) replaceOutput(j *job, reason string) (state, error) {
 	if e.Key != "" {
 		return 0, fmt.Errorf("the job was done before, but %s, and with --key no job runs twice; use another --key", reason)
@@ -162,7 +162,7 @@ func (e *engine) replaceOutput(j *job, reason string) (state, error) {
 	return e.redo(j)
 }
 
-// noteRedo reports the first finished job that has to run again.
+// noteRedo reports the first rerun of a finished job.
 func (e *engine) noteRedo(j *job, reason string) {
 	e.redoNotice.Do(func() { e.Observer.Notice(fmt.Sprintf("%s: %s; such jobs run again", j.name, reason)) })
 }
@@ -179,7 +179,7 @@ func (e *engine) fetch(ctx context.Context, j *job, w io.Writer) error {
 	return err
 }
 
-// prefetch downloads a small output ahead of its turn, so that downloads overlap.
+// prefetch downloads a small output early, to overlap the downloads.
 func (e *engine) prefetch(ctx context.Context, j *job) error {
 	if j.bytes > command.MemoryBytes || !e.backlog.hasRoom() {
 		return nil
@@ -193,7 +193,7 @@ func (e *engine) prefetch(ctx context.Context, j *job) error {
 	return nil
 }
 
-// print writes a job's output to stdout. It writes nothing unless it has the whole output.
+// print writes a job's output to stdout, but nothing unless the whole output is available.
 func (e *engine) print(ctx context.Context, j *job) (state, error) {
 	if j.isPrinted {
 		return stateDone, nil
@@ -219,13 +219,13 @@ func (e *engine) print(ctx context.Context, j *job) (state, error) {
 }
 
 const (
-	// maxHeldBytes bounds the outputs that wait in memory, and maxHeldFiles those in files. The
-	// others are fetched from the node at their turn.
+	// maxHeldBytes bounds the outputs buffered in memory, and maxHeldFiles the outputs buffered in
+	// files. Other outputs are fetched from the node when due.
 	maxHeldBytes = 64 << 20
 	maxHeldFiles = 64
 )
 
-// backlog accounts for the outputs that wait to be printed.
+// backlog accounts for the outputs waiting to be printed.
 type backlog struct {
 	maxFiles int
 
@@ -254,7 +254,7 @@ func (b *backlog) hold(j *job, out *command.Output) bool {
 
 func (b *backlog) add(out *command.Output) { b.count(out, 1) }
 
-// drop releases the held output of j, if there is one.
+// drop releases the held output of j, if any.
 func (b *backlog) drop(j *job) {
 	if j.held != nil {
 		b.count(j.held, -1)

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// A dead process keeps a job from others for privateTTL if only the same run can want the
-	// job, since that run takes the lease over at once, and otherwise for sharedTTL.
+	// Lease durations, and so the time for which a dead process blocks a job. privateTTL applies if
+	// only the same run can want the job, since a resumed run takes the lease over at once.
 	privateTTL = time.Minute
 	sharedTTL  = 7 * time.Second
-	// maxUndelivered bounds the jobs that wait for their turn to be printed.
+	// maxUndelivered bounds the jobs waiting to be printed.
 	maxUndelivered = 100_000
 	// maxConcurrentIO bounds concurrent uploads, downloads and hashing.
 	maxConcurrentIO = 8
@@ -54,7 +54,7 @@ type engine struct {
 	turns   turns
 	backlog backlog
 	io      chan struct{}       // a semaphore for limitIO
-	ready   atomic.Int64        // leased jobs that run or wait for a slot
+	ready   atomic.Int64        // leased jobs, running or waiting for a slot
 	front   atomic.Pointer[job] // the job for which delivery waits
 
 	// writesTargets is set once the program has written the output file of a job itself.
@@ -98,7 +98,7 @@ func newEngine(p *plan) *engine {
 	return e
 }
 
-// numberedSlot is a Slot with the number that its programs see, from 1.
+// numberedSlot is a Slot with a number, from 1; see SlotVariable.
 type numberedSlot struct {
 	Slot
 	number int
@@ -189,8 +189,8 @@ func (e *engine) runJobs(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// feed hands each job to a goroutine as the window allows, and sends the jobs to order. It ends
-// when feeding is done.
+// feed hands each job to a goroutine as the window allows, and sends the jobs to order, until
+// feeding is done.
 func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
 	a := advisor{plan: e.plan}
 	ended := func(total int) {
@@ -226,7 +226,7 @@ func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
 		}
 		order <- j
 	}
-	if e.total >= 0 && n != e.total { // the list has changed since it was counted
+	if e.total >= 0 && n != e.total { // the list has changed after counting
 		ended(n)
 	}
 	return nil
@@ -253,7 +253,7 @@ func (e *engine) work(ctx context.Context, j *job) {
 	}
 }
 
-// deliver prints the output of a job, after those of all earlier jobs.
+// deliver prints the output of a job, after the outputs of all earlier jobs.
 func (e *engine) deliver(ctx context.Context, j *job) {
 	defer e.backlog.drop(j)
 	if e.Detach {
@@ -261,7 +261,7 @@ func (e *engine) deliver(ctx context.Context, j *job) {
 		return
 	}
 	if ctx.Err() != nil || j.err != nil || j.target != nil {
-		return // the next invocation prints the output of a job that is done
+		return // the next invocation prints the output of a completed job
 	}
 	counted := j.outcome()
 	if j.err = e.drive(ctx, j, statePrint, stateDone); ctx.Err() != nil {
@@ -273,7 +273,7 @@ func (e *engine) deliver(ctx context.Context, j *job) {
 	}
 }
 
-// outcome is what a successful job contributes to the summary.
+// outcome is a successful job's contribution to the summary.
 type outcome struct {
 	bytes         int64
 	wasDoneBefore bool
@@ -294,15 +294,15 @@ func (e *engine) add(sum *Summary, o outcome, sign int) {
 	}
 }
 
-// count adds a job that has ended to the summary. A job that the end of the run interrupted has
-// not ended: the next invocation continues it.
+// count adds a finished job to the summary. A job interrupted by the end of the run is not counted,
+// and is left to the next invocation.
 func (e *engine) count(ctx context.Context, j *job, retracts bool) {
 	if j.err != nil && ctx.Err() != nil || errors.Is(j.err, errHalted) {
 		return
 	}
 	e.starts.countOutcome(j, j.err == nil)
 	e.reportWithoutAttempt(j)
-	if j.err != nil && j.hasSeen && j.entry.State == "" { // keeps the run, and with it the reason
+	if j.err != nil && j.hasSeen && j.entry.State == "" { // keeps the run unfinished, so the reason stays available
 		j.err = errors.Join(j.err, e.record(j, journal.Failed))
 	}
 	r := Result{Input: j.Record, ID: j.status.ID, Bytes: j.bytes, Before: j.wasDoneBefore, Err: j.err, Retracts: retracts}
@@ -350,7 +350,7 @@ func (e *engine) releaseSlot(j *job) {
 	}
 }
 
-// journalSyncInterval bounds the entries that a power cut can lose.
+// journalSyncInterval bounds the entries lost in a power cut.
 const journalSyncInterval = time.Second
 
 func (e *engine) syncJournal(ctx context.Context) {

@@ -15,10 +15,10 @@ import (
 	"workmanager/web/client"
 )
 
-// workersFirst is how long a job that failed on this machine is left to workers.
+// workersFirst is how long a job is left to workers after failing on this machine.
 const workersFirst = 3 * time.Second
 
-// execute runs a job under its lease, and decides whether a failure is retried.
+// execute runs a job under a lease, and decides whether a failure is retried.
 func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 	lease := j.status.Lease
 	j.status.Lease, j.mayReopen = nil, false
@@ -29,7 +29,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 			return result, err
 		}
 		j.failures++
-		if failure = err; !j.isOffered && !e.mayRetry(j, j.failures, err) { // no worker can retry it either
+		if failure = err; !j.isOffered && !e.mayRetry(j, j.failures, err) { // no worker can retry the job either
 			err = finalError{err}
 		}
 		return result, err
@@ -71,8 +71,8 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 	return stateSubmit, context.Cause(ctx)
 }
 
-// onNoRoom returns the callback for an output that a shared node has no room for. It returns nil
-// for the private node: only the user can free that disk, so the run stops.
+// onNoRoom returns the callback for an output refused by a full shared node. The callback is nil
+// for the private node: only the user can free the disk, so the run stops.
 func (e *engine) onNoRoom(j *job) func(error) {
 	if e.Node == "" || e.Inbox != "" {
 		return nil
@@ -94,13 +94,13 @@ func (e *engine) mayRetry(j *job, n int, err error) bool {
 	return j.isOffered || n <= e.Retries && (!ok || f.Cause == agent.Unknown)
 }
 
-// finalError tells the node that no attempt follows.
+// finalError marks a failure as not to be retried by the node.
 type finalError struct{ error }
 
 func (f finalError) Unwrap() []error { return []error{f.error, client.ErrFinal} }
 
-// attempt produces a job's result. It runs the program only if no earlier attempt has left a
-// result that the node lacks.
+// attempt produces a job's result. The program is not run if an earlier attempt has left an
+// unreported result.
 func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 	isDone := j.entry.State == journal.Done
 	if j.result == nil && isDone {
@@ -139,13 +139,13 @@ func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 	return result, nil
 }
 
-// cutOffError is the error of a program that the run stopped.
+// cutOffError is the error of a program stopped by the run.
 type cutOffError struct{ error }
 
 func (c cutOffError) Unwrap() error { return c.error }
 
-// runProgram waits for a slot and executes the program. Without a target it also records a
-// success, before the next program can start in the slot.
+// runProgram waits for a slot and executes the program. For a job without an output file, a success
+// is also recorded, before the next program can start in the slot.
 func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) {
 	e.ready.Add(1)
 	defer e.ready.Add(-1)
@@ -205,8 +205,8 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	return result, e.acceptResult(context.WithoutCancel(ctx), j, x)
 }
 
-// acceptResult records and reports a successful attempt. A stored output is recorded first, since
-// a resumed run prints it again. Any other output must be printed before its job counts as done.
+// acceptResult records and reports a successful attempt. A stored output is recorded first, since a resumed run
+// prints stored outputs again. Any other output must be printed before the job counts as done.
 func (e *engine) acceptResult(ctx context.Context, j *job, x *execution) error {
 	isStored := e.Frontend == nil || e.mayStore(x.StdoutSize)
 	if !isStored {

@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// Halt is a condition under which a run ends before its last job. The zero value never halts.
+// Halt is a condition under which a run ends early. The zero value never halts.
 type Halt struct {
-	Now bool // stop the running programs, instead of waiting for them
+	Now bool // stop the running programs instead of waiting
 	On  Outcome
-	// Count is the number of jobs with that outcome, or 0 if Percent gives their share of all jobs.
+	// Count is the number of jobs with the outcome, or 0 if Percent is set.
 	Count   int
 	Percent float64
 }
 
-// Outcome selects the jobs that count towards a Halt.
+// Outcome selects which jobs count towards a Halt.
 type Outcome string
 
 // The outcomes.
@@ -61,7 +61,7 @@ func (h Halt) Threshold(total int) int {
 	return h.Count
 }
 
-// errHalted is the error of the jobs that a Halt has kept from starting or finishing.
+// errHalted is the error of the jobs not started or not finished because of a Halt.
 var errHalted = errors.New("the run was halted")
 
 // startGate enforces Config.Delay and Config.Halt.

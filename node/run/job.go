@@ -15,7 +15,7 @@ import (
 	"workmanager/node/run/output"
 )
 
-// job is the work for one input. One goroutine at a time drives a job.
+// job is the work for one input. A job is driven by a single goroutine at a time.
 type job struct {
 	input.Record
 	name       string
@@ -28,44 +28,44 @@ type job struct {
 	isFirst chan struct{} // closed when all earlier jobs are delivered
 	ended   chan struct{} // closed when the job is ready for delivery
 
-	// entry is the job's latest entry in the journal, or the one to be written.
+	// entry is the job's latest entry in the journal, or the entry to be written.
 	entry      journal.Entry
-	isReused   bool // an earlier invocation wrote entry, and its result is still valid
+	isReused   bool // an earlier invocation wrote entry, and the result is still valid
 	hasHistory bool // the journal knows the key from an earlier invocation
 	mustRedo   bool // the result under the present key is unusable
 
 	status          Status
 	isOffered       bool           // workers may lease the job
-	isAttached      bool           // the job at the node has its files, so a worker may have run it
-	wasDoneBefore   bool           // the job had completed when this invocation first saw it
+	isAttached      bool           // the job was submitted with files, so a worker may have run the job
+	wasDoneBefore   bool           // the job had completed before this invocation's first status
 	hasSeen         bool           // status comes from this invocation and the present key
 	mayReopen       bool           // a failure at the node comes from an earlier invocation
 	slot            *numberedSlot  // held by the job, or nil
-	result          *agent.Result  // a success that the node has not accepted yet
+	result          *agent.Result  // a success not yet accepted by the node
 	failure         error          // of the latest attempt on this machine
-	failures        int            // attempts that failed on this machine
-	seenTries       int            // attempts by workers that were reported
+	failures        int            // failed attempts on this machine
+	seenTries       int            // attempts by workers already reported to the user
 	resubmits       int            // after recoverable errors
-	fetchErrors     int            // downloads that found no output
+	fetchErrors     int            // downloads without an output
 	notBefore       time.Time      // until then the job is left to workers
 	arriving        time.Time      // since when the node has been waiting for a blob from its peer
 	targetWas       *journal.Stamp // the target before the first attempt
-	isTooLarge      bool           // the node has refused the input for its size
+	isTooLarge      bool           // the node has refused the input as too large
 	isLocked        bool           // in the journal
 	wroteTarget     bool           // the program wrote the target in an earlier invocation
-	hasChangedInput bool           // the program changed or removed its input
+	hasChangedInput bool           // the program changed or removed the input
 	isPlaced        bool           // the target has the output
 	isPrinted       bool           // the sink has the output
-	isReported      bool           // the sink and the job log know that the job has ended
+	isReported      bool           // the sink and the job log have the end of the job
 	isCounted       bool           // the outcome has counted towards Config.Halt
-	keepsEntry      bool           // the journal keeps an earlier result until this job has a new one
+	keepsEntry      bool           // the journal keeps an earlier result until replaced
 	placeError      error          // why the target could not be written
 
 	// The explainer reads these while the job is driven.
 	submitted  atomic.Pointer[jobs.ID]
 	waitReason atomic.Pointer[string]
 
-	held  *command.Output // an output that waits to be printed
+	held  *command.Output // an output waiting to be printed
 	bytes int64
 	err   error
 }
@@ -78,13 +78,13 @@ func newJob(r input.Record, occurrence int) *job {
 	}
 }
 
-// jobHash identifies a job in the journal, whatever the state of its input.
+// jobHash identifies a job in the journal, independently of the input's state.
 func jobHash(name string, occurrence int) string {
 	return identity(name, strconv.Itoa(occurrence))[:20]
 }
 
 // namesTarget reports whether the command contains the name of the job's output file, and so
-// probably writes that file itself.
+// probably writes the file itself.
 func (j *job) namesTarget() bool {
 	return len(j.words) > 0 && slices.ContainsFunc(j.words[1:], func(word string) bool {
 		name := strings.TrimPrefix(j.target.Name, "./")

@@ -11,8 +11,8 @@ import (
 	"workmanager/jobs"
 )
 
-// The identities and keys in this file are a stored format: an unfinished run of an earlier
-// release resumes only if they stay the same. TestKeys_matchReleasedFormat pins them.
+// The identities and keys in this file are a stored format: an unfinished run of an earlier release
+// resumes only if the format is unchanged. See TestKeys_matchReleasedFormat.
 
 // identity returns a hash of parts.
 func identity(parts ...string) string {
@@ -24,11 +24,11 @@ func identity(parts ...string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// runID identifies a run among those in the state directory. It excludes the inputs, so that
-// the same command over more or fewer files is the same run.
+// runID identifies a run in the state directory. The ID excludes the inputs, so the same command
+// over more or fewer files is the same run.
 func (p *plan) runID() string { return p.runIDAt(p.Node) }
 
-// runIDAt returns the identity that the run has with another value of Config.Node.
+// runIDAt returns the run's identity for another value of Config.Node.
 func (p *plan) runIDAt(node string) string {
 	parts := append([]string{node, p.workDir, p.Out, p.Label, p.Kind}, p.Command...)
 	if p.Placeholder != "" && p.Placeholder != "{}" {
@@ -38,14 +38,14 @@ func (p *plan) runIDAt(node string) string {
 		parts = append(parts, "\x00frontend", p.Frontend.Variant, strconv.Itoa(p.instance))
 	}
 	if p.Key != "" {
-		host, _ := os.Hostname() // hosts that share a home directory must not share this journal
+		host, _ := os.Hostname() // hosts with a shared home directory must not share this journal
 		parts = append(parts, "\x00key", p.Key, host)
 	}
 	return identity(parts...)
 }
 
-// runName returns the name from which the keys of a run derive. A run without --key has a
-// random name, which its journal keeps until the run has finished.
+// runName returns the name from which the keys of a run derive. A run without --key has a random
+// name, which the journal keeps until the run has finished.
 func (p *plan) runName(random string) string {
 	if p.Key != "" {
 		return "key " + p.Key
@@ -60,8 +60,8 @@ func (p *plan) runTag(name string) string {
 
 func tagSuffix(name string) string { return "~" + identity(name)[:8] }
 
-// jobKey returns the idempotency key of a job. marks describes the attachments. version is the
-// size of an input file and its modification time or, with --key, its SHA-256.
+// jobKey returns the idempotency key of a job. marks describes the attachments. version is the size
+// of an input file and the modification time or, with --key, the SHA-256.
 func jobKey(runName string, j *job, marks, version []string, generation int) string {
 	parts := append([]string{runName, j.name, strconv.Itoa(j.occurrence)}, j.words...)
 	key := "run-" + identity(append(append(parts, marks...), version...)...)
@@ -71,7 +71,7 @@ func jobKey(runName string, j *job, marks, version []string, generation int) str
 	return key
 }
 
-// clipName shortens a name to the length that a node accepts, keeping the end.
+// clipName shortens a name to the node's limit, keeping the end.
 func clipName(name string) string {
 	name = strings.ToValidUTF8(name, "\uFFFD") // as JSON would, which makes the name longer
 	if len(name) <= jobs.MaxNameBytes {

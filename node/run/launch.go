@@ -15,7 +15,7 @@ import (
 	"workmanager/node/run/output"
 )
 
-// SlotVariable is the environment variable that has the number of a program's slot, from 1.
+// SlotVariable is the environment variable with the number of a program's slot, from 1.
 const SlotVariable = "WORKMANAGER_SLOT"
 
 // Execution describes an attempt.
@@ -30,13 +30,13 @@ type Execution struct {
 	Code     int
 	Signal   syscall.Signal
 	TimedOut bool
-	// Err is nil if the program succeeded. If Code, Signal and TimedOut do not give the reason,
-	// the program was not started or its output was lost.
+	// Err is nil if the program succeeded. If Code, Signal and TimedOut do not give the reason, the
+	// program was not started or the output was lost.
 	Err error
-	// Stdout and Stderr have the output that was not streamed. They may be nil.
+	// Stdout and Stderr have any output not streamed, and may be nil.
 	Stdout, Stderr io.Reader
 	StdoutSize     int64
-	// IsStored means that the job was done earlier or elsewhere. Only Input and Stdout are set.
+	// IsStored is set if the job was done earlier or elsewhere. Only Input and Stdout are set.
 	IsStored bool
 }
 
@@ -60,7 +60,7 @@ type execution struct {
 	err    error
 }
 
-// launch executes a job in its slot. With Frontend.Attempts it returns the last attempt.
+// launch executes a job in the job's slot. With Frontend.Attempts, the result is the last attempt.
 func (e *engine) launch(ctx context.Context, j *job) *execution {
 	e.Observer.Started(j.Record)
 	defer e.Observer.Stopped(j.Record)
@@ -104,8 +104,8 @@ func (x *execution) describeResult() {
 	}
 }
 
-// report passes on an attempt before another program can start in its slot, so that one slot
-// prints in the order of the inputs. isLast means that no retry follows.
+// report passes an attempt to the sink before another program can start in the slot, so a single
+// slot prints in the order of the inputs. isLast is set if no retry follows.
 func (e *engine) report(j *job, x *execution, isLast bool) error {
 	j.isReported = isLast
 	if e.Frontend == nil {

@@ -15,10 +15,10 @@ import (
 	"workmanager/node/run/output"
 )
 
-// maxLog bounds the stderr that is kept for printing, per attempt.
+// maxLog bounds the stderr kept for printing, per attempt.
 const maxLog = 256 << 20
 
-// logSpool collects the stderr of one attempt. It drops what does not fit, since a write error
+// logSpool collects the stderr of an attempt. Bytes beyond maxLog are dropped, since a write error
 // would block the program.
 type logSpool struct {
 	spool       output.Spool
@@ -33,7 +33,7 @@ func (l *logSpool) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// reader returns the collected stderr. result, which may be nil, has the end of a truncated one.
+// reader returns the collected stderr. result, which may be nil, has the end of a truncated stderr.
 func (l *logSpool) reader(result *agent.Result) io.Reader {
 	if !l.isTruncated || result == nil {
 		return l.spool.Reader()
@@ -41,7 +41,7 @@ func (l *logSpool) reader(result *agent.Result) io.Reader {
 	return io.MultiReader(l.spool.Reader(), strings.NewReader("\n[stderr truncated; its end follows]\n"), bytes.NewReader(result.Stderr))
 }
 
-// logAttempt passes on the stderr of an attempt, after its stdout if the attempt failed.
+// logAttempt passes on the stderr of an attempt, after stdout if the attempt failed.
 func (e *engine) logAttempt(j *job, stderr *logSpool, result *agent.Result, err error) {
 	var parts []io.Reader
 	if f, ok := errors.AsType[*agent.Failure](err); ok && (e.sink == nil || j.target != nil) && !errors.Is(err, command.ErrTooLarge) {
@@ -58,7 +58,7 @@ func (e *engine) logAttempt(j *job, stderr *logSpool, result *agent.Result, err 
 	}
 }
 
-// tagOf returns the text that begins each printed line of a job.
+// tagOf returns the prefix of each printed line of a job.
 func (p *plan) tagOf(r input.Record) string {
 	if !p.Tag {
 		return ""
@@ -66,7 +66,7 @@ func (p *plan) tagOf(r input.Record) string {
 	return r.Name() + "\t"
 }
 
-// logStdout passes on the end of an output that is discarded.
+// logStdout passes on the end of a discarded output.
 func (e *engine) logStdout(j *job, out io.ReaderAt, size int64) {
 	tail, _ := io.ReadAll(io.NewSectionReader(out, max(0, size-jobs.MaxStderrBytes), jobs.MaxStderrBytes)) // a shorter excerpt will do
 	e.Observer.Log(io.MultiReader(stdoutExcerpt(j, tail, size)...))

@@ -30,7 +30,7 @@ const (
 	stateDispatch              // act on the job's status
 	stateAwait                 // wait for a change of status, or for a slot
 	stateExecute               // run the program under a lease
-	stateCollect               // fetch an output that this invocation did not produce
+	stateCollect               // fetch an output produced earlier or elsewhere
 	statePrint                 // write the output to stdout, in the order of the inputs
 	stateDone
 )
@@ -40,24 +40,24 @@ const (
 	// covers about ten minutes of an unavailable node.
 	maxResubmits  = 120
 	resubmitDelay = time.Second
-	// leaseWait is how long a job waits for another worker, which may have died, before it asks
-	// for the lease again.
+	// leaseWait is how long a job waits for another worker, which may have died, before requesting the
+	// lease again.
 	leaseWait = 2 * time.Second
 	// pollsPerSecond bounds the status requests of a shared run.
 	pollsPerSecond = 100
-	// arrivalTimeout is how long a node may wait for a blob from its peer, which may be dead,
-	// before the job is submitted again.
+	// arrivalTimeout is how long a node may wait for a blob from the peer, which may be dead, before
+	// the job is submitted again.
 	arrivalTimeout = 3 * time.Second
 )
 
 var (
 	errInputLost = errors.New("the input or output was lost with a disk")
-	// ErrJobCancelled is the error of a job that a user has cancelled.
+	// ErrJobCancelled is the error of a job cancelled by a user.
 	ErrJobCancelled = errors.New("the job was cancelled; --fresh starts the run over, with this job")
 	errConflict     = errors.New("the job was submitted before with another input, or for this machine only; repeat the earlier command, or start over with --fresh or another --key")
 )
 
-// drive advances a job from one state until it reaches the state until, or fails.
+// drive advances a job from state s to state until, or to an error.
 func (e *engine) drive(ctx context.Context, j *job, s, until state) error {
 	defer e.release(j)
 	for s < until {
@@ -92,7 +92,7 @@ func (e *engine) step(ctx context.Context, j *job, s state) (state, error) {
 	}
 }
 
-// release frees everything that a job holds, except an output that waits to be printed.
+// release frees a job's resources, except an output waiting to be printed.
 func (e *engine) release(j *job) {
 	e.turns.pass(j.N)
 	e.releaseSlot(j)
@@ -107,9 +107,9 @@ func (e *engine) release(j *job) {
 	}
 }
 
-// isRecoverable reports whether submitting the job again may help. A job or its blobs may have
-// been only on a disk that is gone; the run has everything to recreate them, and the key makes
-// that safe.
+// isRecoverable reports whether submitting the job again may help. The only copy of a job or blob
+// may have been on a lost disk; the run can recreate both, and the idempotency key prevents
+// duplicates.
 func isRecoverable(err error) bool {
 	if e, ok := errors.AsType[*jobs.Error](err); ok {
 		switch e.Code {
@@ -122,7 +122,7 @@ func isRecoverable(err error) bool {
 	return errors.Is(err, agent.ErrLeaseLost) || errors.Is(err, errInputLost) || errors.Is(err, client.ErrOtherOutput) || errors.Is(err, client.ErrDamaged)
 }
 
-// backOff waits before a job is submitted again after err. It returns an error if the job ends.
+// backOff waits before a job is resubmitted after err, or returns an error if the job ends.
 func (e *engine) backOff(ctx context.Context, j *job, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -141,8 +141,8 @@ func (e *engine) backOff(ctx context.Context, j *job, err error) error {
 	return ctxtime.Sleep(ctx, resubmitDelay)
 }
 
-// submit sends a job to the node. The node refuses a key that it knows with another action, so
-// submit tries each form that an earlier invocation may have used.
+// submit sends a job to the node. The node refuses a known key with a different command or files,
+// so submit tries each form (see task.go) an earlier invocation may have used.
 func (e *engine) submit(ctx context.Context, j *job) (state, error) {
 	if j.isReused && e.Shared && j.resubmits == 0 && j.entry.ID != (jobs.ID{}) { // saves the upload
 		status, err := e.queue.Status(ctx, j.entry.ID, 0)
@@ -165,7 +165,7 @@ func (e *engine) submit(ctx context.Context, j *job) (state, error) {
 		switch code := jobs.CodeOf(err); {
 		case code == jobs.CodeConflict:
 			continue
-		case code == jobs.CodeTooLarge && f.isAttached && j.IsFile && !j.isTooLarge: // the node has not announced its limit
+		case code == jobs.CodeTooLarge && f.isAttached && j.IsFile && !j.isTooLarge: // the node has not announced a limit
 			j.isTooLarge = true
 			return stateSubmit, nil
 		case err != nil:
@@ -209,7 +209,7 @@ func (e *engine) observe(j *job, s Status) {
 	j.submitted.Store(&s.ID)
 }
 
-// redo gives a job a new key, because the result under its present key is unusable.
+// redo gives a job a new key, because the result under the present key is unusable.
 func (e *engine) redo(j *job) (state, error) {
 	j.mustRedo = true
 	return stateAdmit, nil
@@ -232,12 +232,12 @@ func (e *engine) dispatch(ctx context.Context, j *job) (state, error) {
 	case s.Missing:
 		return 0, errInputLost
 	case s.Rank == jobs.Cancelled && e.Key == "" && j.mayReopen && e.past.WasCancelled:
-		return e.redo(j) // the user cancelled the run, and has now resumed it
+		return e.redo(j) // the user cancelled the run, and has now resumed the run
 	case s.Rank == jobs.Cancelled:
 		return 0, ErrJobCancelled
 	case s.Rank == jobs.Failed && (j.mayReopen || !j.isOffered && j.failure != nil):
-		// The failure is from an earlier invocation, or the job has that invocation's lower
-		// number of retries.
+		// The failure is from an earlier invocation, or the job has the earlier invocation's lower number
+		// of retries.
 		if err := e.queue.Retry(ctx, s.ID); err != nil {
 			return 0, err
 		}
@@ -264,7 +264,7 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 	}
 	slots, withdraw, isFirst := e.slots, e.localOnly, (<-chan struct{})(nil)
 	if e.Elsewhere || s.Leased || s.Arriving != "" || time.Now().Before(j.notBefore) {
-		slots, withdraw, isFirst = nil, nil, j.isFirst // delivery waits for this job, so follow it closely
+		slots, withdraw, isFirst = nil, nil, j.isFirst // delivery waits for this job, so poll often
 	}
 	poll := time.NewTimer(max(time.Duration(e.window.size())*time.Second/pollsPerSecond, time.Second/4))
 	defer poll.Stop()
@@ -295,7 +295,7 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 	return stateDispatch, nil
 }
 
-// noteRemoteRetries reports the failed attempts of workers that another attempt follows.
+// noteRemoteRetries reports the workers' failed attempts, except a final failure.
 func (e *engine) noteRemoteRetries(j *job) {
 	if j.status.Task == nil {
 		return
@@ -310,7 +310,7 @@ func (e *engine) noteRemoteRetries(j *job) {
 	j.seenTries = len(tries)
 }
 
-// remoteFailure returns the error of a job that has failed at the node.
+// remoteFailure returns the error of a job recorded as failed at the node.
 func (e *engine) remoteFailure(ctx context.Context, j *job) error {
 	if t := j.status.Task; j.failure != nil && (t == nil || len(t.Tries) == 0 || t.Tries[len(t.Tries)-1].Worker == e.Worker) {
 		return j.failure

@@ -17,23 +17,23 @@ const (
 	heartbeatInterval = 500 * time.Millisecond
 	// heartbeatTimeout bounds the wait for a node that is down. Leased jobs start without it.
 	heartbeatTimeout = 2 * time.Second
-	// A program starts only after a heartbeat that is at most stalenessRoundTrips round trips
-	// old. While programs start more often than every burstInterval, the heartbeat may be
-	// burstStaleness old, plus stalenessPerJob for each running job that it has to list.
+	// A program starts only after a heartbeat at most stalenessRoundTrips round trips old. While
+	// programs start more often than every burstInterval, the heartbeat may be burstStaleness old, plus
+	// stalenessPerJob for each running job listed in the heartbeat.
 	stalenessRoundTrips = 20
 	burstInterval       = 20 * time.Millisecond
 	burstStaleness      = 100 * time.Millisecond
 	stalenessPerJob     = 200 * time.Microsecond
-	// startDelay is how long after the start of a program a heartbeat reports it.
+	// startDelay is how long after the start of a program a heartbeat is sent.
 	startDelay = 25 * time.Millisecond
-	// explainAfter is how long a run may make no progress before it says why, and explainTimeout
-	// how long the node may take to give the reason.
+	// explainAfter is how long a run may make no progress before printing the reason, and
+	// explainTimeout how long the node may take to give the reason.
 	explainAfter   = time.Second
 	explainTimeout = time.Second
 )
 
-// monitor sends the run's heartbeats and enforces the responses. The run leases jobs ahead of
-// time, so a lease alone does not show that a job may still start.
+// monitor sends the run's heartbeats and enforces the responses. The run leases jobs ahead of time,
+// so a leased job may have been cancelled or paused since.
 type monitor struct {
 	queue Queue
 	stop  context.CancelCauseFunc
@@ -80,12 +80,12 @@ func (m *monitor) setTotal(total int) {
 	m.update(func() { m.beat.Total, m.beat.Growing = int64(total), false })
 }
 
-// raiseTotal records that there are at least n inputs.
+// raiseTotal sets the number of inputs to at least n.
 func (m *monitor) raiseTotal(n int) {
 	m.update(func() { m.beat.Total = max(m.beat.Total, int64(n)) })
 }
 
-// setLaunch describes the command of the run by one of its jobs, for "Reproduce locally".
+// setLaunch describes the command of the run by a sample job, for the dashboard's "Reproduce locally".
 func (m *monitor) setLaunch(p *plan, j *job) {
 	m.update(func() {
 		if len(p.Command) > 0 {
@@ -129,7 +129,7 @@ func (m *monitor) end(ctx context.Context) {
 	m.sendIf(context.WithoutCancel(ctx), func(time.Duration) bool { return !m.isFailing })
 }
 
-// sendIf sends a heartbeat if isDue, which is called with m.mu held and the age of the last one.
+// sendIf sends a heartbeat if isDue, which is called with m.mu held and the age of the last heartbeat.
 func (m *monitor) sendIf(ctx context.Context, isDue func(age time.Duration) bool) {
 	select {
 	case m.sending <- struct{}{}:
@@ -171,7 +171,7 @@ func (m *monitor) sendIf(ctx context.Context, isDue func(age time.Duration) bool
 	}
 }
 
-// start waits until a job may start, and registers it as running until done is called. The
+// start waits until a job may start, and registers the job as running until done is called. The
 // returned context ends if the job is cancelled.
 func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, done func(), _ error) {
 	asked := time.Now()
@@ -232,7 +232,7 @@ func (m *monitor) state() (isBusy, isPaused bool) {
 	return len(m.running) > 0, m.isPaused
 }
 
-// explainWaits tells the observer why the run makes no progress, until ctx is done.
+// explainWaits reports to the observer why the run makes no progress, until ctx is done.
 func (e *engine) explainWaits(ctx context.Context) {
 	var reported string
 	var last *job
@@ -270,7 +270,7 @@ func (e *engine) waitReason(ctx context.Context, j *job) string {
 	}
 	limited, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	reason, _ := e.queue.Explain(limited, *id) // without an answer there is no reason
+	reason, _ := e.queue.Explain(limited, *id) // the reason is "" after an error
 	if limited.Err() != nil {
 		return "No node answers. The run continues when one does."
 	}

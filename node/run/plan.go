@@ -18,13 +18,13 @@ import (
 	"workmanager/node/run/template"
 )
 
-// plan is a validated Config. It turns records into jobs without contacting a node.
+// plan is a validated Config, and turns records (inputs) into jobs without contacting a node.
 type plan struct {
 	Config
 	syntax  template.Syntax
 	command *template.Command
-	// namesInput means that the program gets the input as an argument and not on stdin.
-	// quotesInput means that the input becomes part of a shell script.
+	// namesInput is set if the program gets the input as an argument and not on stdin. quotesInput is
+	// set if the input becomes part of a shell script.
 	namesInput, quotesInput bool
 	path                    string   // of the program; "" if nothing runs on this machine
 	workDir                 string   // the current directory without symbolic links
@@ -114,8 +114,8 @@ func (p *plan) newTargets() *output.Targets {
 	return output.NewTargets(p.Out, p.syntax, p.workDir, slices.Concat(p.Lists, p.With))
 }
 
-// jobs yields a job for each input. A job that cannot run has its err set. An error of the
-// sequence concerns the whole run, and ends the sequence.
+// jobs yields a job for each input. An invalid job has err set. An error of the sequence concerns
+// the whole run, and ends the sequence.
 func (p *plan) jobs(ctx context.Context, targets *output.Targets) iter.Seq2[*job, error] {
 	return func(yield func(*job, error) bool) {
 		occurrences := map[string]int{}
@@ -180,7 +180,7 @@ func (p *plan) checkInput(j *job) (os.FileInfo, error) {
 		return nil, fmt.Errorf("read the input: %w", err)
 	case info.IsDir() && !p.namesInput:
 		return nil, fmt.Errorf("%s is a directory, which cannot be stdin; pass its name with {}, or list the files in it", j.name)
-	case info.Mode().Type() == os.ModeNamedPipe: // readable only once, and it may never have a writer
+	case info.Mode().Type() == os.ModeNamedPipe: // readable only once, and may never have a writer
 		return nil, fmt.Errorf("%s is a pipe; save its data to a file first", j.name)
 	}
 	return info, nil
@@ -212,7 +212,7 @@ func DryRun(ctx context.Context, cfg Config, w io.Writer) error {
 	return nil
 }
 
-// shellLine returns a line that has the effect of a job in a POSIX shell.
+// shellLine returns the equivalent of a job as a line for a POSIX shell.
 func (p *plan) shellLine(j *job) string {
 	line := cmp.Or(template.Join(j.args), template.Quote(p.Kind))
 	switch {

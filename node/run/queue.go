@@ -19,27 +19,28 @@ import (
 	"workmanager/web/client"
 )
 
-// Queue is the node as a run sees it.
+// Queue is a run's interface to the node.
 type Queue interface {
-	// Submit creates a job unless its key exists. withLease also asks for the job's lease.
+	// Submit creates a job unless the key exists. withLease also asks for the job's lease.
 	Submit(ctx context.Context, t client.Task, withLease bool) (Status, error)
 	// Lease asks for the lease of a job.
 	Lease(ctx context.Context, id jobs.ID) (Status, error)
-	// Status returns the status of a job. It waits up to wait for the job to end.
+	// Status returns the status of a job, waiting up to wait for the job to end.
 	Status(ctx context.Context, id jobs.ID, wait time.Duration) (Status, error)
 	// Retry reopens a failed job.
 	Retry(ctx context.Context, id jobs.ID) error
 	Upload(ctx context.Context, file string) (jobs.Content, error)
 	Output(ctx context.Context, id jobs.ID, w io.Writer) error
 	Stderr(ctx context.Context, id jobs.ID) ([]byte, error)
-	// Heartbeat reports the progress of the run. It returns the IDs of the cancelled jobs if they
+	// Heartbeat reports the progress of the run, and returns the IDs of the cancelled jobs if the list
 	// may have changed since the last call.
 	Heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, []jobs.ID, error)
 	// Explain returns why a job is queued, or "".
 	Explain(ctx context.Context, id jobs.ID) (string, error)
 }
 
-// Status is the state of a job at the node. After a batched Submit only ID and Rank are set.
+// Status is the state of a job at the node. After a batched Submit only ID and Rank (the stored state,
+// such as open or completed) are set.
 type Status struct {
 	jobs.View
 	// Lease is set if this process may execute the job.
@@ -47,8 +48,8 @@ type Status struct {
 }
 
 const (
-	// maxBatchedOutput is the largest output that is reported in a batch, and maxReports the size
-	// of such a batch. Together they stay below the node's limit of 16 MiB.
+	// maxBatchedOutput is the largest output reported in a batch, and maxReports the size of such a
+	// batch. A full batch stays below the node's limit of 16 MiB.
 	maxBatchedOutput = 64 << 10
 	maxReports       = 80
 )
@@ -62,13 +63,13 @@ type nodeQueue struct {
 	submits batcher[client.Task, client.Owned]
 	reports batcher[client.OwnReport, error]
 
-	// Heartbeat is not called concurrently, and only it uses these.
+	// Only Heartbeat uses these fields, and is not called concurrently.
 	isOldNode bool
 	cancelled int64
 }
 
-// newNodeQueue returns the queue of e. Batches of submissions use ctx, and those of reports
-// use reportCtx.
+// newNodeQueue returns the queue of e. Batches of submissions use ctx, and batches of reports use
+// reportCtx.
 func newNodeQueue(ctx, reportCtx context.Context, e *engine) *nodeQueue {
 	q := &nodeQueue{client: e.Client, worker: e.Worker, ttl: e.ttl, inbox: e.Inbox}
 	slotsHaveWork := func(pending int) bool { return e.ready.Load() > int64(4*e.Jobs+pending/2) }
@@ -162,7 +163,7 @@ func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control 
 	return control, cancelled, err
 }
 
-// nodeLease implements agent.Lease with the cheapest report that the node accepts.
+// nodeLease implements agent.Lease with the cheapest report supported by the node.
 type nodeLease struct {
 	lease *client.Lease
 	queue *nodeQueue
@@ -179,7 +180,7 @@ func (l *nodeLease) Fail(ctx context.Context, r *agent.Result, reason error) err
 	return l.lease.Fail(ctx, reason)
 }
 
-// Complete returns agent.ErrLeaseLost if the node did not record the output, so that the job is
+// Complete returns agent.ErrLeaseLost if the node did not record the output, so the job is
 // submitted again.
 func (l *nodeLease) Complete(ctx context.Context, r *agent.Result) error {
 	err := l.sendOutput(ctx, r)
@@ -220,8 +221,8 @@ func (l *nodeLease) sendBatched(report client.OwnReport) error {
 	return cmp.Or(err, refused)
 }
 
-// sendFile reports an output in the inbox. A large output goes alone: it holds a descriptor while
-// it waits, and a batch would wait while the node hashes it.
+// sendFile reports an output in Config.Inbox. A large output is not batched: a waiting output holds
+// a descriptor, and hashing at the node would delay the batch.
 func (l *nodeLease) sendFile(ctx context.Context, report client.OwnReport, isSmall bool) error {
 	if isSmall {
 		return l.sendBatched(report)

@@ -14,16 +14,16 @@ import (
 	"workmanager/node/run/output"
 )
 
-// maxJournalOutput is the largest output that the journal keeps.
+// maxJournalOutput is the largest output kept in the journal.
 const maxJournalOutput = 4 << 10
 
-// stampResult describes a successful attempt in the job's entry. A program that gets the name of
-// its input may change or remove the file, and the result then belongs to that new state.
+// stampResult describes a successful attempt in the job's entry. A program given the input's name
+// may change or remove the file, and the result then belongs to the file's new state.
 func (e *engine) stampResult(ctx context.Context, j *job, result *agent.Result) error {
 	before, size := j.entry.Input, result.Output.Size()
 	j.bytes, j.entry.Size, j.entry.IsStored = size, size, true
 	if j.IsFile && !e.namesInput {
-		return nil // the slot has checked that the program read the file as it was
+		return nil // the slot has verified the file was unchanged while being read
 	}
 	after, err := e.stampInput(ctx, j, &j.entry)
 	if err != nil {
@@ -42,8 +42,8 @@ func (e *engine) stampResult(ctx context.Context, j *job, result *agent.Result) 
 	return nil
 }
 
-// recordResult records a job as done. A job that changed its input must not run again even after
-// a power cut, unless a Frontend resumes only on request.
+// recordResult records a job as done. After changing the input, a job must not run again, even
+// after a power cut, unless a Frontend resumes only on request.
 func (e *engine) recordResult(j *job) error {
 	if err := e.record(j, journal.Done); err != nil || !j.hasChangedInput || e.Frontend != nil {
 		return err
@@ -54,8 +54,8 @@ func (e *engine) recordResult(j *job) error {
 	return nil
 }
 
-// placeResult writes a successful attempt's output to the job's target, unless the program has
-// written that file itself.
+// placeResult writes a successful attempt's output to the job's target (the file of --out), unless
+// the program has written the target itself.
 func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) error {
 	t, out := j.target, result.Output
 	now := journal.Stat(t.Name)
@@ -64,7 +64,7 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 		e.logStdout(j, out, out.Size())
 		return finalError{fmt.Errorf("the program wrote %s itself and also printed %s; the file was kept. Remove --out, or let the program write only to stdout", t.Name, jobs.Plural(out.Size(), "byte"))}
 	}
-	// A program such as make leaves its file alone if the file is current.
+	// A program such as make does not rewrite an up-to-date file.
 	j.entry.WroteTarget = wrote || out.Size() == 0 && now.Exists() && (j.wroteTarget || e.writesTargets.Load() || j.namesTarget())
 	if j.entry.WroteTarget {
 		e.writesTargets.Store(true)
@@ -79,14 +79,14 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 	isDelivered := e.isDeliverable(content.Size)
 	j.targetWas = nil // the file is about to change
 	j.entry.SHA512, j.entry.IsStored = content.Sum.String(), !isDelivered
-	isOnlyCopy := isDelivered || t.IsOpen() // an output that is too large for memory is in the temporary file
+	isOnlyCopy := isDelivered || t.IsOpen() // an output too large for memory is in the temporary file
 	if !t.IsOpen() {
 		err = t.Fill(func(w io.Writer) error {
 			_, err := out.WriteTo(w)
 			return err
 		})
 	}
-	// The entry precedes the rename, so that a job whose output file exists never runs again.
+	// The entry precedes the rename, so a job whose output file exists never runs again.
 	if err == nil || !isDelivered {
 		if err := e.recordResult(j); err != nil {
 			return err
@@ -135,8 +135,8 @@ func openOutput(name string, size int64) *command.Output {
 	return command.FileOutput(f, size)
 }
 
-// restoreResult rebuilds the result of a job that finished just before its process died, so
-// that the node never received the output. It returns nil if the output is lost.
+// restoreResult rebuilds a result recorded in the journal but, because the process died, never
+// received by the node. The result is nil if the output is lost.
 func (e *engine) restoreResult(j *job) *agent.Result {
 	j.bytes = j.entry.Size
 	if j.target != nil {
@@ -167,7 +167,7 @@ func recordedContent(e *journal.Entry) jobs.Content {
 	return jobs.Content{Sum: sum, Size: e.Size}
 }
 
-// hasRecordedTarget reports whether a job's target has the output that the journal describes.
+// hasRecordedTarget reports whether a job's target has the output recorded in the journal.
 func (e *engine) hasRecordedTarget(j *job) bool {
 	if !j.entry.WroteTarget {
 		return j.target.Has(recordedContent(&j.entry))
@@ -177,7 +177,7 @@ func (e *engine) hasRecordedTarget(j *job) bool {
 	return s.Exists()
 }
 
-// keepOutput holds a reported output until it can be printed.
+// keepOutput holds a reported output for printing.
 func (e *engine) keepOutput(j *job) (state, error) {
 	result := j.result
 	j.result, j.failure = nil, nil

@@ -51,18 +51,18 @@ func (e *engine) openJournal(ctx context.Context) (err error) {
 
 // findRun returns the identity under which the run is stored. A run belongs to a pair, which has
 // several URLs. An unfinished run of the same command under another URL is therefore this run if
-// the node has its jobs.
+// the node has the jobs.
 func (e *engine) findRun(ctx context.Context) string {
 	id := e.runID()
 	if e.Node == "" {
 		return id
 	}
-	runs, _ := journal.List(e.State) // Open reports a state directory that cannot be read
+	runs, _ := journal.List(e.State) // Open reports an unreadable state directory
 	if slices.ContainsFunc(runs, func(r journal.Info) bool { return r.ID == id }) {
 		return id
 	}
 	for _, r := range runs {
-		isCandidate := slices.ContainsFunc(e.NodeAliases, func(node string) bool { return r.ID == e.runIDAt(node) }) // it may have no journal
+		isCandidate := slices.ContainsFunc(e.NodeAliases, func(node string) bool { return r.ID == e.runIDAt(node) }) // the run may have no journal
 		if inv := r.Invocation; !isCandidate && (inv == nil || inv.Node == "" || inv.Family != e.runIDAt("")) {
 			continue
 		}
@@ -80,8 +80,8 @@ func (e *engine) closeJournal() {
 	}
 }
 
-// importJobs records the jobs of a run that a release without journals began, so that an
-// invocation over some of its inputs does not erase the others.
+// importJobs records the jobs of a run begun by a release without journals, so an invocation over
+// some inputs does not erase the other jobs.
 func (e *engine) importJobs(ctx context.Context) error {
 	var entries []journal.Entry
 	occurrences := map[string]int{}
@@ -101,7 +101,7 @@ func (e *engine) importJobs(ctx context.Context) error {
 	return e.journal.Import(entries)
 }
 
-// eachJob calls f for each job that matches a filter.
+// eachJob calls f for each job matching a filter.
 func eachJob(ctx context.Context, c *client.Client, filter api.JobFilter, f func(jobs.View)) error {
 	for search := (client.Search{JobFilter: filter}); ; {
 		page, _, err := c.Find(ctx, search)
@@ -115,8 +115,8 @@ func eachJob(ctx context.Context, c *client.Client, filter api.JobFilter, f func
 	}
 }
 
-// startOver discards earlier progress: for the present inputs if they are only a part of the
-// run, and otherwise for the whole run.
+// startOver discards earlier progress: only for the present inputs if the run has other inputs too,
+// and otherwise for the whole run.
 func (e *engine) startOver(ctx context.Context) error {
 	var own []string
 	isPart := false
@@ -155,8 +155,8 @@ func (e *engine) startOver(ctx context.Context) error {
 	return e.journal.Forget(own)
 }
 
-// lockInputs fails if another process runs the command over the same inputs. A stream is
-// identified by its first input.
+// lockInputs fails if another process runs the command over the same inputs. A stream is identified
+// by the first input.
 func (e *engine) lockInputs(sortedJobs ...string) error {
 	if e.Key != "" || len(sortedJobs) == 0 {
 		return nil
@@ -167,8 +167,8 @@ func (e *engine) lockInputs(sortedJobs ...string) error {
 	return nil
 }
 
-// prepare does everything that precedes the first job: it checks the inputs, uploads the
-// attachments and reports what is resumed.
+// prepare checks the inputs, uploads the attachments and reports earlier progress, before the first
+// job.
 func (e *engine) prepare(ctx context.Context) error {
 	(&advisor{plan: e.plan}).checkCommand()
 	e.past = e.journal.Past()
@@ -205,8 +205,8 @@ func (e *engine) prepare(ctx context.Context) error {
 	return nil
 }
 
-// surveyInputs counts the inputs if they can be read twice, and refuses the run if an input file
-// or its target is invalid. It returns the journal's entries that still apply to the inputs.
+// surveyInputs counts repeatable inputs, and refuses the run if an input file or target is invalid.
+// The result is the journal's entries still valid for the inputs.
 func (e *engine) surveyInputs(ctx context.Context) ([]*journal.Entry, error) {
 	inactive := e.journal.Inactive()
 	if !e.Inputs.IsRepeatable() {
@@ -222,7 +222,7 @@ func (e *engine) surveyInputs(ctx context.Context) ([]*journal.Entry, error) {
 		if err != nil {
 			return nil, err
 		}
-		if j.IsFile && j.err != nil && !j.isQuoted { // an unsafe name fails only its own job
+		if j.IsFile && j.err != nil && !j.isQuoted { // an unsafe name fails only a single job
 			return nil, j.err
 		}
 		own = append(own, j.entry.Job)
@@ -237,7 +237,7 @@ func (e *engine) surveyInputs(ctx context.Context) ([]*journal.Entry, error) {
 		}
 	}
 	for _, entry := range byJob {
-		if entry.State == journal.Started { // a pattern no longer matches an input that its job removed
+		if entry.State == journal.Started { // a glob no longer matches an input removed by the job
 			resumed = append(resumed, entry)
 		}
 	}
@@ -250,7 +250,7 @@ func mayHaveRemovedInput(e *journal.Entry) bool {
 	return e.State == journal.Started || e.State == journal.Done && !e.Input.Exists()
 }
 
-// announceResume reports what earlier invocations have left.
+// announceResume reports the progress of earlier invocations.
 func (e *engine) announceResume(entries []*journal.Entry) {
 	var done, outdated int
 	var cutOff, touched, changed []string
@@ -294,7 +294,7 @@ func (e *engine) announceResume(entries []*journal.Entry) {
 	}
 }
 
-// OutdatedText describes the results that come from an old version of the changed files.
+// OutdatedText describes the results from an old version of the changed files.
 func OutdatedText(results int, changed []string) string {
 	return fmt.Sprintf("%s changed; %s from the old version kept", ListText(changed), jobs.Plural(results, "result"))
 }
@@ -313,8 +313,8 @@ func ListText(names []string) string {
 	return fmt.Sprintf("%s and %s more", strings.Join(names[:most], ", "), jobs.Commas(int64(len(names)-most)))
 }
 
-// finish ends an invocation whose outputs are all delivered. The outputs become durable, then
-// the journal forgets the jobs, and only then may the node delete its copies. isEarly means that
+// finish ends an invocation whose outputs are all delivered. The outputs become durable, then the
+// journal forgets the jobs, and only then may the node delete the stored copies. isEarly is set if
 // some jobs have not run.
 func (e *engine) finish(ctx context.Context, isEarly bool) error {
 	if e.targets != nil {
@@ -322,7 +322,7 @@ func (e *engine) finish(ctx context.Context, isEarly bool) error {
 			return err
 		}
 	}
-	mayHaveOpenJobs := isEarly || !e.journal.IsNew || e.Node != "" // a node of a pair may have lost a completion with its disk
+	mayHaveOpenJobs := isEarly || !e.journal.IsNew || e.Node != "" // a node of a pair may have lost a completion with a disk
 	var isDeleted bool
 	var err error
 	if e.Frontend != nil && e.Frontend.SkipsJobs {
@@ -345,8 +345,8 @@ func (e *engine) finish(ctx context.Context, isEarly bool) error {
 	return nil
 }
 
-// hasSecrets reports whether the jobs are purged when they are forgotten. The action of a job
-// has the values of --env, and the node never edits an action.
+// hasSecrets reports whether the jobs must be purged at the end of the run. A job's stored
+// description has the values of --env, and is immutable.
 func (e *engine) hasSecrets() bool { return len(e.Env) > 0 && e.Key == "" }
 
 // purge erases this invocation's jobs at the node, or all jobs of the run.
@@ -371,14 +371,13 @@ func (e *engine) purge(ctx context.Context, wholeRun bool) {
 	}
 }
 
-// dropRun cleans up at the node after a run is forgotten. It cancels the open jobs, which no
-// invocation will finish, and with withOutputs it deletes the stored outputs.
+// dropRun cleans up at the node after a run is deleted from the journal; see DropJobs.
 func (e *engine) dropRun(ctx context.Context, withOutputs bool) {
 	_ = DropJobs(ctx, e.Client, e.tag, withOutputs) // the results are not affected
 }
 
-// DropJobs cancels the open jobs of a forgotten run. With withOutputs it also deletes the
-// outputs that the node stores.
+// DropJobs cancels the open jobs of a deleted run, since no invocation will finish such jobs.
+// withOutputs also deletes the stored outputs.
 func DropJobs(ctx context.Context, c *client.Client, tag string, withOutputs bool) error {
 	var open []string
 	var stored []jobs.ID

@@ -30,7 +30,7 @@ type Config struct {
 	Out       string // the pattern of the output files; "" prints the outputs to Stdout
 	Stdout    io.Writer
 	MaxOutput int64 // bytes of one output
-	// LiftOutLimit exempts output files from MaxOutput where the node needs no copy of them.
+	// LiftOutLimit exempts output files from MaxOutput where the node needs no copy.
 	LiftOutLimit bool
 	Tag          bool        // begin each printed line with the job's input and a tab
 	LineBuffer   bool        // print the lines of local programs at once, in any order
@@ -50,19 +50,19 @@ type Config struct {
 	Node   string // the URLs of the node, as part of the run's identity; "" for the private node
 	// NodeAliases has other values of Node that may name the same pair.
 	NodeAliases []string
-	// NodeLimit is the size of the largest input or output that the node stores; 0 is unknown.
+	// NodeLimit is the node's size limit for an input or output; 0 is unknown.
 	NodeLimit int64
 	Worker    string // the name under which this process leases jobs
 	State     string // the directory of the journals
-	// Inbox is the directory from which the private node takes outputs without copying them. It
-	// is on the same file system as State, and is "" for other nodes.
+	// Inbox is the directory from which the private node takes outputs by renaming. Inbox is on the
+	// same file system as State, and is "" for other nodes.
 	Inbox string
 
 	// Shared offers the jobs to the node's workers. The fields below apply to shared runs.
 	Shared    bool
 	Elsewhere bool     // execute nothing on this machine
 	Detach    bool     // only submit the jobs
-	With      []string // files to upload, besides those that the command names
+	With      []string // files to upload in addition to the files named by the command
 	Env       []string // names of variables to pass on
 	Cores     int      // per program; 0 means 1
 	Memory    int64    // bytes per program; 0 is unknown
@@ -71,7 +71,7 @@ type Config struct {
 	Frontend *Frontend // nil for the rules of "workmanager run"
 }
 
-// Observer receives the events of a run. Its methods are called concurrently, and only Log may
+// Observer receives the events of a run. The methods are called concurrently, and only Log may
 // block.
 type Observer interface {
 	// Planned reports the number of slots and inputs. total is -1 while the inputs are a stream,
@@ -82,11 +82,11 @@ type Observer interface {
 	Stopped(input.Record)
 	// Ended reports the outcome of a job.
 	Ended(Result)
-	// Notice reports an event that the user should know about.
+	// Notice reports an event to the user.
 	Notice(text string)
-	// Waiting reports why no job makes progress, or "" once one does.
+	// Waiting reports why no job makes progress, or "" when progress resumes.
 	Waiting(reason string)
-	// Log receives the stderr of one attempt, and the stdout of a failed one.
+	// Log receives the stderr of one attempt, and the stdout of a failed attempt.
 	Log(io.Reader)
 }
 
@@ -98,7 +98,7 @@ type Result struct {
 	Bytes  int64
 	Before bool  // an earlier invocation did the job
 	Err    error // nil if the output is complete
-	// Retracts is set if the job was reported as done, but its output was then lost.
+	// Retracts is set if the job was reported as done, but the output was then lost.
 	Retracts bool
 }
 
@@ -109,16 +109,16 @@ type Summary struct {
 	Done, Failed int
 	Bytes        int64
 	Before       int      // how many of Done come from earlier invocations
-	Outdated     int      // how many of Before come from another version of the program
-	Changed      []string // the files that differ from that version
-	Elsewhere    int      // jobs that workers continue after an interruption
+	Outdated     int      // how many of Before come from an older version of the program
+	Changed      []string // the files changed since the older version
+	Elsewhere    int      // jobs left to workers after an interruption
 	CutOff       []string // inputs whose programs were stopped
 	Warnings     []string // about the clean-up after the last job
-	LostFiles    []string // files that jobs left on workers
+	LostFiles    []string // files left on workers by jobs
 	IsHalted     bool     // the condition of Config.Halt was met
 }
 
-// ErrCancelled means that a user cancelled the run at the node.
+// ErrCancelled is returned if a user cancelled the run at the node.
 var ErrCancelled = errors.New("the run was cancelled")
 
 // Run executes all jobs and returns when their outputs are delivered. Failed jobs are counted
@@ -135,7 +135,7 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 		return Summary{}, err
 	}
 
-	// Reports outlive an interruption for a moment, so that finished work is kept.
+	// Reports outlive an interruption for a moment, so finished work is kept.
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	reportCtx, endReports := context.WithCancel(context.WithoutCancel(ctx))
@@ -155,7 +155,7 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 	return e.summary, err
 }
 
-// isFinished reports whether an invocation that ended without an error leaves nothing to resume.
+// isFinished reports whether an error-free invocation leaves nothing to resume.
 func (e *engine) isFinished() bool {
 	switch {
 	case e.Detach:

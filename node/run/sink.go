@@ -7,14 +7,14 @@ import (
 	"workmanager/node/run/output"
 )
 
-// Sink prints the outputs of jobs as they end, instead of in the order of the inputs. Its methods
-// are called concurrently.
+// Sink prints the outputs of jobs in completion order instead of input order. The methods are
+// called concurrently.
 type Sink interface {
-	// Start is called before each attempt on this machine. A writer that is not nil receives its
-	// stream while the program runs.
+	// Start is called before each attempt on this machine. A non-nil writer receives the stream while
+	// the program runs.
 	Start(*Execution) (stdout, stderr io.Writer)
-	// End is called once for each job that is not interrupted, and after each attempt that
-	// Config.Retries repeats. An error ends the run.
+	// End is called once for each uninterrupted job, and after each attempt repeated for
+	// Config.Retries. An error ends the run.
 	End(*Execution) error
 }
 

@@ -17,22 +17,22 @@ import (
 
 // Slot executes one program at a time.
 type Slot interface {
-	// Execute runs an attempt to its end. Its results are those of agent.Executor.Execute.
+	// Execute runs an attempt and waits. See agent.Executor.Execute for the results.
 	Execute(ctx context.Context, a Attempt) (*agent.Result, error)
 }
 
 // Attempt is one execution of a job's command.
 type Attempt struct {
 	Launch
-	// Stdin is StdinBlock or the file StdinFile if one of them is set, and otherwise StdinText.
+	// Stdin is StdinBlock or the file StdinFile if either is set, and otherwise StdinText.
 	StdinBlock           input.Block
 	StdinFile, StdinText string
-	// Stderr receives all of the program's stderr, and Stdout, unless nil, all of its stdout.
+	// Stderr receives all of the program's stderr, and Stdout, unless nil, all stdout.
 	Stdout, Stderr io.Writer
-	// IsStreamed means that only Stdout gets the output; see command.Command.
+	// IsStreamed is set if only Stdout gets the output; see command.Command.
 	IsStreamed bool
 	MaxOutput  int64
-	// Spill, unless nil, returns the file for an output that is too large for memory.
+	// Spill, unless nil, returns the file for an output too large for memory.
 	Spill func() (*os.File, error)
 }
 
@@ -83,14 +83,14 @@ func explainOpenFiles(err error) error {
 	return err
 }
 
-// devNull is the stdin of all programs that have no input. It stays open.
+// devNull is the stdin of all programs without input, and is never closed.
 var devNull = sync.OnceValues(func() (*os.File, error) { return os.Open(os.DevNull) })
 
-// minPipeBuffer is the number of bytes that every pipe accepts without a reader.
+// minPipeBuffer is the number of bytes every pipe accepts without a reader.
 const minPipeBuffer = 512
 
-// openStdin returns the stdin of an attempt, and a function that closes it. That function returns
-// the error in reading a block.
+// openStdin returns the stdin of an attempt, and a close function, which returns any error in
+// reading a block.
 func openStdin(a Attempt) (*os.File, func() error, error) {
 	switch {
 	case a.StdinBlock != nil:
@@ -125,7 +125,7 @@ func feedPipe(data io.WriterTo) (*os.File, func() error, error) {
 		written <- err
 	}()
 	return r, func() error {
-		_ = w.Close() // a program need not read its input
+		_ = w.Close() // a program need not read stdin
 		err := <-written
 		if errors.Is(err, os.ErrClosed) {
 			err = nil

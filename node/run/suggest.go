@@ -20,8 +20,8 @@ const (
 	inspectedBytes = 4 << 10
 )
 
-// suggestWith prints one notice if a job has failed on a worker and its stderr names local
-// files that were not uploaded.
+// suggestWith suggests --with, once, if the stderr of a job that failed on a worker names local
+// files missing from the attachments.
 func (e *engine) suggestWith(ctx context.Context, j *job) {
 	t := j.status.Task
 	if t == nil || j.failure != nil || len(t.Tries) <= j.seenTries {
@@ -60,8 +60,8 @@ func quoteAll(names []string) (quoted []string) {
 	return quoted
 }
 
-// localFilesIn returns the files below the current directory that a program's stderr names. A line
-// that reports something as missing may name a module instead, in any of dirs.
+// localFilesIn returns the files below the current directory named in a program's stderr. A "not
+// found" line may name a module instead, in any of dirs.
 func localFilesIn(stderr string, dirs []string) (found []string) {
 	missing := regexp.MustCompile(`(?i)no such|not found|no module|cannot|can't|could not|couldn't|unable|not exist|missing`)
 	word := regexp.MustCompile("[^\\s'\"`‘’“”:;,()<>=\\[\\]]+")

@@ -21,19 +21,19 @@ import (
 const (
 	// fullDelay is how long a submission waits when the node has no room.
 	fullDelay = 2 * time.Second
-	// maxReuploads bounds how often one job uploads attachments that the node has dropped.
+	// maxReuploads bounds how often one job uploads attachments dropped by the node.
 	maxReuploads = 3
 )
 
-// form is a way to describe a job to the node.
+// form is a variant of a job's submission. A resubmission must repeat the variant first used with the key.
 type form struct {
-	isAttached bool // the job has its input and attachments
+	isAttached bool // the input and the attachments are included
 	isOffered  bool // workers may lease the job
-	isVerbatim bool // file names in a script are unquoted, as earlier releases submitted them
+	isVerbatim bool // file names in a script are unquoted, as in earlier releases
 }
 
-// forms returns the form in which a job is submitted, followed by those in which an earlier
-// invocation may have submitted it.
+// forms returns the form for a new submission, followed by the forms an earlier invocation may have
+// used.
 func (e *engine) forms(j *job) []form {
 	forms := []form{{}, {isAttached: true, isOffered: true}} // --detach may have left the job to workers
 	switch {
@@ -61,7 +61,7 @@ func (e *engine) isLocalOnly() bool {
 	}
 }
 
-// errNotPortable means that a job has no form with attachments.
+// errNotPortable is returned if a job has no form with attachments.
 var errNotPortable = errors.New("the job cannot run on a worker")
 
 // task describes a job in a form, and uploads an input that the program opens by name.
@@ -124,7 +124,7 @@ func (e *engine) task(ctx context.Context, j *job, f form) (client.Task, error) 
 	return t, nil
 }
 
-// clipArgs shortens arguments that the node stores only for display.
+// clipArgs shortens arguments stored only for display.
 func clipArgs(args []string) []string {
 	const limit = 4 << 10
 	args = slices.Clone(args)
@@ -156,7 +156,7 @@ func (e *engine) obstacle(j *job) string {
 
 func (e *engine) exceedsNodeLimit(size int64) bool { return e.NodeLimit > 0 && size > e.NodeLimit }
 
-// describeExcess says that a file or an output is too large for the node.
+// describeExcess returns the message for a file or an output too large for the node.
 func (e *engine) describeExcess(subject string, size int64) string {
 	exact := func(n int64) string { return fmt.Sprintf("%s (%s bytes)", humanize.IBytes(uint64(n)), jobs.Commas(n)) }
 	limit := "the node accepts"
@@ -166,8 +166,8 @@ func (e *engine) describeExcess(subject string, size int64) string {
 	return fmt.Sprintf("%s has %s, more than %s; 'workmanager node --max-input-bytes' raises the limit", subject, exact(size), limit)
 }
 
-// send submits a task. While the node has no room, it waits as long as other jobs of the run can
-// make some.
+// send submits a task. While the node is full, send waits as long as other jobs of the run can free
+// space.
 func (e *engine) send(ctx context.Context, t client.Task, f form) (status Status, err error) {
 	withLease := !f.isOffered && !e.Elsewhere
 	if !f.isAttached {

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// maxHashedProgram is the size up to which a program is compared by content, so that
-	// rebuilding or copying it does not count as a change.
+	// maxHashedProgram is the size up to which a program is compared by content, so an identical
+	// rebuild or copy does not count as a change.
 	maxHashedProgram = 256 << 10
-	// maxScriptWords bounds the words of a shell script that are looked up as programs.
+	// maxScriptWords bounds the words of a shell script looked up as programs.
 	maxScriptWords = 200
 )
 
@@ -28,8 +28,8 @@ var (
 	scriptToken = regexp.MustCompile(`'[^']*'|"[^"]*"|[^\s;&|<>()'"` + "`" + `]+|[;&|(\n` + "`" + `]`)
 )
 
-// fingerprintPrograms returns a fingerprint of the program and of each script that the command
-// names, and a hash of all fingerprints. Data files do not count: a command may name its log.
+// fingerprintPrograms returns a fingerprint of the program and of each script named by the command,
+// and a hash of all fingerprints. Data files do not count: a command may name a log file.
 func (p *plan) fingerprintPrograms() (programs map[string]string, version string) {
 	programs = map[string]string{}
 	visit := func(previous, word string, isCommand bool) {
@@ -70,7 +70,7 @@ func (p *plan) fingerprintPrograms() (programs map[string]string, version string
 	return programs, identity(parts...)[:12]
 }
 
-// isExecutable reports whether a file starts like a script or, if it may be executed, a binary.
+// isExecutable reports whether a file starts like a script or, with execute permission, like a binary.
 func isExecutable(path string, info os.FileInfo) bool {
 	f, err := os.Open(path)
 	if err != nil {

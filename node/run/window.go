@@ -8,16 +8,16 @@ import (
 )
 
 const (
-	// aheadTime is how long the submitted jobs should keep the slots busy, so that no slot waits
-	// for the node's disk.
+	// aheadTime is how long the submitted jobs should keep the slots busy, so no slot waits for the
+	// node's disk.
 	aheadTime = 400 * time.Millisecond
 	maxAhead  = 1000
 	// sharedWindow is the number of open jobs in a shared run, for whichever worker is free first.
 	sharedWindow = 1000
 )
 
-// window bounds the jobs that have begun and not ended. It admits many short jobs, and hardly more
-// long ones than there are slots.
+// window bounds the jobs in flight. The limit is high for short jobs, and barely above the number
+// of slots for long jobs.
 type window struct {
 	slots    int
 	ahead    int // the maximum number of jobs beyond the slots
@@ -26,7 +26,7 @@ type window struct {
 
 	mu       sync.Mutex // guards the rest
 	open     int
-	observed int           // the number of programs that have ended
+	observed int           // the number of finished programs
 	mean     time.Duration // a moving average of their durations
 }
 
@@ -34,7 +34,7 @@ func newWindow(slots, ahead int, isShared bool) *window {
 	return &window{slots: slots, ahead: ahead, isShared: isShared, changed: make(chan struct{}, 1), mean: aheadTime / 4}
 }
 
-// enter waits until there is room for a job. It returns false if ctx is done first.
+// enter waits until there is room for a job, and returns false if ctx is done first.
 func (w *window) enter(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		w.mu.Lock()
@@ -93,7 +93,7 @@ func (w *window) signal() {
 	}
 }
 
-// fitOpenFiles returns how many slots, and how many jobs beyond those, the limit on open files
+// fitOpenFiles returns how many slots, and how many jobs beyond the slots, the limit on open files
 // allows.
 func fitOpenFiles(wanted int) (slots, ahead, limit int) {
 	var rlimit syscall.Rlimit
@@ -106,8 +106,8 @@ func fitOpenFiles(wanted int) (slots, ahead, limit int) {
 }
 
 func divideOpenFiles(wanted, limit int) (slots, ahead int) {
-	// A slot has a stdin, both ends of two pipes, spill files and a connection. A job with a
-	// large output has the file twice, its directory, and both ends of a connection.
+	// A slot has a stdin, both ends of two pipes, spill files and a connection. A job with a large
+	// output has the file twice, the directory, and both ends of a connection.
 	const reserved, perSlot, perJob = 40, 10, 6
 	slots = max(min(wanted, (limit-reserved)/perSlot), 1)
 	return slots, min((limit-reserved-slots*perSlot)/perJob, maxAhead)
@@ -142,7 +142,7 @@ func (t *turns) wait(ctx context.Context, n int) error {
 	}
 }
 
-// pass records that job n has started, or will not start soon. Repeated calls do nothing.
+// pass marks job n as started, or as not starting soon. Repeated calls do nothing.
 func (t *turns) pass(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

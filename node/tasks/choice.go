@@ -20,14 +20,15 @@ const (
 	holdersInterval = time.Second
 )
 
-// rank orders the workers for a job, the most promising first.
+// rank orders the workers for a job, the most promising first, so a retry goes to a worker likely to
+// succeed. Unrelated to jobs.Rank, the stored state of a job.
 type rank int
 
 const (
 	rankSubmitter rank = iota // the run that submitted the job, if this is the last attempt
 	rankHealthy
 	rankFailing  // the worker's latest attempts at similar jobs have failed
-	rankSetAside // and those jobs have succeeded on other workers
+	rankSetAside // and the same jobs have succeeded on other workers; see records.go
 	rankTried    // the worker has failed at this job
 )
 
@@ -43,7 +44,7 @@ type chooser struct {
 }
 
 // prefersOther reports whether a job is kept for a worker of a better rank. If the store cannot be
-// read, it reports false, and the lease then returns the error.
+// read, the result is false, and the lease then returns the error.
 func (c *chooser) prefersOther(ctx context.Context, id jobs.ID, task *jobs.Task) bool {
 	t, tries, now := c.tasks, task.RecentTries(), c.tasks.cfg.Store.LeaseTime()
 	var age time.Duration // since the last attempt, which may have the time of the peer's clock
@@ -83,8 +84,8 @@ func (t *Tasks) hasFailedAndMustWait(ctx context.Context, worker string, v *jobs
 	return v.Task != nil && !v.Leased && t.rankOf(worker, &v.Job, v.Task) == rankTried && c.prefersOther(ctx, v.ID, v.Task)
 }
 
-// bestRank returns the best rank among the workers that can take a job. Idle workers count only
-// with includeIdle.
+// bestRank returns the best rank among the workers able to take a job. Idle workers count only with
+// includeIdle.
 func (c *chooser) bestRank(ctx context.Context, j *jobs.Job, task *jobs.Task, includeIdle bool) rank {
 	t, best := c.tasks, rankTried
 	for _, v := range t.cfg.Store.Invocations().All {
@@ -132,7 +133,7 @@ func (t *Tasks) rankOf(worker string, j *jobs.Job, task *jobs.Task) rank {
 	return rankSetAside
 }
 
-// isSetAside reports whether a worker is set aside for any jobs of a run, or without a run.
+// isSetAside reports whether a worker is set aside (see records.go) for any jobs of a run, or without a run.
 func (t *Tasks) isSetAside(worker, run string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

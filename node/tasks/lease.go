@@ -11,7 +11,7 @@ func clampTTL(ttl time.Duration) time.Duration {
 	return min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease)
 }
 
-// Lease leases the next job that matches a query, waiting up to q.Wait. See web.Tasks.
+// Lease leases the next job matching a query, waiting up to q.Wait. See web.Tasks.
 func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error) {
 	q.Owner, q.TTL = jobs.ViewOf(ctx), clampTTL(q.TTL)
 	if q.Kind != "" || q.Owner == "" && !jobs.Enrolled(ctx) {
@@ -81,7 +81,7 @@ func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl tim
 	return t.cfg.Store.LeaseJob(ctx, id, worker, own[0].TTL)
 }
 
-// Leased returns the job of a ticket. See web.Tasks.
+// Leased returns the job of a ticket, the signed token of a lease. See web.Tasks.
 func (t *Tasks) Leased(ctx context.Context, ticket string) (jobs.TaskLease, error) {
 	if _, err := t.checkTicket(ctx, ticket); err != nil {
 		return jobs.TaskLease{}, err

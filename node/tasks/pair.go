@@ -9,9 +9,9 @@ import (
 	peersync "workmanager/sync"
 )
 
-// A lease is replicated with its row, which takes time. To keep both nodes from leasing one job
-// meanwhile, a node first claims the attempt: locally, and at the peer if the peer is the arbiter
-// (see sync.Dispatcher).
+// A lease is replicated with the job's row, which takes time. To keep both nodes from leasing one
+// job meanwhile, a node first claims the attempt: locally, and at the peer if the peer is the
+// arbiter (the node deciding conflicting claims; see sync.Dispatcher).
 
 const (
 	// claimTTL is how long a claim lasts. If the claiming node dies, the job waits this long. If
@@ -67,14 +67,14 @@ func (t *Tasks) acquireClaims(ctx context.Context, claims ...jobs.Claim) []bool 
 	return first
 }
 
-// mayLease reports whether a ready job may be leased. It may not while the peer could have
-// finished the job.
+// mayLease reports whether a ready job may be leased: not while the peer could have finished the
+// job.
 func (t *Tasks) mayLease(id jobs.ID) bool {
 	return t.pair.MayLease() && !(t.cfg.Store.ParkedResult(id) && t.pair.MayTakeOver() == "")
 }
 
-// limitOwnLeases clears the TTL of each order whose submitter must not get the lease: the kind is
-// paused, the worker is quarantined, or another worker has or has claimed the job.
+// limitOwnLeases clears the TTL of each order (submission) whose submitter must not get the lease:
+// the kind is paused, the worker is quarantined, or another worker has or has claimed the job.
 func (t *Tasks) limitOwnLeases(ctx context.Context, batch []jobs.Order) error {
 	pauses, err := t.cfg.Store.Pauses(ctx)
 	if err != nil {
@@ -114,8 +114,8 @@ func (t *Tasks) limitOwnLeases(ctx context.Context, batch []jobs.Order) error {
 	return nil
 }
 
-// checkPeerRelease returns an error unless the peer is known to support program jobs. A node that
-// already has program jobs accepts no other peer.
+// checkPeerRelease returns an error unless the peer is known to support program jobs. A node with
+// program jobs accepts no other peer.
 func (t *Tasks) checkPeerRelease() error {
 	s := t.cfg.Store
 	supports, isKnown := t.pair.KeepsContents()
@@ -162,7 +162,7 @@ func (t *Tasks) checkPeerSpace(ctx context.Context, batch []jobs.Order) error {
 	return nil
 }
 
-// reservePeerSpace subtracts n bytes from the peer's reported free space, if they fit.
+// reservePeerSpace subtracts n bytes from the peer's reported free space, if possible.
 func (t *Tasks) reservePeerSpace(n int64) (left int64, fits bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

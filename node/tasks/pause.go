@@ -9,8 +9,8 @@ import (
 	"workmanager/jobs/store"
 )
 
-// SetPause pauses or resumes a kind, or all kinds if p.Kind is empty. It returns the pauses in
-// effect, and is safe to repeat.
+// SetPause pauses or resumes a kind, or all kinds if p.Kind is empty. SetPause returns the active
+// pauses, and is idempotent.
 func (t *Tasks) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error) {
 	t.programsMu.Lock()
 	defer t.programsMu.Unlock()
@@ -33,7 +33,7 @@ func (t *Tasks) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pause
 	return t.cfg.Store.Pauses(ctx)
 }
 
-// withdraw cancels the rows of registered programs or pauses.
+// withdraw cancels registered programs or pauses, which are stored and replicated as job rows.
 func (t *Tasks) withdraw(ctx context.Context, ids []jobs.ID) (jobs.Durability, error) {
 	var facts []store.Fact
 	for _, id := range ids {

@@ -12,7 +12,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Programs returns the registered programs. See web.Registry.
+// Programs returns the registered programs: versioned commands stored at the nodes, and the only
+// commands run by enrolled workers (workers with a node-issued credential). See web.Registry.
 func (t *Tasks) Programs(ctx context.Context) (jobs.Programs, error) {
 	return t.cfg.Store.Programs(ctx)
 }
@@ -31,7 +32,7 @@ func (t *Tasks) AddProgram(ctx context.Context, p jobs.Program, files []jobs.Ord
 	}
 	out, err := t.Submit(ctx, []jobs.Order{o}, jobs.AckDefault)
 	if err == nil && out[0].Err == nil {
-		err = t.withdrawLosers(ctx, p.Name)
+		err = t.removeSuperseded(ctx, p.Name)
 	}
 	if err != nil {
 		return p, jobs.Durability{}, err
@@ -40,9 +41,9 @@ func (t *Tasks) AddProgram(ctx context.Context, p jobs.Program, files []jobs.Ord
 	return p, out[0].Durability, out[0].Err
 }
 
-// withdrawLosers removes the registrations of NAME or NAME@VERSION that were superseded by a
-// conflicting registration of the same version. This clears the alarm for the conflict.
-func (t *Tasks) withdrawLosers(ctx context.Context, kind string) error {
+// removeSuperseded removes the registrations of NAME or NAME@VERSION superseded by a conflicting
+// registration of the same version. This clears the alarm for the conflict.
+func (t *Tasks) removeSuperseded(ctx context.Context, kind string) error {
 	losers, err := t.cfg.Store.ProgramLosers(ctx)
 	var ids []jobs.ID
 	for _, p := range losers {
@@ -56,8 +57,8 @@ func (t *Tasks) withdrawLosers(ctx context.Context, kind string) error {
 	return err
 }
 
-// registration sets the version and the files of p, and returns the order for its row. If p equals
-// a registered version, the order is for that version's row.
+// registration sets the version and the files of p, and returns the submission for p's row. If p
+// equals a registered version, the submission is for the existing row.
 func registration(all jobs.Programs, p *jobs.Program, files []jobs.OrderFile) (jobs.Order, error) {
 	existing, versioned := all.Find(p.Kind()), p.Version != ""
 	if !versioned {
@@ -106,7 +107,7 @@ func (t *Tasks) RemoveProgram(ctx context.Context, kind string) (gone jobs.Progr
 	if len(gone) == 0 {
 		return nil, d, jobs.Errorf(jobs.CodeNotFound, "no program %s is registered", kind)
 	}
-	if err = t.withdrawLosers(ctx, kind); err == nil { // first, or a loser would take effect
+	if err = t.removeSuperseded(ctx, kind); err == nil { // first, or a superseded registration would become active
 		d, err = t.withdraw(ctx, ids)
 	}
 	return gone, d, err
@@ -151,9 +152,9 @@ func resolveAction(p *jobs.Program, action []byte) ([]byte, error) {
 	return json.Marshal(a) // not Encode: the combined action may exceed jobs.MaxActionBytes
 }
 
-// kindsFor returns the kinds that a worker may lease now, or nil if its query needs no restriction.
-// An enrolled worker gets registered kinds only, and none while it is draining or quarantined. A
-// client's worker that asks for any kind gets unregistered kinds only.
+// kindsFor returns the kinds a worker may lease now, or nil if the query needs no restriction. An
+// enrolled worker gets registered kinds only, and none while draining or quarantined. A client's
+// worker that asks for any kind gets unregistered kinds only.
 func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, error) {
 	enrolled := jobs.Enrolled(ctx)
 	all, err := t.Programs(ctx)
@@ -204,8 +205,8 @@ func errRemoved(l *jobs.TaskLease) error {
 	return jobs.Errorf(jobs.CodeLeaseEnded, "program %s of job %s is no longer registered at this node: release the job", l.Job.Kind, l.Job.ID)
 }
 
-// programFile opens a file of a lease's program. It searches all versions, because a newer one may
-// have been added since the lease began.
+// programFile opens a file of a lease's program. All versions are searched, because a newer version
+// may have been added since the lease began.
 func (t *Tasks) programFile(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
 	l, err := t.cfg.Store.LeasedTask(ctx, ticket)
 	if err != nil {

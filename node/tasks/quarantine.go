@@ -7,7 +7,7 @@ import (
 )
 
 // revokeInterval is how often leases are compared with an unchanged quarantine list. A peer of an
-// earlier release, or one in a partition, still leases jobs to quarantined workers.
+// earlier release, or a partitioned peer, still leases jobs to quarantined workers.
 const revokeInterval = time.Second
 
 // OrderQuarantine adds or lifts a quarantine, and returns after the worker's leases have ended.

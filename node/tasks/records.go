@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// maxStrikes is how many failures in a row must pass on other workers before a worker is set aside.
+	// maxStrikes is how many failures in a row must pass on other workers before a worker is set aside:
+	// given similar jobs only if no other worker is active.
 	maxStrikes = 3
 	// setAsideTime is how long a record counts after its last failure.
 	setAsideTime = 10 * time.Minute
@@ -18,8 +19,8 @@ const (
 	reviewsPerStep = 32
 )
 
-// recordKey identifies a worker and a group of similar jobs. The run is part of it because a
-// kind such as python3 covers unrelated programs.
+// recordKey identifies a worker and a group of similar jobs. The run is included because a kind
+// such as python3 covers unrelated programs.
 type recordKey struct{ worker, owner, kind, run string }
 
 func keyOf(worker string, j *jobs.Job, task *jobs.Task) recordKey {
@@ -33,7 +34,7 @@ type record struct {
 	at      time.Time // of the last failure or strike
 }
 
-// recordOutcomes updates the records with the attempts that reports have ended.
+// recordOutcomes updates the records with the attempts ended by reports.
 func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
 	now := t.cfg.Now()
 	t.mu.Lock()
@@ -63,8 +64,8 @@ func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
 	}
 }
 
-// reviewFailures turns the pending failures that have passed elsewhere into strikes. It reads
-// the store, because the other worker may report to the peer.
+// reviewFailures turns the pending failures that have passed elsewhere into strikes. The store is
+// read because the other worker may report to the peer.
 func (t *Tasks) reviewFailures(ctx context.Context) error {
 	now, sample, n := t.cfg.Now(), map[recordKey][]jobs.ID{}, 0
 	t.mu.Lock()
@@ -98,7 +99,7 @@ func (t *Tasks) reviewFailures(ctx context.Context) error {
 	return nil
 }
 
-// resolve removes a pending job from a record, and reports whether that has set the worker aside.
+// resolve removes a pending job from a record, and reports whether the worker is now set aside.
 func (t *Tasks) resolve(key recordKey, id jobs.ID, hasPassed bool, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -8,11 +8,11 @@ import (
 	"workmanager/jobs"
 )
 
-// A lease reveals a job's variables and files, and its holder supplies the output. So a ticket
-// alone is not enough: the caller must be the job's owner, an operator, or the enrolled worker
-// that took the lease. Callers are compared by name, so a credential can be replaced meanwhile.
+// A lease reveals a job's variables and files, and the holder supplies the output. So a ticket (the signed token
+// of a lease) alone is not enough: the caller must be the job's owner, an operator, or the enrolled worker that
+// took the lease. Callers are compared by name, so a credential can be replaced meanwhile.
 
-// errNoLease must equal the store's error for a forged ticket, so that it does not reveal the job.
+// errNoLease must equal the store's error for a forged ticket, to avoid revealing the job.
 var errNoLease = jobs.Errorf(jobs.CodeNotFound, "no such lease; use the Workmanager-Lease header from the response to POST /v1/work/KIND")
 
 // checkTicket returns the job of a ticket, or an error unless the caller may use its lease.
@@ -84,8 +84,8 @@ func (t *Tasks) checkLeaseHolder(ctx context.Context, ticket string) error {
 	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended; stop working on it", id)
 }
 
-// checkRegistered is the check for a lease whose holder is unknown, because the peer failed
-// before it replicated the lease: an enrolled worker must at least be able to lease the job.
+// checkRegistered is the check for a lease whose holder is unknown, because the peer failed before
+// replicating the lease: an enrolled worker must at least be able to lease the job.
 func (t *Tasks) checkRegistered(ctx context.Context, id jobs.ID) error {
 	j, _, err := t.cfg.Store.Job(ctx, id)
 	if err != nil {

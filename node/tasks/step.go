@@ -7,27 +7,27 @@ import (
 	"time"
 )
 
-// absentAfter is the longest gap between two readings of the clock that is not an absence.
-const absentAfter = time.Second
+// freezeThreshold is the longest gap between two readings of the clock in a running process.
+const freezeThreshold = time.Second
 
-// presence detects that this process was frozen, and so could not receive renewals. It is safe
-// for concurrent use.
-type presence struct {
+// freezeDetector detects an absence: a time during which this process was frozen, and so could not
+// receive renewals. It is safe for concurrent use.
+type freezeDetector struct {
 	mu        sync.Mutex // guards the rest
 	last      time.Time
 	wasAbsent bool
 }
 
 // observe reads the clock.
-func (p *presence) observe(clock func() time.Time) {
+func (p *freezeDetector) observe(clock func() time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := clock()
-	p.last, p.wasAbsent = now, p.wasAbsent || now.Sub(p.last) > absentAfter
+	p.last, p.wasAbsent = now, p.wasAbsent || now.Sub(p.last) > freezeThreshold
 }
 
 // takeAbsence reports whether there was an absence since the last call.
-func (p *presence) takeAbsence() (wasAbsent bool) {
+func (p *freezeDetector) takeAbsence() (wasAbsent bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	wasAbsent, p.wasAbsent = p.wasAbsent, false
@@ -40,7 +40,7 @@ func (t *Tasks) Step(ctx context.Context) error {
 	t.cfg.Store.ExpireUploads()
 	t.expireClaims()
 	t.saveLaunches(ctx)
-	if !t.pair.MayLease() { // the peer may have renewed them
+	if !t.pair.MayLease() { // the peer may have renewed the leases
 		return nil
 	}
 	return errors.Join(t.cfg.Store.CheckRefusals(ctx), t.enforceQuarantine(ctx), t.reviewFailures(ctx), t.expireLeases(ctx), t.expireBlobs(ctx))
@@ -57,9 +57,9 @@ func (t *Tasks) expireLeases(ctx context.Context) error {
 	if jump != 0 {
 		t.cfg.Log.Warn("the clock has jumped; leases keep their remaining time", "by", jump.Round(time.Millisecond))
 	}
-	now := s.LeaseTime() // before the check: a freeze after it must not count against a lease
-	t.presence.observe(t.cfg.Now)
-	if t.presence.takeAbsence() {
+	now := s.LeaseTime() // read before the check: a later freeze must not count against a lease
+	t.freezes.observe(t.cfg.Now)
+	if t.freezes.takeAbsence() {
 		t.mustResume, t.mustExtend = true, true
 	}
 	if t.mustResume {

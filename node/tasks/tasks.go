@@ -49,7 +49,7 @@ type Tasks struct {
 	stopOnce     sync.Once
 	programsMu   sync.Mutex // serializes changes to registered programs and pauses
 
-	presence   presence
+	freezes    freezeDetector
 	expiring   sync.Mutex // serializes the expiry of leases, and guards the next two
 	mustResume bool       // the deadlines date from before an absence of this node
 	mustExtend bool       // workers may have tried to renew during that absence
@@ -82,9 +82,9 @@ func New(cfg Config) *Tasks {
 	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, stopping: make(chan struct{}), wake: map[interest]chan struct{}{},
 		workers: map[workerKey]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{},
 		records: map[recordKey]*record{}, holders: map[string]time.Time{}, newHeartbeat: make(chan struct{}, 1)}
-	// A private node is started by whichever run needs it, so no renewal waits for its restart.
-	t.presence.last, t.mustResume, t.mustExtend = cfg.Now(), true, cfg.Inbox == ""
-	if cfg.Inbox != "" { // a private node dies with the run that hosts it
+	// A private node is started by the next run, so no renewal waits for the restart.
+	t.freezes.last, t.mustResume, t.mustExtend = cfg.Now(), true, cfg.Inbox == ""
+	if cfg.Inbox != "" { // a private node dies with the hosting run
 		cfg.Store.Heartbeats().AbandonBefore(cfg.Now())
 	}
 	t.pair.SetDispatcher(t)
@@ -92,7 +92,7 @@ func New(cfg Config) *Tasks {
 	return t
 }
 
-// Ready wakes the workers that wait for a job of the kind and owner. It does not block.
+// Ready wakes the workers waiting for a job of the kind and owner, without blocking.
 func (t *Tasks) Ready(kind, owner string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -129,7 +129,7 @@ func (t *Tasks) Run(ctx context.Context) error {
 	wg.Go(func() { every(ctx, stepInterval/2, func() { t.exchangeIfDue(ctx) }) })
 	wg.Go(func() { t.forwardHeartbeats(ctx) })
 	// Reading the clock separately keeps a slow Step from looking like a frozen process.
-	wg.Go(func() { every(ctx, stepInterval, func() { t.presence.observe(t.cfg.Now) }) })
+	wg.Go(func() { every(ctx, stepInterval, func() { t.freezes.observe(t.cfg.Now) }) })
 	every(ctx, stepInterval, func() {
 		if err := t.Step(ctx); err != nil && ctx.Err() == nil && t.cfg.Store.Err() == nil {
 			t.cfg.Log.Warn("cannot check the leases of program jobs; will retry", "err", err)

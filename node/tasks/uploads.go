@@ -10,7 +10,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// uploadTopic is the peer query for a blob that the caller has uploaded. Its argument is the hash.
+// uploadTopic is the peer query for a blob uploaded by the caller. The argument is the hash.
 const uploadTopic = "upload"
 
 // Receive stores a request body as a blob. See web.Tasks.
@@ -44,7 +44,7 @@ func (t *Tasks) Adopt(ctx context.Context, names []string) ([]jobs.Upload, []err
 	return t.cfg.Store.AdoptFiles(ctx, paths, t.cfg.Max)
 }
 
-// Keep holds an upload for its sender. See web.Tasks.
+// Keep retains an upload for the sender's later jobs. See web.Tasks.
 func (t *Tasks) Keep(ctx context.Context, u jobs.Upload) error {
 	if err := t.checkPeerRelease(); err != nil {
 		return err
@@ -52,8 +52,8 @@ func (t *Tasks) Keep(ctx context.Context, u jobs.Upload) error {
 	return t.cfg.Store.KeepUpload(ctx, jobs.OwnerOf(ctx), u.(*store.Upload))
 }
 
-// Hold returns a blob that the caller may refer to. A blob that was uploaded to the peer is copied
-// first, so that it is durable here before a row refers to it. See web.Tasks.
+// Hold returns a blob for the caller's job to refer to. A blob uploaded to the peer is copied
+// first, and so is durable here before the job is. See web.Tasks.
 func (t *Tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
 	u, notHere := t.cfg.Store.HoldContent(ctx, jobs.OwnerOf(ctx), sum)
 	if notHere == nil {

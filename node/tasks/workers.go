@@ -11,7 +11,7 @@ import (
 // workerKey identifies a worker and the requested jobs. kind and owner are as in interest.
 type workerKey struct{ kind, owner, worker string }
 
-// offer is the resources that a worker reported in its last lease request.
+// offer is the resources reported in a worker's last lease request.
 type offer struct {
 	at         time.Time
 	has        jobs.Needs
@@ -43,7 +43,7 @@ func (t *Tasks) recordOffer(a workerKey, o offer) (others bool) {
 	})
 }
 
-// recordRenewal keeps a worker present while it is too busy to ask for jobs.
+// recordRenewal keeps a worker present while too busy to ask for jobs.
 func (t *Tasks) recordRenewal(worker string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -20,13 +20,13 @@ type Record struct {
 	IsFile bool
 	// Text, if set, is the name of the record: the row from which the fields were split, for example.
 	Text string
-	// Seq is the number that users see, if the source has left out records. 0 means N.
+	// Seq is the number shown to users, if the source has left out records. 0 means N.
 	Seq int
 	// Stdin, unless nil, is the program's input.
 	Stdin Block
 }
 
-// Block is a part of a stream or a file. Each call of WriteTo writes all of it.
+// Block is a part of a stream or a file. Each call of WriteTo writes the whole block.
 type Block interface {
 	io.WriterTo
 	Size() int64
@@ -40,7 +40,7 @@ func (r Record) Name() string {
 	return strings.Join(r.Fields, " ")
 }
 
-// Number returns the number that users see.
+// Number returns the number shown to users.
 func (r Record) Number() int { return cmp.Or(r.Seq, r.N) }
 
 // Source is a sequence of records.

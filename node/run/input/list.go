@@ -30,7 +30,7 @@ type List struct {
 	Files bool      // entries are names of input files
 }
 
-// IsRepeatable implements Source. It is true if all lists are regular files.
+// IsRepeatable implements Source, and is true if all lists are regular files.
 func (l *List) IsRepeatable() bool {
 	return !slices.ContainsFunc(l.Paths, func(path string) bool {
 		if path == Stdin {

@@ -10,8 +10,8 @@ import (
 // for each KiB.
 const readAheadUnits = 10_000
 
-// ReadAhead returns a Source that reads s ahead of its consumer, so that the length of a short
-// stream is known early. It calls ended with that length when s has ended without an error.
+// ReadAhead returns a Source that reads s ahead of the consumer, to learn the length of a short
+// stream early. ended is called with the length when s has ended without an error.
 func ReadAhead(s Source, ended func(total int)) Source { return &readAhead{s, ended} }
 
 type readAhead struct {

@@ -17,10 +17,10 @@ import (
 )
 
 // Table is a Source with one record for each row of some files. Blank rows are skipped, and the
-// encodings and line endings are those of List.
+// encodings and line endings are as for List.
 type Table struct {
 	List
-	// Separator splits each line into columns, which are trimmed. If it is nil, the files are CSV.
+	// Separator splits each line into columns, which are trimmed. If Separator is nil, the files are CSV.
 	Separator *regexp.Regexp
 	// Comma separates the columns of CSV; 0 means that the first rows decide.
 	Comma rune
@@ -30,7 +30,7 @@ type Table struct {
 	stream io.Reader // replaces the first path after FirstRow has read from a stream
 }
 
-// FirstRow returns the first row of the first file, or nil if that is empty. It must precede Records.
+// FirstRow returns the first row of the first file, or nil if the file is empty. Call FirstRow before Records.
 func (t *Table) FirstRow(ctx context.Context) (first []string, err error) {
 	path, stdin := t.Paths[0], t.Stdin
 	if !t.IsRepeatable() {

@@ -1,5 +1,5 @@
 // Package joblog writes and reads job logs in the format of GNU parallel: a header, then one line
-// of tab-separated columns for each job that has ended.
+// of tab-separated columns for each finished job.
 package joblog
 
 import (
@@ -49,7 +49,7 @@ type Log struct {
 	file *os.File // nil for stdout
 }
 
-// Open opens the log that --joblog names. It replaces the file, unless the name begins with "+" or
+// Open opens the log named by --joblog. The file is replaced, unless the name begins with "+" or
 // keep is set. The name "-" stands for stdout.
 func Open(name string, keep bool, stdout io.Writer) (*Log, error) {
 	l, prefix := &Log{w: stdout}, strings.Join(Columns, "\t")+"\n"
@@ -109,8 +109,8 @@ func (l *Log) Close() error {
 	return l.file.Close()
 }
 
-// Read returns the last entry of each job in the log that --joblog names, with only Seq, Code,
-// Signal and Command set. A missing file is an empty log.
+// Read returns the last entry of each job in the log named by --joblog, with only Seq, Code, Signal
+// and Command set. A missing file is an empty log.
 func Read(name string) (map[int]Entry, error) {
 	entries := map[int]Entry{}
 	f, err := os.Open(strings.TrimPrefix(name, "+"))

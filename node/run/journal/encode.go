@@ -7,8 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// appendEntry appends the line of an entry, as encoding/json would write it. Every job writes
-// two entries, and reflection would add a tenth to the CPU time that a run needs for a short job.
+// appendEntry appends the line of an entry, in the format of encoding/json. Every job writes two
+// entries, and reflection would add a tenth to a run's CPU time for a short job.
 func appendEntry(b []byte, by string, e *Entry) []byte {
 	b = append(append(append(b, `{"by":"`...), by...), `","entry":{"job":`...)
 	b = appendQuoted(b, e.Job)

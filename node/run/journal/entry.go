@@ -23,13 +23,13 @@ const (
 	Started  State = "started" // the program is running, or was cut off
 	Failed   State = "failed"
 	Done     State = "done"
-	// Forgotten jobs belong to an invocation that finished. Only their Generation matters.
+	// Forgotten jobs belong to a finished invocation, and run again next time. Only Generation matters.
 	Forgotten State = "forgotten"
 )
 
 // Entry is the state of one job.
 type Entry struct {
-	Job   string   `json:"job"` // identifies the job, whatever the state of its input
+	Job   string   `json:"job"` // identifies the job, independently of the input's state
 	State State    `json:"state"`
 	Name  jobs.Arg `json:"name,omitempty"`
 	// IsFile reports whether Name was a file when the job started.
@@ -38,25 +38,25 @@ type Entry struct {
 	Key        string  `json:"key,omitempty"`
 	Generation int     `json:"generation,omitempty"` // how often the job needed a new key
 	ID         jobs.ID `json:"id,omitzero"`
-	Recipe     string  `json:"recipe,omitempty"`  // a hash of everything besides the input that decides the result
+	Recipe     string  `json:"recipe,omitempty"`  // a hash of everything but the input that determines the result
 	Version    string  `json:"version,omitempty"` // Invocation.Version when the job ran
-	// Input is the state of the input: after the job if it is done, otherwise before.
+	// Input is the state of the input: after the job for the state Done, otherwise before.
 	Input Stamp `json:"input,omitzero"`
 
-	// HasRun reports that the program was started on this machine. Target is the state of the
-	// output file before the first attempt.
+	// HasRun is set if the program was started on this machine. Target is the state of the output file
+	// before the first attempt.
 	HasRun bool  `json:"ran,omitempty"`
 	Target Stamp `json:"target,omitzero"`
 
 	Size     int64  `json:"size,omitempty"`   // of the output
 	IsStored bool   `json:"stored,omitempty"` // the node keeps a copy of the output
 	SHA512   string `json:"sha512,omitempty"` // of an output file
-	// Output is the whole output if it is small and the job changed its input, since such a job
+	// Output is the whole output if the output is small and the job changed the input, since such a job
 	// must not run again.
 	Output []byte `json:"output,omitempty"`
-	// WroteTarget reports that the program wrote the output file itself.
+	// WroteTarget is set if the program wrote the output file itself.
 	WroteTarget bool `json:"wrote_target,omitempty"`
-	// LostFiles names the files that the job left on a worker.
+	// LostFiles names the files left on a worker by the job.
 	LostFiles []string `json:"lost_files,omitempty"`
 	WasDone   bool     `json:"was_done,omitempty"`
 
@@ -77,19 +77,19 @@ type Invocation struct {
 	// Family is the identity of the run without its node.
 	Family string `json:"family,omitempty"`
 	Key    string `json:"key,omitempty"`
-	// Programs has a fingerprint of the program and of each script that the command names, and
-	// Version is a hash of Programs.
+	// Programs has a fingerprint of the program and of each script named by the command, and Version is
+	// a hash of Programs.
 	Programs map[string]string `json:"programs,omitempty"`
 	Version  string            `json:"version,omitempty"`
 }
 
-// event is a change that concerns a whole invocation or run.
+// event is a change to a whole invocation or run.
 type event string
 
 const (
-	finished  event = "finished"   // the invocation delivered all its outputs
+	finished  event = "finished"   // the invocation delivered all outputs
 	cancelled event = "cancelled"  // a user cancelled the run
-	localOnly event = "local-only" // the command writes files, so workers must not run it
+	localOnly event = "local-only" // the command writes files, so only local slots may be used
 )
 
 // line is one line of a journal. By and one other field are set.
@@ -112,8 +112,8 @@ func newHistory() *history {
 	return &history{entries: map[string]*Entry{}, invocations: map[string]*Invocation{}, events: map[event]bool{}}
 }
 
-// replay applies the complete lines of r, except those of the invocation skip, and returns
-// their length. It ignores damaged lines: a power cut or a full disk may leave a partial one.
+// replay applies the complete lines of r, except the lines of the invocation skip, and returns the length
+// of all complete lines. Damaged lines are ignored: a power cut or a full disk may leave a partial line.
 func (h *history) replay(r *bufio.Reader, skip string) (n int64, err error) {
 	own := []byte(`{"by":"` + skip + `"`)
 	for {
@@ -171,7 +171,7 @@ func (h *history) isUnfinished() bool {
 	return false
 }
 
-// write writes the shortest journal that gives this history.
+// write writes the shortest journal for this history.
 func (h *history) write(w io.Writer) error {
 	used := map[string]bool{}
 	for _, e := range h.entries {

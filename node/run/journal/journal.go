@@ -1,9 +1,9 @@
 // Package journal stores the progress of runs on the user's machine.
 //
-// A run has two files in the state directory. The name file, named by the run's identity, has
-// the random name from which the keys of its jobs derive. Every invocation holds a shared lock on
-// the name file; replacing or deleting the run takes the exclusive lock. Earlier releases had
-// only this file, and held the exclusive lock throughout.
+// A run has two files in the state directory. The name file, named by the run's identity, has the
+// random name from which the job keys derive. Every invocation holds a shared lock on the name
+// file; replacing or deleting the run takes the exclusive lock. Earlier releases had only this
+// file, and held the exclusive lock throughout.
 //
 // The journal, with the suffix ".journal", is a log of JSON lines to which concurrent invocations
 // append. The last invocation to leave compacts the journal, or deletes both files if no job
@@ -50,7 +50,7 @@ type Journal struct {
 	id       string // of this invocation
 	nameFile *os.File
 	log      *os.File
-	isDirty  atomic.Bool // the log has lines that are not synced
+	isDirty  atomic.Bool // the log has unsynced lines
 	isTorn   atomic.Bool // the log may end in a partial line
 	isClosed bool
 
@@ -58,7 +58,7 @@ type Journal struct {
 	others  *history   // of the other invocations; keeping our own entries would only cost memory
 	reader  *bufio.Reader
 	offset  int64           // up to which others reflects the log
-	adopted map[string]bool // jobs of others that belong to this invocation too
+	adopted map[string]bool // jobs of other invocations shared with this invocation
 }
 
 // Open opens or creates the run with the given identity in dir.
@@ -85,7 +85,7 @@ func Open(ctx context.Context, dir, id string) (*Journal, error) {
 	}
 }
 
-// BusyError means that another process works on the same jobs.
+// BusyError is returned if another process works on the same jobs.
 type BusyError struct{ PID int }
 
 func (e *BusyError) Error() string {
@@ -159,7 +159,7 @@ func isLinked(f *os.File) bool {
 	return err == nil && os.SameFile(opened, current)
 }
 
-// catchUp reads the lines that were appended since the last call. j.mu is held.
+// catchUp reads the lines appended since the last call. j.mu is held.
 func (j *Journal) catchUp() error {
 	j.reader.Reset(io.NewSectionReader(j.log, j.offset, math.MaxInt64-j.offset))
 	n, err := j.others.replay(j.reader, j.id)
@@ -193,7 +193,7 @@ func (j *Journal) write(text []byte) error {
 	return nil
 }
 
-// Begin records the start of this invocation. It fails if the run is active on another host:
+// Begin records the start of this invocation, and fails if the run is active on another host:
 // appends to a file on NFS are not atomic between hosts.
 func (j *Journal) Begin(inv Invocation) error {
 	j.mu.Lock()
@@ -239,8 +239,8 @@ func (j *Journal) Sync() error {
 // IsDirty reports whether entries were written since the last Sync.
 func (j *Journal) IsDirty() bool { return j.isDirty.Load() }
 
-// Adopt returns the latest entry that another invocation wrote for a job, or nil, and makes the
-// job one of this invocation's own. The caller holds the job's lock.
+// Adopt returns another invocation's latest entry for a job, or nil, and adds the job to this
+// invocation. The caller holds the job's lock.
 func (j *Journal) Adopt(job string) (*Entry, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -268,7 +268,7 @@ func (j *Journal) peek(job string) *Entry {
 	return nil
 }
 
-// Inactive returns the entries of invocations that have ended without finishing.
+// Inactive returns the entries of interrupted invocations.
 func (j *Journal) Inactive() []*Entry {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -287,8 +287,8 @@ func (j *Journal) Inactive() []*Entry {
 
 // Past describes the earlier invocations of a run.
 type Past struct {
-	// Began is the start of the first invocation. It is zero if there was none, or if that
-	// invocation was of a release without journals.
+	// Began is the start of the first invocation, or zero if there was none or its release had no
+	// journals.
 	Began        time.Time
 	IsUnfinished bool
 	WasCancelled bool
@@ -297,7 +297,6 @@ type Past struct {
 	Programs map[string]map[string]string
 }
 
-// Past returns what the journal knows about earlier invocations.
 func (j *Journal) Past() Past {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -312,10 +311,10 @@ func (j *Journal) Past() Past {
 	return p
 }
 
-// MarkCancelled records that a user cancelled the run.
+// MarkCancelled records a user's cancellation of the run.
 func (j *Journal) MarkCancelled() error { return j.append(line{Event: cancelled}) }
 
-// MarkLocalOnly records that workers must not run the command.
+// MarkLocalOnly records the exclusion of workers from the run.
 func (j *Journal) MarkLocalOnly() error { return j.append(line{Event: localOnly}) }
 
 // Forget makes the next Adopt of each job start a new generation, in any invocation.
@@ -330,9 +329,9 @@ func (j *Journal) Forget(jobs []string) error {
 	return errors.Join(j.Import(entries), j.Sync())
 }
 
-// Finish ends an invocation that has delivered all its outputs, and closes the journal. Unless
-// the run has a key, it forgets the invocation's jobs and those whose file is gone. It reports
-// whether no job remained, so that the run was deleted.
+// Finish ends an invocation after all outputs are delivered, and closes the journal. Unless the run
+// has a key, the invocation's jobs and all jobs whose file is gone become Forgotten. isDeleted is
+// set if no job remained and the run was deleted.
 func (j *Journal) Finish(isKeyed bool) (isDeleted bool, err error) {
 	if !isKeyed {
 		j.mu.Lock()
@@ -350,7 +349,7 @@ func (j *Journal) Finish(isKeyed bool) (isDeleted bool, err error) {
 			defer j.release()
 			return true, remove(j.nameFile.Name())
 		}
-		// The entries that this invocation wrote may have a later generation than those it adopted.
+		// This invocation's entries may have a later generation than the adopted entries.
 		if err := j.claim(own); err != nil {
 			return false, err
 		}
@@ -372,8 +371,8 @@ func (j *Journal) claim(jobs []string) error {
 	return err
 }
 
-// isAlone takes the exclusive lock, and reports whether no other invocation has the run open or
-// has added jobs to it since the last catchUp.
+// isAlone takes the exclusive lock, and reports whether no other invocation has the run open or has
+// added jobs since the last catchUp.
 func (j *Journal) isAlone() bool {
 	if !tryFlock(j.nameFile, durable.Exclusive) {
 		tryFlock(j.nameFile, durable.Shared)
@@ -385,7 +384,7 @@ func (j *Journal) isAlone() bool {
 	return isLinked(j.nameFile) && j.catchUp() == nil && len(j.others.entries) == known
 }
 
-// Close leaves the run for a later invocation. It does nothing after Finish or Delete.
+// Close leaves the run for a later invocation, and does nothing after Finish or Delete.
 func (j *Journal) Close() error {
 	if j.isClosed {
 		return nil
@@ -443,8 +442,8 @@ func compact(path string, h *history) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// Delete forgets the whole run and closes the journal. It reports false, and leaves the journal
-// open, if another invocation is active.
+// Delete forgets the whole run and closes the journal. If another invocation is active, Delete
+// reports false and leaves the journal open.
 func (j *Journal) Delete() (bool, error) {
 	if !tryFlock(j.nameFile, durable.Exclusive) {
 		tryFlock(j.nameFile, durable.Shared)

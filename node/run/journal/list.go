@@ -17,19 +17,19 @@ import (
 type Info struct {
 	ID   string // the run's identity
 	Name string // the run's random name
-	// Invocation is the latest one. It is nil for a run of a release without journals.
+	// Invocation is the latest invocation, or nil for a run of a release without journals.
 	Invocation   *Invocation
 	Began        time.Time
 	Done, Failed int
 	CutOff       int
-	Bytes        int64 // of the journal and of the outputs that the node stores
+	Bytes        int64 // of the journal and of the outputs stored at the node
 	PID          int   // of an active invocation, or 0
 }
 
 var nameFilePattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// List returns the unfinished runs in dir, oldest first. The calling process must have no
-// Journal open, since List would release its locks.
+// List returns the unfinished runs in dir, oldest first. The calling process must have no Journal
+// open, since List would release the process's locks.
 func List(dir string) ([]Info, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -52,7 +52,7 @@ func List(dir string) ([]Info, error) {
 	return runs, nil
 }
 
-// describe returns nil for a run that has finished.
+// describe returns nil for a finished run.
 func describe(path string) (*Info, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -101,7 +101,7 @@ func describe(path string) (*Info, error) {
 	return info, nil
 }
 
-// Remove forgets a run that is not active.
+// Remove deletes the files of an inactive run.
 func Remove(dir string, run Info) error {
 	f, err := os.OpenFile(filepath.Join(dir, run.ID), os.O_RDWR, 0)
 	if err != nil {
@@ -118,13 +118,12 @@ func Remove(dir string, run Info) error {
 	return remove(f.Name())
 }
 
-// keyedRetention is how long the journal of a finished run with a key is kept. It matches the
+// keyedRetention is how long the journal of a finished run with a key is kept, and matches the
 // default retention of jobs at a node.
 const keyedRetention = 30 * 24 * time.Hour
 
-// Sweep deletes the journals that no invocation will need: those of finished runs that have not
-// changed for 30 days, and those whose name file is gone. It never deletes an unfinished run.
-// The calling process must have no Journal open.
+// Sweep deletes obsolete journals: of finished runs unchanged for 30 days, and without a name file.
+// An unfinished run is never deleted. The calling process must have no Journal open.
 func Sweep(dir string, now time.Time) {
 	logs, _ := filepath.Glob(filepath.Join(dir, "*"+suffix)) // the pattern is valid
 	for _, log := range logs {

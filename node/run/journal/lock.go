@@ -11,9 +11,9 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// Named locks are POSIX record locks on single bytes of the journal. The kernel releases them
-// when their process dies, and reports the process that holds one. They exclude only other
-// processes, and closing any descriptor of the file releases all of them.
+// Named locks are POSIX record locks on single bytes of the journal. The kernel reports the holder
+// of a lock, and releases the lock when the holder dies. The locks exclude only other processes,
+// and closing any descriptor of the file releases all locks.
 
 func lockRange(name string, kind int16) *syscall.Flock_t {
 	sum := sha256.Sum256([]byte(name))
@@ -21,7 +21,7 @@ func lockRange(name string, kind int16) *syscall.Flock_t {
 }
 
 // TryLock takes a named lock. If another process holds the lock, TryLock returns false and the
-// ID of that process.
+// holder's process ID.
 func (j *Journal) TryLock(name string) (holder int, ok bool) {
 	err := syscall.FcntlFlock(j.log.Fd(), syscall.F_SETLK, lockRange(name, syscall.F_WRLCK))
 	if errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EACCES) {
@@ -35,7 +35,7 @@ func (j *Journal) TryLock(name string) (holder int, ok bool) {
 
 // Unlock releases a named lock.
 func (j *Journal) Unlock(name string) {
-	_ = syscall.FcntlFlock(j.log.Fd(), syscall.F_SETLK, lockRange(name, syscall.F_UNLCK)) // Close releases it at the latest
+	_ = syscall.FcntlFlock(j.log.Fd(), syscall.F_SETLK, lockRange(name, syscall.F_UNLCK)) // Close releases the lock at the latest
 }
 
 func lockHolder(f *os.File, name string) (pid int, held bool) {
@@ -44,10 +44,10 @@ func lockHolder(f *os.File, name string) (pid int, held bool) {
 	return int(l.Pid), err == nil && l.Type != syscall.F_UNLCK
 }
 
-// invocationLock names the lock that an invocation holds while it is alive.
+// invocationLock names the lock held by a live invocation.
 func invocationLock(id string) string { return "invocation " + id }
 
-// tryFlock takes or converts the lock on a run's name file. It reports false if another process
+// tryFlock takes or converts the lock on a run's name file. The result is false if another process
 // has a conflicting lock; a failed conversion loses the previous lock.
 func tryFlock(f *os.File, mode durable.LockMode) bool {
 	return !errors.Is(durable.TryLock(f, mode), durable.ErrLocked)

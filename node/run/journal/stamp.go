@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Stamp is the state of a file at one time. The zero Stamp means that the file is missing.
+// Stamp is the state of a file at a point in time. A missing file has the zero Stamp.
 type Stamp struct {
 	Size  int64 `json:"size,omitempty"`
 	Mtime int64 `json:"mtime,omitempty"` // in Unix nanoseconds
-	Ctime int64 `json:"ctime,omitempty"` // likewise; a program cannot set it back
+	Ctime int64 `json:"ctime,omitempty"` // likewise; a program cannot reset ctime
 	IsDir bool  `json:"dir,omitempty"`
 	// Sum is the hexadecimal SHA-256 of the content, where only content counts.
 	Sum string `json:"sum,omitempty"`
@@ -30,7 +30,7 @@ func (s Stamp) HasSameMetadata(t Stamp) bool {
 	return s == t
 }
 
-// Stat returns the Stamp of a file. For a directory it describes the directory itself.
+// Stat returns the Stamp of a file, or of a directory without the files inside.
 func Stat(name string) Stamp { return stat(name, unix.Stat) }
 
 func stat(name string, call func(string, *unix.Stat_t) error) Stamp {
@@ -43,7 +43,7 @@ func stat(name string, call func(string, *unix.Stat_t) error) Stamp {
 	case err != nil:
 		return Stamp{}
 	case kind != unix.S_IFREG && kind != unix.S_IFDIR && kind != unix.S_IFLNK:
-		return Stamp{Size: -1} // the times of a device say nothing about its content
+		return Stamp{Size: -1} // the times of a device do not reflect the content
 	default:
 		return Stamp{Size: st.Size, Mtime: st.Mtim.Nano(), Ctime: st.Ctim.Nano(), IsDir: kind == unix.S_IFDIR}
 	}
@@ -52,8 +52,8 @@ func stat(name string, call func(string, *unix.Stat_t) error) Stamp {
 // maxTreeEntries bounds the cost of StatTree.
 const maxTreeEntries = 10_000
 
-// StatTree is like Stat, but the Stamp of a directory has the total size and the latest times
-// of the directory and the first 10,000 entries below it, in breadth-first order.
+// StatTree is like Stat, but the Stamp of a directory has the total size and the latest times of
+// the directory and the first 10,000 entries in the tree, in breadth-first order.
 func StatTree(name string) Stamp {
 	total := Stat(name)
 	if !total.IsDir {

@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// maxWaitingMemory bounds the outputs that wait in memory for their turn.
+	// maxWaitingMemory bounds the outputs buffered in memory for KeepOrder.
 	maxWaitingMemory = 32 << 20
 	// maxLine is the length at which a stream prints an unfinished line.
 	maxLine = 8 << 20
 )
 
-// Printer prints the outputs of concurrent jobs without mixing them. It is safe for concurrent use.
+// Printer prints the outputs of concurrent jobs without interleaving, and is safe for concurrent use.
 type Printer struct {
 	Stdout, Stderr io.Writer
 	// KeepOrder prints the jobs by number, from 1. Early outputs wait in memory, or in Dir.
@@ -28,16 +28,16 @@ type Printer struct {
 
 	mu       sync.Mutex // guards the rest, and is held while an output is written
 	jobs     map[int]*pending
-	printed  int // with KeepOrder, the number of the last job that is complete
+	printed  int // with KeepOrder, the number of the last complete job
 	memory   int // bytes of the chunks in memory
 	overflow *os.File
-	used     int64 // bytes of overflow that were written
-	live     int64 // bytes of overflow that still wait
+	used     int64 // bytes written to overflow
+	live     int64 // bytes of overflow not yet printed
 	buf      []byte
 	err      error
 }
 
-// Job is the output of a job that has ended.
+// Job is the output of a finished job.
 type Job struct {
 	N              int
 	Tag            string    // begins each line
@@ -46,7 +46,7 @@ type Job struct {
 	Then func() error
 }
 
-// pending is a job whose output is incomplete, or waits for its turn.
+// pending is a job whose output is incomplete, or waits for earlier jobs.
 type pending struct {
 	streams  []*lineWriter
 	chunks   []chunk
@@ -54,15 +54,15 @@ type pending struct {
 	then     func() error
 }
 
-// chunk is a part of an output. It is data, or else a section of the overflow file.
+// chunk is a part of an output: data, or else a section of the overflow file.
 type chunk struct {
 	to           io.Writer
 	data         []byte
 	offset, size int64
 }
 
-// Stream returns writers that print the complete lines of job n at once, or at its turn. Print
-// prints the rest. The writers never fail.
+// Stream returns writers that print the complete lines of job n at once, or after all earlier jobs.
+// Print prints the rest. The writers never fail.
 func (p *Printer) Stream(n int, tag string) (stdout, stderr io.Writer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,7 +95,7 @@ func (p *Printer) Print(j Job) error {
 	return p.err
 }
 
-// Close prints the jobs that have ended and wait for one that never will. It returns the first
+// Close prints the finished jobs still waiting for a job that will never end, and returns the first
 // error of the Printer.
 func (p *Printer) Close() error {
 	p.mu.Lock()
@@ -145,7 +145,7 @@ func (p *Printer) fail(err error) {
 	}
 }
 
-// copy prints a part of the output of job n, or keeps it until the job's turn.
+// copy prints a part of the output of job n, or buffers the part until the job's turn.
 func (p *Printer) copy(n int, to io.Writer, r io.Reader) {
 	if p.err != nil {
 		return

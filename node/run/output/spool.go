@@ -10,7 +10,7 @@ import (
 // spoolMemory is the size up to which a Spool stays in memory.
 const spoolMemory = 256 << 10
 
-// Spool holds bytes until they can be printed in one piece. Beyond 256 KiB it uses an unnamed
+// Spool buffers bytes to be printed in one piece, in memory up to 256 KiB and then in an unnamed
 // file in Dir. The zero value is ready, and Close releases the file.
 type Spool struct {
 	Dir string

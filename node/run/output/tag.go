@@ -6,7 +6,7 @@ import (
 )
 
 // TagLines returns a reader that puts tag before each line of r. A carriage return also starts a
-// line, so that a progress bar keeps its tag.
+// line, so a progress bar stays tagged.
 func TagLines(r io.Reader, tag string) io.Reader {
 	if tag == "" {
 		return r

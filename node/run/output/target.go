@@ -16,11 +16,11 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// Target is the output file of one job. An output is first written to a temporary file
-// beside the target. The temporary name depends only on the target, so a later run reuses
-// the file that a killed run left.
+// Target is the output file of one job. An output is first written to a temporary file beside the
+// target. The temporary name depends only on the target, so a later run reuses the file left by a
+// killed run.
 type Target struct {
-	// Name is the path as the user's pattern gives it.
+	// Name is the path expanded from the user's pattern.
 	Name string
 
 	workDir    string
@@ -31,7 +31,7 @@ type Target struct {
 	file       *os.File // the temporary file
 }
 
-// Create returns the empty temporary file, and creates its directory. The caller writes the
+// Create returns the empty temporary file, creating the directory if needed. The caller writes the
 // output to the file, and then calls Commit or Discard.
 func (t *Target) Create() (*os.File, error) {
 	t.Discard()
@@ -89,8 +89,8 @@ func (t *Target) openDir(dir string) (*os.Root, error) {
 	return root.OpenRoot(rel)
 }
 
-// openExclusive returns an empty file that is locked until it is closed. Two runs with the
-// same --key write the same outputs at the same time.
+// openExclusive returns an empty file, locked until closed. Two runs with the same --key write the
+// same outputs at the same time.
 func openExclusive(dir *os.Root, name string, mode fs.FileMode) (*os.File, error) {
 	for {
 		if info, err := dir.Lstat(name); err == nil && !info.Mode().IsRegular() {
@@ -122,7 +122,7 @@ func openExclusive(dir *os.Root, name string, mode fs.FileMode) (*os.File, error
 // IsOpen reports whether there is a temporary file.
 func (t *Target) IsOpen() bool { return t.file != nil }
 
-// Fill creates the temporary file and calls write to fill it.
+// Fill creates the temporary file and passes the file to write.
 func (t *Target) Fill(write func(io.Writer) error) error {
 	f, err := t.Create()
 	if err != nil {
@@ -155,11 +155,11 @@ func (t *Target) Commit(syncName bool) error {
 	return nil
 }
 
-// Discard removes the temporary file, if there is one.
+// Discard removes the temporary file, if any.
 func (t *Target) Discard() {
 	if t.file != nil {
 		if t.temp != "" {
-			_ = t.dir.Remove(t.temp) // the next run reuses a file that remains
+			_ = t.dir.Remove(t.temp) // the next run reuses a leftover file
 		}
 		_ = t.file.Close() // the file is synced or unwanted
 	}
@@ -169,8 +169,8 @@ func (t *Target) Discard() {
 	t.dir, t.file = nil, nil
 }
 
-// RemoveLeftovers removes the temporary file that a killed run left for the target. Earlier
-// releases named that file after the job's key.
+// RemoveLeftovers removes the target's temporary file left by a killed run. Earlier releases named
+// the file after the job's key.
 func (t *Target) RemoveLeftovers(key string) {
 	path := resolve(t.workDir, t.Name)
 	for _, name := range []string{tempName(path), "." + key + ".part"} {

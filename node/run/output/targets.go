@@ -1,5 +1,5 @@
-// Package output prints the outputs of a run, or writes them to files. A file gets its name only when it is
-// complete and on disk, and never replaces an input or another job's output.
+// Package output prints the outputs of a run, or writes output files. A file is written atomically
+// and durably, and never replaces an input or another job's output.
 package output
 
 import (
@@ -19,7 +19,7 @@ type Targets struct {
 	text    string
 	pattern template.Pattern
 	workDir string
-	inputs  map[string]bool   // resolved paths that no output may replace
+	inputs  map[string]bool   // resolved paths protected from outputs
 	taken   map[string]string // resolved paths of outputs, with the name of their record
 }
 
@@ -39,7 +39,7 @@ func NewTargets(pattern string, syntax template.Syntax, workDir string, protecte
 // HasPlaceholder reports whether records can have different targets.
 func (t *Targets) HasPlaceholder() bool { return t.pattern.HasPlaceholder() }
 
-// Assign returns the target of a record. A line is untrusted text, so its target must be
+// Assign returns the target of a record. A line is untrusted text, so a line's target must be
 // inside the current directory.
 func (t *Targets) Assign(r input.Record) (*Target, error) {
 	if err := t.pattern.Check(r); err != nil {
@@ -73,8 +73,8 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 	return &Target{Name: name, workDir: t.workDir, isConfined: !r.IsFile}, nil
 }
 
-// Sync makes the names of all targets durable, along with the files that programs wrote on
-// the same file systems.
+// Sync makes the names of all targets durable, along with the files written by programs on the same
+// file systems.
 func (t *Targets) Sync() error {
 	synced := map[string]bool{}
 	for path := range t.taken {
@@ -88,7 +88,7 @@ func (t *Targets) Sync() error {
 	return nil
 }
 
-// IsInside reports whether path is dir or below dir. It does not follow symbolic links.
+// IsInside reports whether path is dir or below dir. Symbolic links are not followed.
 func IsInside(dir, path string) bool {
 	rel, err := filepath.Rel(dir, path)
 	return err == nil && filepath.IsLocal(rel)

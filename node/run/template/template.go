@@ -1,6 +1,6 @@
 // Package template expands the placeholders in a command or a file name pattern.
 //
-// The placeholders are those of GNU parallel:
+// The placeholders match GNU parallel's:
 //
 //	{}    the input
 //	{.}   the input without its extension
