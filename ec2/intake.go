@@ -12,12 +12,12 @@ const (
 	// onsetSeconds is the period of the fast estimate, which detects a stream of jobs before the
 	// steady estimate does at seven minutes. Programs start in order, so a backlog delays them all.
 	onsetSeconds = 10
-	// medianWindow is the number of decisions (nine minutes) in the median of a kind's mean duration.
-	// A single very long job inflates the mean for a while, but does not predict later jobs.
+	// medianWindow is the number of decisions (nine minutes) over which the median of mean durations
+	// is taken. A single very long job inflates the mean for a while, but does not predict later jobs.
 	medianWindow = 54
 )
 
-// Intake measures the arrival rate of each kind.
+// Intake measures the arrival rate of program jobs, per kind.
 type Intake struct{ kinds map[string]*intake }
 
 type intake struct {

@@ -74,7 +74,7 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, isComplete bool, d D
 		m, known := s.machines[i.ID]
 		if !known {
 			m = &machine{price: s.price(i.Offer), launchedAt: launchTime(i.LaunchedAt, before, now)}
-			m.bootMeasured = before.IsZero() // its first lease predates this process
+			m.bootMeasured = before.IsZero() // the first lease predates this process
 			s.machines[i.ID] = m
 			_, m.countedUnhealthy = d.Quarantined[i.ID]
 			m.countedUnhealthy = m.countedUnhealthy && i.State.Dead() // from before this process
@@ -189,8 +189,8 @@ func (s *Scheduler) offer(m *machine) Offer {
 	return m.Offer
 }
 
-// endedItself reports whether a busy Spot instance shut down without an order. Workers do
-// that on an interruption notice, long before EC2 shows the interruption as the reason.
+// endedItself reports whether a busy Spot instance shut down without an order. Workers shut down on an
+// interruption notice, long before EC2 shows the interruption as the reason.
 func (s *Scheduler) endedItself(m *machine) bool {
 	_, idle := s.orders.Idle[m.ID]
 	return m.Spot && m.registered && !idle && m.drainAt.IsZero() && !m.ending && strings.Contains(m.Reason, "InstanceInitiatedShutdown")

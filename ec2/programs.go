@@ -12,13 +12,15 @@ import (
 	"workmanager/jobs"
 )
 
-// This file is the part of Plan for program jobs. A job occupies a share of a machine, by cores or
-// memory, and counts as that share of the lanes. Unlike a hash job it cannot move between machines.
+// This file is the part of Plan, the scaling decision, for program jobs. Capacity is counted in lanes,
+// each of which runs a hash job. A program job occupies a share of a machine, by cores or memory, and
+// counts as the same share of the lanes. Unlike a hash job, a program cannot move between machines.
 
 const (
-	// queuedWeight plans queued program jobs for half the drain time, because they start in order
-	// and not shortest first like hash jobs. headroom is the capacity beyond steady arrivals, in
-	// standard deviations (square-root staffing). Both values come from simulation.
+	// queuedWeight plans queued program jobs for half the drain time (the target for emptying the
+	// queue), because programs start in order and not shortest first like hash jobs. headroom is the
+	// capacity beyond steady arrivals, in standard deviations (square-root staffing). Both values come
+	// from simulation.
 	queuedWeight, headroom = 2, 0.3
 	// maxSamples is the maximum number of durations behind a kind's mean.
 	maxSamples = 100
@@ -90,7 +92,7 @@ func (s Shapes) share(machineType string, n jobs.Needs) float64 {
 	return 1 / float64(max(atOnce, 1))
 }
 
-// unfit returns why nothing is launched for a job, or "" if the fleet can run it.
+// unfit returns why nothing is launched for a job, or "" if the fleet can run the job.
 func (in *Input) unfit(n jobs.Needs) string {
 	why := in.Shapes.whyNoneFits(n)
 	if why == "" && in.WithoutPrograms >= failLimit {
@@ -184,7 +186,7 @@ func (p *planner) countPrograms() {
 	p.out.Work += p.programs.common.due * p.lanes
 }
 
-// countKind adds the jobs of one kind that the fleet is running or can run.
+// countKind adds a kind's jobs that the fleet is running or can run.
 func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string]float64) KindPlan {
 	out := KindPlan{Kind: k.Kind, Running: int64(len(k.Running)), Run: p.estimateDuration(k), Measured: k.Measured}
 	for _, q := range k.Queued {
@@ -250,8 +252,8 @@ func (p *planner) loadOf(n jobs.Needs) *load {
 	return l
 }
 
-// specialSlots plans for jobs that fit only some types. It returns the number of machines missing
-// for them and the slots to launch into, which it marks as occupied. taken is the capacity, in
+// specialSlots plans for jobs that fit only some types. The results are the number of machines missing
+// for such jobs, the slots to launch into, which are marked as occupied, and the capacity, in
 // machines, that these jobs use and other jobs cannot.
 func (p *planner) specialSlots() (missing int, slots []Slot, taken float64) {
 	t := p.cfg.DrainTime(p.in.Boot).Seconds()
@@ -308,7 +310,7 @@ func (p *planner) estimate() {
 	}
 }
 
-// whyPrograms describes the work when it includes program jobs.
+// whyPrograms describes work that includes program jobs.
 func (p *planner) whyPrograms() string {
 	var open int64
 	for _, k := range p.out.Kinds {

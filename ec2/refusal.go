@@ -30,7 +30,7 @@ func IsServiceError(code string, status int) bool {
 	return status >= 500 || slices.Contains([]string{"InternalError", "InternalFailure", "Unavailable", "ServiceUnavailable", "RequestTimeout"}, code)
 }
 
-// Kind classifies a Refusal by its effect on further launches.
+// Kind classifies a Refusal by the consequence for further launches.
 type Kind int
 
 // The kinds.

@@ -6,7 +6,7 @@ import (
 	"workmanager/jobs"
 )
 
-// offerLimit is the time after registration by which a worker that runs programs has asked for one.
+// offerLimit is how soon after registration a worker that runs programs must request a program job.
 const offerLimit = time.Minute
 
 // runners is the scheduler's state for program jobs.
@@ -23,9 +23,9 @@ type runners struct {
 // runner is one machine's state for program jobs.
 type runner struct {
 	running int
-	firstAt time.Time // start of its first program
-	asked   bool      // it has asked for programs
-	dueAt   time.Time // first time it was registered while programs were queued
+	firstAt time.Time // start of the machine's first program
+	asked   bool      // the worker has requested program jobs
+	dueAt   time.Time // when the worker was first registered while programs were queued
 	counted bool      // in runners.without
 }
 
@@ -87,7 +87,7 @@ func (s *Scheduler) shapes() Shapes {
 	return out
 }
 
-// Unfit returns why nothing is launched for a program job, or "" if the fleet can run it.
+// Unfit returns why nothing is launched for a program job, or "" if the fleet can run the job.
 func (s *Scheduler) Unfit(n jobs.Needs) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// leaseReportTTL is how long a quarantined worker's reported leases still count. Both
-// nodes reject its reports, so an older report predates the quarantine.
+// leaseReportTTL is how long the reported leases of a quarantined (distrusted) worker still count.
+// Both nodes reject the worker's reports, so an older report predates the quarantine.
 const leaseReportTTL = 5 * time.Second
 
 // updateQuarantined records which workers are quarantined. Several in a row suggest a

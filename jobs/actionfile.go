@@ -8,8 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// ActionFile is a file attached to a job. The program finds it at Path, relative to its
-// working directory.
+// ActionFile is a file attached to a job, placed at Path below the program's working directory.
 type ActionFile struct {
 	Path       string `json:"path"`   // relative and slash-separated
 	Sum        string `json:"sha512"` // in hexadecimal
@@ -17,7 +16,7 @@ type ActionFile struct {
 	Executable bool   `json:"executable,omitempty"`
 }
 
-// OrderFile is a file attached to an Order.
+// OrderFile is a file attached to a submission.
 type OrderFile struct {
 	Path       string
 	Executable bool
@@ -57,8 +56,8 @@ func CheckPath(where, name string) error {
 	return nil
 }
 
-// checkFiles returns an *Error unless the files fit into one directory tree. If a.Program is a
-// path, it must name one of the files, and is cleaned.
+// checkFiles returns an *Error unless the files fit into a single directory tree. If a.Program is a
+// path, the path must name an attached file, and is cleaned.
 func (a *Action) checkFiles() error {
 	if len(a.Files) == 0 && a.Program == "" {
 		return nil

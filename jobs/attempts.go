@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// MaxLostAttempts is how many attempts of a program job may be lost, on any number of workers.
+// MaxLostAttempts is how often a program job's lease may expire, on any number of workers.
 const MaxLostAttempts = 10
 
-// The errors of a lost Try. The error of the loss that failed the job ends in lossHint instead,
-// so that a retry of the job starts a new count.
+// The errors of a lost attempt. The error of the loss that failed the job ends in lossHint instead, so
+// that a retry of the job starts a new count.
 const (
 	lossExpired     = "the lease expired"
 	lossQuarantined = "the worker was quarantined"
 	lossHint        = "; the job may be killing its worker"
 
-	// oldLossExpired is lossExpired as earlier releases stored it.
+	// oldLossExpired is the text of lossExpired in earlier releases.
 	oldLossExpired = "nothing was heard of the worker any more"
 )
 
@@ -35,9 +35,9 @@ func (t Task) RecentTries() []Try {
 	return t.Tries
 }
 
-// Lose records that the lease has expired. The job is ready again at once, unless it was lost on
-// MaxLost different workers or MaxLostAttempts times: then its phase is Over, and the error of its
-// last Try is the reason. Attempts of the submitting run do not count, because only a user restarts it.
+// Lose records that the lease has expired. The job is ready again at once, unless lost on MaxLost
+// different workers or MaxLostAttempts times: then the phase is Over, and the last Try has the reason.
+// Attempts of the submitting run do not count, because only a user restarts a run.
 func (t Task) Lose(now time.Time) Task {
 	t = t.end(now, lossExpired, true)
 	losses, workers := 0, map[string]bool{}
@@ -58,7 +58,7 @@ func (t Task) Lose(now time.Time) Task {
 	return t
 }
 
-// Revive undoes Lose for a worker that renews its expired lease before another worker has the job.
+// Revive undoes Lose when a worker renews an expired lease before another worker has the job.
 func (t Task) Revive() Task {
 	if last := len(t.Tries) - 1; t.Phase == Ready && last >= 0 && (t.Tries[last].Error == lossExpired || t.Tries[last].Error == oldLossExpired) {
 		t.Worker, t.Since, t.Tries = t.Tries[last].Worker, t.Tries[last].At, t.Tries[:last]
@@ -69,7 +69,7 @@ func (t Task) Revive() Task {
 // Revoke ends the lease of a quarantined worker. The attempt counts neither as a failure nor as a loss.
 func (t Task) Revoke(now time.Time) Task { return t.end(now, lossQuarantined, true).HandBack() }
 
-// WasRevoked reports whether a quarantined worker may have a ticket of the job.
+// WasRevoked reports whether a quarantined worker may have a lease token for the job.
 func (t Task) WasRevoked() bool {
 	return slices.ContainsFunc(t.Tries, func(try Try) bool { return try.Lost && try.Error == lossQuarantined })
 }

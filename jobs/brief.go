@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// Brief is the replicated description of a program job: its action, blob sizes and attempt
-// state. It is immutable, so rows can share it.
+// Brief is the part of a program job that is replicated together with the Job: the action (command and
+// input hashes), blob sizes and attempt state. A Brief is immutable, so rows can share it.
 type Brief struct {
 	Name    string
 	Tags    Tags
 	Retries int
 	Needs   Needs
-	Action  []byte // canonical JSON; v1 is its SHA-512
+	Action  []byte // canonical JSON, whose SHA-512 is Job.V1
 	Input   int64  // bytes
 
 	Output     int64 // bytes, of a completed job
@@ -25,7 +25,7 @@ type Brief struct {
 	inputs []Content // input first, then files; set by Read
 }
 
-// NewBrief returns the brief of an order.
+// NewBrief returns the Brief of a submission.
 func NewBrief(o *Order, action []byte) *Brief {
 	b := &Brief{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Action: action}
 	if o.Input != nil {
@@ -41,8 +41,8 @@ func (b *Brief) With(size int64, mediaType string) *Brief {
 	return &c
 }
 
-// Read decodes the action and prepares Inputs. Call it once on a Brief built from its fields.
-// It returns an error if the action is malformed.
+// Read decodes the action and prepares Inputs, or returns an error for a malformed action. Call Read
+// once after building a Brief from fields.
 func (b *Brief) Read() error {
 	a, err := DecodeAction(b.Action)
 	if err != nil {
@@ -107,7 +107,7 @@ func (b *Brief) Sums() (input, files []byte, err error) {
 // Inputs returns the distinct, non-empty blobs of the job's input and attached files.
 func (b *Brief) Inputs() []Content { return b.inputs }
 
-// ExtraBytes estimates the row's size beyond that of a minimal hash job.
+// ExtraBytes estimates how much larger the row is than a minimal hash job's row.
 func (r *Row) ExtraBytes() int {
 	n := len(r.Job.Rungs)
 	if b := r.Brief; b != nil {
@@ -122,8 +122,8 @@ func (r *Row) ExtraBytes() int {
 	return n
 }
 
-// Contents returns the blobs that the row references, and that a node must have before the row
-// takes effect: the input and files of an open job, or the output of a completed job.
+// Contents returns the blobs that a node must have before applying the row: the input and files of an
+// open job, or the output of a completed job.
 func (r *Row) Contents() []Content {
 	b, j := r.Brief, &r.Job
 	switch {
@@ -137,8 +137,9 @@ func (r *Row) Contents() []Content {
 	return nil
 }
 
-// mergeBriefs returns the brief for m, the merge of a and b. Like Merge it is a join. Among the
-// rows with m's V1 and Missing, the greater brief wins; the output comes from the rows with m's result.
+// mergeBriefs returns the brief for m, the merge of a and b, and like Merge is commutative,
+// associative and idempotent. Among the rows with m's V1 and Missing, the greater brief wins; the
+// output comes from the rows with m's result.
 func mergeBriefs(a, b *Row, m *Job) *Brief {
 	if m.Purged || m.Kind == "" {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Tags are a submitter's metadata for a job. They do not affect the action or its hash.
+// Tags are a submitter's metadata for a job, and do not affect the action's hash.
 type Tags struct {
 	// Run names the run that submitted the job. An optional suffix after '~' distinguishes
 	// runs with the same name.
@@ -23,7 +23,7 @@ var TagNames = []string{"run", "label", "output_name"}
 
 func (t *Tags) fields() [3]*string { return [...]*string{&t.Run, &t.Label, &t.Output} }
 
-// Set sets the tag with one of TagNames. It returns an *Error if the value is too long.
+// Set sets a tag by a name from TagNames, or returns an *Error if the value is too long.
 func (t *Tags) Set(where, name, value string) error {
 	*t.fields()[slices.Index(TagNames, name)] = value
 	if len(value) > MaxNameBytes {
@@ -66,7 +66,8 @@ type Filter struct {
 	Exhaustive bool
 }
 
-// For restricts the filter to the jobs that the caller in ctx may see. It returns false if no job can match.
+// For restricts the filter to the jobs visible to the caller in ctx, and returns false if no job can
+// match.
 func (f Filter) For(ctx context.Context) (Filter, bool) {
 	asked, view := f.Owner, ViewOf(ctx)
 	f.Owner = cmp.Or(view, asked)
@@ -104,7 +105,7 @@ func (t *Totals) AddUnsubmitted(r *LiveRun) {
 	t.Queued, t.Unsubmitted, t.Growing = t.Queued+r.Unsubmitted, t.Unsubmitted+r.Unsubmitted, t.Growing || r.Growing
 }
 
-// Add counts n jobs of rank r. Open jobs count as queued.
+// Add counts n jobs in the stored state r. Open jobs count as queued.
 func (t *Totals) Add(r Rank, n int64) {
 	*[...]*int64{&t.Queued, &t.Failed, &t.Cancelled, &t.Completed}[r] += n
 }

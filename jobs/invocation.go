@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// "workmanager run" submits only a few jobs ahead and leases them before they start, so rows alone
-// misreport a run. Its heartbeats supply the rest. They change how jobs are shown, never a row.
+// "workmanager run" submits only a few jobs ahead and leases each job before the program starts, so
+// the stored jobs alone misreport a run. Heartbeats supply the rest, and affect only the display.
 
 // HeartbeatTTL is how long an invocation counts as live after a heartbeat.
 const HeartbeatTTL = 3 * time.Second
 
-// InvocationKey identifies one process of a run.
+// InvocationKey identifies an invocation: a single "workmanager run" process.
 type InvocationKey struct {
 	Owner string `json:"owner,omitempty"`
 	Run   string `json:"run"`
 	ID    string `json:"id"`
 }
 
-// Invocation is the state of one process of a run at its latest heartbeat.
+// Invocation is the state of a "workmanager run" process at the latest heartbeat.
 type Invocation struct {
 	InvocationKey
 	Kind   string `json:"kind"`
@@ -32,12 +32,12 @@ type Invocation struct {
 	Growing bool  `json:"growing,omitempty"`
 	Done    int64 `json:"done"`
 	Failed  int64 `json:"failed"`
-	// Foreign is the number of ended jobs in the run minus those that Done and Failed count, such
-	// as the older generations of an input. It is negative if inputs failed without a job.
+	// Foreign is the number of the run's ended jobs that Done and Failed do not count, such as the
+	// older generations of an input. Foreign is negative if inputs failed without a job.
 	Foreign int64        `json:"foreign,omitempty"`
 	Running []StartedJob `json:"running,omitempty"`
 
-	FirstAt   time.Time `json:"first_at"` // of the heartbeats
+	FirstAt   time.Time `json:"first_at"` // time of the first heartbeat
 	LastAt    time.Time `json:"last_at"`
 	Ended     bool      `json:"ended,omitempty"`
 	Cancelled bool      `json:"cancelled,omitempty"`
@@ -49,14 +49,14 @@ type StartedJob struct {
 	For time.Duration `json:"for"`
 }
 
-// Launch is what the actions of a run's local jobs omit about their command.
+// Launch describes how a run started its local programs, which the jobs' actions do not record.
 type Launch struct {
-	Program string `json:"program,omitempty"` // as the user typed it
+	Program string `json:"program,omitempty"` // as typed by the user
 	Stdin   string `json:"stdin,omitempty"`   // as in api.JobDetails
 	Dir     string `json:"dir,omitempty"`
 }
 
-// IsLive reports whether the process is still working, as far as its heartbeats show.
+// IsLive reports whether the heartbeats show that the process is still working.
 func (v *Invocation) IsLive(now time.Time) bool {
 	return !v.Ended && now.Sub(v.LastAt) < HeartbeatTTL
 }
@@ -66,7 +66,7 @@ func (k InvocationKey) SameRun(other InvocationKey) bool {
 	return k.Owner == other.Owner && k.Run == other.Run
 }
 
-// Covers reports whether the filter selects all jobs of an invocation, including future ones.
+// Covers reports whether the filter selects all jobs of an invocation, including future jobs.
 func (f *Filter) Covers(v *Invocation) bool {
 	return (f.Owner == "" || f.Owner == v.Owner) && (f.Kind == "" || f.Kind == v.Kind) && (f.Label == "" || f.Label == v.Label) &&
 		(f.Run == "" || f.Run == v.Run || strings.HasPrefix(v.Run, f.Run+"~")) &&
@@ -77,13 +77,13 @@ func (f *Filter) Covers(v *Invocation) bool {
 type Invocations struct {
 	Now time.Time
 	All []Invocation
-	// AbandonedBefore, if set, is a time before which every lease of a run without a live
-	// invocation has lost its process.
+	// AbandonedBefore, if set, marks earlier leases of runs without a live invocation as abandoned by
+	// their process.
 	AbandonedBefore time.Time
 }
 
-// Started reports whether the program of a leased job is running, and since when. A lease that no
-// invocation holds counts as running from its beginning.
+// Started reports whether the program of a leased job is running, and since when. A lease held by no
+// invocation counts as running from the start of the lease.
 func (s *Invocations) Started(id ID, owner string, t *Task) (since time.Time, ok bool) {
 	isIdle := t.Tags.Run != "" && t.Since.Before(s.AbandonedBefore)
 	for i := range s.All {
@@ -103,7 +103,7 @@ func (s *Invocations) Started(id ID, owner string, t *Task) (since time.Time, ok
 	return t.Since, !isIdle
 }
 
-// Show corrects the view of a leased job: the job is queued until its program starts.
+// Show corrects the view of a leased job: the job is queued until the program starts.
 func (s *Invocations) Show(v *View) {
 	if !v.Leased || v.Task == nil {
 		return
@@ -135,13 +135,13 @@ func (s *Invocations) Live() (runs [][]Invocation) {
 // LiveRun is the sum of the live invocations of a run.
 type LiveRun struct {
 	Invocation           // the oldest, with the counts of all
-	Rows        Totals   // the run's jobs; open ones are Queued
+	Rows        Totals   // the run's stored jobs; open jobs count as Queued
 	Unsubmitted int64    // inputs that have no job yet
 	Workers     []string // of the invocations that execute jobs
 }
 
-// SumInvocations sums the invocations of one run. Those on one host have different inputs. Those
-// on different hosts share a --key, and are assumed to have the same inputs.
+// SumInvocations sums the invocations of a run. Invocations on the same host have different inputs.
+// Invocations on different hosts share a --key, and are assumed to have the same inputs.
 func SumInvocations(all []Invocation, rows Totals) LiveRun {
 	r := LiveRun{Invocation: all[0], Rows: rows}
 	r.Total, r.Slots = -1, 0

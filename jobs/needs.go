@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Needs are a job's resource requirements. They are not part of the action, so the same job
-// may be resubmitted with different needs.
+// Needs are a job's resource requirements. Needs are not part of the job's hash, so the same job may
+// be resubmitted with different needs.
 type Needs struct {
 	Cores   int           `json:"cores,omitempty"`   // 0 means 1
 	Memory  int64         `json:"memory,omitempty"`  // bytes; 0 if unknown
@@ -23,8 +23,8 @@ const (
 	MaxTimeout = 30 * 24 * time.Hour
 )
 
-// NoArch is an architecture that no worker matches. It marks a job that only its submitter can
-// execute, and that is leased only by ID or on submission.
+// NoArch is an architecture that no worker matches. A job with NoArch can be executed only by the
+// submitter, and is leased only by ID or on submission.
 const NoArch = "none"
 
 // archs lists the valid architectures. The index is part of Class, so only append.

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// MaxOutputWait is how long an output may be refused for lack of room before its job fails.
+// MaxOutputWait is how long an output may be refused for lack of space before the job fails.
 const MaxOutputWait = 10 * time.Minute
 
-// ErrOutputWait begins the reason of a job that has failed after MaxOutputWait.
+// ErrOutputWait begins the failure reason after MaxOutputWait.
 var ErrOutputWait = errors.New("the node had no room for the output for 10 minutes")
 
 // IsNoRoom reports whether an upload was refused for lack of space or quota, and may succeed later.
@@ -19,7 +19,7 @@ func IsNoRoom(err error) bool {
 	return code == CodeDiskFull || code == CodeLimited
 }
 
-// OutputTooLarge returns the reason of a job whose output was refused with CodeTooLarge.
+// OutputTooLarge returns the failure reason for an output refused with CodeTooLarge.
 func OutputTooLarge(refusal error) error {
 	return fmt.Errorf("the output is too large: %w", refusal)
 }

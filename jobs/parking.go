@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// A node applies a version of a job from its peer only when it has the blobs that the version
-// references. Until then the version is parked beside the row in effect, and the node fetches
-// the missing blobs.
+// A node applies a version of a job from the peer only after fetching the blobs (input, files or
+// output) that the version references. Until then the version is "parked": stored beside the current
+// row, but not visible to readers.
 
 // Want is a request to the peer for one blob of a parked version.
 type Want struct {
 	ID   ID
 	Sum  Value
 	Size int64
-	Boot ID   // the peer's boot when it sent the version
+	Boot ID   // the peer process that sent the version
 	LSeq LSeq // the version's position in the peer's feed
 }
 
@@ -57,8 +57,8 @@ type Offer struct {
 	Row  *Row
 }
 
-// Effect notifies the peer that a row of its feed, with its blobs, has taken effect on this
-// node at Rank or above.
+// Effect acknowledges to the peer that this node has applied a job's row and has the blobs. The job's
+// stored state on this node is Rank or higher.
 type Effect struct {
 	ID   ID
 	Rank Rank

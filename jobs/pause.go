@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// PauseKind is the kind of the rows that store pauses, in the way that ProgramKind stores programs.
+// PauseKind is the kind of the hidden jobs that store pauses, as ProgramKind stores programs.
 const PauseKind = "@pause"
 
 // Reserved reports whether rows of this kind store pauses or programs instead of jobs.
@@ -22,12 +22,12 @@ type Pause struct {
 	At     time.Time
 }
 
-// Order returns the order that stores the pause.
+// Order returns the submission that stores the pause.
 func (p Pause) Order() Order {
 	return Order{ID: p.ID, Name: p.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: PauseKind, Args: []Arg{Arg(p.Kind), Arg(p.Reason)}}}
 }
 
-// PauseOf decodes a pause from the action of its row.
+// PauseOf decodes a pause from the stored action.
 func PauseOf(action []byte) (Pause, error) {
 	a, err := DecodeAction(action)
 	if err != nil || len(a.Args) != 2 {

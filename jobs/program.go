@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-// An operator registers a program under a name. Enrolled workers, including the fleet's, run
-// the program for any client's jobs whose kind is that name.
+// An operator registers a program under a name. Enrolled workers (workers with the cluster's
+// credentials), including the fleet's, run the program for any client's jobs whose kind is the name.
 //
-// A registration is stored as an open row of ProgramKind, hidden from workers and callers. It is
-// therefore replicated, backed up and restored with its files like any job.
+// A registration is stored as a hidden, open job with the kind ProgramKind, and is therefore
+// replicated, backed up and restored with its files like any job.
 
 const (
 	// ProgramKind is the kind of the rows that store registrations.
 	ProgramKind = "@program"
 	// MaxPrograms bounds the registered versions of all programs.
 	MaxPrograms = 1000
-	// DefaultExpect is the assumed duration of a job until one of its kind has been measured.
+	// DefaultExpect is the assumed duration of a job until a duration has been measured.
 	DefaultExpect = 10 * time.Second
 )
 
@@ -55,7 +55,7 @@ func SplitProgram(where, kind string) (name, version string, err error) {
 	return name, version, nil
 }
 
-// Order returns the order that registers the program with its files.
+// Order returns the submission that registers the program with the given files.
 func (p Program) Order(files []OrderFile) (Order, error) {
 	switch {
 	case len(p.Command) == 0 || p.Command[0] == "":
@@ -73,7 +73,7 @@ func (p Program) Order(files []OrderFile) (Order, error) {
 		Action: Action{Kind: ProgramKind, Program: p.Command[0], Args: []Arg{Arg(text)}}}, err
 }
 
-// ProgramOf decodes a program from the action of its row.
+// ProgramOf decodes a program from the stored action.
 func ProgramOf(action []byte) (p Program, err error) {
 	a, err := DecodeAction(action)
 	if err == nil && len(a.Args) == 1 {
@@ -173,7 +173,7 @@ func (all Programs) Resolve() (winners, losers Programs, conflicts []string) {
 	return winners, losers, conflicts
 }
 
-// DescribeConflict returns the alarm for one of the conflicts of Resolve.
+// DescribeConflict returns the alarm text for a conflict found by Resolve.
 func DescribeConflict(kind string) string {
 	name, _, _ := strings.Cut(kind, "@")
 	return fmt.Sprintf("%s was registered as two different programs while the nodes were disconnected; the later one is in effect, and jobs may have run with either. Add the right one again with 'workmanager program add %s'", kind, name)
@@ -217,7 +217,7 @@ func WithWorker(ctx context.Context, name string) context.Context {
 // Enrolled reports whether ctx comes from WithEnrolled or WithWorker.
 func Enrolled(ctx context.Context) bool { return ctx.Value(enrolledKey{}) != nil }
 
-// WorkerOf returns the name that was given to WithWorker, or "".
+// WorkerOf returns the name given to WithWorker, or "".
 func WorkerOf(ctx context.Context) string {
 	name, _ := ctx.Value(enrolledKey{}).(string)
 	return name

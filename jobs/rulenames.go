@@ -1,25 +1,29 @@
 package jobs
 
-// Replication rules that the simulator breaks one at a time, to prove that it detects each
-// violation. Only a build with the tag mutants can break a rule. See node/sim.
+// Replication rules that the simulator (node/sim) breaks in turn, to prove that each violation is
+// detected. Only a build with the tag mutants can break a rule.
+//
+// A node's feed lists its rows in commit order, numbered by lseq, and a cursor is the peer's position
+// in the feed. A boot is a lifetime of a node process. The floor is the retention limit. A copy is a
+// row sent by gossip. A parked version waits for blobs: see parking.go.
 const (
 	RuleOpenBelowFloor      = "M1"         // open rows below the floor are refused
 	RuleReset               = "M2"         // a reader without a common boot starts over
-	RuleEcho                = "M3"         // a merged row that differs from the received one is sent back
+	RuleEcho                = "M3"         // a merged row that differs from the received row is sent back
 	RuleWaitFollowsRow      = "M4"         // a write waits for its row's present lseq
 	RuleBootChain           = "M5"         // a cursor is valid only under the boot chain
-	RuleViaBoot             = "M6"         // a row is not sent back to the boot that sent it
+	RuleViaBoot             = "M6"         // a row is not sent back to the sender
 	RuleFloor               = "M7"         // rows are dropped below the floor, not by age
 	RuleFloorAgreed         = "M8"         // the floor is agreed before anything is dropped
-	RuleBothStretches       = "M9"         // during a backfill a cursor confirms only the ranges it has read
+	RuleBothStretches       = "M9"         // during a backfill a cursor confirms only the ranges already read
 	RuleRefillRestarts      = "M10"        // a reset restarts the backfill
 	RuleRowsBeforeCursor    = "M11"        // a cursor is committed with its rows
-	RuleConfirmedWhenAsked  = "M12"        // rows are confirmed by the next request, not by sending them
+	RuleConfirmedWhenAsked  = "M12"        // rows are confirmed by the next request, not when sent
 	RuleWaitBeforeCommit    = "M13"        // a wait begins before its commit
-	RuleTimeoutIsLocal      = "M15"        // a timeout is an answer, not an error
+	RuleTimeoutIsLocal      = "M15"        // a timeout acknowledges the write as local, and is not an error
 	RuleFollow              = "M16"        // the feed is followed without hints
 	RuleTakeOverSlowly      = "M17"        // a dead peer's jobs are taken over as they are leased
-	RuleCoveredRow          = "M18"        // both means that the cursor has passed the row
+	RuleCoveredRow          = "M18"        // "on both nodes" means that the cursor has passed the row
 	RuleCopyMovesNothing    = "M19"        // a copy advances no cursor
 	RuleCopyConfirmsNothing = "M20"        // a copy confirms nothing
 	RuleCopyAboveFloor      = "M21"        // no copy below the floor is accepted
@@ -42,12 +46,12 @@ const (
 	RuleParkedFreesNone    = "C3c"  // parking a version frees no file
 	RuleCompareAtStart     = "C4"   // rows and files are compared at startup
 	RuleReadAnew           = "C4b"  // the feed is reread if a row's file was missing
-	RuleLostRowComesBack   = "C4c"  // a peer that lost a row it once sent gets the row back
-	RuleContentFirst       = "C5"   // a version takes effect only with its blobs
+	RuleLostRowComesBack   = "C4c"  // a peer that sent a row and then lost the row gets the row back
+	RuleContentFirst       = "C5"   // a version is applied only with its blobs
 	RuleParkedIsDurable    = "C5b"  // a version is parked in the transaction that moves the cursor
 	RuleLateParksNothing   = "C5c"  // a late chunk neither parks nor frees a version
 	RuleLastOneCounts      = "C6"   // parked versions are replaced, never merged
-	RuleLookAgain          = "C7"   // a parked version is rechecked when the row in effect changes
+	RuleLookAgain          = "C7"   // a parked version is rechecked when the current row changes
 	RuleOwnChange          = "C7b"  // a version applied by that recheck counts as a local change
 	RuleRowInAnswer        = "C8"   // a response without the blob carries the peer's row
 	RuleLateAnswer         = "C8b"  // a response without the blob applies only to the requested version
@@ -62,16 +66,16 @@ const (
 	RuleCopyParksNothing   = "C11"  // a copy by gossip leaves parked versions alone
 	RuleUnlinkThenConfirm  = "C13"  // purged blobs are unlinked before the purge is confirmed
 	RuleSharedStays        = "C13b" // a purge keeps blobs that another job references
-	RuleDroppedTogether    = "C14"  // parking a version raises the retention of the row in effect
+	RuleDroppedTogether    = "C14"  // parking a version raises the retention of the current row
 	RuleExpiredNamesNone   = "C14b" // a row whose output has expired references no blob
 	RuleWholeWithContents  = "C15"  // a node has caught up only when it also has the blobs
 	RuleParkedSince        = "C15b" // a replacement keeps the parking time of the replaced version
 	RuleResultsWait        = "C16"  // no results position is recorded while a result is parked
 	RuleOlderGetsNone      = "C17"  // a peer of an older release gets no program jobs
-	RuleOlderIsRefused     = "C17b" // an older peer is refused rather than sent a feed without them
+	RuleOlderIsRefused     = "C17b" // an older peer is refused rather than sent a feed without program jobs
 	RuleCheckFetched       = "C18"  // fetched blobs are verified against their hash
-	RuleCheckOffered       = "C18b" // blobs are verified before they leave a node
-	RuleRunTravels         = "C19"  // of two briefs, the one with the later attempt state wins
+	RuleCheckOffered       = "C18b" // blobs are verified before leaving a node
+	RuleRunTravels         = "C19"  // of two briefs, the later attempt state wins
 	RuleParkedIsNotBoth    = "C20"  // a row is not shown as on both nodes while it may be parked
 	RuleSweepAtStart       = "C4d"  // unreferenced files are deleted at startup
 	RuleClaimOnce          = "L1"   // only the first claim of an attempt succeeds

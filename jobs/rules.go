@@ -2,10 +2,9 @@
 
 package jobs
 
-// broken reports whether a rule of replication is switched off. It never is:
-// only a build with the tag mutants can do so, to show that a test
-// notices.
+// broken reports whether a replication rule (see rulenames.go) is switched off, which is possible only
+// in mutation tests, built with the tag mutants.
 func broken(string) bool { return false }
 
-// Broken is broken for other packages.
+// Broken is always false. Mutation tests replace Broken, to show that violating a rule is detected.
 func Broken(string) bool { return false }

@@ -7,5 +7,5 @@ var Break string
 
 func broken(rule string) bool { return Break == rule }
 
-// Broken is broken for other packages.
+// Broken reports whether a mutation test has switched off a replication rule.
 func Broken(rule string) bool { return Break == rule }

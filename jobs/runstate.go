@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// RunState is the lease and attempt state of a program job. It is replicated with the row, so
-// either node can show it and accept reports, and a lease outlives the node that granted it.
-// A merge keeps the later state whole (see compare). A wrong choice costs an attempt, never a job.
+// RunState is the lease and attempt state of a program job. The state is replicated with the row, so
+// either node can show attempts and accept reports, and a lease outlives the granting node. A merge
+// keeps the later state whole (see compare). A wrong choice costs an attempt, never a job.
 type RunState struct {
 	Attempt  int    `json:"attempt,omitempty"`
 	Returned bool   `json:"returned,omitempty"`
@@ -88,14 +88,14 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		default:
 			t.Due = time.Time{}
 		}
-		if r.Left > 0 && !t.Due.IsZero() { // the period is not replicated; a fresh row has nearly all of it left
+		if r.Left > 0 && !t.Due.IsZero() { // the period is not replicated, but Left is close to the period in a fresh row
 			t.Period = max(t.Period, t.Due.Sub(now))
 		}
 	}
 	switch {
 	case j.Ended():
 		t.Phase, t.Due, t.Worker, t.Since, t.Done = Over, kept, "", time.Time{}, 0
-	case t.Phase == Over: // it was retried
+	case t.Phase == Over: // the job was retried
 		t.Phase, t.Due, t.Failures = Ready, time.Time{}, 0
 	}
 	return t
@@ -111,7 +111,8 @@ func (r *Row) View(now time.Time) View {
 	return v
 }
 
-// Claim requests the right to grant one lease of a job, so that only one node grants it.
+// Claim requests the right to grant a lease of a job, so that the two nodes do not both grant the
+// lease.
 type Claim struct {
 	ID      ID     `json:"id"`
 	Attempt int    `json:"attempt"`

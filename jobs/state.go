@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Rank is the stored part of a job's state, in merge order (J1).
+// Rank is a job's stored state: open, failed, cancelled or completed. In a merge the higher wins (J1).
 type Rank uint8
 
 // The ranks. Completed is the top because a client that has seen a value must

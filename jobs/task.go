@@ -13,47 +13,47 @@ import (
 	"unicode/utf8"
 )
 
-// A job is a hash job or a program job (a task). A program job has a kind and an action, which
-// gives the command and its input. Workers of that kind lease the job and return an output. Its
-// v1 is the SHA-512 of the action and its result is the SHA-512 of the output, so keys,
-// conflicts and cursors work the same for both.
+// A job is a hash job or a program job (a task). A program job has a kind, the name by which workers
+// request jobs, and an action, which gives the command and input. A worker leases the job and returns
+// an output. Job.V1 is the SHA-512 of the action and Job.Result is the SHA-512 of the output, so keys,
+// conflicts and cursors work the same as for hash jobs.
 
 const (
 	// MaxKindBytes bounds a kind, and MaxNameBytes a job's name.
 	MaxKindBytes = 63
 	MaxNameBytes = 255
-	// MaxActionBytes bounds an action, which is stored with its job.
+	// MaxActionBytes bounds an encoded action.
 	MaxActionBytes = 64 << 10
 	// MaxStderrBytes is the number of trailing stderr bytes that are kept.
 	MaxStderrBytes = 64 << 10
-	// MaxRetries limits the automatic retries of a job, and DefaultRetries is their default.
+	// MaxRetries limits the automatic retries of a job, and DefaultRetries is the default.
 	MaxRetries     = 100
 	DefaultRetries = 2
 	// MaxTries is the number of recent attempts that are recorded.
 	MaxTries = 20
-	// MinTaskLease and MaxTaskLease bound the lease duration of a program job.
-	// DefaultTaskLease applies if the worker does not choose one.
+	// MinTaskLease and MaxTaskLease bound the lease duration of a program job. DefaultTaskLease
+	// applies if the worker requests no duration.
 	MinTaskLease     = time.Second
 	MaxTaskLease     = 24 * time.Hour
 	DefaultTaskLease = time.Minute
 )
 
-// Content identifies a blob by its SHA-512 and size.
+// Content identifies a blob (an input, attached file or output) by SHA-512 and size.
 type Content struct {
 	Sum  Value
 	Size int64
 }
 
-// EmptyContent is the empty blob. It always exists and is never stored.
+// EmptyContent is the empty blob, which always exists and is never stored.
 var EmptyContent = Content{Sum: sha512.Sum512(nil)}
 
-// Upload is a received blob. It is kept until Release, even if no job references it.
+// Upload is a received blob that is kept until Release, even if unreferenced.
 type Upload interface {
 	Content() Content
 	Release()
 }
 
-// Delivered is an Upload without bytes: an output that its worker has put in its final place.
+// Delivered is an Upload without bytes: an output that the worker has written to the final path.
 type Delivered Content
 
 // Content returns the hash and size that the worker reported.
@@ -86,22 +86,21 @@ func CheckName(where, name string) error {
 	return nil
 }
 
-// Action is what a program job executes. Encode returns its canonical form.
+// Action is the command, input and files of a program job. Encode returns the canonical form.
 type Action struct {
 	Kind    string            `json:"kind"`
 	Program string            `json:"program,omitempty"` // a program name or the path of one of Files; "" means Kind
 	Args    []Arg             `json:"args,omitempty"`
 	Env     map[string]string `json:"env,omitempty"`
-	Input   string            `json:"input,omitempty"` // SHA-512 of its standard input, in hexadecimal; "" if that is empty
+	Input   string            `json:"input,omitempty"` // hexadecimal SHA-512 of stdin; "" for an empty stdin
 	Files   []ActionFile      `json:"files,omitempty"` // attached files, sorted by path
 	// Steered means that a client passed arguments or files to a registered program. See Program.Run.
 	Steered bool `json:"steered,omitempty"`
-	// Libraries are the paths of the shared libraries in Files that the operator registered.
-	// Only Program.Run sets it.
+	// Libraries are the paths of the operator's shared libraries in Files, set only by Program.Run.
 	Libraries []string `json:"libraries,omitempty"`
 }
 
-// Arg is an argument of a program. It may contain any byte except NUL.
+// Arg is an argument of a program: any bytes except NUL.
 type Arg string
 
 // MarshalJSON returns a string, or {"base64":"…"} for an argument that is not UTF-8.
@@ -112,7 +111,7 @@ func (a Arg) MarshalJSON() ([]byte, error) {
 	return marshal(map[string]string{"base64": base64.StdEncoding.EncodeToString([]byte(a))})
 }
 
-// UnmarshalJSON reads what MarshalJSON writes.
+// UnmarshalJSON is the inverse of MarshalJSON.
 func (a *Arg) UnmarshalJSON(b []byte) error {
 	var s string
 	if err := json.Unmarshal(b, &s); err == nil {
@@ -153,7 +152,7 @@ func (a Action) Encode() ([]byte, error) {
 	return b, nil
 }
 
-// DecodeAction reads what Encode returned.
+// DecodeAction is the inverse of Action.Encode.
 func DecodeAction(b []byte) (Action, error) {
 	var a Action
 	if err := json.Unmarshal(b, &a); err != nil {
@@ -171,17 +170,17 @@ type Order struct {
 	Priority int
 	Retries  int // automatic retries after a failure
 	Needs    Needs
-	Action   Action      // Job sets its Input and Files from the fields below
+	Action   Action      // Order.Job sets Action.Input and Action.Files from the fields below
 	Input    Upload      // nil means empty
 	Files    []OrderFile // attached files
 
-	// If TTL is not 0, the job is leased to Worker on submission, because the submitter executes
-	// it. This also applies to an existing job, unless it has ended or is leased to another worker.
+	// If TTL is not 0, the job is leased on submission to Worker, the submitter. An existing job is
+	// leased too, unless ended or leased to another worker.
 	Worker string
 	TTL    time.Duration
 }
 
-// Job returns the row of the job and its action in canonical form.
+// Job returns the job's row and canonical action.
 func (o *Order) Job() (Job, []byte, error) {
 	a := o.Action
 	if o.Input != nil && o.Input.Content().Size > 0 {
@@ -213,7 +212,7 @@ func (o *Order) Job() (Job, []byte, error) {
 	return j, text, err
 }
 
-// Task is the state that a program job has in addition to its Job.
+// Task is the state that a program job has in addition to the Job: attempts, lease and output.
 type Task struct {
 	Name       string  `json:"name,omitempty"`
 	Tags       Tags    `json:"tags,omitzero"`
@@ -222,10 +221,10 @@ type Task struct {
 	OutputType string  `json:"type,omitempty"`      // media type reported by the worker
 	Expired    bool    `json:"expired,omitempty"`   // the output is no longer stored
 	Delivered  bool    `json:"delivered,omitempty"` // Expired from the start: see the type Delivered
-	OutputLoss string  `json:"loss,omitempty"`      // why it has Expired early, if the disk lost the output
+	OutputLoss string  `json:"loss,omitempty"`      // why the output expired early, if lost on the disk
 	Retries    int     `json:"retries,omitempty"`   // automatic retries allowed
 	Failures   int     `json:"failures,omitempty"`  // since submission or the last manual retry
-	Returned   bool    `json:"returned,omitempty"`  // the latest worker sent its final report, so its lease cannot be renewed
+	Returned   bool    `json:"returned,omitempty"`  // the latest worker sent a final report, so the lease cannot be renewed
 	Done       float64 `json:"done,omitempty"`      // reported progress of the current attempt, 0 to 1
 	Needs      Needs   `json:"needs,omitzero"`
 	Tries      []Try   `json:"tries,omitempty"` // the latest finished attempts, oldest first
@@ -241,11 +240,11 @@ type Task struct {
 	Worker  string    `json:"worker,omitempty"`
 	Since   time.Time `json:"since,omitzero"` // start of the lease
 
-	// Period is the full length of the current lease or retry delay, or 0 if that is unknown.
+	// Period is the full length of the current lease or retry delay, or 0 if unknown.
 	Period time.Duration `json:"period,omitempty"`
 }
 
-// IsLocalOnly reports whether only the "workmanager run" that submitted the job can execute it.
+// IsLocalOnly reports whether only the submitting "workmanager run" can execute the job.
 func (t Task) IsLocalOnly() bool { return t.Needs.Arch == NoArch }
 
 // ErrLocalOnly returns the error for retrying a job that no worker could take.
@@ -264,7 +263,7 @@ const (
 	Over                // ended
 )
 
-// Try is one finished attempt of a job.
+// Try is a finished attempt of a job.
 type Try struct {
 	Worker string    `json:"worker,omitempty"`
 	At     time.Time `json:"at"`
@@ -281,9 +280,9 @@ func (t Task) Lease(worker string, now time.Time, ttl time.Duration) Task {
 	return t
 }
 
-// Resume returns the task after an absence of its node. With extend, a lease gets a full period,
-// since its worker could not renew it. No deadline stays more than a period away: the clock may have
-// been set back meanwhile.
+// Resume returns the task after the node was stopped or frozen. With extend, a lease gets a full
+// period, since the worker could not renew. No deadline stays more than a period away: the clock may
+// have been set back meanwhile.
 func (t Task) Resume(now time.Time, extend bool) Task {
 	if t.Phase != Leased && t.Phase != Paused {
 		return t
@@ -298,8 +297,8 @@ func (t Task) Resume(now time.Time, extend bool) Task {
 	return t
 }
 
-// Holder returns the worker of the latest lease as long as that lease can be renewed, which
-// includes one that has expired. It returns "" if there is no such worker or it is unknown.
+// Holder returns the worker of the latest lease while the lease can be renewed, even after expiry. The
+// result is "" if the worker is unknown or no lease can be renewed.
 func (t Task) Holder() string {
 	if last := len(t.Tries) - 1; t.Phase == Ready && !t.Returned && last >= 0 && t.Tries[last].Lost {
 		return t.Tries[last].Worker
@@ -307,8 +306,8 @@ func (t Task) Holder() string {
 	return t.Worker
 }
 
-// Holders returns the workers that may have taken a lease; "" stands for an unknown one. Tries
-// are not numbered, so for a lease that is over these are the workers of all tries.
+// Holders returns the workers that may have taken a lease; "" stands for an unknown worker. Tries are
+// not numbered, so for an ended lease the result is the workers of all tries.
 func (t Task) Holders(attempt int) (names []string) {
 	switch {
 	case attempt > t.Attempt:
@@ -322,13 +321,13 @@ func (t Task) Holders(attempt int) (names []string) {
 	return names
 }
 
-// Timing is when a worker ran the program of a job. It is relative to the start of the lease, so
-// the clocks of worker and node need not agree.
+// Timing is when a worker ran the program of a job, relative to the start of the lease, so that the
+// clocks of worker and node need not agree.
 type Timing struct{ Wait, Duration time.Duration }
 
-// Timed moves the start of the current attempt to the start of its program, and returns when the
-// program ended. The attempt stays between the start of the lease and now. Without a timing it is
-// that whole interval.
+// Timed moves the start of the current attempt to the start of the program, and returns when the
+// program ended. The attempt stays between the start of the lease and now, and without a timing covers
+// the whole interval.
 func (t Task) Timed(timing *Timing, now time.Time) (_ Task, end time.Time) {
 	if timing == nil || t.Since.IsZero() {
 		return t, now
@@ -407,8 +406,8 @@ type TaskLease struct {
 	Ticket string
 }
 
-// TaskReport is a worker's report on a current or expired lease. It completes the job (Output),
-// releases it (Back) or fails it (Error). With none of these it only stores Stderr.
+// TaskReport is a worker's report on a current or expired lease. A report completes (Output), releases
+// (Back) or fails (Error) the job, or else only stores Stderr.
 type TaskReport struct {
 	Ticket string
 	Output Upload  // may be empty
@@ -428,7 +427,7 @@ type File struct {
 	Body io.ReadSeekCloser
 }
 
-// KindCount has the statistics of one kind.
+// KindCount has the statistics of the program jobs that share a kind.
 type KindCount struct {
 	Kind                                         string
 	Queued, Leased, Completed, Failed, Cancelled int64

@@ -10,8 +10,8 @@ import (
 
 var utf8BOM = []byte("\xEF\xBB\xBF")
 
-// Text decodes a text file. It removes a byte order mark, and converts UTF-16 (which
-// PowerShell's '>' writes) to UTF-8. Other bytes are unchanged.
+// Text decodes a text file: a byte order mark is removed, and UTF-16 (which PowerShell's '>' writes)
+// is converted to UTF-8. Other bytes are unchanged.
 func Text(b []byte) []byte {
 	if rest, ok := bytes.CutPrefix(b, utf8BOM); ok {
 		return rest

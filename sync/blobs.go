@@ -13,8 +13,8 @@ import (
 	"workmanager/sync/wire"
 )
 
-// Large blobs are not part of the feed. A row whose blobs are missing is parked, and takes
-// effect once this node has fetched the blobs from the peer.
+// Large blobs (inputs and outputs) are not part of the feed of rows. A row whose blobs are missing is
+// parked (stored, but not applied) until this node has fetched the blobs from the peer.
 
 const (
 	mediaBlob = "application/octet-stream"
@@ -44,8 +44,8 @@ type blobCall struct {
 	Size int64   `json:"size"`
 }
 
-// serveBlob serves POST /peer/content. It responds with the blob, or else with the job's
-// current row, or with 204 if this node has neither.
+// serveBlob serves POST /peer/content with the blob, or else with the job's current row, or with 204
+// if this node has neither.
 func (e *Engine) serveBlob(w http.ResponseWriter, r *http.Request) {
 	in, ok := readCall[blobCall](e, w, r)
 	if !ok {

@@ -11,7 +11,8 @@ import (
 	"workmanager/sync/wire"
 )
 
-// The peer's part of a consuming pull. Package pull makes the decisions.
+// A consuming pull delivers each result to a client once. This file has the calls between the nodes;
+// package pull makes the decisions. A job's home is the node responsible for the job.
 
 // consumeTimeout bounds the peer's response time during a consuming pull.
 const consumeTimeout = 1200 * time.Millisecond
@@ -40,7 +41,7 @@ type PullCall struct {
 type PullReply struct {
 	Hold    uint64
 	Results []jobs.Result // the reserved results, or the results recorded for the key
-	Last    jobs.LSeq     // the peer's newest lseq among the reserved rows
+	Last    jobs.LSeq     // the highest position of the reserved rows in the peer's feed
 	// Other means that different results, listed in IDs, were already recorded for the key.
 	// Split means that each node has recorded results for the key that the other node lacks.
 	Other, Split bool
@@ -70,10 +71,9 @@ type pullReplyBody struct {
 	IDs     []byte       `json:"ids,omitempty"` // 16 bytes each
 }
 
-// Pull performs the peer's part of a consuming pull. The error wraps ErrNoPeer
-// if the peer is unreachable or times out; its holds then expire shortly. A peer
-// without support for holds marks results as delivered immediately, and accepts
-// only PullHold.
+// Pull performs the peer's part of a consuming pull. The error wraps ErrNoPeer if the peer is
+// unreachable or times out; the reservations then expire shortly. A peer without support for
+// reservations marks results as delivered immediately, and accepts only PullHold.
 func (e *Engine) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 	if !e.Holds() {
 		if c.Do != PullHold {
@@ -129,7 +129,7 @@ func (e *Engine) Holds() bool {
 	return e.peer.hello.Schema >= wire.SchemaHold
 }
 
-// HasRow waits, like a write, until the peer has the row with this node's lseq l.
+// HasRow waits, like a write, until the peer has the row at position l of this node's feed.
 func (e *Engine) HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durability {
 	w := e.Expect([]jobs.ID{id})
 	e.Stands(w, 0, l)
@@ -166,9 +166,9 @@ func (e *Engine) hasRead(l jobs.LSeq) bool {
 // node with the smaller name wins.
 func (e *Engine) First() bool { return e.cfg.Node < e.store.Reading().Peer }
 
-// consumeCall fetches results whose home is the peer and marks them as delivered in
-// one step, as releases before wire.SchemaHold do: a lost response loses the results.
-// With Again, only results already recorded for the key are returned.
+// consumeCall fetches the peer's results, which are marked as delivered in the same step, as in
+// releases before wire.SchemaHold: a lost response loses the results. With Again, only results already
+// recorded for the key are returned.
 type consumeCall struct {
 	caller
 	Top   int    `json:"top"`
@@ -188,11 +188,10 @@ type resultBody struct {
 	DoneAt     int64   `json:"done_at"` // microseconds
 }
 
-// Consume fetches results from a peer that does not support holds; the peer marks
-// them as delivered. The error wraps ErrNoPeer if the peer is unreachable. Any results
-// that the peer had marked are then available only under the same key. If ctx is
-// restricted to one owner, so are the results, and a peer without support for owners
-// is not called.
+// Consume fetches results from a peer that does not support reservations and so marks the results as
+// delivered at once. The error wraps ErrNoPeer if the peer is unreachable; any marked results are then
+// available only under the same key. If ctx is restricted to an owner, so are the results, and a peer
+// without support for owners is not called.
 func (e *Engine) Consume(ctx context.Context, top int, key string, again bool) ([]jobs.Result, error) {
 	var out consumeReply
 	owner := jobs.ViewOf(ctx)

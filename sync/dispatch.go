@@ -8,13 +8,13 @@ import (
 	"workmanager/sync/wire"
 )
 
-// A program job has no home: either node may lease it, and the lease is replicated with its row.
-// To avoid leasing a job twice, the node whose name sorts first arbitrates both nodes' claims.
-// During a partition each node leases independently, so a job may run twice.
+// Either node may lease a program job, and the lease is replicated with the job's row. To avoid
+// leasing a job twice, the node whose name sorts first arbitrates both nodes' claims. During a
+// partition each node leases independently, so a job may run twice.
 
-// Dispatcher is the part of a node that leases program jobs, as seen by its peer.
+// Dispatcher is the part of a node that leases program jobs, as seen by the peer.
 type Dispatcher interface {
-	// Claim reports for each claim whether it is the first for its attempt.
+	// Claim reports which claims are the first for their attempt.
 	Claim(claims []jobs.Claim) []bool
 	// Exchange records the peer's Dispatch and returns this node's.
 	Exchange(ctx context.Context, theirs Dispatch) (Dispatch, error)
@@ -30,7 +30,7 @@ type Dispatch struct {
 	TakesRuns  bool               `json:"takes_runs,omitempty"` // the node supports ExchangeRuns
 }
 
-// SetDispatcher sets the optional Dispatcher. It must be called before the engine serves.
+// SetDispatcher sets the optional Dispatcher, before the engine serves.
 func (e *Engine) SetDispatcher(d Dispatcher) { e.dispatcher = d }
 
 type claimCall struct {
@@ -45,8 +45,8 @@ type dispatchCall struct {
 
 func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 
-// Claim reports for each claim whether the peer grants it. It returns nil if this node is the
-// arbiter or the peer does not respond.
+// Claim reports which claims the peer grants, or nil if this node is the arbiter or the peer does not
+// respond.
 func (e *Engine) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) {
 	if len(claims) == 0 || !e.Connected() || e.cfg.Node < e.store.Reading().Peer || jobs.Broken(jobs.RuleClaimAtPeer) {
 		return nil

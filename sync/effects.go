@@ -10,10 +10,11 @@ import (
 	"workmanager/sync/wire"
 )
 
-// A row from the peer is "parked" (stored, but not applied) until its input and output files, the
-// blobs, have arrived. Then the row "takes effect". A cursor confirms only that rows were read, so
-// each request also lists the sender's new effects. A lost list is sent again. If a crash loses the
-// list, the write that waits for it is acknowledged as stored on one disk.
+// A row from the peer is "parked" (stored, but not applied) until the job's input or output files, the
+// blobs, have arrived. The feed cursor confirms only that rows were read, so each request for the feed
+// also lists "effects": acknowledgements of the rows with blobs that the sender has applied. A lost
+// list is sent again. If a crash loses the list, the waiting write is acknowledged as stored on one
+// disk. jobs.Broken is true only in mutation tests.
 
 // effectQueue holds the effects to send to the peer, numbered from first. Engine.mu guards it.
 type effectQueue struct {
@@ -35,7 +36,7 @@ func (f *effectQueue) ack(to uint64) {
 	}
 }
 
-// queueEffects queues the rows from the peer's feed that have taken effect here; mu is held.
+// queueEffects queues an effect for each applied row with blobs; mu is held.
 func (e *Engine) queueEffects(rows []jobs.Row) {
 	if e.blobs == nil {
 		return
@@ -66,8 +67,8 @@ func (e *Engine) TellEffects(changed []jobs.Changed) {
 	}
 }
 
-// Whole reports whether this node has read the peer's feed to the end since it started, and
-// has the blobs of all jobs up to that point. A job on both disks then survives the loss of either.
+// Whole reports whether this node has read the peer's feed to the end since starting, and has the
+// blobs of all jobs read. A job on both disks then survives the loss of either.
 func (e *Engine) Whole() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -125,8 +126,8 @@ func (e *Engine) InEffect(l jobs.LSeq) jobs.Durability {
 	return d
 }
 
-// announceEffects runs until ctx ends. After each fetched blob it asks the peer to end this
-// node's long poll, so that the next request delivers the effect without delay.
+// announceEffects asks the peer to end this node's long poll after each fetched blob, so that the next
+// request delivers the effect without delay. The loop ends with ctx.
 func (e *Engine) announceEffects(ctx context.Context) {
 	for {
 		select {
@@ -147,9 +148,9 @@ func (e *Engine) serveWake(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// releaseEffects confirms the writes whose rows have taken effect at the peer, which has read up
-// to c. An effect that precedes the peer's read of a version belongs to an earlier version: a
-// job has the same state before its failure and after its retry. mu is held.
+// releaseEffects confirms the writes whose rows the peer has applied. The peer has read up to c. An
+// effect that precedes the peer's read of a version belongs to an earlier version: a job has the same
+// state before a failure and after the retry. mu is held.
 func (e *Engine) releaseEffects(list []jobs.Effect, c jobs.Cursor) {
 	for _, f := range list {
 		for it := e.waiters.byID[f.ID]; it != nil; {

@@ -11,21 +11,21 @@ import (
 	"workmanager/jobs"
 )
 
-// InputCache is the part of a store that keeps the inputs of failed jobs for a retry. No row
-// names them, so they do not arrive with the rows.
+// InputCache is the part of a store that keeps the inputs of failed jobs for a retry. The row of a
+// failed job requires no blobs, so the inputs are not fetched with the row.
 type InputCache interface {
 	// UncachedJobs returns up to limit failed jobs whose inputs are to be fetched, and their total.
 	UncachedJobs(limit int) (ids []jobs.ID, total int)
-	// CacheInputs stores the inputs of a failed job, unless they are here. It does nothing if
-	// fetch returns fs.ErrNotExist.
+	// CacheInputs stores the missing inputs of a failed job, and does nothing if fetch returns
+	// fs.ErrNotExist.
 	CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) error
 }
 
 // maxInputFetches is the number of failed jobs whose inputs are fetched concurrently.
 const maxInputFetches = 8
 
-// FetchInputs copies the input and files of a failed job from the peer, unless they are here.
-// It is not an error if the peer lacks them too.
+// FetchInputs copies the missing input and files of a failed job from the peer. Blobs that the peer
+// lacks too cause no error.
 func (e *Engine) FetchInputs(ctx context.Context, id jobs.ID) error {
 	if e.inputs == nil {
 		return nil
@@ -69,8 +69,8 @@ func (e *Engine) uncachedJobs() int {
 	return n
 }
 
-// isComplete is like isWhole, but after a start it also waits for the inputs of failed jobs, so that an
-// operator does not replace the disk that has their only copy; mu is held.
+// isComplete is like isWhole, but after a start also waits for the inputs of failed jobs, so that an
+// operator does not replace the disk with the only copy; mu is held.
 func (e *Engine) isComplete() bool {
 	isWhole := e.isWhole()
 	e.isCacheFilled = e.isCacheFilled || isWhole && e.uncachedJobs() == 0

@@ -10,7 +10,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Leases of hash jobs are not recorded in rows, so only a job's home knows them.
+// Leases of hash jobs are not replicated, so listing the peer's leases takes a call to the peer.
 
 // LeasedPage is a page of leased jobs, ordered by ID. If More is set, the page covers
 // the IDs up to Until, and may still have fewer jobs than requested.

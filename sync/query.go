@@ -11,10 +11,9 @@ import (
 	"workmanager/jobs"
 )
 
-// Some state is never replicated: an upload that no job names yet, the progress of a bulk
-// action, a position in a list. A query reads it from the peer on behalf of a client, so
-// that the client need not know which node has it. Queries change no row and are never
-// forwarded.
+// Some state is never replicated: an upload not yet used by a job, the progress of a bulk action, a
+// position in a list. A query reads such state from the peer on behalf of a client, so that the client
+// can ask either node. Queries change no row and are never forwarded.
 
 // queryTimeout bounds the wait for the start of a response.
 const queryTimeout = 3 * time.Second
@@ -23,7 +22,7 @@ const queryTimeout = 3 * time.Second
 // *jobs.Error is passed on to the client.
 type QueryHandler = func(ctx context.Context, arg string) (io.ReadCloser, error)
 
-// HandleQuery sets the handler of a topic. It must be called before the engine serves.
+// HandleQuery sets the handler of a topic, before the engine serves.
 func (e *Engine) HandleQuery(topic string, h QueryHandler) {
 	if e.queries == nil {
 		e.queries = map[string]QueryHandler{}
@@ -39,9 +38,9 @@ type queryCall struct {
 	View  string `json:"view,omitempty"`
 }
 
-// Query calls the peer's handler of a topic for the client of ctx. The caller must close
-// the response. The error is the handler's *jobs.Error; one with jobs.CodeNotFound if there
-// is no peer or its release lacks the topic; or one with jobs.CodeUnavailable.
+// Query calls the peer's handler of a topic for the client of ctx. The caller must close the response.
+// The error is the handler's *jobs.Error, or has jobs.CodeNotFound if the node has no peer or the
+// peer's release lacks the topic, or has jobs.CodeUnavailable.
 func (e *Engine) Query(ctx context.Context, topic, arg string) (io.ReadCloser, error) {
 	if !e.paired() {
 		return nil, jobs.Errorf(jobs.CodeNotFound, "this node has no peer")
@@ -73,7 +72,7 @@ func (e *Engine) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, 
 	if resp.StatusCode == http.StatusOK {
 		return resp.Body, nil
 	}
-	defer resp.Body.Close() //nolint:errcheck // it was only read
+	defer resp.Body.Close() //nolint:errcheck // read-only
 	switch resp.StatusCode {
 	case http.StatusNotFound:
 		return nil, jobs.Errorf(jobs.CodeNotFound, "the peer runs an earlier release; upgrade it")
@@ -109,7 +108,7 @@ func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
 		e.writeError(w, err)
 		return
 	}
-	defer body.Close() //nolint:errcheck // it was only read
+	defer body.Close() //nolint:errcheck // read-only
 	w.Header().Set("Content-Type", mediaBlob)
 	if _, err := io.Copy(deadlineWriter{w, http.NewResponseController(w)}, body); err != nil {
 		panic(http.ErrAbortHandler) // a partial response must not look complete

@@ -8,8 +8,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Runs is a node's view of the heartbeats of runs. Heartbeats are kept only in memory, so the
-// nodes exchange them outside the feed.
+// Runs is a node's view of the heartbeats of "workmanager run" processes. Heartbeats are kept only in
+// memory, and so are exchanged outside the replication feed.
 type Runs struct {
 	Now       time.Time            `json:"now"` // by the sender's clock, like all times in Recent
 	Recent    []jobs.Invocation    `json:"recent,omitempty"`
@@ -24,8 +24,7 @@ type runsCall struct {
 	Runs
 }
 
-// ExchangeRuns sends this node's Runs and returns the peer's. Call it only if the peer's Dispatch
-// has TakesRuns.
+// ExchangeRuns sends this node's Runs and returns the peer's. The peer's Dispatch must have TakesRuns.
 func (e *Engine) ExchangeRuns(ctx context.Context, ours Runs) (theirs Runs, err error) {
 	err = e.call(ctx, stealTimeout, http.MethodPost, "/peer/runs", runsCall{e.caller(), ours}, &theirs)
 	return theirs, err

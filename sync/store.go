@@ -7,14 +7,14 @@ import (
 	"workmanager/jobs"
 )
 
-// Contents is the part of a store that keeps the blobs of program jobs. A store that does
-// not implement it has no program jobs.
+// Contents is the optional part of a store that keeps the blobs of program jobs. A version of a job
+// from the peer is parked (stored, but not applied) until its blobs arrive.
 type Contents interface {
 	// Parked reports whether the peer's latest version of a job is waiting for its blobs.
 	Parked(id jobs.ID) bool
 	// Parking summarizes all parked versions.
 	Parking() jobs.Parking
-	// KeepsKinds reports whether the store has any program job, in effect or parked.
+	// KeepsKinds reports whether the store has any program job, applied or parked.
 	KeepsKinds() bool
 	// Wants returns the blobs that parked versions lack, up to limit per size class.
 	Wants(ctx context.Context, limit int) ([]jobs.Want, error)

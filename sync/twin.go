@@ -9,12 +9,11 @@ import (
 	"workmanager/sync/wire"
 )
 
-// Twins are two running nodes with the same name, for example because a copy of
-// a data directory was started. Only their boot IDs differ. The valid twin is
-// the node whose feed the peer is following and still receiving. The peer
-// rejects the other twin, which then stops accepting jobs, because they would
-// never be replicated. A restarted node is rejected only briefly, since its
-// previous boot sends nothing.
+// Twins are two running nodes with the same name, for example because a copy of a data directory was
+// started. Only the boot IDs, which are random per process start, differ. The valid twin is the node
+// whose feed the peer is following and still receiving. The peer rejects the other twin, which then
+// stops accepting jobs, because the jobs would never be replicated. A restarted node is rejected only
+// briefly, since the previous boot sends nothing.
 
 const (
 	// twinConfirmTime is how long both boots must be active to rule out a restart.
@@ -26,7 +25,7 @@ const (
 	discoveryTimeout = 5 * time.Second
 )
 
-// twins tracks twins of the peer and of this node. Engine.mu guards it.
+// twins tracks twins of the peer and of this node, guarded by Engine.mu.
 type twins struct {
 	// Twins of the peer.
 	lastActive    time.Time             // of the last message from the followed boot
@@ -104,8 +103,8 @@ func (e *Engine) isDiscoveryOverdue() bool {
 	return now.Sub(e.twins.unknownSince) >= discoveryTimeout
 }
 
-// endTwinCheck ends the twin check. A non-empty reason excludes this node from the pair
-// until it is restarted; mu is held.
+// endTwinCheck ends the twin check. A non-empty reason excludes this node from the pair until a
+// restart; mu is held.
 func (e *Engine) endTwinCheck(reason string) {
 	t := &e.twins
 	t.peerResponded = true
@@ -141,16 +140,16 @@ func (e *Engine) exclude(r *wire.Refusal) {
 	}
 }
 
-// Outcast returns why this node is excluded from the pair, or "" if it is not. A
-// node is excluded when the peer replicates with another node of the same name.
+// Outcast returns why this node is excluded from the pair, or "". A node is excluded when the peer
+// replicates with another node of the same name.
 func (e *Engine) Outcast() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.twins.excludedFor
 }
 
-// Takes returns an error if this node must reject writes because they would never
-// be replicated. Just after a start it may wait for the peer's first response.
+// Takes returns an error if this node must reject writes, which would never be replicated. Just after
+// a start the call may wait for the peer's first response.
 func (e *Engine) Takes(ctx context.Context) error {
 	e.mu.Lock()
 	undecided, reason := e.twins.undecided, e.twins.excludedFor

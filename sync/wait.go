@@ -7,13 +7,12 @@ import (
 	"workmanager/jobs"
 )
 
-// A write waits for the peer by the IDs of its rows. It is registered before
-// the commit, since the peer may confirm before COMMIT returns, and when the
-// writer gives a row another lseq the wait follows it: otherwise the peer's
-// cursor would pass a number that the row no longer has.
+// A write waits for the peer to confirm its rows, by job ID. The wait is registered before the commit,
+// since the peer may confirm before COMMIT returns. When a row gets a new lseq (position in the
+// replication feed) the wait follows: otherwise the peer's cursor would pass a number that the row no
+// longer has. jobs.Broken is true only in mutation tests.
 
-// Wait is the confirmation that one write waits for. Its methods are those of
-// the engine that made it.
+// Wait is a write's pending confirmation from the peer. See Engine.Expect.
 type Wait struct {
 	items  []waiter
 	left   int           // items not yet decided
@@ -26,9 +25,9 @@ type waiter struct {
 	w        *Wait
 	id       jobs.ID
 	lseq     jobs.LSeq // 0: not assigned yet
-	hasBlobs bool      // the row has blobs, so an effect must confirm it
-	bytes    int64     // of these
-	rank     jobs.Rank // of the row
+	hasBlobs bool      // the row has blobs, so only a jobs.Effect from the peer confirms the row
+	bytes    int64     // size of the blobs
+	rank     jobs.Rank // the job's stored state
 	ackToken uint64    // not confirmed before the peer has returned this ack token
 	at       int       // index in the heap, -1 outside
 	both     bool
@@ -89,15 +88,15 @@ func (e *Engine) Stamped(changed []jobs.Changed) {
 	}
 }
 
-// setRequired records what the peer must confirm: the row alone, or the row and its blobs. An
-// effect does not identify its version, so an effect that precedes the sending of this version
+// setRequired records whether the peer must confirm the row alone, or the blobs too. An effect (see
+// effects.go) does not identify the version, so an effect that precedes the sending of this version
 // does not count; mu is held.
 func (e *Engine) setRequired(it *waiter, c *jobs.Changed) {
 	it.rank, it.bytes = c.Job.Rank, 0
 	for _, content := range c.Contents() {
 		it.bytes += content.Size
 	}
-	theirs := c.Via != (jobs.ID{}) && c.Via == e.newsFor // already in effect at the peer, so not sent back
+	theirs := c.Via != (jobs.ID{}) && c.Via == e.newsFor // already applied at the peer, so not sent back
 	it.hasBlobs = it.bytes > 0 && !theirs && !jobs.Broken(jobs.RuleEffectIsTold)
 	if it.bytes > 0 {
 		it.ackToken = e.issueToken()
@@ -110,8 +109,8 @@ func (e *Engine) isAwaitingBlobs(it *waiter) bool {
 	return it.hasBlobs && !it.both && e.state.theirs.Covers(it.lseq)
 }
 
-// Stands sets the lseq of the i-th row of a wait, if its write did not change
-// it. It must be called before Await for each row that existed already.
+// Stands sets the lseq of the i-th row of a wait, for a row that the write left unchanged. Call Stands
+// before Await for each row that existed already.
 func (e *Engine) Stands(w *Wait, i int, at jobs.LSeq) {
 	if w.items == nil {
 		return
@@ -153,7 +152,7 @@ func (e *Engine) Cancel(w *Wait) {
 	}
 }
 
-// timedOut records that the patience for a wait is over.
+// timedOut records that a wait has timed out.
 func (e *Engine) timedOut(w *Wait) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -183,7 +182,7 @@ func (e *Engine) Confirmed(w *Wait) (both, decided bool) {
 	return true, true
 }
 
-// GiveUp is Await for a caller whose patience is over.
+// GiveUp is Await with an expired timeout.
 func (e *Engine) GiveUp(w *Wait, ack jobs.Ack) []jobs.Durability {
 	if w.items != nil {
 		e.timedOut(w)

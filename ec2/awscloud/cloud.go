@@ -33,30 +33,29 @@ const (
 	tagName    = "Name"
 )
 
-// Config has the launch parameters that all instances share. They must be the same on
-// both nodes, byte for byte: EC2 rejects a token with other parameters.
+// Config has the launch parameters that all instances share. The parameters must be identical on both
+// nodes: EC2 rejects an idempotency token reused with other parameters.
 type Config struct {
 	Cluster       string
 	Image         string // AMI
 	SecurityGroup string
-	UserData      []byte // no secret: every process on the instance can read it
+	UserData      []byte // not secret: readable by every process on the instance
 	// Programs has a key for each architecture for which UserData has a binary; nil
 	// means all. Types of other architectures are not launched.
 	Programs   map[string]string
-	RootDevice string // "" leaves the image's volume as it is
+	RootDevice string // "" leaves the image's volume unchanged
 	RootGiB    int32
 }
 
-// Cloud is an ec2.Cloud of EC2 instances. It is safe for concurrent use.
+// Cloud is an ec2.Cloud of EC2 instances, safe for concurrent use.
 type Cloud struct {
 	cfg    Config
 	client calls
 }
 
-// New returns a Cloud with the region and credentials of the environment or of the
-// instance that it runs on. It respects AWS_ENDPOINT_URL and AWS_ENDPOINT_URL_EC2. It
-// sends nothing to EC2, and nothing to the instance metadata service unless this is an
-// instance.
+// New returns a Cloud with the region and credentials of the environment or of this instance.
+// AWS_ENDPOINT_URL and AWS_ENDPOINT_URL_EC2 are respected. New sends nothing to EC2, and contacts the
+// instance metadata service only on an instance.
 func New(ctx context.Context, cfg Config) (*Cloud, error) {
 	c, err := config.LoadDefaultConfig(ctx,
 		config.WithEC2IMDSRegion(),
@@ -72,10 +71,9 @@ func New(ctx context.Context, cfg Config) (*Cloud, error) {
 	return &Cloud{cfg: cfg, client: callsOf(awsec2.NewFromConfig(c, func(o *awsec2.Options) { o.HTTPClient = bufferedBody{c.HTTPClient} }))}, nil
 }
 
-// bufferedBody sends each request with its body in memory. The SDK closes the body when
-// the headers of the response arrive, and net/http then drops the connection if it has
-// not finished with the body: that lost 5 to 12 of 1,000 requests to a fast server on
-// the same machine. Closing this body does nothing.
+// bufferedBody sends each request with the body in memory, where Close does nothing. The SDK closes
+// the body when the response headers arrive, and net/http then drops a connection that has not
+// finished with the body: 5 to 12 of 1,000 requests to a fast local server were lost this way.
 type bufferedBody struct{ next aws.HTTPClient }
 
 func (w bufferedBody) Do(r *http.Request) (*http.Response, error) {
@@ -86,7 +84,7 @@ func (w bufferedBody) Do(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the body of a request: %w", err)
 	}
-	_ = r.Body.Close() // it was read to its end
+	_ = r.Body.Close() // read to EOF
 	r = r.Clone(r.Context())
 	r.ContentLength = int64(len(body))
 	r.Body = io.NopCloser(bytes.NewReader(body))
@@ -106,8 +104,8 @@ func (c *Cloud) ownTags() []types.Filter {
 	return []types.Filter{filter("tag:"+tagCluster, c.cfg.Cluster), filter("tag:"+tagRole, roleWorker)}
 }
 
-// InstancesByID returns the given instances if they are workers of the cluster. A single
-// unknown ID makes EC2 reject the request, in which case each ID is requested separately.
+// InstancesByID returns the given instances, if workers of the cluster. A single unknown ID makes EC2
+// reject the request, in which case each ID is requested separately.
 func (c *Cloud) InstancesByID(ctx context.Context, ids []string) ([]ec2.Instance, error) {
 	out, err := c.describe(ctx, &awsec2.DescribeInstancesInput{InstanceIds: ids, Filters: c.ownTags()})
 	switch {
@@ -208,7 +206,7 @@ func (c *Cloud) Launch(ctx context.Context, r ec2.Request) (ec2.Instance, error)
 	return instanceOf(out.Instances[0]), nil
 }
 
-// input depends only on the settings, the slot and its generation.
+// input depends only on the settings, the slot (a position in the fleet) and the slot's generation.
 func (c *Cloud) input(r ec2.Request) *awsec2.RunInstancesInput {
 	tags := []types.Tag{
 		{Key: aws.String(tagName), Value: aws.String("workmanager " + c.cfg.Cluster + " worker " + strconv.Itoa(r.Slot.Slot))},
@@ -288,9 +286,9 @@ func statusOf(err error) int {
 	return 0
 }
 
-// Terminate terminates instances. A single unknown ID makes EC2 reject the request, in which
-// case each ID is terminated separately. The error then lists the unknown IDs: EC2 may not
-// know them yet, and the scheduler retries.
+// Terminate terminates instances. A single unknown ID makes EC2 reject the request, in which case each
+// ID is terminated separately. The error then lists the unknown IDs, which may be too new for EC2, and
+// the scheduler retries.
 func (c *Cloud) Terminate(ctx context.Context, ids []string) error {
 	err := c.terminate(ctx, ids)
 	if err == nil || len(ids) < 2 || !unknownInstance(err) {
@@ -348,7 +346,7 @@ func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Su
 	return out, nil
 }
 
-// ShutdownTerminates reports whether the instance ends when it powers itself off.
+// ShutdownTerminates reports whether a power-off terminates the instance.
 func (c *Cloud) ShutdownTerminates(ctx context.Context, id string) (bool, error) {
 	out, err := c.client.DescribeInstanceAttribute(ctx, &awsec2.DescribeInstanceAttributeInput{
 		InstanceId: aws.String(id), Attribute: types.InstanceAttributeNameInstanceInitiatedShutdownBehavior,

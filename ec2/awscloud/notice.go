@@ -37,15 +37,15 @@ const (
 
 	endpointVariable = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
 	disabledVariable = "AWS_EC2_METADATA_DISABLED"
-	// NoMetadata, in the environment of a process, keeps it from contacting the
-	// instance metadata service: for workers that run beside others on one instance.
+	// NoMetadata is an environment entry that disables the instance metadata service, for workers that
+	// share an instance.
 	NoMetadata = disabledVariable + "=true"
 )
 
 var errMetadataDisabled = errors.New("the instance metadata service is disabled: " + disabledVariable + " is set")
 
-// OnInstance reports whether the firmware identifies this machine as an EC2 instance. It
-// sends no request, because outside EC2 the metadata address may belong to any host.
+// OnInstance reports whether the firmware identifies this machine as an EC2 instance. No request is
+// sent, because outside EC2 the metadata address may belong to any host.
 func OnInstance() bool { return firmware(vendorFile) == ec2Vendor }
 
 // firmware reads a line that the firmware provides, "" if there is none.
@@ -67,7 +67,7 @@ func metadataState(vendor, bios, endpoint string) imds.ClientEnableState {
 }
 
 // Notices is a client of this machine's instance metadata service, at
-// AWS_EC2_METADATA_SERVICE_ENDPOINT if that is set. It is safe for concurrent use.
+// AWS_EC2_METADATA_SERVICE_ENDPOINT if set. Notices is safe for concurrent use.
 type Notices struct {
 	client   *imds.Client
 	interval time.Duration
@@ -99,8 +99,8 @@ type Interruption struct {
 	Time   time.Time `json:"time"`
 }
 
-// Wait polls until there is a notice or ctx is done, ignoring failed requests. It returns
-// an error at once if the environment disables the service.
+// Wait polls until a notice appears or ctx is done, ignoring failed requests. Wait fails at once if
+// the environment disables the service.
 func (n *Notices) Wait(ctx context.Context) (Interruption, error) {
 	if n.disabled {
 		return Interruption{}, errMetadataDisabled
@@ -120,7 +120,7 @@ func (n *Notices) Wait(ctx context.Context) (Interruption, error) {
 	}
 }
 
-// Notice returns the current notice. Its Action is "" if there is none.
+// Notice returns the current notice, or an empty Action for none.
 func (n *Notices) Notice(ctx context.Context) (Interruption, error) {
 	text, err := n.read(ctx, actionPath)
 	var status interface{ HTTPStatusCode() int }

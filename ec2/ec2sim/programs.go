@@ -9,8 +9,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Programs is the Recommended rule for program jobs: Plan does not know durations in advance,
-// jobs start in order, and no job can move. Each worker is billed until it ends, not for a fixed tail.
+// Programs is the Recommended rule for program jobs: Plan does not know durations in advance, jobs
+// start in order, and no job can move. Each worker is billed until termination, not for a fixed tail.
 func Programs(drain time.Duration) Rule {
 	r := Recommended(drain)
 	r.Name, r.ByCost, r.Programs = "Plan, kinds of unknown length", false, true

@@ -9,10 +9,10 @@ import (
 	"workmanager/ec2"
 )
 
-// Worker processes survive if their node is killed. The restarted node adopts them and
-// manages them like its own.
+// Worker processes survive if the node is killed. The restarted node adopts the processes, from a
+// saved list.
 
-// pollInterval is how often an adopted process is polled while it is being stopped.
+// pollInterval is how often an adopted process is polled while stopping.
 const pollInterval = 50 * time.Millisecond
 
 // savedProcess is the stored form of a running process.
@@ -77,7 +77,7 @@ func (c *Cloud) checkAdopted(now time.Time) {
 	}
 }
 
-// waitEnd waits up to d for a process to exit, and reports whether it did.
+// waitEnd reports whether a process exits within d.
 func (c *Cloud) waitEnd(x *process, d time.Duration) bool {
 	late := time.NewTimer(d)
 	defer late.Stop()

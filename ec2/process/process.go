@@ -23,25 +23,25 @@ const shownTime = time.Hour
 
 // Config configures how workers are started.
 type Config struct {
-	// Command is the program and its arguments. {name} becomes the instance's name,
-	// which the worker must use as its own.
+	// Command is the program and arguments. {name} becomes the instance's name, which the worker must
+	// use as worker name.
 	Command []string
 	// Env returns the environment for the named process; nil means this process's.
 	// Unlike arguments, the environment is hidden from other users.
 	Env    func(name string) []string
 	Output io.Writer
-	// Save is called with the running processes at every change. Pass its last argument
-	// as Saved, so that New adopts the processes that survived a crash.
+	// Save is called with the running processes at every change. Pass the last saved value as Saved,
+	// so that New adopts the processes that survived a crash.
 	Save  func([]byte) error
 	Saved []byte
-	// StopTime is how long a process may take to end before it is killed.
+	// StopTime is how long a process may take to exit before being killed.
 	StopTime time.Duration // 0: five seconds
 	Now      func() time.Time
 	Log      *slog.Logger
 }
 
-// Cloud is an ec2.Cloud whose instances are local processes. A token yields at most
-// one process. It is safe for concurrent use.
+// Cloud is an ec2.Cloud whose instances are local processes. An idempotency token yields at most one
+// process. Cloud is safe for concurrent use.
 type Cloud struct {
 	cfg Config
 
@@ -137,7 +137,7 @@ func (c *Cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
 	return x.Instance, nil
 }
 
-// Terminate signals processes, and kills them after StopTime. It does not wait. See ec2.Cloud.
+// Terminate signals processes without waiting, and sends SIGKILL after StopTime. See ec2.Cloud.
 func (c *Cloud) Terminate(_ context.Context, ids []string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,7 +185,7 @@ func (c *Cloud) recordExit(x *process, err error) {
 	close(x.done)
 }
 
-// Close stops all processes and waits for them to exit, killing them after StopTime.
+// Close stops all processes and waits for the exits, with SIGKILL after StopTime.
 func (c *Cloud) Close() error {
 	c.mu.Lock()
 	c.closing = true

@@ -19,25 +19,25 @@ import (
 // Captured is the result of running a program.
 type Captured struct {
 	Exit   Exit
-	Output *Output // the caller closes it
+	Output *Output // closed by the caller
 	Stderr []byte  // the last Limits.Stderr bytes
 }
 
-// MemoryBytes is the size of the largest output kept in memory, so that the next program does
-// not wait for the disk. It is also the pipe buffer size for large outputs.
+// MemoryBytes is the size of the largest output kept in memory, so that the next program does not wait
+// for the disk. MemoryBytes is also the pipe buffer size for large outputs.
 const MemoryBytes = 1 << 20
 
 // smallOutputBytes is the size beyond which an output gets a pooled buffer and a larger pipe.
 const smallOutputBytes = 64 << 10
 
-// briefTime delays the pipe readers if the previous program was brief. A program that exits
-// within this time needs no reader goroutines, which add a tenth to the cost of starting it.
+// briefTime delays the pipe readers if the previous program exited quickly. A program that exits
+// within this time needs no reader goroutines, which add a tenth to the cost of a start.
 const briefTime = 10 * time.Millisecond
 
 // Output is a program's stdout, held in memory or in a file.
 type Output struct {
 	*io.SectionReader
-	Bytes      []byte // the whole output, or nil if it is in a file; invalid after Close
+	Bytes      []byte // the whole output, or nil for an output in a file; invalid after Close
 	file       *os.File
 	isNamed    bool          // file is a user's file, which Link must not share
 	isBorrowed bool          // Close leaves file open
@@ -57,7 +57,7 @@ func FileOutput(f *os.File, size int64) *Output {
 	return &Output{SectionReader: io.NewSectionReader(f, 0, size), file: f, isNamed: true}
 }
 
-// buffers holds buffers for outputs beyond smallOutputBytes. Allocating one costs as much as filling it.
+// buffers pools the buffers for outputs beyond smallOutputBytes. Allocating costs as much as filling.
 var buffers = sync.Pool{New: func() any { return new([MemoryBytes + 1]byte) }}
 
 // pooledBuffer guards a buffer from the pool. A cancelled HTTP request may keep reading after
@@ -131,10 +131,10 @@ type Limits struct {
 	TempDir string
 }
 
-// errTimeout is the cause of the context of a program that has reached Limits.Timeout.
+// errTimeout is the context's cause when a program reaches Limits.Timeout.
 var errTimeout = errors.New("timeout")
 
-// Capture runs a program to its end and returns its output. When ctx is done, the program gets
+// Capture runs a program to completion and returns the output. When ctx is done, the program gets
 // SIGTERM, and SIGKILL after Command.Grace. A program that fails is not an error.
 func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Captured, err error) {
 	c.Grace = cmp.Or(c.Grace, DefaultGrace)
@@ -285,7 +285,7 @@ type tailBuffer struct {
 	b   []byte
 }
 
-// ReadFrom reads until EOF. It avoids io.Copy's large buffer, since stderr is usually empty.
+// ReadFrom reads until EOF, without io.Copy's large buffer, since stderr is usually empty.
 func (r *tailBuffer) ReadFrom(from io.Reader) (n int64, err error) {
 	for {
 		if len(r.b) == cap(r.b) {

@@ -24,8 +24,8 @@ type snapshot struct {
 	dirs  map[string]bool // true if empty
 }
 
-// watchChanges returns a function that lists, in order, the files below dir that were created,
-// changed or removed since this call. A directory is listed only if it is, or was, empty.
+// watchChanges returns a function that lists, in order, the files below dir that were created, changed
+// or removed since this call. A directory is listed only if empty before or after.
 func watchChanges(dir string) func() []string {
 	before := takeSnapshot(dir, true)
 	return func() (names []string) {
@@ -47,7 +47,7 @@ func watchChanges(dir string) func() []string {
 	}
 }
 
-// takeSnapshot describes root. With backdate it first moves modification times into the past:
+// takeSnapshot describes root. With backdate, modification times are first moved into the past:
 // timestamps are coarse, and would miss an edit right after the file was written.
 func takeSnapshot(root string, backdate bool) snapshot {
 	const backdateSeconds = 2

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// clock measures time that does not advance while programs are suspended. Its zero value is ready.
+// clock measures time that does not advance while programs are suspended. The zero value is ready.
 type clock struct {
 	mu       sync.Mutex    // guards the rest
 	pausedAt time.Time     // zero while the clock runs

@@ -12,7 +12,7 @@ import (
 // programNice keeps programs from delaying heartbeats and limit checks.
 const programNice = 10
 
-// confineThread pins the calling thread to cpus and drops the privileges that its children would inherit.
+// confineThread pins the calling thread to cpus and drops the privileges that children would inherit.
 func confineThread(cpus []int) error {
 	var set unix.CPUSet
 	for _, cpu := range cpus {

@@ -22,7 +22,8 @@ const maxStarting = 16
 // errGone is the error of the programs of a supervisor that has died.
 var errGone = errors.New("the supervisor process has ended, so the program was killed")
 
-// connection is a Runner's side of a supervisor process. It is safe for concurrent use.
+// connection is a Runner's side of the socket to the supervisor, the process that starts and reaps
+// programs. Messages are in protocol.go. A connection is safe for concurrent use.
 type connection struct {
 	process  *exec.Cmd
 	socket   *net.UnixConn
@@ -82,8 +83,8 @@ func connect(noSubreaper bool) (*connection, error) {
 	process := exec.Command(self, Argument)
 	process.Args[0] = "workmanager"
 	process.Stderr = os.Stderr
-	// Programs can read the supervisor's environment, so it gets none of ours. With a spare
-	// processor, the runtime does not preempt the two threads that block in system calls.
+	// Programs can read the supervisor's environment, so this process's variables are not passed on.
+	// With a spare processor, the runtime does not preempt the two threads that block in system calls.
 	process.Env = []string{"GOMAXPROCS=3"}
 	if noSubreaper {
 		process.Env = append(process.Env, noSubreaperEnv+"=1")
@@ -187,7 +188,7 @@ func (c *connection) killOrphans() {
 	}
 }
 
-// register assigns an ID to a call. The caller must unregister it.
+// register assigns an ID to a call, until unregister.
 func (c *connection) register(call *call) *call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -217,7 +218,7 @@ func (c *connection) start(ctx context.Context, call *call, cmd Command) error {
 	return nil
 }
 
-// descriptor returns the descriptor to which a program writes one of its streams.
+// descriptor returns the descriptor for a program's stdout or stderr.
 func (c *Command) descriptor(copyTo io.Writer, p *pipe) int {
 	if f, ok := copyTo.(*os.File); ok && c.IsStreamed {
 		return int(f.Fd())
@@ -261,8 +262,8 @@ func (c *connection) await(call *call) (report, error) {
 	}
 }
 
-// request sends an order that belongs to no program, and waits for the answer or the end of
-// the supervisor.
+// request sends an order that concerns no single program, and waits for the answer or the supervisor's
+// exit.
 func (c *connection) request(op operation) {
 	call := c.register(new(call))
 	defer c.unregister(call)
@@ -270,8 +271,8 @@ func (c *connection) request(op operation) {
 	_, _ = c.await(call) // a dead supervisor has no programs
 }
 
-// listOurs returns the supervisor's descendants and the members of its programs' groups.
-// Without a subreaper, an orphan is only the latter.
+// listOurs returns the supervisor's descendants and the members of the programs' process groups.
+// Without a subreaper, an orphan is found only by group.
 func (c *connection) listOurs() []process {
 	groups := map[int]bool{}
 	c.mu.Lock()

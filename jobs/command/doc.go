@@ -1,12 +1,12 @@
-// Package command runs users' programs and cleans up after them.
+// Package command runs users' programs and kills leftover processes.
 //
-// One supervisor process starts all programs of a [Runner], each in its own process group. A
-// group is killed when its job ends. Descendants that left the group are killed when the
-// Runner is closed or its process dies, or after every job if the Runner is exclusive. The
-// supervisor is this binary, started with [Argument]: main calls [Supervise] first.
+// A supervisor process starts all programs of a [Runner], each in a separate process group, which is
+// killed when the job ends. Descendants that left the group are killed when the Runner is closed or
+// the Runner's process dies, or after every job if the Runner is exclusive. The supervisor is this
+// binary, started with [Argument]: main calls [Supervise] first.
 //
-// On Linux the supervisor is a subreaper, so it also finds descendants whose parents have
-// exited. On other systems such a daemon survives, but cannot delay the end of its job.
+// On Linux the supervisor is a subreaper, and so also finds descendants whose parents have exited. On
+// other systems such a daemon survives, but cannot delay the end of the job.
 //
 // A program inherits no descriptors except stdin, stdout and stderr, and no variables except
 // Command.Env.
@@ -20,6 +20,6 @@
 //   - A process group alone: a child that calls setsid stays alive, and so does every program
 //     after kill -9 of this process.
 //   - A cgroup per sandbox: an ordinary user cannot create cgroups without delegation.
-//   - A PID namespace for every program: it costs 2 to 5 ms, and containers forbid it.
-//   - A supervisor per program: it needs 4 MB and starts more slowly than most programs.
+//   - A PID namespace for every program: costs 2 to 5 ms, and is forbidden in containers.
+//   - A supervisor per program: needs 4 MB and starts more slowly than most programs.
 package command

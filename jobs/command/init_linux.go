@@ -18,11 +18,11 @@ import (
 const (
 	programStdin, programStdout, programStderr = 3, 4, 5
 	// spareProcesses is added to a program's process limit for RLIMIT_NPROC. The kernel also counts
-	// the threads of PID 1, and the meter can report the limit only if the program can exceed it.
+	// the threads of PID 1, and the meter can report only a limit that the program is able to exceed.
 	spareProcesses = 32
 )
 
-// sandboxInit is the main function of a sandbox's PID 1. It does not return.
+// sandboxInit is the main function of a sandbox's PID 1, and never returns.
 func sandboxInit() {
 	var o initOrder
 	if os.Getpid() != 1 || gob.NewDecoder(os.Stdin).Decode(&o) != nil {

@@ -23,7 +23,7 @@ const (
 	maxFiles = 100_000
 )
 
-// meter checks a sandbox's resource usage against the limits. It runs in PID 1.
+// meter checks a sandbox's resource usage against the limits, from PID 1.
 type meter struct {
 	limits   Sandbox
 	baseline int64 // bytes of files before the program started
@@ -119,7 +119,7 @@ func processEnded(err error) bool {
 func sumFields(text []byte, names ...string) (sum int64) {
 	for line := range strings.Lines(string(text)) {
 		if name, value, _ := strings.Cut(line, ":"); slices.Contains(names, name) {
-			n, _ := strconv.ParseInt(strings.Trim(value, " \t\nkB"), 10, 64) // the kernel wrote it
+			n, _ := strconv.ParseInt(strings.Trim(value, " \t\nkB"), 10, 64) // the kernel writes valid numbers
 			sum += n
 		}
 	}

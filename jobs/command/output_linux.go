@@ -20,7 +20,7 @@ func createUnnamed(dir string) (*os.File, error) {
 	return file, err
 }
 
-// growPipe raises a pipe's buffer to MemoryBytes, if the user's limits allow that.
+// growPipe raises a pipe's buffer to MemoryBytes, within the user's limits.
 func growPipe(pipe int) { _, _ = unix.FcntlInt(uintptr(pipe), unix.F_SETPIPE_SZ, MemoryBytes) }
 
 // Link stores the output as the file name, which must be on the file system of Limits.TempDir.

@@ -17,7 +17,7 @@ type process struct {
 
 func (p process) String() string { return fmt.Sprintf("%s (pid %d)", p.name, p.pid) }
 
-// processTree maps a PID to the children of that process.
+// processTree maps a PID to the child processes.
 type processTree map[int][]process
 
 func newProcessTree(all []process) processTree {
@@ -49,7 +49,7 @@ func groupExists(group int) bool { return syscall.Kill(-group, 0) != syscall.ESR
 
 func isTerminalStop(sig syscall.Signal) bool { return sig == syscall.SIGTTIN || sig == syscall.SIGTTOU }
 
-// pipeUser is a process with the inodes of the pipes that it has open.
+// pipeUser is a process and the inodes of its open pipes.
 type pipeUser struct {
 	process
 	pipes     []uint64
@@ -65,8 +65,8 @@ func inspectPipes(processes []process) []pipeUser {
 	return users
 }
 
-// findHolders returns the processes that have one of the pipes open. A member of group whose
-// descriptors are not visible counts as a holder.
+// findHolders returns the processes with any of the pipes open. A member of group whose descriptors
+// are not visible counts as a holder.
 func findHolders(users []pipeUser, pipes []uint64, group int) []process {
 	var holders []process
 	for _, u := range users {

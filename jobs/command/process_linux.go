@@ -49,7 +49,7 @@ func parseStat(pid int, stat []byte) (process, bool) {
 	}
 	number := func(field int) (n int64) {
 		if field-state < len(fields) {
-			n, _ = strconv.ParseInt(fields[field-state], 10, 64) // the kernel wrote it
+			n, _ = strconv.ParseInt(fields[field-state], 10, 64) // the kernel writes valid numbers
 		}
 		return n
 	}
@@ -68,7 +68,7 @@ func listPipes(pid int) (inodes []uint64, isVisible bool) {
 	for _, e := range entries {
 		link, _ := os.Readlink(dir + e.Name()) // empty if the descriptor was closed
 		if text, ok := strings.CutPrefix(link, "pipe:["); ok {
-			inode, _ := strconv.ParseUint(strings.TrimSuffix(text, "]"), 10, 64) // the kernel wrote it
+			inode, _ := strconv.ParseUint(strings.TrimSuffix(text, "]"), 10, 64) // the kernel writes valid numbers
 			inodes = append(inodes, inode)
 		}
 	}

@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// A Runner and its supervisor exchange gob streams over a socket pair: orders in one
-// direction, reports in the other. The descriptors of a program are attached to its start order.
+// A Runner and the supervisor process exchange gob streams over a socket pair: orders to the
+// supervisor, reports back. The descriptors of a program are attached to the start order.
 
 type operation int
 
 const (
-	// opStart is answered by a report with Error or with the exit. A report with IsRunning
-	// precedes that, unless the program ends within startReportDelay.
+	// opStart is answered by a report with Error or with the exit. A report with IsRunning comes
+	// first, unless the program ends within startReportDelay.
 	opStart operation = iota
-	// opStop sends SIGTERM to a program's group, and SIGKILL after Grace. It has no answer.
+	// opStop sends SIGTERM to a program's group, and SIGKILL after Grace, without an answer.
 	opStop
-	// opFinish kills the group of a program that has exited, and is answered when that is gone.
+	// opFinish kills the group of an exited program, and is answered when the group is gone.
 	opFinish
 	opSuspend
 	opResume
@@ -44,7 +44,7 @@ type report struct {
 	PID       int
 	IsRunning bool
 	Error     string
-	Errno     syscall.Errno // of Error, if it has one
+	Errno     syscall.Errno // of Error, if any
 
 	Code          int
 	Signal        syscall.Signal

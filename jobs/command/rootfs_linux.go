@@ -25,7 +25,7 @@ var hostPaths = []string{
 // A program's writes therefore never reach a disk.
 func makeRoot(dir string, room int64) error {
 	defer unix.Umask(unix.Umask(0o022))
-	source, err := os.OpenRoot(dir) // before the new root covers it
+	source, err := os.OpenRoot(dir) // before the new root hides dir
 	if err != nil {
 		return err
 	}
@@ -88,8 +88,8 @@ func makeSystemFiles() error {
 	)
 }
 
-// mountWritable makes the program the owner of dir, and bind-mounts dir so that it stays writable
-// under the read-only root.
+// mountWritable makes the program the owner of dir, and bind-mounts dir to stay writable under the
+// read-only root.
 func mountWritable(dir string) error {
 	chown := func(name string, _ fs.DirEntry, err error) error { return cmp.Or(err, os.Lchown(name, nobody, nobody)) }
 	return cmp.Or(os.MkdirAll(dir, 0o755), filepath.WalkDir(dir, chown), mount(dir, dir, "", unix.MS_BIND, ""))

@@ -29,10 +29,10 @@ type Command struct {
 	Args []string // including the program's name
 	Env  []string // the whole environment, as NAME=value
 	Dir  string   // "" means the current directory
-	// ExtraEnv has the variables that differ from one program to the next. Env must not have them.
+	// ExtraEnv has the variables that differ between programs, and must not overlap Env.
 	ExtraEnv []string
 
-	// Stdin is required. The caller closes it.
+	// Stdin is required, and is closed by the caller.
 	Stdin *os.File
 
 	// Grace is the time from SIGTERM to SIGKILL; 0 means DefaultGrace.
@@ -51,11 +51,11 @@ type Command struct {
 	// Spill, unless nil, returns the file to which Capture writes an output that is too large for
 	// memory. The caller closes the file after the output.
 	Spill func() (*os.File, error)
-	// CopyStdout and CopyStderr, unless nil, receive the streams as the program writes them. Their
-	// Write must not fail.
+	// CopyStdout and CopyStderr, unless nil, receive the streams while the program runs. Write must
+	// not fail.
 	CopyStdout, CopyStderr io.Writer
 	// IsStreamed sends stdout only to CopyStdout, and leaves the output empty. If CopyStdout and
-	// CopyStderr are files, the program then writes to those files itself.
+	// CopyStderr are files, the program then writes to the files directly.
 	IsStreamed bool
 
 	// Sandbox, unless nil, confines the program. Path is then resolved in the sandbox, and Dir is required.
@@ -66,17 +66,17 @@ type Command struct {
 type Exit struct {
 	Code   int            // 0 to 255
 	Signal syscall.Signal // the fatal signal, or 0
-	// Stopped means that the program was ended by its context or, with TimedOut, by its timeout.
+	// Stopped means that the program was ended by the context or, with TimedOut, by the timeout.
 	Stopped, TimedOut bool
 	Start             time.Time
 	Took              time.Duration // includes the wait for children, and excludes suspension
 	Memory            int64         // peak resident bytes; 0 if unknown
 	Limit             string        // the sandbox limit that ended the program, or ""
-	// NeedsTerminal means that the program was killed because it waited for the terminal.
+	// NeedsTerminal means that the program was killed for waiting on the terminal.
 	NeedsTerminal bool
-	// Killed names the children that were killed because they held stdout or stderr for too long.
+	// Killed names the children killed for holding stdout or stderr too long.
 	Killed []string
-	// HasSurvivor means that a process that could not be killed still holds stdout or stderr.
+	// HasSurvivor means that an unkillable process still holds stdout or stderr.
 	HasSurvivor bool
 	// Changed lists the files in Command.Dir that the program created, changed or removed.
 	Changed []string
@@ -85,8 +85,8 @@ type Exit struct {
 // TerminalFailure is the failure of a program that needs the terminal.
 const TerminalFailure = "the program tried to use the terminal (/dev/tty), which jobs cannot do; run it without prompts"
 
-// Failure returns the reason why the program failed, or "" if it succeeded. The reason is stored
-// with the job, and packages agent and wire parse its prefix.
+// Failure returns why the program failed, or "" on success. The reason is stored with the job, and
+// packages agent and wire parse the prefix.
 func (e Exit) Failure() string {
 	switch {
 	case e.Limit != "":
@@ -116,14 +116,14 @@ func startError(err error) error {
 	return fmt.Errorf("start the program: %w", err)
 }
 
-// Runner runs programs under one supervisor process. It is safe for concurrent use, and its
-// zero value is ready. If the supervisor dies, its programs are killed and the next program
-// gets a new supervisor.
+// Runner runs programs under a supervisor process. A Runner is safe for concurrent use, and the zero
+// value is ready. If the supervisor dies, the running programs are killed and the next program gets a
+// new supervisor.
 type Runner struct {
-	// Exclusive kills all descendants after each program, including those that left its process
-	// group. An exclusive Runner must run one program at a time.
+	// Exclusive kills all descendants after each program, even outside the program's process group. An
+	// exclusive Runner must run one program at a time.
 	Exclusive bool
-	// ChildWait replaces DefaultChildWait unless it is 0.
+	// ChildWait, if not 0, replaces DefaultChildWait.
 	ChildWait time.Duration
 
 	noSubreaper bool
@@ -135,7 +135,7 @@ type Runner struct {
 	isSuspended bool
 }
 
-// Prepare starts the supervisor now, so that the first program does not wait for it.
+// Prepare starts the supervisor now, so that the first program does not have to wait.
 func (r *Runner) Prepare() { _, _ = r.connection() } // Capture tries again, and reports the error
 
 func (r *Runner) connection() (*connection, error) {
@@ -262,8 +262,8 @@ const (
 	lateOutputTime = 50 * time.Millisecond
 )
 
-// waitForChildren waits until the children of an exited program have closed its stdout and
-// stderr, and reports whether they have.
+// waitForChildren waits until the children of an exited program have closed stdout and stderr, and
+// reports whether both are closed.
 func (r *Runner) waitForChildren(ctx context.Context, c Command, conn *connection, s *streams, exit *Exit) bool {
 	elapsed := r.clock.stopwatch()
 	expired := make(chan struct{})

@@ -27,13 +27,13 @@ type Sandbox struct {
 // ErrSandbox means that a program did not start because sandbox setup failed.
 var ErrSandbox = errors.New("cannot create a sandbox")
 
-// CheckSandbox runs a trivial program in a sandbox to test whether this machine supports them.
+// CheckSandbox tests whether this machine supports sandboxes, by running a trivial program.
 func CheckSandbox(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "workmanager-check-*")
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrSandbox, err)
 	}
-	defer os.Remove(dir) //nolint:errcheck // it is empty
+	defer os.Remove(dir) //nolint:errcheck // an empty directory
 	stdin, err := createUnnamed(dir)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrSandbox, err)

@@ -35,8 +35,8 @@ type initReport struct {
 	Error string        // set if sandbox setup failed
 }
 
-// runSandboxed is the worker's side of a sandbox. PID 1 exits when its stdin is closed, and the
-// kernel then kills all other processes in the sandbox.
+// runSandboxed is the worker's side of a sandbox. PID 1 exits when stdin is closed, and the kernel
+// then kills all other processes in the sandbox.
 func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Duration) (Exit, error) {
 	began := time.Now()
 	cpus, release, err := claimCPUs(c.Sandbox.Cores)
@@ -102,7 +102,7 @@ func namespaces() *syscall.SysProcAttr {
 
 // hasNobody reports whether the UID nobody is mapped in the worker's user namespace.
 func hasNobody() bool {
-	text, _ := os.ReadFile("/proc/self/uid_map") // without it there are no namespaces
+	text, _ := os.ReadFile("/proc/self/uid_map") // missing only on kernels without user namespaces
 	for line := range strings.Lines(string(text)) {
 		var first, outside, n int64
 		if _, err := fmt.Sscan(line, &first, &outside, &n); err == nil && first <= nobody && nobody < first+n {
@@ -112,8 +112,8 @@ func hasNobody() bool {
 	return false
 }
 
-// claimCPUs returns the n CPUs that run the fewest programs, across all workers on the machine.
-// A claim is a bound abstract socket, so the kernel releases it when the process dies.
+// claimCPUs returns the n CPUs that run the fewest programs, across all workers on the machine. A
+// claim is a bound abstract socket, which the kernel releases when the process dies.
 func claimCPUs(n int) (cpus []int, release func(), err error) {
 	var claims []int
 	release = func() {
@@ -145,7 +145,7 @@ func claimCPUs(n int) (cpus []int, release func(), err error) {
 	return cpus, release, nil
 }
 
-// takeWrite passes the write end to the caller, who closes it.
+// takeWrite passes ownership of the write end to the caller.
 func (p *pipe) takeWrite() *os.File {
 	f := os.NewFile(uintptr(p.write), "|1")
 	p.write = -1

@@ -22,7 +22,7 @@ func Pipe() (read, write *os.File, err error) {
 	return os.NewFile(uintptr(fds[0]), "|0"), os.NewFile(uintptr(fds[1]), "|1"), nil
 }
 
-// LargePipe is os.Pipe with a buffer of MemoryBytes, where the system allows that.
+// LargePipe is os.Pipe with a buffer of MemoryBytes, where possible.
 func LargePipe() (read, write *os.File, err error) {
 	if read, write, err = os.Pipe(); err == nil {
 		growPipe(int(read.Fd()))
@@ -36,10 +36,10 @@ type pipe struct {
 	file        *os.File  // owns read once the runtime polls it
 	drained     int       // bytes read after the deadline
 	isHeld      bool      // reading ended although a process still had the pipe open
-	copyTo      io.Writer // receives all bytes that are read; may be nil
+	copyTo      io.Writer // receives all bytes read; may be nil
 }
 
-// Read reads until EOF. After the deadline of p.file, it reads only buffered bytes.
+// Read reads until EOF, but after the deadline of p.file only buffered bytes.
 func (p *pipe) Read(b []byte) (int, error) {
 	n, err := p.receive(b)
 	if n > 0 && p.copyTo != nil {
@@ -70,7 +70,7 @@ func (p *pipe) receive(b []byte) (int, error) {
 	return n, nil
 }
 
-// discardRest hands a held pipe to a process that reads it to the end. A writer without a reader
+// discardRest hands a pipe that is still open for writing to a cat process. A writer without a reader
 // would be killed by SIGPIPE.
 func (p *pipe) discardRest() {
 	if !p.isHeld || syscall.SetNonblock(p.read, false) != nil {
@@ -79,7 +79,7 @@ func (p *pipe) discardRest() {
 	cat := exec.Command("cat")
 	cat.Stdin, cat.Dir, cat.SysProcAttr = p.file, "/", &syscall.SysProcAttr{Setsid: true}
 	if cat.Start() == nil {
-		go cat.Wait() //nolint:errcheck // only reaps a process that may outlive this one
+		go cat.Wait() //nolint:errcheck // only reaps a process that may outlive the caller
 	}
 }
 
@@ -122,7 +122,7 @@ func newStreams() (*streams, error) {
 	return s, nil
 }
 
-// start reads both pipes in the background. They are polled, so that a reader needs no thread.
+// start reads both pipes in the background. The pipes are polled, so that a reader needs no thread.
 func (s *streams) start() {
 	s.once.Do(func() {
 		var finished atomic.Int32
@@ -146,7 +146,7 @@ func (s *streams) closeWriters() {
 	s.stderr.closeWrite()
 }
 
-// hasWriters reports whether any process has one of the pipes open for writing.
+// hasWriters reports whether any process has either pipe open for writing.
 func (s *streams) hasWriters() bool {
 	fds := []unix.PollFd{{Fd: int32(s.stdout.read), Events: unix.POLLIN}, {Fd: int32(s.stderr.read), Events: unix.POLLIN}}
 	_, err := unix.Poll(fds, 0)
@@ -167,7 +167,7 @@ func (s *streams) waitFor(d time.Duration) bool {
 	}
 }
 
-// finish reads what the pipes have buffered, and does not wait for more. isClosed means that
+// finish reads the bytes buffered in the pipes, without waiting for more. isClosed means that
 // hasWriters has returned false.
 func (s *streams) finish(isClosed bool) {
 	s.closeWriters()

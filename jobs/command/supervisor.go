@@ -18,18 +18,18 @@ import (
 const (
 	// runnerFD is the supervisor's socket.
 	runnerFD = 3
-	// inspectInterval is how often the supervisor checks processes that are not its children.
+	// inspectInterval is how often the supervisor checks processes other than direct children.
 	inspectInterval = time.Second
 	// startReportDelay postpones the report of a start, so that a short program costs one message.
 	startReportDelay = 10 * time.Millisecond
-	// killTimeout bounds the wait for killed processes. One may be stuck in the kernel, or
-	// belong to another user.
+	// killTimeout bounds the wait for killed processes, which may be stuck in the kernel or belong to
+	// another user.
 	killTimeout = 3 * time.Second
 	// groupTimeout bounds the wait for a killed group, which may contain another parent's zombie.
 	groupTimeout = 250 * time.Millisecond
 )
 
-// Supervise runs the supervisor if this process is one, and then does not return.
+// Supervise runs the supervisor and exits, if this process was started with Argument.
 func Supervise() {
 	if len(os.Args) == 2 && os.Args[1] == initArgument {
 		sandboxInit()
@@ -56,7 +56,7 @@ func Supervise() {
 	s.serve()
 }
 
-// keepDescriptors hides all descriptors of this process from programs, including inherited ones.
+// keepDescriptors hides all descriptors of this process, even if inherited, from programs.
 func keepDescriptors() {
 	for _, dir := range []string{"/proc/self/fd", "/dev/fd"} {
 		entries, err := os.ReadDir(dir)
@@ -71,16 +71,15 @@ func keepDescriptors() {
 	}
 }
 
-// supervisor is the state of a supervisor process. It needs no thread or descriptor per
-// program: one goroutine blocks in recvmsg and another in wait4.
+// supervisor is the state of the process that starts, stops and reaps a Runner's programs. No thread
+// or descriptor per program is needed: one goroutine blocks in recvmsg and another in wait4.
 type supervisor struct {
 	hasChild chan struct{} // wakes reap
 
 	forking sync.Mutex // held from a fork until the program is registered; taken before mu
 	env     []string   // of the last start order; only serve uses it
 
-	// mu guards the rest. It is held while a report is written, which keeps the reports of a
-	// program in order.
+	// mu guards the rest, and is held while a report is written, to keep a program's reports in order.
 	mu           sync.Mutex
 	reports      *gob.Encoder
 	unreported   []*program          // whose start is not reported yet
@@ -91,7 +90,7 @@ type supervisor struct {
 	keepsOrphans bool // see Command.KeepChildren
 }
 
-// program is a process group, and its leader unless that has exited.
+// program is a process group, whose leader may have exited.
 type program struct {
 	id            uint64
 	pid           int
@@ -218,7 +217,7 @@ func (s *supervisor) start(o order, fds []int) {
 		s.send(report{ID: o.ID, Error: err.Error(), Errno: errno})
 		return
 	}
-	if old := s.groups[p.pid]; old != nil { // its PID was reused, so the group is gone
+	if old := s.groups[p.pid]; old != nil { // the PID was reused, so the old group is gone
 		s.forget(old)
 	}
 	s.programs[p.id], s.groups[p.pid] = p, p
@@ -300,7 +299,7 @@ func waitUntil(timeout time.Duration, isDone func() bool) {
 	}
 }
 
-// killAll kills all descendants and reaps them without reports.
+// killAll kills and reaps all descendants, without reports.
 func (s *supervisor) killAll() {
 	var victims []process
 	if reapZombies() {
@@ -339,7 +338,7 @@ func (s *supervisor) setSuspended(isSuspended bool) {
 	for group := range s.groups {
 		sendSignal(-group, sig)
 	}
-	// A descendant outside the groups may fork until it is stopped.
+	// A descendant outside the groups may fork until stopped.
 	seen := map[int]bool{}
 	waitUntil(killTimeout, func() bool {
 		before := len(seen)
@@ -374,7 +373,7 @@ func (s *supervisor) reap() {
 		}
 		switch p := s.groups[pid]; {
 		case status.Stopped():
-			// The terminal stops the whole group, whichever member used it.
+			// The terminal stops the whole group when any member tries to use the terminal.
 			if group, _ := syscall.Getpgid(pid); s.groups[group] != nil && isTerminalStop(status.StopSignal()) {
 				s.groups[group].denyTerminal()
 			}
@@ -405,9 +404,9 @@ func (p *program) denyTerminal() {
 	sendSignal(-p.pid, syscall.SIGKILL)
 }
 
-// inspect handles the events that wait4 does not report. It forgets empty groups before their
-// IDs are reused, and finds descendants that wait for the terminal below a leader that is
-// not stopped, such as timeout(1).
+// inspect handles the events that wait4 does not report: empty groups, which must be forgotten before
+// their IDs are reused, and descendants waiting for the terminal below a running leader, such as
+// timeout(1).
 func (s *supervisor) inspect() {
 	tty, err := syscall.Open("/dev/tty", syscall.O_RDONLY|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 	hasTerminal := err == nil

@@ -13,8 +13,8 @@ const (
 	SysctlAppArmor      = "kernel.apparmor_restrict_unprivileged_userns" // on by default since Ubuntu 24.04
 )
 
-// BlockingSysctl returns the kernel setting that restricts user namespaces on this machine,
-// or "" if none does. It is the likely cause when [CheckSandbox] fails.
+// BlockingSysctl returns the kernel setting that restricts user namespaces on this machine, or "". The
+// setting is the likely cause when [CheckSandbox] fails.
 func BlockingSysctl() string { return blockingSysctl(os.DirFS("/proc/sys")) }
 
 func blockingSysctl(sys fs.FS) string {

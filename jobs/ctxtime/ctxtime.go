@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// Sleep waits until d has passed or ctx is done. It returns nil if ctx is still active, and
-// otherwise the cause of its end.
+// Sleep waits until d has passed or ctx is done, and returns context.Cause(ctx).
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

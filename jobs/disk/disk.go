@@ -1,4 +1,4 @@
-// Package disk reads the free space of a file system and defines the reserve that a node keeps on it.
+// Package disk reads the free space of a file system and defines how much a node keeps free.
 package disk
 
 import (

@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// SyncDir makes the entries of a directory durable. It succeeds on file systems that cannot
-// sync directories.
+// SyncDir makes the entries of a directory durable, and succeeds on file systems that cannot sync
+// directories.
 func SyncDir(dir string) error { return syncDir(os.Open(dir)) }
 
 // SyncRoot is SyncDir for the directory of root.
@@ -29,8 +29,8 @@ func syncDir(dir *os.File, err error) error {
 	return nil
 }
 
-// TrySyncDir is SyncDir for a directory that may be unreadable, such as the parent of a
-// user's directory. It reports only I/O errors.
+// TrySyncDir is SyncDir for a directory that may be unreadable, such as the parent of a user's
+// directory. Only I/O errors are reported.
 func TrySyncDir(dir string) error {
 	if err := SyncDir(dir); errors.Is(err, syscall.EIO) {
 		return err
@@ -38,9 +38,9 @@ func TrySyncDir(dir string) error {
 	return nil
 }
 
-// Replace calls write to fill temp, syncs and closes temp, and renames it to name. After an
-// error temp is removed and name is unchanged. An error of write is returned as it is.
-// The rename is durable only after a SyncDir.
+// Replace calls write to fill temp, syncs and closes temp, and renames temp to name. After an error
+// temp is removed and name is unchanged. An error of write is returned unwrapped. The rename is
+// durable only after a SyncDir.
 func Replace(name string, temp *os.File, write func(io.Writer) error) (err error) {
 	defer func() {
 		if err != nil {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// ComputeAll returns the final values of chains, using all cores and lanes. It calls progress for
-// each active chain about five times a second, possibly from several goroutines at once.
+// ComputeAll returns the final values of chains, using all cores and SIMD lanes. progress is called
+// for each active chain about five times a second, possibly from several goroutines at once.
 func ComputeAll(ctx context.Context, chains []Chain[int], progress func(i int, done uint64)) ([][64]byte, error) {
 	values := make([][64]byte, len(chains))
 	var next atomic.Int64
@@ -53,8 +53,8 @@ func ComputeAll(ctx context.Context, chains []Chain[int], progress func(i int, d
 	return values, nil
 }
 
-// SerialRate measures the iterations per second of one chain on one core. It returns the best
-// of ten 10 ms windows, since other load can only lower the rate.
+// SerialRate measures the iterations per second of a single chain on a single core. The result is the
+// best of ten 10 ms windows, since other load can only lower the rate.
 func SerialRate(ctx context.Context) (best float64) {
 	for range 10 {
 		best = max(best, Rate(ctx, 1, 10*time.Millisecond))

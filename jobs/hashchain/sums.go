@@ -30,8 +30,8 @@ type Message struct {
 
 var pieces = sync.Pool{New: func() any { return new([4][pieceBytes]byte) }}
 
-// Sums hashes the messages. It hashes four at a time if the CPU has a vector kernel and
-// the sizes are similar enough to keep the lanes busy.
+// Sums hashes the messages, four at a time if the CPU has a vector kernel and the sizes are similar
+// enough to keep the SIMD lanes busy.
 func Sums(messages []*Message) {
 	bufs := pieces.Get().(*[4][pieceBytes]byte)
 	defer pieces.Put(bufs)

@@ -11,14 +11,14 @@ import (
 	"workmanager/jobs/hashchain"
 )
 
-// Queue is a queue as its clients and workers see it.
+// Queue is the part of a queue that clients and workers use.
 type Queue interface {
 	Enqueue(context.Context, []jobs.Job, jobs.Ack) ([]jobs.Outcome, error)
 	Lease(context.Context, jobs.Worker, jobs.Capacity) ([]jobs.Lease, error)
 	Report(context.Context, jobs.Worker, []jobs.Report) ([]jobs.Verdict, error)
 }
 
-// Fresh returns a new hash job whose data is its ID.
+// Fresh returns a new hash job whose input is the job's ID.
 func Fresh(t testing.TB, iterations uint64, priority int) jobs.Job {
 	t.Helper()
 	id, err := jobs.NewID(time.Now(), rand.Reader)
@@ -37,7 +37,7 @@ func Far(instance string) jobs.Worker {
 	return jobs.Worker{Name: "far", Instance: instance, Cores: 1}
 }
 
-// LeaseTo gives a worker one job, if there is one.
+// LeaseTo leases a job to a worker, if any is queued.
 func LeaseTo(t testing.TB, q Queue, w jobs.Worker) (jobs.Lease, bool) {
 	t.Helper()
 	got, err := q.Lease(t.Context(), w, jobs.Capacity{Jobs: 1, Iterations: 1})

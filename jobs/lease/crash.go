@@ -22,8 +22,8 @@ type crash struct {
 // recentCrash is how long a crash is remembered.
 const recentCrash = time.Minute
 
-// aloneLosses is how often a worker must crash while holding only one job to count
-// against the job again. Otherwise a job that crashes the only worker would never fail.
+// aloneLosses is how often a worker must crash while holding a single job to count against the job
+// again. Otherwise a job that crashes the only worker would never fail.
 const aloneLosses = 5
 
 // nameOf returns the part of a worker's identity that is the same across restarts.

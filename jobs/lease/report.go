@@ -6,15 +6,14 @@ import (
 	"workmanager/jobs"
 )
 
-// Applied is the effect of a report on the table, and the caller's next steps.
+// Applied is the outcome of a hash worker's report in the lease table, and the caller's next steps.
 type Applied struct {
 	Lost  bool // the lease is not valid, so nothing changed
 	Waits bool // the job is queued again, for another worker
 	Save  bool // the caller must update the row with Fact
 
-	// Gained is the number of iterations since the lease's last report, computed
-	// starting at From. From.Done is 0 if unknown. Keep is the number of
-	// checkpoints that the job keeps.
+	// Gained is the number of iterations since the lease's last report, computed starting at From.
+	// From.Done is 0 if unknown. Keep is the job's number of stored checkpoints.
 	Gained uint64
 	From   jobs.Progress
 	Keep   uint16
@@ -98,7 +97,7 @@ func (t *Table) applyValue(now time.Time, worker string, r *jobs.Report, a *Appl
 	}
 }
 
-// Fact returns a job's row with the report applied, and whether that changes it.
+// Fact returns a job's row with the report applied, and whether the row changed.
 func (a *Applied) Fact(r *jobs.Report, j jobs.Job, now func() time.Time) (jobs.Job, bool) {
 	switch {
 	case r.Kind == jobs.ReportFailure && j.Retries != a.retries: // the job has since failed and been retried

@@ -1,6 +1,6 @@
-// Package gossip runs memberlist for a pair of nodes. It reports whether the peer
-// is alive, wakes the follower of the feed, and carries copies of rows. Every
-// message may be lost, repeated or late, so correctness never depends on gossip.
+// Package gossip runs memberlist for a pair of nodes. Gossip reports whether the peer is alive, sends
+// hints that the replication feed has new rows, and carries early copies of rows. Every message may be
+// lost, repeated or late, so correctness never depends on gossip.
 package gossip
 
 import (
@@ -25,12 +25,12 @@ import (
 	"workmanager/sync/wire"
 )
 
-// labelPrefix begins the label of every packet and stream. The cluster's name
-// follows it, so that nodes of two clusters never meet.
+// labelPrefix and the cluster's name form the label of every packet and stream, so that nodes of
+// different clusters ignore each other.
 const labelPrefix = "wm/"
 
 const (
-	joinInterval    = time.Second            // while no peer is alive, or it does not list us
+	joinInterval    = time.Second            // while no peer is alive, or the peer does not list this node
 	refreshInterval = 10 * time.Second       // while a peer is alive
 	eagerTime       = 10 * time.Second       // longer than a peer takes to drop our old address
 	joinSpacing     = 250 * time.Millisecond // between two joins, whatever their cause
@@ -38,9 +38,9 @@ const (
 	leaveTimeout    = 500 * time.Millisecond
 	hintInterval    = 10 * time.Millisecond
 
-	// conflictPatience is how long two addresses must claim one name before the conflict is
-	// reported. A node that was killed and restarted at another address conflicts with itself
-	// until its old address is declared dead (1 to 2 s) and dropped (1 s).
+	// conflictPatience is how long two addresses must claim a name before the conflict is reported. A
+	// node that was killed and restarted at another address conflicts with itself until the old
+	// address is declared dead (1 to 2 s) and dropped (1 s).
 	conflictPatience = 5 * time.Second
 )
 
@@ -49,12 +49,12 @@ type Config struct {
 	Node, Cluster string
 	Boot, Store   jobs.ID // the first 8 bytes must be unique
 	Schema        int
-	Bind          string               // host:port to listen on; port 0 picks a free one
-	Advertise     string               // host, or host:port, at which peers reach Bind; "" detects it
+	Bind          string               // host:port to listen on; port 0 picks a free port
+	Advertise     string               // host, or host:port, at which peers reach Bind; "" means detect
 	API           string               // host:port of the API; without a specific host, peers use this node's gossip IP
 	Join          []string             // possible addresses of the peer's gossip, host:port
 	Keys          [][]byte             // 32 bytes each, the first for sending; none disables encryption, for loopback only
-	Head          func() jobs.LSeq     // this node's head, for the state exchange; optional, must not block
+	Head          func() jobs.LSeq     // the newest position in this node's feed; optional, must not block
 	Transport     memberlist.Transport // nil: UDP and TCP at Bind
 	Log           *slog.Logger
 }
@@ -63,23 +63,23 @@ type Config struct {
 // Hinted and Copies run under memberlist's lock. Calls to Alive and Dead are serialized. The
 // methods may call any method of Agent except Run and Mute, and may be called before New returns.
 type Events interface {
-	// Alive is called when a node is alive, or its metadata has changed: a new boot.
+	// Alive is called when a node is alive, or has new metadata after a restart.
 	Alive(m Member)
 	// Dead is called when a node has left or does not respond.
 	Dead(node string)
-	// Hinted is called when a node's head has moved.
+	// Hinted is called when a node's feed has new rows, up to head.
 	Hinted(node string, boot8 [8]byte, head jobs.LSeq)
 	// Copies receives a packet of row copies that carries the node's boot. The callee may retain
 	// the packet. The rows have not been validated.
 	Copies(node string, packet []byte)
-	// Stranger is called when a node was rejected, at most once a minute per
-	// name. The name is "" if it is not known.
+	// Stranger is called when a node was rejected, at most once a minute per name. The name is "" if
+	// unknown.
 	Stranger(node, addr, why string)
 	// Allowed reports whether a node may be our peer, and why not.
 	Allowed(node string) (ok bool, why string)
 }
 
-// Member is a node as gossip sees it.
+// Member is a node known to gossip.
 type Member struct {
 	Node     string
 	Boot     jobs.ID
@@ -91,7 +91,7 @@ type Member struct {
 	Schema   int
 }
 
-// Counts counts since the start.
+// Counts holds the counters since the start.
 type Counts struct {
 	HintsIn, HintsOut   int64
 	CopiesIn, CopiesOut int64
@@ -109,8 +109,8 @@ type Agent struct {
 	bound  string              // where we listen
 	self   string              // where peers reach us
 	meta   []byte
-	join   chan struct{} // join now; bound 1, full means signalled
-	hints  chan struct{} // hint is new; bound 1
+	join   chan struct{} // signals a join; capacity 1
+	hints  chan struct{} // signals a new hint; capacity 1
 	chance *rand.Rand    // of the join loop only
 
 	skipLeave atomic.Bool
@@ -121,10 +121,10 @@ type Agent struct {
 
 	hintsIn, hintsOut, copiesIn, copiesOut, dropped, refused atomic.Int64
 
-	notifying sync.Mutex // held during Alive and Dead, so that they keep their order; guards notified
+	notifying sync.Mutex // guards notified; held during Alive and Dead to keep the calls in order
 	notified  *Member    // the engine's knowledge: nil, or a peer that is alive
 
-	mu           sync.Mutex // guards what follows
+	mu           sync.Mutex // guards the rest
 	peer         *peer      // nil while none is alive; never changed, only replaced
 	last         string     // the last address at which the peer was alive
 	unlisted     time.Time  // until then the peer may not list us, or not at our address
@@ -199,7 +199,7 @@ func (g *Agent) memberlistConfig() *memberlist.Config {
 	return c
 }
 
-// bind sets the addresses to listen on and to advertise. Names are looked up once.
+// bind sets the addresses to listen on and to advertise. Names are resolved once.
 func (g *Agent) bind(c *memberlist.Config) error {
 	at, err := net.ResolveTCPAddr("tcp", g.cfg.Bind)
 	if err != nil {
@@ -253,9 +253,9 @@ func (g *Agent) source() (net.IP, error) {
 // Addr returns the address that gossip listens on.
 func (g *Agent) Addr() string { return g.bound }
 
-// Run rejoins the peer whenever necessary and sends hints until ctx is done. It then sends a leave
-// message, for at most 500 ms, closes the Agent and waits for its goroutines, which takes up to 1
-// s more if a join is in progress. memberlist's own goroutines end within its TCPTimeout.
+// Run rejoins the peer whenever necessary and sends hints until ctx is done. Run then sends a leave
+// message, for at most 500 ms, closes the Agent and waits for the goroutines, which takes up to 1 s
+// more if a join is in progress. memberlist's own goroutines end within TCPTimeout.
 func (g *Agent) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() { g.joinLoop(ctx) })
@@ -271,8 +271,7 @@ func (g *Agent) Run(ctx context.Context) error {
 	return err
 }
 
-// SkipLeave makes Run end without a leave message. Call it if another node has
-// our name: the message would remove that node.
+// SkipLeave makes Run end without a leave message, which would remove another node with our name.
 func (g *Agent) SkipLeave() { g.skipLeave.Store(true) }
 
 // Hint sends this node's head and load to the peer, best effort and without blocking. Hints are
@@ -299,9 +298,8 @@ func (g *Agent) SetKeys(keys [][]byte) error {
 			return fmt.Errorf("gossip keys: %w", err)
 		}
 	}
-	// UseKey moves a key to the front, so the old ones end up last. Only the
-	// last one may be removed while packets are read: removing another moves
-	// keys during the read.
+	// UseKey moves a key to the front, so the old keys end up last. Only the last key may be removed
+	// while packets are read: removing another moves keys during the read.
 	for _, k := range slices.Backward(keys) {
 		if err := g.ring.UseKey(k); err != nil {
 			return fmt.Errorf("gossip keys: %w", err)
@@ -343,9 +341,8 @@ func (g *Agent) hintLoop(ctx context.Context) {
 }
 
 // SendCopies sends the peer a packet of row copies of at most 1300 bytes. With label, checksum and
-// encryption the datagram stays within 1400 bytes if the cluster's name has at most 60. It returns
-// false if the packet is too large, no peer is alive or the send failed. A sent packet may still
-// be lost.
+// encryption the datagram stays within 1400 bytes if the cluster's name has at most 60. The result is
+// false if the packet is too large, no peer is alive or the send failed. A sent packet may be lost.
 func (g *Agent) SendCopies(packet []byte) bool {
 	if len(packet) > wire.MaxPacket || !g.send(packet) {
 		return false
@@ -394,7 +391,7 @@ func (g *Agent) Counts() Counts {
 	}
 }
 
-// found records a node that is alive, and notifies the engine.
+// found records a live node, and notifies the engine.
 func (g *Agent) found(p *peer) {
 	g.mu.Lock()
 	g.peer, g.last = p, p.Gossip
@@ -402,7 +399,7 @@ func (g *Agent) found(p *peer) {
 	g.notifyEngine()
 }
 
-// lost records a node that is gone, and joins it from now on every second.
+// lost records that a node is gone, and starts rejoining every second.
 func (g *Agent) lost(node string) {
 	g.mu.Lock()
 	ours := g.peer != nil && g.peer.Node == node
@@ -443,8 +440,8 @@ func (g *Agent) notifyEngine() {
 	}
 }
 
-// refuse counts a node that may not be our peer, and reports it once a minute
-// if it has been rejected for as long as patience.
+// refuse counts a rejected node, and reports the node once a minute after rejections have lasted for
+// patience.
 func (g *Agent) refuse(node, addr, why string, patience time.Duration) error {
 	g.refused.Add(1)
 	if _, ok := g.refusals.due(node, patience); ok && !g.silent() {
@@ -471,8 +468,8 @@ const (
 	maxNotices     = 64               // the keys come from remote input
 )
 
-// due reports whether to log the message for key, and how often it was suppressed
-// since: it has recurred for as long as patience, and was not logged for a minute.
+// due reports whether to log the message for key, and how often the message was suppressed. A message
+// is due after recurring for patience, and then once a minute.
 func (n *notices) due(key string, patience time.Duration) (missed int, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -178,10 +178,10 @@ func (p *params) cursor(prefix string) jobs.Cursor {
 	return c
 }
 
-// effectBytes is the size of an effect: the ID of its job and its rank.
+// effectBytes is the size of an encoded jobs.Effect: the job's ID and stored state.
 const effectBytes = len(jobs.ID{}) + 1
 
-// effects decodes rows that are in effect at the peer.
+// effects decodes the peer's acknowledgements of applied rows with blobs.
 func (p *params) effects(name string) []jobs.Effect {
 	s, _ := p.get(name)
 	b, err := base64.RawURLEncoding.Strict().DecodeString(s)
@@ -207,7 +207,7 @@ func (p *params) fail(name, format string, args ...any) {
 	}
 }
 
-// get returns the parameter, false if it is missing.
+// get returns the parameter, or false if missing.
 func (p *params) get(name string) (string, bool) {
 	switch v := p.v[name]; len(v) {
 	case 0:
@@ -285,8 +285,8 @@ func parseHexID(s string) (jobs.ID, error) {
 // MaxBody bounds a JSON body between nodes.
 const MaxBody = 1 << 20
 
-// DecodeBody decodes one JSON value of at most MaxBody bytes into v, or of
-// v.MaxBody() bytes if v has that method. Unknown fields are skipped.
+// DecodeBody decodes a JSON value of at most MaxBody bytes into v, or of v.MaxBody() bytes if v has
+// such a method. Unknown fields are skipped.
 func DecodeBody(r io.Reader, v any) error {
 	limit := int64(MaxBody)
 	if l, ok := v.(interface{ MaxBody() int64 }); ok {
@@ -305,7 +305,7 @@ func DecodeBody(r io.Reader, v any) error {
 	return nil
 }
 
-// EncodeBody returns v as JSON. It panics if v cannot be encoded.
+// EncodeBody returns v as JSON, and panics if v cannot be encoded.
 func EncodeBody(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -314,8 +314,8 @@ func EncodeBody(v any) []byte {
 	return b
 }
 
-// floorBody is a FloorRequest or FloorReply in JSON: IDs are 32 hexadecimal
-// digits, the floor microseconds since the Unix epoch.
+// floorBody is a FloorRequest or FloorReply in JSON: IDs are 32 hexadecimal digits, and the floor (the
+// retention limit) is in microseconds since the Unix epoch.
 type floorBody struct {
 	Node        string `json:"node"`
 	Cluster     string `json:"cluster"`

@@ -20,17 +20,16 @@ const (
 type Identity struct {
 	Node        string
 	Cluster     string
-	Store       jobs.ID // of the database file
-	Boot        jobs.ID // of this start
+	Store       jobs.ID // identifies the database file
+	Boot        jobs.ID // identifies this start of the process
 	ProtoMin    int
 	ProtoMax    int
 	Schema      int
 	MemberEpoch int64
 }
 
-// Request asks for the changes after a cursor: GET /peer/changes. It confirms
-// that everything its cursor covers is on the sender's disk or, if it is sent
-// ahead, everything that Durable covers.
+// Request asks for the changes after a cursor: GET /peer/changes. A request confirms that the rows
+// covered by the cursor, or with Ahead by Durable, are on the sender's disk.
 type Request struct {
 	Identity
 	Cursor       jobs.Cursor
@@ -40,11 +39,12 @@ type Request struct {
 	Durable      jobs.Cursor
 	AckTokenBoot jobs.ID // the boot that issued the ack token, zero for none
 	AckToken     uint64  // the newest ack token that the sender has received
-	// Effects lists the rows with blobs that have taken effect at the sender since its last
-	// successful request. EffectsTo is the sequence number of the last entry.
+	// Effects lists the rows with blobs that the sender has applied since the last successful request.
+	// EffectsTo is the sequence number of the last entry.
 	Effects   []jobs.Effect
 	EffectsTo uint64
-	// ParkedFrom is a lower bound of the lseqs of the rows parked at the sender, or 0 if there are none.
+	// ParkedFrom is a lower bound of the feed positions of rows waiting for blobs at the sender, or 0
+	// for none.
 	ParkedFrom jobs.LSeq
 	Unlisted   bool // the sender's gossip does not list the receiver, which should join again
 	Wait       time.Duration
@@ -69,7 +69,7 @@ type Hello struct {
 	Promise  time.Time
 	Now      time.Time
 	Reset    bool      // the cursor was not valid
-	LiveFrom jobs.LSeq // with Reset: new rows are above it, the backfill ends at it
+	LiveFrom jobs.LSeq // with Reset: the feed position where the backfill ends and new rows begin
 	Complete bool      // see Whole in package sync
 	Load     Load
 }
@@ -81,7 +81,7 @@ type Load struct {
 	Leased    int64
 	FreeLanes int64
 	Workers   int64  // cores of live workers
-	Rate      int64  // iterations per second of those workers
+	Rate      int64  // iterations per second of the live workers
 	Done      int64  // jobs completed per 1,000 s
 	Arriving  int64  // jobs enqueued per 1,000 s
 	Incoming  int64  // iterations enqueued per second
@@ -98,14 +98,14 @@ type Heartbeat struct {
 	Load Load
 }
 
-// End closes the reply, with the requester's cursor after it.
+// End closes the reply, and has the requester's new cursor.
 type End struct {
 	At, SeenHead jobs.LSeq
 	BackAt       jobs.LSeq
 	More         bool
 	RCov         jobs.RSeq
 	HasRCov      bool
-	AckToken     uint64 // ack token: a request that returns it was sent after this reply, so its cursor is current
+	AckToken     uint64 // a request that returns this token was sent after this reply, and so has a current cursor
 }
 
 // Reply is a whole reply, without heartbeats.
@@ -126,11 +126,11 @@ const (
 	RefusedCluster   = "cluster"    // a node of another cluster
 	RefusedSameStore = "same_store" // one database file on two nodes: a cloned disk
 	RefusedSameNode  = "same_node"  // two nodes with one name
-	RefusedTwin      = "twin"       // another node of its name is running, and is the peer
+	RefusedTwin      = "twin"       // another node with the same name is running, and is the peer
 	RefusedStranger  = "stranger"   // a third node
 	RefusedProto     = "proto"      // no common version of the protocol
 	RefusedKinds     = "kinds"      // this node has program jobs, which the other node's release does not support
-	RefusedRound     = "round"      // a floor cannot be agreed now
+	RefusedRound     = "round"      // a retention limit cannot be agreed now
 	RefusedStopping  = "stopping"
 	RefusedMalformed = "malformed"
 )
@@ -143,13 +143,13 @@ func Refusef(code, format string, args ...any) *Refusal {
 // Error returns the code and the detail.
 func (r *Refusal) Error() string { return r.Code + ": " + r.Detail }
 
-// FloorRequest is POST /peer/gc: the proposer promises to create no more rows
-// below Floor and asks the peer for the same.
+// FloorRequest is POST /peer/gc, which agrees on a retention limit: the proposer promises to create no
+// more rows older than Floor and asks the peer for the same.
 type FloorRequest struct {
 	Identity
 	Floor time.Time
 	Head  jobs.LSeq // the proposer's, after its promise
 }
 
-// FloorReply promises no new row below Floor, which is at or below the proposed one.
+// FloorReply promises no new row older than Floor, which is at most the proposed limit.
 type FloorReply FloorRequest

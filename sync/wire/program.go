@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs"
 )
 
-// The keys of ROW that only program jobs have.
+// The field keys of an encoded row that only program jobs use. See row.go for the format.
 const (
 	rowKind = rowRetries + 1 + iota
 	rowMark // markMissing or markExpired
@@ -29,7 +29,7 @@ const (
 	rowOutputType
 	rowRun // JSON, see jobs.RunState
 	rowStderr
-	rowSmall // inlined blobs, each preceded by its length
+	rowSmall // inline blobs, each with a length prefix
 	rowTags  // JSON, see jobs.Tags
 )
 

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// IsLong reports whether the long tier runs. It panics during package
-// initialization: the test cache records only the environment that is read while
-// tests run, so it would pass off the quick tier's result as the long tier's.
+// IsLong reports whether the long tier runs. IsLong panics during package initialization: the test
+// cache records only the environment read while tests run, and would reuse the quick tier's result for
+// the long tier.
 func IsLong() bool {
 	if !flag.Parsed() {
 		panic("tier: used during package initialization; call it from a test")

@@ -37,12 +37,12 @@ const (
 )
 
 // Create backs up the data directory dir to the file out, which must not exist. The node may keep
-// writing: the backup is a snapshot from its start. The WAL cannot shrink until the database is
-// copied. Jobs purged before the snapshot are not in the backup; the blobs of jobs purged meanwhile
-// leave the disk when Create returns. Memory is bounded by SQLite's cache.
+// writing: the backup is a snapshot from the start of the call. The WAL cannot shrink until the
+// database is copied. Jobs purged before the snapshot are not in the backup; the blobs of jobs purged
+// meanwhile leave the disk when Create returns. Memory is bounded by SQLite's cache.
 //
-// On the node's own disk, Create fails rather than use the space that the node needs. If the disk
-// has lost blobs, the backup is written without them and the error is an *IncompleteError.
+// On the node's own disk, Create fails rather than use the space that the node needs. If the disk has
+// lost blobs, the rest is written and the error is an *IncompleteError.
 func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 	d, err := describeDataDir(ctx, dir)
 	if err != nil {
@@ -174,7 +174,7 @@ func trailer(b *Info, h hash.Hash) []byte {
 
 var trailerPattern = regexp.MustCompile(`\n` + trailerMark + `(\{[^\n]*\}) ([0-9a-f]{64})\n$`)
 
-// openBackup opens a backup and parses its trailer. line is the part of the trailer that is hashed.
+// openBackup opens a backup and parses the trailer. line is the hashed part of the trailer.
 func openBackup(file string) (f *os.File, info Info, line []byte, err error) {
 	bad := func(why string) (*os.File, Info, []byte, error) {
 		if f != nil {
@@ -212,7 +212,7 @@ func openBackup(file string) (f *os.File, info Info, line []byte, err error) {
 	return f, info, line, nil
 }
 
-// contextReader reads until its context is done.
+// contextReader fails once the context is done.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader

@@ -24,8 +24,9 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// Blob files follow the database in ascending order of hash, each after a header with its SHA-512
-// and size. Missing and damaged blobs are left out; a restored node handles them as lost.
+// In a backup, the blob files (inputs and outputs) follow the database in ascending order of hash,
+// each after a header with SHA-512 and size. Missing and damaged blobs are left out, and count as lost
+// after a restore.
 
 const blobHeaderBytes = len(jobs.Value{}) + 8
 
@@ -67,7 +68,7 @@ func (s *hashingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// appendBlobs appends the blobs that the copied database references, and counts them in b.
+// appendBlobs appends the blobs that the copied database references, and updates b's counts.
 func appendBlobs(ctx context.Context, b *Info, to *hashingWriter, l *links) ([]LostBlob, error) {
 	if b.Lacking == 0 { // no blob is written yet, so Lacking is the total
 		return nil, nil
@@ -130,7 +131,7 @@ func (s *hashingWriter) appendBlob(ctx context.Context, c jobs.Content, l *links
 	return why, nil
 }
 
-// appendFile appends a blob from in. If the hash or size is wrong, it undoes the write.
+// appendFile appends a blob from in, and undoes the write if the hash or size is wrong.
 func (s *hashingWriter) appendFile(ctx context.Context, c jobs.Content, in io.Reader) (intact bool, err error) {
 	before, err := s.hash.(hash.Cloner).Clone()
 	if err != nil {
@@ -183,7 +184,7 @@ func databaseBytes(b *Info) int64 {
 	return b.Bytes - b.ContentBytes - b.Contents*int64(blobHeaderBytes)
 }
 
-// A blobSink consumes a blob and returns its hash. It is safe for concurrent use.
+// A blobSink consumes a blob and returns the hash, and must be safe for concurrent use.
 type blobSink func(ctx context.Context, r io.Reader, size int64) (jobs.Value, error)
 
 // hashOnly is the blobSink of Check.
@@ -200,7 +201,7 @@ const (
 	maxBufferedBlob = 1 << 20
 )
 
-// unpackBlobs passes each blob of a backup to sink and verifies its hash.
+// unpackBlobs passes each blob of a backup to sink and verifies the hash.
 func unpackBlobs(ctx context.Context, b *Info, r io.Reader, sink blobSink) (err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	slots := make(chan struct{}, sinkConcurrency)
@@ -253,7 +254,7 @@ func unpackBlobs(ctx context.Context, b *Info, r io.Reader, sink blobSink) (err 
 
 var errDamagedBackup = errors.New("the backup is damaged")
 
-// dirSink returns the blobSink of Restore. Each blob is synced before it gets its final name in dir.
+// dirSink returns the blobSink of Restore. Each blob is synced before the rename into dir.
 func dirSink(dir string) (blobSink, error) {
 	named := func(jobs.Value) (bool, error) { return true, nil }
 	files, err := content.Open(filepath.Join(dir, datadir.Blobs), content.Options{Named: named, MaxBytes: math.MaxInt64})

@@ -18,15 +18,15 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A node deletes a blob file as soon as no job references it. So a backup hard-links the files of
-// its snapshot into a directory of its own, which stays locked while the backup runs. If the backup
+// A node deletes a blob file as soon as the last reference is gone. So a backup hard-links the
+// snapshot's files into a private directory, which stays locked while the backup runs. If the backup
 // is killed, the next backup or the next start of the node deletes the directory.
 
 const (
 	// maxSnapshots bounds the attempts to get a snapshot whose blob files all exist.
 	maxSnapshots = 1000
 
-	// blobFilesSQL lists the blob files, each with one job that references it.
+	// blobFilesSQL lists the blob files, each with a referencing job.
 	blobFilesSQL = `SELECT sum, min(n) FROM src.names WHERE size > ? GROUP BY sum`
 	// newFilesSQL lists the blobs of recently changed jobs, which tend to be deleted soonest.
 	newFilesSQL = `
@@ -41,7 +41,7 @@ type links struct {
 	lock    *os.File
 }
 
-// linkBlobs renews the snapshot until all its blobs are linked, except those the disk has lost.
+// linkBlobs renews the snapshot until all referenced blobs are linked, except lost blobs.
 func linkBlobs(ctx context.Context, s *snapshot, dir string) (*links, error) {
 	l := &links{blobDir: filepath.Join(dir, datadir.Blobs)}
 	if err := s.renew(ctx); err != nil {
@@ -83,9 +83,9 @@ func (l *links) make() error {
 	return nil
 }
 
-// linkAll links the blobs of the snapshot. A blob file exists as long as a job references it, so a
-// file is lost if it is missing while the same job references it in two successive snapshots. Any
-// other missing file was deleted after the snapshot, which must then be renewed.
+// linkAll links the blobs of the snapshot. A referenced blob file is never deleted, so a file is lost
+// if missing while referenced by the same job in two successive snapshots. Any other missing file was
+// deleted after the snapshot, which must then be renewed.
 func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 	missing, head := map[jobs.Value]int64{}, int64(0)
 	for round := range maxSnapshots {
@@ -136,7 +136,7 @@ func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 	return errors.New("back up: inputs and outputs are deleted faster than they can be linked; try again when the node is less busy")
 }
 
-// add links a blob. It returns false if the file does not exist.
+// add links a blob, and returns false if the file does not exist.
 func (l *links) add(sum jobs.Value) (bool, error) {
 	if l.dir == "" {
 		return false, nil
@@ -161,8 +161,8 @@ func (l *links) paths(sum jobs.Value) (file, link string) {
 	return filepath.Join(l.blobDir, name[:2], name), filepath.Join(l.dir, name)
 }
 
-// copyFile copies the readable part of a file; the hash check later detects a partial copy. It
-// returns false if the file cannot be opened.
+// copyFile copies the readable part of a file; the hash check later detects a partial copy. The result
+// is false if the file cannot be opened.
 func copyFile(from, to string) (bool, error) {
 	in, err := os.Open(from)
 	if err != nil {
@@ -185,7 +185,7 @@ func copyFile(from, to string) (bool, error) {
 
 const copyBuffer = 256 << 10
 
-// copyBytes copies until EOF or a read error. It returns only write errors.
+// copyBytes copies until EOF or a read error, and returns only write errors.
 func copyBytes(out io.Writer, in io.Reader, buf []byte) (n int64, err error) {
 	for {
 		m, rerr := in.Read(buf)
@@ -198,7 +198,7 @@ func copyBytes(out io.Writer, in io.Reader, buf []byte) (n int64, err error) {
 	}
 }
 
-// withoutPath strips file names from err: a blob's name is a job's value, which is private.
+// withoutPath strips file names from err: a blob's name is the hash of private job data.
 func withoutPath(err error) error {
 	if e, ok := errors.AsType[syscall.Errno](err); ok {
 		return e

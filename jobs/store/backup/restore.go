@@ -20,8 +20,8 @@ import (
 // partName is the name of the database until a restore is complete.
 const partName = "restore.part"
 
-// Check verifies the checksums of a backup and of each blob, and runs SQLite's integrity check. It
-// needs space for a copy of the database in the backup's directory.
+// Check verifies the checksums of a backup and of each blob, and runs SQLite's integrity check. The
+// backup's directory needs space for a copy of the database.
 func Check(ctx context.Context, file string) (Info, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(file), ".workmanager-check-*")
 	if err != nil {
@@ -31,9 +31,9 @@ func Check(ctx context.Context, file string) (Info, error) {
 	return restore(ctx, file, filepath.Join(dir, "data"), func(string) (blobSink, error) { return hashOnly, nil })
 }
 
-// Restore creates the data directory dir from a backup. dir must be empty or not exist. On success
-// dir holds the complete database and its blobs, and nothing else. A node started there has a new
-// boot ID, from which its peer detects the rollback, and both nodes reread each other's feed.
+// Restore creates the data directory dir from a backup. dir must be empty or not exist. On success dir
+// holds the complete database and blobs, and nothing else. A node started there has a new boot ID,
+// from which the peer detects the rollback, and both nodes replicate all rows again.
 func Restore(ctx context.Context, file, dir string) (Info, error) {
 	return restore(ctx, file, dir, dirSink)
 }
@@ -72,7 +72,7 @@ func restore(ctx context.Context, file, dir string, newSink func(dir string) (bl
 	defer part.Close()
 	done := false
 	defer func() {
-		if !done { // partName marks an interrupted restore, so it is deleted last
+		if !done { // partName marks an interrupted restore, and so is deleted last
 			_ = errors.Join(os.RemoveAll(filepath.Join(dir, datadir.Blobs)), os.Remove(path)) // the next restore tries again
 		}
 	}()

@@ -39,13 +39,13 @@ type File struct {
 	Path     string
 	Bytes    int64
 	MadeAt   time.Time // zero if the file is truncated
-	Complete bool      // it has every blob that its jobs refer to; checksums are not verified
+	Complete bool      // no referenced blob is missing; checksums are not verified
 
 	storeID []byte
 }
 
-// List returns the backups in a folder, in the order of the times in their names. It
-// skips files whose database cannot be read.
+// List returns the backups in a folder, ordered by the time in the file name. Files whose database
+// cannot be read are skipped.
 func List(ctx context.Context, folder string) ([]File, error) {
 	if err := datadir.InitSQLite(); err != nil {
 		return nil, err
@@ -90,15 +90,14 @@ func inspectBackup(ctx context.Context, file string) (File, error) {
 type Rotation struct {
 	// Keep is the maximum number of backups, or 0 for no limit.
 	Keep int
-	// MaxBytes is their maximum total size. If it is 0 and Keep is set, see backupBudget.
+	// MaxBytes is the maximum total size. For 0 with Keep set, see backupBudget.
 	MaxBytes int64
 }
 
-// CreateInFolder writes a backup of the database in dir to a new file in folder. It deletes
-// the oldest backups of that database beyond r's limits, even if the new one fails, and makes
-// room for the new one first. The newest backup and the newest complete one are never deleted,
-// and r.Keep does not let an incomplete backup replace a complete one. Backups of other
-// databases stay and do not count.
+// CreateInFolder writes a backup of the database in dir to a new file in folder. The oldest backups of
+// the database beyond r's limits are deleted, first to make room, and even if the new backup fails.
+// The newest backup and the newest complete backup are never deleted, and r.Keep does not let an
+// incomplete backup replace a complete backup. Backups of other databases stay and do not count.
 //
 // file is set whenever a backup was written, even if err is not nil.
 func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now time.Time) (file string, info Info, err error) {
@@ -106,7 +105,7 @@ func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 	if err != nil {
 		return "", info, err
 	}
-	for at := now; ; at = at.Add(time.Second) { // another node of that name may have written one just now
+	for at := now; ; at = at.Add(time.Second) { // another node with the same name may have just written a backup
 		file = filepath.Join(folder, Name(d.node, at))
 		if _, err := os.Lstat(file); err != nil {
 			break
@@ -142,7 +141,7 @@ func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 	switch _, incomplete := errors.AsType[*IncompleteError](err); {
 	case err == nil:
 		own = append(own, made)
-	case incomplete: // complete backups have what this one lacks
+	case incomplete: // complete backups have the blobs that this backup lacks
 		own = append(slices.DeleteFunc(own, func(b File) bool { return b.Complete }), made)
 	default:
 		file = ""
@@ -151,9 +150,9 @@ func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 	return file, info, errors.Join(err, pruneErr)
 }
 
-// backupBudget returns the default limit for backups that now use the given bytes in folder.
-// On a disk of their own they may fill it. On the node's disk they get half of the space that
-// would be free without them, which leaves the node room for more blobs than a backup holds.
+// backupBudget returns the default size limit for the backups in folder, which now take used bytes.
+// Backups may fill a separate disk. On the node's disk the limit is half of the space that would be
+// free without backups, which leaves the node room for more blobs than a backup holds.
 func backupBudget(dir, folder string, used int64) (int64, error) {
 	space, err := disk.Stat(folder)
 	switch {
@@ -167,8 +166,8 @@ func backupBudget(dir, folder string, used int64) (int64, error) {
 	return max(space.Free+used-backupHeadroom(space), 0) / 2, nil
 }
 
-// backupHeadroom returns the bytes that a backup leaves free on the node's disk: the node's
-// reserve, and as much again so that it still accepts jobs.
+// backupHeadroom returns the bytes that a backup leaves free on the node's disk: twice the node's
+// reserve, so that the node still accepts jobs.
 func backupHeadroom(s disk.Space) int64 { return 2 * s.Reserve() }
 
 // headroomCheck returns a function that fails if writing n more bytes to folder would take the
@@ -188,8 +187,8 @@ func headroomCheck(dir, folder string) func(n int64) error {
 	}
 }
 
-// pruneBackups deletes backups from the front of list until at most keep files and maxBytes
-// are left, and returns the rest. It spares the last backup and the last complete one.
+// pruneBackups deletes backups from the front of list until at most keep files and maxBytes are left,
+// and returns the rest. The last backup and the last complete backup are kept.
 func pruneBackups(list []File, keep int, maxBytes int64) (left []File, err error) {
 	complete := -1
 	for i, b := range list {
@@ -211,8 +210,8 @@ func pruneBackups(list []File, keep int, maxBytes int64) (left []File, err error
 	return left, nil
 }
 
-// removeParts deletes the partial files of backups that were killed. A running backup keeps
-// writing, so its file is recent.
+// removeParts deletes the partial files of killed backups. The file of a running backup is recognized
+// by a recent modification time.
 func removeParts(folder string, now time.Time) error {
 	entries, err := os.ReadDir(folder)
 	for _, e := range entries {
@@ -238,7 +237,7 @@ func totalBytes(list []File) (n int64) {
 
 func formatMiB(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
-// databaseInfo is what a backup needs to know about a database in advance.
+// databaseInfo describes a database before a backup.
 type databaseInfo struct {
 	node        string
 	storeID     []byte

@@ -9,8 +9,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// snapshot is a read transaction on a live database, and the file to copy it to. VACUUM INTO would
-// take half the time, but does not expose its snapshot, whose blobs must be linked before the copy.
+// snapshot is a read transaction on a live database, and the destination file. VACUUM INTO would take
+// half the time, but does not expose the transaction, whose blobs must be linked before the copy.
 type snapshot struct {
 	db   *sql.DB
 	conn *sql.Conn // the schema main is the copy, and src is the source
@@ -30,7 +30,7 @@ func openSnapshot(ctx context.Context, source, to string) (*snapshot, error) {
 		_, err = conn.ExecContext(ctx, "PRAGMA src.cache_size = -8192")
 	}
 	if err != nil {
-		_ = db.Close() // the error that matters is err
+		_ = db.Close() // err takes precedence
 		return nil, fmt.Errorf("back up %s: %w", source, err)
 	}
 	return &snapshot{db, conn}, nil

@@ -33,11 +33,11 @@ var InitSQLite = sync.OnceValue(func() error {
 	if _, err := sqlite.OFDLocking(true); err != nil && !errors.Is(err, sqlite.ErrOFDLockingUnavailable) {
 		return fmt.Errorf("switch SQLite to OFD locks: %w", err)
 	}
-	_, _ = sqlite.Fdatasync(true) // if it is not available fsync stays, which guarantees no less
+	_, _ = sqlite.Fdatasync(true) // the fallback, fsync, is just as safe
 	return nil
 })
 
-// FileSize returns a file's size by its name; opening it would endanger SQLite's locks.
+// FileSize returns a file's size without opening the file, which would endanger SQLite's locks.
 func FileSize(dir, name string) int64 {
 	st, err := os.Stat(filepath.Join(dir, name))
 	if err != nil {
@@ -46,8 +46,8 @@ func FileSize(dir, name string) int64 {
 	return st.Size()
 }
 
-// Lock locks the directory for this process until the file is closed. If the file system has no
-// flock, it calls fallback instead, unless that is nil.
+// Lock locks the directory for this process until the file is closed. If the file system has no flock,
+// Lock calls fallback instead, unless nil.
 func Lock(dir string, fallback func() error) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, LockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Roles are the programs that a test binary can run instead of its tests, in a process of its
-// own that may be stopped or killed, or have its own mounts. See Self.
+// Roles are the functions that a test binary can run instead of tests, in a separate process that may
+// be stopped or killed, or have private mounts. See Self.
 var Roles = map[string]func() error{}
 
 const roleVar = "WORKMANAGER_STORE_TEST_ROLE"
