@@ -199,9 +199,9 @@ var blobScenarios = []scenario{
 		p.x.blockRequests(blobRoute)
 		p.y.replaceDisk()
 		p.await("y has read the feed", func() bool { return p.y.store.Parked(j.id) && p.x.pair.Unsynced() == "" })
-		p.require(!p.y.pair.Whole(), "%s is whole without an input", p.y)
+		p.require(!p.y.pair.HasCaughtUp(), "%s is whole without an input", p.y)
 		p.x.run(j)
-		p.require(!p.y.pair.Whole(), "%s is whole with neither input nor output", p.y)
+		p.require(!p.y.pair.HasCaughtUp(), "%s is whole with neither input nor output", p.y)
 	}, []string{jobs.RuleWholeWithContents, jobs.RuleParkedSince}},
 
 	{"a results cursor does not pass a parked result", func(p *virtualPair) {

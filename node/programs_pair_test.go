@@ -164,7 +164,7 @@ func newVirtualNode(p *virtualPair, name, dir string) *virtualNode {
 func (n *virtualNode) String() string { return n.cfg.Name }
 
 func (n *virtualNode) isInSync() bool {
-	return n.pair.Unsynced() == "" && n.pair.Connected() && n.pair.Whole() && n.pair.MayLease()
+	return n.pair.Unsynced() == "" && n.pair.Connected() && n.pair.HasCaughtUp() && n.pair.MayLease()
 }
 
 // start starts the node on its data directory.

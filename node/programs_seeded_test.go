@@ -136,7 +136,7 @@ func (w *randomWalk) fault(n *virtualNode) {
 		w.own, j.mayFail = append(w.own, j), true
 		_ = n.submit(j) // accepted only if another commit came first and survived
 		n.restart()
-	case w.newDisk != n.peer || n.peer.pair.Whole(): // otherwise both copies would be lost
+	case w.newDisk != n.peer || n.peer.pair.HasCaughtUp(): // otherwise both copies would be lost
 		w.forgetLocalWrites()
 		n.replaceDisk()
 		w.newDisk = n

@@ -22,7 +22,7 @@ func (e *Engine) checkIdentity(id wire.Identity) *wire.Refusal {
 		return wire.Refusef(wire.RefusedSameStore, "node %s has a copy of the data directory of %s; empty one of the two directories", id.Node, e.cfg.Node)
 	case id.Node == e.cfg.Node:
 		return wire.Refusef(wire.RefusedSameNode, "two nodes are named %s; give one of them a different --name", id.Node)
-	case lacksPrograms(id) && e.blobs != nil && e.blobs.KeepsKinds():
+	case lacksPrograms(id) && e.blobs != nil && e.blobs.HasProgramJobs():
 		return e.tooOld(id)
 	case known != "" && id.Node != known:
 		return wire.Refusef(wire.RefusedStranger, "node %s is already paired with node %s; %s is a third node", e.cfg.Node, known, id.Node)

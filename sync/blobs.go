@@ -144,7 +144,7 @@ func (e *Engine) fetchBlob(ctx context.Context, want jobs.Want) error {
 	if err == nil {
 		var changed []jobs.Changed
 		if changed, err = e.blobs.Got(ctx, want, offer); err == nil {
-			e.TellEffects(changed)
+			e.AcknowledgeApplied(changed)
 			signal(e.net.fetched)
 		}
 	}

@@ -132,7 +132,7 @@ func (e *Engine) Holds() bool {
 // HasRow waits, like a write, until the peer has the row at position l of this node's feed.
 func (e *Engine) HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durability {
 	w := e.Expect([]jobs.ID{id})
-	e.Stands(w, 0, l)
+	e.SetLSeq(w, 0, l)
 	return e.Await(ctx, w, jobs.AckDefault)[0]
 }
 

@@ -58,8 +58,8 @@ func (e *Engine) withoutParked(list []jobs.Effect) []jobs.Effect {
 	return slices.DeleteFunc(slices.Clone(list), func(f jobs.Effect) bool { return e.blobs.Parked(f.ID) })
 }
 
-// TellEffects queues the effects of rows whose last missing blob has arrived.
-func (e *Engine) TellEffects(changed []jobs.Changed) {
+// AcknowledgeApplied queues the effects of rows whose last missing blob has arrived.
+func (e *Engine) AcknowledgeApplied(changed []jobs.Changed) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for i := range changed {
@@ -67,9 +67,9 @@ func (e *Engine) TellEffects(changed []jobs.Changed) {
 	}
 }
 
-// Whole reports whether this node has read the peer's feed to the end since starting, and has the
+// HasCaughtUp reports whether this node has read the peer's feed to the end since starting, and has the
 // blobs of all jobs read. A job on both disks then survives the loss of either.
-func (e *Engine) Whole() bool {
+func (e *Engine) HasCaughtUp() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.isWhole()
@@ -115,8 +115,8 @@ func (e *Engine) parkedFrom(c jobs.Cursor) jobs.LSeq {
 	return 1
 }
 
-// InEffect is like Replicated, but also requires the peer to have the row's blobs.
-func (e *Engine) InEffect(l jobs.LSeq) jobs.Durability {
+// ReplicatedWithBlobs is like Replicated, but also requires the peer to have the row's blobs.
+func (e *Engine) ReplicatedWithBlobs(l jobs.LSeq) jobs.Durability {
 	d := e.Replicated(l)
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -122,7 +122,7 @@ func (e *Engine) follow(ctx context.Context) {
 				return
 			}
 			e.requestFailed(addr, err)
-			if e.Outcast() != "" {
+			if e.ExclusionReason() != "" {
 				return
 			}
 		}

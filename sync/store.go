@@ -14,8 +14,8 @@ type Contents interface {
 	Parked(id jobs.ID) bool
 	// Parking summarizes all parked versions.
 	Parking() jobs.Parking
-	// KeepsKinds reports whether the store has any program job, applied or parked.
-	KeepsKinds() bool
+	// HasProgramJobs reports whether the store has any program job, applied or parked.
+	HasProgramJobs() bool
 	// Wants returns the blobs that parked versions lack, up to limit per size class.
 	Wants(ctx context.Context, limit int) ([]jobs.Want, error)
 	// Offer responds to the peer's request for a blob. The caller must close the body.

@@ -140,17 +140,17 @@ func (e *Engine) exclude(r *wire.Refusal) {
 	}
 }
 
-// Outcast returns why this node is excluded from the pair, or "". A node is excluded when the peer
+// ExclusionReason returns why this node is excluded from the pair, or "". A node is excluded when the peer
 // replicates with another node of the same name.
-func (e *Engine) Outcast() string {
+func (e *Engine) ExclusionReason() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.twins.excludedFor
 }
 
-// Takes returns an error if this node must reject writes, which would never be replicated. Just after
+// CheckWritable returns an error if this node must reject writes, which would never be replicated. Just after
 // a start the call may wait for the peer's first response.
-func (e *Engine) Takes(ctx context.Context) error {
+func (e *Engine) CheckWritable(ctx context.Context) error {
 	e.mu.Lock()
 	undecided, reason := e.twins.undecided, e.twins.excludedFor
 	e.mu.Unlock()
@@ -166,7 +166,7 @@ func (e *Engine) Takes(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		reason = e.Outcast()
+		reason = e.ExclusionReason()
 	}
 	if reason == "" {
 		return nil

@@ -71,7 +71,7 @@ func TestTwin_secondNodeWithPeersNameIsRejected(t *testing.T) {
 // rejects them if the suspicion is confirmed.
 func TestTwin_excludedNodeRejectsJobs(t *testing.T) {
 	x := newShelved("b", 1, (&clock{}).now)
-	takes := func() string { return string(jobs.CodeOf(x.Takes(t.Context()))) }
+	takes := func() string { return string(jobs.CodeOf(x.CheckWritable(t.Context()))) }
 	if got := takes(); got != "" {
 		t.Fatalf("node without a twin: %s", got)
 	}
@@ -79,7 +79,7 @@ func TestTwin_excludedNodeRejectsJobs(t *testing.T) {
 	waits := func(ctx context.Context) error {
 		ctx, cancel := context.WithCancel(ctx)
 		cancel()
-		return x.Takes(ctx)
+		return x.CheckWritable(ctx)
 	}
 	if waits(t.Context()) == nil {
 		t.Error("accepts jobs during the twin check")
@@ -91,7 +91,7 @@ func TestTwin_excludedNodeRejectsJobs(t *testing.T) {
 		t.Errorf("after an answer of the peer: %s", got)
 	}
 	x.requestFailed("a", wire.Refusef(wire.RefusedTwin, "another"))
-	if got := takes(); got != string(jobs.CodeUnavailable) || x.MayLease() || x.MayTakeOver() != "" || !strings.Contains(x.Outcast(), "another") {
+	if got := takes(); got != string(jobs.CodeUnavailable) || x.MayLease() || x.MayTakeOver() != "" || !strings.Contains(x.ExclusionReason(), "another") {
 		t.Errorf("excluded node: accepts jobs %q, leases %v", got, x.MayLease())
 	}
 }

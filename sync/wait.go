@@ -109,9 +109,9 @@ func (e *Engine) isAwaitingBlobs(it *waiter) bool {
 	return it.hasBlobs && !it.both && e.state.theirs.Covers(it.lseq)
 }
 
-// Stands sets the lseq of the i-th row of a wait, for a row that the write left unchanged. Call Stands
+// SetLSeq sets the lseq of the i-th row of a wait, for a row that the write left unchanged. Call SetLSeq
 // before Await for each row that existed already.
-func (e *Engine) Stands(w *Wait, i int, at jobs.LSeq) {
+func (e *Engine) SetLSeq(w *Wait, i int, at jobs.LSeq) {
 	if w.items == nil {
 		return
 	}
@@ -182,8 +182,8 @@ func (e *Engine) Confirmed(w *Wait) (both, decided bool) {
 	return true, true
 }
 
-// GiveUp is Await with an expired timeout.
-func (e *Engine) GiveUp(w *Wait, ack jobs.Ack) []jobs.Durability {
+// TimeOut is Await with an expired timeout.
+func (e *Engine) TimeOut(w *Wait, ack jobs.Ack) []jobs.Durability {
 	if w.items != nil {
 		e.timedOut(w)
 	}

@@ -68,24 +68,24 @@ func TestWait(t *testing.T) {
 		{"confirmed_before_commit_returns", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.stamp(waitID, 1)
 			x.read1(t, 1)
-			x.Stands(w, 0, 1) // only now the writer is back
+			x.SetLSeq(w, 0, 1) // only now the writer is back
 		}, []string{"both"}},
 		{"was_there_and_is_not_covered", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
-			x.Stands(w, 0, 5)
+			x.SetLSeq(w, 0, 5)
 			x.read1(t, 4)
 		}, []string{""}},
 		{"was_there_and_was_covered_before", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.read1(t, 5)
-			x.Stands(w, 0, 5) // a confirmed row may be lost since
+			x.SetLSeq(w, 0, 5) // a confirmed row may be lost since
 		}, []string{""}},
 		{"was_there_and_is_confirmed_anew", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.read1(t, 5)
-			x.Stands(w, 0, 5)
+			x.SetLSeq(w, 0, 5)
 			x.read1(t, 5)
 		}, []string{"both"}},
 		{"was_there_and_an_older_request_comes_late", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.read1(t, 5)
-			x.Stands(w, 0, 5)
+			x.SetLSeq(w, 0, 5)
 			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.now(),
 				Cursor: jobs.Cursor{Boot: x.s.boot, At: 5, SeenHead: 5}}); err != nil { // without an ack token
 				t.Fatal(err)
@@ -93,7 +93,7 @@ func TestWait(t *testing.T) {
 		}, []string{""}},
 		{"a_word_of_another_boot_counts_for_nothing", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.read1(t, 5)
-			x.Stands(w, 0, 5)
+			x.SetLSeq(w, 0, 5)
 			if err := x.recordRequest(t.Context(), wire.Request{Identity: peerIdentity(), Now: x.now(), AckTokenBoot: jobs.ID{0x99}, AckToken: 99,
 				Cursor: jobs.Cursor{Boot: x.s.boot, At: 5, SeenHead: 5}}); err != nil {
 				t.Fatal(err)
@@ -101,7 +101,7 @@ func TestWait(t *testing.T) {
 		}, []string{""}},
 		{"stamped_after_it_stood_lower", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
 			x.stamp(waitID, 9)
-			x.Stands(w, 0, 5)
+			x.SetLSeq(w, 0, 5)
 			x.read1(t, 8)
 		}, []string{""}},
 		{"cursor_of_another_boot", []jobs.ID{waitID}, func(t *testing.T, x *shelved, w *Wait) {
@@ -202,7 +202,7 @@ func TestWait(t *testing.T) {
 					t.Error("not done, but nothing is open")
 				}
 			}
-			x.GiveUp(w, jobs.AckDefault)
+			x.TimeOut(w, jobs.AckDefault)
 			x.idle(t)
 		})
 	}
@@ -220,7 +220,7 @@ func TestWait_several_on_one_row(t *testing.T) {
 	x.stamp(waitID, 1)
 	x.Drop(ws[2], 0) // the middle, the first and the last of the list
 	x.Cancel(ws[4])
-	x.GiveUp(ws[0], jobs.AckDefault)
+	x.TimeOut(ws[0], jobs.AckDefault)
 	x.stamp(waitID, 3)
 	x.read1(t, 2)
 	for _, i := range []int{1, 3} {
@@ -316,7 +316,7 @@ func TestExpect_not_in_sync(t *testing.T) {
 	x := newShelved("a", 1, time.Now)
 	w := x.Expect([]jobs.ID{waitID})
 	x.stamp(waitID, 1)
-	x.Stands(w, 0, 1)
+	x.SetLSeq(w, 0, 1)
 	x.Drop(w, 0)
 	x.Cancel(w)
 	if both, decided := x.Confirmed(w); both || !decided {
@@ -345,8 +345,8 @@ func TestAwait_three_timeouts(t *testing.T) {
 		for range n {
 			w := x.Expect([]jobs.ID{waitID})
 			x.stamp(waitID, 1_000)
-			if got := x.GiveUp(w, jobs.AckDefault); got[0].Both || got[0].Reason == "" {
-				t.Fatalf("GiveUp = %+v", got)
+			if got := x.TimeOut(w, jobs.AckDefault); got[0].Both || got[0].Reason == "" {
+				t.Fatalf("TimeOut = %+v", got)
 			}
 		}
 	}
@@ -354,8 +354,8 @@ func TestAwait_three_timeouts(t *testing.T) {
 	w := x.Expect([]jobs.ID{waitID})
 	x.stamp(waitID, 1)
 	x.read1(t, 1)
-	if got := x.GiveUp(w, jobs.AckDefault); !got[0].Both {
-		t.Fatalf("GiveUp = %+v, want both", got)
+	if got := x.TimeOut(w, jobs.AckDefault); !got[0].Both {
+		t.Fatalf("TimeOut = %+v, want both", got)
 	}
 	late(2)
 	if why := x.Unsynced(); why != "" {
@@ -456,7 +456,7 @@ func FuzzWait(f *testing.F) {
 			case 9, 10:
 				if m := pick(); m != nil && len(m.items) > 0 && head > 0 {
 					i, l := rng.IntN(len(m.items)), 1+jobs.LSeq(rng.Int64N(int64(head)))
-					x.Stands(m.w, i, l)
+					x.SetLSeq(m.w, i, l)
 					if it := &m.items[i]; !it.ended && it.at < l {
 						it.at, it.word = l, x.ackToken
 					}
@@ -544,7 +544,7 @@ func FuzzWait(f *testing.F) {
 			}
 		}
 		for _, m := range ws {
-			x.GiveUp(m.w, jobs.AckDefault)
+			x.TimeOut(m.w, jobs.AckDefault)
 		}
 		x.idle(t)
 	})
@@ -604,7 +604,7 @@ func TestWait_concurrent(t *testing.T) {
 				}
 				places := write(list)
 				if len(list) == 2 && rng.IntN(2) == 0 {
-					x.Stands(w, 0, places[0])
+					x.SetLSeq(w, 0, places[0])
 				}
 				ctx, cancel := context.WithCancel(context.Background())
 				gone := rng.IntN(4) == 0

@@ -47,8 +47,8 @@ func (s *Replica) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
 	return s.parked.wants(limit), s.Err()
 }
 
-// KeepsKinds reports whether the store has any program job, applied or parked.
-func (s *core) KeepsKinds() bool {
+// HasProgramJobs reports whether the store has any program job, applied or parked.
+func (s *core) HasProgramJobs() bool {
 	return len(*s.kindCounts.Load()) > 0 || s.registryVersion.Load() > 0 || s.Parking().Any()
 }
 

@@ -233,7 +233,7 @@ func (s *Browser) plainSource(sel *selection) source {
 	} else {
 		where += sel.times("created_at")
 	}
-	if sel.Kind != "" && index != "jobs_open" && s.KeepsKinds() {
+	if sel.Kind != "" && index != "jobs_open" && s.HasProgramJobs() {
 		keep += " AND (kind IS NULL OR kind = '" + jobs.ChainKind + "')"
 	}
 	return source{"SELECT " + at + " AS at, n, " + keep + " AS keep FROM jobs INDEXED BY " + index + " WHERE " + where, keep != "1"}

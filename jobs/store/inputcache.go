@@ -79,7 +79,7 @@ WHERE j.rank IN (1, 2) AND j.rank = 1 AND j.mark = 0 AND j.done_at > ? AND t.due
 
 // findUncached lists the failed jobs whose inputs are to be fetched.
 func (s *Blobs) findUncached(ctx context.Context) error {
-	if s.Reading().Peer == "" || !s.KeepsKinds() {
+	if s.Reading().Peer == "" || !s.HasProgramJobs() {
 		return nil
 	}
 	ids, err := sqlrows.Collect(ctx, s.query, uncachedSQL, scanID, micros(s.opt.Now().Add(-s.opt.KeepContents)))

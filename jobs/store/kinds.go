@@ -218,7 +218,7 @@ SELECT kind, sum(o), sum(f), sum(x), sum(c) FROM (
 
 // recountKinds is Recount for program jobs, and also deletes tasks whose row is gone.
 func (s *Store) recountKinds(ctx context.Context) error {
-	if !s.KeepsKinds() {
+	if !s.HasProgramJobs() {
 		return nil
 	}
 	diffs, err := sqlrows.Collect(ctx, s.query, miscountedKindsSQL, func(r scanner) (k jobs.KindCount, err error) {

@@ -35,7 +35,7 @@ func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, comm
 		if out[i].Err != nil {
 			c.Pair.Drop(w, i)
 		} else {
-			c.Pair.Stands(w, i, out[i].LSeq)
+			c.Pair.SetLSeq(w, i, out[i].LSeq)
 		}
 	}
 	got := c.Pair.Await(ctx, w, ack)
@@ -48,7 +48,7 @@ func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, comm
 
 // CheckWritable returns an error if the pair has excluded this node, or if ack=both cannot be met.
 func (c *Committer) CheckWritable(ctx context.Context, ack jobs.Ack) error {
-	if err := c.Pair.Takes(ctx); err != nil || ack != jobs.AckBoth {
+	if err := c.Pair.CheckWritable(ctx); err != nil || ack != jobs.AckBoth {
 		return err
 	}
 	if why := c.Pair.Unsynced(); why != "" {

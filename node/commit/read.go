@@ -65,7 +65,7 @@ func needsBlobs(j *jobs.Job) bool {
 // Durability returns whether the peer has a row, and the blobs that the row requires.
 func (c *Committer) Durability(row *jobs.Row) jobs.Durability {
 	if needsBlobs(&row.Job) {
-		return c.Pair.InEffect(row.LSeq)
+		return c.Pair.ReplicatedWithBlobs(row.LSeq)
 	}
 	return c.Pair.Replicated(row.LSeq)
 }

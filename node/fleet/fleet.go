@@ -179,7 +179,7 @@ func (m *Manager) file() string { return filepath.Join(m.DataDir, fleetFile) }
 func (m *Manager) members() ec2.Members {
 	p := m.Pair.Peer()
 	pair := ec2.Members{Self: m.Node, Alive: []string{m.Node}, Pair: m.Pair.Paired()}
-	if m.Pair.Outcast() != "" { // another node has this node's name, so this node must not lead
+	if m.Pair.ExclusionReason() != "" { // another node has this node's name, so this node must not lead
 		pair.Alive = []string{""}
 	} else if p.Node != "" && (p.Alive || p.LoadFresh) && !p.FleetAt.IsZero() {
 		pair.Alive = append(pair.Alive, p.Node)

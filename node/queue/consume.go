@@ -16,7 +16,7 @@ import (
 // are needed. Repeating a key returns the same results at either node.
 // See web.Queue, and package pull for why none is lost.
 func (q *Queue) HandOut(ctx context.Context, top int, key string) (web.HandOut, error) {
-	if err := q.pair.Takes(ctx); err != nil {
+	if err := q.pair.CheckWritable(ctx); err != nil {
 		return web.HandOut{}, err
 	}
 	split := key != "" && q.pair.Connected() && !q.pair.Holds()
@@ -175,7 +175,7 @@ func (q *Queue) awaitPulled(ctx context.Context, out []jobs.Result) jobs.Durabil
 			reached = jobs.Durability{Reason: "peer_timeout: the peer's record of the pull is not replicated yet"}
 			continue
 		}
-		q.pair.Stands(w, i, row.LSeq)
+		q.pair.SetLSeq(w, i, row.LSeq)
 	}
 	for i, d := range q.pair.Await(ctx, w, jobs.AckDefault) {
 		if !d.Both && reached.Both && (len(ids) == 0 || i < len(ids)) {

@@ -450,8 +450,8 @@ func (s *memStore) Parking() jobs.Parking {
 	return all
 }
 
-// KeepsKinds implements sync.Contents.
-func (s *memStore) KeepsKinds() bool {
+// HasProgramJobs implements sync.Contents.
+func (s *memStore) HasProgramJobs() bool {
 	for _, r := range s.d.rows {
 		if r.job.Kind != "" {
 			return true

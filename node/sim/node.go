@@ -297,7 +297,7 @@ func (n *node) writeAs(what string, ids []jobs.ID, commit func() ([]jobs.Outcome
 			p.want[i].ID = jobs.ID{}
 		case out[i].Existed:
 			p.existed = true
-			n.eng.Stands(wt, i, out[i].LSeq)
+			n.eng.SetLSeq(wt, i, out[i].LSeq)
 		}
 	}
 	n.waits = append(n.waits, p)
@@ -310,7 +310,7 @@ func (n *node) answer(p *wait) bool {
 	if !decided && n.w.t < p.until {
 		return false
 	}
-	said := n.eng.GiveUp(p.w, p.ack)
+	said := n.eng.TimeOut(p.w, p.ack)
 	for i := range p.want {
 		want := &p.want[i]
 		if want.ID == (jobs.ID{}) {

@@ -163,7 +163,7 @@ func (w *programWorld) tick(us int64) {
 		if n.up {
 			n.eng.Step()
 			n.ackWrites()
-			if !n.whole && n.eng.Whole() {
+			if !n.whole && n.eng.HasCaughtUp() {
 				n.whole = true
 				w.checkWhole(n)
 			}

@@ -97,7 +97,7 @@ func (n *programNode) write(j *programJob, purge bool, commit func() (jobs.Outco
 		n.eng.Drop(p.w, 0)
 		return
 	case out.Existed:
-		n.eng.Stands(p.w, 0, out.LSeq)
+		n.eng.SetLSeq(p.w, 0, out.LSeq)
 	}
 	p.job = out.Job
 	n.waits = append(n.waits, p)
@@ -112,7 +112,7 @@ func (n *programNode) ackWrites() {
 			kept = append(kept, p)
 			continue
 		}
-		if durability := n.eng.GiveUp(p.w, jobs.AckDefault); !durability[0].Both { // ends the wait
+		if durability := n.eng.TimeOut(p.w, jobs.AckDefault); !durability[0].Both { // ends the wait
 			w.stats.Local++
 			continue
 		}
@@ -285,7 +285,7 @@ func (w *programWorld) checkListed(n *programNode) {
 		return
 	}
 	for range 8 {
-		if r := w.pick(n, false); r != nil && len(r.Contents()) > 0 && n.eng.InEffect(r.LSeq).Both {
+		if r := w.pick(n, false); r != nil && len(r.Contents()) > 0 && n.eng.ReplicatedWithBlobs(r.LSeq).Both {
 			w.stats.Looks++
 			w.checkAt(n.peer(), "shown", &r.Job)
 		}

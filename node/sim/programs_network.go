@@ -115,7 +115,7 @@ func (w *programWorld) handleOffer(n *programNode, m *envelope) {
 	} else if b := n.rows.file(blobOf(m.body)); b != nil && !bytes.Equal(b, m.body) {
 		w.violate("bytes", w.job(m.want.ID), "%v stored corrupt bytes", n)
 	}
-	n.eng.TellEffects(changed)
+	n.eng.AcknowledgeApplied(changed)
 }
 
 // gossip sends a copy of a row. Real nodes never gossip program jobs, and must not park such a copy.

@@ -82,7 +82,7 @@ func (l pullPeer) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullR
 func (l pullPeer) HasRow(_ context.Context, id jobs.ID, at jobs.LSeq) jobs.Durability {
 	w, to := l.n.w, l.n.peer()
 	wait := l.n.eng.Expect([]jobs.ID{id})
-	l.n.eng.Stands(wait, 0, at)
+	l.n.eng.SetLSeq(wait, 0, at)
 	for range 3 {
 		if to.up && w.link == [2]bool{true, true} {
 			to.call(func() { w.exchange(to, 1000) })

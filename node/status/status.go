@@ -136,7 +136,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	if disk.Full != nil {
 		st.WriteProblem = disk.Full.Error()
 	}
-	if reason := r.pair.Outcast(); reason != "" {
+	if reason := r.pair.ExclusionReason(); reason != "" {
 		st.Writable, st.WriteProblem = false, reason
 	}
 	st.Unconfined = r.unconfined()

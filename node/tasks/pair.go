@@ -120,7 +120,7 @@ func (t *Tasks) checkPeerRelease() error {
 	s := t.cfg.Store
 	supports, isKnown := t.pair.KeepsContents()
 	switch {
-	case !t.pair.Paired(), supports, !isKnown && (s.PeerKeepsContents() || s.KeepsKinds()):
+	case !t.pair.Paired(), supports, !isKnown && (s.PeerKeepsContents() || s.HasProgramJobs()):
 		return nil
 	case s.Reading().Peer == "":
 		return jobs.Errorf(jobs.CodeUnavailable, "cannot accept program jobs until the peer has reported its release: %s", t.pair.Unasked()).Retry(time.Second)

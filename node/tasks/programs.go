@@ -229,7 +229,7 @@ func (t *Tasks) programFile(ctx context.Context, ticket string, sum jobs.Value) 
 // Backlog returns the work for enrolled workers, by kind.
 func (t *Tasks) Backlog(ctx context.Context) (out []jobs.ProgramBacklog, err error) {
 	all, err := t.Programs(ctx)
-	if err != nil || !t.cfg.Store.KeepsKinds() {
+	if err != nil || !t.cfg.Store.HasProgramJobs() {
 		return nil, err
 	}
 	pauses, err := t.cfg.Store.Pauses(ctx)

@@ -33,7 +33,7 @@ type Identity struct {
 type Request struct {
 	Identity
 	Cursor       jobs.Cursor
-	Complete     bool      // see Whole in package sync
+	Complete     bool      // see HasCaughtUp in package sync
 	Now          time.Time // the sender's clock, for display only
 	Ahead        bool      // sent while the previous chunk is being written
 	Durable      jobs.Cursor
@@ -70,7 +70,7 @@ type Hello struct {
 	Now      time.Time
 	Reset    bool      // the cursor was not valid
 	LiveFrom jobs.LSeq // with Reset: the feed position where the backfill ends and new rows begin
-	Complete bool      // see Whole in package sync
+	Complete bool      // see HasCaughtUp in package sync
 	Load     Load
 }
 
