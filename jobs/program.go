@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// An operator registers a program under a name. Enrolled workers (workers with the cluster's
-// credentials), including the fleet's, run the program for any client's jobs whose kind is the name.
+// An operator registers a program under a name. Enrolled workers (workers with a worker
+// credential), including the fleet's, run the program for any client's jobs whose kind is the name.
 //
 // A registration is stored as a hidden, open job with the kind ProgramKind, and is therefore
 // replicated, backed up and restored with its files like any job.

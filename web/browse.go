@@ -27,7 +27,7 @@ type Browser interface {
 	// returns the progress.
 	Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error)
 	Action(ctx context.Context, id string) (api.Action, error)
-	// Heartbeat records the progress of an invocation of a run.
+	// Heartbeat records the progress of a "workmanager run" process.
 	Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunControl, error)
 	// SetPause pauses or resumes, and returns the active pauses.
 	SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error)

@@ -32,7 +32,7 @@ func (q *cancelRequest) read(p *params) error {
 	return q.changeRequest.read(p)
 }
 
-// jobReply is an updated job. Its durability goes in the response headers.
+// jobReply is an updated job, and the durability for the response headers.
 type jobReply struct {
 	api.Job
 	d jobs.Durability

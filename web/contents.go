@@ -10,7 +10,7 @@ import (
 	"workmanager/web/api"
 )
 
-// contentsPath is the prefix of URLs that contain a blob's hash.
+// contentsPath is the prefix of the URLs of blobs: uploaded files, named by their hash.
 const contentsPath = "/v1/contents/"
 
 // blobHash reads a blob's SHA-512 from the path.
@@ -56,7 +56,7 @@ func (s *Server) putContent(w http.ResponseWriter, r *http.Request, tasks Tasks)
 	return nil
 }
 
-// hasContent serves HEAD /v1/contents/{sha512}. Like an upload, it extends the blob's lifetime.
+// hasContent serves HEAD /v1/contents/{sha512}, which like an upload extends the blob's lifetime.
 func (s *Server) hasContent(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	sum := p.blobHash()
@@ -95,7 +95,7 @@ func (s *Server) leasedFile(w http.ResponseWriter, r *http.Request, tasks Tasks)
 	return nil
 }
 
-// serveFile writes a blob, or the requested range of it.
+// serveFile writes a blob, or the requested range.
 func serveFile(w http.ResponseWriter, r *http.Request, f *jobs.File) {
 	setFileHeaders(w.Header(), f)
 	if !oneRange(r.Header.Values("Range"), f.Size) {
@@ -104,7 +104,7 @@ func serveFile(w http.ResponseWriter, r *http.Request, f *jobs.File) {
 	http.ServeContent(&deadlineWriter{ResponseWriter: w, rc: controller(w)}, r, "", time.Time{}, f.Body)
 }
 
-// holdFiles holds the files of a job, which its submitter names by their hash.
+// holdFiles pins a job's attached files, which the submitter has uploaded and names by hash.
 func (s *Server) holdFiles(ctx context.Context, o *submission) error {
 	for _, f := range o.fileRefs {
 		if err := jobs.CheckPath("body", f.Path); err != nil {
@@ -126,7 +126,6 @@ func (s *Server) holdFiles(ctx context.Context, o *submission) error {
 	return nil
 }
 
-// needsOf converts resource requirements to their API form.
 func needsOf(n jobs.Needs) api.Needs {
 	return api.Needs{Cores: max(n.Cores, 1), Memory: n.Memory, Timeout: n.Timeout.Seconds(), Arch: n.Arch}
 }

@@ -93,7 +93,7 @@ func sendFile(w http.ResponseWriter, r *http.Request, f *jobs.File) bool {
 	w.Header().Set("Content-Length", strconv.FormatInt(f.Size, 10))
 	out := &deadlineWriter{ResponseWriter: w, rc: controller(w)}
 	out.WriteHeader(http.StatusOK)
-	// Check the connection before the last byte: a client may disconnect right after receiving it.
+	// Check the connection before the last byte, after which a client may disconnect at once.
 	n, err := io.Copy(out, io.LimitReader(f.Body, f.Size-1))
 	if err != nil || r.Context().Err() != nil {
 		return false

@@ -85,9 +85,9 @@ func (s *Server) guard(may auth.Role, h http.Handler) http.Handler {
 	})
 }
 
-// recordFailedAuth audits a rejected caller; why is empty if no credentials were sent. It
-// returns a rate limit error if the address has sent too many unknown tokens. Valid tokens still
-// work from that address, so an attacker cannot lock out other users.
+// recordFailedAuth audits a rejected caller; why is empty if no credentials were sent. The result is a
+// rate limit error if the address has sent too many unknown tokens. Valid tokens still work from the
+// address, so an attacker cannot lock out other users.
 func (s *Server) recordFailedAuth(a *admission, route, why string, now time.Time) error {
 	switch {
 	case !a.known && why == "": // no credentials were sent
@@ -95,7 +95,7 @@ func (s *Server) recordFailedAuth(a *admission, route, why string, now time.Time
 	case a.caller.Role == auth.Peer:
 		return nil
 	}
-	if a.known { // its token is valid, so the limit of unknown tokens does not apply
+	if a.known { // the token is valid, so the limit on unknown tokens does not apply
 		s.auditLog.refused(a, route, string(jobs.CodeForbidden), why)
 		return nil
 	}

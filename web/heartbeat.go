@@ -11,7 +11,7 @@ import (
 // maxHeartbeatBody fits the longest api.RunHeartbeat.Running.
 const maxHeartbeatBody = 2 << 20
 
-// heartbeat serves POST /v1/runs/heartbeat. The caller owns the invocation.
+// heartbeat serves POST /v1/runs/heartbeat, the progress report of the caller's "workmanager run".
 func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
 	if s.cfg.Browser == nil {
 		return api.RunControl{}, errNoBrowser

@@ -23,7 +23,7 @@ type Pair interface {
 	HandleQuery(topic string, h func(ctx context.Context, arg string) (io.ReadCloser, error))
 }
 
-// pageTopic is the peer query for a page of jobs. Its argument is the client's URL query.
+// pageTopic is the peer query for a page of jobs. The argument is the client's URL query.
 const pageTopic = "jobs"
 
 // listJobs serves GET /v1/jobs.

@@ -11,10 +11,10 @@ import (
 	"workmanager/web/auth"
 )
 
-// maxForm bounds the body of a login or an enrolment.
+// maxForm bounds the body of a login, or of an enrolment, in which a worker gets a credential.
 const maxForm = 4 << 10
 
-// login answers POST /login: the form of the login page has one token in it.
+// login serves POST /login, whose form contains a token.
 func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
 	if s.cfg.Keeper == nil || !s.cfg.Keeper.Tokens() {
 		return seeOther(w, r, "/")
@@ -38,7 +38,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
 	return seeOther(w, r, "/")
 }
 
-// logout answers POST /logout.
+// logout serves POST /logout.
 func (s *Server) logout(w http.ResponseWriter, r *http.Request) error {
 	if text := auth.Session(r); s.cfg.Keeper != nil && text != "" {
 		s.cfg.Keeper.Logout(text)
@@ -55,7 +55,7 @@ func seeOther(w http.ResponseWriter, r *http.Request, to string) error {
 	return nil
 }
 
-// enrol answers POST /worker/enrol.
+// enrol serves POST /worker/enrol.
 func (s *Server) enrol(w http.ResponseWriter, r *http.Request) error {
 	if s.cfg.Keeper == nil || !s.cfg.Keeper.Tokens() {
 		return jobs.Errorf(jobs.CodeNoRoute, "%s: this node requires no credentials from workers", r.URL.Path)
@@ -79,8 +79,8 @@ func (s *Server) replyCredential(w http.ResponseWriter, r *http.Request, worker,
 	return s.reply(w, r, &api.EnrolResponse{Name: worker, Credential: credential, ExpiresAt: ends, TTLSeconds: time.Until(ends).Seconds()})
 }
 
-// home answers GET /: the dashboard, or its login page. Both have the same path, the
-// only one that is known to work behind a proxy.
+// home serves GET /: the dashboard, or the login page. Both use this path because no other path is
+// known to work behind a proxy.
 func (s *Server) home(w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query()
 	if query.Has("login") {
@@ -97,7 +97,7 @@ func (s *Server) home(w http.ResponseWriter, r *http.Request) error {
 	return page("index.html", w, r)
 }
 
-// loginPage answers GET /login.
+// loginPage serves GET /login.
 func (s *Server) loginPage(w http.ResponseWriter, r *http.Request) error {
 	return page("login.html", w, r)
 }

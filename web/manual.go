@@ -22,8 +22,8 @@ import (
 //go:embed docs/*.md docs/*.svg
 var manualFiles embed.FS
 
-// manualLayout is a format string for the title, the navigation and the body of a page. Links
-// are relative so that they work behind a proxy.
+// manualLayout is a format string for the title, the navigation and the body of a page. Links are
+// relative, to work behind a proxy.
 const manualLayout = `<!doctype html>
 <html lang="en">
 <head>

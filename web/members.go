@@ -11,15 +11,15 @@ import (
 	"workmanager/web/upload"
 )
 
-// The members of a job other than data, in the order in which their errors are reported.
+// The JSON members of a job other than data, in the order in which errors are reported.
 var (
 	hashOnly    = []string{"iterations", "checkpoints"}
 	programOnly = append([]string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}, jobs.TagNames...)
 	memberNames = append([]string{"iterations", "key", "priority", "checkpoints", "kind"}, programOnly...)
 )
 
-// maxMember bounds the JSON text of a member other than data. It leaves room for escapes in the
-// arguments of the largest action.
+// maxMember bounds the JSON text of a member other than data, with room for escapes in the arguments
+// of the largest job.
 const maxMember = 3 * jobs.MaxActionBytes
 
 // members decodes the JSON form of api.SubmitJob into a submission, one member at a time, so that
@@ -32,8 +32,8 @@ type members struct {
 	invalid map[string]error
 	unknown []string
 
-	// store switches from hashing the data to storing it, and reports whether the data read so far
-	// was still buffered. It is nil if all data stays in memory.
+	// store switches from hashing to storing the data, and reports whether the data read so far was
+	// still buffered. store is nil if all data stays in memory.
 	store    func() (bool, error)
 	storeErr error
 }
@@ -54,13 +54,14 @@ func (m *members) isKnown(name []byte) bool {
 	return known
 }
 
-// set decodes one member. If a member is repeated, the last one wins.
+// set decodes a member. If a member is repeated, the last value wins.
 func (m *members) set(name string, raw []byte) {
 	m.found[name] = string(raw) != "null"
 	m.invalid[name] = m.decode(name, raw)
 }
 
-// decodeMember replaces *v with the JSON value raw and validates it, unless raw is null or validate is nil.
+// decodeMember replaces *v with the JSON value raw, and calls validate unless raw is null or validate
+// is nil.
 func decodeMember[T any](name string, raw []byte, v *T, validate func(T) error) error {
 	*v = *new(T)
 	if err := decodeField("body", name, raw, v); err != nil || validate == nil || string(raw) == "null" {

@@ -29,7 +29,7 @@ func checkLinesBody(r *http.Request) error {
 	return nil
 }
 
-// explainLine replaces a line's syntax error with a hint, if the mistake is a common one.
+// explainLine replaces a line's syntax error with a hint, if the mistake is common.
 func explainLine(line []byte, err error) error {
 	if jobs.CodeOf(err) != jobs.CodeMalformed {
 		return err

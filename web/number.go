@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Many languages print a whole number as 1000.0 or 1e+06. Every route accepts those
-// spellings where it expects an integer.
+// Many languages print a whole number as 1000.0 or 1e+06. Every route accepts these spellings in place
+// of an integer.
 
 var (
 	decimalNumber = regexp.MustCompile(`^([+-]?)([0-9]+)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]{1,3}))?$`)
@@ -22,8 +22,8 @@ var (
 // maxWholeDigits bounds the result of wholeDigits. No 64-bit integer is longer.
 const maxWholeDigits = 20
 
-// wholeDigits rewrites a decimal number whose value is whole as an integer. It works on
-// the digits, since a float64 would round 9007199254740992.5 to a whole number.
+// wholeDigits rewrites a decimal number with a whole value as an integer. The digits are handled as
+// text, since a float64 would round 9007199254740992.5 to a whole number.
 func wholeDigits(s string) (string, bool) {
 	m := decimalNumber.FindStringSubmatch(s)
 	if m == nil {
@@ -55,8 +55,8 @@ func parseWhole(s string) (int64, bool) {
 	return parseInteger(digits)
 }
 
-// decodeWhole calls decode with JSON text. If a number does not fit its field, it calls
-// decode again with all whole numbers written as integers.
+// decodeWhole calls decode with JSON text. If a number does not fit its field, decode is called again
+// with all whole numbers written as integers.
 func decodeWhole(text []byte, decode func([]byte) error) error {
 	err := decode(text)
 	if te, ok := errors.AsType[*json.UnmarshalTypeError](err); !ok || !strings.HasPrefix(te.Value, "number ") {

@@ -14,8 +14,8 @@ import (
 type Registry interface {
 	// Programs returns every version.
 	Programs(ctx context.Context) (jobs.Programs, error)
-	// AddProgram registers p, by default with the next version number. It is idempotent and does not
-	// release the files.
+	// AddProgram registers p idempotently, by default with the next version number. The caller still
+	// releases the files.
 	AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error)
 	// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed versions.
 	RemoveProgram(ctx context.Context, kind string) (jobs.Programs, jobs.Durability, error)

@@ -12,7 +12,7 @@ import (
 	"workmanager/web/upload"
 )
 
-// tasks returns Config.Tasks, or an error if it is nil.
+// tasks returns Config.Tasks, the service for program jobs, or an error if unset.
 func (s *Server) tasks() (Tasks, error) {
 	if s.cfg.Tasks == nil {
 		return nil, jobs.Errorf(jobs.CodeUnavailable, "this node does not support program jobs")
@@ -31,8 +31,8 @@ func (s *Server) serveTasks(h func(http.ResponseWriter, *http.Request, Tasks) er
 	})
 }
 
-// inputWriter implements upload.Store by piping decoded data to Tasks.Receive. It is not safe
-// for concurrent use, and the caller must call finish.
+// inputWriter implements upload.Store by piping decoded data to Tasks.Receive. An inputWriter is not
+// safe for concurrent use, and the caller must call finish.
 type inputWriter struct {
 	ctx    context.Context //nolint:containedctx // scoped to one request
 	tasks  Tasks
@@ -82,7 +82,7 @@ func (in *inputWriter) finish(readErr error) (jobs.Upload, error) {
 	return nil, readErr
 }
 
-// receive decodes r's body and stores it as a job's input. It also returns the file name from a
+// receive decodes and stores r's body as a job's input, and also returns the file name from a
 // multipart form. The upload is nil if there was no data.
 func (s *Server) receive(w http.ResponseWriter, r *http.Request, f upload.Form) (jobs.Upload, string, error) {
 	limit := s.cfg.Limits.InputBytes

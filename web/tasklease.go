@@ -24,7 +24,7 @@ import (
 // anyWork is the route that leases jobs of any kind.
 const anyWork = "POST /v1/work"
 
-// leasePath is the prefix of URLs that contain a lease ticket.
+// leasePath is the prefix of URLs that contain a ticket, the signed token of a lease.
 const leasePath = "/v1/leases/"
 
 // lease reads the lease duration: a Go duration or seconds.
@@ -53,7 +53,7 @@ func parseDuration(v string) (time.Duration, bool) {
 	return durationOf(secs), err == nil && !math.IsNaN(secs)
 }
 
-// durationOf converts seconds to a Duration. It clamps the value outside the valid range, so
+// durationOf converts seconds to a Duration. Extreme values are clamped to outside the valid range, so
 // that range checks still fail but the conversion cannot overflow.
 func durationOf(secs float64) time.Duration {
 	return time.Duration(min(max(secs, -1), 2*jobs.MaxTimeout.Seconds()) * float64(time.Second))
@@ -111,7 +111,7 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	}
 	p := params{r: r, limits: &s.cfg.Limits}
 	// A client leases only its own jobs, even with Config.Shared: other clients' arguments must not
-	// reach its programs.
+	// reach the client's programs.
 	owner := jobs.OwnerOf(r.Context())
 	if owner != "" {
 		r = r.WithContext(jobs.WithView(r.Context(), owner))
@@ -255,7 +255,7 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request, tasks Task
 // maxMediaBytes is the maximum length of an output's media type.
 const maxMediaBytes = 255
 
-// outputType returns the body's media type, or "" if it is invalid or is curl's default,
+// outputType returns the body's media type, or "" for an invalid type or for curl's default,
 // application/x-www-form-urlencoded.
 func outputType(r *http.Request) string {
 	v := r.Header.Get("Content-Type")

@@ -16,7 +16,7 @@ func errHashOnly(in, name string) error {
 	return jobs.Invalid(in, name, "value_error.extra", "allowed for hash jobs only; remove it, or remove kind")
 }
 
-// programJob reads the fields of a program job from the query, except for those in inBody.
+// programJob reads the fields of a program job from the query, except the fields in inBody.
 func (p *params) programJob(o *jobs.Order, inBody map[string]bool) {
 	for _, name := range hashOnly {
 		if _, given := p.get(name); given {
@@ -89,7 +89,7 @@ func (p *params) args() (args []jobs.Arg) {
 	return args
 }
 
-// leaseTo reads the lease that a submitter requests for its own jobs. ttl is 0 if there is none.
+// leaseTo reads the lease that a submitter requests on the new jobs. ttl is 0 for no lease.
 func (p *params) leaseTo() (worker string, ttl time.Duration) {
 	if _, given := p.get("lease"); given {
 		return p.worker(), p.lease()
@@ -162,7 +162,7 @@ func (s *Server) prepareProgramJob(ctx context.Context, sub *submission) (err er
 
 // submittedTask returns the response for a program job that was just submitted.
 func (s *Server) submittedTask(ctx context.Context, o *jobs.Order, out jobs.Outcome) api.Job {
-	if out.Existed { // it may have ended
+	if out.Existed { // the job may have ended
 		return s.taskOf(ctx, out)
 	}
 	v := viewOf(out.Job, out.Durability)

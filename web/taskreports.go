@@ -128,8 +128,8 @@ type reportLine struct {
 	err  error
 }
 
-// adoptFiles takes over the inbox files named in lines. A single call lets the store hash the
-// files in parallel.
+// adoptFiles takes over the output files that a local run has put in the node's inbox directory. A
+// single call lets the store hash the files in parallel.
 func (s *Server) adoptFiles(ctx context.Context, lines []reportLine) {
 	var named []*reportLine
 	var names []string

@@ -73,9 +73,9 @@ func (s *Server) await(r *http.Request, id jobs.ID, wait time.Duration) (jobs.Vi
 	return s.cfg.Reader.Job(r.Context(), id, 0)
 }
 
-// authorizedPoll is longPoll for handlers that write their own response. If the caller's
-// credentials were revoked meanwhile, it returns an error along with any result, so that the
-// handler can release the result.
+// authorizedPoll is longPoll for handlers that write their own response. If the caller's credentials
+// were revoked meanwhile, an error is returned along with any result, so that the handler can release
+// the result.
 func authorizedPoll[T any](s *Server, r *http.Request, ask func(context.Context) (T, error)) (T, error) {
 	ctx := r.Context()
 	if _, asked := auth.CallerOf(ctx); asked {

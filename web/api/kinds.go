@@ -2,7 +2,7 @@ package api
 
 import "time"
 
-// KindStatus counts the jobs and workers of one kind.
+// KindStatus counts the jobs and workers per kind, the name by which workers request program jobs.
 type KindStatus struct {
 	Kind       string  `json:"kind"`
 	Program    string  `json:"program,omitempty"` // the registered NAME@VERSION
@@ -34,8 +34,8 @@ type KindTotals struct {
 	SetAside int `json:"set_aside,omitempty"`
 }
 
-// ExplainNoRoom starts the Explanation of a job whose output was rejected for lack of space.
-// "workmanager run" matches this text, so it must not change.
+// ExplainNoRoom starts the Explanation of a job whose output was rejected for lack of space. The text
+// must not change, because "workmanager run" matches the text.
 const ExplainNoRoom = "The node has no room for the job's output"
 
 // Unconfined describes the workers that run registered programs without a sandbox for one cause.
@@ -48,7 +48,7 @@ type Unconfined struct {
 // CauseOther is the Unconfined.Cause when no sysctl is responsible.
 const CauseOther = "other"
 
-// ContentStatus describes the blob store.
+// ContentStatus describes the storage of blobs: the inputs, attached files and outputs of jobs.
 type ContentStatus struct {
 	Bytes    int64 `json:"bytes"` // blobs stored as files
 	MaxBytes int64 `json:"max_bytes"`

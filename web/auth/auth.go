@@ -11,7 +11,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Keeper verifies and issues credentials. It is safe for concurrent use.
+// Keeper verifies and issues credentials, and is safe for concurrent use.
 type Keeper interface {
 	// Tokens reports whether the public routes require a token.
 	Tokens() bool
@@ -37,9 +37,9 @@ type Tickets interface {
 // Challenge is the WWW-Authenticate header of a 401 response.
 const Challenge = `Bearer realm="workmanager"`
 
-// Authenticate returns the caller of r. It uses the first credential present: Authorization
-// header, client certificate, session cookie. If that is invalid, the caller is Anonymous
-// and reason explains why; reason is empty if r has no credentials.
+// Authenticate returns the caller of r, by the first credential present: Authorization header, client
+// certificate, session cookie. If the credential is invalid, the caller is Anonymous and reason
+// explains why; reason is empty if r has no credentials.
 func Authenticate(k Keeper, r *http.Request) (c Caller, reason string) {
 	anonymous := Caller{Role: Anonymous}
 	if h := r.Header["Authorization"]; len(h) > 0 {

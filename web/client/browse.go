@@ -47,7 +47,7 @@ func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, er
 	return l, totals, err
 }
 
-// Details returns a job with its command, the media types of its blobs and the tail of its stderr.
+// Details returns a job with the command, the media types of input and output, and the tail of stderr.
 func (c *Client) Details(ctx context.Context, id jobs.ID) (jobs.View, api.JobDetails, error) {
 	out, err := body[api.Job](ctx, c, request{method: http.MethodGet, path: "/v1/jobs/" + id.String(), query: url.Values{"details": {"true"}}})
 	if err != nil {
@@ -76,9 +76,9 @@ func (c *Client) Kinds(ctx context.Context, f api.JobFilter, limit int) (api.Kin
 // actionInterval is how often Act polls for progress.
 const actionInterval = 250 * time.Millisecond
 
-// Act retries, cancels or purges many jobs and waits until the action ends, calling progress
-// meanwhile unless it is nil. On error Act returns the last known state. The action continues
-// on the node if ctx ends. If the node stops, repeat the request to finish the action.
+// Act retries, cancels or purges many jobs and waits until the action ends, calling progress meanwhile
+// unless nil. On error Act returns the last known state. The action continues on the node if ctx ends.
+// If the node stops, repeat the request to finish the action.
 func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(api.Action)) (api.Action, error) {
 	a, err := postJSON[api.Action](ctx, c, "/v1/jobs/actions", req)
 	for err == nil && !a.Ended {
@@ -99,8 +99,8 @@ func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(a
 	return a, err
 }
 
-// Pause stops the leasing of jobs of the given kind, or of all jobs if kind is empty, and
-// returns the active pauses. It requires operator rights and is idempotent.
+// Pause stops the leasing of jobs of the given kind, or of all jobs if kind is empty, and returns the
+// active pauses. Pause requires operator rights and is idempotent.
 func (c *Client) Pause(ctx context.Context, kind, reason string) (api.PauseList, error) {
 	return postJSON[api.PauseList](ctx, c, "/v1/queue", api.QueueOrder{Pause: new(true), Kind: kind, Reason: reason})
 }

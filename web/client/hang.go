@@ -74,7 +74,7 @@ func (w *hangDetector) CloseIdleConnections() {
 	}
 }
 
-// hangDetectorBody keeps the probes running until it is closed.
+// hangDetectorBody keeps the probes running until Close.
 type hangDetectorBody struct {
 	io.ReadCloser
 	ctx  context.Context
@@ -102,7 +102,7 @@ func hangCause(ctx context.Context, err error) error {
 	return err
 }
 
-// probe cancels a request if its node hangs. It returns when the request ends.
+// probe cancels a request whose node hangs, and returns when the request ends.
 func (w *hangDetector) probe(ctx context.Context, at *url.URL, cancel context.CancelCauseFunc) {
 	for wait := probeAfter; ctx.Err() == nil; wait = min(2*wait, probeMaxInterval) {
 		node, others := w.c.nodeOf(at)

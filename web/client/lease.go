@@ -17,12 +17,13 @@ import (
 	"workmanager/web/wire"
 )
 
-// Lease is a lease that the caller manages. End it with Complete, Fail or HandBack.
+// Lease is a time-limited right to execute a program job, which the caller renews with Keep and ends
+// with Complete, Fail or HandBack.
 type Lease struct{ l lease }
 
-// SubmitOwn is like Submit, but also leases the job to the submitter under the given worker
-// name. The lease is nil if the job has already ended or another worker holds it. The lease
-// expires after ttl unless it is renewed; see Keep.
+// SubmitOwn is like Submit, but also leases the job to the submitter under the given worker name. The
+// lease is nil if the job has already ended or is leased to another worker. The lease expires after
+// ttl unless renewed; see Keep.
 func (c *Client) SubmitOwn(ctx context.Context, t Task, worker string, ttl time.Duration) (jobs.View, *Lease, error) {
 	r, err := c.submitRequest(t)
 	if err != nil {
@@ -52,14 +53,14 @@ func (c *Client) requestOwnLease(ctx context.Context, r request, ttl time.Durati
 	return v, &Lease{newLease(c, ticket, ttl)}, nil
 }
 
-// Keep renews the lease until ctx ends. It calls lost if the lease is lost, for example
-// because the job was cancelled.
+// Keep renews the lease until ctx ends, and calls lost if the lease is lost, for example because the
+// job was cancelled.
 func (l *Lease) Keep(ctx context.Context, lost func()) {
 	l.l.keepAlive(ctx, func(error) { lost() })
 }
 
-// SetTiming records when the program started and how long it ran, for the next report. Without
-// it, an attempt lasts from the lease to the report.
+// SetTiming records the program's start and duration for the next report. By default an attempt lasts
+// from the lease to the report.
 func (l *Lease) SetTiming(start time.Time, d time.Duration) {
 	if l.l.timing = nil; !start.IsZero() {
 		l.l.timing = &jobs.Timing{Wait: start.Sub(l.l.since), Duration: d}
@@ -77,7 +78,7 @@ func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error 
 // Fail reports a failed attempt. See Failed and ErrFinal.
 func (l *Lease) Fail(ctx context.Context, why error) error { return l.l.fail(ctx, why) }
 
-// HandBack releases the lease, so that another worker can run the job. It uses up no retry.
+// HandBack releases the lease without using up a retry, so that another worker can run the job.
 func (l *Lease) HandBack(ctx context.Context) error { return l.l.release(ctx) }
 
 // IsIgnored reports whether the node ignored a report because the lease had ended: the job was
@@ -89,7 +90,7 @@ type Owned struct {
 	ID      jobs.ID
 	State   jobs.State
 	Existed bool   // a job with this key already existed
-	Lease   *Lease // nil if the job has ended or another worker holds it
+	Lease   *Lease // nil if the job has ended or is leased to another worker
 	Err     error  // affects only this job
 }
 
@@ -128,7 +129,7 @@ type OwnReport struct {
 	Err       error // why the attempt failed; see Failed and ErrFinal
 }
 
-// ReportOwn reports the results of many jobs with small outputs in one request. It returns an
+// ReportOwn reports the results of many jobs with small outputs in a single request. The result has an
 // error per job, which is nil if the nodes accepted the report or the lease was lost.
 func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, error) {
 	var text []byte
@@ -190,7 +191,7 @@ func (c *Client) postLines(ctx context.Context, r request, text []byte, n int, e
 	return err
 }
 
-// DropOutputs deletes the outputs of any number of jobs but keeps the jobs. It is idempotent.
+// DropOutputs idempotently deletes the outputs of any number of jobs but keeps the jobs.
 func (c *Client) DropOutputs(ctx context.Context, ids []jobs.ID) error {
 	for chunk := range slices.Chunk(ids, MaxOwnBatch) {
 		var in api.Drop

@@ -26,8 +26,8 @@ const (
 	oldNodeTimeout = time.Second
 )
 
-// FindPeer lets a client with one URL fail over to the other node of the pair. It looks up the
-// peer's address before it returns, and then periodically until stop is called or ctx is done.
+// FindPeer lets a client with a single URL fail over to the other node of the pair. The peer's address
+// is looked up before FindPeer returns, and then periodically until stop is called or ctx is done.
 func (c *Client) FindPeer(ctx context.Context) (stop func()) {
 	if c.Check() != nil || len(c.bases) > 1 {
 		return func() {}

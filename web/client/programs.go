@@ -13,14 +13,14 @@ func (c *Client) Programs(ctx context.Context) (api.ProgramList, error) {
 	return body[api.ProgramList](ctx, c, request{method: http.MethodGet, path: "/v1/programs"})
 }
 
-// AddProgram registers NAME@VERSION, or the next version of NAME, and returns the program.
-// Upload its files first. AddProgram requires operator rights and is idempotent.
+// AddProgram registers NAME@VERSION, or the next version of NAME, and returns the program. Upload the
+// files first. AddProgram requires operator rights and is idempotent.
 func (c *Client) AddProgram(ctx context.Context, kind string, p api.Registration) (api.ProgramList, error) {
 	return body[api.ProgramList](ctx, c, jsonRequest(http.MethodPut, "/v1/programs/"+url.PathEscape(kind), p))
 }
 
-// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed
-// programs. It requires operator rights.
+// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed programs.
+// RemoveProgram requires operator rights.
 func (c *Client) RemoveProgram(ctx context.Context, kind string) (api.ProgramList, error) {
 	return body[api.ProgramList](ctx, c, request{method: http.MethodDelete, path: "/v1/programs/" + url.PathEscape(kind)})
 }

@@ -16,7 +16,7 @@ const maxResendDelay = 4 * time.Second
 // SendOutput calls send, and retries while the nodes have no space for the output. The caller must
 // keep renewing the lease. onRefusal, unless nil, is called with each such error. After
 // jobs.MaxOutputWait the error wraps jobs.ErrOutputWait, and the caller should fail the job.
-// If ctx ends between retries, SendOutput returns its cause.
+// If ctx ends between retries, SendOutput returns the context's cause.
 func SendOutput(ctx context.Context, send func() error, onRefusal func(error)) error {
 	err := send()
 	if !jobs.IsNoRoom(err) {

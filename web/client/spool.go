@@ -11,12 +11,11 @@ import (
 // spoolMemory is the size above which a spool moves from memory to a file.
 const spoolMemory = 1 << 20
 
-// ErrTempDir means that this machine cannot store a job's input or output in its temporary
-// directory. Work and Take then release the lease, so that the job keeps its retries. Wait
-// before leasing another job.
+// ErrTempDir means that this machine cannot store a job's input or output in the temporary directory.
+// Work and Take then release the lease without using up a retry. Wait before leasing another job.
 var ErrTempDir = errors.New("cannot write to the temporary directory")
 
-// spool buffers a stream so that it can be read repeatedly. It must be closed.
+// spool buffers a stream for repeated reading, until Close.
 type spool struct {
 	mem  bytes.Buffer
 	file *os.File
@@ -59,7 +58,7 @@ func (s *spool) open() (io.ReadCloser, int64, error) {
 	return io.NopCloser(io.NewSectionReader(s.file, 0, s.size)), s.size, nil
 }
 
-// Close removes the file, if there is one.
+// Close removes the temporary file, if any.
 func (s *spool) Close() {
 	if s.file != nil {
 		_ = errors.Join(s.file.Close(), os.Remove(s.file.Name())) // a leftover temporary file is harmless

@@ -41,7 +41,7 @@ type Task struct {
 	OutputName string // file name for the output
 }
 
-// TaskFile is a file attached to a job. The worker puts it in the program's working directory.
+// TaskFile is a file attached to a job, which the worker puts in the program's working directory.
 type TaskFile struct {
 	Path       string     // relative, with '/'
 	Sum        jobs.Value // as returned by Upload
@@ -52,9 +52,9 @@ type TaskFile struct {
 // Needs describes the resources that a job requires or that a worker offers.
 type Needs = jobs.Needs
 
-// Upload stores a file for use in Task.Files, unless this client has already uploaded it.
-// The nodes keep the file for an hour, and after that while a job refers to it. Upload is
-// idempotent; call it again if a submission fails with jobs.CodeNotUploaded.
+// Upload stores a file for use in Task.Files, unless already uploaded by this client. The nodes keep
+// the file for an hour, and then while any job uses the file. Upload is idempotent; upload again if a
+// submission fails with jobs.CodeNotUploaded.
 func (c *Client) Upload(ctx context.Context, d Data) (jobs.Content, error) {
 	body, _, err := d()
 	if err != nil {
@@ -173,8 +173,8 @@ func nilIfZero[T int | int64 | float64](v T) *T {
 	return &v
 }
 
-// Run submits a program job, waits for it to end and writes its output to out. If the job
-// fails or is cancelled, the error has the code jobs.CodeFailed and the view has the reason.
+// Run submits a program job, waits for the job to end and writes the output to out. If the job fails
+// or is cancelled, the error has the code jobs.CodeFailed and the view has the reason.
 func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, error) {
 	v, err := c.Submit(ctx, t)
 	for err == nil && !v.Ended() {
@@ -191,13 +191,13 @@ func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, err
 	return v, c.Output(ctx, v.ID, out)
 }
 
-// Output writes the output of a program job to w, and resumes if the connection breaks.
-// It returns ErrDamaged if the bytes do not match their hash.
+// Output writes the output of a program job to w, and resumes if the connection breaks. The error is
+// ErrDamaged if the bytes do not match the hash.
 func (c *Client) Output(ctx context.Context, id jobs.ID, w io.Writer) error {
 	return c.downloadJobBlob(ctx, id, "output", w)
 }
 
-// DropOutput deletes a job's output but keeps the job. It is idempotent.
+// DropOutput idempotently deletes a job's output but keeps the job.
 func (c *Client) DropOutput(ctx context.Context, id jobs.ID) error {
 	_, err := c.view(ctx, request{method: http.MethodDelete, path: "/v1/jobs/" + id.String() + "/output"})
 	return err
@@ -286,11 +286,11 @@ type WorkOptions struct {
 	Wait   time.Duration // how long to wait for a job
 	Lease  time.Duration // lease duration; 0 means jobs.DefaultTaskLease
 	Has    Needs         // resources available to a job; zero fields mean no limit
-	// Own restricts the worker to jobs that this client submitted, on nodes that require
-	// tokens. Set it if the worker runs whatever command the submitter chose.
+	// Own restricts the worker to jobs that this client submitted, on nodes that require tokens. Set
+	// Own if the worker runs whatever command the submitter chose.
 	Own bool
-	// Unconfined is the reason why the worker runs registered programs without a sandbox,
-	// if it does. See api.Unconfined.
+	// Unconfined, if set, is why the worker runs registered programs without a sandbox. See
+	// api.Unconfined.
 	Unconfined string
 }
 
@@ -325,8 +325,8 @@ func (j *Leased) ReadFile(ctx context.Context, f TaskFile, w io.Writer) error {
 // job is not at fault: release the lease, so that the job keeps its retries.
 var ErrFileUnavailable = errors.New("file temporarily unavailable")
 
-// ErrFinal marks a job's error as permanent: a job whose error wraps it is not retried.
-// Its text appears in stored failure reasons, which are matched against it, so it must not change.
+// ErrFinal marks a job's error as permanent: a job whose error wraps ErrFinal is not retried. The text
+// must not change, because stored failure reasons are searched for the text.
 var ErrFinal = errors.New("no other try can help")
 
 // Failed is a job's error together with the program's stderr. The nodes keep the tail of Stderr.
@@ -348,13 +348,13 @@ type Done struct {
 // Read reads the output.
 func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 
-// Work leases the next job of the given kind, calls do and uploads the output that do
-// returns. It reports whether a job was leased within o.Wait. An empty kind matches all of
-// this client's own jobs, on nodes that require tokens.
+// Work leases the next job of the given kind, calls do and uploads the output that do returns. The
+// result reports whether a job was leased within o.Wait. An empty kind matches all of this client's
+// own jobs, on nodes that require tokens.
 //
 // The lease is renewed until the output has been read. The context passed to do is cancelled
 // if the lease is lost, for example because the job was cancelled. An error from do is not
-// returned: it is reported to the nodes, which may retry the job. If ctx ends, the lease is
+// returned, but reported to the nodes, which may retry the job. If ctx ends, the lease is
 // released instead. Large inputs and outputs are buffered in temporary files.
 //
 // If the nodes have no space for the output, the upload is retried; see SendOutput. If the
@@ -386,14 +386,14 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 	return true, l.fail(ctx, err)
 }
 
-// Taken is a leased job with its input. The caller renews and ends the lease, and calls Close.
+// Taken is a leased job and its input. The caller renews and ends the lease, and calls Close.
 type Taken struct {
 	Leased
 	Lease *Lease
 	input *spool
 }
 
-// Input returns the job's input from its beginning.
+// Input returns a new reader of the job's input.
 func (t *Taken) Input() (io.ReadCloser, error) {
 	r, _, err := t.input.open()
 	return r, err
@@ -402,8 +402,8 @@ func (t *Taken) Input() (io.ReadCloser, error) {
 // Close deletes the local copy of the input.
 func (t *Taken) Close() { t.input.Close() }
 
-// Take leases the next job like Work, but the caller manages the lease. It returns nil if
-// no job was available within o.Wait.
+// Take leases the next job like Work, but the caller manages the lease. The result is nil if no job
+// was available within o.Wait.
 func (c *Client) Take(ctx context.Context, kind string, o WorkOptions) (*Taken, error) {
 	t, _, err := c.takeJob(ctx, kind, o)
 	return t, err
@@ -429,7 +429,7 @@ func (c *Client) takeJob(ctx context.Context, kind string, o WorkOptions) (t *Ta
 	return t, true, nil
 }
 
-// requestLease leases a job and downloads its input. The spool is nil if there is no job.
+// requestLease leases a job and downloads the input. The spool is nil if no job is available.
 func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions) (*spool, http.Header, error) {
 	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -577,7 +577,7 @@ func (l *lease) complete(ctx context.Context, output Data) error {
 	return l.report(ctx, r)
 }
 
-// sendStderr uploads the program's stderr, unless it is empty.
+// sendStderr uploads the program's stderr, unless empty.
 func (l *lease) sendStderr(ctx context.Context, stderr []byte) error {
 	if len(stderr) == 0 {
 		return nil

@@ -28,8 +28,8 @@ func (t *Trouble) Error() string { return t.Err.Error() }
 // Unwrap returns the cause.
 func (t *Trouble) Unwrap() error { return t.Err }
 
-// explain adds a hint to an error from net/http. It removes the method and URL, which the
-// caller already knows and which may contain secrets.
+// explain adds a hint to an error from net/http, and removes the method and URL, which the caller
+// already knows and which may contain secrets.
 func explain(err error) error {
 	u, ok := errors.AsType[*url.Error](err)
 	if !ok {
@@ -61,8 +61,7 @@ func explain(err error) error {
 	return u.Err
 }
 
-// describeProxy names the proxy for a URL and the environment variable that selects it.
-// It returns "" if there is no proxy.
+// describeProxy names the proxy for a URL and the responsible environment variable, or returns "".
 func describeProxy(at *url.URL) string {
 	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: at})
 	if err != nil || proxy == nil {
@@ -87,8 +86,8 @@ func requestURL(resp *http.Response) *url.URL {
 	return resp.Request.URL
 }
 
-// notFromNode returns the error for a response that did not come from a node, and names
-// the server or proxy that sent it.
+// notFromNode returns the error for a response from a server or proxy other than a node, and names the
+// sender.
 func notFromNode(resp *http.Response, e *jobs.Error) error {
 	at := requestURL(resp)
 	status := fmt.Sprintf("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode))

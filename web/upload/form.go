@@ -191,8 +191,8 @@ func (b *Body) pump(buf []byte, n int, dec decoder) error {
 
 var partReaders = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, largeRead) }}
 
-// readMultipart reads the last part named "data". It uses NextRawPart because NextPart would
-// decode quoted-printable and so change the bytes.
+// readMultipart reads the last part named "data", with NextRawPart because NextPart would decode
+// quoted-printable and so change the bytes.
 func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 	br := partReaders.Get().(*bufio.Reader)
 	br.Reset(b)

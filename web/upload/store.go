@@ -12,8 +12,8 @@ type Store interface {
 // HeldBytes is how much data is buffered in case "kind" follows "data" in a JSON object.
 const HeldBytes = largeRead
 
-// StoreIn sends up to max bytes of data to a Store instead of hashing them. It returns false if
-// data was already read and not buffered by Hold.
+// StoreIn sends up to max bytes of data to a Store instead of the hash. The result is false if data
+// was already read and not buffered by Hold.
 func (d *Data) StoreIn(to Store, max int64) (bool, error) {
 	switch {
 	case d.store != nil:
@@ -30,7 +30,7 @@ func (d *Data) StoreIn(to Store, max int64) (bool, error) {
 	return true, err
 }
 
-// Hold buffers up to n bytes of data in addition to hashing them.
+// Hold buffers up to n bytes of data in addition to hashing.
 func (d *Data) Hold(n int) { d.holdLimit = n }
 
 // Held returns the data buffered by Hold. The slice is valid until Release.

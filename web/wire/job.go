@@ -10,7 +10,7 @@ import (
 	"workmanager/web/api"
 )
 
-// JobOf converts a view to its API form.
+// JobOf converts the queue's view of a job to the API form.
 func JobOf(v jobs.View) api.Job {
 	j := api.Job{
 		ID:               v.ID.String(),
@@ -29,7 +29,7 @@ func JobOf(v jobs.View) api.Job {
 		ResumedFrom:      v.ResumedFrom,
 		Attempts:         v.Attempts,
 		Worker:           v.Worker,
-		Node:             cmp.Or(v.Home, v.Origin), // a program job has no home
+		Node:             cmp.Or(v.Home, v.Origin), // only a hash job has a home, the node that may lease the job
 		Pulled:           v.Pulled,
 		Purged:           v.Purged,
 		CreatedAt:        v.CreatedAt.UTC(),
