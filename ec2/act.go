@@ -11,8 +11,8 @@ import (
 	"workmanager/jobs"
 )
 
-// act carries out a decision: it terminates first, which frees money, then orders
-// workers to drain, then launches one by one. It returns the outcome of each.
+// act carries out a decision and returns the outcomes: first terminations, which free budget, then
+// drain orders, then launches in sequence.
 func (s *Scheduler) act(ctx context.Context, now time.Time, d Decision) []string {
 	var outcome []string
 	var end []string

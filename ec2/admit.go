@@ -8,8 +8,8 @@ import (
 	"workmanager/jobs"
 )
 
-// admitRetry is how long a worker waits before it registers again while its instance is
-// not listed. The leader lists the instances as often.
+// admitRetry is the delay before a worker registers again while its instance is not listed. The leader
+// lists the instances at the same interval.
 const admitRetry = 5 * time.Second
 
 // instanceID matches the ID of an EC2 instance.
@@ -22,11 +22,10 @@ func InstanceName(name string) bool { return instanceID.MatchString(name) }
 // ProcessPrefix starts the name of a worker that is a process of a node.
 const ProcessPrefix = "p-"
 
-// Admit authenticates a worker that claims to run on an instance, in that slot (-1: not
-// given), and sends from that address. It returns nil if the cloud lists the instance
-// as alive, which it does only for those with our tags, with that private address. The
-// error is of CodeUnavailable if that may soon change, else of CodeForbidden. No secret
-// is needed: only the instance itself receives what is sent to its address.
+// Admit authenticates a worker that claims an instance and a slot (-1: not given), by the sender's
+// address. The cloud must list the instance as alive, with our tags and with the sender's private
+// address. The error has CodeUnavailable if the listing may soon change, otherwise CodeForbidden. No
+// secret is needed: only the instance receives packets sent to the instance's address.
 func (s *Scheduler) Admit(id string, slot int, from netip.Addr) error {
 	if !InstanceName(id) {
 		return jobs.Errorf(jobs.CodeForbidden, "%.64q is not an EC2 instance ID", id)

@@ -44,8 +44,8 @@ func (a *Arrivals) place(ago int) int {
 	return int(((a.period-int64(ago))%n + n) % n)
 }
 
-// advance moves on to the period of now and clears those in between. It ignores a clock
-// that went back.
+// advance moves on to the period of now and clears the skipped periods. A clock that went back is
+// ignored.
 func (a *Arrivals) advance(now time.Time) {
 	to := now.Unix() / a.length()
 	if a.period == 0 || to-a.period > int64(len(a.sums)) {

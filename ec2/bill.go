@@ -10,9 +10,8 @@ import (
 // lists one that has ended.
 const billMemory = 3 * time.Hour
 
-// bill is the cost of one UTC day of the instances that have ended. It is stored, since
-// the budget of the day must hold although the scheduler forgets an instance two hours
-// after its end, and a node may restart.
+// bill is a UTC day's cost of the ended instances. The bill is stored, since the daily budget must
+// hold although the scheduler forgets an instance two hours after termination, and a node may restart.
 type bill struct {
 	day      time.Time
 	dollars  float64
@@ -50,7 +49,7 @@ func (b *bill) startDay(now time.Time) {
 
 func dayOf(now time.Time) time.Time { return now.UTC().Truncate(24 * time.Hour) }
 
-// savedBill is a bill as it is stored.
+// savedBill is the stored form of a bill.
 type savedBill struct {
 	Day       time.Time `json:"day"`
 	Dollars   float64   `json:"dollars"`
@@ -75,8 +74,7 @@ func (b *bill) restore(s *savedBill) {
 	}
 }
 
-// cost returns what an instance has cost this UTC day, and whether its price is not
-// known.
+// cost returns an instance's cost for this UTC day, and whether the price is unknown.
 func (s *Scheduler) cost(now time.Time, m *machine) (dollars float64, without bool) {
 	end, midnight := now, dayOf(now)
 	switch {

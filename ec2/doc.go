@@ -1,18 +1,17 @@
 // Package ec2 sizes a fleet of workers by the work in the queue.
 //
-// [Plan] is the policy: a pure function of the backlog, the machines, their prices and
-// the time, which is tested and simulated as it is. A [Scheduler] calls it every ten
-// seconds and acts, on the node of the pair that leads. A [Cloud] runs the machines:
-// package awscloud on EC2 instances, package process as processes of a node.
+// [Plan] is the policy: a pure function of the backlog, the machines, the prices and the time, used
+// unchanged in tests and simulation. On the leading node of the pair, a [Scheduler] calls Plan every
+// ten seconds and acts. A [Cloud] runs the machines: package awscloud on EC2 instances, package
+// process as processes of a node.
 //
 // # Slots and tokens
 //
-// A fleet of at most n workers has n slots. The parameters of a launch follow from its
-// slot alone, and its client token from the slot and a generation. EC2 returns one
-// instance for a token, however often and by whichever node it is requested. The
-// generation rises only after its instance has ended, or if its token can never have one
-// because a failed launch bound it to other parameters. So a slot has at most one live
-// instance, even if both nodes lead.
+// A fleet of at most n workers has n slots. The parameters of a launch follow from the slot alone, and
+// the client token from the slot and a generation. EC2 returns the same instance for a token, however
+// often and by whichever node requested. The generation rises only after the instance has ended, or if
+// a failed launch has bound the token to other parameters. So a slot has at most one live instance,
+// even if both nodes lead.
 //
 // A shortage affects only its own offers: a type in a zone, a quota of the account, or a
 // disrupted zone. Other slots are filled meanwhile.

@@ -29,9 +29,8 @@ const (
 // follows but terminated.
 func (s State) Dead() bool { return s == ShuttingDown || s == Terminated }
 
-// Offer is a kind of capacity that can run out: a type in one zone, on demand or Spot.
-// It follows from the slot's number alone, so that two nodes that fill one slot send
-// the same request.
+// Offer is a pool of capacity that can run out: a type in a zone, on demand or Spot. The offer follows
+// from the slot's number alone, so that two nodes filling the same slot send the same request.
 type Offer struct {
 	Type   string
 	Subnet string
@@ -78,10 +77,10 @@ type Instance struct {
 	Slot, Gen  int // from its tags; -1: none
 	Address    string
 	LaunchedAt time.Time
-	Reason     string // why it ended
+	Reason     string // why the instance ended
 }
 
-// Worker is a worker as the nodes know it, by its instance.
+// Worker is the nodes' view of the worker on an instance.
 type Worker struct {
 	Instance  string
 	Lanes     int     // chains at once, over all its cores
@@ -103,7 +102,7 @@ type Demand struct {
 	Quarantined map[string]string
 
 	Programs []jobs.ProgramBacklog
-	Offers   map[string]jobs.Needs // what the workers have that ask for programs, by name
+	Offers   map[string]jobs.Needs // resources of the workers that request program jobs, by name
 }
 
 // Orders are given to workers with the next answer of a node. They replace the last
@@ -113,7 +112,7 @@ type Orders struct {
 	Idle  map[string]time.Duration // idle timeouts, 0: none
 }
 
-// Backlog is the queue: it reports its work and passes orders on to workers.
+// Backlog is the queue, which reports the demand and passes orders on to workers.
 type Backlog interface {
 	Demand(ctx context.Context) (Demand, error)
 	Order(ctx context.Context, o Orders) error
@@ -128,11 +127,11 @@ type Request struct {
 // Cloud runs the machines. Launch returns a *Refusal if the cloud rejects the launch;
 // after any other error its outcome is unknown.
 type Cloud interface {
-	// Instances returns every instance of the cluster, including those that ended
-	// lately. It returns all of them or an error.
+	// Instances returns every instance of the cluster, even if recently ended, or an error; never a
+	// partial list.
 	Instances(ctx context.Context) ([]Instance, error)
 	Launch(ctx context.Context, r Request) (Instance, error)
-	// Terminate ends instances. It may be repeated.
+	// Terminate ends instances, and is idempotent.
 	Terminate(ctx context.Context, ids []string) error
 }
 
@@ -152,7 +151,7 @@ type Config struct {
 	Types   []string
 	Shapes  Shapes // used until a worker of the type reports its resources
 	Subnets []Subnet
-	Spot    bool               // Spot first, on demand where it has run out
+	Spot    bool               // Spot first, on demand where Spot has run out
 	Prices  map[string]float64 // dollars an hour on demand, by type
 
 	Lanes int           // of a worker, until one has registered
@@ -170,7 +169,7 @@ type Timing struct {
 	Interval  time.Duration // between decisions; 0: 10 s
 	MinAge    time.Duration // of a worker that ends; 0: a minute
 	Hold      time.Duration // how long there are too many workers before one drains; 0: a minute
-	ShortIdle time.Duration // idle timeout of workers beyond those needed; 0: 15 s
+	ShortIdle time.Duration // idle timeout of surplus workers; 0: 15 s
 	LongIdle  time.Duration // of the others; 0: 90 s
 	// TimeScale speeds up tests: all other times of the policy, including the safety
 	// nets, are divided by it. 0 means 1.
@@ -264,6 +263,5 @@ func (c Config) Request(slot, gen int) Request {
 	return Request{Slot{slot, gen, c.Offer(slot)}, c.Token(slot, gen)}
 }
 
-// Token names the launch of a slot's generation. EC2 returns one instance for it,
-// however often it is requested.
+// Token is the idempotency token for launching a slot's generation.
 func (c Config) Token(slot, gen int) string { return fmt.Sprintf("wm-%s-%d-%d", c.Cluster, slot, gen) }

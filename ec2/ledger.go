@@ -10,7 +10,7 @@ import (
 const (
 	minCooldown    = 3 * time.Minute
 	maxCooldown    = 30 * time.Minute
-	cooldownMemory = 3 * time.Hour // after it without a refusal a cooldown starts at its minimum
+	cooldownMemory = 3 * time.Hour // after this long without a refusal, a cooldown starts at the minimum
 	mismatchTime   = 5 * time.Minute
 	noSpotTime     = 24 * time.Hour
 	zoneTime       = time.Minute
@@ -19,8 +19,8 @@ const (
 	noAnswerLimit = 3
 )
 
-// mark is the progress of a slot: its generation, and in the lowest bit whether that is
-// known to be dead. It only ever rises, so the higher of two marks holds.
+// mark is the progress of a slot: the generation, and in the lowest bit whether the generation is
+// known to be dead. A mark only rises, so the higher of two marks wins.
 type mark uint64
 
 func markOf(gen int, dead bool) mark {
@@ -226,11 +226,10 @@ func (l *ledger) excludeType(now time.Time, name string) (othersLeft bool) {
 	return othersLeft
 }
 
-// mismatch handles a token that is bound to the launch parameters of other settings.
-// Either an instance holds the token and the cloud will list it, or a launch that failed
-// for capacity bound the token and no instance ever will. listed is the time of the last
-// complete list. mismatch returns how long the slot is blocked, or 0 if its next
-// generation may be requested.
+// mismatch handles a token that is bound to the launch parameters of other settings. Either an
+// instance holds the token and will be listed, or a launch that failed for capacity bound the token
+// and no instance ever will. listed is the time of the last complete list. mismatch returns how long
+// the slot is blocked, or 0 if the next generation may be requested.
 func (l *ledger) mismatch(now, listed time.Time, x Slot) time.Duration {
 	s := &l.slots[x.Slot]
 	if s.mismatchSince.IsZero() {

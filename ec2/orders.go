@@ -7,8 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Order takes an operator's order for one instance: Drain or Terminate. The node that
-// leads carries it out with its next decision; the other one passes it on.
+// Order takes an operator's order for an instance: Drain or Terminate. The leading node carries out
+// the order with the next decision; the other node forwards the order.
 func (s *Scheduler) Order(id string, do Verb) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

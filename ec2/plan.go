@@ -14,22 +14,21 @@ import (
 const (
 	minAge        = time.Minute      // of a worker that ends: EC2 bills at least a minute
 	holdTime      = time.Minute      // how long there are too many workers before one drains
-	shortIdle     = 15 * time.Second // idle timeout of workers beyond those needed
+	shortIdle     = 15 * time.Second // idle timeout of surplus workers
 	longIdle      = 90 * time.Second // of the others: about the cost of a boot
 	registerLimit = 10 * time.Minute // from launch to the registration of the worker
 	strayLimit    = 5 * time.Minute  // the same, for an instance in no slot
 	silenceLimit  = 3 * time.Minute  // without a report of a registered worker
-	secondLook    = time.Minute      // for which a machine is suspect before it is terminated
+	secondLook    = time.Minute      // how long a machine is suspect before termination
 	drainLimit    = 2 * time.Minute  // from the order to drain to termination
 	maxAge        = 24 * time.Hour
 	failLimit     = 3 // failures in a row before launches pause
 )
 
-// Plan decides which machines to launch and end. It is the whole policy, and a pure
-// function of its arguments. Its rules, in order: machines that are lost, in no slot,
-// silent, quarantined or too old are ended; enough are launched to do the work within
-// the drain time, within the limits; those that were not needed for a minute are
-// drained; and each idle worker gets its idle timeout.
+// Plan decides which machines to launch and end. Plan is the whole policy, and a pure function. The
+// rules, in order: machines that are lost, in no slot, silent, quarantined or too old are ended;
+// enough are launched to do the work within the drain time, within the limits; machines not needed for
+// a minute are drained; and each idle worker gets an idle timeout.
 func Plan(now time.Time, cfg Config, in *Input) Decision {
 	p := planner{now: now, cfg: cfg, in: in, out: Decision{At: now, MaxNow: cfg.Max}}
 	p.sort()
@@ -78,8 +77,8 @@ type Input struct {
 type Machine struct {
 	Instance
 	Worker  *Worker   // nil: not registered
-	DrainAt time.Time // when it was ordered to drain
-	Suspect time.Time // since when it seems lost
+	DrainAt time.Time // time of the drain order
+	Suspect time.Time // since when the machine seems lost
 	Ending  bool      // termination was requested and is not confirmed
 	Ordered Verb      // an operator's order: drain, terminate or none
 	// Quarantined is the reason why the worker gets no jobs, or "". Unproven means
@@ -207,7 +206,7 @@ func (p *planner) safety() {
 		m := &p.in.Machines[i]
 		p.occupied[m.Slot] = true
 		if m.State == ShuttingDown {
-			continue // it keeps its slot until it has ended
+			continue // the slot stays occupied until the machine has ended
 		}
 		p.alive++
 		age := p.now.Sub(m.LaunchedAt)
@@ -223,7 +222,7 @@ func (p *planner) safety() {
 			continue
 		case m.Quarantined != "":
 			p.endQuarantined(m)
-			continue // it does no work
+			continue // the machine does no work
 		case !m.DrainAt.IsZero():
 			if p.now.Sub(m.DrainAt) >= p.cfg.Scaled(drainLimit) {
 				p.add(Terminate, m, "it was ordered to drain %s ago and still runs", seconds(p.now.Sub(m.DrainAt)))
@@ -244,7 +243,7 @@ func (p *planner) safety() {
 				if !m.Suspect.IsZero() && p.now.Sub(m.Suspect) >= p.cfg.Scaled(secondLook) {
 					p.add(Terminate, m, "%s", why)
 				}
-				continue // it does no work
+				continue // the machine does no work
 			}
 		}
 		longRun := p.hasLongProgram(m)
@@ -270,8 +269,8 @@ func (p *planner) safety() {
 	p.active = free
 }
 
-// endQuarantined terminates a machine whose worker is quarantined, once its leases have
-// ended. They end with the quarantine, but the other node may learn of that later.
+// endQuarantined terminates a machine whose worker is quarantined, once the leases have ended. Leases
+// end with the quarantine, but the other node may learn of the quarantine later.
 func (p *planner) endQuarantined(m *Machine) {
 	switch {
 	case p.in.PeerAway: // where an operator may have lifted the quarantine; its idle timeout ends the worker
@@ -295,7 +294,7 @@ func (p *planner) retire(m *Machine, format string, args ...any) {
 // unusable returns why a machine seems lost, or "".
 func (p *planner) unusable(m *Machine, age time.Duration) string {
 	switch {
-	case p.isRunningProgram(m): // it renews a lease
+	case p.isRunningProgram(m): // the worker renews a lease
 	case m.Worker != nil:
 		if silent := p.now.Sub(m.Worker.SeenAt); silent >= p.cfg.Scaled(silenceLimit) {
 			return "its worker has not reported for " + seconds(silent)
@@ -466,7 +465,7 @@ func (p *planner) shrink() {
 		switch {
 		case p.hasLongProgram(m):
 		case m.Worker == nil && (p.running > 0 || p.programs.running > 0):
-			surplus-- // it can go once it has registered, rather than one that works
+			surplus-- // end this machine once registered, rather than a working machine
 		case p.now.Sub(m.LaunchedAt) >= p.cfg.minAge():
 			able = append(able, m)
 		}

@@ -60,8 +60,8 @@ type Deps struct {
 	SpotPrices func(ctx context.Context) (map[Offer]float64, error)
 	Log        *slog.Logger // nil: none
 	Rand       *rand.Rand   // spreads retries; nil: a random seed
-	// OnDecision is called with each decision, also to do nothing, after it was added
-	// to Decisions. It must not block.
+	// OnDecision is called with each decision, even to do nothing, once added to Decisions, and must
+	// not block.
 	OnDecision func(Entry)
 }
 
@@ -108,7 +108,7 @@ type estimates struct {
 type view struct {
 	listedAt     time.Time
 	completeAt   time.Time // when all instances were listed last
-	failingSince time.Time // since when the cloud fails to list them; zero: it does not
+	failingSince time.Time // since when listing instances fails; zero if listing works
 	refreshSoon  bool      // a worker on an unknown instance wants to register
 }
 
@@ -138,7 +138,7 @@ type spotPrices struct {
 	at      time.Time
 }
 
-// peerState is what the scheduler of the other node shares.
+// peerState is the state shared by the other node's scheduler.
 type peerState struct {
 	away     bool
 	workers  map[string]Worker // that report there
@@ -152,14 +152,14 @@ type machine struct {
 	launchedAt          time.Time
 	seenAt              time.Time
 	presumedUntil       time.Time // counts as alive until then, listed or not: lists may be older than the last one
-	endedAt             time.Time // zero while it may live
+	endedAt             time.Time // zero while possibly alive
 	worker              *Worker   // nil: not registered
 	registered          bool      // ever
 	bootMeasured        bool      // its boot was measured
 	drainAt             time.Time
 	suspectSince        time.Time
 	ending              bool
-	surplus             bool // ended because it was not needed
+	surplus             bool // ended as not needed
 	countedUnregistered bool // in failures.unregistered
 	countedUnhealthy    bool // in failures.unhealthy
 	quarantined         string
@@ -226,7 +226,7 @@ func (s *Scheduler) Wake() {
 	}
 }
 
-// wakeSoon schedules the next decision in a second. It never blocks.
+// wakeSoon schedules the next decision in a second, without blocking.
 func (s *Scheduler) wakeSoon() {
 	select {
 	case s.wake <- struct{}{}:
@@ -245,7 +245,7 @@ func (s *Scheduler) Step(ctx context.Context, now time.Time) error {
 	s.mu.Lock()
 	s.countArrivals(now, demand)
 	s.runners.backlog = s.runners.intake.Programs(now, demand.Programs)
-	s.localWorkers = demand.Workers // also on a follower, which shares them with the leader
+	s.localWorkers = demand.Workers // also on a follower, which reports its workers to the leader
 	since := now.Sub(s.view.listedAt)
 	programs := len(s.runners.backlog)+len(s.last.Kinds) > 0 // a follower reports their cost too
 	look := leads || since >= s.cfg.Scaled(followInterval) || (s.view.refreshSoon || programs) && since >= s.cfg.interval()

@@ -188,8 +188,8 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 // maxPeerWorkers bounds the remembered workers of the other node.
 const maxPeerWorkers = 4 * MaxWorkers
 
-// savedState is what a scheduler keeps over a restart of its node. Losing it costs
-// time, and never leads to a second launch into a slot.
+// savedState is the scheduler state that survives a restart. A loss costs time, but never causes a
+// second launch into a slot.
 type savedState struct {
 	Marks  []mark        `json:"marks"`
 	Pauses uint64        `json:"pauses,omitempty"`
@@ -229,7 +229,7 @@ func round2(f float64) float64 {
 	return out
 }
 
-// Restore loads the result of Save. Call it before Run.
+// Restore loads the result of Save, before Run.
 func (s *Scheduler) Restore(b []byte) error {
 	var m savedState
 	if err := json.Unmarshal(b, &m); err != nil {

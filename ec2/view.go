@@ -50,7 +50,7 @@ type Fleet struct {
 	Want       int
 	Have       int
 	Paused     string // why nothing is launched, "" if launches are allowed
-	ByOperator bool   // an operator paused it
+	ByOperator bool   // paused by an operator
 	ByFreePlan bool   // the account's Free plan allows none of the types
 	Boot       time.Duration
 	DrainTime  time.Duration

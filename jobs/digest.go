@@ -37,5 +37,5 @@ type Standing struct {
 	Row     Row
 	Found   bool
 	Settled bool // the row is compared
-	Damaged bool // its columns do not match the hash written for them
+	Damaged bool // the row's columns do not match the stored hash
 }

@@ -1,6 +1,6 @@
-// Package jobs defines a job, its life and the terms that every other package
-// uses. It holds no state, starts no goroutine, reads no clock and does no I/O;
-// time and randomness are arguments.
+// Package jobs defines a job, the job's life cycle and the terms that every other package uses. The
+// package holds no state, starts no goroutine, reads no clock and does no I/O; time and randomness are
+// arguments.
 //
 // A hash job is (v1, iterations): v1 = SHA-512(data) is the first of the
 // iterations, taken while the data arrived, and the data itself is never kept.

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Code classifies an error for the caller. It is stable: clients compare it,
-// and package web maps it to an HTTP status.
+// Code classifies an error for the caller. Codes are stable: clients compare codes, and package web
+// maps codes to HTTP statuses.
 type Code string
 
 // The codes, by who can resolve them: first the caller, then time, then us.
@@ -34,7 +34,7 @@ const (
 	CodeForbidden    Code = "forbidden"     // the caller may not do this
 	CodeAuth         Code = "unauthorized"  // the caller is not authenticated
 	CodeNotUploaded  Code = "not_uploaded"  // a job references a blob that its client has not uploaded
-	CodeLeaseEnded   Code = "lease_ended"   // a worker reports on a job that it has no more
+	CodeLeaseEnded   Code = "lease_ended"   // a worker reports on a job after losing the lease
 	CodeMisdirected  Code = "misdirected"   // the host that the request names is not known to be this node
 )
 
@@ -46,8 +46,8 @@ type Problem struct {
 	Type string
 }
 
-// Error is an error that the caller sees in full. Any other error is internal:
-// it is logged, and the caller learns only that it happened.
+// Error is an error that the caller sees in full. Any other error is internal: the details are only
+// logged.
 type Error struct {
 	Code     Code
 	Msg      string

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A node's rows in lseq order are its feed. The peer reads the rows above its cursor,
-// ascending, each only in its latest version. There is no log of operations.
+// A node's feed is its rows in commit order (by lseq). The peer reads the rows above its cursor,
+// ascending, each only in the latest version. Operations are not logged.
 
 // Row is a job's row as it travels between the nodes.
 type Row struct {
@@ -15,14 +15,13 @@ type Row struct {
 	LSeq  LSeq     // at the sender
 	Ext   []byte   // fields that this release does not know, kept verbatim
 	Brief *Brief   // of a program job
-	Small [][]byte // the row's small blobs, inline so that they need no fetch
+	Small [][]byte // the row's small blobs, inline to save a fetch
 }
 
-// Cursor is how far a node has read its peer's feed: up to At and, during a
-// backfill, also a second range from the bottom, which is read up to BackAt and
-// ends at BackTo. Boot is the peer's boot at that read and SeenHead its head in
-// the same snapshot: a row at or below SeenHead may have moved up since, never
-// down. Without a backfill BackAt and BackTo are 0.
+// Cursor is how far a node has read the peer's feed: up to At and, during a backfill, also a second
+// range from the bottom, which is read up to BackAt and ends at BackTo. Boot is the peer's boot at the
+// last read and SeenHead the peer's head in the same snapshot: a row at or below SeenHead may have
+// moved up since, never down. Without a backfill BackAt and BackTo are 0.
 type Cursor struct {
 	Boot           ID
 	At, SeenHead   LSeq
@@ -40,7 +39,7 @@ func (c Cursor) Covers(l LSeq) bool {
 // Refilling reports whether a backfill is in progress.
 func (c Cursor) Refilling() bool { return c.BackTo > 0 }
 
-// Boot is one start of a node and the first sequence numbers that it assigns.
+// Boot is a start of a node, with the first sequence numbers assigned after the start.
 type Boot struct {
 	ID        ID
 	StartLSeq LSeq
@@ -89,7 +88,7 @@ type FeedQuery struct {
 // and From are the sender's.
 type Chunk struct {
 	Peer string // the sender's name
-	From Cursor // the cursor of the request; it advances only from there
+	From Cursor // the cursor of the request; the reader's cursor advances only from here
 
 	Boot  ID
 	Reset bool // the cursor was not valid: the reader starts over
@@ -117,9 +116,9 @@ func (b BootChain) Resume(c Cursor, head LSeq) (from Cursor, reset bool) {
 	return Begin(b[len(b)-1].ID, head, c), true
 }
 
-// Begin returns the cursor of a reader that starts over at a feed with the
-// given head, whatever it had read: it follows new rows from now on and
-// backfills the others alongside, so that a new job is on both disks at once.
+// Begin returns the cursor of a reader that starts over at a feed with the given head. The reader
+// follows new rows from now on and backfills the others alongside, so that a new job is on both disks
+// at once.
 func Begin(boot ID, head LSeq, had Cursor) Cursor {
 	c := Cursor{Boot: boot, At: head, SeenHead: head, BackTo: head}
 	if broken(RuleRefillRestarts) {
@@ -159,9 +158,9 @@ func (j Job) Raised(floor time.Time) (Job, bool) {
 // Arrival is the outcome of merging a row from the peer.
 type Arrival struct {
 	Row     Row
-	Ignored bool // it has ended and is below the floor: both nodes have dropped it
-	Changed bool // it adds something new: it gets the next lseq
-	Echo    bool // it equals the row that came: it need not be sent back
+	Ignored bool // ended and below the floor, so dropped by both nodes
+	Changed bool // adds something new, and gets the next lseq
+	Echo    bool // equals the received row, and need not be sent back
 }
 
 // Receive merges a row from the peer's feed with the local one, nil if there is
@@ -190,9 +189,9 @@ func Receive(here *Row, in Row, floor time.Time) Arrival {
 	}
 }
 
-// ReceiveCopy is Receive for a copy that came by gossip: one below the floor,
-// or below the floor that this node has promised, is ignored whatever its rank.
-// It may arrive any time later, after its job was dropped.
+// ReceiveCopy is Receive for a copy that came by gossip. A copy below the floor, or below the floor
+// that this node has promised, is ignored in any state: a copy may arrive long after the job was
+// dropped.
 func ReceiveCopy(here *Row, in Row, floor, promise time.Time) Arrival {
 	if in.Job.Key().Before(later(floor, promise)) && !broken(RuleCopyAboveFloor) {
 		return Arrival{Row: in, Ignored: true}
@@ -235,9 +234,9 @@ type Reading struct {
 	Gossip  string // where its gossip last responded
 }
 
-// Take returns the reading after a chunk: the new cursor, and whether the copy
-// of the feed is complete. It returns false for a chunk requested from another
-// cursor, which is late: its rows are valid, its cursor is not.
+// Take returns the reading after a chunk: the new cursor, and whether the copy of the feed is
+// complete. The result is false for a late chunk, requested from another cursor: the rows are valid,
+// the cursor is not.
 func (r Reading) Take(c Chunk) (Reading, bool) {
 	if r.Cursor != c.From && !broken(RuleLateChunk) {
 		return r, false

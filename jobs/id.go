@@ -14,9 +14,8 @@ import (
 // ID names a job: a UUID, written in lower case with hyphens.
 type ID uuid.UUID
 
-// NewID returns an ID of version 7: now, to the quarter of a microsecond, then
-// random bits from rand. IDs made one after the other sort in that order, which
-// keeps new rows together on disk. It returns an error only if rand fails.
+// NewID returns an ID of version 7: now, to the quarter of a microsecond, then random bits from rand.
+// Successive IDs sort in order, which keeps new rows together on disk. NewID fails only if rand fails.
 func NewID(now time.Time, rand io.Reader) (ID, error) {
 	var id ID
 	if _, err := io.ReadFull(rand, id[8:]); err != nil {
@@ -36,10 +35,10 @@ func NewID(now time.Time, rand io.Reader) (ID, error) {
 // bytes of SHA-256 over the length-prefixed cluster, tenant and key. Both nodes
 // derive the same, so one key sent to both is one row.
 //
-// Such IDs are random, and so are their disk writes. A key that begins with a
-// UUID of version 7, as our own clients make them, therefore gives its 48 bits
-// of time to the ID, and jobs submitted together are stored together. With "/n"
-// appended, for the n-th job of a batch, every 64 lines count as a millisecond.
+// Such IDs are random, and so are the disk writes. A key that begins with a UUID of version 7, as in
+// our own clients, therefore gives the UUID's 48 bits of time to the ID, and jobs submitted together
+// are stored together. With "/n" appended, for the n-th job of a batch, every 64 lines count as a
+// millisecond.
 func KeyID(cluster, tenant, key string) ID {
 	h := sha256.New()
 	var n [8]byte

@@ -23,15 +23,14 @@ func ParseValue(s string) (Value, error) {
 	return v, nil
 }
 
-// Progress is a position in a chain: the value after Done iterations. Workers
-// report it, checkpoints store it and leases start from it.
+// Progress is a position in a chain: the value after Done iterations, as used in reports, checkpoints
+// and leases.
 type Progress struct {
 	Done  uint64
 	Value Value
 }
 
-// Job is a job's row: everything that is stored and replicated. It is a value;
-// the methods that change it return the changed copy.
+// Job is a job's row: everything that is stored and replicated. Methods return a changed copy.
 type Job struct {
 	ID         ID
 	V1         Value // SHA-512(data); zero once purged
@@ -40,7 +39,7 @@ type Job struct {
 	Kind       string // of work of the user's own, "" for a chain; see Task
 
 	Owner     string // the client that submitted it, "" for an operator or without authentication
-	Origin    string // the node that accepted it
+	Origin    string // the node that accepted the job
 	CreatedAt time.Time
 	GCAfter   time.Time // retention counts from the later of this and CreatedAt
 
@@ -51,9 +50,9 @@ type Job struct {
 	DoneAt   time.Time
 	Pulled   bool // handed out by a consuming pull
 	Purged   bool // erased by its owner
-	// Missing means that the job's input was lost with a disk. Its rank is Failed, and
-	// any other row of the job wins over it. Expired means that the output is no
-	// longer stored. Both apply only to program jobs.
+	// Missing means that the job's input was lost with a disk. Such a job is Failed, and any other row
+	// of the job wins a merge. Expired means that the output is no longer stored. Both apply only to
+	// program jobs.
 	Missing, Expired bool
 
 	Checkpoint Progress // if Open; Done is 0 if there is none
@@ -70,9 +69,8 @@ type Job struct {
 	OwnEpoch uint64 // how often the home has changed
 }
 
-// New returns a job for data whose SHA-512 is v1. It is the only constructor
-// and checks the values that validation by type cannot. A job of one iteration
-// is born completed, since v1 is its value.
+// New returns a job for data whose SHA-512 is v1. New is the only constructor, and checks the values
+// that validation by type cannot. A job of one iteration starts completed, since v1 is the value.
 func New(id ID, v1 Value, iterations uint64, priority int) (Job, error) {
 	if err := CheckIterations(iterations); err != nil {
 		return Job{}, err
@@ -91,14 +89,13 @@ func CheckIterations(n uint64) error {
 	return nil
 }
 
-// Born sets a new job's origin and home to the node that accepted it, and its
-// creation time to now. A program job has no home, since no node computes it.
-// The job is completed at once if its value is already known: it has one
+// Born sets a new job's origin and home to the accepting node, and the creation time to now. A program
+// job has no home. The job is completed at once if the value is already known: the job has one
 // iteration, arrives completed, or known is not nil.
 func (j Job) Born(node string, now time.Time, known *Value) Job {
 	j.Origin, j.Home, j.CreatedAt = node, node, now
 	if j.Kind != "" {
-		j.Home = "" // any node may lease it
+		j.Home = "" // any node may lease the job
 	}
 	if j.Iterations == 1 && j.Kind == "" {
 		known = &j.V1
@@ -158,8 +155,8 @@ type Outcome struct {
 	Err        error // of this job only; the rest of the batch continues
 }
 
-// View is a job as its owner sees it: the row and, while it is being computed,
-// data from the lease table of its home.
+// View is a job as shown to the owner: the row and, for a running job, data from the home's lease
+// table.
 type View struct {
 	Job
 	Leased     bool

@@ -2,12 +2,12 @@ package jobs
 
 import "time"
 
-// Worker identifies a worker that leases jobs and reports on them.
+// Worker identifies a worker that leases jobs and sends reports.
 type Worker struct {
 	Name string
-	// Instance is a random ID of a process outside the node: two of one name
-	// share no leases. It is "" for a worker in the node's own process, whose
-	// leases last as long as the node runs.
+	// Instance is a random ID of a process outside the node, so that workers with the same name share
+	// no leases. Instance is "" for a worker in the node's own process, whose leases last as long as
+	// the node runs.
 	Instance string
 	Cores    int     // how many cores compute
 	Lanes    int     // chains that each of them advances together; 0 unknown
@@ -35,22 +35,22 @@ type Capacity struct {
 	Wait time.Duration
 }
 
-// Orders are a node's instructions to a worker besides its leases.
+// Orders are a node's instructions to a worker, other than leases.
 type Orders struct {
 	// Drain: take no more leases, hand back the present ones, and exit.
 	Drain bool
 	// Idle is how long it may run without a lease: 0 keeps the worker's own
 	// setting, IdleForEver is for ever.
 	Idle time.Duration
-	// Quarantined is why it gets no work until an operator lifts the quarantine, "" if it may.
+	// Quarantined, if set, is why the worker gets no work until an operator lifts the quarantine.
 	Quarantined string
 }
 
 // IdleForEver keeps an idle worker from exiting.
 const IdleForEver time.Duration = -1
 
-// Fence numbers a lease: the boot that granted it and a counter. On renewal it shows a
-// worker that its lease is lost. It never causes a correct value to be rejected.
+// Fence numbers a lease: the granting boot and a counter. On renewal the fence shows a worker that the
+// lease is lost. A fence never causes a correct value to be rejected.
 type Fence struct {
 	Boot ID
 	N    uint64
@@ -65,7 +65,7 @@ type LeaseRef struct {
 // Lease is a worker's time-limited right to one job.
 type Lease struct {
 	LeaseRef
-	V1         Value // with Iterations, the work: reports repeat it
+	V1         Value // with Iterations, identifies the work in reports
 	Iterations uint64
 	Start      Progress
 	Keep       uint16        // checkpoints that the job keeps, see [RungAt]
@@ -96,10 +96,9 @@ type Report struct {
 	Rate       float64  // iterations a second of this job, 0 unknown
 	Err        string
 	Ticket     string // of the lease
-	// Rungs are kept checkpoints of the job at or below Progress, the first of
-	// them its RungsFrom-th, from 0. A progress report carries those since the
-	// last report that was kept, the last report of a lease all those reached
-	// under it.
+	// Rungs are kept checkpoints of the job at or below Progress, starting at index RungsFrom. A
+	// progress report carries the checkpoints since the last accepted report; the final report carries
+	// all checkpoints of the lease.
 	RungsFrom int
 	Rungs     Rungs
 }

@@ -19,9 +19,8 @@ const (
 	MaxRate = 1e15
 	// MaxTicketBytes bounds the ticket of a lease.
 	MaxTicketBytes = 64
-	// MaxWait bounds every long poll; a longer requested wait is cut to it. It
-	// is below the 60 seconds after which proxies and load balancers, by
-	// default, give up on a node that has not responded.
+	// MaxWait bounds every long poll; a longer requested wait is shortened. The limit is below the
+	// default 60 s timeout of proxies and load balancers.
 	MaxWait = 50 * time.Second
 )
 
@@ -48,16 +47,16 @@ type Limits struct {
 	// ClientJobs bounds one client's open jobs. 0 means only OpenJobs applies; a negative
 	// number means the share of OpenJobs set by CallerShare. See ClientShare.
 	ClientJobs int64
-	// StoreBytes bounds the database file. 0 is no bound but the disk's.
+	// StoreBytes bounds the database file. 0 means no limit but the disk's.
 	StoreBytes int64
 	// Waiters bounds the long polls and event streams open at once.
 	Waiters int
 	// Rate bounds the requests a second, and RateBytes the bytes of bodies a
-	// second, of one token and of one address. 0 is no bound.
+	// second, of one token and of one address. 0 means no limit.
 	Rate, RateBytes int64
-	// Tries bounds the unknown tokens a minute from one address. 0 is no bound.
+	// Tries bounds the unknown tokens a minute from one address. 0 means no limit.
 	Tries int
-	// Conns bounds the connections open at once. 0 is no bound.
+	// Conns bounds the connections open at once. 0 means no limit.
 	Conns int
 }
 

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Merge merges two rows of one job. It is commutative, associative and
-// idempotent (J6), so two nodes that have seen the same rows, in any order and
-// any number of times, hold the same job. It is a product of lattice joins:
+// Merge merges two rows of a job. Merge is commutative, associative and idempotent (J6), so two nodes
+// that have seen the same rows, in any order and any number of times, hold the same job. Merge is a
+// product of lattice joins:
 //
 //   - purged over not purged, before all else: v1 is erased, so nothing shows
 //     which state belongs to which work;
@@ -51,7 +51,7 @@ func Merge(a, b Job) Job {
 	if c := cmp.Compare(a.OwnEpoch, b.OwnEpoch); c < 0 || c == 0 && a.Home < b.Home {
 		m.Home, m.OwnEpoch = b.Home, b.OwnEpoch
 	}
-	m.Owner = max(a.Owner, b.Owner) // rows of one ID have one owner, or none if an older release wrote them
+	m.Owner = max(a.Owner, b.Owner) // rows of an ID have the same owner, or none if written by an older release
 	m.Origin = min(a.Origin, b.Origin)
 	m.Priority = max(a.Priority, b.Priority)
 	m.Attempts = max(a.Attempts, b.Attempts)
@@ -82,10 +82,9 @@ func Conflict(a, b Job) bool {
 	return !a.Purged && !b.Purged && cmpWork(a, b) != 0
 }
 
-// Disagree reports whether two rows of the same work have different values at
-// one position of the chain: its end, or a kept checkpoint. One of them is
-// wrong: an alarm that recomputing must resolve. So is a value that may have
-// been computed from a checkpoint that the other row has rolled back.
+// Disagree reports whether two rows of the same work have different values at the end of the chain or
+// at a kept checkpoint. A wrong value is an alarm that recomputing must resolve. So is a value that
+// may have been computed from a checkpoint that the other row has rolled back.
 func Disagree(a, b Job) bool {
 	return a.Kind == "" && !a.Purged && !b.Purged && cmpWork(a, b) == 0 &&
 		(a.Rank == Completed && b.Rank == Completed && a.Result != b.Result || disagreeRungs(a, b) || outdated(a, b) || outdated(b, a))
@@ -97,8 +96,8 @@ func outdated(a, b Job) bool {
 	return a.Rank == Completed && !a.Verified && b.Rank != Completed && a.Restarts < b.Restarts
 }
 
-// Diverge reports whether two open rows of the same work have different values after the
-// same number of iterations. One of them is wrong, and so is everything computed from it.
+// Diverge reports whether two open rows of the same work have different values after the same number
+// of iterations. At least one value is then wrong, along with all later progress.
 func Diverge(a, b Job) bool {
 	return !a.Purged && !b.Purged && cmpWork(a, b) == 0 && a.Rank == Open && b.Rank == Open &&
 		a.Restarts == b.Restarts && a.Checkpoint.Done == b.Checkpoint.Done && a.Checkpoint.Value != b.Checkpoint.Value

@@ -2,9 +2,9 @@ package jobs
 
 import "context"
 
-// A request's context carries the owner of new jobs and the owner whose jobs the caller
-// may see. Both are set on authentication. A context without them belongs to an operator,
-// or to a node without authentication: it owns nothing and sees everything.
+// A request's context carries the owner of new jobs and the owner whose jobs the caller may see. Both
+// are set on authentication. A context without owners belongs to an operator, or to a node without
+// authentication: such a caller owns nothing and sees everything.
 
 type (
 	ownerKey struct{}

@@ -13,9 +13,9 @@ import (
 	"unicode/utf8"
 )
 
-// A worker that reported a wrong value gets no more jobs, from either node.
-// Both nodes keep one row for each such worker and exchange these rows outside
-// the feed: there are few, and they belong to no job.
+// A worker that reported a wrong value gets no more jobs, from either node. Both nodes keep a row for
+// each such worker and exchange these rows outside the feed, since the rows are few and belong to no
+// job.
 
 const (
 	// MaxQuarantines bounds the rows. Beyond it, lifted quarantines are dropped
@@ -49,9 +49,8 @@ func (s Subject) Compare(t Subject) int {
 	return cmp.Or(cmp.Compare(s.Worker, t.Worker), CompareBool(s.Inside, t.Inside))
 }
 
-// Print distinguishes values without revealing them: the first bytes of the
-// SHA-256 of one. So a row retains no value of a job that is purged later. It
-// is zero if the value is not known.
+// Print is a fingerprint of a value: the first bytes of the SHA-256, or zero if the value is unknown.
+// A row thus retains no value of a job that is purged later.
 type Print [8]byte
 
 // PrintOf returns the print of a value.
@@ -72,7 +71,7 @@ func (p Print) String() string {
 // is a value.
 type Quarantine struct {
 	Subject
-	Turn   uint64 // increases by one with each change, from 1; decides a merge, whatever the clocks say
+	Turn   uint64 // counts changes, from 1; decides a merge regardless of clocks
 	Barred bool   // false: lifted
 	Since  time.Time
 	Node   string // that made the change
@@ -84,10 +83,9 @@ type Quarantine struct {
 	Said, Right Print  // the value that the worker reported there, and the recomputed one
 }
 
-// MergeQuarantines merges two rows of one worker: the later change wins and, of two
-// concurrent ones, the one that quarantines. The other fields break ties, so this
-// is a total order and the merge commutative, associative and idempotent: the nodes
-// converge on the same rows, in whatever order they arrive.
+// MergeQuarantines merges two rows of a worker: the later change wins, and of concurrent changes the
+// quarantine wins. The other fields break ties, so the order is total and the merge is commutative,
+// associative and idempotent: the nodes converge regardless of arrival order.
 func MergeQuarantines(a, b Quarantine) Quarantine {
 	if a.compare(b) < 0 {
 		return b

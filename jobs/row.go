@@ -14,7 +14,7 @@ type (
 	RSeq int64
 )
 
-// Changed is one row of a commit, as the store passes it to its callbacks before and after.
+// Changed is a row of a commit, as passed to the store's callbacks before and after the commit.
 type Changed struct {
 	Row
 	RSeq RSeq // 0 if it is no result
@@ -64,7 +64,7 @@ func (j Job) Hash() int64 {
 	u(uint64(j.Lost))
 	s(j.Home)
 	u(j.OwnEpoch)
-	if j.Keep > 0 || j.ResumedFrom > 0 { // added by a later release: a row without them keeps its hash
+	if j.Keep > 0 || j.ResumedFrom > 0 { // added by a later release: a row without these fields keeps its hash
 		u(uint64(j.Keep))
 		u(j.ResumedFrom)
 		s(string(j.Rungs))

@@ -6,17 +6,16 @@ import (
 	"strings"
 )
 
-// A job may keep checkpoints, its rungs: the values at evenly spaced positions of
-// its chain. Anyone with the data, or v1, can then verify the segments between them
-// in parallel, and need not wait for one core to compute the whole chain.
+// A job may keep checkpoints, called rungs: the values at evenly spaced positions of the chain. A
+// client with the data, or v1, can then verify the segments in parallel, instead of computing the
+// whole chain on one core.
 
 const (
 	// MaxKeep bounds the checkpoints that a job keeps: 64 kB, so that a row is
 	// still one frame between the nodes and one small write of the disk.
 	MaxKeep = 1000
-	// RungSpacing is the least distance of two kept checkpoints. Below it they
-	// would split the chunks of the kernels, 1,024 steps, and a segment would
-	// be over before a core has started it.
+	// RungSpacing is the least distance of two kept checkpoints. Closer checkpoints would split the
+	// kernels' chunks of 1,024 steps, and a segment would take less time than starting a core.
 	RungSpacing = 1000
 )
 
@@ -85,9 +84,8 @@ func RungsBy(iterations uint64, keep int, done uint64) int {
 	return int(min((done*uint64(keep+1)-1)/(iterations-1), uint64(keep)))
 }
 
-// Keeping returns the job with k checkpoints to keep, or as many as its chain
-// has room for at a distance of RungSpacing. It returns an error for a k out of
-// range.
+// Keeping returns the job with k checkpoints to keep, or as many as fit the chain at a distance of
+// RungSpacing, or an error for a k out of range.
 func (j Job) Keeping(k int) (Job, error) {
 	if err := CheckKeep("body", k); err != nil {
 		return j, err
@@ -104,8 +102,8 @@ func CheckKeep(in string, k int) error {
 	return nil
 }
 
-// AddRungs appends kept checkpoints, the first of them the from-th. It ignores those
-// already known, those after a gap, and those beyond the number that the job keeps.
+// AddRungs appends kept checkpoints, starting at index from. Checkpoints that are already known,
+// follow a gap, or exceed the job's number are ignored.
 func (j Job) AddRungs(from int, add Rungs) (Job, bool) {
 	have := j.Rungs.Len()
 	if j.Purged || from < 0 || from > have || len(add)%rungBytes != 0 {
@@ -119,9 +117,8 @@ func (j Job) AddRungs(from int, add Rungs) (Job, bool) {
 	return j, true
 }
 
-// Ladder returns the known positions of the chain that are permanent: its
-// start, v1, the kept checkpoints so far, and its value if it has one. It is
-// empty for a purged job.
+// Ladder returns the known, permanent positions of the chain: v1, the kept checkpoints so far, and the
+// final value, if any. A purged job has none.
 func (j Job) Ladder() []Progress {
 	if j.Purged {
 		return nil

@@ -8,9 +8,9 @@ const (
 	sizeCount = (64 - sizeBits + 1) * sizeParts
 )
 
-// Sizes counts jobs by their remaining iterations, so that the total can be
-// computed with each job capped at any bound, at the same cost for ten jobs as
-// for ten million. It takes 15 kB. It is not safe for concurrent use.
+// Sizes counts jobs by remaining iterations, so that the total can be computed with each job capped at
+// any bound, at the same cost for ten jobs as for ten million. Sizes takes 15 kB and is not safe for
+// concurrent use.
 type Sizes struct {
 	jobs  int64
 	count [sizeCount]int64

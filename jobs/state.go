@@ -33,7 +33,7 @@ func (r Rank) String() string {
 	return fmt.Sprintf("Rank(%d)", uint8(r))
 }
 
-// State is a job's state as its owner sees it.
+// State is a job's state as shown to clients.
 type State string
 
 // The states. A job of rank Open is queued, or leased while a worker has it.
@@ -98,11 +98,9 @@ func (j Job) Advance(p Progress) (Job, bool) {
 	return j, true
 }
 
-// TakeBack rolls an open job back to a trusted position, because the reports
-// beyond it are not trusted: v1 if to.Done is 1. It drops every checkpoint
-// beyond it, and no earlier row or report can restore them (J8). seen is the
-// restarts of the row that proved wrong: a job that was rolled back since does
-// not change.
+// TakeBack rolls an open job back to a trusted position, v1 if to.Done is 1. Every later checkpoint is
+// dropped, and no earlier row or report can restore the checkpoints (J8). seen is the restarts of the
+// row that proved wrong: a job that was rolled back since does not change.
 func (j Job) TakeBack(to Progress, seen uint32) (Job, bool) {
 	if j.Ended() || j.Restarts != seen || j.Restarts == math.MaxUint32 || to.Done < 1 || to.Done >= j.Iterations || to.Done == 1 && to.Value != j.V1 {
 		return j, false
@@ -133,9 +131,8 @@ func (j Job) Complete(v Value, now time.Time) (Job, bool) {
 	return j, true
 }
 
-// Settle sets the recomputed value and marks it as verified; it wins over any
-// other that was reported, on either node. A value that was verified before
-// stays.
+// Settle sets the recomputed value as verified, which wins over any value reported on either node. A
+// value that was verified before stays.
 func (j Job) Settle(v Value, now time.Time) (Job, bool) {
 	if j.Rank == Cancelled || j.Purged || j.Verified {
 		return j, false
@@ -148,9 +145,8 @@ func (j Job) Settle(v Value, now time.Time) (Job, bool) {
 	return j, true
 }
 
-// Correct replaces the kept checkpoints of a completed job by the recomputed
-// ones, if they differ. It counts as a restart, so that no earlier row restores
-// the wrong ones.
+// Correct replaces wrong checkpoints of a completed job by the recomputed checkpoints. The change
+// counts as a restart, so that no earlier row restores the wrong values.
 func (j Job) Correct(r Rungs) (Job, bool) {
 	if j.Rank != Completed || j.Purged || len(r) != len(j.Rungs) || r == j.Rungs || j.Restarts == math.MaxUint32 {
 		return j, false
@@ -205,8 +201,8 @@ func (j Job) Expire() (Job, bool) {
 	return j, true
 }
 
-// Retry reopens a failed job. It resumes from the last kept checkpoint, or from
-// v1. A job that was cancelled was withdrawn by its owner and stays cancelled.
+// Retry reopens a failed job, from the last kept checkpoint or from v1. A cancelled job was withdrawn
+// by the owner and stays cancelled.
 func (j Job) Retry(now time.Time) (Job, bool) {
 	if j.Rank != Failed || j.Purged || j.Missing || j.Retries == math.MaxUint32 {
 		return j, false
@@ -258,9 +254,8 @@ func (j Job) Pull() (Job, bool) {
 // losses and without a reported reason, before it fails.
 const MaxLost = 5
 
-// MaxFailures is how many times workers may report that a job cannot be
-// computed before it fails with the last reason. The count is in the memory of
-// its home: a restart or a take-over resets it.
+// MaxFailures is how many failure reports make a hash job fail, with the last reason. The count is in
+// the memory of the job's home, and is reset by a restart or a takeover.
 const MaxFailures = 3
 
 // clip cuts s to at most n bytes without splitting a character.

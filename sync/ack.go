@@ -7,9 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Await returns the durability of each row, when all are confirmed, the session
-// leaves sync, the patience for ack is over, or ctx ends. The rows are
-// committed on this node whatever it returns.
+// Await returns the durability of each row, when all are confirmed, the session leaves sync, the
+// timeout for ack expires, or ctx ends. In any case the rows are committed on this node.
 func (e *Engine) Await(ctx context.Context, w *Wait, ack jobs.Ack) []jobs.Durability {
 	if w.items != nil {
 		patience := e.cfg.AckTimeout
@@ -46,8 +45,7 @@ func outlasts(ctx context.Context, w *Wait, d time.Duration) bool {
 	return false
 }
 
-// blobWait returns how much longer a write waits for its blobs: one more round, plus
-// their transfer time.
+// blobWait returns how much longer a write waits for blobs: another round, plus the transfer time.
 func (e *Engine) blobWait(w *Wait) time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -9,8 +9,7 @@ import (
 	"workmanager/sync/wire"
 )
 
-// checkIdentity returns why a node with this identity is not our peer, nil if it is or
-// may become it.
+// checkIdentity returns why a node with this identity cannot be the peer, or nil.
 func (e *Engine) checkIdentity(id wire.Identity) *wire.Refusal {
 	known := e.store.Reading().Peer
 	switch {
@@ -81,7 +80,7 @@ func (e *Engine) recordRequest(ctx context.Context, req wire.Request) error {
 	defer e.mu.Unlock()
 	was := e.state.session
 	e.peer.skew, e.peer.parkedFrom = req.Now.Sub(now), req.ParkedFrom
-	if e.newsFor != req.Boot { // after a restart it may lack what came from its last start
+	if e.newsFor != req.Boot { // a restarted peer may lack the rows that came from its previous boot
 		e.newsFor, e.news = req.Boot, e.tail.last
 	}
 	if req.AckTokenBoot == e.me.Boot {
@@ -100,8 +99,7 @@ func (e *Engine) recordRequest(ctx context.Context, req wire.Request) error {
 	return nil
 }
 
-// stranger reports whether a node that would become the peer is unknown to
-// gossip: anybody can send a request.
+// stranger reports whether a would-be peer is unknown to gossip, since any host can send a request.
 func (e *Engine) stranger(node string) bool {
 	if e.gossip == nil || e.store.Reading().Peer != "" {
 		return false
@@ -135,7 +133,7 @@ func (e *Engine) read(ctx context.Context, req wire.Request) (wire.Reply, error)
 	if jobs.Broken(jobs.RuleOlderIsRefused) && req.ProtoMax < wire.ProtoPrograms {
 		c.Rows = slices.DeleteFunc(c.Rows, ofKind)
 	}
-	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, ofKind) { // the first came while it waited
+	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, ofKind) { // the first program job arrived during the wait
 		return wire.Reply{}, e.refuse(e.tooOld(req.Identity))
 	}
 	r := wire.Reply{Hello: e.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,
@@ -173,9 +171,8 @@ func (e *Engine) readTail(q jobs.FeedQuery) (jobs.Chunk, bool) {
 	return e.tail.chunk(q, e.me.Boot)
 }
 
-// suppress returns the mark of the rows that came from a node, which are left
-// out of the replies to it: its boot, since a node that has restarted may not
-// have them.
+// suppress returns the mark of the rows that came from a node and are not sent back. The mark is the
+// node's boot, since a restarted node may have lost the rows.
 func suppress(id wire.Identity) jobs.ID {
 	if jobs.Broken(jobs.RuleViaBoot) {
 		return jobs.KeyID("", "", id.Node)

@@ -28,8 +28,8 @@ const (
 // ErrNoPeer means that the peer cannot be reached now.
 var ErrNoPeer = errors.New("the peer is unreachable")
 
-// call sends JSON to the peer and decodes its response. It returns ErrNoPeer,
-// wrapped, if the peer cannot be reached.
+// call sends JSON to the peer and decodes the response. The error wraps ErrNoPeer if the peer is
+// unreachable.
 func (e *Engine) call(ctx context.Context, timeout time.Duration, method, path string, in, out any) error {
 	addr := e.target()
 	e.mu.Lock()
@@ -77,7 +77,7 @@ func (e *Engine) send(ctx context.Context, method, url string, in any) (*http.Re
 
 var errNotThere = errors.New("not found at the peer")
 
-// caller identifies the caller on the wire: every call but the look-up of one job has it.
+// caller identifies the caller in every call except the look-up of a single job.
 type caller struct {
 	Node    string  `json:"node"`
 	Cluster string  `json:"cluster"`
@@ -97,7 +97,7 @@ func (c caller) identity() wire.Identity {
 // peerCall is the body of a call, which embeds a caller.
 type peerCall interface{ identity() wire.Identity }
 
-// readCall decodes a call and checks its caller. On failure it writes the response and returns false.
+// readCall decodes a call and checks the caller, or writes an error response and returns false.
 func readCall[In peerCall](e *Engine, w http.ResponseWriter, r *http.Request) (in In, ok bool) {
 	var refusal *wire.Refusal
 	if err := wire.DecodeBody(r.Body, &in); err != nil {
@@ -145,7 +145,7 @@ func (e *Engine) checkCaller(r *http.Request, id wire.Identity) *wire.Refusal {
 	return no
 }
 
-// foundJob is a job as its home knows it.
+// foundJob is a job as known to its home.
 type foundJob struct {
 	Row    []byte  `json:"row"` // a row's payload
 	Leased bool    `json:"leased,omitempty"`
@@ -154,8 +154,8 @@ type foundJob struct {
 	Worker string  `json:"worker,omitempty"`
 }
 
-// Find looks up a job at the peer. The second result is false if the peer does
-// not have it; the error is ErrNoPeer, wrapped, if it could not be reached.
+// Find looks up a job at the peer. The second result is false if the peer lacks the job. The error
+// wraps ErrNoPeer if the peer is unreachable.
 func (e *Engine) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) {
 	var f foundJob
 	err := e.call(ctx, findTimeout, http.MethodGet, "/peer/jobs/"+id.String(), nil, &f)
@@ -172,8 +172,7 @@ func (e *Engine) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) 
 	return v, true, nil
 }
 
-// onWire returns a job for the wire, with few of its kept checkpoints: callers
-// want its progress, and often.
+// onWire returns a job for the wire, with only a few kept checkpoints: callers poll for the progress.
 func onWire(v jobs.View, now time.Time) foundJob {
 	v.Rungs = v.Rungs.First(wire.FewRungs)
 	row := jobs.Row{Job: v.Job}
@@ -222,8 +221,8 @@ type stolen struct {
 	IDs []jobs.ID `json:"ids"`
 }
 
-// Steal asks the peer to move up to max of its waiting jobs to this node. Their rows
-// come by the feed; it returns how many there are.
+// Steal asks the peer to move up to max waiting jobs to this node, and returns the number. The rows
+// come by the feed.
 func (e *Engine) Steal(ctx context.Context, max int) (int, error) {
 	var out stolen
 	if err := e.call(ctx, stealTimeout, http.MethodPost, "/peer/steal", stealCall{e.caller(), max}, &out); err != nil {

@@ -12,12 +12,11 @@ import (
 	"workmanager/sync/wire"
 )
 
-// Comparer is the part of a store that comparing needs. A Store without it is
-// not compared. Its methods are safe for concurrent use.
+// Comparer is the optional part of a store for comparing rows with the peer, and is safe for
+// concurrent use.
 type Comparer interface {
-	// Cuts returns instants that split a range, Digest the digest of its
-	// compared rows and Sums these rows one by one. The latter two read at most
-	// limit rows and return false if there are more.
+	// Cuts returns instants that split a range, Digest the digest of the range's compared rows and
+	// Sums the sum of each row. The latter two read at most limit rows and return false if more exist.
 	Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]int64, error)
 	Digest(ctx context.Context, in jobs.Range, of jobs.Settled, limit int) (jobs.Digest, bool, error)
 	Sums(ctx context.Context, in jobs.Range, of jobs.Settled, limit int) ([]jobs.RowSum, bool, error)
@@ -30,8 +29,8 @@ type Comparer interface {
 	Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (int, error)
 }
 
-// CompareStatus is the state of the last comparison, or of the running one: the
-// node that runs it sends the peer the result.
+// CompareStatus is the state of the running or last comparison. The comparing node sends the peer the
+// result.
 type CompareStatus struct {
 	At       time.Time     `json:"at"` // when it ended, zero before the first
 	Took     time.Duration `json:"took"`
@@ -41,7 +40,7 @@ type CompareStatus struct {
 	Repaired int64         `json:"repaired"` // rows, of both nodes
 	Alarms   int64         `json:"alarms"`   // rows that were damaged, or differ again
 	Running  bool          `json:"-"`
-	Err      string        `json:"-"` // why it failed
+	Err      string        `json:"-"` // why the comparison failed
 }
 
 // compareState is the comparisons of a node; Engine.mu guards it.
@@ -49,7 +48,7 @@ type compareState struct {
 	last    CompareStatus
 	key     compareKey
 	due     time.Time
-	busy    bool        // a slice is running: only it may use walk
+	busy    bool        // a slice is running, and has exclusive use of walk
 	walk    *comparison // nil between two
 	differs map[jobs.ID]bool
 }
@@ -83,8 +82,8 @@ func (e *Engine) incomparable(r jobs.Reading) string {
 // only a moment.
 const notConnected = "the nodes are not connected"
 
-// settled selects the rows to compare: the peer has them, and they have not
-// changed for age. It returns false if this node has not run for that long.
+// settled selects the rows to compare: confirmed by the peer, and unchanged for age. The result is
+// false if this node has run for less than age.
 func (e *Engine) settled(now time.Time, age time.Duration, floor int64) (jobs.Settled, bool) {
 	mine, _ := e.store.Floor()
 	e.mu.Lock()
@@ -112,9 +111,8 @@ func (e *Engine) compareRound(ctx context.Context) error {
 	})
 }
 
-// Compare runs a slice of a comparison, if this node is the one to start it and
-// one is due or running. ask sends a call to the peer. An error ends the
-// comparison; the next is due after a while.
+// Compare runs a slice of a due or running comparison, if this node is the initiator. ask sends a call
+// to the peer. An error ends the comparison; the next is due after a while.
 func (e *Engine) Compare(ctx context.Context, ask func(context.Context, SummaryCall) (SummaryReply, error)) error {
 	rows, ok := e.store.(Comparer)
 	r := e.store.Reading()
@@ -199,7 +197,7 @@ func (e *Engine) compared(ctx context.Context, w *comparison, ended bool, err er
 	w.counted = w.status
 	refused, isRefusal := errors.AsType[*wire.Refusal](err)
 	switch {
-	case errors.Is(err, ErrNoPeer), isRefusal && refused.Code != wire.RefusedMalformed: // it continues from there
+	case errors.Is(err, ErrNoPeer), isRefusal && refused.Code != wire.RefusedMalformed: // the comparison resumes later
 		w.pause(now)
 		c.last.Err, c.due = err.Error(), now.Add(min(e.cfg.CompareInterval, compareRetry))
 	case err != nil:

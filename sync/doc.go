@@ -1,56 +1,49 @@
-// Package sync replicates jobs between two nodes. Each node holds all rows of
-// both in its own store. It is imported as peersync.
+// Package sync, imported as peersync, replicates jobs between two nodes. Each node stores all rows of
+// both.
 //
 // # What it promises
 //
-// A write that was confirmed as both is on both disks: it survives the loss of
-// either node, disk included. A local one is on this node's disk and is
-// replicated later by itself. Two nodes that are connected, and left alone,
-// converge to equal rows, whatever was lost, repeated, delayed or restored from
-// a backup before; only retention drops rows, and only those that have ended
-// and that both nodes agreed to drop.
+// A write that was confirmed as "both" is on both disks, and survives the loss of either node, disk
+// included. A "local" write is on this node's disk and is replicated later. Two connected, idle nodes
+// converge to equal rows, whatever was lost, repeated, delayed or restored from a backup before. Only
+// retention drops rows, and only ended rows that both nodes agreed to drop.
 //
-// It does not promise that a job is computed once: a live node that is
-// considered dead goes on computing. It does not promise that the two nodes
-// hand out different results during a partition.
+// A job may be computed twice: a live node that is considered dead keeps computing. During a partition
+// both nodes may deliver the same result.
 //
 // # The protocol in one page
 //
-// Rows are replicated, operations are not. Every commit that changes a row
-// gives it the node's next lseq; the rows in lseq order are the feed, which has
-// each row once, at its latest. A node requests the rows above its cursor from
-// its peer, merges each with its own (jobs.Merge), and commits them with the
-// new cursor in one transaction. Its next request carries that cursor, and so
-// acknowledges the rows that it covers: writers that wait for the peer then
-// return. Push, tail, catch-up and backfill are one path.
+// Rows are replicated, operations are not. Every commit that changes a row assigns the node's next
+// lseq (local sequence number). The rows in lseq order are the feed, which has only the latest version
+// of each row. A node requests the rows above its cursor from the peer, merges each with the local row
+// (jobs.Merge), and commits rows and new cursor in a single transaction. The next request carries the
+// cursor, and so acknowledges the covered rows: writers that wait for the peer then return. Push,
+// tail, catch-up and backfill are the same path.
 //
 //	GET /peer/changes?boot&at&seen_head&me…    → HELLO ROW… HEARTBEAT… END
 //
-// The cursor is (boot, at, seen_head). It is valid while the server's boot
-// chain has that boot with an end at or above seen_head. Otherwise numbers may
-// have been assigned twice, since a disk was lost or restored, and the reader
-// starts over: it follows new rows at once, and backfills the others beside
-// them with a second cursor (back_at, back_to).
+// The cursor is (boot, at, seen_head), where a boot is a start of the serving node. A cursor is valid
+// while the server's boot chain has the boot with an end at or above seen_head. Otherwise a disk was
+// lost or restored and numbers may have been assigned twice, so the reader starts over: the reader
+// follows new rows at once, and backfills the others with a second cursor (back_at, back_to).
 //
-// A row that came from the peer, and has not changed since, is not sent back to
-// the boot it came from (via); so an echo ends after one hop, and a peer that
-// has lost its disk, and has another boot, gets everything.
+// An unchanged row from the peer is not sent back to the sending boot (via). So an echo ends after one
+// hop, and a peer that has lost its disk, and has another boot, gets everything.
 //
-// Only a row's home leases it. A dead node's rows are taken over one by one as
-// they are leased; an idle node asks a live one for waiting rows. Three signals
-// together decide whether the peer is dead: its connection, silence, gossip.
+// A hash job is leased only by its home node. A dead node's rows are taken over individually when
+// leased; an idle node asks a live peer for waiting rows. Three signals together decide whether the
+// peer is dead: the connection, silence, gossip.
 //
-// Ended rows are dropped below one floor. It rises in rounds: both nodes
-// promise to create no more rows below it, while each has read all of the
-// other's; the retention of open rows below it restarts there.
+// Ended rows are dropped below a common retention limit, the floor. The floor rises in rounds: both
+// nodes promise to create no more rows below the new floor, while each has read all of the other's
+// rows. The retention of older open rows restarts at the floor.
 //
-// Gossip reports who is alive, wakes the reader and carries copies of changed
-// rows while HTTP is cut. Nothing depends on it: muting it costs only time.
+// Gossip reports who is alive, wakes the reader and carries copies of changed rows while HTTP is cut.
+// Nothing depends on gossip: muting gossip costs only time.
 //
-// On a network shared with others, HTTP is over TLS and a certificate proves a
-// node's name, to its callers (Config.Dial) and to the nodes that it calls
-// (checkCertificate); gossip is encrypted with a ring of keys. Config decides
-// that; package node sets it.
+// On a shared network, HTTP is over TLS and a certificate proves a node's name, to callers
+// (Config.Dial) and to called nodes (checkCertificate); gossip is encrypted with a ring of keys.
+// Package node chooses these settings in Config.
 //
 // # Why not
 //

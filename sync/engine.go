@@ -22,14 +22,12 @@ type Config struct {
 	// API is the address at which the peer reaches this node's API, host:port.
 	// An unspecified host means the address at which it sees this node.
 	API string
-	// GossipKeys encrypt gossip, 32 bytes each, the first one for sending;
-	// none: no encryption. Dial connects to the API of the node of that name,
-	// over TLS, and only to it; nil: plain HTTP. Both are for a network shared
-	// with others.
+	// GossipKeys encrypt gossip, 32 bytes each, the first for sending; none: no encryption. Dial
+	// connects over TLS to the API of the named node, and to no other; nil: plain HTTP. Both are for a
+	// shared network.
 	GossipKeys [][]byte
 	Dial       func(ctx context.Context, addr, node string) (net.Conn, error)
-	// Muted lets gossip find the peer and suppresses it from then on: for
-	// tests, which must all pass without it.
+	// Muted suppresses gossip once the peer is found: for tests, which must all pass without gossip.
 	Muted bool
 	// Retention is how long an ended job is kept.
 	Retention time.Duration
@@ -45,29 +43,27 @@ type Config struct {
 // Load is how busy a node is.
 type Load = wire.Load
 
-// Host is the node, as its peer calls it. It is safe for concurrent use.
+// Host is the node's side of the peer's calls, and is safe for concurrent use.
 type Host interface {
 	// Load returns how busy the node is. It must not block.
 	Load() Load
 	// Arrived is called with the rows that came from the peer, after their commit.
 	Arrived(changed []jobs.Changed)
-	// Find returns a job as this node knows it, without asking its peer.
+	// Find returns a job as known locally, without asking the peer.
 	Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error)
 	// PullHere does this node's part of a consuming pull that the peer runs.
 	PullHere(ctx context.Context, c PullCall) (PullReply, error)
-	// ConsumeHere is the same for a peer of an earlier release: it hands out
-	// results of this home and marks them. With again it returns only those
-	// that the key has received before.
+	// ConsumeHere is the same for a peer of an earlier release: results of this home are returned and
+	// marked as delivered. With again, only the results that the key has received before are returned.
 	ConsumeHere(ctx context.Context, top int, key string, again bool) ([]jobs.Result, error)
-	// GiveAway moves up to max waiting jobs to another home, if it is worth it,
-	// and returns them.
+	// GiveAway moves up to max waiting jobs to another home, if worthwhile, and returns the jobs.
 	GiveAway(ctx context.Context, to string, max int) ([]jobs.ID, error)
 }
 
-// Engine replicates between two nodes. Its core is synchronous: Ask, Answer,
-// Take, Step and the rounds do one thing each and return, and the simulator
-// drives these; Run and Handler drive the same over HTTP. It is safe for
-// concurrent use, except that only one caller may follow (Ask and Take).
+// Engine replicates between two nodes. The core is synchronous: Ask, Answer, Take, Step and the rounds
+// each do a single step and return. The simulator drives these methods directly; Run and Handler drive
+// the same methods over HTTP. Engine is safe for concurrent use, except that only one caller may use
+// Ask and Take.
 type Engine struct {
 	cfg        Config
 	store      Store
@@ -90,7 +86,7 @@ type Engine struct {
 	tail       tail
 	news       jobs.LSeq // newest committed that did not come from newsFor
 	newsFor    jobs.ID   // the peer's boot in its last request
-	ackToken   uint64    // the newest issued: a write waits until the peer returns it
+	ackToken   uint64    // the newest token issued: a write waits until the peer returns the token
 	ackedToken uint64    // the newest that the peer has returned
 	wake       chan struct{}
 	minute     marks // past heads, to find the settled rows
@@ -103,7 +99,7 @@ type Engine struct {
 	twins      twins
 
 	isCaching     bool // Run fetches the inputs of failed jobs
-	isCacheFilled bool // it has fetched those that this start found
+	isCacheFilled bool // the inputs found missing at this start have been fetched
 
 	fleetLast []byte    // the scheduler's data, as last sent
 	fleetTold time.Time // when that was sent
@@ -116,11 +112,11 @@ type peerView struct {
 	hello        wire.Hello
 	load         Load
 	loadAt       time.Time
-	fleetAt      time.Time // when it last sent its scheduler's data
+	fleetAt      time.Time // when the peer last sent scheduler data
 	head         jobs.LSeq
 	parkedFrom   jobs.LSeq     // see Request
 	heads        marks         // past values of head
-	ackToken     uint64        // the newest ack token that it issued
+	ackToken     uint64        // the newest ack token that the peer issued
 	ackTokenBoot jobs.ID       // its boot then
 	skew         time.Duration // its clock minus ours, as last seen
 	clock        time.Time     // its clock, as last seen
@@ -128,8 +124,8 @@ type peerView struct {
 	gossip       string        // address of its gossip
 	name         string        // name of the node at these addresses
 	addrStored   bool          // these are on the disk
-	fetchErr     string        // error of the last blob fetch, "" if it succeeded
-	refused      string        // why it rejects this node, "" if it does not
+	fetchErr     string        // error of the last blob fetch, "" on success
+	refused      string        // why the peer rejects this node, or ""
 }
 
 // counters count since the start.
@@ -180,8 +176,8 @@ func (e *Engine) paired() bool {
 // head returns the newest lseq committed; mu is held.
 func (e *Engine) head() jobs.LSeq { return e.tail.last }
 
-// Committed is called with the rows of a transaction after its commit. It wakes
-// the peer's request if there is something new for it.
+// Committed is called with the rows of a committed transaction, and wakes the peer's long poll if
+// necessary.
 func (e *Engine) Committed(changed []jobs.Changed) {
 	if len(changed) == 0 {
 		return
@@ -210,8 +206,8 @@ func (e *Engine) Committed(changed []jobs.Changed) {
 	}
 }
 
-// issueToken issues a new ack token, and ends the peer's parked request, so that its
-// next one returns the token; mu is held.
+// issueToken issues a new ack token, and ends the peer's long poll, so that the next request returns
+// the token; mu is held.
 func (e *Engine) issueToken() uint64 {
 	e.ackToken++
 	e.wakeRequests()
@@ -279,7 +275,7 @@ func (e *Engine) Lost() { e.updateState(func(now time.Time) { e.state.Lost(now) 
 // Refused records that nothing responds at the peer's address.
 func (e *Engine) Refused() { e.updateState(func(now time.Time) { e.state.Refused(now) }) }
 
-// Step checks the clock: sessions end, patience is over. Call it every 50 ms.
+// Step applies the timeouts of sessions and waits, and must be called every 50 ms.
 func (e *Engine) Step() { e.updateState(func(now time.Time) { e.state.Tick(now) }) }
 
 func (e *Engine) updateState(f func(now time.Time)) {

@@ -21,8 +21,8 @@ const (
 	copyInterval = 5 * time.Millisecond
 )
 
-// Gossip starts membership, at an address at which the peer may join. Without
-// it a node has no peer. Call it before Run; Run closes it.
+// Gossip starts membership, at an address at which the peer may join. Without gossip a node has no
+// peer. Call Gossip before Run, which stops gossip at the end.
 func (e *Engine) Gossip(bind string) error {
 	g, err := gossip.New(gossip.Config{
 		Node: e.cfg.Node, Cluster: e.cfg.Cluster, Boot: e.me.Boot, Store: e.me.Store, Schema: e.me.Schema,
@@ -38,8 +38,8 @@ func (e *Engine) Gossip(bind string) error {
 	return nil
 }
 
-// SetGossipKeys replaces the keys of gossip; the first one is for sending. It
-// does nothing if gossip is not encrypted.
+// SetGossipKeys replaces the keys of encrypted gossip; the first key is for sending. Unencrypted
+// gossip is unaffected.
 func (e *Engine) SetGossipKeys(ring [][]byte) error {
 	if e.gossip == nil {
 		return nil
@@ -255,8 +255,8 @@ func (e *Engine) sendCopies(ctx context.Context) {
 	}
 }
 
-// notePeer stores the peer's addresses, once gossip and its feed agree on its
-// name, so that a restart finds it without gossip.
+// notePeer stores the peer's addresses, once gossip and feed agree on the name, so that a restart
+// finds the peer without gossip.
 func (e *Engine) notePeer(ctx context.Context) error {
 	peer := e.store.Reading().Peer
 	e.mu.Lock()

@@ -9,15 +9,13 @@ import (
 	"workmanager/sync/wire"
 )
 
-// Ended rows are deleted below one instant that both nodes have agreed on, the
-// floor, and only while both are connected and in sync. A node that deleted by
-// its own clock would get deleted rows back from a peer that was away, or
-// reject rows that it never had.
+// Ended rows are deleted below an instant that both nodes have agreed on, the floor, and only while
+// both are connected and in sync. A node that deleted by its own clock would get deleted rows back
+// from a peer that was away, or reject new rows.
 
 const (
 	floorInterval = time.Minute
-	// floorPatience is how long a proposer waits until it has read everything
-	// that the peer had when it promised.
+	// floorPatience is how long a proposer waits to read the peer's feed up to the peer's promise.
 	floorPatience = 5 * time.Second
 )
 
@@ -25,11 +23,11 @@ const (
 type round struct {
 	last time.Time
 	boot jobs.ID   // of the peer, in the present round
-	most time.Time // the floor proposed in it
+	most time.Time // the floor proposed in this round
 }
 
-// ProposeFloor starts a round, if this node is the one to propose, one is due
-// and both nodes are in sync. It returns false if not.
+// ProposeFloor starts a due round, if this node is the proposer and both nodes are in sync, or returns
+// false.
 func (e *Engine) ProposeFloor(ctx context.Context) (wire.FloorRequest, bool, error) {
 	r := e.store.Reading()
 	now := e.now()
@@ -88,9 +86,8 @@ func (e *Engine) AcceptFloor(ctx context.Context, req wire.FloorRequest) (wire.F
 	return wire.FloorReply{Identity: e.me, Floor: t, Head: head}, nil
 }
 
-// FinishFloor ends a round: once this node has read everything that the peer
-// had when it promised, it raises the floor. It returns false until then, and
-// an error if the round is void.
+// FinishFloor ends a round by raising the floor, once this node has read the peer's feed up to the
+// peer's promise. The result is false until then, and an error if the round is void.
 func (e *Engine) FinishFloor(ctx context.Context, reply wire.FloorReply) (bool, error) {
 	e.mu.Lock()
 	boot, most := e.round.boot, e.round.most

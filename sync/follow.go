@@ -21,8 +21,8 @@ const (
 	dialTimeout  = time.Second
 	backoffMin   = 50 * time.Millisecond
 	backoffMax   = time.Second
-	// longestReply bounds one request, however active its response looks: the
-	// wait for news, and a chunk over a slow line.
+	// longestReply bounds a request even while data flows: the long poll, plus a chunk over a slow
+	// line.
 	longestReply = 2 * time.Minute
 	// emptyReplies is how many responses may arrive at once without anything
 	// new before the next request is delayed.
@@ -32,7 +32,7 @@ const (
 // network is the network state of Run and Handler.
 type network struct {
 	client  *http.Client
-	kick    chan struct{} // capacity 1: the peer is there, send a request now
+	kick    chan struct{} // capacity 1: the peer is reachable, send a request now
 	wanted  chan struct{} // capacity 1: there may be a blob to fetch
 	fetched chan struct{} // capacity 1: a blob has arrived; notify the peer
 	stop    chan struct{} // closed when Run ends
@@ -155,8 +155,8 @@ type fetched struct {
 	err   error
 }
 
-// followOnce sends a request and commits the reply, and while more follows it
-// requests the next chunk as it writes the previous one.
+// followOnce sends a request and commits the reply. While more follows, the next chunk is requested
+// during the commit.
 func (e *Engine) followOnce(ctx context.Context, addr string) error {
 	got := e.fetch(ctx, addr, e.Ask())
 	for {
@@ -173,7 +173,7 @@ func (e *Engine) followOnce(ctx context.Context, addr string) error {
 			}
 			c, err := chunkOf(got.req, &got.reply)
 			if err != nil {
-				return e.Take(context.WithoutCancel(ctx), got.req, got.reply) // it returns the error
+				return e.Take(context.WithoutCancel(ctx), got.req, got.reply) // Take returns the error
 			}
 			ahead.Cursor = c.Next
 			go func() { next <- e.fetch(ctx, addr, ahead) }()
@@ -186,7 +186,7 @@ func (e *Engine) followOnce(ctx context.Context, addr string) error {
 		if err != nil {
 			return err
 		}
-		got.req.Ahead, got.req.Durable = false, jobs.Cursor{} // by now everything before it is committed
+		got.req.Ahead, got.req.Durable = false, jobs.Cursor{} // all earlier chunks are committed by now
 	}
 }
 

@@ -14,7 +14,7 @@ type Peer struct {
 	Session Session
 	Since   time.Time // of the session
 	Reason  string    // why writes are local, "" if they are not
-	Refused string    // why the peer rejects this node, "" if it does not
+	Refused string    // why the peer rejects this node, or ""
 	Boot    jobs.ID
 	API     string
 	Gossip  string
@@ -35,10 +35,10 @@ type Peer struct {
 	BehindFor       time.Duration
 	Parked          int64         // jobs waiting for blobs from the peer
 	ParkedFor       time.Duration // age of the oldest parked job
-	ParkedWhy       string        // error of the last blob fetch, "" if it succeeded
+	ParkedWhy       string        // error of the last blob fetch, "" on success
 	Refilling       bool          // its feed is being backfilled
 	Complete        bool          // its feed was read to the end since our start
-	PeerComplete    bool          // it has read ours to the end since its start
+	PeerComplete    bool          // the peer has read our feed to the end since starting
 	Skew            time.Duration // its clock minus ours
 
 	Floor, Promise time.Time
@@ -80,7 +80,7 @@ func (e *Engine) Peer() Peer {
 	if p.Parked, p.ParkedFor = e.parkedFor(); p.Parked > 0 {
 		p.ParkedWhy = e.peer.fetchErr
 	}
-	if e.newsFor == e.peer.hello.Boot && s.theirs.Boot != (jobs.ID{}) && s.theirs.At >= e.news { // the rows that it has not read came from itself
+	if e.newsFor == e.peer.hello.Boot && s.theirs.Boot != (jobs.ID{}) && s.theirs.At >= e.news { // the peer's unread rows came from the peer
 		p.UnderReplicated, p.Lag = 0, 0
 	}
 	if s.theirs.Refilling() {
@@ -95,9 +95,9 @@ func (e *Engine) Peer() Peer {
 	return p
 }
 
-// KeepsRetries reports whether the peer's release supports retries of failed
-// jobs, and whether the peer has reported its release since this node started.
-// A peer without them would revert to the failure, and this node with it.
+// KeepsRetries reports whether the peer's release supports retries of failed jobs, and whether the
+// peer has reported its release since this node started. An older peer would revert a retried job to
+// failed, on both nodes.
 func (e *Engine) KeepsRetries() (keeps, said bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -143,7 +143,7 @@ func (e *Engine) Denies(asked error) bool {
 	return jobs.Broken(jobs.RuleAskBeforeDenying) && e.state.complete
 }
 
-// Unasked explains why the peer is unreachable, and what to do about it.
+// Unasked explains why the peer is unreachable, with a hint.
 func (e *Engine) Unasked() string {
 	name := e.store.Reading().Peer
 	now := e.now()

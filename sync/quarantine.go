@@ -11,13 +11,11 @@ import (
 	"workmanager/sync/wire"
 )
 
-// Both nodes quarantine the same workers. The rows are few, belong to no job
-// and have their own merge, so they are exchanged beside the feed: a node sends
-// its own when they have changed, and the two compare sums every few seconds,
-// which finds what a partition or a restored backup has left.
+// Both nodes quarantine the same workers. The rows are few, belong to no job and have their own merge,
+// and so are exchanged beside the feed. A node sends its rows after a change, and the nodes compare
+// sums every few seconds, to find the differences left by a partition or a restored backup.
 
-// Quarantiner is the part of a host that sharing quarantines needs. A Host
-// without it shares none. Its methods are safe for concurrent use.
+// Quarantiner is the optional part of a Host for sharing quarantines, and is safe for concurrent use.
 type Quarantiner interface {
 	// Quarantines returns the rows, which must not be modified, and their sum.
 	Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum)
@@ -80,7 +78,7 @@ func toWire(q jobs.Quarantine) wireQuarantine {
 		Reason: q.Reason, ID: q.ID, Done: q.Done, Said: q.Said.String(), Right: q.Right.String()}
 }
 
-// row decodes a row. It returns an error if no node of the pair can have made it.
+// row decodes a row, or returns an error if neither node can have made the row.
 func (w wireQuarantine) row() (jobs.Quarantine, error) {
 	q := jobs.Quarantine{Subject: jobs.Subject{Worker: w.Worker, Inside: w.Inside}, Turn: w.Turn, Barred: w.Barred, Node: w.Node, By: w.By,
 		Reason: w.Reason, ID: w.ID, Done: w.Done}
@@ -138,8 +136,8 @@ func (e *Engine) shareRound(ctx context.Context) error {
 	return err
 }
 
-// ShareQuarantines makes both nodes hold the same quarantines, and reports whether
-// they do. It returns ErrNoPeer, wrapped, if the peer cannot be reached.
+// ShareQuarantines exchanges quarantines, and reports whether both nodes now agree. The error wraps
+// ErrNoPeer if the peer is unreachable.
 func (e *Engine) ShareQuarantines(ctx context.Context) (bool, error) {
 	return e.Quarantine(ctx, func(ctx context.Context, call QuarantineCall) (QuarantineReply, error) {
 		var reply QuarantineReply

@@ -12,22 +12,19 @@ import (
 	"workmanager/sync/wire"
 )
 
-// Two nodes in sync hold the same rows, or one of them has a damaged disk, was
-// edited by hand, or has hit a bug. Every CompareInterval, and after each
-// reset, the node whose name is the smaller walks through all rows by their
-// creation time, range by range, and asks the peer for its digest of each. A
-// range that differs is split until few rows are left, and those are compared
-// one by one:
+// Two nodes in sync hold the same rows, unless a disk is damaged, a database was edited, or a bug has
+// struck. Every CompareInterval, and after each reset, the node with the smaller name walks through
+// all rows by creation time, range by range, and asks the peer for the digest of each range. A range
+// that differs is split until few rows are left, which are compared individually:
 //
 //   - a row whose columns do not match its hash is damaged: it is replaced by
 //     the peer's, unchanged, if that is intact;
 //   - otherwise each node that has a row which the other lacks, or has differently,
 //     gives it the next lseq, and the feed and the merge do the rest.
 //
-// Only rows that have not changed for a while are compared, and of those only
-// what the other node has confirmed; a difference is looked up by its ID before
-// anything is changed, so a row that moved meanwhile costs no more than that.
-// The walk is divided into slices of compareSlice, one each roundsInterval.
+// Only rows that are confirmed by the other node and have not changed for a while are compared. A
+// difference is looked up by ID before anything is changed, so a row that moved meanwhile costs only
+// the lookup. The walk is divided into slices of compareSlice, one per roundsInterval.
 
 const (
 	// rangeRows is about how many rows a range has, rangesAtOnce how many
@@ -40,14 +37,14 @@ const (
 	// how many parts a larger range is split.
 	leafRows   = 64
 	splitParts = 16
-	// maxListed bounds the rows of one list: so many would have to be created
-	// within one microsecond.
+	// maxListed bounds the rows of a list, which is reached only by rows created within the same
+	// microsecond.
 	maxListed = 4096
 	// lookRows and lookBytes bound the rows of one answer or repair.
 	lookRows  = 256
 	lookBytes = 400 << 10
-	// maxRepairs bounds the rows of one round. A round that reaches it resumes
-	// once its repairs have settled.
+	// maxRepairs bounds the rows of a round. At the limit, the round resumes once the repairs have
+	// settled.
 	maxRepairs = 1000
 	// maxSuspects bounds the rows remembered, to recognize one that differs again.
 	maxSuspects = 16 * maxRepairs
@@ -57,8 +54,7 @@ const (
 	summaryTimeout = 10 * time.Second
 )
 
-// comparison is one walk through all rows. Only one caller may use it at a
-// time.
+// comparison is a walk through all rows, not safe for concurrent use.
 type comparison struct {
 	e    *Engine
 	rows Comparer
@@ -151,8 +147,7 @@ func (w *comparison) cut(ctx context.Context) error {
 	return nil
 }
 
-// step compares the first ranges of bounds and removes them, or splits the
-// first if it is too large.
+// step compares and removes the first ranges of bounds, or splits the first range if too large.
 func (w *comparison) step(ctx context.Context, bounds *[]int64, top bool) error {
 	asked := (*bounds)[:min(len(*bounds), rangesAtOnce+1)]
 	reply, err := w.ask(ctx, SummaryCall{Bounds: asked})
@@ -315,7 +310,7 @@ func (w *comparison) repair(ctx context.Context) error {
 		}
 		w.suspects = w.suspects[n:]
 	}
-	w.suspects = nil // after a full round the next comparison finds them
+	w.suspects = nil // after a full round the next comparison finds the rest
 	w.status.Differed += int64(len(differed))
 	return nil
 }
@@ -331,7 +326,7 @@ type pendingRepairs struct {
 func (w *comparison) judge(m *pendingRepairs, id jobs.ID, mine, theirs *jobs.Standing, of jobs.Settled) bool {
 	for _, s := range []*jobs.Standing{mine, theirs} {
 		if s.Found && (!s.Settled || !s.Damaged && s.Row.Job.Key().Before(of.Floor)) {
-			return false // it is changing, or about to expire: no silent difference
+			return false // the row is changing or about to expire, so the difference is expected
 		}
 	}
 	whole := mine.Found && theirs.Found && !mine.Damaged && !theirs.Damaged

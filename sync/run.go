@@ -51,9 +51,8 @@ func (e *Engine) Run(ctx context.Context) error {
 	return gossipErr
 }
 
-// Stop ends the waits of the peer's open requests: they get their reply at
-// once, and later ones are rejected. It may be called once, before Run's
-// context ends, so that the peer gets a response and not silence.
+// Stop answers the peer's open long polls at once, and rejects later requests. Stop may be called
+// once, before Run's context ends, so that the peer gets a response instead of a timeout.
 func (e *Engine) Stop() {
 	close(e.net.stop)
 }

@@ -58,9 +58,8 @@ func (e *Engine) routes() map[string]http.HandlerFunc {
 // Patterns returns the patterns of the routes between nodes.
 func Patterns() []string { return slices.Sorted(maps.Keys((*Engine)(nil).routes())) }
 
-// checkCertificate rejects a request over TLS whose certificate is not that of the node
-// that it claims to come from. The server that mounts Handler must have
-// verified that the certificate belongs to this pair.
+// checkCertificate rejects a request over TLS whose certificate does not belong to the claimed node.
+// The server that mounts Handler must have verified that the certificate belongs to this pair.
 func checkCertificate(r *http.Request, node string) *wire.Refusal {
 	if r.TLS == nil {
 		return nil
@@ -107,8 +106,7 @@ func (e *Engine) writeError(w http.ResponseWriter, err error) {
 	_, _ = w.Write(body) // a peer that has disconnected is no error
 }
 
-// admit refuses a request that cannot be decoded, as malformed says, or that does not
-// come from the peer.
+// admit refuses a request that is malformed or does not come from the peer.
 func (e *Engine) admit(r *http.Request, id wire.Identity, malformed error) error {
 	if malformed != nil {
 		return e.refuse(wire.Refusef(wire.RefusedMalformed, "%v", malformed))
@@ -198,9 +196,8 @@ func (a *answer) run(ctx context.Context, req wire.Request) error {
 	}
 }
 
-// finish sends the rows and the end, and the hello before them if it was not
-// sent yet. A floor that rose meanwhile is sent with the next reply. schema is
-// the requester's.
+// finish sends the hello if still unsent, the rows and the end. A floor that rose meanwhile is sent
+// with the next reply. schema is the requester's.
 func (a *answer) finish(r *wire.Reply, schema int) error {
 	b := (*a.buf)[:0]
 	if !a.hello {
@@ -258,7 +255,7 @@ func (e *Engine) countRequest(n int) {
 // connectionLost records that the peer's connection ended during a reply.
 func (e *Engine) connectionLost() {
 	e.updateState(func(time.Time) {
-		if e.state.openRequests <= 1 { // otherwise it has sent another request
+		if e.state.openRequests <= 1 { // otherwise the peer has sent another request
 			e.state.hasRequested = false
 		}
 	})

@@ -58,11 +58,11 @@ type detector struct {
 	heardOnce bool      // a frame came since the start
 	lost      time.Time // the connection ended, and no frame since; zero if not
 	refused   int       // requests refused since
-	gossip    bool      // gossip reports it as alive
-	dead      bool      // gossip reports it as dead, or has never reported it
+	gossip    bool      // gossip reports the peer as alive
+	dead      bool      // gossip reports the peer as dead, or has never seen the peer
 
 	gone     bool // the last result of Gone
-	patience int  // factor of the tolerated silence: it doubles with each false alarm
+	patience int  // factor of the tolerated silence, doubled with each false alarm
 	alarmAt  time.Time
 }
 
@@ -85,7 +85,7 @@ func (d *detector) Lost(now time.Time) {
 	}
 }
 
-// Refused records that a request was refused: nobody listens, or it is stopping.
+// Refused records that a request was refused: the peer is not listening, or is stopping.
 func (d *detector) Refused(now time.Time) {
 	d.Lost(now)
 	d.refused++
@@ -183,8 +183,7 @@ func (m *marks) before(t time.Time) jobs.LSeq {
 	return head
 }
 
-// state is a node's view of its session. It is pure: time is an argument.
-// Engine.mu guards it.
+// state is a node's view of the session, guarded by Engine.mu. Time is an argument.
 type state struct {
 	detector
 	session Session
@@ -195,7 +194,7 @@ type state struct {
 	openRequests int         // their open requests
 	hasRequested bool        // they have sent a request in this session, with a valid cursor
 	complete     bool        // we have read their feed to its end since our boot
-	peerComplete bool        // they have read ours to its end since their boot
+	peerComplete bool        // the peer has read our feed to the end since starting
 	timeouts     int         // in a row
 	syncHold     time.Duration
 	holdUntil    time.Time
@@ -228,8 +227,8 @@ func (s *state) asked(now time.Time, c jobs.Cursor, head jobs.LSeq, complete boo
 	}
 }
 
-// update moves the session to its present state. It never enters sync: that
-// takes a request of the peer. It reports whether it has left sync.
+// update applies the passage of time, and reports whether the session has left sync. Only a request of
+// the peer makes the session enter sync.
 func (s *state) update(now time.Time, head jobs.LSeq) (left bool) {
 	s.recent.note(now, head)
 	fresh, following := s.Fresh(now) || s.committing && s.lost.IsZero() && s.heardOnce, s.following(now)
@@ -243,7 +242,7 @@ func (s *state) update(now time.Time, head jobs.LSeq) (left bool) {
 		next = SessionSync
 	}
 	left = s.session == SessionSync && next != SessionSync
-	if left && next == SessionCatchup { // alive and slow: it stays out for a while
+	if left && next == SessionCatchup { // alive but slow, so out of sync for a while
 		s.holdUntil = now.Add(s.syncHold)
 		s.syncHold = min(2*s.syncHold, holdMax)
 	}

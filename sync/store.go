@@ -40,10 +40,11 @@ type Store interface {
 	// Receive commits a chunk of the peer's feed: floor, rows and cursor in one
 	// transaction.
 	Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, error)
-	// ReceiveCopies commits rows that came by gossip. They advance no cursor.
+	// ReceiveCopies commits rows that came by gossip, without advancing the cursor.
 	ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row) (changed []jobs.Changed, ignored int, err error)
 
-	// Reading is the knowledge of the peer and its feed; SetPeer stores who it is.
+	// Reading returns the peer's identity and the cursor in the peer's feed; SetPeer stores the
+	// identity.
 	Reading() jobs.Reading
 	SetPeer(ctx context.Context, node, api, gossip string) error
 

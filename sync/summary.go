@@ -21,7 +21,7 @@ type SummaryCall struct {
 	Age    int64 `json:"age"`   // microseconds for which a row must not have changed
 
 	Bounds  []int64        `json:"bounds,omitempty"` // asks for the digest of each range between two
-	Cut     *jobs.Range    `json:"cut,omitempty"`    // asks where to split it
+	Cut     *jobs.Range    `json:"cut,omitempty"`    // asks where to split the range
 	List    *jobs.Range    `json:"list,omitempty"`   // asks for its rows
 	IDs     []jobs.ID      `json:"ids,omitempty"`    // asks for the state of these
 	Recount bool           `json:"recount,omitempty"`
@@ -160,8 +160,8 @@ func (e *Engine) summarize(ctx context.Context, rows Comparer, call *SummaryCall
 	return err
 }
 
-// digests answers for as many ranges as maxSummaryRows allows. One that has
-// more alone is split; if it cannot be, it is read whole.
+// digests answers for as many ranges as maxSummaryRows allows. A single larger range is split or,
+// failing that, read whole.
 func digests(ctx context.Context, rows Comparer, bounds []int64, of jobs.Settled, reply *SummaryReply) error {
 	left := maxSummaryRows
 	for i := range len(bounds) - 1 {

@@ -7,12 +7,12 @@ import "workmanager/jobs"
 // would cost a sixth of the commit.
 const maxTail = 4096
 
-// maxTailRungs bounds the bytes of their kept checkpoints and briefs. Beyond it
-// all rows are read from the disk, which is as fast as they can be sent.
+// maxTailRungs bounds the bytes of the cached rows' checkpoints and briefs. Beyond the limit all rows
+// are read from the disk, which is as fast as the network.
 const maxTailRungs = 8 << 20
 
-// tail is the newest rows committed, in the order of their lseqs: all of (from,
-// last]. A row that changed twice is in it twice. Engine.mu guards it.
+// tail caches the newest committed rows in lseq order: all of (from, last]. A row that changed twice
+// appears twice. Engine.mu guards the tail.
 type tail struct {
 	from, last jobs.LSeq
 	results    jobs.RSeq // newest rseq committed, 0 while it is not known
@@ -62,8 +62,7 @@ func (t *tail) clear() {
 	t.from, t.rows, t.keptBytes = t.last, t.rows[:0], 0
 }
 
-// chunk returns the feed's response to q. It returns false if it does not have
-// enough rows, and the disk must be read.
+// chunk returns the feed's response to q, or false if the tail lacks rows and the disk must be read.
 func (t *tail) chunk(q jobs.FeedQuery, boot jobs.ID) (jobs.Chunk, bool) {
 	if q.Cursor.At < t.from || q.Cursor.Refilling() {
 		return jobs.Chunk{}, false

@@ -48,8 +48,8 @@ func chunkOf(req wire.Request, reply *wire.Reply) (jobs.Chunk, error) {
 	return c, nil
 }
 
-// Take commits the peer's reply to a request. The rows and the cursor are one
-// transaction; the next request confirms it.
+// Take commits the peer's reply to a request: rows and cursor in a transaction, which the next request
+// confirms.
 func (e *Engine) Take(ctx context.Context, req wire.Request, reply wire.Reply) error {
 	h := &reply.Hello
 	if err := e.recordHello(ctx, h); err != nil {
@@ -72,7 +72,7 @@ func (e *Engine) Take(ctx context.Context, req wire.Request, reply wire.Reply) e
 			return err
 		}
 	}
-	_, current := e.store.Reading().Take(c) // a late chunk does not show what is in effect now
+	_, current := e.store.Reading().Take(c) // a late chunk may be outdated
 	changed, err := e.store.Receive(ctx, c)
 	now := e.now()
 	e.mu.Lock()
@@ -188,8 +188,8 @@ func (e *Engine) recordHeartbeat(h wire.Heartbeat) {
 	e.recordLoad(now, h.Load, true)
 }
 
-// recordLoad records how busy the peer is. Its scheduler's data stays until it
-// sends new data, or restarts.
+// recordLoad records how busy the peer is. The peer's scheduler data stays until replaced, or until
+// the peer restarts.
 func (e *Engine) recordLoad(now time.Time, l Load, same bool) {
 	switch {
 	case l.Fleet != nil:

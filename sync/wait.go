@@ -17,7 +17,7 @@ type Wait struct {
 	items  []waiter
 	left   int           // items not yet decided
 	done   chan struct{} // closed when left is 0
-	reason string        // why the rest is local; "" while it waits
+	reason string        // why the unconfirmed rows count as local; "" while waiting
 }
 
 // waiter is one row of a write.
@@ -268,7 +268,7 @@ func (ws *waiters) move(it *waiter, at jobs.LSeq) {
 	}
 }
 
-// end removes a waiter. The last of a wait wakes it.
+// end removes a waiter, and wakes the wait after the last waiter.
 func (ws *waiters) end(it *waiter, both bool) {
 	if it.ended {
 		return

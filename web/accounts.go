@@ -17,9 +17,8 @@ import (
 	"workmanager/web/auth"
 )
 
-// The limits of one caller. A caller has two accounts, one for its token and one for
-// its address, and each request is charged to both. Requests of the peer are not
-// charged, nor are those on loopback where no token is required.
+// Rate limits. A caller has two accounts, by token and by address, and each request is charged to
+// both. Requests of the peer are not charged, nor are loopback requests where no token is required.
 
 // Resources that are counted in places and released after use.
 const (
@@ -165,7 +164,7 @@ func until(l *rate.Limiter, now time.Time, n float64) time.Duration {
 	return time.Duration(min(lack/float64(l.Limit()), 3600) * float64(time.Second))
 }
 
-// admit charges one request, or returns why it is rejected.
+// admit charges a request, or returns the reason for rejection.
 func (a *account) admit(now time.Time) (refusal, error) {
 	if l := a.bytes; l != nil {
 		if wait := until(l, now, -maxDebt*float64(l.Limit())); wait > 0 {
@@ -187,8 +186,7 @@ func (a *account) chargeUnknownToken(now time.Time) error {
 	return nil
 }
 
-// admission is the context of a request: its authenticated caller, and the accounts
-// that it is charged to.
+// admission is the context of a request: the authenticated caller, and the accounts to charge.
 type admission struct {
 	context.Context //nolint:containedctx // it is one
 	caller          auth.Caller

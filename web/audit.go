@@ -13,8 +13,8 @@ import (
 	"workmanager/web/api"
 )
 
-// The size of the audit log in memory, and the most rejected requests per second in it,
-// so that no caller can fill the log with them.
+// The size of the audit log in memory, and the most rejected requests logged per second, so that no
+// caller can flood the log.
 const (
 	maxActions   = 1000 // of operators
 	maxEvents    = 1000 // logins, enrolments and refusals
@@ -88,7 +88,7 @@ func (t *auditLog) enrolled(a *admission, worker string, ok bool) {
 	t.add(&t.events, slog.LevelInfo, entryOf(a, "enrol", worker, outcome, ""))
 }
 
-// refused records a rejected request. Above auditRate they are only counted.
+// refused records a rejected request, or above auditRate only counts the request.
 func (t *auditLog) refused(a *admission, route, code, why string) {
 	if !t.quiet.Allow() {
 		t.mu.Lock()

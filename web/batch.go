@@ -64,7 +64,7 @@ type batchRun struct {
 	ttl        time.Duration
 	spool      *spool
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the rest
 	change  sync.Cond
 	open    *group // filled by parse, not yet taken by submit
 	taken   int64  // groups taken
@@ -122,7 +122,7 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) error {
 		b.abort()
 	}
 	stages.Wait()
-	if b.open != nil { // nobody took it
+	if b.open != nil { // no stage took the group
 		b.open.release()
 	}
 	b.spool.close()
@@ -138,7 +138,7 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// stage runs f; a panic in it ends this batch only.
+// stage runs f; a panic ends only this batch.
 func (b *batchRun) stage(wg *sync.WaitGroup, name string, f func()) {
 	wg.Go(func() {
 		defer func() {
@@ -151,7 +151,7 @@ func (b *batchRun) stage(wg *sync.WaitGroup, name string, f func()) {
 	})
 }
 
-// abort ends all stages: nobody takes the replies any more.
+// abort ends all stages when the replies can no longer be sent.
 func (b *batchRun) abort() {
 	b.stop()
 	b.mu.Lock()
@@ -278,7 +278,7 @@ func (b *batchRun) longLine() error {
 	return upload.TooLarge("the line has more than %d bytes, which is the limit; send this job by itself, or, if the line holds many jobs, send one per line with curl --data-binary (-d removes line breaks)", b.s.cfg.Limits.BatchLineBytes)
 }
 
-// parseLine adds one line to g. A blank one counts but is not answered.
+// parseLine adds a line to g. A blank line is counted but not answered.
 func (b *batchRun) parseLine(g *group, reader *lineReader, line int64, text []byte) {
 	text = bytes.TrimPrefix(text, []byte(upload.ByteOrderMark)) // of a file; several may be sent as one batch
 	if blanks(text, 0) == len(text) {

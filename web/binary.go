@@ -50,8 +50,8 @@ func newProgramFigures() programFigures {
 	}
 }
 
-// program answers GET /worker/binary/{arch}. It needs no authentication: an instance
-// downloads the program before it has a credential, and the program is public.
+// program serves GET /worker/binary/{arch} without authentication: an instance downloads the binary
+// before having a credential, and the binary is public.
 func (s *Server) program(w http.ResponseWriter, r *http.Request) error {
 	arch := r.PathValue("arch")
 	if s.cfg.Programs == nil || arch != "amd64" && arch != "arm64" {
@@ -112,8 +112,8 @@ func oneRange(given []string, size int64) bool {
 	return err == nil && to >= from
 }
 
-// deadlineWriter sets a deadline for each write of a long answer, and counts the bytes.
-// It has no ReadFrom, which would send a file in one write.
+// deadlineWriter sets a deadline for each write of a long response, and counts the bytes. ReadFrom is
+// omitted because a file would be sent in a single write.
 type deadlineWriter struct {
 	http.ResponseWriter
 	rc     *http.ResponseController

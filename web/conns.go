@@ -25,7 +25,7 @@ type conns struct {
 	max   int // 0: no bound
 	began time.Time
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the rest
 	open     map[*conn]struct{}
 	from     map[netip.Addr]int
 	logged   time.Time // when rejected connections were last logged
@@ -47,8 +47,8 @@ func (t *conns) len() int {
 	return len(t.open)
 }
 
-// Listener returns l with its connections counted and bounded. With secure they use
-// TLS, and are closed without an answer when rejected.
+// Listener wraps l to count and bound connections. With secure, connections use TLS, and are closed
+// without a response when rejected.
 func (s *Server) Listener(l net.Listener, secure bool) net.Listener {
 	return &listener{l, &s.conns, secure}
 }
@@ -203,7 +203,7 @@ func refuse(nc net.Conn, err error, secure bool) {
 		p, _ := problem(err)
 		p.Status, p.Title = http.StatusServiceUnavailable, statuses[jobs.CodeBusy].title
 		if b, err := encode(p); err == nil {
-			_ = nc.SetWriteDeadline(time.Now().Add(upload.DrainTimeout)) // it is closed at once all the same
+			_ = nc.SetWriteDeadline(time.Now().Add(upload.DrainTimeout)) // the connection is closed at once anyway
 			_, _ = fmt.Fprintf(nc, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: %s\r\nContent-Length: %s\r\nRetry-After: 1\r\nConnection: close\r\n\r\n%s",
 				api.MediaProblem, strconv.Itoa(len(b)), b)
 		}

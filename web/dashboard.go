@@ -109,9 +109,8 @@ func loadPages() map[string]document {
 	return found
 }
 
-// page answers with a page, or, where the query asks for one, with a file of it. A
-// browser that shows the page at /queue, behind a proxy, finds "?asset=style.css" there,
-// and "assets/style.css" only where the address ends in a slash.
+// page serves a page, or the asset named in the query. Behind a proxy, a page at /queue can load
+// "?asset=style.css", whereas "assets/style.css" works only if the address ends in a slash.
 func page(name string, w http.ResponseWriter, r *http.Request) error {
 	if r.URL.RawQuery != "" {
 		if file := r.URL.Query().Get("asset"); file != "" {

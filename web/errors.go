@@ -62,8 +62,8 @@ var statuses = map[jobs.Code]struct {
 // internalDetail is the detail of every internal error.
 const internalDetail = "internal error"
 
-// problem returns the body of the answer for err, and its Retry-After. An error without
-// a code is internal, and the caller gets no details of it.
+// problem returns the response body and Retry-After for err. An error without a code is internal, and
+// the details are withheld.
 func problem(err error) (api.Problem, time.Duration) {
 	e, ok := errors.AsType[*jobs.Error](err)
 	if !ok {
@@ -89,9 +89,9 @@ func problem(err error) (api.Problem, time.Duration) {
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	h := w.Header()
 	if r.Context().Err() != nil && errors.Is(err, context.Canceled) {
-		err = jobs.Errorf(jobs.CodeUnavailable, "the client disconnected") // so nobody reads this
+		err = jobs.Errorf(jobs.CodeUnavailable, "the client disconnected") // never received
 	}
-	h.Del(api.HeaderWarning) // it describes an accepted job
+	h.Del(api.HeaderWarning) // the warning describes an accepted job
 	p, retry := problem(err)
 	s.failed.count(jobs.Code(p.Code))
 	if why := codeRefusals[jobs.Code(p.Code)]; why != 0 {

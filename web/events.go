@@ -24,8 +24,8 @@ const (
 	maxProgress     = 64 // leased jobs of one progress event
 )
 
-// hub takes one status snapshot for all event streams, and encodes it once for each
-// group of viewers with the same rights. Its loop runs only while there are viewers.
+// hub takes a single status snapshot for all event streams, encoded once for each group of viewers
+// with the same rights. The loop runs only while viewers are connected.
 type hub struct {
 	s *Server
 

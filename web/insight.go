@@ -11,7 +11,7 @@ import (
 type Insight interface {
 	// History returns how the queue was, of the last hour or of the last day.
 	History(day bool) api.History
-	// Explain returns why a job has its state, and what delays it.
+	// Explain returns the reason for a job's state and for any delay.
 	Explain(ctx context.Context, id jobs.ID) (api.Explanation, error)
 }
 

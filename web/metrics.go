@@ -33,7 +33,7 @@ func one[N int | int64 | uint64 | float64](f func(s *api.Status) N) func(*api.St
 	return func(s *api.Status, set func(float64, ...string)) { set(float64(f(s))) }
 }
 
-// byState sets one sample for each state, which is its last label.
+// byState sets a sample for each state, which is the last label.
 func byState(set func(float64, ...string), t api.Totals, labels ...string) {
 	set(float64(t.Queued), append(labels, string(jobs.StateQueued))...)
 	set(float64(t.Leased), append(labels, string(jobs.StateLeased))...)
@@ -333,9 +333,8 @@ func (c snapshot) Collect(ch chan<- prometheus.Metric) {
 	ch <- commits(c.status.SinceStart.Commits)
 }
 
-// metrics serves the snapshot to Prometheus, and the figures of the Go runtime and the
-// process under their usual names. It has its own registries, without the metrics that
-// libraries register globally.
+// metrics serves the snapshot to Prometheus, with the standard Go runtime and process metrics. Private
+// registries keep out the metrics that libraries register globally.
 func (s *Server) metrics() http.Handler {
 	process := prometheus.NewRegistry()
 	process.MustRegister(s.sent.requests, s.sent.bytes, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

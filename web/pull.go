@@ -91,14 +91,14 @@ func writePulled(w http.ResponseWriter, r *http.Request, found []jobs.Result) bo
 	return flushed(out.rc)
 }
 
-// flushed sends what was written so far, and reports whether the client takes it.
+// flushed flushes the response, and reports whether the client is still receiving.
 func flushed(rc *http.ResponseController) bool {
 	err := rc.Flush()
 	return err == nil || errors.Is(err, http.ErrNotSupported) // in tests without a connection
 }
 
-// chunkWriter writes a long answer piece by piece, each with its own deadline, so
-// that neither the answer nor a client that does not take it costs much.
+// chunkWriter writes a long response in chunks, each with a deadline, to bound the cost of a large
+// response or a stalled client.
 type chunkWriter struct {
 	w   http.ResponseWriter
 	rc  *http.ResponseController

@@ -60,7 +60,7 @@ func missing(in, name, hint string) error {
 	return jobs.Invalid(in, name, "value_error.missing", "field required%s", hint)
 }
 
-// iterations reads the count from the query. hint says where to give a missing count.
+// iterations reads the count from the query. hint explains where to give a missing count.
 func (p *params) iterations(hint string) uint64 {
 	v, ok := p.get("iterations")
 	if !ok {
@@ -94,9 +94,8 @@ func checkIterations(in string, n uint64) error {
 	return jobs.Invalid(in, "iterations", "value_error.number", "%d is not from 1 to %d (2^53)", n, uint64(jobs.MaxIterations))
 }
 
-// parseInteger reads an integer as the old service did: blanks around it, a sign,
-// leading zeros and single underscores between digits do no harm. One beyond
-// 64 bits is the nearest that fits.
+// parseInteger reads an integer as the old service did: surrounding blanks, a sign, leading zeros and
+// single underscores between digits are allowed. A value beyond 64 bits is clamped.
 func parseInteger(s string) (n int64, ok bool) {
 	s = strings.TrimSpace(s)
 	neg := false

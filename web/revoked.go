@@ -41,9 +41,8 @@ func errRevoked() error {
 
 type authorizedKey struct{}
 
-// call calls f for a request. With authentication it rejects the answer of a long call
-// if the credentials are no longer valid; cancelWhenRevoked checks them during the
-// call.
+// call calls f for a request. With authentication, the response of a long call is withheld if the
+// credentials are no longer valid; cancelWhenRevoked checks during the call.
 func call[Req, Resp any](s *Server, w http.ResponseWriter, r *http.Request, f func(context.Context, Req) (Resp, error), req Req) (Resp, error) {
 	ctx := r.Context()
 	if _, asked := auth.CallerOf(ctx); !asked {

@@ -9,8 +9,8 @@ import (
 	"workmanager/web/auth"
 )
 
-// route is one line of the table: a pattern of http.ServeMux, the roles that may call
-// it where tokens are required, and its handler. A GET route also serves HEAD.
+// route is a line of the table: a pattern of http.ServeMux, the roles allowed where tokens are
+// required, and the handler. A GET route also serves HEAD.
 type route struct {
 	pattern string
 	may     auth.Role
@@ -19,7 +19,7 @@ type route struct {
 
 // The roles that may call a route. A route without any rejects every caller.
 const (
-	anyone            = auth.Anonymous | users | auth.Enrol | auth.Worker | auth.Peer // pages and documents of the binary, and whether it is alive
+	anyone            = auth.Anonymous | users | auth.Enrol | auth.Worker | auth.Peer // embedded pages and documents, and health checks
 	users             = auth.Client | auth.Operator
 	operators         = auth.Operator
 	enrolling         = auth.Enrol

@@ -17,8 +17,8 @@ const (
 	spoolFiles  = 4 << 30 // of all batches
 )
 
-// spool is a queue of reply bytes between the stages that commit jobs and the one that
-// sends. It has one reader and one writer.
+// spool is a queue of reply bytes between the committing stages and the sending stage, with a single
+// reader and a single writer.
 type spool struct {
 	dir string
 	rc  *http.ResponseController
@@ -107,8 +107,8 @@ func (q *spool) spill(p []byte) int {
 	return n
 }
 
-// take moves the oldest bytes into p. It waits for some; more reports whether there are
-// others already. It returns 0 at the end.
+// take waits for bytes and moves the oldest into p; more reports whether others are buffered. The
+// count is 0 at the end.
 func (q *spool) take(p []byte) (n int, more bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -138,9 +138,8 @@ func (q *spool) take(p []byte) (n int, more bool, err error) {
 	return n, q.head < len(q.mem) || q.r < q.w, err
 }
 
-// A simple client reads replies only after it has sent everything. So a write to the
-// client may block while the body still arrives; once the body is at its end, or no
-// room is left, it may not.
+// A simple client reads replies only after sending everything. So a write to the client may block
+// while the body still arrives, but not once the body has ended or the spool is full.
 
 // bodyEnded must be called when the client has sent its whole body.
 func (q *spool) bodyEnded() {

@@ -47,8 +47,8 @@ func (s *Server) healthz(context.Context, none) (api.Health, error) {
 	return api.Health{Status: "ok"}, nil
 }
 
-// readyz answers 200 while the API serves, with or without the peer. It lists problems
-// by code only, since it needs no authentication.
+// readyz responds with 200 while the API serves, with or without the peer. Problems are listed by code
+// only, since the route needs no authentication.
 func (s *Server) readyz(ctx context.Context, _ none) (api.Health, error) {
 	if s.stopping() {
 		return api.Health{}, errStopping()

@@ -11,14 +11,14 @@ import (
 	"workmanager/web/upload"
 )
 
-// submission is one job of either type, as every route reads it. Its Order goes to the store unchanged.
+// submission is a job of either type, as read by every route. The Order goes to the store unchanged.
 type submission struct {
 	jobs.Order // a hash job uses only Priority
 	key        string
 	ack        jobs.Ack
 
 	isProgram bool
-	fileRefs  []api.JobFile // holdFiles resolves them to Order.Files
+	fileRefs  []api.JobFile // resolved to Order.Files by holdFiles
 
 	// For hash jobs only:
 	v1         jobs.Value
@@ -89,10 +89,10 @@ func warnIgnored(w http.ResponseWriter, r *http.Request, fields []upload.Field, 
 	}
 }
 
-// dataOnly reads what PUT /enqueue takes: the parameters from the query and the header,
-// the data from the body in any of its forms. A form may supply iterations if the query
-// does not. A wrong parameter is rejected without waiting for a large body; with a small
-// one the answer includes errors of the data. The caller must release the uploads.
+// dataOnly reads a PUT /enqueue request: the parameters from the query and the header, and the data
+// from the body in any encoding. A form may supply iterations if the query does not. A wrong parameter
+// is rejected without waiting for a large body; for a small body the response includes errors of the
+// data. The caller must release the uploads.
 func (s *Server) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (sub submission, err error) {
 	p := params{r: r, limits: &s.cfg.Limits}
 	if kind, given := p.get("kind"); given {
@@ -151,7 +151,7 @@ func (p *params) formIterations(fields []upload.Field, hint string) uint64 {
 	return p.iterations(hint)
 }
 
-// enqueueOne commits one job and returns its outcome.
+// enqueueOne commits a single job.
 func (s *Server) enqueueOne(r *http.Request, sub *submission) (jobs.Outcome, error) {
 	if s.stopping() {
 		return jobs.Outcome{}, errStopping()

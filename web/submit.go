@@ -71,7 +71,7 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 }
 
 // jsonJob reads an api.SubmitJob, however large its data is, with the other members
-// before or behind it. The query and the header replace members that the body does not
+// before or after the data. The query and the header replace members that the body does not
 // have. The caller must release the uploads.
 func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) (sub submission, err error) {
 	p := params{r: r, limits: &s.cfg.Limits}

@@ -12,7 +12,7 @@ import (
 	"workmanager/jobs"
 )
 
-// validate is the one validator. It is safe for concurrent use.
+// validate is the shared validator, safe for concurrent use.
 var validate = newValidator()
 
 func newValidator() *validator.Validate {
@@ -46,8 +46,8 @@ func check(in string, v any) error {
 	return p.err()
 }
 
-// message describes the error of a field, for each rule and kind that the tags use. It
-// repeats the value, or its length if that is wrong.
+// message describes the error of a field, for each rule and type that the tags use. The text includes
+// the invalid value or length.
 func message(fe validator.FieldError) (kind, msg string) {
 	value := fe.Value()
 	switch fe.Tag() {
@@ -80,7 +80,7 @@ func message(fe validator.FieldError) (kind, msg string) {
 	return "value_error." + fe.Tag(), fmt.Sprintf("violates the rule %s=%s", fe.Tag(), fe.Param())
 }
 
-// decodeField reads one JSON value into v. Its errors have no Go types.
+// decodeField reads a JSON value into v. Errors mention no Go types.
 func decodeField(in, name string, raw []byte, v any) error {
 	err := decodeWhole(raw, func(text []byte) error { return json.Unmarshal(text, v) })
 	if err == nil {

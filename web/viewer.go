@@ -13,7 +13,7 @@ import (
 type viewer struct {
 	client bool   // gets totals; operators, and all callers without authentication, get everything
 	owner  string // whose open jobs are counted
-	view   string // the only owner whose jobs it sees, "" for all
+	view   string // the only owner whose jobs are visible, "" for all
 }
 
 func viewerOf(ctx context.Context) viewer {

@@ -121,7 +121,7 @@ func (s *Server) report(ctx context.Context, req reportRequest) (reportReply, er
 	var out reportReply
 	out.Nodes, _ = s.nodes()
 	out.verdicts = make([]jobs.Verdict, len(batch))
-	mine, place := batch[:0], make([]int, 0, len(batch)) // the reports on jobs that it leased, now or before
+	mine, place := batch[:0], make([]int, 0, len(batch)) // the reports on jobs that the worker leased, now or before
 	for i := range batch {
 		out.verdicts[i] = jobs.Lost
 		if s.mayReport(ctx, &batch[i]) {
@@ -192,8 +192,8 @@ func (s *Server) nodes() ([]string, bool) {
 	return urls, apart
 }
 
-// workerOf checks the description of a worker. Its name identifies the worker, and
-// pages display all of it.
+// workerOf checks the description of a worker. The name identifies the worker; pages display every
+// field.
 func workerOf(w *api.Worker) (jobs.Worker, error) {
 	var wrong problems
 	for _, f := range []struct{ name, value, also string }{

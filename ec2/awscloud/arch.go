@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// arm matches the types with Arm processors: a g after the generation, and the first of
-// them. It is right for all 1,263 types of November 2026 but those of Macs, which
-// cannot run workers.
+// arm matches the types with Arm processors: a g after the generation, and the first Arm type. The
+// pattern is right for all 1,263 types of November 2026 except Macs, which cannot run workers.
 var arm = regexp.MustCompile(`^(a1|[a-z]+[0-9]+[a-z]*g[a-z]*)[.-]`)
 
 // ArchOf returns the architecture of an instance type: amd64 or arm64.
@@ -21,8 +20,8 @@ func ArchOf(name string) string {
 	return "amd64"
 }
 
-// CheckTypes returns an error if the types of a fleet have more than one architecture,
-// since all share one image, or one without a program.
+// CheckTypes returns an error if a fleet's types, which share an image, differ in architecture, or if
+// no binary exists for the architecture.
 func CheckTypes(names []string, programs map[string]string) error {
 	byArch := map[string][]string{}
 	for _, n := range names {

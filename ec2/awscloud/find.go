@@ -15,8 +15,7 @@ import (
 	"workmanager/ec2"
 )
 
-// debianOwner is the account that publishes Debian's images. Anybody can publish an
-// image with Debian's name.
+// debianOwner is the account that publishes Debian's images. Any account can use Debian's image names.
 const debianOwner = "136693071363"
 
 // Place is the image, the network and the security group of launches.
@@ -28,11 +27,10 @@ type Place struct {
 	SecurityGroup string
 }
 
-// Find completes a place from EC2: the newest image of Debian 12 for the architecture,
-// the default subnet of each zone, and the security group with the tags of the
-// cluster's workers. Two nodes may find different images at different times, and then
-// launch with different parameters under one token, so deployments should name them. It
-// is safe for concurrent use.
+// Find completes a place from EC2: the newest image of Debian 12 for the architecture, the default
+// subnet of each zone, and the security group with the tags of the cluster's workers. Two nodes may
+// find different images at different times, and then launch with different parameters under the same
+// token, so deployments should name the image. Find is safe for concurrent use.
 func (c *Cloud) Find(ctx context.Context, want Place, arch string) (Place, error) {
 	err := errors.Join(c.findImage(ctx, &want, arch), c.findSubnets(ctx, &want), c.findGroup(ctx, &want))
 	return want, err

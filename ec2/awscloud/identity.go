@@ -19,8 +19,8 @@ const slotPath = "tags/instance/" + tagSlot
 // identityRetry is the pause between attempts: the service may start after the worker.
 const identityRetry = time.Second
 
-// Identity returns the ID of this instance, and its slot, -1 if the service shows no
-// tags. It retries until it has an answer or ctx is done.
+// Identity returns this instance's ID and slot, -1 if the service shows no tags, retrying until ctx is
+// done.
 func (n *Notices) Identity(ctx context.Context) (id string, slot int, err error) {
 	if n.disabled {
 		return "", -1, errMetadataDisabled

@@ -13,12 +13,11 @@ import (
 	"time"
 )
 
-// UserData is the boot script of an instance. Both nodes must render the same bytes,
-// since it is a launch parameter that the token is bound to. It has no secret: a worker
-// is authenticated by its instance.
+// UserData is the boot script of an instance. Both nodes must render the same bytes, since the launch
+// token is bound to the script. The script has no secret: a worker is authenticated by its instance.
 type UserData struct {
 	Nodes []string // https URLs of the nodes; the script tries each
-	CA    string   // PEM certificates of the nodes' authority; "": those of the image
+	CA    string   // PEM certificates of the nodes' authority; "" uses the image's trust store
 	// BinaryPath is the route to download the program from a node, without the
 	// architecture that follows, amd64 or arm64. HealthPath answers while a node is
 	// healthy.
@@ -96,7 +95,7 @@ func (u UserData) Render() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// checkCA rejects everything but certificates, since user data is no secret.
+// checkCA rejects everything but certificates, since user data is not secret.
 func checkCA(text string) error {
 	rest := []byte(strings.TrimSpace(text))
 	for len(rest) > 0 {

@@ -1,10 +1,8 @@
-// Package ec2sim simulates a fleet in virtual time: workloads of known cost,
-// workers that take a while to boot and are billed, and the rules that size the
-// fleet, among them ec2.Plan itself. It computes what each rule costs and how long
-// jobs take, and the bounds that no rule can beat.
+// Package ec2sim simulates a fleet in virtual time: workloads of known cost, workers that take a while
+// to boot and are billed, and the rules that size the fleet, including ec2.Plan. The results are each
+// rule's cost and job latency, and the bounds that no rule can beat.
 //
-// It does not simulate faults, Spot, prices of anything but workers, or wrong
-// estimates of what chains cost.
+// Not simulated: faults, Spot, prices of anything but workers, and wrong estimates of a chain's cost.
 package ec2sim
 
 import (
@@ -28,7 +26,7 @@ const (
 
 	minBoot, maxBoot, expectedBoot = 40, 90, 65 // seconds
 	minBilled                      = 60         // seconds
-	lostOnMove                     = 15         // seconds of a chain that are lost when it moves
+	lostOnMove                     = 15         // seconds of work lost when a chain moves
 	horizon                        = 4 * 86400
 	// scale converts lane-seconds to iterations.
 	scale = 1 << 20

@@ -1,12 +1,9 @@
-// Package ec2test is a fake EC2. It behaves in the ways that a scheduler must cope
-// with: lists that lag behind and go backwards, tokens that stand for one instance
-// however often they are used, launches that run out of capacity and bind their
-// token, responses that are lost, instances that boot slowly, fail or are
-// interrupted. It speaks EC2's wire protocol over HTTP, so that the real SDK can be
-// used ([EC2] is an http.Handler), and is a Cloud by itself, for runs by the
-// thousand ([EC2.Cloud]).
+// Package ec2test is a fake EC2 with the behaviour that a scheduler must cope with: lists that lag
+// behind and go backwards, idempotency tokens, launches that run out of capacity and bind their token,
+// lost responses, and instances that boot slowly, fail or are interrupted. [EC2] is an http.Handler
+// with EC2's wire protocol, for the real SDK. [EC2.Cloud] skips HTTP, for thousands of fast tests.
 //
-// It checks no signature, implements few actions, and starts nothing.
+// The fake checks no signature, implements few actions, and starts nothing.
 package ec2test
 
 import (
@@ -25,7 +22,7 @@ import (
 const (
 	shutdownTime = 20 * time.Second
 	shownTime    = time.Hour      // for which an instance is listed after its end
-	tokenTime    = 24 * time.Hour // for which its token stays bound after its end
+	tokenTime    = 24 * time.Hour // how long a token stays bound after the instance has ended
 )
 
 // Options configure the fake. The zero value is a cloud without faults.
@@ -41,8 +38,7 @@ type Options struct {
 	// DeadInstance answers a token whose instance has ended with that instance instead
 	// of an error. EC2 does either.
 	DeadInstance bool
-	// Fault may make a call fail, before it has any effect; nil lets it continue. It is
-	// called under the lock.
+	// Fault may make a call fail before any effect; nil lets the call continue. The lock is held.
 	Fault func(c Call) *Fault
 	// OnLaunch is called with each new instance and all that are alive, including it.
 	OnLaunch func(i Instance, alive []Instance)
@@ -96,9 +92,9 @@ type Instance struct {
 	ID, Image, Type, Subnet, Zone string
 	Address                       string
 	Spot                          bool
-	Public                        bool   // it has a public address, the same as its own
+	Public                        bool   // has a public address, equal to the private address
 	Group                         string // the first of its security groups
-	GiB                           int    // of its volume, 0: as the image has it
+	GiB                           int    // volume size; 0 means the image's
 	ShutdownTerminates            bool
 	UserData                      string // base64
 	Token                         string
@@ -282,7 +278,7 @@ func (e *EC2) alive() []Instance {
 	return out
 }
 
-// answer returns an instance as the response to its launch shows it.
+// answer returns an instance as shown in the response to the launch.
 func (e *EC2) answer(i Instance) shown {
 	now := e.o.Now()
 	if !i.Alive() && !now.Before(i.EndedAt) { // however long ago
@@ -291,7 +287,7 @@ func (e *EC2) answer(i Instance) shown {
 	return shown{i, i.state(now, 0, e.o.Shutdown)}
 }
 
-// shown is an instance as one response shows it.
+// shown is an instance as shown in a response.
 type shown struct {
 	Instance
 	state ec2.State
@@ -361,8 +357,8 @@ func (e *EC2) end(i *Instance, why string) {
 	}
 }
 
-// Shutdown powers an instance off from inside: it terminates, or stops if it was
-// launched that way. Shutdown reports whether it was alive.
+// Shutdown powers an instance off from inside, which terminates or stops the instance according to the
+// launch parameters. The result reports whether the instance was alive.
 func (e *EC2) Shutdown(id string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// ownGroup keeps a process from getting the signals of this process's terminal: the
-// node ends it in its own time.
+// ownGroup shields a worker from the signals of the node's terminal: the node decides when to stop
+// workers.
 func ownGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
 func interrupt(pid int) error { return syscall.Kill(-pid, syscall.SIGTERM) }

@@ -93,7 +93,7 @@ func (e *Executor[T]) Advance(steps uint64) uint64 {
 		}
 	}
 	hashes := n * uint64(now)
-	for i := now; i < e.active; i++ { // those that have waited change places with others
+	for i := now; i < e.active; i++ { // waiting chains change places with running chains
 		e.swap(i, e.turn%now)
 		e.turn++
 	}

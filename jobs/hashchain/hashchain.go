@@ -7,16 +7,14 @@
 // package starts no goroutine, but to measure all cores, logs nothing and knows
 // nothing of jobs.
 //
-// On amd64 the kernels are written by the generator in _asm: 16 or 8 chains in
-// AVX-512, 4 in AVX-512VL or AVX2, and one on integer registers with its schedule
-// in vectors. All use that a message is a value of 64 bytes: the padding is
-// constant, the state starts at the IV, and words stay words from one hash to
-// the next. Elsewhere, and with -tags purego, crypto/sha512 computes, which on
-// arm64 has instructions for it.
+// On amd64 the kernels are written by the generator in _asm: 16 or 8 chains in AVX-512, 4 in AVX-512VL
+// or AVX2, and a single chain on integer registers with the schedule in vectors. All exploit the fixed
+// 64-byte message: the padding is constant, the state starts at the IV, and no bytes are swapped
+// between hashes. Elsewhere, and with -tags purego, crypto/sha512 is used, which has hardware support
+// on arm64.
 //
-// A core is bound by its ports or by the latency of a round, so some kernels stand
-// twice: with fewest instructions, and with the shortest way from round to round.
-// [Calibrate] measures which of them a machine runs faster.
+// A core is limited by ports or by the latency of a round, so some kernels have two variants: fewest
+// instructions, and shortest critical path. [Calibrate] measures which is faster on a machine.
 //
 // [Sums] is plain SHA-512 of many long messages, four at a time in AVX2.
 package hashchain

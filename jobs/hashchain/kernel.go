@@ -193,8 +193,8 @@ func Calibrate() []Kernel {
 type dispatch struct {
 	lanes    int                   // as Lanes returns
 	byActive [MaxLanes + 1]*kernel // by the number of active chains
-	// atOnce is how many of the active chains are advanced at once. It is fewer than
-	// all where a narrower kernel, full, in turns, takes all of them on faster.
+	// atOnce is how many of the active chains are advanced at once: fewer than all if taking turns in
+	// a full, narrower kernel is faster.
 	atOnce [MaxLanes + 1]int
 }
 
@@ -216,7 +216,7 @@ const better = 0.95
 // are about equal it stays as it is.
 func (d *dispatch) measured(ks []*kernel, cost []float64) *dispatch {
 	out := &dispatch{lanes: 1}
-	var spent [MaxLanes + 1]float64 // a step of so many chains
+	var spent [MaxLanes + 1]float64 // cost of a step, by number of chains
 	for active := 1; active <= MaxLanes; active++ {
 		all := func(i int) float64 { return float64((active+ks[i].lanes-1)/ks[i].lanes) * cost[i] }
 		best := 0

@@ -34,11 +34,10 @@ func Features() []string {
 	return out
 }
 
-// native lists the kernels of amd64. The costs are cycles a step on Redwood
-// Cove, where ports are the limit: [Calibrate] finds those of a core whose limit is
-// latency, Zen 5, which the short kernels and the one of 16 lanes are for. Package cpu
-// also asks whether the system keeps the registers, and heeds
-// GODEBUG=cpu.avx512f=off,cpu.avx2=off, which makes one machine test as another.
+// native lists the kernels of amd64. The costs are cycles per step on Redwood Cove, which is limited
+// by ports. [Calibrate] measures the costs on a core limited by latency, such as Zen 5, for which the
+// short and the 16-lane kernels exist. Package cpu also checks that the OS saves the registers, and
+// respects GODEBUG=cpu.avx512f=off,cpu.avx2=off, so that other kernels can be tested.
 var native = []*kernel{
 	{
 		name: "single-avx512vl", lanes: 1, cost: 560,
@@ -84,8 +83,8 @@ var native = []*kernel{
 
 func hasAVX512() bool { return cpu.X86.HasAVX512F && cpu.X86.HasAVX512VL }
 
-// run1, run4 and run8 run a kernel of so many lanes: its words lie side by side, so
-// they are copied, at most 512 bytes a slice.
+// run1, run4 and run8 run a kernel of 1, 4 or 8 lanes. The kernel needs contiguous words, so the words
+// are copied, at most 512 bytes a slice.
 func run1(s *state, at int, n uint64, steps func(*[8]uint64, uint64)) {
 	var st [8]uint64
 	for w := range s {

@@ -37,14 +37,12 @@ type Measurement struct {
 // windowSteps makes a window of about half a millisecond.
 const windowSteps = 2000
 
-// Measure times, in this order: v = sha512.Sum512(v[:]) as the baseline; every
-// available kernel with all lanes full, or those named; what is chosen for fewer
-// chains than fill a core; the executor with jobs of 1,000 and 10,000 iterations
-// in steady state; and the widest kernel on all cores at once. A repetition, of
-// which there is at least one, is one window of each in turn, so that a wandering
-// clock meets all alike. It returns an error if ctx ends first,
-// if a name is of no kernel that this machine can run, or if any value was
-// wrong. It holds its thread, for about 10 ms a repetition.
+// Measure times, in this order: v = sha512.Sum512(v[:]) as the baseline; every available or named
+// kernel with all lanes full; the kernels chosen for partly filled cores; the executor with jobs of
+// 1,000 and 10,000 iterations in steady state; and the widest kernel on all cores at once. Each
+// repetition (at least one) times every item in turn, so that frequency changes affect all alike.
+// Measure fails if ctx ends first, if a named kernel is unavailable, or if any value was wrong.
+// Measure locks the thread, for about 10 ms a repetition.
 func Measure(ctx context.Context, repetitions int, names ...string) ([]Measurement, error) {
 	repetitions = max(repetitions, 1)
 	runtime.LockOSThread()
@@ -213,7 +211,7 @@ func fewChains(d *dispatch, chains int) subject {
 			from := threadTime()
 			hashes = e.Advance(windowSteps)
 			spent = threadTime() - from
-			// Those that have waited have changed places with others.
+			// Waiting chains have changed places with running chains.
 			on := 0
 			for i := range chains {
 				for j := range chains {

@@ -7,8 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// floorFirst: the floor of a chunk is applied before its rows, so an open row
-// below it is raised as it arrives, and sent back.
+// floorFirst: a chunk's floor is applied before the rows, so an open row below the floor is raised on
+// arrival, and sent back.
 func floorFirst(w *world) {
 	job := w.a.fresh(1)[0]
 	floor := w.now.Add(time.Hour)

@@ -1,7 +1,6 @@
-// Package jobstest tests what any store of rows must do, whatever its
-// implementation: [Exercise] runs the same promises of replication against the
-// SQLite store and against the simulator's store in memory. A rule that only
-// one of them keeps is a failing test, and so is one that neither does.
+// Package jobstest is the conformance test for stores of rows: [Exercise] checks the same replication
+// guarantees against the SQLite store and against the simulator's store in memory. A rule broken by
+// either store fails the test.
 package jobstest
 
 import (
@@ -11,7 +10,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Fact is one change to a job; at returns the instant of it.
+// Fact is a change to a job; at returns the time of the change.
 type Fact struct {
 	ID    jobs.ID
 	Apply func(j jobs.Job, at func() time.Time) (jobs.Job, bool)
@@ -69,8 +68,7 @@ type Options struct {
 	OnStamp, OnCommit func(changed []jobs.Changed)
 }
 
-// Disk is the data that survives a restart. If an operation fails, it fails the
-// test that it was made for.
+// Disk is the data that survives a restart. A failed operation fails the test.
 type Disk interface {
 	// Open starts a node on the disk, under a new boot.
 	Open(o Options) Store

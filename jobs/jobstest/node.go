@@ -239,7 +239,7 @@ func (n *node) take(c jobs.Chunk) []jobs.Changed {
 	return changed
 }
 
-// pull reads a chunk and applies it.
+// pull reads and applies a chunk.
 func (n *node) pull(peer *node, limit int) (jobs.Chunk, []jobs.Changed) {
 	n.w.t.Helper()
 	c := n.ask(peer, limit)

@@ -14,7 +14,7 @@ const retention = time.Hour
 
 // client follows results, and may change the node at any time.
 type client struct {
-	pinned *node // the only one that it calls, nil for any
+	pinned *node // the only node to call, nil for any
 	cursor string
 	seen   map[jobs.ID]int
 }

@@ -145,8 +145,8 @@ func oneRSeq(w *world) {
 	w.same()
 }
 
-// newRSeq: a changed value gets a new number, so that clients that follow see
-// it; a result that is revoked loses it, and it is never assigned again.
+// newRSeq: a changed value gets a new number, so that following clients see the change; the number of
+// a revoked result is never assigned again.
 func newRSeq(w *world) {
 	j := w.a.fresh(1)[0]
 	w.meetAll()

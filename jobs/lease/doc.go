@@ -1,11 +1,10 @@
-// Package lease keeps, in memory, the leases that one node has granted and the
-// open jobs that it may grant next. It is pure: time is an argument, nothing is
-// written, and losing it costs work, never a job or a result. A restart voids
-// every lease, since a fence carries the boot that granted it.
+// Package lease keeps, in memory, the leases that a node has granted and the open jobs to grant next.
+// The package is pure: time is an argument and nothing is written. Losing the table costs work, never
+// a job or a result. A restart voids every lease, since a fence carries the granting boot.
 //
-// The jobs that may be granted are a window over the open rows of the store:
-// the most urgent first, and of one priority the oldest first. The table's
-// owner keeps it filled. order.go defines which of them is granted first.
+// The jobs that may be granted are a window over the open rows of the store: highest priority first,
+// then oldest first. The table's owner keeps the window filled. order.go defines which job is granted
+// first.
 //
 // Why not:
 //

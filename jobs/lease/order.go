@@ -22,12 +22,11 @@ import (
 //     remaining work takes on all lanes together. Started later, it would end
 //     alone.
 //
-// Lower priorities get a share of the work, so that no stream of urgent jobs
-// starves them: of share+1 iterations that are granted while a lower priority
-// waits, one may go to the lower ones, to the job with the earliest turn among
-// them. It goes when its share has grown to what it needs, so a job waits at
-// most until the higher priorities were granted share times what it needs and
-// what the lower ones before it need.
+// Lower priorities get a share of the work, so that a stream of urgent jobs cannot starve other jobs:
+// of every share+1 iterations granted while a lower priority waits, one may go to the lower-priority
+// job with the earliest turn. That job is granted when the accumulated share covers its iterations. So
+// a job waits at most until the higher priorities were granted share times the iterations of the job
+// and of the lower-priority jobs ahead.
 //
 // All of that costs O(log n) for n waiting jobs. Nothing depends on a measured
 // rate, so the turn of a job does not change while it waits.
@@ -41,12 +40,11 @@ import (
 //	500 of a heavy tail at once        34.3 s → 20.3 s    253 s → 201 s
 //	1,500 of a heavy tail, 90 % busy    3.3 s →  2.6 s    244 s → 243 s
 //
-// The table sees only the jobs that its owner has loaded: those on disk enter
-// it in the order in which they were enqueued.
+// The table sees only loaded jobs: the jobs on disk enter the table in enqueue order.
 const (
 	// laneRate is the assumed rate of one lane, iterations a second.
 	laneRate = 500_000
-	// patience is how many times its own duration a job lets shorter ones pass.
+	// patience is for how many times its own duration a job lets shorter jobs pass.
 	patience     = 10
 	perIteration = patience * 1_000_000 / laneRate // microseconds of allowance
 	// maxAllowance bounds the allowance, for chains of days.
@@ -55,8 +53,8 @@ const (
 	// long is the least that can be on the critical path: two seconds on a
 	// lane. Smaller jobs cost no place in the second heap.
 	long = 2 * laneRate
-	// share is how many iterations higher priorities are granted for one of the
-	// lower, while those wait.
+	// share is how many iterations higher priorities are granted per iteration of waiting lower
+	// priorities.
 	share = 16
 )
 
@@ -65,7 +63,7 @@ type line struct {
 	byDeadline []slot    // a heap: the earliest turn first
 	byLength   []*entry  // a heap of the long ones: the most to do first
 	work       jobs.Work // their remaining iterations
-	jumped     bool      // the last one granted went before its turn
+	jumped     bool      // the last job was granted before its turn
 }
 
 // slot is an entry with a copy of its turn.
@@ -175,7 +173,7 @@ func (o *order) top() (top *line, low *entry) {
 	return top, low
 }
 
-// give removes the job that first returned and updates what is owed.
+// give removes the job that first returned, and updates the share owed to lower priorities.
 func (o *order) give(e *entry) {
 	top, low := o.top()
 	l := o.line(e)

@@ -10,10 +10,10 @@ import (
 // Claim is a worker's report on a chain: from the value at Start, it reached
 // the value at At.
 type Claim struct {
-	Worker    string // "" if it came with the row, and no worker here reported it
+	Worker    string // "" if the checkpoint came with the row, and not from a worker here
 	Start, At jobs.Progress
 	Adopted   bool   // the worker started elsewhere, perhaps not at Start
-	during    string // the holder of the lease when it came with the row
+	during    string // the holder of the lease when the checkpoint came with the row
 }
 
 // past is the history of a job's earlier leases, nil if there is nothing to
@@ -21,23 +21,23 @@ type Claim struct {
 type past struct {
 	trail          []Claim   // which workers brought the job to its start, and from where, the oldest first; at most maxTrail
 	droppedWorkers []string  // workers whose older claims were dropped
-	originUnknown  bool      // it is not known any more which worker brought the job to its checkpoint
+	originUnknown  bool      // the worker that reached the job's checkpoint is no longer known
 	failedBy       []string  // workers that reported that it cannot be computed, once for each report
 	stalledBy      string    // the last holder that made no progress
 	stalls         uint32    // how often a holder made none
 	triedAt        time.Time // when a holder last stalled or failed
-	lostBy         []string  // names of the workers that vanished with it since its last progress
-	lostAlone      int       // how often one of them vanished again and held no other job
+	lostBy         []string  // names of the workers that vanished holding the job since the last progress
+	lostAlone      int       // how often such a worker vanished again and held no other job
 	blamed         bool      // the last lost worker counts against the job
-	rolledBack     bool      // it resumes from below its checkpoint, which is not trusted
-	// peerCheckpoint is the row's checkpoint, if it is further than the holder's last
-	// report: it was reported to the other node, perhaps by the holder. So it is dropped if
-	// the holder proves untrustworthy, but is no evidence against the holder.
+	rolledBack     bool      // the job resumes from below an untrusted checkpoint
+	// peerCheckpoint is the row's checkpoint, if further than the holder's last report. The checkpoint
+	// was reported to the other node, perhaps by the holder, and so is dropped if the holder proves
+	// untrustworthy, but does not count as evidence against the holder.
 	peerCheckpoint jobs.Progress
 }
 
-// avoidFor is how long a job that failed or stalled at a worker is left to
-// others. They may be busy for days, and then it is tried there again.
+// avoidFor is how long a job that failed or stalled at a worker is left to other workers. The limit
+// exists because the other workers may be busy for days.
 const avoidFor = time.Minute
 
 // maxTrail bounds the claims kept of one job, 160 bytes each.
@@ -78,8 +78,7 @@ func (e *entry) peerDone() uint64 {
 	return e.past.peerCheckpoint.Done
 }
 
-// usePeerCheckpoint makes a job that its holder has left resume from its row's
-// checkpoint, if that is further.
+// usePeerCheckpoint makes a job without a holder resume from the row's checkpoint, if further.
 func (e *entry) usePeerCheckpoint(holder string) {
 	if e.peerDone() > 0 {
 		e.past.add(Claim{Start: e.start, At: e.past.peerCheckpoint, during: holder})
@@ -104,8 +103,8 @@ func (t *Table) Failed(now time.Time, ref jobs.LeaseRef, most int) bool {
 	return true
 }
 
-// avoids reports whether the worker should leave the job to others: it failed
-// or stalled there recently, and there are live workers where it did not.
+// avoids reports whether the worker should leave the job to others: the job failed or stalled there
+// recently, but not at some other live worker.
 func (t *Table) avoids(now time.Time, e *entry, worker string) bool {
 	if e.past == nil || now.Sub(e.past.triedAt) >= avoidFor || !e.past.triedBy(worker) {
 		return false
@@ -123,8 +122,8 @@ func (p *past) triedBy(worker string) bool {
 	return p.stalledBy == worker || slices.Contains(p.failedBy, worker)
 }
 
-// Work returns a job as in its present or next lease: what to compute and from
-// where. It is zero if the job is not in the table.
+// Work returns what a job's present or next lease computes, and from where, or zero for an unknown
+// job.
 func (t *Table) Work(id jobs.ID) jobs.Lease {
 	e := t.entries[id]
 	if e == nil {
@@ -133,8 +132,8 @@ func (t *Table) Work(id jobs.ID) jobs.Lease {
 	return jobs.Lease{LeaseRef: jobs.LeaseRef{ID: id}, V1: e.v1, Iterations: e.iterations, Start: e.start, Keep: e.keep}
 }
 
-// WorkerJoined adds a live worker, and WorkerLeft removes one. A job that
-// failed at one worker waits for another only while there is one.
+// WorkerJoined adds a live worker, and WorkerLeft removes a worker. A job that failed at a worker
+// waits for another worker only while any is alive.
 func (t *Table) WorkerJoined(worker string) { t.live[worker] = struct{}{} }
 
 // WorkerLeft undoes WorkerJoined.
@@ -214,8 +213,8 @@ func (t *Table) Retries(id jobs.ID) uint32 {
 	return 0
 }
 
-// Rollback is a job that was rolled back, for updating its row: to where, and
-// how often it had been before.
+// Rollback describes a rolled-back job, for updating the row: the new position, and the number of
+// earlier rollbacks.
 type Rollback struct {
 	ID         jobs.ID
 	V1         jobs.Value
@@ -224,9 +223,8 @@ type Rollback struct {
 	Seen       uint32
 }
 
-// RollbackToStart rolls a job back to v1, since its checkpoint is not trusted.
-// Its lease ends, and no worker is counted as lost. The caller must update the
-// row. It returns false if the table does not have the job.
+// RollbackToStart rolls a job with an untrusted checkpoint back to v1. The lease ends, and no worker
+// is counted as lost. The caller must update the row. The result is false for an unknown job.
 func (t *Table) RollbackToStart(id jobs.ID) (Rollback, bool) {
 	e := t.entries[id]
 	if e == nil {
@@ -240,11 +238,9 @@ func (t *Table) Revoke(worker string) (waiting int, backs []Rollback) {
 	return t.RevokeAll(func(w string) bool { return w == worker })
 }
 
-// RevokeAll ends every lease of the matching workers and rolls every job that
-// they advanced back to where other workers brought it: to the start of their
-// first claim, or to v1 if older claims were dropped. It returns how many jobs
-// are queued again, and the rollbacks to apply to their rows. It scans the
-// whole table.
+// RevokeAll ends every lease of the matching workers and undoes their progress on every job: back to
+// the start of their first claim, or to v1 if older claims were dropped. The results are how many jobs
+// are queued again, and the rollbacks to apply to the rows. RevokeAll scans the whole table.
 func (t *Table) RevokeAll(means func(worker string) bool) (waiting int, backs []Rollback) {
 	for _, e := range t.entries {
 		at := -1

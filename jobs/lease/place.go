@@ -2,11 +2,9 @@ package lease
 
 import "workmanager/jobs"
 
-// Place returns a job's position in the queue: how many jobs go before it if no
-// more are enqueued, and their iterations. It returns false if the job does not
-// wait in this table. A chain on the critical path goes before its turn, and
-// the lower priorities have their share, so this is an estimate and no promise.
-// It scans the waiting jobs.
+// Place returns a job's position in the queue: the jobs and iterations ahead if no more are enqueued,
+// or false if the job does not wait in this table. The position is an estimate, because a chain on the
+// critical path goes early and lower priorities have a share. Place scans the waiting jobs.
 func (t *Table) Place(id jobs.ID) (ahead int, work jobs.Work, waits bool) {
 	e := t.entries[id]
 	if e == nil || e.holder != "" {
@@ -31,10 +29,9 @@ func (t *Table) Place(id jobs.ID) (ahead int, work jobs.Work, waits bool) {
 	return ahead, work, true
 }
 
-// Longest returns the most iterations that one job of the table has left: a
-// chain is serial, so nothing is done before it. rate is the average of the
-// leased jobs, iterations a second, over those that have reported one, 0 if
-// none has. It scans the leases.
+// Longest returns the most iterations that a single job has left: a chain is serial, so the queue
+// cannot finish sooner. rate is the mean iterations per second of the leased jobs that have reported a
+// rate, or 0. Longest scans the leases.
 func (t *Table) Longest() (left uint64, rate float64) {
 	for i := range t.waiting.lines {
 		if l := t.waiting.lines[i].byLength; len(l) > 0 {

@@ -6,16 +6,14 @@ import (
 	"workmanager/jobs"
 )
 
-// If a worker should leave the next maxAside jobs to others, Grant searches the
-// table for one behind them, only roughly in order: as the heaps are stored. A
-// search examines maxSearch jobs a Grant. If it finds none the worker's next
-// Grant continues there, so in the end every job is examined.
+// If a worker should leave the next maxAside jobs to others, Grant searches the table for a later job,
+// in heap order. Each Grant examines maxSearch jobs. After an unsuccessful search the worker's next
+// Grant continues, so eventually every job is examined.
 
-// maxSearch bounds how many jobs one Grant examines, while its owner holds a lock.
+// maxSearch bounds how many jobs a Grant examines, while the table's owner holds a lock.
 const maxSearch = 256
 
-// sweep is the position of a search: the jobs of higher priorities, and those
-// before at of its own, were examined.
+// sweep is the position of a search: all higher priorities were examined, and this priority up to at.
 type sweep struct{ priority, at int }
 
 // search is the part of a search that one Grant does.

@@ -13,13 +13,13 @@ const stallAfter = time.Minute
 // Stalls counts the jobs of one worker whose leases ended for lack of progress.
 type Stalls struct {
 	Jobs int
-	News int // of them, those worth logging: a job's first stall, the second, the fourth, the eighth and so on
+	News int // stalls worth logging: a job's first, second, fourth, eighth and so on
 }
 
-// Stall ends the leases of workers that renew them without progress: they report
-// falsely, their computing has stopped, or other jobs occupy their lanes. No work
-// is lost, so these are no lost workers. The jobs are queued again, for other
-// workers if there are some. It returns the stalls of each worker.
+// Stall ends the leases that workers renew without progress, because the reports are false, the
+// computation has stopped, or other jobs occupy the lanes. No work is lost, so the workers do not
+// count as lost. The jobs are queued again, for other workers if possible. Stall returns the stalls
+// per worker.
 func (t *Table) Stall(now time.Time) map[string]Stalls {
 	var stalled []*entry
 	for _, held := range t.holders {

@@ -8,8 +8,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Table is the leases and the waiting jobs of one node. It is not safe for
-// concurrent use; its owner holds a mutex, never across a call to the store.
+// Table holds the leases and the waiting hash jobs of a node. A Table is not safe for concurrent use;
+// the owner holds a mutex, never across a call to the store.
 type Table struct {
 	boot         jobs.ID
 	fence        uint64
@@ -17,7 +17,7 @@ type Table struct {
 	waiting      order
 	leasedWork   jobs.Work                     // remaining iterations of the leased jobs, as last reported
 	holders      map[string]map[jobs.ID]*entry // leases by worker
-	leasedWorkBy map[string]jobs.Work          // leasedWork by worker, of those that have leases
+	leasedWorkBy map[string]jobs.Work          // leasedWork per worker with leases
 	live         map[string]struct{}           // the workers that may take leases
 	sweeps       map[string]sweep              // where searches continue, by worker
 	crashes      map[string]crash              // recent crashes, by the name of the worker
@@ -36,11 +36,11 @@ type entry struct {
 	keep       uint16
 	createdAt  int64 // microseconds
 	attempts   uint32
-	restarts   uint32 // of the row, and those not yet written to it
+	restarts   uint32 // of the row, plus restarts not yet written
 	retries    uint32 // of the row
 	past       *past  // nil if there is no history
 
-	deadlineIndex, lengthIndex int32 // indexes in the two heaps of its line, while waiting; lengthIndex is -1 if it is not long
+	deadlineIndex, lengthIndex int32 // indexes in the line's two heaps while waiting; lengthIndex is -1 unless the job is long
 
 	holder          string
 	fence           jobs.Fence
@@ -54,7 +54,7 @@ type entry struct {
 	savedDoneBefore uint64    // the same before the last Due
 
 	kept     jobs.Rungs // kept checkpoints reported to this table
-	keptFrom int        // the index of the first of them
+	keptFrom int        // the index of the first kept checkpoint
 }
 
 // New returns an empty table whose fences carry boot.
@@ -63,15 +63,14 @@ func New(boot jobs.ID) *Table {
 		live: map[string]struct{}{}, sweeps: map[string]sweep{}, crashes: map[string]crash{}, waiting: order{lanes: 1}}
 }
 
-// SetOutlook sets how many lanes compute for this table, and how many
-// iterations are not loaded into it yet: they decide which chain is on the
-// critical path.
+// SetOutlook sets how many lanes compute for this table, and how many iterations are not loaded yet.
+// Both decide which chain is on the critical path.
 func (t *Table) SetOutlook(lanes int, more jobs.Work) {
 	t.waiting.lanes, t.waiting.backlog = float64(max(lanes, 1)), more
 }
 
-// OnCriticalPath reports whether a job, if it were added, might come to decide
-// when all work is done: it takes at least a quarter of that time.
+// OnCriticalPath reports whether a new job might decide when all work is done, by taking at least a
+// quarter of the remaining time.
 func (t *Table) OnCriticalPath(j jobs.Job) bool {
 	o := &t.waiting
 	n := j.Remaining()
@@ -99,8 +98,8 @@ func (t *Table) WaitingBy() (top int, by [jobs.MaxPriority + 1]int) {
 	return top, by
 }
 
-// Add makes an open job available. It returns false if the job has ended, or if
-// the table has it already: then it stays, even if it was detached.
+// Add makes an open job available. The result is false if the job has ended or is already in the
+// table; in the latter case the job stays, even if detached.
 func (t *Table) Add(j jobs.Job) bool {
 	if j.Ended() {
 		return false
@@ -111,7 +110,7 @@ func (t *Table) Add(j jobs.Job) bool {
 	}
 	e := &entry{id: j.ID, v1: j.V1, iterations: j.Iterations, start: j.Start(), savedDone: j.Start().Done,
 		priority: j.Priority, keep: j.Keep, createdAt: j.CreatedAt.UnixMicro(), attempts: j.Attempts, restarts: j.Restarts, retries: j.Retries}
-	if j.Restarts > 0 { // a worker may still compute it from before the rollback
+	if j.Restarts > 0 { // a worker may still be computing from before the rollback
 		e.past = &past{rolledBack: true}
 	}
 	if j.Retries > 0 && j.Checkpoint.Done > 0 {
@@ -211,17 +210,16 @@ func (t *Table) Grant(now time.Time, worker string, c jobs.Capacity, ttl time.Du
 	return leases
 }
 
-// maxAside bounds the jobs that one Grant takes out of their order and puts
-// back, since the worker leaves them to others. After those it searches.
+// maxAside bounds the jobs that a Grant skips because the worker should leave the jobs to others.
+// Beyond maxAside, Grant searches.
 const maxAside = 64
 
-// Adopt leases a waiting job to the worker under the fence that it already has,
-// from a boot whose leases are void, so that its work continues. It returns
-// false, and changes nothing, if the job does not wait, or was rolled back: the
-// worker may have started from a checkpoint that is not trusted. Nor can a
-// worker adopt a job that it should leave to others: one that stalls would
-// regain it with its next report. The worker's own start is not known: it may
-// differ from the job's start in the table, which is the row's.
+// Adopt leases a waiting job to the worker under the worker's existing fence, from a boot whose leases
+// are void, so that the work continues. Adopt returns false, and changes nothing, if the job does not
+// wait, or was rolled back: the worker may have started from an untrusted checkpoint. Nor can a worker
+// adopt a job that should be left to others: a stalling worker would regain the job with the next
+// report. The worker's own start is unknown, and may differ from the start in the table, which is the
+// row's.
 func (t *Table) Adopt(now time.Time, ref jobs.LeaseRef, worker string, ttl time.Duration) bool {
 	e := t.entries[ref.ID]
 	if e == nil || e.holder != "" || e.past != nil && e.past.rolledBack || t.avoids(now, e, worker) {
@@ -233,11 +231,10 @@ func (t *Table) Adopt(now time.Time, ref jobs.LeaseRef, worker string, ttl time.
 	return true
 }
 
-// ApplyCheckpoint applies the checkpoint of a job's row, if it is further than
-// the table's: it was reported to the other node. A valid lease continues from
-// its holder's own progress, and the next begins at the row's. If the row was
-// rolled back since, so is this one, and its lease ends. It returns true if
-// the job was queued again.
+// ApplyCheckpoint applies the checkpoint of a job's row, if further than the table's, as after a
+// report to the other node. A valid lease continues from the holder's own progress, and the next lease
+// begins at the row's. If the row was rolled back since, so is the table's entry, and the lease ends.
+// The result is true if the job was queued again.
 func (t *Table) ApplyCheckpoint(j jobs.Job) bool {
 	e := t.entries[j.ID]
 	if e == nil || j.Ended() || j.V1 != e.v1 || j.Checkpoint.Done >= e.iterations || j.Restarts < e.restarts {
@@ -259,10 +256,9 @@ func (t *Table) ApplyCheckpoint(j jobs.Job) bool {
 	return false
 }
 
-// ExtendAll extends the deadlines of all leases, as if each had been renewed at
-// now: for when this process was suspended and no worker could renew one. A
-// lease is extended once between two renewals: if this process is slow, and
-// seems suspended all the time, those of dead workers still expire.
+// ExtendAll extends the deadlines of all leases, as if renewed at now, after this process was
+// suspended and no worker could renew. A lease is extended once between two renewals, so that the
+// leases of dead workers still expire if this process is slow and always seems suspended.
 func (t *Table) ExtendAll(now time.Time) {
 	for _, held := range t.holders {
 		for _, e := range held {
@@ -298,10 +294,9 @@ func (t *Table) held(ref jobs.LeaseRef) *entry {
 	return e
 }
 
-// Renew records a worker's progress under a lease and extends its deadline. It
-// returns false if the lease is lost: granted to another, ended, or of another
-// boot. Progress that goes backwards, or past the job's end, renews the lease
-// and is ignored.
+// Renew records a worker's progress under a lease and extends the deadline. The result is false if the
+// lease is lost: granted to another worker, ended, or of another boot. Progress that goes backwards,
+// or past the job's end, renews the lease and is ignored.
 func (t *Table) Renew(now time.Time, ref jobs.LeaseRef, p jobs.Progress, rate float64) bool {
 	e := t.held(ref)
 	if e == nil {
@@ -316,9 +311,9 @@ func (t *Table) Renew(now time.Time, ref jobs.LeaseRef, p jobs.Progress, rate fl
 	return true
 }
 
-// Keep stores kept checkpoints reported under a lease, the first of them the
-// from-th: those that follow the ones in the table and are within its progress.
-// They stay until the job leaves the table.
+// Keep stores checkpoints reported under a lease, starting at index from, if contiguous with the
+// stored checkpoints and within the job's progress. The checkpoints stay until the job leaves the
+// table.
 func (t *Table) Keep(ref jobs.LeaseRef, from int, r jobs.Rungs) {
 	e := t.held(ref)
 	if e == nil || e.keep == 0 || len(r) == 0 || from < 0 {
@@ -346,9 +341,8 @@ func (t *Table) Kept(id jobs.ID) (from int, r jobs.Rungs) {
 // Holds reports whether a lease is valid.
 func (t *Table) Holds(ref jobs.LeaseRef) bool { return t.held(ref) != nil }
 
-// Due reports whether the progress of a lease should be made durable: it is
-// beyond the row's, and none was saved for the interval. It then counts as
-// saved at now.
+// Due reports whether the progress of a lease should be made durable: the progress is beyond the
+// row's, and none was saved for the interval. The progress then counts as saved at now.
 func (t *Table) Due(now time.Time, ref jobs.LeaseRef, interval time.Duration) (jobs.Progress, bool) {
 	e := t.held(ref)
 	if e == nil || e.progress.Done <= max(e.start.Done, e.peerDone()) || now.Sub(e.savedAt) < interval {
@@ -365,8 +359,8 @@ func (t *Table) NotSaved(ref jobs.LeaseRef) {
 	}
 }
 
-// HandBack ends a lease early; the job is queued again, from its progress. It
-// returns false if the lease is lost.
+// HandBack ends a lease early and requeues the job with its progress, or returns false if the lease is
+// lost.
 func (t *Table) HandBack(ref jobs.LeaseRef) bool {
 	e := t.held(ref)
 	if e == nil {
@@ -395,8 +389,7 @@ func (t *Table) handBack(e *entry) {
 	t.requeue(e)
 }
 
-// requeue queues a job that no worker holds any more, or removes it if it was
-// detached.
+// requeue queues a job that no worker holds any more, or removes a detached job.
 func (t *Table) requeue(e *entry) {
 	if e.detached {
 		delete(t.entries, e.id)
@@ -439,9 +432,9 @@ func (t *Table) Expire(now time.Time) []jobs.ID {
 	return lost
 }
 
-// TakeForTransfer leases up to n waiting jobs to another node, which is to take
-// them over: the next in order that have at least least iterations left and,
-// where too many before them are smaller, the longest. HandBack returns one.
+// TakeForTransfer leases up to n waiting jobs to another node, for a takeover: the next jobs in order
+// with at least least iterations left or, where too many smaller jobs are ahead, the longest. HandBack
+// returns a job.
 func (t *Table) TakeForTransfer(now time.Time, to string, n int, least uint64) []jobs.LeaseRef {
 	var held []jobs.LeaseRef
 	var kept []*entry
@@ -527,7 +520,7 @@ func (t *Table) Unsaved() jobs.Work {
 	var sum jobs.Work
 	for _, held := range t.holders {
 		for _, e := range held {
-			if e.progress.Done > e.savedDone { // else it restarted below its checkpoint
+			if e.progress.Done > e.savedDone { // otherwise the job restarted below the checkpoint
 				sum = sum.Add(e.progress.Done - e.savedDone)
 			}
 		}
@@ -535,7 +528,7 @@ func (t *Table) Unsaved() jobs.Work {
 	return sum
 }
 
-// View returns a job's row with the table's data on it.
+// View returns a job's row with the table's data added.
 func (t *Table) View(j jobs.Job) jobs.View {
 	v := jobs.View{Job: j, Done: j.Start().Done}
 	if j.Rank == jobs.Completed {
@@ -555,8 +548,7 @@ func (t *Table) View(j jobs.Job) jobs.View {
 	return v
 }
 
-// OldestWaiting returns when the oldest waiting job was enqueued, the zero time
-// if none waits. It scans them.
+// OldestWaiting scans the waiting jobs for the oldest enqueue time, which is zero if none waits.
 func (t *Table) OldestWaiting() time.Time {
 	if t.waiting.n == 0 {
 		return time.Time{}

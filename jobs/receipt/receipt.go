@@ -1,7 +1,6 @@
-// Package receipt makes and checks receipts: statements of a node about a
-// completed job, signed with its Ed25519 key. Anyone can check one offline,
-// with the node's public key. It proves who made the statement, not that it is
-// right: that takes the data and a recomputation.
+// Package receipt makes and checks receipts: statements of a node about a completed job, signed with
+// the node's Ed25519 key and checkable offline with the public key. A receipt proves who made the
+// statement. Proving the statement right takes the data and a recomputation.
 //
 // The signature covers the canonical bytes, which anyone can build from the
 // fields of a receipt: these lines, each ended by a line feed, all of them and
@@ -166,8 +165,8 @@ func (r Receipt) Sign(key ed25519.PrivateKey) (Signed, error) {
 // or was changed afterwards.
 var ErrSignature = errors.New("the signature does not match this receipt and key")
 
-// Check returns ErrSignature unless the owner of the receipt's public key
-// signed it as it is. The caller must know whose key that is.
+// Check returns ErrSignature unless the owner of the receipt's public key signed the unchanged
+// receipt. The caller must know who owns the key.
 func (s Signed) Check() error {
 	if !ed25519.Verify(s.PublicKey[:], s.Canonical(), s.Signature[:]) {
 		return ErrSignature
@@ -203,9 +202,8 @@ func (s Signed) MarshalJSON() ([]byte, error) {
 	})
 }
 
-// UnmarshalJSON reads a receipt strictly: it rejects unknown fields, and values
-// that the canonical bytes would write differently, since the signature does
-// not cover them. It does not check the signature.
+// UnmarshalJSON rejects unknown fields, and values that the canonical bytes would write differently,
+// since the signature covers neither. The signature is not checked.
 func (s *Signed) UnmarshalJSON(text []byte) error {
 	if len(text) > MaxBytes {
 		return fmt.Errorf("receipt: has %d bytes, at most %d", len(text), MaxBytes)

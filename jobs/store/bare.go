@@ -12,10 +12,9 @@ import (
 	"workmanager/jobs/store/internal/datadir"
 )
 
-// BareInsert measures SQLite alone on this machine, the baseline of the
-// benchmark: rows of an ID, a v1 and a count into one table without any index
-// but the key, in transactions of batch rows, with the store's own pragmas. It
-// returns rows a second, each of them durable. It creates its file in dir.
+// BareInsert measures SQLite alone, as the baseline of the benchmark, in durable rows per second. Rows
+// of an ID, a v1 and a count go into a table with only a primary key, in transactions of batch rows,
+// with the store's own pragmas. The file is created in dir.
 func BareInsert(ctx context.Context, dir string, batch int, lasting time.Duration) (float64, error) {
 	if err := datadir.InitSQLite(); err != nil {
 		return 0, err

@@ -8,8 +8,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Cursors are opaque to clients: a kind, then fields, in base64url. The meaning
-// of a kind never changes; a cursor that does not parse is rejected.
+// Cursors are opaque to clients: a type tag, then fields, in base64url. The meaning of a tag never
+// changes; a cursor that does not parse is rejected.
 const (
 	cursorResults = 'R' // boot, rseq, and optionally the same of the peer
 	cursorCreated = 'C' // created_at, n
@@ -53,8 +53,8 @@ type place struct {
 	n    jobs.RSeq
 }
 
-// resultsCursor encodes a position in the results of this node and, if its boot
-// is not zero, the position that corresponds to it at the peer.
+// resultsCursor encodes a position in this node's results and, if the boot is not zero, the
+// corresponding position at the peer.
 func resultsCursor(here, there place) string {
 	b := append([]byte{cursorResults}, here.boot[:]...)
 	b = binary.BigEndian.AppendUint64(b, uint64(here.n))

@@ -7,8 +7,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// Quarantined workers, with one row each for the pair, and values that must still be
-// recomputed are stored, so that they survive a restart.
+// Quarantined workers, with a row each for the pair, and values that must still be recomputed are
+// stored to survive a restart.
 
 // Doubt is a job whose value is to be recomputed: two were reported or, if it
 // is not disputed, the only one came from a worker that was wrong elsewhere.
@@ -43,8 +43,8 @@ ON CONFLICT (worker, inside) DO UPDATE SET turn = ?3, barred = ?4, since = ?5, n
 	doubtsSQL    = `SELECT id, disputed FROM doubts ORDER BY disputed DESC, at LIMIT ?1`
 )
 
-// Distrust commits the changes. Beyond jobs.MaxQuarantines rows it drops those
-// that jobs.BoundQuarantines selects.
+// Distrust commits the changes. Beyond jobs.MaxQuarantines rows, jobs.BoundQuarantines selects the
+// rows to drop.
 func (s *Replica) Distrust(ctx context.Context, d Distrust) error {
 	if d.Empty() {
 		return nil

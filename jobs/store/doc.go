@@ -1,24 +1,24 @@
 // Package store keeps the rows of one node in SQLite.
 //
-// All writes go through one writer: those that wait are committed together in
-// one immediate transaction with synchronous=FULL, so a write that has returned
-// is durable. Each changed row gets the next lseq in that transaction, each job
-// that becomes completed the next rseq; both only rise, across restarts too.
-// Reads run concurrently on read-only connections.
+// All writes go through a single writer: waiting writes are committed together in an immediate
+// transaction with synchronous=FULL, so a write that has returned is durable. In the transaction each
+// changed row gets the next lseq (position in the replication feed), and each newly completed job the
+// next rseq (position among results); both only rise, across restarts too. Reads run concurrently on
+// read-only connections.
 //
-// Rows are changed by the pure functions of package jobs: the writer reads the
-// row, applies the fact, and updates it on the condition that its lseq has not
-// changed. Nothing else writes the table.
+// Rows are changed by the pure functions of package jobs: the writer reads the row, applies the change
+// (a Fact), and updates the row on the condition that the lseq is unchanged. Nothing else writes the
+// table.
 //
 // After an I/O error of the disk or a sign of damage the store rejects every
 // call and Run returns the error: a file is not trusted again after a failed
 // fsync. A full disk is not fatal: the write is rejected, reads continue, and
 // writes work again when there is room.
 //
-// A purge erases: when it has returned, neither the database nor its WAL holds
-// a value of the job, in used or unused space. While another process holds an
-// old snapshot of the file, or a large one is checked after a crash, the WAL
-// cannot be truncated; Tidy, the next start or a later commit then does it.
+// A purge erases: afterwards neither the database nor the WAL holds a value of the job, in used or
+// unused space. While another process holds an old snapshot of the file, or a large file is checked
+// after a crash, the WAL cannot be truncated; Tidy, the next start or a later commit then truncates
+// the WAL.
 //
 // Why not:
 //

@@ -11,11 +11,10 @@ import (
 // single ones, and more gain nothing.
 const insertRows = 8
 
-// insertOpenSQL and insertDoneSQL return the INSERT of a number of new rows of
-// a node, open or completed. Three things make them fast: the parameters have
-// no names, which the driver would look up one by one; the node's name is a
-// literal and no parameter; and OR ROLLBACK saves a copy of each page, since
-// any error but a known ID ends the transaction anyway.
+// insertOpenSQL and insertDoneSQL return the INSERT of a number of new rows of a node, open or
+// completed. Three things make the statements fast: the parameters have no names, which the driver
+// would look up individually; the node's name is a literal; and OR ROLLBACK saves a copy of each page,
+// since any error but a known ID ends the transaction anyway.
 func insertOpenSQL(node string, rows int) string {
 	return `INSERT OR ROLLBACK INTO jobs (origin, home, id, v1, iterations, priority, created_at, owner, lseq, rhash) VALUES ` +
 		repeat(rows, "("+quote(node)+", "+quote(node)+", ?, ?, ?, ?, ?, ?, ?, ?)") + onKnownID
@@ -35,12 +34,11 @@ func repeat(rows int, row string) string { return row + strings.Repeat(", "+row,
 // quote returns s as an SQL literal.
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
 
-// Enqueue commits the jobs and returns one outcome each, in their order. A job
-// that comes with its result, since that was remembered, is completed at once.
-// For an ID that exists already the outcome is the stored job if it is the same
-// work, and CodeConflict if it is not; a job beyond its owner's share of open
-// jobs gets CodeLimited, and those before it are accepted. The error is for the
-// whole batch: the node has too many open jobs, no room, or no disk.
+// Enqueue commits the jobs and returns the outcomes in order. A job that comes with a cached result is
+// completed at once. For an existing ID the outcome is the stored job if the work is the same, and
+// CodeConflict otherwise. A job beyond the owner's share of open jobs gets CodeLimited, and the
+// earlier jobs are accepted. The error is for the whole batch: the node has too many open jobs, no
+// room, or no disk.
 func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcome, error) {
 	if full := s.disk.usage().Full; full != nil {
 		return s.answerKnown(ctx, batch, full)
@@ -77,10 +75,9 @@ func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcom
 	return out, nil
 }
 
-// answerKnown answers a batch for which there is no room: a job that exists
-// already, under its Idempotency-Key, gets its normal outcome, since that
-// writes nothing; the others get the reason of the rejection as their error. If
-// all are rejected it is the error of the batch.
+// answerKnown answers a batch that does not fit. A job that exists under its Idempotency-Key needs no
+// write and gets the normal outcome; the others get the reason for the rejection. If all are rejected,
+// the reason is the error of the batch.
 func (s *core) answerKnown(ctx context.Context, batch []jobs.Job, refused error) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(batch))
 	known := false
@@ -123,7 +120,7 @@ type insertion struct {
 	out *jobs.Outcome
 }
 
-// open returns how many jobs are open, including those of the open transaction.
+// open returns the number of open jobs, including the current transaction.
 func (w *writer) open() int64 {
 	n := int64(len(w.newJobs))
 	for _, c := range w.counts {
@@ -172,7 +169,7 @@ type birth uint8
 const (
 	birthOpen  birth = iota
 	birthDone        // its value is known
-	birthOther       // it keeps checkpoints or is resumed: these are few, and inserted one by one
+	birthOther       // jobs that keep checkpoints or are resumed: rare, and inserted singly
 )
 
 func kindOf(j *jobs.Job) birth {

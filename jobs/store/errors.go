@@ -26,8 +26,7 @@ const (
 	codeIOErrShmMap  = 21<<8 | codeIOErr
 )
 
-// errFailed is the error that callers get after a fatal error; its cause is
-// wrapped behind it, for the log.
+// errFailed is returned to callers after a fatal error, and wraps the cause for the log.
 var errFailed = jobs.Errorf(jobs.CodeUnavailable, "the disk failed or the database is damaged: this node is stopping; use the other node").Retry(retryFull)
 
 // ErrInUse means that another process has locked the data directory.
@@ -59,8 +58,7 @@ func full(err error) bool {
 	return code&0xff == codeFull || code == codeIOErrShmSize
 }
 
-// explain turns an SQLite error into one for the caller, if there is one; any
-// other error is wrapped with the operation.
+// explain turns a known SQLite error into a *jobs.Error, and wraps any other error with the operation.
 func explain(doing string, err error) error {
 	if err == nil {
 		return nil

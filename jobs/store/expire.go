@@ -81,7 +81,7 @@ func (w *writer) expire(before time.Time) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		w.markForRecheck(r.job.ID) // a parked version goes with it
+		w.markForRecheck(r.job.ID) // a parked version is dropped with the row
 		if err := w.eraseTask(n); err != nil {
 			return 0, err
 		}

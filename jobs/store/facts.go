@@ -14,13 +14,13 @@ type Clock func() time.Time
 // Fact is one change to a job.
 type Fact struct {
 	ID jobs.ID
-	// Apply returns the job after the fact, and whether it changed. It must be
-	// pure: it may run twice. It may call at for the instant of the fact.
+	// Apply returns the job after the fact, and whether the job changed. Apply may run twice, and so
+	// must be pure. at returns the time of the fact.
 	Apply func(j jobs.Job, at Clock) (jobs.Job, bool)
 }
 
-// Effect is the outcome of a fact: the row as it is now, whether there is one,
-// and whether this fact changed it.
+// Effect is the outcome of a fact: the current row, whether the row exists, and whether the fact
+// changed the row.
 type Effect struct {
 	Job            jobs.Job
 	LSeq           jobs.LSeq // of the row
@@ -28,10 +28,9 @@ type Effect struct {
 	Err            error // why a job that had ended was not reopened: there is no room for it
 }
 
-// Record commits the facts and returns one effect each, in their order. It
-// waits for the writer rather than fail: a result must not be lost because many
-// clients submit. Only a fact that reopens a job is subject to the limits on
-// open jobs, like a new job.
+// Record commits the facts and returns the effects in order. Record waits for the writer rather than
+// fail: a result must not be lost because many clients submit. Only a fact that reopens a job is
+// subject to the limits on open jobs, like a new job.
 func (s *JobTable) Record(ctx context.Context, facts []Fact) ([]Effect, error) {
 	out := make([]Effect, len(facts))
 	err := s.write(ctx, len(facts), func(w *writer) error {

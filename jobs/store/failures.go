@@ -19,8 +19,8 @@ type FailureGroup struct {
 
 const failuresSQL = `SELECT err, done_at, id FROM jobs WHERE rank IN (1, 2) AND rank = 1 ORDER BY created_at DESC LIMIT ?1`
 
-// Failures groups the latest failed jobs, up to newest of them, by their
-// errors: the most frequent first. It returns how many jobs it read.
+// Failures groups up to newest of the latest failed jobs by error, most frequent first, and returns
+// the number read.
 func (s *JobTable) Failures(ctx context.Context, newest int) ([]FailureGroup, int64, error) {
 	if err := s.Err(); err != nil {
 		return nil, 0, err

@@ -23,9 +23,8 @@ WHERE lseq > ?1 AND lseq <= ?2 AND via IS NOT ?3 ORDER BY lseq LIMIT ?4`
 // rowBytes is the approximate size of a row on the network.
 const rowBytes = 250
 
-// Feed returns the rows after a cursor, new ones before the backfill, and the
-// cursor after them. It reads them in one snapshot of the database, which it
-// closes before it returns.
+// Feed returns the rows after a cursor, new rows before the backfill, and the next cursor. All rows
+// come from a single snapshot of the database, which is closed before Feed returns.
 func (s *Replica) Feed(ctx context.Context, q jobs.FeedQuery) (jobs.Chunk, error) {
 	if err := s.Err(); err != nil {
 		return jobs.Chunk{}, err

@@ -33,10 +33,9 @@ SELECT ` + rowColumns + ` FROM jobs
 WHERE rank = 0 AND home = ?1 AND priority = ?2 AND created_at < ?3 AND gc_after < ?3 ORDER BY created_at LIMIT ?4`
 )
 
-// Promise commits that no row is created below the returned instant, which is
-// upTo or, if that is older, the key of the oldest open row. It also returns
-// the head after it. An instant at or below the floor means that there is
-// nothing to gain, and promises nothing.
+// Promise commits that no row is created below the returned instant: the earlier of upTo and the key
+// of the oldest open row. The head after the commit is also returned. An instant at or below the floor
+// promises nothing.
 func (s *Replica) Promise(ctx context.Context, upTo time.Time) (time.Time, jobs.LSeq, error) {
 	var t int64
 	var head jobs.LSeq
@@ -99,8 +98,8 @@ func (w *writer) oldestOpen() (int64, error) {
 	return oldest, note(oldestRaisedSQL)
 }
 
-// Raise commits the floor if it is above the present one, and restarts the
-// retention of open rows below it there: an open row is never dropped.
+// Raise commits a higher floor, and restarts the retention of older open rows at the floor: an open
+// row is never dropped.
 func (s *Replica) Raise(ctx context.Context, floor time.Time) error {
 	return s.write(ctx, 1, func(w *writer) error { return w.raise(floor) })
 }
@@ -127,8 +126,8 @@ func (w *writer) raise(floor time.Time) error {
 	return nil
 }
 
-// restamp sets the start of retention of open rows below an instant to another
-// one, for at most limit of them, and returns how many.
+// restamp moves the start of retention of at most limit open rows below an instant, and returns the
+// number.
 func (w *writer) restamp(below, to int64, limit int) (int, error) {
 	n := 0
 	for _, home := range w.openHomes() {
@@ -157,9 +156,9 @@ func (w *writer) openBelow(home string, priority int, below int64, limit int) ([
 	return sqlrows.Collect(context.Background(), w.conn.QueryContext, belowSQL, scanRow, home, priority, below, limit)
 }
 
-// Refresh restarts the retention of this home's open jobs, and of program jobs, that were
-// created before an instant, at most limit of them, and returns how many: one old job
-// must not hold back the floor for ever.
+// Refresh restarts the retention of at most limit open jobs created before an instant, among this
+// home's jobs and program jobs, and returns the number. An old job must not hold back the floor
+// forever.
 func (s *Replica) Refresh(ctx context.Context, before time.Time, limit int) (int, error) {
 	var n int
 	err := s.write(ctx, limit, func(w *writer) error {

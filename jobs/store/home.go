@@ -7,9 +7,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// TakeOver makes this node the home of open jobs of another home, the most
-// urgent first and of one priority the oldest: at most c.Jobs of them, and
-// after the first no more than c.Iterations in all. They are never given back.
+// TakeOver permanently makes this node the home of open jobs of another home, highest priority first
+// and then oldest first: at most c.Jobs, and after the first job no more than c.Iterations in all.
 func (s *JobTable) TakeOver(ctx context.Context, from string, c jobs.Capacity) ([]jobs.Job, error) {
 	var taken []jobs.Job
 	err := s.write(ctx, min(max(c.Jobs, 1), maxBatchRows), func(w *writer) error {
@@ -40,8 +39,8 @@ func (s *JobTable) TakeOver(ctx context.Context, from string, c jobs.Capacity) (
 	return taken, nil
 }
 
-// TakeOverJobs makes this node the home of those of the jobs that are open and
-// have the home from, and returns their new state.
+// TakeOverJobs makes this node the home of the given jobs, if open with the home from, and returns the
+// new rows.
 func (s *JobTable) TakeOverJobs(ctx context.Context, ids []jobs.ID, from string) ([]jobs.Job, error) {
 	var taken []jobs.Job
 	err := s.write(ctx, len(ids), func(w *writer) error {

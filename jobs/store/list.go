@@ -10,8 +10,7 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// One statement for each kind of list; each reads along an index and no further
-// than its page.
+// Each list has a statement that reads along an index, and no further than the page.
 const (
 	listCreatedSQL = `SELECT ` + leanColumns + ` FROM jobs
 WHERE created_at >= ?1 AND (created_at > ?1 OR n > ?2) ORDER BY created_at, n LIMIT ?3`
@@ -23,13 +22,11 @@ WHERE rank IN (1, 2) AND rank = ?4 AND created_at >= ?1 AND (created_at > ?1 OR 
 WHERE rseq IS NOT NULL AND rseq > ?1 ORDER BY rseq LIMIT ?2`
 )
 
-// List returns a page of jobs: those of a state, or all for the state "".
-// Completed jobs come in the order of the results, open ones home by home, each
-// in the order in which they are leased, the others by age. The store does not
-// know which open jobs are leased: for StateQueued it lists all of them.
+// List returns a page of the jobs in a state, or of all jobs for "". Completed jobs are in completion
+// order, open jobs by home and then in lease order, the others by age. The store does not know which
+// open jobs are leased, so StateQueued lists all open jobs.
 //
-// With an owner it lists that owner's jobs only, those that have not completed
-// by age: see owner.go.
+// With an owner, only the owner's jobs are listed, by age unless completed: see owner.go.
 func (s *JobTable) List(ctx context.Context, home string, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
 	page, next, more, err = s.listRows(ctx, q)
 	return slices.DeleteFunc(page, func(r jobs.Row) bool { return isRegistryKind(r.Job.Kind) }), next, more, err

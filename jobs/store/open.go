@@ -47,16 +47,14 @@ type Options struct {
 	// will have changed. It runs in the writer, must not block, and must not
 	// keep the slice. The commit may fail.
 	OnStamp func(changed []jobs.Changed)
-	// OnCommit, if not nil, is called after each commit and before its callers
-	// return, with the rows it changed. It runs in the writer, must not block,
-	// and must not keep the slice.
+	// OnCommit, if not nil, is called with the changed rows after each commit, before the writes
+	// return. OnCommit runs in the writer, must not block, and must not keep the slice.
 	OnCommit func(changed []jobs.Changed)
-	// OnDisagree, if not nil, is called when a row arrives whose value, at its
-	// end or at the same checkpoint, differs from the local one; merged is the
-	// row that is stored from now on. It runs in the writer and must not block.
-	// The commit may fail, and the same row may arrive again.
+	// OnDisagree, if not nil, is called when a row arrives whose final value or checkpoint differs
+	// from the local row's; merged is the row stored from now on. OnDisagree runs in the writer and
+	// must not block. The commit may fail, and the same row may arrive again.
 	OnDisagree func(here, came, merged jobs.Job)
-	// Log receives messages for the operator; nil discards them.
+	// Log receives messages for the operator; nil means discard.
 	Log *slog.Logger
 	// DSN is appended to the DSN of every connection, "&name=value". Tests use
 	// it to inject a failing file system, or to weaken synchronous.
@@ -67,17 +65,16 @@ type Options struct {
 
 // Owner is a claim on a data directory that does not depend on file locks.
 type Owner interface {
-	// Check returns an error if the claim is lost. The store calls it before it writes, and never
-	// writes again after an error.
+	// Check returns an error if the claim is lost. The store checks before writing, and never writes
+	// after an error.
 	Check() error
 	// Lock replaces flock where the file system has none. It returns ErrInUse if another process
 	// has the directory.
 	Lock() error
 }
 
-// Open opens the store in dir, creates it if there is none, migrates its schema and
-// commits the new boot. It fails, with an error that says how to resolve it, if the
-// directory is in use, of a newer release, of another node, or damaged.
+// Open opens or creates the store in dir, migrates the schema and commits the new boot. The error
+// includes a hint if the directory is in use, of a newer release, of another node, or damaged.
 func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if opt.Node == "" {
 		return nil, errors.New("open store: the node name is missing")
@@ -120,7 +117,7 @@ func (s *Store) open(ctx context.Context) error {
 	path := filepath.Join(s.dir, datadir.Database)
 	if f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600); err != nil {
 		return fmt.Errorf("open database: %w", err)
-	} else if err := f.Close(); err != nil { // before SQLite opens it, so that none of its locks is dropped
+	} else if err := f.Close(); err != nil { // before SQLite opens the file, so that no SQLite lock is dropped
 		return fmt.Errorf("open database: %w", err)
 	}
 	// A new file, and a new directory, must survive a power loss; SQLite syncs
@@ -164,8 +161,8 @@ func (s *Store) open(ctx context.Context) error {
 	return damaged(path, s.startScrub(ctx))
 }
 
-// dsn returns the data source name of path. It includes the pragmas because an
-// Exec would reach only one connection of a pool.
+// dsn returns the data source name of path, with the pragmas: an Exec would reach only one connection
+// of a pool.
 func (s *core) dsn(path, more string) string {
 	return "file:" + (&url.URL{Path: path}).EscapedPath() +
 		"?_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)" +
@@ -189,10 +186,10 @@ func damaged(path string, err error) error {
 	return fmt.Errorf("open database %s: %w", path, err)
 }
 
-// inspect returns the schema of the database at path, 0 if it is empty. It rejects
-// a newer schema and, after an unclean stop, a file that does not pass SQLite's
-// check, which for a large one is left to Run. It only reads: a connection that may
-// write would move the WAL into a database that is then rejected.
+// inspect returns the schema of the database at path, 0 if empty. inspect rejects a newer schema and,
+// after an unclean stop, a file that fails SQLite's check; a large file is checked by Run. The
+// connection is read-only: a writable connection would move the WAL into a database that is then
+// rejected.
 func (s *Store) inspect(ctx context.Context, path string) (version int, err error) {
 	if datadir.FileSize(s.dir, datadir.Database) == 0 {
 		return 0, s.unmarkDamaged()
@@ -265,8 +262,8 @@ func (w *writer) start(ctx context.Context, path string, version int) error {
 	return w.s.Err()
 }
 
-// newBoot commits this start of the node, before it serves: every lseq and rseq
-// from here on belongs to it.
+// newBoot commits this start of the node, before serving. Every later lseq and rseq belongs to the new
+// boot.
 func (w *writer) newBoot(ctx context.Context) error {
 	s := w.s
 	if _, err := rand.Read(s.boot[:]); err != nil {
@@ -392,7 +389,7 @@ func (s *core) checkOwner() error {
 // isWritable reports whether the store has not failed and still owns its directory.
 func (s *core) isWritable() bool { return s.checkOwner() == nil && s.Err() == nil }
 
-// fail records the first fatal error, so that Run returns it.
+// fail records the first fatal error, for Run to return.
 func (s *core) fail(err error) {
 	s.failOnce.Do(func() {
 		s.failure = err

@@ -8,8 +8,8 @@ import (
 	"workmanager/jobs"
 )
 
-// The lists of one owner's jobs. Each statement reads along an index of the
-// owner's jobs and no further than its page, however many jobs others have.
+// The lists of an owner's jobs. Each statement reads along an index of the owner's jobs and no further
+// than the page, however many jobs other owners have.
 const (
 	listOwnedSQL = `SELECT ` + leanColumns + ` FROM jobs
 WHERE owner = ?4 AND rank = ?5 AND created_at >= ?1 AND (created_at > ?1 OR n > ?2) ORDER BY created_at, n LIMIT ?3`
@@ -30,8 +30,8 @@ SELECT id, result, iterations, done_at, lseq FROM jobs
 WHERE owner = ?4 AND rank = 3 AND pulled = 0 AND purged = 0 AND home = ?1 AND done_at >= ?2 ORDER BY done_at, id LIMIT ?3`
 )
 
-// byOwner returns the statement and its arguments for all jobs, or for those of
-// one owner, which is then the last argument.
+// byOwner returns the statement and arguments for all jobs, or for an owner, who is then the last
+// argument.
 func byOwner(owner, all, owned string, args ...any) (string, []any) {
 	if owner == "" {
 		return all, args
@@ -39,8 +39,8 @@ func byOwner(owner, all, owned string, args ...any) (string, []any) {
 	return owned, append(args, owner)
 }
 
-// cursorOwned is the kind of a cursor of one owner's jobs: created_at and n. It
-// does not contain the owner, which the caller passes each time.
+// cursorOwned tags a cursor in an owner's jobs: created_at and n. The caller passes the owner each
+// time.
 const cursorOwned = 'W'
 
 // listOwned returns a page of one owner's jobs.
@@ -57,7 +57,7 @@ func (s *JobTable) listOwned(ctx context.Context, q jobs.ListQuery) ([]jobs.Row,
 	}
 	var all []row
 	more := false
-	for rank := jobs.Open; rank <= jobs.Completed; rank++ { // read a page of each along the index, and merge them
+	for rank := jobs.Open; rank <= jobs.Completed; rank++ { // read a page of each stored state along the index, and merge the pages
 		page, some, err := s.rows(ctx, q, cursorOwned, listOwnedSQL, 2, q.Owner, int64(rank))
 		if err != nil {
 			return nil, "", false, err

@@ -45,9 +45,8 @@ const prefetchRows = 16
 
 const prefetchSQL = `SELECT ` + plainColumns + ` FROM jobs WHERE id IN (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 
-// lookAhead reads the plain rows that the open transaction is about to change
-// and that are not cached. They are valid until they change, or until the op
-// ends.
+// lookAhead reads the uncached plain rows that the open transaction is about to change. The rows are
+// valid until changed, or until the op ends.
 func (w *writer) lookAhead(facts []Fact) error {
 	var args [prefetchRows]any
 	n := 0
@@ -81,8 +80,7 @@ func (w *writer) prefetch(ids []any) error {
 	}, ids...)
 }
 
-// endRows is how many completions one UPDATE writes: they cost a fifth less
-// than single ones.
+// endRows is how many completions an UPDATE writes, which saves a fifth compared with single updates.
 const endRows = 16
 
 // endSQL completes rows that were open. The + keeps SQLite from searching them

@@ -42,7 +42,7 @@ func (s *ResultQueue) Newest(ctx context.Context, owner string, top int) ([]jobs
 	return out[:min(len(out), top)], nil
 }
 
-// resultScanner reads the columns id, result, iterations and done_at. It reuses its buffers.
+// resultScanner reads the columns id, result, iterations and done_at into reused buffers.
 type resultScanner struct {
 	id, value  sql.RawBytes
 	iterations uint64
@@ -69,9 +69,8 @@ const oldestSQL = `
 SELECT id, result, iterations, done_at, lseq FROM jobs
 WHERE rank = 3 AND pulled = 0 AND purged = 0 AND home = ?1 AND done_at >= ?2 ORDER BY done_at, id LIMIT ?3`
 
-// oldest returns up to want results of the homes that take accepts, each home's
-// oldest first, and the newest lseq among them. The caller must hold or mark
-// them: later scans skip them.
+// oldest returns up to want results of the homes that take accepts, each home's oldest first, and the
+// newest lseq. The caller must hold or mark the results, which later scans skip.
 func (w *writer) oldest(owner string, want int, homes []string, take func(jobs.ID) bool) (got []jobs.Result, last jobs.LSeq, err error) {
 	for _, home := range homes {
 		of := homeOf{home, owner}
@@ -96,9 +95,8 @@ func (w *writer) oldest(owner string, want int, homes []string, take func(jobs.I
 	return got, last, nil
 }
 
-// oldestOf calls f with results of a home from an instant on until it returns
-// false. It returns how many f has accepted and the instant of the last of
-// them.
+// oldestOf calls f with a home's results from an instant on, until f returns false, and returns the
+// number accepted and the instant of the last.
 func (w *writer) oldestOf(of homeOf, from int64, limit int, f func(jobs.Result, jobs.LSeq) bool) (seen int, at int64, err error) {
 	query, args := byOwner(of.owner, oldestSQL, ownedOldestSQL, of.home, from, limit)
 	var scan resultScanner
@@ -115,12 +113,10 @@ func (w *writer) oldestOf(of homeOf, from int64, limit int, f func(jobs.Result, 
 	return seen, at, err
 }
 
-// Consume hands out up to top results of this home, the oldest first, each
-// once, and if they are not enough those of the other homes given, which are
-// taken over. A repeated key that is not empty gets the same results again,
-// except those that were purged or dropped since; so do two concurrent calls
-// with one key. With an owner only results of its jobs are handed out, and a
-// key is the owner's.
+// Consume delivers up to top results, each once and oldest first: from this home, and then from the
+// other homes given, which are taken over. A repeated or concurrent call with the same non-empty key
+// gets the same results, except results purged or dropped since. With an owner, only the owner's
+// results are delivered, and the key is the owner's.
 func (s *ResultQueue) Consume(ctx context.Context, owner string, top int, key string, others ...string) ([]jobs.Result, error) {
 	homes := append([]string{s.opt.Node}, others...)
 	out := []jobs.Result{}
@@ -133,7 +129,7 @@ func (s *ResultQueue) Consume(ctx context.Context, owner string, top int, key st
 			return err
 		})
 		if err != nil {
-			if len(out) > 0 { // these are marked: the caller must get them
+			if len(out) > 0 { // these results are marked, and must be returned
 				return out, nil
 			}
 			return nil, err
@@ -164,7 +160,7 @@ func pullHash(owner, key string) []byte {
 	}
 	sum := sha256.Sum256([]byte(key))
 	if owner != "" {
-		sum = sha256.Sum256(append(append([]byte{byte(len(owner))}, owner...), sum[:]...)) // differs from every plain key: those are visible ASCII
+		sum = sha256.Sum256(append(append([]byte{byte(len(owner))}, owner...), sum[:]...)) // differs from every plain key, which is visible ASCII
 	}
 	return sum[:16]
 }
@@ -186,9 +182,8 @@ INSERT INTO pulls (key, at, whole, ids) VALUES (?1, ?2, ?3, ?4)
 ON CONFLICT (key) DO UPDATE SET whole = ?3, ids = CAST(ids || ?4 AS BLOB)`
 )
 
-// consume marks a slice of results as pulled, at most left of them, and reports
-// whether that was the last. Results handed out under hash before count towards
-// left, whichever call received them.
+// consume marks a slice of at most left results as pulled, and reports whether the slice was the last.
+// Results delivered under hash before, by any call, count towards left.
 func (w *writer) consume(owner string, left int, hash []byte, homes []string) (got []jobs.Result, whole bool, err error) {
 	ctx := context.Background()
 	if hash != nil {
@@ -225,7 +220,7 @@ func (w *writer) consume(owner string, left int, hash []byte, homes []string) (g
 func (s *ResultQueue) pulled(ctx context.Context, hash []byte) ([]jobs.Result, error) {
 	var ids []byte
 	err := s.read.QueryRowContext(ctx, "SELECT ids FROM pulls WHERE key = ?", hash).Scan(&ids)
-	if err != nil && err != sql.ErrNoRows { // none: retention deleted it in between
+	if err != nil && err != sql.ErrNoRows { // no row: deleted by retention meanwhile
 		return nil, s.readError("read a pull", err)
 	}
 	out := []jobs.Result{}

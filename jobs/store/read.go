@@ -64,9 +64,8 @@ const (
 WHERE rank = 0 AND home = ?1 AND priority = ?2 AND created_at >= ?3 AND (created_at > ?3 OR n > ?4) ORDER BY created_at, n LIMIT ?5`
 )
 
-// Open returns up to limit open jobs of a home after a place, the most urgent
-// first and of one priority the oldest first, and the place after them. Fewer
-// than limit means that there were no more when it was read.
+// Open returns up to limit open jobs of a home after a position, highest priority first and then
+// oldest first, and the next position. Fewer than limit means the end of the list.
 func (s *JobTable) Open(ctx context.Context, home string, after Place, limit int) ([]jobs.Job, Place, error) {
 	page := make([]jobs.Job, 0, min(limit, maxOpenPage))
 	plain := true
@@ -133,8 +132,8 @@ func (s *JobTable) walkOpen(ctx context.Context, query, home string, after Place
 
 const oldestOpenSQL = `SELECT created_at FROM jobs WHERE rank = 0 AND home = ?1 AND priority = ?2 ORDER BY created_at LIMIT 1`
 
-// Oldest returns when the oldest open job of a home was enqueued, the zero time if
-// none is open. It costs one lookup for each priority, however many jobs there are.
+// Oldest returns when a home's oldest open job was enqueued, or the zero time. The cost is a lookup
+// per priority, regardless of the number of jobs.
 func (s *JobTable) Oldest(ctx context.Context, home string) (time.Time, error) {
 	if err := s.Err(); err != nil {
 		return time.Time{}, err

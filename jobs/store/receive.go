@@ -22,8 +22,8 @@ func receiveSQL(rows int) string {
 		repeat(rows, "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)") + onKnownID
 }
 
-// receivePlainSQL is receiveSQL for rows unchanged since they were created: most of
-// a backfill, and of the rows from a peer in sync. It costs a third less.
+// receivePlainSQL is receiveSQL, a third cheaper, for rows unchanged since creation: most of a
+// backfill, and of the rows from a peer in sync.
 func receivePlainSQL(rows int) string {
 	return `INSERT OR ROLLBACK INTO jobs (id, v1, iterations, priority, origin, created_at, home, lseq, via, rhash, owner) VALUES ` +
 		repeat(rows, "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)") + onKnownID
@@ -32,8 +32,7 @@ func receivePlainSQL(rows int) string {
 // Reading returns this node's knowledge of its peer and of the peer's feed.
 func (s *core) Reading() jobs.Reading { return *s.reading.Load() }
 
-// SetPeer stores the peer's name and, where they are not empty, its addresses.
-// The cursor stays.
+// SetPeer stores the peer's name and non-empty addresses. The cursor stays.
 func (s *Replica) SetPeer(ctx context.Context, node, api, gossip string) error {
 	return s.write(ctx, 1, func(w *writer) error {
 		r := w.reading
@@ -117,9 +116,8 @@ func (w *writer) loadReading(ctx context.Context) error {
 	return nil
 }
 
-// Receive commits a chunk of the peer's feed: the floor, the rows and the
-// cursor in one transaction. It returns the rows that it changed. A chunk
-// that is not from the known peer changes nothing.
+// Receive commits a chunk of the peer's feed (floor, rows and cursor) in a single transaction, and
+// returns the changed rows. A chunk that is not from the known peer changes nothing.
 func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, error) {
 	if d := s.disk.usage(); d.Full != nil && d.Short && len(c.Rows) > 0 { // the size limit is for clients: the peer's rows have no other place to go
 		return nil, d.Full
@@ -145,7 +143,7 @@ func (s *Replica) Receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, er
 		return nil, err
 	}
 	for i := range c.Rows {
-		if c.Rows[i].Job.Purged { // even if it came by gossip before: the sender now learns that it is erased
+		if c.Rows[i].Job.Purged { // even if already received by gossip: the sender now learns that the job is erased
 			s.tryScrub()
 			break
 		}
@@ -402,9 +400,9 @@ func (w *writer) conflict(a, b, kept jobs.Job) error {
 	return nil
 }
 
-// ReceiveCopies merges gossiped rows without advancing the cursor. It ignores rows that
-// retention may have dropped since they were sent, and all rows from a boot other than the
-// feed's. It returns the changed rows and the number ignored.
+// ReceiveCopies merges gossiped rows without advancing the cursor, and returns the changed rows and
+// the number ignored. Ignored are rows that retention may have dropped in transit, and all rows from a
+// boot other than the feed's.
 func (s *Replica) ReceiveCopies(ctx context.Context, boot jobs.ID, rows []jobs.Row) (changed []jobs.Changed, ignored int, err error) {
 	if s.disk.usage().Full != nil {
 		return nil, len(rows), nil

@@ -25,7 +25,7 @@ func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Re
 	if err := s.Err(); err != nil {
 		return jobs.Results{}, err
 	}
-	tx, err := s.read.BeginTx(ctx, &sql.TxOptions{ReadOnly: true}) // one snapshot: the rows and the head above them
+	tx, err := s.read.BeginTx(ctx, &sql.TxOptions{ReadOnly: true}) // the rows and the head must come from the same snapshot
 	if err != nil {
 		return jobs.Results{}, s.readError("read results", err)
 	}
@@ -69,7 +69,7 @@ func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Re
 	if err != nil {
 		return jobs.Results{}, s.readError("read results", err)
 	}
-	if !out.More { // everything was returned, and the cursor also passes what retention dropped
+	if !out.More { // everything was returned, so the cursor also passes results dropped by retention
 		var head, rhead int64
 		if err := tx.QueryRowContext(ctx, headsSQL).Scan(&head, &rhead); err != nil {
 			return jobs.Results{}, s.readError("read results", err)

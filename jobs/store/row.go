@@ -22,7 +22,7 @@ type row struct {
 	via  jobs.ID   // only of a row to be written
 }
 
-// wire returns the row as it is replicated.
+// wire returns the row in replicated form.
 func (r row) wire() jobs.Row { return jobs.Row{Job: r.job, LSeq: r.lseq, Ext: r.ext} }
 
 // micros turns an instant into a column, the zero one into 0.
@@ -41,9 +41,8 @@ func instant(us int64) time.Time {
 	return time.UnixMicro(us).UTC()
 }
 
-// rowColumns are the columns that scanRow reads, in its order. leanColumns are
-// those of a row that is only displayed: its kept checkpoints, which may be
-// many, are not read.
+// rowColumns are the columns that scanRow reads, in order. leanColumns are for display, and omit the
+// kept checkpoints, which may be many.
 const (
 	rowColumns  = firstColumns + `kept`
 	leanColumns = firstColumns + `substr(kept, 1, 10)`
@@ -279,8 +278,8 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	return nil
 }
 
-// update writes the columns of a row that may change, on the condition that its lseq is still
-// was. born means that the columns set at its creation have not changed, as in most updates.
+// update writes the mutable columns of a row, on the condition that the lseq still equals was. born
+// means that the columns set at creation are unchanged, as in most updates.
 func (w *writer) update(was jobs.LSeq, r row, born bool) error {
 	j := &r.job
 	var space [32]any

@@ -12,13 +12,11 @@ import (
 	"workmanager/jobs/store/internal/datadir"
 )
 
-// SQLite overwrites deleted data (secure_delete), but when it moves rows
-// between pages it leaves their old copies in the gap between a page's cell
-// pointers and its cells. A later purge overwrites only the row itself, and the
-// copies stay. So a purge is followed by a scan of all pages that zeroes that
-// gap. The scan does not block the writer; only pages that need it are written.
-// Once a row is purged no new copy of it can appear, so one scan that began
-// after the purge is enough, for all purges before it.
+// SQLite overwrites deleted data (secure_delete), but moving rows between pages leaves old copies in
+// the gap between a page's cell pointers and cells. A later purge overwrites only the row itself. So a
+// purge is followed by a scan of all pages that zeroes the gap. The scan does not block the writer,
+// and writes only pages with data in the gap. No new copy of a purged row can appear, so a scan covers
+// all purges committed before the scan began.
 
 const (
 	// scrubPages is how many pages one read covers, and wipePages how many one
@@ -51,7 +49,7 @@ func (s *core) scrub() error {
 	if pages >= tableLeaf<<24 {
 		return fmt.Errorf("%d pages: too many to detect the page type from its first byte", pages)
 	}
-	for first := int64(1); first <= pages; first += scrubPages { // pages added after the purge hold nothing of it
+	for first := int64(1); first <= pages; first += scrubPages { // pages added after the purge hold no purged data
 		select {
 		case <-s.stop:
 			return errStopping
@@ -100,7 +98,7 @@ func (s *core) stale(ctx context.Context, first, last int64) ([]int64, error) {
 	return found, err
 }
 
-// wipe zeroes the unused space of pages, as they are now.
+// wipe zeroes the currently unused space of pages.
 func (w *writer) wipe(pages []int64) error {
 	ctx := context.Background()
 	for _, n := range pages {
@@ -155,14 +153,14 @@ func (s *core) startScrub(ctx context.Context) error {
 	}
 	s.purged.Store(max(int64(s.w.lseq), 1))
 	if datadir.FileSize(s.dir, datadir.Database) > maxBlockingCheck {
-		s.unscrubbed = true // Run finishes it
+		s.unscrubbed = true // Run finishes the scrub
 		return nil
 	}
 	s.tryScrub()
 	return s.Err()
 }
 
-// tryScrub scrubs, and leaves it to Tidy if that fails.
+// tryScrub scrubs, and after a failure leaves the work to Tidy.
 func (s *core) tryScrub() {
 	if err := s.scrub(); err != nil && s.Err() == nil && jobs.CodeOf(err) != jobs.CodeStopping {
 		s.opt.Log.Warn("purged bytes not erased from unused pages, will be tried again", "err", err)

@@ -10,18 +10,17 @@ import (
 	"workmanager/jobs"
 )
 
-// The share of one owner limits its open jobs. Jobs without an owner, those of
-// operators and of a node without authentication, have no such limit.
+// An owner's share limits the owner's open jobs. Jobs without an owner, from operators or on a node
+// without authentication, have no such limit.
 
-// ownerCounts counts the open jobs of each owner, of both homes: those from the peer
-// count like those accepted here. It has an entry only for owners with open
-// jobs, some 100 bytes; owners are the names of tokens.
+// ownerCounts counts the open jobs of each owner (a token's name), whichever node accepted the jobs.
+// Only owners with open jobs have an entry, of some 100 bytes.
 type ownerCounts struct {
 	mu   sync.Mutex       // guards open against readers; the writer alone changes it
 	open map[string]int64 // as of the last commit
 
 	changes       map[string]int64 // by the open transaction; used by the writer only
-	pending       map[string]int64 // gathered in it, not yet inserted; used by the writer only
+	pending       map[string]int64 // gathered in the transaction, not yet inserted; used by the writer only
 	lastRejection struct {         // the last rejection, so that a batch formats it once; used by the writer only
 		owner string
 		open  int64
@@ -69,8 +68,7 @@ func openOwner(j *jobs.Job) string {
 	return j.Owner
 }
 
-// now returns how many jobs an owner has open, including those of the open
-// transaction. Only the writer may call it.
+// now returns an owner's open jobs, including the current transaction. Only the writer may call now.
 func (o *ownerCounts) now(owner string) int64 {
 	return o.open[owner] + o.changes[owner] + o.pending[owner]
 }
@@ -119,9 +117,8 @@ func (s *JobTable) OpenOf(owner string) int64 {
 	return max(s.owned.open[owner], 0)
 }
 
-// Shares returns how many owners have open jobs, the most that one of them has,
-// and how many jobs were rejected since the start because their owner had
-// reached its share.
+// Shares returns how many owners have open jobs, the largest count, and how many jobs were rejected
+// since the start for exceeding a share.
 func (s *JobTable) Shares() (owners int, most, refused int64) {
 	s.owned.mu.Lock()
 	defer s.owned.mu.Unlock()
@@ -131,8 +128,8 @@ func (s *JobTable) Shares() (owners int, most, refused int64) {
 	return len(s.owned.open), most, s.owned.refused.Load()
 }
 
-// overShare returns an error if a new job exceeds its owner's share. Otherwise it reserves
-// room for the job until the insert. A job that is completed at once does not count.
+// overShare returns an error if a new job exceeds the owner's share, and otherwise reserves room for
+// the job until the insert. A job that is completed at once does not count.
 func (w *writer) overShare(sub *jobs.Job, share int64) error {
 	owner, o := sub.Owner, &w.s.owned
 	if share <= 0 || owner == "" || sub.Ended() || sub.Iterations == 1 {
@@ -160,11 +157,10 @@ func (w *writer) shareSpent(owner string, share int64) error {
 	return o.lastRejection.why
 }
 
-// settleRejected settles the jobs of a batch, at the indexes over, that were
-// rejected because of their owner's share. One that exists already, under its
-// Idempotency-Key, gets its normal outcome. If accepted jobs turn out to exist
-// already, they leave room, and the rest is tried again. A job whose lookup
-// fails stays rejected: others of its batch are committed.
+// settleRejected settles the jobs of a batch, at the indexes over, that exceeded the owner's share. A
+// job that exists under its Idempotency-Key gets the normal outcome. Accepted jobs that turn out to
+// exist leave room, and the rest is tried again. A job whose lookup fails stays rejected, since other
+// jobs of the batch are committed.
 func (s *JobTable) settleRejected(ctx context.Context, batch []jobs.Job, out []jobs.Outcome, over []int) {
 	room := false
 	for i, next := 0, over; i < len(out); i++ {

@@ -74,9 +74,8 @@ func (z *sizing) commit(moves []move) {
 
 const sizesSQL = "SELECT iterations - max(ck_done, 1) FROM jobs WHERE rank = 0 AND kind IS NULL"
 
-// Size reads the remaining iterations of every open job, of both homes, and
-// updates them from then on with each commit: Sizes then costs the same however
-// many there are. Only its caller waits for it.
+// Size reads the remaining iterations of every open job, of both homes; each later commit updates the
+// totals, so that Sizes has a constant cost. Size blocks only the caller.
 func (s *JobTable) Size(ctx context.Context) error {
 	z := &s.sizing
 	z.reading.Lock()

@@ -11,15 +11,13 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// Two nodes compare their data by digests of ranges of rows. A digest is
-// computed from the columns, not from the hash that was stored with them: if
-// the disk returned other data than was written, or somebody edited the file,
-// the stored hash would be unchanged. It shows which of two rows that differ is
-// the damaged one.
+// Two nodes compare their data by digests of ranges of rows. A digest is computed from the columns,
+// not from the stored row hash, which would be unchanged if the disk returned wrong data or the file
+// was edited. The stored hash shows which of two differing rows is damaged.
 
 const (
-	// summarySlice bounds the rows of one snapshot, about 3 ms: an open one
-	// keeps the WAL from restarting.
+	// summarySlice bounds the rows of a snapshot to about 3 ms: an open snapshot keeps the WAL from
+	// restarting.
 	summarySlice = 512
 	// repairSlice bounds the rows of one transaction of a repair.
 	repairSlice = 250
@@ -42,14 +40,14 @@ FROM jobs WHERE kind IS NULL GROUP BY home, rank`
 	countsSQL = `SELECT home, open, failed, cancelled, completed, pulled, hi, lo FROM counts`
 )
 
-// checkedRow is a row, and whether its columns match the hash stored with them.
+// checkedRow is a row, and whether the columns match the stored hash.
 type checkedRow struct {
 	row
 	hash    int64 // of the columns
 	damaged bool
 }
 
-// scanChecked reads a row and the hash after it.
+// scanChecked reads a row followed by the hash.
 func scanChecked(r scanner) (checkedRow, error) {
 	var stored int64
 	got, err := scanRow(scanMore{r, &stored})
@@ -79,8 +77,8 @@ func (s *Replica) sum(r *checkedRow) uint64 {
 	return uint64(r.hash) + h.Sum64()
 }
 
-// summarize passes the compared rows of a range to visit. It returns false if
-// it has read limit rows and there are more.
+// summarize passes the compared rows of a range to visit, and returns false if more than limit rows
+// exist.
 func (s *Replica) summarize(ctx context.Context, in jobs.Range, of jobs.Settled, limit int, visit func(*checkedRow)) (bool, error) {
 	from, n, read := in.From, int64(-1), 0
 	for read < limit {
@@ -126,8 +124,8 @@ func (s *Replica) Digest(ctx context.Context, in jobs.Range, of jobs.Settled, li
 	return d, whole, err
 }
 
-// Sums returns the contribution of each row of a range to its digest. It reads
-// at most limit rows, and returns false if there are more.
+// Sums returns each row's contribution to the digest of a range, or false if more than limit rows
+// exist.
 func (s *Replica) Sums(ctx context.Context, in jobs.Range, of jobs.Settled, limit int) ([]jobs.RowSum, bool, error) {
 	var sums []jobs.RowSum
 	whole, err := s.summarize(ctx, in, of, limit, func(r *checkedRow) {
@@ -136,9 +134,8 @@ func (s *Replica) Sums(ctx context.Context, in jobs.Range, of jobs.Settled, limi
 	return sums, whole, err
 }
 
-// Cuts returns at most limit instants inside a range, ascending, with about
-// every rows between two of them; with every 0 they split it into equal parts.
-// It reads only an index.
+// Cuts returns at most limit ascending instants inside a range, about every rows apart, or for every 0
+// in equal parts. Only an index is read.
 func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]int64, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
@@ -168,8 +165,8 @@ func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]
 	return cuts, nil
 }
 
-// Standings returns the state of rows, in the order of their IDs. A damaged one
-// is settled whatever its own columns say.
+// Standings returns the state of rows, ordered by ID. A damaged row counts as settled regardless of
+// the columns.
 func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled) ([]jobs.Standing, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
@@ -288,7 +285,7 @@ func (w *writer) adopt(boot jobs.ID, in jobs.Row) error {
 	if in.Job.Ended() && in.Job.Key().Before(floor) {
 		return nil
 	}
-	if in.Job.Kind != "" && !old.job.Purged && !in.Job.Purged { // it takes effect when its blobs have arrived
+	if in.Job.Kind != "" && !old.job.Purged && !in.Job.Purged { // the row is applied when the blobs have arrived
 		if err := w.remove(old.row); err != nil {
 			return err
 		}

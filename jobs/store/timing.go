@@ -14,8 +14,7 @@ var commitBounds = []time.Duration{
 	250 * time.Millisecond, 500 * time.Millisecond, time.Second, 2500 * time.Millisecond, 10 * time.Second,
 }
 
-// Commits is the duration of a store's transactions since it was opened,
-// including those that failed.
+// Commits is the duration of a store's transactions since Open, including failed transactions.
 type Commits struct {
 	Count, Rows int64
 	Sum         time.Duration

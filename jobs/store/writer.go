@@ -22,8 +22,8 @@ const (
 	maxBatchRows = 2048
 	// maxCached bounds the rows that the writer caches, about 500 bytes each.
 	maxCached = 32768
-	// maxCachedRungs bounds the kept checkpoints of a cached row: one with more is
-	// read again when it changes, which costs little compared with writing it.
+	// maxCachedRungs bounds the kept checkpoints of a cached row. A larger row is reread for each
+	// change, which costs little compared with the write.
 	maxCachedRungs = 512
 	// retryBusy is how long a client should wait after a full queue.
 	retryBusy = time.Second
@@ -42,7 +42,7 @@ type op struct {
 	done     chan error // capacity 1
 }
 
-// writer is the state of the one connection that writes. core.mu guards it.
+// writer is the state of the only writing connection, guarded by core.mu.
 type writer struct {
 	s    *Store
 	db   *sql.DB
@@ -56,14 +56,14 @@ type writer struct {
 	prefetched    map[jobs.ID]row // rows of the open transaction, read by lookAhead
 	defersEnds    bool            // completions may be deferred until flush
 	deferredEnds  []completion    // the deferred completions
-	reading       jobs.Reading    // the peer's feed, as the open transaction leaves it
+	reading       jobs.Reading    // the position in the peer's feed, including the open transaction
 	readingSaved  time.Time       // when that was last written
 	pairs         int             // written since the start
 	changed       []jobs.Changed  // of the open transaction
-	newJobs       []insertion     // gathered in it, not yet inserted
+	newJobs       []insertion     // gathered in the transaction, not yet inserted
 	purging       bool            // a purge is in the open transaction
 	truncate      bool            // purged bytes may still be in the WAL
-	truncateAfter time.Time       // the WAL is not truncated before: a reader holds it
+	truncateAfter time.Time       // a reader holds the WAL, so no truncation before this time
 	countsOld     map[string]counts
 	moves         []move // of the open transaction
 
@@ -78,9 +78,9 @@ type writer struct {
 	tallies          txTallies
 	parking
 	taskSynced   bool     // the task already matches the new row, so put skips syncTask
-	changingTask *taskRow // the modified task of the row being changed; syncTask saves it
+	changingTask *taskRow // the modified task of the row being changed, saved by syncTask
 
-	checkpointAt     int // pages in the WAL from which on it is checkpointed
+	checkpointAt     int // WAL size in pages that triggers a checkpoint
 	restartNext      time.Time
 	checkpointFailed bool // the last checkpoint failed
 
@@ -123,7 +123,7 @@ func (p *preparedOnce) exec(query string, args ...any) error {
 	return err
 }
 
-// scan reads one column of one row. It returns sql.ErrNoRows if there is none.
+// scan reads a single value, or returns sql.ErrNoRows.
 func (p *preparedOnce) scan(to any, query string, args ...any) error {
 	return p.row(query, args...).Scan(to)
 }
@@ -147,9 +147,9 @@ type counts struct {
 	dirty bool
 }
 
-// Run commits writes until ctx is done, then those that still wait, and returns
-// nil. It returns an error if the store can no longer be trusted. Without Run a
-// write commits on its caller's goroutine.
+// Run commits writes until ctx is done, then commits the waiting writes and returns nil. An error
+// means that the store can no longer be trusted. Without Run a write commits on the caller's
+// goroutine.
 func (s *Store) Run(ctx context.Context) error {
 	s.running.Store(true)
 	defer s.finishStart(ctx)()
@@ -203,16 +203,15 @@ func (s *core) rejectWaiting() {
 	}
 }
 
-// write commits the changes that apply makes, to about so many rows. It waits
-// for the writer for as long as ctx allows.
+// write commits the changes that apply makes, given an estimate of the rows changed. write waits for
+// the writer for as long as ctx allows.
 func (s *core) write(ctx context.Context, rows int, apply func(*writer) error) error {
 	return s.do(ctx, &op{rows: rows, apply: apply})
 }
 
-// do passes an op to the writer and returns when it is committed or rejected.
-// An accepted write is not abandoned when ctx ends: do waits for its outcome,
-// which takes one commit. New jobs are rejected as busy if the queue is full;
-// everything else waits.
+// do passes an op to the writer and waits for the commit or rejection. An accepted write is not
+// abandoned when ctx ends: do waits for the outcome, which takes one commit. New jobs are rejected as
+// busy if the queue is full; everything else waits.
 func (s *core) do(ctx context.Context, o *op) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -267,9 +266,8 @@ func (s *core) stoppedError() error {
 
 var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping: use the other one").Retry(retryBusy)
 
-// commitBatch commits the ops in one transaction and answers them. An op that
-// fails rolls back the transaction: its batch is then retried one by one, so
-// that the others do not fail with it.
+// commitBatch commits the ops in a single transaction and answers each. A failing op rolls back the
+// transaction; the ops are then retried singly, so that the others can succeed.
 func (s *core) commitBatch(batch []*op) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -280,7 +278,7 @@ func (s *core) commitBatch(batch []*op) {
 	if err != nil && len(batch) > 1 && s.Err() == nil && jobs.CodeOf(err) != jobs.CodeDiskFull {
 		defer s.w.checkpoint(context.Background())
 		for _, o := range batch {
-			if err = s.Err(); err == nil { // one of them may hit the failing disk
+			if err = s.Err(); err == nil { // an op may hit the failing disk
 				err = s.w.transact([]*op{o})
 			}
 			o.done <- err
@@ -410,9 +408,8 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	return err
 }
 
-// checkpoint moves the WAL into the database when it has grown, after the
-// callers were answered. SQLite would do it by itself, inside COMMIT, but
-// without reporting a failed write or fsync.
+// checkpoint moves a grown WAL into the database, after the callers were answered. SQLite's automatic
+// checkpoint runs inside COMMIT, and does not report a failed write or fsync.
 func (w *writer) checkpoint(ctx context.Context) {
 	var busy, pages, moved int
 	if !w.s.isWritable() {
@@ -454,9 +451,9 @@ func (w *writer) restartWAL(ctx context.Context) error {
 	return err
 }
 
-// truncateWAL moves the WAL into the database and truncates it, so that data
-// overwritten by a purge is in neither. A reader may prevent that: it is then
-// retried with a commit a second later, or by Tidy.
+// truncateWAL moves the WAL into the database and truncates the WAL, so that neither holds data
+// overwritten by a purge. If a reader prevents the truncation, a commit a second later or Tidy
+// retries.
 func (w *writer) truncateWAL(ctx context.Context) {
 	var busy, pages, moved int
 	_, err := w.conn.ExecContext(ctx, "PRAGMA busy_timeout = 100") // all writes wait meanwhile

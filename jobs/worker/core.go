@@ -34,7 +34,7 @@ type core struct {
 	// Owned by the goroutine.
 	exec        *hashchain.Executor[*held]
 	solo        *hashchain.Executor[*held] // one lane, to find which chain panics
-	pending     []*held                    // taken, but not in a lane yet: they are tiny
+	pending     []*held                    // tiny jobs, taken but not in a lane yet
 	next        int                        // index of the first of pending without a lane
 	unpublished uint64                     // hashes since progress was published
 	keeps       bool                       // a chain of exec may keep checkpoints
@@ -143,8 +143,7 @@ func (c *core) shareChains(n int) {
 	c.w.returnChains(given)
 }
 
-// advance advances all chains by one chunk. A panic fails only the chain that
-// causes it.
+// advance advances all chains by a chunk. A panic fails only the responsible chain.
 func (c *core) advance() {
 	hashes, reason := c.try(c.exec)
 	if reason != "" {
@@ -170,9 +169,8 @@ func (c *core) try(e *hashchain.Executor[*held]) (hashes uint64, reason string) 
 	return c.w.cfg.advance(e, c.recordKept(e)), ""
 }
 
-// recordKept records the kept checkpoints that chains of e have reached, and returns
-// how many steps e may advance: one chunk, or up to the next of them. Chains
-// that keep none, nearly all, cost nothing.
+// recordKept records the kept checkpoints that chains of e have reached, and returns how many steps e
+// may advance: a chunk, or up to the next checkpoint. Most chains keep none and cost nothing.
 func (c *core) recordKept(e *hashchain.Executor[*held]) uint64 {
 	steps := uint64(hashchain.Chunk)
 	if !c.keeps {
@@ -217,7 +215,7 @@ func (c *core) isolate() (hashes uint64) {
 			c.solo.Remove(ch.Tag)
 			c.post(entry{held: ch.Tag, kind: jobs.ReportFailure, reached: progress(ch), err: reason})
 		case len(ended) > 0:
-			c.exec.Add(ended[0]) // needs no lane, Done returns it next
+			c.exec.Add(ended[0]) // needs no lane: Done returns the chain next
 		default:
 			ch, _ = c.solo.Remove(ch.Tag)
 			c.exec.Add(ch)

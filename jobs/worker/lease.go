@@ -13,9 +13,8 @@ import (
 // does after losing a job to another worker, before the next call is delayed.
 const maxEmptyCalls = 10
 
-// leaseLoop takes leases whenever there is room for them. It returns when ctx
-// is done, when the worker has been idle for too long or, with ErrCutOff,
-// without a response for too long.
+// leaseLoop takes leases whenever the worker has room, until ctx is done, the worker has been idle for
+// too long or, with ErrCutOff, has had no response for too long.
 func (w *worker) leaseLoop(ctx context.Context) error {
 	retry := backoff{rand: w.leaseRand}
 	hasty := 0 // calls in a row that returned nothing and did not wait
@@ -78,10 +77,9 @@ func (w *worker) pause(ctx context.Context, d time.Duration) {
 // capacity returns how much to request from the Source, whether to request at
 // all, and whether the worker has been idle for too long.
 //
-// A lane counts if it is free or will be within the time for which we lease
-// ahead. The waiting leases should be what these lanes can compute in that
-// time. A lane with a long chain does not count, so a worker full of them takes
-// no leases that others could have.
+// A lane counts if free now or within the lease-ahead time. The waiting leases should amount to the
+// work that these lanes can compute in that time. A lane with a long chain does not count, so a worker
+// full of long chains takes no leases that other workers could have.
 func (w *worker) capacity(now time.Time) (c jobs.Capacity, room, idle bool) {
 	var lanes, chains int
 	var soon, have float64
@@ -115,8 +113,8 @@ func (w *worker) capacity(now time.Time) (c jobs.Capacity, room, idle bool) {
 		Iterations: uint64(max(1, soon-have)),
 		Wait:       wait,
 	}
-	// Once the Source responds again, the present leases are reported first: otherwise it
-	// might grant the worker its own jobs again, from where their home last knew them.
+	// Once the Source responds again, the present leases are reported first: otherwise the Source
+	// might grant the worker's own jobs again, from the last known progress.
 	told := !w.mustReport || len(w.all) == 0
 	w.enough = soon / 2
 	room = c.Jobs > 0 && told && (free > 0 || w.lowOnLeases() && have < w.enough)
@@ -127,8 +125,7 @@ func (w *worker) capacity(now time.Time) (c jobs.Capacity, room, idle bool) {
 // held.
 func (w *worker) lowOnLeases() bool { return len(w.ready) < maxLease/2 }
 
-// add accepts leases: it checks them, hands them to the cores and wakes as many
-// idle ones as there are jobs.
+// add checks new leases, hands the jobs to the cores and wakes an idle core per job.
 func (w *worker) add(leases []jobs.Lease) {
 	if len(leases) == 0 {
 		return
@@ -169,9 +166,9 @@ func (w *worker) add(leases []jobs.Lease) {
 	}
 }
 
-// readopt accepts a new lease of a job that the worker still has under one that has
-// ended at the job's home: the job continues from its progress. It returns false if
-// the new lease starts further on and must replace the old one. w.mu is held.
+// readopt accepts a new lease of a job that the worker still holds under a lease that has ended at the
+// job's home, so that the job keeps its progress. The result is false if the new lease starts further
+// on and must replace the old lease. w.mu is held.
 func (w *worker) readopt(l jobs.Lease) bool {
 	h := w.byJob[l.ID]
 	if h == nil || h.lease.V1 != l.V1 || h.lease.Iterations != l.Iterations {
@@ -187,7 +184,7 @@ func (w *worker) readopt(l jobs.Lease) bool {
 	if l.Start.Done < h.lease.Start.Done { // its own start may have been rolled back
 		return false
 	}
-	h.lease.LeaseRef = l.LeaseRef // if it has ended, its last report is being sent
+	h.lease.LeaseRef = l.LeaseRef // if the job has ended, the final report is being sent
 	return true
 }
 
@@ -209,14 +206,12 @@ func (w *worker) wake(n int) {
 // Bounds of what a core takes at a time beyond its free lanes.
 const (
 	tinySteps  = 4096  // a job with at most these many iterations left is tiny
-	groupSteps = 16384 // and so many in total: a few milliseconds
+	groupSteps = 16384 // the total of a group: a few milliseconds
 )
 
-// take moves leases from ready to the core and appends them to to, which is
-// empty: as many as the core has free lanes, and more if all of them are tiny,
-// but no more than its share, so that jobs spread over the cores before lanes
-// are filled. A core without load that finds none becomes idle until wake
-// signals it.
+// take moves leases from ready to the core and appends the leases to the empty slice to: as many as
+// the core has free lanes, and more if all are tiny, but no more than the core's share, so that jobs
+// spread over the cores before lanes are filled. An unloaded core that finds none is idle until wake.
 func (w *worker) take(c *core, to []*held, free, load int) []*held {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -252,7 +247,7 @@ func (w *worker) take(c *core, to []*held, free, load int) []*held {
 	w.ready = dequeue(w.ready, next)
 	w.waiting.Store(int64(len(w.ready)))
 	c.mu.Lock()
-	for _, h := range to { // other cores must see it before they take theirs
+	for _, h := range to { // other cores must see this load before taking leases
 		c.count(h.remaining())
 	}
 	c.mu.Unlock()
@@ -300,7 +295,7 @@ func (w *worker) handBackReady() {
 	w.cores[0].post(back...)
 }
 
-// dequeue removes the first n of q, and clears them.
+// dequeue removes and clears the first n of q.
 func dequeue(q []*held, n int) []*held {
 	clear(q[:n])
 	q = q[n:]

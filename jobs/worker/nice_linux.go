@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// niceness is that of a computing thread, so that the API, the store's writer
-// and replication take precedence.
+// niceness applies to computing threads, so that the API, the store's writer and replication take
+// precedence.
 const niceness = 10
 
 // lowerPriority lowers the priority of the calling thread, to which its

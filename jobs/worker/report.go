@@ -10,16 +10,16 @@ import (
 	"workmanager/jobs/ctxtime"
 )
 
-// Reports that come close together are sent in one batch: a call and its commit
-// cost as much as many of the jobs they carry.
+// Reports that come close together are sent in a batch: a call and a commit cost as much as many small
+// jobs.
 const (
-	// gather is how long a job that ends after a report waits for others, unless there
-	// is nothing left to compute. One that ends on its own is reported at once.
+	// gather is how long a job that ends soon after a report waits for other jobs, unless nothing is
+	// left to compute. An isolated job is reported at once.
 	gather = 25 * time.Millisecond
 	// gatherMost is the number of reports that ends the wait.
 	gatherMost = 512
-	// gatherLong and gatherFull replace them while more than gatherMost leases
-	// wait for a core: a client that enqueued so many does not wait for each.
+	// gatherLong and gatherFull apply instead while more than gatherMost leases wait for a core: a
+	// client with such a backlog is not waiting for each job.
 	gatherLong = 100 * time.Millisecond
 	gatherFull = 2048
 )
@@ -32,10 +32,9 @@ func (w *worker) gatherBounds() (time.Duration, int) {
 	return gather, gatherMost
 }
 
-// reportLoop reports ended leases, and every held one at each heartbeat. It
-// returns when the cores have ended and everything is reported, or when drain
-// is done. Calls made before the cores have ended are bounded by calls, the
-// others by drain.
+// reportLoop reports ended leases, and every held lease at each heartbeat, until the cores have ended
+// and everything is reported, or drain is done. The context calls bounds the calls made before the
+// cores have ended, and drain bounds the rest.
 func (w *worker) reportLoop(calls, drain context.Context) {
 	beat := time.NewTicker(w.cfg.HeartbeatInterval)
 	defer beat.Stop()
@@ -104,9 +103,9 @@ func (w *worker) reportLoop(calls, drain context.Context) {
 				w.log.Warn("reporting failed, trying again", "err", err)
 			}
 			switch bisector.refused(err, len(batch)) {
-			case retryHalf: // the same reports, or it would never end
+			case retryHalf: // the same reports, or the bisection would never end
 				continue
-			case retryLast: // the reports after it go first
+			case retryLast: // the later reports go first
 				if n > 0 {
 					beats = beats[1:]
 				} else {
@@ -147,12 +146,10 @@ func (w *worker) reportLoop(calls, drain context.Context) {
 	}
 }
 
-// batchBisector finds the report for which a Source rejects a batch, as one of
-// another release may: a retry would be rejected again, and the rest of the
-// batch with it. A rejected batch is halved until one report is rejected alone.
-// That one is dropped if another was accepted since the last drop, and
-// otherwise moves behind the others: if all are rejected, the reports are not
-// at fault.
+// batchBisector finds the report for which a Source, perhaps of another release, rejects a batch: a
+// retry of the whole batch would be rejected again. A rejected batch is halved until a report is
+// rejected alone. That report is dropped if another was accepted since the last drop, and otherwise
+// moves behind the others: if all are rejected, the reports are not at fault.
 type batchBisector struct {
 	most  int  // size of the next batch
 	taken bool // a report was accepted since the last drop
@@ -162,8 +159,8 @@ type batchBisector struct {
 type remedy int
 
 const (
-	retryWhole remedy = iota // retry it
-	retryHalf                // retry half of it, at once
+	retryWhole remedy = iota // retry the batch
+	retryHalf                // retry half of the batch, at once
 	retryLast                // retry its only report after the others
 	dropReport               // drop its only report
 )
@@ -189,8 +186,7 @@ func (s *batchBisector) refused(err error, n int) remedy {
 // worked records that a batch was accepted.
 func (s *batchBisector) worked() { s.most, s.taken = min(maxReport, 2*s.most), true }
 
-// refused drops a lease after a report on it was rejected by itself: the lease
-// ends at its home.
+// refused drops a lease whose report was rejected alone; the lease then expires at the job's home.
 func (w *worker) refused(e entry, err error) {
 	w.log.Error("report rejected and dropped, its lease will expire", "job", e.held.lease.ID, "iterations", e.held.lease.Iterations, "err", err)
 	w.mu.Lock()
@@ -313,8 +309,8 @@ func (w *worker) remove(h *held) {
 	h.at = -1
 }
 
-// drop deletes a lease and stops its chain. If the chain has just ended, its
-// value is still reported. w.mu is held.
+// drop deletes a lease and stops the chain. A chain that has just ended is still reported. w.mu is
+// held.
 func (w *worker) drop(h *held) {
 	w.remove(h)
 	if h.dropped {
@@ -322,7 +318,7 @@ func (w *worker) drop(h *held) {
 	}
 	h.dropped = true
 	if h.core == nil {
-		w.work = w.work.Sub(h.remaining()) // it stays in ready, where take skips it
+		w.work = w.work.Sub(h.remaining()) // the lease stays in ready, and is skipped by take
 		return
 	}
 	h.core.mu.Lock()

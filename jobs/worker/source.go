@@ -7,14 +7,14 @@ import (
 	"workmanager/jobs"
 )
 
-// Source grants a worker's leases and accepts its reports: the queue of the
-// node it runs in, or a client of a remote node.
+// Source grants a worker's leases and accepts the reports: the local node's queue, or a client of a
+// remote node.
 type Source interface {
 	// Lease returns leases within capacity. It waits up to capacity.Wait for
 	// the first one and returns none, and no error, if there is none by then.
 	Lease(ctx context.Context, w jobs.Worker, capacity jobs.Capacity) ([]jobs.Lease, error)
-	// Report returns one verdict for each report, in their order. After an error
-	// the outcome of all of them is unknown, and all may be reported again.
+	// Report returns a verdict for each report, in order. After an error all outcomes are unknown, and
+	// all reports may be sent again.
 	Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error)
 }
 
@@ -25,11 +25,10 @@ type Suspect interface {
 	Quarantined() string
 }
 
-// Director is a Source that also passes on the nodes' orders to the worker: it
-// is asked after every successful call. Without it a worker keeps the settings
-// that it was started with.
+// Director is a Source that also passes on the nodes' orders, which the worker reads after every
+// successful call. Without a Director a worker keeps its initial settings.
 type Director interface {
-	// Orders returns whether the worker is to hand back its leases and exit,
-	// and how long it may be idle, 0 being for ever, given its own setting.
+	// Orders returns whether the worker must release its leases and exit, and the idle timeout (0 for
+	// none) given the worker's own setting.
 	Orders(idle time.Duration) (drain bool, most time.Duration)
 }

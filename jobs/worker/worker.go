@@ -1,18 +1,15 @@
-// Package worker computes jobs: it leases them from a [Source], advances them
-// in the lanes of each core and reports their progress and values. The same
-// code runs inside a node, where the Source is the node's queue, and on an
-// instance, where it is a client of a node.
+// Package worker computes hash jobs: a worker leases jobs from a [Source], advances the chains in the
+// SIMD lanes of each core and reports progress and values. The same code runs inside a node, where the
+// Source is the node's queue, and on an instance, where the Source is a client of a node.
 //
-// Leases are taken ahead, so that no core waits for a call, and reports are
-// sent in batches: a job that ends on its own is reported at once, and those
-// that end soon after a report are gathered for some milliseconds. Every lease
-// ends in exactly one way: its value reported, its failure reported, handed
-// back with its progress, or dropped because the Source answered that it is
-// lost or withdrawn, or rejected its report while accepting others. A report
-// that did not arrive is repeated, so a Source may see one twice.
+// Leases are taken ahead, so that no core waits for a call, and reports are sent in batches: an
+// isolated job is reported at once, and jobs that end soon after a report are gathered for some
+// milliseconds. Every lease ends in exactly one way: value reported, failure reported, released with
+// progress, or dropped because the Source declared the lease lost or withdrawn, or rejected the report
+// while accepting others. A lost report is repeated, so a Source may see a report twice.
 //
-// A worker that is cut off from its Source computes the jobs it has and keeps their
-// progress and values in memory, within a bound, until the Source has accepted them.
+// A worker that is cut off from the Source computes the leased jobs and keeps progress and values in
+// memory, within a bound, until the Source accepts the reports.
 //
 // The package promises no order among jobs beyond that of their leases, and it
 // keeps nothing on disk: a killed worker's leases expire at their home.
@@ -71,12 +68,11 @@ type Config struct {
 const (
 	// maxLease and maxReport bound the jobs of one call.
 	maxLease, maxReport = 4096, 4096
-	// maxReportRungs bounds the kept checkpoints of one call, 1 MiB, except
-	// that the last lease in it sends all of its own.
+	// maxReportRungs bounds the kept checkpoints of a call to 1 MiB, except that the last lease is
+	// sent whole.
 	maxReportRungs = 16384
-	// maxHeld bounds the leases of a worker, including those that have ended
-	// but could not be reported yet: they wait in memory until a Source has
-	// accepted them. At the bound no more are taken: about 8 MB.
+	// maxHeld bounds the leases of a worker to about 8 MB, including ended leases, which stay in
+	// memory until a Source accepts the report. At the bound no more leases are taken.
 	maxHeld = 16384
 	// ahead is how far in advance leases are taken. It is short, since no other
 	// worker can take a job leased ahead.
@@ -98,12 +94,10 @@ const (
 // ErrCutOff means that no call to the Source has succeeded for the CutoffTimeout.
 var ErrCutOff = errors.New("cut off")
 
-// Run leases, computes and reports until ctx is done, the IdleTimeout has
-// passed or a Director orders it to drain. It then hands back every lease with
-// its progress, in at most 2 s, and returns nil. A Source that fails is retried
-// for as long as it takes, or until the CutoffTimeout has passed; the leased
-// jobs are computed meanwhile. The Source must return from Lease when its
-// context is done. Run waits for every goroutine that it starts.
+// Run leases, computes and reports until ctx is done, the IdleTimeout has passed or a Director orders
+// a drain. Run then releases every lease with its progress, in at most 2 s, and returns nil. A failing
+// Source is retried indefinitely, or until the CutoffTimeout; the leased jobs are computed meanwhile.
+// The Source must return from Lease when the context is done. Run waits for all its goroutines.
 func Run(ctx context.Context, cfg Config, src Source) error {
 	w := newWorker(cfg, src)
 
@@ -147,24 +141,24 @@ type held struct {
 	// dropped means that its result is not needed any more; guarded by worker.mu.
 	dropped bool
 
-	// reached is the progress last published and rate that of its chain. ended
-	// means that its last report is queued or sent. They are guarded by
-	// core.mu, or by worker.mu while there is no core.
+	// reached is the progress last published and rate is the chain's speed. ended means that the final
+	// report is queued or sent. All are guarded by core.mu, or by worker.mu while the lease has no
+	// core.
 	reached jobs.Progress
 	rate    float64
 	ended   bool
 
-	// kept are the kept checkpoints reached under this lease, the first of them
-	// the job's keptFrom-th. They are guarded like reached. nextKept is the position
-	// of the next, 0 if there is none; it belongs to the core's goroutine.
+	// kept are the kept checkpoints reached under this lease, starting at the job's index keptFrom,
+	// and guarded like reached. nextKept is the position of the next, or 0, and belongs to the core's
+	// goroutine.
 	kept     jobs.Rungs
 	keptFrom int
 	nextKept uint64
 	reported int // of kept, how many were reported and kept; used by the report loop only
 }
 
-// findNextKept sets the position of the next kept checkpoint, 0 if the lease asks
-// for more than its chain can have: it may come from a remote node.
+// findNextKept sets the position of the next kept checkpoint, or 0 if a lease, perhaps from a remote
+// node, asks for more checkpoints than the chain can have.
 func (h *held) findNextKept() {
 	h.nextKept = 0
 	keep := int(h.lease.Keep)
@@ -186,7 +180,7 @@ type worker struct {
 	kernel string // the one used when all lanes are full
 
 	director       Director // nil: the Source gives no orders
-	stopLeasing    func()   // ends leasing, and Run with it
+	stopLeasing    func()   // ends leasing, and so Run
 	draining       atomic.Bool
 	suspect        Suspect // nil: the Source does not report quarantines
 	quarantinedFor string  // why it is quarantined, as last logged; used by the lease loop only
@@ -197,15 +191,15 @@ type worker struct {
 	computed   chan struct{} // closed: there will be no more reports
 	hasRoom    chan struct{} // bound 1, full means signalled: there may be room for leases
 	hasReports chan struct{} // bound 1, full means signalled: there is something to report
-	reportNow  chan struct{} // bound 1, full means signalled: report it without waiting for more
+	reportNow  chan struct{} // capacity 1; signals a report without waiting for more
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the rest
 	all        []*held    // every lease whose last report was not delivered yet
 	byJob      map[jobs.ID]*held
 	ready      []*held   // leases that no core has taken, the oldest first
 	work       jobs.Work // their remaining iterations
 	enough     float64   // iterations, with the cores', at which no more leases are needed yet
-	idleFrom   time.Time // since when all is empty; zero if it is not
+	idleFrom   time.Time // since when the worker has no leases; zero while busy
 	answeredAt time.Time // time of the last successful call to the Source
 	failing    bool      // one has failed since
 	mustReport bool      // a Lease has failed, and no Report has succeeded since
@@ -275,7 +269,7 @@ func newWorker(cfg Config, src Source) *worker {
 	return w
 }
 
-// identity identifies the worker to its Source, with its rate over all cores.
+// identity identifies the worker to the Source, with the rate over all cores.
 func (w *worker) identity() jobs.Worker {
 	who := jobs.Worker{
 		Name: w.cfg.Name, Instance: w.cfg.Instance, Version: w.cfg.Version,
@@ -345,7 +339,7 @@ func (w *worker) logQuarantine() {
 	w.quarantinedFor = why
 }
 
-// applyOrders ends the worker if its nodes order it to drain.
+// applyOrders ends the worker on a drain order.
 func (w *worker) applyOrders() {
 	if w.director == nil {
 		return

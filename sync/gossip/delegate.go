@@ -14,8 +14,8 @@ import (
 	"workmanager/sync/wire"
 )
 
-// delegate implements memberlist's callbacks. They run in its receive loop, and
-// those about members under its lock: they must neither block nor call it.
+// delegate implements memberlist's callbacks, which run in memberlist's receive loop, and for
+// membership under memberlist's lock. The callbacks must neither block nor call memberlist.
 type delegate struct{ g *Agent }
 
 var (
@@ -58,7 +58,7 @@ func (d *delegate) NotifyUpdate(n *memberlist.Node) {
 	}
 	m, err := decodeMeta(n)
 	if err != nil {
-		return // NotifyAlive has rejected it
+		return // rejected by NotifyAlive
 	}
 	to := *n
 	to.Addr, to.Meta = bytes.Clone(n.Addr), nil
@@ -80,14 +80,14 @@ func (d *delegate) NotifyConflict(listed, other *memberlist.Node) {
 		why = "same name as this node"
 		d.g.joinOften() // the peer lists the other address, and must learn ours when it drops that
 	}
-	_ = d.g.refuse(other.Name, other.Address(), why, conflictPatience) // memberlist rejects it by itself
+	_ = d.g.refuse(other.Name, other.Address(), why, conflictPatience) // memberlist rejects the conflict itself
 }
 
 // NodeMeta returns this node's metadata.
 func (d *delegate) NodeMeta(int) []byte { return d.g.meta }
 
-// NotifyMsg handles a packet of the peer, or of anyone else who knows the
-// cluster's label: it does not name its sender.
+// NotifyMsg handles a packet of the peer, or of any sender with the cluster's label: packets are
+// anonymous.
 func (d *delegate) NotifyMsg(b []byte) {
 	p, ok := d.sender()
 	switch {
@@ -105,8 +105,8 @@ func (d *delegate) NotifyMsg(b []byte) {
 	}
 }
 
-// LocalState returns the data that two nodes exchange when they compare their
-// members: the same as a hint, so that a lost one is replaced within seconds.
+// LocalState returns the data for memberlist's periodic state exchange: a hint, so that a lost hint is
+// replaced within seconds.
 func (d *delegate) LocalState(bool) []byte {
 	d.g.mu.Lock()
 	h, muted := d.g.hint, d.g.muted
@@ -204,7 +204,7 @@ func decodeMeta(n *memberlist.Node) (Member, error) {
 	return m, nil
 }
 
-// apiAddr returns the address of the API of a node at ip, given the one that it advertises.
+// apiAddr returns the API address of a node at ip, given the advertised address.
 func apiAddr(said string, ip net.IP) (string, error) {
 	host, port, err := net.SplitHostPort(said)
 	if err != nil {

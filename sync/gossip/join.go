@@ -111,8 +111,8 @@ func resolve(ctx context.Context, addr string) ([]string, error) {
 	return hosts, nil
 }
 
-// Rejoin triggers a join without blocking. Call it when the peer reports over HTTP that it does
-// not list this node.
+// Rejoin triggers a join without blocking, for when the peer reports over HTTP that this node is not
+// listed.
 func (g *Agent) Rejoin() {
 	g.joinOften()
 	g.joinSoon()

@@ -23,7 +23,7 @@ type ProbeResult struct {
 const probeTries = 3
 
 // Probe checks whether gossip at addr, host:port, accepts a TCP connection and answers a UDP ping.
-// It does not join, so the probed nodes do not record it. A node answers the ping only if the
+// Probe does not join, and so leaves no trace at the nodes. A node answers the ping only if the
 // cluster and, with encryption, a key match.
 func Probe(ctx context.Context, addr, cluster string, keys [][]byte, timeout time.Duration) ProbeResult {
 	var p ProbeResult

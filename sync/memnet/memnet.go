@@ -3,9 +3,8 @@
 // virtual time and memberlist's own MockTransport leaks goroutines: its
 // unbuffered sends block for ever once the receiver has shut down.
 //
-// It delivers at once and in order. The test decides about losses, for each
-// direction. Several hosts may have one address one after another, like a node
-// that is started again.
+// Delivery is immediate and in order. The test decides about losses, for each direction. Several hosts
+// may use an address in turn, like a restarted node.
 package memnet
 
 import (
@@ -27,9 +26,9 @@ var errRefused = errors.New("memnet: connection refused")
 
 // Network connects transports by address. The zero Network is ready to use.
 type Network struct {
-	// Drop, if set, decides whether data from one address to another is lost: a
-	// packet, a dial, the response to it, or data written to a stream. It may
-	// be called concurrently, and is set before the first host is added.
+	// Drop, if set, decides whether data between two addresses is lost: a packet, a dial, the response
+	// to a dial, or data written to a stream. Drop may be called concurrently, and is set before the
+	// first host is added.
 	Drop func(from, to string) bool
 
 	mu    sync.Mutex // guards hosts and next, and every host's closed and streams
@@ -124,8 +123,8 @@ func (t *Transport) WriteTo(b []byte, to string) (time.Time, error) {
 	return now, nil
 }
 
-// DialTimeout implements memberlist.Transport. It is refused at once if there
-// is no host, and takes the whole timeout if one of the directions is cut.
+// DialTimeout implements memberlist.Transport. A dial is refused at once if the host does not exist,
+// and takes the whole timeout if either direction is cut.
 func (t *Transport) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
 	if t.net.drops(t.Addr(), to) || t.net.drops(to, t.Addr()) {
 		time.Sleep(timeout)
@@ -155,8 +154,8 @@ func (t *Transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 // StreamCh implements memberlist.Transport.
 func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// Shutdown implements memberlist.Transport. It frees the address, refuses later
-// dials to it, and closes the streams that nobody accepted.
+// Shutdown implements memberlist.Transport: the address is freed, later dials are refused, and
+// unaccepted streams are closed.
 func (t *Transport) Shutdown() error {
 	t.net.mu.Lock()
 	defer t.net.mu.Unlock()
@@ -175,8 +174,8 @@ func (t *Transport) Shutdown() error {
 	}
 }
 
-// conn is one end of a stream. Data written while the direction is cut is lost
-// silently, and its reader waits for its deadline.
+// conn is an end of a stream. Data written while the direction is cut is lost silently, and the reader
+// times out.
 type conn struct {
 	net.Conn
 	net      *Network

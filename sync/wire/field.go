@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// appendUint appends the field of a number, or nothing if it is 0. The keys
-// written here are below 128, one byte.
+// appendUint appends the field of a number, or nothing for 0. The keys written here are below 128, one
+// byte.
 func appendUint(b []byte, key byte, n uint64) []byte {
 	if n == 0 {
 		return b

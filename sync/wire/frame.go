@@ -1,5 +1,4 @@
-// Package wire defines the messages between two nodes and their encoding. It
-// validates everything that it decodes.
+// Package wire defines and encodes the messages between two nodes, and validates all decoded input.
 //
 // A reply to GET /peer/changes is a sequence of frames, little endian:
 //
@@ -14,10 +13,9 @@
 // half first. Zero fields are omitted, and a missing field is zero. Numbers are unsigned, so the
 // receiver rejects a mistaken negative number.
 //
-// Keys are only ever added. A reader skips unknown keys, except in a row, where it keeps the
-// fields (Ext) and sends them again after the known fields. If a key is repeated the first
-// occurrence wins, so a later release's own value overrides the value that an older release had
-// kept.
+// Keys are only ever added. A reader skips unknown keys, except in a row, whose unknown fields are
+// kept (Ext) and resent after the known fields. If a key is repeated the first occurrence wins, so a
+// later release's own value overrides the value that an older release had kept.
 package wire
 
 import (
@@ -89,14 +87,14 @@ var (
 	errFrameSum   = errors.New("frame with a wrong checksum")
 )
 
-// FrameReader reads frames, buffering at most one. It is not safe for concurrent use.
+// FrameReader reads frames, buffering at most one, and is not safe for concurrent use.
 type FrameReader struct {
 	r   *bufio.Reader
 	buf []byte // for a frame that exceeds r's buffer
 	err error  // the first error, returned by all later calls
 }
 
-// NewFrameReader returns a FrameReader over r, from which it reads ahead.
+// NewFrameReader returns a FrameReader that reads ahead from r.
 func NewFrameReader(r io.Reader) *FrameReader {
 	return &FrameReader{r: bufio.NewReaderSize(r, 64<<10)}
 }
@@ -136,8 +134,8 @@ func (f *FrameReader) read() (kind byte, payload []byte, err error) {
 	return kind, payload, nil
 }
 
-// whole reads size bytes, without copying them if the reader's buffer holds
-// them all. With an error it returns the bytes read so far.
+// whole reads size bytes, without a copy if all are buffered. An error comes with the bytes read so
+// far.
 func (f *FrameReader) whole(size int) ([]byte, error) {
 	if size <= f.r.Size() {
 		frame, err := f.r.Peek(size)
@@ -432,8 +430,7 @@ func AppendEnd(b []byte, e *End) []byte {
 	return endFrame(b, start)
 }
 
-// DecodeEnd decodes the payload of an END. It rejects a cursor that is above
-// the head of its snapshot.
+// DecodeEnd decodes the payload of an END, and rejects a cursor above the head of the snapshot.
 func DecodeEnd(payload []byte) (End, error) {
 	var e End
 	_, err := eachField("end", endNames, payload, func(key uint64, val, _ []byte) (err error) {

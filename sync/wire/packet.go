@@ -46,9 +46,9 @@ func OpenPacket(packet []byte, kind byte) (boot jobs.ID, content []byte, err err
 	return boot, packet[packetBytes:], nil
 }
 
-// AppendCopies appends one packet of at most size bytes with a prefix of rows. taken is the length
-// of that prefix, including rows that are skipped because they fit no packet; only the feed
-// carries those. If the packet would be empty, out is b.
+// AppendCopies appends a packet of at most size bytes with a prefix of rows. taken is the length of
+// the prefix, including rows skipped as too large for any packet, which only the feed carries. If the
+// packet would be empty, out is b.
 func AppendCopies(b []byte, boot jobs.ID, rows []jobs.Row, size int) (out []byte, taken int) {
 	b, start := beginPacket(b, PacketCopies, boot)
 	first := len(b)
@@ -73,8 +73,8 @@ func AppendCopies(b []byte, boot jobs.ID, rows []jobs.Row, size int) (out []byte
 	return endPacket(b, start), taken
 }
 
-// DecodeCopies decodes a packet of copies: its sender's boot and at least one
-// row, each as DecodeRow returns it. One invalid row invalidates the packet.
+// DecodeCopies decodes a packet of copies: the sender's boot and at least one row, as in DecodeRow. An
+// invalid row invalidates the packet.
 func DecodeCopies(packet []byte) (boot jobs.ID, rows []jobs.Row, err error) {
 	boot, rest, err := OpenPacket(packet, PacketCopies)
 	if err != nil {

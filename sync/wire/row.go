@@ -46,8 +46,8 @@ const (
 // ignore any checkpoint that the older release keeps or adds.
 const restartedBytes = 8 + len(jobs.Value{})
 
-// SchemaRungs is the first schema with kept checkpoints. An older peer stores them as unknown
-// fields, limited to maxExt bytes, so it is sent only the first FewRungs. After its upgrade, a
+// SchemaRungs is the first schema with kept checkpoints. An older peer stores checkpoints as unknown
+// fields, limited to maxExt bytes, and so is sent only the first FewRungs. After the upgrade, a
 // comparison delivers the rest.
 const (
 	SchemaRungs = 3
@@ -145,8 +145,8 @@ func DecodeRow(payload []byte) (jobs.Row, error) {
 	return d.Decode(payload)
 }
 
-// RowDecoder decodes rows. It caches recent node and owner names to avoid allocations. The zero
-// value is ready to use; it is not safe for concurrent use.
+// RowDecoder decodes rows, caching recent node and owner names to avoid allocations. The zero value is
+// ready. A RowDecoder is not safe for concurrent use.
 type RowDecoder struct {
 	nodes, owners recent
 }
@@ -247,7 +247,7 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 	if err == nil {
 		err = takeRestarted(j, restarted, seen)
 	}
-	if j.Purged { // an older release keeps fields that it does not know
+	if j.Purged { // an older release keeps unknown fields
 		j.Retries = 0
 	}
 	if err != nil {
@@ -256,7 +256,7 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 	return r, nil
 }
 
-// name decodes a name, or returns it from the cache.
+// name decodes a name, using the cache.
 func (c *recent) name(val []byte, limit int) (string, error) {
 	for i := range c.names {
 		if c.names[i] == string(val) {
@@ -289,7 +289,7 @@ func checkRow(j *jobs.Job, seen uint64) error {
 		return errors.New("row: origin: is missing")
 	case j.Home == "" && j.Kind == "":
 		return errors.New("row: home: is missing")
-	case j.CreatedAt.IsZero(): // it would be the earliest in any merge
+	case j.CreatedAt.IsZero(): // a zero time would be the earliest in any merge
 		return errors.New("row: created_at: is missing")
 	case j.Purged && !j.Ended():
 		return errors.New("row: rank: open, but the job is purged")

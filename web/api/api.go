@@ -208,9 +208,8 @@ type Checkpoint struct {
 	Value string `json:"value"` // 128 hexadecimal digits
 }
 
-// Checkpoints has the kept values of a job's chain, in its order: v1 first, which is
-// done 1, then the kept checkpoints so far, and the value if it is completed. It is
-// empty for a purged job.
+// Checkpoints has the kept values of a job's chain, in order: v1 first, at done 1, then the kept
+// checkpoints so far, and the value of a completed job. A purged job has none.
 type Checkpoints struct {
 	Checkpoints []Checkpoint `json:"checkpoints"`
 }
@@ -252,8 +251,8 @@ type ResultList struct {
 	Restarted bool     `json:"restarted,omitempty"`
 }
 
-// ProblemType is the prefix of a problem's type, before its code. Without a type the
-// title would have to be that of the status (RFC 9457, 4.2.1).
+// ProblemType is the prefix of a problem's type, before the code. Without a type the title would have
+// to be the HTTP status text (RFC 9457, 4.2.1).
 const ProblemType = "tag:workmanager,2026:"
 
 // Problem is an error body, RFC 9457, with a code for programs and, for wrong
@@ -329,7 +328,7 @@ type Status struct {
 	Kinds   []KindStatus   `json:"kinds,omitempty"`
 	Pauses  []Pause        `json:"pauses,omitempty"`
 	Content *ContentStatus `json:"content,omitempty"`
-	// AllKinds is the sum of Kinds. It names no kind, so clients get it too.
+	// AllKinds is the sum of Kinds, without names, and so is also shown to clients.
 	AllKinds KindTotals `json:"all_kinds,omitzero"`
 	// Unconfined lists why registered programs run without a sandbox. It is empty if none do.
 	Unconfined []Unconfined `json:"unconfined,omitempty"`
@@ -343,8 +342,7 @@ type Status struct {
 	SinceStart SinceStart `json:"since_start"`
 }
 
-// ClientsStatus has the open jobs of clients, at both nodes, and their limit. It names
-// none of them.
+// ClientsStatus has the open jobs of clients, at both nodes, and the limit, without client names.
 type ClientsStatus struct {
 	MaxOpenJobs  int64  `json:"max_open_jobs"`           // of one client; 0: any number
 	OwnOpenJobs  *int64 `json:"own_open_jobs,omitempty"` // of the client that asks
@@ -462,8 +460,8 @@ type WorkerStatus struct {
 	SeenAt   time.Time `json:"seen_at"`
 }
 
-// FleetStatus has the instances of the scheduler, and its decisions. GET /v1/fleet
-// answers it; in a Status it has fewer decisions.
+// FleetStatus has the scheduler's instances and decisions, and is the response of GET /v1/fleet. A
+// Status includes fewer decisions.
 type FleetStatus struct {
 	Kind      string     `json:"kind"`      // none, process or ec2
 	Instances []Instance `json:"instances"` // for operators; a client gets totals

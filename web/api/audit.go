@@ -34,7 +34,7 @@ type Quarantine struct {
 	State  string    `json:"state"`
 	Reason string    `json:"reason"`
 	At     time.Time `json:"at"`
-	Node   string    `json:"node"`            // that found it, or got the order
+	Node   string    `json:"node"`            // the node that detected the fault, or got the order
 	By     string    `json:"by,omitempty"`    // the operator; "" if a node found out
 	ID     string    `json:"id,omitempty"`    // of the job whose value was wrong
 	Done   uint64    `json:"done,omitempty"`  // at which of its iterations

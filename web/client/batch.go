@@ -112,7 +112,7 @@ type batchTry struct {
 	resp *http.Response // of the last request, if it was refused
 }
 
-// send makes one request with all unanswered and new lines. It reports whether the batch is over,
+// send makes a request with all unanswered and new lines, and reports whether the batch is over,
 // because every line was answered or the caller stopped.
 func (b *batchTry) send(ctx context.Context, yield func(Submitted, error) bool) (over bool, err error) {
 	b.resp = nil
@@ -208,7 +208,7 @@ func toSubmitted(l api.BatchLine) (Submitted, error) {
 	return Submitted{ID: id, State: jobs.State(l.State), Durability: durability(l.Durability, ""), Existed: l.Existed}, nil
 }
 
-// window holds the unanswered lines of a batch. One goroutine fills it, the transport reads it,
+// window holds the unanswered lines of a batch. A goroutine adds lines, the transport reads lines,
 // possibly over several requests, and the caller's goroutine removes answered lines.
 type window struct {
 	mu    sync.Mutex // guards all below
@@ -265,8 +265,8 @@ func (w *window) put(line []byte) bool {
 	return true
 }
 
-// answered removes the oldest line and returns its number. It reports false if that line has not
-// been sent.
+// answered removes the oldest line and returns the line number, or false if the line has not been
+// sent.
 func (w *window) answered() (int64, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -80,7 +80,7 @@ type Client struct {
 
 	good atomic.Pointer[url.URL] // the node that answered last
 
-	pair     pairState              // what Lease and Report know of the nodes
+	pair     pairState              // node state shared by Lease and Report
 	renewed  atomic.Pointer[string] // the latest token from RenewToken
 	renewing sync.Mutex             // held over RenewToken, so that an older token never replaces a newer one
 	enrolled enrolment

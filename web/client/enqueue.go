@@ -16,8 +16,8 @@ import (
 	"workmanager/web/api"
 )
 
-// Data opens a job's data at its start. It is called once per request, so again
-// for each retry. The size is -1 if unknown.
+// Data opens a job's data at the start, once per request and so again for each retry. The size is -1
+// if unknown.
 type Data func() (body io.ReadCloser, size int64, err error)
 
 // Bytes returns a Data that reads b.
@@ -27,8 +27,8 @@ func Bytes(b []byte) Data {
 	}
 }
 
-// File returns a Data that reads the named file. It must be a regular file, because
-// a retry opens it again.
+// File returns a Data that reads the named file, which must be a regular file because a retry reopens
+// the file.
 func File(name string) Data {
 	return func() (io.ReadCloser, int64, error) {
 		f, err := os.Open(name)
@@ -104,8 +104,8 @@ func submitted(s string, head http.Header, err error) (jobs.ID, jobs.Durability,
 	return id, durability(head.Get(api.HeaderDurability), head.Get(api.HeaderDurabilityReason)), nil
 }
 
-// asJSON is data as the body of POST /v1/jobs, encoded as it is read. head is the rest of
-// the JSON object, without its last brace.
+// asJSON streams data as the body of POST /v1/jobs. head is the rest of the JSON object, without the
+// last brace.
 func asJSON(data Data, head string) Data {
 	return func() (io.ReadCloser, int64, error) {
 		body, size, err := data()

@@ -17,9 +17,9 @@ const (
 	enrolTime = 5 * time.Second
 	// enrolRetry is the delay after a failed exchange while the old credential is still valid.
 	enrolRetry = 5 * time.Second
-	// refusedMost bounds the backoff of a rejected worker, which starts at a second:
-	// each attempt adds a line to the audit log. The bound for instances is lower,
-	// because nodes reject them until EC2 lists them.
+	// refusedMost bounds the backoff of a rejected worker, which starts at a second: each attempt adds
+	// a line to the audit log. The bound is lower for instances, which are rejected only until listed
+	// by EC2.
 	refusedMost, refusedInstance = time.Minute, 10 * time.Second
 	// enrolPatience is how long a call waits for a new credential while the old
 	// credential is still valid.
@@ -143,7 +143,7 @@ func (c *Client) exchange(ctx context.Context, x *exchange) {
 	close(x.done)
 }
 
-// close cancels any exchange in progress and waits for it.
+// close cancels and waits for any exchange in progress.
 func (e *enrolment) close() {
 	e.mu.Lock()
 	x := e.running

@@ -84,7 +84,7 @@ var codes = map[int]jobs.Code{
 	http.StatusInsufficientStorage:   jobs.CodeDiskFull,
 }
 
-// retryAfter reads the header, 0 if it is absent or invalid.
+// retryAfter reads the header, 0 if absent or invalid.
 func retryAfter(h http.Header) time.Duration {
 	v := h.Get("Retry-After")
 	if s, err := strconv.Atoi(v); err == nil && s > 0 {

@@ -71,7 +71,7 @@ func (c *Client) Receipt(ctx context.Context, id jobs.ID) (receipt.Signed, error
 	return body[receipt.Signed](ctx, c, request{method: http.MethodGet, path: "/v1/jobs/" + id.String() + "/receipt"})
 }
 
-// Explain returns why a job has its state, and what delays it.
+// Explain returns the reason for a job's state and for any delay.
 func (c *Client) Explain(ctx context.Context, id jobs.ID) (api.Explanation, error) {
 	return body[api.Explanation](ctx, c, request{method: http.MethodGet, path: "/v1/jobs/" + id.String() + "/explain"})
 }
@@ -102,8 +102,8 @@ func toList(out api.JobList) (l jobs.List, err error) {
 	return l, nil
 }
 
-// Cancel cancels one job; a job that has already ended keeps its state. With purge, Cancel
-// also erases v1, the checkpoints and the result. It is idempotent.
+// Cancel cancels a job idempotently; an ended job keeps its state. With purge, Cancel also erases v1,
+// the checkpoints and the result.
 func (c *Client) Cancel(ctx context.Context, id jobs.ID, purge bool, ack jobs.Ack) (jobs.View, error) {
 	r := request{method: http.MethodDelete, path: "/v1/jobs/" + id.String(), query: ackQuery(ack)}
 	if purge {
@@ -142,8 +142,8 @@ func (c *Client) Quarantines(ctx context.Context) (api.QuarantineList, error) {
 	return body[api.QuarantineList](ctx, c, request{method: http.MethodGet, path: "/v1/quarantine"})
 }
 
-// OrderQuarantine quarantines a worker or lifts its quarantine. It requires operator rights
-// and is safe to repeat, but lifting fails if the worker is not quarantined.
+// OrderQuarantine quarantines a worker or lifts the quarantine. The call requires operator rights and
+// is safe to repeat, but lifting fails if the worker is not quarantined.
 func (c *Client) OrderQuarantine(ctx context.Context, do, worker, reason string) (api.QuarantineList, error) {
 	r := request{method: http.MethodPost, path: "/v1/quarantine", query: url.Values{"do": {do}, "worker": {worker}}}
 	setNonEmpty(r.query, map[string]string{"reason": reason})

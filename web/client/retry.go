@@ -229,7 +229,7 @@ func (t *try) next(req *http.Request) error {
 	u.Scheme, u.Host, u.User = to.Scheme, to.Host, to.User
 	u.Path = to.JoinPath(strings.TrimPrefix(u.Path, strings.TrimSuffix(from.Path, "/"))).Path
 	req.URL, req.Host = &u, u.Host
-	if token := t.c.token(); token != t.token && !t.c.enrols() { // another call has renewed it
+	if token := t.c.token(); token != t.token && !t.c.enrols() { // another call has renewed the token
 		t.token = token
 		req.Header.Set("Authorization", "Bearer "+token)
 	}

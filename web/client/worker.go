@@ -56,7 +56,7 @@ type pairState struct {
 	orders    map[string]timedOrders // of the nodes for the worker, by base
 }
 
-// timedOrders are the orders of a node, and when they came.
+// timedOrders are the orders of a node, with the time of arrival.
 type timedOrders struct {
 	jobs.Orders
 	at time.Time
@@ -250,9 +250,9 @@ func (c *Client) Quarantined() string {
 	return last.Quarantined
 }
 
-// ask tries each node in turn until one responds, and returns that node's base URL. It starts with
-// first, unless that is empty or has just failed. The time until ctx's deadline is divided among
-// the remaining nodes, so that a silent node cannot use all of it.
+// ask tries each node in turn until a node responds, and returns the node's base URL. The node first,
+// unless empty or just failed, is tried first. The time until ctx's deadline is divided among the
+// remaining nodes, so that a silent node cannot use all the time.
 func (c *Client) ask(ctx context.Context, path string, body []byte, first string, most time.Duration, read func(text []byte) error) (string, error) {
 	c.init()
 	if c.baseErr != nil {

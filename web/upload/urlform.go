@@ -12,7 +12,7 @@ type urlForm struct {
 	nesc   int
 	inEsc  bool
 	key    []byte // the name of the present pair, at most maxFieldBytes
-	value  []byte // likewise its value, unless it is data
+	value  []byte // likewise the value, except for data
 	strict bool   // a field that is not a parameter is an error
 	data   bool   // the present value is data's
 	out    []byte

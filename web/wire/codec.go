@@ -48,7 +48,7 @@ func (c *codec) lit(text string) {
 	}
 }
 
-// has handles optional text. When writing, it writes the text if is is true; when reading, it
+// has handles optional text. A writing codec writes the text if the condition is true; a reading codec
 // reports whether the text was present.
 func (c *codec) has(text string, is bool) bool {
 	if c.reading {

@@ -187,7 +187,7 @@ func stepProgram(short bool) *program {
 		}
 		var na, ne val
 		if short {
-			// What is known rounds before is added first, the rotates last.
+			// Terms that are known rounds earlier are added first, the rotates last.
 			early, ch, s1 := p.sum(w[t], constant(k[t]), h), p.ternary(tableCh, e, f, g), p.bigSigma1(e)
 			ne = p.sum(p.sum(d, early), ch, s1)
 			na = p.sum(early, ch, s1, p.ternary(tableMaj, a, b, c), p.bigSigma0(a))
