@@ -5,11 +5,11 @@ import (
 	"workmanager/node/queue"
 )
 
-// Aliases of types that have moved to packages of their own.
+// Aliases of types moved to other packages.
 type (
-	// Queue is the store, the leases and the peer as one queue.
+	// Queue combines the store, the leases and replication.
 	Queue = queue.Queue
-	// Fleet configures the workers that the node starts on demand.
+	// Fleet configures the workers started on demand.
 	Fleet = fleet.Config
 )
 
@@ -20,5 +20,5 @@ const (
 	FleetEC2     = fleet.EC2
 )
 
-// Nothing is the value of MaxWorkers, LaunchesPerHour and BudgetPerDay that sets the limit to zero.
+// Nothing sets MaxWorkers, LaunchesPerHour or BudgetPerDay to a limit of zero.
 const Nothing = fleet.Nothing

@@ -6,8 +6,8 @@ import (
 )
 
 // Shrink deletes expired jobs and outputs for about as long as budget, and then returns unused
-// space to the file system. It is for a node that may not live until its timers fire, and must be
-// called before Run. With nothing to do it only reads.
+// space to the file system. A short-lived node, whose timers may never fire, calls Shrink before
+// Run. Nothing is written if nothing has expired.
 func (n *Node) Shrink(budget time.Duration) {
 	warn := func(ctx context.Context, err error) {
 		if err != nil && ctx.Err() == nil {
@@ -16,7 +16,7 @@ func (n *Node) Shrink(budget time.Duration) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), budget)
 	defer cancel()
-	// Deleting a job deletes its output, so jobs go first. Part of the budget is reserved for outputs.
+	// Deleting a job deletes the output too, so jobs go first. Part of the budget is reserved for outputs.
 	jobsCtx, cancelJobs := context.WithTimeout(ctx, budget*3/4)
 	defer cancelJobs()
 	hasExpired, err := n.store.HasEndedBefore(jobsCtx, n.now().Add(-n.cfg.Retention))

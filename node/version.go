@@ -25,8 +25,8 @@ const (
 // release is set by scripts/package, through the linker.
 var release string
 
-// Version returns the release, or a pseudo-version that names the commit, as the
-// build recorded it. Every command calls it, so it runs git only under 'go run'.
+// Version returns the release or the commit's pseudo-version, as recorded by the build. Every
+// command calls Version, so git is run only under 'go run'.
 func Version() string { return version() }
 
 var version = sync.OnceValue(func() string {
@@ -37,16 +37,16 @@ var version = sync.OnceValue(func() string {
 		return info.Main.Version
 	}
 	if exe, err := os.Executable(); err == nil && goRun.MatchString(exe) {
-		return sourceVersion(time.Now()) // go has just compared it with its source
+		return sourceVersion(time.Now()) // go run has just checked the binary against the source
 	}
 	return noVersion
 })
 
-// goRun matches where 'go run' puts a program: its work folder, or the build cache.
+// goRun matches where 'go run' puts a binary: the work directory or the build cache.
 var goRun = regexp.MustCompile(`/(go-build\d+/b\d+/exe|[0-9a-f]{64}-d)/[^/]+$`)
 
-// FindVersion is Version, and runs git whenever the build recorded none: go does
-// not in a git worktree, nor with -buildvcs=false.
+// FindVersion is like Version, but runs git whenever the build recorded no version, as in a git
+// worktree or with -buildvcs=false.
 func FindVersion() string {
 	if v := Version(); v != noVersion {
 		return v
@@ -62,7 +62,7 @@ func FindVersion() string {
 	return sourceVersion(info.ModTime())
 }
 
-// sourceVersion returns the version of the folder that this program was compiled in.
+// sourceVersion returns the version of this binary's source directory.
 func sourceVersion(builtAt time.Time) string {
 	_, file, _, ok := runtime.Caller(0)
 	if !ok || !filepath.IsAbs(file) { // -trimpath
@@ -71,8 +71,8 @@ func sourceVersion(builtAt time.Time) string {
 	return checkoutVersion(filepath.Dir(filepath.Dir(file)), builtAt)
 }
 
-// checkoutVersion returns the version that go records in a clone, or noVersion if
-// dir is not a checkout or has changed since builtAt.
+// checkoutVersion returns the version go would record in a clone, or noVersion if dir is not a
+// checkout or has changed since builtAt.
 func checkoutVersion(dir string, builtAt time.Time) string {
 	if _, err := os.Stat(filepath.Join(dir, ".git")); err != nil { // a parent directory's repository is unrelated
 		return noVersion
@@ -110,8 +110,8 @@ func checkoutVersion(dir string, builtAt time.Time) string {
 
 var releaseTag = regexp.MustCompile(`(?m)^(v\d+\.\d+)\.(\d{1,9})(-[0-9A-Za-z.-]+)?$`)
 
-// pseudoPrefix returns how the version of a commit after tags, the highest first,
-// begins: https://go.dev/ref/mod#pseudo-versions.
+// pseudoPrefix returns the start of the pseudo-version of a commit after tags, which are sorted
+// highest first. See https://go.dev/ref/mod#pseudo-versions.
 func pseudoPrefix(tags string) string {
 	m := releaseTag.FindStringSubmatch(tags)
 	switch {

@@ -15,15 +15,15 @@ import (
 	"workmanager/web/api"
 )
 
-// A bulk action runs in the background and commits one page of jobs at a time. Progress is kept
-// in the memory of the executing node, where the peer can query it. The changes are durable, so
-// repeating an interrupted action finishes the work.
+// A bulk action runs in the background and commits one page of jobs at a time. Progress is kept in
+// the memory of the executing node, and the peer can query the progress. The changes are durable,
+// so repeating an interrupted action finishes the work.
 
 const (
 	actionPage        = 500         // jobs per commit
 	maxRunningActions = 4           // concurrent actions per caller
 	maxActions        = 1000        // actions whose progress is remembered
-	actionWait        = time.Second // how long Act waits, so that short actions need no polling
+	actionWait        = time.Second // how long Act waits, so short actions need no polling
 )
 
 type action struct {
@@ -31,7 +31,7 @@ type action struct {
 	owner string
 }
 
-// Act starts a bulk action on the jobs that match q or, if q has no filter, on ids.
+// Act starts a bulk action on the jobs matching q or, if q has no filter, on ids.
 func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error) {
 	a := &action{api.Action{Do: req.Do, Jobs: int64(len(ids))}, jobs.OwnerOf(ctx)}
 	var stopped []jobs.LiveRun
@@ -207,7 +207,7 @@ const actionTopic = "action"
 
 var errNoAction = jobs.Errorf(jobs.CodeNotFound, "no such action; progress is lost when a node restarts, so repeat the action to finish it")
 
-// Action returns the progress of an action that the caller started at either node.
+// Action returns the progress of an action started by the caller at either node.
 func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 	a, err := b.localAction(ctx, id)
 	if err == nil {
@@ -248,7 +248,7 @@ func (b *Browser) localAction(ctx context.Context, id string) (api.Action, error
 	return api.Action{}, errNoAction
 }
 
-// Run blocks until ctx is done, then stops the running actions and waits for them.
+// Run blocks until ctx is done, then stops the running actions and waits.
 func (b *Browser) Run(ctx context.Context) error {
 	<-ctx.Done()
 	b.mu.Lock()
@@ -258,7 +258,7 @@ func (b *Browser) Run(ctx context.Context) error {
 	return nil
 }
 
-// SetPause pauses or resumes, and returns the pauses in force.
+// SetPause pauses or resumes leasing, and returns the active pauses.
 func (b *Browser) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error) {
 	return b.Tasks.SetPause(ctx, p, on)
 }

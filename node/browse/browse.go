@@ -1,5 +1,5 @@
-// Package browse counts jobs, groups them by run, error or kind, and applies bulk actions.
-// A client sees and changes only its own jobs: see jobs.Filter.For.
+// Package browse counts jobs, groups jobs by run, error or kind, and applies bulk actions. A client
+// sees and changes only its own jobs: see jobs.Filter.For.
 package browse
 
 import (
@@ -16,7 +16,7 @@ import (
 	"workmanager/web/api"
 )
 
-// samples is the number of recent jobs from which durations and verdicts are derived.
+// samples is the number of recent jobs from which durations and probable causes of failures are derived.
 const samples = 50
 
 // Config holds the dependencies of a Browser.
@@ -45,7 +45,7 @@ func New(cfg Config) *Browser {
 	return b
 }
 
-// Totals counts the jobs that match f, including inputs that live runs have yet to submit.
+// Totals counts the jobs matching f, including the unsubmitted inputs of live runs.
 func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
 	t, err := b.rowTotals(ctx, f)
 	if err != nil {
@@ -58,7 +58,7 @@ func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error
 	return t, err
 }
 
-// rowTotals counts the submitted jobs that match f.
+// rowTotals counts the submitted jobs matching f.
 func (b *Browser) rowTotals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
 	f, visible := f.For(ctx)
 	if !visible {
@@ -82,7 +82,7 @@ func (b *Browser) rowTotals(ctx context.Context, f jobs.Filter) (jobs.Totals, er
 	}
 }
 
-// groups returns the groups visible to the caller and whether there are more. It restricts f to the caller.
+// groups returns the groups visible to the caller and whether there are more. f is restricted to the caller.
 func (b *Browser) groups(ctx context.Context, f *jobs.Filter, by store.Grouping, limit int) ([]store.Group, bool, error) {
 	own, visible := f.For(ctx)
 	if !visible {
@@ -93,7 +93,7 @@ func (b *Browser) groups(ctx context.Context, f *jobs.Filter, by store.Grouping,
 	return all[:min(len(all), limit)], len(all) > limit, err
 }
 
-// Runs groups the jobs that match f by run.
+// Runs groups the jobs matching f by run.
 func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunList, error) {
 	runs, more, err := b.groups(ctx, &f, store.ByRun, limit)
 	if err != nil {
@@ -138,7 +138,7 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 	return l, err
 }
 
-// recentSuccesses samples completed jobs. It returns their sorted durations in seconds, and their
+// recentSuccesses samples completed jobs, and returns the sorted durations in seconds and the
 // workers, newest first.
 func (b *Browser) recentSuccesses(ctx context.Context, f jobs.Filter) (durations []float64, workers []string, err error) {
 	latest, err := b.Store.Latest(ctx, f, jobs.StateCompleted, samples)
@@ -169,7 +169,7 @@ func secondsLeft(t jobs.Totals, durations []float64, latest []string) float64 {
 	return mean(durations) * (0.5 + float64(t.Queued)/float64(max(t.Leased, int64(len(workers)))))
 }
 
-// Failures groups the failed jobs that match f by error.
+// Failures groups the failed jobs matching f by error.
 func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error) {
 	groups, more, err := b.groups(ctx, &f, store.ByError, limit)
 	l := api.FailureList{Failures: make([]api.Failure, len(groups)), More: more}
@@ -217,7 +217,7 @@ func areLocalOnly(all []jobs.Task) bool {
 	return len(all) > 0 && !slices.ContainsFunc(all, func(t jobs.Task) bool { return !t.IsLocalOnly() })
 }
 
-// Kinds groups the jobs that match f by kind.
+// Kinds groups the jobs matching f by kind.
 func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error) {
 	groups, more, err := b.groups(ctx, &f, store.ByKind, limit)
 	l := api.KindList{Kinds: []api.Kind{}, More: more}

@@ -25,8 +25,8 @@ func (b *Browser) Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunCont
 	return api.RunControl{Cancelled: v.Cancelled, Paused: pauses.Of(v.Kind) != nil, CancelledJobs: rows.Cancelled}, err
 }
 
-// cancelRest cancels the jobs that an invocation submitted before noticing its own cancellation,
-// unless a later invocation has resumed the run.
+// cancelRest cancels the jobs submitted by an invocation (a "workmanager run" process) before
+// noticing the cancellation, unless a later invocation has resumed the run.
 func (b *Browser) cancelRest(ctx context.Context, v *jobs.Invocation) error {
 	f := jobs.Filter{Owner: v.Owner, Run: v.Run, Exhaustive: true}
 	if live, err := b.Store.LiveRuns(ctx, f); err != nil || len(live) > 0 {
@@ -51,7 +51,7 @@ func (b *Browser) cancelRest(ctx context.Context, v *jobs.Invocation) error {
 	return nil
 }
 
-// liveRuns returns the live runs that match f and are visible to the caller.
+// liveRuns returns the live runs (runs with recent heartbeats) matching f and visible to the caller.
 func (b *Browser) liveRuns(ctx context.Context, f jobs.Filter) ([]jobs.LiveRun, error) {
 	f, visible := f.For(ctx)
 	if !visible {
@@ -73,7 +73,7 @@ func addUnsubmitted(groups []store.Group, live []jobs.LiveRun, isIn func(*jobs.L
 
 func isRun(r *jobs.LiveRun, g *store.Group) bool { return r.Run == g.Key && r.Owner == g.Owner }
 
-// withLiveRuns adds a group for each live run that has none, and sorts active runs first.
+// withLiveRuns adds a group for each live run without a group, and sorts active runs first.
 func (b *Browser) withLiveRuns(ctx context.Context, groups []store.Group, live []jobs.LiveRun) ([]store.Group, error) {
 	for i := range live {
 		r := &live[i]

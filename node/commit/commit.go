@@ -1,6 +1,6 @@
-// Package commit has what hash jobs (node/queue) and program jobs (node/tasks) share. A Committer
-// commits a write and waits for the peer to acknowledge it, and reads a job from whichever node
-// has it. Workers tracks which workers may get leases.
+// Package commit has the code shared by hash jobs (node/queue) and program jobs (node/tasks). A
+// Committer commits a write and waits for the peer's acknowledgment, and reads a job from either
+// node. Workers tracks which workers may get leases.
 package commit
 
 import (
@@ -20,7 +20,7 @@ type Committer struct {
 }
 
 // Write calls commit, which must return one outcome per ID, and then waits for the peer as ack
-// requires. With ack=both, an outcome that is on one disk only gets an error but stays committed.
+// requires. With ack=both, an unreplicated outcome gets an error but stays committed.
 func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
 	if err := c.CheckWritable(ctx, ack); err != nil {
 		return nil, err
@@ -46,7 +46,8 @@ func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, comm
 	return out, nil
 }
 
-// CheckWritable returns an error if the pair has excluded this node, or if ack=both cannot be met.
+// CheckWritable returns an error if the pair has excluded this node (for a duplicate name), or if
+// ack=both cannot be met.
 func (c *Committer) CheckWritable(ctx context.Context, ack jobs.Ack) error {
 	if err := c.Pair.CheckWritable(ctx); err != nil || ack != jobs.AckBoth {
 		return err
@@ -57,7 +58,7 @@ func (c *Committer) CheckWritable(ctx context.Context, ack jobs.Ack) error {
 	return nil
 }
 
-// RequireAck sets o.Err if ack requires both disks and the job is on one.
+// RequireAck sets o.Err if ack requires both disks and the job is not replicated.
 func RequireAck(o *jobs.Outcome, ack jobs.Ack) {
 	if ack == jobs.AckBoth && o.Err == nil && !o.Durability.Both {
 		e := jobs.Errorf(jobs.CodeUnavailable, "ack=both was not reached in time: %s; the job IS written on this node and will be replicated later. Try again with the same Idempotency-Key", o.Durability.Reason).Retry(time.Second)

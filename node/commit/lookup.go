@@ -8,15 +8,15 @@ import (
 	peersync "workmanager/sync"
 )
 
-// ReasonPeerOnly is the durability reason of a job that only the peer has.
+// ReasonPeerOnly is the durability reason of a job stored only at the peer.
 const ReasonPeerOnly = "not replicated from the peer yet"
 
-// peerLookup queries the peer for jobs that are missing here, during one request. Such a job may
-// have been submitted there a moment ago or during a partition, so the error is "not found" only
-// if the peer confirms it, and "unavailable" if the peer is unreachable.
+// peerLookup queries the peer for jobs missing here, during a request. Such a job may have been
+// submitted to the peer a moment ago or during a partition, so the error is "not found" only if the
+// peer agrees, and "unavailable" if the peer is unreachable.
 type peerLookup struct {
 	pair *peersync.Engine
-	err  error // the first failure; no query follows it
+	err  error // the first failure, which ends the queries
 }
 
 // find returns the peer's view of a job, or the error for the client.
@@ -38,7 +38,7 @@ func (l *peerLookup) find(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	return jobs.View{}, jobs.Errorf(jobs.CodeUnavailable, "job %s is not on this node and may be on the other one: %s", id, l.pair.Unasked()).Retry(time.Second)
 }
 
-// updateError returns the error for updating a job that is missing here.
+// updateError returns the error for updating a job missing here.
 func (l *peerLookup) updateError(ctx context.Context, id jobs.ID) error {
 	if _, err := l.find(ctx, id); err != nil {
 		return err

@@ -7,10 +7,11 @@ import (
 	"workmanager/jobs"
 )
 
-// Job returns a job from this node or else from the peer. A job that is not visible to the caller
-// counts as missing. The view of a hash job lacks its lease, which only node/queue knows.
+// Job returns a job from this node or else from the peer. A job invisible to the caller counts as
+// missing. The view of a hash job lacks the lease, which only node/queue knows. A parked version is a
+// row received from the peer and not applied yet, because a blob is still missing.
 func (c *Committer) Job(ctx context.Context, id jobs.ID) (jobs.View, error) {
-	parked, _, err := c.Store.ParkedVersion(ctx, id) // first: a parked row may take effect meanwhile
+	parked, _, err := c.Store.ParkedVersion(ctx, id) // read first: a parked version may be applied meanwhile
 	if err != nil {
 		return jobs.View{}, err
 	}
@@ -62,7 +63,7 @@ func needsBlobs(j *jobs.Job) bool {
 	return j.Kind != "" && !j.Purged && !j.Expired && (j.Rank == jobs.Open || j.Rank == jobs.Completed)
 }
 
-// Durability returns whether the peer has a row, and the blobs that the row requires.
+// Durability returns whether the peer has a row, and the row's blobs.
 func (c *Committer) Durability(row *jobs.Row) jobs.Durability {
 	if needsBlobs(&row.Job) {
 		return c.Pair.ReplicatedWithBlobs(row.LSeq)

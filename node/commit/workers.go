@@ -7,7 +7,7 @@ import (
 	"workmanager/jobs"
 )
 
-// QuarantineList is the replicated list of quarantined workers. *verify.Verifier implements it.
+// QuarantineList is the replicated list of quarantined workers. See *verify.Verifier.
 type QuarantineList interface {
 	Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum)
 	QuarantineReason(w jobs.Worker) string
@@ -60,7 +60,7 @@ func (ws *Workers) TakeOrders(w jobs.Worker) jobs.Orders {
 	return o.Orders
 }
 
-// Draining reports whether a worker is draining, and whether that order was sent.
+// Draining reports whether a worker is draining, and whether the drain order was sent.
 func (ws *Workers) Draining(w jobs.Worker) (isDraining, isSent bool) {
 	if w.Instance == "" { // a node's own worker
 		return false, false
@@ -71,7 +71,7 @@ func (ws *Workers) Draining(w jobs.Worker) (isDraining, isSent bool) {
 	return o.Drain, o.isSent
 }
 
-// remote returns a worker outside the nodes. Orders and quarantines ignore its instance.
+// remote returns a worker outside the nodes. Orders and quarantines ignore the instance.
 func remote(name string) jobs.Worker { return jobs.Worker{Name: name, Instance: "any"} }
 
 // IsBarred reports whether a remote worker is draining or quarantined.

@@ -1,5 +1,5 @@
-// Package demo implements 'workmanager demo'. It starts a pair and workers on this machine,
-// kills one node and deletes its disk under load, and checks that no job is lost or wrong.
+// Package demo implements 'workmanager demo'. The demo starts a pair and workers on this machine,
+// kills a node and deletes the node's disk under load, and checks that no job is lost or wrong.
 package demo
 
 import (
@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// timeout is generous enough for a machine that is overloaded tenfold.
+	// timeout is generous enough for a machine overloaded tenfold.
 	timeout = 2 * time.Minute
-	// batchDuration is the time that the pair needs for the batch without faults. It is short,
-	// because the programs need the cores too.
+	// batchDuration is the pair's time for the batch without faults, kept short because the programs
+	// need the cores too.
 	batchDuration = 600 * time.Millisecond
 	pollInterval  = 20 * time.Millisecond
 
@@ -36,16 +36,16 @@ const (
 	clientIterations = 2000
 )
 
-// ErrFailed is wrapped by errors that mean the pair did not keep its guarantees.
+// ErrFailed is wrapped by the errors for a violated guarantee.
 var ErrFailed = errors.New("demo failed")
 
 // Result holds the counts and timings of a demo.
 type Result struct {
-	Jobs, Local  int // hash jobs, and how many of them were acknowledged on one disk only
+	Jobs, Local  int // hash jobs: all, and acknowledged on a single disk
 	Files        int // program jobs
 	ClientErrors []error
 	LongestStall time.Duration // slowest client request
-	TakenOver    int           // jobs of the dead node that its peer took over
+	TakenOver    int           // jobs of the dead node taken over by the peer
 	TakeOver     time.Duration // from the kill until the peer noticed
 	Resync       time.Duration // from the restart until both nodes had the same jobs
 
@@ -95,8 +95,8 @@ func (j hashJob) enqueue(ctx context.Context, c *client.Client) (jobs.ID, jobs.D
 	return c.Enqueue(ctx, client.Bytes([]byte(j.data)), j.iterations, client.EnqueueOptions{Key: demoKey(j.data)})
 }
 
-// Run runs the demo with a batch of count hash jobs and reports each step to log. Nodes and
-// workers are processes of the running binary. Run removes all its processes and files.
+// Run runs the demo with a batch of count hash jobs and reports each step to log. Nodes and workers
+// are processes of the running binary. Run removes all processes and files.
 func Run(parent context.Context, count int, log io.Writer) (Result, error) {
 	ctx, cancel := context.WithTimeoutCause(parent, timeout, fmt.Errorf("not done within %v: the machine is too busy", timeout))
 	defer cancel()
@@ -251,7 +251,7 @@ func (d *demo) prepare() error {
 	return nil
 }
 
-// until polls done until it returns true.
+// until calls done repeatedly until the result is true.
 func until(ctx context.Context, done func() (bool, error)) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -278,8 +278,8 @@ func (d *demo) recordJob(id jobs.ID, j hashJob, got jobs.Durability) {
 	d.jobs[id] = j
 }
 
-// resubmitLost does what a client must do after a disk is lost: it resubmits the jobs that were
-// acknowledged on that disk only. The clients must have stopped.
+// resubmitLost resubmits the jobs acknowledged only on the lost disk, as a real client must. The
+// clients must have stopped.
 func (d *demo) resubmitLost(ctx context.Context, n *node) error {
 	stored, err := d.list(ctx, n)
 	if err != nil {
@@ -356,7 +356,7 @@ func (d *demo) submitBatch(ctx context.Context, n *node, count int, iterations u
 }
 
 // startClients starts clients that submit jobs to whichever node responds. The returned function
-// stops them and returns the number of submitted jobs.
+// stops the clients and returns the number of submitted jobs.
 func (d *demo) startClients(ctx context.Context) (stop func() int) {
 	running, cancel := context.WithCancel(ctx) // requests use ctx, so stopping lets them finish
 	var all sync.WaitGroup
@@ -389,8 +389,8 @@ func (d *demo) startClients(ctx context.Context) (stop func() int) {
 	}
 }
 
-// waitStatus polls n until its numbers of completed and open jobs satisfy isReached, and
-// prints progress every second.
+// waitStatus polls n until the numbers of completed and open jobs satisfy isReached, and prints
+// progress every second.
 func (d *demo) waitStatus(ctx context.Context, n *node, isReached func(done, open int64) bool) error {
 	printedAt := time.Now()
 	return until(ctx, func() (bool, error) {
@@ -410,7 +410,7 @@ func (d *demo) waitStatus(ctx context.Context, n *node, isReached func(done, ope
 	})
 }
 
-// waitPeerGone waits until n considers its peer dead, and returns the time since the kill.
+// waitPeerGone waits until n considers the peer dead, and returns the time since the kill.
 func (d *demo) waitPeerGone(ctx context.Context, n *node, killed time.Time) (time.Duration, error) {
 	err := until(ctx, func() (bool, error) {
 		s, err := n.client.Status(ctx)

@@ -19,8 +19,8 @@ const (
 	numWorkers = 4
 )
 
-// inputFile returns the name and content of file i. Some files are too large to be stored
-// inline in their rows, so blobs are replicated too.
+// inputFile returns the name and content of file i. Some files are too large to be stored in the
+// database, so blobs are replicated too.
 func inputFile(i int) (name string, text []byte) {
 	return fmt.Sprintf("%03d.txt", i), bytes.Repeat(fmt.Appendf(nil, "this is file %d\n", i), 1+i%4*100)
 }
@@ -55,7 +55,7 @@ func (d *demo) startFiles(ctx context.Context) error {
 	})
 }
 
-// userProcess returns a process with a client token that is given the address of n only.
+// userProcess returns a process with a client token and only the address of n.
 func (d *demo) userProcess(what string, n *node, command string, args ...string) *process {
 	p := d.newProcess(what, slices.Concat([]string{command, "--node", "https://" + n.listen, "--ca", n.client.CAFile}, args)...)
 	p.env = []string{"WORKMANAGER_TOKEN=" + d.token, "XDG_STATE_HOME=" + d.dir, "TMPDIR=" + d.dir}
@@ -71,7 +71,7 @@ func (d *demo) filesDone(ctx context.Context) (int64, error) {
 	return s.Kinds[0].Completed, nil
 }
 
-// checkFiles waits for the end of the run, and counts the outputs that are missing or wrong.
+// checkFiles waits for the end of the run, and counts the missing and the wrong outputs.
 func (d *demo) checkFiles(ctx context.Context) (lost, wrong int, err error) {
 	if !d.files.hasExited() {
 		d.logf("waiting for the run; the leases of the dead workers expire after %v", agent.LeaseDuration)

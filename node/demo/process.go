@@ -16,14 +16,14 @@ import (
 	"workmanager/web/client"
 )
 
-// node is a node of the pair. Its address and data folder stay the same across restarts.
+// node is a node of the pair. The address and data folder stay the same across restarts.
 type node struct {
 	*process
 	name, listen, dir string
 	client            *client.Client
 }
 
-// process is a command of this binary that may be started more than once.
+// process is a restartable subprocess of this binary.
 type process struct {
 	title     string // name in messages
 	folder    string
@@ -33,7 +33,7 @@ type process struct {
 	exited    chan struct{}
 }
 
-// newProcess returns a process that cleanUp will kill.
+// newProcess returns a process to be killed by cleanUp.
 func (d *demo) newProcess(what string, args ...string) *process {
 	p := &process{title: what, folder: d.dir, args: args, log: filepath.Join(d.dir, what+".log")}
 	d.processes = append(d.processes, p)
@@ -49,7 +49,7 @@ func freeAddrs(n int) ([]string, error) {
 			_ = h.Close() // nothing was sent
 		}
 	}()
-	// These ports are below the ephemeral range, so a restarted node finds its ports still free.
+	// These ports are below the ephemeral range, so a restarted node finds the same ports still free.
 	const first, last, most = 20_000, 32_000, 1000
 	for tries := 0; len(addrs) < n; tries++ {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", first+(os.Getpid()*61+tries)%(last-first)))
@@ -89,9 +89,9 @@ func (p *process) start() error {
 		return fmt.Errorf("start %s: %w", p.title, err)
 	}
 	p.exited = make(chan struct{})
-	go func(cmd *exec.Cmd, exited chan struct{}) { // kill waits for it
+	go func(cmd *exec.Cmd, exited chan struct{}) { // kill waits for this goroutine
 		defer close(exited)
-		_ = cmd.Wait() // it is killed in the end
+		_ = cmd.Wait() // the process is always killed
 	}(p.cmd, p.exited)
 	return nil
 }
@@ -127,7 +127,7 @@ func (p *process) hasExited() bool {
 	}
 }
 
-// loseMachine kills node a and its half of the workers, and deletes its disk.
+// loseMachine kills node a and half of the workers, and deletes node a's disk.
 func (d *demo) loseMachine() error {
 	a := d.nodes[0]
 	err := a.kill()
@@ -164,7 +164,7 @@ func (d *demo) showLogs() {
 	for _, n := range d.processes {
 		b, err := os.ReadFile(n.log)
 		if err != nil {
-			continue // it never ran
+			continue // never started
 		}
 		lines := strings.Split(strings.TrimSpace(string(b)), "\n")
 		fmt.Fprintf(d.log, "last log lines of %s:\n", n.title)

@@ -37,22 +37,22 @@ type Finding struct {
 	Next  string `json:"next,omitempty"` // the suggested fix
 }
 
-// Config selects what to check. Most fields are the node's flags of the same name.
+// Config selects the checks. Most fields are the node's flags of the same name.
 type Config struct {
 	Timeout    time.Duration // for each response
 	EnvProblem string        // describes unknown WORKMANAGER_ variables, if there are any
 	Cluster    string
 	Keys       string // a node's key folder; optional
-	CA         string // a file; defaults to the one in Keys
+	CA         string // a file; defaults to the CA certificate in Keys
 	CACopy     []byte // see client.Client.CACopy
 
-	// A missing folder is a failure only if the user named it.
+	// A missing folder is a failure only if named by the user.
 	DataDir, BackupDir           string
 	IsDataDirSet, IsBackupDirSet bool
 
 	Nodes   []string // API addresses
 	Token   string
-	Join    []string       // gossip addresses, in addition to those that the nodes report
+	Join    []string       // gossip addresses, in addition to the addresses reported by the nodes
 	Private *client.Client // if set, the private node is checked instead of Nodes
 	Fleet   Fleet
 }
@@ -199,7 +199,7 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 	}
 }
 
-// checkAWS checks the permissions that an EC2 fleet needs.
+// checkAWS checks the permissions of an EC2 fleet.
 func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
 	if f.Kind != "ec2" {
 		d.add("AWS", Skip, "", "--fleet is %s: no permissions are needed", f.Kind)

@@ -30,7 +30,7 @@ import (
 	"workmanager/web/client"
 )
 
-// checkNodes checks each given node and the peers that those nodes report.
+// checkNodes checks each given node and each node's peer.
 func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, gossip []string) {
 	seen := map[string]api.Status{} // by node name
 	isEncrypted := false            // the nodes use TLS, so their gossip is encrypted
@@ -105,7 +105,7 @@ func listVersions(versions map[string][]string) string {
 	return strings.Join(out, ", ")
 }
 
-// address returns the host:port of a node's URL, and whether it uses TLS.
+// address returns the host:port of a node's URL, and whether the URL uses TLS.
 func (d *doctor) address(s string) (host string, secure bool) {
 	if !strings.Contains(s, "://") {
 		return s, d.CA != ""
@@ -172,7 +172,7 @@ func IsLoopbackName(host, addr string) bool {
 
 func isRefused(err error) bool { return strings.Contains(err.Error(), "connection refused") }
 
-// checkAPI checks a node's port and, with TLS, its certificate.
+// checkAPI checks a node's port and, with TLS, the certificate.
 func (d *doctor) checkAPI(ctx context.Context, u, host string, secure bool) bool {
 	if !d.checkPort(ctx, "the API", host) {
 		return false
@@ -225,7 +225,7 @@ func (d *doctor) checkAPI(ctx context.Context, u, host string, secure bool) bool
 	return true
 }
 
-// fetchStatus gets a node's status and compares its clock with this machine's.
+// fetchStatus gets a node's status and compares the node's clock with this machine's.
 func (d *doctor) fetchStatus(ctx context.Context, u, token string) (api.Status, bool) {
 	ctx, cancel := context.WithTimeout(ctx, 2*d.Timeout)
 	defer cancel()
@@ -242,7 +242,7 @@ func (d *doctor) fetchStatus(ctx context.Context, u, token string) (api.Status, 
 		return st, false
 	}
 	took := time.Since(begin)
-	// The node read its clock at some time during the request.
+	// The node read the clock at some time during the request.
 	skew := st.Now.Sub(begin.Add(took / 2))
 	d.checkClock("the clocks of node "+st.Node+" and this machine", skew, took/2)
 	return st, true
@@ -260,7 +260,7 @@ func (d *doctor) checkClock(what string, skew, margin time.Duration) {
 	}
 }
 
-// checkStatus checks the status that a node reports.
+// checkStatus checks a node's reported status.
 func (d *doctor) checkStatus(st api.Status) {
 	name := "node " + st.Node
 	k := st.AllKinds.Jobs

@@ -12,11 +12,11 @@ import (
 	"workmanager/web/api"
 )
 
-// Thresholds and descriptions that 'workmanager status' shares with doctor.
+// Thresholds and descriptions shared by 'workmanager status' and doctor.
 const (
 	// WarnDays is the number of days before a certificate expires at which warnings begin.
 	WarnDays = 30
-	// warnSkew is the clock difference that gets a warning.
+	// warnSkew is the smallest clock difference to warn about.
 	warnSkew = 500 * time.Millisecond
 	// FailSkew is the clock difference at which displayed times, retention and token expiry go wrong.
 	FailSkew = 30 * time.Second

@@ -10,7 +10,7 @@ import (
 // Tasks provides the jobs of registered programs.
 type Tasks interface {
 	Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error)
-	// Enrolled returns the resources of the workers that ask for such jobs, by worker name.
+	// Enrolled returns the resources of the workers asking for such jobs, by worker name.
 	Enrolled() map[string]jobs.Needs
 }
 
@@ -30,8 +30,8 @@ func (b backlog) Demand(ctx context.Context) (ec2.Demand, error) {
 	return d, err
 }
 
-// Unfit returns why nothing is launched for a program job. It returns "" if the fleet can
-// run the job, or if there is no fleet.
+// Unfit returns why no instance is launched for a program job, or "" if the fleet can run the job
+// or is not configured.
 func (m *Manager) Unfit(n jobs.Needs) string {
 	if m == nil || m.scheduler.Load() == nil {
 		return ""

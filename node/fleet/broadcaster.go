@@ -2,14 +2,14 @@ package fleet
 
 import "sync"
 
-// broadcaster wakes all goroutines that wait for an event. The zero value is ready; it
-// is safe for concurrent use.
+// broadcaster wakes all goroutines waiting for an event, and is safe for concurrent use. The zero
+// value is ready.
 type broadcaster struct {
 	mu sync.Mutex // guards ch
 	ch chan struct{}
 }
 
-// wait returns a channel that is closed at the next event.
+// wait returns a channel closed at the next event.
 func (b *broadcaster) wait() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -19,7 +19,7 @@ func (b *broadcaster) wait() <-chan struct{} {
 	return b.ch
 }
 
-// notify signals an event. It never blocks.
+// notify signals an event without blocking.
 func (b *broadcaster) notify() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -1,4 +1,4 @@
-// Package fleet connects the scheduler of package ec2 to a node: its settings, the
-// cloud that runs the workers, the programs that instances download, and the
-// authentication of workers on instances.
+// Package fleet connects the scheduler of package ec2 to a node: the settings, the cloud (EC2 or
+// local processes), the binaries for instances to download, and the authentication of workers on
+// instances.
 package fleet

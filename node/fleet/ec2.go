@@ -19,14 +19,14 @@ import (
 const (
 	// programPath and healthPath are routes of package web for instances.
 	programPath, healthPath = "/worker/binary/", "/healthz"
-	// instanceIdle is how long an idle instance waits without an order of a scheduler,
-	// and instanceCutoff how long it tries to reach a node.
+	// instanceIdle is how long an idle instance waits without an order from a scheduler, and
+	// instanceCutoff how long an instance tries to reach a node.
 	instanceIdle, instanceCutoff = 90 * time.Second, 10 * time.Minute
 	// findTimeout bounds the first requests to EC2.
 	findTimeout = 30 * time.Second
 )
 
-// defaultTypes are used without --types. They compute the most hashes per dollar.
+// defaultTypes are used without --types, and compute the most hashes per dollar.
 var defaultTypes = []string{"c8a.large", "m8a.large", "c7a.large", "c8i.large", "c7i.large", "c6i.large"}
 
 // ec2Cloud is a fleet of EC2 instances.
@@ -36,8 +36,8 @@ type ec2Cloud struct {
 	aws atomic.Pointer[awscloud.Cloud] // nil until Begin
 }
 
-// Begin discovers the missing settings and renders the user data. Client tokens are
-// bound to these parameters, so they must be the same on both nodes.
+// Begin discovers the missing settings and renders the user data. EC2's idempotency tokens are
+// bound to these parameters, so both nodes must use the same.
 func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 	fail := func(err error) (ec2.Config, ec2.Deps, error) { return ec2.Config{}, ec2.Deps{}, err }
 	cfg, err := c.cfg.Plan(c.Cluster)
@@ -87,7 +87,7 @@ func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 	}, nil
 }
 
-// userData renders the script that instances boot from. It has no secret.
+// userData renders the boot script of instances, which contains no secret.
 func (c *ec2Cloud) userData(sums map[string]string) ([]byte, error) {
 	if c.Keys == nil {
 		return nil, errors.New("--fleet ec2 needs --keys: instances reach the nodes over TLS")
@@ -127,7 +127,7 @@ func (c *ec2Cloud) nodes() ([]string, error) {
 	return nodes, nil
 }
 
-// terminates reports whether an instance terminates when it powers off.
+// terminates reports whether an instance terminates on shutdown.
 func (c *ec2Cloud) terminates(ctx context.Context, id string) (bool, error) {
 	aws := c.aws.Load()
 	if aws == nil {
@@ -136,5 +136,5 @@ func (c *ec2Cloud) terminates(ctx context.Context, id string) (bool, error) {
 	return aws.ShutdownTerminates(ctx, id)
 }
 
-// End leaves the instances to the peer. Without any node they terminate themselves.
+// End leaves the instances to the peer. Without any node, instances terminate themselves.
 func (c *ec2Cloud) End() error { return nil }

@@ -36,16 +36,15 @@ const (
 	fleetRetry = 15 * time.Second
 )
 
-// Cloud prepares an ec2.Cloud and cleans up after it.
+// Cloud sets up and tears down an ec2.Cloud.
 type Cloud interface {
-	// Begin returns the complete settings and the cloud for them. After an error it is
-	// retried.
+	// Begin returns the complete settings and the cloud. After an error, Begin is retried.
 	Begin(ctx context.Context) (ec2.Config, ec2.Deps, error)
 	// End releases the resources that must not outlive this process.
 	End() error
 }
 
-// Deps are the dependencies of a fleet on its node.
+// Deps are the dependencies of a fleet on the node.
 type Deps struct {
 	Node, Cluster, DataDir string
 	URL                    string     // of this node, for a worker on this machine
@@ -82,7 +81,7 @@ type Manager struct {
 
 var _ web.Fleet = (*Manager)(nil)
 
-// New returns a Manager, or nil if no fleet is configured. It starts nothing.
+// New returns a Manager, or nil if no fleet is configured. Nothing starts before Run.
 func New(cfg Config, deps Deps) (*Manager, error) {
 	if !cfg.On() {
 		return nil, nil
@@ -93,7 +92,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	case f.Cloud != nil:
 	case cfg.Kind == Process:
 		f.Cloud, err = newProcessCloud(cfg, &f.Deps)
-	case f.Keys == nil: // it could never start
+	case f.Keys == nil: // the fleet could never start
 		return nil, errors.New("--fleet ec2 needs --keys: instances reach the nodes over TLS, and authenticate with a credential that a key of the pair signs; run 'workmanager init'")
 	default:
 		c := &ec2Cloud{cfg: cfg, Deps: &f.Deps}
@@ -128,7 +127,7 @@ func (m *Manager) Run(ctx context.Context) (err error) {
 	return errors.Join(err, <-kept)
 }
 
-// begin creates the scheduler. It returns nil if ctx is done first.
+// begin creates the scheduler, or returns nil if ctx is done first.
 func (m *Manager) begin(ctx context.Context) *ec2.Scheduler {
 	for {
 		s, err := m.try(ctx)
@@ -165,7 +164,7 @@ func (m *Manager) try(ctx context.Context) (*ec2.Scheduler, error) {
 	case err != nil:
 		return nil, fmt.Errorf("read the saved state of the scheduler: %w", err)
 	default:
-		if err := s.Restore(b); err != nil { // the scheduler can relearn its state
+		if err := s.Restore(b); err != nil { // the scheduler can rebuild the state
 			m.Log.Warn("scheduler starts without its saved state", "file", m.file(), "err", err)
 		}
 	}
@@ -174,8 +173,7 @@ func (m *Manager) try(ctx context.Context) (*ec2.Scheduler, error) {
 
 func (m *Manager) file() string { return filepath.Join(m.DataDir, fleetFile) }
 
-// members returns the pair as the scheduler sees it. A peer without a fleet cannot
-// lead.
+// members returns the scheduler's view of the pair. A peer without a fleet cannot be the leader.
 func (m *Manager) members() ec2.Members {
 	p := m.Pair.Peer()
 	pair := ec2.Members{Self: m.Node, Alive: []string{m.Node}, Pair: m.Pair.Paired()}
@@ -187,7 +185,7 @@ func (m *Manager) members() ec2.Members {
 	return pair
 }
 
-// decided signals a decision, and logs it if it had an effect.
+// decided signals a decision, and logs any decision with an effect.
 func (m *Manager) decided(e ec2.Entry) {
 	if len(e.Actions)+len(e.Outcome) > 0 {
 		m.Log.Info("fleet decided", "why", e.Why, "have", e.Have, "want", e.Want, "outcome", e.Outcome)
@@ -198,7 +196,7 @@ func (m *Manager) decided(e ec2.Entry) {
 // Decided returns a channel that is closed at the next decision. See web.Fleet.
 func (m *Manager) Decided() <-chan struct{} { return m.next.wait() }
 
-// syncLoop exchanges the scheduler's state with the peer, and saves it.
+// syncLoop exchanges the scheduler's state with the peer, and saves the state.
 func (m *Manager) syncLoop(ctx context.Context, s *ec2.Scheduler) error {
 	tick := time.NewTicker(fleetShareInterval)
 	defer tick.Stop()
@@ -232,7 +230,7 @@ func (m *Manager) syncPeer(s *ec2.Scheduler) {
 	m.save(s)
 }
 
-// save writes the scheduler's state if it has changed.
+// save writes the scheduler's state after a change.
 func (m *Manager) save(s *ec2.Scheduler) {
 	b := s.Save()
 	if bytes.Equal(b, m.saved) {

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// processesFile lists the worker processes, so that a node can adopt them after a crash.
+	// processesFile lists the worker processes, for adoption after a node crash.
 	processesFile = "processes.json"
-	// processLog receives the workers' warnings. It is truncated at startup if it exceeds maxProcessLog.
+	// processLog receives the workers' warnings, and is truncated at startup beyond maxProcessLog.
 	processLog    = "workers.log"
 	maxProcessLog = 16 << 20
-	// processStop is a worker's time to release its jobs. It is shorter than the node's shutdown.
+	// processStop is a worker's time to release jobs, and is shorter than the node's shutdown timeout.
 	processStop = 2200 * time.Millisecond
 	// processIdle and processCutoff are a worker's timeouts without work and without a node.
 	processIdle, processCutoff = "90s", "30s"
@@ -97,8 +97,8 @@ func (c *processCloud) workerCommand(program string) []string {
 	return argv
 }
 
-// runsPrograms reports whether workers run registered programs. They do not without tokens,
-// since any caller could then register a program.
+// runsPrograms reports whether workers run registered programs: only with authentication, since
+// otherwise any caller could register a program.
 func (c *processCloud) runsPrograms() bool { return c.deps.Keys != nil && c.deps.Keys.Tokens() }
 
 // workerEnv returns a worker's environment: this process's without the node's settings, plus a

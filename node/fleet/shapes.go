@@ -14,8 +14,8 @@ import (
 // regularType matches the types whose size follows from the name: family, multiple and size.
 var regularType = regexp.MustCompile(`^([cmr])[5-9][a-z-]*\.(?:metal-)?([0-9]*)(medium|large|xlarge|xl)$`)
 
-// shapesOf returns upper bounds on a worker's resources for each instance type. Resources that
-// the name does not imply are unlimited until a worker of that type reports them.
+// shapesOf returns upper bounds on a worker's resources for each instance type. A resource not
+// implied by the name is unlimited until reported by a worker of the type.
 func shapesOf(types []string) ec2.Shapes {
 	out := ec2.Shapes{}
 	for _, name := range types {
@@ -23,7 +23,7 @@ func shapesOf(types []string) ec2.Shapes {
 		if m := regularType.FindStringSubmatch(name); m != nil {
 			times, _ := strconv.Atoi(m[2]) // 0 if absent
 			has.Cores = max(times, 1) * map[string]int{"medium": 1, "large": 2, "xlarge": 4, "xl": 4}[m[3]]
-			if name[:4] != "c5n." { // c5n has more memory than its family
+			if name[:4] != "c5n." { // c5n has more memory than other c types
 				gib := map[string]int64{"c": 2, "m": 4, "r": 8}[m[1]] * int64(has.Cores)
 				has.Memory = gib << 30 / 64 * 63 // the kernel keeps more than 1/64
 			}
@@ -33,13 +33,13 @@ func shapesOf(types []string) ec2.Shapes {
 	return out
 }
 
-// CorePrice returns the mean price of a core-hour in dollars, over the types that have a price.
-// It returns 0 if none has, or if there is no fleet.
+// CorePrice returns the mean price of a core-hour in dollars, over the types with a price, or 0
+// without prices or a fleet.
 func (m *Manager) CorePrice() float64 {
 	if m == nil {
 		return 0
 	}
-	all, _ := prices(m.cfg.Prices) // they were checked at the start
+	all, _ := prices(m.cfg.Prices) // validated at startup
 	dollars, cores := 0.0, 0
 	for name, has := range shapesOf(slices.Collect(maps.Keys(all))) {
 		if has.Cores > 0 {

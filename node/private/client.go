@@ -20,7 +20,7 @@ const (
 	probeTimeout  = time.Second
 )
 
-// Client returns a client that reaches the node in whichever process hosts it.
+// Client returns a client for the node, whichever process is hosting.
 func (n *Node) Client() *client.Client {
 	t := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -31,7 +31,7 @@ func (n *Node) Client() *client.Client {
 			return conn, err
 		},
 		MaxIdleConnsPerHost: 64, DisableCompression: true,
-		ExpectContinueTimeout: time.Second, // so that a refusal arrives before the body is sent
+		ExpectContinueTimeout: time.Second, // lets a refusal arrive before the body is sent
 	}
 	return &client.Client{URLs: []string{"http://localhost"}, HTTP: &http.Client{Transport: countingTransport{t, n}}}
 }
@@ -48,7 +48,7 @@ func (t countingTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	return t.Transport.RoundTrip(req)
 }
 
-// watchResponses names the hosting process when it does not respond, until the Node is closed.
+// watchResponses prints a notice naming an unresponsive hosting process, until the Node is closed.
 func (n *Node) watchResponses() {
 	for ctxtime.Sleep(n.closing, probeInterval) == nil {
 		n.mu.Lock()

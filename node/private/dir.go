@@ -39,11 +39,11 @@ func Exists(dir string) bool {
 	return err == nil
 }
 
-// Inbox returns the directory from which the node takes outputs. The name of a file there begins
-// with the ID of the process that wrote it, and a hyphen.
+// Inbox returns the directory through which runs pass outputs to the node. Each file name begins
+// with the writer's process ID and a hyphen.
 func Inbox(dir string) string { return filepath.Join(dir, inboxName) }
 
-// readLock returns the ID of the process that last hosted the node, or 0 if that is unknown.
+// readLock returns the ID of the process that last hosted the node, or 0 if unknown.
 func readLock(dir string) int {
 	text, _ := os.ReadFile(filepath.Join(dir, lockName))
 	pid, _ := strconv.Atoi(string(text))
@@ -66,8 +66,8 @@ func socketPath(dir string, isLocal bool) (string, error) {
 	return fmt.Sprintf("%s/%x", parent, sum[:12]), err
 }
 
-// TempDir returns a private directory of this user in /tmp, which it creates if necessary. It
-// ignores TMPDIR, which may differ between two processes that must find each other.
+// TempDir creates and returns this user's private directory in /tmp. TMPDIR is ignored: two
+// processes with different values must still find each other.
 func TempDir() (string, error) {
 	dir := fmt.Sprintf("/tmp/workmanager-%d", os.Geteuid())
 	if err := os.MkdirAll(dir, 0o700); err != nil {

@@ -1,8 +1,8 @@
 // Package private runs the private node, which keeps the jobs of one user's runs.
 //
-// The node has no process of its own. The first process that needs the node hosts it, and others
-// connect through a Unix socket. When the hosting process ends or is suspended, the next one to
-// connect takes over.
+// The node has no dedicated process. The first process to need the node becomes the hosting
+// process, and others connect through a Unix socket. When the hosting process ends or is suspended,
+// the next process to connect takes over.
 //
 // The state directory holds:
 //
@@ -13,6 +13,6 @@
 //	ID        the name of an unfinished run, and ID.journal its progress (package journal)
 //
 // SQLite's write-ahead log needs shared memory, so only one host at a time may use the directory.
-// The owner records enforce that without file locks, which a network file system may lack or keep
-// local to each host.
+// The owner records (owner.go) enforce this rule without file locks, which a network file system
+// may lack or keep local to each host.
 package private

@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernelIDs identifies the running kernel and this process's PID namespace. An ID is "" if it is
-// unknown.
+// kernelIDs identifies the running kernel and this process's PID namespace. An unknown ID is "".
 func kernelIDs() (boot, pidSpace string) {
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	link, _ := os.Readlink("/proc/self/ns/pid")
@@ -19,8 +18,8 @@ func kernelIDs() (boot, pidSpace string) {
 
 const zfsMagic = 0x2fc12fc1
 
-// isLocal reports whether dir is on a file system that is known to be local. NFS, Lustre, FUSE and
-// every unknown type are not.
+// isLocal reports whether dir is on a known local file system. NFS, Lustre, FUSE and every unknown
+// type are not.
 func isLocal(dir string) bool {
 	var s unix.Statfs_t
 	if unix.Statfs(dir, &s) != nil {
@@ -34,7 +33,7 @@ func isLocal(dir string) bool {
 	return false
 }
 
-// processState returns the state letter of proc_pid_stat(5), or 0 if it is unknown.
+// processState returns the state letter of proc_pid_stat(5), or 0 if unknown.
 func processState(pid int) byte {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if i := bytes.LastIndexByte(stat, ')'); i >= 0 && i+2 < len(stat) {

@@ -10,7 +10,7 @@ func kernelIDs() (boot, pidSpace string) {
 	return boot, ""
 }
 
-// isLocal reports whether dir is on a file system that is known to be local.
+// isLocal reports whether dir is on a known local file system.
 func isLocal(dir string) bool {
 	var s unix.Statfs_t
 	if unix.Statfs(dir, &s) != nil {

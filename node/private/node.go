@@ -19,25 +19,25 @@ import (
 )
 
 const (
-	// A process polls about every lockPoll for a node that is starting or stopping in another
-	// process, and about every ownerPoll for another host.
+	// A process polls about every lockPoll for a node starting or stopping in another process, and
+	// about every ownerPoll for another host.
 	lockPoll  = 10 * time.Millisecond
 	ownerPoll = 100 * time.Millisecond
 	// noticeAfter is how long a wait may last without a notice.
 	noticeAfter = time.Second
-	// expireBudget bounds the time that one start spends on expired jobs and outputs.
+	// expireBudget bounds the time spent at startup on expired jobs and outputs.
 	expireBudget = time.Second
 )
 
-// Hint is the way out of every problem with the state directory.
+// Hint is the fix for every problem with the state directory.
 const Hint = "set XDG_STATE_HOME to another directory on a local disk"
 
 // Config configures a Node. All fields are required.
 type Config struct {
 	Dir       string // the state directory
-	MaxOutput int64  // the size of the largest output that the node accepts
+	MaxOutput int64  // the node's size limit for an output
 	Log       *slog.Logger
-	// Notice reports what the process is waiting for.
+	// Notice reports the reason for a wait.
 	Notice func(text string)
 	// Lost is called if another host has taken over the directory. The node writes nothing more,
 	// and the process should exit without touching the directory.
@@ -50,7 +50,7 @@ type Node struct {
 	closing    context.Context
 	cancel     context.CancelFunc
 	background sync.WaitGroup
-	pending    atomic.Int64 // requests that wait for a response
+	pending    atomic.Int64 // requests waiting for a response
 
 	mu          sync.Mutex // guards the rest; held while the node starts or stops
 	owner       *owner
@@ -61,14 +61,14 @@ type Node struct {
 	lastNotice  string
 }
 
-// hosted is a node that runs in this process.
+// hosted is a node running in this process.
 type hosted struct {
 	stop  context.CancelFunc
 	ended chan struct{}
 	err   error // set before ended is closed
 }
 
-// New returns a Node. It does not touch the directory before the first use.
+// New returns a Node. The directory is not touched before the first use.
 func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, owner: &owner{
 		dir: filepath.Join(cfg.Dir, ownersName), self: ownRecord(), interval: heartbeatInterval, onLost: cfg.Lost, watched: map[record]*observation{},
@@ -87,7 +87,7 @@ func (n *Node) Start(ctx context.Context) error {
 }
 
 // Suspend hands the node and the directory over to other processes, and delays new connections
-// until Resume. A process calls it before it stops itself.
+// until Resume. Call Suspend before stopping this process.
 func (n *Node) Suspend() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -108,14 +108,14 @@ func (n *Node) Resume(ctx context.Context) error {
 	return n.Start(ctx)
 }
 
-// Close stops the node if this process hosts it, and gives up the directory.
+// Close stops the node if hosted by this process, and releases the directory.
 func (n *Node) Close() {
 	n.cancel()
 	n.Suspend()
 	n.background.Wait()
 }
 
-// connect returns a connection to the node, which it starts if no other process hosts it.
+// connect returns a connection to the node, starting the node if no other process has.
 func (n *Node) connect(ctx context.Context) (net.Conn, error) {
 	for since := time.Now(); ; {
 		conn, poll, err := n.tryConnect(time.Since(since) >= noticeAfter)
@@ -178,7 +178,7 @@ func (n *Node) tryConnect(isOverdue bool) (_ net.Conn, poll time.Duration, _ err
 		case <-n.hosted.ended:
 			return nil, 0, errors.Join(errors.New("the node has stopped"), n.hosted.err)
 		default:
-			if errors.Is(err, os.ErrNotExist) && isOverdue { // somebody has deleted the socket
+			if errors.Is(err, os.ErrNotExist) && isOverdue { // the socket was deleted
 				return nil, 0, err
 			}
 		}
@@ -201,7 +201,7 @@ func (n *Node) prepare() (err error) {
 	return err
 }
 
-// host starts the node in this process. It returns node.ErrInUse if another process has the lock.
+// host starts the node in this process, or returns node.ErrInUse if another process has the lock.
 func (n *Node) host() error {
 	cfg := node.Default()
 	cfg.Name, cfg.DataDir, cfg.Listen, cfg.Inbox = "own", filepath.Join(n.cfg.Dir, dataName), "unix:"+n.socket, Inbox(n.cfg.Dir)
@@ -224,7 +224,7 @@ func (n *Node) host() error {
 	return nil
 }
 
-// describeHost names the process that hosts the node. n.mu is held.
+// describeHost names the hosting process. n.mu is held.
 func (n *Node) describeHost() string {
 	pid := readLock(n.cfg.Dir)
 	if pid == 0 {
@@ -244,7 +244,7 @@ func (n *Node) describeHost() string {
 	return r.String()
 }
 
-// notice reports a wait, unless it was the last one reported. n.mu is held.
+// notice reports a wait, unless text repeats the previous notice. n.mu is held.
 func (n *Node) notice(text string) {
 	if text != n.lastNotice {
 		n.lastNotice = text

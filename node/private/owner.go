@@ -18,18 +18,18 @@ import (
 	"workmanager/jobs/store"
 )
 
-// A host owns the state directory while one of its processes has a record in owners/. A process
-// first creates its record and then lists the others; if one is of another host, the process
-// withdraws. Of two hosts that start together, at least one therefore sees the other.
+// A host (a machine) owns the state directory while any of the host's processes has a record in
+// owners/. A process first creates a record and then lists the other records, and withdraws on
+// finding another host's. Of two hosts starting together, at least one therefore sees the other.
 //
-// A record is stale when its heartbeat has not changed for a while on the observer's own clock.
-// Taking over means deleting the record, which is how its process learns of the loss.
+// A record is stale when the heartbeat has not changed for a while on the observer's own clock.
+// Taking over means deleting the record, which is how the previous owner learns of the loss.
 
 // The following durations are in heartbeats.
 const (
-	// trustedBeats is how long a process relies on its last heartbeat.
+	// trustedBeats is how long a process relies on the last heartbeat.
 	trustedBeats = 2
-	// staleBeats is how long a record must stay unchanged to be stale. If its modification time is
+	// staleBeats is how long a record must stay unchanged to be stale. If the modification time is
 	// older than oldBeats, which may also be due to a wrong clock, oldStaleBeats are enough.
 	staleBeats    = 10
 	oldStaleBeats = 4
@@ -40,7 +40,7 @@ const (
 	heartbeatInterval = time.Second
 	// orphanAge is the age at which the record of another container of this host is deleted.
 	orphanAge = 24 * time.Hour
-	// hostingSuffix, after the name of a record, names the file that replaces flock.
+	// hostingSuffix, after the name of a record, names the lock file for file systems without flock.
 	hostingSuffix = ",node"
 )
 
@@ -70,8 +70,8 @@ type observation struct {
 
 func (o *owner) path(r record) string { return filepath.Join(o.dir, r.fileName()) }
 
-// isSameHost reports whether r's process shares memory and sockets with this one. On a local file
-// system that includes other containers, and processes from before a change of the host name.
+// isSameHost reports whether r's process shares memory and sockets with this process. On a local file
+// system, the same host includes other containers, and processes from before a change of the host name.
 func (o *owner) isSameHost(r record) bool {
 	return r.boot == o.self.boot && (r.host == o.self.host || o.isLocal && r.boot != "")
 }
@@ -95,7 +95,7 @@ func (o *owner) age(r record) time.Duration {
 	return time.Since(info.ModTime())
 }
 
-// isStale reads r's heartbeat, and reports whether it has been unchanged for too long.
+// isStale reads r's heartbeat, and reports whether the heartbeat has been unchanged for too long.
 func (o *owner) isStale(r record) bool {
 	heartbeat, _ := os.ReadFile(o.path(r)) // an unreadable heartbeat is unchanged
 	now, seen := time.Now(), o.watched[r]
@@ -103,24 +103,24 @@ func (o *owner) isStale(r record) bool {
 		o.watched[r] = &observation{heartbeat: string(heartbeat), at: now}
 		return false
 	}
-	// A long gap means that the file server or this process was stalled, so it does not count.
+	// A long gap is a stall of the file server or this process, and does not count.
 	seen.unchanged, seen.at = seen.unchanged+min(now.Sub(seen.at), o.interval), now
 	return seen.unchanged >= staleBeats*o.interval || seen.unchanged >= oldStaleBeats*o.interval && o.age(r) > oldBeats*o.interval
 }
 
-// others returns the records of other processes, and which of them have a hosting file. It deletes
-// the records of dead processes.
+// others returns the records of other processes, and the subset with a hostingSuffix file. The
+// records of dead processes are deleted.
 func (o *owner) others() (all, hosting []record, err error) {
 	files, err := os.ReadDir(o.dir)
 	for _, file := range files {
 		name, isHosting := strings.CutSuffix(file.Name(), hostingSuffix)
 		switch r, ok := parseRecord(name); {
 		case !ok || r == o.self:
-		case isHosting && slices.Contains(all, r): // a record sorts before its hosting file
+		case isHosting && slices.Contains(all, r): // a record sorts before the record's hosting file
 			hosting = append(hosting, r)
 		case isHosting:
 			if _, err := os.Stat(o.path(r)); isGone(err) {
-				_ = o.remove(r) // the file has no effect without its record
+				_ = o.remove(r) // a hosting file without a record has no effect
 			}
 		case o.isDead(r):
 			err = errors.Join(err, o.remove(r))
@@ -132,7 +132,7 @@ func (o *owner) others() (all, hosting []record, err error) {
 }
 
 func (o *owner) remove(r record) error {
-	_ = os.Remove(o.path(r) + hostingSuffix) // few processes have one
+	_ = os.Remove(o.path(r) + hostingSuffix) // usually absent
 	if err := os.Remove(o.path(r)); !isGone(err) {
 		return err
 	}
@@ -141,7 +141,7 @@ func (o *owner) remove(r record) error {
 
 func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESTALE) }
 
-// foreign returns a record of another host, or nil. It takes over if all such records are stale.
+// foreign returns a record of another host, or nil. If all such records are stale, this host takes over.
 func (o *owner) foreign() (*record, error) {
 	all, _, err := o.others()
 	all = slices.DeleteFunc(all, o.isSameHost)
@@ -165,15 +165,15 @@ func (o *owner) foreign() (*record, error) {
 	return o.foreign()
 }
 
-// evict deletes the stale record of the hosting process, which may be frozen with the database open.
-// The record is first renamed: that picks one of several waiting processes, and the others continue
-// to wait.
+// evict deletes the stale record of the hosting process, which may be frozen with the database
+// open. The record is first renamed, so only a single waiting process wins and the others keep
+// waiting.
 func (o *owner) evict(r record) error {
 	renamed := r
 	renamed.nonce = o.self.nonce
 	err := os.Rename(o.path(r), o.path(renamed))
 	if state := filepath.Dir(o.dir); err == nil {
-		_ = os.Remove(filepath.Join(state, socketName)) // it may be elsewhere
+		_ = os.Remove(filepath.Join(state, socketName)) // the socket may be in /tmp
 		err = store.Evict(filepath.Join(state, dataName), func() error { return o.writeHeartbeat(renamed) })
 	}
 	if err == nil {
@@ -213,7 +213,7 @@ func (o *owner) tryAcquire() (holder *record, err error) {
 	return nil, nil
 }
 
-// release deletes the record of this process, if it has one.
+// release deletes the record of this process, if any.
 func (o *owner) release() {
 	if o.stop != nil {
 		o.stop()
@@ -222,14 +222,14 @@ func (o *owner) release() {
 	}
 }
 
-// isTrusted reports whether the last heartbeat is so recent that no host can have taken over. It
-// also consults the wall clock, since the monotonic one stands still while a machine sleeps.
+// isTrusted reports whether the last heartbeat is so recent that no host can have taken over. The
+// wall clock counts too, since the monotonic clock stops while a machine sleeps.
 func (o *owner) isTrusted() bool {
 	last := *o.lastBeat.Load()
 	return max(time.Since(last), time.Since(last.Round(0))) < trustedBeats*o.interval
 }
 
-// beat writes a heartbeat. It returns an error only if the record is gone.
+// beat writes a heartbeat, and returns an error only if the record is gone.
 func (o *owner) beat() error {
 	o.beating.Lock()
 	defer o.beating.Unlock()
@@ -269,7 +269,7 @@ func (o *owner) Check() error {
 	return o.beat()
 }
 
-// Lock implements store.Owner. It excludes the other processes of this host in the same way as
+// Lock implements store.Owner, and excludes the other processes of this host in the same way as
 // tryAcquire excludes other hosts. The lock ends with unlock or release.
 func (o *owner) Lock() error {
 	err := o.checkNoneHosting()
@@ -287,8 +287,8 @@ func (o *owner) unlock() { _ = os.Remove(o.path(o.self) + hostingSuffix) } // ab
 func (o *owner) checkNoneHosting() error {
 	_, hosting, err := o.others()
 	for _, r := range hosting {
-		// A stopped process keeps SQLite's locks. A stale one is in a container that has ended, or
-		// its ID was reused.
+		// A process with a stale record was in a finished container, or the process ID was reused. A
+		// stopped process, however, keeps SQLite's locks.
 		if o.self.sharesPIDs(r) && isStopped(r.pid) || !o.isStale(r) {
 			return store.ErrInUse
 		}

@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// record identifies a process that uses the state directory. The fields make up the name of the
-// record's file, so they appear atomically and even on a full disk. The content is the heartbeat.
+// record identifies a process using the state directory. The fields make up the name of the
+// record's file, and so appear atomically and even on a full disk. The content is the heartbeat.
 type record struct {
 	host     string
 	pid      int

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// maxSwept bounds the files that one start deletes.
+	// maxSwept bounds the files deleted per start.
 	maxSwept = 1000
-	// unlinkGrace is how long a process may take to unlink a temporary file that it has created.
+	// unlinkGrace is how long a process may take to unlink a new temporary file.
 	unlinkGrace = time.Minute
 )
 
@@ -23,10 +23,10 @@ var (
 	runPattern       = regexp.MustCompile(`^[0-9a-f]{32}$`)
 )
 
-// leftovers returns the files in the state directory that killed processes have left behind. The
-// calling process has not written any file there yet.
+// leftovers returns the files in the state directory left by killed processes. The calling process
+// has not written any file there yet.
 func leftovers(dir string, o *owner) []string {
-	// The files are listed before the processes, so that the writer of each is seen if it is alive.
+	// The files are listed before the processes, so every live writer is seen.
 	var paths, runs []string
 	files, _ := os.ReadDir(Inbox(dir)) // an unreadable directory is not swept
 	for _, f := range files {
@@ -48,7 +48,7 @@ func leftovers(dir string, o *owner) []string {
 		return nil
 	}
 	hasRecord := func(pid int) bool { return slices.ContainsFunc(others, func(r record) bool { return r.pid == pid }) }
-	// An earlier release has no record, and does not put its ID into the names of files.
+	// An earlier release has no record, and does not put the process ID into file names.
 	hasUnknownWriter := slices.ContainsFunc(runs, func(path string) bool {
 		pid := runPID(path)
 		return isAlive(pid) && !hasRecord(pid)

@@ -1,5 +1,5 @@
-// Package pull implements the consuming pull across both nodes. Each result is delivered exactly
-// once while the nodes are connected, and at least once after any failure.
+// Package pull implements the consuming pull, which returns results not yet delivered to a client, across both nodes.
+// Each result is delivered exactly once while the nodes are connected, and at least once after any failure.
 //
 // A result is marked as pulled only after the response has been written. Until then, the result's
 // home node holds it in memory, which hides it from other pulls. If the response is interrupted, a
@@ -13,6 +13,8 @@
 // stored at the node with the smaller name wins.
 //
 // The package has no clock and starts no goroutines, so the simulator can run the same code.
+// jobs.Broken is always false, except in mutation tests, which disable a rule to prove that a test
+// fails.
 package pull
 
 import (
@@ -62,7 +64,7 @@ type Peer interface {
 	ReadTo(ctx context.Context, l jobs.LSeq) bool
 }
 
-// ErrSplit means that each node has stored a separate list for the key, as pairs with an
+// ErrSplit is returned if each node has stored a separate list for the key, as pairs with an
 // earlier release do.
 var ErrSplit = errors.New("each node has stored separate results for the key")
 

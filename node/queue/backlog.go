@@ -11,16 +11,16 @@ import (
 	"workmanager/jobs"
 )
 
-// The fleet's scheduler reads the pair's backlog from the queue, and sends orders to
-// workers through it.
+// The fleet's scheduler reads the pair's backlog from the queue, and sends orders to workers
+// through the queue.
 var _ ec2.Backlog = (*Queue)(nil)
 
-// maxInstanceName bounds the names of workers that may belong to the fleet: the nodes
-// exchange them in heartbeats.
+// maxInstanceName bounds the names of workers that may belong to the fleet: the nodes exchange the
+// names in heartbeats.
 const maxInstanceName = 32
 
-// isFleetWorker reports whether a worker may run on an instance of the fleet, going by its
-// name. The scheduler ignores all others, which an operator started.
+// isFleetWorker reports whether a worker's name is valid for an instance of the fleet. The
+// scheduler ignores other workers, which an operator started.
 func isFleetWorker(w *jobs.Worker) bool {
 	return w.Instance != "" && isFleetName(w.Name)
 }
@@ -33,7 +33,7 @@ func isFleetName(name string) bool {
 // errCounting is returned while the jobs found at the start are being counted.
 var errCounting = errors.New("the stored jobs are still being counted")
 
-// Demand returns the backlog. It visits each worker but no job. See ec2.Backlog.
+// Demand returns the backlog, in time proportional to the workers and not the jobs. See ec2.Backlog.
 func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 	open, arrived, known := q.store.Sizes()
 	if !known {
@@ -67,7 +67,7 @@ func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 			d.Workers = append(d.Workers, w)
 			continue
 		}
-		d.Workers[i] = mergeRestarted(d.Workers[i], w) // its worker was restarted
+		d.Workers[i] = mergeRestarted(d.Workers[i], w) // the instance's worker was restarted
 	}
 	return d, nil
 }
@@ -85,8 +85,8 @@ func mergeRestarted(a, b ec2.Worker) ec2.Worker {
 	return a
 }
 
-// Order replaces the orders for workers. Workers that wait for a job get theirs at once.
-// See ec2.Backlog.
+// Order replaces the orders for workers. Long-polling workers get the orders at once. See
+// ec2.Backlog.
 func (q *Queue) Order(_ context.Context, o ec2.Orders) error {
 	orders := make(map[string]jobs.Orders, len(o.Drain)+len(o.Idle))
 	for name, ttl := range o.Idle {
@@ -113,8 +113,8 @@ func (q *Queue) Barred(name string) bool { return q.roster.IsBarred(name) }
 // IsQuarantined reports whether a remote worker is quarantined.
 func (q *Queue) IsQuarantined(name string) bool { return q.roster.IsQuarantined(name) }
 
-// answerDraining reports whether a worker is draining. It returns at once until the order has been
-// sent, and afterwards only when the long poll ends, because the worker may ignore the order.
+// answerDraining reports whether a worker is draining. The call returns at once to deliver the order, but
+// later calls wait for the end of the long poll, because the worker may ignore the order.
 func (q *Queue) answerDraining(ctx context.Context, w jobs.Worker, timeout <-chan time.Time) bool {
 	isDraining, isSent := q.roster.Draining(w)
 	if isDraining {

@@ -20,27 +20,26 @@ type cache struct {
 	ring       []cacheEntry
 	next       int
 	dropped    map[work]struct{} // removed while the cache is being warmed, nil otherwise
-	allDropped bool              // cleared while it is being warmed
+	allDropped bool              // cleared during warming
 
 	max          int
-	perOwner     bool // each owner's results serve only its own jobs
+	perOwner     bool // results are not shared between owners
 	hits, misses atomic.Uint64
 	resumed      atomic.Uint64 // jobs that resumed from a shorter chain
 }
 
 const (
-	// minPrefix is the shortest chain that another resumes from: shorter ones would save
-	// a few milliseconds, not worth an entry in a second index, and tiny jobs, the most
-	// numerous, do not pay for it.
+	// minPrefix is the shortest chain to resume from. A shorter chain would save a few milliseconds,
+	// not worth an entry in a second index, and tiny jobs, the most numerous, avoid the cost.
 	minPrefix = 10_000
 	// maxPrefixes bounds the indexed results per chain. At the limit, the result closest to its
 	// predecessor is removed.
 	maxPrefixes = 32
 )
 
-// work is the key of a result. It includes the owner where clients see only their own
-// jobs: an immediate answer would reveal that another client has submitted the same data,
-// and so let inputs be guessed.
+// work is the key of a result. The key includes the owner if clients see only their own jobs: an
+// immediate answer would reveal another client's submission of the same data, and so let inputs be
+// guessed.
 type work struct {
 	chain
 	iterations uint64
@@ -58,8 +57,8 @@ type cacheEntry struct {
 	used  bool
 }
 
-// newCache returns a cache of up to max results; with 0 it is off. With perOwner each
-// owner's results serve only its own jobs.
+// newCache returns a cache of up to max results; 0 disables caching. With perOwner, results are not
+// shared between owners.
 func newCache(max int, perOwner bool) *cache {
 	return &cache{index: map[work]int32{}, ends: map[chain][]uint64{}, max: max, perOwner: perOwner}
 }
@@ -70,7 +69,6 @@ func (c *cache) status() api.CacheStatus {
 	}
 }
 
-// chainOf returns the chain that the job is part of.
 func (c *cache) chainOf(j jobs.Job) chain {
 	if !c.perOwner {
 		return chain{v1: j.V1}
@@ -78,7 +76,7 @@ func (c *cache) chainOf(j jobs.Job) chain {
 	return chain{j.V1, j.Owner}
 }
 
-// get returns the value of a job's work, nil if it is not cached.
+// get returns the value of a job's work, or nil on a miss.
 func (c *cache) get(j jobs.Job) *jobs.Value {
 	if c.max == 0 || j.Iterations == 1 {
 		return nil
@@ -113,7 +111,7 @@ func (c *cache) prefix(j jobs.Job) (jobs.Progress, bool) {
 	return jobs.Progress{Done: n, Value: c.ring[c.index[work{of, n}]].value}, true
 }
 
-// addEnd indexes a result by its chain. c.mu is held.
+// addEnd indexes a result by chain. c.mu is held.
 func (c *cache) addEnd(w work) {
 	if w.iterations < minPrefix {
 		return
@@ -122,7 +120,7 @@ func (c *cache) addEnd(w work) {
 	i, _ := slices.BinarySearch(ends, w.iterations)
 	ends = slices.Insert(ends, i, w.iterations)
 	if len(ends) > maxPrefixes {
-		least := 1 // never the last: it is the furthest
+		least := 1 // never the last, which is the furthest
 		for k := 2; k < len(ends)-1; k++ {
 			if ends[k]-ends[k-1] < ends[least]-ends[least-1] {
 				least = k
@@ -146,7 +144,7 @@ func (c *cache) removeEnd(w work) {
 	}
 }
 
-// put caches a result, except for one iteration, whose value is v1 itself.
+// put caches a result, except for a single iteration, whose value is v1 (the hash of the data, stored in the job).
 func (c *cache) put(j jobs.Job) {
 	if c.max == 0 || j.Iterations == 1 || j.Purged || j.Rank != jobs.Completed {
 		return
@@ -193,7 +191,7 @@ func (c *cache) drop(j jobs.Job) {
 	}
 }
 
-// clear empties the cache. A row purged at the peer no longer identifies its cache entry.
+// clear empties the cache. A row purged at the peer no longer identifies a cache entry.
 func (c *cache) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"workmanager/node/commit"
 )
 
-// A completion wins over a cancel (jobs.Merge), and a node that has the cancel no longer completes
-// the job. So a cancel is final once the peer has it and has not completed the job before.
+// A completion wins over a cancel (jobs.Merge), and a node with the cancel no longer completes the
+// job. So a cancel is final once replicated, unless the peer completed the job before.
 
 const (
 	// completedTopic is the peer query for which of some jobs are completed. The argument and the
@@ -27,7 +27,7 @@ const (
 	reasonUnsettled = "peer_timeout: the peer did not report whether it has completed the job"
 )
 
-// settleCancels replaces the cancelled outcomes of the jobs that a connected peer has completed.
+// settleCancels replaces the cancelled outcomes of the jobs completed at a connected peer.
 func (q *Queue) settleCancels(ctx context.Context, out []jobs.Outcome, ack jobs.Ack) {
 	if ack == jobs.AckLocal || !q.pair.Paired() {
 		return

@@ -9,7 +9,7 @@ import (
 // before the write returns. So the caller of a write finds the table updated. The only other
 // source of jobs for the table is a page read from disk.
 
-// CommitListener passes the store's commits to a queue that is created after the store.
+// CommitListener passes the store's commits to a queue created after the store.
 type CommitListener struct {
 	// Committed, if not nil, is called for every commit, after the queue.
 	Committed func(changed []jobs.Changed)
@@ -17,7 +17,7 @@ type CommitListener struct {
 	queue *Queue // nil until New
 }
 
-// Listen returns a listener for the store that is opened with o.
+// Listen returns a listener for the store opened with o.
 func Listen(o *store.Options) *CommitListener {
 	l := &CommitListener{}
 	o.OnStamp, o.OnCommit, o.OnDisagree = l.stamped, l.committed, l.disagreed
@@ -71,16 +71,16 @@ func (q *Queue) committed(changed []jobs.Changed) {
 	}
 }
 
-// applyCommit updates the table to a job's new row. It reports whether the job now waits
+// applyCommit updates the table to a job's new row. The results report whether the job now waits
 // for a worker, or was left on disk for lack of room. q.mu is held.
 func (q *Queue) applyCommit(j *jobs.Job) (waits, left bool) {
 	switch {
-	case j.Kind != "": // package tasks leases it; a hash job may have had the same ID
+	case j.Kind != "": // leased by package tasks; a hash job may have had the same ID
 		q.table.Remove(j.ID)
 	case j.Ended():
 		q.cache.put(*j)
 		q.table.Remove(j.ID)
-	case j.Home != q.node: // the peer's job; a lease that is more than half done continues here
+	case j.Home != q.node: // the peer's job; a lease more than half done continues here
 		if worker, done, of := q.table.Holder(j.ID); worker == "" || done < of/2 || !q.table.SameWork(*j) {
 			q.table.Remove(j.ID)
 		} else {
@@ -102,7 +102,7 @@ func (q *Queue) applyCommit(j *jobs.Job) (waits, left bool) {
 // pageRead is a read of open jobs that will enter the table. If a job was committed after
 // the read began, the table or changed has the newer row.
 type pageRead struct {
-	changed    map[jobs.ID]*jobs.Job // nil for a job that is in the table or has ended
+	changed    map[jobs.ID]*jobs.Job // nil if the job is in the table or has ended
 	overflowed bool                  // more than maxChanged: read again
 }
 
@@ -131,7 +131,7 @@ func (r *pageRead) newest(j jobs.Job) (jobs.Job, bool) {
 	return j, !changed && !r.overflowed
 }
 
-// beginRead begins a read of open jobs; finishRead or cancelRead ends it.
+// beginRead begins a read of open jobs; finishRead or cancelRead ends the read.
 func (q *Queue) beginRead() *pageRead {
 	r := &pageRead{changed: map[jobs.ID]*jobs.Job{}}
 	q.mu.Lock()
@@ -140,15 +140,15 @@ func (q *Queue) beginRead() *pageRead {
 	return r
 }
 
-// cancelRead ends a read without adding its jobs.
+// cancelRead ends a read without adding the jobs.
 func (q *Queue) cancelRead(r *pageRead) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	delete(q.reads, r)
 }
 
-// finishRead ends a read and adds the jobs in their current state to the table. It
-// returns how many now wait for a worker. q.mu is held.
+// finishRead ends a read, adds the jobs' current state to the table, and returns how many now wait
+// for a worker. q.mu is held.
 func (q *Queue) finishRead(r *pageRead, page []jobs.Job) (added int) {
 	delete(q.reads, r)
 	for i := range page {

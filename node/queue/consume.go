@@ -12,9 +12,9 @@ import (
 	"workmanager/web"
 )
 
-// HandOut returns results that no client has pulled: first this node's, then the peer's if more
-// are needed. Repeating a key returns the same results at either node.
-// See web.Queue, and package pull for why none is lost.
+// HandOut returns results not yet pulled by any client: first this node's, then the peer's if more
+// are needed. Repeating a key returns the same results at either node. See web.Queue, and package
+// pull for why none is lost.
 func (q *Queue) HandOut(ctx context.Context, top int, key string) (web.HandOut, error) {
 	if err := q.pair.CheckWritable(ctx); err != nil {
 		return web.HandOut{}, err
@@ -118,7 +118,7 @@ func (q *Queue) consumeSplit(ctx context.Context, top int, key string) ([]jobs.R
 	return out, q.awaitPulled(ctx, out), nil
 }
 
-// consumeHere hands out results of this node's jobs, and of a dead peer's.
+// consumeHere returns and marks the unpulled results of this node's jobs, and of a dead peer's.
 func (q *Queue) consumeHere(ctx context.Context, top int, key string) ([]jobs.Result, error) {
 	if from := q.pair.MayTakeOver(); from != "" {
 		return q.store.Consume(ctx, jobs.ViewOf(ctx), top, key, from)
@@ -137,8 +137,8 @@ func (q *Queue) ConsumeHere(ctx context.Context, top int, key string, again bool
 	return q.store.Consume(ctx, jobs.ViewOf(ctx), top, key)
 }
 
-// consumeAtPeer requests results of the peer's jobs. It returns none if the peer is
-// unreachable or fails.
+// consumeAtPeer requests results of the peer's jobs. The result is empty if the peer is unreachable
+// or fails.
 func (q *Queue) consumeAtPeer(ctx context.Context, top int, key string, again bool) []jobs.Result {
 	var out []jobs.Result
 	for len(out) < top && q.pair.Connected() {
@@ -158,8 +158,8 @@ func (q *Queue) consumeAtPeer(ctx context.Context, top int, key string, again bo
 	return out[:min(len(out), top)]
 }
 
-// awaitPulled waits until both nodes have the results marked as pulled: the peer confirms
-// this node's marks, and its own must have been replicated here.
+// awaitPulled waits until both nodes have the results marked as pulled: the peer confirms this
+// node's marks, and the peer's marks must have been replicated here.
 func (q *Queue) awaitPulled(ctx context.Context, out []jobs.Result) jobs.Durability {
 	ids := make([]jobs.ID, len(out))
 	for i := range out {
@@ -185,8 +185,7 @@ func (q *Queue) awaitPulled(ctx context.Context, out []jobs.Result) jobs.Durabil
 	return reached
 }
 
-// awaitMarked returns the row of a result once it is marked here as pulled, false after
-// the deadline.
+// awaitMarked returns the row of a result once marked as pulled here, or false after the deadline.
 func (q *Queue) awaitMarked(ctx context.Context, id jobs.ID, deadline time.Time) (jobs.Row, bool) {
 	for {
 		row, found, err := q.store.Row(ctx, id)

@@ -7,6 +7,7 @@
 //	                  ▼  │
 //	                 workers
 //
-// The lease table holds the open jobs of this node, the first of them in memory and the
-// rest on disk, read page by page. Commits keep it in step with the rows.
+// The lease table has the open jobs whose home (the node allowed to lease a job) is this node: the
+// first jobs in memory (the window) and the rest on disk, read page by page. Commits keep the table in
+// step with the rows, the jobs' replicated state. v1 is the first hash of a job's chain.
 package queue

@@ -82,7 +82,7 @@ func (q *Queue) leased(ctx context.Context, query jobs.ListQuery) (jobs.List, er
 			return jobs.List{}, err
 		}
 	}
-	// The page is complete up to where the node that has more leases stopped.
+	// The page is complete up to where the node with more leases stopped.
 	until, more := ours.Until, ours.More || theirs.More
 	if theirs.More && (!ours.More || compareID(theirs.Until, until) < 0) || !more && compareID(theirs.Until, until) > 0 {
 		until = theirs.Until
@@ -111,7 +111,7 @@ func (q *Queue) mergeOwnRows(ctx context.Context, theirs []jobs.View) error {
 		if found {
 			theirs[i] = mergeViews(q.views([]jobs.Row{row})[0], v)
 		}
-		if found && hasHeartbeats { // the peer may lack them
+		if found && hasHeartbeats { // the peer may lack the heartbeats
 			if err := q.commit.AttachTasks(ctx, theirs[i:i+1]); err != nil {
 				return err
 			}

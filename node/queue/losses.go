@@ -8,19 +8,18 @@ import (
 	"workmanager/jobs/store"
 )
 
-// loss is a lease that expired.
+// loss is an expired lease: the worker is presumed lost.
 type loss struct {
-	jobs.Lease // Start is the progress that the worker reported last
+	jobs.Lease // Start is the last reported progress
 	attempts   uint32
 	restarts   uint32
 	retries    uint32
 	blamed     bool // the loss counts against the job
 }
 
-// saveLosses commits the losses, with the last reported progress, so that a job is
-// charged only for consecutive losses without progress, and only once per
-// machine. Losses that cannot be written are retried later. Only Run calls it.
-// A release, a drain and a node restart do not count as losses.
+// saveLosses commits the losses, with the last reported progress, so that a job is charged only for
+// consecutive losses without progress, and only once per machine. A failed write is retried later.
+// Called only by Run. A release, a drain and a node restart do not count as losses.
 func (q *Queue) saveLosses(ctx context.Context) error {
 	if len(q.losses) == 0 {
 		return nil

@@ -14,7 +14,7 @@ type meter struct {
 	enqueued, completed atomic.Int64
 	iterations          atomic.Uint64
 
-	takenOver, lost, stalled atomic.Int64 // jobs of a dead peer; leases that expired, or made no progress
+	takenOver, lost, stalled atomic.Int64 // jobs of a dead peer; expired leases; leases without progress
 
 	mu       sync.Mutex // guards the rest
 	incoming float64    // iterations of new jobs
@@ -22,7 +22,7 @@ type meter struct {
 	flow     Flow // as of the last tick
 }
 
-// ratesWindow is the period that Rates are measured over.
+// ratesWindow is the measurement period of Rates.
 const ratesWindow = 10 * time.Second
 
 // Rates are per second, over the last ten seconds.
@@ -35,7 +35,7 @@ func (m *meter) countEnqueued(out []jobs.Outcome) {
 		if o := &out[i]; o.Err == nil && !o.Existed {
 			fresh++
 			iterations += float64(o.Job.Remaining())
-			if o.Job.Ended() { // its value was cached
+			if o.Job.Ended() { // the value was cached
 				done++
 			}
 		}
@@ -54,7 +54,7 @@ func (m *meter) lastFlow() Flow {
 	return m.flow
 }
 
-// tick takes a sample; call it once a second. open is true if this node has open jobs.
+// tick takes a sample; call tick once a second. open is true if this node has open jobs.
 func (m *meter) tick(now time.Time, open bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

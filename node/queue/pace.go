@@ -4,11 +4,11 @@ import (
 	"time"
 )
 
-// pace measures throughput and arrivals at this node over periods long enough for a
-// forecast: throughput over the last minute of work, arrivals over the last five minutes.
-// It gets the time as an argument; its owner guards it.
+// pace measures throughput and arrivals at this node over periods long enough for a forecast:
+// throughput over the last minute of work, arrivals over the last five minutes. pace has no clock
+// and is not safe for concurrent use.
 type pace struct {
-	samples      []sample  // one a second, the oldest first
+	samples      []sample  // one per second, oldest first
 	openSince    time.Time // since when there have always been open jobs; zero if there are none
 	lastProgress time.Time // when anything was last computed or completed
 }
@@ -27,19 +27,19 @@ const (
 	arrivalStep   = 5 * time.Second
 	arrivalSteps  = int(arrivalWindow / arrivalStep)
 	maxSamples    = int(arrivalWindow/time.Second) + 2
-	// MinMeasured is how long work must have gone on before its rate counts.
+	// MinMeasured is the shortest period of work for a valid rate.
 	MinMeasured = 10 * time.Second
 )
 
-// Flow holds rates per second. Over is the period that Iterations and Completed were
-// measured over; Idle is how long open jobs have made no progress.
+// Flow holds rates per second. Over is the measurement period of Iterations and Completed; Idle is
+// how long open jobs have made no progress.
 type Flow struct {
 	Iterations, Completed float64
 	Arriving, Incoming    float64
 	Over, Idle            time.Duration
 }
 
-// tick takes one sample; call it once a second. open is true if this node has open jobs.
+// tick takes a sample; call tick once a second. open is true if this node has open jobs.
 func (p *pace) tick(b sample, open bool) {
 	if n := len(p.samples); n > 0 {
 		last := p.samples[n-1]
@@ -107,9 +107,9 @@ func (p *pace) at(t time.Time) sample {
 	return p.samples[lo]
 }
 
-// steadyRate returns the mean arrivals per second since arrivals began; came has the newest step
-// first. It ignores a burst: two steps that hold more than half of all arrivals. It also ignores a
-// stream that has stopped for a minute, or for clearly longer than its longest earlier pause.
+// steadyRate returns the mean arrivals per second since arrivals began; came has the arrivals per
+// step, newest first. The rate is 0 for a burst (two steps with more than half of all arrivals),
+// and for a stream silent for a minute or for clearly longer than any earlier pause.
 func steadyRate(came *[arrivalSteps]float64) float64 {
 	sum, first, second := 0.0, 0.0, 0.0
 	for _, n := range came {

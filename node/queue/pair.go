@@ -10,8 +10,8 @@ import (
 	"workmanager/web/api"
 )
 
-// stealMinIterations is the size below which moving a job to an idle peer costs more than
-// computing it here, if this node has workers.
+// stealMinIterations is the size below which moving a job to an idle peer costs more than computing
+// here, if this node has workers.
 const stealMinIterations = 1000
 
 // The queue calls the replication engine directly; the engine calls the queue through
@@ -68,7 +68,7 @@ func (q *Queue) Load() peersync.Load {
 // Arrived is called after rows of the peer were committed. See sync.Host.
 func (q *Queue) Arrived(changed []jobs.Changed) {
 	if slices.ContainsFunc(changed, func(c jobs.Changed) bool { return c.Job.Purged }) {
-		q.cache.clear() // the row no longer shows which work it was
+		q.cache.clear() // a purged row no longer identifies the cache entry
 	}
 }
 
@@ -77,7 +77,7 @@ func (q *Queue) Arrived(changed []jobs.Changed) {
 // Deprecated: the queue follows every commit by itself.
 func (q *Queue) Arriving() func() { return func() {} }
 
-// Find returns a job as this node sees it. See sync.Host.
+// Find returns this node's view of a job. See sync.Host.
 func (q *Queue) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) {
 	row, found, err := q.store.Row(ctx, id)
 	if err != nil || !found {
@@ -113,7 +113,7 @@ func (q *Queue) GiveAway(ctx context.Context, to string, most int) ([]jobs.ID, e
 	moved, err := q.store.GiveAway(ctx, ids, to)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, ref := range held { // jobs that moved are no longer in the table
+	for _, ref := range held { // moved jobs are no longer in the table
 		q.handBack(ref)
 	}
 	if err != nil {

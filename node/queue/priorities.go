@@ -9,13 +9,12 @@ import (
 	"workmanager/jobs/store"
 )
 
-// lowerPage is how many jobs of each lower priority are kept in memory while more urgent
-// ones fill the window.
+// lowerPage is how many jobs of each lower priority are kept in memory while more urgent jobs fill
+// the window.
 const lowerPage = 16
 
-// updateOutlook passes the lease table what it cannot see: how many lanes compute for it,
-// and how much work waits on disk. open is the work left of this node's open jobs. q.mu
-// is held.
+// updateOutlook gives the lease table the number of vector lanes of all workers, and the work
+// waiting on disk. open is the remaining work of this node's open jobs. q.mu is held.
 func (q *Queue) updateOutlook(open jobs.Work) {
 	lanes := 0
 	for _, s := range q.workers {
@@ -29,9 +28,9 @@ func (q *Queue) updateOutlook(open jobs.Work) {
 	q.table.SetOutlook(lanes, more)
 }
 
-// loadLowerPriorities reads the oldest few jobs of each lower priority into the table
-// while urgent ones keep the window full: otherwise these priorities would not get their
-// share of the workers. Only Run calls it.
+// loadLowerPriorities reads the oldest few jobs of each lower priority into the table while urgent
+// jobs keep the window full: otherwise these priorities would not get a share of the workers.
+// Called only by Run.
 func (q *Queue) loadLowerPriorities(ctx context.Context) error {
 	q.mu.Lock()
 	top, waiting := q.table.WaitingBy()

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// workerTimeout is how long a worker counts as connected after its last request.
+	// workerTimeout is how long a worker counts as connected after the last request.
 	workerTimeout = 15 * time.Second
 	// leaseTTL is how long a remote worker's lease lasts without renewal: a few
 	// heartbeats. Leases of a worker in this process do not expire.
@@ -57,8 +57,8 @@ type Queue struct {
 	takeOverSlot    chan struct{} // capacity 1: one take-over at a time
 	markingPulls    sync.RWMutex  // read-locked while results are marked as pulled
 	savingRollbacks sync.Mutex    // one commit of rollbacks at a time
-	losses          []loss        // not committed yet; only Run uses it
-	balance         balance       // only Rebalance uses it
+	losses          []loss        // not committed yet; used only by Run
+	balance         balance       // used only by Rebalance
 	steppedAt       atomic.Int64  // when Run stepped last, in Unix microseconds
 
 	mu             sync.Mutex // guards the rest; never held over a call of the store
@@ -84,14 +84,14 @@ type workerInfo struct {
 
 // Config configures a queue.
 type Config struct {
-	// Peer configures the link to the other node. The queue uses its Node, API,
-	// Retention, Now and Log too.
+	// Peer configures the link to the other node. The queue also uses the fields Node, API, Retention,
+	// Now and Log.
 	Peer peersync.Config
 	// TLS is set if both nodes use HTTPS.
 	TLS bool
-	// CheckpointInterval is the least time between two durable checkpoints of one job,
-	// AuditRate the share of the workers' computation that is recomputed, and
-	// CacheEntries how many results are cached: per client, if CacheApart.
+	// CheckpointInterval is the least time between two durable checkpoints of one job, AuditRate the
+	// share of the workers' computation to recompute, and CacheEntries how many results are cached: per
+	// client, if CacheApart.
 	CheckpointInterval time.Duration
 	AuditRate          float64
 	CacheEntries       int
@@ -124,10 +124,10 @@ func New(cfg Config, s *store.Store, l *CommitListener) (*Queue, error) {
 	return q, errors.Join(q.verifier.Restore(context.Background()), q.FollowPauses(context.Background()))
 }
 
-// Pair returns the engine that replicates between the two nodes.
+// Pair returns the replication engine.
 func (q *Queue) Pair() *peersync.Engine { return q.pair }
 
-// Shared returns the parts that program jobs use too.
+// Shared returns the parts shared with program jobs.
 func (q *Queue) Shared() (*commit.Committer, *commit.Workers) { return q.commit, q.roster }
 
 // Write calls commit.Committer.Write.
@@ -231,15 +231,15 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 	}
 }
 
-// addWaiters adds n to the calls that wait for a job.
+// addWaiters adds n to the number of long polls.
 func (q *Queue) addWaiters(n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiters += n
 }
 
-// waitForRetry delays an empty response, so that the worker does not poll in a tight loop. The result
-// is true if a quarantine was lifted meanwhile.
+// waitForRetry delays an empty response, so the worker does not poll in a tight loop. The result is
+// true if a quarantine was lifted meanwhile.
 func (q *Queue) waitForRetry(ctx context.Context, timeout <-chan time.Time, lifted <-chan struct{}) bool {
 	if timeout == nil {
 		return false
@@ -254,7 +254,7 @@ func (q *Queue) waitForRetry(ctx context.Context, timeout <-chan time.Time, lift
 	return false
 }
 
-// grant leases available jobs. Without any, grant returns a channel that is closed when more become
+// grant leases available jobs. Without any, grant returns a channel closed when more become
 // available, or nil for a quarantined worker.
 func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan struct{}) {
 	q.mu.Lock()
@@ -302,7 +302,7 @@ func (q *Queue) noteWorker(now time.Time, w jobs.Worker) {
 	q.workers[w.Key()] = &workerInfo{worker: w, at: now}
 }
 
-// wantPage requests that Run fill the window.
+// wantPage asks Run to fill the window.
 func (q *Queue) wantPage() {
 	select {
 	case q.refill <- struct{}{}:
@@ -321,7 +321,7 @@ func (q *Queue) step(ctx context.Context, now time.Time) error {
 	lost := q.table.Expire(now)
 	q.meter.lost.Add(int64(len(lost)))
 	for _, id := range lost {
-		if !q.table.Has(id) { // a job of the peer, which leases it
+		if !q.table.Has(id) { // leased by the peer
 			continue
 		}
 		restarts, _ := q.table.Restarts(id)
@@ -346,7 +346,7 @@ func (q *Queue) step(ctx context.Context, now time.Time) error {
 // stallInterval is how often leases are checked for progress.
 const stallInterval = 5 * time.Second
 
-// endStalledLeases ends leases that make no progress, and returns how many. q.mu is held.
+// endStalledLeases ends leases without progress, and returns how many. q.mu is held.
 func (q *Queue) endStalledLeases(now time.Time) int {
 	if now.Sub(q.stalledAt).Abs() < stallInterval {
 		return 0
@@ -363,7 +363,7 @@ func (q *Queue) endStalledLeases(now time.Time) int {
 	return n
 }
 
-// Cancel withdraws jobs, and erases them with purge. See web.Queue.
+// Cancel cancels jobs, and with purge also erases the data. See web.Queue.
 func (q *Queue) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.Ack) ([]jobs.Outcome, error) {
 	before, attempts := make([]jobs.Job, len(ids)), make([]uint32, len(ids))
 	q.mu.Lock()

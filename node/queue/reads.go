@@ -14,7 +14,7 @@ func (q *Queue) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.V
 	if wait <= 0 {
 		return q.job(ctx, id)
 	}
-	ended, forget := q.watch.jobEnd(id) // before the read, so that no end is missed
+	ended, forget := q.watch.jobEnd(id) // before the read, to miss no end
 	defer forget()
 	v, err := q.job(ctx, id)
 	if err != nil || v.Ended() {
@@ -32,7 +32,7 @@ func (q *Queue) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.V
 	return q.job(ctx, id)
 }
 
-// replicationPoll is how often a row is checked while its replication is awaited.
+// replicationPoll is how often a row is checked while waiting for replication.
 const replicationPoll = 20 * time.Millisecond
 
 // JobReplicated returns a job, waiting up to wait for the job to be on both disks. A node without a
@@ -55,7 +55,7 @@ func (q *Queue) JobReplicated(ctx context.Context, id jobs.ID, wait time.Duratio
 			if !found || !q.pair.Replicated(row.LSeq).Both {
 				continue
 			}
-			if v, err := q.job(ctx, id); err != nil || v.Durability.Both { // else it has changed since
+			if v, err := q.job(ctx, id); err != nil || v.Durability.Both { // otherwise the job has changed since
 				return v, err
 			}
 		case <-t.C:
@@ -87,7 +87,7 @@ func (q *Queue) job(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	return v, nil
 }
 
-// mergeViews adds to this node's view what the job's home knows.
+// mergeViews merges the view of the job's home node into this node's view.
 func mergeViews(here, there jobs.View) jobs.View {
 	d, done := here.Durability, here.Done
 	here.Job = jobs.Merge(here.Job, there.Job)
@@ -160,7 +160,7 @@ func (q *Queue) Results(ctx context.Context, query jobs.ResultsQuery) (jobs.Resu
 		timeout = t.C
 	}
 	for {
-		more, forget := q.watch.nextResult(query.Owner) // before the read, so that no result is missed
+		more, forget := q.watch.nextResult(query.Owner) // before the read, to miss no result
 		page, err := q.store.Results(ctx, query)
 		if err != nil || len(page.Results) > 0 || query.Wait <= 0 {
 			forget()

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// stealAfter is the minimum duration of the peer's backlog for an idle node to steal
-	// from a short queue. With less work the peer soon starts those jobs itself.
+	// stealAfter is the minimum duration of the peer's backlog for an idle node to steal from a short
+	// queue. With less work the peer soon starts the jobs itself.
 	stealAfter = 10 * time.Second
 	// shareInterval is how often a busy node takes over some of a dead peer's jobs.
 	shareInterval = 500 * time.Millisecond
@@ -26,9 +26,9 @@ type balance struct {
 	takenOverEarly   []jobs.ID // taken over while there was work here
 }
 
-// takeOver moves as many jobs of a dead peer to this node as a worker can hold, and returns
-// them. If another takeover is in progress, possibly on a hung disk, takeOver waits until by
-// (not at all if by is zero) and then returns no jobs.
+// takeOver moves as many jobs of a dead peer to this node as a worker can hold, and returns the
+// jobs. If another takeover is in progress, possibly on a hung disk, takeOver waits until by (not
+// at all if by is zero) and then returns no jobs.
 func (q *Queue) takeOver(ctx context.Context, c jobs.Capacity, by time.Time) ([]jobs.Job, error) {
 	from := q.pair.MayTakeOver()
 	if from == "" || q.store.CountsOf(from).Open == 0 {
@@ -54,7 +54,7 @@ func (q *Queue) takeOver(ctx context.Context, c jobs.Capacity, by time.Time) ([]
 	return taken, nil
 }
 
-// acquireTakeOver acquires the only slot for a take-over, and reports whether it did.
+// acquireTakeOver tries to acquire the semaphore for takeovers.
 func (q *Queue) acquireTakeOver(ctx context.Context, waits bool) bool {
 	select {
 	case q.takeOverSlot <- struct{}{}:
@@ -73,14 +73,13 @@ func (q *Queue) acquireTakeOver(ctx context.Context, waits bool) bool {
 	return false
 }
 
-// hasIdleWorkers reports whether a worker waits and this node has no job for it. q.mu is
-// held.
+// hasIdleWorkers reports whether a worker is waiting and no job is available. q.mu is held.
 func (q *Queue) hasIdleWorkers() bool {
 	return q.waiters > 0 && q.table.Waiting() == 0 && !q.window.moreOnDisk
 }
 
-// takeOverEarly takes over a few jobs of a dead peer while there is work here: otherwise
-// they would wait until there is none.
+// takeOverEarly takes over a few jobs of a dead peer while there is work here: otherwise the peer's
+// jobs would wait until this node is idle.
 func (q *Queue) takeOverEarly(ctx context.Context, cores int) error {
 	now := q.now()
 	if cores == 0 || now.Before(q.balance.shareAt) {
@@ -101,8 +100,8 @@ func (q *Queue) takeOverEarly(ctx context.Context, cores int) error {
 	return err
 }
 
-// rebalance finds work for idle workers, by waking them to take over a dead peer's jobs or by stealing
-// from a live peer.
+// rebalance finds work for idle workers, by taking over a dead peer's jobs or stealing from a live
+// peer.
 func (q *Queue) rebalance(ctx context.Context) error {
 	q.mu.Lock()
 	if may := q.pair.MayLease(); may && q.leasingBlocked {

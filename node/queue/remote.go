@@ -9,8 +9,8 @@ import (
 	"workmanager/jobs/store"
 )
 
-// A remote worker may crash, or lose contact with the nodes and reconnect after its leases have
-// expired. It reports to either node.
+// A remote worker may crash, or reconnect after the leases have expired, and reports to either
+// node.
 
 // maxPeerQueries bounds the peer queries for one report.
 const maxPeerQueries = 64
@@ -33,8 +33,8 @@ func (q *Queue) admit(w jobs.Worker) error {
 	return nil
 }
 
-// deliverLeases returns the leases, or hands them back at once if the worker has
-// disconnected: otherwise the jobs would wait until the leases expire.
+// deliverLeases returns the leases, or releases the leases at once if the worker has disconnected:
+// otherwise the jobs would wait until the leases expire.
 func (q *Queue) deliverLeases(ctx context.Context, w jobs.Worker, leases []jobs.Lease) []jobs.Lease {
 	if w.Instance == "" || ctx.Err() == nil {
 		return leases
@@ -47,10 +47,10 @@ func (q *Queue) deliverLeases(ctx context.Context, w jobs.Worker, leases []jobs.
 	return nil
 }
 
-// adopt handles reports for leases unknown to this node: the job's home died or restarted, the lease
-// expired, or the peer granted the lease. If the job is free here or belongs to a dead peer, the
-// worker gets a new lease under the old fence and continues. For all other jobs adopt returns
-// verdicts, by index in the batch.
+// adopt handles reports for leases unknown to this node: the job's home died or restarted, the
+// lease expired, or the peer granted the lease. If the job is free here or belongs to a dead peer,
+// the worker gets a new lease under the old fence (lease number) and continues. For all other jobs
+// adopt returns verdicts, by index in the batch.
 func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (map[int]jobs.Verdict, error) {
 	if w.Instance == "" {
 		return nil, nil
@@ -86,7 +86,7 @@ func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (
 			}
 		}
 		verdicts[i] = v
-		if v == jobs.Kept && j.Iterations > 0 && r.Progress.Done > j.Start().Done { // progress under a lost lease is not trusted, as at its home
+		if v == jobs.Kept && j.Iterations > 0 && r.Progress.Done > j.Start().Done { // progress under a lost lease is not trusted, as at the job's home
 			saved = append(saved, store.Fact{ID: r.ID, Apply: func(j jobs.Job, _ store.Clock) (jobs.Job, bool) {
 				if !r.Of(j) || j.Restarts > 0 {
 					return j, false
@@ -103,8 +103,8 @@ func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (
 	return verdicts, nil
 }
 
-// adoptLocal is adopt for the jobs of this node or of a dead peer. It returns the jobs of
-// the live peer, and those that are not on this node, by index in the batch.
+// adoptLocal is adopt for the jobs of this node or of a dead peer. The result has the live peer's
+// jobs and the jobs unknown here, by index in the batch.
 func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Report, unknown []int, verdicts map[int]jobs.Verdict) (map[int]jobs.Job, error) {
 	index := map[jobs.ID]int{}
 	theirs := map[int]jobs.Job{}
@@ -120,7 +120,7 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 		case err != nil:
 			return nil, fmt.Errorf("read job %s of worker %s: %w", report.ID, w.Key(), err)
 		case !found:
-			if q.pair.Paired() { // its row may not be replicated yet
+			if q.pair.Paired() { // the row may not be replicated yet
 				theirs[i] = jobs.Job{ID: report.ID}
 			}
 		case j.Purged || j.Rank == jobs.Cancelled:
@@ -153,14 +153,14 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 	return theirs, nil
 }
 
-// peerVerdict asks the live peer, the job's home, whether the worker may continue. A
-// peer that does not answer will be asked again.
+// peerVerdict asks the live peer, the job's home, whether the worker may continue. Without a
+// response, the next report asks again.
 func (q *Queue) peerVerdict(ctx context.Context, w jobs.Worker, j jobs.Job) (jobs.Verdict, error) {
 	there, found, err := q.pair.Find(ctx, j.ID)
 	switch {
 	case err != nil:
 		return jobs.Kept, err
-	case !found && j.Iterations == 0: // this node does not have it either
+	case !found && j.Iterations == 0: // unknown at both nodes
 		return jobs.Lost, nil
 	case !found:
 		return jobs.Kept, nil

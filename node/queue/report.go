@@ -9,14 +9,14 @@ import (
 	"workmanager/jobs/store"
 )
 
-// Report applies a worker's reports on its leases. See worker.Source. A correct value is
-// accepted from any worker at any time; only the holder of a valid lease may fail a job,
-// renew the lease or hand it back.
+// Report applies a worker's reports on leases. See worker.Source. A correct value is accepted from
+// any worker at any time; only the holder of a valid lease may fail a job, or renew or release the
+// lease.
 func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error) {
 	if err := q.admit(w); err != nil {
 		return nil, err
 	}
-	if q.verifier.Quarantined(w) != nil { // not even a correct value is accepted: it would have to be recomputed
+	if q.verifier.Quarantined(w) != nil { // even a correct value is refused, to avoid recomputation
 		verdicts := make([]jobs.Verdict, len(batch))
 		for i := range verdicts {
 			verdicts[i] = jobs.Lost
@@ -51,14 +51,15 @@ func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) 
 	return r.verdicts, nil
 }
 
-// reportBatch is a batch of reports that is being committed.
+// reportBatch is a batch of reports being committed. Each accepted report becomes a fact: a state
+// change for the store to apply to the job's row.
 type reportBatch struct {
 	worker   string
 	batch    []jobs.Report
 	verdicts []jobs.Verdict
 	facts    []store.Fact
-	indexes  []int           // of the report that each fact belongs to
-	applied  []lease.Applied // how each of those changed the table
+	indexes  []int           // of each fact's report
+	applied  []lease.Applied // how each such report changed the table
 }
 
 // applyReports applies the reports to the table and collects the facts to commit.
@@ -91,15 +92,15 @@ func (q *Queue) applyReports(w jobs.Worker, batch []jobs.Report) *reportBatch {
 	return out
 }
 
-// resolveReports turns the committed facts into verdicts. It reports whether a value must
-// be recomputed.
+// resolveReports turns the committed facts into verdicts (the responses to the worker), and reports
+// whether a value must be recomputed.
 func (q *Queue) resolveReports(r *reportBatch, effects []store.Effect) (doubted bool) {
 	done := int64(0)
 	q.mu.Lock()
 	for n, e := range effects {
 		report, a, verdict := &r.batch[r.indexes[n]], &r.applied[n], &r.verdicts[r.indexes[n]]
 		switch {
-		case !e.Found, !e.Job.Purged && !report.Of(e.Job): // the job has become other work
+		case !e.Found, !e.Job.Purged && !report.Of(e.Job): // the ID now belongs to a job with other data
 			*verdict = jobs.Lost
 		case e.Job.Rank == jobs.Cancelled || e.Job.Purged:
 			*verdict = jobs.Withdrawn
@@ -111,7 +112,7 @@ func (q *Queue) resolveReports(r *reportBatch, effects []store.Effect) (doubted 
 			}
 		case report.Kind == jobs.ReportHandBack, report.Kind == jobs.ReportFailure:
 			q.handBack(report.LeaseRef)
-		case report.Kind == jobs.ReportValue: // its lease ended while the row was being rolled back
+		case report.Kind == jobs.ReportValue: // the lease ended while the row was being rolled back
 			*verdict = jobs.Lost
 		}
 	}

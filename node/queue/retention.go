@@ -6,16 +6,16 @@ import (
 )
 
 const (
-	// retentionInterval is how often ended jobs are checked for their age, more often if
-	// the retention is short.
+	// retentionInterval is how often ended jobs are checked for expiry, more often if the retention is
+	// short.
 	retentionInterval = time.Minute
 	// refreshSlice bounds the open jobs whose retention one transaction renews.
 	refreshSlice  = 1000
 	refreshSlices = 60 // per check
 )
 
-// Retain warms the cache with the newest results and then, until ctx is done, deletes
-// jobs that ended longer ago than the retention.
+// Retain warms the cache with the newest results and then, until ctx is done, deletes ended jobs
+// older than the retention period.
 func (q *Queue) Retain(ctx context.Context) error {
 	if err := q.warm(ctx); err != nil && ctx.Err() == nil {
 		q.log.Warn("cannot preload the result cache", "err", err)
@@ -37,8 +37,8 @@ func (q *Queue) Retain(ctx context.Context) error {
 	}
 }
 
-// Expire raises the floor, if this node may do so alone, and deletes in slices all jobs
-// below it.
+// Expire raises the floor (the time before which ended jobs are deleted) unless the peer's
+// agreement is needed, and deletes the jobs below the floor in batches.
 func (q *Queue) Expire(ctx context.Context) error {
 	now := q.now()
 	for range refreshSlices {

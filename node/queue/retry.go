@@ -33,7 +33,7 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 	}, retryError)
 }
 
-// fetchInputs copies the input and files of a failed program job from the peer, if they are missing.
+// fetchInputs copies the missing input and files of a failed program job from the peer.
 func (q *Queue) fetchInputs(ctx context.Context, id jobs.ID) error {
 	j, found, err := q.store.Job(ctx, id)
 	if err != nil || !found || j.Kind == "" || !jobs.Sees(ctx, j) {
@@ -46,8 +46,8 @@ func (q *Queue) fetchInputs(ctx context.Context, id jobs.ID) error {
 	return err
 }
 
-// peerSupportsRetries reports whether the peer's release supports retries, as last known:
-// a peer that is down may return unchanged.
+// peerSupportsRetries reports whether the peer's release supports retries, as last known: an
+// offline peer may return without an upgrade.
 func (q *Queue) peerSupportsRetries() bool {
 	if supports, known := q.pair.KeepsRetries(); known {
 		return supports
@@ -68,8 +68,8 @@ func (q *Queue) savePeerRelease(ctx context.Context) error {
 	return nil
 }
 
-// retryError returns why a job was not reopened, nil if it already was: then this call
-// repeats a request whose response was lost.
+// retryError returns why a job was not reopened, or nil if the job was reopened before: then this
+// call repeats a request whose response was lost.
 func retryError(j jobs.Job) error {
 	switch {
 	case j.Purged:

@@ -9,11 +9,11 @@ import (
 	"workmanager/jobs/store"
 )
 
-// Wrong progress is rolled back in the table at once, and then in the row, so that
-// neither a restart nor the peer resumes from it.
+// Wrong progress is rolled back in the table at once, and then in the row, so neither a restart nor
+// the peer resumes from a wrong value.
 
-// rollback is a rollback that must be committed to the row. If unconditional, this node
-// does not lease the job, and all progress in the row is dropped.
+// rollback is a rollback not yet committed to the row. If unconditional, this node does not lease
+// the job, and all progress in the row is dropped.
 type rollback struct {
 	lease.Rollback
 	unconditional bool
@@ -37,8 +37,8 @@ func (q *Queue) Rollbacks(id jobs.ID) (uint32, bool) {
 	return q.table.Restarts(id)
 }
 
-// Rollback resets a job to v1 in the lease table, if the job is there, and in the store. A failed
-// commit is retried later.
+// Rollback resets a job to v1, the start of the chain, in the lease table and in the store. A
+// failed commit is retried later.
 func (q *Queue) Rollback(ctx context.Context, id jobs.ID) {
 	q.mu.Lock()
 	b, here := q.table.RollbackToStart(id)

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// stepInterval is how often leases are checked for their deadlines.
+	// stepInterval is how often leases are checked for expiry.
 	stepInterval = 100 * time.Millisecond
 	// rebalanceInterval is how often this node looks for work at the peer for idle
 	// workers.
@@ -46,7 +46,7 @@ func (q *Queue) Run(ctx context.Context) error {
 	}
 }
 
-// SteppedAt returns when Run stepped last, the zero time if it has not.
+// SteppedAt returns when Run stepped last, or the zero time.
 func (q *Queue) SteppedAt() time.Time {
 	if at := q.steppedAt.Load(); at != 0 {
 		return time.UnixMicro(at)

@@ -58,8 +58,8 @@ func (q *Queue) Stats(now time.Time) Stats {
 	return s
 }
 
-// OldestWaiting returns when the oldest waiting job of this node was submitted, the zero
-// time if none waits. It visits each job in memory.
+// OldestWaiting returns when the oldest waiting job of this node was submitted, the zero time if
+// none waits. The cost is linear in the jobs in memory.
 func (q *Queue) OldestWaiting(ctx context.Context) (time.Time, error) {
 	q.mu.Lock()
 	at, complete := q.table.OldestWaiting(), !q.window.moreOnDisk
@@ -67,21 +67,21 @@ func (q *Queue) OldestWaiting(ctx context.Context) (time.Time, error) {
 	if complete {
 		return at, nil
 	}
-	return q.store.Oldest(ctx, q.node) // older ones may wait on the disk
+	return q.store.Oldest(ctx, q.node) // older jobs may wait on disk
 }
 
 // Place is the position of a waiting job.
 type Place struct {
 	Blocked bool    // this node does not lease jobs yet
-	Ahead   int     // jobs ahead of it
-	AtLeast bool    // there may be more of them
-	Work    float64 // iterations left of those ahead, 0 if unknown
+	Ahead   int     // jobs ahead in the queue
+	AtLeast bool    // Ahead is a lower bound
+	Work    float64 // iterations left of the jobs ahead, 0 if unknown
 }
 
 // maxAhead bounds Place.Ahead for a job outside the lease table.
 const maxAhead = 10_000
 
-// Place returns the position of a job that is open and not leased.
+// Place returns the position of a queued job.
 func (q *Queue) Place(ctx context.Context, j jobs.Job) (Place, error) {
 	q.mu.Lock()
 	p := Place{Blocked: q.leasingBlocked}

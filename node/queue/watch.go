@@ -6,16 +6,15 @@ import (
 	"workmanager/jobs"
 )
 
-// watch wakes callers that wait for a job to end or for a new result. It is safe for
-// concurrent use; committed never blocks.
+// watch wakes callers waiting for a job to end or for a new result. It is safe for concurrent use;
+// committed never blocks.
 type watch struct {
 	mu      sync.Mutex // guards the rest
 	ends    map[jobs.ID][]chan struct{}
 	results map[string]*resultWaiters // by owner, "" for results of any
 }
 
-// jobEnd returns a channel that is closed when the job ends, and a function that must be
-// called when the wait is over.
+// jobEnd returns a channel closed when the job ends, and a function to call after the wait.
 func (w *watch) jobEnd(id jobs.ID) (<-chan struct{}, func()) {
 	ch := make(chan struct{})
 	w.mu.Lock()
@@ -39,8 +38,8 @@ func (w *watch) jobEnd(id jobs.ID) (<-chan struct{}, func()) {
 	}
 }
 
-// nextResult returns a channel that is closed when a result of the owner is committed, or
-// for "" any result, and a function that must be called when the wait is over.
+// nextResult returns a channel closed when a result of the owner ("" for any owner) is committed,
+// and a function to call after the wait.
 func (w *watch) nextResult(owner string) (<-chan struct{}, func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -62,7 +61,7 @@ func (w *watch) nextResult(owner string) (<-chan struct{}, func()) {
 	}
 }
 
-// resultWaiters are n callers that wait for a result.
+// resultWaiters are n callers waiting for a result.
 type resultWaiters struct {
 	ch chan struct{}
 	n  int
@@ -93,7 +92,7 @@ func (w *watch) committed(changed []jobs.Changed) {
 	}
 }
 
-// notify wakes the callers that wait for a result of the owner. mu is held.
+// notify wakes the callers waiting for a result of the owner. mu is held.
 func (w *watch) notify(owner string) {
 	if r := w.results[owner]; r != nil {
 		close(r.ch)

@@ -9,36 +9,35 @@ import (
 )
 
 const (
-	// maxWindow bounds the jobs that wait in memory, about 300 bytes each; the others
-	// wait on disk and follow in pages. More urgent jobs have more room, up to double for
-	// the most urgent.
+	// maxWindow bounds the queued jobs in memory, about 300 bytes each; the others wait on disk and
+	// follow in pages. More urgent jobs have more room, up to double for the most urgent.
 	maxWindow  = 32768
 	windowPage = 4096
 	// noPriority is below every priority.
 	noPriority = -1
 )
 
-// window tracks the open jobs that are not in the lease table: whether any wait on disk,
-// and where. The table holds the first jobs in lease order; the rest are read after
-// readTo, page by page. Queue.mu guards it.
+// window is the bounded part of the queue in memory. The lease table holds the first jobs in lease
+// order; window tracks whether more wait on disk, and where. Those are read after readTo, page by
+// page. Queue.mu guards the window.
 type window struct {
-	size, page int // jobs that wait in memory, and jobs per read
+	size, page int // queued jobs in memory, and jobs per read
 
 	readTo            store.Place // end of the last page
 	moreOnDisk        bool        // open jobs may wait on disk: after readTo, or skipped before it
 	skippedAbove      int         // highest priority of the jobs skipped before readTo, noPriority if none
 	skipCount         uint64      // jobs left on disk so far
 	skippedDuringRead int         // highest priority skipped while a page is read
-	closingGap        bool        // new jobs enter at once while those before them are read
+	closingGap        bool        // new jobs enter at once while earlier jobs are read
 }
 
-// newWindow returns a window that has read nothing: all jobs may wait on disk.
+// newWindow returns an empty window: all jobs may wait on disk.
 func newWindow(size, page int) window {
 	return window{size: size, page: page, moreOnDisk: true, skippedAbove: noPriority, skippedDuringRead: noPriority}
 }
 
-// admits reports whether a new job enters the table at once: there is room, and no job of
-// its priority or above waits on disk, which would be older.
+// admits reports whether a new job enters the table at once: there is room, and no job of the same
+// priority or above waits on disk, which would be older.
 func (w *window) admits(priority, waiting int) bool {
 	if waiting >= w.size+w.size*priority/jobs.MaxPriority {
 		return false
@@ -58,13 +57,13 @@ func (w *window) skip(j *jobs.Job) {
 	}
 }
 
-// restart makes all open jobs be read again.
+// restart schedules a new read of all open jobs.
 func (w *window) restart() {
 	w.moreOnDisk, w.skippedAbove = true, jobs.MaxPriority
 	w.skipCount++
 }
 
-// nextPlace returns where to read on: at the top, if a job was skipped before readTo.
+// nextPlace returns where the next read starts: at the top, if a job was skipped before readTo.
 func (w *window) nextPlace() store.Place {
 	if w.skippedAbove > noPriority {
 		w.readTo, w.skippedAbove = store.Place{}, noPriority
@@ -81,9 +80,9 @@ func (w *window) advance(end store.Place) {
 	}
 }
 
-// fillWindow reads pages of waiting jobs until the window is full or none is left on
-// disk. If jobs arrive faster than the reads reach the end, it closes the gap: new jobs
-// enter at once while all earlier ones are read. Only Run calls it.
+// fillWindow reads pages of queued jobs until the window is full or none is left on disk. If jobs
+// arrive faster than the reads reach the end, closingGap is set: new jobs enter at once while all
+// earlier jobs are read. Called only by Run.
 func (q *Queue) fillWindow(ctx context.Context) error {
 	w := &q.window
 	q.mu.Lock()

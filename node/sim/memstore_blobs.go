@@ -15,15 +15,16 @@ import (
 	"workmanager/jobs/store"
 )
 
-// This file implements memStore's blobs. Each jobs.Broken call lets the mutation tests
-// switch off one replication rule.
+// This file implements memStore's blobs. A version (row) of a job from the peer is parked, that is
+// stored but not applied, until the blobs arrive; meanwhile the earlier row stays in effect (visible).
+// jobs.Broken is true only in a mutation test, which disables the named replication rule.
 
-// parkedRow is a version of a job that waits for a missing blob: either the peer's latest
-// version, or a local row whose file was lost.
+// parkedRow is a version of a job waiting for a missing blob: either the peer's latest version, or
+// a local row whose file was lost.
 type parkedRow struct {
-	row   jobs.Row     // with the peer's lseq
+	row   jobs.Row     // with the peer's lseq (position in the feed of changed rows)
 	first jobs.Parking // the value of Parking if this is the oldest parked version
-	boot  jobs.ID      // the peer's boot that sent the row; zero for a local row
+	boot  jobs.ID      // the peer's boot (process start) at sending; zero for a local row
 }
 
 // blobState is memStore's volatile state for blobs.
@@ -79,8 +80,8 @@ func (s *memStore) beginTx() *disk {
 	return s.d.clone()
 }
 
-// crashBeforeCommit is the crash point between a transaction's writes and its commit. A crash
-// rolls the disk back to undo.
+// crashBeforeCommit is the crash point between a transaction's writes and the commit. A crash rolls
+// the disk back to undo.
 func (s *memStore) crashBeforeCommit(undo *disk) {
 	if undo == nil {
 		s.crashPoint()
@@ -108,7 +109,7 @@ func (s *memStore) crashPoint() {
 	}
 }
 
-// unpark drops a parked version and marks its blobs for deletion.
+// unpark drops a parked version and marks the blobs for deletion.
 func (s *memStore) unpark(id jobs.ID) {
 	if p := s.d.parked[id]; p != nil {
 		delete(s.d.parked, id)
@@ -118,7 +119,7 @@ func (s *memStore) unpark(id jobs.ID) {
 	}
 }
 
-// unlink deletes the marked blobs that are no longer needed.
+// unlink deletes the marked blobs, unless needed again.
 func (s *memStore) unlink() {
 	for _, sum := range s.dereferenced {
 		if !s.isNeeded(sum) {
@@ -128,7 +129,6 @@ func (s *memStore) unlink() {
 	s.dereferenced = s.dereferenced[:0]
 }
 
-// firstMissing returns the first blob of a row that is not stored.
 func (s *memStore) firstMissing(r *jobs.Row) (jobs.Content, bool) {
 	for _, c := range r.Contents() {
 		if !s.has(c) {
@@ -158,7 +158,7 @@ func (s *memStore) receive(in jobs.Row, boot jobs.ID, floor time.Time) {
 	s.arrive(old, in, a, boot, false)
 }
 
-// park keeps a version until its blobs arrive, replacing any earlier parked version.
+// park keeps a version until the blobs arrive, replacing any earlier parked version.
 func (s *memStore) park(old *memRow, in jobs.Row, boot jobs.ID) {
 	if p := s.d.parked[in.Job.ID]; p != nil && jobs.Broken(jobs.RuleLastOneCounts) {
 		in = jobs.Receive(&p.row, in, time.Time{}).Row
@@ -181,8 +181,8 @@ func (s *memStore) park(old *memRow, in jobs.Row, boot jobs.ID) {
 	}
 }
 
-// recheckParked applies the parked versions that can take effect now, because their blobs have
-// arrived or the row in effect has changed. The result counts as a local change.
+// recheckParked applies the parked versions now ready, because the blobs have arrived or the row in
+// effect has changed. The result counts as a local change.
 func (s *memStore) recheckParked() {
 	for len(s.recheck) > 0 {
 		id := slices.MinFunc(slices.Collect(maps.Keys(s.recheck)), compareIDs)
@@ -209,7 +209,7 @@ func (s *memStore) recheckParked() {
 
 func compareIDs(a, b jobs.ID) int { return slices.Compare(a[:], b[:]) }
 
-// blobArrived schedules a recheck of the parked versions that refer to a blob.
+// blobArrived schedules a recheck of the parked versions referring to a blob.
 func (s *memStore) blobArrived(sum jobs.Value) {
 	for id, p := range s.d.parked {
 		if slices.ContainsFunc(p.row.Contents(), func(c jobs.Content) bool { return c.Sum == sum }) {
@@ -243,7 +243,7 @@ func (s *memStore) reconcileBlobs() {
 	}
 }
 
-// parkDamaged parks the rows that have lost a file.
+// parkDamaged parks the rows with a lost file.
 func (s *memStore) parkDamaged() {
 	d := s.d
 	for _, r := range d.feed.rows {
@@ -289,8 +289,8 @@ func (s *memStore) parksResults() bool {
 	return false
 }
 
-// changeParked applies a fact to a job that has only a parked version. A fact that ends the
-// job needs no blob.
+// changeParked applies a fact (state change) to a job with only a parked version. Ending the job
+// needs no blob.
 func (s *memStore) changeParked(f store.Fact) store.Effect {
 	p := s.d.parked[f.ID]
 	if p == nil {
@@ -308,7 +308,7 @@ func (s *memStore) changeParked(f store.Fact) store.Effect {
 	return store.Effect{Job: now, LSeq: s.putRow(nil, row, jobs.ID{}, false).lseq, Found: true, Changed: true}
 }
 
-// heldBlob is an uploaded blob that no row may refer to yet.
+// heldBlob is an uploaded blob, protected from deletion until Release.
 type heldBlob struct {
 	s     *memStore
 	c     jobs.Content
@@ -318,7 +318,7 @@ type heldBlob struct {
 
 func (h *heldBlob) Content() jobs.Content { return h.c }
 
-// Release ends the hold and deletes the blob if it is no longer needed.
+// Release ends the hold and deletes the blob if unreferenced.
 func (h *heldBlob) Release() {
 	if h.ended || h.s.alive() != nil {
 		return
@@ -402,8 +402,8 @@ func (s *memStore) submit(o *jobs.Order) jobs.Outcome {
 	return jobs.Outcome{Job: old.job, LSeq: old.lseq, Existed: true}
 }
 
-// renumber gives an unchanged row with blobs a new lseq, so that the peer receives the row and
-// confirms its effect again.
+// renumber gives an unchanged row with blobs a new lseq, so the peer receives the row and again
+// confirms having the blobs.
 func (s *memStore) renumber(r *memRow) *memRow {
 	w := r.wire()
 	if len(w.Contents()) == 0 {
@@ -435,10 +435,10 @@ func (s *memStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error
 	return out, err
 }
 
-// Parked implements sync.Contents.
+// Parked reports whether a job has a parked version. See sync.Contents.
 func (s *memStore) Parked(id jobs.ID) bool { return s.d.parked[id] != nil }
 
-// Parking implements sync.Contents.
+// Parking summarizes the parked versions. See sync.Contents.
 func (s *memStore) Parking() jobs.Parking {
 	all := jobs.Parking{Oldest: s.parkings}
 	for _, p := range s.d.parked {
@@ -460,7 +460,7 @@ func (s *memStore) HasProgramJobs() bool {
 	return len(s.d.parked) > 0
 }
 
-// Wants implements sync.Contents.
+// Wants returns requests for the missing blobs. See sync.Contents.
 func (s *memStore) Wants(_ context.Context, most int) ([]jobs.Want, error) {
 	var out []jobs.Want
 	for id, p := range s.d.parked {
@@ -472,7 +472,7 @@ func (s *memStore) Wants(_ context.Context, most int) ([]jobs.Want, error) {
 	return out[:min(len(out), most)], s.alive()
 }
 
-// Offer implements sync.Contents.
+// Offer responds to the peer's request for a blob. See sync.Contents.
 func (s *memStore) Offer(_ context.Context, w jobs.Want) (jobs.Offer, error) {
 	b := s.d.files[w.Sum]
 	if b != nil && (blobOf(b).Sum == w.Sum || jobs.Broken(jobs.RuleCheckOffered)) {
@@ -491,7 +491,7 @@ func (s *memStore) Offer(_ context.Context, w jobs.Want) (jobs.Offer, error) {
 	return jobs.Offer{}, s.alive()
 }
 
-// Got implements sync.Contents.
+// Got stores the peer's response to a request for a blob. See sync.Contents.
 func (s *memStore) Got(_ context.Context, w jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
 	var b []byte
 	if o.Body != nil {
@@ -532,8 +532,8 @@ func (s *memStore) isNeeded(sum jobs.Value) bool {
 	return false
 }
 
-// giveUp drops a parked version whose blob neither node has. If a row is in effect, the job
-// runs again; otherwise the job is marked as missing its input.
+// giveUp drops a parked version whose blob neither node has. If a row is in effect, the job runs
+// again; otherwise the job is marked as missing the input.
 func (s *memStore) giveUp(p *parkedRow) {
 	id := p.row.Job.ID
 	s.unpark(id)

@@ -9,7 +9,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// keyList records the results of a pull key, and when they were recorded.
+// keyList has the results of a consuming pull with an idempotency key, and the time of the pull.
 type keyList struct {
 	ids []jobs.ID
 	at  int64
@@ -38,7 +38,7 @@ func (s *memStore) Renew(n uint64) bool { return s.holds.Renew(s.now(), n) }
 // Release ends a hold.
 func (s *memStore) Release(n uint64) { s.holds.Release(n) }
 
-// MarkPulled records that results were delivered to a client.
+// MarkPulled marks results as delivered to a client.
 func (s *memStore) MarkPulled(_ context.Context, ids []jobs.ID) (missing []jobs.ID, err error) {
 	err = s.commit(func() {
 		for _, id := range ids {
@@ -62,7 +62,7 @@ func (s *memStore) PullList(_ context.Context, _, key string) (store.KeyList, er
 	return store.KeyList{IDs: l.ids, Known: known, Whole: known}, s.alive()
 }
 
-// NotePull records a key's results, unless the key is known and over is false. It returns the stored list.
+// NotePull records a key's results, unless the key is known and over is false. The result is the stored list.
 func (s *memStore) NotePull(ctx context.Context, _, key string, ids []jobs.ID, over bool) (store.KeyList, error) {
 	if err := s.commit(func() {
 		if _, known := s.d.pulls[key]; !known || over {

@@ -11,8 +11,10 @@ import (
 	"workmanager/jobs"
 )
 
-// programWorld simulates two nodes with program jobs only. Blobs are transferred separately
-// from rows: more slowly, in any order and unreliably.
+// programWorld simulates two nodes with program jobs only. Blobs are transferred separately from rows:
+// more slowly, in any order and unreliably. A row is "parked" until its blobs arrive, and then "in
+// effect"; see memstore_blobs.go. "Acknowledged as both" means reported to the client as durable on
+// both nodes.
 type programWorld struct {
 	cfg         Config
 	rng         *rand.Rand
@@ -26,11 +28,11 @@ type programWorld struct {
 	jobs        []*programJob
 	faultRate   float64 // scales the probability of faults
 	slowBlobs   bool    // blob transfers are always delayed
-	fewJobs     bool    // few jobs, which often fail and are retried, so that versions overtake each other
+	fewJobs     bool    // few jobs, which often fail and are retried, so versions overtake each other
 	retention   time.Duration
-	floor       time.Time   // the highest agreed floor
+	floor       time.Time   // the latest agreed retention floor: jobs ended earlier are dropped
 	uploading   *programJob // the job whose blobs a client is uploading
-	cursor      string      // of the client that reads results
+	cursor      string      // of the client reading results
 	stats       Stats
 	trace       uint64
 }
@@ -46,12 +48,12 @@ type programJob struct {
 
 	seen      bool      // a client has read the result
 	purged    bool      // at either node
-	ended     time.Time // the earliest retention date of its ended rows
+	ended     time.Time // the earliest retention date of the job's ended rows
 	accepted  bool      // a submission was acknowledged
-	both      jobs.Job  // the most advanced state that was acknowledged as both
+	both      jobs.Job  // the most advanced state acknowledged as both
 	isAcked   bool      // both is valid
 	erased    bool      // a purge was acknowledged as both
-	mayBeLost bool      // the only disk that had the job was lost
+	mayBeLost bool      // the disk with the only copy was lost
 	known     bool      // the surviving node had a row or parked version of the job
 }
 
@@ -146,7 +148,7 @@ func (w *programWorld) runSteps() {
 	}
 }
 
-// tick advances time, delivers the messages that are due and steps the engines.
+// tick advances time, delivers the due messages and steps the engines.
 func (w *programWorld) tick(us int64) {
 	w.t += us
 	for i := 0; i < len(w.net); {

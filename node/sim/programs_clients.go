@@ -9,7 +9,7 @@ import (
 	peersync "workmanager/sync"
 )
 
-// pendingWrite is a write that has not been acknowledged yet.
+// pendingWrite is a committed write waiting for the peer's confirmation.
 type pendingWrite struct {
 	w          *peersync.Wait
 	j          *programJob
@@ -84,7 +84,7 @@ func (w *programWorld) submit(n *programNode) {
 	})
 }
 
-// write performs a client's write. Like the real node, it registers the wait before the commit.
+// write performs a client's write. Like the real node, write registers the wait before the commit.
 func (n *programNode) write(j *programJob, purge bool, commit func() (jobs.Outcome, error)) {
 	w := n.w
 	p := &pendingWrite{w: n.eng.Expect([]jobs.ID{j.id}), j: j, purge: purge, diskFaults: w.diskFaults(), until: w.t + 2_000_000}
@@ -103,7 +103,7 @@ func (n *programNode) write(j *programJob, purge bool, commit func() (jobs.Outco
 	n.waits = append(n.waits, p)
 }
 
-// ackWrites acknowledges the writes that were confirmed or have timed out.
+// ackWrites acknowledges the confirmed and the timed-out writes.
 func (n *programNode) ackWrites() {
 	w := n.w
 	kept := n.waits[:0]
@@ -123,8 +123,8 @@ func (n *programNode) ackWrites() {
 	n.waits = kept
 }
 
-// checkConfirmed checks a write that was acknowledged as both: the peer must have the job at
-// that rank or above, with its blobs.
+// checkConfirmed checks a write acknowledged as durable on both nodes: the peer must have the job
+// and the blobs, at the same jobs.Rank (open < failed < cancelled < completed) or above.
 func (w *programWorld) checkConfirmed(n *programNode, p *pendingWrite) {
 	if p.diskFaults != w.diskFaults() {
 		return // a disk fault may have destroyed the confirmed copy
@@ -142,7 +142,7 @@ func (w *programWorld) checkConfirmed(n *programNode, p *pendingWrite) {
 
 func (w *programWorld) diskFaults() int { return w.nodes[0].diskFaults + w.nodes[1].diskFaults }
 
-// pick returns a random row that is in effect at a node, or nil if a few draws find none.
+// pick returns a random applied row (not waiting for blobs) of a node, or nil if a few draws find none.
 func (w *programWorld) pick(n *programNode, open bool) *jobs.Row {
 	return w.pickIf(n, func(j *jobs.Job) bool { return !open || !j.Ended() })
 }
@@ -163,7 +163,7 @@ func (w *programWorld) pickIf(n *programNode, fits func(*jobs.Job) bool) *jobs.R
 	return nil
 }
 
-// complete completes an open job with one of its two valid outputs.
+// complete completes an open job with either of two valid outputs.
 func (w *programWorld) complete(n *programNode) {
 	if !n.up {
 		return
@@ -182,7 +182,7 @@ func (w *programWorld) complete(n *programNode) {
 	n.write(j, false, func() (jobs.Outcome, error) { return n.rows.complete(j.id, u) })
 }
 
-// change cancels, purges or fails a job, or expires its output.
+// change cancels, purges or fails a job, or expires the output.
 func (w *programWorld) change(n *programNode) {
 	if !n.up {
 		return
@@ -232,7 +232,7 @@ func (n *programNode) record(j *programJob, purge bool, apply func(jobs.Job, sto
 	})
 }
 
-// retry retries a failed job, with its stored inputs or with newly uploaded copies.
+// retry retries a failed job, with the stored inputs or with newly uploaded copies.
 func (w *programWorld) retry(n *programNode) {
 	r := w.pickIf(n, func(j *jobs.Job) bool { return j.Rank == jobs.Failed && !j.Missing && !j.Purged })
 	if !n.up || r == nil {
@@ -255,8 +255,8 @@ func (w *programWorld) retry(n *programNode) {
 	}
 }
 
-// readResults reads a page of results from either node with a single cursor. After the last
-// page the client must have seen every result at that node.
+// readResults reads a page of results from either node with a single cursor. After the last page
+// the client must have seen every result at the node.
 func (w *programWorld) readResults(n *programNode) {
 	if !n.up {
 		return
@@ -279,7 +279,7 @@ func (w *programWorld) readResults(n *programNode) {
 	}
 }
 
-// checkListed checks that a job which a node lists as replicated is in effect at the peer.
+// checkListed checks that a job listed as replicated is applied at the peer, with all blobs.
 func (w *programWorld) checkListed(n *programNode) {
 	if !n.up || n.knownFaults != w.diskFaults() { // the node cannot know of the latest disk fault yet
 		return

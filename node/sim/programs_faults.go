@@ -29,7 +29,7 @@ func (w *programWorld) crash(n *programNode) {
 	}
 }
 
-// restart starts a node that is down, and checks that the crash lost no row and no blob.
+// restart starts a stopped node, and checks that the crash lost no row and no blob.
 func (w *programWorld) restart(n *programNode) {
 	if n.up {
 		n = n.peer()
@@ -93,7 +93,7 @@ func (w *programWorld) replaceDisk(n *programNode) {
 	}
 }
 
-// recordDiskFault tells the oracle that anything on a node's disk may be lost.
+// recordDiskFault records for the oracle (programs_oracle.go) the possible loss of anything on a node's disk.
 func (w *programWorld) recordDiskFault(n *programNode) {
 	p := n.peer()
 	n.diskFaults, n.whole = n.diskFaults+1, false
@@ -110,7 +110,7 @@ func (w *programWorld) recordDiskFault(n *programNode) {
 	}
 }
 
-// corruptFile deletes or corrupts a blob under a running node, which must notice on reading it.
+// corruptFile deletes or corrupts a blob under a running node, which must notice on the next read.
 func (w *programWorld) corruptFile(n *programNode) {
 	r := w.pick(n, false)
 	if !n.up || !n.whole || !n.peer().whole || r == nil || len(r.Contents()) == 0 {

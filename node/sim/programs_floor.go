@@ -6,7 +6,8 @@ import (
 	"workmanager/jobs"
 )
 
-// stepRetention advances a node's floor round by one step, and may drop expired rows.
+// stepRetention advances a floor round by a step, and may drop expired rows. In a floor round the
+// nodes agree on the floor: the time before which ended jobs are dropped.
 func (w *programWorld) stepRetention(n *programNode) {
 	if !n.up || w.retention == time.Hour {
 		return
@@ -65,7 +66,8 @@ func (w *programWorld) finishFloor(n *programNode) {
 	n.round = nil
 }
 
-// expire drops the rows below a node's floor. A row must not be dropped before its parked version.
+// expire drops the rows below a node's floor. A row must not be dropped before the job's parked
+// version (a newer row still waiting for blobs).
 func (w *programWorld) expire(n *programNode) {
 	count, err := n.rows.Expire(ctx)
 	if n.check("floor", err); count == 0 {
@@ -90,15 +92,15 @@ func (w *programWorld) expire(n *programNode) {
 	}
 }
 
-// recordEnd updates a job's earliest retention date. It is called for every committed row.
+// recordEnd updates a job's earliest retention date. Called for every committed row.
 func (w *programWorld) recordEnd(job *jobs.Job) {
 	if j := w.job(job.ID); job.Ended() && (j.ended.IsZero() || job.Key().Before(j.ended)) {
 		j.ended = job.Key()
 	}
 }
 
-// isRetired reports whether a job ended below the floor. The nodes must still agree on such
-// a job, but its acknowledgments no longer apply.
+// isRetired reports whether a job ended below the floor. The nodes must still agree on such a job,
+// but the acknowledgments no longer apply.
 func (w *programWorld) isRetired(j *programJob) bool {
 	return !j.ended.IsZero() && j.ended.Before(w.floor)
 }

@@ -25,7 +25,7 @@ func (s *memStore) stepWorker(n *programNode, j *programJob) {
 	n.w.stats.Renewed++
 }
 
-// stepWorker takes a lease, or renews, fails or releases the lease that either node granted.
+// stepWorker takes a lease, or renews, fails or releases a lease granted by either node.
 func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 	const ttl = 2 * time.Second
 	w := n.w
@@ -34,7 +34,7 @@ func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 	n.check("lease", s.ExpireBlobs(ctx, n.now()))
 	t, _, err := s.Task(ctx, j.id)
 	n.check("lease", err)
-	if _, err := s.TicketJob(j.ticket); err != nil { // no ticket yet, or its key was lost with a disk
+	if _, err := s.TicketJob(j.ticket); err != nil { // no ticket (lease token) yet, or the signing key was lost with a disk
 		if j.ticket != "" && w.diskFaults() == 0 {
 			w.violate("lease", j, "%v does not recognize the job's ticket: %v", n, err)
 		}
@@ -59,7 +59,8 @@ func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 	j.ticket = ""
 }
 
-// checkAttempts checks that the converged nodes agree on a job's attempts.
+// checkAttempts checks that the converged nodes agree on a job's attempts. A jobs.Brief is the
+// replicated description of a program job.
 func (w *programWorld) checkAttempts(j *programJob, a, b *jobs.Brief) {
 	if a == nil || b == nil {
 		return

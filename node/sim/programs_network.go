@@ -14,11 +14,11 @@ import (
 type envelope struct {
 	due        int64
 	to         *programNode
-	starts     int // the requester's start count when it sent the request
+	starts     int // the requester's start count at the time of the request
 	number     int
 	sentAt     int64  // when the request was sent
-	diskFaults int    // diskFaults at that time
-	do         func() // the receiver's action, for messages other than those below
+	diskFaults int    // diskFaults at sentAt
+	do         func() // the receiver's action, if the fields below are unset
 	req        *wire.Request
 	reply      *wire.Reply
 	want       *jobs.Want
@@ -53,7 +53,7 @@ func (w *programWorld) send(m envelope) {
 
 func (w *programWorld) nextMessage() int { w.lastMessage++; return w.lastMessage }
 
-// follow sends a node's next request for the peer's feed.
+// follow sends a node's next request for the peer's feed of changed rows.
 func (w *programWorld) follow(n *programNode) {
 	if !n.up || n.request > 0 && w.t-n.requestedAt < 1_000_000 {
 		return
@@ -82,7 +82,7 @@ func (w *programWorld) fetch(n *programNode) {
 	}
 }
 
-// pickMissing returns a random blob that a node lacks.
+// pickMissing returns a random missing blob of a node.
 func (w *programWorld) pickMissing(n *programNode) (jobs.Want, bool) {
 	wants, err := n.rows.Wants(ctx, 4)
 	n.check("fetch", err)
@@ -118,7 +118,8 @@ func (w *programWorld) handleOffer(n *programNode, m *envelope) {
 	n.eng.AcknowledgeApplied(changed)
 }
 
-// gossip sends a copy of a row. Real nodes never gossip program jobs, and must not park such a copy.
+// gossip sends a copy of a row. Real nodes never gossip program jobs, and must not park such a copy
+// (keep the row and fetch the blobs).
 func (w *programWorld) gossip(n *programNode) {
 	r, to := w.pick(n, false), n.peer()
 	if !n.up || r == nil {
@@ -133,7 +134,7 @@ func (w *programWorld) gossip(n *programNode) {
 	}})
 }
 
-// requestAsOldRelease sends the request of a node that was downgraded to a release without program jobs.
+// requestAsOldRelease sends the request of a node downgraded to a release without program jobs.
 func (w *programWorld) requestAsOldRelease(n *programNode) {
 	to := n.peer()
 	if !n.up || !to.up || len(to.shadow) == 0 {
@@ -153,7 +154,7 @@ func isRefusal(err error) bool {
 	return is
 }
 
-// deliver passes a message to its receiver, unless the link is cut or the receiver is down.
+// deliver passes a message to the receiver, unless the link is cut or the receiver is down.
 func (w *programWorld) deliver(m *envelope) {
 	n := m.to
 	if !w.link[1-n.i] || !n.up {

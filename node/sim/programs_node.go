@@ -15,19 +15,19 @@ type programNode struct {
 	name   string
 	disk   programDisk
 	backup programDisk           // nil if none was taken
-	shadow map[jobs.ID]*jobs.Row // the rows in effect, as reported by commits
+	shadow map[jobs.ID]*jobs.Row // the rows in effect (applied, with all blobs), as reported by commits
 
 	up          bool
 	starts      int
 	rows        programStore
 	eng         *peersync.Engine
 	request     int              // number of the outstanding feed request, or 0
-	requestedAt int64            // when that request was sent
+	requestedAt int64            // when the request was sent
 	crashIn     int              // crash points left until the node is killed; 0 means never
 	diskFaults  int              // number of faults of this node's disk
-	whole       bool             // the node has fetched all rows and blobs since its last disk fault
+	whole       bool             // the node has fetched all rows and blobs since the last disk fault
 	knownFaults int              // the world's diskFaults when the last received request was sent
-	round       *wire.FloorReply // the floor round to finish, or nil
+	round       *wire.FloorReply // the retention round to finish, or nil; see programs_floor.go
 	waits       []*pendingWrite
 }
 
@@ -99,10 +99,10 @@ func (n *programNode) committed(changed []jobs.Changed) {
 	for i := range changed {
 		r := &changed[i].Row
 		if n.shadow[r.Job.ID].LSeq != r.LSeq {
-			continue // it changed again in the same commit
+			continue // the row changed again in the same commit
 		}
 		for _, c := range r.Contents() {
-			if !n.rows.has(c) && !jobs.Broken(jobs.RuleFileThenRow) {
+			if !n.rows.has(c) && !jobs.Broken(jobs.RuleFileThenRow) { // Broken is true only in mutation tests
 				n.w.violate("content", n.w.job(r.Job.ID), "%v has the job as %v but lacks blob %s", n, r.Job.Rank, c.Sum.String()[:8])
 			}
 		}
@@ -129,7 +129,7 @@ func (n *programNode) kill() {
 	n.up, n.eng, n.request, n.waits, n.crashIn = false, nil, 0, nil, 0
 }
 
-// call runs f, and kills a node if f reaches that node's fatal crash point.
+// call runs f, and kills a node if f reaches the node's fatal crash point.
 func (n *programNode) call(f func()) {
 	defer func() {
 		switch r := recover().(type) {

@@ -44,10 +44,12 @@ func (w *programWorld) converge() {
 	w.checkRows()
 }
 
-// checkRows compares the converged nodes with each other and with the acknowledgments.
+// checkRows compares the converged nodes with each other and with the acknowledgments. "Both" is an
+// acknowledgment of durability on both nodes. A parked row is waiting for blobs; a row in effect is
+// applied.
 func (w *programWorld) checkRows() {
 	a, b := w.nodes[0], w.nodes[1]
-	a.reloadShadow() // commits report no brief until there is a peer
+	a.reloadShadow() // commits report no jobs.Brief (description of a program job) until there is a peer
 	b.reloadShadow()
 	for _, j := range w.jobs {
 		x, y := a.row(j.id), b.row(j.id)
@@ -81,7 +83,7 @@ func (w *programWorld) checkRows() {
 	}
 }
 
-// checkFiles checks that each converged node has exactly the blobs that its rows refer to.
+// checkFiles checks that each converged node has exactly the blobs referenced by rows.
 func (w *programWorld) checkFiles() {
 	for _, n := range w.nodes {
 		referenced := map[jobs.Value]int64{}
@@ -135,7 +137,7 @@ func (w *programWorld) checkAt(n *programNode, invariant string, job *jobs.Job) 
 	}
 }
 
-// checkWhole checks that a node which has caught up has every job that was acknowledged as both.
+// checkWhole checks that a node which has caught up has every job acknowledged as both.
 func (w *programWorld) checkWhole(n *programNode) {
 	w.tracef("%v has caught up", n)
 	for _, j := range w.jobs {

@@ -26,24 +26,24 @@ type programStore interface {
 	Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error)
 	Expire(ctx context.Context) (int, error)
 	Refresh(ctx context.Context, before time.Time, limit int) (int, error)
-	// parked returns the parked version of a job, or nil.
+	// parked returns a job's row received from the peer and still waiting for blobs, or nil.
 	parked(id jobs.ID) *jobs.Row
 	// file returns the bytes in a blob's file, or nil if there is no file.
 	file(c jobs.Content) []byte
 	// stepWorker performs a worker's next action on an open job.
 	stepWorker(n *programNode, j *programJob)
-	// upload stores a blob and holds it until Release.
+	// upload stores a blob, protected from deletion until Release.
 	upload(b []byte) (jobs.Upload, error)
 	// complete completes a job with an uploaded output.
 	complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error)
 	has(c jobs.Content) bool
-	// countOrphans returns the number of stored blobs that are not in referenced.
+	// countOrphans returns the number of stored blobs not in referenced.
 	countOrphans(referenced map[jobs.Value]int64) int64
 	// cachesInputs reports whether the store may keep a failed job's inputs for a retry.
 	cachesInputs() bool
 }
 
-// programDisk holds a programStore's data. It survives a kill of the node.
+// programDisk holds a programStore's data, and survives a kill of the node.
 type programDisk interface {
 	open(n *programNode) programStore
 	kill()

@@ -11,8 +11,8 @@ import (
 	peersync "workmanager/sync"
 )
 
-// pulls simulates the clients of consuming pulls. They have their own random source, so
-// that older seeds produce nearly the same events as without them.
+// pulls simulates the clients of consuming pulls (see package pull). A separate random source lets
+// older seeds produce nearly the same events as before.
 type pulls struct {
 	rng      *rand.Rand
 	keys     []*pullKey
@@ -20,23 +20,23 @@ type pulls struct {
 	noFaults bool // no more faults
 }
 
-// pullKey is an idempotency key with the results that were acknowledged as both for it.
+// pullKey is an idempotency key with the results acknowledged as durable on both nodes.
 type pullKey struct {
 	key        string
 	both       bool
 	ids        []jobs.ID
 	at         [2]int64 // by each node's clock
-	diskFaults int      // the number of disk faults at that time
+	diskFaults int      // the number of disk faults at the time
 }
 
-// latePull is a call that a frozen node executes when it resumes.
+// latePull is a call executed by a frozen node on resuming.
 type latePull struct {
 	due  int64
 	to   *node
 	call peersync.PullCall
 }
 
-// pullPeer is a node's peer as package pull sees it.
+// pullPeer implements pull.Peer.
 type pullPeer struct{ n *node }
 
 func (l pullPeer) Unsynced() string    { return l.n.eng.Unsynced() }
@@ -78,7 +78,7 @@ func (l pullPeer) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullR
 	return r, nil
 }
 
-// HasRow lets the peer read the feed, if it can, and reports whether it then has the row.
+// HasRow lets the peer read the feed, if connected, and reports whether the peer then has the row.
 func (l pullPeer) HasRow(_ context.Context, id jobs.ID, at jobs.LSeq) jobs.Durability {
 	w, to := l.n.w, l.n.peer()
 	wait := l.n.eng.Expect([]jobs.ID{id})
@@ -101,8 +101,7 @@ func (l pullPeer) ReadTo(_ context.Context, at jobs.LSeq) bool {
 	return to.up && c.Boot == to.rows.Boot() && c.Covers(at)
 }
 
-// crashingStore is a node's store as package pull sees it, with a crash point before and
-// after each commit.
+// crashingStore implements pull.Store, with a crash point before and after each commit.
 type crashingStore struct {
 	rows
 	g guarded
@@ -118,8 +117,8 @@ func (n *node) pulls() *pull.Node {
 	return &pull.Node{Store: crashingStore{n.rows, guarded{n.rows, n}}, Peer: pullPeer{n}}
 }
 
-// stepPulls executes the late calls that are due, and may consume results at a random node,
-// with or without a key.
+// stepPulls executes the due late calls, and may consume results at a random node, with or without
+// a key.
 func (w *world) stepPulls() {
 	p := &w.pulls
 	for i := 0; i < len(p.late); i++ {
@@ -193,8 +192,8 @@ func (w *world) consume(n *node, top int, k *pullKey, fate int) (got int) {
 	return len(a.Results)
 }
 
-// checkKey checks that a repeated key gets the results that were acknowledged as both
-// for it, and records any new acknowledgment.
+// checkKey checks that a repeated key gets the results acknowledged as durable on both nodes, and
+// records any new acknowledgment.
 func (w *world) checkKey(n *node, k *pullKey, a *pull.Answer) {
 	forgotten := k.diskFaults != w.damages()
 	for i, x := range w.nodes {

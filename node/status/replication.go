@@ -12,8 +12,8 @@ import (
 // On a busy pair, some rows are always in transit.
 const InFlight = time.Second
 
-// Apart lists the reasons why some rows may be on a single disk, which makes stopping a node
-// unsafe. An empty list means that both nodes have every row older than inFlight.
+// Apart ("not in sync") lists the reasons why some rows may be on a single disk, which makes
+// stopping a node unsafe. An empty list means that both nodes have every row older than inFlight.
 // status --check, doctor, the dashboard, scripts/setup.sh and /readyz all rely on this function.
 func Apart(s *api.Status, inFlight time.Duration) []string {
 	p := &s.Peer

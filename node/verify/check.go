@@ -13,7 +13,8 @@ import (
 	"workmanager/jobs/worker"
 )
 
-// check is a chain to recompute. Verifier.mu guards claims; only Check uses the other fields.
+// check is a chain to recompute and compare with the claims (values reported by workers). Verifier.mu
+// guards claims; only Check uses the other fields.
 type check struct {
 	reason       reason
 	id           jobs.ID
@@ -160,7 +161,7 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 	return v.exec.Active() > 0 || len(ended) > 0 || len(v.toConfirm) > 0, nil
 }
 
-// requeue resets a check and queues it again.
+// requeue resets a check and queues the check again.
 func (v *Verifier) requeue(c *check) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -238,7 +239,7 @@ func (v *Verifier) forget(c *check) {
 	}
 }
 
-// clearDoubt records a finished check, so that a restart does not repeat it.
+// clearDoubt records a finished check, so that a restart does not repeat the check.
 func (v *Verifier) clearDoubt(c *check) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -324,7 +325,7 @@ func (c *check) keptCheckpoints(j jobs.Job) (r jobs.Rungs) {
 	return r
 }
 
-// correctJob replaces the job's value and its kept checkpoints by the recomputed ones.
+// correctJob replaces the job's value and its kept checkpoints by the recomputed values.
 func (v *Verifier) correctJob(ctx context.Context, c *check) error {
 	right := c.values[len(c.values)-1]
 	var before jobs.Job

@@ -1,10 +1,10 @@
-// Package verify recomputes the values that workers report and quarantines faulty workers. It
+// Package verify recomputes the values that workers report and quarantines faulty workers. The verifier
 // checks jobs with conflicting values, the results of quarantined workers, and random samples.
 //
-// A sample is the segment of a chain between a report and the previous report, or the start of the
-// lease. Segments are drawn at the configured rate regardless of length, so the same fraction of
-// iterations is recomputed for short and long jobs. Samples over budget are skipped and counted.
-// A wrong segment identifies the faulty worker even if earlier segments were wrong too.
+// A hash job is a chain of SHA-512 values, of which v1 is the first. A sample is the segment of a chain between a
+// report and the previous report, or the start of the lease. Segments are drawn at the configured rate regardless of
+// length, so the same fraction of iterations is recomputed for short and long jobs. Samples over budget are skipped
+// and counted. A wrong segment identifies the faulty worker even if earlier segments were wrong too.
 //
 // Each check first runs on the vector kernels, at worker priority. A mismatch is then confirmed
 // with crypto/sha512. A worker is quarantined or a value replaced only if both agree.
@@ -14,7 +14,7 @@
 // jobs are committed together with the quarantine, so every job with conflicting values gets
 // checked. After a restart the faulty worker may be unknown until it reports another wrong value.
 //
-// A quarantine applies to the pair: it reaches the peer within a second, or on reconnection, and
-// only an operator can lift it. It covers all worker processes with the same name, since the fault
-// is in the machine. A node's built-in worker is distinct from a remote worker with the node's name.
+// A quarantine applies to the pair: the peer learns within a second, or on reconnection, and only an operator
+// can lift the quarantine. A quarantine covers all worker processes with the same name, since the fault is in
+// the machine. A node's built-in worker is distinct from a remote worker with the node's name.
 package verify

@@ -67,7 +67,7 @@ func (v *Verifier) unmark(id jobs.ID) {
 	}
 }
 
-// Save commits the unsaved changes. After an error, the next call retries them.
+// Save commits the unsaved changes. After an error, the next call retries.
 func (v *Verifier) Save(ctx context.Context) error {
 	v.saving.Lock()
 	defer v.saving.Unlock()
@@ -267,7 +267,7 @@ func (v *Verifier) Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum) {
 	return v.list, v.sum
 }
 
-// TakeQuarantines merges the peer's rows, enforces them and commits them. See sync.Quarantiner.
+// TakeQuarantines merges, enforces and commits the peer's rows. See sync.Quarantiner.
 func (v *Verifier) TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) error {
 	changed, requeued := v.Merge(rows...)
 	for _, c := range changed {

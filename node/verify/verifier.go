@@ -97,9 +97,9 @@ type Host interface {
 	Rollbacks(jobs.ID) (uint32, bool)
 	// Rollback rolls a job back to v1.
 	Rollback(context.Context, jobs.ID)
-	// Revoke ends the leases of the matching workers, rolls back their progress and returns
-	// the number of requeued jobs. It calls locked under the queue's mutex, before any of
-	// the jobs can be leased again.
+	// Revoke ends the leases of the matching workers, rolls back their progress and returns the number
+	// of requeued jobs. locked is called under the queue's mutex, before any of the jobs can be leased
+	// again.
 	Revoke(match func(worker string) bool, locked func()) int
 }
 
@@ -188,7 +188,7 @@ func (v *Verifier) signal() {
 	}
 }
 
-// Alarm counts an error and shows it in the status. The caller logs it.
+// Alarm counts an error and lists the error in the status. The caller logs.
 func (v *Verifier) Alarm(id jobs.ID, text string) {
 	v.alarmed.Add(1)
 	v.addAlarm(id, text)

@@ -39,9 +39,8 @@ func main() {
 	}
 }
 
-// longTests returns the sorted names of the tests in dir that use package tier.
-// Declarations are matched by name, without types, so the result may include a
-// test too many but never one too few.
+// longTests returns the sorted names of the tests in dir that use package tier. Declarations are
+// matched by name, without types, so the result may include extra tests but never omits a test.
 func longTests(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

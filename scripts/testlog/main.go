@@ -1,7 +1,6 @@
-// Command testlog summarizes `go test -json`: one line per package, the output
-// of each failed test, and at the end the slowest tests. Skipped tests are listed
-// with their reasons, in FILE if one is given; those that the long tier runs
-// are left out.
+// Command testlog summarizes `go test -json`: one line per package, the output of each failed test,
+// and at the end the slowest tests. Skipped tests are listed with their reasons, in FILE if given,
+// except for the tests of the long tier.
 //
 //	go test -json ./... | go run ./scripts/testlog [FILE]
 //
@@ -20,7 +19,7 @@ import (
 	"strings"
 )
 
-// event is what `go doc cmd/test2json` describes.
+// event is a record of `go doc cmd/test2json`.
 type event struct {
 	Action, Package, Test, Output string
 	Elapsed                       float64
@@ -74,7 +73,7 @@ func summarize(events io.Reader, out, skips io.Writer) (ok bool) {
 		case "fail", "build-fail":
 			failed = true
 			fmt.Fprint(out, strings.Join(output[name], ""))
-			if e.Test == "" { // after a timeout or a crash, some tests have no event of their own
+			if e.Test == "" { // after a timeout or a crash, some tests have no final event
 				for _, test := range slices.Sorted(maps.Keys(output)) {
 					if strings.HasPrefix(test, name) {
 						fmt.Fprintf(out, "--- unfinished: %s\n%s", test, strings.Join(output[test], ""))
