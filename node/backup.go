@@ -25,9 +25,9 @@ func Backup(ctx context.Context, dir, out string, keep int, now time.Time) (file
 	return BackupAndRotate(ctx, dir, out, Rotation{Keep: max(keep, 0)}, now)
 }
 
-// BackupAndRotate writes a copy of the database in dir, whose node may be running, to out: a
-// new file, or a folder, where it chooses the name and deletes old backups of this database
-// as r requires. It returns the file whenever one was written, even with an error.
+// BackupAndRotate writes a copy of the database in dir, whose node may be running, to out. If out
+// is a directory, the name is chosen automatically, and old backups of this database are deleted as
+// r requires. A written file is returned even with an error.
 func BackupAndRotate(ctx context.Context, dir, out string, r Rotation, now time.Time) (file string, info BackupInfo, err error) {
 	if fi, err := os.Stat(out); err == nil && fi.IsDir() {
 		return backup.CreateInFolder(ctx, dir, out, r, now)
@@ -47,7 +47,7 @@ func ListBackups(ctx context.Context, folder string) ([]BackupFile, error) {
 	return backup.List(ctx, folder)
 }
 
-// CheckBackup reads a whole backup and checks the database in it.
+// CheckBackup reads a whole backup and checks the database inside.
 func CheckBackup(ctx context.Context, file string) (BackupInfo, error) {
 	return backup.Check(ctx, file)
 }

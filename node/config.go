@@ -20,47 +20,45 @@ import (
 	"workmanager/web/auth"
 )
 
-// Config holds the settings of a node. The zero value is not usable; start from Default.
-// Every field has a flag, named by its tag.
+// Config holds the settings of a node. The zero value is not usable; start from Default. Every
+// field has a flag, named in the struct tag.
 type Config struct {
 	// Name is the node's stable name: lower-case letters, digits and hyphens.
 	Name string `flag:"name" validate:"required,max=63,hostname_rfc1123"`
-	// Listen is the address of the API, host:port; port 0 takes a free one. unix:PATH is a
-	// socket in the file system, for a node without a peer, a fleet and keys.
+	// Listen is the address of the API, host:port; port 0 takes a free port. unix:PATH is a socket in
+	// the file system, for a node without a peer, a fleet and keys.
 	Listen string `flag:"listen" validate:"required"`
-	// Gossip is the address of this node's gossip, host:port, which its peer joins; ""
-	// turns gossip off, and the node has no peer. With GossipOptional a node whose gossip
-	// address cannot be opened runs without.
+	// Gossip is the host:port of this node's gossip, for the peer to join; "" disables gossip, and the
+	// node has no peer. With GossipOptional, a failure to open the address is not fatal.
 	Gossip         string `flag:"gossip"`
 	GossipOptional bool
 	// GossipMuted is for tests: gossip stops once the peer is found.
 	GossipMuted bool
-	// Join are gossip addresses of the peer, any of which will do. All else is learnt
-	// from the peer.
+	// Join has gossip addresses of the peer; any address is enough. The peer supplies all other
+	// details.
 	Join []string `flag:"join"`
-	// Cluster names the pair; nodes of another are rejected. Both nodes have the same,
-	// and it must not change: the IDs of keyed jobs are derived from it.
+	// Cluster names the pair; nodes of another cluster are rejected. The name must be the same on both
+	// nodes and must not change: the IDs of keyed jobs are derived from the name.
 	Cluster string `flag:"cluster" validate:"max=200"`
-	// CompareInterval is how often the two nodes compare their rows, and each checks its blobs.
+	// CompareInterval is how often the two nodes compare their rows, and check their blobs.
 	CompareInterval time.Duration `flag:"compare-interval" validate:"min=1s"`
-	// Advertise is the address at which the peer reaches this node's API, host:port; ""
-	// is where it listens, at the address that the peer sees.
+	// Advertise is the address at which the peer reaches this node's API, host:port; "" means the
+	// listening port, at the IP address seen by the peer.
 	Advertise string `flag:"advertise"`
-	// Keys authenticate callers and encrypt connections; without them everybody who
-	// reaches the node may do everything. So a node that other machines can reach needs
-	// them, including tokens, unless it is Insecure.
+	// Keys authenticate callers and encrypt connections; without keys, every caller may do everything.
+	// So a node reachable from other machines needs keys and tokens, unless Insecure is set.
 	Keys     keys.Files
 	Insecure bool
-	// AllowHosts are further host names of this node: without keys it rejects requests
-	// for any other name. See auth.Hosts.
+	// AllowHosts are further host names of this node: without keys the node rejects requests for any
+	// other name. See auth.Hosts.
 	AllowHosts []string `flag:"allow-host"`
-	// Clients is whose jobs a client sees: ClientsOwn or ClientsAll. A client is
-	// identified by the name of its token. Both nodes should have the same.
+	// Clients is whose jobs a client sees: ClientsOwn or ClientsAll. A client is identified by the
+	// token's name. Both nodes should have the same.
 	Clients string `flag:"clients" validate:"oneof=own all"`
-	// DataDir holds the database; only one process at a time may use it.
+	// DataDir holds the database; the directory is locked against other processes.
 	DataDir string `flag:"data-dir" validate:"required"`
-	// Inbox is a folder, on the disk of DataDir, from which callers may hand over outputs by
-	// name; "" is none. Only for a node on a socket that only its user can open.
+	// Inbox is a directory, on the disk of DataDir, from which callers may submit outputs by file name;
+	// "" is none. Only for a node on a socket private to the user.
 	Inbox string
 	// Binaries is a folder with this program for other architectures, which instances
 	// download from the node: workmanager-linux-amd64, workmanager-linux-arm64.
@@ -70,22 +68,22 @@ type Config struct {
 	Workers int `flag:"workers" validate:"min=-1,max=4096"`
 	// Retention is how long a job is kept after its end.
 	Retention time.Duration `flag:"retention" validate:"min=1s"`
-	// KeepOutputs is how long the output of a program job is kept, and the input of one
-	// that has failed.
+	// KeepOutputs is how long the output of a program job is kept, and the input of a failed program
+	// job.
 	KeepOutputs time.Duration `flag:"keep-outputs" validate:"min=1s"`
 	// CacheEntries is how many results are cached in memory, about 250 bytes each, to
 	// answer repeated work at once; 0 turns the cache off.
 	CacheEntries int `flag:"cache" validate:"min=0,max=100000000"`
-	// CheckpointInterval is the least time between two durable checkpoints of one job:
-	// the work that a crash of the node may cost.
+	// CheckpointInterval is the least time between two durable checkpoints of one job: the most work
+	// lost in a node crash.
 	CheckpointInterval time.Duration `flag:"checkpoint-interval" validate:"min=100ms"`
-	// AuditRate is the share of the workers' computation that this node recomputes as a
-	// check; 0 is off. Values that differ are always recomputed.
+	// AuditRate is the share of the workers' computation to recompute as a check; 0 is off. Conflicting
+	// values are always recomputed.
 	AuditRate float64 `flag:"audit-rate" validate:"min=0,max=1"`
-	// Fleet configures the workers that the node starts on demand.
+	// Fleet configures the workers started on demand.
 	Fleet fleet.Config
-	// DebugListen is the address that serves profiles of the process, host:port on
-	// loopback; "" turns it off.
+	// DebugListen is the address for profiles of the process, host:port on loopback; "" disables
+	// profiling.
 	DebugListen string `flag:"debug-listen"`
 	// Limits bound what clients can ask for.
 	Limits jobs.Limits
@@ -126,7 +124,7 @@ func (c Config) Cores() int {
 	return c.Workers
 }
 
-// Validate reports all invalid settings at once, each by its flag.
+// Validate reports all invalid settings at once, by flag name.
 func (c Config) Validate() error {
 	v := validator.New(validator.WithRequiredStructEnabled())
 	v.RegisterTagNameFunc(func(f reflect.StructField) string { return f.Tag.Get("flag") })
@@ -189,8 +187,8 @@ func (c Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// hosts returns the host names that a node without keys accepts: those in its settings
-// and, on a network, the name of its machine.
+// hosts returns the host names accepted by a node without keys: the names in the settings and, on a
+// network, the machine's name.
 func (c Config) hosts() *auth.Hosts {
 	names := append([]string{c.Listen, c.Advertise}, c.AllowHosts...)
 	listen := Config{Listen: c.Listen}
@@ -201,12 +199,12 @@ func (c Config) hosts() *auth.Hosts {
 	return auth.NewHosts(network, names...)
 }
 
-// exposed returns the addresses that other machines can reach, each with its flag.
+// exposed returns the addresses reachable from other machines, each with the flag's name.
 func (c Config) exposed() []string {
 	var out []string
 	for _, a := range []struct{ flag, addr string }{{"listen", c.Listen}, {"gossip", c.Gossip}} {
 		host, _, err := net.SplitHostPort(a.addr)
-		if err != nil || a.addr == "" || strings.HasPrefix(a.addr, unixPrefix) { // Validate reports what is wrong
+		if err != nil || a.addr == "" || strings.HasPrefix(a.addr, unixPrefix) { // Validate reports an invalid address
 			continue
 		}
 		if ip := net.ParseIP(host); !strings.EqualFold(host, "localhost") && (ip == nil || !ip.IsLoopback()) {
@@ -216,7 +214,7 @@ func (c Config) exposed() []string {
 	return out
 }
 
-// checkExposure rejects addresses that others can reach without authentication.
+// checkExposure rejects addresses reachable from other machines without authentication.
 func (c Config) checkExposure() error {
 	open := c.exposed()
 	if len(open) == 0 || c.Insecure || c.Keys.Dir != "" {
@@ -250,8 +248,8 @@ func checkAddr(flag, addr string, lowest uint64) error {
 	return nil
 }
 
-// advertised returns the address at which the peer reaches the API that listens at addr.
-// If Listen has no host, neither has it: the peer uses the address that it sees.
+// advertised returns the peer's address for the API listening at addr. If Listen has no host,
+// neither has the result: the peer uses the IP address seen in gossip.
 func (c Config) advertised(addr string) string {
 	host, _, err := net.SplitHostPort(c.Listen)
 	_, port, err2 := net.SplitHostPort(addr)

@@ -11,14 +11,14 @@ import (
 	"workmanager/web/auth"
 )
 
-// debugServer serves profiles of this process. It has no authentication, so it listens on
-// loopback only, at an address that serves no route of the API.
+// debugServer serves profiles of this process without authentication, and so listens on loopback
+// only, separately from the API.
 type debugServer struct {
 	listener net.Listener
 	server   *http.Server
 }
 
-// checkDebug rejects an address that other machines can reach.
+// checkDebug rejects an address reachable from other machines.
 func (c Config) checkDebug() error {
 	if c.DebugListen == "" {
 		return nil
@@ -33,7 +33,7 @@ func (c Config) checkDebug() error {
 	return nil
 }
 
-// newDebug opens the listener; without an address it returns nil.
+// newDebug opens the listener; the result is nil without an address.
 func newDebug(addr string) (*debugServer, error) {
 	if addr == "" {
 		return nil, nil
@@ -51,8 +51,7 @@ func newDebug(addr string) (*debugServer, error) {
 	return &debugServer{listener: l, server: &http.Server{Handler: loopbackHostOnly(mux), ReadHeaderTimeout: 10 * time.Second}}, nil
 }
 
-// loopbackHostOnly rejects requests that a web page sends here under a host name of its
-// own.
+// loopbackHostOnly rejects requests for other host names, to prevent DNS rebinding.
 func loopbackHostOnly(h http.Handler) http.Handler {
 	loopback := auth.NewHosts(false)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -77,6 +76,6 @@ func (d *debugServer) run() error {
 
 func (d *debugServer) close() {
 	if d != nil {
-		_ = d.server.Close() // profiles that are being taken are cut off
+		_ = d.server.Close() // interrupts running profiles
 	}
 }

@@ -9,8 +9,8 @@
 //	node/pull    hands out results without losing any
 //	node/keys    certificates and tokens
 //
-// New opens what a node needs and starts nothing. Run starts every service, and stops them
-// from the outside in, each step with its own bound, in all under five seconds: new jobs
-// are refused and long polls answered; the worker hands back its leases, with its progress;
-// requests under way end; the writer commits what still waits; the files are closed.
+// New opens a node's resources and starts nothing. Run starts every service, and shuts down in this
+// order, in under five seconds in total: new jobs are refused and long polls answered; the worker
+// releases leases and saves progress; pending requests end; the writer commits the pending writes;
+// the files are closed.
 package node

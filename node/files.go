@@ -9,8 +9,7 @@ import (
 // spilled replies.
 const reservedFiles = 512
 
-// limitConns returns the limit of connections: low enough that the node can always open
-// files of its own.
+// limitConns returns the limit of connections: low enough to leave reservedFiles descriptors free.
 func limitConns(asked int, log *slog.Logger) int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil || l.Cur >= 1<<30 {

@@ -10,17 +10,17 @@ import (
 )
 
 const (
-	// maxStepGap is how long the queue's loop may go without a step. It steps ten times a
-	// second, but waits for the disk when it writes.
+	// maxStepGap is how long the queue's loop may go without a step. The loop steps ten times a second,
+	// but waits for the disk during writes.
 	maxStepGap = 45 * time.Second
 	// maxCommitTime is how long one commit may wait for the disk.
 	maxCommitTime = time.Minute
-	// notifyInterval is how often the node sends its state to the service manager.
+	// notifyInterval is how often the node sends a status to the service manager.
 	notifyInterval = 5 * time.Second
 )
 
-// checkAlive returns which part hangs, nil if none does. It takes no lock that the work
-// holds, except for the commit clock's.
+// checkAlive returns an error naming any hung component. Apart from the commit clock's, no lock is
+// shared with the checked work.
 func (n *Node) checkAlive() error {
 	if err := n.store.Err(); err != nil {
 		return fmt.Errorf("the database has failed: %w", err)
@@ -42,9 +42,9 @@ type notifier struct {
 	watchdog time.Duration
 }
 
-// notify informs the service manager once that the node is ready, and then of its state.
-// It resets the watchdog only while the node works: if a lock is held forever, Status
-// does not return and the watchdog restarts the node.
+// notify reports readiness to the service manager once, and then the status. The watchdog is reset
+// only while the node works: if a lock is held forever, Status does not return and the watchdog
+// restarts the node.
 func (n *Node) notify(ctx context.Context) error {
 	if n.notifier.send == nil {
 		<-ctx.Done()
@@ -87,10 +87,10 @@ func (n *Node) notify(ctx context.Context) error {
 	}
 }
 
-// notifyStopping informs the service manager that the node stops.
+// notifyStopping informs the service manager of the shutdown.
 func (n *Node) notifyStopping() {
 	if n.notifier.send != nil {
-		_ = n.notifier.send("STOPPING=1\nSTATUS=Stopping: releasing leases and finishing requests.") // it notices the exit anyway
+		_ = n.notifier.send("STOPPING=1\nSTATUS=Stopping: releasing leases and finishing requests.") // the service manager notices the exit anyway
 	}
 }
 

@@ -35,16 +35,16 @@ import (
 type Parts struct {
 	Now func() time.Time
 	Log *slog.Logger
-	// Reload makes the node read its keys again; if nil, it only watches the files.
+	// Reload triggers a reread of the keys; if nil, the node only watches the files.
 	Reload <-chan os.Signal
-	// Notify sends the node's state to the service manager, in the format of sd_notify;
-	// nil without one. Watchdog is the service manager's watchdog timeout, 0 for none.
+	// Notify sends the node's state to the service manager, in the format of sd_notify; nil outside a
+	// service manager. Watchdog is the service manager's watchdog timeout, 0 for none.
 	Notify   func(state string) error
 	Watchdog time.Duration
 	// StoreDSN is appended to the database's data source name; tests put a
 	// failing file system below it.
 	StoreDSN string
-	// Owner, if not nil, guards a data directory that other hosts can reach.
+	// Owner, if not nil, guards a data directory shared with other hosts.
 	Owner Owner
 
 	cloud func(Config) fleet.Cloud                                       // for tests: replaces the fleet's own
@@ -76,8 +76,8 @@ type Node struct {
 	notifier notifier
 }
 
-// New opens the store and the listener of a node and wires its parts. It starts nothing:
-// that is left to Run, which also closes what New opened.
+// New opens the store and the listener of a node and wires the components. Nothing starts before
+// Run, which also closes the store and the listener.
 func New(cfg Config, parts Parts) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -100,13 +100,13 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	opened := false
 	defer func() {
 		if !opened {
-			_ = n.programs.Close() // the error that New returns matters more
+			_ = n.programs.Close() // the error from New matters more
 		}
 	}()
 	opt := store.Options{
 		Node: cfg.Name, Now: parts.Now, Limits: cfg.Limits, Log: parts.Log, DSN: parts.StoreDSN, KeepContents: cfg.KeepOutputs, Owner: parts.Owner,
 		OnReady: func(kind, owner string) {
-			if n.tasks != nil { // not while it opens
+			if n.tasks != nil { // nil while the store opens
 				n.tasks.Ready(kind, owner)
 			}
 		},
@@ -209,10 +209,10 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	return n, nil
 }
 
-// Owner is a claim on a data directory that does not depend on file locks.
+// Owner is a claim on a data directory, independent of file locks.
 type Owner = store.Owner
 
-// ErrInUse means that another process has the data folder.
+// ErrInUse is returned if another process has the data directory.
 var ErrInUse = store.ErrInUse
 
 // unixPrefix begins the address of a socket in the file system.
@@ -224,7 +224,7 @@ func listen(addr string) (net.Listener, error) {
 	if !local {
 		return net.Listen("tcp", addr)
 	}
-	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == os.ModeSocket { // of a process that was killed
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == os.ModeSocket { // left by a killed process
 		if err := os.Remove(path); err != nil {
 			return nil, err
 		}
@@ -239,8 +239,7 @@ func listen(addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// openKeys reads the keys, if there are any, and warns of a node that is open to others
-// without.
+// openKeys reads the keys, if any, and warns if other machines can reach a node without keys.
 func (n *Node) openKeys() error {
 	if open := n.cfg.exposed(); len(open) > 0 && n.cfg.Keys.Dir == "" {
 		n.log.Warn("insecure: anyone who can reach this node can submit, read and cancel jobs, impersonate the peer and read all traffic", "at", strings.Join(open, " "))
@@ -267,14 +266,14 @@ func (n *Node) checkCertificate(advertised string) {
 		return
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		return // only clients know its address
+		return // the address is unknown here
 	}
 	if err := n.keys.Covers(host); err != nil {
 		n.log.Warn("clients and workers will reject this node: its certificate does not include its address; 'workmanager init --renew --node "+n.cfg.Name+"="+host+"' issues a new certificate", "address", host, "err", err)
 	}
 }
 
-// keeper returns what authenticates callers, nil for a node without keys.
+// keeper returns the authenticator, or nil for a node without keys.
 func (n *Node) keeper() auth.Keeper {
 	if n.keys == nil {
 		return nil
@@ -298,7 +297,7 @@ func (g guardedKeys) Enrol(token, worker string) (string, time.Time, bool) {
 }
 
 // mayEnrol reports whether a worker may enrol under a name with a token. A node's name belongs to
-// its built-in worker, and an instance's name requires the instance's identity.
+// the built-in worker, and an instance's name requires the instance's identity.
 func (g guardedKeys) mayEnrol(worker string) bool {
 	for _, node := range []string{g.n.cfg.Name, g.n.pair.Peer().Node} {
 		if strings.EqualFold(worker, node) {
@@ -308,8 +307,8 @@ func (g guardedKeys) mayEnrol(worker string) bool {
 	return !g.hasInstances || !ec2.InstanceName(worker)
 }
 
-// gossip opens the address that the peer joins. If it is the default, another program may
-// have taken it.
+// gossip opens the address for the peer to join. The default address may be in use by another
+// program.
 func (n *Node) gossip() error {
 	if n.cfg.Gossip == "" {
 		return nil
@@ -322,7 +321,7 @@ func (n *Node) gossip() error {
 	return err
 }
 
-// newID returns a job's ID: derived from its Idempotency-Key and owner, or a random one.
+// newID returns a job's ID: derived from the Idempotency-Key and the owner, or else random.
 func (n *Node) newID(ctx context.Context, key string) (jobs.ID, error) {
 	if key != "" {
 		return jobs.KeyID(n.cfg.Cluster, jobs.OwnerOf(ctx), key), nil
@@ -334,7 +333,7 @@ func (n *Node) newID(ctx context.Context, key string) (jobs.ID, error) {
 func (n *Node) ownURL(advertise string) string {
 	at := n.Addr()
 	if host, _, err := net.SplitHostPort(advertise); err == nil && host != "" {
-		at = advertise // the certificate covers it
+		at = advertise // the certificate covers this address
 	} else if host, port, err := net.SplitHostPort(at); err == nil {
 		if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 			at = net.JoinHostPort("127.0.0.1", port)

@@ -15,12 +15,12 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// receiptKeyFile has the key that a node signs receipts with, PKCS #8 in PEM. It lies in
-// the folder of the keys, shared by both nodes, or else in the data folder.
+// receiptKeyFile has the signing key for receipts, PKCS #8 in PEM. The file is in the key
+// directory, shared by both nodes, or else in the data directory.
 const receiptKeyFile = "receipt.key"
 
-// receiptKey returns the key for receipts, which the first start creates. It never
-// overwrites one: existing receipts name it.
+// receiptKey returns the key for receipts, which the first start creates. A key is never
+// overwritten, because existing receipts refer to the key.
 func receiptKey(dir string) (ed25519.PrivateKey, error) {
 	name := filepath.Join(dir, receiptKeyFile)
 	text, err := os.ReadFile(name)

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// heartbeat is how often the worker in this process renews its leases and reports
-	// progress; its leases do not expire, so this only refreshes the progress shown.
+	// heartbeat is how often the built-in worker renews leases and reports progress. Built-in leases do
+	// not expire, so this only refreshes the progress shown.
 	heartbeat = 500 * time.Millisecond
 	// Timeouts of the steps of a shutdown, in all under five seconds.
 	drainTimeout  = 2500 * time.Millisecond
@@ -30,13 +30,13 @@ const (
 	gcPercent   = 300
 )
 
-// Tune raises GOMAXPROCS by the threads that compute or wait for the disk: otherwise they
-// hold places that requests wait for. Measured on 2 CPUs with 64 connections, the two for
-// the disk are worth 5 to 10 % of PUT /enqueue.
+// Tune raises GOMAXPROCS by the threads that compute or wait for the disk, which would otherwise
+// delay requests. Measured on 2 CPUs with 64 connections, the two disk threads are worth 5 to 10 %
+// of PUT /enqueue.
 //
-// It also lets the heap grow to four times the live data before a collection, unless GOGC
-// is set: the live data is small, so that 6 % of PUT /enqueue costs 80 MB with a million
-// jobs. Tune changes the whole process; call it once, before Run.
+// Tune also lets the heap grow to four times the live data before a collection, unless GOGC is set:
+// the live data is small, so that 6 % of PUT /enqueue costs 80 MB with a million jobs. Tune changes
+// the whole process; call Tune once, before Run.
 func Tune(cfg Config) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + cfg.Cores() + diskThreads)
 	if os.Getenv("GOGC") == "" {
@@ -44,12 +44,12 @@ func Tune(cfg Config) {
 	}
 }
 
-// Run serves until ctx is done, shuts down in the order of the package comment and
-// returns nil. It returns an error if a service fails: above all the disk, since a file
-// that could not be written must not be trusted. It may be called once.
+// Run serves until ctx is done, shuts down in the order of the package comment and returns nil. Run
+// returns an error if a service fails, above all the disk: a database is not trustworthy after a
+// failed write. Call Run at most once.
 func (n *Node) Run(ctx context.Context) error {
 	defer n.listener.Close() //nolint:errcheck // the server has closed it
-	defer n.programs.Close() //nolint:errcheck // they were only read
+	defer n.programs.Close() //nolint:errcheck // read-only
 	serve, stopServe := context.WithCancel(ctx)
 	defer stopServe()
 	work, stopWork := context.WithCancel(context.WithoutCancel(ctx))
@@ -57,7 +57,7 @@ func (n *Node) Run(ctx context.Context) error {
 	write, stopWrite := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopWrite()
 
-	// A service that ends by itself stops the others.
+	// A service ending by itself stops the others.
 	var errs []error
 	fail := func(err error) {
 		if err != nil {
@@ -107,7 +107,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.notifyStopping()
 	n.debug.close()
 
-	// From the outside in: clients first, so that no new work arrives.
+	// Clients first, so no new work arrives.
 	n.api.Stop()
 	n.queue.Stop()
 	n.tasks.Stop()
@@ -121,7 +121,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), serverTimeout)
 	if err := n.server.Shutdown(bounded); err != nil {
-		_ = n.server.Close() // requests still open have had their time
+		_ = n.server.Close() // the grace period for open requests is over
 	}
 	cancel()
 	api.wait(drainTimeout)
@@ -141,7 +141,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// service is a goroutine and its result.
+// service is a goroutine and the result.
 type service struct {
 	done   chan struct{}
 	result error // set before done is closed
@@ -168,7 +168,7 @@ func (p *service) wait(d time.Duration) bool {
 	}
 }
 
-// err returns the result of the service, nil while it runs.
+// err returns the result of the service, or nil while running.
 func (p *service) err() error {
 	select {
 	case <-p.done:

@@ -30,8 +30,8 @@ type load struct {
 	Errors    int           `json:"errors"`
 }
 
-// put sends PUT requests to url over several connections. It prefers wrk, which takes less
-// CPU from the node than the built-in generator.
+// put sends PUT requests to url over several connections. wrk is preferred, and takes less CPU from
+// the node than the built-in generator.
 func put(ctx context.Context, generator, url string, body []byte, connections int, duration time.Duration) (load, error) {
 	if _, err := exec.LookPath("wrk"); err == nil && generator != "go" {
 		return putWrk(ctx, url, body, connections, duration)
@@ -156,8 +156,8 @@ type child struct {
 	url string
 }
 
-// spawn starts this binary with args and --listen on a free port, and waits until it responds.
-// It also returns the start-up time.
+// spawn starts this binary with args and --listen on a free port, waits for a response, and also
+// returns the start-up time.
 func spawn(ctx context.Context, args ...string) (*child, time.Duration, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -203,7 +203,7 @@ func childEnv() []string {
 	return append(others, "WORKMANAGER_LOG_LEVEL=warn", awscloud.NoMetadata)
 }
 
-// stop interrupts the process and waits for it.
+// stop interrupts the process and waits.
 func (c *child) stop() error {
 	if err := c.cmd.Process.Signal(os.Interrupt); err != nil {
 		return fmt.Errorf("stop the process under measurement: %w", err)
@@ -211,8 +211,7 @@ func (c *child) stop() error {
 	return c.cmd.Wait()
 }
 
-// resident returns the process's resident memory in bytes, 0 where the system
-// does not report it.
+// resident returns the process's resident memory in bytes, or 0 if unknown.
 func (c *child) resident() int64 {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.cmd.Process.Pid))
 	if err != nil {

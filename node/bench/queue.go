@@ -1,5 +1,5 @@
-// Package bench measures a node on this machine, with real processes, sockets and disks.
-// It implements 'workmanager bench queue'.
+// Package bench measures a node on this machine, with real processes, sockets and disks, for
+// 'workmanager bench queue'.
 package bench
 
 import (
@@ -36,7 +36,7 @@ type Config struct {
 	Generator   string        // "wrk", "go" or "auto"
 	Connections int
 	Jobs        int               // per batch
-	Waiting     int               // backlog size for the memory figures; 0 skips them
+	Waiting     int               // backlog size for the memory figures; 0 skips the figures
 	Only        []string          // parts to measure; empty means all
 	OnPart      func(name string) // called before each part
 }
@@ -56,7 +56,7 @@ type queueBench struct {
 	figures []Figure
 }
 
-// Queue starts nodes as processes of the running binary, loads them, and returns the figures.
+// Queue runs load tests against nodes started from the running binary, and returns the figures.
 func Queue(ctx context.Context, cfg Config) (_ []Figure, err error) {
 	if cfg.Dir, err = os.MkdirTemp(cfg.Dir, "workmanager-bench-"); err != nil {
 		return nil, fmt.Errorf("create a folder for the databases: %w", err)
@@ -80,7 +80,7 @@ func Queue(ctx context.Context, cfg Config) (_ []Figure, err error) {
 	return b.figures, nil
 }
 
-// ServeBare serves an empty handler until ctx is done. It is the baseline for PUT /enqueue.
+// ServeBare serves an empty handler until ctx is done, as the baseline for PUT /enqueue.
 func ServeBare(ctx context.Context, addr string) error {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -216,7 +216,7 @@ func submit(ctx context.Context, url string, n int, iterations uint64) (time.Dur
 				return // the request has failed and reports the error
 			}
 		}
-		w.CloseWithError(out.Flush()) //nolint:errcheck // it returns nil
+		w.CloseWithError(out.Flush()) //nolint:errcheck // always nil
 	}()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url+"/v1/jobs/batch", r)
 	if err != nil {
@@ -281,7 +281,7 @@ func (b *queueBench) tinyOnce(ctx context.Context) (float64, error) {
 	return float64(b.Jobs) / took.Seconds(), errors.Join(err, <-sent, n.stop())
 }
 
-// followResults reads the result feed until it has n results.
+// followResults reads the result feed up to n results.
 func followResults(ctx context.Context, url string, n int) error {
 	cursor := ""
 	for got := 0; got < n; {

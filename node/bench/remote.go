@@ -57,8 +57,8 @@ func (b *queueBench) remoteOnce(ctx context.Context) (load, error) {
 	return load{Rate: remoteJobs * remoteIterations / took.Seconds()}, errors.Join(err, w.stop(), n.stop())
 }
 
-// waitCompleted waits until a node has completed n jobs, and returns the time since begin.
-// It gives up after 30 s without progress.
+// waitCompleted waits until a node has completed n jobs, and returns the time since begin. The wait
+// fails after 30 s without progress.
 func waitCompleted(ctx context.Context, url string, n int64, begin time.Time) (time.Duration, error) {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxAdmitted bounds the instances that are known to terminate when they power off.
-	// It is more than a fleet has.
+	// maxAdmitted bounds the cache of instances known to terminate on shutdown, and exceeds the size of
+	// any fleet.
 	maxAdmitted = 4 * ec2.MaxWorkers
 	// admitTimeout bounds the request to EC2.
 	admitTimeout = 5 * time.Second
@@ -27,13 +27,13 @@ const (
 type admission struct {
 	// owns returns why an instance is rejected. See ec2.Scheduler.Admit.
 	owns func(id string, slot int, from netip.Addr) error
-	// ends reports whether the instance terminates when it powers off.
+	// ends reports whether the instance terminates on shutdown.
 	ends func(ctx context.Context, id string) (bool, error)
 	keys *keys.Keys
 	log  *slog.Logger
 
 	mu    sync.Mutex      // guards known
-	known map[string]bool // instances that terminate when they power off
+	known map[string]bool // instances known to terminate on shutdown
 }
 
 var _ web.Instances = (*admission)(nil)
@@ -55,8 +55,7 @@ func (a *admission) Admit(ctx context.Context, instance string, slot int, from n
 	return text, ends, nil
 }
 
-// terminates rejects an instance that would only stop when its worker powers it off,
-// and so would still cost money.
+// terminates rejects an instance that would only stop on shutdown, and so would still cost money.
 func (a *admission) terminates(ctx context.Context, id string) error {
 	a.mu.Lock()
 	known := a.known[id]

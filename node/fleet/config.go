@@ -20,31 +20,31 @@ const (
 	EC2     = "ec2"
 )
 
-// Config says which workers the node starts when there is work. Both nodes of a pair
-// need the same.
+// Config describes the workers to start when there is work, and must be the same on both nodes of a
+// pair.
 type Config struct {
 	Kind string // none, process or ec2; "" is none
 
 	// 0 is the default, and Nothing a limit of zero.
-	MaxWorkers      int // 10; of processes one for each CPU
+	MaxWorkers      int // default 10, or the number of CPUs for processes
 	MinWorkers      int
-	Drain           time.Duration // in which the backlog is to be done; 0: 5 minutes, of processes 10 s
-	LaunchesPerHour int           // three times MaxWorkers; of processes 3600
+	Drain           time.Duration // target time for the backlog; default 5 minutes, or 10 s for processes
+	LaunchesPerHour int           // default three times MaxWorkers, or 3600 for processes
 	BudgetPerDay    float64       // dollars a UTC day; 0: no limit
 	Prices          []string      // TYPE=DOLLARS an hour, on demand
 
-	// Of instances. Empty values are found in EC2.
+	// Settings for EC2. Empty values are discovered.
 	Spot          bool
 	Image         string
 	Subnets       []string // ID, or ID=ZONE
 	Types         []string
 	SecurityGroup string
-	// Nodes are the URLs at which instances reach the nodes of the pair. Both nodes
-	// need the same, or their launches differ; none: the advertised addresses.
+	// Nodes are the URLs at which instances reach the pair; the default is the advertised addresses.
+	// Both nodes need the same URLs, or the launch requests differ.
 	Nodes []string
 
-	// Hurry speeds up tests: the times of the instances' policy are divided by it.
-	// 0 is 1. Both nodes need the same.
+	// Hurry speeds up tests: the times of the instances' policy are divided by Hurry. 0 is 1. Both
+	// nodes need the same.
 	Hurry float64
 }
 
@@ -101,7 +101,7 @@ func (f Config) Check(cluster string) error {
 			bad(!strings.HasPrefix(u, "https://") && !strings.HasPrefix(u, "http://"), "--worker-node must be the URL of a node, https://HOST:PORT: %q given", u)
 		}
 		if len(cfg.Types) == 0 {
-			cfg.Types = []string{"c7a.large"} // found later
+			cfg.Types = []string{"c7a.large"} // discovered later
 		}
 		if len(cfg.Subnets) == 0 {
 			cfg.Subnets = []ec2.Subnet{{ID: "subnet-0"}}
@@ -160,8 +160,7 @@ func (f Config) scaled(d time.Duration) time.Duration {
 	return ec2.Timing{TimeScale: f.Hurry}.Scaled(d)
 }
 
-// processRate is the estimated rate of one process, iterations a second, until one has
-// reported.
+// processRate is the assumed iterations per second of a worker process before the first report.
 const processRate = 4e6
 
 // prices parses TYPE=DOLLARS.

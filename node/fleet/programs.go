@@ -18,15 +18,15 @@ import (
 	"workmanager/web"
 )
 
-// selfPath is the running program, even if its file was replaced.
+// selfPath is the running program, even if the file was replaced.
 const selfPath = "/proc/self/exe"
 
 // machines are the architectures of instances.
 var machines = map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
 
-// Programs are builds of this program for instances, by architecture: the running one,
-// and those of a folder. Their files stay open, so a node serves what it hashed even if
-// a file is replaced.
+// Programs are builds of this binary for instances, by architecture: the running binary, and the
+// binaries in a directory. The files stay open, so the served bytes match the hash even if a file
+// is replaced.
 type Programs struct {
 	dir  string
 	list map[string]*program
@@ -42,8 +42,8 @@ type program struct {
 	err    error
 }
 
-// OpenPrograms opens the running program and those in dir, "" for none. A file there
-// that is not a program for Linux is an error.
+// OpenPrograms opens the running binary and the binaries in dir, "" for none. A file in dir not
+// built for Linux is an error.
 func OpenPrograms(dir string) (*Programs, error) {
 	p := &Programs{dir: dir, list: map[string]*program{}}
 	if runtime.GOOS == "linux" && machines[runtime.GOARCH] != 0 {
@@ -59,7 +59,7 @@ func OpenPrograms(dir string) (*Programs, error) {
 	}
 	for arch := range machines {
 		if p.list[arch] != nil {
-			continue // the running one
+			continue // the running binary
 		}
 		if err := p.open(arch, filepath.Join(dir, fileOf(arch))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, errors.Join(fmt.Errorf("--binaries: %w", err), p.Close())
@@ -107,7 +107,7 @@ func (p *Programs) Program(arch string) (web.Program, error) {
 	return web.Program{ReaderAt: x.file, Size: x.size, SHA256: x.sha256}, nil
 }
 
-// hash hashes the file once, when it is first needed: it takes some 0.1 s.
+// hash hashes the file on first use, in about 0.1 s.
 func (x *program) hash() error {
 	x.once.Do(func() {
 		fi, err := x.file.Stat()
@@ -137,7 +137,7 @@ func (p *Programs) hashes() (map[string]string, error) {
 	return out, nil
 }
 
-// missing says that there is no program for an architecture, and how to add it.
+// missing returns the message for an architecture without a binary.
 func (p *Programs) missing(arch string) string {
 	if p.dir == "" {
 		return fmt.Sprintf("this node has no binary for %s: set --binaries to a directory with %s", arch, fileOf(arch))

@@ -2,8 +2,8 @@ package keys
 
 import "time"
 
-// Workers that the pair's scheduler starts have no operator-issued token. The node
-// that recognizes such a worker signs for it, and both nodes accept the signature.
+// Workers started by the pair's scheduler have no operator-issued token. The node that recognizes
+// such a worker signs a credential, and both nodes accept the signature.
 
 const (
 	// PassTTL is how long a pass is valid: slightly longer than a worker lives.
@@ -14,7 +14,7 @@ const (
 	fleetID = "fleet"
 )
 
-// fleetToken is the implicit token of fleet workers. It is never stored or presented.
+// fleetToken is the implicit token of fleet workers, never stored or presented.
 var fleetToken = Token{ID: fleetID, Name: fleetID, Role: Worker}
 
 // Pass returns a substitute for a token, with which only the named worker can enrol,
@@ -27,7 +27,7 @@ func (k *Keys) Pass(worker string) (text string, ok bool) {
 	return text, ok
 }
 
-// Admit returns a credential for a fleet worker that the caller has authenticated.
+// Admit returns a credential for a fleet worker authenticated by the caller.
 func (k *Keys) Admit(worker string) (text string, ends time.Time, ok bool) {
 	if !goodName(worker) {
 		return "", time.Time{}, false

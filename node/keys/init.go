@@ -53,7 +53,7 @@ type Made struct {
 	CA          []byte            `json:"-"`           // the authority's certificate, as DER
 }
 
-// ErrExists says that keys already exist.
+// ErrExists is returned if keys already exist.
 var ErrExists = errors.New("keys already exist")
 
 // Init makes the keys of a cluster in dir, which must be empty or not there: a
@@ -81,7 +81,7 @@ func Init(dir string, nodes []Host, ttl time.Duration, now time.Time, env func(m
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
 		return Made{}, errors.Join(err, fmt.Errorf("%s is not empty: %w", dir, ErrExists))
 	}
-	if err := os.Chmod(dir, 0o700); err != nil { // it may have been there, empty
+	if err := os.Chmod(dir, 0o700); err != nil { // an empty directory may have existed
 		return Made{}, err
 	}
 	var done []string
@@ -196,7 +196,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 	if err != nil {
 		return nil, err
 	}
-	unlock, err := lock(in...) // a key of one renewal and a certificate of another do not fit
+	unlock, err := lock(in...) // concurrent renewals could leave a mismatched key and certificate
 	if err != nil {
 		return nil, err
 	}

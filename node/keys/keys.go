@@ -131,7 +131,7 @@ type Expiry struct {
 // missing or broken. It starts nothing: Run does.
 func Open(f Files, now func() time.Time, log *slog.Logger) (*Keys, error) {
 	if f.Dir == "" && (f.Cert == "" || f.Key == "" || f.CA == "") {
-		return nil, errors.New("--tls-cert, --tls-key and --tls-ca go together; or give --keys, the folder that 'workmanager init' made")
+		return nil, errors.New("--tls-cert, --tls-key and --tls-ca must be given together; or give --keys with the directory from 'workmanager init'")
 	}
 	k := &Keys{files: f, now: now, log: log, seen: map[string]string{}, dial: net.Dialer{Timeout: time.Second, KeepAlive: 5 * time.Second}}
 	var errs []error
@@ -318,7 +318,7 @@ func (k *Keys) loadTLS() error {
 	return nil
 }
 
-// Covers returns nil if clients that reach the node at a host trust its certificate.
+// Covers returns nil if the node's certificate is valid for a host.
 func (k *Keys) Covers(host string) error { return k.tls.Load().cert.Leaf.VerifyHostname(host) }
 
 // Check reads the certificates and reports until when they are good, or what is

@@ -263,8 +263,8 @@ func RevokeToken(dir, id string) error {
 	return err
 }
 
-// change rewrites the tokens of every folder below dir. Nothing is written unless all
-// of them can be read and changed.
+// change rewrites the tokens of every folder below dir. Nothing is written unless all token files
+// can be read and changed.
 func change(dir string, f func([]Token) ([]Token, error)) error {
 	in, err := folders(dir)
 	if err != nil {

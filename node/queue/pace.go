@@ -107,9 +107,9 @@ func (p *pace) at(t time.Time) sample {
 	return p.samples[lo]
 }
 
-// steadyRate returns the mean arrivals per second since arrivals began; came has the arrivals per
-// step, newest first. The rate is 0 for a burst (two steps with more than half of all arrivals),
-// and for a stream silent for a minute or for clearly longer than any earlier pause.
+// steadyRate returns the mean arrivals per second since arrivals began; came has the newest step
+// first. A burst (two steps with more than half of all arrivals) is ignored. So is a stream silent
+// for a minute, or for clearly longer than any earlier pause.
 func steadyRate(came *[arrivalSteps]float64) float64 {
 	sum, first, second := 0.0, 0.0, 0.0
 	for _, n := range came {

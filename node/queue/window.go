@@ -18,8 +18,8 @@ const (
 )
 
 // window is the bounded part of the queue in memory. The lease table holds the first jobs in lease
-// order; window tracks whether more wait on disk, and where. Those are read after readTo, page by
-// page. Queue.mu guards the window.
+// order; window tracks whether more wait on disk, and where. More jobs are read after readTo, page
+// by page. Queue.mu guards the window.
 type window struct {
 	size, page int // queued jobs in memory, and jobs per read
 

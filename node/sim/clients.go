@@ -59,8 +59,8 @@ func (w *world) enqueue(n *node) {
 	})
 }
 
-// look asks both nodes for a recent job. It uses no random numbers, so that
-// older seeds produce the same events.
+// look asks both nodes for a recent job. No random numbers are used, so older seeds produce the
+// same events.
 func (w *world) look() {
 	if len(w.jobs) == 0 {
 		return
@@ -81,7 +81,7 @@ func (w *world) look() {
 	}
 }
 
-// retry retries recent failed jobs. Like look, it uses no random numbers.
+// retry retries recent failed jobs. As in look, no random numbers are used.
 func (w *world) retry() {
 	n := w.nodes[w.step/3%2]
 	if w.step%3 > 0 || !n.up {

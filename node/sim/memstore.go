@@ -248,7 +248,7 @@ func (s *memStore) put(old *memRow, now jobs.Job, ext []byte, via jobs.ID, copie
 	return s.putRow(old, row, via, copied)
 }
 
-// putRow is put for a row with its brief.
+// putRow is put for a row with a jobs.Brief, the description of a program job.
 func (s *memStore) putRow(old *memRow, row jobs.Row, via jobs.ID, copied bool) *memRow {
 	d, now := s.d, row.Job
 	d.lseq++

@@ -28,7 +28,7 @@ const defaultSteps = 1500
 type Violation struct {
 	Seed      uint64 `json:"seed"`
 	Step      int    `json:"step"`
-	Invariant string `json:"invariant"`     // of the replication rules, or what went wrong
+	Invariant string `json:"invariant"`     // the violated replication rule, or the kind of failure
 	Job       string `json:"job,omitempty"` // "" if it is of no job
 	Detail    string `json:"detail"`
 }
@@ -66,7 +66,7 @@ type Stats struct {
 	Copies    int             `json:"copies"`    // packets of gossip
 	Results   int             `json:"results"`   // given to clients
 	Restarted int             `json:"restarted"` // cursors that began anew
-	Looks     int             `json:"looks"`     // for a job that is at the other node only
+	Looks     int             `json:"looks"`     // lookups of a job stored only at the other node
 	Retried   int             `json:"retried"`
 	Handed    int             `json:"handed"`  // results returned by consuming pulls
 	Renewed   int             `json:"renewed"` // leases of program jobs

@@ -7,9 +7,9 @@ import (
 	"workmanager/web/api"
 )
 
-// history records the state of the queue in two rings: every five seconds for an hour,
-// and every minute for a day. It takes at most 170 KiB, begins with the node and is safe
-// for concurrent use.
+// history records the state of the queue in two rings: every five seconds for an hour, and every
+// minute for a day. The history takes at most 170 KiB, begins at startup and is safe for concurrent
+// use.
 type history struct {
 	mu   sync.Mutex // guards both
 	hour ring
@@ -38,7 +38,7 @@ func newHistory() *history {
 	return &history{hour: ring{step: 5, size: 720}, day: ring{step: 60, size: 1440}}
 }
 
-// add adds a point to each ring where one is due.
+// add adds a point to each ring when due.
 func (h *history) add(m point) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
