@@ -66,7 +66,7 @@ func newNodePair(t *testing.T, mute bool, change func(a, b *Config)) *nodePair {
 	return d
 }
 
-// start creates the node and runs it. Its addresses survive restarts.
+// start creates and runs the node. The addresses survive restarts.
 func (s *testNode) start() {
 	s.t.Helper()
 	log := slog.New(slog.DiscardHandler)
@@ -96,7 +96,7 @@ func (s *testNode) stop() {
 	s.ended = nil
 }
 
-// kill breaks the node's connections and closes its listener before it stops.
+// kill breaks the node's connections and closes the listener before stopping the node.
 func (s *testNode) kill() {
 	_ = s.listener.Close()
 	_ = s.server.Close()
@@ -126,8 +126,7 @@ func (d *nodePair) synced() {
 	})
 }
 
-// withLongAckTimeout runs f with so long a wait for the peer that a slow machine does not
-// matter.
+// withLongAckTimeout runs f with a timeout for the peer long enough for a slow machine.
 func (d *nodePair) withLongAckTimeout(f func() bool) {
 	d.t.Helper()
 	d.until("a write in sync", func() bool {
@@ -162,7 +161,7 @@ func (d *nodePair) view(s *testNode, id jobs.ID) jobs.View {
 	return v
 }
 
-// onDisk reports whether the node's own store has the job with that rank.
+// onDisk reports whether the node's own store has the job with the given stored state.
 func (d *nodePair) onDisk(s *testNode, id jobs.ID, rank jobs.Rank) bool {
 	d.t.Helper()
 	j, found, err := s.store.Job(d.t.Context(), id)
@@ -209,8 +208,8 @@ func (d *nodePair) complete(s *testNode, n int) []jobs.ID {
 	return ids
 }
 
-// eachGossip runs a test with gossip, and with gossip muted after the first contact:
-// everything must work without it.
+// eachGossip runs a test with gossip, and with gossip muted after the first contact: everything
+// must work without gossip.
 func eachGossip(t *testing.T, f func(t *testing.T, mute bool)) {
 	for _, mute := range []bool{false, true} {
 		if mute && !tier.IsLong() {

@@ -8,8 +8,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-// While an empty node copies the rows of the other, neither
-// reports that the other may be stopped.
+// While an empty node copies the peer's rows, neither node reports that stopping is safe.
 func TestStatus_notSafeToStopWhileAnEmptyNodeCatchesUp(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	const batch = 1000

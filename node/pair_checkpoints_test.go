@@ -57,9 +57,9 @@ func (d *nodePair) leaseOne(s *testNode) (l jobs.Lease) {
 	return l
 }
 
-// TestPair_checkpoints: the checkpoints of a job are at both nodes, survive the death of its home,
-// continue at the other, are complete at the end, and are erased by a purge.
-func TestPair_checkpoints(t *testing.T) {
+// The checkpoints of a job are replicated, survive the death of the job's home node, are continued
+// by the peer, are complete at the end, and are erased by a purge.
+func TestPair_checkpointsSurviveTakeover(t *testing.T) {
 	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, func(a, b *Config) {
@@ -116,8 +116,7 @@ func TestPair_checkpoints(t *testing.T) {
 		d.synced()
 		d.wantChain(id, 1, 1001, 2001, 3001, 4001, 5001, 6001)
 
-		// A value that brings all checkpoints, from a worker that had not reported
-		// before.
+		// A final value with all checkpoints, from a worker without earlier reports.
 		whole := enqueue(d.b)
 		n = d.leaseOne(d.b)
 		d.report(d.b, "w", n, jobs.Report{Kind: jobs.ReportValue, Progress: jobs.Progress{Done: iterations, Value: jobstest.Value(whole, iterations)}, Rungs: jobstest.Checkpoints(whole, iterations, keep, 0, 5)})
@@ -155,8 +154,8 @@ func TestPair_checkpoints(t *testing.T) {
 	})
 }
 
-// A longer job over the same data resumes where a shorter one ended, at
-// either node, but not from one that was purged.
+// A longer job over the same data resumes from a shorter job's result at either node, unless the
+// shorter job was purged.
 func TestCache_longerJobResumesFromAShorterOne(t *testing.T) {
 	d := newNodePair(t, true, nil)
 	const short, long = 20_000, 30_000
@@ -189,7 +188,7 @@ func TestCache_longerJobResumesFromAShorterOne(t *testing.T) {
 		}
 		d.report(s, "w", l, jobs.Report{Kind: jobs.ReportFailure, Err: "enough"})
 	}
-	// Jobs that keep checkpoints, or are no longer than the cached one, start from v1.
+	// Jobs that keep checkpoints, or are no longer than the cached job, start from v1.
 	if j := again(d.a, long, 3); d.view(d.a, j.ID).Start().Done != 1 || d.view(d.a, j.ID).ResumedFrom != 0 {
 		t.Error("a job that keeps checkpoints was not begun at its data")
 	}

@@ -14,7 +14,7 @@ import (
 	peersync "workmanager/sync"
 )
 
-// One node works without the other, and with it again.
+// A node works while the peer is down, and after the peer returns.
 func TestPair_worksWhileThePeerIsDown(t *testing.T) {
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, nil)
@@ -98,8 +98,8 @@ func TestPair_worksWhileThePeerIsDown(t *testing.T) {
 	})
 }
 
-// A busy node takes over some of a dead peer's jobs
-// too, but no more than a few for each core of its workers.
+// A busy node takes over some of a dead peer's jobs too, but no more than a few for each core of
+// the workers.
 func TestPair_busyNodeTakesOverFewJobs(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	theirs := d.enqueue(d.b, 30, 1<<40, jobs.AckDefault)
@@ -139,8 +139,8 @@ func TestPair_busyNodeTakesOverFewJobs(t *testing.T) {
 	})
 }
 
-// A node that starts grants no lease before it has read its peer's
-// jobs, and waits at most two seconds for a peer that is not there.
+// A starting node grants no lease before reading the peer's jobs, and waits at most two seconds for
+// an absent peer.
 func TestPair_startingNodeReadsThePeerBeforeLeasing(t *testing.T) {
 	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {

@@ -17,7 +17,7 @@ func (s *testNode) resumesAt(id jobs.ID) uint64 {
 	return v.Done
 }
 
-func TestRemote_either_node_takes_reports(t *testing.T) {
+func TestRemote_eitherNodeAcceptsReports(t *testing.T) {
 	tier.Long(t)
 	d := newNodePair(t, false, nil)
 	w := jobstest.Far("1")
@@ -35,8 +35,8 @@ func TestRemote_either_node_takes_reports(t *testing.T) {
 		m, there := d.b.queue.Nodes()
 		return !apart && len(n) == 2 && n[0] == "http://"+d.a.Addr() && n[1] == "http://"+d.b.Addr() && !there && len(m) == 2
 	})
-	// lost waits for a verdict that depends on the other node or on a commit under way:
-	// until it is known, the worker keeps its job.
+	// lost waits for a verdict that depends on the peer or on a pending commit. Until then, the worker
+	// keeps the job.
 	lost := func(what string, s *testNode, w jobs.Worker, l jobs.Lease, done uint64) {
 		t.Helper()
 		d.until("lost is "+what, func() bool {
@@ -44,7 +44,7 @@ func TestRemote_either_node_takes_reports(t *testing.T) {
 		})
 	}
 
-	// While its home lives, the other node asks it, and saves the progress.
+	// While the job's home node is alive, the peer asks the home, and saves the progress.
 	if v := jobstest.Says(t, d.b.queue, w, leases[0], jobs.ReportProgress, 500, jobs.Value{5}); v != jobs.Kept {
 		t.Errorf("verdict %d at the other node, want kept", v)
 	}
@@ -53,8 +53,7 @@ func TestRemote_either_node_takes_reports(t *testing.T) {
 	}
 	d.until("the home goes on from there", func() bool { return d.a.resumesAt(ids[0]) == 500 })
 	d.until("the other node shows the job at far/1", func() bool {
-		// Its worker reports to its home too: on a slow machine the lease has expired by
-		// now.
+		// The worker reports to the home too: on a slow machine the lease has expired by now.
 		if v := jobstest.Says(t, d.a.queue, w, leases[0], jobs.ReportProgress, 500, jobs.Value{5}); v != jobs.Kept {
 			t.Fatalf("verdict %d at home, want kept", v)
 		}
@@ -115,7 +114,7 @@ func TestRemote_either_node_takes_reports(t *testing.T) {
 		t.Errorf("another worker gets %v, want the two that were handed back, from where they were", got)
 	}
 
-	// The former home returns, and learns of it.
+	// The former home returns, and replicates the result.
 	d.a.start()
 	d.synced()
 	if v := jobstest.Says(t, d.a.queue, w, leases[0], jobs.ReportProgress, 800, jobs.Value{8}); v != jobs.Kept {

@@ -9,7 +9,7 @@ import (
 	"workmanager/jobs/jobstest"
 )
 
-// fail has a worker of a node fail a job until it has failed for good.
+// fail reports failures of a job until the job has failed permanently.
 func (d *nodePair) fail(s *testNode, id jobs.ID) {
 	d.t.Helper()
 	d.until("the job failed", func() bool {
@@ -20,8 +20,7 @@ func (d *nodePair) fail(s *testNode, id jobs.ID) {
 	})
 }
 
-// Either node reopens a job of either home, and a call that
-// waits for it returns its value.
+// Either node reopens a job of either home, and a waiting call returns the value.
 func TestRetry_worksAtEitherNode(t *testing.T) {
 	d := newNodePair(t, false, nil)
 	for _, s := range []*testNode{d.a, d.b} {

@@ -7,10 +7,9 @@ import (
 	"workmanager/jobs/jobstest"
 )
 
-// TestPair_rollback: a wrong checkpoint is rolled back in the row at both nodes: neither a
-// restarted home nor a peer that takes the job over resumes from it, and reports of a
-// worker that did are rejected.
-func TestPair_rollback(t *testing.T) {
+// A wrong checkpoint is rolled back at both nodes. Neither a restarted home nor a peer after a
+// takeover resumes from the checkpoint, and reports based on the checkpoint are rejected.
+func TestPair_rollsBackWrongCheckpointAtBothNodes(t *testing.T) {
 	for _, at := range []string{"its home starts again", "the peer takes it over"} {
 		t.Run(at, func(t *testing.T) {
 			d := newNodePair(t, false, func(a, b *Config) { a.AuditRate, b.AuditRate = 1e-9, 1e-9 }) // the first reports of each worker are checked
@@ -59,7 +58,7 @@ func TestPair_rollback(t *testing.T) {
 			if l.ID != j.ID || l.Start != trusted {
 				t.Fatalf("the next lease begins at %d, want 300, where the good worker stood", l.Start.Done)
 			}
-			// A worker that resumed from it, and reports only now.
+			// A late report from a worker that resumed from the wrong checkpoint.
 			if v := d.report(s, "late", bad, jobs.Report{Kind: jobs.ReportValue, Progress: jobs.Progress{Done: 1000, Value: jobstest.ValueAt(j.V1, 1000, false)}}); v != jobs.Lost {
 				t.Errorf("a value from before is %v, want lost", v)
 			}

@@ -35,8 +35,8 @@ func TestAudit_findsNoErrorInCorrectResults(t *testing.T) {
 	}
 }
 
-// The nodes completed a job with different values while
-// disconnected. Both get the true one, and then stop recomputing.
+// The nodes completed a job with different values while disconnected. Both get the correct value,
+// and then stop recomputing.
 func TestAudit_resolvesDifferentValuesAfterAPartition(t *testing.T) {
 	tier.Long(t)
 	for _, wrongAt := range []string{"a", "b"} {
@@ -133,15 +133,14 @@ func TestAudit_conflictingCheckpointsRestartTheJob(t *testing.T) {
 		t.Fatalf("the lease begins at %d, want at v1", l[0].Start.Done)
 	}
 	d.report(d.a, "w", l[0], jobs.Report{Kind: jobs.ReportValue, Progress: jobs.Progress{Done: 1000, Value: jobstest.ValueAt(j.V1, 1000, true)}})
-	// The node that saw it first has rolled the row back; the other may see only that.
+	// The first node to see the conflict has rolled the row back; the peer may see only the rollback.
 	if alarms := d.a.store.Disagreements() + d.b.store.Disagreements(); !d.onDisk(d.a, j.ID, jobs.Completed) || alarms == 0 {
 		t.Errorf("completed: %v, alarms of both %d", d.onDisk(d.a, j.ID, jobs.Completed), alarms)
 	}
 }
 
-// A worker that is wrong at one node gets no jobs at the
-// other either, even after restarts of both and after a disconnection; when the
-// quarantine is lifted at one node, it works at both.
+// A worker quarantined at one node gets no jobs at the peer either, even after restarts and a
+// disconnection. Lifting the quarantine at one node applies to both.
 func TestQuarantine_appliesAtBothNodes(t *testing.T) {
 	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
@@ -216,7 +215,7 @@ func TestQuarantine_appliesAtBothNodes(t *testing.T) {
 			t.Errorf("lifted twice: %d %v", status, out)
 		}
 
-		// Both change it while disconnected: the later change wins, or the safer one.
+		// Both nodes change the quarantine while disconnected: the later or the safer change wins.
 		d.b.stop()
 		for _, do := range []string{"add", "lift", "add"} {
 			if out, status := d.http(d.a, "POST", "/v1/quarantine?worker=liar&do="+do, "", ""); status != 200 {

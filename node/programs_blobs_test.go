@@ -21,7 +21,7 @@ import (
 type scenario struct {
 	name string
 	run  func(*virtualPair)
-	// mutants are the rules without which the scenario must fail.
+	// mutants are the replication rules (see jobs.Broken) without which the scenario must fail.
 	mutants []string
 }
 

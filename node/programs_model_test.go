@@ -22,7 +22,7 @@ const (
 	leaseTTL  = 3 * time.Second
 )
 
-// programJob is what the clients of a pair know about one job. Each job has its own kind.
+// programJob is the clients' record of a job. Each job has a separate kind.
 type programJob struct {
 	id            jobs.ID
 	kind          string
@@ -140,7 +140,7 @@ func (n *virtualNode) sendOutput(j *programJob, ticket string) (jobs.Outcome, er
 // run leases and completes j.
 func (n *virtualNode) run(j *programJob) { n.p.must(n.complete(j, n.awaitLease(j))) }
 
-// fail reports that j has failed for good.
+// fail reports a permanent failure of j.
 func (n *virtualNode) fail(j *programJob, ticket string) error {
 	defer synctest.Wait()
 	j.mayFail = true
@@ -180,7 +180,7 @@ func (n *virtualNode) dropOutput(j *programJob) error {
 	return err
 }
 
-// row returns the row of j that is in effect at n, or the zero Job.
+// row returns the row of j in effect at n (applied, and not waiting for blobs), or the zero Job.
 func (n *virtualNode) row(j *programJob) jobs.Job {
 	row, _, err := n.store.Job(n.p.ctx, j.id)
 	n.p.must(err)
@@ -215,7 +215,7 @@ func (j *programJob) neededBlob(row jobs.Job) []byte {
 	return nil
 }
 
-// checkBoth checks that a row which n calls "both" is in effect at the peer, with its blob.
+// checkBoth checks that a row reported by n as replicated ("both") is applied at the peer, with the blob.
 func (n *virtualNode) checkBoth(j *programJob, row jobs.Job, d jobs.Durability) {
 	if !d.Both || j.neededBlob(row) == nil || n.peer.stop == nil {
 		return
@@ -224,8 +224,8 @@ func (n *virtualNode) checkBoth(j *programJob, row jobs.Job, d jobs.Durability) 
 	n.p.require(theirs.Kind != "" && (theirs.Rank >= row.Rank || theirs.Purged), "%s calls %s %s on both nodes, but %s does not have that row in effect", n, j, row.Rank, n.peer)
 }
 
-// checkFiles checks that each node has the file of every row in effect, and no file that it
-// does not need. No upload may be under way.
+// checkFiles checks that each node has the file of every applied row, and no other file. No upload
+// may be in progress.
 func (p *virtualPair) checkFiles() {
 	synctest.Wait()
 	for _, n := range p.nodes() {
@@ -263,7 +263,7 @@ func (p *virtualPair) checkOutput(j *programJob) {
 	}
 }
 
-// forgetLocalWrites records that a disk is lost: only "both" is still promised.
+// forgetLocalWrites records the loss of a disk: only writes acknowledged by both nodes must survive.
 func (p *virtualPair) forgetLocalWrites() {
 	for _, j := range p.jobs {
 		j.isAccepted, j.hasOutput = j.isOnBoth, j.outputOnBoth

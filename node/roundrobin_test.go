@@ -13,7 +13,7 @@ import (
 	"workmanager/web/api"
 )
 
-// roundRobin sends each request to the other node than the last one.
+// roundRobin alternates requests between the two nodes.
 type roundRobin struct {
 	*nodePair
 	turn int

@@ -1,8 +1,8 @@
 # shellcheck shell=sh disable=SC2034,SC2154
-# What setup.sh and teardown.sh have in common. Both source it.
+# Functions shared by setup.sh and teardown.sh.
 #
-# Truth is the tag workmanager:cluster of what is there; the state folder holds
-# keys, the settings of the last run and a log of every call to AWS.
+# The tag workmanager:cluster identifies a deployment's resources. The state folder
+# holds only keys, the last settings and a log of every call to AWS.
 
 program=${0##*/}
 parts=$here/deploy
@@ -24,7 +24,7 @@ usage_error() {
 	exit 2
 }
 
-# begin makes the folder for what is forgotten at the end.
+# begin creates the temporary folder, which is deleted on exit.
 begin() {
 	umask 077
 	for tool in aws awk sed "$@"; do
@@ -52,7 +52,7 @@ call() {
 	}
 }
 
-# code is that of the last call, if it failed and AWS gave one.
+# code prints the AWS error code of the last call, if any.
 code() { sed -n 's/.*An error occurred (\([A-Za-z0-9.]*\)).*/\1/p' "$tmp/err" | head -n 1; }
 
 # soon ARGS... is call with retries, for a resource that was just created. AWS is
@@ -85,7 +85,7 @@ free_plan_advice() {
 	say "Use --node-type t4g.small --types $free_worker_types, or upgrade the account to the Paid plan."
 }
 
-# explain says in plain words what the last call failed of.
+# explain prints advice for the error of the last call.
 explain() {
 	case $(code) in
 	UnauthorizedOperation | AccessDenied | AccessDeniedException)
@@ -157,7 +157,7 @@ exit_not_found() {
 	exit 1
 }
 
-# check_cluster refuses what is no ID.
+# check_cluster refuses an invalid deployment ID.
 check_cluster() {
 	case $cluster in
 	[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]) ;;
@@ -167,7 +167,7 @@ check_cluster() {
 
 ours() { printf 'Name=tag:workmanager:cluster,Values=%s' "$cluster"; }
 
-# tags ROLE [KEY VALUE] are those of one thing, as --tag-specifications takes them.
+# tags ROLE [KEY VALUE] prints a resource's tags for --tag-specifications.
 tags() {
 	printf '[{Key=Name,Value=workmanager %s %s},{Key=workmanager:cluster,Value=%s},{Key=workmanager:role,Value=%s}' "$cluster" "$1${3:+ $3}" "$cluster" "$1"
 	while [ $# -ge 3 ]; do
@@ -186,8 +186,8 @@ instances() {
 		--query "Reservations[].Instances[].[InstanceId,State.Name,Tags[?Key=='workmanager:node']|[0].Value]"
 }
 
-# inventory prints all that is there of the cluster, one thing a line; what no
-# longer costs anything and goes by itself is not among it.
+# inventory prints the deployment's resources, one per line, except for free
+# resources that AWS removes automatically.
 inventory() {
 	list instance ec2 describe-instances --filters "$(ours)" \
 		Name=instance-state-name,Values=pending,running,stopping,stopped,shutting-down \

@@ -1,10 +1,10 @@
 #!/bin/sh
 # usage: scripts/setup.sh [flags]      deploys a pair of nodes on AWS; run it again to resume or repair
 #
-# Two nodes in two zones, EC2 workers as the backlog needs them. Shows what it
-# will make, what that costs and opens, asks, and then finds or makes one thing
-# after the other, so that it can be stopped anywhere and run again.
-# scripts/teardown.sh takes all of it away.
+# Creates two nodes in two zones, which launch EC2 workers on demand. Prints the
+# planned resources, the cost and the open ports, and asks for confirmation. Each
+# step is idempotent, so the script can be interrupted and run again.
+# scripts/teardown.sh deletes the deployment.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=scripts/lib.sh
@@ -157,7 +157,7 @@ read_flags() {
 	done
 }
 
-# settle_flags takes what was not given from the last run, or its default.
+# settle_flags fills in omitted flags from the saved settings or the defaults.
 settle_flags() {
 	[ -n "$allow" ] || allow=$(saved allow)
 	[ -n "$ssh_cidr" ] || ssh_cidr=$(saved ssh_cidr)
@@ -324,7 +324,7 @@ keep_flags() {
 
 list_of() { printf '%s' "$1" | tr ' ' ','; }
 
-# find_cluster is that of the state folder, that of --cluster, or a new one.
+# find_cluster takes the ID from the state folder or --cluster, or generates an ID.
 find_cluster() {
 	was=$(saved cluster)
 	if [ -n "$was" ] && [ -n "$cluster" ] && [ "$was" != "$cluster" ]; then
@@ -482,7 +482,7 @@ smoke_cost() {
 	}'
 }
 
-# money says what is paid.
+# money prints the hourly cost.
 money() {
 	awk -v a="$(price "$(type_of a)")" -v b="$(price "$(type_of b)")" -v address="$(price address)" -v gib="$(price gib)" -v volumes="$(($(size_of a) + $(size_of b)))" \
 		-v worker="$(worker_price)" -v size="$worker_gib" -v max="$max_workers" 'BEGIN {
@@ -563,7 +563,7 @@ number() {
 }
 found() { say "        $*"; }
 
-# failed says what failed, what there is, and the two ways on.
+# failed prints the error, the existing resources, and how to resume or tear down.
 failed() {
 	trap - EXIT
 	{
@@ -729,8 +729,8 @@ made_before() {
 	return 1
 }
 
-# set_rules SSH makes the rules those of the file: what is missing is added, what
-# is not there is taken away. Port 22 is open only with SSH.
+# set_rules SSH adds and revokes rules to match the rules file. Port 22 is open
+# only if SSH is set.
 set_rules() {
 	while read -r group way protocol port with _; do
 		case $group in '' | '#'*) continue ;; esac
@@ -746,7 +746,7 @@ set_rules() {
 	rules_of "$node_group,$worker_group" >"$tmp/rules" || return 1
 	cut -d ' ' -f 2- "$tmp/rules" | sort -u >"$tmp/have"
 
-	# What is too much first: port 22 of another address, the way out to everywhere.
+	# Revoke surplus rules first: port 22 for another address, or unrestricted egress.
 	for group in "$node_group" "$worker_group"; do
 		for way in in out; do
 			verb=ingress
@@ -1048,7 +1048,7 @@ deliver() {
 	fi
 }
 
-# restarts NODE reports whether what is new there makes the node start anew.
+# restarts NODE reports whether the changed files require a restart of the node.
 restarts() { changed_files "$1" | grep -Eqx 'workmanager.*|node\.env'; }
 
 # changed_files NODE prints the files that the node lacks or has with another sum. It avoids

@@ -144,8 +144,8 @@ trouble() {
 	: >"$tmp/err"
 }
 
-# stop_fleet pauses the scheduler of each node. A node that does not say yes is
-# ended before its workers are, so that nothing is launched after the count.
+# stop_fleet pauses the scheduler of each node. A node that does not confirm is
+# terminated before the workers, so that nothing is launched after the count.
 stop_fleet() {
 	silent=''
 	instances node >"$tmp/nodes" || failed 'cannot list the nodes'
@@ -325,7 +325,7 @@ count() {
 	exit 1
 }
 
-# forget deletes keys and settings of what is no more; the log stays.
+# forget deletes the deployment's keys and settings, but keeps the log.
 forget() {
 	[ -z "$dry_run" ] && [ "$(saved cluster)" = "$cluster" ] || return 0
 	[ -n "$home_account" ] || {

@@ -8,9 +8,8 @@ import (
 	"workmanager/web/client"
 )
 
-// TestCapacity: jobs wait for the cores and the memory that they need, and no other is asked
-// for meanwhile.
-func TestCapacity(t *testing.T) {
+// Jobs wait for cores and memory, and no other job is requested meanwhile.
+func TestCapacity_jobsWaitForResources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newCapacity(client.Needs{Cores: 4, Memory: 100})
 		job := func(n client.Needs) (free func()) {

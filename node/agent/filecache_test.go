@@ -19,9 +19,8 @@ import (
 	"workmanager/web/client"
 )
 
-// TestFileCache: each job gets its files, in copies of its own; a file is fetched once, and
-// again when others have taken its place.
-func TestFileCache(t *testing.T) {
+// Each job gets private copies. A file is downloaded once, and again after eviction.
+func TestFileCache_downloadsOnceUntilEvicted(t *testing.T) {
 	f := &fileCache{dir: t.TempDir(), max: 25, files: map[jobs.Value]*cachedFile{}}
 	var fetched atomic.Int32
 	contents := map[jobs.Value][]byte{}

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestMakeWorkDir: a worker deletes the directory of one that was killed, and no other.
-func TestMakeWorkDir(t *testing.T) {
+// Only the directory of a killed worker is deleted.
+func TestMakeWorkDir_deletesOnlyKilledWorkersDirectories(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	dead := filepath.Join(os.TempDir(), workDirPrefix+"1")
 	if err := os.MkdirAll(filepath.Join(dead, "files", "of jobs"), 0o700); err != nil {

@@ -66,7 +66,7 @@ func (c queueWithPeer) shown(id jobs.ID) string {
 	return fmt.Sprint(j.Rank, " at ", j.Home)
 }
 
-// ours enqueues a job that waits here, theirs one that waits at the peer.
+// ours enqueues a job at this node, and theirs a job at the peer.
 func (c queueWithPeer) ours() jobs.ID { return jobstest.Enqueue(c.t, c.Queue, 1, 3)[0] }
 
 func (c queueWithPeer) theirs() jobs.ID {
@@ -176,10 +176,9 @@ var fates = map[string]struct {
 	}, 1},
 }
 
-// TestCommits_reach_the_table: a job that has ended or moved to the peer is not leased,
-// one of ours is leased once: whether it waited in the table or on disk, and also if a
-// page read earlier enters the table later.
-func TestCommits_reach_the_table(t *testing.T) {
+// A job that has ended or moved to the peer is not leased, and this node's job is leased once. This
+// holds for jobs in the table and on disk, and if an older page enters the table late.
+func TestCommits_updateTheLeaseTable(t *testing.T) {
 	for fate, f := range fates {
 		for _, page := range []string{"", "in the table", "on the disk", "on the disk, too many changed"} {
 			t.Run(fate+"/a page read before "+page, func(t *testing.T) {
@@ -268,8 +267,8 @@ func TestGiveAway_failedCommitKeepsJobsQueued(t *testing.T) {
 	}
 }
 
-// A worker continues with a job that the peer has taken over. If
-// that worker is lost, the job is only the peer's, unless it has come back.
+// A worker continues with a job that the peer has taken over. If the worker is lost, only the peer
+// leases the job, unless the job has moved back.
 func TestCommits_halfDoneLeaseSurvivesTakeover(t *testing.T) {
 	for fate, f := range map[string]struct {
 		befalls func(c queueWithPeer, id jobs.ID)
@@ -307,8 +306,8 @@ func TestCommits_halfDoneLeaseSurvivesTakeover(t *testing.T) {
 	}
 }
 
-// A key was reused with other data, and the table learnt of it in
-// the wrong order, or not at all. A report corrects the table.
+// A key was reused with other data, and the table got the change out of order, or not at all. A
+// report corrects the table.
 func TestCommits_reportCorrectsTheTableAfterKeyReuse(t *testing.T) {
 	c := newQueueWithPeer(t)
 	id := c.ours()
@@ -329,8 +328,7 @@ func TestCommits_reportCorrectsTheTableAfterKeyReuse(t *testing.T) {
 	}
 }
 
-// A lease does not expire while a slow disk writes the
-// value reported under it.
+// A lease does not expire while a slow disk writes the reported value.
 func TestCommits_leaseSurvivesASlowCommit(t *testing.T) {
 	c := newQueueWithPeer(t)
 	at := time.Now()
@@ -350,9 +348,8 @@ func TestCommits_leaseSurvivesASlowCommit(t *testing.T) {
 	}
 }
 
-// TestCommits_wrong_value_under_a_guessed_lease: a worker that guesses another's lease cannot renew it
-// with a wrong value.
-func TestCommits_wrong_value_under_a_guessed_lease(t *testing.T) {
+// A worker that guesses another worker's lease cannot renew the lease with a wrong value.
+func TestCommits_wrongValueDoesNotRenewAGuessedLease(t *testing.T) {
 	c := newQueueWithPeer(t)
 	at := time.Now()
 	c.Queue.now = func() time.Time { return at }

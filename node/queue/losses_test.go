@@ -75,9 +75,8 @@ func (r *queueWithJob) job() jobs.Job {
 	return j
 }
 
-// TestLost_job_is_leasable_within_ten_seconds of the last heartbeat, from the progress
-// that it reported.
-func TestLost_job_is_leasable_within_ten_seconds(t *testing.T) {
+// After a worker's last heartbeat, the job resumes from the reported progress within ten seconds.
+func TestLost_jobIsLeasableWithinTenSeconds(t *testing.T) {
 	r := newQueueWithJob(t)
 	l := r.leaseTo("w")
 	r.wait(3 * time.Second)
@@ -101,7 +100,7 @@ func TestLost_job_is_leasable_within_ten_seconds(t *testing.T) {
 	}
 }
 
-func TestLost_five_workers_without_progress_fail_the_job(t *testing.T) {
+func TestLost_fiveLossesWithoutProgressFailTheJob(t *testing.T) {
 	r := newQueueWithJob(t)
 	for n := range jobs.MaxLost - 1 {
 		r.leaseTo(fmt.Sprint("w", n))
@@ -117,7 +116,7 @@ func TestLost_five_workers_without_progress_fail_the_job(t *testing.T) {
 	if j := r.job(); int(j.Lost) != jobs.MaxLost-1 {
 		t.Fatalf("after hand-backs %d are lost, want %d", j.Lost, jobs.MaxLost-1)
 	}
-	// Progress resets the count, even if no row has it yet.
+	// Progress resets the count, even before being committed.
 	l := r.leaseTo("w")
 	r.report("w", l, jobs.ReportProgress, 300, "")
 	r.wait(9 * time.Second)
@@ -166,9 +165,8 @@ func TestLost_crashingWorkerFailsNoJobOthersCanRun(t *testing.T) {
 	}
 }
 
-// TestLost_is_saved_once_the_disk_works: a loss that could not be written is retried
-// at a later step.
-func TestLost_is_saved_once_the_disk_works(t *testing.T) {
+// A loss that could not be written is retried at a later step.
+func TestLost_isSavedAfterADiskError(t *testing.T) {
 	r := newQueueWithJob(t)
 	r.leaseTo("w")
 	r.now = r.now.Add(9 * time.Second)
@@ -186,9 +184,8 @@ func TestLost_is_saved_once_the_disk_works(t *testing.T) {
 	}
 }
 
-// TestFailure_is_tried_again_where_all_others_are_busy: the only other worker that could
-// try is busy for days.
-func TestFailure_is_tried_again_where_all_others_are_busy(t *testing.T) {
+// The only other worker is busy for days.
+func TestFailure_isRetriedOnTheSameWorkerIfOthersAreBusy(t *testing.T) {
 	a := newQueueWithClock(t)
 	jobstest.Enqueue(t, a.Queue, 2, 0)
 	busy, _ := jobstest.LeaseTo(t, a.Queue, jobstest.Far("busy"))
@@ -210,9 +207,8 @@ func TestFailure_is_tried_again_where_all_others_are_busy(t *testing.T) {
 	}
 }
 
-// TestFailure_is_tried_elsewhere: the job fails with its reason once as many workers as
-// allowed have failed it.
-func TestFailure_is_tried_elsewhere(t *testing.T) {
+// The job fails with the reported reason after failing on the maximum number of workers.
+func TestFailure_isRetriedOnOtherWorkers(t *testing.T) {
 	r := newQueueWithJob(t)
 	l := r.leaseTo("w")
 	r.mu.Lock()
@@ -248,7 +244,7 @@ func TestFailure_is_tried_elsewhere(t *testing.T) {
 
 // A remote worker that renews a job's lease without progress loses it after little more
 // than a minute, which does not count as a lost worker.
-func TestStalled_job_goes_to_another_worker(t *testing.T) {
+func TestStalled_jobGoesToAnotherWorker(t *testing.T) {
 	r := newQueueWithJob(t)
 	l := r.leaseTo("bad")
 	r.mu.Lock()
@@ -275,9 +271,9 @@ func TestStalled_job_goes_to_another_worker(t *testing.T) {
 	}
 }
 
-// A remote worker may normally resume an expired lease while the job is free, but not after it has
-// stalled on that job.
-func TestStalled_job_is_not_adopted_again(t *testing.T) {
+// A remote worker may normally resume an expired lease while the job is free, but not after
+// stalling on the job.
+func TestStalled_jobIsNotAdoptedAgain(t *testing.T) {
 	a := newQueueWithClock(t)
 	jobstest.Enqueue(t, a.Queue, 1, 0)
 	l, _ := jobstest.LeaseTo(t, a.Queue, jobstest.Far("bad"))
@@ -299,8 +295,7 @@ func TestStalled_job_is_not_adopted_again(t *testing.T) {
 	}
 }
 
-// A job that lost four workers at a dead node fails when
-// it loses one more here.
+// A job that lost four workers at a dead node fails after a fifth loss here.
 func TestLost_countSurvivesTakeover(t *testing.T) {
 	r := newQueueWithJob(t)
 	if err := r.store.SetPeer(t.Context(), "b", "", ""); err != nil {

@@ -6,8 +6,7 @@ import (
 	"workmanager/jobs"
 )
 
-// A client cannot cancel, erase or retry a job that it may
-// not see, and does not learn that it exists.
+// A client cannot cancel, erase, retry or detect the job of another client.
 func TestUpdate_hidesJobsOfOtherClients(t *testing.T) {
 	r := newQueueWithJob(t)
 	r.fail()

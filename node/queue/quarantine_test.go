@@ -14,8 +14,8 @@ import (
 	"workmanager/web/api"
 )
 
-// completeWrongly has a remote worker report a wrong value of a job, and another the
-// right one, without recomputing it.
+// completeWrongly reports a wrong value of a job from a remote worker, and the right value from
+// another worker. The verifier is not run.
 func (a *verifiedQueue) completeWrongly(liar string) jobs.Lease {
 	a.t.Helper()
 	jobstest.Enqueue(a.t, a.Queue, 1, 0)
@@ -37,8 +37,8 @@ func (a *verifiedQueue) value(worker string, l jobs.Lease, right bool) jobs.Verd
 	return v[0]
 }
 
-// TestQuarantine_outlives_a_restart: with its reason, until an operator lifts it.
-func TestQuarantine_outlives_a_restart(t *testing.T) {
+// The quarantine and the reason persist until an operator lifts the quarantine.
+func TestQuarantine_survivesARestart(t *testing.T) {
 	a := newVerifiedQueue(t, 0)
 	l := a.completeWrongly("liar")
 	a.value("honest", l, true)
@@ -91,9 +91,9 @@ func TestQuarantine_outlives_a_restart(t *testing.T) {
 	}
 }
 
-// TestQuarantine_while_a_value_is_written: the results of a worker are recomputed
-// whenever it is quarantined, and so are those that others built on them.
-func TestQuarantine_while_a_value_is_written(t *testing.T) {
+// A quarantined worker's results are recomputed whatever the timing, and so are the results built
+// on the worker's progress.
+func TestQuarantine_duringACommitRecomputesTheValue(t *testing.T) {
 	quarantined := func(a *verifiedQueue) {
 		a.verifier.Merge(jobs.Quarantine{Subject: jobs.Subject{Worker: "liar"}, Turn: 1, Barred: true, Since: time.Now(), Node: "b", Reason: "test"})
 	}
@@ -162,9 +162,8 @@ func (a *verifiedQueue) reportWrong(worker string, kind jobs.ReportKind, done ui
 	return l[0]
 }
 
-// TestQuarantine_lifted_at_once: a waiting worker gets jobs as soon as its quarantine is
-// lifted, not when its wait ends.
-func TestQuarantine_lifted_at_once(t *testing.T) {
+// A waiting worker gets jobs as soon as the quarantine is lifted, not at the end of the long poll.
+func TestQuarantine_liftingWakesAWaitingWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newVerifiedQueue(t, 0)
 		jobstest.Enqueue(t, a.Queue, 1, 0)
@@ -199,8 +198,8 @@ func TestQuarantine_lifted_at_once(t *testing.T) {
 	})
 }
 
-// TestQuarantine_by_an_operator ends a worker's leases, and has its results recomputed.
-func TestQuarantine_by_an_operator(t *testing.T) {
+// An operator's quarantine ends a worker's leases, and the worker's results are recomputed.
+func TestQuarantine_byAnOperatorEndsLeases(t *testing.T) {
 	a := newVerifiedQueue(t, 0)
 	done := a.completeWrongly("w")
 	jobstest.Enqueue(t, a.Queue, 1, 0)
@@ -218,7 +217,7 @@ func TestQuarantine_by_an_operator(t *testing.T) {
 	if q := a.verifier.Status().Quarantined; len(q) != 1 || q[0].By != "ops" || q[0].Reason != "smells of smoke" || q[0].ID != "" {
 		t.Errorf("shown as %+v", q)
 	}
-	// A node's name includes the worker inside it.
+	// A node's name includes the built-in worker.
 	if err := a.OrderQuarantine(t.Context(), api.QuarantineAdd, "a", "", ""); err != nil {
 		t.Fatal(err)
 	}
@@ -235,10 +234,9 @@ func TestQuarantine_by_an_operator(t *testing.T) {
 	}
 }
 
-// TestDisputes_outlive_a_restart: a disputed value is recomputed even after a kill,
-// whether a worker or the peer reported the other one; and so are the results of a worker
-// that was wrong.
-func TestDisputes_outlive_a_restart(t *testing.T) {
+// A disputed value is recomputed even after a kill, whether a worker or the peer reported the other
+// value. So are the results of a faulty worker.
+func TestDisputes_surviveARestart(t *testing.T) {
 	a := newVerifiedQueue(t, 0)
 	said := a.completeWrongly("liar")
 	a.value("honest", said, true) // two values; the report is answered

@@ -74,7 +74,7 @@ func TestRemote_leaseExpiresWithoutRenewal(t *testing.T) {
 	if j, _, err := a.store.Job(t.Context(), id); err != nil || j.Lost != 1 {
 		t.Errorf("the job has lost %d workers, %v, want 1", j.Lost, err)
 	}
-	// The first worker returns: it has lost the lease, but its value is correct.
+	// The first worker returns without the lease, but with a correct value.
 	if v := jobstest.Says(t, a.Queue, jobstest.Far("1"), l, jobs.ReportProgress, 90, jobs.Value{9}); v != jobs.Lost {
 		t.Errorf("verdict %d on progress of a job that another has, want lost", v)
 	}
@@ -157,7 +157,7 @@ func TestRemote_expiredLeaseOfAFreeJobIsAdopted(t *testing.T) {
 	if v := jobstest.Says(t, a.Queue, jobs.Worker{Name: "a"}, l, jobs.ReportProgress, 80, jobs.Value{8}); v != jobs.Lost {
 		t.Errorf("verdict %d on progress of the node's own worker, want lost", v)
 	}
-	// A hand-back that comes late is progress too.
+	// A late release still saves progress.
 	if v := jobstest.Says(t, a.Queue, jobstest.Far("1"), l, jobs.ReportHandBack, 90, jobs.Value{9}); v != jobs.Kept {
 		t.Errorf("verdict %d on a late hand-back, want kept", v)
 	}
@@ -170,7 +170,7 @@ func TestRemote_expiredLeaseOfAFreeJobIsAdopted(t *testing.T) {
 	}
 }
 
-func TestRemote_leases_outlive_a_restart(t *testing.T) {
+func TestRemote_leasesSurviveARestart(t *testing.T) {
 	a := newQueueWithClock(t)
 	var leases []jobs.Lease
 	ids := jobstest.Enqueue(t, a.Queue, 20, 0)
@@ -202,7 +202,7 @@ func TestRemote_leases_outlive_a_restart(t *testing.T) {
 }
 
 // A suspended node could not receive renewals, so no lease expires.
-func TestRemote_a_suspended_node_waits_for_its_workers(t *testing.T) {
+func TestRemote_noLeaseExpiresDuringASuspension(t *testing.T) {
 	a := newQueueWithClock(t)
 	jobstest.Enqueue(t, a.Queue, 1, 0)
 	l, _ := jobstest.LeaseTo(t, a.Queue, jobstest.Far("1"))
@@ -217,7 +217,7 @@ func TestRemote_a_suspended_node_waits_for_its_workers(t *testing.T) {
 	}
 }
 
-func TestRemote_workers_are_bounded(t *testing.T) {
+func TestRemote_workersAreBounded(t *testing.T) {
 	a := newQueueWithClock(t)
 	for i := range maxWorkers {
 		if _, ok := jobstest.LeaseTo(t, a.Queue, jobstest.Far(fmt.Sprint(i))); ok {
@@ -240,7 +240,7 @@ func TestRemote_workers_are_bounded(t *testing.T) {
 }
 
 // Leases of a worker that disconnected meanwhile go to the next at once.
-func TestRemote_a_disconnected_worker_gets_no_lease(t *testing.T) {
+func TestRemote_disconnectedWorkerGetsNoLease(t *testing.T) {
 	a := newQueueWithClock(t)
 	jobstest.Enqueue(t, a.Queue, 1, 0)
 	ctx, cancel := context.WithCancel(t.Context())

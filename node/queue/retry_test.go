@@ -28,8 +28,7 @@ func (r *queueWithJob) retry(ids ...jobs.ID) jobs.Outcome {
 	return out[0]
 }
 
-// TestRetry reopens the same job: it is leased, may fail as often as before, and its
-// value counts once.
+// The same job is reopened: the job is leased, gets all attempts again, and is counted once.
 func TestRetry(t *testing.T) {
 	r := newQueueWithJob(t)
 	if o := r.retry(); jobs.CodeOf(o.Err) != jobs.CodeNotFailed {
@@ -77,9 +76,9 @@ func TestRetry_rejectsJobsThatHaveNotFailed(t *testing.T) {
 	}
 }
 
-// TestRetry_peer_is_older: a peer whose release had no retries may return unchanged,
-// whether or not this node was restarted since.
-func TestRetry_peer_is_older(t *testing.T) {
+// A peer of a release without retries may return without an upgrade, whether or not this node was
+// restarted since.
+func TestRetry_isRefusedWithAnOlderPeer(t *testing.T) {
 	r := newQueueWithJob(t)
 	r.fail()
 	if err := r.store.NotePeer(t.Context(), true); err != nil {

@@ -8,9 +8,8 @@ import (
 	"workmanager/jobs/jobstest"
 )
 
-// TestRollback_during_a_report: progress that is reported while its job is rolled back
-// does not become the checkpoint again, whichever is committed first.
-func TestRollback_during_a_report(t *testing.T) {
+// Progress reported during a rollback does not become the checkpoint, whichever is committed first.
+func TestRollback_discardsConcurrentProgress(t *testing.T) {
 	for _, kind := range []jobs.ReportKind{jobs.ReportHandBack, jobs.ReportValue} {
 		for _, first := range []bool{false, true} {
 			a := newVerifiedQueue(t, 0)
@@ -57,9 +56,8 @@ func TestRollback_during_a_report(t *testing.T) {
 	}
 }
 
-// TestCheckpoints_before_the_interval: kept checkpoints that arrive with progress which is not
-// committed wait in the table for the report that is.
-func TestCheckpoints_before_the_interval(t *testing.T) {
+// Kept checkpoints that arrive with uncommitted progress stay in the table until the next commit.
+func TestCheckpoints_areBufferedUntilTheNextCommit(t *testing.T) {
 	a := newVerifiedQueue(t, 0)
 	a.checkpoint = time.Hour
 	id := jobs.ID{7}

@@ -65,9 +65,9 @@ func (a *verifiedQueue) wantCheckpoints(l jobs.Lease) {
 	}
 }
 
-// TestAudit_kept_checkpoints: a wrong one is found although the value is right, and
-// corrected, and the worker that reported it is quarantined.
-func TestAudit_kept_checkpoints(t *testing.T) {
+// A wrong checkpoint is found and corrected although the final value is right, and the worker is
+// quarantined.
+func TestAudit_correctsAWrongKeptCheckpoint(t *testing.T) {
 	a := newVerifiedQueue(t, 1e-9) // the first reports of a worker are all checked
 	good := a.leaseWithCheckpoints("good", 4)
 	a.complete("good", good, keptCheckpoints(good, -1))
@@ -88,7 +88,7 @@ func TestAudit_kept_checkpoints(t *testing.T) {
 		t.Errorf("shown as %+v, want the place of the wrong checkpoint", q)
 	}
 
-	// The unchecked ones of a quarantined worker are recomputed.
+	// The unchecked checkpoints of a quarantined worker are recomputed.
 	for range 10 { // its first reports are always checked
 		l := a.leaseWithCheckpoints("worse", 3)
 		a.complete("worse", l, keptCheckpoints(l, -1))
@@ -106,10 +106,10 @@ func TestAudit_kept_checkpoints(t *testing.T) {
 	a.wantCheckpoints(wrong)
 }
 
-// TestAudit_two_kept_checkpoints: the peer's row has another one at the same iteration.
-// Both rows get the right ones, whichever the merge kept, even if the value was verified
-// before, and no older row restores a wrong one.
-func TestAudit_two_kept_checkpoints(t *testing.T) {
+// The peer's row has another checkpoint at the same iteration. Both rows get the right checkpoints,
+// whichever the merge kept, even if the value was verified before, and no older row restores a
+// wrong checkpoint.
+func TestAudit_resolvesConflictingKeptCheckpoints(t *testing.T) {
 	for _, wrongHere := range []bool{false, true} {
 		for _, verified := range []bool{false, true} {
 			a := newVerifiedQueue(t, 0)

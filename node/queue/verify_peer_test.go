@@ -20,10 +20,9 @@ func (a *verifiedQueue) fromPeer(id jobs.ID, p jobs.Progress) {
 	a.Arrived([]jobs.Changed{{Row: jobs.Row{Job: e[0].Job, LSeq: e[0].LSeq}}})
 }
 
-// TestAudit_wrong_checkpoint_from_the_peer: a wrong checkpoint, reported to the
-// other node, arrives with the row while an honest worker has the job. That worker is
-// never blamed for it.
-func TestAudit_wrong_checkpoint_from_the_peer(t *testing.T) {
+// A wrong checkpoint, reported to the peer, arrives with the row while a correct worker has the
+// job. The correct worker is never blamed.
+func TestAudit_wrongCheckpointFromThePeerBlamesNoLocalWorker(t *testing.T) {
 	none := func(t *testing.T, a *verifiedQueue) {
 		t.Helper()
 		a.check()

@@ -200,8 +200,8 @@ func TestAudit_blamesTheSourceOfAWrongCheckpoint(t *testing.T) {
 	}
 }
 
-// The first reports of a worker are all checked, including progress,
-// and a wrong one rolls the job back to progress that another reported.
+// The first reports of a worker are all checked, including progress. A wrong report rolls the job
+// back to another worker's progress.
 func TestAudit_checksAllEarlyReportsOfAWorker(t *testing.T) {
 	a := newVerifiedQueue(t, 1e-9)
 	jobstest.Enqueue(t, a.Queue, 2, 0)
@@ -225,8 +225,7 @@ func TestAudit_checksAllEarlyReportsOfAWorker(t *testing.T) {
 	if v := a.reportAt("bad", l, jobs.ReportValue, 1000, false); v != jobs.Lost {
 		t.Errorf("its value was %v, want lost", v)
 	}
-	// The value is not accepted from another worker either: it is unknown from where it
-	// was computed.
+	// The value is not accepted from another worker either: the start value is unknown.
 	if v := a.reportAt("bad's friend", l, jobs.ReportValue, 1000, false); v != jobs.Lost {
 		t.Errorf("a value under the lease of before was %v, want lost", v)
 	}

@@ -1,9 +1,9 @@
 #!/bin/sh
-# usage: install.sh FOLDER      puts what setup.sh has sent to FOLDER in its place
+# usage: install.sh FOLDER      installs the files that setup.sh has uploaded to FOLDER
 #
-# Runs on a node, as root. FOLDER/manifest names all that a node has; what did
-# not change was not sent. Prints "changed" if the node had to be started anew,
-# "unchanged" if not. WORKMANAGER_PREFIX installs below another root, for tests.
+# Runs on a node, as root. FOLDER/manifest lists all files of a node; only changed
+# files are uploaded. Prints "changed" if the node had to be restarted, and otherwise
+# "unchanged". WORKMANAGER_PREFIX installs below another root, for tests.
 set -eu
 umask 077
 
