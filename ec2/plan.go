@@ -19,7 +19,7 @@ const (
 	registerLimit = 10 * time.Minute // from launch to the registration of the worker
 	strayLimit    = 5 * time.Minute  // the same, for an instance in no slot
 	silenceLimit  = 3 * time.Minute  // without a report of a registered worker
-	secondLook    = time.Minute      // how long a machine is suspect before termination
+	suspectTime   = time.Minute      // how long a machine is suspect before termination
 	drainLimit    = 2 * time.Minute  // from the order to drain to termination
 	maxAge        = 24 * time.Hour
 	failLimit     = 3 // failures in a row before launches pause
@@ -240,7 +240,7 @@ func (p *planner) safety() {
 				if m.Worker == nil && m.Suspect.IsZero() {
 					p.unregistered++
 				}
-				if !m.Suspect.IsZero() && p.now.Sub(m.Suspect) >= p.cfg.Scaled(secondLook) {
+				if !m.Suspect.IsZero() && p.now.Sub(m.Suspect) >= p.cfg.Scaled(suspectTime) {
 					p.add(Terminate, m, "%s", why)
 				}
 				continue // the machine does no work

@@ -472,7 +472,7 @@ func playPlan(t *testing.T, seed uint64, kind uint8) {
 		})
 		for _, m := range alive {
 			age := now.Sub(m.LaunchedAt)
-			forgotten := m.Worker == nil && age > registerLimit+2*secondLook || !m.DrainAt.IsZero() && now.Sub(m.DrainAt) > drainLimit+secondLook
+			forgotten := m.Worker == nil && age > registerLimit+2*suspectTime || !m.DrainAt.IsZero() && now.Sub(m.DrainAt) > drainLimit+suspectTime
 			if forgotten && kind&16 == 0 {
 				t.Fatalf("%s is forgotten: launched %s ago, told to drain at %v", m.ID, age, m.DrainAt)
 			}

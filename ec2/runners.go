@@ -6,8 +6,8 @@ import (
 	"workmanager/jobs"
 )
 
-// offerLimit is how soon after registration a worker that runs programs must request a program job.
-const offerLimit = time.Minute
+// firstRequestTimeout is how soon after registration a worker that runs programs must request a program job.
+const firstRequestTimeout = time.Minute
 
 // runners is the scheduler's state for program jobs.
 type runners struct {
@@ -63,7 +63,7 @@ func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 			if !m.dead() {
 				x.dueAt = now
 			}
-		case m.dead() || now.Sub(x.dueAt) >= offerLimit:
+		case m.dead() || now.Sub(x.dueAt) >= firstRequestTimeout:
 			x.counted, r.without, r.withoutAt = true, r.without+1, now
 			s.deps.Log.Warn("instance never asked for programs", "instance", id)
 		}

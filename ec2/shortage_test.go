@@ -60,7 +60,7 @@ func TestShortage_quota(t *testing.T) {
 	}
 }
 
-// A launch that fails for capacity binds its token to its parameters, which an upgrade changes.
+// A launch that fails for capacity binds the token to the launch parameters, which an upgrade changes.
 func TestShortage_then_upgrade(t *testing.T) {
 	short := true
 	w := newWorld(t, 1, ec2test.Options{Boot: 20 * time.Second, Lag: 20 * time.Second, Fault: func(c ec2test.Call) *ec2test.Fault {
@@ -118,7 +118,7 @@ func TestShortage_at_launch(t *testing.T) {
 	}
 }
 
-// While a zone is disrupted EC2 lists no instances, but describes those of other zones by ID.
+// While a zone is disrupted EC2 lists no instances, but describes other zones' instances by ID.
 func TestShortage_zone(t *testing.T) {
 	for name, before := range map[string]int{"none ran": 0, "two ran": 2, "four ran": 4} {
 		t.Run(name, func(t *testing.T) {

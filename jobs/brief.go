@@ -127,7 +127,7 @@ func (r *Row) ExtraBytes() int {
 func (r *Row) Contents() []Content {
 	b, j := r.Brief, &r.Job
 	switch {
-	case b == nil || j.Purged || j.Missing || j.Expired && !broken(RuleExpiredNamesNone):
+	case b == nil || j.Purged || j.Missing || j.Expired && !broken(RuleExpiredNamesNone): // broken is true only in mutation tests
 		return nil
 	case j.Rank == Open:
 		return b.inputs

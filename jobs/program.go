@@ -176,7 +176,7 @@ func (all Programs) Resolve() (winners, losers Programs, conflicts []string) {
 // DescribeConflict returns the alarm text for a conflict found by Resolve.
 func DescribeConflict(kind string) string {
 	name, _, _ := strings.Cut(kind, "@")
-	return fmt.Sprintf("%s was registered as two different programs while the nodes were disconnected; the later one is in effect, and jobs may have run with either. Add the right one again with 'workmanager program add %s'", kind, name)
+	return fmt.Sprintf("%s was registered as two different programs while the nodes were disconnected; the later registration is used, and jobs may have run with either. Add the correct program again with 'workmanager program add %s'", kind, name)
 }
 
 // ProgramBacklog is the unfinished work of a registered kind, on both nodes.

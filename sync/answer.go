@@ -129,11 +129,11 @@ func (e *Engine) read(ctx context.Context, req wire.Request) (wire.Reply, error)
 			return wire.Reply{}, fmt.Errorf("read the feed for node %s: %w", req.Node, err)
 		}
 	}
-	ofKind := func(r jobs.Row) bool { return r.Job.Kind != "" }
+	isProgramJob := func(r jobs.Row) bool { return r.Job.Kind != "" }
 	if jobs.Broken(jobs.RuleOlderIsRefused) && req.ProtoMax < wire.ProtoPrograms {
-		c.Rows = slices.DeleteFunc(c.Rows, ofKind)
+		c.Rows = slices.DeleteFunc(c.Rows, isProgramJob)
 	}
-	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, ofKind) { // the first program job arrived during the wait
+	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, isProgramJob) { // the first program job arrived during the wait
 		return wire.Reply{}, e.refuse(e.tooOld(req.Identity))
 	}
 	r := wire.Reply{Hello: e.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,

@@ -29,9 +29,9 @@ func (n *comparedNode) fetchAll(tries int) (failed int) {
 	return failed
 }
 
-// A program job takes effect at the peer once its input and files have arrived, and likewise
-// its output. An interrupted transfer is retried.
-func TestBlobs_jobTakesEffectWhenTheyArrive(t *testing.T) {
+// A program job is applied at the peer once the input and files have arrived, and a completion once
+// the output has arrived. An interrupted transfer is retried.
+func TestBlobs_jobIsAppliedAfterItsBlobsArrive(t *testing.T) {
 	ctx := t.Context()
 	p := newComparedPair(t)
 	o := jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}

@@ -251,7 +251,7 @@ func (e *Engine) proposeFloor(ctx context.Context) error {
 		return err
 	}
 	addr := e.target()
-	ctx, cancel := context.WithTimeout(ctx, floorPatience)
+	ctx, cancel := context.WithTimeout(ctx, floorTimeout)
 	defer cancel()
 	hr, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url(addr, "/peer/gc"), bytes.NewReader(wire.EncodeFloorRequest(req)))
 	if err != nil {

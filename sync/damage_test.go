@@ -118,7 +118,7 @@ func TestDamage_atBothNodesRaisesAnAlarm(t *testing.T) {
 		p.converge()
 		p.a.flipBit(tc.blob)
 		p.b.flipBit(tc.blob)
-		p.a.inspect() // node b finds out when it is asked
+		p.a.inspect() // node b detects the damage when serving the blob
 		p.converge()
 		for _, n := range []*comparedNode{p.a, p.b} {
 			if d := n.Damage(); d.LostJobs != 1 || !strings.Contains(d.LastLoss, tc.reason) {

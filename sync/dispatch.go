@@ -48,7 +48,7 @@ func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 // Claim reports which claims the peer grants, or nil if this node is the arbiter or the peer does not
 // respond.
 func (e *Engine) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) {
-	if len(claims) == 0 || !e.Connected() || e.cfg.Node < e.store.Reading().Peer || jobs.Broken(jobs.RuleClaimAtPeer) {
+	if len(claims) == 0 || !e.Connected() || e.cfg.Node < e.store.Reading().Peer || jobs.Broken(jobs.RuleClaimAtPeer) { // Broken is true only in mutation tests
 		return nil
 	}
 	if err := e.call(ctx, stealTimeout, http.MethodPost, "/peer/claim", claimCall{e.caller(), claims}, &first); err != nil || len(first) != len(claims) {

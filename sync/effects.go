@@ -72,10 +72,10 @@ func (e *Engine) AcknowledgeApplied(changed []jobs.Changed) {
 func (e *Engine) HasCaughtUp() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.isWhole()
+	return e.hasCaughtUp()
 }
 
-func (e *Engine) isWhole() bool {
+func (e *Engine) hasCaughtUp() bool {
 	p := e.parking()
 	if !p.Any() || jobs.Broken(jobs.RuleWholeWithContents) {
 		return e.state.complete
@@ -109,7 +109,7 @@ func (e *Engine) parkedFrom(c jobs.Cursor) jobs.LSeq {
 	switch p := e.parking(); {
 	case !p.Any():
 		return 0
-	case e.isWhole() && p.Boot == c.Boot: // the rows were parked in feed order
+	case e.hasCaughtUp() && p.Boot == c.Boot: // the rows were parked in feed order
 		return max(p.From, 1)
 	}
 	return 1

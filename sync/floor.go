@@ -15,8 +15,8 @@ import (
 
 const (
 	floorInterval = time.Minute
-	// floorPatience is how long a proposer waits to read the peer's feed up to the peer's promise.
-	floorPatience = 5 * time.Second
+	// floorTimeout is how long a proposer waits to read the peer's feed up to the peer's promise.
+	floorTimeout = 5 * time.Second
 )
 
 // round is the proposer's state of a floor round; Engine.mu guards it.

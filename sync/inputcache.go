@@ -69,10 +69,10 @@ func (e *Engine) uncachedJobs() int {
 	return n
 }
 
-// isComplete is like isWhole, but after a start also waits for the inputs of failed jobs, so that an
+// isComplete is like hasCaughtUp, but after a start also waits for the inputs of failed jobs, so that an
 // operator does not replace the disk with the only copy; mu is held.
 func (e *Engine) isComplete() bool {
-	isWhole := e.isWhole()
-	e.isCacheFilled = e.isCacheFilled || isWhole && e.uncachedJobs() == 0
-	return isWhole && e.isCacheFilled
+	hasCaughtUp := e.hasCaughtUp()
+	e.isCacheFilled = e.isCacheFilled || hasCaughtUp && e.uncachedJobs() == 0
+	return hasCaughtUp && e.isCacheFilled
 }

@@ -67,8 +67,8 @@ func TestTwin_secondNodeWithPeersNameIsRejected(t *testing.T) {
 	}
 }
 
-// A node that its peer suspects of being a twin delays writes until the check ends, and
-// rejects them if the suspicion is confirmed.
+// A node that the peer suspects of being a twin delays writes until the check ends, and rejects the
+// writes if the suspicion is confirmed.
 func TestTwin_excludedNodeRejectsJobs(t *testing.T) {
 	x := newShelved("b", 1, (&clock{}).now)
 	takes := func() string { return string(jobs.CodeOf(x.CheckWritable(t.Context()))) }

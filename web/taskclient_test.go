@@ -260,7 +260,7 @@ func TestClient_damagedDownloadIsRejected(t *testing.T) {
 	do := func(ctx context.Context, in io.Reader, job client.Leased) (io.Reader, error) {
 		return in, job.ReadFile(ctx, job.Files[0], io.Discard)
 	}
-	// Each refusal releases the job: it has no retries.
+	// Each refusal releases the job, which has no retries to use up.
 	for _, path := range []string{"/v1/work/", "/files/"} {
 		damagedPath.Store(path)
 		if found, err := c.Work(t.Context(), "k", client.WorkOptions{}, do); !found || !errors.Is(err, client.ErrDamaged) {

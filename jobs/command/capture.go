@@ -30,9 +30,9 @@ const MemoryBytes = 1 << 20
 // smallOutputBytes is the size beyond which an output gets a pooled buffer and a larger pipe.
 const smallOutputBytes = 64 << 10
 
-// briefTime delays the pipe readers if the previous program exited quickly. A program that exits
+// shortProgramTime delays the pipe readers if the previous program exited quickly. A program that exits
 // within this time needs no reader goroutines, which add a tenth to the cost of a start.
-const briefTime = 10 * time.Millisecond
+const shortProgramTime = 10 * time.Millisecond
 
 // Output is a program's stdout, held in memory or in a file.
 type Output struct {
@@ -162,8 +162,8 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	s.readStderr = func() {
 		_, _ = tail.ReadFrom(&s.stderr) // a shorter tail will do
 	}
-	if r.isBrief.Load() {
-		s.delayed = time.AfterFunc(briefTime, s.start)
+	if r.isShortProgram.Load() {
+		s.delayed = time.AfterFunc(shortProgramTime, s.start)
 	} else {
 		s.start()
 	}
@@ -190,7 +190,7 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	} else {
 		got.Exit.HasSurvivor = s.stdout.isHeld || s.stderr.isHeld
 	}
-	r.isBrief.Store(got.Exit.Took < briefTime && got.Output != nil && got.Output.Size() < smallOutputBytes)
+	r.isShortProgram.Store(got.Exit.Took < shortProgramTime && got.Output != nil && got.Output.Size() < smallOutputBytes)
 	if err = cmp.Or(err, outputErr); err != nil && got.Output != nil {
 		_ = got.Output.Close() // err takes precedence
 		got.Output = nil

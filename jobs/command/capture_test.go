@@ -108,7 +108,7 @@ func TestCapture_delayedReadersDrainFullPipes(t *testing.T) {
 	var r Runner
 	defer r.Close()
 	for _, size := range []int{0, 10, 300_000} {
-		r.isBrief.Store(true)
+		r.isShortProgram.Store(true)
 		line := fmt.Sprintf("head -c %d /dev/zero >&2; head -c %[1]d /dev/zero", size)
 		got, err := r.Capture(t.Context(), Command{Path: "/bin/sh", Args: []string{"sh", "-c", line}, Env: os.Environ(), Stdin: null}, Limits{Output: MemoryBytes, Stderr: MemoryBytes})
 		if err != nil {

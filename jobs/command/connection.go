@@ -271,9 +271,9 @@ func (c *connection) request(op operation) {
 	_, _ = c.await(call) // a dead supervisor has no programs
 }
 
-// listOurs returns the supervisor's descendants and the members of the programs' process groups.
+// listOwnProcesses returns the supervisor's descendants and the members of the programs' process groups.
 // Without a subreaper, an orphan is found only by group.
-func (c *connection) listOurs() []process {
+func (c *connection) listOwnProcesses() []process {
 	groups := map[int]bool{}
 	c.mu.Lock()
 	for _, call := range c.calls {
@@ -285,13 +285,13 @@ func (c *connection) listOurs() []process {
 	return append(slices.DeleteFunc(all, func(p process) bool { return p.isZombie || !groups[p.group] }), others...)
 }
 
-// killHolders kills the processes of listOurs that hold the pipes of a program.
+// killHolders kills the processes of listOwnProcesses that hold the pipes of a program.
 func (c *connection) killHolders(call *call) []process {
 	requested := time.Now()
 	c.scanMu.Lock()
 	if c.scannedAt.Before(requested) {
 		c.scannedAt = time.Now()
-		c.scanned = inspectPipes(c.listOurs())
+		c.scanned = inspectPipes(c.listOwnProcesses())
 	}
 	holders := findHolders(c.scanned, call.streams.inodes(), call.pid)
 	c.scanMu.Unlock()

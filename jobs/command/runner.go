@@ -126,9 +126,9 @@ type Runner struct {
 	// ChildWait, if not 0, replaces DefaultChildWait.
 	ChildWait time.Duration
 
-	noSubreaper bool
-	clock       clock
-	isBrief     atomic.Bool // the last program ended within briefTime, and wrote little
+	noSubreaper    bool
+	clock          clock
+	isShortProgram atomic.Bool // the last program ended within shortProgramTime, and wrote little
 
 	mu          sync.Mutex // guards the rest, and orders the start of the supervisor and suspension
 	conn        *connection

@@ -99,7 +99,7 @@ func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error 
 		}
 		hash.Write(buf[:n])
 	}
-	if jobs.Value(hash.Sum(nil)) == sum || jobs.Broken(jobs.RuleCheckOffered) {
+	if jobs.Value(hash.Sum(nil)) == sum || jobs.Broken(jobs.RuleCheckOffered) { // Broken is true only in mutation tests
 		f.markChecked(sum, info)
 		return nil
 	}

@@ -111,7 +111,7 @@ func (h *Held) Release() {
 	}
 	recheck := u.recheck || !u.isReferenced
 	u.recheck, u.isReferenced = false, false
-	if recheck && !jobs.Broken(jobs.RuleUnlinkAtEnd) {
+	if recheck && !jobs.Broken(jobs.RuleUnlinkAtEnd) { // Broken is true only in mutation tests
 		if _, err := h.files.unlinkUnreferenced(h.Sum); err != nil {
 			h.files.logUnlinkError(err)
 		}

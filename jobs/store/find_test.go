@@ -120,7 +120,7 @@ func TestFind_matchesFullScanForRandomFilters(t *testing.T) {
 		if f.Newest {
 			slices.Reverse(got)
 		}
-		if state == jobs.StateCompleted { // they may be in the order of their results
+		if state == jobs.StateCompleted { // completed jobs may be in completion order
 			slices.Sort(got)
 			slices.Sort(want)
 		}

@@ -78,7 +78,7 @@ func (p *parkedIndex) change(by map[jobs.ID]*parkedInfo, now time.Time) {
 	slices.SortFunc(fresh, func(a, b *parkedInfo) int { return cmp.Or(cmp.Compare(a.LSeq, b.LSeq), compareIDs(a.ID, b.ID)) })
 	for _, l := range fresh {
 		j := p.of[l.ID]
-		if j != nil && jobs.Broken(jobs.RuleParkedSince) {
+		if j != nil && jobs.Broken(jobs.RuleParkedSince) { // Broken is true only in mutation tests
 			j.first.Oldest = p.next
 		}
 		if j == nil {

@@ -68,7 +68,7 @@ func (s *Registry) readRegistry(ctx context.Context) (registrySnapshot, error) {
 	next.programs, next.losers, next.conflicts = next.programs.Resolve()
 	for _, kind := range next.conflicts {
 		if !slices.Contains(s.cache.conflicts, kind) {
-			s.opt.Log.Error("alarm: a version was registered as two different programs, and the later one is in effect; add the right one again", "program", kind)
+			s.opt.Log.Error("alarm: a version was registered as two different programs, and the later registration is used; add the correct program again", "program", kind)
 		}
 	}
 	s.cache = next

@@ -80,7 +80,7 @@ func (d *delegate) NotifyConflict(listed, other *memberlist.Node) {
 		why = "same name as this node"
 		d.g.joinOften() // the peer lists the other address, and must learn ours when it drops that
 	}
-	_ = d.g.refuse(other.Name, other.Address(), why, conflictPatience) // memberlist rejects the conflict itself
+	_ = d.g.refuse(other.Name, other.Address(), why, conflictDelay) // memberlist rejects the conflict itself
 }
 
 // NodeMeta returns this node's metadata.

@@ -38,10 +38,10 @@ const (
 	leaveTimeout    = 500 * time.Millisecond
 	hintInterval    = 10 * time.Millisecond
 
-	// conflictPatience is how long two addresses must claim a name before the conflict is reported. A
+	// conflictDelay is how long two addresses must claim a name before the conflict is reported. A
 	// node that was killed and restarted at another address conflicts with itself until the old
 	// address is declared dead (1 to 2 s) and dropped (1 s).
-	conflictPatience = 5 * time.Second
+	conflictDelay = 5 * time.Second
 )
 
 // Config configures the gossip of a node.

@@ -52,7 +52,7 @@ export function listProblems(s) {
   const list = [];
   if (!s.writable) list.push("New jobs are refused: " + (s.write_problem || "the store cannot be written") + ". Reads still work.");
   const conflicts = s.program_conflicts ?? [];
-  for (const kind of conflicts) list.push(kind + " was registered as two different programs. The later registration is in effect; add the correct program again.");
+  for (const kind of conflicts) list.push(kind + " was registered as two different programs. The later registration is used; add the correct program again.");
   if (s.alarms > conflicts.length) list.push(plural(s.alarms - conflicts.length, "alarm") + ": conflicting values for a job. See this node's log.");
   for (const q of s.audit.quarantined.slice(0, 3)) list.push("Worker " + q.worker + " is quarantined: " + q.reason + ".");
   if (s.audit.disputed + s.audit.doubted > 0) list.push(plural(s.audit.disputed + s.audit.doubted, "value") + " to be recomputed.");

@@ -17,7 +17,7 @@ export function keep(key, value) {
   try {
     localStorage.setItem(key, JSON.stringify(value));
   } catch {
-    // Private mode: the page works, it only forgets.
+    // Private mode: the page works, but settings are not saved.
   }
 }
 
@@ -25,15 +25,15 @@ const kept = load("workmanager.jobs", []);
 
 export const state = {
   status: null, // the newest Status
-  seenAt: 0, // when it came, milliseconds of performance.now
+  seenAt: 0, // arrival of status, in milliseconds of performance.now
   you: { role: "client", tokens: false },
   jobs: new Map(), // the latest Job for each watched id; null if not found
   mine: Array.isArray(kept) ? kept.filter((id) => typeof id === "string" && idPattern.test(id)).slice(0, maxMine) : [],
   page: "", // the id of the displayed job, "" on other pages
   list: null, // URL, title and ids of the last displayed list
-  tries: 0, // of connecting, since the last success
+  tries: 0, // connection attempts since the last success
   decisions: [], // scheduler decisions, newest first; operators only
-  done: 0, // jobs of mine that ended while nobody looked
+  done: 0, // this browser's jobs that ended while the tab was hidden
 };
 
 const watchers = new Set();
@@ -122,7 +122,7 @@ export function connect() {
     changed();
   });
   es.addEventListener("job", (e) => take(JSON.parse(e.data)));
-  es.addEventListener("gone", (e) => { // retention dropped it, or this node never knew it
+  es.addEventListener("gone", (e) => { // the job expired, or is unknown to this node
     state.jobs.set(JSON.parse(e.data).id, null);
     changed();
   });

@@ -1,5 +1,5 @@
-// Submit: by drop, by paste, by the file chooser; what it takes before, and the
-// same for a shell.
+// The Submit page: input by drop, paste or file chooser, an estimate of the duration, and the
+// equivalent shell command.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, bytes, money, plain, plural } from "./format.js";
 import { keep, load, remember, state } from "./store.js";
@@ -58,7 +58,7 @@ function send(file, params, progress) {
       try {
         answer = JSON.parse(req.responseText);
       } catch {
-        // Said below.
+        // Reported below.
       }
       if (req.status === 200 && answer) done(answer["Work ID"]);
       else failed(new Error(answer?.detail ?? (req.status ? `The node answered ${req.status} ${req.statusText}.` : "The node did not answer.")));
@@ -106,7 +106,7 @@ export function Submit({ s, offered }) {
     setError("");
     setSent("");
   };
-  useEffect(() => { // what is pasted anywhere but into a field
+  useEffect(() => { // handles a paste outside any input field
     const paste = (e) => {
       if (e.target instanceof Element && e.target.closest("input, textarea, dialog")) return;
       const data = e.clipboardData;

@@ -1,4 +1,4 @@
-// A Web Worker: applies SHA-512 again and again, and says how far it is.
+// A Web Worker: iterates SHA-512 and reports the progress.
 onmessage = async (e) => {
   const { start, steps } = e.data;
   let value = start;

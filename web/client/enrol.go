@@ -17,10 +17,10 @@ const (
 	enrolTime = 5 * time.Second
 	// enrolRetry is the delay after a failed exchange while the old credential is still valid.
 	enrolRetry = 5 * time.Second
-	// refusedMost bounds the backoff of a rejected worker, which starts at a second: each attempt adds
+	// maxRefusedBackoff bounds the backoff of a rejected worker, which starts at a second: each attempt adds
 	// a line to the audit log. The bound is lower for instances, which are rejected only until listed
 	// by EC2.
-	refusedMost, refusedInstance = time.Minute, 10 * time.Second
+	maxRefusedBackoff, refusedInstance = time.Minute, 10 * time.Second
 	// enrolPatience is how long a call waits for a new credential while the old
 	// credential is still valid.
 	enrolPatience = 250 * time.Millisecond
@@ -131,7 +131,7 @@ func (c *Client) exchange(ctx context.Context, x *exchange) {
 		ttl := time.Duration(got.TTLSeconds * float64(time.Second))
 		e.credential, e.again, e.ends, e.pause = got.Credential, now.Add(ttl/2), now.Add(ttl), 0
 	case refused && (e.credential == "" || !now.Before(e.ends)):
-		most := refusedMost
+		most := maxRefusedBackoff
 		if c.Instance != nil {
 			most = refusedInstance
 		}
