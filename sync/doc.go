@@ -55,7 +55,7 @@
 //     row at both nodes.
 //   - Truncating to the last common number when an old disk comes back, as a log does:
 //     the feed compacts, so a row may have moved past the reader. 11 of 4,000 simulated
-//     runs lost one for good; without the boot in the echo rule 3,839 of 4,000 failed.
+//     runs lost a row permanently; without the boot in the echo rule 3,839 of 4,000 failed.
 //   - Gossip for acknowledgments: a datagram may arrive late, twice or never.
 //
 // # Files

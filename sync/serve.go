@@ -103,7 +103,7 @@ func (e *Engine) writeError(w http.ResponseWriter, err error) {
 	body := wire.EncodeRefusal(r)
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // a peer that has disconnected is no error
+	_, _ = w.Write(body) // the peer may have disconnected
 }
 
 // admit refuses a request that is malformed or does not come from the peer.
@@ -287,5 +287,5 @@ func (e *Engine) serveFloor(w http.ResponseWriter, r *http.Request) {
 
 func writeBody(w http.ResponseWriter, body []byte) {
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(body) // a peer that has disconnected is no error
+	_, _ = w.Write(body) // the peer may have disconnected
 }

@@ -109,7 +109,7 @@ func (s *Blobs) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	return jobs.File{Content: jobs.Content{Sum: sha512.Sum512(b), Size: int64(len(b))}, Name: t.Name, Type: "text/plain", Body: nopCloser{bytes.NewReader(b)}}, nil
 }
 
-// openJobBlob opens the blob chosen by the function of, or returns an error with the reason that of
+// openJobBlob opens the blob chosen by the callback, or returns an error with the reason the callback
 // gives.
 func (s *Blobs) openJobBlob(ctx context.Context, j jobs.Job, what string, of func(*taskRow) (c jobs.Content, mediaType, missing string)) (jobs.File, error) {
 	t, found, err := s.task(ctx, j.ID)
