@@ -120,7 +120,7 @@ func (p *program) app() *cli.App {
 		ExitErrHandler:       func(*cli.Context, error) {}, // Main reports, and only main exits
 		OnUsageError:         usageOf,
 	}
-	app.Action = groupAction(func() []*cli.Command { return app.Commands })
+	app.Action = cli.ShowAppHelp
 	finish(app.Commands)
 	return app
 }
@@ -147,27 +147,15 @@ func finish(commands []*cli.Command) {
 				setTwin(c.Flags[i]) // a variable meant for a node must not affect run
 			}
 		}
-		if len(c.Subcommands) > 0 {
-			subs := c.Subcommands
-			if c.Action == nil { // else it does something by itself
-				c.UsageText = "workmanager " + c.Name + " COMMAND [command options]"
-				c.Action = groupAction(func() []*cli.Command { return subs })
+		if len(c.Subcommands) > 0 && c.Action == nil { // arrange has rejected unknown subcommands
+			c.UsageText = "workmanager " + c.Name + " COMMAND [command options]"
+			c.Action = func(*cli.Context) error {
+				return usagef("%s needs a command: %s", c.Name, strings.Join(namesOf(c.Subcommands), ", "))
 			}
-			finish(subs)
 		}
+		finish(c.Subcommands)
 		if !c.SkipFlagParsing {
 			c.Action = helped(c.Action)
 		}
-	}
-}
-
-// groupAction is the action of a command that only groups others. arrange has
-// rejected unknown ones.
-func groupAction(commands func() []*cli.Command) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		if c.Command.HelpName == c.App.HelpName {
-			return cli.ShowAppHelp(c)
-		}
-		return usagef("%s needs a command: %s", c.Command.Name, strings.Join(namesOf(commands()), ", "))
 	}
 }

@@ -89,10 +89,8 @@ func (p *program) printDiagnosis(f string, found []doctor.Finding) error {
 			return err
 		}
 	case formatJSONL:
-		for _, x := range found {
-			if err := p.printJSON(f, x); err != nil {
-				return err
-			}
+		if err := printLines(p.stdout, f, found, nil); err != nil {
+			return err
 		}
 	default:
 		for _, x := range found {

@@ -1,13 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -128,9 +128,7 @@ func (p *program) enqueue(c *cli.Context) error {
 	}
 	// Jobs that were accepted are printed even if a later step failed.
 	if f == formatJSON || f == formatTable {
-		if perr := p.printEnqueued(f, in, views); perr != nil && err == nil {
-			err = perr
-		}
+		err = cmp.Or(err, p.printEnqueued(f, in, views))
 	}
 	if err == nil { // even without --wait: a key may name a finished job
 		err = jobFailure(views)
@@ -168,80 +166,36 @@ func fileKey(run, name string, nth int) string {
 
 // submitAll submits the inputs concurrently and passes each job to done in input order. It waits
 // for restarting nodes, stops at any other error, and returns the number of accepted jobs.
-func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, iterations uint64, o client.EnqueueOptions, done func(i int, v jobs.View) error) (made int64, err error) {
+func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, iterations uint64, o client.EnqueueOptions, done func(i int, v jobs.View) error) (int64, error) {
 	m, stopMeter := p.meter(c, "files", len(in))
 	defer stopMeter()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	type submitted struct {
-		v   jobs.View
-		err error
-	}
-	slots := make([]chan submitted, len(in))
-	for i := range slots {
-		slots[i] = make(chan submitted, 1)
-	}
-	next, keys := make(chan int), fileKeys(o.Key, in)
-	retry := &reconnector{p: p}
-	var taken atomic.Int64
-	defer func() { made = taken.Load() }()
-	var all sync.WaitGroup
-	defer all.Wait()
-	for range min(uploads, len(in)) {
-		all.Go(func() {
-			for i := range next {
-				t := m.Add(in[i].name, 0)
-				o := o
-				o.Key = keys[i]
-				id, d, err := cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
-				for retry.shouldRetry(ctx, err) {
-					id, d, err = cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
-				}
-				t.Finish()
-				if err == nil {
-					taken.Add(1)
-				}
-				if err != nil && !errors.Is(err, client.ErrUnreachable) && ctx.Err() == nil {
-					err = fmt.Errorf("%s: %w", in[i].name, err)
-				}
-				v := jobs.View{Job: jobs.Job{ID: id}}
-				if err == nil && (format(c) != formatID || c.IsSet("key")) {
-					v, err = cl.Job(ctx, id, 0)
-					for retry.shouldRetry(ctx, err) {
-						v, err = cl.Job(ctx, id, 0)
-					}
-				}
-				v.Durability = d
-				slots[i] <- submitted{v, err}
-			}
-		})
-	}
-	all.Go(func() {
-		defer close(next)
-		for i := range in {
-			select {
-			case next <- i:
-			case <-ctx.Done():
-				return
+	keys, retry := fileKeys(o.Key, in), &reconnector{p: p}
+	var accepted atomic.Int64
+	err := inOrder(ctx, len(in), uploads, func(ctx context.Context, i int) (jobs.View, error) {
+		t := m.Add(in[i].name, 0)
+		o := o
+		o.Key = keys[i]
+		id, d, err := cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
+		for retry.shouldRetry(ctx, err) {
+			id, d, err = cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
+		}
+		t.Finish()
+		if err == nil {
+			accepted.Add(1)
+		} else if !errors.Is(err, client.ErrUnreachable) && ctx.Err() == nil {
+			err = fmt.Errorf("%s: %w", in[i].name, err)
+		}
+		v := jobs.View{Job: jobs.Job{ID: id}}
+		if err == nil && (format(c) != formatID || c.IsSet("key")) {
+			v, err = cl.Job(ctx, id, 0)
+			for retry.shouldRetry(ctx, err) {
+				v, err = cl.Job(ctx, id, 0)
 			}
 		}
-	})
-	for i := range in {
-		var s submitted
-		select {
-		case s = <-slots[i]:
-		case <-ctx.Done():
-			s.err = context.Cause(ctx)
-		}
-		if s.err == nil {
-			s.err = done(i, s.v)
-		}
-		if s.err != nil {
-			cancel(s.err)
-			return 0, s.err
-		}
-	}
-	return 0, nil
+		v.Durability = d
+		return v, err
+	}, done)
+	return accepted.Load(), err
 }
 
 func (p *program) awaitEnqueued(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, views []jobs.View) ([]jobs.View, error) {

@@ -42,6 +42,14 @@ type failure struct {
 func (f *failure) Error() string { return f.err.Error() }
 func (f *failure) Unwrap() error { return f.err }
 
+// withNotFoundHint replaces the hint of a not-found error. Other errors are returned unchanged.
+func withNotFoundHint(err error, hint string) error {
+	if jobs.CodeOf(err) != jobs.CodeNotFound {
+		return err
+	}
+	return &failure{exit: exitNotFound, code: string(jobs.CodeNotFound), err: err, hint: hint}
+}
+
 // withTimeout bounds ctx by --timeout; 0 is no bound. The error has the hint.
 func withTimeout(ctx context.Context, d time.Duration, hint string) (context.Context, context.CancelFunc) {
 	if d <= 0 {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"fmt"
 	"time"
 
@@ -56,11 +55,7 @@ func (p *program) printFleet(f string, fleet api.FleetStatus) error {
 		if fleet.Kind == "none" { // else nothing would be said at all
 			p.say("this node has no fleet")
 		}
-		w := bufio.NewWriter(p.stdout)
-		for _, i := range fleet.Instances {
-			fmt.Fprintln(w, i.ID)
-		}
-		return w.Flush() // holds the first error of the writes above
+		return printLines(p.stdout, f, fleet.Instances, func(i api.Instance) string { return i.ID })
 	case f != formatTable:
 		return p.printJSON(f, fleet)
 	case fleet.Kind == "none":
@@ -150,12 +145,7 @@ func (p *program) fleetExplain(c *cli.Context) error {
 		if f.Kind == "none" { // else nothing would be said at all
 			p.say("this node has no fleet")
 		}
-		for _, d := range f.Decisions {
-			if err := p.printJSON(formatJSONL, d); err != nil {
-				return err
-			}
-		}
-		return nil
+		return printLines(p.stdout, formatJSONL, f.Decisions, nil)
 	}
 	switch {
 	case f.Kind == "none":
@@ -175,9 +165,7 @@ func (p *program) fleetExplain(c *cli.Context) error {
 
 // explainPrograms prints the backlog of each kind and its estimated cost.
 func (p *program) explainPrograms(f api.FleetStatus) error {
-	span := func(seconds float64) string {
-		return display.Duration(time.Duration(min(seconds, 9e9) * float64(time.Second)))
-	}
+	span := func(seconds float64) string { return display.Duration(display.Seconds(min(seconds, 9e9))) }
 	var rows [][]any
 	for _, k := range f.Programs.Kinds {
 		run := fmt.Sprintf("%.3g s", k.RunSeconds)
@@ -240,10 +228,8 @@ func (p *program) fleetOrder(c *cli.Context, do string, each bool) error {
 	var f api.FleetStatus
 	for _, id := range instances {
 		var err error
-		if f, err = cl.OrderFleet(c.Context, do, id); jobs.CodeOf(err) == jobs.CodeNotFound {
-			return &failure{exit: exitNotFound, code: string(jobs.CodeNotFound), err: err, hint: "'workmanager fleet ls' lists the instances"}
-		} else if err != nil {
-			return err
+		if f, err = cl.OrderFleet(c.Context, do, id); err != nil {
+			return withNotFoundHint(err, "'workmanager fleet ls' lists the instances")
 		}
 	}
 	f.Decisions = nil

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -141,10 +142,7 @@ func (p *program) eachJob(c *cli.Context, ids []jobs.ID, call func(jobs.ID) (job
 			err = p.printJobs(format(c), list)
 		}
 	}
-	if first != nil {
-		return first
-	}
-	return err
+	return cmp.Or(first, err)
 }
 
 // printJob prints one job in full. node is appended to suggested commands.
@@ -218,9 +216,7 @@ func (p *program) jobWait(c *cli.Context) error {
 	})
 	stopMeter()
 	if len(list.Jobs) > 0 || err == nil {
-		if perr := p.printJobs(format(c), list); perr != nil && err == nil {
-			err = perr
-		}
+		err = cmp.Or(err, p.printJobs(format(c), list))
 	}
 	if err == nil {
 		err = jobFailure(list.Jobs)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -61,17 +60,11 @@ func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []
 			queued = append(queued, i)
 		}
 	}
-	var wg sync.WaitGroup
-	for chunk := range slices.Chunk(queued, len(queued)/positionFetchers+1) {
-		wg.Go(func() {
-			for _, i := range chunk {
-				if e, err := cl.Explain(ctx, list[i].ID); err == nil {
-					out[i] = describePosition(e)
-				}
-			}
-		})
-	}
-	wg.Wait()
+	forEach(ctx, len(queued), positionFetchers, func(i int) {
+		if e, err := cl.Explain(ctx, list[queued[i]].ID); err == nil {
+			out[queued[i]] = describePosition(e)
+		}
+	})
 	return out
 }
 

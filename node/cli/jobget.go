@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -157,14 +158,8 @@ func failureCause(t *jobs.Task, d api.JobDetails) string {
 	return joinNonEmpty("; ", looks, where)
 }
 
-func joinNonEmpty(sep string, parts ...string) (s string) {
-	for _, part := range parts {
-		if s != "" && part != "" {
-			s += sep
-		}
-		s += part
-	}
-	return s
+func joinNonEmpty(sep string, parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), sep)
 }
 
 var bareWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"strings"
@@ -25,6 +26,21 @@ func (p *program) printJSON(format string, v any) error {
 		e.SetIndent("", "  ")
 	}
 	return e.Encode(v)
+}
+
+// printLines prints one line per item: the result of id for -o id, and JSON otherwise.
+func printLines[T any](w io.Writer, format string, items []T, id func(T) string) error {
+	b := bufio.NewWriter(w)
+	e := json.NewEncoder(b)
+	e.SetEscapeHTML(false)
+	for _, item := range items {
+		if format == formatID {
+			fmt.Fprintln(b, id(item)) // Flush returns the error
+		} else if err := e.Encode(item); err != nil {
+			return err
+		}
+	}
+	return b.Flush()
 }
 
 // printTable prints columns with a head, and nothing for no rows.
@@ -67,11 +83,9 @@ func (p *program) printJobs(format string, list jobs.List) error {
 				fmt.Fprintln(w, v.ID)
 				continue
 			}
-			text, err := json.Marshal(wire.JobOf(v))
-			if err != nil {
+			if err := json.NewEncoder(w).Encode(wire.JobOf(v)); err != nil {
 				return err
 			}
-			_, _ = w.Write(append(text, '\n')) // Flush returns its error
 		}
 		return w.Flush() // holds the first error of the writes above
 	}

@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -121,23 +119,15 @@ type pulledOutput struct {
 }
 
 func (o *pulledOutput) add(results []jobs.Result) error {
-	w := bufio.NewWriter(o.p.stdout)
-	for _, r := range results {
-		one := pulledResult{r.ID.String(), r.Value.String()}
-		switch o.format {
-		case formatJSON, formatTable:
-			o.list = append(o.list, one)
-		case formatID:
-			fmt.Fprintln(w, one.ID)
-		default:
-			text, err := json.Marshal(one)
-			if err != nil {
-				return err
-			}
-			_, _ = w.Write(append(text, '\n')) // Flush returns its error
-		}
+	page := make([]pulledResult, len(results))
+	for i, r := range results {
+		page[i] = pulledResult{r.ID.String(), r.Value.String()}
 	}
-	return w.Flush() // holds the first error of the writes above
+	if o.format == formatJSON || o.format == formatTable {
+		o.list = append(o.list, page...)
+		return nil
+	}
+	return printLines(o.p.stdout, o.format, page, func(r pulledResult) string { return r.ID })
 }
 
 func (o *pulledOutput) end() error {

@@ -1,13 +1,11 @@
 package cli
 
 import (
-	"bufio"
 	"fmt"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs"
 	"workmanager/web/api"
 )
 
@@ -56,19 +54,8 @@ func (p *program) printQuarantines(c *cli.Context, l api.QuarantineList, all boo
 		p.say("not yet replicated; the peer is updated when the nodes reconnect")
 	}
 	switch f := format(c); {
-	case f == formatID:
-		w := bufio.NewWriter(p.stdout)
-		for _, q := range shown {
-			fmt.Fprintln(w, q.Worker)
-		}
-		return w.Flush() // holds the first error of the writes above
-	case f == formatJSONL && c.Command.Name == "ls":
-		for _, q := range shown {
-			if err := p.printJSON(f, q); err != nil {
-				return err
-			}
-		}
-		return nil
+	case f == formatID || f == formatJSONL && c.Command.Name == "ls":
+		return printLines(p.stdout, f, shown, func(q api.Quarantine) string { return q.Worker })
 	case f != formatTable:
 		return p.printJSON(f, l)
 	}
@@ -100,10 +87,8 @@ func (p *program) quarantineOrder(c *cli.Context, do string) error {
 	var l api.QuarantineList
 	for _, w := range workers {
 		var err error
-		if l, err = cl.OrderQuarantine(c.Context, do, w, c.String("reason")); jobs.CodeOf(err) == jobs.CodeNotFound {
-			return &failure{exit: exitNotFound, code: string(jobs.CodeNotFound), err: err, hint: "'workmanager quarantine ls' lists the quarantined workers"}
-		} else if err != nil {
-			return err
+		if l, err = cl.OrderQuarantine(c.Context, do, w, c.String("reason")); err != nil {
+			return withNotFoundHint(err, "'workmanager quarantine ls' lists the quarantined workers")
 		}
 	}
 	return p.printQuarantines(c, l, do == api.QuarantineLift)

@@ -159,29 +159,26 @@ func (p *program) programRemove(c *cli.Context) error {
 	var all api.ProgramList
 	for _, kind := range kinds {
 		removed, err := cl.RemoveProgram(c.Context, kind)
-		if jobs.CodeOf(err) == jobs.CodeNotFound {
-			return &failure{exit: exitNotFound, code: string(jobs.CodeNotFound), err: err, hint: "'workmanager program ls' lists the programs"}
-		} else if err != nil {
-			return err
+		if err != nil {
+			return withNotFoundHint(err, "'workmanager program ls' lists the programs")
 		}
 		all.Programs = append(all.Programs, removed.Programs...)
 	}
 	return p.printPrograms(c, all)
 }
 
-func (p *program) printPrograms(c *cli.Context, l api.ProgramList) (err error) {
-	f := format(c)
+func (p *program) printPrograms(c *cli.Context, l api.ProgramList) error {
+	switch f := format(c); {
+	case f == formatID || f == formatJSONL:
+		return printLines(p.stdout, f, l.Programs, func(v api.Program) string { return v.Kind })
+	case f != formatTable:
+		return p.printJSON(f, l)
+	case len(l.Programs) == 0:
+		_, err := fmt.Fprintln(p.stdout, "No program is registered.")
+		return err
+	}
 	var rows [][]any
 	for _, v := range l.Programs {
-		switch {
-		case f == formatID:
-			_, err = fmt.Fprintln(p.stdout, v.Kind)
-		case f == formatJSONL:
-			err = p.printJSON(f, v)
-		}
-		if err != nil {
-			return err
-		}
 		needs, newest := jobs.Plural(v.Cores, "core"), ""
 		if v.Memory > 0 {
 			needs += ", " + humanize.IBytes(uint64(v.Memory))
@@ -190,15 +187,6 @@ func (p *program) printPrograms(c *cli.Context, l api.ProgramList) (err error) {
 			newest = "yes"
 		}
 		rows = append(rows, []any{v.Kind, newest, needs, cmp.Or(v.Arch, "any"), humanize.IBytes(uint64(v.Bytes)), v.AddedAt.Local().Format(time.DateTime), cmp.Or(v.AddedBy, "-")})
-	}
-	switch {
-	case f == formatID || f == formatJSONL:
-		return nil
-	case f != formatTable:
-		return p.printJSON(f, l)
-	case len(rows) == 0:
-		_, err = fmt.Fprintln(p.stdout, "No program is registered.")
-		return err
 	}
 	return p.printTable([]string{"PROGRAM", "DEFAULT", "NEEDS", "ARCH", "SIZE", "ADDED", "BY"}, rows)
 }

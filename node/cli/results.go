@@ -3,7 +3,6 @@ package cli
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -117,28 +116,22 @@ func (p *program) page(ctx context.Context, cl *client.Client, q jobs.ResultsQue
 }
 
 func (p *program) printResults(f string, page jobs.Results, headed *bool) error {
-	w := bufio.NewWriter(p.stdout)
-	for i, r := range page.Results {
-		switch f {
-		case formatID:
-			fmt.Fprintln(w, r.ID)
-		case formatTable:
+	if f == formatTable {
+		w := bufio.NewWriter(p.stdout)
+		for _, r := range page.Results {
 			if !*headed {
 				fmt.Fprintf(w, "%-36s  %-20s  %-16s  %s\n", "ID", "COMPLETED", "ITERATIONS", "VALUE")
 				*headed = true
 			}
 			fmt.Fprintf(w, "%s  %-20s  %-16d  %s\n", r.ID, r.DoneAt.Local().Format(time.DateTime), r.Iterations, r.Value)
-		default:
-			line := resultLine{Result: resultJSON(r)}
-			if i == len(page.Results)-1 {
-				line.Cursor = page.Cursor
-			}
-			text, err := json.Marshal(line)
-			if err != nil {
-				return err
-			}
-			_, _ = w.Write(append(text, '\n')) // Flush returns its error
+		}
+		return w.Flush() // returns the first write error
+	}
+	lines := make([]resultLine, len(page.Results))
+	for i, r := range page.Results {
+		if lines[i].Result = resultJSON(r); i == len(lines)-1 {
+			lines[i].Cursor = page.Cursor
 		}
 	}
-	return w.Flush() // holds the first error of the writes above
+	return printLines(p.stdout, f, lines, func(l resultLine) string { return l.ID })
 }

@@ -61,37 +61,16 @@ type retrier struct {
 }
 
 // run retries the jobs. It stops at the first error that is not specific to one job.
-func (r *retrier) run(ctx context.Context, ids []jobs.ID) (err error) {
-	type item struct {
-		i  int
-		id jobs.ID
-	}
+func (r *retrier) run(ctx context.Context, ids []jobs.ID) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	next := make(chan item)
-	var wg sync.WaitGroup
-	for range retryConcurrency {
-		wg.Go(func() {
-			for it := range next {
-				v, err := r.retry(ctx, it.id)
-				if err = r.record(it.i, v, err); err != nil {
-					cancel(err)
-					return
-				}
-			}
-		})
-	}
-	for i := 0; i < len(ids) && ctx.Err() == nil; i++ {
-		select {
-		case next <- item{i, ids[i]}:
-		case <-ctx.Done():
+	forEach(ctx, len(ids), retryConcurrency, func(i int) {
+		v, err := r.retry(ctx, ids[i])
+		if err = r.record(i, v, err); err != nil {
+			cancel(err)
 		}
-	}
-	close(next)
-	wg.Wait()
-	if ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
+	})
+	err := context.Cause(ctx)
 	if err != nil && r.done > 0 {
 		return fmt.Errorf("%w; %s queued again before the error; run the command again for the rest", err, jobs.Plural(r.done, "job"))
 	}

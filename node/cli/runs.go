@@ -116,12 +116,7 @@ func (p *program) listRuns(c *cli.Context) error {
 	case f == formatJSON:
 		return p.printJSON(f, map[string][]unfinishedRun{"runs": runs})
 	case f == formatJSONL:
-		for _, r := range runs {
-			if err := p.printJSON(f, r); err != nil {
-				return err
-			}
-		}
-		return nil
+		return printLines(p.stdout, f, runs, nil)
 	case len(runs) == 0:
 		_, err = fmt.Fprintln(p.stdout, "No unfinished runs.")
 		return err

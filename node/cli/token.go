@@ -117,18 +117,8 @@ func (p *program) tokenList(c *cli.Context) error {
 	switch f := format(c); f {
 	case formatJSON:
 		return p.printJSON(f, map[string]any{"tokens": list})
-	case formatJSONL:
-		for _, t := range list {
-			if err := p.printJSON(f, t); err != nil {
-				return err
-			}
-		}
-		return nil
-	case formatID:
-		for _, t := range list {
-			fmt.Fprintln(p.stdout, t.ID)
-		}
-		return nil
+	case formatJSONL, formatID:
+		return printLines(p.stdout, f, list, func(t keys.Token) string { return t.ID })
 	}
 	rows := make([][]any, len(list))
 	for i, t := range list {

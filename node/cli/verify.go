@@ -129,11 +129,9 @@ func (p *program) claimed(c *cli.Context) (*claim, error) {
 		cl.id, args = args[0], args[1:]
 	}
 	switch {
-	case len(args) > 1:
-		return nil, usagef("verify needs FILE -n N --value HEX, or ID FILE; got %d arguments", c.NArg())
 	case len(args) == 0 && cl.id != "":
 		return nil, usagef("verify ID also needs the FILE, because nodes do not store the data")
-	case len(args) == 0 && !hasReceipt:
+	case len(args) > 1 || len(args) == 0 && !hasReceipt:
 		return nil, usagef("verify needs FILE -n N --value HEX, or ID FILE; got %d arguments", c.NArg())
 	case (cl.id != "" || hasReceipt) && (iterations != 0 || value != ""):
 		return nil, usagef("--iterations and --value cannot be used with a job ID or a receipt")

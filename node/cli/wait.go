@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/cli/screen"
 	"workmanager/node/display"
 	"workmanager/web/client"
@@ -47,17 +48,7 @@ func (a *reconnector) shouldRetry(ctx context.Context, err error) bool {
 	}
 	waits = waits && time.Since(a.downSince) <= reconnectTimeout
 	a.mu.Unlock()
-	if !waits {
-		return false
-	}
-	t := time.NewTimer(pollInterval)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return waits && ctxtime.Sleep(ctx, pollInterval) == nil
 }
 
 // await returns the job when it has ended.
@@ -106,56 +97,14 @@ func showJob(t *screen.Item, v jobs.View) {
 // order, as soon as it and those before it have ended. It stops at the first
 // error, but lets a failed job be one of many.
 func (p *program) awaitAll(ctx context.Context, cl *client.Client, ids []jobs.ID, m *screen.Meter, done func(i int, v jobs.View) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	type ended struct {
-		v   jobs.View
-		err error
-	}
-	slots := make([]chan ended, len(ids))
-	tracks := make([]*screen.Item, len(ids))
+	items := make([]*screen.Item, len(ids))
 	for i, id := range ids {
-		slots[i] = make(chan ended, 1)
-		tracks[i] = m.Add(id.String(), 0)
+		items[i] = m.Add(id.String(), 0)
 	}
-	next := make(chan int)
 	retry := &reconnector{p: p}
-	var all sync.WaitGroup
-	defer all.Wait()
-	for range min(waiters, len(ids)) {
-		all.Go(func() {
-			for i := range next {
-				v, err := p.await(ctx, cl, ids[i], tracks[i], retry)
-				slots[i] <- ended{v, err}
-			}
-		})
-	}
-	all.Go(func() {
-		defer close(next)
-		for i := range ids {
-			select {
-			case next <- i:
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
-	for i := range ids {
-		var e ended
-		select {
-		case e = <-slots[i]:
-		case <-ctx.Done():
-			e.err = context.Cause(ctx)
-		}
-		if e.err == nil {
-			e.err = done(i, e.v)
-		}
-		if e.err != nil {
-			cancel(e.err)
-			return e.err
-		}
-	}
-	return nil
+	return inOrder(ctx, len(ids), waiters, func(ctx context.Context, i int) (jobs.View, error) {
+		return p.await(ctx, cl, ids[i], items[i], retry)
+	}, done)
 }
 
 // resubmitHint is the hint for a job that cannot be retried.

@@ -222,8 +222,7 @@ func workerConfig(c *cli.Context) (worker.Config, error) {
 		HeartbeatInterval: workerHeartbeat, Nice: true, Measure: true,
 	}
 	if cfg.Name == "" {
-		host, _ := os.Hostname() // "" if it has none
-		cfg.Name = nameOf(host)
+		cfg.Name = nameOf(hostname())
 	}
 	if err := workerName(cfg.Name); err != nil {
 		return cfg, err
@@ -263,11 +262,8 @@ func workerName(name string) error {
 	if len(name) > 63 {
 		return usagef("--name must have at most 63 characters: %d given", len(name))
 	}
-	for _, r := range name {
-		plain := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '-' || r == '.'
-		if !plain {
-			return usagef("--name must be letters, digits, hyphens and dots: %q given", name)
-		}
+	if notInNames.MatchString(name) {
+		return usagef("--name must be letters, digits, hyphens and dots: %q given", name)
 	}
 	return nil
 }
