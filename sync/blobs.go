@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/sync/wire"
 )
 
@@ -127,7 +128,7 @@ func (e *Engine) fetchBlobs(ctx context.Context) {
 			all.Go(func() {
 				if err := e.fetchBlob(ctx, want); err != nil && ctx.Err() == nil {
 					e.warn("content", "cannot fetch an input or output from the peer; will retry", "job", want.ID, "bytes", want.Size, "err", err)
-					e.pause(ctx, backoffMax)
+					_ = ctxtime.Sleep(ctx, backoffMax)
 				}
 				select {
 				case ended <- want:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/sync/wire"
 )
 
@@ -274,11 +275,7 @@ func (e *Engine) proposeFloor(ctx context.Context) error {
 		if done || err != nil {
 			return err
 		}
-		t := time.NewTimer(stepInterval)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
+		if ctxtime.Sleep(ctx, stepInterval) != nil {
 			return wire.Refusef(wire.RefusedRound, "the peer's newest jobs did not arrive in time")
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/sync/wire"
 )
 
@@ -114,7 +115,7 @@ func (e *Engine) follow(ctx context.Context) {
 				if e.store.Reading().Cursor != before || e.store.Head() != head || e.now().Sub(asked) >= stepInterval {
 					empty = 0
 				} else if empty++; empty > emptyReplies {
-					e.pause(ctx, backoffMin)
+					_ = ctxtime.Sleep(ctx, backoffMin)
 				}
 				continue
 			}
@@ -135,16 +136,6 @@ func (e *Engine) follow(ctx context.Context) {
 		case <-ctx.Done():
 		}
 		t.Stop()
-	}
-}
-
-// pause waits for d, or until ctx ends.
-func (e *Engine) pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

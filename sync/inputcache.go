@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 )
 
 // InputCache is the part of a store that keeps the inputs of failed jobs for a retry. The row of a
@@ -44,7 +45,7 @@ func (e *Engine) cacheInputs(ctx context.Context) {
 	for e.inputs != nil && ctx.Err() == nil {
 		ids, _ := e.inputs.UncachedJobs(maxInputFetches)
 		if len(ids) == 0 || !e.Connected() {
-			e.pause(ctx, roundsInterval)
+			_ = ctxtime.Sleep(ctx, roundsInterval)
 			continue
 		}
 		var all sync.WaitGroup
@@ -52,7 +53,7 @@ func (e *Engine) cacheInputs(ctx context.Context) {
 			all.Go(func() {
 				if err := e.FetchInputs(ctx, id); err != nil && ctx.Err() == nil {
 					e.warn("input", "cannot copy the input of a failed job from the peer; will retry", "job", id, "err", err)
-					e.pause(ctx, roundsInterval)
+					_ = ctxtime.Sleep(ctx, roundsInterval)
 				}
 			})
 		}

@@ -46,12 +46,11 @@ func replaceWithCopy(path string, check func() error) error {
 	if err != nil {
 		return err
 	}
-	for n := int64(evictChunk); n == evictChunk && err == nil; {
-		n, err = io.Copy(to, io.LimitReader(from, evictChunk))
-		err = errors.Join(err, to.Sync(), check())
-	}
-	if err = errors.Join(err, to.Close()); err != nil {
-		return errors.Join(err, os.Remove(to.Name()))
-	}
-	return os.Rename(to.Name(), path)
+	return durable.Replace(path, to, func(io.Writer) (err error) {
+		for n := int64(evictChunk); n == evictChunk && err == nil; {
+			n, err = io.Copy(to, io.LimitReader(from, evictChunk))
+			err = errors.Join(err, to.Sync(), check())
+		}
+		return err
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/store"
 	"workmanager/node/pull"
 	peersync "workmanager/sync"
@@ -192,13 +193,7 @@ func (q *Queue) awaitMarked(ctx context.Context, id jobs.ID, deadline time.Time)
 		if err == nil && found && row.Job.Pulled {
 			return row, true
 		}
-		t := time.NewTimer(2 * time.Millisecond)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-		}
-		t.Stop()
-		if ctx.Err() != nil || err != nil || !time.Now().Before(deadline) {
+		if ctxtime.Sleep(ctx, 2*time.Millisecond) != nil || err != nil || !time.Now().Before(deadline) {
 			return jobs.Row{}, false
 		}
 	}

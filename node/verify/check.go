@@ -5,9 +5,9 @@ import (
 	"crypto/sha512"
 	"runtime"
 	"slices"
-	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/store"
 	"workmanager/jobs/worker"
@@ -79,12 +79,7 @@ func (v *Verifier) Run(ctx context.Context) error {
 	for {
 		if err := v.Check(ctx); err != nil && ctx.Err() == nil && v.store.Err() == nil {
 			v.log.Warn("cannot verify a value, will retry", "err", err)
-			t := time.NewTimer(retryAfter)
-			select {
-			case <-t.C:
-			case <-ctx.Done():
-			}
-			t.Stop()
+			_ = ctxtime.Sleep(ctx, retryAfter) // the loop checks ctx
 			continue
 		}
 		select {

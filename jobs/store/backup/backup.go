@@ -88,13 +88,11 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 		return Info{}, err
 	}
 	info.Bytes = to.size
-	if _, err := part.Write(trailer(&info, to.hash)); err != nil {
-		return Info{}, fmt.Errorf("back up: %w", err)
-	}
-	if err := errors.Join(part.Sync(), part.Close()); err != nil {
-		return Info{}, fmt.Errorf("back up: %w", err)
-	}
-	if err := os.Rename(part.Name(), out); err != nil {
+	err = durable.Replace(out, part, func(w io.Writer) error {
+		_, err := w.Write(trailer(&info, to.hash))
+		return err
+	})
+	if err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	if err := durable.TrySyncDir(filepath.Dir(out)); err != nil {
