@@ -1,9 +1,11 @@
 package agent
 
 import (
+	"bytes"
 	"debug/elf"
 	"fmt"
 	"io"
+	"os"
 	"path"
 	"slices"
 	"strconv"
@@ -127,4 +129,27 @@ func isNewerVersion(a, b string) bool {
 		n, _ := strconv.Atoi(y)
 		return m - n
 	}) > 0
+}
+
+// StartProblem returns why no worker could execute the file, or "" if the file is a Linux
+// executable or a valid script.
+func StartProblem(name string) (string, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return "", fmt.Errorf("read the program: %w", err)
+	}
+	defer f.Close()
+	head, err := io.ReadAll(io.LimitReader(f, 256))
+	first, _, _ := bytes.Cut(head, []byte("\n"))
+	switch script := bytes.HasPrefix(first, []byte("#!")); {
+	case err != nil:
+		return "", fmt.Errorf("read the program: %w", err)
+	case script && bytes.Contains(first, []byte("\r")):
+		return name + " has Windows line endings (CRLF) and would not start; save it with LF", nil
+	case bytes.HasPrefix(head, []byte("\xEF\xBB\xBF")) || !bytes.HasPrefix(head, []byte("\x7fELF")) && jobs.UTF16(head) != nil:
+		return name + " has a byte order mark or is UTF-16, and would not start; save it as plain UTF-8", nil
+	case !script && !bytes.HasPrefix(head, []byte("\x7fELF")):
+		return name + " is neither a Linux executable nor a script with a shebang line such as #!/bin/sh", nil
+	}
+	return "", nil
 }

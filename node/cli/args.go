@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/node/units"
 )
 
 // kind describes whether a flag takes a value.
@@ -134,7 +136,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 			}
 			flag = append(flag, args[i])
 		case k == optionalFlag && i+1 < len(args) && !strings.HasPrefix(args[i+1], "-"):
-			if _, err := parseDuration(args[i+1]); err == nil {
+			if _, err := units.ParseDuration(args[i+1]); err == nil {
 				i++
 				flag[0] += "=" + args[i]
 			}

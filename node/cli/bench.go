@@ -11,7 +11,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs/hashchain"
-	"workmanager/jobs/worker"
 	"workmanager/node/bench"
 	"workmanager/node/cli/screen"
 	"workmanager/node/display"
@@ -46,51 +45,6 @@ func (p *program) benchHashCommand() *cli.Command {
 	}
 }
 
-// hashBench is the JSON output of bench hash.
-type hashBench struct {
-	Machine machine       `json:"machine"`
-	Results []hashMeasure `json:"results"`
-}
-
-type machine struct {
-	OS   string `json:"os"`
-	Arch string `json:"arch"`
-	CPU  string `json:"cpu,omitempty"` // model name; a hypervisor may mask it
-	// Features lists the CPU features that the kernels use.
-	Features []string `json:"features,omitempty"`
-	CPUs     int      `json:"cpus"`
-	Go       string   `json:"go"`
-	GOAMD64  string   `json:"goamd64,omitempty"`
-	// Revision is the commit of this build, if known.
-	Revision string `json:"revision,omitempty"`
-}
-
-func thisMachine() machine {
-	b := readBuild()
-	return machine{OS: b.OS, Arch: b.Arch, CPU: cpuModel(), Features: hashchain.Features(), CPUs: worker.CPUs(), Go: b.Go,
-		GOAMD64: b.GOAMD64, Revision: b.commit()}
-}
-
-type hashMeasure struct {
-	Name        string  `json:"name"`
-	Kernel      string  `json:"kernel"`
-	Lanes       int     `json:"lanes"`
-	Iterations  uint64  `json:"iterations,omitempty"` // of each job of an executor
-	Nanoseconds float64 `json:"ns_per_hash"`          // median
-	Step        float64 `json:"ns_per_step"`
-	Least       float64 `json:"least_ns_per_hash"`
-	P10         float64 `json:"p10_ns_per_hash"`
-	P90         float64 `json:"p90_ns_per_hash"`
-	Rate        float64 `json:"hashes_per_second"`
-	Ratio       float64 `json:"ratio"`                     // to the baseline
-	OfKernel    float64 `json:"ratio_to_kernel,omitempty"` // of an executor, to its bare kernel
-	Cycles      float64 `json:"cycles_per_hash"`
-	Chains      int     `json:"chains"` // active at once
-	Cores       int     `json:"cores"`
-	OfOne       float64 `json:"ratio_to_one_core,omitempty"` // of several cores at once
-	Repetitions int     `json:"repetitions"`
-}
-
 func (p *program) benchHash(c *cli.Context) error {
 	if c.Int("repetitions") == 0 {
 		return usagef("--repetitions must be at least 1: 0 given")
@@ -104,36 +58,30 @@ func (p *program) benchHash(c *cli.Context) error {
 			return usagef("--kernels: this machine cannot run %q", name)
 		}
 	}
-	ms, err := hashchain.Measure(c.Context, c.Int("repetitions"), only...)
+	results, err := bench.Hash(c.Context, c.Int("repetitions"), only...)
 	if err != nil {
 		return err
 	}
-	out := hashBench{Machine: thisMachine()}
-	rows := make([][]any, len(ms))
-	for i, m := range ms {
-		h := hashMeasure{Name: m.Name, Kernel: m.Kernel, Lanes: m.Lanes, Iterations: m.Iterations, Nanoseconds: m.Median, Step: m.Median * float64(m.Chains),
-			Least: m.Least, P10: m.P10, P90: m.P90, Rate: 1e9 / m.Median, Ratio: m.Ratio, OfKernel: m.OfKernel, Repetitions: m.Repetitions,
-			Cycles: m.Cycles, Chains: m.Chains, Cores: m.Cores, OfOne: m.OfOne}
-		out.Results = append(out.Results, h)
-		of := ""
+	mc := bench.ThisMachine()
+	if f := format(c); f != formatTable {
+		return p.printJSON(f, map[string]any{"machine": mc, "results": results})
+	}
+	rows := make([][]any, len(results))
+	for i, m := range results {
+		of, iterations := "", ""
 		if m.OfKernel > 0 {
 			of = fmt.Sprintf("%.1f%% of its kernel", 100*m.OfKernel)
 		}
 		if m.OfOne > 0 {
 			of = fmt.Sprintf("%.2fx one core", m.OfOne)
 		}
-		iterations := ""
 		if m.Iterations > 0 {
 			iterations = fmt.Sprint(m.Iterations)
 		}
-		rows[i] = []any{m.Name, m.Kernel, m.Chains, iterations, fmt.Sprintf("%.0f", h.Step), fmt.Sprintf("%.1f", m.Median),
-			fmt.Sprintf("%.1f", m.Least), fmt.Sprintf("%.1f-%.1f", m.P10, m.P90), fmt.Sprintf("%.0f", m.Cycles), display.Number(h.Rate), fmt.Sprintf("%.2fx", m.Ratio), of}
+		rows[i] = []any{m.Name, m.Kernel, m.Chains, iterations, fmt.Sprintf("%.0f", m.Step), fmt.Sprintf("%.1f", m.Nanoseconds),
+			fmt.Sprintf("%.1f", m.Least), fmt.Sprintf("%.1f-%.1f", m.P10, m.P90), fmt.Sprintf("%.0f", m.Cycles), display.Number(m.Rate), fmt.Sprintf("%.2fx", m.Ratio), of}
 	}
-	if f := format(c); f != formatTable {
-		return p.printJSON(f, out)
-	}
-	mc := out.Machine
-	fmt.Fprintf(p.stdout, "%s/%s, %d CPUs, %s; workmanager bench hash --repetitions %d\n", mc.OS, mc.Arch, mc.CPUs, mc.Go, ms[0].Repetitions)
+	fmt.Fprintf(p.stdout, "%s/%s, %d CPUs, %s; workmanager bench hash --repetitions %d\n", mc.OS, mc.Arch, mc.CPUs, mc.Go, results[0].Repetitions)
 	fmt.Fprintf(p.stdout, "GOAMD64=%s, built from %s\n", cmp.Or(mc.GOAMD64, "none"), cmp.Or(mc.Revision, "an unknown commit"))
 	fmt.Fprintf(p.stdout, "%s; features: %s\n", cmp.Or(mc.CPU, "CPU unknown"), cmp.Or(strings.Join(mc.Features, " "), "none used by a kernel"))
 	for _, k := range hashchain.Kernels() {
@@ -142,20 +90,6 @@ func (p *program) benchHash(c *cli.Context) error {
 		}
 	}
 	return p.printTable([]string{"NAME", "KERNEL", "CHAINS", "ITERATIONS", "NS/STEP", "NS/HASH", "MIN", "P10-P90", "CYCLES", "HASH/S", "RATIO", ""}, rows)
-}
-
-// cpuModel returns the processor's model name, or "" if it is unknown.
-func cpuModel() string {
-	b, err := os.ReadFile("/proc/cpuinfo")
-	if err != nil {
-		return ""
-	}
-	for line := range strings.Lines(string(b)) {
-		if name, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "model name" {
-			return strings.TrimSpace(value)
-		}
-	}
-	return ""
 }
 
 func (p *program) benchQueueCommand() *cli.Command {
@@ -204,9 +138,9 @@ func (p *program) benchQueue(c *cli.Context) error {
 		return err
 	}
 	out := struct {
-		Machine machine        `json:"machine"`
+		Machine bench.Machine  `json:"machine"`
 		Figures []bench.Figure `json:"figures"`
-	}{thisMachine(), figures}
+	}{bench.ThisMachine(), figures}
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, out)
 	}

@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -119,24 +117,11 @@ func checkRunnable(name string) error {
 	if statRegular(name) == nil {
 		return usagef("%s: not a regular file", name)
 	}
-	f, err := os.Open(name)
-	if err != nil {
-		return fmt.Errorf("read the program: %w", err)
+	problem, err := agent.StartProblem(name)
+	if problem != "" {
+		return usagef("%s", problem)
 	}
-	defer f.Close()
-	head, err := io.ReadAll(io.LimitReader(f, 256))
-	first, _, _ := bytes.Cut(head, []byte("\n"))
-	switch script := bytes.HasPrefix(first, []byte("#!")); {
-	case err != nil:
-		return fmt.Errorf("read the program: %w", err)
-	case script && bytes.Contains(first, []byte("\r")):
-		return usagef("%s has Windows line endings (CRLF) and would not start; save it with LF", name)
-	case bytes.HasPrefix(head, []byte("\xEF\xBB\xBF")) || !bytes.HasPrefix(head, []byte("\x7fELF")) && jobs.UTF16(head) != nil:
-		return usagef("%s has a byte order mark or is UTF-16, and would not start; save it as plain UTF-8", name)
-	case !script && !bytes.HasPrefix(head, []byte("\x7fELF")):
-		return usagef("%s is neither a Linux executable nor a script with a shebang line such as #!/bin/sh", name)
-	}
-	return nil
+	return err
 }
 
 func (p *program) programList(c *cli.Context) error {

@@ -3,8 +3,6 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -109,45 +107,18 @@ func (p *program) simulate(c *cli.Context) error {
 		return usagef("--steps must be at least 1: %d given", c.Int("steps"))
 	}
 	config := simConfig(c)
-	var next atomic.Uint64
-	var mu sync.Mutex // guards total, bad, failed, violations and what is printed
-	var total sim.Stats
-	var bad int
-	var failed error
-	violations := []string{}
-	began := time.Now()
-	var all sync.WaitGroup
-	for range worker.CPUs() {
-		all.Go(func() {
-			for c.Context.Err() == nil {
-				i := next.Add(1) - 1
-				if i >= runs {
-					return
-				}
-				one := config
-				one.Seed += i
-				out, err := sim.Run(one)
-				mu.Lock()
-				total.Add(out.Stats)
-				if err != nil && failed == nil {
-					failed = fmt.Errorf("seed %d: %w", one.Seed, err)
-				}
-				if out.Violation != nil {
-					bad++
-					said := fmt.Sprintf("VIOLATION %v\n  repeat: %s", out.Violation, repeatCommand(one))
-					if format(c) == formatTable {
-						fmt.Fprintln(p.stdout, said)
-					} else if len(violations) < 100 {
-						violations = append(violations, said)
-					}
-				}
-				mu.Unlock()
-			}
-		})
-	}
-	all.Wait()
-	if failed != nil {
-		return failed
+	bad, violations, began := 0, []string{}, time.Now()
+	total, err := sim.RunSeeds(c.Context, config, runs, func(cfg sim.Config, violation error) {
+		bad++
+		text := fmt.Sprintf("VIOLATION %v\n  repeat: %s", violation, repeatCommand(cfg))
+		if format(c) == formatTable {
+			fmt.Fprintln(p.stdout, text)
+		} else if len(violations) < 100 {
+			violations = append(violations, text)
+		}
+	})
+	if err != nil {
+		return err
 	}
 	took := time.Since(began)
 	if f := format(c); f != formatTable {

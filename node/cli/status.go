@@ -108,7 +108,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 	if n := s.Audit.Disputed + s.Audit.Doubted; n > 0 {
 		fmt.Fprintf(p.stdout, "%s to be recomputed.\n", jobs.Plural(n, "value"))
 	}
-	for _, line := range append(append(shareOf(s), doctor.PeerProblems(s)...), certTrouble(s)...) {
+	for _, line := range append(append(shareOf(s), doctor.PeerProblems(s)...), doctor.CertificateProblems(s)...) {
 		fmt.Fprintln(p.stdout, line)
 	}
 	state := "healthy"
@@ -219,22 +219,6 @@ func peerState(peer api.PeerStatus) string {
 		return "no gossip"
 	}
 	return "healthy"
-}
-
-// certTrouble returns a sentence for each certificate that expires soon.
-func certTrouble(s api.Status) []string {
-	c := s.Certificate
-	if c == nil {
-		return nil
-	}
-	var out []string
-	if c.DaysLeft < doctor.WarnDays {
-		out = append(out, fmt.Sprintf("The certificate of %s expires in %s, on %s: workmanager init --renew.", s.Node, jobs.Plural(max(c.DaysLeft, 0), "day"), c.ExpiresAt.Format(time.DateOnly)))
-	}
-	if c.CADaysLeft < doctor.WarnDays {
-		out = append(out, fmt.Sprintf("The certificate authority of the pair expires in %s, on %s: create new keys.", jobs.Plural(max(c.CADaysLeft, 0), "day"), c.CAExpiresAt.Format(time.DateOnly)))
-	}
-	return out
 }
 
 // forecast is the node's sentence on the queue, the one that its page shows,

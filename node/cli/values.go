@@ -3,8 +3,6 @@ package cli
 import (
 	"fmt"
 	"math"
-	"math/big"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,10 +12,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/units"
 )
 
-// This file parses the values of flags and environment variables. The parsers of urfave/cli
-// read 010 as 8 and 1,5KB as 15000; these reject ambiguous input and suggest a valid form.
+// This file has the value types of flags and environment variables. They replace the parsers of
+// urfave/cli, which read 010 as 8 and 1,5KB as 15000.
 //
 // Set must accept the result of String, because urfave/cli uses String to copy a flag to its
 // aliases and to implement c.Int and similar getters.
@@ -64,7 +63,7 @@ func (v *intValue) Set(s string) error {
 		v.text = v.negative
 		return nil
 	}
-	n, suggestion, ok := parseInt(s)
+	n, suggestion, ok := units.ParseInt(s)
 	switch {
 	case suggestion != "":
 		return fmt.Errorf("invalid integer %q; use %s", s, suggestion)
@@ -83,7 +82,7 @@ func (v *intValue) Set(s string) error {
 type iterationsValue struct{ n uint64 }
 
 func (v *iterationsValue) Set(s string) error {
-	n, suggestion, ok := parseInt(s)
+	n, suggestion, ok := units.ParseInt(s)
 	if suggestion != "" {
 		return fmt.Errorf("invalid integer %q; use %s", s, suggestion)
 	}
@@ -105,7 +104,7 @@ func (v *iterationsValue) String() string {
 type size struct{ n int64 }
 
 func (v *size) Set(s string) error {
-	n, err := parseSize(s)
+	n, err := units.ParseSize(s)
 	if err == nil {
 		v.n = n
 	}
@@ -115,7 +114,7 @@ func (v *size) Set(s string) error {
 func (v *size) String() string {
 	if v.n > 0 {
 		b := strings.ReplaceAll(strings.ReplaceAll(humanize.IBytes(uint64(v.n)), ".0 ", ""), " ", "")
-		if n, err := parseSize(b); err == nil && n == v.n {
+		if n, err := units.ParseSize(b); err == nil && n == v.n {
 			return b
 		}
 	}
@@ -131,35 +130,15 @@ type floatValue struct {
 func (v *floatValue) String() string { return strconv.FormatFloat(v.f, 'g', -1, 64) }
 
 func (v *floatValue) Set(s string) error {
-	if d, err := parseDuration(s); err == nil && v.seconds {
-		v.f = d.Seconds()
-		return nil
+	parse := units.ParseFloat
+	if v.seconds {
+		parse = units.ParseSeconds
 	}
-	text := strings.TrimSpace(s)
-	f, err := strconv.ParseFloat(text, 64)
-	percent, isPercent := strings.CutSuffix(text, "%")
-	if forms := canonicalForms(percent); len(forms) == 1 {
-		percent = forms[0]
+	f, err := parse(s)
+	if err == nil {
+		v.f = f
 	}
-	share, perr := strconv.ParseFloat(strings.TrimSpace(percent), 64)
-	if isPercent && perr == nil {
-		return fmt.Errorf("invalid number %q; use %g", s, share/100)
-	}
-	if err != nil {
-		if suggestion := suggestForms(text, func(form string) error { return (&floatValue{seconds: v.seconds}).Set(form) }); suggestion != "" {
-			return fmt.Errorf("invalid number %q; use %s", s, suggestion)
-		}
-	}
-	switch {
-	case (err != nil || math.IsNaN(f) || math.IsInf(f, 0)) && v.seconds:
-		return fmt.Errorf("invalid number of seconds %q; examples: 300, 5m", s)
-	case err != nil || math.IsNaN(f) || math.IsInf(f, 0):
-		return fmt.Errorf("invalid number %q; example: 0.5", s)
-	case f < 0:
-		return fmt.Errorf("%q is negative", s)
-	}
-	v.f = f
-	return nil
+	return err
 }
 
 // durationValue is a non-negative duration.
@@ -168,7 +147,7 @@ type durationValue struct{ d time.Duration }
 func (v *durationValue) String() string { return v.d.String() }
 
 func (v *durationValue) Set(s string) error {
-	d, err := parseDuration(s)
+	d, err := units.ParseDuration(s)
 	if err == nil {
 		v.d = d
 	}
@@ -189,7 +168,7 @@ func (v *optionalInterval) Set(s string) error {
 		v.on = on
 		return nil
 	}
-	d, err := parseDuration(s)
+	d, err := units.ParseDuration(s)
 	if err != nil || d <= 0 {
 		return fmt.Errorf("invalid interval %q; example: 2s", s)
 	}
@@ -223,166 +202,6 @@ func (v *choice) Set(s string) error {
 }
 
 func (v *choice) String() string { return v.value }
-
-var (
-	plainNumber = regexp.MustCompile(`^[0-9]+(?:_[0-9]+)*(?:\.[0-9]+)?(?:[eE]\+?[0-9]{1,2})?`)
-	// localNumber matches a number with digit grouping or a decimal comma, and its unit.
-	localNumber = regexp.MustCompile(`^([0-9]+(?:[,. '’\x{A0}\x{2009}\x{202F}][0-9]+)+)(\s*[A-Za-zµ%]*)$`)
-	grouped     = regexp.MustCompile(`^[0-9]{1,3}(?:[,. '’\x{A0}\x{2009}\x{202F}][0-9]{2,3})*[,. '’\x{A0}\x{2009}\x{202F}][0-9]{3}$`) // includes Indian grouping: 10,00,000
-	notDigits   = regexp.MustCompile(`[^0-9]`)
-)
-
-// leadingNumber returns the exact value of the number at the start of s, and the rest of s.
-func leadingNumber(s string) (n *big.Rat, rest string, ok bool) {
-	text := plainNumber.FindString(s)
-	if text == "" {
-		return nil, s, false
-	}
-	n, ok = new(big.Rat).SetString(strings.ReplaceAll(text, "_", ""))
-	return n, strings.TrimSpace(s[len(text):]), ok
-}
-
-// power returns base^exp.
-func power(base, exp int64) *big.Rat {
-	return new(big.Rat).SetInt(new(big.Int).Exp(big.NewInt(base), big.NewInt(exp), nil))
-}
-
-// canonicalForms returns the possible meanings of a localized number in our syntax: 1.234,5 is
-// 1234.5, and 1,234 is either 1234 or 1.234.
-func canonicalForms(s string) []string {
-	m := localNumber.FindStringSubmatch(s)
-	if m == nil {
-		return nil
-	}
-	whole, fraction, unit := m[1], "", m[2]
-	if i := strings.LastIndexAny(whole, ",."); i >= 0 && strings.Count(whole, whole[i:i+1]) == 1 {
-		whole, fraction = whole[:i], whole[i+1:]
-	}
-	plain := notDigits.ReplaceAllString(whole, "")
-	switch {
-	case plain != whole && !grouped.MatchString(whole) || notDigits.MatchString(fraction):
-		return nil
-	case fraction == "":
-		return []string{plain + unit}
-	case plain == whole && len(fraction) == 3 && len(whole) <= 3 && whole != "0":
-		return []string{whole + fraction + unit, whole + "." + fraction + unit}
-	}
-	return []string{plain + "." + fraction + unit}
-}
-
-// suggestForms joins the canonical forms of s that differ from s and that parse accepts.
-func suggestForms(s string, parse func(string) error) string {
-	return strings.Join(slices.DeleteFunc(canonicalForms(s), func(form string) bool { return form == s || parse(form) != nil }), " or ")
-}
-
-// parseInt parses a non-negative integer such as 1000000, 1_000_000, 1M, 1.5M or 5e6. If s is
-// invalid, suggestion may hold a valid spelling.
-func parseInt(s string) (n uint64, suggestion string, ok bool) {
-	text := strings.TrimSpace(s)
-	reject := func() (uint64, string, bool) {
-		return 0, suggestForms(text, func(form string) error {
-			if _, _, ok := parseInt(form); !ok {
-				return strconv.ErrSyntax
-			}
-			return nil
-		}), false
-	}
-	if grouped.MatchString(text) { // 1.000 is 1000 or 1, depending on the locale
-		return reject()
-	}
-	if n, err := strconv.ParseUint(text, 0, 64); err == nil && len(text) > 2 && strings.ContainsRune("xXoObB", rune(text[1])) {
-		return n, "", true
-	}
-	r, unit, ok := leadingNumber(text)
-	if ok && unit != "" {
-		i := strings.Index("KMGT", strings.ToUpper(unit))
-		if ok = i >= 0 && len(unit) == 1; ok {
-			r.Mul(r, power(1000, int64(i)+1))
-		}
-	}
-	if !ok || !r.IsInt() {
-		return reject()
-	}
-	if !r.Num().IsUint64() {
-		return math.MaxUint64, "", true
-	}
-	return r.Num().Uint64(), "", true
-}
-
-// parseSize parses a number of bytes such as 1000000, 1.5MB, 64MiB, 64 MiB or 1G.
-func parseSize(s string) (int64, error) {
-	text := strings.TrimSpace(s)
-	n, unit, ok := leadingNumber(text)
-	if ok && unit == "" {
-		ok = n.IsInt() && !grouped.MatchString(text) // 1.000
-	} else if ok {
-		letters := strings.TrimSuffix(strings.ToUpper(unit), "B")
-		base := int64(1000)
-		if binary, is := strings.CutSuffix(letters, "I"); is {
-			letters, base = binary, 1024
-		}
-		i := strings.Index("KMGTPE", letters)
-		switch {
-		case letters == "" && base == 1000: // 5B
-		case len(letters) == 1 && i >= 0:
-			n.Mul(n, power(base, int64(i)+1))
-		default:
-			ok = false
-		}
-	}
-	if ok {
-		whole := new(big.Int).Quo(n.Num(), n.Denom()) // round down: 1.3MiB is not a whole number of bytes
-		if whole.IsInt64() {
-			return whole.Int64(), nil
-		}
-		return 0, fmt.Errorf("%q is too large", s)
-	}
-	if suggestion := suggestForms(text, func(form string) error { _, err := parseSize(form); return err }); suggestion != "" {
-		return 0, fmt.Errorf("invalid size %q; use %s", s, suggestion)
-	}
-	return 0, fmt.Errorf("invalid size %q; examples: 1000000, 64MiB", s)
-}
-
-var dayPrefix = regexp.MustCompile(`^([0-9]+(?:\.[0-9]+)?)([dw])(.*)$`)
-
-// parseDuration is like time.ParseDuration, but also accepts spaces, days (30d) and weeks (2w).
-func parseDuration(s string) (time.Duration, error) {
-	text := strings.Join(strings.Fields(s), "")
-	var days time.Duration
-	for m := dayPrefix.FindStringSubmatch(text); m != nil; m = dayPrefix.FindStringSubmatch(text) {
-		n, _ := strconv.ParseFloat(m[1], 64) // the pattern guarantees a number
-		if m[2] == "w" {
-			n *= 7
-		}
-		if days += time.Duration(n * 24 * float64(time.Hour)); n > 100*365 || days < 0 {
-			return 0, fmt.Errorf("%q is too long", s)
-		}
-		if text = m[3]; text == "" {
-			return days, nil
-		}
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		if suggestion := suggestForms(text, func(form string) error { _, err := parseDuration(form); return err }); suggestion != "" {
-			return 0, fmt.Errorf("invalid duration %q; use %s", s, suggestion)
-		}
-		if forms := canonicalForms(text); forms != nil {
-			text = forms[0]
-		}
-		if _, rest, ok := leadingNumber(text); ok && rest == "" {
-			return 0, fmt.Errorf("%q has no unit; use %ss, %sm, %sh or %sd", s, text, text, text, text)
-		}
-	}
-	switch {
-	case err != nil:
-		return 0, fmt.Errorf("invalid duration %q; examples: 500ms, 10m, 30d", s)
-	case d < 0:
-		return 0, fmt.Errorf("%q is negative", s)
-	case d > math.MaxInt64-days:
-		return 0, fmt.Errorf("%q is too long", s)
-	}
-	return days + d, nil
-}
 
 // fileNames collects the values of a repeated flag. StringSliceFlag would split them at commas.
 type fileNames struct{ list []string }

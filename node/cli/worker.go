@@ -2,44 +2,31 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"regexp"
 	"runtime"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/ec2/awscloud"
-	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/worker"
 	"workmanager/node"
-	"workmanager/node/agent"
-	"workmanager/web/client"
+	"workmanager/node/remote"
 )
 
-// A client is a source of leases: a worker elsewhere computes as one in a node does.
-var _ worker.Source = (*client.Client)(nil)
-
 const (
-	// workerHeartbeat is how often a worker elsewhere renews its leases, which
-	// last for 7 s from then.
+	// workerHeartbeat is how often a remote worker renews its leases, which last for 7 s.
 	workerHeartbeat = 2 * time.Second
-	// talkThreads is how many threads may talk beside those that compute.
-	talkThreads = 2
-	maxCores    = 4096
-	// spotMargin is how long before a Spot termination the running programs are released.
-	spotMargin = 20 * time.Second
+	// ioThreads is the number of threads added to the computing threads, for requests to the nodes.
+	ioThreads = 2
+	maxCores  = 4096
 )
 
 func (p *program) workerCommand() *cli.Command {
@@ -75,97 +62,44 @@ func (p *program) workerCommand() *cli.Command {
 	}
 }
 
-func (p *program) worker(c *cli.Context) error {
-	cfg, err := workerConfig(c)
-	if err != nil {
+func (p *program) worker(c *cli.Context) (err error) {
+	cfg := remote.Config{Programs: c.Bool("programs"), Registered: c.Bool("registered") || c.Bool("ec2"), EC2: c.Bool("ec2"), SpotNotice: c.Bool("spot-notice")}
+	if cfg.Config, err = workerConfig(c); err != nil {
 		return err
 	}
-	log, _ := p.logger(c)
-	cfg.Log = log
-	kinds, err := workerKinds(c)
-	if err != nil {
+	cfg.Log, _ = p.logger(c)
+	if cfg.Kinds, err = workerKinds(c); err != nil {
 		return err
 	}
 	cl := p.client(c)
-	if len(kinds) == 0 { // program workers authenticate as clients
+	defer cl.Close()
+	if cfg.Client = cl; len(cfg.Kinds) == 0 { // program workers authenticate as clients
 		cl.Worker = cfg.Name
 	}
-	defer cl.Close()
-	if c.Bool("ec2") {
-		if err := onInstance(c, log, &cfg, cl); err != nil {
+	if cfg.EC2 {
+		if cl.Token != "" || c.IsSet("name") {
+			return usagef("--ec2 cannot be used with --name or --token: the nodes authenticate the instance itself")
+		}
+		if err := cfg.UseInstanceIdentity(c.Context); err != nil {
 			return err
 		}
 	}
 	if err := cl.Check(); err != nil {
 		return err
 	}
-	programs := c.Bool("registered") || c.Bool("ec2")
-	if programs && cl.Token == "" && cl.Instance == nil {
+	if cfg.Registered && cl.Token == "" && cl.Instance == nil {
 		return usagef("--registered needs a worker token (--token) and nodes with --keys; otherwise any caller could run code on this machine")
 	}
-	if cfg.Cores == 0 {
-		cfg.Cores = worker.CPUs()
-	}
-	// A thread that computes holds its place for a chunk: others have their own.
-	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + talkThreads)
-	log.Info("worker started", "worker", cfg.Name, "instance", cfg.Instance, "cores", cfg.Cores, "nodes", strings.Join(cl.URLs, " "))
+	cfg.Cores = cmp.Or(cfg.Cores, worker.CPUs())
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + ioThreads) // a computing thread does not yield within a chunk
+	cfg.Log.Info("worker started", "worker", cfg.Name, "instance", cfg.Instance, "cores", cfg.Cores, "nodes", strings.Join(cl.URLs, " "))
 	if f := format(c); f != formatTable {
 		if err := p.printJSON(f, workerStarted{cfg.Name, cfg.Instance, cfg.Cores, cl.URLs, cfg.Version, os.Getpid()}); err != nil {
 			return err
 		}
 	}
-	ctx, end := context.WithCancelCause(c.Context)
-	running, handBack := context.WithCancel(c.Context) // programs keep running after a Spot notice, until spotMargin
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer handBack()
-	defer end(nil)
-	if asked := c.Bool("spot-notice") || c.Bool("ec2"); asked || awscloud.OnInstance() {
-		watching.Go(func() {
-			watchTermination(ctx, log, awscloud.NewNotices(0), asked, func(at time.Time) {
-				end(nil)
-				select {
-				case <-time.After(time.Until(at.Add(-spotMargin))):
-				case <-running.Done():
-				}
-				handBack()
-			})
-		})
-	}
-	src := &refusable{directed: cl, now: time.Now, end: end}
-	switch {
-	case c.Bool("ec2"):
-		src.most = refusedTimeout
-	case cl.RenewToken == nil: // a token file may still be replaced
-		src.most, src.first = strangerTimeout, true
-	}
-	if len(kinds) > 0 {
-		if slices.ContainsFunc(kinds, agent.Kind.RunsClientCommand) {
-			err = requireTokens(ctx, cl)
-		}
-		if err == nil {
-			err = agent.Work(ctx, cfg, cl, kinds)
-		}
-		if !c.Bool("programs") || jobs.CodeOf(err) != jobs.CodeForbidden || cl.Token == "" {
-			return err
-		}
-		cl.Worker, programs = cfg.Name, true
-		if _, refused := cl.Enrol(ctx); refused != nil {
-			return err
-		}
-		log.Info("a worker token owns no jobs; continuing as with --registered")
-	}
-	chains := func(cfg worker.Config) error { return p.compute(ctx, cfg, src) }
-	if programs {
-		err = agent.Registered{Config: cfg, Client: cl, IsInstance: c.Bool("ec2") || awscloud.OnInstance()}.Run(running, ctx, chains)
-	} else {
-		err = chains(cfg)
-	}
-	if err == nil {
-		log.Info("worker stopped", "worker", cfg.Name)
-	}
-	if cause := context.Cause(ctx); err == nil && c.Context.Err() == nil && jobs.CodeOf(cause) != jobs.CodeInternal {
-		return cause // nil if it was not the reason
+	if err = remote.Run(c.Context, cfg); errors.Is(err, remote.ErrNoTokens) {
+		return &failure{exit: exitUsage, code: "usage", err: err, hint: "start the node with --keys, or give the worker a fixed command: --kind NAME='COMMAND'"}
 	}
 	return err
 }
@@ -178,41 +112,6 @@ type workerStarted struct {
 	Nodes    []string `json:"nodes"`
 	Version  string   `json:"version"`
 	PID      int      `json:"pid"`
-}
-
-// notices reports that the machine of the worker will be terminated.
-type notices interface {
-	Available(ctx context.Context) bool
-	Wait(ctx context.Context) (awscloud.Interruption, error)
-}
-
-// watchTermination calls drain when the machine is about to be terminated. Unless
-// --spot-notice is given, it does not wait for a missing metadata service.
-func watchTermination(ctx context.Context, log *slog.Logger, n notices, asked bool, drain func(at time.Time)) {
-	if !asked && !n.Available(ctx) {
-		return
-	}
-	i, err := n.Wait(ctx)
-	if err != nil {
-		if ctx.Err() == nil { // else the worker ends
-			log.Warn("cannot watch for Spot notices", "err", err)
-		}
-		return
-	}
-	log.Info("Spot notice received; stopping", "action", i.Action, "at", i.Time)
-	drain(i.Time)
-}
-
-// compute runs the worker to its end.
-func (p *program) compute(ctx context.Context, cfg worker.Config, src *refusable) error {
-	err := worker.Run(ctx, cfg, src)
-	if errors.Is(err, worker.ErrCutOff) {
-		if refusal := src.refusal(); refusal != nil {
-			return refusal
-		}
-		return fmt.Errorf("giving up after %s: %w", cfg.CutoffTimeout, cmp.Or(src.unreachable(), client.ErrUnreachable))
-	}
-	return err
 }
 
 func workerConfig(c *cli.Context) (worker.Config, error) {

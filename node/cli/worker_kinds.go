@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +9,6 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/agent"
-	"workmanager/web/client"
 )
 
 // kindCommands collects the values of --kind.
@@ -64,27 +62,4 @@ func workerKinds(c *cli.Context) ([]agent.Kind, error) {
 		return nil, usagef("--ec2 cannot be used with --kind or --programs: an instance runs registered programs only, since other programs could impersonate it")
 	}
 	return kinds, nil
-}
-
-// requireTokens returns an error if a node accepts requests without a token, because any caller
-// could then choose what this worker runs. Unreachable nodes are skipped: a node without tokens
-// also refuses to lease such jobs.
-func requireTokens(ctx context.Context, cl *client.Client) error {
-	var authErr error
-	for _, url := range cl.URLs {
-		anonymous := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, CACopy: cl.CACopy, Rounds: 1}
-		_, err := anonymous.Status(ctx)
-		anonymous.Close()
-		if err == nil {
-			return &failure{exit: exitUsage, code: "usage", hint: "start the node with --keys, or give the worker a fixed command: --kind NAME='COMMAND'",
-				err: fmt.Errorf("node %s requires no tokens, so any caller could choose what this worker runs", url)}
-		}
-		if jobs.CodeOf(err) == jobs.CodeAuth {
-			authErr = err
-		}
-	}
-	if cl.Token == "" {
-		return authErr
-	}
-	return nil
 }

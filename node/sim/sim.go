@@ -1,12 +1,16 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/worker"
 )
 
 // Config describes a simulation. Equal Configs produce identical simulations.
@@ -171,3 +175,31 @@ type machineError struct{ error }
 
 // base is when a world begins.
 var base = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
+
+// RunSeeds runs n simulations with consecutive seeds from cfg.Seed, one per CPU at a time, until
+// ctx is done. It calls onViolation, never concurrently, for each run that violates an invariant.
+func RunSeeds(ctx context.Context, cfg Config, n uint64, onViolation func(Config, error)) (total Stats, firstErr error) {
+	var next atomic.Uint64
+	var mu sync.Mutex // guards the results and onViolation
+	var wg sync.WaitGroup
+	for range worker.CPUs() {
+		wg.Go(func() {
+			for i := next.Add(1) - 1; i < n && ctx.Err() == nil; i = next.Add(1) - 1 {
+				cfg := cfg
+				cfg.Seed += i
+				out, err := Run(cfg)
+				mu.Lock()
+				total.Add(out.Stats)
+				if err != nil && firstErr == nil {
+					firstErr = fmt.Errorf("seed %d: %w", cfg.Seed, err)
+				}
+				if out.Violation != nil {
+					onViolation(cfg, out.Violation)
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	return total, firstErr
+}

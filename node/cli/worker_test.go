@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"context"
-	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -13,96 +11,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"workmanager/ec2/awscloud"
-	"workmanager/jobs"
-	"workmanager/jobs/worker"
 	"workmanager/web/api"
-	"workmanager/web/client"
 )
-
-// answers is a Source whose Lease fails as it is told.
-type answers struct {
-	directed
-	err error
-}
-
-func (a *answers) Lease(context.Context, jobs.Worker, jobs.Capacity) ([]jobs.Lease, error) {
-	return nil, a.err
-}
-
-func TestRefusable(t *testing.T) {
-	refusal := jobs.Errorf(jobs.CodeForbidden, "no instance of ours")
-	later := jobs.Errorf(jobs.CodeUnavailable, "not so far")
-	for _, row := range []struct {
-		what string
-		says []error // each half a minute behind the last
-		ends bool
-	}{
-		{"let in", []error{nil, nil, nil, nil, nil}, false},
-		{"refused", []error{refusal, refusal, refusal}, false},
-		{"refused for long", []error{refusal, refusal, refusal, refusal}, true},
-		{"not known for long", []error{jobs.Errorf(jobs.CodeAuth, "x"), later, later, refusal}, true},
-		{"not so far", []error{later, later, later, later, later, later}, false},
-		{"let in at last", []error{refusal, refusal, refusal, nil, refusal, refusal, refusal}, false},
-		{"nobody there", []error{errors.New("x"), errors.New("x"), errors.New("x"), errors.New("x")}, false},
-	} {
-		a, now := &answers{}, time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
-		var ended error
-		r := &refusable{most: refusedTimeout, directed: a, now: func() time.Time { return now }, end: func(err error) { ended = err }}
-		for _, a.err = range row.says {
-			if _, err := r.Lease(t.Context(), jobs.Worker{}, jobs.Capacity{}); !errors.Is(err, a.err) {
-				t.Errorf("%s: Lease() = %v", row.what, err)
-			}
-			now = now.Add(30 * time.Second)
-		}
-		if (ended != nil) != row.ends || row.ends && !errors.Is(ended, refusal) {
-			t.Errorf("%s: ended with %v", row.what, ended)
-		}
-	}
-}
-
-func (a *answers) Orders(time.Duration) (bool, time.Duration) { return true, time.Second }
-
-// A worker that was once accepted keeps trying: its token may become valid again, and it may
-// hold unreported values.
-func TestRefusable_stopsOnlyIfNeverAccepted(t *testing.T) {
-	refusal := jobs.Errorf(jobs.CodeAuth, "not known")
-	for _, in := range []bool{false, true} {
-		a, now := &answers{}, time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
-		var ended error
-		r := &refusable{most: strangerTimeout, first: true, directed: a, now: func() time.Time { return now }, end: func(err error) { ended = err }}
-		if in {
-			_, _ = r.Lease(t.Context(), jobs.Worker{}, jobs.Capacity{}) // is let in
-		}
-		for a.err = refusal; now.Minute() < 9; now = now.Add(time.Second) {
-			_, _ = r.Lease(t.Context(), jobs.Worker{}, jobs.Capacity{}) // is refused
-		}
-		if (ended != nil) == in {
-			t.Errorf("let in before: %v; ended with %v", in, ended)
-		}
-		if err := r.refusal(); !errors.Is(err, refusal) {
-			t.Errorf("refusal() = %v", err)
-		}
-		a.err = client.ErrUnreachable
-		_, _ = r.Lease(t.Context(), jobs.Worker{}, jobs.Capacity{})
-		if err := r.refusal(); err != nil {
-			t.Errorf("refusal() of nodes that are away = %v", err)
-		}
-	}
-}
-
-// TestRefusable_passes_orders_on: a worker looks whether its Source is a Director.
-func TestRefusable_passes_orders_on(t *testing.T) {
-	d, ok := worker.Source(&refusable{directed: &answers{}}).(worker.Director)
-	if !ok {
-		t.Fatal("it is no Director")
-	}
-	if drain, most := d.Orders(time.Minute); !drain || most != time.Second {
-		t.Errorf("Orders() = %v, %v", drain, most)
-	}
-}
 
 // Outside EC2, the metadata address may belong to any host.
 func TestWorker_queriesMetadataOnlyOnEC2OrOnRequest(t *testing.T) {
@@ -195,5 +107,28 @@ func TestWorker_defaultCoresFollowGOMAXPROCS(t *testing.T) {
 	out, _ := cmd.Output() // it ends with 5: there is no node
 	if !strings.Contains(string(out), `"cores":3`) && !strings.Contains(string(out), `"cores": 3`) {
 		t.Errorf("it says %s, want 3 cores", out)
+	}
+}
+
+func TestNameOf_anyHostnameGivesValidUniqueName(t *testing.T) {
+	seen := map[string]string{}
+	for _, host := range []string{
+		"pc", "my-host.example.org", "my_host", "my-host", "büro-pc", "baro-pc", "_", "...", "日本", "日木", "a b", "x\n",
+		strings.Repeat("a", 63), strings.Repeat("a", 64), strings.Repeat("a", 65), strings.Repeat("ü", 64), "",
+	} {
+		name := nameOf(host)
+		if err := workerName(name); err != nil || name == "" || strings.HasPrefix(name, "-") {
+			t.Errorf("the worker of host %q is called %q: %v", host, name, err)
+		}
+		if other, ok := seen[name]; ok {
+			t.Errorf("the workers of hosts %q and %q are both called %q", host, other, name)
+		}
+		seen[name] = host
+	}
+	if got := nameOf("my-host.example.org"); got != "my-host.example.org" {
+		t.Errorf("a name that needs no change became %q", got)
+	}
+	if got := nameOf("my_host"); !strings.HasPrefix(got, "my-host-") {
+		t.Errorf("my_host became %q", got)
 	}
 }

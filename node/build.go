@@ -1,0 +1,50 @@
+package node
+
+import (
+	"runtime"
+	"runtime/debug"
+	"strings"
+)
+
+// Build describes how this binary was built.
+type Build struct {
+	Version  string `json:"version"`
+	Revision string `json:"revision,omitempty"`
+	Time     string `json:"time,omitempty"` // of the revision
+	Modified bool   `json:"modified"`       // the working tree had uncommitted changes
+	Go       string `json:"go"`
+	OS       string `json:"os"`
+	Arch     string `json:"arch"`
+	GOAMD64  string `json:"goamd64,omitempty"` // the instruction set level
+}
+
+// Commit returns the revision, with a note if there were uncommitted changes.
+func (b Build) Commit() string {
+	if b.Modified && b.Revision != "" {
+		return b.Revision + " and changes"
+	}
+	return b.Revision
+}
+
+// ReadBuild returns the build information of this binary.
+func ReadBuild() Build {
+	b := Build{Version: FindVersion(), Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH}
+	b.Modified = strings.HasSuffix(b.Version, "+dirty")
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return b
+	}
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			b.Revision = s.Value
+		case "GOAMD64":
+			b.GOAMD64 = s.Value
+		case "vcs.time":
+			b.Time = s.Value
+		case "vcs.modified":
+			b.Modified = s.Value == "true"
+		}
+	}
+	return b
+}

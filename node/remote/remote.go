@@ -1,0 +1,121 @@
+// Package remote runs a worker that leases jobs from nodes over HTTP. It chooses between hash
+// jobs and program jobs, reacts to Spot notices, and stops a worker that the nodes keep rejecting.
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/ec2/awscloud"
+	"workmanager/jobs"
+	"workmanager/jobs/worker"
+	"workmanager/node/agent"
+	"workmanager/web/client"
+
+	"workmanager/jobs/ctxtime"
+)
+
+// Config selects the jobs of a worker and its nodes.
+type Config struct {
+	worker.Config
+	Client *client.Client
+
+	Kinds      []agent.Kind // the program jobs to run instead of hash jobs
+	Programs   bool         // with a worker token, replace Kinds by Registered
+	Registered bool         // run registered programs as well as hash jobs
+	EC2        bool         // the worker is a fleet instance; see UseInstanceIdentity
+	SpotNotice bool         // watch for Spot notices even if the machine is not recognised as an instance
+}
+
+// ErrNoTokens means that a worker refuses to run clients' commands for a node without tokens.
+var ErrNoTokens = errors.New("requires no tokens, so any caller could choose what this worker runs")
+
+// Run leases and executes jobs until parent is done, the worker is drained or idle, or the nodes
+// stay unreachable or keep rejecting the worker.
+func Run(parent context.Context, cfg Config) (err error) {
+	cl, log := cfg.Client, cfg.Log
+	ctx, stop := context.WithCancelCause(parent)
+	running, release := context.WithCancel(parent) // programs keep running after a Spot notice, until spotMargin
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer release()
+	defer stop(nil)
+	if isRequested := cfg.SpotNotice || cfg.EC2; isRequested || awscloud.OnInstance() {
+		watching.Go(func() {
+			if at, ok := awaitSpotNotice(ctx, log, isRequested); ok {
+				stop(nil)
+				_ = ctxtime.Sleep(running, time.Until(at.Add(-spotMargin))) // release in either case
+				release()
+			}
+		})
+	}
+	src := &rejectionWatcher{source: cl, now: time.Now, stop: stop}
+	switch {
+	case cfg.EC2:
+		src.limit = instanceRejectionLimit
+	case cl.RenewToken == nil: // a token file may still be replaced
+		src.limit, src.untilAccepted = tokenRejectionLimit, true
+	}
+	if len(cfg.Kinds) > 0 {
+		if slices.ContainsFunc(cfg.Kinds, agent.Kind.RunsClientCommand) {
+			err = requireTokens(ctx, cl)
+		}
+		if err == nil {
+			err = agent.Work(ctx, cfg.Config, cl, cfg.Kinds)
+		}
+		if !cfg.Programs || jobs.CodeOf(err) != jobs.CodeForbidden || cl.Token == "" {
+			return err
+		}
+		cl.Worker, cfg.Registered = cfg.Name, true
+		if _, enrolErr := cl.Enrol(ctx); enrolErr != nil {
+			return err
+		}
+		log.Info("a worker token owns no jobs; continuing as with --registered")
+	}
+	chains := func(cfg worker.Config) error {
+		err := worker.Run(ctx, cfg, src)
+		if errors.Is(err, worker.ErrCutOff) {
+			return src.cutoffError(cfg.CutoffTimeout)
+		}
+		return err
+	}
+	if cfg.Registered {
+		err = agent.Registered{Config: cfg.Config, Client: cl, IsInstance: cfg.EC2 || awscloud.OnInstance()}.Run(running, ctx, chains)
+	} else {
+		err = chains(cfg.Config)
+	}
+	if err != nil {
+		return err
+	}
+	log.Info("worker stopped", "worker", cfg.Name)
+	if cause := context.Cause(ctx); parent.Err() == nil && jobs.CodeOf(cause) != jobs.CodeInternal {
+		return cause // set if the nodes rejected the worker
+	}
+	return nil
+}
+
+// requireTokens returns an error if a node accepts requests without a token, because any caller
+// could then choose what this worker runs. Unreachable nodes are skipped: a node without tokens
+// also refuses to lease such jobs.
+func requireTokens(ctx context.Context, cl *client.Client) error {
+	var authErr error
+	for _, url := range cl.URLs {
+		anonymous := &client.Client{URLs: []string{url}, CAFile: cl.CAFile, CACopy: cl.CACopy, Rounds: 1}
+		_, err := anonymous.Status(ctx)
+		anonymous.Close()
+		if err == nil {
+			return fmt.Errorf("node %s %w", url, ErrNoTokens)
+		}
+		if jobs.CodeOf(err) == jobs.CodeAuth {
+			authErr = err
+		}
+	}
+	if cl.Token == "" {
+		return authErr
+	}
+	return nil
+}
