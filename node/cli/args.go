@@ -16,8 +16,8 @@ type kind int
 
 const (
 	unknownFlag  kind = iota
-	switchFlag        // has no value
-	valueFlag         // has one, behind = or as the next argument
+	switchFlag        // takes no value
+	valueFlag         // takes a value, after = or as the next argument
 	optionalFlag      // a duration may follow
 )
 
@@ -43,7 +43,7 @@ func lookup(flags []cli.Flag, name string) kind {
 	return unknownFlag
 }
 
-// level is a command on the way to the innermost, and the flags given to it.
+// level is one command on the path to the innermost command, with the flags given to that command.
 type level struct {
 	command  *cli.Command // nil: the app
 	name     string       // as written
@@ -62,11 +62,10 @@ func (l *level) kind(name string) kind {
 	return lookup(l.flags, name)
 }
 
-// arrange puts args in the order the library wants: every flag directly behind
-// the command it belongs to, the arguments last. The library itself takes no
-// flag behind an argument, and none before its command. A flag goes to the
-// innermost command that has it; an unknown one goes to the innermost command,
-// which reports it. Arguments after "--" keep their order.
+// arrange reorders args for urfave/cli, which accepts flags only directly after their command and
+// before the arguments. A flag is assigned to the innermost command that defines the flag. An
+// unknown flag is assigned to the innermost command, which reports the error. Arguments after
+// "--" keep their order.
 func arrange(app *cli.App, args []string) ([]string, error) {
 	if len(args) < 2 || args[1] == parallelName && !completing(args) {
 		return args, nil
@@ -76,10 +75,10 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 	}
 	path := []*level{{flags: app.Flags, commands: app.Commands}}
 	inner := func() *level { return path[len(path)-1] }
-	var flags [][]string // each with its value, if that is an argument of its own
+	var flags [][]string // each flag, with a separate value if any
 	var rest []string
-	hasTail := false // arguments follow a "--"
-	astray := false  // an unknown flag precedes a word that may be a command or the flag's value
+	hasTail := false        // arguments follow a "--"
+	hasUnknownFlag := false // an unknown flag precedes a word that may be a command or the flag's value
 
 	for i := 1; i < len(args); i++ {
 		arg := args[i]
@@ -119,9 +118,9 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 		for j := len(path) - 1; j >= 0 && k == unknownFlag; j-- {
 			k = path[j].kind(name)
 		}
-		if k == unknownFlag { // perhaps it is of a command to come
+		if k == unknownFlag { // the flag may belong to a later subcommand
 			k = kindBelow(inner().commands, name)
-			astray = astray || k == unknownFlag && len(rest) == 0
+			hasUnknownFlag = hasUnknownFlag || k == unknownFlag && len(rest) == 0
 		}
 		flag := []string{arg}
 		switch {
@@ -144,7 +143,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 		flags = append(flags, flag)
 	}
 
-	if len(rest) > 0 && rest[len(rest)-1] != "--" && len(inner().commands) > 0 && !astray {
+	if len(rest) > 0 && rest[len(rest)-1] != "--" && len(inner().commands) > 0 && !hasUnknownFlag {
 		var group []string
 		for _, l := range path[1:] {
 			group = append(group, l.command.Name)
@@ -167,7 +166,7 @@ func arrange(app *cli.App, args []string) ([]string, error) {
 			return nil, inner().refuseInfoFlag(flag[0], isVersion)
 		}
 		if to.kind(name) == unknownFlag {
-			// One argument, so that the value is not taken for the command's.
+			// Join the value to the flag, so that the value is not taken for an argument.
 			flag = []string{strings.Join(flag, "=")}
 		}
 		to.given = append(to.given, flag...)
@@ -198,8 +197,8 @@ func (l *level) takesFiles() bool {
 	return l.command != nil && strings.Contains(l.command.ArgsUsage, "FILE")
 }
 
-// checkAmbiguous refuses args[i] if it is both a flag and the name of a file. A pattern such as *
-// may have produced it, and the file would then be skipped or change what the command does.
+// checkAmbiguous rejects args[i] if it is both a flag and a file name. The argument may come from
+// a pattern such as *, and the file would then be skipped or change the command's behaviour.
 func (l *level) checkAmbiguous(args []string, i int) error {
 	arg := args[i]
 	switch {
@@ -251,7 +250,7 @@ func completing(args []string) bool {
 func arrangeCompletion(app *cli.App, args []string) ([]string, error) {
 	line, ask := args[:len(args)-1], args[len(args)-1]
 	if last := line[len(line)-1]; len(line) > 1 && strings.HasPrefix(last, "-") {
-		line = line[:len(line)-1] // the library completes the one in os.Args
+		line = line[:len(line)-1] // urfave/cli reads the partial flag from os.Args
 	}
 	if slices.Contains(line, "--") {
 		return nil, usagef("no completions after --")
@@ -260,7 +259,7 @@ func arrangeCompletion(app *cli.App, args []string) ([]string, error) {
 	return append(slices.Clip(line), ask), err
 }
 
-// undashed is a flag without its one or two dashes.
+// undashed removes the leading one or two dashes of a flag.
 func undashed(arg string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(arg, "-"), "-")
 }
@@ -274,8 +273,8 @@ func find(commands []*cli.Command, name string) *cli.Command {
 	return nil
 }
 
-// kindBelow is the kind of the flag of this name in the commands below. A test
-// checks that it is the same in all of them.
+// kindBelow returns the kind of the named flag in any of the commands or their subcommands. A test
+// checks that all commands agree on the kind.
 func kindBelow(commands []*cli.Command, name string) kind {
 	for _, c := range commands {
 		if k := lookup(c.Flags, name); k != unknownFlag {

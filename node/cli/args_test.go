@@ -125,7 +125,7 @@ func formatsOf(f cli.Flag) []string {
 	switch v := f.(*cli.GenericFlag).Value.(type) {
 	case *choice:
 		return v.of
-	case *placed:
+	case *terminalFormat:
 		return v.of
 	}
 	return nil
@@ -144,12 +144,12 @@ func TestFlags(t *testing.T) {
 			if name == "init" && long == "node" {
 				want = "WORKMANAGER_INIT_NODE" // WORKMANAGER_NODE has URLs
 			}
-			twins := []string{want}
+			variables := []string{want}
 			if isFilterFlag(f) || name == runName && !slices.Contains([]string{"node", "token", "ca"}, long) {
-				twins = nil // a setting for nodes is none for a run
+				variables = nil // run ignores the variables of nodes
 			}
-			if got := f.(cli.DocGenerationFlag).GetEnvVars(); !slices.Equal(got, twins) {
-				t.Errorf("%s --%s has the twins %q, want %s", name, long, got, want)
+			if got := f.(cli.DocGenerationFlag).GetEnvVars(); !slices.Equal(got, variables) {
+				t.Errorf("%s --%s has the variables %q, want %s", name, long, got, want)
 			}
 			if f.(cli.DocGenerationFlag).GetUsage() == "" {
 				t.Errorf("%s --%s has no words of help", name, long)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -57,8 +58,8 @@ func (p *program) restoreCommand() *cli.Command {
 	}
 }
 
-// kept describes a backup in the output.
-type kept struct {
+// backupReport describes a backup in the output.
+type backupReport struct {
 	File    string    `json:"file"`
 	DataDir string    `json:"data_dir,omitempty"`
 	Node    string    `json:"node"`
@@ -75,11 +76,11 @@ type kept struct {
 	Lacking      int64 `json:"lacking"`
 }
 
-func keptOf(file, dir string, b node.BackupInfo) kept {
-	return kept{file, dir, b.Node, b.MadeAt, b.Schema, b.Jobs, b.Open, b.Results, b.Bytes, b.SHA256, b.Contents, b.ContentBytes, b.Lacking}
+func newBackupReport(file, dir string, b node.BackupInfo) backupReport {
+	return backupReport{file, dir, b.Node, b.MadeAt, b.Schema, b.Jobs, b.Open, b.Results, b.Bytes, b.SHA256, b.Contents, b.ContentBytes, b.Lacking}
 }
 
-func (k kept) String() string {
+func (k backupReport) String() string {
 	s := fmt.Sprintf("node %s at %s: %s (%s open), %s, %s", k.Node, k.MadeAt.Format(time.RFC3339),
 		jobs.Plural(k.Jobs, "job"), jobs.Commas(k.Open), jobs.Plural(k.Results, "result"), humanize.IBytes(uint64(k.Bytes)))
 	if k.Contents > 0 {
@@ -100,7 +101,7 @@ func (p *program) backup(c *cli.Context) error {
 	if file == "" {
 		return err
 	}
-	return errors.Join(p.printKept(c, "", keptOf(file, "", info)), err)
+	return errors.Join(p.printBackup(c, "", newBackupReport(file, "", info)), err)
 }
 
 func (p *program) backupVerify(c *cli.Context) error {
@@ -112,7 +113,7 @@ func (p *program) backupVerify(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return p.printKept(c, "ok: ", keptOf(file, "", info))
+	return p.printBackup(c, "ok: ", newBackupReport(file, "", info))
 }
 
 func (p *program) restore(c *cli.Context) error {
@@ -125,7 +126,7 @@ func (p *program) restore(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	err = p.printKept(c, "restored to "+dir+": ", keptOf(file, dir, info))
+	err = p.printBackup(c, "restored to "+dir+": ", newBackupReport(file, dir, info))
 	if err == nil {
 		p.say("start the node with --name %s --data-dir %s", info.Node, dir)
 	}
@@ -139,13 +140,10 @@ func oneFile(c *cli.Context) (string, error) {
 	return c.Args().First(), nil
 }
 
-func (p *program) printKept(c *cli.Context, what string, k kept) error {
+func (p *program) printBackup(c *cli.Context, prefix string, k backupReport) error {
 	if f := format(c); f != formatTable {
 		return p.printJSON(f, k)
 	}
-	if what == "" {
-		what = k.File + ": "
-	}
-	_, err := fmt.Fprintf(p.stdout, "%s%v\n", what, k)
+	_, err := fmt.Fprintf(p.stdout, "%s%v\n", cmp.Or(prefix, k.File+": "), k)
 	return err
 }

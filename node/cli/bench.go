@@ -96,7 +96,7 @@ func (p *program) benchQueueCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "queue",
 		Usage: "measure a node on this machine, with real sockets and the real disk",
-		Description: "Starts nodes as separate processes in a temporary folder and generates load\n" +
+		Description: "Starts nodes as separate processes in a temporary directory and generates load\n" +
 			"on the same cores. Each figure is compared with a baseline (an empty HTTP handler,\n" +
 			"SQLite alone or SHA-512 alone) taken before and after each load. Values are medians of\n" +
 			"three. Takes about three minutes.",
@@ -107,7 +107,7 @@ func (p *program) benchQueueCommand() *cli.Command {
 			&cli.IntFlag{Name: "waiting", Usage: "`N` waiting jobs for the memory figures; 0 skips them", Value: 1_000_000},
 			&cli.GenericFlag{Name: "generator", Usage: "`NAME`: auto, wrk, go; auto is wrk if it is installed", Value: &choice{"auto", []string{"auto", "wrk", "go"}}},
 			&cli.StringSliceFlag{Name: "only", Usage: "measure only `PART`: enqueue, batch, tiny, remote, large, idle, waiting; repeatable"},
-			&cli.StringFlag{Name: "dir", Usage: "`FOLDER` for the databases: the disk to measure", Value: os.TempDir()},
+			&cli.StringFlag{Name: "dir", Usage: "create the databases in `DIR`, on the disk to be measured", Value: os.TempDir()},
 			reportFlag(),
 		},
 		Action: withoutArgs(p.benchQueue),

@@ -39,7 +39,7 @@ func (p *program) statusCheck(c *cli.Context) error {
 	if err != nil {
 		out = doctor.UnknownHealth(err)
 	}
-	if f := inWords(c); f != formatTable {
+	if f := formatOrTable(c); f != formatTable {
 		if err := p.printJSON(f, out); err != nil {
 			return err
 		}
@@ -52,5 +52,5 @@ func (p *program) statusCheck(c *cli.Context) error {
 	return &failure{exit: out.Code, code: "check", said: true, err: errors.New(out.Summary)}
 }
 
-// checkTimeout is shorter than what monitoring systems give a check.
+// checkTimeout is shorter than the usual timeout of monitoring systems.
 const checkTimeout = 8 * time.Second

@@ -16,26 +16,25 @@ import (
 	"workmanager/node/private"
 )
 
-// program is one run of the command line.
+// program holds the state of one invocation.
 type program struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	shown          *screen.Meter // nil unless a meter is shown
+	activeMeter    *screen.Meter // nil unless a meter is shown
 	hangup         *hangup
 	jobControl     jobControl
 	private        *private.Node              // nil until a command uses it
 	screen         atomic.Pointer[screen.Run] // nil unless a run is shown
 }
 
-// Main runs the command in args, of which the first is the program's name, and
-// returns the exit code:
+// Main runs the command in args, where args[0] is the program's name, and returns the exit code:
 //
 //	0    done
 //	1    failed
 //	2    usage: a flag, an argument or a value is wrong
 //	3    the job failed
 //	4    not authorised
-//	5    no node reachable, or none could take it; a retry may help
+//	5    no node is reachable or able to accept the request; a retry may help
 //	6    not found
 //	7    the --timeout passed
 //	8    verification mismatch
@@ -50,8 +49,8 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	normalizeEnvironment()
 	args = withLinkName(args)
 	app := p.app()
-	if unknown := unknownTwins(os.Environ(), app.Commands); len(unknown) > 0 && !wantsJSON(args) && !completing(args) {
-		p.say("%s; see 'workmanager help environment'", unknownSaid(unknown))
+	if unknown := unknownVariables(os.Environ(), app.Commands); len(unknown) > 0 && !wantsJSON(args) && !completing(args) {
+		p.say("%s; see 'workmanager help environment'", describeUnknownVariables(unknown))
 	}
 	arranged, err := arrange(app, args)
 	if err == nil {
@@ -110,7 +109,7 @@ func (p *program) app() *cli.App {
 			p.versionCommand(),
 			p.completionCommand(),
 		},
-		Flags:                []cli.Flag{cli.HelpFlag}, // the library's, which it leaves out where there is a help command
+		Flags:                []cli.Flag{cli.HelpFlag}, // urfave/cli omits this flag if there is a help command
 		Reader:               p.stdin,
 		Writer:               p.stdout,
 		ErrWriter:            p.stderr,
@@ -118,24 +117,23 @@ func (p *program) app() *cli.App {
 		BashComplete:         completeCommands,
 		Suggest:              true,
 		ExitErrHandler:       func(*cli.Context, error) {}, // Main reports, and only main exits
-		OnUsageError:         usageOf,
+		OnUsageError:         onUsageError,
 	}
 	app.Action = cli.ShowAppHelp
-	finish(app.Commands)
+	configureCommands(app.Commands)
 	return app
 }
 
-// finish completes every command: it removes the "help" sub-command, which would
-// shadow a file of that name, and sets our usage errors, flag values and
-// environment twins.
-func finish(commands []*cli.Command) {
+// configureCommands applies the shared settings to every command: usage errors, flag value types and
+// environment variables. The "help" subcommand is removed, because it would shadow a file named help.
+func configureCommands(commands []*cli.Command) {
 	for _, c := range commands {
 		c.HideHelpCommand = true
 		if c.Name == "ls" {
 			c.Aliases = append(c.Aliases, "list")
 		}
-		c.OnUsageError = usageOf
-		if asksNode(c) {
+		c.OnUsageError = onUsageError
+		if isClientCommand(c) {
 			c.Flags = append(c.Flags, credentialFlags()...)
 		}
 		for i := range c.Flags {
@@ -144,7 +142,7 @@ func finish(commands []*cli.Command) {
 				continue
 			}
 			if c.Name != runName || slices.Contains([]string{"node", "token", "ca"}, c.Flags[i].Names()[0]) {
-				setTwin(c.Flags[i]) // a variable meant for a node must not affect run
+				setEnvVariable(c.Flags[i]) // a variable meant for a node must not affect run
 			}
 		}
 		if len(c.Subcommands) > 0 && c.Action == nil { // arrange has rejected unknown subcommands
@@ -153,9 +151,9 @@ func finish(commands []*cli.Command) {
 				return usagef("%s needs a command: %s", c.Name, strings.Join(namesOf(c.Subcommands), ", "))
 			}
 		}
-		finish(c.Subcommands)
+		configureCommands(c.Subcommands)
 		if !c.SkipFlagParsing {
-			c.Action = helped(c.Action)
+			c.Action = withUsageHint(c.Action)
 		}
 	}
 }

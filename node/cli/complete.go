@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// completeTimeout is how long a key of the user may wait for a node.
+	// completeTimeout limits how long a press of Tab waits for a node.
 	completeTimeout = 500 * time.Millisecond
 	completeJobs    = 30
 )
@@ -29,8 +29,8 @@ func completeCommands(c *cli.Context) {
 	}
 }
 
-// completeIDs offers the IDs of jobs: those that are computed, those that wait and
-// the newest results. Where no node answers at once there are none.
+// completeIDs prints the IDs of leased jobs, queued jobs and the newest results. Nothing is
+// printed if no node responds within completeTimeout.
 func (p *program) completeIDs(c *cli.Context) {
 	if args := os.Args; len(args) > 2 && strings.HasPrefix(args[len(args)-2], "-") {
 		cli.DefaultCompleteWithFlags(c.Command)(c)

@@ -42,7 +42,7 @@ func (p *program) completion(c *cli.Context, shell string) error {
 	return err
 }
 
-// fishIDs offers the IDs of jobs, which the library's script does not.
+// fishIDs adds the completion of job IDs to the script that urfave/cli generates.
 const fishIDs = `complete -c workmanager -n '__fish_seen_subcommand_from get wait cancel retry receipt explain; and not __fish_seen_subcommand_from fleet' -f -a '(workmanager job get --generate-bash-completion 2>/dev/null)'
 `
 

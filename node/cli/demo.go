@@ -14,7 +14,7 @@ func (p *program) demoCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "demo",
 		Usage: "start two nodes, destroy one during a run, and check every output",
-		Description: "Starts two nodes with keys and four workers on this machine, in a temporary folder, runs\n" +
+		Description: "Starts two nodes with keys and four workers on this machine, in a temporary directory, runs\n" +
 			"a program over 200 files and submits a batch of hash jobs. Midway, one node and\n" +
 			"two workers are killed and the node's disk is deleted, while clients keep submitting.\n" +
 			"Then every output and value is checked. The demo takes about 15 seconds, exits with 0 if\n" +

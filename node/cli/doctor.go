@@ -17,13 +17,13 @@ func (p *program) doctorCommand() *cli.Command {
 		Name:  "doctor",
 		Usage: "check ports, clocks, disk, certificates, keys, replication and AWS permissions, and suggest fixes",
 		Description: "Run doctor on a node's machine with the node's settings to also check its key files,\n" +
-			"its data folder, its backups and the peer's ports. The command changes nothing\n" +
+			"its data directory, its backups and the peer's ports. The command changes nothing\n" +
 			"and exits with 1 if a check fails.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "keys", Usage: "`FOLDER` of a node's keys", Category: groupKeys},
-			&cli.StringFlag{Name: "data-dir", Usage: "`FOLDER` of the node's database", Value: node.Default().DataDir},
-			&cli.StringFlag{Name: "backup-dir", Usage: "`FOLDER` of the node's backups", Value: doctor.DefaultBackupDir},
-			&cli.StringSliceFlag{Name: "join", Usage: "gossip `HOST:PORT` to check, in addition to those that the nodes report", Category: groupPair},
+			&cli.StringFlag{Name: "keys", Usage: "check the node's keys in `DIR`", Category: groupKeys},
+			&cli.StringFlag{Name: "data-dir", Usage: "check the node's data directory `DIR`", Value: node.Default().DataDir},
+			&cli.StringFlag{Name: "backup-dir", Usage: "check the node's backups in `DIR`", Value: doctor.DefaultBackupDir},
+			&cli.StringSliceFlag{Name: "join", Usage: "gossip `HOST:PORT` to check, in addition to the addresses that the nodes report", Category: groupPair},
 			&cli.StringFlag{Name: "cluster", Usage: "`NAME` of the pair", Category: groupPair},
 			&cli.DurationFlag{Name: "timeout", Usage: "wait `DURATION` for each response", Value: 2 * time.Second},
 			&cli.GenericFlag{Name: "fleet", Usage: "the node's `KIND` of fleet: none, process, ec2; with ec2 the AWS permissions are checked", Value: &choice{"none", []string{"none", "process", "ec2"}}, Category: groupAWS},
@@ -54,8 +54,8 @@ func (p *program) doctor(c *cli.Context) error {
 			Types: c.StringSlice("types"), SecurityGroup: c.String("worker-sg"), Spot: c.Bool("spot"),
 		},
 	}
-	if unknown := unknownTwins(os.Environ(), c.App.Commands); len(unknown) > 0 {
-		cfg.EnvProblem = unknownSaid(unknown)
+	if unknown := unknownVariables(os.Environ(), c.App.Commands); len(unknown) > 0 {
+		cfg.EnvProblem = describeUnknownVariables(unknown)
 	}
 	if isPrivateNodeSelected(c) {
 		cfg.Private = p.client(c)

@@ -21,7 +21,7 @@ import (
 	"workmanager/web/wire"
 )
 
-// uploads is how many files are sent at once.
+// uploads is the number of concurrent uploads.
 const uploads = 4
 
 func (p *program) enqueueCommand() *cli.Command {
@@ -51,7 +51,7 @@ func (p *program) enqueueCommand() *cli.Command {
 	}
 }
 
-// enqueued is one job of enqueue in JSON.
+// enqueued is the JSON output of enqueue for one job.
 type enqueued struct {
 	File string `json:"file"`
 	api.Job
@@ -207,7 +207,7 @@ func (p *program) awaitEnqueued(ctx context.Context, c *cli.Context, cl *client.
 		ids[i] = v.ID
 	}
 	return views, p.awaitAll(ctx, cl, ids, m, func(i int, v jobs.View) error {
-		v.Durability = views[i].Durability // as it was acknowledged
+		v.Durability = views[i].Durability // keep the durability of the acknowledgement
 		views[i] = v
 		switch {
 		case f == formatJSONL:
@@ -268,7 +268,7 @@ func (p *program) printEnqueued(f string, in []hashInput, views []jobs.View) err
 	return p.printTable([]string{"ID", "FILE", "STATE", "VALUE"}, rows)
 }
 
-// counted shows how much of the data was read.
+// counted wraps data to report the upload's progress to t.
 func counted(data client.Data, t *screen.Item) client.Data {
 	return func() (io.ReadCloser, int64, error) {
 		body, size, err := data()

@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	twinPrefix = "WORKMANAGER_"
-	// testPrefix begins the settings of our own tests.
-	testPrefix = twinPrefix + "E2E_"
+	envPrefix = "WORKMANAGER_"
+	// testPrefix is the prefix of variables that only the end-to-end tests read.
+	testPrefix = envPrefix + "E2E_"
 	// caDataVariable has no flag. It holds the certificate of WORKMANAGER_CA, as DER in base64,
 	// so that client.env works where that path does not exist.
-	caDataVariable = twinPrefix + "CA_DATA"
+	caDataVariable = envPrefix + "CA_DATA"
 )
 
-// twins returns the environment names of all flags, sorted, each with the words
-// of help that go with it and the commands that have it.
-func twins(commands []*cli.Command) (names []string, usage, of map[string]string) {
+// envVariables returns the sorted names of all flags' variables and, by name, the help text and
+// the commands that read the variable.
+func envVariables(commands []*cli.Command) (names []string, usage, of map[string]string) {
 	usage, of = map[string]string{}, map[string]string{}
 	var walk func(path string, commands []*cli.Command)
 	walk = func(path string, commands []*cli.Command) {
@@ -32,11 +32,11 @@ func twins(commands []*cli.Command) (names []string, usage, of map[string]string
 				if !ok || c.Hidden {
 					continue
 				}
-				for _, twin := range d.GetEnvVars() {
-					if usage[twin] == "" {
-						names, usage[twin] = append(names, twin), strings.ReplaceAll(d.GetUsage(), "`", "")
+				for _, variable := range d.GetEnvVars() {
+					if usage[variable] == "" {
+						names, usage[variable] = append(names, variable), strings.ReplaceAll(d.GetUsage(), "`", "")
 					}
-					of[twin] = strings.TrimPrefix(of[twin]+", "+name, ", ")
+					of[variable] = strings.TrimPrefix(of[variable]+", "+name, ", ")
 				}
 			}
 			walk(name, c.Subcommands)
@@ -47,30 +47,30 @@ func twins(commands []*cli.Command) (names []string, usage, of map[string]string
 	return names, usage, of
 }
 
-// unknownTwin is a WORKMANAGER_ variable that no flag has.
-type unknownTwin struct{ name, like string }
+// unknownVariable is a WORKMANAGER_ variable without a flag, and the most similar known name.
+type unknownVariable struct{ name, like string }
 
-// unknownTwins returns the WORKMANAGER_ variables of env that no flag has: without a
-// warning, a misspelt setting would have no effect.
-func unknownTwins(env []string, commands []*cli.Command) []unknownTwin {
-	var out []unknownTwin
+// unknownVariables returns the WORKMANAGER_ variables in env that belong to no flag. Without a
+// warning, a misspelt setting would be silently ignored.
+func unknownVariables(env []string, commands []*cli.Command) []unknownVariable {
+	var out []unknownVariable
 	var names []string
 	for _, v := range env {
 		name, _, _ := strings.Cut(v, "=")
-		if !strings.HasPrefix(name, twinPrefix) || strings.HasPrefix(name, testPrefix) || name == caDataVariable || name == run.SlotVariable {
+		if !strings.HasPrefix(name, envPrefix) || strings.HasPrefix(name, testPrefix) || name == caDataVariable || name == run.SlotVariable {
 			continue
 		}
 		if names == nil {
-			names, _, _ = twins(commands)
+			names, _, _ = envVariables(commands)
 		}
 		if !slices.Contains(names, name) {
-			out = append(out, unknownTwin{name, closestMatch(name, names)})
+			out = append(out, unknownVariable{name, closestMatch(name, names)})
 		}
 	}
 	return out
 }
 
-func unknownSaid(list []unknownTwin) string {
+func describeUnknownVariables(list []unknownVariable) string {
 	var out []string
 	for _, u := range list {
 		s := u.name
@@ -86,14 +86,14 @@ func unknownSaid(list []unknownTwin) string {
 	return what + strings.Join(out, ", ")
 }
 
-// environmentHelp is what 'help environment' prints.
+// environmentHelp returns the text of 'help environment'.
 func environmentHelp(commands []*cli.Command) string {
 	var b strings.Builder
 	b.WriteString("Flags can be set in the environment. A flag on the command line overrides its variable.\n" +
 		"Separate multiple values with commas. NO_COLOR, CI and TERM=dumb are honoured. Unknown\n" +
 		"WORKMANAGER_ variables cause a warning. Job filters, such as --kind of 'job ls', have\n" +
-		"no variables, and 'run' reads only those for --node, --token and --ca.\n\n")
-	names, usage, of := twins(commands)
+		"no variables, and 'run' reads only the variables for --node, --token and --ca.\n\n")
+	names, usage, of := envVariables(commands)
 	for _, n := range names {
 		cmds := of[n]
 		if strings.Count(cmds, ",") > 3 {

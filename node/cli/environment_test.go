@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestUnknownTwins(t *testing.T) {
+func TestUnknownVariables(t *testing.T) {
 	app := testApp()
 	for env, want := range map[string]string{
 		"WORKMANAGER_NODE=x": "", "NODE=x": "", "WORKMANAGER_E2E_SEED=1": "", "WORKMANAGER_DATA_DIR=x": "", "WORKMANAGER_CA=": "",
@@ -14,8 +14,8 @@ func TestUnknownTwins(t *testing.T) {
 		"WORKMANAGER_LOGG_LEVEL=x": "unknown environment variable WORKMANAGER_LOGG_LEVEL (did you mean WORKMANAGER_LOG_LEVEL?)",
 	} {
 		got := ""
-		if list := unknownTwins([]string{env, "PATH=x"}, app.Commands); len(list) > 0 {
-			got = unknownSaid(list)
+		if list := unknownVariables([]string{env, "PATH=x"}, app.Commands); len(list) > 0 {
+			got = describeUnknownVariables(list)
 		}
 		if got != want {
 			t.Errorf("%s: %q, want %q", env, got, want)

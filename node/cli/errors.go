@@ -30,13 +30,13 @@ const (
 	exitInterrupted = 130
 )
 
-// failure is an error with its exit code, its code in JSON and perhaps a hint.
+// failure is an error with an exit code, a code for JSON output and an optional hint.
 type failure struct {
 	exit int
 	code string
 	err  error
 	hint string
-	said bool // it stands in the output: the exit code is all that is left to say
+	said bool // the error is already printed; only the exit code is needed
 }
 
 func (f *failure) Error() string { return f.err.Error() }
@@ -50,7 +50,7 @@ func withNotFoundHint(err error, hint string) error {
 	return &failure{exit: exitNotFound, code: string(jobs.CodeNotFound), err: err, hint: hint}
 }
 
-// withTimeout bounds ctx by --timeout; 0 is no bound. The error has the hint.
+// withTimeout applies --timeout to ctx; 0 disables the timeout. hint is added to the timeout error.
 func withTimeout(ctx context.Context, d time.Duration, hint string) (context.Context, context.CancelFunc) {
 	if d <= 0 {
 		return context.WithCancel(ctx)
@@ -61,15 +61,15 @@ func withTimeout(ctx context.Context, d time.Duration, hint string) (context.Con
 
 // classify returns the exit code and the hint for an error.
 func classify(ctx context.Context, err error) *failure {
-	f := byKind(ctx, err)
+	f := classifyByType(ctx, err)
 	if t, ok := errors.AsType[*client.Trouble](err); ok && !f.said && f.exit != exitInterrupted && f.exit != exitTimeout {
 		f.hint = t.Next
 	}
 	return f
 }
 
-// byKind classifies an error by its kind alone.
-func byKind(ctx context.Context, err error) *failure {
+// classifyByType classifies an error by type and code, ignoring the client's hint.
+func classifyByType(ctx context.Context, err error) *failure {
 	if f, ok := errors.AsType[*failure](err); ok {
 		return &failure{exit: f.exit, code: f.code, err: err, hint: f.hint, said: f.said}
 	}
@@ -83,7 +83,7 @@ func byKind(ctx context.Context, err error) *failure {
 		f.exit, f.code, f.err = exitInterrupted, "interrupted", errors.New("interrupted")
 		return f
 	}
-	if e, ok := errors.AsType[cli.ExitCoder](err); ok { // the library's own: no such help topic
+	if e, ok := errors.AsType[cli.ExitCoder](err); ok { // from urfave/cli: unknown help topic
 		f.exit, f.code, f.err, f.hint = exitUsage, "usage", e, "workmanager --help"
 		return f
 	}
@@ -142,8 +142,8 @@ func (p *program) report(ctx context.Context, err error, asJSON bool) int {
 			return f.exit
 		}
 	}
-	for line := range strings.SplitSeq(f.err.Error(), "\n") { // of errors that were joined
-		p.say("%s", display.Printable(line)) // it may quote the error of a job
+	for line := range strings.SplitSeq(f.err.Error(), "\n") { // errors.Join separates errors with newlines
+		p.say("%s", display.Printable(line)) // the line may quote a job's error
 	}
 	if f.hint != "" {
 		p.say("hint: %s", f.hint)
@@ -151,11 +151,11 @@ func (p *program) report(ctx context.Context, err error, asJSON bool) int {
 	return f.exit
 }
 
-// say prints one line on stderr, above the bars if there are any.
+// say prints one line on stderr, above any progress bars.
 func (p *program) say(format string, args ...any) {
 	line := "workmanager: " + fmt.Sprintf(format, args...)
-	if p.shown != nil {
-		p.shown.Println(line)
+	if p.activeMeter != nil {
+		p.activeMeter.Println(line)
 		return
 	}
 	fmt.Fprintln(p.stderr, line)

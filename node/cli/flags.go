@@ -16,20 +16,20 @@ import (
 	"workmanager/web/client"
 )
 
-// setTwin gives a flag its environment variable. A list may have one of its own.
-func setTwin(f cli.Flag) {
-	twin := []string{"WORKMANAGER_" + strings.ToUpper(strings.ReplaceAll(f.Names()[0], "-", "_"))}
+// setEnvVariable assigns a flag's environment variable. A list flag keeps a variable that is already set.
+func setEnvVariable(f cli.Flag) {
+	variable := []string{"WORKMANAGER_" + strings.ToUpper(strings.ReplaceAll(f.Names()[0], "-", "_"))}
 	switch f := f.(type) {
 	case *cli.BoolFlag:
-		f.EnvVars = twin
+		f.EnvVars = variable
 	case *cli.StringFlag:
-		f.EnvVars = twin
+		f.EnvVars = variable
 	case *cli.StringSliceFlag:
 		if f.EnvVars == nil {
-			f.EnvVars = twin
+			f.EnvVars = variable
 		}
 	case *cli.GenericFlag:
-		f.EnvVars = twin
+		f.EnvVars = variable
 	default:
 		panic(fmt.Sprintf("cli: flag %s has unsupported type %T", f.Names()[0], f))
 	}
@@ -45,7 +45,7 @@ const (
 	groupElsewhere = "REMOTE WORKERS"
 	groupKeys      = "KEYS"
 
-	// defaultGossip is where a node can be joined, if nothing else listens there.
+	// defaultGossip is the default gossip address, used only if the port is free.
 	defaultGossip = "127.0.0.1:7946"
 	groupLog      = "LOG"
 )
@@ -59,8 +59,8 @@ func nodeFlag() cli.Flag {
 	}
 }
 
-// asksNode reports whether a command is a client of nodes.
-func asksNode(c *cli.Command) bool {
+// isClientCommand reports whether a command is a client of nodes.
+func isClientCommand(c *cli.Command) bool {
 	return slices.ContainsFunc(c.Flags, func(f cli.Flag) bool {
 		s, ok := f.(*cli.StringSliceFlag)
 		return ok && s.Name == "node" && s.Category == groupClient
@@ -112,7 +112,7 @@ func clientOf(c *cli.Context, urls []string) *client.Client {
 	return &client.Client{URLs: urls, Token: token.text, RenewToken: token.renew(), CAFile: c.String("ca"), CACopy: caCopy(c)}
 }
 
-// programClient is client without the nodes whose release has no program jobs.
+// programClient is like client, but omits nodes whose release lacks program jobs.
 func (p *program) programClient(c *cli.Context) (*client.Client, error) {
 	all := p.client(c)
 	defer all.Close()
@@ -124,7 +124,7 @@ func (p *program) programClient(c *cli.Context) (*client.Client, error) {
 // if --ca names another file than the environment.
 func caCopy(c *cli.Context) []byte {
 	der, err := base64.StdEncoding.DecodeString(os.Getenv(caDataVariable))
-	if err != nil || len(der) == 0 || c.String("ca") != os.Getenv(twinPrefix+"CA") {
+	if err != nil || len(der) == 0 || c.String("ca") != os.Getenv(envPrefix+"CA") {
 		return nil
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})

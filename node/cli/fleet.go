@@ -52,7 +52,7 @@ func (p *program) fleetList(c *cli.Context) error {
 func (p *program) printFleet(f string, fleet api.FleetStatus) error {
 	switch {
 	case f == formatID:
-		if fleet.Kind == "none" { // else nothing would be said at all
+		if fleet.Kind == "none" { // the output would otherwise be empty
 			p.say("this node has no fleet")
 		}
 		return printLines(p.stdout, f, fleet.Instances, func(i api.Instance) string { return i.ID })
@@ -114,7 +114,7 @@ func fleetLine(f api.FleetStatus) string {
 	return line + " " + price + "; " + spent + "."
 }
 
-// perHour is a price for people. One that is not known is never shown as 0.
+// perHour formats an hourly price. An unknown price is never shown as 0.
 func perHour(price *float64) string {
 	if price == nil {
 		return "n/a"
@@ -142,7 +142,7 @@ func (p *program) fleetExplain(c *cli.Context) error {
 		}
 		return p.printJSON(formatJSON, out)
 	case formatJSONL:
-		if f.Kind == "none" { // else nothing would be said at all
+		if f.Kind == "none" { // the output would otherwise be empty
 			p.say("this node has no fleet")
 		}
 		return printLines(p.stdout, formatJSONL, f.Decisions, nil)
@@ -205,7 +205,7 @@ func (p *program) explain(d api.FleetDecision) {
 	}
 	fmt.Fprintf(p.stdout, "%s  %s\n", at, d.Why)
 	for _, a := range d.Actions {
-		if a.Do != "launch" { // what came of one says it all
+		if a.Do != "launch" { // launches are described by d.Outcome
 			fmt.Fprintf(p.stdout, "    %s %s: %s\n", a.Do, a.Instance, a.Why)
 		}
 	}

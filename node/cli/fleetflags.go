@@ -10,7 +10,7 @@ import (
 
 const groupFleet = "FLEET"
 
-// fleetFlags say which workers a node starts as its work needs them.
+// fleetFlags configure the workers that a node starts on demand.
 func fleetFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.GenericFlag{Name: "fleet", Usage: "start workers on demand; `TYPE` is process (on this machine), ec2 or none", Value: &choice{node.FleetNone, []string{node.FleetNone, node.FleetProcess, node.FleetEC2}}, Category: groupFleet},
@@ -31,8 +31,8 @@ func fleetFlags() []cli.Flag {
 }
 
 func fleetConfig(c *cli.Context) node.Fleet {
-	// most distinguishes an explicit 0, which disables launches, from an unset flag.
-	most := func(name string) float64 {
+	// limit distinguishes an explicit 0, which disables launches, from an unset flag.
+	limit := func(name string) float64 {
 		if n := c.Float64(name); n != 0 || !c.IsSet(name) {
 			return n
 		}
@@ -40,9 +40,9 @@ func fleetConfig(c *cli.Context) node.Fleet {
 	}
 	return node.Fleet{
 		Kind:       c.Generic("fleet").(*choice).value,
-		MaxWorkers: int(most("max-workers")), MinWorkers: c.Int("min-workers"),
+		MaxWorkers: int(limit("max-workers")), MinWorkers: c.Int("min-workers"),
 		Drain:           time.Duration(c.Float64("drain-seconds") * float64(time.Second)),
-		LaunchesPerHour: int(most("max-launches-per-hour")), BudgetPerDay: most("budget-per-day"),
+		LaunchesPerHour: int(limit("max-launches-per-hour")), BudgetPerDay: limit("budget-per-day"),
 		Prices: c.StringSlice("prices"), Spot: c.Bool("spot"), Image: c.String("ami"), Subnets: c.StringSlice("subnets"),
 		Types: c.StringSlice("types"), SecurityGroup: c.String("worker-sg"), Nodes: c.StringSlice("worker-node"),
 		Hurry: c.Float64("fleet-hurry"),

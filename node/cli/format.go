@@ -8,8 +8,7 @@ import (
 	"workmanager/node/cli/screen"
 )
 
-// The formats of -o. The fields of json and jsonl are the same: one document
-// indented, or one line an item.
+// The formats of -o. json is one indented document; jsonl has the same fields, one item per line.
 const (
 	formatTable = "table"
 	formatJSON  = "json"
@@ -17,32 +16,30 @@ const (
 	formatID    = "id"
 )
 
-// Without -o a command prints a table on a terminal, and on a pipe a format for the
-// program that reads it:
+// Without -o, a command prints a table on a terminal. On a pipe the default depends on the flag:
 //
-//	listFlag      things that have IDs: the IDs, one a line
-//	linesFlag     many that have none, or have more to say: one JSON object a line
-//	documentFlag  how something is: one JSON document
+//	listFlag      items with IDs: one ID per line
+//	linesFlag     items without IDs, or with more fields: one JSON object per line
+//	documentFlag  a status: one JSON document
 //
-// Commands that report an action in words print the same in both places
-// (reportFlag), and so do those whose output is for programs anyway (outputFlag).
-// TestFormats lists the commands of each kind.
+// reportFlag (text for people) and outputFlag have the same default on a terminal and on a pipe.
+// TestFormats lists the commands of each group.
 
 func listFlag(more ...string) cli.Flag {
-	return outputByPlace(formatID, append([]string{formatTable, formatJSON, formatJSONL, formatID}, more...)...)
+	return terminalOutputFlag(formatID, append([]string{formatTable, formatJSON, formatJSONL, formatID}, more...)...)
 }
 
 func linesFlag(more ...string) cli.Flag {
-	return outputByPlace(formatJSONL, append([]string{formatTable, formatJSON, formatJSONL}, more...)...)
+	return terminalOutputFlag(formatJSONL, append([]string{formatTable, formatJSON, formatJSONL}, more...)...)
 }
 
 func documentFlag(more ...string) cli.Flag {
-	return outputByPlace(formatJSON, append([]string{formatTable, formatJSON, formatJSONL}, more...)...)
+	return terminalOutputFlag(formatJSON, append([]string{formatTable, formatJSON, formatJSONL}, more...)...)
 }
 
 func reportFlag() cli.Flag { return outputFlag(formatTable, formatJSON, formatJSONL) }
 
-// outputFlag is -o with one default everywhere: the first format.
+// outputFlag returns a -o flag whose default is always the first format.
 func outputFlag(formats ...string) cli.Flag {
 	return &cli.GenericFlag{
 		Name: "output", Aliases: []string{"o"}, Category: groupClient,
@@ -51,26 +48,25 @@ func outputFlag(formats ...string) cli.Flag {
 	}
 }
 
-// outputByPlace is -o whose default is a table where people read and another
-// format for the program behind a pipe.
-func outputByPlace(pipe string, formats ...string) cli.Flag {
+// terminalOutputFlag returns a -o flag whose default is table on a terminal and pipe otherwise.
+func terminalOutputFlag(pipe string, formats ...string) cli.Flag {
 	return &cli.GenericFlag{
 		Name: "output", Aliases: []string{"o"}, Category: groupClient,
 		Usage:       "`FORMAT`: " + strings.Join(formats, ", "),
 		DefaultText: "table on a terminal, else " + pipe,
-		Value:       &placed{choice{of: formats}, pipe},
+		Value:       &terminalFormat{choice{of: formats}, pipe},
 	}
 }
 
-// placed is a format that goes by the place, unless it was chosen.
-type placed struct {
+// terminalFormat is a value of -o whose default depends on whether stdout is a terminal.
+type terminalFormat struct {
 	choice
-	pipe string // where there is no terminal
+	pipe string // the default if stdout is not a terminal
 }
 
-// format returns what -o says, or else what fits the place.
+// format returns the value of -o, or the command's default.
 func format(c *cli.Context) string {
-	v, ok := c.Generic("output").(*placed)
+	v, ok := c.Generic("output").(*terminalFormat)
 	switch {
 	case !ok:
 		return c.Generic("output").(*choice).value
@@ -82,10 +78,9 @@ func format(c *cli.Context) string {
 	return v.pipe
 }
 
-// inWords returns what -o says, or else the words for people, whatever the place:
-// for a line that monitoring systems read as it is.
-func inWords(c *cli.Context) string {
-	if v, ok := c.Generic("output").(*placed); ok && v.value != "" {
+// formatOrTable returns the value of -o, or table even on a pipe: monitoring systems expect text.
+func formatOrTable(c *cli.Context) string {
+	if v, ok := c.Generic("output").(*terminalFormat); ok && v.value != "" {
 		return v.value
 	}
 	return formatTable

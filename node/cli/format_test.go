@@ -33,7 +33,7 @@ func TestFormats(t *testing.T) {
 		for _, f := range c.Flags {
 			if g, ok := f.(*cli.GenericFlag); ok && g.Name == "output" {
 				switch v := g.Value.(type) {
-				case *placed:
+				case *terminalFormat:
 					got = v.pipe
 				case *choice:
 					if got = v.value; got == formatTable {

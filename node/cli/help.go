@@ -104,7 +104,7 @@ func (p *program) help(c *cli.Context) error {
 	case "examples":
 		text = examplesHelp
 	default:
-		// A command's, by another run of the program, which writes it there.
+		// Capture the command's help by running the command with --help.
 		var b strings.Builder
 		other := &program{stdin: p.stdin, stdout: &b, stderr: p.stderr}
 		app := other.app()

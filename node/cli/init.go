@@ -35,7 +35,7 @@ func (p *program) initCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "out", Usage: "create the keys in `DIR`, which must be empty or not exist"},
 			&cli.StringSliceFlag{Name: "node", Usage: "a node's name and the addresses that clients use, as `NAME=HOST[,HOST]`; give once per node",
-				EnvVars: []string{"WORKMANAGER_INIT_NODE"}}, // the other one is of URLs, which client.env sets
+				EnvVars: []string{"WORKMANAGER_INIT_NODE"}}, // WORKMANAGER_NODE holds URLs and is set by client.env
 			&cli.BoolFlag{Name: "renew", Usage: "renew the node certificates in --out", DisableDefaultText: true},
 			&cli.DurationFlag{Name: "valid", Usage: "node certificates expire after `DURATION`; the CA expires after ten years", Value: keys.NodeTTL},
 			reportFlag(),
@@ -52,7 +52,7 @@ func (p *program) init(c *cli.Context) error {
 	if ttl <= 0 {
 		return usagef("--valid must be positive: %s given", ttl)
 	}
-	hosts, err := hostsOf(c.StringSlice("node"))
+	hosts, err := parseHosts(c.StringSlice("node"))
 	if err != nil {
 		return err
 	}
@@ -64,13 +64,13 @@ func (p *program) init(c *cli.Context) error {
 				ExpiresAt   time.Time `json:"expires_at"`
 			}
 			out := []cert{}
-			for _, folder := range renewed {
-				out = append(out, cert{filepath.Join(folder, keys.CertFile), time.Now().Add(ttl).UTC().Truncate(time.Second)})
+			for _, nodeDir := range renewed {
+				out = append(out, cert{filepath.Join(nodeDir, keys.CertFile), time.Now().Add(ttl).UTC().Truncate(time.Second)})
 			}
 			return p.printJSON(f, map[string]any{"renewed": out})
 		}
-		for _, folder := range renewed {
-			fmt.Fprintf(p.stdout, "renewed: %s, valid until %s\n", filepath.Join(folder, keys.CertFile), time.Now().Add(ttl).UTC().Format(time.DateOnly))
+		for _, nodeDir := range renewed {
+			fmt.Fprintf(p.stdout, "renewed: %s, valid until %s\n", filepath.Join(nodeDir, keys.CertFile), time.Now().Add(ttl).UTC().Format(time.DateOnly))
 		}
 		if err == nil {
 			p.say("copy each node.crt and node.key to its node, which loads them within seconds; no restart is needed")
@@ -106,10 +106,10 @@ func (p *program) init(c *cli.Context) error {
 	return nil
 }
 
-// hostsOf reads NAME=HOST. A comma begins another host, and, as the library
-// splits there as well, what has no name belongs to the node before.
-func hostsOf(list []string) ([]keys.Host, error) {
-	if len(list) == 1 && list[0] == "" { // the environment's way to say none
+// parseHosts parses NAME=HOST[,HOST]. urfave/cli has already split the values at commas, so an
+// element without a name is another host of the preceding node.
+func parseHosts(list []string) ([]keys.Host, error) {
+	if len(list) == 1 && list[0] == "" { // an empty environment variable
 		return nil, nil
 	}
 	var out []keys.Host
@@ -149,7 +149,7 @@ func clientEnv(dir string, hosts []keys.Host, made keys.Made) string {
 	}
 	var urls []string
 	for _, h := range hosts {
-		urls = append(urls, "https://"+placeOf(h, hosts).api)
+		urls = append(urls, "https://"+addrsOf(h, hosts).api)
 	}
 	if !plainPath.MatchString(ca) { // quote only if needed: docker's --env-file keeps the quotes
 		ca = "'" + strings.ReplaceAll(ca, "'", `'\''`) + "'"
@@ -158,21 +158,21 @@ func clientEnv(dir string, hosts []keys.Host, made keys.Made) string {
 		keys.EnvFile, strings.Join(urls, ","), ca, made.Tokens[keys.Client], caDataVariable, base64.StdEncoding.EncodeToString(made.CA))
 }
 
-// place holds the addresses of a node.
-type place struct {
+// nodeAddrs holds the addresses of a node.
+type nodeAddrs struct {
 	api, gossip string
 	alone       bool // no other node has the same host
 }
 
-// placeOf returns the addresses of node h. Nodes on the same host get different ports.
-func placeOf(h keys.Host, all []keys.Host) place {
+// addrsOf returns the addresses of node h. Nodes on the same host get different ports.
+func addrsOf(h keys.Host, all []keys.Host) nodeAddrs {
 	address := func(h keys.Host) string {
 		if strings.EqualFold(h.Hosts[0], "localhost") {
 			return "127.0.0.1"
 		}
 		return strings.ToLower(h.Hosts[0])
 	}
-	p, before, passed := place{alone: true}, 0, false
+	p, before, passed := nodeAddrs{alone: true}, 0, false
 	for _, other := range all {
 		passed = passed || other.Node == h.Node
 		if other.Node == h.Node || address(other) != address(h) {
@@ -188,13 +188,13 @@ func placeOf(h keys.Host, all []keys.Host) place {
 	return p
 }
 
-// startLine is how a node is started.
-func startLine(h keys.Host, all []keys.Host, folder string) string {
-	at := placeOf(h, all)
-	line := fmt.Sprintf("workmanager node --keys %s --listen %s --gossip %s", folder, at.api, at.gossip)
+// startLine returns the command line that starts node h.
+func startLine(h keys.Host, all []keys.Host, nodeDir string) string {
+	at := addrsOf(h, all)
+	line := fmt.Sprintf("workmanager node --keys %s --listen %s --gossip %s", nodeDir, at.api, at.gossip)
 	for _, other := range all {
 		if other.Node != h.Node {
-			line += " --join " + placeOf(other, all).gossip
+			line += " --join " + addrsOf(other, all).gossip
 		}
 	}
 	if !at.alone {

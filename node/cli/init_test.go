@@ -57,12 +57,12 @@ func TestOwnLoopback_looksUpOnlyOwnHostname(t *testing.T) {
 	}
 }
 
-func TestHostsOf_rejectsMistypedIPAddress(t *testing.T) {
+func TestParseHosts_rejectsMistypedIPAddress(t *testing.T) {
 	for host, ok := range map[string]bool{
 		"10.0.0.300": false, "10.0.1": false, "1000001": false, "10.0.0.1.": false,
 		"10.0.0.30": true, "::1": true, "[2001:db8::5]": true, "node1": true, "1.node": true, "box.example.org": true, "box.example.org.": true,
 	} {
-		if _, err := hostsOf([]string{"a=" + host}); (err == nil) != ok {
+		if _, err := parseHosts([]string{"a=" + host}); (err == nil) != ok {
 			t.Errorf("a=%s: error %v, want valid = %v", host, err, ok)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"workmanager/web/client"
 )
 
-// hashInput is one thing to read: a file, or stdin.
+// hashInput is the data of one hash job: a file or stdin.
 type hashInput struct {
 	name string
 	data client.Data
@@ -18,9 +18,8 @@ type hashInput struct {
 // memoryBytes is how much of stdin is held in memory; the rest goes to a file.
 const memoryBytes = 8 << 20
 
-// inputs opens the named files once, to find a wrong name before anything is
-// sent, and takes all of stdin for "-". The files are read again when they are
-// sent. cleanup releases what stdin took.
+// inputs opens each named file, to detect a wrong name before any upload, and buffers stdin
+// for "-". cleanup releases the buffer.
 func (p *program) inputs(names []string) (in []hashInput, cleanup func(), err error) {
 	cleanup = func() {}
 	defer func() {
@@ -55,9 +54,9 @@ func (p *program) inputs(names []string) (in []hashInput, cleanup func(), err er
 	return in, cleanup, nil
 }
 
-// spool takes all of r, so that it can be read again. What is too much for
-// memory goes to a temporary file that only its owner can read and that has no
-// name any more where the system allows it: data is often key material.
+// spool buffers all of r, so that the data can be read repeatedly. More than memoryBytes go to a
+// temporary file. The data is often key material, so the file has mode 0600 and is unlinked at
+// once where the system allows.
 func spool(r io.Reader) (client.Data, func(), error) {
 	head, err := io.ReadAll(io.LimitReader(r, memoryBytes+1))
 	if err != nil {
@@ -74,7 +73,7 @@ func spool(r io.Reader) (client.Data, func(), error) {
 	free := func() {
 		f.Close()
 		if !unlinked {
-			_ = os.Remove(f.Name()) // nobody is left to be told
+			_ = os.Remove(f.Name()) // best effort; the command is exiting
 		}
 	}
 	n, err := io.Copy(f, io.MultiReader(bytes.NewReader(head), r))

@@ -115,8 +115,8 @@ func (p *program) jobReceipt(c *cli.Context) error {
 	return p.printJSON(format(c), r)
 }
 
-// eachJob does one call a job, prints what came back, and goes on after an
-// error that is the job's own. It returns the first.
+// eachJob calls call for each ID, prints the returned jobs, and returns the first error. Any error
+// other than "not found" ends the loop.
 func (p *program) eachJob(c *cli.Context, ids []jobs.ID, call func(jobs.ID) (jobs.View, error)) (err error) {
 	var list jobs.List
 	var first error
@@ -159,7 +159,7 @@ func (p *program) printJob(v jobs.View, d api.JobDetails, node string) error {
 	line("id", j.ID)
 	line("state", j.State)
 	line("iterations", j.Iterations)
-	line("done", fmt.Sprintf("%d (%s)", j.Done, share(j.Done, j.Iterations)))
+	line("done", fmt.Sprintf("%d (%s)", j.Done, percent(j.Done, j.Iterations)))
 	if v.Rate > 0 {
 		line("rate", display.Number(v.Rate)+" it/s, ETA "+display.Duration(v.ETA()))
 	}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A suspendFunc suspends one component before the process stops, and returns a function that resumes it.
+// A suspendFunc suspends a component before the process stops, and returns the function to resume.
 type suspendFunc func() (resume func(context.Context))
 
 // jobControl handles Ctrl-Z for commands that must not simply freeze: their programs are in other

@@ -42,7 +42,7 @@ func (p *program) blobCommand(name, usage string, download func(*client.Client, 
 			if c.String("out") == "" {
 				return write(p.stdout)
 			}
-			return writeWhole(c.String("out"), write)
+			return writeOutputFile(c.String("out"), write)
 		},
 	}
 }
@@ -87,10 +87,10 @@ func (p *program) blobCommands() []*cli.Command {
 	}
 }
 
-// writeWhole writes a file that has its name only when it is whole. Anything that is no
-// file, such as a pipe, is written as it is.
-func writeWhole(name string, write func(io.Writer) error) error {
-	mode := os.FileMode(0o666) // less what umask takes
+// writeOutputFile replaces the file name atomically, keeping its mode and following symbolic links.
+// A pipe or device is written directly.
+func writeOutputFile(name string, write func(io.Writer) error) error {
+	mode := os.FileMode(0o666) // before the umask
 	if info, err := os.Stat(name); err == nil {
 		if !info.Mode().IsRegular() {
 			f, err := os.OpenFile(name, os.O_WRONLY, 0)

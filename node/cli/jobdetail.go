@@ -87,7 +87,7 @@ func jobDetail(v jobs.View) string {
 	t := v.Task
 	switch {
 	case t == nil || v.Purged:
-		return strings.TrimSpace(share(v.Done, v.Iterations) + " " + display.Printable(note(v)))
+		return strings.TrimSpace(percent(v.Done, v.Iterations) + " " + display.Printable(note(v)))
 	case v.Rank == jobs.Completed && t.Expired && !t.Delivered:
 		return "output expired"
 	case v.Rank == jobs.Completed:

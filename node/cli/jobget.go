@@ -127,7 +127,7 @@ func reproduceCommand(j *api.Job, d *api.JobDetails, node string) []string {
 // if it needs none.
 func nodeArg(c *cli.Context) string {
 	nodes := c.StringSlice("node")
-	if len(nodes) == 0 || nodes[0] == defaultNode || os.Getenv(twinPrefix+"NODE") == strings.Join(nodes, ",") {
+	if len(nodes) == 0 || nodes[0] == defaultNode || os.Getenv(envPrefix+"NODE") == strings.Join(nodes, ",") {
 		return ""
 	}
 	if u, err := url.Parse(nodes[0]); err == nil && u.User != nil { // never print a password
@@ -145,17 +145,17 @@ func attemptLines(tries []jobs.Try) (lines []string) {
 
 // failureCause returns a diagnosis of a failed job from its input type and attempts, or "".
 func failureCause(t *jobs.Task, d api.JobDetails) string {
-	looks := ""
+	typeNote := ""
 	if d.Input != nil {
 		if actual := screen.TypeMismatch(t.Name, d.Input.Type); actual != "" {
-			looks = "the input looks like " + actual
+			typeNote = "the input looks like " + actual
 		}
 	}
 	where, isOneWorker := screen.FailedWhere(t.Tries, t.Name, "")
 	if where != "" && !isOneWorker {
 		where += ": a retry will not help"
 	}
-	return joinNonEmpty("; ", looks, where)
+	return joinNonEmpty("; ", typeNote, where)
 }
 
 func joinNonEmpty(sep string, parts ...string) string {

@@ -57,7 +57,7 @@ func TestUnreachable(t *testing.T) {
 	}
 	var started []func()
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {
-		if !asksNode(c) {
+		if !isClientCommand(c) {
 			return
 		}
 		if name == "doctor" { // that there is nobody is what it finds
@@ -188,7 +188,7 @@ func TestShare(t *testing.T) {
 		done, all uint64
 		want      string
 	}{{0, 0, "0%"}, {0, 5, "0%"}, {4999, 5000, "99%"}, {5, 5, "100%"}} {
-		if got := share(tc.done, tc.all); got != tc.want {
+		if got := percent(tc.done, tc.all); got != tc.want {
 			t.Errorf("share(%d, %d) = %s, want %s", tc.done, tc.all, got, tc.want)
 		}
 	}

@@ -85,7 +85,7 @@ func nodeConfig(c *cli.Context) node.Config {
 	cfg.AllowHosts = c.StringSlice("allow-host")
 	cfg.Clients = c.Generic("clients").(*choice).value
 	if cfg.Keys.Given() && !c.IsSet("name") {
-		if name, err := keys.NodeName(cfg.Keys); err == nil { // else the node says what is wrong
+		if name, err := keys.NodeName(cfg.Keys); err == nil { // otherwise node.New reports the error
 			cfg.Name = name
 		}
 	}
@@ -113,14 +113,14 @@ func (p *program) node(c *cli.Context) error {
 		return &failure{exit: exitUsage, code: "usage", err: errors.New(strings.ReplaceAll(err.Error(), "\n", "; ")), hint: "workmanager node --help"}
 	}
 	if cfg.Keys.Dir != "" {
-		if err := keysThere(cfg.Keys.Dir); err != nil {
+		if err := checkKeysDir(cfg.Keys.Dir); err != nil {
 			return err
 		}
 	}
 	log, text := p.logger(c)
 	node.Tune(cfg)
 	parts := node.Parts{Log: log, FleetUnconfined: checkFleetSandbox(c.Context, cfg, log)}
-	if os.Getenv("NOTIFY_SOCKET") != "" { // systemd runs it
+	if os.Getenv("NOTIFY_SOCKET") != "" { // running under systemd
 		parts.Notify = func(state string) error {
 			_, err := daemon.SdNotify(false, state)
 			return err
@@ -141,7 +141,7 @@ func (p *program) node(c *cli.Context) error {
 		log.Warn("the --listen host resolves to loopback; other machines cannot reach this node", "listen", cfg.Listen, "address", n.Addr())
 	}
 	switch f := format(c); {
-	case f != formatTable: // for whoever started it, such as a script that asked for port 0
+	case f != formatTable: // for scripts, which may have requested port 0
 		if err := p.printJSON(f, started{cfg.Name, scheme(cfg) + reachable(n.Addr()), n.GossipAddr(), cfg.DataDir, node.Version(), os.Getpid()}); err != nil {
 			return err
 		}
@@ -151,7 +151,7 @@ func (p *program) node(c *cli.Context) error {
 	return n.Run(c.Context)
 }
 
-// started is what a node says of itself with -o json.
+// started is the JSON output of a node at startup.
 type started struct {
 	Node    string `json:"node"`
 	URL     string `json:"url"`
@@ -176,7 +176,7 @@ func logLevelFlag() cli.Flag {
 	return &cli.GenericFlag{Name: "log-level", Usage: "log `LEVEL`: debug, info, warn, error", Value: &choice{"info", []string{"debug", "info", "warn", "error"}}, Category: groupLog}
 }
 
-// logger returns the log that the flags ask for, and whether people read it.
+// logger returns the logger selected by the flags, and whether its format is text.
 func (p *program) logger(c *cli.Context) (log *slog.Logger, text bool) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(c.Generic("log-level").(*choice).value)); err != nil {
@@ -200,13 +200,13 @@ func logOptions(level slog.Level) *slog.HandlerOptions {
 	}}
 }
 
-// greet says where the node is and what to try first.
+// greet prints the node's address and example commands.
 func (p *program) greet(cfg node.Config, addr string) {
 	dir, err := filepath.Abs(cfg.DataDir)
 	if err != nil {
 		dir = cfg.DataDir
 	}
-	if cfg.Keys.Given() { // it takes a token and a CA: the README says how
+	if cfg.Keys.Given() { // the examples would need a token and a CA
 		fmt.Fprintf(p.stderr, "node %s: dashboard and API at https://%s, data in %s\n", cfg.Name, reachable(addr), dir)
 		return
 	}
@@ -217,13 +217,13 @@ func (p *program) greet(cfg node.Config, addr string) {
 	fmt.Fprintf(p.stderr, "node %s: dashboard and API at %s, data in %s\n", cfg.Name, url, dir)
 	fmt.Fprintf(p.stderr, "  curl -X PUT -d data=hello '%s/enqueue?iterations=5'\n", url)
 	self := os.Args[0]
-	if strings.Contains(self, "go-build") { // go run keeps its binary in a folder of that name
+	if strings.Contains(self, "go-build") { // go run builds in a directory with this name
 		self = "go run ."
 	}
 	fmt.Fprintf(p.stderr, "  printf hello | %s enqueue - -n 5 --wait%s\n", self, other)
 }
 
-// reachable turns the address of a listener into one to connect to.
+// reachable converts a listen address to an address for clients.
 func reachable(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if ip := net.ParseIP(host); err == nil && ip != nil && ip.IsUnspecified() {

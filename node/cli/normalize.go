@@ -36,7 +36,7 @@ func normalizeEnvironment() {
 	for _, v := range os.Environ() {
 		name, value, _ := strings.Cut(v, "=")
 		key, hasBOM := strings.CutPrefix(name, "\uFEFF")
-		if !strings.HasPrefix(key, twinPrefix) {
+		if !strings.HasPrefix(key, envPrefix) {
 			continue
 		}
 		if clean := unquote(value); clean != value || hasBOM {
@@ -60,7 +60,7 @@ func checkStringFlags(c *cli.Context) error {
 		switch f := f.(type) {
 		case *cli.StringFlag:
 			values = []string{c.String(f.Name)}
-			path = strings.Contains(f.Usage, "`DIR`") || strings.Contains(f.Usage, "`FOLDER`") || strings.Contains(f.Usage, "`FILE`")
+			path = strings.Contains(f.Usage, "`DIR`") || strings.Contains(f.Usage, "`FILE`")
 		case *cli.StringSliceFlag:
 			values = c.StringSlice(f.Name)
 		}
@@ -172,7 +172,7 @@ func (v *secret) Set(s string) error {
 
 func (v *secret) String() string { return "" }
 
-// renew returns a function that rereads the token file, or nil if there is no file.
+// renew returns a function that rereads the token file, or nil if the token was given directly.
 func (v *secret) renew() func() (string, error) {
 	if v.file == "" {
 		return nil

@@ -18,7 +18,7 @@ import (
 	"workmanager/web/wire"
 )
 
-// printJSON prints one document: indented for json, one line for jsonl.
+// printJSON prints v, indented for json and on one line for jsonl.
 func (p *program) printJSON(format string, v any) error {
 	e := json.NewEncoder(p.stdout)
 	e.SetEscapeHTML(false)
@@ -43,7 +43,7 @@ func printLines[T any](w io.Writer, format string, items []T, id func(T) string)
 	return b.Flush()
 }
 
-// printTable prints columns with a head, and nothing for no rows.
+// printTable prints a table with a header. An empty table prints nothing.
 func (p *program) printTable(head []string, rows [][]any) error {
 	if len(rows) == 0 {
 		return nil
@@ -87,19 +87,19 @@ func (p *program) printJobs(format string, list jobs.List) error {
 				return err
 			}
 		}
-		return w.Flush() // holds the first error of the writes above
+		return w.Flush() // returns the first write error
 	}
 	if slices.ContainsFunc(list.Jobs, func(v jobs.View) bool { return v.Kind != "" }) {
 		return p.printProgramJobs(list.Jobs)
 	}
 	rows := make([][]any, len(list.Jobs))
 	for i, v := range list.Jobs {
-		rows[i] = []any{v.ID, v.State(), jobs.Commas(int64(v.Iterations)), share(v.Done, v.Iterations), v.Home, v.CreatedAt.Local().Format(time.DateTime), note(v)}
+		rows[i] = []any{v.ID, v.State(), jobs.Commas(int64(v.Iterations)), percent(v.Done, v.Iterations), v.Home, v.CreatedAt.Local().Format(time.DateTime), note(v)}
 	}
 	return p.printTable([]string{"ID", "STATE", "ITERATIONS", "DONE", "NODE", "CREATED", "NOTE"}, rows)
 }
 
-// note is the last column of a list of jobs.
+// note returns the NOTE column of a job.
 func note(v jobs.View) string {
 	var notes []string
 	switch {
@@ -119,8 +119,8 @@ func note(v jobs.View) string {
 	return strings.Join(notes, ", ")
 }
 
-// share prints a part in per cent, never 100 before it is all.
-func share(done, all uint64) string {
+// percent formats done/all as a percentage, which is 100% only when done reaches all.
+func percent(done, all uint64) string {
 	switch {
 	case all == 0:
 		return "0%"

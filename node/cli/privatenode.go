@@ -37,7 +37,7 @@ func isPrivateNodeSelected(c *cli.Context) bool {
 func checkNodeFlag(c *cli.Context) error {
 	nodes := c.StringSlice("node")
 	switch {
-	case !asksNode(c.Command) || !slices.ContainsFunc(nodes, func(s string) bool { return strings.HasPrefix(s, "@") }):
+	case !isClientCommand(c.Command) || !slices.ContainsFunc(nodes, func(s string) bool { return strings.HasPrefix(s, "@") }):
 		return nil
 	case !isPrivateNodeSelected(c):
 		return usagef("invalid --node %s: give either %s alone, for the private node, or URLs", strings.Join(nodes, ","), privateAddress)

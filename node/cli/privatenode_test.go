@@ -58,7 +58,7 @@ func TestPrivateNode_worksInEveryCommand(t *testing.T) {
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {
 		if o, ok := outcomes[name]; ok {
 			check(name+" --node @own", o)
-		} else if asksNode(c) {
+		} else if isClientCommand(c) {
 			t.Errorf("%s takes --node but has no case in this test", name)
 		}
 	})

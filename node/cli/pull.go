@@ -104,7 +104,7 @@ func consume(ctx context.Context, cl *client.Client, top int, key string, out *p
 	return got, nil
 }
 
-// pulledResult is a pulled result as JSON: it has an ID and a value.
+// pulledResult is the JSON output for one pulled result.
 type pulledResult struct {
 	ID    string `json:"id"`
 	Value string `json:"value"`
@@ -144,7 +144,7 @@ func (o *pulledOutput) end() error {
 	return nil
 }
 
-// resultJSON is a result as the API shows it.
+// resultJSON converts a result to the API's form.
 func resultJSON(r jobs.Result) api.Result {
 	return api.Result{ID: r.ID.String(), Value: r.Value.String(), Iterations: r.Iterations, CompletedAt: r.DoneAt}
 }

@@ -40,8 +40,7 @@ func (p *program) quarantineList(c *cli.Context) error {
 	return p.printQuarantines(c, l, c.Bool("all"))
 }
 
-// printQuarantines prints the workers that are quarantined, and with all those
-// that were.
+// printQuarantines prints the quarantined workers. If all is set, lifted quarantines are included.
 func (p *program) printQuarantines(c *cli.Context, l api.QuarantineList, all bool) error {
 	shown := []api.Quarantine{}
 	for _, q := range l.Quarantines {

@@ -13,8 +13,7 @@ import (
 	"workmanager/web/client"
 )
 
-// resultsPage is how many results one call asks for, and followWait how long
-// it waits for the first.
+// resultsPage is the number of results per request, and followWait the duration of a long poll.
 const (
 	resultsPage = 1000
 	followWait  = 30 * time.Second
@@ -38,7 +37,7 @@ func (p *program) resultsCommand() *cli.Command {
 	}
 }
 
-// resultLine is one line of results.
+// resultLine is one line of JSON output.
 type resultLine struct {
 	api.Result
 	Cursor string `json:"cursor,omitempty"`
@@ -57,17 +56,17 @@ func (p *program) results(c *cli.Context) error {
 	defer cl.Close()
 	q := jobs.ResultsQuery{After: c.String("after")}
 	all := api.ResultList{Results: []api.Result{}}
-	headed := false
-	var away bool
-	for met := false; ; met = true {
-		if follow && met {
+	hasHeader := false
+	var isRetrying bool
+	for hasResponded := false; ; hasResponded = true {
+		if follow && hasResponded {
 			q.Wait = followWait
 		}
 		q.Limit = resultsPage
 		if bounded {
 			q.Limit = min(left, resultsPage)
 		}
-		page, err := p.page(c.Context, cl, q, follow && met, &away)
+		page, err := p.fetchResults(c.Context, cl, q, follow && hasResponded, &isRetrying)
 		if err != nil {
 			return err
 		}
@@ -79,7 +78,7 @@ func (p *program) results(c *cli.Context) error {
 			for _, r := range page.Results {
 				all.Results = append(all.Results, resultJSON(r))
 			}
-		} else if err := p.printResults(f, page, &headed); err != nil {
+		} else if err := p.printResults(f, page, &hasHeader); err != nil {
 			return err
 		}
 		q.After = page.Cursor
@@ -95,33 +94,33 @@ func (p *program) results(c *cli.Context) error {
 	return nil
 }
 
-// page gets a page. If patient it tries until it gets one or ctx is done.
-func (p *program) page(ctx context.Context, cl *client.Client, q jobs.ResultsQuery, patient bool, away *bool) (jobs.Results, error) {
+// fetchResults fetches a page of results. If shouldRetry is set, transient errors are retried until ctx is done.
+func (p *program) fetchResults(ctx context.Context, cl *client.Client, q jobs.ResultsQuery, shouldRetry bool, isRetrying *bool) (jobs.Results, error) {
 	for {
 		page, err := cl.Results(ctx, q)
 		switch {
 		case err == nil:
-			if *away {
+			if *isRetrying {
 				p.say("reconnected to a node")
-				*away = false
+				*isRetrying = false
 			}
 			return page, nil
-		case ctx.Err() != nil || !patient || !isAway(err):
+		case ctx.Err() != nil || !shouldRetry || !isTransient(err):
 			return page, err
-		case !*away:
+		case !*isRetrying:
 			p.say("request failed, retrying: %v", err)
-			*away = true
+			*isRetrying = true
 		}
 	}
 }
 
-func (p *program) printResults(f string, page jobs.Results, headed *bool) error {
+func (p *program) printResults(f string, page jobs.Results, hasHeader *bool) error {
 	if f == formatTable {
 		w := bufio.NewWriter(p.stdout)
 		for _, r := range page.Results {
-			if !*headed {
+			if !*hasHeader {
 				fmt.Fprintf(w, "%-36s  %-20s  %-16s  %s\n", "ID", "COMPLETED", "ITERATIONS", "VALUE")
-				*headed = true
+				*hasHeader = true
 			}
 			fmt.Fprintf(w, "%s  %-20s  %-16d  %s\n", r.ID, r.DoneAt.Local().Format(time.DateTime), r.Iterations, r.Value)
 		}

@@ -23,10 +23,10 @@ func (p *program) screenConfig(c *cli.Context) screen.Config {
 func (p *program) meter(c *cli.Context, noun string, count int) (m *screen.Meter, stopMeter func()) {
 	m = screen.StartMeter(p.screenConfig(c), noun, count)
 	stdout := p.stdout
-	p.shown, p.stdout = m, m.Stdout()
+	p.activeMeter, p.stdout = m, m.Stdout()
 	return m, func() {
 		m.Stop()
-		p.shown, p.stdout = nil, stdout
+		p.activeMeter, p.stdout = nil, stdout
 	}
 }
 

@@ -29,7 +29,7 @@ var update = flag.Bool("update", false, "write what came out into the golden fil
 func TestMain(m *testing.M) {
 	if name := filepath.Base(os.Args[0]); name != "workmanager" && name != "terminal" { // else this is a program that a test runs
 		for _, v := range os.Environ() { // of whoever runs the tests
-			if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, twinPrefix) && !strings.HasPrefix(name, testPrefix) {
+			if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, envPrefix) && !strings.HasPrefix(name, testPrefix) {
 				os.Unsetenv(name)
 			}
 		}

@@ -73,7 +73,7 @@ func (p *program) simulateFleet(c *cli.Context) error {
 	return nil
 }
 
-// simulated is what simulate prints with -o json.
+// simulated is the JSON output of simulate.
 type simulated struct {
 	sim.Stats
 	Seconds    float64        `json:"seconds"`

@@ -54,7 +54,7 @@ func (p *program) status(c *cli.Context) error {
 		return p.printStatus(f, s)
 	}
 	if f == formatJSON {
-		f = formatJSONL // a document a line, since there is one after the other
+		f = formatJSONL // a stream has one document per line
 	}
 	interval := watch.interval
 	if interval <= 0 {
@@ -62,7 +62,7 @@ func (p *program) status(c *cli.Context) error {
 	}
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	for met := false; ; met = true {
+	for hasResponded := false; ; hasResponded = true {
 		s, err := cl.Status(c.Context)
 		switch {
 		case err == nil:
@@ -72,7 +72,7 @@ func (p *program) status(c *cli.Context) error {
 			if err := p.printStatus(f, s); err != nil {
 				return err
 			}
-		case c.Context.Err() != nil || !met || !isAway(err):
+		case c.Context.Err() != nil || !hasResponded || !isTransient(err):
 			return err
 		default:
 			p.say("%s: request failed, retrying: %v", time.Now().Format(time.TimeOnly), err)
@@ -90,7 +90,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 		return p.printJSON(f, s)
 	}
 	for line := range strings.SplitSeq(forecast(s, time.Now()), "\n") {
-		fmt.Fprintln(p.stdout, display.Printable(line)) // it may quote an error, or the reason of a pause
+		fmt.Fprintln(p.stdout, display.Printable(line)) // the line may quote an error or the reason for a pause
 	}
 	p.printPauses(s.Pauses)
 	for _, kind := range s.ProgramConflicts {
@@ -108,7 +108,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 	if n := s.Audit.Disputed + s.Audit.Doubted; n > 0 {
 		fmt.Fprintf(p.stdout, "%s to be recomputed.\n", jobs.Plural(n, "value"))
 	}
-	for _, line := range append(append(shareOf(s), doctor.PeerProblems(s)...), doctor.CertificateProblems(s)...) {
+	for _, line := range append(append(describeClientLimit(s), doctor.PeerProblems(s)...), doctor.CertificateProblems(s)...) {
 		fmt.Fprintln(p.stdout, line)
 	}
 	state := "healthy"
@@ -140,7 +140,7 @@ func (p *program) printStatus(f string, s api.Status) error {
 	if err := p.printTable([]string{"KIND", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "DURATION"}, kindRows(s.Kinds)); err != nil {
 		return err
 	}
-	if len(s.WorkerList) == 0 && here > 0 { // which they are is told to operators
+	if len(s.WorkerList) == 0 && here > 0 { // only operators see the list of workers
 		return nil
 	}
 	rows := make([][]any, len(s.WorkerList))
@@ -150,8 +150,8 @@ func (p *program) printStatus(f string, s api.Status) error {
 	return p.printTable([]string{"WORKER", "INSTANCE", "CORES", "LANES", "LEASES", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
 }
 
-// shareOf is a sentence on how many open jobs the calling client has, and its limit.
-func shareOf(s api.Status) []string {
+// describeClientLimit describes the calling client's open jobs and their limit.
+func describeClientLimit(s api.Status) []string {
 	own, most := s.Clients.OwnOpenJobs, s.Clients.MaxOpenJobs
 	switch {
 	case own == nil:
@@ -164,7 +164,7 @@ func shareOf(s api.Status) []string {
 	return []string{fmt.Sprintf("You have %s; the limit per client is %s.", jobs.Plural(*own, "open job"), jobs.Commas(most))}
 }
 
-// printPeer prints how this node and its peer are in step.
+// printPeer prints the state of replication.
 func (p *program) printPeer(s api.Status) error {
 	peer := s.Peer
 	since := ""
@@ -195,10 +195,10 @@ func (p *program) printPeer(s api.Status) error {
 		[][]any{{cmp.Or(peer.Node, "?"), peer.Session, since, peer.UnderReplicated, lag(peer), peer.Behind, copied, compared, clock}})
 }
 
-// maxLag is where a node stops counting its lag.
+// maxLag is the largest lag that a node measures, in seconds.
 const maxLag = 20
 
-// lag says how old the oldest row is that the peer may not have.
+// lag formats the age of the oldest row that the peer may lack.
 func lag(peer api.PeerStatus) string {
 	if peer.LagSeconds >= maxLag {
 		return "over 20s"
@@ -206,7 +206,7 @@ func lag(peer api.PeerStatus) string {
 	return display.Duration(display.Seconds(peer.LagSeconds))
 }
 
-// peerState says in a word how the peer is, as seen from here.
+// peerState returns the peer's state as seen from this node.
 func peerState(peer api.PeerStatus) string {
 	switch {
 	case peer.Refused != "":
@@ -221,8 +221,7 @@ func peerState(peer api.PeerStatus) string {
 	return "healthy"
 }
 
-// forecast is the node's sentence on the queue, the one that its page shows,
-// with the clock of here.
+// forecast returns the node's forecast, as on the dashboard, with the end time in the local zone.
 func forecast(s api.Status, now time.Time) string {
 	prefix := ""
 	if !s.Writable {
@@ -240,7 +239,7 @@ func forecast(s api.Status, now time.Time) string {
 	return prefix + strings.TrimSpace(f.Text+at+". "+f.Reason)
 }
 
-// clock prints when something will be: a time today, else a date.
+// clock formats at as a time of day if it is within 20 hours of now, and otherwise as a date.
 func clock(now, at time.Time) string {
 	if at.Sub(now) < 20*time.Hour {
 		return at.Format("15:04")

@@ -116,7 +116,7 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 	}
 }
 
-func TestShareOf(t *testing.T) {
+func TestDescribeClientLimit(t *testing.T) {
 	n := func(n int64) *int64 { return &n }
 	for want, c := range map[string]api.ClientsStatus{
 		"":                     {MaxOpenJobs: 5, MostOpenJobs: 5, WithOpenJobs: 1}, // an operator
@@ -124,7 +124,7 @@ func TestShareOf(t *testing.T) {
 		"You have 1,200 open jobs; the limit per client is 5,000,000.":                         {OwnOpenJobs: n(1200), MaxOpenJobs: 5_000_000},
 		"You have 5 open jobs, the limit per client; new jobs are rejected until some finish.": {OwnOpenJobs: n(5), MaxOpenJobs: 5},
 	} {
-		if got := strings.Join(shareOf(api.Status{Clients: c}), "\n"); got != want {
+		if got := strings.Join(describeClientLimit(api.Status{Clients: c}), "\n"); got != want {
 			t.Errorf("shareOf(%+v) = %q, want %q", c, got, want)
 		}
 	}

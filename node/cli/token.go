@@ -53,15 +53,15 @@ func (p *program) tokenCommand() *cli.Command {
 	}
 }
 
-func keysFolder(c *cli.Context) (string, error) {
+func keysDir(c *cli.Context) (string, error) {
 	if dir := c.String("keys"); dir != "" {
-		return dir, keysThere(dir)
+		return dir, checkKeysDir(dir)
 	}
 	return "", usagef("--keys DIR is required: the directory created by 'workmanager init', or one node's subdirectory")
 }
 
-// keysThere returns an error if the folder of keys does not exist.
-func keysThere(dir string) error {
+// checkKeysDir returns an error if the key directory does not exist.
+func checkKeysDir(dir string) error {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return &failure{exit: exitFailed, code: "failed", err: fmt.Errorf("--keys %s: no such directory", dir),
 			hint: "'workmanager init --out DIR --node a=HOST --node b=HOST' creates the keys for a pair"}
@@ -70,7 +70,7 @@ func keysThere(dir string) error {
 }
 
 func (p *program) tokenCreate(c *cli.Context) error {
-	dir, err := keysFolder(c)
+	dir, err := keysDir(c)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (p *program) tokenCreate(c *cli.Context) error {
 }
 
 func (p *program) tokenList(c *cli.Context) error {
-	dir, err := keysFolder(c)
+	dir, err := keysDir(c)
 	if err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (p *program) tokenList(c *cli.Context) error {
 }
 
 func (p *program) tokenRevoke(c *cli.Context) error {
-	dir, err := keysFolder(c)
+	dir, err := keysDir(c)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (p *program) tokenRevoke(c *cli.Context) error {
 	var errs []error
 	f, revoked := format(c), []string{}
 	for _, id := range ids {
-		if strings.HasPrefix(id, "wm_") { // the token itself: do not repeat it
+		if strings.HasPrefix(id, "wm_") { // a whole token: never echo the secret
 			if parts := strings.SplitN(id, "_", 4); len(parts) == 4 {
 				id = parts[2]
 			}

@@ -17,9 +17,9 @@ func usagef(format string, args ...any) error {
 	return &failure{exit: exitUsage, code: "usage", err: fmt.Errorf(format, args...)}
 }
 
-// helped is an action whose usage errors refer to the command's help, unless they have
-// a better hint.
-func helped(action cli.ActionFunc) cli.ActionFunc {
+// withUsageHint wraps an action to check the flags first, and to add "--help" as the hint of usage errors
+// that have no hint.
+func withUsageHint(action cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		err := cmp.Or(checkStringFlags(c), checkNodeFlag(c))
 		if err == nil {
@@ -37,9 +37,8 @@ func helped(action cli.ActionFunc) cli.ActionFunc {
 	}
 }
 
-// usageOf is the library's OnUsageError: a flag nobody knows, or a value that
-// cannot be.
-func usageOf(c *cli.Context, err error, _ bool) error {
+// onUsageError implements OnUsageError of urfave/cli, for unknown flags and invalid values.
+func onUsageError(c *cli.Context, err error, _ bool) error {
 	f := &failure{exit: exitUsage, code: "usage", err: err, hint: c.Command.HelpName + " --help"}
 	if name, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); ok {
 		name = strings.TrimPrefix(name, "-")
@@ -50,8 +49,8 @@ func usageOf(c *cli.Context, err error, _ bool) error {
 		}
 		return f
 	}
-	if said := valueRefused(err.Error()); said != "" {
-		f.err = errors.New(said)
+	if text := rewriteValueError(err.Error()); text != "" {
+		f.err = errors.New(text)
 	}
 	return f
 }
@@ -86,18 +85,17 @@ func likelyFlag(c *cli.Context, name string) string {
 	return "did you mean " + dashed(like) + "?"
 }
 
-// refusals are the words of the library and of package flag for a value that
-// cannot be: of a flag, of a switch, of the environment.
-var refusals = []*regexp.Regexp{
+// valueErrorPatterns match the errors of package flag and urfave/cli for an invalid flag or variable.
+var valueErrorPatterns = []*regexp.Regexp{
 	regexp.MustCompile(`(?s)^invalid (?:boolean )?value "(?P<value>.*)" for (?:flag )?(?P<flag>-[^ :]+): (?P<why>.*)$`),
 	regexp.MustCompile(`(?s)^could not parse "(?P<value>.*)" (?:as .+ value )?from environment variable "(?P<where>[A-Z0-9_]+)"(?: as value)? for flag (?P<flag>[^ :]+): (?P<why>.*)$`),
 }
 
-// valueRefused rewrites a value error of urfave/cli to name the flag or variable and the valid
+// rewriteValueError rewrites a value error of urfave/cli to name the flag or variable and the valid
 // form. It returns "" for any other error.
-func valueRefused(said string) string {
-	for _, r := range refusals {
-		m := r.FindStringSubmatch(said)
+func rewriteValueError(text string) string {
+	for _, r := range valueErrorPatterns {
+		m := r.FindStringSubmatch(text)
 		if m == nil {
 			continue
 		}
@@ -111,7 +109,7 @@ func valueRefused(said string) string {
 		if where == "" {
 			where = dashed(strings.TrimLeft(part("flag"), "-"))
 		}
-		if librarySays(why) {
+		if isLibraryError(why) {
 			why = fmt.Sprintf("invalid value %q; want true or false", part("value"))
 		}
 		return where + ": " + why
@@ -119,8 +117,8 @@ func valueRefused(said string) string {
 	return ""
 }
 
-// librarySays reports whether urfave/cli wrote the error text, which happens only for boolean flags.
-func librarySays(why string) bool {
+// isLibraryError reports whether urfave/cli wrote the error text, which happens only for boolean flags.
+func isLibraryError(why string) bool {
 	return strings.HasPrefix(why, "parse error") || strings.HasPrefix(why, "strconv.")
 }
 

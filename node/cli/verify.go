@@ -46,47 +46,47 @@ func (p *program) verifyCommand() *cli.Command {
 	}
 }
 
-// verified is what verify found, in JSON.
+// verified is the JSON output of verify.
 type verified struct {
 	OK         bool    `json:"ok"`
 	ID         string  `json:"id,omitempty"`
 	File       string  `json:"file,omitempty"`
 	Iterations uint64  `json:"iterations"`
 	Value      string  `json:"value"`              // as claimed
-	Computed   string  `json:"computed,omitempty"` // here, of the whole chain or of the segment that is wrong
+	Computed   string  `json:"computed,omitempty"` // the recomputed value of the chain, or of the wrong segment
 	Seconds    float64 `json:"seconds,omitempty"`
-	Rate       float64 `json:"rate,omitempty"` // iterations a second
+	Rate       float64 `json:"rate,omitempty"` // iterations per second
 
-	Segments int     `json:"segments,omitempty"` // of the chain
-	Checked  int     `json:"checked,omitempty"`  // of them
-	Speedup  float64 `json:"speedup,omitempty"`  // against one chain on one core here
+	Segments int     `json:"segments,omitempty"` // in the chain
+	Checked  int     `json:"checked,omitempty"`  // segments recomputed
+	Speedup  float64 `json:"speedup,omitempty"`  // relative to one chain on one core
 
 	Receipt *checkedReceipt `json:"receipt,omitempty"`
 
-	work uint64 // iterations recomputed, the first among them
+	work uint64 // iterations recomputed, including the first
 }
 
-// checkedReceipt is what was found of a receipt's signature.
+// checkedReceipt is the result of checking a receipt's signature.
 type checkedReceipt struct {
 	Node      string `json:"node"`
 	PublicKey string `json:"public_key"`
-	Trusted   string `json:"trusted"` // given: by --key; embedded: the one in the receipt
+	Trusted   string `json:"trusted"` // given: by --key; embedded: in the receipt
 }
 
 // claim is a value that verify compares with the data.
 type claim struct {
-	id       string // the job's, "" without one
-	file     string // the data, "" to look at a receipt alone
+	id       string // job ID, or ""
+	file     string // the data; "" to check only a receipt
 	receipt  *receipt.Signed
-	ladder   []jobs.Progress // from done 1 to the value; the first value may not be known
-	v1Known  bool            // the ladder's first value is
+	ladder   []jobs.Progress // checkpoints from iteration 1 to the final value
+	v1Known  bool            // ladder[0].Value is set
 	segments []int           // to recompute: the i-th ends at ladder[i+1]
 }
 
 func (c *claim) end() jobs.Progress { return c.ladder[len(c.ladder)-1] }
 
 func (p *program) verify(c *cli.Context) error {
-	cl, err := p.claimed(c)
+	cl, err := p.buildClaim(c)
 	if err != nil {
 		return err
 	}
@@ -116,14 +116,14 @@ func (p *program) verify(c *cli.Context) error {
 			hint: "check that this is the submitted file"}
 	}
 	cl.ladder[0].Value = v1
-	return p.recomputed(c, cl, out)
+	return p.recompute(c, cl, out)
 }
 
-// claimed builds the claim from the arguments, a receipt and a node.
-func (p *program) claimed(c *cli.Context) (*claim, error) {
+// buildClaim builds the claim from the arguments, a receipt and a node.
+func (p *program) buildClaim(c *cli.Context) (*claim, error) {
 	cl := &claim{id: c.String("job")}
 	args := c.Args().Slice()
-	iterations, value, spot := c.Generic("iterations").(*iterationsValue).n, c.String("value"), c.Int("sample")
+	iterations, value, sample := c.Generic("iterations").(*iterationsValue).n, c.String("value"), c.Int("sample")
 	hasReceipt := c.String("receipt") != ""
 	if cl.id == "" && (len(args) == 2 || len(args) == 1 && !hasReceipt && isID(args[0])) {
 		cl.id, args = args[0], args[1:]
@@ -137,7 +137,7 @@ func (p *program) claimed(c *cli.Context) (*claim, error) {
 		return nil, usagef("--iterations and --value cannot be used with a job ID or a receipt")
 	case c.String("key") != "" && !hasReceipt:
 		return nil, usagef("--key needs --receipt")
-	case c.IsSet("sample") && (spot < 1 || cl.id == ""):
+	case c.IsSet("sample") && (sample < 1 || cl.id == ""):
 		return nil, usagef("--sample K needs a job ID, and K must be at least 1")
 	}
 	if len(args) == 1 {
@@ -156,7 +156,7 @@ func (p *program) claimed(c *cli.Context) (*claim, error) {
 	}
 	switch {
 	case cl.id != "":
-		if err := p.claimedJob(c, cl); err != nil {
+		if err := p.fetchClaim(c, cl); err != nil {
 			return nil, err
 		}
 	case !hasReceipt:
@@ -176,9 +176,9 @@ func (p *program) claimed(c *cli.Context) (*claim, error) {
 	for i := range len(cl.ladder) - 1 {
 		cl.segments = append(cl.segments, i)
 	}
-	if c.IsSet("sample") && spot < len(cl.segments) {
+	if c.IsSet("sample") && sample < len(cl.segments) {
 		rand.Shuffle(len(cl.segments), func(i, j int) { cl.segments[i], cl.segments[j] = cl.segments[j], cl.segments[i] })
-		cl.segments = cl.segments[:spot]
+		cl.segments = cl.segments[:sample]
 		slices.Sort(cl.segments)
 	}
 	return cl, nil
@@ -189,9 +189,8 @@ func isID(s string) bool {
 	return err == nil
 }
 
-// claimedJob asks the node for the job and its checkpoints. A receipt must say
-// the same.
-func (p *program) claimedJob(c *cli.Context, cl *claim) error {
+// fetchClaim fetches the job and its checkpoints from the node, and compares them with any receipt.
+func (p *program) fetchClaim(c *cli.Context, cl *claim) error {
 	id, err := jobs.ParseID(cl.id)
 	if err != nil {
 		return usagef("%w", err)
@@ -214,7 +213,7 @@ func (p *program) claimedJob(c *cli.Context, cl *claim) error {
 		return err
 	}
 	if v.Iterations == 1 {
-		ladder = append(ladder, ladder...) // its value is v1
+		ladder = append(ladder, ladder...) // the first checkpoint is also the final value
 	}
 	wrong := func(format string, args ...any) error {
 		return &failure{exit: exitMismatch, code: "mismatch", err: fmt.Errorf("job %s: "+format, append([]any{id}, args...)...)}
@@ -254,7 +253,7 @@ func (p *program) readReceipt(name string) (*receipt.Signed, error) {
 	return &r, nil
 }
 
-// checkReceipt checks the signature, and says which key was trusted.
+// checkReceipt verifies the signature and reports which key was trusted.
 func checkReceipt(given string, r *receipt.Signed) (*checkedReceipt, error) {
 	found := &checkedReceipt{Node: r.Node, PublicKey: hex.EncodeToString(r.PublicKey[:]), Trusted: "embedded"}
 	if given != "" {
@@ -272,9 +271,8 @@ func checkReceipt(given string, r *receipt.Signed) (*checkedReceipt, error) {
 	return found, nil
 }
 
-// recomputed recomputes the segments side by side and compares each with where
-// the next begins.
-func (p *program) recomputed(c *cli.Context, cl *claim, out verified) error {
+// recompute recomputes the segments in parallel and compares each result with the next checkpoint.
+func (p *program) recompute(c *cli.Context, cl *claim, out verified) error {
 	chains := make([]hashchain.Chain[int], len(cl.segments))
 	total := uint64(0)
 	for k, i := range cl.segments {
@@ -342,7 +340,7 @@ func (p *program) printVerified(c *cli.Context, out verified, took time.Duration
 		return p.printJSON(f, out)
 	}
 	if !out.OK {
-		return nil // the error says it
+		return nil // the caller returns a mismatch error
 	}
 	if r := out.Receipt; r != nil {
 		trusted := "the key given with --key"

@@ -8,7 +8,7 @@ import (
 	"workmanager/node"
 )
 
-func init() { // the library has no other hook for --version
+func init() { // urfave/cli has no other hook for --version
 	cli.VersionPrinter = func(c *cli.Context) {
 		fmt.Fprintf(c.App.Writer, "%s version %s\n", c.App.Name, node.FindVersion())
 	}

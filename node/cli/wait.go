@@ -17,8 +17,7 @@ import (
 const (
 	// reconnectTimeout is how long a command keeps retrying while no node responds.
 	reconnectTimeout = time.Minute
-	// pollInterval is how often a wait asks for progress, and waiters how many
-	// jobs are asked for at once.
+	// pollInterval is the time between progress requests, and waiters the number of concurrent requests.
 	pollInterval = 500 * time.Millisecond
 	waiters      = 8
 )
@@ -41,7 +40,7 @@ func (a *reconnector) shouldRetry(ctx context.Context, err error) bool {
 		a.mu.Unlock()
 		return false
 	}
-	waits := ctx.Err() == nil && a.hasResponded && isAway(err)
+	waits := ctx.Err() == nil && a.hasResponded && isTransient(err)
 	if waits && a.downSince.IsZero() {
 		a.downSince = time.Now()
 		a.p.say("request failed, retrying: %v", err)
@@ -51,11 +50,11 @@ func (a *reconnector) shouldRetry(ctx context.Context, err error) bool {
 	return waits && ctxtime.Sleep(ctx, pollInterval) == nil
 }
 
-// await returns the job when it has ended.
+// await waits until a job has ended.
 func (p *program) await(ctx context.Context, cl *client.Client, id jobs.ID, t *screen.Item, retry *reconnector) (jobs.View, error) {
 	wait := pollInterval
 	if t.HasBar() {
-		wait = pollInterval / 10 // soon something to show
+		wait = pollInterval / 10 // show progress early
 	}
 	for ; ; wait = pollInterval {
 		v, err := cl.Job(ctx, id, wait)
@@ -71,8 +70,8 @@ func (p *program) await(ctx context.Context, cl *client.Client, id jobs.ID, t *s
 	}
 }
 
-// isAway reports whether err is that of nodes that may come back.
-func isAway(err error) bool {
+// isTransient reports whether err is transient: the nodes are unreachable, stopping or busy.
+func isTransient(err error) bool {
 	code := jobs.CodeOf(err)
 	return errors.Is(err, client.ErrUnreachable) || code == jobs.CodeStopping || code == jobs.CodeLimited || code == jobs.CodeBusy || code == jobs.CodeUnavailable
 }
@@ -93,9 +92,8 @@ func showJob(t *screen.Item, v jobs.View) {
 	}
 }
 
-// awaitAll waits for all jobs, some at a time, and gives each to done in their
-// order, as soon as it and those before it have ended. It stops at the first
-// error, but lets a failed job be one of many.
+// awaitAll waits for the jobs and passes each ended job to done, in the order of ids. The first
+// error ends the wait; a failed job is not an error.
 func (p *program) awaitAll(ctx context.Context, cl *client.Client, ids []jobs.ID, m *screen.Meter, done func(i int, v jobs.View) error) error {
 	items := make([]*screen.Item, len(ids))
 	for i, id := range ids {

@@ -123,7 +123,7 @@ func workerConfig(c *cli.Context) (worker.Config, error) {
 	if cfg.Name == "" {
 		cfg.Name = nameOf(hostname())
 	}
-	if err := workerName(cfg.Name); err != nil {
+	if err := checkWorkerName(cfg.Name); err != nil {
 		return cfg, err
 	}
 	for _, f := range []struct {
@@ -134,9 +134,9 @@ func workerConfig(c *cli.Context) (worker.Config, error) {
 			return cfg, usagef("--%s must be from 1 to %d: %d given", f.name, f.most, f.n)
 		}
 	}
-	var chance [8]byte
-	_, _ = rand.Read(chance[:]) // never fails
-	cfg.Instance = hex.EncodeToString(chance[:])
+	var random [8]byte
+	_, _ = rand.Read(random[:]) // never fails
+	cfg.Instance = hex.EncodeToString(random[:])
 	return cfg, nil
 }
 
@@ -146,7 +146,7 @@ func nameOf(host string) string {
 	if host == "" {
 		return "worker-" + strings.ToLower(rand.Text()[:8])
 	}
-	if workerName(host) == nil {
+	if checkWorkerName(host) == nil {
 		return host
 	}
 	plain := strings.Trim(notInNames.ReplaceAllString(host, "-"), "-.")
@@ -156,8 +156,8 @@ func nameOf(host string) string {
 
 var notInNames = regexp.MustCompile(`[^A-Za-z0-9.-]+`)
 
-// workerName returns an error for a name that nodes would reject.
-func workerName(name string) error {
+// checkWorkerName returns an error for a name that nodes would reject.
+func checkWorkerName(name string) error {
 	if len(name) > 63 {
 		return usagef("--name must have at most 63 characters: %d given", len(name))
 	}

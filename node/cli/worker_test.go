@@ -117,7 +117,7 @@ func TestNameOf_anyHostnameGivesValidUniqueName(t *testing.T) {
 		strings.Repeat("a", 63), strings.Repeat("a", 64), strings.Repeat("a", 65), strings.Repeat("ü", 64), "",
 	} {
 		name := nameOf(host)
-		if err := workerName(name); err != nil || name == "" || strings.HasPrefix(name, "-") {
+		if err := checkWorkerName(name); err != nil || name == "" || strings.HasPrefix(name, "-") {
 			t.Errorf("the worker of host %q is called %q: %v", host, name, err)
 		}
 		if other, ok := seen[name]; ok {

@@ -21,24 +21,24 @@ const (
 	staleBackup = 30 * time.Hour
 )
 
-// checkBackups checks the age, size and completeness of the backups in a folder. isSet is false
-// for the default folder, which need not exist.
-func (d *doctor) checkBackups(ctx context.Context, folder string, isSet bool, now time.Time) {
-	list, err := node.ListBackups(ctx, folder)
+// checkBackups checks the age, size and completeness of the backups in a directory. isSet is false
+// for the default directory, which need not exist.
+func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now time.Time) {
+	list, err := node.ListBackups(ctx, dir)
 	switch {
 	case !isSet && errors.Is(err, fs.ErrNotExist):
-		d.add("backups", Skip, "", "%s does not exist, and no --backup-dir was given", folder)
+		d.add("backups", Skip, "", "%s does not exist, and no --backup-dir was given", dir)
 		return
 	case !isSet && errors.Is(err, fs.ErrPermission):
-		d.add("backups", Skip, "", "%s is readable only by root and the node's user", folder)
+		d.add("backups", Skip, "", "%s is readable only by root and the node's user", dir)
 		return
 	case err != nil:
-		d.add("backups", Fail, "set --backup-dir to the --out folder of 'workmanager backup'", "%v", err)
+		d.add("backups", Fail, "set --backup-dir to the --out directory of 'workmanager backup'", "%v", err)
 		return
 	}
 	const next = "run 'systemctl start workmanager-backup' or your own backup command; 'journalctl -u workmanager-backup' shows why a backup failed"
 	if len(list) == 0 {
-		d.add("backups", Warn, next, "%s has no backups", folder)
+		d.add("backups", Warn, next, "%s has no backups", dir)
 		return
 	}
 	var bytes int64
@@ -48,7 +48,7 @@ func (d *doctor) checkBackups(ctx context.Context, folder string, isSet bool, no
 			newest = b
 		}
 	}
-	what := fmt.Sprintf("%s has %s in %s", folder, jobs.Plural(len(list), "backup"), humanize.IBytes(uint64(bytes)))
+	what := fmt.Sprintf("%s has %s in %s", dir, jobs.Plural(len(list), "backup"), humanize.IBytes(uint64(bytes)))
 	switch age := max(now.Sub(newest.MadeAt), 0); {
 	case !newest.Complete:
 		d.add("backups", Warn, next, "%s; the newest, %s, is incomplete", what, newest.Path)

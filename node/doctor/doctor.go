@@ -42,11 +42,11 @@ type Config struct {
 	Timeout    time.Duration // for each response
 	EnvProblem string        // describes unknown WORKMANAGER_ variables, if there are any
 	Cluster    string
-	Keys       string // a node's key folder; optional
+	Keys       string // a node's key directory; optional
 	CA         string // a file; defaults to the CA certificate in Keys
 	CACopy     []byte // see client.Client.CACopy
 
-	// A missing folder is a failure only if named by the user.
+	// A missing directory is a failure only if named by the user.
 	DataDir, BackupDir           string
 	IsDataDirSet, IsBackupDirSet bool
 
@@ -103,15 +103,15 @@ func (d *doctor) add(check, state, fix, format string, args ...any) {
 	d.found = append(d.found, Finding{Check: check, State: state, What: fmt.Sprintf(format, args...), Next: fix})
 }
 
-// checkKeys checks a node's key folder for completeness, permissions and certificate expiry.
+// checkKeys checks a node's key directory for completeness, permissions and certificate expiry.
 func (d *doctor) checkKeys() {
 	if d.Keys == "" {
 		d.add("keys", Skip, "", "no --keys: a node on loopback needs none")
 		return
 	}
 	if _, err := os.Stat(filepath.Join(d.Keys, keys.CAKeyFile)); err == nil {
-		d.add("keys", Fail, "use one node's folder inside it, and keep ca.key off the nodes: it can sign certificates for both",
-			"%s is the folder of the whole pair and contains the CA's private key", d.Keys)
+		d.add("keys", Fail, "use one node's directory inside it, and keep ca.key off the nodes: it can sign certificates for both",
+			"%s is the directory of the whole pair and contains the CA's private key", d.Keys)
 		return
 	}
 	isOK := true
@@ -124,7 +124,7 @@ func (d *doctor) checkKeys() {
 		switch {
 		case err != nil:
 			isOK = false
-			d.add("keys", Fail, "copy the node's folder from the output of 'workmanager init' again", "%v", err)
+			d.add("keys", Fail, "copy the node's directory from the output of 'workmanager init' again", "%v", err)
 		case secret && fi.Mode().Perm()&0o077 != 0:
 			isOK = false
 			d.add("keys", Fail, "chmod 600 "+path, "other users can read %s: its mode is %04o", path, fi.Mode().Perm())
@@ -139,7 +139,7 @@ func (d *doctor) checkKeys() {
 	}
 	expiry, err := keys.Check(keys.Files{Dir: d.Keys}, time.Now())
 	if err != nil {
-		d.add("certificate", Fail, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy the folder to the node; no restart is needed", "%v", err)
+		d.add("certificate", Fail, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy the directory to the node; no restart is needed", "%v", err)
 		return
 	}
 	d.checkExpiry("certificate", "the certificate in "+d.Keys, expiry.Node, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node")
@@ -158,12 +158,12 @@ func (d *doctor) checkExpiry(check, what string, at time.Time, next string) {
 	}
 }
 
-// checkDataDir checks the permissions and the free space of the node's data folder.
+// checkDataDir checks the permissions and the free space of the node's data directory.
 func (d *doctor) checkDataDir(dir string, isSet bool) {
 	fi, err := os.Stat(dir)
 	if err != nil {
 		if isSet {
-			d.add("data folder", Fail, "set --data-dir to the node's folder; a node creates the folder at its first start", "%v", err)
+			d.add("data folder", Fail, "set --data-dir to the node's directory; a node creates the directory at its first start", "%v", err)
 		} else {
 			d.add("data folder", Skip, "", "%s does not exist, and no --data-dir was given", dir)
 		}

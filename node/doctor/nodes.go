@@ -63,7 +63,7 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 	for _, g := range gossip {
 		switch {
 		case isEncrypted && d.Keys == "":
-			d.add("port", Skip, "", "gossip at %s: skipped: encrypted gossip needs --keys with a node's key folder", g)
+			d.add("port", Skip, "", "gossip at %s: skipped: encrypted gossip needs --keys with a node's key directory", g)
 		case isPeerSilent[g]:
 			d.add("port", Skip, "", "gossip at %s: skipped: that node does not respond", g)
 		case d.Keys != "" && noKey != nil:
@@ -322,7 +322,7 @@ func (d *doctor) checkPeer(name string, st api.Status) {
 		d.add("peer", Warn, "start a second node with --join and this node's gossip address", "%s has no peer: every job is on one disk", name)
 		return
 	case peer.Refused != "":
-		d.add("peer", Fail, "both nodes need the same --cluster and keys, but different names and data folders", "%s and its peer do not replicate: %s", name, peer.Refused)
+		d.add("peer", Fail, "both nodes need the same --cluster and keys, but different names and data directories", "%s and its peer do not replicate: %s", name, peer.Refused)
 	case d.silent[peer.API]:
 		d.add("peer", Fail, unresponsiveFix, "%s: %s", name, trouble)
 	case peer.Session == "down":

@@ -163,7 +163,7 @@ func TestDoctorKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	found, _ = doctor(t, token, "--keys", dir, "--node", url)
-	told(t, found, "keys", "fail", "the folder of the whole pair", "one node's folder")
+	told(t, found, "keys", "fail", "the directory of the whole pair", "one node's directory")
 
 	// Made two years ago, for one: in the folder, and shown by a server.
 	old := filepath.Join(t.TempDir(), "old")
@@ -186,7 +186,7 @@ func TestDoctorKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	found, _ = doctor(t, nil, "--keys", oldA, "--node", s.URL)
-	told(t, found, "keys", "fail", "gossip.key", "copy the node's folder")
+	told(t, found, "keys", "fail", "gossip.key", "copy the node's directory")
 }
 
 // startClosed runs a node of dir over TLS.

@@ -32,7 +32,7 @@ const (
 )
 
 // console writes permanent lines to stderr and keeps a bar of one or more lines below them.
-// It ignores write errors: a command continues if stderr is closed.
+// Write errors are ignored: a command continues if stderr is closed.
 type console struct {
 	Config
 	isLive bool // stderr is a terminal on which a bar may be drawn
@@ -80,7 +80,7 @@ func (c *console) stop() {
 
 func (c *console) hasBar() bool { return c.isLive && !c.hasPiped.Load() }
 
-// setSuspended erases the bar for Ctrl-Z and keeps it off the terminal until the process continues.
+// setSuspended erases the bar for Ctrl-Z and draws no bar until the process continues.
 func (c *console) setSuspended(isSuspended bool) {
 	if !c.isLive { // c.mu may be held by a write to a pipe whose reader is already stopped
 		return
@@ -221,7 +221,7 @@ func isPipe(w io.Writer) bool {
 	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
 
-// isForeground reports false if w is a terminal and this process is a background job of it.
+// isForeground reports false if w is a terminal and this process is in the background.
 func isForeground(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {

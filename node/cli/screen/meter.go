@@ -13,7 +13,7 @@ import (
 const maxBars = 8
 
 // Meter shows the progress of a known number of items, such as uploads or hash jobs.
-// It is safe for concurrent use.
+// A Meter is safe for concurrent use.
 type Meter struct {
 	console *console
 	noun    string // what the items are, in the plural
@@ -54,7 +54,7 @@ func (m *Meter) Stdout() io.Writer { return m.console.stdout() }
 // Println prints a line on stderr, above the bars.
 func (m *Meter) Println(line string) { m.console.print([]string{line}, nil) }
 
-// Add adds an item. total is 0 if it is not known yet.
+// Add adds an item. total is 0 if not known yet.
 func (m *Meter) Add(label string, total uint64) *Item {
 	item := &Item{m: m, label: label, total: total}
 	m.mu.Lock()
@@ -91,7 +91,7 @@ func (t *Item) SetIterations(done uint64) {
 	}
 }
 
-// Finish marks the item as ended, whether or not it succeeded.
+// Finish marks the item as ended, successfully or not.
 func (t *Item) Finish() {
 	t.m.mu.Lock()
 	defer t.m.mu.Unlock()

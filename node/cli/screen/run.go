@@ -31,8 +31,8 @@ type RunConfig struct {
 	NodeFlag  string // " --node URL", if suggested commands need it
 }
 
-// Run implements run.Observer. It shows progress and the summary on stderr. If stdout is
-// not a terminal, it prints the name of each --out file there once the file is complete.
+// Run implements run.Observer and shows progress and the summary on stderr. If stdout is
+// not a terminal, the name of each --out file is printed there once the file is complete.
 //
 // Events only update counters and queues. One goroutine writes them, so a stopped terminal
 // does not stop programs. Only Log writes at once, since a job's stderr can be large.
@@ -64,7 +64,7 @@ const (
 	maxSizedFiles = 10_000
 )
 
-// StartRun starts showing a run. It sets cfg.Observer and cfg.Stdout.
+// StartRun starts showing a run and sets cfg.Observer and cfg.Stdout.
 func StartRun(opts RunConfig, cfg *run.Config) *Run {
 	s := &Run{opts: opts, cfg: cfg, began: time.Now(), isVerbose: !opts.JSON && !opts.Quiet}
 	s.printsNames = !opts.JSON && (cfg.Out != "" && !IsTerminal(opts.Stdout) || cfg.Detach)
@@ -268,7 +268,7 @@ func (s *Run) header() string {
 	return formatHeader(s.cfg.Label, kind, inputs, slots)
 }
 
-// describeFiles returns the number of files and, if that is cheap to find, their size.
+// describeFiles returns the number of files and, if cheap to find, their size.
 func describeFiles(names []string) string {
 	text := jobs.Plural(len(names), "file")
 	if len(names) > maxSizedFiles {
@@ -293,7 +293,7 @@ func (s *Run) Stop() error {
 	return s.namesErr
 }
 
-// PrintCutOff lists the jobs of sum.CutOff. Like all Print methods, it is called after Stop.
+// PrintCutOff lists the jobs of sum.CutOff. Call all Print methods after Stop.
 func (s *Run) PrintCutOff(sum run.Summary) {
 	if len(sum.CutOff) > 0 && s.isVerbose {
 		slices.Sort(sum.CutOff)

@@ -62,7 +62,7 @@ func (r *runProgress) end(e run.Result) {
 	}
 }
 
-// remaining estimates the time until the run ends, or returns 0 if that is unknown. A running
+// remaining estimates the time until the run ends, or returns 0 if unknown. A running
 // job counts as partly done, by its elapsed share of the mean duration.
 func (r *runProgress) remaining(now time.Time) time.Duration {
 	open := r.all - r.done - r.failed

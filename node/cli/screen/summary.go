@@ -136,7 +136,7 @@ func sniffMismatch(name string) string {
 }
 
 // TypeMismatch describes mediaType, as in "a PDF", if it clearly contradicts the extension of
-// the file name. Otherwise it returns "".
+// the file name. Otherwise the result is "".
 func TypeMismatch(name, mediaType string) string {
 	actual, expected := describeType(mediaType), describeType(mime.TypeByExtension(path.Ext(name)))
 	if actual == expected || expected == "" {
