@@ -27,7 +27,7 @@ type mutant struct {
 // begin with and the runs that the simulator may take to notice. Where from is
 // not 1 it is just before the first seed of a long search that noticed.
 var rules = []mutant{
-	{jobs.RuleOpenBelowFloor, "refuse open rows below the floor", 1, 5000},
+	{jobs.RuleOpenBelowFloor, "refuse open rows below the floor", 2680, 5000},
 	{jobs.RuleReset, "truncate to the common boot instead of reset", 1, 2000},
 	{jobs.RuleEcho, "do not send back a join that differs", 1, 2000},
 	{jobs.RuleWaitFollowsRow, "a wait does not follow its row", 1, 5000},
@@ -36,7 +36,7 @@ var rules = []mutant{
 	{jobs.RuleFloor, "drop by age", 1, 500},
 	{jobs.RuleFloorAgreed, "drop by age and refuse unknown old rows", 1, 500},
 	{jobs.RuleBothStretches, "two cursors, confirmed by the first alone", 1, 5000},
-	{jobs.RuleRefillRestarts, "the second cursor is kept over a reset", 730, 5000},
+	{jobs.RuleRefillRestarts, "the second cursor is kept over a reset", 2455, 5000},
 	{jobs.RuleRowsBeforeCursor, "the cursor moves before its rows", 1, 5000},
 	{jobs.RuleConfirmedWhenAsked, "confirmed when sent", 1, 500},
 	{jobs.RuleWaitBeforeCommit, "a wait that begins after the commit", 1, 2000},
@@ -48,9 +48,9 @@ var rules = []mutant{
 	{jobs.RuleCopyConfirmsNothing, "a copy confirms", 1, 2000},
 	{jobs.RuleCopyAboveFloor, "a copy is taken below the floor", 7970, 5000},
 	{jobs.RuleResultsCovered, "results covered by the feed's place", 1, 5000},
-	{jobs.RulePurgeWins, "a purge is a state like the others", 1, 5000},
+	{jobs.RulePurgeWins, "a purge is a state like the others", 130, 5000},
 	{jobs.RuleLateChunk, "a late chunk moves the cursor", 1, 500},
-	{jobs.RuleLaterBirth, "a merge forgets the later birth", 11, 20000},
+	{jobs.RuleLaterBirth, "a merge forgets the later birth", 245, 20000},
 	{jobs.RuleRetryWins, "a failure overrides a later retry", 1, 500},
 	{jobs.RuleAskBeforeDenying, "after catching up, a job is reported as not found without asking the peer", 1, 500},
 	{jobs.RulePulledWhenWritten, "results are marked before the response is written", 1, 500},

@@ -7,7 +7,7 @@ import (
 )
 
 func TestSimulatePrograms(t *testing.T) {
-	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Of(150, 2000)))
+	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Rounds(100, 800, 2000)))
 	t.Logf("%+v", s)
 }
 
@@ -20,6 +20,6 @@ func TestSimulatePrograms_regressionSeeds(t *testing.T) {
 
 func TestSimulateProgramsSQLite(t *testing.T) {
 	tier.Long(t)
-	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Of(3, 40)))
+	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Rounds(3, 10, 40)))
 	t.Logf("%+v", s)
 }

@@ -1,7 +1,8 @@
 // Package tier defines which tests run when. `go test ./...` is the quick tier, which
 // tests each guarantee once. WORKMANAGER_E2E_LONG=1 adds the long tier, with more
 // seeds and faults. scripts/check sets the variable for the tests that use this
-// package, as listed by scripts/longtests.
+// package, as listed by scripts/longtests. WORKMANAGER_E2E_LONG=soak, set by
+// `scripts/check --long`, runs the same tests with more repetitions.
 package tier
 
 import (
@@ -34,4 +35,13 @@ func Of(quick, long int) int {
 		return long
 	}
 	return quick
+}
+
+// Rounds is like Of for repetitions that are too slow for every run of the gate.
+// It returns soak if WORKMANAGER_E2E_LONG is "soak".
+func Rounds(quick, long, soak int) int {
+	if IsLong() && os.Getenv("WORKMANAGER_E2E_LONG") == "soak" {
+		return soak
+	}
+	return Of(quick, long)
 }
