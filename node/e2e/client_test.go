@@ -131,7 +131,7 @@ func (n *node) status() api.Status {
 // idle waits until no job is open.
 func (n *node) idle(d time.Duration) {
 	n.t.Helper()
-	poll(n.t, d, "all jobs end", func() string {
+	pollEvery(n.t, 50*time.Millisecond, d, "all jobs end", func() string {
 		if s := n.status(); s.Queued+s.Leased > 0 {
 			return fmt.Sprintf("%d queued, %d leased, %d completed", s.Queued, s.Leased, s.Completed)
 		}

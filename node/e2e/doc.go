@@ -11,6 +11,7 @@
 // they are missing. The environment changes what runs:
 //
 //	WORKMANAGER_E2E_LONG=1            all of them, not only one of each promise
+//	WORKMANAGER_E2E_LONG=soak         the same, with more rounds of faults
 //	WORKMANAGER_E2E_RACE=1        the binary is built with the race detector
 //	WORKMANAGER_E2E_BINARY=/dir/workmanager   test this binary instead of building one
 //	WORKMANAGER_E2E_ROUNDS=15     rounds of the kill -9 loop

@@ -76,7 +76,7 @@ func (p *ec2Pair) fleet(n *node) (st api.FleetStatus) {
 // that another node launched have no slot here until this one has looked.
 func (p *ec2Pair) working(n int) (is []api.Instance) {
 	p.t.Helper()
-	poll(p.t, 3*time.Minute, fmt.Sprintf("%d instances are at work", n), func() string {
+	pollSlowly(p.t, 3*time.Minute, fmt.Sprintf("%d instances are at work", n), func() string {
 		is = slices.DeleteFunc(p.fleet(p.a).Instances, func(i api.Instance) bool { return i.State != "working" || i.Slot < 0 })
 		if len(is) == n {
 			return ""
@@ -133,7 +133,7 @@ func (p *ec2Pair) job(n *node, id string) (j api.Job) {
 // completed waits until a node has the right value of a job.
 func (p *ec2Pair) completed(n *node, id, value string) {
 	p.t.Helper()
-	poll(p.t, 3*time.Minute, "job "+id+" is computed", func() string {
+	pollSlowly(p.t, 3*time.Minute, "job "+id+" is computed", func() string {
 		j := p.job(n, id)
 		if j.State != "completed" {
 			return fmt.Sprintf("%+v", j)
@@ -157,7 +157,7 @@ func (p *ec2Pair) cancel(ids []string) {
 // left waits until no instance is left, and no process of one.
 func (p *ec2Pair) left() {
 	p.t.Helper()
-	poll(p.t, 3*time.Minute, "all instances are gone", p.guests.gone)
+	pollSlowly(p.t, 3*time.Minute, "all instances are gone", p.guests.gone)
 }
 
 // TestFleetEC2: with a backlog instances are launched and boot from what the
@@ -228,7 +228,7 @@ func TestFleetEC2_loses_instances(t *testing.T) {
 	x := p.guests.of(taken)
 	x.interrupt()
 	p.replaced(taken)
-	poll(t, time.Minute, "the interrupted worker has ended by itself", func() string {
+	pollSlowly(t, time.Minute, "the interrupted worker has ended by itself", func() string {
 		if log := x.read("calls") + x.read("log"); !strings.Contains(log, "workmanager-worker.service ended with 0") || !strings.Contains(log, "Spot notice") {
 			return log
 		}
@@ -244,7 +244,7 @@ func TestFleetEC2_loses_instances(t *testing.T) {
 // replaced waits until two instances are at work, and that one is none of them.
 func (p *ec2Pair) replaced(id string) (is []api.Instance) {
 	p.t.Helper()
-	poll(p.t, 3*time.Minute, id+" is replaced", func() string {
+	pollSlowly(p.t, 3*time.Minute, id+" is replaced", func() string {
 		is = p.working(2)
 		if slices.ContainsFunc(is, func(i api.Instance) bool { return i.ID == id }) {
 			return id + " is at work"

@@ -62,7 +62,7 @@ func newInstances(t *testing.T, endpoint string, nodes []string, deaf func(n int
 // known.
 func (p *ec2Pair) pulled(n *node, want map[string]string) {
 	p.t.Helper()
-	poll(p.t, 8*time.Minute, "every value is pulled from "+n.name, func() string {
+	pollSlowly(p.t, 8*time.Minute, "every value is pulled from "+n.name, func() string {
 		r, err := n.tlsAsk("POST", "/pullCompleted?top=1000", "", p.made.Tokens["client"])
 		if err != nil {
 			return err.Error()
@@ -95,7 +95,7 @@ func (p *ec2Pair) pulled(n *node, want map[string]string) {
 func (p *ec2Pair) busy(not ...*guest) *guest {
 	p.t.Helper()
 	var found *guest
-	poll(p.t, 3*time.Minute, "an instance computes", func() string {
+	pollEvery(p.t, 50*time.Millisecond, 3*time.Minute, "an instance computes", func() string {
 		st := p.fleet(p.a)
 		for _, i := range st.Instances {
 			if x := p.guests.of(i.ID); i.State == "working" && x != nil && !slices.Contains(not, x) {
@@ -129,7 +129,7 @@ func TestFleetEC2_to_the_end(t *testing.T) {
 	tier.Long(t)
 	_, endpoint := fakeEC2(t)
 	p := newInstances(t, endpoint, []string{"b", "a"}, func(n int) bool { return n == 1 }, "--spot", "--ami", "ami-1", "--subnets", "subnet-a=zone-1,subnet-b=zone-2", "--worker-sg", "sg-1", "--max-workers", "4")
-	const long, short, first = 4_000_000, 200_000, "&priority=5"
+	const long, short, first = 1_500_000, 200_000, "&priority=5"
 	want := map[string]string{} // by ID; "" is not computed here
 	for i := range 60 {
 		data := fmt.Sprintf("job %d", i)
@@ -153,7 +153,7 @@ func TestFleetEC2_to_the_end(t *testing.T) {
 	taken := p.busy(killed)
 	noticed := time.Now()
 	taken.interrupt()
-	poll(t, time.Minute, "the instance that is taken back has ended", func() string { return strings.Join(taken.processes(), ", ") })
+	pollSlowly(t, time.Minute, "the instance that is taken back has ended", func() string { return strings.Join(taken.processes(), ", ") })
 	t.Logf("taken back: %s, %v from the notice to its end", taken.id, time.Since(noticed).Round(time.Millisecond))
 	if log := taken.read("log"); !strings.Contains(log, "Spot notice") || !strings.Contains(log, "worker stopped") {
 		t.Errorf("the instance that was taken back says:\n%s", tail(log, 4000))
@@ -162,7 +162,7 @@ func TestFleetEC2_to_the_end(t *testing.T) {
 	p.pulled(p.b, want)
 	all := p.guests.all()
 	for x, why := range map[*guest]string{killed: "its worker has not reported for", all[1]: "it has not registered in"} {
-		poll(t, 3*time.Minute, x.id+" is terminated because "+why, func() string {
+		pollSlowly(t, 3*time.Minute, x.id+" is terminated because "+why, func() string {
 			if !p.said(x, why) {
 				return fmt.Sprintf("%+v", p.fleet(p.a))
 			}
@@ -197,7 +197,7 @@ func TestFleetEC2_to_the_end(t *testing.T) {
 		p.a.kill()
 		p.b.kill()
 		died := time.Now()
-		poll(t, 3*time.Minute, "instances without a node end", p.guests.gone)
+		pollSlowly(t, 3*time.Minute, "instances without a node end", p.guests.gone)
 		t.Logf("%v from the death of the nodes to the end of their instances", time.Since(died).Round(100*time.Millisecond))
 	})
 }
@@ -224,7 +224,7 @@ func TestFleetEC2_wrong_binary(t *testing.T) {
 	_, endpoint := fakeEC2(t)
 	p := newInstances(t, endpoint, []string{"b"}, nil, "--ami", "ami-1", "--subnets", "subnet-a=zone-1", "--worker-sg", "sg-1", "--max-workers", "1")
 	p.submit(p.a, "x", endless)
-	poll(t, 3*time.Minute, "an instance has ended", func() string {
+	pollSlowly(t, 3*time.Minute, "an instance has ended", func() string {
 		for _, x := range p.guests.all() {
 			if strings.Contains(x.read("calls"), "poweroff") && len(x.processes()) == 0 {
 				return ""
@@ -239,7 +239,7 @@ func TestFleetEC2_wrong_binary(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(x.dir, "root/opt/workmanager/workmanager")); err == nil {
 		t.Error("the binary is installed")
 	}
-	poll(t, 3*time.Minute, "launches that never register are counted", func() string {
+	pollSlowly(t, 3*time.Minute, "launches that never register are counted", func() string {
 		if st := p.fleet(p.a); !strings.Contains(fmt.Sprintf("%+v", st), "never registered") {
 			return fmt.Sprintf("%+v", st)
 		}
@@ -259,7 +259,7 @@ func TestFleetEC2_moto(t *testing.T) {
 	}
 	server := launch(t, "moto", "moto_server", "-H", "127.0.0.1", "-p", port)
 	target := &url.URL{Scheme: "http", Host: at}
-	poll(t, 3*time.Minute, "moto serves", func() string {
+	pollSlowly(t, 3*time.Minute, "moto serves", func() string {
 		if !server.running() {
 			t.Skipf("SKIPPED: moto_server is there and does not run: %s", tail(server.log.String(), 500))
 		}

@@ -102,7 +102,7 @@ func (f *fleetNode) cli(args ...string) string {
 // state waits until the instances are so.
 func (f *fleetNode) state(d time.Duration, what string, ok func(is []api.Instance) bool) (is []api.Instance) {
 	f.t.Helper()
-	poll(f.t, d, what, func() string {
+	pollSlowly(f.t, d, what, func() string {
 		if is = f.fleet().Instances; ok(is) {
 			return ""
 		}
@@ -204,7 +204,7 @@ func TestFleet_processes(t *testing.T) {
 	for _, id := range long {
 		f.must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
 	}
-	poll(t, 60*time.Second, "all workers are gone", func() string {
+	pollSlowly(t, 60*time.Second, "all workers are gone", func() string {
 		return strings.Join(append(f.alive(), working(f.fleet().Instances)...), " ")
 	})
 	f.fleet()

@@ -378,16 +378,36 @@ func (l *ledger) settle(t testing.TB, n *node) {
 		}
 	}
 	l.mu.Unlock()
-	for _, o := range again {
-		body := fmt.Sprintf(`{"data":"%s","iterations":%d}`, base64.StdEncoding.EncodeToString([]byte(o.name)), o.iterations)
-		var j api.Job
-		for end := time.Now().Add(5 * time.Second); !l.send(context.Background(), n, "POST", "/v1/jobs", "application/json", strings.NewReader(body), o.name, &j); {
-			t.Logf("%v: refused when repeated: %s", o, l.why) // as a client would, it tries again
-			if len(l.faults) > 0 || time.Now().After(end) {
-				t.Fatalf("%v: not accepted when repeated: %s, %v", o, l.why, l.faults)
+	// A pair takes about 50 ms to answer a repeated key, so several clients share the orders.
+	const clients = 25
+	errs := make([]error, clients)
+	var wg sync.WaitGroup
+	for c := range clients {
+		wg.Go(func() {
+			for i := c; i < len(again) && errs[c] == nil; i += clients {
+				errs[c] = l.repeat(n, again[i])
 			}
-			pause(20 * time.Millisecond)
-		}
-		l.answered(o, j.ID)
+		})
 	}
+	wg.Wait()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// repeat sends a keyed order again. Like a client, it retries for a while if the node refuses.
+func (l *ledger) repeat(n *node, o order) error {
+	body := fmt.Sprintf(`{"data":"%s","iterations":%d}`, base64.StdEncoding.EncodeToString([]byte(o.name)), o.iterations)
+	var j api.Job
+	for end := time.Now().Add(5 * time.Second); !l.send(context.Background(), n, "POST", "/v1/jobs", "application/json", strings.NewReader(body), o.name, &j); {
+		l.mu.Lock()
+		why, faults := l.why, l.faults
+		l.mu.Unlock()
+		if len(faults) > 0 || time.Now().After(end) {
+			return fmt.Errorf("%v: not accepted when repeated: %s, %v", o, why, faults)
+		}
+		pause(20 * time.Millisecond)
+	}
+	l.answered(o, j.ID)
+	return nil
 }

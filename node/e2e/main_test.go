@@ -135,7 +135,19 @@ func need(t *testing.T, root bool, tools ...string) {
 // has not come after d.
 func poll(t testing.TB, d time.Duration, what string, done func() string) {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
+	pollEvery(t, 10*time.Millisecond, d, what, done)
+}
+
+// pollSlowly is poll for a lasting state that is expensive to read. Workers hash at a
+// low priority, so a busy poll starves the jobs that it waits for.
+func pollSlowly(t testing.TB, d time.Duration, what string, done func() string) {
+	t.Helper()
+	pollEvery(t, 200*time.Millisecond, d, what, done)
+}
+
+func pollEvery(t testing.TB, interval, d time.Duration, what string, done func() string) {
+	t.Helper()
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	end := time.Now().Add(d)
 	for {

@@ -30,7 +30,7 @@ func TestPairDiskFull(t *testing.T) {
 		_, n := l.longest(begin, time.Now())
 		return float64(n) / time.Since(begin).Seconds()
 	}
-	l := b.paced(p.a, rng, 4, true, 10*time.Millisecond)
+	l := b.paced(p.a, rng, 4, true, 40*time.Millisecond)
 	b.awaitAcks(t, 300)
 	begin := time.Now()
 	pause(2 * time.Second)

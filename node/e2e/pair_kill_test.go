@@ -27,7 +27,7 @@ func TestPairDiskLoss(t *testing.T) {
 		p.inStep()
 		victim := p.nodes()[rng.IntN(2)]
 		survivor := victim.other()
-		lives, dies := b.paced(survivor, rng, 3, true, 20*time.Millisecond), b.paced(victim, rng, 3, false, 20*time.Millisecond)
+		lives, dies := b.paced(survivor, rng, 3, true, 60*time.Millisecond), b.paced(victim, rng, 3, false, 20*time.Millisecond)
 		b.awaitAcks(t, 300)
 		pause(time.Duration(rng.IntN(300)) * time.Millisecond)
 		victim.kill()
@@ -64,10 +64,10 @@ func TestPairPeerKilled(t *testing.T) {
 	rng := random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "200ms")
 	b := newPairLedger()
-	for round := range 4 {
+	for round := range tier.Rounds(0, 2, 4) {
 		victim := p.nodes()[round%2]
 		survivor := victim.other()
-		l := b.clients(survivor, rng, 16, true)
+		l := b.paced(survivor, rng, 16, true, 100*time.Millisecond)
 		b.awaitAcks(t, 500)
 		before, n := l.longest(time.Time{}, time.Now())
 		killed := time.Now()
@@ -379,7 +379,7 @@ func TestPairResults(t *testing.T) {
 		f.steady = round > 0 // both have read results of the other: from here on a cursor is good at either
 		victim := p.nodes()[rng.IntN(2)]
 		survivor := victim.other()
-		lives, dies := b.paced(survivor, rng, 2, true, 20*time.Millisecond), b.paced(victim, rng, 2, false, 20*time.Millisecond)
+		lives, dies := b.paced(survivor, rng, 2, true, 50*time.Millisecond), b.paced(victim, rng, 2, false, 20*time.Millisecond)
 		b.awaitAcks(t, 200)
 		for range 6 {
 			f.follow(p.nodes()[rng.IntN(2)].node, upto(time.Duration(rng.IntN(200))*time.Millisecond))

@@ -127,7 +127,7 @@ func (b *pairLedger) forgetLost(t testing.TB, gone *pairNode) (n int) {
 func (b *pairLedger) submit(ctx context.Context, s *pairNode, n *node, rng *rand.Rand) error {
 	kind := rng.IntN(3)
 	var orders []order
-	for k := 1 + kind/2*rng.IntN(60); k > 0; k-- {
+	for k := 1 + kind/2*rng.IntN(1+rng.IntN(60)); k > 0; k-- { // small batches are likelier
 		orders = append(orders, b.order(rng, kind == 1 || kind == 2 && k%2 == 0))
 	}
 	answered := 0
@@ -228,12 +228,8 @@ type call struct {
 	took time.Duration
 }
 
-// clients starts k clients of a node. Set strict if the node stays up: any error is then a fault.
-func (b *pairLedger) clients(s *pairNode, rng *rand.Rand, k int, strict bool) *load {
-	return b.paced(s, rng, k, strict, 0)
-}
-
-// paced is like clients, but pauses between calls so that the workers keep up.
+// paced starts k clients of a node, which pause for rest between calls so that the workers keep
+// up. Set strict if the node stays up: any error is then a fault.
 func (b *pairLedger) paced(s *pairNode, rng *rand.Rand, k int, strict bool, rest time.Duration) *load {
 	l := &load{b: b, half: s, node: s.node, ending: make(chan struct{}), strict: strict, rest: rest}
 	for range k {
@@ -260,9 +256,7 @@ func (l *load) work(rng *rand.Rand) {
 		}
 		l.mu.Unlock()
 		if err == nil {
-			if l.rest > 0 {
-				pause(l.rest)
-			}
+			pause(l.rest)
 			continue
 		}
 		if l.strict {

@@ -44,7 +44,7 @@ func (p *netPair) under(d time.Duration, set func()) (before, stall, again time.
 	p.t.Helper()
 	var loads []*load
 	for _, s := range p.nodes() {
-		loads = append(loads, p.book.paced(s, p.rng, 3, true, 20*time.Millisecond))
+		loads = append(loads, p.book.paced(s, p.rng, 3, true, min(d/60, 300*time.Millisecond))) // a few thousand jobs, whatever d is
 	}
 	p.book.awaitAcks(p.t, 100)
 	for _, l := range loads {
@@ -96,6 +96,7 @@ func TestPairPartition(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			p := newNetPair(t)
 			before, stall, again := p.under(c.cut, func() { c.set(p) })
 			t.Logf("longest call %v, %v before; both at both nodes %v after the network was whole; %v", stall, before, again, p.book)

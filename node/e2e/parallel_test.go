@@ -93,9 +93,9 @@ func (s *shellSession) describe(t *testing.T, line string) (result, stderr strin
 	return result, stderr
 }
 
-// describeLines returns the result of each line of parallelLines with one program, and compares
-// it with the recorded result unless isRecording.
-func describeLines(t *testing.T, program string, isRecording bool) map[string]string {
+// describeLines returns the result of every step-th line of parallelLines with one program, and
+// compares it with the recorded result unless isRecording.
+func describeLines(t *testing.T, program string, step int, isRecording bool) map[string]string {
 	var want map[string]string
 	if err := json.Unmarshal([]byte(pageText(t, parallelExpected)), &want); err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func describeLines(t *testing.T, program string, isRecording bool) map[string]st
 	results, state := map[string]string{}, t.TempDir()
 	t.Run("line", func(t *testing.T) {
 		for i, line := range strings.Split(pageText(t, parallelLines), "\n") {
-			if line == "" || line[0] == '#' || i%tier.Of(3, 1) != 0 { // the quick tier takes a sample
+			if line == "" || line[0] == '#' || i%step != 0 {
 				continue
 			}
 			t.Run(strconv.Itoa(i+1), func(t *testing.T) {
@@ -126,7 +126,7 @@ func describeLines(t *testing.T, program string, isRecording bool) map[string]st
 
 func TestParallel_givesTheRecordedResults(t *testing.T) {
 	need(t, false, "bash")
-	describeLines(t, binary, false)
+	describeLines(t, binary, tier.Of(3, 1), false)
 }
 
 // With -update this test records the results of GNU parallel.
@@ -138,7 +138,11 @@ func TestParallel_recordedResultsAreThoseOfGNUParallel(t *testing.T) {
 	if !*update && !bytes.HasPrefix(version, []byte("GNU parallel 20221122")) {
 		skip(t, "the results were recorded with GNU parallel 20221122, and other versions differ in --results and quoting")
 	}
-	results := describeLines(t, gnu, *update)
+	step := tier.Rounds(0, 8, 1) // GNU parallel takes a quarter of a second to start
+	if *update {
+		step = 1
+	}
+	results := describeLines(t, gnu, step, *update)
 	if *update {
 		var text bytes.Buffer
 		enc := json.NewEncoder(&text)

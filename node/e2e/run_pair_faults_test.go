@@ -22,7 +22,7 @@ func TestRunOnPair_survivesMachineLoss(t *testing.T) {
 	for i := range 4 {
 		workers = append(workers, s.worker(s.nodes()[i/2].host, fmt.Sprint("w", i), s.a))
 	}
-	files := tier.Of(100, 500)
+	files := tier.Rounds(100, 200, 500)
 	w := s.newWorkload(files, "")
 	run := s.run(w, "--elsewhere --out out/{} -- ./shout", s.a)
 	s.awaitStatus(s.a, "four workers are in the middle", func(k api.KindStatus) bool { return k.Workers >= 4 && int(k.Completed) >= files*2/5 })
@@ -129,7 +129,7 @@ func TestRunOnPair_survivesRandomFaults(t *testing.T) {
 	lines := []string{"--elsewhere -- ./shout", "--out out/{} -- ./shout {}", "--elsewhere --out out/{} -- ./shout", "-- ./shout {} ."}
 	const files = 20
 	works, runs, outputs := make([]*upperWorkload, len(lines)), make([]*process, len(lines)), 0
-	count := number(t, "WORKMANAGER_E2E_FAULTS", 40)
+	count := number(t, "WORKMANAGER_E2E_FAULTS", tier.Rounds(0, 2*len(faults), 40))
 	for i := range count {
 		for k, line := range lines {
 			if runs[k] != nil {
