@@ -78,6 +78,12 @@ func TestDiskFull(t *testing.T) {
 	}
 	dir := filepath.Join(mnt, "data")
 	n := start(t, dir, ns.enter(), "--workers", "1")
+	iterations := lasting(300 * time.Millisecond)
+	values := map[string]string{} // by data; computed now, because the writers would run meanwhile
+	for i := range 6 {
+		data := fmt.Sprintf("under way %d", i)
+		values[data] = chain(data, iterations)
+	}
 	l := newLedger()
 	end := l.writers(n, rng, 2)
 	poll(t, 20*time.Second, "jobs are acknowledged", func() string {
@@ -87,20 +93,18 @@ func TestDiskFull(t *testing.T) {
 		return ""
 	})
 	// Some of these end while the disk is full.
-	iterations := lasting(300 * time.Millisecond)
 	under := map[string]string{}
-	for i := range 6 {
-		data := fmt.Sprintf("under way %d", i)
-		under[n.enqueue(data, iterations)] = chain(data, iterations)
+	for data, value := range values {
+		under[n.enqueue(data, iterations)] = value
 	}
 	done := n.enqueue("done before", 1)
 
 	ballast := ns.path(filepath.Join(mnt, "ballast"))
 	fill(t, ballast)
+	try := 0 // makes each body unique: a probe may be accepted, and check rejects two jobs with one value
 	full := func(method, path string, f form) {
 		t.Helper()
 		var p api.Problem
-		try := 0
 		poll(t, 10*time.Second, method+" "+path+" is refused", func() string {
 			try++
 			body := f.encode(fmt.Sprintf("no room for %s %d", path, try))
