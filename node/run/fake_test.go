@@ -26,6 +26,8 @@ import (
 
 // fakeQueue is a node in memory.
 type fakeQueue struct {
+	latency time.Duration // of a heartbeat's response
+
 	mu      sync.Mutex // guards the rest, and is held during the hooks
 	jobs    []*fakeJob
 	control api.RunControl
@@ -133,6 +135,7 @@ func (q *fakeQueue) Stderr(_ context.Context, id jobs.ID) (stderr []byte, err er
 }
 
 func (q *fakeQueue) Heartbeat(_ context.Context, h api.RunHeartbeat) (_ api.RunControl, cancelled []jobs.ID, _ error) {
+	defer time.Sleep(q.latency)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.beats = append(q.beats, h)

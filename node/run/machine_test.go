@@ -296,6 +296,21 @@ func TestCancel(t *testing.T) {
 	}
 }
 
+func TestCancel_justBeforeTheStartOnASlowPrivateNode(t *testing.T) {
+	f := newFixture(t)
+	synctest.Test(t, func(t *testing.T) {
+		f.t, f.queue.latency = t, 100*time.Millisecond
+		f.program = func(ctx context.Context, in string, _ int) (string, error) {
+			err := ctxtime.Sleep(ctx, time.Second)
+			f.queue.change("b", func(j *fakeJob) { j.Rank = jobs.Cancelled })
+			return in, err
+		}
+		if f.mustRun(Config{Inputs: lines("a", "b", "c")}); f.ran() != "a c" {
+			t.Errorf("ran %q, want a and c", f.ran())
+		}
+	})
+}
+
 func TestPause_holdsJobsThatAreAlreadyLeased(t *testing.T) {
 	f := newFixture(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -17,9 +17,9 @@ const (
 	heartbeatInterval = 500 * time.Millisecond
 	// heartbeatTimeout bounds the wait for a node that is down. Leased jobs start without it.
 	heartbeatTimeout = 2 * time.Second
-	// A program starts only after a heartbeat at most stalenessRoundTrips round trips old. While
-	// programs start more often than every burstInterval, the heartbeat may be burstStaleness old, plus
-	// stalenessPerJob for each running job listed in the heartbeat.
+	// A program starts only after a new heartbeat or, with a shared node, a heartbeat at most
+	// stalenessRoundTrips round trips old. While programs start more often than every burstInterval,
+	// the heartbeat may be burstStaleness old, plus stalenessPerJob for each running job.
 	stalenessRoundTrips = 20
 	burstInterval       = 20 * time.Millisecond
 	burstStaleness      = 100 * time.Millisecond
@@ -35,8 +35,9 @@ const (
 // monitor sends the run's heartbeats and enforces the responses. The run leases jobs ahead of time,
 // so a leased job may have been cancelled or paused since.
 type monitor struct {
-	queue Queue
-	stop  context.CancelCauseFunc
+	queue    Queue
+	stop     context.CancelCauseFunc
+	isRemote bool // the node is a shared node
 
 	sending chan struct{} // holds a token during a heartbeat
 	started chan struct{} // holds a token after a program has started
@@ -61,7 +62,7 @@ type runningJob struct {
 
 func newMonitor(e *engine) *monitor {
 	return &monitor{
-		queue: e.queue, stop: e.stop, sending: make(chan struct{}, 1), started: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{},
+		queue: e.queue, stop: e.stop, isRemote: e.Node != "", sending: make(chan struct{}, 1), started: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{},
 		beat: api.RunHeartbeat{
 			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Label: clipName(e.Label), Worker: e.Worker, Slots: e.localSlots(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
 		},
@@ -177,7 +178,10 @@ func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, don
 	asked := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	allowed := stalenessRoundTrips * m.roundTrip
+	var allowed time.Duration
+	if m.isRemote {
+		allowed = stalenessRoundTrips * m.roundTrip
+	}
 	if asked.Sub(m.lastStart) < burstInterval {
 		allowed = max(allowed, m.burstAge())
 	}
