@@ -54,7 +54,7 @@ func (f *Files) adoptBatch(ctx context.Context, names []string, max int64, held 
 	}
 	hashchain.Sums(messages)
 	for _, a := range large {
-		if err := cmp.Or(errs[a.index], a.hash.Err, a.file.Sync()); err != nil {
+		if err := cmp.Or(errs[a.index], a.hash.Err); err != nil {
 			errs[a.index] = wrapDiskError("store blob", err)
 			continue
 		}
@@ -96,7 +96,7 @@ func (p *partial) admit(size, max int64) error {
 	return nil
 }
 
-// finish stores a file that has been hashed and synced.
+// finish stores a file that has been hashed.
 func (a adoption) finish(ctx context.Context) (*Held, error) {
 	if info, err := a.file.Stat(); err != nil || info.Size() != a.size {
 		return nil, errors.New("store blob: the file changed while it was hashed")
@@ -104,7 +104,12 @@ func (a adoption) finish(ctx context.Context) (*Held, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("receive blob: %w", err)
 	}
+	if h, ok := a.holdStored(a.hash.Sum); ok {
+		return h, nil
+	}
+	if err := a.file.Sync(); err != nil {
+		return nil, wrapDiskError("store blob", err)
+	}
 	evictCache(a.file) // the writer has its own copy, and reads the blob only after a crash
-	a.files.dropIfDamaged(a.hash.Sum)
 	return a.commit(a.hash.Sum)
 }

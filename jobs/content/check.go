@@ -1,6 +1,7 @@
 package content
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha512"
@@ -64,15 +65,45 @@ func (f *Files) Size(sum jobs.Value) (int64, error) {
 	return info.Size(), nil
 }
 
-// dropIfDamaged deletes a damaged blob file, so that a new copy can be stored.
-func (f *Files) dropIfDamaged(sum jobs.Value) {
+// holdStored returns a hold on the stored copy of the blob that p contains, if that copy is intact.
+// A damaged copy is deleted, so that p replaces it. Comparing the bytes is cheaper than hashing them.
+func (p *partial) holdStored(sum jobs.Value) (*Held, bool) {
+	f := p.files
 	if !f.has(sum) {
-		return
+		return nil, false
 	}
-	if file, err := f.OpenChecked(sum); err == nil {
-		_ = file.Close() // read-only
-	} else if errors.Is(err, ErrDamaged) {
-		f.opt.Log.Error("a blob was damaged on this disk; an upload replaces it", "sha512", sum.String()[:16])
+	if !p.equals(sum) {
+		file, err := f.OpenChecked(sum)
+		if errors.Is(err, ErrDamaged) {
+			f.opt.Log.Error("a blob was damaged on this disk; an upload replaces it", "sha512", sum.String()[:16])
+		}
+		if err != nil {
+			return nil, false
+		}
+		_ = file.Close() // it was only read
+	}
+	return f.Hold(sum)
+}
+
+// equals reports whether the stored blob is readable and has the same bytes as p.
+func (p *partial) equals(sum jobs.Value) bool {
+	stored, err := p.files.Open(sum)
+	if err != nil {
+		return false
+	}
+	defer stored.Close()
+	buf := buffers.Get().(*[bufferBytes]byte)
+	defer buffers.Put(buf)
+	a, b := buf[:bufferBytes/2], buf[bufferBytes/2:]
+	for at := int64(0); ; at += int64(len(a)) {
+		n, errA := stored.ReadAt(a, at)
+		m, errB := p.file.ReadAt(b, at)
+		if errA != errB || !bytes.Equal(a[:n], b[:m]) {
+			return false
+		}
+		if errA != nil {
+			return errA == io.EOF
+		}
 	}
 }
 

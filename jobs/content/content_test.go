@@ -317,13 +317,15 @@ func TestOpen_unlinkedFileStaysReadable(t *testing.T) {
 	}
 }
 
-func TestReceive_replacesTruncatedFile(t *testing.T) {
+func TestReceive_replacesDamagedFile(t *testing.T) {
 	dir := t.TempDir()
 	r := newRows()
 	data := random(1, 100<<10)
 	r.add(sha512.Sum512(data), 1)
 	f := open(t, dir, content.Options{Named: r.named})
-	for range 2 {
+	flipped := bytes.Clone(data)
+	flipped[len(data)-1]++
+	for _, damaged := range [][]byte{data[:50<<10], flipped, append(bytes.Clone(data), 0), data} {
 		h, err := f.Receive(t.Context(), bytes.NewReader(data), 1<<20)
 		if err != nil {
 			t.Fatal(err)
@@ -333,7 +335,7 @@ func TestReceive_replacesTruncatedFile(t *testing.T) {
 		if got, err := os.ReadFile(name); err != nil || !bytes.Equal(got, data) || f.Bytes() != int64(len(data)) {
 			t.Errorf("the file has %d bytes, %v, and Bytes() = %d, want %d", len(got), err, f.Bytes(), len(data))
 		}
-		if err := os.Truncate(name, 50<<10); err != nil {
+		if err := os.WriteFile(name, damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

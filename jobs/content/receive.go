@@ -60,12 +60,8 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, copied bool
 	if err != nil {
 		return nil, err
 	}
-	f.dropIfDamaged(sum)
-	if h, ok := f.Hold(sum); ok {
-		if h.Size == p.size {
-			return h, nil
-		}
-		h.Release() // replace the damaged file
+	if h, ok := p.holdStored(sum); ok {
+		return h, nil
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("receive blob: %w", err)
