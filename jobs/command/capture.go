@@ -154,7 +154,7 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 			_, _ = io.Copy(io.Discard, &s.stdout) // a pipe has no read errors
 			return
 		}
-		if got.Output, outputErr = readOutput(&s.stdout, c.Spill, limits.TempDir, limits.Output); outputErr != nil {
+		if got.Output, outputErr = ReadOutput(&s.stdout, c.Spill, limits.TempDir, limits.Output); outputErr != nil {
 			stop(outputErr)
 			_, _ = io.Copy(io.Discard, &s.stdout) // so that the program can end
 		}
@@ -198,9 +198,9 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	return got, err
 }
 
-// readOutput reads stdout until EOF, and returns ErrTooLarge after more than max bytes. An output
+// ReadOutput reads stdout until EOF, and returns ErrTooLarge after more than max bytes. An output
 // beyond MemoryBytes goes to the file from spill or, if spill is nil, to an unnamed file in dir.
-func readOutput(from *pipe, spill func() (*os.File, error), dir string, max int64) (*Output, error) {
+func ReadOutput(from io.Reader, spill func() (*os.File, error), dir string, max int64) (*Output, error) {
 	head := make([]byte, 0, 512)
 	var large *pooledBuffer
 	defer func() { large.release() }()
@@ -224,7 +224,9 @@ func readOutput(from *pipe, spill func() (*os.File, error), dir string, max int6
 		switch {
 		case len(head) < cap(head) || large != nil:
 		case len(head) >= smallOutputBytes:
-			growPipe(from.read)
+			if p, ok := from.(*pipe); ok {
+				growPipe(p.read)
+			}
 			large = &pooledBuffer{buf: buffers.Get().(*[MemoryBytes + 1]byte)}
 			head = append(large.buf[:0], head...)
 		default:

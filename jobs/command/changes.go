@@ -61,7 +61,7 @@ func takeSnapshot(root string, backdate bool) snapshot {
 			file := filepath.Join(root, name)
 			var stat unix.Stat_t
 			switch {
-			case isCache(e.Name()):
+			case IsCache(e.Name()):
 			case e.IsDir():
 				walk(name)
 			case unix.Lstat(file, &stat) == nil:
@@ -78,8 +78,8 @@ func takeSnapshot(root string, backdate bool) snapshot {
 	return s
 }
 
-// isCache reports whether tools create a file or directory of this name only to run faster.
-func isCache(name string) bool {
+// IsCache reports whether tools create a file or directory of this name only to run faster.
+func IsCache(name string) bool {
 	switch name {
 	case "__pycache__", ".cache", ".pytest_cache", ".mypy_cache", ".ruff_cache", ".hypothesis", ".ccache", ".eslintcache", ".sass-cache", ".parcel-cache", ".DS_Store":
 		return true

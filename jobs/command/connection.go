@@ -19,8 +19,8 @@ import (
 // maxStarting bounds the unanswered start orders, because the kernel limits descriptors in transit.
 const maxStarting = 16
 
-// errGone is the error of the programs of a supervisor that has died.
-var errGone = errors.New("the supervisor process has ended, so the program was killed")
+// ErrSupervisorGone is the error of the programs of a supervisor that has died.
+var ErrSupervisorGone = errors.New("the supervisor process has ended, so the program was killed")
 
 // connection is a Runner's side of the socket to the supervisor, the process that starts and reaps
 // programs. Messages are in protocol.go. A connection is safe for concurrent use.
@@ -124,7 +124,7 @@ func (c *connection) receive() {
 	}
 	_ = c.socket.Close() // only read
 	c.killOrphans()
-	_ = c.process.Wait() // the calls fail with errGone
+	_ = c.process.Wait() // the calls fail with ErrSupervisorGone
 	close(c.done)
 }
 
@@ -211,7 +211,7 @@ func (c *connection) start(ctx context.Context, call *call, cmd Command) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-c.done:
-		return errGone
+		return ErrSupervisorGone
 	}
 	o := order{Op: opStart, ID: call.id, Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Env, ExtraEnv: cmd.ExtraEnv, KeepChildren: cmd.KeepChildren}
 	c.send(o, int(cmd.Stdin.Fd()), cmd.descriptor(cmd.CopyStdout, &call.streams.stdout), cmd.descriptor(cmd.CopyStderr, &call.streams.stderr))
@@ -227,7 +227,7 @@ func (c *Command) descriptor(copyTo io.Writer, p *pipe) int {
 }
 
 // send writes an order. After an error the stream is unusable, so send closes the socket, and
-// all calls fail with errGone.
+// all calls fail with ErrSupervisorGone.
 func (c *connection) send(o order, fds ...int) {
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
@@ -258,7 +258,7 @@ func (c *connection) await(call *call) (report, error) {
 	case r := <-call.reports:
 		return r, nil
 	case <-c.done:
-		return report{}, fmt.Errorf("%w (supervisor: %v)", errGone, c.process.ProcessState)
+		return report{}, fmt.Errorf("%w (supervisor: %v)", ErrSupervisorGone, c.process.ProcessState)
 	}
 }
 

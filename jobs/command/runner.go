@@ -206,7 +206,7 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 	call := conn.register(&call{isStarting: true, onStart: onStart, streams: s})
 	defer conn.unregister(call)
 	paused := r.clock.pausedTime()
-	if err := conn.start(ctx, call, c); err == errGone {
+	if err := conn.start(ctx, call, c); err == ErrSupervisorGone {
 		return exit, false, err
 	} else if err != nil {
 		return Exit{Stopped: true, Start: time.Now()}, false, nil

@@ -191,8 +191,8 @@ func TestRunner_programsEndWhenThisProcessDies(t *testing.T) {
 			}
 			awaitState(t, "", pids...)
 			conn.mu.Unlock()
-			if _, err := wait(); !errors.Is(err, errGone) {
-				t.Errorf("got %v, want %v", err, errGone)
+			if _, err := wait(); !errors.Is(err, ErrSupervisorGone) {
+				t.Errorf("got %v, want %v", err, ErrSupervisorGone)
 			}
 		}
 	}
@@ -205,8 +205,8 @@ func TestRunner_deadSupervisorIsReportedAndReplaced(t *testing.T) {
 	if err := connectionOf(t, &r).process.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := wait(); !errors.Is(err, errGone) {
-		t.Errorf("got %v, want %v", err, errGone)
+	if _, err := wait(); !errors.Is(err, ErrSupervisorGone) {
+		t.Errorf("got %v, want %v", err, ErrSupervisorGone)
 	}
 	awaitState(t, "", pids...)
 	if got := mustCapture(t, &r, script(t, "echo ok"), testLimits); string(got.Output.Bytes) != "ok\n" {

@@ -111,7 +111,7 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 	if !s.KeepFailedOutput {
 		defer r.Close()
 	}
-	return r, newFailure(reason, r, err)
+	return r, NewFailure(reason, r, err)
 }
 
 const (

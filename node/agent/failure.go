@@ -54,7 +54,8 @@ func (f *Failure) Unwrap() []error {
 // maxFailedStdout is how much of a failed program's stdout a Failure keeps.
 const maxFailedStdout = 1 << 20
 
-func newFailure(reason string, r *Result, err error) *Failure {
+// NewFailure returns the Failure of a program that has ended with r. err may be nil.
+func NewFailure(reason string, r *Result, err error) *Failure {
 	f := &Failure{Failed: client.Failed{Reason: reason}, Cause: CauseOf(reason), Err: err}
 	if r.Output != nil {
 		f.StdoutSize = r.Output.Size()

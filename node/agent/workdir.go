@@ -12,9 +12,9 @@ import (
 
 const workDirPrefix = "workmanager-worker-"
 
-// makeWorkDir deletes the directories of killed workers, and creates a temporary directory for
+// MakeWorkDir deletes the directories of killed workers, and creates a temporary directory for
 // jobs. The directory is locked until remove is called.
-func makeWorkDir() (dir string, remove func(), err error) {
+func MakeWorkDir() (dir string, remove func(), err error) {
 	removeUnlocked(filepath.Join(os.TempDir(), workDirPrefix+"*"))
 	made, err := os.MkdirTemp("", "workmanager-new-*") // renamed after locking
 	if err != nil {

@@ -13,12 +13,12 @@ func TestMakeWorkDir_deletesOnlyKilledWorkersDirectories(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(dead, "files", "of jobs"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	first, end, err := makeWorkDir()
+	first, end, err := MakeWorkDir()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer end()
-	second, endSecond, err := makeWorkDir()
+	second, endSecond, err := MakeWorkDir()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,7 +64,7 @@ type workspace struct {
 
 // create replaces the directory with an empty directory. Unless s is new, s.mu is held.
 func (s *workspace) create() error {
-	dir, remove, err := makeWorkDir()
+	dir, remove, err := MakeWorkDir()
 	if err != nil {
 		return err
 	}

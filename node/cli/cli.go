@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/node"
 	"workmanager/node/cli/screen"
+	"workmanager/node/link"
 	"workmanager/node/private"
 )
 
@@ -42,7 +43,8 @@ type program struct {
 //
 // Main returns when the command finishes, ctx is done or SIGHUP arrives. No goroutine outlives it.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	command.Supervise() // if this process is the supervisor of a worker's programs
+	command.Supervise()        // if this process is the supervisor of a worker's programs
+	link.Serve(node.Version()) // if it is the far end of a link
 	p := &program{stdin: stdin, stdout: stdout, stderr: withoutSIGPIPE(stderr), hangup: newHangup()}
 	ctx, done := p.hangup.watch(ctx)
 	defer done()

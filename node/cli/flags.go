@@ -42,7 +42,7 @@ const (
 	groupLimits   = "LIMITS"
 	groupPair     = "PAIR"
 	// groupElsewhere has the flags of run that concern a node's workers.
-	groupElsewhere = "REMOTE WORKERS"
+	groupElsewhere = "OTHER MACHINES"
 	groupKeys      = "KEYS"
 
 	// defaultGossip is the default gossip address, used only if the port is free.

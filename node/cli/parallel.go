@@ -118,7 +118,7 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 		return 0, err
 	}
 	defer cfg.Client.Close()
-	p.prepareRun(c.Context, cfg.Executor, view.SetSuspended)
+	p.prepareRun(c.Context, &cfg, view.SetSuspended)
 	code, sum, err := inv.Run(c.Context, cfg)
 	if c.Context.Err() != nil && len(sum.CutOff) > 0 {
 		slices.Sort(sum.CutOff)

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
@@ -27,15 +26,14 @@ import (
 	"workmanager/node/run/template"
 )
 
-// runGCPercent lets the heap of a run, a few MB, grow fivefold: with thousands of short
-// programs a quarter of the time went into collecting it.
 const (
+	// runGCPercent lets the heap of a run, a few MB, grow fivefold. With thousands of short
+	// programs, garbage collection otherwise takes a quarter of the time.
 	runGCPercent = 400
-	runMemory    = 512 << 20 // from here on it is collected as often as needed
-	// runAwayRounds makes a run wait for about ten minutes when its node is away, as a
-	// worker does.
+	runMemory    = 512 << 20 // the soft memory limit
+	// runAwayRounds makes a run wait about ten minutes for an unreachable node, as a worker does.
 	runAwayRounds = 125
-	// runDiskThreads may wait for the disk without holding up the next program.
+	// runDiskThreads is the number of threads that may wait for the disk without delaying a program.
 	runDiskThreads = 4
 )
 
@@ -59,12 +57,17 @@ func (p *program) runCommand() *cli.Command {
 			"Ctrl-C, a crash or a failed job, the same command in the same directory resumes: it runs\n" +
 			"only the jobs that are unfinished or whose input has changed. --fresh starts over, and so\n" +
 			"does a command whose jobs have all succeeded. 'workmanager runs' lists unfinished runs.\n\n" +
+			"With --ssh, --via or --slurm, other machines run jobs too; they need only sh. Inputs, the\n" +
+			"files that the command names and those of --with are copied there, and stdout and the files\n" +
+			"of --return come back. See the manual page hosts.md.\n\n" +
+			"  workmanager run --ssh h1,h2 *.wav --return '{.}.mp3' -- ffmpeg -i {} {.}.mp3\n" +
+			"  workmanager run --slurm 8 --slurm-args '-c 32 -t 2:00:00' in/* -- ./sim\n\n" +
 			"With --node and a token, the node's workers ('workmanager worker --programs') run jobs\n" +
 			"too. The program, the files that the command names and those of --with are uploaded, and\n" +
 			"only stdout comes back. Everyone who may see the jobs sees the arguments; pass a secret\n" +
 			"with --env, which only workers get.\n\n" +
 			"Exit code 3: a job has failed or was cancelled.",
-		Flags: append(progressFlags(),
+		Flags: slices.Concat(progressFlags(), hostFlags(), []cli.Flag{
 			&cli.StringFlag{Name: "out", Usage: "write each output to a `FILE`, named with placeholders, and print the names", DefaultText: "print the outputs"},
 			&cli.BoolFlag{Name: "lines", Usage: "run a job for each line of stdin, or of the files", DisableDefaultText: true},
 			&cli.StringFlag{Name: "files-from", Usage: "read the names of the input files from `FILE`, one per line; - is stdin"},
@@ -92,12 +95,12 @@ func (p *program) runCommand() *cli.Command {
 			&cli.IntFlag{Name: "priority", Usage: "`N` from 0 to 9: higher goes first"},
 			&cli.IntFlag{Name: "cores", Usage: "each program needs `N` cores", Value: 1},
 			&cli.GenericFlag{Name: "memory", Usage: "each program needs `SIZE` of memory", Value: &size{}, DefaultText: "unknown"},
-			&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "the jobs need `FILE`: it is uploaded for workers, and all jobs run again if it changes; may be repeated", Category: groupElsewhere},
-			&cli.StringSliceFlag{Name: "env", Usage: "pass the variable `NAME` to workers; may be repeated", Category: groupElsewhere},
+			&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "the jobs need `FILE`, or a directory: hosts and workers get a copy, and all jobs run again if it changes; may be repeated", Category: groupElsewhere},
+			&cli.StringSliceFlag{Name: "env", Usage: "pass the variable `NAME` to hosts and workers; may be repeated", Category: groupElsewhere},
 			&cli.BoolFlag{Name: "elsewhere", Usage: "run nothing on this machine; without a command, --kind selects the workers", DisableDefaultText: true, Category: groupElsewhere},
 			&cli.BoolFlag{Name: "detach", Usage: "submit the jobs, print their IDs and exit; the same command collects the outputs", DisableDefaultText: true, Category: groupElsewhere},
 			ownNodeFlag(), reportFlag(),
-		),
+		}),
 		Action: p.run,
 	}
 }
@@ -129,7 +132,7 @@ func (p *program) run(c *cli.Context) error {
 			return err
 		}
 		// A node that is open to everybody has no workers that run programs.
-		cfg.Shared = cfg.Elsewhere || cfg.Client.Token != "" && !controlsStarts(&cfg)
+		cfg.Shared = cfg.Elsewhere || cfg.Client.Token != "" && !cfg.ControlsStarts() && cfg.Hosts == nil && len(cfg.Return) == 0
 		defer cfg.Client.Close()
 		status, err := cfg.Client.Status(c.Context)
 		if err != nil { // a wrong address fails at once
@@ -158,7 +161,7 @@ func (p *program) run(c *cli.Context) error {
 	}
 	view := p.runScreen(c, &cfg)
 	p.screen.Store(view)
-	p.prepareRun(c.Context, cfg.Executor, view.SetSuspended)
+	p.prepareRun(c.Context, &cfg, view.SetSuspended)
 	sum, err := run.Run(c.Context, cfg)
 	if sum.IsHalted {
 		view.Notice("--halt " + c.String("halt") + " ended the run; the remaining jobs did not run")
@@ -169,9 +172,6 @@ func (p *program) run(c *cli.Context) error {
 	}
 	return err
 }
-
-// controlsStarts reports whether a run decides when each job starts, which it cannot on workers.
-func controlsStarts(cfg *run.Config) bool { return cfg.Delay > 0 || cfg.Halt != run.Halt{} }
 
 // makeStateDir returns the state directory, which it creates if necessary.
 func makeStateDir() (string, error) {
@@ -194,15 +194,18 @@ func (p *program) usePrivateNode(c *cli.Context, cfg *run.Config) (err error) {
 }
 
 // prepareRun tunes the runtime for many short programs, and passes Ctrl-Z on to them.
-func (p *program) prepareRun(ctx context.Context, executor *agent.Executor, setSuspended func(bool)) {
+func (p *program) prepareRun(ctx context.Context, cfg *run.Config, setSuspended func(bool)) {
+	executor, hosts := cfg.Executor, cfg.Hosts
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
 	debug.SetGCPercent(runGCPercent)
 	debug.SetMemoryLimit(runMemory)
 	p.jobControl.add(ctx, func() (resume func(context.Context)) {
 		executor.Suspend()
+		hosts.SetSuspended(true)
 		setSuspended(true)
 		return func(context.Context) {
 			setSuspended(false)
+			hosts.SetSuspended(false)
 			executor.Resume()
 		}
 	})
@@ -235,19 +238,20 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 	if nodes := c.StringSlice("node"); c.IsSet("node") && strings.Join(nodes, "") != "" && !isPrivateNodeSelected(c) {
 		cfg.Node = strings.Join(slices.Sorted(slices.Values(nodes)), " ")
 	}
-	cfg.Elsewhere = c.Bool("elsewhere") || cfg.Detach || cfg.Node != "" && len(command) == 0 // the workers of the kind have the command
+	// Without a command, the workers of the kind have it.
+	cfg.Elsewhere = !hasHosts(c) && (c.Bool("elsewhere") || cfg.Detach || cfg.Node != "" && len(command) == 0)
 	cfg.LiftOutLimit = !c.IsSet("max-output")
 	var err error
 	if cfg.Halt, err = run.ParseHalt(cmp.Or(c.String("halt"), "never")); err != nil {
 		return cfg, usagef("%v", err)
 	}
 	switch {
-	case cfg.Elsewhere && controlsStarts(&cfg):
+	case cfg.Elsewhere && cfg.ControlsStarts():
 		err = usagef("--halt and --delay apply to jobs on this machine: leave out --elsewhere and --detach")
 	case len(command) == 0 && (!cfg.Elsewhere || cfg.Kind == ""):
-		err = usagef("run needs a command behind --: workmanager run *.txt -- wc -w")
-	case cfg.Node == "" && (cfg.Elsewhere || len(cfg.Env) > 0):
-		err = usagef("--elsewhere, --detach and --env are for the workers of a node: name it by --node")
+		err = usagef("run needs a command after --: workmanager run *.txt -- wc -w")
+	case cfg.Node == "" && !hasHosts(c) && (cfg.Elsewhere || len(cfg.Env) > 0):
+		err = usagef("--elsewhere, --detach and --env need other machines: add --node, or for --elsewhere and --env also --ssh or --slurm")
 	case cfg.Retries < 0 || cfg.Retries > jobs.MaxRetries:
 		err = usagef("--retries must be from 0 to %d: %d given", jobs.MaxRetries, cfg.Retries)
 	case cfg.MaxOutput < 1 || cfg.MaxOutput > agent.MaxOutput && (cfg.Out == "" || cfg.Node != "" || cfg.Key != ""):
@@ -273,7 +277,10 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 		cfg.Inputs, cfg.Lists, err = p.runInputs(c, files)
 	}
 	if err == nil {
-		cfg.Jobs, err = places(c)
+		cfg.Jobs, err = localSlots(c)
+	}
+	if err == nil {
+		err = configureHosts(c, &cfg, func(mayPrompt bool) { p.screen.Load().SetSuspended(mayPrompt) })
 	}
 	return cfg, err
 }
@@ -332,7 +339,7 @@ func (p *program) readTable(c *cli.Context, paths []string, cfg *run.Config) (er
 	return err
 }
 
-// splitRun returns what is before and behind the "--" that arrange has put there.
+// splitRun splits the arguments at the "--" that arrange has inserted.
 func splitRun(args []string) (files, command []string) {
 	if at := slices.Index(args, "--"); at >= 0 {
 		return args[:at], args[at+1:]
@@ -340,27 +347,23 @@ func splitRun(args []string) (files, command []string) {
 	return args, nil
 }
 
-// places returns how many programs run here at once: as many as the machine has cores and
-// memory for, unless --jobs says it.
-func places(c *cli.Context) (int, error) {
-	cores, need := c.Int("cores"), c.Generic("memory").(*size)
-	n := c.Int("jobs")
+// localSlots returns how many programs run at once on this machine: as many as its cores and memory
+// allow, unless --jobs is given.
+func localSlots(c *cli.Context) (int, error) {
+	cores, n := c.Int("cores"), c.Int("jobs")
 	switch {
 	case cores < 1 || cores > maxCores:
 		return 0, usagef("--cores must be from 1 to %d: %d given", maxCores, cores)
 	case c.IsSet("jobs") && (n < 1 || n > maxCores):
 		return 0, usagef("--jobs must be from 1 to %d: %d given", maxCores, n)
+	case hasHosts(c) && c.Bool("elsewhere") || c.IsSet("slurm") && !c.IsSet("jobs"):
+		return 0, nil
 	case c.IsSet("jobs") || c.Bool("elsewhere") || c.Bool("detach"):
 		return max(n, 1), nil
-	case cores > worker.CPUs():
-		return 0, usagef("--cores %d: this machine has %d; see --elsewhere", cores, worker.CPUs())
 	}
-	n = worker.CPUs() / cores
-	if most := agent.MachineMemory(); need.n > 0 && most > 0 {
-		if need.n > most {
-			return 0, usagef("--memory %s: this machine has %s; see --elsewhere", need, humanize.IBytes(uint64(most)))
-		}
-		n = min(n, int(most/need.n))
+	n, err := fitSlots("this machine", cores, c.Generic("memory").(*size).n, worker.CPUs(), agent.MachineMemory())
+	if err != nil {
+		return 0, usagef("%v; see --elsewhere", err)
 	}
 	return n, nil
 }

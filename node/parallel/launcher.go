@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"workmanager/node/link"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
 )
@@ -36,7 +37,7 @@ func (inv *Invocation) Words(r input.Record) []string {
 }
 
 // Launch implements run.Launcher.
-func (inv *Invocation) Launch(r input.Record, slot int) (run.Launch, error) {
+func (inv *Invocation) Launch(r input.Record, slot int, _ *link.Host) (run.Launch, error) {
 	l := run.Launch{Line: inv.line(r, slot), Env: []string{"PARALLEL_SEQ=" + strconv.Itoa(r.Number()), "PARALLEL_JOBSLOT=" + strconv.Itoa(slot)}}
 	if name := inv.opts.slotVariable; name != "" {
 		l.Env = append(l.Env, name+"="+strconv.Itoa(slot-1))

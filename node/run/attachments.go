@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"workmanager/node/agent"
+	"workmanager/node/link"
 	"workmanager/node/run/output"
 	"workmanager/web/client"
 )
@@ -46,32 +47,38 @@ func (a *attachments) marks(skip func(path string) bool) (marks []string) {
 // --with, which are part of each key.
 func (e *engine) prepareAttachments(ctx context.Context) error {
 	a := &e.attachments
-	names, describe := e.With, hashFile
+	with, err := listFiles(e.With)
+	if err != nil {
+		return err
+	}
+	names, describe := with, hashFile
 	if e.Shared {
-		named, err := e.findAttachments()
+		named, err := e.findAttachments(with)
 		switch {
 		case err != nil:
 			return err
 		case a.obstacle != "" && e.Elsewhere:
 			return fmt.Errorf("no job can run on a worker: %s", a.obstacle)
 		case a.obstacle == "":
-			names = slices.Concat(e.With, named)
+			names = slices.Concat(with, named)
 			describe = func(name string) (client.TaskFile, error) { return e.upload(ctx, name) }
 		}
 	}
 	var paths []string
+	seen := map[string]bool{}
 	for _, name := range names {
 		f, err := describe(name)
 		if err != nil {
 			if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 				err = pathErr.Err
 			}
-			if slices.Contains(e.With, name) {
+			if slices.Contains(with, name) {
 				return fmt.Errorf("--with %s: %w", name, err)
 			}
 			return fmt.Errorf("upload %s: %w", name, err)
 		}
-		if !slices.Contains(paths, f.Path) {
+		if !seen[f.Path] {
+			seen[f.Path] = true
 			a.files, paths = append(a.files, f), append(paths, f.Path)
 		}
 	}
@@ -83,13 +90,29 @@ func (e *engine) prepareAttachments(ctx context.Context) error {
 	}
 	scripts := slices.Collect(maps.Keys(e.programs))
 	e.recipeMarks = a.marks(func(path string) bool {
-		return slices.ContainsFunc(scripts, hasPath(path)) && !slices.ContainsFunc(e.With, hasPath(path))
+		return slices.ContainsFunc(scripts, hasPath(path)) && !slices.ContainsFunc(with, hasPath(path))
 	})
 	return nil
 }
 
+// listFiles replaces the directories among the names of --with by the files below them.
+func listFiles(with []string) (files []string, _ error) {
+	for _, name := range with {
+		err := link.Walk(name, func(file string, info fs.FileInfo) error {
+			if !info.IsDir() {
+				files = append(files, file)
+			}
+			return nil
+		})
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+			return nil, fmt.Errorf("--with %s: %w", pathErr.Path, pathErr.Err)
+		}
+	}
+	return files, nil
+}
+
 // findAttachments reads the variables of --env, and returns the files named by the command.
-func (e *engine) findAttachments() (names []string, err error) {
+func (e *engine) findAttachments(with []string) (names []string, err error) {
 	a := &e.attachments
 	a.env = map[string]string{}
 	for _, name := range e.Env {
@@ -109,17 +132,17 @@ func (e *engine) findAttachments() (names []string, err error) {
 			return nil, fmt.Errorf("cannot upload the program %s: not an executable file", word)
 		case err != nil || !info.IsDir() && !info.Mode().IsRegular():
 			// Not a file, or a device present on every machine.
-		case info.IsDir() && slices.ContainsFunc(e.With, func(name string) bool { return output.IsInside(word, name) }):
+		case info.IsDir() && slices.ContainsFunc(with, func(name string) bool { return output.IsInside(word, name) }):
 			// The directory exists on the worker, with the files of --with.
 		case info.IsDir():
-			a.obstacle = fmt.Sprintf("%q is a directory; name the files in it that jobs need with --with", word)
+			a.obstacle = fmt.Sprintf("%q is a directory; send it, or the files in it that jobs need, with --with", word)
 		case checkPortable(word) != nil:
 			a.obstacle = checkPortable(word).Error()
 		default:
 			names = append(names, word)
 		}
 	}
-	for _, name := range slices.Concat(e.With, names) {
+	for _, name := range slices.Concat(with, names) {
 		if info, err := os.Stat(name); err == nil && e.exceedsNodeLimit(info.Size()) {
 			a.obstacle = e.describeExcess(strconv.Quote(name), info.Size())
 		}
@@ -132,11 +155,15 @@ func (e *engine) findAttachments() (names []string, err error) {
 
 // checkPortable returns an error if a file cannot have the same name on a worker.
 func checkPortable(name string) error {
-	switch {
-	case !filepath.IsLocal(name):
-		return fmt.Errorf("%q is not a relative path inside the current directory", name)
-	case !utf8.ValidString(name):
+	if filepath.IsLocal(name) && !utf8.ValidString(name) {
 		return fmt.Errorf("the name %q is not UTF-8", name)
+	}
+	return checkLocal(name)
+}
+
+func checkLocal(name string) error {
+	if !filepath.IsLocal(name) {
+		return fmt.Errorf("%q is not a relative path inside the current directory", name)
 	}
 	return nil
 }

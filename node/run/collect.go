@@ -26,6 +26,9 @@ const maxFetches = 3
 func (e *engine) collect(ctx context.Context, j *job) (state, error) {
 	if j.isReused {
 		j.bytes = j.entry.Size
+		if p := e.returned.Unmatched(".", j.returns); p != nil && e.Key == "" {
+			return e.replaceOutput(j, "no file matches --return "+p.Glob)
+		}
 		if j.target != nil && e.hasRecordedTarget(j) {
 			return stateDone, nil
 		}

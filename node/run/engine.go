@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -32,7 +33,8 @@ const (
 type engine struct {
 	*plan
 	queue   Queue
-	slots   chan *numberedSlot // the free slots
+	pool    pool
+	hosts   *hostPool // nil without Config.Hosts
 	journal *journal.Journal
 	past    journal.Past
 	monitor *monitor
@@ -46,6 +48,8 @@ type engine struct {
 	programs    map[string]string
 	version     string // a hash of programs
 	attachments attachments
+	transfers   transfers
+	returned    link.Finder // finds the returned files of earlier invocations
 	recipeMarks []string
 	targets     *output.Targets
 	total       int // of the inputs; -1 for a stream
@@ -81,7 +85,7 @@ func newEngine(p *plan) *engine {
 	}
 	p.Jobs = slots
 	e := &engine{
-		plan: p, slots: make(chan *numberedSlot, slots), ttl: privateTTL, total: -1, targets: p.newTargets(),
+		plan: p, ttl: privateTTL, total: -1, targets: p.newTargets(),
 		window: newWindow(slots, ahead, p.Shared), backlog: backlog{maxFiles: min(maxHeldFiles, ahead)},
 		io: make(chan struct{}, maxConcurrentIO), localOnly: make(chan struct{}),
 	}
@@ -94,19 +98,19 @@ func newEngine(p *plan) *engine {
 	} else if p.LineBuffer {
 		e.sink = newLineSink(p)
 	}
-	e.summary.Worker = p.Worker
+	if p.Hosts != nil {
+		e.hosts = &hostPool{engine: e, blame: map[string]int{}, lacking: map[string]bool{}}
+		e.pool.isGrowing = true
+		e.window.setSlots(slots + 1)
+	}
+	e.summary.Worker, e.returned.IsCached = p.Worker, true
 	return e
 }
 
-// numberedSlot is a Slot with a number, from 1; see SlotVariable.
-type numberedSlot struct {
-	Slot
-	number int
-}
-
+// addSlots gives this machine n slots.
 func (e *engine) addSlots(s Slot, n int) {
-	for i := range n {
-		e.slots <- &numberedSlot{s, i + 1}
+	if n > 0 {
+		e.pool.add(&machine{Slot: s, name: localName}, n)
 	}
 }
 
@@ -133,11 +137,12 @@ func (e *engine) limitIO(ctx context.Context, f func() error) error {
 	}
 }
 
-func (e *engine) localSlots() int {
+// slotCount returns the number of programs that the run itself can execute at once.
+func (e *engine) slotCount() int {
 	if e.Elsewhere {
 		return 0
 	}
-	return e.Jobs
+	return e.pool.size()
 }
 
 // process does all work of an invocation between opening and finishing the journal.
@@ -164,6 +169,9 @@ func (e *engine) runJobs(ctx context.Context) error {
 		watchers.Go(func() { e.explainWaits(background) })
 	}
 	watchers.Go(func() { e.syncJournal(background) })
+	if e.hosts != nil {
+		watchers.Go(func() { e.hosts.run(background) })
+	}
 
 	order := make(chan *job, maxUndelivered)
 	var feeder sync.WaitGroup
@@ -194,8 +202,10 @@ func (e *engine) runJobs(ctx context.Context) error {
 func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
 	a := advisor{plan: e.plan}
 	ended := func(total int) {
+		e.mu.Lock() // see hostPool.resize
+		defer e.mu.Unlock()
 		e.monitor.setTotal(total)
-		e.Observer.Planned(e.localSlots(), total)
+		e.Observer.Planned(e.slotCount(), total)
 	}
 	if e.total < 0 {
 		e.Inputs = input.ReadAhead(e.Inputs, ended)
@@ -315,7 +325,7 @@ func (e *engine) count(ctx context.Context, j *job, retracts bool) {
 		e.summary.Failed++
 	} else {
 		e.add(&e.summary, j.outcome(), 1)
-		if j.isReused {
+		if j.isReused || e.hosts != nil {
 			e.summary.LostFiles = append(e.summary.LostFiles, j.entry.LostFiles...)
 		}
 		if j.entry.IsStored && j.entry.Size > maxBatchedOutput || e.hasSecrets() {
@@ -335,17 +345,14 @@ func (e *engine) acquireSlot(ctx context.Context, j *job) error {
 	if err := e.turns.wait(ctx, j.N); err != nil {
 		return err
 	}
-	select {
-	case j.slot = <-e.slots:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	var err error
+	j.slot, err = e.pool.acquire(ctx, j.claim)
+	return err
 }
 
 func (e *engine) releaseSlot(j *job) {
 	if j.slot != nil {
-		e.slots <- j.slot
+		e.pool.release(j.slot)
 		j.slot = nil
 	}
 }

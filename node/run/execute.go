@@ -122,6 +122,9 @@ func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 	j.isReused, j.wasDoneBefore = false, false
 
 	result, err := e.runProgram(ctx, j)
+	for err == errMoved {
+		result, err = e.runProgram(ctx, j)
+	}
 	if err == nil && j.target != nil {
 		err = e.placeResult(ctx, j, result)
 	}
@@ -188,6 +191,10 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 		e.tally(func(sum *Summary) { sum.CutOff = append(sum.CutOff, j.name) })
 		return result, cutOffError{fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))}
 	}
+	if err == errMoved {
+		result.Close()
+		return nil, err
+	}
 	if errors.Is(err, command.ErrTooLarge) {
 		err = finalError{e.tooLarge()}
 	}
@@ -201,6 +208,9 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	}
 	if j.target == nil {
 		e.starts.countOutcome(j, true)
+	}
+	if e.Frontend == nil {
+		j.entry.LostFiles = result.Changed
 	}
 	return result, e.acceptResult(context.WithoutCancel(ctx), j, x)
 }

@@ -3,6 +3,7 @@ package run
 import (
 	"time"
 
+	"workmanager/node/link"
 	"workmanager/node/run/input"
 )
 
@@ -17,8 +18,9 @@ import (
 type Frontend struct {
 	Launcher Launcher
 	Sink     Sink
-	Environ  []string // of all programs, without the variables of Launch.Env
-	Variant  string   // part of the run's identity
+	Environ  []string  // of all programs, without the variables of Launch.Env
+	HostPlan link.Plan // for Config.Hosts; the run sets WorkDir
+	Variant  string    // part of the run's identity
 
 	// Resume skips the jobs completed by an unfinished invocation. Without Resume, OnUnfinished is
 	// called once if such an invocation exists, and the old results are kept until replaced.
@@ -39,7 +41,8 @@ type Frontend struct {
 type Launcher interface {
 	// Words returns the command that identifies a job, independently of the slot.
 	Words(input.Record) []string
-	Launch(r input.Record, slot int) (Launch, error)
+	// Launch returns the command of a job for a slot on a host, or on this machine if host is nil.
+	Launch(r input.Record, slot int, host *link.Host) (Launch, error)
 }
 
 // Launch is a command ready to be executed.
@@ -49,6 +52,10 @@ type Launch struct {
 	Env  []string // added to the environment of the run
 	Dir  string   // "" means the current directory
 	Line string   // the command as a line for a shell; set only for printing or logging
+
+	// On a host, Remote and Files replace Dir. The run sets the slot, the command and the limits in Remote.
+	Remote link.Job
+	Files  []link.File
 }
 
 // maxStoredBytes bounds the outputs stored for crash recovery by an invocation of a Frontend. A

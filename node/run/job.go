@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -24,6 +25,8 @@ type job struct {
 	args       []string       // the command as it is executed
 	isQuoted   bool           // the input is quoted in a shell script
 	target     *output.Target // nil means stdout
+
+	returns []link.Pattern // see Config.Return
 
 	isFirst chan struct{} // closed when all earlier jobs are delivered
 	ended   chan struct{} // closed when the job is ready for delivery
@@ -40,7 +43,7 @@ type job struct {
 	wasDoneBefore   bool           // the job had completed before this invocation's first status
 	hasSeen         bool           // status comes from this invocation and the present key
 	mayReopen       bool           // a failure at the node comes from an earlier invocation
-	slot            *numberedSlot  // held by the job, or nil
+	slot            *grant         // held by the job, or nil
 	result          *agent.Result  // a success not yet accepted by the node
 	failure         error          // of the latest attempt on this machine
 	failures        int            // failed attempts on this machine
@@ -60,6 +63,13 @@ type job struct {
 	isCounted       bool           // the outcome has counted towards Config.Halt
 	keepsEntry      bool           // the journal keeps an earlier result until replaced
 	placeError      error          // why the target could not be written
+
+	// These are for runs with hosts.
+	claim      claim
+	attempts   int  // failed attempts that count towards Frontend.Attempts
+	moves      int  // attempts that did not count
+	losses     int  // hosts that were lost during an attempt
+	wasCleared bool // see hostPool.startProbation
 
 	// The explainer reads these while the job is driven.
 	submitted  atomic.Pointer[jobs.ID]

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"workmanager/node/agent"
+	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
 	"workmanager/node/run/output"
@@ -21,7 +22,8 @@ const SlotVariable = "WORKMANAGER_SLOT"
 // Execution describes an attempt.
 type Execution struct {
 	Input input.Record
-	Slot  int
+	Slot  int    // in the run, from 1
+	Host  string // "" means this machine
 	Launch
 
 	// The rest is set for Sink.End.
@@ -42,7 +44,7 @@ type Execution struct {
 
 // LogEntry returns the attempt as a line of a job log.
 func (x *Execution) LogEntry() joblog.Entry {
-	entry := joblog.Entry{Seq: x.Input.Number(), Start: x.Start, Duration: x.Duration, Received: x.StdoutSize, Code: x.Code, Signal: int(x.Signal), Command: x.Line}
+	entry := joblog.Entry{Seq: x.Input.Number(), Host: x.Host, Start: x.Start, Duration: x.Duration, Received: x.StdoutSize, Code: x.Code, Signal: int(x.Signal), Command: x.Line}
 	if x.Input.Stdin != nil {
 		entry.Sent = x.Input.Stdin.Size()
 	}
@@ -58,6 +60,9 @@ type execution struct {
 	stderr logSpool
 	result *agent.Result // may be nil after an error
 	err    error
+
+	elapsed            time.Duration // includes transfers
+	hasPassedProbation atomic.Bool
 }
 
 // launch executes a job in the job's slot. With Frontend.Attempts, the result is the last attempt.
@@ -66,11 +71,8 @@ func (e *engine) launch(ctx context.Context, j *job) *execution {
 	defer e.Observer.Stopped(j.Record)
 	for n := 1; ; n++ {
 		x := &execution{Execution: Execution{Input: j.Record, Slot: j.slot.number, Start: time.Now()}, stderr: logSpool{spool: output.Spool{Dir: e.State}}}
-		if x.Launch, x.err = e.describeLaunch(j); x.err == nil {
-			x.result, x.err = j.slot.Execute(ctx, e.describeAttempt(j, x))
-		}
-		x.describeResult()
-		if x.err == nil || e.Frontend == nil || n >= e.Frontend.Attempts || ctx.Err() != nil || e.starts.isClosed() {
+		e.executeInSlot(ctx, j, x)
+		if x.err == nil || e.Frontend == nil || e.hosts != nil || n >= e.Frontend.Attempts || ctx.Err() != nil || e.starts.isClosed() {
 			return x
 		}
 		x.result.Close()
@@ -79,15 +81,41 @@ func (e *engine) launch(ctx context.Context, j *job) *execution {
 	}
 }
 
-func (e *engine) describeLaunch(j *job) (Launch, error) {
-	if e.Frontend != nil {
-		return e.Frontend.Launcher.Launch(j.Record, j.slot.number)
+func (e *engine) executeInSlot(ctx context.Context, j *job, x *execution) {
+	if e.hosts != nil {
+		defer e.hosts.startProbation(j, x)()
 	}
-	l := Launch{Path: e.path, Args: j.args, Env: []string{SlotVariable + "=" + strconv.Itoa(j.slot.number)}}
+	if j.slot.host != nil {
+		x.Host = j.slot.name
+	}
+	if x.Launch, x.err = e.describeLaunch(j); x.err == nil {
+		x.Remote.Slot = j.slot.index
+		x.result, x.err = j.slot.Execute(ctx, e.describeAttempt(j, x))
+	}
+	if x.elapsed = time.Since(x.Start); x.err == nil && j.slot.host == nil && len(j.returns) > 0 {
+		if p := new(link.Finder).Unmatched(".", j.returns); p != nil {
+			x.err = agent.NewFailure(p.UnmatchedText(), x.result, nil)
+			x.result.Close()
+		}
+	}
+	x.describeResult()
+	if e.hosts != nil && (x.err == nil || ctx.Err() == nil) {
+		e.hosts.judge(j, x)
+	}
+}
+
+func (e *engine) describeLaunch(j *job) (l Launch, err error) {
+	if e.Frontend != nil {
+		return e.Frontend.Launcher.Launch(j.Record, j.slot.number, j.slot.host)
+	}
+	l = Launch{Path: e.path, Args: j.args, Env: []string{slotVariable(j.slot.slot)}}
 	if e.JobLog != nil {
 		l.Line = e.shellLine(j)
 	}
-	return l, nil
+	if j.slot.host != nil {
+		err = e.describeRemote(j, j.slot.host, &l)
+	}
+	return l, err
 }
 
 func (x *execution) describeResult() {

@@ -262,9 +262,15 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 	} else if time.Since(j.arriving) > arrivalTimeout {
 		return 0, errInputLost
 	}
-	slots, withdraw, isFirst := e.slots, e.localOnly, (<-chan struct{})(nil)
+	var slots <-chan *grant
+	var withdraw, isFirst <-chan struct{}
+	withdrawRequest := func() {}
 	if e.Elsewhere || s.Leased || s.Arriving != "" || time.Now().Before(j.notBefore) {
-		slots, withdraw, isFirst = nil, nil, j.isFirst // delivery waits for this job, so poll often
+		isFirst = j.isFirst // delivery waits for this job, so follow the job closely
+	} else {
+		w := e.pool.request(claim{})
+		slots, withdraw, withdrawRequest = w.granted, e.localOnly, func() { e.pool.cancel(w) }
+		defer withdrawRequest()
 	}
 	poll := time.NewTimer(max(time.Duration(e.window.size())*time.Second/pollsPerSecond, time.Second/4))
 	defer poll.Stop()
@@ -279,6 +285,7 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 			j.notBefore = time.Now().Add(time.Second)
 		}
 	case <-poll.C:
+		withdrawRequest()
 		next, err = e.queue.Status(ctx, s.ID, 0)
 	case <-isFirst:
 		next, err = e.queue.Status(ctx, s.ID, time.Second)

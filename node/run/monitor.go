@@ -24,6 +24,8 @@ const (
 	burstInterval       = 20 * time.Millisecond
 	burstStaleness      = 100 * time.Millisecond
 	stalenessPerJob     = 200 * time.Microsecond
+	// maxListedJobs is the number of running jobs that a node accepts in a heartbeat.
+	maxListedJobs = 16_000
 	// startDelay is how long after the start of a program a heartbeat is sent.
 	startDelay = 25 * time.Millisecond
 	// explainAfter is how long a run may make no progress before printing the reason, and
@@ -64,7 +66,7 @@ func newMonitor(e *engine) *monitor {
 	return &monitor{
 		queue: e.queue, stop: e.stop, isRemote: e.Node != "", sending: make(chan struct{}, 1), started: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{},
 		beat: api.RunHeartbeat{
-			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Label: clipName(e.Label), Worker: e.Worker, Slots: e.localSlots(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
+			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Label: clipName(e.Label), Worker: e.Worker, Slots: e.slotCount(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
 		},
 	}
 }
@@ -79,6 +81,16 @@ func (m *monitor) update(change func()) {
 // setTotal records the final number of inputs.
 func (m *monitor) setTotal(total int) {
 	m.update(func() { m.beat.Total, m.beat.Growing = int64(total), false })
+}
+
+// setSlots records the number of slots, and returns the number of inputs, or -1 if more may follow.
+func (m *monitor) setSlots(n int) (total int) {
+	m.update(func() {
+		if m.beat.Slots, total = n, int(m.beat.Total); m.beat.Growing {
+			total = -1
+		}
+	})
+	return total
 }
 
 // raiseTotal sets the number of inputs to at least n.
@@ -146,6 +158,9 @@ func (m *monitor) sendIf(ctx context.Context, isDue func(age time.Duration) bool
 	}
 	beat := m.beat
 	for id, r := range m.running {
+		if len(beat.Running) == maxListedJobs {
+			break
+		}
 		beat.Running = append(beat.Running, api.RunningJob{ID: id.String(), Seconds: now.Sub(r.start).Seconds()})
 	}
 	m.hasNews = false
@@ -267,6 +282,11 @@ func (e *engine) waitReason(ctx context.Context, j *job) string {
 		return "The queue is paused; 'workmanager queue resume --node @own' continues the run."
 	} else if isPaused {
 		return "The queue is paused; 'workmanager queue resume' continues the run."
+	}
+	if e.hosts != nil {
+		if reason := e.Hosts.State().Reason; reason != "" {
+			return "Waiting for a slot (" + reason + ")."
+		}
 	}
 	id := j.submitted.Load()
 	if id == nil || e.Inbox != "" { // only this process works for the private node

@@ -26,15 +26,17 @@ type plan struct {
 	// namesInput is set if the program gets the input as an argument and not on stdin. quotesInput is
 	// set if the input becomes part of a shell script.
 	namesInput, quotesInput bool
-	path                    string   // of the program; "" if nothing runs on this machine
-	workDir                 string   // the current directory without symbolic links
-	environ                 []string // of the programs
-	instance                int      // distinguishes concurrent invocations of a Frontend
+	path                    string             // of the program; "" if nothing runs on this machine
+	workDir                 string             // the current directory without symbolic links
+	environ                 []string           // of the programs
+	returns                 []template.Pattern // of Return
+	instance                int                // distinguishes concurrent invocations of a Frontend
 }
 
 func newPlan(cfg Config) (*plan, error) {
 	p := &plan{Config: cfg, syntax: template.Syntax{Markers: []string{cmp.Or(cfg.Placeholder, template.Default)}, Columns: cfg.Columns}}
 	p.command = p.syntax.Parse(cfg.Command)
+	p.parseReturns()
 	if cfg.Frontend != nil {
 		p.namesInput, p.environ = true, cfg.Frontend.Environ
 	} else {
@@ -80,11 +82,14 @@ func (p *plan) findProgram() error {
 		return fmt.Errorf("the program %q has a placeholder; it must be the same for every input", name)
 	}
 	p.Kind = cmp.Or(p.Kind, kindOf(name))
-	if p.Elsewhere {
+	if p.Elsewhere || p.Hosts != nil && p.Jobs == 0 {
 		return nil
 	}
 	if _, isFunction := os.LookupEnv("BASH_FUNC_" + name + "%%"); err != nil && isFunction {
 		return fmt.Errorf(`%s is an exported shell function, not a program; call it through bash: -- bash -c '%s "$1"' bash {}`, name, name)
+	}
+	if err != nil && p.Hosts != nil {
+		return fmt.Errorf("cannot run the program %q on this machine: %w; --elsewhere uses only the hosts", name, errors.Unwrap(err))
 	}
 	if err != nil {
 		return fmt.Errorf("cannot run the program %q: %w", name, errors.Unwrap(err))
@@ -157,6 +162,11 @@ func (p *plan) expand(j *job, targets *output.Targets) (err error) {
 	j.args = j.words
 	if targets != nil {
 		if j.target, err = targets.Assign(j.Record); err != nil {
+			return err
+		}
+	}
+	if len(p.returns) > 0 {
+		if j.returns, err = p.returnPatterns(j.Record); err != nil {
 			return err
 		}
 	}

@@ -72,7 +72,7 @@ type nodeQueue struct {
 // reportCtx.
 func newNodeQueue(ctx, reportCtx context.Context, e *engine) *nodeQueue {
 	q := &nodeQueue{client: e.Client, worker: e.Worker, ttl: e.ttl, inbox: e.Inbox}
-	slotsHaveWork := func(pending int) bool { return e.ready.Load() > int64(4*e.Jobs+pending/2) }
+	slotsHaveWork := func(pending int) bool { return e.ready.Load() > int64(4*e.window.slotCount()+pending/2) }
 	q.submits = batcher[client.Task, client.Owned]{mayDelay: slotsHaveWork, maxSize: client.MaxOwnBatch, send: func(tasks []client.Task) ([]client.Owned, error) {
 		return q.client.SubmitOwnBatch(ctx, tasks, q.worker, q.ttl)
 	}}

@@ -183,6 +183,11 @@ func (e *engine) prepare(ctx context.Context) error {
 	if err := e.prepareAttachments(ctx); err != nil {
 		return err
 	}
+	if e.Hosts != nil {
+		if err := e.prepareTransfers(); err != nil {
+			return err
+		}
+	}
 	host, _ := os.Hostname() // "" is a valid name
 	inv := journal.Invocation{
 		Time: time.Now(), Host: host, Dir: jobs.Arg(e.workDir), Tag: e.tag, Node: e.Node, Family: e.runIDAt(""), Key: e.Key, Programs: e.programs, Version: e.version,
@@ -197,7 +202,7 @@ func (e *engine) prepare(ctx context.Context) error {
 	if err := e.journal.Begin(inv); err != nil {
 		return err
 	}
-	e.Observer.Planned(e.localSlots(), e.total)
+	e.Observer.Planned(e.slotCount(), e.total)
 	if e.Frontend == nil {
 		e.announceResume(resumed)
 	}
@@ -347,7 +352,7 @@ func (e *engine) finish(ctx context.Context, isEarly bool) error {
 
 // hasSecrets reports whether the jobs must be purged at the end of the run. A job's stored
 // description has the values of --env, and is immutable.
-func (e *engine) hasSecrets() bool { return len(e.Env) > 0 && e.Key == "" }
+func (e *engine) hasSecrets() bool { return len(e.Env) > 0 && e.Key == "" && e.Hosts == nil }
 
 // purge erases this invocation's jobs at the node, or all jobs of the run.
 func (e *engine) purge(ctx context.Context, wholeRun bool) {

@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/agent"
+	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
 	"workmanager/node/run/template"
@@ -67,9 +68,20 @@ type Config struct {
 	Cores     int      // per program; 0 means 1
 	Memory    int64    // bytes per program; 0 is unknown
 
+	// Hosts, unless nil, adds the slots of other machines, and Jobs may then be 0. Hosts get the
+	// files of With and the variables of Env. Shared must be false.
+	Hosts   *link.Group
+	Sharing link.Sharing
+	// Return has patterns, with placeholders, for the files that each job must write. The files are
+	// copied from hosts. Shared must be false.
+	Return []string
+
 	Observer Observer
 	Frontend *Frontend // nil for the rules of "workmanager run"
 }
+
+// ControlsStarts reports whether the run decides when each job starts, which it cannot on workers.
+func (c *Config) ControlsStarts() bool { return c.Delay > 0 || c.Halt != Halt{} }
 
 // Observer receives the events of a run. The methods are called concurrently, and only Log may
 // block.
@@ -108,14 +120,15 @@ type Summary struct {
 	Worker       string // the name in this invocation's leases
 	Done, Failed int
 	Bytes        int64
-	Before       int      // how many of Done come from earlier invocations
-	Outdated     int      // how many of Before come from an older version of the program
-	Changed      []string // the files changed since the older version
-	Elsewhere    int      // jobs left to workers after an interruption
-	CutOff       []string // inputs whose programs were stopped
-	Warnings     []string // about the clean-up after the last job
-	LostFiles    []string // files left on workers by jobs
-	IsHalted     bool     // the condition of Config.Halt was met
+	Before       int            // how many of Done come from earlier invocations
+	Outdated     int            // how many of Before come from an older version of the program
+	Changed      []string       // the files changed since the older version
+	Elsewhere    int            // jobs left to workers after an interruption
+	CutOff       []string       // inputs whose programs were stopped
+	Warnings     []string       // about the clean-up after the last job
+	LostFiles    []string       // files left on workers by jobs
+	Hosts        map[string]int // with Config.Hosts, the successful attempts by machine
+	IsHalted     bool           // the condition of Config.Halt was met
 }
 
 // ErrCancelled is returned if a user cancelled the run at the node.

@@ -29,13 +29,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// machine has a real private node, and runs real programs.
-type machine struct {
+// testbed has a real private node, and runs real programs.
+type testbed struct {
 	recorder
 	base Config
 }
 
-func newMachine(t *testing.T) *machine {
+func newTestbed(t *testing.T) *testbed {
 	state, err := os.MkdirTemp("", "run") // t.TempDir is too long for a socket
 	if err != nil {
 		t.Fatal(err)
@@ -62,11 +62,11 @@ func newMachine(t *testing.T) *machine {
 			t.Error(err)
 		}
 	})
-	return &machine{base: Config{Client: c, State: state, Inbox: cfg.Inbox}}
+	return &testbed{base: Config{Client: c, State: state, Inbox: cfg.Inbox}}
 }
 
 // run runs a command, given as arguments, and fails the test unless failed jobs fail.
-func (m *machine) run(t *testing.T, failed int, cfg Config, command ...string) Summary {
+func (m *testbed) run(t *testing.T, failed int, cfg Config, command ...string) Summary {
 	t.Helper()
 	sum, err := Run(t.Context(), m.configure(cfg, command...))
 	if err != nil || sum.Failed != failed {
@@ -75,7 +75,7 @@ func (m *machine) run(t *testing.T, failed int, cfg Config, command ...string) S
 	return sum
 }
 
-func (m *machine) configure(cfg Config, command ...string) Config {
+func (m *testbed) configure(cfg Config, command ...string) Config {
 	m.recorder = recorder{}
 	cfg.Client, cfg.State, cfg.Inbox, cfg.Executor = m.base.Client, m.base.State, m.base.Inbox, m.base.Executor
 	cfg.Command, cfg.Worker, cfg.Jobs, cfg.Observer, cfg.Stdout = command, "test", max(cfg.Jobs, 1), &m.recorder, &m.stdout
@@ -86,7 +86,7 @@ func (m *machine) configure(cfg Config, command ...string) Config {
 }
 
 // test runs f in a new directory that has the files a, b and c.
-func (m *machine) test(t *testing.T, name string, f func(t *testing.T)) {
+func (m *testbed) test(t *testing.T, name string, f func(t *testing.T)) {
 	t.Run(name, func(t *testing.T) {
 		t.Chdir(t.TempDir())
 		m.base.Executor = new(agent.Executor) // its supervisor inherits the directory
@@ -104,7 +104,7 @@ var abc = input.Files{"a", "b", "c"}
 const logged = `printf '%s ' {} >>log; test {} != c || test -e ok && cat {}`
 
 func TestRun_outputFiles(t *testing.T) {
-	m := newMachine(t)
+	m := newTestbed(t)
 	m.test(t, "the program's own file is kept", func(t *testing.T) {
 		writeFile(t, "b.res", "stale")
 		m.run(t, 0, Config{Inputs: abc, Out: "{.}.res"}, "cp", "{}", "{.}.res")
@@ -174,7 +174,7 @@ func TestRun_outputFiles(t *testing.T) {
 }
 
 func TestRun_commands(t *testing.T) {
-	m := newMachine(t)
+	m := newTestbed(t)
 	m.test(t, "a file name is never executed", func(t *testing.T) {
 		const name = "$(touch x).txt"
 		writeFile(t, name, "safe\n")
@@ -238,7 +238,7 @@ func TestRun_commands(t *testing.T) {
 }
 
 func TestRun_resume(t *testing.T) {
-	m := newMachine(t)
+	m := newTestbed(t)
 	unfinished := func(t *testing.T) []journal.Info {
 		dir, _ := filepath.EvalSymlinks(must(os.Getwd()))
 		return slices.DeleteFunc(must(journal.List(m.base.State)), func(r journal.Info) bool { return r.Invocation != nil && string(r.Invocation.Dir) != dir })

@@ -19,12 +19,12 @@ const (
 // window bounds the jobs in flight. The limit is high for short jobs, and barely above the number
 // of slots for long jobs.
 type window struct {
-	slots    int
 	ahead    int // the maximum number of jobs beyond the slots
 	isShared bool
 	changed  chan struct{} // has a token if there may be room
 
 	mu       sync.Mutex // guards the rest
+	slots    int
 	open     int
 	observed int           // the number of finished programs
 	mean     time.Duration // a moving average of their durations
@@ -62,6 +62,20 @@ func (w *window) limit() int {
 	wanted := int(int64(w.slots) * int64(aheadTime) / int64(max(w.mean, time.Microsecond)))
 	trusted := 4 * (w.slots + w.observed) // one quick program predicts little
 	return w.slots + max(min(wanted, trusted, w.ahead), 1)
+}
+
+func (w *window) setSlots(n int) {
+	w.mu.Lock()
+	w.slots = n
+	w.mu.Unlock()
+	w.signal()
+}
+
+// slotCount returns the number of slots that the window keeps busy.
+func (w *window) slotCount() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.slots
 }
 
 func (w *window) size() int {
@@ -109,7 +123,7 @@ func divideOpenFiles(wanted, limit int) (slots, ahead int) {
 	// A slot has a stdin, both ends of two pipes, spill files and a connection. A job with a large
 	// output has the file twice, the directory, and both ends of a connection.
 	const reserved, perSlot, perJob = 40, 10, 6
-	slots = max(min(wanted, (limit-reserved)/perSlot), 1)
+	slots = min(wanted, max((limit-reserved)/perSlot, 1))
 	return slots, min((limit-reserved-slots*perSlot)/perJob, maxAhead)
 }
 

@@ -1,6 +1,7 @@
 package screen
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -265,6 +266,9 @@ func (s *Run) header() string {
 	if kind == "" {
 		kind = filepath.Base(s.cfg.Command[0])
 	}
+	if s.cfg.Hosts != nil { // the number of slots changes as hosts join
+		return fmt.Sprintf("run %s: %s, %s", display.Printable(cmp.Or(s.cfg.Label, kind)), inputs, map[bool]string{true: "on hosts only", false: "on this machine and on hosts"}[s.cfg.Jobs == 0])
+	}
 	return formatHeader(s.cfg.Label, kind, inputs, slots)
 }
 
@@ -332,19 +336,20 @@ func (s *Run) summary(ctx context.Context, sum run.Summary) string {
 
 // Report is the summary of a run in JSON.
 type Report struct {
-	Done      int       `json:"done"`
-	Failed    int       `json:"failed"`
-	Before    int       `json:"done_before"`
-	Bytes     int64     `json:"bytes"`
-	Seconds   float64   `json:"seconds"`
-	Failures  []failure `json:"failures,omitempty"`
-	Outdated  int       `json:"done_by_old_version,omitempty"`
-	Changed   []string  `json:"changed_programs,omitempty"`
-	LostFiles []string  `json:"lost_files,omitempty"`
-	Warnings  []string  `json:"warnings,omitempty"`
+	Done      int            `json:"done"`
+	Failed    int            `json:"failed"`
+	Before    int            `json:"done_before"`
+	Bytes     int64          `json:"bytes"`
+	Seconds   float64        `json:"seconds"`
+	Failures  []failure      `json:"failures,omitempty"`
+	Outdated  int            `json:"done_by_old_version,omitempty"`
+	Changed   []string       `json:"changed_programs,omitempty"`
+	LostFiles []string       `json:"lost_files,omitempty"`
+	Warnings  []string       `json:"warnings,omitempty"`
+	Hosts     map[string]int `json:"hosts,omitempty"`
 }
 
 // Report returns the summary of a stopped run.
 func (s *Run) Report(sum run.Summary) Report {
-	return Report{sum.Done, sum.Failed, sum.Before, sum.Bytes, s.took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles, sum.Warnings}
+	return Report{sum.Done, sum.Failed, sum.Before, sum.Bytes, s.took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles, sum.Warnings, sum.Hosts}
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"mime"
 	"net/http"
 	"os"
@@ -191,11 +192,22 @@ func (e *summary) text(width int) string {
 	}
 	b.WriteString(".")
 	var warnings string
+	if len(e.sum.Hosts) > 0 {
+		var counts []string
+		for _, name := range slices.Sorted(maps.Keys(e.sum.Hosts)) {
+			counts = append(counts, name+" "+jobs.Commas(int64(e.sum.Hosts[name])))
+		}
+		warnings += "\nJobs by machine: " + display.Printable(run.ListText(counts)) + "."
+	}
 	if e.sum.Outdated > 0 {
 		warnings += "\nWarning: " + display.Printable(run.OutdatedText(e.sum.Outdated, e.sum.Changed)) + "."
 	}
 	if lost := slices.Compact(slices.Sorted(slices.Values(e.sum.LostFiles))); len(lost) > 0 {
-		warnings += "\nWarning: workers return only stdout, so these files are lost: " + display.Printable(run.ListText(lost))
+		why := "workers return only stdout"
+		if e.sum.Hosts != nil {
+			why = "hosts return only stdout and the files of --return"
+		}
+		warnings += "\nWarning: " + why + ", so these files are lost: " + display.Printable(run.ListText(lost))
 	}
 	for _, w := range e.sum.Warnings {
 		warnings += "\nWarning: " + display.Printable(w)

@@ -31,6 +31,11 @@ type Target struct {
 	file       *os.File // the temporary file
 }
 
+// NewConfined returns the target for a name that must stay inside workDir.
+func NewConfined(workDir, name string) *Target {
+	return &Target{Name: name, workDir: workDir, isConfined: true}
+}
+
 // Create returns the empty temporary file, creating the directory if needed. The caller writes the
 // output to the file, and then calls Commit or Discard.
 func (t *Target) Create() (*os.File, error) {

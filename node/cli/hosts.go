@@ -1,0 +1,117 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"workmanager/node"
+	"workmanager/node/link"
+	"workmanager/node/run"
+)
+
+const groupHosts = "SSH AND SLURM"
+
+// maxAllocations bounds --slurm.
+const maxAllocations = 1000
+
+func hostFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.GenericFlag{Name: "ssh", Value: &fileNames{}, Usage: "also run jobs on `HOSTS`, separated by commas; 4/h2 gives h2 four slots", Category: groupHosts},
+		&cli.GenericFlag{Name: "via", Value: &fileNames{}, Usage: "like --ssh, for a `COMMAND` that starts sh on a host, as in 'docker exec -i box sh'; may be repeated", Category: groupHosts},
+		&cli.IntFlag{Name: "slurm", Usage: "run the jobs in up to `N` allocations; --ssh or --via then names the login node", DefaultText: "none", Category: groupHosts},
+		&cli.StringFlag{Name: "slurm-args", Usage: "`OPTIONS` of srun for each allocation, as in '-c 32 -t 2:00:00'", Category: groupHosts},
+		&cli.GenericFlag{Name: "return", Value: &fileNames{}, Usage: "each job writes files that match `PATTERN`, as in '{.}.mp3'; they are copied from hosts; may be repeated", Category: groupHosts},
+		&cli.BoolFlag{Name: "shared-fs", Usage: "hosts see this directory, so copy nothing; detected for --slurm without a login node", DisableDefaultText: true, Category: groupHosts},
+	}
+}
+
+func hasHosts(c *cli.Context) bool { return c.IsSet("ssh") || c.IsSet("via") || c.IsSet("slurm") }
+
+// configureHosts validates hostFlags and applies them to cfg. See link.Config for onLogin.
+func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
+	cfg.Return = c.Generic("return").(*fileNames).list
+	specs, err := hostSpecs(c)
+	hosts := link.Config{Hosts: specs, Version: node.Version(), OnLogin: onLogin}
+	if c.IsSet("slurm") {
+		hosts.Slurm = &link.Slurm{Allocations: c.Int("slurm"), Args: c.String("slurm-args")}
+	}
+	switch {
+	case err != nil:
+	case len(cfg.Return) > 0 && cfg.Elsewhere:
+		err = errors.New("--return needs --ssh, --via or --slurm: the workers of a node return only stdout")
+	case c.IsSet("slurm-args") && hosts.Slurm == nil:
+		err = errors.New("--slurm-args needs --slurm N, the number of allocations")
+	case c.Bool("shared-fs") && !hasHosts(c):
+		err = errors.New("--shared-fs needs --ssh, --via or --slurm")
+	case !hasHosts(c):
+		return nil
+	case cfg.Detach:
+		err = errors.New("--detach is for the workers of a node: jobs on hosts end with this command, so run it in tmux or with nohup")
+	case hosts.Slurm == nil:
+	case hosts.Slurm.Allocations < 1 || hosts.Slurm.Allocations > maxAllocations:
+		err = fmt.Errorf("--slurm must be from 1 to %d: %d given", maxAllocations, hosts.Slurm.Allocations)
+	case len(specs) > 1 || len(specs) == 1 && specs[0].Count > 0:
+		err = errors.New("with --slurm, --ssh or --via names one login node, without a number of slots")
+	default:
+		err = hosts.Slurm.Validate()
+	}
+	if err != nil {
+		return usagef("%v", err)
+	}
+	switch {
+	case c.Bool("shared-fs"):
+		cfg.Sharing = link.Shared
+	case len(specs) == 0:
+		cfg.Sharing = link.MaybeShared
+	}
+	cores, need := cfg.Cores, cfg.Memory
+	hosts.Slots = func(count, cpus int, memory int64) (int, error) {
+		if count > 0 {
+			return count, nil
+		}
+		return fitSlots("the host", cores, need, cpus, memory)
+	}
+	cfg.Hosts = link.NewGroup(hosts)
+	return nil
+}
+
+func hostSpecs(c *cli.Context) (specs []link.Spec, _ error) {
+	for _, list := range c.Generic("ssh").(*fileNames).list {
+		names := strings.FieldsFunc(list, func(c rune) bool { return c == ',' || c == '\n' || c == '\r' })
+		if len(names) == 0 {
+			return nil, errors.New("--ssh is empty: give host names separated by commas")
+		}
+		for _, name := range names {
+			spec, err := link.ParseSSH(name, nil)
+			if err != nil {
+				return nil, err
+			}
+			specs = append(specs, spec)
+		}
+	}
+	for _, line := range c.Generic("via").(*fileNames).list {
+		spec, err := link.ParseVia(line)
+		if err != nil {
+			return nil, err
+		}
+		specs = append(specs, spec)
+	}
+	return specs, nil
+}
+
+// fitSlots returns how many programs that need the given cores and bytes fit on a machine.
+func fitSlots(machine string, cores int, need int64, cpus int, memory int64) (int, error) {
+	switch {
+	case cores > cpus:
+		return 0, fmt.Errorf("--cores %d: %s has %d", cores, machine, cpus)
+	case need <= 0 || memory <= 0:
+		return cpus / cores, nil
+	case need > memory:
+		return 0, fmt.Errorf("--memory %s: %s has %s", &size{need}, machine, humanize.IBytes(uint64(memory)))
+	}
+	return min(cpus/cores, int(memory/need)), nil
+}

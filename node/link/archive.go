@@ -1,0 +1,226 @@
+package link
+
+import (
+	"archive/tar"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"workmanager/jobs/command"
+	"workmanager/jobs/durable"
+)
+
+// File is a local file or directory, and its name on a host.
+type File struct{ Source, Name string }
+
+// Walk calls visit for a regular file, or for a directory and everything below. It follows symbolic
+// links, and below a directory it leaves out caches, special files and dangling links.
+func Walk(name string, visit func(name string, info fs.FileInfo) error) error {
+	info, err := os.Stat(name)
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() && !info.Mode().IsRegular() {
+		return &fs.PathError{Op: "read", Path: name, Err: errors.New("not a regular file or directory")}
+	}
+	return walk(name, info, nil, visit)
+}
+
+func walk(name string, info fs.FileInfo, parents []fs.FileInfo, visit func(string, fs.FileInfo) error) error {
+	if slices.ContainsFunc(parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) }) {
+		return nil // a link to a parent
+	}
+	if err := visit(name, info); err != nil || !info.IsDir() {
+		return err
+	}
+	entries, err := os.ReadDir(name)
+	for _, e := range entries {
+		child := filepath.Join(name, e.Name())
+		if childInfo, statErr := os.Stat(child); statErr == nil && (childInfo.IsDir() || childInfo.Mode().IsRegular()) && !command.IsCache(e.Name()) {
+			if err := walk(child, childInfo, append(parents, info), visit); err != nil {
+				return err
+			}
+		}
+	}
+	return err
+}
+
+// identityRecord is the PAX record that lets a host recognize the near end's own file on a shared
+// file system.
+const identityRecord = "WORKMANAGER.identity"
+
+func fileIdentity(name string) string {
+	var stat unix.Stat_t
+	if unix.Stat(name, &stat) != nil {
+		return ""
+	}
+	return fmt.Sprint(stat.Ino, stat.Size, stat.Ctim.Nano())
+}
+
+// writeArchive writes files as a tar archive.
+func writeArchive(w io.Writer, files []File) error {
+	archive := tar.NewWriter(w)
+	for _, f := range files {
+		err := Walk(f.Source, func(source string, info fs.FileInfo) error {
+			rel, err := filepath.Rel(f.Source, source)
+			if err != nil {
+				return err
+			}
+			name := filepath.Join(f.Name, rel)
+			if info.IsDir() {
+				return archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name})
+			}
+			return writeEntry(archive, source, name, false)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return archive.Close()
+}
+
+// writeEntry adds a regular file to an archive. With remove it unlinks the file first, which
+// leaves the near end's copy alone even on a shared file system.
+func writeEntry(archive *tar.Writer, source, name string, remove bool) error {
+	f, err := os.Open(source)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	err = archive.WriteHeader(&tar.Header{
+		Typeflag: tar.TypeReg, Name: name, Size: info.Size(), Mode: int64(info.Mode().Perm()), ModTime: info.ModTime(),
+		Format: tar.FormatPAX, PAXRecords: map[string]string{identityRecord: fileIdentity(source)},
+	})
+	if err != nil {
+		return err
+	}
+	if remove {
+		_ = os.Remove(source) // the result is not affected
+	}
+	return copyUnchanged(archive, f, info)
+}
+
+// copyUnchanged copies a file, and fails if it no longer matches info afterwards.
+func copyUnchanged(w io.Writer, f *os.File, info fs.FileInfo) error {
+	if !info.Mode().IsRegular() {
+		_, err := io.Copy(w, f)
+		return err
+	}
+	if _, err := io.CopyN(w, f, info.Size()); err != nil && err != io.EOF {
+		return err
+	}
+	if after, err := f.Stat(); err != nil || after.Size() != info.Size() || !after.ModTime().Equal(info.ModTime()) {
+		return fmt.Errorf("%s changed while it was sent", f.Name())
+	}
+	return nil
+}
+
+// FileReader returns a function that writes the content of a file, for Request.Stdin.
+func FileReader(name string) func(io.Writer) error {
+	return func(w io.Writer) error {
+		f, err := os.Open(name)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		info, err := f.Stat()
+		if err != nil {
+			return err
+		}
+		return copyUnchanged(w, f, info)
+	}
+}
+
+// entry is a file or directory that the far end has received.
+type entry struct {
+	name  string
+	isDir bool
+}
+
+// extract unpacks an archive from the near end in dir, and returns the entries that it wrote. In a
+// directory that is not private, names may be absolute, files are replaced atomically, and the near
+// end's own files are left alone.
+func extract(r io.Reader, dir string, isPrivate bool) (entries []entry, _ error) {
+	for archive := tar.NewReader(r); ; {
+		h, err := archive.Next()
+		if err == io.EOF {
+			return entries, nil
+		} else if err != nil && err != tar.ErrInsecurePath {
+			return entries, err
+		}
+		if isPrivate && !filepath.IsLocal(h.Name) {
+			return entries, fmt.Errorf("%q is not a relative path inside the current directory", h.Name)
+		}
+		path := resolveIn(dir, h.Name)
+		switch {
+		case h.Typeflag == tar.TypeDir:
+			err = os.MkdirAll(path, 0o777)
+		case isPrivate:
+			err = createFile(path, archive, h.FileInfo())
+		case fileIdentity(path) == h.PAXRecords[identityRecord]:
+			continue
+		default:
+			err = replaceFile(path, archive, h.FileInfo())
+		}
+		if err != nil {
+			return entries, err
+		}
+		entries = append(entries, entry{h.Name, h.Typeflag == tar.TypeDir})
+	}
+}
+
+func resolveIn(dir, name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(dir, name)
+}
+
+// createFile writes a new file with the permissions and the modification time of info.
+func createFile(path string, content io.Reader, info fs.FileInfo) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
+		return err
+	}
+	_ = os.Remove(path) // an archive may have a file twice, and the first may be read-only
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm()|0o400)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, content)
+	return cmp.Or(err, f.Close(), os.Chtimes(path, time.Time{}, info.ModTime()))
+}
+
+func replaceFile(path string, content io.Reader, info fs.FileInfo) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
+		return err
+	}
+	temp, err := os.CreateTemp(filepath.Dir(path), ".workmanager-*.part")
+	if err != nil {
+		return err
+	}
+	return durable.Replace(path, temp, func(w io.Writer) error {
+		_, err := io.Copy(w, content)
+		return cmp.Or(err, temp.Chmod(info.Mode().Perm()), os.Chtimes(temp.Name(), time.Time{}, info.ModTime()))
+	})
+}
+
+// removeFiles removes the regular files among entries from dir.
+func removeFiles(dir string, entries []entry) {
+	for _, e := range entries {
+		if !e.isDir {
+			_ = os.Remove(resolveIn(dir, e.name)) // the program may have removed it
+		}
+	}
+}

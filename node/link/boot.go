@@ -1,0 +1,163 @@
+package link
+
+import (
+	"bufio"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+)
+
+// bootScript starts a binary on the host, and installs it first if the cache lacks it. Its
+// arguments are the marker, the binary's hash, and a pattern of the "uname -sm" outputs that it suits.
+//
+// The script is one compound command, so the shell has read all of it before the binary follows
+// on stdin. No byte of the binary or the protocol may ever reach the shell: a failed receiver
+// still drains its input, and the far end replaces the shell.
+const bootScript = `{
+wm_mark=%s wm_hash=%s wm_dir=
+wm_cache=${XDG_CACHE_HOME:-${HOME:-/dev/null}/.cache}/workmanager/bin
+wm_receive() {
+	wm_dir=$(mktemp -d "$1XXXXXX") || return
+	: >"$wm_dir/workmanager" && chmod 700 "$wm_dir/workmanager" && [ -x "$wm_dir/workmanager" ] && {
+		wm_filter=cat
+		! command -v gzip >/dev/null || wm_filter='gzip -d'
+		echo "$wm_mark send $wm_filter"
+		read -r wm_size && { head -c "$wm_size" || kill $$; } | { $wm_filter >"$wm_dir/workmanager" || { cat >/dev/null; false; }; }
+	} && "$wm_dir/workmanager" ` + checkArgument + ` "$wm_hash" </dev/null && return
+	rm -rf "$wm_dir"
+	return 1
+}
+trap '[ -z "$wm_dir" ] || rm -rf "$wm_dir"; exit 1' HUP TERM PIPE
+wm_system=$(uname -sm)
+printf '\n%%s\n' "$wm_mark system $wm_system"
+case $wm_system in %s)
+	if "$wm_cache/$wm_hash/workmanager" ` + checkArgument + ` </dev/null 2>/dev/null || {
+		(umask 077 && mkdir -p "$wm_cache/$wm_hash") 2>/dev/null && wm_receive "$wm_cache/new." &&
+			mv -f "$wm_dir/workmanager" "$wm_cache/$wm_hash/workmanager" && rmdir "$wm_dir"
+	}; then
+		exec "$wm_cache/$wm_hash/workmanager" ` + serveArgument + ` "$wm_mark" "$wm_cache" ''
+	fi
+	for wm_parent in "${TMPDIR:-/tmp}" /var/tmp; do
+		! wm_receive "$wm_parent/workmanager-bin-" || exec "$wm_dir/workmanager" ` + serveArgument + ` "$wm_mark" '' "$wm_dir"
+	done ;;
+esac
+echo "$wm_mark failed"
+}
+`
+
+const (
+	// maxLoginOutput bounds what a host may print before the far end starts.
+	maxLoginOutput = 1 << 20
+	// maxSends is the number of directories that bootScript tries.
+	maxSends = 3
+)
+
+// errNotStarted means that the shell answered, but could not start a binary.
+var errNotStarted = errors.New("the binary did not start")
+
+// booter starts the far end in the shell behind a transport.
+type booter struct {
+	shell   transport
+	out     *bufio.Reader // of shell
+	version string        // that the far end must have
+	// onStep is called when the shell has answered and when the binary is about to be sent.
+	onStep func(isSending bool)
+
+	system  string // the host's "uname -sm"
+	printed int
+}
+
+// boot tries this binary, and then the binary for the host's platform.
+func (b *booter) boot() (hostInfo, error) {
+	self, err := selfPath()
+	if err != nil {
+		return hostInfo{}, err
+	}
+	info, err := b.start(executableAt(self), ownPlatform)
+	if err != errNotStarted {
+		return info, err
+	}
+	platform := ""
+	for p, names := range unames {
+		if slices.Contains(names, b.system) {
+			platform = p
+		}
+	}
+	if platform == "" {
+		return info, &permanentError{fmt.Errorf("the system %.60q is not supported", b.system)}
+	}
+	sibling := siblingPath(platform)
+	if _, err := os.Stat(sibling); err != nil && platform != ownPlatform {
+		return info, &permanentError{fmt.Errorf("the host needs a binary for %s; %s", platform, buildHint(platform))}
+	} else if err == nil {
+		if info, err = b.start(executableAt(sibling), platform); err == nil && info.Version != b.version {
+			return info, &permanentError{fmt.Errorf("%s is version %.64s, not %s; %s", sibling, info.Version, b.version, buildHint(platform))}
+		} else if err != errNotStarted {
+			return info, err
+		}
+	}
+	b.shell.stop(false) // completes its stderr
+	return info, &permanentError{fmt.Errorf("cannot install or start workmanager in ~/.cache or a temporary directory (%s); if the host needs a static binary, %s",
+		lastMessage(b.shell.stderr()), buildHint(platform))}
+}
+
+// start runs bootScript for one binary.
+func (b *booter) start(e *executable, platform string) (info hostInfo, _ error) {
+	hash, err := e.hash()
+	if err != nil {
+		return info, &permanentError{fmt.Errorf("read the binary: %w", err)}
+	}
+	marker := "workmanager-" + rand.Text()
+	// If the write fails, the command has exited, and reading says so.
+	fmt.Fprintf(b.shell, bootScript, marker, hash, "'"+strings.Join(unames[platform], "'|'")+"'")
+	for sends := 0; ; {
+		line, err := b.nextMarked(marker + " ")
+		if err != nil {
+			return info, err
+		}
+		switch step, value, _ := strings.Cut(line, " "); {
+		case step == "system":
+			b.system = value
+			b.onStep(false)
+		case step == "send" && sends < maxSends:
+			sends++
+			b.onStep(true)
+			if err := e.send(b.shell, value != "cat"); err != nil {
+				return info, fmt.Errorf("send the binary: %w", err)
+			}
+		case step == "ready":
+			err := json.Unmarshal([]byte(value), &info)
+			return info, err
+		case step == "failed":
+			return info, errNotStarted
+		default:
+			return info, errProtocol
+		}
+	}
+}
+
+// nextMarked returns the rest of the next line with the prefix. Login scripts may print other lines.
+func (b *booter) nextMarked(prefix string) (string, error) {
+	for {
+		line, err := b.out.ReadSlice('\n')
+		if rest, ok := strings.CutPrefix(string(line), prefix); ok && err == nil {
+			if strings.HasSuffix(rest, "\r\n") {
+				return "", &permanentError{errors.New("the command allocates a terminal, which alters the data; remove its -t")}
+			}
+			return strings.TrimSuffix(rest, "\n"), nil
+		}
+		if b.printed += len(line); b.printed > maxLoginOutput {
+			return "", &permanentError{fmt.Errorf("the login printed more than %d MiB before a shell answered", maxLoginOutput>>20)}
+		}
+		if err == io.EOF {
+			return "", errClosed
+		} else if err != nil && err != bufio.ErrBufferFull {
+			return "", err
+		}
+	}
+}

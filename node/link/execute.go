@@ -1,0 +1,196 @@
+package link
+
+import (
+	"archive/tar"
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"workmanager/jobs/command"
+	"workmanager/node/agent"
+)
+
+// Request is a Job with its local files and streams.
+type Request struct {
+	Job
+	Files []File
+	Stdin func(io.Writer) error // nil means no input
+
+	// These are as in agent.Spec.
+	CopyStdout, CopyStderr io.Writer
+	IsStreamed             bool
+	Spill                  func() (*os.File, error)
+	MaxOutput              int64
+	TempDir                string
+	KeepFailedOutput       bool
+
+	// Save stores a returned file. The name is clean, local, and matches Job.Return.
+	Save func(name string, info fs.FileInfo, content io.Reader) error
+}
+
+// ErrBusy means that a job did not start, because its slot was still in use.
+var ErrBusy = errors.New("the slot on the host is busy")
+
+// LostError means that the link ended during a job.
+type LostError struct {
+	Reason error
+	// HasStarted means that the host had announced the start of the program.
+	HasStarted bool
+	// HasSlept means that the sleep of this machine ended the link.
+	HasSlept bool
+}
+
+func (l *LostError) Error() string { return l.Reason.Error() }
+func (l *LostError) Unwrap() error { return l.Reason }
+
+// maxReturnedFiles bounds the files of one job.
+const maxReturnedFiles = 100_000
+
+// Execute runs a job and saves the files that it returns. The results are those of
+// agent.Executor.Execute, and Result.Changed lists the files that were left on the host. Other
+// errors are ErrBusy, a *LostError and a *FaultError.
+func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) {
+	var stderr tailBuffer
+	response := &responseReader{stdout: req.CopyStdout, stderr: &stderr}
+	if req.CopyStderr != nil {
+		response.stderr = io.MultiWriter(&stderr, req.CopyStderr)
+	}
+	result := &agent.Result{Start: time.Now()}
+	err := h.exchange(ctx, &req, response, result)
+	result.Stderr = stderr.bytes()
+	switch o := response.outcome; {
+	case ctx.Err() != nil && err != nil:
+		err = context.Cause(ctx)
+	case errors.Is(err, command.ErrTooLarge):
+		err = agent.NewFailure(err.Error(), result, err)
+	case response.err != nil:
+		// A stream also breaks alone, if the host cannot read a file that it has begun to return.
+		if errors.Is(response.err, errProtocol) {
+			h.Close(response.err)
+		}
+		select {
+		case <-h.conn.ctx.Done():
+			err = &LostError{HasSlept: h.conn.hasSlept(), Reason: h.reason(), HasStarted: response.hasStarted}
+		case <-time.After(time.Second):
+			err = &FaultError{"the response broke off: " + clipReason(response.err.Error())}
+		}
+	case err != nil:
+	case o.IsBusy:
+		err = ErrBusy
+	case o.Fault != "":
+		err = &FaultError{clipReason(o.Fault)}
+	case o.Failure == "":
+		return result, nil
+	default:
+		if err = agent.NewFailure(clipReason(o.Failure), result, nil); req.KeepFailedOutput {
+			return result, err
+		}
+	}
+	result.Close()
+	return result, err
+}
+
+// exchange sends a request and reads its response. It sets response.err if the host or the link is
+// to blame for its error.
+func (h *Host) exchange(ctx context.Context, req *Request, response *responseReader, result *agent.Result) (err error) {
+	req.HasFiles, req.HasStdin = len(req.Files) > 0, req.Stdin != nil
+	var request io.Reader = bytes.NewReader(encodeMessage(req.Job))
+	if req.HasFiles || req.HasStdin {
+		u := startUpload(req.write)
+		defer func() {
+			if readErr := u.finish(); readErr != nil {
+				response.err, err = nil, fmt.Errorf("read the input: %w", readErr)
+			}
+		}()
+		request = u
+	}
+	body, err := h.post(ctx, routeRun, request)
+	if response.err = err; err != nil {
+		return err
+	}
+	defer body.Close()
+	response.body = bufio.NewReader(body)
+	if req.IsStreamed {
+		result.Output = command.BytesOutput(nil)
+		_, err = io.Copy(io.Discard, response)
+	} else {
+		result.Output, err = command.ReadOutput(response, req.Spill, req.TempDir, req.MaxOutput)
+	}
+	if err != nil {
+		return err
+	}
+	o := response.outcome
+	result.Duration = min(max(o.Duration, 0), time.Since(result.Start))
+	result.Start = time.Now().Add(-result.Duration) // by this machine's clock
+	result.Code, result.Signal, result.TimedOut, result.HasSurvivor = o.Code, o.Signal, o.TimedOut, o.HasSurvivor
+	result.Killed, result.Changed = clipNames(o.Killed), clipNames(o.Left)
+	if !o.HasFiles {
+		return nil
+	}
+	return req.receiveFiles(response)
+}
+
+func clipNames(names []string) []string {
+	names = names[:min(len(names), maxLeft)]
+	for i, name := range names {
+		names[i] = clipReason(name)
+	}
+	return names
+}
+
+// write writes the body of the request.
+func (req *Request) write(w io.Writer) error {
+	_, err := w.Write(encodeMessage(req.Job))
+	if err == nil && req.HasFiles {
+		err = writeArchive(w, req.Files)
+	}
+	if err == nil && req.HasStdin {
+		err = req.Stdin(w)
+	}
+	return err
+}
+
+// receiveFiles passes the archive at the end of a response to Save.
+func (req *Request) receiveFiles(response *responseReader) error {
+	archive := tar.NewReader(response.body)
+	for n := 0; ; n++ {
+		header, err := archive.Next()
+		switch {
+		case err == io.EOF:
+			// The tar reader also accepts an archive that ends early, between two files.
+			if _, err = response.body.ReadByte(); err == io.EOF {
+				return nil
+			} else if err == nil {
+				err = errProtocol
+			}
+		case err == tar.ErrHeader || err == tar.ErrFieldTooLong:
+			err = fmt.Errorf("%w: %v", errProtocol, err)
+		case err != nil:
+		case n == maxReturnedFiles:
+			return fmt.Errorf("more than %d files match --return; pack them into an archive", maxReturnedFiles)
+		case !req.mayReturn(header):
+			err = fmt.Errorf("%w: the host sent %.200q, which is not a regular file that --return matches", errProtocol, header.Name)
+		default:
+			content := &errorReader{r: archive}
+			if err = req.Save(header.Name, header.FileInfo(), content); err != nil && (content.err == nil || content.err == io.EOF) {
+				return err
+			}
+		}
+		if response.err = err; err != nil {
+			return err
+		}
+	}
+}
+
+func (req *Request) mayReturn(h *tar.Header) bool {
+	return h.Typeflag == tar.TypeReg && !req.ReturnsInPlace && filepath.IsLocal(h.Name) && filepath.Clean(h.Name) == h.Name &&
+		slices.ContainsFunc(req.Return, func(p Pattern) bool { return p.Matches(h.Name) })
+}

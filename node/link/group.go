@@ -1,0 +1,329 @@
+package link
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"workmanager/jobs/ctxtime"
+)
+
+// Config lists the hosts of a run.
+type Config struct {
+	// Hosts has the machines that run jobs or, with Slurm, the login node. Without one, Slurm's
+	// commands run on this machine.
+	Hosts []Spec
+	Slurm *Slurm
+	// Slots returns the number of slots of a host. count is Spec.Count, and memory is 0 if unknown.
+	Slots func(count, cpus int, memory int64) (int, error)
+	// Version is that of this build.
+	Version string
+	// OnLogin, unless nil, is told whether a first login is in progress, which may prompt.
+	OnLogin func(isActive bool)
+}
+
+// Sharing says whether hosts see the run's directory.
+type Sharing int
+
+const (
+	NotShared   Sharing = iota // files are copied
+	Shared                     // a host that does not see the directory is refused
+	MaybeShared                // files are copied to a host that does not see the directory
+)
+
+// Plan is what each host needs before its first job.
+type Plan struct {
+	Setup
+	Files   []File // not sent to a host that shares WorkDir
+	Sharing Sharing
+	WorkDir string // the run's directory
+}
+
+// Pool hands out the slots of hosts. Its methods are called concurrently.
+type Pool interface {
+	// Add offers a new host. Remove follows when its link has ended.
+	Add(*Host)
+	Remove(*Host)
+	// Waiting returns the number of jobs that wait for a slot.
+	Waiting() int
+	// Notice reports an event to the user.
+	Notice(text string)
+}
+
+const (
+	// maxLogins bounds concurrent logins. By default, sshd drops some connections beyond ten.
+	maxLogins = 8
+	// The delay before a reconnection doubles from minBackoff. A link that lasted stableTime resets it.
+	minBackoff, maxBackoff = 250 * time.Millisecond, 30 * time.Second
+	stableTime             = 10 * time.Second
+	// outageTimeout is how long a run waits when all hosts that had worked are unreachable. A laptop
+	// needs some of that time to find its network after a sleep.
+	outageTimeout = 45 * time.Second
+	// maxOutageBackoff replaces maxBackoff while no host is connected.
+	maxOutageBackoff = 4 * time.Second
+)
+
+// Group keeps the links of a run.
+type Group struct {
+	cfg    Config
+	logins chan struct{} // a semaphore
+
+	// Run sets these.
+	plan Plan
+	pool Pool
+
+	copyNotice sync.Once
+	stopping   sync.WaitGroup // waits for the commands of closed links
+
+	mu          sync.Mutex // guards the rest
+	sources     []*source
+	hosts       []*Host   // all open links
+	firstLogins int       // in progress
+	lastUp      time.Time // when a source was last seen connected
+}
+
+// source is the state of something that provides hosts.
+type source struct {
+	name       string
+	isUp       bool
+	wasUp      bool
+	isTrying   bool // the first connection, or the first after a loss, is in progress
+	isExpected bool // a host is likely to be added soon
+	isFinal    bool // no further host will be added
+	status     string
+}
+
+// NewGroup returns a group that is not connected yet.
+func NewGroup(cfg Config) *Group {
+	if cfg.Slurm != nil && len(cfg.Hosts) == 0 {
+		cfg.Hosts = []Spec{{Name: "slurm", Command: []string{"/bin/sh"}}}
+	}
+	cfg.Hosts = slices.Clone(cfg.Hosts)
+	g := &Group{cfg: cfg, logins: make(chan struct{}, maxLogins)}
+	seen := map[string]int{}
+	for i := range cfg.Hosts {
+		spec := &cfg.Hosts[i]
+		if seen[spec.Name]++; seen[spec.Name] > 1 {
+			spec.Name += fmt.Sprintf(" (%d)", seen[spec.Name])
+		}
+		g.sources = append(g.sources, &source{name: spec.Name, isTrying: true, isExpected: true, status: "connecting"})
+	}
+	return g
+}
+
+// Run adds hosts to pool until ctx is done. It returns when all commands have exited.
+func (g *Group) Run(ctx context.Context, plan Plan, pool Pool) {
+	g.plan, g.pool = plan, pool
+	var keepers sync.WaitGroup
+	for i, spec := range g.cfg.Hosts {
+		s := g.sources[i]
+		keepers.Go(func() {
+			g.keep(ctx, s, func(onUp func()) error {
+				h, err := g.login(ctx, s, spec)
+				if err != nil {
+					return err
+				}
+				defer g.track(h)()
+				if g.cfg.Slurm != nil {
+					return g.useSlurm(ctx, s, h, onUp)
+				}
+				h.Name = spec.Name
+				return g.use(h, spec.Count, onUp)
+			})
+		})
+	}
+	keepers.Wait()
+	g.stopping.Wait()
+}
+
+func (g *Group) update(change func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	change()
+}
+
+// keep calls session until ctx is done or an error is permanent. A session calls onUp when it is
+// connected, and returns why it ended. Each outage is reported once.
+func (g *Group) keep(ctx context.Context, s *source, session func(onUp func()) error) {
+	isReported := false
+	for backoff := time.Duration(0); ; {
+		var upSince time.Time
+		err := session(func() {
+			if upSince = time.Now(); isReported {
+				g.pool.Notice(s.name + ": connected")
+			}
+			isReported = false
+			g.update(func() { s.isUp, s.wasUp, s.isTrying, s.isExpected, s.status = true, true, false, false, "" })
+		})
+		if ctx.Err() != nil {
+			return
+		}
+		wasUp, isFinal := !upSince.IsZero(), isPermanent(err) || errors.Is(err, ErrSetAside) || errors.Is(err, ErrReleased)
+		switch {
+		case errors.Is(err, ErrSetAside) || errors.Is(err, ErrReleased):
+		case wasUp && !isFinal:
+			g.pool.Notice(fmt.Sprintf("%s: connection lost: %v; its jobs run again", s.name, err))
+		case !isReported || isFinal:
+			g.pool.Notice(fmt.Sprintf("%s: %v", s.name, err))
+		}
+		isReported = true
+		isOutage := false
+		g.update(func() {
+			s.isUp, s.isTrying, s.isExpected, s.isFinal, s.status = false, wasUp && !isFinal, false, isFinal, err.Error()
+			if wasUp {
+				g.lastUp = time.Now()
+			}
+			isOutage = !slices.ContainsFunc(g.sources, func(s *source) bool { return s.isUp })
+		})
+		if backoff = min(max(2*backoff, minBackoff), maxBackoff); wasUp && time.Since(upSince) > stableTime {
+			backoff = minBackoff
+		} else if isOutage && s.wasUp && time.Since(g.outageStart()) < outageTimeout {
+			backoff = min(backoff, maxOutageBackoff)
+		}
+		if isFinal || ctxtime.Sleep(ctx, backoff) != nil {
+			return
+		}
+	}
+}
+
+func (g *Group) outageStart() time.Time {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.lastUp
+}
+
+// login connects to a host from this machine.
+func (g *Group) login(ctx context.Context, s *source, spec Spec) (*Host, error) {
+	select {
+	case g.logins <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	countFirst := func(n int) {
+		g.update(func() {
+			if g.firstLogins += n; g.cfg.OnLogin != nil {
+				g.cfg.OnLogin(g.firstLogins > 0)
+			}
+		})
+	}
+	endLogin := sync.OnceFunc(func() { <-g.logins })
+	if s.status == "connecting" { // only the caller changes the status
+		countFirst(1)
+		endLogin = sync.OnceFunc(func() {
+			<-g.logins
+			countFirst(-1)
+		})
+	}
+	defer endLogin()
+	shell, err := startProcess(spec.Command, nil)
+	if err != nil {
+		return nil, err
+	}
+	return connect(ctx, shell, g.cfg.Version, func(isSending bool) {
+		if endLogin(); isSending {
+			g.update(func() { s.status = "sending workmanager, once" })
+		}
+	})
+}
+
+// track registers an open link until the returned function closes it.
+func (g *Group) track(h *Host) (closeLink func()) {
+	g.update(func() { g.hosts = append(g.hosts, h) })
+	return func() {
+		g.update(func() { g.hosts = slices.DeleteFunc(g.hosts, func(other *Host) bool { return other == h }) })
+		g.stopping.Go(func() { _ = h.closeAndWait(errClosed) }) // returns its argument
+	}
+}
+
+// use prepares a host and offers it to the pool. It returns why the link ended.
+func (g *Group) use(h *Host, count int, onUp func()) (err error) {
+	if h.Slots, err = g.cfg.Slots(count, h.info.CPUs, h.info.Memory); err != nil {
+		return &permanentError{err}
+	}
+	if err := g.prepare(h); h.IsClosed() {
+		return h.reason()
+	} else if err != nil {
+		return err
+	}
+	g.pool.Add(h)
+	onUp()
+	<-h.conn.ctx.Done()
+	g.pool.Remove(h)
+	return h.reason()
+}
+
+func (g *Group) prepare(h *Host) (err error) {
+	p := g.plan
+	if p.Sharing != NotShared {
+		if h.IsShared, err = h.sees(h.conn.ctx, p.WorkDir, p.Sharing == Shared); err != nil {
+			return err
+		}
+	}
+	switch {
+	case h.IsShared:
+		p.Files = nil
+	case p.Sharing == Shared:
+		return &permanentError{fmt.Errorf("the host does not share the directory %s; leave out --shared-fs to copy the files", p.WorkDir)}
+	case p.Sharing == MaybeShared:
+		g.copyNotice.Do(func() {
+			g.pool.Notice(fmt.Sprintf("%s does not share the directory %s, so files are copied; name result files with --return", h.Name, p.WorkDir))
+		})
+	}
+	return h.setUp(h.conn.ctx, p.Setup, p.Files)
+}
+
+// State describes the hosts that the pool does not have yet.
+type State struct {
+	// IsExpected means that a host is likely to be added within seconds.
+	IsExpected bool
+	// Reason says what the group is waiting for, or is "".
+	Reason string
+	// Err is set if no host is connected and none can be expected.
+	Err error
+}
+
+// State returns the present state.
+func (g *Group) State() (state State) {
+	const maxListed = 3
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var reasons []string
+	hasHope := false
+	for _, s := range g.sources {
+		state.IsExpected = state.IsExpected || s.isExpected
+		hasHope = hasHope || s.isUp || s.isTrying || s.wasUp && !s.isFinal && time.Since(g.lastUp) < outageTimeout
+		if s.status != "" {
+			reasons = append(reasons, s.name+": "+s.status)
+		}
+	}
+	if state.Reason = strings.Join(reasons[:min(len(reasons), maxListed)], "; "); len(reasons) > maxListed {
+		state.Reason += fmt.Sprintf("; and %d more", len(reasons)-maxListed)
+	}
+	if !hasHope {
+		state.Err = fmt.Errorf("no host can run the jobs (%s)", cmp.Or(state.Reason, "all are gone"))
+	}
+	return state
+}
+
+// SetSuspended stops or continues the programs on all hosts. A suspended host waits for this
+// process without a time limit. g may be nil.
+func (g *Group) SetSuspended(isSuspended bool) {
+	if g == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	var calls sync.WaitGroup
+	g.update(func() {
+		for _, h := range g.hosts {
+			calls.Go(func() { _ = h.call(ctx, routeSuspend, bytes.NewReader(encodeMessage(isSuspended))) }) // the link then ends by silence
+		}
+	})
+	calls.Wait()
+}

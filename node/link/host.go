@@ -1,0 +1,244 @@
+package link
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// maxCPUs bounds what a host may claim to have.
+const maxCPUs = 4096
+
+// Host is the near end of a link. Its methods are safe for concurrent use.
+type Host struct {
+	// Name is the name that the user gave, or that of a Slurm node.
+	Name  string
+	Slots int
+	// IsShared means that the host sees the run's directory under the same path.
+	IsShared bool
+	// IsAllocation means that the host is a Slurm allocation, which is released while it is idle.
+	IsAllocation bool
+	// Deadline is when Slurm ends the host; the zero time is never.
+	Deadline time.Time
+
+	info    hostInfo
+	shell   transport
+	conn    *pipeConn
+	client  *http.ClientConn
+	stopped chan struct{} // closed when shell has exited
+}
+
+// The causes for Host.Close.
+var (
+	// ErrReleased means that an allocation is no longer useful. Another may replace it.
+	ErrReleased = errors.New("the allocation was released")
+	// ErrSetAside means that the run no longer uses a machine.
+	ErrSetAside = errors.New("the host was set aside")
+)
+
+// connect starts the far end in the shell behind a transport. The link ends when ctx is done.
+// After an error the transport is stopped.
+func connect(ctx context.Context, shell transport, version string, onStep func(isSending bool)) (*Host, error) {
+	b := &booter{shell: shell, out: bufio.NewReaderSize(shell, maxFrameBytes), version: version, onStep: onStep}
+	keepShell := context.AfterFunc(ctx, func() { shell.stop(false) })
+	info, err := b.boot()
+	if keepShell(); err != nil {
+		if shell.stop(false); isPermanent(err) {
+			return nil, err
+		}
+		return nil, explainLogin(shell, err)
+	}
+	info.CPUs = min(max(info.CPUs, 1), maxCPUs)
+	h := &Host{info: info, shell: shell, conn: newPipeConn(ctx, b.out, shell), stopped: make(chan struct{})}
+	if info.TimeLeft > 0 {
+		h.Deadline = time.Now().Add(info.TimeLeft)
+	}
+	client := &http.Transport{
+		Protocols: unencryptedHTTP2(), DisableCompression: true, HTTP2: &http.HTTP2Config{MaxReadFrameSize: maxFrameBytes, MaxReceiveBufferPerStream: 2 * streamWindow},
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return h.conn, nil },
+	}
+	h.client, err = client.NewClientConn(ctx, "http", "host:80")
+	context.AfterFunc(h.conn.ctx, func() {
+		defer close(h.stopped)
+		shell.stop(context.Cause(h.conn.ctx) == errSilent)
+	})
+	if err != nil {
+		return nil, h.closeAndWait(err)
+	}
+	context.AfterFunc(h.conn.ctx, func() { _ = h.client.Close() }) // ends the requests
+	return h, nil
+}
+
+// explainLogin returns why a stopped transport did not reach a shell.
+func explainLogin(shell transport, err error) error {
+	if err != errClosed && len(shell.stderr()) == 0 {
+		return err
+	}
+	reason := explainExit(shell)
+	// Repeated logins would lock the account, or ask the same question again.
+	if strings.Contains(reason, "Permission denied (") || strings.Contains(reason, "Host key verification failed") || strings.Contains(reason, "authentication failures") {
+		return &permanentError{errors.New(reason)}
+	}
+	return errors.New(reason)
+}
+
+func explainExit(t transport) string {
+	if message := lastMessage(t.stderr()); message != "" {
+		return message
+	}
+	if t.exitCode() == 0 {
+		return "the command ended before a shell answered; it must pass its stdin to sh"
+	}
+	return fmt.Sprintf("the command ended with exit code %d", t.exitCode())
+}
+
+// Close ends the link. The far end then stops its programs.
+func (h *Host) Close(cause error) { h.conn.close(cause) }
+
+func (h *Host) closeAndWait(cause error) error {
+	h.Close(cause)
+	<-h.stopped
+	return cause
+}
+
+// IsClosed reports whether the link has ended.
+func (h *Host) IsClosed() bool { return h.conn.ctx.Err() != nil }
+
+// explainTimeout is how long the command of a closed link may take to print the reason.
+const explainTimeout = 500 * time.Millisecond
+
+// reason waits until the link has ended, and returns the cause.
+func (h *Host) reason() error {
+	<-h.conn.ctx.Done()
+	cause := context.Cause(h.conn.ctx)
+	if cause != errClosed {
+		return cause
+	}
+	select {
+	case <-h.stopped:
+	case <-time.After(explainTimeout):
+	}
+	stderr := h.shell.stderr()
+	if bytes.Contains(stderr, []byte("DUE TO TIME LIMIT")) || !h.Deadline.IsZero() && time.Until(h.Deadline) < time.Second {
+		return ErrWallTime
+	}
+	if message := lastMessage(stderr); message != "" {
+		return errors.New(message)
+	}
+	return cause
+}
+
+// ErrWallTime means that Slurm ended a host at its time limit.
+var ErrWallTime = errors.New("the allocation reached its time limit")
+
+// post sends a request and returns the body of the response.
+func (h *Host) post(ctx context.Context, route string, body io.Reader) (io.ReadCloser, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://host"+route, body)
+	if err != nil {
+		return nil, err
+	}
+	response, err := h.client.RoundTrip(request)
+	if err != nil {
+		return nil, err
+	}
+	return response.Body, nil
+}
+
+// upload is a request body that a goroutine writes.
+type upload struct {
+	*io.PipeReader
+	done chan error
+}
+
+func startUpload(write func(io.Writer) error) *upload {
+	r, w := io.Pipe()
+	u := &upload{r, make(chan error, 1)}
+	go func() {
+		buffered := bufio.NewWriterSize(w, maxFrameBytes)
+		err := write(buffered)
+		if err == nil {
+			err = buffered.Flush()
+		}
+		u.done <- err
+		w.CloseWithError(err)
+	}()
+	return u
+}
+
+// finish stops the goroutine, and returns its error in reading local files.
+func (u *upload) finish() error {
+	_ = u.Close() // never fails
+	if err := <-u.done; !errors.Is(err, io.ErrClosedPipe) {
+		return err
+	}
+	return nil
+}
+
+// FaultError means that a host could not serve a request, because its disk is full for example.
+type FaultError struct{ Reason string }
+
+func (f *FaultError) Error() string { return f.Reason }
+
+// maxReason bounds a reason that a host gives.
+const maxReason = 1000
+
+func clipReason(text string) string { return text[:min(len(text), maxReason)] }
+
+// call sends a request whose response is only an outcome.
+func (h *Host) call(ctx context.Context, route string, request io.Reader) error {
+	body, err := h.post(ctx, route, request)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	r := &responseReader{body: bufio.NewReader(body)}
+	if n, err := r.Read(make([]byte, 1)); n > 0 || err != io.EOF {
+		return cmp.Or(err, errProtocol)
+	}
+	if r.outcome.Fault != "" {
+		return &FaultError{clipReason(r.outcome.Fault)}
+	}
+	return nil
+}
+
+// sees reports whether the host sees the directory dir of this machine. If no file can be created
+// in dir, a directory of that name on the host is enough if isTrusted.
+func (h *Host) sees(ctx context.Context, dir string, isTrusted bool) (bool, error) {
+	p := probe{Path: filepath.Join(dir, ".workmanager-probe-"+rand.Text())}
+	if err := os.WriteFile(p.Path, nil, 0o600); err == nil {
+		defer os.Remove(p.Path)
+	} else if p = (probe{Path: dir, IsDir: true}); !isTrusted {
+		return false, nil
+	}
+	err := h.call(ctx, routeProbe, bytes.NewReader(encodeMessage(p)))
+	if _, ok := errors.AsType[*FaultError](err); ok {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// setUp sends the variables and files that all jobs share.
+func (h *Host) setUp(ctx context.Context, s Setup, files []File) error {
+	u := startUpload(func(w io.Writer) error {
+		if _, err := w.Write(encodeMessage(s)); err != nil {
+			return err
+		}
+		return writeArchive(w, files)
+	})
+	err := h.call(ctx, routeSetup, u)
+	if readErr := u.finish(); readErr != nil {
+		return &permanentError{readErr}
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package link
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// Pattern selects the files that a job returns.
+type Pattern struct {
+	// Glob is a clean relative pattern for path.Match. As in a shell, a wildcard does not match a
+	// leading dot. A directory stands for the files below it.
+	Glob string
+	// Base is the directory on the host to which Glob is relative; "" means the job's directory.
+	Base string
+	// IsOptional lets the job succeed without a match.
+	IsOptional bool
+}
+
+const globSyntax = `*?[\`
+
+// EscapeGlob returns a pattern that matches only text.
+func EscapeGlob(text string) string {
+	return strings.NewReplacer(`*`, `\*`, `?`, `\?`, `[`, `\[`, `\`, `\\`).Replace(text)
+}
+
+// LiteralPrefix returns the text with which all matches of a pattern begin, and whether that text
+// is the only match.
+func LiteralPrefix(glob string) (prefix string, isComplete bool) {
+	var b strings.Builder
+	for i := 0; i < len(glob); i++ {
+		if glob[i] == '\\' && i+1 < len(glob) {
+			i++
+		} else if strings.IndexByte(globSyntax, glob[i]) >= 0 {
+			return b.String(), false
+		}
+		b.WriteByte(glob[i])
+	}
+	return b.String(), true
+}
+
+// Matches reports whether the pattern selects a relative name.
+func (p Pattern) Matches(name string) bool {
+	globs, elements := strings.Split(p.Glob, "/"), strings.Split(name, "/")
+	return len(elements) >= len(globs) && slices.EqualFunc(globs, elements[:len(globs)], matchElement)
+}
+
+func matchElement(glob, element string) bool {
+	ok, _ := path.Match(glob, element) // a malformed pattern matches nothing
+	return ok && (!strings.HasPrefix(element, ".") || strings.HasPrefix(glob, "."))
+}
+
+// UnmatchedText is the reason why a job fails if the pattern selects nothing.
+func (p Pattern) UnmatchedText() string {
+	text := p.Glob
+	if literal, isComplete := LiteralPrefix(text); isComplete {
+		text = literal
+	}
+	return fmt.Sprintf("the program wrote no regular file that matches --return %q", text)
+}
+
+// Finder finds the files of patterns. The zero value is ready, and safe for concurrent use.
+type Finder struct {
+	// IsCached reads each directory only once, and so misses later changes.
+	IsCached bool
+	listings sync.Map // of sorted names by directory
+}
+
+// Find returns the regular files below dir that a pattern selects, relative to dir.
+func (f *Finder) Find(dir string, p Pattern) (files []string) {
+	matches := []string{"."}
+	for glob := range strings.SplitSeq(p.Glob, "/") {
+		prefix, isComplete := LiteralPrefix(glob)
+		var next []string
+		for _, parent := range matches {
+			if isComplete {
+				next = append(next, filepath.Join(parent, prefix))
+				continue
+			}
+			names := f.list(filepath.Join(dir, parent))
+			for i, _ := slices.BinarySearch(names, prefix); i < len(names) && strings.HasPrefix(names[i], prefix); i++ {
+				if matchElement(glob, names[i]) {
+					next = append(next, filepath.Join(parent, names[i]))
+				}
+			}
+		}
+		matches = next
+	}
+	for _, match := range matches {
+		root := filepath.Join(dir, match)
+		_ = filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error { // a missing file is no match
+			if err == nil && d.Type().IsRegular() {
+				files = append(files, match+name[len(root):])
+			}
+			return nil
+		})
+	}
+	return files
+}
+
+func (f *Finder) list(dir string) []string {
+	if names, ok := f.listings.Load(dir); ok {
+		return names.([]string)
+	}
+	d, err := os.Open(dir)
+	if err != nil {
+		return nil
+	}
+	defer d.Close()
+	names, _ := d.Readdirnames(-1) // a file has no entries
+	slices.Sort(names)
+	if f.IsCached {
+		f.listings.Store(dir, names)
+	}
+	return names
+}
+
+// Unmatched returns the first required pattern that selects no file below dir, or nil.
+func (f *Finder) Unmatched(dir string, patterns []Pattern) *Pattern {
+	for _, p := range patterns {
+		if !p.IsOptional && len(f.Find(dir, p)) == 0 {
+			return &p
+		}
+	}
+	return nil
+}

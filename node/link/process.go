@@ -1,0 +1,148 @@
+package link
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"workmanager/jobs/command"
+)
+
+// transport is a running command. Reading and writing use its stdout and stdin.
+type transport interface {
+	io.ReadWriter
+	// stop ends the command, and returns when it has exited. Unless isUrgent, a command that has
+	// printed anything first gets time to exit at the end of its stdin. stop may be called repeatedly.
+	stop(isUrgent bool)
+	// stderr returns the end of the command's stderr so far.
+	stderr() []byte
+	// exitCode is valid after stop.
+	exitCode() int
+}
+
+// exitTimeout is how long a command may take to exit at the end of its stdin, and again after
+// SIGTERM. The far end needs that long for a program that ignores SIGTERM.
+const exitTimeout = command.DefaultGrace + 2*time.Second
+
+// stderrTimeout bounds the wait for the last stderr. An ssh master may keep the pipe open.
+const stderrTimeout = 100 * time.Millisecond
+
+// process is a transport on this machine.
+type process struct {
+	cmd           *exec.Cmd
+	stdin, stdout *os.File
+	log           tailBuffer
+	hasPrinted    atomic.Bool
+	exited        chan struct{}
+	stopOnce      sync.Once
+}
+
+// startProcess starts a command. It stays in the foreground, where it can prompt, but ignores
+// Ctrl-C and Ctrl-Z, so that the near end can still stop or suspend the programs on the host. If
+// copyStderr is not nil, it receives the command's stderr.
+func startProcess(args []string, copyStderr io.Writer) (*process, error) {
+	if _, err := exec.LookPath(args[0]); err != nil {
+		return nil, &permanentError{fmt.Errorf("cannot run %s: %w", args[0], errors.Unwrap(err))}
+	}
+	p := &process{cmd: exec.Command("/bin/sh", append([]string{"-c", `trap '' INT TSTP; exec "$@"`, "sh"}, args...)...), exited: make(chan struct{})}
+	p.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") }) // a host gets no token
+	p.cmd.SysProcAttr, p.cmd.WaitDelay = endWithParent(), stderrTimeout
+	if p.cmd.Stderr = &p.log; copyStderr != nil {
+		p.cmd.Stderr = io.MultiWriter(&p.log, copyStderr)
+	}
+	childStdin, stdin, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer childStdin.Close()
+	stdout, childStdout, err := os.Pipe()
+	if err != nil {
+		return nil, errors.Join(err, stdin.Close())
+	}
+	defer childStdout.Close()
+	p.stdin, p.stdout, p.cmd.Stdin, p.cmd.Stdout = stdin, stdout, childStdin, childStdout
+
+	started := make(chan error)
+	go func() {
+		runtime.LockOSThread() // the signal of endWithParent follows the thread
+		defer runtime.UnlockOSThread()
+		defer close(p.exited)
+		err := p.cmd.Start()
+		if started <- err; err == nil {
+			_ = p.cmd.Wait() // see exitCode
+		}
+	}()
+	if err := <-started; err != nil {
+		return nil, errors.Join(err, stdin.Close(), stdout.Close())
+	}
+	return p, nil
+}
+
+func (p *process) Read(b []byte) (int, error) {
+	n, err := p.stdout.Read(b)
+	if n > 0 {
+		p.hasPrinted.Store(true)
+	}
+	return n, err
+}
+
+func (p *process) Write(b []byte) (int, error) { return p.stdin.Write(b) }
+func (p *process) stderr() []byte              { return p.log.bytes() }
+func (p *process) exitCode() int               { return p.cmd.ProcessState.ExitCode() }
+
+// stop implements transport. SIGTERM makes srun kill the far end before it has deleted its files,
+// but only SIGTERM withdraws a pending srun.
+func (p *process) stop(isUrgent bool) {
+	p.stopOnce.Do(func() {
+		defer p.stdout.Close()
+		_ = p.stdin.Close()              // a pipe has nothing to flush
+		go io.Copy(io.Discard, p.stdout) //nolint:errcheck // a command may not exit while its stdout is full
+		if !isUrgent && p.hasPrinted.Load() && p.waitFor(exitTimeout) {
+			return
+		}
+		_ = errors.Join(p.cmd.Process.Signal(syscall.SIGTERM), p.cmd.Process.Signal(syscall.SIGCONT)) // the command may have exited
+		if !p.waitFor(exitTimeout) {
+			_ = p.cmd.Process.Kill() // likewise
+		}
+		<-p.exited
+	})
+}
+
+func (p *process) waitFor(d time.Duration) (hasExited bool) {
+	select {
+	case <-p.exited:
+		return true
+	case <-time.After(d):
+		return false
+	}
+}
+
+// permanentError is an error that another connection attempt would repeat.
+type permanentError struct{ error }
+
+func (p *permanentError) Unwrap() error { return p.error }
+
+func isPermanent(err error) bool {
+	_, ok := errors.AsType[*permanentError](err)
+	return ok
+}
+
+// lastMessage returns the line of a command's stderr that best explains its end, or "".
+func lastMessage(stderr []byte) string {
+	lines := strings.Split(strings.TrimSpace(string(stderr)), "\n")
+	for _, cause := range []string{"CANCELLED AT", "Host key verification failed", "Permission denied ("} { // other lines follow these
+		if i := slices.IndexFunc(lines, func(line string) bool { return strings.Contains(line, cause) }); i >= 0 {
+			return command.LastLine([]byte(lines[i]))
+		}
+	}
+	return command.LastLine(stderr)
+}

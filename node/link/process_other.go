@@ -1,0 +1,13 @@
+//go:build !linux
+
+package link
+
+import (
+	"os"
+	"syscall"
+)
+
+// endWithParent returns nil: here a command ends when it has connected and finds its stdin closed.
+func endWithParent() *syscall.SysProcAttr { return nil }
+
+func selfPath() (string, error) { return os.Executable() }

@@ -1,0 +1,227 @@
+package link
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"workmanager/node/agent"
+)
+
+// The first arguments with which bootScript starts this binary.
+const (
+	// checkArgument only exits, with an error unless the binary has the hash that may follow.
+	checkArgument = "check-link"
+	// serveArgument is followed by the marker, the cache directory and a temporary directory to
+	// remove. One of the directories is "".
+	serveArgument = "serve-link"
+)
+
+// Serve runs the far end of a link if this process was started as one, and then does not return.
+func Serve(version string) {
+	switch args := os.Args[1:]; {
+	case len(args) == 1 && args[0] == checkArgument:
+	case len(args) == 2 && args[0] == checkArgument:
+		self, _ := selfPath() // hashing then fails
+		if hash, err := hashFile(self); err != nil || hash != args[1] {
+			fmt.Fprintln(os.Stderr, "the binary was damaged in transit")
+			os.Exit(1)
+		}
+	case len(args) == 4 && args[0] == serveArgument:
+		serveStdio(version, args[1], args[2], args[3])
+	default:
+		return
+	}
+	os.Exit(0)
+}
+
+func serveStdio(version, marker, cacheDir, tempDir string) {
+	_ = syscall.Setpgid(0, 0) // so that the clean-up survives a kill of the run's process group; fails for a session leader
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	switch {
+	case tempDir == "":
+		go pruneCache(cacheDir)
+	case runtime.GOOS == "linux": // the supervisor starts from /proc/self/exe
+		_ = os.RemoveAll(tempDir) // nothing else can be done
+	default:
+		defer os.RemoveAll(tempDir)
+	}
+	info, _ := json.Marshal(describeHost(ctx, version)) // the type is encodable
+	fmt.Printf("%s ready %s\n", marker, info)
+	serve(newPipeConn(ctx, bufio.NewReaderSize(os.Stdin, maxFrameBytes), os.Stdout))
+}
+
+// cacheAge is how long a host keeps a binary that is not used.
+const cacheAge = 30 * 24 * time.Hour
+
+// pruneCache marks this binary as used, and removes those that were not used for cacheAge.
+func pruneCache(dir string) {
+	_ = os.Chtimes(filepath.Dir(os.Args[0]), time.Time{}, time.Now()) // at worst the binary is sent again
+	entries, _ := os.ReadDir(dir)                                     // the next link tries again
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > cacheAge {
+			_ = os.RemoveAll(filepath.Join(dir, e.Name())) // likewise
+		}
+	}
+}
+
+// server is the far end of a link.
+type server struct {
+	conn     *pipeConn
+	executor agent.Executor
+	isSlurm  bool
+
+	// handleSetup sets these before any job arrives.
+	setup     Setup
+	env       []string
+	files     []entry
+	dir       string // private
+	removeDir func()
+
+	mu       sync.Mutex // guards the rest
+	slots    map[int]*serverSlot
+	isClosed bool
+	requests sync.WaitGroup
+}
+
+const (
+	// maxFrameBytes is the size of an HTTP/2 frame, and so of the buffer of each upload.
+	maxFrameBytes = 64 << 10
+	// A stream has a smaller window than the connection, so that a stalled srun blocks no other.
+	streamWindow, connWindow = 1 << 20, 4<<20 - 1
+)
+
+// serve answers requests until conn ends, and then stops all programs and deletes their files.
+func serve(conn *pipeConn) {
+	s := &server{conn: conn, slots: map[int]*serverSlot{}, isSlurm: isSlurmStep()}
+	httpServer := &http.Server{
+		Handler: s, Protocols: unencryptedHTTP2(), ErrorLog: log.New(io.Discard, "", 0), // the near end reports a broken link
+		BaseContext: func(net.Listener) context.Context { return conn.ctx },
+		HTTP2:       &http.HTTP2Config{MaxConcurrentStreams: 1 << 20, MaxReadFrameSize: maxFrameBytes, MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connWindow},
+	}
+	_ = httpServer.Serve(&connListener{conn: conn}) // returns when conn ends
+	s.mu.Lock()
+	s.isClosed = true
+	s.mu.Unlock()
+	s.executor.Resume()
+	finished := make(chan struct{})
+	go func() {
+		s.requests.Wait()
+		close(finished)
+	}()
+	select {
+	case <-finished:
+	case <-time.After(exitTimeout - time.Second): // a handler is blocked on a pipe that nobody reads
+	}
+	s.executor.Close()
+	if s.setup.Cleanup && s.setup.Dir != "" {
+		removeFiles(s.setup.Dir, s.files)
+	}
+	if s.removeDir != nil {
+		(&slotDir{path: s.dir}).walk(func(string, bool) {}) // makes the directories writable
+		s.removeDir()
+	}
+}
+
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	if s.isClosed {
+		s.mu.Unlock()
+		panic(http.ErrAbortHandler)
+	}
+	s.requests.Add(1)
+	s.mu.Unlock()
+	defer s.requests.Done()
+	defer context.AfterFunc(r.Context(), func() { _ = r.Body.Close() })() // ends a blocked read
+
+	body, out := bufio.NewReader(r.Body), &responseWriter{w: w}
+	var err error
+	switch r.URL.Path {
+	case routeRun:
+		if err = s.handleRun(r.Context(), body, out); err == nil {
+			return
+		}
+	case routeSpawn:
+		if err = handleSpawn(r.Context(), body, out); err == nil {
+			return
+		}
+	case routeSetup:
+		err = s.handleSetup(body)
+	case routeProbe:
+		err = handleProbe(body)
+	case routeSuspend:
+		err = s.handleSuspend(body)
+	default:
+		err = errors.New("unknown request")
+	}
+	switch {
+	case r.Context().Err() != nil:
+		panic(http.ErrAbortHandler)
+	case err != nil:
+		out.end(outcome{Fault: err.Error()})
+	default:
+		out.end(outcome{})
+	}
+}
+
+func handleProbe(body io.Reader) error {
+	var p probe
+	if err := readRequest(body, &p); err != nil {
+		return err
+	}
+	if !p.IsDir {
+		return os.Remove(p.Path) // so that the file is gone even if the run is killed now
+	}
+	_, err := os.ReadDir(p.Path)
+	return err
+}
+
+func (s *server) handleSetup(body io.Reader) (err error) {
+	if err := readRequest(body, &s.setup); err != nil {
+		return err
+	}
+	s.env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") }), s.setup.Env...)
+	s.executor.Prepare()
+	if s.dir, s.removeDir, err = agent.MakeWorkDir(); err != nil {
+		return err
+	}
+	if s.setup.Dir == "" {
+		s.files, err = extract(body, s.setupDir(), true)
+	} else {
+		s.files, err = extract(body, s.setup.Dir, false)
+	}
+	return err
+}
+
+// setupDir returns the directory with the originals of the setup files for private directories.
+func (s *server) setupDir() string { return filepath.Join(s.dir, "setup") }
+
+func (s *server) handleSuspend(body io.Reader) error {
+	var isSuspended bool
+	if err := readRequest(body, &isSuspended); err != nil {
+		return err
+	}
+	if s.conn.isPatient.Store(isSuspended); isSuspended {
+		s.executor.Suspend()
+	} else {
+		s.executor.Resume()
+	}
+	return nil
+}

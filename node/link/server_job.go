@@ -1,0 +1,262 @@
+package link
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"workmanager/jobs/command"
+	"workmanager/jobs/ctxtime"
+	"workmanager/node/agent"
+)
+
+const (
+	// slotTimeout is how long a job that was sent ahead waits for its slot. Another machine may be idle.
+	slotTimeout = time.Second
+	// shutdownDelay is how long the far end withholds a failure that may come from the end of the
+	// host or its allocation, which signals the programs and the far end in any order.
+	shutdownDelay = 300 * time.Millisecond
+	// maxLeft bounds outcome.Left and outcome.Killed.
+	maxLeft = 100
+)
+
+// serverSlot runs one job at a time.
+type serverSlot struct {
+	token chan struct{} // is full during a job
+	dir   slotDir
+}
+
+func (s *server) slot(index int) *serverSlot {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.slots[index] == nil {
+		s.slots[index] = &serverSlot{make(chan struct{}, 1), slotDir{path: filepath.Join(s.dir, "slot-"+strconv.Itoa(index+1)), source: s.setupDir(), files: s.files}}
+	}
+	return s.slots[index]
+}
+
+// serverJob is a Job at the far end.
+type serverJob struct {
+	Job
+	dir     string   // absolute
+	private *slotDir // nil unless dir is private
+	inputs  []entry
+	stdin   *os.File
+}
+
+// handleRun runs a job and writes the whole response, unless it returns an error.
+func (s *server) handleRun(ctx context.Context, body io.Reader, out *responseWriter) (err error) {
+	var j serverJob
+	if err := readRequest(body, &j.Job); err != nil {
+		return err
+	}
+	// The request is read before the wait for the slot, so that it does not fill the connection's window.
+	staging := ""
+	if j.Dir != "" {
+		if j.dir, err = filepath.Abs(j.Dir); err == nil {
+			err = os.MkdirAll(j.dir, 0o777)
+		}
+	} else if j.HasFiles {
+		staging, err = os.MkdirTemp(s.dir, "input-")
+		defer os.RemoveAll(staging)
+	}
+	if err == nil && j.HasFiles {
+		j.inputs, err = extract(body, staging+j.dir, j.Dir == "")
+	}
+	if j.Cleanup && j.Dir != "" {
+		defer func() { removeFiles(j.dir, j.inputs) }()
+	}
+	if err == nil {
+		j.stdin, err = s.openStdin(&j, body)
+	}
+	if err != nil {
+		return fmt.Errorf("store the input: %w", err)
+	}
+	defer j.stdin.Close()
+
+	slot := s.slot(j.Slot)
+	select {
+	case slot.token <- struct{}{}:
+		defer func() { <-slot.token }()
+	case <-time.After(slotTimeout):
+		out.end(outcome{IsBusy: true})
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if j.Dir == "" {
+		j.private, j.dir = &slot.dir, slot.dir.path
+		defer func() {
+			if slot.dir.reset() != nil { // no later job may see the files
+				slot.dir = slotDir{path: slot.dir.path + "+", source: slot.dir.source, files: slot.dir.files}
+			}
+		}()
+		if err := j.private.prepare(j.MakeDirs, staging, j.inputs); err != nil {
+			return fmt.Errorf("prepare the directory: %w", err)
+		}
+	}
+	o, err := s.execute(ctx, &j, out)
+	if err != nil {
+		return err
+	}
+	files := j.findResults(&o)
+	out.end(o)
+	if err := j.sendResults(out.w, files); err != nil {
+		panic(http.ErrAbortHandler) // an archive cannot carry an error
+	}
+	return nil
+}
+
+// openStdin returns the stdin of a job. The rest of body is stored in an unlinked file.
+func (s *server) openStdin(j *serverJob, body io.Reader) (*os.File, error) {
+	switch {
+	case j.StdinFile != "":
+		return os.Open(resolveIn(j.dir, j.StdinFile))
+	case !j.HasStdin:
+		return os.Open(os.DevNull)
+	}
+	f, err := os.CreateTemp(s.dir, "stdin-")
+	if err != nil {
+		return nil, err
+	}
+	if err = os.Remove(f.Name()); err == nil {
+		_, err = io.Copy(f, body)
+	}
+	if err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// execute runs the program of a job and streams its output.
+func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter) (outcome, error) {
+	path := s.findProgram(j.dir, j.Path)
+	if path == "" && j.Fallback != "" {
+		path = s.findProgram(j.dir, j.Fallback)
+	}
+	if path == "" {
+		return outcome{Failure: fmt.Sprintf("%v: %s is not installed, or not on the PATH", command.ErrStart, j.Path), Code: 127}, nil
+	}
+	out.send(frameStart, nil)
+	env := slices.DeleteFunc(slices.Clone(s.env), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		return name == "PWD" || slices.ContainsFunc(j.Env, func(own string) bool { return strings.HasPrefix(own, name+"=") })
+	})
+	r, err := s.executor.Execute(ctx, agent.Spec{
+		Command: command.Command{
+			Path: path, Args: j.Args, Env: env, ExtraEnv: append(j.Env, "PWD="+j.dir), Dir: j.dir, Stdin: j.stdin, Grace: j.Grace,
+			WaitChildren: j.WaitChildren, KeepChildren: j.KeepChildren, CopyStdout: out.stream(frameStdout), CopyStderr: out.stream(frameStderr), IsStreamed: true,
+		},
+		Timeout: j.Timeout, MaxOutput: math.MaxInt64,
+	})
+	defer r.Close()
+	o := outcome{Duration: r.Duration, Code: r.Code, Signal: r.Signal, TimedOut: r.TimedOut, Killed: r.Killed[:min(len(r.Killed), maxLeft)], HasSurvivor: r.HasSurvivor}
+	if errors.Is(err, command.ErrSupervisorGone) { // all programs were killed, as if the host had died
+		fmt.Fprintln(os.Stderr, err)
+		s.conn.close(err)
+	}
+	if f, ok := errors.AsType[*agent.Failure](err); ok {
+		o.Failure, err = f.Reason, nil
+		if !r.TimedOut && (r.Signal != 0 || r.Code > 128) {
+			_ = ctxtime.Sleep(ctx, shutdownDelay) // ctx is checked below
+		} else if s.isSlurm {
+			_ = ctxtime.Sleep(ctx, shutdownDelay/10) // the program may have caught the signal
+		}
+	}
+	if ctx.Err() != nil {
+		return o, ctx.Err()
+	}
+	return o, err
+}
+
+// findProgram returns the path of a program in the jobs' PATH, or "".
+func (s *server) findProgram(dir, name string) string {
+	if strings.Contains(name, "/") {
+		return resolveIn(dir, name)
+	}
+	search := "/usr/local/bin:/usr/bin:/bin"
+	for _, v := range s.env {
+		if value, ok := strings.CutPrefix(v, "PATH="); ok {
+			search = value
+		}
+	}
+	for _, element := range filepath.SplitList(search) {
+		path := resolveIn(dir, filepath.Join(element, name))
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
+			return path
+		}
+	}
+	return ""
+}
+
+// findResults returns the files to send back, and completes the outcome.
+func (j *serverJob) findResults(o *outcome) (files []File) {
+	if o.Failure != "" && !j.ReturnsOnFailure {
+		return nil
+	}
+	isReturned := map[string]bool{}
+	for _, p := range j.Return {
+		base, isMatched := resolveIn(j.dir, p.Base), p.IsOptional
+		for _, name := range new(Finder).Find(base, p) {
+			if j.private != nil && (j.private.isUnchanged(name) || j.private.isSetupFile(name)) {
+				literal, _ := LiteralPrefix(p.Glob) // a formatter leaves a formatted input alone
+				isMatched = isMatched || !j.private.isSetupFile(name) && (name == literal || strings.HasPrefix(name, literal+"/"))
+				continue
+			}
+			if isMatched = true; !isReturned[name] && !j.ReturnsInPlace {
+				isReturned[name] = true
+				files = append(files, File{filepath.Join(base, name), name})
+			}
+		}
+		if !isMatched && o.Failure == "" {
+			o.Failure = p.UnmatchedText()
+		}
+	}
+	if j.private != nil {
+		o.Left = slices.DeleteFunc(j.private.changed(), func(name string) bool { return isReturned[name] })
+		o.Left = o.Left[:min(len(o.Left), maxLeft)]
+	}
+	for _, f := range files {
+		if err := unix.Access(f.Source, unix.R_OK); err != nil {
+			o.Failure = fmt.Sprintf("return %s: %v", f.Name, err)
+			return nil
+		}
+	}
+	if o.Failure != "" && !j.ReturnsOnFailure {
+		return nil
+	}
+	o.HasFiles = len(files) > 0
+	return files
+}
+
+func (j *serverJob) sendResults(w io.Writer, files []File) error {
+	if len(files) == 0 {
+		return nil
+	}
+	// On a shared file system, removing an input later would remove a returned file of the same name.
+	j.inputs = slices.DeleteFunc(j.inputs, func(e entry) bool {
+		return j.Cleanup && slices.ContainsFunc(files, func(f File) bool { return f.Source == resolveIn(j.dir, e.name) })
+	})
+	archive := tar.NewWriter(w)
+	for _, f := range files {
+		if err := writeEntry(archive, f.Source, f.Name, j.Cleanup); err != nil {
+			return err
+		}
+	}
+	return archive.Close()
+}

@@ -1,0 +1,166 @@
+package link
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"workmanager/jobs/command"
+)
+
+// slotDir is the private directory of a slot's jobs. It keeps its own copy of the setup files from
+// job to job, and replaces a file only if a job has changed it.
+type slotDir struct {
+	path   string
+	source string  // the directory with the originals of files
+	files  []entry // of the setup
+
+	copies map[string]stamp // the intact setup files in path
+	inputs map[string]stamp // the files of the current job
+}
+
+// stamp identifies one version of a file. Files keep the modification time of the near end, so
+// even an immediate edit changes the stamp.
+type stamp struct {
+	inode       uint64
+	mode        uint32
+	size, mtime int64
+}
+
+func stampOf(path string) (s stamp) {
+	var stat unix.Stat_t
+	if unix.Lstat(path, &stat) == nil {
+		s = stamp{uint64(stat.Ino), uint32(stat.Mode), stat.Size, stat.Mtim.Nano()}
+	}
+	return s
+}
+
+// prepare completes the setup files, creates dirs, and moves a job's files in from staging.
+func (d *slotDir) prepare(dirs []string, staging string, inputs []entry) error {
+	if d.copies == nil {
+		d.copies = map[string]stamp{}
+	}
+	d.inputs = map[string]stamp{}
+	for _, dir := range append([]string{"."}, dirs...) {
+		if err := os.MkdirAll(filepath.Join(d.path, dir), 0o777); err != nil {
+			return err
+		}
+	}
+	for _, e := range d.files {
+		if _, ok := d.copies[e.name]; ok {
+			continue
+		}
+		if err := d.place(e, d.source, copyFile, d.copies); err != nil {
+			return err
+		}
+	}
+	for _, e := range inputs {
+		if _, ok := d.inputs[e.name]; ok {
+			continue
+		}
+		if err := d.place(e, staging, os.Rename, d.inputs); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// place brings an entry from dir into the slot's directory, and records its stamp.
+func (d *slotDir) place(e entry, dir string, transfer func(from, to string) error, stamps map[string]stamp) error {
+	path := filepath.Join(d.path, e.name)
+	if e.isDir {
+		return os.MkdirAll(path, 0o777)
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
+		return err
+	}
+	if err := transfer(filepath.Join(dir, e.name), path); err != nil {
+		return err
+	}
+	stamps[e.name] = stampOf(path)
+	return nil
+}
+
+func copyFile(from, to string) error {
+	f, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return createFile(to, f, info)
+}
+
+// isUnchanged reports whether a file is as the current job received it.
+func (d *slotDir) isUnchanged(name string) bool {
+	was, ok := d.inputs[name]
+	if !ok {
+		was, ok = d.copies[name]
+	}
+	return ok && was == stampOf(filepath.Join(d.path, name))
+}
+
+// isSetupFile reports whether a name belongs to a setup file, which is never returned.
+func (d *slotDir) isSetupFile(name string) bool {
+	_, ok := d.copies[name]
+	return ok
+}
+
+// changed lists the files that the current job has created or changed, except caches.
+func (d *slotDir) changed() (names []string) {
+	d.walk(func(name string, isDir bool) {
+		if !isDir && !slices.ContainsFunc(strings.Split(name, "/"), command.IsCache) && !d.isUnchanged(name) {
+			names = append(names, name)
+		}
+	})
+	return names
+}
+
+// walk visits the entries below the directory, parents first. It restores the permissions that a
+// job may have taken from directories.
+func (d *slotDir) walk(visit func(name string, isDir bool)) {
+	_ = filepath.WalkDir(d.path, func(path string, e fs.DirEntry, err error) error { // reset notices what is left
+		if err != nil {
+			return nil
+		}
+		if e.IsDir() && unix.Access(path, unix.R_OK|unix.W_OK|unix.X_OK) != nil {
+			_ = os.Chmod(path, 0o700) // likewise
+		}
+		if path != d.path {
+			visit(path[len(d.path)+1:], e.IsDir())
+		}
+		return nil
+	})
+}
+
+// reset removes everything but the intact setup files.
+func (d *slotDir) reset() error {
+	d.inputs = nil
+	var dirs []string
+	var errs []error
+	intact := map[string]bool{}
+	d.walk(func(name string, isDir bool) {
+		switch {
+		case isDir:
+			dirs = append(dirs, name)
+		case d.isUnchanged(name):
+			intact[name] = true
+		default:
+			errs = append(errs, os.Remove(filepath.Join(d.path, name)))
+		}
+	})
+	maps.DeleteFunc(d.copies, func(name string, _ stamp) bool { return !intact[name] })
+	for _, name := range slices.Backward(dirs) {
+		_ = unix.Rmdir(filepath.Join(d.path, name)) // fails if the directory has setup files
+	}
+	return errors.Join(errs...)
+}

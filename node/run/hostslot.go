@@ -1,0 +1,132 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/dustin/go-humanize"
+
+	"workmanager/jobs/disk"
+	"workmanager/node/agent"
+	"workmanager/node/link"
+	"workmanager/node/run/output"
+)
+
+// hostSlot executes programs on a host.
+type hostSlot struct {
+	*engine
+	host *link.Host
+}
+
+func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error) {
+	req := link.Request{
+		Job: a.Remote, Files: a.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: s.State,
+	}
+	req.Path, req.Args, req.Env, req.Timeout, req.WaitChildren = a.Path, a.Args, a.Env, s.Timeout, s.WaitChildren
+	if f := s.Frontend; f != nil {
+		req.KeepChildren, req.KeepFailedOutput, req.Grace = true, true, f.Grace
+	}
+	switch {
+	case a.StdinBlock != nil:
+		req.Stdin = func(w io.Writer) error {
+			_, err := a.StdinBlock.WriteTo(w)
+			return err
+		}
+	case a.StdinFile != "" && s.host.IsShared:
+		req.StdinFile = a.StdinFile
+	case a.StdinFile != "":
+		req.Stdin = link.FileReader(a.StdinFile)
+	case a.StdinText != "":
+		req.Stdin = func(w io.Writer) error {
+			_, err := io.WriteString(w, a.StdinText)
+			return err
+		}
+	}
+	r := &receiver{engine: s.engine, inputs: a.Files}
+	defer r.discard()
+	req.Save = r.save
+	result, err := s.host.Execute(ctx, req)
+	if _, isFailure := errors.AsType[*agent.Failure](err); err == nil || isFailure && req.ReturnsOnFailure {
+		if commitErr := r.commitInputs(); commitErr != nil {
+			result.Close()
+			return result, commitErr
+		}
+	}
+	if err != nil || len(result.Changed) == 0 || s.Frontend != nil {
+		return result, err
+	}
+	if result.Output.Size() == 0 {
+		result.Close()
+		return result, finalError{fmt.Errorf("the program printed nothing and wrote %s, which no --return matches; add --return PATTERN, or --shared-fs", ListText(result.Changed))}
+	}
+	return result, nil
+}
+
+// maxHeldInputs bounds the open files of a receiver.
+const maxHeldInputs = 16
+
+// receiver stores the files that one attempt returns.
+type receiver struct {
+	*engine
+	inputs []link.File
+	size   int64
+	// held has the new versions of inputs. They replace the inputs last, so that an attempt that is
+	// lost halfway is repeated on the original.
+	held []*output.Target
+}
+
+func (r *receiver) save(name string, info fs.FileInfo, content io.Reader) error {
+	existing, _ := os.Stat(name) // usually there is none
+	if r.transfers.isProtected(name, existing) {
+		return finalError{fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", name)}
+	}
+	if r.size += info.Size(); !r.LiftOutLimit && (r.size > r.MaxOutput || r.size < 0) {
+		return finalError{fmt.Errorf("return %s: %w", name, r.tooLarge())}
+	}
+	target := output.NewConfined(r.workDir, name)
+	defer func() {
+		if !slices.Contains(r.held, target) {
+			target.Discard()
+		}
+	}()
+	f, err := target.Create()
+	if err != nil {
+		return finalError{err}
+	}
+	if space, err := disk.Stat(f.Name()); err == nil && info.Size() > space.Free {
+		return finalError{fmt.Errorf("return %s: the file has %s, and the disk has %s free", name, humanize.IBytes(uint64(info.Size())), humanize.IBytes(uint64(space.Free)))}
+	}
+	if _, err := io.Copy(f, content); err != nil {
+		return fmt.Errorf("return %s: %w", name, err)
+	}
+	if created, err := f.Stat(); err == nil && existing == nil { // the umask has applied
+		mode := created.Mode().Perm()
+		_ = f.Chmod((mode | mode&0o444>>2) & (info.Mode().Perm() | 0o600)) // some file systems have no permissions
+	}
+	isInput := slices.ContainsFunc(r.inputs, func(in link.File) bool { return output.IsInside(in.Name, name) })
+	if isInput && existing != nil && len(r.held) < maxHeldInputs {
+		r.held = append(r.held, target)
+		return nil
+	}
+	return target.Commit(true)
+}
+
+func (r *receiver) commitInputs() error {
+	for _, target := range r.held {
+		if err := target.Commit(true); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *receiver) discard() {
+	for _, target := range r.held {
+		target.Discard()
+	}
+}

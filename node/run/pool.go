@@ -1,0 +1,286 @@
+package run
+
+import (
+	"container/list"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/node/link"
+)
+
+// localName is the name of this machine among the hosts.
+const localName = "this machine"
+
+// pool hands out the slots of this machine and of hosts, first come, first served. It is safe for
+// concurrent use.
+type pool struct {
+	mu       sync.Mutex // guards the rest, and the mutable fields of machines and slots
+	machines []*machine // those that accept jobs
+	idle     []*slot
+	waiters  list.List // of *waiter
+	numbers  []bool    // the slot numbers in use, from 1 at index 0
+	// isGrowing means that another host is likely to join within seconds.
+	isGrowing bool
+	recent    [64]time.Duration // the durations of the latest programs
+	recorded  int
+}
+
+// machine is this machine or a host.
+type machine struct {
+	Slot
+	name   string
+	host   *link.Host // nil for this machine
+	joined time.Time
+
+	slots     []*slot
+	busy      int // granted jobs
+	idleSince time.Time
+	isGone    bool
+	// closeCause ends the link of a machine that is gone, after its last job.
+	closeCause error
+	// hasSuspect means that a job is running that may have killed hosts.
+	hasSuspect bool
+	// depth is the number of jobs that may be granted per slot. Jobs beyond the first wait on the host.
+	depth           int
+	mean, roundTrip time.Duration
+}
+
+// slot is room for one program.
+type slot struct {
+	*machine
+	index  int // on its machine, from 0
+	number int // in the run, from 1
+	load   int // granted jobs
+}
+
+// claim is what a job asks of a slot.
+type claim struct {
+	// failedOn names machines that the job uses only if there is no other.
+	failedOn []string
+	// minTime is how long the job ran before it was lost with its host.
+	minTime time.Duration
+	// isSuspect keeps the job from hosts that run another suspect, so that the next loss has one cause.
+	isSuspect bool
+}
+
+// grant is a job's use of a slot.
+type grant struct {
+	*slot
+	isAhead   bool // the slot was busy
+	isSuspect bool
+}
+
+type waiter struct {
+	claim
+	granted chan *grant // capacity 1
+	element *list.Element
+}
+
+// add makes n slots of a machine available.
+func (p *pool) add(m *machine, n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	m.joined, m.idleSince, m.depth = time.Now(), time.Now(), 1
+	for i, free := 0, 0; i < n; i++ {
+		for free < len(p.numbers) && p.numbers[free] {
+			free++
+		}
+		if free == len(p.numbers) {
+			p.numbers = append(p.numbers, false)
+		}
+		p.numbers[free] = true
+		m.slots = append(m.slots, &slot{machine: m, index: i, number: free + 1})
+	}
+	p.machines, p.idle = append(p.machines, m), append(p.idle, m.slots...)
+	p.dispatch()
+}
+
+// retire gives a machine no further jobs, and closes its link with cause once it is idle. p.mu is held.
+func (p *pool) retire(m *machine, cause error) {
+	if m.isGone {
+		return
+	}
+	m.isGone, m.closeCause = true, cause
+	p.machines = slices.DeleteFunc(p.machines, func(other *machine) bool { return other == m })
+	p.idle = slices.DeleteFunc(p.idle, func(s *slot) bool { return s.machine == m })
+	p.closeIfDone(m)
+}
+
+func (p *pool) closeIfDone(m *machine) {
+	if !m.isGone || m.busy > 0 {
+		return
+	}
+	for _, s := range m.slots {
+		p.numbers[s.number-1] = false
+	}
+	if m.host != nil {
+		m.host.Close(m.closeCause)
+	}
+}
+
+// size returns the number of slots.
+func (p *pool) size() (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, m := range p.machines {
+		n += len(m.slots)
+	}
+	return n
+}
+
+// request queues a claim. The caller receives from w.granted, or calls cancel.
+func (p *pool) request(c claim) *waiter {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := &waiter{claim: c, granted: make(chan *grant, 1)}
+	w.element = p.waiters.PushBack(w)
+	p.dispatch()
+	return w
+}
+
+// cancel withdraws a request. It does nothing after the caller has received the grant.
+func (p *pool) cancel(w *waiter) {
+	p.mu.Lock()
+	p.waiters.Remove(w.element)
+	p.mu.Unlock()
+	select {
+	case g := <-w.granted:
+		p.release(g)
+	default:
+	}
+}
+
+func (p *pool) acquire(ctx context.Context, c claim) (*grant, error) {
+	w := p.request(c)
+	select {
+	case g := <-w.granted:
+		return g, nil
+	case <-ctx.Done():
+		p.cancel(w)
+		return nil, context.Cause(ctx)
+	}
+}
+
+func (p *pool) release(g *grant) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if g.isSuspect {
+		g.isSuspect, g.hasSuspect = false, false
+	}
+	if g.busy--; g.busy == 0 && g.host != nil {
+		g.idleSince = time.Now()
+	}
+	if g.load--; g.load == 0 && !g.isGone {
+		p.idle = append(p.idle, g.slot)
+	}
+	p.closeIfDone(g.machine)
+	p.dispatch()
+}
+
+// dispatch grants slots to waiters in order. p.mu is held.
+func (p *pool) dispatch() {
+	for e := p.waiters.Front(); e != nil && p.hasRoom(); {
+		w, next := e.Value.(*waiter), e.Next()
+		if s := p.choose(&w.claim); s != nil {
+			g := &grant{slot: s, isAhead: s.load > 0, isSuspect: w.isSuspect && s.host != nil}
+			s.load++
+			s.busy++
+			s.hasSuspect = s.hasSuspect || g.isSuspect
+			p.waiters.Remove(e)
+			w.granted <- g
+		}
+		e = next
+	}
+}
+
+func (p *pool) hasRoom() bool {
+	return len(p.idle) > 0 || slices.ContainsFunc(p.machines, (*machine).hasRoomAhead)
+}
+
+func (m *machine) hasRoomAhead() bool { return m.depth > 1 && m.busy < m.depth*len(m.slots) }
+
+// choose returns the slot that has been idle longest, else the least loaded slot of a host that
+// takes jobs ahead, else nil. p.mu is held.
+func (p *pool) choose(c *claim) (best *slot) {
+	var rejected *machine
+	for i, s := range p.idle {
+		if s.machine != rejected && p.accepts(s.machine, c) {
+			if i == 0 {
+				p.idle = p.idle[1:]
+			} else {
+				p.idle = slices.Delete(p.idle, i, i+1)
+			}
+			return s
+		}
+		rejected = s.machine
+	}
+	for _, m := range p.machines {
+		if m.hasRoomAhead() && !c.isSuspect && p.accepts(m, c) {
+			for _, s := range m.slots {
+				if s.load < m.depth && (best == nil || s.load < best.load) {
+					best = s
+				}
+			}
+		}
+	}
+	return best
+}
+
+// accepts reports whether a job may start on a machine now. p.mu is held.
+func (p *pool) accepts(m *machine, c *claim) bool {
+	switch {
+	case m.host != nil && (m.host.IsClosed() || c.isSuspect && m.hasSuspect || !p.hasTimeFor(m, c)):
+		return false
+	case slices.Contains(c.failedOn, m.name):
+		return !p.hasOtherMachine(c.failedOn)
+	}
+	return true
+}
+
+// hasOtherMachine reports whether a machine that is not among names is connected or expected. p.mu is held.
+func (p *pool) hasOtherMachine(names []string) bool {
+	return p.isGrowing || slices.ContainsFunc(p.machines, func(m *machine) bool { return !slices.Contains(names, m.name) })
+}
+
+// hasTimeFor reports whether a job is expected to end before Slurm ends a host. A new allocation
+// accepts any job, since no later allocation would be longer. p.mu is held.
+func (p *pool) hasTimeFor(m *machine, c *claim) bool {
+	if m.host.Deadline.IsZero() {
+		return true
+	}
+	const margin = time.Second
+	age, left := time.Since(m.joined), time.Until(m.host.Deadline)
+	expected := max(slices.Max(p.recent[:]), c.minTime)
+	return left > expected+expected/10+margin || age < min(left/20, time.Minute)
+}
+
+// maxDepth bounds machine.depth.
+const maxDepth = 32
+
+// observe records the duration of a program, and the time that its request took in addition. A
+// host gets jobs ahead only while they are short compared with the round trip, and only if mayPipeline.
+func (p *pool) observe(g *grant, duration, overhead time.Duration, mayPipeline bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.recent[p.recorded%len(p.recent)] = duration
+	p.recorded++
+	if g.host == nil || !mayPipeline {
+		return
+	}
+	if g.roundTrip == 0 {
+		g.mean, g.roundTrip = duration, overhead
+	}
+	g.mean += (duration - g.mean) / 4
+	g.roundTrip = max(min(g.roundTrip, overhead), 1)
+	g.depth = 1 + int(min((g.roundTrip+g.mean/2)/max(g.mean, time.Microsecond), maxDepth-1))
+}
+
+// update calls change with p.mu held, and then serves the waiters.
+func (p *pool) update(change func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	change()
+	p.dispatch()
+}
