@@ -8,7 +8,9 @@ import (
 	"workmanager/jobs"
 )
 
-// explain sets the decision's reason.
+// This file puts a scaling decision into words for operators. Work and Capacity are in lane-seconds (a
+// lane computes one hash job), within DrainTime, the target time for emptying the queue.
+
 func (p *planner) explain() {
 	var parts []string
 	counts := map[Verb]int{}
@@ -60,10 +62,8 @@ func (p *planner) whyHold() string {
 	return why
 }
 
-// seconds formats d to the second.
 func seconds(d time.Duration) string { return d.Round(time.Second).String() }
 
-// whyLaunch explains why more workers are needed.
 func (p *planner) whyLaunch() string {
 	if p.programs.queued > 0 {
 		return p.whyPrograms()

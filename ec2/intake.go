@@ -17,7 +17,7 @@ const (
 	medianWindow = 54
 )
 
-// Intake measures the arrival rate of program jobs, per kind.
+// Intake measures the arrival rate of program jobs per kind (program name), for scaling decisions.
 type Intake struct{ kinds map[string]*intake }
 
 type intake struct {

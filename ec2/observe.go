@@ -10,6 +10,10 @@ import (
 	"time"
 )
 
+// This file updates the EC2 scheduler's view of the instances before each scaling decision. Both nodes
+// observe; only the leading node acts. A slot is a numbered position in the fleet, and the ledger tracks
+// each slot's launches (Gen) and which offers (type, zone, Spot or not) have run out of capacity.
+
 // listGrace is how long listing may fail before instances are requested by ID.
 // maxUnlisted limits the requests for instances known only from a worker's report.
 const (
@@ -24,7 +28,7 @@ type byID interface {
 }
 
 // listInstances returns the cloud's instances, and whether the list is complete. Launching
-// with an incomplete list is safe, because a token yields at most one instance.
+// with an incomplete list is safe, because an idempotency token yields at most one instance.
 func (s *Scheduler) listInstances(ctx context.Context, now time.Time, reported []Worker) (seen []Instance, isComplete bool, err error) {
 	call, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -62,7 +66,6 @@ func (s *Scheduler) listInstances(ctx context.Context, now time.Time, reported [
 	return seen, false, nil
 }
 
-// observe updates the machines from the cloud's list and the workers' reports.
 func (s *Scheduler) observe(now time.Time, seen []Instance, isComplete bool, d Demand) {
 	before := s.view.completeAt
 	s.view.listedAt, s.view.refreshSoon = now, false
@@ -196,7 +199,6 @@ func (s *Scheduler) endedItself(m *machine) bool {
 	return m.Spot && m.registered && !idle && m.drainAt.IsZero() && !m.ending && strings.Contains(m.Reason, "InstanceInitiatedShutdown")
 }
 
-// countUnregistered counts an instance whose worker never registered, once.
 func (s *Scheduler) countUnregistered(now time.Time, m *machine) {
 	if m.countedUnregistered {
 		return

@@ -30,7 +30,7 @@ const (
 	noSandbox = "the latest instances never asked for programs: check their logs, then retry with 'workmanager fleet pause' and 'fleet resume'"
 )
 
-// Program is a kind's backlog and arrival rate.
+// Program is the backlog and arrival rate of a kind: the program jobs with the same program name.
 type Program struct {
 	jobs.ProgramBacklog
 	Rate  float64       // arriving jobs per second
@@ -119,7 +119,6 @@ type programs struct {
 	seconds float64                  // machine-seconds for all jobs
 }
 
-// findRunning records which machines are running programs.
 func (p *planner) findRunning() {
 	p.programs.oldest = map[string]time.Duration{}
 	for _, k := range p.in.Programs {
@@ -129,7 +128,6 @@ func (p *planner) findRunning() {
 	}
 }
 
-// isRunningProgram reports whether a machine is running a program.
 func (p *planner) isRunningProgram(m *Machine) bool { return p.programs.oldest[m.ID] > 0 }
 
 // hasLongProgram reports whether draining the machine would waste too much work. Programs restart from scratch.
@@ -157,7 +155,6 @@ func (p *planner) estimateDuration(k *Program) time.Duration {
 	return max(time.Duration((ended*float64(k.Run)+sum)/(ended+overdue)), slices.Min(ages))
 }
 
-// countPrograms adds the program jobs to the decision's work.
 func (p *planner) countPrograms() {
 	own := map[string]*Machine{}
 	for _, m := range p.active {
@@ -236,7 +233,6 @@ func (p *planner) firstOf(types []string) string {
 	return ""
 }
 
-// loadOf returns the load that a job belongs to.
 func (p *planner) loadOf(n jobs.Needs) *load {
 	types := p.in.Shapes.fitting(n)
 	if len(types) == len(p.in.Shapes) || len(types) == 0 { // none fits if the job runs on a type that is no longer configured
@@ -310,7 +306,6 @@ func (p *planner) estimate() {
 	}
 }
 
-// whyPrograms describes work that includes program jobs.
 func (p *planner) whyPrograms() string {
 	var open int64
 	for _, k := range p.out.Kinds {

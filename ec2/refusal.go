@@ -36,10 +36,10 @@ type Kind int
 // The kinds.
 const (
 	Invalid   Kind = iota // the request is forbidden or invalid, and a retry would fail too
-	Capacity              // no capacity for this offer
+	Capacity              // no capacity for this type in this zone
 	Quota                 // a quota of the account is used up
 	Throttled             // too many calls
-	Ended                 // the token's instance has ended
+	Ended                 // the instance launched with this idempotency token has ended
 	Mismatch              // the token was used with other parameters
 	NoSpot                // the account cannot have Spot instances
 	FreePlan              // the account is on AWS's Free plan, which excludes this type

@@ -9,7 +9,8 @@ import (
 // firstRequestTimeout is how soon after registration a worker that runs programs must request a program job.
 const firstRequestTimeout = time.Minute
 
-// runners is the scheduler's state for program jobs.
+// runners is the EC2 scheduler's record of whether instances can run program jobs. A worker without
+// a working sandbox never asks for programs, and launching more such instances would waste money.
 type runners struct {
 	intake  Intake
 	backlog []Program
@@ -73,7 +74,7 @@ func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 	}
 }
 
-// shapes returns the resources of the types that have a slot, preferring workers' reports.
+// shapes returns the resources of the configured instance types, preferring workers' reports.
 func (s *Scheduler) shapes() Shapes {
 	out := Shapes{}
 	for k := range max(s.cfg.Max, 1) {

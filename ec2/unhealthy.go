@@ -5,13 +5,15 @@ import (
 	"time"
 )
 
-// leaseReportTTL is how long the reported leases of a quarantined (distrusted) worker still count.
-// Both nodes reject the worker's reports, so an older report predates the quarantine.
+// The nodes quarantine (stop trusting) a worker suspected of wrong results. This file keeps the EC2
+// scheduler from replacing such workers endlessly. Config.Scaled shortens times in tests only.
+
+// leaseReportTTL is how long a quarantined worker's reported leases, and the hash iterations Remaining
+// in the leases, still count. The nodes reject new reports, so an older report predates the quarantine.
 const leaseReportTTL = 5 * time.Second
 
-// updateQuarantined records which workers are quarantined. Several in a row suggest a
-// systematic fault, so launches pause and then resume one at a time, as for instances
-// that never register.
+// updateQuarantined records which workers are quarantined. After failLimit in a row, which suggests a
+// systematic fault, launches pause and then resume one at a time.
 func (s *Scheduler) updateQuarantined(now time.Time, d Demand) {
 	for id, m := range s.machines {
 		why, quarantined := d.Quarantined[id]
@@ -39,7 +41,6 @@ func (s *Scheduler) updateQuarantined(now time.Time, d Demand) {
 	}
 }
 
-// countUnhealthy counts an instance whose worker is quarantined, once.
 func (s *Scheduler) countUnhealthy(now time.Time, m *machine) {
 	if m.countedUnhealthy {
 		return
@@ -52,7 +53,7 @@ func (s *Scheduler) countUnhealthy(now time.Time, m *machine) {
 }
 
 // proven reports whether an instance launched after the last quarantine has worked
-// long enough for a fault to show.
+// long enough for a fault to show: registerLimit, the time allowed for a boot.
 func (s *Scheduler) proven(now time.Time, m *machine) bool {
 	return s.unproven(m) && m.worker != nil && m.worker.Leased && now.Sub(m.worker.LeasedAt) >= s.cfg.Scaled(registerLimit)
 }

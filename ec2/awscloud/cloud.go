@@ -23,7 +23,8 @@ import (
 	"workmanager/ec2"
 )
 
-// Instance tags. The cluster tag keeps two fleets in one account apart.
+// Instance tags. The cluster tag separates the fleets (sets of worker instances) of an account. The
+// slot is an instance's numbered position in the fleet, and gen counts the launches into the slot.
 const (
 	tagCluster = "workmanager:cluster"
 	tagRole    = "workmanager:role"
@@ -99,7 +100,6 @@ func (c *Cloud) Instances(ctx context.Context) ([]ec2.Instance, error) {
 	})
 }
 
-// ownTags selects the workers of the cluster.
 func (c *Cloud) ownTags() []types.Filter {
 	return []types.Filter{filter("tag:"+tagCluster, c.cfg.Cluster), filter("tag:"+tagRole, roleWorker)}
 }
@@ -206,7 +206,7 @@ func (c *Cloud) Launch(ctx context.Context, r ec2.Request) (ec2.Instance, error)
 	return instanceOf(out.Instances[0]), nil
 }
 
-// input depends only on the settings, the slot (a position in the fleet) and the slot's generation.
+// input depends only on the settings, slot and generation, so both nodes send the same request.
 func (c *Cloud) input(r ec2.Request) *awsec2.RunInstancesInput {
 	tags := []types.Tag{
 		{Key: aws.String(tagName), Value: aws.String("workmanager " + c.cfg.Cluster + " worker " + strconv.Itoa(r.Slot.Slot))},

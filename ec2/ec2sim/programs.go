@@ -9,6 +9,9 @@ import (
 	"workmanager/jobs"
 )
 
+// This file adds program jobs to the simulator that compares scaling rules, such as the real ec2.Plan.
+// A lane computes one hash job; a kind is the jobs that share a program name.
+
 // Programs is the Recommended rule for program jobs: Plan does not know durations in advance, jobs
 // start in order, and no job can move. Each worker is billed until termination, not for a fixed tail.
 func Programs(drain time.Duration) Rule {
@@ -51,7 +54,6 @@ func (r *kindStats) add(seconds float64) {
 	r.ended, r.recent, r.seconds = r.ended+1, r.recent+1, r.seconds+seconds
 }
 
-// asPrograms replaces the hash jobs of an input with program jobs.
 func (w *world) asPrograms(in *ec2.Input) {
 	in.Jobs, in.Queued, in.Capped, in.Rate, in.Shapes = 0, 0, 0, 0, ec2.Shapes{"sim": {Cores: w.places}}
 	backlog := make([]jobs.ProgramBacklog, len(w.kinds))

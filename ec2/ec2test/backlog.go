@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Config returns the settings of a fleet for tests: twelve slots, of two types in two
+// Config returns the settings of a fleet for tests: up to 12 instances, of two types in two
 // zones.
 func Config() ec2.Config {
 	c := ec2.DefaultConfig()
@@ -28,7 +28,7 @@ func Environment(url string) map[string]string {
 	}
 }
 
-// Backlog is an ec2.Backlog that keeps a number of workers busy. Every running
+// Backlog is a fake queue for the EC2 scheduler that keeps Workers busy. Every running
 // instance of the cloud counts as a registered worker.
 type Backlog struct {
 	Cloud   ec2.Cloud
@@ -37,7 +37,7 @@ type Backlog struct {
 	Drain   func(ids []string) error // ends workers
 }
 
-// Demand returns 16 endless hash jobs for each of b.Workers.
+// Demand returns 16 endless hash jobs for each of b.Workers: one per SIMD lane.
 func (b *Backlog) Demand(ctx context.Context) (ec2.Demand, error) {
 	d := ec2.Demand{Open: &jobs.Sizes{}, Queued: int64(16 * b.Workers)}
 	for range 16 * b.Workers {

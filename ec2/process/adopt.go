@@ -9,13 +9,11 @@ import (
 	"workmanager/ec2"
 )
 
-// Worker processes survive if the node is killed. The restarted node adopts the processes, from a
-// saved list.
+// Worker processes, the "instances" of this Cloud, outlive a killed node and are adopted at the restart.
 
 // pollInterval is how often an adopted process is polled while stopping.
 const pollInterval = 50 * time.Millisecond
 
-// savedProcess is the stored form of a running process.
 type savedProcess struct {
 	ec2.Instance
 	PID   int

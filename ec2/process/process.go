@@ -1,4 +1,4 @@
-// Package process runs a fleet's workers as processes of this machine.
+// Package process lets the autoscaler of package ec2 start local worker processes instead of instances.
 package process
 
 import (
@@ -173,7 +173,7 @@ func (c *Cloud) stop(x *process) {
 	})
 }
 
-// recordExit records that a process has exited. mu is held.
+// recordExit is called with mu held.
 func (c *Cloud) recordExit(x *process, err error) {
 	x.State, x.endedAt, x.Reason = ec2.Terminated, c.cfg.Now(), "exited on its own"
 	switch {
