@@ -8,6 +8,9 @@ import (
 	"unicode/utf8"
 )
 
+// This file validates the files attached to an Action, the command and input of a program job. An
+// action's Kind is the name by which workers request the job, and is the default program.
+
 // ActionFile is a file attached to a job, placed at Path below the program's working directory.
 type ActionFile struct {
 	Path       string `json:"path"`   // relative and slash-separated

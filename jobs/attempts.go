@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// An attempt (Try) is one execution of a program job, and is lost if the lease expires or the worker is
+// quarantined (distrusted). Repeated losses fail the job, since the job may be crashing the workers.
+
 // MaxLostAttempts is how often a program job's lease may expire, on any number of workers.
 const MaxLostAttempts = 10
 
@@ -37,7 +40,8 @@ func (t Task) RecentTries() []Try {
 
 // Lose records that the lease has expired. The job is ready again at once, unless lost on MaxLost
 // different workers or MaxLostAttempts times: then the phase is Over, and the last Try has the reason.
-// Attempts of the submitting run do not count, because only a user restarts a run.
+// "workmanager run" also executes the jobs that it submits. Such losses do not count: a crashed run
+// restarts only by hand, so no crash loop can arise.
 func (t Task) Lose(now time.Time) Task {
 	t = t.end(now, lossExpired, true)
 	losses, workers := 0, map[string]bool{}

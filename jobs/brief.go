@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Brief is the part of a program job that is replicated together with the Job: the action (command and
-// input hashes), blob sizes and attempt state. A Brief is immutable, so rows can share it.
+// Brief is the part of a program job that is replicated with the Job in a Row: the action (command and
+// input hashes), the sizes of the blobs (inputs and output) and the attempts. A Brief is immutable.
 type Brief struct {
 	Name    string
 	Tags    Tags
@@ -138,8 +138,8 @@ func (r *Row) Contents() []Content {
 }
 
 // mergeBriefs returns the brief for m, the merge of a and b, and like Merge is commutative,
-// associative and idempotent. Among the rows with m's V1 and Missing, the greater brief wins; the
-// output comes from the rows with m's result.
+// associative and idempotent. Among the rows with m's action (V1) and lost-input flag (Missing), the
+// greater brief wins; the output comes from the rows with m's result.
 func mergeBriefs(a, b *Row, m *Job) *Brief {
 	if m.Purged || m.Kind == "" {
 		return nil

@@ -11,7 +11,7 @@ import (
 
 // Tags are a submitter's metadata for a job, and do not affect the action's hash.
 type Tags struct {
-	// Run names the run that submitted the job. An optional suffix after '~' distinguishes
+	// Run names the "workmanager run" that submitted the job. An optional suffix after '~' separates
 	// runs with the same name.
 	Run    string `json:"run,omitempty"`
 	Label  string `json:"label,omitempty"`
@@ -42,7 +42,7 @@ func (t Tags) Check(where string) error {
 	return nil
 }
 
-// ChainKind stands for hash jobs wherever a filter or a pause takes a kind.
+// ChainKind stands for hash jobs wherever a filter or a pause takes a kind (a program name).
 const ChainKind = "sha512"
 
 // StateOpen, in a filter, is queued or leased.

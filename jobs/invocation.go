@@ -33,7 +33,7 @@ type Invocation struct {
 	Done    int64 `json:"done"`
 	Failed  int64 `json:"failed"`
 	// Foreign is the number of the run's ended jobs that Done and Failed do not count, such as the
-	// older generations of an input. Foreign is negative if inputs failed without a job.
+	// earlier jobs for the same input. Foreign is negative if inputs failed without a job.
 	Foreign int64        `json:"foreign,omitempty"`
 	Running []StartedJob `json:"running,omitempty"`
 

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// MaxOutputWait is how long an output may be refused for lack of space before the job fails.
+// MaxOutputWait is how long a node may refuse a job's output for lack of space before the job fails.
 const MaxOutputWait = 10 * time.Minute
 
 // ErrOutputWait begins the failure reason after MaxOutputWait.
@@ -27,7 +27,7 @@ func OutputTooLarge(refusal error) error {
 // RunWorkerPrefix begins the worker name of a "workmanager run" that executes its own jobs.
 const RunWorkerPrefix = "run-"
 
-// IsLeasedToRun reports whether the current attempt belongs to the run that submitted the job.
+// IsLeasedToRun reports whether the current attempt is executed by the submitting "workmanager run".
 func (t Task) IsLeasedToRun() bool { return t.IsRun(t.Worker) }
 
 // IsRun reports whether a worker is the run that submitted the job.

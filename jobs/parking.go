@@ -14,8 +14,8 @@ type Want struct {
 	ID   ID
 	Sum  Value
 	Size int64
-	Boot ID   // the peer process that sent the version
-	LSeq LSeq // the version's position in the peer's feed
+	Boot ID   // identifies the start of the peer process that sent the version
+	LSeq LSeq // the version's position in the peer's feed, the log of changed rows
 }
 
 // SizeClasses is the number of size classes that are fetched concurrently, so that large blobs

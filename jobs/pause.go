@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// PauseKind is the kind of the hidden jobs that store pauses, as ProgramKind stores programs.
+// PauseKind marks the hidden jobs that store pauses, so that pauses are replicated like jobs. A real
+// job's kind is the name by which workers request the job. No worker matches NoArch.
 const PauseKind = "@pause"
 
 // Reserved reports whether rows of this kind store pauses or programs instead of jobs.

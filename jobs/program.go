@@ -11,7 +11,7 @@ import (
 )
 
 // An operator registers a program under a name. Enrolled workers (workers with a worker
-// credential), including the fleet's, run the program for any client's jobs whose kind is the name.
+// credential) run the program for any client's job that gives the name as the job's "kind".
 //
 // A registration is stored as a hidden, open job with the kind ProgramKind, and is therefore
 // replicated, backed up and restored with its files like any job.

@@ -5,7 +5,7 @@ package jobs
 //
 // A node's feed lists its rows in commit order, numbered by lseq, and a cursor is the peer's position
 // in the feed. A boot is a lifetime of a node process. The floor is the retention limit. A copy is a
-// row sent by gossip. A parked version waits for blobs: see parking.go.
+// row sent by gossip. A parked version is a received row whose blobs (input or output) are missing.
 const (
 	RuleOpenBelowFloor      = "M1"         // open rows below the floor are refused
 	RuleReset               = "M2"         // a reader without a common boot starts over

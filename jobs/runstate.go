@@ -53,7 +53,7 @@ func (t *Task) runState(now time.Time) RunState {
 	return r
 }
 
-// Brief returns the replicated part of the task. t.Action must be set. See Brief.Read.
+// Brief returns the replicated part of a Task, a program job's local state. t.Action must be set.
 func (t *Task) Brief(now time.Time) *Brief {
 	return &Brief{Name: t.Name, Tags: t.Tags, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Input: t.Input.Size,
 		Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}

@@ -338,7 +338,6 @@ func (t Task) Timed(timing *Timing, now time.Time) (_ Task, end time.Time) {
 	return t, t.Since.Add(duration)
 }
 
-// end records the end of the current attempt.
 func (t Task) end(now time.Time, why string, lost bool) Task {
 	try := Try{Worker: t.Worker, At: t.Since, Secs: max(now.Sub(t.Since).Seconds(), 0), Error: clip(why, MaxErrBytes), Lost: lost}
 	t.Tries = append(slices.Clip(t.Tries[max(0, len(t.Tries)+1-MaxTries):]), try)

@@ -131,7 +131,6 @@ type Limits struct {
 	TempDir string
 }
 
-// errTimeout is the context's cause when a program reaches Limits.Timeout.
 var errTimeout = errors.New("timeout")
 
 // Capture runs a program to completion and returns the output. When ctx is done, the program gets

@@ -24,7 +24,6 @@ func (c *clock) setPaused(isPaused bool) {
 	}
 }
 
-// pausedTime returns the length of all pauses so far.
 func (c *clock) pausedTime() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

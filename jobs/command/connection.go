@@ -188,7 +188,6 @@ func (c *connection) killOrphans() {
 	}
 }
 
-// register assigns an ID to a call, until unregister.
 func (c *connection) register(call *call) *call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -218,7 +217,6 @@ func (c *connection) start(ctx context.Context, call *call, cmd Command) error {
 	return nil
 }
 
-// descriptor returns the descriptor for a program's stdout or stderr.
 func (c *Command) descriptor(copyTo io.Writer, p *pipe) int {
 	if f, ok := copyTo.(*os.File); ok && c.IsStreamed {
 		return int(f.Fd())
@@ -252,7 +250,6 @@ func (c *connection) send(o order, fds ...int) {
 	}
 }
 
-// await returns the next report for a call.
 func (c *connection) await(call *call) (report, error) {
 	select {
 	case r := <-call.reports:

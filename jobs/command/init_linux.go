@@ -22,7 +22,8 @@ const (
 	spareProcesses = 32
 )
 
-// sandboxInit is the main function of a sandbox's PID 1, and never returns.
+// sandboxInit is the main function of PID 1 in the namespaces of an untrusted program. The worker sends
+// an initOrder on stdin; PID 1 runs the program within the limits, reports on stdout and exits.
 func sandboxInit() {
 	var o initOrder
 	if os.Getpid() != 1 || gob.NewDecoder(os.Stdin).Decode(&o) != nil {
@@ -165,7 +166,6 @@ func watchProgram(pid int, m *meter, stop <-chan os.Signal) (e Exit) {
 	return e
 }
 
-// makeLoopback brings up the loopback interface and sets the host name.
 func makeLoopback() error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err == nil {

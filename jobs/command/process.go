@@ -17,7 +17,7 @@ type process struct {
 
 func (p process) String() string { return fmt.Sprintf("%s (pid %d)", p.name, p.pid) }
 
-// processTree maps a PID to the child processes.
+// processTree maps a PID to the child processes, to find the processes that a job leaves behind.
 type processTree map[int][]process
 
 func newProcessTree(all []process) processTree {
@@ -39,7 +39,6 @@ func (t processTree) descendants(pid int) []process {
 	return slices.DeleteFunc(found, func(p process) bool { return p.isZombie || p.pid == pid })
 }
 
-// listDescendants returns the current descendants of a process.
 func listDescendants(pid int) []process { return newProcessTree(listProcesses()).descendants(pid) }
 
 // sendSignal signals a process, or the group -pid. The target may have exited already.
@@ -77,7 +76,6 @@ func findHolders(users []pipeUser, pipes []uint64, group int) []process {
 	return holders
 }
 
-// inodesOf returns the inodes of open descriptors.
 func inodesOf(fds ...int) []uint64 {
 	var inodes []uint64
 	for _, fd := range fds {

@@ -140,7 +140,6 @@ func (s *streams) start() {
 	})
 }
 
-// closeWriters closes this process's write ends.
 func (s *streams) closeWriters() {
 	s.stdout.closeWrite()
 	s.stderr.closeWrite()

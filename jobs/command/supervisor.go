@@ -29,7 +29,7 @@ const (
 	groupTimeout = 250 * time.Millisecond
 )
 
-// Supervise runs the supervisor and exits, if this process was started with Argument.
+// Supervise runs the supervisor, a worker's child that starts all programs, if started with Argument.
 func Supervise() {
 	if len(os.Args) == 2 && os.Args[1] == initArgument {
 		sandboxInit()
@@ -167,7 +167,6 @@ func (s *supervisor) send(r report) {
 	}
 }
 
-// exit ends the supervisor and its descendants.
 func (s *supervisor) exit() {
 	if s.keepsOrphans {
 		s.killRunning()

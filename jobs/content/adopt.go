@@ -12,12 +12,12 @@ import (
 	"workmanager/jobs/hashchain"
 )
 
-// hashBatch is the number of files that one goroutine hashes, one per lane of hashchain.Sums.
+// hashBatch is the number of files per goroutine: hashchain.Sums hashes four at once with SIMD.
 const hashBatch = 4
 
-// Adopt is like Receive, but renames files on the same file system instead of copying. Adopt returns a
-// hold or an error for each name. The names are removed even after an error, and the files must not be
-// written again.
+// Adopt stores local files as blobs (files named by SHA-512), by renaming instead of copying. Each name
+// yields an error or a Held, which keeps the blob from deletion. The names must be on the same file
+// system and are removed even after an error. The files must not be written again.
 func (f *Files) Adopt(ctx context.Context, names []string, max int64) ([]*Held, []error) {
 	held, errs := make([]*Held, len(names)), make([]error, len(names))
 	var wg sync.WaitGroup
@@ -96,7 +96,6 @@ func (p *partial) admit(size, max int64) error {
 	return nil
 }
 
-// finish stores a file that has been hashed.
 func (a adoption) finish(ctx context.Context) (*Held, error) {
 	if info, err := a.file.Stat(); err != nil || info.Size() != a.size {
 		return nil, errors.New("store blob: the file changed while it was hashed")
@@ -110,6 +109,6 @@ func (a adoption) finish(ctx context.Context) (*Held, error) {
 	if err := a.file.Sync(); err != nil {
 		return nil, wrapDiskError("store blob", err)
 	}
-	evictCache(a.file) // the writer has its own copy, and reads the blob only after a crash
+	evictCache(a.file) // "workmanager run" keeps a copy, and reads the blob only after a crash
 	return a.commit(a.hash.Sum)
 }

@@ -14,6 +14,8 @@ import (
 	"workmanager/jobs"
 )
 
+// This file detects disk damage in blobs, the job inputs and outputs stored under their SHA-512.
+
 const (
 	// Hashing a file above alwaysCheckBytes is slow, so a successful check is trusted for
 	// checkedTTL unless the file is modified. Receivers always verify the hash.
@@ -65,7 +67,7 @@ func (f *Files) Size(sum jobs.Value) (int64, error) {
 	return info.Size(), nil
 }
 
-// holdStored returns a hold on the stored copy of the blob that p contains, if that copy is intact.
+// holdStored pins the stored copy of the blob in the upload p, if the copy is intact.
 // A damaged copy is deleted, so that p replaces it. Comparing the bytes is cheaper than hashing them.
 func (p *partial) holdStored(sum jobs.Value) (*Held, bool) {
 	f := p.files

@@ -33,7 +33,7 @@ type Options struct {
 	Log      *slog.Logger // nil: discard
 }
 
-// Files is a directory of blobs, safe for concurrent use.
+// Files is a directory of blobs (job inputs and outputs, named by SHA-512), safe for concurrent use.
 type Files struct {
 	dir    string
 	opt    Options
@@ -182,7 +182,6 @@ func (f *Files) record(sum jobs.Value, size int64) {
 	f.sizes[sum[0]][sum] = size
 }
 
-// forget removes a file from the index.
 func (f *Files) forget(sum jobs.Value) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Held pins a blob: the blob is kept until Release, even if no database row references the blob.
+// Held pins a blob (a file named by SHA-512) until Release, even if no database row references the blob.
 type Held struct {
 	Sum   jobs.Value
 	Size  int64
@@ -49,7 +49,6 @@ func (f *Files) lockBlob(sum jobs.Value) *blobState {
 	return u
 }
 
-// unlockBlob unlocks u, and deletes the state after its last user.
 func (f *Files) unlockBlob(sum jobs.Value, u *blobState) {
 	u.mu.Unlock()
 	f.dropUser(sum, u)

@@ -23,10 +23,10 @@ const behindBytes = 8 * bufferBytes
 
 var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
-// Receive stores and holds a blob of at most max bytes from r. The blob is durable on return, unless
-// small enough for Held.Small. Exceeding a limit or the free space gives a *jobs.Error; an upload
-// needs space even if the blob already exists. No file is left after an error. Cancellation is noticed
-// between reads.
+// Receive stores at most max bytes from r as a blob, a file named by SHA-512, pinned until Release. The
+// blob is durable on return, unless small enough for Held.Small. Exceeding a limit or the free space
+// gives a *jobs.Error; an upload needs space even if the blob already exists. No file is left after an
+// error. Cancellation is noticed between reads.
 func (f *Files) Receive(ctx context.Context, r io.Reader, max int64) (*Held, error) {
 	return f.receive(ctx, r, max, false)
 }

@@ -39,5 +39,4 @@ func isDeleted(path string) bool {
 	return errors.Is(err, os.ErrNotExist)
 }
 
-// sync makes the shard's entries durable.
 func (d *shard) sync() error { return durable.SyncDir(d.path) }

@@ -14,7 +14,7 @@ import (
 // retryFull is the retry delay when space runs out. Jobs that end free their files.
 const retryFull = 10 * time.Second
 
-// room is the space left for blobs.
+// room is the space left for blobs, the files that hold job inputs and outputs.
 type room struct {
 	left        int64
 	max         int64 // limit on the total size
@@ -66,7 +66,6 @@ func (f *Files) reserveFor(n int64, copied bool) error {
 	return f.noRoom(r)
 }
 
-// noRoom returns the error for a blob that does not fit.
 func (f *Files) noRoom(r room) error {
 	if r.isDiskBound {
 		return jobs.Errorf(jobs.CodeDiskFull, "the disk has no room for this upload: %s left; free some space", formatSize(r.left)).Retry(retryFull)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// ComputeAll returns the final values of chains, using all cores and SIMD lanes. progress is called
+// ComputeAll returns the final values of SHA-512 chains, using all cores and lanes. progress is called
 // for each active chain about five times a second, possibly from several goroutines at once.
 func ComputeAll(ctx context.Context, chains []Chain[int], progress func(i int, done uint64)) ([][64]byte, error) {
 	values := make([][64]byte, len(chains))

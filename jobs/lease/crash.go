@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs"
 )
 
-// A worker that crashes with many jobs is weak evidence against any single job.
+// A worker that crashes with many hash jobs is weak evidence against any single job.
 // Usually the machine is at fault, and repeated crashes would fail all its jobs.
 // So each machine counts only once against a job, and gets fewer jobs after each crash.
 

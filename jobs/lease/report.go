@@ -6,11 +6,14 @@ import (
 	"workmanager/jobs"
 )
 
+// A hash job iterates SHA-512, starting at v1. A worker reports progress (Done iterations and the hash
+// there), the final value, a failure or a hand-back. Rungs are intermediate hashes kept for verification.
+
 // Applied is the outcome of a hash worker's report in the lease table, and the caller's next steps.
 type Applied struct {
 	Lost  bool // the lease is not valid, so nothing changed
 	Waits bool // the job is queued again, for another worker
-	Save  bool // the caller must update the row with Fact
+	Save  bool // the caller must update the stored job with Fact
 
 	// Gained is the number of iterations since the lease's last report, computed starting at From.
 	// From.Done is 0 if unknown. Keep is the job's number of stored checkpoints.
@@ -27,7 +30,7 @@ type Applied struct {
 	kept                        jobs.Rungs
 }
 
-// Origin has the claims of the earlier leases, and the point where the current lease
+// Origin has the progress that earlier leases claimed, and the point where the current lease
 // started. Start.Done is 0 if unknown.
 type Origin struct {
 	Trail []Claim

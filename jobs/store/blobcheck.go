@@ -13,8 +13,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// Damage to an unread blob would go unnoticed until the peer's copy is lost too. So a node regularly
-// checks that its blobs exist, and slowly verifies the hashes. lostblobs.go handles the losses.
+// Damage to an unread blob (job input or output) would go unnoticed until the peer's copy is lost too.
+// So a node regularly checks that the blobs listed in the table names exist, and slowly verifies hashes.
 
 const (
 	// blobPage is how many blobs one query lists.

@@ -259,7 +259,6 @@ func (w *writer) commitBlobs() {
 	clear(w.readyKinds)
 }
 
-// rollbackBlobs discards the pending blob changes after a rollback.
 func (w *writer) rollbackBlobs() {
 	w.endParking(false)
 	clear(w.used)

@@ -13,9 +13,9 @@ import (
 	"workmanager/jobs/content"
 )
 
-// This file fetches and serves the blobs of parked versions. A version of a job from the peer is
-// parked (stored, but not yet applied) until all its blobs are on this node; see parked.go.
-// jobs.Broken is true only in mutation tests.
+// This file fetches and serves blobs (job inputs and outputs). A version of a job from the peer is
+// parked (stored, but not applied) until all its blobs are on this node. Rows older than the floor, the
+// retention limit, are dropped. jobs.Broken is true only in mutation tests.
 
 // Parked reports whether a job has a parked version.
 func (s *Replica) Parked(id jobs.ID) bool { return s.parked.get(id) != nil }

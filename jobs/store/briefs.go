@@ -15,7 +15,7 @@ import (
 
 // The row of a program job is replicated together with a jobs.Brief, which holds the job's action (the
 // command and input hashes) and attempts, and together with the job's small blobs. This file attaches
-// briefs to outgoing rows and stores incoming briefs in the table tasks.
+// briefs to outgoing rows and stores incoming briefs as tasks, the program jobs' rows in the table tasks.
 
 const briefSQL = `SELECT ` + taskColumns + `, a.action, iif(t.phase = 1, NULL, a.stderr) FROM tasks AS t JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
@@ -119,7 +119,7 @@ func (s *core) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 	return &out, s.readError("read a job", err)
 }
 
-// saveAndReplicate is saveTask for a change that the peer must receive.
+// saveAndReplicate saves a task, and has the commit send the job's row to the peer.
 func (w *writer) saveAndReplicate(t *taskRow) error {
 	w.revise(t)
 	if w.paired() {

@@ -14,7 +14,7 @@ import (
 
 // After an unclean stop the store checks the whole file for corrupt pages. The check takes a second
 // per 400,000 jobs, so for a large file it runs alongside the first commits, as does an unfinished
-// purge. Damage stops the store, and the next start runs the check before serving.
+// scrub (erasing purged jobs' bytes). Damage stops the store, and the next start checks before serving.
 
 const (
 	// maxBlockingCheck is the size of the largest file that is checked before serving.
@@ -77,7 +77,6 @@ func (s *Store) finishStart(ctx context.Context) (end func()) {
 	return func() { cancel(); <-done }
 }
 
-// check runs SQLite's quick_check.
 func (s *Store) check(ctx context.Context) error {
 	db, err := sql.Open("sqlite", s.dsn(filepath.Join(s.dir, datadir.Database), "&mode=ro&_pragma=query_only(1)&_pragma=cache_size(-8192)"))
 	if err != nil {

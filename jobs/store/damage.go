@@ -7,10 +7,9 @@ import (
 	"workmanager/jobs"
 )
 
-// maxDamaged bounds the size of damageLog.causes.
 const maxDamaged = 1 << 16
 
-// Damage summarizes the blobs that this disk has lost since the start.
+// Damage summarizes the blobs (job inputs and outputs) that this disk has lost since the node started.
 type Damage struct {
 	Blobs    int64  // found damaged or missing
 	LostJobs int64  // whose blob the peer could not replace

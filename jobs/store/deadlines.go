@@ -9,8 +9,9 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The column tasks.due holds the deadline of a lease or a retry delay, in LeaseTime (a clock that does
-// not jump). For an ended job the column holds the expiry of the blobs, by the wall clock.
+// The table tasks has the program jobs. In phases 1 (leased) and 2 (waiting to retry), tasks.due is the
+// deadline in LeaseTime, a clock that does not jump. For an ended job, tasks.due is when the blobs
+// (input and output) expire, by the wall clock.
 
 const (
 	deadlinesSQL   = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.due >= ?1 AND t.due <= ?2 AND t.phase IN (1, 2) ORDER BY t.due LIMIT ?3`

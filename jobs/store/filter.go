@@ -15,8 +15,9 @@ import (
 // maxFound is the lower bound for a search, whose matches are scattered over the file.
 const maxMatches, maxFound = 10_000, 1000
 
-// selection builds the SQL for a jobs.Filter. All user input is passed in args. Queries use tallies,
-// the counters of similar program jobs (see tally.go), where possible.
+// selection builds the SQL for a jobs.Filter. All user input is passed in args. The table jobs (j) has
+// all jobs, and tasks (t) the details of program jobs. Queries prefer the table tallies, which counts
+// the program jobs that share an owner, run, label, kind, state and error.
 type selection struct {
 	jobs.Filter
 	state   jobs.State
@@ -66,7 +67,6 @@ func (sel *selection) ranks() string {
 	return cmp.Or(map[jobs.State]string{"": " IN (0, 1, 2, 3)", jobs.StateFailed: " = 1", jobs.StateCancelled: " = 2", jobs.StateCompleted: " = 3"}[sel.state], " = 0")
 }
 
-// equal returns the condition column = value, unless value is empty.
 func (sel *selection) equal(column, value string) string {
 	if value == "" {
 		return ""
@@ -155,7 +155,6 @@ func (sel *selection) ofHashJob() string {
 	return "j.kind IS NULL AND +j.rank" + sel.ranks() + sel.equal("+j.owner", sel.Owner) + sel.errors("j.err") + sel.times("+j.created_at")
 }
 
-// maxFailed bounds failedRows.
 const maxFailed = 2000
 
 // failedRows returns a subquery for the newest failed jobs. Hash jobs have no tallies, and rarely fail.

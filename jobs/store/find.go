@@ -13,6 +13,10 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
+// This file lists, counts and groups jobs by filter. The table tasks has the program jobs, with counts
+// in tallies by owner, run, kind (program name), error and rank (0 to 3: open, failed, cancelled,
+// completed).
+
 // Cursor prefixes for filtered lists. A cursor holds a time and a row number.
 const (
 	cursorOldest = 'F'
@@ -133,7 +137,7 @@ func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err
 	return t, s.readError("count jobs", err)
 }
 
-// countRare adds the jobs with a rare name to t, all states in one pass.
+// countRare adds to t the jobs with a name so rare that reading each match is fastest.
 func (s *Browser) countRare(ctx context.Context, sel *selection, t *jobs.Totals) error {
 	query := "SELECT y.rank, count(*), sum(" + sel.isRunning() + ") FROM tasks AS t INDEXED BY tasks_rare_name CROSS JOIN (SELECT id, rank FROM tallies WHERE " + sel.tallies() + ") AS y WHERE y.id = t.tally" + sel.ofTask()
 	if sel.Search != "" {

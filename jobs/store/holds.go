@@ -15,9 +15,9 @@ const (
 	maxHeld = 500_000
 )
 
-// Holds reserves results for responses in progress, so that concurrent pulls get different results.
-// Holds are in memory only: after a crash or a lost response the results are delivered again. Time is
-// an argument. Holds is safe for concurrent use, and the zero value is empty.
+// Holds reserves results for responses in progress, so that concurrent pulls (requests that consume
+// results) get different results. Holds are in memory only: after a crash or a lost response the
+// results are delivered again. Holds is safe for concurrent use, and the zero value is empty.
 type Holds struct {
 	mu      sync.Mutex // guards the rest
 	last    uint64
@@ -31,7 +31,6 @@ type Holds struct {
 	newest     atomic.Int64 // the maximum of positions, so that most completions need no lock
 }
 
-// hold is the results reserved for one response.
 type hold struct {
 	ids   []jobs.ID
 	until time.Time
@@ -177,7 +176,6 @@ func (h *Holds) moveTo(of homeOf, at int64, generation int) {
 	h.newest.Store(max(h.newest.Load(), at))
 }
 
-// maxPositions bounds the size of Holds.positions.
 const maxPositions = 64
 
 // completed discards the scan positions that would skip a result completed at the given time.

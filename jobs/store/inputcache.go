@@ -14,7 +14,7 @@ import (
 )
 
 // The row of a failed job is replicated without waiting for the job's input. A retry needs the input,
-// so each node caches the input, fetching from the peer if the row arrived first.
+// so each node caches the input's blobs (files named by hash), fetching from the peer if necessary.
 
 // maxCacheTries is the number of failures after which a fetch waits for the next CheckBlobs.
 const maxCacheTries = 3
@@ -36,7 +36,6 @@ func (u *uncachedJobs) add(ids ...jobs.ID) {
 	}
 }
 
-// finish records the outcome of a fetch.
 func (u *uncachedJobs) finish(id jobs.ID, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -77,7 +76,6 @@ const uncachedSQL = `
 SELECT j.id FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
 WHERE j.rank IN (1, 2) AND j.rank = 1 AND j.mark = 0 AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`
 
-// findUncached lists the failed jobs whose inputs are to be fetched.
 func (s *Blobs) findUncached(ctx context.Context) error {
 	if s.Reading().Peer == "" || !s.HasProgramJobs() {
 		return nil

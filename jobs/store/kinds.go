@@ -13,6 +13,9 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
+// This file has the statistics of program jobs, whose details are in the table tasks. Phase 0 is ready
+// and phase 1 is leased. A class groups jobs with similar needs for cores, memory and architecture.
+
 // kindCounts holds the job counts and the total duration of recent attempts for a kind, the name by
 // which workers request program jobs.
 type kindCounts struct {
@@ -31,7 +34,6 @@ const saveKindSQL = `
 INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
 ON CONFLICT (kind) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, runs = ?6, seconds = ?7`
 
-// countKind updates the per-kind counts when a row changes.
 func (w *writer) countKind(old, now *jobs.Job) {
 	if old.Kind != "" {
 		c := w.kindOf(old.Kind)

@@ -10,6 +10,9 @@ import (
 	"workmanager/jobs"
 )
 
+// "workmanager run" leases jobs before starting the programs, so only the heartbeats of an invocation
+// (a run's process) show which leased jobs (phase 1) are running. A tally counts similar jobs of a run.
+
 // Invocations returns the "workmanager run" processes known from heartbeats.
 func (s *Browser) Invocations() jobs.Invocations { return s.heartbeats.Snapshot(s.opt.Now()) }
 

@@ -13,7 +13,9 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// findMissingBlobs calls handleLostBlob for each referenced blob file that is not on the disk.
+// This file handles a blob (a job's input or output) that the disk has lost. The table names lists the
+// references from jobs, by row number n, to blobs. A small blob is inline, in the table contents.
+
 func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 	onDisk := map[jobs.Value]bool{}
 	for sum := range s.files.All() {
@@ -34,7 +36,6 @@ func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 	return nil
 }
 
-// handleLostBlob updates the jobs that reference a missing or damaged blob, and logs the loss.
 func (s *Blobs) handleLostBlob(ctx context.Context, sum jobs.Value, isDamaged bool) error {
 	n, err := s.detachLostBlob(ctx, sum[:], isDamaged)
 	switch {

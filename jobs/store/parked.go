@@ -16,10 +16,10 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A version of a job received from the peer is applied only when all its blobs are on this node. Until
-// then the version is parked: stored in the table parked, while readers keep seeing the current row. A
-// boot is one lifetime of a node process, and an lseq is a position in a node's replication feed.
-//
+// A version of a job from the peer is applied only when all its blobs (inputs or output) are on this
+// node. Until then the version is parked: stored in the table parked, while readers see the current row.
+// A boot is one lifetime of a node process, and row.via is the boot that sent a row. An lseq is a
+// position in a node's replication feed. The floor is the retention limit.
 // jobs.Broken is true only in mutation tests, where node/sim shows why each rule is needed.
 
 // parking is the writer's state for parked versions. The collections cover the open transaction.
@@ -162,7 +162,6 @@ func (w *writer) unpark(id jobs.ID) error {
 	return w.once.exec("DELETE FROM parked WHERE id = ?", id[:])
 }
 
-// isParked reports whether a job has a parked version in the open transaction.
 func (w *writer) isParked(id jobs.ID) bool { return w.parkedInTx(id) != nil }
 
 func (w *writer) parkedInTx(id jobs.ID) *parkedInfo {
@@ -206,7 +205,6 @@ func scanParked(s scanner) (r jobs.Row, boot jobs.ID, err error) {
 	return r, boot, err
 }
 
-// markForRecheck schedules a job's parked version, if any, for recheckParked.
 func (w *writer) markForRecheck(id jobs.ID) {
 	if w.isParked(id) {
 		if w.recheck == nil {
@@ -357,7 +355,6 @@ func (s *Replica) recheckAllParked(ctx context.Context) error {
 	})
 }
 
-// loadParked builds the index of parked versions.
 func (w *writer) loadParked(ctx context.Context) error {
 	err := sqlrows.Each(ctx, w.conn.QueryContext, "SELECT boot, row FROM parked", func(from scanner) error {
 		r, boot, err := scanParked(from)

@@ -11,8 +11,8 @@ import (
 	"workmanager/jobs"
 )
 
-// parkedInfo summarizes a parked version: a job's row that is not applied until its blobs arrive from
-// the peer.
+// parkedInfo summarizes a parked version: a job's row that is not applied until its blobs (inputs or
+// output) arrive from the peer.
 type parkedInfo struct {
 	jobs.Want                  // the next blob to fetch; its size is 0 before the first check
 	blobs       []jobs.Content // every blob that the version references

@@ -11,7 +11,7 @@ import (
 
 type scanner = sqlrows.Scanner
 
-// query runs a read on the pool.
+// query runs a read on the pool of read-only SQLite connections.
 func (s *core) query(ctx context.Context, q string, args ...any) (*sql.Rows, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
@@ -40,7 +40,6 @@ func (s *core) readError(doing string, err error) error {
 	return explain(doing, err)
 }
 
-// wrap adds the operation to a non-nil error.
 func wrap(doing string, err error) error {
 	if err != nil {
 		err = fmt.Errorf("%s: %w", doing, err)
@@ -48,7 +47,6 @@ func wrap(doing string, err error) error {
 	return err
 }
 
-// countsByKey reads rows of a key and a number into a map.
 func countsByKey(ctx context.Context, run sqlrows.QueryFunc, query string, args ...any) (map[string]int64, error) {
 	out := map[string]int64{}
 	err := sqlrows.Each(ctx, run, query, func(r scanner) error {

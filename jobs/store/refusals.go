@@ -18,7 +18,7 @@ const (
 	refusalDelay = 30 * time.Second
 )
 
-// Refusal describes an open job whose output this node has refused for lack of room.
+// Refusal describes an open job whose output this node refused for lack of disk space. Workers resend.
 type Refusal struct {
 	Reason      string
 	First, Last time.Time
@@ -53,7 +53,7 @@ func (s *Leases) RefusedOutputs() int {
 	return len(s.refusals.of)
 }
 
-// RecordRefusal records that there was no room for the output of a lease. size is negative if it is
+// RecordRefusal records that there was no room for the output of a lease. size is negative if
 // unknown. The job fails if its first refusal was jobs.MaxOutputWait ago.
 func (s *Leases) RecordRefusal(ctx context.Context, ticket string, size int64, reason string) error {
 	id, attempt, err := s.ParseTicket(ticket)

@@ -8,9 +8,9 @@ import (
 	"workmanager/jobs/content"
 )
 
-// A client's inputs are limited to a share of the space for blobs. Outputs may exceed the share, since
-// their size is not known in advance and the computation was the expensive part. But a client above
-// the share cannot use the last quarter of the space, the reserve, which stays free for others.
+// A client's inputs may fill a quarter (the share) of the disk space for inputs and outputs. Outputs may
+// exceed the share, since the size is not known in advance and the computation was the expensive part.
+// But a client above the share cannot use the last quarter, the reserve, which stays free for others.
 
 // isInReserve reports whether the files reach into the reserve, and returns the share of a client.
 func (s *Blobs) isInReserve() (share int64, ok bool) {

@@ -87,7 +87,7 @@ type core struct {
 	committed       atomic.Int64             // latest position in the replication feed (lseq)
 	results         atomic.Int64             // latest position in the completion order of results (rseq)
 	reading         atomic.Pointer[jobs.Reading]
-	floor, promise  atomic.Int64 // microseconds
+	floor, promise  atomic.Int64 // the agreed retention limit and this node's offer, in microseconds
 	registryVersion atomic.Int64 // incremented when registry rows change, and at the start if any exist
 	parked          parkedIndex
 }

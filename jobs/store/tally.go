@@ -39,7 +39,7 @@ type txTallies struct {
 	changes map[int64]tallyChange
 }
 
-// enterTally counts a job and returns its tally ID, which is 0 for a registry row.
+// enterTally counts a job and returns its tally ID, or 0 for a hidden row (a program or pause).
 func (w *writer) enterTally(j *jobs.Job, t *jobs.Task) (int64, error) {
 	if isRegistryKind(j.Kind) {
 		return 0, nil

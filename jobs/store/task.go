@@ -14,7 +14,7 @@ import (
 
 // A program job has a row in the table jobs like a hash job, so keys, lists, owners and retention work
 // the same for all jobs. The rest is called the task, and is kept apart because attempts change with
-// every lease: the table tasks has the attempts and blob hashes, and actions has the command.
+// every lease: the table tasks has the attempts and input and output hashes, and actions has the command.
 
 type taskRow struct {
 	jobs.Task
@@ -151,7 +151,6 @@ func uploadsOf(o *jobs.Order) []jobs.Upload {
 	return out
 }
 
-// submit inserts a program job with the action and blob references.
 func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
 	old, found, err := w.get(j.ID)
 	if err != nil {
@@ -398,7 +397,6 @@ func (w *writer) eraseTask(n int64) error {
 	return nil
 }
 
-// dropAllRefs drops a job's references to its input, attached files and output.
 func (w *writer) dropAllRefs(t *taskRow) error {
 	if err := w.dropInputRefs(t); err != nil {
 		return err
@@ -406,7 +404,6 @@ func (w *writer) dropAllRefs(t *taskRow) error {
 	return w.dropRef(t, t.output, asOutput)
 }
 
-// dropInputRefs drops a job's references to its input and attached files.
 func (w *writer) dropInputRefs(t *taskRow) error {
 	for _, sum := range t.inputSums() {
 		for _, r := range []role{asInput, asRetryInput} {

@@ -15,7 +15,7 @@ import (
 	"workmanager/jobs/content"
 )
 
-// errNoBlob reports that a job has no input, output, stderr or lease, and why.
+// errNoBlob reports why a job lacks a blob (stored input or output), stderr or lease.
 func errNoBlob(id jobs.ID, what, why string) error {
 	return jobs.Errorf(jobs.CodeNotCompleted, "job %s has no %s: %s", id, what, why)
 }

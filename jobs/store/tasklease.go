@@ -42,7 +42,7 @@ func (s *Leases) readAction(ctx context.Context, l *jobs.TaskLease) error {
 	return s.readError("read a job's action", err)
 }
 
-// leasedJob is the job that a ticket refers to.
+// leasedJob is the job of a ticket: the row common to all jobs, and the program job's attempts (task).
 type leasedJob struct {
 	row
 	task    taskRow
@@ -254,7 +254,6 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.saveAndReplicate(&l.task)
 }
 
-// complete stores the output of a job and marks the job completed.
 func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs.Outcome, error) {
 	if l.job.Rank == jobs.Completed {
 		var err error

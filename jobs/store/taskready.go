@@ -11,8 +11,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// These conditions select ready (leasable) jobs by kind, by kind and owner, or by owner. Each index
-// groups jobs by resource class, so a search never reads jobs that do not fit the worker.
+// These conditions select ready (leasable) program jobs by kind (program name), owner or both. Each index
+// groups jobs by class (similar cores, memory and architecture), so a search skips jobs that do not fit.
 const (
 	readyOfKind  = `t.phase = 0 AND t.kind = ?1`
 	readyOfOwner = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2 AND t.kind = ?1`
@@ -36,13 +36,11 @@ func readySQL(ready string) string {
 	return `SELECT j.id, ` + taskColumns + ` FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n LIMIT ?5`
 }
 
-// readyJob is a job that a worker may lease.
 type readyJob struct {
 	id jobs.ID
 	taskRow
 }
 
-// scanReadyJob reads the column id followed by taskColumns.
 func scanReadyJob(r scanner) (j readyJob, err error) {
 	var id []byte
 	j.taskRow, err = scanTask(scanFirst{r, &id})

@@ -91,7 +91,6 @@ func errNoLease() error {
 	return jobs.Errorf(jobs.CodeNotFound, "no such lease; use the Workmanager-Lease header from the response to POST /v1/work/KIND")
 }
 
-// errLeaseEnded is the error for a worker that no longer holds its job.
 func errLeaseEnded(id jobs.ID, why string) error {
 	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended: %s; stop working on it", id, why)
 }

@@ -18,7 +18,7 @@ import (
 
 // A client uploads files first, and then submits a job that refers to the files by hash. Pending
 // uploads are tracked in memory, so the client must upload again after a restart. Hashes are public,
-// so knowing a hash grants no access: a client may use only its own uploads and the blobs of its jobs.
+// so knowing a hash grants no access: a client may use only its own uploads and its jobs' files (blobs).
 
 const (
 	// UploadTTL is how long an unreferenced upload is kept.
@@ -45,7 +45,6 @@ type keptUpload struct {
 	referenced bool // by a job of the same client
 }
 
-// ownedBlob identifies a client's blob.
 type ownedBlob struct {
 	owner string
 	sum   jobs.Value
@@ -57,7 +56,7 @@ type uploadRefChange struct {
 	referenced bool
 }
 
-// keep holds an upload until the given time. The result is a hold for the caller to release, or nil:
+// keep stores a hold (a pin against deletion) until the given time. toRelease is nil, or else
 // the new hold if the blob was already kept, or the hold of an evicted upload.
 func (u *uploads) keep(owner string, held *content.Held, referenced bool, until time.Time) (toRelease *content.Held) {
 	u.mu.Lock()
@@ -224,7 +223,6 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	return errors.Join(err, refused)
 }
 
-// duplicateHold returns an independent hold on the same blob.
 func (s *Blobs) duplicateHold(h *content.Held) (*content.Held, error) {
 	if h.Small != nil {
 		return &content.Held{Sum: h.Sum, Size: h.Size, Small: h.Small}, nil

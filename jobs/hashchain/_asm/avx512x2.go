@@ -8,15 +8,15 @@ import (
 	"github.com/mmcloughlin/avo/reg"
 )
 
-// This is the 16-chain kernel, for cores with four vector ports and a latency of two
-// cycles (Zen 5). One group of 8 lanes cannot keep those ports busy, since each
-// instruction depends on the previous one. Two groups can, half a step apart: the early
-// group runs rounds 0 to 39 while the late group runs rounds 40 to 79. Light rounds then
-// overlap heavy rounds, and the loop is only half a step long. Its 17 KB fit the micro-op
-// cache; twice as much code does not, and runs 50% longer.
+// This file generates assembly that advances 16 SHA-512 chains; a step hashes the previous hash. The
+// target has four vector ports and a latency of two cycles (Zen 5). One group of 8 lanes cannot keep
+// the ports busy, since each instruction depends on the previous one. Two groups can, half a step
+// apart: the early group runs rounds 0 to 39 while the late group runs rounds 40 to 79. Light rounds
+// then overlap heavy rounds, and the loop is only half a step long. The 17 KB fit the micro-op cache;
+// twice as much code does not, and runs 50% longer.
 //
-// Each group has 8 state registers and 8 temporary registers. Its message schedule is a
-// ring of 16 rows in the stack frame, read as memory operands.
+// Each group has 8 state registers and 8 temporary registers. The message schedule is a ring of 16
+// rows in the stack frame, read as memory operands.
 
 const ringRow = 64 // 8 lanes
 
@@ -119,7 +119,6 @@ func (g *group) sigma(from int, n0, n1, n2 uint8, shift bool) int {
 	return r[0]
 }
 
-// round does round t of a step.
 func (g *group) round(t int) {
 	if t == 0 {
 		g.round0()
@@ -304,7 +303,6 @@ func emitAVX512x2() error {
 	return nil
 }
 
-// alternate interleaves the instructions of both groups.
 func alternate(a, b *group) (code []placed) {
 	for i := range max(len(a.code), len(b.code)) {
 		for _, g := range []*group{a, b} {

@@ -6,7 +6,7 @@ import (
 	"github.com/mmcloughlin/avo/reg"
 )
 
-// emitBlocks emits the kernel for four arbitrary messages: the avx2 rounds without constant folding.
+// emitBlocks generates AVX2 assembly that computes the SHA-512 of four messages at once, one per lane.
 func emitBlocks() {
 	x := newAVX2()
 	TEXT("blocksAVX2", 0, "func(st *[8][4]uint64, data *[4]*byte, n uint64)")

@@ -26,7 +26,7 @@ import (
 
 // In a backup, the blob files (inputs and outputs) follow the database in ascending order of hash,
 // each after a header with SHA-512 and size. Missing and damaged blobs are left out, and count as lost
-// after a restore.
+// after a restore. The table names lists the references from jobs to blobs.
 
 const blobHeaderBytes = len(jobs.Value{}) + 8
 
@@ -162,7 +162,6 @@ const lostBlobsSQL = `
 SELECT j.id, CASE WHEN a.role = ?1 THEN 'output' WHEN t.input = a.sum THEN 'input' ELSE 'file' END
 FROM names AS a JOIN jobs AS j ON j.n = a.n JOIN tasks AS t ON t.n = a.n WHERE a.sum = ?2`
 
-// lostBlobs returns a LostBlob for each job that references a blob.
 func lostBlobs(ctx context.Context, db *sql.DB, sum jobs.Value, why string) ([]LostBlob, error) {
 	return sqlrows.Collect(ctx, db.QueryContext, lostBlobsSQL, func(r sqlrows.Scanner) (LostBlob, error) {
 		var id []byte
@@ -179,7 +178,6 @@ func openImmutable(file string) (*sql.DB, error) {
 	return sql.Open("sqlite", "file:"+(&url.URL{Path: file}).EscapedPath()+"?mode=ro&immutable=1&_pragma=cache_size(-8192)")
 }
 
-// databaseBytes returns the size of the database in a backup.
 func databaseBytes(b *Info) int64 {
 	return b.Bytes - b.ContentBytes - b.Contents*int64(blobHeaderBytes)
 }

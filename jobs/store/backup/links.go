@@ -18,9 +18,10 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A node deletes a blob file as soon as the last reference is gone. So a backup hard-links the
-// snapshot's files into a private directory, which stays locked while the backup runs. If the backup
-// is killed, the next backup or the next start of the node deletes the directory.
+// A node deletes a blob file (a job's input or output) when the last reference in the table names is
+// gone. So a backup hard-links the files of a database snapshot into a directory, locked while the
+// backup runs. If the backup is killed, the next backup or the next start of the node deletes the
+// directory.
 
 const (
 	// maxSnapshots bounds the attempts to get a snapshot whose blob files all exist.
@@ -206,7 +207,6 @@ func withoutPath(err error) error {
 	return err
 }
 
-// remove deletes the links.
 func (l *links) remove() {
 	if l.dir != "" {
 		_ = os.RemoveAll(l.dir) // datadir.ClearLinks deletes any remainder

@@ -20,7 +20,7 @@ import (
 // partName is the name of the database until a restore is complete.
 const partName = "restore.part"
 
-// Check verifies the checksums of a backup and of each blob, and runs SQLite's integrity check. The
+// Check verifies the checksums of a backup and its blobs (job inputs and outputs), and the database. The
 // backup's directory needs space for a copy of the database.
 func Check(ctx context.Context, file string) (Info, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(file), ".workmanager-check-*")

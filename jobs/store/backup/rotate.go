@@ -39,7 +39,7 @@ type File struct {
 	Path     string
 	Bytes    int64
 	MadeAt   time.Time // zero if the file is truncated
-	Complete bool      // no referenced blob is missing; checksums are not verified
+	Complete bool      // no blob (job input or output) is missing; checksums are not verified
 
 	storeID []byte
 }
@@ -237,7 +237,6 @@ func totalBytes(list []File) (n int64) {
 
 func formatMiB(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
-// databaseInfo describes a database before a backup.
 type databaseInfo struct {
 	node        string
 	storeID     []byte

@@ -10,7 +10,7 @@ import (
 )
 
 // snapshot is a read transaction on a live database, and the destination file. VACUUM INTO would take
-// half the time, but does not expose the transaction, whose blobs must be linked before the copy.
+// half the time, but hides the transaction, whose input and output files must be hard-linked first.
 type snapshot struct {
 	db   *sql.DB
 	conn *sql.Conn // the schema main is the copy, and src is the source
