@@ -14,8 +14,9 @@ import (
 	"workmanager/sync/wire"
 )
 
-// Large blobs (inputs and outputs) are not part of the feed of rows. A row whose blobs are missing is
-// parked (stored, but not applied) until this node has fetched the blobs from the peer.
+// Large blobs (inputs and outputs) are not part of the feed, the stream of changed job rows. A row whose
+// blobs are missing is parked (stored, but not applied) until this node has fetched the blobs from the
+// peer.
 
 const (
 	mediaBlob = "application/octet-stream"
@@ -37,7 +38,6 @@ func transferTime(bytes int64) time.Duration {
 	return time.Duration(float64(bytes) / blobRate * float64(time.Second))
 }
 
-// blobCall requests a blob.
 type blobCall struct {
 	caller
 	Job  jobs.ID `json:"job"`

@@ -12,7 +12,8 @@ import (
 )
 
 // A consuming pull delivers each result to a client once. This file has the calls between the nodes;
-// package pull makes the decisions. A job's home is the node responsible for the job.
+// package pull makes the decisions. A job's home is the node responsible for the job. A key is a client's
+// idempotency key: a repeated pull gets the same results. A feed is a node's stream of changed rows.
 
 // consumeTimeout bounds the peer's response time during a consuming pull.
 const consumeTimeout = 1200 * time.Millisecond

@@ -14,7 +14,7 @@ import (
 
 // Dispatcher is the part of a node that leases program jobs, as seen by the peer.
 type Dispatcher interface {
-	// Claim reports which claims are the first for their attempt.
+	// Claim reports which claims (requests to lease a job) are the first for their attempt.
 	Claim(claims []jobs.Claim) []bool
 	// Exchange records the peer's Dispatch and returns this node's.
 	Exchange(ctx context.Context, theirs Dispatch) (Dispatch, error)
@@ -22,7 +22,7 @@ type Dispatcher interface {
 	ExchangeRuns(theirs Runs) Runs
 }
 
-// Dispatch is the leasing state that nodes exchange outside the feed.
+// Dispatch is the leasing state that is not part of any job's row. TicketKeys sign the lease tokens.
 type Dispatch struct {
 	TicketKeys [][]byte           `json:"ticket_keys"`
 	Workers    []jobs.WorkerOffer `json:"workers,omitempty"`

@@ -14,7 +14,7 @@ import (
 // blobs, have arrived. The feed cursor confirms only that rows were read, so each request for the feed
 // also lists "effects": acknowledgements of the rows with blobs that the sender has applied. A lost
 // list is sent again. If a crash loses the list, the waiting write is acknowledged as stored on one
-// disk. jobs.Broken is true only in mutation tests.
+// disk. A feed is a node's stream of changed rows. jobs.Broken is true only in mutation tests.
 
 // effectQueue holds the effects to send to the peer, numbered from first. Engine.mu guards it.
 type effectQueue struct {
@@ -104,7 +104,7 @@ func (e *Engine) parkedFor() (int64, time.Duration) {
 	return int64(p.Jobs + uncached), max(e.now().Sub(p.Since), 0)
 }
 
-// parkedFrom returns Request.ParkedFrom; mu is held.
+// parkedFrom returns a lower bound of the feed positions of parked rows, or 0 for none; mu is held.
 func (e *Engine) parkedFrom(c jobs.Cursor) jobs.LSeq {
 	switch p := e.parking(); {
 	case !p.Any():

@@ -12,8 +12,8 @@ import (
 	"workmanager/jobs/ctxtime"
 )
 
-// InputCache is the part of a store that keeps the inputs of failed jobs for a retry. The row of a
-// failed job requires no blobs, so the inputs are not fetched with the row.
+// InputCache is the part of a store that keeps the inputs of failed jobs for a retry. A failed job is
+// replicated without its blobs (input and attached files), so this file fetches the blobs separately.
 type InputCache interface {
 	// UncachedJobs returns up to limit failed jobs whose inputs are to be fetched, and their total.
 	UncachedJobs(limit int) (ids []jobs.ID, total int)
@@ -70,8 +70,8 @@ func (e *Engine) uncachedJobs() int {
 	return n
 }
 
-// isComplete is like hasCaughtUp, but after a start also waits for the inputs of failed jobs, so that an
-// operator does not replace the disk with the only copy; mu is held.
+// isComplete reports whether this node has caught up with the peer, including the inputs of failed jobs
+// after a start, so that an operator does not replace the disk with the only copy; mu is held.
 func (e *Engine) isComplete() bool {
 	hasCaughtUp := e.hasCaughtUp()
 	e.isCacheFilled = e.isCacheFilled || hasCaughtUp && e.uncachedJobs() == 0

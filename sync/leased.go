@@ -20,13 +20,12 @@ type LeasedPage struct {
 	More  bool
 }
 
-// Leaser is a Host that lists its leased jobs: the leased jobs among ids or, if ids
+// Leaser is a node that lists its leased jobs: the leased jobs among ids or, if ids
 // is empty, up to limit jobs with an ID above after.
 type Leaser interface {
 	LeasedHere(ctx context.Context, ids []jobs.ID, after jobs.ID, limit int) (LeasedPage, error)
 }
 
-// maxLeased bounds the jobs of one call.
 const maxLeased = 10_000
 
 type leasedCall struct {

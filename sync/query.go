@@ -18,8 +18,8 @@ import (
 // queryTimeout bounds the wait for the start of a response.
 const queryTimeout = 3 * time.Second
 
-// QueryHandler returns the response to a query. ctx has the client's owner and view. A
-// *jobs.Error is passed on to the client.
+// QueryHandler returns the response to a query. ctx names the client and the jobs visible to the client.
+// A *jobs.Error is passed on to the client.
 type QueryHandler = func(ctx context.Context, arg string) (io.ReadCloser, error)
 
 // HandleQuery sets the handler of a topic, before the engine serves.
@@ -86,7 +86,6 @@ func (e *Engine) sendQuery(ctx context.Context, call queryCall) (io.ReadCloser, 
 	return nil, readRefusal(resp)
 }
 
-// serveQuery serves POST /peer/query.
 func (e *Engine) serveQuery(w http.ResponseWriter, r *http.Request) {
 	in, ok := readCall[queryCall](e, w, r)
 	if !ok {

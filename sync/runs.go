@@ -24,7 +24,7 @@ type runsCall struct {
 	Runs
 }
 
-// ExchangeRuns sends this node's Runs and returns the peer's. The peer's Dispatch must have TakesRuns.
+// ExchangeRuns sends this node's Runs and returns the peer's. Earlier releases lack the route.
 func (e *Engine) ExchangeRuns(ctx context.Context, ours Runs) (theirs Runs, err error) {
 	err = e.call(ctx, stealTimeout, http.MethodPost, "/peer/runs", runsCall{e.caller(), ours}, &theirs)
 	return theirs, err

@@ -11,7 +11,7 @@ import (
 
 // Twins are two running nodes with the same name, for example because a copy of a data directory was
 // started. Only the boot IDs, which are random per process start, differ. The valid twin is the node
-// whose feed the peer is following and still receiving. The peer rejects the other twin, which then
+// whose changes the peer is replicating and still receiving. The peer rejects the other twin, which then
 // stops accepting jobs, because the jobs would never be replicated. A restarted node is rejected only
 // briefly, since the previous boot sends nothing.
 
@@ -128,7 +128,6 @@ func (e *Engine) startTwinCheck() {
 	}
 }
 
-// exclude records that this node is excluded from the pair.
 func (e *Engine) exclude(r *wire.Refusal) {
 	e.mu.Lock()
 	first := e.twins.excludedFor == ""

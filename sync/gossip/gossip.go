@@ -44,7 +44,8 @@ const (
 	conflictDelay = 5 * time.Second
 )
 
-// Config configures the gossip of a node.
+// Config configures the gossip of a node. Boot identifies this start of the process, and Store the
+// database.
 type Config struct {
 	Node, Cluster string
 	Boot, Store   jobs.ID // the first 8 bytes must be unique
@@ -59,7 +60,7 @@ type Config struct {
 	Log           *slog.Logger
 }
 
-// Events receives gossip's events on memberlist's goroutines. The methods must not block: all but
+// Events is the replication engine, called on memberlist's goroutines. No method may block: all but
 // Hinted and Copies run under memberlist's lock. Calls to Alive and Dead are serialized. The
 // methods may call any method of Agent except Run and Mute, and may be called before New returns.
 type Events interface {
@@ -391,7 +392,6 @@ func (g *Agent) Counts() Counts {
 	}
 }
 
-// found records a live node, and notifies the engine.
 func (g *Agent) found(p *peer) {
 	g.mu.Lock()
 	g.peer, g.last = p, p.Gossip
@@ -413,7 +413,6 @@ func (g *Agent) lost(node string) {
 	}
 }
 
-// notifyEngine notifies the engine if the peer has changed.
 func (g *Agent) notifyEngine() {
 	g.notifying.Lock()
 	defer g.notifying.Unlock()

@@ -16,8 +16,9 @@ import (
 	"workmanager/jobs"
 )
 
-// The parameters of GET /peer/changes. A number, flag or instant that is zero
-// is omitted; wait and now are microseconds, IDs 32 hexadecimal digits.
+// The parameters of GET /peer/changes, by which a node requests the peer's changed rows after a cursor.
+// A number, flag or instant that is zero is omitted; wait and now are microseconds, IDs 32 hexadecimal
+// digits. A boot is one lifetime of a node process, and the head is the position of the newest change.
 const (
 	paramNode        = "node"
 	paramCluster     = "cluster"
@@ -207,7 +208,6 @@ func (p *params) fail(name, format string, args ...any) {
 	}
 }
 
-// get returns the parameter, or false if missing.
 func (p *params) get(name string) (string, bool) {
 	switch v := p.v[name]; len(v) {
 	case 0:
@@ -270,7 +270,6 @@ func (p *params) span(name string) (low, high int) {
 	return int(l), int(h)
 }
 
-// parseHexID reads 32 hexadecimal digits.
 func parseHexID(s string) (jobs.ID, error) {
 	var id jobs.ID
 	if len(s) != 2*len(id) {

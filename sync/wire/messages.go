@@ -7,6 +7,10 @@ import (
 	"workmanager/jobs"
 )
 
+// A node's feed lists the node's job rows in commit order. The peer long-polls the feed from a cursor;
+// the head is the newest position. A peer without a valid cursor backfills the older rows. Blobs (inputs
+// and outputs) are fetched separately. Ended jobs older than the floor are dropped.
+
 // Protocol versions. Fields are only ever added, each with a new key and a zero value that
 // preserves the earlier meaning.
 const (
@@ -33,7 +37,7 @@ type Identity struct {
 type Request struct {
 	Identity
 	Cursor       jobs.Cursor
-	Complete     bool      // see HasCaughtUp in package sync
+	Complete     bool      // the sender has caught up with the receiver's feed and blobs
 	Now          time.Time // the sender's clock, for display only
 	Ahead        bool      // sent while the previous chunk is being written
 	Durable      jobs.Cursor
@@ -70,13 +74,13 @@ type Hello struct {
 	Now      time.Time
 	Reset    bool      // the cursor was not valid
 	LiveFrom jobs.LSeq // with Reset: the feed position where the backfill ends and new rows begin
-	Complete bool      // see HasCaughtUp in package sync
+	Complete bool      // the sender has caught up with the receiver's feed and blobs
 	Load     Load
 }
 
 // Load is a snapshot of how busy a node is.
 type Load struct {
-	Waiting   int64     // queued jobs whose home is the node
+	Waiting   int64     // queued jobs whose home (the node that may lease the job) is this node
 	Remaining jobs.Work // iterations left in the jobs whose home is the node
 	Leased    int64
 	FreeLanes int64

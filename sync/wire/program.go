@@ -13,10 +13,11 @@ import (
 	"workmanager/jobs"
 )
 
-// The field keys of an encoded row that only program jobs use. See row.go for the format.
+// A replicated job (a row) is encoded as key-value fields: see row.go. These keys are for program jobs,
+// whose Brief has the action (command and input hashes) and attempts. A blob is an input or output.
 const (
 	rowKind = rowRetries + 1 + iota
-	rowMark // markMissing or markExpired
+	rowMark // markMissing (the input is lost) or markExpired (the output is deleted)
 	rowAction
 	rowName
 	rowTries // maximum number of automatic retries
@@ -44,7 +45,6 @@ const (
 	maxOutputType = 1 << 10
 )
 
-// appendProgramFields appends the fields that only program jobs have.
 func appendProgramFields(b []byte, r *jobs.Row) []byte {
 	j := &r.Job
 	b = appendBytes(b, rowKind, j.Kind)
@@ -95,7 +95,6 @@ func readInlineBlobs(val []byte) (all [][]byte, err error) {
 	return all, nil
 }
 
-// readProgramField decodes a field that only program jobs have.
 func readProgramField(r *jobs.Row, key uint64, val []byte) (err error) {
 	switch key {
 	case rowKind:
