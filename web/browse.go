@@ -14,8 +14,8 @@ import (
 	"workmanager/web/wire"
 )
 
-// Browser lists, groups and changes many jobs at once, limited to the jobs visible to the
-// caller.
+// Browser lists, groups and changes many jobs at once, limited to the jobs visible to the caller. A run
+// is the jobs of one "workmanager run"; a kind is the name by which workers request program jobs.
 type Browser interface {
 	Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error)
 	// Runs, Failures and Kinds group the jobs that match f, and return at most limit groups.
@@ -87,7 +87,6 @@ func parseSince(v string) (time.Time, bool) {
 	return time.Now().Add(-d), err == nil && d >= 0
 }
 
-// groupRequest is a request for runs, failures or kinds.
 type groupRequest struct {
 	filter jobs.Filter
 	limit  int

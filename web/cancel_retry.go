@@ -10,7 +10,6 @@ import (
 	"workmanager/web/wire"
 )
 
-// changeRequest identifies the job to cancel or retry.
 type changeRequest struct {
 	id  jobs.ID
 	ack jobs.Ack
@@ -32,7 +31,7 @@ func (q *cancelRequest) read(p *params) error {
 	return q.changeRequest.read(p)
 }
 
-// jobReply is an updated job, and the durability for the response headers.
+// jobReply is an updated job. d tells whether the change is on both nodes' disks, as ack may demand.
 type jobReply struct {
 	api.Job
 	d jobs.Durability

@@ -13,7 +13,6 @@ import (
 // contentsPath is the prefix of the URLs of blobs: uploaded files, named by their hash.
 const contentsPath = "/v1/contents/"
 
-// blobHash reads a blob's SHA-512 from the path.
 func (p *params) blobHash() jobs.Value {
 	v := p.r.PathValue("sha512")
 	sum, err := jobs.ParseValue(v)
@@ -79,7 +78,7 @@ func (s *Server) hasContent(w http.ResponseWriter, r *http.Request, tasks Tasks)
 	return nil
 }
 
-// leasedFile serves GET /v1/leases/{lease}/files/{sha512}.
+// leasedFile serves GET /v1/leases/{lease}/files/{sha512}: a worker downloads a job's attached file.
 func (s *Server) leasedFile(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	sum := p.blobHash()

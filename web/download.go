@@ -16,7 +16,7 @@ import (
 	"workmanager/web/wire"
 )
 
-// Inputs and outputs are untrusted, yet served from the dashboard's origin, where the browser
+// Blobs (job inputs and outputs) are untrusted, yet served from the dashboard's origin, where the browser
 // sends the session cookie. To prevent script execution, downloads are attachments with a safe
 // media type and a sandbox policy.
 

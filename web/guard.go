@@ -9,7 +9,10 @@ import (
 	"workmanager/web/auth"
 )
 
-// hostWarnEvery is the minimum interval between warnings about a rejected Host header.
+// This file authenticates requests and applies rate limits. An open node requires no tokens. An
+// admission is a request's context, with the accounts (by address and by token) that the request is
+// charged to.
+
 const hostWarnEvery = time.Minute
 
 // checkHost validates the Host header if the node requires no tokens. Over TLS the browser
@@ -107,7 +110,6 @@ func (s *Server) recordFailedAuth(a *admission, route, why string, now time.Time
 	return nil
 }
 
-// account returns the rate limit account of an address.
 func (s *Server) account(addr netip.Addr, now time.Time) *account {
 	return s.accounts.get(accountKey{addr: addr}, now)
 }

@@ -11,6 +11,9 @@ import (
 	"workmanager/web/auth"
 )
 
+// This file has the dashboard's login, which exchanges a token for a session cookie, and the enrolment
+// of workers. Keeper verifies tokens. The users are clients and operators.
+
 // maxForm bounds the body of a login, or of an enrolment, in which a worker gets a credential.
 const maxForm = 4 << 10
 

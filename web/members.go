@@ -22,8 +22,8 @@ var (
 // of the largest job.
 const maxMember = 3 * jobs.MaxActionBytes
 
-// members decodes the JSON form of api.SubmitJob into a submission, one member at a time, so that
-// the data can be streamed.
+// members decodes a submitted JSON job one member at a time, so that "data" can be streamed. The data of
+// a hash job is only hashed; the member "kind" makes a program job, whose data is stored as the input.
 type members struct {
 	object  *upload.Object
 	data    *upload.Data

@@ -10,7 +10,7 @@ import (
 	"workmanager/web/auth"
 )
 
-// Registry stores the programs that operators register for all clients.
+// Registry stores the programs that operators register. A job selects a program by kind: NAME[@VERSION].
 type Registry interface {
 	// Programs returns every version.
 	Programs(ctx context.Context) (jobs.Programs, error)

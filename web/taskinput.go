@@ -44,7 +44,6 @@ type inputWriter struct {
 
 var errReplaced = errors.New("replaced by a later data field")
 
-// Begin implements upload.Store.
 func (in *inputWriter) Begin() {
 	in.finish(errReplaced)
 	out, body := io.Pipe()
@@ -61,7 +60,6 @@ func (in *inputWriter) Begin() {
 	}()
 }
 
-// Write implements upload.Store.
 func (in *inputWriter) Write(p []byte) (int, error) { return in.body.Write(p) }
 
 // finish returns the stored blob, or nil if there was no data. If readErr is not nil, the body

@@ -21,6 +21,10 @@ import (
 	"workmanager/web/wire"
 )
 
+// This file has the routes by which a worker leases a program job (a task), renews the lease and reports
+// the result. A worker asks for a kind, the name under which jobs were submitted. An enrolled worker has
+// a worker credential, and runs only the programs that operators have registered.
+
 // anyWork is the route that leases jobs of any kind.
 const anyWork = "POST /v1/work"
 
@@ -63,7 +67,6 @@ func errDuration(name, v string) error {
 	return jobs.Invalid("query", name, "type_error.duration", "value is not a duration: %q; give seconds, or a number with a unit such as 90s or 10m", jobs.Clip(v))
 }
 
-// maxWorkerBytes is the maximum length of a worker's name.
 const maxWorkerBytes = 100
 
 // worker reads the worker's name, which defaults to the token's name or the remote address.
@@ -252,7 +255,6 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request, tasks Task
 	return s.replyTask(w, r, out, nil)
 }
 
-// maxMediaBytes is the maximum length of an output's media type.
 const maxMediaBytes = 255
 
 // outputType returns the body's media type, or "" for an invalid type or for curl's default,
@@ -269,7 +271,6 @@ func outputType(r *http.Request) string {
 	return v
 }
 
-// reportTask submits a single report.
 func (s *Server) reportTask(ctx context.Context, report jobs.TaskReport) (jobs.Outcome, error) {
 	out, err := s.cfg.Tasks.Report(ctx, []jobs.TaskReport{report})
 	if err != nil {
@@ -288,7 +289,6 @@ func (s *Server) replyTask(w http.ResponseWriter, r *http.Request, out jobs.Outc
 	return s.reply(w, r, &job)
 }
 
-// maxRenewal is the maximum size of a renewal's body.
 const maxRenewal = 4 << 10
 
 // renewTask serves POST /v1/leases/{lease}. The body is empty or an api.Renewal.

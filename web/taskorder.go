@@ -12,6 +12,9 @@ import (
 	"workmanager/web/wire"
 )
 
+// This file turns a request into a jobs.Order, the submission of a program job (a task). The methods of
+// params read query parameters, and collect all validation errors in p.wrong.
+
 func errHashOnly(in, name string) error {
 	return jobs.Invalid(in, name, "value_error.extra", "allowed for hash jobs only; remove it, or remove kind")
 }

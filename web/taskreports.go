@@ -18,7 +18,7 @@ const (
 	maxReportsBytes = 16 << 20
 )
 
-// leaseJob serves POST /v1/jobs/{id}/lease.
+// leaseJob serves POST /v1/jobs/{id}/lease, by which "workmanager run" leases a job that it submitted.
 func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	p := params{r: r, limits: &s.cfg.Limits}
 	id, err := jobs.ParseID(r.PathValue("id"))
@@ -40,7 +40,7 @@ func (s *Server) leaseJob(w http.ResponseWriter, r *http.Request, tasks Tasks) e
 	return s.reply(w, r, &job)
 }
 
-// reportTasks serves POST /v1/leases, a batch of reports in NDJSON.
+// reportTasks serves POST /v1/leases, a worker's results for many program jobs, in NDJSON.
 func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
@@ -120,7 +120,6 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 	return nil
 }
 
-// reportLine is a line of POST /v1/leases.
 type reportLine struct {
 	jobs.TaskReport
 	file string // name of the output file in the node's inbox

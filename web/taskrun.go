@@ -16,7 +16,7 @@ import (
 // stderrTailBytes is how much stderr the error of a failed job includes.
 const stderrTailBytes = 2 << 10
 
-// run serves PUT /v1/run/{kind}, which submits a job and waits for its output.
+// run serves PUT /v1/run/{kind}, which submits a job for the program named kind and returns the output.
 func (s *Server) run(w http.ResponseWriter, r *http.Request) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
@@ -73,7 +73,7 @@ func (s *Server) await(r *http.Request, id jobs.ID, wait time.Duration) (jobs.Vi
 	return s.cfg.Reader.Job(r.Context(), id, 0)
 }
 
-// authorizedPoll is longPoll for handlers that write their own response. If the caller's credentials
+// authorizedPoll runs a long poll for a handler that writes its own response. If the caller's credentials
 // were revoked meanwhile, an error is returned along with any result, so that the handler can release
 // the result.
 func authorizedPoll[T any](s *Server, r *http.Request, ask func(context.Context) (T, error)) (T, error) {

@@ -2,6 +2,9 @@ package api
 
 import "time"
 
+// A run is the jobs of one "workmanager run" command, and is active while the command sends heartbeats.
+// A kind is the name by which workers request program jobs. The fleet is the nodes' EC2 workers.
+
 // Totals counts jobs by state.
 type Totals struct {
 	Queued    int64 `json:"queued"`

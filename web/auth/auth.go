@@ -1,6 +1,6 @@
-// Package auth identifies the caller of an HTTP request by bearer token, peer certificate
-// or session cookie, and validates the Host header for nodes that have no keys. Package web
-// decides which roles may call each route, and enforces rate limits.
+// Package auth identifies the caller of an HTTP request by bearer token, by the TLS certificate of the
+// other node of the pair, or by session cookie. A node started without --keys requires no tokens, and
+// validates the Host header instead. Package web decides which roles may call each route.
 package auth
 
 import (
@@ -15,7 +15,7 @@ import (
 type Keeper interface {
 	// Tokens reports whether the public routes require a token.
 	Tokens() bool
-	// Identify returns the role and name of a token or credential. See ParseRole.
+	// Identify returns the role (such as client or operator) and name of a token or worker credential.
 	Identify(text string) (role, name string, ok bool)
 	// Session is like Identify for a session returned by Login.
 	Session(text string) (role, name string, ok bool)
@@ -23,12 +23,12 @@ type Keeper interface {
 	Login(token string) (session string, expires time.Time, ok bool)
 	// Logout ends a session on this node.
 	Logout(session string)
-	// Enrol exchanges an enrolment token for the named worker's credential.
+	// Enrol exchanges an enrolment token, which only admits workers, for the named worker's credential.
 	Enrol(token, worker string) (credential string, expires time.Time, ok bool)
 }
 
-// Tickets prove that a worker holds or once held a lease on a job, at either node. Each
-// lease includes a ticket, which the worker sends with every report.
+// Tickets prove that a worker holds or once held a lease on a job. Each lease includes a ticket, which
+// the worker sends with every report, and which both nodes of the pair accept.
 type Tickets interface {
 	Ticket(worker string, id jobs.ID) string
 	Leased(worker string, id jobs.ID, ticket string) bool

@@ -15,7 +15,7 @@ const (
 	Anonymous Role = 1 << iota
 	Client         // submits, reads and cancels jobs
 	Operator       // may also manage the node
-	Enrol          // may only enrol as a worker
+	Enrol          // may only enrol: exchange the token for a worker's credential
 	Worker         // an enrolled worker
 	Peer           // the other node, identified by its certificate
 )
@@ -33,7 +33,7 @@ var roles = []struct {
 	{Peer, "peer", "peer", "the certificate of a node of this pair"},
 }
 
-// ParseRole converts a Keeper's role name: client, operator, worker (an enrolment token) or
+// ParseRole converts a token's role name: client, operator, worker (an enrolment token) or
 // enrolled (a worker's credential). An unknown name is Anonymous.
 func ParseRole(name string) Role {
 	for _, x := range roles {

@@ -10,7 +10,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Hosts lists the Host headers accepted by a node without keys, as a defence against DNS
+// Hosts lists the Host headers accepted by a node without tokens (--keys), to prevent DNS
 // rebinding: a web page can resolve its own name to the node's address and then call the API
 // as its own origin, but cannot change the Host header.
 type Hosts struct {

@@ -57,7 +57,7 @@ func (c *Client) Details(ctx context.Context, id jobs.ID) (jobs.View, api.JobDet
 	return v, out.JobDetails, err
 }
 
-// Runs returns the active runs, followed by the most recent ones. Only the filter's kind, run,
+// Runs returns the active, then the latest "workmanager run" batches. Only the filter's kind, run,
 // label, owner and error apply. A limit of 0 means the node's default.
 func (c *Client) Runs(ctx context.Context, f api.JobFilter, limit int) (api.RunList, error) {
 	return bodyOrOldNode[api.RunList](ctx, c, filterRequest("/v1/runs", f, "", limit))
@@ -68,12 +68,11 @@ func (c *Client) Failures(ctx context.Context, f api.JobFilter, limit int) (api.
 	return bodyOrOldNode[api.FailureList](ctx, c, filterRequest("/v1/failures", f, "", limit))
 }
 
-// Kinds returns jobs grouped by kind. See Runs.
+// Kinds returns jobs grouped by kind, the name by which workers request jobs. See Runs.
 func (c *Client) Kinds(ctx context.Context, f api.JobFilter, limit int) (api.KindList, error) {
 	return bodyOrOldNode[api.KindList](ctx, c, filterRequest("/v1/kinds", f, "", limit))
 }
 
-// actionInterval is how often Act polls for progress.
 const actionInterval = 250 * time.Millisecond
 
 // Act retries, cancels or purges many jobs and waits until the action ends, calling progress meanwhile

@@ -40,7 +40,6 @@ type hangDetector struct {
 	next http.RoundTripper
 }
 
-// withHangDetector returns a copy of h whose transport is a hangDetector.
 func (c *Client) withHangDetector(h *http.Client) *http.Client {
 	own := *h
 	if own.Transport == nil {
@@ -50,7 +49,6 @@ func (c *Client) withHangDetector(h *http.Client) *http.Client {
 	return &own
 }
 
-// RoundTrip implements http.RoundTripper.
 func (w *hangDetector) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(req.Context())
 	timer := time.AfterFunc(probeAfter, func() { w.probe(ctx, req.URL, cancel) })

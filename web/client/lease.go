@@ -17,6 +17,10 @@ import (
 	"workmanager/web/wire"
 )
 
+// The methods named Own serve a client that executes its own jobs, such as "workmanager run". A private
+// node is a node that "workmanager run" starts for one user; the inbox is a directory shared with the
+// node.
+
 // Lease is a time-limited right to execute a program job, which the caller renews with Keep and ends
 // with Complete, Fail or HandBack.
 type Lease struct{ l lease }

@@ -45,14 +45,14 @@ func SendOutput(ctx context.Context, send func() error, onRefusal func(error)) e
 	}
 }
 
-// Final returns an error with the text of err that also wraps ErrFinal.
+// Final returns an error with the text of err that also wraps ErrFinal, so that the job is not retried.
 func Final(err error) error { return finalError{err} }
 
 type finalError struct{ error }
 
 func (f finalError) Unwrap() []error { return []error{f.error, ErrFinal} }
 
-// deliver sends the output of Work, and fails the job if the nodes will never accept the output.
+// deliver sends a job's output, and fails the job if the nodes will never accept the output.
 // leased ends with ctx, or when the lease is lost.
 func (l *lease) deliver(ctx, leased context.Context, output *spool) error {
 	stderrErr := l.sendStderr(ctx, output.stderr)

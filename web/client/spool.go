@@ -25,7 +25,6 @@ type spool struct {
 	stderr []byte // of the program that wrote an output
 }
 
-// Write implements io.Writer.
 func (s *spool) Write(p []byte) (int, error) {
 	if s.file == nil && s.mem.Len()+len(p) > spoolMemory {
 		f, err := os.CreateTemp("", "workmanager-*")
@@ -50,7 +49,7 @@ func (s *spool) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// open implements Data.
+// open returns a new reader of the whole stream, and the size.
 func (s *spool) open() (io.ReadCloser, int64, error) {
 	if s.file == nil {
 		return io.NopCloser(bytes.NewReader(s.mem.Bytes())), s.size, nil

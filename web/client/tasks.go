@@ -36,7 +36,7 @@ type Task struct {
 	Key      string     // idempotency key; random if empty
 	Ack      jobs.Ack
 
-	Run        string // groups the jobs of a run; lists show the part before the last '~'
+	Run        string // groups the jobs of a batch; lists show the part before the last '~'
 	Label      string // for filtering
 	OutputName string // file name for the output
 }
@@ -126,7 +126,6 @@ func (c *Client) submitRequest(t Task) (request, error) {
 	return r, nil
 }
 
-// setNonEmpty sets the query parameters whose values are not empty.
 func setNonEmpty(q url.Values, all map[string]string) {
 	for name, v := range all {
 		if v != "" {
@@ -495,7 +494,6 @@ func newLease(c *Client, ticket string, ttl time.Duration) lease {
 	return lease{c: c, ticket: ticket, path: "/v1/leases/" + url.PathEscape(ticket), ttl: ttl, since: time.Now()}
 }
 
-// fetchJob returns the description of the leased job.
 func (l *lease) fetchJob(ctx context.Context, head http.Header) (j Leased, err error) {
 	out, err := body[api.LeasedJob](ctx, l.c, request{method: http.MethodGet, path: l.path})
 	if err != nil {
@@ -525,7 +523,6 @@ func (l *lease) fetchJob(ctx context.Context, head http.Header) (j Leased, err e
 	return j, nil
 }
 
-// runToSpool calls do and buffers its output.
 func runToSpool(ctx context.Context, input *spool, job Leased, do func(context.Context, io.Reader, Leased) (io.Reader, error)) (*spool, error) {
 	in, _, err := input.open()
 	if err != nil {
@@ -571,7 +568,6 @@ func isLeaseLost(err error) bool {
 	return code == jobs.CodeLeaseEnded || code == jobs.CodeNotFound
 }
 
-// complete uploads the output.
 func (l *lease) complete(ctx context.Context, output Data) error {
 	r := request{method: http.MethodPut, path: l.path, header: http.Header{"Content-Type": {"application/octet-stream"}}, data: output}
 	return l.report(ctx, r)
@@ -589,7 +585,6 @@ func (l *lease) sendStderr(ctx context.Context, stderr []byte) error {
 	return err
 }
 
-// fail reports a failed attempt.
 func (l *lease) fail(ctx context.Context, cause error) error {
 	r := request{method: http.MethodDelete, path: l.path, query: url.Values{"reason": {truncateReason(cause)}}}
 	if errors.Is(cause, ErrFinal) {

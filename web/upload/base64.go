@@ -6,7 +6,7 @@ import (
 	"workmanager/jobs"
 )
 
-// base64Decoder incrementally decodes padded standard base64, without line breaks, into a Data.
+// base64Decoder incrementally decodes padded standard base64, without line breaks, into a job's data.
 // Invalid input is reported only at the end of the request, because a later "data" member may
 // replace the value.
 type base64Decoder struct {
@@ -92,7 +92,6 @@ func (d *base64Decoder) finish() {
 	}
 }
 
-// release returns the decoder's buffer to the pool.
 func (d *base64Decoder) release() {
 	if d.out != nil {
 		smallBuffers.Put(d.out)

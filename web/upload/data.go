@@ -8,8 +8,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Data receives a job's data in chunks and keeps only the length and SHA-512, the job's v1. If a
-// body has several data fields, the last wins. See StoreIn for a program job's input.
+// Data receives a job's data in chunks and keeps only the length and SHA-512, the hash job's first value
+// (v1). If a body has several data fields, the last wins. See StoreIn for a program job's input.
 type Data struct {
 	h    hash.Hash
 	sum  jobs.Value

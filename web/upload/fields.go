@@ -11,6 +11,9 @@ import (
 	"workmanager/jobs"
 )
 
+// A submitted job's data is the whole body, or the field "data" of a form. This file tells the two apart,
+// since curl labels raw bytes as urlencoded, and records the other fields for errors and warnings.
+
 // parameters are the parameters of the routes that submit a job. A urlencoded body with
 // data and only these is a form, in any order.
 var parameters = append([]string{

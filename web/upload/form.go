@@ -14,7 +14,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Form is how a body encodes its data.
+// Form is how a request body encodes a job's data: as raw bytes, or in a field named "data".
 type Form struct {
 	kind     formKind
 	boundary string // multipart boundary
@@ -132,7 +132,6 @@ type decoder interface {
 	finish() error
 }
 
-// rawData is the decoder for an unencoded body.
 type rawData struct{ d *Data }
 
 func (f rawData) write(p []byte) error {

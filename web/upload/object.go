@@ -107,7 +107,6 @@ func errSyntax(what string) error {
 	return &syntaxError{jobs.Errorf(jobs.CodeMalformed, "this is not a JSON object: %s", what)}
 }
 
-// finish is called at the end of the text.
 func (o *Object) finish() error {
 	if o.err == nil && o.state != stEnd {
 		o.err = errSyntax("it ends too soon")
@@ -344,7 +343,6 @@ func (o *Object) scanStructure(b byte) {
 	}
 }
 
-// beginValue consumes the first byte of a value.
 func (o *Object) beginValue(b byte) {
 	if o.member == memberData && len(o.stack) == 1 {
 		o.data.begin()
@@ -396,7 +394,6 @@ func (o *Object) pop() {
 	o.endValue()
 }
 
-// endValue is called after every value, and passes a captured top-level member to onMember.
 func (o *Object) endValue() {
 	o.state = stAfter
 	if len(o.stack) == 1 && o.member == memberKeep {
@@ -405,7 +402,6 @@ func (o *Object) endValue() {
 	}
 }
 
-// escape consumes the byte after a backslash.
 func (o *Object) escape(b byte) {
 	o.state = stString
 	switch b {

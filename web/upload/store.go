@@ -9,7 +9,8 @@ type Store interface {
 	Write(p []byte) (int, error)
 }
 
-// HeldBytes is how much data is buffered in case "kind" follows "data" in a JSON object.
+// HeldBytes is how much data is buffered in case "kind" follows "data" in a JSON job. Only "kind" shows
+// that the job is a program job, whose data must be stored rather than just hashed.
 const HeldBytes = largeRead
 
 // StoreIn sends up to max bytes of data to a Store instead of the hash. The result is false if data

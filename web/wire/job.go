@@ -47,7 +47,7 @@ func JobOf(v jobs.View) api.Job {
 	return j
 }
 
-// addTask fills in the fields specific to a program job.
+// addTask fills in the fields of a program job. Missing means that the input is lost.
 func addTask(j *api.Job, v jobs.View) {
 	j.Kind, j.Done, j.Lost = v.Kind, 0, v.Missing
 	j.Arriving, j.ArrivingFrom = v.Arriving != "", v.Arriving

@@ -9,8 +9,8 @@ import (
 	"workmanager/web/api"
 )
 
-// Timings is the value of api.HeaderTiming: an element per report, nil if unknown. Timings are
-// sent in a header because earlier releases reject unknown JSON fields.
+// Timings tells a node when a worker ran each reported job, relative to the lease; an element is nil if
+// unknown. Timings are sent in api.HeaderTiming because earlier releases reject unknown JSON fields.
 type Timings []*jobs.Timing
 
 // At returns the timing of the i-th report, or nil.

@@ -1,5 +1,5 @@
-// Command worker runs PROGRAM for each KIND job, like worker.py: worker KIND PROGRAM
-// [ARGUMENT...]. To run your own Go code instead, replace the function work.
+// Command worker is an example: "worker KIND PROGRAM [ARGUMENT...]" runs PROGRAM on the input of each job
+// submitted under the name KIND. To run your own Go code instead, replace the function work.
 package main
 
 import (
