@@ -1,6 +1,6 @@
-// Command longtests lists the tests that behave differently in the long tier:
-// those that use package tier, directly or through other declarations in the
-// test files of their package. The gate runs only these a second time.
+// Command longtests lists the tests that behave differently in the long (slow, thorough) test tier: the
+// tests that use package tier, directly or through other declarations in the test files of their
+// package. scripts/check, the gate before a merge, runs only these tests a second time.
 //
 //	go run ./scripts/longtests DIR...
 //

@@ -1,6 +1,6 @@
 // Command testlog summarizes `go test -json`: one line per package, the output of each failed test,
 // and at the end the slowest tests. Skipped tests are listed with their reasons, in FILE if given,
-// except for the tests of the long tier.
+// except for the slow tests that only the long test tier runs.
 //
 //	go test -json ./... | go run ./scripts/testlog [FILE]
 //
@@ -25,7 +25,6 @@ type event struct {
 	Elapsed                       float64
 }
 
-// slowest is the number of tests listed at the end.
 const slowest = 15
 
 func main() {
