@@ -18,9 +18,10 @@ import (
 // lockInterval is how often a job checks whether another invocation has released the job's lock.
 const lockInterval = 50 * time.Millisecond
 
-// admit locks a job and chooses the idempotency key. The key of an earlier result is reused if the input is
-// unchanged since the earlier job ended. Otherwise the key derives from the input's present state, with a new
-// generation (a counter in the key) if the journal knows the job: the same key may name an outdated result.
+// admit locks a job and chooses the idempotency key, and so whether the job runs: for a known key the node
+// returns the earlier result. The journal, the run's log on this machine, has the earlier key, which is
+// reused if the input and the command are unchanged. Otherwise the key derives from the input's present
+// state, with a new generation (a counter in the key) if the journal knows the job.
 func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	if err := e.lock(ctx, j); err != nil {
 		return 0, err
@@ -48,7 +49,7 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 			return 0, err
 		}
 	}
-	recipe := e.recipe(j)
+	recipe := e.hashCommand(j)
 	isCurrent := !j.mustRedo && previous != nil && previous.State != journal.Forgotten && previous.Recipe == recipe && e.isSameInput(j, previous.Input, now)
 	isRerun := e.Frontend != nil && !e.Frontend.Resume && previous != nil && previous.State != journal.Forgotten
 	if isRerun {
@@ -56,7 +57,7 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 		isCurrent, j.keepsEntry = false, previous.State == journal.Done
 	}
 	j.isReused, j.hasHistory = isCurrent && previous.State == journal.Done, isCurrent
-	j.hasSeen, j.wasDoneBefore, j.isPlaced, j.status = false, false, false, Status{}
+	j.hasStatus, j.wasDoneBefore, j.isTargetWritten, j.status = false, false, false, Status{}
 	if j.isReused {
 		j.entry = *previous
 		return stateSubmit, nil
@@ -86,7 +87,7 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	j.mustRedo = false
 	j.entry = journal.Entry{
 		Job: j.entry.Job, Name: j.entry.Name, IsFile: j.IsFile || now.Exists(), Recipe: recipe, Version: e.version, Input: now,
-		Generation: generation, Key: jobKey(e.name, j, e.attachments.marks(nil), version, generation),
+		Generation: generation, Key: jobKey(e.name, j, e.attachments.keyParts(nil), version, generation),
 	}
 	if e.Shared || generation > 0 && !isCurrent {
 		return stateSubmit, e.record(j, journal.Queued)
@@ -108,8 +109,8 @@ func (e *engine) inherit(j *job, previous *journal.Entry) (err error) {
 	return err
 }
 
-// lock waits until no other invocation works on a job. Runs with a key rely on leases instead,
-// since the invocations may be on different machines.
+// lock waits until no other process works on a job. Runs with --key rely on leases instead, since the
+// processes may be on different machines.
 func (e *engine) lock(ctx context.Context, j *job) error {
 	defer j.waitFor("")
 	for e.Key == "" {
@@ -117,7 +118,7 @@ func (e *engine) lock(ctx context.Context, j *job) error {
 		if j.isLocked = ok; ok {
 			break
 		}
-		e.turns.pass(j.N)
+		e.startOrder.pass(j.N)
 		j.waitFor(fmt.Sprintf("Waiting for process %d, which is running the same command on %s.", holder, j.name))
 		if err := ctxtime.Sleep(ctx, lockInterval); err != nil {
 			return err
@@ -126,11 +127,11 @@ func (e *engine) lock(ctx context.Context, j *job) error {
 	return nil
 }
 
-// recipe returns a hash of everything but the input that determines a job's result. A new version
+// hashCommand returns a hash of everything but the input that determines a job's result. A new version
 // of a script does not count: finished results are kept, with a notice.
-func (e *engine) recipe(j *job) string {
+func (e *engine) hashCommand(j *job) string {
 	parts := append([]string{strconv.FormatBool(j.IsFile)}, j.words...)
-	return identity(append(parts, e.recipeMarks...)...)[:16]
+	return identity(append(parts, e.recipeKeyParts...)...)[:16]
 }
 
 // keyVersion returns the input file's part of a job's key.
@@ -177,8 +178,8 @@ func (e *engine) stampInput(ctx context.Context, j *job, known *journal.Entry) (
 }
 
 // statInput returns the state of the file named by a job's input, ignoring files changed by the run
-// itself: the job's target (output file), and directories containing the working or state
-// directory. The values of a Frontend are mere text, which does not justify walking a directory.
+// itself: the job's target (file of --out), and directories containing the working or state directory. The
+// inputs of "workmanager parallel" (a Frontend) are mere text, so no directory is walked.
 func (e *engine) statInput(j *job) journal.Stamp {
 	if j.target != nil && j.target.Name == j.name {
 		return journal.Stamp{}

@@ -40,7 +40,7 @@ func (a *advisor) checkJob(j *job) {
 		a.warnedOfSyntax = true
 		a.Observer.Notice(fmt.Sprintf(`warning: the line %q contains shell syntax and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.name))
 	}
-	if !a.warnedOfFiles && j.N <= maxLinesChecked && !a.namesInput && (j.target == nil || j.target.Name != j.name) {
+	if !a.warnedOfFiles && j.N <= maxLinesChecked && !a.isInputInArgs && (j.target == nil || j.target.Name != j.name) {
 		if info, err := os.Stat(j.name); err == nil && info.Mode().IsRegular() {
 			a.warnedOfFiles = true
 			a.Observer.Notice(fmt.Sprintf("warning: the line %q names a file, but the program gets the line itself on stdin; use --files-from to pass the file's content, or {} to pass its name", j.name))

@@ -19,8 +19,8 @@ import (
 	"workmanager/web/client"
 )
 
-// attachments has the files and variables needed by every job of a run on a worker, apart from the
-// input and the installed programs.
+// attachments has the files and variables that a worker, which cannot read this machine's disk, needs for
+// every job of a run: the files named by the command or by --with, and the variables of --env.
 type attachments struct {
 	files []client.TaskFile
 	env   map[string]string
@@ -29,9 +29,9 @@ type attachments struct {
 	obstacle string
 }
 
-// marks describes the attachments for a job's key, omitting the files for which skip is true. A job
+// keyParts describes the attachments for a job's key, omitting the files for which skip is true. A job
 // with other attachments is another job.
-func (a *attachments) marks(skip func(path string) bool) (marks []string) {
+func (a *attachments) keyParts(skip func(path string) bool) (marks []string) {
 	for _, f := range a.files {
 		if skip == nil || !skip(f.Path) {
 			marks = append(marks, f.Path, f.Sum.String())
@@ -43,8 +43,8 @@ func (a *attachments) marks(skip func(path string) bool) (marks []string) {
 	return marks
 }
 
-// prepareAttachments uploads the attachments of a shared run. Other runs only hash the files of
-// --with, which are part of each key.
+// prepareAttachments uploads the attachments of a shared run, whose jobs workers may lease. Other runs
+// only hash the files of --with, which are part of each job's idempotency key.
 func (e *engine) prepareAttachments(ctx context.Context) error {
 	a := &e.attachments
 	with, err := listFiles(e.With)
@@ -89,7 +89,7 @@ func (e *engine) prepareAttachments(ctx context.Context) error {
 		return func(name string) bool { return attachedPath(name) == path }
 	}
 	scripts := slices.Collect(maps.Keys(e.programs))
-	e.recipeMarks = a.marks(func(path string) bool {
+	e.recipeKeyParts = a.keyParts(func(path string) bool {
 		return slices.ContainsFunc(scripts, hasPath(path)) && !slices.ContainsFunc(with, hasPath(path))
 	})
 	return nil

@@ -31,7 +31,6 @@ type call[Req, Resp any] struct {
 	done     chan struct{}
 }
 
-// do sends a request in the next batch and returns its response.
 func (b *batcher[Req, Resp]) do(request Req) (Resp, error) {
 	c := &call[Req, Resp]{request: request, done: make(chan struct{})}
 	b.mu.Lock()

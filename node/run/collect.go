@@ -19,6 +19,9 @@ import (
 	"workmanager/web/client"
 )
 
+// This file prints an output, or writes the output to the job's target (file of --out). The node stores
+// the outputs. The journal, the run's log on this machine, has each job's size, hash and input state.
+
 // maxFetches is how often a completed job's output may be unavailable before counting as lost.
 const maxFetches = 3
 
@@ -94,8 +97,7 @@ func (e *engine) collect(ctx context.Context, j *job) (state, error) {
 	return next, e.record(j, journal.Done)
 }
 
-// reviewResult checks a result missing from the journal, and returns stateCollect if the result is
-// valid.
+// reviewResult checks a result that the node has and the journal lacks. stateCollect means valid.
 func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 	s := &j.status
 	if j.wasDoneBefore && !j.hasHistory {
@@ -126,7 +128,7 @@ func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 		}
 		return stateCollect, nil
 	}
-	// Without stdout, the files are the result. With --key the job must not run again.
+	// The program wrote files that stayed on the worker. Without stdout, the files are the result.
 	if !e.Elsewhere && j.bytes == 0 {
 		if err := e.switchToLocal(j, lost); err != nil {
 			return 0, err
@@ -136,7 +138,7 @@ func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 		}
 	}
 	e.log(j, stderr)
-	e.tally(func(sum *Summary) { sum.LostFiles = append(sum.LostFiles, lost...) })
+	e.updateSummary(func(sum *Summary) { sum.LostFiles = append(sum.LostFiles, lost...) })
 	if j.target != nil && slices.Contains(lost, filepath.Clean(j.target.Name)) {
 		return 0, fmt.Errorf("the program wrote %s on a worker, where the file was deleted; let the program write to stdout, or run it on this machine", j.target.Name)
 	}
@@ -165,12 +167,10 @@ func (e *engine) replaceOutput(j *job, reason string) (state, error) {
 	return e.redo(j)
 }
 
-// noteRedo reports the first rerun of a finished job.
 func (e *engine) noteRedo(j *job, reason string) {
 	e.redoNotice.Do(func() { e.Observer.Notice(fmt.Sprintf("%s: %s; such jobs run again", j.name, reason)) })
 }
 
-// fetch copies a job's stored output to w.
 func (e *engine) fetch(ctx context.Context, j *job, w io.Writer) error {
 	if j.bytes == 0 {
 		return nil
@@ -257,7 +257,6 @@ func (b *backlog) hold(j *job, out *command.Output) bool {
 
 func (b *backlog) add(out *command.Output) { b.count(out, 1) }
 
-// drop releases the held output of j, if any.
 func (b *backlog) drop(j *job) {
 	if j.held != nil {
 		b.count(j.held, -1)

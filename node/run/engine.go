@@ -29,7 +29,9 @@ const (
 	maxConcurrentIO = 8
 )
 
-// engine is one invocation of a run.
+// engine is one process's work on a run. Each input becomes a job with a goroutine, which submits the job
+// to the node and executes the program in a slot or waits for a worker. Outputs are printed in input
+// order. The journal records progress on this machine, so a later invocation can resume.
 type engine struct {
 	*plan
 	queue   Queue
@@ -43,25 +45,25 @@ type engine struct {
 	stop    context.CancelCauseFunc
 	ttl     time.Duration // of leases
 
-	name        string // see plan.runName
-	tag         string // see plan.runTag
-	programs    map[string]string
-	version     string // a hash of programs
-	attachments attachments
-	transfers   transfers
-	returned    link.Finder // finds the returned files of earlier invocations
-	recipeMarks []string
-	targets     *output.Targets
-	total       int // of the inputs; -1 for a stream
+	name           string // the seed of the jobs' idempotency keys
+	tag            string // the run's name at the node
+	programs       map[string]string
+	version        string // a hash of programs
+	attachments    attachments
+	transfers      transfers
+	returned       link.Finder // finds the returned files of earlier invocations
+	recipeKeyParts []string
+	targets        *output.Targets
+	total          int // of the inputs; -1 for a stream
 
-	window  *window
-	turns   turns
-	backlog backlog
-	io      chan struct{}       // a semaphore for limitIO
-	ready   atomic.Int64        // leased jobs, running or waiting for a slot
-	front   atomic.Pointer[job] // the job for which delivery waits
+	inFlight   *window
+	startOrder turns
+	backlog    backlog
+	io         chan struct{}       // a semaphore for limitIO
+	ready      atomic.Int64        // leased jobs, running or waiting for a slot
+	front      atomic.Pointer[job] // the job for which delivery waits
 
-	// writesTargets is set once the program has written the output file of a job itself.
+	// writesTargets is set once the program has itself written a job's target (file of --out).
 	writesTargets atomic.Bool
 
 	localOnly     chan struct{} // closed once workers must not get the jobs
@@ -69,7 +71,7 @@ type engine struct {
 
 	changedInputNotice, redoNotice, notPortableNotice, noRoomNotice, withNotice, rerunNotice sync.Once
 
-	storedBytes atomic.Int64 // see Frontend.mayStore
+	storedBytes atomic.Int64 // see mayStore
 
 	inspected atomic.Int64 // failures on workers; see suggestWith
 
@@ -86,7 +88,7 @@ func newEngine(p *plan) *engine {
 	p.Jobs = slots
 	e := &engine{
 		plan: p, ttl: privateTTL, total: -1, targets: p.newTargets(),
-		window: newWindow(slots, ahead, p.Shared), backlog: backlog{maxFiles: min(maxHeldFiles, ahead)},
+		inFlight: newWindow(slots, ahead, p.Shared), backlog: backlog{maxFiles: min(maxHeldFiles, ahead)},
 		io: make(chan struct{}, maxConcurrentIO), localOnly: make(chan struct{}),
 	}
 	if p.Shared || p.Key != "" { // the same command may be running on another machine
@@ -101,26 +103,24 @@ func newEngine(p *plan) *engine {
 	if p.Hosts != nil {
 		e.hosts = &hostPool{engine: e, blame: map[string]int{}, lacking: map[string]bool{}}
 		e.pool.isGrowing = true
-		e.window.setSlots(slots + 1)
+		e.inFlight.setSlots(slots + 1)
 	}
 	e.summary.Worker, e.returned.IsCached = p.Worker, true
 	return e
 }
 
-// addSlots gives this machine n slots.
 func (e *engine) addSlots(s Slot, n int) {
 	if n > 0 {
 		e.pool.add(&machine{Slot: s, name: localName}, n)
 	}
 }
 
-// abort ends the run because of err, and returns err.
 func (e *engine) abort(err error) error {
 	e.stop(err)
 	return err
 }
 
-func (e *engine) tally(update func(*Summary)) {
+func (e *engine) updateSummary(update func(*Summary)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	update(&e.summary)
@@ -145,7 +145,6 @@ func (e *engine) slotCount() int {
 	return e.pool.size()
 }
 
-// process does all work of an invocation between opening and finishing the journal.
 func (e *engine) process(ctx context.Context) error {
 	if err := e.prepare(ctx); err != nil {
 		return err
@@ -226,7 +225,7 @@ func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
 			}
 		}
 		e.monitor.raiseTotal(n)
-		if !e.window.enter(feeding) {
+		if !e.inFlight.enter(feeding) {
 			return nil
 		}
 		select {
@@ -247,14 +246,14 @@ func (e *engine) workLoop(ctx context.Context, j *job, next <-chan *job) {
 	for ; j != nil; j = <-next {
 		e.work(ctx, j)
 		close(j.ended)
-		e.window.leave()
+		e.inFlight.leave()
 	}
 }
 
 // work drives a job until only printing remains.
 func (e *engine) work(ctx context.Context, j *job) {
 	if j.err != nil {
-		e.turns.pass(j.N)
+		e.startOrder.pass(j.N)
 	} else {
 		j.err = e.drive(ctx, j, stateAdmit, statePrint)
 	}
@@ -278,7 +277,7 @@ func (e *engine) deliver(ctx context.Context, j *job) {
 		return
 	}
 	if j.err != nil || j.outcome() != counted { // the stored output was lost, and the job ran again
-		e.tally(func(sum *Summary) { e.add(sum, counted, -1) })
+		e.updateSummary(func(sum *Summary) { e.add(sum, counted, -1) })
 		e.count(ctx, j, true)
 	}
 }
@@ -312,7 +311,7 @@ func (e *engine) count(ctx context.Context, j *job, retracts bool) {
 	}
 	e.starts.countOutcome(j, j.err == nil)
 	e.reportWithoutAttempt(j)
-	if j.err != nil && j.hasSeen && j.entry.State == "" { // keeps the run unfinished, so the reason stays available
+	if j.err != nil && j.hasStatus && j.entry.State == "" { // keeps the run unfinished, so the reason stays available
 		j.err = errors.Join(j.err, e.record(j, journal.Failed))
 	}
 	r := Result{Input: j.Record, ID: j.status.ID, Bytes: j.bytes, Before: j.wasDoneBefore, Err: j.err, Retracts: retracts}
@@ -342,7 +341,7 @@ func (e *engine) acquireSlot(ctx context.Context, j *job) error {
 	if j.slot != nil {
 		return nil
 	}
-	if err := e.turns.wait(ctx, j.N); err != nil {
+	if err := e.startOrder.wait(ctx, j.N); err != nil {
 		return err
 	}
 	var err error

@@ -15,6 +15,10 @@ import (
 	"workmanager/web/client"
 )
 
+// This file executes a leased job in a slot and retries failures. A success is recorded twice: the node
+// stores the output, and the journal, the run's log on this machine, stores j.entry. A job's target is the
+// file of --out. e.Frontend is set for "workmanager parallel", which prints through e.sink.
+
 // workersFirst is how long a job is left to workers after failing on this machine.
 const workersFirst = 3 * time.Second
 
@@ -29,7 +33,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 			return result, err
 		}
 		j.failures++
-		if failure = err; !j.isOffered && !e.mayRetry(j, j.failures, err) { // no worker can retry the job either
+		if failure = err; !j.isOpenToWorkers && !e.mayRetry(j, j.failures, err) { // no worker can retry the job either
 			err = finalError{err}
 		}
 		return result, err
@@ -57,7 +61,7 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 		return 0, failure
 	}
 	j.failure = failure
-	if j.isOffered { // the node counts the attempts of all workers
+	if j.isOpenToWorkers { // the node counts the attempts of all workers
 		j.notBefore = time.Now().Add(workersFirst)
 		status, err := e.queue.Status(ctx, j.status.ID, 0)
 		if e.observe(j, status); err == nil && !status.Ended() {
@@ -71,10 +75,10 @@ func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 	return stateSubmit, context.Cause(ctx)
 }
 
-// onNoRoom returns the callback for an output refused by a full shared node. The callback is nil
-// for the private node: only the user can free the disk, so the run stops.
+// onNoRoom returns the callback for an output refused by a full node. The callback is nil for the node
+// that "run" starts on this machine: only the user can free the disk, so the run stops.
 func (e *engine) onNoRoom(j *job) func(error) {
-	if e.Node == "" || e.Inbox != "" {
+	if isPrivateNode := e.Node == "" || e.Inbox != ""; isPrivateNode {
 		return nil
 	}
 	return func(refusal error) {
@@ -91,7 +95,7 @@ func (e *engine) mayRetry(j *job, n int, err error) bool {
 		return false
 	}
 	f, ok := errors.AsType[*agent.Failure](err)
-	return j.isOffered || n <= e.Retries && (!ok || f.Cause == agent.Unknown)
+	return j.isOpenToWorkers || n <= e.Retries && (!ok || f.Cause == agent.Unknown)
 }
 
 // finalError marks a failure as not to be retried by the node.
@@ -107,7 +111,7 @@ func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 		j.result = e.restoreResult(j)
 	}
 	if j.result != nil {
-		e.turns.pass(j.N)
+		e.startOrder.pass(j.N)
 		e.releaseSlot(j)
 		return j.result, nil
 	}
@@ -158,7 +162,7 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	defer e.releaseSlot(j)
 	e.starts.wait(ctx)
 	ctx, done, err := e.monitor.start(ctx, j.status.ID)
-	e.turns.pass(j.N)
+	e.startOrder.pass(j.N)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", agent.ErrRelease, err)
 	}
@@ -188,7 +192,7 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 		if e.Frontend == nil {
 			e.logAttempt(j, &x.stderr, result, err)
 		}
-		e.tally(func(sum *Summary) { sum.CutOff = append(sum.CutOff, j.name) })
+		e.updateSummary(func(sum *Summary) { sum.CutOff = append(sum.CutOff, j.name) })
 		return result, cutOffError{fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))}
 	}
 	if err == errMoved {
@@ -198,13 +202,13 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	if errors.Is(err, command.ErrTooLarge) {
 		err = finalError{e.tooLarge()}
 	}
-	e.window.observe(x.Duration)
+	e.inFlight.observe(x.Duration)
 	if err != nil {
 		isLast := !e.mayRetry(j, j.failures+1, err)
 		if isLast {
 			e.starts.countOutcome(j, false)
 		}
-		return result, cmp.Or(e.report(j, x, isLast), err)
+		return result, cmp.Or(e.printAttempt(j, x, isLast), err)
 	}
 	if j.target == nil {
 		e.starts.countOutcome(j, true)
@@ -215,12 +219,13 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	return result, e.acceptResult(context.WithoutCancel(ctx), j, x)
 }
 
-// acceptResult records and reports a successful attempt. A stored output is recorded first, since a resumed run
-// prints stored outputs again. Any other output must be printed before the job counts as done.
+// acceptResult records and prints a successful attempt. An output that the node will store is recorded
+// first, since a resumed run can print the node's copy. Any other output is printed before the job counts
+// as done.
 func (e *engine) acceptResult(ctx context.Context, j *job, x *execution) error {
 	isStored := e.Frontend == nil || e.mayStore(x.StdoutSize)
 	if !isStored {
-		if err := e.report(j, x, true); err != nil {
+		if err := e.printAttempt(j, x, true); err != nil {
 			return err
 		}
 		x.result.Close()
@@ -233,13 +238,13 @@ func (e *engine) acceptResult(ctx context.Context, j *job, x *execution) error {
 		err = e.recordResult(j)
 	}
 	if err == nil && isStored {
-		err = e.report(j, x, true)
+		err = e.printAttempt(j, x, true)
 	}
 	return err
 }
 
-// describeAttempt returns the attempt for a slot.
-func (e *engine) describeAttempt(j *job, x *execution) Attempt {
+// connectStreams connects the program's stdin, stdout and stderr, and sets the limit on the output.
+func (e *engine) connectStreams(j *job, x *execution) Attempt {
 	a := Attempt{Launch: x.Launch, StdinBlock: j.Stdin, Stderr: &x.stderr, MaxOutput: e.MaxOutput}
 	if e.sink != nil {
 		stdout, stderr := e.sink.Start(&x.Execution)
@@ -248,13 +253,13 @@ func (e *engine) describeAttempt(j *job, x *execution) Attempt {
 		}
 	}
 	switch {
-	case e.namesInput:
+	case e.isInputInArgs:
 	case j.IsFile:
 		a.StdinFile = j.name
 	default:
 		a.StdinText = j.name + "\n"
 	}
-	if j.target != nil && e.isDeliverable(unlimited) {
+	if j.target != nil && e.canSkipUpload(unlimited) {
 		if e.LiftOutLimit {
 			a.MaxOutput = unlimited
 		}

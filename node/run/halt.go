@@ -24,7 +24,6 @@ type Halt struct {
 // Outcome selects which jobs count towards a Halt.
 type Outcome string
 
-// The outcomes.
 const (
 	OnFail    Outcome = "fail"
 	OnSuccess Outcome = "success"
@@ -64,7 +63,7 @@ func (h Halt) Threshold(total int) int {
 // errHalted is the error of the jobs not started or not finished because of a Halt.
 var errHalted = errors.New("the run was halted")
 
-// startGate enforces Config.Delay and Config.Halt.
+// startGate spaces the starts of programs (--delay), and ends the starts when the Halt condition is met.
 type startGate struct {
 	*engine
 	threshold int

@@ -132,7 +132,7 @@ func (h *hostPool) resize() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := h.pool.size()
-	h.window.setSlots(n + 1) // two jobs can wait, so that two allocations can be pending
+	h.inFlight.setSlots(n + 1) // two jobs can wait, so that two allocations can be pending
 	h.Observer.Planned(n, h.monitor.setSlots(n))
 }
 
@@ -253,7 +253,7 @@ func (h *hostPool) countSuccess(j *job, name string) {
 			}
 		}
 	})
-	h.tally(func(sum *Summary) {
+	h.updateSummary(func(sum *Summary) {
 		if sum.Hosts == nil {
 			sum.Hosts = map[string]int{}
 		}

@@ -16,7 +16,9 @@ import (
 	"workmanager/node/run/output"
 )
 
-// job is the work for one input. A job is driven by a single goroutine at a time.
+// job is the work for one input, driven by a single goroutine at a time. The node knows the job by an
+// idempotency key, and the journal (the run's log on this machine) by jobHash. An invocation is one
+// process's work on the run; a later invocation resumes the run.
 type job struct {
 	input.Record
 	name       string
@@ -24,7 +26,7 @@ type job struct {
 	words      []string       // the command with the input inserted verbatim, from which the key derives
 	args       []string       // the command as it is executed
 	isQuoted   bool           // the input is quoted in a shell script
-	target     *output.Target // nil means stdout
+	target     *output.Target // the file of --out; nil means stdout
 
 	returns []link.Pattern // see Config.Return
 
@@ -38,10 +40,10 @@ type job struct {
 	mustRedo   bool // the result under the present key is unusable
 
 	status          Status
-	isOffered       bool           // workers may lease the job
+	isOpenToWorkers bool           // workers may lease the job
 	isAttached      bool           // the job was submitted with files, so a worker may have run the job
 	wasDoneBefore   bool           // the job had completed before this invocation's first status
-	hasSeen         bool           // status comes from this invocation and the present key
+	hasStatus       bool           // status comes from this invocation and the present key
 	mayReopen       bool           // a failure at the node comes from an earlier invocation
 	slot            *grant         // held by the job, or nil
 	result          *agent.Result  // a success not yet accepted by the node
@@ -57,21 +59,21 @@ type job struct {
 	isLocked        bool           // in the journal
 	wroteTarget     bool           // the program wrote the target in an earlier invocation
 	hasChangedInput bool           // the program changed or removed the input
-	isPlaced        bool           // the target has the output
+	isTargetWritten bool           // the target has the output
 	isPrinted       bool           // the sink has the output
 	isReported      bool           // the sink and the job log have the end of the job
 	isCounted       bool           // the outcome has counted towards Config.Halt
 	keepsEntry      bool           // the journal keeps an earlier result until replaced
 	placeError      error          // why the target could not be written
 
-	// These are for runs with hosts.
+	// These are for runs with hosts (machines reached by ssh or Slurm).
 	claim      claim
 	attempts   int  // failed attempts that count towards Frontend.Attempts
 	moves      int  // attempts that did not count
 	losses     int  // hosts that were lost during an attempt
 	wasCleared bool // see hostPool.startProbation
 
-	// The explainer reads these while the job is driven.
+	// explainWaits reads these fields while the job is driven.
 	submitted  atomic.Pointer[jobs.ID]
 	waitReason atomic.Pointer[string]
 
@@ -113,7 +115,7 @@ func (j *job) namesTarget() bool {
 	})
 }
 
-// waitFor records why the job waits, for the explainer. "" clears the reason.
+// waitFor records why the job waits, for the user. "" clears the reason.
 func (j *job) waitFor(reason string) {
 	if reason == "" {
 		j.waitReason.Store(nil)

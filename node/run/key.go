@@ -11,10 +11,9 @@ import (
 	"workmanager/jobs"
 )
 
-// The identities and keys in this file are a stored format: an unfinished run of an earlier release
-// resumes only if the format is unchanged. See TestKeys_matchReleasedFormat.
+// This file names runs and jobs. A job's idempotency key lets a resumed run find the job at the node. The
+// formats are stored and must not change; see TestKeys_matchReleasedFormat.
 
-// identity returns a hash of parts.
 func identity(parts ...string) string {
 	text := make([]byte, 0, 256)
 	for _, p := range parts {

@@ -19,7 +19,7 @@ import (
 // SlotVariable is the environment variable with the number of a program's slot, from 1.
 const SlotVariable = "WORKMANAGER_SLOT"
 
-// Execution describes an attempt.
+// Execution describes one attempt at a job, for the job log and for the Sink, which prints outputs.
 type Execution struct {
 	Input input.Record
 	Slot  int    // in the run, from 1
@@ -38,7 +38,7 @@ type Execution struct {
 	// Stdout and Stderr have any output not streamed, and may be nil.
 	Stdout, Stderr io.Reader
 	StdoutSize     int64
-	// IsStored is set if the job was done earlier or elsewhere. Only Input and Stdout are set.
+	// IsStored is set if Stdout is the node's copy, from an earlier run or a worker. Only Input is set too.
 	IsStored bool
 }
 
@@ -65,7 +65,8 @@ type execution struct {
 	hasPassedProbation atomic.Bool
 }
 
-// launch executes a job in the job's slot. With Frontend.Attempts, the result is the last attempt.
+// launch executes a job in the job's slot. For "workmanager parallel" (a Frontend), launch repeats a
+// failed attempt at once, up to Frontend.Attempts, and returns the last attempt.
 func (e *engine) launch(ctx context.Context, j *job) *execution {
 	e.Observer.Started(j.Record)
 	defer e.Observer.Stopped(j.Record)
@@ -90,7 +91,7 @@ func (e *engine) executeInSlot(ctx context.Context, j *job, x *execution) {
 	}
 	if x.Launch, x.err = e.describeLaunch(j); x.err == nil {
 		x.Remote.Slot = j.slot.index
-		x.result, x.err = j.slot.Execute(ctx, e.describeAttempt(j, x))
+		x.result, x.err = j.slot.Execute(ctx, e.connectStreams(j, x))
 	}
 	if x.elapsed = time.Since(x.Start); x.err == nil && j.slot.host == nil && len(j.returns) > 0 {
 		if p := new(link.Finder).Unmatched(".", j.returns); p != nil {
@@ -132,9 +133,9 @@ func (x *execution) describeResult() {
 	}
 }
 
-// report passes an attempt to the sink before another program can start in the slot, so a single
+// printAttempt passes an attempt to the sink before another program can start in the slot, so a single
 // slot prints in the order of the inputs. isLast is set if no retry follows.
-func (e *engine) report(j *job, x *execution, isLast bool) error {
+func (e *engine) printAttempt(j *job, x *execution, isLast bool) error {
 	j.isReported = isLast
 	if e.Frontend == nil {
 		e.logAttempt(j, &x.stderr, x.result, x.err)

@@ -41,7 +41,7 @@ func (l *logSpool) reader(result *agent.Result) io.Reader {
 	return io.MultiReader(l.spool.Reader(), strings.NewReader("\n[stderr truncated; its end follows]\n"), bytes.NewReader(result.Stderr))
 }
 
-// logAttempt passes on the stderr of an attempt, after stdout if the attempt failed.
+// logAttempt shows the user the stderr of an attempt, after stdout if the attempt failed.
 func (e *engine) logAttempt(j *job, stderr *logSpool, result *agent.Result, err error) {
 	var parts []io.Reader
 	if f, ok := errors.AsType[*agent.Failure](err); ok && (e.sink == nil || j.target != nil) && !errors.Is(err, command.ErrTooLarge) {
@@ -66,7 +66,7 @@ func (p *plan) tagOf(r input.Record) string {
 	return r.Name() + "\t"
 }
 
-// logStdout passes on the end of a discarded output.
+// logStdout shows the user the end of a discarded output.
 func (e *engine) logStdout(j *job, out io.ReaderAt, size int64) {
 	tail, _ := io.ReadAll(io.NewSectionReader(out, max(0, size-jobs.MaxStderrBytes), jobs.MaxStderrBytes)) // a shorter excerpt will do
 	e.Observer.Log(io.MultiReader(stdoutExcerpt(j, tail, size)...))
@@ -94,7 +94,7 @@ func stdoutExcerpt(j *job, tail []byte, size int64) []io.Reader {
 	return parts
 }
 
-// log passes on the stderr of a worker's attempt.
+// log shows the user the stderr of a worker's attempt.
 func (e *engine) log(j *job, stderr []byte) {
 	if len(stderr) > 0 {
 		e.Observer.Log(output.TagLines(bytes.NewReader(stderr), e.tagOf(j.Record)))

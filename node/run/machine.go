@@ -14,7 +14,8 @@ import (
 	"workmanager/web/client"
 )
 
-// state is a step in the life of a job:
+// state is a step in the life of a job of "workmanager run". The run submits the job to the node under an
+// idempotency key. The run then leases and executes the job itself, unless a worker is first:
 //
 //	admit ──> submit ──> dispatch ──> execute ──> print ──> done
 //	  ^         ^         │  ^  │        │          ^
@@ -94,7 +95,7 @@ func (e *engine) step(ctx context.Context, j *job, s state) (state, error) {
 
 // release frees a job's resources, except an output waiting to be printed.
 func (e *engine) release(j *job) {
-	e.turns.pass(j.N)
+	e.startOrder.pass(j.N)
 	e.releaseSlot(j)
 	j.result.Close()
 	j.result = nil
@@ -130,7 +131,7 @@ func (e *engine) backOff(ctx context.Context, j *job, err error) error {
 	if !isRecoverable(err) {
 		return err
 	}
-	e.turns.pass(j.N)
+	e.startOrder.pass(j.N)
 	if j.resubmits++; j.resubmits > maxResubmits {
 		return e.abort(fmt.Errorf("%s was submitted %d times: %w", j.name, maxResubmits, err))
 	}
@@ -141,8 +142,8 @@ func (e *engine) backOff(ctx context.Context, j *job, err error) error {
 	return ctxtime.Sleep(ctx, resubmitDelay)
 }
 
-// submit sends a job to the node. The node refuses a known key with a different command or files,
-// so submit tries each form (see task.go) an earlier invocation may have used.
+// submit sends a job to the node. The node refuses a known key with a different command or files, so
+// submit tries each form (with or without attached files) that an earlier invocation may have used.
 func (e *engine) submit(ctx context.Context, j *job) (state, error) {
 	if j.isReused && e.Shared && j.resubmits == 0 && j.entry.ID != (jobs.ID{}) { // saves the upload
 		status, err := e.queue.Status(ctx, j.entry.ID, 0)
@@ -171,7 +172,7 @@ func (e *engine) submit(ctx context.Context, j *job) (state, error) {
 		case err != nil:
 			return 0, err
 		}
-		j.isOffered, j.isAttached = f.isOffered, f.isAttached
+		j.isOpenToWorkers, j.isAttached = f.isOpenToWorkers, f.isAttached
 		j.waitFor("")
 		e.observe(j, status)
 		return stateDispatch, nil
@@ -198,8 +199,8 @@ func (e *engine) observe(j *job, s Status) {
 	if s.ID == (jobs.ID{}) {
 		return
 	}
-	if !j.hasSeen {
-		j.hasSeen, j.mayReopen = true, true
+	if !j.hasStatus {
+		j.hasStatus, j.mayReopen = true, true
 		j.wasDoneBefore = j.isReused || s.Rank == jobs.Completed
 		if s.Task != nil {
 			j.seenTries = len(s.Task.Tries)
@@ -223,7 +224,7 @@ func (e *engine) dispatch(ctx context.Context, j *job) (state, error) {
 	if s.Lease != nil {
 		return stateExecute, nil
 	}
-	e.turns.pass(j.N)
+	e.startOrder.pass(j.N)
 	switch {
 	case e.Detach:
 		return stateDone, nil
@@ -235,7 +236,7 @@ func (e *engine) dispatch(ctx context.Context, j *job) (state, error) {
 		return e.redo(j) // the user cancelled the run, and has now resumed the run
 	case s.Rank == jobs.Cancelled:
 		return 0, ErrJobCancelled
-	case s.Rank == jobs.Failed && (j.mayReopen || !j.isOffered && j.failure != nil):
+	case s.Rank == jobs.Failed && (j.mayReopen || !j.isOpenToWorkers && j.failure != nil):
 		// The failure is from an earlier invocation, or the job has the earlier invocation's lower number
 		// of retries.
 		if err := e.queue.Retry(ctx, s.ID); err != nil {
@@ -253,7 +254,7 @@ func (e *engine) dispatch(ctx context.Context, j *job) (state, error) {
 // await waits while a job is open and not leased to this process.
 func (e *engine) await(ctx context.Context, j *job) (state, error) {
 	s := j.status
-	if !j.isOffered { // another process has the lease, or the queue is paused
+	if !j.isOpenToWorkers { // another process has the lease, or the queue is paused
 		_, err := e.queue.Status(ctx, s.ID, leaseWait)
 		return stateSubmit, err
 	}
@@ -272,7 +273,7 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 		slots, withdraw, withdrawRequest = w.granted, e.localOnly, func() { e.pool.cancel(w) }
 		defer withdrawRequest()
 	}
-	poll := time.NewTimer(max(time.Duration(e.window.size())*time.Second/pollsPerSecond, time.Second/4))
+	poll := time.NewTimer(max(time.Duration(e.inFlight.size())*time.Second/pollsPerSecond, time.Second/4))
 	defer poll.Stop()
 	var next Status
 	var err error
@@ -294,7 +295,7 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 	}
 	if err != nil {
 		if ctx.Err() != nil && (s.Leased || e.Elsewhere) {
-			e.tally(func(sum *Summary) { sum.Elsewhere++ })
+			e.updateSummary(func(sum *Summary) { sum.Elsewhere++ })
 		}
 		return 0, err
 	}

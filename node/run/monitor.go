@@ -34,12 +34,12 @@ const (
 	explainTimeout = time.Second
 )
 
-// monitor sends the run's heartbeats and enforces the responses. The run leases jobs ahead of time,
-// so a leased job may have been cancelled or paused since.
+// monitor sends the run's progress to the node in heartbeats, and obeys the responses. The run leases jobs
+// ahead of time, so a leased job may have been cancelled or paused since.
 type monitor struct {
 	queue    Queue
 	stop     context.CancelCauseFunc
-	isRemote bool // the node is a shared node
+	isRemote bool // the node is not the private node, which "run" starts on this machine
 
 	sending chan struct{} // holds a token during a heartbeat
 	started chan struct{} // holds a token after a program has started
@@ -93,7 +93,6 @@ func (m *monitor) setSlots(n int) (total int) {
 	return total
 }
 
-// raiseTotal sets the number of inputs to at least n.
 func (m *monitor) raiseTotal(n int) {
 	m.update(func() { m.beat.Total = max(m.beat.Total, int64(n)) })
 }
@@ -105,7 +104,7 @@ func (m *monitor) setLaunch(p *plan, j *job) {
 			m.beat.Program = p.Command[0]
 		}
 		switch m.beat.Dir = p.workDir; {
-		case p.namesInput:
+		case p.isInputInArgs:
 		case j.IsFile:
 			m.beat.Stdin = api.StdinFile
 		default:
@@ -118,7 +117,6 @@ func (m *monitor) setCounts(done, failed int) {
 	m.update(func() { m.beat.Done, m.beat.Failed = int64(done), int64(failed) })
 }
 
-// run sends heartbeats until ctx is done.
 func (m *monitor) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		m.sendIf(ctx, func(age time.Duration) bool { return age >= heartbeatInterval || m.hasNews && age >= m.burstAge() })

@@ -23,14 +23,14 @@ type plan struct {
 	Config
 	syntax  template.Syntax
 	command *template.Command
-	// namesInput is set if the program gets the input as an argument and not on stdin. quotesInput is
+	// isInputInArgs is set if the program gets the input as an argument and not on stdin. quotesInput is
 	// set if the input becomes part of a shell script.
-	namesInput, quotesInput bool
-	path                    string             // of the program; "" if nothing runs on this machine
-	workDir                 string             // the current directory without symbolic links
-	environ                 []string           // of the programs
-	returns                 []template.Pattern // of Return
-	instance                int                // distinguishes concurrent invocations of a Frontend
+	isInputInArgs, quotesInput bool
+	path                       string             // of the program; "" if nothing runs on this machine
+	workDir                    string             // the current directory without symbolic links
+	environ                    []string           // of the programs
+	returns                    []template.Pattern // of Return
+	instance                   int                // distinguishes concurrent invocations of "workmanager parallel" (a Frontend)
 }
 
 func newPlan(cfg Config) (*plan, error) {
@@ -38,9 +38,9 @@ func newPlan(cfg Config) (*plan, error) {
 	p.command = p.syntax.Parse(cfg.Command)
 	p.parseReturns()
 	if cfg.Frontend != nil {
-		p.namesInput, p.environ = true, cfg.Frontend.Environ
+		p.isInputInArgs, p.environ = true, cfg.Frontend.Environ
 	} else {
-		p.namesInput, p.quotesInput = p.command.NamesInput(), p.command.HasInputInScript()
+		p.isInputInArgs, p.quotesInput = p.command.NamesInput(), p.command.HasInputInScript()
 		p.environ = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WORKMANAGER_") })
 		if err := p.findProgram(); err != nil {
 			return nil, err
@@ -62,7 +62,7 @@ func newPlan(cfg Config) (*plan, error) {
 	return p, nil
 }
 
-// findProgram sets the path of the program, and the kind if there is none.
+// findProgram sets the program's path and the default kind, the name by which workers ask for jobs.
 func (p *plan) findProgram() error {
 	if len(p.Command) == 0 {
 		if p.Elsewhere && p.Kind != "" {
@@ -148,7 +148,7 @@ func (p *plan) jobs(ctx context.Context, targets *output.Targets) iter.Seq2[*job
 	}
 }
 
-// expand sets the command and the target of a job.
+// expand fills in the placeholders of a job's command and of the job's target (file of --out).
 func (p *plan) expand(j *job, targets *output.Targets) (err error) {
 	if p.Frontend != nil {
 		j.words = p.Frontend.Launcher.Words(j.Record)
@@ -188,7 +188,7 @@ func (p *plan) checkInput(j *job) (os.FileInfo, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read the input: %w", err)
-	case info.IsDir() && !p.namesInput:
+	case info.IsDir() && !p.isInputInArgs:
 		return nil, fmt.Errorf("%s is a directory, which cannot be stdin; pass its name with {}, or list the files in it", j.name)
 	case info.Mode().Type() == os.ModeNamedPipe: // readable only once, and may never have a writer
 		return nil, fmt.Errorf("%s is a pipe; save its data to a file first", j.name)
@@ -226,7 +226,7 @@ func DryRun(ctx context.Context, cfg Config, w io.Writer) error {
 func (p *plan) shellLine(j *job) string {
 	line := cmp.Or(template.Join(j.args), template.Quote(p.Kind))
 	switch {
-	case p.namesInput:
+	case p.isInputInArgs:
 	case j.IsFile:
 		line += " < " + template.Quote(j.name)
 	default:

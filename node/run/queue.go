@@ -21,9 +21,8 @@ import (
 
 // Queue is a run's interface to the node.
 type Queue interface {
-	// Submit creates a job unless the key exists. withLease also asks for the job's lease.
+	// Submit creates a job unless the idempotency key exists. withLease also asks for the job's lease.
 	Submit(ctx context.Context, t client.Task, withLease bool) (Status, error)
-	// Lease asks for the lease of a job.
 	Lease(ctx context.Context, id jobs.ID) (Status, error)
 	// Status returns the status of a job, waiting up to wait for the job to end.
 	Status(ctx context.Context, id jobs.ID, wait time.Duration) (Status, error)
@@ -72,7 +71,7 @@ type nodeQueue struct {
 // reportCtx.
 func newNodeQueue(ctx, reportCtx context.Context, e *engine) *nodeQueue {
 	q := &nodeQueue{client: e.Client, worker: e.Worker, ttl: e.ttl, inbox: e.Inbox}
-	slotsHaveWork := func(pending int) bool { return e.ready.Load() > int64(4*e.window.slotCount()+pending/2) }
+	slotsHaveWork := func(pending int) bool { return e.ready.Load() > int64(4*e.inFlight.slotCount()+pending/2) }
 	q.submits = batcher[client.Task, client.Owned]{mayDelay: slotsHaveWork, maxSize: client.MaxOwnBatch, send: func(tasks []client.Task) ([]client.Owned, error) {
 		return q.client.SubmitOwnBatch(ctx, tasks, q.worker, q.ttl)
 	}}
@@ -221,8 +220,8 @@ func (l *nodeLease) sendBatched(report client.OwnReport) error {
 	return cmp.Or(err, refused)
 }
 
-// sendFile reports an output in Config.Inbox. A large output is not batched: a waiting output holds
-// a descriptor, and hashing at the node would delay the batch.
+// sendFile reports an output left in the inbox, a directory from which a node on this machine takes files.
+// A large output is not batched: a waiting output holds a descriptor, and hashing would delay the batch.
 func (l *nodeLease) sendFile(ctx context.Context, report client.OwnReport, isSmall bool) error {
 	if isSmall {
 		return l.sendBatched(report)

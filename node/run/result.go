@@ -14,6 +14,10 @@ import (
 	"workmanager/node/run/output"
 )
 
+// This file saves the result of a successful attempt. An output goes to the node, and to stdout or the
+// job's target (file of --out). The job's entry in the journal, the run's log on this machine, keeps a
+// resumed run from repeating the job. e.Frontend is set for "workmanager parallel".
+
 // maxJournalOutput is the largest output kept in the journal.
 const maxJournalOutput = 4 << 10
 
@@ -22,7 +26,7 @@ const maxJournalOutput = 4 << 10
 func (e *engine) stampResult(ctx context.Context, j *job, result *agent.Result) error {
 	before, size := j.entry.Input, result.Output.Size()
 	j.bytes, j.entry.Size, j.entry.IsStored = size, size, true
-	if j.IsFile && !e.namesInput {
+	if j.IsFile && !e.isInputInArgs {
 		return nil // the slot has verified the file was unchanged while being read
 	}
 	after, err := e.stampInput(ctx, j, &j.entry)
@@ -54,8 +58,7 @@ func (e *engine) recordResult(j *job) error {
 	return nil
 }
 
-// placeResult writes a successful attempt's output to the job's target (the file of --out), unless
-// the program has written the target itself.
+// placeResult writes an output to the job's target, unless the program has written the target itself.
 func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) error {
 	t, out := j.target, result.Output
 	now := journal.Stat(t.Name)
@@ -68,7 +71,7 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 	j.entry.WroteTarget = wrote || out.Size() == 0 && now.Exists() && (j.wroteTarget || e.writesTargets.Load() || j.namesTarget())
 	if j.entry.WroteTarget {
 		e.writesTargets.Store(true)
-		j.isPlaced, j.bytes = true, now.Size
+		j.isTargetWritten, j.bytes = true, now.Size
 		return e.recordResult(j)
 	}
 
@@ -76,7 +79,7 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 	if err != nil {
 		return fmt.Errorf("read the output: %w", err)
 	}
-	isDelivered := e.isDeliverable(content.Size)
+	isDelivered := e.canSkipUpload(content.Size)
 	j.targetWas = nil // the file is about to change
 	j.entry.SHA512, j.entry.IsStored = content.Sum.String(), !isDelivered
 	isOnlyCopy := isDelivered || t.IsOpen() // an output too large for memory is in the temporary file
@@ -95,7 +98,7 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 	if err == nil {
 		err = t.Commit(isDelivered)
 	}
-	if j.isPlaced, j.placeError = err == nil, err; err != nil && isOnlyCopy {
+	if j.isTargetWritten, j.placeError = err == nil, err; err != nil && isOnlyCopy {
 		return finalError{err}
 	}
 	if j.entry.Input.IsDir && err == nil { // the target may be inside the input
@@ -118,8 +121,8 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 	return nil
 }
 
-// isDeliverable reports whether the node needs no copy of an output file of the given size.
-func (e *engine) isDeliverable(size int64) bool {
+// canSkipUpload reports whether the node needs no copy of an output file of the given size.
+func (e *engine) canSkipUpload(size int64) bool {
 	if e.Inbox == "" { // with --key, other machines need the node's copy
 		return e.Key == "" && e.exceedsNodeLimit(size)
 	}
@@ -140,21 +143,21 @@ func openOutput(name string, size int64) *command.Output {
 func (e *engine) restoreResult(j *job) *agent.Result {
 	j.bytes = j.entry.Size
 	if j.target != nil {
-		if j.isPlaced = e.hasRecordedTarget(j); !j.isPlaced && j.entry.WroteTarget {
+		if j.isTargetWritten = e.hasRecordedTarget(j); !j.isTargetWritten && j.entry.WroteTarget {
 			return nil
 		}
 	}
 	if hasWholeOutput(&j.entry) {
 		return &agent.Result{Output: command.BytesOutput(j.entry.Output)}
 	}
-	if !j.isPlaced {
+	if !j.isTargetWritten {
 		return nil
 	}
 	result := &agent.Result{Output: openOutput(j.target.Name, j.entry.Size)}
 	if result.Output == nil {
 		return nil
 	}
-	if e.isDeliverable(j.entry.Size) {
+	if e.canSkipUpload(j.entry.Size) {
 		result.Delivered = new(recordedContent(&j.entry))
 	}
 	return result
@@ -167,7 +170,6 @@ func recordedContent(e *journal.Entry) jobs.Content {
 	return jobs.Content{Sum: sum, Size: e.Size}
 }
 
-// hasRecordedTarget reports whether a job's target has the output recorded in the journal.
 func (e *engine) hasRecordedTarget(j *job) bool {
 	if !j.entry.WroteTarget {
 		return j.target.Has(recordedContent(&j.entry))
@@ -177,7 +179,7 @@ func (e *engine) hasRecordedTarget(j *job) bool {
 	return s.Exists()
 }
 
-// keepOutput holds a reported output for printing.
+// keepOutput buffers an output, accepted by the node, until the job's turn to be printed.
 func (e *engine) keepOutput(j *job) (state, error) {
 	result := j.result
 	j.result, j.failure = nil, nil
@@ -190,7 +192,7 @@ func (e *engine) keepOutput(j *job) (state, error) {
 			result.Output = nil
 		}
 		return statePrint, nil
-	case j.isPlaced:
+	case j.isTargetWritten:
 		return stateDone, nil
 	case j.placeError != nil:
 		return 0, j.placeError

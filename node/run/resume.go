@@ -17,6 +17,10 @@ import (
 	"workmanager/web/client"
 )
 
+// This file begins and ends an invocation: one process's work on a run. The journal, a log on this
+// machine, has the progress of earlier invocations, and the node has the outputs. A finished run is
+// forgotten, unless the run has --key. e.Frontend is set for "workmanager parallel".
+
 // openJournal opens the run, and applies --fresh.
 func (e *engine) openJournal(ctx context.Context) (err error) {
 	journal.Sweep(e.State, time.Now())
@@ -101,7 +105,6 @@ func (e *engine) importJobs(ctx context.Context) error {
 	return e.journal.Import(entries)
 }
 
-// eachJob calls f for each job matching a filter.
 func eachJob(ctx context.Context, c *client.Client, filter api.JobFilter, f func(jobs.View)) error {
 	for search := (client.Search{JobFilter: filter}); ; {
 		page, _, err := c.Find(ctx, search)
@@ -255,7 +258,6 @@ func mayHaveRemovedInput(e *journal.Entry) bool {
 	return e.State == journal.Started || e.State == journal.Done && !e.Input.Exists()
 }
 
-// announceResume reports the progress of earlier invocations.
 func (e *engine) announceResume(entries []*journal.Entry) {
 	var done, outdated int
 	var cutOff, touched, changed []string
@@ -376,7 +378,6 @@ func (e *engine) purge(ctx context.Context, wholeRun bool) {
 	}
 }
 
-// dropRun cleans up at the node after a run is deleted from the journal; see DropJobs.
 func (e *engine) dropRun(ctx context.Context, withOutputs bool) {
 	_ = DropJobs(ctx, e.Client, e.tag, withOutputs) // the results are not affected
 }

@@ -23,7 +23,7 @@ type Config struct {
 	Inputs      input.Source
 	Columns     *template.Columns // nil unless the inputs have columns
 	Lists       []string          // the files from which Inputs reads, which no output may replace
-	Kind        string            // "" means the name of the program
+	Kind        string            // the name by which workers ask for the jobs; "" means the name of the program
 	Label       string
 	Key         string // if set, no job runs twice, even after the run has finished
 	Fresh       bool   // discard the progress of earlier invocations
@@ -48,13 +48,13 @@ type Config struct {
 	Executor *agent.Executor
 
 	Client *client.Client
-	Node   string // the URLs of the node, as part of the run's identity; "" for the private node
+	Node   string // the node's URLs, part of the run's identity; "" for the private node, which "run" starts
 	// NodeAliases has other values of Node that may name the same pair.
 	NodeAliases []string
 	// NodeLimit is the node's size limit for an input or output; 0 is unknown.
 	NodeLimit int64
 	Worker    string // the name under which this process leases jobs
-	State     string // the directory of the journals
+	State     string // the directory of the journals, which record progress for resuming
 	// Inbox is the directory from which the private node takes outputs by renaming. Inbox is on the
 	// same file system as State, and is "" for other nodes.
 	Inbox string
@@ -77,7 +77,7 @@ type Config struct {
 	Return []string
 
 	Observer Observer
-	Frontend *Frontend // nil for the rules of "workmanager run"
+	Frontend *Frontend // set for "workmanager parallel"; nil for "workmanager run"
 }
 
 // ControlsStarts reports whether the run decides when each job starts, which it cannot on workers.
@@ -92,9 +92,7 @@ type Observer interface {
 	// Started and Stopped enclose each attempt on this machine.
 	Started(input.Record)
 	Stopped(input.Record)
-	// Ended reports the outcome of a job.
 	Ended(Result)
-	// Notice reports an event to the user.
 	Notice(text string)
 	// Waiting reports why no job makes progress, or "" when progress resumes.
 	Waiting(reason string)

@@ -18,7 +18,7 @@ type Sink interface {
 	End(*Execution) error
 }
 
-// lineSink implements Config.LineBuffer.
+// lineSink prints each line as soon as a program has written the line (--line-buffer).
 type lineSink struct {
 	*plan
 	printer *output.Printer
@@ -44,7 +44,6 @@ func (s *lineSink) End(x *Execution) error {
 	return s.printer.Print(job)
 }
 
-// observerLog writes to Observer.Log.
 type observerLog struct{ Observer }
 
 func (l observerLog) Write(p []byte) (int, error) {

@@ -20,8 +20,8 @@ const (
 	inspectedBytes = 4 << 10
 )
 
-// suggestWith suggests --with, once, if the stderr of a job that failed on a worker names local
-// files missing from the attachments.
+// suggestWith suggests --with, which uploads files for workers, if the stderr of a job that failed on a
+// worker names local files that were not uploaded (attached). The notice appears once.
 func (e *engine) suggestWith(ctx context.Context, j *job) {
 	t := j.status.Task
 	if t == nil || j.failure != nil || len(t.Tries) <= j.seenTries {

@@ -25,22 +25,23 @@ const (
 	maxReuploads = 3
 )
 
-// form is a variant of a job's submission. A resubmission must repeat the variant first used with the key.
+// form is a variant of a job's submission (client.Task): bare, for execution on this machine, or with the
+// files that a worker needs. The node refuses a known idempotency key in another form.
 type form struct {
-	isAttached bool // the input and the attachments are included
-	isOffered  bool // workers may lease the job
-	isVerbatim bool // file names in a script are unquoted, as in earlier releases
+	isAttached      bool // the input, the files of the command and of --with, and --env are included
+	isOpenToWorkers bool // workers may lease the job
+	isVerbatim      bool // file names in a script are unquoted, as in earlier releases
 }
 
 // forms returns the form for a new submission, followed by the forms an earlier invocation may have
 // used.
 func (e *engine) forms(j *job) []form {
-	forms := []form{{}, {isAttached: true, isOffered: true}} // --detach may have left the job to workers
+	forms := []form{{}, {isAttached: true, isOpenToWorkers: true}} // --detach may have left the job to workers
 	switch {
 	case e.Elsewhere:
 		forms = forms[1:]
 	case e.isLocalOnly():
-		forms[1].isOffered = false
+		forms[1].isOpenToWorkers = false
 	case e.Shared:
 		slices.Reverse(forms)
 	}
@@ -98,16 +99,16 @@ func (e *engine) task(ctx context.Context, j *job, f form) (client.Task, error) 
 		return t, errNotPortable
 	}
 	t.Env, t.Files = e.attachments.env, slices.Clone(e.attachments.files)
-	if f.isOffered {
+	if f.isOpenToWorkers {
 		t.Needs = client.Needs{Cores: e.Cores, Memory: e.Memory, Timeout: e.Timeout, Arch: e.attachments.arch}
 	}
 	if len(words) > 0 && words[0] != e.Kind {
 		t.Program = words[0]
 	}
 	switch {
-	case !e.namesInput && j.IsFile:
+	case !e.isInputInArgs && j.IsFile:
 		t.Input = client.File(j.name)
-	case !e.namesInput:
+	case !e.isInputInArgs:
 		t.Input = client.Bytes([]byte(j.name + "\n"))
 	case j.IsFile:
 		err := e.limitIO(ctx, func() error {
@@ -148,7 +149,7 @@ func (e *engine) obstacle(j *job) string {
 	case j.isTooLarge || e.exceedsNodeLimit(s.Size):
 		return e.describeExcess(strconv.Quote(j.name), s.Size)
 	}
-	if err := checkPortable(j.name); err != nil && e.namesInput {
+	if err := checkPortable(j.name); err != nil && e.isInputInArgs {
 		return err.Error()
 	}
 	return ""
@@ -169,7 +170,7 @@ func (e *engine) describeExcess(subject string, size int64) string {
 // send submits a task. While the node is full, send waits as long as other jobs of the run can free
 // space.
 func (e *engine) send(ctx context.Context, t client.Task, f form) (status Status, err error) {
-	withLease := !f.isOffered && !e.Elsewhere
+	withLease := !f.isOpenToWorkers && !e.Elsewhere
 	if !f.isAttached {
 		return e.queue.Submit(ctx, t, withLease)
 	}
@@ -180,7 +181,7 @@ func (e *engine) send(ctx context.Context, t client.Task, f form) (status Status
 			case code == jobs.CodeNotUploaded && reuploads < maxReuploads: // the node restarted, or an hour has passed
 				reuploads++
 				err = e.reupload(ctx, t.Files)
-			case (code == jobs.CodeLimited || code == jobs.CodeDiskFull) && e.window.size() > maxConcurrentIO:
+			case (code == jobs.CodeLimited || code == jobs.CodeDiskFull) && e.inFlight.size() > maxConcurrentIO:
 				err = ctxtime.Sleep(ctx, fullDelay)
 			default:
 				return err

@@ -178,7 +178,7 @@ func (e *engine) describeRemote(j *job, host *link.Host, l *Launch) (err error) 
 			}
 		}
 	}
-	if !e.namesInput {
+	if !e.isInputInArgs {
 		return nil
 	}
 	if !j.IsFile { // a line is text, unless it names a file here

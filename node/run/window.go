@@ -12,12 +12,12 @@ const (
 	// node's disk.
 	aheadTime = 400 * time.Millisecond
 	maxAhead  = 1000
-	// sharedWindow is the number of open jobs in a shared run, for whichever worker is free first.
+	// sharedWindow is the limit for a run whose jobs are offered to workers, of unknown number.
 	sharedWindow = 1000
 )
 
-// window bounds the jobs in flight. The limit is high for short jobs, and barely above the number
-// of slots for long jobs.
+// window bounds the jobs submitted to the node and not yet finished. The limit is high for short jobs, and
+// barely above the number of slots (concurrent programs) for long jobs.
 type window struct {
 	ahead    int // the maximum number of jobs beyond the slots
 	isShared bool
@@ -71,7 +71,6 @@ func (w *window) setSlots(n int) {
 	w.signal()
 }
 
-// slotCount returns the number of slots that the window keeps busy.
 func (w *window) slotCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -91,7 +90,6 @@ func (w *window) leave() {
 	w.signal()
 }
 
-// observe records the duration of a program.
 func (w *window) observe(d time.Duration) {
 	w.mu.Lock()
 	w.observed++

@@ -32,7 +32,6 @@ type Block interface {
 	Size() int64
 }
 
-// Name returns Text, or else the fields separated by spaces.
 func (r Record) Name() string {
 	if r.Text != "" {
 		return r.Text
@@ -54,7 +53,6 @@ type Source interface {
 // Files is a Source of file names.
 type Files []string
 
-// Records implements Source.
 func (names Files) Records(context.Context) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for i := range names {
@@ -65,5 +63,4 @@ func (names Files) Records(context.Context) iter.Seq2[Record, error] {
 	}
 }
 
-// IsRepeatable implements Source.
 func (Files) IsRepeatable() bool { return true }

@@ -51,7 +51,6 @@ func regularFile(r io.Reader) *os.File {
 	return nil
 }
 
-// Records implements Source.
 func (l *List) Records(ctx context.Context) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		n := 0
@@ -85,7 +84,6 @@ func Describe(path string) string {
 	return path
 }
 
-// scan calls emit for each entry of one list.
 func (l *List) scan(ctx context.Context, path string, emit func(string) error) error {
 	return Read(ctx, path, l.Stdin, func(in *bufio.Reader) error {
 		if l.NUL {

@@ -52,7 +52,6 @@ func (t *Table) FirstRow(ctx context.Context) (first []string, err error) {
 	return first, nil
 }
 
-// Records implements Source.
 func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		var header []string

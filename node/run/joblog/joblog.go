@@ -15,7 +15,6 @@ import (
 	"time"
 )
 
-// Columns has the names of the columns.
 var Columns = []string{"Seq", "Host", "Starttime", "JobRuntime", "Send", "Receive", "Exitval", "Signal", "Command"}
 
 // Killed is the Code of a job that timed out or did not start.
@@ -32,10 +31,8 @@ type Entry struct {
 	Command        string
 }
 
-// HasFailed reports whether the job failed.
 func (e Entry) HasFailed() bool { return e.Code != 0 || e.Signal != 0 }
 
-// Values returns the columns as text.
 func (e Entry) Values() []string {
 	return []string{
 		strconv.Itoa(e.Seq), cmp.Or(e.Host, ":"), fmt.Sprintf("%.3f", float64(e.Start.UnixMilli())/1000), fmt.Sprintf("%.3f", e.Duration.Seconds()),

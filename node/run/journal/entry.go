@@ -15,7 +15,6 @@ import (
 // State is the progress of a job.
 type State string
 
-// The states of a job.
 const (
 	// Imported jobs were submitted by a release without journals. Only Name and WasDone are set.
 	Imported State = "imported"
@@ -27,7 +26,8 @@ const (
 	Forgotten State = "forgotten"
 )
 
-// Entry is the state of one job.
+// Entry is the state of one job of a run. Entries are lines of the journal, a log on the user's machine
+// from which a later invocation (process) resumes the run. The last entry of a job wins.
 type Entry struct {
 	Job   string   `json:"job"` // identifies the job, independently of the input's state
 	State State    `json:"state"`
@@ -36,7 +36,7 @@ type Entry struct {
 	IsFile bool `json:"file,omitempty"`
 
 	Key        string  `json:"key,omitempty"`
-	Generation int     `json:"generation,omitempty"` // how often the job needed a new key
+	Generation int     `json:"generation,omitempty"` // how often the job needed a new idempotency Key
 	ID         jobs.ID `json:"id,omitzero"`
 	Recipe     string  `json:"recipe,omitempty"`  // a hash of everything but the input that determines the result
 	Version    string  `json:"version,omitempty"` // Invocation.Version when the job ran
@@ -158,7 +158,7 @@ func (e *Entry) forget() {
 	*e = Entry{Job: e.Job, State: Forgotten, Generation: e.Generation, by: e.by}
 }
 
-// isKeyed reports whether the run has a key. Such a run forgets no job.
+// isKeyed reports whether the run has --key. Such a run forgets no job.
 func (h *history) isKeyed() bool { return h.first != nil && h.first.Key != "" }
 
 // isUnfinished reports whether a later invocation would resume the run.

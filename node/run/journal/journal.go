@@ -40,7 +40,7 @@ const (
 	openInterval = 10 * time.Millisecond
 )
 
-// Journal is one invocation's view of a run. It is safe for concurrent use.
+// Journal is the view of a run from one invocation (process). Journal is safe for concurrent use.
 type Journal struct {
 	// Name is the random name of the run.
 	Name string
@@ -236,7 +236,6 @@ func (j *Journal) Sync() error {
 	return nil
 }
 
-// IsDirty reports whether entries were written since the last Sync.
 func (j *Journal) IsDirty() bool { return j.isDirty.Load() }
 
 // Adopt returns another invocation's latest entry for a job, or nil, and adds the job to this
@@ -311,10 +310,8 @@ func (j *Journal) Past() Past {
 	return p
 }
 
-// MarkCancelled records a user's cancellation of the run.
 func (j *Journal) MarkCancelled() error { return j.append(line{Event: cancelled}) }
 
-// MarkLocalOnly records the exclusion of workers from the run.
 func (j *Journal) MarkLocalOnly() error { return j.append(line{Event: localOnly}) }
 
 // Forget makes the next Adopt of each job start a new generation, in any invocation.
@@ -329,9 +326,9 @@ func (j *Journal) Forget(jobs []string) error {
 	return errors.Join(j.Import(entries), j.Sync())
 }
 
-// Finish ends an invocation after all outputs are delivered, and closes the journal. Unless the run
-// has a key, the invocation's jobs and all jobs whose file is gone become Forgotten. isDeleted is
-// set if no job remained and the run was deleted.
+// Finish ends an invocation after all outputs are delivered, and closes the journal. Unless the run has
+// --key, the invocation's jobs and all jobs whose file is gone become Forgotten, and so run again next
+// time. isDeleted is set if no job remained and the run was deleted.
 func (j *Journal) Finish(isKeyed bool) (isDeleted bool, err error) {
 	if !isKeyed {
 		j.mu.Lock()

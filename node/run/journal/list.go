@@ -13,10 +13,10 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// Info describes an unfinished run.
+// Info describes an unfinished run, from the run's two files: the name file and the journal of progress.
 type Info struct {
-	ID   string // the run's identity
-	Name string // the run's random name
+	ID   string // the name of the name file: a hash of the command and the directory
+	Name string // the content of the name file: the random seed of the jobs' idempotency keys
 	// Invocation is the latest invocation, or nil for a run of a release without journals.
 	Invocation   *Invocation
 	Began        time.Time
@@ -118,8 +118,7 @@ func Remove(dir string, run Info) error {
 	return remove(f.Name())
 }
 
-// keyedRetention is how long the journal of a finished run with a key is kept, and matches the
-// default retention of jobs at a node.
+// keyedRetention is how long the journal of a finished run with --key is kept: as long as a node's jobs.
 const keyedRetention = 30 * 24 * time.Hour
 
 // Sweep deletes obsolete journals: of finished runs unchanged for 30 days, and without a name file.

@@ -33,7 +33,6 @@ func (j *Journal) TryLock(name string) (holder int, ok bool) {
 	return 0, true // a file system without locks must not prevent a run
 }
 
-// Unlock releases a named lock.
 func (j *Journal) Unlock(name string) {
 	_ = syscall.FcntlFlock(j.log.Fd(), syscall.F_SETLK, lockRange(name, syscall.F_UNLCK)) // Close releases the lock at the latest
 }

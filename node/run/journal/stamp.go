@@ -21,7 +21,6 @@ type Stamp struct {
 	Sum string `json:"sum,omitempty"`
 }
 
-// Exists reports whether the file existed.
 func (s Stamp) Exists() bool { return s != Stamp{} }
 
 // HasSameMetadata reports whether s and t are equal apart from Sum.

@@ -20,7 +20,6 @@ type Spool struct {
 	size   int64
 }
 
-// Write implements io.Writer.
 func (s *Spool) Write(p []byte) (n int, err error) {
 	if s.file == nil && s.memory.Len()+len(p) > spoolMemory {
 		if s.file, err = createUnnamed(s.Dir); err != nil {
@@ -47,7 +46,6 @@ func createUnnamed(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// Size returns the number of bytes written.
 func (s *Spool) Size() int64 { return s.size }
 
 // Reader returns a reader of all bytes written.
@@ -59,7 +57,6 @@ func (s *Spool) Reader() io.Reader {
 	return io.MultiReader(head, io.NewSectionReader(s.file, 0, s.size-head.Size()))
 }
 
-// Close implements io.Closer.
 func (s *Spool) Close() error {
 	if s.file == nil {
 		return nil

@@ -124,10 +124,8 @@ func openExclusive(dir *os.Root, name string, mode fs.FileMode) (*os.File, error
 	}
 }
 
-// IsOpen reports whether there is a temporary file.
 func (t *Target) IsOpen() bool { return t.file != nil }
 
-// Fill creates the temporary file and passes the file to write.
 func (t *Target) Fill(write func(io.Writer) error) error {
 	f, err := t.Create()
 	if err != nil {

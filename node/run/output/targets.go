@@ -14,7 +14,7 @@ import (
 	"workmanager/node/run/template"
 )
 
-// Targets assigns an output file to each record. It is not safe for concurrent use.
+// Targets assigns an output file (--out) to each record (input). Targets is not safe for concurrent use.
 type Targets struct {
 	text    string
 	pattern template.Pattern

@@ -27,8 +27,7 @@ func Quote(s string) string {
 	return "'" + escapeSingle[posix].Replace(s) + "'"
 }
 
-// QuoteFor returns s in single quotes if the shell has other rules than a POSIX shell, and reports
-// whether it has.
+// QuoteFor returns s in single quotes, and true, if the shell's quoting rules differ from POSIX.
 func QuoteFor(shell, s string) (string, bool) {
 	d := shells[base(shell)]
 	if d == posix {
@@ -71,7 +70,8 @@ type quoter struct {
 	variables           int
 }
 
-// insert appends a value to the script. It reports whether the value can be made safe.
+// insert appends a placeholder's value, quoted for position p, and reports whether the value is safe
+// there.
 func (q *quoter) insert(value string, p position, d dialect) bool {
 	if isPlain(value) && !(p.isFirstWord && p.quoting == bare && strings.Contains(value, "=")) {
 		q.script.WriteString(value)

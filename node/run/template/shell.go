@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// This file finds the script in a command such as "sh -c 'wc {}'", and the quoting in effect at each
+// placeholder, so that a file name can be inserted as data.
+
 // dialect is a family of shells with the same quoting rules.
 type dialect int
 
@@ -272,7 +275,6 @@ func (l *lexer) startLine() {
 // reparsing matches the start of a command whose next word is parsed by another shell.
 var reparsing = regexp.MustCompile(`^\s*((do|then|else|exec|time|command|sudo|!|\{)\s+)*(eval|ssh|trap|watch)\s|(sh|su|flock)\s(.*\s)?-\w*c\w*\s+$`)
 
-// position describes the current offset.
 func (l *lexer) position() position {
 	p := position{quoting: l.top().quoting, isIndirect: l.hasCase}
 	if l.at > 0 && l.text[l.at-1] == '$' {

@@ -83,7 +83,6 @@ type segment struct {
 // Pattern is a parsed word.
 type Pattern []segment
 
-// ParsePattern parses a word.
 func (syntax Syntax) ParsePattern(word string) Pattern {
 	var p Pattern
 	start := 0
@@ -183,7 +182,6 @@ type Command struct {
 	dialect dialect
 }
 
-// Parse parses a command.
 func (syntax Syntax) Parse(words []string) *Command {
 	c := &Command{}
 	for _, word := range words {
