@@ -113,7 +113,7 @@ func (h *Host) closeAndWait(cause error) error {
 }
 
 // IsClosed reports whether the link has ended.
-func (h *Host) IsClosed() bool { return h.conn.ctx.Err() != nil }
+func (h *Host) IsClosed() bool { return h.conn != nil && h.conn.ctx.Err() != nil }
 
 // explainTimeout is how long the command of a closed link may take to print the reason.
 const explainTimeout = 500 * time.Millisecond

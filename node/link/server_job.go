@@ -211,11 +211,12 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 	}
 	isReturned := map[string]bool{}
 	for _, p := range j.Return {
-		base, isMatched := resolveIn(j.dir, p.Base), p.IsOptional
+		base, isMatched, hasSetupFile := resolveIn(j.dir, p.Base), p.IsOptional, false
 		for _, name := range new(Finder).Find(base, p) {
 			if j.private != nil && (j.private.isUnchanged(name) || j.private.isSetupFile(name)) {
-				literal, _ := LiteralPrefix(p.Glob) // a formatter leaves a formatted input alone
-				isMatched = isMatched || !j.private.isSetupFile(name) && (name == literal || strings.HasPrefix(name, literal+"/"))
+				_, isLiteral := LiteralPrefix(p.Glob) // a formatter leaves a formatted input alone
+				isMatched = isMatched || isLiteral && !j.private.isSetupFile(name)
+				hasSetupFile = hasSetupFile || j.private.isSetupFile(name)
 				continue
 			}
 			if isMatched = true; !isReturned[name] && !j.ReturnsInPlace {
@@ -224,7 +225,9 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 			}
 		}
 		if !isMatched && o.Failure == "" {
-			o.Failure = p.UnmatchedText()
+			if o.Failure = p.UnmatchedText(); hasSetupFile {
+				o.Failure += "; the program and the files of --with are never returned"
+			}
 		}
 	}
 	if j.private != nil {

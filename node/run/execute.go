@@ -196,7 +196,9 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 		return result, cutOffError{fmt.Errorf("%w: %w", agent.ErrRelease, context.Cause(ctx))}
 	}
 	if err == errMoved {
-		result.Close()
+		if result.Close(); j.target != nil {
+			j.target.Discard() // may have the start of a large output
+		}
 		return nil, err
 	}
 	if errors.Is(err, command.ErrTooLarge) {
@@ -264,7 +266,7 @@ func (e *engine) connectStreams(j *job, x *execution) Attempt {
 			a.MaxOutput = unlimited
 		}
 		if e.Key == "" {
-			a.Spill = j.target.Create
+			a.Spill, a.Target = j.target.Create, j.target
 		}
 	}
 	return a

@@ -47,7 +47,7 @@ func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error
 			return err
 		}
 	}
-	r := &receiver{engine: s.engine, inputs: a.Files}
+	r := &receiver{engine: s.engine, inputs: a.Files, stdout: a.Target}
 	defer r.discard()
 	req.Save = r.save
 	result, err := s.host.Execute(ctx, req)
@@ -74,6 +74,7 @@ const maxHeldInputs = 16
 type receiver struct {
 	*engine
 	inputs []link.File
+	stdout *output.Target // may be nil
 	size   int64
 	// held has the new versions of inputs. They replace the inputs last, so that an attempt that is
 	// lost halfway is repeated on the original.
@@ -84,6 +85,13 @@ func (r *receiver) save(name string, info fs.FileInfo, content io.Reader) error 
 	existing, _ := os.Stat(name) // usually there is none
 	if r.transfers.isProtected(name, existing) {
 		return finalError{fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", name)}
+	}
+	// A second Target for the same name would wait for the lock of the first.
+	if r.stdout != nil && r.stdout.IsOpen() && r.relative(r.stdout.Name) == name {
+		return finalError{fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name)}
+	}
+	if slices.ContainsFunc(r.held, func(t *output.Target) bool { return t.Name == name }) {
+		return fmt.Errorf("the host returned %s twice", name)
 	}
 	if r.size += info.Size(); !r.LiftOutLimit && (r.size > r.MaxOutput || r.size < 0) {
 		return finalError{fmt.Errorf("return %s: %w", name, r.tooLarge())}

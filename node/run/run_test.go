@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/node"
 	"workmanager/node/agent"
+	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/web/api"
@@ -26,6 +27,7 @@ import (
 
 func TestMain(m *testing.M) {
 	command.Supervise()
+	link.Serve("")
 	os.Exit(m.Run())
 }
 

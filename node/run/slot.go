@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
 	"workmanager/node/run/input"
+	"workmanager/node/run/output"
 )
 
 // Slot executes one program at a time.
@@ -33,7 +34,8 @@ type Attempt struct {
 	IsStreamed bool
 	MaxOutput  int64
 	// Spill, unless nil, returns the file for an output too large for memory.
-	Spill func() (*os.File, error)
+	Spill  func() (*os.File, error)
+	Target *output.Target // owns that file
 }
 
 // localSlot executes programs on this machine.
