@@ -7,9 +7,7 @@ import (
 
 // Aliases of types moved to other packages.
 type (
-	// Queue combines the store, the leases and replication.
 	Queue = queue.Queue
-	// Fleet configures the workers started on demand.
 	Fleet = fleet.Config
 )
 

@@ -44,7 +44,7 @@ func (a *activity) lastBusy() time.Time {
 	return a.lastJob
 }
 
-// checkTimeouts returns an error if the idle timeout or the cutoff timeout has passed.
+// checkTimeouts returns an error if the worker has had no job, or has reached no node, for too long.
 func (a *activity) checkTimeouts(cfg worker.Config) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

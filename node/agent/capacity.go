@@ -91,7 +91,6 @@ func (c *capacity) wait(ctx context.Context, try func() bool) bool {
 	return false
 }
 
-// broadcast wakes all waiters. The caller holds c.mu.
 func (c *capacity) broadcast() {
 	close(c.change)
 	c.change = make(chan struct{})

@@ -78,7 +78,6 @@ func explainExit(c command.Command, exit command.Exit, stderr []byte) string {
 	return withLine(exit.Failure(), line)
 }
 
-// withLine appends a line of stderr to a reason.
 func withLine(reason, line string) string {
 	if line == "" {
 		return reason
@@ -109,7 +108,6 @@ func isExecutable(file string) bool {
 	return err == nil && info.Mode()&0o111 != 0
 }
 
-// goArchs maps ELF machines to GOARCH values.
 var goArchs = map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64", elf.EM_386: "386", elf.EM_ARM: "arm", elf.EM_RISCV: "riscv64"}
 
 // Architecture returns the GOARCH of an executable, or "" for a script or an unknown format.
@@ -129,7 +127,6 @@ func elfMachine(head string) elf.Machine {
 // ReadShebang returns the words of a script's "#!" line, or nil.
 func ReadShebang(file string) []string { return shebang(readHead(file)) }
 
-// readHead returns the first bytes of a file, or "" after an error.
 func readHead(name string) string {
 	f, err := os.Open(name)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package agent executes program jobs. [Executor] and the lease driver [Drive] serve both
-// "workmanager run" and the program workers, [Work] and [Registered].
+// Package agent executes program jobs. [Executor] runs one program, and [Drive] renews and reports a
+// lease. Both serve "workmanager run" as well as the workers, [Work] and [Registered].
 package agent
 
 import (
@@ -19,8 +19,7 @@ import (
 type Spec struct {
 	command.Command
 	// Timeout limits the duration of the program; 0 is no limit.
-	Timeout time.Duration
-	// MaxOutput limits the size of stdout.
+	Timeout   time.Duration
 	MaxOutput int64
 	// TempDir holds an output too large for memory, unless Command.Spill is set.
 	TempDir string
@@ -31,8 +30,7 @@ type Spec struct {
 // Result describes a finished program.
 type Result struct {
 	// Output is the program's stdout, or nil if the attempt failed; but see Spec.KeepFailedOutput.
-	Output *command.Output
-	// Stderr is the end of the program's stderr.
+	Output   *command.Output
 	Stderr   []byte
 	Start    time.Time
 	Duration time.Duration
@@ -76,8 +74,8 @@ func (r *Result) Close() {
 	}
 }
 
-// Executor runs programs under one supervisor process, and is safe for concurrent use. The zero
-// value is ready. See command.Runner for Prepare, Suspend, Resume and Close.
+// Executor runs programs under one supervisor, a helper process that kills the programs' children.
+// Executor is safe for concurrent use. See command.Runner for Prepare, Suspend, Resume and Close.
 type Executor struct{ command.Runner }
 
 // Execute runs a program and waits. If the program fails or cannot be started, the error is a

@@ -51,7 +51,6 @@ func (f *Failure) Unwrap() []error {
 	return errs
 }
 
-// maxFailedStdout is how much of a failed program's stdout a Failure keeps.
 const maxFailedStdout = 1 << 20
 
 // NewFailure returns the Failure of a program that has ended with r. err may be nil.
@@ -111,7 +110,7 @@ const timeoutReason = "ended after its limit of"
 const missingModule = `Can't locate \S+ in @INC|Error(?: \[\w+\])?: Cannot find (?:module|package) |.*cannot load such file -- .*\(LoadError\)|` +
 	`(?:Error.*)?there is no package called|lua[\d.]*: .*module '.*' not found|Error: Could not find or load main class|dyld.*Library not loaded`
 
-// The patterns are compiled on first use, because every supervisor and sandbox starts this binary.
+// The patterns are compiled on first use, because this binary also starts as a short-lived helper.
 var (
 	missingModuleLine = lazyRegexp(`(?m)^(?:` + missingModule + `).*`)
 	missingReason     = lazyRegexp(`^(?:exit \d+|ended by signal abort[\w ]*): (?:` + missingModule +

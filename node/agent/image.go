@@ -14,8 +14,8 @@ import (
 	"workmanager/jobs"
 )
 
-// The default image of EC2 instances is plain Debian 12. These tables describe Debian's required
-// packages, apt, systemd, OpenSSH, cloud-init and their dependencies.
+// This file warns, at "program add", of a program that would not start on an EC2 worker. The default image
+// is plain Debian 12: the required packages, apt, systemd, OpenSSH, cloud-init and their dependencies.
 var (
 	imageLoaders = []string{"/lib64/ld-linux-x86-64.so.2", "/lib/ld-linux-aarch64.so.1"}
 

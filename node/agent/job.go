@@ -18,14 +18,14 @@ import (
 	"workmanager/web/client"
 )
 
-// runJob executes a leased job and reports the outcome. A job still waiting for capacity when
-// leasing ends is released. The error concerns the nodes: a failed job is not an error.
+// runJob executes a leased program job on a worker and reports the outcome. A job still waiting for cores
+// or memory when leasing ends is released. The error concerns the nodes: a failed job is not an error.
 func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor, kind Kind, job *client.Taken) error {
 	defer job.Close()
 	w.activity.addRunning(1)
 	defer w.activity.addRunning(-1)
 	if w.isSandboxed {
-		job.Needs = grant(job.Needs, w.capacity.has)
+		job.Needs = sandboxLimits(job.Needs, w.capacity.has)
 	}
 	log := w.log.With("kind", job.Kind, "job", job.ID, "name", job.Name)
 	var warnOnce sync.Once
@@ -122,7 +122,8 @@ func inputFile(job *client.Taken, dir string) (*os.File, error) {
 	return f, nil
 }
 
-// command returns the command of a job, and copies the job's files into dir.
+// command returns a job's command, and copies the job's files into dir. The command is fixed by the worker
+// (--kind NAME=COMMAND), chosen by the submitter, or registered at the node by an operator.
 func (w *programWorker) command(ctx context.Context, kind Kind, job *client.Leased, dir string) (command.Command, error) {
 	env := programEnv(os.Environ())
 	if !kind.RunsClientCommand() {
@@ -136,7 +137,7 @@ func (w *programWorker) command(ctx context.Context, kind Kind, job *client.Leas
 		}
 		return command.Command{Path: shell, Args: []string{"sh", "-c", kind.Command}, Env: env}, nil
 	}
-	if job.Steered && !w.isSandboxed { // a module next to a script would be enough to read a node's keys
+	if job.Steered && !w.isSandboxed { // Steered: the submitter added arguments or files, which could make the program read secrets
 		return command.Command{}, fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
 	}
 	_, files := w.space.current()
@@ -168,7 +169,6 @@ func (w *programWorker) command(ctx context.Context, kind Kind, job *client.Leas
 	return command.Command{Path: path, Args: append([]string{job.Program}, job.Args...), Env: env}, nil
 }
 
-// findProgram returns the path of a job's program, which is attached to the job or installed here.
 func (w *programWorker) findProgram(kind Kind, job *client.Leased, dir string) (string, error) {
 	switch {
 	case kind.Name != "" && job.Program != kind.Name:
@@ -199,7 +199,6 @@ func programEnv(all []string) []string {
 	})
 }
 
-// workerLease implements Lease for a worker.
 type workerLease struct{ *client.Lease }
 
 func (l workerLease) Release(ctx context.Context) error { return l.HandBack(ctx) }

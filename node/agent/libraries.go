@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// linkLibraries creates a directory for LD_LIBRARY_PATH inside dir, with links to the libraries of
-// a registered program, and returns the directory's name. dir itself must not be searched, because
-// dir also holds the client's files. Call linkLibraries after copying the client's files, so none
-// can land in the new directory.
+// linkLibraries creates a directory for LD_LIBRARY_PATH inside dir, a job's directory, with links to the
+// libraries that an operator registered with the program, and returns the new name. dir itself must not be
+// searched, because dir also holds the submitter's files. Call linkLibraries after copying those files, so
+// none can land in the new directory.
 func linkLibraries(dir string, libraries []string) (string, error) {
 	links, err := os.MkdirTemp(dir, ".lib-")
 	if err != nil {

@@ -26,12 +26,12 @@ const (
 	oldNodeWait = 15 * time.Second
 )
 
-// Registered runs registered programs (programs stored at the node by an operator) on a worker that
-// also computes hash chains.
+// Registered runs registered programs (stored at the node by an operator) on a worker that also computes
+// hash jobs ("chains"). Programs run in a sandbox where the machine allows one.
 type Registered struct {
 	Config     worker.Config
 	Client     *client.Client
-	IsInstance bool // programs could act as this machine if they had its network
+	IsInstance bool // this is an EC2 instance, whose identity a program with network access could use
 }
 
 // Run leases program jobs until chains returns, which happens when leasing ends, on an order to
@@ -76,17 +76,16 @@ func (r Registered) Run(ctx, leasing context.Context, chains func(worker.Config)
 	return err
 }
 
-// grant returns the limits of a job's sandbox. By default a job gets a share, proportional to
-// cores, of seven eighths of the memory; the rest is for the system and the worker.
-func grant(n, has client.Needs) client.Needs {
+// sandboxLimits returns the cores and memory of a job's sandbox. By default a job gets a share,
+// proportional to cores, of seven eighths of the memory; the rest is for the system and the worker.
+func sandboxLimits(n, has client.Needs) client.Needs {
 	n.Cores = max(n.Cores, 1)
 	share := has.Memory / 8 * 7 / int64(max(has.Cores, worker.CPUs()))
 	n.Memory = cmp.Or(n.Memory, cmp.Or(share, 1<<30)*int64(n.Cores))
 	return n
 }
 
-// sandboxCommand returns the command of a job with the limits from grant. libraries is the result
-// of linkLibraries, or "".
+// sandboxCommand returns a job's command. libraries is the job's directory of shared libraries, or "".
 func (w *programWorker) sandboxCommand(job *client.Leased, libraries string) (command.Command, error) {
 	c := command.Command{
 		Path: filepath.Join(command.SandboxDir, job.Program), Args: append([]string{job.Program}, job.Args...),
@@ -108,7 +107,7 @@ func (w *programWorker) sandboxCommand(job *client.Leased, libraries string) (co
 	return c, fmt.Errorf("worker %s has no program %s in %s: install it there, or register its file", w.name, job.Program, command.SandboxPath)
 }
 
-// UnconfinedCause returns the api.Unconfined cause for this machine, whose sandbox check has failed.
+// UnconfinedCause returns why this machine has no sandbox: the name of a sysctl, or api.CauseOther.
 func UnconfinedCause() string { return cmp.Or(command.BlockingSysctl(), api.CauseOther) }
 
 // SandboxHint returns the fix for the given cause of a sandbox failure.

@@ -27,8 +27,8 @@ const (
 	nodeWait = 5 * time.Second
 )
 
-// Kind selects jobs and their command. Command is a line for the shell; if Command is empty, the
-// worker runs the program called Name. The zero Kind selects jobs of every kind, and runs the
+// Kind selects program jobs by name, and the jobs' command. Command is a line for the shell; if Command is
+// empty, the worker runs the program called Name. The zero Kind selects jobs of every kind, and runs the
 // program named by each job.
 type Kind struct{ Name, Command string }
 
@@ -68,7 +68,7 @@ type programWorker struct {
 	kinds  []Kind
 	stop   context.CancelCauseFunc // nil if isRegistered: the hash worker decides when to stop
 
-	isRegistered bool // runs registered programs; see Registered
+	isRegistered bool // runs the programs that an operator has stored at the node
 	isSandboxed  bool
 	unconfined   string        // why registered programs run without a sandbox; see api.Unconfined
 	childWait    time.Duration // see command.Runner

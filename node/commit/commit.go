@@ -1,6 +1,6 @@
 // Package commit has the code shared by hash jobs (node/queue) and program jobs (node/tasks). A
-// Committer commits a write and waits for the peer's acknowledgment, and reads a job from either
-// node. Workers tracks which workers may get leases.
+// Committer commits a write and waits until the peer, the other node of the pair, has the write too.
+// Workers tracks which workers may get leases.
 package commit
 
 import (
@@ -19,8 +19,8 @@ type Committer struct {
 	Now   func() time.Time
 }
 
-// Write calls commit, which must return one outcome per ID, and then waits for the peer as ack
-// requires. With ack=both, an unreplicated outcome gets an error but stays committed.
+// Write calls commit, which must return one outcome per ID, and then waits for the other node (the peer)
+// as ack requires. ack=both demands both disks: an unreplicated outcome gets an error but stays committed.
 func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
 	if err := c.CheckWritable(ctx, ack); err != nil {
 		return nil, err

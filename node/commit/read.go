@@ -7,9 +7,9 @@ import (
 	"workmanager/jobs"
 )
 
-// Job returns a job from this node or else from the peer. A job invisible to the caller counts as
-// missing. The view of a hash job lacks the lease, which only node/queue knows. A parked version is a
-// row received from the peer and not applied yet, because a blob is still missing.
+// Job returns a job from this node or else from the other node, the peer. Another client's job may count
+// as missing. The view of a hash job lacks the lease, which only node/queue knows. A parked version is a
+// job's state received from the peer and not applied yet, because a blob (input or output) is missing.
 func (c *Committer) Job(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	parked, _, err := c.Store.ParkedVersion(ctx, id) // read first: a parked version may be applied meanwhile
 	if err != nil {
@@ -71,7 +71,7 @@ func (c *Committer) Durability(row *jobs.Row) jobs.Durability {
 	return c.Pair.Replicated(row.LSeq)
 }
 
-// AttachTasks adds the Task and the lease to each program job of a page.
+// AttachTasks adds the Task (command, attempts and output) and the lease to each program job of a page.
 func (c *Committer) AttachTasks(ctx context.Context, page []jobs.View) error {
 	var ids []jobs.ID
 	for i := range page {

@@ -14,8 +14,8 @@ type QuarantineList interface {
 	OrderQuarantine(ctx context.Context, do, worker, by, reason string) error
 }
 
-// Workers tracks which remote workers are quarantined or draining, and so get no leases. It is safe
-// for concurrent use.
+// Workers tracks which remote workers get no leases: quarantined workers, barred for wrong results or by
+// an operator, and draining workers, about to be terminated. Workers is safe for concurrent use.
 type Workers struct {
 	QuarantineList
 
@@ -23,7 +23,7 @@ type Workers struct {
 	orders map[string]order // by worker name
 }
 
-// order is a scheduler instruction, sent in the response to the worker's next request.
+// order is an instruction from the autoscaler, sent in the response to the worker's next request.
 type order struct {
 	jobs.Orders
 	isSent bool // Drain was in a response, which may have been lost
@@ -80,7 +80,6 @@ func (ws *Workers) IsBarred(name string) bool {
 	return isDraining || ws.IsQuarantined(name)
 }
 
-// IsQuarantined reports whether a remote worker is quarantined.
 func (ws *Workers) IsQuarantined(name string) bool { return ws.QuarantineReason(remote(name)) != "" }
 
 // Quarantined maps the name of each quarantined remote worker to the reason.

@@ -7,7 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Tasks provides the jobs of registered programs.
+// Tasks provides the program jobs that the fleet (the workers launched on demand) may run: the jobs of
+// programs registered with "program add".
 type Tasks interface {
 	Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error)
 	// Enrolled returns the resources of the workers asking for such jobs, by worker name.

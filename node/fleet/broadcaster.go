@@ -19,7 +19,6 @@ func (b *broadcaster) wait() <-chan struct{} {
 	return b.ch
 }
 
-// notify signals an event without blocking.
 func (b *broadcaster) notify() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

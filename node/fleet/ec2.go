@@ -29,7 +29,7 @@ const (
 // defaultTypes are used without --types, and compute the most hashes per dollar.
 var defaultTypes = []string{"c8a.large", "m8a.large", "c7a.large", "c8i.large", "c7i.large", "c6i.large"}
 
-// ec2Cloud is a fleet of EC2 instances.
+// ec2Cloud launches workers as EC2 instances, which download this binary from a node at boot.
 type ec2Cloud struct {
 	*Deps
 	cfg Config
@@ -136,5 +136,5 @@ func (c *ec2Cloud) terminates(ctx context.Context, id string) (bool, error) {
 	return aws.ShutdownTerminates(ctx, id)
 }
 
-// End leaves the instances to the peer. Without any node, instances terminate themselves.
+// End leaves the instances to the other node. Without any node, instances terminate themselves.
 func (c *ec2Cloud) End() error { return nil }

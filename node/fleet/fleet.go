@@ -44,13 +44,12 @@ type Cloud interface {
 	End() error
 }
 
-// Deps are the dependencies of a fleet on the node.
 type Deps struct {
 	Node, Cluster, DataDir string
 	URL                    string     // of this node, for a worker on this machine
 	Advertise              string     // host:port for other machines
 	CAFile                 string     // CA certificate of the node
-	Keys                   *keys.Keys // nil without authentication
+	Keys                   *keys.Keys // certificates and token-signing keys from "workmanager init"; nil without authentication
 	Programs               *Programs
 	Backlog                ec2.Backlog
 	Tasks                  Tasks
@@ -62,7 +61,9 @@ type Deps struct {
 	Cloud Cloud // for tests: replaces the fleet's own
 }
 
-// Manager runs the scheduler in a node.
+// Manager runs the scheduler, which launches and terminates workers (the fleet) to match the backlog. Each
+// of the two nodes has a scheduler; one leads, and the two exchange their state. The peer is the other
+// node.
 type Manager struct {
 	Deps
 	cfg       Config
@@ -230,7 +231,6 @@ func (m *Manager) syncPeer(s *ec2.Scheduler) {
 	m.save(s)
 }
 
-// save writes the scheduler's state after a change.
 func (m *Manager) save(s *ec2.Scheduler) {
 	b := s.Save()
 	if bytes.Equal(b, m.saved) {
@@ -320,7 +320,6 @@ func (m *Manager) admit(instance string, slot int, from netip.Addr) error {
 	return s.Admit(instance, slot, from)
 }
 
-// fleetStatus converts the fleet for the API, without decisions.
 func fleetStatus(f ec2.Fleet) api.FleetStatus {
 	st := api.FleetStatus{
 		Kind: f.Kind, Leader: f.Leader, Min: f.Min, Max: f.Max, Want: f.Want, Have: f.Have, Paused: f.Paused, PauseAsked: f.ByOperator, PausePublic: f.ByFreePlan,

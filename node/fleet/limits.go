@@ -2,7 +2,7 @@ package fleet
 
 import "workmanager/ec2"
 
-// limitHelp has a description and a remedy for each limit.
+// limitHelp has a description and a remedy for each limit that can keep the nodes from launching workers.
 var limitHelp = map[ec2.Limit]struct{ is, do string }{
 	ec2.HeldMax:          {"its maximum", "Raise --max-workers at both nodes, or see under Machines why the current workers are idle."},
 	ec2.HeldQuota:        {"the account's quota", "The fleet retries automatically; ask AWS for a higher quota to get more workers."},

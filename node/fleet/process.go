@@ -29,7 +29,8 @@ const (
 	processIdle, processCutoff = "90s", "30s"
 )
 
-// processCloud runs workers as processes of this machine.
+// processCloud launches workers on demand as processes of this machine (--fleet process), instead of on
+// EC2.
 type processCloud struct {
 	cfg   Config
 	deps  *Deps
@@ -84,7 +85,6 @@ func (c *processCloud) Begin(context.Context) (ec2.Config, ec2.Deps, error) {
 
 func (c *processCloud) End() error { return errors.Join(c.cloud.Close(), c.out.Close()) }
 
-// workerCommand is the command of a worker.
 func (c *processCloud) workerCommand(program string) []string {
 	argv := []string{program, "worker", "--name", "{name}", "--node", c.deps.URL, "--cores", "1",
 		"--idle-timeout", processIdle, "--cutoff-timeout", processCutoff, "--log-format", "text", "--log-level", "warn"}
@@ -97,8 +97,9 @@ func (c *processCloud) workerCommand(program string) []string {
 	return argv
 }
 
-// runsPrograms reports whether workers run registered programs: only with authentication, since
-// otherwise any caller could register a program.
+// runsPrograms reports whether workers run the programs of "program add": only if the node requires
+// tokens, since otherwise any caller could add a program. deps.Keys has the node's certificate and token
+// keys.
 func (c *processCloud) runsPrograms() bool { return c.deps.Keys != nil && c.deps.Keys.Tokens() }
 
 // workerEnv returns a worker's environment: this process's without the node's settings, plus a

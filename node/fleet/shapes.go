@@ -14,7 +14,7 @@ import (
 // regularType matches the types whose size follows from the name: family, multiple and size.
 var regularType = regexp.MustCompile(`^([cmr])[5-9][a-z-]*\.(?:metal-)?([0-9]*)(medium|large|xlarge|xl)$`)
 
-// shapesOf returns upper bounds on a worker's resources for each instance type. A resource not
+// shapesOf returns upper bounds on a worker's cores and memory for each EC2 instance type. A resource not
 // implied by the name is unlimited until reported by a worker of the type.
 func shapesOf(types []string) ec2.Shapes {
 	out := ec2.Shapes{}

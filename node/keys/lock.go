@@ -8,8 +8,8 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// lock waits for an exclusive lock on the directories, so concurrent updates are not lost. Readers
-// need no lock, since files are replaced atomically.
+// lock waits for an exclusive lock on directories of certificates and tokens, so concurrent updates are
+// not lost. Readers need no lock, since files are replaced atomically.
 func lock(folders ...string) (unlock func(), err error) {
 	var held []*os.File
 	unlock = func() {

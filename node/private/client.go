@@ -20,7 +20,8 @@ const (
 	probeTimeout  = time.Second
 )
 
-// Client returns a client for the node, whichever process is hosting.
+// Client returns a client for the private node: the user's own node, which runs inside whichever
+// "workmanager run" process started first (the hosting process) and listens on a Unix socket.
 func (n *Node) Client() *client.Client {
 	t := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -36,7 +37,6 @@ func (n *Node) Client() *client.Client {
 	return &client.Client{URLs: []string{"http://localhost"}, HTTP: &http.Client{Transport: countingTransport{t, n}}}
 }
 
-// countingTransport maintains Node.pending.
 type countingTransport struct {
 	*http.Transport
 	node *Node

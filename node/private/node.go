@@ -32,7 +32,6 @@ const (
 // Hint is the fix for every problem with the state directory.
 const Hint = "set XDG_STATE_HOME to another directory on a local disk"
 
-// Config configures a Node. All fields are required.
 type Config struct {
 	Dir       string // the state directory
 	MaxOutput int64  // the node's size limit for an output
@@ -44,7 +43,8 @@ type Config struct {
 	Lost func(error)
 }
 
-// Node is one process's access to the private node. It is safe for concurrent use.
+// Node is one process's access to the private node, which keeps the jobs of one user's runs. The first
+// process to connect hosts the node; others use a Unix socket. Node is safe for concurrent use.
 type Node struct {
 	cfg        Config
 	closing    context.Context
@@ -186,7 +186,6 @@ func (n *Node) tryConnect(isOverdue bool) (_ net.Conn, poll time.Duration, _ err
 	return conn, lockPoll, nil
 }
 
-// prepare creates the directories, once.
 func (n *Node) prepare() (err error) {
 	if n.socket != "" {
 		return nil

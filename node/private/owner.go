@@ -18,9 +18,10 @@ import (
 	"workmanager/jobs/store"
 )
 
-// A host (a machine) owns the state directory while any of the host's processes has a record in
-// owners/. A process first creates a record and then lists the other records, and withdraws on
-// finding another host's. Of two hosts starting together, at least one therefore sees the other.
+// The state directory has a SQLite database and may be on NFS, so only one host (machine) may use the
+// directory at a time. A host is the owner while any of the host's processes has a record, a file in
+// owners/. A process first creates a record and then lists the others, and withdraws on finding another
+// host's. Of two hosts starting together, at least one therefore sees the other.
 //
 // A record is stale when the heartbeat has not changed for a while on the observer's own clock.
 // Taking over means deleting the record, which is how the previous owner learns of the loss.
@@ -165,9 +166,8 @@ func (o *owner) foreign() (*record, error) {
 	return o.foreign()
 }
 
-// evict deletes the stale record of the hosting process, which may be frozen with the database
-// open. The record is first renamed, so only a single waiting process wins and the others keep
-// waiting.
+// evict deletes the stale record of the process that has the database open, and may be frozen. The record
+// is first renamed, so only a single waiting process wins and the others keep waiting.
 func (o *owner) evict(r record) error {
 	renamed := r
 	renamed.nonce = o.self.nonce

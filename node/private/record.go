@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// record identifies a process using the state directory. The fields make up the name of the
-// record's file, and so appear atomically and even on a full disk. The content is the heartbeat.
+// record identifies a process using the state directory of "workmanager run". The fields make up the name
+// of a file, and so appear atomically and even on a full disk. The file's content is a heartbeat.
 type record struct {
 	host     string
 	pid      int

@@ -23,8 +23,8 @@ var (
 	runPattern       = regexp.MustCompile(`^[0-9a-f]{32}$`)
 )
 
-// leftovers returns the files in the state directory left by killed processes. The calling process
-// has not written any file there yet.
+// leftovers returns the temporary output files that killed runs have left in the state directory. Each
+// live process has a record in o's directory. The calling process has not written any file yet.
 func leftovers(dir string, o *owner) []string {
 	// The files are listed before the processes, so every live writer is seen.
 	var paths, runs []string

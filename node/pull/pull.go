@@ -1,5 +1,6 @@
-// Package pull implements the consuming pull, which returns results not yet delivered to a client, across both nodes.
-// Each result is delivered exactly once while the nodes are connected, and at least once after any failure.
+// Package pull implements the consuming pull, which returns the undelivered results of hash jobs of both
+// nodes. Each result is delivered exactly once while the nodes are connected, and at least once after any
+// failure.
 //
 // A result is marked as pulled only after the response has been written. Until then, the result's
 // home node holds it in memory, which hides it from other pulls. If the response is interrupted, a
@@ -58,7 +59,7 @@ type Peer interface {
 	// First reports whether this node has the smaller name.
 	First() bool
 	Pull(ctx context.Context, c peersync.PullCall) (peersync.PullReply, error)
-	// HasRow waits briefly for the peer to store the row at position l of this node's feed.
+	// HasRow waits briefly for the peer to store a job's row, at position l of this node's feed (commit log).
 	HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durability
 	// ReadTo waits briefly for this node to read the peer's feed up to l.
 	ReadTo(ctx context.Context, l jobs.LSeq) bool
@@ -310,7 +311,6 @@ func (a *Answer) peerHasMark(ctx context.Context, id jobs.ID) bool {
 	return err == nil && at > 0 && a.n.Peer.HasRow(ctx, id, at).Both
 }
 
-// release ends the holds of the answer.
 func (a *Answer) release(ctx context.Context) {
 	if a.localHold != 0 {
 		a.n.Store.Release(a.localHold)

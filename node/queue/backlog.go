@@ -11,8 +11,8 @@ import (
 	"workmanager/jobs"
 )
 
-// The fleet's scheduler reads the pair's backlog from the queue, and sends orders to workers
-// through the queue.
+// The scheduler, which scales the fleet of EC2 workers, reads the backlog of hash jobs from the queue. The
+// scheduler's orders (drain, or exit when idle) reach the workers in the queue's responses.
 var _ ec2.Backlog = (*Queue)(nil)
 
 // maxInstanceName bounds the names of workers that may belong to the fleet: the nodes exchange the
@@ -25,7 +25,6 @@ func isFleetWorker(w *jobs.Worker) bool {
 	return w.Instance != "" && isFleetName(w.Name)
 }
 
-// isFleetName reports whether an instance of a fleet may have this name.
 func isFleetName(name string) bool {
 	return len(name) <= maxInstanceName && (strings.HasPrefix(name, "i-") || strings.HasPrefix(name, ec2.ProcessPrefix))
 }
@@ -110,7 +109,6 @@ func (q *Queue) Orders(w jobs.Worker) jobs.Orders { return q.roster.TakeOrders(w
 // Barred reports whether a remote worker is draining or quarantined.
 func (q *Queue) Barred(name string) bool { return q.roster.IsBarred(name) }
 
-// IsQuarantined reports whether a remote worker is quarantined.
 func (q *Queue) IsQuarantined(name string) bool { return q.roster.IsQuarantined(name) }
 
 // answerDraining reports whether a worker is draining. The call returns at once to deliver the order, but

@@ -9,10 +9,10 @@ import (
 	"workmanager/web/api"
 )
 
-// cache holds the newest results by data and iterations, so that a repeated job completes at once.
-// A ring evicts the oldest entry. The cache is in memory because a disk index over random v1 values
-// would cost more than the rest of a completion. Long chains are also indexed by data alone, so a
-// longer job can resume from a shorter job's result. The cache is safe for concurrent use.
+// cache holds the newest results of hash jobs, so that a repeated job completes at once. A hash job is a
+// chain: SHA-512 iterated from v1, the hash of the data. Long chains are also indexed by v1 alone, so a
+// longer job can resume from a shorter job's result. A ring evicts the oldest entry. A disk index over
+// random v1 values would cost more than the rest of a completion. The cache is safe for concurrent use.
 type cache struct {
 	mu         sync.Mutex // guards the fields up to max
 	index      map[work]int32
@@ -131,7 +131,6 @@ func (c *cache) addEnd(w work) {
 	c.ends[w.chain] = ends
 }
 
-// removeEnd reverts addEnd. c.mu is held.
 func (c *cache) removeEnd(w work) {
 	ends := c.ends[w.chain]
 	i, found := slices.BinarySearch(ends, w.iterations)
@@ -213,7 +212,6 @@ func (c *cache) startWarming() func() {
 	}
 }
 
-// len returns the number of cached results.
 func (c *cache) len() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,8 +13,9 @@ import (
 	"workmanager/node/commit"
 )
 
-// A completion wins over a cancel (jobs.Merge), and a node with the cancel no longer completes the
-// job. So a cancel is final once replicated, unless the peer completed the job before.
+// A job may be cancelled at this node while the other node, the peer, completes the job. The completion
+// wins (jobs.Merge), and a node with the cancel no longer completes the job. So a cancel is final only
+// after replication and a check for a completion at the peer. This file does both before the response.
 
 const (
 	// completedTopic is the peer query for which of some jobs are completed. The argument and the
@@ -85,7 +86,6 @@ func (q *Queue) awaitRow(ctx context.Context, id jobs.ID, ok func(jobs.Row) bool
 	}
 }
 
-// completedAtPeer returns which of the jobs the peer has completed.
 func (q *Queue) completedAtPeer(ctx context.Context, of []*jobs.Outcome) (map[jobs.ID]bool, error) {
 	ids, completed := make([]jobs.ID, len(of)), map[jobs.ID]bool{}
 	for i, o := range of {

@@ -5,9 +5,9 @@ import (
 	"workmanager/jobs/store"
 )
 
-// The lease table follows the rows: the store's writer reports every commit, in order and
-// before the write returns. So the caller of a write finds the table updated. The only other
-// source of jobs for the table is a page read from disk.
+// The lease table is the in-memory queue of the open hash jobs that this node may lease (Job.Home); the
+// window bounds the table's size. This file keeps the table in step with the database. The store reports
+// every commit in order, before the write returns. Other jobs enter only in pages read from disk.
 
 // CommitListener passes the store's commits to a queue created after the store.
 type CommitListener struct {
@@ -140,7 +140,6 @@ func (q *Queue) beginRead() *pageRead {
 	return r
 }
 
-// cancelRead ends a read without adding the jobs.
 func (q *Queue) cancelRead(r *pageRead) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

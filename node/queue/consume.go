@@ -13,9 +13,11 @@ import (
 	"workmanager/web"
 )
 
-// HandOut returns results not yet pulled by any client: first this node's, then the peer's if more
-// are needed. Repeating a key returns the same results at either node. See web.Queue, and package
-// pull for why none is lost.
+// This file serves consuming pulls: requests that return each result of a hash job to only one caller,
+// whether sent to this node or to the other node, the peer. A key is the request's Idempotency-Key.
+
+// HandOut returns results not yet pulled: first this node's, then the peer's. Repeating a key returns the
+// same results at both nodes. See package pull for why no result is lost.
 func (q *Queue) HandOut(ctx context.Context, top int, key string) (web.HandOut, error) {
 	if err := q.pair.CheckWritable(ctx); err != nil {
 		return web.HandOut{}, err
@@ -82,7 +84,6 @@ func (q *Queue) Consume(ctx context.Context, top int, key string) ([]jobs.Result
 	return h.Results, h.Durability, nil
 }
 
-// PullHere runs this node's part of a consuming pull at the peer. See sync.Host.
 func (q *Queue) PullHere(ctx context.Context, c peersync.PullCall) (peersync.PullReply, error) {
 	return q.pulls.Serve(ctx, c)
 }
@@ -138,8 +139,6 @@ func (q *Queue) ConsumeHere(ctx context.Context, top int, key string, again bool
 	return q.store.Consume(ctx, jobs.ViewOf(ctx), top, key)
 }
 
-// consumeAtPeer requests results of the peer's jobs. The result is empty if the peer is unreachable
-// or fails.
 func (q *Queue) consumeAtPeer(ctx context.Context, top int, key string, again bool) []jobs.Result {
 	var out []jobs.Result
 	for len(out) < top && q.pair.Connected() {

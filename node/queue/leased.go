@@ -10,6 +10,9 @@ import (
 	peersync "workmanager/sync"
 )
 
+// The leases of hash jobs are in memory (q.table) and not replicated. So a list of leased jobs combines
+// this node's leases with the leases of the other node, the peer.
+
 // maxScanned bounds the leases examined per page of a filtered list.
 const maxScanned = 1024
 
@@ -18,7 +21,6 @@ const maxLeasedTasks = 10_000
 
 var _ peersync.Leaser = (*Queue)(nil)
 
-// LeasedHere returns the jobs leased at this node. See sync.Leaser.
 func (q *Queue) LeasedHere(ctx context.Context, of []jobs.ID, after jobs.ID, most int) (peersync.LeasedPage, error) {
 	q.mu.Lock()
 	ids := q.table.LeasedIDs()
@@ -120,7 +122,6 @@ func (q *Queue) mergeOwnRows(ctx context.Context, theirs []jobs.View) error {
 	return nil
 }
 
-// mergePeerLeases adds the peer's leases to a page.
 func (q *Queue) mergePeerLeases(ctx context.Context, page []jobs.View) {
 	var open []jobs.ID
 	at := map[jobs.ID]int{}
@@ -146,7 +147,6 @@ func (q *Queue) mergePeerLeases(ctx context.Context, page []jobs.View) {
 
 func compareID(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
 
-// LeasedChains returns how many chains are leased at both nodes.
 func (q *Queue) LeasedChains() (n int64) {
 	if p := q.pair.Peer(); p.LoadFresh {
 		n = p.Load.Leased

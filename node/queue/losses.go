@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs/store"
 )
 
-// loss is an expired lease: the worker is presumed lost.
+// loss is an expired lease of a hash job: the worker is presumed lost. Too many losses fail the job.
 type loss struct {
 	jobs.Lease // Start is the last reported progress
 	attempts   uint32

@@ -8,8 +8,7 @@ import (
 	"workmanager/jobs"
 )
 
-// meter counts events and computes the rates of the last ten seconds. It is safe for
-// concurrent use.
+// meter counts this node's hash jobs and iterations, and computes rates. meter is safe for concurrent use.
 type meter struct {
 	enqueued, completed atomic.Int64
 	iterations          atomic.Uint64
@@ -28,7 +27,6 @@ const ratesWindow = 10 * time.Second
 // Rates are per second, over the last ten seconds.
 type Rates struct{ Enqueued, Completed, Iterations float64 }
 
-// countEnqueued counts new jobs and their iterations.
 func (m *meter) countEnqueued(out []jobs.Outcome) {
 	fresh, done, iterations := int64(0), int64(0), 0.0
 	for i := range out {

@@ -31,8 +31,9 @@ const (
 	MinMeasured = 10 * time.Second
 )
 
-// Flow holds rates per second. Over is the measurement period of Iterations and Completed; Idle is
-// how long open jobs have made no progress.
+// Flow holds rates per second of hash jobs: Completed and Arriving in jobs, Iterations and Incoming in
+// iterations. Over is the period of Iterations and Completed; Idle is how long open jobs have not
+// progressed.
 type Flow struct {
 	Iterations, Completed float64
 	Arriving, Incoming    float64

@@ -14,8 +14,8 @@ import (
 // here, if this node has workers.
 const stealMinIterations = 1000
 
-// The queue calls the replication engine directly; the engine calls the queue through
-// these interfaces.
+// This file answers the replication engine, which acts for the other node (the peer): this node's load,
+// single jobs, waiting hash jobs to give away, and quarantines (workers barred from leases).
 var (
 	_ peersync.Host        = (*Queue)(nil)
 	_ peersync.Quarantiner = (*Queue)(nil)
@@ -26,22 +26,18 @@ func (q *Queue) Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum) {
 	return q.verifier.Quarantines()
 }
 
-// TakeQuarantines merges rows of the peer. See sync.Quarantiner.
 func (q *Queue) TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) error {
 	return q.verifier.TakeQuarantines(ctx, rows)
 }
 
-// QuarantineList returns every row. See web.Quarantine.
 func (q *Queue) QuarantineList(ctx context.Context) (api.QuarantineList, error) {
 	return q.verifier.QuarantineList(ctx)
 }
 
-// OrderQuarantine adds or lifts a quarantine. See web.Quarantine.
 func (q *Queue) OrderQuarantine(ctx context.Context, do, worker, by, reason string) error {
 	return q.verifier.OrderQuarantine(ctx, do, worker, by, reason)
 }
 
-// Load returns the load of this node. See sync.Host.
 func (q *Queue) Load() peersync.Load {
 	mine, f := q.store.CountsOf(q.node), q.meter.lastFlow()
 	q.mu.Lock()

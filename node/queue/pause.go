@@ -6,7 +6,7 @@ import (
 	"workmanager/jobs"
 )
 
-// FollowPauses applies the stored pauses to hash jobs.
+// FollowPauses stops or resumes the leasing of hash jobs to match the stored state of "queue pause".
 func (q *Queue) FollowPauses(ctx context.Context) error {
 	pauses, err := q.store.Pauses(ctx)
 	if err != nil {

@@ -9,12 +9,12 @@ import (
 	"workmanager/jobs/store"
 )
 
-// lowerPage is how many jobs of each lower priority are kept in memory while more urgent jobs fill
-// the window.
+// lowerPage is how many hash jobs of each lower priority are kept in the lease table while more urgent
+// jobs fill the table. The table is the part of the queue in memory, and q.window bounds the table's size.
 const lowerPage = 16
 
-// updateOutlook gives the lease table the number of vector lanes of all workers, and the work
-// waiting on disk. open is the remaining work of this node's open jobs. q.mu is held.
+// updateOutlook tells the lease table how many jobs all workers can hash at once (SIMD lanes), and how
+// much work waits on disk. open is the remaining work of this node's open jobs. q.mu is held.
 func (q *Queue) updateOutlook(open jobs.Work) {
 	lanes := 0
 	for _, s := range q.workers {

@@ -30,7 +30,10 @@ const (
 	suspendedAfter = 2 * time.Second
 )
 
-// Queue combines the store, the lease table and the peer. It is safe for concurrent use.
+// Queue enqueues hash jobs and leases the jobs to workers. The store has all jobs, replicated to the other
+// node (the peer). The lease table has this node's next jobs and the leases, in memory; the window bounds
+// the table's size. The verifier recomputes results and quarantines (bars) wrong workers. Queue is safe
+// for concurrent use.
 type Queue struct {
 	node       string
 	advertise  string // address of the API, host:port; "" or without a host if unknown
@@ -82,7 +85,6 @@ type workerInfo struct {
 	leasedAt time.Time // time of the first lease at this node
 }
 
-// Config configures a queue.
 type Config struct {
 	// Peer configures the link to the other node. The queue also uses the fields Node, API, Retention,
 	// Now and Log.
@@ -124,13 +126,11 @@ func New(cfg Config, s *store.Store, l *CommitListener) (*Queue, error) {
 	return q, errors.Join(q.verifier.Restore(context.Background()), q.FollowPauses(context.Background()))
 }
 
-// Pair returns the replication engine.
 func (q *Queue) Pair() *peersync.Engine { return q.pair }
 
 // Shared returns the parts shared with program jobs.
 func (q *Queue) Shared() (*commit.Committer, *commit.Workers) { return q.commit, q.roster }
 
-// Write calls commit.Committer.Write.
 func (q *Queue) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, write func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
 	return q.commit.Write(ctx, ids, ack, write)
 }
@@ -231,7 +231,6 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 	}
 }
 
-// addWaiters adds n to the number of long polls.
 func (q *Queue) addWaiters(n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -68,8 +68,8 @@ func (q *Queue) JobReplicated(ctx context.Context, id jobs.ID, wait time.Duratio
 	}
 }
 
-// job returns the job as either node would show it. The lease of a hash job is known only to the
-// job's home.
+// job returns a job, with the same result at both nodes. Only the job's home, the node allowed to lease
+// the job, knows the lease of a hash job, so job may ask the other node (the peer).
 func (q *Queue) job(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	stored, err := q.commit.Job(ctx, id)
 	if err != nil || stored.Kind != "" || stored.Durability.Reason == commit.ReasonPeerOnly {
@@ -145,7 +145,6 @@ func (q *Queue) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, erro
 	return jobs.List{Jobs: views, Cursor: next, More: more, Apart: q.pair.Missing()}, nil
 }
 
-// Pull returns the newest results. See web.Reader.
 func (q *Queue) Pull(ctx context.Context, top int) ([]jobs.Result, error) {
 	return q.store.Newest(ctx, jobs.ViewOf(ctx), top)
 }

@@ -12,6 +12,9 @@ import (
 	peersync "workmanager/sync"
 )
 
+// Each hash job belongs to one node of the pair, and only that node leases the job. This file moves jobs
+// here from the other node, the peer: by takeover if the peer is dead, by stealing if the peer is busy.
+
 const (
 	// stealAfter is the minimum duration of the peer's backlog for an idle node to steal from a short
 	// queue. With less work the peer soon starts the jobs itself.
@@ -20,7 +23,6 @@ const (
 	shareInterval = 500 * time.Millisecond
 )
 
-// balance is the state of Rebalance.
 type balance struct {
 	stealAt, shareAt time.Time // earliest next attempt
 	takenOverEarly   []jobs.ID // taken over while there was work here
@@ -54,7 +56,6 @@ func (q *Queue) takeOver(ctx context.Context, c jobs.Capacity, by time.Time) ([]
 	return taken, nil
 }
 
-// acquireTakeOver tries to acquire the semaphore for takeovers.
 func (q *Queue) acquireTakeOver(ctx context.Context, waits bool) bool {
 	select {
 	case q.takeOverSlot <- struct{}{}:
@@ -100,8 +101,7 @@ func (q *Queue) takeOverEarly(ctx context.Context, cores int) error {
 	return err
 }
 
-// rebalance finds work for idle workers, by taking over a dead peer's jobs or stealing from a live
-// peer.
+// rebalance finds work for idle workers.
 func (q *Queue) rebalance(ctx context.Context) error {
 	q.mu.Lock()
 	if may := q.pair.MayLease(); may && q.leasingBlocked {

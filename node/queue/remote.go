@@ -9,8 +9,9 @@ import (
 	"workmanager/jobs/store"
 )
 
-// A remote worker may crash, or reconnect after the leases have expired, and reports to either
-// node.
+// A remote worker may report on a hash job to this node or to the other node (the peer), and after the
+// lease has expired. This file decides the verdict: whether the worker may continue. A job's home is the
+// node allowed to lease the job. A worker with an empty Instance is inside this process.
 
 // maxPeerQueries bounds the peer queries for one report.
 const maxPeerQueries = 64
@@ -23,7 +24,6 @@ func ttlOf(w jobs.Worker) time.Duration {
 	return leaseTTL
 }
 
-// admit rejects a new worker beyond maxWorkers.
 func (q *Queue) admit(w jobs.Worker) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

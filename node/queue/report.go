@@ -9,9 +9,9 @@ import (
 	"workmanager/jobs/store"
 )
 
-// Report applies a worker's reports on leases. See worker.Source. A correct value is accepted from
-// any worker at any time; only the holder of a valid lease may fail a job, or renew or release the
-// lease.
+// Report applies a worker's reports on leased hash jobs to the in-memory lease table and to the store, and
+// returns a verdict for each: continue or stop. A final hash (value) is accepted from any worker at any
+// time; only the holder of a valid lease may fail a job, or renew or release the lease.
 func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error) {
 	if err := q.admit(w); err != nil {
 		return nil, err
@@ -92,8 +92,7 @@ func (q *Queue) applyReports(w jobs.Worker, batch []jobs.Report) *reportBatch {
 	return out
 }
 
-// resolveReports turns the committed facts into verdicts (the responses to the worker), and reports
-// whether a value must be recomputed.
+// resolveReports derives the verdicts from the commit, and reports whether a value must be recomputed.
 func (q *Queue) resolveReports(r *reportBatch, effects []store.Effect) (doubted bool) {
 	done := int64(0)
 	q.mu.Lock()

@@ -37,8 +37,8 @@ func (q *Queue) Retain(ctx context.Context) error {
 	}
 }
 
-// Expire raises the floor (the time before which ended jobs are deleted) unless the peer's
-// agreement is needed, and deletes the jobs below the floor in batches.
+// Expire deletes the ended jobs older than the floor, a cutoff time. Expire raises the floor only if the
+// other node need not agree. Old open jobs are first refreshed, to stay above the floor.
 func (q *Queue) Expire(ctx context.Context) error {
 	now := q.now()
 	for range refreshSlices {
@@ -70,7 +70,6 @@ func (q *Queue) Expire(ctx context.Context) error {
 	return nil
 }
 
-// warm fills the cache with the newest results.
 func (q *Queue) warm(ctx context.Context) error {
 	if q.cache.max == 0 {
 		return nil

@@ -9,8 +9,9 @@ import (
 	"workmanager/jobs/store"
 )
 
-// Wrong progress is rolled back in the table at once, and then in the row, so neither a restart nor
-// the peer resumes from a wrong value.
+// A hash job's progress is wrong if a faulty worker reported the progress. The job is then rolled back: at
+// once in the in-memory lease table, and then in the job's stored row, so that neither a restarted node
+// nor the other node resumes from a wrong hash.
 
 // rollback is a rollback not yet committed to the row. If unconditional, this node does not lease
 // the job, and all progress in the row is dropped.
@@ -37,8 +38,7 @@ func (q *Queue) Rollbacks(id jobs.ID) (uint32, bool) {
 	return q.table.Restarts(id)
 }
 
-// Rollback resets a job to v1, the start of the chain, in the lease table and in the store. A
-// failed commit is retried later.
+// Rollback resets a job to the first hash. A failed commit is retried later.
 func (q *Queue) Rollback(ctx context.Context, id jobs.ID) {
 	q.mu.Lock()
 	b, here := q.table.RollbackToStart(id)
@@ -53,8 +53,7 @@ func (q *Queue) Rollback(ctx context.Context, id jobs.ID) {
 	}
 }
 
-// Revoke ends the leases of the matching workers and forgets the workers. See
-// verify.Host.
+// Revoke ends the leases of the matching workers and forgets the workers. See verify.Host.
 func (q *Queue) Revoke(match func(worker string) bool, locked func()) int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -9,12 +9,11 @@ import (
 const (
 	// stepInterval is how often leases are checked for expiry.
 	stepInterval = 100 * time.Millisecond
-	// rebalanceInterval is how often this node looks for work at the peer for idle
-	// workers.
+	// rebalanceInterval is how often this node asks the other node (the peer) for jobs for idle workers.
 	rebalanceInterval = 50 * time.Millisecond
 )
 
-// Run expires leases, fills the window and samples the rates until ctx is done.
+// Run expires leases, loads queued hash jobs from disk and samples the rates until ctx is done.
 func (q *Queue) Run(ctx context.Context) error {
 	tick := time.NewTicker(stepInterval)
 	defer tick.Stop()
@@ -70,7 +69,7 @@ func (q *Queue) Rebalance(ctx context.Context) error {
 	}
 }
 
-// Verify recomputes values until ctx is done.
+// Verify recomputes a sample of the workers' results until ctx is done.
 func (q *Queue) Verify(ctx context.Context) error { return q.verifier.Run(ctx) }
 
 // Stop ends all long polls; new requests are still served.

@@ -10,7 +10,8 @@ import (
 	"workmanager/web/api"
 )
 
-// Stats holds counters and rates. The cost of reading Stats does not depend on the number of jobs.
+// Stats holds this node's counters and rates for hash jobs. The cost does not depend on the number of
+// jobs.
 type Stats struct {
 	Leased  int
 	Unsaved jobs.Work          // iterations done under leases and not yet durable
@@ -32,7 +33,6 @@ type Stats struct {
 	Audit api.AuditStatus
 }
 
-// Stats returns the figures as of now.
 func (q *Queue) Stats(now time.Time) Stats {
 	s := Stats{
 		PerSecond: q.meter.rates(now), Flow: q.meter.lastFlow(),

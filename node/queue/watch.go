@@ -92,7 +92,6 @@ func (w *watch) committed(changed []jobs.Changed) {
 	}
 }
 
-// notify wakes the callers waiting for a result of the owner. mu is held.
 func (w *watch) notify(owner string) {
 	if r := w.results[owner]; r != nil {
 		close(r.ch)

@@ -17,9 +17,9 @@ const (
 	noPriority = -1
 )
 
-// window is the bounded part of the queue in memory. The lease table holds the first jobs in lease
-// order; window tracks whether more wait on disk, and where. More jobs are read after readTo, page
-// by page. Queue.mu guards the window.
+// window bounds the part of the hash job queue that is in memory. The lease table (Queue.table) holds the
+// first jobs in lease order; window tracks whether more wait on disk, and where. More jobs are read after
+// readTo, page by page. Queue.mu guards the window.
 type window struct {
 	size, page int // queued jobs in memory, and jobs per read
 
@@ -31,7 +31,6 @@ type window struct {
 	closingGap        bool        // new jobs enter at once while earlier jobs are read
 }
 
-// newWindow returns an empty window: all jobs may wait on disk.
 func newWindow(size, page int) window {
 	return window{size: size, page: page, moreOnDisk: true, skippedAbove: noPriority, skippedDuringRead: noPriority}
 }

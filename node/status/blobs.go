@@ -8,8 +8,8 @@ import (
 	"workmanager/web/api"
 )
 
-// explainTransfer describes a blob of the job that only one node of the pair has. It returns ""
-// if there is no such blob.
+// explainTransfer describes a program job's blob (input, file or output) that only one of the two nodes
+// has, or returns "". v.Arriving names the node from which this node is still copying the job.
 func (r *Reader) explainTransfer(ctx context.Context, v *jobs.View, peer *api.PeerStatus) (string, error) {
 	obstacle := ""
 	if peer.Session == "down" {

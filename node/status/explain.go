@@ -11,7 +11,8 @@ import (
 	"workmanager/web/api"
 )
 
-// Explain returns the reasons for a job's current state. See web.Insight.
+// Explain says in sentences why a job is in the current state. A job with a Kind is a program job; the
+// rest of this file is about hash jobs. A job's home is the node that may lease the job.
 func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, error) {
 	v, err := r.queue.Job(ctx, id, 0)
 	if err != nil {
@@ -60,7 +61,6 @@ func addReason(e *api.Explanation, format string, args ...any) {
 	e.Reasons = append(e.Reasons, fmt.Sprintf(format, args...))
 }
 
-// explainEnd explains a completed, failed or cancelled job.
 func explainEnd(e *api.Explanation, v jobs.View) {
 	took := v.DoneAt.Sub(v.CreatedAt)
 	switch v.Rank {
@@ -96,7 +96,6 @@ func formatDuration(d time.Duration) string {
 	return formatAge(d)
 }
 
-// explainLease explains a leased hash job.
 func explainLease(e *api.Explanation, v jobs.View) {
 	percent := 100 * (v.Done / 1024) / max(v.Iterations/1024, 1) // scaled down to avoid overflow
 	if v.Iterations < 1<<20 {

@@ -15,7 +15,9 @@ import (
 // maxAhead is where counting stops when computing a job's position in the queue.
 const maxAhead = 10_000
 
-// explainTask explains a program job.
+// explainTask says in sentences why a program job is in the current state. A job's kind is the name by
+// which workers ask for jobs; a worker that asks "offers" the kind. A registered program is a command
+// stored at the nodes, for the fleet (the workers that the nodes launch).
 func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.View, st *api.Status) error {
 	if v.Task == nil { // purged
 		explainEnd(e, v)
@@ -106,7 +108,6 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 	return nil
 }
 
-// explainQueuedTask explains a program job that only needs a worker.
 func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *jobs.View, st *api.Status, kind *api.KindStatus) error {
 	programs, err := r.store.Programs(ctx)
 	if err != nil {

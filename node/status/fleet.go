@@ -13,7 +13,8 @@ import (
 	"workmanager/web/api"
 )
 
-// countBooting returns the number of instances that are starting.
+// This file words the state of the fleet: the worker machines (instances) that the scheduler launches.
+
 func countBooting(s *api.Status) (n int) {
 	for _, i := range s.Fleet.Instances {
 		if i.State == "pending" || i.State == "booting" {
@@ -51,7 +52,6 @@ func describeBooting(s *api.Status) string {
 	return text + ", not connected " + formatAge(oldest) + " after launch"
 }
 
-// hasNoFleet reports whether this node launches no instances.
 func hasNoFleet(f *api.FleetStatus) bool { return f.Kind == fleet.None || f.Kind == "" }
 
 // isUndecided reports whether the scheduler has yet to see the queued work.
@@ -99,7 +99,6 @@ func pausedReason(f *api.FleetStatus) string {
 	return reason
 }
 
-// advice returns the suggested fix for a fleet limit, or "".
 func advice(held string) string {
 	_, do := fleet.Limit(held)
 	return do

@@ -22,15 +22,14 @@ type forecastInput struct {
 	unreachable time.Duration
 }
 
-// Thresholds for the forecast states.
 const (
 	splitAfter   = 5 * time.Second
 	stalledAfter = time.Minute
 	holdingShare = 0.02 // arrivals within this fraction of the completion rate count as equal
 )
 
-// forecast estimates when the pair's hash jobs will finish. The CLI and the dashboard both show
-// the text returned here, so they cannot disagree.
+// forecast estimates when the hash jobs of both nodes will finish. The CLI and the dashboard both show the
+// text returned here, so the two cannot disagree. The peer is the other node.
 func forecast(s *api.Status, o forecastInput) api.Forecast {
 	f := queueForecast(s, o)
 	p := &s.Peer

@@ -10,7 +10,9 @@ import (
 	"workmanager/web/wire"
 )
 
-// addPauses adds the pauses to a status. A pause that covers all open jobs becomes the forecast.
+// addPauses adds the effects of "queue pause" to a status. A pause covers all jobs or one kind (a
+// program's name, or jobs.ChainKind for hash jobs). A pause that covers all open jobs becomes the
+// forecast.
 func (r *Reader) addPauses(ctx context.Context, st *api.Status) error {
 	pauses, err := r.store.Pauses(ctx)
 	if len(pauses) == 0 {

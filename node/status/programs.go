@@ -12,7 +12,8 @@ import (
 	"workmanager/web/api"
 )
 
-// addKinds adds the program jobs to a status and its forecast.
+// addKinds adds the program jobs, by kind (the name by which workers ask for jobs), to a status and to
+// both forecasts: Forecast for operators, and Plain, without the names of kinds, for clients.
 func (r *Reader) addKinds(st *api.Status, counts []jobs.KindCount) {
 	damage := r.store.Damage()
 	if len(counts) > 0 || damage.Blobs+damage.LostJobs > 0 {

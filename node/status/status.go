@@ -23,7 +23,6 @@ const oldestInterval = time.Second
 // shownDecisions is the number of recent scheduler decisions in a status.
 const shownDecisions = 5
 
-// Config holds the sources of a Reader.
 type Config struct {
 	Node, Version string
 	ReceiptKey    ed25519.PublicKey
@@ -40,7 +39,7 @@ type Config struct {
 	Fleet func(decisions int) api.FleetStatus
 	// Unfit returns why the fleet cannot run a job with the given needs, or "".
 	Unfit func(jobs.Needs) string
-	// Kinds returns the job counts per kind.
+	// Kinds returns the counts of program jobs per kind, the name by which workers ask for jobs.
 	Kinds func(context.Context) ([]jobs.KindCount, error)
 	// Offers returns the resources of each worker that requests jobs of j's kind and owner.
 	Offers func(j jobs.Job, registered bool) []jobs.Needs
@@ -56,7 +55,9 @@ type Config struct {
 	ProgramWorkers func() map[string]bool
 }
 
-// Reader builds the snapshot that the API, the dashboard, the CLI and the metrics show.
+// Reader builds the snapshot that the API, the dashboard, the CLI and the metrics show, from the store,
+// the queue of hash jobs, the link to the other node (the peer), and the fleet of workers that the nodes
+// launch.
 type Reader struct {
 	cfg     Config
 	queue   *queue.Queue
@@ -198,7 +199,6 @@ func (r *Reader) clients() api.ClientsStatus {
 	return c
 }
 
-// peer returns this node's view of the peer.
 func (r *Reader) peer(takenOver int64) api.PeerStatus {
 	if !r.pair.Paired() {
 		return api.PeerStatus{Session: api.SessionNone}
@@ -237,7 +237,6 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 	return st
 }
 
-// jobCount returns the number of hash jobs and program jobs in the store.
 func (r *Reader) jobCount() int64 {
 	n := r.store.Counts().Total()
 	for _, k := range r.store.Kinds() {
@@ -246,7 +245,6 @@ func (r *Reader) jobCount() int64 {
 	return n
 }
 
-// forecastInput collects the forecast's inputs that are not part of the status.
 func (r *Reader) forecastInput(now time.Time, q *queue.Stats, st *api.Status) forecastInput {
 	o := forecastInput{local: q.Flow, longestLeft: float64(q.LongestLeft), jobRate: q.JobRate}
 	if p := r.pair.Peer(); st.Peer.Heard {

@@ -7,7 +7,7 @@ import (
 	"workmanager/web/api"
 )
 
-// unconfined lists why registered programs run without a sandbox, sorted by cause.
+// unconfined counts, by cause, the workers that run programs from "program add" without a sandbox.
 func (r *Reader) unconfined() (list []api.Unconfined) {
 	counts := map[string]int{}
 	if cause := r.cfg.FleetUnconfined; cause != "" {

@@ -20,15 +20,15 @@ const (
 	holdersInterval = time.Second
 )
 
-// rank orders the workers for a job, the most promising first, so a retry goes to a worker likely to
-// succeed. Unrelated to jobs.Rank, the stored state of a job.
+// rank orders the workers for a program job, the most promising first, so a retry goes to a worker likely
+// to succeed. A "workmanager run" that submitted the job counts as a worker too. Unrelated to jobs.Rank.
 type rank int
 
 const (
 	rankSubmitter rank = iota // the run that submitted the job, if this is the last attempt
 	rankHealthy
 	rankFailing  // the worker's latest attempts at similar jobs have failed
-	rankSetAside // and the same jobs have succeeded on other workers; see records.go
+	rankSetAside // and the same jobs have succeeded on other workers
 	rankTried    // the worker has failed at this job
 )
 
@@ -133,7 +133,7 @@ func (t *Tasks) rankOf(worker string, j *jobs.Job, task *jobs.Task) rank {
 	return rankSetAside
 }
 
-// isSetAside reports whether a worker is set aside (see records.go) for any jobs of a run, or without a run.
+// isSetAside reports whether a worker has rankSetAside for any jobs of a run ("" for jobs without a run).
 func (t *Tasks) isSetAside(worker, run string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -174,7 +174,6 @@ func (t *Tasks) refreshHolders(ctx context.Context, now time.Time) {
 	}
 }
 
-// maxExclusions bounds the sentences of Exclusions.
 const maxExclusions = 5
 
 // Exclusions returns a sentence for each matching worker that is quarantined or set aside.

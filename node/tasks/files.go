@@ -37,8 +37,8 @@ func (t *Tasks) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
 	return f, err
 }
 
-// openBlob opens a blob of a job with openLocal, or else streams the blob from the peer. describe
-// returns a view's blob, and whether a job in the view's state has the blob.
+// openBlob opens a program job's input or output with openLocal, or else streams the blob from the other
+// node, the peer. describe returns a view's blob, and whether a job in the view's state has the blob.
 func (t *Tasks) openBlob(ctx context.Context, id jobs.ID, openLocal func(context.Context, jobs.Job) (jobs.File, error), describe func(*jobs.View) (jobs.File, bool)) (jobs.File, error) {
 	v, err := t.cfg.Commit.Job(ctx, id)
 	if err != nil {

@@ -11,7 +11,7 @@ func clampTTL(ttl time.Duration) time.Duration {
 	return min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease)
 }
 
-// Lease leases the next job matching a query, waiting up to q.Wait. See web.Tasks.
+// Lease leases the next program job of a kind (the name by which workers ask), waiting up to q.Wait.
 func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error) {
 	q.Owner, q.TTL = jobs.ViewOf(ctx), clampTTL(q.TTL)
 	if q.Kind != "" || q.Owner == "" && !jobs.Enrolled(ctx) {
@@ -62,7 +62,7 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 	}
 }
 
-// LeaseJob leases one job to its submitter. See web.Tasks.
+// LeaseJob leases one job to the job's submitter: a "workmanager run" that executes the job itself.
 func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
 	v, err := t.cfg.Commit.Job(ctx, id)
 	if err == nil {

@@ -9,9 +9,10 @@ import (
 	peersync "workmanager/sync"
 )
 
-// A lease is replicated with the job's row, which takes time. To keep both nodes from leasing one
-// job meanwhile, a node first claims the attempt: locally, and at the peer if the peer is the
-// arbiter (the node deciding conflicting claims; see sync.Dispatcher).
+// This file coordinates program jobs with the other node, the peer. A lease takes time to replicate. To
+// keep both nodes from leasing one job meanwhile, a node first claims the attempt: locally, and at the
+// peer if the peer decides conflicts (see sync.Dispatcher). The nodes also exchange workers and free
+// space.
 
 const (
 	// claimTTL is how long a claim lasts. If the claiming node dies, the job waits this long. If
@@ -30,7 +31,7 @@ type claim struct {
 	at time.Time
 }
 
-// Claim implements sync.Dispatcher.
+// Claim grants each claim that is the first for the attempt. See sync.Dispatcher.
 func (t *Tasks) Claim(claims []jobs.Claim) []bool {
 	first, now := make([]bool, len(claims)), t.cfg.Now()
 	t.mu.Lock()
@@ -172,7 +173,6 @@ func (t *Tasks) reservePeerSpace(n int64) (left int64, fits bool) {
 	return t.peer.Room, fits
 }
 
-// exchangeIfDue exchanges reports with the peer if the last exchange is exchangeInterval old.
 func (t *Tasks) exchangeIfDue(ctx context.Context) {
 	t.mu.Lock()
 	isDue := t.cfg.Now().Sub(t.peerAt).Abs() >= exchangeInterval

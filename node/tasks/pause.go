@@ -9,8 +9,8 @@ import (
 	"workmanager/jobs/store"
 )
 
-// SetPause pauses or resumes a kind, or all kinds if p.Kind is empty. SetPause returns the active
-// pauses, and is idempotent.
+// SetPause stops or resumes the leasing of a kind (the name by which workers ask for jobs), or of all jobs
+// if p.Kind is empty. SetPause returns the active pauses, and is idempotent.
 func (t *Tasks) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error) {
 	t.programsMu.Lock()
 	defer t.programsMu.Unlock()

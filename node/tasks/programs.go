@@ -12,13 +12,13 @@ import (
 	"workmanager/jobs"
 )
 
-// Programs returns the registered programs: versioned commands stored at the nodes, and the only
-// commands run by enrolled workers (workers with a node-issued credential). See web.Registry.
+// Programs returns the registered programs: versioned commands stored at the nodes, and the only commands
+// run by enrolled workers (workers with a node-issued credential). A job selects a program by the job's
+// kind, NAME or NAME@VERSION. A registration is stored and replicated as a job row.
 func (t *Tasks) Programs(ctx context.Context) (jobs.Programs, error) {
 	return t.cfg.Store.Programs(ctx)
 }
 
-// AddProgram registers a version. See web.Registry.
 func (t *Tasks) AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error) {
 	t.programsMu.Lock()
 	defer t.programsMu.Unlock()
@@ -140,7 +140,7 @@ func (t *Tasks) Allows(ctx context.Context, o *jobs.Order) error {
 	return err
 }
 
-// resolveAction is Program.Run for an encoded action.
+// resolveAction combines a registered program with a job's encoded action (arguments and files).
 func resolveAction(p *jobs.Program, action []byte) ([]byte, error) {
 	a, err := jobs.DecodeAction(action)
 	if err == nil {

@@ -8,6 +8,8 @@ import (
 	"workmanager/jobs"
 )
 
+// This file detects a broken worker: a worker whose failed program jobs then succeed on other workers.
+
 const (
 	// maxStrikes is how many failures in a row must pass on other workers before a worker is set aside:
 	// given similar jobs only if no other worker is active.
@@ -19,8 +21,8 @@ const (
 	reviewsPerStep = 32
 )
 
-// recordKey identifies a worker and a group of similar jobs. The run is included because a kind
-// such as python3 covers unrelated programs.
+// recordKey identifies a worker and a group of similar jobs. The run is included because a kind (a
+// program's name, such as python3) covers unrelated scripts.
 type recordKey struct{ worker, owner, kind, run string }
 
 func keyOf(worker string, j *jobs.Job, task *jobs.Task) recordKey {
@@ -34,7 +36,6 @@ type record struct {
 	at      time.Time // of the last failure or strike
 }
 
-// recordOutcomes updates the records with the attempts ended by reports.
 func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
 	now := t.cfg.Now()
 	t.mu.Lock()
@@ -45,7 +46,7 @@ func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
 			continue
 		}
 		last := o.Task.Tries[len(o.Task.Tries)-1]
-		if o.Task.IsRun(last.Worker) { // a run chooses its own jobs
+		if o.Task.IsRun(last.Worker) { // the worker is the submitting "workmanager run", which chooses its own jobs
 			continue
 		}
 		key := keyOf(last.Worker, &o.Job, o.Task)

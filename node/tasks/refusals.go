@@ -6,10 +6,11 @@ import (
 	"workmanager/jobs"
 )
 
-// RefuseOutput handles a failure to store an output. See web.Tasks.
+// RefuseOutput handles a program job's output that the node could not store, and returns the error for the
+// worker. A full disk is recorded, and an oversized output fails the job. ticket identifies the lease.
 func (t *Tasks) RefuseOutput(ctx context.Context, ticket string, size int64, why error) error {
 	isTooLarge := jobs.CodeOf(why) == jobs.CodeTooLarge
-	if t.cfg.Inbox != "" || !isTooLarge && !jobs.IsNoRoom(why) { // a run stops if its private node is full
+	if t.cfg.Inbox != "" || !isTooLarge && !jobs.IsNoRoom(why) { // only the node started by "run" has an inbox; that run stops
 		return why
 	}
 	if _, err := t.checkTicket(ctx, ticket); err != nil {
@@ -23,7 +24,7 @@ func (t *Tasks) RefuseOutput(ctx context.Context, ticket string, size int64, why
 		return why
 	case !isTooLarge:
 		err = t.cfg.Store.RecordRefusal(ctx, ticket, size, why.Error())
-	case !l.Task.IsLeasedToRun(): // a run still has the output, and decides itself
+	case !l.Task.IsLeasedToRun(): // a "workmanager run" with the lease still has the output, and decides
 		_, err = t.Report(ctx, []jobs.TaskReport{{Ticket: ticket, Error: jobs.OutputTooLarge(why).Error(), Final: true}})
 	}
 	if err != nil && ctx.Err() == nil {

@@ -8,9 +8,10 @@ import (
 	"workmanager/jobs"
 )
 
-// A lease reveals a job's variables and files, and the holder supplies the output. So a ticket (the signed token
-// of a lease) alone is not enough: the caller must be the job's owner, an operator, or the enrolled worker that
-// took the lease. Callers are compared by name, so a credential can be replaced meanwhile.
+// A lease reveals a program job's variables and files, and the holder supplies the output. So a ticket
+// (the signed token of a lease) alone is not enough: the caller must be the job's owner, an operator, or
+// the enrolled worker (with a node-issued credential) that took the lease. Callers are compared by name,
+// so a credential can be replaced meanwhile.
 
 // errNoLease must equal the store's error for a forged ticket, to avoid revealing the job.
 var errNoLease = jobs.Errorf(jobs.CodeNotFound, "no such lease; use the Workmanager-Lease header from the response to POST /v1/work/KIND")
@@ -18,7 +19,7 @@ var errNoLease = jobs.Errorf(jobs.CodeNotFound, "no such lease; use the Workmana
 // checkTicket returns the job of a ticket, or an error unless the caller may use its lease.
 func (t *Tasks) checkTicket(ctx context.Context, ticket string) (jobs.ID, error) {
 	id, err := t.cfg.Store.TicketJob(ticket)
-	if err != nil && t.pair.Paired() { // the peer may have a new key
+	if err != nil && t.pair.Paired() { // the other node may have a new key for signing tickets
 		if t.exchange(ctx) != nil && len(t.cfg.Store.TicketKeys()) == 1 {
 			return id, jobs.Errorf(jobs.CodeUnavailable, "cannot verify the lease, which the peer may have issued: %s", t.pair.Unasked()).Retry(time.Second)
 		}
@@ -45,8 +46,7 @@ func (t *Tasks) checkTicket(ctx context.Context, ticket string) (jobs.ID, error)
 	return id, err
 }
 
-// checkOwner returns an error if the caller is a client and j is not its own. With --clients all
-// a client sees such jobs.
+// checkOwner refuses a client that does not own j. With --clients all, a client sees such jobs.
 func checkOwner(ctx context.Context, j *jobs.Job) error {
 	if owner := jobs.OwnerOf(ctx); owner != "" && owner != j.Owner {
 		return jobs.Errorf(jobs.CodeForbidden, "job %s does not belong to client %q: only its owner or an operator may lease it or use its lease", j.ID, owner)

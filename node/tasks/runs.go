@@ -9,6 +9,10 @@ import (
 	peersync "workmanager/sync"
 )
 
+// Each process of "workmanager run" (an invocation) sends progress in heartbeats. This file records the
+// heartbeats and shares the heartbeats with the other node, the peer, so both nodes can show and cancel a
+// run.
+
 // forwardGap is the minimum time between two deliveries of heartbeats to the peer.
 const forwardGap = 25 * time.Millisecond
 
@@ -27,7 +31,7 @@ func (t *Tasks) Heartbeat(ctx context.Context, v jobs.Invocation) (jobs.Invocati
 	case t.newHeartbeat <- struct{}{}:
 	default:
 	}
-	if v.Ended { // a private node may stop before its next Step
+	if v.Ended { // the node that "run" started may stop before the next Step
 		t.saveLaunches(ctx)
 	}
 	return v, rows, nil
@@ -72,7 +76,6 @@ func (t *Tasks) peerTakesRuns(ctx context.Context) bool {
 	return takes && isFresh
 }
 
-// forwardHeartbeats sends new heartbeats to the peer until ctx is done.
 func (t *Tasks) forwardHeartbeats(ctx context.Context) {
 	for {
 		select {
@@ -85,7 +88,6 @@ func (t *Tasks) forwardHeartbeats(ctx context.Context) {
 	}
 }
 
-// ExchangeRuns implements sync.Dispatcher.
 func (t *Tasks) ExchangeRuns(theirs peersync.Runs) peersync.Runs {
 	t.importRuns(theirs)
 	return t.exportRuns()

@@ -18,7 +18,6 @@ type freezeDetector struct {
 	wasAbsent bool
 }
 
-// observe reads the clock.
 func (p *freezeDetector) observe(clock func() time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -34,8 +33,8 @@ func (p *freezeDetector) takeAbsence() (wasAbsent bool) {
 	return wasAbsent
 }
 
-// Step expires leases, retry delays, blobs and the holds of uploads. After a start, or after more
-// than a second in which neither Run nor Step has read the clock, each lease gets a full period.
+// Step expires the leases, retry delays, blobs (inputs and outputs) and unused uploads of program jobs.
+// After a start or a freeze of this process, each lease gets a full period.
 func (t *Tasks) Step(ctx context.Context) error {
 	t.cfg.Store.ExpireUploads()
 	t.expireClaims()

@@ -1,6 +1,7 @@
 // Package tasks leases program jobs to workers and stores their inputs and outputs. The store
 // implements the state changes of a job; this package adds long polls, the choice of a worker,
-// access checks, and the coordination with the peer (pair.go).
+// access checks, and the coordination with the other node, the peer. A job's kind is the name by which
+// workers ask for jobs.
 package tasks
 
 import (
@@ -24,7 +25,6 @@ const (
 	maxWorkers = 10_000
 )
 
-// Config configures Tasks.
 type Config struct {
 	Store   *store.Store
 	Commit  *commit.Committer // over the same store
@@ -32,8 +32,8 @@ type Config struct {
 	// OnPause is called after a pause has begun or ended. Pauses apply to hash jobs too.
 	OnPause func(context.Context) error
 	Max     int64 // size limit of one input or output, in bytes
-	// Inbox is a directory from which workers may submit outputs by file name. Only a private
-	// node has one, because every caller must be the node's own user.
+	// Inbox is a directory from which workers may submit outputs by file name. Only a private node, which
+	// "run" starts for one user, has an inbox, because every caller must be the node's own user.
 	Inbox string
 	Now   func() time.Time
 	Log   *slog.Logger

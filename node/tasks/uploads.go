@@ -10,15 +10,16 @@ import (
 	"workmanager/jobs/store"
 )
 
+// This file receives blobs: the inputs, files and outputs of program jobs, stored by hash. A client may
+// upload a blob to this node or to the other node (the peer), and then submit jobs that name the hash.
+
 // uploadTopic is the peer query for a blob uploaded by the caller. The argument is the hash.
 const uploadTopic = "upload"
 
-// Receive stores a request body as a blob. See web.Tasks.
 func (t *Tasks) Receive(ctx context.Context, body io.Reader) (jobs.Upload, error) {
 	return asUpload(t.cfg.Store.Upload(ctx, body, t.cfg.Max))
 }
 
-// ReceiveOutput stores the output of a lease. See web.Tasks.
 func (t *Tasks) ReceiveOutput(ctx context.Context, ticket string, body io.Reader) (jobs.Upload, error) {
 	return asUpload(t.cfg.Store.UploadOutput(ctx, ticket, body, t.cfg.Max))
 }
@@ -31,7 +32,7 @@ func asUpload(u *store.Upload, err error) (jobs.Upload, error) {
 	return u, nil
 }
 
-// Adopt moves files from the inbox into the store. See web.Tasks.
+// Adopt moves outputs into the store from the inbox, a directory shared with "run" on this machine.
 func (t *Tasks) Adopt(ctx context.Context, names []string) ([]jobs.Upload, []error) {
 	paths := make([]string, len(names))
 	for i, name := range names {
@@ -85,7 +86,6 @@ func (t *Tasks) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
 	return u, nil
 }
 
-// openUpload serves uploadTopic.
 func (t *Tasks) openUpload(ctx context.Context, hash string) (io.ReadCloser, error) {
 	sum, err := jobs.ParseValue(hash)
 	if err != nil {

@@ -8,7 +8,9 @@ import (
 	"workmanager/jobs"
 )
 
-// workerKey identifies a worker and the requested jobs. kind and owner are as in interest.
+// workerKey identifies a worker and the program jobs that the worker asks for, by kind (a program's name)
+// and owner (a client). An empty kind matches all the owner's jobs. With an empty owner too, the worker is
+// enrolled: the worker runs any program registered with "program add".
 type workerKey struct{ kind, owner, worker string }
 
 // offer is the resources reported in a worker's last lease request.
@@ -89,7 +91,6 @@ func (t *Tasks) Unconfined() map[string]int {
 	return counts
 }
 
-// ownOffers returns the offers of the workers that poll this node.
 func (t *Tasks) ownOffers() map[workerKey]offer {
 	now, all := t.cfg.Now(), map[workerKey]offer{}
 	t.mu.Lock()
@@ -102,7 +103,7 @@ func (t *Tasks) ownOffers() map[workerKey]offer {
 	return all
 }
 
-// allOffers is ownOffers for both nodes.
+// allOffers is ownOffers plus the offers at the other node, the peer.
 func (t *Tasks) allOffers() map[workerKey]offer {
 	all := t.ownOffers()
 	t.mu.Lock()
@@ -113,7 +114,6 @@ func (t *Tasks) allOffers() map[workerKey]offer {
 	return all
 }
 
-// peersOffers returns the offers of the workers that poll the peer. t.mu is held.
 func (t *Tasks) peersOffers(now time.Time) []jobs.WorkerOffer {
 	if now.Sub(t.peerAt).Abs() > dispatchTTL {
 		return nil

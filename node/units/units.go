@@ -1,5 +1,6 @@
-// Package units parses the numbers, sizes and durations that users type. Input whose meaning
-// depends on the locale, such as 1,5KB or 1.000, is rejected with a suggestion of a valid form.
+// Package units parses the numbers, sizes and durations that users type. A decimal comma, as in 1,5KB, is
+// rejected with a suggestion. A point is a decimal point, but a bare 1.000 is rejected as an integer or
+// size.
 package units
 
 import (

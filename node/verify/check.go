@@ -13,8 +13,9 @@ import (
 	"workmanager/jobs/worker"
 )
 
-// check is a chain to recompute and compare with the claims (values reported by workers). Verifier.mu
-// guards claims; only Check uses the other fields.
+// check is a hash job's chain, or a segment, to recompute and compare with the claims (hashes reported by
+// workers). The fast SIMD kernels compute first, and crypto/sha512 (the reference) confirms any mismatch.
+// v1 is the chain's first hash. Verifier.mu guards claims; only Check uses the other fields.
 type check struct {
 	reason       reason
 	id           jobs.ID
@@ -43,7 +44,8 @@ func (v *Verifier) next(ctx context.Context) (*check, error) {
 	return v.pop(), nil
 }
 
-// pop removes and returns the next check in memory, or nil: disputes, then suspects, then samples.
+// pop returns the next check, or nil: jobs with conflicting hashes, then results of faulty workers, then
+// samples.
 func (v *Verifier) pop() *check {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -156,7 +158,6 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 	return v.exec.Active() > 0 || len(ended) > 0 || len(v.toConfirm) > 0, nil
 }
 
-// requeue resets a check and queues the check again.
 func (v *Verifier) requeue(c *check) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -225,7 +226,6 @@ func (v *Verifier) prepare(ctx context.Context, c *check) (bool, error) {
 	return true, nil
 }
 
-// forget removes the check of a job, so that the job can be disputed again.
 func (v *Verifier) forget(c *check) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -308,7 +308,7 @@ func (v *Verifier) finish(ctx context.Context, c *check) error {
 	return nil
 }
 
-// keptCheckpoints returns the recomputed values of a job's kept checkpoints, or "" if any is missing.
+// keptCheckpoints returns the recomputed intermediate hashes that the submitter asked to keep, or "".
 func (c *check) keptCheckpoints(j jobs.Job) (r jobs.Rungs) {
 	for i := range j.Rungs.Len() {
 		at, ok := slices.BinarySearch(c.stops, jobs.RungAt(j.Iterations, int(j.Keep), i))

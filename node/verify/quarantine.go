@@ -13,8 +13,10 @@ import (
 	"workmanager/web/api"
 )
 
+// A quarantine bars a worker from leases at both nodes, after a wrong hash or on an operator's order. This
+// file stores the quarantines, and merges the rows of the other node, the peer.
+
 const (
-	// maxShown bounds the quarantined workers in the status.
 	maxShown = 100
 	// maxMarks bounds the unsaved marks, which accumulate while the disk is not writable.
 	maxMarks = 16384
@@ -163,7 +165,6 @@ func (v *Verifier) Quarantined(w jobs.Worker) <-chan struct{} {
 	return nil
 }
 
-// QuarantineReason returns why w is quarantined, or "".
 func (v *Verifier) QuarantineReason(w jobs.Worker) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -255,7 +256,6 @@ func (v *Verifier) revoke(subjects []jobs.Subject) int {
 	})
 }
 
-// Quarantines returns the rows and their checksum. See sync.Quarantiner.
 func (v *Verifier) Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -361,7 +361,6 @@ func quarantineStatus(q jobs.Quarantine) api.Quarantine {
 	return s
 }
 
-// Status returns the counters, quarantines and alarms for operators.
 func (v *Verifier) Status() api.AuditStatus {
 	rows, _ := v.Quarantines()
 	v.mu.Lock()

@@ -40,7 +40,9 @@ const (
 	disputed                // the job has conflicting values
 )
 
-// Verifier recomputes values. It is safe for concurrent use. Lock order: the queue's mutex, then mu.
+// Verifier recomputes the values (hashes) that workers report for hash jobs, and quarantines (bars) wrong
+// workers. v1 is a job's first hash. Verifier is safe for concurrent use. Lock order: the queue's mutex,
+// then mu.
 type Verifier struct {
 	node  string // also the name of the built-in worker
 	store *store.Store
@@ -111,7 +113,6 @@ type Peer interface {
 	ShareQuarantines(context.Context) (bool, error)
 }
 
-// Config configures a verifier.
 type Config struct {
 	Node string
 	Rate float64 // fraction of the workers' iterations to recompute
@@ -194,7 +195,6 @@ func (v *Verifier) Alarm(id jobs.ID, text string) {
 	v.addAlarm(id, text)
 }
 
-// Alarms returns the number of alarms since the start.
 func (v *Verifier) Alarms() int64 { return v.alarmed.Load() }
 
 // addAlarm lists an error in the status without counting it.

@@ -11,6 +11,9 @@ import (
 	"workmanager/jobs/store"
 )
 
+// This file remembers which worker reported which hash (a claim), so that a wrong hash leads to the faulty
+// worker. That worker is quarantined (barred from leases), and the worker's other results are recomputed.
+
 const (
 	maxRecords = 512  // beyond this, the least recently seen worker's record is dropped
 	maxReports = 1024 // results per worker, 40 bytes each
@@ -36,7 +39,6 @@ type result struct {
 	from  *lease.Origin // nil if the lease began at v1
 }
 
-// worker returns a worker's record, creating it if needed. The caller holds mu.
 func (v *Verifier) worker(worker string) *workerRecord {
 	r := v.workers[worker]
 	if r == nil {
@@ -141,7 +143,6 @@ func (v *Verifier) claimsOn(id jobs.ID, iterations uint64) []claim {
 	return out
 }
 
-// wasReportedHere reports whether a worker of this node reported the job's value.
 func (v *Verifier) wasReportedHere(id jobs.ID) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -193,8 +194,8 @@ func (v *Verifier) suspectAll(match func(worker string) bool) {
 	}
 }
 
-// selfCheck tests the kernels after the built-in worker or the verifier computed a wrong value.
-// A single error may be a bit flip, so the built-in worker is quarantined only if the test fails.
+// selfCheck tests this machine's SIMD hash kernels after the node's own worker or the verifier was wrong.
+// A single error may be a bit flip, so the node's worker is quarantined only if the test fails.
 func (v *Verifier) selfCheck(id jobs.ID) {
 	if v.selfTest() {
 		v.log.Error("this node's own worker was wrong, but its kernels compute correctly now: watch this machine", "worker", v.node, "job", id)
@@ -203,7 +204,6 @@ func (v *Verifier) selfCheck(id jobs.ID) {
 	v.quarantine(v.node, jobs.Quarantine{ID: id, Reason: "the kernels of this machine compute wrong values"})
 }
 
-// selfCheckIterations is the length of each test chain.
 const selfCheckIterations = 4096
 
 // kernelsCorrect compares the kernels with the standard library, all lanes full.
