@@ -15,9 +15,10 @@ import (
 	"workmanager/web/api"
 )
 
-// A bulk action runs in the background and commits one page of jobs at a time. Progress is kept in
-// the memory of the executing node, and the peer can query the progress. The changes are durable,
-// so repeating an interrupted action finishes the work.
+// A bulk action cancels, purges or retries many jobs in the background, a page per commit. Progress is
+// kept in this node's memory, and the other node (the peer) can query the progress. The changes are
+// durable, so repeating an interrupted action finishes the work. A live run is a running "workmanager
+// run".
 
 const (
 	actionPage        = 500         // jobs per commit
@@ -177,7 +178,7 @@ func (b *Browser) applyPage(ctx context.Context, a *action, ids []jobs.ID) (err 
 	return err
 }
 
-// retry requeues failed jobs. Local-only jobs are refused, because no worker could lease them.
+// retry requeues failed jobs, except local-only jobs, whose files only the submitting run has.
 func (b *Browser) retry(ctx context.Context, ids []jobs.ID) ([]jobs.Outcome, error) {
 	tasks, err := b.Store.Tasks(ctx, ids)
 	if err != nil {
@@ -207,7 +208,7 @@ const actionTopic = "action"
 
 var errNoAction = jobs.Errorf(jobs.CodeNotFound, "no such action; progress is lost when a node restarts, so repeat the action to finish it")
 
-// Action returns the progress of an action started by the caller at either node.
+// Action returns the progress of an action started by the caller at this node or at the peer.
 func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 	a, err := b.localAction(ctx, id)
 	if err == nil {
@@ -227,7 +228,6 @@ func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 	return a, nil
 }
 
-// serveAction answers the peer's actionTopic query.
 func (b *Browser) serveAction(ctx context.Context, id string) (io.ReadCloser, error) {
 	a, err := b.localAction(ctx, id)
 	if err != nil {

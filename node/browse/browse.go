@@ -1,5 +1,6 @@
-// Package browse counts jobs, groups jobs by run, error or kind, and applies bulk actions. A client
-// sees and changes only its own jobs: see jobs.Filter.For.
+// Package browse counts jobs, groups jobs by run, error or kind (a program's name), and applies bulk
+// actions. A live run is a running "workmanager run". A client may see only its own jobs: see
+// jobs.Filter.For.
 package browse
 
 import (
@@ -19,7 +20,6 @@ import (
 // samples is the number of recent jobs from which durations and probable causes of failures are derived.
 const samples = 50
 
-// Config holds the dependencies of a Browser.
 type Config struct {
 	Store *store.Store
 	Queue *queue.Queue
@@ -38,7 +38,6 @@ type Browser struct {
 	actions []*action  // oldest first
 }
 
-// New returns a Browser.
 func New(cfg Config) *Browser {
 	b := &Browser{Config: cfg, stopping: make(chan struct{})}
 	cfg.Queue.Pair().HandleQuery(actionTopic, b.serveAction)

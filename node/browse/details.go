@@ -17,7 +17,8 @@ import (
 // stderrTail is the number of trailing stderr bytes in a job's details.
 const stderrTail = 4 << 10
 
-// Details returns the additional fields for a job's page. The caller must have checked access to v.
+// Details returns a program job's command, files, stderr and cost, for the dashboard and "job get". The
+// caller must have checked access to v.
 func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, err error) {
 	row, err := b.Store.Version(ctx, v.ID)
 	if err != nil || row == nil || row.Brief == nil || v.Task == nil {
@@ -62,7 +63,8 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	return d, err
 }
 
-// stdinOf returns the source of a job's stdin. See api.JobDetails.
+// stdinOf returns the source of a job's stdin. launch is from the heartbeats of the job's "workmanager
+// run".
 func stdinOf(t *jobs.Task, launch jobs.Launch, args []string) string {
 	stdin := launch.Stdin
 	switch {

@@ -10,7 +10,8 @@ import (
 	"workmanager/web/api"
 )
 
-// Heartbeat records a run's heartbeat and returns whether the run is paused or cancelled.
+// Heartbeat records the progress of a "workmanager run" process, and returns whether the run is paused or
+// cancelled. A run is live while heartbeats arrive, and may have inputs not yet submitted as jobs.
 func (b *Browser) Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunControl, error) {
 	v, rows, err := b.Tasks.Heartbeat(ctx, v)
 	if err != nil {
@@ -51,7 +52,7 @@ func (b *Browser) cancelRest(ctx context.Context, v *jobs.Invocation) error {
 	return nil
 }
 
-// liveRuns returns the live runs (runs with recent heartbeats) matching f and visible to the caller.
+// liveRuns returns the live runs matching f and visible to the caller.
 func (b *Browser) liveRuns(ctx context.Context, f jobs.Filter) ([]jobs.LiveRun, error) {
 	f, visible := f.For(ctx)
 	if !visible {
@@ -98,7 +99,6 @@ func (b *Browser) withLiveRuns(ctx context.Context, groups []store.Group, live [
 	return groups, nil
 }
 
-// activeRun returns the progress of the run g, or nil if the run is not live.
 func activeRun(g *store.Group, live []jobs.LiveRun) *api.ActiveRun {
 	for i := range live {
 		if r := &live[i]; isRun(r, g) {

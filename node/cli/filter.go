@@ -70,14 +70,11 @@ func parseFilter(c *cli.Context) (f api.JobFilter, given bool, err error) {
 		Search: c.String("search"), Error: c.String("error"), Since: c.String("since")}, given, nil
 }
 
-// stateAliases has other names that --state accepts.
 var stateAliases = map[jobs.State]jobs.State{"running": jobs.StateLeased, "done": jobs.StateCompleted}
 
-// actionProgressInterval is the time between progress lines of a bulk action.
 const actionProgressInterval = 5 * time.Second
 
-// applyAction applies the action do to the jobs that match the command's filter. Without a
-// filter it calls byID.
+// applyAction cancels, purges or retries (do) the jobs that match the filter flags, or else calls byID.
 func (p *program) applyAction(c *cli.Context, do string, byID cli.ActionFunc) error {
 	f, given, err := parseFilter(c)
 	given = given || c.Bool(failedFlag)

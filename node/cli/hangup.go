@@ -12,10 +12,9 @@ import (
 	"golang.org/x/term"
 )
 
-// hangup handles SIGHUP, which arrives when a terminal is closed. By default the signal
-// stops a command as Ctrl-C does: a worker releases its jobs and a node closes its database.
-// A node with keys or under systemd reloads instead, unless its terminal was closed. Under
-// nohup the signal is ignored.
+// hangup handles SIGHUP, which arrives when a terminal is closed. By default the signal stops a command as
+// Ctrl-C does: a worker releases its jobs and a node closes its database. A node with --keys (certificates
+// and tokens) or under systemd reloads instead, unless its terminal was closed. nohup disables the stop.
 type hangup struct {
 	signals   chan os.Signal
 	terminals []int          // standard file descriptors that were terminals at startup
@@ -74,7 +73,6 @@ func (h *hangup) enableReload() <-chan os.Signal {
 	return h.reload
 }
 
-// isTerminalClosed reports whether a terminal has been closed since startup.
 func (h *hangup) isTerminalClosed() bool {
 	return slices.ContainsFunc(h.terminals, func(fd int) bool { return !term.IsTerminal(fd) })
 }

@@ -14,8 +14,8 @@ import (
 // A suspendFunc suspends a component before the process stops, and returns the function to resume.
 type suspendFunc func() (resume func(context.Context))
 
-// jobControl handles Ctrl-Z for commands that must not simply freeze: their programs are in other
-// process groups, or other processes depend on their private node. The zero value is ready.
+// jobControl handles Ctrl-Z for commands that must not simply freeze, because the programs are in other
+// process groups, or other processes use a node inside this process. The zero value is ready.
 type jobControl struct {
 	watching sync.WaitGroup
 
@@ -110,7 +110,6 @@ func canBeContinued() bool {
 	return false
 }
 
-// close ends the handling of Ctrl-Z.
 func (j *jobControl) close() {
 	j.mu.Lock()
 	if j.cancel != nil {

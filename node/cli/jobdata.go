@@ -18,7 +18,7 @@ import (
 	"workmanager/web/client"
 )
 
-// blobCommand returns a command that prints the data that download fetches for a job.
+// blobCommand returns a command that prints a program job's input, output or stderr, using download.
 func (p *program) blobCommand(name, usage string, download func(*client.Client, context.Context, jobs.ID, io.Writer) error) *cli.Command {
 	return &cli.Command{
 		Name: name, Usage: usage, ArgsUsage: "ID|NAME",

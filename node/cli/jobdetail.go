@@ -24,9 +24,8 @@ const (
 	detailTimeout = 5 * time.Second
 )
 
-// openJobDetails returns, for each unfinished job in list, why it is waiting or how long it has
-// been running. An entry is "" if jobDetail is more informative or a request failed; the list is
-// still correct without it.
+// openJobDetails returns the DETAIL column of "job ls" for each unfinished job: why the job waits, or for
+// how long the job has run. An entry is "" if jobDetail is more informative or a request failed.
 func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []string {
 	out := make([]string, len(list))
 	if !slices.ContainsFunc(list, func(v jobs.View) bool { return !v.Ended() }) {

@@ -21,10 +21,9 @@ import (
 	"workmanager/web/wire"
 )
 
-// stderrTailLines is the number of stderr lines that 'job get' shows.
 const stderrTailLines = 3
 
-// printProgramJob prints a program job and the details in d. node is appended to suggested commands.
+// printProgramJob prints a program job for "job get". node is the --node argument for suggested commands.
 func (p *program) printProgramJob(v jobs.View, d api.JobDetails, node string) error {
 	var b strings.Builder
 	field := func(name string, lines ...string) {

@@ -128,7 +128,6 @@ func (p *program) readJobs(c *cli.Context, cl *client.Client) ([]jobs.ID, error)
 // "$(workmanager fleet ls)".
 func listArgs(c *cli.Context) []string { return splitList(strings.Join(c.Args().Slice(), "\n")) }
 
-// splitList splits a list of optionally quoted IDs or names.
 func splitList(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool {
 		return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\uFEFF", r)
@@ -184,8 +183,8 @@ func (v *secret) renew() func() (string, error) {
 	}
 }
 
-// parsePublicKey parses a receipt key given as hex digits, or as the name of a hex or PEM file
-// such as the receipt.pub written by 'workmanager init'.
+// parsePublicKey parses the key that verifies a node's signed receipts for results: hex digits, or the
+// name of a hex or PEM file such as the receipt.pub written by 'workmanager init'.
 func parsePublicKey(given string) (key [ed25519.PublicKeySize]byte, err error) {
 	text := unquote(given)
 	if !isHex(text) {

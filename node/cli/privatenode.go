@@ -23,10 +23,10 @@ import (
 	"workmanager/web/client"
 )
 
-// privateAddress is the value of --node that selects the private node.
+// privateAddress is the value of --node that selects the private node: a single node without tokens that
+// keeps one user's runs. The node lives inside whichever workmanager process needs the node first.
 const privateAddress = "@own"
 
-// defaultNodeDialTimeout bounds the probe for a node at the default address.
 const defaultNodeDialTimeout = time.Second
 
 func isPrivateNodeSelected(c *cli.Context) bool {
@@ -65,7 +65,7 @@ func (p *program) privateNode(c *cli.Context, dir string) *private.Node {
 				p.say("%s", display.Printable(text))
 			}
 		},
-		// An orderly shutdown would write to files that now belong to the other host.
+		// Another machine took over the directory (on NFS); an orderly shutdown would damage the files.
 		Lost: func(err error) {
 			lost := &failure{exit: exitFailed, code: "failed", err: err, hint: "repeat the command to resume, or " + private.Hint}
 			os.Exit(p.report(c.Context, lost, wantsJSON(os.Args)))

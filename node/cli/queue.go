@@ -35,7 +35,7 @@ func (p *program) pauseOrResume(c *cli.Context) error {
 	if err = cmp.Or(noArgs(c), err); err != nil {
 		return err
 	}
-	cl := p.client(c) // no fallback to the private node: pausing it blocks every run, so that needs --node @own
+	cl := p.client(c) // no fallback to the node of "run": a pause there blocks every run, so needs --node @own
 	defer cl.Close()
 	var l api.PauseList
 	if c.Command.Name == "pause" {

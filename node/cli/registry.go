@@ -104,7 +104,6 @@ func (p *program) programAdd(c *cli.Context) error {
 	return p.printPrograms(c, added)
 }
 
-// statRegular returns the FileInfo of name, or nil if name is not a regular file.
 func statRegular(name string) os.FileInfo {
 	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
 		return info
@@ -176,8 +175,8 @@ func (p *program) printPrograms(c *cli.Context, l api.ProgramList) error {
 	return p.printTable([]string{"PROGRAM", "DEFAULT", "NEEDS", "ARCH", "SIZE", "ADDED", "BY"}, rows)
 }
 
-// isRegisteredProgram reports whether the run's command names a registered program. Such jobs run
-// only on workers, even if a local program has the same name.
+// isRegisteredProgram reports whether a run's command names a program stored at the nodes by "program
+// add". Such jobs run only on workers, even if a local program has the same name.
 func isRegisteredProgram(c *cli.Context, cfg *run.Config) (bool, error) {
 	kind := cfg.Kind
 	if len(cfg.Command) > 0 {

@@ -77,8 +77,8 @@ func (r *retrier) run(ctx context.Context, ids []jobs.ID) error {
 	return err
 }
 
-// retry reopens a job, unless no worker could take it. The node would accept that, because a run
-// reopens its own jobs in the same way.
+// retry reopens a job, unless the job's files are only on the machine of a "workmanager run". No worker
+// could take such a job, but the node would accept the retry, because the run retries in the same way.
 func (r *retrier) retry(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	v, err := r.cl.Job(ctx, id, 0)
 	if errors.Is(err, client.ErrUnreachable) { // Retry reports other errors

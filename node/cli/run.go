@@ -173,7 +173,6 @@ func (p *program) run(c *cli.Context) error {
 	return err
 }
 
-// makeStateDir returns the state directory, which it creates if necessary.
 func makeStateDir() (string, error) {
 	dir, err := private.StateDir()
 	if err != nil {
@@ -185,7 +184,7 @@ func makeStateDir() (string, error) {
 	return dir, nil
 }
 
-// usePrivateNode starts the private node and the supervisor for a run.
+// usePrivateNode starts or joins the user's own node, and starts the helper that supervises programs.
 func (p *program) usePrivateNode(c *cli.Context, cfg *run.Config) (err error) {
 	cfg.Executor.Prepare()
 	cfg.Inbox = private.Inbox(cfg.State)
@@ -211,7 +210,7 @@ func (p *program) prepareRun(ctx context.Context, cfg *run.Config, setSuspended 
 	})
 }
 
-// nodeAliases returns the other ways to name a pair by --node, given the address of the peer.
+// nodeAliases returns the other values of --node for the same two nodes, given the second node's address.
 func nodeAliases(nodes, peer string) []string {
 	urls := strings.Fields(nodes)
 	if scheme, _, ok := strings.Cut(nodes, "://"); len(urls) == 1 && peer != "" {
@@ -339,7 +338,7 @@ func (p *program) readTable(c *cli.Context, paths []string, cfg *run.Config) (er
 	return err
 }
 
-// splitRun splits the arguments at the "--" that arrange has inserted.
+// splitRun splits the arguments into the input files and the command.
 func splitRun(args []string) (files, command []string) {
 	if at := slices.Index(args, "--"); at >= 0 {
 		return args[:at], args[at+1:]

@@ -41,7 +41,8 @@ func (p *program) runsCommand() *cli.Command {
 	}
 }
 
-// unfinishedRun is one row of the output of "runs".
+// unfinishedRun is one row of "runs": an interrupted, failed or active "workmanager run", as recorded in a
+// journal (a log of progress) on this machine. Without Node, the jobs are at the user's private node.
 type unfinishedRun struct {
 	ID        string    `json:"id"`
 	Run       string    `json:"run,omitempty"` // the name at the node
@@ -59,7 +60,6 @@ type unfinishedRun struct {
 	info journal.Info
 }
 
-// unfinishedRuns returns the runs in the state directory.
 func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedRun, err error) {
 	if dir, err = private.StateDir(); err != nil {
 		return "", nil, err
@@ -96,7 +96,6 @@ func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedR
 	})
 }
 
-// maxRunsListed is the maximum number of runs read from the private node.
 const maxRunsListed = 200
 
 func (p *program) withPrivateNode(c *cli.Context, dir string, f func(*client.Client) error) error {

@@ -9,10 +9,11 @@ import (
 	"workmanager/node/agent"
 )
 
-// checkFleetSandbox returns why the workers of a process fleet would have no sandbox, or "".
-// They inherit the node's restrictions, so the node can check before the first one starts.
+// checkFleetSandbox returns why the workers that a node starts on its own machine (--fleet process) would
+// run programs without a sandbox, or "". The workers inherit the node's restrictions, so the node can
+// check.
 func checkFleetSandbox(ctx context.Context, cfg node.Config, log *slog.Logger) string {
-	if cfg.Fleet.Kind != "process" || !cfg.Keys.Given() { // without keys the fleet runs no programs
+	if cfg.Fleet.Kind != "process" || !cfg.Keys.Given() { // without --keys (authentication) the workers run only hash jobs
 		return ""
 	}
 	err := command.CheckSandbox(ctx)

@@ -11,10 +11,10 @@ import (
 	"workmanager/node/agent"
 )
 
-// kindCommands collects the values of --kind.
+// kindCommands collects the values of "worker --kind". A kind is the name by which a worker asks for
+// program jobs. --programs takes every kind, and --registered the programs stored by "program add".
 type kindCommands struct{ list []agent.Kind }
 
-// Set adds NAME=COMMAND or NAME.
 func (v *kindCommands) Set(s string) error {
 	kind, line, found := strings.Cut(s, "=")
 	if err := jobs.CheckKind("flag", kind); err != nil {

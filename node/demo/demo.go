@@ -81,7 +81,6 @@ type demo struct {
 	result Result
 }
 
-// hashJob is a submitted hash job.
 type hashJob struct {
 	data       string
 	iterations uint64
@@ -219,7 +218,7 @@ func (d *demo) run(ctx context.Context, count int) error {
 	return nil
 }
 
-// prepare creates the temporary folder and the keys, and configures the nodes.
+// prepare creates the temporary folder, the certificates and the tokens, and configures the nodes.
 func (d *demo) prepare() error {
 	temp, err := filepath.Abs(os.TempDir()) // the processes start in another folder
 	if err != nil {
@@ -267,7 +266,6 @@ func until(ctx context.Context, done func() (bool, error)) error {
 	}
 }
 
-// recordJob records an acknowledged job.
 func (d *demo) recordJob(id jobs.ID, j hashJob, got jobs.Durability) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -437,7 +435,7 @@ func (d *demo) list(ctx context.Context, n *node) (map[jobs.ID]jobs.View, error)
 	return all, nil
 }
 
-// openJobs returns the unfinished hash jobs with the given home.
+// openJobs returns the unfinished hash jobs that the node named home may lease.
 func (d *demo) openJobs(ctx context.Context, n *node, home string) ([]jobs.ID, error) {
 	all, err := d.list(ctx, n)
 	var ids []jobs.ID

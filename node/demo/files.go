@@ -12,6 +12,8 @@ import (
 	"workmanager/node/agent"
 )
 
+// This file is the demo's load of program jobs: a "workmanager run" whose files are processed by workers.
+
 const (
 	// numWorkers workers run script on each of numFiles files.
 	numFiles   = 200
@@ -19,8 +21,7 @@ const (
 	numWorkers = 4
 )
 
-// inputFile returns the name and content of file i. Some files are too large to be stored in the
-// database, so blobs are replicated too.
+// inputFile returns the name and content of file i. Some files are too large for the database.
 func inputFile(i int) (name string, text []byte) {
 	return fmt.Sprintf("%03d.txt", i), bytes.Repeat(fmt.Appendf(nil, "this is file %d\n", i), 1+i%4*100)
 }
@@ -62,7 +63,6 @@ func (d *demo) userProcess(what string, n *node, command string, args ...string)
 	return p
 }
 
-// filesDone returns the number of completed program jobs on node b.
 func (d *demo) filesDone(ctx context.Context) (int64, error) {
 	s, err := d.nodes[1].client.Status(ctx)
 	if err != nil || len(s.Kinds) == 0 {

@@ -21,7 +21,6 @@ import (
 	"workmanager/web/client"
 )
 
-// States of a Finding.
 const (
 	OK   = "ok"
 	Warn = "warn" // not urgent
@@ -42,7 +41,7 @@ type Config struct {
 	Timeout    time.Duration // for each response
 	EnvProblem string        // describes unknown WORKMANAGER_ variables, if there are any
 	Cluster    string
-	Keys       string // a node's key directory; optional
+	Keys       string // a node's directory of certificates and secrets, from "workmanager init"; optional
 	CA         string // a file; defaults to the CA certificate in Keys
 	CACopy     []byte // see client.Client.CACopy
 
@@ -53,18 +52,17 @@ type Config struct {
 	Nodes   []string // API addresses
 	Token   string
 	Join    []string       // gossip addresses, in addition to the addresses reported by the nodes
-	Private *client.Client // if set, the private node is checked instead of Nodes
+	Private *client.Client // if set, the node of "workmanager run" is checked instead of Nodes
 	Fleet   Fleet
 }
 
-// Fleet holds the settings for a dry-run launch.
+// Fleet holds the settings for a dry-run launch of an EC2 worker.
 type Fleet struct {
 	Kind, AMI, SecurityGroup string
 	Subnets, Types           []string
 	Spot                     bool
 }
 
-// Run runs all checks.
 func Run(ctx context.Context, cfg Config) []Finding {
 	if cfg.Keys != "" && cfg.CA == "" {
 		cfg.CA = filepath.Join(cfg.Keys, keys.CAFile)

@@ -30,7 +30,8 @@ import (
 	"workmanager/web/client"
 )
 
-// checkNodes checks each given node and each node's peer.
+// checkNodes checks each given node and the node's peer, the other node of the pair: the API port, the
+// status, and the gossip port, on which the two nodes detect each other's failure.
 func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, gossip []string) {
 	seen := map[string]api.Status{} // by node name
 	isEncrypted := false            // the nodes use TLS, so their gossip is encrypted
@@ -84,7 +85,7 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 	}
 }
 
-// checkPrivateNode checks the private node, which has no port, certificate or peer.
+// checkPrivateNode checks the node that "run" starts, which has no port, certificate or peer.
 func (d *doctor) checkPrivateNode(ctx context.Context, cl *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, 2*d.Timeout)
 	defer cancel()
@@ -260,7 +261,6 @@ func (d *doctor) checkClock(what string, skew, margin time.Duration) {
 	}
 }
 
-// checkStatus checks a node's reported status.
 func (d *doctor) checkStatus(st api.Status) {
 	name := "node " + st.Node
 	k := st.AllKinds.Jobs
@@ -300,7 +300,6 @@ func (d *doctor) checkStatus(st api.Status) {
 	d.checkPeer(name, st)
 }
 
-// checkFleet reports a paused fleet.
 func (d *doctor) checkFleet(name string, f api.FleetStatus) {
 	switch {
 	case f.Paused == "":
@@ -313,7 +312,6 @@ func (d *doctor) checkFleet(name string, f api.FleetStatus) {
 	}
 }
 
-// checkPeer checks the replication between a node and its peer.
 func (d *doctor) checkPeer(name string, st api.Status) {
 	peer := st.Peer
 	trouble := strings.Join(PeerProblems(st), " ")

@@ -15,9 +15,10 @@ import (
 	"workmanager/jobs/store"
 )
 
-// This file implements memStore's blobs. A version (row) of a job from the peer is parked, that is
-// stored but not applied, until the blobs arrive; meanwhile the earlier row stays in effect (visible).
-// jobs.Broken is true only in a mutation test, which disables the named replication rule.
+// This file implements the blobs (inputs and outputs) of memStore, the simulator's in-memory store. A
+// version (row) of a job from the other node, the peer, is parked (stored but not applied) until the blobs
+// arrive; meanwhile the earlier row stays in effect. jobs.Broken is true only in a mutation test, which
+// disables the named replication rule.
 
 // parkedRow is a version of a job waiting for a missing blob: either the peer's latest version, or
 // a local row whose file was lost.
@@ -102,7 +103,6 @@ func (s *memStore) crashBeforeCommit(undo *disk) {
 	s.crash()
 }
 
-// crashPoint may kill the node.
 func (s *memStore) crashPoint() {
 	if s.crash != nil {
 		s.crash()
@@ -435,7 +435,6 @@ func (s *memStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error
 	return out, err
 }
 
-// Parked reports whether a job has a parked version. See sync.Contents.
 func (s *memStore) Parked(id jobs.ID) bool { return s.d.parked[id] != nil }
 
 // Parking summarizes the parked versions. See sync.Contents.
@@ -450,7 +449,6 @@ func (s *memStore) Parking() jobs.Parking {
 	return all
 }
 
-// HasProgramJobs implements sync.Contents.
 func (s *memStore) HasProgramJobs() bool {
 	for _, r := range s.d.rows {
 		if r.job.Kind != "" {

@@ -9,13 +9,17 @@ import (
 	"workmanager/jobs/store"
 )
 
+// This file implements pull.Store for the simulator's in-memory store. A consuming pull returns each
+// result once: the result is held (hidden from other pulls), sent to the client, and then marked as
+// pulled.
+
 // keyList has the results of a consuming pull with an idempotency key, and the time of the pull.
 type keyList struct {
 	ids []jobs.ID
 	at  int64
 }
 
-// Hold reserves up to top results whose home is this node or one of others.
+// Hold reserves up to top results of jobs that belong to this node or to one of others.
 func (s *memStore) Hold(_ context.Context, _ string, top int, others ...string) (store.Held, error) {
 	h := store.Held{N: s.holds.Begin(s.now(), binary.BigEndian.Uint64(s.boot[8:]))}
 	for _, home := range append([]string{s.name}, others...) {
@@ -32,13 +36,10 @@ func resultOf(r *memRow) jobs.Result {
 	return jobs.Result{ID: r.job.ID, Value: r.job.Result, Iterations: r.job.Iterations, DoneAt: r.job.DoneAt}
 }
 
-// Renew extends a hold.
 func (s *memStore) Renew(n uint64) bool { return s.holds.Renew(s.now(), n) }
 
-// Release ends a hold.
 func (s *memStore) Release(n uint64) { s.holds.Release(n) }
 
-// MarkPulled marks results as delivered to a client.
 func (s *memStore) MarkPulled(_ context.Context, ids []jobs.ID) (missing []jobs.ID, err error) {
 	err = s.commit(func() {
 		for _, id := range ids {
@@ -56,7 +57,6 @@ func (s *memStore) MarkPulled(_ context.Context, ids []jobs.ID) (missing []jobs.
 	return missing, err
 }
 
-// PullList returns the results recorded for a key.
 func (s *memStore) PullList(_ context.Context, _, key string) (store.KeyList, error) {
 	l, known := s.d.pulls[key]
 	return store.KeyList{IDs: l.ids, Known: known, Whole: known}, s.alive()

@@ -11,10 +11,10 @@ import (
 	"workmanager/jobs"
 )
 
-// programWorld simulates two nodes with program jobs only. Blobs are transferred separately from rows:
-// more slowly, in any order and unreliably. A row is "parked" until its blobs arrive, and then "in
-// effect"; see memstore_blobs.go. "Acknowledged as both" means reported to the client as durable on
-// both nodes.
+// programWorld simulates two nodes with program jobs, under random faults. Blobs (inputs and outputs) are
+// transferred separately from rows (job states): more slowly, in any order and unreliably. A row is
+// "parked" until the blobs arrive, and then "in effect". "Acknowledged as both" means reported to the
+// client as durable on both nodes.
 type programWorld struct {
 	cfg         Config
 	rng         *rand.Rand
@@ -37,7 +37,7 @@ type programWorld struct {
 	trace       uint64
 }
 
-// programJob is the oracle's record of a job.
+// programJob records what clients were told about a job, for comparison with the nodes.
 type programJob struct {
 	id      jobs.ID
 	order   jobs.Order

@@ -9,6 +9,8 @@ import (
 	peersync "workmanager/sync"
 )
 
+// This file simulates the clients of program jobs, and checks what the nodes promise the clients.
+
 // pendingWrite is a committed write waiting for the peer's confirmation.
 type pendingWrite struct {
 	w          *peersync.Wait
@@ -19,7 +21,6 @@ type pendingWrite struct {
 	until      int64
 }
 
-// submit submits a new job or resubmits an existing job.
 func (w *programWorld) submit(n *programNode) {
 	if !n.up {
 		return
@@ -103,7 +104,6 @@ func (n *programNode) write(j *programJob, purge bool, commit func() (jobs.Outco
 	n.waits = append(n.waits, p)
 }
 
-// ackWrites acknowledges the confirmed and the timed-out writes.
 func (n *programNode) ackWrites() {
 	w := n.w
 	kept := n.waits[:0]

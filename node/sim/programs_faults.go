@@ -6,6 +6,9 @@ import (
 	"workmanager/jobs"
 )
 
+// This file injects faults into the simulation of program jobs: cut links, crashes, lost disks and damaged
+// blobs (inputs and outputs). A node is whole once the node has caught up after a disk fault.
+
 func (w *programWorld) toggleLinks(n *programNode) {
 	switch {
 	case w.link != [2]bool{true, true}:
@@ -56,8 +59,8 @@ func (w *programWorld) takeBackup(n *programNode) {
 	}
 }
 
-// replaceDisk wipes a node's disk or restores a backup. Both nodes must have caught up since
-// the last disk fault; otherwise a job acknowledged as both may have only one copy left.
+// replaceDisk wipes a node's disk or restores a backup. With a node not whole, that could lose a last
+// copy.
 func (w *programWorld) replaceDisk(n *programNode) {
 	p := n.peer()
 	if !n.whole || !p.whole {
@@ -93,7 +96,7 @@ func (w *programWorld) replaceDisk(n *programNode) {
 	}
 }
 
-// recordDiskFault records for the oracle (programs_oracle.go) the possible loss of anything on a node's disk.
+// recordDiskFault records, for the final checks, the possible loss of anything on a node's disk.
 func (w *programWorld) recordDiskFault(n *programNode) {
 	p := n.peer()
 	n.diskFaults, n.whole = n.diskFaults+1, false

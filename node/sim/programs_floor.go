@@ -6,8 +6,8 @@ import (
 	"workmanager/jobs"
 )
 
-// stepRetention advances a floor round by a step, and may drop expired rows. In a floor round the
-// nodes agree on the floor: the time before which ended jobs are dropped.
+// stepRetention advances a simulated floor round by a step, and may drop expired rows. In a floor round
+// the two nodes agree on the floor: the time before which ended jobs are dropped.
 func (w *programWorld) stepRetention(n *programNode) {
 	if !n.up || w.retention == time.Hour {
 		return

@@ -6,7 +6,7 @@ import (
 	"workmanager/jobs"
 )
 
-// stepWorker performs a worker's next action on an open job, at either node.
+// stepWorker performs a simulated worker's next action on an open program job, at node n.
 func (w *programWorld) stepWorker(n *programNode) {
 	r := w.pickIf(n, func(j *jobs.Job) bool { return !j.Ended() && (w.job(j.ID).ticket != "" || w.chance(0.3)) })
 	if n.up && r != nil {
@@ -14,7 +14,7 @@ func (w *programWorld) stepWorker(n *programNode) {
 	}
 }
 
-// stepWorker renews a lease. memStore has no tickets, so only the lease state is replicated.
+// stepWorker renews a lease. The in-memory store has no lease tokens, so only the state is replicated.
 func (s *memStore) stepWorker(n *programNode, j *programJob) {
 	n.check("lease", s.commit(func() {
 		old := s.d.rows[j.id]

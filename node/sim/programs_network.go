@@ -10,7 +10,8 @@ import (
 	"workmanager/sync/wire"
 )
 
-// envelope is a message in transit.
+// envelope is a message in transit between the two simulated nodes: a request for changed rows (req) or
+// for a blob (want), or the response (reply, offer). A row is "parked" until the row's blobs arrive.
 type envelope struct {
 	due        int64
 	to         *programNode
@@ -72,7 +73,6 @@ func (w *programWorld) follow(n *programNode) {
 	w.send(m)
 }
 
-// fetch requests a missing blob from the peer.
 func (w *programWorld) fetch(n *programNode) {
 	if !n.up {
 		return
@@ -82,7 +82,6 @@ func (w *programWorld) fetch(n *programNode) {
 	}
 }
 
-// pickMissing returns a random missing blob of a node.
 func (w *programWorld) pickMissing(n *programNode) (jobs.Want, bool) {
 	wants, err := n.rows.Wants(ctx, 4)
 	n.check("fetch", err)

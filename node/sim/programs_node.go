@@ -8,7 +8,7 @@ import (
 	"workmanager/sync/wire"
 )
 
-// programNode is a node of a programWorld.
+// programNode is a simulated node: the real replication engine over a store that can crash and lose files.
 type programNode struct {
 	w      *programWorld
 	i      int
@@ -53,7 +53,6 @@ func (n *programNode) reloadShadow() {
 	n.dump(func(r *jobs.Row) { n.shadow[r.Job.ID] = r })
 }
 
-// check reports a node's error as a violation.
 func (n *programNode) check(invariant string, err error) {
 	if err != nil {
 		n.w.violate(invariant, nil, "%v: %v", n, err)
@@ -81,7 +80,6 @@ func (n *programNode) dump(f func(r *jobs.Row)) {
 	}
 }
 
-// row returns the job's row in effect, or nil.
 func (n *programNode) row(id jobs.ID) *jobs.Row {
 	return n.shadow[id]
 }

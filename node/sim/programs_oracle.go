@@ -6,7 +6,8 @@ import (
 	"workmanager/jobs"
 )
 
-// converge ends all faults, replicates until nothing changes and compares the nodes.
+// converge ends a simulation: stops all faults, replicates until nothing changes and compares the two
+// nodes.
 func (w *programWorld) converge() {
 	w.tracef("faults end")
 	w.link, w.faultRate, w.slowBlobs = [2]bool{true, true}, 0, false

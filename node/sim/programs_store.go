@@ -16,7 +16,7 @@ import (
 	peersync "workmanager/sync"
 )
 
-// programStore is the store of a programNode.
+// programStore is the store of a simulated node with program jobs: in memory (memStore) or real SQLite.
 type programStore interface {
 	peersync.Store
 	peersync.Contents
@@ -30,11 +30,9 @@ type programStore interface {
 	parked(id jobs.ID) *jobs.Row
 	// file returns the bytes in a blob's file, or nil if there is no file.
 	file(c jobs.Content) []byte
-	// stepWorker performs a worker's next action on an open job.
 	stepWorker(n *programNode, j *programJob)
 	// upload stores a blob, protected from deletion until Release.
 	upload(b []byte) (jobs.Upload, error)
-	// complete completes a job with an uploaded output.
 	complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error)
 	has(c jobs.Content) bool
 	// countOrphans returns the number of stored blobs not in referenced.

@@ -11,8 +11,8 @@ import (
 	peersync "workmanager/sync"
 )
 
-// pulls simulates the clients of consuming pulls (see package pull). A separate random source lets
-// older seeds produce nearly the same events as before.
+// pulls simulates the clients of consuming pulls, which must get every result of a hash job (invariant
+// I18), and the same results for a repeated key (I19). A separate random source keeps older seeds useful.
 type pulls struct {
 	rng      *rand.Rand
 	keys     []*pullKey

@@ -51,7 +51,6 @@ func (m *Meter) Stop() { m.console.stop() }
 // Stdout returns a writer to Config.Stdout that does not collide with the bars.
 func (m *Meter) Stdout() io.Writer { return m.console.stdout() }
 
-// Println prints a line on stderr, above the bars.
 func (m *Meter) Println(line string) { m.console.print([]string{line}, nil) }
 
 // Add adds an item. total is 0 if not known yet.
@@ -73,7 +72,6 @@ func (t *Item) Set(done uint64, note string) {
 	t.done, t.note = done, note
 }
 
-// SetTotal sets the total amount of work.
 func (t *Item) SetTotal(total uint64) {
 	t.m.mu.Lock()
 	defer t.m.mu.Unlock()

@@ -94,5 +94,5 @@ func (s *Parallel) Notice(text string) {
 // Waiting implements run.Observer.
 func (s *Parallel) Waiting(reason string) { s.Notice(reason) }
 
-// Log implements run.Observer. The front end prints the stderr of its jobs itself.
+// Log implements run.Observer. Package parallel prints the stderr of jobs itself.
 func (s *Parallel) Log(io.Reader) {}

@@ -23,7 +23,6 @@ import (
 	"workmanager/web/client"
 )
 
-// RunConfig configures a Run.
 type RunConfig struct {
 	Config
 	JSON      bool   // the caller prints Report as JSON instead of a summary in text
@@ -32,8 +31,8 @@ type RunConfig struct {
 	NodeFlag  string // " --node URL", if suggested commands need it
 }
 
-// Run implements run.Observer and shows progress and the summary on stderr. If stdout is
-// not a terminal, the name of each --out file is printed there once the file is complete.
+// Run shows the progress and the summary of "workmanager run" on stderr, and implements run.Observer. If
+// stdout is not a terminal, the name of each --out file is printed there once the file is complete.
 //
 // Events only update counters and queues. One goroutine writes them, so a stopped terminal
 // does not stop programs. Only Log writes at once, since a job's stderr can be large.
@@ -297,7 +296,7 @@ func (s *Run) Stop() error {
 	return s.namesErr
 }
 
-// PrintCutOff lists the jobs of sum.CutOff. Call all Print methods after Stop.
+// PrintCutOff lists the jobs whose programs were stopped midway. Call all Print methods after Stop.
 func (s *Run) PrintCutOff(sum run.Summary) {
 	if len(sum.CutOff) > 0 && s.isVerbose {
 		slices.Sort(sum.CutOff)

@@ -48,7 +48,7 @@ type failure struct {
 	job         jobs.ID
 	reason      string   // Error without the quoted line of stderr
 	stderr      []string // the last lines
-	where       string   // see FailedWhere
+	where       string   // the workers on which the job failed, if informative
 	notes       []string // sentences printed after the reason
 }
 
