@@ -117,7 +117,7 @@ func TestRun_remoteWorkersAndNodeOutage(t *testing.T) {
 			t.Errorf("%q: no %q in %s", args, why, log)
 		}
 	}
-	// A directory named in the command exists on the worker if files in it were uploaded.
+	// A directory named in the command exists on the worker if --with has uploaded it.
 	if err := os.Mkdir(filepath.Join(r.dir, "lib"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func TestRun_remoteWorkersAndNodeOutage(t *testing.T) {
 	}
 	launch(t, "worker", "env", "WORKMANAGER_TOKEN="+clients["alice"].Token, binary, "worker", "--programs",
 		"--node", "https://"+n.addr, "--ca", filepath.Join(keys, "ca.crt"), "--cores", "1", "--log-format", "text")
-	if cmd, out, log := line("tool", "--elsewhere", "--with", "lib/words", "--", "ls", "lib"); cmd.Run() != nil || out.String() != "words\n" || !strings.Contains(log.String(), "uploaded for workers: lib/words\n") {
+	if cmd, out, log := line("tool", "--elsewhere", "--with", "lib", "--", "ls", "lib"); cmd.Run() != nil || out.String() != "words\n" || !strings.Contains(log.String(), "uploaded for workers: lib/words\n") {
 		t.Errorf("a folder: %s%s", out, log)
 	}
 	if cmd, out, log := line("--lines", "lib/words", "--elsewhere", "--", "cat"); cmd.Run() != nil || out.String() != "words\n" {

@@ -164,7 +164,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		},
 		Timeout: j.Timeout, MaxOutput: math.MaxInt64,
 	})
-	defer r.Close()
+	r.Close() // the output was streamed
 	o := outcome{Duration: r.Duration, Code: r.Code, Signal: r.Signal, TimedOut: r.TimedOut, Killed: r.Killed[:min(len(r.Killed), maxLeft)], HasSurvivor: r.HasSurvivor}
 	if errors.Is(err, command.ErrSupervisorGone) { // all programs were killed, as if the host had died
 		fmt.Fprintln(os.Stderr, err)
@@ -232,6 +232,9 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 	}
 	if j.private != nil {
 		o.Left = slices.DeleteFunc(j.private.changed(), func(name string) bool { return isReturned[name] })
+		if len(files) == 0 { // the removal of an input was all that the program did
+			o.Left = append(o.Left, j.private.removedInputs()...)
+		}
 		o.Left = o.Left[:min(len(o.Left), maxLeft)]
 	}
 	for _, f := range files {

@@ -125,6 +125,11 @@ func (d *slotDir) changed() (names []string) {
 	return names
 }
 
+// removedInputs lists the files of the current job that no longer exist.
+func (d *slotDir) removedInputs() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.inputs)), func(name string) bool { return stampOf(filepath.Join(d.path, name)) != stamp{} })
+}
+
 // walk visits the entries below the directory, parents first. It restores the permissions that a
 // job may have taken from directories.
 func (d *slotDir) walk(visit func(name string, isDir bool)) {

@@ -252,7 +252,9 @@ func (g *Group) useSteps(s *source, login *Host) error {
 		steps = append(steps, &source{name: fmt.Sprintf("node %d of the allocation", i+1), isTrying: true, isExpected: true, status: "starting a step"})
 	}
 	g.update(func() { g.sources, s.isUp, s.isFinal = append(g.sources, steps...), false, true })
-	defer g.update(func() { g.sources = slices.DeleteFunc(g.sources, func(s *source) bool { return slices.Contains(steps, s) }) })
+	defer g.update(func() {
+		g.sources = slices.DeleteFunc(g.sources, func(s *source) bool { return slices.Contains(steps, s) })
+	})
 	ctx := login.conn.ctx
 	var keepers sync.WaitGroup
 	for i, step := range steps {

@@ -45,7 +45,9 @@ func ParseSSH(text string, client []string) (Spec, error) {
 	switch {
 	case strings.HasPrefix(name, "-") || strings.HasPrefix(host, "-"):
 		return Spec{}, fmt.Errorf("invalid host %q: a name cannot start with a hyphen; set options of ssh in ~/.ssh/config", name)
-	case host == "" || strings.ContainsFunc(name, func(c rune) bool { return unicode.IsSpace(c) || unicode.IsControl(c) || strings.ContainsRune("'\"`$;&|<>(){}", c) }):
+	case host == "" || strings.ContainsFunc(name, func(c rune) bool {
+		return unicode.IsSpace(c) || unicode.IsControl(c) || strings.ContainsRune("'\"`$;&|<>(){}", c)
+	}):
 		return Spec{}, fmt.Errorf("invalid host %q; give names separated by commas, as in h1,4/ann@h2", text)
 	}
 	s := Spec{Name: name, Count: count, Command: append([]string{}, client...)}

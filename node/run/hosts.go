@@ -207,6 +207,9 @@ func (h *hostPool) countFailure(j *job, x *execution) {
 	name := j.slot.name
 	f, isFailure := errors.AsType[*agent.Failure](x.err)
 	_, isFault := errors.AsType[*link.FaultError](x.err)
+	if isFailure {
+		h.suggestWithForHost(j, f)
+	}
 	isUnable := isFault || isFailure && f.Cause == agent.Missing
 	isNew, mayMove := !slices.Contains(j.claim.failedOn, name), false
 	if isNew && (isFailure || isFault) {

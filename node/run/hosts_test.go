@@ -95,9 +95,17 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 	})
 	m.test(t, "files that no pattern matches fail a silent job without a retry", func(t *testing.T) {
 		sum := m.runOnHosts(t, 1, Config{Inputs: abc, Retries: 2}, `mkdir __pycache__; : >__pycache__/x; test {} = a || : >{}.out; test {} != c || echo c`, sh)
-		if m.expect(t, "c\n", "printed nothing and wrote b.out", "!retry"); len(sum.LostFiles) != 1 || sum.LostFiles[0] != "c.out" {
+		if m.expect(t, "c\n", "printed nothing and changed b.out", "!retry"); len(sum.LostFiles) != 1 || sum.LostFiles[0] != "c.out" {
 			t.Errorf("the lost files are %q, want c.out", sum.LostFiles)
 		}
+	})
+	m.test(t, "a removal on a host is not a result", func(t *testing.T) {
+		m.runOnHosts(t, 1, Config{Inputs: abc[:1]}, `rm {}`, sh)
+		m.expect(t, "", "printed nothing and changed a")
+	})
+	m.test(t, "a missing local file suggests --with", func(t *testing.T) {
+		m.runOnHosts(t, 1, Config{Inputs: abc[:1]}, `cat {} b`, sh)
+		m.expect(t, "", "which hosts do not have; add --with b\n")
 	})
 	m.test(t, "an input is edited in place, and a program may write its --out", func(t *testing.T) {
 		m.runOnHosts(t, 0, Config{Inputs: abc, Return: []string{"{}"}, Out: "{}.res"}, `test {} = a || echo more >>{}; cp {} {}.res`, sh)

@@ -62,7 +62,7 @@ func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error
 	}
 	if result.Output.Size() == 0 {
 		result.Close()
-		return result, finalError{fmt.Errorf("the program printed nothing and wrote %s, which no --return matches; add --return PATTERN, or --shared-fs", ListText(result.Changed))}
+		return result, finalError{fmt.Errorf("the program printed nothing and changed %s, which no --return matches; add --return PATTERN, or --shared-fs", ListText(result.Changed))}
 	}
 	return result, nil
 }

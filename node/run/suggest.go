@@ -10,7 +10,9 @@ import (
 	"strings"
 
 	"workmanager/jobs"
-	"workmanager/web/client"
+	"workmanager/node/agent"
+	"workmanager/node/link"
+	"workmanager/node/run/output"
 )
 
 const (
@@ -33,19 +35,41 @@ func (e *engine) suggestWith(ctx context.Context, j *job) {
 	}
 	try := t.Tries[j.seenTries+i]
 	stderr, _ := e.queue.Stderr(ctx, j.status.ID) // the reason has the most important line
-	dirs := []string{"."}
-	for _, f := range e.attachments.files { // modules are found next to a script
-		dirs = append(dirs, filepath.Dir(f.Path))
+	var sent []string
+	for _, f := range e.attachments.files {
+		sent = append(sent, f.Path)
 	}
-	names := localFilesIn(string(stderr[max(0, len(stderr)-inspectedBytes):])+"\n"+try.Error, slices.Compact(dirs))
+	e.suggestFiles(j, try.Worker, stderr, try.Error, sent)
+}
+
+// suggestWithForHost is suggestWith for a job that has just failed on a host.
+func (e *engine) suggestWithForHost(j *job, f *agent.Failure) {
+	if e.Frontend != nil || j.slot.host == nil || j.slot.host.IsShared || e.inspected.Add(1) > maxInspected {
+		return
+	}
+	var sent []string
+	for _, f := range e.transfers.plan.Files {
+		sent = append(sent, f.Name)
+	}
+	e.suggestFiles(j, j.slot.name, f.Stderr, f.Reason, sent)
+}
+
+// suggestFiles gives the notice for a failure on a machine that has the files and directories in sent.
+func (e *engine) suggestFiles(j *job, machine string, stderr []byte, reason string, sent []string) {
+	dirs := []string{"."}
+	for _, name := range sent { // modules are found next to a script
+		dirs = append(dirs, filepath.Dir(name))
+	}
+	names := localFilesIn(string(stderr[max(0, len(stderr)-inspectedBytes):])+"\n"+reason, slices.Compact(dirs))
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return name == attachedPath(j.name) || j.target != nil && name == attachedPath(j.target.Name) ||
-			slices.ContainsFunc(e.attachments.files, func(f client.TaskFile) bool { return f.Path == name })
+			slices.ContainsFunc(j.returns, func(p link.Pattern) bool { return p.Matches(name) }) ||
+			slices.ContainsFunc(sent, func(path string) bool { return output.IsInside(path, name) })
 	})
 	if len(names) > 0 {
 		e.withNotice.Do(func() {
-			e.Observer.Notice(fmt.Sprintf("%s failed on %s, and its stderr names %s, which workers do not have; add --with %s",
-				j.name, try.Worker, ListText(names), strings.Join(quoteAll(names), " --with ")))
+			e.Observer.Notice(fmt.Sprintf("%s failed on %s, and its stderr names %s, which %s do not have; add --with %s",
+				j.name, machine, ListText(names), map[bool]string{true: "workers", false: "hosts"}[e.hosts == nil], strings.Join(quoteAll(names), " --with ")))
 		})
 	}
 }
@@ -66,7 +90,7 @@ func localFilesIn(stderr string, dirs []string) (found []string) {
 	missing := regexp.MustCompile(`(?i)no such|not found|no module|cannot|can't|could not|couldn't|unable|not exist|missing`)
 	word := regexp.MustCompile("[^\\s'\"`‘’“”:;,()<>=\\[\\]]+")
 	quoted := regexp.MustCompile(`'[^'"]+'|"[^'"]+"`)
-	jobDir := regexp.MustCompile(`^.*/workmanager-job-\d+/`)
+	jobDir := regexp.MustCompile(`^.*/(?:workmanager-job|workmanager-worker-\d+/slot)-\d+/`)
 	for line := range strings.Lines(stderr) {
 		isMissing := missing.MatchString(line)
 		for _, name := range slices.Concat(word.FindAllString(line, -1), quoted.FindAllString(line, -1)) {
