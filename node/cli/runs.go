@@ -42,10 +42,11 @@ func (p *program) runsCommand() *cli.Command {
 }
 
 // unfinishedRun is one row of "runs": an interrupted, failed or active "workmanager run", as recorded in a
-// journal (a log of progress) on this machine. Without Node, the jobs are at the user's private node.
+// journal (a log of progress) on this machine. Without Node, the jobs are at the private node,
+// a local node that "workmanager run" starts for one user.
 type unfinishedRun struct {
 	ID        string    `json:"id"`
-	Run       string    `json:"run,omitempty"` // the name at the node
+	Run       string    `json:"run,omitempty"` // the name at the node: the label or program, "~" and a hash
 	StartedAt time.Time `json:"started_at"`
 	Dir       string    `json:"dir,omitempty"`
 	Command   []string  `json:"command,omitempty"`
@@ -53,7 +54,7 @@ type unfinishedRun struct {
 	Key       string    `json:"key,omitempty"`
 	Done      int       `json:"done"`
 	Failed    int       `json:"failed"`
-	CutOff    int       `json:"cut_off"`
+	CutOff    int       `json:"cut_off"` // jobs whose programs were interrupted
 	DiskBytes int64     `json:"disk_bytes"`
 	PID       int       `json:"pid,omitempty"` // while the run is active
 
@@ -80,7 +81,8 @@ func (p *program) unfinishedRuns(c *cli.Context) (dir string, runs []unfinishedR
 	if err != nil || !slices.ContainsFunc(runs, func(r unfinishedRun) bool { return r.Run == "" }) {
 		return dir, runs, err
 	}
-	// Runs started by a release without journals are described only at the node.
+	// Runs started by a release without journals are described only at the node, which knows
+	// the names of their programs (kinds).
 	return dir, runs, p.withPrivateNode(c, dir, func(cl *client.Client) error {
 		list, err := cl.Runs(c.Context, api.JobFilter{}, maxRunsListed)
 		for i := range runs {
@@ -168,7 +170,9 @@ func (p *program) removeRuns(c *cli.Context) error {
 }
 
 func (p *program) removeRun(c *cli.Context, dir string, r unfinishedRun) error {
-	if r.Node == "" && r.PID == 0 { // the run may be active on a host whose locks are not visible here
+	// On NFS, the run may be active on another machine. Starting the private node first waits until no
+	// other machine owns the state directory.
+	if r.Node == "" && r.PID == 0 {
 		if _, err := p.startPrivateNode(c, dir); err != nil {
 			return err
 		}

@@ -18,6 +18,9 @@ import (
 	"workmanager/jobs/durable"
 )
 
+// This file copies files as tar archives. The near end of a link is the user's run; the far end is this binary on
+// another machine, the host.
+
 // File is a local file or directory, and its name on a host.
 type File struct{ Source, Name string }
 

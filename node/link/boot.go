@@ -12,6 +12,8 @@ import (
 	"strings"
 )
 
+// This file starts the far end of a link (this binary, on another machine) through a shell there.
+
 // bootScript starts a binary on the host, and installs it first if the cache lacks it. Its
 // arguments are the marker, the binary's hash, and a pattern of the "uname -sm" outputs that it suits.
 //

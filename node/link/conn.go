@@ -14,6 +14,8 @@ import (
 	"time"
 )
 
+// This file turns the stdin and stdout of ssh or srun into a connection between two workmanager processes.
+
 const (
 	// Each end writes at least once per keepAliveInterval, and closes the link after silentTicks
 	// intervals without input. Counting ticks excludes the time in which this process was stopped.

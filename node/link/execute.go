@@ -18,6 +18,8 @@ import (
 	"workmanager/node/agent"
 )
 
+// This file runs one job on another machine, the host, and checks what the host sends back.
+
 // Request is a Job with its local files and streams.
 type Request struct {
 	Job

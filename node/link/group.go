@@ -14,6 +14,8 @@ import (
 	"workmanager/jobs/ctxtime"
 )
 
+// This file keeps a link (a connection through ssh or a similar command) to each machine that runs jobs.
+
 // Config lists the hosts of a run.
 type Config struct {
 	// Hosts has the machines that run jobs or, with Slurm, the login node. Without one, Slurm's

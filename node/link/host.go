@@ -17,6 +17,9 @@ import (
 	"time"
 )
 
+// This file opens and closes a link. The near end of a link is the user's run; the far end is this binary on another
+// machine, the host.
+
 // maxCPUs bounds what a host may claim to have.
 const maxCPUs = 4096
 

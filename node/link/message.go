@@ -17,6 +17,9 @@ import (
 	"workmanager/jobs"
 )
 
+// This file has the requests and responses of a link. The near end of a link is the user's run; the far end is this
+// binary on another machine, the host.
+
 // The routes of the far end. Bodies consist of frames, apart from tar archives and stdin.
 const (
 	routeProbe   = "/probe"   // probe; answered by an outcome

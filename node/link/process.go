@@ -17,6 +17,9 @@ import (
 	"workmanager/jobs/command"
 )
 
+// This file runs the local command, such as ssh or Slurm's srun, whose stdin and stdout carry a link. The near end of
+// a link is the user's run; the far end is this binary on another machine, the host.
+
 // transport is a running command. Reading and writing use its stdout and stdin.
 type transport interface {
 	io.ReadWriter

@@ -23,6 +23,8 @@ import (
 	"workmanager/node/agent"
 )
 
+// This file is the far end of a link: the process on a host that executes jobs for a run (the near end).
+
 // The first arguments with which bootScript starts this binary.
 const (
 	// checkArgument only exits, with an error unless the binary has the hash that may follow.

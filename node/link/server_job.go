@@ -22,6 +22,9 @@ import (
 	"workmanager/node/agent"
 )
 
+// This file executes one job on a host for a run (the near end). A slot is room for one program, and setup files are
+// those that all jobs need.
+
 const (
 	// slotTimeout is how long a job that was sent ahead waits for its slot. Another machine may be idle.
 	slotTimeout = time.Second

@@ -14,6 +14,8 @@ import (
 	"workmanager/jobs/command"
 )
 
+// On a host, a slot is room for one program, and setup files are those that all jobs need (--with).
+
 // slotDir is the private directory of a slot's jobs. It keeps its own copy of the setup files from
 // job to job, and replaces a file only if a job has changed it.
 type slotDir struct {

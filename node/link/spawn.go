@@ -10,6 +10,8 @@ import (
 	"time"
 )
 
+// This file runs commands such as srun on a cluster's login node, the far end of a link, and relays their streams.
+
 // handleSpawn runs a command at the far end until it exits or its stdin ends.
 func handleSpawn(ctx context.Context, body io.Reader, out *responseWriter) error {
 	var args []string

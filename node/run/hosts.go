@@ -14,6 +14,9 @@ import (
 	"workmanager/node/link"
 )
 
+// This file decides what happens when a host (a machine reached by ssh or Slurm) joins, is lost or fails a job. A
+// machine that is set aside gets no further jobs. A Frontend is "workmanager parallel".
+
 const (
 	// hostTick is how often a run reviews its hosts.
 	hostTick = 100 * time.Millisecond

@@ -17,6 +17,9 @@ import (
 	"workmanager/node/run/output"
 )
 
+// This file sends one attempt to a host (a machine reached by ssh or Slurm), and stores the files that come back. A
+// Frontend is "workmanager parallel".
+
 // hostSlot executes programs on a host.
 type hostSlot struct {
 	*engine

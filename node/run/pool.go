@@ -10,6 +10,8 @@ import (
 	"workmanager/node/link"
 )
 
+// A slot is room for one program, and a host is another machine reached by ssh or in a Slurm allocation.
+
 // localName is the name of this machine among the hosts.
 const localName = "this machine"
 

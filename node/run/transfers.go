@@ -20,6 +20,9 @@ import (
 	"workmanager/node/run/template"
 )
 
+// This file chooses the files that go to hosts (machines reached by ssh or Slurm) and that come back. A job's target
+// is its --out file, and a Frontend is "workmanager parallel".
+
 // transfers is what a run sends to every host, and which files no host may replace.
 type transfers struct {
 	plan         link.Plan
