@@ -20,17 +20,21 @@ import (
 // The script is one compound command, so the shell has read all of it before the binary follows
 // on stdin. No byte of the binary or the protocol may ever reach the shell: a failed receiver
 // still drains its input, and the far end replaces the shell.
+//
+// A binary is intact if it prints its own hash. An exit code would not do: sh runs an empty file
+// with success. A binary that was stored but does not run is not sent to another directory.
 const bootScript = `{
-wm_mark=%s wm_hash=%s wm_dir=
+wm_mark=%s wm_hash=%s wm_dir= wm_stored=
 wm_cache=${XDG_CACHE_HOME:-${HOME:-/dev/null}/.cache}/workmanager/bin
+wm_check() { [ "$("$1/workmanager" ` + checkArgument + ` </dev/null)" = "$wm_hash" ]; }
 wm_receive() {
-	wm_dir=$(mktemp -d "$1XXXXXX") || return
+	[ -z "$wm_stored" ] && wm_dir=$(mktemp -d "$1XXXXXX") || return
 	: >"$wm_dir/workmanager" && chmod 700 "$wm_dir/workmanager" && [ -x "$wm_dir/workmanager" ] && {
 		wm_filter=cat
 		! command -v gzip >/dev/null || wm_filter='gzip -d'
 		echo "$wm_mark send $wm_filter"
 		read -r wm_size && { head -c "$wm_size" || kill $$; } | { $wm_filter >"$wm_dir/workmanager" || { cat >/dev/null; false; }; }
-	} && "$wm_dir/workmanager" ` + checkArgument + ` "$wm_hash" </dev/null && return
+	} && wm_stored=1 && wm_check "$wm_dir" && return
 	rm -rf "$wm_dir"
 	return 1
 }
@@ -38,8 +42,8 @@ trap '[ -z "$wm_dir" ] || rm -rf "$wm_dir"; exit 1' HUP TERM PIPE
 wm_system=$(uname -sm)
 printf '\n%%s\n' "$wm_mark system $wm_system"
 case $wm_system in %s)
-	if "$wm_cache/$wm_hash/workmanager" ` + checkArgument + ` </dev/null 2>/dev/null || {
-		(umask 077 && mkdir -p "$wm_cache/$wm_hash") 2>/dev/null && wm_receive "$wm_cache/new." &&
+	if wm_check "$wm_cache/$wm_hash" 2>/dev/null || {
+		(umask 077 && mkdir -p "$wm_cache") 2>/dev/null && wm_receive "$wm_cache/new." && mkdir -p "$wm_cache/$wm_hash" &&
 			mv -f "$wm_dir/workmanager" "$wm_cache/$wm_hash/workmanager" && rmdir "$wm_dir"
 	}; then
 		exec "$wm_cache/$wm_hash/workmanager" ` + serveArgument + ` "$wm_mark" "$wm_cache" ''

@@ -26,7 +26,7 @@ type Config struct {
 	Slots func(count, cpus int, memory int64) (int, error)
 	// Version is that of this build.
 	Version string
-	// OnLogin, unless nil, is told whether a first login is in progress, which may prompt.
+	// OnLogin, unless nil, is told whether a login is in progress that may prompt.
 	OnLogin func(isActive bool)
 }
 
@@ -73,8 +73,9 @@ const (
 
 // Group keeps the links of a run.
 type Group struct {
-	cfg    Config
-	logins chan struct{} // a semaphore
+	cfg      Config
+	logins   chan struct{} // a semaphore
+	terminal chan struct{} // a semaphore for the one login that may prompt
 
 	// Run sets these.
 	plan Plan
@@ -83,22 +84,23 @@ type Group struct {
 	copyNotice sync.Once
 	stopping   sync.WaitGroup // waits for the commands of closed links
 
-	mu          sync.Mutex // guards the rest
-	sources     []*source
-	hosts       []*Host   // all open links
-	firstLogins int       // in progress
-	lastUp      time.Time // when a source was last seen connected
+	mu      sync.Mutex // guards the rest
+	sources []*source
+	hosts   []*Host   // all open links
+	prompts int       // the logins in progress that may prompt
+	lastUp  time.Time // when a source was last seen connected
 }
 
 // source is the state of something that provides hosts.
 type source struct {
-	name       string
-	isUp       bool
-	wasUp      bool
-	isTrying   bool // the first connection, or the first after a loss, is in progress
-	isExpected bool // a host is likely to be added soon
-	isFinal    bool // no further host will be added
-	status     string
+	name        string
+	isUp        bool
+	wasUp       bool
+	isTrying    bool // the first connection, or the first after a loss, is in progress
+	isExpected  bool // a host is likely to be added soon
+	isFinal     bool // no further host will be added
+	status      string
+	needsPrompt bool // a login without prompts was denied; only the source's goroutine uses it
 }
 
 // NewGroup returns a group that is not connected yet.
@@ -107,7 +109,7 @@ func NewGroup(cfg Config) *Group {
 		cfg.Hosts = []Spec{{Name: "slurm", Command: []string{"/bin/sh"}}}
 	}
 	cfg.Hosts = slices.Clone(cfg.Hosts)
-	g := &Group{cfg: cfg, logins: make(chan struct{}, maxLogins)}
+	g := &Group{cfg: cfg, logins: make(chan struct{}, maxLogins), terminal: make(chan struct{}, 1)}
 	seen := map[string]int{}
 	for i := range cfg.Hosts {
 		spec := &cfg.Hosts[i]
@@ -200,35 +202,50 @@ func (g *Group) outageStart() time.Time {
 	return g.lastUp
 }
 
-// login connects to a host from this machine.
+// login connects to a host from this machine. Several ssh commands that prompt at once would read
+// each other's answers. So with several hosts, a login first tries without prompts, and if that is
+// denied, waits for its turn at the terminal.
 func (g *Group) login(ctx context.Context, s *source, spec Spec) (*Host, error) {
+	isFirst := s.status == "connecting" // only the caller changes the status
+	if spec.batchCommand == nil {
+		return g.startLogin(ctx, s, spec.Command, g.logins, isFirst)
+	}
+	if !s.needsPrompt && (len(g.sources) > 1 || !isFirst) {
+		h, err := g.startLogin(ctx, s, spec.batchCommand, g.logins, isFirst) // a jump host may still prompt
+		if _, s.needsPrompt = errors.AsType[deniedError](err); !s.needsPrompt {
+			return h, err
+		}
+	}
+	return g.startLogin(ctx, s, spec.Command, g.terminal, true)
+}
+
+// startLogin runs a login command, and holds a token of the semaphore until a shell answers.
+func (g *Group) startLogin(ctx context.Context, s *source, args []string, semaphore chan struct{}, mayPrompt bool) (*Host, error) {
+	countPrompts := func(n int) {
+		if mayPrompt && g.cfg.OnLogin != nil {
+			g.update(func() {
+				g.prompts += n
+				g.cfg.OnLogin(g.prompts > 0)
+			})
+		}
+	}
+	countPrompts(1)
+	endPrompt := sync.OnceFunc(func() { countPrompts(-1) })
+	defer endPrompt()
 	select {
-	case g.logins <- struct{}{}:
+	case semaphore <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	countFirst := func(n int) {
-		g.update(func() {
-			if g.firstLogins += n; g.cfg.OnLogin != nil {
-				g.cfg.OnLogin(g.firstLogins > 0)
-			}
-		})
-	}
-	endLogin := sync.OnceFunc(func() { <-g.logins })
-	if s.status == "connecting" { // only the caller changes the status
-		countFirst(1)
-		endLogin = sync.OnceFunc(func() {
-			<-g.logins
-			countFirst(-1)
-		})
-	}
-	defer endLogin()
-	shell, err := startProcess(spec.Command, nil)
+	release := sync.OnceFunc(func() { <-semaphore })
+	defer release()
+	shell, err := startProcess(args, nil)
 	if err != nil {
 		return nil, err
 	}
 	return connect(ctx, shell, g.cfg.Version, func(isSending bool) {
-		if endLogin(); isSending {
+		release()
+		if endPrompt(); isSending {
 			g.update(func() { s.status = "sending workmanager, once" })
 		}
 	})

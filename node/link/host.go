@@ -89,12 +89,18 @@ func explainLogin(shell transport, err error) error {
 		return err
 	}
 	reason := explainExit(shell)
-	// Repeated logins would lock the account, or ask the same question again.
-	if strings.Contains(reason, "Permission denied (") || strings.Contains(reason, "Host key verification failed") || strings.Contains(reason, "authentication failures") {
-		return &permanentError{errors.New(reason)}
+	if strings.Contains(reason, "Host key verification failed") {
+		reason += " Log in once with ssh to check the key."
+	} else if !strings.Contains(reason, "Permission denied (") && !strings.Contains(reason, "authentication failures") {
+		return errors.New(reason)
 	}
-	return errors.New(reason)
+	return &permanentError{deniedError(reason)} // repeated logins would lock the account, or ask the same question again
 }
+
+// deniedError means that ssh rejected the host's key, or that the host rejected the user.
+type deniedError string
+
+func (d deniedError) Error() string { return string(d) }
 
 func explainExit(t transport) string {
 	if message := lastMessage(t.stderr()); message != "" {

@@ -27,7 +27,7 @@ import (
 
 // The first arguments with which bootScript starts this binary.
 const (
-	// checkArgument only exits, with an error unless the binary has the hash that may follow.
+	// checkArgument prints the hash of the binary.
 	checkArgument = "check-link"
 	// serveArgument is followed by the marker, the cache directory and a temporary directory to
 	// remove. One of the directories is "".
@@ -38,12 +38,13 @@ const (
 func Serve(version string) {
 	switch args := os.Args[1:]; {
 	case len(args) == 1 && args[0] == checkArgument:
-	case len(args) == 2 && args[0] == checkArgument:
 		self, _ := selfPath() // hashing then fails
-		if hash, err := hashFile(self); err != nil || hash != args[1] {
-			fmt.Fprintln(os.Stderr, "the binary was damaged in transit")
+		hash, err := hashFile(self)
+		if err != nil {
+			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
+		fmt.Println(hash)
 	case len(args) == 4 && args[0] == serveArgument:
 		serveStdio(version, args[1], args[2], args[3])
 	default:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -15,6 +16,8 @@ type Spec struct {
 	Command []string
 	// Count is the N of "N/host", or 0.
 	Count int
+	// batchCommand, unless nil, is like Command, but fails where Command would prompt on the terminal.
+	batchCommand []string
 }
 
 var (
@@ -41,35 +44,48 @@ func ParseSSH(text string, client []string) (Spec, error) {
 	if err != nil {
 		return Spec{}, err
 	}
-	host := name[strings.LastIndexByte(name, '@')+1:]
-	switch {
-	case strings.HasPrefix(name, "-") || strings.HasPrefix(host, "-"):
+	target, port := name, ""
+	if m := hostAndPort.FindStringSubmatch(name); m != nil {
+		target, port = m[1], m[2]
+	}
+	if !strings.Contains(target, "://") {
+		target = strings.NewReplacer("[", "", "]", "").Replace(target)
+	}
+	host := target[strings.LastIndexByte(target, '@')+1:]
+	switch n, _ := strconv.ParseUint(port, 10, 32); {
+	case port != "" && (n < 1 || n > 65535):
+		return Spec{}, fmt.Errorf("invalid host %q: the port must be from 1 to 65535", name)
+	case strings.HasPrefix(target, "-") || strings.HasPrefix(host, "-"):
 		return Spec{}, fmt.Errorf("invalid host %q: a name cannot start with a hyphen; set options of ssh in ~/.ssh/config", name)
 	case host == "" || strings.ContainsFunc(name, func(c rune) bool {
 		return unicode.IsSpace(c) || unicode.IsControl(c) || strings.ContainsRune("'\"`$;&|<>(){}", c)
 	}):
 		return Spec{}, fmt.Errorf("invalid host %q; give names separated by commas, as in h1,4/ann@h2", text)
 	}
-	s := Spec{Name: name, Count: count, Command: append([]string{}, client...)}
 	if client == nil {
-		s.Command = []string{"ssh"}
+		client = []string{"ssh"}
 	}
-	s.Command = append(s.Command, "-T", "-o", "ConnectTimeout="+connectTimeout())
-	if m := hostAndPort.FindStringSubmatch(name); m != nil {
-		s.Command, name = append(s.Command, "-p", m[2]), strings.NewReplacer("[", "", "]", "").Replace(m[1])
+	// ServerAliveInterval ends a login whose network fails before the link has its own keepalives.
+	args := []string{"-T", "-o", "ServerAliveInterval=10"}
+	if port != "" {
+		args = append(args, "-p", port)
 	}
-	s.Command = append(s.Command, "--", name, "sh")
-	return s, nil
+	args = append(args, "--", target, "sh")
+	if !hasTerminal() {
+		return Spec{Name: name, Count: count, Command: slices.Concat(client, []string{"-o", "ConnectTimeout=10"}, args)}, nil
+	}
+	client = slices.Concat(client, []string{"-o", "ConnectTimeout=30"}) // includes the prompts of a jump host
+	return Spec{Name: name, Count: count, Command: slices.Concat(client, args), batchCommand: slices.Concat(client, []string{"-o", "BatchMode=yes"}, args)}, nil
 }
 
-// connectTimeout returns ssh's limit in seconds. The limit includes the prompts of a jump host.
-func connectTimeout() string {
+// hasTerminal reports whether ssh can prompt.
+func hasTerminal() bool {
 	tty, err := os.Open("/dev/tty")
 	if err != nil {
-		return "10"
+		return false
 	}
 	defer tty.Close()
-	return "30"
+	return true
 }
 
 // ParseVia parses "[N/]LINE", where LINE is a line for sh that starts a shell on the host.
