@@ -34,7 +34,7 @@ type Request struct {
 	TempDir                string
 	KeepFailedOutput       bool
 
-	// Save stores a returned file. The name is clean, local, and matches Job.Return.
+	// Save stores a returned file. The name is clean, local, and matches Job.Return after Pattern.Into.
 	Save func(name string, info fs.FileInfo, content io.Reader) error
 }
 
@@ -182,7 +182,7 @@ func (req *Request) receiveFiles(response *responseReader) error {
 			err = fmt.Errorf("%w: the host sent %.200q, which is not a regular file that --return matches", errProtocol, header.Name)
 		default:
 			content := &errorReader{r: archive}
-			if err = req.Save(header.Name, header.FileInfo(), content); err != nil && (content.err == nil || content.err == io.EOF) {
+			if err = req.Save(req.localName(header.Name), header.FileInfo(), content); err != nil && (content.err == nil || content.err == io.EOF) {
 				return err
 			}
 		}
@@ -190,6 +190,12 @@ func (req *Request) receiveFiles(response *responseReader) error {
 			return err
 		}
 	}
+}
+
+// localName returns where a file that mayReturn has accepted is stored.
+func (req *Request) localName(name string) string {
+	i := slices.IndexFunc(req.Return, func(p Pattern) bool { return p.Matches(name) })
+	return filepath.Join(req.Return[i].Into, name)
 }
 
 func (req *Request) mayReturn(h *tar.Header) bool {

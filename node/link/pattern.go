@@ -18,6 +18,8 @@ type Pattern struct {
 	Glob string
 	// Base is the directory on the host to which Glob is relative; "" means the job's directory.
 	Base string
+	// Into is the directory of the near end that receives the files, below the current one; "" means that one.
+	Into string
 	// IsOptional lets the job succeed without a match.
 	IsOptional bool
 }

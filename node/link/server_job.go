@@ -57,6 +57,9 @@ type serverJob struct {
 	private *slotDir // nil unless dir is private
 	inputs  []entry
 	stdin   *os.File
+	// foreign has the files that matched Return before the start and were not sent. They may be the near
+	// end's own, so Cleanup leaves them alone unless the program has written them.
+	foreign map[string]stamp
 }
 
 // handleRun runs a job and writes the whole response, unless it returns an error.
@@ -110,6 +113,7 @@ func (s *server) handleRun(ctx context.Context, body io.Reader, out *responseWri
 			return fmt.Errorf("prepare the directory: %w", err)
 		}
 	}
+	j.noteForeignFiles()
 	o, err := s.execute(ctx, &j, out)
 	if err != nil {
 		return err
@@ -207,6 +211,23 @@ func (s *server) findProgram(dir, name string) string {
 	return ""
 }
 
+func (j *serverJob) noteForeignFiles() {
+	if !j.Cleanup || j.private != nil {
+		return
+	}
+	j.foreign = map[string]stamp{}
+	for _, p := range j.Return {
+		base := resolveIn(j.dir, p.Base)
+		for _, name := range new(Finder).Find(base, p) {
+			path := filepath.Join(base, name)
+			j.foreign[path] = stampOf(path)
+		}
+	}
+	for _, e := range j.inputs {
+		delete(j.foreign, resolveIn(j.dir, e.name))
+	}
+}
+
 // findResults returns the files to send back, and completes the outcome.
 func (j *serverJob) findResults(o *outcome) (files []File) {
 	if o.Failure != "" && !j.ReturnsOnFailure {
@@ -263,7 +284,7 @@ func (j *serverJob) sendResults(w io.Writer, files []File) error {
 	})
 	archive := tar.NewWriter(w)
 	for _, f := range files {
-		if err := writeEntry(archive, f.Source, f.Name, j.Cleanup); err != nil {
+		if err := writeEntry(archive, f.Source, f.Name, j.Cleanup && j.foreign[f.Source] != stampOf(f.Source)); err != nil {
 			return err
 		}
 	}
