@@ -36,7 +36,8 @@ func (p *program) parallelCommand() *cli.Command {
 			"number, {%} its slot, {1} the value of the first source or column.\n\n" +
 			"  workmanager parallel gzip -9 ::: *.log\n" +
 			"  workmanager parallel -k 'convert {1} -resize {2} {1.}-{2}.png' ::: *.jpg ::: 200 800\n" +
-			"  cat huge.log | workmanager parallel --pipe --block 10M grep ERROR\n\n" +
+			"  cat huge.log | workmanager parallel --pipe --block 10M grep ERROR\n" +
+			"  workmanager parallel -S h1,4/h2,: --trc {.}.out 'sim {} >{.}.out' ::: in/*\n\n" +
 			"After a crash or Ctrl-C, the same command with --resume skips the finished jobs and prints\n" +
 			"their outputs again. An option that is not supported is refused before anything runs.\n" +
 			"The manual page parallel.md lists all options and the differences from GNU parallel.\n\n" +
@@ -118,6 +119,7 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 		return 0, err
 	}
 	defer cfg.Client.Close()
+	cfg.Hosts = inv.Hosts(node.Version(), view.SetSuspended)
 	p.prepareRun(c.Context, &cfg, view.SetSuspended)
 	code, sum, err := inv.Run(c.Context, cfg)
 	if c.Context.Err() != nil && len(sum.CutOff) > 0 {

@@ -19,6 +19,13 @@ func (inv *Invocation) values(r input.Record, slot int) *jobValues {
 	return &jobValues{values: r.Fields, seq: r.Number(), slot: slot, total: inv.total, slotCount: inv.slots}
 }
 
+// valuesOn returns the placeholder values of a job on the named host; "" means this machine.
+func (inv *Invocation) valuesOn(host string, r input.Record, slot int) *jobValues {
+	j := inv.values(r, slot)
+	j.login = inv.loginOf(host)
+	return j
+}
+
 // line returns the command of a job as a line for the shell.
 func (inv *Invocation) line(r input.Record, slot int) string {
 	return inv.command.line(inv.values(r, slot), inv.shell.quote)
@@ -37,12 +44,24 @@ func (inv *Invocation) Words(r input.Record) []string {
 }
 
 // Launch implements run.Launcher.
-func (inv *Invocation) Launch(r input.Record, slot int, _ *link.Host) (run.Launch, error) {
+func (inv *Invocation) Launch(r input.Record, slot int, host *link.Host) (run.Launch, error) {
 	l := run.Launch{Line: inv.line(r, slot), Env: []string{"PARALLEL_SEQ=" + strconv.Itoa(r.Number()), "PARALLEL_JOBSLOT=" + strconv.Itoa(slot)}}
 	if name := inv.opts.slotVariable; name != "" {
 		l.Env = append(l.Env, name+"="+strconv.Itoa(slot-1))
 	}
-	if l.Dir = inv.workDir.expand(inv.values(r, slot), verbatim); l.Dir == "..." {
+	hostName := ""
+	if host != nil {
+		hostName = host.Name
+	}
+	j := inv.valuesOn(hostName, r, slot)
+	if inv.command.quotesWords { // the shell expands no variables
+		l.Line = inv.command.line(j, inv.shell.quote)
+	}
+	if host != nil {
+		err := inv.launchOnHost(&l, j)
+		return l, err
+	}
+	if l.Dir = inv.workDir.expand(j, verbatim); l.Dir == temporaryDir {
 		home, err := os.UserHomeDir()
 		if err != nil {
 			return l, fmt.Errorf("--wd ...: %w", err)

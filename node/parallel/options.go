@@ -57,6 +57,13 @@ type Options struct {
 	attempts       int
 	halt           run.Halt
 
+	// Hosts.
+	logins, loginFiles                []string
+	ssh                               string
+	env                               []string
+	transfer, cleanup                 bool
+	transferFiles, returns, baseFiles []string
+
 	// Output and records.
 	keepOrder      bool
 	buffering      buffering
@@ -143,7 +150,7 @@ func info(name string) func(*Options, string) error {
 var noEffect = flag(func(*Options) {})
 
 var optionTable = []option{
-	{"j jobs P max-procs", "N", "run N jobs at once; also 0 (as many as possible), +N, -N and N% of the CPUs", text(func(o *Options, v string) { o.jobs = v })},
+	{"j jobs P max-procs", "N", "run N jobs at once on each machine; also 0 (as many as possible), +N, -N and N% of the CPUs", text(func(o *Options, v string) { o.jobs = v })},
 	{"k keep-order keeporder", "", "print the outputs in the order of the inputs", flag(func(o *Options) { o.keepOrder = true })},
 	{"no-keep-order nokeeporder nok", "", "", flag(func(o *Options) { o.keepOrder = false })},
 	{"q quote", "", "quote the command, so that the shell does not interpret it", flag(func(o *Options) { o.quote = true })},
@@ -224,7 +231,20 @@ var optionTable = []option{
 	{"wd workdir work-dir", "DIR", "run the jobs in DIR, which is created", text(func(o *Options, v string) { o.workDir = v })},
 	{"tmpdir tempdir", "DIR", "", text(func(o *Options, v string) { o.tempDir = v })},
 	{"process-slot-var processslotvar", "NAME", "", text(func(o *Options, v string) { o.slotVariable = v })},
-	{"env", "NAME", "", text(func(*Options, string) {})}, // local jobs inherit all variables
+
+	{"S sshlogin", "HOSTS", "run the jobs on HOSTS, as in h1,4/ann@h2,: where 4 is a number of CPUs and : is this machine", text(func(o *Options, v string) { o.logins = append(o.logins, v) })},
+	{"slf sshloginfile", "FILE", "read the hosts from FILE", text(func(o *Options, v string) { o.loginFiles = append(o.loginFiles, v) })},
+	{"ssh", "COMMAND", "log in with COMMAND instead of ssh", text(func(o *Options, v string) { o.ssh = v })},
+	{"env", "NAMES", "pass these variables and exported bash functions to hosts", text(func(o *Options, v string) { o.env = append(o.env, strings.Split(v, ",")...) })},
+	{"transferfile transfer-file transferfiles transfer-files tf", "FILE", "copy FILE, which may have placeholders, to the job's host", text(func(o *Options, v string) { o.transferFiles = append(o.transferFiles, v) })},
+	{"transfer", "", "like --transferfile {}", flag(func(o *Options) { o.transfer = true })},
+	{"return", "FILE", "copy FILE, which may have placeholders and wildcards, back from the job's host", text(func(o *Options, v string) { o.returns = append(o.returns, v) })},
+	{"cleanup", "", "remove the copied files from the hosts", flag(func(o *Options) { o.cleanup = true })},
+	{"trc", "FILE", "like --transfer --return FILE --cleanup", text(func(o *Options, v string) { o.transfer, o.returns, o.cleanup = true, append(o.returns, v), true })},
+	{"basefile base-file bf", "FILE", "copy FILE to each host before its first job", text(func(o *Options, v string) { o.baseFiles = append(o.baseFiles, v) })},
+	// All jobs on a host share one login, and an unreachable host gets no jobs.
+	{"M controlmaster filter-hosts filterhosts filter-host", "", "", noEffect},
+	{"sshdelay ssh-delay", "TIME", "", func(_ *Options, v string) error { _, err := parseDuration(v); return err }},
 
 	{"tag", "", "begin each line of output with the job's values", flag(func(o *Options) {
 		if o.tag == nil {

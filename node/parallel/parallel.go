@@ -2,7 +2,8 @@
 //
 // Parse reads the options. An Invocation turns the sources into records (sources.go, groups.go,
 // blocks.go, parts.go), builds the command of each record (template.go, shell.go, launcher.go) and
-// prints the outputs (sink.go, results.go). Package run schedules, records and executes the jobs.
+// prints the outputs (sink.go, results.go). logins.go and hosts.go prepare the jobs for other
+// machines. Package run schedules, records and executes the jobs.
 //
 // The behavior follows the manual of GNU parallel and its observed results; no code is shared.
 package parallel
@@ -21,6 +22,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/link"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/joblog"
@@ -50,17 +52,24 @@ type Config struct {
 type Invocation struct {
 	Config
 	opts   *Options
-	slots  int
+	slots  int // of all machines; see planSlots
 	shell  *shell
 	nice   []string             // the words that precede each command, or nil
 	logged map[int]joblog.Entry // the job log that is resumed
 
+	logins     []login
+	localSlots int
+	hosts      []link.Spec // the logins of other machines
+	hostPlan   link.Plan
+	dir        string // the current directory; set only with hosts
+
 	// These are final before the first record.
-	names                 []string // of the columns
-	width                 int      // the number of columns
-	command               command
-	tag, workDir, results pattern
-	needsTotal            bool
+	names                  []string // of the columns
+	width                  int      // the number of columns
+	command                command
+	tag, workDir, results  pattern
+	transferFiles, returns []word
+	needsTotal             bool
 
 	counted []input.Record // all records, if their number is needed in advance
 	total   int            // including skipped jobs; 0 unless counted is set
@@ -72,7 +81,7 @@ func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err e
 	if opts.resume == retryFailed {
 		opts.command, opts.quote, opts.pipe, opts.pipePart = nil, false, false, false
 	}
-	if inv.slots, err = parseSlots(opts.jobs, cfg.CPUs); err != nil {
+	if err := inv.planSlots(); err != nil {
 		return nil, err
 	}
 	if inv.shell, err = findShell(); err != nil {
@@ -86,13 +95,19 @@ func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err e
 	if err := cmp.Or(inv.parseTemplates(), inv.readJobLog()); err != nil {
 		return nil, err
 	}
+	if err := inv.planHosts(); err != nil {
+		return nil, err
+	}
 	needsTotal := inv.needsTotal || opts.halt.Percent > 0
 	if needsTotal && opts.pipe && !opts.pipePart {
 		return nil, errors.New("--pipe does not know the number of jobs, which {##}, {0#} and a percentage in --halt need")
 	}
-	if needsTotal || opts.Progress && !opts.pipe {
+	if needsTotal || opts.Progress && !opts.pipe || inv.checksReturnsFirst() {
 		counted := []input.Record{}
 		for r, err := range inv.scan(ctx, &inv.total) {
+			if err == nil {
+				err = inv.checkReturns(r)
+			}
 			if err != nil {
 				return nil, err
 			}
@@ -107,12 +122,16 @@ func New(ctx context.Context, opts *Options, cfg Config) (inv *Invocation, err e
 func (inv *Invocation) parseTemplates() error {
 	o := inv.opts
 	x := &syntax{markers: o.markers, names: inv.names, plus: o.plus}
-	var errs [4]error
+	var errs [6]error
 	inv.command, errs[0] = x.parseCommand(o)
 	inv.workDir, errs[1] = x.parseText(o.workDir, false)
 	inv.results, errs[2] = x.parseText(o.results, false)
 	if inv.tag = (pattern{words: []word{allValues}}); o.tag != nil && *o.tag != valuesTag {
 		inv.tag, errs[3] = x.parseText(*o.tag, o.repeatsContext)
+	}
+	inv.returns, errs[4] = x.parseWords(o.returns)
+	if inv.transferFiles, errs[5] = x.parseWords(o.transferFiles); o.transfer {
+		inv.transferFiles = append(inv.transferFiles, allValues)
 	}
 	inv.needsTotal = x.needsTotal
 	return cmp.Or(errs[:]...)
@@ -176,14 +195,14 @@ func (inv *Invocation) DryRun(ctx context.Context) error {
 		}
 		release(r)
 		slot := inv.slotOf(r)
-		if _, err := io.Copy(w, output.TagLines(strings.NewReader(inv.line(r, slot)+"\n"), inv.tagOf(r, slot))); err != nil {
+		if _, err := io.Copy(w, output.TagLines(strings.NewReader(inv.line(r, slot)+"\n"), inv.tagOf("", r, slot))); err != nil {
 			return fmt.Errorf("write the output: %w", err)
 		}
 	}
 	return w.Flush()
 }
 
-// Run runs all jobs and returns the exit code. cfg has the node, the executor and the observer;
+// Run runs all jobs and returns the exit code. cfg has the node, the executor, the observer and Hosts;
 // Run sets the rest.
 func (inv *Invocation) Run(ctx context.Context, cfg run.Config) (code int, sum run.Summary, err error) {
 	ctx, stop := context.WithCancelCause(ctx)
@@ -225,9 +244,9 @@ func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 	if words := strings.Fields(line); len(words) > 0 {
 		cfg.Label += " " + filepath.Base(words[0])
 	}
-	cfg.Inputs, cfg.Jobs, cfg.Timeout, cfg.Delay, cfg.Halt, cfg.MaxOutput = inv, inv.slots, o.timeout, o.delay, o.halt, math.MaxInt64-1
+	cfg.Inputs, cfg.Jobs, cfg.Timeout, cfg.Delay, cfg.Halt, cfg.MaxOutput = inv, inv.localSlots, o.timeout, o.delay, o.halt, math.MaxInt64-1
 	f := &run.Frontend{
-		Launcher: inv, Sink: s, Environ: inv.environ(), Attempts: o.attempts, Grace: killGrace, FitsJobs: inv.slots == maxSlots,
+		Launcher: inv, Sink: s, Environ: inv.environ(), Attempts: o.attempts, Grace: killGrace, FitsJobs: inv.localSlots == maxSlots, HostPlan: inv.hostPlan,
 		StoresOutputs: o.buffering == grouped && !o.pipe && !o.pipePart && !o.hasOwnRecord(),
 		SkipsJobs:     o.hasOwnRecord() && o.resume != noResume, OnUnfinished: func() {},
 	}

@@ -23,6 +23,20 @@ type jobValues struct {
 	values           []string
 	seq, slot        int
 	total, slotCount int
+	// login is the job's machine. If it is nil, {host} and {sshlogin} become variables for the shell.
+	login *login
+}
+
+func (j *jobValues) describeLogin(isHostOnly bool) string {
+	switch {
+	case j.login == nil && isHostOnly:
+		return "${PARALLEL_SSHHOST}"
+	case j.login == nil:
+		return "${PARALLEL_SSHLOGIN}"
+	case isHostOnly:
+		return j.login.host
+	}
+	return j.login.Name
 }
 
 // syntax recognizes placeholders.
@@ -95,6 +109,8 @@ func (x *syntax) parseNumber(text string) func(*jobValues) string {
 		return func(j *jobValues) string { return strconv.Itoa(j.seq) }
 	case text == "%", x.plus && text == "slot":
 		return func(j *jobValues) string { return strconv.Itoa(j.slot) }
+	case x.plus && (text == "host" || text == "sshlogin"):
+		return func(j *jobValues) string { return j.describeLogin(text == "host") }
 	case x.plus && text == "0%":
 		return func(j *jobValues) string { return padded(j.slot, j.slotCount) }
 	case x.plus && text == "0#":
@@ -156,7 +172,7 @@ func plusModifier(suffix string) (func(string) string, error) {
 		return func(v string) string { return strings.TrimPrefix(v[len(trimExtensions(v, dots)):], ".") }, nil
 	case "+/":
 		return func(v string) string { return v[:max(strings.LastIndexByte(v, '/'), 0)] }, nil
-	case "choose_k", "uniq", "host", "sshlogin", "agrp", "hgrp":
+	case "choose_k", "uniq", "agrp", "hgrp":
 		return nil, errUnsupported
 	}
 	if fallback, ok := strings.CutPrefix(suffix, ":-"); ok {

@@ -25,8 +25,8 @@ func isTable(name string) bool {
 }
 
 // resultFiles returns the files of a job's stdout, stderr and number.
-func (inv *Invocation) resultFiles(r input.Record, slot int) (stdout, stderr, seq string) {
-	name := inv.results.expand(inv.values(r, slot), verbatim)
+func (inv *Invocation) resultFiles(host string, r input.Record, slot int) (stdout, stderr, seq string) {
+	name := inv.results.expand(inv.valuesOn(host, r, slot), verbatim)
 	if !inv.results.hasPlaceholder() {
 		name += "/" + inv.resultDir(r) + "/"
 	}
@@ -76,7 +76,7 @@ func pathElement(value string) string {
 // writeResultFiles writes the files of a job. --resume looks for stdout, so stdout is written last,
 // and atomically.
 func (inv *Invocation) writeResultFiles(x *run.Execution, stdout, stderr io.Reader) error {
-	stdoutFile, stderrFile, seqFile := inv.resultFiles(x.Input, x.Slot)
+	stdoutFile, stderrFile, seqFile := inv.resultFiles(x.Host, x.Input, x.Slot)
 	partial := filepath.Join(filepath.Dir(stdoutFile), fmt.Sprintf(".partial-%d-%d", os.Getpid(), x.Input.N))
 	err := os.MkdirAll(filepath.Dir(stdoutFile), 0o777)
 	if err == nil {

@@ -31,7 +31,7 @@ func (inv *Invocation) isSkipped(r input.Record) bool {
 		entry, ok := inv.logged[r.Seq]
 		return ok && (o.resume == resumeUnfinished || !entry.HasFailed())
 	case o.results != "" && o.resume == resumeUnfinished: // the files do not show which jobs failed
-		stdout, _, _ := inv.resultFiles(r, 1)
+		stdout, _, _ := inv.resultFiles("", r, 1)
 		_, err := os.Stat(stdout)
 		return err == nil
 	}

@@ -84,6 +84,14 @@ func (s *shell) quote(value string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(quoted, "''"), "''")
 }
 
+// namesOnHost returns the shell to look for on a host, and a substitute that reads the same quotes, or "".
+func (s *shell) namesOnHost() (name, fallback string) {
+	if _, hasOwnQuotes := template.QuoteFor(s.path, "'"); !hasOwnQuotes {
+		fallback = "sh"
+	}
+	return filepath.Base(s.path), fallback
+}
+
 func isAlphanumeric(c rune) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 }

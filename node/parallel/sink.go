@@ -40,11 +40,11 @@ func (s *sink) buffering() buffering {
 }
 
 // tagOf returns the text that begins each line of a job's output.
-func (inv *Invocation) tagOf(r input.Record, slot int) string {
+func (inv *Invocation) tagOf(host string, r input.Record, slot int) string {
 	if inv.opts.tag == nil || *inv.opts.tag == "" {
 		return ""
 	}
-	return inv.tag.expand(inv.values(r, slot), verbatim) + "\t"
+	return inv.tag.expand(inv.valuesOn(host, r, slot), verbatim) + "\t"
 }
 
 func (s *sink) Start(x *run.Execution) (stdout, stderr io.Writer) {
@@ -57,7 +57,7 @@ func (s *sink) Start(x *run.Execution) (stdout, stderr io.Writer) {
 	case ungrouped:
 		stdout, stderr = s.Stdout, s.Stderr
 	case lineBuffered:
-		stdout, stderr = s.printer.Stream(x.Input.N, s.tagOf(x.Input, x.Slot))
+		stdout, stderr = s.printer.Stream(x.Input.N, s.tagOf(x.Host, x.Input, x.Slot))
 	}
 	if s.opts.verbose {
 		fmt.Fprintln(stdout, x.Line)
@@ -108,7 +108,7 @@ func (s *sink) End(x *run.Execution) error {
 	case s.opts.results != "":
 		err = s.writeResultFiles(x, stdout, stderr)
 	case s.buffering() == grouped:
-		job.Tag, job.Stdout, job.Stderr = s.tagOf(x.Input, x.Slot), stdout, stderr
+		job.Tag, job.Stdout, job.Stderr = s.tagOf(x.Host, x.Input, x.Slot), stdout, stderr
 	}
 	if err != nil {
 		return err

@@ -60,6 +60,17 @@ func (x *syntax) parseWord(text string) (w word, _ error) {
 	return append(w, segment{text: text[start:]}), nil
 }
 
+func (x *syntax) parseWords(texts []string) (words []word, _ error) {
+	for _, text := range texts {
+		w, err := x.parseWord(text)
+		if err != nil {
+			return nil, err
+		}
+		words = append(words, w)
+	}
+	return words, nil
+}
+
 func (w word) hasPlaceholder() bool {
 	return slices.ContainsFunc(w, func(s segment) bool { return s.placeholder != nil })
 }
@@ -134,12 +145,8 @@ type command struct {
 func (x *syntax) parseCommand(o *Options) (c command, err error) {
 	if c.quotesWords = o.quote; o.quote {
 		c.repeatsContext = o.repeatsContext
-		for _, arg := range o.command {
-			w, err := x.parseWord(arg)
-			if err != nil {
-				return c, err
-			}
-			c.words = append(c.words, w)
+		if c.words, err = x.parseWords(o.command); err != nil {
+			return c, err
 		}
 	} else if c.pattern, err = x.parseText(strings.Join(o.command, " "), o.repeatsContext); err != nil {
 		return c, err
