@@ -64,9 +64,9 @@ func TestNew_readsLoginsAndCountsSlots(t *testing.T) {
 
 func TestParseLogin_buildsTheCommand(t *testing.T) {
 	for _, tc := range []struct{ text, client, host, prefix, suffix string }{
-		{"4/ann@h", "", "h", "ssh -T", "-- ann@h sh"},
-		{"ssh -p 22 h", "other", "h", `/bin/sh -c exec ssh -p 22 "$@" sh -T`, "-- h sh"},
-		{"2//usr/bin/ssh h", "", "h", `/bin/sh -c exec /usr/bin/ssh "$@" sh -T`, "-- h sh"},
+		{"4/ann@h", "", "h", "ssh -", "-- ann@h sh"},
+		{"ssh -p 22 h", "other", "h", `/bin/sh -c exec ssh -p 22 "$@" sh -`, "-- h sh"},
+		{"2//usr/bin/ssh h", "", "h", `/bin/sh -c exec /usr/bin/ssh "$@" sh -`, "-- h sh"},
 		{"pod", "kubectl exec -i", "pod", `/bin/sh -c exec kubectl exec -i "$@" sh pod`, "pod -- sh"},
 	} {
 		l, err := parseLogin(tc.text, tc.client)
