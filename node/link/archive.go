@@ -150,9 +150,11 @@ func FileReader(name string) func(io.Writer) error {
 type entry struct {
 	name  string
 	isDir bool
+	// isOwn means that the file was not written, because it is the near end's own on a shared file system.
+	isOwn bool
 }
 
-// extract unpacks an archive from the near end in dir, and returns the entries that it wrote. In a
+// extract unpacks an archive from the near end in dir, and returns its entries. In a
 // directory that is not private, names may be absolute, files are replaced atomically, and the near
 // end's own files are left alone.
 func extract(r io.Reader, dir string, isPrivate bool) (entries []entry, _ error) {
@@ -173,6 +175,7 @@ func extract(r io.Reader, dir string, isPrivate bool) (entries []entry, _ error)
 		case isPrivate:
 			err = createFile(path, archive, h.FileInfo())
 		case fileIdentity(path) == h.PAXRecords[identityRecord]:
+			entries = append(entries, entry{name: h.Name, isOwn: true})
 			continue
 		default:
 			err = replaceFile(path, archive, h.FileInfo())
@@ -180,7 +183,7 @@ func extract(r io.Reader, dir string, isPrivate bool) (entries []entry, _ error)
 		if err != nil {
 			return entries, err
 		}
-		entries = append(entries, entry{h.Name, h.Typeflag == tar.TypeDir})
+		entries = append(entries, entry{name: h.Name, isDir: h.Typeflag == tar.TypeDir})
 	}
 }
 
@@ -219,10 +222,10 @@ func replaceFile(path string, content io.Reader, info fs.FileInfo) error {
 	})
 }
 
-// removeFiles removes the regular files among entries from dir.
+// removeFiles removes the regular files that extract has written to dir.
 func removeFiles(dir string, entries []entry) {
 	for _, e := range entries {
-		if !e.isDir {
+		if !e.isDir && !e.isOwn {
 			_ = os.Remove(resolveIn(dir, e.name)) // the program may have removed it
 		}
 	}

@@ -60,6 +60,7 @@ type serverJob struct {
 	// foreign has the files that matched Return before the start and were not sent. They may be the near
 	// end's own, so Cleanup leaves them alone unless the program has written them.
 	foreign map[string]stamp
+	own     map[string]bool // the files known to be the near end's own, which Cleanup never removes
 }
 
 // handleRun runs a job and writes the whole response, unless it returns an error.
@@ -113,7 +114,7 @@ func (s *server) handleRun(ctx context.Context, body io.Reader, out *responseWri
 			return fmt.Errorf("prepare the directory: %w", err)
 		}
 	}
-	j.noteForeignFiles()
+	s.noteForeignFiles(&j)
 	o, err := s.execute(ctx, &j, out)
 	if err != nil {
 		return err
@@ -211,11 +212,12 @@ func (s *server) findProgram(dir, name string) string {
 	return ""
 }
 
-func (j *serverJob) noteForeignFiles() {
-	if !j.Cleanup || j.private != nil {
+// noteForeignFiles fills in foreign and own, before the program starts.
+func (s *server) noteForeignFiles(j *serverJob) {
+	if !j.Cleanup || j.private != nil || len(j.Return) == 0 {
 		return
 	}
-	j.foreign = map[string]stamp{}
+	j.foreign, j.own = map[string]stamp{}, map[string]bool{}
 	for _, p := range j.Return {
 		base := resolveIn(j.dir, p.Base)
 		for _, name := range new(Finder).Find(base, p) {
@@ -223,8 +225,15 @@ func (j *serverJob) noteForeignFiles() {
 			j.foreign[path] = stampOf(path)
 		}
 	}
+	for _, e := range s.files {
+		if path, err := filepath.Abs(resolveIn(s.setup.Dir, e.name)); err == nil && e.isOwn {
+			j.own[path] = true
+		}
+	}
 	for _, e := range j.inputs {
-		delete(j.foreign, resolveIn(j.dir, e.name))
+		path := resolveIn(j.dir, e.name)
+		delete(j.foreign, path)
+		j.own[path] = j.own[path] || e.isOwn
 	}
 }
 
@@ -284,7 +293,7 @@ func (j *serverJob) sendResults(w io.Writer, files []File) error {
 	})
 	archive := tar.NewWriter(w)
 	for _, f := range files {
-		if err := writeEntry(archive, f.Source, f.Name, j.Cleanup && j.foreign[f.Source] != stampOf(f.Source)); err != nil {
+		if err := writeEntry(archive, f.Source, f.Name, j.Cleanup && !j.own[f.Source] && j.foreign[f.Source] != stampOf(f.Source)); err != nil {
 			return err
 		}
 	}
