@@ -23,7 +23,7 @@ const (
 )
 
 // planSlots reads the logins and counts their slots. A host's CPUs are unknown before the login,
-// so the total assumes those of this machine.
+// so the total assumes as many CPUs as this machine has.
 func (inv *Invocation) planSlots() (err error) {
 	if inv.logins, err = inv.opts.readLogins(inv.Stdin); err != nil {
 		return err
