@@ -13,8 +13,8 @@ import (
 	"workmanager/node/agent"
 )
 
-// squeueTimeout bounds a query of Slurm's controller.
-const squeueTimeout = 10 * time.Second
+// controllerTimeout bounds a query of Slurm's controller.
+const controllerTimeout = 10 * time.Second
 
 func isSlurmStep() bool { return os.Getenv("SLURM_STEP_ID") != "" }
 
@@ -34,16 +34,45 @@ func describeHost(ctx context.Context, version string) hostInfo {
 	}
 	info.Hostname = cmp.Or(os.Getenv("SLURMD_NODENAME"), info.Hostname)
 	info.CPUs = cmp.Or(int(number("SLURM_CPUS_PER_TASK")), int(number("SLURM_CPUS_ON_NODE")), info.CPUs)
-	info.Memory = cmp.Or(number("SLURM_MEM_PER_NODE")<<20, number("SLURM_MEM_PER_CPU")*int64(info.CPUs)<<20, info.Memory)
+	memory := cmp.Or(number("SLURM_MEM_PER_NODE"), number("SLURM_MEM_PER_CPU")*int64(info.CPUs)) << 20
 	if end := number("SLURM_JOB_END_TIME"); end > 0 { // since Slurm 23.02
 		info.TimeLeft = max(time.Until(time.Unix(end, 0)), time.Second)
-		return info
 	}
-	ctx, cancel := context.WithTimeout(ctx, squeueTimeout)
-	defer cancel()
-	out, _ := exec.CommandContext(ctx, "squeue", "--noheader", "--jobs="+os.Getenv("SLURM_JOB_ID"), "--format=%L").Output() // the limit stays unknown
-	info.TimeLeft = parseSlurmTime(string(out))
+	if memory == 0 || info.TimeLeft == 0 { // unlike sbatch, srun 22.05 sets no variable for --mem
+		ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
+		defer cancel()
+		out, _ := exec.CommandContext(ctx, "scontrol", "show", "job", os.Getenv("SLURM_JOB_ID")).Output() // the limits stay unknown
+		jobMemory, timeLeft := parseJobLimits(string(out), info.CPUs)
+		memory, info.TimeLeft = cmp.Or(memory, jobMemory), cmp.Or(info.TimeLeft, timeLeft)
+	}
+	info.Memory = cmp.Or(memory, info.Memory)
 	return info
+}
+
+// parseJobLimits returns the memory and the remaining time from the output of "scontrol show job".
+// Each is 0 if it is unknown or unlimited.
+func parseJobLimits(text string, cpus int) (memory int64, timeLeft time.Duration) {
+	fields := map[string]string{}
+	for field := range strings.FieldsSeq(text) {
+		if name, value, _ := strings.Cut(field, "="); fields[name] == "" {
+			fields[name] = value
+		}
+	}
+	if limit := parseSlurmTime(fields["TimeLimit"]); limit > 0 {
+		timeLeft = max(limit-parseSlurmTime(fields["RunTime"]), time.Second)
+	}
+	return cmp.Or(parseSlurmSize(fields["MinMemoryNode"]), parseSlurmSize(fields["MinMemoryCPU"])*int64(cpus)), timeLeft
+}
+
+// parseSlurmSize parses a size such as 300M or 1.50G. It returns 0 for other text.
+func parseSlurmSize(text string) int64 {
+	for i, unit := range []string{"K", "M", "G", "T"} {
+		if number, ok := strings.CutSuffix(text, unit); ok {
+			n, _ := strconv.ParseFloat(number, 64) // 0 if invalid
+			return int64(n * float64(int64(1)<<(10*(i+1))))
+		}
+	}
+	return 0
 }
 
 // parseSlurmTime parses [DAYS-][HOURS:]MINUTES:SECONDS. It returns 0 for other text, such as UNLIMITED.

@@ -14,33 +14,6 @@ import (
 	"workmanager/jobs/ctxtime"
 )
 
-// Slurm describes the allocations of a run.
-type Slurm struct {
-	// Allocations is the maximum number at a time.
-	Allocations int
-	// Args has options of srun, as words for sh.
-	Args string
-}
-
-// reservedOption matches the options of srun that would start several shells or redirect the pipes.
-var reservedOption = regexp.MustCompile(`(?:^|\s)((?:-[nN]\s*|--(?:ntasks|ntasks-per-node|nodes)[=\s]+)\S+|(?:-[oielu]|--(?:output|input|error|label|unbuffered|pty|array|multi-prog))\b\S*)`)
-
-// Validate refuses options that conflict with one shell per allocation.
-func (s *Slurm) Validate() error {
-	for _, m := range reservedOption.FindAllStringSubmatch(s.Args, -1) {
-		if value := strings.TrimLeft(m[1], "-=abcdefghijklmnopqrstuvwxyzN \t"); value != "1" {
-			return fmt.Errorf("--slurm-args cannot have %q: each allocation is one task on one node, whose stdin and stdout workmanager uses; -c sets its cores, and --slurm the number of allocations", m[1])
-		}
-	}
-	return nil
-}
-
-// srun returns the command that starts a shell in a new allocation. The user's options may replace
-// those in defaults.
-func (s *Slurm) srun(defaults ...string) []string {
-	return append([]string{"/bin/sh", "-c", `exec srun --job-name=workmanager --export=ALL "$@" ` + strings.ReplaceAll(s.Args, "\n", " ") + " --nodes=1 --ntasks=1 sh", "sh"}, defaults...)
-}
-
 const (
 	maxPending = 2
 	// demandInterval is how often the need for allocations is checked.
@@ -157,6 +130,9 @@ func (a *allocator) allocate(ctx context.Context, r *request, args []string) err
 	defer h.closeAndWait(errClosed) //nolint:errcheck // returns its argument
 	defer a.track(h)()
 	h.Name, h.IsAllocation = nodeName(h.info.Hostname), true
+	if _, err := a.cfg.Slots(0, h.info.CPUs, h.info.Memory); err != nil {
+		return &permanentError{fmt.Errorf("%s: %w; -c and --mem in --slurm-args set the size of an allocation", h.Name, err)}
+	}
 	wasUsed := false
 	err = a.use(h, 0, func() {
 		wasUsed = true
@@ -261,8 +237,7 @@ func (g *Group) useSteps(s *source, login *Host) error {
 		keepers.Go(func() {
 			g.keep(ctx, step, func(onUp func()) error {
 				// --overlap shares the CPUs with the step in which the run itself may be.
-				srun := login.spawn("srun", "--job-name=workmanager", "--export=ALL", "--overlap", "--nodes=1", "--ntasks=1", "--ntasks-per-node=1",
-					"--relative="+strconv.Itoa(i), "--cpus-per-task="+strconv.Itoa(cpus[i]), "sh")
+				srun := login.spawn(srunCommand("--overlap", "--ntasks-per-node=1", "--relative="+strconv.Itoa(i), "--cpus-per-task="+strconv.Itoa(cpus[i]))...)
 				h, err := connect(ctx, srun, g.cfg.Version, func(bool) {})
 				if err != nil {
 					return err

@@ -1,0 +1,75 @@
+package link
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestSplitQuoted(t *testing.T) {
+	for text, want := range map[string][]string{
+		" \n":                      nil,
+		"-c 32\t-t \\\n 2:00:00\n": {"-c", "32", "-t", "2:00:00"},
+		`-J 'a "b" \' -C a&b|c`:    {"-J", `a "b" \`, "-C", "a&b|c"},
+		`--comment="it's \"\x" ''`: {`--comment=it's "\x`, ""},
+		`-w n[1-3] a\ b $HOME é`:   {"-w", "n[1-3]", "a b", "$HOME", "é"},
+	} {
+		if got, err := splitQuoted(text); err != nil || !slices.Equal(got, want) {
+			t.Errorf("splitQuoted(%q) = %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
+func TestSlurmValidate(t *testing.T) {
+	for args, want := range map[string]string{
+		"": "",
+		"-c 32 -t 2:00:00 --exclusive --gres=gpu:1":   "",
+		"-N1 -n 1 --nodes=1 --ntasks-per-node 1":      "",
+		"--ntasks-per-core=2 --nice=-5 -pnormal":      "",
+		"--comment 'try -n 4' -J '-o x' --overcommit": "",
+
+		"-c 2 -n4":       `"-n4"`,
+		"-N 1-2":         `"-N 1-2"`,
+		"'--ntasks' 8":   `"--ntasks 8"`,
+		"--array=1-9":    `"--array=1-9"`,
+		"-olog":          `"-olog"`,
+		"--output=1":     `"--output=1"`,
+		"--exclusive -l": `"-l"`,
+		"--pty":          `"--pty"`,
+		"gpu":            "not an option",
+		"-c 2 : -c 4":    "not an option",
+		"-J 'unfinished": "unterminated quote",
+	} {
+		err := (&Slurm{Args: args}).Validate()
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("Validate(%q) = %v, want %q", args, err, want)
+		}
+	}
+}
+
+func TestParseNodeCPUs(t *testing.T) {
+	for text, want := range map[string][]int{"4": {4}, "72(x2),36": {72, 72, 36}, "1,2(x3)": {1, 2, 2, 2}, "x": {1}} {
+		if got := parseNodeCPUs(text); !slices.Equal(got, want) {
+			t.Errorf("parseNodeCPUs(%q) = %v, want %v", text, got, want)
+		}
+	}
+}
+
+func TestParseJobLimits(t *testing.T) {
+	for _, c := range []struct {
+		text     string
+		memory   int64
+		timeLeft time.Duration
+	}{
+		{"RunTime=00:00:10 TimeLimit=00:01:00 TimeMin=N/A\n MinCPUsNode=2 MinMemoryNode=300M", 300 << 20, 50 * time.Second},
+		{"RunTime=01:00:00 TimeLimit=2-00:00:00 MinMemoryCPU=1.50G Comment=a TimeLimit=00:01:00", 6 << 30, 47 * time.Hour},
+		{"RunTime=00:01:20 TimeLimit=00:01:00", 0, time.Second},
+		{"RunTime=00:00:10 TimeLimit=UNLIMITED MinMemoryNode=0", 0, 0},
+		{"", 0, 0},
+	} {
+		if memory, timeLeft := parseJobLimits(c.text, 4); memory != c.memory || timeLeft != c.timeLeft {
+			t.Errorf("parseJobLimits(%q) = %d, %v; want %d, %v", c.text, memory, timeLeft, c.memory, c.timeLeft)
+		}
+	}
+}
