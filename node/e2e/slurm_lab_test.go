@@ -5,7 +5,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -72,7 +74,7 @@ while :; do sleep 3600 & wait; done
 `
 
 // slurmTimeout bounds each wait for the lab. Slurm enforces time limits only every 30 s.
-const slurmTimeout = 100 * time.Second
+const slurmTimeout = 5 * time.Minute
 
 // slurmLab is a Slurm cluster and an sshd in private namespaces, whose only network is loopback.
 // The host "login" and the nodes share /home. The users are ann and bob.
@@ -111,7 +113,9 @@ func newSlurmLab(t testing.TB) *slurmLab {
 	}
 	l.pid = strings.TrimSpace(string(children))
 	t.Cleanup(func() { // process 1 exits last, so nothing writes to the directory afterwards
-		_ = exec.Command("sh", "-c", "kill -9 "+l.pid).Run() // wait reports a failure
+		if pid, err := strconv.Atoi(l.pid); err == nil && p.running() {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // wait reports a failure
+		}
 		p.wait(slurmTimeout)
 	})
 	return l

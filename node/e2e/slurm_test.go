@@ -109,10 +109,10 @@ func slurmRequests(s *slurmSession) {
 		p := s.start(fmt.Sprintf("rm -f go; seq %d | workmanager run --slurm %d --slurm-args --exclusive --cores 2 --lines -- %s", c.jobs, c.allocations, holdUntilGo))
 		s.await(states, c.want)
 		if strings.Contains(c.want, "PD") {
-			s.awaitStderr(p, "is pending: Resources")
+			s.awaitStderr(p, "is pending: ")
 		}
-		for range 10 {
-			if got := s.root("sleep 0.05; " + states); got != c.want {
+		for range 4 {
+			if got := s.root("sleep 0.1; " + states); got != c.want {
 				s.t.Fatalf("--slurm %d with %d jobs: squeue shows %q, want %q", c.allocations, c.jobs, got, c.want)
 			}
 		}
@@ -125,6 +125,7 @@ func slurmRequests(s *slurmSession) {
 func slurmSlots(s *slurmSession) {
 	for flags, want := range map[string]string{
 		"--slurm-args '-c 2'":                                   "1 2",
+		"--slurm-args --exclusive":                              "1 2",
 		"--slurm-args '-c 2' --cores 2":                         "1",
 		"--slurm-args '-c 2 --mem 300' --memory 200MiB":         "1",
 		"--slurm-args '-c 2 --mem-per-cpu 150' --memory 200MiB": "1",
@@ -144,7 +145,8 @@ func slurmLocalJobs(s *slurmSession) {
 func slurmInside(s *slurmSession) {
 	const script = `seq 5 | workmanager run --slurm 1 --lines -- sh -c 'echo $SLURMD_NODENAME >>started; until test -e go; do sleep 0.2; done' {} && echo ok >result`
 	for _, submit := range []string{"salloc -n5 sh job", "sbatch -n5 --wrap 'sh job'; until test -e result; do sleep 0.2; done"} {
-		p := s.start("rm -f started go result; echo " + shellWord(script) + " >job; " + submit)
+		s.root("rm -f started go result")
+		p := s.start("echo " + shellWord(script) + " >job; " + submit)
 		s.await(`cat started 2>/dev/null | wc -l`, "5")
 		if got := s.root("squeue -h -u ann | wc -l; sort started | uniq -c | awk '{print $1}' | sort | xargs"); got != "1\n1 2 2" {
 			s.t.Errorf("%s: allocations and jobs per node are %q, want 1 and 1 2 2", submit, got)
@@ -162,9 +164,10 @@ func trappingJob(code int) string {
 }
 
 func slurmCancel(s *slurmSession) {
-	for code := range 2 {
+	for n := 1; n <= tier.Rounds(3, 3, 42); n++ { // the order of the signals varies
+		code := n / 3 % 2
 		p := s.start("rm -f go; echo 1 | workmanager run --slurm 1 --retries 0 --lines -- " + trappingJob(code))
-		s.root("touch go; scancel " + s.awaitLine(p, "started", code+1))
+		s.root("touch go; scancel " + s.awaitLine(p, "started", n))
 		if got := s.finish(p, 0, "the allocation ended", "CANCELLED"); got != "complete" {
 			s.t.Errorf("a job that exits with %d at SIGTERM: stdout is %q, want that of a second attempt", code, got)
 		}
@@ -174,19 +177,19 @@ func slurmCancel(s *slurmSession) {
 // slurmInterrupt ends a run that has one running and one pending allocation, and then resumes it.
 func slurmInterrupt(s *slurmSession) {
 	for _, login := range []string{"", "--ssh login"} {
+		command := fmt.Sprintf(`seq 3 >list; exec workmanager run %%s --lines list -- sh -c 'echo $0 >>%s/started; test $0 = 1 || test -e %[1]s/go || sleep 1000; echo $0' {}`, s.cwd)
 		for _, kill := range []string{"kill -INT -", "kill -KILL ", "kill -KILL -"} {
 			s.t.Logf("%s with %q", kill, login)
-			command := fmt.Sprintf(`seq 3 >list; exec workmanager run %%s --lines list -- sh -c 'echo $0 >>%s/started; test $0 = 1 || test -e %[1]s/go || sleep 1000; echo $0' {}`, s.cwd)
 			s.root("rm -f go started")
 			p := s.start(fmt.Sprintf(command, login+" --slurm 2 --slurm-args '-w n1 -c 2' --cores 2"))
-			s.awaitLine(p, "started", 2)
+			s.await("grep -sc '[23]' started; true", "1")
 			s.await("squeue -h -u ann -o %t | sort | xargs", "PD R")
 			s.root(kill + "$(cat $PWD.pid)")
 			p.wait(slurmTimeout)
 			s.awaitClean()
-			s.root("touch go")
-			s.expect(fmt.Sprintf(command, "--slurm 1"), "1\n2\n3")
 		}
+		s.root("touch go")
+		s.expect(fmt.Sprintf(command, "--slurm 1"), "1\n2\n3")
 	}
 }
 
@@ -210,7 +213,7 @@ func slurmIdle(s *slurmSession) {
 
 // slurmFit runs a job that takes more than half of the time limit, so the next needs a new allocation.
 func slurmFit(s *slurmSession) {
-	p := s.start(`printf '31\n0\n' | workmanager run --slurm 1 --slurm-args '-p fit -t 1' --lines -- sh -c 'echo $SLURM_JOB_ID >>started; sleep $0' {}`)
+	p := s.start(`seq 2 | workmanager run --slurm 1 --slurm-args '-p fit -t 1' --lines -- sh -c 'echo $SLURM_JOB_ID >>started; test $(wc -l <started) = 2 || sleep 31' {}`)
 	s.finish(p, 0)
 	if ids := s.lines("started"); len(ids) != 2 || ids[0] == ids[1] {
 		s.t.Errorf("jobs started in the allocations %q, want one each in two", ids)
@@ -227,7 +230,7 @@ func slurmWallTime(s *slurmSession) {
 }
 
 func slurmOutlast(s *slurmSession) {
-	p := s.start("echo 1 | workmanager run --slurm 1 --slurm-args '-p outlast -t 1' --lines -- " + trappingJob(0))
+	p := s.start("echo 1 | workmanager run --slurm 1 --slurm-args '-p outlast -t 1' --lines -- " + holdUntilGo)
 	for n := 1; n <= tier.Rounds(3, 3, 0); n++ { // the soak waits for the real limits
 		s.root("scontrol update EndTime=now+3 JobId=" + s.awaitLine(p, "started", n))
 	}

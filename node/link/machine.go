@@ -5,10 +5,14 @@ import (
 	"context"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"time"
 
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/worker"
 	"workmanager/node/agent"
 )
@@ -17,6 +21,61 @@ import (
 const controllerTimeout = 10 * time.Second
 
 func isSlurmStep() bool { return os.Getenv("SLURM_STEP_ID") != "" }
+
+// slurmStep predicts the end of the step in which the far end runs. Slurm then sends SIGTERM to all
+// processes in any order. A program that catches the signal may exit, even with 0, before the far
+// end has received its own, and that result must not count.
+type slurmStep struct {
+	deadline  time.Time                 // zero without a time limit
+	continued atomic.Pointer[time.Time] // the last SIGCONT, which precedes the SIGTERM of scancel
+}
+
+// stepEndDelay is how long a result is withheld when the step is about to end.
+const stepEndDelay = 2 * time.Second
+
+// watchStep watches the step until ctx is done. It returns nil outside a step.
+func watchStep(ctx context.Context, timeLeft time.Duration) *slurmStep {
+	if !isSlurmStep() {
+		return nil
+	}
+	s := new(slurmStep)
+	if timeLeft > 0 {
+		s.deadline = time.Now().Add(timeLeft)
+	}
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGCONT)
+	go func() {
+		for {
+			select {
+			case <-signals:
+				s.continued.Store(new(time.Now()))
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return s
+}
+
+func (s *slurmStep) isEnding() bool {
+	continued := s.continued.Load()
+	return continued != nil && time.Since(*continued) < stepEndDelay || !s.deadline.IsZero() && time.Until(s.deadline) < stepEndDelay
+}
+
+// withhold delays the result of a program, so that the end of the step can cancel ctx first. Not
+// every end is announced, so each result waits for a small part of its duration.
+func (s *slurmStep) withhold(ctx context.Context, duration time.Duration, hasFailed bool) {
+	delay := min(duration/50, shutdownDelay)
+	if hasFailed {
+		delay = max(delay, shutdownDelay/10)
+	}
+	if delay >= time.Millisecond {
+		_ = ctxtime.Sleep(ctx, delay) // the caller checks ctx
+	}
+	if s.isEnding() {
+		_ = ctxtime.Sleep(ctx, stepEndDelay) // likewise
+	}
+}
 
 // describeHost returns the resources of this machine or, in a Slurm step, those of the step.
 func describeHost(ctx context.Context, version string) hostInfo {

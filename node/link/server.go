@@ -66,9 +66,11 @@ func serveStdio(version, marker, cacheDir, tempDir string) {
 	default:
 		defer os.RemoveAll(tempDir)
 	}
-	info, _ := json.Marshal(describeHost(ctx, version)) // the type is encodable
+	host := describeHost(ctx, version)
+	step := watchStep(ctx, host.TimeLeft)
+	info, _ := json.Marshal(host) // the type is encodable
 	fmt.Printf("%s ready %s\n", marker, info)
-	serve(newPipeConn(ctx, bufio.NewReaderSize(os.Stdin, maxFrameBytes), os.Stdout))
+	serve(newPipeConn(ctx, bufio.NewReaderSize(os.Stdin, maxFrameBytes), os.Stdout), step)
 }
 
 // cacheAge is how long a host keeps a binary that is not used.
@@ -89,7 +91,7 @@ func pruneCache(dir string) {
 type server struct {
 	conn     *pipeConn
 	executor agent.Executor
-	isSlurm  bool
+	step     *slurmStep // nil outside Slurm
 
 	// handleSetup sets these before any job arrives.
 	setup     Setup
@@ -112,8 +114,8 @@ const (
 )
 
 // serve answers requests until conn ends, and then stops all programs and deletes their files.
-func serve(conn *pipeConn) {
-	s := &server{conn: conn, slots: map[int]*serverSlot{}, isSlurm: isSlurmStep()}
+func serve(conn *pipeConn, step *slurmStep) {
+	s := &server{conn: conn, slots: map[int]*serverSlot{}, step: step}
 	httpServer := &http.Server{
 		Handler: s, Protocols: unencryptedHTTP2(), ErrorLog: log.New(io.Discard, "", 0), // the near end reports a broken link
 		BaseContext: func(net.Listener) context.Context { return conn.ctx },

@@ -182,9 +182,10 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		o.Failure, err = f.Reason, nil
 		if !r.TimedOut && (r.Signal != 0 || r.Code > 128) {
 			_ = ctxtime.Sleep(ctx, shutdownDelay) // ctx is checked below
-		} else if s.isSlurm {
-			_ = ctxtime.Sleep(ctx, shutdownDelay/10) // the program may have caught the signal
 		}
+	}
+	if s.step != nil {
+		s.step.withhold(ctx, r.Duration, o.Failure != "")
 	}
 	if ctx.Err() != nil {
 		return o, ctx.Err()

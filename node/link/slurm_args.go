@@ -91,8 +91,17 @@ func srunCommand(options ...string) []string {
 	return slices.Concat([]string{"/bin/sh", "-c", srunScript, "sh", "--job-name=workmanager", "--export=ALL"}, options, []string{"--nodes=1", "--ntasks=1", "/bin/sh"})
 }
 
+// wholeNodeScript replaces a step by one with all CPUs of the allocation, unless -c was given.
+// srun --exclusive allocates a whole node, but confines its own step to one CPU.
+const wholeNodeScript = `test -z "$SLURM_CPUS_PER_TASK" || exec /bin/sh
+exec srun --overlap --cpu-bind=none --nodes=1 --ntasks=1 --cpus-per-task="$SLURM_JOB_CPUS_PER_NODE" /bin/sh`
+
 // srun returns the command for a new allocation. The user's options may replace those in defaults.
 func (s *Slurm) srun(defaults ...string) []string {
 	words, _ := splitQuoted(s.Args) // see Validate
-	return srunCommand(append(defaults, words...)...)
+	command := srunCommand(append(defaults, words...)...)
+	if slices.Contains(words, "--exclusive") {
+		command = append(command, "-c", wholeNodeScript)
+	}
+	return command
 }
