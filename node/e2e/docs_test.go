@@ -128,7 +128,7 @@ func script(t *testing.T, page string) string {
 	t.Helper()
 	var b strings.Builder
 	b.WriteString(`set -eo pipefail
-export XDG_STATE_HOME="$PWD/state"
+export XDG_STATE_HOME="$PWD/state" XDG_CACHE_HOME="$PWD/cache"
 go() { # the program is built: by the tests, and by this one
 	case "$1" in
 	run) shift 2; ./workmanager "$@" ;;
