@@ -108,7 +108,7 @@ func TestHosts_terminal(t *testing.T) {
 	inSSHLabs(t, map[string]func(*testing.T, *sshLab){
 		"prompts_come_one_at_a_time": func(t *testing.T, l *sshLab) {
 			screen, typeKeys := l.terminal()
-			typeKeys("seq 4 | workmanager run --elsewhere --lines --ssh 1/h1-new,1/h2-new -- " + gatedJob + "; echo exit=$?\n")
+			typeKeys("seq 4 | workmanager run --elsewhere --lines --ssh 1/h1-new,1/h2-new,h1:1 -- " + gatedJob + "; echo exit=$?\n")
 			for i, prompt := range []string{"[fingerprint])? ", "password: ", "[fingerprint])? ", "password: "} {
 				poll(t, sshTimeout, "the prompt "+prompt, func() string {
 					if text := screen.out.String(); strings.Count(text, prompt) <= i/2 {
@@ -116,12 +116,13 @@ func TestHosts_terminal(t *testing.T) {
 					}
 					return ""
 				})
-				pause(700 * time.Millisecond) // time for the progress bar or another prompt to interfere
+				pause(time.Second) // time for the progress bar, a notice or another prompt to interfere
 				if text := screen.out.String(); !strings.HasSuffix(text, prompt) || strings.Count(text, prompt) != i/2+1 {
 					t.Fatalf("the screen does not end with one new prompt %q: %q", prompt, text)
 				}
 				typeKeys([]string{"yes\n", "sesame\n"}[i%2])
 			}
+			awaitOutput(screen, "Connection refused")
 			l.h1.awaitLines("started", 1)
 			l.h2.awaitLines("started", 1)
 			l.h1.sh(`touch go`)

@@ -203,15 +203,15 @@ func (g *Group) outageStart() time.Time {
 }
 
 // login connects to a host from this machine. Several ssh commands that prompt at once would read
-// each other's answers. So with several hosts, a login first tries without prompts, and if that is
-// denied, waits for its turn at the terminal.
+// each other's answers. So a login first tries without prompts, and if that is denied, waits for its
+// turn at the terminal. The option against prompts does not reach a jump host.
 func (g *Group) login(ctx context.Context, s *source, spec Spec) (*Host, error) {
 	isFirst := s.status == "connecting" // only the caller changes the status
 	if spec.batchCommand == nil {
 		return g.startLogin(ctx, s, spec.Command, g.logins, isFirst)
 	}
-	if !s.needsPrompt && (len(g.sources) > 1 || !isFirst) {
-		h, err := g.startLogin(ctx, s, spec.batchCommand, g.logins, isFirst) // a jump host may still prompt
+	if mayPrompt := isFirst && spec.mayUseJumpHost(ctx); !s.needsPrompt && (!mayPrompt || len(g.sources) > 1) {
+		h, err := g.startLogin(ctx, s, spec.batchCommand, g.logins, mayPrompt)
 		if _, s.needsPrompt = errors.AsType[deniedError](err); !s.needsPrompt {
 			return h, err
 		}

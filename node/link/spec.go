@@ -1,8 +1,11 @@
 package link
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strconv"
@@ -76,6 +79,15 @@ func ParseSSH(text string, client []string) (Spec, error) {
 	}
 	client = slices.Concat(client, []string{"-o", "ConnectTimeout=30"}) // includes the prompts of a jump host
 	return Spec{Name: name, Count: count, Command: slices.Concat(client, args), batchCommand: slices.Concat(client, []string{"-o", "BatchMode=yes"}, args)}, nil
+}
+
+// mayUseJumpHost reports whether the configuration of ssh may have a proxy for the host.
+func (s Spec) mayUseJumpHost(ctx context.Context) bool {
+	if s.Command[0] != "ssh" {
+		return true
+	}
+	config, err := exec.CommandContext(ctx, "ssh", append([]string{"-G"}, s.Command[1:]...)...).Output()
+	return err != nil || bytes.Contains(config, []byte("\nproxyjump ")) || bytes.Contains(config, []byte("\nproxycommand "))
 }
 
 // hasTerminal reports whether ssh can prompt.

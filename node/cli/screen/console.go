@@ -46,7 +46,8 @@ type console struct {
 	mu          sync.Mutex // guards the fields below, and is held while the terminal is written to
 	isDrawn     bool       // the cursor is at the start of the bar
 	isMidLine   bool       // stdout has left the cursor in an unfinished line
-	isSuspended bool       // between Ctrl-Z and SIGCONT
+	isSuspended bool       // between Ctrl-Z and SIGCONT, or while ssh may prompt
+	heldLines   []string   // printed when the console is no longer suspended
 }
 
 func newConsole(cfg Config) *console {
@@ -75,12 +76,13 @@ func (c *console) start(redraw func(now time.Time, isLineDue bool)) {
 func (c *console) stop() {
 	close(c.done)
 	c.loop.Wait()
+	c.setSuspended(false)
 	c.print(nil, nil)
 }
 
 func (c *console) hasBar() bool { return c.isLive && !c.hasPiped.Load() }
 
-// setSuspended erases the bar for Ctrl-Z and draws no bar until the process continues.
+// setSuspended erases the bar for Ctrl-Z or a prompt, and holds back bar and lines until that has ended.
 func (c *console) setSuspended(isSuspended bool) {
 	if !c.isLive { // c.mu may be held by a write to a pipe whose reader is already stopped
 		return
@@ -104,6 +106,19 @@ func (c *console) canDrawLocked() bool {
 }
 
 func (c *console) printLocked(lines, bar []string) {
+	if c.heldLines = append(c.heldLines, lines...); c.isSuspended {
+		c.drawLocked(nil, nil)
+	} else {
+		c.drawLocked(c.takeHeldLocked(), bar)
+	}
+}
+
+func (c *console) takeHeldLocked() (lines []string) {
+	lines, c.heldLines = c.heldLines, nil
+	return lines
+}
+
+func (c *console) drawLocked(lines, bar []string) {
 	var b strings.Builder
 	if c.isDrawn && isForeground(c.Stderr) {
 		b.WriteString(eraseBar)
@@ -126,6 +141,7 @@ func (c *console) printLocked(lines, bar []string) {
 
 // copyLocked copies r to stderr on lines of its own. The bar must be erased.
 func (c *console) copyLocked(r io.Reader) {
+	c.drawLocked(c.takeHeldLocked(), nil)
 	if c.isMidLine {
 		_, _ = io.WriteString(c.Stderr, "\n")
 		c.isMidLine = false
