@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// onsetSeconds is the period of the fast estimate, which detects a stream of jobs before the
-	// steady estimate does at seven minutes. Programs start in order, so a backlog delays them all.
+	// Arrivals reports a rate only if jobs arrived in seven of the last nine periods. The steady estimate's
+	// period is a minute. onsetSeconds is the period of the onset estimate, used while the steady rate is 0.
 	onsetSeconds = 10
-	// medianWindow is the number of decisions (nine minutes) over which the median of mean durations
-	// is taken. A single very long job inflates the mean for a while, but does not predict later jobs.
+	// medianWindow is the number of calls of Programs (nine minutes) over which the median of mean
+	// durations is taken. A single very long job inflates the mean for a while, but does not predict later jobs.
 	medianWindow = 54
 )
 
@@ -22,7 +22,7 @@ type Intake struct{ kinds map[string]*intake }
 
 type intake struct {
 	steady, onset Arrivals
-	jobs          int64
+	jobs          int64           // ended, running and queued, at the last call
 	means         []time.Duration // the latest, oldest first
 }
 
@@ -38,7 +38,7 @@ func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []
 		arrived := float64(max(all-k.jobs, 0))
 		k.steady.Add(now, arrived)
 		k.onset.Add(now, arrived)
-		usual := b.Run
+		usual := b.Run // a job's duration: the recent mean if Measured, otherwise an estimate
 		if b.Measured {
 			k.means = append(k.means[max(0, len(k.means)+1-medianWindow):], b.Run)
 			usual = slices.Sorted(slices.Values(k.means))[len(k.means)/2]

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Tags are a submitter's metadata for a job, and do not affect the action's hash.
+// Tags are a submitter's metadata for a job, and do not affect what the job executes.
 type Tags struct {
 	// Run names the "workmanager run" that submitted the job. An optional suffix after '~' separates
 	// runs with the same name.
@@ -96,7 +96,7 @@ type Totals struct {
 	Queued, Leased, Completed, Failed, Cancelled int64
 	AtLeast                                      bool // counting stopped early
 
-	Unsubmitted int64 // the part of Queued that live runs have yet to submit
+	Unsubmitted int64 // the part of Queued that live runs (running "workmanager run" processes) have yet to submit
 	Growing     bool  // a live run is still reading its inputs
 }
 
@@ -105,7 +105,7 @@ func (t *Totals) AddUnsubmitted(r *LiveRun) {
 	t.Queued, t.Unsubmitted, t.Growing = t.Queued+r.Unsubmitted, t.Unsubmitted+r.Unsubmitted, t.Growing || r.Growing
 }
 
-// Add counts n jobs in the stored state r. Open jobs count as queued.
+// Add counts n jobs in the stored state r: open, failed, cancelled or completed. Open jobs count as queued.
 func (t *Totals) Add(r Rank, n int64) {
 	*[...]*int64{&t.Queued, &t.Failed, &t.Cancelled, &t.Completed}[r] += n
 }

@@ -12,6 +12,8 @@ import (
 	"workmanager/web/wire"
 )
 
+// A task is a program job. A ticket is the string that identifies a lease in a worker's requests.
+
 // Limits of POST /v1/leases.
 const (
 	maxReports      = 1000
@@ -90,7 +92,7 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 			reports = append(reports, l.TaskReport)
 		}
 	}
-	if err := s.recheck(r); err != nil {
+	if err := s.recheck(r); err != nil { // the credentials may have been revoked during the upload
 		return err
 	}
 	var done []jobs.Outcome
@@ -174,6 +176,7 @@ func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 	return err
 }
 
+// deliveredOf parses the size and hash of an output that the worker wrote to its destination instead of uploading.
 func deliveredOf(d *api.DeliveredOutput) (jobs.Upload, error) {
 	sum, err := jobs.ParseValue(d.SHA512)
 	if err != nil || d.Bytes < 0 || (d.Bytes == 0) != (sum == jobs.EmptyContent.Sum) {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// runnerFD is the supervisor's socket.
+	// runnerFD is the socket to the Runner in the parent process, which sends orders and reads reports.
 	runnerFD = 3
 	// inspectInterval is how often the supervisor checks processes other than direct children.
 	inspectInterval = time.Second
@@ -87,7 +87,7 @@ type supervisor struct {
 	programs     map[uint64]*program // until the group is gone
 	groups       map[int]*program    // the same, by PID
 	isSuspended  bool
-	keepsOrphans bool // see Command.KeepChildren
+	keepsOrphans bool // at exit, spare the children of programs that have ended
 }
 
 // program is a process group, whose leader may have exited.
@@ -269,6 +269,7 @@ func (s *supervisor) stop(o order) {
 	})
 }
 
+// finish kills the rest of an exited program's group, or with KillAll every descendant of the supervisor.
 func (s *supervisor) finish(o order) {
 	if o.KillAll {
 		s.killAll()

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// ComputeAll returns the final values of SHA-512 chains, using all cores and lanes. progress is called
-// for each active chain about five times a second, possibly from several goroutines at once.
+// ComputeAll returns the final values of chains (iterated SHA-512). Each core advances several chains at
+// once, one per SIMD lane. progress receives the index and finished iterations of each active chain about
+// five times a second, possibly from several goroutines at once.
 func ComputeAll(ctx context.Context, chains []Chain[int], progress func(i int, done uint64)) ([][64]byte, error) {
 	values := make([][64]byte, len(chains))
 	var next atomic.Int64

@@ -28,7 +28,7 @@ const (
 // errCheck means that quick_check found damage.
 var errCheck = errors.New("quick_check")
 
-// mustCheck reports whether a file must be checked before it is served.
+// mustCheck reports whether the file, whose schema has the given version, must be checked before serving.
 func (s *Store) mustCheck(version int) bool {
 	_, err := os.Stat(filepath.Join(s.dir, suspectName))
 	return err == nil || datadir.FileSize(s.dir, datadir.Database) <= maxBlockingCheck || version < len(migrations)
@@ -42,7 +42,7 @@ func (s *Store) unmarkDamaged() error {
 	return nil
 }
 
-// finishStart runs the deferred check and purge in the background, until end is called.
+// finishStart runs the deferred check and scrub in the background, until end is called.
 func (s *Store) finishStart(ctx context.Context) (end func()) {
 	if !s.unchecked.Load() && !s.unscrubbed {
 		return func() {}

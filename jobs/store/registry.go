@@ -9,7 +9,9 @@ import (
 	"workmanager/jobs"
 )
 
-// Registered programs and pauses are stored as open program jobs with the reserved kinds
+// The registry has the programs that operators registered as NAME@VERSION ("program add"), and pauses
+// (orders to stop leasing jobs). A job's kind is the name that workers ask for; its action is what to execute.
+// Registry entries are stored as ready (phase 0) program jobs with the reserved kinds
 // jobs.ProgramKind and jobs.PauseKind, which no worker can lease. The entries are thus replicated,
 // backed up and restored like jobs. This file decodes the rows. Lists and counts omit the entries.
 
@@ -19,8 +21,8 @@ func isRegistryKind(kind string) bool { return jobs.Reserved(kind) }
 // registrySnapshot is the decoded registry. The slices are shared, so callers of the methods below
 // must not modify the results.
 type registrySnapshot struct {
-	version          int64
-	programs, losers jobs.Programs // see jobs.Programs.Resolve
+	version          int64         // counts changes to the registry; not a program's version
+	programs, losers jobs.Programs // the registrations in effect, and the superseded ones
 	conflicts        []string
 	pauses           jobs.Pauses
 }
@@ -95,8 +97,8 @@ func (r *registrySnapshot) add(row scanner) error {
 	return err
 }
 
-// publishRegistry invalidates the cache if the commit changed registry rows, or if the start found
-// any. Such a change can make any job leasable, so OnReady is called without a kind.
+// publishRegistry invalidates the cache if the commit changed rows of the reserved kind (kindsOld), or if
+// the store has just opened with such rows. Any job may now be leasable, so the empty readyKind announces all.
 func (w *writer) publishRegistry(kind string) {
 	if _, changed := w.kindsOld[kind]; changed || w.s.kindCounts.Load() == nil && w.kinds[kind].Total() > 0 {
 		w.s.registryVersion.Add(1)

@@ -62,6 +62,7 @@ func (b *Browser) liveRuns(ctx context.Context, f jobs.Filter) ([]jobs.LiveRun, 
 }
 
 // addUnsubmitted adds each live run's unsubmitted inputs to the groups for which isIn is true.
+// A group has the job counts for one key, such as the name of a run.
 func addUnsubmitted(groups []store.Group, live []jobs.LiveRun, isIn func(*jobs.LiveRun, *store.Group) bool) {
 	for i := range groups {
 		for k := range live {

@@ -52,7 +52,7 @@ func (p *program) printProgramJob(v jobs.View, d api.JobDetails, node string) er
 	}
 	field("command", shellLine(d.Command...))
 	if len(d.Command) == 0 || d.Command[0] != j.Kind {
-		field("kind", j.Kind)
+		field("kind", j.Kind) // the name under which workers ask for the job
 	}
 	field("files", shellLine(d.Files...))
 	field("env", shellLine(d.Env...))
@@ -71,7 +71,7 @@ func (p *program) printProgramJob(v jobs.View, d api.JobDetails, node string) er
 	input, output := "none", "none"
 	if t.Input.Size > 0 {
 		input = joinNonEmpty(", ", humanize.IBytes(uint64(t.Input.Size)), in.Type)
-	} else if t.Needs.Arch == jobs.NoArch {
+	} else if t.Needs.Arch == jobs.NoArch { // matches no worker: only the submitter can run the job
 		input = "not uploaded; it is on the machine of the run"
 	}
 	if v.Rank == jobs.Completed {
@@ -99,7 +99,7 @@ func (p *program) printProgramJob(v jobs.View, d api.JobDetails, node string) er
 	if v.Rank == jobs.Failed && j.LocalOnly {
 		field("retry", "run the same 'workmanager run' command again; no worker can take this job")
 	}
-	field("stored", j.Durability+reason(j.DurabilityReason))
+	field("stored", j.Durability+reason(j.DurabilityReason)) // on both nodes' disks, or on one
 	field("id", j.ID)
 	_, err := io.WriteString(p.stdout, b.String())
 	return err

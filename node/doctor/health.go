@@ -37,6 +37,8 @@ func UnknownHealth(err error) Health {
 
 // CheckHealth evaluates a node's status. oldest limits how long a job may be queued (0 means no
 // limit), lag limits the replication lag, and nodes is the number of nodes that must be up.
+// A conflicting value is a second, different hash for one job; a row is a job's replicated state.
+// A quarantined worker is barred from leases. Launches start the worker machines of the fleet.
 func CheckHealth(s api.Status, oldest, lag time.Duration, nodes int) Health {
 	critical, warnings := []string{}, []string{}
 	note := func(list *[]string, isTrue bool, format string, args ...any) {
@@ -46,7 +48,7 @@ func CheckHealth(s api.Status, oldest, lag time.Duration, nodes int) Health {
 	}
 	up := 1
 	if s.Peer.Heard || s.Peer.Session == "sync" || s.Peer.Session == "catchup" {
-		up = 2
+		up = 2 // the peer has just responded, or replication is running
 	}
 	open := s.Queued + s.Leased
 	note(&critical, !s.Writable, "new jobs are refused: %s", s.WriteProblem)
@@ -76,11 +78,11 @@ func CheckHealth(s api.Status, oldest, lag time.Duration, nodes int) Health {
 		age := s.Now.Sub(*at)
 		note(&warnings, age > oldest, "the oldest job has been queued for %s", display.Duration(age))
 	}
-	warnings = append(warnings, status.Apart(&s, lag)...)
+	warnings = append(warnings, status.Apart(&s, lag)...) // why some rows may be on one disk only
 	note(&warnings, display.Seconds(s.Peer.SkewSeconds).Abs() >= FailSkew, "the clocks of the two nodes differ by %s", display.Duration(display.Seconds(s.Peer.SkewSeconds).Abs()))
 	note(&warnings, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
 	note(&warnings, s.Fleet.Leader && s.Fleet.Paused != "", "launches are paused: %s", s.Fleet.Paused)
-	for _, u := range s.Unconfined {
+	for _, u := range s.Unconfined { // why workers run programs without a sandbox
 		warnings = append(warnings, fmt.Sprintf("%s (%s)", DescribeUnconfined(u), agent.SandboxHint(u.Cause)))
 	}
 	code := HealthOK

@@ -25,12 +25,12 @@ import (
 
 // This file is the far end of a link: the process on a host that executes jobs for a run (the near end).
 
-// The first arguments with which bootScript starts this binary.
+// The first arguments with which bootScript, the shell script sent to the host, starts this binary.
 const (
 	// checkArgument prints the hash of the binary.
 	checkArgument = "check-link"
-	// serveArgument is followed by the marker, the cache directory and a temporary directory to
-	// remove. One of the directories is "".
+	// serveArgument is followed by the marker (the prefix of the "ready" line), the directory of cached
+	// binaries and a temporary directory to remove. One of the directories is "".
 	serveArgument = "serve-link"
 )
 
@@ -61,7 +61,7 @@ func serveStdio(version, marker, cacheDir, tempDir string) {
 	switch {
 	case tempDir == "":
 		go pruneCache(cacheDir)
-	case runtime.GOOS == "linux": // the supervisor starts from /proc/self/exe
+	case runtime.GOOS == "linux": // later copies of this process start from /proc/self/exe
 		_ = os.RemoveAll(tempDir) // nothing else can be done
 	default:
 		defer os.RemoveAll(tempDir)
@@ -91,13 +91,13 @@ func pruneCache(dir string) {
 type server struct {
 	conn     *pipeConn
 	executor agent.Executor
-	step     *slurmStep // nil outside Slurm
+	step     *slurmStep // predicts when Slurm ends this process; nil outside Slurm
 
 	// handleSetup sets these before any job arrives.
 	setup     Setup
 	env       []string
 	files     []entry
-	dir       string // private
+	dir       string // this link's own work directory
 	removeDir func()
 
 	mu       sync.Mutex // guards the rest
@@ -109,7 +109,7 @@ type server struct {
 const (
 	// maxFrameBytes is the size of an HTTP/2 frame, and so of the buffer of each upload.
 	maxFrameBytes = 64 << 10
-	// A stream has a smaller window than the connection, so that a stalled srun blocks no other.
+	// A stream has a smaller window than the connection, so that a stalled stream blocks no other.
 	streamWindow, connWindow = 1 << 20, 4<<20 - 1
 )
 
@@ -186,6 +186,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// handleProbe tests whether the host shares a file system with the near end, which has named a path there.
 func handleProbe(body io.Reader) error {
 	var p probe
 	if err := readRequest(body, &p); err != nil {
@@ -215,7 +216,7 @@ func (s *server) handleSetup(body io.Reader) (err error) {
 	return err
 }
 
-// setupDir returns the directory with the originals of the setup files for private directories.
+// setupDir returns the directory with the files that all jobs share, if the near end chose no Setup.Dir.
 func (s *server) setupDir() string { return filepath.Join(s.dir, "setup") }
 
 func (s *server) handleSuspend(body io.Reader) error {
@@ -223,7 +224,7 @@ func (s *server) handleSuspend(body io.Reader) error {
 	if err := readRequest(body, &isSuspended); err != nil {
 		return err
 	}
-	if s.conn.isPatient.Store(isSuspended); isSuspended {
+	if s.conn.isPatient.Store(isSuspended); isSuspended { // a suspended near end is silent, not dead
 		s.executor.Suspend()
 	} else {
 		s.executor.Resume()

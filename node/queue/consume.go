@@ -15,6 +15,7 @@ import (
 
 // This file serves consuming pulls: requests that return each result of a hash job to only one caller,
 // whether sent to this node or to the other node, the peer. A key is the request's Idempotency-Key.
+// Up to top results are held (reserved) while the response is written, and then marked as pulled.
 
 // HandOut returns results not yet pulled: first this node's, then the peer's. Repeating a key returns the
 // same results at both nodes. See package pull for why no result is lost.
@@ -22,7 +23,7 @@ func (q *Queue) HandOut(ctx context.Context, top int, key string) (web.HandOut, 
 	if err := q.pair.CheckWritable(ctx); err != nil {
 		return web.HandOut{}, err
 	}
-	split := key != "" && q.pair.Connected() && !q.pair.Holds()
+	split := key != "" && q.pair.Connected() && !q.pair.Holds() // a peer of an earlier release cannot hold results
 	if !split {
 		a, err := q.pulls.Begin(ctx, top, key)
 		if err == nil {
@@ -128,7 +129,8 @@ func (q *Queue) consumeHere(ctx context.Context, top int, key string) ([]jobs.Re
 	return q.store.Consume(ctx, jobs.ViewOf(ctx), top, key)
 }
 
-// ConsumeHere hands out results of this node's jobs to the peer's clients. See sync.Host.
+// ConsumeHere hands out results of this node's jobs to the peer's clients. With again set, ConsumeHere only
+// repeats the results of a known key.
 func (q *Queue) ConsumeHere(ctx context.Context, top int, key string, again bool) ([]jobs.Result, error) {
 	if again {
 		known, err := q.store.PullKnown(ctx, jobs.ViewOf(ctx), key)
@@ -175,7 +177,7 @@ func (q *Queue) awaitPulled(ctx context.Context, out []jobs.Result) jobs.Durabil
 			reached = jobs.Durability{Reason: "peer_timeout: the peer's record of the pull is not replicated yet"}
 			continue
 		}
-		q.pair.SetLSeq(w, i, row.LSeq)
+		q.pair.SetLSeq(w, i, row.LSeq) // wait for this position in the node's commit order
 	}
 	for i, d := range q.pair.Await(ctx, w, jobs.AckDefault) {
 		if !d.Both && reached.Both && (len(ids) == 0 || i < len(ids)) {
@@ -185,7 +187,7 @@ func (q *Queue) awaitPulled(ctx context.Context, out []jobs.Result) jobs.Durabil
 	return reached
 }
 
-// awaitMarked returns the row of a result once marked as pulled here, or false after the deadline.
+// awaitMarked returns a job's row (replicated state) once marked as pulled here, or false after the deadline.
 func (q *Queue) awaitMarked(ctx context.Context, id jobs.ID, deadline time.Time) (jobs.Row, bool) {
 	for {
 		row, found, err := q.store.Row(ctx, id)

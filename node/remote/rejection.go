@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// instanceRejectionLimit is how long a rejected instance keeps trying: long enough for both
-	// nodes to have refreshed their list of instances.
+	// instanceRejectionLimit is how long the rejected worker of an EC2 instance keeps trying: long enough
+	// for both nodes to have refreshed their list of instances.
 	instanceRejectionLimit = 90 * time.Second
 	// tokenRejectionLimit is how long a worker with a fixed token retries its first authentication:
 	// long enough for the nodes to load a new token.
 	tokenRejectionLimit = 15 * time.Second
 )
 
-// source is a worker.Source with its optional interfaces. A wrapper must keep them, or no
-// instance would ever be drained.
+// source grants leases (Source), passes on the nodes' orders (Director) and knows whether the worker is barred
+// from leases (Suspect). A wrapper must keep all three, or a worker would miss the order to finish and exit.
 type source interface {
 	worker.Source
 	worker.Director

@@ -35,10 +35,10 @@ type Attempt struct {
 	MaxOutput  int64
 	// Spill, unless nil, returns the file for an output too large for memory.
 	Spill  func() (*os.File, error)
-	Target *output.Target // owns that file
+	Target *output.Target // the job's --out file, which owns the file from Spill
 }
 
-// localSlot executes programs on this machine.
+// localSlot executes programs on this machine, with the settings of the run (plan).
 type localSlot struct{ *plan }
 
 func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Result, err error) {
@@ -65,7 +65,7 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Resul
 		},
 		Timeout: s.Timeout, MaxOutput: a.MaxOutput, TempDir: s.State,
 	}
-	if f := s.Frontend; f != nil {
+	if f := s.Frontend; f != nil { // set only for "workmanager parallel"
 		spec.KeepChildren, spec.KeepFailedOutput, spec.Grace = true, true, f.Grace
 	}
 	result, err = s.Executor.Execute(ctx, spec)

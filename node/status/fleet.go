@@ -14,6 +14,7 @@ import (
 )
 
 // This file words the state of the fleet: the worker machines (instances) that the scheduler launches.
+// The scheduler's Decisions are listed newest first; Held names the limit that prevented more launches.
 
 func countBooting(s *api.Status) (n int) {
 	for _, i := range s.Fleet.Instances {
@@ -161,8 +162,8 @@ func drainReason(s *api.Status, left float64) string {
 	return ""
 }
 
-// fleetReason explains the fleet's response to a queued job of a registered program, or returns "".
-// unfit is the result of Config.Unfit; served means that a suitable worker is connected.
+// fleetReason explains the fleet's response to a queued job of a program registered with "program add", or
+// returns "". unfit is why the fleet cannot run the job, if so; served means that a suitable worker is connected.
 func fleetReason(s *api.Status, unfit string, served bool) string {
 	const start = "start 'workmanager worker --registered' with a worker token on a suitable machine."
 	f := &s.Fleet

@@ -13,6 +13,8 @@ import (
 
 // This file remembers which worker reported which hash (a claim), so that a wrong hash leads to the faulty
 // worker. That worker is quarantined (barred from leases), and the worker's other results are recomputed.
+// A hash job is a chain of SHA-512 iterations from v1, the hash of the data. A lease may continue the
+// progress of earlier workers: lease.Origin has their claims (Trail) and the lease's start (Done 0: unknown).
 
 const (
 	maxRecords = 512  // beyond this, the least recently seen worker's record is dropped
@@ -34,8 +36,8 @@ type workerRecord struct {
 // result is a value that a worker was the first to report.
 type result struct {
 	id    jobs.ID
-	print uint64
-	shown jobs.Print
+	print uint64        // keyed fingerprint of the value, for comparisons
+	shown jobs.Print    // fingerprint for operators
 	from  *lease.Origin // nil if the lease began at v1
 }
 
@@ -106,8 +108,8 @@ func (v *Verifier) claimsFrom(s claim, from *lease.Origin) []claim {
 	return append(out, s)
 }
 
-// suspect queues a job for recomputation after all disputes. With persist set, the entry survives
-// a restart. The caller holds mu.
+// suspect queues a job for recomputation, at a lower priority than jobs with conflicting values. With
+// persist set, the entry survives a restart. The caller holds mu.
 func (v *Verifier) suspect(id jobs.ID, persist bool) {
 	if v.byJob[id] != nil {
 		return
@@ -155,7 +157,7 @@ func (v *Verifier) blame(c *check, s claim) {
 	switch {
 	case s.worker == "":
 		return
-	case s.uncertain:
+	case s.uncertain: // the start value may have been wrong already
 		v.mu.Lock()
 		r := v.worker(s.worker)
 		r.strikes++

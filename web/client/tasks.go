@@ -34,7 +34,7 @@ type Task struct {
 	Priority int        // 0..jobs.MaxPriority
 	Retries  int        // retries after a failure; 0 means jobs.DefaultRetries, -1 none
 	Key      string     // idempotency key; random if empty
-	Ack      jobs.Ack
+	Ack      jobs.Ack   // the durability required before the response
 
 	Run        string // groups the jobs of a batch; lists show the part before the last '~'
 	Label      string // for filtering
@@ -288,8 +288,8 @@ type WorkOptions struct {
 	// Own restricts the worker to jobs that this client submitted, on nodes that require tokens. Set
 	// Own if the worker runs whatever command the submitter chose.
 	Own bool
-	// Unconfined, if set, is why the worker runs registered programs without a sandbox. See
-	// api.Unconfined.
+	// Unconfined, if set, is why the worker runs registered programs (those stored on the nodes with
+	// "program add") without a sandbox. See api.Unconfined.
 	Unconfined string
 }
 
@@ -428,7 +428,8 @@ func (c *Client) takeJob(ctx context.Context, kind string, o WorkOptions) (t *Ta
 	return t, true, nil
 }
 
-// requestLease leases a job and downloads the input. The spool is nil if no job is available.
+// requestLease leases a job and downloads the input. The spool (a buffer that overflows to a
+// temporary file) is nil if no job is available.
 func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions) (*spool, http.Header, error) {
 	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -480,14 +481,14 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions) (
 // lease is the client's side of a program job's lease.
 type lease struct {
 	c      *Client
-	ticket string
+	ticket string // identifies the lease to the nodes
 	path   string
 	ttl    time.Duration
 
 	since  time.Time    // when the lease was received
 	timing *jobs.Timing // nil if unknown
 
-	isIgnored bool // see Lease.IsIgnored
+	isIgnored bool // the nodes ignored the final report, because the lease was lost
 }
 
 func newLease(c *Client, ticket string, ttl time.Duration) lease {

@@ -106,7 +106,7 @@ func FailedWhere(attempts []jobs.Try, input, localWorker string) (where string, 
 	workers, patterns := map[string]bool{}, map[string]bool{}
 	var last string
 	for _, t := range attempts {
-		if t.Error != "" && !t.Lost {
+		if t.Error != "" && !t.Lost { // Lost: the lease expired or was revoked
 			workers[t.Worker], patterns[errorPattern(t.Error, input)], last = true, true, t.Worker
 		}
 	}
@@ -173,7 +173,7 @@ type summary struct {
 	hasFiles  bool // the outputs are files
 	failures  []failure
 	dashboard string // URL of the run's page, or ""
-	nodeFlag  string // see RunConfig
+	nodeFlag  string // the --node argument for suggested commands, or ""
 }
 
 // text formats the summary for a terminal of the given width.
@@ -192,14 +192,14 @@ func (e *summary) text(width int) string {
 	}
 	b.WriteString(".")
 	var warnings string
-	if len(e.sum.Hosts) > 0 {
+	if len(e.sum.Hosts) > 0 { // machines reached by ssh or Slurm
 		var counts []string
 		for _, name := range slices.Sorted(maps.Keys(e.sum.Hosts)) {
 			counts = append(counts, name+" "+jobs.Commas(int64(e.sum.Hosts[name])))
 		}
 		warnings += "\nJobs by machine: " + display.Printable(run.ListText(counts)) + "."
 	}
-	if e.sum.Outdated > 0 {
+	if e.sum.Outdated > 0 { // outputs kept from an older version of the program
 		warnings += "\nWarning: " + display.Printable(run.OutdatedText(e.sum.Outdated, e.sum.Changed)) + "."
 	}
 	if lost := slices.Compact(slices.Sorted(slices.Values(e.sum.LostFiles))); len(lost) > 0 {

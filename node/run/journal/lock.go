@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs/durable"
 )
 
+// The journal is the file that records a run's progress. Several invocations (processes) may share a run.
 // Named locks are POSIX record locks on single bytes of the journal. The kernel reports the holder
 // of a lock, and releases the lock when the holder dies. The locks exclude only other processes,
 // and closing any descriptor of the file releases all locks.
@@ -46,8 +47,8 @@ func lockHolder(f *os.File, name string) (pid int, held bool) {
 // invocationLock names the lock held by a live invocation.
 func invocationLock(id string) string { return "invocation " + id }
 
-// tryFlock takes or converts the lock on a run's name file. The result is false if another process
-// has a conflicting lock; a failed conversion loses the previous lock.
+// tryFlock takes or converts the flock on the file with a run's name, which every invocation holds shared.
+// The result is false if another process has a conflicting lock; a failed conversion loses the previous lock.
 func tryFlock(f *os.File, mode durable.LockMode) bool {
 	return !errors.Is(durable.TryLock(f, mode), durable.ErrLocked)
 }
