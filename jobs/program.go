@@ -17,7 +17,7 @@ import (
 // replicated, backed up and restored with its files like any job.
 
 const (
-	// ProgramKind is the kind of the rows that store registrations.
+	// ProgramKind is the kind of the jobs that store registrations.
 	ProgramKind = "@program"
 	// MaxPrograms bounds the registered versions of all programs.
 	MaxPrograms = 1000
@@ -33,7 +33,7 @@ type Program struct {
 	Needs   Needs         `json:"needs,omitzero"`
 	Expect  time.Duration `json:"expect,omitempty"` // assumed duration of a job; 0 means DefaultExpect
 
-	// From the registration's row:
+	// From the registration's job:
 	ID      ID           `json:"-"`
 	Files   []ActionFile `json:"-"`
 	By      string       `json:"-"`
@@ -55,7 +55,8 @@ func SplitProgram(where, kind string) (name, version string, err error) {
 	return name, version, nil
 }
 
-// Order returns the submission that registers the program with the given files.
+// Order returns the submission that registers the program with the given files. No worker matches NoArch, so
+// the job is never leased and stays open.
 func (p Program) Order(files []OrderFile) (Order, error) {
 	switch {
 	case len(p.Command) == 0 || p.Command[0] == "":
@@ -93,6 +94,7 @@ func (p *Program) Same(o *Program) bool {
 
 // Run returns the action that a worker executes for a job: the registered command followed by the
 // job's arguments, with the files of both. A job that tries to override the program gets an error.
+// Steered marks an action to which the client added arguments or files.
 func (p *Program) Run(job Action) (Action, error) {
 	refuse := func(what string) (Action, error) {
 		return Action{}, Errorf(CodeForbidden, "%s is a registered program, and its jobs may not choose %s: leave that out, or use a kind of your own", p.Name, what)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A Runner and the supervisor process exchange gob streams over a socket pair: orders to the
-// supervisor, reports back. The descriptors of a program are attached to the start order.
+// A Runner has a child process, the supervisor, start and reap programs. The two exchange gob streams over a socket
+// pair: orders to the supervisor, reports back. A program's stdin, stdout and stderr are attached to the start order.
 
 type operation int
 
@@ -31,7 +31,7 @@ type order struct {
 	Env       []string // for this and all later programs, if HasEnv is set
 	HasEnv    bool
 	ExtraEnv  []string
-	// KeepChildren applies to this program, and to all orphans when the supervisor exits.
+	// KeepChildren lets this program's children outlive the program, and all orphans outlive the supervisor.
 	KeepChildren bool
 
 	Grace   time.Duration
@@ -48,12 +48,12 @@ type report struct {
 
 	Code          int
 	Signal        syscall.Signal
-	Stopped       bool
-	NeedsTerminal bool
+	Stopped       bool  // ended by an order
+	NeedsTerminal bool  // killed for waiting on the terminal
 	Start         int64 // Unix nanoseconds
 	Took          time.Duration
-	Memory        int64
-	HasGroup      bool // the group still has members, so the supervisor expects opFinish
+	Memory        int64 // peak resident bytes
+	HasGroup      bool  // the group still has members, so the supervisor expects opFinish
 }
 
 // noSubreaperEnv makes a supervisor on Linux behave as on other systems, for tests.

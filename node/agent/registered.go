@@ -34,8 +34,9 @@ type Registered struct {
 	IsInstance bool // this is an EC2 instance, whose identity a program with network access could use
 }
 
-// Run leases program jobs until chains returns, which happens when leasing ends, on an order to
-// drain, or after a timeout. Running programs then get drainTime to finish, unless ctx is done.
+// Run leases program jobs until chains, the loop for hash jobs, returns: when the context leasing ends, on a node's
+// order to drain (take no more jobs), or when idle. In the last two cases, running programs get drainTime to finish.
+// ctx stops the programs, and outlasts leasing after EC2 announces the end of a Spot instance.
 func (r Registered) Run(ctx, leasing context.Context, chains func(worker.Config) error) error {
 	log := r.Config.Log
 	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true}
@@ -66,9 +67,9 @@ func (r Registered) Run(ctx, leasing context.Context, chains func(worker.Config)
 	err := chains(r.Config)
 	stopTaking()
 	switch cause := context.Cause(leasing); {
-	case err != nil, ctx.Err() != nil, cause != nil && !errors.Is(cause, context.Canceled): // cut off, stopped or refused
+	case err != nil, ctx.Err() != nil, cause != nil && !errors.Is(cause, context.Canceled): // an error or a shutdown
 		release()
-	case cause == nil: // drained or idle; after a Spot notice ctx ends in time
+	case cause == nil: // drained or idle
 		log.Info("draining: running programs may finish", "within", drainTime)
 		defer time.AfterFunc(drainTime, release).Stop()
 	}

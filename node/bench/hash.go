@@ -15,7 +15,7 @@ type Machine struct {
 	OS   string `json:"os"`
 	Arch string `json:"arch"`
 	CPU  string `json:"cpu,omitempty"` // model name; a hypervisor may mask it
-	// Features lists the CPU features that the kernels use.
+	// Features lists the CPU features that the kernels (implementations of iterated SHA-512) use.
 	Features []string `json:"features,omitempty"`
 	CPUs     int      `json:"cpus"`
 	Go       string   `json:"go"`
@@ -45,7 +45,8 @@ func cpuModel() string {
 	return ""
 }
 
-// HashResult is the speed of one hash kernel or executor.
+// HashResult is the speed of a kernel, or of an executor, which feeds jobs to a kernel. A kernel advances up to Lanes
+// chains (sequences of hashes) at once, by one hash each per step. Ratios are speedups; the baseline is crypto/sha512.
 type HashResult struct {
 	Name        string  `json:"name"`
 	Kernel      string  `json:"kernel"`

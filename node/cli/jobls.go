@@ -49,7 +49,7 @@ func (p *program) jobList(c *cli.Context) error {
 	if s.Limit < 1 {
 		return usagef("--limit must be at least 1: %d given", s.Limit)
 	}
-	cl, done := p.clientOrPrivate(c)
+	cl, done := p.clientOrPrivate(c) // may fall back to the local node that "run" starts
 	defer done()
 	if c.IsSet("by") {
 		return p.listByError(c, cl, s)
@@ -64,6 +64,7 @@ func (p *program) jobList(c *cli.Context) error {
 	switch {
 	case err != nil:
 	case f == formatWide || s.Newest && slices.ContainsFunc(all.Jobs, func(v jobs.View) bool { return v.Kind != "" }):
+		// Only program jobs have a Kind, the name by which workers ask for jobs.
 		err = p.printJobsByName(all.Jobs, openJobDetails(c.Context, cl, all.Jobs), f == formatWide)
 	default:
 		err = p.printJobs(f, all)
@@ -76,7 +77,7 @@ func (p *program) jobList(c *cli.Context) error {
 	case all.More && f != formatJSON: // JSON output includes the cursor
 		p.say("more jobs match; raise --limit or continue with --after %s", all.Cursor)
 	}
-	if all.Apart != "" {
+	if all.Apart != "" { // why jobs of the other node may be missing
 		p.say("%s", all.Apart)
 	}
 	return nil
@@ -111,7 +112,7 @@ func totalsLine(l jobs.List, t jobs.Totals, state jobs.State) string {
 		return jobs.Plural(shown, "job") + "."
 	}
 	all := jobs.Commas(max(t.Of(state), shown))
-	if t.AtLeast || t.Growing {
+	if t.AtLeast || t.Growing { // counting stopped early, or a run is still reading its inputs
 		all = "at least " + all
 	}
 	return fmt.Sprintf("%s of %s. Filter with --state, --kind, --run, --owner or --search, or raise --limit.", jobs.Commas(shown), all)

@@ -279,10 +279,10 @@ func (d *doctor) checkStatus(st api.Status) {
 	for _, kind := range st.ProgramConflicts {
 		d.add("programs", Fail, "'workmanager program ls' shows the version in effect", "%s: %s", name, jobs.DescribeConflict(kind))
 	}
-	if st.ValueAlarms() > 0 {
+	if st.ValueAlarms() > 0 { // conflicting values of a hash job
 		d.add("values", Fail, "see the node's log, and WorkmanagerValuesDisagree in /docs/alerts", "%s found %s of different values for one job", name, jobs.Plural(st.ValueAlarms(), "pair"))
 	}
-	if alarm := status.BlobAlarm(&st); alarm != "" {
+	if alarm := status.BlobAlarm(&st); alarm != "" { // jobs lost an input or output to disk damage
 		d.add("values", Fail, "see the node's log, and WorkmanagerBlobsLost in /docs/alerts", "at %s, %s", name, alarm)
 	}
 	if n := len(st.Audit.Quarantined); n > 0 {
@@ -293,19 +293,20 @@ func (d *doctor) checkStatus(st api.Status) {
 			d.checkExpiry("authority", "the CA certificate of "+name, c.CAExpiresAt, "create new keys with 'workmanager init' and restart both nodes with them")
 		}
 	}
-	for _, u := range st.Unconfined {
+	for _, u := range st.Unconfined { // workers that run programs without a sandbox
 		d.add("sandbox", Warn, agent.SandboxHint(u.Cause)+"; then restart those workers, or the node that runs the fleet", "%s: %s", name, DescribeUnconfined(u))
 	}
 	d.checkFleet(name, st.Fleet)
 	d.checkPeer(name, st)
 }
 
+// checkFleet warns if the launching of EC2 workers is paused.
 func (d *doctor) checkFleet(name string, f api.FleetStatus) {
 	switch {
 	case f.Paused == "":
 	case f.PauseAsked:
 		d.add("fleet", Warn, "run 'workmanager fleet resume'", "%s launches no workers: %s", name, f.Paused)
-	case f.Paused == api.PausedForNow:
+	case f.Paused == api.PausedForNow: // replaces the reason in a client's view
 		d.add("fleet", Warn, "run doctor with an operator's token to see the reason", "%s launches no workers", name)
 	default:
 		d.add("fleet", Warn, "'workmanager fleet explain' lists the rejected launches", "%s launches no workers: %s", name, f.Paused)
@@ -325,9 +326,9 @@ func (d *doctor) checkPeer(name string, st api.Status) {
 		d.add("peer", Fail, unresponsiveFix, "%s: %s", name, trouble)
 	case peer.Session == "down":
 		d.add("peer", Fail, "is the other node running? Are its API port (TCP) and gossip port (TCP and UDP) reachable from here?", "%s: %s", name, trouble)
-	case peer.Session == "connected":
+	case peer.Session == "connected": // only one direction works
 		d.add("peer", Fail, "open the ports in both directions: API (TCP) and gossip (TCP and UDP)", "%s: %s", name, trouble)
-	case len(status.Apart(&st, status.InFlight)) > 0:
+	case len(status.Apart(&st, status.InFlight)) > 0: // some rows (job states) may be on a single disk
 		d.add("peer", Fail, "keep both nodes running until they are in sync; 'workmanager status --watch' shows the progress", "%s: %s", name, trouble)
 	case trouble != "":
 		d.add("peer", Warn, "'workmanager status' shows both nodes", "%s: %s", name, trouble)

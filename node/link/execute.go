@@ -26,7 +26,8 @@ type Request struct {
 	Files []File
 	Stdin func(io.Writer) error // nil means no input
 
-	// These are as in agent.Spec.
+	// With IsStreamed, stdout goes only to CopyStdout. Otherwise up to MaxOutput bytes are kept, and an output too
+	// large for memory goes to a file from Spill or in TempDir.
 	CopyStdout, CopyStderr io.Writer
 	IsStreamed             bool
 	Spill                  func() (*os.File, error)
@@ -38,7 +39,7 @@ type Request struct {
 	Save func(name string, info fs.FileInfo, content io.Reader) error
 }
 
-// ErrBusy means that a job did not start, because its slot was still in use.
+// ErrBusy means that a job did not start, because its slot (room for one program) was still in use.
 var ErrBusy = errors.New("the slot on the host is busy")
 
 // LostError means that the link ended during a job.
@@ -58,7 +59,7 @@ const maxReturnedFiles = 100_000
 
 // Execute runs a job and saves the files that it returns. The results are those of
 // agent.Executor.Execute, and Result.Changed lists the files that were left on the host. Other
-// errors are ErrBusy, a *LostError and a *FaultError.
+// errors are ErrBusy, a *LostError and a *FaultError (the host could not serve the request).
 func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) {
 	var stderr tailBuffer
 	response := &responseReader{stdout: req.CopyStdout, stderr: &stderr}

@@ -15,6 +15,7 @@ import (
 )
 
 // This file keeps a link (a connection through ssh or a similar command) to each machine that runs jobs.
+// A run is one "workmanager run", and a slot is room for one program on a host.
 
 // Config lists the hosts of a run.
 type Config struct {
@@ -22,7 +23,7 @@ type Config struct {
 	// commands run on this machine.
 	Hosts []Spec
 	Slurm *Slurm
-	// Slots returns the number of slots of a host. count is Spec.Count, and memory is 0 if unknown.
+	// Slots returns the number of slots of a host. count is Spec.Count, and memory is in bytes, 0 if unknown.
 	Slots func(count, cpus int, memory int64) (int, error)
 	// Version is that of this build.
 	Version string
@@ -91,7 +92,7 @@ type Group struct {
 	lastUp  time.Time // when a source was last seen connected
 }
 
-// source is the state of something that provides hosts.
+// source is the state of one entry of Config.Hosts: a host, or the login node that provides Slurm allocations.
 type source struct {
 	name        string
 	isUp        bool
@@ -170,7 +171,7 @@ func (g *Group) keep(ctx context.Context, s *source, session func(onUp func()) e
 		}
 		wasUp, isFinal := !upSince.IsZero(), isPermanent(err) || errors.Is(err, ErrSetAside) || errors.Is(err, ErrReleased)
 		switch {
-		case errors.Is(err, ErrSetAside) || errors.Is(err, ErrReleased):
+		case errors.Is(err, ErrSetAside) || errors.Is(err, ErrReleased): // the run itself gave up the host
 		case wasUp && !isFinal:
 			g.pool.Notice(fmt.Sprintf("%s: connection lost: %v; its jobs run again", s.name, err))
 		case !isReported || isFinal:
@@ -207,7 +208,7 @@ func (g *Group) outageStart() time.Time {
 // turn at the terminal. The option against prompts does not reach a jump host.
 func (g *Group) login(ctx context.Context, s *source, spec Spec) (*Host, error) {
 	isFirst := s.status == "connecting" // only the caller changes the status
-	if spec.batchCommand == nil {
+	if spec.batchCommand == nil {       // the command has no variant without prompts
 		return g.startLogin(ctx, s, spec.Command, g.logins, isFirst)
 	}
 	if mayPrompt := isFirst && spec.mayUseJumpHost(ctx); !s.needsPrompt && (!mayPrompt || len(g.sources) > 1) {
@@ -307,7 +308,6 @@ type State struct {
 	Err error
 }
 
-// State returns the present state.
 func (g *Group) State() (state State) {
 	const maxListed = 3
 	g.mu.Lock()

@@ -10,6 +10,9 @@ import (
 	"workmanager/node/run/input"
 )
 
+// This file groups input rows (one value from each input source) into jobs, as GNU parallel does. -n and -N set
+// maxArgs (-1 if unset; 0 runs a job per row without values), and -L sets maxLines. A slot runs one job at a time.
+
 // defaultMaxChars is the length to which -m, -X and --xargs fill a line. The value is half of
 // Linux's limit for one argument, so that the command can pass the line to another shell.
 const defaultMaxChars = 64_000

@@ -8,13 +8,14 @@ import (
 
 var errUnsupported = errors.New("this placeholder is not supported")
 
-// segment is literal text or a placeholder.
+// segment is literal text or a placeholder of GNU parallel. A placeholder has either a number, such as the job's for
+// {#}, or a position among the job's input values: from 1, negative from the end, or 0 for all. modify edits a value.
 type segment struct {
 	text string
 	*placeholder
 }
 
-// word is a part of a template without white space, or white space alone. With -q a word is an argument.
+// word is a part of a template without white space, or white space alone. With -q (quote) a word is an argument.
 type word []segment
 
 // pattern is a parsed command, tag or file name.
@@ -141,7 +142,8 @@ type command struct {
 	quotesValues, quotesWords bool
 }
 
-// parseCommand parses the command. Without a placeholder, the values are appended.
+// parseCommand parses the command. Without a placeholder, the values are appended, unless the input goes to
+// stdin (--pipe, --pipepart).
 func (x *syntax) parseCommand(o *Options) (c command, err error) {
 	if c.quotesWords = o.quote; o.quote {
 		c.repeatsContext = o.repeatsContext

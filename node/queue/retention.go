@@ -37,8 +37,8 @@ func (q *Queue) Retain(ctx context.Context) error {
 	}
 }
 
-// Expire deletes the ended jobs older than the floor, a cutoff time. Expire raises the floor only if the
-// other node need not agree. Old open jobs are first refreshed, to stay above the floor.
+// Expire deletes the ended jobs older than the floor, a cutoff time. Expire advances the floor only on a node without
+// a peer. An old open (unfinished) job would hold the floor back, so Expire first restarts the retention of such jobs.
 func (q *Queue) Expire(ctx context.Context) error {
 	now := q.now()
 	for range refreshSlices {

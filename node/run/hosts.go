@@ -16,6 +16,8 @@ import (
 
 // This file decides what happens when a host (a machine reached by ssh or Slurm) joins, is lost or fails a job. A
 // machine that is set aside gets no further jobs. A Frontend is "workmanager parallel".
+// A slot is room for one program, and an allocation is a host that Slurm grants for a limited time (the wall time).
+// A suspect is a job that may be killing its hosts; a host runs one suspect at a time, so that a loss has one cause.
 
 const (
 	// hostTick is how often a run reviews its hosts.
@@ -130,7 +132,7 @@ func (h *hostPool) Waiting() (n int) {
 	return max(n, h.pool.waiters.Len())
 }
 
-// resize tells the window, the node and the observer the present number of slots.
+// resize passes the number of slots to the limit on submitted jobs, to the node and to the progress display.
 func (h *hostPool) resize() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -149,7 +151,7 @@ func (h *hostPool) judge(j *job, x *execution) {
 	if lost, ok := errors.AsType[*link.LostError](x.err); ok {
 		x.err = h.countLoss(j, x, lost)
 	} else if errors.Is(x.err, link.ErrBusy) {
-		h.pool.update(func() { g.depth = 1 })
+		h.pool.update(func() { g.depth = 1 }) // stop sending jobs ahead to busy slots
 		x.err = errMoved
 	} else if x.err == nil {
 		h.pool.observe(g, x.Duration, x.elapsed-x.Duration, !h.ControlsStarts())
@@ -167,7 +169,7 @@ func (h *hostPool) judge(j *job, x *execution) {
 
 // countLoss returns errMoved unless a job has lost too many hosts.
 func (h *hostPool) countLoss(j *job, x *execution, lost *link.LostError) error {
-	if lost.HasSlept || j.slot.isAhead && !lost.HasStarted {
+	if lost.HasSlept || j.slot.isAhead && !lost.HasStarted { // this machine slept, or the job still waited on the host
 		return errMoved
 	}
 	isWallTime := errors.Is(lost, link.ErrWallTime)
@@ -175,7 +177,7 @@ func (h *hostPool) countLoss(j *job, x *execution, lost *link.LostError) error {
 		j.losses, j.wasCleared = 0, true
 	}
 	j.losses++
-	j.claim.minTime = max(j.claim.minTime, x.elapsed)
+	j.claim.minTime = max(j.claim.minTime, x.elapsed) // the time that the next host must have left
 	j.claim.isSuspect = j.losses == maxLosses-1 && !isWallTime && !j.wasCleared && x.elapsed < maxProbation
 	switch {
 	case isWallTime && j.losses < maxLosses:

@@ -14,6 +14,7 @@ import (
 
 // addKinds adds the program jobs, by kind (the name by which workers ask for jobs), to a status and to
 // both forecasts: Forecast for operators, and Plain, without the names of kinds, for clients.
+// A kind is Growing while a run still reads inputs. Seconds is the mean duration of the kind's recent jobs.
 func (r *Reader) addKinds(st *api.Status, counts []jobs.KindCount) {
 	damage := r.store.Damage()
 	if len(counts) > 0 || damage.Blobs+damage.LostJobs > 0 {
@@ -63,7 +64,7 @@ func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
 		all.Workers = len(names)
 	}
 	all.RefusedOutputs = r.store.RefusedOutputs()
-	if r.cfg.SetAside != nil {
+	if r.cfg.SetAside != nil { // counts workers avoided because their failed jobs succeed elsewhere
 		all.SetAside = r.cfg.SetAside()
 	}
 	r.mu.Lock()
@@ -114,14 +115,15 @@ func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.F
 	if more := len(open) - len(sentences); more > 0 {
 		sentences = append(sentences, jobs.Plural(more, "more kind")+" with open jobs")
 	}
-	if f.State == api.ForecastSplit && strings.HasPrefix(f.Reason, nothingQueued) { // true of hash jobs only
+	if f.State == api.ForecastSplit && strings.HasPrefix(f.Reason, nothingQueued) {
+		// Split means that the other node is unreachable. The reason counted only hash jobs.
 		f.Reason = ""
 	}
 	if f.State == api.ForecastIdle {
 		f.State = api.ForecastDraining
 		if isUnserved(&open[0]) {
 			f.State = api.ForecastStalled
-			if countBooting(st) > 0 && open[0].Program != "" {
+			if countBooting(st) > 0 && open[0].Program != "" { // EC2 workers run programs that an operator registered
 				f.State = api.ForecastStarting
 				sentences[0] = formatJobs(open[0].Queued, open[0].Kind) + " queued, " + describeBooting(st)
 			}

@@ -45,7 +45,7 @@ type Tasks struct {
 	pair *peersync.Engine
 
 	stopping     chan struct{}
-	newHeartbeat chan struct{} // holds a token until the peer has the latest heartbeat
+	newHeartbeat chan struct{} // holds a token until the peer has the latest heartbeat of a run
 	stopOnce     sync.Once
 	programsMu   sync.Mutex // serializes changes to registered programs and pauses
 
@@ -58,15 +58,15 @@ type Tasks struct {
 	wake    map[interest]chan struct{}
 	workers map[workerKey]offer
 	busy    map[string]time.Time // each worker's last lease request or renewal
-	claims  map[jobs.ID]claim
-	peer    peersync.Dispatch // the peer's last report, received at peerAt
+	claims  map[jobs.ID]claim    // requests to lease a job, so that only one node does
+	peer    peersync.Dispatch    // the peer's last report, received at peerAt
 	peerAt  time.Time
 
-	records   map[recordKey]*record
-	holders   map[string]time.Time // when each worker was last seen with a lease, at either node
+	records   map[recordKey]*record // each worker's failures since its last success
+	holders   map[string]time.Time  // when each worker was last seen with a lease, at either node
 	holdersAt time.Time
 
-	enforced   map[string]string // the quarantines at the last enforceQuarantine
+	enforced   map[string]string // the quarantined (distrusted) workers at the last enforceQuarantine
 	enforcedAt time.Time
 }
 
@@ -82,9 +82,9 @@ func New(cfg Config) *Tasks {
 	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, stopping: make(chan struct{}), wake: map[interest]chan struct{}{},
 		workers: map[workerKey]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{},
 		records: map[recordKey]*record{}, holders: map[string]time.Time{}, newHeartbeat: make(chan struct{}, 1)}
-	// A private node is started by the next run, so no renewal waits for the restart.
+	// A private node restarts only when the next run starts, so no worker has tried to renew a lease meanwhile.
 	t.freezes.last, t.mustResume, t.mustExtend = cfg.Now(), true, cfg.Inbox == ""
-	if cfg.Inbox != "" { // a private node dies with the hosting run
+	if cfg.Inbox != "" { // a private node lives inside a run's process, so earlier leases may be abandoned
 		cfg.Store.Heartbeats().AbandonBefore(cfg.Now())
 	}
 	t.pair.SetDispatcher(t)

@@ -16,34 +16,35 @@ import (
 	"workmanager/jobs"
 )
 
-// The parameters of GET /peer/changes, by which a node requests the peer's changed rows after a cursor.
+// The parameters of GET /peer/changes, by which a node requests the peer's changed rows (job states) after a
+// cursor, a position in the peer's sequence of changes.
 // A number, flag or instant that is zero is omitted; wait and now are microseconds, IDs 32 hexadecimal
 // digits. A boot is one lifetime of a node process, and the head is the position of the newest change.
 const (
 	paramNode        = "node"
 	paramCluster     = "cluster"
-	paramStore       = "store"
-	paramMe          = "me"
+	paramStore       = "store" // ID of the sender's database file
+	paramMe          = "me"    // the sender's boot
 	paramProto       = "proto" // "min-max"
 	paramSchema      = "schema"
 	paramMemberEpoch = "member_epoch"
-	paramComplete    = "complete"
+	paramComplete    = "complete" // the sender has caught up
 	paramNow         = "now"
-	paramBoot        = "boot"
+	paramBoot        = "boot" // the receiver's boot at the last read
 	paramAt          = "at"
 	paramSeenHead    = "seen_head"
-	paramBackAt      = "back_at"
-	paramBackTo      = "back_to"
-	paramUnlisted    = "unlisted"
+	paramBackAt      = "back_at"  // progress in a second range of older changes
+	paramBackTo      = "back_to"  // the end of that range
+	paramUnlisted    = "unlisted" // the sender's gossip does not list the receiver
 	paramWait        = "wait"
 	paramRows        = "max_rows"
 	paramBytes       = "max_bytes"
-	paramAhead       = "ahead"
-	paramWordOf      = "word_of"
-	paramWord        = "word"
-	paramDone        = "done_" // prefix of the parameters of Durable
-	paramEffects     = "effects"
-	paramParkedFrom  = "parked_from"
+	paramAhead       = "ahead"       // the previous response is still being written
+	paramWordOf      = "word_of"     // the boot that issued word
+	paramWord        = "word"        // echoes the receiver's newest token, to show that the request is recent
+	paramDone        = "done_"       // with ahead, prefix of a second cursor: what is on the sender's disk
+	paramEffects     = "effects"     // applied rows with blobs (inputs and outputs)
+	paramParkedFrom  = "parked_from" // lower bound of the positions of rows that wait for blobs
 )
 
 // EncodeRequest returns q as the query of GET /peer/changes.

@@ -1,8 +1,8 @@
 // Package backup creates, checks, rotates and restores backups of a data directory.
 //
-// A backup is one file with three parts: the SQLite database, the blob files (see blobs.go), and a
-// trailer line with a JSON description and the SHA-256 of all preceding bytes. Truncation, extension
-// and any other change are therefore detected. Without blobs, every release can restore the file.
+// A backup is one file with three parts: the SQLite database, the blob files (jobs' inputs and outputs over 4 KiB,
+// "contents" in code), and a trailer line with a JSON description and the SHA-256 of all preceding bytes. Truncation,
+// extension and any other change are therefore detected. Without blobs, every release can restore the file.
 package backup
 
 import (
@@ -122,7 +122,8 @@ func copyDatabase(ctx context.Context, dir, to string) (*links, error) {
 	return files, nil
 }
 
-// readInfo runs an SQLite check on a database without a writer, and fills in b's counts.
+// readInfo runs an SQLite check on a database without a writer, and fills in b's counts. The table counts
+// covers hash jobs, kinds covers program jobs, and names lists the blobs that jobs reference.
 func readInfo(ctx context.Context, b *Info, path, check string) error {
 	db, err := openImmutable(path)
 	if err != nil {

@@ -67,9 +67,9 @@ const (
 // StartRun starts showing a run and sets cfg.Observer and cfg.Stdout.
 func StartRun(opts RunConfig, cfg *run.Config) *Run {
 	s := &Run{opts: opts, cfg: cfg, began: time.Now(), isVerbose: !opts.JSON && !opts.Quiet}
-	s.printsNames = !opts.JSON && (cfg.Out != "" && !IsTerminal(opts.Stdout) || cfg.Detach)
+	s.printsNames = !opts.JSON && (cfg.Out != "" && !IsTerminal(opts.Stdout) || cfg.Detach) // Detach only submits
 	s.count = runProgress{running: map[int]runningJob{}}
-	if cfg.Elsewhere {
+	if cfg.Elsewhere { // only workers execute the jobs
 		s.count.began = s.began
 	}
 	if !s.isVerbose {
@@ -84,14 +84,13 @@ func StartRun(opts RunConfig, cfg *run.Config) *Run {
 // SetSuspended hides the bar while the process is stopped by Ctrl-Z.
 func (s *Run) SetSuspended(isSuspended bool) { s.console.setSuspended(isSuspended) }
 
-// Planned implements run.Observer.
+// Planned records the number of slots (concurrent programs) and of inputs, which is negative if unknown.
 func (s *Run) Planned(slots, total int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.slots, s.count.all, s.isPlanned = slots, max(total, 0), true
 }
 
-// Started implements run.Observer.
 func (s *Run) Started(in input.Record) {
 	now := time.Now()
 	s.mu.Lock()
@@ -99,7 +98,6 @@ func (s *Run) Started(in input.Record) {
 	s.count.start(in, now)
 }
 
-// Stopped implements run.Observer.
 func (s *Run) Stopped(in input.Record) {
 	now := time.Now()
 	s.mu.Lock()
@@ -107,7 +105,6 @@ func (s *Run) Stopped(in input.Record) {
 	s.count.stop(in, now)
 }
 
-// Notice implements run.Observer.
 func (s *Run) Notice(text string) {
 	if !s.isVerbose {
 		return
@@ -117,7 +114,7 @@ func (s *Run) Notice(text string) {
 	s.pendingLines = append(s.pendingLines, "workmanager: "+display.Printable(text))
 }
 
-// Log implements run.Observer.
+// Log prints a job's stderr.
 func (s *Run) Log(r io.Reader) {
 	if !s.isVerbose {
 		return
@@ -128,7 +125,7 @@ func (s *Run) Log(r io.Reader) {
 	s.console.copyLocked(r)
 }
 
-// Waiting implements run.Observer.
+// Waiting shows why the run is waiting, or clears the reason if why is "".
 func (s *Run) Waiting(why string) {
 	if !s.isVerbose && s.cfg.Node == "" {
 		return
@@ -152,7 +149,7 @@ func (s *Run) Waiting(why string) {
 	}
 }
 
-// Ended implements run.Observer.
+// Ended records the final result of one input.
 func (s *Run) Ended(r run.Result) {
 	now := time.Now()
 	s.mu.Lock()
@@ -333,7 +330,8 @@ func (s *Run) summary(ctx context.Context, sum run.Summary) string {
 	return e.text(Width(s.opts.Stderr))
 }
 
-// Report is the summary of a run in JSON.
+// Report is the summary of a run in JSON. Before counts the jobs in Done that an earlier process finished, and
+// Outdated the jobs in Before that ran an older version of the program. LostFiles were left on workers.
 type Report struct {
 	Done      int            `json:"done"`
 	Failed    int            `json:"failed"`
