@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxInvocations and maxStarted bound the invocations and running jobs. A client may use a share
-	// of each.
+	// maxInvocations and maxStarted bound the invocations and running jobs. A client may use a quarter
+	// (1/jobs.CallerShare) of each.
 	maxInvocations = 1000
 	maxStarted     = 64_000
 	// An invocation without heartbeats is kept for silentTTL: the process may only be suspended, and
@@ -30,13 +30,13 @@ type Heartbeats struct {
 type heartbeat struct {
 	jobs.Invocation
 	isLocal bool        // received from the process, not from the peer
-	saved   jobs.Launch // as stored on disk
+	saved   jobs.Launch // how the process starts its programs, as stored on disk
 }
 
 // Heartbeats returns the heartbeats by which the store counts and lists running jobs.
 func (s *Browser) Heartbeats() *Heartbeats { return &s.heartbeats }
 
-// AbandonBefore sets jobs.Invocations.AbandonedBefore.
+// AbandonBefore makes leases from before t count as abandoned if their run has no live (still reporting) invocation.
 func (h *Heartbeats) AbandonBefore(t time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,8 +60,8 @@ func (h *Heartbeats) put(b heartbeat, now time.Time) (jobs.Invocation, error) {
 			return old.Invocation, nil
 		}
 		b.FirstAt, b.saved, b.Cancelled = old.FirstAt, old.saved, b.Cancelled || old.Cancelled
-		// A job ends before the process counts the job, so the minimum is the true value, unless
-		// another process has ended jobs meanwhile.
+		// Foreign is the run's ended jobs in the store minus those counted by the process. The process counts late,
+		// so the minimum is the true value, unless another process has ended jobs meanwhile.
 		if !slices.ContainsFunc(h.all, func(o heartbeat) bool {
 			return o.ID != b.ID && o.SameRun(b.InvocationKey) && o.LastAt.After(old.LastAt)
 		}) {
@@ -156,7 +156,7 @@ func (h *Heartbeats) Import(recent []jobs.Invocation, cancelled []jobs.Invocatio
 	defer h.mu.Unlock()
 	for _, v := range recent {
 		v.FirstAt, v.LastAt = now.Add(v.FirstAt.Sub(peerNow)), now.Add(min(v.LastAt.Sub(peerNow), 0))
-		_, _ = h.put(heartbeat{Invocation: v}, now) // without room, the run is shown by its rows
+		_, _ = h.put(heartbeat{Invocation: v}, now) // without room, the run is shown from its stored jobs
 	}
 	for i := range h.all {
 		if b := &h.all[i]; slices.Contains(cancelled, b.InvocationKey) {

@@ -45,8 +45,8 @@ func (w *writer) checkReserve(owner string, output jobs.Content) error {
 	return errReserve(owner, have, share)
 }
 
-// UploadOutput is Upload for the output of a lease, but stops as soon as checkReserve would refuse the
-// output: workers resend refused outputs, which would fill the reserve meanwhile.
+// UploadOutput is Upload for the output of the lease that ticket identifies, but stops as soon as checkReserve would
+// refuse the output: workers resend refused outputs, which would fill the reserve meanwhile.
 func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, max int64) (*Upload, error) {
 	var read, have int64
 	var job *jobs.Job // read once the reserve is reached

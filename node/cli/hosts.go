@@ -31,7 +31,8 @@ func hostFlags() []cli.Flag {
 
 func hasHosts(c *cli.Context) bool { return c.IsSet("ssh") || c.IsSet("via") || c.IsSet("slurm") }
 
-// configureHosts validates hostFlags and applies them to cfg. See link.Config for onLogin.
+// configureHosts validates hostFlags and applies them to cfg. A host is a machine reached by ssh or Slurm, and a slot
+// is room for one program. onLogin is told whether a login that may prompt is in progress.
 func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	cfg.Return = c.Generic("return").(*fileNames).list
 	specs, err := hostSpecs(c)
@@ -41,7 +42,7 @@ func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	}
 	switch {
 	case err != nil:
-	case len(cfg.Return) > 0 && cfg.Elsewhere:
+	case len(cfg.Return) > 0 && cfg.Elsewhere: // only the workers of a node run the jobs
 		err = errors.New("--return needs --ssh, --via or --slurm: the workers of a node return only stdout")
 	case c.IsSet("slurm-args") && hosts.Slurm == nil:
 		err = errors.New("--slurm-args needs --slurm N, the number of allocations")
@@ -54,7 +55,7 @@ func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	case hosts.Slurm == nil:
 	case hosts.Slurm.Allocations < 1 || hosts.Slurm.Allocations > maxAllocations:
 		err = fmt.Errorf("--slurm must be from 1 to %d: %d given", maxAllocations, hosts.Slurm.Allocations)
-	case len(specs) > 1 || len(specs) == 1 && specs[0].Count > 0:
+	case len(specs) > 1 || len(specs) == 1 && specs[0].Count > 0: // Count is the 4 of 4/h2
 		err = errors.New("with --slurm, --ssh or --via names one login node, without a number of slots")
 	default:
 		err = hosts.Slurm.Validate()
@@ -66,7 +67,7 @@ func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	case c.Bool("shared-fs"):
 		cfg.Sharing = link.Shared
 	case len(specs) == 0:
-		cfg.Sharing = link.MaybeShared
+		cfg.Sharing = link.MaybeShared // copy files only to a host that does not see this directory
 	}
 	cores, need := cfg.Cores, cfg.Memory
 	hosts.Slots = func(count, cpus int, memory int64) (int, error) {

@@ -131,7 +131,8 @@ func (p *program) run(c *cli.Context) error {
 		if cfg.Client, err = p.programClient(c); err != nil {
 			return err
 		}
-		// A node that is open to everybody has no workers that run programs.
+		// Shared offers the jobs to the node's workers; Elsewhere runs none here. A node without tokens has no workers
+		// that run programs, and --halt and --delay (ControlsStarts) cannot control workers.
 		cfg.Shared = cfg.Elsewhere || cfg.Client.Token != "" && !cfg.ControlsStarts() && cfg.Hosts == nil && len(cfg.Return) == 0
 		defer cfg.Client.Close()
 		status, err := cfg.Client.Status(c.Context)
@@ -140,7 +141,7 @@ func (p *program) run(c *cli.Context) error {
 		}
 		cfg.NodeLimit, cfg.NodeAliases = status.MaxInputBytes, nodeAliases(cfg.Node, status.Peer.API)
 		if cfg.Shared && !cfg.Elsewhere {
-			if cfg.Elsewhere, err = isRegisteredProgram(c, &cfg); err != nil {
+			if cfg.Elsewhere, err = isRegisteredProgram(c, &cfg); err != nil { // stored by "program add"
 				return err
 			}
 		}
@@ -237,7 +238,7 @@ func (p *program) runConfig(c *cli.Context) (run.Config, error) {
 	if nodes := c.StringSlice("node"); c.IsSet("node") && strings.Join(nodes, "") != "" && !isPrivateNodeSelected(c) {
 		cfg.Node = strings.Join(slices.Sorted(slices.Values(nodes)), " ")
 	}
-	// Without a command, the workers of the kind have it.
+	// Without a command, --kind names a program that the workers already have.
 	cfg.Elsewhere = !hasHosts(c) && (c.Bool("elsewhere") || cfg.Detach || cfg.Node != "" && len(command) == 0)
 	cfg.LiftOutLimit = !c.IsSet("max-output")
 	var err error

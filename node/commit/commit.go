@@ -35,7 +35,7 @@ func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, comm
 		if out[i].Err != nil {
 			c.Pair.Drop(w, i)
 		} else {
-			c.Pair.SetLSeq(w, i, out[i].LSeq)
+			c.Pair.SetLSeq(w, i, out[i].LSeq) // the position in this node's commit order that the peer must reach
 		}
 	}
 	got := c.Pair.Await(ctx, w, ack)

@@ -60,7 +60,7 @@ type Queue struct {
 	takeOverSlot    chan struct{} // capacity 1: one take-over at a time
 	markingPulls    sync.RWMutex  // read-locked while results are marked as pulled
 	savingRollbacks sync.Mutex    // one commit of rollbacks at a time
-	losses          []loss        // not committed yet; used only by Run
+	losses          []loss        // expired leases, not committed yet; used only by Run
 	balance         balance       // used only by Rebalance
 	steppedAt       atomic.Int64  // when Run stepped last, in Unix microseconds
 
@@ -69,7 +69,7 @@ type Queue struct {
 	window         window
 	reads          map[*pageRead]struct{} // about to enter the table
 	workers        map[string]*workerInfo // by key
-	rollbacks      []rollback             // not committed yet
+	rollbacks      []rollback             // orders to discard progress, not committed yet
 	paused         bool                   // by an operator
 	leasingBlocked bool                   // the peer's jobs have not been read yet
 	wake           chan struct{}          // closed when a job becomes available, nil without waiters
@@ -154,7 +154,7 @@ func (q *Queue) Enqueue(ctx context.Context, batch []jobs.Job, ack jobs.Ack) ([]
 }
 
 // withCachedProgress completes a new job from the cache, or resumes the job from the furthest cached
-// progress on the same data. A job with kept checkpoints must start from v1 to produce all checkpoints.
+// progress on the same data. A job that keeps checkpoints (Keep) must start at the first hash to produce them all.
 func (q *Queue) withCachedProgress(j jobs.Job) jobs.Job {
 	if j.Keep > 0 {
 		return j
@@ -189,7 +189,7 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 		if err := q.admit(w); err != nil {
 			return nil, err
 		}
-		if q.answerDraining(ctx, w, timeout) {
+		if q.answerDraining(ctx, w, timeout) { // a draining worker gets no new jobs
 			return nil, nil
 		}
 		if err := q.FollowPauses(ctx); err != nil { // a pause may just have come from the peer
@@ -205,7 +205,7 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 			}
 			return nil, nil
 		}
-		if taken, err := q.takeOver(ctx, c, by); err != nil {
+		if taken, err := q.takeOver(ctx, c, by); err != nil { // the jobs of a dead peer
 			return nil, err
 		} else if len(taken) > 0 {
 			continue
@@ -354,7 +354,7 @@ func (q *Queue) endStalledLeases(now time.Time) int {
 	n := 0
 	for worker, s := range q.table.Stall(now) {
 		n += s.Jobs
-		if s.News > 0 { // without another worker the same jobs stall again each minute
+		if s.News > 0 { // News counts only a job's 1st, 2nd, 4th... stall, since stalls can recur each minute
 			q.log.Warn("a worker renews leases without progress: the jobs are requeued for others", "worker", worker, "jobs", s.News)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"workmanager/web/api"
 )
 
-// Stats holds this node's counters and rates for hash jobs. The cost does not depend on the number of
-// jobs.
+// Stats holds this node's counters and rates for hash jobs, which iterate SHA-512. The cost does not depend on the
+// number of jobs. The lease table (q.table) has this node's next jobs and the leases, in memory.
 type Stats struct {
 	Leased  int
 	Unsaved jobs.Work          // iterations done under leases and not yet durable
@@ -22,12 +22,12 @@ type Stats struct {
 	JobRate     float64
 
 	PerSecond Rates // as of now
-	Flow      Flow  // for a forecast
+	Flow      Flow  // rates of arriving and finished work, for a forecast
 
 	Enqueued, Completed       int64 // since the start, as all below
 	Iterations                uint64
 	LeasesLost, LeasesStalled int64
-	TakenOver, Alarms         int64
+	TakenOver, Alarms         int64 // jobs taken from the dead other node; conflicting hash values
 
 	Cache api.CacheStatus
 	Audit api.AuditStatus

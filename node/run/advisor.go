@@ -7,7 +7,7 @@ import (
 	"workmanager/node/run/template"
 )
 
-// maxLinesChecked is how many lines an advisor compares with the file system.
+// maxLinesChecked is how many input lines an advisor compares with the file system.
 const maxLinesChecked = 100
 
 // advisor warns of probable mistakes in a command, once for each mistake.
@@ -17,7 +17,7 @@ type advisor struct {
 }
 
 func (a *advisor) checkCommand() {
-	if a.Frontend != nil {
+	if a.Frontend != nil { // "workmanager parallel", which has its own placeholders
 		return
 	}
 	if text := a.Columns.Unknown(append([]string{a.Out}, a.Command...)); text != "" {
@@ -32,6 +32,8 @@ func (a *advisor) checkCommand() {
 	}
 }
 
+// checkJob checks a job whose input is a line of text, j.name. quotesInput means that the command has a placeholder
+// in a shell script, where only file names and columns are quoted (isQuoted). j.target is the file of --out.
 func (a *advisor) checkJob(j *job) {
 	if j.IsFile {
 		return

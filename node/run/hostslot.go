@@ -17,8 +17,9 @@ import (
 	"workmanager/node/run/output"
 )
 
-// This file sends one attempt to a host (a machine reached by ssh or Slurm), and stores the files that come back. A
-// Frontend is "workmanager parallel".
+// This file sends one attempt to a host (a machine reached by ssh or Slurm), and stores the files that come back. An
+// attempt is one execution of a job. Frontend is set for "workmanager parallel". A Target is a file written under a
+// temporary name until Commit. result.Changed lists the files that the program wrote and left on the host.
 
 // hostSlot executes programs on a host.
 type hostSlot struct {
@@ -96,6 +97,7 @@ func (r *receiver) save(name string, info fs.FileInfo, content io.Reader) error 
 	if slices.ContainsFunc(r.held, func(t *output.Target) bool { return t.Name == name }) {
 		return fmt.Errorf("the host returned %s twice", name)
 	}
+	// LiftOutLimit exempts output files from MaxOutput.
 	if r.size += info.Size(); !r.LiftOutLimit && (r.size > r.MaxOutput || r.size < 0) {
 		return finalError{fmt.Errorf("return %s: %w", name, r.tooLarge())}
 	}

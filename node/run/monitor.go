@@ -17,7 +17,7 @@ const (
 	heartbeatInterval = 500 * time.Millisecond
 	// heartbeatTimeout bounds the wait for a node that is down. Leased jobs start without it.
 	heartbeatTimeout = 2 * time.Second
-	// A program starts only after a new heartbeat or, with a shared node, a heartbeat at most
+	// A program starts only after a new heartbeat or, with a remote node, a heartbeat at most
 	// stalenessRoundTrips round trips old. While programs start more often than every burstInterval,
 	// the heartbeat may be burstStaleness old, plus stalenessPerJob for each running job.
 	stalenessRoundTrips = 20
@@ -256,7 +256,7 @@ func (e *engine) explainWaits(ctx context.Context) {
 	var since, asked time.Time
 	for ctxtime.Sleep(ctx, heartbeatTick) == nil {
 		reason := ""
-		j := e.front.Load()
+		j := e.front.Load() // the job whose output is to be delivered next
 		if isBusy, _ := e.monitor.state(); j == nil || j != last || isBusy {
 			last, since = j, time.Now()
 		} else if time.Since(since) < explainAfter || time.Since(asked) < explainAfter {
@@ -287,7 +287,7 @@ func (e *engine) waitReason(ctx context.Context, j *job) string {
 		}
 	}
 	id := j.submitted.Load()
-	if id == nil || e.Inbox != "" { // only this process works for the private node
+	if id == nil || e.Inbox != "" { // Inbox is set for the private node, where only this process runs the jobs
 		return ""
 	}
 	limited, cancel := context.WithTimeout(ctx, explainTimeout)

@@ -13,6 +13,9 @@ import (
 	"workmanager/node/run/journal"
 )
 
+// This file detects that a run's program or scripts have changed since an earlier invocation, whose fingerprints
+// are in the run's journal (e.past). A version is the hash of all fingerprints.
+
 const (
 	// maxHashedProgram is the size up to which a program is compared by content, so an identical
 	// rebuild or copy does not count as a change.

@@ -6,8 +6,11 @@ import (
 	"workmanager/jobs"
 )
 
-// converge ends a simulation: stops all faults, replicates until nothing changes and compares the two
-// nodes.
+// This file checks the simulation of program jobs. A row is a job's replicated state, and Rank the job's stage: open,
+// failed, cancelled or completed. A received version of a row is parked until its blobs (inputs, output) arrive, and
+// then in effect. "Both" acknowledges durability on both nodes. A retired job is past retention.
+
+// converge stops all faults, replicates until nothing changes and compares the two nodes.
 func (w *programWorld) converge() {
 	w.tracef("faults end")
 	w.link, w.faultRate, w.slowBlobs = [2]bool{true, true}, 0, false
@@ -23,7 +26,7 @@ func (w *programWorld) converge() {
 		}
 		heads := [2]jobs.LSeq{w.nodes[0].rows.Head(), w.nodes[1].rows.Head()}
 		at := [2]jobs.Cursor{w.nodes[0].rows.Reading().Cursor, w.nodes[1].rows.Reading().Cursor}
-		w.tick(1_100_000)
+		w.tick(1_100_000) // microseconds
 		busy := len(w.net) > 0
 		for _, n := range w.nodes {
 			n.request = 0
@@ -45,9 +48,8 @@ func (w *programWorld) converge() {
 	w.checkRows()
 }
 
-// checkRows compares the converged nodes with each other and with the acknowledgments. "Both" is an
-// acknowledgment of durability on both nodes. A parked row is waiting for blobs; a row in effect is
-// applied.
+// checkRows compares the converged nodes with each other and with the acknowledgments. A job may vanish only if the
+// disk with the only copy was lost (mayBeLost) before the other node had received the job (known).
 func (w *programWorld) checkRows() {
 	a, b := w.nodes[0], w.nodes[1]
 	a.reloadShadow() // commits report no jobs.Brief (description of a program job) until there is a peer

@@ -11,8 +11,9 @@ import (
 	peersync "workmanager/sync"
 )
 
-// pulls simulates the clients of consuming pulls, which must get every result of a hash job (invariant
-// I18), and the same results for a repeated key (I19). A separate random source keeps older seeds useful.
+// pulls simulates the clients of consuming pulls (requests for undelivered results), which must get every result of a
+// hash job (invariant I18), and the same results for a repeated key (I19). A separate random source keeps older seeds
+// useful. Times are in microseconds. A node's shadow is the simulator's copy of the node's jobs.
 type pulls struct {
 	rng      *rand.Rand
 	keys     []*pullKey
@@ -197,7 +198,7 @@ func (w *world) consume(n *node, top int, k *pullKey, fate int) (got int) {
 func (w *world) checkKey(n *node, k *pullKey, a *pull.Answer) {
 	forgotten := k.diskFaults != w.damages()
 	for i, x := range w.nodes {
-		forgotten = forgotten || micros(x.floor) >= k.at[i]
+		forgotten = forgotten || micros(x.floor) >= k.at[i] // retention drops everything older than floor
 	}
 	ids := make([]jobs.ID, 0, len(a.Results))
 	for i := range a.Results {
@@ -226,7 +227,7 @@ func (w *world) checkKey(n *node, k *pullKey, a *pull.Answer) {
 
 // drain pulls until nothing is left, and checks that every result has reached a client.
 func (w *world) drain() {
-	w.t += 10_000_000 // longer than any hold
+	w.t += 10_000_000 // longer than any reservation of results for a response
 	w.pulls.late, w.pulls.noFaults = nil, true
 	for _, n := range w.nodes {
 		for n.eng.Step(); w.consume(n, 1000, nil, 9) > 0; {

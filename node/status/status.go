@@ -152,7 +152,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	st.Forecast = forecast(&st, o)
 	clientView := st
 	clientView.Fleet = redactFleet(st.Fleet)
-	st.Plain = forecast(&clientView, o)
+	st.Plain = forecast(&clientView, o) // for clients: without the scheduler's decisions
 	r.addKinds(&st, kinds)
 	if err := r.addOldestTask(ctx, &st); err != nil { // after the forecast, which is about hash jobs
 		return api.Status{}, err
@@ -167,7 +167,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	return st, err
 }
 
-// laneRate returns the average iterations per second of a single job, as measured by the workers.
+// laneRate returns the workers' average iterations per second of one hash job. A core computes Lanes jobs at once.
 func laneRate(workers []api.WorkerStatus) float64 {
 	lanes, sum := 0, 0.0
 	for _, w := range workers {
@@ -208,7 +208,8 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 	st := api.PeerStatus{
 		Node: p.Node, Session: p.Session.String(), Since: api.Instant(p.Since), Reason: p.Reason, Refused: p.Refused,
 		API: p.API, Gossip: p.Gossip, Alive: p.Alive, Gone: p.Gone, HeardAt: api.Instant(p.HeardAt), Heard: p.LoadFresh,
-		// The feed has at most one entry per job.
+		// UnderReplicated bounds the jobs that the peer may lack. Parked jobs wait for their inputs or
+		// outputs to arrive. Jobs that ended before Floor are dropped.
 		UnderReplicated: min(max(p.UnderReplicated, 0), r.jobCount()), LagSeconds: p.Lag.Seconds(),
 		Behind: max(p.Behind, 0), BehindSeconds: p.BehindFor.Seconds(),
 		Refilling: p.Refilling, Complete: p.Complete, PeerComplete: p.PeerComplete, SkewSeconds: p.Skew.Seconds(),
@@ -247,7 +248,7 @@ func (r *Reader) jobCount() int64 {
 
 func (r *Reader) forecastInput(now time.Time, q *queue.Stats, st *api.Status) forecastInput {
 	o := forecastInput{local: q.Flow, longestLeft: float64(q.LongestLeft), jobRate: q.JobRate}
-	if p := r.pair.Peer(); st.Peer.Heard {
+	if p := r.pair.Peer(); st.Peer.Heard { // the peer's Load is recent; Done and Arriving are jobs per 1,000 s
 		o.peer = queue.Flow{
 			Iterations: float64(p.Load.Rate), Completed: float64(p.Load.Done) / 1000,
 			Arriving: float64(p.Load.Arriving) / 1000, Incoming: float64(p.Load.Incoming),

@@ -118,6 +118,7 @@ func (c *chooser) bestRank(ctx context.Context, j *jobs.Job, task *jobs.Task, in
 	return best
 }
 
+// rankOf ignores attempts whose lease was lost. A strike is a job that failed on the worker and passed elsewhere.
 func (t *Tasks) rankOf(worker string, j *jobs.Job, task *jobs.Task) rank {
 	if slices.ContainsFunc(task.RecentTries(), func(try jobs.Try) bool { return try.Worker == worker && !try.Lost }) {
 		return rankTried

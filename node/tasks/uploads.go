@@ -20,6 +20,7 @@ func (t *Tasks) Receive(ctx context.Context, body io.Reader) (jobs.Upload, error
 	return asUpload(t.cfg.Store.Upload(ctx, body, t.cfg.Max))
 }
 
+// ReceiveOutput receives the output of the lease that ticket identifies.
 func (t *Tasks) ReceiveOutput(ctx context.Context, ticket string, body io.Reader) (jobs.Upload, error) {
 	return asUpload(t.cfg.Store.UploadOutput(ctx, ticket, body, t.cfg.Max))
 }

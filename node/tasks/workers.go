@@ -17,7 +17,7 @@ type workerKey struct{ kind, owner, worker string }
 type offer struct {
 	at         time.Time
 	has        jobs.Needs
-	unconfined string // see jobs.LeaseQuery
+	unconfined string // why the worker has no sandbox, or ""
 }
 
 // accepts reports whether the worker asks for jobs of this kind and owner.
@@ -54,7 +54,7 @@ func (t *Tasks) recordRenewal(worker string) {
 	}
 }
 
-// isPresent reports whether an offer is still valid. t.mu is held.
+// isPresent reports whether an offer is still valid. t.busy has each worker's last request or renewal. t.mu is held.
 func (t *Tasks) isPresent(a workerKey, o offer, now time.Time) bool {
 	return now.Sub(o.at) <= workerTimeout || now.Sub(t.busy[a.worker]) <= workerTimeout
 }
@@ -133,7 +133,8 @@ func (t *Tasks) Workers(kind, owner string, registered bool) []string {
 	return slices.Compact(names)
 }
 
-// AllWorkers returns the names of the program workers of both nodes, including runs with local slots.
+// AllWorkers returns the names of the program workers of both nodes, including each "workmanager run" process
+// (invocation) that executes jobs itself.
 func (t *Tasks) AllWorkers() map[string]bool {
 	names := map[string]bool{}
 	for a := range t.allOffers() {

@@ -18,10 +18,10 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// A node deletes a blob file (a job's input or output) when the last reference in the table names is
-// gone. So a backup hard-links the files of a database snapshot into a directory, locked while the
-// backup runs. If the backup is killed, the next backup or the next start of the node deletes the
-// directory.
+// A node deletes a blob file (a job's input or output) when the last reference in the SQL table "names" is gone. So a
+// backup hard-links the files of a database snapshot (a read transaction) into a directory, locked while the backup
+// runs. If the backup is killed, the next backup or the next start of the node deletes the directory. In the SQL, sum
+// is a blob's hash, n a job, and lseq a job's position in commit order. Blobs up to content.SmallBytes have no file.
 
 const (
 	// maxSnapshots bounds the attempts to get a snapshot whose blob files all exist.

@@ -55,7 +55,8 @@ func HashJobs(tb testing.TB, n int, iterations uint64) []jobs.Job {
 	return batch
 }
 
-// AllJobs returns every row of a store by its pages.
+// AllJobs returns every job of a store, page by page. A page must omit Rungs, the up to Keep intermediate hashes
+// (checkpoints) that a job keeps, so such jobs are also read singly.
 func AllJobs(tb testing.TB, s *store.Store) map[jobs.ID]jobs.Job {
 	tb.Helper()
 	rows := map[jobs.ID]jobs.Job{}
@@ -91,8 +92,8 @@ func AllJobs(tb testing.TB, s *store.Store) map[jobs.ID]jobs.Job {
 	}
 }
 
-// FastDirRoot is where test directories are created: in memory if possible, since
-// faults come from the file system "fault", and no test needs a real disk.
+// FastDirRoot is where test directories are created: in memory if possible. No test needs a real disk, since
+// disk faults are injected by a SQLite VFS.
 func FastDirRoot() string {
 	if dir, err := os.MkdirTemp("/dev/shm", "store-probe-"); err == nil && os.Remove(dir) == nil {
 		return "/dev/shm"
@@ -124,7 +125,7 @@ func Report(ctx context.Context, s *store.Store, r jobs.TaskReport) (jobs.Outcom
 	return out[0], out[0].Err
 }
 
-// Purge is the Apply function of a fact that purges a job.
+// Purge erases a job's data. Purge is an Apply function for store.Fact, a change to one job.
 func Purge(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Purge(at()) }
 
 // ReadFile returns the body of a file that was opened with the given error.
