@@ -30,7 +30,8 @@ const RunWorkerPrefix = "run-"
 // IsLeasedToRun reports whether the current attempt is executed by the submitting "workmanager run".
 func (t Task) IsLeasedToRun() bool { return t.IsRun(t.Worker) }
 
-// IsRun reports whether a worker is the run that submitted the job.
+// IsRun reports whether a worker is the "workmanager run" that submitted the program job t. No other worker
+// can execute a local-only job. Tags.Run is the run's name, or "" for a job without a run.
 func (t Task) IsRun(worker string) bool {
 	return t.IsLocalOnly() || t.Tags.Run != "" && strings.HasPrefix(worker, RunWorkerPrefix)
 }

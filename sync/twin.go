@@ -10,8 +10,8 @@ import (
 )
 
 // Twins are two running nodes with the same name, for example because a copy of a data directory was
-// started. Only the boot IDs, which are random per process start, differ. The valid twin is the node
-// whose changes the peer is replicating and still receiving. The peer rejects the other twin, which then
+// started. Only the boot IDs, which are random per process start, differ. The peer, the other node of the
+// pair, follows (replicates) one boot. While that boot sends, the peer rejects the other twin, which then
 // stops accepting jobs, because the jobs would never be replicated. A restarted node is rejected only
 // briefly, since the previous boot sends nothing.
 
@@ -48,8 +48,8 @@ func (t *twins) init(hasPeer bool) {
 	}
 }
 
-// isOtherBootActive reports whether this node follows, and still receives, a boot of the peer
-// other than boot; mu is held.
+// isOtherBootActive reports whether this node follows a boot of the peer other than boot, with an open
+// connection (state.lost is zero) and a message within the duration silentSync; mu is held.
 func (e *Engine) isOtherBootActive(boot jobs.ID, now time.Time) bool {
 	known := e.peer.hello.Boot
 	return known != (jobs.ID{}) && known != boot && e.state.lost.IsZero() && now.Sub(e.twins.lastActive) < silentSync
@@ -173,5 +173,4 @@ func (e *Engine) CheckWritable(ctx context.Context) error {
 	return jobs.Errorf(jobs.CodeUnavailable, "this node is excluded from the pair: %s. Use the other node with this name, or stop it and restart this node", reason).Retry(excludedRetry)
 }
 
-// excludedRetry is the Retry-After of an excluded node.
-const excludedRetry = 10 * time.Second
+const excludedRetry = 10 * time.Second // sent as Retry-After

@@ -17,7 +17,8 @@ const hashBatch = 4
 
 // Adopt stores local files as blobs (files named by SHA-512), by renaming instead of copying. Each name
 // yields an error or a Held, which keeps the blob from deletion. The names must be on the same file
-// system and are removed even after an error. The files must not be written again.
+// system and are removed even after an error. The files must not be written again. max limits the bytes
+// of each file. A file of at most SmallBytes is read instead of renamed: the database stores such blobs.
 func (f *Files) Adopt(ctx context.Context, names []string, max int64) ([]*Held, []error) {
 	held, errs := make([]*Held, len(names)), make([]error, len(names))
 	var wg sync.WaitGroup
@@ -64,9 +65,9 @@ func (f *Files) adoptBatch(ctx context.Context, names []string, max int64, held 
 
 // adoption is a file that Adopt is turning into a blob.
 type adoption struct {
-	*partial
-	index int // in names
-	hash  *hashchain.Message
+	*partial     // the open file and its reserved space; commit renames the file to its hash
+	index    int // in names
+	hash     *hashchain.Message
 }
 
 func openRegular(name string) (file *os.File, size int64, err error) {

@@ -14,11 +14,11 @@ import (
 )
 
 // Damage to an unread blob (job input or output) would go unnoticed until the peer's copy is lost too.
-// So a node regularly checks that the blobs listed in the table names exist, and slowly verifies hashes.
+// So a node regularly checks that all referenced blobs exist, and slowly verifies hashes. The SQL table
+// "names" has the references. A blob up to content.SmallBytes is inline, in "contents"; others are files.
 
 const (
-	// blobPage is how many blobs one query lists.
-	blobPage = 1000
+	blobPage = 1000 // blobs per query
 	// WatchBlobs reads verifyBytes per interval, at verifyRate bytes per second.
 	verifyBytes = 256 << 20
 	verifyRate  = 32 << 20

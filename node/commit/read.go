@@ -31,6 +31,8 @@ func (c *Committer) Job(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	return v, err
 }
 
+// localView returns the view of a row, a job's stored state. LSeq is the row's position in this node's commit
+// order, Rank is the job's state, V1 is the input's hash, and Both means durable on both nodes.
 func (c *Committer) localView(ctx context.Context, row *jobs.Row) (jobs.View, error) {
 	views := []jobs.View{{Job: row.Job, Done: row.Job.Start().Done, Durability: c.Durability(row)}}
 	if err := c.AttachTasks(ctx, views); err != nil {
@@ -40,7 +42,8 @@ func (c *Committer) localView(ctx context.Context, row *jobs.Row) (jobs.View, er
 	if v.Rank == jobs.Completed {
 		v.Done = v.Iterations
 	}
-	// The peer reports only the first row with missing blobs, and may still have this job's blobs.
+	// For program jobs (Kind is set), the peer reports only the first row whose blobs it lacks. The peer
+	// may have the blobs of a later row, so ask.
 	if v.Kind != "" && !v.Durability.Both && c.Pair.Replicated(row.LSeq).Both && c.Pair.Connected() {
 		there, found, err := c.Pair.Find(ctx, v.ID)
 		if err == nil && found && there.V1 == v.V1 && there.Rank == v.Rank && there.Result == v.Result {

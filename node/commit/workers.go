@@ -71,7 +71,8 @@ func (ws *Workers) Draining(w jobs.Worker) (isDraining, isSent bool) {
 	return o.Drain, o.isSent
 }
 
-// remote returns a worker outside the nodes. Orders and quarantines ignore the instance.
+// remote returns a worker outside the nodes. Instance, a random ID of the worker's process, is "" only for
+// a worker inside a node's process. Orders and quarantines ignore the ID's value.
 func remote(name string) jobs.Worker { return jobs.Worker{Name: name, Instance: "any"} }
 
 // IsBarred reports whether a remote worker is draining or quarantined.
@@ -87,7 +88,7 @@ func (ws *Workers) Quarantined() map[string]string {
 	rows, _ := ws.Quarantines()
 	reasons := map[string]string{}
 	for i := range rows {
-		if r := &rows[i]; r.Barred && !r.Inside {
+		if r := &rows[i]; r.Barred && !r.Inside { // not lifted, and not a node's own worker
 			reasons[r.Worker] = r.Reason
 		}
 	}

@@ -11,14 +11,14 @@ import (
 	"sync"
 )
 
-// Pattern selects the files that a job returns.
+// Pattern selects the files that are copied back from the remote host that ran a job.
 type Pattern struct {
 	// Glob is a clean relative pattern for path.Match. As in a shell, a wildcard does not match a
 	// leading dot. A directory stands for the files below it.
 	Glob string
 	// Base is the directory on the host to which Glob is relative; "" means the job's directory.
 	Base string
-	// Into is the directory of the near end that receives the files, below the current one; "" means that one.
+	// Into receives the files on the user's machine, and is relative to the current directory; "" means ".".
 	Into string
 	// IsOptional lets the job succeed without a match.
 	IsOptional bool

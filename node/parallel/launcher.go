@@ -14,7 +14,8 @@ import (
 	"workmanager/node/run/input"
 )
 
-// values returns the placeholder values of a job.
+// values returns what placeholders such as {} and {%} expand to in a job of "workmanager parallel", which
+// follows GNU parallel. r is the job's input, and slot numbers the concurrent jobs from 1.
 func (inv *Invocation) values(r input.Record, slot int) *jobValues {
 	return &jobValues{values: r.Fields, seq: r.Number(), slot: slot, total: inv.total, slotCount: inv.slots}
 }
@@ -26,7 +27,6 @@ func (inv *Invocation) valuesOn(host string, r input.Record, slot int) *jobValue
 	return j
 }
 
-// line returns the command of a job as a line for the shell.
 func (inv *Invocation) line(r input.Record, slot int) string {
 	return inv.command.line(inv.values(r, slot), inv.shell.quote)
 }
@@ -34,7 +34,7 @@ func (inv *Invocation) line(r input.Record, slot int) string {
 // slotOf returns the slot number shown for a job without an attempt.
 func (inv *Invocation) slotOf(r input.Record) int { return (r.N-1)%inv.slots + 1 }
 
-// Words implements run.Launcher.
+// Words returns the command that identifies a job. The slot is always 1, to keep the identity stable.
 func (inv *Invocation) Words(r input.Record) []string {
 	words := []string{"sh", "-c", inv.line(r, 1)}
 	if inv.opts.workDir != "" {
@@ -43,7 +43,7 @@ func (inv *Invocation) Words(r input.Record) []string {
 	return words
 }
 
-// Launch implements run.Launcher.
+// Launch returns the command of a job for a remote host, or for this machine if host is nil.
 func (inv *Invocation) Launch(r input.Record, slot int, host *link.Host) (run.Launch, error) {
 	l := run.Launch{Line: inv.line(r, slot), Env: []string{"PARALLEL_SEQ=" + strconv.Itoa(r.Number()), "PARALLEL_JOBSLOT=" + strconv.Itoa(slot)}}
 	if name := inv.opts.slotVariable; name != "" {
@@ -61,7 +61,7 @@ func (inv *Invocation) Launch(r input.Record, slot int, host *link.Host) (run.La
 		err := inv.launchOnHost(&l, j)
 		return l, err
 	}
-	if l.Dir = inv.workDir.expand(j, verbatim); l.Dir == temporaryDir {
+	if l.Dir = inv.workDir.expand(j, verbatim); l.Dir == temporaryDir { // "--wd ...": a directory per job
 		home, err := os.UserHomeDir()
 		if err != nil {
 			return l, fmt.Errorf("--wd ...: %w", err)

@@ -14,7 +14,8 @@ import (
 	"workmanager/node/run/input"
 )
 
-// Options is a parsed command line.
+// Options is a parsed command line of "workmanager parallel", which takes the options of GNU parallel.
+// optionTable maps options to fields. A value is one input, and a slot is room for one running job.
 type Options struct {
 	// Info names a purely informational option, such as "help", or is "".
 	Info     string
@@ -73,13 +74,13 @@ type Options struct {
 	results        string
 	resume         resumeMode
 
-	// Streams.
+	// Splitting a stream into blocks of whole records, each the stdin of a job.
 	pipe, pipePart   bool
 	block            int64 // negative: blocks per slot
 	recStart, recEnd *string
 
-	plain    bool
-	profiles []string
+	plain    bool     // read no default options
+	profiles []string // files of options, read instead of the default files
 }
 
 type buffering int
@@ -118,12 +119,10 @@ func flag(set func(*Options)) func(*Options, string) error {
 	return func(o *Options, _ string) error { set(o); return nil }
 }
 
-// text returns the setter of an option that accepts any value.
 func text(set func(*Options, string)) func(*Options, string) error {
 	return func(o *Options, v string) error { set(o, v); return nil }
 }
 
-// count returns the setter of an option whose value is a whole number.
 func count(set func(*Options, int)) func(*Options, string) error {
 	return func(o *Options, v string) error {
 		n, err := parseSize(v)

@@ -18,7 +18,7 @@ import (
 // valuesTag is the Options.tag of --tag, which shows the values. No argument can contain a NUL byte.
 const valuesTag = "\x00"
 
-// sink implements run.Sink: printing the outputs, and writing the job log and the results.
+// sink prints the outputs of "workmanager parallel", and writes --joblog and --results as GNU parallel does.
 type sink struct {
 	*Invocation
 	printer *output.Printer
@@ -129,7 +129,7 @@ func orEmpty(r io.Reader) io.Reader {
 	return r
 }
 
-// release frees the block of a finished or skipped job.
+// release frees a finished or skipped job's block, the job's part of the stream that --pipe splits.
 func release(r input.Record) {
 	if b, ok := r.Stdin.(*memoryBlock); ok {
 		b.release()

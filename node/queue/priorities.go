@@ -14,7 +14,8 @@ import (
 const lowerPage = 16
 
 // updateOutlook tells the lease table how many jobs all workers can hash at once (SIMD lanes), and how
-// much work waits on disk. open is the remaining work of this node's open jobs. q.mu is held.
+// much work waits on disk only. open is the remaining hash iterations of this node's unfinished jobs, a
+// 128-bit number in the halves Hi and Lo. q.mu is held.
 func (q *Queue) updateOutlook(open jobs.Work) {
 	lanes := 0
 	for _, s := range q.workers {
@@ -29,8 +30,8 @@ func (q *Queue) updateOutlook(open jobs.Work) {
 }
 
 // loadLowerPriorities reads the oldest few jobs of each lower priority into the table while urgent
-// jobs keep the window full: otherwise these priorities would not get a share of the workers.
-// Called only by Run.
+// jobs keep the table full: otherwise these priorities would not get a share of the workers. A higher
+// number is more urgent, and top is the highest priority with a waiting job. Called only by Run.
 func (q *Queue) loadLowerPriorities(ctx context.Context) error {
 	q.mu.Lock()
 	top, waiting := q.table.WaitingBy()

@@ -17,12 +17,15 @@ import (
 
 // This file executes a leased job in a slot and retries failures. A success is recorded twice: the node
 // stores the output, and the journal, the run's log on this machine, stores j.entry. A job's target is the
-// file of --out. e.Frontend is set for "workmanager parallel", which prints through e.sink.
+// file of --out. e.Frontend is set for "workmanager parallel", which prints through e.sink. A slot is room
+// for one program. A worker is another process that may lease the job. e.Key, from --key, makes the results
+// outlast the run. After errMoved, another slot repeats the attempt without using a retry.
 
 // workersFirst is how long a job is left to workers after failing on this machine.
 const workersFirst = 3 * time.Second
 
-// execute runs a job under a lease, and decides whether a failure is retried.
+// execute runs a job under a lease, and returns the job's next step. A retry is stateSubmit (send the job
+// to the node again) or stateDispatch (act on the job's status). isRecoverable means that resubmitting may help.
 func (e *engine) execute(ctx context.Context, j *job) (state, error) {
 	lease := j.status.Lease
 	j.status.Lease, j.mayReopen = nil, false
@@ -89,7 +92,8 @@ func (e *engine) onNoRoom(j *job) func(error) {
 	}
 }
 
-// mayRetry reports whether another attempt may follow the nth failure on this machine.
+// mayRetry reports whether another attempt may follow the nth failure on this machine. Only a failure
+// whose cause is Unknown may be transient.
 func (e *engine) mayRetry(j *job, n int, err error) bool {
 	if errors.Is(err, client.ErrFinal) {
 		return false
@@ -146,8 +150,7 @@ func (e *engine) attempt(ctx context.Context, j *job) (*agent.Result, error) {
 	return result, nil
 }
 
-// cutOffError is the error of a program stopped by the run.
-type cutOffError struct{ error }
+type cutOffError struct{ error } // of a program stopped by the run
 
 func (c cutOffError) Unwrap() error { return c.error }
 

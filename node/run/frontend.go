@@ -62,7 +62,8 @@ type Launch struct {
 // pipeline may pass on far more data than the disk has room for.
 const maxStoredBytes = 1 << 30
 
-// mayStore reports whether the node keeps an output of a Frontend, and accounts for the size.
+// mayStore reports whether the node keeps an output of a Frontend, and accounts for the size. Outputs of
+// at most maxJournalOutput bytes are small enough not to count.
 func (e *engine) mayStore(size int64) bool {
 	if !e.Frontend.StoresOutputs {
 		return false

@@ -7,9 +7,10 @@ import (
 )
 
 // stepRetention advances a simulated floor round by a step, and may drop expired rows. In a floor round
-// the two nodes agree on the floor: the time before which ended jobs are dropped.
+// the two nodes agree on the floor: the time before which ended jobs are dropped. A row is a job's stored
+// state, dated by Job.Key. Refresh gives old open jobs a new date, so that the floor can rise.
 func (w *programWorld) stepRetention(n *programNode) {
-	if !n.up || w.retention == time.Hour {
+	if !n.up || w.retention == time.Hour { // an hour stands for a simulation without expiry
 		return
 	}
 	if w.chance(0.3) {
@@ -74,7 +75,7 @@ func (w *programWorld) expire(n *programNode) {
 		return
 	}
 	w.stats.Dropped += count
-	was := n.shadow
+	was := n.shadow // the simulator's copy of the node's rows
 	n.reloadShadow()
 	floor, _ := n.rows.Floor()
 	for _, j := range w.jobs {
@@ -100,7 +101,7 @@ func (w *programWorld) recordEnd(job *jobs.Job) {
 }
 
 // isRetired reports whether a job ended below the floor. The nodes must still agree on such a job,
-// but the acknowledgments no longer apply.
+// but the promises made to clients about the job no longer apply.
 func (w *programWorld) isRetired(j *programJob) bool {
 	return !j.ended.IsZero() && j.ended.Before(w.floor)
 }

@@ -8,6 +8,7 @@ import (
 )
 
 // unconfined counts, by cause, the workers that run programs from "program add" without a sandbox.
+// FleetUnconfined, the cause for the worker processes that this node starts, is listed even with no worker.
 func (r *Reader) unconfined() (list []api.Unconfined) {
 	counts := map[string]int{}
 	if cause := r.cfg.FleetUnconfined; cause != "" {

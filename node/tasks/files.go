@@ -10,21 +10,21 @@ import (
 	"workmanager/jobs"
 )
 
-// Input opens the input of a job. See web.Tasks.
+// Input opens the input of a job. Only unfinished and failed jobs (Rank <= Failed) keep their input.
 func (t *Tasks) Input(ctx context.Context, id jobs.ID) (jobs.File, error) {
 	return t.openBlob(ctx, id, t.cfg.Store.Input, func(v *jobs.View) (jobs.File, bool) {
 		return jobs.File{Content: v.Task.Input, Name: v.Task.Name}, v.Rank <= jobs.Failed
 	})
 }
 
-// Output opens the output of a job. See web.Tasks.
+// Output opens the output of a completed job, unless the output is Expired: no longer stored.
 func (t *Tasks) Output(ctx context.Context, id jobs.ID) (jobs.File, error) {
 	return t.openBlob(ctx, id, t.cfg.Store.Output, func(v *jobs.View) (jobs.File, bool) {
 		return jobs.File{Content: v.Task.Output, Name: v.Task.Name, Type: v.Task.OutputType}, v.Rank == jobs.Completed && !v.Expired
 	})
 }
 
-// Messages opens the stored tail of a job's stderr. See web.Tasks.
+// Messages opens the stored end of a job's stderr. Arriving names the node that this node still fetches from.
 func (t *Tasks) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
 	v, err := t.cfg.Commit.Job(ctx, id)
 	if err != nil {
@@ -39,6 +39,8 @@ func (t *Tasks) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
 
 // openBlob opens a program job's input or output with openLocal, or else streams the blob from the other
 // node, the peer. describe returns a view's blob, and whether a job in the view's state has the blob.
+// CodeNotCompleted from openLocal means that the blob is not here. A job is Purged if its owner erased it,
+// Missing if its input was lost, and Parked while a newer state from the peer waits for a blob.
 func (t *Tasks) openBlob(ctx context.Context, id jobs.ID, openLocal func(context.Context, jobs.Job) (jobs.File, error), describe func(*jobs.View) (jobs.File, bool)) (jobs.File, error) {
 	v, err := t.cfg.Commit.Job(ctx, id)
 	if err != nil {
@@ -75,7 +77,7 @@ func (t *Tasks) openBlob(ctx context.Context, id jobs.ID, openLocal func(context
 	return jobs.File{}, jobs.Errorf(jobs.CodeUnavailable, "the file of job %s is not on this node and may be on the other one: %s", id, t.pair.Unasked()).Retry(time.Second)
 }
 
-// DropOutputs deletes the outputs of completed jobs. See web.Tasks.
+// DropOutputs deletes the outputs of completed jobs. ViewOf names a client that may see only its own jobs.
 func (t *Tasks) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
 	if jobs.ViewOf(ctx) != "" || len(ids) == 1 {
 		for _, id := range ids {

@@ -68,14 +68,15 @@ func (t *Tasks) acquireClaims(ctx context.Context, claims ...jobs.Claim) []bool 
 	return first
 }
 
-// mayLease reports whether a ready job may be leased: not while the peer could have finished the
-// job.
+// mayLease reports whether a ready job may be leased: not before this node has tried to catch up with
+// the peer, nor if the peer has completed the job (ParkedResult), unless the peer is gone (MayTakeOver).
 func (t *Tasks) mayLease(id jobs.ID) bool {
 	return t.pair.MayLease() && !(t.cfg.Store.ParkedResult(id) && t.pair.MayTakeOver() == "")
 }
 
-// limitOwnLeases clears the TTL of each order (submission) whose submitter must not get the lease:
-// the kind is paused, the worker is quarantined, or another worker has or has claimed the job.
+// limitOwnLeases clears the TTL, the lease duration that a submitter requests, of each order (submission)
+// whose submitter must not get the lease: the kind (program name) is paused, the worker is quarantined
+// (barred from leases), or another worker has or has claimed the job.
 func (t *Tasks) limitOwnLeases(ctx context.Context, batch []jobs.Order) error {
 	pauses, err := t.cfg.Store.Pauses(ctx)
 	if err != nil {
@@ -116,7 +117,7 @@ func (t *Tasks) limitOwnLeases(ctx context.Context, batch []jobs.Order) error {
 }
 
 // checkPeerRelease returns an error unless the peer is known to support program jobs. A node with
-// program jobs accepts no other peer.
+// program jobs accepts no peer without that support, which the code calls KeepsContents.
 func (t *Tasks) checkPeerRelease() error {
 	s := t.cfg.Store
 	supports, isKnown := t.pair.KeepsContents()
@@ -200,6 +201,7 @@ func (t *Tasks) Exchange(ctx context.Context, theirs peersync.Dispatch) (peersyn
 	return t.ownReport()
 }
 
+// ownReport returns this node's free space, workers and TicketKeys, the keys that sign leases.
 func (t *Tasks) ownReport() (peersync.Dispatch, error) {
 	room, err := t.cfg.Store.Room()
 	d := peersync.Dispatch{TicketKeys: t.cfg.Store.TicketKeys(), Room: room, TakesRuns: true}

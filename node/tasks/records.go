@@ -16,7 +16,7 @@ const (
 	maxStrikes = 3
 	// setAsideTime is how long a record counts after its last failure.
 	setAsideTime = 10 * time.Minute
-	// maxPending bounds record.pending, and reviewsPerStep bounds the jobs read per Step.
+	// maxPending bounds record.pending, and reviewsPerStep bounds the jobs read per reviewFailures.
 	maxPending     = 8
 	reviewsPerStep = 32
 )
@@ -36,6 +36,7 @@ type record struct {
 	at      time.Time // of the last failure or strike
 }
 
+// recordOutcomes clears a worker's record on a success, and adds failures that await a retry (phase Paused).
 func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
 	now := t.cfg.Now()
 	t.mu.Lock()
@@ -66,7 +67,7 @@ func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
 }
 
 // reviewFailures turns the pending failures that have passed elsewhere into strikes. The store is
-// read because the other worker may report to the peer.
+// read because the other worker may report to the other node.
 func (t *Tasks) reviewFailures(ctx context.Context) error {
 	now, sample, n := t.cfg.Now(), map[recordKey][]jobs.ID{}, 0
 	t.mu.Lock()

@@ -17,6 +17,7 @@ import (
 const forwardGap = 25 * time.Millisecond
 
 // Heartbeat records a heartbeat, and returns the state of the invocation and the totals of the run.
+// v.Foreign becomes the number of the run's started jobs (all but Queued) that v.Done and v.Failed omit.
 func (t *Tasks) Heartbeat(ctx context.Context, v jobs.Invocation) (jobs.Invocation, jobs.Totals, error) {
 	rows, err := t.cfg.Store.RunTotals(ctx, v.Owner, v.Run)
 	if err != nil {
@@ -31,7 +32,7 @@ func (t *Tasks) Heartbeat(ctx context.Context, v jobs.Invocation) (jobs.Invocati
 	case t.newHeartbeat <- struct{}{}:
 	default:
 	}
-	if v.Ended { // the node that "run" started may stop before the next Step
+	if v.Ended { // the node that "run" started may stop before the periodic save
 		t.saveLaunches(ctx)
 	}
 	return v, rows, nil
@@ -63,6 +64,8 @@ func (t *Tasks) SyncRuns(ctx context.Context) {
 	t.importRuns(theirs)
 }
 
+// peerTakesRuns reports whether the peer's status report, valid for dispatchTTL, announces support for
+// heartbeats. A stale report is fetched again if the peer's release has program jobs (KeepsContents).
 func (t *Tasks) peerTakesRuns(ctx context.Context) bool {
 	announced := func() (takes, isFresh bool) {
 		t.mu.Lock()

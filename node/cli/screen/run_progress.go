@@ -50,7 +50,7 @@ func (r *runProgress) stop(in input.Record, now time.Time) {
 }
 
 func (r *runProgress) end(e run.Result) {
-	if e.Retracts {
+	if e.Retracts { // the job was counted as done, but its output was then lost
 		r.done--
 	} else if e.Before {
 		r.before++
@@ -83,7 +83,6 @@ func (r *runProgress) remaining(now time.Time) time.Duration {
 	return max(time.Duration(float64(now.Sub(r.began))*rest/work), atLeast, time.Second)
 }
 
-// logLine returns the progress as one line for a log.
 func (r *runProgress) logLine(now time.Time) string {
 	line := jobs.Commas(int64(r.done))
 	if r.all > 0 {
@@ -147,7 +146,8 @@ func (r *runProgress) runningLine(now time.Time, width int) string {
 	return display.Fit(line, width)
 }
 
-// formatHeader describes a run. slots is 0 if no job runs on this machine.
+// formatHeader describes a run by the user's label, if any, and by kind, the name by which workers ask for
+// the jobs. slots is how many jobs run at once on this machine, and may be 0.
 func formatHeader(label, kind, inputs string, slots int) string {
 	name, offered := label, " for "+display.Printable(kind)
 	if label == "" {

@@ -71,7 +71,8 @@ type quoter struct {
 }
 
 // insert appends a placeholder's value, quoted for position p, and reports whether the value is safe
-// there.
+// there. isEscaped means after a backslash or "$"; isReparsed, parsed twice, as by eval; isIndirect, where
+// shells quote differently, as in backquotes. Here-documents are verbatim or, like ${...}, expanded.
 func (q *quoter) insert(value string, p position, d dialect) bool {
 	if isPlain(value) && !(p.isFirstWord && p.quoting == bare && strings.Contains(value, "=")) {
 		q.script.WriteString(value)
