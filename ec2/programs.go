@@ -15,6 +15,9 @@ import (
 // This file is the part of Plan, the scaling decision, for program jobs. Capacity is counted in lanes,
 // each of which runs a hash job. A program job occupies a share of a machine, by cores or memory, and
 // counts as the same share of the lanes. Unlike a hash job, a program cannot move between machines.
+// The fleet is the EC2 machines, each with one worker; a Slot is a numbered place for one machine. Boot is the time
+// from launch to the first lease. An idle machine ends after longIdle, or after shortIdle if surplus, and a surplus
+// that lasts for cfg.hold drains a machine. minAge is the shortest time that EC2 bills.
 
 const (
 	// queuedWeight plans queued program jobs for half the drain time (the target for emptying the
@@ -26,7 +29,7 @@ const (
 	maxSamples = 100
 	// maxNoted limits the kinds named in the reason for a decision.
 	maxNoted = 3
-	// noSandbox is the reason for not launching after several instances ran no programs.
+	// noSandbox is the reason for not launching after failLimit instances in a row never asked for program jobs.
 	noSandbox = "the latest instances never asked for programs: check their logs, then retry with 'workmanager fleet pause' and 'fleet resume'"
 )
 
@@ -109,7 +112,6 @@ type load struct {
 	atOnce   float64 // machines that the jobs can keep busy
 }
 
-// programs is the planner's state for program jobs.
 type programs struct {
 	oldest  map[string]time.Duration // age of each busy worker's oldest job
 	common  load                     // jobs that fit every type
@@ -183,7 +185,7 @@ func (p *planner) countPrograms() {
 	p.out.Work += p.programs.common.due * p.lanes
 }
 
-// countKind adds a kind's jobs that the fleet is running or can run.
+// countKind adds the demand of a kind's jobs that the fleet is running or can run, and of the expected arrivals.
 func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string]float64) KindPlan {
 	out := KindPlan{Kind: k.Kind, Running: int64(len(k.Running)), Run: p.estimateDuration(k), Measured: k.Measured}
 	for _, q := range k.Queued {

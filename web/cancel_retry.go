@@ -10,6 +10,7 @@ import (
 	"workmanager/web/wire"
 )
 
+// changeRequest names a job to cancel or retry. ack says whether the change must reach both nodes' disks.
 type changeRequest struct {
 	id  jobs.ID
 	ack jobs.Ack
@@ -23,7 +24,7 @@ func (q *changeRequest) read(p *params) (err error) {
 
 type cancelRequest struct {
 	changeRequest
-	purge bool
+	purge bool // also erase the job's data and result
 }
 
 func (q *cancelRequest) read(p *params) error {
@@ -39,7 +40,7 @@ type jobReply struct {
 
 func (c *jobReply) setHeader(h http.Header) { setDurability(h, c.d) }
 
-// cancelJob serves DELETE /v1/jobs/{id}. A finished job is returned unchanged, with 200.
+// cancelJob serves DELETE /v1/jobs/{id}. Without purge, a finished job is returned unchanged, with 200.
 func (s *Server) cancelJob(ctx context.Context, req cancelRequest) (jobReply, error) {
 	if s.stopping() {
 		return jobReply{}, errStopping()

@@ -10,10 +10,11 @@ import (
 )
 
 // This file adds program jobs to the simulator that compares scaling rules, such as the real ec2.Plan.
-// A lane computes one hash job; a kind is the jobs that share a program name.
+// A lane computes one hash job (a chain); a kind is the jobs that share a program name. In a Workload, At and Cost
+// are the jobs' arrival times and durations in seconds, and Second is the index of the first job of a second kind.
 
 // Programs is the Recommended rule for program jobs: Plan does not know durations in advance, jobs
-// start in order, and no job can move. Each worker is billed until termination, not for a fixed tail.
+// start in order, and no job can move. Each worker is billed until termination, even after the last job.
 func Programs(drain time.Duration) Rule {
 	r := Recommended(drain)
 	r.Name, r.ByCost, r.Programs = "Plan, kinds of unknown length", false, true
@@ -46,7 +47,7 @@ type kindStats struct {
 	seconds       float64 // total duration of the recent jobs
 }
 
-// add records a finished job in the same way as the store.
+// add records a finished job. As in the node's store, older durations lose half their weight at 100 samples.
 func (r *kindStats) add(seconds float64) {
 	if r.recent >= 100 {
 		r.recent, r.seconds = r.recent/2, r.seconds/2
@@ -54,6 +55,7 @@ func (r *kindStats) add(seconds float64) {
 	r.ended, r.recent, r.seconds = r.ended+1, r.recent+1, r.seconds+seconds
 }
 
+// asPrograms replaces the hash jobs in Plan's input with a backlog per kind. w.places is a worker's core count.
 func (w *world) asPrograms(in *ec2.Input) {
 	in.Jobs, in.Queued, in.Capped, in.Rate, in.Shapes = 0, 0, 0, 0, ec2.Shapes{"sim": {Cores: w.places}}
 	backlog := make([]jobs.ProgramBacklog, len(w.kinds))

@@ -23,10 +23,10 @@ const behindBytes = 8 * bufferBytes
 
 var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
-// Receive stores at most max bytes from r as a blob, a file named by SHA-512, pinned until Release. The
-// blob is durable on return, unless small enough for Held.Small. Exceeding a limit or the free space
-// gives a *jobs.Error; an upload needs space even if the blob already exists. No file is left after an
-// error. Cancellation is noticed between reads.
+// Receive stores at most max bytes from r as a blob, a file named by SHA-512, pinned until Release. It is durable on
+// return, except that up to SmallBytes are returned in Held.Small and not written. Exceeding max, MaxBytes (the limit
+// for all blobs) or the free space gives a *jobs.Error; an upload needs space even if the blob already exists.
+// No file is left after an error. Cancellation is noticed between reads.
 func (f *Files) Receive(ctx context.Context, r io.Reader, max int64) (*Held, error) {
 	return f.receive(ctx, r, max, false)
 }
@@ -152,7 +152,7 @@ func (p *partial) copy(in *input, head []byte) (jobs.Value, error) {
 	return jobs.Value(hash.Sum(nil)), nil
 }
 
-// commit durably renames the file to its hash, and returns a hold. If a concurrent
+// commit durably renames the file to its hash, and pins the blob. If a concurrent
 // upload of the same blob finished first, that file is used.
 func (p *partial) commit(sum jobs.Value) (*Held, error) {
 	f := p.files
@@ -183,7 +183,6 @@ func (p *partial) commit(sum jobs.Value) (*Held, error) {
 	return f.hold(sum, p.size, u), nil
 }
 
-// markStored moves the file's bytes from reserved to stored.
 func (p *partial) markStored(sum jobs.Value) {
 	p.isCommitted = true
 	p.files.mu.Lock()
@@ -192,7 +191,6 @@ func (p *partial) markStored(sum jobs.Value) {
 	p.files.record(sum, p.size)
 }
 
-// remove closes the file, and deletes an uncommitted file.
 func (p *partial) remove() {
 	_ = p.file.Close() // already synced, or about to be deleted
 	if p.isCommitted {

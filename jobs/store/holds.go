@@ -153,7 +153,7 @@ func (h *Holds) resetScans() {
 	h.resetPositions()
 }
 
-// position returns where a scan continues, in microseconds, and the generation to pass to moveTo.
+// position returns the completion time (microseconds) where a scan continues, and the generation to pass to moveTo.
 func (h *Holds) position(of homeOf) (at int64, generation int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

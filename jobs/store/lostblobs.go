@@ -15,6 +15,7 @@ import (
 
 // This file handles a blob (a job's input or output) that the disk has lost. The table names lists the
 // references from jobs, by row number n, to blobs. A small blob is inline, in the table contents.
+// A task is a program job's attempts and blob hashes. w.paired reports whether this node has a peer.
 
 func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 	onDisk := map[jobs.Value]bool{}
@@ -115,7 +116,7 @@ func (w *writer) recordBlobLoss(n int64, sum []byte) error {
 		what = "its input "
 	}
 	reason := what + w.s.describeDamage(jobs.Content{Sum: jobs.Value(sum)})
-	if !w.paired() { // otherwise the job has failed, and CacheInputs asks the peer
+	if !w.paired() { // otherwise the job has failed, and CacheInputs may yet fetch the blob from the peer
 		w.s.raiseAlarm(r.job.ID, reason)
 	}
 	if !r.job.Ended() {
@@ -136,7 +137,7 @@ func (w *writer) recordBlobLoss(n int64, sum []byte) error {
 		_, _, _, err := w.change(r.job.ID, jobs.Job.Expire)
 		return err
 	}
-	t.Due = time.Time{}
+	t.Due = time.Time{} // no blobs are left to expire
 	w.noteUncached(&r.job)
 	if err := w.dropAllRefs(&t); err != nil {
 		return err

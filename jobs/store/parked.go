@@ -19,7 +19,10 @@ import (
 // A version of a job from the peer is applied only when all its blobs (inputs or output) are on this
 // node. Until then the version is parked: stored in the table parked, while readers see the current row.
 // A boot is one lifetime of a node process, and row.via is the boot that sent a row. An lseq is a
-// position in a node's replication feed. The floor is the retention limit.
+// position in a node's replication feed. Retention drops an ended job whose Key (a time, raised by GCAfter) is before
+// the floor. jobs.Receive merges two rows: Ignored means dropped by retention, Changed that the merge adds something,
+// and Echo that the result equals the peer's row. A task is a program job's attempts and blob hashes, stored under
+// the row number n. Job.Missing means that the input is lost; V1 is the hash of the command and inputs.
 // jobs.Broken is true only in mutation tests, where node/sim shows why each rule is needed.
 
 // parking is the writer's state for parked versions. The collections cover the open transaction.
@@ -137,7 +140,6 @@ func (w *writer) park(old row, current *jobs.Row, in jobs.Row, boot jobs.ID, mis
 	return err
 }
 
-// indexParked records a parked version and the next missing blob.
 func (w *writer) indexParked(in *jobs.Row, boot jobs.ID, missing jobs.Content) {
 	if was := w.parkedInTx(in.Job.ID); was != nil && (was.Boot != boot || was.LSeq != in.LSeq) {
 		w.unreferenced = append(w.unreferenced, was.blobs...)

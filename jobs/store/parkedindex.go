@@ -12,7 +12,8 @@ import (
 )
 
 // parkedInfo summarizes a parked version: a job's row that is not applied until its blobs (inputs or
-// output) arrive from the peer.
+// output) arrive from the peer. Want.Boot identifies the peer process that sent the row, and Want.LSeq is the
+// row's position in the peer's replication log.
 type parkedInfo struct {
 	jobs.Want                  // the next blob to fetch; its size is 0 before the first check
 	blobs       []jobs.Content // every blob that the version references
@@ -28,9 +29,9 @@ type parkedIndex struct {
 	refs    map[jobs.Value]int // reference count of each blob
 	wanted  map[jobs.Value]*wantedBlob
 	classes [jobs.SizeClasses]list.List // of *wantedBlob by size class, oldest first
-	next    uint64
-	bytes   int64 // total size of wanted
-	results int
+	next    uint64                      // sequence number of the next job to be parked
+	bytes   int64                       // total size of wanted
+	results int                         // number of versions of completed jobs
 }
 
 type parkedJob struct {
@@ -145,7 +146,6 @@ func (p *parkedIndex) ids() []jobs.ID {
 	return slices.SortedFunc(maps.Keys(p.of), compareIDs)
 }
 
-// waitingFor returns the jobs whose parked version waits for a blob.
 func (p *parkedIndex) waitingFor(sum jobs.Value) (ids []jobs.ID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -168,7 +168,7 @@ func (p *parkedIndex) summary() (s jobs.Parking) {
 }
 
 // wants returns up to limit missing blobs of each size class, alternating between the oldest and the
-// newest, because during a backfill clients are waiting for the newest.
+// newest, because while this node catches up with the peer, clients are waiting for the newest.
 func (p *parkedIndex) wants(limit int) (out []jobs.Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

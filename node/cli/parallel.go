@@ -115,14 +115,14 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 			return 0, err
 		}
 	}
-	if err := p.usePrivateNode(c, &cfg); err != nil {
+	if err := p.usePrivateNode(c, &cfg); err != nil { // starts or joins this user's own queue server
 		return 0, err
 	}
 	defer cfg.Client.Close()
 	cfg.Hosts = inv.Hosts(node.Version(), view.SetSuspended)
 	p.prepareRun(c.Context, &cfg, view.SetSuspended)
 	code, sum, err := inv.Run(c.Context, cfg)
-	if c.Context.Err() != nil && len(sum.CutOff) > 0 {
+	if c.Context.Err() != nil && len(sum.CutOff) > 0 { // the inputs whose programs were stopped
 		slices.Sort(sum.CutOff)
 		view.Notice(run.CutOffText(sum.CutOff))
 	}

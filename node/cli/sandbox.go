@@ -11,7 +11,7 @@ import (
 
 // checkFleetSandbox returns why the workers that a node starts on its own machine (--fleet process) would
 // run programs without a sandbox, or "". The workers inherit the node's restrictions, so the node can
-// check.
+// check. A registered program is a command that an operator has stored on the node for workers to run.
 func checkFleetSandbox(ctx context.Context, cfg node.Config, log *slog.Logger) string {
 	if cfg.Fleet.Kind != "process" || !cfg.Keys.Given() { // without --keys (authentication) the workers run only hash jobs
 		return ""

@@ -22,8 +22,10 @@ import (
 	"workmanager/node/agent"
 )
 
-// This file executes one job on a host for a run (the near end). A slot is room for one program, and setup files are
-// those that all jobs need.
+// This file is the far end: the process that executes jobs on a remote host for the user's run (the near end).
+// A slot is room for one program; setup files are those that all jobs need. An empty Job.Dir selects the slot's
+// private temporary directory. Return has patterns of files to send back, and Cleanup deletes the transferred files
+// from any other Dir. With ReturnsInPlace, Dir is the near end's own directory, so nothing needs to be sent.
 
 const (
 	// slotTimeout is how long a job that was sent ahead waits for its slot. Another machine may be idle.
@@ -31,7 +33,7 @@ const (
 	// shutdownDelay is how long the far end withholds a failure that may come from the end of the
 	// host or its allocation, which signals the programs and the far end in any order.
 	shutdownDelay = 300 * time.Millisecond
-	// maxLeft bounds outcome.Left and outcome.Killed.
+	// maxLeft bounds outcome.Left (changed files that are not returned) and outcome.Killed.
 	maxLeft = 100
 )
 
@@ -151,7 +153,6 @@ func (s *server) openStdin(j *serverJob, body io.Reader) (*os.File, error) {
 	return f, nil
 }
 
-// execute runs the program of a job and streams its output.
 func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter) (outcome, error) {
 	path := s.findProgram(j.dir, j.Path)
 	if path == "" && j.Fallback != "" {
@@ -184,7 +185,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 			_ = ctxtime.Sleep(ctx, shutdownDelay) // ctx is checked below
 		}
 	}
-	if s.step != nil {
+	if s.step != nil { // under Slurm: delay the result, which must not count if the job step is ending
 		s.step.withhold(ctx, r.Duration, o.Failure != "")
 	}
 	if ctx.Err() != nil {

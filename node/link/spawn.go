@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// This file runs commands such as srun on a cluster's login node, the far end of a link, and relays their streams.
+// This file runs commands such as Slurm's srun on a cluster's login node, and relays their streams. A link is the
+// connection from the user's process to the far end, a copy of this binary on another machine (the host).
 
 // handleSpawn runs a command at the far end until it exits or its stdin ends.
 func handleSpawn(ctx context.Context, body io.Reader, out *responseWriter) error {
@@ -36,7 +37,6 @@ func handleSpawn(ctx context.Context, body io.Reader, out *responseWriter) error
 	return nil
 }
 
-// errorReader records the error of a reader.
 type errorReader struct {
 	r   io.Reader
 	err error
@@ -47,7 +47,7 @@ func (e *errorReader) Read(p []byte) (n int, _ error) {
 	return n, e.err
 }
 
-// remoteProcess is a transport at the far end of a link.
+// remoteProcess is a command running at the far end. Read and Write use its stdout and stdin.
 type remoteProcess struct {
 	stdin  *io.PipeWriter
 	stdout *io.PipeReader
@@ -93,7 +93,7 @@ func (p *remoteProcess) Write(b []byte) (int, error) { return p.stdin.Write(b) }
 func (p *remoteProcess) stderr() []byte              { return p.log.bytes() }
 func (p *remoteProcess) exitCode() int               { return p.code }
 
-// stop implements transport. The far end signals the command when that is necessary.
+// stop closes the command's stdin and waits for the exit. The far end signals the command if necessary.
 func (p *remoteProcess) stop(bool) {
 	p.once.Do(func() {
 		_ = p.stdin.Close()              // never fails

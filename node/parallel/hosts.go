@@ -15,6 +15,10 @@ import (
 	"workmanager/node/run/input"
 )
 
+// This file runs the jobs of 'workmanager parallel' (GNU parallel's command line) on hosts: machines reached by ssh
+// through package link. A login is an entry of -S, a host or this machine; Count is the N of "N/host", or 0.
+// A slot is room for one program. A remote Dir of "" is a temporary directory, and "." is the login directory.
+
 const (
 	// temporaryDir is the value of --wd that gives each job a directory of its own.
 	temporaryDir = "..."
@@ -45,7 +49,7 @@ func (inv *Invocation) planSlots() (err error) {
 	return nil
 }
 
-// hostSlots implements link.Config.Slots.
+// hostSlots applies -j to a login's Count, or else to the host's CPUs. parseSlots returns maxSlots for -j 0.
 func (inv *Invocation) hostSlots(count, cpus int, _ int64) (int, error) {
 	n, err := parseSlots(inv.opts.jobs, cmp.Or(count, cpus))
 	if n == maxSlots {
@@ -109,7 +113,7 @@ func (inv *Invocation) planHosts() (err error) {
 		}
 		plan.Files = append(plan.Files, f)
 	}
-	// Any values reveal a pattern that is wrong for all jobs.
+	// Expanding --return with dummy values reveals a pattern that is wrong for all jobs.
 	_, err = inv.returnPatterns(&jobValues{values: slices.Repeat([]string{"VALUE"}, max(len(o.sources), 9)), login: &inv.logins[0]})
 	return err
 }
@@ -132,7 +136,6 @@ func (inv *Invocation) hostDir(workDir string) string {
 	return workDir
 }
 
-// launchOnHost completes the launch of a job on a host.
 func (inv *Invocation) launchOnHost(l *run.Launch, j *jobValues) (err error) {
 	l.Env = append(l.Env, "PARALLEL_SSHLOGIN="+j.login.Name, "PARALLEL_SSHHOST="+j.login.host)
 	l.Remote = link.Job{Dir: inv.hostDir(inv.workDir.expand(j, verbatim)), ReturnsOnFailure: true, Cleanup: inv.opts.cleanup}

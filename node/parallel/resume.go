@@ -11,11 +11,10 @@ import (
 	"workmanager/node/run/joblog"
 )
 
-// hasOwnRecord reports whether --resume relies on the user's job log or results, instead of the
-// run's journal.
+// hasOwnRecord reports whether --resume relies on the files of GNU parallel's --joblog or --results, instead of
+// workmanager's own record of an interrupted run.
 func (o *Options) hasOwnRecord() bool { return o.joblog != "" || o.results != "" }
 
-// readJobLog reads the job log for resuming.
 func (inv *Invocation) readJobLog() (err error) {
 	if inv.opts.resume != noResume && inv.opts.joblog != "" {
 		inv.logged, err = joblog.Read(inv.opts.joblog)
@@ -23,7 +22,8 @@ func (inv *Invocation) readJobLog() (err error) {
 	return err
 }
 
-// isSkipped reports whether the job log or the results show that a job need not run.
+// isSkipped reports whether the job log or the results show that a job need not run. --resume
+// (resumeUnfinished) skips every job that has ended, and --resume-failed only the successful jobs.
 func (inv *Invocation) isSkipped(r input.Record) bool {
 	switch o := inv.opts; {
 	case o.resume == noResume:

@@ -21,7 +21,7 @@ var (
 	_ peersync.Quarantiner = (*Queue)(nil)
 )
 
-// Quarantines returns the rows and their checksum. See sync.Quarantiner.
+// Quarantines returns the quarantine records and their checksum.
 func (q *Queue) Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum) {
 	return q.verifier.Quarantines()
 }
@@ -38,6 +38,8 @@ func (q *Queue) OrderQuarantine(ctx context.Context, do, worker, by, reason stri
 	return q.verifier.OrderQuarantine(ctx, do, worker, by, reason)
 }
 
+// Load reports how busy this node is. Remaining is in hash iterations; Rate and Incoming are iterations per second;
+// Done and Arriving are jobs per 1,000 s. FreeLanes is the workers' cores minus their leases.
 func (q *Queue) Load() peersync.Load {
 	mine, f := q.store.CountsOf(q.node), q.meter.lastFlow()
 	q.mu.Lock()
@@ -64,7 +66,7 @@ func (q *Queue) Load() peersync.Load {
 // Arrived is called after rows of the peer were committed. See sync.Host.
 func (q *Queue) Arrived(changed []jobs.Changed) {
 	if slices.ContainsFunc(changed, func(c jobs.Changed) bool { return c.Job.Purged }) {
-		q.cache.clear() // a purged row no longer identifies the cache entry
+		q.cache.clear() // purging erases the data's hash, which is the key of the job's cached result
 	}
 }
 
@@ -79,7 +81,7 @@ func (q *Queue) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) {
 	if err != nil || !found {
 		return jobs.View{}, false, err
 	}
-	if row.Job.Kind == "" {
+	if row.Job.Kind == "" { // a hash job
 		return q.views([]jobs.Row{row})[0], true, nil
 	}
 	whole, err := q.store.Version(ctx, id)

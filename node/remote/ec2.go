@@ -12,12 +12,13 @@ import (
 const (
 	// identityTimeout bounds reading the identity of the instance.
 	identityTimeout = time.Minute
-	// spotMargin is how long before a Spot termination the running programs are released.
+	// spotMargin is how long before a Spot termination the jobs of running programs return to the queue.
 	spotMargin = 20 * time.Second
 )
 
 // UseInstanceIdentity names the worker after its EC2 instance ID, and makes the client
-// authenticate as that instance.
+// authenticate as that instance. The slot, from a tag, is the instance's numbered place among the scheduler's
+// machines, or -1 if unknown.
 func (c *Config) UseInstanceIdentity(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, identityTimeout)
 	defer cancel()
@@ -34,7 +35,7 @@ func (c *Config) UseInstanceIdentity(ctx context.Context) error {
 }
 
 // awaitSpotNotice waits for a Spot notice and returns the time of the termination. Unless
-// isRequested is set, a missing metadata service ends the wait.
+// the user asked for the watch (isRequested), a missing metadata service ends the wait.
 func awaitSpotNotice(ctx context.Context, log *slog.Logger, isRequested bool) (at time.Time, ok bool) {
 	notices := awscloud.NewNotices(0)
 	if !isRequested && !notices.Available(ctx) {

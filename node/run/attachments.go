@@ -57,7 +57,7 @@ func (e *engine) prepareAttachments(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return err
-		case a.obstacle != "" && e.Elsewhere:
+		case a.obstacle != "" && e.Elsewhere: // no job may execute on this machine
 			return fmt.Errorf("no job can run on a worker: %s", a.obstacle)
 		case a.obstacle == "":
 			names = slices.Concat(with, named)
@@ -88,6 +88,7 @@ func (e *engine) prepareAttachments(ctx context.Context) error {
 	hasPath := func(path string) func(string) bool {
 		return func(name string) bool { return attachedPath(name) == path }
 	}
+	// e.programs already has fingerprints of the command's program and scripts, so omit those unless given by --with.
 	scripts := slices.Collect(maps.Keys(e.programs))
 	e.recipeKeyParts = a.keyParts(func(path string) bool {
 		return slices.ContainsFunc(scripts, hasPath(path)) && !slices.ContainsFunc(with, hasPath(path))

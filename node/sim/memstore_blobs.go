@@ -18,7 +18,10 @@ import (
 // This file implements the blobs (inputs and outputs) of memStore, the simulator's in-memory store. A
 // version (row) of a job from the other node, the peer, is parked (stored but not applied) until the blobs
 // arrive; meanwhile the earlier row stays in effect. jobs.Broken is true only in a mutation test, which
-// disables the named replication rule.
+// disables the named replication rule. A row's via is the peer's boot that sent the row, or zero for a local change,
+// which the peer must receive. A brief has a program job's command and blob sizes. Retention drops an ended job whose
+// Key (a time, raised by GCAfter) is before the floor. jobs.Receive merges two rows: Ignored means dropped by
+// retention, Changed that the merge adds something, and Echo that the result equals the peer's row.
 
 // parkedRow is a version of a job waiting for a missing blob: either the peer's latest version, or
 // a local row whose file was lost.
@@ -45,7 +48,6 @@ func newBlobState() blobState {
 	return blobState{held: map[jobs.Value]int{}, refs: map[jobs.Value]int{}, recheck: map[jobs.ID]bool{}}
 }
 
-// updateRefs updates the reference counts when the row now replaces old.
 func (s *memStore) updateRefs(old, now *memRow) {
 	if now != nil && now.brief != nil {
 		w := now.wire()
@@ -209,7 +211,6 @@ func (s *memStore) recheckParked() {
 
 func compareIDs(a, b jobs.ID) int { return slices.Compare(a[:], b[:]) }
 
-// blobArrived schedules a recheck of the parked versions referring to a blob.
 func (s *memStore) blobArrived(sum jobs.Value) {
 	for id, p := range s.d.parked {
 		if slices.ContainsFunc(p.row.Contents(), func(c jobs.Content) bool { return c.Sum == sum }) {
@@ -437,7 +438,7 @@ func (s *memStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error
 
 func (s *memStore) Parked(id jobs.ID) bool { return s.d.parked[id] != nil }
 
-// Parking summarizes the parked versions. See sync.Contents.
+// Parking summarizes the parked versions. Oldest and Next are sequence numbers, assigned in the order of parking.
 func (s *memStore) Parking() jobs.Parking {
 	all := jobs.Parking{Oldest: s.parkings}
 	for _, p := range s.d.parked {
@@ -517,7 +518,6 @@ func (s *memStore) Got(_ context.Context, w jobs.Want, o jobs.Offer) (changed []
 	return slices.Clone(s.changed), err
 }
 
-// isNeeded reports whether a blob is held, or referenced by a row or a parked version.
 func (s *memStore) isNeeded(sum jobs.Value) bool {
 	if s.held[sum] > 0 || s.refs[sum] > 0 {
 		return true

@@ -11,7 +11,8 @@ import (
 
 // This file implements pull.Store for the simulator's in-memory store. A consuming pull returns each
 // result once: the result is held (hidden from other pulls), sent to the client, and then marked as
-// pulled.
+// pulled. A job's Home is the node responsible for the job, and Purged means erased by the owner. An lseq is a
+// position in the node's replication log. s.d is the simulated disk; s.alive fails once the node has restarted.
 
 // keyList has the results of a consuming pull with an idempotency key, and the time of the pull.
 type keyList struct {
@@ -74,7 +75,7 @@ func (s *memStore) NotePull(ctx context.Context, _, key string, ids []jobs.ID, o
 	return s.PullList(ctx, "", key)
 }
 
-// ResultsOf returns the results of jobs in the order given.
+// ResultsOf returns the results of jobs in the order given. whole is false if a job is unknown or not completed.
 func (s *memStore) ResultsOf(_ context.Context, ids []jobs.ID) (out []jobs.Result, last jobs.LSeq, whole bool, err error) {
 	whole = true
 	for _, id := range ids {

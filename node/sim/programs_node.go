@@ -9,6 +9,8 @@ import (
 )
 
 // programNode is a simulated node: the real replication engine over a store that can crash and lose files.
+// A row is a job's replicated state, a blob is an input or output, and the feed lists the changed rows by position
+// (LSeq). In a retention round the two nodes agree on which old jobs to drop.
 type programNode struct {
 	w      *programWorld
 	i      int
@@ -113,7 +115,6 @@ func (n *programNode) committed(changed []jobs.Changed) {
 	n.eng.Committed(changed)
 }
 
-// mayCrash marks a point at which the node may be killed.
 func (n *programNode) mayCrash() {
 	if n.crashIn > 0 {
 		if n.crashIn--; n.crashIn == 0 {

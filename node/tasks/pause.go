@@ -33,7 +33,8 @@ func (t *Tasks) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pause
 	return t.cfg.Store.Pauses(ctx)
 }
 
-// withdraw cancels registered programs or pauses, which are stored and replicated as job rows.
+// withdraw cancels pauses or registered programs (commands that an operator has stored for a kind). Both are stored
+// and replicated as jobs. The result tells whether the last cancellation is on both nodes' disks.
 func (t *Tasks) withdraw(ctx context.Context, ids []jobs.ID) (jobs.Durability, error) {
 	var facts []store.Fact
 	for _, id := range ids {
@@ -52,7 +53,6 @@ func (t *Tasks) withdraw(ctx context.Context, ids []jobs.ID) (jobs.Durability, e
 	return out[len(out)-1].Durability, nil
 }
 
-// excludePaused removes the paused kinds from a query.
 func (t *Tasks) excludePaused(ctx context.Context, q *jobs.LeaseQuery) error {
 	pauses, err := t.cfg.Store.Pauses(ctx)
 	if len(pauses) == 0 {

@@ -8,8 +8,8 @@ import (
 	"workmanager/jobs"
 )
 
-// Data receives a job's data in chunks and keeps only the length and SHA-512, the hash job's first value
-// (v1). If a body has several data fields, the last wins. See StoreIn for a program job's input.
+// Data receives the data field of an HTTP request in chunks; of several such fields, the last wins. For a hash job,
+// Data keeps the length and SHA-512, the job's first value (v1). A program job's input is written to store instead.
 type Data struct {
 	h    hash.Hash
 	sum  jobs.Value
@@ -23,7 +23,7 @@ type Data struct {
 
 	name      string // multipart file name; set only with a Store
 	store     Store  // if nil, the data is hashed
-	holdLimit int    // set by Hold
+	holdLimit int    // data of up to this many bytes is also kept in held
 	held      []byte
 }
 

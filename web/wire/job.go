@@ -10,7 +10,8 @@ import (
 	"workmanager/web/api"
 )
 
-// JobOf converts the queue's view of a job to the API form.
+// JobOf converts the queue's view of a job to the API form. Only a program job has a Kind, the name by which
+// workers ask for the job. Origin is the node that accepted the job, and Purged means erased by the owner.
 func JobOf(v jobs.View) api.Job {
 	j := api.Job{
 		ID:               v.ID.String(),
@@ -47,7 +48,8 @@ func JobOf(v jobs.View) api.Job {
 	return j
 }
 
-// addTask fills in the fields of a program job. Missing means that the input is lost.
+// addTask fills in the fields of a program job. Missing means that the input is lost, and Arriving names the node
+// from which an input or output is still being fetched. t.Done is the attempt's progress, from 0 to 1.
 func addTask(j *api.Job, v jobs.View) {
 	j.Kind, j.Done, j.Lost = v.Kind, 0, v.Missing
 	j.Arriving, j.ArrivingFrom = v.Arriving != "", v.Arriving
