@@ -8,10 +8,11 @@ import (
 )
 
 // PauseKind marks the hidden jobs that store pauses, so that pauses are replicated like jobs. A real
-// job's kind is the name by which workers request the job. No worker matches NoArch.
+// job's kind is the name by which workers request the job: NAME, or NAME@VERSION for a program stored by
+// "program add". The hidden job needs the architecture NoArch, which no worker has, and so never runs.
 const PauseKind = "@pause"
 
-// Reserved reports whether rows of this kind store pauses or programs instead of jobs.
+// Reserved reports whether rows of this kind store pauses or the programs of "program add" instead of jobs.
 func Reserved(kind string) bool { return kind == ProgramKind || kind == PauseKind }
 
 // Pause is an operator's order to stop leasing jobs. Running jobs continue.

@@ -11,12 +11,12 @@ type (
 	Fleet = fleet.Config
 )
 
-// Kinds of a fleet.
+// Kinds of a fleet, the workers that a node launches on demand: none, local processes or EC2 instances.
 const (
 	FleetNone    = fleet.None
 	FleetProcess = fleet.Process
 	FleetEC2     = fleet.EC2
 )
 
-// Nothing sets MaxWorkers, LaunchesPerHour or BudgetPerDay to a limit of zero.
+// Nothing sets a Fleet's MaxWorkers, LaunchesPerHour or BudgetPerDay to a limit of zero.
 const Nothing = fleet.Nothing

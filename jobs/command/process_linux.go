@@ -10,12 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Supervision names the mechanism that cleans up after programs outside a sandbox.
+// Supervision names the mechanism that finds and kills the leftover children of a job's unsandboxed program.
 const Supervision = "a subreaper"
 
 const (
-	receiveFlags = syscall.MSG_CMSG_CLOEXEC
-	maxRSSUnit   = 1 << 10
+	receiveFlags = syscall.MSG_CMSG_CLOEXEC // for the recvmsg that receives descriptors
+	maxRSSUnit   = 1 << 10                  // bytes per unit of Rusage.Maxrss
 )
 
 // executable returns a path of this binary that stays valid if the file is replaced.

@@ -7,12 +7,12 @@ import (
 	"syscall"
 )
 
-// Supervision names the mechanism that cleans up after programs outside a sandbox.
+// Supervision names the mechanism that finds and kills the leftover children of a job's unsandboxed program.
 const Supervision = "a process group"
 
 const (
-	receiveFlags = 0
-	maxRSSUnit   = 1 // on macOS
+	receiveFlags = 0 // for recvmsg; no flag here makes received descriptors close on exec
+	maxRSSUnit   = 1 // bytes per unit of Rusage.Maxrss, on macOS
 )
 
 func executable() (string, error) { return os.Executable() }

@@ -6,8 +6,9 @@ import (
 	"workmanager/jobs"
 )
 
-// A hash job iterates SHA-512, starting at v1. A worker reports progress (Done iterations and the hash
-// there), the final value, a failure or a hand-back. Rungs are intermediate hashes kept for verification.
+// A hash job iterates SHA-512, starting at v1, the hash of the data (iteration 1). A worker reports progress
+// (Done iterations and the hash there), the final value, a failure or a hand-back (a release of the lease).
+// A checkpoint is saved progress. Rungs are intermediate hashes kept for verification, numbered from 0.
 
 // Applied is the outcome of a hash worker's report in the lease table, and the caller's next steps.
 type Applied struct {
@@ -16,17 +17,17 @@ type Applied struct {
 	Save  bool // the caller must update the stored job with Fact
 
 	// Gained is the number of iterations since the lease's last report, computed starting at From.
-	// From.Done is 0 if unknown. Keep is the job's number of stored checkpoints.
+	// From.Done is 0 if unknown. Keep is the number of rungs that the job is to store.
 	Gained uint64
 	From   jobs.Progress
 	Keep   uint16
 	Done   uint64  // of the job, before the report
 	Origin *Origin // for a value: how the job reached the start of the lease; nil if it started at v1
 
-	known                       bool // the table has the job
-	attempts, restarts, retries uint32
+	known                       bool   // the table has the job
+	attempts, restarts, retries uint32 // leases, rollbacks of a wrong checkpoint, retries after a failure
 	checkpoint                  jobs.Progress
-	keptFrom                    int
+	keptFrom                    int // number of the first rung in kept
 	kept                        jobs.Rungs
 }
 
@@ -83,8 +84,8 @@ func (t *Table) Apply(now time.Time, worker string, r *jobs.Report, interval tim
 
 // applyValue is Apply for a value, which is accepted from any worker.
 func (t *Table) applyValue(now time.Time, worker string, r *jobs.Report, a *Applied) {
-	reached, stands := t.Reached(r.LeaseRef)
-	if !stands && t.RolledBack(r.ID) { // computed from a checkpoint that is not trusted
+	reached, stands := t.Reached(r.LeaseRef) // stands: the lease is still valid
+	if !stands && t.RolledBack(r.ID) {       // computed from a checkpoint that is not trusted
 		*a = Applied{Lost: true}
 		return
 	}

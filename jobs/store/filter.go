@@ -12,12 +12,13 @@ import (
 )
 
 // maxMatches bounds the jobs that a call examines when no counter or index has the answer.
-// maxFound is the lower bound for a search, whose matches are scattered over the file.
+// maxFound is the smaller limit for a search by name or ID prefix, whose matches are scattered over the file.
 const maxMatches, maxFound = 10_000, 1000
 
 // selection builds the SQL for a jobs.Filter. All user input is passed in args. The table jobs (j) has
 // all jobs, and tasks (t) the details of program jobs. Queries prefer the table tallies, which counts
-// the program jobs that share an owner, run, label, kind, state and error.
+// the program jobs that share an owner, run, label, kind, state and error. A kind is a program's name; hash jobs
+// ("chains") have NULL or jobs.ChainKind. A unary + keeps SQLite from using an index on a column.
 type selection struct {
 	jobs.Filter
 	state   jobs.State
@@ -99,7 +100,7 @@ func (sel *selection) times(column string) (where string) {
 
 func (sel *selection) tallies() string {
 	where := "rank" + sel.ranks() + sel.equal("owner", sel.Owner) + sel.equal("kind", sel.Kind) + sel.equal("label", sel.Label) + sel.errors("error")
-	if sel.Run != "" {
+	if sel.Run != "" { // also matches RUN~SUFFIX, which separates runs with the same name
 		where += fmt.Sprintf(" AND (run = %[1]s OR run > %[1]s || '~' AND run < %[1]s || char(127))", sel.arg(sel.Run))
 	}
 	return where
@@ -171,7 +172,7 @@ const minIDPrefix = 4
 
 // sources returns disjoint queries that together cover a filter. The first has the matches by name.
 func (s *Browser) sources(sel *selection) []source {
-	if sel.Plain() {
+	if sel.Plain() { // no condition needs the tables tasks or tallies, or an error text
 		return []source{s.plainSource(sel)}
 	}
 	index, where := "tasks_listed", sel.tasks()
@@ -221,7 +222,7 @@ func (s *Browser) plainSource(sel *selection) source {
 	case sel.state == jobs.StateFailed || sel.state == jobs.StateCancelled:
 		index, where = "jobs_ended", "rank IN (1, 2) AND rank"+sel.ranks()
 	case sel.state != "":
-		homes := *s.homes.Load()
+		homes := *s.homes.Load() // a job's home is the node that may lease the job
 		if sel.Kind == "" {
 			homes = append([]string{""}, homes...)
 		}

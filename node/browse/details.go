@@ -18,7 +18,8 @@ import (
 const stderrTail = 4 << 10
 
 // Details returns a program job's command, files, stderr and cost, for the dashboard and "job get". The
-// caller must have checked access to v.
+// caller must have checked access to v. Brief has the stored command and stderr, and Rank is the job's state.
+// Due is when an ended job's blobs (input or output) expire. Only programs of "program add" have a cost.
 func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, err error) {
 	row, err := b.Store.Version(ctx, v.ID)
 	if err != nil || row == nil || row.Brief == nil || v.Task == nil {
@@ -63,8 +64,8 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	return d, err
 }
 
-// stdinOf returns the source of a job's stdin. launch is from the heartbeats of the job's "workmanager
-// run".
+// stdinOf returns the source of a job's stdin: the job's name as a line, the file of that name, unknown, or ""
+// for none. launch is how the job's "workmanager run" started programs, as sent in that run's heartbeats.
 func stdinOf(t *jobs.Task, launch jobs.Launch, args []string) string {
 	stdin := launch.Stdin
 	switch {
@@ -73,7 +74,7 @@ func stdinOf(t *jobs.Task, launch jobs.Launch, args []string) string {
 	case t.Input.Size > 0:
 		stdin = cmp.Or(stdin, api.StdinFile)
 	case launch == jobs.Launch{} && t.IsLocalOnly() && !slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, t.Name) }):
-		return api.StdinUnknown // the run sent no heartbeats
+		return api.StdinUnknown // no worker may execute the job, and the run sent no heartbeats
 	}
 	isInexact := len(t.Name) > jobs.MaxNameBytes-utf8.UTFMax || strings.ContainsRune(t.Name, utf8.RuneError)
 	if stdin != "" && isInexact || stdin == api.StdinFile && t.Name == "" {

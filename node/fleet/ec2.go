@@ -19,7 +19,7 @@ import (
 const (
 	// programPath and healthPath are routes of package web for instances.
 	programPath, healthPath = "/worker/binary/", "/healthz"
-	// instanceIdle is how long an idle instance waits without an order from a scheduler, and
+	// instanceIdle is how long an idle instance waits without an order from a node's fleet scheduler, and
 	// instanceCutoff how long an instance tries to reach a node.
 	instanceIdle, instanceCutoff = 90 * time.Second, 10 * time.Minute
 	// findTimeout bounds the first requests to EC2.
@@ -47,8 +47,8 @@ func (c *ec2Cloud) Begin(ctx context.Context) (ec2.Config, ec2.Deps, error) {
 	if len(cfg.Types) == 0 {
 		cfg.Types = defaultTypes
 	}
-	cfg.Shapes = shapesOf(cfg.Types)
-	sums, err := c.Programs.hashes()
+	cfg.Shapes = shapesOf(cfg.Types) // the resources of each instance type
+	sums, err := c.Programs.hashes() // SHA-256 of this binary's builds, by architecture
 	if err != nil {
 		return fail(err)
 	}

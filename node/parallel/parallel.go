@@ -1,6 +1,6 @@
 // Package parallel runs command lines of GNU parallel on the engine of package run.
 //
-// Parse reads the options. An Invocation turns the sources into records (sources.go, groups.go,
+// Parse reads the options. An Invocation turns the inputs into records, one per job (sources.go, groups.go,
 // blocks.go, parts.go), builds the command of each record (template.go, shell.go, launcher.go) and
 // prints the outputs (sink.go, results.go). logins.go and hosts.go prepare the jobs for other
 // machines. Package run schedules, records and executes the jobs.
@@ -52,12 +52,12 @@ type Config struct {
 type Invocation struct {
 	Config
 	opts   *Options
-	slots  int // of all machines; see planSlots
+	slots  int // concurrent jobs on all machines; see planSlots
 	shell  *shell
 	nice   []string             // the words that precede each command, or nil
 	logged map[int]joblog.Entry // the job log that is resumed
 
-	logins     []login
+	logins     []login // the machines of --sshlogin
 	localSlots int
 	hosts      []link.Spec // the logins of other machines
 	hostPlan   link.Plan
@@ -237,6 +237,8 @@ func (i ignoreErrors) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// configure fills cfg. A run.Frontend replaces how package run builds commands and prints outputs. With --joblog
+// or --results (hasOwnRecord), --resume relies on those files instead of the journal that package run keeps.
 func (inv *Invocation) configure(cfg *run.Config, s *sink) {
 	o := inv.opts
 	line := strings.Join(o.command, " ")
@@ -277,7 +279,7 @@ func (s *sink) exitCode(sum run.Summary) int {
 	case sum.IsHalted && halt.On == run.OnSuccess:
 		return 0
 	case sum.IsHalted && halt.Threshold(len(s.counted)) == 1 && s.trigger != nil:
-		return *s.trigger
+		return *s.trigger // the exit code of the job that caused the halt
 	case halt.Percent > 0 && sum.Failed > 0:
 		return (100*sum.Failed + len(s.counted) - 1) / len(s.counted)
 	}

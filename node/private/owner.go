@@ -18,8 +18,8 @@ import (
 	"workmanager/jobs/store"
 )
 
-// The state directory has a SQLite database and may be on NFS, so only one host (machine) may use the
-// directory at a time. A host is the owner while any of the host's processes has a record, a file in
+// The state directory of "workmanager run" has a SQLite database and may be on NFS, so only one host (machine)
+// may use it at a time. A host is the owner while any of the host's processes has a record, a file in
 // owners/. A process first creates a record and then lists the others, and withdraws on finding another
 // host's. Of two hosts starting together, at least one therefore sees the other.
 //
@@ -41,7 +41,8 @@ const (
 	heartbeatInterval = time.Second
 	// orphanAge is the age at which the record of another container of this host is deleted.
 	orphanAge = 24 * time.Hour
-	// hostingSuffix, after the name of a record, names the lock file for file systems without flock.
+	// hostingSuffix, after the name of a record, names the lock file for file systems without flock. The lock's
+	// holder is "hosting": the only process that has the database open, and serves the host's other processes.
 	hostingSuffix = ",node"
 )
 
@@ -50,7 +51,7 @@ const (
 type owner struct {
 	dir      string // of the records
 	self     record
-	isLocal  bool
+	isLocal  bool // dir is on a local file system
 	interval time.Duration
 	onLost   func(error)
 

@@ -3,10 +3,10 @@
 // failure.
 //
 // A result is marked as pulled only after the response has been written. Until then, the result's
-// home node holds it in memory, which hides it from other pulls. If the response is interrupted, a
-// node dies or a call has an unknown outcome, the hold expires and the result is delivered again.
+// home node (the node responsible for the job) holds it in memory, hidden from other pulls. If the response is
+// interrupted, a node dies or a call has an unknown outcome, the hold expires and the result is redelivered.
 //
-// The responding node marks its own copies of the rows. The marks replicate like any other change,
+// The responding node marks its own copies of the jobs. The marks replicate like any other change,
 // so normally no call to the peer follows the response.
 //
 // A pull with an idempotency key stores its list of job IDs on both disks before reporting
@@ -69,7 +69,7 @@ type Peer interface {
 // earlier release do.
 var ErrSplit = errors.New("each node has stored separate results for the key")
 
-// Reasons for durability "local". The prefix is machine-readable.
+// Reasons for durability "local": the answer is not known to be on both disks. The prefix is machine-readable.
 const (
 	reasonTimeout  = "peer_timeout: the peer did not answer; its results may be missing"
 	reasonConflict = "peer_conflict: the peer returned other results for this key during a partition"
@@ -100,14 +100,14 @@ type Answer struct {
 // Begin holds and returns up to top results, oldest first. A key that was used before
 // gets the same results again.
 func (n *Node) Begin(ctx context.Context, top int, key string) (*Answer, error) {
-	owner := jobs.ViewOf(ctx)
+	owner := jobs.ViewOf(ctx) // the calling client, or "" for the jobs of all clients
 	a := &Answer{n: n, keyed: key != ""}
 	if key != "" {
 		known, err := n.Store.PullList(ctx, owner, key)
 		switch {
 		case err != nil:
 			return nil, err
-		case known.Known && !known.Whole:
+		case known.Known && !known.Whole: // the stored list covers only this node
 			return nil, ErrSplit
 		case known.Known:
 			return a, a.repeat(ctx, owner, key, known.IDs)

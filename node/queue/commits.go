@@ -5,8 +5,9 @@ import (
 	"workmanager/jobs/store"
 )
 
-// The lease table is the in-memory queue of the open hash jobs that this node may lease (Job.Home); the
-// window bounds the table's size. This file keeps the table in step with the database. The store reports
+// The lease table is the in-memory queue of the open (not ended) hash jobs that this node may lease (Job.Home).
+// q.window bounds the table's size; moreOnDisk or closingGap is set while open jobs may be only on disk.
+// This file keeps the table in step with the jobs' rows in the database. The store reports
 // every commit in order, before the write returns. Other jobs enter only in pages read from disk.
 
 // CommitListener passes the store's commits to a queue created after the store.
@@ -17,7 +18,8 @@ type CommitListener struct {
 	queue *Queue // nil until New
 }
 
-// Listen returns a listener for the store opened with o.
+// Listen returns a listener for the store opened with o. OnStamp runs just before a commit, and OnDisagree when
+// the peer's row of a job has a different hash than this node's. Queue.pair replicates commits to the peer.
 func Listen(o *store.Options) *CommitListener {
 	l := &CommitListener{}
 	o.OnStamp, o.OnCommit, o.OnDisagree = l.stamped, l.committed, l.disagreed
@@ -48,7 +50,7 @@ func (l *CommitListener) disagreed(here, came, merged jobs.Job) {
 	}
 }
 
-// committed applies a commit to the table and the cache.
+// committed applies a commit to the table and to the cache of results.
 func (q *Queue) committed(changed []jobs.Changed) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -75,7 +77,7 @@ func (q *Queue) committed(changed []jobs.Changed) {
 // for a worker, or was left on disk for lack of room. q.mu is held.
 func (q *Queue) applyCommit(j *jobs.Job) (waits, left bool) {
 	switch {
-	case j.Kind != "": // leased by package tasks; a hash job may have had the same ID
+	case j.Kind != "": // a program job, leased by package tasks; a hash job may have had the same ID
 		q.table.Remove(j.ID)
 	case j.Ended():
 		q.cache.put(*j)
@@ -84,9 +86,9 @@ func (q *Queue) applyCommit(j *jobs.Job) (waits, left bool) {
 		if worker, done, of := q.table.Holder(j.ID); worker == "" || done < of/2 || !q.table.SameWork(*j) {
 			q.table.Remove(j.ID)
 		} else {
-			q.table.Detach(j.ID)
+			q.table.Detach(j.ID) // removed when the lease ends
 		}
-	case q.table.SameWork(*j):
+	case q.table.SameWork(*j): // already in the table, with the same data and iterations
 		return q.table.Add(*j) || q.table.ApplyCheckpoint(*j), false
 	default: // a new job, or an Idempotency-Key reused with other data
 		q.table.Remove(j.ID)

@@ -8,7 +8,8 @@ import (
 	"workmanager/jobs/store"
 )
 
-// Retry reopens failed jobs. See web.Queue.
+// Retry queues failed jobs again; ack says whether to wait for the peer's disk. A quarantined worker is distrusted
+// for wrong hashes, so a hash job from before the last quarantine loses its saved progress (Distrust).
 func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.Outcome, error) {
 	if err := q.commit.CheckWritable(ctx, ack); err != nil {
 		return nil, err
@@ -36,7 +37,7 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 // fetchInputs copies the missing input and files of a failed program job from the peer.
 func (q *Queue) fetchInputs(ctx context.Context, id jobs.ID) error {
 	j, found, err := q.store.Job(ctx, id)
-	if err != nil || !found || j.Kind == "" || !jobs.Sees(ctx, j) {
+	if err != nil || !found || j.Kind == "" || !jobs.Sees(ctx, j) { // a hash job, or another client's job
 		return err
 	}
 	err = q.pair.FetchInputs(ctx, id)
@@ -55,7 +56,8 @@ func (q *Queue) peerSupportsRetries() bool {
 	return !q.store.PeerIsOlder()
 }
 
-// savePeerRelease commits for the next start whether the peer supports retries and program jobs.
+// savePeerRelease commits for the next start whether the peer supports retries (KeepsRetries) and
+// program jobs (KeepsContents).
 func (q *Queue) savePeerRelease(ctx context.Context) error {
 	if keeps, known := q.pair.KeepsContents(); known && keeps != q.store.PeerKeepsContents() {
 		if err := q.store.NotePeerContents(ctx, keeps); err != nil {

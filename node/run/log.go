@@ -41,7 +41,8 @@ func (l *logSpool) reader(result *agent.Result) io.Reader {
 	return io.MultiReader(l.spool.Reader(), strings.NewReader("\n[stderr truncated; its end follows]\n"), bytes.NewReader(result.Stderr))
 }
 
-// logAttempt shows the user the stderr of an attempt, after stdout if the attempt failed.
+// logAttempt shows the user the stderr of an attempt, after the end of stdout if the attempt failed. Stdout is
+// omitted if e.sink, the printer of "workmanager parallel", prints it: when the job has no --out file (j.target).
 func (e *engine) logAttempt(j *job, stderr *logSpool, result *agent.Result, err error) {
 	var parts []io.Reader
 	if f, ok := errors.AsType[*agent.Failure](err); ok && (e.sink == nil || j.target != nil) && !errors.Is(err, command.ErrTooLarge) {

@@ -11,9 +11,10 @@ import (
 )
 
 // envelope is a message in transit between the two simulated nodes: a request for changed rows (req) or
-// for a blob (want), or the response (reply, offer). A row is "parked" until the row's blobs arrive.
+// for a blob (want), or the response (reply, offer). A row is a job's replicated state, in the version LSeq.
+// A received row is "parked" until the row's blobs (inputs or output) arrive, and is then applied: "in effect".
 type envelope struct {
-	due        int64
+	due        int64 // in simulated microseconds, like all times here; programWorld.t is now
 	to         *programNode
 	starts     int // the requester's start count at the time of the request
 	number     int
@@ -136,7 +137,7 @@ func (w *programWorld) gossip(n *programNode) {
 // requestAsOldRelease sends the request of a node downgraded to a release without program jobs.
 func (w *programWorld) requestAsOldRelease(n *programNode) {
 	to := n.peer()
-	if !n.up || !to.up || len(to.shadow) == 0 {
+	if !n.up || !to.up || len(to.shadow) == 0 { // shadow has the rows in effect
 		return
 	}
 	w.stats.Faults[faultOlder]++

@@ -34,12 +34,14 @@ func (p *freezeDetector) takeAbsence() (wasAbsent bool) {
 }
 
 // Step expires the leases, retry delays, blobs (inputs and outputs) and unused uploads of program jobs.
-// After a start or a freeze of this process, each lease gets a full period.
+// After a start or a freeze of this process, each lease gets its full duration again (mustResume, mustExtend).
+// Step also fails jobs whose outputs were refused too long for lack of disk space (CheckRefusals), ends the
+// leases of distrusted workers, and counts failures against a worker if the jobs then succeeded elsewhere.
 func (t *Tasks) Step(ctx context.Context) error {
 	t.cfg.Store.ExpireUploads()
-	t.expireClaims()
-	t.saveLaunches(ctx)
-	if !t.pair.MayLease() { // the peer may have renewed the leases
+	t.expireClaims()        // a claim keeps the two nodes from leasing the same attempt
+	t.saveLaunches(ctx)     // how each "workmanager run" started its programs
+	if !t.pair.MayLease() { // as just after a start: the peer may have renewed the leases
 		return nil
 	}
 	return errors.Join(t.cfg.Store.CheckRefusals(ctx), t.enforceQuarantine(ctx), t.reviewFailures(ctx), t.expireLeases(ctx), t.expireBlobs(ctx))

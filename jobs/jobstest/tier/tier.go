@@ -37,7 +37,7 @@ func Of(quick, long int) int {
 	return quick
 }
 
-// Rounds is like Of for repetitions that are too slow for every run of the gate.
+// Rounds is like Of for repetitions that are too slow for every run of scripts/check.
 // It returns soak if WORKMANAGER_E2E_LONG is "soak".
 func Rounds(quick, long, soak int) int {
 	if IsLong() && os.Getenv("WORKMANAGER_E2E_LONG") == "soak" {
