@@ -8,6 +8,7 @@ import (
 
 // Brief is the part of a program job that is replicated with the Job in a Row: the action (command and
 // input hashes), the sizes of the blobs (inputs and output) and the attempts. A Brief is immutable.
+// A Row is a job's state as sent between the nodes. Job.Rank is Open until the job has ended.
 type Brief struct {
 	Name    string
 	Tags    Tags
@@ -25,7 +26,6 @@ type Brief struct {
 	inputs []Content // input first, then files; set by Read
 }
 
-// NewBrief returns the Brief of a submission.
 func NewBrief(o *Order, action []byte) *Brief {
 	b := &Brief{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Action: action}
 	if o.Input != nil {
@@ -109,14 +109,14 @@ func (b *Brief) Inputs() []Content { return b.inputs }
 
 // ExtraBytes estimates how much larger the row is than a minimal hash job's row.
 func (r *Row) ExtraBytes() int {
-	n := len(r.Job.Rungs)
+	n := len(r.Job.Rungs) // the kept checkpoints of a hash job
 	if b := r.Brief; b != nil {
 		n += len(b.Action) + len(b.Stderr) + len(b.Name)
 		for i := range b.Run.Tries {
 			n += len(b.Run.Tries[i].Error)
 		}
 	}
-	for _, c := range r.Small {
+	for _, c := range r.Small { // blobs sent inside the row
 		n += len(c)
 	}
 	return n
@@ -141,7 +141,7 @@ func (r *Row) Contents() []Content {
 // associative and idempotent. Among the rows with m's action (V1) and lost-input flag (Missing), the
 // greater brief wins; the output comes from the rows with m's result.
 func mergeBriefs(a, b *Row, m *Job) *Brief {
-	if m.Purged || m.Kind == "" {
+	if m.Purged || m.Kind == "" { // deleted by a user, or a hash job
 		return nil
 	}
 	of := func(r *Row) *Brief {

@@ -15,6 +15,8 @@ import (
 // also lists "effects": acknowledgements of the rows with blobs that the sender has applied. A lost
 // list is sent again. If a crash loses the list, the waiting write is acknowledged as stored on one
 // disk. A feed is a node's stream of changed rows. jobs.Broken is true only in mutation tests.
+// An ack token is a counter that the peer echoes, proving that the peer's request is newer than a write.
+// Rank orders a job's states: open, failed, cancelled, completed.
 
 // effectQueue holds the effects to send to the peer, numbered from first. Engine.mu guards it.
 type effectQueue struct {
@@ -80,8 +82,8 @@ func (e *Engine) hasCaughtUp() bool {
 	if !p.Any() || jobs.Broken(jobs.RuleWholeWithContents) {
 		return e.state.complete
 	}
-	lostFile := e.store.Reading().Cursor == jobs.Cursor{} // a lost blob file has reset the cursor
-	return e.state.complete && !lostFile && p.Oldest >= e.refillEnd
+	lostFile := e.store.Reading().Cursor == jobs.Cursor{}           // a lost blob file has reset the cursor
+	return e.state.complete && !lostFile && p.Oldest >= e.refillEnd // no parked row predates the end of that read
 }
 
 func (e *Engine) parking() jobs.Parking {

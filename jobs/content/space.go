@@ -37,7 +37,7 @@ func (f *Files) room(n int64, copied bool) (room, error) {
 	if err != nil {
 		return room{}, fmt.Errorf("read free disk space: %w", withoutPath(err))
 	}
-	free, reserve := space.Free, space.Reserve()
+	free, reserve := space.Free, space.Reserve() // Reserve is kept free for the database, unlike f.reserved for uploads
 
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 
 // A worker that crashes with many hash jobs is weak evidence against any single job.
 // Usually the machine is at fault, and repeated crashes would fail all its jobs.
-// So each machine counts only once against a job, and gets fewer jobs after each crash.
+// So each worker name counts only once against a job (toward failing the job), and gets fewer jobs after
+// repeated crashes.
 
 // crash is a worker's most recent crash.
 type crash struct {
@@ -32,7 +33,7 @@ func nameOf(worker string) string { return jobs.SubjectOf(worker).Worker }
 // recordLoss records that the job's worker crashed. alone means that the worker held no other job.
 func (e *entry) recordLoss(worker string, alone bool) {
 	p, name := e.history(), nameOf(worker)
-	if e.progress.Done > e.start.Done {
+	if e.progress.Done > e.start.Done { // the job advanced under this lease, so earlier crashes are forgotten
 		p.lostBy, p.lostAlone = nil, 0
 	}
 	again := slices.Contains(p.lostBy, name)

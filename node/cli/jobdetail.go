@@ -26,6 +26,8 @@ const (
 
 // openJobDetails returns the DETAIL column of "job ls" for each unfinished job: why the job waits, or for
 // how long the job has run. An entry is "" if jobDetail is more informative or a request failed.
+// A job's kind is the name by which workers request the job. View.Kind and View.Task are empty for a hash job;
+// Task.Done is the reported progress from 0 to 1, and Task.Tries lists earlier attempts.
 func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []string {
 	out := make([]string, len(list))
 	if !slices.ContainsFunc(list, func(v jobs.View) bool { return !v.Ended() }) {
@@ -51,7 +53,7 @@ func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []
 			}
 		case k.Paused:
 			out[i] = "paused"
-		case v.Task != nil && v.Task.IsLocalOnly() && len(v.Task.Tries) == 0:
+		case v.Task != nil && v.Task.IsLocalOnly() && len(v.Task.Tries) == 0: // only its "workmanager run" can execute it
 			out[i] = "waiting for its run"
 		case len(k.Workers) == 0 && k.Totals.Leased == 0 && v.Kind != "":
 			out[i] = "no worker for " + k.Kind

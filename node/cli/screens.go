@@ -38,7 +38,7 @@ func (p *program) runScreen(c *cli.Context, cfg *run.Config) *screen.Run {
 	} else if slices.Contains(cfg.Lists, input.Stdin) && screen.IsTerminal(p.stdin) {
 		opts.NoBar = true // a bar would overwrite the typing
 	}
-	if nodes := c.StringSlice("node"); cfg.Node == "" {
+	if nodes := c.StringSlice("node"); cfg.Node == "" { // "run" starts a private node for this user
 		opts.NodeFlag = " --node " + privateAddress
 	} else if u, err := url.Parse(nodes[0]); err == nil && u.User == nil && (u.Scheme == "http" || u.Scheme == "https") {
 		opts.Dashboard, opts.NodeFlag = strings.TrimRight(nodes[0], "/")+"/", nodeArg(c)
@@ -47,7 +47,7 @@ func (p *program) runScreen(c *cli.Context, cfg *run.Config) *screen.Run {
 }
 
 // endRun stops the screen, prints the summary, and returns the command's error. sum and err
-// are the results of run.Run.
+// are the results of run.Run. A failure with said set is already printed, and only sets the exit code.
 func (p *program) endRun(c *cli.Context, view *screen.Run, sum run.Summary, err error) error {
 	printErr := view.Stop()
 	view.PrintCutOff(sum)

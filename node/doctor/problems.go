@@ -28,7 +28,7 @@ func PeerProblems(s api.Status) []string {
 	name := cmp.Or(peer.Node, "the peer")
 	var out []string
 	say := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	for _, why := range status.Apart(&s, status.InFlight) {
+	for _, why := range status.Apart(&s, status.InFlight) { // why the nodes are out of sync, beyond normal lag
 		say("%s.", strings.ToUpper(why[:1])+why[1:])
 	}
 	if c := peer.Compare; c.Alarms > 0 {
@@ -55,7 +55,8 @@ func DescribeSkew(seconds float64) string {
 	return display.Duration(-d) + " behind"
 }
 
-// DescribeUnconfined returns a sentence about workers without a sandbox.
+// DescribeUnconfined returns a sentence about workers that lack a sandbox for registered programs, which an
+// operator has stored at the nodes. u.Fleet means the workers that the node starts on its own machine.
 func DescribeUnconfined(u api.Unconfined) string {
 	where := jobs.Plural(u.Workers, "worker")
 	if u.Fleet {

@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// placeholder is a part of a template that depends on the job.
+// placeholder is a part of a command template that depends on the job, in the syntax of GNU parallel: {} is
+// the job's input values, {#} the sequence number, and {%} the slot among the jobs that run at once.
 type placeholder struct {
 	// number is set for a placeholder independent of the values, such as {#}.
 	number func(j *jobValues) string
@@ -41,10 +42,10 @@ func (j *jobValues) describeLogin(isHostOnly bool) string {
 
 // syntax recognizes placeholders.
 type syntax struct {
-	markers    map[string]string // see Options.markers
+	markers    map[string]string // the user's replacements for "{}", "{.}" and so on
 	names      []string          // of the columns
-	plus       bool
-	needsTotal bool // set once a placeholder needs the number of jobs
+	plus       bool              // --plus enables further placeholders
+	needsTotal bool              // set once a placeholder needs the number of jobs
 }
 
 var standardPlaceholders = []string{"{}", "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"}

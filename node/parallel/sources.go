@@ -15,7 +15,7 @@ import (
 	"workmanager/node/run/input"
 )
 
-// source is a list of values: the words after :::, or the content of a file.
+// source is a list of values: the words after ::: (as in GNU parallel, whose options apply), or a file's content.
 type source struct {
 	path     string // "" if the values are on the command line
 	values   []string
@@ -67,7 +67,7 @@ func (r *reader) load(ctx context.Context) (tables [][][]string, _ error) {
 		if err := r.scan(ctx, s, func(row []string) error { rows = append(rows, row); return nil }); err != nil {
 			return nil, err
 		}
-		if last := len(tables) - 1; last >= 0 && (s.isLinked || r.link) {
+		if last := len(tables) - 1; last >= 0 && (s.isLinked || r.link) { // :::+ links one source, --link all
 			tables[last] = join(tables[last], rows, !s.isLinked)
 		} else {
 			tables = append(tables, rows)
@@ -126,7 +126,7 @@ func product(tables [][][]string) iter.Seq[[]string] {
 
 // scan calls emit for each row of one source, and adds the source's header to r.names.
 func (r *reader) scan(ctx context.Context, s source, emit func([]string) error) error {
-	skip, _ := strconv.Atoi(r.header) // 0 for ":"
+	skip, _ := strconv.Atoi(r.header) // --header is a number of lines to skip, or ":" for a line of column names
 	skip += r.skipLines
 	needsHeader := r.header == ":"
 	accept := func(text string, row []string) error {

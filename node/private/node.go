@@ -44,7 +44,8 @@ type Config struct {
 }
 
 // Node is one process's access to the private node, which keeps the jobs of one user's runs. The first
-// process to connect hosts the node; others use a Unix socket. Node is safe for concurrent use.
+// process to connect "hosts" the node: runs the node in-process. Others use a Unix socket. The noun "host" is a
+// machine; machines that share the state directory own the directory in turn. Node is safe for concurrent use.
 type Node struct {
 	cfg        Config
 	closing    context.Context
@@ -53,8 +54,8 @@ type Node struct {
 	pending    atomic.Int64 // requests waiting for a response
 
 	mu          sync.Mutex // guards the rest; held while the node starts or stops
-	owner       *owner
-	socket      string // "" until the first use
+	owner       *owner     // this machine's claim on the directory, renewed by heartbeats
+	socket      string     // "" until the first use
 	hasStarted  bool
 	isSuspended bool
 	hosted      *hosted // nil unless this process hosts the node

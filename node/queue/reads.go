@@ -32,7 +32,7 @@ func (q *Queue) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.V
 	return q.job(ctx, id)
 }
 
-// replicationPoll is how often a row is checked while waiting for replication.
+// replicationPoll is how often a row (a job's stored state) is checked while waiting for replication.
 const replicationPoll = 20 * time.Millisecond
 
 // JobReplicated returns a job, waiting up to wait for the job to be on both disks. A node without a
@@ -52,7 +52,7 @@ func (q *Queue) JobReplicated(ctx context.Context, id jobs.ID, wait time.Duratio
 			if err != nil {
 				return jobs.View{}, err
 			}
-			if !found || !q.pair.Replicated(row.LSeq).Both {
+			if !found || !q.pair.Replicated(row.LSeq).Both { // LSeq is the row's place in this node's commit order
 				continue
 			}
 			if v, err := q.job(ctx, id); err != nil || v.Durability.Both { // otherwise the job has changed since
@@ -72,6 +72,7 @@ func (q *Queue) JobReplicated(ctx context.Context, id jobs.ID, wait time.Duratio
 // the job, knows the lease of a hash job, so job may ask the other node (the peer).
 func (q *Queue) job(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	stored, err := q.commit.Job(ctx, id)
+	// Only a program job has a Kind. ReasonPeerOnly marks a job that is stored only at the peer.
 	if err != nil || stored.Kind != "" || stored.Durability.Reason == commit.ReasonPeerOnly {
 		return stored, err
 	}
@@ -118,7 +119,7 @@ func (q *Queue) views(page []jobs.Row) []jobs.View {
 	return out
 }
 
-// Jobs returns a page of jobs. See web.Reader.
+// Jobs returns a page of the jobs that the caller may see. Apart says why jobs of the peer may be missing.
 func (q *Queue) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, error) {
 	query.Owner = jobs.ViewOf(ctx)
 	if query.Filter != nil {
@@ -145,6 +146,7 @@ func (q *Queue) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, erro
 	return jobs.List{Jobs: views, Cursor: next, More: more, Apart: q.pair.Missing()}, nil
 }
 
+// Pull returns up to top of the newest results that the caller may see.
 func (q *Queue) Pull(ctx context.Context, top int) ([]jobs.Result, error) {
 	return q.store.Newest(ctx, jobs.ViewOf(ctx), top)
 }

@@ -20,7 +20,8 @@ type rollback struct {
 	unconditional bool
 }
 
-// fact applies the rollback to the row.
+// fact applies the rollback to the row, and reports whether the row changed. V1, the first hash, and Iterations
+// identify the work. Distrust returns to V1; TakeBack returns to b.To if the job's rollback count is still b.Seen.
 func (b rollback) fact(j jobs.Job, _ store.Clock) (jobs.Job, bool) {
 	switch {
 	case b.unconditional:
@@ -53,7 +54,8 @@ func (q *Queue) Rollback(ctx context.Context, id jobs.ID) {
 	}
 }
 
-// Revoke ends the leases of the matching workers and forgets the workers. See verify.Host.
+// Revoke ends the leases of the matching workers and forgets the workers, and returns the number of requeued
+// jobs. locked is called under q.mu, before any of the jobs can be leased again.
 func (q *Queue) Revoke(match func(worker string) bool, locked func()) int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

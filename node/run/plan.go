@@ -19,6 +19,8 @@ import (
 )
 
 // plan is a validated Config, and turns records (inputs) into jobs without contacting a node.
+// Config.Frontend is set by "workmanager parallel", which builds the commands itself. Elsewhere means that nothing
+// runs on this machine, Jobs limits the programs that run here at once, and Hosts are ssh or Slurm machines.
 type plan struct {
 	Config
 	syntax  template.Syntax
@@ -29,8 +31,8 @@ type plan struct {
 	path                       string             // of the program; "" if nothing runs on this machine
 	workDir                    string             // the current directory without symbolic links
 	environ                    []string           // of the programs
-	returns                    []template.Pattern // of Return
-	instance                   int                // distinguishes concurrent invocations of "workmanager parallel" (a Frontend)
+	returns                    []template.Pattern // of Config.Return: the files to copy back from hosts
+	instance                   int                // distinguishes concurrent invocations of "workmanager parallel"
 }
 
 func newPlan(cfg Config) (*plan, error) {

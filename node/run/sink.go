@@ -30,7 +30,7 @@ func newLineSink(p *plan) *lineSink {
 
 func (s *lineSink) Start(x *Execution) (stdout, stderr io.Writer) {
 	stdout, stderr = s.printer.Stream(x.Input.N, s.tagOf(x.Input))
-	if s.Out != "" {
+	if s.Out != "" { // --out sends stdout to files
 		return nil, stderr
 	}
 	return stdout, stderr
@@ -38,7 +38,7 @@ func (s *lineSink) Start(x *Execution) (stdout, stderr io.Writer) {
 
 func (s *lineSink) End(x *Execution) error {
 	job := output.Job{N: x.Input.N, Tag: s.tagOf(x.Input)}
-	if x.IsStored { // any other output was streamed
+	if x.IsStored { // the node's copy, from an earlier run or a worker; any other output was streamed
 		job.Stdout = x.Stdout
 	}
 	return s.printer.Print(job)

@@ -12,7 +12,7 @@ import (
 
 // addPauses adds the effects of "queue pause" to a status. A pause covers all jobs or one kind (a
 // program's name, or jobs.ChainKind for hash jobs). A pause that covers all open jobs becomes the
-// forecast.
+// forecast, the status line on when the jobs will be done. Plain is the forecast shown to clients.
 func (r *Reader) addPauses(ctx context.Context, st *api.Status) error {
 	pauses, err := r.store.Pauses(ctx)
 	if len(pauses) == 0 {
@@ -27,7 +27,7 @@ func (r *Reader) addPauses(ctx context.Context, st *api.Status) error {
 		p = cmp.Or(p, pauses.Of(kind))
 	}
 	for _, f := range []*api.Forecast{&st.Forecast, &st.Plain} {
-		if p != nil && f.State != api.ForecastSplit {
+		if p != nil && f.State != api.ForecastSplit { // an unreachable peer takes precedence
 			f.State, f.Text, f.LeftSeconds, f.DoneAt = api.ForecastStalled, "Paused"+pauseDetails(p), 0, nil
 			f.Reason = "Leased jobs continue and new jobs are accepted. Resume with 'workmanager queue resume'."
 		}

@@ -10,7 +10,8 @@ import (
 // worker. A full disk is recorded, and an oversized output fails the job. ticket identifies the lease.
 func (t *Tasks) RefuseOutput(ctx context.Context, ticket string, size int64, why error) error {
 	isTooLarge := jobs.CodeOf(why) == jobs.CodeTooLarge
-	if t.cfg.Inbox != "" || !isTooLarge && !jobs.IsNoRoom(why) { // only the node started by "run" has an inbox; that run stops
+	// Inbox is set only on the node that "workmanager run" starts for itself; that run stops on the error.
+	if t.cfg.Inbox != "" || !isTooLarge && !jobs.IsNoRoom(why) {
 		return why
 	}
 	if _, err := t.checkTicket(ctx, ticket); err != nil {

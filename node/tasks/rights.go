@@ -28,7 +28,7 @@ func (t *Tasks) checkTicket(ctx context.Context, ticket string) (jobs.ID, error)
 	if err == nil && jobs.WorkerOf(ctx) != "" {
 		return id, t.checkLeaseHolder(ctx, ticket)
 	}
-	if err != nil || jobs.ViewOf(ctx) == "" && jobs.OwnerOf(ctx) == "" {
+	if err != nil || jobs.ViewOf(ctx) == "" && jobs.OwnerOf(ctx) == "" { // the caller is not a restricted client
 		return id, err
 	}
 	j, found, err := t.cfg.Store.Job(ctx, id)
@@ -85,7 +85,8 @@ func (t *Tasks) checkLeaseHolder(ctx context.Context, ticket string) error {
 }
 
 // checkRegistered is the check for a lease whose holder is unknown, because the peer failed before
-// replicating the lease: an enrolled worker must at least be able to lease the job.
+// replicating the lease: an enrolled worker must at least be able to lease the job, so the job's
+// program must be one that an operator has registered (stored at the nodes).
 func (t *Tasks) checkRegistered(ctx context.Context, id jobs.ID) error {
 	j, _, err := t.cfg.Store.Job(ctx, id)
 	if err != nil {

@@ -54,7 +54,7 @@ type Verifier struct {
 	rate     float64
 	seed     maphash.Seed
 	wake     chan struct{} // capacity 1; signals a new check
-	selfTest func() bool   // reports whether this machine's kernels are correct
+	selfTest func() bool   // reports whether this machine's SHA-512 routines are correct
 
 	exec      *hashchain.Executor[*check] // used by Check only
 	toConfirm []*check                    // waiting for the reference computation; used by Check only
@@ -137,14 +137,14 @@ func New(cfg Config, s *store.Store, host Host, peer Peer) *Verifier {
 func (v *Verifier) fingerprint(value jobs.Value) uint64 { return maphash.Bytes(v.seed, value[:]) }
 
 func (v *Verifier) claimOf(c lease.Claim) claim {
-	if c.Adopted {
+	if c.Adopted { // the worker began the job elsewhere, perhaps not at Start
 		c.Start = jobs.Progress{} // unknown
 	}
 	return claim{worker: c.Worker, start: c.Start.Done, at: c.At.Done, startPrint: v.fingerprint(c.Start.Value), result: v.fingerprint(c.At.Value), shown: jobs.PrintOf(c.At.Value)}
 }
 
 // Sample randomly selects a report for checking. The check covers the segment since the previous
-// report, including kept checkpoints. The report's lease must be valid.
+// report, including rungs: the job's keep stored checkpoints. Done counts iterations. The lease must be valid.
 func (v *Verifier) Sample(worker string, r *jobs.Report, from jobs.Progress, keep uint16) {
 	to := r.Progress
 	if r.Kind == jobs.ReportValue {
@@ -211,7 +211,7 @@ func (v *Verifier) addAlarm(id jobs.ID, text string) {
 func (v *Verifier) Dispute(id jobs.ID, claims ...claim) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if c := v.byJob[id]; c != nil && (c.reason == disputed || len(c.stops) > 0) {
+	if c := v.byJob[id]; c != nil && (c.reason == disputed || len(c.stops) > 0) { // stops are set once a check has begun
 		c.claims = append(c.claims, claims[:min(len(claims), max(maxClaims-len(c.claims), 0))]...)
 		return
 	}

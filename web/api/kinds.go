@@ -5,7 +5,7 @@ import "time"
 // KindStatus counts the jobs and workers per kind, the name by which workers request program jobs.
 type KindStatus struct {
 	Kind       string  `json:"kind"`
-	Program    string  `json:"program,omitempty"` // the registered NAME@VERSION
+	Program    string  `json:"program,omitempty"` // NAME@VERSION, if an operator registered (stored) the program
 	Queued     int64   `json:"queued"`            // includes jobs waiting for a retry
 	Leased     int64   `json:"leased"`
 	Completed  int64   `json:"completed"`
@@ -42,7 +42,7 @@ const ExplainNoRoom = "The node has no room for the job's output"
 type Unconfined struct {
 	Cause   string `json:"cause"`           // the sysctl that forbids user namespaces, or CauseOther
 	Workers int    `json:"workers"`         // currently connected to either node
-	Fleet   bool   `json:"fleet,omitempty"` // applies to this node's --fleet process, even while it has no workers
+	Fleet   bool   `json:"fleet,omitempty"` // applies to the local workers of --fleet process, even if none runs
 }
 
 // CauseOther is the Unconfined.Cause when no sysctl is responsible.

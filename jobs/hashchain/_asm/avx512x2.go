@@ -16,7 +16,8 @@ import (
 // twice as much code does not, and runs 50% longer.
 //
 // Each group has 8 state registers and 8 temporary registers. The message schedule is a ring of 16
-// rows in the stack frame, read as memory operands.
+// rows in the stack frame, read as memory operands. A lane is one chain's 64-bit element of a vector, and a row
+// is one word of 8 lanes. k, iv and padding are SHA-512's round constants, initial value and message words 8 to 15.
 
 const ringRow = 64 // 8 lanes
 

@@ -6,7 +6,8 @@ import (
 	"github.com/mmcloughlin/avo/reg"
 )
 
-// emitBlocks generates AVX2 assembly that computes the SHA-512 of four messages at once, one per lane.
+// emitBlocks generates AVX2 assembly that computes the SHA-512 of four messages at once, one per lane
+// (64-bit element of a vector). A row is a vector that holds the same word of all four messages.
 func emitBlocks() {
 	x := newAVX2()
 	TEXT("blocksAVX2", 0, "func(st *[8][4]uint64, data *[4]*byte, n uint64)")

@@ -10,7 +10,8 @@ import (
 )
 
 // snapshot is a read transaction on a live database, and the destination file. VACUUM INTO would take
-// half the time, but hides the transaction, whose input and output files must be hard-linked first.
+// half the time, but hides the transaction. The backup needs the transaction first, to list and hard-link
+// the files that hold the inputs and outputs of the snapshot's jobs.
 type snapshot struct {
 	db   *sql.DB
 	conn *sql.Conn // the schema main is the copy, and src is the source
