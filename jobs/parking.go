@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A node applies a version of a job from the peer only after fetching the blobs (input, files or
+// A node applies a version (one state of a job's row) from the peer only after fetching the blobs (input, files or
 // output) that the version references. Until then the version is "parked": stored beside the current
 // row, but not visible to readers.
 
@@ -58,7 +58,7 @@ type Offer struct {
 }
 
 // Effect acknowledges to the peer that this node has applied a job's row and has the blobs. The job's
-// stored state on this node is Rank or higher.
+// stored state on this node is Rank or higher, in the order open, failed, cancelled, completed.
 type Effect struct {
 	ID   ID
 	Rank Rank

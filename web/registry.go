@@ -32,8 +32,8 @@ func (s *Server) listPrograms(ctx context.Context, _ none) (api.ProgramList, err
 	return programsOf(ctx, all, all), err
 }
 
-// programsOf converts the selected versions to their API form, hiding details from clients. all
-// is needed to find each program's default version.
+// programsOf converts the selected versions to their API form, hiding details from clients (callers
+// for whom OwnerOf is not ""). all is needed to find each program's default version.
 func programsOf(ctx context.Context, selected, all jobs.Programs) api.ProgramList {
 	l := api.ProgramList{Programs: []api.Program{}}
 	for _, p := range selected {

@@ -15,7 +15,8 @@ import (
 
 // This file lists, counts and groups jobs by filter. The table tasks has the program jobs, with counts
 // in tallies by owner, run, kind (program name), error and rank (0 to 3: open, failed, cancelled,
-// completed).
+// completed). A filter is Chains if hash jobs can match, and Plain if it also ignores errors and search text. A
+// source is a query for candidates: their time (at), row number (n) and whether they match (keep).
 
 // Cursor prefixes for filtered lists. A cursor holds a time and a row number.
 const (
@@ -87,7 +88,7 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 	return page, cursor(kind, last.at, last.n), more, s.readError("list jobs", err)
 }
 
-// Totals counts the jobs that match a filter. Leased hash jobs count as queued.
+// Totals counts the jobs that match a filter. Leased hash jobs count as queued. t.AtLeast marks a lower bound.
 func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err error) {
 	sel := &selection{Filter: f}
 	started, err := s.started(ctx)

@@ -15,8 +15,10 @@ import (
 
 // The row of a failed job is replicated without waiting for the job's input. A retry needs the input,
 // so each node caches the input's blobs (files named by hash), fetching from the peer if necessary.
+// Job.Missing means that the input was lost with a disk. For an ended job (phase Over), Task.Due is when the
+// blobs expire; a zero Due means that this node keeps none.
 
-// maxCacheTries is the number of failures after which a fetch waits for the next CheckBlobs.
+// maxCacheTries is the number of failures after which a fetch waits for CheckBlobs, the scan of all blobs.
 const maxCacheTries = 3
 
 // uncachedJobs is the set of failed jobs whose inputs must be fetched, safe for concurrent use.
@@ -71,7 +73,7 @@ func (w *writer) noteUncached(j *jobs.Job) {
 	}
 }
 
-// rank = 1 selects failed jobs. The redundant IN lets SQLite use the partial index of ended jobs.
+// rank 1 is failed; mark 0 excludes Missing jobs. The redundant IN lets SQLite use the partial index of ended jobs.
 const uncachedSQL = `
 SELECT j.id FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
 WHERE j.rank IN (1, 2) AND j.rank = 1 AND j.mark = 0 AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`

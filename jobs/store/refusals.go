@@ -53,8 +53,8 @@ func (s *Leases) RefusedOutputs() int {
 	return len(s.refusals.of)
 }
 
-// RecordRefusal records that there was no room for the output of a lease. size is negative if
-// unknown. The job fails if its first refusal was jobs.MaxOutputWait ago.
+// RecordRefusal records that there was no room for the output of the lease that ticket (a signed token) names.
+// size is negative if unknown. The job fails if its first refusal was jobs.MaxOutputWait ago.
 func (s *Leases) RecordRefusal(ctx context.Context, ticket string, size int64, reason string) error {
 	id, attempt, err := s.ParseTicket(ticket)
 	if err != nil {

@@ -1,5 +1,5 @@
 // Package agent executes program jobs. [Executor] runs one program, and [Drive] renews and reports a
-// lease. Both serve "workmanager run" as well as the workers, [Work] and [Registered].
+// lease. Both serve "workmanager run" and the workers: [Work] for a user's programs, [Registered] for an operator's.
 package agent
 
 import (

@@ -67,7 +67,7 @@ type Deps struct {
 type Manager struct {
 	Deps
 	cfg       Config
-	admission *admission // nil if workers use tokens
+	admission *admission // authenticates workers on EC2 instances; nil if workers use tokens
 
 	scheduler atomic.Pointer[ec2.Scheduler] // nil until the fleet has started
 	next      broadcaster                   // signals each decision
@@ -175,6 +175,7 @@ func (m *Manager) try(ctx context.Context) (*ec2.Scheduler, error) {
 func (m *Manager) file() string { return filepath.Join(m.DataDir, fleetFile) }
 
 // members returns the scheduler's view of the pair. A peer without a fleet cannot be the leader.
+// LoadFresh means that the peer reported recently; FleetAt is when its scheduler's state last arrived, if ever.
 func (m *Manager) members() ec2.Members {
 	p := m.Pair.Peer()
 	pair := ec2.Members{Self: m.Node, Alive: []string{m.Node}, Pair: m.Pair.Paired()}
@@ -194,7 +195,7 @@ func (m *Manager) decided(e ec2.Entry) {
 	m.next.notify()
 }
 
-// Decided returns a channel that is closed at the next decision. See web.Fleet.
+// Decided returns a channel that is closed at the scheduler's next decision on the size of the fleet.
 func (m *Manager) Decided() <-chan struct{} { return m.next.wait() }
 
 // syncLoop exchanges the scheduler's state with the peer, and saves the state.
@@ -288,7 +289,7 @@ func (m *Manager) Status(decisions int) api.FleetStatus {
 		st.Decisions = append(st.Decisions, fleetDecision(e))
 	}
 	if len(st.Decisions) > 0 {
-		st.Held, _ = Limit(st.Decisions[0].Held)
+		st.Held, _ = Limit(st.Decisions[0].Held) // the limit, if any, that prevented more launches
 	}
 	return st
 }

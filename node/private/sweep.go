@@ -23,8 +23,9 @@ var (
 	runPattern       = regexp.MustCompile(`^[0-9a-f]{32}$`)
 )
 
-// leftovers returns the temporary output files that killed runs have left in the state directory. Each
-// live process has a record in o's directory. The calling process has not written any file yet.
+// leftovers returns the temporary output files that killed "workmanager run" processes have left in their state
+// directory dir, or in Inbox(dir), where runs pass outputs to the node as PID-NAME. Each live process has a record,
+// a file in o's directory. The calling process has not written any output file yet.
 func leftovers(dir string, o *owner) []string {
 	// The files are listed before the processes, so every live writer is seen.
 	var paths, runs []string
@@ -64,7 +65,7 @@ func leftovers(dir string, o *owner) []string {
 	return paths[:min(len(paths), maxSwept)]
 }
 
-// runPID returns the process ID in the name file of a run, or 0.
+// runPID returns the process ID in a run's file (see runPattern), which holds a random name and the ID, or 0.
 func runPID(path string) (pid int) {
 	text, _ := os.ReadFile(path)
 	_, _ = fmt.Sscan(string(text), new(string), &pid)

@@ -12,7 +12,7 @@ import (
 )
 
 // The scheduler, which scales the fleet of EC2 workers, reads the backlog of hash jobs from the queue. The
-// scheduler's orders (drain, or exit when idle) reach the workers in the queue's responses.
+// scheduler's orders (drain: release the jobs and exit; or exit when idle) reach the workers in the queue's responses.
 var _ ec2.Backlog = (*Queue)(nil)
 
 // maxInstanceName bounds the names of workers that may belong to the fleet: the nodes exchange the
@@ -32,7 +32,8 @@ func isFleetName(name string) bool {
 // errCounting is returned while the jobs found at the start are being counted.
 var errCounting = errors.New("the stored jobs are still being counted")
 
-// Demand returns the backlog, in time proportional to the workers and not the jobs. See ec2.Backlog.
+// Demand returns the backlog, in time proportional to the workers and not the jobs. Work is measured in hash
+// iterations, and a worker's lanes are the jobs that it computes at once. See ec2.Backlog.
 func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 	open, arrived, known := q.store.Sizes()
 	if !known {

@@ -28,7 +28,8 @@ const (
 	reasonUnsettled = "peer_timeout: the peer did not report whether it has completed the job"
 )
 
-// settleCancels replaces the cancelled outcomes of the jobs completed at a connected peer.
+// settleCancels replaces the cancelled outcomes of the jobs completed at a connected peer. ack is the
+// durability that the client requires; Durability.Both means that both nodes have committed the outcome.
 func (q *Queue) settleCancels(ctx context.Context, out []jobs.Outcome, ack jobs.Ack) {
 	if ack == jobs.AckLocal || !q.pair.Paired() {
 		return

@@ -113,7 +113,7 @@ func (q *Queue) mergeOwnRows(ctx context.Context, theirs []jobs.View) error {
 		if found {
 			theirs[i] = mergeViews(q.views([]jobs.Row{row})[0], v)
 		}
-		if found && hasHeartbeats { // the peer may lack the heartbeats
+		if found && hasHeartbeats { // of "workmanager run" processes, which may report only to this node
 			if err := q.commit.AttachTasks(ctx, theirs[i:i+1]); err != nil {
 				return err
 			}
@@ -122,6 +122,7 @@ func (q *Queue) mergeOwnRows(ctx context.Context, theirs []jobs.View) error {
 	return nil
 }
 
+// mergePeerLeases adds the leases of open hash jobs (Kind "") whose Home, the node that may lease them, is the peer.
 func (q *Queue) mergePeerLeases(ctx context.Context, page []jobs.View) {
 	var open []jobs.ID
 	at := map[jobs.ID]int{}
@@ -147,6 +148,7 @@ func (q *Queue) mergePeerLeases(ctx context.Context, page []jobs.View) {
 
 func compareID(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
 
+// LeasedChains counts the leased hash jobs of this node and, if its load report is recent, of the peer.
 func (q *Queue) LeasedChains() (n int64) {
 	if p := q.pair.Peer(); p.LoadFresh {
 		n = p.Load.Leased

@@ -13,7 +13,8 @@ const (
 	rebalanceInterval = 50 * time.Millisecond
 )
 
-// Run expires leases, loads queued hash jobs from disk and samples the rates until ctx is done.
+// Run expires leases, samples the throughput and refills the window (the queued hash jobs held in memory) from
+// disk, until ctx is done. wantPage requests a refill.
 func (q *Queue) Run(ctx context.Context) error {
 	tick := time.NewTicker(stepInterval)
 	defer tick.Stop()
@@ -45,7 +46,7 @@ func (q *Queue) Run(ctx context.Context) error {
 	}
 }
 
-// SteppedAt returns when Run stepped last, or the zero time.
+// SteppedAt returns when Run last checked the leases, or the zero time.
 func (q *Queue) SteppedAt() time.Time {
 	if at := q.steppedAt.Load(); at != 0 {
 		return time.UnixMicro(at)

@@ -19,7 +19,8 @@ import (
 // SlotVariable is the environment variable with the number of a program's slot, from 1.
 const SlotVariable = "WORKMANAGER_SLOT"
 
-// Execution describes one attempt at a job, for the job log and for the Sink, which prints outputs.
+// Execution describes one attempt at a job, for the job log and for the Sink, which prints outputs. A slot is
+// room for one program, on this machine or on a remote host.
 type Execution struct {
 	Input input.Record
 	Slot  int    // in the run, from 1
@@ -54,7 +55,7 @@ func (x *Execution) LogEntry() joblog.Entry {
 	return entry
 }
 
-// execution is an attempt on this machine.
+// execution is an attempt that this process started, as opposed to a worker.
 type execution struct {
 	Execution
 	stderr logSpool
@@ -62,7 +63,7 @@ type execution struct {
 	err    error
 
 	elapsed            time.Duration // includes transfers
-	hasPassedProbation atomic.Bool
+	hasPassedProbation atomic.Bool   // ran too long to have caused the earlier losses of hosts
 }
 
 // launch executes a job in the job's slot. For "workmanager parallel" (a Frontend), launch repeats a
@@ -82,6 +83,8 @@ func (e *engine) launch(ctx context.Context, j *job) *execution {
 	}
 }
 
+// executeInSlot makes one attempt. j.returns has the patterns of the files that the job must write. e.hosts is nil
+// without remote hosts; judge updates the job and the host, and discounts some failed attempts.
 func (e *engine) executeInSlot(ctx context.Context, j *job, x *execution) {
 	if e.hosts != nil {
 		defer e.hosts.startProbation(j, x)()
@@ -154,7 +157,7 @@ func (e *engine) printAttempt(j *job, x *execution, isLast bool) error {
 	return nil
 }
 
-// reportWithoutAttempt passes on the end of a job whose last attempt was not on this machine.
+// reportWithoutAttempt passes on the end of a job whose last attempt this process did not start.
 func (e *engine) reportWithoutAttempt(j *job) {
 	if j.isReported || j.wasDoneBefore && j.err == nil || e.Detach {
 		return

@@ -9,7 +9,9 @@ import (
 	peersync "workmanager/sync"
 )
 
-// This file simulates the clients of program jobs, and checks what the nodes promise the clients.
+// This file simulates the clients of program jobs, and checks what the nodes promise the clients. w.t is the
+// simulated time in microseconds, n.eng is a node's replication engine, and violate reports a broken promise. A
+// Missing job lost its input with a disk. LSeq is a row's position in the node's commit order.
 
 // pendingWrite is a committed write waiting for the peer's confirmation.
 type pendingWrite struct {

@@ -14,7 +14,8 @@ import (
 )
 
 // A quarantine bars a worker from leases at both nodes, after a wrong hash or on an operator's order. This
-// file stores the quarantines, and merges the rows of the other node, the peer.
+// file stores the quarantines, and merges the rows of the other node, the peer. A row's Subject is a worker's
+// name, with Inside set for a node's built-in worker; Turn counts the row's changes from 1.
 
 const (
 	maxShown = 100
@@ -38,9 +39,9 @@ type durable struct {
 type mark uint8
 
 const (
-	markClear mark = iota
-	markSuspected
-	markDisputed
+	markClear     mark = iota // remove the job
+	markSuspected             // a worker that contributed to the result was wrong elsewhere
+	markDisputed              // the job has conflicting values
 )
 
 func (d *durable) init() {

@@ -8,13 +8,13 @@ import (
 	"workmanager/web/api"
 )
 
-// Programs returns the programs that are registered for all clients.
+// Programs returns the registered programs: commands and files that an operator stored for all clients to run.
 func (c *Client) Programs(ctx context.Context) (api.ProgramList, error) {
 	return body[api.ProgramList](ctx, c, request{method: http.MethodGet, path: "/v1/programs"})
 }
 
-// AddProgram registers NAME@VERSION, or the next version of NAME, and returns the program. Upload the
-// files first. AddProgram requires operator rights and is idempotent.
+// AddProgram registers p as kind, which is NAME@VERSION or, for the next version, NAME. Upload the
+// files of p first. AddProgram requires operator rights and is idempotent.
 func (c *Client) AddProgram(ctx context.Context, kind string, p api.Registration) (api.ProgramList, error) {
 	return body[api.ProgramList](ctx, c, jsonRequest(http.MethodPut, "/v1/programs/"+url.PathEscape(kind), p))
 }

@@ -127,7 +127,7 @@ func checkEmpty(dir string) error {
 }
 
 // unpack copies the database of a backup to w, passes the blobs to sink, and verifies the checksum
-// of the whole file.
+// of the whole file. A backup ends with a trailer, parsed as info; line is the hashed part of the trailer.
 func unpack(ctx context.Context, f *os.File, info Info, line []byte, w io.Writer, sink blobSink) error {
 	h := sha256.New()
 	in := io.TeeReader(io.LimitReader(contextReader{ctx, f}, info.Bytes), h)

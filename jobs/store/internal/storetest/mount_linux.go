@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// InNamespace starts the test binary again as root of its own mounts and
-// returns its output, or skips the test if that is impossible.
+// InNamespace starts the test binary again in a new mount namespace and returns the output, or skips the test if
+// that is impossible. role names the function that the child runs instead of the tests; tools must be in PATH.
 func InNamespace(t *testing.T, role string, tools []string, args ...string) string {
 	t.Helper()
 	if os.Getuid() != 0 {
