@@ -14,11 +14,11 @@ const firstRequestTimeout = time.Minute
 type runners struct {
 	intake  Intake
 	backlog []Program
-	shapes  Shapes // as reported by workers
+	shapes  Shapes // cores, memory and architecture by instance type, as reported by workers
 
-	without   int // consecutive instances that never asked for queued programs
-	withoutAt time.Time
-	toggles   uint64 // the operator's pause toggles when without was last reset
+	without   int       // consecutive instances that never asked for queued programs
+	withoutAt time.Time // when without last grew; the count expires after maxAge, a day
+	toggles   uint64    // operators' pauses and resumes of the fleet so far; a change resets without
 }
 
 // runner is one machine's state for program jobs.
@@ -48,7 +48,7 @@ func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 	works := false
 	for id, m := range s.machines {
 		x := &m.programs
-		has, asks := d.Offers[id]
+		has, asks := d.Offers[id] // the worker's resources, if the worker requests program jobs
 		if x.running = len(running[id]); x.running > 0 && x.firstAt.IsZero() {
 			x.firstAt = running[id][0].Since
 		}
@@ -78,7 +78,7 @@ func (s *Scheduler) observeRunners(now time.Time, d Demand) {
 func (s *Scheduler) shapes() Shapes {
 	out := Shapes{}
 	for k := range max(s.cfg.Max, 1) {
-		name := s.cfg.Offer(k).Type
+		name := s.cfg.Offer(k).Type // the type configured for the fleet's k-th instance
 		if has, known := s.runners.shapes[name]; known {
 			out[name] = has
 		} else if has, known := s.cfg.Shapes[name]; known {
@@ -95,8 +95,8 @@ func (s *Scheduler) Unfit(n jobs.Needs) string {
 	return (&Input{Shapes: s.shapes(), WithoutPrograms: s.runners.without}).unfit(n)
 }
 
-// programsCost returns the cost in dollars of the last decision's machine-seconds, or 0 if
-// a price is unknown.
+// programsCost returns the dollars still to be paid for program jobs, from the machine time estimated by the last
+// scaling decision and the mean hourly price. The result is 0 if a price is unknown.
 func (s *Scheduler) programsCost(machines []FleetMachine) float64 {
 	price := s.price(s.cfg.Offer(0))
 	for i, m := range machines {

@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// RunState is the lease and attempt state of a program job. The state is replicated with the row, so
-// either node can show attempts and accept reports, and a lease outlives the granting node. A merge
-// keeps the later state whole (see compare). A wrong choice costs an attempt, never a job.
+// RunState is the lease and attempt state of a program job. The state is part of the job's Row, the record that the
+// nodes replicate, so either node can show attempts and accept reports, and a lease outlives the granting node. A merge
+// of two rows keeps the later state whole (see compare). A wrong choice costs an attempt, never a job.
 type RunState struct {
-	Attempt  int    `json:"attempt,omitempty"`
-	Returned bool   `json:"returned,omitempty"`
-	Revision int    `json:"revision,omitempty"`
-	By       string `json:"by,omitempty"`
+	Attempt  int    `json:"attempt,omitempty"`  // leases so far
+	Returned bool   `json:"returned,omitempty"` // the attempt's final report has arrived
+	Revision int    `json:"revision,omitempty"` // counts changes of the state
+	By       string `json:"by,omitempty"`       // the node that made the last change
 
-	Phase    Phase         `json:"phase,omitempty"`
-	Left     time.Duration `json:"left,omitempty"` // of the lease or retry delay; relative because clocks differ
+	Phase    Phase         `json:"phase,omitempty"` // Ready, Leased, Paused (before a retry) or Over
+	Left     time.Duration `json:"left,omitempty"`  // of the lease or retry delay; relative because clocks differ
 	Worker   string        `json:"worker,omitempty"`
 	Since    time.Time     `json:"since,omitzero"`
-	Done     float64       `json:"done,omitempty"`
+	Done     float64       `json:"done,omitempty"` // progress of the attempt, 0 to 1
 	Failures int           `json:"failures,omitempty"`
 	Tries    []Try         `json:"tries,omitempty"`
 }
@@ -70,7 +70,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	if j.Rank == Completed {
 		t.Output = Content{Sum: j.Result, Size: b.Output}
 	}
-	var kept time.Time // when the blobs expire
+	var kept time.Time // when the stored input and output expire
 	if t.Phase == Over {
 		kept = t.Due
 	}
@@ -88,7 +88,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		default:
 			t.Due = time.Time{}
 		}
-		if r.Left > 0 && !t.Due.IsZero() { // the period is not replicated, but Left is close to the period in a fresh row
+		if r.Left > 0 && !t.Due.IsZero() { // Period, the full lease or delay, is not replicated; a fresh Left is close
 			t.Period = max(t.Period, t.Due.Sub(now))
 		}
 	}
@@ -125,5 +125,5 @@ type WorkerOffer struct {
 	Owner      string `json:"owner,omitempty"`
 	Worker     string `json:"worker"`
 	Has        Needs  `json:"has,omitzero"`
-	Unconfined string `json:"unconfined,omitempty"` // see LeaseQuery
+	Unconfined string `json:"unconfined,omitempty"` // why the worker runs programs without a sandbox, or ""
 }

@@ -10,12 +10,11 @@ import (
 )
 
 // This file authenticates requests and applies rate limits. An open node requires no tokens. An
-// admission is a request's context, with the accounts (by address and by token) that the request is
-// charged to.
+// admission is a request's context, with the request's rate limit accounts: [0] by address and [1] by token.
 
 const hostWarnEvery = time.Minute
 
-// checkHost validates the Host header if the node requires no tokens. Over TLS the browser
+// checkHost validates the Host header of an open node, against DNS rebinding. Over TLS the browser
 // has already checked the name against the certificate.
 func (s *Server) checkHost(r *http.Request) error {
 	if !s.open || s.cfg.Hosts == nil || r.TLS != nil {
@@ -36,7 +35,8 @@ func (s *Server) unlimited(addr netip.Addr) bool { return s.open && addr.IsLoopb
 
 // guard wraps h so that only the roles in may can call it, within each caller's rate limits.
 func (s *Server) guard(may auth.Role, h http.Handler) http.Handler {
-	keeper := s.cfg.Keeper
+	keeper := s.cfg.Keeper // authenticates callers; nil allows every caller
+	// The role Peer is the other node, which must show a certificate even if no tokens are required.
 	needsAuth := keeper != nil && may != anyone && (may&^auth.Peer == 0 || keeper.Tokens())
 	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
 		addr := addrOf(r)

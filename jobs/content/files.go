@@ -24,8 +24,8 @@ const SmallBytes = 4 << 10
 const tmpName = "tmp"
 
 type Options struct {
-	// Named reports whether a committed row references the blob. Named is called before a file is
-	// deleted, and must not wait for a Hold of the same blob.
+	// Named reports whether a committed database row references the blob. Named is called before a file is
+	// deleted, and must not wait for a Hold of the same blob. A hold protects a file from deletion.
 	Named func(sum jobs.Value) (bool, error)
 	// MaxBytes limits the total size of the files. 0 means half of the space
 	// available to blobs: the free space plus the stored files.
@@ -37,7 +37,7 @@ type Options struct {
 type Files struct {
 	dir    string
 	opt    Options
-	shards [256]shard // by the first byte of the hash
+	shards [256]shard // subdirectories, by the first byte of the hash
 
 	createMu  sync.Mutex // guards isCreated; held while the directories are created
 	isCreated bool       // dir and its tmp subdirectory exist durably

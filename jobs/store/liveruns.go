@@ -11,7 +11,8 @@ import (
 )
 
 // "workmanager run" leases jobs before starting the programs, so only the heartbeats of an invocation
-// (a run's process) show which leased jobs (phase 1) are running. A tally counts similar jobs of a run.
+// (a run's process) show which leased jobs (phase 1) are running. A task is a program job, keyed by n. A tally
+// is a row that counts a run's similar jobs of one rank (open, completed, failed or cancelled).
 
 // Invocations returns the "workmanager run" processes known from heartbeats.
 func (s *Browser) Invocations() jobs.Invocations { return s.heartbeats.Snapshot(s.opt.Now()) }
@@ -57,7 +58,7 @@ WHERE t.phase = 1 AND y.run != '' AND (?1 OR y.run IN (SELECT value FROM json_ea
 // started finds the leased jobs of runs whose programs have started, according to the heartbeats.
 func (s *Browser) started(ctx context.Context) (out startedTasks, err error) {
 	invocations := s.Invocations()
-	allRuns := !invocations.AbandonedBefore.IsZero()
+	allRuns := !invocations.AbandonedBefore.IsZero() // older leases of runs without heartbeats count as not started
 	if len(invocations.All) == 0 && !allRuns {
 		return out, nil
 	}
@@ -101,8 +102,8 @@ func (sel *selection) isRunning() string {
 	return "(t.phase = 1 AND (t.tally NOT" + in(sel.started.tallies) + " OR +t.n" + in(sel.started.tasks) + "))"
 }
 
-// The Launch of a run is stored while the run has jobs, in the table meta, which earlier releases can
-// read.
+// The Launch of a run (program, stdin and directory) is stored while the run has jobs, in the key-value table meta, so
+// that earlier releases can still read the database.
 const (
 	launchKey     = `'launch ' || json_array(?1, ?2)`
 	runExists     = `EXISTS (SELECT 1 FROM tallies WHERE owner = ?1 AND run = ?2)`

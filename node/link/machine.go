@@ -17,6 +17,9 @@ import (
 	"workmanager/node/agent"
 )
 
+// This file runs at the far end: this binary, started by ssh or Slurm to execute a run's programs on another machine.
+// A Slurm step is one srun command within an allocation.
+
 // controllerTimeout bounds a query of Slurm's controller.
 const controllerTimeout = 10 * time.Second
 
@@ -63,7 +66,7 @@ func (s *slurmStep) isEnding() bool {
 }
 
 // withhold delays the result of a program, so that the end of the step can cancel ctx first. Not
-// every end is announced, so each result waits for a small part of its duration.
+// every end is announced, so each result waits for 2% of the program's duration, up to shutdownDelay.
 func (s *slurmStep) withhold(ctx context.Context, duration time.Duration, hasFailed bool) {
 	delay := min(duration/50, shutdownDelay)
 	if hasFailed {

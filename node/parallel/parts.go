@@ -35,7 +35,7 @@ func (p *filePart) WriteTo(w io.Writer) (int64, error) {
 	return n, err
 }
 
-// fileParts yields the jobs of --pipepart.
+// fileParts yields the jobs of --pipepart, which gives each job about --block bytes of a file on stdin.
 func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error] {
 	return func(yield func(input.Record, error) bool) {
 		block, total := inv.opts.block, int64(0)
@@ -50,7 +50,7 @@ func (inv *Invocation) fileParts(context.Context) iter.Seq2[input.Record, error]
 			}
 			total += info.Size()
 		}
-		if block < 0 {
+		if block < 0 { // --block -N means N parts for each slot (concurrent job)
 			block = total/(-block*int64(inv.slots)) + 1
 		}
 		for _, s := range inv.opts.sources {
@@ -90,10 +90,10 @@ func splitFile(path string, block int64, format recordFormat, yield func(input.R
 	return err
 }
 
-// findBoundary returns the first boundary whose separator begins at or after from, or else size.
+// findBoundary returns the first record boundary whose separator begins at or after from, or else size.
 func findBoundary(f io.ReaderAt, from, size int64, format recordFormat) (int64, error) {
 	const step = 16 << 10
-	separator := []byte(format.end + format.start)
+	separator := []byte(format.end + format.start) // the boundary lies between a record's end and the next one's start
 	buf := make([]byte, step+len(separator))
 	for ; from < size; from += step {
 		n, err := f.ReadAt(buf, from)

@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs"
 )
 
-// meter counts this node's hash jobs and iterations, and computes rates. meter is safe for concurrent use.
+// meter counts this node's hash jobs and their SHA-512 iterations, for rates. meter is safe for concurrent use.
 type meter struct {
 	enqueued, completed atomic.Int64
 	iterations          atomic.Uint64
@@ -17,8 +17,8 @@ type meter struct {
 
 	mu       sync.Mutex // guards the rest
 	incoming float64    // iterations of new jobs
-	pace     pace
-	flow     Flow // as of the last tick
+	pace     pace       // recent samples of the counters, one per tick
+	flow     Flow       // rates of arrival and completion over minutes, as of the last tick
 }
 
 // ratesWindow is the measurement period of Rates.
@@ -33,7 +33,7 @@ func (m *meter) countEnqueued(out []jobs.Outcome) {
 		if o := &out[i]; o.Err == nil && !o.Existed {
 			fresh++
 			iterations += float64(o.Job.Remaining())
-			if o.Job.Ended() { // the value was cached
+			if o.Job.Ended() { // complete on submission, because the result was cached
 				done++
 			}
 		}
@@ -52,7 +52,7 @@ func (m *meter) lastFlow() Flow {
 	return m.flow
 }
 
-// tick takes a sample; call tick once a second. open is true if this node has open jobs.
+// tick takes a sample; call tick once a second. open is true if this node has unfinished jobs.
 func (m *meter) tick(now time.Time, open bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -10,8 +10,10 @@ import (
 )
 
 // A remote worker may report on a hash job to this node or to the other node (the peer), and after the
-// lease has expired. This file decides the verdict: whether the worker may continue. A job's home is the
-// node allowed to lease the job. A worker with an empty Instance is inside this process.
+// lease has expired. This file decides the verdict: Kept (continue), Lost (stop, the lease is gone) or Withdrawn
+// (stop, the job was cancelled or purged). A job's home is the node allowed to lease the job. q.table has this node's
+// leases and leasable jobs in memory. Job.Restarts counts rollbacks after a wrong checkpoint, and Report.Of checks
+// that a report is for the job's present work. A worker with an empty Instance is inside this process.
 
 // maxPeerQueries bounds the peer queries for one report.
 const maxPeerQueries = 64
@@ -104,13 +106,13 @@ func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (
 }
 
 // adoptLocal is adopt for the jobs of this node or of a dead peer. The result has the live peer's
-// jobs and the jobs unknown here, by index in the batch.
+// jobs and the jobs unknown here (with only an ID, so Iterations is 0), by index in the batch.
 func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Report, unknown []int, verdicts map[int]jobs.Verdict) (map[int]jobs.Job, error) {
 	index := map[jobs.ID]int{}
 	theirs := map[int]jobs.Job{}
 	var ours []jobs.Job
 	var orphans []jobs.ID
-	dead := q.pair.MayTakeOver()
+	dead := q.pair.MayTakeOver() // the peer's name, if the peer is declared dead
 	r := q.beginRead()
 	defer q.cancelRead(r) // also after an error
 	for _, i := range unknown {
@@ -120,7 +122,7 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 		case err != nil:
 			return nil, fmt.Errorf("read job %s of worker %s: %w", report.ID, w.Key(), err)
 		case !found:
-			if q.pair.Paired() { // the row may not be replicated yet
+			if q.pair.Paired() { // the job may not be replicated yet
 				theirs[i] = jobs.Job{ID: report.ID}
 			}
 		case j.Purged || j.Rank == jobs.Cancelled:

@@ -1,5 +1,5 @@
 // Package remote runs a worker that leases jobs from nodes over HTTP. It chooses between hash
-// jobs and program jobs, reacts to Spot notices, and stops a worker that the nodes keep rejecting.
+// jobs and program jobs, reacts to EC2 Spot termination notices, and stops a worker that the nodes keep rejecting.
 package remote
 
 import (
@@ -19,15 +19,16 @@ import (
 	"workmanager/jobs/ctxtime"
 )
 
-// Config selects the jobs of a worker and its nodes.
+// Config selects the jobs of a worker and its nodes. A kind is a name by which workers ask for program jobs. Registered
+// programs are stored at the nodes by an operator. A worker token, unlike a client's token, owns no jobs.
 type Config struct {
 	worker.Config
 	Client *client.Client
 
 	Kinds      []agent.Kind // the program jobs to run instead of hash jobs
-	Programs   bool         // with a worker token, replace Kinds by Registered
+	Programs   bool         // if the nodes forbid Kinds for the token, enrol and continue as with Registered
 	Registered bool         // run registered programs as well as hash jobs
-	EC2        bool         // the worker is a fleet instance; see UseInstanceIdentity
+	EC2        bool         // the worker is an EC2 instance that the nodes launched
 	SpotNotice bool         // watch for Spot notices even if the machine is not recognised as an instance
 }
 
@@ -57,7 +58,7 @@ func Run(parent context.Context, cfg Config) (err error) {
 	switch {
 	case cfg.EC2:
 		src.limit = instanceRejectionLimit
-	case cl.RenewToken == nil: // a token file may still be replaced
+	case cl.RenewToken == nil: // no limit for a token from a file, which may still be replaced
 		src.limit, src.untilAccepted = tokenRejectionLimit, true
 	}
 	if len(cfg.Kinds) > 0 {
@@ -76,7 +77,7 @@ func Run(parent context.Context, cfg Config) (err error) {
 		}
 		log.Info("a worker token owns no jobs; continuing as with --registered")
 	}
-	chains := func(cfg worker.Config) error {
+	chains := func(cfg worker.Config) error { // the loop for hash jobs
 		err := worker.Run(ctx, cfg, src)
 		if errors.Is(err, worker.ErrCutOff) {
 			return src.cutoffError(cfg.CutoffTimeout)

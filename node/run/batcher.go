@@ -17,7 +17,7 @@ const (
 type batcher[Req, Resp any] struct {
 	send     func([]Req) ([]Resp, error) // returns one response for each request
 	maxSize  int
-	mayDelay func(pending int) bool // reports whether waiting for more requests leaves no slot idle
+	mayDelay func(pending int) bool // reports whether the run has enough programs ready to stay busy meanwhile
 
 	mu        sync.Mutex // guards the rest
 	pending   []*call[Req, Resp]

@@ -16,7 +16,8 @@ import (
 	"workmanager/web/client"
 )
 
-// Config describes one invocation of a run.
+// Config describes one invocation (process) of a run: a command over many inputs, one job each. A later invocation
+// resumes an unfinished run. A slot is room for one running program, and a host is a machine reached by ssh or Slurm.
 type Config struct {
 	Command     []string // the program and its arguments, with placeholders
 	Placeholder string   // stands for the whole input; "" means {}
@@ -44,11 +45,11 @@ type Config struct {
 	Priority     int
 	// Delay is the shortest time between two starts. Delay and Halt need Shared to be false.
 	Delay    time.Duration
-	Halt     Halt
+	Halt     Halt // ends the run early after enough jobs have failed, succeeded or done either (OnDone)
 	Executor *agent.Executor
 
 	Client *client.Client
-	Node   string // the node's URLs, part of the run's identity; "" for the private node, which "run" starts
+	Node   string // the node's URLs, part of the run's identity; "" for the private node, local to this user
 	// NodeAliases has other values of Node that may name the same pair.
 	NodeAliases []string
 	// NodeLimit is the node's size limit for an input or output; 0 is unknown.
@@ -71,7 +72,7 @@ type Config struct {
 	// Hosts, unless nil, adds the slots of other machines, and Jobs may then be 0. Hosts get the
 	// files of With and the variables of Env. Shared must be false.
 	Hosts   *link.Group
-	Sharing link.Sharing
+	Sharing link.Sharing // whether the hosts share this machine's file system
 	// Return has patterns, with placeholders, for the files that each job must write. The files are
 	// copied from hosts. Shared must be false.
 	Return []string

@@ -21,7 +21,8 @@ import (
 )
 
 // This file chooses the files that go to hosts (machines reached by ssh or Slurm) and that come back. A job's target
-// is its --out file, and a Frontend is "workmanager parallel".
+// is its --out file, and a Frontend is "workmanager parallel". With, Env and Return are the flags of the same names.
+// Lists are the files that list the inputs, path is the program, and programs has the program and its scripts.
 
 // transfers is what a run sends to every host, and which files no host may replace.
 type transfers struct {
@@ -163,7 +164,7 @@ func (p *plan) parseReturns() {
 // describeRemote completes the launch of a job on a host.
 func (e *engine) describeRemote(j *job, host *link.Host, l *Launch) (err error) {
 	l.Path, l.Remote.Return = e.Command[0], j.returns
-	if host.IsShared {
+	if host.IsShared { // the host sees the run's directory under the same path
 		l.Remote.Dir, l.Remote.ReturnsInPlace = e.workDir, true
 		return nil
 	}
@@ -212,5 +213,5 @@ func (e *engine) describeRemote(j *job, host *link.Host, l *Launch) (err error) 
 	return err
 }
 
-// slotVariable returns the variable that tells a program its slot on its machine.
+// slotVariable returns the variable that tells a program its number, from 1, among a machine's concurrent programs.
 func slotVariable(s *slot) string { return SlotVariable + "=" + strconv.Itoa(s.index+1) }

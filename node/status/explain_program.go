@@ -17,7 +17,8 @@ const maxAhead = 10_000
 
 // explainTask says in sentences why a program job is in the current state. A job's kind is the name by
 // which workers ask for jobs; a worker that asks "offers" the kind. A registered program is a command
-// stored at the nodes, for the fleet (the workers that the nodes launch).
+// stored at the nodes, for the fleet (the workers that the nodes launch). A local-only job (NoArch) can be executed
+// only by the "workmanager run" that submitted the job. A quarantined worker gets no jobs.
 func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.View, st *api.Status) error {
 	if v.Task == nil { // purged
 		explainEnd(e, v)
@@ -38,11 +39,11 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 	if err != nil {
 		return err
 	}
-	refusal, isRefused := r.store.Refusal(v.ID)
+	refusal, isRefused := r.store.Refusal(v.ID) // the node had no room for the job's output
 	switch {
-	case v.Arriving != "" && !v.Ended():
+	case v.Arriving != "" && !v.Ended(): // the job's data is still being fetched from the other node
 		e.Text, transfer = transfer, ""
-	case v.Missing:
+	case v.Missing: // the job's input is lost
 		e.Text = "Failed: " + v.Err + "."
 		addReason(e, "Resubmit with the same Idempotency-Key to keep the job ID.")
 	case v.Rank == jobs.Completed:
@@ -173,7 +174,7 @@ func (r *Reader) aheadOfTask(ctx context.Context, j jobs.Job, isRegistered bool)
 		owner = ""
 	}
 	ahead, err = r.store.AheadOfTask(ctx, j, owner, maxAhead)
-	if err != nil || owner != "" || jobs.ViewOf(ctx) == "" {
+	if err != nil || owner != "" || jobs.ViewOf(ctx) == "" { // "": the caller may see every client's jobs
 		return ahead, ahead, err
 	}
 	visible, err = r.store.AheadOfTask(ctx, j, j.Owner, maxAhead)

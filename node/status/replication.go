@@ -16,6 +16,9 @@ const InFlight = time.Second
 // stopping a node unsafe. An empty list means that both nodes have every row older than inFlight.
 // status --check, doctor, the dashboard, scripts/setup.sh and /readyz all rely on this function.
 func Apart(s *api.Status, inFlight time.Duration) []string {
+	// UnderReplicated counts rows missing at the peer, and Behind rows missing here. Arriving counts jobs whose input
+	// or output is missing here. Complete means that this node has read all the peer's rows since starting, Refilling
+	// that all are being read again. PeerArriving and PeerComplete are the same in the other direction.
 	p := &s.Peer
 	if p.Session == api.SessionNone {
 		return nil // configured as a single node

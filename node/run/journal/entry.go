@@ -31,7 +31,7 @@ const (
 type Entry struct {
 	Job   string   `json:"job"` // identifies the job, independently of the input's state
 	State State    `json:"state"`
-	Name  jobs.Arg `json:"name,omitempty"`
+	Name  jobs.Arg `json:"name,omitempty"` // of the input
 	// IsFile reports whether Name was a file when the job started.
 	IsFile bool `json:"file,omitempty"`
 
@@ -40,10 +40,10 @@ type Entry struct {
 	ID         jobs.ID `json:"id,omitzero"`
 	Recipe     string  `json:"recipe,omitempty"`  // a hash of everything but the input that determines the result
 	Version    string  `json:"version,omitempty"` // Invocation.Version when the job ran
-	// Input is the state of the input: after the job for the state Done, otherwise before.
+	// Input is the input file's Stamp (size, times or hash): after the job for the state Done, otherwise before.
 	Input Stamp `json:"input,omitzero"`
 
-	// HasRun is set if the program was started on this machine. Target is the state of the output file
+	// HasRun is set if the program was started on this machine. Target is the Stamp of the output file
 	// before the first attempt.
 	HasRun bool  `json:"ran,omitempty"`
 	Target Stamp `json:"target,omitzero"`
@@ -58,7 +58,7 @@ type Entry struct {
 	WroteTarget bool `json:"wrote_target,omitempty"`
 	// LostFiles names the files left on a worker by the job.
 	LostFiles []string `json:"lost_files,omitempty"`
-	WasDone   bool     `json:"was_done,omitempty"`
+	WasDone   bool     `json:"was_done,omitempty"` // an Imported job has a result
 
 	by string // the ID of the invocation that wrote the entry
 }
@@ -76,7 +76,7 @@ type Invocation struct {
 	Node    string     `json:"node,omitempty"`
 	// Family is the identity of the run without its node.
 	Family string `json:"family,omitempty"`
-	Key    string `json:"key,omitempty"`
+	Key    string `json:"key,omitempty"` // --key: no job runs twice, even after the run has finished
 	// Programs has a fingerprint of the program and of each script named by the command, and Version is
 	// a hash of Programs.
 	Programs map[string]string `json:"programs,omitempty"`

@@ -17,11 +17,11 @@ import (
 type Info struct {
 	ID   string // the name of the name file: a hash of the command and the directory
 	Name string // the content of the name file: the random seed of the jobs' idempotency keys
-	// Invocation is the latest invocation, or nil for a run of a release without journals.
+	// Invocation is the latest process of the run, or nil for a run begun by a release without journals.
 	Invocation   *Invocation
 	Began        time.Time
 	Done, Failed int
-	CutOff       int
+	CutOff       int   // jobs whose invocation ended while the program was running
 	Bytes        int64 // of the journal and of the outputs stored at the node
 	PID          int   // of an active invocation, or 0
 }
@@ -29,7 +29,7 @@ type Info struct {
 var nameFilePattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
 // List returns the unfinished runs in dir, oldest first. The calling process must have no Journal
-// open, since List would release the process's locks.
+// open, since closing any descriptor of a file releases the process's fcntl locks on the file.
 func List(dir string) ([]Info, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
