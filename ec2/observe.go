@@ -13,6 +13,8 @@ import (
 // This file updates the EC2 scheduler's view of the instances before each scaling decision. Both nodes
 // observe; only the leading node acts. A slot is a numbered position in the fleet, and the ledger tracks
 // each slot's launches (Gen) and which offers (type, zone, Spot or not) have run out of capacity.
+// An instance is registered once its worker has reported to a node. An order tells a worker to drain (release its
+// jobs and shut down) or to shut down when idle. A worker's lanes are the hash jobs that the worker computes at once.
 
 // listGrace is how long listing may fail before instances are requested by ID.
 // maxUnlisted limits the requests for instances known only from a worker's report.
@@ -66,6 +68,7 @@ func (s *Scheduler) listInstances(ctx context.Context, now time.Time, reported [
 	return seen, false, nil
 }
 
+// observe merges the listed instances and the workers' reports into s.machines, and updates the estimates s.est.
 func (s *Scheduler) observe(now time.Time, seen []Instance, isComplete bool, d Demand) {
 	before := s.view.completeAt
 	s.view.listedAt, s.view.refreshSoon = now, false

@@ -22,14 +22,14 @@ type InvocationKey struct {
 // Invocation is the state of a "workmanager run" process at the latest heartbeat.
 type Invocation struct {
 	InvocationKey
-	Kind   string `json:"kind"`
+	Kind   string `json:"kind"` // the name under which workers lease the jobs
 	Label  string `json:"label,omitempty"`
 	Worker string `json:"worker,omitempty"`
 	Slots  int    `json:"slots,omitempty"`
 	Launch Launch `json:"launch,omitzero"`
 
-	Total   int64 `json:"total"`
-	Growing bool  `json:"growing,omitempty"`
+	Total   int64 `json:"total"`             // inputs read so far
+	Growing bool  `json:"growing,omitempty"` // more inputs may follow
 	Done    int64 `json:"done"`
 	Failed  int64 `json:"failed"`
 	// Foreign is the number of the run's ended jobs that Done and Failed do not count, such as the
@@ -49,7 +49,7 @@ type StartedJob struct {
 	For time.Duration `json:"for"`
 }
 
-// Launch describes how a run started its local programs, which the jobs' actions do not record.
+// Launch describes how a run started its local programs, which the stored jobs do not record.
 type Launch struct {
 	Program string `json:"program,omitempty"` // as typed by the user
 	Stdin   string `json:"stdin,omitempty"`   // as in api.JobDetails
@@ -137,11 +137,11 @@ type LiveRun struct {
 	Invocation           // the oldest, with the counts of all
 	Rows        Totals   // the run's stored jobs; open jobs count as Queued
 	Unsubmitted int64    // inputs that have no job yet
-	Workers     []string // of the invocations that execute jobs
+	Workers     []string // the worker names of the invocations that execute jobs
 }
 
 // SumInvocations sums the invocations of a run. Invocations on the same host have different inputs.
-// Invocations on different hosts share a --key, and are assumed to have the same inputs.
+// Invocations on different hosts share jobs through --key, and are assumed to have the same inputs.
 func SumInvocations(all []Invocation, rows Totals) LiveRun {
 	r := LiveRun{Invocation: all[0], Rows: rows}
 	r.Total, r.Slots = -1, 0

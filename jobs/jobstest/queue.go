@@ -11,6 +11,8 @@ import (
 	"workmanager/jobs/hashchain"
 )
 
+// A hash job computes a chain: SHA-512 applied repeatedly. v1 is the first hash, and the job's value is the last.
+
 // Queue is the part of a queue that clients and workers use.
 type Queue interface {
 	Enqueue(context.Context, []jobs.Job, jobs.Ack) ([]jobs.Outcome, error)
@@ -50,7 +52,7 @@ func LeaseTo(t testing.TB, q Queue, w jobs.Worker) (jobs.Lease, bool) {
 	return got[0], true
 }
 
-// Says sends one report and returns the verdict.
+// Says sends one report and returns the verdict: whether the worker should continue.
 func Says(t testing.TB, q Queue, w jobs.Worker, l jobs.Lease, kind jobs.ReportKind, done uint64, v jobs.Value) jobs.Verdict {
 	t.Helper()
 	got, err := q.Report(t.Context(), w, []jobs.Report{{
@@ -103,7 +105,7 @@ func Value(id jobs.ID, iterations uint64) jobs.Value {
 	return hashchain.Value(id[:], iterations)
 }
 
-// Checkpoints returns the checkpoints [from, to) of a job created by Fresh.
+// Checkpoints returns the checkpoints [from, to) of a job created by Fresh, out of keep evenly spaced hashes.
 func Checkpoints(id jobs.ID, iterations uint64, keep, from, to int) (r jobs.Rungs) {
 	for i := from; i < to; i++ {
 		r = r.Add(Value(id, jobs.RungAt(iterations, keep, i)))

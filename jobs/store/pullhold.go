@@ -9,8 +9,9 @@ import (
 	"workmanager/jobs"
 )
 
-// A pull delivers each result once: the pull reserves (holds) results, writes the response, and then
-// marks the results as pulled. A pull with an idempotency key first commits the list of job IDs.
+// A pull is a client's request for undelivered results of completed jobs. To deliver each result once, the pull
+// reserves (holds) results, writes the response, and then marks the results as pulled. A pull with an idempotency key
+// first commits the list of job IDs. A feed position (LSeq) numbers a job's row in this node's commit order.
 
 // Held is a set of results reserved for one response.
 type Held struct {
@@ -20,8 +21,8 @@ type Held struct {
 }
 
 // Hold reserves up to top results for a response, oldest first: results of this node's jobs, then of
-// the nodes in others. With an owner, only the owner's results are reserved. Hold fails on a full
-// disk, where the results could not be marked as pulled.
+// the nodes in others. With an owner (a submitting client), only the owner's results are reserved. Hold fails
+// on a full disk, where the results could not be marked as pulled.
 func (s *ResultQueue) Hold(ctx context.Context, owner string, top int, others ...string) (Held, error) {
 	if err := s.Err(); err != nil {
 		return Held{}, err

@@ -14,7 +14,8 @@ import (
 	"workmanager/jobs"
 )
 
-// This file warns, at "program add", of a program that would not start on an EC2 worker. The default image
+// "workmanager program add" registers a program: uploads the program and its --with files for workers to run.
+// This file warns of a program that would not start on an EC2 worker. The default machine image
 // is plain Debian 12: the required packages, apt, systemd, OpenSSH, cloud-init and their dependencies.
 var (
 	imageLoaders = []string{"/lib64/ld-linux-x86-64.so.2", "/lib/ld-linux-aarch64.so.1"}

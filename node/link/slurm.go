@@ -14,13 +14,16 @@ import (
 	"workmanager/jobs/ctxtime"
 )
 
+// This file gets hosts (machines that execute a run's jobs) from Slurm. A link is a connection to this binary on a
+// host, here over srun. A source is the status of one provider of hosts, and the pool assigns jobs to hosts.
+
 const (
-	maxPending = 2
+	maxPending = 2 // requests waiting in Slurm's queue
 	// demandInterval is how often the need for allocations is checked.
 	demandInterval = 25 * time.Millisecond
 	// withdrawDelay is how long no job must have waited before pending requests are withdrawn.
 	withdrawDelay = 2 * time.Second
-	// quickGrant is how long a pending request counts as State.IsExpected.
+	// quickGrant is how long a pending request counts as likely to be granted soon.
 	quickGrant = 10 * time.Second
 	// The reason for a pending request is fetched after reasonDelay, and then every reasonInterval.
 	reasonDelay, reasonInterval = time.Second, 30 * time.Second
@@ -53,7 +56,7 @@ type allocator struct {
 
 	// Group.mu guards the rest.
 	requests  []*request
-	excluded  []string // nodes that were set aside
+	excluded  []string // Slurm nodes that the run no longer uses (ErrSetAside)
 	refusals  int      // consecutive requests that failed
 	refusal   error    // of the latest
 	notBefore time.Time

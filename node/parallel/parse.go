@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// Parse parses the arguments of a command line, after the options of the configuration files and
-// of $PARALLEL.
+// Parse parses the GNU parallel syntax of "workmanager parallel": the options of the configuration files, then of
+// $PARALLEL, then args. A first pass over args finds the options that select the files.
 func Parse(args []string) (*Options, error) {
 	own := defaultOptions()
 	if _, err := own.parseOptions(args); err != nil {
@@ -200,7 +200,8 @@ func findOption(dashedName string) (*option, error) {
 	return nil, fmt.Errorf("%s is ambiguous: %s", dashedName, strings.Join(fullNames, ", "))
 }
 
-// parseOperands splits the words after the options into the command and the sources.
+// parseOperands splits the words after the options into the command and the sources of inputs: values after
+// argSep (":::") or files after argFileSep ("::::"). A "+" suffix links (pairs) a source with the previous source.
 func (o *Options) parseOperands(words []string) {
 	separator := ""
 	for _, word := range words {

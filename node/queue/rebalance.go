@@ -104,7 +104,7 @@ func (q *Queue) takeOverEarly(ctx context.Context, cores int) error {
 // rebalance finds work for idle workers.
 func (q *Queue) rebalance(ctx context.Context) error {
 	q.mu.Lock()
-	if may := q.pair.MayLease(); may && q.leasingBlocked {
+	if may := q.pair.MayLease(); may && q.leasingBlocked { // false after a start, until the peer is read or times out
 		q.leasingBlocked = false
 		q.wakeWorkers(1)
 	} else if !may {
@@ -152,7 +152,8 @@ func (q *Queue) rebalance(ctx context.Context) error {
 }
 
 // worthStealing reports whether an idle node should steal: the peer has more waiting jobs than its
-// workers will start soon, or has a long backlog and no free worker.
+// workers will start soon, or has a long backlog and no free worker. Workers and FreeLanes count all and free cores;
+// Remaining is in hash iterations, and Rate in iterations per second.
 func worthStealing(l *peersync.Load) bool {
 	return l.Waiting > 2*l.Workers || l.Waiting > 0 && l.FreeLanes == 0 && l.Remaining.Float() > float64(l.Rate)*stealAfter.Seconds()
 }

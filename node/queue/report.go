@@ -11,7 +11,8 @@ import (
 
 // Report applies a worker's reports on leased hash jobs to the in-memory lease table and to the store, and
 // returns a verdict for each: continue or stop. A final hash (value) is accepted from any worker at any
-// time; only the holder of a valid lease may fail a job, or renew or release the lease.
+// time; only the holder of a valid lease may fail a job, or renew or release the lease. The verifier spot-checks
+// values by recomputing them, and quarantines workers that reported a wrong value.
 func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error) {
 	if err := q.admit(w); err != nil {
 		return nil, err
@@ -23,7 +24,7 @@ func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) 
 		}
 		return verdicts, nil
 	}
-	elsewhere, err := q.adopt(ctx, w, batch)
+	elsewhere, err := q.adopt(ctx, w, batch) // for leases unknown here: grants a new lease, or returns a verdict
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +45,7 @@ func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) 
 		return nil, fmt.Errorf("store the report of worker %s: %w", w.Key(), err)
 	}
 	if q.resolveReports(r, effects) {
-		if err := q.verifier.Save(ctx); err != nil { // the worker reports again: the mark must not be lost
+		if err := q.verifier.Save(ctx); err != nil { // the worker reports again: the pending check must be stored
 			return nil, fmt.Errorf("mark a value for recomputation: %w", err)
 		}
 	}
@@ -62,7 +63,6 @@ type reportBatch struct {
 	applied  []lease.Applied // how each such report changed the table
 }
 
-// applyReports applies the reports to the table and collects the facts to commit.
 func (q *Queue) applyReports(w jobs.Worker, batch []jobs.Report) *reportBatch {
 	out := &reportBatch{worker: w.Key(), batch: batch, verdicts: make([]jobs.Verdict, len(batch))}
 	q.mu.Lock()
@@ -78,7 +78,7 @@ func (q *Queue) applyReports(w jobs.Worker, batch []jobs.Report) *reportBatch {
 		}
 		q.meter.iterations.Add(a.Gained)
 		q.verifier.Sample(w.Key(), r, a.From, a.Keep)
-		if a.Waits {
+		if a.Waits { // the job is queued again
 			q.wakeWorkers(1)
 			if r.Kind == jobs.ReportFailure {
 				q.log.Debug("attempt failed; the job will be retried", "worker", w.Key(), "job", r.ID, "err", r.Err)

@@ -12,7 +12,8 @@ import (
 )
 
 // This file names runs and jobs. A job's idempotency key lets a resumed run find the job at the node. The
-// formats are stored and must not change; see TestKeys_matchReleasedFormat.
+// formats are stored and must not change; see TestKeys_matchReleasedFormat. A run is one command over many inputs;
+// its progress is in a journal, a file on this machine. Runs with the same --key share their jobs.
 
 func identity(parts ...string) string {
 	text := make([]byte, 0, 256)
@@ -33,7 +34,7 @@ func (p *plan) runIDAt(node string) string {
 	if p.Placeholder != "" && p.Placeholder != "{}" {
 		parts = append(parts, "\x00placeholder", p.Placeholder)
 	}
-	if p.Frontend != nil {
+	if p.Frontend != nil { // "workmanager parallel"; instance numbers its concurrent invocations
 		parts = append(parts, "\x00frontend", p.Frontend.Variant, strconv.Itoa(p.instance))
 	}
 	if p.Key != "" {
@@ -52,7 +53,7 @@ func (p *plan) runName(random string) string {
 	return random
 }
 
-// runTag returns the name of a run at the node. See jobs.Tags.
+// runTag returns the name of a run at the node: the label or else the jobs' kind (queue name), and a hash.
 func (p *plan) runTag(name string) string {
 	return clipName(cmp.Or(p.Label, p.Kind) + tagSuffix(name))
 }
@@ -60,7 +61,8 @@ func (p *plan) runTag(name string) string {
 func tagSuffix(name string) string { return "~" + identity(name)[:8] }
 
 // jobKey returns the idempotency key of a job. marks describes the attachments. version is the size
-// of an input file and the modification time or, with --key, the SHA-256.
+// of an input file and the modification time or, with --key, the SHA-256. j.occurrence numbers inputs of the
+// same name. A new generation gives a new key, so that an input runs again.
 func jobKey(runName string, j *job, marks, version []string, generation int) string {
 	parts := append([]string{runName, j.name, strconv.Itoa(j.occurrence)}, j.words...)
 	key := "run-" + identity(append(append(parts, marks...), version...)...)

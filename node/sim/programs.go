@@ -28,13 +28,13 @@ type programWorld struct {
 	jobs        []*programJob
 	faultRate   float64 // scales the probability of faults
 	slowBlobs   bool    // blob transfers are always delayed
-	fewJobs     bool    // few jobs, which often fail and are retried, so versions overtake each other
+	fewJobs     bool    // few jobs, which often fail and are retried, so states of one row overtake each other
 	retention   time.Duration
 	floor       time.Time   // the latest agreed retention floor: jobs ended earlier are dropped
 	uploading   *programJob // the job whose blobs a client is uploading
 	cursor      string      // of the client reading results
 	stats       Stats
-	trace       uint64
+	trace       uint64 // FNV hash of the committed rows, to compare runs of one seed
 }
 
 // programJob records what clients were told about a job, for comparison with the nodes.
@@ -43,7 +43,7 @@ type programJob struct {
 	order   jobs.Order
 	inputs  [][]byte // input and attachments
 	unique  [][]byte // blobs unique to this job: two valid outputs and one input
-	ticket  string   // of the latest lease
+	ticket  string   // the token of the latest lease
 	attempt int      // of the latest lease
 
 	seen      bool      // a client has read the result
@@ -54,7 +54,7 @@ type programJob struct {
 	isAcked   bool      // both is valid
 	erased    bool      // a purge was acknowledged as both
 	mayBeLost bool      // the disk with the only copy was lost
-	known     bool      // the surviving node had a row or parked version of the job
+	known     bool      // the surviving node had the job's row, in effect or parked
 }
 
 const sharedBlobs = 24 // number of blobs that jobs share

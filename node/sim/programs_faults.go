@@ -7,7 +7,8 @@ import (
 )
 
 // This file injects faults into the simulation of program jobs: cut links, crashes, lost disks and damaged
-// blobs (inputs and outputs). A node is whole once the node has caught up after a disk fault.
+// blobs (inputs and outputs). A node is whole once the node has caught up after a disk fault. A row is a
+// job's replicated state, and is parked while waiting for blobs. A retired job ended before the retention limit.
 
 func (w *programWorld) toggleLinks(n *programNode) {
 	switch {
@@ -41,7 +42,7 @@ func (w *programWorld) restart(n *programNode) {
 		return
 	}
 	w.tracef("%v starts", n)
-	was := n.shadow
+	was := n.shadow // the rows committed, with all blobs, before the crash
 	n.start()
 	for _, j := range w.jobs {
 		if was[j.id] != nil && n.row(j.id) == nil && !w.isRetired(j) {
@@ -105,7 +106,7 @@ func (w *programWorld) recordDiskFault(n *programNode) {
 		heard := r != nil || p.rows.Parked(j.id)
 		j.known = j.known && heard
 		if n.row(j.id) != nil && (r == nil || r.Job.Missing) {
-			if j.isAcked && !w.isRetired(j) {
+			if j.isAcked && !w.isRetired(j) { // a client was told that both nodes have the job
 				w.violate("loss", j, "acknowledged as both, but lost with the disk of %v", n)
 			}
 			j.mayBeLost, j.known = true, heard
@@ -132,7 +133,7 @@ func (w *programWorld) corruptFile(n *programNode) {
 	} else {
 		n.disk.overwriteBlob(c, w.garble(b))
 	}
-	n.crashIn = 0
+	n.crashIn = 0 // cancels a scheduled crash
 	offer, err := n.rows.Offer(ctx, jobs.Want{ID: r.Job.ID, Sum: c.Sum, Size: c.Size})
 	if err != nil || offer.Body != nil || n.rows.file(c) != nil {
 		w.violate("bytes", w.job(r.Job.ID), "%v keeps or serves a damaged file; error %v", n, err)

@@ -60,7 +60,8 @@ func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 }
 
 // checkAttempts checks that the converged nodes agree on a job's attempts. A jobs.Brief is the
-// replicated description of a program job.
+// replicated description of a program job. Run.Revision counts changes of the lease state, and Run.By is the node
+// that made the last change. A retired job ended before the retention limit.
 func (w *programWorld) checkAttempts(j *programJob, a, b *jobs.Brief) {
 	if a == nil || b == nil {
 		return

@@ -44,8 +44,8 @@ func (v *Verifier) next(ctx context.Context) (*check, error) {
 	return v.pop(), nil
 }
 
-// pop returns the next check, or nil: jobs with conflicting hashes, then results of faulty workers, then
-// samples.
+// pop returns the next check, or nil: jobs with conflicting hashes (disputes), then results of faulty workers
+// (suspects), then randomly chosen reports (samples).
 func (v *Verifier) pop() *check {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -181,7 +181,8 @@ func (c *check) advanceReference() bool {
 	return false
 }
 
-// prepare sets c.stops. It returns false if the job is gone or already verified.
+// prepare sets c.stops. It returns false if the job is gone or already verified. Rungs are the intermediate
+// hashes that the submitter asked to keep; the Ladder is v1, the rungs and the final hash.
 func (v *Verifier) prepare(ctx context.Context, c *check) (bool, error) {
 	var end uint64
 	var stops []uint64
@@ -255,7 +256,7 @@ func (v *Verifier) fingerprintAt(c *check, values []jobs.Value, done uint64) (ui
 }
 
 // mismatches returns the wrong claims, except for claims whose start value was already wrong
-// or was not recomputed.
+// or was not recomputed. A claim covers iterations start (0 if unknown) to at, with a fingerprint of each value.
 func (v *Verifier) mismatches(c *check, values []jobs.Value) []claim {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -291,7 +292,8 @@ func (v *Verifier) finish(ctx context.Context, c *check) error {
 		if s.at == c.iterations {
 			v.Dispute(c.id, s)
 		} else if _, here := v.host.Rollbacks(c.id); s.worker == v.node || !here {
-			// A quarantine will not roll the job back: the built-in worker keeps its leases, or the job has moved to the peer.
+			// Restart the chain from v1. Quarantining (barring) the worker will not do so: this node's built-in
+			// worker keeps its leases, or the job has moved to the peer.
 			v.host.Rollback(ctx, c.id)
 		}
 	} else if err := v.correctJob(ctx, c); err != nil {

@@ -9,7 +9,8 @@ import (
 
 // A node's feed lists the node's job rows in commit order. The peer long-polls the feed from a cursor;
 // the head is the newest position. A peer without a valid cursor backfills the older rows. Blobs (inputs
-// and outputs) are fetched separately. Ended jobs older than the floor are dropped.
+// and outputs) are fetched separately. Ended jobs older than the floor are dropped. A row is a job's
+// replicated state, an LSeq is a feed position, and a parked row is waiting for its blobs.
 
 // Protocol versions. Fields are only ever added, each with a new key and a zero value that
 // preserves the earlier meaning.
@@ -70,7 +71,7 @@ type Hello struct {
 	Features uint64
 	Head     jobs.LSeq
 	Floor    time.Time
-	Promise  time.Time
+	Promise  time.Time // the sender creates no more rows older than this; see FloorRequest
 	Now      time.Time
 	Reset    bool      // the cursor was not valid
 	LiveFrom jobs.LSeq // with Reset: the feed position where the backfill ends and new rows begin
@@ -83,7 +84,7 @@ type Load struct {
 	Waiting   int64     // queued jobs whose home (the node that may lease the job) is this node
 	Remaining jobs.Work // iterations left in the jobs whose home is the node
 	Leased    int64
-	FreeLanes int64
+	FreeLanes int64  // the workers' cores minus their leases
 	Workers   int64  // cores of live workers
 	Rate      int64  // iterations per second of the live workers
 	Done      int64  // jobs completed per 1,000 s
@@ -104,10 +105,10 @@ type Heartbeat struct {
 
 // End closes the reply, and has the requester's new cursor.
 type End struct {
-	At, SeenHead jobs.LSeq
-	BackAt       jobs.LSeq
+	At, SeenHead jobs.LSeq // the position read up to, and the head at that read
+	BackAt       jobs.LSeq // the position that the backfill has reached
 	More         bool
-	RCov         jobs.RSeq
+	RCov         jobs.RSeq // if HasRCov: the requester now has the sender's results up to this result number
 	HasRCov      bool
 	AckToken     uint64 // a request that returns this token was sent after this reply, and so has a current cursor
 }

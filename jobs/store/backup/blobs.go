@@ -26,7 +26,8 @@ import (
 
 // In a backup, the blob files (inputs and outputs) follow the database in ascending order of hash,
 // each after a header with SHA-512 and size. Missing and damaged blobs are left out, and count as lost
-// after a restore. The table names lists the references from jobs to blobs.
+// after a restore. The SQL table "names" lists the references from jobs to blobs. Blobs up to content.SmallBytes
+// are inside the database. The type links holds hard links that keep the files from vanishing during the backup.
 
 const blobHeaderBytes = len(jobs.Value{}) + 8
 
@@ -58,7 +59,7 @@ type hashingWriter struct {
 	size int64
 	buf  []byte
 
-	checkRoom func(n int64) error // see headroomCheck
+	checkRoom func(n int64) error // fails if the disk cannot spare n more bytes
 }
 
 func (s *hashingWriter) Write(p []byte) (int, error) {
