@@ -14,11 +14,8 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
-
-	"workmanager/ec2/awscloud"
 )
 
 // load is the result of a load generator.
@@ -148,80 +145,4 @@ func putLoop(ctx context.Context, host string, raw []byte, end time.Time) (took 
 		took = append(took, time.Since(sent))
 	}
 	return took, failed, nil
-}
-
-// child is a process of this binary under measurement.
-type child struct {
-	cmd *exec.Cmd
-	url string
-}
-
-// spawn starts this binary with args and --listen on a free port, waits for a response, and also
-// returns the start-up time.
-func spawn(ctx context.Context, args ...string) (*child, time.Duration, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, 0, fmt.Errorf("find this binary: %w", err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, 0, fmt.Errorf("find a free port: %w", err)
-	}
-	addr := l.Addr().String()
-	if err := l.Close(); err != nil {
-		return nil, 0, fmt.Errorf("find a free port: %w", err)
-	}
-	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, self, append(args, "--listen", addr)...)
-	cmd.Stderr = &stderr
-	cmd.Env = childEnv()
-	begin := time.Now()
-	if err := cmd.Start(); err != nil {
-		return nil, 0, fmt.Errorf("start %s: %w", strings.Join(args, " "), err)
-	}
-	c := &child{cmd: cmd, url: "http://" + addr}
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for time.Since(begin) < time.Minute {
-		res, err := http.Get(c.url + "/readyz")
-		if err == nil {
-			_ = res.Body.Close()
-			return c, time.Since(begin), nil
-		}
-		select {
-		case <-ctx.Done():
-			return nil, 0, errors.Join(ctx.Err(), c.stop())
-		case <-tick.C:
-		}
-	}
-	return nil, 0, errors.Join(fmt.Errorf("%s did not respond within a minute: %s", strings.Join(args, " "), stderr.Bytes()), c.stop())
-}
-
-// childEnv returns the environment for a child, without this process's WORKMANAGER_ settings.
-func childEnv() []string {
-	others := slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "WORKMANAGER_") })
-	return append(others, "WORKMANAGER_LOG_LEVEL=warn", awscloud.NoMetadata)
-}
-
-// stop interrupts the process and waits.
-func (c *child) stop() error {
-	if err := c.cmd.Process.Signal(os.Interrupt); err != nil {
-		return fmt.Errorf("stop the process under measurement: %w", err)
-	}
-	return c.cmd.Wait()
-}
-
-// resident returns the process's resident memory in bytes, or 0 if unknown.
-func (c *child) resident() int64 {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.cmd.Process.Pid))
-	if err != nil {
-		return 0
-	}
-	for line := range strings.Lines(string(b)) {
-		if f := strings.Fields(line); len(f) == 3 && f[0] == "VmRSS:" {
-			kb, _ := strconv.ParseInt(f[1], 10, 64) // the kernel writes a number
-			return kb << 10
-		}
-	}
-	return 0
 }

@@ -1,5 +1,5 @@
-// Package bench measures a node on this machine, with real processes, sockets and disks, for
-// 'workmanager bench queue'.
+// Package bench measures this machine for 'workmanager bench': the hash kernels, and the queue and
+// program jobs with real processes, sockets and disks.
 package bench
 
 import (
@@ -49,6 +49,8 @@ type Figure struct {
 	Note     string  `json:"note,omitempty"`
 	Baseline string  `json:"baseline,omitempty"`
 	Ratio    float64 `json:"ratio,omitempty"` // to the baseline
+	// IsMissing means that this system cannot measure the figure.
+	IsMissing bool `json:"not_measured,omitempty"`
 }
 
 type queueBench struct {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"time"
 
 	"workmanager/jobs/hashchain"
@@ -47,13 +46,11 @@ func (b *queueBench) remoteOnce(ctx context.Context) (load, error) {
 	if err != nil {
 		return load{}, errors.Join(fmt.Errorf("find this binary: %w", err), n.stop())
 	}
-	w := &child{cmd: exec.CommandContext(ctx, self, "worker", "--name", "bench", "--cores", "1", "--node", n.url)}
-	w.cmd.Env = childEnv()
-	begin := time.Now()
-	if err := w.cmd.Start(); err != nil {
-		return load{}, errors.Join(fmt.Errorf("start a worker: %w", err), n.stop())
+	w, err := start(command(ctx, self, "worker", "--name", "bench", "--cores", "1", "--node", n.url))
+	if err != nil {
+		return load{}, errors.Join(err, n.stop())
 	}
-	took, err := waitCompleted(ctx, n.url, remoteJobs, begin)
+	took, err := waitCompleted(ctx, n.url, remoteJobs, w.begin)
 	return load{Rate: remoteJobs * remoteIterations / took.Seconds()}, errors.Join(err, w.stop(), n.stop())
 }
 

@@ -23,6 +23,7 @@ func (p *program) benchCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			p.benchHashCommand(),
 			p.benchQueueCommand(),
+			p.benchProgramsCommand(),
 			p.benchBareCommand(),
 		},
 	}
@@ -128,15 +129,66 @@ func (p *program) benchQueue(c *cli.Context) error {
 	figures, err := bench.Queue(c.Context, bench.Config{
 		Dir: c.String("dir"), Duration: c.Duration("lasting"), Generator: c.Generic("generator").(*choice).value,
 		Connections: c.Int("connections"), Jobs: c.Int("jobs"), Waiting: c.Int("waiting"), Only: c.StringSlice("only"),
-		OnPart: func(name string) {
-			if screen.IsTerminal(p.stderr) {
-				p.say("measuring %s", name)
-			}
-		},
+		OnPart: p.announcePart,
 	})
 	if err != nil {
 		return err
 	}
+	return p.printFigures(c, figures)
+}
+
+func (p *program) benchProgramsCommand() *cli.Command {
+	description := "Starts runs, nodes and workers as separate processes in a temporary directory, and\n" +
+		"compares them with xargs, and with GNU parallel if that is installed. CPU time includes\n" +
+		"the programs; memory does not. Simulated slots lease jobs over HTTPS and start no\n" +
+		"program. Takes about three minutes. The parts, with their sizes at --scale 1:\n"
+	for _, part := range bench.ProgramParts {
+		description += fmt.Sprintf("\n  %-8s %s", part.Name, part.Summary)
+	}
+	return &cli.Command{
+		Name:        "programs",
+		Usage:       "measure program jobs on this machine, beside xargs",
+		Description: description,
+		Flags: []cli.Flag{
+			&cli.StringSliceFlag{Name: "only", Usage: "measure only `PART`; repeatable"},
+			&cli.Float64Flag{Name: "scale", Usage: "multiply the sizes by `FACTOR`", Value: 1},
+			&cli.StringFlag{Name: "binary", Usage: "measure the build of workmanager in `FILE`", DefaultText: "this one"},
+			&cli.StringFlag{Name: "dir", Usage: "create the files in `DIR`, on the disk to be measured", Value: os.TempDir()},
+			reportFlag(),
+		},
+		Action: withoutArgs(p.benchPrograms),
+	}
+}
+
+func (p *program) benchPrograms(c *cli.Context) error {
+	if scale := c.Float64("scale"); scale <= 0 || scale > bench.MaxScale {
+		return usagef("--scale must be above 0 and at most %d: %g given", bench.MaxScale, scale)
+	}
+	var names []string
+	for _, part := range bench.ProgramParts {
+		names = append(names, part.Name)
+	}
+	for _, name := range c.StringSlice("only") {
+		if !slices.Contains(names, name) {
+			return usagef("--only: unknown part %q; choose from %s", name, strings.Join(names, ", "))
+		}
+	}
+	figures, err := bench.Programs(c.Context, bench.ProgramsConfig{
+		Dir: c.String("dir"), Binary: c.String("binary"), Scale: c.Float64("scale"), Only: c.StringSlice("only"), OnPart: p.announcePart,
+	})
+	if err != nil {
+		return err
+	}
+	return p.printFigures(c, figures)
+}
+
+func (p *program) announcePart(name string) {
+	if screen.IsTerminal(p.stderr) {
+		p.say("measuring %s", name)
+	}
+}
+
+func (p *program) printFigures(c *cli.Context, figures []bench.Figure) error {
 	out := struct {
 		Machine bench.Machine  `json:"machine"`
 		Figures []bench.Figure `json:"figures"`
@@ -153,6 +205,9 @@ func (p *program) benchQueue(c *cli.Context) error {
 			ratio = fmt.Sprintf("%.2f of %s", f.Ratio, f.Baseline)
 		}
 		rows[i] = []any{f.Name, fmt.Sprintf("%.4g", f.Value), f.Unit, f.Note, ratio}
+		if f.IsMissing {
+			rows[i][1], rows[i][2] = "not measured", ""
+		}
 	}
 	return p.printTable([]string{"NAME", "VALUE", "UNIT", "METHOD", "RATIO"}, rows)
 }

@@ -122,7 +122,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 		"quarantine": {"nothing", exitUsage}, "quarantine ls": {"", 0}, "quarantine add": {"w9 --reason test", 0}, "quarantine lift": {"w9", 0},
 		"program": {"nothing", exitUsage}, "program ls": {"", 0}, "program add": {"x ./nosuch", exitUsage}, "program rm": {"", exitUsage},
 		"token": {"nothing", exitUsage}, "token create": {"--keys keys --name x", 0}, "token ls": {"--keys keys", 0}, "token revoke": {"--keys keys nosuch", exitNotFound},
-		"bench": {"nothing", exitUsage}, "bench hash": {"--repetitions 1", 0}, "bench queue": {"--only waiting --waiting 1", 0},
+		"bench": {"nothing", exitUsage}, "bench hash": {"--repetitions 1", 0}, "bench queue": {"--only waiting --waiting 1", 0}, "bench programs": {"--only backlog --scale 0.001", 0},
 		"demo": {"--jobs 19", exitUsage}, "simulate": {"--runs 2 --steps 50", 0}, "simulate fleet": {"--drain-time 0s", exitUsage},
 		"backup": {"--data-dir data --out copy", 0}, "backup verify": {"copy", 0}, "restore": {"copy --data-dir restored", 0},
 		"doctor": {"", 0}, "help": {"examples", 0}, "version": {"", 0},

@@ -1,0 +1,79 @@
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/bench"
+)
+
+func TestBenchPrograms_measuresEveryPart(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	dir := t.TempDir()
+	p := launch(t, "bench", binary, "bench", "programs", "--scale", "0.002", "--dir", dir, "-o", "json")
+	if code := p.wait(10 * time.Minute); code != 0 {
+		t.Fatalf("exit code %d", code)
+	}
+	var report struct{ Figures []bench.Figure }
+	if err := json.Unmarshal([]byte(p.out.String()), &report); err != nil {
+		t.Fatal(err)
+	}
+	parts := map[string]bool{}
+	for _, f := range report.Figures {
+		part, _, _ := strings.Cut(f.Name, ":")
+		parts[part] = true
+		if f.Unit == "ms CPU/job" && f.Value <= 0 || f.Name == "stdin: received by the worker" && f.Value < 1 {
+			t.Errorf("%s is %v %s", f.Name, f.Value, f.Unit)
+		}
+	}
+	for _, part := range bench.ProgramParts {
+		if !parts[part.Name] {
+			t.Errorf("no figure for the part %s", part.Name)
+		}
+	}
+	checkBenchLeftNothing(t, dir)
+}
+
+func TestBenchPrograms_interruptEndsAllProcesses(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	dir := t.TempDir()
+	p := launch(t, "bench", binary, "bench", "programs", "--scale", "0.02", "--only", "slots", "--only", "wide", "--dir", dir)
+	poll(t, time.Minute, "a node and a run", func() string {
+		if len(processesIn(dir)) < 2 {
+			return "fewer than two processes"
+		}
+		return ""
+	})
+	p.signal(syscall.SIGINT)
+	if code := p.wait(time.Minute); code != 130 {
+		t.Errorf("exit code %d, want 130", code)
+	}
+	checkBenchLeftNothing(t, dir)
+}
+
+func checkBenchLeftNothing(t *testing.T, dir string) {
+	t.Helper()
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("files left: %v, %v", left, err)
+	}
+	poll(t, time.Minute, "the end of all processes", func() string { return strings.Join(processesIn(dir), ", ") })
+}
+
+// processesIn lists the processes whose working directory is below dir.
+func processesIn(dir string) (found []string) {
+	links, _ := filepath.Glob("/proc/[0-9]*/cwd") // the pattern is valid
+	for _, link := range links {
+		if cwd, err := os.Readlink(link); err == nil && strings.HasPrefix(cwd, dir+"/") {
+			found = append(found, filepath.Dir(link))
+		}
+	}
+	return found
+}
