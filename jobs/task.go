@@ -394,6 +394,8 @@ type LeaseQuery struct {
 	Worker string   // "" if the worker has no name
 	TTL    time.Duration
 	Wait   time.Duration
+	// Max is the number of jobs wanted; 0 means 1. Each job fits Has on its own.
+	Max int
 	// Unconfined is why the worker runs registered programs without a sandbox, or "".
 	Unconfined string
 }

@@ -62,6 +62,22 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 	}
 }
 
+// LeaseMany leases up to q.Max program jobs in one commit, waiting up to q.Wait for the first. Each lease
+// has the job's action.
+func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) (leases []jobs.TaskLease, err error) {
+	for len(leases) < max(q.Max, 1) {
+		l, err := t.Lease(ctx, q)
+		if l == nil {
+			if len(leases) > 0 {
+				err = nil
+			}
+			return leases, err
+		}
+		leases, q.Wait = append(leases, *l), 0
+	}
+	return leases, nil
+}
+
 // LeaseJob leases one job to the job's submitter: a "workmanager run" that executes the job itself.
 func (t *Tasks) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
 	v, err := t.cfg.Commit.Job(ctx, id)
