@@ -186,7 +186,7 @@ func (s *Blobs) isReferenced(sum jobs.Value) (bool, error) {
 		return true, nil
 	}
 	var one int
-	err := s.read.QueryRowContext(context.Background(), isReferencedSQL, sum[:]).Scan(&one)
+	err := s.lookup(context.Background(), isReferencedSQL, sum[:]).Scan(&one)
 	if err == sql.ErrNoRows {
 		return false, nil
 	}

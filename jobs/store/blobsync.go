@@ -32,7 +32,7 @@ func (s *Replica) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, job
 	if l == nil {
 		return nil, jobs.Content{}, nil
 	}
-	r, _, err := scanParked(s.read.QueryRowContext(ctx, parkedSQL, id[:]))
+	r, _, err := scanParked(s.lookup(ctx, parkedSQL, id[:]))
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil, jobs.Content{}, nil
 	}

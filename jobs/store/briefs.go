@@ -1,9 +1,9 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,7 +17,7 @@ import (
 // command and input hashes) and attempts, and together with the job's small blobs. This file attaches
 // briefs to outgoing rows and stores incoming briefs as tasks, the program jobs' rows in the table tasks.
 
-const briefSQL = `SELECT ` + taskColumns + `, a.action, iif(t.phase = 1, NULL, a.stderr) FROM tasks AS t JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
+const briefSQL = `SELECT a.action, iif(t.phase = 1, NULL, a.stderr), ` + taskColumns + ` FROM tasks AS t JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
 // maxSmallBytes bounds the small blobs sent with one row. The peer fetches the rest.
 const maxSmallBytes = 8 * content.SmallBytes
@@ -28,16 +28,24 @@ func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner
 		return nil
 	}
 	var action, stderr []byte
-	t, err := scanTask(scanMore{scanMore{query(briefSQL, n), &stderr}, &action})
-	if err == sql.ErrNoRows {
+	t, err := scanTask(query(briefSQL, n), &action, &stderr)
+	switch {
+	case err == sql.ErrNoRows:
 		return nil
+	case err != nil:
+		return wrap(readingBrief, err)
 	}
-	if err == nil {
-		t.Action = action
-		r.Brief = t.Brief(s.LeaseTime())
-		r.Brief.Stderr = stderr
-		err = r.Brief.Read()
-	}
+	t.Action = action
+	return s.setBrief(r, &t.Task, stderr, query)
+}
+
+const readingBrief = "read a program job for replication"
+
+// setBrief is addBrief for a task that was read with its action.
+func (s *core) setBrief(r *jobs.Row, t *jobs.Task, stderr []byte, query func(string, ...any) scanner) error {
+	r.Brief = t.Brief(s.LeaseTime())
+	r.Brief.Stderr = stderr
+	err := r.Brief.Read()
 	left := int64(maxSmallBytes)
 	for _, c := range r.Contents() {
 		if err != nil || c.Size > min(content.SmallBytes, left) {
@@ -50,10 +58,7 @@ func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner
 		}
 		r.Small, left = append(r.Small, b), left-c.Size
 	}
-	if err != nil {
-		return fmt.Errorf("read a program job for replication: %w", err)
-	}
-	return nil
+	return wrap(readingBrief, err)
 }
 
 // paired reports whether the node has a peer. Only then are briefs prepared; a new peer reads from the
@@ -62,11 +67,23 @@ func (w *writer) paired() bool { return w.reading.Peer != "" }
 
 // withBrief returns a row with the brief attached.
 func (w *writer) withBrief(r *row) (jobs.Row, error) {
-	if r.job.Kind == "" || !w.paired() {
-		return r.wire(), nil
-	}
 	out := r.wire()
-	err := w.s.addBrief(&out, r.n, w.once.row)
+	if r.job.Kind == "" || r.job.Purged || !w.paired() {
+		return out, nil
+	}
+	c, err := w.loadTask(r.n)
+	if c == nil {
+		return out, wrap(readingBrief, err)
+	}
+	t := c.Task
+	var stderr []byte
+	if t.Action, err = w.actionOf(c); err == nil && c.hasStderr && c.Phase != jobs.Leased {
+		err = w.once.scan(&stderr, stderrSQL, r.n)
+	}
+	if err != nil {
+		return out, wrap(readingBrief, err)
+	}
+	err = w.s.setBrief(&out, &t, stderr, w.once.row)
 	return out, err
 }
 
@@ -93,8 +110,19 @@ func (s *Replica) addBriefs(ctx context.Context, tx *sql.Tx, rows []jobs.Row, ns
 	return len(rows), nil
 }
 
+// queryIn returns a function that reads a row in tx, and prepares each query once.
 func queryIn(ctx context.Context, tx *sql.Tx) func(string, ...any) scanner {
-	return func(q string, args ...any) scanner { return tx.QueryRowContext(ctx, q, args...) }
+	stmts := map[string]*sql.Stmt{} // closed with tx
+	return func(query string, args ...any) scanner {
+		if stmts[query] == nil {
+			stmt, err := tx.PrepareContext(ctx, query) //nolint:sqlclosecheck // see above
+			if err != nil {
+				return failedRow{err}
+			}
+			stmts[query] = stmt
+		}
+		return stmts[query].QueryRow(args...)
+	}
 }
 
 // Version returns a job's row with the brief attached, or nil if no row is applied yet (see
@@ -140,11 +168,11 @@ func (w *writer) replicateTasks() error {
 		return nil
 	}
 	for _, n := range slices.Sorted(maps.Keys(w.unreplicated)) {
-		r, err := scanRow(w.once.row(rowByNSQL, n))
-		if err == nil {
+		r, found, err := w.get(w.tasks.byN[n].id)
+		if found && r.n == n {
 			err = w.put(r, &row{job: r.job, n: r.n, ext: r.ext}, false)
 		}
-		if err != nil && err != sql.ErrNoRows {
+		if err != nil {
 			return err
 		}
 	}
@@ -203,7 +231,7 @@ func (w *writer) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
 	if r.Job.Rank == jobs.Completed && was.Rank != jobs.Completed {
 		w.recordPeerDuration(r)
 		if t.Output.Size > 0 {
-			t.output = r.Job.Result[:]
+			t.output = bytes.Clone(r.Job.Result[:])
 		}
 		for _, c := range r.Contents() {
 			if err := w.addRef(t.n, asOutput, t.owner, c); err != nil {
@@ -211,17 +239,17 @@ func (w *writer) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error {
 			}
 		}
 	}
-	if err := w.saveStderr(t.n, r.Brief); err != nil {
+	if err := w.receiveStderr(t.n, r.Brief); err != nil {
 		return err
 	}
 	return w.saveTask(t)
 }
 
-func (w *writer) saveStderr(n int64, b *jobs.Brief) error {
+func (w *writer) receiveStderr(n int64, b *jobs.Brief) error {
 	if len(b.Stderr) == 0 {
 		return nil
 	}
-	return w.once.exec(stderrSQL, b.Stderr, n)
+	return w.saveStderr(n, b.Stderr)
 }
 
 // recordPeerDuration records the duration of a replicated job's last attempt, if it succeeded.
@@ -284,25 +312,16 @@ func (w *writer) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	if completed && !j.Expired {
 		t.Due = w.keepUntil(j.DoneAt)
 	}
-	info, err := json.Marshal(t)
-	if err != nil {
-		return fmt.Errorf("encode a program job: %w", err)
-	}
 	input, files, err := b.Sums()
 	if err != nil {
 		return err
 	}
-	output, size := []byte(nil), int64(0)
+	c := &cachedTask{id: j.ID, taskRow: taskRow{Task: t, n: n, kind: j.Kind, owner: j.Owner, priority: int(j.Priority), input: input, files: files}}
+	c.Input.Size, c.Output.Size = b.Input, 0
 	if completed {
-		output, size = j.Result[:], b.Output
+		c.output, c.Output.Size = bytes.Clone(j.Result[:]), b.Output
 	}
-	if err := w.once.exec(`
-INSERT INTO tasks (n, kind, owner, priority, phase, due, attempt, input, input_size, output, output_size, files, class, memory, info)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`, n, j.Kind, textIf(j.Owner != "", j.Owner), int64(j.Priority), int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)),
-		t.Attempt, blobIf(input != nil, input), b.Input, blobIf(output != nil, output), size, blobIf(files != nil, files), int64(b.Needs.Class()), b.Needs.Memory, string(info)); err != nil {
-		return err
-	}
-	if _, err := w.stmts.insertAction.ExecContext(context.Background(), n, b.Action); err != nil {
+	if err := w.insertTask(c, b.Action); err != nil {
 		return err
 	}
 	if input != nil || files != nil {
@@ -317,8 +336,5 @@ VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`, n, j.Kind, textIf(j.Owner
 			return err
 		}
 	}
-	if t.Phase == jobs.Ready {
-		w.readyKinds[readyKind{j.Kind, j.Owner}] = true
-	}
-	return w.saveStderr(n, b)
+	return w.receiveStderr(n, b)
 }

@@ -35,7 +35,7 @@ func (s *Leases) ExpireLeases(ctx context.Context, now time.Time) error {
 		return err
 	}
 	var found bool
-	err := s.read.QueryRowContext(ctx, hasDeadlineSQL, s.deadlinesFrom.Load(), micros(now), micros(now.Add(-maxRescan))).Scan(&found)
+	err := s.lookup(ctx, hasDeadlineSQL, s.deadlinesFrom.Load(), micros(now), micros(now.Add(-maxRescan))).Scan(&found)
 	if err != nil || !found {
 		return s.readError("look for expired leases", err)
 	}
@@ -71,7 +71,7 @@ func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
 		return err
 	}
 	var found bool
-	if err := s.read.QueryRowContext(ctx, hasOldBlobSQL, micros(now), 1).Scan(&found); err != nil || !found {
+	if err := s.lookup(ctx, hasOldBlobSQL, micros(now), 1).Scan(&found); err != nil || !found {
 		return s.readError("look for expired outputs", err)
 	}
 	return s.changeDue(ctx, (*writer).expireBlobs, oldBlobsSQL, micros(now))
@@ -132,7 +132,10 @@ func (s *Leases) changeDue(ctx context.Context, change func(*writer, *taskRow) e
 }
 
 func (w *writer) queryTasks(query string, args ...any) (tasks []taskRow, _ error) {
-	return sqlrows.Collect(context.Background(), w.conn.QueryContext, query, scanTask, args...)
+	if err := w.flushTasks(); err != nil {
+		return nil, err
+	}
+	return sqlrows.Collect(context.Background(), w.conn.QueryContext, query, func(r scanner) (taskRow, error) { return scanTask(r) }, args...)
 }
 
 // AlignLeases moves LeaseTime and all deadlines by as much as the wall clock has jumped, and returns

@@ -87,7 +87,7 @@ func (w *writer) expire(before time.Time) (int, error) {
 		}
 	}
 	for _, n := range gone {
-		if _, err := w.conn.ExecContext(ctx, dropSQL, n); err != nil {
+		if err := w.once.exec(dropSQL, n); err != nil {
 			return 0, err
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -135,17 +134,27 @@ func (s *TaskTable) LeasedKinds(ctx context.Context) (map[string]int64, error) {
 	return out, s.readError("count leased program jobs", err)
 }
 
+const tasksPerQuery = 16
+
+var tasksSQL = `SELECT j.id, ` + taskColumns + ` FROM jobs AS j JOIN tasks AS t ON t.n = j.n WHERE j.id IN (` + repeat(tasksPerQuery, "?") + `)`
+
 // Tasks returns the tasks of the program jobs among ids.
 func (s *TaskTable) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.Task, error) {
 	out := make(map[jobs.ID]jobs.Task, len(ids))
-	for some := range slices.Chunk(ids, 100) {
-		args := make([]any, len(some))
-		for i := range some {
-			args[i] = some[i][:]
+	var uncached []any
+	for i := range ids {
+		if l := s.leased.get(ids[i]); l != nil {
+			out[ids[i]] = l.task.Task
+		} else {
+			uncached = append(uncached, ids[i][:])
 		}
-		err := s.eachRow(ctx, `SELECT j.id, `+taskColumns+` FROM jobs AS j JOIN tasks AS t ON t.n = j.n WHERE j.id IN (?`+strings.Repeat(", ?", len(some)-1)+`)`, func(r scanner) error {
-			j, err := scanReadyJob(r)
-			out[j.id] = j.Task
+	}
+	for some := range slices.Chunk(uncached, tasksPerQuery) {
+		args := make([]any, tasksPerQuery) // NULL matches no job
+		copy(args, some)
+		err := sqlrows.Each(ctx, s.shortQuery, tasksSQL, func(r scanner) error {
+			id, t, err := scanTaskWithID(r)
+			out[id] = t.Task
 			return err
 		}, args...)
 		if err != nil {
@@ -191,10 +200,10 @@ SELECT min((SELECT created_at FROM tasks WHERE phase = 0 AND kind = ?1 AND class
 // OldestTask returns when the kind's oldest ready job was submitted, or the zero time. The cost does
 // not depend on the number of jobs.
 func (s *TaskTable) OldestTask(ctx context.Context, kind string) (oldest time.Time, err error) {
-	classes, err := s.readyOf(ctx, &jobs.LeaseQuery{Kind: kind}, 1)
+	classes, err := s.readyNeeds(ctx, kind)
 	for i := 0; i < len(classes) && err == nil; i++ {
 		var us sql.NullInt64
-		err = s.readError("read the oldest program job", s.read.QueryRowContext(ctx, oldestTaskSQL, kind, int64(classes[i].Needs.Class()), jobs.MaxPriority).Scan(&us))
+		err = s.readError("read the oldest program job", s.read.QueryRowContext(ctx, oldestTaskSQL, kind, int64(classes[i].Class()), jobs.MaxPriority).Scan(&us))
 		if at := instant(us.Int64); us.Valid && (oldest.IsZero() || at.Before(oldest)) {
 			oldest = at
 		}
@@ -259,10 +268,10 @@ const (
 // QueuedOf splits the kind's waiting jobs, whose total the caller knows, by resource class. Classes
 // larger than maxCounted share the remainder equally.
 func (s *TaskTable) QueuedOf(ctx context.Context, kind string, waiting int64) (out []jobs.QueuedJobs, err error) {
-	first, err := s.readyOf(ctx, &jobs.LeaseQuery{Kind: kind}, 1)
+	first, err := s.readyNeeds(ctx, kind)
 	var large []int
 	for i := 0; i < len(first) && err == nil; i++ {
-		q := jobs.QueuedJobs{Needs: first[i].Needs}
+		q := jobs.QueuedJobs{Needs: first[i]}
 		err = s.readError("count queued program jobs", s.read.QueryRowContext(ctx, countedSQL, kind, int64(q.Needs.Class()), maxCounted).Scan(&q.Count))
 		if out, waiting = append(out, q), waiting-q.Count; q.Count == maxCounted {
 			large = append(large, i)

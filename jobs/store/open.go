@@ -151,7 +151,7 @@ func (s *Store) open(ctx context.Context) error {
 	}
 	s.read.SetMaxOpenConns(readers)
 	s.read.SetMaxIdleConns(readers)
-	if s.get, err = s.read.PrepareContext(ctx, getSQL); err != nil {
+	if _, err := s.prepared(getSQL); err != nil {
 		return damaged(path, err)
 	}
 	s.publish()
@@ -346,8 +346,8 @@ func (s *Store) Close() error {
 
 func (s *Store) closeFiles() error {
 	var errs []error
-	if s.get != nil {
-		errs = append(errs, s.get.Close())
+	for _, stmt := range s.reads.Range {
+		errs = append(errs, stmt.(*sql.Stmt).Close())
 	}
 	if s.read != nil {
 		errs = append(errs, s.read.Close())

@@ -69,7 +69,7 @@ func TestPlans(t *testing.T) {
 		"drop_doubt":      {dropDoubtSQL, "SEARCH doubts USING PRIMARY KEY (id=?)"},
 		"drop_quarantine": {dropQuarantineSQL, "SEARCH quarantines USING PRIMARY KEY (worker=? AND inside=?)"},
 
-		"task":          {taskSQL, "SEARCH t USING INTEGER PRIMARY KEY (rowid=?)"},
+		"task":          {taskSQL, "SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN; SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
 		"task_by_id":    {taskByIDSQL, "SEARCH j USING COVERING INDEX sqlite_autoindex_jobs_1 (id=?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?)"},
 		"ready":         {readySQL(readyOfKind), "SEARCH t USING INDEX tasks_ready (kind=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
 		"ready_owned":   {readySQL(readyOfOwner), "SEARCH t USING INDEX tasks_ready_owner (owner=? AND kind=? AND class=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},

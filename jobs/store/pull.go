@@ -225,7 +225,7 @@ func (s *ResultQueue) pulled(ctx context.Context, hash []byte) ([]jobs.Result, e
 	}
 	out := []jobs.Result{}
 	for ; len(ids) >= 16; ids = ids[16:] {
-		r, err := scanRow(s.get.QueryRowContext(ctx, ids[:16]))
+		r, err := scanRow(s.lookup(ctx, getSQL, ids[:16]))
 		if err == sql.ErrNoRows || err == nil && r.job.Purged {
 			continue
 		}

@@ -152,7 +152,7 @@ func (s *ResultQueue) ResultsOf(ctx context.Context, ids []jobs.ID) (out []jobs.
 	}
 	out, whole = make([]jobs.Result, 0, len(ids)), true
 	for _, id := range ids {
-		r, err := scanRow(s.get.QueryRowContext(ctx, id[:]))
+		r, err := scanRow(s.lookup(ctx, getSQL, id[:]))
 		switch {
 		case err == sql.ErrNoRows || err == nil && r.job.Rank != jobs.Completed && !r.job.Purged:
 			whole = false

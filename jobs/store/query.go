@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -17,6 +18,41 @@ func (s *core) query(ctx context.Context, q string, args ...any) (*sql.Rows, err
 		return nil, err
 	}
 	return s.read.QueryContext(ctx, q, args...) //nolint:sqlclosecheck // sqlrows closes it
+}
+
+// prepared returns the statement of a query on the pool. There must be few such queries.
+func (s *core) prepared(query string) (*sql.Stmt, error) {
+	if stmt, ok := s.reads.Load(query); ok {
+		return stmt.(*sql.Stmt), nil
+	}
+	fresh, err := s.read.Prepare(query)
+	if err != nil {
+		return nil, err
+	}
+	stmt, isDuplicate := s.reads.LoadOrStore(query, fresh)
+	if isDuplicate {
+		err = fresh.Close()
+	}
+	return stmt.(*sql.Stmt), err
+}
+
+// shortQuery is query for a frequent read of a few rows, which costs less than parsing the SQL or starting
+// the goroutines that watch a context. The statement is prepared once, and ctx is checked only at the start.
+func (s *core) shortQuery(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+	stmt, err := s.prepared(query)
+	if err = cmp.Or(s.Err(), ctx.Err(), err); err != nil {
+		return nil, err
+	}
+	return stmt.Query(args...) //nolint:sqlclosecheck // sqlrows closes it
+}
+
+// lookup is shortQuery for a single row.
+func (s *core) lookup(ctx context.Context, query string, args ...any) scanner {
+	stmt, err := s.prepared(query)
+	if err = cmp.Or(ctx.Err(), err); err != nil {
+		return failedRow{err}
+	}
+	return stmt.QueryRow(args...)
 }
 
 // eachRow calls f for each row of a query on the pool.

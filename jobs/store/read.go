@@ -25,7 +25,10 @@ func (s *core) row(ctx context.Context, id jobs.ID) (row, bool, error) {
 	if err := s.Err(); err != nil {
 		return row{}, false, err
 	}
-	r, err := scanRow(s.get.QueryRowContext(ctx, id[:]))
+	if l := s.leased.get(id); l != nil {
+		return l.row, true, nil
+	}
+	r, err := scanRow(s.lookup(ctx, getSQL, id[:]))
 	if err == sql.ErrNoRows {
 		return row{}, false, nil
 	}
@@ -141,7 +144,7 @@ func (s *JobTable) Oldest(ctx context.Context, home string) (time.Time, error) {
 	var oldest time.Time
 	for p := range jobs.MaxPriority + 1 {
 		var us int64
-		err := s.read.QueryRowContext(ctx, oldestOpenSQL, home, p).Scan(&us)
+		err := s.lookup(ctx, oldestOpenSQL, home, p).Scan(&us)
 		if err == sql.ErrNoRows {
 			continue
 		}

@@ -123,9 +123,9 @@ type statements struct {
 	receivePlain8           *sql.Stmt
 	saveReading             *sql.Stmt
 	lastPair, savePair      *sql.Stmt
-	task, updateTask        *sql.Stmt
-	insertTask              *sql.Stmt
-	insertAction, owns      *sql.Stmt
+	updateLease, updateTask *sql.Stmt
+	insertTask, owns        *sql.Stmt
+	renumber                *sql.Stmt
 }
 
 // prepare prepares every statement once.
@@ -144,8 +144,8 @@ func (w *writer) prepare(ctx context.Context) error {
 		{&w.stmts.receive, receiveSQL(1)}, {&w.stmts.receive8, receiveSQL(insertRows)},
 		{&w.stmts.receivePlain, receivePlainSQL(1)}, {&w.stmts.receivePlain8, receivePlainSQL(insertRows)},
 		{&w.stmts.saveReading, saveReadingSQL}, {&w.stmts.lastPair, lastPairSQL}, {&w.stmts.savePair, savePairSQL},
-		{&w.stmts.task, taskSQL}, {&w.stmts.updateTask, updateTaskSQL}, {&w.stmts.insertTask, insertTaskSQL}, {&w.stmts.insertAction, insertActionSQL},
-		{&w.stmts.owns, ownsSQL},
+		{&w.stmts.updateLease, updateLeaseSQL}, {&w.stmts.updateTask, updateTaskSQL}, {&w.stmts.insertTask, insertTaskSQL},
+		{&w.stmts.owns, ownsSQL}, {&w.stmts.renumber, renumberSQL},
 	} {
 		stmt, err := w.conn.PrepareContext(ctx, p.sql)
 		if err != nil {
@@ -195,6 +195,9 @@ UPDATE OR ROLLBACK jobs SET rank = ?, result = ?, err = ?, verified = ?, done_at
   owner = ?, restarts = ?, retries = ?, kind = ?, mark = ?
 WHERE n = ? AND lseq = ?`
 
+// renumberSQL moves an unchanged row to the end of the feed, and rewrites no other index.
+const renumberSQL = `UPDATE OR ROLLBACK jobs SET lseq = ?, via = ?, rhash = ? WHERE n = ? AND lseq = ?`
+
 // change applies a fact to the row of id. It returns the row after it, whether
 // there is one, and whether the fact changed it.
 func (w *writer) change(id jobs.ID, fact func(jobs.Job) (jobs.Job, bool)) (r row, found, changed bool, err error) {
@@ -240,6 +243,8 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	}
 	var err error
 	switch {
+	case now.Kind != "" && now.Rank == jobs.Open && *now == *was && bytes.Equal(old.ext, r.ext): // only the task has changed
+		err = w.exec(w.stmts.renumber, 1, int64(r.lseq), blobIf(r.via != jobs.ID{}, r.via[:]), now.Hash(), r.n, int64(old.lseq))
 	case !isCompletion(&old, r):
 		err = w.update(old.lseq, *r, sameCreation(&old, r))
 	case w.defersEnds:

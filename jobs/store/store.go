@@ -58,7 +58,7 @@ type core struct {
 	boot   jobs.ID
 	chain  jobs.BootChain
 	read   *sql.DB
-	get    *sql.Stmt // getSQL, prepared because parsing takes longer than executing
+	reads  sync.Map // the *sql.Stmt of each short query
 	disk   diskWatch
 	clock  leaseClock
 	timing timing
@@ -90,6 +90,7 @@ type core struct {
 	floor, promise  atomic.Int64 // the agreed retention limit and this node's offer, in microseconds
 	registryVersion atomic.Int64 // incremented when registry rows change, and at the start if any exist
 	parked          parkedIndex
+	leased          leaseCache
 }
 
 // JobTable inserts, changes, lists and expires the rows of jobs.

@@ -2,7 +2,7 @@ package store
 
 import (
 	"database/sql"
-	"strings"
+	"unicode/utf8"
 
 	"workmanager/jobs"
 )
@@ -16,13 +16,11 @@ const (
 	maxErrors   = 100
 	otherErrors = "other errors"
 
-	sameRun      = `owner = ?1 AND run = ?2 AND label = ?3 AND kind = ?4 AND rank = ?5`
-	tallySQL     = `SELECT id FROM tallies WHERE ` + sameRun + ` AND error = ?6`
-	errorsSQL    = `SELECT count(*) FROM tallies WHERE ` + sameRun
-	newTallySQL  = `INSERT INTO tallies (owner, run, label, kind, rank, error, began_at, first_at, last_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8) RETURNING id`
-	addTallySQL  = `UPDATE tallies SET jobs = jobs + ?2, bytes = bytes + ?3, began_at = min(began_at, coalesce(?4, began_at)), last_at = max(last_at, ?5) WHERE id = ?1 RETURNING jobs`
-	retallySQL   = `UPDATE tasks SET tally = ?, created_at = ?, name = ? WHERE n = ?`
-	moveTallySQL = `UPDATE tasks SET tally = ? WHERE n = ?`
+	sameRun     = `owner = ?1 AND run = ?2 AND label = ?3 AND kind = ?4 AND rank = ?5`
+	tallySQL    = `SELECT id FROM tallies WHERE ` + sameRun + ` AND error = ?6`
+	errorsSQL   = `SELECT count(*) FROM tallies WHERE ` + sameRun
+	newTallySQL = `INSERT INTO tallies (owner, run, label, kind, rank, error, began_at, first_at, last_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8) RETURNING id`
+	addTallySQL = `UPDATE tallies SET jobs = jobs + ?2, bytes = bytes + ?3, began_at = min(began_at, coalesce(?4, began_at)), last_at = max(last_at, ?5) WHERE id = ?1 RETURNING jobs`
 )
 
 type tallyKey struct {
@@ -64,7 +62,12 @@ func (w *writer) enterTally(j *jobs.Job, t *jobs.Task) (int64, error) {
 }
 
 // asStored replaces invalid UTF-8 as a JSON round trip does.
-func asStored(s string) string { return strings.Map(func(r rune) rune { return r }, s) }
+func asStored(s string) string {
+	if utf8.ValidString(s) {
+		return s
+	}
+	return string([]rune(s))
+}
 
 func (w *writer) tallyOf(k tallyKey, began, at int64) (id int64, err error) {
 	if id, known := w.tallies.ids[k]; known {
@@ -97,23 +100,24 @@ func (w *writer) leaveTally(t *taskRow, bytes int64) {
 
 // retally moves row n to the tally for the job's new state.
 func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
-	t, found, err := w.taskOf(n)
-	if err != nil || !found {
+	t, err := w.loadTask(n)
+	if t == nil {
 		return err
 	}
 	counted := int64(0)
 	if was == jobs.Completed {
 		counted = t.Output.Size
 	}
-	w.leaveTally(&t, counted)
+	w.leaveTally(&t.taskRow, counted)
 	id, err := w.enterTally(now, &t.Task)
 	if err != nil || id == t.tally {
 		return err
 	}
-	if t.tally != 0 && w.changingTask != nil { // a report never changes the name, so skip the name index
-		return w.once.exec(moveTallySQL, id, n)
+	t.tally, t.unsaved = id, t.unsaved|taskChanged
+	if created := micros(now.CreatedAt); created != t.created || t.Name != t.name {
+		t.created, t.name, t.unsaved = created, t.Name, t.unsaved|nameChanged
 	}
-	return w.once.exec(retallySQL, id, micros(now.CreatedAt), t.Name, n)
+	return nil
 }
 
 // saveTallies writes the counters, and drops tallies without jobs.

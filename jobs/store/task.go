@@ -41,36 +41,32 @@ const sumBytes = len(jobs.Value{})
 
 const (
 	taskColumns = `t.n, t.kind, t.owner, t.priority, t.phase, t.due, t.attempt, t.input, t.input_size, t.output, t.output_size, t.files, t.info, t.tally`
-
-	taskSQL       = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.n = ?`
-	insertTaskSQL = `
-INSERT INTO tasks (n, kind, owner, priority, phase, due, attempt, input, input_size, output_size, files, class, memory, info, tally, created_at, name)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?, ?, ?, ?, ?, ?, ?)`
-	updateTaskSQL = `UPDATE tasks SET phase = ?, due = ?, attempt = ?, output = ?, output_size = ?, class = ?, memory = ?, info = ? WHERE n = ?`
-
-	insertActionSQL = `INSERT INTO actions (n, action) VALUES (?, ?)`
-	stderrSQL       = `UPDATE actions SET stderr = ? WHERE n = ?`
-	actionSQL       = `SELECT action FROM actions WHERE n = ?`
-
-	rowByNSQL = `SELECT ` + rowColumns + ` FROM jobs WHERE n = ?`
+	rowByNSQL   = `SELECT ` + rowColumns + ` FROM jobs WHERE n = ?`
 )
 
-func scanTask(r scanner) (taskRow, error) {
+// scanTask reads taskColumns. If other columns precede taskColumns, they are scanned into first.
+func scanTask(r scanner, first ...any) (taskRow, error) {
 	var t taskRow
 	var owner sql.NullString
 	var due sql.NullInt64
 	var info []byte
-	if err := r.Scan(&t.n, &t.kind, &owner, &t.priority, &t.Phase, &due, &t.Attempt, &t.input, &t.Input.Size, &t.output, &t.Output.Size, &t.files, &info, &t.tally); err != nil {
+	if err := r.Scan(append(first, &t.n, &t.kind, &owner, &t.priority, &t.Phase, &due, &t.Attempt, &t.input, &t.Input.Size, &t.output, &t.Output.Size, &t.files, &info, &t.tally)...); err != nil {
 		return taskRow{}, err
 	}
 	if err := json.Unmarshal(info, &t.Task); err != nil {
 		return taskRow{}, fmt.Errorf("decode a program job: %w", err)
 	}
 	t.owner, t.Due = owner.String, instant(due.Int64)
-	t.Input.Sum, t.Output.Sum = jobs.EmptyContent.Sum, jobs.EmptyContent.Sum
-	copy(t.Input.Sum[:], t.input)
-	copy(t.Output.Sum[:], t.output)
+	t.normalize()
 	return t, nil
+}
+
+// scanTaskWithID reads a job's ID and taskColumns.
+func scanTaskWithID(r scanner) (id jobs.ID, t taskRow, err error) {
+	var b []byte
+	t, err = scanTask(scanFirst{r, &b})
+	copy(id[:], b)
+	return id, t, err
 }
 
 // Task returns a program job's task, without the action, or false for a hash job or a purged job.
@@ -85,7 +81,10 @@ func (s *core) task(ctx context.Context, id jobs.ID) (taskRow, bool, error) {
 	if err := s.Err(); err != nil {
 		return taskRow{}, false, err
 	}
-	t, err := scanTask(s.read.QueryRowContext(ctx, taskByIDSQL, id[:]))
+	if l := s.leased.get(id); l != nil {
+		return l.task.taskRow, true, nil
+	}
+	t, err := scanTask(s.lookup(ctx, taskByIDSQL, id[:]))
 	if err == sql.ErrNoRows {
 		return taskRow{}, false, nil
 	}
@@ -195,29 +194,23 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		return jobs.Outcome{}, err
 	}
 	w.inserted(r)
-	t := jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs}
+	t := &cachedTask{id: j.ID, created: micros(r.job.CreatedAt), name: asStored(o.Name), taskRow: taskRow{
+		Task: jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Input: input},
+		n:    r.n, kind: j.Kind, owner: j.Owner, priority: o.Priority, files: fileSums(o),
+	}}
+	if input.Size > 0 {
+		t.input = input.Sum[:]
+	}
 	ticket := ""
 	if o.TTL > 0 {
-		t = t.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
+		t.Task = t.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
 		t.By = w.s.opt.Node
 		ticket = w.s.ticket(j.ID, t.Attempt)
-	} else {
-		w.readyKinds[readyKind{j.Kind, j.Owner}] = true
 	}
-	info, err := json.Marshal(t)
-	if err != nil {
-		return jobs.Outcome{}, fmt.Errorf("submit a program job: %w", err)
-	}
-	tally, err := w.enterTally(&r.job, &t)
-	if err != nil {
+	if t.tally, err = w.enterTally(&r.job, &t.Task); err != nil {
 		return jobs.Outcome{}, err
 	}
-	if _, err := w.stmts.insertTask.ExecContext(ctx, r.n, j.Kind, textIf(j.Owner != "", j.Owner), o.Priority,
-		int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), t.Attempt, blobIf(input.Size > 0, input.Sum[:]), input.Size,
-		fileSums(o), int64(o.Needs.Class()), o.Needs.Memory, string(info), tally, micros(r.job.CreatedAt), asStored(o.Name)); err != nil {
-		return jobs.Outcome{}, err
-	}
-	if _, err := w.stmts.insertAction.ExecContext(ctx, r.n, action); err != nil {
+	if err := w.insertTask(t, action); err != nil {
 		return jobs.Outcome{}, err
 	}
 	for _, u := range contents {
@@ -230,8 +223,7 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 }
 
 // fileSums returns the value of the column tasks.files, nil if no attached file has any bytes.
-func fileSums(o *jobs.Order) any {
-	var sums []byte
+func fileSums(o *jobs.Order) (sums []byte) {
 	seen := map[jobs.Value]bool{}
 	for _, f := range o.Files {
 		if c := f.Upload.Content(); c.Size > 0 && !seen[c.Sum] {
@@ -239,7 +231,7 @@ func fileSums(o *jobs.Order) any {
 			sums = append(sums, c.Sum[:]...)
 		}
 	}
-	return blobIf(len(sums) > 0, sums)
+	return sums
 }
 
 // updateNeeds applies the resource needs of a resubmitted job, since the old needs may have fitted no
@@ -268,37 +260,6 @@ func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	}
 	t.Task = t.Task.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
 	return w.s.ticket(r.job.ID, t.Attempt), w.saveAndReplicate(&t)
-}
-
-// taskOf returns the task of row n in the open transaction.
-func (w *writer) taskOf(n int64) (taskRow, bool, error) {
-	if t := w.changingTask; t != nil && t.n == n {
-		return *t, true, nil
-	}
-	t, err := scanTask(w.stmts.task.QueryRowContext(context.Background(), n))
-	if err == sql.ErrNoRows {
-		return taskRow{}, false, nil
-	}
-	return t, err == nil, err
-}
-
-func (w *writer) saveTask(t *taskRow) error {
-	if t.Phase == jobs.Leased || t.Phase == jobs.Paused {
-		if now := w.s.LeaseTime(); t.Due.Before(now) { // see Leases.deadlinesFrom
-			t.Due = now
-		}
-	}
-	if w.changingTask != nil && w.changingTask.n == t.n {
-		*w.changingTask = *t
-	}
-	info, err := json.Marshal(t.Task)
-	if err != nil {
-		return fmt.Errorf("encode a program job: %w", err)
-	}
-	if t.Phase == jobs.Ready {
-		w.readyKinds[readyKind{t.kind, t.owner}] = true
-	}
-	return w.exec(w.stmts.updateTask, 1, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), t.Attempt, t.output, t.Output.Size, int64(t.Needs.Class()), t.Needs.Memory, string(info), t.n)
 }
 
 // syncTask updates the task after row n has changed, and drops the blob references no longer needed.
@@ -342,7 +303,7 @@ func (w *writer) syncTask(was, now *jobs.Job, n int64) error {
 // changeRole changes the role of the references to a job's input and attached files.
 func (w *writer) changeRole(t *taskRow, from, to role) error {
 	for _, sum := range t.inputSums() {
-		if _, err := w.conn.ExecContext(context.Background(), changeRoleSQL, sum, t.owner, t.n, int(from), int(to)); err != nil {
+		if err := w.once.exec(changeRoleSQL, sum, t.owner, t.n, int(from), int(to)); err != nil {
 			return err
 		}
 	}
@@ -366,7 +327,7 @@ func (w *writer) checkRetryInputs(j *jobs.Job) error {
 		return nil
 	}
 	var one int // the references are dropped together, so checking the first is enough
-	err = w.conn.QueryRowContext(context.Background(), hasRefSQL, t.inputSums()[0], t.owner, t.n, int(asRetryInput)).Scan(&one)
+	err = w.once.scan(&one, hasRefSQL, t.inputSums()[0], t.owner, t.n, int(asRetryInput))
 	if err == sql.ErrNoRows {
 		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be retried: %s; submit it again with its input", j.ID, w.s.whyNoInput(j))
 	}
@@ -375,26 +336,20 @@ func (w *writer) checkRetryInputs(j *jobs.Job) error {
 
 // eraseTask deletes the task of row n, and the client's pending uploads of its blobs.
 func (w *writer) eraseTask(n int64) error {
-	t, found, err := w.taskOf(n)
-	if err != nil || !found {
+	t, err := w.loadTask(n)
+	if t == nil {
 		return err
 	}
-	if err := w.dropAllRefs(&t); err != nil {
+	if err := w.dropAllRefs(&t.taskRow); err != nil {
 		return err
 	}
-	w.leaveTally(&t, t.Output.Size)
+	w.leaveTally(&t.taskRow, t.Output.Size)
 	for _, sum := range append(t.inputSums(), t.output) {
 		if sum != nil {
 			w.erased = append(w.erased, ownedBlob{t.owner, jobs.Value(sum)})
 		}
 	}
-	ctx := context.Background()
-	for _, query := range []string{"DELETE FROM tasks WHERE n = ?", "DELETE FROM actions WHERE n = ?"} {
-		if _, err := w.conn.ExecContext(ctx, query, n); err != nil {
-			return err
-		}
-	}
-	return nil
+	return w.dropTask(t)
 }
 
 func (w *writer) dropAllRefs(t *taskRow) error {

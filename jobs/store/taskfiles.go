@@ -43,7 +43,7 @@ func (s *Blobs) openChecked(ctx context.Context, c jobs.Content) (io.ReadSeekClo
 		return f, nil
 	}
 	var b []byte
-	err := s.read.QueryRowContext(ctx, inlineBlobSQL, c.Sum[:]).Scan(&b)
+	err := s.lookup(ctx, inlineBlobSQL, c.Sum[:]).Scan(&b)
 	if err == sql.ErrNoRows {
 		return nil, fs.ErrNotExist
 	}
@@ -103,7 +103,7 @@ func (s *Blobs) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
 		return jobs.File{}, errNoBlob(j.ID, "stderr", "it is a hash job, or was purged")
 	}
 	var b []byte
-	if err := s.read.QueryRowContext(ctx, "SELECT stderr FROM actions WHERE n = ?", t.n).Scan(&b); err != nil && err != sql.ErrNoRows {
+	if err := s.lookup(ctx, stderrSQL, t.n).Scan(&b); err != nil && err != sql.ErrNoRows {
 		return jobs.File{}, s.readError("read stderr", err)
 	}
 	return jobs.File{Content: jobs.Content{Sum: sha512.Sum512(b), Size: int64(len(b))}, Name: t.Name, Type: "text/plain", Body: nopCloser{bytes.NewReader(b)}}, nil

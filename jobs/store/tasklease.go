@@ -35,7 +35,11 @@ func (s *Leases) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl ti
 }
 
 func (s *Leases) readAction(ctx context.Context, l *jobs.TaskLease) error {
-	err := s.read.QueryRowContext(ctx, "SELECT a.action FROM jobs AS j JOIN actions AS a ON a.n = j.n WHERE j.id = ?", l.Job.ID[:]).Scan(&l.Task.Action)
+	if c := s.leased.get(l.Job.ID); c != nil && c.task.action != nil {
+		l.Task.Action = c.task.action
+		return nil
+	}
+	err := s.lookup(ctx, "SELECT a.action FROM jobs AS j JOIN actions AS a ON a.n = j.n WHERE j.id = ?", l.Job.ID[:]).Scan(&l.Task.Action)
 	if err == sql.ErrNoRows {
 		return errLeaseEnded(l.Job.ID, "it was purged")
 	}
@@ -231,7 +235,7 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	}
 	if r.Stderr != nil {
 		tail := r.Stderr[max(0, len(r.Stderr)-jobs.MaxStderrBytes):]
-		if err := w.once.exec(stderrSQL, tail, l.n); err != nil {
+		if err := w.saveStderr(l.n, tail); err != nil {
 			return jobs.Outcome{}, err
 		}
 	}
@@ -282,16 +286,20 @@ func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs
 	} else if err := w.addUploadRef(l.n, asOutput, l.job.Owner, r.Output); err != nil {
 		return jobs.Outcome{}, err
 	}
-	w.changingTask = &l.task // saved by syncTask
-	defer func() { w.changingTask = nil }()
+	if err := w.saveTask(&l.task); err != nil {
+		return jobs.Outcome{}, err
+	}
 	j := l.job
 	j.Attempts = uint32(l.task.Attempt)
 	if j, _ = j.Complete(c.Sum, now); l.task.Delivered {
 		j, _ = j.Expire()
 	}
 	next := row{job: j, n: l.n, ext: l.ext}
-	err := w.put(l.row, &next, false)
-	return jobs.Outcome{Job: next.job, LSeq: next.lseq, Task: &l.task.Task}, err
+	if err := w.put(l.row, &next, false); err != nil {
+		return jobs.Outcome{}, err
+	}
+	t, _, err := w.taskOf(l.n) // as changed by syncTask
+	return jobs.Outcome{Job: next.job, LSeq: next.lseq, Task: &t.Task}, err
 }
 
 // endAttempt saves a task after an attempt without output, and fails the job if no retry is left.
@@ -361,7 +369,5 @@ func (w *writer) dropOutput(id jobs.ID) ([]byte, error) {
 	if !changed {
 		return nil, nil
 	}
-	w.changingTask = &t
-	defer func() { w.changingTask = nil }()
 	return t.output, w.put(r, &row{job: expired, n: r.n, ext: r.ext}, false)
 }

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store/internal/sqlrows"
@@ -17,9 +17,8 @@ const (
 	readyOfKind  = `t.phase = 0 AND t.kind = ?1`
 	readyOfOwner = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2 AND t.kind = ?1`
 	readyOfAny   = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2`
-	// LeaseTask reads firstReady jobs, and up to maxReady if all are skipped.
-	firstReady = 8
-	maxReady   = 512
+	// maxReady bounds the jobs of a class that a search reads.
+	maxReady = 1024
 )
 
 // classesSQL lists the classes of ready jobs, with one index lookup per class.
@@ -31,104 +30,259 @@ WITH RECURSIVE classes (class) AS (
 ) SELECT class FROM classes WHERE class IS NOT NULL`
 }
 
-// readySQL lists the next jobs of a class, up to a memory limit.
+// readySQL lists the jobs of a class in lease order, up to a memory limit. The caller stops reading: with
+// a parameter in LIMIT, SQLite would compile the statement for each call.
 func readySQL(ready string) string {
-	return `SELECT j.id, ` + taskColumns + ` FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n LIMIT ?5`
+	return `SELECT j.id, ` + taskColumns + ` FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE ` + ready + ` AND t.class = ?3 AND t.memory <= ?4 ORDER BY t.priority DESC, t.n`
 }
 
-type readyJob struct {
-	id jobs.ID
-	taskRow
-}
+// readyScope selects ready jobs. An empty kind or owner matches all.
+type readyScope struct{ kind, owner string }
 
-func scanReadyJob(r scanner) (j readyJob, err error) {
-	var id []byte
-	j.taskRow, err = scanTask(scanFirst{r, &id})
-	copy(j.id[:], id)
-	return j, err
-}
-
-// readyJobs returns up to limit jobs that fit a worker, in lease order.
-func (s *TaskTable) readyJobs(ctx context.Context, q *jobs.LeaseQuery, limit int) (out []readyJob, err error) {
-	if q.Kinds == nil {
-		out, err = s.readyOf(ctx, q, limit)
-	}
-	for i := 0; i < len(q.Kinds) && err == nil; i++ {
-		var some []readyJob
-		some, err = s.readyOf(ctx, &jobs.LeaseQuery{Kind: q.Kinds[i], Owner: q.Owner, Has: q.Has}, limit)
-		out = append(out, some...)
-	}
-	slices.SortFunc(out, func(a, b readyJob) int { return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.n, b.n)) })
-	return out[:min(len(out), limit)], err
-}
-
-// readyOf returns the next jobs of q.Kind, up to limit per class.
-func (s *TaskTable) readyOf(ctx context.Context, q *jobs.LeaseQuery, limit int) (out []readyJob, err error) {
-	ready := readyOfKind
+func (sc readyScope) condition() string {
 	switch {
-	case q.Kind == "" && q.Owner == "":
+	case sc.kind == "":
+		return readyOfAny
+	case sc.owner == "":
+		return readyOfKind
+	}
+	return readyOfOwner
+}
+
+// readyClass selects the ready jobs of a class. A memory of 0 means no limit.
+type readyClass struct {
+	readyScope
+	class  jobs.Class
+	memory int64
+}
+
+// ReadyJob is a program job that could be leased when a search read it.
+type ReadyJob struct {
+	ID          jobs.ID
+	Kind, Owner string
+	Task        jobs.Task
+
+	n        int64
+	priority int
+}
+
+// precedes reports whether j is leased before o: highest priority first, then oldest first.
+func (j *ReadyJob) precedes(o *ReadyJob) bool {
+	return j.priority > o.priority || j.priority == o.priority && j.n < o.n
+}
+
+func (s *TaskTable) readyClasses(ctx context.Context, sc readyScope) ([]jobs.Class, error) {
+	if sc == (readyScope{}) {
 		return nil, errors.New("lease a program job: a kind or an owner is required")
-	case q.Kind == "":
-		ready = readyOfAny
-	case q.Owner != "":
-		ready = readyOfOwner
 	}
-	classes, err := sqlrows.Collect(ctx, s.query, classesSQL(ready), sqlrows.Column[jobs.Class], q.Kind, q.Owner)
-	for _, class := range classes {
-		if err == nil && q.Has.Fits(class) {
-			var some []readyJob
-			some, err = sqlrows.Collect(ctx, s.query, readySQL(ready), scanReadyJob, q.Kind, q.Owner, int64(class), cmp.Or(q.Has.Memory, math.MaxInt64), limit)
-			out = append(out, some...)
+	classes, err := sqlrows.Collect(ctx, s.shortQuery, classesSQL(sc.condition()), sqlrows.Column[jobs.Class], sc.kind, sc.owner)
+	return classes, s.readError("look for a job to lease", err)
+}
+
+// readyJobs returns the first limit jobs of a class.
+func (s *TaskTable) readyJobs(ctx context.Context, c readyClass, limit int) (out []*ReadyJob, _ error) {
+	err := sqlrows.Each(ctx, s.shortQuery, readySQL(c.condition()), func(r scanner) error {
+		id, t, err := scanTaskWithID(r)
+		if out = append(out, &ReadyJob{id, t.kind, t.owner, t.Task, t.n, t.priority}); err == nil && len(out) == limit {
+			return sqlrows.ErrStop
 		}
-	}
+		return err
+	}, c.kind, c.owner, int64(c.class), cmp.Or(c.memory, math.MaxInt64))
 	return out, s.readError("look for a job to lease", err)
 }
 
-// LeaseTask leases the next program job that matches q and fits the worker: highest priority first,
-// then oldest first. The lease is nil if no job matches. Jobs for which skip returns true stay queued;
-// skip runs outside the writer and may block.
-func (s *Leases) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.ID, *jobs.Task) bool) (*jobs.TaskLease, error) {
-	for limit := firstReady; limit <= maxReady; limit *= 8 {
-		ready, err := s.tasks.readyJobs(ctx, &q, limit)
+// readyNeeds returns the needs of the first ready job in each class of a kind that some worker could run.
+func (s *TaskTable) readyNeeds(ctx context.Context, kind string) (needs []jobs.Needs, _ error) {
+	sc := readyScope{kind: kind}
+	classes, err := s.readyClasses(ctx, sc)
+	for _, class := range classes {
+		if !(jobs.Needs{}).Fits(class) {
+			continue
+		}
+		first, err := s.readyJobs(ctx, readyClass{readyScope: sc, class: class}, 1)
 		if err != nil {
 			return nil, err
 		}
-		for i := range ready {
-			if skip(ready[i].id, &ready[i].Task) {
-				continue
-			}
-			if l, err := s.leaseReady(context.WithoutCancel(ctx), &ready[i], &q); err != nil || l != nil {
-				return l, err
-			}
-		}
-		if len(ready) < limit {
-			break
+		for _, j := range first {
+			needs = append(needs, j.Task.Needs)
 		}
 	}
-	return nil, nil
+	return needs, err
 }
 
-// leaseReady leases a job, or returns nil if the job has changed since readyJobs.
-func (s *Leases) leaseReady(ctx context.Context, was *readyJob, q *jobs.LeaseQuery) (out *jobs.TaskLease, err error) {
-	err = s.write(ctx, 1, func(w *writer) error {
-		out = nil
-		r, found, err := w.get(was.id)
-		if err != nil || !found {
-			return err
+// A Search distributes ready jobs among workers. It reads jobs when needed and keeps them for the next
+// worker, so the number of queries does not depend on the number of workers. A Search misses the jobs that
+// become ready after its reads, and is not safe for concurrent use.
+type Search struct {
+	tasks   *TaskTable
+	want    int
+	classes map[readyScope][]jobs.Class
+	lists   map[readyClass]*readyList
+	taken   map[int64]bool // by row number
+}
+
+// readyList is the start of a class.
+type readyList struct {
+	jobs  []*ReadyJob // without the taken jobs at the front
+	limit int         // of the last read
+	isAll bool        // the last read reached the end of the class
+}
+
+// NewSearch returns a search that will probably be asked for want jobs.
+func (s *TaskTable) NewSearch(want int) *Search {
+	return &Search{s, want, map[readyScope][]jobs.Class{}, map[readyClass]*readyList{}, map[int64]bool{}}
+}
+
+// eachClass calls f for each class that matches q and fits the worker.
+func (s *Search) eachClass(ctx context.Context, q *jobs.LeaseQuery, f func(readyClass) error) error {
+	kinds := q.Kinds
+	if kinds == nil {
+		kinds = []string{q.Kind}
+	}
+	for _, kind := range kinds {
+		sc := readyScope{kind, q.Owner}
+		classes, isKnown := s.classes[sc]
+		if !isKnown {
+			var err error
+			if classes, err = s.tasks.readyClasses(ctx, sc); err != nil {
+				return err
+			}
+			s.classes[sc] = classes
 		}
-		t, found, err := w.taskOf(r.n)
-		if err != nil || !found || t.Phase != jobs.Ready || t.Attempt != was.Attempt || t.kind != was.kind {
-			return err
+		for _, class := range classes {
+			if !q.Has.Fits(class) {
+				continue
+			}
+			if err := f(readyClass{readyScope: sc, class: class}); err != nil {
+				return err
+			}
 		}
-		if err := w.once.scan(&t.Action, actionSQL, r.n); err != nil {
-			return err
+	}
+	return nil
+}
+
+// Take removes from the search the next job that matches q, fits the worker and is not skipped: highest
+// priority first, then oldest first. The job is nil if there is none. skip may be called for later jobs
+// too, and may block.
+func (s *Search) Take(ctx context.Context, q *jobs.LeaseQuery, skip func(*ReadyJob) bool) (next *ReadyJob, _ error) {
+	err := s.eachClass(ctx, q, func(c readyClass) error {
+		j, err := s.first(ctx, c, q.Has.Memory, skip)
+		if j != nil && (next == nil || j.precedes(next)) {
+			next = j
 		}
-		t.Task = t.Lease(q.Worker, s.LeaseTime(), q.TTL)
-		out = &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: s.ticket(r.job.ID, t.Attempt)}
-		return w.saveAndReplicate(&t)
+		return err
+	})
+	if err != nil || next == nil {
+		return nil, err
+	}
+	s.taken[next.n] = true
+	return next, nil
+}
+
+// first returns the first job of a class that needs at most memory bytes and is neither taken nor skipped.
+func (s *Search) first(ctx context.Context, c readyClass, memory int64, skip func(*ReadyJob) bool) (*ReadyJob, error) {
+	l := s.lists[c]
+	if l == nil {
+		l = new(readyList)
+		s.lists[c] = l
+	}
+	for {
+		s.trim(l)
+		for _, j := range l.jobs {
+			switch fits := memory == 0 || j.Task.Needs.Memory <= memory; {
+			case !fits && !l.isAll: // any number of such jobs may follow, so let SQLite skip them
+				c.memory = memory
+				return s.first(ctx, c, 0, skip)
+			case fits && !s.taken[j.n] && !skip(j):
+				return j, nil
+			}
+		}
+		if l.isAll || l.limit == maxReady {
+			return nil, nil
+		}
+		limit := min(max(4*l.limit, s.want/len(s.classes[c.readyScope])+1), maxReady)
+		read, err := s.tasks.readyJobs(ctx, c, limit)
+		if err != nil {
+			return nil, err
+		}
+		*l = readyList{read, limit, len(read) < limit}
+	}
+}
+
+func (s *Search) trim(l *readyList) {
+	for len(l.jobs) > 0 && s.taken[l.jobs[0].n] {
+		l.jobs = l.jobs[1:]
+	}
+}
+
+// IsExhausted reports whether the search is known to have no more jobs that match q.
+func (s *Search) IsExhausted(ctx context.Context, q *jobs.LeaseQuery) (bool, error) {
+	isExhausted := true
+	err := s.eachClass(ctx, q, func(c readyClass) error {
+		l := s.lists[c]
+		if l != nil {
+			s.trim(l)
+		}
+		isExhausted = isExhausted && l != nil && l.isAll && len(l.jobs) == 0
+		return nil
+	})
+	return isExhausted && err == nil, err
+}
+
+// Grant is the decision to lease a job to a worker.
+type Grant struct {
+	Job    *ReadyJob
+	Worker string
+	TTL    time.Duration
+}
+
+// LeaseReady commits the grants together, and returns a lease for each: nil if the job has changed since
+// the search.
+func (s *Leases) LeaseReady(ctx context.Context, grants []Grant) ([]*jobs.TaskLease, error) {
+	out := make([]*jobs.TaskLease, len(grants))
+	err := s.write(ctx, len(grants), func(w *writer) (err error) {
+		for i := 0; i < len(grants) && err == nil; i++ {
+			out[i], err = w.leaseReady(&grants[i])
+		}
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	return out, nil
+}
+
+func (w *writer) leaseReady(g *Grant) (*jobs.TaskLease, error) {
+	r, found, err := w.get(g.Job.ID)
+	if err != nil || !found {
+		return nil, err
+	}
+	c, err := w.loadTask(r.n)
+	if c == nil || c.Phase != jobs.Ready || c.Attempt != g.Job.Task.Attempt || c.kind != g.Job.Kind {
+		return nil, err
+	}
+	t := c.taskRow
+	if t.Action, err = w.actionOf(c); err != nil {
+		return nil, err
+	}
+	w.remember(r)
+	t.Task = t.Lease(g.Worker, w.s.LeaseTime(), g.TTL)
+	return &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: w.s.ticket(r.job.ID, t.Attempt)}, w.saveAndReplicate(&t)
+}
+
+// LeaseTask is Take and LeaseReady for a single job. The lease is nil if no job matches.
+func (s *Leases) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(jobs.ID, *jobs.Task) bool) (*jobs.TaskLease, error) {
+	for search := s.tasks.NewSearch(1); ; {
+		j, err := search.Take(ctx, &q, func(j *ReadyJob) bool { return skip(j.ID, &j.Task) })
+		if j == nil {
+			return nil, err
+		}
+		leases, err := s.LeaseReady(ctx, []Grant{{j, q.Worker, q.TTL}})
+		if err != nil {
+			return nil, err
+		}
+		if leases[0] != nil {
+			return leases[0], nil
+		}
+	}
 }

@@ -248,7 +248,7 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		}
 	}
 	var size int64
-	err := s.read.QueryRowContext(ctx, ownsSQL, sum[:], owner).Scan(&size)
+	err := s.lookup(ctx, ownsSQL, sum[:], owner).Scan(&size)
 	if err == sql.ErrNoRows {
 		return nil, errNotUploaded(sum)
 	}
@@ -262,7 +262,7 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		return nil, errNotUploaded(sum)
 	}
 	var b []byte
-	err = s.read.QueryRowContext(ctx, inlineBlobSQL, sum[:]).Scan(&b)
+	err = s.lookup(ctx, inlineBlobSQL, sum[:]).Scan(&b)
 	if err == sql.ErrNoRows || err == nil && sha512.Sum512(b) != sum { // an upload replaces damaged bytes
 		return nil, errNotUploaded(sum)
 	}

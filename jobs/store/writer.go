@@ -76,9 +76,9 @@ type writer struct {
 	uploadRefChanges []uploadRefChange
 	readyKinds       map[readyKind]bool
 	tallies          txTallies
+	tasks            txTasks
 	parking
-	taskSynced   bool     // the task already matches the new row, so put skips syncTask
-	changingTask *taskRow // the modified task of the row being changed, saved by syncTask
+	taskSynced bool // the task already matches the new row, so put skips syncTask
 
 	checkpointAt     int // WAL size in pages that triggers a checkpoint
 	restartNext      time.Time
@@ -305,6 +305,7 @@ func (w *writer) transact(batch []*op) error {
 	lseq, rseq, last, reading := w.lseq, w.rseq, w.last, w.reading
 	floor, promise, offset := w.s.floor.Load(), w.s.promise.Load(), w.s.clock.offset.Load()
 	w.changed, w.purging, w.moves = w.changed[:0], false, w.moves[:0]
+	defer w.tasks.reset()
 	err := w.run(ctx, batch)
 	if err != nil {
 		if _, rerr := w.rollback.ExecContext(ctx); rerr != nil && fatal(rerr) {
@@ -315,6 +316,7 @@ func (w *writer) transact(batch []*op) error {
 		w.s.promise.Store(promise)
 		w.s.clock.offset.Store(offset)
 		clear(w.cache)
+		w.s.leased.clear()
 		for home, c := range w.countsOld {
 			*w.counts[home] = c
 		}
@@ -333,6 +335,7 @@ func (w *writer) transact(batch []*op) error {
 		}
 		return explain("commit", err)
 	}
+	w.s.leased.add(w.tasks.leased)
 	clear(w.countsOld)
 	w.s.owned.commit()
 	w.s.sizing.commit(w.moves)
@@ -376,6 +379,9 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 		return err
 	}
 	if err := w.recheckParked(); err != nil {
+		return err
+	}
+	if err := w.prepareTasks(); err != nil {
 		return err
 	}
 	if err := w.deleteInlineBlobs(); err != nil {

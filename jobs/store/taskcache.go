@@ -1,0 +1,322 @@
+package store
+
+import (
+	"bytes"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"sync"
+
+	"workmanager/jobs"
+)
+
+// A transaction reads each task (a row of the table tasks) once, changes the task in memory, and writes
+// the task once, at the end. Leased tasks stay in memory after the commit, so the requests of the worker
+// and the next transaction read nothing from SQLite.
+
+const (
+	// maxCachedLeases bounds the leased jobs in memory, about 1 KiB each plus the action.
+	maxCachedLeases = 16384
+	// maxCachedAction is the size of the largest action that is kept with its task.
+	maxCachedAction = 4 << 10
+)
+
+// cachedTask is a task in memory. taskRow is as scanTask would return it.
+type cachedTask struct {
+	taskRow
+	id        jobs.ID
+	action    []byte // nil if not read
+	hasStderr bool
+	created   int64  // tasks.created_at
+	name      string // tasks.name
+
+	unsaved   taskChanges
+	isDeleted bool
+}
+
+// taskChanges selects the statements that save a task. SQLite rewrites the indexes of every column that
+// an UPDATE names, changed or not.
+type taskChanges uint8
+
+const (
+	leaseChanged taskChanges = 1 << iota // the columns of updateLeaseSQL
+	taskChanged                          // the columns of updateTaskSQL
+	nameChanged                          // the columns of renameTaskSQL
+	taskIsNew
+)
+
+// OR ROLLBACK spares SQLite the statement journal, a copy of each page that the statement changes.
+const (
+	taskSQL = `
+SELECT j.id, iif(length(a.action) <= ?2, a.action, NULL), a.stderr IS NOT NULL, t.created_at, t.name, ` + taskColumns + `
+FROM tasks AS t LEFT JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?1`
+
+	insertTaskSQL = `
+INSERT OR ROLLBACK INTO tasks (n, phase, due, attempt, info, output, output_size, class, memory, tally, kind, owner, priority, input, input_size, files, created_at, name)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
+	updateLeaseSQL = `UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5 WHERE n = ?1`
+	updateTaskSQL  = `
+UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, output = ?6, output_size = ?7, class = ?8, memory = ?9, tally = ?10 WHERE n = ?1`
+	renameTaskSQL = `UPDATE OR ROLLBACK tasks SET created_at = ?2, name = ?3 WHERE n = ?1`
+
+	insertActionSQL = `INSERT OR ROLLBACK INTO actions (n, action) VALUES (?, ?)`
+	actionSQL       = `SELECT action FROM actions WHERE n = ?`
+	stderrSQL       = `SELECT stderr FROM actions WHERE n = ?`
+	saveStderrSQL   = `UPDATE OR ROLLBACK actions SET stderr = ? WHERE n = ?`
+)
+
+// txTasks holds the tasks that the open transaction has used.
+type txTasks struct {
+	byN    map[int64]*cachedTask
+	order  []*cachedTask
+	leased []*cachedLease // to be cached after the commit
+}
+
+func (tx *txTasks) add(t *cachedTask) {
+	if tx.byN == nil {
+		tx.byN = map[int64]*cachedTask{}
+	}
+	tx.byN[t.n], tx.order = t, append(tx.order, t)
+}
+
+func (tx *txTasks) reset() {
+	for _, t := range tx.order {
+		delete(tx.byN, t.n)
+	}
+	clear(tx.order)
+	clear(tx.leased)
+	tx.order, tx.leased = tx.order[:0], tx.leased[:0]
+}
+
+// loadTask returns the transaction's copy of the task of row n, or nil if there is none.
+func (w *writer) loadTask(n int64) (*cachedTask, error) {
+	if t := w.tasks.byN[n]; t != nil {
+		if t.isDeleted {
+			return nil, nil
+		}
+		return t, nil
+	}
+	t := new(cachedTask)
+	if l := w.s.leased.getByN(n); l != nil {
+		*t = l.task
+	} else {
+		var id []byte
+		var err error
+		t.taskRow, err = scanTask(w.once.row(taskSQL, n, maxCachedAction), &id, &t.action, &t.hasStderr, &t.created, &t.name)
+		if err == sql.ErrNoRows {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		copy(t.id[:], id)
+	}
+	w.tasks.add(t)
+	return t, nil
+}
+
+// taskOf returns the task of row n in the open transaction.
+func (w *writer) taskOf(n int64) (taskRow, bool, error) {
+	t, err := w.loadTask(n)
+	if t == nil {
+		return taskRow{}, false, err
+	}
+	return t.taskRow, true, nil
+}
+
+// actionOf returns the action of a task in the open transaction.
+func (w *writer) actionOf(t *cachedTask) (action []byte, err error) {
+	if t.action != nil {
+		return t.action, nil
+	}
+	err = w.once.scan(&action, actionSQL, t.n)
+	return action, err
+}
+
+// insertTask adds a task and its action.
+func (w *writer) insertTask(t *cachedTask, action []byte) error {
+	t.normalize()
+	if t.unsaved = taskIsNew; len(action) <= maxCachedAction {
+		t.action = bytes.Clone(action) // the caller's bytes may be part of a large buffer
+	}
+	if t.Phase == jobs.Ready {
+		w.readyKinds[readyKind{t.kind, t.owner}] = true
+	}
+	w.tasks.add(t)
+	return w.once.exec(insertActionSQL, t.n, action)
+}
+
+// saveTask stores the attempts, needs and output of an existing task.
+func (w *writer) saveTask(t *taskRow) error {
+	if t.Phase == jobs.Leased || t.Phase == jobs.Paused {
+		if now := w.s.LeaseTime(); t.Due.Before(now) { // see Leases.deadlinesFrom
+			t.Due = now
+		}
+	}
+	c, err := w.loadTask(t.n)
+	if err != nil {
+		return err
+	}
+	if c == nil {
+		return fmt.Errorf("save a program job: row %d has no task", t.n)
+	}
+	if c.unsaved |= leaseChanged; c.Needs != t.Needs || c.Output.Size != t.Output.Size || !bytes.Equal(c.output, t.output) {
+		c.unsaved |= taskChanged
+	}
+	input := c.Input
+	c.Task, c.output = t.Task, t.output
+	c.Input = input
+	c.normalize()
+	if t.Phase == jobs.Ready {
+		w.readyKinds[readyKind{t.kind, t.owner}] = true
+	}
+	return nil
+}
+
+// normalize makes the changes that writing and reading t would make.
+func (t *taskRow) normalize() {
+	t.Action, t.Due = nil, instant(micros(t.Due))
+	t.Input.Sum, t.Output.Sum = jobs.EmptyContent.Sum, jobs.EmptyContent.Sum
+	copy(t.Input.Sum[:], t.input)
+	copy(t.Output.Sum[:], t.output)
+	for _, s := range []*string{&t.Name, &t.Tags.Run, &t.Tags.Label, &t.Tags.Output, &t.OutputType} {
+		*s = asStored(*s)
+	}
+}
+
+// saveStderr replaces the stored end of stderr of row n.
+func (w *writer) saveStderr(n int64, tail []byte) error {
+	t, err := w.loadTask(n)
+	if t == nil {
+		return err
+	}
+	t.hasStderr = true
+	return w.once.exec(saveStderrSQL, tail, n)
+}
+
+// dropTask deletes a task and its action.
+func (w *writer) dropTask(t *cachedTask) error {
+	t.isDeleted, t.unsaved = true, 0
+	if err := w.once.exec("DELETE FROM tasks WHERE n = ?", t.n); err != nil {
+		return err
+	}
+	return w.once.exec("DELETE FROM actions WHERE n = ?", t.n)
+}
+
+// flushTasks writes the changed tasks. A transaction must flush before searching the table tasks.
+func (w *writer) flushTasks() error {
+	for _, t := range w.tasks.order {
+		if t.unsaved == 0 {
+			continue
+		}
+		if err := w.writeTask(t); err != nil {
+			return fmt.Errorf("write program job %s: %w", t.id, err)
+		}
+		t.unsaved = 0
+	}
+	return nil
+}
+
+func (w *writer) writeTask(t *cachedTask) error {
+	info, err := json.Marshal(&t.Task)
+	if err != nil {
+		return err
+	}
+	var space [18]any
+	args := append(space[:0], t.n, int64(t.Phase), intIf(!t.Due.IsZero(), micros(t.Due)), int64(t.Attempt), string(info))
+	if t.unsaved == leaseChanged {
+		return w.exec(w.stmts.updateLease, 1, args...)
+	}
+	args = append(args, blobIf(t.output != nil, t.output), t.Output.Size, int64(t.Needs.Class()), t.Needs.Memory, t.tally)
+	if t.unsaved&taskIsNew != 0 {
+		return w.exec(w.stmts.insertTask, 1, append(args, t.kind, textIf(t.owner != "", t.owner), int64(t.priority),
+			blobIf(t.input != nil, t.input), t.Input.Size, blobIf(t.files != nil, t.files), t.created, t.name)...)
+	}
+	if err := w.exec(w.stmts.updateTask, 1, args...); err != nil || t.unsaved&nameChanged == 0 {
+		return err
+	}
+	return w.once.exec(renameTaskSQL, t.n, t.created, t.name)
+}
+
+// prepareTasks is the last step of a transaction for its tasks. The jobs leave the cache before the
+// commit and return after the commit, so that the cache is never older than the database.
+func (w *writer) prepareTasks() error {
+	if len(w.tasks.order) == 0 {
+		return nil
+	}
+	if err := w.flushTasks(); err != nil {
+		return err
+	}
+	for _, t := range w.tasks.order {
+		if t.isDeleted || t.Phase != jobs.Leased {
+			continue
+		}
+		r, found, err := w.get(t.id)
+		if err != nil {
+			return err
+		}
+		if found && r.n == t.n {
+			w.tasks.leased = append(w.tasks.leased, &cachedLease{r, *t})
+		}
+	}
+	w.s.leased.remove(w.tasks.order)
+	return nil
+}
+
+// cachedLease is a leased program job as of the last commit. It is immutable.
+type cachedLease struct {
+	row  row
+	task cachedTask
+}
+
+// leaseCache holds some or all of the leased program jobs. Only the writer changes the cache, and anyone
+// may read.
+type leaseCache struct {
+	mu   sync.RWMutex // guards the rest
+	byID map[jobs.ID]*cachedLease
+	byN  map[int64]*cachedLease
+}
+
+func (c *leaseCache) get(id jobs.ID) *cachedLease {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.byID[id]
+}
+
+func (c *leaseCache) getByN(n int64) *cachedLease {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.byN[n]
+}
+
+func (c *leaseCache) add(leases []*cachedLease) {
+	if len(leases) == 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byID == nil {
+		c.byID, c.byN = map[jobs.ID]*cachedLease{}, map[int64]*cachedLease{}
+	}
+	for _, l := range leases[:min(len(leases), maxCachedLeases-len(c.byN))] {
+		c.byID[l.task.id], c.byN[l.task.n] = l, l
+	}
+}
+
+func (c *leaseCache) remove(tasks []*cachedTask) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, t := range tasks {
+		if l := c.byN[t.n]; l != nil {
+			delete(c.byID, l.task.id)
+			delete(c.byN, t.n)
+		}
+	}
+}
+
+// clear empties the cache after a failed transaction, in case the cache was the cause.
+func (c *leaseCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.byID, c.byN = nil, nil
+}

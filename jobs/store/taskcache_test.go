@@ -1,0 +1,135 @@
+package store
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// cacheFixture is a store with the program job id.
+type cacheFixture struct {
+	*Store
+	t  *testing.T
+	id jobs.ID
+}
+
+func newCacheFixture(t *testing.T, isPaired bool, o jobs.Order) *cacheFixture {
+	s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return time.Now().UTC() }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := &cacheFixture{s, t, jobs.ID{1}}
+	t.Cleanup(func() { f.check(nil, s.Close()) })
+	if isPaired {
+		f.check(nil, s.SetPeer(t.Context(), "b", "", ""))
+	}
+	o.ID, o.Action.Kind = f.id, "k"
+	f.check(s.Submit(t.Context(), []jobs.Order{o}))
+	return f
+}
+
+func (f *cacheFixture) check(_ any, err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *cacheFixture) lease() (ticket string) {
+	out, err := f.LeaseJob(f.t.Context(), f.id, "w", time.Minute)
+	f.check(nil, err)
+	return out.Ticket
+}
+
+func (f *cacheFixture) report(r jobs.TaskReport) {
+	out, err := f.Report(f.t.Context(), []jobs.TaskReport{r})
+	f.check(nil, err)
+	f.check(nil, out[0].Err)
+}
+
+// wantCached fails unless the cache has the job exactly as the database has it, or, without isCached, not at all.
+func (f *cacheFixture) wantCached(after string, isCached bool) {
+	f.t.Helper()
+	l := f.leased.get(f.id)
+	if (l != nil) != isCached || len(f.leased.byN) != len(f.leased.byID) {
+		f.t.Fatalf("after %s: cached = %v, want %v", after, l != nil, isCached)
+	}
+	if l == nil {
+		return
+	}
+	r, err := scanRow(f.lookup(f.t.Context(), getSQL, f.id[:]))
+	f.check(nil, err)
+	task, err := scanTask(f.lookup(f.t.Context(), taskByIDSQL, f.id[:]))
+	f.check(nil, err)
+	if !reflect.DeepEqual(l.row.wire(), r.wire()) || !reflect.DeepEqual(l.task.taskRow, task) {
+		f.t.Errorf("after %s the cache has\n%+v\n%+v\nand the database\n%+v\n%+v", after, l.row, l.task.taskRow, r, task)
+	}
+}
+
+func TestLeaseCache_equalsTheDatabaseAfterEachChange(t *testing.T) {
+	for _, isPaired := range []bool{false, true} {
+		f, ctx := newCacheFixture(t, isPaired, jobs.Order{Name: "caf\xe9", Retries: 3, Worker: "w", TTL: time.Minute}), t.Context()
+		f.wantCached("a submission with a lease", true)
+		ticket := f.lease()
+		f.check(f.RenewTask(ctx, ticket, time.Hour, 0.5))
+		f.wantCached("a renewal", true)
+		f.check(f.Submit(ctx, []jobs.Order{{ID: f.id, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Cores: 2}}}))
+		f.wantCached("new needs", true)
+		f.report(jobs.TaskReport{Ticket: ticket, Error: "exit 1"})
+		f.wantCached("a failure", false)
+		f.lease()
+		f.wantCached("a second lease", true)
+		f.check(nil, f.ExpireLeases(ctx, f.LeaseTime().Add(time.Hour)))
+		f.wantCached("an expiry", false)
+		f.lease()
+		f.check(f.Record(ctx, []Fact{{ID: f.id, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }}}))
+		f.wantCached("a cancellation", false)
+	}
+}
+
+func TestLeaseCache_ignoresARolledBackChange(t *testing.T) {
+	f := newCacheFixture(t, false, jobs.Order{})
+	err := f.write(t.Context(), 1, func(w *writer) error {
+		r, _, err := w.get(f.id)
+		f.check(nil, err)
+		f.check(w.leaseTo(&jobs.Order{Worker: "w", TTL: time.Minute}, r))
+		return fmt.Errorf("a later write fails")
+	})
+	if task, _, _ := f.Task(t.Context(), f.id); err == nil || task.Phase != jobs.Ready {
+		t.Errorf("the write returned %v, and the phase is %d", err, task.Phase)
+	}
+	if out, err := f.LeaseJob(t.Context(), f.id, "other", time.Minute); err != nil || out.Ticket == "" {
+		t.Errorf("the next transaction sees the rolled back lease (%v)", err)
+	}
+}
+
+func TestLeasedTask_readsOnlyALargeActionFromTheDatabase(t *testing.T) {
+	for size, needsDatabase := range map[int]bool{10: false, maxCachedAction: true} {
+		arg := strings.Repeat("x", size)
+		f := newCacheFixture(t, true, jobs.Order{Action: jobs.Action{Args: []jobs.Arg{jobs.Arg(arg)}}})
+		ticket := f.lease()
+		if l, err := f.LeasedTask(t.Context(), ticket); err != nil || !strings.Contains(string(l.Task.Action), arg) {
+			t.Errorf("argument of %d bytes: action of %d bytes, %v", size, len(l.Task.Action), err)
+		}
+		f.check(nil, f.read.Close())
+		if _, err := f.LeasedTask(t.Context(), ticket); (err != nil) != needsDatabase {
+			t.Errorf("argument of %d bytes, without readers: %v", size, err)
+		}
+	}
+}
+
+func TestReport_completionWritesTheTaskOnce(t *testing.T) {
+	f := newCacheFixture(t, true, jobs.Order{Name: "a"})
+	ticket := f.lease()
+	f.check(f.w.conn.ExecContext(t.Context(), `
+CREATE TEMP TABLE updates (n);
+CREATE TEMP TRIGGER count_updates AFTER UPDATE ON tasks BEGIN INSERT INTO updates VALUES (new.n); END`))
+	f.report(jobs.TaskReport{Ticket: ticket, Output: jobs.Delivered(jobs.EmptyContent)})
+	if n, err := f.w.int(t.Context(), "SELECT count(*) FROM updates"); n != 1 || err != nil {
+		t.Errorf("%d updates of the task (%v), want 1", n, err)
+	}
+}
