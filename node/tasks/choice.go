@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 )
 
 const (
@@ -32,100 +33,144 @@ const (
 	rankTried    // the worker has failed at this job
 )
 
-// chooser decides which ready jobs a worker leaves to others, during one search for a job.
+// chooser decides which ready jobs a worker leaves to others. It is valid for one round.
 type chooser struct {
-	tasks     *Tasks
-	worker    string
-	now       time.Time
-	hasOthers bool // other workers ask for the same jobs
+	tasks *Tasks
+	now   time.Time
+	queue *interest // of the workers; nil for a submitter
 
-	verdicts map[string]bool     // for jobs without failures, by run
-	offers   map[workerKey]offer // nil until needed
+	best      map[rankKey]rank
+	hasOthers map[string]bool // by worker
 }
 
-// prefersOther reports whether a job is kept for a worker of a better rank. If the store cannot be
-// read, the result is false, and the lease then returns the error.
-func (c *chooser) prefersOther(ctx context.Context, id jobs.ID, task *jobs.Task) bool {
-	t, tries, now := c.tasks, task.RecentTries(), c.tasks.cfg.Store.LeaseTime()
-	var age time.Duration // since the last attempt, which may have the time of the peer's clock
-	if len(tries) > 0 {
-		age = now.Sub(tries[len(tries)-1].End()).Abs()
+// rankKey identifies a job that has attempts, or all similar jobs that have none.
+type rankKey struct {
+	id    jobs.ID
+	jobs  recordKey
+	needs jobs.Needs
+}
+
+// retryAge reports whether a job has failed recently enough to be kept for a better worker, and returns
+// the time since the last attempt, which may have the time of the peer's clock.
+func (c *chooser) retryAge(task *jobs.Task) (age time.Duration, isRetry bool) {
+	tries := task.RecentTries()
+	if task.Failures == 0 || len(tries) == 0 {
+		return 0, false
 	}
-	if last := len(task.Tries) - 1; c.hasOthers && task.FailedAt(c.worker) && now.Sub(task.Tries[last].End()).Abs() < activeWindow {
+	age = c.tasks.cfg.Store.LeaseTime().Sub(tries[len(tries)-1].End()).Abs()
+	return age, age < maxDeferral
+}
+
+// isForSubmitter reports whether the last attempt of a job is kept for the run that submitted the job.
+func (c *chooser) isForSubmitter(j *store.ReadyJob) bool {
+	_, isRetry := c.retryAge(&j.Task)
+	return isRetry && c.bestSubmitter(j) == rankSubmitter
+}
+
+// prefersOther reports whether a job is kept for a worker of a better rank. A healthy worker leaves only
+// the jobs of isForSubmitter, which the caller must check.
+func (c *chooser) prefersOther(ctx context.Context, worker string, j *store.ReadyJob) bool {
+	t, task := c.tasks, &j.Task
+	if task.FailedAt(worker) && t.cfg.Store.LeaseTime().Sub(task.Tries[len(task.Tries)-1].End()).Abs() < activeWindow && c.hasOtherWorkers(worker) {
 		return true
 	}
-	isRetry := task.Failures > 0 && len(tries) > 0 && age < maxDeferral
-	if !isRetry && !t.isSetAside(c.worker, task.Tags.Run) {
+	own := t.rankOf(worker, j)
+	age, isRetry := c.retryAge(task)
+	if own == rankHealthy || !isRetry && own != rankSetAside {
 		return false
 	}
-	verdict, isKnown := c.verdicts[task.Tags.Run]
-	if isKnown && !isRetry {
-		return verdict
+	key := rankKey{jobs: keyOf("", j.Owner, j.Kind, task), needs: task.Needs}
+	if len(task.Tries) > 0 {
+		key.id = j.ID
 	}
-	j, found, err := t.cfg.Store.Job(ctx, id)
-	if err != nil || !found {
-		return false
-	}
-	own := t.rankOf(c.worker, &j, task)
-	verdict = (isRetry || own == rankSetAside) && c.bestRank(ctx, &j, task, isRetry && age < activeWindow) < own
-	if !isRetry && task.Tags.Run != "" { // the jobs of a run have one kind and owner
-		if c.verdicts == nil {
-			c.verdicts = map[string]bool{}
+	best, isKnown := c.best[key]
+	if !isKnown {
+		best = min(c.bestSubmitter(j), c.bestWorker(ctx, j, isRetry && age < activeWindow))
+		if c.best == nil {
+			c.best = map[rankKey]rank{}
 		}
-		c.verdicts[task.Tags.Run] = verdict
+		c.best[key] = best
 	}
-	return verdict
+	return best < own
+}
+
+// hasOtherWorkers reports whether other workers ask for the same jobs.
+func (c *chooser) hasOtherWorkers(worker string) bool {
+	has, isKnown := c.hasOthers[worker]
+	if !isKnown && c.queue != nil {
+		has = c.tasks.hasOthers(workerKey{c.queue.kind, c.queue.owner, worker}, c.now)
+		if c.hasOthers == nil {
+			c.hasOthers = map[string]bool{}
+		}
+		c.hasOthers[worker] = has
+	}
+	return has
 }
 
 // hasFailedAndMustWait reports whether a submitter has already failed at a job and another worker
 // should try first.
 func (t *Tasks) hasFailedAndMustWait(ctx context.Context, worker string, v *jobs.View) bool {
-	c := chooser{tasks: t, worker: worker, now: t.cfg.Now()}
-	return v.Task != nil && !v.Leased && t.rankOf(worker, &v.Job, v.Task) == rankTried && c.prefersOther(ctx, v.ID, v.Task)
+	if v.Task == nil || v.Leased {
+		return false
+	}
+	c, j := chooser{tasks: t, now: t.cfg.Now()}, &store.ReadyJob{ID: v.ID, Kind: v.Kind, Owner: v.Owner, Task: *v.Task}
+	return t.rankOf(worker, j) == rankTried && c.prefersOther(ctx, worker, j)
 }
 
-// bestRank returns the best rank among the workers able to take a job. Idle workers count only with
-// includeIdle.
-func (c *chooser) bestRank(ctx context.Context, j *jobs.Job, task *jobs.Task, includeIdle bool) rank {
-	t, best := c.tasks, rankTried
+// bestSubmitter returns the best rank among the live runs that could execute their job j.
+func (c *chooser) bestSubmitter(j *store.ReadyJob) rank {
+	t, task, best := c.tasks, &j.Task, rankTried
 	for _, v := range t.cfg.Store.Invocations().All {
 		if v.Owner != j.Owner || v.Run != task.Tags.Run || v.Slots == 0 || !v.IsLive(c.now) || t.cfg.Workers.IsQuarantined(v.Worker) {
 			continue
 		}
-		r := t.rankOf(v.Worker, j, task)
+		r := t.rankOf(v.Worker, j)
 		if r < rankSetAside && task.Failures > 0 && task.Failures >= task.Retries {
 			return rankSubmitter
 		}
 		best = min(best, r)
 	}
+	return best
+}
+
+// bestWorker returns the best rank among the workers able to take a job. Inactive workers count only with
+// includeInactive. If the store cannot be read no worker counts, and the lease then returns the error.
+func (c *chooser) bestWorker(ctx context.Context, j *store.ReadyJob, includeInactive bool) rank {
+	t, best := c.tasks, rankTried
 	programs, err := t.Programs(ctx)
 	if err != nil {
 		return best
 	}
-	program, needs := programs.Find(j.Kind), task.Needs
+	program, needs := programs.Find(j.Kind), j.Task.Needs
 	if program != nil {
 		needs = program.NeedsOf(needs)
 	}
-	if c.offers == nil {
-		c.offers = t.allOffers()
-		t.refreshHolders(ctx, c.now)
-	}
-	for a, o := range c.offers {
-		if best > rankHealthy && canRun(o.has, needs) && a.accepts(j.Kind, j.Owner, program != nil) && (includeIdle || t.isActive(a.worker, c.now)) && !t.cfg.Workers.IsBarred(a.worker) {
-			best = min(best, t.rankOf(a.worker, j, task))
+	t.refreshHolders(ctx, c.now)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for a, o := range t.offers(c.now) {
+		if canRun(o.has, needs) && a.accepts(j.Kind, j.Owner, program != nil) && (includeInactive || t.isActive(a.worker, c.now)) && !t.cfg.Workers.IsBarred(a.worker) {
+			if best = min(best, t.rankLocked(a.worker, j)); best == rankHealthy {
+				break
+			}
 		}
 	}
 	return best
 }
 
 // rankOf ignores attempts whose lease was lost. A strike is a job that failed on the worker and passed elsewhere.
-func (t *Tasks) rankOf(worker string, j *jobs.Job, task *jobs.Task) rank {
-	if slices.ContainsFunc(task.RecentTries(), func(try jobs.Try) bool { return try.Worker == worker && !try.Lost }) {
-		return rankTried
-	}
+func (t *Tasks) rankOf(worker string, j *store.ReadyJob) rank {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch r := t.records[keyOf(worker, j, task)]; {
+	return t.rankLocked(worker, j)
+}
+
+// rankLocked is rankOf with t.mu held.
+func (t *Tasks) rankLocked(worker string, j *store.ReadyJob) rank {
+	if slices.ContainsFunc(j.Task.RecentTries(), func(try jobs.Try) bool { return try.Worker == worker && !try.Lost }) {
+		return rankTried
+	}
+	switch r := t.records[keyOf(worker, j.Owner, j.Kind, &j.Task)]; {
 	case r == nil:
 		return rankHealthy
 	case r.strikes < maxStrikes:
@@ -134,22 +179,10 @@ func (t *Tasks) rankOf(worker string, j *jobs.Job, task *jobs.Task) rank {
 	return rankSetAside
 }
 
-// isSetAside reports whether a worker has rankSetAside for any jobs of a run ("" for jobs without a run).
-func (t *Tasks) isSetAside(worker, run string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for key, r := range t.records {
-		if r.strikes >= maxStrikes && key.worker == worker && key.run == run {
-			return true
-		}
-	}
-	return false
-}
-
+// isActive reports whether a worker is waiting for a job, or has recently asked for or held one. t.mu is
+// held.
 func (t *Tasks) isActive(worker string, now time.Time) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return now.Sub(t.busy[worker]) < activeWindow || now.Sub(t.holders[worker]) < activeWindow
+	return t.waiting[worker] > 0 || now.Sub(t.busy[worker]) < activeWindow || now.Sub(t.holders[worker]) < activeWindow
 }
 
 // refreshHolders records the current lease holders, at most once per holdersInterval.
@@ -180,11 +213,12 @@ const maxExclusions = 5
 // Exclusions returns a sentence for each matching worker that is quarantined or set aside.
 func (t *Tasks) Exclusions(j jobs.Job, task *jobs.Task, registered bool) []string {
 	var sentences []string
+	ready := &store.ReadyJob{ID: j.ID, Kind: j.Kind, Owner: j.Owner, Task: *task}
 	for _, worker := range t.Workers(j.Kind, j.Owner, registered) {
 		switch {
 		case t.cfg.Workers.IsQuarantined(worker):
 			sentences = append(sentences, fmt.Sprintf("Worker %s is quarantined and gets no jobs; to undo that, run 'workmanager quarantine lift %[1]s'.", worker))
-		case t.rankOf(worker, &j, task) == rankSetAside:
+		case t.rankOf(worker, ready) == rankSetAside:
 			sentences = append(sentences, fmt.Sprintf("Worker %s is set aside: its failed %s jobs passed elsewhere, so it gets such jobs only if no other worker is active.", worker, j.Kind))
 		}
 	}

@@ -42,6 +42,11 @@ func (t *Tasks) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
 // CodeNotCompleted from openLocal means that the blob is not here. A job is Purged if its owner erased it,
 // Missing if its input was lost, and Parked while a newer state from the peer waits for a blob.
 func (t *Tasks) openBlob(ctx context.Context, id jobs.ID, openLocal func(context.Context, jobs.Job) (jobs.File, error), describe func(*jobs.View) (jobs.File, bool)) (jobs.File, error) {
+	if j, found, err := t.cfg.Store.Job(ctx, id); err == nil && found && jobs.Sees(ctx, j) { // a view costs more, and may ask the peer
+		if f, err := openLocal(ctx, j); jobs.CodeOf(err) != jobs.CodeNotCompleted {
+			return f, err
+		}
+	}
 	v, err := t.cfg.Commit.Job(ctx, id)
 	if err != nil {
 		return jobs.File{}, err

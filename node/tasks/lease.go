@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -11,71 +12,73 @@ func clampTTL(ttl time.Duration) time.Duration {
 	return min(max(ttl, jobs.MinTaskLease), jobs.MaxTaskLease)
 }
 
-// Lease leases the next program job of a kind (the name by which workers ask), waiting up to q.Wait.
+// Lease is LeaseMany for a single job. The lease is nil if the wait expires.
 func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error) {
-	q.Owner, q.TTL = jobs.ViewOf(ctx), clampTTL(q.TTL)
+	q.Max = 1
+	leases, err := t.LeaseMany(ctx, q)
+	if len(leases) == 0 {
+		return nil, err
+	}
+	return &leases[0], nil
+}
+
+// LeaseMany leases up to q.Max program jobs of a kind (the name by which workers ask) in one commit,
+// waiting up to q.Wait for the first. Each lease has the job's action.
+func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLease, error) {
+	q.Owner, q.TTL, q.Max = jobs.ViewOf(ctx), clampTTL(q.TTL), min(max(q.Max, 1), maxGrants)
 	if q.Kind != "" || q.Owner == "" && !jobs.Enrolled(ctx) {
 		if err := jobs.CheckKind("path", q.Kind); err != nil {
 			return nil, err
 		}
 	}
-	timeout := time.NewTimer(min(q.Wait, jobs.MaxWait))
-	defer timeout.Stop()
-	for {
-		ready := t.readySignal(interest{q.Kind, q.Owner})
-		now := t.cfg.Now()
-		others := t.recordOffer(workerKey{q.Kind, q.Owner, q.Worker}, offer{now, q.Has, q.Unconfined})
-		var err error
-		if q.Kinds, err = t.kindsFor(ctx, &q); err != nil {
-			return nil, err
-		}
-		if err := t.excludePaused(ctx, &q); err != nil {
-			return nil, err
-		}
-		hasSkipped := t.cfg.Workers.IsQuarantined(q.Worker)
-		if hasSkipped {
-			q.Kinds = []string{}
-		}
-		choice := chooser{tasks: t, worker: q.Worker, now: now, hasOthers: others}
-		l, err := t.cfg.Store.LeaseTask(ctx, q, func(id jobs.ID, j *jobs.Task) bool {
-			skip := choice.prefersOther(ctx, id, j) || t.cfg.Store.AwaitsRoom(id) || !t.mayLease(id) || !t.acquireClaims(ctx, jobs.Claim{ID: id, Attempt: j.Attempt + 1})[0]
-			hasSkipped = hasSkipped || skip
-			return skip
-		})
-		if err != nil || l != nil || q.Wait <= 0 {
-			return l, err
-		}
-		var poll <-chan time.Time
-		if hasSkipped { // nothing signals that a skipped job has become available
-			poll = time.After(stepInterval)
-		}
-		select {
-		case <-ready:
-		case <-poll:
-		case <-timeout.C:
-			return nil, nil
-		case <-t.stopping:
-			return nil, nil
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+	if err := ctx.Err(); err != nil {
+		return nil, err
 	}
+	t.beginRequest(workerKey{q.Kind, q.Owner, q.Worker}, offer{t.cfg.Now(), q.Has, q.Unconfined})
+	defer t.endRequest(q.Worker)
+	queue := t.queues.acquire(interest{q.Kind, q.Owner, jobs.Enrolled(ctx)})
+	defer t.queues.release(queue)
+	w := &waiter{query: q, done: make(chan struct{}), isExpired: q.Wait <= 0}
+	queue.add(w)
+	t.await(ctx, queue, w)
+	if len(w.leases) > 0 {
+		t.recordRenewal(q.Worker) // the request may have waited for longer than activeWindow
+		return w.leases, nil
+	}
+	return nil, cmp.Or(w.err, ctx.Err())
 }
 
-// LeaseMany leases up to q.Max program jobs in one commit, waiting up to q.Wait for the first. Each lease
-// has the job's action.
-func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) (leases []jobs.TaskLease, err error) {
-	for len(leases) < max(q.Max, 1) {
-		l, err := t.Lease(ctx, q)
-		if l == nil {
-			if len(leases) > 0 {
-				err = nil
-			}
-			return leases, err
-		}
-		leases, q.Wait = append(leases, *l), 0
+// await returns when w is done, and meanwhile runs the rounds that fall to w.
+func (t *Tasks) await(ctx context.Context, queue *waitQueue, w *waiter) {
+	var timeout <-chan time.Time
+	stopping := t.stopping
+	if w.query.Wait > 0 {
+		timer := time.NewTimer(min(w.query.Wait, jobs.MaxWait))
+		defer timer.Stop()
+		timeout = timer.C
 	}
-	return leases, nil
+	for {
+		select {
+		case <-w.done: // before the turn, or the response would wait for another round
+			return
+		default:
+		}
+		select {
+		case <-w.done:
+			return
+		case <-queue.turn:
+			t.runRound(ctx, queue)
+		case <-timeout:
+			queue.expire(w)
+		case <-stopping:
+			queue.expire(w)
+			stopping = nil
+		case <-ctx.Done():
+			queue.cancel(w)
+			<-w.done
+			return
+		}
+	}
 }
 
 // LeaseJob leases one job to the job's submitter: a "workmanager run" that executes the job itself.

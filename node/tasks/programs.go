@@ -153,8 +153,8 @@ func resolveAction(p *jobs.Program, action []byte) ([]byte, error) {
 }
 
 // kindsFor returns the kinds a worker may lease now, or nil if the query needs no restriction. An
-// enrolled worker gets registered kinds only, and none while draining or quarantined. A client's
-// worker that asks for any kind gets unregistered kinds only.
+// enrolled worker gets registered kinds only. A client's worker that asks for any kind gets
+// unregistered kinds only.
 func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, error) {
 	enrolled := jobs.Enrolled(ctx)
 	all, err := t.Programs(ctx)
@@ -162,9 +162,6 @@ func (t *Tasks) kindsFor(ctx context.Context, q *jobs.LeaseQuery) ([]string, err
 		return nil, err
 	}
 	kinds := []string{}
-	if enrolled && t.cfg.Workers.IsBarred(q.Worker) {
-		return kinds, nil
-	}
 	for _, k := range t.cfg.Store.Kinds() {
 		if k.Queued == 0 || q.Kind != "" && k.Kind != q.Kind {
 			continue

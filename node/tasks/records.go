@@ -25,8 +25,8 @@ const (
 // program's name, such as python3) covers unrelated scripts.
 type recordKey struct{ worker, owner, kind, run string }
 
-func keyOf(worker string, j *jobs.Job, task *jobs.Task) recordKey {
-	return recordKey{worker, j.Owner, j.Kind, task.Tags.Run}
+func keyOf(worker, owner, kind string, task *jobs.Task) recordKey {
+	return recordKey{worker, owner, kind, task.Tags.Run}
 }
 
 // record has a worker's failures at this node since the worker's last success.
@@ -50,7 +50,7 @@ func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
 		if o.Task.IsRun(last.Worker) { // the worker is the submitting "workmanager run", which chooses its own jobs
 			continue
 		}
-		key := keyOf(last.Worker, &o.Job, o.Task)
+		key := keyOf(last.Worker, o.Job.Owner, o.Job.Kind, o.Task)
 		r := t.records[key]
 		switch {
 		case last.Error == "":

@@ -39,6 +39,7 @@ func (p *freezeDetector) takeAbsence() (wasAbsent bool) {
 // leases of distrusted workers, and counts failures against a worker if the jobs then succeeded elsewhere.
 func (t *Tasks) Step(ctx context.Context) error {
 	t.cfg.Store.ExpireUploads()
+	t.pruneWorkers()
 	t.expireClaims()        // a claim keeps the two nodes from leasing the same attempt
 	t.saveLaunches(ctx)     // how each "workmanager run" started its programs
 	if !t.pair.MayLease() { // as just after a start: the peer may have renewed the leases

@@ -23,6 +23,8 @@ const (
 	workerTimeout = jobs.MaxWait + 10*time.Second
 	// maxWorkers bounds the tracked workers, about 200 bytes each.
 	maxWorkers = 10_000
+	// pruneInterval is how often absent workers are forgotten.
+	pruneInterval = 5 * time.Second
 )
 
 type Config struct {
@@ -54,13 +56,16 @@ type Tasks struct {
 	mustResume bool       // the deadlines date from before an absence of this node
 	mustExtend bool       // workers may have tried to renew during that absence
 
-	mu      sync.Mutex // guards the rest
-	wake    map[interest]chan struct{}
-	workers map[workerKey]offer
-	busy    map[string]time.Time // each worker's last lease request or renewal
-	claims  map[jobs.ID]claim    // requests to lease a job, so that only one node does
-	peer    peersync.Dispatch    // the peer's last report, received at peerAt
-	peerAt  time.Time
+	queues waitQueues
+
+	mu       sync.Mutex // guards the rest
+	workers  map[workerKey]offer
+	busy     map[string]time.Time // each worker's last lease request or renewal
+	waiting  map[string]int       // each worker's open lease requests
+	prunedAt time.Time
+	claims   map[jobs.ID]claim // requests to lease a job, so that only one node does
+	peer     peersync.Dispatch // the peer's last report, received at peerAt
+	peerAt   time.Time
 
 	records   map[recordKey]*record // each worker's failures since its last success
 	holders   map[string]time.Time  // when each worker was last seen with a lease, at either node
@@ -70,17 +75,13 @@ type Tasks struct {
 	enforcedAt time.Time
 }
 
-// interest selects the jobs for a long poll. An empty kind matches all jobs of the owner, or, if
-// owner is empty too, all jobs for registered programs.
-type interest struct{ kind, owner string }
-
 // New returns the Tasks for a store. The store's OnReady must call Ready.
 func New(cfg Config) *Tasks {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, stopping: make(chan struct{}), wake: map[interest]chan struct{}{},
-		workers: map[workerKey]offer{}, busy: map[string]time.Time{}, claims: map[jobs.ID]claim{},
+	t := &Tasks{cfg: cfg, pair: cfg.Commit.Pair, stopping: make(chan struct{}), queues: waitQueues{of: map[interest]*waitQueue{}},
+		workers: map[workerKey]offer{}, busy: map[string]time.Time{}, waiting: map[string]int{}, claims: map[jobs.ID]claim{},
 		records: map[recordKey]*record{}, holders: map[string]time.Time{}, newHeartbeat: make(chan struct{}, 1)}
 	// A private node restarts only when the next run starts, so no worker has tried to renew a lease meanwhile.
 	t.freezes.last, t.mustResume, t.mustExtend = cfg.Now(), true, cfg.Inbox == ""
@@ -92,35 +93,9 @@ func New(cfg Config) *Tasks {
 	return t
 }
 
-// Ready wakes the workers waiting for a job of the kind and owner, without blocking.
-func (t *Tasks) Ready(kind, owner string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if kind == "" { // a new program or the end of a pause may concern any worker
-		for _, ch := range t.wake {
-			close(ch)
-		}
-		clear(t.wake)
-	}
-	for _, w := range []interest{{kind, owner}, {kind, ""}, {"", owner}, {}} {
-		if ch := t.wake[w]; ch != nil {
-			close(ch)
-			delete(t.wake, w)
-		}
-	}
-}
-
-// readySignal returns a channel that is closed when a matching job may have become ready.
-func (t *Tasks) readySignal(w interest) <-chan struct{} {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	ch := t.wake[w]
-	if ch == nil {
-		ch = make(chan struct{})
-		t.wake[w] = ch
-	}
-	return ch
-}
+// Ready offers a job of the kind and owner to the waiting workers, without blocking. An empty kind stands
+// for all jobs: a new program or the end of a pause may concern any worker.
+func (t *Tasks) Ready(kind, owner string) { t.queues.notify(kind, owner) }
 
 // Run calls Step periodically and exchanges state with the peer, until ctx is done.
 func (t *Tasks) Run(ctx context.Context) error {

@@ -2,6 +2,8 @@ package tasks
 
 import (
 	"cmp"
+	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -25,33 +27,50 @@ func (a workerKey) accepts(kind, owner string, registered bool) bool {
 	return (a.kind == kind || a.kind == "" && registered == (a.owner == "")) && (a.owner == "" || a.owner == owner)
 }
 
-// recordOffer records a lease request, and reports whether other workers ask for the same jobs.
-func (t *Tasks) recordOffer(a workerKey, o offer) (others bool) {
+// beginRequest records a lease request. The caller must call endRequest.
+func (t *Tasks) beginRequest(a workerKey, o offer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for b, last := range t.workers {
-		if !t.isPresent(b, last, o.at) {
-			delete(t.workers, b)
-			delete(t.busy, b.worker)
-		} else if b.kind == a.kind && b.owner == a.owner && b.worker != a.worker {
-			others = true
-		}
+	if _, isKnown := t.workers[a]; isKnown || len(t.workers) < maxWorkers {
+		t.workers[a] = o
 	}
-	if len(t.workers) < maxWorkers {
-		t.workers[a], t.busy[a.worker] = o, o.at // busy keeps the worker's offers for other kinds alive
+	t.waiting[a.worker]++
+	t.markBusy(a.worker, o.at)
+}
+
+func (t *Tasks) endRequest(worker string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.waiting[worker]--; t.waiting[worker] == 0 {
+		delete(t.waiting, worker)
 	}
-	return others || slices.ContainsFunc(t.peersOffers(o.at), func(b jobs.WorkerOffer) bool {
-		return b.Kind == a.kind && b.Owner == a.owner && b.Worker != a.worker
-	})
 }
 
 // recordRenewal keeps a worker present while too busy to ask for jobs.
 func (t *Tasks) recordRenewal(worker string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.busy) < maxWorkers {
-		t.busy[worker] = t.cfg.Now()
+	t.markBusy(worker, t.cfg.Now())
+}
+
+// markBusy keeps all offers of a worker alive. t.mu is held.
+func (t *Tasks) markBusy(worker string, now time.Time) {
+	if _, isKnown := t.busy[worker]; isKnown || len(t.busy) < maxWorkers {
+		t.busy[worker] = now
 	}
+}
+
+// pruneWorkers forgets absent workers, at most once per pruneInterval.
+func (t *Tasks) pruneWorkers() {
+	now := t.cfg.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now.Sub(t.prunedAt).Abs() < pruneInterval {
+		return
+	}
+	t.prunedAt = now
+	maps.DeleteFunc(t.workers, func(a workerKey, o offer) bool { return !t.isPresent(a, o, now) })
+	maps.DeleteFunc(t.busy, func(_ string, at time.Time) bool { return now.Sub(at) > workerTimeout })
 }
 
 // isPresent reports whether an offer is still valid. t.busy has each worker's last request or renewal. t.mu is held.
@@ -105,13 +124,38 @@ func (t *Tasks) ownOffers() map[workerKey]offer {
 
 // allOffers is ownOffers plus the offers at the other node, the peer.
 func (t *Tasks) allOffers() map[workerKey]offer {
-	all := t.ownOffers()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, o := range t.peersOffers(t.cfg.Now()) {
-		all[workerKey{o.Kind, o.Owner, o.Worker}] = offer{t.peerAt, o.Has, o.Unconfined}
+	return maps.Collect(t.offers(t.cfg.Now()))
+}
+
+// offers yields the valid offers at this node, then those at the peer. A worker may appear in both. t.mu
+// is held.
+func (t *Tasks) offers(now time.Time) iter.Seq2[workerKey, offer] {
+	return func(yield func(workerKey, offer) bool) {
+		for a, o := range t.workers {
+			if t.isPresent(a, o, now) && !yield(a, o) {
+				return
+			}
+		}
+		for _, o := range t.peersOffers(now) {
+			if !yield(workerKey{o.Kind, o.Owner, o.Worker}, offer{t.peerAt, o.Has, o.Unconfined}) {
+				return
+			}
+		}
 	}
-	return all
+}
+
+// hasOthers reports whether other workers ask for the same jobs as a.
+func (t *Tasks) hasOthers(a workerKey, now time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for b := range t.offers(now) {
+		if b.kind == a.kind && b.owner == a.owner && b.worker != a.worker {
+			return true
+		}
+	}
+	return false
 }
 
 func (t *Tasks) peersOffers(now time.Time) []jobs.WorkerOffer {

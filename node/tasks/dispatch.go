@@ -1,0 +1,163 @@
+package tasks
+
+import (
+	"context"
+	"slices"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// maxGrants bounds the leases of a round, and so of a commit and of a request.
+const maxGrants = 256
+
+// round matches the waiters of a queue with ready jobs, in order of arrival. Whatever the number of
+// waiters, a round is one search, one request to the peer and one commit.
+type round struct {
+	roundResult
+	tasks  *Tasks
+	queue  *waitQueue
+	search *store.Search
+	choice chooser
+
+	grants   []store.Grant
+	grantees []*waiter         // for each grant
+	unserved map[capacity]bool // requests like these get no job
+}
+
+// capacity describes the requests of a worker or, without a name, of all workers with the same resources.
+type capacity struct {
+	worker string
+	has    jobs.Needs
+}
+
+// runRound runs a round for the caller, who has received the queue's turn. ctx names the caller's role,
+// which all waiters of the queue share.
+func (t *Tasks) runRound(ctx context.Context, q *waitQueue) {
+	ctx = context.WithoutCancel(ctx) // the round serves other requests too
+	arrived, idle := q.beginRound(maxGrants)
+	want := idle
+	for _, w := range arrived {
+		want += w.query.Max
+	}
+	r := &round{tasks: t, queue: q, search: t.cfg.Store.NewSearch(min(want, maxGrants)), choice: chooser{tasks: t, now: t.cfg.Now(), queue: &q.interest}, unserved: map[capacity]bool{}}
+	defer func() {
+		r.held = append(r.held, arrived...)
+		q.endRound(&r.roundResult)
+	}()
+	if !t.pair.MayLease() {
+		r.hasSkipped = true
+		return
+	}
+	r.match(ctx, arrived, idle > 0)
+	r.commit(ctx)
+}
+
+// match chooses jobs for the idle waiters, if hasNews is set, and then for the arrived waiters. It stops
+// when the jobs run out, so waiters beyond the first few cost nothing.
+func (r *round) match(ctx context.Context, arrived []*waiter, hasNews bool) {
+	all := jobs.LeaseQuery{Kind: r.queue.kind, Owner: r.queue.owner}
+	err := r.tasks.restrictKinds(ctx, &all)
+	for hasNews || len(arrived) > 0 {
+		if len(r.grants) == maxGrants {
+			r.isPartial = hasNews
+			for _, w := range arrived {
+				w.isRetry = true
+			}
+			return
+		}
+		if err == nil {
+			if r.isEmpty, err = r.search.IsExhausted(ctx, &all); r.isEmpty {
+				return
+			}
+		}
+		var w *waiter
+		if !hasNews {
+			w, arrived = arrived[0], arrived[1:]
+		} else if w = r.queue.takeIdle(); w != nil {
+			r.held = append(r.held, w)
+		} else {
+			hasNews = false
+			continue
+		}
+		if w.err = err; err == nil {
+			w.err = r.serve(ctx, w)
+		}
+	}
+}
+
+// restrictKinds sets q.Kinds to the kinds that the worker may lease now.
+func (t *Tasks) restrictKinds(ctx context.Context, q *jobs.LeaseQuery) (err error) {
+	if q.Kinds, err = t.kindsFor(ctx, q); err != nil {
+		return err
+	}
+	return t.excludePaused(ctx, q)
+}
+
+// serve chooses and claims the jobs of a waiter.
+func (r *round) serve(ctx context.Context, w *waiter) error {
+	t, q := r.tasks, w.query
+	if r.unserved[capacity{"", q.Has}] || r.unserved[capacity{q.Worker, q.Has}] {
+		return nil
+	}
+	if t.cfg.Workers.IsQuarantined(q.Worker) || r.queue.isEnrolled && t.cfg.Workers.IsBarred(q.Worker) {
+		r.hasSkipped = true
+		return nil
+	}
+	if err := t.restrictKinds(ctx, &q); err != nil {
+		return err
+	}
+	hasDeclined := false
+	declines := func(j *store.ReadyJob) bool {
+		declines := !r.choice.isForSubmitter(j) && r.choice.prefersOther(ctx, q.Worker, j)
+		hasDeclined, r.hasSkipped = hasDeclined || declines, r.hasSkipped || declines
+		return declines
+	}
+	for n := 0; n < q.Max && len(r.grants) < maxGrants; {
+		j, err := r.search.Take(ctx, &q, declines)
+		switch {
+		case err != nil && n == 0:
+			return err
+		case j == nil:
+			if !hasDeclined {
+				r.unserved[capacity{"", q.Has}] = err == nil
+			} else if q.Worker != "" {
+				r.unserved[capacity{q.Worker, q.Has}] = err == nil
+			}
+			return nil
+		case r.choice.isForSubmitter(j) || t.cfg.Store.AwaitsRoom(j.ID) || !t.mayLease(j.ID) || !t.Claim([]jobs.Claim{claimOf(j)})[0]:
+			r.hasSkipped = true // by all waiters
+		default:
+			r.grants, r.grantees = append(r.grants, store.Grant{Job: j, Worker: q.Worker, TTL: q.TTL}), append(r.grantees, w)
+			w.isRetry, n = true, n+1 // unless commit gives the waiter a lease
+		}
+	}
+	return nil
+}
+
+func claimOf(j *store.ReadyJob) jobs.Claim { return jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1} }
+
+// commit leases the chosen jobs that the peer has not claimed.
+func (r *round) commit(ctx context.Context) {
+	claims := make([]jobs.Claim, len(r.grants))
+	for i, g := range r.grants {
+		claims[i] = claimOf(g.Job)
+	}
+	for i, isGranted := range r.tasks.pair.Claim(ctx, claims) {
+		if !isGranted {
+			r.grants[i].Job, r.grantees[i], r.hasSkipped = nil, nil, true
+		}
+	}
+	grants := slices.DeleteFunc(r.grants, func(g store.Grant) bool { return g.Job == nil })
+	if len(grants) == 0 {
+		return
+	}
+	leases, err := r.tasks.cfg.Store.LeaseReady(ctx, grants)
+	for i, w := range slices.DeleteFunc(r.grantees, func(w *waiter) bool { return w == nil }) {
+		if w.err = err; err == nil && leases[i] != nil {
+			w.leases = append(w.leases, *leases[i])
+		} else {
+			r.hasSkipped = true // the job may still be ready when the claim expires
+		}
+	}
+}

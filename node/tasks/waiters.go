@@ -1,0 +1,233 @@
+package tasks
+
+import (
+	"container/list"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// Lease requests that ask for the same jobs wait in one queue. When a request arrives or a job becomes
+// ready, a single request is woken to run a round: it searches once on behalf of the whole queue, and
+// commits all leases together (see dispatch.go). The other requests sleep until they have a result.
+
+// interest selects the jobs for a lease request. An empty kind matches all jobs of the owner, or, for an
+// enrolled worker, all jobs of registered programs.
+type interest struct {
+	kind, owner string
+	isEnrolled  bool
+}
+
+// waiter is a lease request.
+type waiter struct {
+	query jobs.LeaseQuery
+	done  chan struct{} // closed when leases and err are final
+
+	// Set by the round that holds the waiter.
+	leases  []jobs.TaskLease
+	err     error
+	isRetry bool // the round did not get to the waiter, or chose a job that was gone
+
+	// Guarded by waitQueue.mu.
+	in          *list.List // nil while a round holds the waiter, and when done
+	at          *list.Element
+	isExpired   bool // the wait is over, but the request gets at least one search
+	isCancelled bool
+}
+
+func (w *waiter) unlink() {
+	w.in.Remove(w.at)
+	w.in, w.at = nil, nil
+}
+
+// waitQueues holds a queue for each interest that has requests. It is safe for concurrent use.
+type waitQueues struct {
+	mu sync.Mutex // guards of and waitQueue.users
+	of map[interest]*waitQueue
+}
+
+// acquire returns the queue of an interest. The caller must call release.
+func (qs *waitQueues) acquire(in interest) *waitQueue {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := qs.of[in]
+	if q == nil {
+		q = &waitQueue{interest: in, turn: make(chan struct{}, 1)}
+		qs.of[in] = q
+	}
+	q.users++
+	return q
+}
+
+func (qs *waitQueues) release(q *waitQueue) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if q.users--; q.users == 0 {
+		delete(qs.of, q.interest)
+	}
+}
+
+// notify starts a round in each queue that may want a job of the kind and owner, or in all queues if kind
+// is empty.
+func (qs *waitQueues) notify(kind, owner string) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if kind == "" {
+		for _, q := range qs.of {
+			q.notify()
+		}
+		return
+	}
+	for _, in := range [...]interest{{kind: kind, owner: owner}, {kind: kind}, {owner: owner}, {}} {
+		for _, in.isEnrolled = range [...]bool{false, true} {
+			if q := qs.of[in]; q != nil {
+				q.notify()
+			}
+		}
+	}
+}
+
+// waitQueue holds the waiters of an interest. It is safe for concurrent use.
+type waitQueue struct {
+	interest
+	users int
+	// turn holds a token while a round is due and none is running. The receiver must run the round.
+	turn chan struct{}
+
+	mu        sync.Mutex // guards the rest
+	arrived   list.List  // waiters for which no round has searched
+	idle      list.List  // waiters for which a round found nothing
+	isRunning bool       // a round is running, or turn has the token
+	hasNews   bool       // the idle waiters need another search
+	isEmpty   bool       // no job was ready in the last round, nor has become ready since
+	isPolling bool       // a timer will call notify
+}
+
+// schedule starts a round, unless endRound will. q.mu is held.
+func (q *waitQueue) schedule() {
+	if !q.isRunning {
+		q.isRunning = true
+		q.turn <- struct{}{}
+	}
+}
+
+// notify records that a job may have become ready.
+func (q *waitQueue) notify() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.hasNews, q.isEmpty = true, false
+	q.schedule()
+}
+
+func (q *waitQueue) add(w *waiter) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.isEmpty {
+		q.park(w)
+		return
+	}
+	w.in, w.at = &q.arrived, q.arrived.PushBack(w)
+	q.schedule()
+}
+
+// park makes a waiter idle, or ends an expired one. q.mu is held.
+func (q *waitQueue) park(w *waiter) {
+	if w.isExpired {
+		close(w.done)
+		return
+	}
+	w.in, w.at = &q.idle, q.idle.PushBack(w)
+}
+
+// expire ends a wait once the waiter has had a search.
+func (q *waitQueue) expire(w *waiter) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if w.isExpired = true; w.in == &q.idle {
+		w.unlink()
+		close(w.done)
+	}
+}
+
+// cancel ends a wait now or, if a round holds the waiter, with that round.
+func (q *waitQueue) cancel(w *waiter) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if w.isCancelled = true; w.in != nil {
+		w.unlink()
+		close(w.done)
+	}
+}
+
+// beginRound takes up to limit of the arrived waiters, and returns how many idle waiters need a search.
+func (q *waitQueue) beginRound(limit int) (arrived []*waiter, idle int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for len(arrived) < limit && q.arrived.Len() > 0 {
+		w := q.arrived.Front().Value.(*waiter)
+		w.unlink()
+		arrived = append(arrived, w)
+	}
+	if q.hasNews {
+		idle = q.idle.Len()
+	}
+	q.hasNews = false
+	return arrived, idle
+}
+
+// takeIdle takes the waiter that has been idle longest, or returns nil.
+func (q *waitQueue) takeIdle() *waiter {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.idle.Len() == 0 {
+		return nil
+	}
+	w := q.idle.Front().Value.(*waiter)
+	w.unlink()
+	return w
+}
+
+// roundResult is the outcome of a round for its queue.
+type roundResult struct {
+	held       []*waiter // in the order in which they were taken
+	isPartial  bool      // idle waiters still need a search
+	isEmpty    bool      // no ready job is left
+	hasSkipped bool      // a ready job was left that may become available without notice
+}
+
+// endRound ends or puts back the waiters of a round, and passes on the turn if another round is needed.
+func (q *waitQueue) endRound(r *roundResult) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	next := q.arrived.Front()
+	for _, w := range r.held {
+		switch {
+		case len(w.leases) > 0 || w.err != nil || w.isCancelled:
+			close(w.done)
+		case !w.isRetry:
+			q.park(w)
+		case next == nil:
+			w.in, w.at = &q.arrived, q.arrived.PushBack(w)
+		default:
+			w.in, w.at = &q.arrived, q.arrived.InsertBefore(w, next)
+		}
+		w.isRetry = false
+	}
+	q.hasNews = q.hasNews || r.isPartial
+	q.isEmpty = r.isEmpty && !r.hasSkipped && !q.hasNews
+	if r.hasSkipped && !q.isPolling {
+		q.isPolling = true
+		time.AfterFunc(stepInterval, q.poll)
+	}
+	if q.isRunning = false; q.hasNews || q.arrived.Len() > 0 {
+		q.schedule()
+	}
+}
+
+func (q *waitQueue) poll() {
+	q.mu.Lock()
+	q.isPolling = false
+	q.mu.Unlock()
+	q.notify()
+}
