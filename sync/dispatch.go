@@ -28,6 +28,12 @@ type Dispatch struct {
 	Workers    []jobs.WorkerOffer `json:"workers,omitempty"`
 	Room       int64              `json:"room"`                 // free space for blobs, in bytes
 	TakesRuns  bool               `json:"takes_runs,omitempty"` // the node supports ExchangeRuns
+
+	// WorkersVersion identifies the sender's list of workers, and KnownVersion the receiver's list that the
+	// sender has. With OmitsWorkers, the list was left out because the receiver had that version.
+	WorkersVersion string `json:"workers_version,omitempty"`
+	KnownVersion   string `json:"known_version,omitempty"`
+	OmitsWorkers   bool   `json:"omits_workers,omitempty"`
 }
 
 // SetDispatcher sets the optional Dispatcher, before the engine serves.

@@ -134,6 +134,35 @@ func TestExchange_peerClaimsAndWorkersCount(t *testing.T) {
 	}
 }
 
+func TestExchange_sendsOnlyAChangedListOfWorkers(t *testing.T) {
+	a, b := start(t), start(t)
+	var fromB peersync.Dispatch
+	exchange := func(step string, wantSent, wantKnown int) {
+		t.Helper()
+		fromA, err := a.Exchange(t.Context(), fromB)
+		a.must(err)
+		fromB, err = b.Exchange(t.Context(), fromA)
+		a.must(err)
+		if len(fromA.Workers) != wantSent || len(b.AllWorkers()) != wantKnown {
+			t.Errorf("%s: a sent %d workers and b knows %d, want %d and %d", step, len(fromA.Workers), len(b.AllWorkers()), wantSent, wantKnown)
+		}
+	}
+	a.ask("w1", time.Hour)
+	exchange("first", 1, 1)
+	a.ask("w1", time.Hour)
+	exchange("unchanged", 0, 1)
+	a.ask("w2", time.Hour)
+	exchange("new worker", 2, 2)
+	b = start(t)
+	exchange("b has restarted", 0, 0)
+	exchange("a has learned of the restart", 2, 2)
+	fromB.KnownVersion = ""
+	exchange("b is of an earlier release", 2, 2)
+	a.pass(time.Hour)
+	a.step()
+	exchange("the workers have gone", 0, 0)
+}
+
 func TestAdopt_takesFilesFromTheInboxOnly(t *testing.T) {
 	f := start(t)
 	inbox := filepath.Join(f.dir, "inbox")

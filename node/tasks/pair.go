@@ -2,6 +2,7 @@ package tasks
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"time"
 
@@ -205,8 +206,17 @@ func (t *Tasks) Exchange(ctx context.Context, theirs peersync.Dispatch) (peersyn
 func (t *Tasks) ownReport() (peersync.Dispatch, error) {
 	room, err := t.cfg.Store.Room()
 	d := peersync.Dispatch{TicketKeys: t.cfg.Store.TicketKeys(), Room: room, TakesRuns: true}
-	for a, o := range t.ownOffers() {
-		d.Workers = append(d.Workers, jobs.WorkerOffer{Kind: a.kind, Owner: a.owner, Worker: a.worker, Has: o.has, Unconfined: o.unconfined})
+	now := t.cfg.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	d.WorkersVersion, d.KnownVersion = fmt.Sprint(t.cfg.Store.Boot(), "/", t.workersVersion), t.peer.WorkersVersion
+	if d.OmitsWorkers = d.WorkersVersion == t.peer.KnownVersion; d.OmitsWorkers {
+		return d, err
+	}
+	for a, o := range t.workers {
+		if t.isPresent(a, o, now) {
+			d.Workers = append(d.Workers, jobs.WorkerOffer{Kind: a.kind, Owner: a.owner, Worker: a.worker, Has: o.has, Unconfined: o.unconfined})
+		}
 	}
 	return d, err
 }
@@ -217,5 +227,8 @@ func (t *Tasks) storePeerReport(ctx context.Context, theirs peersync.Dispatch) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if theirs.OmitsWorkers { // if this node has another version after all, the next report has the list
+		theirs.Workers, theirs.WorkersVersion = t.peer.Workers, t.peer.WorkersVersion
+	}
 	t.peer, t.peerAt = theirs, t.cfg.Now()
 }

@@ -58,14 +58,15 @@ type Tasks struct {
 
 	queues waitQueues
 
-	mu       sync.Mutex // guards the rest
-	workers  map[workerKey]offer
-	busy     map[string]time.Time // each worker's last lease request or renewal
-	waiting  map[string]int       // each worker's open lease requests
-	prunedAt time.Time
-	claims   map[jobs.ID]claim // requests to lease a job, so that only one node does
-	peer     peersync.Dispatch // the peer's last report, received at peerAt
-	peerAt   time.Time
+	mu             sync.Mutex // guards the rest
+	workers        map[workerKey]offer
+	busy           map[string]time.Time // each worker's last lease request or renewal
+	waiting        map[string]int       // each worker's open lease requests
+	prunedAt       time.Time
+	workersVersion int64             // counts the changes of workers
+	claims         map[jobs.ID]claim // requests to lease a job, so that only one node does
+	peer           peersync.Dispatch // the peer's last report, received at peerAt
+	peerAt         time.Time
 
 	records   map[recordKey]*record // each worker's failures since its last success
 	holders   map[string]time.Time  // when each worker was last seen with a lease, at either node

@@ -31,7 +31,10 @@ func (a workerKey) accepts(kind, owner string, registered bool) bool {
 func (t *Tasks) beginRequest(a workerKey, o offer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, isKnown := t.workers[a]; isKnown || len(t.workers) < maxWorkers {
+	if old, isKnown := t.workers[a]; isKnown || len(t.workers) < maxWorkers {
+		if !isKnown || old.has != o.has || old.unconfined != o.unconfined || !t.isPresent(a, old, o.at) {
+			t.workersVersion++
+		}
 		t.workers[a] = o
 	}
 	t.waiting[a.worker]++
@@ -69,7 +72,12 @@ func (t *Tasks) pruneWorkers() {
 		return
 	}
 	t.prunedAt = now
-	maps.DeleteFunc(t.workers, func(a workerKey, o offer) bool { return !t.isPresent(a, o, now) })
+	for a, o := range t.workers {
+		if !t.isPresent(a, o, now) {
+			delete(t.workers, a)
+			t.workersVersion++
+		}
+	}
 	maps.DeleteFunc(t.busy, func(_ string, at time.Time) bool { return now.Sub(at) > workerTimeout })
 }
 
@@ -110,19 +118,7 @@ func (t *Tasks) Unconfined() map[string]int {
 	return counts
 }
 
-func (t *Tasks) ownOffers() map[workerKey]offer {
-	now, all := t.cfg.Now(), map[workerKey]offer{}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for a, o := range t.workers {
-		if t.isPresent(a, o, now) {
-			all[a] = o
-		}
-	}
-	return all
-}
-
-// allOffers is ownOffers plus the offers at the other node, the peer.
+// allOffers returns the offers at this node and at the other node, the peer.
 func (t *Tasks) allOffers() map[workerKey]offer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
