@@ -77,12 +77,12 @@ func (s *Blobs) AdoptFiles(ctx context.Context, names []string, max int64) ([]jo
 }
 
 const (
-	addRefSQL       = `INSERT INTO names (sum, owner, n, role, size) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`
-	dropRefSQL      = `DELETE FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ? RETURNING size`
+	addRefSQL       = `INSERT OR ROLLBACK INTO names (sum, owner, n, role, size) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`
+	dropRefSQL      = `DELETE FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
 	changeRoleSQL   = `UPDATE names SET role = ?5 WHERE sum = ?1 AND owner = ?2 AND n = ?3 AND role = ?4`
 	isReferencedSQL = `SELECT 1 FROM names WHERE sum = ? LIMIT 1`
 	ownsSQL         = `SELECT size FROM names WHERE sum = ? AND owner = ? LIMIT 1`
-	hasRefSQL       = `SELECT 1 FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
+	refSizeSQL      = `SELECT size FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
 	inlineBlobSQL   = `SELECT bytes FROM contents WHERE sum = ?`
 	saveInlineSQL   = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT (sum) DO UPDATE SET bytes = excluded.bytes WHERE bytes <> excluded.bytes`
 	blobUsageSQL    = `SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner) GROUP BY owner`
@@ -149,9 +149,12 @@ func (w *writer) dropRef(t *taskRow, sum []byte, as role) error {
 		return nil
 	}
 	var size int64
-	err := w.once.scan(&size, dropRefSQL, sum, t.owner, t.n, int(as))
+	err := w.once.scan(&size, refSizeSQL, sum, t.owner, t.n, int(as))
 	if err == sql.ErrNoRows {
 		return nil
+	}
+	if err == nil {
+		err = w.once.exec(dropRefSQL, sum, t.owner, t.n, int(as))
 	}
 	if err != nil {
 		return err

@@ -36,16 +36,18 @@ func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner
 		return wrap(readingBrief, err)
 	}
 	t.Action = action
-	return s.setBrief(r, &t.Task, stderr, query)
+	return s.setBrief(r, &t, stderr, query)
 }
 
 const readingBrief = "read a program job for replication"
 
 // setBrief is addBrief for a task that was read with its action.
-func (s *core) setBrief(r *jobs.Row, t *jobs.Task, stderr []byte, query func(string, ...any) scanner) error {
+func (s *core) setBrief(r *jobs.Row, t *taskRow, stderr []byte, query func(string, ...any) scanner) (err error) {
 	r.Brief = t.Brief(s.LeaseTime())
 	r.Brief.Stderr = stderr
-	err := r.Brief.Read()
+	if t.input != nil || t.files != nil { // otherwise there are no blobs to find in the action
+		err = r.Brief.Read()
+	}
 	left := int64(maxSmallBytes)
 	for _, c := range r.Contents() {
 		if err != nil || c.Size > min(content.SmallBytes, left) {
@@ -75,7 +77,7 @@ func (w *writer) withBrief(r *row) (jobs.Row, error) {
 	if c == nil {
 		return out, wrap(readingBrief, err)
 	}
-	t := c.Task
+	t := c.taskRow
 	var stderr []byte
 	if t.Action, err = w.actionOf(c); err == nil && c.hasStderr && c.Phase != jobs.Leased {
 		err = w.once.scan(&stderr, stderrSQL, r.n)

@@ -16,11 +16,12 @@ const (
 	maxErrors   = 100
 	otherErrors = "other errors"
 
-	sameRun     = `owner = ?1 AND run = ?2 AND label = ?3 AND kind = ?4 AND rank = ?5`
-	tallySQL    = `SELECT id FROM tallies WHERE ` + sameRun + ` AND error = ?6`
-	errorsSQL   = `SELECT count(*) FROM tallies WHERE ` + sameRun
-	newTallySQL = `INSERT INTO tallies (owner, run, label, kind, rank, error, began_at, first_at, last_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8) RETURNING id`
-	addTallySQL = `UPDATE tallies SET jobs = jobs + ?2, bytes = bytes + ?3, began_at = min(began_at, coalesce(?4, began_at)), last_at = max(last_at, ?5) WHERE id = ?1 RETURNING jobs`
+	sameRun      = `owner = ?1 AND run = ?2 AND label = ?3 AND kind = ?4 AND rank = ?5`
+	tallySQL     = `SELECT id FROM tallies WHERE ` + sameRun + ` AND error = ?6`
+	errorsSQL    = `SELECT count(*) FROM tallies WHERE ` + sameRun
+	newTallySQL  = `INSERT INTO tallies (owner, run, label, kind, rank, error, began_at, first_at, last_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8) RETURNING id`
+	addTallySQL  = `UPDATE tallies SET jobs = jobs + ?2, bytes = bytes + ?3, began_at = min(began_at, coalesce(?4, began_at)), last_at = max(last_at, ?5) WHERE id = ?1`
+	tallyJobsSQL = `SELECT jobs FROM tallies WHERE id = ?`
 )
 
 type tallyKey struct {
@@ -123,8 +124,11 @@ func (w *writer) retally(was jobs.Rank, now *jobs.Job, n int64) error {
 // saveTallies writes the counters, and drops tallies without jobs.
 func (w *writer) saveTallies() error {
 	for id, c := range w.tallies.changes {
-		var left int64
-		err := w.once.scan(&left, addTallySQL, id, c.jobs, c.bytes, intIf(c.began != 0, c.began), c.last)
+		left := c.jobs
+		err := w.once.exec(addTallySQL, id, c.jobs, c.bytes, intIf(c.began != 0, c.began), c.last)
+		if err == nil && left <= 0 { // RETURNING would cost more: SQLite builds a temporary table for it
+			err = w.once.scan(&left, tallyJobsSQL, id)
+		}
 		if err == nil && left <= 0 {
 			err = w.dropTally(id)
 		}

@@ -326,8 +326,8 @@ func (w *writer) checkRetryInputs(j *jobs.Job) error {
 	if !found || len(t.inputSums()) == 0 {
 		return nil
 	}
-	var one int // the references are dropped together, so checking the first is enough
-	err = w.once.scan(&one, hasRefSQL, t.inputSums()[0], t.owner, t.n, int(asRetryInput))
+	var size int64 // the references are dropped together, so checking the first is enough
+	err = w.once.scan(&size, refSizeSQL, t.inputSums()[0], t.owner, t.n, int(asRetryInput))
 	if err == sql.ErrNoRows {
 		return jobs.Errorf(jobs.CodeNotFailed, "job %s cannot be retried: %s; submit it again with its input", j.ID, w.s.whyNoInput(j))
 	}

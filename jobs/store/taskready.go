@@ -91,7 +91,7 @@ func (s *TaskTable) readyJobs(ctx context.Context, c readyClass, limit int) (out
 	return out, s.readError("look for a job to lease", err)
 }
 
-// readyNeeds returns the needs of the first ready job in each class of a kind that some worker could run.
+// readyNeeds returns the needs of the kind's first ready job in each class that some worker could run.
 func (s *TaskTable) readyNeeds(ctx context.Context, kind string) (needs []jobs.Needs, _ error) {
 	sc := readyScope{kind: kind}
 	classes, err := s.readyClasses(ctx, sc)

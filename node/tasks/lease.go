@@ -22,8 +22,8 @@ func (t *Tasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, 
 	return &leases[0], nil
 }
 
-// LeaseMany leases up to q.Max program jobs of a kind (the name by which workers ask) in one commit,
-// waiting up to q.Wait for the first. Each lease has the job's action.
+// LeaseMany leases up to q.Max program jobs that match q in one commit, waiting
+// up to q.Wait for the first. Each lease has the job's action.
 func (t *Tasks) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLease, error) {
 	q.Owner, q.TTL, q.Max = jobs.ViewOf(ctx), clampTTL(q.TTL), min(max(q.Max, 1), maxGrants)
 	if q.Kind != "" || q.Owner == "" && !jobs.Enrolled(ctx) {
