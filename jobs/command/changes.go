@@ -6,9 +6,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// BackdateTime is how far Command.ListChanges moves the modification time of a new file into the past.
+// Timestamps are coarse, and would miss an edit right after the file was written.
+const BackdateTime = 2 * time.Second
 
 // fileState identifies one version of a file.
 type fileState struct {
@@ -26,10 +31,11 @@ type snapshot struct {
 
 // watchChanges returns a function that lists, in order, the files below dir that were created, changed
 // or removed since this call. A directory is listed only if empty before or after.
-func watchChanges(dir string) func() []string {
-	before := takeSnapshot(dir, true)
+// In an overlay, merely opening a file for writing changes the inode and ctime, so both are ignored.
+func watchChanges(dir string, isOverlay bool) func() []string {
+	before := takeSnapshot(dir, true, isOverlay)
 	return func() (names []string) {
-		after := takeSnapshot(dir, false)
+		after := takeSnapshot(dir, false, isOverlay)
 		for _, pair := range [][2]snapshot{{before, after}, {after, before}} {
 			for name, state := range pair[0].files {
 				if pair[1].files[name] != state {
@@ -47,10 +53,8 @@ func watchChanges(dir string) func() []string {
 	}
 }
 
-// takeSnapshot describes root. With backdate, modification times are first moved into the past:
-// timestamps are coarse, and would miss an edit right after the file was written.
-func takeSnapshot(root string, backdate bool) snapshot {
-	const backdateSeconds = 2
+// takeSnapshot describes root. With backdate, recent modification times are first moved into the past.
+func takeSnapshot(root string, backdate, isOverlay bool) snapshot {
 	s := snapshot{map[string]fileState{}, map[string]bool{}}
 	var walk func(dir string)
 	walk = func(dir string) {
@@ -65,10 +69,13 @@ func takeSnapshot(root string, backdate bool) snapshot {
 			case e.IsDir():
 				walk(name)
 			case unix.Lstat(file, &stat) == nil:
-				if backdate && e.Type().IsRegular() {
-					stat.Mtim.Sec -= backdateSeconds
+				if backdate && e.Type().IsRegular() && time.Since(time.Unix(stat.Mtim.Unix())) < BackdateTime {
+					stat.Mtim = unix.NsecToTimespec(stat.Mtim.Nano() - int64(BackdateTime))
 					_ = unix.UtimesNano(file, []unix.Timespec{stat.Atim, stat.Mtim}) // otherwise only such an edit is missed
 					_ = unix.Lstat(file, &stat)
+				}
+				if isOverlay {
+					stat.Ino, stat.Ctim = 0, unix.Timespec{}
 				}
 				s.files[name] = fileState{uint32(stat.Mode), uint64(stat.Ino), stat.Size, stat.Mtim.Nano(), stat.Ctim.Nano()}
 			}

@@ -46,15 +46,16 @@ func (o *initOrder) run() (r initReport, err error) {
 	keepDescriptors()
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM)
-	if err := cmp.Or(makeRoot(o.Dir, o.Limits.Memory), makeLoopback()); err != nil {
+	overlayBytes, err := makeRoot(o.Dir, o.Limits.Memory)
+	if err := cmp.Or(err, makeLoopback()); err != nil {
 		return r, err
 	}
-	m, err := newMeter(o.Limits)
+	m, err := newMeter(o.Limits, overlayBytes)
 	if err != nil {
 		return r, err
 	}
 	if o.ListChanges {
-		changes := watchChanges(SandboxDir)
+		changes := watchChanges(SandboxDir, overlayBytes > 0)
 		defer func() { r.Exit.Changed = changes() }()
 	}
 	var pid int

@@ -30,9 +30,10 @@ type meter struct {
 	peak     int64
 }
 
-func newMeter(limits Sandbox) (*meter, error) {
+// newMeter returns a meter that leaves the program room to copy overlayBytes of attached files.
+func newMeter(limits Sandbox, overlayBytes int64) (*meter, error) {
 	baseline, _, err := fileUsage()
-	return &meter{limits: limits, baseline: baseline}, err
+	return &meter{limits: limits, baseline: baseline + overlayBytes}, err
 }
 
 // exceeded returns a failure reason if the program is over a limit, or "". Package agent

@@ -10,6 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+const (
+	plainMount = unix.MS_NOSUID | unix.MS_NODEV
+	// minOverlayBytes is the size of attached files from which an overlay is cheaper than a copy.
+	minOverlayBytes = 1 << 20
+)
+
 // hostPaths are mounted read-only in a sandbox. /etc and /usr are not mounted whole, because keys
 // and data live in places such as /etc/workmanager, /usr/local/var and /usr/src/app.
 var hostPaths = []string{
@@ -21,40 +27,82 @@ var hostPaths = []string{
 	"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/sys/devices/system/cpu",
 }
 
-// makeRoot pivots this mount namespace to a new tmpfs with a copy of dir and room free bytes.
-// A program's writes therefore never reach a disk.
-func makeRoot(dir string, room int64) error {
+// makeRoot pivots this mount namespace to a new tmpfs with the files of dir and room free bytes.
+// A program's writes therefore never reach a disk. overlayBytes is the result of mountJobDir.
+func makeRoot(dir string, room int64) (overlayBytes int64, err error) {
 	defer unix.Umask(unix.Umask(0o022))
 	source, err := os.OpenRoot(dir) // before the new root hides dir
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer source.Close()
 	if err := mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		return err
+		return 0, err
 	}
-	const plain = unix.MS_NOSUID | unix.MS_NODEV
-	if err := mount("tmpfs", dir, "tmpfs", plain, "mode=755,size=100%"); err != nil {
-		return err
+	if err := mount("tmpfs", dir, "tmpfs", plainMount, "mode=755,size=100%"); err != nil {
+		return 0, err
 	}
 	if err := os.Chdir(dir); err != nil {
-		return err
+		return 0, err
 	}
-	if err := cmp.Or(mountHostPaths(), makeSystemFiles(), os.CopyFS("."+SandboxDir, source.FS()), mountWritable("."+SandboxDir), mountWritable("tmp"), mountWritable("dev/shm")); err != nil {
-		return err
+	overlayBytes, err = mountJobDir(source)
+	if err := cmp.Or(err, mountHostPaths(), makeSystemFiles(), mountWritable("tmp"), mountWritable("dev/shm")); err != nil {
+		return 0, err
 	}
 	var s unix.Statfs_t
 	if err := unix.Statfs(".", &s); err != nil {
-		return err
+		return 0, err
 	}
-	size := fmt.Sprintf("size=%d,nr_inodes=%d", usedBytes(&s)+room, s.Files-s.Ffree+maxFiles)
-	if err := cmp.Or(mount("", ".", "", unix.MS_REMOUNT|plain, size), mount("proc", "proc", "proc", plain|unix.MS_NOEXEC, "")); err != nil {
-		return err
+	size := fmt.Sprintf("size=%d,nr_inodes=%d", usedBytes(&s)+overlayBytes+room, s.Files-s.Ffree+maxFiles)
+	if err := cmp.Or(mount("", ".", "", unix.MS_REMOUNT|plainMount, size), mount("proc", "proc", "proc", plainMount|unix.MS_NOEXEC, "")); err != nil {
+		return 0, err
 	}
 	if err := cmp.Or(unix.PivotRoot(".", "."), unix.Unmount(".", unix.MNT_DETACH), os.Chdir("/")); err != nil {
-		return fmt.Errorf("change the root: %w", err)
+		return 0, fmt.Errorf("change the root: %w", err)
 	}
-	return makeReadOnly("/", 0)
+	return overlayBytes, makeReadOnly("/", 0)
+}
+
+// mountJobDir makes the files of source appear in SandboxDir. Large files become the lower layer of an
+// overlay, where a file is copied only when opened for writing; the result is then their size. Small
+// files are copied, and so are all files if the kernel refuses the overlay.
+func mountJobDir(source *os.Root) (overlayBytes int64, err error) {
+	var names []string
+	hasDirs := false
+	err = fs.WalkDir(source.FS(), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || name == "." {
+			return err
+		}
+		info, err := e.Info()
+		if err == nil {
+			names, hasDirs, overlayBytes = append(names, name), hasDirs || e.IsDir(), overlayBytes+info.Size()
+		}
+		return err
+	})
+	if err == nil && overlayBytes >= minOverlayBytes && mountOverlay(source, names, hasDirs) == nil {
+		return overlayBytes, nil
+	}
+	return 0, cmp.Or(err, os.CopyFS("."+SandboxDir, source.FS()), mountWritable("."+SandboxDir))
+}
+
+func mountOverlay(source *os.Root, names []string, hasDirs bool) error {
+	const upper, work = ".overlay/upper", ".overlay/work"
+	lower, err := source.Open(".")
+	if err != nil {
+		return err
+	}
+	defer lower.Close()
+	err = cmp.Or(os.MkdirAll(upper, 0o755), os.Mkdir(work, 0o700), os.Mkdir("."+SandboxDir, 0o755), os.Lchown(upper, nobody, nobody))
+	if hasDirs { // removing a directory of the lower layer needs user attributes, which tmpfs has from Linux 6.6
+		err = cmp.Or(err, unix.Setxattr(work, "user.test", nil, 0))
+	}
+	for i := 0; i < len(names) && err == nil; i++ {
+		err = source.Lchown(names[i], nobody, nobody)
+	}
+	if err != nil {
+		return err
+	}
+	return mount("overlay", "."+SandboxDir, "overlay", plainMount, fmt.Sprintf("userxattr,lowerdir=/proc/self/fd/%d,upperdir=%s,workdir=%s", lower.Fd(), upper, work))
 }
 
 func mountHostPaths() error {

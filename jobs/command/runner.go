@@ -200,7 +200,7 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		return exit, false, err
 	}
 	if c.ListChanges {
-		changes := watchChanges(c.Dir)
+		changes := watchChanges(c.Dir, false)
 		defer func() { exit.Changed = changes() }()
 	}
 	call := conn.register(&call{isStarting: true, onStart: onStart, streams: s})

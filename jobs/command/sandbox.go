@@ -11,7 +11,8 @@ const (
 	// initArgument is the only argument of a sandbox's PID 1, which reads an initOrder from stdin
 	// and writes an initReport to stdout. Descriptors 3 to 5 are the program's standard streams.
 	initArgument = "sandbox-program"
-	// SandboxDir is a sandboxed program's working directory, a copy of Command.Dir.
+	// SandboxDir is a sandboxed program's working directory, with the files of Command.Dir. Writes
+	// never reach Command.Dir, but the files there may get another owner.
 	SandboxDir = "/job"
 	// SandboxPath is the PATH inside a sandbox.
 	SandboxPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

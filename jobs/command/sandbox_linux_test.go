@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -97,6 +98,50 @@ func TestSandbox_waitsForChildrenAndListsChanges(t *testing.T) {
 	got, err = (&Runner{ChildWait: time.Millisecond}).Capture(t.Context(), sandboxed(t, "setsid sleep 600 &"), testLimits)
 	if err != nil || len(got.Exit.Killed) != 1 || got.Exit.Failure() != "" {
 		t.Errorf("a daemon: got %+v, %v", got.Exit, err)
+	}
+}
+
+func TestSandbox_largeFilesAreNotCopiedAndStayUnchanged(t *testing.T) {
+	const size = 40 << 20 // more than the memory limit
+	for _, test := range []struct {
+		script, want string
+		changed      []string
+	}{
+		{"stat -f -c %T .; wc -c <big; cat sent; ./tool; : <>big", "overlayfs\n41943040\nalong\ntool\n", nil},
+		{"printf X 1<>big; head -c1 big; mv sent moved; rm tool", "X", []string{"big", "moved", "sent", "tool"}},
+	} {
+		c := sandboxed(t, test.script)
+		big, tool, past := filepath.Join(c.Dir, "big"), filepath.Join(c.Dir, "tool"), time.Now().Add(-BackdateTime)
+		if err := errors.Join(os.WriteFile(big, nil, 0o600), os.Truncate(big, size), os.Chtimes(big, past, past), os.WriteFile(tool, []byte("#!/bin/sh\necho tool"), 0o700)); err != nil {
+			t.Fatal(err)
+		}
+		c.ListChanges = true
+		got, err := new(Runner).Capture(t.Context(), c, testLimits)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.HasPrefix(string(got.Output.Bytes), "tmpfs") && exec.Command("unshare", "-Urm", "sh", "-c",
+			`mount -t tmpfs x "$0" && cd "$0" && mkdir u w m && mount -t overlay -o userxattr,lowerdir=/usr/bin,upperdir=u,workdir=w x m`, t.TempDir()).Run() != nil {
+			t.Skip("overlays are not allowed here")
+		}
+		if string(got.Output.Bytes)+got.Exit.Failure() != test.want || !slices.Equal(got.Exit.Changed, test.changed) {
+			t.Errorf("%s: got %q, %+v; stderr: %s", test.script, got.Output.Bytes, got.Exit, got.Stderr)
+		}
+		entries, _ := os.ReadDir(c.Dir)
+		if b, err := os.ReadFile(big); err != nil || len(b) != size || b[0] != 0 || len(entries) != 3 {
+			t.Errorf("%s: the directory has changed: %v, %v", test.script, entries, err)
+		}
+	}
+}
+
+func TestSandbox_directoryWithLargeFilesCanBeReplaced(t *testing.T) {
+	c := sandboxed(t, "echo new >d/new && rm -r d && mkdir d && ls d")
+	if err := errors.Join(os.Mkdir(filepath.Join(c.Dir, "d"), 0o700), os.WriteFile(filepath.Join(c.Dir, "d/big"), make([]byte, minOverlayBytes), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	got, err := new(Runner).Capture(t.Context(), c, testLimits)
+	if err != nil || got.Output.Size() > 0 || got.Exit.Failure() != "" {
+		t.Errorf("got %+v, %v; stderr: %s", got.Exit, err, got.Stderr)
 	}
 }
 

@@ -21,8 +21,8 @@ import (
 // maxCacheBytes bounds the size of a worker's fileCache.
 const maxCacheBytes = 4 << 30
 
-// fileCache downloads each file attached to jobs once. Every job gets private copies, so a program
-// cannot affect the next job. It is safe for concurrent use.
+// fileCache downloads each file attached to jobs once. Programs get copies (see slotDir), and so
+// cannot affect the cache. It is safe for concurrent use.
 type fileCache struct {
 	dir string
 	max int64 // bytes; a larger latest file is kept if the disk has room
@@ -97,6 +97,13 @@ func (f *fileCache) copy(ctx context.Context, file client.TaskFile, read fileRea
 	}
 	_, err = io.Copy(out, in)
 	return errors.Join(err, out.Close())
+}
+
+// isIntact reports whether a slot's copy of a file can be given to another job.
+func (f *fileCache) isIntact(file client.TaskFile, c *FileCopy) bool {
+	kept := f.acquire(file)
+	defer f.release(file.Sum, kept)
+	return c.IsIntact(kept.name)
 }
 
 // downloadTo writes a file into the job's directory, bypassing the cache.

@@ -20,7 +20,7 @@ import (
 
 // runJob executes a leased program job on a worker and reports the outcome. A job still waiting for cores
 // or memory when leasing ends is released. The error concerns the nodes: a failed job is not an error.
-func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor, kind Kind, job *client.Taken) error {
+func (w *programWorker) runJob(ctx, leasing context.Context, s *slot, kind Kind, job *client.Taken) error {
 	defer job.Close()
 	w.activity.addRunning(1)
 	defer w.activity.addRunning(-1)
@@ -45,7 +45,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor,
 			return nil, fmt.Errorf("%w: %w", ErrRelease, err)
 		}
 		defer free()
-		if result, err = w.attempt(ctx, executor, kind, job); errors.Is(err, client.ErrFileUnavailable) {
+		if result, err = w.attempt(ctx, s, kind, job); errors.Is(err, client.ErrFileUnavailable) {
 			err = fmt.Errorf("%w: %w", ErrRelease, err)
 		}
 		return result, err
@@ -73,30 +73,35 @@ func (w *programWorker) runJob(ctx, leasing context.Context, executor *Executor,
 	return nil
 }
 
-// attempt runs the program of a job in a new directory.
-func (w *programWorker) attempt(ctx context.Context, executor *Executor, kind Kind, job *client.Taken) (*Result, error) {
-	workDir, _ := w.space.current()
-	dir, err := os.MkdirTemp(workDir, "workmanager-job-*")
-	if err != nil {
-		return nil, workerFault(fmt.Errorf("create the job's directory: %w", err))
+// attempt runs the program of a job in the directory of a slot.
+func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *client.Taken) (*Result, error) {
+	if err := w.checkAllowed(kind, &job.Leased); err != nil {
+		return nil, err
 	}
-	defer os.RemoveAll(dir) //nolint:errcheck // any rest is removed with workDir
-	stdin, err := inputFile(job, dir)
+	workDir, cache := w.space.current()
+	stdin, err := inputFile(job, workDir)
 	if err != nil {
 		return nil, workerFault(fmt.Errorf("store the input: %w", err))
 	}
 	defer stdin.Close()
-	c, err := w.command(ctx, kind, &job.Leased, dir)
-	if isStorageError(err) {
-		return nil, workerFault(err)
+	defer s.dir.clean()
+	var c command.Command
+	if err = s.dir.prepare(ctx, workDir, cache, job.Files, job.ReadFile); err == nil {
+		c, err = w.command(kind, &job.Leased, s.dir.path)
+	}
+	if isStorageError(err) && !errors.Is(err, errWorkerFault) {
+		err = workerFault(err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	c.Dir, c.Stdin, c.ListChanges = dir, stdin, kind.RunsClientCommand()
-	result, err := executor.Execute(ctx, Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: MaxOutput, TempDir: dir})
+	c.Dir, c.Stdin, c.ListChanges = s.dir.path, stdin, kind.RunsClientCommand()
+	result, err := s.executor.Execute(ctx, Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: MaxOutput, TempDir: workDir})
+	if result.HasSurvivor || errors.Is(err, command.ErrSupervisorGone) { // a process may still write to the directory
+		s.dir.remove()
+	}
 	if err != nil && ctx.Err() == nil {
-		err = blameMachine(err, workDir, dir)
+		err = blameMachine(err, workDir, s.dir.remove)
 	}
 	return result, err
 }
@@ -122,27 +127,28 @@ func inputFile(job *client.Taken, dir string) (*os.File, error) {
 	return f, nil
 }
 
-// command returns a job's command, and copies the job's files into dir. The command is fixed by the worker
+// checkAllowed returns an error if a job has more than this worker accepts from a submitter.
+func (w *programWorker) checkAllowed(kind Kind, job *client.Leased) error {
+	// A submitter must not be able to add anything to a fixed command.
+	if !kind.RunsClientCommand() && (len(job.Args) > 0 || len(job.Env) > 0 || len(job.Files) > 0 || job.Program != job.Kind) {
+		return fmt.Errorf("%w: the job has arguments, variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, kind.Name)
+	}
+	if job.Steered && !w.isSandboxed { // Steered: the submitter added arguments or files, which could make the program read secrets
+		return fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
+	}
+	return nil
+}
+
+// command returns the command of a job whose files are in dir. The command is fixed by the worker
 // (--kind NAME=COMMAND), chosen by the submitter, or registered at the node by an operator.
-func (w *programWorker) command(ctx context.Context, kind Kind, job *client.Leased, dir string) (command.Command, error) {
+func (w *programWorker) command(kind Kind, job *client.Leased, dir string) (command.Command, error) {
 	env := programEnv(os.Environ())
 	if !kind.RunsClientCommand() {
-		// A submitter must not be able to add anything to a fixed command.
-		if len(job.Args) > 0 || len(job.Env) > 0 || len(job.Files) > 0 || job.Program != job.Kind {
-			return command.Command{}, fmt.Errorf("%w: the job has arguments, variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, kind.Name)
-		}
 		shell, err := exec.LookPath("sh")
 		if err != nil {
 			return command.Command{}, fmt.Errorf("run %s: %w", kind.Name, err)
 		}
 		return command.Command{Path: shell, Args: []string{"sh", "-c", kind.Command}, Env: env}, nil
-	}
-	if job.Steered && !w.isSandboxed { // Steered: the submitter added arguments or files, which could make the program read secrets
-		return command.Command{}, fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
-	}
-	_, files := w.space.current()
-	if err := files.place(ctx, job.Files, job.ReadFile, dir); err != nil {
-		return command.Command{}, err
 	}
 	var libraries string // relative to the job's directory
 	if w.isRegistered && len(job.Libraries) > 0 {

@@ -34,7 +34,7 @@ gcc -shared -fPIC -DWHO='"client"' -o libfoo.so.1 foo.c`
 	t.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	t.Setenv("LD_LIBRARY_PATH", "")
 	w := programWorker{isRegistered: true}
-	c, err := w.command(t.Context(), Kind{}, &client.Leased{Program: "tool", Libraries: action.Libraries}, dir)
+	c, err := w.command(Kind{}, &client.Leased{Program: "tool", Libraries: action.Libraries}, dir)
 	if err != nil {
 		t.Fatal(err)
 	}

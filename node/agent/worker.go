@@ -93,10 +93,26 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	return nil
 }
 
+// slot is room for one program. The supervisor process and the directory are created for the first job.
+// Slots cannot share a supervisor, because nothing tells which job has left a daemon behind.
+type slot struct {
+	executor Executor
+	dir      slotDir
+}
+
+func (w *programWorker) newSlot() *slot {
+	return &slot{executor: Executor{command.Runner{Exclusive: true, ChildWait: w.childWait}}, dir: slotDir{isSandboxed: w.isSandboxed}}
+}
+
+func (s *slot) close() {
+	s.executor.Close()
+	s.dir.remove()
+}
+
 // runSlot runs jobs sequentially, starting with the kind at index next.
 func (w *programWorker) runSlot(ctx, leasing context.Context, next int) {
-	executor := &Executor{command.Runner{Exclusive: true, ChildWait: w.childWait}}
-	defer executor.Close()
+	s := w.newSlot()
+	defer s.close()
 	hasWarned := false
 	// The kind also changes after a job, so that no kind's backlog starves the other kinds.
 	for misses := 0; w.capacity.beginRequest(leasing); next++ {
@@ -109,10 +125,11 @@ func (w *programWorker) runSlot(ctx, leasing context.Context, next int) {
 			w.capacity.endRequest()
 			misses++
 		} else {
-			err = w.runJob(ctx, leasing, executor, kind, job)
+			err = w.runJob(ctx, leasing, s, kind, job)
 			misses = 0
 		}
 		if isAny(err, errWorkerFault, client.ErrTempDir) {
+			s.dir.remove()
 			w.logFault(err, w.space.pause())
 			err = nil // the nodes have answered
 		} else if job != nil {

@@ -111,7 +111,7 @@ func TestWork_fixedCommandTakesOnlyTheInput(t *testing.T) {
 	}
 	w := new(programWorker)
 	for _, job := range []client.Leased{{Args: []string{"; id"}}, {Program: "id"}, {Files: make([]client.TaskFile, 1)}, {Env: map[string]string{"LD_PRELOAD": "x"}}} {
-		if _, err := w.command(t.Context(), Kind{"upper", "cat"}, &job, ""); !errors.Is(err, client.ErrFinal) || CauseOf(err.Error()) != Permanent {
+		if err := w.checkAllowed(Kind{"upper", "cat"}, &job); !errors.Is(err, client.ErrFinal) || CauseOf(err.Error()) != Permanent {
 			t.Errorf("%+v: got %v, want a final refusal", job, err)
 		}
 	}

@@ -150,15 +150,17 @@ func hasSpace(dir string, n int64) bool {
 	return err != nil || space.Total == 0 || space.Free >= n
 }
 
-// blameMachine wraps the error of a program in errWorkerFault if the machine is the cause. jobDir
-// is removed first, to measure how much space the job had.
-func blameMachine(err error, workDir, jobDir string) error {
+// blameMachine wraps the error of a program in errWorkerFault if the machine is the cause. If the
+// disk was full, removeJobDir is called first, to measure how much space the job had.
+func blameMachine(err error, workDir string, removeJobDir func()) error {
 	if errors.Is(err, client.ErrFinal) {
 		return err
 	}
 	f, isFailure := errors.AsType[*Failure](err)
 	ranOutOfSpace := isNoSpace(err) || isFailure && noSpaceText().Match(f.Stderr) || !hasSpace(workDir, probeBytes)
-	_ = os.RemoveAll(jobDir) // any rest is removed with workDir
+	if ranOutOfSpace {
+		removeJobDir()
+	}
 	switch {
 	case isDeleted(workDir):
 		return workerFault(fmt.Errorf("%s was deleted: %w", workDir, err))

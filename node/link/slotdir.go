@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"workmanager/jobs/command"
+	"workmanager/node/agent"
 )
 
 // On a host, a slot is room for one program, and setup files are those that all jobs need (--with).
@@ -23,8 +24,9 @@ type slotDir struct {
 	source string  // the directory with the originals of files
 	files  []entry // of the setup
 
-	copies map[string]stamp // the intact setup files in path
-	inputs map[string]stamp // the files of the current job
+	copies  map[string]stamp           // the intact setup files in path
+	watched map[string]*agent.FileCopy // the same, to find the edits that a stamp misses
+	inputs  map[string]stamp           // the files of the current job
 }
 
 // stamp identifies one version of a file. Files keep the modification time of the near end, so
@@ -46,7 +48,7 @@ func stampOf(path string) (s stamp) {
 // prepare completes the setup files, creates dirs, and moves a job's files in from staging.
 func (d *slotDir) prepare(dirs []string, staging string, inputs []entry) error {
 	if d.copies == nil {
-		d.copies = map[string]stamp{}
+		d.copies, d.watched = map[string]stamp{}, map[string]*agent.FileCopy{}
 	}
 	d.inputs = map[string]stamp{}
 	for _, dir := range append([]string{"."}, dirs...) {
@@ -55,12 +57,13 @@ func (d *slotDir) prepare(dirs []string, staging string, inputs []entry) error {
 		}
 	}
 	for _, e := range d.files {
-		if _, ok := d.copies[e.name]; ok {
+		if _, ok := d.copies[e.name]; ok && d.watched[e.name].IsIntact(filepath.Join(d.source, e.name)) {
 			continue
 		}
 		if err := d.place(e, d.source, copyFile, d.copies); err != nil {
 			return err
 		}
+		d.watched[e.name] = agent.WatchCopy(filepath.Join(d.path, e.name))
 	}
 	for _, e := range inputs {
 		if _, ok := d.inputs[e.name]; ok {
