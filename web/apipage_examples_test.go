@@ -65,6 +65,7 @@ var routeExamples = map[string]string{
 	"runJob": `workmanager worker --kind gzip='gzip -9'    # in another terminal` + "\n" +
 		`curl -f -T README.md $NODE/v1/run/gzip -o README.md.gz`,
 	"submitBatch":  `seq 3 | jq -c '{data: "aGVsbG8=", iterations: .}' | curl --data-binary @- $NODE/v1/jobs/batch`,
+	"submitRaw":    `{ echo '{"kind":"copy","env":{"LANG":"C"}}'; cat README.md; } | curl --data-binary @- $NODE/v1/jobs/raw`,
 	"submitJob":    `curl --json '{"data":"aGVsbG8=","iterations":5}' $NODE/v1/jobs`,
 	"workerBinary": `curl -f $NODE/worker/binary/amd64 -o worker`,
 }

@@ -269,7 +269,8 @@ paths:
         - $ref: '#/components/parameters/Memory'
         - $ref: '#/components/parameters/Timeout'
         - $ref: '#/components/parameters/Arch'
-        - name: lease
+        - &submitLease
+          name: lease
           in: query
           description: >-
             Lease the program job to the caller immediately, for this duration. The response has
@@ -290,7 +291,7 @@ paths:
             example: {data: aGVsbG8=, iterations: 5, key: order-1}
           '*/*':
             schema: {description: 'The data, in any format accepted by `PUT /enqueue`.', contentMediaType: application/octet-stream}
-      responses:
+      responses: &submitResponses
         '200':
           description: A job with this key already exists.
           headers: &submitted
@@ -863,6 +864,26 @@ paths:
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content: *problem
         '507': {$ref: '#/components/responses/DiskFull'}
+  /v1/jobs/raw:
+    post:
+      tags: [work]
+      operationId: submitRaw
+      summary: Submit a program job with a raw input.
+      description: |
+        Like `POST /v1/jobs`, for a job that has both a large input and fields that the query cannot
+        hold, such as `env` and `files`. The body is a `SubmitJob` without `data` on one line, followed
+        by the bytes of the input.
+      parameters:
+        - *submitLease
+        - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
+        - $ref: '#/components/parameters/Ack'
+        - $ref: '#/components/parameters/IdempotencyKey'
+      requestBody:
+        required: true
+        content:
+          '*/*':
+            schema: {description: 'A line of JSON, and then the input.', contentMediaType: application/octet-stream}
+      responses: *submitResponses
   /v1/work/{kind}:
     parameters:
       - $ref: '#/components/parameters/KindPath'

@@ -51,6 +51,7 @@ var rights = map[string]string{
 	"DELETE /v1/jobs/{id}/output":           "co",
 	"GET /v1/jobs/{id}/stderr":              "co",
 	"PUT /v1/run/{kind}":                    "co",
+	"POST /v1/jobs/raw":                     "co",
 	"POST /v1/work/{kind}":                  "cow",
 	"POST /v1/outputs/drop":                 "co",
 	"POST /v1/leases":                       "cow",

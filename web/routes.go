@@ -69,6 +69,7 @@ func (s *Server) table() []route {
 
 		// Program jobs and their workers.
 		{"PUT /v1/run/{kind}", users, s.serve(s.run)},
+		{"POST /v1/jobs/raw", users, s.serveTasks(s.submitRaw)},
 		{"POST /v1/work/{kind}", users | workers, s.serve(s.leaseTask)},
 		{anyWork, auth.Client | workers, s.serve(s.leaseAny)},
 		{"POST /v1/outputs/drop", users, handleJSON(s, maxDropBody, s.dropOutputs)},

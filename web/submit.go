@@ -31,6 +31,11 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	return s.commitSubmission(w, r, &sub)
+}
+
+// commitSubmission commits one job, releases its uploads and writes the response.
+func (s *Server) commitSubmission(w http.ResponseWriter, r *http.Request, sub *submission) error {
 	defer releaseUploads(&sub.Order)
 	if sub.isProgram {
 		p := params{r: r, limits: &s.cfg.Limits}
@@ -38,7 +43,7 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 			return p.wrong.err()
 		}
 	}
-	out, err := s.enqueueOne(r, &sub)
+	out, err := s.enqueueOne(r, sub)
 	if err != nil {
 		return err
 	}
@@ -104,10 +109,8 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 		return sub, err
 	}
 	sub = m.finish(&p.wrong)
-	if sub.key != "" && key != "" && sub.key != key {
-		p.wrong.add(jobs.Invalid("body", "key", "value_error.const", "differs from the header Idempotency-Key"))
-	}
-	sub.key, sub.ack = cmp.Or(sub.key, key), ack
+	p.mergeKey(&sub, key)
+	sub.ack = ack
 	if sub.isProgram {
 		sub.Action.Kind = cmp.Or(sub.Action.Kind, kind)
 		p.programJob(&sub.Order, m.found)
@@ -128,6 +131,14 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	}
 	sub.v1 = data.V1()
 	return sub, nil
+}
+
+// mergeKey sets the key of a submission to the key from the header, unless the body has one.
+func (p *params) mergeKey(sub *submission, key string) {
+	if sub.key != "" && key != "" && sub.key != key {
+		p.wrong.add(jobs.Invalid("body", "key", "value_error.const", "differs from the header Idempotency-Key"))
+	}
+	sub.key = cmp.Or(sub.key, key)
 }
 
 // integerBeyond returns raw if it is a JSON integer, perhaps one that no

@@ -29,27 +29,25 @@ type Lease struct{ l lease }
 // lease is nil if the job has already ended or is leased to another worker. The lease expires after
 // ttl unless renewed; see Keep.
 func (c *Client) SubmitOwn(ctx context.Context, t Task, worker string, ttl time.Duration) (jobs.View, *Lease, error) {
-	r, err := c.submitRequest(t)
+	job, head, err := c.submitTask(ctx, t, url.Values{"lease": {ttl.String()}, "worker": {worker}})
 	if err != nil {
 		return jobs.View{}, nil, err
 	}
-	r.query.Set("lease", ttl.String())
-	r.query.Set("worker", worker)
-	return c.requestOwnLease(ctx, r, ttl)
+	return c.ownLease(job, head, ttl)
 }
 
 // LeaseOwn leases a previously submitted job. The lease is nil if the job is not available.
 func (c *Client) LeaseOwn(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.View, *Lease, error) {
 	r := request{method: http.MethodPost, path: "/v1/jobs/" + id.String() + "/lease", query: url.Values{"lease": {ttl.String()}, "worker": {worker}}}
-	return c.requestOwnLease(ctx, r, ttl)
-}
-
-func (c *Client) requestOwnLease(ctx context.Context, r request, ttl time.Duration) (jobs.View, *Lease, error) {
-	out, head, err := get[api.Job](ctx, c, r)
+	job, head, err := get[api.Job](ctx, c, r)
 	if err != nil {
 		return jobs.View{}, nil, err
 	}
-	v, err := toView(out)
+	return c.ownLease(job, head, ttl)
+}
+
+func (c *Client) ownLease(job api.Job, head http.Header, ttl time.Duration) (jobs.View, *Lease, error) {
+	v, err := toView(job)
 	ticket := head.Get(api.HeaderLease)
 	if err != nil || ticket == "" {
 		return v, nil, err

@@ -76,54 +76,14 @@ func (c *Client) Upload(ctx context.Context, d Data) (jobs.Content, error) {
 	return content, err
 }
 
-// maxQueryArgs limits the bytes of arguments in the URL. Longer arguments are sent as JSON.
-const maxQueryArgs = 2 << 10
-
 // Submit submits a program job. The input is streamed, and is sent again if a node does not
 // respond. The idempotency key prevents a duplicate job.
 func (c *Client) Submit(ctx context.Context, t Task) (jobs.View, error) {
-	r, err := c.submitRequest(t)
+	job, _, err := c.submitTask(ctx, t, nil)
 	if err != nil {
 		return jobs.View{}, err
 	}
-	return c.view(ctx, r)
-}
-
-func (c *Client) submitRequest(t Task) (request, error) {
-	key := t.Key
-	if key == "" {
-		k, err := c.newKey()
-		if err != nil {
-			return request{}, err
-		}
-		key = k
-	}
-	r := request{method: http.MethodPost, path: "/v1/jobs", query: ackQuery(t.Ack), header: http.Header{api.HeaderIdempotencyKey: {key}}, data: t.Input}
-	size := 0
-	for _, a := range t.Args {
-		size += len(a)
-	}
-	if len(t.Env) > 0 || size > maxQueryArgs || t.Program != "" || len(t.Files) > 0 || t.Needs != (Needs{}) {
-		if r.data == nil {
-			r.data = Bytes(nil)
-		}
-		r.header.Set("Content-Type", "application/json")
-		r.data = asJSON(r.data, t.jsonPrefix())
-		return r, nil
-	}
-	r.header.Set("Content-Type", "application/octet-stream")
-	r.query.Set("kind", t.Kind)
-	setNonEmpty(r.query, map[string]string{"name": t.Name, "run": t.Run, "label": t.Label, "output_name": t.OutputName})
-	if len(t.Args) > 0 {
-		r.query["arg"] = t.Args
-	}
-	if t.Priority != 0 {
-		r.query.Set("priority", strconv.Itoa(t.Priority))
-	}
-	if t.Retries != 0 {
-		r.query.Set("retries", strconv.Itoa(t.retries()))
-	}
-	return r, nil
+	return toView(job)
 }
 
 func setNonEmpty(q url.Values, all map[string]string) {
