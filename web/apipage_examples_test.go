@@ -36,7 +36,8 @@ var routeExamples = map[string]string{
 	"getLease": `take; curl $NODE/v1/leases/$LEASE`,
 	"getLeasedFile": `curl -T README.md $NODE/v1/contents/$SUM; take ',"files":[{"path":"README.md","sha512":"'$SUM'"}]'` + "\n" +
 		`curl $NODE/v1/leases/$LEASE/files/$SUM`,
-	"getOutput": `deliver; curl $NODE/v1/jobs/$JOB/output`,
+	"getLeasedInput": `take; curl $NODE/v1/leases/$LEASE/input`,
+	"getOutput":      `deliver; curl $NODE/v1/jobs/$JOB/output`,
 	"getStderr": `take; curl -X PUT -d oops $NODE/v1/leases/$LEASE/stderr` + "\n" +
 		`curl $NODE/v1/jobs/$JOB/stderr`,
 	"hasContent":      `curl -I $NODE/v1/contents/$SUM`,
@@ -57,6 +58,7 @@ var routeExamples = map[string]string{
 	"pullCompleted":   `curl -X POST "$NODE/pullCompleted?top=10"`,
 	"putContent":      `curl -T README.md $NODE/v1/contents/$SUM`,
 	"removeProgram":   `curl -X DELETE $NODE/v1/programs/squeeze`,
+	"renewBatch":      `take; curl --json '{"leases":["'$LEASE'"]}' $NODE/v1/renewals`,
 	"renewWork":       `take; curl --json '{"done":0.4}' $NODE/v1/leases/$LEASE`,
 	"report":          `curl --json '{"worker":{"name":"w1","instance":"i1","cores":1},"reports":[]}' $NODE/worker/report`,
 	"reportWork":      `take; curl -d '{"lease":"'$LEASE'","output":"SEVMTE8="}' $NODE/v1/leases`,

@@ -900,7 +900,15 @@ paths:
         Then send the output to `PUT /v1/leases/{lease}`. A client gets only its own jobs. If the
         connection breaks during the download, the lease is released immediately. If the lease expires,
         another worker gets the job.
+
+        With `jobs`, the response is 201 and lists up to that many jobs. An earlier release ignores the
+        parameter.
       parameters:
+        - &batchJobs
+          name: jobs
+          in: query
+          description: Lease up to this many jobs, each of which fits the worker on its own.
+          schema: {type: integer, minimum: 1, maximum: 256}
         - $ref: '#/components/parameters/Wait'
         - $ref: '#/components/parameters/Lease'
         - $ref: '#/components/parameters/HasCores'
@@ -933,6 +941,11 @@ paths:
               schema: {type: integer, minimum: 1}
             ETag: {$ref: '#/components/headers/ETag'}
           content: *bytes
+        '201':
+          description: The leased jobs of a request with `jobs`.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/LeaseBatch'}
         '204': {description: No job became available within the wait.}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -963,6 +976,7 @@ paths:
         - $ref: '#/components/parameters/HasCores'
         - $ref: '#/components/parameters/HasMemory'
         - $ref: '#/components/parameters/HasArch'
+        - *batchJobs
         - *workerName
       responses: *work
   /v1/contents/{sha512}:
@@ -1124,6 +1138,46 @@ paths:
         '408': {$ref: '#/components/responses/Timeout'}
         '413': {$ref: '#/components/responses/TooLarge'}
         '415': {$ref: '#/components/responses/Unsupported'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
+  /v1/renewals:
+    post:
+      tags: [work]
+      operationId: renewBatch
+      summary: Renew many leases at once.
+      description: Like `POST /v1/leases/{lease}` for up to 1,000 leases, in one commit.
+      parameters:
+        - $ref: '#/components/parameters/Lease'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                leases: {type: [array, 'null'], maxItems: 1000, items: {type: string}, description: Lease tickets.}
+            example: {leases: [AZOixH4hfD6bGl0vYMToAQAAAAG1x0m3]}
+      responses:
+        '200':
+          description: All leases except the listed ones are renewed.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [refused]
+                properties:
+                  refused: {type: array, items: {type: string}, description: 'Lease tickets. `POST /v1/leases/{lease}` gives the reason.'}
+              example: {refused: []}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
@@ -1311,7 +1365,7 @@ paths:
       parameters:
         - $ref: '#/components/parameters/Range'
         - $ref: '#/components/parameters/IfNoneMatch'
-      responses:
+      responses: &leasedBlob
         '200': {$ref: '#/components/responses/File'}
         '206': {$ref: '#/components/responses/PartOfFile'}
         '304':
@@ -1326,6 +1380,18 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/leases/{lease}/input:
+    parameters:
+      - $ref: '#/components/parameters/LeasePath'
+    get:
+      tags: [work]
+      operationId: getLeasedInput
+      summary: Download the input of a leased job.
+      description: For a job of a `LeaseBatch` whose input is not included.
+      parameters:
+        - $ref: '#/components/parameters/Range'
+        - $ref: '#/components/parameters/IfNoneMatch'
+      responses: *leasedBlob
   /v1/results:
     get:
       tags: [results]
@@ -2727,7 +2793,7 @@ components:
       required: [job, action, needs, lease_seconds]
       properties:
         job: {$ref: '#/components/schemas/Job'}
-        action:
+        action: &leasedAction
           type: object
           required: [kind]
           properties:
@@ -2749,7 +2815,7 @@ components:
                   sha512: {type: string, pattern: '^[0-9a-f]{128}$'}
                   size: {type: integer, minimum: 0, description: Bytes.}
                   executable: {type: boolean}
-        needs:
+        needs: &leasedNeeds
           type: object
           description: The job's resource requirements.
           required: [cores]
@@ -2764,6 +2830,28 @@ components:
         action: {kind: mp3, args: [-b, 128k]}
         needs: {cores: 1}
         lease_seconds: 598.2
+    LeaseBatch:
+      type: object
+      description: Leased jobs, in the order in which to start them.
+      required: [jobs]
+      properties:
+        jobs:
+          type: array
+          items:
+            type: object
+            required: [id, lease, attempt, action, needs, input_bytes]
+            properties:
+              id: {$ref: '#/components/schemas/ID'}
+              lease: {type: string, minLength: 1, description: The lease ticket.}
+              name: {type: string, minLength: 1, description: The job's name.}
+              attempt: {type: integer, minimum: 1, description: The attempt number.}
+              was_lost: {type: boolean, description: The lease of the previous attempt expired or was revoked.}
+              action: *leasedAction
+              needs: *leasedNeeds
+              input: {type: string, format: byte, description: 'An input of up to 4 KiB, in base64. If it is absent and `input_bytes` is not 0, use `GET /v1/leases/{lease}/input`.'}
+              input_bytes: {type: integer, minimum: 0, description: The size of the input.}
+      example:
+        jobs: [{id: 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801, lease: AZOixH4hfD6bGl0vYMToAQAAAAG1x0m3, attempt: 1, action: {kind: date}, needs: {cores: 1}, input_bytes: 0}]
     WorkReport:
       type: object
       description: The result of an attempt. Exactly one of `output`, `file`, `delivered`, `error` and `back` is set.

@@ -112,6 +112,9 @@ type Tasks interface {
 	// Lease leases the next job that matches q, or returns nil when q.Wait expires. An empty q.Kind
 	// matches any kind.
 	Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLease, error)
+	// LeaseBatch is Lease for up to q.Max jobs, each as returned by Leased. There may be leases along
+	// with an error.
+	LeaseBatch(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLease, error)
 	// LeaseJob leases a specific job. Outcome.Ticket is "" if the job has finished or is leased to
 	// another worker.
 	LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error)
@@ -122,6 +125,8 @@ type Tasks interface {
 	// Renew extends a lease to ttl from now, and fails if the worker has lost the job. done is the
 	// progress from 0 to 1, or negative if unknown.
 	Renew(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error)
+	// RenewBatch is Renew for many leases, and returns the tickets of the leases that were not renewed.
+	RenewBatch(ctx context.Context, tickets []string, ttl time.Duration) (refused []string, err error)
 	// Report applies workers' reports and returns an outcome for each. It is idempotent and does not
 	// release the outputs.
 	Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error)

@@ -74,6 +74,8 @@ func (s *Server) table() []route {
 		{anyWork, auth.Client | workers, s.serve(s.leaseAny)},
 		{"POST /v1/outputs/drop", users, handleJSON(s, maxDropBody, s.dropOutputs)},
 		{"POST /v1/leases", users | workers, s.serveTasks(s.reportTasks)},
+		{"POST /v1/renewals", users | workers, s.serveTasks(s.renewBatch)},
+		{"GET /v1/leases/{lease}/input", users | workers, s.serveTasks(s.leasedInput)},
 		{"GET /v1/leases/{lease}", users | workers, handle(s, s.getLease)},
 		{"PUT /v1/leases/{lease}", users | workers, s.serveTasks(s.completeTask)},
 		{"POST /v1/leases/{lease}", users | workers, s.serveTasks(s.renewTask)},

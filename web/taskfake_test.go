@@ -256,6 +256,24 @@ func (k *fakeTasks) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLea
 	}
 }
 
+func (k *fakeTasks) LeaseBatch(ctx context.Context, q jobs.LeaseQuery) (leases []jobs.TaskLease, err error) {
+	for ; len(leases) < q.Max; q.Wait = 0 {
+		l, err := k.Lease(ctx, q)
+		if l == nil {
+			return leases, err
+		}
+		leases = append(leases, *l)
+	}
+	return leases, nil
+}
+
+func (k *fakeTasks) RenewBatch(ctx context.Context, tickets []string, ttl time.Duration) ([]string, error) {
+	return slices.DeleteFunc(slices.Clone(tickets), func(ticket string) bool {
+		_, err := k.Renew(ctx, ticket, ttl, -1)
+		return err == nil
+	}), nil
+}
+
 func (k *fakeTasks) LeaseJob(_ context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.Outcome, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

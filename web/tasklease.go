@@ -119,7 +119,7 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if owner != "" {
 		r = r.WithContext(jobs.WithView(r.Context(), owner))
 	}
-	q := jobs.LeaseQuery{Kind: r.PathValue("kind"), Owner: owner, Has: p.needs(), Worker: p.worker(), TTL: p.lease(), Wait: p.wait()}
+	q := jobs.LeaseQuery{Kind: r.PathValue("kind"), Owner: owner, Has: p.needs(), Worker: p.worker(), TTL: p.lease(), Wait: p.wait(), Max: p.number("jobs", 0, 1, api.MaxBatchJobs)}
 	if jobs.Enrolled(r.Context()) {
 		q.Unconfined = p.unconfined()
 	}
@@ -137,26 +137,17 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if s.stopping() {
 		return errStopping()
 	}
-	var l *jobs.TaskLease
-	if q.Wait > 0 {
-		l, err = authorizedPoll(s, r, func(ctx context.Context) (*jobs.TaskLease, error) { return tasks.Lease(ctx, q) })
-	} else {
-		l, err = tasks.Lease(r.Context(), q)
+	if q.Max > 0 {
+		return s.leaseBatch(w, r, tasks, q)
 	}
+	l, err := pollLeases(s, r, q, tasks.Lease)
 	if l == nil {
-		switch {
-		case s.stopping():
-			return errStopping()
-		case err != nil:
-			return err
-		}
-		w.WriteHeader(http.StatusNoContent)
-		return nil
+		return s.replyNoJob(w, err)
 	}
 	delivered := false
 	defer func() { // also runs on panic
 		if !delivered {
-			s.releaseLease(r.Context(), l)
+			s.releaseLeases(r.Context(), *l)
 		}
 	}()
 	if err != nil {
@@ -185,15 +176,38 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 
 func seconds(d time.Duration) string { return strconv.FormatFloat(d.Seconds(), 'f', -1, 64) }
 
-// releaseTimeout bounds releaseLease, which outlives the request.
+// pollLeases calls lease, as a long poll if the query may wait.
+func pollLeases[T any](s *Server, r *http.Request, q jobs.LeaseQuery, lease func(context.Context, jobs.LeaseQuery) (T, error)) (T, error) {
+	if q.Wait <= 0 {
+		return lease(r.Context(), q)
+	}
+	return authorizedPoll(s, r, func(ctx context.Context) (T, error) { return lease(ctx, q) })
+}
+
+// replyNoJob responds to a worker that gets no job, because of err if that is not nil.
+func (s *Server) replyNoJob(w http.ResponseWriter, err error) error {
+	if s.stopping() {
+		return errStopping()
+	}
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}
+
+// releaseTimeout bounds releaseLeases, which outlives the request.
 const releaseTimeout = 5 * time.Second
 
-// releaseLease requeues a job whose worker did not receive the whole input.
-func (s *Server) releaseLease(ctx context.Context, l *jobs.TaskLease) {
+// releaseLeases requeues the jobs of a worker that did not receive the whole response.
+func (s *Server) releaseLeases(ctx context.Context, leases ...jobs.TaskLease) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	if _, err := s.reportTask(ctx, jobs.TaskReport{Ticket: l.Ticket, Back: true}); err != nil {
-		s.log.Debug("cannot release a lease; it will expire", "job", l.Job.ID, "err", err)
+	reports := make([]jobs.TaskReport, len(leases))
+	for i := range leases {
+		reports[i] = jobs.TaskReport{Ticket: leases[i].Ticket, Back: true}
+	}
+	if _, err := s.cfg.Tasks.Report(ctx, reports); err != nil {
+		s.log.Debug("cannot release leases; they will expire", "jobs", len(leases), "err", err)
 	}
 }
 

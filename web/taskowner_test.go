@@ -64,8 +64,10 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 		"POST /v1/work": func(t *testing.T, method, path string) { // even with an identical input
 			leased()
 			o.do("alice", "PUT", "/enqueue?kind=another", "alice's input")
-			if status, body := o.do("bob", method, path, ""); status != http.StatusNoContent {
-				t.Errorf("bob gets alice's job: %d %s", status, body)
+			for _, query := range []string{"", "?jobs=8"} {
+				if status, body := o.do("bob", method, path+query, ""); status != http.StatusNoContent {
+					t.Errorf("bob gets alice's job: %d %s", status, body)
+				}
 			}
 			if status, body := o.do("alice", method, path, ""); status != http.StatusOK {
 				t.Errorf("alice gets %d %s, want a job of hers", status, body)
@@ -88,6 +90,23 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			_, nothing := o.do("bob", method, path, `{"lease":"`+unknown+`","output":"eA=="}`)
 			if body != nothing || !strings.Contains(body, "not_found") {
 				t.Errorf("bob reports on alice's job: %s, unknown lease: %s", body, nothing)
+			}
+		},
+		"POST /v1/renewals": func(t *testing.T, method, path string) {
+			tickets := `["` + leased() + `","` + unknown + `"]`
+			for who, want := range map[string]string{"bob": tickets, "alice": `["` + unknown + `"]`} {
+				if _, body := o.do(who, method, path+"?lease=1h", `{"leases":`+tickets+`}`, "Content-Type", "application/json"); !strings.Contains(body, `"refused":`+want) {
+					t.Errorf("%s renews alice's lease and an unknown lease: %s", who, body)
+				}
+			}
+		},
+		"POST /v1/jobs/raw": func(t *testing.T, method, path string) {
+			sum := valueOf("alice's model")
+			o.do("alice", "PUT", "/v1/contents/"+sum, "alice's model")
+			for who, want := range map[string]string{"bob": "not_uploaded", "alice": `"owner":"alice"`} {
+				if _, body := o.do(who, method, path, `{"kind":"raw","files":[{"path":"m","sha512":"`+sum+`"}]}`+"\ninput"); !strings.Contains(body, want) {
+					t.Errorf("%s attaches alice's blob: %s, want %s", who, body, want)
+				}
 			}
 		},
 		"POST /v1/jobs/{id}/lease": func(t *testing.T, method, path string) {
@@ -121,7 +140,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			}
 		},
 	}
-	for _, pattern := range []string{"GET /v1/leases/{lease}", "PUT /v1/leases/{lease}", "POST /v1/leases/{lease}", "DELETE /v1/leases/{lease}", "PUT /v1/leases/{lease}/stderr"} {
+	for _, pattern := range []string{"GET /v1/leases/{lease}", "GET /v1/leases/{lease}/input", "PUT /v1/leases/{lease}", "POST /v1/leases/{lease}", "DELETE /v1/leases/{lease}", "PUT /v1/leases/{lease}/stderr"} {
 		rules[pattern] = func(t *testing.T, method, path string) {
 			ticket := leased()
 			status, body := o.do("bob", method, strings.Replace(path, "{lease}", ticket, 1), "")

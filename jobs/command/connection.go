@@ -204,7 +204,7 @@ func (c *connection) unregister(call *call) {
 }
 
 // start orders the start of a program. The call must be registered with isStarting set.
-func (c *connection) start(ctx context.Context, call *call, cmd Command) error {
+func (c *connection) start(ctx context.Context, call *call, cmd Command, isExclusive bool) error {
 	select {
 	case c.starting <- struct{}{}:
 	case <-ctx.Done():
@@ -212,7 +212,7 @@ func (c *connection) start(ctx context.Context, call *call, cmd Command) error {
 	case <-c.done:
 		return ErrSupervisorGone
 	}
-	o := order{Op: opStart, ID: call.id, Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Env, ExtraEnv: cmd.ExtraEnv, KeepChildren: cmd.KeepChildren}
+	o := order{Op: opStart, ID: call.id, Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Env, ExtraEnv: cmd.ExtraEnv, KeepChildren: cmd.KeepChildren, KillAll: isExclusive}
 	c.send(o, int(cmd.Stdin.Fd()), cmd.descriptor(cmd.CopyStdout, &call.streams.stdout), cmd.descriptor(cmd.CopyStderr, &call.streams.stderr))
 	return nil
 }

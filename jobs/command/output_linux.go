@@ -20,6 +20,15 @@ func createUnnamed(dir string) (*os.File, error) {
 	return file, err
 }
 
+// createInMemory is createUnnamed without a disk, unless the system forbids that.
+func createInMemory(dir string) (*os.File, error) {
+	fd, err := unix.MemfdCreate("input", unix.MFD_CLOEXEC)
+	if err != nil {
+		return createUnnamed(dir)
+	}
+	return os.NewFile(uintptr(fd), "input"), nil
+}
+
 // growPipe raises a pipe's buffer to MemoryBytes, within the user's limits.
 func growPipe(pipe int) { _, _ = unix.FcntlInt(uintptr(pipe), unix.F_SETPIPE_SZ, MemoryBytes) }
 

@@ -9,6 +9,8 @@ import (
 
 func createUnnamed(dir string) (*os.File, error) { return createAndUnlink(dir) }
 
+func createInMemory(dir string) (*os.File, error) { return createUnnamed(dir) }
+
 func growPipe(int) {}
 
 // Link stores an in-memory output as the file name. Other outputs must be copied by the caller.

@@ -34,8 +34,10 @@ type order struct {
 	// KeepChildren lets this program's children outlive the program, and all orphans outlive the supervisor.
 	KeepChildren bool
 
-	Grace   time.Duration
-	KillAll bool // opFinish kills all descendants of the supervisor
+	Grace time.Duration
+	// KillAll makes opFinish kill all descendants of the supervisor. With opStart, it sets
+	// report.HasGroup if any remain.
+	KillAll bool
 }
 
 type report struct {

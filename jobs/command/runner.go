@@ -206,7 +206,7 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 	call := conn.register(&call{isStarting: true, onStart: onStart, streams: s})
 	defer conn.unregister(call)
 	paused := r.clock.pausedTime()
-	if err := conn.start(ctx, call, c); err == ErrSupervisorGone {
+	if err := conn.start(ctx, call, c, r.Exclusive); err == ErrSupervisorGone {
 		return exit, false, err
 	} else if err != nil {
 		return Exit{Stopped: true, Start: time.Now()}, false, nil
@@ -237,7 +237,7 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		}
 		end.HasGroup = true // the answer to opFinish shows that the supervisor outlived the wait
 	}
-	if end.HasGroup || r.Exclusive {
+	if end.HasGroup {
 		conn.send(order{Op: opFinish, ID: call.id, KillAll: r.Exclusive})
 		if end, err = conn.await(call); err != nil {
 			return exit, false, err

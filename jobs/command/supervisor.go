@@ -99,6 +99,7 @@ type program struct {
 	isStopped     bool
 	needsTerminal bool
 	keepsChildren bool
+	isExclusive   bool
 }
 
 // serve executes orders until the Runner is gone.
@@ -197,7 +198,7 @@ func (s *supervisor) start(o order, fds []int) {
 	if o.HasEnv {
 		s.env = (&exec.Cmd{Env: append([]string{}, o.Env...)}).Environ() // removes duplicates
 	}
-	p := &program{id: o.ID, start: time.Now(), keepsChildren: o.KeepChildren}
+	p := &program{id: o.ID, start: time.Now(), keepsChildren: o.KeepChildren, isExclusive: o.KillAll}
 	var err error = syscall.EMFILE // the kernel drops descriptors beyond the limit
 	if len(fds) == 3 {
 		p.pid, err = syscall.ForkExec(o.Path, o.Args, &syscall.ProcAttr{
@@ -391,7 +392,7 @@ func (s *supervisor) reportExit(p *program, status syscall.WaitStatus, usage *sy
 		ID: p.id, PID: p.pid, Code: max(status.ExitStatus(), 0), Signal: max(status.Signal(), 0), Stopped: p.isStopped, NeedsTerminal: p.needsTerminal,
 		Start: p.start.UnixNano(), Took: time.Since(p.start), Memory: int64(usage.Maxrss) * maxRSSUnit,
 	}
-	r.HasGroup = (!p.keepsChildren || p.isStopped || p.needsTerminal) && groupExists(p.pid)
+	r.HasGroup = (!p.keepsChildren || p.isStopped || p.needsTerminal) && groupExists(p.pid) || p.isExclusive && reapZombies()
 	if !r.HasGroup {
 		s.forget(p)
 	}

@@ -79,31 +79,6 @@ func (w *writer) jobOfTicket(id jobs.ID, attempt int) (leasedJob, error) {
 	return leasedJob{row: r, task: t, current: t.Attempt == attempt && !r.job.Ended() && !t.Returned}, nil
 }
 
-// onLease applies a change to the job of a ticket. An error with a code goes to the caller and
-// does not roll back the other writes of the transaction.
-func (s *Leases) onLease(ctx context.Context, ticket string, apply func(*writer, *leasedJob) error) error {
-	id, attempt, err := s.ParseTicket(ticket)
-	if err != nil {
-		return err
-	}
-	var refused error
-	err = s.write(ctx, 2, func(w *writer) error {
-		refused = nil
-		l, err := w.jobOfTicket(id, attempt)
-		if err == nil {
-			err = apply(w, &l)
-		}
-		if jobs.CodeOf(err) != jobs.CodeInternal {
-			refused, err = err, nil
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return refused
-}
-
 // checkCurrent returns an error unless the worker still holds the lease.
 func (l *leasedJob) checkCurrent() error {
 	switch {
@@ -113,29 +88,6 @@ func (l *leasedJob) checkCurrent() error {
 		return errLeaseEnded(l.job.ID, "the job is already "+l.job.Rank.String())
 	}
 	return errLeaseEnded(l.job.ID, "it expired or was released")
-}
-
-// RenewTask extends a lease to ttl from now. done is the progress from 0 to 1, negative if
-// unknown. An expired lease is revived, unless another worker holds the job.
-func (s *Leases) RenewTask(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
-	var out jobs.TaskLease
-	err := s.onLease(ctx, ticket, func(w *writer, l *leasedJob) error {
-		if err := l.checkCurrent(); err != nil {
-			return err
-		}
-		l.task.Task = l.task.Revive()
-		l.task.Worker = cmp.Or(l.task.Worker, jobs.WorkerOf(ctx)) // unknown if the peer gave the lease
-		l.task.Phase, l.task.Due, l.task.Period = jobs.Leased, s.LeaseTime().Add(ttl), ttl
-		if l.task.Since.IsZero() {
-			l.task.Since = s.LeaseTime()
-		}
-		if done >= 0 {
-			l.task.Done = min(done, 1)
-		}
-		out = jobs.TaskLease{Job: l.job, Task: l.task.Task, Ticket: ticket}
-		return w.saveAndReplicate(&l.task)
-	})
-	return out, err
 }
 
 // LeasedTask returns the job of a ticket with its action, unless the lease was superseded.

@@ -1,10 +1,11 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,57 +19,63 @@ import (
 	"workmanager/web/client"
 )
 
-// runJob executes a leased program job on a worker and reports the outcome. A job still waiting for cores
-// or memory when leasing ends is released. The error concerns the nodes: a failed job is not an error.
-func (w *programWorker) runJob(ctx, leasing context.Context, s *slot, kind Kind, job *client.Taken) error {
+// runJob executes a leased program job on a worker and reports the outcome. A job still waiting for a slot
+// when leasing ends is released. The error concerns the nodes: a failed job is not an error.
+func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *client.Taken, t *ticket) error {
 	defer job.Close()
 	w.activity.addRunning(1)
 	defer w.activity.addRunning(-1)
-	if w.isSandboxed {
-		job.Needs = sandboxLimits(job.Needs, w.capacity.has)
+	log := func(level slog.Level, msg string, args ...any) {
+		if w.log.Enabled(ctx, level) {
+			w.log.With("kind", job.Kind, "job", job.ID, "name", job.Name).Log(ctx, level, msg, args...)
+		}
 	}
-	log := w.log.With("kind", job.Kind, "job", job.ID, "name", job.Name)
 	var warnOnce sync.Once
 	onNoRoom := func(refusal error) {
 		warnOnce.Do(func() {
-			log.Warn("the node has no room for the output; sending it again", "limit", jobs.MaxOutputWait, "err", refusal)
+			log(slog.LevelWarn, "the node has no room for the output; sending it again", "limit", jobs.MaxOutputWait, "err", refusal)
 		})
 	}
 	var result *Result
 	defer func() { result.Close() }()
-	err := Drive(ctx, workerLease{job.Lease}, func(ctx context.Context) (*Result, error) {
-		waiting, cancel := context.WithCancel(ctx)
-		defer cancel()
-		defer context.AfterFunc(leasing, cancel)()
-		free, err := w.capacity.reserve(waiting, job.Needs)
+	err := Drive(ctx, workerLease{job.Lease, w}, func(ctx context.Context) (*Result, error) {
+		s, err := w.scheduler.acquire(ctx, leasing, t)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrRelease, err)
 		}
-		defer free()
+		start := time.Now()
 		if result, err = w.attempt(ctx, s, kind, job); errors.Is(err, client.ErrFileUnavailable) {
 			err = fmt.Errorf("%w: %w", ErrRelease, err)
 		}
+		elapsed := time.Since(start)
+		job.Lease.SetTiming(start, elapsed) // in case no program was started
+		w.scheduler.free(t, elapsed, err == nil && result.Output.Size() <= maxBatchedOutput)
 		return result, err
 	}, onNoRoom)
 	if warning := result.Warning(); warning != "" {
-		log.Warn("child processes outlived the program", "detail", warning)
+		log(slog.LevelWarn, "child processes outlived the program", "detail", warning)
 	}
 	_, isRefused := errors.AsType[*ReportError](err)
 	switch {
 	case err == nil:
-		log.Info("job completed", "took", result.Duration.Round(time.Millisecond), "bytes", result.Output.Size())
+		level := slog.LevelInfo
+		if t.isAhead { // there may be thousands a second
+			level = slog.LevelDebug
+		}
+		log(level, "job completed", "took", result.Duration.Round(time.Millisecond), "bytes", result.Output.Size())
 	case isRefused && jobs.CodeOf(err) == jobs.CodeTooLarge: // a proxy or an earlier release leaves the job open
 		err = client.Final(jobs.OutputTooLarge(err))
-		log.Warn("job failed", "err", err)
+		log(slog.LevelWarn, "job failed", "err", err)
 		return job.Lease.Fail(ctx, err)
+	case !isRefused && errors.Is(err, errNoSlot):
 	case isRefused || ctx.Err() != nil || errors.Is(err, ErrRelease):
 		return err
 	case errors.Is(err, ErrLeaseLost):
-		log.Info("job stopped", "reason", err)
+		log(slog.LevelInfo, "job stopped", "reason", err)
 	case errors.Is(err, command.ErrSandbox):
-		log.Error("program not started", "err", err)
+		log(slog.LevelError, "program not started", "err", err)
 	default:
-		log.Warn("job failed", "err", err)
+		log(slog.LevelWarn, "job failed", "err", err)
 	}
 	return nil
 }
@@ -79,11 +86,18 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 		return nil, err
 	}
 	workDir, cache := w.space.current()
-	stdin, err := inputFile(job, workDir)
-	if err != nil {
-		return nil, workerFault(fmt.Errorf("store the input: %w", err))
+	input, stdin, err := job.OpenInput(ctx)
+	if err == nil && stdin == nil {
+		if stdin, err = command.InputFile(workDir, input); err != nil {
+			return nil, workerFault(fmt.Errorf("store the input: %w", err))
+		}
+		defer stdin.Close()
 	}
-	defer stdin.Close()
+	if errors.Is(err, client.ErrTempDir) {
+		return nil, workerFault(fmt.Errorf("store the input: %w", err))
+	} else if err != nil { // the job is not at fault
+		return nil, fmt.Errorf("%w: %w", ErrRelease, err)
+	}
 	defer s.dir.clean()
 	var c command.Command
 	if err = s.dir.prepare(ctx, workDir, cache, job.Files, job.ReadFile); err == nil {
@@ -92,7 +106,7 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 	if isStorageError(err) && !errors.Is(err, errWorkerFault) {
 		err = workerFault(err)
 	}
-	if err != nil {
+	if err = cmp.Or(err, context.Cause(ctx)); err != nil { // the job may have been cancelled meanwhile
 		return nil, err
 	}
 	c.Dir, c.Stdin, c.ListChanges = s.dir.path, stdin, kind.RunsClientCommand()
@@ -104,27 +118,6 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 		err = blameMachine(err, workDir, s.dir.remove)
 	}
 	return result, err
-}
-
-// inputFile returns a job's input as an unlinked file.
-func inputFile(job *client.Taken, dir string) (*os.File, error) {
-	input, err := job.Input()
-	if err != nil {
-		return nil, err
-	}
-	defer input.Close()
-	f, err := os.CreateTemp(dir, "input-*")
-	if err != nil {
-		return nil, err
-	}
-	if _, err = io.Copy(f, input); err == nil {
-		_, err = f.Seek(0, io.SeekStart)
-	}
-	if err = errors.Join(err, os.Remove(f.Name())); err != nil {
-		_ = f.Close() // the error that matters is err
-		return nil, err
-	}
-	return f, nil
 }
 
 // checkAllowed returns an error if a job has more than this worker accepts from a submitter.
@@ -203,28 +196,6 @@ func programEnv(all []string) []string {
 		name, _, _ := strings.Cut(v, "=")
 		return !slices.Contains([]string{"PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "LANGUAGE", "TZ", "TMPDIR"}, name) && !strings.HasPrefix(name, "LC_")
 	})
-}
-
-type workerLease struct{ *client.Lease }
-
-func (l workerLease) Release(ctx context.Context) error { return l.HandBack(ctx) }
-
-func (l workerLease) Complete(ctx context.Context, r *Result) error {
-	l.SetTiming(r.Start, r.Duration)
-	output := func() (io.ReadCloser, int64, error) {
-		return io.NopCloser(io.NewSectionReader(r.Output, 0, r.Output.Size())), r.Output.Size(), nil
-	}
-	return l.Lease.Complete(ctx, output, appendLostFiles(appendWarning(r.Stderr, r), r.Changed))
-}
-
-func (l workerLease) Fail(ctx context.Context, r *Result, reason error) error {
-	if r != nil {
-		l.SetTiming(r.Start, r.Duration)
-	}
-	if f, ok := errors.AsType[*Failure](reason); ok {
-		f.Stderr = appendWarning(f.Stderr, r)
-	}
-	return l.Lease.Fail(ctx, reason)
 }
 
 // appendWarning appends the warning of r to a job's stderr, within jobs.MaxStderrBytes.

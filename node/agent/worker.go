@@ -1,12 +1,15 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -25,6 +28,12 @@ const (
 	kindWait = time.Second
 	// nodeWait is how long a worker waits for a job at one node before it tries the other.
 	nodeWait = 5 * time.Second
+	// slotIdleTime is how long an unused slot keeps its supervisor and its files.
+	slotIdleTime = time.Minute
+	// A worker that stops waits this long for the response to a report, and to a request for jobs to
+	// run ahead. The jobs in a lost response would stay leased until they expire.
+	reportGrace = 5 * time.Second
+	leaseGrace  = time.Second
 )
 
 // Kind selects program jobs by name, and the jobs' command. Command is a line for the shell; if Command is
@@ -73,24 +82,61 @@ type programWorker struct {
 	unconfined   string        // why registered programs run without a sandbox; see api.Unconfined
 	childWait    time.Duration // see command.Runner
 
-	activity activity
-	capacity *capacity
-	space    workspace
+	aheadTime time.Duration // if not 0, replaces the constant
+
+	activity  activity
+	space     workspace
+	scheduler *scheduler
+	reporter  reporter
+	renewer   renewer
+	rotation  rotation
+	hasWarned atomic.Bool // of a failed request, since the last success
 }
 
-// runSlots runs n slots, which lease jobs until leasing is done, and release running jobs when ctx is done.
+// runSlots runs jobs in n slots. It leases jobs until leasing is done, and releases running jobs when ctx is done.
 func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	if err := w.space.create(); err != nil {
 		return err
 	}
 	defer func() { w.space.remove() }()
-	w.capacity = newCapacity(client.Needs{Cores: n, Memory: MachineMemory(), Arch: runtime.GOARCH})
-	var slots sync.WaitGroup
-	for i := range n {
-		slots.Go(func() { w.runSlot(ctx, leasing, i) })
+	w.scheduler = newScheduler(client.Needs{Cores: n, Memory: MachineMemory(), Arch: runtime.GOARCH}, len(w.kinds), w.newSlot)
+	w.scheduler.aheadTime = cmp.Or(w.aheadTime, aheadTime)
+	defer w.scheduler.closeIdle(0)
+	w.rotation.isEmpty = make([]bool, len(w.kinds))
+
+	w.reporter = reporter{pending: make(chan *pendingReport, client.MaxOwnBatch), send: func(reports []client.OwnReport) ([]error, error) {
+		ctx, cancel := withGrace(ctx, reportGrace)
+		defer cancel()
+		return w.client.ReportOwn(ctx, reports)
+	}}
+	serving, stopServing := context.WithCancel(ctx)
+	var background, working sync.WaitGroup
+	background.Go(w.reporter.run)
+	background.Go(func() { w.renewer.run(serving, w.client, LeaseDuration/3) })
+	background.Go(func() {
+		for ctxtime.Sleep(serving, slotIdleTime/2) == nil {
+			w.scheduler.closeIdle(slotIdleTime)
+		}
+	})
+	for r, ok := w.scheduler.beginRequest(leasing); ok; r, ok = w.scheduler.beginRequest(leasing) {
+		w.space.awaitUsable(leasing, w.logFault)
+		working.Go(func() { w.leaseAndRun(ctx, leasing, r, &working) })
 	}
-	slots.Wait()
+	working.Wait()
+	close(w.reporter.pending)
+	stopServing()
+	background.Wait()
 	return nil
+}
+
+// withGrace returns a context that ends d after ctx has ended, or after d if ctx has ended already.
+func withGrace(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		_ = ctxtime.Sleep(late, d) // cancel in either case
+		cancel()
+	})
+	return late, func() { stop(); cancel() }
 }
 
 // slot is room for one program. The supervisor process and the directory are created for the first job.
@@ -98,6 +144,7 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 type slot struct {
 	executor Executor
 	dir      slotDir
+	usedAt   time.Time
 }
 
 func (w *programWorker) newSlot() *slot {
@@ -109,47 +156,56 @@ func (s *slot) close() {
 	s.dir.remove()
 }
 
-// runSlot runs jobs sequentially, starting with the kind at index next.
-func (w *programWorker) runSlot(ctx, leasing context.Context, next int) {
-	s := w.newSlot()
-	defer s.close()
-	hasWarned := false
-	// The kind also changes after a job, so that no kind's backlog starves the other kinds.
-	for misses := 0; w.capacity.beginRequest(leasing); next++ {
-		w.space.awaitUsable(leasing, w.logFault)
-		kind := w.kinds[next%len(w.kinds)]
-		job, err := w.client.Take(leasing, kind.Name, client.WorkOptions{
-			Worker: w.name, Wait: w.requestWait(misses), Lease: LeaseDuration, Has: w.capacity.has, Own: kind.RunsClientCommand(), Unconfined: w.unconfined,
-		})
-		if job == nil {
-			w.capacity.endRequest()
-			misses++
-		} else {
-			err = w.runJob(ctx, leasing, s, kind, job)
-			misses = 0
-		}
-		if isAny(err, errWorkerFault, client.ErrTempDir) {
-			s.dir.remove()
-			w.logFault(err, w.space.pause())
-			err = nil // the nodes have answered
-		} else if job != nil {
-			w.space.resetDelay()
-		}
-		w.activity.recordRequest(err)
-		switch code := jobs.CodeOf(err); {
-		case err == nil || leasing.Err() != nil:
-			hasWarned = false
-		case w.isRegistered && (code == jobs.CodeNoRoute || code == jobs.CodeMethod):
-			_ = ctxtime.Sleep(leasing, oldNodeWait)
-		case !w.isRegistered && code == jobs.CodeForbidden:
-			w.stop(err)
-		default:
-			if !hasWarned {
-				w.log.Warn("request to the nodes failed; retrying", "kind", kind.Name, "err", err)
+// leaseAndRun sends one request for jobs, and starts a goroutine in working for each job.
+func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, working *sync.WaitGroup) {
+	index, wait := w.rotation.next()
+	kind, asking := w.kinds[index], leasing
+	if r.isAhead && leasing.Err() == nil {
+		var cancel context.CancelFunc
+		asking, cancel = withGrace(leasing, leaseGrace)
+		defer cancel()
+		wait = 0 // the next jobs after a pause may be long ones
+	}
+	leased, err := w.client.TakeBatch(asking, kind.Name, client.WorkOptions{
+		Worker: w.name, Wait: wait, Lease: LeaseDuration, Has: w.scheduler.has, Own: kind.RunsClientCommand(), Unconfined: w.unconfined,
+	}, r.jobs)
+	w.rotation.record(index, len(leased) == 0)
+	w.handleError(leasing, kind, err)
+	for i := 0; w.isSandboxed && i < len(leased); i++ {
+		leased[i].Needs = sandboxLimits(leased[i].Needs, w.scheduler.has)
+	}
+	for i, t := range w.scheduler.endRequest(r, leased) {
+		working.Go(func() {
+			defer w.scheduler.forget()
+			err := w.runJob(ctx, leasing, kind, leased[i], t)
+			if !errors.Is(err, errWorkerFault) {
+				w.space.resetDelay()
 			}
-			hasWarned = true
-			_ = ctxtime.Sleep(leasing, time.Second)
+			w.handleError(leasing, kind, err)
+		})
+	}
+}
+
+// handleError records the outcome of a request or a job, and after an error waits before the next request.
+func (w *programWorker) handleError(leasing context.Context, kind Kind, err error) {
+	if isAny(err, errWorkerFault, client.ErrTempDir) {
+		w.logFault(err, w.space.pause())
+		w.scheduler.closeIdle(0) // their files may fill the disk
+		err = nil                // the nodes have answered
+	}
+	w.activity.recordRequest(err)
+	switch code := jobs.CodeOf(err); {
+	case err == nil || leasing.Err() != nil:
+		w.hasWarned.Store(false)
+	case w.isRegistered && (code == jobs.CodeNoRoute || code == jobs.CodeMethod):
+		_ = ctxtime.Sleep(leasing, oldNodeWait)
+	case !w.isRegistered && code == jobs.CodeForbidden:
+		w.stop(err)
+	default:
+		if !w.hasWarned.Swap(true) {
+			w.log.Warn("request to the nodes failed; retrying", "kind", kind.Name, "err", err)
 		}
+		_ = ctxtime.Sleep(leasing, time.Second)
 	}
 }
 
@@ -157,13 +213,29 @@ func (w *programWorker) logFault(err error, pause time.Duration) {
 	w.log.Error("this worker cannot run jobs and leaves them to others; check its temporary directory", "dir", os.TempDir(), "pause", pause, "err", err)
 }
 
-// requestWait returns how long to wait for a job after misses requests in a row returned none.
-func (w *programWorker) requestWait(misses int) time.Duration {
-	switch {
-	case len(w.kinds) == 1:
-		return nodeWait
-	case misses < len(w.kinds): // another kind may have jobs
-		return 0
+// rotation changes the kind with every request, so that no kind's backlog starves the other kinds.
+type rotation struct {
+	mu       sync.Mutex // guards the rest
+	requests int
+	isEmpty  []bool // by kind: the last request returned no job
+}
+
+// next returns the index of the next kind to request, and how long to wait for a job.
+func (r *rotation) next() (kind int, wait time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	kind = r.requests % len(r.isEmpty)
+	switch r.requests++; {
+	case len(r.isEmpty) == 1:
+		return kind, nodeWait
+	case slices.Contains(r.isEmpty, false): // another kind may have jobs
+		return kind, 0
 	}
-	return kindWait
+	return kind, kindWait
+}
+
+func (r *rotation) record(kind int, isEmpty bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.isEmpty[kind] = isEmpty
 }

@@ -123,12 +123,15 @@ func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string
 type OwnReport struct {
 	Lease  *Lease
 	Output []byte
+	Type   string // media type of the output, if known
 	File   string // instead of Output: the name of the output file in a private node's inbox
 	// Delivered, instead of Output or File, describes an output that the client has already written
 	// to its destination. The node keeps no copy. A shared node accepts this only above its size limit.
 	Delivered *jobs.Content
 	Stderr    []byte
 	Err       error // why the attempt failed; see Failed and ErrFinal
+	// IsReleased returns the job to the queue, as Lease.HandBack does.
+	IsReleased bool
 }
 
 // ReportOwn reports the results of many jobs with small outputs in a single request. The result has an
@@ -138,8 +141,10 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 	var timings wire.Timings
 	for _, r := range reports {
 		timings = append(timings, r.Lease.l.timing)
-		in := api.WorkReport{Lease: r.Lease.l.ticket, Stderr: r.Stderr}
-		if r.Err != nil {
+		in := api.WorkReport{Lease: r.Lease.l.ticket, Type: r.Type, Stderr: r.Stderr}
+		if r.IsReleased {
+			in.Back = true
+		} else if r.Err != nil {
 			in.Error, in.Final = truncateReason(r.Err), errors.Is(r.Err, ErrFinal)
 		} else if d := r.Delivered; d != nil {
 			in.Delivered = &api.DeliveredOutput{SHA512: d.Sum.String(), Bytes: d.Size}

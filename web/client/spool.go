@@ -32,6 +32,7 @@ func (s *spool) Write(p []byte) (int, error) {
 			return 0, fmt.Errorf("%w: %w", ErrTempDir, err)
 		}
 		s.file = f
+		_ = os.Remove(f.Name()) // a leftover temporary file is harmless
 		if _, err := f.Write(s.mem.Bytes()); err != nil {
 			return 0, fmt.Errorf("%w: %w", ErrTempDir, err)
 		}
@@ -60,7 +61,7 @@ func (s *spool) open() (io.ReadCloser, int64, error) {
 // Close removes the temporary file, if any.
 func (s *spool) Close() {
 	if s.file != nil {
-		_ = errors.Join(s.file.Close(), os.Remove(s.file.Name())) // a leftover temporary file is harmless
+		_ = s.file.Close() // the data is no longer needed
 		s.file = nil
 	}
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha512"
 	"encoding/json"
@@ -273,8 +274,13 @@ type Leased struct {
 
 // ReadFile writes an attached file to w, and resumes if the connection breaks.
 func (j *Leased) ReadFile(ctx context.Context, f TaskFile, w io.Writer) error {
-	err := j.lease.c.download(ctx, j.lease.path+"/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
-	if errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDamaged) || jobs.CodeOf(err) == jobs.CodeUnavailable || isLeaseLost(err) { // not found: the program was removed
+	return j.lease.download(ctx, "/files/"+f.Sum.String(), fmt.Sprintf("file %s of job %s", f.Path, j.ID), w)
+}
+
+// download writes a blob of the leased job to w. path is relative to the lease.
+func (l *lease) download(ctx context.Context, path, what string, w io.Writer) error {
+	err := l.c.download(ctx, l.path+path, what, w)
+	if errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDamaged) || jobs.CodeOf(err) == jobs.CodeUnavailable || isMissingRoute(err) || isLeaseLost(err) { // not found: the program was removed
 		return fmt.Errorf("%w: %w", ErrFileUnavailable, err)
 	}
 	return err
@@ -319,10 +325,11 @@ func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 // If the nodes have no space for the output, the upload is retried; see SendOutput. If the
 // retries run out or the output exceeds the nodes' limit, the job fails and Work returns the error.
 func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(ctx context.Context, input io.Reader, job Leased) (output io.Reader, err error)) (bool, error) {
-	t, isLeased, err := c.takeJob(ctx, kind, o)
-	if t == nil {
+	taken, isLeased, err := c.takeJobs(ctx, kind, o, 0)
+	if len(taken) == 0 {
 		return isLeased, err
 	}
+	t := taken[0]
 	defer t.Close()
 	l := &t.Lease.l
 	leaseCtx, lost := context.WithCancelCause(ctx)
@@ -349,48 +356,77 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 type Taken struct {
 	Leased
 	Lease *Lease
-	input *spool
+	// IsBatched means that the node supports TakeBatch. Only then is WasLost known.
+	IsBatched bool
+	// WasLost means that the lease of the previous attempt expired.
+	WasLost bool
+
+	input *spool // nil until downloaded
 }
 
-// Input returns a new reader of the job's input.
+// Input returns a new reader of the job's input. After TakeBatch, OpenInput must be called first.
 func (t *Taken) Input() (io.ReadCloser, error) {
+	if t.input == nil {
+		return nil, errors.New("the input has not been downloaded")
+	}
 	r, _, err := t.input.open()
 	return r, err
 }
 
 // Close deletes the local copy of the input.
-func (t *Taken) Close() { t.input.Close() }
+func (t *Taken) Close() {
+	if t.input != nil {
+		t.input.Close()
+	}
+}
 
 // Take leases the next job like Work, but the caller manages the lease. The result is nil if no job
 // was available within o.Wait.
 func (c *Client) Take(ctx context.Context, kind string, o WorkOptions) (*Taken, error) {
-	t, _, err := c.takeJob(ctx, kind, o)
-	return t, err
+	taken, _, err := c.takeJobs(ctx, kind, o, 0)
+	if len(taken) == 0 {
+		return nil, err
+	}
+	return taken[0], err
 }
 
-// takeJob is like Take, but also reports whether a job was leased and had to be released.
-func (c *Client) takeJob(ctx context.Context, kind string, o WorkOptions) (t *Taken, isLeased bool, err error) {
+// takeJobs is TakeBatch or, if n is 0, Take. It also reports whether jobs were leased and had to be released.
+func (c *Client) takeJobs(ctx context.Context, kind string, o WorkOptions, n int) (taken []*Taken, isLeased bool, err error) {
 	if o.Lease == 0 {
 		o.Lease = jobs.DefaultTaskLease
 	}
-	input, head, err := c.requestLease(ctx, kind, o)
-	if input == nil || err != nil {
+	var batch api.LeaseBatch
+	input, head, err := c.requestLease(ctx, kind, o, n, &batch)
+	if err != nil {
 		return nil, false, err
 	}
-	t = &Taken{Lease: &Lease{newLease(c, head.Get(api.HeaderLease), o.Lease)}, input: input}
-	if err = c.verify(head, input.sum, "the input of job "+head.Get(api.HeaderJob)); err == nil {
-		t.Leased, err = t.Lease.l.fetchJob(ctx, head)
+	if input != nil {
+		t := &Taken{Lease: &Lease{newLease(c, head.Get(api.HeaderLease), o.Lease)}, input: input}
+		if err = c.verify(head, input.sum, "the input of job "+head.Get(api.HeaderJob)); err == nil {
+			t.Leased, err = t.Lease.l.fetchJob(ctx, head)
+		}
+		taken = append(taken, t)
+	}
+	for i := range batch.Jobs {
+		t, invalid := c.takenOf(&batch.Jobs[i], o.Lease)
+		taken, err = append(taken, t), cmp.Or(err, invalid)
 	}
 	if err != nil {
-		t.Close()
-		return nil, true, errors.Join(err, t.Lease.HandBack(ctx))
+		for _, t := range taken {
+			t.Close()
+			err = errors.Join(err, t.Lease.HandBack(ctx))
+		}
+		return nil, true, err
 	}
-	return t, true, nil
+	if len(taken) == 0 && o.Wait > 0 {
+		c.rotateNode()
+	}
+	return taken, len(taken) > 0, nil
 }
 
-// requestLease leases a job and downloads the input. The spool (a buffer that overflows to a
-// temporary file) is nil if no job is available.
-func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions) (*spool, http.Header, error) {
+// requestLease leases one job and returns the input in a spool (a buffer that overflows to a temporary
+// file) or, if n is not 0 and the node supports that, fills batch with up to n jobs.
+func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n int, batch *api.LeaseBatch) (*spool, http.Header, error) {
 	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var input *spool
@@ -403,16 +439,20 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions) (
 	case kind != "":
 		r.path += "/" + url.PathEscape(kind)
 	}
-	setNonEmpty(r.query, map[string]string{"worker": o.Worker, "unconfined": o.Unconfined, "arch": o.Has.Arch})
-	if o.Has.Cores > 0 {
-		r.query.Set("cores", strconv.Itoa(o.Has.Cores))
-	}
-	if o.Has.Memory > 0 {
-		r.query.Set("memory", strconv.FormatInt(o.Has.Memory, 10))
+	setNonEmpty(r.query, map[string]string{"worker": o.Worker, "unconfined": o.Unconfined})
+	setNeeds(r.query, Needs{Cores: max(o.Has.Cores, 0), Memory: max(o.Has.Memory, 0), Arch: o.Has.Arch})
+	if n > 0 {
+		r.query.Set("jobs", strconv.Itoa(n))
 	}
 	r.decode = func(body io.Reader) error {
 		if input != nil {
 			input.Close()
+		}
+		if *batch = (api.LeaseBatch{}); n > 0 && ticket == "" {
+			if err := json.NewDecoder(io.LimitReader(body, maxBodyBytes)).Decode(batch); err != nil && err != io.EOF { // EOF: no job
+				return fmt.Errorf("read the leased jobs: %w", err)
+			}
+			return nil
 		}
 		input = &spool{}
 		hash := sha512.New()
@@ -431,9 +471,6 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions) (
 	if input != nil && (err != nil || head.Get(api.HeaderLease) == "") {
 		input.Close()
 		input = nil
-	}
-	if input == nil && err == nil && o.Wait > 0 {
-		c.rotateNode()
 	}
 	return input, head, err
 }
@@ -464,7 +501,12 @@ func (l *lease) fetchJob(ctx context.Context, head http.Header) (j Leased, err e
 	if err != nil {
 		return j, err
 	}
-	if j.ID, err = jobs.ParseID(out.Job.ID); err != nil {
+	attempt, _ := strconv.Atoi(head.Get(api.HeaderAttempt)) // 0 if unknown
+	return l.describe(out.Job.ID, out.Job.Name, attempt, action, out.Needs)
+}
+
+func (l *lease) describe(id, name string, attempt int, action jobs.Action, needs api.Needs) (j Leased, err error) {
+	if j.ID, err = jobs.ParseID(id); err != nil {
 		return j, err
 	}
 	for _, a := range action.Args {
@@ -477,10 +519,9 @@ func (l *lease) fetchJob(ctx context.Context, head http.Header) (j Leased, err e
 		}
 		j.Files = append(j.Files, TaskFile{Path: f.Path, Sum: c.Sum, Size: c.Size, Executable: f.Executable})
 	}
-	j.Kind, j.Program, j.Name, j.Env, j.lease = action.Kind, action.ProgramName(), out.Job.Name, action.Env, l
-	j.Needs = Needs{Cores: out.Needs.Cores, Memory: out.Needs.Memory, Timeout: time.Duration(out.Needs.Timeout * float64(time.Second)), Arch: out.Needs.Arch}
-	j.Steered, j.Libraries = action.Steered, action.Libraries
-	j.Attempt, _ = strconv.Atoi(head.Get(api.HeaderAttempt)) // 0 if unknown
+	j.Kind, j.Program, j.Name, j.Env, j.lease = action.Kind, action.ProgramName(), name, action.Env, l
+	j.Needs = Needs{Cores: needs.Cores, Memory: needs.Memory, Timeout: time.Duration(needs.Timeout * float64(time.Second)), Arch: needs.Arch}
+	j.Steered, j.Libraries, j.Attempt = action.Steered, action.Libraries, attempt
 	return j, nil
 }
 
@@ -515,12 +556,16 @@ var errLeaseLost = errors.New("lease lost")
 // keepAlive renews the lease until ctx ends.
 func (l *lease) keepAlive(ctx context.Context, lost context.CancelCauseFunc) {
 	for ctxtime.Sleep(ctx, l.ttl/3) == nil {
-		r := request{method: http.MethodPost, path: l.path, query: url.Values{"lease": {l.ttl.String()}}}
-		if _, err := body[api.Job](ctx, l.c, r); isLeaseLost(err) {
+		if err := l.renew(ctx); isLeaseLost(err) {
 			lost(fmt.Errorf("%w: %w", errLeaseLost, err))
 			return
 		}
 	}
+}
+
+func (l *lease) renew(ctx context.Context) error {
+	_, err := body[api.Job](ctx, l.c, request{method: http.MethodPost, path: l.path, query: url.Values{"lease": {l.ttl.String()}}})
+	return err
 }
 
 // isLeaseLost reports whether err means that this worker no longer holds the lease.

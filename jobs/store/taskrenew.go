@@ -1,0 +1,60 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// RenewTask extends a lease to ttl from now. done is the progress from 0 to 1, negative if
+// unknown. An expired lease is revived, unless another worker holds the job.
+func (s *Leases) RenewTask(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
+	leases, refusals, err := s.RenewTasks(ctx, []string{ticket}, ttl, done)
+	if err != nil {
+		return jobs.TaskLease{}, err
+	}
+	return leases[0], refusals[0]
+}
+
+// RenewTasks is RenewTask for many leases in one commit. Each ticket gets a lease or a refusal.
+func (s *Leases) RenewTasks(ctx context.Context, tickets []string, ttl time.Duration, done float64) (leases []jobs.TaskLease, refusals []error, err error) {
+	leases, refusals = make([]jobs.TaskLease, len(tickets)), make([]error, len(tickets))
+	err = s.write(ctx, 2*len(tickets), func(w *writer) error {
+		for i, ticket := range tickets {
+			leases[i], refusals[i] = w.renew(ticket, jobs.WorkerOf(ctx), ttl, done)
+			if refusals[i] != nil && jobs.CodeOf(refusals[i]) == jobs.CodeInternal {
+				return refusals[i]
+			}
+		}
+		return nil
+	})
+	return leases, refusals, err
+}
+
+func (w *writer) renew(ticket, worker string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
+	id, attempt, err := w.s.ParseTicket(ticket)
+	if err != nil {
+		return jobs.TaskLease{}, err
+	}
+	l, err := w.jobOfTicket(id, attempt)
+	if err == nil {
+		err = l.checkCurrent()
+	}
+	if err != nil {
+		return jobs.TaskLease{}, err
+	}
+	now := w.s.LeaseTime()
+	l.task.Task = l.task.Revive()
+	l.task.Worker = cmp.Or(l.task.Worker, worker) // unknown if the peer gave the lease
+	l.task.Phase, l.task.Due, l.task.Period = jobs.Leased, now.Add(ttl), ttl
+	if l.task.Since.IsZero() {
+		l.task.Since = now
+	}
+	if done >= 0 {
+		l.task.Done = min(done, 1)
+	}
+	lease := jobs.TaskLease{Job: l.job, Task: l.task.Task, Ticket: ticket}
+	return lease, w.saveAndReplicate(&l.task)
+}

@@ -1,0 +1,57 @@
+package tasks
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// LeaseBatch is LeaseMany with the result of Leased for each job. See web.Tasks.
+func (t *Tasks) LeaseBatch(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLease, error) {
+	leases, err := t.LeaseMany(ctx, q)
+	if !jobs.Enrolled(ctx) {
+		return leases, err
+	}
+	ctx = context.WithoutCancel(ctx)
+	var usable []jobs.TaskLease
+	var releases []jobs.TaskReport
+	for _, l := range leases {
+		if t.attachProgram(ctx, &l) == nil {
+			usable = append(usable, l)
+		} else { // the program was just removed, or the job has failed
+			releases = append(releases, jobs.TaskReport{Ticket: l.Ticket, Back: true})
+		}
+	}
+	if len(releases) > 0 {
+		_, err = t.Report(ctx, releases)
+	}
+	return usable, err
+}
+
+// RenewBatch extends leases in one commit, and returns the tickets that Renew would refuse. See web.Tasks.
+func (t *Tasks) RenewBatch(ctx context.Context, tickets []string, ttl time.Duration) (refused []string, err error) {
+	var valid []string
+	for _, ticket := range tickets {
+		if _, err := t.checkTicket(ctx, ticket); err != nil {
+			refused = append(refused, ticket)
+		} else {
+			valid = append(valid, ticket)
+		}
+	}
+	if len(valid) == 0 {
+		return refused, nil
+	}
+	leases, refusals, err := t.cfg.Store.RenewTasks(ctx, valid, clampTTL(ttl), -1)
+	if err != nil {
+		return nil, err
+	}
+	for i, ticket := range valid {
+		if refusals[i] != nil {
+			refused = append(refused, ticket)
+		} else {
+			t.recordRenewal(leases[i].Task.Worker)
+		}
+	}
+	return refused, nil
+}

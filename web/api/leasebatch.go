@@ -1,0 +1,40 @@
+package api
+
+import "encoding/json"
+
+// Limits of the calls by which a worker handles many program jobs at once.
+const (
+	MaxBatchJobs = 256  // leased by one request
+	MaxRenewals  = 1000 // in one request
+	// MaxInlineBytes is the size of the largest input in a LeaseBatch.
+	MaxInlineBytes = 4 << 10
+)
+
+// LeaseBatch is the response to POST /v1/work with the parameter jobs.
+type LeaseBatch struct {
+	Jobs []BatchJob `json:"jobs"`
+}
+
+// BatchJob is a leased job with all that a worker needs to start it.
+type BatchJob struct {
+	ID      string          `json:"id"`
+	Lease   string          `json:"lease"` // the ticket
+	Name    string          `json:"name,omitempty"`
+	Attempt int             `json:"attempt"`
+	WasLost bool            `json:"was_lost,omitempty"` // the lease of the previous attempt expired
+	Action  json.RawMessage `json:"action"`
+	Needs   Needs           `json:"needs"`
+	// Input is absent if empty, or if it must be downloaded from GET /v1/leases/{lease}/input.
+	Input      []byte `json:"input,omitempty"`
+	InputBytes int64  `json:"input_bytes"`
+}
+
+// Renewals is the body of POST /v1/renewals.
+type Renewals struct {
+	Leases []string `json:"leases" validate:"max=1000"` // tickets
+}
+
+// Renewed is the response to POST /v1/renewals.
+type Renewed struct {
+	Refused []string `json:"refused"` // tickets; POST /v1/leases/{lease} gives the reason
+}

@@ -1,0 +1,88 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha512"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// TakeBatch is Take for up to n jobs, at most api.MaxBatchJobs. A node of an earlier release returns a
+// single job; see Taken.IsBatched. Read each input with OpenInput.
+func (c *Client) TakeBatch(ctx context.Context, kind string, o WorkOptions, n int) ([]*Taken, error) {
+	taken, _, err := c.takeJobs(ctx, kind, o, n)
+	return taken, err
+}
+
+func (c *Client) takenOf(j *api.BatchJob, ttl time.Duration) (*Taken, error) {
+	t := &Taken{Lease: &Lease{newLease(c, j.Lease, ttl)}, IsBatched: true, WasLost: j.WasLost}
+	action, err := jobs.DecodeAction(j.Action)
+	if err != nil {
+		return t, err
+	}
+	if j.InputBytes == 0 || jobs.Value(sha512.Sum512(j.Input)).String() == action.Input {
+		t.input = &spool{mem: *bytes.NewBuffer(j.Input), size: j.InputBytes}
+	}
+	t.Leased, err = t.Lease.l.describe(j.ID, j.Name, j.Attempt, action, j.Needs)
+	return t, err
+}
+
+// OpenInput returns the job's input, which it downloads if necessary: a small input as data, and a large
+// one as an unlinked file that stays open until Close. Errors are as for ReadFile, or wrap ErrTempDir.
+func (t *Taken) OpenInput(ctx context.Context) (data []byte, file *os.File, err error) {
+	if t.input == nil {
+		input := new(spool)
+		if err := t.lease.download(ctx, "/input", "the input of job "+t.ID.String(), input); err != nil {
+			input.Close()
+			return nil, nil, err
+		}
+		t.input = input
+	}
+	if t.input.file == nil {
+		return t.input.mem.Bytes(), nil, nil
+	}
+	if _, err := t.input.file.Seek(0, io.SeekStart); err != nil {
+		return nil, nil, fmt.Errorf("%w: %w", ErrTempDir, err)
+	}
+	return nil, t.input.file, nil
+}
+
+// Renew extends leases of equal duration, normally with one request, and calls lost for each lease that has
+// ended. lost may be called concurrently. After other errors a lease may still be valid, so try again later.
+func (c *Client) Renew(ctx context.Context, leases []*Lease, lost func(*Lease)) {
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	for batch := range slices.Chunk(leases, api.MaxRenewals) {
+		var in api.Renewals
+		for _, l := range batch {
+			in.Leases = append(in.Leases, l.l.ticket)
+		}
+		r := jsonRequest(http.MethodPost, "/v1/renewals", in)
+		r.query = url.Values{"lease": {batch[0].l.ttl.String()}}
+		out, err := body[api.Renewed](ctx, c, r)
+		if errors.Is(err, ErrUnreachable) || ctx.Err() != nil {
+			return
+		}
+		for _, l := range batch {
+			// An earlier release lacks the route. A single renewal also tries the other node.
+			if err != nil || slices.Contains(out.Refused, l.l.ticket) {
+				renewing.Go(func() {
+					if isLeaseLost(l.l.renew(ctx)) {
+						lost(l)
+					}
+				})
+			}
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package web
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strconv"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// This file has the calls by which a worker leases and renews many program jobs at once.
+
+// leaseBatch serves POST /v1/work with the parameter jobs.
+func (s *Server) leaseBatch(w http.ResponseWriter, r *http.Request, tasks Tasks, q jobs.LeaseQuery) error {
+	leases, err := pollLeases(s, r, q, tasks.LeaseBatch)
+	if len(leases) == 0 {
+		return s.replyNoJob(w, err)
+	}
+	delivered := false
+	defer func() { // also runs on panic
+		if !delivered {
+			s.releaseLeases(r.Context(), leases...)
+		}
+	}()
+	if err != nil {
+		return err
+	}
+	batch := api.LeaseBatch{Jobs: make([]api.BatchJob, len(leases))}
+	for i := range leases {
+		l, t := &leases[i], &leases[i].Task
+		batch.Jobs[i] = api.BatchJob{
+			ID: l.Job.ID.String(), Lease: l.Ticket, Name: t.Name, Attempt: t.Attempt, WasLost: len(t.Tries) > 0 && t.Tries[len(t.Tries)-1].Lost,
+			Action: t.Action, Needs: needsOf(t.Needs), Input: inlineInput(r.Context(), tasks, l), InputBytes: t.Input.Size,
+		}
+	}
+	body, err := encode(batch)
+	if err != nil {
+		return err
+	}
+	if r.Context().Err() != nil {
+		return nil
+	}
+	h := w.Header()
+	h["Content-Type"], h["Cache-Control"] = headerJSON, headerNoStore
+	h.Set("Content-Length", strconv.Itoa(len(body)))
+	out := &deadlineWriter{ResponseWriter: w, rc: controller(w)}
+	out.WriteHeader(http.StatusCreated)
+	_, err = out.Write(body)
+	delivered = err == nil && flushed(out.rc)
+	return nil
+}
+
+// inlineInput returns a small input, or else nil. The worker learns of an error when it downloads the input.
+func inlineInput(ctx context.Context, tasks Tasks, l *jobs.TaskLease) []byte {
+	if l.Task.Input.Size == 0 || l.Task.Input.Size > api.MaxInlineBytes {
+		return nil
+	}
+	f, err := tasks.Input(ctx, l.Job.ID)
+	if err != nil {
+		return nil
+	}
+	defer f.Body.Close() //nolint:errcheck // read-only
+	input := make([]byte, f.Size)
+	if _, err := io.ReadFull(f.Body, input); err != nil {
+		return nil
+	}
+	return input
+}
+
+// leasedInput serves GET /v1/leases/{lease}/input.
+func (s *Server) leasedInput(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
+	l, err := tasks.Leased(r.Context(), r.PathValue("lease"))
+	if err != nil {
+		return err
+	}
+	f, err := tasks.Input(r.Context(), l.Job.ID)
+	if jobs.CodeOf(err) == jobs.CodeNotCompleted { // the job has just ended
+		err = jobs.Errorf(jobs.CodeLeaseEnded, "%v; stop working on it", err)
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Body.Close() //nolint:errcheck // read-only
+	serveFile(w, r, &f)
+	return nil
+}
+
+const maxRenewalsBody = 128 << 10
+
+// renewBatch serves POST /v1/renewals.
+func (s *Server) renewBatch(w http.ResponseWriter, r *http.Request, tasks Tasks) error {
+	p := params{r: r, limits: &s.cfg.Limits}
+	ttl := p.lease()
+	var req api.Renewals
+	if err := s.decode(w, r, maxRenewalsBody, &req); err != nil {
+		return err
+	}
+	if p.wrong.add(check("body", &req)); p.wrong.err() != nil {
+		return p.wrong.err()
+	}
+	refused, err := tasks.RenewBatch(r.Context(), req.Leases, ttl)
+	if err != nil {
+		return err
+	}
+	return s.reply(w, r, &api.Renewed{Refused: append([]string{}, refused...)})
+}
