@@ -135,6 +135,9 @@ func (c *pipeConn) nextPacket() error {
 func (c *pipeConn) Write(b []byte) (n int, err error) {
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()
+	if c.ctx.Err() != nil { // a far end that is shutting down must not fail its jobs one by one
+		return 0, errClosed
+	}
 	for isFirst := true; isFirst || n < len(b); isFirst = false {
 		payload := b[n:min(len(b), n+maxPacket)]
 		c.packet = append(append(binary.BigEndian.AppendUint32(c.packet[:0], uint32(len(payload))), payload...), '\n')

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -42,6 +43,22 @@ func (m *testbed) runOnHosts(t *testing.T, failed int, cfg Config, script string
 	return sum
 }
 
+// installOnHosts puts the test binary into a new cache. Sending it is tested in package link, and slow
+// with the race detector.
+func installOnHosts(t *testing.T) {
+	cache := t.TempDir()
+	t.Setenv("XDG_CACHE_HOME", cache)
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	hash, err := exec.Command(self, "check-link").Output()
+	dir := filepath.Join(cache, "workmanager", "bin", strings.TrimSpace(string(hash)))
+	if err := errors.Join(err, os.MkdirAll(dir, 0o700), os.Symlink(self, filepath.Join(dir, "workmanager"))); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func numbers(n int) input.Source {
 	var entries []string
 	for i := range n {
@@ -52,7 +69,7 @@ func numbers(n int) input.Source {
 
 func TestHosts(t *testing.T) {
 	m, tempDir := newTestbed(t), t.TempDir()
-	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	installOnHosts(t)
 	sh := "env TMPDIR=" + tempDir + " sh"
 	testHostFiles(t, m, sh)
 	testHostFaults(t, m, sh)
@@ -180,7 +197,7 @@ func testHostFaults(t *testing.T, m *testbed, sh string) {
 	})
 	m.test(t, "the jobs of a lost host use no retry, and the host rejoins", func(t *testing.T) {
 		here, _ := os.Getwd() // Run reports the error
-		m.runOnHosts(t, 0, Config{Inputs: abc}, `if mkdir `+here+`/once 2>/dev/null; then `+killHost+`; fi; cat`, sh)
+		m.runOnHosts(t, 0, Config{Inputs: abc}, `if mkdir `+here+`/once 2>/dev/null; then trap '' TERM; kill $(ps -o ppid= -p $PPID); exec sleep 1.5; fi; cat`, sh)
 		m.expect(t, "a\nb\nc\n", "connection lost", "!retry")
 	})
 	m.test(t, "the output of a lost attempt is discarded", func(t *testing.T) {
