@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,7 +128,7 @@ func (h *Host) exchange(ctx context.Context, req *Request, response *responseRea
 	} else {
 		result.Output, err = command.ReadOutput(response, req.Spill, req.TempDir, req.MaxOutput)
 	}
-	if err != nil {
+	if err = cmp.Or(err, response.err); err != nil { // ReadOutput takes io.ErrUnexpectedEOF for the end
 		return err
 	}
 	o := response.outcome
