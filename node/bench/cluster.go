@@ -80,14 +80,14 @@ func (b *programBench) watch(c *child) {
 	})
 }
 
-// runOnWorker runs a command on a new worker, which reaches the node at workerURL.
-func (b *programBench) runOnWorker(ctx context.Context, n *child, workerURL, cores, stdin string, args ...string) (run, worker usage, err error) {
+// runOnWorker runs a command on a new worker. The two URLs lead to the same node.
+func (b *programBench) runOnWorker(ctx context.Context, runURL, workerURL, cores, stdin string, args ...string) (run, worker usage, err error) {
 	w, err := start(b.command(ctx, "", b.Binary, "worker", "--programs", "--cores", cores, "--node", workerURL))
 	if err != nil {
 		return run, worker, err
 	}
 	b.watch(w)
-	run, err = measure(b.command(ctx, stdin, b.Binary, append([]string{"run", "--node", n.url, "--elsewhere"}, args...)...))
+	run, err = measure(b.command(ctx, stdin, b.Binary, append([]string{"run", "--node", runURL, "--elsewhere"}, args...)...))
 	if err == nil {
 		err = w.stop()
 		worker = w.usage
@@ -128,8 +128,8 @@ func (b *programBench) submitBatch(ctx context.Context, node *child, n int) erro
 	return err
 }
 
-// relay forwards connections to a node, and adds the bytes that the node sends to sent.
-func (b *programBench) relay(ctx context.Context, node *child, sent *atomic.Int64) (url string, err error) {
+// relay forwards connections to a node, and counts the bytes of both directions.
+func (b *programBench) relay(ctx context.Context, node *child, count *byteCounter) (url string, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -149,11 +149,11 @@ func (b *programBench) relay(ctx context.Context, node *child, sent *atomic.Int6
 			// The end of either direction closes both.
 			b.running.Go(func() {
 				defer far.Close()
-				_, _ = io.Copy(far, near)
+				_, _ = io.Copy(far, io.TeeReader(near, count))
 			})
 			b.running.Go(func() {
 				defer near.Close()
-				_, _ = io.Copy(near, io.TeeReader(far, byteCounter{sent}))
+				_, _ = io.Copy(near, io.TeeReader(far, count))
 			})
 		}
 	})
@@ -161,9 +161,9 @@ func (b *programBench) relay(ctx context.Context, node *child, sent *atomic.Int6
 }
 
 // byteCounter counts the bytes written to it.
-type byteCounter struct{ *atomic.Int64 }
+type byteCounter struct{ atomic.Int64 }
 
-func (c byteCounter) Write(p []byte) (int, error) {
+func (c *byteCounter) Write(p []byte) (int, error) {
 	c.Add(int64(len(p)))
 	return len(p), nil
 }

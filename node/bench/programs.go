@@ -50,7 +50,7 @@ var ProgramParts = []Part{
 	{"wide", "sleep 1 in 1,000 local slots", (*programBench).wide},
 	{"files", "300 files of 1 MiB through cat, with --out", (*programBench).files},
 	{"with", "bytes that a worker writes per job for a --with file of 200 MB", (*programBench).with},
-	{"stdin", "bytes that a worker receives and writes for 20 inputs of 8 MiB", (*programBench).stdin},
+	{"stdin", "bytes sent and written for 20 inputs of 8 MiB on their way to a worker", (*programBench).stdin},
 	{"tiny", "3,000 local jobs of true", (*programBench).tiny},
 	{"pair", "10,000 jobs through a pair of nodes and simulated slots", (*programBench).pair},
 }

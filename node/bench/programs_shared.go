@@ -28,7 +28,7 @@ func (b *programBench) idle(ctx context.Context) error {
 		return err
 	}
 	many, err := b.submitToStart(ctx, "many", b.scaled(2000))
-	many.Baseline, many.Ratio = fmt.Sprintf("%d slots", b.scaled(50)), many.Value/few.Value
+	many.Baseline, many.Ratio = few.Name, many.Value/few.Value
 	b.add(few)
 	b.add(many)
 	return err
@@ -146,18 +146,20 @@ func (b *programBench) feedSlots(ctx context.Context, dir string, slots int) err
 	}
 	window := time.Duration(min(b.scaled(80)+10, 80)) * time.Second / 10
 	_ = ctxtime.Sleep(ctx, window/2) // warm-up; the next Sleep returns the same error
-	before, begin := printed.Load(), time.Now()
+	printedBefore, completedBefore, begin := printed.Load(), s.completed.Load(), time.Now()
 	if err := ctxtime.Sleep(ctx, window); err != nil {
 		return err
 	}
-	f.Value = float64(printed.Load()-before) / time.Since(begin).Seconds()
+	f.Value = float64(printed.Load()-printedBefore) / time.Since(begin).Seconds()
+	completed := float64(s.completed.Load()-completedBefore) / time.Since(begin).Seconds()
 	isStopping.Store(true)
 	_ = run.stop() // exits with the code for an interrupt
 	s.stop()
 	err = node.stop()
 	jobs := float64(max(s.completed.Load(), 1))
 	f.Baseline, f.Ratio = "the slots", f.Value/float64(slots)
-	f.Note = fmt.Sprintf("1-second jobs printed in %v; CPU per job: node %.2f ms, run %.2f ms", window, milliseconds(node.usage.cpu)/jobs, milliseconds(run.usage.cpu)/jobs)
+	f.Note = fmt.Sprintf("1-second jobs printed in %v (%.0f/s completed); CPU per job: node %.2f ms, run %.2f ms",
+		window, completed, milliseconds(node.usage.cpu)/jobs, milliseconds(run.usage.cpu)/jobs)
 	b.add(f)
 	return err
 }
@@ -170,7 +172,7 @@ func (b *programBench) worker(ctx context.Context) error {
 		if err != nil {
 			return usage{}, err
 		}
-		run, worker, err := b.runOnWorker(ctx, node, node.url, b.cores, seq(n), "--lines", "--", "true", "{}")
+		run, worker, err := b.runOnWorker(ctx, node.url, node.url, b.cores, seq(n), "--lines", "--", "true", "{}")
 		err = errors.Join(err, node.stop())
 		shares = fmt.Sprintf("; run %.2f, node %.2f, worker %.2f ms", milliseconds(run.cpu)/float64(n), milliseconds(node.usage.cpu)/float64(n), milliseconds(worker.cpu)/float64(n))
 		total := usage{wall: run.wall, cpu: run.cpu + node.usage.cpu + worker.cpu, written: node.usage.written}
@@ -203,7 +205,7 @@ func (b *programBench) with(ctx context.Context) error {
 	}
 	written := map[int]float64{}
 	for _, n := range []int{few, many} {
-		_, worker, err := b.runOnWorker(ctx, node, node.url, "1", seq(n), "--with", names[0], "--lines", "--", "sh", "-c", "test -s "+names[0])
+		_, worker, err := b.runOnWorker(ctx, node.url, node.url, "1", seq(n), "--with", names[0], "--lines", "--", "sh", "-c", "test -s "+names[0])
 		if err != nil {
 			return err
 		}
@@ -226,16 +228,21 @@ func (b *programBench) stdin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var received atomic.Int64
-	url, err := b.relay(ctx, node, &received)
+	var sent, received byteCounter
+	runURL, err := b.relay(ctx, node, &sent)
 	if err != nil {
 		return err
 	}
-	_, worker, err := b.runOnWorker(ctx, node, url, b.cores, "", append(names, "--", "sh", "-c", "test $(wc -c) -eq "+strconv.Itoa(size))...)
+	workerURL, err := b.relay(ctx, node, &received)
+	if err != nil {
+		return err
+	}
+	_, worker, err := b.runOnWorker(ctx, runURL, workerURL, b.cores, "", append(names, "--", "sh", "-c", "test $(wc -c) -eq "+strconv.Itoa(size))...)
 	if err != nil {
 		return err
 	}
 	total, note := float64(n)*size, fmt.Sprintf("per byte of input, %d inputs of 8 MiB", n)
+	b.add(Figure{Name: "sent by run", Value: float64(sent.Load()) / total, Unit: "bytes/byte", Note: note})
 	b.add(Figure{Name: "received by the worker", Value: float64(received.Load()) / total, Unit: "bytes/byte", Note: note})
 	b.add(Figure{Name: "written by the worker", Value: worker.written / total, Unit: "bytes/byte", Note: note})
 	return node.stop()
