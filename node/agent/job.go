@@ -59,7 +59,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	switch {
 	case err == nil:
 		level := slog.LevelInfo
-		if t.isAhead { // there may be thousands a second
+		if t.isAhead && result.Duration <= aheadTime { // there may be thousands a second
 			level = slog.LevelDebug
 		}
 		log(level, "job completed", "took", result.Duration.Round(time.Millisecond), "bytes", result.Output.Size())
