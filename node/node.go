@@ -179,7 +179,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		statusConfig.Expiry = n.keys.Expiry
 	}
 	n.status = status.New(statusConfig)
-	n.browser = browse.New(browse.Config{Store: st, Queue: n.queue, Tasks: n.tasks, CorePrice: n.fleet.CorePrice})
+	n.browser = browse.New(browse.Config{Store: st, Commit: committer, Queue: n.queue, Tasks: n.tasks, CorePrice: n.fleet.CorePrice})
 	apiConfig := web.Config{
 		Queue: n.queue, Reader: n.queue, Leaser: n.queue, Tasks: n.tasks, Registry: n.tasks, Browser: n.browser,
 		Status: n.status, Insight: n.status, Alive: n.checkAlive, Quarantine: quarantine{n.queue, n.tasks},

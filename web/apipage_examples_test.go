@@ -53,6 +53,7 @@ var routeExamples = map[string]string{
 	"manualPage":      `curl $NODE/docs/run`,
 	"orderFleet":      `curl -X POST "$NODE/v1/fleet?do=pause"`,
 	"orderQuarantine": `curl -X POST "$NODE/v1/quarantine?do=add&worker=w9&reason=overheats"`,
+	"endedJobs":       `curl --json '{"run":"gzip~4f09c2","kind":"gzip"}' $NODE/v1/runs/ended`,
 	"runHeartbeat":    `curl --json '{"run":"gzip~4f09c2","invocation":"k3","kind":"gzip","total":25}' $NODE/v1/runs/heartbeat`,
 	"orderQueue":      `curl --json '{"pause":true,"kind":"ffmpeg"}' $NODE/v1/queue`,
 	"pullCompleted":   `curl -X POST "$NODE/pullCompleted?top=10"`,

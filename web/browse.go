@@ -29,6 +29,8 @@ type Browser interface {
 	Action(ctx context.Context, id string) (api.Action, error)
 	// Heartbeat records the progress of a "workmanager run" process.
 	Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunControl, error)
+	// Ended returns ended jobs of the caller's run. ids is req.IDs.
+	Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) (api.EndedJobs, error)
 	// SetPause pauses or resumes, and returns the active pauses.
 	SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error)
 }

@@ -33,3 +33,18 @@ func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunCont
 	}
 	return s.cfg.Browser.Heartbeat(ctx, v)
 }
+
+// endedJobs serves POST /v1/runs/ended, with which "workmanager run" follows many jobs at once.
+func (s *Server) endedJobs(ctx context.Context, req api.EndedQuery) (api.EndedJobs, error) {
+	if s.cfg.Browser == nil {
+		return api.EndedJobs{}, errNoBrowser
+	}
+	ids := make([]jobs.ID, len(req.IDs))
+	for i, text := range req.IDs {
+		var err error
+		if ids[i], err = jobs.ParseID(text); err != nil {
+			return api.EndedJobs{}, jobs.Invalid("body", "ids", "value_error.uuid", "invalid job ID %q", jobs.Clip(text))
+		}
+	}
+	return s.cfg.Browser.Ended(ctx, req, ids)
+}

@@ -1788,6 +1788,40 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/runs/ended:
+    post:
+      tags: [work]
+      operationId: endedJobs
+      summary: Read the ended jobs of a run.
+      description: |
+        `workmanager run` follows its jobs with this route: the named jobs, or those that have ended since a cursor, with
+        stderr and small outputs. Only the caller's own runs match. A response may omit jobs, for example after a change of
+        node, so ask for a job that does not appear.
+      requestBody:
+        required: true
+        description: At most 64 KiB.
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/EndedQuery'}
+            example: {run: gzip~4f09c2, kind: gzip}
+      responses:
+        '200':
+          description: At most 1,000 jobs.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/EndedJobs'}
+              example: {jobs: [], queued: 0}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/queue:
     post:
       tags: [jobs]
@@ -3347,6 +3381,33 @@ components:
         cancelled: {type: boolean, description: 'The run was cancelled while this process was active.'}
         paused: {type: boolean, description: 'The queue or the kind is paused.'}
         cancelled_jobs: {type: integer, description: 'The number of cancelled jobs in the run.'}
+    EndedQuery:
+      type: object
+      description: 'The body of POST /v1/runs/ended.'
+      required: [run]
+      properties:
+        run: {type: string, maxLength: 255, description: 'The name of the run.'}
+        ids: {type: array, maxItems: 1000, items: {type: string}, description: 'The jobs to read, instead of following a cursor.'}
+        after: {type: string, maxLength: 200, description: 'The cursor of the previous response. Without it, following begins now.'}
+        except_worker: {type: string, maxLength: 100, description: 'Leave out the jobs whose last attempt was by this worker.'}
+        max_output_bytes: {type: integer, minimum: 0, maximum: 65536, description: 'The size of the largest output to include.'}
+        kind: {type: string, description: 'Count the queued jobs of this kind.'}
+    EndedJobs:
+      type: object
+      description: 'Ended jobs of a run.'
+      required: [jobs, queued]
+      properties:
+        jobs: {type: array, items: {$ref: '#/components/schemas/EndedJob'}, description: 'Completed, failed and cancelled jobs.'}
+        cursor: {type: string, description: 'The value of after for the next request.'}
+        queued: {type: integer, description: 'The number of your jobs of the kind that wait for a worker, up to 1,000.'}
+    EndedJob:
+      type: object
+      description: 'An ended job with its streams.'
+      required: [job]
+      properties:
+        job: {$ref: '#/components/schemas/Job'}
+        stderr: {type: string, contentEncoding: base64, description: 'The stored end of stderr.'}
+        output: {type: string, contentEncoding: base64, description: 'The output, if it is included and not empty.'}
     QueueOrder:
       type: object
       description: 'The body of POST /v1/queue.'

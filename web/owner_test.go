@@ -317,6 +317,19 @@ func TestOwners(t *testing.T) {
 				t.Errorf("after alice cancelled her run: she gets %s, bob gets %s", own, other)
 			}
 		},
+		"POST /v1/runs/ended": func(t *testing.T, method, path string) {
+			_, body := o.do("alice", "POST", "/v1/jobs?kind=nap&run=private~1", "", "Content-Type", "application/octet-stream")
+			var j api.Job
+			if err := json.Unmarshal([]byte(body), &j); err != nil {
+				t.Fatal(err)
+			}
+			o.do("alice", "DELETE", "/v1/jobs/"+j.ID, "")
+			for who, isSeen := range map[string]bool{"alice": true, "bob": false} {
+				if _, body := o.do(who, method, path, `{"run":"private~1","ids":["`+j.ID+`"]}`, "Content-Type", "application/json"); strings.Contains(body, j.ID) != isSeen {
+					t.Errorf("a job of alice, for %s: %s", who, body)
+				}
+			}
+		},
 		"GET /v1/runs":     func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
 		"GET /v1/failures": func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
 		"GET /v1/kinds":    func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },

@@ -54,6 +54,7 @@ func (s *Server) table() []route {
 		{"GET /v1/actions/{action}", users, handle(s, s.getAction)},
 		{"GET /v1/runs", users, handle(s, groupHandler(s, Browser.Runs))},
 		{"POST /v1/runs/heartbeat", users, handleJSON(s, maxHeartbeatBody, s.heartbeat)},
+		{"POST /v1/runs/ended", users, handleJSON(s, maxDropBody, s.endedJobs)},
 		{"GET /v1/failures", users, handle(s, groupHandler(s, Browser.Failures))},
 		{"GET /v1/kinds", users, handle(s, groupHandler(s, Browser.Kinds))},
 		{"POST /v1/queue", operators, handleJSON(s, maxRenewal, s.pauseQueue)},

@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/node/commit"
 	"workmanager/node/queue"
 	"workmanager/node/tasks"
 	"workmanager/web/api"
@@ -21,9 +22,10 @@ import (
 const samples = 50
 
 type Config struct {
-	Store *store.Store
-	Queue *queue.Queue
-	Tasks *tasks.Tasks
+	Store  *store.Store
+	Commit *commit.Committer // over Store
+	Queue  *queue.Queue
+	Tasks  *tasks.Tasks
 	// CorePrice returns the fleet's price in dollars per core-hour, or 0 if unknown.
 	CorePrice func() float64
 }

@@ -42,7 +42,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Cleanup(func() { _ = s.Close() })
 	q := must(queue.New(queue.Config{Peer: peersync.Config{Node: "a", Now: now, Log: slog.New(slog.DiscardHandler)}}, s, commits))
 	committer, workers := q.Shared()
-	f.Browser = New(Config{Store: s, Queue: q, Tasks: tasks.New(tasks.Config{Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Now: now})})
+	f.Browser = New(Config{Store: s, Commit: committer, Queue: q, Tasks: tasks.New(tasks.Config{Store: s, Commit: committer, Workers: workers, OnPause: q.FollowPauses, Max: 1 << 20, Now: now})})
 	return f
 }
 

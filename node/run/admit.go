@@ -95,6 +95,13 @@ func (e *engine) admit(ctx context.Context, j *job) (state, error) {
 	return stateSubmit, nil
 }
 
+// seemsFinished reports, without hashing or walking a directory, whether a job will reuse the result
+// that previous describes. previous may be nil.
+func (e *engine) seemsFinished(j *job, previous *journal.Entry) bool {
+	return previous != nil && previous.State == journal.Done && j.err == nil && (e.Frontend == nil || e.Frontend.Resume) &&
+		!previous.Input.IsDir && previous.Input.HasSameMetadata(e.statInput(j)) && previous.Recipe == e.hashCommand(j)
+}
+
 // inherit applies an earlier invocation's record of a job's files.
 func (e *engine) inherit(j *job, previous *journal.Entry) (err error) {
 	if j.target != nil && previous.HasRun {

@@ -117,9 +117,12 @@ func (e *engine) reviewResult(ctx context.Context, j *job) (state, error) {
 	if !e.Shared && !j.isAttached {
 		return stateCollect, nil
 	}
-	stored, err := e.queue.Stderr(ctx, s.ID)
-	if err != nil {
-		return 0, err
+	stored := s.Stderr
+	if !s.HasStderr {
+		var err error
+		if stored, err = e.queue.Stderr(ctx, s.ID); err != nil {
+			return 0, err
+		}
 	}
 	stderr, lost := agent.CutLostFiles(stored)
 	if len(lost) == 0 {
@@ -175,6 +178,10 @@ func (e *engine) fetch(ctx context.Context, j *job, w io.Writer) error {
 	if j.bytes == 0 {
 		return nil
 	}
+	if j.status.Output != nil {
+		_, err := w.Write(j.status.Output)
+		return err
+	}
 	err := e.queue.Output(ctx, j.status.ID, w)
 	if jobs.CodeOf(err) == jobs.CodeNotCompleted || errors.Is(err, client.ErrDamaged) {
 		j.fetchErrors++
@@ -187,8 +194,16 @@ func (e *engine) prefetch(ctx context.Context, j *job) error {
 	if j.bytes > command.MemoryBytes || !e.backlog.hasRoom() {
 		return nil
 	}
-	buf := bytes.NewBuffer(make([]byte, 0, j.bytes))
-	if err := e.fetch(ctx, j, buf); err != nil {
+	if j.bytes == 0 || j.status.Output != nil {
+		j.held = command.BytesOutput(j.status.Output)
+		e.backlog.add(j.held)
+		return nil
+	}
+	var buf bytes.Buffer
+	if err := e.limitIO(ctx, func() error {
+		buf.Grow(int(j.bytes))
+		return e.fetch(ctx, j, &buf)
+	}); err != nil {
 		return err
 	}
 	j.held = command.BytesOutput(buf.Bytes())
@@ -215,6 +230,8 @@ func (e *engine) print(ctx context.Context, j *job) (state, error) {
 		if err := e.sink.End(&Execution{Input: j.Record, IsStored: true, Stdout: from}); err != nil {
 			return 0, e.abort(err)
 		}
+	} else if j.held != nil && j.held.Size() == 0 {
+		return stateDone, nil
 	} else if _, err := io.Copy(e.Stdout, output.TagLines(from, e.tagOf(j.Record))); err != nil { // no later output could be written either
 		return 0, e.abort(errors.New("write the output: " + err.Error()))
 	}

@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/hashchain"
 	"workmanager/node/link"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
@@ -25,6 +26,8 @@ const (
 	sharedTTL  = 7 * time.Second
 	// maxUndelivered bounds the jobs waiting to be printed.
 	maxUndelivered = 100_000
+	// maxCheckers bounds the finished jobs whose results a resumed run checks at once.
+	maxCheckers = 256
 	// maxConcurrentIO bounds concurrent uploads, downloads and hashing.
 	maxConcurrentIO = 8
 )
@@ -34,16 +37,18 @@ const (
 // order. The journal records progress on this machine, so a later invocation can resume.
 type engine struct {
 	*plan
-	queue   Queue
-	pool    pool
-	hosts   *hostPool // nil without Config.Hosts
-	journal *journal.Journal
-	past    journal.Past
-	monitor *monitor
-	sink    Sink // nil if outputs are printed in the order of the inputs
-	starts  *startGate
-	stop    context.CancelCauseFunc
-	ttl     time.Duration // of leases
+	queue    Queue
+	pool     pool
+	hosts    *hostPool // nil without Config.Hosts
+	journal  *journal.Journal
+	past     journal.Past
+	monitor  *monitor
+	follower *follower
+	digests  *batcher[*hashchain.Message, func()]
+	sink     Sink // nil if outputs are printed in the order of the inputs
+	starts   *startGate
+	stop     context.CancelCauseFunc
+	ttl      time.Duration // of leases
 
 	name           string // the seed of the jobs' idempotency keys
 	tag            string // the run's name at the node
@@ -105,6 +110,7 @@ func newEngine(p *plan) *engine {
 		e.pool.isGrowing = true
 		e.inFlight.setSlots(slots + 1)
 	}
+	e.digests = newDigests(e.slotsHaveWork)
 	e.summary.Worker, e.returned.IsCached = p.Worker, true
 	return e
 }
@@ -168,6 +174,9 @@ func (e *engine) runJobs(ctx context.Context) error {
 		watchers.Go(func() { e.explainWaits(background) })
 	}
 	watchers.Go(func() { e.syncJournal(background) })
+	if e.Shared && !e.Detach {
+		watchers.Go(e.follower.start(background))
+	}
 	if e.hosts != nil {
 		watchers.Go(func() { e.hosts.run(background) })
 	}
@@ -211,27 +220,42 @@ func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
 	}
 	idle := make(chan *job)
 	defer close(idle)
-	n := 0
+	finished := make(chan *job, maxUndelivered)
+	defer close(finished)
+	n, checkers := 0, 0
 	for j, err := range e.jobs(feeding, e.targets) {
+		if feeding.Err() != nil {
+			return nil
+		}
 		if n++; err == nil && n == 1 && e.total < 0 {
 			err = e.lockInputs(j.entry.Job)
 		}
 		if err != nil {
 			return err
 		}
-		if previous := e.journal.Peek(j.entry.Job); previous == nil || !previous.IsDone() {
+		previous := e.journal.Peek(j.entry.Job)
+		if previous == nil || !previous.IsDone() {
 			if a.checkJob(j); n == 1 {
 				e.monitor.setLaunch(e.plan, j)
 			}
 		}
 		e.monitor.raiseTotal(n)
-		if !e.inFlight.enter(feeding) {
+		hasRoom := e.inFlight.tryEnter()
+		switch {
+		case !hasRoom && e.seemsFinished(j, previous): // no new job waits for the check of its result
+			e.startOrder.pass(j.N)
+			if finished <- j; checkers < maxCheckers {
+				checkers++
+				go e.checkLoop(ctx, finished) // runJobs waits for j.ended
+			}
+		case !hasRoom && !e.inFlight.enter(feeding):
 			return nil
-		}
-		select {
-		case idle <- j:
 		default:
-			go e.workLoop(ctx, j, idle) // runJobs waits for j.ended
+			select {
+			case idle <- j:
+			default:
+				go e.workLoop(ctx, j, idle) // likewise
+			}
 		}
 		order <- j
 	}
@@ -247,6 +271,16 @@ func (e *engine) workLoop(ctx context.Context, j *job, next <-chan *job) {
 		e.work(ctx, j)
 		close(j.ended)
 		e.inFlight.leave()
+	}
+}
+
+// checkLoop drives jobs that an earlier invocation has finished, outside the window.
+func (e *engine) checkLoop(ctx context.Context, finished <-chan *job) {
+	for j := range finished {
+		if j.err = context.Cause(ctx); j.err == nil {
+			e.work(ctx, j)
+		}
+		close(j.ended)
 	}
 }
 

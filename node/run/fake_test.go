@@ -26,7 +26,8 @@ import (
 
 // fakeQueue is a node in memory.
 type fakeQueue struct {
-	latency time.Duration // of a heartbeat's response
+	resultDelay time.Duration // of Result
+	latency     time.Duration // of a heartbeat's response
 
 	mu      sync.Mutex // guards the rest, and is held during the hooks
 	jobs    []*fakeJob
@@ -145,6 +146,19 @@ func (q *fakeQueue) Heartbeat(_ context.Context, h api.RunHeartbeat) (_ api.RunC
 		}
 	}
 	return q.control, cancelled, nil
+}
+
+func (q *fakeQueue) Offer(ctx context.Context, t client.Task) (Status, error) {
+	return q.Submit(ctx, t, false)
+}
+
+func (q *fakeQueue) Result(ctx context.Context, id jobs.ID) (Status, error) {
+	time.Sleep(q.resultDelay)
+	return q.Status(ctx, id, 0)
+}
+
+func (q *fakeQueue) Ended(context.Context, api.EndedQuery) (client.EndedPage, error) {
+	return client.EndedPage{}, client.ErrOldNode
 }
 
 func (q *fakeQueue) Explain(context.Context, jobs.ID) (string, error) { return "", nil }

@@ -39,6 +39,7 @@ type job struct {
 	hasHistory bool // the journal knows the key from an earlier invocation
 	mustRedo   bool // the result under the present key is unusable
 
+	observedAt      time.Time // when status was received
 	status          Status
 	isOpenToWorkers bool           // workers may lease the job
 	isAttached      bool           // the job was submitted with files, so a worker may have run the job

@@ -145,9 +145,9 @@ func (e *engine) backOff(ctx context.Context, j *job, err error) error {
 // submit sends a job to the node. The node refuses a known key with a different command or files, so
 // submit tries each form (with or without attached files) that an earlier invocation may have used.
 func (e *engine) submit(ctx context.Context, j *job) (state, error) {
-	if j.isReused && e.Shared && j.resubmits == 0 && j.entry.ID != (jobs.ID{}) { // saves the upload
-		status, err := e.queue.Status(ctx, j.entry.ID, 0)
-		if err != nil || status.Rank == jobs.Completed {
+	if j.isReused && j.resubmits == 0 && j.entry.ID != (jobs.ID{}) { // saves the upload and a write
+		status, err := e.queue.Result(ctx, j.entry.ID)
+		if err != nil && jobs.CodeOf(err) != jobs.CodeNotFound || status.Rank == jobs.Completed {
 			e.observe(j, status)
 			return stateDispatch, err
 		}
@@ -159,7 +159,7 @@ func (e *engine) submit(ctx context.Context, j *job) (state, error) {
 		}
 		var status Status
 		if err == nil {
-			if status, err = e.send(ctx, task, f); err != nil && jobs.CodeOf(err) != jobs.CodeConflict {
+			if status, err = e.send(ctx, j, task, f); err != nil && jobs.CodeOf(err) != jobs.CodeConflict {
 				err = e.classifyRefusal(ctx, err)
 			}
 		}
@@ -206,8 +206,8 @@ func (e *engine) observe(j *job, s Status) {
 			j.seenTries = len(s.Task.Tries)
 		}
 	}
-	j.status = s
-	j.submitted.Store(&s.ID)
+	j.status, j.observedAt = s, time.Now()
+	j.submitted.Store(new(s.ID))
 }
 
 // redo gives a job a new key, because the result under the present key is unusable.
@@ -263,13 +263,15 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 	} else if time.Since(j.arriving) > arrivalTimeout {
 		return 0, errInputLost
 	}
+	ended, isFollowed, unwatch := e.follower.watch(s.ID)
+	defer unwatch()
 	var slots <-chan *grant
 	var withdraw, isFirst <-chan struct{}
 	withdrawRequest := func() {}
 	if e.Elsewhere || s.Leased || s.Arriving != "" || time.Now().Before(j.notBefore) {
 		isFirst = j.isFirst // delivery waits for this job, so follow the job closely
 	} else {
-		w := e.pool.request(claim{})
+		w := e.pool.request(claim{order: j.N})
 		slots, withdraw, withdrawRequest = w.granted, e.localOnly, func() { e.pool.cancel(w) }
 		defer withdrawRequest()
 	}
@@ -278,10 +280,15 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 	var next Status
 	var err error
 	select {
+	case next = <-ended:
+		next, err = e.confirm(ctx, next)
 	case <-withdraw:
 		return stateSubmit, nil
 	case j.slot = <-slots:
 		if next, err = e.queue.Lease(ctx, s.ID); next.Lease == nil {
+			if next.Leased || next.Ended() {
+				e.pool.preferLatest()
+			}
 			e.releaseSlot(j)
 			j.notBefore = time.Now().Add(time.Second)
 		}
@@ -289,7 +296,7 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 		withdrawRequest()
 		next, err = e.queue.Status(ctx, s.ID, 0)
 	case <-isFirst:
-		next, err = e.queue.Status(ctx, s.ID, time.Second)
+		next, err = e.followFirst(ctx, j, ended, isFollowed)
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
@@ -301,6 +308,30 @@ func (e *engine) await(ctx context.Context, j *job) (state, error) {
 	}
 	e.observe(j, next)
 	return stateDispatch, nil
+}
+
+// confirm returns the present status of a job that the follower has reported. A failure may be
+// outdated, because the job was reopened.
+func (e *engine) confirm(ctx context.Context, s Status) (Status, error) {
+	if s.Rank == jobs.Completed {
+		return s, nil
+	}
+	return e.queue.Result(ctx, s.ID)
+}
+
+// followFirst returns the next status of the job for which delivery waits. In a busy run every job
+// is first in turn, so the follower gets a second to report the end.
+func (e *engine) followFirst(ctx context.Context, j *job, ended <-chan Status, isFollowed bool) (Status, error) {
+	if !isFollowed || e.inFlight.size() <= maxConcurrentIO {
+		return e.queue.Status(ctx, j.status.ID, time.Second)
+	}
+	select {
+	case s := <-ended:
+		return e.confirm(ctx, s)
+	case <-time.After(time.Second - time.Since(j.observedAt)):
+	case <-ctx.Done():
+	}
+	return e.queue.Status(ctx, j.status.ID, 0)
 }
 
 // noteRemoteRetries reports the workers' failed attempts, except a final failure.

@@ -311,6 +311,43 @@ func TestCancel_justBeforeTheStartOnASlowPrivateNode(t *testing.T) {
 	})
 }
 
+func TestResume_startsNewJobsWhileFinishedOnesAreChecked(t *testing.T) {
+	f := newFixture(t)
+	synctest.Test(t, func(t *testing.T) {
+		f.t = t
+		f.mustRun(Config{Inputs: numbers(50)})
+		want, began := f.stdout.String()+"51;", time.Now()
+		f.queue.resultDelay = time.Minute
+		f.program = func(ctx context.Context, in string, n int) (string, error) {
+			if waited := time.Since(began); in != "51" || waited > 2*time.Minute {
+				t.Errorf("job %s started after %s", in, waited)
+			}
+			return echo(ctx, in, n)
+		}
+		if sum := f.mustRun(Config{Inputs: numbers(51)}); sum.Before != 50 {
+			t.Errorf("got %+v, want 50 jobs from before", sum)
+		}
+		f.expect(t, want)
+	})
+}
+
+func TestWindow_followsTheWorkers(t *testing.T) {
+	w := newWindow(1, maxAhead, true)
+	for _, step := range []struct{ queued, submitted, times, want int }{
+		{queued: 0, submitted: 10, times: 5, want: minShared}, // the uploads are slow, not the window small
+		{queued: 0, submitted: maxShared, times: 4, want: minShared + 4*fewQueued},
+		{queued: 0, submitted: maxShared, times: 100, want: maxShared},
+		{queued: 1000, submitted: maxShared, times: 1000, want: minShared},
+	} {
+		for range step.times {
+			w.adapt(step.queued, step.submitted)
+		}
+		if got := w.limit(); got != step.want {
+			t.Errorf("after %+v the limit is %d", step, got)
+		}
+	}
+}
+
 func TestPause_holdsJobsThatAreAlreadyLeased(t *testing.T) {
 	f := newFixture(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -18,11 +18,12 @@ const localName = "this machine"
 // pool hands out the slots of this machine and of hosts, first come, first served. It is safe for
 // concurrent use.
 type pool struct {
-	mu       sync.Mutex // guards the rest, and the mutable fields of machines and slots
-	machines []*machine // those that accept jobs
-	idle     []*slot
-	waiters  list.List // of *waiter
-	numbers  []bool    // the slot numbers in use, from 1 at index 0
+	mu               sync.Mutex // guards the rest, and the mutable fields of machines and slots
+	machines         []*machine // those that accept jobs
+	idle             []*slot
+	waiters          list.List // of *waiter
+	numbers          []bool    // the slot numbers in use, from 1 at index 0
+	latestFirstUntil time.Time // see preferLatest
 	// isGrowing means that another host is likely to join within seconds.
 	isGrowing bool
 	recent    [64]time.Duration // the durations of the latest programs
@@ -59,6 +60,8 @@ type slot struct {
 
 // claim is what a job asks of a slot.
 type claim struct {
+	// order sorts the waiters. Equal ones are served in the order of their requests.
+	order int
 	// failedOn names machines that the job uses only if there is no other.
 	failedOn []string
 	// minTime is how long the job ran before it was lost with its host.
@@ -137,7 +140,15 @@ func (p *pool) request(c claim) *waiter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w := &waiter{claim: c, granted: make(chan *grant, 1)}
-	w.element = p.waiters.PushBack(w)
+	before := p.waiters.Back()
+	for before != nil && before.Value.(*waiter).order > c.order {
+		before = before.Prev()
+	}
+	if before == nil {
+		w.element = p.waiters.PushFront(w)
+	} else {
+		w.element = p.waiters.InsertAfter(w, before)
+	}
 	p.dispatch()
 	return w
 }
@@ -183,8 +194,12 @@ func (p *pool) release(g *grant) {
 
 // dispatch grants slots to waiters in order. p.mu is held.
 func (p *pool) dispatch() {
-	for e := p.waiters.Front(); e != nil && p.hasRoom(); {
-		w, next := e.Value.(*waiter), e.Next()
+	e, step := p.waiters.Front(), (*list.Element).Next
+	if !p.latestFirstUntil.IsZero() && time.Now().Before(p.latestFirstUntil) {
+		e, step = p.waiters.Back(), (*list.Element).Prev
+	}
+	for e != nil && p.hasRoom() {
+		w, next := e.Value.(*waiter), step(e)
 		if s := p.choose(&w.claim); s != nil {
 			g := &grant{slot: s, isAhead: s.load > 0, isSuspect: w.isSuspect && s.host != nil}
 			s.load++
@@ -195,6 +210,12 @@ func (p *pool) dispatch() {
 		}
 		e = next
 	}
+}
+
+// preferLatest serves the last waiters first for a while. A node's workers lease the oldest jobs, so
+// each of those would cost the slot a refused request.
+func (p *pool) preferLatest() {
+	p.update(func() { p.latestFirstUntil = time.Now().Add(2 * time.Second) })
 }
 
 func (p *pool) hasRoom() bool {

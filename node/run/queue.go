@@ -26,6 +26,12 @@ type Queue interface {
 	Lease(ctx context.Context, id jobs.ID) (Status, error)
 	// Status returns the status of a job, waiting up to wait for the job to end.
 	Status(ctx context.Context, id jobs.ID, wait time.Duration) (Status, error)
+	// Result is Status without a wait, for a job that has probably ended. Concurrent calls share requests.
+	Result(ctx context.Context, id jobs.ID) (Status, error)
+	// Ended returns ended jobs of the run. See client.Client.Ended.
+	Ended(ctx context.Context, q api.EndedQuery) (client.EndedPage, error)
+	// Offer is Submit without a lease, for a job with a small input in memory. Concurrent calls share requests.
+	Offer(ctx context.Context, t client.Task) (Status, error)
 	// Retry reopens a failed job.
 	Retry(ctx context.Context, id jobs.ID) error
 	Upload(ctx context.Context, file string) (jobs.Content, error)
@@ -44,6 +50,9 @@ type Status struct {
 	jobs.View
 	// Lease is set if this process may execute the job.
 	Lease agent.Lease
+	// The node may send the streams of an ended job along. Output is nil if it did not, or is empty.
+	HasStderr      bool
+	Stderr, Output []byte
 }
 
 const (
@@ -51,6 +60,9 @@ const (
 	// batch. A full batch stays below the node's limit of 16 MiB.
 	maxBatchedOutput = 64 << 10
 	maxReports       = 80
+	// maxOfferedInput and maxOffers are the same for the inputs of jobs for workers.
+	maxOfferedInput = 16 << 10
+	maxOffers       = 500
 )
 
 // nodeQueue implements Queue over HTTP, and batches small submissions and reports.
@@ -61,6 +73,9 @@ type nodeQueue struct {
 	inbox   string
 	submits batcher[client.Task, client.Owned]
 	reports batcher[client.OwnReport, error]
+	offers  batcher[client.Task, client.Owned]
+	results batcher[jobs.ID, Status] // the zero Status for a job that the node did not return
+	singles chan struct{}            // a semaphore for the requests that replace a batch
 
 	// Only Heartbeat uses these fields, and is not called concurrently.
 	isOldNode bool
@@ -71,14 +86,29 @@ type nodeQueue struct {
 // reportCtx.
 func newNodeQueue(ctx, reportCtx context.Context, e *engine) *nodeQueue {
 	q := &nodeQueue{client: e.Client, worker: e.Worker, ttl: e.ttl, inbox: e.Inbox}
-	slotsHaveWork := func(pending int) bool { return e.ready.Load() > int64(4*e.inFlight.slotCount()+pending/2) }
-	q.submits = batcher[client.Task, client.Owned]{mayDelay: slotsHaveWork, maxSize: client.MaxOwnBatch, send: func(tasks []client.Task) ([]client.Owned, error) {
+	q.singles = make(chan struct{}, maxConcurrentIO)
+	q.offers = batcher[client.Task, client.Owned]{mayDelay: e.inFlight.workersHaveWork, maxSize: maxOffers, send: func(tasks []client.Task) ([]client.Owned, error) {
+		return q.client.SubmitOwnBatch(ctx, tasks, "", 0)
+	}}
+	query := api.EndedQuery{Run: e.tag}
+	if e.Out == "" { // otherwise the outputs are usually in their files
+		query.MaxOutputBytes = maxInlineOutput
+	}
+	q.results = batcher[jobs.ID, Status]{mayDelay: func(int) bool { return false }, maxSize: client.MaxOwnBatch, send: func(ids []jobs.ID) ([]Status, error) {
+		return q.readResults(ctx, query, ids)
+	}}
+	q.submits = batcher[client.Task, client.Owned]{mayDelay: e.slotsHaveWork, maxSize: client.MaxOwnBatch, send: func(tasks []client.Task) ([]client.Owned, error) {
 		return q.client.SubmitOwnBatch(ctx, tasks, q.worker, q.ttl)
 	}}
-	q.reports = batcher[client.OwnReport, error]{mayDelay: slotsHaveWork, maxSize: maxReports, send: func(reports []client.OwnReport) ([]error, error) {
+	q.reports = batcher[client.OwnReport, error]{mayDelay: e.slotsHaveWork, maxSize: maxReports, send: func(reports []client.OwnReport) ([]error, error) {
 		return q.client.ReportOwn(reportCtx, reports)
 	}}
 	return q
+}
+
+// slotsHaveWork reports whether the run's slots stay busy while pending requests wait for a larger batch.
+func (e *engine) slotsHaveWork(pending int) bool {
+	return e.ready.Load() > int64(4*e.inFlight.slotCount()+pending/2)
 }
 
 func (q *nodeQueue) status(v jobs.View, l *client.Lease, err error) (Status, error) {
@@ -104,6 +134,44 @@ func (q *nodeQueue) Submit(ctx context.Context, t client.Task, withLease bool) (
 		}
 	}
 	return q.status(q.client.SubmitOwn(ctx, t, q.worker, q.ttl))
+}
+
+func (q *nodeQueue) Offer(ctx context.Context, t client.Task) (Status, error) {
+	o, err := q.offers.do(t)
+	if err = cmp.Or(err, o.Err); err == nil && o.Existed {
+		return q.Result(ctx, o.ID)
+	}
+	return Status{View: jobs.View{Job: jobs.Job{ID: o.ID}}}, err
+}
+
+func (q *nodeQueue) Ended(ctx context.Context, query api.EndedQuery) (client.EndedPage, error) {
+	return q.client.Ended(ctx, query)
+}
+
+func (q *nodeQueue) Result(ctx context.Context, id jobs.ID) (Status, error) {
+	if s, err := q.results.do(id); err != nil || s.ID == id {
+		return s, err
+	}
+	q.singles <- struct{}{}
+	defer func() { <-q.singles }()
+	return q.Status(ctx, id, 0)
+}
+
+// readResults is the send function of q.results.
+func (q *nodeQueue) readResults(ctx context.Context, query api.EndedQuery, ids []jobs.ID) ([]Status, error) {
+	index := make(map[jobs.ID]int, len(ids))
+	for i, id := range ids {
+		index[id], query.IDs = i, append(query.IDs, id.String())
+	}
+	page, err := q.client.Ended(ctx, query)
+	if errors.Is(err, client.ErrOldNode) {
+		err = nil
+	}
+	statuses := make([]Status, len(ids))
+	for _, j := range page.Jobs {
+		statuses[index[j.ID]] = endedStatus(j)
+	}
+	return statuses, err
 }
 
 func (q *nodeQueue) Lease(ctx context.Context, id jobs.ID) (Status, error) {

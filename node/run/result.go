@@ -11,7 +11,6 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
 	"workmanager/node/run/journal"
-	"workmanager/node/run/output"
 )
 
 // This file saves the result of a successful attempt. An output goes to the node, and to stdout or the
@@ -75,9 +74,9 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 		return e.recordResult(j)
 	}
 
-	content, err := output.Digest(io.NewSectionReader(out, 0, out.Size()))
+	content, err := e.digest(j, out)
 	if err != nil {
-		return fmt.Errorf("read the output: %w", err)
+		return err
 	}
 	isDelivered := e.canSkipUpload(content.Size)
 	j.targetWas = nil // the file is about to change

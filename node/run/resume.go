@@ -209,7 +209,7 @@ func (e *engine) prepare(ctx context.Context) error {
 	if e.Frontend == nil {
 		e.announceResume(resumed)
 	}
-	e.monitor = newMonitor(e)
+	e.monitor, e.follower = newMonitor(e), newFollower(e)
 	return nil
 }
 

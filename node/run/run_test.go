@@ -7,10 +7,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,7 +36,8 @@ func TestMain(m *testing.M) {
 // testbed has a real private node, and runs real programs.
 type testbed struct {
 	recorder
-	base Config
+	base     Config
+	requests *atomic.Int64 // made by base.Client
 }
 
 func newTestbed(t *testing.T) *testbed {
@@ -50,7 +53,14 @@ func newTestbed(t *testing.T) *testbed {
 	}
 	stopped := make(chan error)
 	go func() { stopped <- n.Run(t.Context()) }()
+	requests := new(atomic.Int64)
 	c := &client.Client{URLs: []string{"http://localhost"}, HTTP: &http.Client{Transport: &http.Transport{
+		Proxy: func(r *http.Request) (*url.URL, error) {
+			if !strings.HasPrefix(r.URL.Path, "/v1/work") && !strings.HasPrefix(r.URL.Path, "/v1/leases") && !strings.HasPrefix(r.URL.Path, "/v1/runs/") { // those of workers and timers
+				requests.Add(1)
+			}
+			return nil, nil
+		},
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", socket)
 		},
@@ -64,7 +74,7 @@ func newTestbed(t *testing.T) *testbed {
 			t.Error(err)
 		}
 	})
-	return &testbed{base: Config{Client: c, State: state, Inbox: cfg.Inbox}}
+	return &testbed{requests: requests, base: Config{Client: c, State: state, Inbox: cfg.Inbox}}
 }
 
 // run runs a command, given as arguments, and fails the test unless failed jobs fail.

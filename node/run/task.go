@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -169,10 +170,17 @@ func (e *engine) describeExcess(subject string, size int64) string {
 
 // send submits a task. While the node is full, send waits as long as other jobs of the run can free
 // space.
-func (e *engine) send(ctx context.Context, t client.Task, f form) (status Status, err error) {
+func (e *engine) send(ctx context.Context, j *job, t client.Task, f form) (status Status, err error) {
 	withLease := !f.isOpenToWorkers && !e.Elsewhere
 	if !f.isAttached {
 		return e.queue.Submit(ctx, t, withLease)
+	}
+	if !withLease && e.loadSmallInput(j, &t) {
+		// A refused job is sent again alone, where the node's limits differ and the loop below applies.
+		status, err = e.queue.Offer(ctx, t)
+		if err == nil || jobs.CodeOf(err) == jobs.CodeConflict || errors.Is(err, client.ErrUnreachable) || ctx.Err() != nil {
+			return status, err
+		}
 	}
 	err = e.limitIO(ctx, func() error {
 		for reuploads := 0; ; {
@@ -192,6 +200,24 @@ func (e *engine) send(ctx context.Context, t client.Task, f form) (status Status
 		}
 	})
 	return status, err
+}
+
+// loadSmallInput reports whether a task's input fits in a batch, and if so reads it into memory.
+func (e *engine) loadSmallInput(j *job, t *client.Task) (isSmall bool) {
+	if t.Input == nil || !j.IsFile {
+		return len(j.name) < maxOfferedInput
+	}
+	_ = e.limitIO(context.Background(), func() error { // the single submission reports an error
+		if info, err := os.Stat(j.name); err != nil || !info.Mode().IsRegular() || info.Size() > maxOfferedInput {
+			return err
+		}
+		data, err := os.ReadFile(j.name)
+		if isSmall = err == nil && len(data) <= maxOfferedInput; isSmall {
+			t.Input = client.Bytes(data)
+		}
+		return err
+	})
+	return isSmall
 }
 
 func (e *engine) reupload(ctx context.Context, files []client.TaskFile) error {

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"workmanager/web/api"
 )
 
 const (
@@ -12,8 +14,10 @@ const (
 	// node's disk.
 	aheadTime = 400 * time.Millisecond
 	maxAhead  = 1000
-	// sharedWindow is the limit for a run whose jobs are offered to workers, of unknown number.
-	sharedWindow = 1000
+	// The limit for a run whose jobs are offered to workers starts at minShared, and grows while fewer
+	// than fewQueued jobs wait for a worker.
+	minShared, maxShared = 1000, 20_000
+	fewQueued            = api.MaxQueuedCount / 2
 )
 
 // window bounds the jobs submitted to the node and not yet finished. The limit is high for short jobs, and
@@ -26,24 +30,20 @@ type window struct {
 	mu       sync.Mutex // guards the rest
 	slots    int
 	open     int
+	shared   int           // the limit if isShared
+	queued   int           // jobs that wait for a worker, as last reported
 	observed int           // the number of finished programs
 	mean     time.Duration // a moving average of their durations
 }
 
 func newWindow(slots, ahead int, isShared bool) *window {
-	return &window{slots: slots, ahead: ahead, isShared: isShared, changed: make(chan struct{}, 1), mean: aheadTime / 4}
+	return &window{slots: slots, ahead: ahead, isShared: isShared, shared: minShared, changed: make(chan struct{}, 1), mean: aheadTime / 4}
 }
 
 // enter waits until there is room for a job, and returns false if ctx is done first.
 func (w *window) enter(ctx context.Context) bool {
 	for ctx.Err() == nil {
-		w.mu.Lock()
-		hasRoom := w.open < w.limit()
-		if hasRoom {
-			w.open++
-		}
-		w.mu.Unlock()
-		if hasRoom {
+		if w.tryEnter() {
 			return true
 		}
 		select {
@@ -54,10 +54,41 @@ func (w *window) enter(ctx context.Context) bool {
 	return false
 }
 
+func (w *window) tryEnter() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	hasRoom := w.open < w.limit()
+	if hasRoom {
+		w.open++
+	}
+	return hasRoom
+}
+
+// adapt fits the limit to the workers, given how many jobs are queued at the node and how many of the
+// run's jobs are at the node.
+func (w *window) adapt(queued, submitted int) {
+	w.mu.Lock()
+	switch w.queued = queued; {
+	case queued < fewQueued && submitted >= w.shared*3/4:
+		w.shared = min(w.shared+fewQueued, maxShared)
+	case queued >= api.MaxQueuedCount:
+		w.shared = max(w.shared-fewQueued/10, minShared)
+	}
+	w.mu.Unlock()
+	w.signal()
+}
+
+// workersHaveWork reports whether the workers stay busy while submissions wait for a larger batch.
+func (w *window) workersHaveWork(int) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.queued >= fewQueued
+}
+
 // limit returns the present size of the window. w.mu is held.
 func (w *window) limit() int {
 	if w.isShared {
-		return sharedWindow
+		return w.shared
 	}
 	wanted := int(int64(w.slots) * int64(aheadTime) / int64(max(w.mean, time.Microsecond)))
 	trusted := 4 * (w.slots + w.observed) // one quick program predicts little

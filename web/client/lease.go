@@ -99,14 +99,28 @@ type Owned struct {
 // MaxOwnBatch is the maximum number of jobs in a call to SubmitOwnBatch or ReportOwn.
 const MaxOwnBatch = 1000
 
-// SubmitOwnBatch is like SubmitOwn for many small jobs in one request. Each task must have a
-// key and no input.
+// SubmitOwnBatch is like SubmitOwn for many small jobs in one request, or with a ttl of 0 like Submit.
+// Each task must have a key. The inputs are read into memory.
 func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string, ttl time.Duration) ([]Owned, error) {
 	var text []byte
 	for i := range batch {
-		text = appendTask(text, Submission{Task: &batch[i], Key: batch[i].Key})
+		s := Submission{Task: &batch[i], Key: batch[i].Key}
+		if batch[i].Input != nil {
+			input, _, err := batch[i].Input()
+			if err != nil {
+				return nil, err
+			}
+			s.Data, err = io.ReadAll(input)
+			if err = errors.Join(err, input.Close()); err != nil {
+				return nil, fmt.Errorf("read the input of %s: %w", batch[i].Name, err)
+			}
+		}
+		text = appendTask(text, s)
 	}
-	r := request{method: http.MethodPost, path: "/v1/jobs/batch", query: url.Values{"lease": {ttl.String()}, "worker": {worker}}}
+	r := request{method: http.MethodPost, path: "/v1/jobs/batch"}
+	if ttl > 0 {
+		r.query = url.Values{"lease": {ttl.String()}, "worker": {worker}}
+	}
 	out := make([]Owned, len(batch))
 	err := c.postLines(ctx, r, text, len(batch), func(i int, l api.BatchLine) error {
 		s, err := toSubmitted(l)

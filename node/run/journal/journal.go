@@ -267,7 +267,8 @@ func (j *Journal) peek(job string) *Entry {
 	return nil
 }
 
-// Inactive returns the entries of interrupted invocations.
+// Inactive returns the entries of interrupted invocations. They are valid until the next Adopt, and must
+// not be changed.
 func (j *Journal) Inactive() []*Entry {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -278,7 +279,7 @@ func (j *Journal) Inactive() []*Entry {
 	var entries []*Entry
 	for _, e := range j.others.entries {
 		if e.State != Forgotten && !isActive[e.by] {
-			entries = append(entries, new(*e))
+			entries = append(entries, e)
 		}
 	}
 	return entries

@@ -1,0 +1,47 @@
+package browse
+
+import (
+	"context"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/web/api"
+	"workmanager/web/wire"
+)
+
+// maxPageOutputs bounds the bytes of the outputs in one api.EndedJobs.
+const maxPageOutputs = 4 << 20
+
+// Ended returns ended jobs of the caller's run, with their stderr and small outputs. ids is req.IDs.
+func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) (out api.EndedJobs, err error) {
+	owner := jobs.OwnerOf(ctx)
+	page, cursor, err := b.Store.Ended(ctx, store.EndedQuery{Owner: owner, Run: req.Run, IDs: ids, After: req.After})
+	if err != nil {
+		return out, err
+	}
+	views := make([]jobs.View, len(page))
+	for i := range page {
+		views[i] = jobs.View{Job: page[i].Job, Durability: b.Commit.Durability(&page[i].Row)}
+	}
+	if err := b.Commit.AttachTasks(ctx, views); err != nil {
+		return out, err
+	}
+	out.Jobs, out.Cursor = make([]api.EndedJob, 0, len(page)), cursor
+	var size int64
+	for i, v := range views {
+		t := v.Task
+		if t == nil || req.ExceptWorker != "" && len(t.Tries) > 0 && t.Tries[len(t.Tries)-1].Worker == req.ExceptWorker {
+			continue
+		}
+		j := api.EndedJob{Job: wire.JobOf(v), Stderr: page[i].Stderr}
+		if v.Rank == jobs.Completed && !t.Expired && t.Output.Size <= req.MaxOutputBytes && size < maxPageOutputs {
+			size += t.Output.Size
+			j.Output, _ = b.Store.ReadBlob(ctx, t.Output) // a download of the output reports the error
+		}
+		out.Jobs = append(out.Jobs, j)
+	}
+	if req.Kind != "" {
+		out.Queued, err = b.Store.CountReady(ctx, req.Kind, owner, api.MaxQueuedCount)
+	}
+	return out, err
+}

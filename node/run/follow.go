@@ -1,0 +1,109 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const (
+	// The interval between two requests of a follower grows from minFollowDelay while no job ends.
+	minFollowDelay, maxFollowDelay = 20 * time.Millisecond, 250 * time.Millisecond
+	// maxInlineOutput is the largest output that the node sends along with a job's status.
+	maxInlineOutput = 16 << 10
+	// unclaimedTime is the least time for which a follower remembers a job that nothing waited for.
+	unclaimedTime = 2 * time.Second
+)
+
+// follower learns in one request which jobs of a run the node's workers have ended. It only saves
+// requests: it misses jobs when a node fails, so each waiting job still polls its status now and then.
+type follower struct {
+	queue    Queue
+	inFlight *window
+	query    api.EndedQuery
+
+	mu       sync.Mutex // guards the rest
+	isActive bool       // the node answers the query
+	waiting  map[jobs.ID]chan Status
+	// unclaimed has the recent jobs that ended while nothing waited for them, the newer ones at index 0.
+	unclaimed [2]map[jobs.ID]Status
+	rotated   time.Time
+}
+
+func newFollower(e *engine) *follower {
+	return &follower{
+		queue: e.queue, inFlight: e.inFlight, waiting: map[jobs.ID]chan Status{},
+		query: api.EndedQuery{Run: e.tag, Kind: e.Kind, ExceptWorker: e.Worker, MaxOutputBytes: maxInlineOutput},
+	}
+}
+
+// start begins to follow, before any job is submitted. It returns a function that follows until ctx is done.
+func (f *follower) start(ctx context.Context) (run func()) {
+	_, err := f.poll(ctx)
+	return func() {
+		for delay := minFollowDelay; !errors.Is(err, client.ErrOldNode) && ctxtime.Sleep(ctx, delay) == nil; {
+			var n int
+			if n, err = f.poll(ctx); n > 0 {
+				delay = minFollowDelay
+			} else {
+				delay = min(2*delay, maxFollowDelay)
+			}
+		}
+	}
+}
+
+// poll delivers one page of ended jobs, and returns their number.
+func (f *follower) poll(ctx context.Context) (int, error) {
+	page, err := f.queue.Ended(ctx, f.query)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.isActive = err == nil; err != nil {
+		return 0, err
+	}
+	f.query.After = page.Cursor
+	if time.Since(f.rotated) > unclaimedTime {
+		f.unclaimed, f.rotated = [2]map[jobs.ID]Status{{}, f.unclaimed[0]}, time.Now()
+	}
+	f.inFlight.adapt(page.Queued, len(f.waiting))
+	for _, j := range page.Jobs {
+		if ended, ok := f.waiting[j.ID]; ok {
+			ended <- endedStatus(j)
+			delete(f.waiting, j.ID)
+		} else if j.Rank == jobs.Completed { // a failed job may be reopened meanwhile
+			j.Output = nil
+			f.unclaimed[0][j.ID] = endedStatus(j)
+		}
+	}
+	return len(page.Jobs), nil
+}
+
+func endedStatus(j client.EndedJob) Status {
+	return Status{View: j.View, HasStderr: true, Stderr: j.Stderr, Output: j.Output}
+}
+
+// watch returns a channel that receives the status of a job when it has ended, until stop is called.
+// isActive reports whether the node supports that.
+func (f *follower) watch(id jobs.ID) (_ <-chan Status, isActive bool, stop func()) {
+	ended := make(chan Status, 1)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, recent := range f.unclaimed {
+		if s, ok := recent[id]; ok {
+			delete(recent, id)
+			ended <- s
+			return ended, true, func() {}
+		}
+	}
+	f.waiting[id] = ended
+	return ended, f.isActive, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		delete(f.waiting, id)
+	}
+}

@@ -1,0 +1,34 @@
+package api
+
+// EndedQuery asks for the jobs of one of the caller's runs that have ended.
+type EndedQuery struct {
+	Run string `json:"run" validate:"required,max=255"` // as in Run.Run
+	// IDs names the jobs. Without IDs, the response has the jobs that have ended since After.
+	IDs   []string `json:"ids,omitempty" validate:"max=1000"`
+	After string   `json:"after,omitempty" validate:"max=200"` // the previous EndedJobs.Cursor; "" means now
+	// ExceptWorker leaves out the jobs whose last attempt was by this worker.
+	ExceptWorker string `json:"except_worker,omitempty" validate:"max=100"`
+	// MaxOutputBytes is the size of the largest output to include.
+	MaxOutputBytes int64 `json:"max_output_bytes,omitempty" validate:"min=0,max=65536"`
+	// Kind asks for EndedJobs.Queued.
+	Kind string `json:"kind,omitempty"`
+}
+
+// EndedJobs is the response to an EndedQuery. It may omit jobs and outputs, so a caller still asks
+// for a job that does not appear.
+type EndedJobs struct {
+	Jobs   []EndedJob `json:"jobs"`
+	Cursor string     `json:"cursor,omitempty"`
+	// Queued counts the caller's jobs of the kind that wait for a worker, up to MaxQueuedCount.
+	Queued int `json:"queued"`
+}
+
+// MaxQueuedCount bounds EndedJobs.Queued.
+const MaxQueuedCount = 1000
+
+// EndedJob is a job with the tail of its stderr and, if it is small, its output.
+type EndedJob struct {
+	Job    Job    `json:"job"`
+	Stderr []byte `json:"stderr,omitempty"`
+	Output []byte `json:"output,omitempty"`
+}
