@@ -66,6 +66,7 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 
 // stdinOf returns the source of a job's stdin: the job's name as a line, the file of that name, unknown, or ""
 // for none. launch is how the job's "workmanager run" started programs, as sent in that run's heartbeats.
+// A run names each job after its input, and uploads no input for a local-only job, which it executes itself.
 func stdinOf(t *jobs.Task, launch jobs.Launch, args []string) string {
 	stdin := launch.Stdin
 	switch {

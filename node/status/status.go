@@ -333,7 +333,7 @@ func (r *Reader) recentFailures(ctx context.Context, now time.Time, count int64)
 }
 
 // oldestQueued returns the submission time of the oldest queued hash job, or nil. The peer's
-// jobs count only while the peer has no leases, because leases are not replicated.
+// jobs count only while the peer has no leases, because leases of hash jobs are not replicated.
 func (r *Reader) oldestQueued(ctx context.Context, now time.Time, c jobs.Counts, peer api.PeerStatus) (*time.Time, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
