@@ -120,6 +120,7 @@ func (p *program) runParallel(c *cli.Context) (code int, _ error) {
 	}
 	defer cfg.Client.Close()
 	cfg.Hosts = inv.Hosts(node.Version(), view.SetSuspended)
+	cfg.Jobs = inv.LocalSlots()
 	p.prepareRun(c.Context, &cfg, view.SetSuspended)
 	code, sum, err := inv.Run(c.Context, cfg)
 	if c.Context.Err() != nil && len(sum.CutOff) > 0 { // the inputs whose programs were stopped

@@ -30,7 +30,10 @@ const (
 	// runGCPercent lets the heap of a run, a few MB, grow fivefold. With thousands of short
 	// programs, garbage collection otherwise takes a quarter of the time.
 	runGCPercent = 400
-	runMemory    = 512 << 20 // the soft memory limit
+	// Each slot has goroutine stacks, which count towards the growth. So beyond runGCSlots the
+	// percentage falls, down to minRunGCPercent.
+	runGCSlots, minRunGCPercent = 64, 25
+	runMemory                   = 512 << 20 // the soft memory limit
 	// runAwayRounds makes a run wait about ten minutes for an unreachable node, as a worker does.
 	runAwayRounds = 125
 	// runDiskThreads is the number of threads that may wait for the disk without delaying a program.
@@ -197,7 +200,7 @@ func (p *program) usePrivateNode(c *cli.Context, cfg *run.Config) (err error) {
 func (p *program) prepareRun(ctx context.Context, cfg *run.Config, setSuspended func(bool)) {
 	executor, hosts := cfg.Executor, cfg.Hosts
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
-	debug.SetGCPercent(runGCPercent)
+	debug.SetGCPercent(min(max(runGCPercent*runGCSlots/max(cfg.Jobs, 1), minRunGCPercent), runGCPercent))
 	debug.SetMemoryLimit(runMemory)
 	p.jobControl.add(ctx, func() (resume func(context.Context)) {
 		executor.Suspend()

@@ -186,6 +186,9 @@ func (inv *Invocation) Records(ctx context.Context) iter.Seq2[input.Record, erro
 // IsRepeatable implements input.Source.
 func (inv *Invocation) IsRepeatable() bool { return inv.counted != nil }
 
+// LocalSlots returns the number of jobs that run at once on this machine.
+func (inv *Invocation) LocalSlots() int { return inv.localSlots }
+
 // DryRun prints the command of each job.
 func (inv *Invocation) DryRun(ctx context.Context) error {
 	w := bufio.NewWriter(inv.Stdout)

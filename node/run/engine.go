@@ -222,6 +222,11 @@ func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
 	defer close(idle)
 	finished := make(chan *job, maxUndelivered)
 	defer close(finished)
+	// The checks leave the CPU to this loop until it has found a new job, or for a second.
+	mayCheck := make(chan struct{})
+	startChecks := sync.OnceFunc(func() { close(mayCheck) })
+	defer startChecks()
+	defer time.AfterFunc(time.Second, startChecks).Stop()
 	n, checkers := 0, 0
 	for j, err := range e.jobs(feeding, e.targets) {
 		if feeding.Err() != nil {
@@ -235,6 +240,7 @@ func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
 		}
 		previous := e.journal.Peek(j.entry.Job)
 		if previous == nil || !previous.IsDone() {
+			startChecks()
 			if a.checkJob(j); n == 1 {
 				e.monitor.setLaunch(e.plan, j)
 			}
@@ -246,7 +252,7 @@ func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
 			e.startOrder.pass(j.N)
 			if finished <- j; checkers < maxCheckers {
 				checkers++
-				go e.checkLoop(ctx, finished) // runJobs waits for j.ended
+				go e.checkLoop(ctx, mayCheck, finished) // runJobs waits for j.ended
 			}
 		case !hasRoom && !e.inFlight.enter(feeding):
 			return nil
@@ -275,7 +281,8 @@ func (e *engine) workLoop(ctx context.Context, j *job, next <-chan *job) {
 }
 
 // checkLoop drives jobs that an earlier invocation has finished, outside the window.
-func (e *engine) checkLoop(ctx context.Context, finished <-chan *job) {
+func (e *engine) checkLoop(ctx context.Context, start <-chan struct{}, finished <-chan *job) {
+	<-start
 	for j := range finished {
 		if j.err = context.Cause(ctx); j.err == nil {
 			e.work(ctx, j)
