@@ -57,7 +57,7 @@ func connect(ctx context.Context, shell transport, version string, onStep func(i
 	keepShell := context.AfterFunc(ctx, func() { shell.stop(false) })
 	info, err := b.boot()
 	if keepShell(); err != nil {
-		if shell.stop(false); isPermanent(err) {
+		if shell.stop(isPermanent(err)); isPermanent(err) {
 			return nil, err
 		}
 		return nil, explainLogin(shell, err)
