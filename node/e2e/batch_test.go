@@ -315,7 +315,8 @@ func TestBatchVanished(t *testing.T) {
 		if now != last {
 			last, same = now, time.Now()
 		}
-		if now[1] > int64(before) && time.Since(same) < 5*time.Second { // what still runs then is named below
+		// before may include goroutines of the start, so the number of jobs must have settled too.
+		if time.Since(same) < time.Second || now[1] > int64(before) && time.Since(same) < 5*time.Second { // what still runs then is named below
 			return fmt.Sprintf("%d jobs, %d goroutines, %d before", now[0], now[1], before)
 		}
 		return ""
