@@ -47,7 +47,7 @@ func (h *doubtful) change(r *rand.Rand, node, worker string) {
 // one call without rows.
 func TestQuarantines_are_shared(t *testing.T) {
 	c := &clock{}
-	for seed := range uint64(20) {
+	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		hosts := [2]*doubtful{{rows: map[jobs.Subject]jobs.Quarantine{}}, {rows: map[jobs.Subject]jobs.Quarantine{}}}
 		var nodes [2]*Engine

@@ -151,6 +151,7 @@ func FuzzTail(f *testing.F) {
 // TestTail_trims: it never holds more than twice its measure, and never less
 // than the newest of it, however large the commits are.
 func TestTail_trims(t *testing.T) {
+	tier.Long(t)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for _, size := range []int{1, maxTail - 1, maxTail, maxTail + 1, 2 * maxTail, 2*maxTail + 1, 3 * maxTail} {
 		m := &tailModel{t: t, peer: jobs.ID{0xBB}}

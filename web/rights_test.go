@@ -266,6 +266,7 @@ func forge(credential string) string {
 
 // TestRights calls every route as everybody.
 func TestRights(t *testing.T) {
+	t.Parallel()
 	c := startClosed(t)
 	foreignDir, foreign := makeKeys(t, keys.NodeTTL, time.Now().Add(-24*time.Hour))
 	// A certificate of the right authority whose time is over.

@@ -43,6 +43,7 @@ func nth(kind opKind, n int, rc int32, half bool) (diskHook, *atomic.Bool) {
 // continues, and the rejected call has changed nothing. Either way everything
 // acknowledged is there after the next start, unaltered.
 func TestNthFailure(t *testing.T) {
+	tier.Long(t)
 	for _, f := range []struct {
 		name string
 		kind opKind
@@ -57,14 +58,14 @@ func TestNthFailure(t *testing.T) {
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			runs := 0
-			for n, hit := 1, true; hit; n += f.step * tier.Of(3, 1) {
+			for n, hit := 1, true; hit; n += f.step {
 				hit = nthFailure(t, n, f.kind, f.rc, f.half, f.full)
 				if t.Failed() {
 					t.Fatalf("with failure of %s %d", f.kind, n)
 				}
 				runs++
 			}
-			if runs < tier.Of(3, 10) {
+			if runs < 10 {
 				t.Errorf("%d runs: the failures were not reached", runs)
 			}
 		})

@@ -145,6 +145,7 @@ func littered(tb testing.TB, dir string) int {
 // TestPurgeErases: when a purge has returned, no file holds a value that the
 // job ever had, and the values of the others are all there.
 func TestPurgeErases(t *testing.T) {
+	tier.Long(t)
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
 	ids, had := churn(t, s, 5000)
@@ -154,7 +155,7 @@ func TestPurgeErases(t *testing.T) {
 	if littered(t, dir) == 0 {
 		t.Error("no page holds anything in unused room before the first purge: the test proves nothing")
 	}
-	for round := range tier.Of(1, 3) {
+	for round := range 3 {
 		gone, kept := secrets{}, secrets{}
 		var facts []store.Fact
 		for i, id := range ids {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -127,6 +128,7 @@ func TestOpenJobsLimit(t *testing.T) {
 // TestStoreBytesLimit: new jobs are rejected when the database has reached its
 // limit, and accepted again when retention has made room in the file.
 func TestStoreBytesLimit(t *testing.T) {
+	tier.Long(t)
 	limits := jobs.DefaultLimits()
 	limits.StoreBytes = 10 << 20 // the WAL takes 4 of it
 	s := open(t, store.Options{Limits: limits})

@@ -22,6 +22,8 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 var update = flag.Bool("update", false, "write what came out into the golden files of the scripts")
@@ -66,9 +68,18 @@ func TestMain(m *testing.M) {
 // $OPEN the same one as other machines see it, and $DEAD another where nobody ever
 // will. The condition [race] is for what has no concurrency.
 func TestScript(t *testing.T) {
+	runScripts(t, "testdata/script")
+}
+
+func TestScript_long(t *testing.T) {
+	tier.Long(t)
+	runScripts(t, "testdata/script/long")
+}
+
+func runScripts(t *testing.T, dir string) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+		Dir:                 dir,
 		UpdateScripts:       *update,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,

@@ -53,6 +53,7 @@ func (n *node) awaitJob(id, what string, is func(api.Job) bool) {
 // A lease, its reports and its attempts are valid at either node, even after the granting node has
 // lost its disk. The empty node then receives all of them again.
 func TestBlobs_leaseSurvivesDiskLoss(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "0")
 	id := p.a.submitBoth(fileSized("in"))

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
 
@@ -104,6 +105,7 @@ func (p *closedPair) status(n *node) (st api.Status) {
 // TestClosed_one_node_hangs: a frozen node takes connections and says nothing. What
 // names both goes on at the other at once: commands, and a worker that starts now.
 func TestClosed_one_node_hangs(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	p := newClosedPair(t, "--workers", "0")
 	p.a.signal(syscall.SIGSTOP)

@@ -57,7 +57,7 @@ func run(m *testing.M) int {
 		return m.Run()
 	}
 	binary = filepath.Join(dir, "workmanager")
-	args := []string{"build", "-o", binary}
+	args := []string{"build", "-ldflags=-w", "-o", binary} // DWARF doubles the time to link
 	if raced {
 		// SQLite itself is not ours to check, and 37 times slower when it is.
 		args = append(args, "-race", "-gcflags=modernc.org/sqlite/lib=-race=false",

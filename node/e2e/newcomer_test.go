@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
 
@@ -44,6 +45,7 @@ const (
 // TestNewcomer is the first quarter of an hour of a user: a fresh folder, the
 // three old routes, every form of a body, the right values.
 func TestNewcomer(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := start(t, filepath.Join(t.TempDir(), "made", "by", "the", "node"), nil)
 

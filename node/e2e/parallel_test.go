@@ -177,6 +177,7 @@ func TestParallel_resumesAfterACrash(t *testing.T) {
 }
 
 func TestParallel_beyondTheRecordedLines(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newShellSession(t, binary)
 	for _, tc := range []struct {

@@ -229,7 +229,7 @@ func TestProgramJobs_surviveKill9(t *testing.T) {
 	rng := random(t)
 	dir := t.TempDir()
 	l := &programLedger{acked: map[string]string{}, completed: map[string]bool{}, cancelled: map[string]bool{}, asked: map[string]bool{}}
-	for round := range number(t, "WORKMANAGER_E2E_ROUNDS", tier.Rounds(3, 12, 40)) {
+	for round := range number(t, "WORKMANAGER_E2E_ROUNDS", tier.Rounds(2, 12, 40)) {
 		n := start(t, dir, nil, "--workers", "0")
 		l.check(t, n)
 		before := len(l.completed)

@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/client"
 )
 
 // An enrolled worker gets the program version that the operator registered, and the client cannot
 // override it.
 func TestRegistry_workerGetsRegisteredVersion(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	ctx := t.Context()
 	n, keys, clients := closedNode(t, "alice")

@@ -79,22 +79,17 @@ func (c *pulls) drain() {
 // No result is lost when either node is frozen, killed or partitioned during a consuming pull:
 // each result appears in some complete response. WORKMANAGER_E2E_PULLS sets the number of pulls.
 func TestPairPull(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	rng := random(t)
-	faults := []string{"frozen", "killed", "answering"}
-	var net *Net
-	var p *pair
-	if tier.IsLong() {
-		n, a, b := twoHosts(t, rng.Uint64())
-		net, p, faults = n, newPairOn(t, a, b, "--workers", "0"), append(faults, "cut", "frozen")
-	} else {
-		p = idlePair(t, "--workers", "0")
-	}
+	faults := []string{"frozen", "killed", "answering", "cut", "frozen"}
+	net, a, b := twoHosts(t, rng.Uint64())
+	p := newPairOn(t, a, b, "--workers", "0")
 	p.a.up()
 	p.b.up()
 	p.inStep()
 	c := &pulls{pair: p, rng: rng, owed: map[string]bool{}}
-	for round := range number(t, "WORKMANAGER_E2E_PULLS", tier.Rounds(len(faults), 4*len(faults), 60)) {
+	for round := range number(t, "WORKMANAGER_E2E_PULLS", tier.Rounds(20, 20, 60)) {
 		at := p.nodes()[rng.IntN(2)]
 		c.fill(at.other(), 200+rng.IntN(1000))
 		if rng.IntN(2) == 0 {

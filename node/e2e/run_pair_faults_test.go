@@ -16,13 +16,14 @@ import (
 // One of two machines is lost during a run, with its node, disk and two workers. Clients and
 // workers were given only that node's address.
 func TestRunOnPair_survivesMachineLoss(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newSite(t)
 	var workers []*process
 	for i := range 4 {
 		workers = append(workers, s.worker(s.nodes()[i/2].host, fmt.Sprint("w", i), s.a))
 	}
-	files := tier.Rounds(100, 200, 500)
+	files := tier.Rounds(200, 200, 500)
 	w := s.newWorkload(files, "")
 	run := s.run(w, "--elsewhere --out out/{} -- ./shout", s.a)
 	s.awaitStatus(s.a, "four workers are in the middle", func(k api.KindStatus) bool { return k.Workers >= 4 && int(k.Completed) >= files*2/5 })

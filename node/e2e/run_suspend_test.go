@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // The run hosts the private node when it is stopped, and takes the node back afterwards.
@@ -60,6 +62,7 @@ func TestRun_ctrlZStopsProgramsAndHandsOverNode(t *testing.T) {
 }
 
 func TestRun_sharesNodeWhereFlockFails(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	need(t, true, "strace")
 	if out, err := exec.Command("strace", "-o", os.DevNull, "true").CombinedOutput(); err != nil {

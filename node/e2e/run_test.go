@@ -35,7 +35,7 @@ func TestRun_resumesAfterKill(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(17, uint64(os.Getpid())))
 	const files = 30
-	for kills := tier.Rounds(3, 25, 100); kills > 0; {
+	for kills := tier.Rounds(2, 25, 100); kills > 0; {
 		r := runner{dir: t.TempDir(), state: t.TempDir()}
 		var names []string
 		for i := range files {

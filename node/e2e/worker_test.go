@@ -126,6 +126,7 @@ func (p *pair) orders(k int, iterations uint64) map[string]order {
 }
 
 func TestWorker_killed(t *testing.T) {
+	tier.Long(t)
 	p := newPair(t, "--workers", "0")
 	w1 := work(t, "w1", p.nodes())
 	id := p.a.enqueue("a chain without an end", endless)

@@ -38,7 +38,7 @@ func (h *bootHost) boot(login string) (path string, sends int, _ error) {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	defer shell.stop(false)
+	defer shell.stop(true)
 	b := &booter{shell: shell, out: bufio.NewReader(shell), onStep: func(isSending bool) {
 		if isSending {
 			sends++

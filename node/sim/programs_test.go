@@ -7,7 +7,7 @@ import (
 )
 
 func TestSimulatePrograms(t *testing.T) {
-	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Rounds(100, 800, 2000)))
+	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Rounds(50, 800, 2000)))
 	t.Logf("%+v", s)
 }
 

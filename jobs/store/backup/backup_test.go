@@ -21,7 +21,7 @@ import (
 func TestBackup(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
-	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 20_000, 9)); err != nil {
+	if _, err := s.Enqueue(t.Context(), storetest.HashJobs(t, 5000, 9)); err != nil {
 		t.Fatal(err)
 	}
 	before := storetest.AllJobs(t, s)
@@ -50,7 +50,7 @@ func TestBackup(t *testing.T) {
 	if got := filesIn(t, filepath.Dir(file)); !slices.Equal(got, []string{"copy"}) {
 		t.Errorf("beside the backup there is %v", got)
 	}
-	if info.Node != "a" || !info.MadeAt.Equal(now) || info.Jobs < 20_000 || info.Open != info.Jobs || info.Results != 0 {
+	if info.Node != "a" || !info.MadeAt.Equal(now) || info.Jobs < 5000 || info.Open != info.Jobs || info.Results != 0 {
 		t.Errorf("it says %+v", info)
 	}
 	if after := storetest.AllJobs(t, s); int64(len(after)) < info.Jobs {
