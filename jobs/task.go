@@ -270,6 +270,16 @@ type Try struct {
 	Secs   float64   `json:"seconds"`
 	Error  string    `json:"error,omitempty"` // why the attempt failed
 	Lost   bool      `json:"lost,omitempty"`  // the lease expired or was revoked
+	Usage
+}
+
+// Usage is where an attempt ran and what the program used, as reported by the worker. A zero field is
+// unknown.
+type Usage struct {
+	CPUSeconds  float64 `json:"cpu_seconds,omitempty"`   // user and system time, with child processes
+	MaxRSSBytes int64   `json:"max_rss_bytes,omitempty"` // peak resident memory of the largest process
+	Host        string  `json:"host,omitempty"`
+	Slot        int     `json:"slot,omitempty"` // on Host, from 1
 }
 
 // Lease gives the job to a worker for ttl.
