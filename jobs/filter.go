@@ -3,9 +3,7 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -56,8 +54,8 @@ type Filter struct {
 	Label     string
 	Name      string    // ignoring ASCII case
 	Search    string    // a prefix of the name or ID, ignoring ASCII case
-	Error     string    // a substring of a failed job's ErrorKey, ignoring ASCII case
-	ErrorKeys []string  // any of these
+	Error     string    // a substring of a failed job's ErrorKey or LiteralErrorKey, ignoring ASCII case
+	ErrorKeys []string  // any of these, as either key
 	Since     time.Time // Since and Until bound the creation time
 	Until     time.Time
 
@@ -122,18 +120,4 @@ func (t Totals) Of(s State) int64 {
 		"": t.Queued + t.Leased + t.Completed + t.Failed + t.Cancelled, StateOpen: t.Queued + t.Leased,
 		StateQueued: t.Queued, StateLeased: t.Leased, StateCompleted: t.Completed, StateFailed: t.Failed, StateCancelled: t.Cancelled,
 	}[s]
-}
-
-const maxErrorKey = 200
-
-// volatileText matches addresses and long numbers such as PIDs.
-var volatileText = regexp.MustCompile(`0x[0-9a-fA-F]+|[0-9]{4,}`)
-
-// ErrorKey normalizes the error of the job name, so that jobs failing for the same reason have equal keys.
-func ErrorKey(err, name string) string {
-	if len(name) > 3 {
-		err = strings.ReplaceAll(err, name, "{}")
-	}
-	err = strings.ReplaceAll(strings.ToValidUTF8(err, "\uFFFD"), "\x00", "")
-	return clip(volatileText.ReplaceAllString(err, "#"), maxErrorKey)
 }

@@ -2404,8 +2404,8 @@ components:
     ByRun: {name: run, in: query, description: Only jobs in this run. The suffix from `~` is optional., schema: {type: string, maxLength: 1024}}
     ByLabel: {name: label, in: query, description: 'Only jobs with this label.', schema: {type: string, maxLength: 1024}}
     ByOwner: {name: owner, in: query, description: 'Only jobs of this client.', schema: {type: string, maxLength: 1024}}
-    ByError: {name: error, in: query, description: 'Only failed jobs whose `error_key` contains this text, ignoring case.', schema: {type: string, maxLength: 1024}}
-    ByErrorKey: {name: error_key, in: query, description: 'Only failed jobs with exactly this key; may be repeated.', schema: {type: array, items: {type: string}}}
+    ByError: {name: error, in: query, description: 'Only failed jobs whose `error_key` contains this text, with or without its quoted values, ignoring case.', schema: {type: string, maxLength: 1024}}
+    ByErrorKey: {name: error_key, in: query, description: 'Only failed jobs with exactly this key, with or without its quoted values; may be repeated.', schema: {type: array, items: {type: string}}}
     Iterations:
       name: iterations
       in: query
@@ -3010,7 +3010,7 @@ components:
         stderr_tail: {type: string, description: 'The last 4 KiB of stderr.'}
         stdin: {type: string, enum: [file, line, unknown], description: 'The source of stdin: the file `name`, or `name` as a line. Missing if there was none.'}
         dir: {type: string, description: The run's working directory.}
-        error_key: {type: string, description: 'The error without the job''s name and long numbers, used to group failures.'}
+        error_key: {type: string, description: 'The error without the job''s name, long numbers and quoted values, used to group failures.'}
         cost: {type: number, description: 'Cost of all attempts in dollars, if the fleet''s price is known.'}
         output_expired: {type: boolean, description: The output has been deleted.}
         output_delivered: {type: boolean, description: 'The output went to its `--out` file, and the node kept no copy.'}
@@ -3269,7 +3269,8 @@ components:
       description: Failed jobs with the same error.
       required: [error_key, jobs, kinds, workers, first_at, last_at]
       properties:
-        error_key: {type: string, description: 'The error, with {} for the job''s name and # for long numbers.'}
+        error_key: {type: string, description: 'The error, with {} for the job''s name, # for long numbers and ''…'' for quoted values.'}
+        example: {type: string, description: The quoted values of a recent job.}
         jobs: {type: integer, description: Number of jobs with this error.}
         kinds: {type: array, items: {type: string}}
         workers: {type: array, items: {type: string}, description: Workers of the latest jobs.}

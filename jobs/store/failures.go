@@ -9,9 +9,9 @@ import (
 	"workmanager/jobs"
 )
 
-// FailureGroup is the failed jobs that have the same error.
+// FailureGroup is the failed jobs that have the same error, apart from quoted values.
 type FailureGroup struct {
-	Error   string
+	Error   string // of Example
 	Jobs    int64
 	LastAt  time.Time
 	Example jobs.ID // the one that failed last
@@ -34,14 +34,15 @@ func (s *JobTable) Failures(ctx context.Context, newest int) ([]FailureGroup, in
 			return err
 		}
 		looked++
-		g := by[text]
+		key := jobs.MaskQuoted(text)
+		g := by[key]
 		if g == nil {
-			g = &FailureGroup{Error: text}
-			by[text] = g
+			g = new(FailureGroup)
+			by[key] = g
 		}
 		g.Jobs++
 		if last := instant(at); last.After(g.LastAt) {
-			g.LastAt = last
+			g.Error, g.LastAt = text, last
 			copy(g.Example[:], id)
 		}
 		return nil

@@ -75,19 +75,6 @@ func (sel *selection) equal(column, value string) string {
 	return " AND " + column + " = " + sel.arg(value)
 }
 
-func (sel *selection) errors(column string) (where string) {
-	if part := sel.Error; part != "" {
-		if column == "error" { // tallies store errors normalized by jobs.ErrorKey
-			part = jobs.ErrorKey(part, "")
-		}
-		where = " AND instr(lower(" + column + "), lower(" + sel.arg(part) + "))"
-	}
-	if len(sel.ErrorKeys) > 0 {
-		where += " AND " + column + sel.in(sel.ErrorKeys)
-	}
-	return where
-}
-
 func (sel *selection) times(column string) (where string) {
 	if !sel.Since.IsZero() {
 		where = " AND " + column + " >= " + sel.arg(micros(sel.Since))
@@ -99,7 +86,7 @@ func (sel *selection) times(column string) (where string) {
 }
 
 func (sel *selection) tallies() string {
-	where := "rank" + sel.ranks() + sel.equal("owner", sel.Owner) + sel.equal("kind", sel.Kind) + sel.equal("label", sel.Label) + sel.errors("error")
+	where := "rank" + sel.ranks() + sel.equal("owner", sel.Owner) + sel.equal("kind", sel.Kind) + sel.equal("label", sel.Label) + sel.tallyErrors()
 	if sel.Run != "" { // also matches RUN~SUFFIX, which separates runs with the same name
 		where += fmt.Sprintf(" AND (run = %[1]s OR run > %[1]s || '~' AND run < %[1]s || char(127))", sel.arg(sel.Run))
 	}
@@ -121,7 +108,7 @@ func (sel *selection) eachTask() string {
 
 // ofTask returns the conditions that cannot be checked on a tally.
 func (sel *selection) ofTask() string {
-	where := sel.equal("t.name", sel.Name) + sel.times("t.created_at")
+	where := sel.equal("t.name", sel.Name) + sel.times("t.created_at") + sel.taskErrors()
 	if sel.state == jobs.StateLeased {
 		where += " AND " + sel.isRunning()
 	}
@@ -153,7 +140,7 @@ func (s *Browser) isRareName(ctx context.Context, f jobs.Filter) bool {
 
 // ofHashJob returns the condition that row j is a matching hash job, ignoring Search.
 func (sel *selection) ofHashJob() string {
-	return "j.kind IS NULL AND +j.rank" + sel.ranks() + sel.equal("+j.owner", sel.Owner) + sel.errors("j.err") + sel.times("+j.created_at")
+	return "j.kind IS NULL AND +j.rank" + sel.ranks() + sel.equal("+j.owner", sel.Owner) + sel.errors(sel.Error, "j.err", "mask_quoted(j.err)") + sel.times("+j.created_at")
 }
 
 const maxFailed = 2000

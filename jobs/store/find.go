@@ -101,7 +101,7 @@ func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err
 	}
 	if f.Name == "" && f.Search == "" && f.Since.IsZero() && f.Until.IsZero() && (hashJobs.Total() == 0 || f.Owner == "" && !sel.ByError()) {
 		t = jobs.Totals{Queued: hashJobs.Open, Completed: hashJobs.Completed, Failed: hashJobs.Failed, Cancelled: hashJobs.Cancelled}
-		query := "SELECT rank, sum(jobs) FROM tallies WHERE " + sel.tallies() + " GROUP BY rank"
+		query := "SELECT rank, sum(jobs) FROM " + sel.matchingTallies() + " GROUP BY rank"
 		err = s.eachRow(ctx, query, func(r scanner) error {
 			var rank jobs.Rank
 			var n int64
@@ -208,9 +208,9 @@ func (s *Browser) Groups(ctx context.Context, f jobs.Filter, g Grouping, limit i
 	if sel.started, err = s.started(ctx); err != nil {
 		return nil, err
 	}
-	from := "SELECT id, owner, run, kind, rank, error, jobs, bytes, began_at, first_at, last_at FROM tallies WHERE " + g.key + " != '' AND " + sel.tallies()
+	from := "SELECT id, owner, run, kind, rank, error, jobs, bytes, began_at, first_at, last_at FROM " + sel.matchingTallies() + " WHERE " + g.key + " != ''"
 	if g == ByError && sel.Chains() && s.Counts().Failed > 0 {
-		from += " UNION ALL SELECT 0, '', '', '" + jobs.ChainKind + "', 1, err, 1, 0, created_at, done_at, done_at FROM " + sel.failedRows() + " WHERE " + sel.ofHashJob()
+		from += " UNION ALL SELECT 0, '', '', '" + jobs.ChainKind + "', 1, mask_quoted(err), 1, 0, created_at, done_at, done_at FROM " + sel.failedRows() + " WHERE " + sel.ofHashJob()
 	}
 	query := `SELECT ` + g.key + `, max(owner), json_group_array(DISTINCT kind), sum(jobs * (rank = 0)), sum(jobs * (rank = 1)), sum(jobs * (rank = 2)), sum(jobs * (rank = 3)),
   coalesce(sum(leased), 0), sum(bytes), min(began_at), min(first_at), max(last_at)

@@ -182,8 +182,8 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.F
 	return l, err
 }
 
-// addVerdict lists the workers on which an error occurred, and guesses the cause: the inputs if most
-// jobs failed on several workers, a machine if all failed on the same worker while others succeed.
+// addVerdict adds an example and the workers on which an error occurred, and guesses the cause: the inputs
+// if most jobs failed on several workers, a machine if all failed on the same worker while others succeed.
 func (b *Browser) addVerdict(ctx context.Context, f jobs.Filter, failure *api.Failure) error {
 	f.ErrorKeys = []string{failure.ErrorKey}
 	latest, err := b.Store.Latest(ctx, f, jobs.StateFailed, samples)
@@ -192,7 +192,13 @@ func (b *Browser) addVerdict(ctx context.Context, f jobs.Filter, failure *api.Fa
 	for _, t := range latest {
 		var at []string
 		for _, try := range t.Tries {
-			if jobs.ErrorKey(try.Error, t.Name) == failure.ErrorKey && try.Worker != "" && !slices.Contains(at, try.Worker) {
+			if jobs.ErrorKey(try.Error, t.Name) != failure.ErrorKey {
+				continue
+			}
+			if failure.Example == "" {
+				failure.Example = strings.Join(jobs.QuotedValues(try.Error), ", ")
+			}
+			if try.Worker != "" && !slices.Contains(at, try.Worker) {
 				at = append(at, try.Worker)
 			}
 		}

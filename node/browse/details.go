@@ -23,7 +23,7 @@ const stderrTail = 4 << 10
 func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, err error) {
 	row, err := b.Store.Version(ctx, v.ID)
 	if err != nil || row == nil || row.Brief == nil || v.Task == nil {
-		return api.JobDetails{ErrorKey: v.Err}, err
+		return api.JobDetails{ErrorKey: jobs.MaskQuoted(v.Err)}, err
 	}
 	action, err := jobs.DecodeAction(row.Brief.Action)
 	if err != nil {

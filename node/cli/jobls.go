@@ -160,11 +160,20 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 	if f == formatJSON {
 		return p.printJSON(f, l)
 	}
+	head := []string{"JOBS", "KIND", "ERROR", "LAST", "LIKELY CAUSE"}
+	hasExamples := slices.ContainsFunc(l.Failures, func(g api.Failure) bool { return g.Example != "" })
+	if hasExamples {
+		head = slices.Insert(head, 3, "EXAMPLE")
+	}
 	var rows [][]any
 	for _, g := range l.Failures {
 		cause := map[string]string{api.VerdictFiles: "bad input", api.VerdictMachine: strings.Join(g.Workers, ", ")}[g.Verdict]
 		if f == formatTable || f == formatWide {
-			rows = append(rows, []any{g.Jobs, strings.Join(g.Kinds, ", "), cell(g.ErrorKey), clockTime(g.LastAt, "15:04"), cell(cause)})
+			row := []any{g.Jobs, strings.Join(g.Kinds, ", "), cell(g.ErrorKey), clockTime(g.LastAt, "15:04"), cell(cause)}
+			if hasExamples {
+				row = slices.Insert(row, 3, any(cell(g.Example)))
+			}
+			rows = append(rows, row)
 		} else if err := p.printJSON(formatJSONL, g); err != nil {
 			return err
 		}
@@ -173,7 +182,7 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 	if f == formatWide {
 		show = p.printTable
 	}
-	if err = show([]string{"JOBS", "KIND", "ERROR", "LAST", "LIKELY CAUSE"}, rows); l.More {
+	if err = show(head, rows); l.More {
 		p.say("more errors match; filter with --kind or --run, or raise --limit (at most %d)", maxErrorGroups)
 	} else if len(rows) == 0 && f == formatTable {
 		fmt.Fprintln(p.stderr, "No failed jobs.")

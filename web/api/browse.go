@@ -94,7 +94,8 @@ const (
 
 // Failure is a group of jobs that failed with the same error.
 type Failure struct {
-	ErrorKey  string    `json:"error_key"` // the error, with {} for the job's name and # for long numbers
+	ErrorKey  string    `json:"error_key"`         // the error, with {} for the job's name, # for long numbers and '…' for quoted values
+	Example   string    `json:"example,omitempty"` // the quoted values of a recent job
 	Jobs      int64     `json:"jobs"`
 	Kinds     []string  `json:"kinds"`
 	Workers   []string  `json:"workers"` // workers of the latest jobs

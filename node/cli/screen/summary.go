@@ -300,14 +300,14 @@ func writeGroups(b *strings.Builder, failures []failure, width int) {
 
 var digits = regexp.MustCompile(`0x[0-9a-fA-F]+|[0-9]+([.,][0-9]+)*`)
 
-// errorPattern removes the input's name and all numbers from an error, so that similar errors
-// compare equal.
+// errorPattern removes the input's name, quoted values and all numbers from an error, so that similar
+// errors compare equal.
 func errorPattern(text, input string) string {
 	base := path.Base(input)
 	for _, name := range []string{input, base, strings.TrimSuffix(base, path.Ext(base))} {
 		text = withoutWord(text, name)
 	}
-	return digits.ReplaceAllString(text, "")
+	return digits.ReplaceAllString(jobs.MaskQuoted(text), "")
 }
 
 // withoutWord removes whole-word occurrences of word from text.

@@ -2,6 +2,7 @@
 package datadir
 
 import (
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -92,4 +93,21 @@ func ClearLinks(dir string, log *slog.Logger) {
 			log.Warn("cannot delete the links of an interrupted backup; they keep inputs and outputs on the disk", "folder", linkDir, "err", err)
 		}
 	}
+}
+
+// RegisterFunction defines a deterministic SQL function of n strings for all connections opened later.
+// NULL is passed as "".
+func RegisterFunction(name string, n int32, f func(args []string) string) {
+	sqlite.MustRegisterDeterministicScalarFunction(name, n, func(_ *sqlite.FunctionContext, values []driver.Value) (driver.Value, error) {
+		args := make([]string, len(values))
+		for i, v := range values {
+			switch v := v.(type) {
+			case string:
+				args[i] = v
+			case []byte:
+				args[i] = string(v)
+			}
+		}
+		return f(args), nil
+	})
 }

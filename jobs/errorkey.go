@@ -1,0 +1,118 @@
+package jobs
+
+import (
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+const (
+	maxErrorKey = 200
+	// QuotedMask replaces each quoted value in an ErrorKey, whichever quotation marks the value had.
+	QuotedMask = "'…'"
+	// MinClippedErrorKey is the length in bytes from which an error key may have been truncated.
+	MinClippedErrorKey = maxErrorKey - utf8.UTFMax + 1
+	// minTruncatedValue is the length from which text after an unclosed quotation mark counts as a
+	// truncated value.
+	minTruncatedValue = 64
+)
+
+// volatileText matches addresses and long numbers such as PIDs.
+var volatileText = regexp.MustCompile(`0x[0-9a-fA-F]+|[0-9]{4,}`)
+
+// ErrorKey normalizes the error of the job name, so that jobs failing for the same reason have equal keys.
+func ErrorKey(err, name string) string {
+	return clip(MaskQuoted(maskVolatile(err, name)), maxErrorKey)
+}
+
+// LiteralErrorKey is like ErrorKey, but keeps quoted values. Earlier releases grouped by this key, and
+// filters match both keys.
+func LiteralErrorKey(err, name string) string { return clip(maskVolatile(err, name), maxErrorKey) }
+
+func maskVolatile(err, name string) string {
+	if len(name) > 3 {
+		err = strings.ReplaceAll(err, name, "{}")
+	}
+	err = strings.ReplaceAll(strings.ToValidUTF8(err, "\uFFFD"), "\x00", "")
+	return volatileText.ReplaceAllString(err, "#")
+}
+
+// MaskQuoted replaces each quoted value in s with QuotedMask.
+func MaskQuoted(s string) string {
+	masked, _ := splitQuoted(s)
+	return masked
+}
+
+// QuotedValues returns the values that MaskQuoted replaces, with their quotation marks.
+func QuotedValues(s string) []string {
+	_, values := splitQuoted(s)
+	return values
+}
+
+// closingMarks lists the marks that can close each opening mark, the most likely first.
+var closingMarks = map[rune]string{'\'': "'", '"': `"`, '`': "`'", '‘': "’", '“': "”", '„': "“”", '«': "»", '»': "«", '「': "」"}
+
+func splitQuoted(s string) (masked string, values []string) {
+	var b strings.Builder
+	copied := 0
+	for at, mark := range s {
+		if at < copied || closingMarks[mark] == "" || !canOpenQuote(s[:at]) {
+			continue
+		}
+		start := at + utf8.RuneLen(mark)
+		if n := quotedLength(s[start:], closingMarks[mark]); n > 0 {
+			b.WriteString(s[copied:at] + QuotedMask)
+			copied = start + n
+			values = append(values, s[at:copied])
+		}
+	}
+	return b.String() + s[copied:], values
+}
+
+// canOpenQuote reports whether a mark after the given text can open a quote. After a word the mark is
+// an apostrophe, unless the word is a string prefix, as in Python's b'x'.
+func canOpenQuote(before string) bool {
+	last, size := utf8.DecodeLastRuneInString(before)
+	if strings.ContainsRune("bru", last) {
+		last, _ = utf8.DecodeLastRuneInString(before[:len(before)-size])
+	}
+	return !isWordRune(last)
+}
+
+// quotedLength returns the length of the value at the start of s with its closing mark, or 0 if there
+// is no value.
+func quotedLength(s, marks string) int {
+	for _, hasEscapes := range []bool{true, false} { // the backslash in 'C:\' is no escape
+		for _, mark := range marks {
+			if n := closeQuote(s, mark, hasEscapes); n > 0 {
+				return n
+			}
+		}
+	}
+	if len(s) >= minTruncatedValue && s[0] != ' ' {
+		return len(s)
+	}
+	return 0
+}
+
+// closeQuote returns the offset after the mark that closes a quote, or 0. The quote continues after an
+// apostrophe, and where a shell or SQL joins quoted parts.
+func closeQuote(s string, mark rune, hasEscapes bool) int {
+	isEscaped := false
+	for at, r := range s {
+		if r == mark && !isEscaped {
+			end := at + utf8.RuneLen(r)
+			if next, _ := utf8.DecodeRuneInString(s[end:]); !isWordRune(next) && next != mark && next != '\\' && next != '$' {
+				return end
+			}
+		}
+		isEscaped = hasEscapes && r == '\\' && !isEscaped
+	}
+	return 0
+}
+
+// isWordRune excludes the scripts in which a quotation mark directly follows or precedes a word.
+func isWordRune(r rune) bool {
+	return unicode.In(r, unicode.Latin, unicode.Greek, unicode.Cyrillic, unicode.Digit)
+}

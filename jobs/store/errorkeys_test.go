@@ -1,0 +1,108 @@
+package store
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"workmanager/jobs"
+)
+
+func TestErrorKeys_groupQuotedValuesAndKeepLiteralFilters(t *testing.T) {
+	t.Parallel()
+	ctx, dir := t.Context(), t.TempDir()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	open := func() *Store {
+		s, err := Open(ctx, dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
+		check(err)
+		return s
+	}
+	const many = maxErrors + 20
+	long := strings.Repeat("x", 180) + ` "` + strings.Repeat("v", 30) + `"`
+	errs := []string{"disk full", long}
+	for i := range many {
+		errs = append(errs, fmt.Sprintf("KeyError: 'k%d' in {}", i))
+	}
+	errs = append(errs, "can't connect")
+	var orders []jobs.Order
+	var facts []Fact
+	fail := func(id jobs.ID, why string) {
+		facts = append(facts, Fact{ID: id, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Fail(why, at()) }})
+	}
+	for i, why := range errs {
+		o := jobs.Order{ID: jobs.ID{1, byte(i)}, Name: fmt.Sprint("file-", i), Tags: jobs.Tags{Run: "r"}, Action: jobs.Action{Kind: "k"}}
+		orders = append(orders, o)
+		fail(o.ID, strings.ReplaceAll(why, "{}", o.Name))
+	}
+	var hashJobs []jobs.Job
+	for i := range 2 {
+		hashJobs = append(hashJobs, jobs.Job{ID: jobs.ID{2, byte(i)}, V1: jobs.Value{1}, Iterations: 9})
+		fail(hashJobs[i].ID, fmt.Sprintf(`no kernel "v%d"`, i))
+	}
+	s := open()
+	defer func() { check(s.Close()) }()
+	_, err := s.Submit(ctx, orders)
+	check(err)
+	_, err = s.Enqueue(ctx, hashJobs)
+	check(err)
+	_, err = s.Record(ctx, facts)
+	check(err)
+
+	verify := func(when string) {
+		groups := func(f jobs.Filter) (byKey map[string]int64, sum int64) {
+			all, err := s.Groups(ctx, f, ByError, 200)
+			check(err)
+			byKey = map[string]int64{}
+			for _, g := range all {
+				if byKey[g.Key], sum = g.Failed, sum+g.Failed; g.FirstAt.Unix() <= 0 || g.LastAt.Before(g.FirstAt) {
+					t.Errorf("%s: group %q lasts from %v to %v", when, g.Key, g.FirstAt, g.LastAt)
+				}
+			}
+			return byKey, sum
+		}
+		want := map[string]int64{"KeyError: '…' in {}": many, "disk full": 1, "can't connect": 1, jobs.ErrorKey(long, ""): 1, "no kernel '…'": 2}
+		if got, _ := groups(jobs.Filter{}); !maps.Equal(got, want) {
+			t.Errorf("%s: groups = %v, want %v", when, got, want)
+		}
+		for _, c := range []struct {
+			jobs.Filter
+			want int64
+		}{
+			{jobs.Filter{ErrorKeys: []string{"KeyError: '…' in {}"}}, many},
+			{jobs.Filter{Run: "r", ErrorKeys: []string{"KeyError: 'k7' in {}", "disk full"}}, 2},
+			{jobs.Filter{ErrorKeys: []string{long[:200], `no kernel "v1"`}}, 2},
+			{jobs.Filter{ErrorKeys: []string{"no kernel '…'"}}, 2},
+			{jobs.Filter{Run: "r", Error: "keyerror: '…'"}, many},
+			{jobs.Filter{Error: "'K11", ErrorKeys: []string{"KeyError: '…' in {}"}}, 11},
+			{jobs.Filter{Run: "r", Error: "absent"}, 0},
+		} {
+			totals, err := s.Totals(ctx, c.Filter)
+			check(err)
+			page, _, _, err := s.Find(ctx, jobs.ListQuery{Filter: &c.Filter, Limit: 200})
+			check(err)
+			if _, grouped := groups(c.Filter); totals.Failed != c.want || int64(len(page)) != c.want || grouped != c.want {
+				t.Errorf("%s: error %q, keys %q: %d counted, %d listed, %d grouped; want %d", when, c.Error, c.ErrorKeys, totals.Failed, len(page), grouped, c.want)
+			}
+		}
+	}
+	verify("new jobs")
+	if groups, _, err := s.Failures(ctx, 1000); err != nil || groups[0].Jobs != 2 || !strings.HasPrefix(groups[0].Error, `no kernel "v`) {
+		t.Errorf("the groups of the status begin with %+v, %v; want both hash jobs", groups[:min(len(groups), 1)], err)
+	}
+
+	// Earlier releases stored a tally for each of the first maxErrors literal keys.
+	const literalKey = "literal_error_key(" + errorAndName + ")"
+	_, err = s.w.conn.ExecContext(ctx, fmt.Sprint(`DELETE FROM tallies;
+INSERT INTO tallies SELECT n, '', 'r', '', 'k', 1, iif(n <= `, maxErrors, `, `, literalKey, `, 'other errors'), 1, 0, 1, 1, 1 FROM tasks AS t WHERE n <= `, maxErrors+1, `;
+UPDATE tasks SET tally = min(n, `, maxErrors+1, `)`))
+	check(err)
+	check(s.Close())
+	s = open()
+	verify("jobs of an earlier release")
+}
