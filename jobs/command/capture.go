@@ -133,6 +133,11 @@ type Limits struct {
 
 var errTimeout = errors.New("timeout")
 
+// isLimitExceeded reports whether Capture has ended ctx because of its Limits.
+func isLimitExceeded(ctx context.Context) bool {
+	return context.Cause(ctx) == errTimeout || context.Cause(ctx) == ErrTooLarge
+}
+
 // Capture runs a program to completion and returns the output. When ctx is done, the program gets
 // SIGTERM, and SIGKILL after Command.Grace. A program that fails is not an error.
 func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Captured, err error) {

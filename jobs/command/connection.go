@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -39,6 +40,8 @@ type connection struct {
 	scanned   []pipeUser
 	scannedAt time.Time
 
+	trees treeScanner
+
 	mu     sync.Mutex // guards the rest
 	calls  map[uint64]*call
 	lastID uint64
@@ -47,8 +50,9 @@ type connection struct {
 
 // call receives the reports for one ID.
 type call struct {
-	id      uint64
-	reports chan report
+	id       uint64
+	reports  chan report
+	measured atomic.Pointer[Usage] // set by connection.measure
 
 	// The rest is for programs, and is guarded by connection.mu until the exit is received.
 	isStarting bool
@@ -266,6 +270,16 @@ func (c *connection) request(op operation) {
 	defer c.unregister(call)
 	c.send(order{Op: op, ID: call.id})
 	_, _ = c.await(call) // a dead supervisor has no programs
+}
+
+// measure records the usage so far of a running program and its descendants.
+func (c *connection) measure(call *call) {
+	c.mu.Lock()
+	pid := call.pid
+	c.mu.Unlock()
+	if pid != 0 { // otherwise the program has just started
+		call.measured.Store(new(measureProcess(pid).plus(c.trees.scan().measureDescendants(pid))))
+	}
 }
 
 // listOwnProcesses returns the supervisor's descendants and the members of the programs' process groups.

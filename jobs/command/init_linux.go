@@ -58,6 +58,7 @@ func (o *initOrder) run() (r initReport, err error) {
 		changes := watchChanges(SandboxDir, overlayBytes > 0)
 		defer func() { r.Exit.Changed = changes() }()
 	}
+	shrinkResidentSet()
 	var pid int
 	started := make(chan struct{})
 	go func() {
@@ -70,6 +71,11 @@ func (o *initOrder) run() (r initReport, err error) {
 	}
 	if r.Exit = watchProgram(pid, m, stop); !r.Exit.Stopped && r.Exit.Limit == "" {
 		o.watchChildren(&r.Exit, pid, m, stop)
+	}
+	var reaped syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &reaped)  // fails only for invalid arguments
+	if r.Exit.Usage = usageOf(&reaped); r.Exit.Limit != "" { // the program may still be running
+		r.Exit.Usage = r.Exit.plus(newProcessTree(listProcesses()).measureDescendants(1))
 	}
 	return r, nil
 }
@@ -93,7 +99,7 @@ func (o *initOrder) watchChildren(e *Exit, group int, m *meter, stop <-chan os.S
 			isStopped = true
 		case <-time.After(meterInterval):
 		}
-		e.Limit, e.Memory = m.exceeded(), m.peak
+		e.Limit = m.exceeded()
 	}
 }
 
@@ -163,7 +169,6 @@ func watchProgram(pid int, m *meter, stop <-chan os.Signal) (e Exit) {
 		}
 		e.Limit = m.exceeded()
 	}
-	e.Memory = m.peak
 	return e
 }
 

@@ -27,7 +27,6 @@ const (
 type meter struct {
 	limits   Sandbox
 	baseline int64 // bytes of files before the program started
-	peak     int64
 }
 
 // newMeter returns a meter that leaves the program room to copy overlayBytes of attached files.
@@ -45,7 +44,6 @@ func (m *meter) exceeded() string {
 	if memory+files > m.limits.Memory && threads <= int64(m.limits.Processes) {
 		memory, threads, err2 = processUsage(true)
 	}
-	m.peak = max(m.peak, memory+files)
 	over, mib := memory+files >= m.limits.Memory, float64(m.limits.Memory*10>>20)/10
 	switch err := cmp.Or(err1, err2); {
 	case err != nil:

@@ -54,8 +54,8 @@ type report struct {
 	NeedsTerminal bool  // killed for waiting on the terminal
 	Start         int64 // Unix nanoseconds
 	Took          time.Duration
-	Memory        int64 // peak resident bytes
-	HasGroup      bool  // the group still has members, so the supervisor expects opFinish
+	Usage         Usage
+	HasGroup      bool // the group still has members, so the supervisor expects opFinish
 }
 
 // noSubreaperEnv makes a supervisor on Linux behave as on other systems, for tests.

@@ -70,7 +70,7 @@ type Exit struct {
 	Stopped, TimedOut bool
 	Start             time.Time
 	Took              time.Duration // includes the wait for children, and excludes suspension
-	Memory            int64         // peak resident bytes; 0 if unknown
+	Usage                           // zero if unknown
 	Limit             string        // the sandbox limit that ended the program, or ""
 	// NeedsTerminal means that the program was killed for waiting on the terminal.
 	NeedsTerminal bool
@@ -212,7 +212,12 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		return Exit{Stopped: true, Start: time.Now()}, false, nil
 	}
 	s.closeWriters()
-	cancelStop := context.AfterFunc(ctx, func() { conn.send(order{Op: opStop, ID: call.id, Grace: c.Grace}) })
+	cancelStop := context.AfterFunc(ctx, func() {
+		if isLimitExceeded(ctx) {
+			conn.measure(call)
+		}
+		conn.send(order{Op: opStop, ID: call.id, Grace: c.Grace})
+	})
 	end, err := conn.await(call)
 	cancelStop()
 	switch {
@@ -224,8 +229,11 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		return exit, false, startError(errors.New(end.Error))
 	}
 	exit = Exit{
-		Code: end.Code, Signal: end.Signal, Stopped: end.Stopped, NeedsTerminal: end.NeedsTerminal, Memory: end.Memory,
+		Code: end.Code, Signal: end.Signal, Stopped: end.Stopped, NeedsTerminal: end.NeedsTerminal, Usage: end.Usage,
 		Start: time.Unix(0, end.Start), Took: max(0, end.Took-(r.clock.pausedTime()-paused)),
+	}
+	if u := call.measured.Load(); u != nil {
+		exit.Usage = exit.atLeast(*u)
 	}
 	isClosed = !s.hasWriters()
 	if c.KeepChildren && !exit.Stopped && !exit.NeedsTerminal {

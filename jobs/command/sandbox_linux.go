@@ -51,7 +51,14 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	p := exec.CommandContext(ctx, "/proc/self/exe", initArgument)
 	p.Args[0], p.Env, p.Stdout = "workmanager", []string{"GOMAXPROCS=2"}, &reply
 	p.ExtraFiles, p.SysProcAttr = []*os.File{c.Stdin, stdout, stderr}, namespaces()
-	p.Cancel, p.WaitDelay = func() error { return p.Process.Signal(syscall.SIGTERM) }, c.Grace
+	var measured Usage // Wait waits for Cancel
+	p.WaitDelay = c.Grace
+	p.Cancel = func() error {
+		if isLimitExceeded(ctx) {
+			measured = newProcessTree(listProcesses()).measureDescendants(p.Process.Pid)
+		}
+		return p.Process.Signal(syscall.SIGTERM)
+	}
 	orders, err := p.StdinPipe()
 	if err == nil {
 		err = p.Start()
@@ -77,7 +84,7 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	if len(r.Exit.Killed) > 0 && ctx.Err() != nil {     // see waitForChildren
 		r.Exit.Stopped = r.Exit.Stopped || c.WaitChildren || context.Cause(ctx) != errTimeout
 	}
-	r.Exit.Start, r.Exit.Took = began, time.Since(began)
+	r.Exit.Start, r.Exit.Took, r.Exit.Usage = began, time.Since(began), r.Exit.atLeast(measured)
 	return r.Exit, nil
 }
 

@@ -51,6 +51,7 @@ func Supervise() {
 	// inherit an ignored signal.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	s := &supervisor{reports: gob.NewEncoder(os.NewFile(runnerFD, "runner")), hasChild: make(chan struct{}, 1), programs: map[uint64]*program{}, groups: map[int]*program{}}
+	shrinkResidentSet()
 	go s.reap()
 	go s.inspect()
 	s.serve()
@@ -390,7 +391,7 @@ func (s *supervisor) reportExit(p *program, status syscall.WaitStatus, usage *sy
 	s.unreported = slices.DeleteFunc(s.unreported, func(other *program) bool { return other == p })
 	r := report{
 		ID: p.id, PID: p.pid, Code: max(status.ExitStatus(), 0), Signal: max(status.Signal(), 0), Stopped: p.isStopped, NeedsTerminal: p.needsTerminal,
-		Start: p.start.UnixNano(), Took: time.Since(p.start), Memory: int64(usage.Maxrss) * maxRSSUnit,
+		Start: p.start.UnixNano(), Took: time.Since(p.start), Usage: usageOf(usage),
 	}
 	r.HasGroup = (!p.keepsChildren || p.isStopped || p.needsTerminal) && groupExists(p.pid) || p.isExclusive && reapZombies()
 	if !r.HasGroup {

@@ -1,0 +1,55 @@
+package command
+
+import (
+	"sync"
+	"syscall"
+	"time"
+)
+
+// Usage is what a program used, together with the descendants that it waited for. After a timeout or an
+// exceeded limit, Usage on Linux also covers the descendants that were still running.
+type Usage struct {
+	CPU time.Duration // user and system time
+	// Memory is the peak resident bytes of the largest process. On Linux, Memory is at least the size of
+	// the process that started the program; see shrinkResidentSet.
+	Memory int64
+}
+
+func usageOf(r *syscall.Rusage) Usage {
+	return Usage{CPU: time.Duration(r.Utime.Nano() + r.Stime.Nano()), Memory: int64(r.Maxrss) * maxRSSUnit}
+}
+
+// plus returns the usage of two sets of processes together.
+func (u Usage) plus(other Usage) Usage { return Usage{u.CPU + other.CPU, max(u.Memory, other.Memory)} }
+
+// atLeast combines two incomplete measurements of the same processes.
+func (u Usage) atLeast(other Usage) Usage {
+	return Usage{max(u.CPU, other.CPU), max(u.Memory, other.Memory)}
+}
+
+// measureDescendants returns the usage so far of the running descendants of a process. A shell that is
+// stopped does not wait for its children, so wait4 would report only the shell.
+func (t processTree) measureDescendants(pid int) (sum Usage) {
+	for _, p := range t.descendants(pid) {
+		sum = sum.plus(measureProcess(p.pid))
+	}
+	return sum
+}
+
+// treeScanner reads the process table once for concurrent callers, such as jobs that time out together.
+type treeScanner struct {
+	mu        sync.Mutex // guards the rest
+	tree      processTree
+	scannedAt time.Time
+}
+
+func (s *treeScanner) scan() processTree {
+	requested := time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.scannedAt.Before(requested) {
+		s.scannedAt = time.Now()
+		s.tree = newProcessTree(listProcesses())
+	}
+	return s.tree
+}
