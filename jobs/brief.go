@@ -113,7 +113,7 @@ func (r *Row) ExtraBytes() int {
 	if b := r.Brief; b != nil {
 		n += len(b.Action) + len(b.Stderr) + len(b.Name)
 		for i := range b.Run.Tries {
-			n += len(b.Run.Tries[i].Error)
+			n += len(b.Run.Tries[i].Error) + len(b.Run.Tries[i].Host)
 		}
 	}
 	for _, c := range r.Small { // blobs sent inside the row

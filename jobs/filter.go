@@ -60,6 +60,7 @@ type Filter struct {
 	Until     time.Time
 
 	Newest bool // list the newest jobs first
+	Sort   Sort // if set, list only program jobs, and Newest only breaks ties
 	// Exhaustive lifts the limit on the number of rows scanned.
 	Exhaustive bool
 }

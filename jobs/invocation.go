@@ -28,6 +28,9 @@ type Invocation struct {
 	Slots  int    `json:"slots,omitempty"`
 	Launch Launch `json:"launch,omitzero"`
 
+	Host  string      `json:"host,omitempty"`  // the machine of the process
+	Hosts []HostSlots `json:"hosts,omitempty"` // the machines that have Slots
+
 	Total   int64 `json:"total"`             // inputs read so far
 	Growing bool  `json:"growing,omitempty"` // more inputs may follow
 	Done    int64 `json:"done"`
@@ -41,6 +44,12 @@ type Invocation struct {
 	LastAt    time.Time `json:"last_at"`
 	Ended     bool      `json:"ended,omitempty"`
 	Cancelled bool      `json:"cancelled,omitempty"`
+}
+
+// HostSlots is a machine on which a run executes jobs.
+type HostSlots struct {
+	Host  string `json:"host"`
+	Slots int    `json:"slots"`
 }
 
 // StartedJob is a job whose program was running at a heartbeat.
@@ -140,11 +149,23 @@ type LiveRun struct {
 	Workers     []string // the worker names of the invocations that execute jobs
 }
 
+// AddHosts adds the slots of more to all, which has each host once.
+func AddHosts(all []HostSlots, more ...HostSlots) []HostSlots {
+	for _, h := range more {
+		if i := slices.IndexFunc(all, func(other HostSlots) bool { return other.Host == h.Host }); i >= 0 {
+			all[i].Slots += h.Slots
+		} else {
+			all = append(all, h)
+		}
+	}
+	return all
+}
+
 // SumInvocations sums the invocations of a run. Invocations on the same host have different inputs.
 // Invocations on different hosts share jobs through --key, and are assumed to have the same inputs.
 func SumInvocations(all []Invocation, rows Totals) LiveRun {
 	r := LiveRun{Invocation: all[0], Rows: rows}
-	r.Total, r.Slots = -1, 0
+	r.Total, r.Slots, r.Hosts = -1, 0, nil
 	for _, v := range all {
 		var total, done, failed int64
 		for _, other := range all {
@@ -156,6 +177,7 @@ func SumInvocations(all []Invocation, rows Totals) LiveRun {
 			r.Total, r.Done, r.Failed = total, done, failed
 		}
 		r.Growing, r.Slots = r.Growing || v.Growing, r.Slots+v.Slots
+		r.Hosts = AddHosts(r.Hosts, v.Hosts...)
 		if v.Slots > 0 && !slices.Contains(r.Workers, v.Worker) {
 			r.Workers = append(r.Workers, v.Worker)
 		}

@@ -273,15 +273,6 @@ type Try struct {
 	Usage
 }
 
-// Usage is where an attempt ran and what the program used, as reported by the worker. A zero field is
-// unknown.
-type Usage struct {
-	CPUSeconds  float64 `json:"cpu_seconds,omitempty"`   // user and system time, with child processes
-	MaxRSSBytes int64   `json:"max_rss_bytes,omitempty"` // peak resident memory of the largest process
-	Host        string  `json:"host,omitempty"`
-	Slot        int     `json:"slot,omitempty"` // on Host, from 1
-}
-
 // Lease gives the job to a worker for ttl.
 func (t Task) Lease(worker string, now time.Time, ttl time.Duration) Task {
 	t.Phase, t.Worker, t.Since, t.Due, t.Done = Leased, worker, now, now.Add(ttl), 0
@@ -428,6 +419,7 @@ type TaskReport struct {
 	Final  bool    // do not retry
 	Stderr []byte  // the end of stderr; nil keeps the stored value
 	Timing *Timing // nil if unknown
+	Usage  Usage
 }
 
 // File is an open blob. The caller must close Body.

@@ -22,7 +22,10 @@ func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunCont
 	v := jobs.Invocation{
 		InvocationKey: jobs.InvocationKey{Owner: jobs.OwnerOf(ctx), Run: h.Run, ID: h.Invocation},
 		Kind:          h.Kind, Label: h.Label, Worker: h.Worker, Slots: h.Slots, Launch: jobs.Launch{Program: h.Program, Stdin: h.Stdin, Dir: h.Dir},
-		Total: h.Total, Growing: h.Growing, Done: h.Done, Failed: h.Failed, Ended: h.Ended,
+		Total: h.Total, Growing: h.Growing, Done: h.Done, Failed: h.Failed, Ended: h.Ended, Host: h.Host,
+	}
+	for _, host := range h.Hosts {
+		v.Hosts = append(v.Hosts, jobs.HostSlots(host))
 	}
 	for _, r := range h.Running {
 		id, err := jobs.ParseID(r.ID)

@@ -76,7 +76,13 @@ func (q *listRequest) read(p *params) error {
 	q.after, _ = p.get("after")
 	f, given := p.filter()
 	q.Order, _ = p.get("order")
-	if f.Newest = q.Order == "newest"; given || q.Order != "" {
+	if by, _ := p.get("sort"); by != "" {
+		var err error
+		if f.Sort, err = jobs.ParseSort(by); err != nil {
+			p.wrong.add(jobs.Invalid("query", "sort", "type_error.enum", "%v", err))
+		}
+	}
+	if f.Newest = q.Order == "newest"; given || q.Order != "" || f.Sort != "" {
 		q.filter = &f
 	}
 	return nil
@@ -91,6 +97,9 @@ func (s *Server) readPage(ctx context.Context, req listRequest) (api.JobList, er
 	list := api.JobList{Jobs: make([]api.Job, len(page.Jobs)), Cursor: page.Cursor, More: page.More, Apart: page.Apart}
 	for i, v := range page.Jobs {
 		list.Jobs[i] = wire.JobOf(v)
+	}
+	if req.filter != nil {
+		list.Sort = string(req.filter.Sort)
 	}
 	if req.filter == nil || req.after != "" || s.cfg.Browser == nil {
 		return list, nil

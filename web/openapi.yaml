@@ -348,6 +348,12 @@ paths:
         - {name: q, in: query, description: 'A name prefix, or at least 4 digits of an ID.', schema: {type: string, maxLength: 1024}}
         - {name: since, in: query, description: 'Only jobs submitted since this time: RFC 3339, a date, or a duration such as `2h` or `7d`.', schema: {type: string, maxLength: 1024}}
         - {name: order, in: query, description: Sort order., schema: {type: string, enum: [oldest, newest]}}
+        - name: sort
+          in: query
+          description: >-
+            List only program jobs, by their last finished attempt: figures largest first, hosts by name, jobs without
+            the value last. `order` breaks ties. Each page reads all matching jobs, so filter by run where possible.
+          schema: {type: string, enum: [time, cpu, memory, host]}
         - name: state
           in: query
           description: Only jobs in this state.
@@ -1117,6 +1123,7 @@ paths:
         counted but get no response. A line whose lease has ended gets its own error.
       parameters:
         - $ref: '#/components/parameters/Timing'
+        - $ref: '#/components/parameters/Usage'
       requestBody:
         required: true
         content:
@@ -1218,6 +1225,7 @@ paths:
         first.
       parameters:
         - $ref: '#/components/parameters/Timing'
+        - $ref: '#/components/parameters/Usage'
       requestBody:
         description: The output, at most 64 MiB unless the operator changed the limit.
         content:
@@ -1312,6 +1320,7 @@ paths:
         `curl -X DELETE --data-binary @stderr "http://127.0.0.1:5000/v1/leases/$LEASE?reason=exit+1"`
       parameters:
         - $ref: '#/components/parameters/Timing'
+        - $ref: '#/components/parameters/Usage'
         - name: reason
           in: query
           description: The error message; by default the last line of the body.
@@ -2456,6 +2465,14 @@ components:
         the program ran. A batch has one for each report, separated by commas. By default an attempt lasts from the lease to the report.
       schema: {type: string}
       example: 2500+1000000
+    Usage:
+      name: Workmanager-Usage
+      in: header
+      description: >-
+        `CPU+MEMORY+SLOT+HOST`: the program's CPU time in microseconds, its peak memory in bytes, its slot from 1, and a percent-encoded
+        host name of at most 100 bytes. Any part may be empty. A batch has one for each report, separated by commas; without `+HOST`, the previous host applies.
+      schema: {type: string}
+      example: 950000+52428800+1+h1
     Run:
       name: run
       in: query
@@ -3028,6 +3045,14 @@ components:
               worker: {type: string, minLength: 1}
               exit_code: {type: integer}
               error: {type: string, minLength: 1, description: Why the attempt failed.}
+              cpu_seconds: {type: number, minimum: 0}
+              max_rss_bytes: {type: integer, minimum: 0}
+              host: {type: string, minLength: 1}
+              slot: {type: integer, minimum: 1, description: 'Among the worker''s slots on the host, from 1.'}
+        seconds: {type: number, minimum: 0, description: Wall time of the last finished attempt.}
+        cpu_seconds: {type: number, minimum: 0, description: 'User and system time of that attempt, with the child processes that the program waited for. This and the next two fields are missing unless the worker reported them.'}
+        max_rss_bytes: {type: integer, minimum: 0, description: 'Peak resident memory of the largest process of that attempt. On Linux, a program smaller than about 20 MiB shows that much.'}
+        host: {type: string, minLength: 1, description: The machine of that attempt.}
     Checkpoints:
       type: object
       required: [checkpoints]
@@ -3095,6 +3120,7 @@ components:
         cursor: {type: string, description: Send as `after` to either node for the next page. The node that started the list serves every page.}
         more: {type: boolean, description: More pages follow.}
         apart: {type: string, minLength: 1, description: Why the peer's jobs may be missing; absent if the list is complete.}
+        sort: {type: string, enum: [time, cpu, memory, host], description: 'The order, if `sort` was given. An earlier release ignores the parameter.'}
     BatchLine:
       type: object
       description: |
@@ -3249,6 +3275,15 @@ components:
             done: {type: integer, description: 'Inputs that have a result.'}
             failed: {type: integer, description: 'Inputs that failed or were cancelled.'}
             slots: {type: integer, description: 'How many programs run at once.'}
+            host: {type: string, description: 'The machine of the `workmanager run` process.'}
+            hosts: {type: array, items: {$ref: '#/components/schemas/HostSlots'}, description: 'The machines that have the slots.'}
+    HostSlots:
+      type: object
+      description: A machine on which a run executes jobs.
+      required: [host, slots]
+      properties:
+        host: {type: string, maxLength: 100}
+        slots: {type: integer, minimum: 0}
     RunList:
       type: object
       description: Active runs, then the most recent.
@@ -3356,6 +3391,8 @@ components:
         label: {type: string, maxLength: 255, description: 'The label of its jobs.'}
         worker: {type: string, maxLength: 100, description: 'The name in its leases.'}
         slots: {type: integer, minimum: 0, description: Maximum number of concurrent programs.}
+        host: {type: string, maxLength: 100, description: 'The machine of the process.'}
+        hosts: {type: array, maxItems: 256, items: {$ref: '#/components/schemas/HostSlots'}, description: 'The machines that have the slots.'}
         program: {type: string, maxLength: 4096, description: 'The program as the user typed it.'}
         stdin: {type: string, enum: [file, line], description: 'The source of stdin, as in `Job`.'}
         dir: {type: string, maxLength: 4096, description: 'The directory of the run.'}

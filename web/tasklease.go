@@ -242,7 +242,7 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request, tasks Task
 	if err := s.acceptsUpload(r); err != nil {
 		return err
 	}
-	timings, err := wire.ParseTimings(r.Header.Get(api.HeaderTiming))
+	timings, usages, err := readMeasurements(r)
 	if err != nil {
 		return err
 	}
@@ -262,11 +262,21 @@ func (s *Server) completeTask(w http.ResponseWriter, r *http.Request, tasks Task
 	if err := s.recheck(r); err != nil {
 		return err
 	}
-	out, err := s.reportTask(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: blob, Type: outputType(r), Timing: timings.At(0)})
+	out, err := s.reportTask(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: blob, Type: outputType(r), Timing: timings.At(0), Usage: usages.At(0)})
 	if err != nil {
 		return refuse(err)
 	}
 	return s.replyTask(w, r, out, nil)
+}
+
+// readMeasurements returns the optional timings and usages of the reports in a request.
+func readMeasurements(r *http.Request) (wire.Timings, wire.Usages, error) {
+	timings, err := wire.ParseTimings(r.Header.Get(api.HeaderTiming))
+	if err != nil {
+		return nil, nil, err
+	}
+	usages, err := wire.ParseUsages(r.Header.Get(api.HeaderUsage))
+	return timings, usages, err
 }
 
 const maxMediaBytes = 255
@@ -353,7 +363,7 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request, _ Tasks) error 
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
-	timings, err := wire.ParseTimings(r.Header.Get(api.HeaderTiming))
+	timings, usages, err := readMeasurements(r)
 	if err != nil {
 		return err
 	}
@@ -361,7 +371,7 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request, _ Tasks) error 
 	if err != nil {
 		return err
 	}
-	report := jobs.TaskReport{Ticket: r.PathValue("lease"), Back: back, Final: final, Stderr: tail, Timing: timings.At(0)}
+	report := jobs.TaskReport{Ticket: r.PathValue("lease"), Back: back, Final: final, Stderr: tail, Timing: timings.At(0), Usage: usages.At(0)}
 	if report.Error = reason; !back && strings.TrimSpace(reason) == "" {
 		report.Error = lastLine(tail)
 	}

@@ -9,7 +9,6 @@ import (
 	"workmanager/jobs"
 	"workmanager/web/api"
 	"workmanager/web/upload"
-	"workmanager/web/wire"
 )
 
 // A task is a program job. A ticket is the string that identifies a lease in a worker's requests.
@@ -50,7 +49,7 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 	if err := checkLinesBody(r); err != nil {
 		return err
 	}
-	timings, err := wire.ParseTimings(r.Header.Get(api.HeaderTiming))
+	timings, usages, err := readMeasurements(r)
 	if err != nil {
 		return err
 	}
@@ -79,7 +78,7 @@ func (s *Server) reportTasks(w http.ResponseWriter, r *http.Request, tasks Tasks
 		}
 		l := reportLine{line: line}
 		l.err = s.readReport(r, text, &l)
-		l.Timing = timings.At(len(parsed))
+		l.Timing, l.Usage = timings.At(len(parsed)), usages.At(len(parsed))
 		parsed = append(parsed, l)
 	}
 	if err := lines.Err(); err != nil {

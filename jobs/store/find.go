@@ -24,8 +24,8 @@ const (
 	cursorNewest = 'N'
 )
 
-// Find is List for a query with a filter, ordered by age. StateQueued includes leased jobs, and
-// StateLeased matches only program jobs.
+// Find is List for a query with a filter, ordered by age or by the filter's Sort. StateQueued includes
+// leased jobs, and StateLeased matches only program jobs.
 func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, next string, more bool, err error) {
 	type match struct {
 		at, n int64
@@ -36,6 +36,9 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 		if sel.started, err = s.started(ctx); err != nil {
 			return nil, "", false, err
 		}
+	}
+	if sel.Sort != "" {
+		return s.findSorted(ctx, sel, q)
 	}
 	kind, last, sign, compare, order := byte(cursorOldest), match{}, 1, ">", "at, n"
 	if sel.Newest {
@@ -79,13 +82,19 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 			ns = append(ns, m.n)
 		}
 	}
+	page, err = s.rowsByNumber(ctx, ns)
+	return page, cursor(kind, last.at, last.n), more, s.readError("list jobs", err)
+}
+
+// rowsByNumber returns the rows with the given numbers, in that order.
+func (s *Browser) rowsByNumber(ctx context.Context, ns []int64) (page []jobs.Row, err error) {
 	list, _ := json.Marshal(ns) // numbers never fail
 	err = s.eachRow(ctx, "SELECT "+leanColumns+" FROM (SELECT key AS place, value AS wanted FROM json_each(?)) CROSS JOIN jobs ON n = wanted ORDER BY place", func(from scanner) error {
 		r, err := scanRow(from)
 		page = append(page, r.wire())
 		return err
 	}, string(list))
-	return page, cursor(kind, last.at, last.n), more, s.readError("list jobs", err)
+	return page, err
 }
 
 // Totals counts the jobs that match a filter. Leased hash jobs count as queued. t.AtLeast marks a lower bound.

@@ -92,7 +92,7 @@ func TestFind_matchesFullScanForRandomFilters(t *testing.T) {
 			f.Since = all[rng.IntN(len(all))].CreatedAt
 		}
 		state := []jobs.State{"", jobs.StateQueued, jobs.StateFailed, jobs.StateCancelled, jobs.StateCompleted}[rng.IntN(5)]
-		var want, got []string
+		var want, got, wantSorted []string
 		var totals jobs.Totals
 		for _, j := range all {
 			task := tasks[j.ID]
@@ -105,22 +105,33 @@ func TestFind_matchesFullScanForRandomFilters(t *testing.T) {
 				totals.Lease(1)
 			}
 			if state == "" || jobs.StateOf(j.Rank, false) == state {
-				want = append(want, j.ID.String())
+				if want = append(want, j.ID.String()); j.Kind != "" {
+					wantSorted = append(wantSorted, j.ID.String())
+				}
 			}
 		}
-		for q, more := (jobs.ListQuery{State: state, Limit: 17, Filter: &f}), true; more; {
-			var page []jobs.Row
-			if page, q.After, more, err = s.Find(ctx, q); err != nil {
-				t.Fatalf("%+v: %v", f, err)
+		list := func(f jobs.Filter) (ids []string) {
+			for q, more := (jobs.ListQuery{State: state, Limit: 17, Filter: &f}), true; more; {
+				var page []jobs.Row
+				if page, q.After, more, err = s.Find(ctx, q); err != nil {
+					t.Fatalf("%+v: %v", f, err)
+				}
+				for _, r := range page {
+					ids = append(ids, r.Job.ID.String())
+				}
 			}
-			for _, r := range page {
-				got = append(got, r.Job.ID.String())
+			if f.Newest {
+				slices.Reverse(ids)
+			}
+			return ids
+		}
+		if sorted := f; rng.IntN(3) == 0 { // no job has an attempt, so all keys are equal
+			sorted.Sort = []jobs.Sort{jobs.SortMemory, jobs.SortHost}[rng.IntN(2)]
+			if got := list(sorted); !slices.Equal(got, wantSorted) {
+				t.Fatalf("%q %+v: got %.8s, want %.8s", state, sorted, got, wantSorted)
 			}
 		}
-		if f.Newest {
-			slices.Reverse(got)
-		}
-		if state == jobs.StateCompleted { // completed jobs may be in completion order
+		if got = list(f); state == jobs.StateCompleted { // completed jobs may be in completion order
 			slices.Sort(got)
 			slices.Sort(want)
 		}

@@ -261,6 +261,22 @@ func TestTask_failsAfterMaxExpiredLeases(t *testing.T) {
 	}
 }
 
+func TestTask_reportAfterExpiryReplacesTheLostAttempt(t *testing.T) {
+	k := newTaskStore(t)
+	for i, report := range []jobs.TaskReport{{Output: jobs.Delivered(jobs.EmptyContent)}, {Error: "exit 1", Final: true}} {
+		k.submit(byte(i+1), nil)
+		report.Ticket, report.Usage = k.lease("w").Ticket, jobs.Usage{Host: "h1"}
+		k.now = k.now.Add(time.Hour)
+		if err := k.expire(); err != nil {
+			t.Fatal(err)
+		}
+		out, err := storetest.Report(t.Context(), k.Store, report)
+		if try := out.Task.LastTry(); err != nil || len(out.Task.Tries) != 1 || try.Worker != "w" || try.Host != "h1" || try.Secs > 3601 {
+			t.Errorf("got %+v, %v", out.Task, err)
+		}
+	}
+}
+
 func TestTask_releasedLeaseCannotBeRenewed(t *testing.T) {
 	for name, giveBack := range map[string]func(k *taskStore, ticket string) (jobs.Outcome, error){
 		"released": func(k *taskStore, ticket string) (jobs.Outcome, error) {

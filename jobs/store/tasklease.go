@@ -202,8 +202,8 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 		if r.Back {
 			l.task.Task = l.task.Task.HandBack()
 		} else {
-			timed, end := l.task.Timed(r.Timing, w.s.LeaseTime())
-			l.task.Task = timed.Fail(end, r.Error, r.Final)
+			timed, end := l.task.Revive().Timed(r.Timing, w.s.LeaseTime())
+			l.task.Task = timed.Fail(end, r.Error, r.Final).WithUsage(r.Usage)
 		}
 		return w.endAttempt(&l.task, l.row, r.Error, now)
 	}
@@ -223,8 +223,8 @@ func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs
 		return jobs.Outcome{}, err
 	}
 	if l.current {
-		timed, end := l.task.Timed(r.Timing, w.s.LeaseTime())
-		l.task.Task = timed.Complete(end, c, r.Type)
+		timed, end := l.task.Revive().Timed(r.Timing, w.s.LeaseTime())
+		l.task.Task = timed.Complete(end, c, r.Type).WithUsage(r.Usage)
 		w.recordDuration(l.job.Kind, end.Sub(timed.Since).Seconds())
 	} else { // the lease has ended, but the output still counts
 		l.task.Task = l.task.CompleteLate(c, r.Type)

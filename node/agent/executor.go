@@ -7,12 +7,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/web/client"
 )
 
 // Spec describes one attempt.
@@ -34,6 +37,8 @@ type Result struct {
 	Stderr   []byte
 	Start    time.Time
 	Duration time.Duration
+	// Usage has the figures of the program. The owner of the slot adds Host and Slot.
+	Usage jobs.Usage
 	// Code is the exit code, and Signal the fatal signal or 0.
 	Code     int
 	Signal   syscall.Signal
@@ -66,6 +71,20 @@ func (r *Result) Warning() string {
 	return ""
 }
 
+// Describe attaches the program's timing and usage to the next report on l. r may be nil.
+func (r *Result) Describe(l *client.Lease) {
+	if r != nil {
+		l.SetTiming(r.Start, r.Duration)
+		l.SetUsage(r.Usage)
+	}
+}
+
+// Hostname returns the name of this machine for jobs.Usage, or "" if it has none.
+var Hostname = sync.OnceValue(func() string {
+	name, _ := os.Hostname()
+	return jobs.CleanHost(name)
+})
+
 // Close releases the output. r may be nil.
 func (r *Result) Close() {
 	if r != nil && r.Output != nil {
@@ -87,6 +106,7 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 	r := &Result{
 		Output: got.Output, Stderr: got.Stderr, Start: cmp.Or(exit.Start, start), Duration: exit.Took, Code: exit.Code, Signal: exit.Signal, TimedOut: exit.TimedOut,
 		Killed: exit.Killed, HasSurvivor: exit.HasSurvivor, Changed: exit.Changed,
+		Usage: jobs.Usage{CPUSeconds: float64(exit.CPU.Microseconds()) / 1e6, MaxRSSBytes: exit.Memory},
 	}
 	var reason string
 	switch {

@@ -48,7 +48,10 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 			err = fmt.Errorf("%w: %w", ErrRelease, err)
 		}
 		elapsed := time.Since(start)
-		job.Lease.SetTiming(start, elapsed) // in case no program was started
+		if result == nil { // no program was started
+			result = &Result{Start: start, Duration: elapsed}
+		}
+		result.Usage.Host, result.Usage.Slot = Hostname(), t.number
 		w.scheduler.free(t, elapsed, err == nil && result.Output.Size() <= maxBatchedOutput)
 		return result, err
 	}, onNoRoom)
@@ -179,8 +182,7 @@ func (w *programWorker) findProgram(kind Kind, job *client.Leased, dir string) (
 	}
 	path, err := exec.LookPath(job.Program)
 	if err != nil {
-		host, _ := os.Hostname() // "" if it has none
-		return "", fmt.Errorf("there is no program %s on the PATH of worker %s (%s): install it there, or attach it to the job", job.Program, w.name, host)
+		return "", fmt.Errorf("there is no program %s on the PATH of worker %s (%s): install it there, or attach it to the job", job.Program, w.name, Hostname())
 	}
 	return filepath.Abs(path)
 }

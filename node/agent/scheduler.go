@@ -44,6 +44,7 @@ type scheduler struct {
 	cores  int        // in use
 	memory int64
 	idle   []*slot   // the last is reused first, so that few slots need a supervisor and files
+	isBusy []bool    // by ticket.number, from 1 at index 0
 	queue  []*ticket // leased jobs without a slot
 	held   int       // leased jobs that have not been reported
 
@@ -71,6 +72,7 @@ type ticket struct {
 	wasLost bool
 	granted chan struct{} // closed when slot is set
 	slot    *slot
+	number  int // of the slot, from 1: the lowest that was free
 }
 
 func newScheduler(has client.Needs, kinds int, newSlot func() *slot) *scheduler {
@@ -153,6 +155,10 @@ func (s *scheduler) dispatch() {
 		} else {
 			t.slot = s.newSlot()
 		}
+		if t.number = slices.Index(s.isBusy, false) + 1; t.number == 0 {
+			s.isBusy, t.number = append(s.isBusy, false), len(s.isBusy)+1
+		}
+		s.isBusy[t.number-1] = true
 		close(t.granted)
 	}
 	if s.nextRequest().jobs > 0 {
@@ -198,7 +204,7 @@ func (s *scheduler) acquire(ctx, leasing context.Context, t *ticket) (*slot, err
 }
 
 func (s *scheduler) putBack(t *ticket) {
-	t.slot.usedAt = time.Now()
+	t.slot.usedAt, s.isBusy[t.number-1] = time.Now(), false
 	s.cores, s.memory, s.idle = s.cores-t.cores, s.memory-t.memory, append(s.idle, t.slot)
 }
 

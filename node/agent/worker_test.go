@@ -85,6 +85,10 @@ func runTask(t *testing.T, c *client.Client, task client.Task) (output, stderr, 
 	if v.Rank != jobs.Completed {
 		reason = v.Err
 	}
+	hasRun := reason == "" || strings.HasPrefix(reason, "exit ") || strings.HasPrefix(reason, timeoutReason)
+	if try := v.Task.LastTry(); try.Host != Hostname() || try.Slot < 1 || try.Slot > 2 || hasRun && try.MaxRSSBytes == 0 {
+		t.Errorf("the usage of %+v is incomplete", try)
+	}
 	return out.String(), log.String(), reason
 }
 

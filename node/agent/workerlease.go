@@ -38,7 +38,7 @@ func (l workerLease) Release(ctx context.Context) error {
 }
 
 func (l workerLease) Complete(ctx context.Context, r *Result) error {
-	l.lease.SetTiming(r.Start, r.Duration)
+	r.Describe(l.lease)
 	stderr := appendLostFiles(appendWarning(r.Stderr, r), r.Changed)
 	send := func() error {
 		return l.lease.Complete(ctx, func() (io.ReadCloser, int64, error) {
@@ -52,9 +52,7 @@ func (l workerLease) Complete(ctx context.Context, r *Result) error {
 }
 
 func (l workerLease) Fail(ctx context.Context, r *Result, reason error) error {
-	if r != nil {
-		l.lease.SetTiming(r.Start, r.Duration)
-	}
+	r.Describe(l.lease)
 	report := client.OwnReport{Err: reason}
 	if f, ok := errors.AsType[*Failure](reason); ok {
 		f.Stderr = appendWarning(f.Stderr, r)

@@ -103,7 +103,11 @@ func (b *Browser) withLiveRuns(ctx context.Context, groups []store.Group, live [
 func activeRun(g *store.Group, live []jobs.LiveRun) *api.ActiveRun {
 	for i := range live {
 		if r := &live[i]; isRun(r, g) {
-			return &api.ActiveRun{Total: r.Total, Growing: r.Growing, Done: r.Done, Failed: r.Failed, Slots: r.Slots}
+			active := &api.ActiveRun{Total: r.Total, Growing: r.Growing, Done: r.Done, Failed: r.Failed, Slots: r.Slots, Host: r.Host}
+			for _, h := range r.Hosts {
+				active.Hosts = append(active.Hosts, api.HostSlots(h))
+			}
+			return active
 		}
 	}
 	return nil

@@ -138,6 +138,9 @@ func nodeArg(c *cli.Context) string {
 func attemptLines(tries []jobs.Try) (lines []string) {
 	for i, try := range tries {
 		lines = append(lines, fmt.Sprintf("%d  %s  %s  %s  %s", i+1, clockTime(try.At, time.TimeOnly), display.Duration(display.Seconds(try.Secs)), cmp.Or(try.Worker, "?"), display.Fit(cmp.Or(try.Error, "ok"), 60)))
+		if usage := describeUsage(try.Usage); usage != "" {
+			lines = append(lines, "   "+usage)
+		}
 	}
 	return lines
 }

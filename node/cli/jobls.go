@@ -28,10 +28,15 @@ const (
 func (p *program) listCommand() *cli.Command {
 	return &cli.Command{
 		Name: "ls", Usage: "list jobs, newest first on a terminal and oldest first otherwise",
-		Description: "-o wide adds the ID, owner and worker, and does not truncate columns.",
+		Description: "-o wide adds the ID, owner and worker, and does not truncate columns.\n\n" +
+			"--sort shows the wall time, CPU time, peak memory and host of each job's last finished attempt.\n" +
+			"CPU time includes the child processes that the program waited for. Peak memory is measured for the\n" +
+			"largest process; on Linux, a program smaller than about 20 MiB shows that much.\n\n" +
+			"  workmanager job ls --sort memory --limit 5",
 		Flags: append(filterFlags(),
 			filterFlag("by", "group failed jobs by `error`"),
 			&cli.StringFlag{Name: "state", Usage: "list only jobs in `STATE`: queued, leased, completed, failed, cancelled", DefaultText: "any"},
+			sortFlag(),
 			&cli.IntFlag{Name: "limit", Usage: "list at most `N` jobs", Value: 50},
 			&cli.StringFlag{Name: "after", Usage: "start after `CURSOR`, as printed by -o json"},
 			nodeFlag(), listFlag(formatWide)),
@@ -49,12 +54,16 @@ func (p *program) jobList(c *cli.Context) error {
 	if s.Limit < 1 {
 		return usagef("--limit must be at least 1: %d given", s.Limit)
 	}
+	if s.Sort, err = parseSort(c); err != nil {
+		return err
+	}
+	given = given || s.Sort != ""
 	cl, done := p.clientOrPrivate(c) // may fall back to the local node that "run" starts
 	defer done()
 	if c.IsSet("by") {
 		return p.listByError(c, cl, s)
 	}
-	s.Newest = screen.IsTerminal(p.stdout) && (f == formatTable || f == formatWide) && s.After == ""
+	s.Newest = screen.IsTerminal(p.stdout) && (f == formatTable || f == formatWide) && s.After == "" && s.Sort == ""
 	all, totals, err := collectJobs(c, cl, s, given || s.Newest)
 	if errors.Is(err, client.ErrOldNode) && !given {
 		p.say("listing oldest first: the node runs an earlier release")
@@ -63,6 +72,8 @@ func (p *program) jobList(c *cli.Context) error {
 	}
 	switch {
 	case err != nil:
+	case s.Sort != "" && (f == formatTable || f == formatWide):
+		err = p.printUsageTable(all.Jobs, f == formatWide)
 	case f == formatWide || s.Newest && slices.ContainsFunc(all.Jobs, func(v jobs.View) bool { return v.Kind != "" }):
 		// Only program jobs have a Kind, the name by which workers ask for jobs.
 		err = p.printJobsByName(all.Jobs, openJobDetails(c.Context, cl, all.Jobs), f == formatWide)

@@ -34,7 +34,7 @@ func (p *program) programCommand() *cli.Command {
 				Flags: []cli.Flag{
 					&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "also upload `FILE`, under the same relative path; may be repeated"},
 					&cli.IntFlag{Name: "cores", Usage: "reserve `N` cores for each job", Value: 1},
-					&cli.GenericFlag{Name: "memory", Usage: "reserve `SIZE` of memory for each job, which is also its limit", Value: &size{}, DefaultText: "in proportion to --cores"},
+					&cli.GenericFlag{Name: "memory", Usage: "reserve `SIZE` of memory for each job, which is also its limit; 'workmanager job ls --sort memory' shows what earlier jobs used", Value: &size{}, DefaultText: "in proportion to --cores"},
 					&cli.DurationFlag{Name: "job-timeout", Usage: "stop an attempt after `DURATION`; 0 disables the timeout", DefaultText: "none"},
 					&cli.DurationFlag{Name: "expect", Usage: "estimated `DURATION` of a job, used to size the fleet until a job has finished", DefaultText: jobs.DefaultExpect.String()},
 					nodeFlag(), documentFlag(),

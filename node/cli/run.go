@@ -97,7 +97,7 @@ func (p *program) runCommand() *cli.Command {
 			&cli.StringFlag{Name: "kind", Usage: "`NAME` of the kind of the jobs", DefaultText: "the program's name"},
 			&cli.IntFlag{Name: "priority", Usage: "`N` from 0 to 9: higher goes first"},
 			&cli.IntFlag{Name: "cores", Usage: "each program needs `N` cores", Value: 1},
-			&cli.GenericFlag{Name: "memory", Usage: "each program needs `SIZE` of memory", Value: &size{}, DefaultText: "unknown"},
+			&cli.GenericFlag{Name: "memory", Usage: "each program needs `SIZE` of memory; 'workmanager job ls --sort memory' shows what earlier jobs used", Value: &size{}, DefaultText: "unknown"},
 			&cli.GenericFlag{Name: "with", Value: &fileNames{}, Usage: "the jobs need `FILE`, or a directory: hosts and workers get a copy, and all jobs run again if it changes; may be repeated", Category: groupElsewhere},
 			&cli.StringSliceFlag{Name: "env", Usage: "pass the variable `NAME` to hosts and workers; may be repeated", Category: groupElsewhere},
 			&cli.BoolFlag{Name: "elsewhere", Usage: "run nothing on this machine; without a command, --kind selects the workers", DisableDefaultText: true, Category: groupElsewhere},

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -74,6 +75,7 @@ func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) 
 	case ctx.Err() != nil && err != nil:
 		err = context.Cause(ctx)
 	case errors.Is(err, command.ErrTooLarge):
+		result.Duration = time.Since(result.Start) // the host has sent no outcome
 		err = agent.NewFailure(err.Error(), result, err)
 	case response.err != nil:
 		// A stream also breaks alone, if the host cannot read a file that it has begun to return.
@@ -135,6 +137,9 @@ func (h *Host) exchange(ctx context.Context, req *Request, response *responseRea
 	result.Duration = min(max(o.Duration, 0), time.Since(result.Start))
 	result.Start = time.Now().Add(-result.Duration) // by this machine's clock
 	result.Code, result.Signal, result.TimedOut, result.HasSurvivor = o.Code, o.Signal, o.TimedOut, o.HasSurvivor
+	if u := o.Usage; u.CPUSeconds >= 0 && u.CPUSeconds < math.MaxInt32 && u.MaxRSSBytes >= 0 {
+		result.Usage.CPUSeconds, result.Usage.MaxRSSBytes = u.CPUSeconds, u.MaxRSSBytes
+	}
 	result.Killed, result.Changed = clipNames(o.Killed), clipNames(o.Left)
 	if !o.HasFiles {
 		return nil

@@ -95,6 +95,7 @@ type outcome struct {
 
 	Failure     string // why the program failed
 	Duration    time.Duration
+	Usage       jobs.Usage
 	Code        int
 	Signal      syscall.Signal
 	TimedOut    bool

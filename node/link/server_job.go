@@ -174,7 +174,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		Timeout: j.Timeout, MaxOutput: math.MaxInt64,
 	})
 	r.Close() // the output was streamed
-	o := outcome{Duration: r.Duration, Code: r.Code, Signal: r.Signal, TimedOut: r.TimedOut, Killed: r.Killed[:min(len(r.Killed), maxLeft)], HasSurvivor: r.HasSurvivor}
+	o := outcome{Duration: r.Duration, Usage: r.Usage, Code: r.Code, Signal: r.Signal, TimedOut: r.TimedOut, Killed: r.Killed[:min(len(r.Killed), maxLeft)], HasSurvivor: r.HasSurvivor}
 	if errors.Is(err, command.ErrSupervisorGone) { // all programs were killed, as if the host had died
 		fmt.Fprintln(os.Stderr, err)
 		s.conn.close(err)

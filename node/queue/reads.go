@@ -128,7 +128,7 @@ func (q *Queue) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, erro
 			return jobs.List{}, nil
 		}
 	}
-	if query.State == jobs.StateLeased && (query.Filter == nil || query.Filter.Plain()) {
+	if query.State == jobs.StateLeased && (query.Filter == nil || query.Filter.Plain() && query.Filter.Sort == "") {
 		return q.leased(ctx, query)
 	}
 	page, next, more, err := q.store.List(ctx, q.node, query)

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/web/client"
 )
 
@@ -26,6 +28,7 @@ func echoJobs(ctx context.Context, c *client.Client) {
 			data, err = io.ReadAll(input)
 			err = errors.Join(err, input.Close())
 		}
+		job.Lease.SetUsage(jobs.Usage{MaxRSSBytes: int64(bytes.Count(data, []byte("1")))})
 		if err != nil || string(data) == "7\n" {
 			_ = job.Lease.Fail(ctx, client.Final(errors.New("unlucky"))) // likewise
 		} else {
@@ -55,7 +58,10 @@ func TestShared_submitsFollowsAndResumesInBatches(t *testing.T) {
 		for _, messages := range [][]string{{"saw 300\n", "FAILED 7: "}, {"!saw", "FAILED 7: "}} {
 			m.requests.Store(0)
 			began := time.Now()
-			m.run(t, 1, Config{Inputs: numbers(total), Shared: true, Elsewhere: true, Kind: "echo"})
+			sum := m.run(t, 1, Config{Inputs: numbers(total), Shared: true, Elsewhere: true, Kind: "echo"})
+			if sum.Before == 0 && (sum.Largest.Input != "111" || sum.Slowest.Seconds == 0) {
+				t.Errorf("the workers' attempts give %+v", sum)
+			}
 			m.expect(t, want.String(), messages...)
 			if n, polls := m.requests.Load(), pollsPerSecond*time.Since(began).Seconds(); n > total/2+int64(polls) {
 				t.Errorf("%d requests for %d jobs", n, total)

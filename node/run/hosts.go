@@ -138,7 +138,7 @@ func (h *hostPool) resize() {
 	defer h.mu.Unlock()
 	n := h.pool.size()
 	h.inFlight.setSlots(n + 1) // two jobs can wait, so that two allocations can be pending
-	h.Observer.Planned(n, h.monitor.setSlots(n))
+	h.Observer.Planned(n, h.monitor.setSlots(n, h.pool.hostSlots()))
 }
 
 // errMoved is the error of an attempt that another slot repeats without using a retry.

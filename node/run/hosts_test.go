@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/link"
 	"workmanager/node/run/input"
@@ -84,6 +85,12 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		writeFile(t, "b", large)
 		m.runOnHosts(t, 0, Config{Inputs: abc}, `cat; echo warning >&2`, "2/"+sh)
 		m.expect(t, "a\n"+large+"c\n", "warning\n")
+	})
+	m.test(t, "a host reports the usage", func(t *testing.T) {
+		sum := m.runOnHosts(t, 1, Config{Inputs: lines("1", "96")}, largeIf96, sh)
+		for host := range sum.Hosts {
+			m.expectLargest(t, sum, jobs.CleanHost(host))
+		}
 	})
 	m.test(t, "a host gets the named variables and no token", func(t *testing.T) {
 		t.Setenv("WORKMANAGER_TOKEN", "secret")

@@ -59,7 +59,7 @@ func (x *Execution) LogEntry() joblog.Entry {
 type execution struct {
 	Execution
 	stderr logSpool
-	result *agent.Result // may be nil after an error
+	result *agent.Result
 	err    error
 
 	elapsed            time.Duration // includes transfers
@@ -102,6 +102,10 @@ func (e *engine) executeInSlot(ctx context.Context, j *job, x *execution) {
 			x.result.Close()
 		}
 	}
+	if x.result == nil { // no program was started
+		x.result = &agent.Result{Start: x.Start}
+	}
+	x.result.Usage.Host, x.result.Usage.Slot = j.slot.hostname(), j.slot.index+1
 	x.describeResult()
 	if e.hosts != nil && (x.err == nil || ctx.Err() == nil) {
 		e.hosts.judge(j, x)
@@ -127,19 +131,20 @@ func (x *execution) describeResult() {
 	if x.stderr.spool.Size() > 0 {
 		x.Stderr = x.stderr.reader(x.result)
 	}
-	if r := x.result; r != nil {
-		x.Start, x.Duration, x.Code, x.Signal, x.TimedOut = r.Start, r.Duration, r.Code, r.Signal, r.TimedOut
-		if r.Output != nil {
-			x.StdoutSize = r.Output.Size()
-			x.Stdout = io.NewSectionReader(r.Output, 0, x.StdoutSize)
-		}
+	r := x.result
+	x.Start, x.Duration, x.Code, x.Signal, x.TimedOut = r.Start, r.Duration, r.Code, r.Signal, r.TimedOut
+	if r.Output != nil {
+		x.StdoutSize = r.Output.Size()
+		x.Stdout = io.NewSectionReader(r.Output, 0, x.StdoutSize)
 	}
 }
 
 // printAttempt passes an attempt to the sink before another program can start in the slot, so a single
 // slot prints in the order of the inputs. isLast is set if no retry follows.
 func (e *engine) printAttempt(j *job, x *execution, isLast bool) error {
-	j.isReported = isLast
+	if j.isReported = isLast; isLast {
+		e.recordPeaks(j, x.Duration.Seconds(), x.result.Usage)
+	}
 	if e.Frontend == nil {
 		e.logAttempt(j, &x.stderr, x.result, x.err)
 	}
@@ -159,6 +164,9 @@ func (e *engine) printAttempt(j *job, x *execution, isLast bool) error {
 
 // reportWithoutAttempt passes on the end of a job whose last attempt this process did not start.
 func (e *engine) reportWithoutAttempt(j *job) {
+	if try := j.status.Task.LastTry(); !j.isReported && j.status.Ended() {
+		e.recordPeaks(j, try.Secs, try.Usage)
+	}
 	if j.isReported || j.wasDoneBefore && j.err == nil || e.Detach {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/agent"
 	"workmanager/web/api"
 )
 
@@ -63,12 +64,17 @@ type runningJob struct {
 }
 
 func newMonitor(e *engine) *monitor {
-	return &monitor{
+	m := &monitor{
 		queue: e.queue, stop: e.stop, isRemote: e.Node != "", sending: make(chan struct{}, 1), started: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{},
 		beat: api.RunHeartbeat{
 			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Label: clipName(e.Label), Worker: e.Worker, Slots: e.slotCount(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
+			Host: agent.Hostname(),
 		},
 	}
+	if m.beat.Slots > 0 {
+		m.beat.Hosts = e.pool.hostSlots()
+	}
+	return m
 }
 
 func (m *monitor) update(change func()) {
@@ -83,9 +89,10 @@ func (m *monitor) setTotal(total int) {
 	m.update(func() { m.beat.Total, m.beat.Growing = int64(total), false })
 }
 
-// setSlots records the number of slots, and returns the number of inputs, or -1 if more may follow.
-func (m *monitor) setSlots(n int) (total int) {
+// setSlots records the number of slots and their machines, and returns the number of inputs, or -1 if more may follow.
+func (m *monitor) setSlots(n int, hosts []api.HostSlots) (total int) {
 	m.update(func() {
+		m.beat.Hosts = hosts
 		if m.beat.Slots, total = n, int(m.beat.Total); m.beat.Growing {
 			total = -1
 		}

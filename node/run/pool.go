@@ -7,7 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"workmanager/jobs"
+	"workmanager/node/agent"
 	"workmanager/node/link"
+	"workmanager/web/api"
 )
 
 // A slot is room for one program, and a host is another machine reached by ssh or in a Slurm allocation.
@@ -48,6 +51,14 @@ type machine struct {
 	// depth is the number of jobs that may be granted per slot. Jobs beyond the first wait on the host.
 	depth           int
 	mean, roundTrip time.Duration
+}
+
+// hostname returns the name under which attempts are recorded.
+func (m *machine) hostname() string {
+	if m.host == nil {
+		return agent.Hostname()
+	}
+	return m.name
 }
 
 // slot is room for one program.
@@ -133,6 +144,16 @@ func (p *pool) size() (n int) {
 		n += len(m.slots)
 	}
 	return n
+}
+
+// hostSlots returns the slots of the first api.MaxRunHosts machines, for a heartbeat.
+func (p *pool) hostSlots() (all []api.HostSlots) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, m := range p.machines[:min(len(p.machines), api.MaxRunHosts)] {
+		all = append(all, api.HostSlots{Host: jobs.CleanHost(m.hostname()), Slots: len(m.slots)})
+	}
+	return all
 }
 
 // request queues a claim. The caller receives from w.granted, or calls cancel.

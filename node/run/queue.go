@@ -78,8 +78,9 @@ type nodeQueue struct {
 	singles chan struct{}            // a semaphore for the requests that replace a batch
 
 	// Only Heartbeat uses these fields, and is not called concurrently.
-	isOldNode bool
-	cancelled int64
+	isOldNode  bool
+	omitsHosts bool // the node refuses a heartbeat with hosts, as an earlier release does
+	cancelled  int64
 }
 
 // newNodeQueue returns the queue of e. Batches of submissions use ctx, and batches of reports use
@@ -213,7 +214,7 @@ func (q *nodeQueue) Explain(ctx context.Context, id jobs.ID) (string, error) {
 func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control api.RunControl, cancelled []jobs.ID, err error) {
 	filter := api.JobFilter{Run: h.Run, State: string(jobs.StateCancelled)}
 	if !q.isOldNode {
-		control, err = q.client.Heartbeat(ctx, h)
+		control, err = q.sendHeartbeat(ctx, h)
 		q.isOldNode = errors.Is(err, client.ErrOldNode)
 	}
 	if q.isOldNode {
@@ -230,6 +231,17 @@ func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control 
 	return control, cancelled, err
 }
 
+func (q *nodeQueue) sendHeartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
+	if !q.omitsHosts {
+		control, err := q.client.Heartbeat(ctx, h)
+		if q.omitsHosts = jobs.CodeOf(err) == jobs.CodeInvalid; !q.omitsHosts {
+			return control, err
+		}
+	}
+	h.Host, h.Hosts = "", nil
+	return q.client.Heartbeat(ctx, h)
+}
+
 // nodeLease implements agent.Lease with the cheapest report supported by the node.
 type nodeLease struct {
 	lease *client.Lease
@@ -241,9 +253,7 @@ func (l *nodeLease) Keep(ctx context.Context, lost func()) { l.lease.Keep(ctx, l
 func (l *nodeLease) Release(ctx context.Context) error { return l.lease.HandBack(ctx) }
 
 func (l *nodeLease) Fail(ctx context.Context, r *agent.Result, reason error) error {
-	if r != nil {
-		l.lease.SetTiming(r.Start, r.Duration)
-	}
+	r.Describe(l.lease)
 	return l.lease.Fail(ctx, reason)
 }
 
@@ -258,7 +268,7 @@ func (l *nodeLease) Complete(ctx context.Context, r *agent.Result) error {
 }
 
 func (l *nodeLease) sendOutput(ctx context.Context, r *agent.Result) error {
-	l.lease.SetTiming(r.Start, r.Duration)
+	r.Describe(l.lease)
 	report, out := client.OwnReport{Lease: l.lease, Stderr: r.Stderr}, r.Output
 	switch {
 	case r.Delivered != nil:

@@ -128,6 +128,8 @@ type Summary struct {
 	LostFiles    []string       // files left on workers by jobs
 	Hosts        map[string]int // with Config.Hosts, the successful attempts by machine
 	IsHalted     bool           // the condition of Config.Halt was met
+	// Slowest has the longest duration and Largest the highest peak memory. Each is zero if unknown.
+	Slowest, Largest Peak
 }
 
 // ErrCancelled is returned if a user cancelled the run at the node.

@@ -110,6 +110,21 @@ func (m *testbed) test(t *testing.T, name string, f func(t *testing.T)) {
 	})
 }
 
+// largeIf96 is a script whose child uses as many MiB as the input says, and that fails for 96.
+const largeIf96 = `dd if=/dev/zero of=/dev/null bs=$(({} << 20)) count=1 2>/dev/null; test {} != 96`
+
+// expectLargest checks the usage of the job "96" of largeIf96, in a run with one slot.
+func (m *testbed) expectLargest(t *testing.T, sum Summary, host string) {
+	t.Helper()
+	p := sum.Largest
+	if p.Input != "96" || p.MaxRSSBytes < 96<<20 || p.CPUSeconds == 0 || p.Host != host || p.Slot != 1 || sum.Slowest.Seconds < p.Seconds || p.Seconds == 0 {
+		t.Fatalf("got %+v", sum)
+	}
+	if try := must(m.base.Client.Job(t.Context(), p.ID, 0)).Task.LastTry(); try.Usage != p.Usage {
+		t.Errorf("the node has %+v, want %+v", try, p)
+	}
+}
+
 var abc = input.Files{"a", "b", "c"}
 
 // logged is a script that logs its input, prints the file, and fails for c until there is a file "ok".
@@ -196,6 +211,10 @@ func TestRun_commands(t *testing.T) {
 				t.Error("the name was executed")
 			}
 		}
+	})
+	m.test(t, "the summary and the node have the usage of a failed job", func(t *testing.T) {
+		sum := m.run(t, 1, Config{Inputs: lines("1", "96", "2")}, "sh", "-c", largeIf96)
+		m.expectLargest(t, sum, agent.Hostname())
 	})
 	m.test(t, "other lines are inserted with one warning", func(t *testing.T) {
 		m.run(t, 0, Config{Inputs: lines("echo 1; echo 2", "echo 3 | cat")}, "sh", "-c", "{}")

@@ -26,6 +26,8 @@ const (
 
 	// HeaderTiming, in a report, is when the program started and how long it ran.
 	HeaderTiming = "Workmanager-Timing"
+	// HeaderUsage, in a report, is the program's CPU time and peak memory, and where it ran.
+	HeaderUsage = "Workmanager-Usage"
 )
 
 // MediaProblem is the media type of an error body, RFC 9457.
@@ -146,6 +148,12 @@ type Job struct {
 	ArrivingFrom string `json:"arriving_from,omitempty"` // the node that has the blob
 	Lost         bool   `json:"lost,omitempty"`          // failed because no copy of the input or output is left
 	Tries        []Try  `json:"tries,omitempty"`         // the latest finished attempts, oldest first
+
+	// These repeat the last of Tries.
+	Seconds     float64 `json:"seconds,omitempty"`
+	CPUSeconds  float64 `json:"cpu_seconds,omitempty"`
+	MaxRSSBytes int64   `json:"max_rss_bytes,omitempty"`
+	Host        string  `json:"host,omitempty"`
 }
 
 // Try is an attempt to execute a program job.
@@ -155,6 +163,12 @@ type Try struct {
 	Seconds  float64   `json:"seconds"`
 	Worker   string    `json:"worker,omitempty"`
 	Error    string    `json:"error,omitempty"` // why the attempt failed
+
+	// The worker reports these; see jobs.Usage. A zero field is unknown.
+	CPUSeconds  float64 `json:"cpu_seconds,omitempty"`
+	MaxRSSBytes int64   `json:"max_rss_bytes,omitempty"`
+	Host        string  `json:"host,omitempty"`
+	Slot        int     `json:"slot,omitempty"`
 }
 
 // Renewal is the optional body of POST /v1/leases/{lease}.
@@ -232,6 +246,7 @@ type JobList struct {
 	More   bool    `json:"more"`
 	Apart  string  `json:"apart,omitempty"`  // why the peer's jobs may be missing
 	Totals *Totals `json:"totals,omitempty"` // of the filter without its state, on the first page of a list with a filter or an order
+	Sort   string  `json:"sort,omitempty"`   // the parameter sort, which earlier releases ignore
 }
 
 // Result is a completed job's value.

@@ -71,6 +71,9 @@ type ActiveRun struct {
 	Done    int64 `json:"done"`
 	Failed  int64 `json:"failed"` // including cancelled jobs
 	Slots   int   `json:"slots"`
+	// Host and Hosts are as in RunHeartbeat.
+	Host  string      `json:"host,omitempty"`
+	Hosts []HostSlots `json:"hosts,omitempty"`
 }
 
 // RunList is the response of GET /v1/runs: active runs, then the most recent.

@@ -11,6 +11,10 @@ type RunHeartbeat struct {
 	Worker     string `json:"worker" validate:"max=100"`          // the name in the invocation's leases
 	Slots      int    `json:"slots" validate:"min=0,max=1000000"` // 0 if the invocation executes no jobs itself
 
+	// Host is the machine of the invocation. Hosts divides Slots by machine, for at most MaxRunHosts.
+	Host  string      `json:"host,omitempty" validate:"max=100"`
+	Hosts []HostSlots `json:"hosts,omitempty" validate:"max=256,dive"`
+
 	// Program, Stdin and Dir complete the command of local jobs. See JobDetails.
 	Program string `json:"program,omitempty" validate:"max=4096"`
 	Stdin   string `json:"stdin,omitempty" validate:"omitempty,oneof=file line"`
@@ -26,6 +30,15 @@ type RunHeartbeat struct {
 	Running []RunningJob `json:"running,omitempty" validate:"max=16000"`
 	// Ended is set in the last heartbeat of an invocation.
 	Ended bool `json:"ended,omitempty"`
+}
+
+// MaxRunHosts bounds RunHeartbeat.Hosts.
+const MaxRunHosts = 256
+
+// HostSlots is a machine on which a run executes jobs.
+type HostSlots struct {
+	Host  string `json:"host" validate:"max=100"`
+	Slots int    `json:"slots" validate:"min=0,max=1000000"`
 }
 
 // RunningJob is a job whose program has been running for some seconds.

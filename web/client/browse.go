@@ -18,12 +18,16 @@ import (
 // ErrOldNode means that the node's release does not support the request.
 var ErrOldNode = errors.New("the node runs an earlier release that cannot filter or group jobs, apply bulk actions or pause the queue; upgrade it")
 
+// ErrCannotSort means that the node's release ignores Search.Sort.
+var ErrCannotSort = errors.New("the node runs an earlier release that cannot sort jobs; upgrade it")
+
 // Search selects a page of the jobs that match a filter.
 type Search struct {
 	api.JobFilter
-	Newest bool   // sort newest first
-	Limit  int    // 0 means the node's default
-	After  string // cursor from the previous page of the same search
+	Newest bool      // sort newest first
+	Sort   jobs.Sort // if set, list only program jobs, by their last attempt
+	Limit  int       // 0 means the node's default
+	After  string    // cursor from the previous page of the same search
 }
 
 // Find returns a page of jobs. The first page includes the number of matching jobs in each
@@ -33,11 +37,14 @@ func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, er
 	if r.query.Set("order", "oldest"); s.Newest {
 		r.query.Set("order", "newest")
 	}
+	setNonEmpty(r.query, map[string]string{"sort": string(s.Sort)})
 	out, err := body[api.JobList](ctx, c, r)
 	var totals jobs.Totals
 	switch {
 	case err != nil:
 		return jobs.List{}, totals, err
+	case s.Sort != "" && out.Sort == "":
+		return jobs.List{}, totals, ErrCannotSort
 	case out.Totals != nil:
 		totals = jobs.Totals(*out.Totals)
 	case s.After == "":

@@ -246,7 +246,8 @@ func toTask(j api.Job, value jobs.Value) *jobs.Task {
 		t.Output = jobs.Content{Sum: value, Size: *j.OutputBytes}
 	}
 	for _, try := range j.Tries {
-		t.Tries = append(t.Tries, jobs.Try{Worker: try.Worker, At: try.At, Secs: try.Seconds, Error: try.Error})
+		usage := jobs.Usage{CPUSeconds: try.CPUSeconds, MaxRSSBytes: try.MaxRSSBytes, Host: try.Host, Slot: try.Slot}
+		t.Tries = append(t.Tries, jobs.Try{Worker: try.Worker, At: try.At, Secs: try.Seconds, Error: try.Error, Usage: usage})
 	}
 	return t
 }

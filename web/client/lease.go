@@ -69,6 +69,9 @@ func (l *Lease) SetTiming(start time.Time, d time.Duration) {
 	}
 }
 
+// SetUsage records the program's resource usage and host for the next report.
+func (l *Lease) SetUsage(u jobs.Usage) { l.l.usage = u }
+
 // Complete uploads the job's output and stderr. The nodes keep the tail of stderr.
 func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error {
 	if err := l.l.sendStderr(ctx, stderr); err != nil {
@@ -148,13 +151,28 @@ type OwnReport struct {
 	IsReleased bool
 }
 
-// ReportOwn reports the results of many jobs with small outputs in a single request. The result has an
+// maxUsageHeader is the size beyond which a batch of reports is split. Proxies commonly limit a request's
+// headers to 8 KiB, and the timings need room too.
+const maxUsageHeader = 4 << 10
+
+// ReportOwn reports the results of many jobs with small outputs, usually in a single request. The result has an
 // error per job, which is nil if the nodes accepted the report or the lease was lost.
 func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, error) {
+	timings, usages := make(wire.Timings, len(reports)), make(wire.Usages, len(reports))
+	for i, r := range reports {
+		timings[i], usages[i] = r.Lease.l.timing, r.Lease.l.usage
+	}
+	usage := usages.String()
+	if half := len(reports) / 2; len(usage) > maxUsageHeader {
+		first, err := c.ReportOwn(ctx, reports[:half])
+		if err != nil {
+			return make([]error, len(reports)), err
+		}
+		second, err := c.ReportOwn(ctx, reports[half:])
+		return append(first, second...), err
+	}
 	var text []byte
-	var timings wire.Timings
 	for _, r := range reports {
-		timings = append(timings, r.Lease.l.timing)
 		in := api.WorkReport{Lease: r.Lease.l.ticket, Type: r.Type, Stderr: r.Stderr}
 		if r.IsReleased {
 			in.Back = true
@@ -174,7 +192,8 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 	}
 	out := make([]error, len(reports))
 	r := request{method: http.MethodPost, path: "/v1/leases"}
-	r.setTimings(timings)
+	r.setHeader(api.HeaderTiming, timings.String())
+	r.setHeader(api.HeaderUsage, usage)
 	err := c.postLines(ctx, r, text, len(reports), func(i int, l api.BatchLine) error {
 		if l.Error != nil {
 			if err := fromProblem(*l.Error); !isLeaseLost(err) {

@@ -484,6 +484,7 @@ type lease struct {
 
 	since  time.Time    // when the lease was received
 	timing *jobs.Timing // nil if unknown
+	usage  jobs.Usage
 
 	isIgnored bool // the nodes ignored the final report, because the lease was lost
 }
@@ -626,7 +627,8 @@ func (l *lease) report(ctx context.Context, r request) error {
 		defer cancel()
 		ctx = late
 	}
-	r.setTimings(wire.Timings{l.timing})
+	r.setHeader(api.HeaderTiming, wire.Timings{l.timing}.String())
+	r.setHeader(api.HeaderUsage, wire.Usages{l.usage}.String())
 	_, err := body[api.Job](ctx, l.c, r)
 	if l.isIgnored = isLeaseLost(err); l.isIgnored {
 		return nil
@@ -634,11 +636,12 @@ func (l *lease) report(ctx context.Context, r request) error {
 	return err
 }
 
-func (r *request) setTimings(all wire.Timings) {
-	if text := all.String(); text != "" {
+// setHeader sets a header, unless value is empty.
+func (r *request) setHeader(name, value string) {
+	if value != "" {
 		if r.header == nil {
 			r.header = http.Header{}
 		}
-		r.header.Set(api.HeaderTiming, text)
+		r.header.Set(name, value)
 	}
 }

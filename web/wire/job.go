@@ -68,8 +68,11 @@ func addTask(j *api.Job, v jobs.View) {
 	}
 	for _, try := range t.Tries {
 		j.ExitCode, j.Signal = parseExit(try.Error)
-		j.RunSeconds = try.Secs
-		j.Tries = append(j.Tries, api.Try{ExitCode: j.ExitCode, At: try.At.UTC().Truncate(time.Microsecond), Seconds: try.Secs, Worker: try.Worker, Error: try.Error})
+		j.RunSeconds, j.Seconds, j.CPUSeconds, j.MaxRSSBytes, j.Host = try.Secs, try.Secs, try.CPUSeconds, try.MaxRSSBytes, try.Host
+		j.Tries = append(j.Tries, api.Try{
+			ExitCode: j.ExitCode, At: try.At.UTC().Truncate(time.Microsecond), Seconds: try.Secs, Worker: try.Worker, Error: try.Error,
+			CPUSeconds: try.CPUSeconds, MaxRSSBytes: try.MaxRSSBytes, Host: try.Host, Slot: try.Slot,
+		})
 	}
 	if j.Run, j.Retries = t.Tags.Run, t.Retries; t.Tags.Label != "" {
 		j.Labels = []string{t.Tags.Label}

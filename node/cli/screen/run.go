@@ -344,9 +344,11 @@ type Report struct {
 	LostFiles []string       `json:"lost_files,omitempty"`
 	Warnings  []string       `json:"warnings,omitempty"`
 	Hosts     map[string]int `json:"hosts,omitempty"`
+	Slowest   run.Peak       `json:"slowest,omitzero"`
+	Largest   run.Peak       `json:"peak_memory,omitzero"`
 }
 
 // Report returns the summary of a stopped run.
 func (s *Run) Report(sum run.Summary) Report {
-	return Report{sum.Done, sum.Failed, sum.Before, sum.Bytes, s.took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles, sum.Warnings, sum.Hosts}
+	return Report{sum.Done, sum.Failed, sum.Before, sum.Bytes, s.took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles, sum.Warnings, sum.Hosts, sum.Slowest, sum.Largest}
 }

@@ -154,6 +154,7 @@ func TestSummary_text(t *testing.T) {
 		name := fmt.Sprintf("tape-%04da.wav", 388+i)
 		many = append(many, failed("in/"+name, fmt.Sprintf("exit 1: %s: invalid data at 0x%x", name, 0xabc0+i), ""))
 	}
+	slowest, largest := run.Peak{Input: "a\x1b[2J.wav", Seconds: 80}, run.Peak{Input: "b.wav", Usage: jobs.Usage{MaxRSSBytes: 200 << 20}}
 	var different []failure
 	for i := range 14 {
 		different = append(different, failed("x", "exit 1: "+strings.Repeat("y", i+1), ""))
@@ -165,7 +166,10 @@ func TestSummary_text(t *testing.T) {
 	}{
 		{"all_well", summary{sum: run.Summary{Done: 40, Bytes: 163 << 20}, took: 88 * time.Second, hasFiles: true},
 			`40 of 40 done in 1m 28s: 40 files, 163 MiB.`},
-		{"to_stdout_after_an_earlier_run", summary{sum: run.Summary{Done: 1, Before: 1, Bytes: 7}, took: 12 * time.Millisecond},
+		{"a_long_run_names_its_peaks", summary{sum: run.Summary{Done: 2, Bytes: 7, Slowest: slowest, Largest: largest}, took: 88 * time.Second}, `
+2 of 2 done in 1m 28s: 7 B.
+Slowest job: 1m20s (a [2J.wav). Peak memory: 200 MiB (b.wav).`},
+		{"to_stdout_after_an_earlier_run", summary{sum: run.Summary{Done: 1, Before: 1, Bytes: 7, Slowest: slowest, Largest: largest}, took: 12 * time.Millisecond},
 			`1 of 1 done in 12ms: 7 B, 1 from an earlier run.`},
 		{"a_few_failures", summary{sum: run.Summary{Done: 38, Failed: 3, Bytes: 155 << 20}, took: 88 * time.Second, hasFiles: true,
 			failures: []failure{html, full, limit}, dashboard: "http://10.0.0.1:5000/", nodeFlag: " --node http://10.0.0.1:5000"}, `

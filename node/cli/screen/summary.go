@@ -35,6 +35,8 @@ const (
 	maxGroups        = 10
 	// diagnoseTimeout limits the requests for details of the failures.
 	diagnoseTimeout = 3 * time.Second
+	// longRun is the duration from which the summary names the slowest and the largest job.
+	longRun = 5 * time.Second
 )
 
 // failure is a failed or cancelled job of a run.
@@ -192,6 +194,9 @@ func (e *summary) text(width int) string {
 	}
 	b.WriteString(".")
 	var warnings string
+	if peaks := describePeaks(e.sum); peaks != "" && e.took >= longRun {
+		warnings += "\n" + peaks
+	}
 	if len(e.sum.Hosts) > 0 { // machines reached by ssh or Slurm
 		var counts []string
 		for _, name := range slices.Sorted(maps.Keys(e.sum.Hosts)) {
@@ -234,6 +239,19 @@ func (e *summary) text(width int) string {
 		b.WriteString("\nDashboard:  " + e.dashboard)
 	}
 	return b.String()
+}
+
+// describePeaks names the slowest job and the job with the highest peak memory, where known.
+func describePeaks(sum run.Summary) string {
+	const maxName = 60
+	var parts []string
+	if p := sum.Slowest; p.Seconds > 0 {
+		parts = append(parts, fmt.Sprintf("Slowest job: %s (%s).", display.Duration(display.Seconds(p.Seconds)), display.Fit(p.Input, maxName)))
+	}
+	if p := sum.Largest; p.MaxRSSBytes > 0 {
+		parts = append(parts, fmt.Sprintf("Peak memory: %s (%s).", humanize.IBytes(uint64(p.MaxRSSBytes)), display.Fit(p.Input, maxName)))
+	}
+	return strings.Join(parts, " ")
 }
 
 func (f *failure) write(b *strings.Builder, width int) {
