@@ -47,9 +47,7 @@ func TestDeployPage(t *testing.T) {
 	}
 	var blocks []string
 	for _, m := range block.FindAllStringSubmatch(pageText(t, deployPage), -1) {
-		if strings.Contains(m[2], "TestDeployPage") {
-			blocks = append(blocks, m[3])
-		}
+		blocks = append(blocks, m[3])
 	}
 	if len(blocks) != 4 {
 		t.Fatalf("the page has %d blocks for this test, want 4", len(blocks))

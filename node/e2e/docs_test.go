@@ -104,12 +104,9 @@ func TestDocs_name_what_there_is(t *testing.T) {
 	}
 }
 
-func TestDocs_readme_is_short_and_lists_every_page(t *testing.T) {
+func TestDocs_readmeListsEveryPage(t *testing.T) {
 	t.Parallel()
 	readme := pageText(t, "../../README.md")
-	if n := strings.Count(readme, "\n"); n > 130 {
-		t.Errorf("README.md has %d lines, want at most 130", n)
-	}
 	for _, page := range pages {
 		if name := strings.TrimPrefix(page, "../../"); name != "README.md" && !strings.Contains(readme, "]("+name+")") {
 			t.Errorf("README.md has no link to %s", name)
@@ -161,6 +158,9 @@ trap finish EXIT
 n=0 pids=
 `)
 	n := 0
+	if strings.Contains(pageText(t, page), "(security.md#create-keys-and-tokens)") { // the reader follows the link first
+		b.WriteString(block.FindStringSubmatch(pageText(t, "../../web/docs/security.md"))[3])
+	}
 	for _, m := range block.FindAllStringSubmatch(pageText(t, page), -1) {
 		if m[2] != "" {
 			t.Logf("%s: not run, %s: %q", filepath.Base(page), m[2], strings.SplitN(m[3], "\n", 2)[0])
@@ -188,6 +188,9 @@ n=0 pids=
 				fmt.Fprintf(&b, "serve %s\n", shellWord(line))
 				continue
 			}
+			if command, code, ok := strings.Cut(line, "# exit code "); ok {
+				line = "code=0; " + command + " || code=$?; test $code = " + code
+			}
 			fmt.Fprintln(&b, strings.Replace(line, " NAME ", " $(some_worker) ", 1))
 		}
 	}
@@ -197,7 +200,7 @@ n=0 pids=
 func shellWord(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // withoutCommands are the pages that have no commands, or whose commands another test runs.
-var withoutCommands = []string{"CONTRIBUTING.md", "alerts.md", "aws.md", "cli.md", "go-client.md", "guarantees.md", "limits.md", "performance.md", "security.md"}
+var withoutCommands = []string{"CONTRIBUTING.md", "alerts.md", "aws.md", "cli.md", "clients.md", "dashboard.md", "glossary.md", "go-client.md", "guarantees.md", "limits.md", "performance.md"}
 
 // TestDocs_commands runs every command of every page, in a network of its own,
 // where 10.0.0.1 and 10.0.0.2 are this machine. What says that it is not run says

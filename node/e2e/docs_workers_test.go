@@ -23,8 +23,8 @@ func TestDocs_httpWorkerCommands(t *testing.T) {
 	_, section, found := strings.Cut(pageText(t, "../../web/docs/workers.md"), "\n## Workers over HTTP\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	blocks := block.FindAllStringSubmatch(section, -1)
-	if !found || len(blocks) != 1 {
-		t.Fatalf("the section has %d blocks to run, want 1", len(blocks))
+	if !found || len(blocks) != 2 {
+		t.Fatalf("the section has %d blocks to run, want 2", len(blocks))
 	}
 	n := start(t, t.TempDir(), nil, "--workers", "0")
 	dir := t.TempDir()
@@ -33,7 +33,7 @@ func TestDocs_httpWorkerCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	script := "set -e\nexport WORKMANAGER_NODE=" + n.url("") + "\n"
-	for line := range strings.SplitSeq(strings.ReplaceAll(blocks[0][3], "127.0.0.1:5000", n.addr), "\n") {
+	for line := range strings.SplitSeq(strings.ReplaceAll(blocks[0][3]+blocks[1][3], "127.0.0.1:5000", n.addr), "\n") {
 		if strings.HasPrefix(line, "kill -9 ") {
 			script += "until curl -fsS " + n.url("/v1/jobs") + " | grep -q leased; do sleep 0.02; done\n"
 		}
