@@ -4,21 +4,60 @@ import (
 	"net/url"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// TestManual follows every link of every page as a node serves it, anchors included.
-func TestManual(t *testing.T) {
-	h := pageServer(t, fixedStatus{})
+func TestManual_staysShort(t *testing.T) {
+	const maxReadmeLines, maxWords = 130, 11200
+	if n := strings.Count(string(readFile(t, "../README.md")), "\n"); n > maxReadmeLines {
+		t.Errorf("README.md has %d lines, want at most %d", n, maxReadmeLines)
+	}
+	references := []string{"api.md", "cli.md", "hosts.md", "parallel.md"}
+	words := 0
+	for _, page := range manualPages(t) {
+		if !slices.Contains(references, filepath.Base(page)) {
+			words += len(strings.Fields(string(readFile(t, page))))
+		}
+	}
+	if words > maxWords {
+		t.Errorf("the manual without %v has %d words, want at most %d", references, words, maxWords)
+	}
+}
+
+func TestManual_linksEveryScreenshot(t *testing.T) {
+	text := string(readFile(t, "../README.md"))
+	for _, page := range manualPages(t) {
+		text += string(readFile(t, page))
+	}
+	screenshots, err := filepath.Glob("screenshots/*")
+	if err != nil || len(screenshots) == 0 {
+		t.Fatalf("no screenshots: %v", err)
+	}
+	for _, file := range screenshots {
+		if !strings.Contains(text, file) {
+			t.Errorf("no page links to web/%s: add a link, or delete the file", file)
+		}
+	}
+}
+
+func manualPages(t *testing.T) []string {
+	t.Helper()
 	files, err := filepath.Glob("docs/*.md")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no pages: %v", err)
 	}
+	return files
+}
+
+// TestManual follows every link of every page as a node serves it, anchors included.
+func TestManual(t *testing.T) {
+	h := pageServer(t, fixedStatus{})
 	index := body(t, get(h, "GET", "/docs"))
 	link := regexp.MustCompile(`(?:href|src)="([^"]+)"`)
 	unrendered := regexp.MustCompile("```|\\|---|&lt;!--|\\]\\([a-z#]|(?m)^(<p>)?\\| |<script|<style| style=")
-	for _, file := range files {
+	for _, file := range manualPages(t) {
 		name := strings.TrimSuffix(file, ".md")
 		if !strings.Contains(index, `href="`+name+`"`) {
 			t.Errorf("/docs has no link to %s", name)
