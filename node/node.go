@@ -171,7 +171,8 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	statusConfig := status.Config{
 		Node: cfg.Name, Version: Version(), ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // documented by crypto/ed25519
 		StartedAt: parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
-		Now: parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
+		IsPrivate: cfg.Inbox != "" && strings.HasPrefix(cfg.Listen, "unix:"),
+		Now:       parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
 		Unconfined: n.tasks.Unconfined, FleetUnconfined: parts.FleetUnconfined,
 		ProgramWorkers: n.tasks.AllWorkers, Exclusions: n.tasks.Exclusions, SetAside: n.tasks.SetAside,
 	}

@@ -3222,6 +3222,7 @@ components:
           items: {$ref: '#/components/schemas/KindStatus'}
           description: Program jobs by kind, not included in the counts above; absent if there are none, and for a client.
         all_kinds: {$ref: '#/components/schemas/KindTotals'}
+        private: {type: boolean, description: 'This is the private node of `workmanager run`.'}
         program_conflicts: {type: array, items: {type: string}, description: "Each `NAME@VERSION` that the two nodes registered as different programs. The later registration is used."}
         unconfined: {type: array, items: {$ref: '#/components/schemas/Unconfined'}, description: Absent if all registered programs run in a sandbox.}
         content: {$ref: '#/components/schemas/ContentStatus'}

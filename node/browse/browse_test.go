@@ -96,12 +96,15 @@ func TestFailures_blamesInputOrMachineAndRetriesOneGroup(t *testing.T) {
 	f.work("w1", "bad header")
 	f.work("w2", "bad header")
 	f.submit(2, 0)
-	f.work("w2", "disk full")
-	f.work("w2", "disk full")
+	f.work("w2", "no space for 'a'")
+	f.work("w2", `no space for "b"`)
 
 	l := must(f.Failures(f.alice, jobs.Filter{}, 10)).Failures
 	if len(l) != 2 || l[0].Jobs != 2 || l[0].Verdict != api.VerdictMachine || l[1].Verdict != api.VerdictFiles {
 		t.Fatalf("failures = %+v, want 2 jobs on a bad machine and 1 bad input", l)
+	}
+	if l[0].ErrorKey != "no space for '…'" || !slices.Contains([]string{"'a'", `"b"`}, l[0].Example) || l[1].Example != "" {
+		t.Errorf("failures = %+v, want an example for the group with quoted values only", l)
 	}
 	k := must(f.Kinds(f.alice, jobs.Filter{}, 10)).Kinds
 	if len(k) != 1 || k[0].Totals.Failed != 3 || !slices.Equal(k[0].RunSeconds, []float64{4}) {

@@ -16,9 +16,13 @@ import (
 	"workmanager/node/doctor"
 	"workmanager/node/status"
 	"workmanager/web/api"
+	"workmanager/web/client"
 )
 
-const watchInterval = 2 * time.Second
+const (
+	watchInterval = 2 * time.Second
+	maxStatusRuns = 20
+)
 
 func (p *program) statusCommand() *cli.Command {
 	return &cli.Command{
@@ -51,7 +55,7 @@ func (p *program) status(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		return p.printStatus(f, s)
+		return p.printStatus(f, s, activeRuns(c.Context, cl, f, &s)...)
 	}
 	if f == formatJSON {
 		f = formatJSONL // a stream has one document per line
@@ -69,7 +73,7 @@ func (p *program) status(c *cli.Context) error {
 			if f == formatTable && screen.IsTerminal(p.stdout) {
 				fmt.Fprint(p.stdout, "\x1b[H\x1b[2J")
 			}
-			if err := p.printStatus(f, s); err != nil {
+			if err := p.printStatus(f, s, activeRuns(c.Context, cl, f, &s)...); err != nil {
 				return err
 			}
 		case c.Context.Err() != nil || !hasResponded || !isTransient(err):
@@ -85,7 +89,28 @@ func (p *program) status(c *cli.Context) error {
 	}
 }
 
-func (p *program) printStatus(f string, s api.Status) error {
+// activeRuns returns the runs whose machines a status table lists.
+func activeRuns(ctx context.Context, cl *client.Client, f string, s *api.Status) []api.Run {
+	if f != formatTable || s.AllKinds.Workers == 0 { // a run with slots counts as a worker
+		return nil
+	}
+	l, _ := cl.Runs(ctx, api.JobFilter{}, maxStatusRuns) // the status is useful without the machines
+	return l.Runs
+}
+
+func hostRows(runs []api.Run) (rows [][]any) {
+	for _, r := range runs {
+		if r.Active == nil {
+			continue
+		}
+		for _, h := range r.Active.Hosts {
+			rows = append(rows, []any{cell(h.Host), h.Slots, cell(r.Name)})
+		}
+	}
+	return rows
+}
+
+func (p *program) printStatus(f string, s api.Status, runs ...api.Run) error {
 	if f != formatTable {
 		return p.printJSON(f, s)
 	}
@@ -132,12 +157,19 @@ func (p *program) printStatus(f string, s api.Status) error {
 	if err != nil {
 		return err
 	}
+	if s.Workers > 0 && s.AllKinds.Workers > 0 {
+		fmt.Fprintf(p.stdout, "%s: %s (one per core) and %s more for program jobs.\n",
+			jobs.Plural(s.AllWorkers(), "worker"), jobs.Plural(s.Workers, "hash worker"), jobs.Commas(int64(s.AllKinds.Workers)))
+	}
 	if peer.Session != api.SessionNone {
 		if err := p.printPeer(s); err != nil {
 			return err
 		}
 	}
 	if err := p.printTable([]string{"KIND", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "DURATION"}, kindRows(s.Kinds)); err != nil {
+		return err
+	}
+	if err := p.printTable([]string{"MACHINE", "SLOTS", "RUN"}, hostRows(runs)); err != nil {
 		return err
 	}
 	if len(s.WorkerList) == 0 && here > 0 { // only operators see the list of workers

@@ -142,3 +142,17 @@ func TestStatus_nodeRowIncludesPrograms(t *testing.T) {
 		t.Errorf("no row %q in\n%s", want, out.String())
 	}
 }
+
+func TestPrintStatus_explainsTheWorkerCountAndListsMachines(t *testing.T) {
+	var out bytes.Buffer
+	s := pairStatus(func(s *api.Status) { s.AllKinds.Workers = 1 })
+	if err := (&program{stdout: &out}).printStatus(formatTable, s, api.Run{Name: "nap", Active: &api.ActiveRun{Hosts: []api.HostSlots{{Host: "big\x1b[2J", Slots: 8}}}}); err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Join(strings.Fields(out.String()), " ")
+	for _, want := range []string{"4 workers: 3 hash workers (one per core) and 1 more for program jobs.", "MACHINE SLOTS RUN big", "8 nap"} {
+		if !strings.Contains(got, want) || strings.Contains(got, "\x1b") {
+			t.Errorf("the status lacks %q or has an escape:\n%s", want, &out)
+		}
+	}
+}

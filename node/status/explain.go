@@ -147,7 +147,7 @@ func explainWait(e *api.Explanation, v jobs.View, st *api.Status, w waiting) {
 	case st.Workers == 0 && countBooting(st) > 0:
 		e.Text = "Waiting for a worker: " + describeBooting(st) + "."
 	case st.Workers == 0:
-		e.Text = "Waiting: no worker is connected."
+		e.Text = "Waiting: no " + hashWorkerNoun(st.AllKinds.Workers > 0) + " is connected."
 		addReason(e, "%s", noWorkerReason(st))
 	case w.Ahead == 0:
 		e.Text = "Next in the queue, waiting for a free worker."
@@ -166,7 +166,7 @@ func explainWait(e *api.Explanation, v jobs.View, st *api.Status, w waiting) {
 		addReason(e, "%s.", f.Text)
 	}
 	if st.Workers > 0 {
-		addReason(e, "%s connected. Higher priorities go first (this job has %d), then shorter jobs; no job waits forever.", jobs.Plural(st.Workers, "worker"), v.Priority)
+		addReason(e, "%s connected. Higher priorities go first (this job has %d), then shorter jobs; no job waits forever.", jobs.Plural(st.Workers, hashWorkerNoun(st.AllKinds.Workers > 0)), v.Priority)
 	}
 	if f.Paused != "" && st.Workers > 0 {
 		addReason(e, "%s", pausedReason(f))

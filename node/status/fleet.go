@@ -68,6 +68,8 @@ func isUndecided(s *api.Status) bool {
 func noWorkerReason(s *api.Status) string {
 	f := &s.Fleet
 	switch {
+	case s.Private:
+		return "The private node computes hash jobs only while a command waits for them, such as 'workmanager job wait ID --node @own'."
 	case hasNoFleet(f):
 		return "Start a worker with 'workmanager worker --node URL' on any machine, or start this node with --workers 1."
 	case f.Paused != "":

@@ -20,6 +20,8 @@ type forecastInput struct {
 	jobRate     float64    // iterations per second of a single job, 0 if unknown
 	reported    float64    // iterations per second, as reported by the busy workers
 	unreachable time.Duration
+
+	hasProgramWorkers bool
 }
 
 const (
@@ -66,10 +68,11 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	if s.Queued == 0 {
 		queued = jobs.Plural(s.Leased, "job") + " leased"
 	}
-	rates := fmt.Sprintf("%s/s completed, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, "worker"))
+	worker := hashWorkerNoun(o.hasProgramWorkers)
+	rates := fmt.Sprintf("%s/s completed, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, worker))
 	switch {
 	case open == 0:
-		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s, o.hasPrograms)
+		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s, o.hasPrograms || o.hasProgramWorkers)
 		return f
 	case s.Workers == 0 && isUndecided(s):
 		f.State, f.Text, f.Reason = api.ForecastStarting, queued+", the scheduler is about to decide", "No worker is connected yet."
@@ -82,10 +85,10 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	case s.Workers == 0 || o.local.Idle >= stalledAfter && o.peer.Iterations == 0:
 		f.State = api.ForecastStalled
 		if s.Workers == 0 {
-			f.Text, f.Reason = queued+", and no worker is connected", noWorkerReason(s)
+			f.Text, f.Reason = queued+", and no "+worker+" is connected", noWorkerReason(s)
 		} else {
 			f.Text = fmt.Sprintf("%s, and no progress for %s", queued, formatAge(o.local.Idle))
-			f.Reason = jobs.Plural(s.Workers, "worker") + " connected. " + stalledReason(s)
+			f.Reason = jobs.Plural(s.Workers, worker) + " connected. " + stalledReason(s)
 		}
 		if s.OldestQueuedAt != nil {
 			f.Reason = "The oldest has waited " + formatAge(s.Now.Sub(*s.OldestQueuedAt)) + ". " + f.Reason
@@ -141,7 +144,19 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	return f
 }
 
+// hashWorkerNoun names the workers that Status.Workers counts. Beside program workers they are only a
+// part of the total.
+func hashWorkerNoun(hasProgramWorkers bool) string {
+	if hasProgramWorkers {
+		return "hash worker"
+	}
+	return "worker"
+}
+
 func idleReason(s *api.Status, hasPrograms bool) string {
+	if s.Private {
+		return ""
+	}
 	if n := len(s.Fleet.Instances); n > 0 {
 		return jobs.Plural(n, "instance") + " still running; the scheduler terminates idle instances."
 	}

@@ -110,7 +110,7 @@ func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.F
 	}
 	var sentences []string
 	for i := range open[:min(len(open), maxForecastKinds)] {
-		sentences = append(sentences, describeKind(&open[i]))
+		sentences = append(sentences, describeKind(&open[i], st.Private))
 	}
 	if more := len(open) - len(sentences); more > 0 {
 		sentences = append(sentences, jobs.Plural(more, "more kind")+" with open jobs")
@@ -143,8 +143,10 @@ func isUnserved(k *api.KindStatus) bool { return k.Workers == 0 && k.Leased == 0
 // formatJobs formats a job count: "3 gzip jobs", or "3 program jobs" if kind is empty.
 func formatJobs(n int64, kind string) string { return jobs.Plural(n, cmp.Or(kind, "program")+" job") }
 
-func describeKind(k *api.KindStatus) string {
+func describeKind(k *api.KindStatus, isPrivate bool) string {
 	switch {
+	case isUnserved(k) && isPrivate:
+		return formatJobs(k.Queued, k.Kind) + " queued by a run that has stopped; the same command resumes it"
 	case isUnserved(k):
 		return formatJobs(k.Queued, k.Kind) + " queued, and no worker is available"
 	case k.Growing:

@@ -29,6 +29,7 @@ type Config struct {
 	StartedAt     time.Time
 	Retention     time.Duration
 	MaxClientJobs int64
+	IsPrivate     bool // see api.Status.Private
 	Now           func() time.Time
 	Queue         *queue.Queue
 	Store         *store.Store
@@ -105,7 +106,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	mine := min(int64(q.Leased), here)
 	st := api.Status{
 		Jobs: here - mine + peer.Waiting,
-		Node: r.cfg.Node, Version: r.cfg.Version, Boot: r.store.Boot().String(), StartedAt: r.cfg.StartedAt.UTC(), Now: now.UTC(),
+		Node: r.cfg.Node, Private: r.cfg.IsPrivate, Version: r.cfg.Version, Boot: r.store.Boot().String(), StartedAt: r.cfg.StartedAt.UTC(), Now: now.UTC(),
 		ReceiptKey: hex.EncodeToString(r.cfg.ReceiptKey),
 		Leased:     mine + peer.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled, Pulled: c.Pulled,
 		RemainingIterations: max(c.Remaining.Float()-q.Unsaved.Float(), 0), OldestQueuedAt: oldest,
@@ -149,6 +150,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	}
 	o := r.forecastInput(now, &q, &st)
 	o.hasPrograms = len(kinds) > 0
+	o.hasProgramWorkers = r.cfg.ProgramWorkers != nil && len(r.cfg.ProgramWorkers()) > 0
 	st.Forecast = forecast(&st, o)
 	clientView := st
 	clientView.Fleet = redactFleet(st.Fleet)

@@ -298,6 +298,8 @@ type Status struct {
 	Node    string `json:"node"`
 	Version string `json:"version"`
 	Boot    string `json:"boot"`
+	// Private marks the private node of "workmanager run", which has no peer, fleet or workers.
+	Private bool `json:"private,omitempty"`
 	// ReceiptKey is the public key of this node's receipts, 64 hexadecimal digits.
 	ReceiptKey string    `json:"receipt_key,omitempty"`
 	StartedAt  time.Time `json:"started_at"`
