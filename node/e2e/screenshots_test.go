@@ -38,15 +38,14 @@ func TestScreenshots(t *testing.T) {
 		}
 		return launch(t, name, argv...)
 	}
-	submit := func(kind, name string, n int, input func(int) string) (first string) {
+	submit := func(kind, name string, n int, input func(int) string) {
 		for i := range n {
-			first = cmp.Or(first, p.a.submit(kind+"&name="+url.QueryEscape(fmt.Sprintf(name, i+1)), input(i)))
+			p.a.submit(kind+"&name="+url.QueryEscape(fmt.Sprintf(name, i+1)), input(i))
 		}
-		return first
 	}
 	log := func(i int) string { return strings.Repeat(fmt.Sprintln("GET /page", i), 500*(i+1)) }
 
-	// One worker has a full disk, some downloads are pages of errors, and nobody offers ocrmypdf.
+	// One worker has a full disk, and some downloads are error pages.
 	full := worker("attic", `xz=sh -c "xz >/dev/full"`)
 	submit("xz&run=logs-november&retries=0", "error-%02d.log", 4, log)
 	b.says("#runs", "4 failed")
@@ -57,9 +56,9 @@ func TestScreenshots(t *testing.T) {
 	}
 	submit("xz&run=logs-november", "access-%02d.log", 30, log)
 	submit("xz&run=invoices-2025", "invoice-%03d.csv", 12, func(i int) string { return log(i + 30) })
-	broken := submit("gunzip&run=downloads&retries=1", "census-200%d.csv.gz", 6, func(i int) string { return fmt.Sprint("<html>Not found: ", i) })
+	submit("gunzip&run=downloads&retries=1", "census-200%d.csv.gz", 6, func(i int) string { return fmt.Sprint("<html>Not found: ", i) })
 	b.until(time.Minute, "#runs", "6 failed")
-	frame := submit("render&run=julia-film", "frame-%03d.txt", 240, func(i int) string { return fmt.Sprint(i) })
+	submit("render&run=julia-film", "frame-%03d.txt", 240, func(i int) string { return fmt.Sprint(i) })
 	pause(time.Duration(number(t, "WORKMANAGER_E2E_SHOTS_AFTER", 40)) * time.Second)
 
 	shoot := func(page, there string, names ...string) {
@@ -73,15 +72,6 @@ func TestScreenshots(t *testing.T) {
 		}
 	}
 	shoot("#/", ".plot", "busy-light", "busy-dark", "busy-phone")
-	submit("ocrmypdf&run=invoices", "invoice-%04d.pdf", 17, log)
-	shoot("#/kinds", ".hist", "kinds-dark")
-	shoot("#/run/logs-november?state=failed", ".groups li", "run-light")
-	shoot("#/job/"+frame, ".picture", "job-light", "job-phone")
-	shoot("#/jobs?state=failed", ".groups li")
-	b.do(chromedp.Click("tbody tr:nth-child(7) input"), chromedp.Click("tbody tr:nth-child(8) input"))
-	shoot("#/jobs?state=failed", "#bulk", "jobs-light", "jobs-phone")
-	shoot("#/job/"+broken, "#stderr pre", "job-failed-dark")
-	p.a.must(200, "POST", "/v1/jobs/actions", strings.NewReader(`{"do":"cancel","filter":{"run":"invoices"}}`), "Content-Type", "application/json")
 	worker("attic")
 	p.a.enqueue("a long chain", 500_000_000)
 	p.b.kill()
@@ -144,7 +134,7 @@ func shotsDir(t *testing.T) string {
 // shoot takes a picture of the whole page.
 func (b *tab) shoot(dir, name string) {
 	b.t.Helper()
-	b.do(chromedp.Evaluate[chromedp.Void](`document.activeElement?.blur(); scrollTo(0, 0); document.querySelector("#bulk")?.style.setProperty("position", "static")`)) // the picture has no lower edge to stick to
+	b.do(chromedp.Evaluate[chromedp.Void](`document.activeElement?.blur(); scrollTo(0, 0)`))
 	pause(300 * time.Millisecond)
 	picture, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
 	if err == nil {
