@@ -38,7 +38,7 @@ const manualLayout = `<!doctype html>
 <a class="skip" href="#page">Skip to the content</a>
 <header class="top">
 <strong>workmanager</strong>
-<nav aria-label="Pages"><a href="../">Overview</a> <a href="../docs">API</a></nav>
+<nav aria-label="Pages"><a href="../">Overview</a> <a href="run" aria-current="true">Manual</a> <a href="../docs">API reference</a></nav>
 </header>
 <main class="manual">
 <nav aria-label="Manual" class="card topics">%s</nav>

@@ -226,6 +226,7 @@ func TestDashboard(t *testing.T) {
 		for _, width := range []int64{390, 1280} {
 			b.do(chromedp.EmulateViewport(width, 900))
 			b.holds(10*time.Second, fmt.Sprintf(`document.documentElement.scrollWidth <= %d`, width)) // the chart follows its box
+			b.holds(10*time.Second, `document.querySelector("header").offsetHeight < 90`)
 		}
 	})
 
@@ -237,11 +238,52 @@ func TestDashboard(t *testing.T) {
 		}
 	})
 
+	run("a run: its machine, the running part, failures and resources", func(t *testing.T) {
+		b.open("#/machines")
+		r := runner{dir: t.TempDir(), state: t.TempDir()}
+		const program = `read name; case $name in
+			slow) until test -e go; do sleep 0.1; done;;
+			large) text=$(head -c 30000000 /dev/zero | tr '\0' x);;
+			*) echo "no key \"$name\"" >&2; exit 1;;
+		esac`
+		cmd, _, _ := r.command("--node", p.a.url(""), "-j", "2", "--retries", "0", "--lines", "--", "sh", "-c", program)
+		cmd.Stdin = strings.NewReader("slow\nlarge\nk1\nk2\n")
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = cmd.Process.Kill() }() // may have exited
+		host, _ := os.Hostname()
+		b.says("#hosts tbody", host, "\t2\t")
+		b.do(chromedp.Click("#hosts tbody a"))
+		b.says("#run", "1 of 4 completed", "2 failed", "1 leased")
+		b.holds(30*time.Second, `getComputedStyle(document.querySelector("#run .running")).strokeDasharray !== "none"`)
+		b.says("#failures li", "2", "no key '…'", `For example: "k`)
+		page := ask[string](b, `location.hash`)
+		b.open("#/")
+		b.says("#machines", "hash workers (one per core) and 1 more for program jobs")
+		b.holds(30*time.Second, `new Set([".tiles", "#machines"].map((s) => document.querySelector(s).innerText.match(/\d+ workers/)?.[0])).size === 1`)
+		b.open(page)
+		if err := os.WriteFile(filepath.Join(r.dir, "go"), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_ = cmd.Wait() // two jobs have failed
+		for _, column := range []string{"Duration", "CPU", "Memory"} {
+			b.click(column)
+			b.says("#list [aria-sort]", column)
+		}
+		b.says("#list tbody tr", "large", "MiB")
+		b.click("large")
+		b.says("#usage", "CPU", "peak memory", "on "+host)
+		b.says("#attempts", "CPU", "peak memory", "on "+host)
+		b.open("#/")
+	})
+
 	run("a lost node is said", func(t *testing.T) {
 		p.b.kill()
 		b.until(30*time.Second, "#forecast-text", "b unreachable for", "still accepted here")
 		b.open("#/machines")
-		b.until(10*time.Second, "#nodes-table", "down", "unknown")
+		b.says("#nodes-table tbody td:nth-child(3)", "down")
+		b.holds(10*time.Second, `!document.querySelector("#nodes-table tbody td:nth-child(2) .bad")`) // the column of this node
 		b.open("#/")
 		id := b.submit(inputFile(t, "alone.bin", "alone"), "1")
 		b.until(20*time.Second, row(id), "completed")

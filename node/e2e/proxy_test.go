@@ -91,7 +91,10 @@ func TestDashboard_worksBehindProxy(t *testing.T) {
 	b.until(time.Minute, row(id), "Verified: 20,000 iterations")
 	b.until(10*time.Second, ".same", "--node "+p.URL+"/queue")
 
-	b.leave(chromedp.Click(`nav a[href="docs"]`))
+	b.says("header nav", "Manual")
+	b.leave(chromedp.Click(`nav a[href="docs/run"]`))
+	b.says("article", "workmanager run")
+	b.leave(chromedp.Click(`nav a[href="../docs"]`))
 	b.until(20*time.Second, "#routes", "API overview")
 	b.leave(chromedp.Click(`nav a[href="./"]`))
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")

@@ -1,7 +1,7 @@
 // Bulk actions and pausing: confirmation dialogs, progress and result notices.
 import { html } from "./lib/preact-htm.js";
 import { count, plain, plural } from "./format.js";
-import { call, changed, state } from "./store.js";
+import { call, changed, isPrivate, state } from "./store.js";
 import { groupFilter, query, refresh } from "./data.js";
 import { Ask } from "./parts.js";
 
@@ -44,6 +44,9 @@ async function showProgress(a) {
   refresh();
 }
 
+/** Reports whether a worker could execute the failed jobs of a run, a group or a job after a retry. */
+export const canRetry = (failed) => !failed.local_only && !isPrivate();
+
 export const retry = (target, expect) => startAction("retry", target, expect).catch(notifyError);
 
 /** Confirms a cancel or purge, showing the current job count and the owners. known is a sample of the jobs. */
@@ -56,7 +59,7 @@ export async function confirmAction(action, target, known, then) {
     const yes = (action === "purge" ? "Purge " : "Cancel ") + plural(jobs + (action === "cancel" ? unsubmitted : 0), "job");
     showDialog({
       title: yes + "?", yes,
-      text: (owners && `${target.ids ? "Submitted by" : "Includes jobs of"} ${plain(owners)}. `) + (action === "purge" ? "Inputs and outputs are erased on both nodes." : "Running programs are stopped.") + (runs ? ` This ends ${plural(runs, "active run")}.` : "") + " This cannot be undone.",
+      text: (owners && `${target.ids ? "Submitted by" : "Includes jobs of"} ${plain(owners)}. `) + (action === "purge" ? `Inputs and outputs are erased${state.status?.peer.session === "none" ? "" : " on both nodes"}.` : "Running programs are stopped.") + (runs ? ` This ends ${plural(runs, "active run")}.` : "") + " This cannot be undone.",
       run: () => startAction(action, target, jobs).then(then),
     });
   } catch (e) {
@@ -71,6 +74,6 @@ export function Pause({ kind }) {
   const paused = pauseOf(kind), verb = paused ? "Resume" : "Pause", label = verb + " " + (kind ?? "the queue");
   const run = (reason) => call("POST", "v1/queue", { pause: !paused, kind, reason }).then(refresh);
   const onClick = () => paused ? run().catch(notifyError)
-    : showDialog({ title: label + "?", text: "No job is started until you resume. Leased jobs continue and new jobs are accepted.", field: "Reason (shown to clients)", yes: verb, run });
+    : showDialog({ title: label + "?", text: "No job is started until you resume. Leased jobs continue and new jobs are accepted.", field: isPrivate() ? "Reason" : "Reason (shown to clients)", yes: verb, run });
   return state.you.role === "operator" && html`<button class=${(kind ? "small" : "") + (paused ? " primary" : "")} aria-label=${label} onClick=${onClick}>${kind ? verb : label}</button>`;
 }

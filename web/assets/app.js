@@ -19,7 +19,7 @@ function Theme() {
     else document.documentElement.dataset.theme = theme;
     keep("workmanager.theme", theme);
   }, [theme]);
-  return html`<button type="button" id="theme" onClick=${() => setTheme(themes[(themes.indexOf(theme) + 1) % themes.length])}>Theme: ${theme}</button>`;
+  return html`<button type="button" id="theme" onClick=${() => setTheme(themes[(themes.indexOf(theme) + 1) % themes.length])}><span aria-hidden="true">◐ </span><span class="optional">Theme: </span>${theme}</button>`;
 }
 
 /** How old is what stands here? */
@@ -32,7 +32,7 @@ function Age() {
   const old = dataAge(), stale = old > oldAfter;
   useEffect(() => { document.body.toggleAttribute("data-stale", stale); }, [stale]);
   let text = state.tries > 1 ? "node unreachable, retrying" : "connecting";
-  if (state.status) text = stale ? `data ${age(old)} old, reconnecting` : "live " + clock(new Date(state.status.now), true);
+  if (state.status) text = stale ? `data ${age(old)} old, reconnecting` : html`live<span class="optional"> ${clock(new Date(state.status.now), true)}</span>`;
   return html`<p class="age" id="age" data-state=${!state.status ? "none" : stale ? "old" : "live"} title=${"Time zone: " + Intl.DateTimeFormat().resolvedOptions().timeZone}>
     <span aria-hidden="true">${!state.status ? "○" : stale ? "▲" : "●"}</span> <span id="age-text">${text}</span></p>`;
 }
@@ -53,7 +53,7 @@ const sections = new Map([["", "Overview"], ["jobs", "Jobs"], ["job", "Jobs"], [
 let place = {}; // parsed from the URL: #/page/name?params
 
 function Top() {
-  const links = [["#/", "Overview"], ["#/jobs", "Jobs"], ["#/kinds", "Kinds"], ["#/machines", "Machines"], ["docs", "API"]];
+  const links = [["#/", "Overview"], ["#/jobs", "Jobs"], ["#/kinds", "Kinds"], ["#/machines", "Machines"], ["docs/run", "Manual"]];
   return html`<header class="top">
     <h1><a href="#/">workmanager</a></h1>
     <nav aria-label="Pages">${links.map(([to, word]) => html`<a key=${to} href=${to} aria-current=${sections.get(place.page) === word ? "page" : null}>${word}</a>`)}</nav>
@@ -78,8 +78,8 @@ function Page({ s }) {
 }
 
 function Foot({ s }) {
-  return html`<footer><p>${s ? html`Node ${s.node}, version ${s.version}` : "–"}</p>
-    <p><a href="docs">API</a> · <a href="v1/openapi.yaml">OpenAPI</a> · <a href="v1/status">Status</a> · <a href="metrics">Metrics</a> · <a href="assets/lib/LICENSES.txt">Licences</a></p></footer>`;
+  return html`<footer><p>${s ? html`${s.private ? "Private node" : "Node " + s.node}, version ${s.version}` : "–"}</p>
+    <p><a href="docs">API reference</a> · <a href="v1/openapi.yaml">OpenAPI</a> · <a href="v1/status">Status</a> · <a href="metrics">Metrics</a> · <a href="assets/lib/LICENSES.txt">Licences</a></p></footer>`;
 }
 
 function App() {

@@ -2,13 +2,13 @@
 import { html } from "./lib/preact-htm.js";
 import { count, plain, when } from "./format.js";
 import { jobsURL, query, useData } from "./data.js";
-import { retry } from "./actions.js";
+import { canRetry, retry } from "./actions.js";
 import { Card, Problem, text } from "./parts.js";
 
 export const sameCommand = "To retry, run the same workmanager run command again.";
 
 export function Verdict({ g }) {
-  if (g.local_only) return sameCommand;
+  if (!canRetry(g)) return sameCommand;
   if (g.verdict === "files") return "Probably bad input: it fails on several workers. A retry will not help.";
   return g.verdict === "machine" && html`<span class="warn">Probably a bad machine: it fails only on ${text(g.workers[0])}.</span>`;
 }
@@ -19,7 +19,7 @@ const sum = (groups) => groups.reduce((n, g) => n + g.jobs, 0);
 /** failed is the number of failed jobs that match filter. brief selects the overview's short form. */
 export function Failures({ filter, failed, brief }) {
   const [list, error] = useData(failed && "v1/failures" + query({ ...filter, limit: brief ? 5 : 20 }), 3);
-  const groups = list?.failures ?? [], retryable = groups.filter((g) => !g.local_only), promising = retryable.filter((g) => g.verdict !== "files"), all = { ...filter, state: "failed" };
+  const groups = list?.failures ?? [], retryable = groups.filter(canRetry), promising = retryable.filter((g) => g.verdict !== "files"), all = { ...filter, state: "failed" };
   const filterFor = (subset) => ({ ...all, error_key: subset.map((g) => g.error_key) });
   const retryGroups = (subset) => retry({ filter: filterFor(subset) }, sum(subset));
   const aside = brief ? html`<a href=${jobsURL(all)}>all ${count(failed)}</a>` : retryable.length > 0 && (retryable.length > 1 || !promising.length) && html`<span class="group">
@@ -29,7 +29,7 @@ export function Failures({ filter, failed, brief }) {
   return html`<${Card} id="failures" title=${brief ? "Failures" : "By error"} aside=${failed > 0 && aside}>
     <${Problem} error=${error} />
     <ul class="rows groups live">${groups.map((g) => html`<li key=${g.error_key}><span class="n">${count(g.jobs)}</span>
-      <div><p class="name clamp">${text(g.error_key.replace(exit, ""))}</p><p class="sub">${g.kinds.concat(exit.exec(g.error_key)?.[1] ?? []).join(", ")} · last ${when(g.last_at)}. <${Verdict} g=${g} /></p></div>
+      <div><p class="name clamp">${text(g.error_key.replace(exit, ""))}</p>${g.example && html`<p class="clamp">${g.jobs > 1 ? "For example: " : "Value: "}${text(g.example)}</p>`}<p class="sub">${g.kinds.concat(exit.exec(g.error_key)?.[1] ?? []).join(", ")} · last ${when(g.last_at)}. <${Verdict} g=${g} /></p></div>
       <div class="acts"><a class="button small" href=${jobsURL(filterFor([g]))} aria-label=${"Show: " + plain(g.error_key)}>Show</a>
         ${promising.includes(g) && html`<button class="small" aria-label=${`Retry ${count(g.jobs)}: ${plain(g.error_key)}`} onClick=${() => retryGroups([g])}>Retry ${count(g.jobs)}</button>`}</div></li>`)}</ul>
     ${failed === 0 && html`<p class="empty">No job has failed.</p>`}

@@ -88,6 +88,11 @@ export function lasted(s) {
   return s < 1 ? Math.max(Math.round(s * 1000), 0) + " ms" : s < 10 ? s.toFixed(1) + " s" : age(s);
 }
 
+/** Describes the resources that a job or an attempt used, omitting unknown figures. */
+export function usage(u) {
+  return [u.cpu_seconds && "CPU " + lasted(u.cpu_seconds), u.max_rss_bytes && "peak memory " + bytes(u.max_rss_bytes), u.host && "on " + u.host].filter(Boolean).join(", ");
+}
+
 /** Invisible and bidirectional control characters. */
 export const unseen = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu;
 

@@ -3,6 +3,7 @@ import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, clock, count, lasted, plain, plural, seconds, short } from "./format.js";
 import { call, ended, forget, state, take } from "./store.js";
 import { Ask, Card, Copy, Line, Scroll, State, nodeFlag } from "./parts.js";
+import { canRetry } from "./actions.js";
 import { Verify } from "./check.js";
 import { Task } from "./task.js";
 
@@ -36,7 +37,7 @@ function cancelling(j, purge) {
 
 /** The retry button of a failed job. */
 function Retry({ j, ask }) {
-  return j.state === "failed" && !j.purged && !j.local_only && html`<button type="button" class="small" aria-label=${"Retry job " + j.id} onClick=${() => ask({
+  return j.state === "failed" && !j.purged && canRetry(j) && html`<button type="button" class="small" aria-label=${"Retry job " + j.id} onClick=${() => ask({
     title: `Retry job ${j.id}?`,
     text: "The job is queued again with the same ID.",
     yes: "Retry job",

@@ -1,13 +1,13 @@
 // The Kinds page: durations, workers, estimated finish and cost per kind.
 import { html } from "./lib/preact-htm.js";
 import { about, count, lasted, money, plural, when } from "./format.js";
-import { state } from "./store.js";
+import { isPrivate, state } from "./store.js";
 import { jobsURL, useData } from "./data.js";
 import { Pause, pauseOf } from "./actions.js";
 import { Card, Line, nodeFlag, Problem, quote, Scroll, text } from "./parts.js";
 
 /** Reports whether a kind has queued program jobs but no worker. */
-export const hasNoWorker = (k) => k.kind !== "sha512" && k.totals.queued > 0 && !k.totals.leased && !k.workers.length && !k.paused;
+export const hasNoWorker = (k) => !isPrivate() && k.kind !== "sha512" && k.totals.queued > 0 && !k.totals.leased && !k.workers.length && !k.paused;
 
 /** Job durations, on the same logarithmic scale for all kinds. */
 function Histogram({ durations }) {
@@ -16,15 +16,15 @@ function Histogram({ durations }) {
   for (const s of durations) bins[Math.floor(bin(s))]++;
   const scale = 42 / Math.max(...bins), quantile = (p) => lasted(durations[Math.ceil(p * durations.length) - 1]);
   return html`<div class="dist"><svg class="hist" viewBox="0 0 300 60" aria-hidden="true"><path class="rule" d="M0 44H300" />
-    ${bins.map((n, i) => n > 0 && html`<rect class="running" x=${i * 10} y=${44 - n * scale} width="9" height=${n * scale} />`)}
+    ${bins.map((n, i) => n > 0 && html`<rect x=${i * 10} y=${44 - n * scale} width="9" height=${n * scale} />`)}
     ${[[0.1, "0.1 s"], [1, "1 s"], [10, "10 s"], [60, "1 min"], [600, "10 min"], [3600, "1 h"]].map(([s, word]) => html`<text x=${bin(s) * 10} y="57" text-anchor="middle">${word}</text>`)}
   </svg><p class="sub">half within ${quantile(0.5)}, 95 % within ${quantile(0.95)}</p></div>`;
 }
 
 function Kind({ k }) {
-  const t = k.totals, pause = pauseOf(k.kind) ?? pauseOf(), workers = k.workers.length ? plural(k.workers.length, "worker") : "";
+  const t = k.totals, pause = pauseOf(k.kind) ?? pauseOf(), workers = k.workers.length && !isPrivate() ? plural(k.workers.length, "worker") : "";
   const [headline, detail, level] = k.paused ? ["paused", text([pause?.by, pause?.reason].filter(Boolean).join(": ")), "warn"] : hasNoWorker(k) ? ["waiting", "for a worker", "warn"]
-    : k.left_seconds ? [when(Date.now() + k.left_seconds * 1000), `${about(k.left_seconds)} left${workers && ", " + workers}`] : [t.queued + t.leased ? "active" : "idle", workers];
+    : k.left_seconds ? [when(Date.now() + k.left_seconds * 1000), `${about(k.left_seconds)} left${workers && ", " + workers}`] : [!(t.queued + t.leased) ? "idle" : isPrivate() && !k.workers.length ? "stopped" : "active", workers];
   return html`<li><div><h3>${k.program ?? k.kind}</h3><${Pause} kind=${k.kind} /></div>
     <div class="counts">${["queued", "leased", "failed", "completed"].map((state) => html`<a href=${jobsURL({ kind: k.kind, state })}><b>${count(t[state])}</b> <span class=${state === "failed" && t.failed ? "sub warn" : "sub"}>${state}</span></a>`)}</div>
     <${Histogram} durations=${k.run_seconds} />
@@ -34,9 +34,11 @@ function Kind({ k }) {
 
 export function Offers({ kinds }) {
   const workers = [...new Set(kinds.flatMap((k) => k.workers))].sort();
-  return workers.length > 0 && html`<${Card} id="offers" title="Workers for program jobs"><${Scroll} label="Table of workers and kinds" tall>
+  const unlisted = (state.status?.all_kinds?.workers ?? 0) - workers.length;
+  return (workers.length > 0 || unlisted > 0) && !isPrivate() && html`<${Card} id="offers" title="Program workers">${workers.length > 0 && html`<${Scroll} label="Table of workers and kinds" tall>
     <table class="wrap"><caption class="hidden">Workers and their kinds</caption><thead><tr><th scope="col">Worker</th><th scope="col">Kinds</th></tr></thead>
-      <tbody>${workers.map((w) => html`<tr><th scope="row"><code>${text(w)}</code></th><td>${kinds.filter((k) => k.workers.includes(w)).map((k) => k.kind).join(", ")}</td></tr>`)}</tbody></table><//><//>`;
+      <tbody>${workers.map((w) => html`<tr><th scope="row"><code>${text(w)}</code></th><td>${kinds.filter((k) => k.workers.includes(w)).map((k) => k.kind).join(", ")}</td></tr>`)}</tbody></table><//>`}
+    ${unlisted > 0 && html`<p class="hint">Not listed: ${plural(unlisted, "worker")} for kinds of which you have no jobs.</p>`}<//>`;
 }
 
 export function Kinds() {

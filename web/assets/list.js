@@ -3,24 +3,28 @@ import { html, useRef, useState } from "./lib/preact-htm.js";
 import { bytes, count, lasted, plain, plural, short, when } from "./format.js";
 import { ended, state } from "./store.js";
 import { groupFilter, jobsURL, query, runURL, runName, total, useData } from "./data.js";
-import { confirmAction, retry } from "./actions.js";
+import { canRetry, confirmAction, retry } from "./actions.js";
 import { Failures } from "./failures.js";
 import { RunHead } from "./runs.js";
 import { Card, Line, nodeFlag, Problem, quote, State, text } from "./parts.js";
 
 const tabs = { "": "All", queued: "Queued", leased: "Leased", failed: "Failed", completed: "Completed", cancelled: "Cancelled" };
 const chips = { q: "Name or ID begins with", name: "Name", label: "Label", error: "Error contains", error_key: "Error" };
+const sorts = { time: ["Duration", "slowest first"], cpu: ["CPU", "most CPU time first"], memory: ["Memory", "most memory first"], host: ["Host", "by host"] };
 const filterKeys = ["state", "kind", "run", "owner", "since", ...Object.keys(chips)];
 
 /** The polling interval in seconds. On a busy queue every poll replaces all rows, so allow more time to read. */
 const pollInterval = () => state.status?.forecast.rate_completed > 50 ? 10 : 5;
 
-function Filters({ filter, order, urlWith }) {
+/** Returns the URL parameters for a key of sorts, "oldest", or "" for the newest first. */
+const ordering = (by) => sorts[by] ? { sort: by, order: "" } : { sort: "", order: by };
+
+function Filters({ filter, order, sort, urlWith }) {
   const by = groupFilter(filter);
   const [kinds] = useData("v1/kinds" + query({ ...by, kind: "", limit: 50 }), pollInterval());
   const [runs] = useData("v1/runs" + query({ ...by, run: "", limit: 50 }), pollInterval());
   const counted = (list = [], key) => list.filter((x) => x[key]).map((x) => [x[key], (x.name ?? x[key]) + (by ? ` (${count(total(x.totals, filter.state))})` : "")]);
-  const select = (key, label, none, options, value = filter[key] ?? "") => html`<label>${label}<select name=${key} class=${value && "set"} value=${value} onChange=${(e) => { location.hash = urlWith({ [key]: e.target.value }); }}>
+  const select = (key, label, none, options, value = filter[key] ?? "") => html`<label>${label}<select name=${key} class=${value && "set"} value=${value} onChange=${(e) => { location.hash = urlWith(key === "order" ? ordering(e.target.value) : { [key]: e.target.value }); }}>
     ${[["", none], ...options, ...value && !options.some(([v]) => v === value) ? [[value, value]] : []].map(([v, word]) => html`<option value=${v}>${plain(word)}</option>`)}</select></label>`;
   return html`<div class="filters">
     ${select("kind", "Kind", "any kind", counted(kinds?.kinds, "kind"))}
@@ -28,7 +32,7 @@ function Filters({ filter, order, urlWith }) {
     ${(filter.owner || state.you.tokens && state.you.role === "operator") && select("owner", "Owner", "anyone", counted(runs?.owners, "owner"))}
     ${select("since", "Submitted", "any time", [["1h", "last hour"], ["24h", "last 24 h"], ["7d", "last 7 days"]])}
     ${Object.entries(chips).map(([key, word]) => filter[key] && html`<a class="button set clip" title="Remove this filter" href=${urlWith({ [key]: "" })}>× ${word}: ${text(String(filter[key]))}</a>`)}
-    ${select("order", "Order", "newest first", [["oldest", "oldest first"]], order ?? "")}</div>`;
+    ${select("order", "Order", "newest first", [["oldest", "oldest first"], ...Object.entries(sorts).map(([key, [, word]]) => [key, word])], sort ?? order ?? "")}</div>`;
 }
 
 function outcome(j) {
@@ -45,8 +49,8 @@ function outcome(j) {
 function Bulk({ jobs, all, filter, totals, selectAll, clear }) {
   const matching = totals ? total(totals, filter.state) : 0;
   const button = (action, word, ...states) => {
-    const eligible = jobs.filter((j) => states.includes(j.state) && !j.purged && !(action === "retry" && j.local_only));
-    if (action === "retry" && !eligible.length && jobs.some((j) => j.state === "failed" && j.local_only)) return null;
+    const eligible = jobs.filter((j) => states.includes(j.state) && !j.purged && !(action === "retry" && !canRetry(j)));
+    if (action === "retry" && !eligible.length && jobs.some((j) => j.state === "failed" && !canRetry(j))) return null;
     const n = all ? states.reduce((sum, s) => sum + ((filter.state ?? s) === s ? totals[s] : 0), 0) : eligible.length;
     const target = all ? { filter } : { ids: eligible.map((j) => j.id) };
     return n > 0 && (action === "retry" ? html`<button class="primary" onClick=${() => retry(target, n).then(clear)}>${word} ${count(n)}</button>`
@@ -58,7 +62,10 @@ function Bulk({ jobs, all, filter, totals, selectAll, clear }) {
       ${(!all || filter.state) && button("purge", "Purge", "completed", "failed", "cancelled")}<button class="link" onClick=${clear}>Clear</button></span></div>`;
 }
 
-function Table({ jobs, ids, pick, inRun }) {
+const cell = (value, format) => value ? format(value) : null;
+
+function Table({ jobs, ids, pick, inRun, sort, urlWith }) {
+  const hasUsage = sort || jobs.some((j) => j.kind);
   const last = useRef(0), owners = !inRun && jobs.some((j) => j.owner && j.owner !== state.you.name);
   const toggle = (e, i) => { // Shift extends the selection from the last click
     const from = e.shiftKey ? last.current : i, range = jobs.slice(Math.min(from, i), Math.max(from, i) + 1).map((j) => j.id);
@@ -67,12 +74,18 @@ function Table({ jobs, ids, pick, inRun }) {
   };
   return html`<table class="list live"><caption class="hidden">Jobs</caption>
     <thead><tr><td class="tick"><input type="checkbox" aria-label="Select all shown" checked=${ids.length === jobs.length} onClick=${(e) => pick(e.target.checked ? jobs.map((j) => j.id) : [])} /></td>
-      <th scope="col">Job</th><th scope="col">Status</th>${["Duration", "Attempts", "Time", ...owners ? ["Owner"] : []].map((h) => html`<th scope="col" class="num">${h}</th>`)}</tr></thead>
+      <th scope="col">Job</th><th scope="col">Status</th>
+      ${hasUsage ? Object.entries(sorts).map(([key, [word, title]]) => html`<th scope="col" class="num sort" aria-sort=${key !== sort ? null : key === "host" ? "ascending" : "descending"}>
+        <a href=${urlWith(ordering(key === sort ? "" : key))} title=${key === sort ? "Sort newest first" : "Sort " + title}>${word}${key === sort && " ▾"}</a></th>`) : html`<th scope="col" class="num">Duration</th>`}
+      ${["Attempts", "When", ...owners ? ["Owner"] : []].map((h) => html`<th scope="col" class="num">${h}</th>`)}</tr></thead>
     <tbody>${jobs.map((j, i) => html`<tr key=${j.id} class=${ids.includes(j.id) ? "on" : ""}>
       <td class="tick"><input type="checkbox" aria-label=${"Select " + plain(j.name || j.id)} checked=${ids.includes(j.id)} onClick=${(e) => toggle(e, i)} /></td>
       <th scope="row"><a class="name clamp" href=${"#/job/" + j.id}>${text(j.name || j.id)}</a>${!inRun && html`<span class="sub clamp">${j.kind ?? "sha512 × " + short(j.iterations)}${j.run && [" · ", text(runName(j.run))]}</span>`}</th>
       <td class="what"><span class="clamp"><${State} state=${j.state} /> ${outcome(j)}</span></td>
-      <td class="num" data-word="duration">${j.run_seconds && lasted(j.run_seconds)}</td><td class="num" data-word="attempts">${j.attempts || null}</td>
+      <td class="num" data-word="duration">${cell(j.seconds ?? j.run_seconds, lasted)}</td>
+      ${hasUsage && html`<td class="num" data-word="CPU">${cell(j.cpu_seconds, lasted)}</td><td class="num" data-word="memory">${cell(j.max_rss_bytes, bytes)}</td>
+        <td class="num" data-word="on">${cell(j.host, (host) => html`<span class="host" title=${plain(host)}>${text(host)}</span>`)}</td>`}
+      <td class="num" data-word="attempts">${j.attempts || null}</td>
       <td class="num" title=${ended(j) ? "Finished" : "Submitted"}>${when(j.finished_at ?? j.created_at, true)}</td>${owners && html`<td class="num">${text(j.owner)}</td>`}</tr>`)}</tbody></table>`;
 }
 
@@ -83,12 +96,12 @@ function listCommand(filter) {
 }
 
 export function Jobs({ params, run }) {
-  const { order, after, ...filter } = Object.fromEntries([...params].filter(([, v]) => v));
+  const { order, sort, after, ...filter } = Object.fromEntries([...params].filter(([, v]) => v));
   if (filter.error_key) filter.error_key = params.getAll("error_key");
   if (run) filter.run = run;
   const unknown = Object.keys(filter).find((k) => !filterKeys.includes(k));
-  const urlWith = (change) => run ? runURL(run) + query({ ...filter, run: "", order, ...change }) : jobsURL({ ...filter, order, ...change });
-  const path = (more) => !unknown && "v1/jobs" + query({ ...filter, order: order ?? "newest", ...more });
+  const urlWith = (change) => run ? runURL(run) + query({ ...filter, run: "", order, sort, ...change }) : jobsURL({ ...filter, order, sort, ...change });
+  const path = (more) => !unknown && "v1/jobs" + query({ ...filter, sort, order: order ?? "newest", ...more });
 
   // A selection freezes the list, and is dropped when the URL changes.
   const [selection, select] = useState(null), picked = selection?.params === params ? selection : null;
@@ -101,15 +114,15 @@ export function Jobs({ params, run }) {
   if (list) state.list = { at: urlWith({ after }), title, ids: list.jobs.map((j) => j.id) };
 
   const states = html`<nav class="tabs" aria-label="State">${Object.entries(tabs).map(([s, word]) => html`<a href=${urlWith({ state: s })} aria-current=${s === (filter.state ?? "") ? "true" : null}>${word} <span>${now && count(total(now, s)) + plus}</span></a>`)}</nav>`;
-  return html`${run ? html`<${RunHead} run=${run} />` : html`<section class="card" aria-label="Filters">${states}<${Filters} filter=${filter} order=${order} urlWith=${urlWith} /></section>`}
+  return html`${run ? html`<${RunHead} run=${run} />` : html`<section class="card" aria-label="Filters">${states}<${Filters} filter=${filter} order=${order} sort=${sort} urlWith=${urlWith} /></section>`}
     ${(run || filter.state === "failed") && by && totals?.failed > 0 && html`<${Failures} filter=${by} failed=${now?.failed} />`}
     <${Card} id="list" title=${title} aside=${picked && html`<span class="soft">updates are paused while jobs are selected</span>`}>
       ${run && states}<${Problem} error=${unknown ? `Unknown filter "${unknown}". Valid filters: ${filterKeys.join(", ")}.` : error ?? list?.apart} />
-      ${list?.jobs.length > 0 ? html`<${Table} jobs=${list.jobs} ids=${picked?.ids ?? []} pick=${pick} inRun=${run} />`
+      ${list?.jobs.length > 0 ? html`<${Table} jobs=${list.jobs} ids=${picked?.ids ?? []} pick=${pick} inRun=${run} sort=${sort} urlWith=${urlWith} />`
       : (list || error || unknown) && html`<p class="empty">${list && (list.more ? "None so far. " : "No job matches. ")}
         ${filter.q && html`Search <a href=${jobsURL({ state: "failed", error: filter.q })}>in errors</a> or <a href=${jobsURL({ label: filter.q })}>in labels</a>. `}<a href="#/jobs">All jobs</a></p>`}
       ${picked && html`<${Bulk} jobs=${list.jobs.filter((j) => picked.ids.includes(j.id))} all=${picked.all} filter=${filter} totals=${totals} selectAll=${() => pick(list.jobs.map((j) => j.id), true)} clear=${() => pick([])} />`}
       <p class="row hint">${after && html`<a href=${urlWith({})}>First page</a>`}${list?.more && html`<a href=${urlWith({ after: list.cursor })} onClick=${() => scrollTo(0, 0)}>Next page</a>`}</p>
-      ${list && html`<div class="same"><${Line} text=${listCommand(filter)} what="the command for this list" /></div>`}
+      ${list && html`<div class="same"><${Line} text=${listCommand(sort ? { ...filter, sort } : filter)} what="the command for this list" /></div>`}
     <//>`;
 }

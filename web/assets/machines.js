@@ -1,13 +1,21 @@
-// The Machines page: nodes, workers, the fleet and its decisions.
+// The Machines page: nodes, workers, the machines of runs, the fleet and its decisions.
 import { html, useState } from "./lib/preact-htm.js";
-import { about, age, bytes, clock, count, money, plural, seconds, short } from "./format.js";
+import { about, age, bytes, clock, count, money, plural, seconds, short, when } from "./format.js";
 import { call, state } from "./store.js";
-import { Ask, base, Card, Scroll, text } from "./parts.js";
-import { useData } from "./data.js";
+import { Ask, base, Card, Problem, Scroll, text } from "./parts.js";
+import { runName, runURL, useData } from "./data.js";
 import { Offers } from "./kinds.js";
 
 /** The number of instances. Clients get counts but no list. */
 export const instanceCount = (f) => f.instances.length || f.running + f.booting;
+
+/** The number of workers of both nodes, as in the chart and in "workmanager status". */
+export const workerCount = (s) => s.Workers + (s.all_kinds?.workers ?? 0);
+
+export function describeWorkers(s) {
+  const all = workerCount(s), others = all - s.Workers;
+  return plural(all, "worker") + (s.Workers && others ? `: ${plural(s.Workers, "hash worker")} (one per core) and ${count(others)} more for program jobs.` : ".");
+}
 
 // ---- the two nodes ---------------------------------------------------------
 
@@ -23,8 +31,14 @@ export function session(p) {
   return ["○", "soft", p.session];
 }
 
-/** The peer's view of this node, inferred from how far the peer has read this node's feed. */
-function seen(p) {
+/** The state of this node's copy of the peer's jobs. */
+function copyHere(p) {
+  if (p.session === "down") return ["○", "soft", p.node ? "stale" : "none"];
+  return p.session === "sync" ? ["●", "good", "up to date"] : ["▲", "warn", "lagging"];
+}
+
+/** The state of the peer's copy, inferred from how far the peer has read this node's feed. */
+function copyAtPeer(p) {
   if (p.session === "down") return ["○", "soft", "unknown"];
   if (p.session === "connected") return ["■", "bad", "not replicating"];
   return p.in_step ? ["●", "good", "up to date"] : ["▲", "warn", "lagging"];
@@ -37,28 +51,31 @@ function pairNote(s) {
   return "Every job is on both disks. New jobs are acknowledged once both nodes have them.";
 }
 
+const Storage = ({ s }) => html`<p class="hint live">${s.private ? "Store" : s.node + ": store"} ${bytes(s.store_bytes + s.wal_bytes)}${s.disk_free_bytes > 0 ? `, ${bytes(s.disk_free_bytes)} free` : ""}, up ${age(seconds(s.now) - seconds(s.started_at))}${s.certificate ? `, certificate expires in ${plural(s.certificate.days_left, "day")}` : ""}.</p>`;
+
 export function Nodes({ s }) {
   const p = s?.peer;
   if (!s) return html`<${Card} id="nodes" title="Nodes"><p class="empty">Waiting for the first snapshot.</p><//>`;
-  const paired = p.session !== "none";
+  const paired = p.session !== "none", isDown = p.session === "down";
   const here = s.Workers - p.workers, programs = s.all_kinds?.jobs;
   const mark = ([m, level, word]) => html`<span class=${level}><span aria-hidden="true">${m}</span> ${word}</span>`;
   const heard = p.heard_at ? seconds(s.now) - seconds(p.heard_at) : 0;
   const skew = Math.abs(p.clock_skew_seconds);
   const lag = p.lag_seconds >= 20 ? "over 20 s" : p.lag_seconds > 0 ? about(p.lag_seconds) + " old" : "";
   const rows = [
-    ["Peer", html`${mark(session(p))}<span class="soft">${p.session === "down" || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`, mark(seen(p))],
-    ["Unreplicated", plural(p.under_replicated, "row") + (lag && ", " + lag), plural(p.behind, "row")],
+    ["State", mark(s.writable ? ["●", "good", "up"] : ["■", "bad", "read only"]), html`${mark(session(p))}<span class="soft">${isDown || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`],
+    ["Copy of the other's jobs", mark(copyHere(p)), mark(copyAtPeer(p))],
+    ["Unreplicated", plural(p.under_replicated, "row") + (lag && ", " + lag), isDown ? "unknown" : plural(p.behind, "row")],
     ...(programs ? [["Program jobs queued, leased", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
     ["Hash jobs queued, leased", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
-    ["Workers for hash jobs", count(here), p.heard ? count(p.workers) : "unknown"],
-    ["Clock", "–", p.session === "down" ? "–" : skew < 0.05 ? "in sync" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
+    ["Hash workers", count(here), p.heard && !isDown ? count(p.workers) : "unknown"],
+    ["Clock", "–", isDown ? "–" : skew < 0.05 ? "in sync" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
   ];
   const other = p.node && p.api ? html`<a href=${`http${s.certificate ? "s" : ""}://${p.api}/`}>${p.node}</a>` : p.node ?? "peer";
   return html`<${Card} id="nodes" title="Nodes">
     ${paired ? html`<${Scroll} label="Table of nodes">
       <table class="live wrap matrix" id="nodes-table">
-        <caption class="hidden">The two nodes, each with its view of the other</caption>
+        <caption class="hidden">The state of the two nodes</caption>
         <thead><tr><td></td><th scope="col">${s.node} <span class="soft">(this node)</span></th><th scope="col">${other}</th></tr></thead>
         <tbody>${rows.map(([name, a, b]) => html`<tr key=${name}><th scope="row">${name}</th><td>${a}</td><td>${b}</td></tr>`)}</tbody>
       </table>
@@ -66,7 +83,7 @@ export function Nodes({ s }) {
     <p class="hint" id="nodes-note">${pairNote(s)}</p>`
     : html`<p class="live"><strong>${s.node}</strong> runs alone: jobs are on its disk only.</p>
       <p class="empty">To keep each job on two disks, start a second node with <code>--join</code> and this node's gossip address.</p>`}
-    <p class="hint live">${s.node}: store ${bytes(s.store_bytes + s.wal_bytes)}${s.disk_free_bytes > 0 ? `, ${bytes(s.disk_free_bytes)} free` : ""}, up ${age(seconds(s.now) - seconds(s.started_at))}${s.certificate ? `, certificate expires in ${plural(s.certificate.days_left, "day")}` : ""}.</p>
+    <${Storage} s=${s} />
   <//>`;
 }
 
@@ -74,11 +91,11 @@ export function Nodes({ s }) {
 
 export function Workers({ s }) {
   const list = s?.workers_list ?? [], here = s ? s.Workers - s.peer.workers : 0;
-  return html`<${Card} id="workers" title="Workers for hash jobs">
+  return html`<${Card} id="workers" title="Hash workers" aside=${here > 0 && html`<span class="soft">${count(here)} at this node, one per core</span>`}>
     ${list.length ? html`<${Scroll} label="Table of workers">
       <table class="live">
         <caption class="hidden">Connected workers with their leases and rates</caption>
-        <thead><tr><th scope="col">Worker</th><th scope="col" class="num">Cores</th><th scope="col" class="num">Leases</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Last seen</th></tr></thead>
+        <thead><tr><th scope="col">Process</th><th scope="col" class="num">Cores</th><th scope="col" class="num">Leases</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Last seen</th></tr></thead>
         <tbody>${list.slice(0, 50).map((w) => {
           const quiet = seconds(s.now) - seconds(w.seen_at);
           return html`<tr key=${w.name + "/" + w.instance}><th scope="row"><code>${text(w.name)}</code>${w.kernel ? html` <span class="soft">${w.kernel}</span>` : ""}</th>
@@ -87,9 +104,36 @@ export function Workers({ s }) {
         })}</tbody>
       </table>
     <//>${list.length > 50 ? html`<p class="hint">Showing 50 of ${count(list.length)}.</p>` : null}`
-    : here ? html`<p class="live">${plural(here, "worker")} connected here.</p>`
-    : html`<p class="empty">No worker is connected to this node. ${s && s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
+    : here ? html`<p class="live">Only operators can see the list.</p>`
+    : html`<p class="empty">No hash worker is connected to this node. ${s && s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
   <//>`;
+}
+
+/** Lists the machines of active runs, and the machines on which the latest jobs of runs ended. */
+function RunMachines({ s }) {
+  const [list, error] = useData("v1/runs?limit=50");
+  const recent = (state) => useData(list?.runs.length && `v1/jobs?state=${state}&order=newest&limit=200`, 10)[0]?.jobs ?? [];
+  const machines = new Map();
+  const add = (name, run) => {
+    if (!machines.has(name)) machines.set(name, { slots: 0, runs: new Set(), last: 0 });
+    machines.get(name).runs.add(run);
+    return machines.get(name);
+  };
+  for (const r of list?.runs ?? []) for (const h of r.active?.hosts ?? []) add(h.host, r.run).slots += h.slots;
+  for (const j of [...recent("completed"), ...recent("failed")]) {
+    if (!j.host || !j.run) continue;
+    const m = add(j.host, j.run);
+    m.last = Math.max(m.last, Date.parse(j.finished_at) || 0);
+  }
+  if (!machines.size && !s?.private) return null;
+  return html`<${Card} id="hosts" title="Machines of runs" wide><${Problem} error=${error} />
+    ${machines.size ? html`<${Scroll} label="Table of machines" tall><table class="wrap live"><caption class="hidden">Machines that execute the jobs of runs</caption>
+      <thead><tr>${["Machine", "Slots now", "Runs", "Last job"].map((h) => html`<th scope="col">${h}</th>`)}</tr></thead>
+      <tbody>${[...machines].sort(([a, x], [b, y]) => !x.slots - !y.slots || a.localeCompare(b)).map(([name, m]) => html`<tr key=${name}>
+        <th scope="row"><code>${text(name)}</code></th><td>${m.slots ? count(m.slots) : "–"}</td>
+        <td>${[...m.runs].slice(0, 3).map((run, i) => html`${i > 0 && ", "}<a href=${runURL(run)}>${text(runName(run))}</a>`)}${m.runs.size > 3 && ` and ${m.runs.size - 3} more`}</td>
+        <td class="nowrap">${m.last ? when(m.last, true) : "–"}</td></tr>`)}</tbody></table><//>`
+    : html`<p class="empty">None yet. This machine and the hosts of <code>workmanager run</code> appear when a run starts.</p>`}<//>`;
 }
 
 const phases = {
@@ -104,7 +148,7 @@ function orders(f) {
   const has = (i) => `its ${plural(i.leases, "job")}`;
   return {
     pause: () => ({ title: "Pause launches?", text: "Nothing is launched until launches are resumed, even after a restart. Running instances continue until they are idle.", yes: "Pause launches", run: () => order("pause") }),
-    resume: () => ({ title: "Resume launches?", text: `Up to ${plural(f.max, "worker")} are launched as needed.`, yes: "Resume launches", run: () => order("resume") }),
+    resume: () => ({ title: "Resume launches?", text: `Up to ${plural(f.max, "instance")} are launched as needed.`, yes: "Resume launches", run: () => order("resume") }),
     stop: () => ({ title: `Stop all ${count(f.instances.length)}?`, text: "The instances checkpoint and release their jobs, then terminate. Nothing is launched until launches are resumed, so the jobs stay queued.", yes: "Stop all",
       run: () => order("pause").then(() => Promise.all(f.instances.map((i) => order("drain", i.id)))) }),
     drain: (i) => ({ title: `Drain ${i.id}?`, text: `The instance gets no new jobs. It checkpoints and releases ${has(i)}, then terminates.`, yes: "Drain", run: () => order("drain", i.id) }),
@@ -176,9 +220,10 @@ export function Decisions({ s }) {
 
 export function Machines({ s }) {
   const [list] = useData("v1/kinds?limit=200", 5), fleet = s && s.fleet.kind !== "none";
+  if (s?.private) return html`<${RunMachines} s=${s} /><${Card} id="nodes" title="Private node"><${Storage} s=${s} /><//>`;
   return html`<div class="grid">
     ${fleet && html`<${Fleet} s=${s} />${state.you.role === "operator" && html`<${Decisions} s=${s} />`}`}
-    <div class="column"><${Offers} kinds=${list?.kinds ?? []} /><${Workers} s=${s} /></div><${Nodes} s=${s} />
+    <${RunMachines} s=${s} /><div class="column"><${Offers} kinds=${list?.kinds ?? []} /><${Workers} s=${s} /></div><${Nodes} s=${s} />
     ${s && !fleet && html`<${Fleet} s=${s} />`}
   </div>`;
 }

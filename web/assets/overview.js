@@ -1,14 +1,14 @@
 // The overview page: forecast, problems, job counts and recent runs.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { about, age, clock, count, money, plain, plural, rate, seconds, when } from "./format.js";
-import { state } from "./store.js";
+import { isPrivate, state } from "./store.js";
 import { jobsURL, useData } from "./data.js";
 import { Pause } from "./actions.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { MyJobs } from "./jobs.js";
 import { hasNoWorker } from "./kinds.js";
-import { perHour, session, instanceCount } from "./machines.js";
+import { describeWorkers, instanceCount, perHour, session, workerCount } from "./machines.js";
 import { Card, Problem, text } from "./parts.js";
 import { Runs } from "./runs.js";
 import { Submit } from "./submit.js";
@@ -73,23 +73,23 @@ export function Trouble({ s }) {
 /** Sums hash jobs and program jobs. Operators get tiles from the same snapshot as the forecast; clients count their own jobs. */
 const totalsOf = (s) => Object.fromEntries(["queued", "leased", "completed", "failed", "cancelled"].map((key) => [key, (s.kinds ?? []).reduce((n, k) => n + k[key], s[key])]));
 
-function Tiles({ s, t, oldest, workers }) {
+function Tiles({ s, t, oldest }) {
   const tile = (name, href, value, sub, warn) => html`<a href=${href}><span class="sub">${name}</span> <strong>${value}</strong> <span class=${warn ? "sub warn" : "sub"}>${sub}</span></a>`;
   const jobs = (name, state, sub, warn) => tile(name, jobsURL({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
   const f = s?.fleet, done = s && s.forecast.rate_completed + (s.all_kinds?.rate_completed ?? 0);
   return html`<nav class="card tiles live" aria-label="Jobs by state">
     ${jobs("Queued", "queued", () => t.queued ? oldest && "oldest " + age(seconds(s.now) - seconds(oldest.created_at)) : "none")}
-    ${jobs("Leased", "leased", () => plural(workers, "worker"))}
+    ${jobs("Leased", "leased", () => s.private ? t.leased ? "running now" : "none" : plural(workerCount(s), "worker"))}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
     ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
     ${f?.kind === "ec2" && (!instanceCount(f) || f.price_per_hour != null) && tile("Cost now", "#/machines", instanceCount(f) ? perHour(f.price_per_hour) : "$0", `today ${f.spent_unknown ? "over " : ""}${money(f.spent_today ?? 0)}, list price`)}
   </nav>`;
 }
 
-function Summary({ s, workers }) {
+function Summary({ s }) {
   const [mark, level, word] = session(s.peer), f = s.fleet;
   return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">all</a>`}><p class="live">
-    ${s.peer.session === "none" ? `Node ${s.node} runs alone.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : "Peer:"} ${word}.</span>`} ${plural(workers, "worker")}${f.kind !== "none" && `, ${count(f.running)} of at most ${count(f.max)} from the fleet`}.</p><//>`;
+    ${s.private ? "Runs use this machine and their ssh or Slurm hosts." : s.peer.session === "none" ? `Node ${s.node} runs alone.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : `Peer ${s.peer.node ?? ""}`.trim() + ":"} ${word}.</span>`} ${!s.private && describeWorkers(s)}${f.kind !== "none" && ` The fleet runs ${count(f.running)} of at most ${plural(f.max, "instance")}.`}</p><//>`;
 }
 
 const chart = html`<${Chart} />`; // reusing the element stops each snapshot from re-rendering the chart
@@ -97,9 +97,9 @@ const chart = html`<${Chart} />`; // reusing the element stops each snapshot fro
 export function Overview({ s }) {
   const [queued, error] = useData("v1/jobs?state=queued&order=oldest&limit=1");
   const kinds = useData("v1/kinds", 4)[0]?.kinds ?? [];
-  const workers = s && s.Workers + new Set(kinds.flatMap((k) => k.workers).filter((name) => !s.workers_list.some((w) => w.name === name))).size;
   return html`<${Forecast} s=${s} kinds=${kinds} /><${Trouble} s=${s} /><${Problem} error=${error} />
-    <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} workers=${workers} />
-    <div class="grid"><${Runs} kinds=${kinds} /><${Failures} failed=${queued?.totals.failed} brief />${chart}<${Submit} s=${s} offered=${kinds.find((k) => k.workers.length)?.kind} /><${MyJobs} /></div>
-    ${s && html`<${Summary} s=${s} workers=${workers} />`}`;
+    <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} />
+    <div class="grid"><${Runs} kinds=${kinds} /><${Failures} failed=${queued?.totals.failed} brief />
+      ${!isPrivate() && html`${chart}<${Submit} s=${s} offered=${kinds.find((k) => k.workers.length)?.kind} /><${MyJobs} />`}</div>
+    ${s && html`<${Summary} s=${s} />`}`;
 }

@@ -1,6 +1,7 @@
 // Small things that every panel uses.
 import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
 import { plain, unseen } from "./format.js";
+import { isPrivate } from "./store.js";
 
 /** Renders user text with invisible characters escaped and its direction isolated. */
 export const text = (s) => html`<bdi>${plain(s)}</bdi>`;
@@ -12,15 +13,18 @@ export function Choice({ label, of, value, set }) {
   return html`<div class="group" role="group" aria-label=${label}>${of.map(([v, word]) => html`<button type="button" class="small" aria-pressed=${v === value} onClick=${() => set(v)}>${word}</button>`)}</div>`;
 }
 
-/** A segmented bar. Each part is [class, start, length] and has a minimum width. */
+/** A segmented bar. Each part is [class, start, length] and has a minimum width. A running part is striped. */
 export function Track({ of, parts }) {
   const share = (n) => 100 * n / of || 0;
-  return html`<svg class="track" aria-hidden="true">${parts.map(([look, from, n]) => html`<rect class=${look} x=${Math.min(share(from), 99.2) + "%"} width=${Math.max(share(n), 0.8) + "%"} height="100%" />`)}</svg>`;
+  return html`<svg class="track" aria-hidden="true">${parts.map(([look, from, n]) => {
+    const x = Math.min(share(from), 99.2), width = Math.max(share(n), 0.8);
+    return look === "running" ? html`<line class=${look} x1=${x + "%"} x2=${x + width + "%"} y1="50%" y2="50%" />` : html`<rect class=${look} x=${x + "%"} width=${width + "%"} height="100%" />`;
+  })}</svg>`;
 }
 
 /** The symbol and colour of each state. The name is always shown too. */
 const states = {
-  queued: ["○", "soft"], leased: ["▶", "good"], completed: ["●", "good"], failed: ["■", "bad"], cancelled: ["▲", "warn"],
+  queued: ["○", "soft"], leased: ["▶", ""], completed: ["●", "good"], failed: ["■", "bad"], cancelled: ["▲", "warn"],
 };
 
 export function State({ state }) {
@@ -112,5 +116,6 @@ export const base = location.origin + location.pathname.slice(0, -1);
 
 /** Returns the --node flag for this node, or "" for the default address. */
 export function nodeFlag() {
+  if (isPrivate()) return " --node @own";
   return location.protocol === "http:" && base.endsWith("//127.0.0.1:5000") ? "" : " --node " + base;
 }

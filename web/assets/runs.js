@@ -1,9 +1,9 @@
 // The list of runs, and the header of a run's page.
 import { html, useState } from "./lib/preact-htm.js";
 import { about, count, lasted, plain, plural, seconds, when } from "./format.js";
-import { state } from "./store.js";
+import { isPrivate, state } from "./store.js";
 import { jobsURL, query, runURL, total, useData } from "./data.js";
-import { confirmAction, notifyError, retry } from "./actions.js";
+import { canRetry, confirmAction, notifyError, retry } from "./actions.js";
 import { saveOutputs } from "./archive.js";
 import { Card, Choice, commandLine, Problem, text, Track } from "./parts.js";
 
@@ -12,6 +12,7 @@ function remaining(r, kinds) {
   const k = kinds?.find((k) => r.kinds.includes(k.kind));
   if (k?.paused) return html`<span class="warn">▲ paused</span>`;
   if (r.totals.leased || r.active?.slots) return r.left_seconds ? about(r.left_seconds) + " left" : "running";
+  if (isPrivate()) return r.active ? "waiting" : html`<span class="warn">▲ stopped; the same command resumes</span>`;
   return k && !k.workers.length ? html`<a class="warn" href="#/kinds">▲ no worker offers ${k.kind}</a>` : "waiting";
 }
 
@@ -32,7 +33,7 @@ function Run({ r, kinds, isHeader }) {
       <div class="clamp">${isHeader ? html`<h2 class="title">${text(r.name)}</h2>` : html`<a class="name" href=${runURL(r.run)}>${text(r.name)}</a>`} <code class="soft">${commandLine(command ?? r.kinds)}</code></div>
       <p class="sub">${r.owner && [text(r.owner), ", "]}${when(r.started_at)} · ${count(t.completed)} of ${t.growing && "at least "}${count(all)} completed${t.failed > 0 && html`, <a class="bad nowrap" href=${jobsURL({ ...filter, state: "failed" })}>■ ${count(t.failed)} failed</a>`}
         ${[[t.leased, "leased"], [t.queued, "queued"], [t.cancelled, "cancelled"]].map(([n, word]) => n > 0 && `, ${count(n)} ${word}`)}</p></div>
-    <div class="acts">${t.failed > 0 && !r.local_only && button("Retry " + count(t.failed), () => retry({ filter }, t.failed))}
+    <div class="acts">${t.failed > 0 && canRetry(r) && button("Retry " + count(t.failed), () => retry({ filter }, t.failed))}
       ${r.output_bytes > 0 && (isHeader || r.finished_at) && button("Download " + plural(t.completed, "file"), () => saveOutputs(r).catch(notifyError))}
       ${isHeader && !r.finished_at && button("Cancel the rest", () => confirmAction("cancel", { filter }, []))}</div>
     <div class="way"><${Track} of=${all} parts=${[["done", 0, t.completed], ["running", t.completed + t.failed, t.leased], ["failed", t.completed, t.failed]].filter((p) => p[2])} /><span class="sub">${remaining(r, kinds)}</span></div></li>`;
@@ -47,7 +48,7 @@ export function Runs({ kinds }) {
   const { you } = state;
   return html`<${Card} id="runs" title="Runs" aside=${you.tokens && you.role === "operator" && html`<${Choice} label="Owner" value=${owner} set=${setOwner} of=${[["", "All"], [you.name, "Mine"]]} />`}>
     <${Problem} error=${error} />${rows(list?.runs, { kinds })}
-    ${list?.runs.length === 0 && html`<p class="empty">None yet. Start a run with the form below or with <code>workmanager run</code>.</p>`}
+    ${list?.runs.length === 0 && html`<p class="empty">None yet. Start a run with ${!isPrivate() && "the form below or with "}<code>workmanager run</code>.</p>`}
     ${list?.more && (limit < 50 ? html`<button class="link hint" onClick=${() => setLimit(50)}>More runs</button>` : html`<a href="#/jobs">All jobs</a>`)}
   <//>`;
 }

@@ -36,6 +36,9 @@ export const state = {
   done: 0, // this browser's jobs that ended while the tab was hidden
 };
 
+/** Reports whether this is the private node of "workmanager run", which has no peer, fleet or workers. */
+export const isPrivate = () => state.status?.private;
+
 const watchers = new Set();
 let asked = false;
 

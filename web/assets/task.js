@@ -1,9 +1,9 @@
 // The page of a program job: output, stderr, attempts, and a command to reproduce the job.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
-import { bytes, count, lasted, money, plain, seconds, when } from "./format.js";
-import { ended, request } from "./store.js";
+import { bytes, count, lasted, money, plain, seconds, usage, when } from "./format.js";
+import { ended, isPrivate, request } from "./store.js";
 import { jobsURL, query, refresh, runURL, runName, useData } from "./data.js";
-import { confirmAction, retry } from "./actions.js";
+import { canRetry, confirmAction, retry } from "./actions.js";
 import { sameCommand, Verdict } from "./failures.js";
 import { Card, commandLine, Copy, nodeFlag, Problem, quote, State, text, Track } from "./parts.js";
 
@@ -31,7 +31,7 @@ function Attempts({ j }) {
   const tries = j.tries, from = Math.min(seconds(j.created_at), seconds(tries[0].at)), to = Math.max(...tries.map((t) => seconds(t.at) + t.seconds));
   return html`<${Card} id="attempts" title="Attempts" wide aside=${html`<span class="soft">submitted ${when(j.created_at, true)}${j.finished_at && ", finished " + when(j.finished_at, true)}</span>`}>
     <ol class="rows tries">${tries.map((t, i) => html`<li><span class="soft">${i + 1}</span>
-      <div><p class="clamp"><${State} state=${t.error ? "failed" : "completed"} /> ${t.error && t.error === tries[i - 1]?.error ? "same error" : text(t.error)}</p><p class="sub">${t.worker && [text(t.worker), ", "]}${when(t.at, true)}</p></div>
+      <div><p class="clamp"><${State} state=${t.error ? "failed" : "completed"} /> ${t.error && t.error === tries[i - 1]?.error ? "same error" : text(t.error)}</p><p class="sub">${text([when(t.at, true), usage(t), t.worker && !(t.host && isPrivate()) && "worker " + t.worker].filter(Boolean).join(", "))}</p></div>
       <${Track} of=${to - from} parts=${[[t.error ? "failed" : "done", seconds(t.at) - from, t.seconds]]} /><span class="num">${lasted(t.seconds)}</span></li>`)}</ol><//>`;
 }
 
@@ -57,14 +57,15 @@ export function Task({ job, why }) {
     ["ID", html`<code>${j.id}</code> <${Copy} text=${j.id} what="the ID" />`],
     ["Input", j.input && (j.local_only && !j.input.bytes ? "not uploaded" : content(j.input, "input"))], ["Output", j.output ? content(j.output, "output") : "none"],
     ["Labels", j.labels?.map((label) => html`<a href=${jobsURL({ label })}>${text(label)}</a> `)], ["Priority", j.priority],
-    ["Cost", j.cost && money(j.cost)], ["Stored on", j.replicated ? "both nodes" : "this node only"],
+    ["Cost", j.cost && money(j.cost)], ["Stored on", !isPrivate() && (j.replicated ? "both nodes" : "this node only")],
   ];
   return html`<section class=${"card split live" + (failed ? " forecast bad" : "")} id="job" aria-label="The job"><div><h2 class="title">${text(j.name || j.id)}</h2>
       <p><${State} state=${j.state} /> <span class="soft">${j.purged && "and purged, "}${j.kind}${j.run && html`, run <a href=${runURL(j.run)}>${text(runName(j.run))}</a>`}${j.owner && [", ", text(j.owner)]}, ${when(j.finished_at ?? j.created_at)}</span></p>
+      ${ended(j) && j.tries && html`<p id="usage">Duration ${lasted(j.tries.at(-1).seconds)}${usage(j) && [", ", text(usage(j))]}</p>`}
       <div class="say">${!ended(j) && why}${j.state === "leased" && j.progress && html`<progress value=${j.progress} aria-label="Progress" />`}
         ${failed && html`<p class="name">${text(j.error)}</p><p>${j.input?.type === "text/html" && !/\.x?html?$/i.test(j.name) && html`<strong class="warn">▲ The input looks like HTML. </strong>`}
-          ${group && html`<${Verdict} g=${group} /> ${group.jobs > 1 && html`<a href=${jobsURL({ ...sameError, state: "failed" })}>${count(group.jobs - 1)} more with this error</a>`}`}</p>`}${failed && j.local_only && !group?.local_only && html`<p>${sameCommand}</p>`}</div><${Problem} error=${error} /></div>
-      <span class="group">${kept && html`<a class="button primary" href=${url + "/output"} download="">Download, ${bytes(j.output.bytes)}</a>`}${failed && !j.local_only && html`<button onClick=${() => retry(target)}>Retry</button>`}
+          ${group && html`<${Verdict} g=${group} /> ${group.jobs > 1 && html`<a href=${jobsURL({ ...sameError, state: "failed" })}>${count(group.jobs - 1)} more with this error</a>`}`}</p>`}${failed && !canRetry(j) && (!group || canRetry(group)) && html`<p>${sameCommand}</p>`}</div><${Problem} error=${error} /></div>
+      <span class="group">${kept && html`<a class="button primary" href=${url + "/output"} download="">Download, ${bytes(j.output.bytes)}</a>`}${failed && canRetry(j) && html`<button onClick=${() => retry(target)}>Retry</button>`}
         ${!j.purged && html`<button onClick=${() => confirmAction(ended(j) ? "purge" : "cancel", target, [j])}>${ended(j) ? "Purge…" : "Cancel…"}</button>`}</span></section>
     <div class="grid"><div class="column">
       ${j.output && html`<${Card} id="output" title="Output">${kept ? html`<${Preview} url=${url + "/output"} blob=${j.output} />` : html`<p class="empty">${j.output_delivered ? ["Written to ", text(j.output.name), "; the node kept no copy."] : "No longer stored: already fetched or expired."}</p>`}<//>`}
