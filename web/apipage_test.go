@@ -24,6 +24,13 @@ func TestAPIPage(t *testing.T) {
 	if _, rest, _ := strings.Cut(want, "\n### "); !strings.HasPrefix(rest, "`PUT /enqueue`") {
 		t.Errorf("the first route is %.20q, want PUT /enqueue", rest)
 	}
+	at := 0
+	for _, route := range []string{"POST /v1/jobs", "GET /v1/jobs/{id}/output", "GET /v1/status", "POST /v1/work/{kind}", "POST /v1/runs/heartbeat"} {
+		previous := at
+		if at = strings.Index(want, "### `"+route+"`"); at < previous {
+			t.Errorf("%s is out of order; want the routes of users, then of workers, then the internal routes", route)
+		}
+	}
 	if *update {
 		if err := os.WriteFile("docs/api.md", []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -37,14 +44,22 @@ func TestAPIPage(t *testing.T) {
 
 var methodOrder = []string{http.MethodGet, http.MethodPut, http.MethodHead, http.MethodPost, http.MethodDelete}
 
+// firstRoutes are the operation IDs that open their sections. The other routes follow by path.
+var firstRoutes = []string{
+	"submitJob", "getJob", "getOutput", "runJob", "submitBatch", "listJobs", "cancelJob", "retryJob",
+	"listRuns", "status",
+	"leaseWork", "renewWork", "completeWork", "failWork",
+}
+
 func apiPage(t *testing.T, doc *openapi3.T) string {
 	var b strings.Builder
 	b.WriteString("# HTTP API\n\n<!-- Generated from openapi.yaml by go test ./web -run APIPage -update. -->\n\n" +
-		"A node serves the OpenAPI file at `/v1/openapi.yaml` and `/openapi.json`. [Security](security.md#credentials) lists who may call a route.\n\n" +
+		"A node serves the OpenAPI file at `/v1/openapi.yaml` and `/openapi.json`. [Security](security.md#credentials) lists who may call a route,\n" +
+		"and [Operations](operations.md#upgrade-a-pair) which releases work together.\n\n" +
 		"The examples need a running node, bash, jq, curl 7.84 or later, and these definitions. For a node with keys, add\n" +
 		"`--cacert keys/ca.crt -H \"Authorization: Bearer $TOKEN\"` to each call.\n\n" +
 		"```sh\n" + exampleSetup + "```\n")
-	var general strings.Builder // follows the basic routes
+	var general strings.Builder // follows the routes that most users call
 	general.WriteString("\n## Errors\n\n" +
 		"An error is `application/problem+json`: `title`, `status`, `detail` for people, `code` for programs, `type`, a URI that ends in the code,\n" +
 		"and `errors` with every value that is wrong. The codes:\n\n| code | status |\n|---|---|\n")
@@ -56,48 +71,28 @@ func apiPage(t *testing.T, doc *openapi3.T) string {
 	}
 	shared := sharedParameters(doc)
 	general.WriteString("\n## Shared parameters\n\nBooleans in a query ignore letter case. An integer may be written as `1000.0` or `1e3`, in a query or in JSON.\n" + parameterHead + strings.Join(shared, ""))
-	tags := map[string][]string{}
-	var order []string
-	for _, tag := range doc.Tags {
-		order = append(order, tag.Name)
-	}
 	paths := doc.Paths.Map()
-	names := slices.Sorted(func(yield func(string) bool) {
-		for p := range paths {
-			if !yield(p) {
-				return
+	for _, tag := range doc.Tags {
+		fmt.Fprintf(&b, "\n## %s\n\n%s\n", tag.Name, strings.TrimSpace(tag.Description))
+		first, rest := map[string]string{}, ""
+		for _, path := range slices.Sorted(maps.Keys(paths)) {
+			for _, method := range methodOrder {
+				op := paths[path].Operations()[method]
+				if op == nil || !slices.Contains(op.Tags, tag.Name) {
+					continue
+				}
+				if text := operation(t, method, path, paths[path], op, common, shared); slices.Contains(firstRoutes, op.OperationID) {
+					first[op.OperationID] = text
+				} else {
+					rest += text
+				}
 			}
 		}
-	})
-	for _, path := range names {
-		item := paths[path]
-		for _, method := range methodOrder {
-			op := item.Operations()[method]
-			if op == nil {
-				continue
-			}
-			tag := "other"
-			if len(op.Tags) > 0 {
-				tag = op.Tags[0]
-			}
-			if !slices.Contains(order, tag) {
-				order = append(order, tag)
-			}
-			tags[tag] = append(tags[tag], operation(t, method, path, item, op, common, shared))
+		for _, id := range firstRoutes {
+			b.WriteString(first[id])
 		}
-	}
-	for _, tag := range order {
-		if len(tags[tag]) == 0 {
-			continue
-		}
-		fmt.Fprintf(&b, "\n## %s\n", tag)
-		if t := doc.Tags.Get(tag); t != nil && t.Description != "" {
-			fmt.Fprintf(&b, "\n%s\n", strings.TrimSpace(t.Description))
-		}
-		for _, text := range tags[tag] {
-			b.WriteString(text)
-		}
-		if tag == "basic" {
+		b.WriteString(rest)
+		if tag.Name == "results" {
 			b.WriteString(general.String())
 		}
 	}

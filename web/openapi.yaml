@@ -61,13 +61,15 @@ security:
   - {}
 tags:
   - {name: basic, description: 'The basic API: submit a hash job, pull its result, see the backlog.'}
-  - {name: jobs, description: 'Submit, read and cancel jobs.'}
-  - {name: results, description: Read values.}
-  - {name: work, description: Program jobs and their workers.}
+  - {name: jobs, description: 'Submit a job, wait for it, and read its output. Most clients need only these routes.'}
+  - {name: results, description: Read all results in order.}
+  - {name: browse, description: 'Runs, groups of failures, bulk actions, and further details of a job.'}
+  - {name: files, description: 'Upload the files that program jobs need, and delete outputs.'}
   - {name: status, description: Snapshots and live updates of the queue.}
   - {name: operate, description: For operators and their tools.}
-  - {name: documents, description: Pages and documents.}
-  - {name: workers, description: Internal routes for our own workers; they may change between releases.}
+  - {name: work, description: 'For workers of program jobs: lease a job, renew the lease, and report the result.'}
+  - {name: documents, description: 'The dashboard, the manual and this specification.'}
+  - {name: internal, description: 'For `workmanager worker` and `workmanager run`. These routes may change between releases.'}
 paths:
   /enqueue:
     put:
@@ -535,7 +537,7 @@ paths:
         job that was already retried and has not failed since is unchanged.
 
         Any other job that has not failed returns 409; submit a cancelled job again instead. The
-        response is 503 while the peer runs a release without retries.
+        response is 503 while the peer's schema is below 7.
       parameters:
         - $ref: '#/components/parameters/Ack'
       responses:
@@ -584,7 +586,7 @@ paths:
         description: The job's id.
         schema: {$ref: '#/components/schemas/ID'}
     get:
-      tags: [jobs]
+      tags: [browse]
       operationId: getCheckpoints
       summary: Get a hash job's checkpoints.
       description: |
@@ -609,7 +611,7 @@ paths:
         description: The job's id.
         schema: {$ref: '#/components/schemas/ID'}
     get:
-      tags: [jobs]
+      tags: [browse]
       operationId: getReceipt
       summary: Get a signed receipt for a completed job.
       description: |
@@ -641,7 +643,7 @@ paths:
         description: The job's id.
         schema: {$ref: '#/components/schemas/ID'}
     get:
-      tags: [jobs]
+      tags: [browse]
       operationId: explainJob
       summary: Explain a job's state and any delay.
       description: |
@@ -665,7 +667,7 @@ paths:
         description: The job's id.
         schema: {$ref: '#/components/schemas/ID'}
     get:
-      tags: [work]
+      tags: [jobs]
       operationId: getOutput
       summary: Download a job's output.
       description: |
@@ -693,7 +695,7 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
     delete:
-      tags: [work]
+      tags: [jobs]
       operationId: deleteOutput
       summary: Delete the output, and keep the job.
       description: Frees space after a download. The job stays completed, and its `value` is still the output's SHA-512.
@@ -718,7 +720,7 @@ paths:
         description: The job's id.
         schema: {$ref: '#/components/schemas/ID'}
     get:
-      tags: [work]
+      tags: [jobs]
       operationId: getStderr
       summary: Download a job's stderr.
       description: The last 64 KiB of stderr from the latest attempt that reported any.
@@ -746,7 +748,7 @@ paths:
         description: The job's id.
         schema: {$ref: '#/components/schemas/ID'}
     get:
-      tags: [work]
+      tags: [jobs]
       operationId: getInput
       summary: Download a job's input.
       description: The input is kept until the job completes. A failed job's input is kept as long as outputs are.
@@ -771,7 +773,7 @@ paths:
     parameters:
       - $ref: '#/components/parameters/KindPath'
     put:
-      tags: [work]
+      tags: [jobs]
       operationId: runJob
       summary: Submit a program job and wait for its output.
       description: |
@@ -872,7 +874,7 @@ paths:
         '507': {$ref: '#/components/responses/DiskFull'}
   /v1/jobs/raw:
     post:
-      tags: [work]
+      tags: [files]
       operationId: submitRaw
       summary: Submit a program job with a raw input.
       description: |
@@ -907,8 +909,7 @@ paths:
         connection breaks during the download, the lease is released immediately. If the lease expires,
         another worker gets the job.
 
-        With `jobs`, the response is 201 and lists up to that many jobs. An earlier release ignores the
-        parameter.
+        With `jobs`, the response is 201 and lists up to that many jobs.
       parameters:
         - &batchJobs
           name: jobs
@@ -989,7 +990,7 @@ paths:
     parameters:
       - $ref: '#/components/parameters/ContentPath'
     head:
-      tags: [work]
+      tags: [files]
       operationId: hasContent
       summary: Check whether you have uploaded a blob to either node.
       description: |
@@ -1005,7 +1006,7 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
     put:
-      tags: [work]
+      tags: [files]
       operationId: putContent
       summary: Upload a file to attach to jobs.
       description: |
@@ -1044,7 +1045,7 @@ paths:
         description: The job's id.
         schema: {$ref: '#/components/schemas/ID'}
     post:
-      tags: [work]
+      tags: [internal]
       operationId: leaseJob
       summary: Lease a specific program job.
       description: The response has `Workmanager-Lease` unless the job has finished or is leased to another worker.
@@ -1075,7 +1076,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/outputs/drop:
     post:
-      tags: [work]
+      tags: [files]
       operationId: dropOutputs
       summary: Delete the outputs of many jobs.
       description: Like `DELETE /v1/jobs/{id}/output`, for up to 1,000 jobs. Jobs without an output are skipped.
@@ -1563,7 +1564,7 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
   /v1/fleet:
     get:
-      tags: [status]
+      tags: [operate]
       operationId: fleet
       summary: The instances that the scheduler owns.
       responses:
@@ -1579,7 +1580,7 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
     post:
-      tags: [status]
+      tags: [operate]
       operationId: orderFleet
       summary: Drain or terminate an instance, or pause or resume launches.
       description: |
@@ -1613,7 +1614,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/runs:
     get:
-      tags: [jobs]
+      tags: [browse]
       operationId: listRuns
       summary: List runs.
       description: Active runs come first, then the most recent. A client sees only its own.
@@ -1641,7 +1642,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/failures:
     get:
-      tags: [jobs]
+      tags: [browse]
       operationId: listFailures
       summary: Group failed jobs by error.
       description: |
@@ -1671,7 +1672,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/kinds:
     get:
-      tags: [jobs]
+      tags: [browse]
       operationId: listKinds
       summary: Group jobs by kind.
       description: |
@@ -1701,7 +1702,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/jobs/actions:
     post:
-      tags: [jobs]
+      tags: [browse]
       operationId: actOnJobs
       summary: Retry, cancel or purge many jobs.
       description: |
@@ -1742,7 +1743,7 @@ paths:
         '507': {$ref: '#/components/responses/DiskFull'}
   /v1/actions/{action}:
     get:
-      tags: [jobs]
+      tags: [browse]
       operationId: getAction
       summary: Get the progress of a bulk action.
       description: |
@@ -1766,7 +1767,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/runs/heartbeat:
     post:
-      tags: [work]
+      tags: [internal]
       operationId: runHeartbeat
       summary: Report the progress of a run.
       description: |
@@ -1799,7 +1800,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/runs/ended:
     post:
-      tags: [work]
+      tags: [internal]
       operationId: endedJobs
       summary: Read the ended jobs of a run.
       description: |
@@ -1833,7 +1834,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/queue:
     post:
-      tags: [jobs]
+      tags: [operate]
       operationId: orderQueue
       summary: Pause or resume the queue, or one kind.
       description: |
@@ -1868,7 +1869,7 @@ paths:
         '507': {$ref: '#/components/responses/DiskFull'}
   /v1/programs:
     get:
-      tags: [work]
+      tags: [operate]
       operationId: listPrograms
       summary: List the programs registered for all clients.
       description: |
@@ -1890,7 +1891,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/programs/{kind}:
     put:
-      tags: [work]
+      tags: [operate]
       operationId: addProgram
       summary: Register a version of a program.
       description: |
@@ -1931,7 +1932,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
         '507': {$ref: '#/components/responses/DiskFull'}
     delete:
-      tags: [work]
+      tags: [operate]
       operationId: removeProgram
       summary: Remove one or all versions of a program.
       description: Running jobs continue. Queued jobs that named no version get the previous version; others wait for a new registration.
@@ -1954,7 +1955,7 @@ paths:
         '507': {$ref: '#/components/responses/DiskFull'}
   /v1/quarantine:
     get:
-      tags: [status]
+      tags: [operate]
       operationId: quarantine
       summary: List quarantined workers.
       description: |
@@ -1973,7 +1974,7 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
     post:
-      tags: [status]
+      tags: [operate]
       operationId: orderQuarantine
       summary: Quarantine a worker, or lift its quarantine.
       description: |
@@ -2012,7 +2013,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /worker/enrol:
     post:
-      tags: [workers]
+      tags: [internal]
       operationId: enrol
       x-internal: true
       summary: Exchange an enrolment token for a worker credential.
@@ -2046,7 +2047,7 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
   /worker/enrol/instance:
     post:
-      tags: [workers]
+      tags: [internal]
       operationId: enrolInstance
       x-internal: true
       summary: Get a credential for a fleet instance, without a token.
@@ -2086,7 +2087,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /worker/binary/{arch}:
     get:
-      tags: [workers]
+      tags: [internal]
       operationId: workerBinary
       x-internal: true
       summary: Download the workmanager binary for an instance.
@@ -2117,7 +2118,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /worker/lease:
     post:
-      tags: [workers]
+      tags: [internal]
       operationId: lease
       x-internal: true
       summary: Lease hash jobs.
@@ -2149,7 +2150,7 @@ paths:
         '503': {$ref: '#/components/responses/Unavailable'}
   /worker/report:
     post:
-      tags: [workers]
+      tags: [internal]
       operationId: report
       x-internal: true
       summary: Report progress and results of hash jobs.
