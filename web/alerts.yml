@@ -1,6 +1,6 @@
 # Alerting rules for Prometheus, over the /metrics of both nodes. Give the scrape
 # the job name "workmanager". Each alert's meaning and remedy are in
-# web/docs/alerts.md.
+# the manual page alerts.md, which a node serves at /docs/alerts.
 #
 #   scrape_configs:
 #     - job_name: workmanager

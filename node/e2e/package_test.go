@@ -84,6 +84,7 @@ func TestPackage(t *testing.T) {
 			prints(t, "cat "+root+"/lib/systemd/system/*", start+"node", start+"backup", "OnCalendar=daily")
 			prints(t, "cd "+root+"/share; cat bash-completion/*/workmanager zsh/*/_workmanager fish/*/workmanager.fish doc/workmanager/install.md",
 				"\n_workmanager() {", "#compdef workmanager", "complete -c workmanager", "# Install")
+			outputIn(t, "../..", `cmp web/alerts.yml "$1/share/workmanager/alerts.yml"`, filepath.Join(dir, root))
 		}
 	})
 
