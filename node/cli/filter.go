@@ -130,6 +130,9 @@ func (p *program) applyAction(c *cli.Context, do string, byID cli.ActionFunc) er
 	if err == nil && a.Runs > 0 && format(c) == formatTable {
 		p.say("%s %s, with %s not yet submitted", map[bool]string{true: "would stop", false: "stopped"}[dry], jobs.Plural(a.Runs, "active run"), jobs.Plural(a.Unsubmitted, "input"))
 	}
+	if err == nil && a.Jobs == 0 && a.Runs == 0 {
+		p.sayPrivateHint(c)
+	}
 	return err
 }
 

@@ -20,7 +20,7 @@ func (p *program) jobCommand() *cli.Command {
 		Usage: "show, wait for, cancel, retry and list jobs",
 		Description: "--node @own selects the private node, which has the jobs of your local runs. It is the\n" +
 			"default when no node listens at " + defaultNode + ".",
-		Subcommands: append([]*cli.Command{
+		Subcommands: p.withPrivateHint(append([]*cli.Command{
 			{
 				Name: "get", Usage: "show the current state of jobs", ArgsUsage: "ID|NAME...|-",
 				Flags:        formats(),
@@ -55,7 +55,7 @@ func (p *program) jobCommand() *cli.Command {
 				Action:       p.jobReceipt,
 			},
 			p.listCommand(),
-		}, p.blobCommands()...),
+		}, p.blobCommands()...)),
 	}
 }
 

@@ -91,6 +91,9 @@ func (p *program) jobList(c *cli.Context) error {
 	if all.Apart != "" { // why jobs of the other node may be missing
 		p.say("%s", all.Apart)
 	}
+	if len(all.Jobs) == 0 && s.After == "" {
+		p.sayPrivateHint(c)
+	}
 	return nil
 }
 
@@ -197,6 +200,9 @@ func (p *program) listByError(c *cli.Context, cl *client.Client, s client.Search
 		p.say("more errors match; filter with --kind or --run, or raise --limit (at most %d)", maxErrorGroups)
 	} else if len(rows) == 0 && f == formatTable {
 		fmt.Fprintln(p.stderr, "No failed jobs.")
+	}
+	if len(l.Failures) == 0 {
+		p.sayPrivateHint(c)
 	}
 	return err
 }

@@ -16,6 +16,8 @@ import (
 // idPattern matches a job ID, including a truncated ID or one with a typo near the end.
 var idPattern = regexp.MustCompile(`^[[:xdigit:]]{8}-[[:xdigit:]]{4}-[[:alnum:]-]*$`)
 
+var errUnknownName = errors.New("no job has that name")
+
 // isJobName reports whether arg should be treated as a job name rather than as IDs.
 func isJobName(arg string) bool {
 	all := splitList(arg)
@@ -50,7 +52,7 @@ func (p *program) findJobByName(c *cli.Context, cl *client.Client, name string) 
 	case err != nil:
 		return jobs.ID{}, err
 	case len(l.Jobs) == 0:
-		return jobs.ID{}, usagef("%q is not a job ID, and no job has that name; 'workmanager job ls --search TEXT' searches by prefix%s", jobs.Clip(name), reason(l.Apart))
+		return jobs.ID{}, usagef("%q is not a job ID, and %w; 'workmanager job ls --search TEXT' searches by prefix%s", jobs.Clip(name), errUnknownName, reason(l.Apart))
 	}
 	n := totals.Of("")
 	if exact := slices.DeleteFunc(slices.Clone(l.Jobs), func(v jobs.View) bool { return v.Task == nil || v.Task.Name != name }); len(exact) > 0 {

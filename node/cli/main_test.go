@@ -74,7 +74,7 @@ func TestUnreachable(t *testing.T) {
 		}
 		cmd := exec.CommandContext(t.Context(), "workmanager", words...)
 		stderr := new(bytes.Buffer)
-		cmd.Stderr = stderr
+		cmd.Env, cmd.Stderr = append(os.Environ(), "XDG_STATE_HOME="+filepath.Dir(file)), stderr
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}

@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Setenv("AWS_EC2_METADATA_DISABLED", "true") // on an instance, too, no test asks there
 		os.Setenv("GORACE", "atexit_sleep_ms=0")       // a program built with -race would sleep for a second at its end
+		os.Setenv("XDG_STATE_HOME", os.DevNull)        // the private runs of whoever runs the tests would change hints
 		flag.Parse()
 		if parallel := flag.Lookup("test.parallel").Value; parallel.String() == strconv.Itoa(runtime.GOMAXPROCS(0)) {
 			_ = parallel.Set(strconv.Itoa(2 * runtime.GOMAXPROCS(0))) // the scripts mostly wait
