@@ -90,6 +90,7 @@ func (p *program) app() *cli.App {
 			p.tokenCommand(),
 			p.runCommand(),
 			p.runsCommand(),
+			p.dashboardCommand(),
 			p.parallelCommand(),
 			p.enqueueCommand(),
 			p.pullCommand(),
@@ -143,8 +144,9 @@ func configureCommands(commands []*cli.Command) {
 			if isFilterFlag(c.Flags[i]) {
 				continue
 			}
-			if c.Name != runName || slices.Contains([]string{"node", "token", "ca"}, c.Flags[i].Names()[0]) {
-				setEnvVariable(c.Flags[i]) // a variable meant for a node must not affect run
+			// A variable meant for a node must not affect run or dashboard.
+			if c.Name != runName && c.Name != dashboardName || slices.Contains([]string{"node", "token", "ca"}, c.Flags[i].Names()[0]) {
+				setEnvVariable(c.Flags[i])
 			}
 		}
 		if len(c.Subcommands) > 0 && c.Action == nil { // arrange has rejected unknown subcommands

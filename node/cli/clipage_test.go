@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,6 +15,9 @@ import (
 func TestCLIPage(t *testing.T) {
 	const file = "../../web/docs/cli.md"
 	want := cliPage()
+	if _, commands, _ := strings.Cut(want, "\n## workmanager "); regexp.MustCompile("\n\\| `--(output|token|since|no-progress)\\b").MatchString(commands) {
+		t.Error("a shared flag is repeated under a command")
+	}
 	if *update {
 		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -38,19 +42,69 @@ func cliPage() string {
 	for _, c := range app.VisibleCommands() {
 		fmt.Fprintf(&b, "| [%s](#workmanager-%[1]s) | %s |\n", c.Name, markdownText(c.Usage))
 	}
-	b.WriteString("\nCommands that call a node also take these flags:\n" + flagTableHead)
-	common := map[string]bool{}
-	for _, f := range append([]cli.Flag{nodeFlag()}, credentialFlags()...) {
-		row := flagRow(withStrictValue(f))
-		common[row] = true
-		b.WriteString(row)
-	}
-	writeCommands(&b, app.Name, app.VisibleCommands(), common)
+	shared := writeSharedFlags(&b, app.VisibleCommands())
+	writeCommands(&b, app.Name, app.VisibleCommands(), shared)
 	fmt.Fprintf(&b, "\n## Exit codes\n\n```text\n%s```\n", exitCodesHelp)
 	return b.String()
 }
 
-func writeCommands(b *strings.Builder, parent string, commands []*cli.Command, common map[string]bool) {
+// sharedGroups are the flag categories that the page describes once, each with its heading.
+var sharedGroups = [][2]string{{groupClient, "Node and output"}, {groupFilter, "Job filters"}, {groupProgress, "Progress"}, {groupLog, "Log"}}
+
+// manyCommands is the number of commands above which the page does not name those that take a flag.
+const manyCommands = 20
+
+// selectsJobs reports whether c takes all job filters, unlike "queue pause", which has only --kind.
+func selectsJobs(c *cli.Command) bool {
+	return slices.ContainsFunc(c.Flags, func(f cli.Flag) bool { return f.Names()[0] == "since" })
+}
+
+// writeSharedFlags describes -o and the flags of sharedGroups that several commands take, and returns their rows.
+func writeSharedFlags(b *strings.Builder, commands []*cli.Command) map[string]bool {
+	var flags []cli.Flag
+	takenBy := map[string][]string{}
+	walk(commands, "", func(name string, c *cli.Command) {
+		for _, f := range c.VisibleFlags() {
+			if row := flagRow(f); !c.Hidden && (!isFilterFlag(f) || selectsJobs(c)) {
+				if takenBy[row] == nil {
+					flags = append(flags, f)
+				}
+				takenBy[row] = append(takenBy[row], name)
+			}
+		}
+	})
+	isOutput := func(f cli.Flag) bool { return f.Names()[0] == "output" }
+	b.WriteString("\n## Shared flags\n")
+	shared := map[string]bool{}
+	for _, group := range sharedGroups {
+		var rows, outputRows string
+		for _, f := range flags {
+			row := flagRow(f)
+			if f.(cli.CategorizableFlag).GetCategory() != group[0] || len(takenBy[row]) == 1 && !isOutput(f) {
+				continue
+			}
+			shared[row] = true
+			names, isMany := strings.Join(takenBy[row], ", "), len(takenBy[row]) > manyCommands
+			switch {
+			case isMany && isOutput(f):
+				names = "all others"
+			case isMany:
+				names = "all that call a node"
+			}
+			if line := strings.TrimSpace(row) + " " + names + " |\n"; !isOutput(f) {
+				rows += line
+			} else if isMany {
+				outputRows += line
+			} else {
+				outputRows = line + outputRows
+			}
+		}
+		fmt.Fprintf(b, "\n### %s\n\n| flag | meaning | commands |\n|---|---|---|\n%s%s", group[1], rows, outputRows)
+	}
+	return shared
+}
+
+func writeCommands(b *strings.Builder, parent string, commands []*cli.Command, shared map[string]bool) {
 	for _, c := range commands {
 		name := parent + " " + c.Name
 		fmt.Fprintf(b, "\n%s %s\n\n`%s`: %s.\n", strings.Repeat("#", len(strings.Fields(name))), name, strings.TrimSpace(name+" "+c.ArgsUsage), markdownText(c.Usage))
@@ -59,13 +113,16 @@ func writeCommands(b *strings.Builder, parent string, commands []*cli.Command, c
 		}
 		head := flagTableHead
 		for _, f := range c.VisibleFlags() {
-			if row := flagRow(f); !common[row] {
+			if row := flagRow(f); !shared[row] {
 				b.WriteString(head + row)
 				head = ""
 			}
 		}
+		if selectsJobs(c) {
+			b.WriteString("\nThe [job filters](#job-filters) select the jobs.\n")
+		}
 		if c.Name != "completion" { // its text names each shell
-			writeCommands(b, name, c.VisibleCommands(), common)
+			writeCommands(b, name, c.VisibleCommands(), shared)
 		}
 	}
 }

@@ -32,6 +32,20 @@ const examplesHelp = `Run a command over files, and resume it after an interrupt
 
   workmanager run *.log --out '{}.gz' -- gzip -9
 
+Run a command for each line of stdin, here and on a second host:
+
+  seq 1000 | workmanager run --lines --ssh h1 -- ./simulate.py --seed {}
+
+Watch your runs in a browser, or follow one job's stdout and stderr:
+
+  workmanager dashboard
+  workmanager job logs big.log -f --node @own
+
+Find the failed jobs of your runs, and the slowest:
+
+  workmanager job ls --state failed --node @own
+  workmanager job ls --sort time --node @own
+
 Start a node on this machine and submit a hash job:
 
   workmanager node

@@ -35,7 +35,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 	t.Setenv("WORKMANAGER_NODE", addr)
 	t.Setenv("XDG_STATE_HOME", dir)
 
-	// The two that go on print what they are, and then go on.
+	// Servers and workers print one document, and keep running.
 	long := func(args ...string) (first map[string]any) {
 		t.Helper()
 		cmd := exec.Command("workmanager", append(args, "-o", "json")...)
@@ -71,6 +71,10 @@ func TestEveryCommandAsJSON(t *testing.T) {
 	}
 	if got := long("worker", "--name", "w", "--cores", "1"); got["worker"] != "w" || got["nodes"] == nil {
 		t.Errorf("worker: %v", got)
+	}
+
+	if got, _ := long("dashboard")["url"].(string); !strings.HasPrefix(got, "http://127.0.0.1:") {
+		t.Errorf("dashboard: the URL is %q", got)
 	}
 
 	run := func(line string) (out, errs string, code int) {
@@ -110,8 +114,8 @@ func TestEveryCommandAsJSON(t *testing.T) {
 	}{
 		"node": {"--listen nowhere", exitUsage}, "worker": {"--cores -1", exitUsage}, // and above
 		"init": {"--out keys --node a=127.0.0.1 --node b=127.0.0.2", 0},
-		"run":  {"", exitUsage}, // what follows "--" is the command
-		"runs": {"", 0}, "runs ls": {"", 0}, "runs rm": {"nosuch", exitNotFound},
+		"run":  {"", exitUsage},                                                                                                 // what follows "--" is the command
+		"runs": {"", 0}, "runs ls": {"", 0}, "runs rm": {"nosuch", exitNotFound}, "dashboard": {"--listen " + addr, exitFailed}, // a busy port
 		"enqueue": {"file file -n 5", 0}, "pull": {"--top 1", 0}, "results": {"", 0},
 		"queue": {"nothing", exitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0},
 		"job": {"nothing", exitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, exitFailed}, "job input": {id, exitFailed}, "job stderr": {id, exitFailed}, // it is a chain

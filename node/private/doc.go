@@ -2,7 +2,7 @@
 //
 // The node has no dedicated process. The first process to need the node becomes the hosting
 // process, and others connect through a Unix socket. When the hosting process ends or is suspended,
-// the next process to connect takes over.
+// the next process to connect takes over. A Dashboard connects a browser to the node.
 //
 // The state directory holds:
 //

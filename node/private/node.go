@@ -93,6 +93,19 @@ func (n *Node) Suspend() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.isSuspended = true
+	n.handOver()
+}
+
+// release hands the node and the directory over to other processes until the next connection.
+func (n *Node) release() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.lastNotice = ""
+	n.handOver()
+}
+
+// handOver stops the node if hosted by this process, and deletes the owner record. n.mu is held.
+func (n *Node) handOver() {
 	if n.hosted != nil {
 		n.hosted.stop()
 		<-n.hosted.ended
@@ -187,8 +200,9 @@ func (n *Node) tryConnect(isOverdue bool) (_ net.Conn, poll time.Duration, _ err
 	return conn, lockPoll, nil
 }
 
+// prepare creates the directories, which may have been deleted while this process had no record.
 func (n *Node) prepare() (err error) {
-	if n.socket != "" {
+	if n.owner.hasRecord() {
 		return nil
 	}
 	for _, dir := range []string{n.owner.dir, Inbox(n.cfg.Dir)} {
@@ -196,8 +210,10 @@ func (n *Node) prepare() (err error) {
 			return err
 		}
 	}
-	n.owner.isLocal = isLocal(n.cfg.Dir)
-	n.socket, err = socketPath(n.cfg.Dir, n.owner.isLocal)
+	if n.socket == "" {
+		n.owner.isLocal = isLocal(n.cfg.Dir)
+		n.socket, err = socketPath(n.cfg.Dir, n.owner.isLocal)
+	}
 	return err
 }
 

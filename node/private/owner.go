@@ -186,9 +186,11 @@ func (o *owner) evict(r record) error {
 	return err
 }
 
+func (o *owner) hasRecord() bool { return o.stop != nil }
+
 // tryAcquire creates the record of this process, or returns the record of another host.
 func (o *owner) tryAcquire() (holder *record, err error) {
-	if o.stop != nil {
+	if o.hasRecord() {
 		return nil, nil
 	}
 	if holder, err = o.foreign(); holder != nil || err != nil { // a waiting host leaves no trace
@@ -216,7 +218,7 @@ func (o *owner) tryAcquire() (holder *record, err error) {
 
 // release deletes the record of this process, if any.
 func (o *owner) release() {
-	if o.stop != nil {
+	if o.hasRecord() {
 		o.stop()
 		o.stop = nil
 		_ = o.remove(o.self) // otherwise the record becomes stale
