@@ -80,6 +80,8 @@ func TestRun_dashboardShowsRunsAcrossHandovers(t *testing.T) {
 
 	finish = start("beta")
 	b.says("#runs", "beta")
+	b.open("#/jobs")
+	b.holds(30*time.Second, `document.body.textContent.includes("workmanager job ls --node @own")`)
 	_ = dashboard.Process.Signal(os.Interrupt)
 	if err := dashboard.Wait(); err != nil {
 		t.Errorf("the dashboard after Ctrl-C: %v", err)
