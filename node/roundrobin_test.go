@@ -166,6 +166,8 @@ func TestRoundRobin(t *testing.T) {
 		r.do(422, "GET", "/v1/jobs?after=AAAA.c", "")
 	})
 
+	t.Run("logs", func(t *testing.T) { testLogs(t, with(t)) })
+
 	t.Run("action, and the peer down", func(t *testing.T) {
 		r := with(t)
 		id := r.enqueue(d.b, 1, 1000, jobs.AckDefault)[0]

@@ -40,6 +40,8 @@ var routeExamples = map[string]string{
 	"getOutput":      `deliver; curl $NODE/v1/jobs/$JOB/output`,
 	"getStderr": `take; curl -X PUT -d oops $NODE/v1/leases/$LEASE/stderr` + "\n" +
 		`curl $NODE/v1/jobs/$JOB/stderr`,
+	"getLogs":         `deliver; curl $NODE/v1/jobs/$JOB/logs`,
+	"uploadLog":       `take; curl --json '{"id":"'$JOB'","sequence":1,"stdout":{"offset":0,"data":"aGkK"}}' $NODE/v1/runs/logs`,
 	"hasContent":      `curl -I $NODE/v1/contents/$SUM`,
 	"keepStderr":      `take; curl -X PUT -d oops $NODE/v1/leases/$LEASE/stderr`,
 	"lease":           `curl --json '{"worker":{"name":"w1","instance":"i1","cores":1},"jobs":1,"iterations":1000}' $NODE/worker/lease`,

@@ -23,6 +23,9 @@ type Browser interface {
 	Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error)
 	Kinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error)
 	Details(ctx context.Context, v *jobs.View) (api.JobDetails, error)
+	// Logs returns a job's stdout and stderr after a cursor. UploadLog supplies a live log.
+	Logs(ctx context.Context, id jobs.ID, after string) (api.JobLogs, error)
+	UploadLog(ctx context.Context, id jobs.ID, up api.LogUpload) (api.LogReceipt, error)
 	// Act starts a bulk action on the jobs that match q, or on ids if q has no filter. Action
 	// returns the progress.
 	Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error)

@@ -740,6 +740,42 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/jobs/{id}/logs:
+    parameters:
+      - name: id
+        in: path
+        required: true
+        description: The job's id.
+        schema: {$ref: '#/components/schemas/ID'}
+    get:
+      tags: [jobs]
+      operationId: getLogs
+      summary: Read a job's stdout and stderr, also while it runs.
+      description: |
+        Returns at most the last 1 MiB of each stream of the latest attempt. To follow the job across retries, repeat the
+        request with `after` until `ended` is true. Logs are live for the jobs that a run executes itself, and the first
+        request waits up to 2 s for the run. A worker's logs appear when the attempt ends. A node keeps a live log in memory,
+        for 10 s after the last request.
+      parameters:
+        - name: after
+          in: query
+          description: The cursor of the previous response.
+          schema: {type: string}
+      responses:
+        '200':
+          description: The next part of the streams, which may be empty.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/JobLogs'}
+              example: {id: 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801, state: leased, stdout: {offset: 0, data: aGkK}, stderr: {offset: 0}, ended: false, cursor: 5e1f-1-1-3-0-false-0-0}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/NotCompleted'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/jobs/{id}/input:
     parameters:
       - name: id
@@ -1787,6 +1823,39 @@ paths:
             application/json:
               schema: {$ref: '#/components/schemas/RunControl'}
               example: {cancelled_jobs: 0}
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {$ref: '#/components/responses/Unsupported'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/runs/logs:
+    post:
+      tags: [internal]
+      operationId: uploadLog
+      summary: Send the live log of a watched job.
+      description: |
+        `workmanager run` calls this for the jobs named in the response to its heartbeat. The node ignores the upload unless
+        the job is the caller's own, is being watched, and is leased to `worker`.
+      requestBody:
+        required: true
+        description: At most 3 MiB.
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/LogUpload'}
+            example: {id: 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801, sequence: 1, stdout: {offset: 0, data: aGkK}}
+      responses:
+        '200':
+          description: How much of the log the node has.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/LogReceipt'}
+              example: {watched: true, stdout: 3, stderr: 0}
         '400': {$ref: '#/components/responses/Malformed'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -3421,6 +3490,56 @@ components:
         cancelled: {type: boolean, description: 'The run was cancelled while this process was active.'}
         paused: {type: boolean, description: 'The queue or the kind is paused.'}
         cancelled_jobs: {type: integer, description: 'The number of cancelled jobs in the run.'}
+        logs: {$ref: '#/components/schemas/LogRequest'}
+    JobLogs:
+      type: object
+      description: 'The next part of the stdout and stderr of one attempt.'
+      required: [id, state, stdout, stderr, ended, cursor]
+      properties:
+        id: {$ref: '#/components/schemas/ID'}
+        state: {type: string, description: 'The state of the job.'}
+        new_attempt: {type: boolean, description: 'The chunks belong to a later attempt than those before the cursor.'}
+        stdout: {$ref: '#/components/schemas/LogChunk'}
+        stderr: {$ref: '#/components/schemas/LogChunk'}
+        error: {type: string, description: 'Why an attempt has failed; reported once.'}
+        waiting: {type: string, description: 'Why a running job has no live log.'}
+        ended: {type: boolean, description: 'The job has ended and nothing follows.'}
+        cursor: {type: string, description: 'The value of after for the next request.'}
+    LogChunk:
+      type: object
+      description: 'A range of stdout or stderr.'
+      required: [offset]
+      properties:
+        offset: {type: integer, minimum: 0, maximum: 9007199254740992, description: 'The position of data in the stream.'}
+        missing: {type: integer, minimum: 0, maximum: 9007199254740992, description: 'The number of requested bytes before offset that are no longer available.'}
+        data: {type: string, contentEncoding: base64, description: 'At most 1 MiB.'}
+        note: {type: string, description: 'Why the stream is absent or incomplete.'}
+    LogRequest:
+      type: object
+      description: 'The jobs of a run whose live logs are wanted.'
+      required: [jobs]
+      properties:
+        jobs: {type: array, items: {type: string}, description: 'The IDs of the watched jobs.'}
+        unread: {type: boolean, description: 'A watcher has yet to fetch uploaded bytes.'}
+    LogUpload:
+      type: object
+      description: 'The body of POST /v1/runs/logs.'
+      required: [id, sequence]
+      properties:
+        id: {$ref: '#/components/schemas/ID'}
+        worker: {type: string, maxLength: 100, description: 'The name in the lease.'}
+        sequence: {type: integer, minimum: 1, description: 'Identifies the attempt, and increases with each program that the process starts.'}
+        stdout: {$ref: '#/components/schemas/LogChunk'}
+        stderr: {$ref: '#/components/schemas/LogChunk'}
+        ended: {type: boolean, description: 'The chunks reach the end of the attempt.'}
+    LogReceipt:
+      type: object
+      description: 'The response to a log upload.'
+      required: [watched, stdout, stderr]
+      properties:
+        watched: {type: boolean, description: 'False if the node has no use for the log.'}
+        stdout: {type: integer, description: 'The offset at which the next upload of stdout must begin.'}
+        stderr: {type: integer, description: 'The same for stderr.'}
     EndedQuery:
       type: object
       description: 'The body of POST /v1/runs/ended.'

@@ -317,6 +317,19 @@ func TestOwners(t *testing.T) {
 				t.Errorf("after alice cancelled her run: she gets %s, bob gets %s", own, other)
 			}
 		},
+		"POST /v1/runs/logs": func(t *testing.T, method, path string) {
+			id := o.id(o.do("alice", "POST", "/v1/jobs?kind=nap&run=logged~1", "", "Content-Type", "application/octet-stream"))
+			defer o.do("alice", "DELETE", "/v1/jobs/"+id+"?purge=true", "")
+			o.do("alice", "GET", "/v1/jobs/"+id+"/logs", "")
+			o.do("alice", "POST", "/v1/jobs/"+id+"/lease?worker=w", "")
+			for _, who := range []string{"bob", "alice"} {
+				_, control := o.do(who, method, "/v1/runs/heartbeat", `{"run":"logged~1","invocation":"1","kind":"nap","ended":true}`, "Content-Type", "application/json")
+				_, receipt := o.do(who, method, path, `{"id":"`+id+`","worker":"w","sequence":1,"stdout":{"data":"aGk="}}`, "Content-Type", "application/json")
+				if isOwner := who == "alice"; strings.Contains(control, id) != isOwner || strings.Contains(receipt, `"watched":true`) != isOwner {
+					t.Errorf("a watched job of alice, for %s: heartbeat %s, upload %s", who, control, receipt)
+				}
+			}
+		},
 		"POST /v1/runs/ended": func(t *testing.T, method, path string) {
 			_, body := o.do("alice", "POST", "/v1/jobs?kind=nap&run=private~1", "", "Content-Type", "application/octet-stream")
 			var j api.Job
@@ -348,7 +361,7 @@ func TestOwners(t *testing.T) {
 			clean(t, 200, strings.ReplaceAll(body, leased, ""))
 		},
 	}
-	for _, part := range []string{"input", "output", "stderr"} {
+	for _, part := range []string{"input", "output", "stderr", "logs"} {
 		rules["GET /v1/jobs/{id}/"+part] = same
 	}
 	rules["DELETE /v1/jobs/{id}/output"] = same

@@ -77,6 +77,8 @@ var rights = map[string]string{
 	"GET /v1/runs":                          "co",
 	"GET /v1/failures":                      "co",
 	"GET /v1/kinds":                         "co",
+	"GET /v1/jobs/{id}/logs":                "co",
+	"POST /v1/runs/logs":                    "co",
 	"POST /v1/runs/ended":                   "co",
 	"POST /v1/runs/heartbeat":               "co",
 	"POST /v1/queue":                        "o",

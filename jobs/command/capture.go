@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -149,22 +148,27 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	defer s.close()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	tail := tailBuffer{max: limits.Stderr}
+	var stdout, stderr *Tail
+	if c.Log != nil {
+		stdout, stderr = &c.Log.Stdout, &c.Log.Stderr
+	} else {
+		stderr = new(Tail)
+	}
 	var outputErr error
 	s.stdout.copyTo, s.stderr.copyTo = c.CopyStdout, c.CopyStderr
 	s.readStdout = func() {
 		if c.IsStreamed {
 			got.Output = BytesOutput(nil)
-			_, _ = io.Copy(io.Discard, &s.stdout) // a pipe has no read errors
+			_ = DrainOutput(&s.stdout, stdout, limits.Stderr) // a pipe has no read errors
 			return
 		}
-		if got.Output, outputErr = ReadOutput(&s.stdout, c.Spill, limits.TempDir, limits.Output); outputErr != nil {
+		if got.Output, outputErr = ReadOutput(&s.stdout, stdout, c.Spill, limits.TempDir, limits.Output); outputErr != nil {
 			stop(outputErr)
 			_, _ = io.Copy(io.Discard, &s.stdout) // so that the program can end
 		}
 	}
 	s.readStderr = func() {
-		_, _ = tail.ReadFrom(&s.stderr) // a shorter tail will do
+		_ = stderr.fill(&s.stderr, limits.Stderr) // a shorter tail will do
 	}
 	if r.isShortProgram.Load() {
 		s.delayed = time.AfterFunc(shortProgramTime, s.start)
@@ -186,7 +190,7 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	}
 	cancelTimeout()
 	s.finish(isClosed)
-	got.Stderr = tail.bytes()
+	got.Stderr = stderr.recent[max(0, len(stderr.recent)-limits.Stderr):]
 	got.Exit.TimedOut = got.Exit.Stopped && context.Cause(ctx) == errTimeout
 	if c.KeepChildren {
 		s.stdout.discardRest()
@@ -202,15 +206,31 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	return got, err
 }
 
+// DrainOutput reads a streamed stdout until EOF. tail, unless nil, keeps at least the last keep bytes.
+func DrainOutput(from io.Reader, tail *Tail, keep int) error {
+	if tail != nil {
+		return tail.fill(from, keep)
+	}
+	_, err := io.Copy(io.Discard, from)
+	return err
+}
+
 // ReadOutput reads stdout until EOF, and returns ErrTooLarge after more than max bytes. An output
 // beyond MemoryBytes goes to the file from spill or, if spill is nil, to an unnamed file in dir.
-func ReadOutput(from io.Reader, spill func() (*os.File, error), dir string, max int64) (*Output, error) {
+// tail, unless nil, shows the bytes as they arrive.
+func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir string, max int64) (*Output, error) {
 	head := make([]byte, 0, 512)
 	var large *pooledBuffer
-	defer func() { large.release() }()
+	defer func() {
+		if cap(head) > smallOutputBytes { // head is pooled
+			tail.release()
+		}
+		large.release()
+	}()
 	for len(head) <= MemoryBytes {
 		n, err := from.Read(head[len(head):min(cap(head), MemoryBytes+1)])
 		head = head[:len(head)+n]
+		tail.borrow(nil, 0, head)
 		if int64(len(head)) > max {
 			return nil, ErrTooLarge
 		}
@@ -248,7 +268,13 @@ func ReadOutput(from io.Reader, spill func() (*os.File, error), dir string, max 
 	_, err = file.Write(head)
 	size := int64(len(head))
 	for buf, ended := head[:MemoryBytes], false; err == nil && !ended && size <= max; {
-		n, rerr := io.ReadFull(from, buf)
+		var n int
+		var rerr error
+		for tail.borrow(file, size, nil); n < len(buf) && rerr == nil; tail.borrow(file, size, buf[:n]) {
+			var more int
+			more, rerr = from.Read(buf[n:])
+			n += more
+		}
 		if ended = rerr == io.EOF || rerr == io.ErrUnexpectedEOF; !ended {
 			err = rerr
 		}
@@ -284,34 +310,6 @@ func createAndUnlink(dir string) (*os.File, error) {
 	}
 	return file, nil
 }
-
-// tailBuffer keeps the last max bytes of a stream.
-type tailBuffer struct {
-	max int
-	b   []byte
-}
-
-// ReadFrom reads until EOF, without io.Copy's large buffer, since stderr is usually empty.
-func (r *tailBuffer) ReadFrom(from io.Reader) (n int64, err error) {
-	for {
-		if len(r.b) == cap(r.b) {
-			r.b = slices.Grow(r.b, max(512, len(r.b)))
-		}
-		m, err := from.Read(r.b[len(r.b):min(cap(r.b), 2*r.max+1)])
-		n += int64(m)
-		if r.b = r.b[:len(r.b)+m]; len(r.b) > 2*r.max {
-			r.b = append(r.b[:0], r.b[len(r.b)-r.max:]...)
-		}
-		if err == io.EOF {
-			return n, nil
-		}
-		if err != nil {
-			return n, err
-		}
-	}
-}
-
-func (r *tailBuffer) bytes() []byte { return r.b[max(0, len(r.b)-r.max):] }
 
 // LastLine returns up to 300 bytes of the last non-blank line of stderr, for a failure reason.
 func LastLine(stderr []byte) string {

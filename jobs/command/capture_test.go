@@ -77,7 +77,7 @@ func TestReadOutput_fullReadsAtBufferBoundaries(t *testing.T) {
 		if err := f.Truncate(size); err != nil {
 			t.Fatal(err)
 		}
-		out, err := ReadOutput(&pipe{read: int(f.Fd()), file: f}, nil, t.TempDir(), size)
+		out, err := ReadOutput(&pipe{read: int(f.Fd()), file: f}, nil, nil, t.TempDir(), size)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -57,6 +57,8 @@ type Command struct {
 	// IsStreamed sends stdout only to CopyStdout, and leaves the output empty. If CopyStdout and
 	// CopyStderr are files, the program then writes to the files directly.
 	IsStreamed bool
+	// Log, unless nil, shows the streams while the program runs, without a copy.
+	Log *Log
 
 	// Sandbox, unless nil, confines the program. Path is then resolved in the sandbox, and Dir is required.
 	Sandbox *Sandbox

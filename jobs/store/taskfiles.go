@@ -93,20 +93,34 @@ func (s *Blobs) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
 	})
 }
 
-// Stderr opens the stored tail of a program job's stderr.
+// Stderr opens the stored tail of a program job's stderr, which follows the tail of stdout after a failure.
 func (s *Blobs) Stderr(ctx context.Context, j jobs.Job) (jobs.File, error) {
-	t, found, err := s.task(ctx, j.ID)
+	stored, name, err := s.readLog(ctx, j.ID)
 	if err != nil {
 		return jobs.File{}, err
 	}
+	b := jobs.DecodeLog(stored).Joined()
+	return jobs.File{Content: jobs.Content{Sum: sha512.Sum512(b), Size: int64(len(b))}, Name: name, Type: "text/plain", Body: nopCloser{bytes.NewReader(b)}}, nil
+}
+
+// StoredLog returns the encoded jobs.Log of the latest attempt that reported any.
+func (s *Blobs) StoredLog(ctx context.Context, id jobs.ID) ([]byte, error) {
+	stored, _, err := s.readLog(ctx, id)
+	return stored, err
+}
+
+func (s *Blobs) readLog(ctx context.Context, id jobs.ID) (stored []byte, jobName string, _ error) {
+	t, found, err := s.task(ctx, id)
+	if err != nil {
+		return nil, "", err
+	}
 	if !found {
-		return jobs.File{}, errNoBlob(j.ID, "stderr", "it is a hash job, or was purged")
+		return nil, "", errNoBlob(id, "stderr", "it is a hash job, or was purged")
 	}
-	var b []byte
-	if err := s.lookup(ctx, stderrSQL, t.n).Scan(&b); err != nil && err != sql.ErrNoRows {
-		return jobs.File{}, s.readError("read stderr", err)
+	if err := s.lookup(ctx, stderrSQL, t.n).Scan(&stored); err != nil && err != sql.ErrNoRows {
+		return nil, "", s.readError("read stderr", err)
 	}
-	return jobs.File{Content: jobs.Content{Sum: sha512.Sum512(b), Size: int64(len(b))}, Name: t.Name, Type: "text/plain", Body: nopCloser{bytes.NewReader(b)}}, nil
+	return stored, t.Name, nil
 }
 
 // openJobBlob opens the blob chosen by the callback, or returns an error with the reason the callback

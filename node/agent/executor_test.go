@@ -124,7 +124,7 @@ func TestExecute_scriptWithoutShebangRunsBySh(t *testing.T) {
 func TestExecute_failureStoresStdoutAndStderr(t *testing.T) {
 	var e Executor
 	defer e.Close()
-	const half = jobs.MaxStderrBytes / 2
+	const half = jobs.MaxLogBytes / 2
 	for content, want := range map[string]string{
 		"echo FAIL":                                        "FAIL\n",
 		"printf out; echo err >&2":                         "out\nerr\n",
@@ -135,7 +135,7 @@ func TestExecute_failureStoresStdoutAndStderr(t *testing.T) {
 	} {
 		r, err := e.Execute(t.Context(), program(t, content+"; exit 1"))
 		f, ok := errors.AsType[*Failure](err)
-		if !ok || string(f.Stderr) != want || len(r.Stderr) == 0 && f.Reason != "exit 1" {
+		if !ok || string(jobs.DecodeLog(f.Stderr).Joined()) != want || len(f.Stderr) > jobs.MaxStderrBytes || len(r.Stderr) == 0 && f.Reason != "exit 1" {
 			t.Errorf("%s: got %v with another log", content, err)
 		}
 	}

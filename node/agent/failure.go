@@ -1,10 +1,8 @@
 package agent
 
 import (
-	"bytes"
 	"io"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -29,8 +27,7 @@ const (
 
 // Failure is the error of an unsuccessful program.
 type Failure struct {
-	// Failed has the reason and the log for the node: the end of stdout, unless binary, followed by the
-	// end of stderr.
+	// Failed has the reason and the log for the node: an encoded jobs.Log.
 	client.Failed
 	Cause Cause
 	// Stdout is the end of the program's stdout, which had StdoutSize bytes.
@@ -60,21 +57,21 @@ func NewFailure(reason string, r *Result, err error) *Failure {
 		f.StdoutSize = r.Output.Size()
 		f.Stdout, _ = io.ReadAll(io.NewSectionReader(r.Output, max(0, f.StdoutSize-maxFailedStdout), maxFailedStdout)) // a shorter excerpt will do
 	}
-	f.Stderr = joinLog(f.Stdout, r.Stderr)
+	f.Stderr = EncodeLog(f.Stdout, f.StdoutSize, r.Stderr)
 	return f
 }
 
-// joinLog returns the end of stdout, unless binary, and the end of stderr, in at most
-// jobs.MaxStderrBytes. If both are long, each gets half.
-func joinLog(stdout, stderr []byte) []byte {
-	if len(stdout) == 0 || !IsText(tail(stdout, jobs.MaxStderrBytes)) {
+// EncodeLog returns the jobs.Log of a failed attempt: the end of stdout, unless binary, and the end of
+// stderr. If both are long, each gets half of the room.
+func EncodeLog(stdout []byte, stdoutSize int64, stderr []byte) []byte {
+	if stdoutSize == 0 {
 		return stderr
 	}
-	if len(stderr) > 0 && !bytes.HasSuffix(stdout, []byte("\n")) {
-		stdout = append(slices.Clip(stdout), '\n')
+	if !IsText(tail(stdout, jobs.MaxStderrBytes)) {
+		stdout = nil
 	}
-	stdout = tail(stdout, max(jobs.MaxStderrBytes/2, jobs.MaxStderrBytes-len(stderr)))
-	return slices.Concat(stdout, tail(stderr, jobs.MaxStderrBytes-len(stdout)))
+	stdout = tail(stdout, max(jobs.MaxLogBytes/2, jobs.MaxLogBytes-len(stderr)))
+	return jobs.Log{Stdout: stdout, StdoutSize: stdoutSize, Stderr: tail(stderr, jobs.MaxLogBytes-len(stdout))}.Encode()
 }
 
 // tail returns at most the last n bytes of b, without splitting a UTF-8 sequence.

@@ -35,6 +35,7 @@ type Browser struct {
 	Config
 	stopping chan struct{}
 	running  sync.WaitGroup
+	relay    logRelay
 
 	mu      sync.Mutex // guards actions and their fields
 	actions []*action  // oldest first
@@ -43,6 +44,7 @@ type Browser struct {
 func New(cfg Config) *Browser {
 	b := &Browser{Config: cfg, stopping: make(chan struct{})}
 	cfg.Queue.Pair().HandleQuery(actionTopic, b.serveAction)
+	cfg.Queue.Pair().HandleQuery(logTopic, b.serveLog)
 	return b
 }
 

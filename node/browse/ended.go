@@ -33,7 +33,7 @@ func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) 
 		if t == nil || req.ExceptWorker != "" && len(t.Tries) > 0 && t.Tries[len(t.Tries)-1].Worker == req.ExceptWorker {
 			continue
 		}
-		j := api.EndedJob{Job: wire.JobOf(v), Stderr: page[i].Stderr}
+		j := api.EndedJob{Job: wire.JobOf(v), Stderr: jobs.DecodeLog(page[i].Stderr).Joined()}
 		if v.Rank == jobs.Completed && !t.Expired && t.Output.Size <= req.MaxOutputBytes && size < maxPageOutputs {
 			size += t.Output.Size
 			j.Output, _ = b.Store.ReadBlob(ctx, t.Output) // a download of the output reports the error

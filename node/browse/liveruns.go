@@ -23,7 +23,7 @@ func (b *Browser) Heartbeat(ctx context.Context, v jobs.Invocation) (api.RunCont
 		}
 	}
 	pauses, err := b.Store.Pauses(ctx)
-	return api.RunControl{Cancelled: v.Cancelled, Paused: pauses.Of(v.Kind) != nil, CancelledJobs: rows.Cancelled}, err
+	return api.RunControl{Cancelled: v.Cancelled, Paused: pauses.Of(v.Kind) != nil, CancelledJobs: rows.Cancelled, Logs: b.relay.request(v.Owner, v.Run)}, err
 }
 
 // cancelRest cancels the jobs submitted by an invocation (a "workmanager run" process) before

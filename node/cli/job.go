@@ -47,6 +47,7 @@ func (p *program) jobCommand() *cli.Command {
 			},
 			p.retryCommand(formats()),
 			p.explainCommand(),
+			p.logsCommand(),
 			{
 				Name: "receipt", Usage: "print a signed receipt for a completed hash job", ArgsUsage: "ID",
 				Description:  "The responding node signs the receipt. 'workmanager verify --receipt FILE' checks it offline.",

@@ -45,6 +45,7 @@ func TestUnreachable(t *testing.T) {
 		"job output":  id,
 		"job input":   id,
 		"job stderr":  id,
+		"job logs":    id + " -f",
 		"job ls":      "",
 		runName:       "",
 		"status":      "--watch",

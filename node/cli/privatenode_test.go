@@ -44,6 +44,7 @@ func TestPrivateNode_worksInEveryCommand(t *testing.T) {
 		"job output":  {unknownID, exitNotFound, ""},
 		"job input":   {unknownID, exitNotFound, ""},
 		"job stderr":  {unknownID, exitNotFound, ""},
+		"job logs":    {unknownID, exitNotFound, ""},
 		"queue pause": {"-o table", 0, "PAUSED"}, "queue resume": {"-o table", 0, "Nothing is paused"},
 		"quarantine ls": {}, "quarantine add": {"w1", 0, ""}, "quarantine lift": {"w1", 0, ""},
 		"program ls": {}, "program add": {"x /bin/sh", exitUsage, "private node"}, "program rm": {"x", exitUsage, "private node"},

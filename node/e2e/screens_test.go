@@ -301,7 +301,7 @@ func TestScreens_userInputIsNotInterpreted(t *testing.T) {
 	}
 	m.login("mara")
 	for _, page := range [][]string{
-		{"#/", "#failures", markup},
+		{"#/", "#failures", "<img src=x id=made>"}, // the rest is a quoted value
 		{"#/jobs?state=failed&label=" + q(markup), "#list", markup + `\u202egnp.exe`, "😀"},
 		{"#/run/" + url.PathEscape(markup), "#run", markup, "2 failed", "printf"},
 		{"#/job/" + failed[1], "#main", "😀", "Download all"},
@@ -324,6 +324,7 @@ func TestScreens_userInputIsNotInterpreted(t *testing.T) {
 	if got, want := m.runSnippet("mara", "#here pre"), "input "+strings.Join(args, "|")+"|"; got != want {
 		t.Errorf("the command to run it here prints %q, want %q", got, want)
 	}
+	m.checkLiveLog(t, markup)
 
 	var picture bytes.Buffer
 	if err := png.Encode(&picture, image.NewGray(image.Rect(0, 0, 7, 7))); err != nil {

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
 )
@@ -36,6 +37,7 @@ type Request struct {
 	MaxOutput              int64
 	TempDir                string
 	KeepFailedOutput       bool
+	Log                    *command.Log // see command.Command
 
 	// Save stores a returned file. The name is clean, local, and matches Job.Return after Pattern.Into.
 	Save func(name string, info fs.FileInfo, content io.Reader) error
@@ -63,10 +65,13 @@ const maxReturnedFiles = 100_000
 // agent.Executor.Execute, and Result.Changed lists the files that were left on the host. Other
 // errors are ErrBusy, a *LostError and a *FaultError (the host could not serve the request).
 func (h *Host) Execute(ctx context.Context, req Request) (*agent.Result, error) {
-	var stderr tailBuffer
-	response := &responseReader{stdout: req.CopyStdout, stderr: &stderr}
+	if req.Log == nil {
+		req.Log = new(command.Log)
+	}
+	stderr := (*tailBuffer)(&req.Log.Stderr)
+	response := &responseReader{stdout: req.CopyStdout, stderr: stderr}
 	if req.CopyStderr != nil {
-		response.stderr = io.MultiWriter(&stderr, req.CopyStderr)
+		response.stderr = io.MultiWriter(stderr, req.CopyStderr)
 	}
 	result := &agent.Result{Start: time.Now()}
 	err := h.exchange(ctx, &req, response, result)
@@ -126,9 +131,9 @@ func (h *Host) exchange(ctx context.Context, req *Request, response *responseRea
 	response.body = bufio.NewReader(body)
 	if req.IsStreamed {
 		result.Output = command.BytesOutput(nil)
-		_, err = io.Copy(io.Discard, response)
+		err = command.DrainOutput(response, &req.Log.Stdout, jobs.MaxStderrBytes)
 	} else {
-		result.Output, err = command.ReadOutput(response, req.Spill, req.TempDir, req.MaxOutput)
+		result.Output, err = command.ReadOutput(response, &req.Log.Stdout, req.Spill, req.TempDir, req.MaxOutput)
 	}
 	if err = cmp.Or(err, response.err); err != nil { // ReadOutput takes io.ErrUnexpectedEOF for the end
 		return err

@@ -9,12 +9,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/command"
 )
 
 // This file has the requests and responses of a link. The near end of a link is the user's run; the far end is this
@@ -256,22 +256,11 @@ func (r *responseReader) copyStderr(p []byte) (int, error) {
 }
 
 // tailBuffer keeps the last jobs.MaxStderrBytes of a stream. It is safe for concurrent use.
-type tailBuffer struct {
-	mu sync.Mutex
-	b  []byte
-}
+type tailBuffer command.Tail
 
 func (t *tailBuffer) Write(p []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.b = append(t.b, p...); len(t.b) > 2*jobs.MaxStderrBytes {
-		t.b = slices.Delete(t.b, 0, len(t.b)-jobs.MaxStderrBytes)
-	}
+	(*command.Tail)(t).Append(p, jobs.MaxStderrBytes)
 	return len(p), nil
 }
 
-func (t *tailBuffer) bytes() []byte {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return bytes.Clone(t.b[max(0, len(t.b)-jobs.MaxStderrBytes):])
-}
+func (t *tailBuffer) bytes() []byte { return (*command.Tail)(t).Last(jobs.MaxStderrBytes) }

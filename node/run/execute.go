@@ -250,7 +250,7 @@ func (e *engine) acceptResult(ctx context.Context, j *job, x *execution) error {
 
 // connectStreams connects the program's stdin, stdout and stderr, and sets the limit on the output.
 func (e *engine) connectStreams(j *job, x *execution) Attempt {
-	a := Attempt{Launch: x.Launch, StdinBlock: j.Stdin, Stderr: &x.stderr, MaxOutput: e.MaxOutput}
+	a := Attempt{Launch: x.Launch, StdinBlock: j.Stdin, Stderr: &x.stderr, Log: &x.log.Log, MaxOutput: e.MaxOutput}
 	if e.sink != nil {
 		stdout, stderr := e.sink.Start(&x.Execution)
 		if a.Stdout, a.IsStreamed = stdout, stdout != nil && e.Frontend != nil; stderr != nil {

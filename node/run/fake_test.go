@@ -161,6 +161,10 @@ func (q *fakeQueue) Ended(context.Context, api.EndedQuery) (client.EndedPage, er
 	return client.EndedPage{}, client.ErrOldNode
 }
 
+func (q *fakeQueue) UploadLog(context.Context, api.LogUpload) (api.LogReceipt, error) {
+	panic("a log was uploaded although no job is watched")
+}
+
 func (q *fakeQueue) Explain(context.Context, jobs.ID) (string, error) { return "", nil }
 
 // change calls f for each job with the given name, or for all jobs if name is "".

@@ -29,7 +29,7 @@ type hostSlot struct {
 
 func (s *hostSlot) Execute(ctx context.Context, a Attempt) (*agent.Result, error) {
 	req := link.Request{
-		Job: a.Remote, Files: a.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: s.State,
+		Job: a.Remote, Files: a.Files, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Spill: a.Spill, MaxOutput: a.MaxOutput, TempDir: s.State, Log: a.Log,
 	}
 	req.Path, req.Args, req.Env, req.Timeout, req.WaitChildren = a.Path, a.Args, a.Env, s.Timeout, s.WaitChildren
 	if f := s.Frontend; f != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -59,6 +60,7 @@ func (x *Execution) LogEntry() joblog.Entry {
 type execution struct {
 	Execution
 	stderr logSpool
+	log    liveLog
 	result *agent.Result
 	err    error
 
@@ -94,7 +96,16 @@ func (e *engine) executeInSlot(ctx context.Context, j *job, x *execution) {
 	}
 	if x.Launch, x.err = e.describeLaunch(j); x.err == nil {
 		x.Remote.Slot = j.slot.index
-		x.result, x.err = j.slot.Execute(ctx, e.connectStreams(j, x))
+		a := e.connectStreams(j, x)
+		_, isFile := a.Stdout.(*os.File)
+		x.log.isDirect = isFile && a.IsStreamed && j.slot.host == nil
+		e.monitor.logs.begin(j.status.ID, &x.log)
+		defer e.monitor.logs.end(ctx, j.status.ID, &x.log)
+		x.result, x.err = j.slot.Execute(ctx, a)
+		if f, ok := errors.AsType[*agent.Failure](x.err); ok && a.IsStreamed { // the result has no stdout
+			start, stdout := x.log.Stdout.Since(0)
+			f.Stderr = agent.EncodeLog(stdout, start+int64(len(stdout)), x.result.Stderr)
+		}
 	}
 	if x.elapsed = time.Since(x.Start); x.err == nil && j.slot.host == nil && len(j.returns) > 0 {
 		if p := new(link.Finder).Unmatched(".", j.returns); p != nil {

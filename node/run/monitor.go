@@ -41,6 +41,9 @@ type monitor struct {
 	queue    Queue
 	stop     context.CancelCauseFunc
 	isRemote bool // the node is not the private node, which "run" starts on this machine
+	// hasPrivateNode means that the node may end with this process, or with another run.
+	hasPrivateNode bool
+	logs           *logUploader
 
 	sending chan struct{} // holds a token during a heartbeat
 	started chan struct{} // holds a token after a program has started
@@ -66,6 +69,7 @@ type runningJob struct {
 func newMonitor(e *engine) *monitor {
 	m := &monitor{
 		queue: e.queue, stop: e.stop, isRemote: e.Node != "", sending: make(chan struct{}, 1), started: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{},
+		hasPrivateNode: e.Inbox != "", logs: newLogUploader(e.queue, e.Worker),
 		beat: api.RunHeartbeat{
 			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Label: clipName(e.Label), Worker: e.Worker, Slots: e.slotCount(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
 			Host: agent.Hostname(),
@@ -125,6 +129,9 @@ func (m *monitor) setCounts(done, failed int) {
 }
 
 func (m *monitor) run(ctx context.Context) {
+	var uploader sync.WaitGroup
+	defer uploader.Wait()
+	uploader.Go(func() { m.logs.run(ctx) })
 	for ctx.Err() == nil {
 		m.sendIf(ctx, func(age time.Duration) bool { return age >= heartbeatInterval || m.hasNews && age >= m.burstAge() })
 		select {
@@ -141,10 +148,16 @@ func (m *monitor) burstAge() time.Duration {
 	return burstStaleness + time.Duration(len(m.running))*stalenessPerJob
 }
 
-// end sends the last heartbeat, also after an interruption.
+// end sends the last heartbeat, also after an interruption. Live logs end with the private node, so end
+// lets their watchers fetch the last bytes.
 func (m *monitor) end(ctx context.Context) {
 	m.update(func() { m.beat.Ended = true })
-	m.sendIf(context.WithoutCancel(ctx), func(time.Duration) bool { return !m.isFailing })
+	for began := time.Now(); ; time.Sleep(startDelay) {
+		m.sendIf(context.WithoutCancel(ctx), func(time.Duration) bool { return !m.isFailing })
+		if !m.hasPrivateNode || !m.logs.hasUnread() || time.Since(began) > logTimeout {
+			return
+		}
+	}
 }
 
 // sendIf sends a heartbeat if isDue, which is called with m.mu held and the age of the last heartbeat.
@@ -176,6 +189,9 @@ func (m *monitor) sendIf(ctx context.Context, isDue func(age time.Duration) bool
 	control, cancelled, err := m.queue.Heartbeat(limited, beat)
 	if control.Cancelled {
 		m.stop(ErrCancelled)
+	}
+	if err == nil {
+		m.logs.setWatched(control.Logs)
 	}
 
 	m.mu.Lock()

@@ -40,6 +40,7 @@ type Queue interface {
 	// Heartbeat reports the progress of the run, and returns the IDs of the cancelled jobs if the list
 	// may have changed since the last call.
 	Heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, []jobs.ID, error)
+	UploadLog(ctx context.Context, up api.LogUpload) (api.LogReceipt, error)
 	// Explain returns why a job is queued, or "".
 	Explain(ctx context.Context, id jobs.ID) (string, error)
 }
@@ -201,6 +202,10 @@ func (q *nodeQueue) Stderr(ctx context.Context, id jobs.ID) ([]byte, error) {
 	var b bytes.Buffer
 	err := q.client.Stderr(ctx, id, &b)
 	return b.Bytes(), err
+}
+
+func (q *nodeQueue) UploadLog(ctx context.Context, up api.LogUpload) (api.LogReceipt, error) {
+	return q.client.UploadLog(ctx, up)
 }
 
 func (q *nodeQueue) Explain(ctx context.Context, id jobs.ID) (string, error) {

@@ -32,6 +32,7 @@ type Attempt struct {
 	Stdout, Stderr io.Writer
 	// IsStreamed is set if only Stdout gets the output; see command.Command.
 	IsStreamed bool
+	Log        *command.Log // shows both streams to watchers of the job
 	MaxOutput  int64
 	// Spill, unless nil, returns the file for an output too large for memory.
 	Spill  func() (*os.File, error)
@@ -61,7 +62,7 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *agent.Resul
 	spec := agent.Spec{
 		Command: command.Command{
 			Path: a.Path, Args: a.Args, Env: s.environ, ExtraEnv: a.Env, Dir: a.Dir, Stdin: stdin, WaitChildren: s.WaitChildren,
-			Spill: a.Spill, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed,
+			Spill: a.Spill, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Log: a.Log,
 		},
 		Timeout: s.Timeout, MaxOutput: a.MaxOutput, TempDir: s.State,
 	}

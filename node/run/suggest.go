@@ -51,7 +51,7 @@ func (e *engine) suggestWithForHost(j *job, f *agent.Failure) {
 	for _, f := range e.transfers.plan.Files {
 		sent = append(sent, f.Name)
 	}
-	e.suggestFiles(j, j.slot.name, f.Stderr, f.Reason, sent)
+	e.suggestFiles(j, j.slot.name, jobs.DecodeLog(f.Stderr).Joined(), f.Reason, sent)
 }
 
 // suggestFiles gives the notice for a failure on a machine that has the files and directories in sent.

@@ -55,4 +55,6 @@ type RunControl struct {
 	Paused bool `json:"paused,omitempty"`
 	// CancelledJobs is the number of cancelled jobs in the run.
 	CancelledJobs int64 `json:"cancelled_jobs"`
+	// Logs is nil unless jobs of the run are being watched.
+	Logs *LogRequest `json:"logs,omitempty"`
 }

@@ -1,16 +1,15 @@
 // The page of a program job: output, stderr, attempts, and a command to reproduce the job.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
-import { bytes, count, lasted, money, plain, seconds, usage, when } from "./format.js";
+import { bytes, count, lasted, money, seconds, usage, when } from "./format.js";
 import { ended, isPrivate, request } from "./store.js";
 import { jobsURL, query, refresh, runURL, runName, useData } from "./data.js";
 import { canRetry, confirmAction, retry } from "./actions.js";
 import { sameCommand, Verdict } from "./failures.js";
+import { Logs, sanitize } from "./logs.js";
 import { Card, commandLine, Copy, nodeFlag, Problem, quote, State, text, Track } from "./parts.js";
 
 const maxText = 16 << 10, maxPicture = 20 << 20;
 
-/** Strips terminal colours and escapes control characters. */
-const sanitize = (s) => s.replace(/\x1b\[[\d;]*[mK]/g, "").replace(/\r\n?/g, "\n").replace(/[^\n\t]+/g, plain).trimEnd();
 const block = (label, s) => html`<pre class="out" tabindex="0" role="region" aria-label=${label}>${s}</pre>`;
 
 /** Previews an output by the media type that the node detected. A worker's claim or a file name is never trusted. */
@@ -69,8 +68,7 @@ export function Task({ job, why }) {
         ${!j.purged && html`<button onClick=${() => confirmAction(ended(j) ? "purge" : "cancel", target, [j])}>${ended(j) ? "Purge…" : "Cancel…"}</button>`}</span></section>
     <div class="grid"><div class="column">
       ${j.output && html`<${Card} id="output" title="Output">${kept ? html`<${Preview} url=${url + "/output"} blob=${j.output} />` : html`<p class="empty">${j.output_delivered ? ["Written to ", text(j.output.name), "; the node kept no copy."] : "No longer stored: already fetched or expired."}</p>`}<//>`}
-      ${(j.stderr_tail || !j.output) && html`<${Card} id="stderr" title="Stderr" aside=${j.stderr_tail && html`<span class="group"><a class="button small" href=${url + "/stderr"} download="">Download all</a><${Copy} text=${sanitize(j.stderr_tail)} what="stderr" /></span>`}>
-        ${j.stderr_tail ? block("End of stderr", sanitize(j.stderr_tail).replace(/^\n+/, "").split("\n").slice(-14).join("\n")) : html`<p class="empty">${ended(j) ? "None." : "Available after an attempt has ended."}</p>`}<//>`}</div>
+      <${Logs} job=${j} /></div>
       <${Card} id="here" title="Reproduce locally" aside=${j.command && html`<${Copy} text=${reproduceCommand(j)} what="the command" />`}>${j.command && block("The command", reproduceCommand(j))}
         <dl class="facts say">${facts.filter(([, value]) => value).map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl><//>
       ${j.tries && html`<${Attempts} j=${j} />`}</div>`;

@@ -166,7 +166,7 @@ func (s *Run) Ended(r run.Result) {
 	}
 	f := failure{Input: r.Input.Name(), Error: r.Err.Error(), ID: r.ID.String(), isLine: !r.Input.IsFile, job: r.ID, isCancelled: errors.Is(r.Err, run.ErrJobCancelled)}
 	if failed, ok := errors.AsType[*client.Failed](r.Err); ok && len(s.failures) < maxFailuresShown {
-		f.setStderr(failed.Stderr)
+		f.setStderr(jobs.DecodeLog(failed.Stderr).Joined())
 	}
 	if len(s.failures) < maxLiveFailures {
 		s.pendingLines = append(s.pendingLines, s.failureLine(f, now))

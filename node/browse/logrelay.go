@@ -1,0 +1,234 @@
+package browse
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+const (
+	// watchTTL is how long a job stays watched after the last read.
+	watchTTL = 10 * time.Second
+	// maxWatches bounds the watched jobs. A client may use a quarter (1/jobs.CallerShare).
+	maxWatches = 1000
+	// maxRelayBytes bounds the bytes of all live logs. When many jobs are watched, each stream gets less
+	// than jobs.MaxLiveLogBytes.
+	maxRelayBytes = 64 << 20
+	// maxLiveAttempts is the number of a job's attempts that are kept, for retries between two reads.
+	maxLiveAttempts = 4
+	// A run that hosts the node waits for at most maxFollowers followers of a job, and only for those that
+	// have read within followerTTL.
+	maxFollowers = 100
+	followerTTL  = 2 * time.Second
+)
+
+// logRelay passes live logs from runs to watchers, in memory. A read marks a job as watched, the response
+// to the next heartbeat names the job, and the run uploads the streams. Every upload and read names
+// its offsets, so either may be repeated or go to another node. The zero value is ready.
+type logRelay struct {
+	mu      sync.Mutex // guards watches and their fields
+	watches map[jobs.ID]*watch
+}
+
+// watch is a job that was read within watchTTL.
+type watch struct {
+	owner, run string
+	since      time.Time
+	expiry     *time.Timer
+	attempts   []*liveAttempt // oldest first
+	version    int            // counts the uploads with news
+	followers  map[uint32]follower
+}
+
+type follower struct {
+	readAt  time.Time
+	version int // of the watch, when the follower last had all bytes
+}
+
+// attemptKey orders the attempts of a job. "workmanager parallel" and a lost host repeat an attempt under
+// the same lease.
+type attemptKey struct {
+	Lease    int   // as in jobs.Task.Attempt
+	Sequence int64 // as in api.LogUpload; 0 for a stored log
+}
+
+func (k attemptKey) compare(other attemptKey) int {
+	return cmp.Or(cmp.Compare(k.Lease, other.Lease), cmp.Compare(k.Sequence, other.Sequence))
+}
+
+// liveAttempt has the uploaded end of an attempt's streams.
+type liveAttempt struct {
+	Key            attemptKey
+	Stdout, Stderr api.LogChunk
+	Ended          bool
+	Silence        time.Duration // since the last upload; set by read
+
+	worker     string
+	uploadedAt time.Time
+}
+
+// liveQuery asks the relay of either node for the live log after a cursor. Access was checked before.
+type liveQuery struct {
+	ID         jobs.ID
+	Owner, Run string
+	IsOpen     bool // the job has not ended, so a watch may be created
+	After      logCursor
+}
+
+// read marks a job as watched, and returns the attempts from the cursor on and the age of the watch.
+func (r *logRelay) read(q liveQuery) (attempts []liveAttempt, age time.Duration, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	w := r.watches[q.ID]
+	if w == nil && q.IsOpen {
+		w, err = r.addWatch(q)
+	}
+	if w == nil {
+		return nil, 0, err
+	}
+	w.expiry.Reset(watchTTL)
+	for _, a := range w.attempts {
+		if q.After.isPast(a.Key) {
+			continue
+		}
+		stdout, stderr := q.After.offsetsIn(a.Key)
+		attempts = append(attempts, liveAttempt{
+			Key: a.Key, Stdout: chunkFrom(a.Stdout, stdout), Stderr: chunkFrom(a.Stderr, stderr), Ended: a.Ended, Silence: time.Since(a.uploadedAt),
+		})
+	}
+	maps.DeleteFunc(w.followers, func(_ uint32, f follower) bool { return time.Since(f.readAt) > followerTTL })
+	if f, isKnown := w.followers[q.After.Follower]; q.After.Follower != 0 && (isKnown || len(w.followers) < maxFollowers) {
+		if f.readAt = time.Now(); len(attempts) <= 1 { // a response has one attempt
+			f.version = w.version
+		}
+		w.followers[q.After.Follower] = f
+	}
+	return attempts, time.Since(w.since), nil
+}
+
+// addWatch is called with r.mu held.
+func (r *logRelay) addWatch(q liveQuery) (*watch, error) {
+	own := 0
+	for _, w := range r.watches {
+		if w.owner == q.Owner {
+			own++
+		}
+	}
+	if share := maxWatches / jobs.CallerShare; len(r.watches) >= maxWatches || q.Owner != "" && own >= share {
+		return nil, jobs.Errorf(jobs.CodeLimited, "too many live logs were read in the last %s; the limits are %d jobs per client and %d in total", watchTTL, share, maxWatches).Retry(watchTTL)
+	}
+	if r.watches == nil {
+		r.watches = map[jobs.ID]*watch{}
+	}
+	w := &watch{owner: q.Owner, run: q.Run, since: time.Now(), followers: map[uint32]follower{}}
+	w.expiry, r.watches[q.ID] = time.AfterFunc(watchTTL, func() { r.forget(q.ID) }), w
+	return w, nil
+}
+
+func (r *logRelay) forget(id jobs.ID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if w := r.watches[id]; w != nil {
+		w.expiry.Stop()
+		delete(r.watches, id)
+	}
+}
+
+// request returns the watched jobs of a run, or nil if there are none.
+func (r *logRelay) request(owner, run string) *api.LogRequest {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var req *api.LogRequest
+	for id, w := range r.watches {
+		if w.owner != owner || w.run != run {
+			continue
+		}
+		req = cmp.Or(req, new(api.LogRequest))
+		req.Jobs = append(req.Jobs, id.String())
+		for _, f := range w.followers {
+			req.Unread = req.Unread || f.version < w.version && time.Since(f.readAt) <= followerTTL
+		}
+	}
+	return req
+}
+
+// store adds an upload by owner to a watched job's log, unless that would leave a gap. lease is the number
+// of the uploader's current lease, or 0 if the uploader has none and so may only continue an attempt.
+func (r *logRelay) store(id jobs.ID, owner string, lease int, up *api.LogUpload) api.LogReceipt {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	w := r.watches[id]
+	if w == nil || w.owner != owner {
+		return api.LogReceipt{}
+	}
+	a := &liveAttempt{Key: attemptKey{lease, up.Sequence}, worker: up.Worker}
+	isNew := true
+	if n := len(w.attempts); n > 0 {
+		last := w.attempts[n-1]
+		if last.worker == up.Worker && last.Key == (attemptKey{cmp.Or(lease, last.Key.Lease), up.Sequence}) {
+			a, isNew = last, false
+		} else if a.Key.compare(last.Key) <= 0 { // a delayed request
+			return api.LogReceipt{}
+		}
+	}
+	if a.Key.Lease == 0 {
+		return api.LogReceipt{}
+	}
+	if !a.Ended && continues(&a.Stdout, &up.Stdout) && continues(&a.Stderr, &up.Stderr) {
+		if isNew {
+			w.attempts = append(slices.Delete(w.attempts, 0, max(0, len(w.attempts)+1-maxLiveAttempts)), a)
+		}
+		a.Ended, a.uploadedAt = up.Ended, time.Now()
+		if added := appendChunk(&a.Stdout, &up.Stdout) + appendChunk(&a.Stderr, &up.Stderr); added > 0 || a.Ended {
+			w.version++
+			r.trim()
+		}
+	}
+	return api.LogReceipt{Watched: true, Stdout: a.Stdout.End(), Stderr: a.Stderr.End()}
+}
+
+// trim drops the oldest bytes of the streams that exceed an equal share of maxRelayBytes. r.mu is held.
+func (r *logRelay) trim() {
+	var streams []*api.LogChunk
+	for _, w := range r.watches {
+		for _, a := range w.attempts {
+			streams = append(streams, &a.Stdout, &a.Stderr)
+		}
+	}
+	limit := min(jobs.MaxLiveLogBytes, maxRelayBytes/len(streams))
+	for _, s := range streams {
+		if excess := len(s.Data) - limit; excess > 0 {
+			s.Offset, s.Data = s.Offset+int64(excess), slices.Clone(s.Data[excess:])
+		}
+	}
+}
+
+// continues reports whether next was cut from an offset that the stream has reached.
+func continues(stream, next *api.LogChunk) bool { return next.Offset-next.Missing <= stream.End() }
+
+// appendChunk adds the new bytes of next to a stream, and returns by how much the end has moved. Stored
+// bytes are never overwritten, so readers may share them.
+func appendChunk(stream, next *api.LogChunk) int64 {
+	end := stream.End()
+	if next.Offset > end {
+		stream.Offset, stream.Data = next.Offset, next.Data
+	} else if next.End() > end {
+		stream.Data = append(stream.Data, next.Data[end-next.Offset:]...)
+	}
+	stream.Note = next.Note
+	return stream.End() - end
+}
+
+// chunkFrom returns the part of c from offset on.
+func chunkFrom(c api.LogChunk, offset int64) api.LogChunk {
+	if offset <= c.Offset {
+		c.Missing = c.Offset - offset
+		return c
+	}
+	return api.LogChunk{Offset: offset, Data: c.Data[min(offset, c.End())-c.Offset:], Note: c.Note}
+}

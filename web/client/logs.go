@@ -1,0 +1,21 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// Logs returns the part of a program job's stdout and stderr that follows the cursor of an earlier
+// response. The cursor "" gives the end of the latest attempt. An earlier release's node gives ErrOldNode.
+func (c *Client) Logs(ctx context.Context, id jobs.ID, cursor string) (api.JobLogs, error) {
+	return bodyOrOldNode[api.JobLogs](ctx, c, request{method: http.MethodGet, path: "/v1/jobs/" + id.String() + "/logs", query: url.Values{"after": {cursor}}})
+}
+
+// UploadLog sends a part of the live log of a job that the response to a heartbeat has named.
+func (c *Client) UploadLog(ctx context.Context, up api.LogUpload) (api.LogReceipt, error) {
+	return postJSON[api.LogReceipt](ctx, c, "/v1/runs/logs", up)
+}

@@ -1,0 +1,42 @@
+package web
+
+import (
+	"context"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// maxLogUploadBody fits both streams of an api.LogUpload in base64.
+const maxLogUploadBody = 3 * jobs.MaxLiveLogBytes
+
+type logsRequest struct {
+	id    jobs.ID
+	after string
+}
+
+func (q *logsRequest) read(p *params) (err error) {
+	q.after, _ = p.get("after")
+	q.id, err = p.id()
+	return err
+}
+
+// jobLogs serves GET /v1/jobs/{id}/logs.
+func (s *Server) jobLogs(ctx context.Context, req logsRequest) (api.JobLogs, error) {
+	if s.cfg.Browser == nil {
+		return api.JobLogs{}, errNoBrowser
+	}
+	return s.cfg.Browser.Logs(ctx, req.id, req.after)
+}
+
+// uploadLog serves POST /v1/runs/logs, with which "workmanager run" sends the live log of a watched job.
+func (s *Server) uploadLog(ctx context.Context, up api.LogUpload) (api.LogReceipt, error) {
+	if s.cfg.Browser == nil {
+		return api.LogReceipt{}, errNoBrowser
+	}
+	id, err := jobs.ParseID(up.ID)
+	if err != nil {
+		return api.LogReceipt{}, jobs.Invalid("body", "id", "value_error.uuid", "invalid job ID %q", jobs.Clip(up.ID))
+	}
+	return s.cfg.Browser.UploadLog(ctx, id, up)
+}
