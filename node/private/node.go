@@ -100,7 +100,6 @@ func (n *Node) Suspend() {
 func (n *Node) release() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.lastNotice = ""
 	n.handOver()
 }
 
