@@ -3190,7 +3190,7 @@ components:
         cursor: {type: string, description: Send as `after` to either node for the next page. The node that started the list serves every page.}
         more: {type: boolean, description: More pages follow.}
         apart: {type: string, minLength: 1, description: Why the peer's jobs may be missing; absent if the list is complete.}
-        sort: {type: string, enum: [time, cpu, memory, host], description: 'The order, if `sort` was given. An earlier release ignores the parameter.'}
+        sort: {type: string, enum: [time, cpu, memory, host], description: 'The order, if `sort` was given and the node has applied it.'}
     BatchLine:
       type: object
       description: |

@@ -301,7 +301,12 @@ func TestBrowse_filterIsRejectedForOldNode(t *testing.T) {
 	t.Parallel()
 	addr := freeAddr(t)
 	launch(t, "former", former(t), "node", "--listen", addr, "--gossip", freeAddr(t), "--data-dir", t.TempDir(), "--workers", "0")
-	poll(t, upTimeout, "it lists jobs", func() string { return command(t, "job", "ls", "--node", addr).log.String() })
+	poll(t, upTimeout, "it lists jobs", func() string {
+		if p := command(t, "job", "ls", "--node", addr); p.code != 0 { // a success may print a hint
+			return p.log.String()
+		}
+		return ""
+	})
 	for line, code := range map[string]int{"job ls --kind k": 1, "job ls --kind k --after x": 1, "job ls --by error": 1, "job cancel --run r": 1, "job retry --failed": 1, "queue pause": 1, "job get a.wav": 2} {
 		if p := command(t, append(strings.Fields(line), "--node", addr)...); p.code != code || !strings.Contains(p.log.String(), "earlier release") {
 			t.Errorf("%s: exit code %d, %s", line, p.code, p.log.String())
