@@ -8,7 +8,6 @@ import (
 	"os"
 	"regexp"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -27,13 +26,6 @@ import (
 )
 
 const (
-	// runGCPercent lets the heap of a run, a few MB, grow fivefold. With thousands of short
-	// programs, garbage collection otherwise takes a quarter of the time.
-	runGCPercent = 400
-	// Each slot has goroutine stacks, which count towards the growth. So beyond runGCSlots the
-	// percentage falls, down to minRunGCPercent.
-	runGCSlots, minRunGCPercent = 64, 25
-	runMemory                   = 512 << 20 // the soft memory limit
 	// runAwayRounds makes a run wait about ten minutes for an unreachable node, as a worker does.
 	runAwayRounds = 125
 	// runDiskThreads is the number of threads that may wait for the disk without delaying a program.
@@ -200,8 +192,7 @@ func (p *program) usePrivateNode(c *cli.Context, cfg *run.Config) (err error) {
 func (p *program) prepareRun(ctx context.Context, cfg *run.Config, setSuspended func(bool)) {
 	executor, hosts := cfg.Executor, cfg.Hosts
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
-	debug.SetGCPercent(min(max(runGCPercent*runGCSlots/max(cfg.Jobs, 1), minRunGCPercent), runGCPercent))
-	debug.SetMemoryLimit(runMemory)
+	tuneGC()
 	p.jobControl.add(ctx, func() (resume func(context.Context)) {
 		executor.Suspend()
 		hosts.SetSuspended(true)

@@ -401,6 +401,9 @@ func (j *Journal) leave(forgetMissing bool) (isDeleted bool, err error) {
 	if !tryFlock(j.nameFile, durable.Exclusive) || !isLinked(j.nameFile) {
 		return false, nil
 	}
+	j.mu.Lock()
+	j.others = newHistory() // frees the memory for the whole history
+	j.mu.Unlock()
 	h, err := load(j.log)
 	if err != nil {
 		return false, err
