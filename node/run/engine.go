@@ -14,7 +14,6 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/hashchain"
 	"workmanager/node/link"
-	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -24,13 +23,12 @@ const (
 	// only the same run can want the job, since a resumed run takes the lease over at once.
 	privateTTL = time.Minute
 	sharedTTL  = 7 * time.Second
-	// maxUndelivered bounds the jobs waiting to be printed.
-	maxUndelivered = 100_000
-	// maxCheckers bounds the finished jobs whose results a resumed run checks at once.
-	maxCheckers = 256
 	// maxConcurrentIO bounds concurrent uploads, downloads and hashing.
 	maxConcurrentIO = 8
 )
+
+// maxUndelivered bounds the jobs waiting to be printed. A test lowers the bound.
+var maxUndelivered = 100_000
 
 // engine is one process's work on a run. Each input becomes a job with a goroutine, which submits the job
 // to the node and executes the program in a slot or waits for a worker. Outputs are printed in input
@@ -181,13 +179,22 @@ func (e *engine) runJobs(ctx context.Context) error {
 		watchers.Go(func() { e.hosts.run(background) })
 	}
 
-	order := make(chan *job, maxUndelivered)
+	// The checks of finished jobs leave the CPU to feed until feed has found a new job, or for a second.
+	mayCheck := make(chan struct{})
+	startChecks := sync.OnceFunc(func() { close(mayCheck) })
+	defer time.AfterFunc(time.Second, startChecks).Stop()
+	fed, order := make(chan fedJob, e.journal.Len()), make(chan *job, maxUndelivered)
 	var feeder sync.WaitGroup
 	feeder.Go(func() {
-		defer close(order)
-		if err := e.feed(ctx, feeding, order); err != nil && !errors.Is(err, errHalted) {
+		defer close(fed)
+		defer startChecks()
+		if err := e.feed(ctx, feeding, fed, startChecks); err != nil && !errors.Is(err, errHalted) {
 			e.stop(err)
 		}
+	})
+	feeder.Go(func() {
+		defer close(order)
+		e.checkFinished(ctx, mayCheck, fed, order)
 	})
 	for j := range order {
 		e.front.Store(j)
@@ -203,92 +210,6 @@ func (e *engine) runJobs(ctx context.Context) error {
 		e.monitor.end(ctx)
 	}
 	return context.Cause(ctx)
-}
-
-// feed hands each job to a goroutine as the window allows, and sends the jobs to order, until
-// feeding is done.
-func (e *engine) feed(ctx, feeding context.Context, order chan<- *job) error {
-	a := advisor{plan: e.plan}
-	ended := func(total int) {
-		e.mu.Lock() // see hostPool.resize
-		defer e.mu.Unlock()
-		e.monitor.setTotal(total)
-		e.Observer.Planned(e.slotCount(), total)
-	}
-	if e.total < 0 {
-		e.Inputs = input.ReadAhead(e.Inputs, ended)
-	}
-	idle := make(chan *job)
-	defer close(idle)
-	finished := make(chan *job, maxUndelivered)
-	defer close(finished)
-	// The checks leave the CPU to this loop until it has found a new job, or for a second.
-	mayCheck := make(chan struct{})
-	startChecks := sync.OnceFunc(func() { close(mayCheck) })
-	defer startChecks()
-	defer time.AfterFunc(time.Second, startChecks).Stop()
-	n, checkers := 0, 0
-	for j, err := range e.jobs(feeding, e.targets) {
-		if feeding.Err() != nil {
-			return nil
-		}
-		if n++; err == nil && n == 1 && e.total < 0 {
-			err = e.lockInputs(j.entry.Job)
-		}
-		if err != nil {
-			return err
-		}
-		previous := e.journal.Peek(j.entry.Job)
-		if previous == nil || !previous.IsDone() {
-			startChecks()
-			if a.checkJob(j); n == 1 {
-				e.monitor.setLaunch(e.plan, j)
-			}
-		}
-		e.monitor.raiseTotal(n)
-		hasRoom := e.inFlight.tryEnter()
-		switch {
-		case !hasRoom && e.seemsFinished(j, previous): // no new job waits for the check of its result
-			e.startOrder.pass(j.N)
-			if finished <- j; checkers < maxCheckers {
-				checkers++
-				go e.checkLoop(ctx, mayCheck, finished) // runJobs waits for j.ended
-			}
-		case !hasRoom && !e.inFlight.enter(feeding):
-			return nil
-		default:
-			select {
-			case idle <- j:
-			default:
-				go e.workLoop(ctx, j, idle) // likewise
-			}
-		}
-		order <- j
-	}
-	if e.total >= 0 && n != e.total { // the list has changed after counting
-		ended(n)
-	}
-	return nil
-}
-
-// workLoop drives j, and then the jobs from next. Reusing a goroutine saves growing a stack.
-func (e *engine) workLoop(ctx context.Context, j *job, next <-chan *job) {
-	for ; j != nil; j = <-next {
-		e.work(ctx, j)
-		close(j.ended)
-		e.inFlight.leave()
-	}
-}
-
-// checkLoop drives jobs that an earlier invocation has finished, outside the window.
-func (e *engine) checkLoop(ctx context.Context, start <-chan struct{}, finished <-chan *job) {
-	<-start
-	for j := range finished {
-		if j.err = context.Cause(ctx); j.err == nil {
-			e.work(ctx, j)
-		}
-		close(j.ended)
-	}
 }
 
 // work drives a job until only printing remains.

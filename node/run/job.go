@@ -20,15 +20,7 @@ import (
 // idempotency key, and the journal (the run's log on this machine) by jobHash. An invocation is one
 // process's work on the run; a later invocation resumes the run.
 type job struct {
-	input.Record
-	name       string
-	occurrence int            // 1 for the first input with this name
-	words      []string       // the command with the input inserted verbatim, from which the key derives
-	args       []string       // the command as it is executed
-	isQuoted   bool           // the input is quoted in a shell script
-	target     *output.Target // the file of --out; nil means stdout
-
-	returns []link.Pattern // see Config.Return
+	jobSpec
 
 	isFirst chan struct{} // closed when all earlier jobs are delivered
 	ended   chan struct{} // closed when the job is ready for delivery
@@ -83,11 +75,22 @@ type job struct {
 	err   error
 }
 
-func newJob(r input.Record, occurrence int) *job {
-	name := r.Name()
+// jobSpec is the part of a job that follows from the input and the command.
+type jobSpec struct {
+	input.Record
+	name       string
+	occurrence int            // 1 for the first input with this name
+	words      []string       // the command with the input inserted verbatim, from which the key derives
+	args       []string       // the command as it is executed
+	isQuoted   bool           // the input is quoted in a shell script
+	target     *output.Target // the file of --out; nil means stdout
+	returns    []link.Pattern // see Config.Return
+}
+
+func newJob(s jobSpec) *job {
 	return &job{
-		Record: r, name: name, occurrence: occurrence, isFirst: make(chan struct{}), ended: make(chan struct{}),
-		entry: journal.Entry{Job: jobHash(name, occurrence), Name: jobs.Arg(name), IsFile: r.IsFile},
+		jobSpec: s, isFirst: make(chan struct{}), ended: make(chan struct{}),
+		entry: journal.Entry{Job: jobHash(s.name, s.occurrence), Name: jobs.Arg(s.name), IsFile: s.IsFile},
 	}
 }
 

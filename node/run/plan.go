@@ -135,8 +135,9 @@ func (p *plan) jobs(ctx context.Context, targets *output.Targets) iter.Seq2[*job
 				yield(nil, err)
 				return
 			}
-			occurrences[r.Name()]++
-			j := newJob(r, occurrences[r.Name()])
+			name := r.Name()
+			occurrences[name]++
+			j := newJob(jobSpec{Record: r, name: name, occurrence: occurrences[name]})
 			j.err = p.expand(j, targets)
 			if targets != nil && !targets.HasPlaceholder() {
 				only = j

@@ -239,7 +239,7 @@ func (j *Journal) Sync() error {
 func (j *Journal) IsDirty() bool { return j.isDirty.Load() }
 
 // Adopt returns another invocation's latest entry for a job, or nil, and adds the job to this
-// invocation. The caller holds the job's lock.
+// invocation. The caller holds the job's lock. The same entry is returned only once.
 func (j *Journal) Adopt(job string) (*Entry, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -249,8 +249,16 @@ func (j *Journal) Adopt(job string) (*Entry, error) {
 	e := j.peek(job)
 	if e != nil {
 		j.adopted[job] = true
+		delete(j.others.entries, job) // the caller has the entry now
 	}
 	return e, nil
+}
+
+// Len returns the number of other invocations' jobs that have not been adopted.
+func (j *Journal) Len() int {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return len(j.others.entries)
 }
 
 // Peek returns the entry for a job as of the last Open or Adopt, or nil.
@@ -338,7 +346,7 @@ func (j *Journal) Finish(isKeyed bool) (isDeleted bool, err error) {
 		for job := range j.adopted {
 			own = append(own, job)
 		}
-		hasOthers := len(own) < len(j.others.entries)
+		hasOthers := j.hasOthers()
 		j.mu.Unlock()
 		if err != nil {
 			return false, err
@@ -370,7 +378,7 @@ func (j *Journal) claim(jobs []string) error {
 }
 
 // isAlone takes the exclusive lock, and reports whether no other invocation has the run open or has
-// added jobs since the last catchUp.
+// jobs of its own.
 func (j *Journal) isAlone() bool {
 	if !tryFlock(j.nameFile, durable.Exclusive) {
 		tryFlock(j.nameFile, durable.Shared)
@@ -378,8 +386,17 @@ func (j *Journal) isAlone() bool {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	known := len(j.others.entries)
-	return isLinked(j.nameFile) && j.catchUp() == nil && len(j.others.entries) == known
+	return isLinked(j.nameFile) && j.catchUp() == nil && !j.hasOthers()
+}
+
+// hasOthers reports whether the journal has a job that this invocation has not adopted. j.mu is held.
+func (j *Journal) hasOthers() bool {
+	for job := range j.others.entries {
+		if !j.adopted[job] {
+			return true
+		}
+	}
+	return false
 }
 
 // Close leaves the run for a later invocation, and does nothing after Finish or Delete.
