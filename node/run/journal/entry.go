@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -136,6 +137,7 @@ func (h *history) apply(l line) {
 	switch {
 	case l.Entry != nil:
 		l.Entry.by = l.By
+		l.Entry.packStrings()
 		h.entries[l.Entry.Job] = l.Entry
 	case l.Begin != nil:
 		h.invocations[l.By], h.last = l.Begin, l.Begin
@@ -151,6 +153,20 @@ func (h *history) apply(l line) {
 		}
 	case l.Event != "":
 		h.events[l.Event] = true
+	}
+}
+
+// packStrings moves the entry's strings into one allocation. The garbage collector visits every
+// allocation, and a history may have millions of entries.
+func (e *Entry) packStrings() {
+	fields := [...]*string{&e.Job, (*string)(&e.State), (*string)(&e.Name), &e.Key, &e.Recipe, &e.Version, &e.SHA512, &e.by}
+	var values [len(fields)]string
+	for i, f := range fields {
+		values[i] = *f
+	}
+	all := strings.Join(values[:], "")
+	for _, f := range fields {
+		*f, all = all[:len(*f)], all[len(*f):]
 	}
 }
 
