@@ -90,6 +90,9 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 	case t.IsLocalOnly() && run == nil:
 		e.Text = "Waiting for the 'workmanager run' that submitted the job: no other machine has the required files."
 		addReason(e, "If the run was interrupted, repeat the command in the same directory to resume.")
+	case st.Private && t.Tags.Run != "" && t.Phase == jobs.Ready:
+		e.Text = "Waiting for the 'workmanager run' that submitted the job."
+		addReason(e, "The run has stopped or is waiting for a host. If it has stopped, repeat the command in the same directory to resume.")
 	case t.Phase == jobs.Paused:
 		e.Text = fmt.Sprintf("The last attempt failed; retrying in %s.", formatEstimate(t.Due.Sub(now).Seconds()))
 		addReason(e, "Attempt %d of %d starts after the retry delay, once a worker is free.", t.Failures+1, t.Retries+1)

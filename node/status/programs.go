@@ -146,7 +146,7 @@ func formatJobs(n int64, kind string) string { return jobs.Plural(n, cmp.Or(kind
 func describeKind(k *api.KindStatus, isPrivate bool) string {
 	switch {
 	case isUnserved(k) && isPrivate:
-		return formatJobs(k.Queued, k.Kind) + " queued by a run that has stopped; the same command resumes it"
+		return formatJobs(k.Queued, k.Kind) + " queued: the run has stopped or is waiting for a host"
 	case isUnserved(k):
 		return formatJobs(k.Queued, k.Kind) + " queued, and no worker is available"
 	case k.Growing:

@@ -24,7 +24,7 @@ function Histogram({ durations }) {
 function Kind({ k }) {
   const t = k.totals, pause = pauseOf(k.kind) ?? pauseOf(), workers = k.workers.length && !isPrivate() ? plural(k.workers.length, "worker") : "";
   const [headline, detail, level] = k.paused ? ["paused", text([pause?.by, pause?.reason].filter(Boolean).join(": ")), "warn"] : hasNoWorker(k) ? ["waiting", "for a worker", "warn"]
-    : k.left_seconds ? [when(Date.now() + k.left_seconds * 1000), `${about(k.left_seconds)} left${workers && ", " + workers}`] : [!(t.queued + t.leased) ? "idle" : isPrivate() && !k.workers.length ? "stopped" : "active", workers];
+    : k.left_seconds ? [when(Date.now() + k.left_seconds * 1000), `${about(k.left_seconds)} left${workers && ", " + workers}`] : [!(t.queued + t.leased) ? "idle" : isPrivate() && !k.workers.length ? "waiting" : "active", workers];
   return html`<li><div><h3>${k.program ?? k.kind}</h3><${Pause} kind=${k.kind} /></div>
     <div class="counts">${["queued", "leased", "failed", "completed"].map((state) => html`<a href=${jobsURL({ kind: k.kind, state })}><b>${count(t[state])}</b> <span class=${state === "failed" && t.failed ? "sub warn" : "sub"}>${state}</span></a>`)}</div>
     <${Histogram} durations=${k.run_seconds} />
