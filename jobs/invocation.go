@@ -56,6 +56,9 @@ type HostSlots struct {
 type StartedJob struct {
 	ID  ID            `json:"id"`
 	For time.Duration `json:"for"`
+	// Host and Slot are as in Usage.
+	Host string `json:"host,omitempty"`
+	Slot int    `json:"slot,omitempty"`
 }
 
 // Launch describes how a run started its local programs, which the stored jobs do not record.

@@ -42,6 +42,7 @@ var routeExamples = map[string]string{
 		`curl $NODE/v1/jobs/$JOB/stderr`,
 	"getLogs":         `deliver; curl $NODE/v1/jobs/$JOB/logs`,
 	"uploadLog":       `take; curl --json '{"id":"'$JOB'","sequence":1,"stdout":{"offset":0,"data":"aGkK"}}' $NODE/v1/runs/logs`,
+	"getTimeline":     `take ',"run":"copy"'; curl "$NODE/v1/timeline?run=copy"`,
 	"hasContent":      `curl -I $NODE/v1/contents/$SUM`,
 	"keepStderr":      `take; curl -X PUT -d oops $NODE/v1/leases/$LEASE/stderr`,
 	"lease":           `curl --json '{"worker":{"name":"w1","instance":"i1","cores":1},"jobs":1,"iterations":1000}' $NODE/worker/lease`,

@@ -9,7 +9,7 @@ import (
 )
 
 // maxHeartbeatBody fits the longest api.RunHeartbeat.Running.
-const maxHeartbeatBody = 2 << 20
+const maxHeartbeatBody = 4 << 20
 
 // heartbeat serves POST /v1/runs/heartbeat, the progress report of the caller's "workmanager run".
 func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
@@ -32,7 +32,7 @@ func (s *Server) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunCont
 		if err != nil {
 			return api.RunControl{}, jobs.Invalid("body", "running", "value_error.uuid", "invalid job ID %q", jobs.Clip(r.ID))
 		}
-		v.Running = append(v.Running, jobs.StartedJob{ID: id, For: max(durationOf(r.Seconds), 0).Round(time.Millisecond)})
+		v.Running = append(v.Running, jobs.StartedJob{ID: id, For: max(durationOf(r.Seconds), 0).Round(time.Millisecond), Host: jobs.CleanHost(r.Host), Slot: max(r.Slot, 0)})
 	}
 	return s.cfg.Browser.Heartbeat(ctx, v)
 }

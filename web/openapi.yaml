@@ -1676,6 +1676,37 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/timeline:
+    get:
+      tags: [jobs]
+      operationId: getTimeline
+      summary: Lay out the attempts of a run by host and slot.
+      description: |
+        The axis counts seconds from the first attempt and omits long idle times. If more attempts match
+        than `limit`, neighbours in the same state share a bar. An unknown run has no bars. A run of more
+        than 250,000 jobs shows its failed and its newest jobs. Hosts beyond the 499th are grouped.
+      parameters:
+        - {name: run, in: query, required: true, description: The run. The suffix from `~` is optional., schema: {type: string, maxLength: 1024}}
+        - $ref: '#/components/parameters/ByOwner'
+        - {name: from, in: query, description: 'Only bars that end at this position on the axis or later.', schema: {type: number, minimum: 0}}
+        - {name: to, in: query, description: 'Only bars that start at this position or earlier.', schema: {type: number, minimum: 0}}
+        - {name: host, in: query, description: 'Only the bars of this name in `hosts`.', schema: {type: string}}
+        - {name: limit, in: query, description: Maximum number of bars., schema: {type: integer, minimum: 2000, maximum: 250000, default: 2000}}
+        - {name: failures, in: query, description: Maximum length of `failures`., schema: {type: integer, minimum: 1, maximum: 1000, default: 20}}
+      responses:
+        '200':
+          description: The timeline.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/Timeline'}
+              example: {seconds: 4.2, periods: [{start: 0, at: '2026-11-26T12:00:00Z'}], hosts: [{name: h1, slots: [1]}], attempts: {completed: 0, running: 0, failed: 0, lost: 1}, bars: [{host: 0, lane: 0, start: 0, end: 4.2, state: lost, name: a.wav, seconds: 4.2}], slowest: [], failures: [{host: 0, lane: 0, start: 0, end: 4.2, state: lost, name: a.wav, seconds: 4.2}]}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/failures:
     get:
       tags: [browse]
@@ -3384,6 +3415,64 @@ components:
         last_at: {type: string, format: date-time, description: Time of the latest failure.}
         verdict: {type: string, enum: [files, machine], description: 'The likely cause. files: most jobs failed the same way on two workers. machine: all failed on one worker while others succeed.'}
         local_only: {type: boolean, description: 'No worker could take the latest of these jobs.'}
+    Timeline:
+      type: object
+      description: The attempts of a run. Only `bars` depends on `from`, `to` and `host`.
+      required: [seconds, periods, hosts, attempts, bars, slowest, failures]
+      properties:
+        seconds: {type: number, description: The length of the axis.}
+        periods:
+          type: array
+          description: The continuous parts of the axis.
+          items:
+            type: object
+            required: [start, at]
+            properties:
+              start: {type: number, description: The position on the axis.}
+              at: {type: string, format: date-time, description: The time at `start`.}
+        hosts:
+          type: array
+          description: Groups of lanes.
+          items:
+            type: object
+            required: [name, slots]
+            properties:
+              name: {type: string, description: 'The host, or the worker if the host is unknown.'}
+              slots: {type: array, items: {type: integer}, description: 'The slot of each lane; 0 is unknown.'}
+        attempts:
+          type: object
+          description: The number of attempts in each state.
+          required: [completed, running, failed, lost]
+          properties:
+            completed: {type: integer}
+            running: {type: integer}
+            failed: {type: integer}
+            lost: {type: integer}
+        truncated: {type: boolean, description: The oldest jobs are omitted.}
+        bars: {type: array, description: Sorted by `start`., items: {$ref: '#/components/schemas/TimelineBar'}}
+        slowest: {type: array, description: The ten jobs with the longest attempts., items: {$ref: '#/components/schemas/TimelineBar'}}
+        failures: {type: array, description: 'The last unsuccessful attempt of each job, failed jobs first.', items: {$ref: '#/components/schemas/TimelineBar'}}
+        more_failures: {type: integer, description: The number of jobs that `failures` omits.}
+    TimelineBar:
+      type: object
+      description: An attempt, or with `count` several. The fields from `id` on then describe the longest.
+      required: [host, lane, start, end, state, seconds]
+      properties:
+        host: {type: integer, description: An index of `hosts`.}
+        lane: {type: integer, description: An index of the host's `slots`.}
+        start: {type: number, description: On the axis.}
+        end: {type: number, description: On the axis.}
+        state: {type: string, enum: [completed, running, failed, lost], description: An attempt is lost if its lease expired or was revoked.}
+        count: {type: integer, minimum: 2, description: The number of attempts.}
+        lanes: {type: integer, description: The number of lanes that the attempts span.}
+        load: {type: number, description: 'The part of the bar that the attempts fill, from 0 to 1.'}
+        id: {type: string, description: The job.}
+        name: {type: string}
+        seconds: {type: number, description: The duration.}
+        cpu_seconds: {type: number}
+        max_rss_bytes: {type: integer}
+        error: {type: string}
+        retried: {type: boolean, description: 'The attempt was unsuccessful, but the job has not failed.'}
     FailureList:
       type: object
       description: Failure groups, most frequent first.
@@ -3481,6 +3570,8 @@ components:
             properties:
               id: {type: string, description: 'The job.'}
               seconds: {type: number, description: 'Since the program started.'}
+              host: {type: string, description: 'Where the program runs.'}
+              slot: {type: integer, description: 'On the host, from 1.'}
         ended: {type: boolean, description: 'This is the last heartbeat.'}
     RunControl:
       type: object

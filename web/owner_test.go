@@ -343,6 +343,27 @@ func TestOwners(t *testing.T) {
 				}
 			}
 		},
+		"GET /v1/timeline": func(t *testing.T, method, path string) {
+			_, body := o.do("alice", "POST", "/v1/jobs?kind=nap&run=drawn~1", "", "Content-Type", "application/octet-stream")
+			var j api.Job
+			if err := json.Unmarshal([]byte(body), &j); err != nil {
+				t.Fatal(err)
+			}
+			o.do("alice", "POST", "/v1/jobs/"+j.ID+"/lease", "")
+			defer o.do("alice", "DELETE", "/v1/jobs/"+j.ID, "")
+			for _, query := range []string{"?run=drawn", "?run=drawn&owner=alice"} {
+				for _, who := range []string{"alice", "bob"} {
+					if status, body := o.do(who, method, path+query, ""); status != 200 || strings.Contains(body, j.ID) != (who == "alice") {
+						t.Errorf("a run of alice, for %s: %d %s", who, status, body)
+					}
+				}
+			}
+			for _, query := range []string{"", "?run=drawn&from=NaN", "?run=drawn&from=2&to=1", "?run=drawn&limit=5"} {
+				if status, body := o.do("alice", method, path+query, ""); status != 422 {
+					t.Errorf("%q: %d %s, want 422", query, status, body)
+				}
+			}
+		},
 		"GET /v1/runs":     func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
 		"GET /v1/failures": func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },
 		"GET /v1/kinds":    func(t *testing.T, method, path string) { clean2(clean, t, o, method, path) },

@@ -57,6 +57,7 @@ func (s *Server) table() []route {
 		{"POST /v1/runs/heartbeat", users, handleJSON(s, maxHeartbeatBody, s.heartbeat)},
 		{"POST /v1/runs/logs", users, handleJSON(s, maxLogUploadBody, s.uploadLog)},
 		{"POST /v1/runs/ended", users, handleJSON(s, maxDropBody, s.endedJobs)},
+		{"GET /v1/timeline", users, handle(s, s.timeline)},
 		{"GET /v1/failures", users, handle(s, groupHandler(s, Browser.Failures))},
 		{"GET /v1/kinds", users, handle(s, groupHandler(s, Browser.Kinds))},
 		{"POST /v1/queue", operators, handleJSON(s, maxRenewal, s.pauseQueue)},

@@ -37,6 +37,8 @@ type Browser struct {
 	running  sync.WaitGroup
 	relay    logRelay
 
+	timelines timelineCache
+
 	mu      sync.Mutex // guards actions and their fields
 	actions []*action  // oldest first
 }

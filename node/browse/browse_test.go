@@ -19,7 +19,7 @@ import (
 // fixture is a Browser over a real single node with a manual clock.
 type fixture struct {
 	*Browser
-	t          *testing.T
+	t          testing.TB
 	alice, bob context.Context
 	now        time.Time
 	submitted  int
@@ -32,7 +32,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func newFixture(t *testing.T) *fixture {
+func newFixture(t testing.TB) *fixture {
 	client := func(name string) context.Context { return jobs.WithView(jobs.WithOwner(t.Context(), name), name) }
 	f := &fixture{t: t, alice: client("alice"), bob: client("bob"), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	now := func() time.Time { return f.now }

@@ -164,7 +164,7 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 	}
 	defer e.releaseSlot(j)
 	e.starts.wait(ctx)
-	ctx, done, err := e.monitor.start(ctx, j.status.ID)
+	ctx, done, err := e.monitor.start(ctx, j.status.ID, j.slot.slot)
 	e.startOrder.pass(j.N)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", agent.ErrRelease, err)

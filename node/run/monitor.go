@@ -63,6 +63,7 @@ type monitor struct {
 
 type runningJob struct {
 	start  time.Time
+	slot   *slot
 	cancel context.CancelCauseFunc
 }
 
@@ -179,7 +180,7 @@ func (m *monitor) sendIf(ctx context.Context, isDue func(age time.Duration) bool
 		if len(beat.Running) == maxListedJobs {
 			break
 		}
-		beat.Running = append(beat.Running, api.RunningJob{ID: id.String(), Seconds: now.Sub(r.start).Seconds()})
+		beat.Running = append(beat.Running, api.RunningJob{ID: id.String(), Seconds: now.Sub(r.start).Seconds(), Host: r.slot.hostname(), Slot: r.slot.index + 1})
 	}
 	m.hasNews = false
 	m.mu.Unlock()
@@ -208,9 +209,9 @@ func (m *monitor) sendIf(ctx context.Context, isDue func(age time.Duration) bool
 	}
 }
 
-// start waits until a job may start, and registers the job as running until done is called. The
+// start waits until a job may start in s, and registers the job as running until done is called. The
 // returned context ends if the job is cancelled.
-func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, done func(), _ error) {
+func (m *monitor) start(ctx context.Context, id jobs.ID, s *slot) (_ context.Context, done func(), _ error) {
 	asked := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -242,7 +243,7 @@ func (m *monitor) start(ctx context.Context, id jobs.ID) (_ context.Context, don
 		return ctx, nil, errHalted
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	m.running[id], m.hasNews = runningJob{time.Now(), cancel}, true
+	m.running[id], m.hasNews = runningJob{time.Now(), s, cancel}, true
 	select {
 	case m.started <- struct{}{}:
 	default:

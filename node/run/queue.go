@@ -244,6 +244,9 @@ func (q *nodeQueue) sendHeartbeat(ctx context.Context, h api.RunHeartbeat) (api.
 		}
 	}
 	h.Host, h.Hosts = "", nil
+	for i := range h.Running {
+		h.Running[i].Host, h.Running[i].Slot = "", 0
+	}
 	return q.client.Heartbeat(ctx, h)
 }
 

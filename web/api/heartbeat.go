@@ -45,6 +45,8 @@ type HostSlots struct {
 type RunningJob struct {
 	ID      string  `json:"id"`
 	Seconds float64 `json:"seconds"`
+	Host    string  `json:"host,omitempty"`
+	Slot    int     `json:"slot,omitempty"` // on Host, from 1
 }
 
 // RunControl is the response to a RunHeartbeat.

@@ -6,6 +6,7 @@ import { groupFilter, jobsURL, query, runURL, runName, total, useData } from "./
 import { canRetry, confirmAction, retry } from "./actions.js";
 import { Failures } from "./failures.js";
 import { RunHead } from "./runs.js";
+import { Timeline } from "./timeline.js";
 import { Card, Line, nodeFlag, Problem, quote, State, text } from "./parts.js";
 
 const tabs = { "": "All", queued: "Queued", leased: "Leased", failed: "Failed", completed: "Completed", cancelled: "Cancelled" };
@@ -116,6 +117,7 @@ export function Jobs({ params, run }) {
   const states = html`<nav class="tabs" aria-label="State">${Object.entries(tabs).map(([s, word]) => html`<a href=${urlWith({ state: s })} aria-current=${s === (filter.state ?? "") ? "true" : null}>${word} <span>${now && count(total(now, s)) + plus}</span></a>`)}</nav>`;
   return html`${run ? html`<${RunHead} run=${run} />` : html`<section class="card" aria-label="Filters">${states}<${Filters} filter=${filter} order=${order} sort=${sort} urlWith=${urlWith} /></section>`}
     ${(run || filter.state === "failed") && by && totals?.failed > 0 && html`<${Failures} filter=${by} failed=${now?.failed} />`}
+    ${run && html`<${Timeline} key=${run} run=${run} owner=${filter.owner} />`}
     <${Card} id="list" title=${title} aside=${picked && html`<span class="soft">updates are paused while jobs are selected</span>`}>
       ${run && states}<${Problem} error=${unknown ? `Unknown filter "${unknown}". Valid filters: ${filterKeys.join(", ")}.` : error ?? list?.apart} />
       ${list?.jobs.length > 0 ? html`<${Table} jobs=${list.jobs} ids=${picked?.ids ?? []} pick=${pick} inRun=${run} sort=${sort} urlWith=${urlWith} />`

@@ -1,0 +1,72 @@
+package timeline
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+	"time"
+)
+
+const (
+	// The axis omits an idle time of more than minCutSeconds and more than a quarter of the busy time.
+	minCutSeconds = 30
+	maxPeriods    = 200
+)
+
+// axis maps times to positions. Both are in seconds.
+type axis struct {
+	periods []period
+	length  float64
+}
+
+// period is a continuous part of an axis.
+type period struct {
+	at         time.Time // of start
+	start, end float64   // times
+	position   float64   // of start
+}
+
+// newAxis returns the axis for items, which are sorted by start.
+func newAxis(items []item) (a axis) {
+	var busy []period
+	for i := range items {
+		it := &items[i]
+		end := it.end
+		if it.State == Lost { // the lease of a killed run may expire days later, when its node starts again
+			end = min(end, it.start+minCutSeconds)
+		}
+		if last := len(busy) - 1; last >= 0 && it.start-busy[last].end <= minCutSeconds {
+			busy[last].end = max(busy[last].end, end)
+		} else {
+			busy = append(busy, period{at: it.At, start: it.start, end: end})
+		}
+	}
+	var longestKept float64
+	var gaps []float64
+	for i, p := range busy {
+		if longestKept += (p.end - p.start) / 4; i > 0 {
+			gaps = append(gaps, p.start-busy[i-1].end)
+		}
+	}
+	if len(gaps) >= maxPeriods {
+		slices.SortFunc(gaps, func(a, b float64) int { return cmp.Compare(b, a) })
+		longestKept = max(longestKept, gaps[maxPeriods-1])
+	}
+	for i, p := range busy {
+		if i == 0 || p.start-busy[i-1].end > longestKept {
+			p.position = a.length
+			a.periods = append(a.periods, p)
+		}
+		last := &a.periods[len(a.periods)-1]
+		last.end = p.end
+		a.length = last.position + last.end - last.start
+	}
+	return a
+}
+
+// position returns the position of a time. An omitted time has the position of the cut.
+func (a *axis) position(t float64) float64 {
+	next := sort.Search(len(a.periods), func(i int) bool { return a.periods[i].start > t })
+	p := &a.periods[max(next-1, 0)]
+	return p.position + min(t, p.end) - p.start
+}
