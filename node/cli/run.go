@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/worker"
 	"workmanager/node/agent"
+	"workmanager/node/display"
 	"workmanager/node/private"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
@@ -79,6 +80,7 @@ func (p *program) runCommand() *cli.Command {
 			&cli.BoolFlag{Name: "tag", Usage: "begin each printed line with the job's input and a tab", DisableDefaultText: true},
 			&cli.BoolFlag{Name: "line-buffer", Aliases: []string{"lb"}, Usage: "print lines as the programs write them, instead of whole outputs in order", DisableDefaultText: true},
 			&cli.StringFlag{Name: "joblog", Usage: "append a line for each job to `FILE`, in the format of GNU parallel"},
+			&cli.StringFlag{Name: "report", Usage: "at the end, write the timeline, the slowest jobs and the failures to `FILE`, a self-contained HTML page"},
 			&cli.BoolFlag{Name: "wait-children", Usage: "wait without a limit, instead of 10 s, for children that hold a job's stdout or stderr", DisableDefaultText: true},
 			&cli.GenericFlag{Name: "max-output", Usage: "maximum `SIZE` of one output", Value: &size{1 << 30}, DefaultText: "1GiB; none for --out on this machine"},
 			&cli.BoolFlag{Name: "fresh", Usage: "start over instead of resuming", DisableDefaultText: true},
@@ -109,6 +111,10 @@ func ownNodeFlag() cli.Flag {
 
 func (p *program) run(c *cli.Context) error {
 	cfg, err := p.runConfig(c)
+	if err != nil {
+		return err
+	}
+	report, err := newRunReport(c, &cfg)
 	if err != nil {
 		return err
 	}
@@ -149,6 +155,11 @@ func (p *program) run(c *cli.Context) error {
 		defer cfg.Client.Close()
 	}
 
+	if report != nil {
+		if err := report.attach(c.Context); err != nil {
+			return err
+		}
+	}
 	if c.IsSet("joblog") {
 		if cfg.JobLog, err = joblog.Open(c.String("joblog"), true, p.stdout); err != nil {
 			return err
@@ -162,9 +173,18 @@ func (p *program) run(c *cli.Context) error {
 	if sum.IsHalted {
 		view.Notice("--halt " + c.String("halt") + " ended the run; the remaining jobs did not run")
 	}
+	stopErr := err
+	if err != nil && c.Context.Err() != nil {
+		stopErr = errors.New("interrupted; the same command resumes the run")
+	}
 	err = p.endRun(c, view, sum, err)
 	if f, ok := errors.AsType[*failure](err); ok && f.exit == exitJobFailed && sum.IsHalted && cfg.Halt.On == run.OnSuccess {
-		return nil // the user has asked for one success, not for all
+		err = nil // the user has asked for one success, not for all
+	}
+	if reportErr := report.write(view, sum, stopErr); err == nil {
+		return reportErr
+	} else if reportErr != nil { // the run's own exit code takes precedence
+		p.say("%s", display.Printable(reportErr.Error()))
 	}
 	return err
 }

@@ -77,6 +77,10 @@ type Config struct {
 	// copied from hosts. Shared must be false.
 	Return []string
 
+	// BeforeCleanup, unless nil, is called after the last job, while the node still has the jobs. It is not
+	// called if the run is refused before the first job.
+	BeforeCleanup func(Summary)
+
 	Observer Observer
 	Frontend *Frontend // set for "workmanager parallel"; nil for "workmanager run"
 }
@@ -160,6 +164,9 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 	e.addSlots(&localSlot{p}, e.Jobs)
 
 	err = e.process(ctx)
+	if hasBegun := e.monitor != nil; e.BeforeCleanup != nil && (hasBegun || ctx.Err() != nil) {
+		e.BeforeCleanup(e.summary)
+	}
 	switch {
 	case e.Frontend != nil && errors.Is(err, syscall.EPIPE): // the reader wants no more, as after "| head"
 		err = errors.Join(err, e.finish(context.WithoutCancel(ctx), true))

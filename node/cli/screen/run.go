@@ -302,6 +302,19 @@ func (s *Run) PrintCutOff(sum run.Summary) {
 	}
 }
 
+// EachFailure calls f for each failed or cancelled job. id is "" for an input that has no job. Call it after Stop.
+func (s *Run) EachFailure(f func(id, input, reason string)) {
+	for _, failed := range s.failures {
+		if failed.job == (jobs.ID{}) {
+			failed.ID = ""
+		}
+		f(failed.ID, failed.Input, failed.Error)
+	}
+}
+
+// Dashboard returns RunConfig.Dashboard.
+func (s *Run) Dashboard() string { return s.opts.Dashboard }
+
 // PrintInterrupted prints the summary of an interrupted run.
 func (s *Run) PrintInterrupted(sum run.Summary) {
 	s.console.print([]string{interruptedText(sum.Done, s.count.all, sum.Elsewhere)}, nil)

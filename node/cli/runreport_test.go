@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestReport_badFileIsRefusedBeforeAnyJob(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
+	if err := errors.Join(os.Mkdir("dir", 0o700), os.WriteFile("in.txt", []byte("x"), 0o600), os.WriteFile("in.html", []byte("x"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for flags, want := range map[string]string{
+		"--report=":                                   "give the name of a file",
+		"--report dir":                                "is a directory",
+		"--report missing/r.html":                     "no such file or directory",
+		"--report in.txt/r.html":                      "not a directory",
+		"--report /dev/null":                          "not a regular file",
+		"--report in.txt":                             "is not an HTML page",
+		"--report ./in.html":                          "also an input",
+		"--report r.html --joblog r.html":             "the job log",
+		"--report dir/r.html --with dir":              "all jobs run again",
+		"--report r.html --detach --node 127.0.0.1:1": "conflicts with --detach",
+	} {
+		if code, _, stderr := runLine(t, "run "+flags+" in.html -- touch ran"); code != exitUsage || !strings.Contains(stderr, want) {
+			t.Errorf("%s: exit code %d, %q; want %q", flags, code, stderr, want)
+		}
+	}
+	if left, err := os.ReadDir("."); err != nil || len(left) != 3 {
+		t.Errorf("the directory has %v, %v", left, err)
+	}
+}
+
+func TestReportFile_failedWriteKeepsOldReport(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("r.html", []byte("old"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f, err := newReportFile("r.html", nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = f.write(func(w io.Writer) error {
+		_, _ = w.Write(make([]byte, 1<<16)) // more than the buffer
+		return io.ErrShortWrite
+	})
+	text, _ := os.ReadFile("r.html")
+	if left, _ := os.ReadDir("."); err == nil || string(text) != "old" || len(left) != 1 {
+		t.Errorf("error %v, content %.10q, files %v", err, text, left)
+	}
+}
+
+func TestRedactor_removesValuesAndTheirParts(t *testing.T) {
+	t.Setenv("TOKEN", "sk-0123456789abcdef")
+	t.Setenv("KEY", "first line of key\nQ0FGRQ\n")
+	t.Setenv("DEBUG", "1")
+	r := newRedactor([]string{"TOKEN", "KEY", "DEBUG", "UNSET_VARIABLE"})
+	for text, want := range map[string]string{
+		"exit 1: bad sk-0123456789abcdef!": "exit 1: bad [redacted]!",
+		"sk-0123456…":                      "[redacted]…",
+		"Q0FGRQ or Q0FGRQ":                 "[redacted] or [redacted]",
+		"file1.txt":                        "file1.txt",
+	} {
+		if got := r.redact(text); got != want {
+			t.Errorf("redact(%q) = %q, want %q", text, got, want)
+		}
+	}
+}
