@@ -104,7 +104,7 @@ export function Workers({ s }) {
         })}</tbody>
       </table>
     <//>${list.length > 50 ? html`<p class="hint">Showing 50 of ${count(list.length)}.</p>` : null}`
-    : here ? html`<p class="live">Only operators can see the list.</p>`
+    : here ? html`<p class="live">${plural(here, "hash worker")} connected here. Only operators can see the list.</p>`
     : html`<p class="empty">No hash worker is connected to this node. ${s && s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
   <//>`;
 }
