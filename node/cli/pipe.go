@@ -59,6 +59,10 @@ func (p *lossyLog) Write(line []byte) (int, error) {
 		wait = 0
 	}
 	n, err := unix.Poll([]unix.PollFd{{Fd: int32(p.f.Fd()), Events: unix.POLLOUT}}, int(wait.Milliseconds()))
+	if err == unix.EINTR { // a write could block for ever, so poll again, without waiting
+		p.isBlocked = true
+		return p.Write(line)
+	}
 	if p.isBlocked = n == 0 && err == nil; p.isBlocked {
 		return len(line), nil
 	}
