@@ -118,7 +118,7 @@ func TestDocs_readmeListsEveryPage(t *testing.T) {
 var block = regexp.MustCompile("(?s)(<!-- not run: ([^>]*) -->\n+)?```sh\n(.*?)```")
 
 // serving matches a line that runs until it is ended.
-var serving = regexp.MustCompile(`^(\./workmanager|workmanager|go run \.) (node|worker)\b`)
+var serving = regexp.MustCompile(`^(\./workmanager|workmanager|go run \.) (node|worker|dashboard)\b`)
 
 // script makes one script of a page: what serves goes on behind the others.
 func script(t *testing.T, page string) string {
@@ -139,7 +139,7 @@ serve() {
 	(eval "exec $*") >"log.$n" 2>&1 &
 	pids="$pids $!"
 	for _ in $(seq 1800); do
-		grep -qE 'node runs|worker started' "log.$n" && return 0
+		grep -qE 'node runs|worker started|open the URL' "log.$n" && return 0
 		kill -0 "$!" 2>/dev/null || break
 		sleep 0.05
 	done
@@ -200,7 +200,7 @@ n=0 pids=
 func shellWord(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // withoutCommands are the pages that have no commands, or whose commands another test runs.
-var withoutCommands = []string{"CONTRIBUTING.md", "alerts.md", "aws.md", "cli.md", "clients.md", "dashboard.md", "glossary.md", "go-client.md", "guarantees.md", "limits.md", "performance.md"}
+var withoutCommands = []string{"CONTRIBUTING.md", "alerts.md", "aws.md", "cli.md", "clients.md", "glossary.md", "go-client.md", "guarantees.md", "limits.md", "performance.md"}
 
 // TestDocs_commands runs every command of every page, in a network of its own,
 // where 10.0.0.1 and 10.0.0.2 are this machine. What says that it is not run says
