@@ -14,7 +14,8 @@ import (
 )
 
 // privateHintTimeout bounds the wait for the private node. It ends before that node's first notice.
-const privateHintTimeout = 900 * time.Millisecond
+// A test raises the bound.
+var privateHintTimeout = 900 * time.Millisecond
 
 // privateHint returns a hint to repeat a command that found no job, with the private node. The hint is
 // empty if the command has used that node, or if there are no private runs.

@@ -7,11 +7,14 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"workmanager/node/private"
 )
 
 func TestPrivateHint_repeatsTheCommandIfThereArePrivateRuns(t *testing.T) {
+	defer func(d time.Duration) { privateHintTimeout = d }(privateHintTimeout)
+	privateHintTimeout = time.Minute // a slow node counts as a node with runs
 	t.Chdir(t.TempDir())
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	// The other node is an empty private node on a port.

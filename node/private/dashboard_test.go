@@ -88,7 +88,7 @@ func TestDashboard_followsTheNodeAndReleasesItWhenIdle(t *testing.T) {
 	dir := t.TempDir()
 	run, own, otherHost := newProcess(t, dir, "a"), newProcess(t, dir, "a"), newProcess(t, dir, "b")
 	d := NewDashboard(own.Node)
-	d.idleInterval = 20 * time.Millisecond
+	d.idleInterval, d.connectTimeout = 20*time.Millisecond, time.Minute
 	s := serveDashboard(t, d)
 	if Exists(dir) {
 		t.Error("the dashboard has started the node without a request")

@@ -87,7 +87,7 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		m.expect(t, "a\n"+large+"c\n", "warning\n")
 	})
 	m.test(t, "a host reports the usage", func(t *testing.T) {
-		sum := m.runOnHosts(t, 1, Config{Inputs: lines("1", "96")}, largeIf96, sh)
+		sum := m.runOnHosts(t, 1, Config{Inputs: lines("1", "192")}, largeIf192, sh)
 		for host := range sum.Hosts {
 			m.expectLargest(t, sum, jobs.CleanHost(host))
 		}

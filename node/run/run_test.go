@@ -110,14 +110,15 @@ func (m *testbed) test(t *testing.T, name string, f func(t *testing.T)) {
 	})
 }
 
-// largeIf96 is a script whose child uses as many MiB as the input says, and that fails for 96.
-const largeIf96 = `dd if=/dev/zero of=/dev/null bs=$(({} << 20)) count=1 2>/dev/null; test {} != 96`
+// largeIf192 is a script whose child uses as many MiB as the input says, and that fails for 192. Every
+// job reports at least the size of its supervisor, which the race detector inflates.
+const largeIf192 = `dd if=/dev/zero of=/dev/null bs=$(({} << 20)) count=1 2>/dev/null; test {} != 192`
 
-// expectLargest checks the usage of the job "96" of largeIf96, in a run with one slot.
+// expectLargest checks the usage of the job "192" of largeIf192, in a run with one slot.
 func (m *testbed) expectLargest(t *testing.T, sum Summary, host string) {
 	t.Helper()
 	p := sum.Largest
-	if p.Input != "96" || p.MaxRSSBytes < 96<<20 || p.CPUSeconds == 0 || p.Host != host || p.Slot != 1 || sum.Slowest.Seconds < p.Seconds || p.Seconds == 0 {
+	if p.Input != "192" || p.MaxRSSBytes < 192<<20 || p.CPUSeconds == 0 || p.Host != host || p.Slot != 1 || sum.Slowest.Seconds < p.Seconds || p.Seconds == 0 {
 		t.Fatalf("got %+v", sum)
 	}
 	if try := must(m.base.Client.Job(t.Context(), p.ID, 0)).Task.LastTry(); try.Usage != p.Usage {
@@ -213,7 +214,7 @@ func TestRun_commands(t *testing.T) {
 		}
 	})
 	m.test(t, "the summary and the node have the usage of a failed job", func(t *testing.T) {
-		sum := m.run(t, 1, Config{Inputs: lines("1", "96", "2")}, "sh", "-c", largeIf96)
+		sum := m.run(t, 1, Config{Inputs: lines("1", "192", "2")}, "sh", "-c", largeIf192)
 		m.expectLargest(t, sum, agent.Hostname())
 	})
 	m.test(t, "other lines are inserted with one warning", func(t *testing.T) {
