@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/node/run"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -42,6 +43,7 @@ func (p *program) jobArg(c *cli.Context, cl *client.Client) (jobs.ID, error) {
 // findJobByName returns the newest job with the given name, preferring a case-sensitive match.
 // An unknown name may be a mistyped ID, so it is a usage error.
 func (p *program) findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, error) {
+	name = run.ClipName(name)
 	l, totals, err := cl.Find(c.Context, client.Search{JobFilter: api.JobFilter{Name: name}, Newest: true})
 	_, parseErr := jobs.ParseID(name)
 	switch {

@@ -19,7 +19,10 @@ import (
 )
 
 // reportFile is the destination of "run --report".
-type reportFile struct{ path string }
+type reportFile struct {
+	path   string
+	before fs.FileInfo // at the start of the run; nil if the file did not exist
+}
 
 // newReportFile checks that name can be written without harm. used are the other files of the run, and with are
 // the files and directories of --with.
@@ -27,8 +30,8 @@ func newReportFile(name string, used, with []string) (*reportFile, error) {
 	if name == "" || name == "-" || strings.HasSuffix(name, "/") {
 		return nil, errors.New("give the name of a file, such as report.html")
 	}
-	f := &reportFile{resolvePath(name)}
 	info, err := os.Stat(name)
+	f := &reportFile{resolvePath(name), info}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -37,6 +40,8 @@ func newReportFile(name string, used, with []string) (*reportFile, error) {
 		return nil, fmt.Errorf("is a directory; give the name of a file, such as %s", filepath.Join(name, "report.html"))
 	case !info.Mode().IsRegular():
 		return nil, errors.New("not a regular file")
+	case isOpenAs(info, os.Stdout) || isOpenAs(info, os.Stderr):
+		return nil, errors.New("the file is also the stdout or stderr of the run; give another name")
 	case info.Size() > 0 && !f.isPage(): // as after "--report *.txt"
 		return nil, errors.New("the file exists and is not an HTML page; remove it, or give another name")
 	default:
@@ -61,6 +66,11 @@ func newReportFile(name string, used, with []string) (*reportFile, error) {
 	return f, errors.Join(temp.Close(), os.Remove(temp.Name()))
 }
 
+func isOpenAs(info fs.FileInfo, file *os.File) bool {
+	open, err := file.Stat()
+	return err == nil && os.SameFile(info, open)
+}
+
 // resolvePath returns the absolute path of name without symbolic links. The file need not exist.
 func resolvePath(name string) string {
 	path, _ := filepath.Abs(name) // without a current directory the run fails anyway
@@ -73,9 +83,11 @@ func resolvePath(name string) string {
 
 // isPage reports whether the existing file has the extension of a page, or is an earlier report.
 func (f *reportFile) isPage() bool {
-	if ext := strings.ToLower(filepath.Ext(f.path)); ext == ".html" || ext == ".htm" {
-		return true
-	}
+	ext := strings.ToLower(filepath.Ext(f.path))
+	return ext == ".html" || ext == ".htm" || f.isReport()
+}
+
+func (f *reportFile) isReport() bool {
 	file, err := os.Open(f.path)
 	if err != nil {
 		return false
@@ -96,11 +108,15 @@ func (f *reportFile) createTemp() (*os.File, error) {
 
 // write replaces the file atomically, and keeps its permissions.
 func (f *reportFile) write(content func(io.Writer) error) error {
+	info, _ := os.Stat(f.path) // nil if there is no file
+	if info != nil && (f.before == nil || !os.SameFile(info, f.before) || !info.ModTime().Equal(f.before.ModTime())) && !f.isReport() {
+		return fmt.Errorf("%s was written during the run, perhaps by a job or by --out, and is kept; give --report another name", f.path)
+	}
 	temp, err := f.createTemp()
 	if err != nil {
 		return err
 	}
-	if info, err := os.Stat(f.path); err == nil {
+	if info != nil {
 		_ = temp.Chmod(info.Mode().Perm()) // some file systems have no permissions
 	}
 	return durable.Replace(f.path, temp, func(w io.Writer) error {

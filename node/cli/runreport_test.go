@@ -54,6 +54,18 @@ func TestReportFile_failedWriteKeepsOldReport(t *testing.T) {
 	}
 }
 
+func TestReportFile_keepsOutputOfTheRun(t *testing.T) {
+	t.Chdir(t.TempDir())
+	f, err := newReportFile("a.html", nil, nil)
+	if err = errors.Join(err, os.WriteFile("a.html", []byte("output"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	err = f.write(func(io.Writer) error { return nil })
+	if text, _ := os.ReadFile("a.html"); err == nil || string(text) != "output" {
+		t.Errorf("error %v, content %q", err, text)
+	}
+}
+
 func TestRedactor_removesValuesAndTheirParts(t *testing.T) {
 	t.Setenv("TOKEN", "sk-0123456789abcdef")
 	t.Setenv("KEY", "first line of key\nQ0FGRQ\n")

@@ -55,7 +55,7 @@ func (p *plan) runName(random string) string {
 
 // runTag returns the name of a run at the node: the label or else the jobs' kind (queue name), and a hash.
 func (p *plan) runTag(name string) string {
-	return clipName(cmp.Or(p.Label, p.Kind) + tagSuffix(name))
+	return ClipName(cmp.Or(p.Label, p.Kind) + tagSuffix(name))
 }
 
 func tagSuffix(name string) string { return "~" + identity(name)[:8] }
@@ -72,8 +72,8 @@ func jobKey(runName string, j *job, marks, version []string, generation int) str
 	return key
 }
 
-// clipName shortens a name to the node's limit, keeping the end.
-func clipName(name string) string {
+// ClipName shortens a name to the node's limit, keeping the end.
+func ClipName(name string) string {
 	name = strings.ToValidUTF8(name, "\uFFFD") // as JSON would, which makes the name longer
 	if len(name) <= jobs.MaxNameBytes {
 		return name

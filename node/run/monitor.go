@@ -72,7 +72,7 @@ func newMonitor(e *engine) *monitor {
 		queue: e.queue, stop: e.stop, isRemote: e.Node != "", sending: make(chan struct{}, 1), started: make(chan struct{}, 1), running: map[jobs.ID]runningJob{}, cancelled: map[jobs.ID]bool{},
 		hasPrivateNode: e.Inbox != "", logs: newLogUploader(e.queue, e.Worker),
 		beat: api.RunHeartbeat{
-			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Label: clipName(e.Label), Worker: e.Worker, Slots: e.slotCount(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
+			Run: e.tag, Invocation: rand.Text()[:12], Kind: e.Kind, Label: ClipName(e.Label), Worker: e.Worker, Slots: e.slotCount(), Total: int64(max(e.total, 0)), Growing: e.total < 0,
 			Host: agent.Hostname(),
 		},
 	}

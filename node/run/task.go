@@ -68,9 +68,9 @@ var errNotPortable = errors.New("the job cannot run on a worker")
 
 // task describes a job in a form, and uploads an input that the program opens by name.
 func (e *engine) task(ctx context.Context, j *job, f form) (client.Task, error) {
-	t := client.Task{Kind: e.Kind, Name: clipName(j.name), Priority: e.Priority, Retries: e.Retries, Key: j.entry.Key, Run: e.tag, Label: clipName(e.Label)}
+	t := client.Task{Kind: e.Kind, Name: ClipName(j.name), Priority: e.Priority, Retries: e.Retries, Key: j.entry.Key, Run: e.tag, Label: ClipName(e.Label)}
 	if j.target != nil {
-		t.OutputName = clipName(j.target.Name)
+		t.OutputName = ClipName(j.target.Name)
 	}
 	if e.Retries == 0 {
 		t.Retries = -1
