@@ -32,7 +32,7 @@ func TestRun_terminalKeepsNoBar(t *testing.T) {
 	}
 	got := strings.Join(screenOf(string(out)), "\n")
 	got = regexp.MustCompile(`in \d+(\.\d+)?s|[0-9a-f-]{36}`).ReplaceAllString(got, "*")
-	got = regexp.MustCompile(`\nSlowest job: .*\n`).ReplaceAllString(got, "") // a busy machine makes this a long run
+	got = regexp.MustCompile(`(?m)^Slowest job: .*\n`).ReplaceAllString(got, "") // a busy machine makes this a long run
 	// Outputs are in input order, but the failure line may be anywhere.
 	failure := "FAILED  fails  exit 4: why\n"
 	if !strings.Contains(got, failure) {
