@@ -70,6 +70,9 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		addReason(e, "Without room the job fails in %s.", formatEstimate((jobs.MaxOutputWait - now.Sub(refusal.First)).Seconds()))
 	case t.Phase == jobs.Leased:
 		e.Text = fmt.Sprintf("Leased to worker %s for %s so far.", t.Worker, formatAge(now.Sub(t.Since)))
+		if host := r.hostOf(&v); host != "" {
+			e.Text = fmt.Sprintf("Running on %s for %s so far.", host, formatAge(now.Sub(t.Since)))
+		}
 		if t.Done > 0 {
 			addReason(e, "The worker reports %.0f %% done.", 100*t.Done)
 		}
@@ -235,4 +238,17 @@ func retryAdvice(t *jobs.Task) string {
 		return "All attempts failed on the same worker; another worker may succeed." + retry
 	}
 	return strings.TrimSpace(retry)
+}
+
+// hostOf returns the machine on which a run executes the leased job, or "" if no heartbeat names one.
+func (r *Reader) hostOf(v *jobs.View) string {
+	for _, run := range r.store.Invocations().All {
+		if run.Owner != v.Owner || run.Worker != v.Task.Worker || !run.IsLive(r.cfg.Now()) {
+			continue
+		}
+		if i := slices.IndexFunc(run.Running, func(j jobs.StartedJob) bool { return j.ID == v.ID }); i >= 0 {
+			return run.Running[i].Host
+		}
+	}
+	return ""
 }

@@ -90,6 +90,17 @@ func wantText(t *testing.T, got string, want ...string) {
 	}
 }
 
+func TestExplain_namesHostOfRunningJob(t *testing.T) {
+	f := newFixture(t)
+	id := f.submit("gzip", jobs.Needs{})
+	f.lease("run-laptop")
+	f.expect(id, "Leased to worker run-laptop")
+	must(f.store.Heartbeats().Put(jobs.Invocation{
+		Kind: "gzip", Worker: "run-laptop", FirstAt: f.now, LastAt: f.now, Running: []jobs.StartedJob{{ID: id, Host: "h2"}},
+	}))
+	f.expect(id, "Running on h2")
+}
+
 func TestExplain_followsProgramJobThroughItsStates(t *testing.T) {
 	f := newFixture(t)
 	good, bad, last := f.submit("gzip", jobs.Needs{}), f.submit("gzip", jobs.Needs{}), f.submit("gzip", jobs.Needs{})

@@ -1,7 +1,7 @@
 // The job list, with filters (stored in the URL) and selection.
 import { html, useRef, useState } from "./lib/preact-htm.js";
 import { bytes, count, lasted, plain, plural, short, when } from "./format.js";
-import { ended, state } from "./store.js";
+import { ended, isPrivate, state } from "./store.js";
 import { groupFilter, jobsURL, query, runURL, runName, total, useData } from "./data.js";
 import { canRetry, confirmAction, retry } from "./actions.js";
 import { Failures } from "./failures.js";
@@ -40,7 +40,7 @@ function outcome(j) {
   if (j.purged) return "purged";
   if (j.error) return text(j.error);
   const part = j.progress ?? j.done / j.iterations;
-  if (j.state === "leased") return html`${part > 0 && html`<progress value=${part} aria-label="Progress" />`}<span class="soft">${j.worker && ["on ", text(j.worker)]}</span>`;
+  if (j.state === "leased") return html`${part > 0 && html`<progress value=${part} aria-label="Progress" />`}<span class="soft">${j.worker && !isPrivate() && ["on ", text(j.worker)]}</span>`;
   if (j.state !== "completed") return j.tries && html`<span class="soft">after ${text(j.tries.at(-1).error)}</span>`;
   if (!j.kind) return html`<code class="soft">${j.value?.slice(0, 16)}…</code>`;
   return html`<span class="soft">${bytes(j.output_bytes ?? 0)}</span> ${!j.output_expired && html`<a href=${`v1/jobs/${j.id}/output`} download="">download</a>`}`;
