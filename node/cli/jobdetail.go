@@ -53,8 +53,10 @@ func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []
 			}
 		case k.Paused:
 			out[i] = "paused"
-		case v.Task != nil && v.Task.IsLocalOnly() && len(v.Task.Tries) == 0: // only its "workmanager run" can execute it
-			out[i] = "waiting for its run"
+		case v.Task != nil && v.Task.IsLocalOnly(): // only its "workmanager run" can execute it
+			if len(v.Task.Tries) == 0 {
+				out[i] = "waiting for its run"
+			}
 		case len(k.Workers) == 0 && k.Totals.Leased == 0 && v.Kind != "":
 			out[i] = "no worker for " + k.Kind
 		case len(queued) < maxPositions && (v.Task == nil || len(v.Task.Tries) == 0):

@@ -153,6 +153,9 @@ func failureCause(t *jobs.Task, d api.JobDetails) string {
 			typeNote = "the input looks like " + actual
 		}
 	}
+	if t.IsLocalOnly() { // the run is the only worker, whichever hosts it used
+		return typeNote
+	}
 	where, isOneWorker := screen.FailedWhere(t.Tries, t.Name, "")
 	if where != "" && !isOneWorker {
 		where += ": a retry will not help"
