@@ -145,7 +145,7 @@ export function TimelineView({ t, zoom, setZoom, jobURL, isOpen }) {
   };
   const buttons = [["Zoom in", () => zoomBy(0.5), true], ["Zoom out", () => zoomBy(2), zoom.to], ["Earlier", () => look(middle - span / 2, span), zoom.from], ["Later", () => look(middle + span / 2, span), view.to < end - 1e-6], ["Whole run", () => setZoom({}), zoom.to || zoom.host]];
   const lists = { t, jobURL, isOpen, show }, [slowest] = t.slowest;
-  return html`<div class="timeline"><div class="head"><p class="legend">${Object.entries(t.attempts).map(([state, n]) => n > 0 && html`<span><svg aria-hidden="true"><path class=${"mark is-" + state} d=${"M6 6" + (symbols[state] ?? "m-6-4h12v8h-12z")} /></svg> ${count(n)} ${state}</span>`)}</p>
+  return html`<div class="timeline"><div class="head"><p class="legend"><span>Attempts:</span>${Object.entries(t.attempts).map(([state, n]) => n > 0 && html`<span><svg aria-hidden="true"><path class=${"mark is-" + state} d=${"M6 6" + (symbols[state] ?? "m-6-4h12v8h-12z")} /></svg> ${count(n)} ${state}</span>`)}</p>
       <div class="group">${t.hosts.length > 1 && html`<select aria-label="Host" value=${zoom.host ?? ""} onChange=${(e) => setZoom({ ...zoom, host: e.target.value })}><option value="">All ${count(t.hosts.length)} hosts</option>${t.hosts.map((h) => html`<option value=${h.name}>${plain(h.name)}</option>`)}</select>`}
         ${buttons.map(([word, act, isUseful]) => html`<button class="small" aria-disabled=${!isUseful} onClick=${act}>${word}</button>`)}</div></div>
     <div><svg class="lanes" ref=${svg} height=${plot.height} tabindex="0" role="application" aria-label=${plural(sum(Object.values(t.attempts)), "attempt") + " by host and slot. Arrow keys select, Enter opens, plus and minus zoom."}
