@@ -97,6 +97,8 @@ func jobDetail(v jobs.View) string {
 		return humanize.IBytes(uint64(max(t.Output.Size, 0)))
 	case v.Leased && t.Done > 0:
 		return fmt.Sprintf("%.0f%%, on %s", 100*t.Done, v.Worker)
+	case v.Leased && t.IsLocalOnly(): // the lease names the run, which may use a host
+		return "running"
 	case v.Leased:
 		return "on " + v.Worker
 	case v.Rank == jobs.Open && len(t.Tries) > 0:

@@ -126,7 +126,7 @@ func describeLines(t *testing.T, program string, step int, isRecording bool) map
 
 func TestParallel_givesTheRecordedResults(t *testing.T) {
 	need(t, false, "bash")
-	describeLines(t, binary, tier.Of(3, 1), false)
+	describeLines(t, binary, tier.Of(8, 1), false)
 }
 
 // With -update this test records the results of GNU parallel.

@@ -35,7 +35,7 @@ func TestRun_resumesAfterKill(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(17, uint64(os.Getpid())))
 	const files = 30
-	for kills := tier.Rounds(2, 25, 100); kills > 0; {
+	for kills := tier.Rounds(3, 25, 100); kills > 0; {
 		r := runner{dir: t.TempDir(), state: t.TempDir()}
 		var names []string
 		for i := range files {
@@ -53,6 +53,9 @@ func TestRun_resumesAfterKill(t *testing.T) {
 				t.Fatal(err)
 			}
 			timer := time.AfterFunc(time.Duration(20+rng.IntN(400))*time.Millisecond, func() { _ = cmd.Process.Signal(syscall.SIGKILL) }) // may have exited
+			if kills == 0 {                                                                                                               // on a busy machine, the run would rarely finish between two kills
+				timer.Stop()
+			}
 			err := cmd.Wait()
 			timer.Stop()
 			if err == nil {
@@ -61,7 +64,7 @@ func TestRun_resumesAfterKill(t *testing.T) {
 			if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); !ok || !status.Signaled() {
 				t.Fatalf("%v\n%s", err, log)
 			}
-			kills--
+			kills = max(kills-1, 0)
 		}
 		for _, name := range names {
 			in, err := os.ReadFile(filepath.Join(r.dir, name))
