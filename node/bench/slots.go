@@ -42,7 +42,11 @@ func (b *programBench) simulate(ctx context.Context, s *simulation, nodes ...*ch
 	ctx, s.stop = context.WithCancel(ctx)
 	for i := range s.slots {
 		host := strings.TrimPrefix(nodes[i%len(nodes)].url, "https://")
-		conn, err := (&tls.Dialer{Config: b.tls}).DialContext(ctx, "tcp", host)
+		var from net.Dialer
+		if runtime.GOOS == "linux" { // a node gives one address only a share of its connections
+			from.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(1+i/len(nodes)%8))}
+		}
+		conn, err := (&tls.Dialer{NetDialer: &from, Config: b.tls}).DialContext(ctx, "tcp", host)
 		if err != nil {
 			return fmt.Errorf("connect slot %d: %w", i+1, err)
 		}
