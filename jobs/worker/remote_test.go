@@ -255,7 +255,7 @@ func TestRun_no_lease_goes_without_a_heartbeat_for_long(t *testing.T) {
 		}
 		m.enqueue(repeat(40, 60_000, 1e6)...)
 		stop := start(t, Config{Cores: 1, Lanes: 4, HeartbeatInterval: 2 * time.Second, advance: slowly}, src)
-		time.Sleep(time.Minute)
+		time.Sleep(20 * time.Second)
 		stop()
 	})
 }

@@ -80,6 +80,8 @@ func TestRun_dashboardShowsRunsAcrossHandovers(t *testing.T) {
 
 	finish = start("beta")
 	b.says("#runs", "beta")
+	b.open("#/machines")
+	b.says("#hosts", "beta") // none of its jobs has ended
 	b.open("#/jobs")
 	b.holds(30*time.Second, `document.body.textContent.includes("workmanager job ls --node @own")`)
 	_ = dashboard.Process.Signal(os.Interrupt)

@@ -155,7 +155,7 @@ export function TimelineView({ t, zoom, setZoom, jobURL, isOpen }) {
       <p class=${current ? "detail on" : "detail"} role="status">${current ? html`<${Details} t=${t} b=${current.b} jobURL=${jobURL} />` : html`<span class="soft">Point at a bar for details. Drag to zoom. ${t.periods.length > 1 && "Dashed lines stand for idle time."}</span>`}</p></div>
     ${t.truncated && html`<p class="hint">The run is too large: its oldest jobs are not shown.</p>`}
     <${List} ...${lists} title="Failures" bars=${t.failures} more=${t.more_failures} hasReasons>${plural(t.failures.length + (t.more_failures ?? 0), "job")}<//>
-    <${List} ...${lists} title="Slowest jobs" bars=${t.slowest}>${slowest && [text(slowest.name), " ", lasted(slowest.seconds)]}<//></div>`;
+    <${List} ...${lists} title="Slowest jobs" bars=${t.slowest}>${slowest && [text(slowest.name), " took ", lasted(slowest.seconds)]}<//></div>`;
 }
 
 /** The live timeline. The node merges bars to a bounded number, so each zoom is a request. */
