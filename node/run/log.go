@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/agent"
+	"workmanager/node/display"
 	"workmanager/node/run/input"
 	"workmanager/node/run/output"
 )
@@ -78,15 +79,16 @@ func stdoutExcerpt(j *job, tail []byte, size int64) []io.Reader {
 	if size == 0 {
 		return nil
 	}
+	name := display.Printable(j.name)
 	if !agent.IsText(tail) {
-		return []io.Reader{strings.NewReader(fmt.Sprintf("[%s: %s of binary stdout not shown]\n", j.name, jobs.Plural(size, "byte")))}
+		return []io.Reader{strings.NewReader(fmt.Sprintf("[%s: %s of binary stdout not shown]\n", name, jobs.Plural(size, "byte")))}
 	}
 	var parts []io.Reader
 	if int64(len(tail)) < size {
 		for len(tail) > 0 && !utf8.RuneStart(tail[0]) {
 			tail = tail[1:]
 		}
-		parts = append(parts, strings.NewReader(fmt.Sprintf("[%s: the first %s of stdout not shown]\n", j.name, jobs.Plural(size-int64(len(tail)), "byte"))))
+		parts = append(parts, strings.NewReader(fmt.Sprintf("[%s: the first %s of stdout not shown]\n", name, jobs.Plural(size-int64(len(tail)), "byte"))))
 	}
 	parts = append(parts, bytes.NewReader(tail))
 	if !bytes.HasSuffix(tail, []byte("\n")) {
