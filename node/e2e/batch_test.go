@@ -309,17 +309,15 @@ func TestBatchVanished(t *testing.T) {
 	// net/http closes a connection at the first write that fails; the handler ends
 	// when what it had handed to the writer is committed.
 	var last [2]int64
-	same, lastCommit := time.Now(), time.Now()
+	lastCommit := time.Now()
 	poll(t, time.Minute, "the last commits end", func() string {
 		now := [2]int64{n.status().Queued, int64(goroutines())}
 		if now[0] != last[0] {
 			lastCommit = time.Now()
 		}
-		if now != last {
-			last, same = now, time.Now()
-		}
-		// before may include goroutines of the start, so the number of jobs must have settled too.
-		if time.Since(lastCommit) < time.Second || now[1] > int64(before) && time.Since(same) < 5*time.Second { // what still runs then is named below
+		last = now
+		// The node's own goroutines vary, so their number only shortens the wait.
+		if time.Since(lastCommit) < time.Second || now[1] > int64(before) && time.Since(lastCommit) < 10*time.Second { // what still runs then is named below
 			return fmt.Sprintf("%d jobs, %d goroutines, %d before", now[0], now[1], before)
 		}
 		return ""
