@@ -6,9 +6,12 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 func TestPrivateNode_worksInEveryCommand(t *testing.T) {
+	tier.Long(t)
 	t.Chdir(t.TempDir())
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	t.Setenv("WORKMANAGER_TOKEN", "of-another-node")

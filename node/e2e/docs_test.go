@@ -43,6 +43,7 @@ var (
 // TestDocs_name_what_there_is: each test that a page names is there, and so is
 // what each of its links leads to.
 func TestDocs_name_what_there_is(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	known := map[string]bool{}
 	err := filepath.WalkDir("../..", func(path string, e fs.DirEntry, err error) error {
