@@ -176,6 +176,7 @@ func (e *engine) runJobs(ctx context.Context) error {
 		watchers.Go(e.follower.start(background))
 	}
 	if e.hosts != nil {
+		e.hosts.runErr = ctx.Err
 		watchers.Go(func() { e.hosts.run(background) })
 	}
 

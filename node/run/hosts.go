@@ -36,6 +36,7 @@ const (
 // hostPool connects a link.Group with the pool of a run. It implements link.Pool.
 type hostPool struct {
 	*engine
+	runErr func() error // the Err method of the run's context
 	// pool.mu guards these.
 	blame   map[string]int  // by machine, the failures since its last success that passed elsewhere
 	lacking map[string]bool // the machines whose inability to run a job was reported
