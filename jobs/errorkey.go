@@ -80,10 +80,10 @@ func canOpenQuote(before string) bool {
 	return !isWordRune(last)
 }
 
-// quotedLength returns the length of the value at the start of s with its closing mark, or 0 if there
-// is no value.
+// quotedLength returns the length of the value at the start of s with its closing mark, or 0 if the
+// quote is not closed.
 func quotedLength(s, marks string) int {
-	for _, hasEscapes := range []bool{true, false} { // the backslash in 'C:\' is no escape
+	for _, hasEscapes := range []bool{true, false} { // the backslash in 'C:\' is literal
 		for _, mark := range marks {
 			if n := closeQuote(s, mark, hasEscapes); n > 0 {
 				return n

@@ -149,16 +149,16 @@ func (l *logPrinter) print(part *api.JobLogs) error {
 		return nil
 	}
 	if part.NewAttempt {
-		l.say("a new attempt has started")
+		l.printNotice("a new attempt has started")
 	}
 	if err := errors.Join(l.printChunk(&l.stdout, &part.Stdout), l.printChunk(&l.stderr, &part.Stderr)); err != nil {
 		return err
 	}
 	if part.Error != "" {
-		l.say("the attempt failed: " + part.Error)
+		l.printNotice("the attempt failed: " + part.Error)
 	}
 	if part.Ended && part.State == string(jobs.StateCancelled) {
-		l.say("the job was cancelled")
+		l.printNotice("the job was cancelled")
 	}
 	l.wait(part.Waiting)
 	return nil
@@ -168,10 +168,10 @@ func hasContent(c *api.LogChunk) bool { return len(c.Data) > 0 || c.Missing > 0 
 
 func (l *logPrinter) printChunk(to *logStream, c *api.LogChunk) error {
 	if c.Missing > 0 {
-		l.say(fmt.Sprintf("skipped %s of %s; only the end is kept", jobs.Plural(c.Missing, "byte"), to.name))
+		l.printNotice(fmt.Sprintf("skipped %s of %s; only the end is kept", jobs.Plural(c.Missing, "byte"), to.name))
 	}
 	if c.Note != "" {
-		l.say(c.Note)
+		l.printNotice(c.Note)
 	}
 	return to.write(c.Data, false)
 }
@@ -185,12 +185,12 @@ func (l *logPrinter) isNewWait(reason string) bool {
 
 func (l *logPrinter) wait(reason string) {
 	if l.isNewWait(reason) {
-		l.say(reason)
+		l.printNotice(reason)
 	}
 }
 
-// say prints a message on a line of its own.
-func (l *logPrinter) say(text string) {
+// printNotice prints a message on a line of its own.
+func (l *logPrinter) printNotice(text string) {
 	if l.stderr.isMidLine || l.stdout.isMidLine && l.stdout.isTerminal && l.stderr.isTerminal {
 		fmt.Fprintln(l.p.stderr)
 		l.stdout.isMidLine, l.stderr.isMidLine = false, false

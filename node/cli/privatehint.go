@@ -41,7 +41,7 @@ func (p *program) privateHint(c *cli.Context) string {
 	return "your local runs are at the private node: " + c.Command.HelpName + " " + shellLine(slices.Concat(flags, []string{"--node", privateAddress}, args)...)
 }
 
-// hasPrivateRuns reports whether the private node has a run, or is too busy to tell.
+// hasPrivateRuns reports whether the private node has a run, or is too busy to respond.
 func (p *program) hasPrivateRuns(c *cli.Context) bool {
 	dir, err := private.StateDir()
 	if err != nil || !private.Exists(dir) {
