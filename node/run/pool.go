@@ -240,10 +240,14 @@ func (p *pool) preferLatest() {
 }
 
 func (p *pool) hasRoom() bool {
-	return len(p.idle) > 0 || slices.ContainsFunc(p.machines, (*machine).hasRoomAhead)
+	return len(p.idle) > 0 || slices.ContainsFunc(p.machines, p.hasRoomAhead)
 }
 
-func (m *machine) hasRoomAhead() bool { return m.depth > 1 && m.busy < m.depth*len(m.slots) }
+// hasRoomAhead reports whether a busy machine may get another job. Jobs sent ahead start in any order,
+// so the only slot of a run gets none. p.mu is held.
+func (p *pool) hasRoomAhead(m *machine) bool {
+	return m.depth > 1 && m.busy < m.depth*len(m.slots) && (len(m.slots) > 1 || len(p.machines) > 1)
+}
 
 // choose returns the slot that has been idle longest, else the least loaded slot of a host that
 // takes jobs ahead, else nil. p.mu is held.
@@ -261,7 +265,7 @@ func (p *pool) choose(c *claim) (best *slot) {
 		rejected = s.machine
 	}
 	for _, m := range p.machines {
-		if m.hasRoomAhead() && !c.isSuspect && p.accepts(m, c) {
+		if p.hasRoomAhead(m) && !c.isSuspect && p.accepts(m, c) {
 			for _, s := range m.slots {
 				if s.load < m.depth && (best == nil || s.load < best.load) {
 					best = s

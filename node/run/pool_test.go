@@ -70,6 +70,20 @@ func TestPool_sendsJobsAheadOnlyWhileTheyAreShort(t *testing.T) {
 	}
 }
 
+func TestPool_onlySlotGetsNoJobsAhead(t *testing.T) {
+	var p pool
+	addHost(&p, "h", 1, 0)
+	g := grantOf(&p, claim{})
+	p.observe(g, time.Microsecond, time.Second, true)
+	if grantOf(&p, claim{}) != nil {
+		t.Error("the only slot took a second job, which may overtake the first")
+	}
+	addHost(&p, "other", 1, 0)
+	if grantOf(&p, claim{}) == nil || grantOf(&p, claim{}) == nil {
+		t.Error("with two slots, no job was sent ahead")
+	}
+}
+
 func TestPool_prefersMachinesOnWhichAJobHasNotFailed(t *testing.T) {
 	var p pool
 	addHost(&p, "h1", 2, 0)
