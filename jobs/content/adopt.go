@@ -12,7 +12,7 @@ import (
 	"workmanager/jobs/hashchain"
 )
 
-// hashBatch is the number of files per goroutine: hashchain.Sums hashes four at once with SIMD.
+// hashBatch is the number of files per goroutine, which hashchain.Sums hashes at once with SIMD.
 const hashBatch = 4
 
 // Adopt stores local files as blobs (files named by SHA-512), by renaming instead of copying. Each name

@@ -4,7 +4,12 @@
 
 package hashchain
 
-// blocksAVX2 takes 4 hashes on by n > 0 blocks of their data; st holds word w of lane l at st[w][l].
+// blocksAVX2 advances the first 4 hashes by n > 0 blocks of their data; st holds word w of lane l at st[w][l].
 //
 //go:noescape
-func blocksAVX2(st *[8][4]uint64, data *[4]*byte, n uint64)
+func blocksAVX2(st *[8][8]uint64, data *[8]*byte, n uint64)
+
+// blocksAVX512 advances the first 8 hashes by n > 0 blocks of their data; st holds word w of lane l at st[w][l].
+//
+//go:noescape
+func blocksAVX512(st *[8][8]uint64, data *[8]*byte, n uint64)

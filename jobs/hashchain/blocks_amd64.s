@@ -4,20 +4,30 @@
 
 #include "textflag.h"
 
-// func blocksAVX2(st *[8][4]uint64, data *[4]*byte, n uint64)
+DATA bigEndian<>+0(SB)/8, $0x0001020304050607
+DATA bigEndian<>+8(SB)/8, $0x08090a0b0c0d0e0f
+DATA bigEndian<>+16(SB)/8, $0x0001020304050607
+DATA bigEndian<>+24(SB)/8, $0x08090a0b0c0d0e0f
+DATA bigEndian<>+32(SB)/8, $0x0001020304050607
+DATA bigEndian<>+40(SB)/8, $0x08090a0b0c0d0e0f
+DATA bigEndian<>+48(SB)/8, $0x0001020304050607
+DATA bigEndian<>+56(SB)/8, $0x08090a0b0c0d0e0f
+GLOBL bigEndian<>(SB), RODATA|NOPTR, $64
+
+// func blocksAVX2(st *[8][8]uint64, data *[8]*byte, n uint64)
 // Requires: AVX, AVX2
 TEXT ·blocksAVX2(SB), $2592-24
 	MOVQ    st+0(FP), DI
 	MOVQ    data+8(FP), SI
 	MOVQ    n+16(FP), CX
-	LEAQ    stepRows<>+0(SB), AX
-	LEAQ    31(SP), DX
-	ANDQ    $-32, DX
-	VMOVDQU rotate8<>+0(SB), Y15
 	MOVQ    (SI), R8
 	MOVQ    8(SI), R9
 	MOVQ    16(SI), R10
 	MOVQ    24(SI), R11
+	LEAQ    stepRows<>+0(SB), AX
+	LEAQ    31(SP), DX
+	ANDQ    $-32, DX
+	VMOVDQU rotate8<>+0(SB), Y15
 	PCALIGN $0x40
 
 block:
@@ -102,13 +112,13 @@ block:
 	VPSHUFB     bigEndian<>+0(SB), Y3, Y3
 	VMOVDQU     Y3, 480(DX)
 	VMOVDQU     (DI), Y0
-	VMOVDQU     32(DI), Y1
-	VMOVDQU     64(DI), Y2
-	VMOVDQU     96(DI), Y3
-	VMOVDQU     128(DI), Y4
-	VMOVDQU     160(DI), Y5
-	VMOVDQU     192(DI), Y6
-	VMOVDQU     224(DI), Y7
+	VMOVDQU     64(DI), Y1
+	VMOVDQU     128(DI), Y2
+	VMOVDQU     192(DI), Y3
+	VMOVDQU     256(DI), Y4
+	VMOVDQU     320(DI), Y5
+	VMOVDQU     384(DI), Y6
+	VMOVDQU     448(DI), Y7
 	VPXOR       Y1, Y2, Y14
 	VPADDQ      (DX), Y7, Y7
 	VPADDQ      (AX), Y7, Y7
@@ -4320,20 +4330,20 @@ block:
 	VPADDQ      Y9, Y0, Y0
 	VPADDQ      (DI), Y0, Y0
 	VMOVDQU     Y0, (DI)
-	VPADDQ      32(DI), Y1, Y1
-	VMOVDQU     Y1, 32(DI)
-	VPADDQ      64(DI), Y2, Y2
-	VMOVDQU     Y2, 64(DI)
-	VPADDQ      96(DI), Y3, Y3
-	VMOVDQU     Y3, 96(DI)
-	VPADDQ      128(DI), Y4, Y4
-	VMOVDQU     Y4, 128(DI)
-	VPADDQ      160(DI), Y5, Y5
-	VMOVDQU     Y5, 160(DI)
-	VPADDQ      192(DI), Y6, Y6
-	VMOVDQU     Y6, 192(DI)
-	VPADDQ      224(DI), Y7, Y7
-	VMOVDQU     Y7, 224(DI)
+	VPADDQ      64(DI), Y1, Y1
+	VMOVDQU     Y1, 64(DI)
+	VPADDQ      128(DI), Y2, Y2
+	VMOVDQU     Y2, 128(DI)
+	VPADDQ      192(DI), Y3, Y3
+	VMOVDQU     Y3, 192(DI)
+	VPADDQ      256(DI), Y4, Y4
+	VMOVDQU     Y4, 256(DI)
+	VPADDQ      320(DI), Y5, Y5
+	VMOVDQU     Y5, 320(DI)
+	VPADDQ      384(DI), Y6, Y6
+	VMOVDQU     Y6, 384(DI)
+	VPADDQ      448(DI), Y7, Y7
+	VMOVDQU     Y7, 448(DI)
 	ADDQ        $0x00000080, R8
 	ADDQ        $0x00000080, R9
 	ADDQ        $0x00000080, R10
@@ -4348,12 +4358,6 @@ DATA rotate8<>+8(SB)/8, $0x080f0e0d0c0b0a09
 DATA rotate8<>+16(SB)/8, $0x0007060504030201
 DATA rotate8<>+24(SB)/8, $0x080f0e0d0c0b0a09
 GLOBL rotate8<>(SB), RODATA|NOPTR, $32
-
-DATA bigEndian<>+0(SB)/8, $0x0001020304050607
-DATA bigEndian<>+8(SB)/8, $0x08090a0b0c0d0e0f
-DATA bigEndian<>+16(SB)/8, $0x0001020304050607
-DATA bigEndian<>+24(SB)/8, $0x08090a0b0c0d0e0f
-GLOBL bigEndian<>(SB), RODATA|NOPTR, $32
 
 DATA stepRows<>+0(SB)/8, $0x428a2f98d728ae22
 DATA stepRows<>+8(SB)/8, $0x428a2f98d728ae22
@@ -4676,3 +4680,2460 @@ DATA stepRows<>+2536(SB)/8, $0x6c44198c4a475817
 DATA stepRows<>+2544(SB)/8, $0x6c44198c4a475817
 DATA stepRows<>+2552(SB)/8, $0x6c44198c4a475817
 GLOBL stepRows<>(SB), RODATA|NOPTR, $2560
+
+DATA roundConstants<>+0(SB)/8, $0x428a2f98d728ae22
+DATA roundConstants<>+8(SB)/8, $0x7137449123ef65cd
+DATA roundConstants<>+16(SB)/8, $0xb5c0fbcfec4d3b2f
+DATA roundConstants<>+24(SB)/8, $0xe9b5dba58189dbbc
+DATA roundConstants<>+32(SB)/8, $0x3956c25bf348b538
+DATA roundConstants<>+40(SB)/8, $0x59f111f1b605d019
+DATA roundConstants<>+48(SB)/8, $0x923f82a4af194f9b
+DATA roundConstants<>+56(SB)/8, $0xab1c5ed5da6d8118
+DATA roundConstants<>+64(SB)/8, $0xd807aa98a3030242
+DATA roundConstants<>+72(SB)/8, $0x12835b0145706fbe
+DATA roundConstants<>+80(SB)/8, $0x243185be4ee4b28c
+DATA roundConstants<>+88(SB)/8, $0x550c7dc3d5ffb4e2
+DATA roundConstants<>+96(SB)/8, $0x72be5d74f27b896f
+DATA roundConstants<>+104(SB)/8, $0x80deb1fe3b1696b1
+DATA roundConstants<>+112(SB)/8, $0x9bdc06a725c71235
+DATA roundConstants<>+120(SB)/8, $0xc19bf174cf692694
+DATA roundConstants<>+128(SB)/8, $0xe49b69c19ef14ad2
+DATA roundConstants<>+136(SB)/8, $0xefbe4786384f25e3
+DATA roundConstants<>+144(SB)/8, $0x0fc19dc68b8cd5b5
+DATA roundConstants<>+152(SB)/8, $0x240ca1cc77ac9c65
+DATA roundConstants<>+160(SB)/8, $0x2de92c6f592b0275
+DATA roundConstants<>+168(SB)/8, $0x4a7484aa6ea6e483
+DATA roundConstants<>+176(SB)/8, $0x5cb0a9dcbd41fbd4
+DATA roundConstants<>+184(SB)/8, $0x76f988da831153b5
+DATA roundConstants<>+192(SB)/8, $0x983e5152ee66dfab
+DATA roundConstants<>+200(SB)/8, $0xa831c66d2db43210
+DATA roundConstants<>+208(SB)/8, $0xb00327c898fb213f
+DATA roundConstants<>+216(SB)/8, $0xbf597fc7beef0ee4
+DATA roundConstants<>+224(SB)/8, $0xc6e00bf33da88fc2
+DATA roundConstants<>+232(SB)/8, $0xd5a79147930aa725
+DATA roundConstants<>+240(SB)/8, $0x06ca6351e003826f
+DATA roundConstants<>+248(SB)/8, $0x142929670a0e6e70
+DATA roundConstants<>+256(SB)/8, $0x27b70a8546d22ffc
+DATA roundConstants<>+264(SB)/8, $0x2e1b21385c26c926
+DATA roundConstants<>+272(SB)/8, $0x4d2c6dfc5ac42aed
+DATA roundConstants<>+280(SB)/8, $0x53380d139d95b3df
+DATA roundConstants<>+288(SB)/8, $0x650a73548baf63de
+DATA roundConstants<>+296(SB)/8, $0x766a0abb3c77b2a8
+DATA roundConstants<>+304(SB)/8, $0x81c2c92e47edaee6
+DATA roundConstants<>+312(SB)/8, $0x92722c851482353b
+DATA roundConstants<>+320(SB)/8, $0xa2bfe8a14cf10364
+DATA roundConstants<>+328(SB)/8, $0xa81a664bbc423001
+DATA roundConstants<>+336(SB)/8, $0xc24b8b70d0f89791
+DATA roundConstants<>+344(SB)/8, $0xc76c51a30654be30
+DATA roundConstants<>+352(SB)/8, $0xd192e819d6ef5218
+DATA roundConstants<>+360(SB)/8, $0xd69906245565a910
+DATA roundConstants<>+368(SB)/8, $0xf40e35855771202a
+DATA roundConstants<>+376(SB)/8, $0x106aa07032bbd1b8
+DATA roundConstants<>+384(SB)/8, $0x19a4c116b8d2d0c8
+DATA roundConstants<>+392(SB)/8, $0x1e376c085141ab53
+DATA roundConstants<>+400(SB)/8, $0x2748774cdf8eeb99
+DATA roundConstants<>+408(SB)/8, $0x34b0bcb5e19b48a8
+DATA roundConstants<>+416(SB)/8, $0x391c0cb3c5c95a63
+DATA roundConstants<>+424(SB)/8, $0x4ed8aa4ae3418acb
+DATA roundConstants<>+432(SB)/8, $0x5b9cca4f7763e373
+DATA roundConstants<>+440(SB)/8, $0x682e6ff3d6b2b8a3
+DATA roundConstants<>+448(SB)/8, $0x748f82ee5defb2fc
+DATA roundConstants<>+456(SB)/8, $0x78a5636f43172f60
+DATA roundConstants<>+464(SB)/8, $0x84c87814a1f0ab72
+DATA roundConstants<>+472(SB)/8, $0x8cc702081a6439ec
+DATA roundConstants<>+480(SB)/8, $0x90befffa23631e28
+DATA roundConstants<>+488(SB)/8, $0xa4506cebde82bde9
+DATA roundConstants<>+496(SB)/8, $0xbef9a3f7b2c67915
+DATA roundConstants<>+504(SB)/8, $0xc67178f2e372532b
+DATA roundConstants<>+512(SB)/8, $0xca273eceea26619c
+DATA roundConstants<>+520(SB)/8, $0xd186b8c721c0c207
+DATA roundConstants<>+528(SB)/8, $0xeada7dd6cde0eb1e
+DATA roundConstants<>+536(SB)/8, $0xf57d4f7fee6ed178
+DATA roundConstants<>+544(SB)/8, $0x06f067aa72176fba
+DATA roundConstants<>+552(SB)/8, $0x0a637dc5a2c898a6
+DATA roundConstants<>+560(SB)/8, $0x113f9804bef90dae
+DATA roundConstants<>+568(SB)/8, $0x1b710b35131c471b
+DATA roundConstants<>+576(SB)/8, $0x28db77f523047d84
+DATA roundConstants<>+584(SB)/8, $0x32caab7b40c72493
+DATA roundConstants<>+592(SB)/8, $0x3c9ebe0a15c9bebc
+DATA roundConstants<>+600(SB)/8, $0x431d67c49c100d4c
+DATA roundConstants<>+608(SB)/8, $0x4cc5d4becb3e42b6
+DATA roundConstants<>+616(SB)/8, $0x597f299cfc657e2a
+DATA roundConstants<>+624(SB)/8, $0x5fcb6fab3ad6faec
+DATA roundConstants<>+632(SB)/8, $0x6c44198c4a475817
+GLOBL roundConstants<>(SB), RODATA|NOPTR, $640
+
+// func blocksAVX512(st *[8][8]uint64, data *[8]*byte, n uint64)
+// Requires: AVX, AVX512BW, AVX512F
+TEXT ·blocksAVX512(SB), $0-24
+	MOVQ      st+0(FP), DI
+	MOVQ      data+8(FP), SI
+	MOVQ      n+16(FP), CX
+	MOVQ      (SI), R8
+	MOVQ      8(SI), R9
+	MOVQ      16(SI), R10
+	MOVQ      24(SI), R11
+	MOVQ      32(SI), R12
+	MOVQ      40(SI), R13
+	MOVQ      48(SI), BX
+	MOVQ      56(SI), DX
+	LEAQ      roundConstants<>+0(SB), AX
+	VMOVDQU64 (DI), Z8
+	VMOVDQU64 64(DI), Z9
+	VMOVDQU64 128(DI), Z10
+	VMOVDQU64 192(DI), Z11
+	VMOVDQU64 256(DI), Z12
+	VMOVDQU64 320(DI), Z13
+	VMOVDQU64 384(DI), Z14
+	VMOVDQU64 448(DI), Z15
+	PCALIGN   $0x40
+
+block:
+	VMOVDQU      (R8), X0
+	VMOVDQU      (R9), X1
+	VINSERTI32X4 $0x01, (R10), Z0, Z0
+	VINSERTI32X4 $0x01, (R11), Z1, Z1
+	VINSERTI32X4 $0x02, (R12), Z0, Z0
+	VINSERTI32X4 $0x02, (R13), Z1, Z1
+	VINSERTI32X4 $0x03, (BX), Z0, Z0
+	VINSERTI32X4 $0x03, (DX), Z1, Z1
+	VPUNPCKLQDQ  Z1, Z0, Z16
+	VPUNPCKHQDQ  Z1, Z0, Z17
+	VPSHUFB      bigEndian<>+0(SB), Z16, Z16
+	VPSHUFB      bigEndian<>+0(SB), Z17, Z17
+	VMOVDQU      16(R8), X0
+	VMOVDQU      16(R9), X1
+	VINSERTI32X4 $0x01, 16(R10), Z0, Z0
+	VINSERTI32X4 $0x01, 16(R11), Z1, Z1
+	VINSERTI32X4 $0x02, 16(R12), Z0, Z0
+	VINSERTI32X4 $0x02, 16(R13), Z1, Z1
+	VINSERTI32X4 $0x03, 16(BX), Z0, Z0
+	VINSERTI32X4 $0x03, 16(DX), Z1, Z1
+	VPUNPCKLQDQ  Z1, Z0, Z18
+	VPUNPCKHQDQ  Z1, Z0, Z19
+	VPSHUFB      bigEndian<>+0(SB), Z18, Z18
+	VPSHUFB      bigEndian<>+0(SB), Z19, Z19
+	VMOVDQU      32(R8), X0
+	VMOVDQU      32(R9), X1
+	VINSERTI32X4 $0x01, 32(R10), Z0, Z0
+	VINSERTI32X4 $0x01, 32(R11), Z1, Z1
+	VINSERTI32X4 $0x02, 32(R12), Z0, Z0
+	VINSERTI32X4 $0x02, 32(R13), Z1, Z1
+	VINSERTI32X4 $0x03, 32(BX), Z0, Z0
+	VINSERTI32X4 $0x03, 32(DX), Z1, Z1
+	VPUNPCKLQDQ  Z1, Z0, Z20
+	VPUNPCKHQDQ  Z1, Z0, Z21
+	VPSHUFB      bigEndian<>+0(SB), Z20, Z20
+	VPSHUFB      bigEndian<>+0(SB), Z21, Z21
+	VMOVDQU      48(R8), X0
+	VMOVDQU      48(R9), X1
+	VINSERTI32X4 $0x01, 48(R10), Z0, Z0
+	VINSERTI32X4 $0x01, 48(R11), Z1, Z1
+	VINSERTI32X4 $0x02, 48(R12), Z0, Z0
+	VINSERTI32X4 $0x02, 48(R13), Z1, Z1
+	VINSERTI32X4 $0x03, 48(BX), Z0, Z0
+	VINSERTI32X4 $0x03, 48(DX), Z1, Z1
+	VPUNPCKLQDQ  Z1, Z0, Z22
+	VPUNPCKHQDQ  Z1, Z0, Z23
+	VPSHUFB      bigEndian<>+0(SB), Z22, Z22
+	VPSHUFB      bigEndian<>+0(SB), Z23, Z23
+	VMOVDQU      64(R8), X0
+	VMOVDQU      64(R9), X1
+	VINSERTI32X4 $0x01, 64(R10), Z0, Z0
+	VINSERTI32X4 $0x01, 64(R11), Z1, Z1
+	VINSERTI32X4 $0x02, 64(R12), Z0, Z0
+	VINSERTI32X4 $0x02, 64(R13), Z1, Z1
+	VINSERTI32X4 $0x03, 64(BX), Z0, Z0
+	VINSERTI32X4 $0x03, 64(DX), Z1, Z1
+	VPUNPCKLQDQ  Z1, Z0, Z24
+	VPUNPCKHQDQ  Z1, Z0, Z25
+	VPSHUFB      bigEndian<>+0(SB), Z24, Z24
+	VPSHUFB      bigEndian<>+0(SB), Z25, Z25
+	VMOVDQU      80(R8), X0
+	VMOVDQU      80(R9), X1
+	VINSERTI32X4 $0x01, 80(R10), Z0, Z0
+	VINSERTI32X4 $0x01, 80(R11), Z1, Z1
+	VINSERTI32X4 $0x02, 80(R12), Z0, Z0
+	VINSERTI32X4 $0x02, 80(R13), Z1, Z1
+	VINSERTI32X4 $0x03, 80(BX), Z0, Z0
+	VINSERTI32X4 $0x03, 80(DX), Z1, Z1
+	VPUNPCKLQDQ  Z1, Z0, Z26
+	VPUNPCKHQDQ  Z1, Z0, Z27
+	VPSHUFB      bigEndian<>+0(SB), Z26, Z26
+	VPSHUFB      bigEndian<>+0(SB), Z27, Z27
+	VMOVDQU      96(R8), X0
+	VMOVDQU      96(R9), X1
+	VINSERTI32X4 $0x01, 96(R10), Z0, Z0
+	VINSERTI32X4 $0x01, 96(R11), Z1, Z1
+	VINSERTI32X4 $0x02, 96(R12), Z0, Z0
+	VINSERTI32X4 $0x02, 96(R13), Z1, Z1
+	VINSERTI32X4 $0x03, 96(BX), Z0, Z0
+	VINSERTI32X4 $0x03, 96(DX), Z1, Z1
+	VPUNPCKLQDQ  Z1, Z0, Z28
+	VPUNPCKHQDQ  Z1, Z0, Z29
+	VPSHUFB      bigEndian<>+0(SB), Z28, Z28
+	VPSHUFB      bigEndian<>+0(SB), Z29, Z29
+	VMOVDQU      112(R8), X0
+	VMOVDQU      112(R9), X1
+	VINSERTI32X4 $0x01, 112(R10), Z0, Z0
+	VINSERTI32X4 $0x01, 112(R11), Z1, Z1
+	VINSERTI32X4 $0x02, 112(R12), Z0, Z0
+	VINSERTI32X4 $0x02, 112(R13), Z1, Z1
+	VINSERTI32X4 $0x03, 112(BX), Z0, Z0
+	VINSERTI32X4 $0x03, 112(DX), Z1, Z1
+	VPUNPCKLQDQ  Z1, Z0, Z30
+	VPUNPCKHQDQ  Z1, Z0, Z31
+	VPSHUFB      bigEndian<>+0(SB), Z30, Z30
+	VPSHUFB      bigEndian<>+0(SB), Z31, Z31
+	VPADDQ.BCST  (AX), Z15, Z15
+	VPADDQ       Z16, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ.BCST  8(AX), Z14, Z14
+	VPADDQ       Z17, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ.BCST  16(AX), Z13, Z13
+	VPADDQ       Z18, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ.BCST  24(AX), Z12, Z12
+	VPADDQ       Z19, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ.BCST  32(AX), Z11, Z11
+	VPADDQ       Z20, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ.BCST  40(AX), Z10, Z10
+	VPADDQ       Z21, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ.BCST  48(AX), Z9, Z9
+	VPADDQ       Z22, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ.BCST  56(AX), Z8, Z8
+	VPADDQ       Z23, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ.BCST  64(AX), Z15, Z15
+	VPADDQ       Z24, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ.BCST  72(AX), Z14, Z14
+	VPADDQ       Z25, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ.BCST  80(AX), Z13, Z13
+	VPADDQ       Z26, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ.BCST  88(AX), Z12, Z12
+	VPADDQ       Z27, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ.BCST  96(AX), Z11, Z11
+	VPADDQ       Z28, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ.BCST  104(AX), Z10, Z10
+	VPADDQ       Z29, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ.BCST  112(AX), Z9, Z9
+	VPADDQ       Z30, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ.BCST  120(AX), Z8, Z8
+	VPADDQ       Z31, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x01, Z17, Z0
+	VPRORQ       $0x08, Z17, Z1
+	VPSRLQ       $0x07, Z17, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z16, Z16
+	VPADDQ       Z25, Z16, Z16
+	VPRORQ       $0x13, Z30, Z0
+	VPRORQ       $0x3d, Z30, Z1
+	VPSRLQ       $0x06, Z30, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z16, Z16
+	VPADDQ.BCST  128(AX), Z15, Z15
+	VPADDQ       Z16, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x01, Z18, Z0
+	VPRORQ       $0x08, Z18, Z1
+	VPSRLQ       $0x07, Z18, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z17, Z17
+	VPADDQ       Z26, Z17, Z17
+	VPRORQ       $0x13, Z31, Z0
+	VPRORQ       $0x3d, Z31, Z1
+	VPSRLQ       $0x06, Z31, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z17, Z17
+	VPADDQ.BCST  136(AX), Z14, Z14
+	VPADDQ       Z17, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x01, Z19, Z0
+	VPRORQ       $0x08, Z19, Z1
+	VPSRLQ       $0x07, Z19, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z18, Z18
+	VPADDQ       Z27, Z18, Z18
+	VPRORQ       $0x13, Z16, Z0
+	VPRORQ       $0x3d, Z16, Z1
+	VPSRLQ       $0x06, Z16, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z18, Z18
+	VPADDQ.BCST  144(AX), Z13, Z13
+	VPADDQ       Z18, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x01, Z20, Z0
+	VPRORQ       $0x08, Z20, Z1
+	VPSRLQ       $0x07, Z20, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z19, Z19
+	VPADDQ       Z28, Z19, Z19
+	VPRORQ       $0x13, Z17, Z0
+	VPRORQ       $0x3d, Z17, Z1
+	VPSRLQ       $0x06, Z17, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z19, Z19
+	VPADDQ.BCST  152(AX), Z12, Z12
+	VPADDQ       Z19, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x01, Z21, Z0
+	VPRORQ       $0x08, Z21, Z1
+	VPSRLQ       $0x07, Z21, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z20, Z20
+	VPADDQ       Z29, Z20, Z20
+	VPRORQ       $0x13, Z18, Z0
+	VPRORQ       $0x3d, Z18, Z1
+	VPSRLQ       $0x06, Z18, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z20, Z20
+	VPADDQ.BCST  160(AX), Z11, Z11
+	VPADDQ       Z20, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x01, Z22, Z0
+	VPRORQ       $0x08, Z22, Z1
+	VPSRLQ       $0x07, Z22, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z21, Z21
+	VPADDQ       Z30, Z21, Z21
+	VPRORQ       $0x13, Z19, Z0
+	VPRORQ       $0x3d, Z19, Z1
+	VPSRLQ       $0x06, Z19, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z21, Z21
+	VPADDQ.BCST  168(AX), Z10, Z10
+	VPADDQ       Z21, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x01, Z23, Z0
+	VPRORQ       $0x08, Z23, Z1
+	VPSRLQ       $0x07, Z23, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z22, Z22
+	VPADDQ       Z31, Z22, Z22
+	VPRORQ       $0x13, Z20, Z0
+	VPRORQ       $0x3d, Z20, Z1
+	VPSRLQ       $0x06, Z20, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z22, Z22
+	VPADDQ.BCST  176(AX), Z9, Z9
+	VPADDQ       Z22, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x01, Z24, Z0
+	VPRORQ       $0x08, Z24, Z1
+	VPSRLQ       $0x07, Z24, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z23, Z23
+	VPADDQ       Z16, Z23, Z23
+	VPRORQ       $0x13, Z21, Z0
+	VPRORQ       $0x3d, Z21, Z1
+	VPSRLQ       $0x06, Z21, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z23, Z23
+	VPADDQ.BCST  184(AX), Z8, Z8
+	VPADDQ       Z23, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x01, Z25, Z0
+	VPRORQ       $0x08, Z25, Z1
+	VPSRLQ       $0x07, Z25, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z24, Z24
+	VPADDQ       Z17, Z24, Z24
+	VPRORQ       $0x13, Z22, Z0
+	VPRORQ       $0x3d, Z22, Z1
+	VPSRLQ       $0x06, Z22, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z24, Z24
+	VPADDQ.BCST  192(AX), Z15, Z15
+	VPADDQ       Z24, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x01, Z26, Z0
+	VPRORQ       $0x08, Z26, Z1
+	VPSRLQ       $0x07, Z26, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z25, Z25
+	VPADDQ       Z18, Z25, Z25
+	VPRORQ       $0x13, Z23, Z0
+	VPRORQ       $0x3d, Z23, Z1
+	VPSRLQ       $0x06, Z23, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z25, Z25
+	VPADDQ.BCST  200(AX), Z14, Z14
+	VPADDQ       Z25, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x01, Z27, Z0
+	VPRORQ       $0x08, Z27, Z1
+	VPSRLQ       $0x07, Z27, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z26, Z26
+	VPADDQ       Z19, Z26, Z26
+	VPRORQ       $0x13, Z24, Z0
+	VPRORQ       $0x3d, Z24, Z1
+	VPSRLQ       $0x06, Z24, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z26, Z26
+	VPADDQ.BCST  208(AX), Z13, Z13
+	VPADDQ       Z26, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x01, Z28, Z0
+	VPRORQ       $0x08, Z28, Z1
+	VPSRLQ       $0x07, Z28, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z27, Z27
+	VPADDQ       Z20, Z27, Z27
+	VPRORQ       $0x13, Z25, Z0
+	VPRORQ       $0x3d, Z25, Z1
+	VPSRLQ       $0x06, Z25, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z27, Z27
+	VPADDQ.BCST  216(AX), Z12, Z12
+	VPADDQ       Z27, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x01, Z29, Z0
+	VPRORQ       $0x08, Z29, Z1
+	VPSRLQ       $0x07, Z29, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z28, Z28
+	VPADDQ       Z21, Z28, Z28
+	VPRORQ       $0x13, Z26, Z0
+	VPRORQ       $0x3d, Z26, Z1
+	VPSRLQ       $0x06, Z26, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z28, Z28
+	VPADDQ.BCST  224(AX), Z11, Z11
+	VPADDQ       Z28, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x01, Z30, Z0
+	VPRORQ       $0x08, Z30, Z1
+	VPSRLQ       $0x07, Z30, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z29, Z29
+	VPADDQ       Z22, Z29, Z29
+	VPRORQ       $0x13, Z27, Z0
+	VPRORQ       $0x3d, Z27, Z1
+	VPSRLQ       $0x06, Z27, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z29, Z29
+	VPADDQ.BCST  232(AX), Z10, Z10
+	VPADDQ       Z29, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x01, Z31, Z0
+	VPRORQ       $0x08, Z31, Z1
+	VPSRLQ       $0x07, Z31, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z30, Z30
+	VPADDQ       Z23, Z30, Z30
+	VPRORQ       $0x13, Z28, Z0
+	VPRORQ       $0x3d, Z28, Z1
+	VPSRLQ       $0x06, Z28, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z30, Z30
+	VPADDQ.BCST  240(AX), Z9, Z9
+	VPADDQ       Z30, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x01, Z16, Z0
+	VPRORQ       $0x08, Z16, Z1
+	VPSRLQ       $0x07, Z16, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z31, Z31
+	VPADDQ       Z24, Z31, Z31
+	VPRORQ       $0x13, Z29, Z0
+	VPRORQ       $0x3d, Z29, Z1
+	VPSRLQ       $0x06, Z29, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z31, Z31
+	VPADDQ.BCST  248(AX), Z8, Z8
+	VPADDQ       Z31, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x01, Z17, Z0
+	VPRORQ       $0x08, Z17, Z1
+	VPSRLQ       $0x07, Z17, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z16, Z16
+	VPADDQ       Z25, Z16, Z16
+	VPRORQ       $0x13, Z30, Z0
+	VPRORQ       $0x3d, Z30, Z1
+	VPSRLQ       $0x06, Z30, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z16, Z16
+	VPADDQ.BCST  256(AX), Z15, Z15
+	VPADDQ       Z16, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x01, Z18, Z0
+	VPRORQ       $0x08, Z18, Z1
+	VPSRLQ       $0x07, Z18, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z17, Z17
+	VPADDQ       Z26, Z17, Z17
+	VPRORQ       $0x13, Z31, Z0
+	VPRORQ       $0x3d, Z31, Z1
+	VPSRLQ       $0x06, Z31, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z17, Z17
+	VPADDQ.BCST  264(AX), Z14, Z14
+	VPADDQ       Z17, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x01, Z19, Z0
+	VPRORQ       $0x08, Z19, Z1
+	VPSRLQ       $0x07, Z19, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z18, Z18
+	VPADDQ       Z27, Z18, Z18
+	VPRORQ       $0x13, Z16, Z0
+	VPRORQ       $0x3d, Z16, Z1
+	VPSRLQ       $0x06, Z16, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z18, Z18
+	VPADDQ.BCST  272(AX), Z13, Z13
+	VPADDQ       Z18, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x01, Z20, Z0
+	VPRORQ       $0x08, Z20, Z1
+	VPSRLQ       $0x07, Z20, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z19, Z19
+	VPADDQ       Z28, Z19, Z19
+	VPRORQ       $0x13, Z17, Z0
+	VPRORQ       $0x3d, Z17, Z1
+	VPSRLQ       $0x06, Z17, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z19, Z19
+	VPADDQ.BCST  280(AX), Z12, Z12
+	VPADDQ       Z19, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x01, Z21, Z0
+	VPRORQ       $0x08, Z21, Z1
+	VPSRLQ       $0x07, Z21, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z20, Z20
+	VPADDQ       Z29, Z20, Z20
+	VPRORQ       $0x13, Z18, Z0
+	VPRORQ       $0x3d, Z18, Z1
+	VPSRLQ       $0x06, Z18, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z20, Z20
+	VPADDQ.BCST  288(AX), Z11, Z11
+	VPADDQ       Z20, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x01, Z22, Z0
+	VPRORQ       $0x08, Z22, Z1
+	VPSRLQ       $0x07, Z22, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z21, Z21
+	VPADDQ       Z30, Z21, Z21
+	VPRORQ       $0x13, Z19, Z0
+	VPRORQ       $0x3d, Z19, Z1
+	VPSRLQ       $0x06, Z19, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z21, Z21
+	VPADDQ.BCST  296(AX), Z10, Z10
+	VPADDQ       Z21, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x01, Z23, Z0
+	VPRORQ       $0x08, Z23, Z1
+	VPSRLQ       $0x07, Z23, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z22, Z22
+	VPADDQ       Z31, Z22, Z22
+	VPRORQ       $0x13, Z20, Z0
+	VPRORQ       $0x3d, Z20, Z1
+	VPSRLQ       $0x06, Z20, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z22, Z22
+	VPADDQ.BCST  304(AX), Z9, Z9
+	VPADDQ       Z22, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x01, Z24, Z0
+	VPRORQ       $0x08, Z24, Z1
+	VPSRLQ       $0x07, Z24, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z23, Z23
+	VPADDQ       Z16, Z23, Z23
+	VPRORQ       $0x13, Z21, Z0
+	VPRORQ       $0x3d, Z21, Z1
+	VPSRLQ       $0x06, Z21, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z23, Z23
+	VPADDQ.BCST  312(AX), Z8, Z8
+	VPADDQ       Z23, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x01, Z25, Z0
+	VPRORQ       $0x08, Z25, Z1
+	VPSRLQ       $0x07, Z25, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z24, Z24
+	VPADDQ       Z17, Z24, Z24
+	VPRORQ       $0x13, Z22, Z0
+	VPRORQ       $0x3d, Z22, Z1
+	VPSRLQ       $0x06, Z22, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z24, Z24
+	VPADDQ.BCST  320(AX), Z15, Z15
+	VPADDQ       Z24, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x01, Z26, Z0
+	VPRORQ       $0x08, Z26, Z1
+	VPSRLQ       $0x07, Z26, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z25, Z25
+	VPADDQ       Z18, Z25, Z25
+	VPRORQ       $0x13, Z23, Z0
+	VPRORQ       $0x3d, Z23, Z1
+	VPSRLQ       $0x06, Z23, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z25, Z25
+	VPADDQ.BCST  328(AX), Z14, Z14
+	VPADDQ       Z25, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x01, Z27, Z0
+	VPRORQ       $0x08, Z27, Z1
+	VPSRLQ       $0x07, Z27, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z26, Z26
+	VPADDQ       Z19, Z26, Z26
+	VPRORQ       $0x13, Z24, Z0
+	VPRORQ       $0x3d, Z24, Z1
+	VPSRLQ       $0x06, Z24, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z26, Z26
+	VPADDQ.BCST  336(AX), Z13, Z13
+	VPADDQ       Z26, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x01, Z28, Z0
+	VPRORQ       $0x08, Z28, Z1
+	VPSRLQ       $0x07, Z28, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z27, Z27
+	VPADDQ       Z20, Z27, Z27
+	VPRORQ       $0x13, Z25, Z0
+	VPRORQ       $0x3d, Z25, Z1
+	VPSRLQ       $0x06, Z25, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z27, Z27
+	VPADDQ.BCST  344(AX), Z12, Z12
+	VPADDQ       Z27, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x01, Z29, Z0
+	VPRORQ       $0x08, Z29, Z1
+	VPSRLQ       $0x07, Z29, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z28, Z28
+	VPADDQ       Z21, Z28, Z28
+	VPRORQ       $0x13, Z26, Z0
+	VPRORQ       $0x3d, Z26, Z1
+	VPSRLQ       $0x06, Z26, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z28, Z28
+	VPADDQ.BCST  352(AX), Z11, Z11
+	VPADDQ       Z28, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x01, Z30, Z0
+	VPRORQ       $0x08, Z30, Z1
+	VPSRLQ       $0x07, Z30, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z29, Z29
+	VPADDQ       Z22, Z29, Z29
+	VPRORQ       $0x13, Z27, Z0
+	VPRORQ       $0x3d, Z27, Z1
+	VPSRLQ       $0x06, Z27, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z29, Z29
+	VPADDQ.BCST  360(AX), Z10, Z10
+	VPADDQ       Z29, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x01, Z31, Z0
+	VPRORQ       $0x08, Z31, Z1
+	VPSRLQ       $0x07, Z31, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z30, Z30
+	VPADDQ       Z23, Z30, Z30
+	VPRORQ       $0x13, Z28, Z0
+	VPRORQ       $0x3d, Z28, Z1
+	VPSRLQ       $0x06, Z28, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z30, Z30
+	VPADDQ.BCST  368(AX), Z9, Z9
+	VPADDQ       Z30, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x01, Z16, Z0
+	VPRORQ       $0x08, Z16, Z1
+	VPSRLQ       $0x07, Z16, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z31, Z31
+	VPADDQ       Z24, Z31, Z31
+	VPRORQ       $0x13, Z29, Z0
+	VPRORQ       $0x3d, Z29, Z1
+	VPSRLQ       $0x06, Z29, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z31, Z31
+	VPADDQ.BCST  376(AX), Z8, Z8
+	VPADDQ       Z31, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x01, Z17, Z0
+	VPRORQ       $0x08, Z17, Z1
+	VPSRLQ       $0x07, Z17, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z16, Z16
+	VPADDQ       Z25, Z16, Z16
+	VPRORQ       $0x13, Z30, Z0
+	VPRORQ       $0x3d, Z30, Z1
+	VPSRLQ       $0x06, Z30, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z16, Z16
+	VPADDQ.BCST  384(AX), Z15, Z15
+	VPADDQ       Z16, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x01, Z18, Z0
+	VPRORQ       $0x08, Z18, Z1
+	VPSRLQ       $0x07, Z18, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z17, Z17
+	VPADDQ       Z26, Z17, Z17
+	VPRORQ       $0x13, Z31, Z0
+	VPRORQ       $0x3d, Z31, Z1
+	VPSRLQ       $0x06, Z31, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z17, Z17
+	VPADDQ.BCST  392(AX), Z14, Z14
+	VPADDQ       Z17, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x01, Z19, Z0
+	VPRORQ       $0x08, Z19, Z1
+	VPSRLQ       $0x07, Z19, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z18, Z18
+	VPADDQ       Z27, Z18, Z18
+	VPRORQ       $0x13, Z16, Z0
+	VPRORQ       $0x3d, Z16, Z1
+	VPSRLQ       $0x06, Z16, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z18, Z18
+	VPADDQ.BCST  400(AX), Z13, Z13
+	VPADDQ       Z18, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x01, Z20, Z0
+	VPRORQ       $0x08, Z20, Z1
+	VPSRLQ       $0x07, Z20, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z19, Z19
+	VPADDQ       Z28, Z19, Z19
+	VPRORQ       $0x13, Z17, Z0
+	VPRORQ       $0x3d, Z17, Z1
+	VPSRLQ       $0x06, Z17, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z19, Z19
+	VPADDQ.BCST  408(AX), Z12, Z12
+	VPADDQ       Z19, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x01, Z21, Z0
+	VPRORQ       $0x08, Z21, Z1
+	VPSRLQ       $0x07, Z21, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z20, Z20
+	VPADDQ       Z29, Z20, Z20
+	VPRORQ       $0x13, Z18, Z0
+	VPRORQ       $0x3d, Z18, Z1
+	VPSRLQ       $0x06, Z18, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z20, Z20
+	VPADDQ.BCST  416(AX), Z11, Z11
+	VPADDQ       Z20, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x01, Z22, Z0
+	VPRORQ       $0x08, Z22, Z1
+	VPSRLQ       $0x07, Z22, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z21, Z21
+	VPADDQ       Z30, Z21, Z21
+	VPRORQ       $0x13, Z19, Z0
+	VPRORQ       $0x3d, Z19, Z1
+	VPSRLQ       $0x06, Z19, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z21, Z21
+	VPADDQ.BCST  424(AX), Z10, Z10
+	VPADDQ       Z21, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x01, Z23, Z0
+	VPRORQ       $0x08, Z23, Z1
+	VPSRLQ       $0x07, Z23, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z22, Z22
+	VPADDQ       Z31, Z22, Z22
+	VPRORQ       $0x13, Z20, Z0
+	VPRORQ       $0x3d, Z20, Z1
+	VPSRLQ       $0x06, Z20, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z22, Z22
+	VPADDQ.BCST  432(AX), Z9, Z9
+	VPADDQ       Z22, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x01, Z24, Z0
+	VPRORQ       $0x08, Z24, Z1
+	VPSRLQ       $0x07, Z24, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z23, Z23
+	VPADDQ       Z16, Z23, Z23
+	VPRORQ       $0x13, Z21, Z0
+	VPRORQ       $0x3d, Z21, Z1
+	VPSRLQ       $0x06, Z21, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z23, Z23
+	VPADDQ.BCST  440(AX), Z8, Z8
+	VPADDQ       Z23, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x01, Z25, Z0
+	VPRORQ       $0x08, Z25, Z1
+	VPSRLQ       $0x07, Z25, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z24, Z24
+	VPADDQ       Z17, Z24, Z24
+	VPRORQ       $0x13, Z22, Z0
+	VPRORQ       $0x3d, Z22, Z1
+	VPSRLQ       $0x06, Z22, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z24, Z24
+	VPADDQ.BCST  448(AX), Z15, Z15
+	VPADDQ       Z24, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x01, Z26, Z0
+	VPRORQ       $0x08, Z26, Z1
+	VPSRLQ       $0x07, Z26, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z25, Z25
+	VPADDQ       Z18, Z25, Z25
+	VPRORQ       $0x13, Z23, Z0
+	VPRORQ       $0x3d, Z23, Z1
+	VPSRLQ       $0x06, Z23, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z25, Z25
+	VPADDQ.BCST  456(AX), Z14, Z14
+	VPADDQ       Z25, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x01, Z27, Z0
+	VPRORQ       $0x08, Z27, Z1
+	VPSRLQ       $0x07, Z27, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z26, Z26
+	VPADDQ       Z19, Z26, Z26
+	VPRORQ       $0x13, Z24, Z0
+	VPRORQ       $0x3d, Z24, Z1
+	VPSRLQ       $0x06, Z24, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z26, Z26
+	VPADDQ.BCST  464(AX), Z13, Z13
+	VPADDQ       Z26, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x01, Z28, Z0
+	VPRORQ       $0x08, Z28, Z1
+	VPSRLQ       $0x07, Z28, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z27, Z27
+	VPADDQ       Z20, Z27, Z27
+	VPRORQ       $0x13, Z25, Z0
+	VPRORQ       $0x3d, Z25, Z1
+	VPSRLQ       $0x06, Z25, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z27, Z27
+	VPADDQ.BCST  472(AX), Z12, Z12
+	VPADDQ       Z27, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x01, Z29, Z0
+	VPRORQ       $0x08, Z29, Z1
+	VPSRLQ       $0x07, Z29, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z28, Z28
+	VPADDQ       Z21, Z28, Z28
+	VPRORQ       $0x13, Z26, Z0
+	VPRORQ       $0x3d, Z26, Z1
+	VPSRLQ       $0x06, Z26, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z28, Z28
+	VPADDQ.BCST  480(AX), Z11, Z11
+	VPADDQ       Z28, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x01, Z30, Z0
+	VPRORQ       $0x08, Z30, Z1
+	VPSRLQ       $0x07, Z30, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z29, Z29
+	VPADDQ       Z22, Z29, Z29
+	VPRORQ       $0x13, Z27, Z0
+	VPRORQ       $0x3d, Z27, Z1
+	VPSRLQ       $0x06, Z27, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z29, Z29
+	VPADDQ.BCST  488(AX), Z10, Z10
+	VPADDQ       Z29, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x01, Z31, Z0
+	VPRORQ       $0x08, Z31, Z1
+	VPSRLQ       $0x07, Z31, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z30, Z30
+	VPADDQ       Z23, Z30, Z30
+	VPRORQ       $0x13, Z28, Z0
+	VPRORQ       $0x3d, Z28, Z1
+	VPSRLQ       $0x06, Z28, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z30, Z30
+	VPADDQ.BCST  496(AX), Z9, Z9
+	VPADDQ       Z30, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x01, Z16, Z0
+	VPRORQ       $0x08, Z16, Z1
+	VPSRLQ       $0x07, Z16, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z31, Z31
+	VPADDQ       Z24, Z31, Z31
+	VPRORQ       $0x13, Z29, Z0
+	VPRORQ       $0x3d, Z29, Z1
+	VPSRLQ       $0x06, Z29, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z31, Z31
+	VPADDQ.BCST  504(AX), Z8, Z8
+	VPADDQ       Z31, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x01, Z17, Z0
+	VPRORQ       $0x08, Z17, Z1
+	VPSRLQ       $0x07, Z17, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z16, Z16
+	VPADDQ       Z25, Z16, Z16
+	VPRORQ       $0x13, Z30, Z0
+	VPRORQ       $0x3d, Z30, Z1
+	VPSRLQ       $0x06, Z30, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z16, Z16
+	VPADDQ.BCST  512(AX), Z15, Z15
+	VPADDQ       Z16, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x01, Z18, Z0
+	VPRORQ       $0x08, Z18, Z1
+	VPSRLQ       $0x07, Z18, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z17, Z17
+	VPADDQ       Z26, Z17, Z17
+	VPRORQ       $0x13, Z31, Z0
+	VPRORQ       $0x3d, Z31, Z1
+	VPSRLQ       $0x06, Z31, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z17, Z17
+	VPADDQ.BCST  520(AX), Z14, Z14
+	VPADDQ       Z17, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x01, Z19, Z0
+	VPRORQ       $0x08, Z19, Z1
+	VPSRLQ       $0x07, Z19, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z18, Z18
+	VPADDQ       Z27, Z18, Z18
+	VPRORQ       $0x13, Z16, Z0
+	VPRORQ       $0x3d, Z16, Z1
+	VPSRLQ       $0x06, Z16, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z18, Z18
+	VPADDQ.BCST  528(AX), Z13, Z13
+	VPADDQ       Z18, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x01, Z20, Z0
+	VPRORQ       $0x08, Z20, Z1
+	VPSRLQ       $0x07, Z20, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z19, Z19
+	VPADDQ       Z28, Z19, Z19
+	VPRORQ       $0x13, Z17, Z0
+	VPRORQ       $0x3d, Z17, Z1
+	VPSRLQ       $0x06, Z17, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z19, Z19
+	VPADDQ.BCST  536(AX), Z12, Z12
+	VPADDQ       Z19, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x01, Z21, Z0
+	VPRORQ       $0x08, Z21, Z1
+	VPSRLQ       $0x07, Z21, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z20, Z20
+	VPADDQ       Z29, Z20, Z20
+	VPRORQ       $0x13, Z18, Z0
+	VPRORQ       $0x3d, Z18, Z1
+	VPSRLQ       $0x06, Z18, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z20, Z20
+	VPADDQ.BCST  544(AX), Z11, Z11
+	VPADDQ       Z20, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x01, Z22, Z0
+	VPRORQ       $0x08, Z22, Z1
+	VPSRLQ       $0x07, Z22, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z21, Z21
+	VPADDQ       Z30, Z21, Z21
+	VPRORQ       $0x13, Z19, Z0
+	VPRORQ       $0x3d, Z19, Z1
+	VPSRLQ       $0x06, Z19, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z21, Z21
+	VPADDQ.BCST  552(AX), Z10, Z10
+	VPADDQ       Z21, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x01, Z23, Z0
+	VPRORQ       $0x08, Z23, Z1
+	VPSRLQ       $0x07, Z23, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z22, Z22
+	VPADDQ       Z31, Z22, Z22
+	VPRORQ       $0x13, Z20, Z0
+	VPRORQ       $0x3d, Z20, Z1
+	VPSRLQ       $0x06, Z20, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z22, Z22
+	VPADDQ.BCST  560(AX), Z9, Z9
+	VPADDQ       Z22, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x01, Z24, Z0
+	VPRORQ       $0x08, Z24, Z1
+	VPSRLQ       $0x07, Z24, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z23, Z23
+	VPADDQ       Z16, Z23, Z23
+	VPRORQ       $0x13, Z21, Z0
+	VPRORQ       $0x3d, Z21, Z1
+	VPSRLQ       $0x06, Z21, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z23, Z23
+	VPADDQ.BCST  568(AX), Z8, Z8
+	VPADDQ       Z23, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x01, Z25, Z0
+	VPRORQ       $0x08, Z25, Z1
+	VPSRLQ       $0x07, Z25, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z24, Z24
+	VPADDQ       Z17, Z24, Z24
+	VPRORQ       $0x13, Z22, Z0
+	VPRORQ       $0x3d, Z22, Z1
+	VPSRLQ       $0x06, Z22, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z24, Z24
+	VPADDQ.BCST  576(AX), Z15, Z15
+	VPADDQ       Z24, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xca, Z14, Z13, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x0e, Z12, Z0
+	VPRORQ       $0x12, Z12, Z1
+	VPRORQ       $0x29, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPADDQ       Z15, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xe8, Z10, Z9, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x1c, Z8, Z0
+	VPRORQ       $0x22, Z8, Z1
+	VPRORQ       $0x27, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z15, Z15
+	VPRORQ       $0x01, Z26, Z0
+	VPRORQ       $0x08, Z26, Z1
+	VPSRLQ       $0x07, Z26, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z25, Z25
+	VPADDQ       Z18, Z25, Z25
+	VPRORQ       $0x13, Z23, Z0
+	VPRORQ       $0x3d, Z23, Z1
+	VPSRLQ       $0x06, Z23, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z25, Z25
+	VPADDQ.BCST  584(AX), Z14, Z14
+	VPADDQ       Z25, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xca, Z13, Z12, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x0e, Z11, Z0
+	VPRORQ       $0x12, Z11, Z1
+	VPRORQ       $0x29, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPADDQ       Z14, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xe8, Z9, Z8, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x1c, Z15, Z0
+	VPRORQ       $0x22, Z15, Z1
+	VPRORQ       $0x27, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z14, Z14
+	VPRORQ       $0x01, Z27, Z0
+	VPRORQ       $0x08, Z27, Z1
+	VPSRLQ       $0x07, Z27, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z26, Z26
+	VPADDQ       Z19, Z26, Z26
+	VPRORQ       $0x13, Z24, Z0
+	VPRORQ       $0x3d, Z24, Z1
+	VPSRLQ       $0x06, Z24, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z26, Z26
+	VPADDQ.BCST  592(AX), Z13, Z13
+	VPADDQ       Z26, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xca, Z12, Z11, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x0e, Z10, Z0
+	VPRORQ       $0x12, Z10, Z1
+	VPRORQ       $0x29, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPADDQ       Z13, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xe8, Z8, Z15, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x1c, Z14, Z0
+	VPRORQ       $0x22, Z14, Z1
+	VPRORQ       $0x27, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z13, Z13
+	VPRORQ       $0x01, Z28, Z0
+	VPRORQ       $0x08, Z28, Z1
+	VPSRLQ       $0x07, Z28, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z27, Z27
+	VPADDQ       Z20, Z27, Z27
+	VPRORQ       $0x13, Z25, Z0
+	VPRORQ       $0x3d, Z25, Z1
+	VPSRLQ       $0x06, Z25, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z27, Z27
+	VPADDQ.BCST  600(AX), Z12, Z12
+	VPADDQ       Z27, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xca, Z11, Z10, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x0e, Z9, Z0
+	VPRORQ       $0x12, Z9, Z1
+	VPRORQ       $0x29, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPADDQ       Z12, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xe8, Z15, Z14, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x1c, Z13, Z0
+	VPRORQ       $0x22, Z13, Z1
+	VPRORQ       $0x27, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z12, Z12
+	VPRORQ       $0x01, Z29, Z0
+	VPRORQ       $0x08, Z29, Z1
+	VPSRLQ       $0x07, Z29, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z28, Z28
+	VPADDQ       Z21, Z28, Z28
+	VPRORQ       $0x13, Z26, Z0
+	VPRORQ       $0x3d, Z26, Z1
+	VPSRLQ       $0x06, Z26, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z28, Z28
+	VPADDQ.BCST  608(AX), Z11, Z11
+	VPADDQ       Z28, Z11, Z11
+	VMOVDQA64    Z8, Z0
+	VPTERNLOGQ   $0xca, Z10, Z9, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x0e, Z8, Z0
+	VPRORQ       $0x12, Z8, Z1
+	VPRORQ       $0x29, Z8, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPADDQ       Z11, Z15, Z15
+	VMOVDQA64    Z12, Z0
+	VPTERNLOGQ   $0xe8, Z14, Z13, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x1c, Z12, Z0
+	VPRORQ       $0x22, Z12, Z1
+	VPRORQ       $0x27, Z12, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z11, Z11
+	VPRORQ       $0x01, Z30, Z0
+	VPRORQ       $0x08, Z30, Z1
+	VPSRLQ       $0x07, Z30, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z29, Z29
+	VPADDQ       Z22, Z29, Z29
+	VPRORQ       $0x13, Z27, Z0
+	VPRORQ       $0x3d, Z27, Z1
+	VPSRLQ       $0x06, Z27, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z29, Z29
+	VPADDQ.BCST  616(AX), Z10, Z10
+	VPADDQ       Z29, Z10, Z10
+	VMOVDQA64    Z15, Z0
+	VPTERNLOGQ   $0xca, Z9, Z8, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x0e, Z15, Z0
+	VPRORQ       $0x12, Z15, Z1
+	VPRORQ       $0x29, Z15, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPADDQ       Z10, Z14, Z14
+	VMOVDQA64    Z11, Z0
+	VPTERNLOGQ   $0xe8, Z13, Z12, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x1c, Z11, Z0
+	VPRORQ       $0x22, Z11, Z1
+	VPRORQ       $0x27, Z11, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z10, Z10
+	VPRORQ       $0x01, Z31, Z0
+	VPRORQ       $0x08, Z31, Z1
+	VPSRLQ       $0x07, Z31, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z30, Z30
+	VPADDQ       Z23, Z30, Z30
+	VPRORQ       $0x13, Z28, Z0
+	VPRORQ       $0x3d, Z28, Z1
+	VPSRLQ       $0x06, Z28, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z30, Z30
+	VPADDQ.BCST  624(AX), Z9, Z9
+	VPADDQ       Z30, Z9, Z9
+	VMOVDQA64    Z14, Z0
+	VPTERNLOGQ   $0xca, Z8, Z15, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x0e, Z14, Z0
+	VPRORQ       $0x12, Z14, Z1
+	VPRORQ       $0x29, Z14, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPADDQ       Z9, Z13, Z13
+	VMOVDQA64    Z10, Z0
+	VPTERNLOGQ   $0xe8, Z12, Z11, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x1c, Z10, Z0
+	VPRORQ       $0x22, Z10, Z1
+	VPRORQ       $0x27, Z10, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z9, Z9
+	VPRORQ       $0x01, Z16, Z0
+	VPRORQ       $0x08, Z16, Z1
+	VPSRLQ       $0x07, Z16, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z31, Z31
+	VPADDQ       Z24, Z31, Z31
+	VPRORQ       $0x13, Z29, Z0
+	VPRORQ       $0x3d, Z29, Z1
+	VPSRLQ       $0x06, Z29, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z31, Z31
+	VPADDQ.BCST  632(AX), Z8, Z8
+	VPADDQ       Z31, Z8, Z8
+	VMOVDQA64    Z13, Z0
+	VPTERNLOGQ   $0xca, Z15, Z14, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x0e, Z13, Z0
+	VPRORQ       $0x12, Z13, Z1
+	VPRORQ       $0x29, Z13, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       Z8, Z12, Z12
+	VMOVDQA64    Z9, Z0
+	VPTERNLOGQ   $0xe8, Z11, Z10, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPRORQ       $0x1c, Z9, Z0
+	VPRORQ       $0x22, Z9, Z1
+	VPRORQ       $0x27, Z9, Z2
+	VPTERNLOGQ   $0x96, Z2, Z1, Z0
+	VPADDQ       Z0, Z8, Z8
+	VPADDQ       (DI), Z8, Z8
+	VMOVDQU64    Z8, (DI)
+	VPADDQ       64(DI), Z9, Z9
+	VMOVDQU64    Z9, 64(DI)
+	VPADDQ       128(DI), Z10, Z10
+	VMOVDQU64    Z10, 128(DI)
+	VPADDQ       192(DI), Z11, Z11
+	VMOVDQU64    Z11, 192(DI)
+	VPADDQ       256(DI), Z12, Z12
+	VMOVDQU64    Z12, 256(DI)
+	VPADDQ       320(DI), Z13, Z13
+	VMOVDQU64    Z13, 320(DI)
+	VPADDQ       384(DI), Z14, Z14
+	VMOVDQU64    Z14, 384(DI)
+	VPADDQ       448(DI), Z15, Z15
+	VMOVDQU64    Z15, 448(DI)
+	ADDQ         $0x00000080, R8
+	ADDQ         $0x00000080, R9
+	ADDQ         $0x00000080, R10
+	ADDQ         $0x00000080, R11
+	ADDQ         $0x00000080, R12
+	ADDQ         $0x00000080, R13
+	ADDQ         $0x00000080, BX
+	ADDQ         $0x00000080, DX
+	DECQ         CX
+	JNZ          block
+	VZEROUPPER
+	RET

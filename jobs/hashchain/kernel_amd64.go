@@ -12,12 +12,15 @@ import (
 //go:generate go run -C _asm . avx2 -out ../avx2_amd64.s -stubs ../avx2_amd64.go -pkg hashchain
 //go:generate go run -C _asm . blocks -out ../blocks_amd64.s -stubs ../blocks_amd64.go -pkg hashchain
 
-// blocksKernel returns the kernel of [Sums], nil if this machine has none.
-func blocksKernel() blocksFunc {
-	if cpu.X86.HasAVX2 {
-		return blocksAVX2
+// blockKernels returns the kernels of [Sums] that this machine can run, fastest first.
+func blockKernels() (all []blockKernel) {
+	if hasAVX512() && cpu.X86.HasAVX512BW {
+		all = append(all, blockKernel{run: blocksAVX512, lanes: 8, minBusy: 2})
 	}
-	return nil
+	if cpu.X86.HasAVX2 {
+		all = append(all, blockKernel{run: blocksAVX2, lanes: 4, minBusy: 3})
+	}
+	return all
 }
 
 // Features returns what this machine has of all that kernels ask for.

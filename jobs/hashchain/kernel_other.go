@@ -9,4 +9,4 @@ var native []*kernel
 // Features returns what this machine has of all that kernels ask for.
 func Features() []string { return nil }
 
-func blocksKernel() blocksFunc { return nil }
+func blockKernels() []blockKernel { return nil }

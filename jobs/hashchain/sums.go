@@ -10,8 +10,17 @@ import (
 	"sync"
 )
 
-// blocksFunc advances four SHA-512 states by n blocks each.
-type blocksFunc func(st *[8][4]uint64, data *[4]*byte, n uint64)
+// SumLanes is the largest number of messages that [Sums] hashes at once, one per SIMD lane.
+const SumLanes = 8
+
+// blockKernel is assembly code that hashes several messages at once.
+type blockKernel struct {
+	// run advances the first lanes SHA-512 states by n blocks each.
+	run   func(st *[8][SumLanes]uint64, data *[SumLanes]*byte, n uint64)
+	lanes int
+	// minBusy is the number of busy lanes from which the kernel is faster than crypto/sha512.
+	minBusy int64
+}
 
 // initial is the initial SHA-512 state (FIPS 180-4, 5.3.5).
 var initial = [8]uint64{
@@ -21,32 +30,39 @@ var initial = [8]uint64{
 
 // Message is an input of [Sums], and receives the result.
 type Message struct {
-	Data io.Reader
-	Size int64 // bytes to read from Data; fewer is io.ErrUnexpectedEOF
+	Data io.Reader // a *bytes.Buffer is hashed without a copy
+	Size int64     // bytes to read from Data; fewer is io.ErrUnexpectedEOF
 
 	Sum [64]byte // SHA-512
 	Err error
 }
 
-var pieces = sync.Pool{New: func() any { return new([4][pieceBytes]byte) }}
+var pieces = sync.Pool{New: func() any { return new([SumLanes][pieceBytes]byte) }}
 
-// Sums hashes the messages, four at a time if the CPU has a vector kernel and the sizes are similar
+// Sums hashes the messages, several at a time if the CPU has a vector kernel and the sizes are similar
 // enough to keep the SIMD lanes busy.
 func Sums(messages []*Message) {
-	bufs := pieces.Get().(*[4][pieceBytes]byte)
+	var fastest blockKernel
+	if all := blockKernels(); len(all) > 0 {
+		fastest = all[0]
+	}
+	fastest.sums(messages)
+}
+
+// sums implements Sums. The zero blockKernel uses only crypto/sha512.
+func (k blockKernel) sums(messages []*Message) {
+	bufs := pieces.Get().(*[SumLanes][pieceBytes]byte)
 	defer pieces.Put(bufs)
 	left := slices.SortedFunc(slices.Values(messages), func(a, b *Message) int { return cmp.Compare(b.Size, a.Size) })
 	var total int64
 	for _, m := range left {
 		total += m.Size
 	}
-	blocks := blocksKernel()
-	// A lane is less than half as fast as crypto/sha512, so three must be busy for a gain.
-	for ; len(left) > 0 && (blocks == nil || 3*left[0].Size > total); left = left[1:] {
+	for ; len(left) > 0 && (k.lanes == 0 || k.minBusy*left[0].Size > total); left = left[1:] {
 		total -= left[0].Size
 		left[0].sumAlone(bufs[0][:])
 	}
-	sumInLanes(blocks, left, bufs)
+	k.sumInLanes(left, bufs)
 }
 
 func (m *Message) sumAlone(buf []byte) {
@@ -58,11 +74,11 @@ func (m *Message) sumAlone(buf []byte) {
 	m.Sum, m.Err = [64]byte(h.Sum(nil)), err
 }
 
-func sumInLanes(blocks blocksFunc, left []*Message, bufs *[4][pieceBytes]byte) {
-	var st [8][4]uint64
-	var lanes [4]stream
+func (k blockKernel) sumInLanes(left []*Message, bufs *[SumLanes][pieceBytes]byte) {
+	var st [8][SumLanes]uint64
+	var data [SumLanes]*byte
+	lanes := make([]stream, k.lanes)
 	for {
-		var data [4]*byte
 		n, busy := pieceBytes, false
 		for l := range lanes {
 			s := &lanes[l]
@@ -80,7 +96,7 @@ func sumInLanes(blocks blocksFunc, left []*Message, bufs *[4][pieceBytes]byte) {
 		if !busy {
 			return
 		}
-		blocks(&st, &data, uint64(n/sha512.BlockSize))
+		k.run(&st, &data, uint64(n/sha512.BlockSize))
 		for l := range lanes {
 			if s := &lanes[l]; len(s.piece) > 0 {
 				s.piece = s.piece[n:]
@@ -105,7 +121,12 @@ func newStream(m *Message) stream {
 	padding := make([]byte, least+(-m.Size-least)&(sha512.BlockSize-1))
 	padding[0] = 0x80
 	binary.BigEndian.PutUint64(padding[len(padding)-8:], uint64(m.Size)*8)
-	return stream{message: m, padded: io.MultiReader(io.LimitReader(m.Data, m.Size), bytes.NewReader(padding)), unread: m.Size + int64(len(padding))}
+	var piece []byte
+	if b, ok := m.Data.(*bytes.Buffer); ok {
+		piece = b.Next(int(min(m.Size, int64(b.Len()))) &^ (sha512.BlockSize - 1))
+	}
+	rest := m.Size - int64(len(piece))
+	return stream{message: m, piece: piece, padded: io.MultiReader(io.LimitReader(m.Data, rest), bytes.NewReader(padding)), unread: rest + int64(len(padding))}
 }
 
 // fill reads the next piece if necessary, and reports whether there are blocks to hash.

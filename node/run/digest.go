@@ -12,14 +12,11 @@ import (
 	"workmanager/node/run/output"
 )
 
-// hashLanes is the number of messages that hashchain.Sums hashes at once with vector instructions, in
-// less than half the time that they take one by one.
-const hashLanes = 4
-
-// newDigests returns a batcher that groups outputs. Its response is a function that hashes the whole
-// group once, so that different groups use different cores.
+// newDigests returns a batcher that groups outputs, since vector instructions hash a group in a fraction
+// of the time. The response is a function that hashes the whole group once, so that different groups use
+// different cores.
 func newDigests(mayDelay func(pending int) bool) *batcher[*hashchain.Message, func()] {
-	return &batcher[*hashchain.Message, func()]{maxSize: hashLanes, mayDelay: mayDelay, send: func(group []*hashchain.Message) ([]func(), error) {
+	return &batcher[*hashchain.Message, func()]{maxSize: hashchain.SumLanes, mayDelay: mayDelay, send: func(group []*hashchain.Message) ([]func(), error) {
 		hashers := make([]func(), len(group))
 		hash := sync.OnceFunc(func() { hashchain.Sums(group) })
 		for i := range hashers {
@@ -38,7 +35,7 @@ func (e *engine) digest(j *job, out *command.Output) (c jobs.Content, err error)
 		}
 		return c, err
 	}
-	m := &hashchain.Message{Data: bytes.NewReader(out.Bytes), Size: out.Size()}
+	m := &hashchain.Message{Data: bytes.NewBuffer(out.Bytes), Size: out.Size()}
 	hash, _ := e.digests.do(m) // never fails
 	hash()
 	return jobs.Content{Sum: m.Sum, Size: m.Size}, m.Err
