@@ -170,6 +170,9 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	s.readStderr = func() {
 		_ = stderr.fill(&s.stderr, limits.Stderr) // a shorter tail will do
 	}
+	if r.expectsLarge.Load() {
+		s.stdout.grow()
+	}
 	if r.isShortProgram.Load() {
 		s.delayed = time.AfterFunc(shortProgramTime, s.start)
 	} else {
@@ -199,6 +202,8 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 		got.Exit.HasSurvivor = s.stdout.isHeld || s.stderr.isHeld
 	}
 	r.isShortProgram.Store(got.Exit.Took < shortProgramTime && got.Output != nil && got.Output.Size() < smallOutputBytes)
+	// Large pipes count against a limit of the user, so slow programs do not get one in advance.
+	r.expectsLarge.Store(got.Exit.Took < 10*shortProgramTime && got.Output != nil && got.Output.Size() > smallOutputBytes)
 	if err = cmp.Or(err, outputErr); err != nil && got.Output != nil {
 		_ = got.Output.Close() // err takes precedence
 		got.Output = nil
@@ -227,6 +232,14 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		}
 		large.release()
 	}()
+	p, _ := from.(*pipe)
+	usePool := func() {
+		large = &pooledBuffer{buf: buffers.Get().(*[MemoryBytes + 1]byte)}
+		head = append(large.buf[:0], head...)
+	}
+	if p != nil && p.isLarge {
+		usePool()
+	}
 	for len(head) <= MemoryBytes {
 		n, err := from.Read(head[len(head):min(cap(head), MemoryBytes+1)])
 		head = head[:len(head)+n]
@@ -234,7 +247,10 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		if int64(len(head)) > max {
 			return nil, ErrTooLarge
 		}
-		if err == io.EOF && large != nil {
+		if err == io.EOF && large != nil && len(head) < smallOutputBytes {
+			head = bytes.Clone(head) // the pool gets the buffer back at once
+			tail.borrow(nil, 0, head)
+		} else if err == io.EOF && large != nil {
 			out := &Output{SectionReader: io.NewSectionReader(large, 0, int64(len(head))), Bytes: head, pooled: large}
 			large = nil
 			return out, nil
@@ -248,11 +264,9 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		switch {
 		case len(head) < cap(head) || large != nil:
 		case len(head) >= smallOutputBytes:
-			if p, ok := from.(*pipe); ok {
-				growPipe(p.read)
+			if usePool(); p != nil {
+				p.grow()
 			}
-			large = &pooledBuffer{buf: buffers.Get().(*[MemoryBytes + 1]byte)}
-			head = append(large.buf[:0], head...)
 		default:
 			head = append(make([]byte, 0, min(16*len(head), smallOutputBytes)), head...)
 		}

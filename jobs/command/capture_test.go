@@ -99,6 +99,21 @@ func TestLastLine(t *testing.T) {
 	}
 }
 
+func TestCapture_smallOutputAfterLargeOneHoldsNoBuffer(t *testing.T) {
+	var r Runner
+	defer r.Close()
+	for _, lines := range []int{0, 5, smallOutputBytes / 2, MemoryBytes / 2, MemoryBytes} {
+		r.expectsLarge.Store(true)
+		got, out, err := capture(t, &r, fmt.Sprintf("yes | head -c %d", 2*lines), 2*MemoryBytes)
+		if err != nil || out != strings.Repeat("y\n", lines) {
+			t.Fatalf("%d lines: got %d bytes and %v", lines, len(out), err)
+		}
+		if len(out) < smallOutputBytes && got.Output.pooled != nil {
+			t.Errorf("an output of %d bytes holds a pooled buffer", len(out))
+		}
+	}
+}
+
 func TestCapture_delayedReadersDrainFullPipes(t *testing.T) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {

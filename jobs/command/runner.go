@@ -131,6 +131,7 @@ type Runner struct {
 	noSubreaper    bool
 	clock          clock
 	isShortProgram atomic.Bool // the last program ended within shortProgramTime, and wrote little
+	expectsLarge   atomic.Bool // the last program quickly wrote more than smallOutputBytes
 
 	mu          sync.Mutex // guards the rest, and orders the start of the supervisor and suspension
 	conn        *connection

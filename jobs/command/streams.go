@@ -36,7 +36,14 @@ type pipe struct {
 	file        *os.File  // owns read once the runtime polls it
 	drained     int       // bytes read after the deadline
 	isHeld      bool      // reading ended although a process still had the pipe open
+	isLarge     bool      // grow was called
 	copyTo      io.Writer // receives all bytes read; may be nil
+}
+
+// grow prepares p for an output beyond smallOutputBytes.
+func (p *pipe) grow() {
+	growPipe(p.read)
+	p.isLarge = true
 }
 
 // Read reads until EOF, but after the deadline of p.file only buffered bytes.
