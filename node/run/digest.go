@@ -9,8 +9,10 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/hashchain"
-	"workmanager/node/run/output"
 )
+
+// maxGroupedOutput bounds the outputs that are hashed in groups, since a group waits for its largest member.
+const maxGroupedOutput = 64 << 20
 
 // newDigests returns a batcher that groups outputs, since vector instructions hash a group in a fraction
 // of the time. The response is a function that hashes the whole group once, so that different groups use
@@ -27,16 +29,20 @@ func newDigests(mayDelay func(pending int) bool) *batcher[*hashchain.Message, fu
 }
 
 // digest returns the size and the SHA-512 of a job's output.
-func (e *engine) digest(j *job, out *command.Output) (c jobs.Content, err error) {
-	// A job that has changed its input must be recorded without delay.
-	if len(out.Bytes) <= maxBatchedOutput || j.hasChangedInput {
-		if c, err = output.Digest(io.NewSectionReader(out, 0, out.Size())); err != nil {
-			err = fmt.Errorf("read the output: %w", err)
-		}
-		return c, err
+func (e *engine) digest(j *job, out *command.Output) (jobs.Content, error) {
+	m := &hashchain.Message{Data: io.NewSectionReader(out, 0, out.Size()), Size: out.Size()}
+	if out.Bytes != nil {
+		m.Data = bytes.NewBuffer(out.Bytes)
 	}
-	m := &hashchain.Message{Data: bytes.NewBuffer(out.Bytes), Size: out.Size()}
-	hash, _ := e.digests.do(m) // never fails
-	hash()
-	return jobs.Content{Sum: m.Sum, Size: m.Size}, m.Err
+	// A job that has changed its input must be recorded without delay.
+	if m.Size <= maxBatchedOutput || m.Size > maxGroupedOutput || j.hasChangedInput {
+		hashchain.Sums([]*hashchain.Message{m})
+	} else {
+		hash, _ := e.digests.do(m) // never fails
+		hash()
+	}
+	if m.Err != nil {
+		return jobs.Content{}, fmt.Errorf("read the output: %w", m.Err)
+	}
+	return jobs.Content{Sum: m.Sum, Size: m.Size}, nil
 }

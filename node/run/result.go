@@ -82,7 +82,11 @@ func (e *engine) placeResult(ctx context.Context, j *job, result *agent.Result) 
 	j.targetWas = nil // the file is about to change
 	j.entry.SHA512, j.entry.IsStored = content.Sum.String(), !isDelivered
 	isOnlyCopy := isDelivered || t.IsOpen() // an output too large for memory is in the temporary file
-	if !t.IsOpen() {
+	switch {
+	case t.IsOpen():
+	case out.Bytes != nil:
+		err = t.FillBytes(out.Bytes)
+	default:
 		err = t.Fill(func(w io.Writer) error {
 			_, err := out.WriteTo(w)
 			return err

@@ -138,6 +138,18 @@ func (t *Target) Fill(write func(io.Writer) error) error {
 	return nil
 }
 
+// FillBytes is Fill for an output in memory. A large output bypasses the page cache, since Commit
+// waits for the disk anyway.
+func (t *Target) FillBytes(b []byte) error {
+	return t.Fill(func(w io.Writer) error {
+		n, err := writeDirect(t.file, b)
+		if err == nil && n < len(b) {
+			_, err = w.Write(b[n:])
+		}
+		return err
+	})
+}
+
 // Commit syncs the temporary file and renames it to the target. With syncName the new name is
 // durable on return, otherwise after Targets.Sync.
 func (t *Target) Commit(syncName bool) error {
