@@ -59,13 +59,17 @@ func (b *programBench) files(ctx context.Context) error {
 	// Like run, the other tools must leave durable outputs. A sync without arguments would leave the
 	// work to kernel threads, whose CPU time is not counted.
 	withSync := func(script string) (usage, error) {
-		return measure(b.command(ctx, strings.Join(names, "\n")+"\n", "sh", "-c", script))
+		return b.bestOfThree(names, func(suffix string) *exec.Cmd {
+			return b.command(ctx, strings.Join(names, "\n")+"\n", "sh", "-c", fmt.Sprintf(script+" && echo *%[2]s | xargs sync", b.cores, suffix))
+		})
 	}
-	base, err := withSync(`xargs -P ` + b.cores + ` -n 1 sh -c 'exec cat <$0 >$0.xargs' && echo *.xargs | xargs sync`)
+	base, err := withSync(`xargs -P %s -n 1 sh -c 'exec cat <$0 >$0%s'`)
 	if err != nil {
 		return err
 	}
-	got, err := measure(b.command(ctx, "", b.Binary, slices.Concat([]string{"run", "--out", "{}.run"}, names, []string{"--", "cat"})...))
+	got, err := b.bestOfThree(names, func(suffix string) *exec.Cmd {
+		return b.command(ctx, "", b.Binary, slices.Concat([]string{"run", "--out", "{}" + suffix}, names, []string{"--", "cat"})...)
+	})
 	if err != nil {
 		return err
 	}
@@ -73,10 +77,31 @@ func (b *programBench) files(ctx context.Context) error {
 	b.addCPU("run", got, n, xargs, "")
 	b.add(Figure{Name: "written by run", Value: got.written / float64(n) / size, Unit: "bytes/byte", Note: "per byte of output", Baseline: "xargs", Ratio: got.written / base.written})
 	if b.hasGNUParallel(ctx) {
-		got, err = withSync(`parallel --plain -j ` + b.cores + ` 'cat <{} >{}.gnu' && echo *.gnu | xargs sync`)
+		got, err = withSync(`parallel --plain -j %s 'cat <{} >{}%s'`)
 		b.addCPU("GNU parallel and sync", got, n, xargs, "")
 	}
 	return err
+}
+
+// bestOfThree returns the lowest usage of a command that writes NAME+suffix for each name. The outputs are removed
+// after each run, because a virtual machine may need several times as long to fill memory that it has not used lately.
+func (b *programBench) bestOfThree(names []string, command func(suffix string) *exec.Cmd) (best usage, err error) {
+	for i := range 3 {
+		suffix := ".out" + strconv.Itoa(i)
+		u, err := measure(command(suffix))
+		if err != nil {
+			return u, err
+		}
+		if i == 0 || u.cpu < best.cpu {
+			best = u
+		}
+		for _, name := range names {
+			if err := os.Remove(filepath.Join(b.Dir, name+suffix)); err != nil {
+				return u, err
+			}
+		}
+	}
+	return best, nil
 }
 
 // resume runs every job once, because only the measured build knows how it stores a run. The last job
