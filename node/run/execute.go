@@ -163,7 +163,9 @@ func (e *engine) runProgram(ctx context.Context, j *job) (*agent.Result, error) 
 		return nil, err
 	}
 	defer e.releaseSlot(j)
-	e.starts.wait(ctx)
+	if e.starts.wait(ctx); e.hosts != nil {
+		e.hosts.awaitCancellation(ctx)
+	}
 	ctx, done, err := e.monitor.start(ctx, j.status.ID, j.slot.slot)
 	e.startOrder.pass(j.N)
 	if err != nil {

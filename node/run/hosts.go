@@ -73,6 +73,14 @@ func (h *hostPool) run(ctx context.Context) {
 	<-disconnected
 }
 
+// awaitCancellation waits for a job's context if the run has ended. The cancellation may first reach a
+// link, which fails the job, or another job, which frees a slot.
+func (h *hostPool) awaitCancellation(ctx context.Context) {
+	if h.runErr() != nil {
+		<-ctx.Done()
+	}
+}
+
 func (h *hostPool) Notice(text string) {
 	h.pool.update(func() { h.notices = append(h.notices, text) })
 	if h.pool.size() > 0 {

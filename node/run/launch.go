@@ -118,8 +118,8 @@ func (e *engine) executeInSlot(ctx context.Context, j *job, x *execution) {
 	}
 	x.result.Usage.Host, x.result.Usage.Slot = j.slot.hostname(), j.slot.index+1
 	x.describeResult()
-	if e.hosts != nil && x.err != nil && e.hosts.runErr() != nil {
-		<-ctx.Done() // the end of the run may close the link before it reaches the job's context
+	if e.hosts != nil && x.err != nil {
+		e.hosts.awaitCancellation(ctx)
 	}
 	if e.hosts != nil && (x.err == nil || ctx.Err() == nil) {
 		e.hosts.judge(j, x)
