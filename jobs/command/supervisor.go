@@ -256,7 +256,7 @@ func (s *supervisor) forget(p *program) {
 
 func (s *supervisor) stop(o order) {
 	p := s.programs[o.ID]
-	if p == nil || p.hasExited {
+	if p == nil || p.hasExited || syscall.Kill(p.pid, 0) == syscall.ESRCH { // reap may be waiting for s.mu
 		return
 	}
 	p.isStopped = true
