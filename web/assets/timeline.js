@@ -93,6 +93,7 @@ export function TimelineView({ t, zoom, setZoom, jobURL, isOpen }) {
   useLayoutEffect(() => {
     const observer = new ResizeObserver(([e]) => setWidth(max(e.contentRect.width, 200)));
     observer.observe(svg.current);
+    setWidth(max(svg.current.getBoundingClientRect().width, 200)); // the observer first reports in the next frame
     return () => observer.disconnect();
   }, []);
   const end = max(t.seconds, 0.001), view = { from: 0, to: end, ...zoom }, span = view.to - view.from;
