@@ -100,7 +100,7 @@ func TestRunner_killsAndNamesHoldersAfterTheLimit(t *testing.T) {
 	pids, wait := background(t, t.Context(), &r, script(t, loudChild+loudDaemon+quietChild+"echo ok"), testLimits, 3)
 	got, err := wait()
 	want := []string{fmt.Sprintf("sleep (pid %d)", pids[0]), fmt.Sprintf("sleep (pid %d)", pids[1])}
-	if err != nil || !slices.Equal(got.Exit.Killed, want) || got.Exit.Stopped || got.Exit.HasSurvivor || string(got.Output.Bytes) != "ok\n" {
+	if err != nil || got.Exit.Took < r.ChildWait || !slices.Equal(got.Exit.Killed, want) || got.Exit.Stopped || got.Exit.HasSurvivor || string(got.Output.Bytes) != "ok\n" {
 		t.Errorf("got %+v, %v; want %q killed", got, err, want)
 	}
 	if awaitState(t, "", pids...); stateOf(others[0]) == "" {

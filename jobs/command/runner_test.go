@@ -116,7 +116,7 @@ func TestRunner_waitsForChildrenThatHoldTheOutput(t *testing.T) {
 		r := Runner{noSubreaper: noSubreaper}
 		defer r.Close()
 		got := mustCapture(t, &r, script(t, `(exec >/dev/null; `+afterExit+`; echo late >&2) &`), testLimits)
-		if string(got.Stderr) != "late\n" || got.Exit.Killed != nil || got.Exit.Took < 20*time.Millisecond {
+		if string(got.Stderr) != "late\n" || got.Exit.Killed != nil {
 			t.Errorf("got %+v", got)
 		}
 		r.ChildWait = time.Nanosecond

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -37,11 +36,12 @@ func TestCapture_usageCoversGrandchildren(t *testing.T) {
 		{"over the limit of a sandbox", inSandbox(size / 2), spin + hold + "sleep 600; }", size / 3},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			ctx, cancel := context.WithCancelCause(t.Context())
-			defer cancel(nil)
-			c := test.command(t, test.script)
-			c.CopyStderr = writerFunc(func([]byte) { cancel(errTimeout) })
-			got, err := r.Capture(ctx, c, testLimits)
+			c, limits := test.command(t, test.script), testLimits
+			limits.Timeout = 50 * time.Millisecond
+			r.clock.setPaused(true)
+			defer r.clock.setPaused(false)
+			c.CopyStderr = writerFunc(func([]byte) { r.clock.setPaused(false) })
+			got, err := r.Capture(t.Context(), c, limits)
 			if u := got.Exit.Usage; err != nil || got.Exit.Failure() == "" || u.Memory < test.memory || u.Memory > 2*size || u.CPU < clockTick {
 				t.Errorf("got %+v, %v", got.Exit, err)
 			}

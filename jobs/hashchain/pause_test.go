@@ -34,7 +34,7 @@ func TestPauses(t *testing.T) {
 	const name = "/sched/pauses/stopping/gc:seconds"
 	before := pauses(t, name)
 	var took []time.Duration
-	for range 10 {
+	for range 40 {
 		from := time.Now()
 		runtime.GC()
 		took = append(took, time.Since(from))

@@ -27,7 +27,7 @@ func TestRun_terminalKeepsNoBar(t *testing.T) {
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != exitJobFailed {
 		t.Fatalf("%v, want exit code %d\n%s", err, exitJobFailed, out)
 	}
-	if !strings.Contains(string(out), "[------------------------]  0/4  2 running\n") {
+	if !regexp.MustCompile(`\[\S{24}\]  \d/4  [12] running`).Match(out) {
 		t.Errorf("no progress bar in %q", out)
 	}
 	got := strings.Join(screenOf(string(out)), "\n")

@@ -254,7 +254,7 @@ func TestDashboard(t *testing.T) {
 		defer func() { _ = cmd.Process.Kill() }() // may have exited
 		host, _ := os.Hostname()
 		b.says("#hosts tbody", host, "\t2\t")
-		b.do(chromedp.Click("#hosts tbody a"))
+		b.do(chromedp.Evaluate[chromedp.Void](`document.querySelector("#hosts tbody a").click()`)) // the columns move as jobs end
 		b.says("#run", "1 of 4 completed", "2 failed", "1 leased")
 		b.holds(30*time.Second, `getComputedStyle(document.querySelector("#run .running")).strokeDasharray !== "none"`)
 		b.says("#failures li", "2", "no key '…'", `For example: "k`)

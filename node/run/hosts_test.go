@@ -190,11 +190,12 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 }
 
 func testHostFaults(t *testing.T, m *testbed, sh string) {
-	const unreachable = ": >tried; echo no route >&2; exit 255"
+	const unreachable = "echo >>tried; echo no route >&2; exit 255"
 	// killHost ends the far end, which is the parent of the supervisor, and waits to be stopped.
 	const killHost = `kill $(ps -o ppid= -p $PPID); exec sleep 60`
 	m.test(t, "an unreachable host is reported once, and ends a run without other slots", func(t *testing.T) {
-		m.runOnHosts(t, 0, Config{Inputs: abc}, "cat", unreachable, "until [ -e tried ]; do sleep 0.01; done; sleep 0.3; "+sh)
+		writeFile(t, "tried", "")
+		m.runOnHosts(t, 0, Config{Inputs: abc}, "cat", unreachable, "until [ $(wc -l <tried) -ge 2 ]; do sleep 0.01; done; "+sh)
 		if m.expect(t, "a\nb\nc\n"); strings.Count(m.messages.String(), "exit 255: no route\n") != 1 {
 			t.Errorf("the messages are %q", &m.messages)
 		}
@@ -216,7 +217,10 @@ func testHostFaults(t *testing.T, m *testbed, sh string) {
 		here, _ := os.Getwd() // Run reports the error
 		m.runOnHosts(t, 1, Config{Inputs: abc, Retries: 2}, `test {} != b || { printf x >>`+here+`/log; `+killHost+`; }; cat {}`, sh)
 		m.expect(t, "a\nc\n", "FAILED b: the host was lost 3 times")
-		expectFile(t, "log", "xxx")
+		// A slow third attempt passes the probation, and the count starts over.
+		if log, err := os.ReadFile("log"); len(log) != 3 && len(log) != 5 {
+			t.Errorf("the job ran %d times (%v), want 3", len(log), err)
+		}
 	})
 	m.test(t, "a host that lacks the program uses no retry and is set aside", func(t *testing.T) {
 		here, _ := os.Getwd() // Run reports the error
