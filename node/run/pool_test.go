@@ -79,7 +79,7 @@ func TestPool_onlySlotGetsNoJobsAhead(t *testing.T) {
 		t.Error("the only slot took a second job, which may overtake the first")
 	}
 	addHost(&p, "other", 1, 0)
-	if grantOf(&p, claim{}) == nil || grantOf(&p, claim{}) == nil {
+	if idle, ahead := grantOf(&p, claim{}), grantOf(&p, claim{}); idle == nil || ahead == nil {
 		t.Error("with two slots, no job was sent ahead")
 	}
 }
