@@ -8,7 +8,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
+
+	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
 	"workmanager/node/run/journal"
@@ -21,11 +24,23 @@ import (
 // machine, has the progress of earlier invocations, and the node has the outputs. A finished run is
 // forgotten, unless the run has --key. e.Frontend is set for "workmanager parallel".
 
+// A run announces a slow start: a journal of more than largeJournalBytes, and a check of more than
+// manyInputs inputs that lasts longer than slowCheckTime.
+const (
+	largeJournalBytes = 32 << 20
+	manyInputs        = 1000
+	slowCheckTime     = 2 * time.Second
+)
+
 // openJournal opens the run, and applies --fresh.
 func (e *engine) openJournal(ctx context.Context) (err error) {
 	journal.Sweep(e.State, time.Now())
 	for ; ; e.instance++ {
-		if e.journal, err = journal.Open(ctx, e.State, e.findRun(ctx)); err != nil {
+		id := e.findRun(ctx)
+		if size := journal.Size(e.State, id); size > largeJournalBytes && e.Frontend == nil {
+			e.Observer.Notice(fmt.Sprintf("reading the saved progress of the run (%s)", humanize.IBytes(uint64(size))))
+		}
+		if e.journal, err = journal.Open(ctx, e.State, id); err != nil {
 			return err
 		}
 		if e.Frontend == nil {
@@ -226,6 +241,7 @@ func (e *engine) surveyInputs(ctx context.Context) ([]*journal.Entry, error) {
 	}
 	var own []string
 	var resumed []*journal.Entry
+	began, announce := time.Now(), sync.OnceFunc(func() { e.Observer.Notice("checking the inputs") })
 	for j, err := range e.jobs(ctx, e.newTargets()) {
 		if err != nil {
 			return nil, err
@@ -233,7 +249,9 @@ func (e *engine) surveyInputs(ctx context.Context) ([]*journal.Entry, error) {
 		if j.IsFile && j.err != nil && !j.isQuoted { // an unsafe name fails only a single job
 			return nil, j.err
 		}
-		own = append(own, j.entry.Job)
+		if own = append(own, j.entry.Job); len(own) > manyInputs && e.Frontend == nil && time.Since(began) > slowCheckTime {
+			announce()
+		}
 		if previous := e.journal.Peek(j.entry.Job); j.IsFile && (previous == nil || !mayHaveRemovedInput(previous)) {
 			if _, err := e.checkInput(j); err != nil {
 				return nil, err

@@ -85,6 +85,9 @@ func Open(ctx context.Context, dir, id string) (*Journal, error) {
 	}
 }
 
+// Size returns the size in bytes of the journal that Open would read.
+func Size(dir, id string) int64 { return Stat(filepath.Join(dir, id) + suffix).Size }
+
 // BusyError is returned if another process works on the same jobs.
 type BusyError struct{ PID int }
 

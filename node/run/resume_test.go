@@ -1,0 +1,57 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"workmanager/node/run/input"
+)
+
+// slowSource delays each record.
+type slowSource struct {
+	input.Source
+	delay time.Duration
+}
+
+func (s slowSource) IsRepeatable() bool { return true }
+
+func (s slowSource) Records(ctx context.Context) iter.Seq2[input.Record, error] {
+	return func(yield func(input.Record, error) bool) {
+		for r, err := range s.Source.Records(ctx) {
+			if time.Sleep(s.delay); !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
+func TestRun_announcesASlowStart(t *testing.T) {
+	for _, tc := range []struct {
+		journalBytes int64
+		delay        time.Duration
+		want         string
+	}{
+		{largeJournalBytes, 0, ""},
+		{2 * largeJournalBytes, 0, "reading the saved progress of the run (64 MiB)\n"},
+		{0, time.Second, "checking the inputs\n"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var observer recorder
+			e := newEngine(must(newPlan(Config{Command: []string{"true"}, Inputs: slowSource{numbers(2 * manyInputs), tc.delay}, State: t.TempDir(), Observer: &observer})))
+			f := must(os.Create(filepath.Join(e.State, e.runID()+".journal")))
+			if err := errors.Join(f.Truncate(tc.journalBytes), f.Close(), e.openJournal(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+			defer e.closeJournal()
+			if must(e.surveyInputs(t.Context())); observer.messages.String() != tc.want {
+				t.Errorf("%+v: got %q", tc, &observer.messages)
+			}
+		})
+	}
+}
