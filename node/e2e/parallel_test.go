@@ -166,7 +166,7 @@ func TestParallel_resumesAfterACrash(t *testing.T) {
 		return "exec 2>/dev/null; echo " + crash + " >crash; " + fmt.Sprintf(line, flags)
 	}
 	s.expect(t, quiet("d", ""), "out a\nout b\nout c\n0\na b c d\n", 0, "")
-	s.expect(t, "workmanager runs | grep -c 'kill -9'; workmanager job ls --node @own -o table | grep -q '  c  .*completed'", "1\n", 0, "")
+	s.expect(t, "workmanager runs | grep -c 'kill -9'; workmanager job ls --node @own -o table | grep -q '  c  '", "1\n", 0, "") // the kill may precede the report of c
 	// Without --resume every job runs, and the record survives another crash.
 	s.expect(t, quiet("b", ""), "out a\n1\na b\n", 0, "")
 	s.expect(t, quiet("none", "-k --tag --resume"), "a\tout a\nb\tout b\nc\tout c\nd\tout d\n0\nd\n", 0, "")
