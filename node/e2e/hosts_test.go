@@ -195,8 +195,9 @@ func TestHosts_faults(t *testing.T) {
 	// A run ends after two jobs, and resumes on another host.
 	interrupt := func(kill string) func(*testing.T, *sshLab) {
 		return func(t *testing.T, l *sshLab) {
-			l.h1.sh(`touch go1 go2`)
 			p := l.lap.start(gatedRun, "--ssh", "2/h1")
+			l.h1.awaitLines("started", 2) // otherwise job 4, sent ahead, may take the slot of job 1
+			l.h1.sh(`touch go1 go2`)
 			l.h1.awaitLines("started", 4)
 			awaitOutput(p, "1\n2\n")
 			l.lap.sh(kill)
@@ -231,7 +232,8 @@ func TestHosts_faults(t *testing.T) {
 		},
 		"job_kills_its_host": func(t *testing.T, l *sshLab) {
 			l.h1.sh(`echo 'export FAR_END=$$' >.bashrc`)
-			p := l.lap.start(`seq 3 | workmanager run --elsewhere --lines --ssh 1/h1 -- sh -c 'read n; [ $n != 2 ] || { echo x >>~/kills; kill -9 $FAR_END; sleep 100; }; echo $n'`)
+			// The slow first attempt keeps a delayed third one from passing the probation.
+			p := l.lap.start(`seq 3 | workmanager run --elsewhere --lines --ssh 1/h1 -- sh -c 'read n; [ $n != 2 ] || { [ -e ~/kills ] || sleep 3; echo x >>~/kills; kill -9 $FAR_END; sleep 100; }; echo $n'`)
 			if expectExit(p, 3, "1 3", "the host was lost 3 times"); len(l.h1.lines("kills")) != 3 {
 				t.Errorf("the job ran %d times, want 3", len(l.h1.lines("kills")))
 			}
@@ -247,8 +249,9 @@ func TestHosts_faults(t *testing.T) {
 			expectExit(p, 0, strings.TrimSpace(strings.Repeat("h1 ", 12)), "sim is not installed", "h2 is set aside")
 		},
 		"laptop_sleeps": func(t *testing.T, l *sshLab) {
-			l.h1.sh(`touch go1 go2`)
 			p := l.lap.start(gatedRun, "--ssh", "2/h1")
+			l.h1.awaitLines("started", 2) // otherwise job 4, sent ahead, may take the slot of job 1
+			l.h1.sh(`touch go1 go2`)
 			l.h1.awaitLines("started", 4)
 			awaitOutput(p, "1\n2\n")
 			l.lap.signalAll(syscall.SIGSTOP)

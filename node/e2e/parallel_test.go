@@ -110,7 +110,9 @@ func describeLines(t *testing.T, program string, step int, isRecording bool) map
 			t.Run(strconv.Itoa(i+1), func(t *testing.T) {
 				t.Parallel()
 				s := newShellSession(t, program)
-				s.state = state // concurrent invocations share the private node
+				if !strings.Contains(line, "2>") { // a wait for another process's node prints a notice
+					s.state = state // concurrent invocations share the private node
+				}
 				got, stderr := s.describe(t, line)
 				if got != want[line] && !isRecording {
 					t.Errorf("%s\ngot  %q\nwant %q\nstderr: %s", line, got, want[line], stderr)
@@ -192,7 +194,7 @@ func TestParallel_beyondTheRecordedLines(t *testing.T) {
 		{`printf 'a\0b\0' | parallel echo`, "", 255, "use -0"},
 		{`parallel --lb yes ::: y | head -n 1; parallel --lb yes ::: y | head -n 1; echo ${PIPESTATUS[0]}`, "y\ny\n141\n", 0, ""},
 		{`parallel false ::: a; parallel false ::: a`, "", 1, ""}, // a failure leaves no record
-		{`for i in 1 2; do parallel 'echo >>both; until test $(wc -l <both) = 2; do sleep 0.01; done; echo' ::: x & done; wait`, "x\nx\n", 0, ""},
+		{`for i in 1 2; do parallel 'echo >>both; until test $(wc -l <both) = 2; do sleep 0.01; done; echo' ::: x 2>/dev/null & done; wait`, "x\nx\n", 0, ""},
 		{`yes | parallel -j1 --halt now,success=1 echo`, "y\n", 0, ""},
 		{`parallel --results r echo ::: ..; find r -name stdout`, "r/1/\\../stdout\n", 0, ""},
 

@@ -78,7 +78,7 @@ parallel -kj2 --delay 0.01 echo ::: a b c
 parallel --nice 19 'nice; :' ::: a
 parallel -k --wd 'w/{}' 'basename "$PWD"; touch made' ::: 'p q' r
 parallel --workdir d ls ::: .
-parallel --timeout 0.2 --joblog l 'echo before; sleep' ::: 30; code=$?; cut -f7,8 l; rm l; exit $code
+parallel --timeout 2.5 --joblog l 'echo before; sleep' ::: 30; code=$?; cut -f7,8 l; rm l; exit $code
 parallel -j1 --retries 3 'echo out; echo {} >>tries; exit' ::: 2 0
 parallel --retries 2 'test -e once || { touch once; exit 1; }; echo' ::: ok
 parallel -j1 --halt now,fail=1 'echo {}; exit {}' ::: 0 3 4
@@ -90,7 +90,7 @@ parallel -j1 --halt-on-error 2 'echo {}; exit {}' ::: 0 7 0
 parallel -j1 --halt soon,fail=9 'exit {}' ::: 3 0 4
 parallel -j2 --halt now,fail=1 ::: 'sleep 30; touch late' 'kill -9 $$'
 parallel --halt sometimes echo ::: a
-parallel -j2 ::: 'until test -e first; do sleep 0.01; done; sleep 0.3; echo 1' 'echo 2; touch first'
+parallel -j2 ::: 'until test -s out; do sleep 0.01; done; echo 1' 'echo 2' >out
 parallel -kj2 ::: 'until test -e first; do sleep 0.01; done; echo 1' 'echo 2; touch first'
 parallel -k 'echo out {}; echo err {} >&2; exit {}' ::: 0 1 2 2>&1
 parallel -k --tag 'printf "1\n2"; :' ::: 'a b' ::: c d
@@ -134,7 +134,7 @@ parallel -j1 --process-slot-var GPU 'echo $GPU; :' ::: a
 seq 105 | parallel -j8 false
 parallel -k 'parallel -k -I @ echo {} @ :::: f' ::: x y
 parallel --will-cite --no-notice --gnu --KEEP --dry -- echo ::: a
-parallel '(sleep 0.3; echo late; touch alive) & echo' ::: a; until test -e alive; do sleep 0.05; done
+parallel '(until test -e go; do sleep 0.05; done; echo late; touch alive) & echo' ::: a; touch go; until test -e alive; do sleep 0.05; done
 parallel --no-such-option echo ::: a >/dev/null
 parallel -a missing echo
 seq 5 | parallel -k --pipe -L2 wc -l
