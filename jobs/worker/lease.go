@@ -18,8 +18,8 @@ const maxEmptyCalls = 10
 func (w *worker) leaseLoop(ctx context.Context) error {
 	retry := backoff{rand: w.leaseRand}
 	hasty := 0 // calls in a row that returned nothing and did not wait
-	for ctx.Err() == nil {
-		capacity, room, idle := w.capacity(w.cfg.Now())
+	for isFirst := true; ctx.Err() == nil; isFirst = false {
+		capacity, room, idle := w.capacity(w.cfg.Now(), isFirst)
 		if idle {
 			w.log.Info("idle for too long")
 			return nil
@@ -75,12 +75,12 @@ func (w *worker) pause(ctx context.Context, d time.Duration) {
 }
 
 // capacity returns how much to request from the Source, whether to request at
-// all, and whether the worker has been idle for too long.
+// all, and whether the worker has been idle for too long, which it never is before its first request.
 //
 // A lane counts if free now or within the lease-ahead time. The waiting leases should amount to the
 // work that these lanes can compute in that time. A lane with a long chain does not count, so a worker
 // full of long chains takes no leases that other workers could have.
-func (w *worker) capacity(now time.Time) (c jobs.Capacity, room, idle bool) {
+func (w *worker) capacity(now time.Time, isFirst bool) (c jobs.Capacity, room, idle bool) {
 	var lanes, chains int
 	var soon, have float64
 	for _, core := range w.cores {
@@ -102,10 +102,10 @@ func (w *worker) capacity(now time.Time) (c jobs.Capacity, room, idle bool) {
 	have += w.work.Float()
 	wait := leaseWait
 	if left, ends := w.idleLeft(now.Sub(w.idleFrom)); ends && len(w.all) == 0 {
-		if left <= 0 {
+		if left <= 0 && !isFirst {
 			return jobs.Capacity{}, false, true
 		}
-		wait = min(wait, left)
+		wait = min(wait, max(left, 0))
 	}
 	free := lanes - chains - len(w.ready)
 	c = jobs.Capacity{

@@ -491,6 +491,18 @@ func TestRun_tiny_jobs_pass_long_ones(t *testing.T) {
 	})
 }
 
+func TestRun_asksForWorkEvenIfStartOutlastsIdleTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t)
+		m.enqueue(10)
+		var reads atomic.Int64
+		now := func() time.Time { return time.Now().Add(time.Duration(reads.Add(1))) } // no two readings are equal
+		if err := Run(t.Context(), Config{Cores: 1, Lanes: 1, IdleTimeout: time.Nanosecond, Now: now}, m); err != nil || m.job(0).values != 1 {
+			t.Errorf("Run = %v with %v, want the job's value", err, m.job(0))
+		}
+	})
+}
+
 func TestRun_ends_when_idle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)

@@ -67,7 +67,7 @@ func TestPrivateNode_worksInEveryCommand(t *testing.T) {
 		}
 	})
 	t.Setenv("WORKMANAGER_NODE", "@own")
-	check("worker", outcomes["worker"]) // computes the job of enqueue
+	check("worker --cores 1 --idle-timeout 1s", outcome{}) // computes the job of enqueue
 	check("status --check", outcome{"", 0, "node own"})
 	check("worker --programs", outcome{"", exitUsage, "the private node has none"})
 	check("status --node @mine", outcome{"", exitUsage, "@own alone"})
