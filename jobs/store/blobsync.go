@@ -39,6 +39,22 @@ func (s *Replica) ParkedVersion(ctx context.Context, id jobs.ID) (*jobs.Row, job
 	return &r, jobs.Content{Sum: l.Sum, Size: l.Size}, s.readError("read a job", err)
 }
 
+// RowOrParked returns a job's row, or else its parked version, or nil. A concurrent commit may move the job
+// in either direction: a row is parked when the disk loses one of its blobs.
+func (s *Replica) RowOrParked(ctx context.Context, id jobs.ID) (_ *jobs.Row, isParked bool, _ error) {
+	if r, found, err := s.Row(ctx, id); found || err != nil {
+		return &r, false, err
+	}
+	// The index of parked versions is updated only after the commit.
+	if r, _, err := scanParked(s.lookup(ctx, parkedSQL, id[:])); !errors.Is(err, sql.ErrNoRows) {
+		return &r, true, s.readError("read a job", err)
+	}
+	if r, found, err := s.Row(ctx, id); found || err != nil {
+		return &r, false, err
+	}
+	return nil, false, nil
+}
+
 // Parking summarizes the parked versions.
 func (s *core) Parking() jobs.Parking { return s.parked.summary() }
 

@@ -11,18 +11,15 @@ import (
 // as missing. The view of a hash job lacks the lease, which only node/queue knows. A parked version is a
 // job's state received from the peer and not applied yet, because a blob (input or output) is missing.
 func (c *Committer) Job(ctx context.Context, id jobs.ID) (jobs.View, error) {
-	parked, _, err := c.Store.ParkedVersion(ctx, id) // read first: a parked version may be applied meanwhile
-	if err != nil {
-		return jobs.View{}, err
-	}
-	row, found, err := c.Store.Row(ctx, id)
+	row, isParked, err := c.Store.RowOrParked(ctx, id)
 	switch {
 	case err != nil:
 		return jobs.View{}, err
-	case found && jobs.Sees(ctx, row.Job):
-		return c.localView(ctx, &row)
-	case parked != nil && jobs.Sees(ctx, parked.Job):
-		return c.arrivingView(parked.View(c.Now())), nil
+	case row == nil || !jobs.Sees(ctx, row.Job):
+	case isParked:
+		return c.arrivingView(row.View(c.Now())), nil
+	default:
+		return c.localView(ctx, row)
 	}
 	v, err := (&peerLookup{pair: c.Pair}).find(ctx, id)
 	if err == nil && needsBlobs(&v.Job) {

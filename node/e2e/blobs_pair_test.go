@@ -2,11 +2,13 @@ package e2e
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
@@ -237,6 +239,47 @@ func TestBlobs_damagedFileIsNeverServed(t *testing.T) {
 	p.b.awaitReplicated(p.b.submit("x", fileSized("alone"), api.HeaderIdempotencyKey, "k"))
 	if _, r := p.a.take("x", ""); string(r.body) != fileSized("alone") {
 		t.Errorf("the input: %v", r)
+	}
+}
+
+// A node sets a job aside when it finds the job's input damaged. No reader may miss the job meanwhile.
+func TestBlobs_jobIsVisibleWhileItsDamageIsRecorded(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, "--workers", "0")
+	p.inStep()
+	p.b.stop() // otherwise the peer would answer
+	status := func(path string) int {
+		resp, err := http.Get(p.a.url(path))
+		if err != nil {
+			t.Error(err)
+			return 0
+		}
+		defer resp.Body.Close()
+		_, _ = io.Copy(io.Discard, resp.Body) // only the status matters
+		return resp.StatusCode
+	}
+	for i := range 40 {
+		input := fileSized(fmt.Sprint("in", i))
+		id, sum := p.a.submit("x", input), chain(input, 1)
+		if err := os.WriteFile(filepath.Join(p.a.dir, "content", sum[:2], sum), []byte("?"+input[1:]), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var isRecorded atomic.Bool
+		var readers sync.WaitGroup
+		for range 4 {
+			readers.Go(func() {
+				for !isRecorded.Load() && !t.Failed() {
+					if code := status("/v1/jobs/" + id); code != http.StatusOK {
+						t.Errorf("job %d: got status %d", i, code)
+					}
+				}
+			})
+		}
+		if code := status("/v1/jobs/" + id + "/input"); code == http.StatusOK {
+			t.Errorf("the damaged input of job %d was served", i)
+		}
+		isRecorded.Store(true)
+		readers.Wait()
 	}
 }
 
