@@ -233,6 +233,15 @@ type Results struct {
 	Restarted bool
 }
 
+// EndedPage is a page of the program jobs that have completed, failed or been cancelled. The other
+// fields are as in Results.
+type EndedPage struct {
+	Jobs      []View
+	Cursor    string
+	More      bool
+	Restarted bool
+}
+
 // Counts is the number of jobs, updated in the transactions that change them.
 type Counts struct {
 	Open, Failed, Cancelled, Completed int64

@@ -1,14 +1,18 @@
 package jobs
 
-import "context"
+import (
+	"context"
+	"slices"
+)
 
 // A request's context carries the owner of new jobs and the owner whose jobs the caller may see. Both
 // are set on authentication. A context without owners belongs to an operator, or to a node without
 // authentication: such a caller owns nothing and sees everything.
 
 type (
-	ownerKey struct{}
-	viewKey  struct{}
+	ownerKey  struct{}
+	viewKey   struct{}
+	servedKey struct{}
 )
 
 // WithOwner returns a context whose jobs belong to owner.
@@ -37,4 +41,15 @@ func ViewOf(ctx context.Context) string {
 func Sees(ctx context.Context, j Job) bool {
 	v := ViewOf(ctx)
 	return (v == "" || v == j.Owner) && !Reserved(j.Kind)
+}
+
+// WithServedKinds returns a context whose caller may lease the jobs of these kinds, whoever owns them.
+func WithServedKinds(ctx context.Context, kinds []string) context.Context {
+	return context.WithValue(ctx, servedKey{}, kinds)
+}
+
+// Serves reports whether the caller may lease every owner's jobs of a kind.
+func Serves(ctx context.Context, kind string) bool {
+	kinds, _ := ctx.Value(servedKey{}).([]string)
+	return slices.Contains(kinds, kind)
 }

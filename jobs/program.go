@@ -189,6 +189,7 @@ type ProgramBacklog struct {
 	Ended    int64 // ended jobs that are still stored
 	Queued   []QueuedJobs
 	Running  []RunningJob
+	Limit    *KindLimit // nil means none
 }
 
 // QueuedJobs counts queued jobs with similar needs.

@@ -174,6 +174,9 @@ type Order struct {
 	Input    Upload      // nil means empty
 	Files    []OrderFile // attached files
 
+	RunAt      time.Time     // the earliest start; zero or a past time means now
+	MaxBackoff time.Duration // the longest delay before a retry; 0 means DefaultMaxBackoff
+
 	// If TTL is not 0, the job is leased on submission to Worker, the submitter. An existing job is
 	// leased too, unless ended or leased to another worker.
 	Worker string
@@ -229,13 +232,19 @@ type Task struct {
 	Needs      Needs   `json:"needs,omitzero"`
 	Tries      []Try   `json:"tries,omitempty"` // the latest finished attempts, oldest first
 
+	RunAt      time.Time     `json:"run_at,omitzero"`       // see Order.RunAt
+	MaxBackoff time.Duration `json:"max_backoff,omitempty"` // see Order.MaxBackoff
+	Snoozed    bool          `json:"snoozed,omitempty"`     // the phase Paused is a snooze, not a retry delay
+	ReadyAt    time.Time     `json:"ready_at,omitzero"`     // when the latest delay ended at this node
+	TimeoutAt  time.Time     `json:"timeout_at,omitzero"`   // when the node fails the current attempt; zero means never
+
 	Revision int    `json:"revision,omitempty"` // counts changes of the RunState
 	By       string `json:"by,omitempty"`       // the node that made the last change
 
 	Action []byte `json:"-"` // canonical JSON
 
 	Phase   Phase     `json:"-"`
-	Due     time.Time `json:"-"` // end of the lease or retry delay; for an ended job, when its blobs expire
+	Due     time.Time `json:"-"` // end of the lease or delay; for an ended job, when its blobs expire
 	Attempt int       `json:"-"` // number of leases so far
 	Worker  string    `json:"worker,omitempty"`
 	Since   time.Time `json:"since,omitzero"` // start of the lease
@@ -257,10 +266,11 @@ type Phase uint8
 
 // The phases.
 const (
-	Ready  Phase = iota // can be leased
-	Leased              // held by a worker
-	Paused              // failed, and waiting for the retry delay
-	Over                // ended
+	Ready     Phase = iota // can be leased
+	Leased                 // held by a worker
+	Paused                 // waiting for the end of a retry delay or a snooze
+	Over                   // ended
+	Scheduled              // waiting for Task.RunAt; each node derives this phase, so it is never replicated
 )
 
 // Try is a finished attempt of a job.
@@ -397,6 +407,9 @@ type LeaseQuery struct {
 	Wait   time.Duration
 	// Max is the number of jobs wanted; 0 means 1. Each job fits Has on its own.
 	Max int
+	// EnforceTimeout makes the node fail an attempt that exceeds the job's timeout. It is for workers
+	// that may not stop the job themselves.
+	EnforceTimeout bool
 	// Unconfined is why the worker runs registered programs without a sandbox, or "".
 	Unconfined string
 }
@@ -420,6 +433,9 @@ type TaskReport struct {
 	Stderr []byte  // the end of stderr; nil keeps the stored value
 	Timing *Timing // nil if unknown
 	Usage  Usage
+
+	// RetryAfter, if positive, is the delay before the next attempt. With Back it snoozes the job.
+	RetryAfter time.Duration
 }
 
 // File is an open blob. The caller must close Body.
@@ -438,4 +454,10 @@ type KindCount struct {
 	Workers                                      int     // workers that recently asked for the kind
 	Program                                      string  // the registered NAME@VERSION, or ""
 	Growing                                      bool    // a live run is still reading its inputs
+
+	Delayed     int64      // those of Queued that wait for a time; see Task.IsDelayed
+	Scheduled   int64      // those of Delayed that wait for their first attempt
+	Unserved    int64      // those of Queued that are due, and that no present worker may lease
+	WorkerNames []string   // sorted; may omit some of Workers
+	Limit       *KindLimit // nil means none
 }

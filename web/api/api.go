@@ -23,6 +23,8 @@ const (
 	HeaderLeaseSeconds = "Workmanager-Lease-Seconds" // lease duration
 	HeaderName         = "Workmanager-Name"          // the job's name, percent-encoded
 	HeaderAttempt      = "Workmanager-Attempt"       // attempt number, starting at 1
+	HeaderTimeout      = "Workmanager-Timeout"       // the seconds that the attempt may take; absent without a limit
+	HeaderArgs         = "Workmanager-Args"          // the job's arguments as a query string: arg=a&arg=b
 
 	// HeaderTiming, in a report, is when the program started and how long it ran.
 	HeaderTiming = "Workmanager-Timing"
@@ -79,6 +81,11 @@ type SubmitJob struct {
 	Memory  *int64            `json:"memory,omitempty"`  // bytes
 	Timeout *float64          `json:"timeout,omitempty"` // seconds per attempt
 	Arch    string            `json:"arch,omitempty"`    // a GOARCH; "" for any
+
+	// Delay, a duration such as "10m", or RunAt is the earliest start.
+	Delay      string     `json:"delay,omitempty"`
+	RunAt      *time.Time `json:"run_at,omitempty"`
+	MaxBackoff string     `json:"max_backoff,omitempty"` // the longest delay before a retry, such as "1h"
 
 	// For lists and downloads; see jobs.Tags.
 	Run        string `json:"run,omitempty"`
@@ -149,6 +156,11 @@ type Job struct {
 	Lost         bool   `json:"lost,omitempty"`          // failed because no copy of the input or output is left
 	Tries        []Try  `json:"tries,omitempty"`         // the latest finished attempts, oldest first
 
+	// RunAt is when a delayed job becomes due: its scheduled start, its retry or the end of its snooze.
+	// Afterwards it is the start that the job was submitted with, if any.
+	RunAt   *time.Time `json:"run_at,omitempty"`
+	Delayed string     `json:"delayed,omitempty"` // why a queued job is not due: scheduled, retry or snoozed
+
 	// These repeat the last of Tries.
 	Seconds     float64 `json:"seconds,omitempty"`
 	CPUSeconds  float64 `json:"cpu_seconds,omitempty"`
@@ -187,6 +199,9 @@ type WorkReport struct {
 	Final  bool    `json:"final,omitempty"`  // fail without retrying
 	Back   bool    `json:"back,omitempty"`   // release the lease without counting a failure
 	Stderr []byte  `json:"stderr,omitempty"` // the end of stderr, in base64
+
+	// RetryAfter is the delay before the next attempt, such as "60s". With Back it snoozes the job.
+	RetryAfter string `json:"retry_after,omitempty"`
 
 	// Delivered describes an output that the worker has already written to its destination.
 	Delivered *DeliveredOutput `json:"delivered,omitempty"`

@@ -15,6 +15,11 @@ type KindStatus struct {
 	RunSeconds float64 `json:"run_seconds,omitempty"`  // mean duration of the latest attempts; 0 if unknown
 	LeftSecs   float64 `json:"left_seconds,omitempty"` // estimated time until all jobs finish; 0 if unknown
 	Growing    bool    `json:"growing,omitempty"`      // an active run is still reading its inputs
+
+	Delayed     int64      `json:"delayed,omitempty"`      // those of Queued that wait for their start, a retry or the end of a snooze
+	Unserved    int64      `json:"unserved,omitempty"`     // those of Queued that are due, and that no present worker may lease
+	WorkerNames []string   `json:"worker_names,omitempty"` // may omit some of Workers
+	Limit       *KindLimit `json:"limit,omitempty"`
 }
 
 // KindTotals counts all program jobs.

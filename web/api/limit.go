@@ -1,0 +1,8 @@
+package api
+
+// KindLimit limits the jobs of a kind, over all workers and both nodes. It is the body and the
+// response of PUT /v1/kinds/{kind}/limit. A zero field means no limit.
+type KindLimit struct {
+	Concurrency int    `json:"concurrency,omitempty"` // the maximum number of running jobs
+	Rate        string `json:"rate,omitempty"`        // attempts started per period, such as "100/1m"
+}
