@@ -111,14 +111,6 @@ func (r *Row) View(now time.Time) View {
 	return v
 }
 
-// Claim requests the right to grant a lease of a job, so that the two nodes do not both grant the
-// lease.
-type Claim struct {
-	ID      ID     `json:"id"`
-	Attempt int    `json:"attempt"`
-	Holder  string `json:"holder,omitempty"` // the claimant that may repeat this claim; "" for none
-}
-
 // WorkerOffer describes a worker that asks for jobs of Kind or, if Kind is "", for any job of Owner.
 type WorkerOffer struct {
 	Kind       string `json:"kind,omitempty"`

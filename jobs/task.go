@@ -78,6 +78,14 @@ func CheckKind(where, kind string) error {
 	return nil
 }
 
+// CheckStoredKind is like CheckKind, but also accepts the kinds of hidden rows.
+func CheckStoredKind(where, kind string) error {
+	if Reserved(kind) {
+		return nil
+	}
+	return CheckKind(where, kind)
+}
+
 // CheckName returns an *Error if a job's name is too long.
 func CheckName(where, name string) error {
 	if len(name) > MaxNameBytes {
@@ -195,7 +203,7 @@ func (o *Order) Job() (Job, []byte, error) {
 		a.Files = append(a.Files, ActionFile{Path: f.Path, Sum: c.Sum.String(), Size: c.Size, Executable: f.Executable})
 	}
 	slices.SortFunc(a.Files, func(a, b ActionFile) int { return strings.Compare(a.Path, b.Path) })
-	for _, err := range []error{CheckKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), a.checkFiles()} {
+	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), a.checkFiles()} {
 		if err != nil {
 			return Job{}, nil, err
 		}

@@ -234,6 +234,8 @@ type Grant struct {
 	Job    *ReadyJob
 	Worker string
 	TTL    time.Duration
+
+	EnforceTimeout bool // see jobs.LeaseQuery
 }
 
 // LeaseReady commits the grants together, and returns a lease for each: nil if the job has changed since
@@ -277,7 +279,7 @@ func (s *Leases) LeaseTask(ctx context.Context, q jobs.LeaseQuery, skip func(job
 		if j == nil {
 			return nil, err
 		}
-		leases, err := s.LeaseReady(ctx, []Grant{{j, q.Worker, q.TTL}})
+		leases, err := s.LeaseReady(ctx, []Grant{{j, q.Worker, q.TTL, q.EnforceTimeout}})
 		if err != nil {
 			return nil, err
 		}

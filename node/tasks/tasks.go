@@ -133,7 +133,7 @@ func (t *Tasks) Stop() { t.stopOnce.Do(func() { close(t.stopping) }) }
 
 // Submit makes the jobs durable. See web.Tasks.
 func (t *Tasks) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
-	if err := t.checkPeerRelease(); err != nil {
+	if err := t.checkPeerRelease(batch); err != nil {
 		return nil, err
 	}
 	if err := t.checkPeerSpace(ctx, batch); err != nil {

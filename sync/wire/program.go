@@ -166,7 +166,7 @@ func checkProgramFields(r *jobs.Row) error {
 		return errors.New("row: action: program fields are not allowed in a hash job")
 	case j.Kind == "":
 		return nil
-	case jobs.CheckKind("row", j.Kind) != nil:
+	case jobs.CheckStoredKind("row", j.Kind) != nil:
 		return fmt.Errorf("row: kind: invalid name %.40q", j.Kind)
 	case j.Iterations != 1:
 		return fmt.Errorf("row: iterations: %d, but a program job has 1", j.Iterations)

@@ -1,0 +1,9 @@
+package jobs
+
+// Claim requests the right to grant a lease of a job, so that the two nodes do not both grant the
+// lease.
+type Claim struct {
+	ID      ID     `json:"id"`
+	Attempt int    `json:"attempt"`
+	Holder  string `json:"holder,omitempty"` // the claimant that may repeat this claim; "" for none
+}
