@@ -48,7 +48,7 @@ func (t *Tasks) Adopt(ctx context.Context, names []string) ([]jobs.Upload, []err
 
 // Keep retains an upload for the sender's later jobs. See web.Tasks.
 func (t *Tasks) Keep(ctx context.Context, u jobs.Upload) error {
-	if err := t.checkPeerRelease(); err != nil {
+	if err := t.checkPeerRelease(nil); err != nil {
 		return err
 	}
 	return t.cfg.Store.KeepUpload(ctx, jobs.OwnerOf(ctx), u.(*store.Upload))
