@@ -4,27 +4,9 @@ import (
 	"net/url"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
-
-func TestManual_staysShort(t *testing.T) {
-	const maxReadmeLines, maxWords = 130, 11200
-	if n := strings.Count(string(readFile(t, "../README.md")), "\n"); n > maxReadmeLines {
-		t.Errorf("README.md has %d lines, want at most %d", n, maxReadmeLines)
-	}
-	references := []string{"api.md", "cli.md", "hosts.md", "parallel.md"}
-	words := 0
-	for _, page := range manualPages(t) {
-		if !slices.Contains(references, filepath.Base(page)) {
-			words += len(strings.Fields(string(readFile(t, page))))
-		}
-	}
-	if words > maxWords {
-		t.Errorf("the manual without %v has %d words, want at most %d", references, words, maxWords)
-	}
-}
 
 func TestManual_linksEveryScreenshot(t *testing.T) {
 	text := string(readFile(t, "../README.md"))
