@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"strings"
+	"time"
 )
 
 // Brief is the part of a program job that is replicated with the Job in a Row: the action (command and
@@ -17,6 +18,9 @@ type Brief struct {
 	Action  []byte // canonical JSON, whose SHA-512 is Job.V1
 	Input   int64  // bytes
 
+	RunAt      time.Time // see Order
+	MaxBackoff time.Duration
+
 	Output     int64 // bytes, of a completed job
 	OutputType string
 
@@ -27,7 +31,7 @@ type Brief struct {
 }
 
 func NewBrief(o *Order, action []byte) *Brief {
-	b := &Brief{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Action: action}
+	b := &Brief{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Action: action, RunAt: o.StartAfter(time.Time{}), MaxBackoff: o.MaxBackoff}
 	if o.Input != nil {
 		b.Input = o.Input.Content().Size
 	}
@@ -182,7 +186,8 @@ func cmpBriefs(a, b *Brief) int {
 	}
 	return cmp.Or(run, strings.Compare(a.Name, b.Name), cmp.Compare(a.Retries, b.Retries), cmp.Compare(a.Needs.Cores, b.Needs.Cores),
 		cmp.Compare(a.Needs.Memory, b.Needs.Memory), cmp.Compare(a.Needs.Timeout, b.Needs.Timeout), strings.Compare(a.Needs.Arch, b.Needs.Arch), cmp.Compare(a.Input, b.Input),
-		strings.Compare(a.Tags.Run, b.Tags.Run), strings.Compare(a.Tags.Label, b.Tags.Label), strings.Compare(a.Tags.Output, b.Tags.Output))
+		strings.Compare(a.Tags.Run, b.Tags.Run), strings.Compare(a.Tags.Label, b.Tags.Label), strings.Compare(a.Tags.Output, b.Tags.Output),
+		-a.RunAt.Compare(b.RunAt), cmp.Compare(a.MaxBackoff, b.MaxBackoff))
 }
 
 // equal reports whether two briefs are equal. Either may be nil.

@@ -7,8 +7,8 @@ import (
 )
 
 // LSeq is a row's sequence number on one node: every commit that changes the row
-// assigns the next. RSeq is a result's sequence number on one node, assigned once,
-// when the row first becomes completed there. Both begin at 1 and never repeat.
+// assigns the next. RSeq is a result's sequence number on one node, assigned when the
+// row becomes completed there, or when a program job ends in any way. Both begin at 1 and never repeat.
 type (
 	LSeq int64
 	RSeq int64

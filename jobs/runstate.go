@@ -22,6 +22,10 @@ type RunState struct {
 	Done     float64       `json:"done,omitempty"` // progress of the attempt, 0 to 1
 	Failures int           `json:"failures,omitempty"`
 	Tries    []Try         `json:"tries,omitempty"`
+
+	// An earlier release ignores these fields, and does not send them back.
+	Snoozed  bool          `json:"snoozed,omitempty"`
+	TimeLeft time.Duration `json:"time_left,omitempty"` // until an enforced timeout; 0 if there is none
 }
 
 // peerGrace extends a replicated lease by the time that a renewal needs to replicate.
@@ -31,6 +35,9 @@ const peerGrace = time.Second
 func (r *RunState) Check() error {
 	if r.Phase > Over || min(r.Attempt, r.Revision, r.Failures) < 0 || r.Left < 0 || r.Left > MaxTaskLease || len(r.Tries) > MaxTries {
 		return fmt.Errorf("invalid job state: phase %d, %v left, attempt %d, %d recorded attempts", r.Phase, r.Left, r.Attempt, len(r.Tries))
+	}
+	if r.TimeLeft < 0 || r.TimeLeft > MaxTimeout {
+		return fmt.Errorf("invalid job state: %v until the timeout", r.TimeLeft)
 	}
 	return nil
 }
@@ -47,8 +54,15 @@ func (r *RunState) IsZero() bool { return r.compare(&RunState{}) == 0 }
 func (t *Task) runState(now time.Time) RunState {
 	r := RunState{Attempt: t.Attempt, Returned: t.Returned, Revision: t.Revision, By: t.By,
 		Phase: t.Phase, Worker: t.Worker, Since: t.Since, Done: t.Done, Failures: t.Failures, Tries: t.Tries}
-	if t.Phase == Leased || t.Phase == Paused {
+	switch t.Phase {
+	case Leased, Paused:
 		r.Left = min(max(t.Due.Sub(now), 0), MaxTaskLease)
+		r.Snoozed = t.Snoozed
+	case Scheduled:
+		r.Phase = Ready
+	}
+	if !t.TimeoutAt.IsZero() {
+		r.TimeLeft = min(max(t.TimeoutAt.Sub(now), time.Nanosecond), MaxTimeout)
 	}
 	return r
 }
@@ -56,13 +70,14 @@ func (t *Task) runState(now time.Time) RunState {
 // Brief returns the replicated part of a Task, a program job's local state. t.Action must be set.
 func (t *Task) Brief(now time.Time) *Brief {
 	return &Brief{Name: t.Name, Tags: t.Tags, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Input: t.Input.Size,
-		Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
+		RunAt: t.RunAt, MaxBackoff: t.MaxBackoff, Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
 }
 
 // Follow returns the task updated from a row that was received from the peer or merged.
 func (t Task) Follow(row *Row, now time.Time) Task {
 	b, j := row.Brief, &row.Job
 	t.Name, t.Tags, t.Retries, t.Needs, t.Action, t.Expired = b.Name, b.Tags, b.Retries, b.Needs, b.Action, j.Expired
+	t.RunAt, t.MaxBackoff = b.RunAt, b.MaxBackoff
 	t.Input, t.Output, t.OutputType = EmptyContent, EmptyContent, b.OutputType
 	if b.Input > 0 && len(b.inputs) > 0 {
 		t.Input = b.inputs[0]
@@ -78,6 +93,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		if t.Attempt != r.Attempt || t.Phase != r.Phase {
 			t.Period = 0
 		}
+		t.Snoozed, t.TimeoutAt = r.Snoozed, t.followTimeout(r, now)
 		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
 		t.Phase, t.Worker, t.Since, t.Done, t.Failures, t.Tries = r.Phase, r.Worker, r.Since, r.Done, r.Failures, r.Tries
 		switch r.Phase {
@@ -98,7 +114,21 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	case t.Phase == Over: // the job was retried
 		t.Phase, t.Due, t.Failures = Ready, time.Time{}, 0
 	}
-	return t
+	return t.Schedule(now).limitLease()
+}
+
+// followTimeout returns TimeoutAt for the replicated state r. A timeout that is known for the attempt
+// stays: replication delays would add up, and a peer of an earlier release sends none.
+func (t Task) followTimeout(r *RunState, now time.Time) time.Time {
+	switch {
+	case r.Returned:
+		return time.Time{}
+	case r.Attempt == t.Attempt && !t.TimeoutAt.IsZero():
+		return t.TimeoutAt
+	case r.TimeLeft > 0:
+		return now.Add(r.TimeLeft)
+	}
+	return time.Time{}
 }
 
 // View returns the job's view as derived from the row alone.

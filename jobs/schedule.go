@@ -1,6 +1,10 @@
 package jobs
 
 import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
 	"time"
 )
 
@@ -19,3 +23,121 @@ const (
 // IsDelayed reports whether the job is waiting for a time: its scheduled start, a retry or the end of
 // a snooze.
 func (t Task) IsDelayed() bool { return t.Phase == Scheduled || t.Phase == Paused }
+
+// NeedsSchedules reports whether a job needs a release with delayed jobs, backoffs and limits at both
+// nodes. An earlier release would ignore them.
+func NeedsSchedules(kind string, runAt time.Time, maxBackoff time.Duration) bool {
+	return kind == LimitKind || !runAt.IsZero() || maxBackoff != 0
+}
+
+// StartAfter returns the job's scheduled start as stored, or the zero time unless it is after now.
+func (o *Order) StartAfter(now time.Time) time.Time {
+	at := o.RunAt.Truncate(time.Microsecond).UTC()
+	if !at.After(now) {
+		return time.Time{}
+	}
+	return at
+}
+
+// Schedule sets the phase of an open job that was never leased: Scheduled before RunAt, and then Ready.
+func (t Task) Schedule(now time.Time) Task {
+	switch {
+	case t.Attempt > 0 || t.Phase == Over:
+	case t.RunAt.After(now):
+		t.Phase, t.Due = Scheduled, t.RunAt
+	case t.Phase == Scheduled:
+		t = t.EndDelay()
+	}
+	return t
+}
+
+// EndDelay makes a delayed job ready.
+func (t Task) EndDelay() Task {
+	t.ReadyAt = t.Due
+	t.Phase, t.Due, t.Snoozed = Ready, time.Time{}, false
+	return t
+}
+
+// pause makes the job wait for d.
+func (t Task) pause(now time.Time, d time.Duration) Task {
+	t.Phase, t.Due, t.Period = Paused, now.Add(d), d
+	return t
+}
+
+// backoff returns the delay before the next retry: 1 s, and four times as long after each failure.
+func (t Task) backoff() time.Duration {
+	const maxShift = 18 // exceeds MaxRetryDelay
+	return min(time.Second<<min(2*(t.Failures-1), maxShift), cmp.Or(t.MaxBackoff, DefaultMaxBackoff))
+}
+
+// withJitter shortens the retry delay of a job with MaxBackoff by up to a quarter, so that jobs which
+// failed together are not retried together.
+func (t Task) withJitter(id ID) Task {
+	if t.Phase != Paused || t.MaxBackoff == 0 {
+		return t
+	}
+	sum := sha256.Sum256(binary.AppendUvarint(id[:], uint64(t.Attempt)))
+	jitter := time.Duration(binary.BigEndian.Uint64(sum[:]) % uint64(t.Period/4+1))
+	t.Due, t.Period = t.Due.Add(-jitter), t.Period-jitter
+	return t
+}
+
+// EndAttempt applies a report that releases, snoozes or fails the current attempt of job id.
+func (t Task) EndAttempt(id ID, r *TaskReport, now time.Time) Task {
+	delay := min(r.RetryAfter, MaxRetryDelay)
+	reason := r.Error
+	switch {
+	case r.Back && delay <= 0:
+		return t.HandBack()
+	case r.Back && t.Attempt < MaxSnoozes:
+		t = t.HandBack().pause(now, delay)
+		t.Snoozed = true
+		return t
+	case r.Back:
+		reason = fmt.Sprintf("snoozed after %d attempts, which is the limit", MaxSnoozes)
+	}
+	t, end := t.Revive().Timed(r.Timing, now)
+	t = t.Fail(end, reason, r.Final).WithUsage(r.Usage)
+	if t.Phase == Paused && delay > 0 {
+		return t.pause(now, delay)
+	}
+	return t.withJitter(id)
+}
+
+// timeoutGrace is how long a lease outlasts the job's timeout, so that a worker which stops the job
+// itself can still report the job's stderr.
+const timeoutGrace = 2 * time.Second
+
+// EnforceTimeout makes the lease that has just begun end with the job's timeout, if there is one.
+func (t Task) EnforceTimeout() Task {
+	if t.Needs.Timeout > 0 {
+		t.TimeoutAt = t.Since.Add(t.Needs.Timeout)
+	}
+	return t.limitLease()
+}
+
+// limitLease keeps the lease from outlasting an enforced timeout.
+func (t Task) limitLease() Task {
+	if t.Phase == Leased && !t.TimeoutAt.IsZero() {
+		t.Due = earlier(t.Due, t.TimeoutAt.Add(timeoutGrace))
+	}
+	return t
+}
+
+// IsTimedOut reports whether the current attempt has reached an enforced timeout at the given time.
+func (t Task) IsTimedOut(at time.Time) bool { return !t.TimeoutAt.IsZero() && !at.Before(t.TimeoutAt) }
+
+// TimeOut fails the current attempt of job id for exceeding its timeout.
+func (t Task) TimeOut(id ID, now time.Time) Task {
+	return t.EndAttempt(id, &TaskReport{Error: fmt.Sprintf("timed out after %v", t.Needs.Timeout)}, now)
+}
+
+// Renew extends the lease to ttl from now. An expired lease is revived.
+func (t Task) Renew(now time.Time, ttl time.Duration) Task {
+	t = t.Revive()
+	t.Phase, t.Due, t.Period = Leased, now.Add(ttl), ttl
+	if t.Since.IsZero() {
+		t.Since = now
+	}
+	return t.limitLease()
+}

@@ -214,6 +214,9 @@ func (o *Order) Job() (Job, []byte, error) {
 	if o.Retries < 0 || o.Retries > MaxRetries {
 		return Job{}, nil, Invalid("body", "retries", "value_error.number", "%d is not from 0 to %d", o.Retries, MaxRetries)
 	}
+	if o.MaxBackoff < 0 || o.MaxBackoff > MaxRetryDelay {
+		return Job{}, nil, Invalid("body", "max_backoff", "value_error.duration", "%v is not from 0 to %v", o.MaxBackoff, MaxRetryDelay)
+	}
 	text, err := a.Encode()
 	if err != nil {
 		return Job{}, nil, err
@@ -296,6 +299,7 @@ func (t Task) Lease(worker string, now time.Time, ttl time.Duration) Task {
 	t.Phase, t.Worker, t.Since, t.Due, t.Done = Leased, worker, now, now.Add(ttl), 0
 	t.Attempt++
 	t.Returned, t.Period = false, ttl
+	t.Snoozed, t.TimeoutAt = false, time.Time{}
 	return t
 }
 
@@ -313,7 +317,8 @@ func (t Task) Resume(now time.Time, extend bool) Task {
 	if full := now.Add(period); extend && t.Phase == Leased || t.Due.After(full) {
 		t.Due = full
 	}
-	return t
+	t.TimeoutAt = earlier(t.TimeoutAt, now.Add(t.Needs.Timeout))
+	return t.limitLease()
 }
 
 // Holder returns the worker of the latest lease while the lease can be renewed, even after expiry. The
@@ -373,28 +378,27 @@ func (t Task) Complete(now time.Time, out Content, mediaType string) Task {
 // CompleteLate records the output of an attempt whose lease had already ended.
 func (t Task) CompleteLate(out Content, mediaType string) Task {
 	t.Phase, t.Returned, t.Output, t.OutputType = Over, true, out, clip(mediaType, MaxNameBytes)
+	t.TimeoutAt = time.Time{}
 	return t
 }
 
-// Fail records that the current attempt failed. The job is retried after 1, 4 and 16 s, and
-// then every minute. If the retries are used up or final is set, the phase becomes Over.
+// Fail records that the current attempt failed. The job is retried after 1, 4, 16 s and so on, up to
+// MaxBackoff. If the retries are used up or final is set, the phase becomes Over.
 func (t Task) Fail(now time.Time, why string, final bool) Task {
 	t = t.end(now, why, false)
-	t.Returned = true
+	t.Returned, t.TimeoutAt = true, time.Time{}
 	t.Failures++
 	if final || t.Failures > t.Retries {
 		t.Phase = Over
 		return t
 	}
-	t.Period = min(time.Second<<min(2*(t.Failures-1), 6), time.Minute)
-	t.Phase, t.Due = Paused, now.Add(t.Period)
-	return t
+	return t.pause(now, t.backoff())
 }
 
 // HandBack releases the lease without recording an attempt.
 func (t Task) HandBack() Task {
 	t.Phase, t.Worker, t.Since, t.Due, t.Done = Ready, "", time.Time{}, time.Time{}, 0
-	t.Returned = true
+	t.Returned, t.TimeoutAt = true, time.Time{}
 	return t
 }
 

@@ -23,6 +23,8 @@ func (e *Engine) checkIdentity(id wire.Identity) *wire.Refusal {
 		return wire.Refusef(wire.RefusedSameNode, "two nodes are named %s; give one of them a different --name", id.Node)
 	case lacksPrograms(id) && e.blobs != nil && e.blobs.HasProgramJobs():
 		return e.tooOld(id)
+	case id.ProtoMax < wire.ProtoSchedules && e.blobs != nil && e.blobs.HasSchedules():
+		return e.lacksSchedules(id)
 	case known != "" && id.Node != known:
 		return wire.Refusef(wire.RefusedStranger, "node %s is already paired with node %s; %s is a third node", e.cfg.Node, known, id.Node)
 	}
@@ -37,6 +39,11 @@ func lacksPrograms(id wire.Identity) bool {
 // tooOld refuses a node that would mistake program jobs for hash jobs.
 func (e *Engine) tooOld(id wire.Identity) *wire.Refusal {
 	return wire.Refusef(wire.RefusedKinds, "node %s has program jobs, which the release of node %s does not support; upgrade %[2]s", e.cfg.Node, id.Node)
+}
+
+// lacksSchedules refuses a node that would run delayed jobs at once, and ignore limits.
+func (e *Engine) lacksSchedules(id wire.Identity) *wire.Refusal {
+	return wire.Refusef(wire.RefusedKinds, "node %s uses delayed jobs, max_backoff or limits, which the release of node %s does not support; upgrade %[2]s", e.cfg.Node, id.Node)
 }
 
 // storePeer stores a node that was admitted as the peer, if there was none.
@@ -135,6 +142,9 @@ func (e *Engine) read(ctx context.Context, req wire.Request) (wire.Reply, error)
 	}
 	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, isProgramJob) { // the first program job arrived during the wait
 		return wire.Reply{}, e.refuse(e.tooOld(req.Identity))
+	}
+	if req.ProtoMax < wire.ProtoSchedules && e.blobs != nil && e.blobs.HasSchedules() { // likewise
+		return wire.Reply{}, e.refuse(e.lacksSchedules(req.Identity))
 	}
 	r := wire.Reply{Hello: e.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,
 		More: c.More, RCov: c.RCov, HasRCov: c.HasRCov}}

@@ -111,6 +111,13 @@ func (e *Engine) KeepsContents() (keeps, said bool) {
 	return e.peer.hello.ProtoMax >= wire.ProtoPrograms, e.peer.hello.ProtoMax > 0
 }
 
+// KeepsSchedules is like KeepsRetries for what jobs.NeedsSchedules describes.
+func (e *Engine) KeepsSchedules() (keeps, said bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.peer.hello.ProtoMax >= wire.ProtoSchedules, e.peer.hello.ProtoMax > 0
+}
+
 // Paired reports whether there is a peer, or one is configured.
 func (e *Engine) Paired() bool { return e.paired() }
 

@@ -273,7 +273,7 @@ func (w *writer) deleteTask(n int64) error {
 func (w *writer) insertProgramJob(r row, full *jobs.Row) error {
 	w.lseq++
 	r.lseq = w.lseq
-	if r.job.Rank == jobs.Completed {
+	if hasRSeq(&r.job) {
 		w.rseq++
 		r.rseq = w.rseq
 	}

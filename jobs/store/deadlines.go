@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -9,72 +10,64 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The table tasks has the program jobs. In phases 1 (leased) and 2 (waiting to retry), tasks.due is the
-// deadline in LeaseTime, a clock that does not jump. For an ended job, tasks.due is when the blobs
-// (input and output) expire, by the wall clock.
+// The meaning of tasks.due depends on the phase. For a lease (1) and a retry delay or snooze (2), it is
+// the deadline in LeaseTime, a clock that does not jump. For an ended job (3) it is when the blobs expire,
+// and for a scheduled job (4) its start, both by the wall clock.
 
 const (
-	deadlinesSQL   = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.due >= ?1 AND t.due <= ?2 AND t.phase IN (1, 2) ORDER BY t.due LIMIT ?3`
-	hasDeadlineSQL = `SELECT EXISTS (SELECT 1 FROM tasks WHERE due >= ?1 AND due <= ?2 AND (phase IN (1, 2) OR due < ?3))`
-	timedTasksSQL  = `SELECT ` + taskColumns + ` FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n WHERE j.rank = 0 AND j.home = '' AND t.phase IN (1, 2)`
-	oldBlobsSQL    = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.due <= ?1 AND t.phase NOT IN (1, 2) ORDER BY t.due LIMIT ?2`
-	hasOldBlobSQL  = `SELECT EXISTS (` + oldBlobsSQL + `)`
+	dueSQL        = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = ?1 AND t.due <= ?2 ORDER BY t.due LIMIT ?3`
+	hasDueSQL     = `SELECT EXISTS (SELECT 1 FROM tasks WHERE phase = ?1 AND due <= ?2)`
+	timedTasksSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase IN (1, 2) AND t.due IS NOT NULL`
 
 	// dueSlice bounds the jobs that one transaction changes.
 	dueSlice = 256
+	// maxDelaySlices bounds the transactions in which ExpireLeases ends the delays of a phase, so that
+	// a million jobs with one start do not hold up the next expiry of leases.
+	maxDelaySlices = 16
 	// maxDrift is how far LeaseTime may differ from the wall clock without an alignment.
 	maxDrift = 250 * time.Millisecond
-	// maxRescan bounds the age of the expired blobs that a search for deadlines reads. Expired blobs
-	// stay in the same index for as long as the peer is down.
-	maxRescan = time.Minute
 )
 
-// ExpireLeases ends the leases and retry delays due by now, a LeaseTime. An idle call only reads.
+// ExpireLeases ends the leases, and a bounded number of the delays, that are due by now, a LeaseTime.
+// An idle call only reads.
 func (s *Leases) ExpireLeases(ctx context.Context, now time.Time) error {
-	if err := s.Err(); err != nil {
+	if err := s.changeDue(ctx, jobs.Leased, now, math.MaxInt, (*writer).endLease); err != nil {
 		return err
 	}
-	var found bool
-	err := s.lookup(ctx, hasDeadlineSQL, s.deadlinesFrom.Load(), micros(now), micros(now.Add(-maxRescan))).Scan(&found)
-	if err != nil || !found {
-		return s.readError("look for expired leases", err)
+	if err := s.changeDue(ctx, jobs.Paused, now, maxDelaySlices, (*writer).endDelay); err != nil {
+		return err
 	}
-	err = s.changeDue(ctx, (*writer).endDeadline, deadlinesSQL, s.deadlinesFrom.Load(), micros(now))
-	if err == nil {
-		s.deadlinesFrom.Store(micros(now))
-	}
-	return err
+	return s.changeDue(ctx, jobs.Scheduled, now, maxDelaySlices, (*writer).endDelay)
 }
 
-func (w *writer) endDeadline(t *taskRow) error {
-	if t.Phase == jobs.Paused {
-		t.Phase, t.Due = jobs.Ready, time.Time{}
-		return w.saveTask(t)
-	}
+// endDelay makes a job ready. The change is not replicated: the peer has the same deadline.
+func (w *writer) endDelay(t *taskRow) error {
+	t.Task = t.EndDelay()
+	return w.saveTask(t)
+}
+
+func (w *writer) endLease(t *taskRow) error {
 	r, err := scanRow(w.once.row(rowByNSQL, t.n))
 	if err != nil {
 		return err
 	}
-	if refusal, ok := w.s.Refusal(r.job.ID); ok && refusal.Attempt == t.Attempt { // the worker gave up after a refused output, and did not crash
+	refusal, wasRefused := w.s.Refusal(r.job.ID)
+	switch {
+	case wasRefused && refusal.Attempt == t.Attempt: // the worker gave up after a refused output, and did not crash
 		t.Task = t.HandBack()
-		return w.saveAndReplicate(t)
+	case t.IsTimedOut(t.Due):
+		t.Task = t.TimeOut(r.job.ID, w.s.LeaseTime())
+	default:
+		t.Task = t.Lose(w.s.LeaseTime())
 	}
-	t.Task = t.Task.Lose(w.s.LeaseTime())
-	_, err = w.endAttempt(t, r, t.Tries[len(t.Tries)-1].Error, w.stamp())
+	_, err = w.endAttempt(t, r, w.stamp())
 	return err
 }
 
 // ExpireBlobs deletes the outputs, and the inputs of failed jobs, that are older than
 // Options.KeepContents at now. An idle call only reads.
 func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
-	if err := s.Err(); err != nil {
-		return err
-	}
-	var found bool
-	if err := s.lookup(ctx, hasOldBlobSQL, micros(now), 1).Scan(&found); err != nil || !found {
-		return s.readError("look for expired outputs", err)
-	}
-	return s.changeDue(ctx, (*writer).expireBlobs, oldBlobsSQL, micros(now))
+	return s.changeDue(ctx, jobs.Over, now, math.MaxInt, (*writer).expireBlobs)
 }
 
 // SetPeerClock records the peer's time, for the expiry of the blobs of jobs that end from now on.
@@ -90,34 +83,38 @@ func (w *writer) keepUntil(doneAt time.Time) time.Time {
 }
 
 func (w *writer) expireBlobs(t *taskRow) error {
-	if t.Phase == jobs.Over {
-		if t.output != nil && !t.Expired { // change the row, so that the expiry is replicated
-			r, err := scanRow(w.once.row(rowByNSQL, t.n))
-			if err != nil {
-				return err
-			}
-			_, _, _, err = w.change(r.job.ID, jobs.Job.Expire)
+	if t.output != nil && !t.Expired { // change the row, so that the expiry is replicated
+		r, err := scanRow(w.once.row(rowByNSQL, t.n))
+		if err != nil {
 			return err
 		}
-		if err := w.dropAllRefs(t); err != nil {
-			return err
-		}
-		t.Expired = t.output != nil
+		_, _, _, err = w.change(r.job.ID, jobs.Job.Expire)
+		return err
 	}
+	if err := w.dropAllRefs(t); err != nil {
+		return err
+	}
+	t.Expired = t.output != nil
 	t.Due = time.Time{}
 	return w.saveTask(t)
 }
 
-// changeDue applies change to the tasks of a query until none is left. The last parameter of the
-// query is its limit, which changeDue adds to args.
-func (s *Leases) changeDue(ctx context.Context, change func(*writer, *taskRow) error, query string, args ...any) error {
-	args = append(args, dueSlice)
-	for more := true; more; {
+// changeDue applies change to the tasks of a phase that are due by now, in at most maxSlices
+// transactions. If none is due, changeDue only reads.
+func (s *Leases) changeDue(ctx context.Context, phase jobs.Phase, now time.Time, maxSlices int, change func(*writer, *taskRow) error) error {
+	if err := s.Err(); err != nil {
+		return err
+	}
+	var more bool
+	if err := s.lookup(ctx, hasDueSQL, int64(phase), micros(now)).Scan(&more); err != nil {
+		return s.readError("look for expired deadlines", err)
+	}
+	for n := 0; more && n < maxSlices; n++ {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 		err := s.write(ctx, dueSlice, func(w *writer) error {
-			due, err := w.queryTasks(query, args...)
+			due, err := w.queryTasks(dueSQL, int64(phase), micros(now), dueSlice)
 			for i := 0; i < len(due) && err == nil; i++ {
 				err = change(w, &due[i])
 			}
@@ -141,17 +138,19 @@ func (w *writer) queryTasks(query string, args ...any) (tasks []taskRow, _ error
 // AlignLeases moves LeaseTime and all deadlines by as much as the wall clock has jumped, and returns
 // the distance. AlignLeases must not run concurrently with ExpireLeases.
 func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
-	now, jump := s.clock.read()
+	_, jump := s.clock.read()
 	if jump.Abs() <= maxDrift {
 		return 0, nil
 	}
-	from := s.deadlinesFrom.Swap(0)
 	return jump, s.write(ctx, dueSlice, func(w *writer) error {
-		tasks, err := w.queryTasks(deadlinesSQL, from, micros(now.Add(2*jobs.MaxTaskLease)), -1)
+		tasks, err := w.queryTasks(timedTasksSQL)
 		s.clock.offset.Add(int64(jump))
 		for i := 0; i < len(tasks) && err == nil; i++ {
 			t := &tasks[i]
 			t.Due = t.Due.Add(jump)
+			if !t.TimeoutAt.IsZero() {
+				t.TimeoutAt = t.TimeoutAt.Add(jump)
+			}
 			if t.By == s.opt.Node && !t.Since.IsZero() {
 				t.Since = t.Since.Add(jump)
 			}

@@ -217,6 +217,9 @@ func (s *Browser) plainSource(sel *selection) source {
 	}
 	if at == "rseq" {
 		keep += sel.times("created_at")
+		if s.HasProgramJobs() { // failed and cancelled ones have an rseq too
+			keep += " AND rank = 3"
+		}
 	} else {
 		where += sel.times("created_at")
 	}

@@ -21,6 +21,8 @@ type kindCounts struct {
 	counts
 	attempts int64
 	seconds  float64
+
+	paused, scheduled int64 // the open jobs in these phases
 }
 
 // readyKind identifies a kind and an owner with jobs ready to lease.
@@ -30,8 +32,8 @@ type readyKind struct{ kind, owner string }
 const recentAttempts = 100
 
 const saveKindSQL = `
-INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
-ON CONFLICT (kind) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, runs = ?6, seconds = ?7`
+INSERT INTO kinds (kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
+ON CONFLICT (kind) DO UPDATE SET open = ?2, failed = ?3, cancelled = ?4, completed = ?5, runs = ?6, seconds = ?7, paused = ?8, scheduled = ?9`
 
 func (w *writer) countKind(old, now *jobs.Job) {
 	if old.Kind != "" {
@@ -42,6 +44,20 @@ func (w *writer) countKind(old, now *jobs.Job) {
 		c := w.kindOf(now.Kind)
 		*c.of(now.Rank)++
 	}
+}
+
+// countPhase counts a task's move between two phases. Over also stands for a task that does not exist.
+func (w *writer) countPhase(kind string, from, to jobs.Phase) {
+	add := func(phase jobs.Phase, n int64) {
+		switch phase {
+		case jobs.Paused:
+			w.kindOf(kind).paused += n
+		case jobs.Scheduled:
+			w.kindOf(kind).scheduled += n
+		}
+	}
+	add(from, -1)
+	add(to, 1)
 }
 
 // recordDuration adds a successful attempt to the average duration of its kind.
@@ -72,7 +88,7 @@ func (w *writer) saveKinds() error {
 	for kind := range w.kindsOld {
 		c := w.kinds[kind]
 		c.dirty = false
-		if err := w.once.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.attempts, c.seconds); err != nil {
+		if err := w.once.exec(saveKindSQL, kind, c.Open, c.Failed, c.Cancelled, c.Completed, c.attempts, c.seconds, c.paused, c.scheduled); err != nil {
 			return err
 		}
 	}
@@ -83,10 +99,10 @@ func (w *writer) loadKinds(ctx context.Context) error {
 	w.kinds, w.kindsOld = map[string]*kindCounts{}, map[string]kindCounts{}
 	w.tallies = txTallies{map[tallyKey]int64{}, map[int64]tallyChange{}}
 	w.used, w.readyKinds = map[string]int64{}, map[readyKind]bool{}
-	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds FROM kinds", func(r scanner) error {
+	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.conn.QueryContext, "SELECT kind, open, failed, cancelled, completed, runs, seconds, paused, scheduled FROM kinds", func(r scanner) error {
 		var kind string
 		var c kindCounts
-		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.attempts, &c.seconds)
+		err := r.Scan(&kind, &c.Open, &c.Failed, &c.Cancelled, &c.Completed, &c.attempts, &c.seconds, &c.paused, &c.scheduled)
 		w.kinds[kind] = &c
 		return err
 	}))
@@ -105,6 +121,7 @@ func (w *writer) publishKinds() {
 			continue
 		}
 		k := jobs.KindCount{Kind: kind, Queued: c.Open, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled}
+		k.Delayed, k.Scheduled = c.paused+c.scheduled, c.scheduled
 		if c.attempts > 0 {
 			k.Seconds = c.seconds / float64(c.attempts)
 		}
@@ -195,20 +212,31 @@ func (s *TaskTable) AheadOfTask(ctx context.Context, j jobs.Job, owner string, l
 // oldestTaskSQL reads the first ready job of each priority.
 const oldestTaskSQL = `
 WITH RECURSIVE priorities (p) AS (SELECT 0 UNION ALL SELECT p + 1 FROM priorities WHERE p < ?3)
-SELECT min((SELECT created_at FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?2 AND priority = p ORDER BY n LIMIT 1)) FROM priorities`
+SELECT t.created_at, ` + taskColumns + ` FROM priorities CROSS JOIN tasks AS t
+ON t.n = (SELECT n FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?2 AND priority = p ORDER BY n LIMIT 1)`
 
-// OldestTask returns when the kind's oldest ready job was submitted, or the zero time. The cost does
-// not depend on the number of jobs.
+// OldestTask returns since when the kind's oldest ready job has been due, or the zero time. The cost
+// does not depend on the number of jobs.
 func (s *TaskTable) OldestTask(ctx context.Context, kind string) (oldest time.Time, err error) {
 	classes, err := s.readyNeeds(ctx, kind)
-	for i := 0; i < len(classes) && err == nil; i++ {
-		var us sql.NullInt64
-		err = s.readError("read the oldest program job", s.read.QueryRowContext(ctx, oldestTaskSQL, kind, int64(classes[i].Class()), jobs.MaxPriority).Scan(&us))
-		if at := instant(us.Int64); us.Valid && (oldest.IsZero() || at.Before(oldest)) {
-			oldest = at
+	if err != nil {
+		return oldest, err
+	}
+	for _, needs := range classes {
+		err := s.eachRow(ctx, oldestTaskSQL, func(r scanner) error {
+			var created int64
+			t, err := scanTask(r, &created)
+			since := instant(max(created, micros(t.RunAt), micros(t.ReadyAt)))
+			if oldest.IsZero() || since.Before(oldest) {
+				oldest = since
+			}
+			return err
+		}, kind, int64(needs.Class()), jobs.MaxPriority)
+		if err != nil {
+			return time.Time{}, s.readError("read the oldest program job", err)
 		}
 	}
-	return oldest, err
+	return oldest, nil
 }
 
 // Contents returns the total size of the blob files and its limit, in bytes.

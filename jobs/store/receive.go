@@ -58,36 +58,6 @@ func (s *Replica) SetPeer(ctx context.Context, node, api, gossip string) error {
 	})
 }
 
-// PeerIsOlder reports whether the peer's release, as last reported, does not
-// support retries.
-func (s *Replica) PeerIsOlder() bool { return s.olderPeer.Load() }
-
-// NotePeer stores the value for PeerIsOlder.
-func (s *Replica) NotePeer(ctx context.Context, older bool) error {
-	err := s.write(ctx, 1, func(w *writer) error {
-		_, err := w.conn.ExecContext(context.Background(), "INSERT INTO meta (k, v) VALUES ('older_peer', ?1) ON CONFLICT (k) DO UPDATE SET v = ?1", older)
-		return err
-	})
-	if err == nil {
-		s.olderPeer.Store(older)
-	}
-	return err
-}
-
-// PeerKeepsContents reports whether the peer's release, as last reported, supports program jobs.
-func (s *Replica) PeerKeepsContents() bool { return s.peerContents.Load() }
-
-// NotePeerContents stores the value for PeerKeepsContents.
-func (s *Replica) NotePeerContents(ctx context.Context, keeps bool) error {
-	err := s.write(ctx, 1, func(w *writer) error { return w.once.exec(replaceMetaSQL, "peer_contents", keeps) })
-	if err == nil {
-		s.peerContents.Store(keeps)
-	}
-	return err
-}
-
-const replaceMetaSQL = `INSERT INTO meta (k, v) VALUES (?1, ?2) ON CONFLICT (k) DO UPDATE SET v = ?2`
-
 const saveReadingSQL = `
 INSERT INTO peers (node, boot, at, seen_head, back_at, back_to, amnesia, api, gossip) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
 ON CONFLICT (node) DO UPDATE SET boot = ?2, at = ?3, seen_head = ?4, back_at = ?5, back_to = ?6, amnesia = ?7, api = ?8, gossip = ?9`

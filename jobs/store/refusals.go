@@ -141,7 +141,7 @@ func (s *Leases) failIfOverdue(ctx context.Context, id jobs.ID, r Refusal) error
 			t.Task = t.Fail(now, reason, true)
 		}
 		t.Phase, hasFailed = jobs.Over, true
-		_, err = w.endAttempt(&t, row, reason, now)
+		_, err = w.failTask(&t, row, reason, now)
 		return err
 	})
 	if err == nil && hasFailed {

@@ -14,7 +14,7 @@ import (
 // before the others that are read, and kind after them, which costs more.
 const resultsSQL = `
 SELECT id, result, iterations, done_at, rseq FROM jobs
-WHERE rseq IS NOT NULL AND rseq > ?1 AND purged = 0 AND home <> '' ORDER BY rseq LIMIT ?2`
+WHERE rseq IS NOT NULL AND rseq > ?1 AND +rank = 3 AND purged = 0 AND home <> '' ORDER BY rseq LIMIT ?2`
 
 // Results returns the results after a cursor in rseq order. While this store
 // serves, a client that follows the cursors sees every result exactly once; one
@@ -22,6 +22,33 @@ WHERE rseq IS NOT NULL AND rseq > ?1 AND purged = 0 AND home <> '' ORDER BY rseq
 // the chain does not cover, because the disk was lost or restored, restarts at
 // the oldest result, and Restarted is set.
 func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error) {
+	results := []jobs.Result{}
+	page, err := s.readAfter(ctx, q.After, func(tx *sql.Tx, after jobs.RSeq) (last jobs.RSeq, more bool, err error) {
+		query, args := byOwner(q.Owner, resultsSQL, ownedResultsSQL, int64(after), q.Limit+1)
+		if q.Kind != "" {
+			args = append(args, q.Kind)
+			query = strings.Replace(query, "home <> ''", fmt.Sprintf("kind = ?%d", len(args)), 1)
+		}
+		var scan resultScanner
+		err = sqlrows.Each(ctx, tx.QueryContext, query, func(from scanner) error {
+			if more = len(results) == q.Limit; more {
+				return sqlrows.ErrStop
+			}
+			r, err := scan.withSeq(from, &last)
+			results = append(results, r)
+			return err
+		}, args...)
+		return last, more, err
+	})
+	if err == nil {
+		page.Results = results
+	}
+	return page, err
+}
+
+// readAfter resolves a cursor, calls read with its position, and returns a page without results. read
+// returns the position of the last row that it took, and whether it left any.
+func (s *ResultQueue) readAfter(ctx context.Context, cursor string, read func(*sql.Tx, jobs.RSeq) (last jobs.RSeq, more bool, err error)) (jobs.Results, error) {
 	if err := s.Err(); err != nil {
 		return jobs.Results{}, err
 	}
@@ -32,8 +59,8 @@ func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Re
 	defer tx.Rollback() //nolint:errcheck // read-only
 	var out jobs.Results
 	var after jobs.RSeq
-	if q.After != "" {
-		places, err := parseResultsCursor(q.After)
+	if cursor != "" {
+		places, err := parseResultsCursor(cursor)
 		if err != nil {
 			return jobs.Results{}, err
 		}
@@ -50,25 +77,12 @@ func (s *ResultQueue) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Re
 		}
 		out.Restarted = !covered || jobs.RSeq(gone) > after
 	}
-	query, args := byOwner(q.Owner, resultsSQL, ownedResultsSQL, int64(after), q.Limit+1)
-	if q.Kind != "" {
-		args = append(args, q.Kind)
-		query = strings.Replace(query, "home <> ''", fmt.Sprintf("kind = ?%d", len(args)), 1)
-	}
-	out.Results = []jobs.Result{}
-	last := after
-	var scan resultScanner
-	err = sqlrows.Each(ctx, tx.QueryContext, query, func(from scanner) error {
-		if out.More = len(out.Results) == q.Limit; out.More {
-			return sqlrows.ErrStop
-		}
-		r, err := scan.withSeq(from, &last)
-		out.Results = append(out.Results, r)
-		return err
-	}, args...)
+	last, more, err := read(tx, after)
 	if err != nil {
 		return jobs.Results{}, s.readError("read results", err)
 	}
+	last = max(last, after)
+	out.More = more
 	if !out.More { // everything was returned, so the cursor also passes results dropped by retention
 		var head, rhead int64
 		if err := tx.QueryRowContext(ctx, headsSQL).Scan(&head, &rhead); err != nil {

@@ -220,9 +220,9 @@ func (w *writer) put(old row, r *row, copied bool) error {
 	r.lseq, r.rseq = w.lseq, old.rseq
 	now, was := &r.job, &old.job
 	switch {
-	case now.Rank != jobs.Completed:
+	case !hasRSeq(now):
 		r.rseq = 0
-	case was.Rank != jobs.Completed || !now.Purged && now.Result != was.Result:
+	case old.rseq == 0 || !isSameEnd(was, now):
 		w.rseq++
 		r.rseq = w.rseq
 	}

@@ -92,6 +92,7 @@ type core struct {
 	lastTasks       atomic.Int64 // the number of program jobs in the commit
 	parked          parkedIndex
 	leased          leaseCache
+	release         releaseFlags
 }
 
 // JobTable inserts, changes, lists and expires the rows of jobs.
@@ -121,10 +122,9 @@ type Leases struct {
 	tasks *TaskTable
 	blobs *Blobs
 
-	ticketKeys    atomic.Pointer[[][]byte] // this node's signing key first
-	deadlinesFrom atomic.Int64             // no lease or retry delay ends before this LeaseTime, in microseconds
-	peerClock     atomic.Int64             // see SetPeerClock, in microseconds
-	refusals      refusals
+	ticketKeys atomic.Pointer[[][]byte] // this node's signing key first
+	peerClock  atomic.Int64             // see SetPeerClock, in microseconds
+	refusals   refusals
 }
 
 // Blobs stores, opens and verifies the inputs, attached files and outputs of program jobs.
@@ -143,7 +143,6 @@ type Replica struct {
 	blobs *Blobs
 
 	id                       jobs.ID // of the file
-	olderPeer, peerContents  atomic.Bool
 	conflicts, disagreements atomic.Int64
 }
 

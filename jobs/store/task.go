@@ -202,8 +202,11 @@ func (w *writer) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome,
 		t.input = input.Sum[:]
 	}
 	ticket := ""
-	if o.TTL > 0 {
-		t.Task = t.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
+	now := w.s.LeaseTime()
+	t.RunAt, t.MaxBackoff = o.StartAfter(now), o.MaxBackoff
+	t.Task = t.Schedule(now)
+	if o.TTL > 0 && t.Phase == jobs.Ready {
+		t.Task = t.Lease(o.Worker, now, o.TTL)
 		t.By = w.s.opt.Node
 		ticket = w.s.ticket(j.ID, t.Attempt)
 	}
@@ -248,15 +251,18 @@ func (w *writer) updateNeeds(o *jobs.Order, r row) error {
 	return w.saveAndReplicate(&t)
 }
 
-// leaseTo leases a job to the submitter, if the submission has a TTL and no other worker holds the
-// job.
+// leaseTo leases a job to the submitter, if the submission has a TTL, no other worker holds the job
+// and its scheduled start has come.
 func (w *writer) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
 	if o.TTL <= 0 || r.job.Ended() {
 		return "", nil
 	}
 	t, found, err := w.taskOf(r.n)
-	if err != nil || !found || t.Phase == jobs.Leased && t.Worker != o.Worker {
+	if err != nil || !found {
 		return "", err
+	}
+	if t.Phase == jobs.Scheduled || t.Phase == jobs.Leased && t.Worker != o.Worker {
+		return "", nil
 	}
 	t.Task = t.Task.Lease(o.Worker, w.s.LeaseTime(), o.TTL)
 	return w.s.ticket(r.job.ID, t.Attempt), w.saveAndReplicate(&t)
@@ -284,6 +290,7 @@ func (w *writer) syncTask(was, now *jobs.Job, n int64) error {
 			return err
 		}
 		t.Phase, t.Due, t.Failures = jobs.Ready, time.Time{}, 0
+		t.Task = t.Schedule(w.s.LeaseTime())
 		return w.saveTask(&t)
 	case jobs.Failed:
 		err = w.changeRole(&t, asInput, asRetryInput)

@@ -143,16 +143,15 @@ func (w *writer) insertTask(t *cachedTask, action []byte) error {
 		w.readyKinds[readyKind{t.kind, t.owner}] = true
 	}
 	w.tasks.add(t)
+	w.countPhase(t.kind, jobs.Over, t.Phase)
+	if err := w.noteSchedules(&t.taskRow); err != nil {
+		return err
+	}
 	return w.once.exec(insertActionSQL, t.n, action)
 }
 
 // saveTask stores the attempts, needs and output of an existing task.
 func (w *writer) saveTask(t *taskRow) error {
-	if t.Phase == jobs.Leased || t.Phase == jobs.Paused {
-		if now := w.s.LeaseTime(); t.Due.Before(now) { // see Leases.deadlinesFrom
-			t.Due = now
-		}
-	}
 	c, err := w.loadTask(t.n)
 	if err != nil {
 		return err
@@ -163,6 +162,7 @@ func (w *writer) saveTask(t *taskRow) error {
 	if c.unsaved |= leaseChanged; c.Needs != t.Needs || c.Output.Size != t.Output.Size || !bytes.Equal(c.output, t.output) {
 		c.unsaved |= taskChanged
 	}
+	w.countPhase(c.kind, c.Phase, t.Phase)
 	input := c.Input
 	c.Task, c.output = t.Task, t.output
 	c.Input = input
@@ -197,6 +197,7 @@ func (w *writer) saveStderr(n int64, tail []byte) error {
 // dropTask deletes a task and its action.
 func (w *writer) dropTask(t *cachedTask) error {
 	t.isDeleted, t.unsaved = true, 0
+	w.countPhase(t.kind, t.Phase, jobs.Over)
 	if err := w.once.exec("DELETE FROM tasks WHERE n = ?", t.n); err != nil {
 		return err
 	}

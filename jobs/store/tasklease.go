@@ -199,13 +199,8 @@ func (w *writer) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 		if err := l.checkCurrent(); err != nil {
 			return jobs.Outcome{}, err
 		}
-		if r.Back {
-			l.task.Task = l.task.Task.HandBack()
-		} else {
-			timed, end := l.task.Revive().Timed(r.Timing, w.s.LeaseTime())
-			l.task.Task = timed.Fail(end, r.Error, r.Final).WithUsage(r.Usage)
-		}
-		return w.endAttempt(&l.task, l.row, r.Error, now)
+		l.task.Task = l.task.EndAttempt(id, r, w.s.LeaseTime())
+		return w.endAttempt(&l.task, l.row, now)
 	}
 	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.saveAndReplicate(&l.task)
 }
@@ -255,9 +250,18 @@ func (w *writer) complete(l *leasedJob, r *jobs.TaskReport, now time.Time) (jobs
 }
 
 // endAttempt saves a task after an attempt without output, and fails the job if no retry is left.
-func (w *writer) endAttempt(t *taskRow, r row, reason string, now time.Time) (jobs.Outcome, error) {
-	if err := w.saveAndReplicate(t); err != nil || t.Phase != jobs.Over {
-		return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
+func (w *writer) endAttempt(t *taskRow, r row, now time.Time) (jobs.Outcome, error) {
+	if t.Phase == jobs.Over {
+		return w.failTask(t, r, t.Tries[len(t.Tries)-1].Error, now)
+	}
+	err := w.saveAndReplicate(t)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Task: &t.Task}, err
+}
+
+// failTask saves a task whose phase is Over, and fails its job.
+func (w *writer) failTask(t *taskRow, r row, reason string, now time.Time) (jobs.Outcome, error) {
+	if err := w.saveAndReplicate(t); err != nil {
+		return jobs.Outcome{}, err
 	}
 	r, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
 		j.Attempts = uint32(t.Attempt)

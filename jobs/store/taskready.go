@@ -269,6 +269,9 @@ func (w *writer) leaseReady(g *Grant) (*jobs.TaskLease, error) {
 	}
 	w.remember(r)
 	t.Task = t.Lease(g.Worker, w.s.LeaseTime(), g.TTL)
+	if g.EnforceTimeout {
+		t.Task = t.EnforceTimeout()
+	}
 	return &jobs.TaskLease{Job: r.job, Task: t.Task, Ticket: w.s.ticket(r.job.ID, t.Attempt)}, w.saveAndReplicate(&t)
 }
 

@@ -3,13 +3,15 @@ package store
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"workmanager/jobs"
 )
 
 // RenewTask extends a lease to ttl from now. done is the progress from 0 to 1, negative if
-// unknown. An expired lease is revived, unless another worker holds the job.
+// unknown. An expired lease is revived, unless another worker holds the job. A renewal after an
+// enforced timeout fails the attempt.
 func (s *Leases) RenewTask(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	leases, refusals, err := s.RenewTasks(ctx, []string{ticket}, ttl, done)
 	if err != nil {
@@ -46,12 +48,15 @@ func (w *writer) renew(ticket, worker string, ttl time.Duration, done float64) (
 		return jobs.TaskLease{}, err
 	}
 	now := w.s.LeaseTime()
-	l.task.Task = l.task.Revive()
-	l.task.Worker = cmp.Or(l.task.Worker, worker) // unknown if the peer gave the lease
-	l.task.Phase, l.task.Due, l.task.Period = jobs.Leased, now.Add(ttl), ttl
-	if l.task.Since.IsZero() {
-		l.task.Since = now
+	if l.task.IsTimedOut(now) {
+		l.task.Task = l.task.TimeOut(id, now)
+		if _, err := w.endAttempt(&l.task, l.row, w.stamp()); err != nil {
+			return jobs.TaskLease{}, err
+		}
+		return jobs.TaskLease{}, errLeaseEnded(id, fmt.Sprintf("the attempt exceeded the job's timeout of %v", l.task.Needs.Timeout))
 	}
+	l.task.Task = l.task.Renew(now, ttl)
+	l.task.Worker = cmp.Or(l.task.Worker, worker) // unknown if the peer gave the lease
 	if done >= 0 {
 		l.task.Done = min(done, 1)
 	}

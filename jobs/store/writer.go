@@ -81,7 +81,8 @@ type writer struct {
 	tallies          txTallies
 	tasks            txTasks
 	parking
-	taskSynced bool // the task already matches the new row, so put skips syncTask
+	addsSchedules bool // see noteSchedules
+	taskSynced    bool // the task already matches the new row, so put skips syncTask
 
 	checkpointAt     int // WAL size in pages that triggers a checkpoint
 	restartNext      time.Time
@@ -320,6 +321,7 @@ func (w *writer) transact(batch []*op) error {
 	lseq, rseq, last, reading := w.lseq, w.rseq, w.last, w.reading
 	floor, promise, offset := w.s.floor.Load(), w.s.promise.Load(), w.s.clock.offset.Load()
 	w.changed, w.purging, w.moves = w.changed[:0], false, w.moves[:0]
+	w.addsSchedules = false
 	defer w.tasks.reset()
 	err := w.run(ctx, batch)
 	if err != nil {
@@ -330,6 +332,9 @@ func (w *writer) transact(batch []*op) error {
 		w.s.floor.Store(floor)
 		w.s.promise.Store(promise)
 		w.s.clock.offset.Store(offset)
+		if w.addsSchedules {
+			w.s.release.hasSchedules.Store(false)
+		}
 		clear(w.cache)
 		w.s.leased.clear()
 		for home, c := range w.countsOld {
@@ -419,6 +424,9 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 		if _, err := w.conn.ExecContext(ctx, markPurgeSQL); err != nil {
 			return err
 		}
+	}
+	if w.addsSchedules { // before the commit, so that no earlier release reads such a row
+		w.s.release.hasSchedules.Store(true)
 	}
 	if f := w.s.opt.OnStamp; f != nil && len(w.changed) > 0 {
 		f(w.changed)
@@ -649,16 +657,9 @@ SELECT max(coalesce((SELECT max(lseq) FROM jobs), 0), coalesce((SELECT v FROM me
 	w.s.floor.Store(floor)
 	w.s.promise.Store(promise)
 	w.last = max(w.last, floor, promise)
-	older, err := w.int(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'older_peer'), 0)")
-	if err != nil {
-		return fmt.Errorf("read the peer's release: %w", err)
+	if err := w.loadReleaseFlags(ctx); err != nil {
+		return err
 	}
-	w.s.olderPeer.Store(older != 0)
-	keeps, err := w.int(ctx, "SELECT coalesce((SELECT v FROM meta WHERE k = 'peer_contents'), 0)")
-	if err != nil {
-		return fmt.Errorf("read the peer's release: %w", err)
-	}
-	w.s.peerContents.Store(keeps != 0)
 	if err := w.s.owned.load(ctx, w.conn); err != nil {
 		return err
 	}

@@ -152,37 +152,54 @@ func (q *Queue) Pull(ctx context.Context, top int) ([]jobs.Result, error) {
 }
 
 // Results returns the results after a cursor. See web.Reader.
-func (q *Queue) Results(ctx context.Context, query jobs.ResultsQuery) (jobs.Results, error) {
+func (q *Queue) Results(ctx context.Context, query jobs.ResultsQuery) (page jobs.Results, err error) {
 	query.Owner = jobs.ViewOf(ctx)
-	var timeout <-chan time.Time
-	if query.Wait > 0 {
-		t := time.NewTimer(min(query.Wait, jobs.MaxWait))
-		defer t.Stop()
-		timeout = t.C
+	err = q.pollResults(ctx, query, func() (bool, error) {
+		page, err = q.store.Results(ctx, query)
+		return len(page.Results) > 0, err
+	})
+	return page, err
+}
+
+// Ended returns the program jobs that have ended after a cursor. See web.Reader.
+func (q *Queue) Ended(ctx context.Context, query jobs.ResultsQuery) (jobs.EndedPage, error) {
+	query.Owner = jobs.ViewOf(ctx)
+	var rows []jobs.Row
+	var page jobs.EndedPage
+	err := q.pollResults(ctx, query, func() (found bool, err error) {
+		rows, page, err = q.store.EndedAfter(ctx, query)
+		query.After = page.Cursor // so that the next read skips the jobs of other kinds
+		return len(rows) > 0 || page.Restarted, err
+	})
+	if err != nil {
+		return jobs.EndedPage{}, err
 	}
+	page.Jobs = q.views(rows)
+	return page, q.commit.AttachTasks(ctx, page.Jobs)
+}
+
+// pollResults calls read until it finds something, once and then after each new result, for up to query.Wait.
+func (q *Queue) pollResults(ctx context.Context, query jobs.ResultsQuery, read func() (found bool, err error)) error {
+	timeout := time.NewTimer(min(query.Wait, jobs.MaxWait))
+	defer timeout.Stop()
 	for {
 		more, forget := q.watch.nextResult(query.Owner) // before the read, to miss no result
-		page, err := q.store.Results(ctx, query)
-		if err != nil || len(page.Results) > 0 || query.Wait <= 0 {
-			forget()
-			return page, err
-		}
-		ended := false
-		select {
-		case <-more:
-		case <-timeout:
-			ended = true
-		case <-ctx.Done():
-			err = ctx.Err()
-		case <-q.stopping:
-			ended = true
+		found, err := read()
+		isDone := err != nil || found || query.Wait <= 0
+		if !isDone {
+			select {
+			case <-more:
+			case <-timeout.C:
+				isDone = true
+			case <-q.stopping:
+				isDone = true
+			case <-ctx.Done():
+				isDone, err = true, ctx.Err()
+			}
 		}
 		forget()
-		if err != nil {
-			return jobs.Results{}, err
-		}
-		if ended {
-			return page, nil
+		if isDone {
+			return err
 		}
 	}
 }

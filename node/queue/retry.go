@@ -56,9 +56,14 @@ func (q *Queue) peerSupportsRetries() bool {
 	return !q.store.PeerIsOlder()
 }
 
-// savePeerRelease commits for the next start whether the peer supports retries (KeepsRetries) and
-// program jobs (KeepsContents).
+// savePeerRelease commits for the next start whether the peer supports retries, program jobs and
+// schedules.
 func (q *Queue) savePeerRelease(ctx context.Context) error {
+	if keeps, known := q.pair.KeepsSchedules(); known && keeps != q.store.PeerKeepsSchedules() {
+		if err := q.store.NotePeerSchedules(ctx, keeps); err != nil {
+			return err
+		}
+	}
 	if keeps, known := q.pair.KeepsContents(); known && keeps != q.store.PeerKeepsContents() {
 		if err := q.store.NotePeerContents(ctx, keeps); err != nil {
 			return err

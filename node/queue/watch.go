@@ -38,7 +38,7 @@ func (w *watch) jobEnd(id jobs.ID) (<-chan struct{}, func()) {
 	}
 }
 
-// nextResult returns a channel closed when a result of the owner ("" for any owner) is committed,
+// nextResult returns a channel closed when a result or an ended program job of the owner ("" for any) is committed,
 // and a function to call after the wait.
 func (w *watch) nextResult(owner string) (<-chan struct{}, func()) {
 	w.mu.Lock()
@@ -79,7 +79,7 @@ func (w *watch) committed(changed []jobs.Changed) {
 		if !j.Ended() {
 			continue
 		}
-		if j.Rank == jobs.Completed {
+		if changed[i].RSeq > 0 {
 			w.notify("")
 			if j.Owner != "" {
 				w.notify(j.Owner)

@@ -542,3 +542,13 @@ func (s *memStore) giveUp(p *parkedRow) {
 }
 
 func (p *parkedRow) String() string { return fmt.Sprintf("%+v", p.row.Job) }
+
+// HasSchedules implements sync.Contents.
+func (s *memStore) HasSchedules() bool {
+	for _, r := range s.d.rows {
+		if r.brief != nil && jobs.NeedsSchedules(r.job.Kind, r.brief.RunAt, r.brief.MaxBackoff) {
+			return true
+		}
+	}
+	return false
+}

@@ -78,7 +78,11 @@ func wireRows() map[string]jobs.Row {
 	done.Job, _ = work.Job.Complete(wireValue(4), wireEpoch.Add(time.Hour))
 	done.Brief = work.Brief.With(1<<33, "text/plain")
 	missing.Job = work.Job.Miss(wireEpoch.Add(time.Hour))
+	delayed, brief := open, *work.Brief
+	brief.RunAt, brief.MaxBackoff = wireEpoch.Add(time.Hour), 90*time.Minute
+	delayed.Brief = &brief
 	return map[string]jobs.Row{
+		"row_kind_delayed": delayed,
 		"row_kind":         open,
 		"row_kind_done":    done,
 		"row_kind_missing": missing,
@@ -153,7 +157,7 @@ func randomRow(rng *rand.Rand) jobs.Row {
 	}
 	r := jobs.Row{Job: j, LSeq: jobs.LSeq(rng.Int64N(math.MaxInt64))}
 	for range max(0, rng.IntN(6)-3) {
-		r.Ext = binary.AppendUvarint(r.Ext, rowTags+1+rng.Uint64N(1<<rng.UintN(60)))
+		r.Ext = binary.AppendUvarint(r.Ext, rowMaxBackoff+1+rng.Uint64N(1<<rng.UintN(60)))
 		n := rng.IntN(300)
 		r.Ext = binary.AppendUvarint(r.Ext, uint64(n))
 		for range n {

@@ -16,9 +16,11 @@ import (
 // preserves the earlier meaning.
 const (
 	ProtoMin = 1
-	ProtoMax = ProtoPrograms
+	ProtoMax = ProtoSchedules
 	// ProtoPrograms is the first version with program jobs.
 	ProtoPrograms = 2
+	// ProtoSchedules is the first version with what jobs.NeedsSchedules describes.
+	ProtoSchedules = 3
 )
 
 // Identity identifies a node in every request and reply.

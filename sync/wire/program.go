@@ -32,8 +32,10 @@ const (
 	rowOutputType
 	rowRun // JSON, see jobs.RunState
 	rowStderr
-	rowSmall // inline blobs, each with a length prefix
-	rowTags  // JSON, see jobs.Tags
+	rowSmall      // inline blobs, each with a length prefix
+	rowTags       // JSON, see jobs.Tags
+	rowRunAt      // microseconds since 1970
+	rowMaxBackoff // nanoseconds
 )
 
 const (
@@ -45,6 +47,7 @@ const (
 	maxJobName    = 3 * jobs.MaxNameBytes // a byte that is not UTF-8 is stored as U+FFFD
 	maxArch       = 32
 	maxOutputType = 1 << 10
+	maxRunAt      = 1 << 57 // in the year 6536; JSON has no years beyond 9999
 )
 
 func appendProgramFields(b []byte, r *jobs.Row) []byte {
@@ -82,7 +85,10 @@ func appendProgramFields(b []byte, r *jobs.Row) []byte {
 	if w.Tags != (jobs.Tags{}) {
 		b = appendBytes(b, rowTags, EncodeBody(w.Tags))
 	}
-	return b
+	if !w.RunAt.IsZero() {
+		b = appendUint(b, rowRunAt, uint64(w.RunAt.UnixMicro()))
+	}
+	return appendUint(b, rowMaxBackoff, uint64(w.MaxBackoff))
 }
 
 // readInlineBlobs decodes the blobs that are sent within a row.
@@ -149,6 +155,14 @@ func readProgramField(r *jobs.Row, key uint64, val []byte) (err error) {
 		b.Stderr = append([]byte(nil), val...)
 	case rowTags:
 		err = json.Unmarshal(val, &b.Tags)
+	case rowRunAt:
+		var us int64
+		us, err = readNumber[int64](val, maxRunAt)
+		if us > 0 {
+			b.RunAt = time.UnixMicro(us).UTC()
+		}
+	case rowMaxBackoff:
+		b.MaxBackoff, err = readNumber[time.Duration](val, uint64(jobs.MaxRetryDelay))
 	case rowSmall:
 		r.Small, err = readInlineBlobs(val)
 	}

@@ -1,0 +1,76 @@
+package jobs_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+func TestEndAttempt_backoffGrowsUpToItsCap(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	for _, maxBackoff := range []time.Duration{0, 500 * time.Millisecond, time.Hour, jobs.MaxRetryDelay} {
+		task := jobs.Task{Retries: jobs.MaxRetries, MaxBackoff: maxBackoff}
+		most := time.Second
+		for failure := 1; failure <= jobs.MaxRetries; failure++ {
+			task = task.Lease("w", now, time.Minute).EndAttempt(jobs.ID{1}, &jobs.TaskReport{Error: "no"}, now)
+			most = min(most, maxBackoff)
+			least := most - most/4
+			if maxBackoff == 0 { // the default has no jitter
+				most = min(time.Second<<(2*min(failure-1, 3)), time.Minute)
+				least = most
+			}
+			if got := task.Due.Sub(now); got < least || got > most {
+				t.Fatalf("max_backoff %v, failure %d: delay %v, want %v to %v", maxBackoff, failure, got, least, most)
+			}
+			most *= 4
+		}
+	}
+}
+
+func TestEndAttempt_jitterSpreadsJobsThatFailTogether(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	task := jobs.Task{Retries: 9, Failures: 8, MaxBackoff: time.Hour}.Lease("w", now, time.Minute)
+	minutes := map[int]bool{}
+	for i := range 200 {
+		due := task.EndAttempt(jobs.ID{15: byte(i)}, &jobs.TaskReport{Error: "no"}, now).Due
+		minutes[int(due.Sub(now).Minutes())] = true
+	}
+	if len(minutes) < 14 {
+		t.Errorf("200 retries fall into %d of 15 minutes", len(minutes))
+	}
+}
+
+func TestEndAttempt_snoozeUsesNoRetryUntilTheLimit(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	var task jobs.Task
+	for task.Phase != jobs.Over && task.Attempt <= jobs.MaxSnoozes {
+		task = task.Lease("w", now, time.Minute).EndAttempt(jobs.ID{1}, &jobs.TaskReport{Back: true, RetryAfter: time.Hour}, now)
+	}
+	if task.Attempt != jobs.MaxSnoozes || len(task.Tries) != 1 || !strings.Contains(task.Tries[0].Error, "snoozed") {
+		t.Errorf("after %d attempts: %+v", task.Attempt, task.Tries)
+	}
+}
+
+func TestFollow_timeoutSurvivesRenewalsAtAlternateNodes(t *testing.T) {
+	const timeout, skew = 10 * time.Second, time.Hour
+	start := time.Unix(1e9, 0)
+	clocks := [2]time.Time{start, start.Add(skew)}
+	var tasks [2]jobs.Task
+	tasks[0] = jobs.Task{Needs: jobs.Needs{Timeout: timeout}}.Lease("w", start, time.Minute).EnforceTimeout()
+	for i := range 8 {
+		from, to := i%2, 1-i%2
+		elapsed := time.Duration(i) * time.Second
+		tasks[from] = tasks[from].Renew(clocks[from].Add(elapsed), time.Minute)
+		tasks[from].Revision++
+		row := jobs.Row{Brief: tasks[from].Brief(clocks[from].Add(elapsed))}
+		if i > 1 { // as if relayed by an earlier release
+			row.Brief.Run.TimeLeft = 0
+		}
+		tasks[to] = tasks[to].Follow(&row, clocks[to].Add(elapsed))
+		if got := tasks[to].TimeoutAt.Sub(clocks[to]); got != timeout || tasks[to].Due.Sub(clocks[to]) > 2*timeout {
+			t.Fatalf("renewal %d: the timeout is after %v, and the lease ends after %v", i, got, tasks[to].Due.Sub(clocks[to]))
+		}
+	}
+}

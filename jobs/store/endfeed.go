@@ -1,0 +1,99 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
+)
+
+// The feed of ended program jobs shares its numbers (rseq) and cursors with the results, so a cursor
+// works at either node for the same reason: see pairs.go.
+
+// hasRSeq reports whether a row has a position among the results and ended jobs.
+func hasRSeq(j *jobs.Job) bool {
+	return j.Rank == jobs.Completed || j.Kind != "" && j.Ended()
+}
+
+// isSameEnd reports whether a reader who has seen the row as was need not see it again as now.
+func isSameEnd(was, now *jobs.Job) bool {
+	switch {
+	case was.Rank != now.Rank:
+		return false
+	case now.Purged:
+		return true
+	case now.Rank == jobs.Completed:
+		return was.Result == now.Result
+	}
+	return was.Retries == now.Retries && was.Missing == now.Missing
+}
+
+const (
+	endedFeedSQL = `SELECT ` + leanColumns + ` FROM jobs
+WHERE rseq IS NOT NULL AND rseq > ?1 AND home = '' AND ?2 IN ('', kind) ORDER BY rseq`
+	ownedEndedFeedSQL = `SELECT ` + leanColumns + ` FROM jobs
+WHERE owner = ?3 AND rseq IS NOT NULL AND rseq > ?1 AND home = '' AND ?2 IN ('', kind) ORDER BY rseq`
+)
+
+// EndedAfter is like Results for the program jobs that have completed, failed or been cancelled. An
+// empty q.Kind matches all kinds. A job appears again if it ends in another way. The page has no Jobs:
+// the caller makes them from the rows.
+func (s *ResultQueue) EndedAfter(ctx context.Context, q jobs.ResultsQuery) ([]jobs.Row, jobs.EndedPage, error) {
+	var rows []jobs.Row
+	page, err := s.readAfter(ctx, q.After, func(tx *sql.Tx, after jobs.RSeq) (last jobs.RSeq, more bool, err error) {
+		query, args := byOwner(q.Owner, endedFeedSQL, ownedEndedFeedSQL, int64(after), q.Kind)
+		err = sqlrows.Each(ctx, tx.QueryContext, query, func(from scanner) error {
+			r, err := scanRow(from)
+			if err != nil || isRegistryKind(r.job.Kind) {
+				return err
+			}
+			more = len(rows) == q.Limit
+			if more {
+				return sqlrows.ErrStop
+			}
+			rows = append(rows, r.wire())
+			last = r.rseq
+			return nil
+		}, args...)
+		return last, more, err
+	})
+	return rows, jobs.EndedPage{Cursor: page.Cursor, More: page.More, Restarted: page.Restarted}, err
+}
+
+const numberEndsSQL = `
+UPDATE jobs SET rseq = ?1 + e.position
+FROM (SELECT n, row_number() OVER (ORDER BY done_at, n) AS position FROM jobs WHERE rank IN (1, 2) AND kind IS NOT NULL AND rseq IS NULL) AS e
+WHERE e.n = jobs.n`
+
+// numberOldEnds gives an rseq to the program jobs that failed or were cancelled before schema 8. It
+// runs after newBoot: an earlier boot may have used the same numbers, if the file is a backup.
+func (w *writer) numberOldEnds(ctx context.Context) error {
+	isDue, err := w.flag(ctx, "unnumbered_ends")
+	if err != nil || !isDue {
+		return err
+	}
+	tx, err := w.conn.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback() //nolint:errcheck // does nothing after the commit
+	res, err := tx.ExecContext(ctx, numberEndsSQL, int64(w.rseq))
+	if err != nil {
+		return wrap("number the failed and cancelled jobs", err)
+	}
+	numbered, err := res.RowsAffected()
+	if err != nil {
+		return err
+	}
+	if numbered > 0 { // the peer's positions may cover jobs that had no number here
+		if _, err := tx.ExecContext(ctx, "DELETE FROM rcovs"); err != nil {
+			return err
+		}
+	}
+	if _, err := tx.ExecContext(ctx, "DELETE FROM meta WHERE k = 'unnumbered_ends'"); err != nil {
+		return err
+	}
+	w.rseq += jobs.RSeq(numbered)
+	return tx.Commit()
+}

@@ -1,0 +1,83 @@
+package store
+
+import (
+	"context"
+	"sync/atomic"
+
+	"workmanager/jobs"
+)
+
+// This file remembers what the peer's release supports, and what this store needs of it.
+
+// releaseFlags mirror rows of the table meta.
+type releaseFlags struct {
+	olderPeer, peerContents, peerSchedules atomic.Bool
+	hasSchedules                           atomic.Bool
+}
+
+const replaceMetaSQL = `INSERT INTO meta (k, v) VALUES (?1, ?2) ON CONFLICT (k) DO UPDATE SET v = ?2`
+
+// flag reads a boolean from the table meta. An absent key is false.
+func (w *writer) flag(ctx context.Context, key string) (isSet bool, err error) {
+	err = w.conn.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM meta WHERE k = ? AND v)", key).Scan(&isSet)
+	return isSet, wrap("read "+key, err)
+}
+
+func (w *writer) loadReleaseFlags(ctx context.Context) error {
+	f := &w.s.release
+	for key, to := range map[string]*atomic.Bool{
+		"older_peer": &f.olderPeer, "peer_contents": &f.peerContents, "peer_schedules": &f.peerSchedules, "has_schedules": &f.hasSchedules,
+	} {
+		isSet, err := w.flag(ctx, key)
+		if err != nil {
+			return err
+		}
+		to.Store(isSet)
+	}
+	return nil
+}
+
+func (s *Replica) saveFlag(ctx context.Context, key string, to *atomic.Bool, value bool) error {
+	err := s.write(ctx, 1, func(w *writer) error { return w.once.exec(replaceMetaSQL, key, value) })
+	if err == nil {
+		to.Store(value)
+	}
+	return err
+}
+
+// PeerIsOlder reports whether the peer's release, as last reported, does not support retries.
+func (s *Replica) PeerIsOlder() bool { return s.release.olderPeer.Load() }
+
+// NotePeer stores the value for PeerIsOlder.
+func (s *Replica) NotePeer(ctx context.Context, older bool) error {
+	return s.saveFlag(ctx, "older_peer", &s.release.olderPeer, older)
+}
+
+// PeerKeepsContents reports whether the peer's release, as last reported, supports program jobs.
+func (s *Replica) PeerKeepsContents() bool { return s.release.peerContents.Load() }
+
+// NotePeerContents stores the value for PeerKeepsContents.
+func (s *Replica) NotePeerContents(ctx context.Context, keeps bool) error {
+	return s.saveFlag(ctx, "peer_contents", &s.release.peerContents, keeps)
+}
+
+// PeerKeepsSchedules reports whether the peer's release, as last reported, supports what
+// jobs.NeedsSchedules describes.
+func (s *Replica) PeerKeepsSchedules() bool { return s.release.peerSchedules.Load() }
+
+// NotePeerSchedules stores the value for PeerKeepsSchedules.
+func (s *Replica) NotePeerSchedules(ctx context.Context, keeps bool) error {
+	return s.saveFlag(ctx, "peer_schedules", &s.release.peerSchedules, keeps)
+}
+
+// HasSchedules reports whether the store has ever had a job for which jobs.NeedsSchedules is true.
+func (s *Replica) HasSchedules() bool { return s.release.hasSchedules.Load() }
+
+// noteSchedules records a new task for HasSchedules.
+func (w *writer) noteSchedules(t *taskRow) error {
+	if w.addsSchedules || w.s.HasSchedules() || !jobs.NeedsSchedules(t.kind, t.RunAt, t.MaxBackoff) {
+		return nil
+	}
+	w.addsSchedules = true
+	return w.once.exec(replaceMetaSQL, "has_schedules", true)
+}
