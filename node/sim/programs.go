@@ -18,7 +18,8 @@ import (
 type programWorld struct {
 	cfg         Config
 	rng         *rand.Rand
-	t           int64 // microseconds since base
+	delayRNG    *rand.Rand // see programs_delays.go
+	t           int64      // microseconds since base
 	step        int
 	nodes       [2]*programNode
 	link        [2]bool    // whether messages from node i arrive
@@ -33,18 +34,21 @@ type programWorld struct {
 	floor       time.Time   // the latest agreed retention floor: jobs ended earlier are dropped
 	uploading   *programJob // the job whose blobs a client is uploading
 	cursor      string      // of the client reading results
+	endedCursor string      // of the client reading the ended jobs
 	stats       Stats
 	trace       uint64 // FNV hash of the committed rows, to compare runs of one seed
 }
 
 // programJob records what clients were told about a job, for comparison with the nodes.
 type programJob struct {
-	id      jobs.ID
-	order   jobs.Order
-	inputs  [][]byte // input and attachments
-	unique  [][]byte // blobs unique to this job: two valid outputs and one input
-	ticket  string   // the token of the latest lease
-	attempt int      // of the latest lease
+	id       jobs.ID
+	order    jobs.Order
+	inputs   [][]byte   // input and attachments
+	unique   [][]byte   // blobs unique to this job: two valid outputs and one input
+	ticket   string     // the token of the latest lease
+	attempt  int        // of the latest lease
+	pause    pause      // the latest one
+	seenEnds []jobs.Job // as read from the feed of ended jobs
 
 	seen      bool      // a client has read the result
 	purged    bool      // at either node
@@ -62,6 +66,7 @@ const sharedBlobs = 24 // number of blobs that jobs share
 func runPrograms(c Config) (out Outcome, err error) {
 	w := &programWorld{cfg: c, rng: rand.New(rand.NewPCG(c.Seed, 0xc0)), link: [2]bool{true, true}, trace: 14695981039346656037}
 	w.faultRate, w.slowBlobs = []float64{0.1, 0.2, 0.5, 1}[w.rng.IntN(4)], w.rng.IntN(3) == 0
+	w.delayRNG = rand.New(rand.NewPCG(c.Seed, 0xde))
 	w.fewJobs = w.chance(0.4)
 	w.retention = []time.Duration{2 * time.Second, time.Hour, time.Hour}[w.rng.IntN(3)]
 	defer func() {
@@ -145,6 +150,7 @@ func (w *programWorld) runSteps() {
 			n.crashIn = 1 + w.rng.IntN(4)
 		}
 		n.call(func() { ops[k].do(n) })
+		n.call(func() { w.stepDelays(n) })
 	}
 }
 

@@ -44,6 +44,7 @@ func (w *programWorld) submit(n *programNode) {
 			j.inputs = append(j.inputs, part)
 		}
 		j.order = jobs.Order{ID: j.id, Action: jobs.Action{Kind: "k", Args: []jobs.Arg{jobs.Arg(fmt.Sprint(len(w.jobs)))}}}
+		w.schedule(&j.order, n.now())
 		w.jobs = append(w.jobs, j)
 	}
 	o, starts := j.order, n.starts

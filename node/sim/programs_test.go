@@ -21,5 +21,8 @@ func TestSimulatePrograms_regressionSeeds(t *testing.T) {
 func TestSimulateProgramsSQLite(t *testing.T) {
 	tier.Long(t)
 	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Rounds(3, 10, 40)))
+	if s.Delayed == 0 {
+		t.Error("no job was snoozed or retried later")
+	}
 	t.Logf("%+v", s)
 }

@@ -74,6 +74,7 @@ type Stats struct {
 	Retried   int             `json:"retried"`
 	Handed    int             `json:"handed"`  // results returned by consuming pulls
 	Renewed   int             `json:"renewed"` // leases of program jobs
+	Delayed   int             `json:"delayed"` // snoozes and retry delays of program jobs
 	Faults    [faultKinds]int `json:"-"`
 }
 
@@ -111,6 +112,7 @@ func (s *Stats) Add(o Stats) {
 		{&s.Rounds, o.Rounds}, {&s.Raised, o.Raised}, {&s.Pulls, o.Pulls}, {&s.Rows, o.Rows}, {&s.Resets, o.Resets}, {&s.Copies, o.Copies},
 		{&s.Results, o.Results}, {&s.Restarted, o.Restarted}, {&s.Looks, o.Looks}, {&s.Retried, o.Retried}, {&s.Handed, o.Handed},
 		{&s.Renewed, o.Renewed},
+		{&s.Delayed, o.Delayed},
 	} {
 		*p.to += p.n
 	}
