@@ -47,6 +47,7 @@ type programJob struct {
 	unique   [][]byte   // blobs unique to this job: two valid outputs and one input
 	ticket   string     // the token of the latest lease
 	attempt  int        // of the latest lease
+	retries  uint32     // the most manual retries at either node
 	pause    pause      // the latest one
 	seenEnds []jobs.Job // as read from the feed of ended jobs
 

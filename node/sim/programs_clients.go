@@ -252,6 +252,7 @@ func (w *programWorld) retry(n *programNode) {
 		}
 		n.check("retry", n.rows.KeepInputs(ctx, j.id, held))
 	}
+	j.retries = max(j.retries, r.Job.Retries+1)
 	n.record(j, false, func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Retry(at()) })
 	if n.row(j.id).Job.Retries > r.Job.Retries {
 		w.stats.Retried++

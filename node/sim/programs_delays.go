@@ -122,7 +122,10 @@ func (w *programWorld) readEnded(n *programNode, s *fileProgramStore) {
 		if r == nil || !r.Job.Ended() || r.Job.Purged || w.isRetired(j) {
 			continue
 		}
-		covers := func(seen jobs.Job) bool { return r.Job.Missing || isAtLeast(&seen, &r.Job) }
+		if r.Job.Rank == jobs.Failed && (r.Job.Missing || r.Job.Retries < j.retries) {
+			continue // the job may be open again at the other node
+		}
+		covers := func(seen jobs.Job) bool { return isAtLeast(&seen, &r.Job) }
 		if !slices.ContainsFunc(j.seenEnds, covers) {
 			w.violate("ended", j, "the cursor skipped the job, which is %v at %v after %d retries", r.Job.Rank, n, r.Job.Retries)
 		}
