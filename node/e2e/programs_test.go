@@ -66,7 +66,7 @@ func TestExampleWorkers(t *testing.T) {
 			proxy := httputil.NewSingleHostReverseProxy(to)
 			proxy.ErrorLog = log.New(io.Discard, "", 0) // a stopped worker drops its connection
 			front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, "/v1/leases/") {
+				if r.URL.Path == "/v1/renewals" || r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, "/v1/leases/") {
 					renewed.Add(1)
 				}
 				proxy.ServeHTTP(w, r)
