@@ -1,0 +1,18 @@
+// The rules for the JavaScript client; scripts/check applies them.
+import { createRequire } from "node:module";
+
+const require = createRequire(`${process.env.WORKMANAGER_E2E_NPM}/`);
+
+export default [
+  require("@eslint/js").configs.recommended,
+  {
+    languageOptions: { ecmaVersion: 2022 }, // Node.js 18
+    rules: {
+      "no-undef": "off", // tsc checks names, and knows the globals
+      "no-shadow": "error",
+      "no-var": "error",
+      "prefer-const": "error",
+      eqeqeq: "error",
+    },
+  },
+];
