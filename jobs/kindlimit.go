@@ -1,7 +1,9 @@
 package jobs
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -10,11 +12,11 @@ import (
 // not a valid kind, so no client of any release can have submitted such a job.
 const LimitKind = "#limit"
 
-// Rate is a number of attempts that may start per period. The zero Rate means no limit.
-type Rate struct {
-	Count int
-	Per   time.Duration
-}
+// MaxConcurrency bounds KindLimit.Concurrency, and MaxKindLimits the number of kinds with a limit.
+const (
+	MaxConcurrency = 1_000_000
+	MaxKindLimits  = 1000
+)
 
 // KindLimit is an operator's limit on the jobs of a kind, over all workers and both nodes.
 type KindLimit struct {
@@ -24,6 +26,58 @@ type KindLimit struct {
 	Rate        Rate
 	By          string
 	At          time.Time
+}
+
+// IsZero reports whether l limits nothing. Storing such a limit clears the kind's limit.
+func (l KindLimit) IsZero() bool { return l.Concurrency == 0 && l.Rate == Rate{} }
+
+// Check returns an *Error if the kind, the concurrency or the rate is invalid.
+func (l KindLimit) Check(where string) error {
+	if err := CheckKind(where, l.Kind); err != nil {
+		return err
+	}
+	if Reserved(l.Kind) {
+		return Invalid(where, "kind", "value_error.const", "%s is reserved, and has no jobs to limit", l.Kind)
+	}
+	if l.Concurrency < 0 || l.Concurrency > MaxConcurrency {
+		return Invalid(where, "concurrency", "value_error.number", "%d is not from 1 to %s; example: 4", l.Concurrency, Commas(MaxConcurrency))
+	}
+	if l.Rate == (Rate{}) {
+		return nil
+	}
+	if err := l.Rate.check(); err != nil {
+		return Invalid(where, "rate", "value_error.rate", "%v; example: %s", err, exampleRate)
+	}
+	return nil
+}
+
+// Order returns the submission that stores the limit.
+func (l KindLimit) Order() Order {
+	args := []Arg{Arg(l.Kind), Arg(strconv.Itoa(l.Concurrency)), Arg(l.Rate.String())}
+	return Order{ID: l.ID, Name: l.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: LimitKind, Args: args}}
+}
+
+// KindLimitOf decodes a limit from the stored action. It ignores arguments that a later release may add.
+func KindLimitOf(action []byte) (KindLimit, error) {
+	a, err := DecodeAction(action)
+	if err != nil {
+		return KindLimit{}, err
+	}
+	if len(a.Args) < 3 {
+		return KindLimit{}, fmt.Errorf("decode a limit: got %d arguments, want 3", len(a.Args))
+	}
+	l := KindLimit{Kind: string(a.Args[0])}
+	l.Concurrency, err = strconv.Atoi(string(a.Args[1]))
+	if err == nil && a.Args[2] != "" {
+		l.Rate, err = ParseRate(string(a.Args[2]))
+	}
+	if err == nil {
+		err = l.Check("body")
+	}
+	if err != nil {
+		return KindLimit{}, fmt.Errorf("decode a limit: %w", err)
+	}
+	return l, nil
 }
 
 // KindLimits lists the limits in effect, at most one per kind.
@@ -39,4 +93,20 @@ func (all KindLimits) Of(kind string) *KindLimit {
 		}
 	}
 	return nil
+}
+
+// ResolveLimits returns the limits in effect, sorted by kind, given the stored limits from oldest to newest.
+func ResolveLimits(stored []KindLimit) KindLimits {
+	newest := map[string]KindLimit{}
+	for _, l := range stored {
+		newest[l.Kind] = l
+	}
+	var all KindLimits
+	for _, l := range newest {
+		if !l.IsZero() {
+			all = append(all, l)
+		}
+	}
+	slices.SortFunc(all, func(a, b KindLimit) int { return strings.Compare(a.Kind, b.Kind) })
+	return all
 }

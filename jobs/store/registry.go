@@ -9,10 +9,10 @@ import (
 	"workmanager/jobs"
 )
 
-// The registry has the programs that operators registered as NAME@VERSION ("program add"), and pauses
-// (orders to stop leasing jobs). A job's kind is the name that workers ask for; its action is what to execute.
+// The registry has the programs that operators registered as NAME@VERSION ("program add"), pauses
+// (orders to stop leasing jobs) and limits. A job's kind is the name that workers ask for; its action is what to execute.
 // Registry entries are stored as ready (phase 0) program jobs with the reserved kinds
-// jobs.ProgramKind and jobs.PauseKind, which no worker can lease. The entries are thus replicated,
+// (see jobs.Reserved), which no worker can lease. The entries are thus replicated,
 // backed up and restored like jobs. This file decodes the rows. Lists and counts omit the entries.
 
 // isRegistryKind reports whether rows with this kind are registry entries rather than jobs.
@@ -25,6 +25,8 @@ type registrySnapshot struct {
 	programs, losers jobs.Programs // the registrations in effect, and the superseded ones
 	conflicts        []string
 	pauses           jobs.Pauses
+	storedLimits     []jobs.KindLimit // oldest first, including those that are superseded or clear a limit
+	limits           jobs.KindLimits
 }
 
 // Programs returns the registered programs.
@@ -51,9 +53,21 @@ func (s *Registry) Pauses(ctx context.Context) (jobs.Pauses, error) {
 	return r.pauses, err
 }
 
+// Limits returns the limits in effect.
+func (s *Registry) Limits(ctx context.Context) (jobs.KindLimits, error) {
+	r, err := s.readRegistry(ctx)
+	return r.limits, err
+}
+
+// StoredLimits returns all rows that set or clear a limit, oldest first.
+func (s *Registry) StoredLimits(ctx context.Context) ([]jobs.KindLimit, error) {
+	r, err := s.readRegistry(ctx)
+	return r.storedLimits, err
+}
+
 const registrySQL = `
 SELECT t.kind, j.id, j.created_at, coalesce(t.info ->> 'name', ''), a.action FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n CROSS JOIN actions AS a ON a.n = t.n
-WHERE t.phase = 0 AND t.kind IN (?, ?) ORDER BY j.created_at, j.id`
+WHERE t.phase = 0 AND t.kind IN (?, ?, ?) ORDER BY j.created_at, j.id`
 
 // readRegistry returns the cached snapshot, after rereading the registry if a commit has changed an
 // entry.
@@ -64,9 +78,10 @@ func (s *Registry) readRegistry(ctx context.Context) (registrySnapshot, error) {
 	if next.version == s.cache.version {
 		return s.cache, nil
 	}
-	if err := s.eachRow(ctx, registrySQL, next.add, jobs.ProgramKind, jobs.PauseKind); err != nil {
-		return registrySnapshot{}, s.readError("read registered programs and pauses", err)
+	if err := s.eachRow(ctx, registrySQL, next.add, jobs.ProgramKind, jobs.PauseKind, jobs.LimitKind); err != nil {
+		return registrySnapshot{}, s.readError("read registered programs, pauses and limits", err)
 	}
+	next.limits = jobs.ResolveLimits(next.storedLimits)
 	next.programs, next.losers, next.conflicts = next.programs.Resolve()
 	for _, kind := range next.conflicts {
 		if !slices.Contains(s.cache.conflicts, kind) {
@@ -84,6 +99,13 @@ func (r *registrySnapshot) add(row scanner) error {
 	var kind, by string
 	if err := row.Scan(&kind, &id, &at, &by, &action); err != nil {
 		return err
+	}
+	if kind == jobs.LimitKind {
+		if l, err := jobs.KindLimitOf(action); err == nil { // an invalid limit must not stop all leases
+			l.ID, l.At, l.By = jobs.ID(id), instant(at), by
+			r.storedLimits = append(r.storedLimits, l)
+		}
+		return nil
 	}
 	if kind == jobs.PauseKind {
 		p, err := jobs.PauseOf(action)

@@ -128,7 +128,8 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 		case r.choice.isForSubmitter(j) || t.cfg.Store.AwaitsRoom(j.ID) || !t.mayLease(j.ID) || !t.Claim([]jobs.Claim{claimOf(j)})[0]:
 			r.hasSkipped = true // by all waiters
 		default:
-			r.grants, r.grantees = append(r.grants, store.Grant{Job: j, Worker: q.Worker, TTL: q.TTL}), append(r.grantees, w)
+			r.grants = append(r.grants, store.Grant{Job: j, Worker: q.Worker, TTL: q.TTL, EnforceTimeout: q.EnforceTimeout})
+			r.grantees = append(r.grantees, w)
 			w.isRetry, n = true, n+1 // unless commit gives the waiter a lease
 		}
 	}

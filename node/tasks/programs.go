@@ -233,15 +233,20 @@ func (t *Tasks) Backlog(ctx context.Context) (out []jobs.ProgramBacklog, err err
 	if err != nil {
 		return nil, err
 	}
+	limits, err := t.Limits(ctx)
+	if err != nil {
+		return nil, err
+	}
 	running, err := t.cfg.Store.Running(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, k := range t.cfg.Store.Kinds() {
 		b := jobs.ProgramBacklog{Kind: k.Kind, Measured: k.Seconds > 0, Ended: k.Completed + k.Failed + k.Cancelled, Running: running[k.Kind]}
+		b.Limit = limits.Of(k.Kind)
 		p := all.Find(k.Kind)
 		if p != nil && pauses.Of(k.Kind) == nil {
-			if b.Queued, err = t.cfg.Store.QueuedOf(ctx, k.Kind, k.Queued-int64(len(b.Running))); err != nil {
+			if b.Queued, err = t.cfg.Store.QueuedOf(ctx, k.Kind, k.Queued-k.Delayed-int64(len(b.Running))); err != nil {
 				return nil, err
 			}
 		} else if p = cmp.Or(p, new(jobs.Program)); len(b.Running) == 0 { // leased jobs of a paused or removed program still count

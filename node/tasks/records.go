@@ -46,6 +46,9 @@ func (t *Tasks) recordOutcomes(outcomes []jobs.Outcome) {
 		if o.Err != nil || o.Existed || o.Task == nil || len(o.Task.Tries) == 0 {
 			continue
 		}
+		if o.Task.Snoozed || o.Task.Phase == jobs.Ready || o.Task.Phase == jobs.Leased { // the report added no try
+			continue
+		}
 		last := o.Task.Tries[len(o.Task.Tries)-1]
 		if o.Task.IsRun(last.Worker) { // the worker is the submitting "workmanager run", which chooses its own jobs
 			continue

@@ -9,9 +9,9 @@ import (
 )
 
 // A lease reveals a program job's variables and files, and the holder supplies the output. So a ticket
-// (the signed token of a lease) alone is not enough: the caller must be the job's owner, an operator, or
-// the enrolled worker (with a node-issued credential) that took the lease. Callers are compared by name,
-// so a credential can be replaced meanwhile.
+// (the signed token of a lease) alone is not enough: the caller must be the job's owner, an operator, a client
+// that serves the job's kind, or the enrolled worker (with a node-issued credential) that took the lease.
+// Callers are compared by name, so a credential can be replaced meanwhile.
 
 // errNoLease must equal the store's error for a forged ticket, to avoid revealing the job.
 var errNoLease = jobs.Errorf(jobs.CodeNotFound, "no such lease; use the Workmanager-Lease header from the response to POST /v1/work/KIND")
@@ -34,8 +34,11 @@ func (t *Tasks) checkTicket(ctx context.Context, ticket string) (jobs.ID, error)
 	j, found, err := t.cfg.Store.Job(ctx, id)
 	if err == nil && !found {
 		var v jobs.View
-		v, err = t.cfg.Commit.Job(ctx, id)
+		v, err = t.cfg.Commit.Job(jobs.WithView(ctx, ""), id) // the rights are checked below
 		j = v.Job
+	}
+	if err == nil && jobs.Serves(ctx, j.Kind) && !jobs.Reserved(j.Kind) {
+		return id, nil
 	}
 	if jobs.CodeOf(err) == jobs.CodeNotFound || err == nil && !jobs.Sees(ctx, j) {
 		err = errNoLease
