@@ -1,0 +1,90 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
+)
+
+// This file has the queries that report whose program jobs wait or run, and what they need. None of them
+// reads a number of rows that grows with the queue.
+
+// ReadyNeeds returns the needs of the kind's first ready job in each class. An empty owner matches all.
+func (s *TaskTable) ReadyNeeds(ctx context.Context, kind, owner string) ([]jobs.Needs, error) {
+	scope := readyScope{kind, owner}
+	classes, err := s.readyClasses(ctx, scope)
+	if err != nil {
+		return nil, err
+	}
+	var needs []jobs.Needs
+	for _, class := range classes {
+		first, err := s.readyJobs(ctx, readyClass{readyScope: scope, class: class}, 1)
+		if err != nil {
+			return nil, err
+		}
+		for _, j := range first {
+			needs = append(needs, j.Task.Needs)
+		}
+	}
+	return needs, nil
+}
+
+// MaxReadyCount is where CountReadyOf stops counting.
+const MaxReadyCount = maxCounted
+
+const (
+	countOwnedSQL = `
+SELECT count(*) FROM (SELECT 1 FROM tasks INDEXED BY tasks_ready_owner WHERE phase = 0 AND owner IS NOT NULL AND owner = ?4 AND kind = ?1 AND class = ?2 LIMIT ?3)`
+	countUnownedSQL = `SELECT count(*) FROM (SELECT owner FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?2 LIMIT ?3) WHERE owner IS NULL`
+)
+
+// CountReadyOf counts an owner's ready jobs of a kind and class. The empty owner selects the jobs without
+// an owner; they have no index, so only the first MaxReadyCount jobs of the class are searched.
+func (s *TaskTable) CountReadyOf(ctx context.Context, kind, owner string, class jobs.Class) (n int64, err error) {
+	query, args := byOwner(owner, countUnownedSQL, countOwnedSQL, kind, int64(class), MaxReadyCount)
+	err = s.read.QueryRowContext(ctx, query, args...).Scan(&n)
+	return n, s.readError("count queued program jobs", err)
+}
+
+const openByOwnerSQL = `SELECT owner, sum(jobs) FROM tallies WHERE rank = 0 AND kind = ? GROUP BY owner`
+
+// OpenByOwner returns the number of open jobs of a kind by owner, with the key "" for jobs without one.
+func (s *TaskTable) OpenByOwner(ctx context.Context, kind string) (map[string]int64, error) {
+	open, err := countsByKey(ctx, s.query, openByOwnerSQL, kind)
+	return open, s.readError("count open program jobs", err)
+}
+
+// RunningAttempt is a leased job whose program has started.
+type RunningAttempt struct {
+	Kind, Owner, Run, Worker string
+	Since                    time.Time
+}
+
+const runningAttemptsSQL = `
+SELECT j.id, t.kind, y.owner, y.run, coalesce(t.info ->> 'worker', ''), coalesce(t.info ->> 'since', '')
+FROM tasks AS t INDEXED BY tasks_leased CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
+WHERE t.phase = 1`
+
+// RunningAttempts returns the attempts that are running at either node.
+func (s *Browser) RunningAttempts(ctx context.Context) ([]RunningAttempt, error) {
+	invocations := s.Invocations()
+	var running []RunningAttempt
+	err := sqlrows.Each(ctx, s.query, runningAttemptsSQL, func(r scanner) error {
+		var a RunningAttempt
+		var id []byte
+		var leasedAt string
+		if err := r.Scan(&id, &a.Kind, &a.Owner, &a.Run, &a.Worker, &leasedAt); err != nil {
+			return err
+		}
+		t := jobs.Task{Tags: jobs.Tags{Run: a.Run}, Worker: a.Worker}
+		t.Since, _ = time.Parse(time.RFC3339Nano, leasedAt) // zero if missing
+		if since, isStarted := invocations.Started(jobs.ID(id), a.Owner, &t); isStarted {
+			a.Since = since
+			running = append(running, a)
+		}
+		return nil
+	})
+	return running, s.readError("list running program jobs", err)
+}
