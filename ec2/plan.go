@@ -446,7 +446,7 @@ func (p *planner) keep() int {
 // shrink drains workers that were not needed for a while.
 func (p *planner) shrink() {
 	surplus := len(p.active) - p.keep()
-	if p.in.Queued+p.programs.queued > 0 || surplus <= 0 {
+	if p.in.Queued+p.programs.queued-p.programs.limited > 0 || surplus <= 0 {
 		return
 	}
 	if p.out.SurplusSince = p.in.SurplusSince; p.out.SurplusSince.IsZero() {

@@ -48,6 +48,7 @@ type KindPlan struct {
 	Measured        bool          // Run is the mean of finished attempts
 	Unfit           int64         // queued jobs for which nothing is launched
 	Why             string        // the reason for Unfit
+	IsLimited       bool          // the kind's limit allows fewer jobs to run than are due
 }
 
 // Shapes maps an instance type to a worker's resources. A missing type runs no programs.
@@ -118,6 +119,7 @@ type programs struct {
 	special []*load                  // jobs that fit only some types
 	running float64                  // machines that the running jobs would fill
 	queued  int64                    // queued jobs that the fleet can run
+	limited int64                    // the queued jobs that wait for the limit of their kind, and so keep no surplus machine
 	seconds float64                  // machine-seconds for all jobs
 }
 
@@ -166,10 +168,15 @@ func (p *planner) countPrograms() {
 	}
 	last := map[string]float64{} // seconds until the last job ends, by machine; "" is a new machine
 	noted := 0
+	limits := p.limitedWork(own)
 	for i := range p.in.Programs {
-		k := p.countKind(&p.in.Programs[i], own, last)
+		k := p.countKind(&p.in.Programs[i], own, last, limits)
 		if k.Queued+k.Running > 0 {
 			p.out.Kinds = append(p.out.Kinds, k)
+		}
+		if k.IsLimited && noted < maxNoted {
+			noted++
+			p.note("the limit of kind %s caps its demand", k.Kind)
 		}
 		if k.Unfit > 0 && noted < maxNoted {
 			noted++
@@ -186,13 +193,14 @@ func (p *planner) countPrograms() {
 }
 
 // countKind adds the demand of a kind's jobs that the fleet is running or can run, and of the expected arrivals.
-func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string]float64) KindPlan {
+func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string]float64, limits map[string]*limitedWork) KindPlan {
 	out := KindPlan{Kind: k.Kind, Running: int64(len(k.Running)), Run: p.estimateDuration(k), Measured: k.Measured}
 	for _, q := range k.Queued {
 		out.Queued += q.Count
 	}
 	t := p.cfg.DrainTime(p.in.Boot).Seconds()
 	coming := k.Rate * t / float64(max(out.Queued+out.Running, 1)) // arrivals per open job, assumed to have the same needs
+	var demands []demand
 	add := func(n jobs.Needs, count int64, left time.Duration, on Instance) {
 		l := p.loadOf(n)
 		machines := float64(count) * p.in.Shapes.share(cmp.Or(on.Type, p.firstOf(l.types)), n)
@@ -202,9 +210,8 @@ func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string
 		if on.ID == "" {
 			due *= queuedWeight
 		}
-		l.due += machines*min(due, t) + steady
-		l.variance += steady / t * machines / float64(count)
-		l.atOnce += machines * (1 + coming)
+		share := machines / float64(count)
+		demands = append(demands, demand{to: l, share: share, due: machines*min(due, t) + steady, variance: steady / t * share, atOnce: machines * (1 + coming)})
 		p.programs.seconds += machines * each
 		last[on.ID] = max(last[on.ID], each)
 	}
@@ -212,7 +219,6 @@ func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string
 		if why := p.in.unfit(q.Needs); why != "" {
 			out.Unfit, out.Why = out.Unfit+q.Count, why
 		} else if q.Count > 0 {
-			p.programs.queued += q.Count
 			add(q.Needs, q.Count, out.Run, Instance{})
 		}
 	}
@@ -221,6 +227,16 @@ func (p *planner) countKind(k *Program, own map[string]*Machine, last map[string
 			p.programs.running += p.in.Shapes.share(m.Type, r.Needs)
 			add(r.Needs, 1, max((k.Run-p.now.Sub(r.Since)).Abs(), time.Millisecond), m.Instance)
 		}
+	}
+	out.IsLimited = k.Limit != nil && capDemands(demands, limits[k.Limit.Kind].slotsOf(k), t)
+	p.programs.queued += out.Queued - out.Unfit
+	if out.IsLimited {
+		p.programs.limited += out.Queued - out.Unfit
+	}
+	for _, d := range demands {
+		d.to.due += d.due
+		d.to.variance += d.variance
+		d.to.atOnce += d.atOnce
 	}
 	return out
 }

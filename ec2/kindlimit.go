@@ -1,0 +1,87 @@
+package ec2
+
+import "math"
+
+// This file caps the demand of program jobs at the limit of their kind. A slot here is room for one program.
+
+// demand is what some jobs of a kind, with equal needs, add to a load.
+type demand struct {
+	to                    *load
+	share                 float64 // of a machine, per job
+	due, variance, atOnce float64 // as in load
+}
+
+// limitedWork is the work of the kinds that share a limit: NAME and its versions.
+type limitedWork struct {
+	open      int64   // queued jobs, and jobs running in the fleet
+	seconds   float64 // the sum of their durations
+	elsewhere int64   // jobs running on other workers, which use up the limit too
+	openOf    map[string]int64
+}
+
+// limitedWork returns the work under each limit, by the kind that the limit is set on. own is the fleet.
+func (p *planner) limitedWork(own map[string]*Machine) map[string]*limitedWork {
+	all := map[string]*limitedWork{}
+	for i := range p.in.Programs {
+		k := &p.in.Programs[i]
+		if k.Limit == nil {
+			continue
+		}
+		w := all[k.Limit.Kind]
+		if w == nil {
+			w = &limitedWork{openOf: map[string]int64{}}
+			all[k.Limit.Kind] = w
+		}
+		var open int64
+		for _, q := range k.Queued {
+			if p.in.unfit(q.Needs) == "" {
+				open += q.Count
+			}
+		}
+		for _, r := range k.Running {
+			if own[r.Worker] != nil {
+				open++
+			} else {
+				w.elsewhere++
+			}
+		}
+		w.openOf[k.Kind] = open
+		w.open += open
+		w.seconds += float64(open) * p.estimateDuration(k).Seconds()
+	}
+	return all
+}
+
+// slotsOf returns how many jobs of a kind the fleet may run at once: the kind's part of the limit.
+func (w *limitedWork) slotsOf(k *Program) float64 {
+	if w.open == 0 {
+		return 0
+	}
+	slots := math.Ceil(k.Limit.Slots(w.seconds / float64(w.open)))
+	free := max(slots-float64(w.elsewhere), 0)
+	return free * float64(w.openOf[k.Kind]) / float64(w.open)
+}
+
+// capDemands scales demands down to what a number of slots can do within the drain time, in seconds.
+// It reports whether there are more jobs than slots.
+func capDemands(demands []demand, slots, drainTime float64) bool {
+	var count, seconds float64
+	for _, d := range demands {
+		count += d.atOnce / d.share
+		seconds += d.due / d.share
+	}
+	if count <= slots+rounding {
+		return false
+	}
+	// The margin keeps slots that fill exactly n machines from rounding up to n+1.
+	allowed := slots * drainTime * (1 - rounding)
+	for i := range demands {
+		d := &demands[i]
+		d.atOnce *= slots / count
+		if seconds > allowed {
+			d.due *= allowed / seconds
+			d.variance = 0 // no burst can exceed the limit
+		}
+	}
+	return true
+}
