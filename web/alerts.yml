@@ -113,7 +113,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} program jobs are queued with no worker for their kind."
+          summary: "{{ $value }} program jobs are due, and no present worker may lease them."
           runbook: web/docs/alerts.md#workmanagerkindunserved
       - alert: WorkmanagerJobsFail
         expr: delta(workmanager_jobs{state="failed"}[15m]) > 0 or delta(workmanager_all_kinds_jobs{state="failed"}[15m]) > 0

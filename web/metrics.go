@@ -103,9 +103,11 @@ var figures = []figure{
 		func(s *api.Status, set func(float64, ...string)) {
 			byState(set, s.AllKinds.Jobs)
 		}},
-	{"workmanager_unserved_jobs", "Queued program jobs whose kind has no worker and is not paused.", prometheus.GaugeValue, nil,
+	{"workmanager_delayed_jobs", "Queued program jobs that wait for their scheduled start, a retry or the end of a snooze.", prometheus.GaugeValue, nil,
+		one(func(s *api.Status) int64 { return s.AllKinds.Delayed })},
+	{"workmanager_unserved_jobs", "Due program jobs that no present worker may lease, unless their kind is paused.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) int64 { return s.AllKinds.Unserved })},
-	{"workmanager_kind_workers", "Workers that requested this kind in the last minute.", prometheus.GaugeValue, []string{"kind"},
+	{"workmanager_kind_workers", "Workers that requested this kind in the last minute and may lease its waiting jobs.", prometheus.GaugeValue, []string{"kind"},
 		func(s *api.Status, set func(float64, ...string)) {
 			for _, k := range fewKinds(s.Kinds) {
 				set(float64(k.Workers), k.Kind)
@@ -129,7 +131,7 @@ var figures = []figure{
 		one(func(s *api.Status) int64 { return s.Clients.RefusedJobs })},
 	{"workmanager_remaining_iterations", "Iterations left in all open jobs, counted from their checkpoints.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) float64 { return s.RemainingIterations })},
-	{"workmanager_oldest_queued_age_seconds", "Age of the oldest queued job, 0 if none waits.", prometheus.GaugeValue, nil,
+	{"workmanager_oldest_queued_age_seconds", "How long the oldest queued job has been due, 0 if none waits. Kinds held back by a pause or a limit do not count.", prometheus.GaugeValue, nil,
 		one(func(s *api.Status) float64 {
 			if s.OldestQueuedAt == nil {
 				return 0

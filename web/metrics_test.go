@@ -20,7 +20,7 @@ func TestMetrics(t *testing.T) {
 		Instances: []api.Instance{{ID: "i-1", State: "working"}, {ID: "i-2", State: "working"}, {ID: "i-3", State: "booting"}},
 	}
 	st.Kinds = []api.KindStatus{{Kind: "mp3", Queued: 131, Leased: 132, Completed: 133, Failed: 134, Cancelled: 135, Workers: 136}}
-	st.AllKinds = api.KindTotals{Jobs: api.Totals{Queued: 151, Leased: 152, Completed: 153, Failed: 154, Cancelled: 155}, Unserved: 156}
+	st.AllKinds = api.KindTotals{Jobs: api.Totals{Queued: 151, Leased: 152, Completed: 153, Failed: 154, Cancelled: 155}, Unserved: 156, Delayed: 157}
 	st.Content = &api.ContentStatus{Bytes: 137, MaxBytes: 138, Damaged: 151, LostJobs: 152}
 	srv := pageServer(t, fixedStatus{status: st})
 	get(srv, "GET", "/nowhere")
@@ -49,6 +49,7 @@ func TestMetrics(t *testing.T) {
 		`workmanager_all_kinds_jobs{state="completed"} 153`,
 		`workmanager_all_kinds_jobs{state="failed"} 154`,
 		`workmanager_all_kinds_jobs{state="cancelled"} 155`,
+		`workmanager_delayed_jobs 157`,
 		`workmanager_unserved_jobs 156`,
 		`workmanager_kind_workers{kind="mp3"} 136`,
 		`workmanager_content_bytes 137`,

@@ -112,6 +112,10 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 		return api.RunList{}, err
 	}
 	l := api.RunList{Runs: []api.Run{}, More: more || len(runs) > limit, Owners: []api.OwnerJobs{}}
+	running, err := b.Store.RunningAttempts(ctx)
+	if err != nil {
+		return l, err
+	}
 	for _, g := range runs[:min(len(runs), limit)] {
 		r := api.Run{Run: g.Key, Name: g.Key, Owner: g.Owner, Kinds: g.Kinds, Totals: api.Totals(g.Totals), OutputBytes: g.Bytes, StartedAt: g.BeganAt}
 		if at := strings.LastIndexByte(g.Key, '~'); at > 0 {
@@ -131,7 +135,9 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 			if err != nil {
 				return l, err
 			}
-			r.LeftSeconds = secondsLeft(g.Totals, durations, workers)
+			late := b.findOverdue(running, jobs.Filter{Owner: g.Owner, Run: g.Key}, mean(durations))
+			r.Overdue = min(late.count, g.Leased)
+			r.LeftSeconds = late.correct(secondsLeft(g.Totals, durations, workers), g.Queued)
 		}
 		l.Runs = append(l.Runs, r)
 	}
@@ -248,6 +254,10 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.Kind
 		return l, err
 	}
 	addUnsubmitted(groups, live, func(r *jobs.LiveRun, g *store.Group) bool { return r.Kind == g.Key })
+	census, err := b.Tasks.Census(ctx)
+	if err != nil {
+		return l, err
+	}
 	chains := f.Chains() && b.Store.Counts().Total() > 0
 	for _, g := range groups {
 		k := api.Kind{Kind: g.Key, Totals: api.Totals(g.Totals), Paused: pauses.Of(g.Key) != nil}
@@ -260,7 +270,10 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.Kind
 		if p != nil {
 			k.Program, k.Cost = p.Kind(), b.cost(ctx, mean(k.RunSeconds), p.Needs)
 		}
-		k.Workers, k.LeftSeconds = b.Tasks.Workers(g.Key, f.Owner, p != nil), secondsLeft(g.Totals, k.RunSeconds, workers)
+		if err := b.addOutlook(ctx, &k, f, census, workers); err != nil {
+			return l, err
+		}
+		k.Workers = b.Tasks.Workers(g.Key, f.Owner, p != nil)
 		for _, r := range live {
 			if r.Kind == g.Key {
 				k.Workers = append(k.Workers, r.Workers...)

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -166,7 +168,10 @@ func (p *program) printStatus(f string, s api.Status, runs ...api.Run) error {
 			return err
 		}
 	}
-	if err := p.printTable([]string{"KIND", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "DURATION"}, kindRows(s.Kinds)); err != nil {
+	if err := p.printTable(kindTable(s.Kinds)); err != nil {
+		return err
+	}
+	if err := p.printTable([]string{"PROGRAM WORKER", "KINDS"}, programWorkerRows(s.Kinds)); err != nil {
 		return err
 	}
 	if err := p.printTable([]string{"MACHINE", "SLOTS", "RUN"}, hostRows(runs)); err != nil {
@@ -279,15 +284,45 @@ func clock(now, at time.Time) string {
 	return at.Format(time.DateOnly)
 }
 
-// kindRows returns the rows of the KIND table of status.
-func kindRows(kinds []api.KindStatus) [][]any {
-	rows := make([][]any, len(kinds))
-	for i, k := range kinds {
+// kindTable returns the KIND table of status. It has the columns DELAYED, which is part of QUEUED, and LIMIT
+// only if a kind needs them.
+func kindTable(kinds []api.KindStatus) (head []string, rows [][]any) {
+	head = []string{"KIND", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "DURATION"}
+	hasDelayed := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Delayed > 0 })
+	if hasDelayed {
+		head = append(head, "DELAYED")
+	}
+	hasLimit := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Limit != nil })
+	if hasLimit {
+		head = append(head, "LIMIT")
+	}
+	for _, k := range kinds {
 		duration := "-"
 		if k.RunSeconds > 0 {
 			duration = display.Duration(display.Seconds(k.RunSeconds))
 		}
-		rows[i] = []any{k.Kind, k.Queued, k.Leased, k.Workers, k.Completed, k.Failed, duration}
+		row := []any{k.Kind, k.Queued, k.Leased, k.Workers, k.Completed, k.Failed, duration}
+		if hasDelayed {
+			row = append(row, k.Delayed)
+		}
+		if hasLimit {
+			row = append(row, cmp.Or(status.DescribeLimit(k.Limit), "-"))
+		}
+		rows = append(rows, row)
+	}
+	return head, rows
+}
+
+// programWorkerRows lists the program workers with their kinds.
+func programWorkerRows(kinds []api.KindStatus) (rows [][]any) {
+	kindsOf := map[string][]string{}
+	for _, k := range kinds {
+		for _, name := range k.WorkerNames {
+			kindsOf[name] = append(kindsOf[name], k.Kind)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(kindsOf)) {
+		rows = append(rows, []any{cell(name), cell(strings.Join(kindsOf[name], ", "))})
 	}
 	return rows
 }

@@ -94,7 +94,11 @@ func CheckHealth(s api.Status, oldest, lag time.Duration, nodes int) Health {
 	}
 	problems := append(critical, warnings...)
 	all := s.AllJobs()
-	figures := fmt.Sprintf("node %s, %s queued, %d leased, %s", s.Node, jobs.Plural(all.Queued, "job"), all.Leased, jobs.Plural(s.AllWorkers(), "worker"))
+	queued := jobs.Plural(all.Queued, "job") + " queued"
+	if n := s.AllKinds.Delayed; n > 0 {
+		queued += " (" + jobs.Commas(n) + " delayed)"
+	}
+	figures := fmt.Sprintf("node %s, %s, %d leased, %s", s.Node, queued, all.Leased, jobs.Plural(s.AllWorkers(), "worker"))
 	return Health{State: healthStates[code], Code: code, Problems: problems, Summary: strings.Join(append(problems, figures), "; ")}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/wire"
 )
 
 // maxAhead is where counting stops when computing a job's position in the queue.
@@ -76,8 +77,13 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		if t.Done > 0 {
 			addReason(e, "The worker reports %.0f %% done.", 100*t.Done)
 		}
-		if kind.RunSeconds > 0 {
+		if jobs.IsOverdue(now.Sub(t.Since), kind.RunSeconds) {
+			addReason(e, "The job is overdue: each %s job usually takes about %s.", v.Kind, formatEstimate(kind.RunSeconds))
+		} else if kind.RunSeconds > 0 {
 			addReason(e, "Each %s job takes about %s.", v.Kind, formatEstimate(kind.RunSeconds))
+		}
+		if !t.TimeoutAt.IsZero() {
+			addReason(e, "The attempt fails in %s unless it finishes: the job's timeout is enforced.", formatEstimate(t.TimeoutAt.Sub(now).Seconds()))
 		}
 		if !t.IsLocalOnly() {
 			addReason(e, "Unless renewed, the lease expires in %s and another worker gets the job.", formatEstimate(t.Due.Sub(now).Seconds()))
@@ -85,6 +91,13 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 				addReason(e, "If the worker is dead, an operator can release its leases now: 'workmanager quarantine add %s'.", t.Worker)
 			}
 		}
+	case t.Phase == jobs.Scheduled:
+		e.Text = fmt.Sprintf("Scheduled for %s.", formatFuture(t.RunAt, now))
+		e.WaitSeconds = max(t.RunAt.Sub(now).Seconds(), 0)
+	case t.Phase == jobs.Paused && t.Snoozed:
+		e.Text = fmt.Sprintf("Snoozed until %s.", formatFuture(t.Due, now))
+		e.WaitSeconds = max(t.Due.Sub(now).Seconds(), 0)
+		addReason(e, "The worker asked for a later attempt, which uses no retry.")
 	case run != nil && t.IsLocalOnly() && len(run.Workers) > 0 && r.queue.IsQuarantined(run.Workers[0]):
 		e.Text = fmt.Sprintf("Waiting: the run's worker %s is quarantined. To continue: 'workmanager quarantine lift %[1]s'.", run.Workers[0])
 	case run != nil && run.Slots > 0 && t.Phase == jobs.Ready && !slices.ContainsFunc(run.Workers, r.queue.IsQuarantined):
@@ -138,11 +151,22 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		excluded = r.cfg.Exclusions(v.Job, t, program != nil)
 	}
 	e.Reasons = append(e.Reasons, excluded...)
+	var otherOwners []string
+	if r.cfg.OtherOwners != nil {
+		otherOwners = r.cfg.OtherOwners(v.Job, program != nil)
+	}
+	isServed := len(offers) > 0 && unmetNeed(offers, needs) == ""
+	limit, err := r.limitUse(ctx, v.Kind, st)
+	if err != nil {
+		return err
+	}
 	n := int64(visible)
 	e.Position, e.AtLeast = &n, visible == maxAhead
 	switch {
 	case len(offers) == 0 && len(excluded) > 0:
 		e.Text = fmt.Sprintf("Waiting: every worker that offers %s is quarantined.", v.Kind)
+	case len(offers) == 0 && len(otherOwners) > 0:
+		explainOtherOwners(ctx, e, v, otherOwners)
 	case len(offers) == 0 && program != nil:
 		e.Text = fmt.Sprintf("Waiting for a worker that runs the registered program %s.", program.Kind())
 	case len(offers) == 0:
@@ -151,6 +175,12 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		addReason(e, "To use your own worker: 'workmanager worker --kind %[1]s=COMMAND', 'workmanager worker --programs' or POST /v1/work/%[1]s.", v.Kind)
 	case unmetNeed(offers, needs) != "":
 		e.Text = fmt.Sprintf("Waiting: %s.", unmetNeed(offers, needs))
+	case limit != nil && (limit.isFull() || kind.AtLimit):
+		limit.explain(e, ahead, kind.RunSeconds)
+		if n > 0 {
+			addReason(e, "Queued behind %s.", formatJobs(n, v.Kind))
+		}
+		return nil // more workers would not help
 	case ahead == 0:
 		e.Text = fmt.Sprintf("Next in the queue, waiting for a free %s worker.", v.Kind)
 	default:
@@ -163,12 +193,36 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 			addReason(e, "Each job takes about %s, with %s connected.", formatEstimate(kind.RunSeconds), jobs.Plural(kind.Workers, "worker"))
 		}
 	}
+	if limit != nil {
+		addReason(e, "The %s jobs are limited to %s.", limit.Kind, DescribeLimit(wire.LimitStatusOf(limit.KindLimit)))
+	}
 	if program != nil {
-		if why := fleetReason(st, r.cfg.Unfit(needs), len(offers) > 0 && unmetNeed(offers, needs) == ""); why != "" {
+		if why := fleetReason(st, r.cfg.Unfit(needs), isServed); why != "" {
 			addReason(e, "%s", why)
 		}
 	}
 	return nil
+}
+
+// explainOtherOwners explains a job whose kind is offered only by the workers of other clients. Their names
+// are for operators.
+func explainOtherOwners(ctx context.Context, e *api.Explanation, v *jobs.View, owners []string) {
+	e.Text = fmt.Sprintf("Waiting: the workers that offer %s use another client's token, so they may not lease this job.", v.Kind)
+	if jobs.OwnerOf(ctx) == "" {
+		owner := "an operator"
+		if v.Owner != "" {
+			owner = "client " + v.Owner
+		}
+		const maxNames = 5
+		addReason(e, "The job was submitted by %s, and the workers use the token of %s.", owner, strings.Join(owners[:min(len(owners), maxNames)], " or "))
+	}
+	addReason(e, "Start a worker with the token that submitted the job, or with a token that serves every client: "+
+		"'workmanager token create --role client --name NAME --serves %s'.", v.Kind)
+}
+
+// formatFuture formats a time and the wait until then: "2026-01-01 09:00:00 UTC, in 3 h".
+func formatFuture(at, now time.Time) string {
+	return at.UTC().Format(time.DateTime) + " UTC, in " + formatEstimate(at.Sub(now).Seconds())
 }
 
 // aheadOfTask returns the number of jobs queued before j, and how many of them the caller may

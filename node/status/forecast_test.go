@@ -207,7 +207,7 @@ func TestLaneRate_averagesOverLanes(t *testing.T) {
 }
 
 func TestForecastKinds_privateNodeDoesNotAskForWorkers(t *testing.T) {
-	f := forecastKinds(api.Forecast{State: api.ForecastIdle}, []api.KindStatus{{Kind: "gzip", Queued: 2}}, &api.Status{Private: true})
+	f := forecastKinds(api.Forecast{State: api.ForecastIdle}, []api.KindStatus{{Kind: "gzip", Queued: 2, Unserved: 2}}, &api.Status{Private: true})
 	if want := "2 gzip jobs queued: the run has stopped or is waiting for a host"; f.Text != want {
 		t.Errorf("got %q, want %q", f.Text, want)
 	}

@@ -40,7 +40,7 @@ func (r *Reader) openKinds() (kinds []string) {
 		kinds = append(kinds, jobs.ChainKind)
 	}
 	for _, k := range r.store.Kinds() {
-		if k.Queued > 0 {
+		if k.Queued > k.Delayed {
 			kinds = append(kinds, k.Kind)
 		}
 	}

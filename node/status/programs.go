@@ -10,34 +10,78 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/wire"
 )
 
 // addKinds adds the program jobs, by kind (the name by which workers ask for jobs), to a status and to
 // both forecasts: Forecast for operators, and Plain, without the names of kinds, for clients.
 // A kind is Growing while a run still reads inputs. Seconds is the mean duration of the kind's recent jobs.
-func (r *Reader) addKinds(st *api.Status, counts []jobs.KindCount) {
+func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.KindCount) error {
 	damage := r.store.Damage()
-	if len(counts) > 0 || damage.Blobs+damage.LostJobs > 0 {
+	if len(r.store.Kinds()) > 0 || damage.Blobs+damage.LostJobs > 0 {
 		st.Content = &api.ContentStatus{Damaged: damage.Blobs, LostJobs: damage.LostJobs, LastLoss: damage.LastLoss}
 		if used, largest, err := r.store.Contents(); err == nil {
 			st.Content.Bytes, st.Content.MaxBytes = used, largest
 		}
 	}
 	if len(counts) == 0 {
-		return
+		return nil
 	}
+	overdue, err := r.countOverdue(ctx, counts)
+	if err != nil {
+		return err
+	}
+	limited := sumByLimit(counts)
 	for _, c := range counts {
 		k := api.KindStatus{
 			Kind: c.Kind, Queued: c.Queued, Leased: c.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled,
 			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program, Growing: c.Growing,
+			Delayed: c.Delayed, Unserved: c.Unserved, WorkerNames: c.WorkerNames, Overdue: overdue[c.Kind], Limit: wire.LimitStatusOf(c.Limit),
 		}
-		if at := max(int64(c.Workers), c.Leased); at > 0 && c.Seconds > 0 && !c.Growing {
-			k.LeftSecs = c.Seconds * float64(c.Queued+c.Leased) / float64(at)
+		k.LeftSecs = secondsLeft(&k)
+		if c.Limit != nil {
+			limited[c.Limit.Kind].apply(&k)
 		}
 		st.Kinds = append(st.Kinds, k)
 	}
 	st.Forecast = forecastKinds(st.Forecast, st.Kinds, st)
 	st.Plain = forecastKinds(st.Plain, []api.KindStatus{mergeKinds(st.Kinds)}, st)
+	return nil
+}
+
+// countOverdue returns the number of overdue attempts of each kind.
+func (r *Reader) countOverdue(ctx context.Context, counts []jobs.KindCount) (map[string]int64, error) {
+	mean := map[string]float64{}
+	for _, c := range counts {
+		if c.Leased > 0 && c.Seconds > 0 {
+			mean[c.Kind] = c.Seconds
+		}
+	}
+	if len(mean) == 0 {
+		return nil, nil
+	}
+	running, err := r.store.RunningAttempts(ctx)
+	overdue, now := map[string]int64{}, r.cfg.Now()
+	for _, a := range running {
+		if jobs.IsOverdue(now.Sub(a.Since), mean[a.Kind]) {
+			overdue[a.Kind]++
+		}
+	}
+	return overdue, err
+}
+
+// secondsLeft estimates when the due jobs of a kind will have finished without a limit, or returns 0.
+func secondsLeft(k *api.KindStatus) float64 {
+	slots := max(int64(k.Workers), k.Leased)
+	if slots == 0 || k.Growing || k.Unserved > 0 || isHeldUp(k) {
+		return 0
+	}
+	return k.RunSeconds * float64(k.Due()+k.Leased) / float64(slots)
+}
+
+// isHeldUp reports whether the end of a kind's work depends on overdue jobs, which no estimate covers.
+func isHeldUp(k *api.KindStatus) bool {
+	return k.Overdue > 0 && (k.Overdue >= k.Leased || k.Due() == 0)
 }
 
 // kindTotals sums the program jobs of all kinds, for monitoring.
@@ -52,8 +96,9 @@ func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
 		all.Jobs.Completed += k.Completed
 		all.Jobs.Failed += k.Failed
 		all.Jobs.Cancelled += k.Cancelled
-		if isUnserved(&k) && pauses.Of(k.Kind) == nil {
-			all.Unserved += k.Queued
+		all.Delayed += k.Delayed
+		if pauses.Of(k.Kind) == nil {
+			all.Unserved += k.Unserved
 		}
 	}
 	if r.cfg.ProgramWorkers != nil {
@@ -83,11 +128,21 @@ func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
 // see which programs other clients use.
 func mergeKinds(kinds []api.KindStatus) (all api.KindStatus) {
 	known := true
+	all.AtLimit = true
 	for _, k := range kinds {
-		if k.Queued+k.Leased > 0 {
-			all.Queued, all.Leased, all.Workers = all.Queued+k.Queued, all.Leased+k.Leased, max(all.Workers, k.Workers)
-			all.LeftSecs, all.Program, known = max(all.LeftSecs, k.LeftSecs), cmp.Or(all.Program, k.Program), known && k.LeftSecs > 0
+		all.Queued += k.Queued
+		all.Delayed += k.Delayed
+		if !hasWork(&k) {
+			continue
 		}
+		all.Leased += k.Leased
+		all.Unserved += k.Unserved
+		all.Overdue += k.Overdue
+		all.Workers = max(all.Workers, k.Workers)
+		all.LeftSecs = max(all.LeftSecs, k.LeftSecs)
+		all.Program = cmp.Or(all.Program, k.Program)
+		all.AtLimit = all.AtLimit && k.AtLimit
+		known = known && k.LeftSecs > 0
 	}
 	if !known {
 		all.LeftSecs = 0
@@ -101,9 +156,33 @@ const maxForecastKinds = 3
 // forecastKinds adds the open program jobs to the forecast of the hash jobs, unserved kinds
 // first. If no hash job is open, the first kind becomes the headline.
 func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.Forecast {
-	open := slices.DeleteFunc(slices.Clone(kinds), func(k api.KindStatus) bool { return k.Queued+k.Leased == 0 })
+	f = forecastDue(f, kinds, st)
+	var delayed int64
+	for _, k := range kinds {
+		delayed += k.Delayed
+	}
+	if delayed == 0 {
+		return f
+	}
+	sentence := jobs.Plural(delayed, "job") + " delayed"
+	switch {
+	case f.State == api.ForecastIdle:
+		f.Text = nothingDue + ", " + sentence
+	case f.State == api.ForecastSplit && strings.HasPrefix(f.Reason, nothingQueued):
+		f.Reason = nothingDue + ", " + sentence + strings.TrimPrefix(f.Reason, nothingQueued)
+	default:
+		f.Reason = strings.TrimSpace(f.Reason + " " + sentence + ".")
+	}
+	return f
+}
+
+const nothingDue = "Nothing due"
+
+// forecastDue is forecastKinds without the delayed jobs.
+func forecastDue(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.Forecast {
+	open := slices.DeleteFunc(slices.Clone(kinds), func(k api.KindStatus) bool { return !hasWork(&k) })
 	slices.SortStableFunc(open, func(a, b api.KindStatus) int {
-		return cmp.Or(jobs.CompareBool(isUnserved(&b), isUnserved(&a)), cmp.Compare(b.Queued+b.Leased, a.Queued+a.Leased))
+		return cmp.Or(jobs.CompareBool(isUnserved(&b), isUnserved(&a)), cmp.Compare(b.Due()+b.Leased, a.Due()+a.Leased))
 	})
 	if len(open) == 0 {
 		return f
@@ -121,11 +200,14 @@ func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.F
 	}
 	if f.State == api.ForecastIdle {
 		f.State = api.ForecastDraining
+		if isHeldUp(&open[0]) {
+			f.State = api.ForecastMeasuring
+		}
 		if isUnserved(&open[0]) {
 			f.State = api.ForecastStalled
 			if countBooting(st) > 0 && open[0].Program != "" { // EC2 workers run programs that an operator registered
 				f.State = api.ForecastStarting
-				sentences[0] = formatJobs(open[0].Queued, open[0].Kind) + " queued, " + describeBooting(st)
+				sentences[0] = formatJobs(open[0].Unserved, open[0].Kind) + " queued, " + describeBooting(st)
 			}
 		}
 		f.Text, f.Reason, sentences = sentences[0], "", sentences[1:]
@@ -137,29 +219,53 @@ func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.F
 	return f
 }
 
-// isUnserved reports whether a kind has queued jobs but no worker.
-func isUnserved(k *api.KindStatus) bool { return k.Workers == 0 && k.Leased == 0 && k.Queued > 0 }
+// hasWork reports whether a kind has leased or due jobs.
+func hasWork(k *api.KindStatus) bool { return k.Due()+k.Leased > 0 }
+
+// isUnserved reports whether a kind has due jobs that no worker may lease.
+func isUnserved(k *api.KindStatus) bool { return k.Unserved > 0 }
 
 // formatJobs formats a job count: "3 gzip jobs", or "3 program jobs" if kind is empty.
 func formatJobs(n int64, kind string) string { return jobs.Plural(n, cmp.Or(kind, "program")+" job") }
 
 func describeKind(k *api.KindStatus, isPrivate bool) string {
-	switch {
-	case isUnserved(k) && isPrivate:
-		return formatJobs(k.Queued, k.Kind) + " queued: the run has stopped or is waiting for a host"
-	case isUnserved(k):
-		return formatJobs(k.Queued, k.Kind) + " queued, and no worker is available"
-	case k.Growing:
-		return fmt.Sprintf("%s queued so far, %d leased", formatJobs(k.Queued, k.Kind), k.Leased)
-	case k.LeftSecs > 0:
-		return fmt.Sprintf("%s left, about %s", formatJobs(k.Queued+k.Leased, k.Kind), formatEstimate(k.LeftSecs))
-	case k.Queued == 0:
-		return formatJobs(k.Leased, k.Kind) + " leased"
+	text := describeProgress(k, isPrivate)
+	if k.Overdue > 0 {
+		text += "; " + jobs.Commas(k.Overdue) + " overdue"
+		if k.RunSeconds > 0 {
+			text += " (a job usually takes " + formatEstimate(k.RunSeconds) + ")"
+		}
 	}
-	return fmt.Sprintf("%s queued, %d leased", formatJobs(k.Queued, k.Kind), k.Leased)
+	switch {
+	case k.AtLimit && k.Limit != nil:
+		text += "; limited to " + DescribeLimit(k.Limit)
+	case k.AtLimit:
+		text += "; held back by a limit"
+	}
+	return text
 }
 
-// addOldestTask makes OldestQueuedAt include queued program jobs, except for paused kinds.
+func describeProgress(k *api.KindStatus, isPrivate bool) string {
+	switch {
+	case isUnserved(k) && isPrivate:
+		return formatJobs(k.Unserved, k.Kind) + " queued: the run has stopped or is waiting for a host"
+	case isUnserved(k) && k.Unserved < k.Due()+k.Leased:
+		others := k.Due() + k.Leased - k.Unserved
+		return fmt.Sprintf("%s queued that no present worker may lease, and %s more in progress", formatJobs(k.Unserved, k.Kind), jobs.Commas(others))
+	case isUnserved(k):
+		return formatJobs(k.Unserved, k.Kind) + " queued, and no worker is available"
+	case k.Growing:
+		return fmt.Sprintf("%s queued so far, %d leased", formatJobs(k.Due(), k.Kind), k.Leased)
+	case k.LeftSecs > 0:
+		return fmt.Sprintf("%s left, about %s", formatJobs(k.Due()+k.Leased, k.Kind), formatEstimate(k.LeftSecs))
+	case k.Due() == 0:
+		return formatJobs(k.Leased, k.Kind) + " leased"
+	}
+	return fmt.Sprintf("%s queued, %d leased", formatJobs(k.Due(), k.Kind), k.Leased)
+}
+
+// addOldestTask makes OldestQueuedAt include the due program jobs, except for kinds that a pause or
+// a limit holds back on purpose.
 func (r *Reader) addOldestTask(ctx context.Context, st *api.Status) error {
 	pauses, err := r.store.Pauses(ctx)
 	if err != nil {
@@ -167,7 +273,7 @@ func (r *Reader) addOldestTask(ctx context.Context, st *api.Status) error {
 	}
 	var kinds []string
 	for _, k := range st.Kinds {
-		if k.Queued > 0 && pauses.Of(k.Kind) == nil {
+		if k.Due() > 0 && !k.AtLimit && pauses.Of(k.Kind) == nil {
 			kinds = append(kinds, k.Kind)
 		}
 	}

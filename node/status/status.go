@@ -44,6 +44,8 @@ type Config struct {
 	Kinds func(context.Context) ([]jobs.KindCount, error)
 	// Offers returns the resources of each worker that requests jobs of j's kind and owner.
 	Offers func(j jobs.Job, registered bool) []jobs.Needs
+	// OtherOwners returns the clients whose workers request j's kind but may not lease j. It may be nil.
+	OtherOwners func(j jobs.Job, registered bool) []string
 	// Exclusions explains why some of those workers will not get j. It may be nil.
 	Exclusions func(j jobs.Job, t *jobs.Task, registered bool) []string
 	// SetAside counts the workers whose failed jobs succeed elsewhere. It may be nil.
@@ -88,6 +90,9 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	c, disk := r.store.Counts(), r.store.Disk()
 	q := r.queue.Stats(now)
 	peer := r.peer(q.TakenOver)
+	if err := r.countUnreplicated(ctx, &peer); err != nil {
+		return api.Status{}, err
+	}
 	oldest, err := r.oldestQueued(ctx, now, c, peer)
 	if err != nil {
 		return api.Status{}, err
@@ -149,13 +154,15 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 		}
 	}
 	o := r.forecastInput(now, &q, &st)
-	o.hasPrograms = len(kinds) > 0
+	o.hasPrograms = len(r.store.Kinds()) > 0
 	o.hasProgramWorkers = r.cfg.ProgramWorkers != nil && len(r.cfg.ProgramWorkers()) > 0
 	st.Forecast = forecast(&st, o)
 	clientView := st
 	clientView.Fleet = redactFleet(st.Fleet)
 	st.Plain = forecast(&clientView, o) // for clients: without the scheduler's decisions
-	r.addKinds(&st, kinds)
+	if err := r.addKinds(ctx, &st, kinds); err != nil {
+		return api.Status{}, err
+	}
 	if err := r.addOldestTask(ctx, &st); err != nil { // after the forecast, which is about hash jobs
 		return api.Status{}, err
 	}
@@ -238,6 +245,22 @@ func (r *Reader) peer(takenOver int64) api.PeerStatus {
 	}
 	st.Waiting = open - st.Leased
 	return st
+}
+
+// maxUnreplicated is the number of unreplicated jobs that a status counts one by one.
+const maxUnreplicated = 20_000
+
+// countUnreplicated lowers p.UnderReplicated from the number of changes, which include every renewal of a
+// lease, to the number of changed jobs. Beyond maxUnreplicated jobs it remains an upper bound.
+func (r *Reader) countUnreplicated(ctx context.Context, p *api.PeerStatus) error {
+	if p.UnderReplicated <= 1 {
+		return nil
+	}
+	n, err := r.store.CountUnread(ctx, r.pair.PeerCursor(), maxUnreplicated)
+	if err == nil && n < maxUnreplicated {
+		p.UnderReplicated = min(p.UnderReplicated, n)
+	}
+	return err
 }
 
 func (r *Reader) jobCount() int64 {

@@ -2,12 +2,14 @@ package tasks
 
 import (
 	"cmp"
+	"context"
 	"iter"
 	"maps"
 	"slices"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 )
 
 // workerKey identifies a worker and the program jobs that the worker asks for, by kind (a program's name)
@@ -24,7 +26,22 @@ type offer struct {
 
 // accepts reports whether the worker asks for jobs of this kind and owner.
 func (a workerKey) accepts(kind, owner string, registered bool) bool {
-	return (a.kind == kind || a.kind == "" && registered == (a.owner == "")) && (a.owner == "" || a.owner == owner)
+	return a.asksFor(kind, registered) && (a.owner == "" || a.owner == owner)
+}
+
+// asksFor reports whether the worker asks for some owner's jobs of this kind.
+func (a workerKey) asksFor(kind string, registered bool) bool {
+	return a.kind == kind || a.kind == "" && registered == a.isEnrolled()
+}
+
+func (a workerKey) isEnrolled() bool { return a.kind == "" && a.owner == "" }
+
+// isBarred reports whether a worker gets no jobs: it is quarantined, or its instance is being drained.
+func (t *Tasks) isBarred(a workerKey) bool {
+	if a.isEnrolled() {
+		return t.cfg.Workers.IsBarred(a.worker)
+	}
+	return t.cfg.Workers.IsQuarantined(a.worker)
 }
 
 // beginRequest records a lease request. The caller must call endRequest.
@@ -65,20 +82,55 @@ func (t *Tasks) markBusy(worker string, now time.Time) {
 
 // pruneWorkers forgets absent workers, at most once per pruneInterval.
 func (t *Tasks) pruneWorkers() {
-	now := t.cfg.Now()
+	if doubtful := t.pruneAbsent(t.cfg.Now()); len(doubtful) > 0 {
+		t.pruneReplaced(doubtful)
+	}
+}
+
+// pruneAbsent forgets the offers that are no longer valid. It returns the offers that have not been repeated
+// although a worker of the same name is waiting for other jobs.
+func (t *Tasks) pruneAbsent(now time.Time) map[workerKey]offer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if now.Sub(t.prunedAt).Abs() < pruneInterval {
-		return
+		return nil
 	}
+	doubtful := map[workerKey]offer{}
 	t.prunedAt = now
 	for a, o := range t.workers {
 		if !t.isPresent(a, o, now) {
 			delete(t.workers, a)
 			t.workersVersion++
+		} else if now.Sub(o.at) > workerTimeout && t.waiting[a.worker] > 0 {
+			doubtful[a] = o
 		}
 	}
 	maps.DeleteFunc(t.busy, func(_ string, at time.Time) bool { return now.Sub(at) > workerTimeout })
+	return doubtful
+}
+
+// pruneReplaced forgets the doubtful offers whose worker runs no such job. Workers are named after their
+// machine by default, so one with another kind or token would otherwise keep a dead worker's offer alive.
+func (t *Tasks) pruneReplaced(doubtful map[workerKey]offer) {
+	running, err := t.cfg.Store.RunningAttempts(context.Background())
+	if err != nil { // the store logs it, and the next prune tries again
+		return
+	}
+	byWorker := map[string][]store.RunningAttempt{}
+	for _, r := range running {
+		byWorker[r.Worker] = append(byWorker[r.Worker], r)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for a, o := range doubtful {
+		isBusy := slices.ContainsFunc(byWorker[a.worker], func(r store.RunningAttempt) bool {
+			return a.accepts(r.Kind, r.Owner, a.isEnrolled())
+		})
+		if !isBusy && t.workers[a].at.Equal(o.at) {
+			delete(t.workers, a)
+			t.workersVersion++
+		}
+	}
 }
 
 // isPresent reports whether an offer is still valid. t.busy has each worker's last request or renewal. t.mu is held.
@@ -89,7 +141,7 @@ func (t *Tasks) isPresent(a workerKey, o offer, now time.Time) bool {
 // Offers returns the resources of the workers that ask for jobs like j.
 func (t *Tasks) Offers(j jobs.Job, registered bool) (all []jobs.Needs) {
 	for a, o := range t.allOffers() {
-		if a.accepts(j.Kind, j.Owner, registered) && !t.cfg.Workers.IsQuarantined(a.worker) {
+		if a.accepts(j.Kind, j.Owner, registered) && !t.isBarred(a) {
 			all = append(all, o.has)
 		}
 	}
@@ -100,7 +152,7 @@ func (t *Tasks) Offers(j jobs.Job, registered bool) (all []jobs.Needs) {
 func (t *Tasks) Enrolled() map[string]jobs.Needs {
 	out := map[string]jobs.Needs{}
 	for a, o := range t.allOffers() {
-		if a.kind == "" && a.owner == "" {
+		if a.isEnrolled() {
 			out[a.worker] = o.has
 		}
 	}

@@ -59,6 +59,7 @@ type Run struct {
 	StartedAt   time.Time  `json:"started_at"`
 	FinishedAt  *time.Time `json:"finished_at,omitempty"`
 	LeftSeconds float64    `json:"left_seconds,omitempty"`
+	Overdue     int64      `json:"overdue,omitempty"` // leased jobs that have run far longer than usual
 	Active      *ActiveRun `json:"active,omitempty"`
 	LocalOnly   bool       `json:"local_only,omitempty"` // no worker could lease the latest failed jobs
 }
@@ -124,6 +125,12 @@ type Kind struct {
 	LeftSeconds float64   `json:"left_seconds,omitempty"`
 	Cost        float64   `json:"cost,omitempty"` // dollars per attempt, if the fleet's price is known
 	Paused      bool      `json:"paused,omitempty"`
+
+	// These are as in KindStatus.
+	Delayed  int64      `json:"delayed,omitempty"`
+	Unserved int64      `json:"unserved,omitempty"`
+	Overdue  int64      `json:"overdue,omitempty"`
+	Limit    *KindLimit `json:"limit,omitempty"`
 }
 
 // KindList is the response of GET /v1/kinds, largest first and hash jobs last.

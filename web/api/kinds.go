@@ -6,21 +6,26 @@ import "time"
 type KindStatus struct {
 	Kind       string  `json:"kind"`
 	Program    string  `json:"program,omitempty"` // NAME@VERSION, if an operator registered (stored) the program
-	Queued     int64   `json:"queued"`            // includes jobs waiting for a retry
+	Queued     int64   `json:"queued"`            // includes Delayed
 	Leased     int64   `json:"leased"`
 	Completed  int64   `json:"completed"`
 	Failed     int64   `json:"failed"`
 	Cancelled  int64   `json:"cancelled"`
-	Workers    int     `json:"workers"`                // workers that requested this kind in the last minute
+	Workers    int     `json:"workers"`                // workers that requested this kind in the last minute, and may lease a waiting job
 	RunSeconds float64 `json:"run_seconds,omitempty"`  // mean duration of the latest attempts; 0 if unknown
-	LeftSecs   float64 `json:"left_seconds,omitempty"` // estimated time until all jobs finish; 0 if unknown
+	LeftSecs   float64 `json:"left_seconds,omitempty"` // estimated time until the due jobs finish; 0 if unknown
 	Growing    bool    `json:"growing,omitempty"`      // an active run is still reading its inputs
 
-	Delayed     int64      `json:"delayed,omitempty"`      // those of Queued that wait for their start, a retry or the end of a snooze
-	Unserved    int64      `json:"unserved,omitempty"`     // those of Queued that are due, and that no present worker may lease
+	Delayed     int64      `json:"delayed,omitempty"`      // the queued jobs that wait for their start, a retry or the end of a snooze
+	Unserved    int64      `json:"unserved,omitempty"`     // the queued jobs that are due, and that no present worker may lease
 	WorkerNames []string   `json:"worker_names,omitempty"` // may omit some of Workers
 	Limit       *KindLimit `json:"limit,omitempty"`
+	AtLimit     bool       `json:"at_limit,omitempty"` // the due jobs wait for Limit, so more workers would not help
+	Overdue     int64      `json:"overdue,omitempty"`  // the leased jobs that have run far longer than RunSeconds
 }
+
+// Due returns the number of queued jobs that are not delayed.
+func (k *KindStatus) Due() int64 { return k.Queued - k.Delayed }
 
 // KindTotals counts all program jobs.
 type KindTotals struct {
@@ -29,8 +34,10 @@ type KindTotals struct {
 	Workers int `json:"workers,omitempty"`
 	// RateCompleted is in jobs per second, between the last two points of the history.
 	RateCompleted float64 `json:"rate_completed,omitempty"`
-	// Unserved counts queued jobs whose kind has no worker and is not paused. UnservedSince is when
-	// this node last saw the count rise from zero.
+	// Delayed counts the queued jobs that wait for their start, a retry or the end of a snooze.
+	Delayed int64 `json:"delayed,omitempty"`
+	// Unserved counts the due jobs that no present worker may lease, unless their kind is paused.
+	// UnservedSince is when this node last saw the count rise from zero.
 	Unserved      int64      `json:"unserved"`
 	UnservedSince *time.Time `json:"unserved_since,omitempty"`
 	// RefusedOutputs counts open jobs whose output this node rejected for lack of space.

@@ -6,8 +6,14 @@ import { jobsURL, useData } from "./data.js";
 import { Pause, pauseOf } from "./actions.js";
 import { Card, Line, nodeFlag, Problem, quote, Scroll, text } from "./parts.js";
 
-/** Reports whether a kind has queued program jobs but no worker. */
-export const hasNoWorker = (k) => !isPrivate() && k.kind !== "sha512" && k.totals.queued > 0 && !k.totals.leased && !k.workers.length && !k.paused;
+/** Reports whether a kind has due program jobs that no worker may lease. */
+export const hasNoWorker = (k) => !isPrivate() && k.unserved > 0 && !k.paused;
+
+/** Describes a kind's delayed jobs, overdue jobs and limit. */
+function notes(k) {
+  const limit = [k.limit?.concurrency && count(k.limit.concurrency) + " at once", k.limit?.rate].filter(Boolean).join(" and ");
+  return [k.delayed && count(k.delayed) + " delayed", k.overdue && count(k.overdue) + " overdue", limit && "limited to " + limit].filter(Boolean).join(", ");
+}
 
 /** Job durations, on the same logarithmic scale for all kinds. */
 function Histogram({ durations }) {
@@ -24,12 +30,14 @@ function Histogram({ durations }) {
 function Kind({ k }) {
   const t = k.totals, pause = pauseOf(k.kind) ?? pauseOf(), workers = k.workers.length && !isPrivate() ? plural(k.workers.length, "worker") : "";
   const [headline, detail, level] = k.paused ? ["paused", text([pause?.by, pause?.reason].filter(Boolean).join(": ")), "warn"] : hasNoWorker(k) ? ["waiting", "for a worker", "warn"]
-    : k.left_seconds ? [when(Date.now() + k.left_seconds * 1000), `${about(k.left_seconds)} left${workers && ", " + workers}`] : [!(t.queued + t.leased) ? "idle" : isPrivate() && !k.workers.length ? "waiting" : "active", workers];
+    : k.left_seconds && !(k.overdue >= t.leased) ? [when(Date.now() + k.left_seconds * 1000), `${about(k.left_seconds)} left${workers && ", " + workers}`] : k.overdue ? ["overdue", workers, "warn"]
+    : [t.queued + t.leased === (k.delayed ?? 0) ? "idle" : isPrivate() && !k.workers.length ? "waiting" : "active", workers];
   return html`<li><div><h3>${k.program ?? k.kind}</h3><${Pause} kind=${k.kind} /></div>
     <div class="counts">${["queued", "leased", "failed", "completed"].map((state) => html`<a href=${jobsURL({ kind: k.kind, state })}><b>${count(t[state])}</b> <span class=${state === "failed" && t.failed ? "sub warn" : "sub"}>${state}</span></a>`)}</div>
     <${Histogram} durations=${k.run_seconds} />
-    <div><b class=${level}>${headline}</b><p class="sub">${detail}</p>${k.cost && html`<p class="sub">${money(k.cost * 1000)} for 1,000 jobs</p>`}</div>
-    ${hasNoWorker(k) && html`<div class="alone"><p><strong>No worker offers ${k.kind}.</strong> Start a worker on any machine with the program installed${!state.you.tokens && " (without tokens, only for jobs without arguments)"}:</p><${Line} text=${"workmanager worker --kind " + quote(k.kind) + (state.you.tokens ? "" : "=" + quote(k.kind)) + nodeFlag()} what=${"the worker command for " + k.kind} /></div>`}</li>`;
+    <div><b class=${level}>${headline}</b><p class="sub">${detail}</p>${notes(k) && html`<p class="sub">${notes(k)}</p>`}${k.cost && html`<p class="sub">${money(k.cost * 1000)} for 1,000 jobs</p>`}</div>
+    ${hasNoWorker(k) && k.workers.length > 0 && html`<div class="alone"><p><strong>No present worker may lease ${plural(k.unserved, k.kind + " job")}.</strong> The page of a <a href=${jobsURL({ kind: k.kind, state: "queued" })}>queued job</a> says why.</p></div>`}
+    ${hasNoWorker(k) && !k.workers.length && html`<div class="alone"><p><strong>No worker offers ${k.kind}.</strong> Start a worker on any machine with the program installed${!state.you.tokens && " (without tokens, only for jobs without arguments)"}:</p><${Line} text=${"workmanager worker --kind " + quote(k.kind) + (state.you.tokens ? "" : "=" + quote(k.kind)) + nodeFlag()} what=${"the worker command for " + k.kind} /></div>`}</li>`;
 }
 
 export function Offers({ kinds }) {

@@ -65,7 +65,7 @@ export function Nodes({ s }) {
   const rows = [
     ["State", mark(s.writable ? ["●", "good", "up"] : ["■", "bad", "read only"]), html`${mark(session(p))}<span class="soft">${isDown || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`],
     ["Copy of the other's jobs", mark(copyHere(p)), mark(copyAtPeer(p))],
-    ["Unreplicated", plural(p.under_replicated, "row") + (lag && ", " + lag), isDown ? "unknown" : plural(p.behind, "row")],
+    ["Unreplicated", plural(p.under_replicated, "job") + (lag && ", " + lag), isDown ? "unknown" : plural(p.behind, "row")],
     ...(programs ? [["Program jobs queued, leased", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
     ["Hash jobs queued, leased", `${count(s.queued - p.waiting)}, ${count(s.leased - p.leased)}`, `${count(p.waiting)}, ${count(p.leased)}`],
     ["Hash workers", count(here), p.heard && !isDown ? count(p.workers) : "unknown"],

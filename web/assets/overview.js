@@ -36,13 +36,13 @@ function Announcement({ f }) {
 export const isPaused = (s) => s?.pauses && s.forecast.text.startsWith("Paused");
 
 export function Forecast({ s, kinds = [] }) {
-  const f = s?.forecast, unserved = kinds.filter(hasNoWorker).map((k) => k.kind).join(", ");
+  const f = s?.forecast, unserved = kinds.filter(hasNoWorker), names = unserved.map((k) => k.kind).join(", ");
   const [mark, level] = styles[isPaused(s) ? "holding" : f?.state] ?? ["○", "soft"];
   return html`<section class=${"card forecast split live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
     <div><p class="sentence"><span aria-hidden="true">${mark}</span> <strong id="forecast-text">${f ? headline(f) : "Connecting."}</strong></p>
     <p class="reason" id="forecast-reason">${plain(f?.reason)}</p>
     ${!isPaused(s) && s?.pauses?.map((p) => html`<p class="warn say">▲ ${p.kind ? html`<a href="#/kinds">${p.kind}</a>` : "The queue"} has been paused since ${when(p.at)}${p.by && [" by ", text(p.by)]}${p.reason && [": ", text(p.reason)]}.</p>`)}
-    ${unserved && html`<p class="warn say">▲ No worker offers <strong>${unserved}</strong>. <a href="#/kinds">Start a worker</a></p>`}
+    ${names && html`<p class="warn say">▲ ${unserved.some((k) => k.workers.length) ? "No present worker may lease some jobs of" : "No worker offers"} <strong>${names}</strong>. <a href="#/kinds">Start a worker</a></p>`}
     <${Announcement} f=${f} /></div><${Pause} />
   </section>`;
 }
@@ -73,12 +73,18 @@ export function Trouble({ s }) {
 /** Sums hash jobs and program jobs. Operators get tiles from the same snapshot as the forecast; clients count their own jobs. */
 const totalsOf = (s) => Object.fromEntries(["queued", "leased", "completed", "failed", "cancelled"].map((key) => [key, (s.kinds ?? []).reduce((n, k) => n + k[key], s[key])]));
 
-function Tiles({ s, t, oldest }) {
+/** Describes the queued jobs. With delayed jobs among them, the first submission says nothing about the longest wait. */
+function describeQueued(s, oldest, delayed) {
+  const since = delayed ? state.you.role === "operator" && s.oldest_queued_at : oldest && !oldest.delayed && (oldest.run_at && seconds(oldest.run_at) > seconds(oldest.created_at) ? oldest.run_at : oldest.created_at);
+  return [since && "oldest " + age(seconds(s.now) - seconds(since)), delayed && count(delayed) + " delayed"].filter(Boolean).join(", ");
+}
+
+function Tiles({ s, t, oldest, delayed }) {
   const tile = (name, href, value, sub, warn) => html`<a href=${href}><span class="sub">${name}</span> <strong>${value}</strong> <span class=${warn ? "sub warn" : "sub"}>${sub}</span></a>`;
   const jobs = (name, state, sub, warn) => tile(name, jobsURL({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
   const f = s?.fleet, done = s && s.forecast.rate_completed + (s.all_kinds?.rate_completed ?? 0);
   return html`<nav class="card tiles live" aria-label="Jobs by state">
-    ${jobs("Queued", "queued", () => t.queued ? oldest && "oldest " + age(seconds(s.now) - seconds(oldest.created_at)) : "none")}
+    ${jobs("Queued", "queued", () => t.queued ? describeQueued(s, oldest, delayed) : "none")}
     ${jobs("Leased", "leased", () => s.private ? t.leased ? "running now" : "none" : plural(workerCount(s), "worker"))}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
     ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || "kept " + about(s.retention_seconds))}
@@ -98,7 +104,7 @@ export function Overview({ s }) {
   const [queued, error] = useData("v1/jobs?state=queued&order=oldest&limit=1");
   const kinds = useData("v1/kinds", 4)[0]?.kinds ?? [];
   return html`<${Forecast} s=${s} kinds=${kinds} /><${Trouble} s=${s} /><${Problem} error=${error} />
-    <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} />
+    <${Tiles} s=${s} t=${s && state.you.role === "operator" ? totalsOf(s) : queued?.totals} oldest=${queued?.jobs[0]} delayed=${kinds.reduce((n, k) => n + (k.delayed ?? 0), 0)} />
     <div class="grid"><${Runs} kinds=${kinds} /><${Failures} failed=${queued?.totals.failed} brief />
       ${!isPrivate() && html`${chart}<${Submit} s=${s} offered=${kinds.find((k) => k.workers.length)?.kind} /><${MyJobs} />`}</div>
     ${s && html`<${Summary} s=${s} />`}`;

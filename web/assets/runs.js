@@ -11,9 +11,10 @@ function remaining(r, kinds) {
   if (r.finished_at) return "took " + lasted(seconds(r.finished_at) - seconds(r.started_at));
   const k = kinds?.find((k) => r.kinds.includes(k.kind));
   if (k?.paused) return html`<span class="warn">▲ paused</span>`;
+  if (r.overdue) return html`${r.left_seconds && r.overdue < r.totals.leased && about(r.left_seconds) + " left, "}<span class="warn">▲ ${plural(r.overdue, "job")} overdue</span>`;
   if (r.totals.leased || r.active?.slots) return r.left_seconds ? about(r.left_seconds) + " left" : "running";
   if (isPrivate()) return r.active ? "waiting" : html`<span class="warn">▲ stopped; the same command resumes</span>`;
-  return k && !k.workers.length ? html`<a class="warn" href="#/kinds">▲ no worker offers ${k.kind}</a>` : "waiting";
+  return k?.unserved && !k.workers.length ? html`<a class="warn" href="#/kinds">▲ no worker offers ${k.kind}</a>` : "waiting";
 }
 
 /** Returns a run's totals. An active run excludes the jobs of earlier invocations that it has replaced. */

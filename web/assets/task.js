@@ -1,6 +1,6 @@
 // The page of a program job: output, stderr, attempts, and a command to reproduce the job.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
-import { bytes, count, lasted, money, seconds, usage, when } from "./format.js";
+import { bytes, clock, count, lasted, money, seconds, usage, when } from "./format.js";
 import { ended, isPrivate, request } from "./store.js";
 import { jobsURL, query, refresh, runURL, runName, useData } from "./data.js";
 import { canRetry, confirmAction, retry } from "./actions.js";
@@ -46,7 +46,7 @@ function reproduceCommand(j) {
 export function Task({ job, why }) {
   const url = "v1/jobs/" + job.id, [details, error] = useData(url + "?details=true", 10);
   useEffect(() => { if (details) refresh(); }, [job.state, job.attempts, job.purged, !details]);
-  const j = details?.state === job.state ? { ...details, ...job } : job, failed = j.state === "failed" && !j.purged, target = { ids: [j.id] };
+  const j = details?.state === job.state ? { ...details, delayed: undefined, run_at: undefined, ...job } : job, failed = j.state === "failed" && !j.purged, target = { ids: [j.id] };
   const sameError = { error_key: j.error_key }, group = useData(failed && j.error_key && "v1/failures" + query(sameError), 10)[0]?.failures[0];
   const kept = j.output && !j.output_expired && !j.purged;
   const content = (c, part) => html`${c.name && part === "output" && [text(c.name), ", "]}${bytes(c.bytes)}${c.type ? html`, ${c.type}, <a href=${url + "/" + part} download="">download</a>${c.kept_until && " until " + when(c.kept_until)}` : c.bytes > 0 && ", not stored"}`;
@@ -55,6 +55,7 @@ export function Task({ job, why }) {
     ["Required files", j.files && text(j.files.join(", "))], ["Required variables", j.env && text(j.env.join(", "))],
     ["ID", html`<code>${j.id}</code> <${Copy} text=${j.id} what="the ID" />`],
     ["Input", j.input && (j.local_only && !j.input.bytes ? "not uploaded" : content(j.input, "input"))], ["Output", j.output ? content(j.output, "output") : "none"],
+    [j.delayed ? "Runs at" : "Scheduled for", j.run_at && html`<time datetime=${j.run_at}>${new Date(j.run_at).toLocaleDateString("en-CA")} ${clock(new Date(j.run_at), true)}</time>`],
     ["Labels", j.labels?.map((label) => html`<a href=${jobsURL({ label })}>${text(label)}</a> `)], ["Priority", j.priority],
     ["Cost", j.cost && money(j.cost)], ["Stored on", !isPrivate() && (j.replicated ? "both nodes" : "this node only")],
   ];

@@ -1,0 +1,115 @@
+package browse
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/node/tasks"
+	"workmanager/web/api"
+	"workmanager/web/wire"
+)
+
+// addOutlook adds to a kind what its open jobs wait for, and when they will be done. f selects the jobs
+// of k, and latest lists the workers of the recent ones.
+func (b *Browser) addOutlook(ctx context.Context, k *api.Kind, f jobs.Filter, census *tasks.Census, latest []string) (err error) {
+	limit := census.Limits.Of(k.Kind)
+	k.Limit = wire.LimitStatusOf(limit)
+	if k.Delayed, err = b.countDelayed(ctx, k, f.Owner); err != nil {
+		return err
+	}
+	due := jobs.Totals(k.Totals)
+	due.Queued -= k.Delayed
+	service, err := census.Service(ctx, tasks.Waiting{Kind: k.Kind, Owner: f.Owner, Due: due.Queued, NotDue: due.Leased + k.Delayed})
+	if err != nil {
+		return err
+	}
+	each := mean(k.RunSeconds)
+	k.Unserved = service.Unserved
+	late := b.findOverdue(census.Running, f, each)
+	k.Overdue = min(late.count, due.Leased)
+	left := late.correct(secondsLeft(due, k.RunSeconds, latest), due.Queued)
+	if left > 0 && k.Unserved == 0 {
+		k.LeftSeconds = max(left, limit.MinSeconds(due.Queued, each*float64(due.Queued)))
+	}
+	return nil
+}
+
+// countDelayed returns how many of k's queued jobs are delayed. The store counts them only by kind, so the
+// result is a lower bound under a filter other than the owner, and for an owner with a very long queue.
+func (b *Browser) countDelayed(ctx context.Context, k *api.Kind, owner string) (int64, error) {
+	var all jobs.KindCount
+	for _, c := range b.Store.Kinds() {
+		if c.Kind == k.Kind {
+			all = c
+		}
+	}
+	if all.Delayed == 0 {
+		return 0, nil
+	}
+	queued := k.Totals.Queued - k.Totals.Unsubmitted
+	notDelayed := all.Queued - all.Delayed - k.Totals.Leased // the most that the filter can select
+	if owner != "" {
+		ready, isExact, err := b.countReady(ctx, k.Kind, owner)
+		if err != nil {
+			return 0, err
+		}
+		if isExact {
+			notDelayed = ready
+		}
+	}
+	return max(min(queued-notDelayed, all.Delayed, queued), 0), nil
+}
+
+// countReady counts an owner's ready jobs of a kind.
+func (b *Browser) countReady(ctx context.Context, kind, owner string) (total int64, isExact bool, _ error) {
+	classes, err := b.Store.ReadyNeeds(ctx, kind, owner)
+	if err != nil {
+		return 0, false, err
+	}
+	for _, needs := range classes {
+		n, err := b.Store.CountReadyOf(ctx, kind, owner, needs.Class())
+		if err != nil || n == store.MaxReadyCount {
+			return 0, false, err
+		}
+		total += n
+	}
+	return total, true, nil
+}
+
+// overdue describes the attempts that have run far longer than usual.
+type overdue struct {
+	count   int64
+	longest time.Duration
+}
+
+// findOverdue returns the overdue attempts with f's owner, run and kind, given the mean duration.
+func (b *Browser) findOverdue(running []store.RunningAttempt, f jobs.Filter, meanSeconds float64) (o overdue) {
+	matches := func(want, got string) bool { return want == "" || want == got }
+	now := b.Store.Invocations().Now
+	for _, a := range running {
+		isInRun := matches(f.Run, a.Run) || strings.HasPrefix(a.Run, f.Run+"~")
+		if !isInRun || !matches(f.Owner, a.Owner) || !matches(f.Kind, a.Kind) {
+			continue
+		}
+		if age := now.Sub(a.Since); jobs.IsOverdue(age, meanSeconds) {
+			o.count++
+			o.longest = max(o.longest, age)
+		}
+	}
+	return o
+}
+
+// correct adjusts an estimate in seconds, 0 if unknown. An overdue attempt is expected to take as long
+// again. Once no job is queued only that guess would remain, so there is no estimate.
+func (o overdue) correct(left float64, queued int64) float64 {
+	if o.count == 0 || left == 0 {
+		return left
+	}
+	if queued == 0 {
+		return 0
+	}
+	return max(left, o.longest.Seconds())
+}

@@ -1,0 +1,51 @@
+package browse
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/web/api"
+)
+
+func (f *fixture) kind(ctx context.Context) api.Kind {
+	return must(f.Kinds(ctx, jobs.Filter{}, 10)).Kinds[0]
+}
+
+func TestKinds_eachCallerSeesItsOwnDelayedAndUnservedJobs(t *testing.T) {
+	f := newFixture(t)
+	const many = store.MaxReadyCount + 5
+	f.submit(many, 0)
+	gzip := jobs.Action{Kind: "gzip"}
+	must(f.Tasks.Submit(f.bob, []jobs.Order{
+		{ID: jobs.ID{255, 1}, Owner: "bob", Action: gzip},
+		{ID: jobs.ID{255, 2}, Owner: "bob", Action: gzip},
+		{ID: jobs.ID{255, 3}, Owner: "bob", Action: gzip, RunAt: f.now.Add(time.Hour)},
+	}, jobs.AckDefault))
+	must(f.Tasks.Lease(f.bob, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
+	if k := f.kind(f.alice); k.Unserved != many || k.Delayed != 0 {
+		t.Errorf("alice sees %+v, want all her jobs unserved", k)
+	}
+	if k := f.kind(f.bob); k.Unserved != 0 || k.Delayed != 1 {
+		t.Errorf("bob sees %+v, want 1 delayed job", k)
+	}
+	if k := f.kind(t.Context()); k.Unserved < store.MaxReadyCount || k.Unserved > many || k.Delayed != 1 {
+		t.Errorf("an operator sees %+v, want alice's unserved jobs and bob's delayed job", k)
+	}
+}
+
+func TestRuns_hungJobIsOverdue(t *testing.T) {
+	f := newFixture(t)
+	f.submit(2, 0)
+	f.work("w", "")
+	must(f.Tasks.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Hour}))
+	for _, overdue := range []int64{0, 1} {
+		r, k := must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0], f.kind(f.alice)
+		if r.Overdue != overdue || (r.LeftSeconds == 0) != (overdue > 0) || k.Overdue != overdue || (k.LeftSeconds == 0) != (overdue > 0) {
+			t.Errorf("run %+v, kind %+v; want %d overdue, and an estimate only without", r, k, overdue)
+		}
+		f.now = f.now.Add(time.Minute)
+	}
+}

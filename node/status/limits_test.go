@@ -1,0 +1,52 @@
+package status
+
+import (
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// limited returns a node with one running and 10 queued jobs of 4 s, and a limit.
+func limited(t *testing.T, limit jobs.KindLimit) (f *fixture, last jobs.ID) {
+	f = newFixture(t)
+	f.lease("idle")
+	for range 12 {
+		last = f.order(jobs.Order{})
+	}
+	f.finish(f.lease("w"), "")
+	f.lease("w")
+	limit.ID, limit.Kind = jobs.ID{99}, "gzip"
+	must(f.tasks.SetLimit(t.Context(), limit))
+	return f, last
+}
+
+func TestStatus_followsLimit(t *testing.T) {
+	for want, c := range map[string]struct {
+		limit    jobs.KindLimit
+		forecast string
+	}{
+		"1 of 1 allowed gzip jobs are running.": {jobs.KindLimit{Concurrency: 1}, "11 gzip jobs left, about 44 s; limited to 1 at once"},
+		"may start at a rate of 2/1m.":          {jobs.KindLimit{Rate: jobs.Rate{Count: 2, Per: time.Minute}}, "11 gzip jobs left, about 5 min; limited to 2/1m"},
+	} {
+		f, last := limited(t, c.limit)
+		f.expect(last, want, "More workers would not help.")
+		st := f.status()
+		if st.Forecast.Text != c.forecast || st.OldestQueuedAt != nil || st.Kinds[0].Limit == nil {
+			t.Errorf("forecast %q, oldest %v, kinds %+v; want %q and no old job", st.Forecast.Text, st.OldestQueuedAt, st.Kinds, c.forecast)
+		}
+	}
+}
+
+func TestStatus_backlogIsOldUnlessItWaitsOnlyForItsLimit(t *testing.T) {
+	f, last := limited(t, jobs.KindLimit{Concurrency: 50})
+	f.expect(last, "Queued behind 9 gzip jobs.", "limited to 50 at once")
+	if st := f.status(); st.OldestQueuedAt == nil || st.Kinds[0].AtLimit {
+		t.Errorf("a limit that is not reached hides the backlog: %+v", st.Kinds)
+	}
+	f, _ = limited(t, jobs.KindLimit{Concurrency: 1})
+	f.now = f.now.Add(20 * time.Second)
+	if st := f.status(); st.OldestQueuedAt == nil {
+		t.Errorf("a hung job that occupies the limit hides the backlog: %+v", st.Kinds)
+	}
+}

@@ -1,0 +1,135 @@
+package status
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+func (f *fixture) order(o jobs.Order) jobs.ID {
+	f.lastID++
+	o.ID, o.Action.Kind = jobs.ID{f.lastID}, "gzip"
+	out := must(f.tasks.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault))[0]
+	must(0, out.Err)
+	return out.Job.ID
+}
+
+func (f *fixture) asClient(name string) context.Context {
+	return jobs.WithView(jobs.WithOwner(f.t.Context(), name), name)
+}
+
+func (f *fixture) status() api.Status { return must(f.Status(f.t.Context())) }
+
+// Every combination of a worker and a job: the status must count the worker exactly if it gets the lease.
+func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
+	small := jobs.Needs{Cores: 2, Memory: 1 << 30, Arch: "amd64"}
+	workers := map[string]func(*fixture) (context.Context, string){
+		"operator":       func(f *fixture) (context.Context, string) { return f.t.Context(), "gzip" },
+		"alice":          func(f *fixture) (context.Context, string) { return f.asClient("alice"), "gzip" },
+		"bob":            func(f *fixture) (context.Context, string) { return f.asClient("bob"), "gzip" },
+		"alice any kind": func(f *fixture) (context.Context, string) { return f.asClient("alice"), "" },
+		"another kind":   func(f *fixture) (context.Context, string) { return f.t.Context(), "zip" },
+		"enrolled":       func(f *fixture) (context.Context, string) { return jobs.WithEnrolled(f.t.Context()), "" },
+	}
+	needs := []jobs.Needs{{}, {Cores: 3}, {Memory: 1<<30 + 1}, {Arch: "arm64"}, {Arch: jobs.NoArch}}
+	for _, programCores := range []int{0, 1, 3} { // 0: not registered
+		for name, worker := range workers {
+			t.Run(fmt.Sprint(name, programCores), func(t *testing.T) {
+				f := newFixture(t)
+				if programCores > 0 {
+					p := jobs.Program{ID: jobs.ID{99}, Name: "gzip", Command: []string{"cat"}, Needs: jobs.Needs{Cores: programCores}}
+					_, _, err := f.tasks.AddProgram(t.Context(), p, nil)
+					must(0, err)
+				}
+				ctx, kind := worker(f)
+				lease := func() bool {
+					return must(f.tasks.Lease(ctx, jobs.LeaseQuery{Kind: kind, Worker: "w", Has: small, TTL: time.Minute})) != nil
+				}
+				lease() // the worker is now present
+				for _, owner := range []string{"", "alice"} {
+					for _, n := range needs {
+						id := f.order(jobs.Order{Owner: owner, Needs: n})
+						k := f.status().Kinds[0]
+						if got := lease(); got != (k.Unserved == 0) || got != (k.Workers == 1) {
+							t.Errorf("job of %q with %+v: leased %v, but the status is %+v", owner, n, got, k)
+						}
+						must(f.queue.Cancel(t.Context(), []jobs.ID{id}, false, jobs.AckDefault))
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestStatus_workerOfAnotherClientDoesNotHideWaitingJobs(t *testing.T) {
+	f := newFixture(t)
+	f.cfg.OtherOwners = f.tasks.OtherOwners
+	id := f.order(jobs.Order{Owner: "alice"})
+	f.order(jobs.Order{})
+	for range 3 {
+		f.order(jobs.Order{Owner: "bob"})
+	}
+	must(f.tasks.Lease(f.asClient("bob"), jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
+	st := f.status()
+	if st.AllKinds.Unserved != 2 || st.Forecast.State != api.ForecastStalled || st.Plain.State != api.ForecastStalled {
+		t.Errorf("%d unserved, forecast %+v; want 2 and stalled", st.AllKinds.Unserved, st.Forecast)
+	}
+	f.expect(id, "another client's token", "client alice", "token of bob", "--serves gzip")
+	if got := f.explain(f.asClient("alice"), id); strings.Contains(got, "bob") || !strings.Contains(got, "--serves gzip") {
+		t.Errorf("a client sees %q, want the remedy without the other client's name", got)
+	}
+}
+
+func TestStatus_namesWorkerBeforeItsFirstJob(t *testing.T) {
+	f := newFixture(t)
+	f.lease("w1")
+	if kinds := f.status().Kinds; len(kinds) != 1 || fmt.Sprint(kinds[0].WorkerNames) != "[w1]" {
+		t.Errorf("kinds = %+v, want gzip with worker w1", kinds)
+	}
+}
+
+func TestStatus_hungJobIsOverdue(t *testing.T) {
+	f := newFixture(t)
+	f.order(jobs.Order{})
+	f.finish(f.lease("w"), "")
+	id := f.order(jobs.Order{})
+	f.lease("w")
+	wantText(t, f.status().Forecast.Text, "1 gzip job left, about 4 s")
+	f.now = f.now.Add(20 * time.Second)
+	st := f.status()
+	for _, got := range []api.Forecast{st.Forecast, st.Plain} {
+		if got.LeftSeconds != 0 || !strings.Contains(got.Text, "1 overdue") {
+			t.Errorf("forecast = %+v, want an overdue job and no estimate", got)
+		}
+	}
+	f.expect(id, "The job is overdue")
+}
+
+func TestStatus_delayedJobsAreNotDue(t *testing.T) {
+	f := newFixture(t)
+	f.order(jobs.Order{})
+	l := f.lease("w")
+	must(f.tasks.Report(t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Back: true, RetryAfter: 4 * time.Hour}}))
+	scheduled := f.order(jobs.Order{RunAt: f.now.Add(5 * time.Hour)})
+	f.now = f.now.Add(2 * time.Hour) // the worker is gone
+	st := f.status()
+	if st.AllKinds.Delayed != 2 || st.AllKinds.Unserved != 0 || st.OldestQueuedAt != nil || st.Forecast.State != api.ForecastIdle {
+		t.Errorf("totals %+v, oldest %v, forecast %+v; want only 2 delayed jobs", st.AllKinds, st.OldestQueuedAt, st.Forecast)
+	}
+	wantText(t, st.Plain.Text, "Nothing due, 2 jobs delayed")
+	f.expect(scheduled, "Scheduled for 2026-01-01 05:00:00 UTC, in 3 h.")
+	f.expect(l.Job.ID, "Snoozed until 2026-01-01 04:00:00 UTC, in 2 h.")
+}
+
+func TestExplain_givesTimeLeftBeforeEnforcedTimeout(t *testing.T) {
+	f := newFixture(t)
+	id := f.order(jobs.Order{Needs: jobs.Needs{Timeout: 10 * time.Minute}})
+	q := jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute, EnforceTimeout: true}
+	must(f.store.LeaseTask(t.Context(), q, func(jobs.ID, *jobs.Task) bool { return false }))
+	f.expect(id, "The attempt fails in 10 min")
+}

@@ -1,0 +1,207 @@
+package tasks
+
+import (
+	"context"
+	"slices"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// This file decides which workers may lease the waiting jobs of a kind. A job is unserved if none may.
+
+// Waiting describes the open jobs of a kind.
+type Waiting struct {
+	Kind   string
+	Owner  string // "" for all owners
+	Due    int64  // queued and not delayed
+	NotDue int64  // leased or delayed
+}
+
+// Service is how the present workers match the waiting jobs.
+type Service struct {
+	// Workers are the sorted names of the workers that run one of the jobs or may lease one. If no job is
+	// ready, they are all that ask for the kind.
+	Workers  []string
+	Unserved int64
+}
+
+// candidate is a worker that wants jobs of a kind.
+type candidate struct {
+	name    string
+	owner   string        // whose jobs it may lease; "" for everyone's
+	has     jobs.Needs    // zero fields mean no limit
+	program *jobs.Program // a registered program whose needs add to a job's, or nil
+	source  candidateSource
+	isBusy  bool // runs one of the jobs
+}
+
+// candidateSource is how a candidate is known.
+type candidateSource int
+
+const (
+	fromRequest   candidateSource = iota
+	fromHeartbeat                 // a run that executes its own jobs
+	fromLease                     // a worker that has been silent since it took a long lease
+)
+
+func (w *candidate) fits(n jobs.Needs) bool {
+	if w.source == fromHeartbeat {
+		return true
+	}
+	if w.program != nil {
+		n = w.program.NeedsOf(n)
+	}
+	return canRun(w.has, n)
+}
+
+// mayLease reports whether one of the workers may lease a job with this owner and these needs. With the
+// empty owner, it reports whether a worker may lease such jobs of all owners.
+func mayLease(workers []candidate, owner string, n jobs.Needs) bool {
+	return slices.ContainsFunc(workers, func(w candidate) bool { return (w.owner == "" || w.owner == owner) && w.fits(n) })
+}
+
+// candidates returns the workers that want the jobs and are allowed to lease.
+func (c *Census) candidates(q Waiting) []candidate {
+	holders := map[string]string{} // the owner of a job that each worker runs
+	for _, a := range c.Running {
+		if a.Kind == q.Kind && (q.Owner == "" || q.Owner == a.Owner) {
+			holders[a.Worker] = a.Owner
+		}
+	}
+	var all []candidate
+	isKnown := map[string]bool{}
+	add := func(w candidate) {
+		isKnown[w.name] = true
+		isOtherOwner := q.Owner != "" && w.owner != "" && w.owner != q.Owner
+		if !isOtherOwner && !c.tasks.cfg.Workers.IsQuarantined(w.name) {
+			_, w.isBusy = holders[w.name]
+			all = append(all, w)
+		}
+	}
+	program := c.programs.Find(q.Kind)
+	for a, o := range c.offers {
+		if !a.asksFor(q.Kind, program != nil) {
+			continue
+		}
+		w := candidate{name: a.worker, owner: a.owner, has: o.has}
+		if a.isEnrolled() {
+			w.program = program
+		}
+		if c.tasks.isBarred(a) {
+			isKnown[a.worker] = true
+			continue
+		}
+		add(w)
+	}
+	for _, r := range c.live {
+		if r.Kind != q.Kind {
+			continue
+		}
+		for _, name := range r.Workers {
+			add(candidate{name: name, owner: r.Owner, source: fromHeartbeat})
+		}
+	}
+	for name, owner := range holders {
+		if !isKnown[name] {
+			add(candidate{name: name, owner: owner, source: fromLease})
+		}
+	}
+	return all
+}
+
+// Service matches the workers with the waiting jobs. The cost does not depend on the number of jobs.
+func (c *Census) Service(ctx context.Context, q Waiting) (s Service, err error) {
+	workers := c.candidates(q)
+	if len(workers) == 0 {
+		return Service{Unserved: q.Due}, nil
+	}
+	var ready []jobs.Needs
+	if q.Due > 0 {
+		if ready, err = c.tasks.cfg.Store.ReadyNeeds(ctx, q.Kind, q.Owner); err != nil {
+			return s, err
+		}
+	}
+	if s.Workers, err = c.usefulWorkers(ctx, q, workers, ready); err != nil {
+		return s, err
+	}
+	isDoubtful := func(n jobs.Needs) bool { return !mayLease(workers, q.Owner, n) }
+	if slices.ContainsFunc(ready, isDoubtful) {
+		s.Unserved, err = c.countUnserved(ctx, q, workers, ready)
+		s.Unserved = min(s.Unserved, q.Due)
+	}
+	return s, err
+}
+
+// usefulWorkers returns Service.Workers. ready has the needs of the ready jobs.
+func (c *Census) usefulWorkers(ctx context.Context, q Waiting, workers []candidate, ready []jobs.Needs) (names []string, err error) {
+	readyOf := map[string][]jobs.Needs{"": ready, q.Owner: ready}
+	for _, w := range workers {
+		if w.source == fromLease {
+			continue
+		}
+		isUseful := w.isBusy || w.source == fromHeartbeat || len(ready) == 0
+		if !isUseful {
+			own, isRead := readyOf[w.owner]
+			if !isRead {
+				if own, err = c.tasks.cfg.Store.ReadyNeeds(ctx, q.Kind, w.owner); err != nil {
+					return nil, err
+				}
+				readyOf[w.owner] = own
+			}
+			isUseful = slices.ContainsFunc(own, w.fits)
+		}
+		if isUseful {
+			names = append(names, w.name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+// countUnserved counts the ready jobs that no worker may lease. Beyond store.MaxReadyCount jobs of one owner
+// and class, the result may be too low.
+func (c *Census) countUnserved(ctx context.Context, q Waiting, workers []candidate, ready []jobs.Needs) (total int64, _ error) {
+	open, err := c.tasks.cfg.Store.OpenByOwner(ctx, q.Kind)
+	if err != nil {
+		return 0, err
+	}
+	for owner := range open {
+		if q.Owner != "" && owner != q.Owner {
+			continue
+		}
+		var count int64
+		isServed := false
+		for _, n := range ready {
+			if mayLease(workers, owner, n) {
+				isServed = true
+				continue
+			}
+			inClass, err := c.tasks.cfg.Store.CountReadyOf(ctx, q.Kind, owner, n.Class())
+			if err != nil {
+				return 0, err
+			}
+			count += inClass
+		}
+		isSampled := owner == "" && q.Due > store.MaxReadyCount
+		isLowerBound := isSampled || count >= store.MaxReadyCount
+		if isLowerBound && !isServed {
+			count = max(count, open[owner]-q.NotDue)
+		}
+		total += count
+	}
+	return total, nil
+}
+
+// OtherOwners returns the sorted names of the clients whose workers ask for j's kind, but may not lease j
+// because it is not theirs.
+func (t *Tasks) OtherOwners(j jobs.Job, registered bool) []string {
+	var owners []string
+	for a := range t.allOffers() {
+		if a.asksFor(j.Kind, registered) && !a.accepts(j.Kind, j.Owner, registered) {
+			owners = append(owners, a.owner)
+		}
+	}
+	slices.Sort(owners)
+	return slices.Compact(owners)
+}
