@@ -174,7 +174,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		IsPrivate: cfg.Inbox != "" && strings.HasPrefix(cfg.Listen, "unix:"),
 		Now:       parts.Now, Queue: n.queue, Store: st, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Kinds, Offers: n.tasks.Offers,
 		Unconfined: n.tasks.Unconfined, FleetUnconfined: parts.FleetUnconfined,
-		ProgramWorkers: n.tasks.AllWorkers, Exclusions: n.tasks.Exclusions, SetAside: n.tasks.SetAside,
+		ProgramWorkers: n.tasks.AllWorkers, OtherOwners: n.tasks.OtherOwners, Exclusions: n.tasks.Exclusions, SetAside: n.tasks.SetAside,
 	}
 	if n.keys != nil {
 		statusConfig.Expiry = n.keys.Expiry
