@@ -13,8 +13,10 @@ import (
 // fixedBacklog is a backlog that no worker works on.
 type fixedBacklog []jobs.ProgramBacklog
 
-func (b fixedBacklog) Demand(context.Context) (ec2.Demand, error) { return ec2.Demand{Programs: b}, nil }
-func (b fixedBacklog) Order(context.Context, ec2.Orders) error    { return nil }
+func (b fixedBacklog) Demand(context.Context) (ec2.Demand, error) {
+	return ec2.Demand{Programs: b}, nil
+}
+func (b fixedBacklog) Order(context.Context, ec2.Orders) error { return nil }
 
 func TestPrograms_limitCapsLaunches(t *testing.T) {
 	kind := func(name string, limit jobs.KindLimit, runningElsewhere int) jobs.ProgramBacklog {
