@@ -24,6 +24,7 @@ import (
 // doorman knows tokens that say their role and name: client/ci.
 type doorman struct{ keeper }
 
+func (doorman) Serves(string) []string                      { return nil }
 func (doorman) Identify(text string) (string, string, bool) { return strings.Cut(text, "/") }
 func (doorman) Login(text string) (string, time.Time, bool) {
 	role, _, ok := strings.Cut(text, "/")

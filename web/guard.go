@@ -83,7 +83,11 @@ func (s *Server) guard(may auth.Role, h http.Handler) http.Handler {
 			}
 			return jobs.Errorf(jobs.CodeForbidden, "%s may not call this route; it requires %s", c.Role, may)
 		}
-		h.ServeHTTP(w, r.WithContext(auth.WithCaller(a, c, s.cfg.Shared)))
+		ctx := auth.WithCaller(a, c, s.cfg.Shared)
+		if c.Role == auth.Client && may == leaseHolders {
+			ctx = auth.WithServedKinds(ctx, keeper, r)
+		}
+		h.ServeHTTP(w, r.WithContext(ctx))
 		return nil
 	})
 }

@@ -68,6 +68,7 @@ func TestRules(t *testing.T) {
 type keeper struct{}
 
 func (keeper) Tokens() bool                                   { return true }
+func (keeper) Serves(string) []string                         { return nil }
 func (keeper) Identify(string) (string, string, bool)         { return "", "", false }
 func (keeper) Session(string) (string, string, bool)          { return "", "", false }
 func (keeper) Login(string) (string, time.Time, bool)         { return "", time.Time{}, false }

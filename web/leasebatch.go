@@ -75,7 +75,11 @@ func (s *Server) leasedInput(w http.ResponseWriter, r *http.Request, tasks Tasks
 	if err != nil {
 		return err
 	}
-	f, err := tasks.Input(r.Context(), l.Job.ID)
+	ctx := r.Context()
+	if jobs.Serves(ctx, l.Job.Kind) { // the job may be another client's
+		ctx = jobs.WithView(ctx, "")
+	}
+	f, err := tasks.Input(ctx, l.Job.ID)
 	if jobs.CodeOf(err) == jobs.CodeNotCompleted { // the job has just ended
 		err = jobs.Errorf(jobs.CodeLeaseEnded, "%v; stop working on it", err)
 	}

@@ -14,7 +14,7 @@ import (
 // The JSON members of a job other than data, in the order in which errors are reported.
 var (
 	hashOnly    = []string{"iterations", "checkpoints"}
-	programOnly = append([]string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}, jobs.TagNames...)
+	programOnly = slices.Concat([]string{"name", "args", "env", "retries", "program", "files", "cores", "memory", "timeout", "arch"}, jobs.TagNames, scheduleParams)
 	memberNames = append([]string{"iterations", "key", "priority", "checkpoints", "kind"}, programOnly...)
 )
 
@@ -31,6 +31,8 @@ type members struct {
 	found   map[string]bool // members that are present and not null
 	invalid map[string]error
 	unknown []string
+
+	schedule map[string]string // the text of the members in scheduleParams
 
 	// store switches from hashing to storing the data, and reports whether the data read so far was
 	// still buffered. store is nil if all data stays in memory.
@@ -129,6 +131,12 @@ func (m *members) decode(name string, raw []byte) error {
 		err := decodeField("body", name, raw, &secs)
 		sub.Needs.Timeout = durationOf(secs)
 		return cmp.Or(err, jobs.Needs{Timeout: sub.Needs.Timeout}.Check("body"))
+	case "delay", "run_at", "max_backoff":
+		if m.schedule == nil {
+			m.schedule = map[string]string{}
+		}
+		m.schedule[name] = scalarText(raw)
+		return nil
 	case "arch":
 		return decodeMember(name, raw, &sub.Needs.Arch, func(arch string) error { return jobs.CheckArch("body", arch) })
 	}
@@ -163,6 +171,7 @@ func (m *members) finish(p *problems) submission {
 		if !m.found["retries"] {
 			m.sub.Retries = jobs.DefaultRetries
 		}
+		readSchedule(&m.sub.Order, "body", func(name string) (string, bool) { return m.schedule[name], m.found[name] }, p)
 	} else {
 		p.add(m.data.Check())
 	}
@@ -170,6 +179,8 @@ func (m *members) finish(p *problems) submission {
 		switch {
 		case m.found[name] && m.sub.isProgram && slices.Contains(hashOnly, name):
 			p.add(errHashOnly("body", name))
+		case m.found[name] && !m.sub.isProgram && slices.Contains(scheduleParams, name):
+			p.add(jobs.Invalid("body", name, "value_error.extra", `allowed for program jobs only; example: {"kind":"mail","delay":"10m"}`))
 		case m.found[name] && !m.sub.isProgram && slices.Contains(programOnly, name):
 			p.add(jobs.Invalid("body", name, "value_error.extra", "allowed for program jobs only; set kind too"))
 		default:

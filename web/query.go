@@ -37,6 +37,16 @@ func queryLast(query, name string) (value string, found bool) {
 	return unescape(value), found
 }
 
+// queryAll returns all values of a query parameter, in order.
+func queryAll(query, name string) (values []string) {
+	for pair := range strings.SplitSeq(query, "&") {
+		if k, v, _ := strings.Cut(pair, "="); unescape(k) == name {
+			values = append(values, unescape(v))
+		}
+	}
+	return values
+}
+
 // unescape decodes a part of a query; one that cannot be decoded stays as it
 // is, and fails where its value is judged.
 func unescape(s string) string {

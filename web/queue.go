@@ -48,6 +48,8 @@ type Reader interface {
 	Pull(ctx context.Context, top int) ([]jobs.Result, error)
 	// Results returns the results behind a cursor, oldest first.
 	Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error)
+	// Ended is like Results for the program jobs that have completed, failed or been cancelled.
+	Ended(ctx context.Context, q jobs.ResultsQuery) (jobs.EndedPage, error)
 }
 
 // Leaser serves hash workers in other processes. Lease and Report implement worker.Source. All

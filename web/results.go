@@ -20,14 +20,18 @@ type resultsRequest struct {
 }
 
 func (q *resultsRequest) read(p *params) error {
+	q.readPage(p, defaultResults)
+	return nil
+}
+
+func (q *resultsRequest) readPage(p *params, defaultLimit int) {
 	q.after, _ = p.get("after")
-	q.limit = p.number("limit", min(defaultResults, p.limits.ResultsJobs), 1, p.limits.ResultsJobs)
+	q.limit = p.number("limit", min(defaultLimit, p.limits.ResultsJobs), 1, p.limits.ResultsJobs)
 	q.wait = p.wait()
 	if kind, given := p.get("kind"); given {
 		p.wrong.add(jobs.CheckKind("query", kind))
 		q.kind = kind
 	}
-	return nil
 }
 
 // resultsReply is an api.ResultList that encodes itself: pages are long.
@@ -57,17 +61,21 @@ func (r *resultsReply) appendJSON(b []byte) []byte {
 	return append(b, "}\n"...)
 }
 
-// results answers GET /v1/results, with a wait when there is a first one or
-// the wait is over. A node that stops answers at once.
+// results serves GET /v1/results.
 func (s *Server) results(ctx context.Context, req resultsRequest) (resultsReply, error) {
+	page, err := pollFeed(ctx, s, req, s.cfg.Reader.Results)
+	return resultsReply{page}, err
+}
+
+// pollFeed reads a page of a feed, as a long poll if the request may wait. A node that stops responds at once.
+func pollFeed[Page any](ctx context.Context, s *Server, req resultsRequest, read func(context.Context, jobs.ResultsQuery) (Page, error)) (Page, error) {
 	q := jobs.ResultsQuery{Kind: req.kind, After: req.after, Limit: req.limit, Wait: req.wait}
 	if q.Wait > 0 && !s.stopping() {
-		page, err := longPoll(ctx, s, func(ctx context.Context) (jobs.Results, error) { return s.cfg.Reader.Results(ctx, q) })
+		page, err := longPoll(ctx, s, func(ctx context.Context) (Page, error) { return read(ctx, q) })
 		if err == nil || !s.stopping() {
-			return resultsReply{page}, err
+			return page, err
 		}
 	}
 	q.Wait = 0
-	page, err := s.cfg.Reader.Results(ctx, q)
-	return resultsReply{page}, err
+	return read(ctx, q)
 }

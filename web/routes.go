@@ -25,6 +25,7 @@ const (
 	enrolling         = auth.Enrol
 	selfAuthenticated = auth.Anonymous // the handler authenticates the caller
 	workers           = auth.Worker
+	leaseHolders      = users | workers // only on these routes does a token's list of served kinds count
 	peers             = auth.Peer
 )
 
@@ -72,20 +73,23 @@ func (s *Server) table() []route {
 		{"GET /v1/events", users, s.serve(s.eventStream)},
 
 		// Program jobs and their workers.
-		{"PUT /v1/run/{kind}", users, s.serve(s.run)},
+		{"POST /v1/kinds/{kind}/jobs", users, s.serve(s.submitToKind)},
+		{"POST /v1/kinds/{kind}/run", users, s.run(s.readKindJob)},
+		{"GET /v1/ended", users, handle(s, s.ended)},
+		{"PUT /v1/run/{kind}", users, s.run(s.readProgramJob)},
 		{"POST /v1/jobs/raw", users, s.serveTasks(s.submitRaw)},
-		{"POST /v1/work/{kind}", users | workers, s.serve(s.leaseTask)},
+		{"POST /v1/work/{kind}", leaseHolders, s.serve(s.leaseTask)},
 		{anyWork, auth.Client | workers, s.serve(s.leaseAny)},
 		{"POST /v1/outputs/drop", users, handleJSON(s, maxDropBody, s.dropOutputs)},
-		{"POST /v1/leases", users | workers, s.serveTasks(s.reportTasks)},
-		{"POST /v1/renewals", users | workers, s.serveTasks(s.renewBatch)},
-		{"GET /v1/leases/{lease}/input", users | workers, s.serveTasks(s.leasedInput)},
-		{"GET /v1/leases/{lease}", users | workers, handle(s, s.getLease)},
-		{"PUT /v1/leases/{lease}", users | workers, s.serveTasks(s.completeTask)},
-		{"POST /v1/leases/{lease}", users | workers, s.serveTasks(s.renewTask)},
-		{"DELETE /v1/leases/{lease}", users | workers, s.serveTasks(s.endTask)},
-		{"PUT /v1/leases/{lease}/stderr", users | workers, s.serveTasks(s.putStderr)},
-		{"GET /v1/leases/{lease}/files/{sha512}", users | workers, s.serveTasks(s.leasedFile)},
+		{"POST /v1/leases", leaseHolders, s.serveTasks(s.reportTasks)},
+		{"POST /v1/renewals", leaseHolders, s.serveTasks(s.renewBatch)},
+		{"GET /v1/leases/{lease}/input", leaseHolders, s.serveTasks(s.leasedInput)},
+		{"GET /v1/leases/{lease}", leaseHolders, handle(s, s.getLease)},
+		{"PUT /v1/leases/{lease}", leaseHolders, s.serveTasks(s.completeTask)},
+		{"POST /v1/leases/{lease}", leaseHolders, s.serveTasks(s.renewTask)},
+		{"DELETE /v1/leases/{lease}", leaseHolders, s.serveTasks(s.endTask)},
+		{"PUT /v1/leases/{lease}/stderr", leaseHolders, s.serveTasks(s.putStderr)},
+		{"GET /v1/leases/{lease}/files/{sha512}", leaseHolders, s.serveTasks(s.leasedFile)},
 		{"GET /v1/programs", users, handle(s, s.listPrograms)},
 		{"PUT /v1/programs/{kind}", operators, s.changePrograms("register", s.addProgram)},
 		{"DELETE /v1/programs/{kind}", operators, s.changePrograms("unregister", s.removeProgram)},
@@ -101,6 +105,8 @@ func (s *Server) table() []route {
 		{"GET /openapi.json", anyone, s.openapiJSON()},
 		{"GET /docs", anyone, s.docs()},
 		{"GET /docs/{name}", anyone, s.serve(s.manualPage)},
+		{"GET /clients/workmanager.py", anyone, pythonClient},
+		{"GET /clients/workmanager.mjs", anyone, javaScriptClient},
 		{"GET /redoc", anyone, s.redoc()},
 		{"GET /{$}", anyone, s.serve(s.home)},
 		{"GET /assets/{name}", anyone, s.serve(s.asset)},

@@ -115,7 +115,7 @@ func New(cfg Config) *Server {
 	s.events.init(s)
 	s.routes = s.table()
 	for _, r := range s.routes {
-		s.mux.Handle(r.pattern, s.guard(r.may, r.handler))
+		s.mux.Handle(r.pattern, s.guard(r.may, s.checkQuery(r)))
 	}
 	s.mux.Handle("/", s.guard(anyone, s.serve(s.noRoute)))
 	if cfg.Pair != nil {

@@ -1,8 +1,10 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,19 +75,49 @@ func warn(w http.ResponseWriter, text string) {
 	}
 }
 
-// warnIgnored warns of parameters that were sent in the body and have no effect there.
-// used names the field that was used, if any.
+// warnIgnored warns of the fields of a body that have no effect. used names the field other than data
+// that was used, if any.
 func warnIgnored(w http.ResponseWriter, r *http.Request, fields []upload.Field, used string) {
-	var names []string
+	var parameters, others []string
 	for _, f := range fields {
 		v, inQuery := queryLast(r.URL.RawQuery, f.Name)
 		repeatsQuery := inQuery && (f.Value == "" || f.Value == v)
-		if f.Name != used && upload.IsParameter(f.Name) && !repeatsQuery {
-			names = append(names, f.Name)
+		switch {
+		case f.Name == used:
+		case !upload.IsParameter(f.Name):
+			others = append(others, f.Name)
+		case !repeatsQuery:
+			parameters = append(parameters, f.Name)
 		}
 	}
+	if len(parameters) > 0 {
+		warn(w, "ignored in the body: "+strings.Join(parameters, ", ")+"; parameters go in the query")
+	}
+	if len(others) > 0 {
+		warn(w, "ignored in the body: "+headerList(others)+"; only the field data is used")
+	}
+	if kind := kindOf(r); kind != "" && len(parameters)+len(others) > 0 {
+		warnings := w.Header()[api.HeaderWarning]
+		warnings[len(warnings)-1] += "; " + rawInputHint(kind)
+	}
+}
+
+// kindOf returns the kind in the path or the query of a submission, or "".
+func kindOf(r *http.Request) string {
+	kind, _ := queryLast(r.URL.RawQuery, "kind")
+	return cmp.Or(r.PathValue("kind"), kind)
+}
+
+// hashJobQuery has the parameters that apply to a hash job.
+var hashJobQuery = lenient("iterations", "checkpoints", "priority", "ack")
+
+// warnProgramOnly warns of a hash job's query parameters that apply to program jobs only.
+func warnProgramOnly(w http.ResponseWriter, r *http.Request) {
+	names := slices.DeleteFunc(hashJobQuery.unknown(r.URL.RawQuery), func(name string) bool {
+		return !slices.Contains(queryRules[r.Pattern].names, name) // checkQuery has warned
+	})
 	if len(names) > 0 {
-		warn(w, "ignored in the body: "+strings.Join(names, ", ")+"; parameters go in the query")
+		warn(w, "ignored in the query: "+headerList(names)+"; a job without kind is a hash job")
 	}
 }
 
@@ -135,6 +167,7 @@ func (s *Server) dataOnly(w http.ResponseWriter, r *http.Request, hint string) (
 		return sub, err
 	}
 	warnIgnored(w, r, data.Fields(), fromForm)
+	warnProgramOnly(w, r)
 	sub.v1 = data.V1()
 	return sub, nil
 }

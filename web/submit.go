@@ -106,6 +106,9 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	}
 	defer b.Close()
 	if err := b.ReadObject(m.object); err != nil {
+		if given {
+			err = withRawInputHint(err, kind)
+		}
 		return sub, err
 	}
 	sub = m.finish(&p.wrong)
@@ -115,7 +118,15 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 		sub.Action.Kind = cmp.Or(sub.Action.Kind, kind)
 		p.programJob(&sub.Order, m.found)
 		_, err := s.tasks()
-		return sub, cmp.Or(err, m.storeErr, p.wrong.err())
+		err = cmp.Or(err, m.storeErr, p.wrong.err())
+		isEnvelope := m.found["kind"] // otherwise the body may be meant as the input
+		if !isEnvelope && !data.IsPresent() {
+			warn(w, "the input is empty, because the body was read as a job and has no member data; "+rawInputHint(kind))
+		}
+		if !isEnvelope || len(m.unknown) > 0 {
+			err = withRawInputHint(err, sub.Action.Kind)
+		}
+		return sub, err
 	}
 	if !m.found["iterations"] {
 		sub.iterations = p.iterations("give it in the body or in the query")
@@ -129,6 +140,7 @@ func (s *Server) jsonJob(w http.ResponseWriter, r *http.Request, f upload.Form) 
 	if err := p.wrong.err(); err != nil {
 		return sub, err
 	}
+	warnProgramOnly(w, r)
 	sub.v1 = data.V1()
 	return sub, nil
 }

@@ -5,10 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"mime"
 	"net/http"
+	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
@@ -114,12 +116,16 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	}
 	p := params{r: r, limits: &s.cfg.Limits}
 	// A client leases only its own jobs, even with Config.Shared: other clients' arguments must not
-	// reach the client's programs.
+	// reach the client's programs. The exception is a kind that its token serves.
 	owner := jobs.OwnerOf(r.Context())
 	if owner != "" {
+		if jobs.Serves(r.Context(), r.PathValue("kind")) {
+			owner = ""
+		}
 		r = r.WithContext(jobs.WithView(r.Context(), owner))
 	}
 	q := jobs.LeaseQuery{Kind: r.PathValue("kind"), Owner: owner, Has: p.needs(), Worker: p.worker(), TTL: p.lease(), Wait: p.wait(), Max: p.number("jobs", 0, 1, api.MaxBatchJobs)}
+	q.EnforceTimeout = p.enforceTimeout(q.Max)
 	if jobs.Enrolled(r.Context()) {
 		q.Unconfined = p.unconfined()
 	}
@@ -170,7 +176,43 @@ func (s *Server) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if l.Task.Name != "" {
 		h.Set(api.HeaderName, headerValue(l.Task.Name))
 	}
+	if timeout := l.Task.Needs.Timeout; timeout > 0 {
+		h.Set(api.HeaderTimeout, seconds(timeout))
+	}
+	if err := setArgsHeader(h, l.Task.Action); err != nil {
+		return err
+	}
 	delivered = sendFile(w, r, &f)
+	return nil
+}
+
+// enforceTimeout reads whether the node fails attempts that exceed their timeout. By default it does for
+// a plain lease, whose batchSize is 0. Workers that lease batches usually time their programs themselves.
+func (p *params) enforceTimeout(batchSize int) bool {
+	if _, given := p.get("enforce_timeout"); given {
+		return p.flag("enforce_timeout")
+	}
+	return batchSize == 0
+}
+
+// maxArgsHeader keeps the header of a lease within the 4 KiB that common proxies accept.
+const maxArgsHeader = 2 << 10
+
+// setArgsHeader sets the header with the arguments of an encoded action, if it has any.
+func setArgsHeader(h http.Header, action []byte) error {
+	var a jobs.Action
+	if err := json.Unmarshal(action, &a); err != nil {
+		return fmt.Errorf("decode the action of a leased job: %w", err)
+	}
+	query := url.Values{}
+	for _, arg := range a.Args {
+		query.Add("arg", string(arg))
+	}
+	if text := query.Encode(); len(text) > maxArgsHeader {
+		h.Set(api.HeaderArgsOmitted, "too long for a header; read action.args from GET /v1/leases/{lease}")
+	} else if text != "" {
+		h.Set(api.HeaderArgs, text)
+	}
 	return nil
 }
 
@@ -360,6 +402,10 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request, _ Tasks) error 
 	if final && back {
 		p.wrong.add(jobs.Invalid("query", "final", "value_error.const", "releasing a lease is not a failure; give final or back, not both"))
 	}
+	report := jobs.TaskReport{Ticket: r.PathValue("lease"), Back: back, Final: final}
+	if delay, given := p.get("retry_after"); given {
+		p.wrong.add(setRetryAfter(&report, "query", delay))
+	}
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
@@ -371,7 +417,7 @@ func (s *Server) endTask(w http.ResponseWriter, r *http.Request, _ Tasks) error 
 	if err != nil {
 		return err
 	}
-	report := jobs.TaskReport{Ticket: r.PathValue("lease"), Back: back, Final: final, Stderr: tail, Timing: timings.At(0), Usage: usages.At(0)}
+	report.Stderr, report.Timing, report.Usage = tail, timings.At(0), usages.At(0)
 	if report.Error = reason; !back && strings.TrimSpace(reason) == "" {
 		report.Error = lastLine(tail)
 	}

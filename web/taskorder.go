@@ -81,12 +81,8 @@ func (p *params) needs() jobs.Needs {
 
 // args reads the arg parameters, in order.
 func (p *params) args() (args []jobs.Arg) {
-	for query := p.r.URL.RawQuery; query != ""; {
-		var pair string
-		pair, query, _ = strings.Cut(query, "&")
-		if k, v, _ := strings.Cut(pair, "="); unescape(k) == "arg" {
-			args = append(args, jobs.Arg(unescape(v)))
-		}
+	for _, v := range queryAll(p.r.URL.RawQuery, "arg") {
+		args = append(args, jobs.Arg(v))
 	}
 	p.wrong.add(checkArgs("query", "arg", args))
 	return args
@@ -123,17 +119,9 @@ func checkEnv(env map[string]string) error {
 // readProgramJob reads a program job whose fields are in the query and the header, and whose input
 // is the body, in any form. The caller must release the uploads.
 func (s *Server) readProgramJob(w http.ResponseWriter, r *http.Request, kind string) (sub submission, err error) {
-	if _, err := s.tasks(); err != nil {
-		return sub, err
-	}
 	p := params{r: r, limits: &s.cfg.Limits}
 	p.wrong.add(jobs.CheckKind("query", kind))
-	sub.isProgram, sub.Action.Kind, sub.key, sub.ack = true, kind, p.key(), p.ack()
-	p.programJob(&sub.Order, nil)
-	if err := p.wrong.err(); err != nil {
-		return sub, err
-	}
-	if _, err := sub.Action.Encode(); err != nil { // before the input is stored
+	if err := s.readProgramQuery(&p, &sub, kind); err != nil {
 		return sub, err
 	}
 	f, err := upload.FormOf(r)
@@ -145,11 +133,29 @@ func (s *Server) readProgramJob(w http.ResponseWriter, r *http.Request, kind str
 		sub.Name = file
 	}
 	sub.Input = input
-	return sub, err
+	return sub, withRawInputHint(err, kind)
+}
+
+// readProgramQuery reads the fields of a program job from the query and the header. It returns all
+// errors of p, so that an invalid job is rejected before its input is stored.
+func (s *Server) readProgramQuery(p *params, sub *submission, kind string) error {
+	if _, err := s.tasks(); err != nil {
+		return err
+	}
+	sub.isProgram, sub.Action.Kind, sub.key, sub.ack = true, kind, p.key(), p.ack()
+	p.programJob(&sub.Order, nil)
+	if err := p.wrong.err(); err != nil {
+		return err
+	}
+	_, err := sub.Action.Encode()
+	return err
 }
 
 // prepareProgramJob sets the ID, the owner and the files of a program job, and validates the job.
 func (s *Server) prepareProgramJob(ctx context.Context, sub *submission) (err error) {
+	if err := checkLeasable(&sub.Order); err != nil {
+		return err
+	}
 	sub.Owner = jobs.OwnerOf(ctx)
 	if sub.ID, err = s.cfg.NewID(ctx, sub.key); err == nil {
 		err = s.holdFiles(ctx, sub)
@@ -169,7 +175,8 @@ func (s *Server) submittedTask(ctx context.Context, o *jobs.Order, out jobs.Outc
 		return s.taskOf(ctx, out)
 	}
 	v := viewOf(out.Job, out.Durability)
-	v.Task = &jobs.Task{Name: o.Name, Retries: o.Retries, Needs: o.Needs}
+	task := jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, RunAt: o.StartAfter(out.Job.CreatedAt)}
+	v.Task = new(task.Schedule(time.Now()))
 	if o.Input != nil {
 		v.Task.Input = o.Input.Content()
 	}

@@ -150,7 +150,7 @@ func (s *Server) adoptFiles(ctx context.Context, lines []reportLine) {
 // readReport parses a line into t and stores its inline output, if any.
 func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 	var in api.WorkReport
-	if err := unmarshal(line, &in); err != nil {
+	if err := unmarshal(quoteRetryAfter(line), &in); err != nil {
 		return explainLine(line, err)
 	}
 	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr}
@@ -162,6 +162,14 @@ func (s *Server) readReport(r *http.Request, line []byte, t *reportLine) error {
 	}
 	if fields != 1 {
 		return jobs.Invalid("body", "output", "value_error.missing", "a report needs exactly one of output (may be empty), error or back")
+	}
+	if in.RetryAfter != "" {
+		if !in.Back && in.Error == "" {
+			return jobs.Invalid("body", "retry_after", "value_error.extra", `a job with an output is not retried; example: {"error":"busy","retry_after":"60s"}`)
+		}
+		if err := setRetryAfter(&t.TaskReport, "body", in.RetryAfter); err != nil {
+			return err
+		}
 	}
 	var err error
 	if in.Delivered != nil {

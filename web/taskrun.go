@@ -16,8 +16,15 @@ import (
 // stderrTailBytes is how much stderr the error of a failed job includes.
 const stderrTailBytes = 2 << 10
 
-// run serves PUT /v1/run/{kind}, which submits a job for the program named kind and returns the output.
-func (s *Server) run(w http.ResponseWriter, r *http.Request) error {
+// jobReader reads a program job of a kind from a request. The caller must release the uploads.
+type jobReader func(w http.ResponseWriter, r *http.Request, kind string) (submission, error)
+
+// run returns the handler of a route that submits a job of the kind in the path and returns the output.
+func (s *Server) run(read jobReader) http.Handler {
+	return s.serve(func(w http.ResponseWriter, r *http.Request) error { return s.runJob(w, r, read) })
+}
+
+func (s *Server) runJob(w http.ResponseWriter, r *http.Request, read jobReader) error {
 	if err := s.acceptsUpload(r); err != nil {
 		return err
 	}
@@ -29,7 +36,7 @@ func (s *Server) run(w http.ResponseWriter, r *http.Request) error {
 	if err := p.wrong.err(); err != nil {
 		return err
 	}
-	sub, err := s.readProgramJob(w, r, r.PathValue("kind"))
+	sub, err := read(w, r, r.PathValue("kind"))
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"workmanager/jobs"
 	"workmanager/node/keys"
 )
 
@@ -31,6 +32,7 @@ func (p *program) tokenCommand() *cli.Command {
 					&cli.GenericFlag{Name: "role", Usage: "`ROLE`: " + strings.Join(keys.Roles, ", ") + "; a worker's token can only enrol workers", Value: &choice{keys.Client, keys.Roles}},
 					&cli.StringFlag{Name: "name", Usage: "`NAME` of the client, operator or worker"},
 					&cli.StringFlag{Name: "worker", Usage: "restrict a worker token to the worker `NAME`; a trailing '*' matches any suffix", DefaultText: "any"},
+					&cli.StringSliceFlag{Name: "serves", Usage: "let a client token lease every client's jobs of `KIND`; repeat it, or separate kinds with commas"},
 					&cli.DurationFlag{Name: "ttl", Usage: "expire after `DURATION`", DefaultText: "never"},
 					outputFlag(formatID, formatTable, formatJSON, formatJSONL),
 				},
@@ -83,7 +85,11 @@ func (p *program) tokenCreate(c *cli.Context) error {
 	if role := c.Generic("role").(*choice).value; c.String("worker") != "" && role != keys.Worker {
 		return usagef("--worker %s needs --role %s: %s tokens cannot enrol workers", c.String("worker"), keys.Worker, role)
 	}
-	t, text, err := keys.CreateToken(dir, c.Generic("role").(*choice).value, c.String("name"), c.Duration("ttl"), time.Now(), keys.ForWorker(c.String("worker")))
+	kinds, err := servedKinds(c)
+	if err != nil {
+		return err
+	}
+	t, text, err := keys.CreateToken(dir, c.Generic("role").(*choice).value, c.String("name"), c.Duration("ttl"), time.Now(), keys.ForWorker(c.String("worker")), keys.Serving(kinds))
 	if err != nil {
 		return err
 	}
@@ -98,6 +104,24 @@ func (p *program) tokenCreate(c *cli.Context) error {
 	}
 	fmt.Fprintln(p.stdout, text)
 	return nil
+}
+
+// servedKinds returns the kinds of --serves.
+func servedKinds(c *cli.Context) ([]string, error) {
+	var kinds []string
+	for _, list := range c.StringSlice("serves") {
+		for kind := range strings.SplitSeq(list, ",") {
+			kind = strings.TrimSpace(kind)
+			if err := jobs.CheckKind("query", kind); err != nil {
+				return nil, usagef("--serves: %v", err)
+			}
+			kinds = append(kinds, kind)
+		}
+	}
+	if role := c.Generic("role").(*choice).value; len(kinds) > 0 && role != keys.Client {
+		return nil, usagef("--serves needs --role %s, not --role %s", keys.Client, role)
+	}
+	return kinds, nil
 }
 
 func (p *program) tokenList(c *cli.Context) error {
@@ -131,6 +155,9 @@ func (p *program) tokenList(c *cli.Context) error {
 		name := t.Name
 		if t.Worker != "" {
 			name += " (worker " + t.Worker + ")"
+		}
+		if len(t.Serves) > 0 {
+			name += " (serves " + strings.Join(t.Serves, ", ") + ")"
 		}
 		rows[i] = []any{t.ID, t.Role, name, t.CreatedAt.Local().Format(time.DateTime), ends}
 	}

@@ -42,6 +42,8 @@ type Token struct {
 	// Worker is the one worker that a token of this role enrols, or, with a '*'
 	// at its end, how its name begins; "" is any.
 	Worker string `json:"worker,omitempty"`
+	// Serves lists the kinds of which a client's token may lease every client's jobs.
+	Serves []string `json:"serves,omitempty"`
 
 	sum [sha256.Size]byte // SHA256, read
 }
@@ -101,6 +103,26 @@ func ForWorker(name string) func(*Token) error {
 		t.Worker = name
 		return nil
 	}
+}
+
+// Serving lets a client's token lease every client's jobs of the kinds, which the caller has validated.
+func Serving(kinds []string) func(*Token) error {
+	return func(t *Token) error {
+		if len(kinds) > 0 && t.Role != Client {
+			return fmt.Errorf("a token of role %s cannot serve kinds: use role %s", t.Role, Client)
+		}
+		t.Serves = slices.Compact(slices.Sorted(slices.Values(kinds)))
+		return nil
+	}
+}
+
+// Serves returns the kinds of which a token may lease every client's jobs.
+func (k *Keys) Serves(token string) []string {
+	t, ok := k.find(token)
+	if !ok || t.Role != Client {
+		return nil
+	}
+	return t.Serves
 }
 
 // goodName reports whether a name of a token or a worker is one.

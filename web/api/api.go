@@ -25,6 +25,7 @@ const (
 	HeaderAttempt      = "Workmanager-Attempt"       // attempt number, starting at 1
 	HeaderTimeout      = "Workmanager-Timeout"       // the seconds that the attempt may take; absent without a limit
 	HeaderArgs         = "Workmanager-Args"          // the job's arguments as a query string: arg=a&arg=b
+	HeaderArgsOmitted  = "Workmanager-Args-Omitted"  // replaces HeaderArgs if that would be too long
 
 	// HeaderTiming, in a report, is when the program started and how long it ran.
 	HeaderTiming = "Workmanager-Timing"

@@ -4,6 +4,7 @@
 package auth
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"time"
@@ -17,6 +18,8 @@ type Keeper interface {
 	Tokens() bool
 	// Identify returns the role (such as client or operator) and name of a token or worker credential.
 	Identify(text string) (role, name string, ok bool)
+	// Serves returns the kinds of which a client's token may lease every owner's jobs.
+	Serves(token string) []string
 	// Session is like Identify for a session returned by Login.
 	Session(text string) (role, name string, ok bool)
 	// Login exchanges a token for a dashboard session.
@@ -68,6 +71,15 @@ func Authenticate(k Keeper, r *http.Request) (c Caller, reason string) {
 		return Caller{ParseRole(role), name}, ""
 	}
 	return anonymous, ""
+}
+
+// WithServedKinds adds the kinds that the bearer token of r serves to ctx. A session serves none.
+func WithServedKinds(ctx context.Context, k Keeper, r *http.Request) context.Context {
+	_, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if kinds := k.Serves(strings.TrimSpace(token)); len(kinds) > 0 {
+		return jobs.WithServedKinds(ctx, kinds)
+	}
+	return ctx
 }
 
 // cookieName returns the name of the session cookie. The __Host- prefix binds the cookie to

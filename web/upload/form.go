@@ -59,6 +59,9 @@ func FormOf(r *http.Request) (Form, error) {
 	return Form{}, nil
 }
 
+// RawForm returns the form of a body that is the data itself, whatever its media type.
+func RawForm() Form { return Form{explicit: true} }
+
 // Raw reports whether the body is the data itself.
 func (f Form) Raw() bool { return f.kind == raw }
 

@@ -2,6 +2,7 @@ package upload
 
 import (
 	"bytes"
+	"errors"
 	"unicode/utf8"
 
 	"workmanager/jobs"
@@ -96,6 +97,12 @@ type syntaxError struct{ e *jobs.Error }
 
 func (s *syntaxError) Error() string { return s.e.Msg }
 func (s *syntaxError) Unwrap() error { return s.e }
+
+// IsSyntaxError reports whether err is about text that is not a JSON object.
+func IsSyntaxError(err error) bool {
+	_, ok := errors.AsType[*syntaxError](err)
+	return ok
+}
 
 // ByteOrderMark is the prefix that many editors add to UTF-8 text.
 const ByteOrderMark = "\xEF\xBB\xBF"

@@ -49,6 +49,9 @@ func (d *Data) CheckInput() error {
 	return d.bad
 }
 
+// IsPresent reports whether the body has a data field.
+func (d *Data) IsPresent() bool { return d.seen }
+
 // CheckOptionalInput is CheckInput for data that may be missing.
 func (d *Data) CheckOptionalInput() error { return d.bad }
 

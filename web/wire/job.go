@@ -60,6 +60,7 @@ func addTask(j *api.Job, v jobs.View) {
 	if t == nil {
 		return
 	}
+	addDelay(j, v)
 	j.Name, j.Progress, j.OutputExpired = t.Name, t.Done, t.Expired
 	j.OutputDelivered, j.LocalOnly = t.Delivered, t.IsLocalOnly()
 	j.InputBytes, j.Attempts = &t.Input.Size, uint32(t.Attempt) // the row's count is set only when the job ends
@@ -79,6 +80,24 @@ func addTask(j *api.Job, v jobs.View) {
 	}
 	if v.Leased && !t.Since.IsZero() {
 		j.RunSeconds = max(time.Since(t.Since).Round(time.Millisecond).Seconds(), 0)
+	}
+}
+
+// addDelay fills in until when and why a program job waits.
+func addDelay(j *api.Job, v jobs.View) {
+	t := v.Task
+	at := t.RunAt
+	switch {
+	case v.Ended():
+	case t.Phase == jobs.Scheduled:
+		j.Delayed = api.DelayedScheduled
+	case t.Phase == jobs.Paused && t.Snoozed:
+		j.Delayed, at = api.DelayedSnoozed, t.Due
+	case t.Phase == jobs.Paused:
+		j.Delayed, at = api.DelayedRetry, t.Due
+	}
+	if !at.IsZero() {
+		j.RunAt = new(at.UTC().Truncate(time.Microsecond))
 	}
 }
 

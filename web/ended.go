@@ -1,0 +1,26 @@
+package web
+
+import (
+	"context"
+
+	"workmanager/web/api"
+	"workmanager/web/wire"
+)
+
+// endedRequest asks for the program jobs that ended after a cursor.
+type endedRequest struct{ resultsRequest }
+
+func (q *endedRequest) read(p *params) error {
+	q.readPage(p, defaultPage)
+	return nil
+}
+
+// ended serves GET /v1/ended.
+func (s *Server) ended(ctx context.Context, req endedRequest) (api.EndedPage, error) {
+	page, err := pollFeed(ctx, s, req.resultsRequest, s.cfg.Reader.Ended)
+	out := api.EndedPage{Jobs: make([]api.Job, len(page.Jobs)), Cursor: page.Cursor, More: page.More, Restarted: page.Restarted}
+	for i, v := range page.Jobs {
+		out.Jobs[i] = wire.JobOf(v)
+	}
+	return out, err
+}

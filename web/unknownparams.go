@@ -1,0 +1,153 @@
+package web
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"workmanager/jobs"
+)
+
+// Query parameters that several routes share.
+var (
+	programParams  = slices.Concat([]string{"name", "arg", "priority", "retries", "timeout", "cores", "memory", "arch", "ack"}, jobs.TagNames)
+	enqueueParams  = slices.Concat([]string{"kind"}, hashOnly, programParams)
+	scheduleParams = []string{"delay", "run_at", "max_backoff"}
+	leaseParams    = []string{"lease", "worker"}
+	workParams     = slices.Concat(leaseParams, []string{"wait", "jobs", "enforce_timeout", "cores", "memory", "arch", "unconfined"})
+	groupParams    = []string{"kind", "run", "label", "owner", "error", "error_key", "limit"}
+	feedParams     = []string{"kind", "after", "limit", "wait"}
+)
+
+// listParams may be repeated with different values.
+var listParams = []string{"arg", "error_key", "job"}
+
+// queryRule lists the query parameters of a route.
+type queryRule struct {
+	names []string
+	// isStrict rejects other parameters, and contradictory values of a repeated one. Otherwise the
+	// response has a warning, because released routes have always accepted them.
+	isStrict bool
+}
+
+func lenient(names ...string) queryRule { return queryRule{names: names} }
+func strict(names ...string) queryRule  { return queryRule{names: names, isStrict: true} }
+
+// queryRules has the rules by route pattern. A route that is not listed is lenient and has no parameters.
+var queryRules = map[string]queryRule{
+	"POST /v1/kinds/{kind}/jobs":    strict(slices.Concat(programParams, scheduleParams, leaseParams)...),
+	"POST /v1/kinds/{kind}/run":     strict(slices.Concat(programParams, scheduleParams, []string{"wait"})...),
+	"GET /v1/kinds/{kind}/limit":    strict(),
+	"PUT /v1/kinds/{kind}/limit":    strict(),
+	"DELETE /v1/kinds/{kind}/limit": strict(),
+	"GET /v1/ended":                 strict(feedParams...),
+
+	"PUT /enqueue":              lenient(enqueueParams...),
+	"POST /pullCompleted":       lenient("top", "consume"),
+	"POST /v1/jobs":             lenient(slices.Concat(enqueueParams, leaseParams)...),
+	"POST /v1/jobs/batch":       lenient("ack", "lease", "worker"),
+	"POST /v1/jobs/raw":         lenient("ack", "lease", "worker"),
+	"PUT /v1/run/{kind}":        lenient(slices.Concat(programParams, []string{"wait"})...),
+	"GET /v1/jobs":              lenient(slices.Concat(groupParams, []string{"name", "q", "since", "order", "sort", "state", "after"})...),
+	"GET /v1/jobs/{id}":         lenient("details", "wait"),
+	"DELETE /v1/jobs/{id}":      lenient("purge", "ack"),
+	"POST /v1/jobs/{id}/retry":  lenient("ack"),
+	"POST /v1/jobs/{id}/lease":  lenient(leaseParams...),
+	"GET /v1/jobs/{id}/logs":    lenient("after"),
+	"GET /v1/runs":              lenient(groupParams...),
+	"GET /v1/failures":          lenient(groupParams...),
+	"GET /v1/kinds":             lenient(groupParams...),
+	"GET /v1/timeline":          lenient("run", "owner", "from", "to", "host", "limit", "failures"),
+	"GET /v1/results":           lenient(feedParams...),
+	"GET /v1/history":           lenient("span"),
+	"POST /v1/fleet":            lenient("do", "instance"),
+	"POST /v1/quarantine":       lenient("do", "worker", "reason"),
+	"GET /v1/audit":             lenient("limit"),
+	"GET /v1/events":            lenient("job"),
+	"POST /v1/work/{kind}":      lenient(workParams...),
+	anyWork:                     lenient(slices.Concat(workParams, []string{"kind"})...),
+	"POST /v1/renewals":         lenient("lease"),
+	"POST /v1/leases/{lease}":   lenient("lease"),
+	"DELETE /v1/leases/{lease}": lenient("reason", "final", "back", "retry_after"),
+}
+
+// maxUnknownParams bounds the parameters that a warning or an error names.
+const maxUnknownParams = 8
+
+// checkQuery returns the handler of a route, preceded by the route's queryRule. Pages, documents and
+// health checks take any query, and the peer's routes have their own.
+func (s *Server) checkQuery(rt route) http.Handler {
+	if rt.may == anyone || rt.may == peers {
+		return rt.handler
+	}
+	rule := queryRules[rt.pattern]
+	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
+		if rule.isStrict {
+			if err := rule.check(r.URL.RawQuery); err != nil {
+				return err
+			}
+		} else if unknown := rule.unknown(r.URL.RawQuery); len(unknown) > 0 {
+			warn(w, "ignored in the query: "+headerList(unknown)+"; "+rule.advice(unknown))
+		}
+		rt.handler.ServeHTTP(w, r)
+		return nil
+	})
+}
+
+// unknown returns the first parameters of a query that the route does not have.
+func (q queryRule) unknown(query string) (names []string) {
+	for query != "" && len(names) < maxUnknownParams {
+		var pair string
+		pair, query, _ = strings.Cut(query, "&")
+		name, _, _ := strings.Cut(pair, "=")
+		name = unescape(name)
+		if pair != "" && !slices.Contains(q.names, name) && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// advice tells the sender of unknown parameters what to do instead.
+func (q queryRule) advice(unknown []string) string {
+	isSubmission := slices.Contains(q.names, "ack") && (slices.Contains(q.names, "name") || slices.Contains(q.names, "lease"))
+	hasSchedule := slices.ContainsFunc(unknown, func(name string) bool { return slices.Contains(scheduleParams, name) })
+	switch {
+	case isSubmission && hasSchedule:
+		return "delay, run_at and max_backoff are parameters of POST /v1/kinds/{kind}/jobs and POST /v1/kinds/{kind}/run"
+	case isSubmission && slices.Contains(unknown, "key"):
+		return "send a key in the header Idempotency-Key"
+	case len(q.names) == 0:
+		return "this route has no query parameters"
+	case isSubmission && !q.isStrict:
+		return "this route has " + strings.Join(q.names, ", ") + "; POST /v1/kinds/{kind}/jobs rejects unknown parameters"
+	}
+	return "this route has " + strings.Join(q.names, ", ")
+}
+
+// check returns an error for each unknown parameter, and for each that has contradictory values.
+func (q queryRule) check(query string) error {
+	var wrong problems
+	for _, name := range q.unknown(query) {
+		wrong.add(jobs.Invalid("query", jobs.Clip(name), "value_error.extra", "no such parameter; %s", q.advice([]string{name})))
+	}
+	for _, name := range q.names {
+		if slices.Contains(listParams, name) {
+			continue
+		}
+		if values := slices.Compact(queryAll(query, name)); len(values) > 1 {
+			wrong.add(jobs.Invalid("query", name, "value_error.repeated", "is given as both %q and %q; give it once", jobs.Clip(values[0]), jobs.Clip(values[1])))
+		}
+	}
+	return wrong.err()
+}
+
+// headerList formats names from a request for a response header.
+func headerList(names []string) string {
+	escaped := make([]string, len(names))
+	for i, name := range names {
+		escaped[i] = url.QueryEscape(name[:min(len(name), 64)])
+	}
+	return strings.Join(escaped, ", ")
+}
