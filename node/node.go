@@ -182,7 +182,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 	n.status = status.New(statusConfig)
 	n.browser = browse.New(browse.Config{Store: st, Commit: committer, Queue: n.queue, Tasks: n.tasks, CorePrice: n.fleet.CorePrice})
 	apiConfig := web.Config{
-		Queue: n.queue, Reader: n.queue, Leaser: n.queue, Tasks: n.tasks, Registry: n.tasks, Browser: n.browser,
+		Queue: n.queue, Reader: n.queue, Leaser: n.queue, Tasks: n.tasks, Registry: n.tasks, Limiter: n.tasks, Browser: n.browser,
 		Status: n.status, Insight: n.status, Alive: n.checkAlive, Quarantine: quarantine{n.queue, n.tasks},
 		Sign: func(j jobs.Job) (receipt.Signed, error) {
 			r, err := receipt.Of(j, cfg.Name)

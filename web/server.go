@@ -28,6 +28,7 @@ type Config struct {
 	// Tasks is nil if the node does not support program jobs.
 	Tasks    Tasks
 	Registry Registry // nil: no programs are registered
+	Limiter  Limiter  // nil: kinds have no limits
 	Browser  Browser  // nil: no runs, groups and actions
 	Status   StatusReporter
 	// Insight is nil where there is none.

@@ -1,0 +1,101 @@
+package web
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"slices"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/auth"
+)
+
+// Limiter stores the operators' limits on kinds.
+type Limiter interface {
+	// Limits returns the limits in effect.
+	Limits(ctx context.Context) (jobs.KindLimits, error)
+	// SetLimit replaces the limit of l.Kind. A limit without concurrency and rate clears it.
+	SetLimit(ctx context.Context, l jobs.KindLimit) (jobs.Durability, error)
+}
+
+const maxLimitBody = 4 << 10
+
+// serveLimit is serve for a handler of /v1/kinds/{kind}/limit. The handler returns the kind's limit.
+func (s *Server) serveLimit(h func(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error)) http.Handler {
+	return s.serve(func(w http.ResponseWriter, r *http.Request) error {
+		if s.cfg.Limiter == nil {
+			return jobs.Errorf(jobs.CodeNoRoute, "this node does not support limits on kinds")
+		}
+		kind := r.PathValue("kind")
+		if err := jobs.CheckKind("path", kind); err != nil {
+			return err
+		}
+		l, err := h(w, r, kind)
+		if err != nil {
+			return err
+		}
+		return s.reply(w, r, &api.KindLimit{Concurrency: l.Concurrency, Rate: l.Rate.String()})
+	})
+}
+
+// getLimit returns the limit that was set for exactly this kind.
+func (s *Server) getLimit(_ http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
+	all, err := s.cfg.Limiter.Limits(r.Context())
+	if i := slices.IndexFunc(all, func(l jobs.KindLimit) bool { return l.Kind == kind }); i >= 0 {
+		return all[i], err
+	}
+	return jobs.KindLimit{}, err
+}
+
+func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
+	l := jobs.KindLimit{Kind: kind}
+	body, err := s.openBody(w, r, maxLimitBody)
+	if err != nil {
+		return l, err
+	}
+	defer body.Close()
+	text, err := io.ReadAll(body)
+	if err != nil {
+		return l, err
+	}
+	var in api.KindLimit
+	if err := unmarshal(text, &in); err != nil {
+		return l, err
+	}
+	l.Concurrency = in.Concurrency
+	if in.Rate != "" {
+		if l.Rate, err = jobs.ParseRate(in.Rate); err != nil {
+			return l, jobs.Invalid("body", "rate", "value_error.rate", "%v", err)
+		}
+	}
+	return l, s.setLimit(w, r, l)
+}
+
+func (s *Server) deleteLimit(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
+	l := jobs.KindLimit{Kind: kind}
+	return l, s.setLimit(w, r, l)
+}
+
+// setLimit stores and audits a limit, and sets the response's durability.
+func (s *Server) setLimit(w http.ResponseWriter, r *http.Request, l jobs.KindLimit) (err error) {
+	ctx := r.Context()
+	if err := l.Check("body"); err != nil {
+		return err
+	}
+	caller, _ := auth.CallerOf(ctx) // unnamed on a node without tokens
+	l.By = caller.Name
+	if l.ID, err = s.cfg.NewID(ctx, ""); err != nil {
+		return err
+	}
+	d, err := s.cfg.Limiter.SetLimit(ctx, l)
+	action := "limit"
+	if l.IsZero() {
+		action = "unlimit"
+	}
+	s.auditLog.action(ctx, action, "queue "+l.Kind, err)
+	if err == nil {
+		setDurability(w.Header(), d)
+	}
+	return err
+}
