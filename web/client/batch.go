@@ -75,7 +75,7 @@ func (c *Client) Batch(ctx context.Context, batch iter.Seq[Submission], ack jobs
 		w := newWindow()
 		stop := context.AfterFunc(ctx, w.close)
 		var filling sync.WaitGroup
-		filling.Go(func() { w.fill(batch, prefix) })
+		filling.Go(func() { w.fill(refuseSchedules(batch, cancel), prefix) })
 		defer filling.Wait()
 		defer w.close()
 		defer stop()

@@ -16,7 +16,7 @@ import (
 )
 
 // ErrOldNode means that the node's release does not support the request.
-var ErrOldNode = errors.New("the node runs an earlier release that cannot filter or group jobs, apply bulk actions or pause the queue; upgrade it")
+var ErrOldNode = errors.New("the node runs an earlier release without this feature; upgrade it")
 
 // ErrCannotSort means that the node's release ignores Search.Sort.
 var ErrCannotSort = errors.New("the node runs an earlier release that cannot sort jobs; upgrade it")

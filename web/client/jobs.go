@@ -239,6 +239,7 @@ func toTask(j api.Job, value jobs.Value) *jobs.Task {
 	if t.Delivered = j.OutputDelivered; j.LocalOnly {
 		t.Needs.Arch = jobs.NoArch
 	}
+	readSchedule(t, &j)
 	if j.InputBytes != nil {
 		t.Input.Size = *j.InputBytes
 	}

@@ -29,6 +29,9 @@ type Lease struct{ l lease }
 // lease is nil if the job has already ended or is leased to another worker. The lease expires after
 // ttl unless renewed; see Keep.
 func (c *Client) SubmitOwn(ctx context.Context, t Task, worker string, ttl time.Duration) (jobs.View, *Lease, error) {
+	if t.hasSchedule() {
+		return jobs.View{}, nil, scheduleError("SubmitOwn; use Submit")
+	}
 	job, head, err := c.submitTask(ctx, t, url.Values{"lease": {ttl.String()}, "worker": {worker}})
 	if err != nil {
 		return jobs.View{}, nil, err
@@ -80,7 +83,7 @@ func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error 
 	return l.l.complete(ctx, output)
 }
 
-// Fail reports a failed attempt. See Failed and ErrFinal.
+// Fail reports a failed attempt. See Failed, Permanent, RetryAfter and Snooze.
 func (l *Lease) Fail(ctx context.Context, why error) error { return l.l.fail(ctx, why) }
 
 // HandBack releases the lease without using up a retry, so that another worker can run the job.
@@ -107,6 +110,9 @@ const MaxOwnBatch = 1000
 func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string, ttl time.Duration) ([]Owned, error) {
 	var text []byte
 	for i := range batch {
+		if batch[i].hasSchedule() {
+			return nil, scheduleError("SubmitOwnBatch; use Submit")
+		}
 		s := Submission{Task: &batch[i], Key: batch[i].Key}
 		if batch[i].Input != nil {
 			input, _, err := batch[i].Input()
@@ -174,7 +180,8 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 	var text []byte
 	for _, r := range reports {
 		in := api.WorkReport{Lease: r.Lease.l.ticket, Type: r.Type, Stderr: r.Stderr}
-		if r.IsReleased {
+		in.RetryAfter = retryAfterOf(r.Err)
+		if r.IsReleased || IsSnooze(r.Err) {
 			in.Back = true
 		} else if r.Err != nil {
 			in.Error, in.Final = truncateReason(r.Err), errors.Is(r.Err, ErrFinal)

@@ -33,6 +33,10 @@ func (c *Client) submitTask(ctx context.Context, t Task, query url.Values) (job 
 	for name, values := range query {
 		r.query[name] = values
 	}
+	if t.hasSchedule() {
+		job, err = c.submitScheduled(ctx, t, r)
+		return job, nil, err
+	}
 	if t.fitsInQuery() {
 		t.addToQuery(r.query)
 		return get[api.Job](ctx, c, r)

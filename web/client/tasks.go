@@ -40,6 +40,12 @@ type Task struct {
 	Run        string // groups the jobs of a batch; lists show the part before the last '~'
 	Label      string // for filtering
 	OutputName string // file name for the output
+
+	// Only Submit and Run accept these three, and not together with Env, Program or Files. A node of
+	// an earlier release gives ErrOldNode.
+	Delay      time.Duration // the earliest start, from now; at most jobs.MaxDelay
+	RunAt      time.Time     // the earliest start, instead of Delay
+	MaxBackoff time.Duration // the longest delay before a retry; 0 means jobs.DefaultMaxBackoff
 }
 
 // TaskFile is a file attached to a job, which the worker puts in the program's working directory.
@@ -252,6 +258,9 @@ type WorkOptions struct {
 	// Unconfined, if set, is why the worker runs registered programs (those stored on the nodes with
 	// "program add") without a sandbox. See api.Unconfined.
 	Unconfined string
+	// EnforceTimeout makes the nodes fail an attempt of TakeBatch that exceeds the job's timeout. They
+	// always do so for Work and Take.
+	EnforceTimeout bool
 }
 
 // Leased describes a job that this worker has leased.
@@ -324,6 +333,8 @@ func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 //
 // If the nodes have no space for the output, the upload is retried; see SendOutput. If the
 // retries run out or the output exceeds the nodes' limit, the job fails and Work returns the error.
+//
+// Work handles one job with several requests. A long-running worker should use [Client.Serve].
 func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(ctx context.Context, input io.Reader, job Leased) (output io.Reader, err error)) (bool, error) {
 	taken, isLeased, err := c.takeJobs(ctx, kind, o, 0)
 	if len(taken) == 0 {
@@ -443,6 +454,9 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 	setNeeds(r.query, Needs{Cores: max(o.Has.Cores, 0), Memory: max(o.Has.Memory, 0), Arch: o.Has.Arch})
 	if n > 0 {
 		r.query.Set("jobs", strconv.Itoa(n))
+		if o.EnforceTimeout {
+			r.query.Set("enforce_timeout", "true")
+		}
 	}
 	r.decode = func(body io.Reader) error {
 		if input != nil {
@@ -594,9 +608,12 @@ func (l *lease) sendStderr(ctx context.Context, stderr []byte) error {
 
 func (l *lease) fail(ctx context.Context, cause error) error {
 	r := request{method: http.MethodDelete, path: l.path, query: url.Values{"reason": {truncateReason(cause)}}}
-	if errors.Is(cause, ErrFinal) {
+	if IsSnooze(cause) {
+		r.query = url.Values{"back": {"true"}}
+	} else if errors.Is(cause, ErrFinal) {
 		r.query.Set("final", "true")
 	}
+	setNonEmpty(r.query, map[string]string{"retry_after": retryAfterOf(cause)})
 	if f, ok := errors.AsType[*Failed](cause); ok && len(f.Stderr) > 0 {
 		r.data = Bytes(f.Stderr)
 	}

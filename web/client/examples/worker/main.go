@@ -1,5 +1,6 @@
 // Command worker is an example: "worker KIND PROGRAM [ARGUMENT...]" runs PROGRAM on the input of each job
-// submitted under the name KIND. To run your own Go code instead, replace the function work.
+// submitted under the name KIND, with the job's arguments appended. WORKMANAGER_NODE lists the nodes,
+// separated by commas. To run your own Go code instead, replace the function work.
 package main
 
 import (
@@ -11,28 +12,41 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
 	"workmanager/web/client"
 )
 
-func work(ctx context.Context, input io.Reader, _ client.Leased) (io.Reader, error) {
-	program := exec.CommandContext(ctx, os.Args[2], os.Args[3:]...)
-	program.Stdin = input
+// work runs the program, which is killed if the job is cancelled or exceeds its timeout.
+func work(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
+	program := exec.CommandContext(ctx, os.Args[2], slices.Concat(os.Args[3:], job.Args)...)
+	program.Stdin, program.Stderr = input, os.Stderr
+	program.WaitDelay = time.Second // its children may keep stdout open
 	output, err := program.Output()
 	return bytes.NewReader(output), err
 }
 
 func main() {
+	if len(os.Args) < 3 {
+		log.Fatal("usage: worker KIND PROGRAM [ARGUMENT...]")
+	}
+	if err := serve(os.Args[1]); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func serve(kind string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	node := &client.Client{URLs: []string{cmp.Or(os.Getenv("WORKMANAGER_NODE"), "http://127.0.0.1:5000")},
-		Token: os.Getenv("WORKMANAGER_TOKEN"), CAFile: os.Getenv("WORKMANAGER_CA")}
-	for ctx.Err() == nil {
-		if _, err := node.Work(ctx, os.Args[1], client.WorkOptions{Wait: time.Minute, Lease: 10 * time.Second}, work); err != nil && ctx.Err() == nil {
-			log.Print(err)
-			time.Sleep(time.Second)
-		}
+	context.AfterFunc(ctx, stop) // a second signal kills
+	nodes := &client.Client{
+		URLs:   strings.Split(cmp.Or(os.Getenv("WORKMANAGER_NODE"), "http://127.0.0.1:5000"), ","),
+		Token:  os.Getenv("WORKMANAGER_TOKEN"),
+		CAFile: os.Getenv("WORKMANAGER_CA"),
 	}
+	defer nodes.Close()
+	return nodes.Serve(ctx, kind, client.ServeOptions{Lease: 10 * time.Second, ShutdownTimeout: 25 * time.Second}, work)
 }

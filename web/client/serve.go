@@ -1,0 +1,311 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
+	"workmanager/web/api"
+)
+
+const (
+	// pollWait is how long an idle pool waits for a job at one node before it tries the other.
+	pollWait = 5 * time.Second
+	// leaseGrace is how long a stopping pool waits for jobs that a node is probably leasing to it.
+	leaseGrace = time.Second
+	// reportSenders is the number of concurrent requests with reports.
+	reportSenders = 2
+	// maxBatchedOutput is the largest output in a batch of reports. A node stores larger ones as files.
+	maxBatchedOutput = 4 << 10
+	// maxBatchBytes bounds the outputs and stderr in a batch of reports.
+	maxBatchBytes = 512 << 10
+)
+
+// Handler executes a job and returns its output, which may be nil. An error fails the attempt; see
+// also [Snooze], [RetryAfter] and [Permanent]. A job may be executed more than once.
+type Handler func(ctx context.Context, input io.Reader, job Leased) (output io.Reader, err error)
+
+// ServeOptions configures Serve. The zero value is valid.
+type ServeOptions struct {
+	Worker      string        // worker name; defaults to the token's name or the client's address
+	Concurrency int           // the maximum number of running handlers; 0 means 1
+	Lease       time.Duration // how long the jobs of a dead worker stay leased; 0 means jobs.DefaultTaskLease
+	Has         Needs         // resources available to each job; zero fields mean no limit
+	// ShutdownTimeout is how long running handlers may continue after the context of Serve has ended.
+	ShutdownTimeout time.Duration
+	// Log receives failed requests; nil means slog.Default.
+	Log *slog.Logger
+}
+
+// Serve leases jobs of a kind and calls handle for each, until ctx is done. It leases, renews and
+// reports many jobs per request, and waits for unreachable nodes. While jobs are short it leases up
+// to 50 ms of work ahead, and releases any job that cannot start within 200 ms.
+//
+// The handler's context ends when the job is cancelled, its lease is lost or its timeout passes. A
+// panic in the handler fails the attempt.
+//
+// When ctx is done, Serve stops leasing and lets handlers finish for o.ShutdownTimeout. Then it
+// cancels their contexts and releases their jobs without using a retry. Serve returns when all
+// handlers have returned. The error is nil unless the nodes reject the token, the kind or the options.
+func (c *Client) Serve(ctx context.Context, kind string, o ServeOptions, handle Handler) error {
+	if err := cmp.Or(c.Check(), jobs.CheckKind("path", kind)); err != nil {
+		return err
+	}
+	if o.Concurrency < 0 || o.Lease < 0 {
+		return jobs.Errorf(jobs.CodeInvalid, "Concurrency (%d) and Lease (%s) must not be negative", o.Concurrency, o.Lease)
+	}
+	o.Concurrency = max(o.Concurrency, 1)
+	o.Lease = cmp.Or(o.Lease, jobs.DefaultTaskLease)
+	o.Log = cmp.Or(o.Log, slog.Default())
+
+	leasing, stopLeasing := context.WithCancel(ctx)
+	defer stopLeasing()
+	running, stopRunning := ctxtime.WithGrace(leasing, o.ShutdownTimeout)
+	defer stopRunning()
+	background, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopBackground()
+	defer c.FindPeer(leasing)()
+
+	p := &pool{
+		client: c, kind: kind, options: o, handle: handle,
+		slots:   newPoolSlots(o.Concurrency),
+		reports: make(chan *poolReport, api.MaxBatchJobs),
+		leases:  map[*Lease]context.CancelCauseFunc{},
+	}
+	var helpers sync.WaitGroup
+	helpers.Go(func() { p.renewLeases(background) })
+	for range reportSenders {
+		helpers.Go(func() { p.sendReports(running) })
+	}
+	err := p.leaseJobs(running, leasing)
+	stopLeasing()
+	p.jobs.Wait()
+	close(p.reports)
+	stopBackground()
+	helpers.Wait()
+	return err
+}
+
+// pool is the state of one call of Serve.
+type pool struct {
+	client  *Client
+	kind    string
+	options ServeOptions
+	handle  Handler
+	slots   *poolSlots
+	reports chan *poolReport
+	jobs    sync.WaitGroup
+
+	mu     sync.Mutex                         // guards leases
+	leases map[*Lease]context.CancelCauseFunc // the function cancels the job's handler
+}
+
+type poolReport struct {
+	OwnReport
+	done chan error
+}
+
+// leaseJobs starts a goroutine for each job, until leasing is done or the nodes reject the worker.
+func (p *pool) leaseJobs(running, leasing context.Context) error {
+	hasBacklog, isFailing := false, false
+	for {
+		n := p.slots.awaitDemand(leasing, hasBacklog)
+		if n == 0 {
+			return nil
+		}
+		taken, err := p.take(leasing, n, hasBacklog)
+		hasBacklog = len(taken) >= n
+		p.slots.add(len(taken))
+		for _, t := range taken {
+			p.jobs.Go(func() { p.serveJob(running, leasing, t) })
+		}
+		switch {
+		case err == nil || leasing.Err() != nil:
+			isFailing = false
+		case isRejection(err):
+			return fmt.Errorf("lease %s jobs: %w", p.kind, err)
+		default:
+			if !isFailing {
+				p.options.Log.Warn("request for jobs failed; retrying", "kind", p.kind, "err", err)
+			}
+			isFailing = true
+			_ = ctxtime.Sleep(leasing, time.Second) // awaitDemand checks the context
+		}
+	}
+}
+
+// isRejection reports whether repeating a request for jobs cannot help.
+func isRejection(err error) bool {
+	return slices.Contains([]jobs.Code{jobs.CodeAuth, jobs.CodeForbidden, jobs.CodeInvalid}, jobs.CodeOf(err))
+}
+
+func (p *pool) take(ctx context.Context, n int, hasBacklog bool) ([]*Taken, error) {
+	o := WorkOptions{Worker: p.options.Worker, Lease: p.options.Lease, Has: p.options.Has, Wait: pollWait, EnforceTimeout: true}
+	if hasBacklog {
+		o.Wait = 0 // the jobs after a pause may be long ones, which must not be leased ahead
+		var cancel context.CancelFunc
+		ctx, cancel = ctxtime.WithGrace(ctx, leaseGrace)
+		defer cancel()
+	}
+	return p.client.TakeBatch(ctx, p.kind, o, n)
+}
+
+// serveJob executes a job and reports the outcome. Its lease is renewed until then.
+func (p *pool) serveJob(running, leasing context.Context, t *Taken) {
+	defer p.slots.forget()
+	defer t.Close()
+	leased, lose := context.WithCancelCause(running)
+	defer lose(nil)
+	p.mu.Lock()
+	p.leases[t.Lease] = lose
+	p.mu.Unlock()
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.leases, t.Lease)
+	}()
+
+	var err error
+	if p.slots.acquire(leasing) {
+		err = p.runJob(running, leased, t)
+	} else {
+		err = p.release(running, t)
+	}
+	if err != nil {
+		p.options.Log.Warn("cannot report a job", "kind", p.kind, "job", t.ID, "err", err)
+	}
+}
+
+// runJob calls the handler in an acquired slot, frees the slot and reports the outcome.
+func (p *pool) runJob(running, leased context.Context, t *Taken) error {
+	start := time.Now()
+	if _, _, err := t.OpenInput(leased); err != nil { // the job is not at fault
+		_ = ctxtime.Sleep(leased, time.Second) // or it would come back at once
+		p.slots.free(time.Since(start))
+		return errors.Join(err, p.release(running, t))
+	}
+	output, err := p.attempt(leased, t)
+	elapsed := time.Since(start)
+	t.Lease.SetTiming(start, elapsed)
+	if err == nil {
+		defer output.Close()
+		deliver := func() error { return t.Lease.l.deliver(running, leased, output) }
+		if output.size > maxBatchedOutput {
+			defer func() { p.slots.free(time.Since(start)) }()
+			return deliver()
+		}
+		p.slots.free(elapsed)
+		return p.report(OwnReport{Lease: t.Lease, Output: output.mem.Bytes(), Type: "application/octet-stream", Stderr: output.stderr}, deliver)
+	}
+	p.slots.free(elapsed)
+	switch {
+	case errors.Is(context.Cause(leased), errLeaseLost):
+		return nil
+	case running.Err() != nil, errors.Is(err, ErrFileUnavailable), errors.Is(err, ErrTempDir):
+		return p.release(running, t)
+	}
+	r := OwnReport{Lease: t.Lease, Err: err}
+	if f, ok := errors.AsType[*Failed](err); ok {
+		r.Stderr = f.Stderr
+	}
+	return p.report(r, func() error { return t.Lease.Fail(running, err) })
+}
+
+// attempt calls the handler within the job's timeout.
+func (p *pool) attempt(ctx context.Context, t *Taken) (output *spool, err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = &Failed{Reason: fmt.Sprintf("panic: %v", v), Stderr: debug.Stack()}
+		}
+	}()
+	if t.Needs.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, t.Needs.Timeout)
+		defer cancel()
+	}
+	output, err = runToSpool(ctx, t.input, t.Leased, p.handle)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		err = fmt.Errorf("ended after its limit of %s: %w", t.Needs.Timeout, err)
+	}
+	return output, err
+}
+
+func (p *pool) release(ctx context.Context, t *Taken) error {
+	return p.report(OwnReport{Lease: t.Lease, IsReleased: true}, func() error { return t.Lease.HandBack(ctx) })
+}
+
+// report sends r in a batch. If r is refused, sendAlone tries again by a route that fails over to
+// the other node and waits for room for the output.
+func (p *pool) report(r OwnReport, sendAlone func() error) error {
+	pending := &poolReport{r, make(chan error, 1)}
+	p.reports <- pending
+	err := <-pending.done
+	if _, isRefused := errors.AsType[*jobs.Error](err); isRefused {
+		return sendAlone()
+	}
+	return err
+}
+
+// sendReports sends reports until p.reports is closed. No report waits for others: a batch is what
+// has accumulated during the previous request.
+func (p *pool) sendReports(running context.Context) {
+	for first := range p.reports {
+		batch := p.collect(first)
+		reports := make([]OwnReport, len(batch))
+		for i, r := range batch {
+			reports[i] = r.OwnReport
+		}
+		ctx, cancel := ctxtime.WithGrace(running, finalReportTimeout)
+		refusals, err := p.client.ReportOwn(ctx, reports)
+		cancel()
+		for i, r := range batch {
+			if err != nil {
+				r.done <- err
+			} else {
+				r.done <- refusals[i]
+			}
+		}
+	}
+}
+
+// collect returns r and the reports that are already waiting.
+func (p *pool) collect(r *poolReport) (batch []*poolReport) {
+	for size := 0; ; {
+		batch = append(batch, r)
+		size += len(r.Output) + len(r.Stderr)
+		if len(batch) == api.MaxBatchJobs || size >= maxBatchBytes {
+			return batch
+		}
+		select {
+		case r = <-p.reports: // not closed, since the jobs of batch are waiting
+		default:
+			return batch
+		}
+	}
+}
+
+// renewLeases renews all leases together until ctx is done.
+func (p *pool) renewLeases(ctx context.Context) {
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	for ctxtime.Sleep(ctx, p.options.Lease/3) == nil {
+		p.mu.Lock()
+		leases := maps.Clone(p.leases)
+		p.mu.Unlock()
+		renewing.Go(func() { // retries must not delay the next renewal
+			ctx, cancel := context.WithTimeout(ctx, p.options.Lease)
+			defer cancel()
+			p.client.Renew(ctx, slices.Collect(maps.Keys(leases)), func(l *Lease) { leases[l](errLeaseLost) })
+		})
+	}
+}

@@ -1,0 +1,207 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/web/client"
+)
+
+func newNodeClient(t *testing.T) *client.Client {
+	t.Parallel()
+	url, stop := startNode(0)
+	t.Cleanup(stop)
+	c := &client.Client{URLs: []string{url}}
+	t.Cleanup(c.Close)
+	return c
+}
+
+// startServe serves the kind k. The result stops Serve and waits for it.
+func startServe(t *testing.T, c *client.Client, o client.ServeOptions, h client.Handler) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		if err := c.Serve(ctx, "k", o, h); err != nil {
+			t.Error(err)
+		}
+	})
+	stop = func() {
+		cancel()
+		serving.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
+}
+
+func submitToK(t *testing.T, c *client.Client, task client.Task) jobs.ID {
+	t.Helper()
+	task.Kind = "k"
+	v, err := c.Submit(t.Context(), task)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v.ID
+}
+
+func awaitView(t *testing.T, c *client.Client, id jobs.ID, isReached func(jobs.View) bool) {
+	t.Helper()
+	for deadline := time.Now().Add(20 * time.Second); ; {
+		v, err := c.Job(t.Context(), id, 20*time.Millisecond)
+		if err == nil && isReached(v) {
+			return
+		}
+		if err != nil || time.Now().After(deadline) {
+			t.Fatalf("job is %s, %q, %+v: %v", v.State(), v.Err, v.Task, err)
+		}
+	}
+}
+
+func isCompleted(v jobs.View) bool { return v.Rank == jobs.Completed }
+
+func TestServe_reportsEachOutcome(t *testing.T) {
+	c := newNodeClient(t)
+	startServe(t, c, client.ServeOptions{Concurrency: 3}, func(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
+		switch job.Args[0] {
+		case "snooze":
+			return nil, client.Snooze(time.Hour)
+		case "retry":
+			return nil, client.RetryAfter(errors.New("busy"), time.Hour)
+		case "permanent":
+			return nil, client.Permanent(errors.New("bad address"))
+		case "panic":
+			panic("oops")
+		case "hang":
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return input, nil
+	})
+	failsWith := func(text string) func(jobs.View) bool {
+		return func(v jobs.View) bool { return v.Rank == jobs.Failed && strings.Contains(v.Err, text) }
+	}
+	waitsAnHour := func(v jobs.View) bool { return v.Task.IsDelayed() && time.Until(v.Task.Due) > 50*time.Minute }
+	const large = 2 << 20
+	for arg, tc := range map[string]struct {
+		task client.Task
+		want func(jobs.View) bool
+	}{
+		"empty":     {client.Task{}, isCompleted},
+		"large":     {client.Task{Input: client.Bytes(make([]byte, large))}, func(v jobs.View) bool { return v.Task.Output.Size == large }},
+		"delayed":   {client.Task{Delay: time.Hour}, waitsAnHour},
+		"due":       {client.Task{RunAt: time.Now().Add(-time.Hour), MaxBackoff: time.Hour}, isCompleted},
+		"snooze":    {client.Task{Retries: -1}, func(v jobs.View) bool { return waitsAnHour(v) && v.Task.Snoozed }},
+		"retry":     {client.Task{}, func(v jobs.View) bool { return waitsAnHour(v) && !v.Task.Snoozed }},
+		"permanent": {client.Task{Retries: 10}, failsWith("bad address")},
+		"panic":     {client.Task{Retries: -1}, failsWith("panic: oops")},
+		"hang":      {client.Task{Retries: -1, Needs: client.Needs{Timeout: time.Second}}, failsWith("limit of 1s")},
+	} {
+		t.Run(arg, func(t *testing.T) {
+			tc.task.Args = []string{arg}
+			awaitView(t, c, submitToK(t, c, tc.task), tc.want)
+		})
+	}
+}
+
+type countingTransport struct{ requests atomic.Int64 }
+
+func (c *countingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	c.requests.Add(1)
+	return http.DefaultTransport.RoundTrip(r)
+}
+
+func TestServe_drainsBacklogInFewRequests(t *testing.T) {
+	const n = 1000
+	c := newNodeClient(t)
+	batch := make([]client.Task, n)
+	for i := range batch {
+		batch[i] = client.Task{Kind: "k", Key: strconv.Itoa(i)}
+	}
+	if _, err := c.SubmitOwnBatch(t.Context(), batch, "", 0); err != nil {
+		t.Fatal(err)
+	}
+	var transport countingTransport
+	worker := &client.Client{URLs: c.URLs, HTTP: &http.Client{Transport: &transport}}
+	startServe(t, worker, client.ServeOptions{Concurrency: 50}, func(context.Context, io.Reader, client.Leased) (io.Reader, error) { return nil, nil })
+	seen := map[jobs.ID]bool{}
+	for entry, err := range c.FollowEnded(t.Context(), "k", "") {
+		if err != nil || !isCompleted(entry.View) {
+			t.Fatal(entry.State(), err)
+		}
+		if seen[entry.ID] = true; len(seen) == n {
+			break
+		}
+	}
+	if got := transport.requests.Load(); got > n/5 {
+		t.Errorf("%d requests for %d jobs", got, n)
+	}
+}
+
+func TestServe_cancellationAndShutdown(t *testing.T) {
+	c := newNodeClient(t)
+	started, ended, finish := make(chan bool, 3), make(chan bool, 3), make(chan struct{})
+	o := client.ServeOptions{Concurrency: 2, Lease: 3 * time.Second, ShutdownTimeout: time.Second}
+	stop := startServe(t, c, o, func(ctx context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+		started <- true
+		if job.Name == "finishes" {
+			<-finish
+		} else {
+			<-ctx.Done()
+			ended <- true
+		}
+		return nil, ctx.Err()
+	})
+	cancelled := submitToK(t, c, client.Task{})
+	<-started
+	if _, err := c.Cancel(t.Context(), cancelled, false, jobs.AckDefault); err != nil {
+		t.Fatal(err)
+	}
+	<-ended
+
+	finishes, hangs := submitToK(t, c, client.Task{Name: "finishes"}), submitToK(t, c, client.Task{Retries: -1})
+	<-started
+	<-started
+	time.AfterFunc(100*time.Millisecond, func() { close(finish) })
+	stop()
+	awaitView(t, c, finishes, isCompleted)
+	awaitView(t, c, hangs, func(v jobs.View) bool { return v.State() == jobs.StateQueued })
+}
+
+func TestSubmit_scheduleIsNeverDropped(t *testing.T) {
+	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/jobs" || r.URL.Path == "/v1/jobs/raw" {
+			t.Errorf("%s would ignore the delay", r.URL)
+		}
+		http.NotFound(w, r)
+	}))
+	defer old.Close()
+	c := &client.Client{URLs: []string{old.URL}}
+	defer c.Close()
+	task := client.Task{Kind: "k", Key: "key", Delay: time.Hour}
+	if _, err := c.Submit(t.Context(), task); !errors.Is(err, client.ErrOldNode) {
+		t.Errorf("Submit = %v, want ErrOldNode", err)
+	}
+	errs := make([]error, 4)
+	_, _, errs[0] = c.SubmitOwn(t.Context(), task, "w", time.Minute)
+	_, errs[1] = c.SubmitOwnBatch(t.Context(), []client.Task{task}, "w", 0)
+	for _, err := range newNodeClient(t).Batch(t.Context(), slices.Values([]client.Submission{{Task: &task}}), jobs.AckDefault) {
+		errs[2] = err
+	}
+	task.Env = map[string]string{"A": "b"}
+	_, errs[3] = c.Submit(t.Context(), task)
+	for i, err := range errs {
+		if jobs.CodeOf(err) != jobs.CodeInvalid {
+			t.Errorf("call %d = %v, want a refusal", i, err)
+		}
+	}
+}

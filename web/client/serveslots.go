@@ -1,0 +1,120 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"workmanager/web/api"
+)
+
+const (
+	// aheadTime is how much work a pool leases beyond its free slots, and the limit of a short job.
+	aheadTime = 50 * time.Millisecond
+	// maxAhead bounds the jobs leased ahead.
+	maxAhead = 2 * api.MaxBatchJobs
+	// maxSlotWait is how long a job that was leased ahead may wait for a slot.
+	maxSlotWait = 4 * aheadTime
+)
+
+// poolSlots decides how many jobs a pool leases, and limits how many run. For each job counted by
+// add, call acquire, then free if it succeeded, and forget after the report. poolSlots is safe for
+// concurrent use, but only one goroutine may call awaitDemand.
+type poolSlots struct {
+	busy chan struct{} // has an element for each running job
+	wake chan struct{} // tells awaitDemand to look again
+
+	mu         sync.Mutex    // guards the rest
+	unfinished int           // jobs that run or wait for a slot
+	unreported int           // includes unfinished
+	streak     int           // consecutive short jobs
+	mean       time.Duration // of those jobs
+}
+
+func newPoolSlots(n int) *poolSlots {
+	return &poolSlots{busy: make(chan struct{}, n), wake: make(chan struct{}, 1)}
+}
+
+// awaitDemand waits until the pool should lease jobs, and returns how many. It returns 0 if ctx ends
+// first. hasBacklog means that the last request got all the jobs that it asked for.
+func (s *poolSlots) awaitDemand(ctx context.Context, hasBacklog bool) int {
+	for ctx.Err() == nil {
+		if n := s.demand(hasBacklog); n > 0 {
+			return n
+		}
+		select {
+		case <-s.wake:
+		case <-ctx.Done():
+		}
+	}
+	return 0
+}
+
+func (s *poolSlots) demand(hasBacklog bool) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ahead := 0
+	if hasBacklog {
+		perSlot := int(min(aheadTime/max(s.mean, 1), maxAhead))
+		ahead = min(maxAhead, s.streak, cap(s.busy)*perSlot)
+	} else {
+		s.streak = 0
+	}
+	target := cap(s.busy) + ahead
+	n := min(target-s.unfinished, 2*target-s.unreported)
+	if n < ahead/2 { // a larger batch will soon be possible
+		return 0
+	}
+	return min(n, api.MaxBatchJobs)
+}
+
+func (s *poolSlots) add(n int) {
+	s.update(func() {
+		s.unfinished += n
+		s.unreported += n
+	})
+}
+
+// acquire waits for a slot. It reports false if ctx ends or the job would wait behind long jobs.
+func (s *poolSlots) acquire(ctx context.Context) bool {
+	if ctx.Err() == nil {
+		select {
+		case s.busy <- struct{}{}:
+			return true
+		case <-time.After(maxSlotWait):
+		case <-ctx.Done():
+		}
+	}
+	s.update(func() {
+		s.unfinished--
+		s.streak = 0
+	})
+	return false
+}
+
+// free returns a slot that a job has occupied for d.
+func (s *poolSlots) free(d time.Duration) {
+	<-s.busy
+	s.update(func() {
+		s.unfinished--
+		if d > aheadTime {
+			s.streak = 0
+			return
+		}
+		s.streak++
+		s.mean += (d - s.mean) / time.Duration(min(s.streak, 16))
+	})
+}
+
+func (s *poolSlots) forget() { s.update(func() { s.unreported-- }) }
+
+// update calls change with s.mu held, and wakes awaitDemand.
+func (s *poolSlots) update(change func()) {
+	s.mu.Lock()
+	change()
+	s.mu.Unlock()
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
