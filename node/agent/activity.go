@@ -35,6 +35,12 @@ func (a *activity) addRunning(n int) {
 	a.lastJob = time.Now()
 }
 
+func (a *activity) runningJobs() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.running
+}
+
 func (a *activity) lastBusy() time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()

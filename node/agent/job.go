@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +18,12 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/web/client"
+)
+
+// The variables that tell a program which job it executes.
+const (
+	JobIDVariable      = "WORKMANAGER_JOB_ID"
+	JobAttemptVariable = "WORKMANAGER_JOB_ATTEMPT"
 )
 
 // runJob executes a leased program job on a worker and reports the outcome. A job still waiting for a slot
@@ -73,6 +80,8 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	case !isRefused && errors.Is(err, errNoSlot):
 	case isRefused || ctx.Err() != nil || errors.Is(err, ErrRelease):
 		return err
+	case client.IsSnooze(err):
+		log(slog.LevelInfo, "job snoozed", "detail", err)
 	case errors.Is(err, ErrLeaseLost):
 		log(slog.LevelInfo, "job stopped", "reason", err)
 	case errors.Is(err, command.ErrSandbox):
@@ -112,10 +121,17 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil { // the job may have been cancelled meanwhile
 		return nil, err
 	}
+	if !w.isRegistered {
+		c.Env = setVariable(c.Env, JobIDVariable, job.ID.String())
+		c.Env = setVariable(c.Env, JobAttemptVariable, strconv.Itoa(job.Attempt))
+	}
 	c.Dir, c.Stdin, c.ListChanges = s.dir.path, stdin, kind.RunsClientCommand()
 	result, err := s.executor.Execute(ctx, Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: MaxOutput, TempDir: workDir})
 	if result.HasSurvivor || errors.Is(err, command.ErrSupervisorGone) { // a process may still write to the directory
 		s.dir.remove()
+	}
+	if w.isSnooze(result, err) {
+		return result, client.Snooze(snoozeTime(result.Stderr))
 	}
 	if err != nil && ctx.Err() == nil {
 		err = blameMachine(err, workDir, s.dir.remove)
@@ -123,11 +139,25 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 	return result, err
 }
 
+// isSnooze reports whether a program has exited by itself with the code that snoozes its job.
+func (w *programWorker) isSnooze(r *Result, err error) bool {
+	f, ok := errors.AsType[*Failure](err)
+	if !ok || f.Err != nil || r.TimedOut {
+		return false
+	}
+	return w.options.SnoozeExit != 0 && r.Code == w.options.SnoozeExit
+}
+
 // checkAllowed returns an error if a job has more than this worker accepts from a submitter.
 func (w *programWorker) checkAllowed(kind Kind, job *client.Leased) error {
 	// A submitter must not be able to add anything to a fixed command.
-	if !kind.RunsClientCommand() && (len(job.Args) > 0 || len(job.Env) > 0 || len(job.Files) > 0 || job.Program != job.Kind) {
-		return fmt.Errorf("%w: the job has arguments, variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, kind.Name)
+	if !kind.RunsClientCommand() {
+		if len(job.Env) > 0 || len(job.Files) > 0 || job.Program != job.Kind {
+			return fmt.Errorf("%w: the job has variables, files or a program, and the worker's command for %s takes only the input: submit it without them", client.ErrFinal, kind.Name)
+		}
+		if len(job.Args) > 0 && !w.options.AllowArgs {
+			return fmt.Errorf("%w: the job has arguments, and the worker's command for %s takes only the input: submit it without them, or start the worker with --allow-args", client.ErrFinal, kind.Name)
+		}
 	}
 	if job.Steered && !w.isSandboxed { // Steered: the submitter added arguments or files, which could make the program read secrets
 		return fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
@@ -144,7 +174,8 @@ func (w *programWorker) command(kind Kind, job *client.Leased, dir string) (comm
 		if err != nil {
 			return command.Command{}, fmt.Errorf("run %s: %w", kind.Name, err)
 		}
-		return command.Command{Path: shell, Args: []string{"sh", "-c", kind.Command}, Env: env}, nil
+		args := append([]string{"sh", "-c", kind.Command, "sh"}, job.Args...) // the second "sh" is $0
+		return command.Command{Path: shell, Args: args, Env: env}, nil
 	}
 	var libraries string // relative to the job's directory
 	if w.isRegistered && len(job.Libraries) > 0 {
@@ -164,11 +195,15 @@ func (w *programWorker) command(kind Kind, job *client.Leased, dir string) (comm
 		return command.Command{}, err
 	}
 	for variable, value := range job.Env {
-		env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, variable+"=") })
-		env = append(env, variable+"="+value)
+		env = setVariable(env, variable, value)
 	}
 	slices.Sort(env) // an unchanged environment is not sent to the supervisor again
 	return command.Command{Path: path, Args: append([]string{job.Program}, job.Args...), Env: env}, nil
+}
+
+func setVariable(env []string, name, value string) []string {
+	env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, name+"=") })
+	return append(env, name+"="+value)
 }
 
 func (w *programWorker) findProgram(kind Kind, job *client.Leased, dir string) (string, error) {

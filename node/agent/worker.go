@@ -45,12 +45,27 @@ type Kind struct{ Name, Command string }
 // worker takes only the jobs of the worker's own client, and only from nodes that require tokens.
 func (k Kind) RunsClientCommand() bool { return k.Command == "" }
 
+// Options are the optional settings of a program worker.
+type Options struct {
+	// ShutdownTimeout is how long running programs may continue after the worker was told to stop.
+	ShutdownTimeout time.Duration
+	// AllowArgs passes a job's arguments to a Kind's Command as "$@".
+	AllowArgs bool
+	// SnoozeExit, if not 0, is the exit code with which a program snoozes its job.
+	SnoozeExit int
+}
+
 // Work runs jobs of the given kinds, in one slot per core, until ctx is done or a timeout of cfg
 // has passed.
 func Work(ctx context.Context, cfg worker.Config, cl *client.Client, kinds []Kind) error {
+	return WorkWith(ctx, cfg, cl, kinds, Options{})
+}
+
+// WorkWith is like Work, with options.
+func WorkWith(ctx context.Context, cfg worker.Config, cl *client.Client, kinds []Kind, o Options) error {
 	defer cl.FindPeer(ctx)()
 	ctx, stop := context.WithCancelCause(ctx)
-	w := &programWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, stop: stop}
+	w := &programWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, options: o, stop: stop}
 	w.activity.lastJob, w.activity.lastResponse = time.Now(), time.Now()
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -59,8 +74,16 @@ func Work(ctx context.Context, cfg worker.Config, cl *client.Client, kinds []Kin
 				stop(err)
 			}
 		}
+		if n := w.activity.runningJobs(); n > 0 && o.ShutdownTimeout > 0 {
+			cfg.Log.Info("waiting for running programs to finish; a second signal stops them at once", "jobs", n, "timeout", o.ShutdownTimeout)
+		}
 	})
-	stop(w.runSlots(ctx, ctx, cfg.Cores))
+	running, release := ctxtime.WithGrace(ctx, o.ShutdownTimeout)
+	defer release()
+	stop(w.runSlots(running, ctx, cfg.Cores))
+	if o.ShutdownTimeout > 0 && running.Err() != nil {
+		cfg.Log.Warn("shutdown timeout passed; stopped the remaining programs and released their jobs", "timeout", o.ShutdownTimeout)
+	}
 	watching.Wait()
 	if err := context.Cause(ctx); !errors.Is(err, errIdle) && !errors.Is(err, context.Canceled) {
 		return err
@@ -71,11 +94,12 @@ func Work(ctx context.Context, cfg worker.Config, cl *client.Client, kinds []Kin
 
 // programWorker is the shared state of a worker's slots.
 type programWorker struct {
-	log    *slog.Logger
-	client *client.Client
-	name   string
-	kinds  []Kind
-	stop   context.CancelCauseFunc // nil if isRegistered: the hash worker decides when to stop
+	log     *slog.Logger
+	client  *client.Client
+	name    string
+	kinds   []Kind
+	options Options
+	stop    context.CancelCauseFunc // nil if isRegistered: the hash worker decides when to stop
 
 	isRegistered bool // runs the programs that an operator has stored at the node
 	isSandboxed  bool
@@ -105,7 +129,7 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	w.rotation.isEmpty = make([]bool, len(w.kinds))
 
 	w.reporter = reporter{pending: make(chan *pendingReport, client.MaxOwnBatch), send: func(reports []client.OwnReport) ([]error, error) {
-		ctx, cancel := withGrace(ctx, reportGrace)
+		ctx, cancel := ctxtime.WithGrace(ctx, reportGrace)
 		defer cancel()
 		return w.client.ReportOwn(ctx, reports)
 	}}
@@ -127,16 +151,6 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	stopServing()
 	background.Wait()
 	return nil
-}
-
-// withGrace returns a context that ends d after ctx has ended, or after d if ctx has ended already.
-func withGrace(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() {
-		_ = ctxtime.Sleep(late, d) // cancel in either case
-		cancel()
-	})
-	return late, func() { stop(); cancel() }
 }
 
 // slot is room for one program. The supervisor process and the directory are created for the first job.
@@ -162,7 +176,7 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 	kind, asking := w.kinds[index], leasing
 	if r.isAhead && leasing.Err() == nil {
 		var cancel context.CancelFunc
-		asking, cancel = withGrace(leasing, leaseGrace)
+		asking, cancel = ctxtime.WithGrace(leasing, leaseGrace)
 		defer cancel()
 		wait = 0 // the next jobs after a pause may be long ones
 	}

@@ -25,11 +25,12 @@ type Config struct {
 	worker.Config
 	Client *client.Client
 
-	Kinds      []agent.Kind // the program jobs to run instead of hash jobs
-	Programs   bool         // if the nodes forbid Kinds for the token, enrol and continue as with Registered
-	Registered bool         // run registered programs as well as hash jobs
-	EC2        bool         // the worker is an EC2 instance that the nodes launched
-	SpotNotice bool         // watch for Spot notices even if the machine is not recognised as an instance
+	Kinds      []agent.Kind  // the program jobs to run instead of hash jobs
+	Options    agent.Options // for Kinds
+	Programs   bool          // if the nodes forbid Kinds for the token, enrol and continue as with Registered
+	Registered bool          // run registered programs as well as hash jobs
+	EC2        bool          // the worker is an EC2 instance that the nodes launched
+	SpotNotice bool          // watch for Spot notices even if the machine is not recognised as an instance
 }
 
 // ErrNoTokens means that a worker refuses to run clients' commands for a node without tokens.
@@ -66,7 +67,7 @@ func Run(parent context.Context, cfg Config) (err error) {
 			err = requireTokens(ctx, cl)
 		}
 		if err == nil {
-			err = agent.Work(ctx, cfg.Config, cl, cfg.Kinds)
+			err = agent.WorkWith(ctx, cfg.Config, cl, cfg.Kinds, cfg.Options)
 		}
 		if !cfg.Programs || jobs.CodeOf(err) != jobs.CodeForbidden || cl.Token == "" {
 			return err
