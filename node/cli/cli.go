@@ -141,7 +141,7 @@ func configureCommands(commands []*cli.Command) {
 		}
 		for i := range c.Flags {
 			c.Flags[i] = withStrictValue(c.Flags[i])
-			if isFilterFlag(c.Flags[i]) {
+			if hasNoVariable(c.Flags[i]) {
 				continue
 			}
 			// A variable meant for a node must not affect run or dashboard.

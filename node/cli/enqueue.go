@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -28,17 +29,20 @@ func (p *program) enqueueCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "enqueue",
 		Aliases:   []string{"submit"},
-		Usage:     "submit one hash job per file and print the IDs, or with --wait the values",
+		Usage:     "submit one job per file and print the IDs, or with --wait the results",
 		ArgsUsage: "FILE...|-",
-		Description: "The node hashes the data as it arrives and never stores it. If a node is down or\n" +
-			"restarts, the request is retried, at the other node if two were given. A retry never\n" +
-			"creates a second job.\n\n" +
+		Description: "With -n, each file becomes a hash job. The node hashes the data as it arrives and never\n" +
+			"stores it. With --kind, each file is the input of a program job, which a worker of that\n" +
+			"kind runs, and --wait prints the outputs in the order of the files.\n\n" +
+			"  workmanager enqueue --kind mail --delay 10m message.json\n\n" +
+			"If a node is down or restarts, the request is retried, at the other node if two were\n" +
+			"given. A retry never creates a second job.\n\n" +
 			"Each invocation has an idempotency key, from which the key of each file is derived.\n" +
 			"Repeating the command creates new jobs; with the same --key it creates only the missing\n" +
 			"jobs. An interrupted command prints its key.",
-		Flags: append([]cli.Flag{
+		Flags: slices.Concat([]cli.Flag{
 			iterationsFlag(),
-			&cli.BoolFlag{Name: "wait", Usage: "wait for the jobs and print one value per line; exit 3 if a job fails", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "wait", Usage: "wait for the jobs and print one value per line, or the outputs; exit 3 if a job fails", DisableDefaultText: true},
 			&cli.BoolFlag{Name: "verify", Usage: "wait, then recompute every value locally; exit 8 on a mismatch", DisableDefaultText: true},
 			timeoutFlag(),
 			&cli.StringFlag{Name: "key", Usage: "idempotency `KEY`: the same key and file name give the same job; with one file it is sent unchanged as Idempotency-Key", DefaultText: "random"},
@@ -46,7 +50,7 @@ func (p *program) enqueueCommand() *cli.Command {
 			&cli.IntFlag{Name: "checkpoints", Usage: "keep `N` checkpoints (0 to 1000) so that the value can be verified in parallel"},
 			nodeFlag(),
 			outputFlag(formatID, formatTable, formatJSON, formatJSONL),
-		}, progressFlags()...),
+		}, programJobFlags(), progressFlags()),
 		Action: p.enqueue,
 	}
 }
@@ -58,15 +62,24 @@ type enqueued struct {
 }
 
 func (p *program) enqueue(c *cli.Context) error {
+	isHash := !c.IsSet("kind")
+	if !c.Args().Present() && !isHash {
+		return usagef("enqueue --kind needs a FILE as the job's input, or - for stdin")
+	}
 	if !c.Args().Present() {
 		return usagef("enqueue needs a FILE, or - for stdin, and --iterations N (or -n N)")
 	}
-	iterations, err := iterationsOf(c)
-	if err != nil {
-		return err
-	}
 	o := client.EnqueueOptions{Key: c.String("key"), Priority: c.Int("priority"), Keep: c.Int("checkpoints")}
+	var submit submitFunc
+	var err error
+	if isHash {
+		submit, err = hashSubmitter(c, o)
+	} else {
+		submit, err = programSubmitter(c)
+	}
 	switch {
+	case err != nil:
+		return err
 	case len(o.Key) > jobs.MaxKeyBytes:
 		return usagef("--key must have at most %d bytes: %d given", jobs.MaxKeyBytes, len(o.Key))
 	case o.Priority < 0 || o.Priority > jobs.MaxPriority:
@@ -91,16 +104,17 @@ func (p *program) enqueue(c *cli.Context) error {
 		}
 		o.Key = id.String()
 	}
-	wait := c.Bool("wait") || c.Bool("verify")
-	if wait {
+	verify := isHash && c.Bool("verify")
+	wait := c.Bool("wait") || verify
+	if isHash && wait {
 		defer p.startPrivateWorker(c)()
-	} else if isPrivateNodeSelected(c) && format(c) != formatJSON && format(c) != formatJSONL {
+	} else if isHash && isPrivateNodeSelected(c) && format(c) != formatJSON && format(c) != formatJSONL {
 		p.say("the private node has no worker; run 'workmanager worker --node %s' to compute the jobs", privateAddress)
 	}
 	f := format(c)
 	var views []jobs.View
 	end := catchSIGPIPE()
-	made, err := p.submitAll(ctx, c, cl, in, iterations, o, func(i int, v jobs.View) error {
+	made, err := p.submitAll(ctx, c, cl, in, o.Key, submit, func(i int, v jobs.View) error {
 		views = append(views, v)
 		switch {
 		case wait && (f == formatID || f == formatTable):
@@ -123,7 +137,7 @@ func (p *program) enqueue(c *cli.Context) error {
 	if err == nil && wait {
 		views, err = p.awaitEnqueued(ctx, c, cl, in, views)
 	}
-	if err == nil && c.Bool("verify") {
+	if err == nil && verify {
 		err = p.verifyEnqueued(ctx, c, in, views)
 	}
 	// Jobs that were accepted are printed even if a later step failed.
@@ -166,18 +180,17 @@ func fileKey(run, name string, nth int) string {
 
 // submitAll submits the inputs concurrently and passes each job to done in input order. It waits
 // for restarting nodes, stops at any other error, and returns the number of accepted jobs.
-func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, iterations uint64, o client.EnqueueOptions, done func(i int, v jobs.View) error) (int64, error) {
+func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Client, in []hashInput, key string, submit submitFunc, done func(i int, v jobs.View) error) (int64, error) {
 	m, stopMeter := p.meter(c, "files", len(in))
 	defer stopMeter()
-	keys, retry := fileKeys(o.Key, in), &reconnector{p: p}
+	keys, retry := fileKeys(key, in), &reconnector{p: p}
 	var accepted atomic.Int64
 	err := inOrder(ctx, len(in), uploads, func(ctx context.Context, i int) (jobs.View, error) {
 		t := m.Add(in[i].name, 0)
-		o := o
-		o.Key = keys[i]
-		id, d, err := cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
+		input := hashInput{in[i].name, counted(in[i].data, t)}
+		v, err := submit(ctx, cl, input, keys[i])
 		for retry.shouldRetry(ctx, err) {
-			id, d, err = cl.Enqueue(ctx, counted(in[i].data, t), iterations, o)
+			v, err = submit(ctx, cl, input, keys[i])
 		}
 		t.Finish()
 		if err == nil {
@@ -185,8 +198,8 @@ func (p *program) submitAll(ctx context.Context, c *cli.Context, cl *client.Clie
 		} else if !errors.Is(err, client.ErrUnreachable) && ctx.Err() == nil {
 			err = fmt.Errorf("%s: %w", in[i].name, err)
 		}
-		v := jobs.View{Job: jobs.Job{ID: id}}
-		if err == nil && (format(c) != formatID || c.IsSet("key")) {
+		id, d := v.ID, v.Durability
+		if err == nil && v.Task == nil && (format(c) != formatID || c.IsSet("key")) {
 			v, err = cl.Job(ctx, id, 0)
 			for retry.shouldRetry(ctx, err) {
 				v, err = cl.Job(ctx, id, 0)
@@ -213,6 +226,9 @@ func (p *program) awaitEnqueued(ctx context.Context, c *cli.Context, cl *client.
 		case f == formatJSONL:
 			return p.printJSON(f, enqueued{in[i].name, wire.JobOf(v)})
 		case f == formatID && v.Rank == jobs.Completed && !v.Purged:
+			if v.Task != nil {
+				return p.printBytes(func(w io.Writer) error { return cl.Output(ctx, v.ID, w) })
+			}
 			_, err := fmt.Fprintln(p.stdout, v.Result)
 			return err
 		}
@@ -256,6 +272,9 @@ func (p *program) printEnqueued(f string, in []hashInput, views []jobs.View) err
 			list[i] = enqueued{in[i].name, wire.JobOf(v)}
 		}
 		return p.printJSON(f, map[string]any{"jobs": list})
+	}
+	if len(views) > 0 && views[0].Task != nil {
+		return p.printProgramJobs(views)
 	}
 	rows := make([][]any, len(views))
 	for i, v := range views {

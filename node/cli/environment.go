@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"workmanager/node/agent"
 	"workmanager/node/run"
 )
 
@@ -18,6 +19,16 @@ const (
 	// so that client.env works where that path does not exist.
 	caDataVariable = envPrefix + "CA_DATA"
 )
+
+// flaglessVariables belong to no flag, but are no mistake.
+var flaglessVariables = []string{caDataVariable, run.SlotVariable, agent.JobIDVariable, agent.JobAttemptVariable}
+
+// hasNoVariable reports whether a flag selects or describes jobs. Such a flag must not read a variable
+// like WORKMANAGER_KIND, which is meant for a node or a worker.
+func hasNoVariable(f cli.Flag) bool {
+	c, ok := f.(cli.CategorizableFlag)
+	return ok && slices.Contains([]string{groupFilter, groupProgramJob, groupKindLimit}, c.GetCategory())
+}
 
 // envVariables returns the sorted names of all flags' variables and, by name, the help text and
 // the commands that read the variable.
@@ -57,7 +68,7 @@ func unknownVariables(env []string, commands []*cli.Command) []unknownVariable {
 	var names []string
 	for _, v := range env {
 		name, _, _ := strings.Cut(v, "=")
-		if !strings.HasPrefix(name, envPrefix) || strings.HasPrefix(name, testPrefix) || name == caDataVariable || name == run.SlotVariable {
+		if !strings.HasPrefix(name, envPrefix) || strings.HasPrefix(name, testPrefix) || slices.Contains(flaglessVariables, name) {
 			continue
 		}
 		if names == nil {
@@ -92,7 +103,8 @@ func environmentHelp(commands []*cli.Command) string {
 	b.WriteString("Flags can be set in the environment. A flag on the command line overrides its variable.\n" +
 		"Separate multiple values with commas. NO_COLOR, CI and TERM=dumb are honoured. Unknown\n" +
 		"WORKMANAGER_ variables cause a warning. Job filters, such as --kind of 'job ls', have\n" +
-		"no variables, and 'run' reads only the variables for --node, --token and --ca.\n\n")
+		"no variables, and 'run' reads only the variables for --node, --token and --ca. The\n" +
+		"program job flags of 'enqueue' and the limits of 'queue limit' have none either.\n\n")
 	names, usage, of := envVariables(commands)
 	for _, n := range names {
 		cmds := of[n]

@@ -153,7 +153,7 @@ func (p *program) report(ctx context.Context, err error, asJSON bool) int {
 
 // say prints one line on stderr, above any progress bars.
 func (p *program) say(format string, args ...any) {
-	line := "workmanager: " + fmt.Sprintf(format, args...)
+	line := "workmanager: " + escapeFor(p.stderr, fmt.Sprintf(format, args...))
 	if p.activeMeter != nil {
 		p.activeMeter.Println(line)
 		return

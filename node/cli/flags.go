@@ -42,8 +42,10 @@ const (
 	groupLimits   = "LIMITS"
 	groupPair     = "PAIR"
 	// groupElsewhere has the flags of run that concern a node's workers.
-	groupElsewhere = "OTHER MACHINES"
-	groupKeys      = "KEYS"
+	groupElsewhere  = "OTHER MACHINES"
+	groupKeys       = "KEYS"
+	groupProgramJob = "PROGRAM JOBS"
+	groupKindLimit  = "LIMIT OF A KIND"
 
 	// defaultGossip is the default gossip address, used only if the port is free.
 	defaultGossip = "127.0.0.1:7946"

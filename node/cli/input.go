@@ -9,7 +9,7 @@ import (
 	"workmanager/web/client"
 )
 
-// hashInput is the data of one hash job: a file or stdin.
+// hashInput is the data of one job: a file or stdin.
 type hashInput struct {
 	name string
 	data client.Data

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -15,6 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/durable"
+	"workmanager/node/cli/screen"
 	"workmanager/web/client"
 )
 
@@ -22,6 +24,7 @@ import (
 func (p *program) blobCommand(name, usage string, download func(*client.Client, context.Context, jobs.ID, io.Writer) error) *cli.Command {
 	return &cli.Command{
 		Name: name, Usage: usage, ArgsUsage: "ID|NAME",
+		Description: "On a terminal, control characters are shown as escapes; a pipe or a file gets the exact bytes.",
 		Flags: []cli.Flag{
 			nodeFlag(), outputFlag(formatTable, formatJSON, formatJSONL),
 			&cli.StringFlag{Name: "out", Usage: "write to `FILE` atomically", DefaultText: "stdout"},
@@ -40,11 +43,22 @@ func (p *program) blobCommand(name, usage string, download func(*client.Client, 
 				write = func(w io.Writer) error { return writeBase64JSON(w, id, fetch) }
 			}
 			if c.String("out") == "" {
-				return write(p.stdout)
+				return p.printBytes(write)
 			}
 			return writeOutputFile(c.String("out"), write)
 		},
 	}
+}
+
+// printBytes prints the bytes of a job that write produces. A terminal gets control characters as
+// escapes, and anything else the exact bytes.
+func (p *program) printBytes(write func(io.Writer) error) error {
+	if !screen.IsTerminal(p.stdout) {
+		return write(p.stdout)
+	}
+	out := logStream{w: p.stdout, isTerminal: true}
+	err := write(writerFunc(func(b []byte) (int, error) { return len(b), out.write(b, false) }))
+	return cmp.Or(err, out.write(nil, true))
 }
 
 // writeBase64JSON writes {"id":...,"data":BASE64} with the bytes that write produces. If write

@@ -51,6 +51,7 @@ func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []
 			if durations := k.RunSeconds; len(durations) > 0 && v.Task != nil && v.Task.Done == 0 {
 				out[i] = display.Duration(display.Seconds(wire.JobOf(v).RunSeconds)) + " of about " + display.Duration(display.Seconds(durations[len(durations)/2]))
 			}
+		case v.Task != nil && v.Task.IsDelayed():
 		case k.Paused:
 			out[i] = "paused"
 		case v.Task != nil && v.Task.IsLocalOnly(): // only its "workmanager run" can execute it
@@ -101,8 +102,24 @@ func jobDetail(v jobs.View) string {
 		return "running"
 	case v.Leased:
 		return "on " + v.Worker
+	case v.Rank == jobs.Open && t.IsDelayed():
+		return describeDelay(t)
 	case v.Rank == jobs.Open && len(t.Tries) > 0:
 		return "retrying after " + display.Printable(t.Tries[len(t.Tries)-1].Error)
 	}
 	return display.Printable(v.Err)
+}
+
+// describeDelay returns why a delayed job waits, and until when.
+func describeDelay(t *jobs.Task) string {
+	due := clockTime(t.Due, time.TimeOnly)
+	switch {
+	case t.Phase == jobs.Scheduled:
+		return "scheduled for " + due
+	case t.Snoozed:
+		return "snoozed until " + due
+	case len(t.Tries) > 0:
+		return "retrying after " + display.Printable(t.Tries[len(t.Tries)-1].Error) + ", at " + due
+	}
+	return "retrying at " + due
 }

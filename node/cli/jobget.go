@@ -47,6 +47,9 @@ func (p *program) printProgramJob(v jobs.View, d api.JobDetails, node string) er
 	}
 	field("name", j.Name)
 	field("state", state)
+	if !t.RunAt.IsZero() {
+		field("run at", t.RunAt.Local().Format(time.RFC3339))
+	}
 	if v.Rank == jobs.Failed {
 		field("cause", failureCause(t, d))
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"workmanager/jobs"
+	"workmanager/node/cli/screen"
 	"workmanager/node/display"
 	"workmanager/web/api"
 	"workmanager/web/wire"
@@ -63,8 +64,16 @@ func (p *program) printTable(head []string, rows [][]any) error {
 	for _, r := range rows {
 		t.AppendRow(r)
 	}
-	_, err := fmt.Fprintln(p.stdout, t.Render())
+	_, err := fmt.Fprintln(p.stdout, escapeFor(p.stdout, t.Render()))
 	return err
+}
+
+// escapeFor returns text with its control characters escaped if w is a terminal.
+func escapeFor(w io.Writer, text string) string {
+	if !screen.IsTerminal(w) {
+		return text
+	}
+	return string(new(display.Escaper).Escape([]byte(text), true))
 }
 
 // printJobs prints jobs in any format; cursor and more are for JSON only.

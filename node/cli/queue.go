@@ -17,7 +17,7 @@ func (p *program) queueCommand() *cli.Command {
 		return append(more, filterFlag("kind", "apply only to the kind `NAME`; hash jobs have the kind "+jobs.ChainKind), nodeFlag(), documentFlag())
 	}
 	return &cli.Command{
-		Name: "queue", Usage: "pause or resume the whole queue or one kind",
+		Name: "queue", Usage: "pause or resume the whole queue or one kind, or limit a kind",
 		Subcommands: []*cli.Command{
 			{
 				Name: "pause", Usage: "stop leasing jobs to workers",
@@ -26,6 +26,7 @@ func (p *program) queueCommand() *cli.Command {
 				Action:      p.pauseOrResume,
 			},
 			{Name: "resume", Usage: "resume leasing jobs for all kinds, or for one kind", Flags: flags(), Action: p.pauseOrResume},
+			p.limitCommand(),
 		},
 	}
 }

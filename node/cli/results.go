@@ -25,11 +25,16 @@ func (p *program) resultsCommand() *cli.Command {
 		Usage: "print all results, oldest first; on a pipe, one JSON object per line",
 		Description: "The last line of each page also has a \"cursor\". Pass it to --after to resume from there,\n" +
 			"at either node and after a restart. Every result is printed at least once. --follow\n" +
-			"waits for new results until interrupted, even while no node is reachable.",
+			"waits for new results until interrupted, even while no node is reachable.\n\n" +
+			"--ended prints whole program jobs as they complete, fail or are cancelled. A job may\n" +
+			"appear again, for example as completed after it has failed.\n\n" +
+			"  workmanager results --ended --kind mail --follow",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "after", Usage: "start after `CURSOR`", DefaultText: "the oldest stored result"},
 			&cli.BoolFlag{Name: "follow", Usage: "wait for new results", DisableDefaultText: true},
 			&cli.IntFlag{Name: "limit", Usage: "stop after `N` results", DefaultText: "all"},
+			&cli.BoolFlag{Name: "ended", Usage: "print completed, failed and cancelled program jobs, with their names, labels and errors", DisableDefaultText: true},
+			filterFlag("kind", "select jobs whose kind is `NAME`"),
 			nodeFlag(),
 			linesFlag(formatID),
 		},
@@ -46,7 +51,10 @@ type resultLine struct {
 func (p *program) results(c *cli.Context) error {
 	f, follow, left := format(c), c.Bool("follow"), c.Int("limit")
 	bounded := c.IsSet("limit")
+	filter, _, err := parseFilter(c)
 	switch {
+	case err != nil:
+		return err
 	case bounded && left == 0:
 		return usagef("--limit must be at least 1: 0 given")
 	case follow && f == formatJSON:
@@ -54,10 +62,16 @@ func (p *program) results(c *cli.Context) error {
 	}
 	cl := p.client(c)
 	defer cl.Close()
-	q := jobs.ResultsQuery{After: c.String("after")}
-	all := api.ResultList{Results: []api.Result{}}
-	hasHeader := false
-	var isRetrying bool
+	if follow && !isPrivateNodeSelected(c) && c.Bool("ended") {
+		defer cl.FindPeer(c.Context)()
+	}
+	var source feed = &resultFeed{p: p, client: cl, format: f}
+	if c.Bool("ended") {
+		source = &endedFeed{p: p, client: cl, format: f}
+	}
+	q := jobs.ResultsQuery{After: c.String("after"), Kind: filter.Kind}
+	var page pageInfo
+	var isRetrying, hasRestarted bool
 	for hasResponded := false; ; hasResponded = true {
 		if follow && hasResponded {
 			q.Wait = followWait
@@ -66,38 +80,77 @@ func (p *program) results(c *cli.Context) error {
 		if bounded {
 			q.Limit = min(left, resultsPage)
 		}
-		page, err := p.fetchResults(c.Context, cl, q, follow && hasResponded, &isRetrying)
-		if err != nil {
+		if page, err = p.fetchPage(c.Context, source, q, follow && hasResponded, &isRetrying); err != nil {
 			return err
 		}
-		if page.Restarted {
+		if page.restarted {
 			p.say("unknown cursor; restarting at the oldest result, so results may be repeated or missing")
-			all.Restarted = true
+			hasRestarted = true
 		}
-		if f == formatJSON {
-			for _, r := range page.Results {
-				all.Results = append(all.Results, resultJSON(r))
-			}
-		} else if err := p.printResults(f, page, &hasHeader); err != nil {
+		if err := source.printPage(); err != nil {
 			return err
 		}
-		q.After = page.Cursor
-		all.Cursor, all.More = page.Cursor, page.More
-		left -= len(page.Results)
-		if bounded && left <= 0 || !follow && !page.More {
+		q.After = page.cursor
+		left -= page.items
+		if bounded && left <= 0 || !follow && !page.more {
 			break
 		}
 	}
 	if f == formatJSON {
-		return p.printJSON(f, all)
+		page.restarted = hasRestarted
+		return p.printJSON(f, source.document(page))
 	}
 	return nil
 }
 
-// fetchResults fetches a page of results. If shouldRetry is set, transient errors are retried until ctx is done.
-func (p *program) fetchResults(ctx context.Context, cl *client.Client, q jobs.ResultsQuery, shouldRetry bool, isRetrying *bool) (jobs.Results, error) {
+// feed is a list that "results" reads page by page.
+type feed interface {
+	fetch(context.Context, jobs.ResultsQuery) (pageInfo, error)
+	// printPage prints the page fetched last, or for -o json adds it to the document.
+	printPage() error
+	document(last pageInfo) any
+}
+
+type pageInfo struct {
+	items           int
+	cursor          string
+	more, restarted bool
+}
+
+// resultFeed is the feed of completed jobs' values.
+type resultFeed struct {
+	p         *program
+	client    *client.Client
+	format    string
+	page      jobs.Results
+	all       []api.Result // for -o json
+	hasHeader bool
+}
+
+func (r *resultFeed) fetch(ctx context.Context, q jobs.ResultsQuery) (pageInfo, error) {
+	var err error
+	r.page, err = r.client.Results(ctx, q)
+	return pageInfo{len(r.page.Results), r.page.Cursor, r.page.More, r.page.Restarted}, err
+}
+
+func (r *resultFeed) printPage() error {
+	if r.format != formatJSON {
+		return r.p.printResults(r.format, r.page, &r.hasHeader)
+	}
+	for _, result := range r.page.Results {
+		r.all = append(r.all, resultJSON(result))
+	}
+	return nil
+}
+
+func (r *resultFeed) document(last pageInfo) any {
+	return api.ResultList{Results: append([]api.Result{}, r.all...), Cursor: last.cursor, More: last.more, Restarted: last.restarted}
+}
+
+// fetchPage fetches the next page. If shouldRetry is set, transient errors are retried until ctx is done.
+func (p *program) fetchPage(ctx context.Context, source feed, q jobs.ResultsQuery, shouldRetry bool, isRetrying *bool) (pageInfo, error) {
 	for {
-		page, err := cl.Results(ctx, q)
+		page, err := source.fetch(ctx, q)
 		switch {
 		case err == nil:
 			if *isRetrying {

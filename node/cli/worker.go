@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/worker"
 	"workmanager/node"
+	"workmanager/node/agent"
 	"workmanager/node/remote"
 )
 
@@ -40,6 +41,8 @@ func (p *program) workerCommand() *cli.Command {
 			"By default the worker computes hash jobs. With --programs it runs the jobs of 'workmanager\n" +
 			"run' instead, and with --kind only the named kinds. With --registered it runs hash jobs\n" +
 			"and the programs registered with 'workmanager program add'.\n\n" +
+			"With --shutdown-timeout, a signal first lets running programs finish. The programs of\n" +
+			"--kind and --programs get $" + agent.JobIDVariable + " and $" + agent.JobAttemptVariable + ".\n\n" +
 			"  workmanager worker --programs --node https://10.0.0.1:5000 --ca ca.crt --token @FILE\n" +
 			"  workmanager worker --kind mp3='ffmpeg -i - -f mp3 -'",
 		Flags: []cli.Flag{
@@ -49,6 +52,9 @@ func (p *program) workerCommand() *cli.Command {
 			kindFlag(),
 			&cli.BoolFlag{Name: "programs", Usage: "run your own program jobs, whatever their kind, with uploaded or locally installed programs; the node must require tokens", DisableDefaultText: true},
 			&cli.BoolFlag{Name: "registered", Usage: "also run registered programs for all clients, each in a sandbox; needs a worker token; implied by --ec2", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "allow-args", Usage: "pass a job's arguments to the COMMAND of --kind as \"$@\"; without this, a job with arguments fails", DisableDefaultText: true},
+			&cli.IntFlag{Name: "snooze-exit", Usage: "if a program exits with `CODE`, run its job again later without using a retry: after 60 s, or N seconds if its stderr ends with the line 'Retry-After: N'", DefaultText: "none"},
+			&cli.DurationFlag{Name: "shutdown-timeout", Usage: "on a signal, let the programs of --kind or --programs finish for up to `DURATION`", DefaultText: "0, stop them at once"},
 			&cli.IntFlag{Name: "cores", Usage: "compute on `N` cores", DefaultText: "one per CPU"},
 			&cli.IntFlag{Name: "lanes", Usage: "compute `N` chains at once on each core", DefaultText: "chosen by the hash kernel"},
 			&cli.DurationFlag{Name: "idle-timeout", Usage: "exit after `DURATION` without a job; 0 disables the timeout", DefaultText: "none"},
@@ -69,6 +75,9 @@ func (p *program) worker(c *cli.Context) (err error) {
 	}
 	cfg.Log, _ = p.logger(c)
 	if cfg.Kinds, err = workerKinds(c); err != nil {
+		return err
+	}
+	if cfg.Options, err = workerOptions(c, cfg.Kinds); err != nil {
 		return err
 	}
 	cl := p.client(c)

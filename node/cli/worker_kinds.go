@@ -63,3 +63,20 @@ func workerKinds(c *cli.Context) ([]agent.Kind, error) {
 	}
 	return kinds, nil
 }
+
+// workerOptions returns the settings that apply only to the programs of kinds.
+func workerOptions(c *cli.Context, kinds []agent.Kind) (agent.Options, error) {
+	o := agent.Options{ShutdownTimeout: c.Duration("shutdown-timeout"), AllowArgs: c.Bool("allow-args"), SnoozeExit: c.Int("snooze-exit")}
+	hasCommand := slices.ContainsFunc(kinds, func(k agent.Kind) bool { return !k.RunsClientCommand() })
+	switch {
+	case c.IsSet("snooze-exit") && (o.SnoozeExit < 1 || o.SnoozeExit > 255):
+		return o, usagef("--snooze-exit must be from 1 to 255: %d given", o.SnoozeExit)
+	case o.AllowArgs && !hasCommand:
+		return o, usagef("--allow-args needs --kind NAME='COMMAND', whose command gets the arguments")
+	case o.SnoozeExit != 0 && len(kinds) == 0:
+		return o, usagef("--snooze-exit needs --kind or --programs")
+	case o.ShutdownTimeout > 0 && len(kinds) == 0:
+		return o, usagef("--shutdown-timeout needs --kind or --programs")
+	}
+	return o, nil
+}

@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/urfave/cli/v2"
+)
+
+// A variable that configures a node or a worker must not change what another command does.
+func TestVariables_ofNodeAndWorkerAreNotShared(t *testing.T) {
+	everywhere := []string{"node", "token", "ca", "output", "log-format", "log-level", "data-dir", "keys"}
+	released := []string{
+		// RELEASED
+	}
+	isServerFlag := map[string]bool{}
+	walk(testApp().Commands, "", func(name string, c *cli.Command) {
+		for _, f := range c.Flags {
+			if name == "node" || name == "worker" {
+				isServerFlag[f.Names()[0]] = true
+			}
+		}
+	})
+	walk(testApp().Commands, "", func(name string, c *cli.Command) {
+		if name == "node" || name == "worker" {
+			return
+		}
+		for _, f := range c.Flags {
+			flag := f.Names()[0]
+			isAllowed := slices.Contains(everywhere, flag) || slices.Contains(released, name+" --"+flag)
+			if isServerFlag[flag] && !isAllowed && len(f.(cli.DocGenerationFlag).GetEnvVars()) > 0 {
+				t.Errorf("%q reads the variable of a node or a worker", name+" --"+flag)
+			}
+		}
+	})
+}

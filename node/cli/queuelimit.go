@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+func (p *program) limitCommand() *cli.Command {
+	return &cli.Command{
+		Name: "limit", Usage: "show or change how many jobs of a kind run at once, and how fast they start",
+		Description: "A limit applies over all workers and both nodes, and survives restarts. In a partition\n" +
+			"each node applies the whole limit, so up to twice as many jobs may run: a concurrency\n" +
+			"of 1 is not a lock.\n\n" +
+			"A flag that is not given keeps its value, and with only --kind the limit is shown.\n" +
+			"Changing a limit requires the operator role.\n\n" +
+			"  workmanager queue limit --kind mail --concurrency 4 --rate 100/1m",
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "kind", Usage: "the kind `NAME`; required", Category: groupKindLimit},
+			&cli.IntFlag{Name: "concurrency", Usage: "run at most `N` jobs at once; 0 removes this limit", DefaultText: "unchanged", Category: groupKindLimit},
+			&cli.StringFlag{Name: "rate", Usage: "start at most `COUNT/PERIOD` attempts, such as 100/1m; 0 removes this limit", DefaultText: "unchanged", Category: groupKindLimit},
+			&cli.BoolFlag{Name: "clear", Usage: "remove both limits", DisableDefaultText: true, Category: groupKindLimit},
+			nodeFlag(), documentFlag(),
+		},
+		Action: withoutArgs(p.queueLimit),
+	}
+}
+
+func (p *program) queueLimit(c *cli.Context) error {
+	kind := c.String("kind")
+	switch {
+	case kind == "":
+		return usagef("--kind NAME is required: the kind of the jobs to limit")
+	case c.Bool("clear") && (c.IsSet("concurrency") || c.IsSet("rate")):
+		return usagef("--clear cannot be used with --concurrency or --rate; to remove one limit, set it to 0")
+	case c.IsSet("rate") && strings.TrimSpace(c.String("rate")) == "":
+		return usagef("--rate is empty; give a rate such as 100/1m, or 0 to remove it")
+	}
+	if err := jobs.CheckKind("flag", kind); err != nil {
+		return usagef("%w", err)
+	}
+	cl := p.client(c)
+	defer cl.Close()
+	limit, err := applyLimitFlags(c, cl, kind)
+	if err != nil {
+		return err
+	}
+	if format(c) != formatTable {
+		return p.printJSON(format(c), limit)
+	}
+	concurrency := "unlimited"
+	if limit.Concurrency > 0 {
+		concurrency = fmt.Sprint(limit.Concurrency)
+	}
+	return p.printTable([]string{"KIND", "CONCURRENCY", "RATE"}, [][]any{{kind, concurrency, cmp.Or(limit.Rate, "unlimited")}})
+}
+
+// applyLimitFlags changes the limit of a kind as the flags say, and returns the limit in effect.
+func applyLimitFlags(c *cli.Context, cl *client.Client, kind string) (api.KindLimit, error) {
+	if c.Bool("clear") {
+		return cl.SetLimit(c.Context, kind, api.KindLimit{})
+	}
+	limit, err := cl.Limit(c.Context, kind)
+	isChange := c.IsSet("concurrency") || c.IsSet("rate")
+	if err != nil || !isChange {
+		return limit, err
+	}
+	if c.IsSet("concurrency") {
+		limit.Concurrency = c.Int("concurrency")
+	}
+	if c.IsSet("rate") {
+		limit.Rate = strings.TrimSpace(c.String("rate"))
+	}
+	if limit.Rate == "0" {
+		limit.Rate = ""
+	}
+	return cl.SetLimit(c.Context, kind, limit)
+}
