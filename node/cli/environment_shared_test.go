@@ -11,7 +11,8 @@ import (
 func TestVariables_ofNodeAndWorkerAreNotShared(t *testing.T) {
 	everywhere := []string{"node", "token", "ca", "output", "log-format", "log-level", "data-dir", "keys"}
 	released := []string{
-		// RELEASED
+		"token create --name", "program add --cores", "bench bare --listen", "doctor --join", "doctor --cluster",
+		"doctor --fleet", "doctor --ami", "doctor --subnets", "doctor --types", "doctor --worker-sg", "doctor --spot",
 	}
 	isServerFlag := map[string]bool{}
 	walk(testApp().Commands, "", func(name string, c *cli.Command) {

@@ -17,7 +17,7 @@ func TestFormats(t *testing.T) {
 		"status": formatJSON, "job get": formatJSON, "job wait": formatJSON, "job cancel": formatJSON, "job explain": formatJSON, "job retry": formatJSON,
 		"fleet drain": formatJSON, "fleet terminate": formatJSON, "fleet pause": formatJSON, "fleet resume": formatJSON,
 		"quarantine ls": formatID, "quarantine add": formatJSON, "quarantine lift": formatJSON,
-		"queue pause": formatJSON, "queue resume": formatJSON,
+		"queue pause": formatJSON, "queue resume": formatJSON, "queue limit": formatJSON,
 		"program ls": formatID, "program add": formatJSON, "program rm": formatJSON,
 		"enqueue": formatID, "token create": formatID, "job receipt": formatJSON, // on a terminal too
 		"node": words, "worker": words, "dashboard": words, "init": words, "verify": words, "backup": words, "backup verify": words, "restore": words,
