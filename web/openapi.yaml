@@ -52,6 +52,10 @@ info:
     is 429 with `Retry-After`. A batch is one request; its lines count as bytes and as open jobs. The
     operator sets the limits. They do not apply on loopback without keys.
 
+    **Unknown parameters.** The routes below `/v1/kinds/{kind}/` and `GET /v1/ended` return 422 for an
+    unknown query parameter, or for one that is given with two values. The other API routes ignore an
+    unknown parameter and name it in the response header `Workmanager-Warning`.
+
     **Errors** are `application/problem+json` (RFC 9457) with a stable `code`. Invalid values return
     422, with every problem listed in `errors`.
 servers:
@@ -254,7 +258,8 @@ paths:
         returns 409.
 
         A `kind`, in the body or the query, makes this a program job whose input is the data. If the
-        data exceeds 64 KiB, put `kind` before `data`.
+        data exceeds 64 KiB, put `kind` before `data`. To use a JSON document itself as the input, send it
+        to `POST /v1/kinds/{kind}/jobs`.
       parameters:
         - name: iterations
           in: query
@@ -817,9 +822,11 @@ paths:
 
         `curl --fail -T in.wav 'http://127.0.0.1:5000/v1/run/mp3?wait=50s' -o out.mp3`
 
-        With an `Idempotency-Key`, repeating the request waits for the same job.
+        With an `Idempotency-Key`, repeating the request waits for the same job. A JSON body or a form
+        is parsed, and only its field `data` is the input; `POST /v1/kinds/{kind}/run` parses no body.
       parameters:
-        - name: wait
+        - &runWait
+          name: wait
           in: query
           description: >-
             How long to wait for the output: seconds, or a duration such as `500ms` or `30s`. More
@@ -839,12 +846,12 @@ paths:
         - $ref: '#/components/parameters/Arch'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
-      requestBody:
+      requestBody: &input
         description: The input, at most 64 MiB unless the operator changed the limit.
         content:
           '*/*':
             schema: {description: The raw bytes., contentMediaType: application/octet-stream}
-      responses:
+      responses: &runResponses
         '200':
           description: The output of the job.
           headers:
@@ -908,6 +915,71 @@ paths:
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content: *problem
         '507': {$ref: '#/components/responses/DiskFull'}
+  /v1/kinds/{kind}/jobs:
+    parameters:
+      - $ref: '#/components/parameters/KindPath'
+    post:
+      tags: [jobs]
+      operationId: submitToKind
+      summary: Submit a program job whose input is the body.
+      description: |
+        The body is never parsed, whatever its Content-Type, so the worker gets exactly these bytes.
+        An unknown query parameter returns 422, and nothing is stored.
+
+        A job with `delay` or `run_at` is queued, with `delayed: scheduled`, until it is due. Repeating
+        the request with the same `Idempotency-Key` returns the same job and does not reschedule it.
+        `delay`, `run_at` and `max_backoff` return 503 until both nodes run a release that has them.
+      parameters:
+        - $ref: '#/components/parameters/Name'
+        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/Label'
+        - $ref: '#/components/parameters/OutputName'
+        - $ref: '#/components/parameters/Arg'
+        - $ref: '#/components/parameters/Priority'
+        - $ref: '#/components/parameters/Retries'
+        - $ref: '#/components/parameters/Cores'
+        - $ref: '#/components/parameters/Memory'
+        - $ref: '#/components/parameters/Timeout'
+        - $ref: '#/components/parameters/Arch'
+        - $ref: '#/components/parameters/Delay'
+        - $ref: '#/components/parameters/RunAt'
+        - $ref: '#/components/parameters/MaxBackoff'
+        - $ref: '#/components/parameters/Ack'
+        - $ref: '#/components/parameters/IdempotencyKey'
+        - *submitLease
+        - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
+      requestBody: *input
+      responses: *submitResponses
+  /v1/kinds/{kind}/run:
+    parameters:
+      - $ref: '#/components/parameters/KindPath'
+    post:
+      tags: [jobs]
+      operationId: runKind
+      summary: Submit a program job whose input is the body, and wait for its output.
+      description: |
+        Like `POST /v1/kinds/{kind}/jobs`, but the response is the job's output. With an
+        `Idempotency-Key`, repeating the request waits for the same job.
+      parameters:
+        - *runWait
+        - $ref: '#/components/parameters/Name'
+        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/Label'
+        - $ref: '#/components/parameters/OutputName'
+        - $ref: '#/components/parameters/Arg'
+        - $ref: '#/components/parameters/Priority'
+        - $ref: '#/components/parameters/Retries'
+        - $ref: '#/components/parameters/Cores'
+        - $ref: '#/components/parameters/Memory'
+        - $ref: '#/components/parameters/Timeout'
+        - $ref: '#/components/parameters/Arch'
+        - $ref: '#/components/parameters/Delay'
+        - $ref: '#/components/parameters/RunAt'
+        - $ref: '#/components/parameters/MaxBackoff'
+        - $ref: '#/components/parameters/Ack'
+        - $ref: '#/components/parameters/IdempotencyKey'
+      requestBody: *input
+      responses: *runResponses
   /v1/jobs/raw:
     post:
       tags: [files]
@@ -941,9 +1013,9 @@ paths:
 
         `curl -f -X POST -D head -o in 'http://127.0.0.1:5000/v1/work/mp3?wait=50s&lease=10m'`
 
-        Then send the output to `PUT /v1/leases/{lease}`. A client gets only its own jobs. If the
-        connection breaks during the download, the lease is released immediately. If the lease expires,
-        another worker gets the job.
+        Then send the output to `PUT /v1/leases/{lease}`. A client gets only its own jobs, unless its
+        token serves the kind. If the connection breaks during the download, the lease is released
+        immediately. If the lease expires, another worker gets the job.
 
         With `jobs`, the response is 201 and lists up to that many jobs.
       parameters:
@@ -952,6 +1024,18 @@ paths:
           in: query
           description: Lease up to this many jobs, each of which fits the worker on its own.
           schema: {type: integer, minimum: 1, maximum: 256}
+        - &enforceTimeout
+          name: enforce_timeout
+          in: query
+          description: >-
+            Whether the node ends the lease 5 s after the job's `timeout`, refuses renewals with 410, and
+            fails the attempt. By default it does so without `jobs`, and does not with `jobs`.
+          schema: {type: boolean}
+        - &unconfined
+          name: unconfined
+          in: query
+          description: Set by a worker that runs registered programs without a sandbox, to the sysctl that forbids user namespaces or to `other`.
+          schema: {type: string, pattern: '^[a-z0-9_.]{0,64}$'}
         - $ref: '#/components/parameters/Wait'
         - $ref: '#/components/parameters/Lease'
         - $ref: '#/components/parameters/HasCores'
@@ -977,6 +1061,15 @@ paths:
             Workmanager-Lease-Seconds: {$ref: '#/components/headers/LeaseSeconds'}
             Workmanager-Name:
               description: The job's name, percent-encoded (UTF-8) unless all of it is visible ASCII without `%`; absent if it has none.
+              schema: {type: string, minLength: 1}
+            Workmanager-Timeout:
+              description: The seconds that this attempt may take; absent if the job has no `timeout`.
+              schema: {type: string, pattern: '^[0-9.]+$'}
+            Workmanager-Args:
+              description: The job's arguments as a query string, such as `arg=-q&arg=two+words`; absent if it has none.
+              schema: {type: string, minLength: 1, maxLength: 2048}
+            Workmanager-Args-Omitted:
+              description: Replaces `Workmanager-Args` if that would exceed 2 KiB. Read `action.args` from `GET /v1/leases/{lease}` instead.
               schema: {type: string, minLength: 1}
             Workmanager-Attempt:
               description: The attempt number, starting at 1.
@@ -1010,16 +1103,14 @@ paths:
           in: query
           description: Only your jobs of this kind.
           schema: {$ref: '#/components/schemas/Kind'}
-        - name: unconfined
-          in: query
-          description: Set by a worker that runs registered programs without a sandbox, to the sysctl that forbids user namespaces or to `other`.
-          schema: {type: string, pattern: '^[a-z0-9_.]{0,64}$'}
+        - *unconfined
         - $ref: '#/components/parameters/Wait'
         - $ref: '#/components/parameters/Lease'
         - $ref: '#/components/parameters/HasCores'
         - $ref: '#/components/parameters/HasMemory'
         - $ref: '#/components/parameters/HasArch'
         - *batchJobs
+        - *enforceTimeout
         - *workerName
       responses: *work
   /v1/contents/{sha512}:
@@ -1351,8 +1442,11 @@ paths:
       operationId: failWork
       summary: Report a failed attempt, or release a lease.
       description: |
-        The job is retried after 1, 4, 16 s and so on, on a different worker if possible, and fails when
-        its `retries` are used up. The optional body is the program's stderr; the last 64 KiB are kept:
+        The job is retried after 1, 4, 16 s and so on, up to its `max_backoff`, on a different worker if
+        possible, and fails when its `retries` are used up. With `back=true` and `retry_after`, the job
+        is snoozed: it waits and uses no retry. After 1,000 leases a snooze counts as a failure.
+
+        The optional body is the program's stderr; the last 64 KiB are kept:
 
         `curl -X DELETE --data-binary @stderr "http://127.0.0.1:5000/v1/leases/$LEASE?reason=exit+1"`
       parameters:
@@ -1371,6 +1465,11 @@ paths:
           in: query
           description: Release the lease without counting a failure. Another worker can lease the job immediately.
           schema: {type: string, enum: ['true', 'false', '1', '0'], default: 'false'}
+        - name: retry_after
+          in: query
+          description: 'The delay before the next attempt: seconds, or a duration such as `90s`, from 0 to 24h. Not allowed with `final`.'
+          schema: {type: string, maxLength: 32}
+          example: 60s
       responses: *reported
   /v1/leases/{lease}/stderr:
     parameters:
@@ -1438,6 +1537,44 @@ paths:
         - $ref: '#/components/parameters/Range'
         - $ref: '#/components/parameters/IfNoneMatch'
       responses: *leasedBlob
+  /v1/ended:
+    get:
+      tags: [results]
+      operationId: followEnded
+      summary: List the program jobs that have ended after a cursor, oldest first.
+      description: |
+        The feed has completed, failed and cancelled jobs, with their names, labels and errors. Start
+        without `after`, and then send the `cursor` of each response as the next `after`. A cursor is
+        valid at both nodes. No job is skipped, but jobs may repeat after a change of node.
+
+        A job appears again if it is retried and ends again, or if a late output completes it. So store
+        jobs by `id`, and let `completed` win. A client gets only the jobs that it may read.
+      parameters:
+        - name: kind
+          in: query
+          description: Only jobs of this kind; by default, all program jobs.
+          schema: {$ref: '#/components/schemas/Kind'}
+        - name: after
+          in: query
+          description: The opaque `cursor` of the previous response.
+          schema: {type: string, maxLength: 512}
+        - name: limit
+          in: query
+          description: Maximum number of jobs per page.
+          schema: {type: integer, minimum: 1, maximum: 10000, default: 100}
+        - $ref: '#/components/parameters/Wait'
+      responses:
+        '200':
+          description: A page of jobs. `cursor` is set even if the page is empty.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/EndedPage'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/results:
     get:
       tags: [results]
@@ -1932,6 +2069,69 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/kinds/{kind}/limit:
+    parameters:
+      - $ref: '#/components/parameters/KindPath'
+    get:
+      tags: [operate]
+      operationId: getLimit
+      summary: Get the limit of a kind.
+      description: For clients and operators. The response is `{}` if no limit is set for exactly this kind.
+      responses:
+        '200':
+          description: The limit.
+          content: &kindLimit
+            application/json:
+              schema: {$ref: '#/components/schemas/KindLimit'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    put:
+      tags: [operate]
+      operationId: setLimit
+      summary: Limit the concurrency and the rate of a kind.
+      description: |
+        For operators. The body replaces the kind's limit, which holds over all workers and both nodes.
+        During a partition each node applies the whole limit. The limit of `NAME` covers all its versions
+        together, except those with a limit of their own. The response is 503 until both nodes run a
+        release that has limits.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/KindLimit'}
+            example: {concurrency: 4, rate: 100/1m}
+      responses: &limitChanged
+        '200':
+          description: The limit now in effect.
+          headers:
+            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
+          content: *kindLimit
+        '400': {$ref: '#/components/responses/Malformed'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '408': {$ref: '#/components/responses/Timeout'}
+        '409':
+          description: Too many kinds have a limit. Code `conflict`.
+          content: *problem
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '422': {$ref: '#/components/responses/Invalid'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '507': {$ref: '#/components/responses/DiskFull'}
+    delete:
+      tags: [operate]
+      operationId: clearLimit
+      summary: Clear the limit of a kind.
+      description: For operators. The response is `{}`, also if the kind had no limit.
+      responses: *limitChanged
   /v1/queue:
     post:
       tags: [operate]
@@ -2381,6 +2581,34 @@ paths:
             image/svg+xml: {schema: {type: string}}
         '304': {$ref: '#/components/responses/NotModified'}
         '404': {$ref: '#/components/responses/NotFound'}
+  /clients/workmanager.py:
+    get:
+      tags: [documents]
+      operationId: pythonClient
+      summary: The Python client, one file that needs only the standard library.
+      parameters:
+        - $ref: '#/components/parameters/IfNoneMatch'
+      responses:
+        '200':
+          description: The source file.
+          headers: *document
+          content:
+            text/x-python: {schema: {type: string}}
+        '304': {$ref: '#/components/responses/NotModified'}
+  /clients/workmanager.mjs:
+    get:
+      tags: [documents]
+      operationId: javaScriptClient
+      summary: The JavaScript client, one file that needs only the standard library.
+      parameters:
+        - $ref: '#/components/parameters/IfNoneMatch'
+      responses:
+        '200':
+          description: The source file.
+          headers: *document
+          content:
+            text/javascript: {schema: {type: string}}
+        '304': {$ref: '#/components/responses/NotModified'}
   /redoc:
     get:
       tags: [documents]
@@ -2537,8 +2765,8 @@ components:
         How many values of the chain to keep, evenly spaced, for a later verification. They are
         at least 1,000 iterations apart, so a short job keeps fewer, or none: see its
         `checkpoints`. Such a job is always computed from its data, never taken from the result
-        cache.
-      schema: {type: integer, minimum: 0, maximum: 1000, default: 0}
+        cache. By default none are kept.
+      schema: {type: integer, minimum: 0, maximum: 1000}
     Kind:
       name: kind
       in: query
@@ -2601,26 +2829,47 @@ components:
     Retries:
       name: retries
       in: query
-      description: How many times a program job is retried after a failure.
-      schema: {type: integer, minimum: 0, maximum: 100, default: 2}
+      description: How many times a program job is retried after a failure; by default 2.
+      schema: {type: integer, minimum: 0, maximum: 100}
     Cores:
       name: cores
       in: query
-      description: Cores the program needs. Workers with fewer do not get the job.
-      schema: {type: integer, minimum: 1, maximum: 4096, default: 1}
+      description: Cores the program needs; by default 1. Workers with fewer do not get the job.
+      schema: {type: integer, minimum: 1, maximum: 4096}
     Memory:
       name: memory
       in: query
       description: Bytes of memory the program needs. Workers with less do not get the job.
-      schema: {type: integer, minimum: 0, maximum: 1125899906842624, default: 0}
+      schema: {type: integer, minimum: 0, maximum: 1125899906842624}
     Timeout:
       name: timeout
       in: query
       description: >-
         Time limit per attempt: seconds, or a duration such as `90s` or `10m`, up to 720h. At the limit
-        the worker kills the program and the attempt fails. By default there is no limit.
+        the attempt fails: `workmanager worker` kills the program, and the node ends the lease of an HTTP
+        worker (see `enforce_timeout`). By default there is no limit.
       schema: {type: string, maxLength: 32}
       example: 10m
+    Delay:
+      name: delay
+      in: query
+      description: 'Start no earlier than this long from now: seconds, or a duration such as `10m` or `7d`, up to 366 days. Not allowed with `run_at` or `lease`.'
+      schema: {type: string, maxLength: 32}
+      example: 10m
+    RunAt:
+      name: run_at
+      in: query
+      description: Start no earlier than this RFC 3339 time, which needs a zone and is at most 366 days ahead. A past time means now.
+      schema: {type: string, format: date-time}
+      example: '2026-11-27T09:00:00Z'
+    MaxBackoff:
+      name: max_backoff
+      in: query
+      description: >-
+        The longest delay before a retry: seconds, or a duration such as `1h`, up to 24h. With it, each
+        delay is shortened by up to a quarter, so that retries spread out. By default the longest delay is 60 s.
+      schema: {type: string, maxLength: 32}
+      example: 1h
     Arch:
       name: arch
       in: query
@@ -2704,7 +2953,7 @@ components:
       required: true
       schema: {type: string, const: Bearer realm="workmanager"}
     Warning:
-      description: The job was accepted, but the body was probably not read as intended. The text explains how to fix the request.
+      description: The request succeeded, but a parameter or a part of the body was ignored. The text explains how to fix the request.
       schema: {type: string}
     Durability:
       description: >-
@@ -3025,6 +3274,7 @@ components:
         error: {type: string, description: Why the attempt failed.}
         final: {type: boolean, description: Fail the job without retrying.}
         back: {type: boolean, description: Release the lease without counting a failure. Another worker can lease the job immediately.}
+        retry_after: {type: [string, number], description: 'With `error`, the delay before the next attempt; with `back`, a snooze. Seconds, or a duration such as `90s`, from 0 to 24h.'}
         stderr: {type: string, format: byte, description: 'The end of stderr, in base64.'}
     Arch:
       type: string
@@ -3051,8 +3301,8 @@ components:
         data: {type: string, contentEncoding: base64, description: Padded standard base64.}
         iterations: {$ref: '#/components/schemas/Iterations'}
         key: {type: string, maxLength: 255, description: 'Same as the Idempotency-Key header, for this job.'}
-        priority: {type: integer, minimum: 0, maximum: 9, default: 0, description: Higher priorities are leased first.}
-        checkpoints: {type: integer, minimum: 0, maximum: 1000, default: 0, description: Same as the `checkpoints` parameter.}
+        priority: {type: integer, minimum: 0, maximum: 9, description: Higher priorities are leased first; by default 0.}
+        checkpoints: {type: integer, minimum: 0, maximum: 1000, description: Same as the `checkpoints` parameter.}
         kind: {$ref: '#/components/schemas/Kind'}
         name: {type: string, maxLength: 255, description: A program job's name.}
         args: {type: array, items: {$ref: '#/components/schemas/Arg'}, description: The program's arguments.}
@@ -3060,7 +3310,7 @@ components:
         run: {type: string, maxLength: 255, description: Groups program jobs into a run. Lists omit the suffix from the last `~`.}
         label: {type: string, maxLength: 255, description: A label for filtering program jobs.}
         output_name: {type: string, maxLength: 255, description: The output's file name.}
-        retries: {type: integer, minimum: 0, maximum: 100, default: 2, description: How many times a program job is retried after a failure.}
+        retries: {type: integer, minimum: 0, maximum: 100, description: How many times a program job is retried after a failure; by default 2.}
         program: {type: string, description: 'The program''s name, or its path among `files`; by default the kind.'}
         files:
           type: array
@@ -3072,11 +3322,14 @@ components:
             properties:
               path: {type: string, minLength: 1, description: Relative to the program's working directory.}
               sha512: {type: string, pattern: '^[0-9a-fA-F]{128}$'}
-              executable: {type: boolean, default: false}
+              executable: {type: boolean}
         cores: {type: integer, minimum: 0, maximum: 4096, description: Same as the `cores` parameter.}
         memory: {type: integer, minimum: 0, maximum: 1125899906842624, description: Same as the `memory` parameter.}
         timeout: {type: number, minimum: 0, maximum: 2592000, description: 'Time limit per attempt, in seconds; 0 for none.'}
         arch: {type: string, description: Same as the `arch` parameter; empty for any.}
+        delay: {type: [string, number], description: 'Start a program job no earlier than this long from now: seconds, or a duration such as `10m` or `7d`, up to 366 days.'}
+        run_at: {type: string, format: date-time, description: 'Start a program job no earlier than this time, at most 366 days ahead. Not allowed with `delay`.'}
+        max_backoff: {type: [string, number], description: 'The longest delay before a retry of a program job: seconds, or a duration such as `1h`, up to 24h; by default 60 s.'}
       example: {data: aGVsbG8=, iterations: 5}
     Job:
       type: object
@@ -3117,6 +3370,8 @@ components:
         run: {type: string, description: The run the job belongs to.}
         labels: {type: array, items: {type: string}}
         retries: {type: integer, description: How many times a program job is retried after a failure.}
+        run_at: {type: string, format: date-time, description: 'When a delayed job becomes due. Otherwise the start that the job was submitted with, if that was in the future.'}
+        delayed: {type: string, enum: [scheduled, retry, snoozed], description: Why a queued job is not due yet.}
         run_seconds: {type: number, description: Duration of the current or last attempt.}
         exit_code: {type: integer, description: Exit code of the last attempt.}
         signal: {type: string, description: The signal that ended the last attempt.}
@@ -3244,6 +3499,21 @@ components:
         value: {$ref: '#/components/schemas/Value'}
         iterations: {$ref: '#/components/schemas/Iterations'}
         completed_at: {type: string, format: date-time}
+    EndedPage:
+      type: object
+      required: [jobs, cursor, more]
+      properties:
+        jobs: {type: array, items: {$ref: '#/components/schemas/Job'}}
+        cursor: {type: string, minLength: 1, description: Send it as `after`.}
+        more: {type: boolean, description: More pages follow.}
+        restarted: {type: boolean, description: The position of the cursor is unknown; some jobs may repeat or be gone.}
+    KindLimit:
+      type: object
+      description: A limit on the jobs of a kind. An absent field means no limit.
+      additionalProperties: false
+      properties:
+        concurrency: {type: integer, minimum: 0, description: The maximum number of running jobs.}
+        rate: {type: string, description: 'The attempts that may start per period, such as `100/1m` or `5/s`.'}
     ResultList:
       type: object
       required: [results, cursor, more]
@@ -3357,6 +3627,7 @@ components:
       description: The jobs of one `workmanager run` command.
       required: [run, name, kinds, totals, output_bytes, started_at]
       properties:
+        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual.}
         run: {type: string, description: 'The full identifier, for use in filters.'}
         name: {type: string, description: The identifier without its `~` suffix.}
         owner: {type: string}
@@ -3485,6 +3756,10 @@ components:
       description: The jobs visible to the caller, for one kind.
       required: [kind, totals, workers, run_seconds]
       properties:
+        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual.}
+        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry or the end of a snooze.'}
+        unserved: {type: integer, minimum: 0, description: Due jobs that no present worker may lease.}
+        limit: {$ref: '#/components/schemas/KindLimit'}
         kind: {type: string}
         program: {type: string, description: The NAME@VERSION registered for this kind.}
         totals: {$ref: '#/components/schemas/Totals'}
@@ -3739,15 +4014,21 @@ components:
       properties:
         program: {type: string, description: The NAME@VERSION registered for this kind.}
         kind: {$ref: '#/components/schemas/Kind'}
-        queued: {type: integer, minimum: 0, description: Includes jobs waiting for a retry.}
+        queued: {type: integer, minimum: 0, description: Includes `delayed`.}
         leased: {type: integer, minimum: 0}
         completed: {type: integer, minimum: 0}
         failed: {type: integer, minimum: 0}
         cancelled: {type: integer, minimum: 0}
-        workers: {type: integer, minimum: 0, description: Workers that requested this kind in the last minute.}
+        workers: {type: integer, minimum: 0, description: Workers that requested this kind in the last minute and may lease a waiting job.}
         run_seconds: {type: number, minimum: 0, description: Mean duration of the latest attempts.}
-        left_seconds: {type: number, minimum: 0, description: 'Estimated time until all jobs finish, if known.'}
+        left_seconds: {type: number, minimum: 0, description: 'Estimated time until the due jobs finish, if known.'}
         growing: {type: boolean, description: 'An active run is still reading its inputs.'}
+        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry or the end of a snooze.'}
+        unserved: {type: integer, minimum: 0, description: Due jobs that no present worker may lease.}
+        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than `run_seconds`.}
+        worker_names: {type: array, items: {type: string}, description: The names of the workers; some may be omitted.}
+        limit: {$ref: '#/components/schemas/KindLimit'}
+        at_limit: {type: boolean, description: 'The due jobs wait for `limit`, so more workers would not help.'}
     Unconfined:
       type: object
       description: The workers that run registered programs without a sandbox for one cause.
@@ -3764,7 +4045,8 @@ components:
         jobs: {$ref: '#/components/schemas/Totals'}
         workers: {type: integer, minimum: 0, description: Program workers not included in `Workers`.}
         rate_completed: {type: number, minimum: 0, description: 'Jobs per second, over about 5 s.'}
-        unserved: {type: integer, minimum: 0, description: Queued program jobs whose kind has no worker and is not paused.}
+        unserved: {type: integer, minimum: 0, description: 'Due program jobs that no present worker may lease, unless their kind is paused.'}
+        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry or the end of a snooze.'}
         unserved_since: {type: string, format: date-time, description: Since when `unserved` has been above 0 at this node.}
         refused_outputs: {type: integer, minimum: 0, description: Open jobs whose output this node rejected for lack of space.}
         set_aside: {type: integer, minimum: 0, description: Workers that this node avoids because jobs that fail on them succeed elsewhere.}
@@ -4015,7 +4297,7 @@ components:
         worker: {$ref: '#/components/schemas/Worker'}
         jobs: {type: integer, minimum: 1, maximum: 16384, description: Maximum number of leases.}
         iterations: {type: integer, minimum: 1, description: Maximum total iterations; a single job may exceed this.}
-        wait: {type: number, minimum: 0, maximum: 60, default: 0, description: Seconds to wait for the first lease.}
+        wait: {type: number, minimum: 0, maximum: 60, description: Seconds to wait for the first lease; by default 0.}
     LeaseReply:
       type: object
       required: [leases, ttl, nodes]
@@ -4155,7 +4437,7 @@ components:
         who: {type: string, description: 'The name of the token or the worker; empty if unknown.'}
         role: {type: string, description: 'client, operator, worker, worker''s token, or nobody.'}
         address: {type: string, description: 'The address of the caller, for IPv6 its /64 network; empty on loopback without tokens.'}
-        action: {type: string, enum: [cancel, purge, retry, drain, terminate, pause, resume, quarantine, lift, register, unregister, login, enrol, call]}
+        action: {type: string, enum: [cancel, purge, retry, drain, terminate, pause, resume, limit, unlimit, quarantine, lift, register, unregister, login, enrol, call]}
         target: {type: string, description: 'The job, instance, worker or route.'}
         kind: {type: string, minLength: 1, description: A program job's kind.}
         outcome: {type: string, minLength: 1, description: '`done`, or the code of the error.'}

@@ -19,6 +19,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web"
+	"workmanager/web/api"
 )
 
 var update = flag.Bool("update", false, "rewrite generated files")
@@ -253,7 +254,7 @@ func (d *apiDoc) checkHeaders(resp *openapi3.Response, header http.Header) (errs
 	}
 	for name := range header {
 		ours := strings.HasPrefix(name, "Workmanager-") || slices.Contains([]string{"Retry-After", "Location", "Etag", "Link"}, name)
-		if ours && !names[name] {
+		if ours && !names[name] && name != api.HeaderWarning { // any route may warn
 			errs = append(errs, fmt.Errorf("header %s is not documented here", name))
 		}
 	}
