@@ -125,8 +125,9 @@ export class JobFailed extends WorkmanagerError {
 
 /** Throw it in a handler to run the job again after a delay, without using a retry. */
 export class Snooze extends Error {
-  /** @param {Duration} delay */
-  constructor(delay = 60) {
+  /** @param {Duration | null} [delay] 60 s by default. */
+  constructor(delay) {
+    delay ??= 60;
     super(`snoozed for ${duration(delay)}`);
     this.delay = delay;
   }

@@ -111,11 +111,11 @@ class JobFailed(Error):
 
 
 class Snooze(Exception):
-    """Raise it in a handler to run the job again after a delay, without using a retry."""
+    """Raise it in a handler to run the job again after a delay, without using a retry. The default is 60 s."""
 
-    def __init__(self, delay: Duration = 60) -> None:
+    def __init__(self, delay: Duration | None = None) -> None:
         super().__init__(delay)
-        self.delay = delay
+        self.delay = 60 if delay is None else delay
 
 
 class Retry(Exception):
@@ -552,7 +552,7 @@ class _Worker:
             yield
         finally:
             for number, handler in previous.items():
-                signal.signal(number, handler)
+                signal.signal(number, handler or signal.SIG_DFL)
 
     def _start(self, loop: Callable[[], None]) -> threading.Thread:
         def run() -> None:
@@ -819,9 +819,11 @@ def _encode(value: object) -> tuple[bytes, str]:
 
 
 def _duration(value: Duration | None) -> str | None:
+    if value is None:
+        return None
     if isinstance(value, timedelta):
         value = value.total_seconds()
-    return f"{value:.3f}s" if isinstance(value, (int, float)) else value
+    return f"{value:.3f}s" if isinstance(value, (int, float)) else str(value)
 
 
 def _decode_arg(arg: str | dict[str, str]) -> str:
