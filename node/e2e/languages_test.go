@@ -1,0 +1,306 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
+)
+
+// driver runs the commands of a program in testdata/clients, which calls the Python or the
+// JavaScript client.
+type driver struct {
+	t    *testing.T
+	argv []string
+	env  []string
+}
+
+// interpreters maps file name extensions to the programs that run such files.
+var interpreters = map[string]string{".py": "python3", ".mjs": "node"}
+
+// forEachLanguage runs a test with each client.
+func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
+	t.Parallel()
+	for extension, interpreter := range interpreters {
+		t.Run(interpreter, func(t *testing.T) {
+			t.Parallel()
+			need(t, false, interpreter)
+			dir := t.TempDir()
+			writeText(t, filepath.Join(dir, "workmanager"+extension), pageText(t, "../../web/clients/workmanager"+extension))
+			program := filepath.Join(dir, "driver"+extension)
+			writeText(t, program, pageText(t, "testdata/clients/driver"+extension))
+			test(t, driver{t: t, argv: []string{interpreter, program}})
+		})
+	}
+}
+
+func writeText(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// with returns a driver with more environment variables.
+func (d driver) with(env ...string) driver {
+	d.env = slices.Concat(d.env, env)
+	return d
+}
+
+// nodeVariable lists both nodes for a client, which tries node a first.
+func (p *pair) nodeVariable() string {
+	return "WORKMANAGER_NODE=" + p.a.url("") + "," + p.b.url("")
+}
+
+func (d driver) start(args ...string) *process {
+	d.t.Helper()
+	return launch(d.t, "client "+args[0], slices.Concat([]string{"env"}, d.env, d.argv, args)...)
+}
+
+// run returns the stdout of a command that must succeed.
+func (d driver) run(args ...string) string {
+	d.t.Helper()
+	p := d.start(args...)
+	p.mustSucceed()
+	return p.out.String()
+}
+
+// mustFail checks that a command fails with a message.
+func (d driver) mustFail(message string, args ...string) {
+	d.t.Helper()
+	p := d.start(args...)
+	if code := p.wait(syncTimeout); code != 1 || !strings.Contains(p.log.String(), message) {
+		d.t.Errorf("%v: exit code %d, want 1 and %q:\n%s", args, code, message, p.log.String())
+	}
+}
+
+// submit returns the ID of a new job of the kind "x". options is a JSON object.
+func (d driver) submit(input, options string) string {
+	d.t.Helper()
+	return strings.TrimSpace(d.run("submit", "x", inputFile(d.t, "input", input), options))
+}
+
+// submitAwaiting submits a job that runs until the returned function is called.
+func (d driver) submitAwaiting(input string) (id string, finish func()) {
+	d.t.Helper()
+	file := filepath.Join(d.t.TempDir(), "finish")
+	id = d.submit(input, fmt.Sprintf(`{"args": ["await", %q]}`, file))
+	return id, func() { writeText(d.t, file, "") }
+}
+
+func (p *process) mustSucceed() {
+	p.t.Helper()
+	if code := p.wait(syncTimeout); code != 0 {
+		p.t.Fatalf("%s: exit code %d, want 0", p.name, code)
+	}
+}
+
+// awaitText waits until the process has written text to stdout or stderr.
+func (p *process) awaitText(text string) {
+	p.t.Helper()
+	poll(p.t, syncTimeout, p.name+" prints "+text, func() string {
+		if all := p.out.String() + p.log.String(); !strings.Contains(all, text) {
+			return "it has printed: " + all
+		}
+		return ""
+	})
+}
+
+func TestClients_reportEveryOutcomeWithOneNodeDown(t *testing.T) {
+	tier.Long(t)
+	forEachLanguage(t, func(t *testing.T, d driver) {
+		p := newPair(t, "--workers", "0")
+		d = d.with(p.nodeVariable())
+		worker := d.start("work", "x", "0")
+		if got, want := d.run("values", "x"), "żółć\n"+`{"data":"x","n":[1]}`+"\n\n"; got != want {
+			t.Errorf("text, JSON and no input gave the outputs %q, want %q", got, want)
+		}
+		p.a.kill()
+
+		large := strings.Repeat("data=\x00\xff", 300_000)
+		cases := []struct {
+			name, input, options   string
+			state, delayed, reason string
+			output                 string
+			starts                 int
+		}{
+			{name: "bytes", input: "data=\x00\xff", options: `{}`, state: "completed", output: "data=\x00\xff", starts: 1},
+			{name: "large", input: large, options: `{}`, state: "completed", output: large, starts: 1},
+			{name: "arguments", options: `{"args": ["args", "a b&c=+", ""]}`, state: "completed", output: `["a b&c=+",""]`, starts: 1},
+			{name: "exception", options: `{"args": ["crash"], "retries": 1, "max_backoff": 60}`, state: "failed", reason: "Error: bad input", starts: 2},
+			{name: "permanent", options: `{"args": ["permanent"]}`, state: "failed", reason: "no such user", starts: 1},
+			{name: "retry later", options: `{"args": ["retry"]}`, state: "queued", delayed: "retry", starts: 1},
+			{name: "snooze", input: "z", options: `{"args": ["snooze", "1s"], "retries": 0}`, state: "completed", output: "z", starts: 3},
+			{name: "invalid snooze", options: `{"args": ["snooze", "soon"], "retries": 0}`, state: "failed", reason: "soon", starts: 1},
+			{name: "timeout", options: `{"args": ["await", "/"], "timeout": "1h"}`, state: "completed", starts: 1},
+			{name: "timed out", options: `{"args": ["await", "/none"], "timeout": 1, "retries": 0}`, state: "failed", reason: "timed out after 1 s", starts: 1},
+			{name: "delay", options: `{"delay": 3600}`, state: "queued", delayed: "scheduled"},
+			{name: "run_at", options: `{"run_at": "2020-01-01T09:00:00+02:00"}`, state: "completed", starts: 1},
+		}
+		ids := map[string]string{}
+		for _, tc := range cases {
+			ids[tc.name] = d.submit(tc.input, tc.options)
+		}
+		for _, tc := range cases {
+			id := ids[tc.name]
+			p.b.awaitJob(id, "at the end of the case "+tc.name, func(j api.Job) bool { return j.State == tc.state && j.Delayed == tc.delayed })
+			if tc.state == "failed" {
+				d.mustFail(tc.reason, "output", id, "30")
+			}
+			if tc.output != "" && d.run("output", id, "30") != tc.output {
+				t.Errorf("%s: the output is not %q", tc.name, tail(tc.output, 50))
+			}
+			if got := strings.Count(worker.out.String(), "started "+id); got != tc.starts {
+				t.Errorf("%s: the handler ran %d times, want %d", tc.name, got, tc.starts)
+			}
+		}
+		worker.awaitText("cancelled " + ids["timed out"])
+		d.mustFail("TimeoutError", "output", ids["delay"], "0.1")
+		d.mustFail("run_at", "submit", "x", os.DevNull, `{"run_at": "2030-01-01T09:00:00"}`)
+
+		feed := d.run("ended", "x", "")
+		for _, tc := range cases {
+			if got := strings.Contains(feed, ids[tc.name]+" "+tc.state); got != (tc.state != "queued") {
+				t.Errorf("%s: the job is %s, and the feed is:\n%s", tc.name, tc.state, feed)
+			}
+		}
+		words := strings.Fields(feed)
+		d.run("cancel", ids["delay"])
+		if rest := d.run("ended", "x", words[len(words)-1]); !strings.HasPrefix(rest, ids["delay"]+" cancelled ") {
+			t.Errorf("the feed after the last cursor is %q, want the cancelled job", rest)
+		}
+	})
+}
+
+func TestClients_runningJobSurvivesItsNode(t *testing.T) {
+	tier.Long(t)
+	forEachLanguage(t, func(t *testing.T, d driver) {
+		for name, fault := range map[string]func(*pairNode){"killed": func(n *pairNode) { n.kill() }, "frozen": (*pairNode).pauseProcess} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				p := newPair(t, "--workers", "0")
+				d := driver{t: t, argv: d.argv}.with(p.nodeVariable())
+				worker := d.start("work", "x", "0")
+				id, finish := d.submitAwaiting("kept")
+				p.b.awaitJob(id, "leased", func(j api.Job) bool { return j.State == "leased" })
+				waiting := d.start("output", id, "100")
+				fault(p.a)
+
+				p.b.awaitOutput(d.submit("new", `{}`), "new")
+				p.b.awaitJob(id, "older than its first lease", func(j api.Job) bool { return j.RunSeconds > 11 })
+				finish()
+				waiting.mustSucceed()
+				if starts := strings.Count(worker.out.String(), "started "+id); starts != 1 || waiting.out.String() != "kept" {
+					t.Errorf("the job ran %d times and gave %q, want once and %q", starts, waiting.out.String(), "kept")
+				}
+			})
+		}
+	})
+}
+
+func TestClients_cancelAndStop(t *testing.T) {
+	tier.Long(t)
+	forEachLanguage(t, func(t *testing.T, d driver) {
+		n := start(t, t.TempDir(), nil, "--workers", "0")
+		d = d.with("WORKMANAGER_NODE=" + n.url(""))
+		worker := d.start("work", "x", "600")
+		cancelled, _ := d.submitAwaiting("")
+		worker.awaitText("started " + cancelled)
+		d.run("cancel", cancelled)
+		worker.awaitText("cancelled " + cancelled)
+
+		// The first signal lets handlers finish, and the second releases the remaining jobs.
+		finished, finish := d.submitAwaiting("whole")
+		interrupted, _ := d.submitAwaiting("")
+		hung := d.submit("", `{"args": ["hang"]}`)
+		for _, id := range []string{finished, interrupted, hung} {
+			worker.awaitText("started " + id)
+		}
+		worker.signal(syscall.SIGTERM)
+		worker.awaitText("stopping: waiting up to 600 s for 3 running jobs")
+		late := d.submit("", `{}`)
+		finish()
+		n.awaitOutput(finished, "whole")
+		worker.signal(syscall.SIGINT)
+		worker.mustSucceed()
+		for _, id := range []string{interrupted, hung, late} {
+			if j := n.job(id); j.State != "queued" || len(j.Tries) != 0 {
+				t.Errorf("after the stop a job is %+v, want queued without a failed attempt", j)
+			}
+		}
+	})
+}
+
+func TestClients_credentials(t *testing.T) {
+	tier.Long(t)
+	forEachLanguage(t, func(t *testing.T, d driver) {
+		keys, otherKeys := filepath.Join(t.TempDir(), "keys"), filepath.Join(t.TempDir(), "keys")
+		token := initKeys(t, keys).Tokens["client"]
+		otherToken := initKeys(t, otherKeys).Tokens["client"]
+		addr := freeAddr(t)
+		launch(t, "node", binary, "node", "--keys", filepath.Join(keys, "a"), "--listen", addr, "--gossip", "",
+			"--data-dir", t.TempDir(), "--workers", "0", "--max-input-bytes", "1MiB")
+		for line := range strings.Lines(pageText(t, filepath.Join(keys, "client.env"))) {
+			if strings.HasPrefix(line, "WORKMANAGER_") {
+				d = d.with(strings.TrimSpace(line))
+			}
+		}
+		d = d.with("WORKMANAGER_NODE=https://" + addr)
+
+		id := d.submit("secret", `{}`)
+		d.with("WORKMANAGER_CA=/none", "WORKMANAGER_TOKEN=@"+inputFile(t, "token", token+"\n")).start("work", "x", "0")
+		if got := d.run("output", id, "30"); got != "secret" {
+			t.Errorf("the output is %q, want the input", got)
+		}
+		d.mustFail("limit", "submit", "x", inputFile(t, "large", strings.Repeat("x", 20*mib)), `{}`)
+		for _, args := range [][]string{{"work", "x", "0"}, {"cancel", id}} {
+			d.with("WORKMANAGER_TOKEN="+otherToken).mustFail("token", args...)
+			d.with("WORKMANAGER_CA="+filepath.Join(otherKeys, "ca.crt")).mustFail("WORKMANAGER_CA", args...)
+		}
+	})
+}
+
+func TestClients_submitKeepsItsKeyAndHonoursRetryAfter(t *testing.T) {
+	tier.Long(t)
+	forEachLanguage(t, func(t *testing.T, d driver) {
+		var mu sync.Mutex // guards keys and times
+		var keys []string
+		var times []time.Time
+		busyTwice := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			mu.Lock()
+			defer mu.Unlock()
+			keys = append(keys, r.Header.Get("Idempotency-Key"))
+			times = append(times, time.Now())
+			if len(keys) <= 2 {
+				w.Header().Set("Retry-After", "1")
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+			_, _ = io.WriteString(w, `{"id": "1"}`) // the client fails without it
+		})
+		a, b := httptest.NewServer(busyTwice), httptest.NewServer(busyTwice)
+		defer a.Close()
+		defer b.Close()
+		d.with("WORKMANAGER_NODE="+a.URL+","+b.URL).submit("", `{}`)
+
+		mu.Lock()
+		defer mu.Unlock()
+		if key := keys[0]; key == "" || !slices.Equal(keys, []string{key, key, key}) {
+			t.Fatalf("the requests had the keys %q, want one key three times", keys)
+		}
+		if delay := times[2].Sub(times[1]); delay < 900*time.Millisecond {
+			t.Errorf("the client retried after %v, want 1 s", delay)
+		}
+	})
+}
