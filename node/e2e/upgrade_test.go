@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
 )
 
 // formerCommit is a build that pairs are upgraded from: its database has a schema
@@ -133,4 +134,117 @@ func TestUpgrade(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+// releaseWithoutDelays is the last release without delays, limits and the feed of ended jobs.
+const releaseWithoutDelays = "a0b27308"
+
+// The first node of a pair grants all leases, so each node is upgraded first once.
+func TestUpgrade_delaysAndLimitsWaitForBothNodes(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	released := buildCommit(t, releaseWithoutDelays)
+	for i, name := range []string{"a first", "b first"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := idlePair(t, "--workers", "0")
+			for _, n := range p.nodes() {
+				n.binary = released
+				n.up()
+			}
+			p.inStep()
+			first := p.nodes()[i]
+			second := first.other()
+			failed := []string{first.failJob(), second.failJob()}
+
+			first.upgrade()
+			checkJobsRunAtEitherNode(t, p)
+			checkSnoozeReachesThePeer(t, first)
+			failed = append(failed, first.failJob(), second.failJob())
+			for _, r := range schema8Requests {
+				got := first.must(http.StatusServiceUnavailable, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
+				if !strings.Contains(problem(t, got).Detail, "upgrade") {
+					t.Errorf("%s %s: %v, want advice to upgrade", r.method, r.path, got)
+				}
+			}
+
+			second.upgrade()
+			for _, n := range p.nodes() {
+				for _, r := range schema8Requests {
+					n.must(r.status, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
+				}
+				feed := n.must(http.StatusOK, "GET", "/v1/ended?kind=failing", nil)
+				for _, id := range failed {
+					if !strings.Contains(string(feed.body), id) {
+						t.Errorf("the feed of node %s lacks job %s, which failed before the upgrade: %v", n.label, id, feed)
+					}
+				}
+			}
+			p.awaitRedundant()
+			first.take("limited", "")
+			for _, n := range p.nodes() {
+				n.must(http.StatusNoContent, "POST", "/v1/work/delayed", nil)
+				n.must(http.StatusNoContent, "POST", "/v1/work/limited", nil)
+			}
+		})
+	}
+}
+
+// schema8Requests store what releaseWithoutDelays would ignore. status is that of an upgraded pair.
+var schema8Requests = []struct {
+	method, path, body string
+	status             int
+}{
+	{"POST", "/v1/kinds/delayed/jobs?delay=1h", "{}", http.StatusCreated},
+	{"POST", "/v1/jobs", `{"kind": "delayed", "data": "", "delay": "1h"}`, http.StatusCreated},
+	{"POST", "/v1/kinds/limited/jobs?max_backoff=1h", "{}", http.StatusCreated},
+	{"PUT", "/v1/kinds/limited/limit", `{"concurrency": 1}`, http.StatusOK},
+}
+
+// upgrade restarts a node with the build under test.
+func (s *pairNode) upgrade() {
+	s.t.Helper()
+	s.p.awaitRedundant()
+	s.stop()
+	s.binary = ""
+	s.up()
+	s.p.awaitRedundant()
+}
+
+// failJob returns the ID of a new failed job of the kind "failing".
+func (n *node) failJob() string {
+	n.t.Helper()
+	id := n.submit("failing", "in")
+	lease, _ := n.take("failing", "")
+	n.must(http.StatusOK, "DELETE", lease+"?final=true&reason=broken", nil)
+	return id
+}
+
+func checkJobsRunAtEitherNode(t *testing.T, p *pair) {
+	t.Helper()
+	for _, submitter := range p.nodes() {
+		for _, worker := range p.nodes() {
+			id := submitter.submitBoth("in")
+			lease, _ := worker.take("x", "")
+			worker.must(http.StatusOK, "POST", lease, nil)
+			worker.must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
+			submitter.awaitOutput(id, "out")
+		}
+	}
+}
+
+// checkSnoozeReachesThePeer snoozes a job without retries at n, and completes it at the peer.
+func checkSnoozeReachesThePeer(t *testing.T, n *pairNode) {
+	t.Helper()
+	var job api.Job
+	decode(t, n.must(http.StatusCreated, "POST", "/v1/kinds/snoozing/jobs?retries=0", strings.NewReader("in")), &job)
+	lease, _ := n.take("snoozing", "")
+	snoozedAt := time.Now()
+	n.must(http.StatusOK, "DELETE", lease+"?back=true&retry_after=2s", nil)
+	lease, _ = n.other().take("snoozing", "")
+	if delay := time.Since(snoozedAt); delay < 1900*time.Millisecond {
+		t.Errorf("the peer leased the job after %v, want 2 s", delay)
+	}
+	n.other().must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
+	n.awaitOutput(job.ID, "out")
 }
